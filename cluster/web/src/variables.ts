@@ -66,6 +66,8 @@ export interface PageOptions {
 export interface QueryRef<R> {
   readonly target: Target;
   page(options?: PageOptions): LiveRef<Page<R>>;
+  /** All rows of the group, in no fixed order. The offline node can hold this, but no page. */
+  all(): LiveRef<readonly R[]>;
 }
 
 /** Decodes each object once. Elements that have not changed then stay the same objects, and React can skip their rows. */
@@ -175,8 +177,12 @@ export function query<R>(name: string, row: Codec<R>): QueryRef<R> {
     const { items, total, next } = whole as { items: Json[]; total: number; next: string };
     return { items: items.map((item) => row.decode(item)), total, next: next || undefined };
   };
+  const rows = view(name, row);
   return {
     target: { kind: "query", name },
+    all() {
+      return { ...rows, target: { ...this.target, kind: "view" } };
+    },
     page({ limit = 50, after } = {}) {
       if (!Number.isInteger(limit) || limit < 1) throw new RangeError(`The limit of a page is an integer from 1 on, not ${limit}`);
       return { target: { ...this.target, page: { limit, after } }, decode };

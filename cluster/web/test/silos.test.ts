@@ -174,6 +174,7 @@ for (const by of ["http", "socket"]) {
       const page = await client.get(app.ByOwner(by).page({ limit: 2 }));
       assert.deepEqual(page.items, cards.slice(0, 2));
       assert.deepEqual(await client.get(app.ByOwner(by).page({ after: page.next })), { items: cards.slice(2), total: 3, next: undefined });
+      assert.deepEqual(new Set(await client.get(app.ByOwner(by).all())), new Set(cards));
       assert.deepEqual(new Set(await client.get(app.Open)), new Set(cards));
       assert.deepEqual(new Set(view.at(-1)), new Set(cards));
     });

@@ -7,7 +7,7 @@ import type { Page } from "puppeteer-core";
 import { Doc } from "yjs";
 
 import { YjsProvider } from "../../src/yjs/index.js";
-import { Awareness, Columns, Drafts, Items, Likes, Notes, Prices, Texts, Title } from "../app.js";
+import { Awareness, Cards, Columns, Drafts, Items, Likes, Notes, Prices, Texts, Title } from "../app.js";
 import { eventually, startSilo } from "../cluster.js";
 import { neverWentBack, paintsBeforeTheNode, threeTabs } from "./bars.js";
 import { becomes, isFirefox, shows, World } from "./world.js";
@@ -366,6 +366,17 @@ test("a card goes from one list to another, or stays", async () => {
   world.mend();
   await becomes(tab, columns, "c,b | a");
   await eventually(async () => assert.deepEqual([await silos.get(Columns("board/todo")), await silos.get(Likes("uma"))], [["c", "b"], 1]));
+});
+
+test("a group of a query is held", async () => {
+  await world.elsewhere("vic").variable(Cards).add({ owner: "vic", title: "mow", open: true }, { owner: "wes", title: "rake", open: true });
+  const titles = async () => (await app.client.get(app.web.ByOwner("vic").all())).map(({ title }) => title);
+  const first = await world.open("/?user=vic");
+  await first.evaluate(() => app.client.offline.hold(app.web.ByOwner("vic").all()));
+  await becomes(first, titles, ["mow"]);
+  await first.close();
+  world.cut(/^\/(edge|api)/);
+  await becomes(await world.open("/?user=vic"), titles, ["mow"]);
 });
 
 test("a document of Yjs is edited and merged offline, outlasts its tab, and meets the edits of others", async (t) => {
