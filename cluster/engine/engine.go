@@ -52,6 +52,8 @@ type Engine struct {
 	Log wire.EventLog
 	// Deleter deletes variables, nil on clients.
 	Deleter wire.VariableDeleter
+	// Revoker ends sessions, nil on clients.
+	Revoker wire.Revoker
 }
 
 // Events returns the log of streams' events; see wire.EventsOf.

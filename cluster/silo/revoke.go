@@ -23,7 +23,7 @@ import (
 //
 // Revoke returns when all silos have done that. It waits until ctx ends, or for 30 seconds if ctx has no end. After an error
 // some may not have, and it can be repeated. The error is a txn.ErrUnsupported if a silo runs an earlier release; the
-// others have obeyed then.
+// others have obeyed then. A grain calls [grains.Revoke].
 func (s *Silo) Revoke(ctx context.Context, principal string) error {
 	s.warnOfPrefix(principal)
 	return s.withdrawing(ctx, fmt.Sprintf("revoke %q", principal), func(ctx context.Context, r *run) error {

@@ -46,7 +46,7 @@ func (s *run) host(context.Context) (err error) {
 		Self: s.self, Life: s.life, Health: s.health, Kinds: s.silo.kinds, Restore: s.restore, Membership: s.membership,
 		Shelf: s.shelf, Leaders: leaders, Variables: s.variables, Policy: policy, Invalid: invalid, Streams: events, Limits: limits,
 		Copies: s.silo.copies, Lag: s.config.Network.lagOf(s.self.Addr, s.self.Addr), MaxMessage: s.config.MaxMessage,
-		PeerCalls: s.config.PeerCalls, States: s.config.States,
+		PeerCalls: s.config.PeerCalls, States: s.config.States, Revoker: s.silo,
 	}); err != nil {
 		return err
 	}

@@ -302,13 +302,26 @@ func (a *activation) Mutate(ctx context.Context, variable wire.ID, op []byte) er
 
 // DeleteVariable implements wire.VariableDeleter.
 func (a *activation) DeleteVariable(ctx context.Context, variable wire.ID) error {
-	if _, _, err := a.branchIn(ctx, nil); err != nil {
+	if err := a.mayAct(ctx); err != nil {
 		return fmt.Errorf("variable %s: %w", variable, err)
 	}
-	if err := a.goOn(ctx); err != nil {
+	return a.after(ctx, wire.DeleteVariable(ctx, a.host.Engine, variable))
+}
+
+// Revoke implements wire.Revoker.
+func (a *activation) Revoke(ctx context.Context, principal string) error {
+	if err := a.mayAct(ctx); err != nil {
+		return fmt.Errorf("revoke %q: %w", principal, err)
+	}
+	return a.after(ctx, wire.Revoke(ctx, a.host.Engine, principal))
+}
+
+// mayAct says why ctx's turn must not begin something that no block undoes.
+func (a *activation) mayAct(ctx context.Context) error {
+	if _, _, err := a.branchIn(ctx, nil); err != nil {
 		return err
 	}
-	return a.after(ctx, wire.DeleteVariable(ctx, a.host.Engine, variable))
+	return a.goOn(ctx)
 }
 
 // after is what a wait inside of ctx's turn has come to: its own error, unless the turn must not go on.

@@ -102,3 +102,11 @@ func (f fenced) Atomic(ctx context.Context, b wire.Closure) error {
 	b.Run = func(ctx context.Context) error { return cmp.Or(run(ctx), f.turn.may()) }
 	return f.engine.Atomic(ctx, b)
 }
+
+// Revoke implements wire.Revoker.
+func (f fenced) Revoke(ctx context.Context, principal string) error {
+	if err := f.turn.may(); err != nil {
+		return err
+	}
+	return wire.Revoke(ctx, f.engine, principal)
+}

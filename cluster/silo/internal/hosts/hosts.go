@@ -41,6 +41,7 @@ type Config struct {
 	Leaders    *ledgers.Leaders
 	Variables  *variables.Host
 	Policy     *access.Policy
+	Revoker    wire.Revoker
 	Invalid    func(field, reason string) error // makes a *silo.ConfigError
 	Streams    streams.Config
 	Limits     grainhost.Config // the limits and interceptors of grains; Open adds the rest
@@ -93,7 +94,7 @@ func Open(c Config) (*Hosts, error) {
 	s.Engine = engine.Engine{
 		Route: s.Grains.Call, Variables: s.Variables, Flows: views{s}, Blocks: s.Blocks, Kinds: s.Kinds, Outgoing: s.Limits.Outgoing, Observers: &s.Observers,
 		Log:     events.Serve(s.Deletions),
-		Deleter: s,
+		Deleter: s, Revoker: s.Revoker,
 	}
 	s.openLetters()
 	events.Deliver(s.Engine.Log, reminding{&s.Engine})

@@ -1,0 +1,24 @@
+package engine
+
+import (
+	"context"
+
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// Revoke implements wire.Revoker.
+func (e *Engine) Revoke(ctx context.Context, principal string) error {
+	if e.Revoker == nil {
+		return wire.Revoke(ctx, nil, principal)
+	}
+	return e.Revoker.Revoke(ctx, principal)
+}
+
+// Revoke implements wire.Revoker.
+func (d *Door) Revoke(ctx context.Context, principal string) error {
+	e, err := d.enter()
+	if err != nil {
+		return err
+	}
+	return e.Revoke(ctx, principal)
+}
