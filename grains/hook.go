@@ -26,7 +26,7 @@ func OriginOf(ctx context.Context) Origin { return wire.OriginOf(ctx) }
 
 type hookCaller = wire.AtCaller
 
-// Hook is the [Caller] that Config.Authorize and Config.AuthorizeRead read variables at. It shows what the asking session has
+// Hook is the [Caller] that Config.Authorize, AuthorizeRead and Friends.Grant read variables at. It shows what the asking session has
 // written. For a write in an atomic block it shows the block's earlier writes too. If a hook refuses after it has read a variable
 // there, the silo asks it once more. It then shows all that anybody has committed. A hook should return the error of a read:
 // then the silo knows that it could not decide.

@@ -25,7 +25,7 @@ type Friends struct {
 	// which one that has lost a right can still use it among devices that are offline. Default 7 days, and 30 at most.
 	GrantTime time.Duration
 	// Grant is asked when a device wants to share something that it may read. An error refuses that. Unless write is true,
-	// friends take no changes of that principal. It has five seconds, like other hooks.
+	// friends take no changes of that principal. Like other hooks, it has five seconds, and reads variables at grains.HookOf.
 	//
 	// Without it, a variable is granted as rules and hooks say, and a prefix is refused. A grant for a prefix covers all its keys,
 	// also those that rules would hide from the principal: devices cannot ask rules.
@@ -180,7 +180,7 @@ func (o *office) rights(ctx context.Context, s grant.Scope) (write bool, err err
 		return false, err
 	}
 	if hook := o.config.Grant; hook != nil {
-		if write, err = hook(ctx, Sharing{o.guest.Principal, s.Variable, s.Prefix}); err != nil || !write || s.Prefix {
+		if write, err = hook(o.guest.asking(ctx, s.Variable), Sharing{o.guest.Principal, s.Variable, s.Prefix}); err != nil || !write || s.Prefix {
 			return write, denied(s.Variable, err)
 		}
 	} else if s.Prefix {

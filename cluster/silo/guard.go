@@ -52,6 +52,13 @@ func (s *run) guard(views *view.Holder) {
 		CatchUp: s.catchUp,
 	}
 	s.config.Authorize, s.config.AuthorizeRead = g.Hooks()
+	if given := s.config.Friends; given != nil && given.Grant != nil {
+		guarded := *given
+		guarded.Grant = func(ctx context.Context, what Sharing) (bool, error) {
+			return g.Grant(ctx, what.Principal, func(ctx context.Context) (bool, error) { return given.Grant(ctx, what) })
+		}
+		s.config.Friends = &guarded
+	}
 }
 
 // catchUp waits until this silo has all that is committed now, and returns that position of the ledger.

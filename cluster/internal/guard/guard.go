@@ -143,6 +143,23 @@ func (g *Guard) askReadHook(ctx context.Context, r wire.Reading) error {
 	return nil
 }
 
+var errNoWrite = errors.New("the principal may only read")
+
+// Grant asks the hook that gives grants to friends. A grant lasts for days, so one for reading alone is doubted like a refusal.
+func (g *Guard) Grant(ctx context.Context, principal string, hook func(context.Context) (write bool, err error)) (bool, error) {
+	err := g.ask(ctx, principal, func(ctx context.Context, _ *wire.Asked) error {
+		write, err := hook(ctx)
+		if err == nil && !write {
+			return errNoWrite
+		}
+		return err
+	})
+	if errors.Is(err, errNoWrite) && !errors.Is(err, errUnsure) {
+		return false, nil
+	}
+	return err == nil, err
+}
+
 var errUnsure = fmt.Errorf("the silo cannot reach the ledger or a replica, so that may be out of date. Try again: %w", wire.ErrNotExecuted)
 
 // ask has decide read at the nearest replicas, which is cheap. A device gives a refused change up, so a refusal that rests on such
