@@ -22,3 +22,20 @@ func (d *Door) DeleteVariable(ctx context.Context, variable wire.ID) error {
 	}
 	return e.DeleteVariable(ctx, variable)
 }
+
+// KeysToDelete implements wire.VariableDeleter.
+func (e *Engine) KeysToDelete(ctx context.Context, prefix wire.ID) ([]string, error) {
+	if e.Deleter == nil {
+		return wire.KeysToDelete(ctx, nil, prefix)
+	}
+	return e.Deleter.KeysToDelete(ctx, prefix)
+}
+
+// KeysToDelete implements wire.VariableDeleter.
+func (d *Door) KeysToDelete(ctx context.Context, prefix wire.ID) ([]string, error) {
+	e, err := d.enter()
+	if err != nil {
+		return nil, err
+	}
+	return e.KeysToDelete(ctx, prefix)
+}

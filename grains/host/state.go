@@ -308,6 +308,12 @@ func (a *activation) DeleteVariable(ctx context.Context, variable wire.ID) error
 	return a.after(ctx, wire.DeleteVariable(ctx, a.host.Engine, variable))
 }
 
+// KeysToDelete implements wire.VariableDeleter.
+func (a *activation) KeysToDelete(ctx context.Context, prefix wire.ID) ([]string, error) {
+	keys, err := wire.KeysToDelete(ctx, a.host.Engine, prefix)
+	return keys, a.after(ctx, err)
+}
+
 // Revoke implements wire.Revoker.
 func (a *activation) Revoke(ctx context.Context, principal string) error {
 	if err := a.mayAct(ctx); err != nil {

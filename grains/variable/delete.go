@@ -2,6 +2,7 @@ package variable
 
 import (
 	"context"
+	"fmt"
 
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
@@ -19,4 +20,23 @@ func (f Family[K, H]) Delete(ctx context.Context, p Place, k K) error {
 		return f.problem
 	}
 	return wire.DeleteVariable(ctx, wire.Of(p), wire.NewID(f.Name, f.keys.Text(k)))
+}
+
+// DeletePrefix is [Family.Delete] for each written variable whose key's text begins with prefix, also if it is empty now.
+// End the prefix with a separator: "board1" also has the cards of "board12". The empty prefix is refused.
+//
+// DeletePrefix asks every silo for these keys, and fails with grains.ErrNotExecuted while one is down. It then deletes them one
+// by one, and can be repeated after any error. Keys that nobody has written stay usable, so first take the right to write away.
+func (f Family[K, H]) DeletePrefix(ctx context.Context, p Place, prefix string) error {
+	if f.problem != nil {
+		return f.problem
+	}
+	if prefix == "" {
+		return fmt.Errorf("the empty prefix would delete all variables of %s. Pass the beginning of some keys: %w", f.Name, wire.ErrUnsupported)
+	}
+	keys, err := wire.KeysToDelete(ctx, wire.Of(p), wire.NewID(f.Name, prefix))
+	for i := 0; err == nil && i < len(keys); i++ {
+		err = wire.DeleteVariable(ctx, wire.Of(p), wire.NewID(f.Name, keys[i]))
+	}
+	return err
 }

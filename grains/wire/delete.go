@@ -12,16 +12,35 @@ var ErrDeleted = errors.New("the variable was deleted, and stays deleted. Use an
 // VariableDeleter is implemented by the engines of silos, grains and actions.
 type VariableDeleter interface {
 	DeleteVariable(ctx context.Context, variable ID) error
+	// KeysToDelete returns the keys of all variables with a prefix that somebody has written.
+	KeysToDelete(ctx context.Context, prefix ID) ([]string, error)
 }
 
 // DeleteVariable deletes a variable for good, if the engine may. That may be nil.
 func DeleteVariable(ctx context.Context, e Engine, variable ID) error {
+	d, err := deleterOf(ctx, e, variable)
+	if err != nil {
+		return err
+	}
+	return d.DeleteVariable(ctx, variable)
+}
+
+// KeysToDelete is that of a [VariableDeleter]. It is refused where [DeleteVariable] is.
+func KeysToDelete(ctx context.Context, e Engine, prefix ID) ([]string, error) {
+	d, err := deleterOf(ctx, e, prefix)
+	if err != nil {
+		return nil, err
+	}
+	return d.KeysToDelete(ctx, prefix)
+}
+
+func deleterOf(ctx context.Context, e Engine, variable ID) (VariableDeleter, error) {
 	d, may := e.(VariableDeleter)
 	switch {
 	case !may:
-		return fmt.Errorf("variable %v: only silos, grains and actions delete variables. Call a grain that does: %w", variable, ErrDenied)
+		return nil, fmt.Errorf("variable %v: only silos, grains and actions delete variables. Call a grain that does: %w", variable, ErrDenied)
 	case BlockOf(ctx) != nil:
-		return fmt.Errorf("variable %v: an atomic block could not undo its deletion. Delete it after the block: %w", variable, ErrUnsupported)
+		return nil, fmt.Errorf("variable %v: an atomic block could not undo its deletion. Delete it after the block: %w", variable, ErrUnsupported)
 	}
-	return d.DeleteVariable(ctx, variable)
+	return d, nil
 }

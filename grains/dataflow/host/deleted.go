@@ -158,3 +158,8 @@ func (f fenced) DeleteVariable(ctx context.Context, variable wire.ID) error {
 	}
 	return wire.DeleteVariable(ctx, f.engine, variable)
 }
+
+// KeysToDelete implements wire.VariableDeleter.
+func (f fenced) KeysToDelete(ctx context.Context, prefix wire.ID) ([]string, error) {
+	return wire.KeysToDelete(ctx, f.engine, prefix)
+}

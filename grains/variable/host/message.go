@@ -44,7 +44,7 @@ const (
 	opLost  = 24 // whether the store has lost the state of a stamp: see progress.go
 	opAdmit = 25 // changes of a device, as items; amount is the time: see admit.go
 
-	opPrefix = 26 // amount keys that begin with key, from body on; version and from as in opLacks: see prefix.go
+	opPrefix = 26 // amount keys that begin with key, from body on; version and from as in opLacks, or 0: see prefix.go
 )
 
 // maxFollowed bounds the kinds that one silo follows.

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"iter"
+	"math"
 	"slices"
 	"sort"
 	"strings"
@@ -102,6 +103,8 @@ func (in *Interests) miss() {
 	}
 }
 
+var errNoMembership = fmt.Errorf("the silo does not know the membership yet: %w", wire.ErrNotExecuted)
+
 // KeysUnder returns the sorted keys with a prefix whose variables hold something, and begins an interest in the prefix. The error is
 // a wire.ErrTooLarge if they are more than most. It fails too if no replica of some key may have answered. Only those answer
 // that have applied the ledger up to after. With emptied, it returns the keys of all variables that somebody has written.
@@ -112,7 +115,7 @@ func (in *Interests) KeysUnder(ctx context.Context, prefix wire.ID, most int, af
 	}
 	v := in.host.placing.Load().view
 	if v == nil {
-		return nil, fmt.Errorf("the silo does not know the membership yet: %w", wire.ErrNotExecuted)
+		return nil, errNoMembership
 	}
 	in.mu.Lock()
 	in.serial++
@@ -149,16 +152,10 @@ func (in *Interests) KeysUnder(ctx context.Context, prefix wire.ID, most int, af
 	return keys, nil
 }
 
-// keysAt has one silo answer an opPrefix.
-func (in *Interests) keysAt(ctx context.Context, m view.Member, k *wire.VariableKind, r request) (keys []string, _ error) {
-	h := in.host
-	switch {
-	case m.ID == h.cfg.Self && !h.position.await(ctx, r.applied):
-		return nil, errLags
-	case m.ID == h.cfg.Self:
-		return h.keysUnder(k, r), h.table.err()
-	case !m.Alive():
-		return nil, fmt.Errorf("silo %s is down", m.Addr)
+// keysAt has one silo answer an opPrefix, and name later changes.
+func (in *Interests) keysAt(ctx context.Context, m view.Member, k *wire.VariableKind, r request) ([]string, error) {
+	if m.ID == in.host.cfg.Self || !m.Alive() {
+		return in.host.keysAt(ctx, m, k, r)
 	}
 	ctx, cancel := context.WithTimeout(ctx, tailTime)
 	defer cancel()
@@ -168,7 +165,43 @@ func (in *Interests) keysAt(ctx context.Context, m view.Member, k *wire.Variable
 	if err := s.await(ctx); err != nil {
 		return nil, err
 	}
-	for r.version = s.id; ; r.body = append([]byte(keys[len(keys)-1]), 0) {
+	r.version = s.id
+	return in.host.keysAt(ctx, m, k, r)
+}
+
+// Written returns the sorted keys with a prefix whose variables somebody has written, once the silos have applied the ledger up
+// to after. It begins no interest. Every silo must answer, because a write may be on one replica only.
+func (h *Host) Written(ctx context.Context, prefix wire.ID, after uint64) (keys []string, _ error) {
+	k, err := kindOf(h.cfg.Kinds, prefix.Kind())
+	if err != nil {
+		return nil, err
+	}
+	v := h.placing.Load().view
+	if v == nil {
+		return nil, errNoMembership
+	}
+	r := request{op: opPrefix, kind: prefix.Kind(), key: prefix.Key(), amount: math.MaxUint64, applied: after, emptied: true}
+	for _, m := range v.Keepers() {
+		some, err := h.keysAt(ctx, m, k, r)
+		if err != nil {
+			return nil, err
+		}
+		keys = merged(keys, some, strings.Compare)
+	}
+	return keys, nil
+}
+
+// keysAt has one silo answer an opPrefix.
+func (h *Host) keysAt(ctx context.Context, m view.Member, k *wire.VariableKind, r request) (keys []string, _ error) {
+	switch {
+	case m.ID == h.cfg.Self && !h.position.await(ctx, r.applied):
+		return nil, errLags
+	case m.ID == h.cfg.Self:
+		return h.keysUnder(k, r), h.table.err()
+	case !m.Alive():
+		return nil, fmt.Errorf("silo %s is down", m.Addr)
+	}
+	for ; ; r.body = append([]byte(keys[len(keys)-1]), 0) {
 		page, err := h.remote.ask(ctx, m.ID, r.append(nil))
 		if errors.Is(err, wire.ErrUnsupported) {
 			return nil, fmt.Errorf("silo %s lists no prefixes. Upgrade it", m.Addr)
@@ -195,14 +228,16 @@ func (in *Interests) DropPrefix(prefix wire.ID) {
 
 // servePrefix answers opPrefix. The interest begins before the keys are read, so none is missed in between.
 func (h *Host) servePrefix(ctx context.Context, k *wire.VariableKind, r request) (answer reply, _ error) {
-	s, err := h.subscriber(r.version)
-	if err != nil {
-		return reply{}, err
+	if r.from != 0 { // the serial of an interest
+		s, err := h.subscriber(r.version)
+		if err != nil {
+			return reply{}, err
+		}
+		prefix := wire.NewID(r.kind, r.key)
+		s.mu.Lock()
+		s.prefixes.Put(prefix, max(s.prefixes.Get(prefix), r.from))
+		s.mu.Unlock()
 	}
-	prefix := wire.NewID(r.kind, r.key)
-	s.mu.Lock()
-	s.prefixes.Put(prefix, max(s.prefixes.Get(prefix), r.from))
-	s.mu.Unlock()
 	if !h.position.await(ctx, r.applied) {
 		return reply{}, errLags
 	}

@@ -48,6 +48,25 @@ func (s *Hosts) DeleteVariable(ctx context.Context, id wire.ID) error {
 	return nil
 }
 
+// KeysToDelete implements wire.VariableDeleter.
+func (s *Hosts) KeysToDelete(ctx context.Context, prefix wire.ID) ([]string, error) {
+	if err := s.CheckDeletion(prefix); err != nil {
+		return nil, err
+	}
+	ctx, cancel := link.Bounded(ctx)
+	defer cancel()
+	var keys []string
+	committed, err := s.Blocks.Position(ctx, 0)
+	if err == nil {
+		keys, err = s.Variables.Written(ctx, prefix, committed)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("deleting the variables that begin with %v: %s. Try again when each silo is up or removed: %w",
+			prefix, wire.WithoutFate(err.Error()), wire.ErrNotExecuted)
+	}
+	return keys, nil
+}
+
 // FinishDeletions repeats the deletions whose invariants, triggers and moves had not retired when the silo stopped. Only their
 // records still have the key, and the silo that runs the process may keep none of them. A deletion tells the key to all silos.
 func (s *Hosts) FinishDeletions() {
