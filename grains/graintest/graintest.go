@@ -17,7 +17,6 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"regexp"
-	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -118,24 +117,14 @@ func StartWith(t testing.TB, config Config) *Cluster {
 	for i := range silos {
 		addrs = append(addrs, fmt.Sprintf("silo-%d:%d", i, 7000+10*i))
 	}
-	require.LessOrEqual(t, len(config.Labels), silos, "Labels are for more silos than there are")
-	labels := append(slices.Clone(config.Labels), make([]map[string]string, silos-len(config.Labels))...)
+	for _, addr := range addrs {
+		c.silos = append(c.silos, &member{config: silo.Config{Advertise: addr, Join: strings.Join(addrs, ","), Memory: silo.NewMemory()}})
+	}
 	for i := range silos {
-		c.silos = append(c.silos, &member{config: silo.Config{
-			Grains: kinds, Advertise: addrs[i], Join: strings.Join(addrs, ","), Labels: labels[i],
-			Network: c.network, Memory: silo.NewMemory(), Logger: c.logger,
-			Incoming: config.Incoming, Outgoing: config.Outgoing,
-			MaxMessage: config.MaxMessage, Queue: config.Queue, Calls: config.Calls, CallBytes: config.CallBytes,
-			IdleAfter: config.IdleAfter, ReaderPause: config.ReaderPause, Authorize: config.Authorize, Streams: config.Streams,
-			AuthorizeRead: config.AuthorizeRead, AuthorizeEvents: config.AuthorizeEvents, AuthorizeRanges: config.AuthorizeRanges,
-			Rules: config.Rules, Friends: config.Friends,
-			States: config.States, Services: config.Services,
-			Ledgers: config.Ledgers, LedgerReplicas: config.LedgerReplicas, Forget: config.Forget,
-			Quota: config.Quota, QuotaOf: config.QuotaOf,
-		}})
+		c.configure(i, config)
 	}
 	t.Cleanup(c.stop)
-	c.each(func(m *member) { c.start(m) })
+	c.startTogether(c.silos)
 	ctx, cancel := context.WithTimeout(t.Context(), timeout)
 	defer cancel()
 	client, err := c.network.Connect(ctx, cluster.Config{Silos: strings.Join(addrs, ","), Grains: kinds, Logger: c.logger, Outgoing: config.Outgoing, MaxMessage: config.MaxMessage})
@@ -145,14 +134,38 @@ func StartWith(t testing.TB, config Config) *Cluster {
 	return c
 }
 
-// each calls f for all silos at once: a cluster is founded by all together.
-func (c *Cluster) each(f func(*member)) {
+// configure sets what the i-th silo starts with. It keeps its address and its data.
+func (c *Cluster) configure(i int, config Config) {
+	c.t.Helper()
+	require.LessOrEqual(c.t, len(config.Labels), len(c.silos), "Labels are for more silos than there are")
+	m := c.silos[i]
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	m.config = silo.Config{
+		Grains: config.Grains, Advertise: m.config.Advertise, Join: m.config.Join,
+		Network: c.network, Memory: m.config.Memory, Logger: c.logger,
+		Incoming: config.Incoming, Outgoing: config.Outgoing,
+		MaxMessage: config.MaxMessage, Queue: config.Queue, Calls: config.Calls, CallBytes: config.CallBytes,
+		IdleAfter: config.IdleAfter, ReaderPause: config.ReaderPause, Authorize: config.Authorize, Streams: config.Streams,
+		AuthorizeRead: config.AuthorizeRead, AuthorizeEvents: config.AuthorizeEvents, AuthorizeRanges: config.AuthorizeRanges,
+		Rules: config.Rules, Friends: config.Friends,
+		States: config.States, Services: config.Services,
+		Ledgers: config.Ledgers, LedgerReplicas: config.LedgerReplicas, Forget: config.Forget,
+		Quota: config.Quota, QuotaOf: config.QuotaOf,
+	}
+	if i < len(config.Labels) {
+		m.config.Labels = config.Labels[i]
+	}
+}
+
+// startTogether starts silos at once, because none serves without a majority.
+func (c *Cluster) startTogether(silos []*member) {
 	var wg sync.WaitGroup
-	for _, m := range c.silos {
-		wg.Go(func() { f(m) })
+	for _, m := range silos {
+		wg.Go(func() { c.start(m) })
 	}
 	wg.Wait()
-	for _, m := range c.silos {
+	for _, m := range silos {
 		require.NotNil(c.t, m.silo, "a silo did not start")
 	}
 }

@@ -2,6 +2,7 @@ package graintest
 
 import (
 	"context"
+	"slices"
 
 	"github.com/stretchr/testify/require"
 
@@ -13,14 +14,36 @@ import (
 // [Cluster.Silo].
 func (c *Cluster) Upgrade(i int, kinds []grains.Kind) {
 	c.t.Helper()
+	c.stopIfUp(i)
+	c.silos[i].config.Grains = kinds
+	c.Restart(i)
+	c.Settle()
+}
+
+// UpgradeWith is [Cluster.Upgrade] for a build with other rules or settings. It stops all the named silos before it starts
+// one, so name all for a build that cannot run beside the old one. The config replaces theirs as a whole. Its Silos, Lag and Seed
+// are ignored.
+func (c *Cluster) UpgradeWith(config Config, silos ...int) {
+	c.t.Helper()
+	require.NotEmpty(c.t, silos, "name the silos to upgrade")
+	var stopped []*member
+	for _, i := range slices.Compact(slices.Sorted(slices.Values(silos))) {
+		c.stopIfUp(i)
+		c.configure(i, config)
+		stopped = append(stopped, c.silos[i])
+	}
+	c.network.Wake()
+	c.startTogether(stopped)
+	c.Settle()
+}
+
+func (c *Cluster) stopIfUp(i int) {
+	c.t.Helper()
 	if c.Silo(i) != nil {
 		ctx, cancel := context.WithTimeout(c.t.Context(), timeout)
 		defer cancel()
 		require.NoError(c.t, c.Stop(ctx, i), "stopping silo %d", i)
 	}
-	c.silos[i].config.Grains = kinds
-	c.Restart(i)
-	c.Settle()
 }
 
 // Upgrade closes the device, and opens its store with another build. It replaces d.Node, as Restart does.
