@@ -86,8 +86,8 @@ var workerTypes = strings.Fields("Set RWSet GSet Map Counter GCounter BoundedCou
 type application struct {
 	Packages []string // import paths
 	Types    []string // of their variables
-	Friends bool
-	home     string   // a directory of the main module
+	Friends  bool
+	home     string // a directory of the main module
 }
 
 func findApplication(ctx context.Context, patterns, tags []string) (*application, error) {

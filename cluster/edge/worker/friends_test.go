@@ -76,10 +76,10 @@ func TestEditorsOfFriends(t *testing.T) {
 		shows(cy, "red wines")
 
 		for request, code := range map[string]string{
-			pen{ann.Shared.Seed, "7"}.insertion("x", "0.0"):            "BadRequest",
-			`{"op":"met","key":"of the last worker"}`:                  "BadInvitation",
-			`{"op":"share","body":[{"name":"offline:keys:titles"}]}`:   "Denied",
-			`{"op":"share","body":[{"name":"offline:keys:nothing"}]}`:  "NotShared",
+			pen{ann.Shared.Seed, "7"}.insertion("x", "0.0"):           "BadRequest",
+			`{"op":"met","key":"of the last worker"}`:                 "BadInvitation",
+			`{"op":"share","body":[{"name":"offline:keys:titles"}]}`:  "Denied",
+			`{"op":"share","body":[{"name":"offline:keys:nothing"}]}`: "NotShared",
 		} {
 			_, err := ann.serve(t.Context(), []byte(request), nil)
 			require.Contains(t, string(explain(err)), `"name":"`+code+`"`, request)

@@ -43,7 +43,7 @@ func (p *program) open(args []js.Value) {
 		Dir: settings.Get("store").String(), Sync: settings.Get("sync").String(), Logger: console{},
 		Keep: time.Duration(min(settings.Get("keep").Float()*1e6, 1<<62)), MaxPending: settings.Get("maxPending").Int(),
 		WebRTC: p.config.Friends != nil && js.Global().Get("RTCPeerConnection").Truthy(), // the script's stand-in
-		Token: func(ctx context.Context) (string, error) { return askToken(ctx, token) },
+		Token:  func(ctx context.Context) (string, error) { return askToken(ctx, token) },
 	}
 	go answer(done, func() ([]byte, error) {
 		s, err := open(context.Background(), p.config, node, settings.Get("user").String())

@@ -102,7 +102,7 @@ func TestErrorsHaveCodes(t *testing.T) {
 		`{"op":"follow","name":"offline:nothing"}`:                             "NotFound",
 		`{"op":"overtake","name":"favorites","key":"bob"}`:                     "Offline",
 		`{"op":"startOver"}`:                                                   "Offline",
-		`{"op":"invite"}`: "Unsupported",
+		`{"op":"invite"}`:                                                      "Unsupported",
 		`{"op":"of a later build"}`:                                            "Unsupported",
 		`{"op":"write","id":1,"body":[{"name":"favorites","body":{"ad":[]}}]}`: "BadRequest",
 	} {

@@ -181,8 +181,17 @@ export function testTogether([first, second, third]: [Silo, Silo, Silo]): void {
     ada.awareness.setLocalStateField("name", "still Ada");
     await shows(clientID, { name: "still Ada" });
     const late = provide(connect(t, first, "cy"), "e");
-    const named = (provider: YjsProvider) => [...provider.awareness.getStates().keys()].flatMap((id) => provider.principalOf(id) ?? []).sort();
-    await eventually(() => assert.deepEqual([named(bob), named(late)], [["ada", "cy", "eve"], ["ada", "bob", "eve", "eve"]]));
+    const named = (provider: YjsProvider) =>
+      [...provider.awareness.getStates().keys()].flatMap((id) => provider.principalOf(id) ?? []).sort();
+    await eventually(() =>
+      assert.deepEqual(
+        [named(bob), named(late)],
+        [
+          ["ada", "cy", "eve"],
+          ["ada", "bob", "eve", "eve"],
+        ],
+      ),
+    );
     assert.deepEqual([bob.principalOf(clientID), bob.awareness.getLocalState(), late.principalOf(clientID)], ["ada", {}, undefined]);
     ada.doc.destroy();
     await shows(clientID); // Eve still claims it.

@@ -1,5 +1,5 @@
 import { ownPrefix } from "../offline/messages.js";
-import type { Tab } from "../offline/tab.js";
+import { Tab } from "../offline/tab.js";
 import type { OfflineStore } from "../offline/types.js";
 import type { Source } from "../store.js";
 import type { LiveRef } from "../variables.js";
@@ -24,25 +24,31 @@ export const Friends: LiveRef<readonly string[]> = {
 
 /** Holds variables and ranges of keys, and exchanges them with friends until `unshare`. The first time, this requires a silo. */
 export async function share(store: OfflineStore, ...refs: Source[]): Promise<void> {
-  await (store as Tab).request({ op: "share", targets: refs.map(({ target }) => target) });
+  await tabOf(store).request({ op: "share", targets: refs.map(({ target }) => target) });
 }
 
 /** Stops exchanging variables and ranges with friends. They stay held. */
 export async function unshare(store: OfflineStore, ...refs: Source[]): Promise<void> {
-  await (store as Tab).request({ op: "unshare", targets: refs.map(({ target }) => target) });
+  await tabOf(store).request({ op: "unshare", targets: refs.map(({ target }) => target) });
 }
 
 /** Makes an invitation for one other browser. It lasts for ten minutes, needs no silo, and gives no rights. */
 export function invite(store: OfflineStore): Promise<Meeting> {
-  return meet(store as Tab, "invite", "");
+  return meet(store, "invite", "");
 }
 
 /** Takes another browser's invitation, or the reply to one of this browser. The text may be among other words. */
 export function accept(store: OfflineStore, text: string): Promise<Meeting> {
-  return meet(store as Tab, "accept", text);
+  return meet(store, "accept", text);
 }
 
-async function meet(tab: Tab, op: "invite" | "accept", pasted: string): Promise<Meeting> {
+function tabOf(store: OfflineStore): Tab {
+  if (store instanceof Tab) return store;
+  throw new TypeError("Friends require the offline node. Give createClient the option offline, and pass client.offline");
+}
+
+async function meet(store: OfflineStore, op: "invite" | "accept", pasted: string): Promise<Meeting> {
+  const tab = tabOf(store);
   const { key, text } = (await tab.request({ op, key: pasted })) as { key: string; text: string };
   const connected = tab.request({ op: "met", key }) as Promise<string>;
   connected.catch(() => undefined);

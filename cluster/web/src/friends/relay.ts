@@ -31,7 +31,8 @@ export const relay: Relay = (port, iceServers, life) => {
   async function call({ id, method, argument }: Order & { type: "call" }): Promise<void> {
     try {
       if (!connection) throw refusal;
-      await connection[method](argument as never);
+      const methods: Record<typeof method, (argument: never) => Promise<void>> = connection;
+      await methods[method](argument as never);
       tell({ type: "return", id, sdp: connection.localDescription?.sdp });
     } catch (error) {
       tell({ type: "return", id, error: String(error) });

@@ -65,11 +65,16 @@ export interface Settings {
   opened: number;
 }
 
-export type ToWorker = { type: "start"; settings: Settings; hasRelay: boolean } | { type: "token"; id: number; token: string; failure: string };
+export type ToWorker =
+  { type: "start"; settings: Settings; hasRelay: boolean } | { type: "token"; id: number; token: string; failure: string };
 
 export type Stage = "download" | "open" | "run";
 
-export type FromWorker = { type: "loaded" } | { type: "connect"; port: MessagePort } | { type: "token"; id: number } | { type: "failed"; stage: Stage; problem: Problem };
+export type FromWorker =
+  | { type: "loaded" }
+  | { type: "connect"; port: MessagePort }
+  | { type: "token"; id: number }
+  | { type: "failed"; stage: Stage; problem: Problem };
 
 /** Begins the names of what only the node has, such as its refusals. */
 export const ownPrefix = "offline:";

@@ -381,7 +381,15 @@ export class Tab implements OfflineStore {
     const { offline, storage, waits, pending = 0, refused = 0 } = this.#node ?? {};
     const error = this.#failure ?? (offline && this.#state() === "offline" ? fromProblem(offline) : undefined);
     const { unsaved } = this.#writes;
-    this.status = { state: this.#state(), error, storageError: storage && fromProblem(storage), waits: waits || undefined, unsaved, pending, refused };
+    this.status = {
+      state: this.#state(),
+      error,
+      storageError: storage && fromProblem(storage),
+      waits: waits || undefined,
+      unsaved,
+      pending,
+      refused,
+    };
     for (const listener of this.#listeners) notify(() => listener(this.status));
   }
 }

@@ -110,7 +110,8 @@ onunhandledrejection = ({ reason }) => fail(reason);
 
 onmessage = ({ data }: MessageEvent<ToWorker>) => {
   if (data.type === "start") {
-    if (data.hasRelay) Object.assign(globalThis, { RTCPeerConnection: StandIn.bind(null, (port) => tell({ type: "connect", port }, port)) });
+    if (data.hasRelay)
+      Object.assign(globalThis, { RTCPeerConnection: StandIn.bind(null, (port) => tell({ type: "connect", port }, port)) });
     stand(data.settings).catch(fail);
   } else {
     tokens.get(data.id)?.(data.token, data.failure);
