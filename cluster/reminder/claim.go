@@ -45,8 +45,8 @@ func (p *progress) add(c claim) {
 	}
 }
 
-// committing is the time that a progress allows a reminder from its Set to its commit. One that takes longer is among the
-// drafts or the newcomers of its slot.
+// committing is the time that a progress allows a reminder from its Set to its commit. One that takes longer is unconfirmed,
+// or among the newcomers of its slot.
 const committing = 10 * time.Second
 
 // knows says whether a silo knows a reminder, if it has heard of all commits up to a time.
@@ -55,6 +55,9 @@ func knows(heard time.Time, e *entry) bool { return heard.Sub(e.Set) > committin
 // covered returns up to when the ticks of a reminder were delivered, unless the progress names it.
 func (p *progress) covered(e *entry) time.Time {
 	after := e.Set
+	if e.unconfirmed {
+		return after
+	}
 	if knows(p.general(0).heard, e) {
 		after = later(after, p.upTo)
 	}

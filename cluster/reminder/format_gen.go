@@ -59,37 +59,6 @@ func takeClaim(b []byte, v *claim) (err error) {
 	return err
 }
 
-func putDraft(b []byte, v *draft) []byte {
-	b = wire.AppendUint(b, 1, uint64(v.id))
-	b = wire.AppendTime(b, 2, v.set)
-	return b
-}
-
-func takeDraft(b []byte, v *draft) (err error) {
-	var f wire.Field
-	for off := 0; off < len(b) && err == nil; {
-		off, err = f.Read(b, off)
-		if err != nil {
-			return err
-		}
-		switch f.Number {
-		case 1:
-			raw, bad := f.Uint()
-			if bad != nil {
-				return bad
-			}
-			v.id = uint64(raw)
-		case 2:
-			raw, bad := f.Time()
-			if bad != nil {
-				return bad
-			}
-			v.set = time.Time(raw)
-		}
-	}
-	return err
-}
-
 func putProgressRecord(b []byte, v *progressRecord) []byte {
 	b = wire.AppendTime(b, 1, v.upTo)
 	for i := range v.exceptions {
@@ -100,10 +69,6 @@ func putProgressRecord(b []byte, v *progressRecord) []byte {
 	for i := range v.claims {
 		b = append(b, 0x22, 0)
 		b = wire.Sealed(putClaim(b, &v.claims[i]), len(b))
-	}
-	for i := range v.drafts {
-		b = append(b, 0x2a, 0)
-		b = wire.Sealed(putDraft(b, &v.drafts[i]), len(b))
 	}
 	return b
 }
@@ -144,14 +109,6 @@ func takeProgressRecord(b []byte, v *progressRecord) (err error) {
 			var x claim
 			err = takeClaim(raw, &x)
 			v.claims = append(v.claims, x)
-		case 5:
-			raw, bad := f.Bytes()
-			if bad != nil {
-				return bad
-			}
-			var x draft
-			err = takeDraft(raw, &x)
-			v.drafts = append(v.drafts, x)
 		}
 	}
 	return err

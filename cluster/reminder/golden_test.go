@@ -15,5 +15,4 @@ func TestGoldenBytes(t *testing.T) {
 	decodetest.Golden(t, "ProgressRecord/claims", func(heard time.Time, c claim) []byte {
 		return progress{heard: heard, claims: []claim{c}}.append(nil)
 	}, decodeProgress)
-	decodetest.Golden(t, "ProgressRecord/drafts", func(d draft) []byte { return progress{drafts: []draft{d}}.append(nil) }, decodeProgress)
 }

@@ -22,7 +22,7 @@ const awake = "awake"
 const (
 	tickList  = "t" // single ticks, by the second in which they are due
 	callList  = "c" // durable calls, likewise. A space and the receiver's kind follow, which is empty for the grain itself
-	roundList = "r" // reminders that recur: see orderOf. The brief has the schedule
+	roundList = "r" // reminders that recur: see orderOf. The brief has the schedule, and whether it is unconfirmed
 )
 
 // Marks returns the places of a grain's encoded reminders in the ledger's lists.
@@ -67,8 +67,8 @@ func callsOf(brief string) int {
 	return max(n, 1)
 }
 
-// skim decodes what a draft or the mark of a durable call needs. Each replica does that for up to 1,024 calls in each write, so it
-// allocates nothing if the receiver has the kind of likely.
+// skim decodes what the mark of a durable call needs. Each replica does that for up to 1,024 calls in each write, so it allocates
+// nothing if the receiver has the kind of likely.
 func skim(one []byte, likely wire.ID) (r wire.Reminder, err error) {
 	var f wire.Field
 	for off := 0; off < len(one) && err == nil; {
@@ -80,8 +80,6 @@ func skim(one []byte, likely wire.ID) (r wire.Reminder, err error) {
 			r.Method = uint32(n)
 		case 3:
 			r.Set, err = f.Time()
-		case 4:
-			r.ID = n
 		case 7:
 			r.Schedule.At, err = f.Time()
 		case 11:
@@ -112,7 +110,7 @@ func markOf(r wire.Reminder) commit.Mark {
 	if at, single := p.(once); single {
 		return commit.Mark{List: tickList + method, Order: at.second()}
 	}
-	brief := wire.ReminderCodec.Append(nil, wire.Reminders{{Set: r.Set, Schedule: wire.Schedule{Cron: when.Cron, Period: when.Period}}})
+	brief := wire.ReminderCodec.Append(nil, wire.Reminders{{Set: r.Set, Args: r.Args, Schedule: wire.Schedule{Cron: when.Cron, Period: when.Period}}})
 	return commit.Mark{List: roundList + method, Order: orderOf(p, when.Cron), Brief: string(brief)}
 }
 

@@ -10,8 +10,8 @@ import (
 )
 
 // newcomers are the recurring reminders of a slot that its earlier holders may not have known. A block may commit any time after
-// it has set one, so the ledger cannot tell one that has just come from one that has ticked and left memory. The holder keeps
-// two numbers for each of the latter. Service.mu guards it.
+// it has set one, and marks none as unconfirmed during an upgrade. Then the ledger cannot tell one that has just come from one
+// that has ticked and left memory. The holder keeps two numbers for each of the latter. Service.mu guards it.
 type newcomers struct {
 	since   time.Time        // the earlier holders had heard of all commits before it
 	ticked  map[uint64]int64 // when they were set, by hashOf. A collision repeats a tick

@@ -30,7 +30,7 @@ func (s *Service) notes() (notes []note) {
 		if o.claiming && len(o.claimed(now).claims) == 0 { // they have the key of some grain
 			o.dirty = true
 		}
-		if o.tendDrafts(now); !o.dirty || o.frozen != nil {
+		if !o.dirty || o.frozen != nil {
 			continue
 		}
 		p := o.undelivered(now)

@@ -14,7 +14,6 @@ type progress struct {
 	upTo   time.Time
 	heard  time.Time // its writer knew all reminders that were committed by then
 	claims []claim
-	drafts []draft
 	after  map[name]time.Time // up to where ticks of these were delivered
 	tries  map[name]tries     // of their next tick; nil for none
 }
@@ -51,7 +50,6 @@ type progressRecord struct {
 	exceptions []exception `pb:"2"`
 	heard      time.Time   `pb:"3"`
 	claims     []claim     `pb:"4"`
-	drafts     []draft     `pb:"5"`
 }
 
 type exception struct {
@@ -61,7 +59,7 @@ type exception struct {
 }
 
 func (p progress) append(b []byte) []byte {
-	r := progressRecord{p.upTo, make([]exception, 0, len(p.after)), p.heard, p.claims, p.drafts}
+	r := progressRecord{p.upTo, make([]exception, 0, len(p.after)), p.heard, p.claims}
 	for n, after := range p.after {
 		r.exceptions = append(r.exceptions, exception{n, after, p.tries[n]})
 	}
@@ -71,7 +69,7 @@ func (p progress) append(b []byte) []byte {
 func decodeProgress(b []byte) (progress, error) {
 	var r progressRecord
 	err := takeProgressRecord(b, &r)
-	p := progress{upTo: r.upTo, heard: r.heard, claims: r.claims, drafts: r.drafts, after: map[name]time.Time{}}
+	p := progress{upTo: r.upTo, heard: r.heard, claims: r.claims, after: map[name]time.Time{}}
 	for _, e := range r.exceptions {
 		p.after[e.name] = e.after
 		p.tried(e.name, e.tries)

@@ -133,8 +133,8 @@ func (r *round) look(listed commit.Listed) (due, jump int64) {
 	return secondAfter(p, justBefore(r.done)), listed.Order
 }
 
-// planOf returns the plan of a mark, and when its reminder was set.
-func (r *round) planOf(listed commit.Listed) (_ plan, set time.Time) {
+// planOf returns the plan of a mark, and what its brief has of the reminder.
+func (r *round) planOf(listed commit.Listed) (plan, wire.Reminder) {
 	all, _ := wire.ReminderCodec.Decode([]byte(listed.Brief)) // markOf has made it
 	when, set := all[0].Schedule, all[0].Set
 	if _, shared := r.plan.(fields); !shared || when.Cron != r.crontab {
@@ -143,7 +143,7 @@ func (r *round) planOf(listed commit.Listed) (_ plan, set time.Time) {
 			r.plan = unread{}
 		}
 	}
-	return r.plan, set
+	return r.plan, all[0]
 }
 
 // lacks says whether this silo has to fetch a reminder that may tick in the round.
@@ -156,12 +156,13 @@ func (s *Service) lacks(c *cursor, id wire.ID, listed commit.Listed) bool {
 	if r.done != 0 {
 		return true
 	}
-	p, set := r.planOf(listed)
+	p, brief := r.planOf(listed)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	e := entry{Reminder: wire.Reminder{Method: r.method, Set: set}, grain: id, mark: commit.Mark{Order: listed.Order}}
-	after := set
-	if o := s.slotOf(id, grant); !o.newcomers.isNew(&e) && !o.mayBeDraft(set) {
+	e := entry{Reminder: wire.Reminder{Method: r.method, Set: brief.Set}, grain: id, mark: commit.Mark{Order: listed.Order}}
+	e.unconfirmed = isUnconfirmed(brief)
+	after := e.Set
+	if o := s.slotOf(id, grant); !o.newcomers.isNew(&e) {
 		after = o.covered(&e)
 	}
 	return secondAfter(p, after) < r.until
@@ -204,6 +205,9 @@ func secondAfter(p plan, t time.Time) int64 {
 func (s *Service) rest(e *entry) {
 	if e.after.After(e.Set) && !knows(e.slot.current, e) {
 		s.youngest = later(s.youngest, e.Set)
+	}
+	if e.after.After(e.Set) && e.unconfirmed {
+		s.toConfirm[e] = struct{}{}
 	}
 	if e.list != nil && time.Until(e.due) > ahead*time.Second {
 		s.resting[e] = struct{}{}

@@ -215,36 +215,29 @@ func TestTheYoungestCallsArePostponed(t *testing.T) {
 	require.Equal(t, 20, q.Len())
 }
 
-func TestADraftOutlivesTheHoldersOfItsSlot(t *testing.T) {
+func TestALateCommitLosesNoTickHoweverOftenItsSlotMoves(t *testing.T) {
 	t.Parallel()
 	for moves := range 3 {
 		synctest.Test(t, func(t *testing.T) {
 			when, ignore := wire.Schedule{Period: time.Hour}, func(*entry, wire.Tick) {}
 			s, late := unstarted(1, when), wire.NewID("Till", "late")
-			record := func(id uint64) []byte {
-				return wire.ReminderCodec.Append(nil, wire.Reminders{{Method: 1, ID: id, Set: time.Now(), Schedule: when}})
-			}
-			drafted, never := record(3), func(uint64) bool { return false }
-			require.Nil(t, s.Drafted(late, 0, drafted, func(uint64) bool { return true }))
-			s.Drafted(late, 0, drafted, never)
-			decideOther := s.Drafted(wire.NewID("Till", "aborted"), 0, record(5), never)
-			s.learn()
-			require.Empty(t, s.notes(), "a quick block costs no note")
-			time.Sleep(time.Second)
-			require.Len(t, s.notes(), 1)
-			decideOther(false)
+			record := wire.ReminderCodec.Append(nil, wire.Reminders{{Method: 1, ID: 3, Set: time.Now(), Schedule: when, Args: []byte{1}}})
 			time.Sleep(150 * time.Minute)
 			require.Equal(t, 1, s.deliverSome(9, ignore))
 			for range moves {
 				s = s.successor()
 				require.Zero(t, s.deliverSome(9, ignore))
 			}
-			create(s.Ledger, remindersOf(late), drafted)
+			create(s.Ledger, remindersOf(late), record)
 			s = s.successor()
+			require.Zero(t, s.deliverSome(0, nil))
+			require.Empty(t, s.toConfirm, "it has not ticked")
 			require.Equal(t, 1, s.deliverSome(9, func(_ *entry, tick wire.Tick) { require.EqualValues(t, 1, tick.Missed) }))
-			s = s.successor()
-			require.Zero(t, s.deliverSome(9, ignore))
-			require.Empty(t, s.slots[place{kind: "Till"}].open)
+			for range 2 {
+				s = s.successor()
+				require.Zero(t, s.deliverSome(9, ignore))
+				require.Len(t, s.toConfirm, 1, "the next holder takes that over")
+			}
 		})
 	}
 }

@@ -67,7 +67,7 @@ type Service struct {
 	calling  sync.WaitGroup
 	flushing atomic.Bool
 
-	listening, postponing atomic.Bool
+	listening, postponing, confirming atomic.Bool
 
 	news      news
 	view      uint64 // in which the loop last began to read all lists
@@ -85,7 +85,8 @@ type Service struct {
 	partial     []*slot // those that complete has not seen
 	held        map[wire.ID][]*entry
 	resting     map[*entry]struct{} // see evict
-	youngest    time.Time           // see listen
+	toConfirm   map[*entry]struct{}
+	youngest    time.Time // see listen
 	queues      map[called]*queue
 	ticks       map[ticked]int // that are under way
 	unreadable  map[wire.ID]error
@@ -99,10 +100,9 @@ type news struct {
 	heard   atomic.Pointer[time.Time] // all commits before it were told
 
 	mu       sync.Mutex
-	grains   map[wire.ID]struct{}  // whose reminders have changed
-	drafts   map[uint64]*openDraft // that no slot has yet
-	all      bool                  // other grains may be served here, or restored is set
-	restored bool                  // the reminders of any grain may have changed
+	grains   map[wire.ID]struct{} // whose reminders have changed
+	all      bool                 // other grains may be served here, or restored is set
+	restored bool                 // the reminders of any grain may have changed
 }
 
 // take returns what has changed since the last time.
@@ -154,6 +154,7 @@ type entry struct {
 	list        *cursor     // nil if it never sleeps
 	fetched     bool        // its list counts it until its first call
 	partly      bool        // other calls of its grain and list wait in the ledger for room
+	unconfirmed bool        // as the source has last said
 	unactivated int         // of the failed calls, those whose grain has failed to activate
 }
 
@@ -169,10 +170,10 @@ func (e *entry) to() wire.ID {
 
 func newService(c Config) *Service {
 	return &Service{
-		Config: c, source: replica{c.Ledger},
-		news:   news{changed: make(chan struct{}, 1), grains: map[wire.ID]struct{}{}, drafts: map[uint64]*openDraft{}, all: true},
+		Config: c, source: replica{c.Ledger}, news: news{changed: make(chan struct{}, 1), grains: map[wire.ID]struct{}{}, all: true},
 		queues: map[called]*queue{}, unreadable: map[wire.ID]error{}, slots: map[place]*slot{}, held: map[wire.ID][]*entry{},
 		ticks: map[ticked]int{}, resting: map[*entry]struct{}{}, horizon: horizon{cursors: map[[2]string]*cursor{}},
+		toConfirm: map[*entry]struct{}{},
 	}
 }
 
@@ -243,6 +244,7 @@ func (s *Service) run() {
 				s.evict()
 			}
 			s.listen()
+			s.confirm()
 			s.postpone()
 			s.takeCensus()
 			if s.flushing.CompareAndSwap(false, true) { // ticks do not wait for the ledger
@@ -271,7 +273,6 @@ func (s *Service) learn() {
 		s.addStale(news, restored)
 		s.rewind()
 	}
-	s.takeDrafts()
 	s.refreshAll(news)
 	if all {
 		s.fetch(false)
@@ -389,6 +390,7 @@ func (s *Service) refresh(id wire.ID, by *cursor) {
 		if e.slot.token == grant.Token && fresh[e.ID] && !e.isStranded() { // the slot was held all the time
 			kept = append(kept, e)
 			delete(fresh, e.ID)
+			s.learnConfirmed(e, set)
 			continue
 		}
 		if !ok || e.slot.token != grant.Token {
@@ -404,7 +406,7 @@ func (s *Service) refresh(id wire.ID, by *cursor) {
 		if !fresh[r.ID] {
 			continue
 		}
-		e := &entry{Reminder: r, grain: id, slot: s.slotOf(id, grant), mark: markOf(r), place: -1}
+		e := &entry{Reminder: r, grain: id, slot: s.slotOf(id, grant), mark: markOf(r), place: -1, unconfirmed: isUnconfirmed(r)}
 		if e.mark.Brief = ""; err == nil && s.maySleep(id.Kind(), e.mark.List) {
 			e.list = s.cursorOf(id.Kind(), e.mark.List)
 		}
@@ -436,9 +438,7 @@ func (s *Service) adopt(e *entry) *entry {
 	e.plan, e.queue, e.tries = s.storedPlan(e), s.queueOf(e), s.triesOf(e)
 	e.slot.entries[e] = struct{}{}
 	before := e.slot.tries[e.name()]
-	s.news.dropDraft(e.ID)
-	drafted := e.slot.endDrafts(func(d *openDraft) bool { return d.id == e.ID })
-	if e.after, e.try = e.Set, before.count; !drafted && !e.slot.newcomers.isNew(e) {
+	if e.after, e.try = e.Set, before.count; !e.slot.newcomers.isNew(e) {
 		claimed := e.slot.claimed(time.Now())
 		e.after = later(e.slot.covered(e), claimed.covered(e))
 	}
@@ -477,6 +477,7 @@ func (s *Service) adopt(e *entry) *entry {
 func (s *Service) drop(e *entry) {
 	delete(e.slot.entries, e)
 	delete(s.resting, e)
+	delete(s.toConfirm, e)
 	e.slot.newcomers.remember(e)
 	e.unfetch()
 	e.slot.dirty = e.slot.dirty || e.named
@@ -506,7 +507,7 @@ func (s *Service) slotOf(id wire.ID, g view.Grant) *slot {
 	s.partial = append(s.partial, o)
 	if before != nil && before.token == g.Token { // it was not given away after all
 		o.progress, o.version, o.current, o.dirty = *before.frozen, before.version, before.current, true
-		o.newcomers, o.open = before.newcomers, before.open
+		o.newcomers = before.newcomers
 		s.slots[at] = o
 		return o
 	}
@@ -521,9 +522,6 @@ func (s *Service) slotOf(id wire.ID, g view.Grant) *slot {
 		o.current = later(o.current, c.heard)
 	}
 	o.newcomers = &newcomers{since: o.current}
-	for _, d := range o.drafts {
-		o.open = append(o.open, &openDraft{draft: d, noted: true})
-	}
 	s.slots[at] = o
 	return o
 }

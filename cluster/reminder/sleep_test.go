@@ -213,3 +213,41 @@ func TestABlockThatOutlivesTheSiloOfItsReminderLosesNoTick(t *testing.T) {
 		})
 	}
 }
+
+func TestABlockThatOutlivesTwoHoldersOfItsReminderLosesNoTick(t *testing.T) {
+	for _, ledgers := range []int{0, 2} {
+		synctest.Test(t, func(t *testing.T) {
+			var due atomic.Int64
+			kinds, run := job(&due)
+			c := graintest.StartWith(t, graintest.Config{Silos: 3, Ledgers: ledgers, Grains: kinds})
+			late, neighbour, began := wire.NewID("Job", "late"), 0, time.Now()
+			for view.Slot(wire.NewID("Job", fmt.Sprint(neighbour))) != view.Slot(late) {
+				neighbour++
+			}
+			set := func(ctx context.Context, key string) error {
+				return wire.SetReminder(ctx, wire.NewRef(c, "Job", key), run, grains.Each(40*time.Second))
+			}
+			until := func(at time.Duration) { time.Sleep(time.Until(began.Add(at))) }
+			holder := func() int {
+				owner, _ := c.View().Owner(late)
+				return slices.IndexFunc([]int{0, 1, 2}, func(i int) bool { return c.Silo(i).Addr() == owner.Addr })
+			}
+			ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
+			defer cancel()
+			require.NoError(t, set(ctx, fmt.Sprint(neighbour))) // its ticks move the slot's progress
+			require.NoError(t, txn.Atomic(ctx, c, func(ctx context.Context) error {
+				require.Zero(t, due.Load(), "the block runs once")
+				first, err := holder(), set(ctx, late.Key())
+				c.Kill(first) // it has told nobody of the reminder
+				until(45 * time.Second)
+				c.Restart(first)
+				until(85 * time.Second)
+				c.Kill(holder())
+				until(100 * time.Second)
+				return err
+			}))
+			until(130 * time.Second)
+			require.EqualValues(t, 6, due.Load())
+		})
+	}
+}

@@ -26,7 +26,6 @@ type slot struct {
 	partial  bool // the reminders that its progress names, and those that never sleep, may still be unread
 
 	newcomers *newcomers
-	open      []*openDraft // oldest first
 
 	// These change only while the silo serves the slot.
 	reach    []claim   // of the rounds of its kind; nil while it is partial
@@ -42,11 +41,6 @@ func (o *slot) undelivered(now time.Time) progress {
 	p := o.claimed(now)
 	p.after, p.tries = map[name]time.Time{}, maps.Clone(o.tries)
 	maps.Copy(p.after, o.after)
-	for _, d := range o.open {
-		if !d.isOver() {
-			p.drafts, d.noted = append(p.drafts, d.draft), true
-		}
-	}
 	for e := range o.entries {
 		_, single := e.plan.(once)
 		if single && (e.try == 0 || len(p.tries) >= mostTried) { // it is there until it was delivered

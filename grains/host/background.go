@@ -11,7 +11,6 @@ import (
 
 	"github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/grains/wire"
-	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
 // Here are the tries of ticks, durable calls and events: see wire.InBackground. They may take hours, so they have room of
@@ -23,9 +22,6 @@ type Work interface {
 	Kept(ctx context.Context, b wire.Background) (bool, error)
 	// Finished says whether a reminder of a grain needs no more delivery.
 	Finished(grain wire.ID, id uint64) bool
-	// Drafted takes the encoded reminders that a block is about to write. had says which of them were there before. The result,
-	// unless it is nil, takes the block's outcome if that gets known.
-	Drafted(grain wire.ID, token uint64, record []byte, had func(id uint64) bool) (decided func(committed bool))
 }
 
 const (
@@ -199,16 +195,4 @@ func (h *Host) IsActive(id wire.ID) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.find(hash, id) != nil
-}
-
-// draftedReminders tells the background work of an attempt's draft of the grain's reminders.
-func (a *activation) draftedReminders(by commit.Attempt, c *cell, record []byte) {
-	decided := a.host.Work.Drafted(a.id(), a.grant().Token, record, func(id uint64) bool {
-		a.wake()
-		defer a.rest()
-		return wire.Reminds(c.Cell, id)
-	})
-	if decided != nil {
-		a.host.presence.onDecision(by, decided)
-	}
 }

@@ -46,8 +46,7 @@ type attempt struct {
 	heard       time.Time // when it, or its coordinator, gave the last sign of life
 	missed      int       // so many questions since then were not answered
 
-	lockless *lockless              // nil unless it has read without a lock
-	decided  []func(committed bool) // see onDecision
+	lockless *lockless // nil unless it has read without a lock
 }
 
 // visit is what one attempt did at one activation.
@@ -212,16 +211,6 @@ func (p *presence) operated(a commit.Attempt, at *activation, o commit.Operation
 	})
 }
 
-// onDecision has f called with p.mu held when an attempt has committed or aborted. It is not called for one that is lost, which
-// may still commit.
-func (p *presence) onDecision(a commit.Attempt, f func(committed bool)) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if t := p.attempts[a]; t != nil {
-		t.decided = append(t.decided, f)
-	}
-}
-
 // record returns what the attempt did at the activation so far, for its block.
 func (p *presence) record(a commit.Attempt, at *activation) (commit.Record, bool) {
 	p.mu.Lock()
@@ -273,9 +262,6 @@ func (h *Host) Tell(n link.Notice) {
 		delete(p.attempts, n.Attempt)
 		p.forget(t, func(commit.Loaded) bool { return true })
 		over = true
-		for i := 0; i < len(t.decided) && n.Kind != link.NoticeLost; i++ {
-			t.decided[i](n.Kind == link.NoticeCommitted)
-		}
 	default:
 		t.heard, t.missed = time.Now(), 0
 		applies = n.Kind == link.NoticeSubmitted && !t.submitted

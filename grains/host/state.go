@@ -181,9 +181,6 @@ func (a *activation) drafted() bool {
 // write returns the draft of a cell as it travels: as a patch, if that is much smaller.
 func (a *activation) write(c *cell, in *link.Branch) commit.Write {
 	w := commit.Write{Key: c.key, Value: c.AppendDraft(make([]byte, 0, 64))}
-	if c.key.State == wire.ReminderState && a.host.Work != nil {
-		a.draftedReminders(in.Holder.Attempt, c, w.Value)
-	}
 	a.wake()
 	base := c.base
 	if c.owner == in.Holder.Attempt {

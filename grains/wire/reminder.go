@@ -27,6 +27,8 @@ func (s Schedule) Retry(tries int, pause time.Duration) Schedule {
 	return s
 }
 
+func (s Schedule) recurs() bool { return s.Cron != "" || s.Period != 0 }
+
 // Tick is what the method of a reminder is called with.
 type Tick struct {
 	// Due is when the tick was due.
@@ -47,7 +49,7 @@ type Reminder struct {
 	Set      time.Time `pb:"3"` // when it was set: periods begin then
 	ID       uint64    `pb:"4"` // differs from that of every earlier one of the method
 	// Post is the call of a durable method: it is made until it succeeds, with those arguments. To is whose method that
-	// is, the zero ID for the grain that has the reminder.
+	// is, the zero ID for the grain that has the reminder. Without Post, silos use Args to mark a new reminder that recurs.
 	Post   bool    `pb:"11"`
 	Args   []byte  `pb:"12,copy"`
 	Values *Values `pb:"13,once,get=DecodeValues"`
@@ -180,6 +182,9 @@ func changeReminders(ctx context.Context, id ID, at Activation, c reminderChange
 			return nil, err
 		}
 	}
+	if !c.Post {
+		c.Args = unconfirmed(at, c.Schedule)
+	}
 	err = at.Atomic(ctx, Closure{
 		Run: func(ctx context.Context) (err error) {
 			if c.Method == 0 {
@@ -231,13 +236,22 @@ func changeReminders(ctx context.Context, id ID, at Activation, c reminderChange
 	return all, err
 }
 
+// unconfirmed returns the Args of a new reminder. One that recurs has some until a silo has delivered its first tick: see
+// package reminder. Releases that cannot delete would never remove them.
+func unconfirmed(at Activation, s Schedule) []byte {
+	if d, ok := at.(Deleter); ok && s.recurs() && d.MayDelete() == nil {
+		return []byte{1}
+	}
+	return nil
+}
+
 // with returns the reminders after a change.
 func (all Reminders) with(c reminderChange, now time.Time) (after Reminders) {
 	set := c.Reminder
 	set.Set, set.ID = now, rand.Uint64()|1 // not the time: a clock may stand still, or go back when the grain moves
 	for _, r := range all {
 		same := !c.Post && !r.Post && r.Method == c.Method
-		if recurs := r.Schedule.Cron != "" || r.Schedule.Period != 0; recurs && !c.clear && same && r.Schedule == set.Schedule {
+		if r.Schedule.recurs() && !c.clear && same && r.Schedule == set.Schedule {
 			return all // a program that sets it whenever it starts does not put its ticks off
 		}
 		if c.clear && c.ID != 0 {
