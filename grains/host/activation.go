@@ -52,7 +52,7 @@ type work struct {
 	streams   *wire.Streams    // nil while there are none
 	deputy    *deputy          // nil unless it may know more of the reminders
 	barred    []commit.ID      // the last blocks that must not use a deputy
-	youngest  commit.Timestamp // of the blocks that turns have opened here
+	youngest  commit.Timestamp // of the blocks that turns have opened or planned here
 }
 
 // spare is work that nobody has, as good as new.

@@ -376,3 +376,35 @@ func TestAPlanHasALimit(t *testing.T) {
 		require.ErrorIs(t, err, grains.ErrTooLarge)
 	})
 }
+
+// A planned block keeps its grain from moving while it waits in the line there. So the blocks before it must not wait for the move.
+func TestALineDoesNotDelayAMove(t *testing.T) {
+	passingWorld(t, func(ctx context.Context, t *testing.T, w *world) {
+		const older = 20
+		moving, sealed := w.key(0, 0), make(chan struct{})
+		var calls sync.WaitGroup
+		pay := func(from, to string) {
+			calls.Go(func() {
+				assert.NoError(t, w.call(ctx, w.silos[0], from, func(ctx context.Context, g *grain) error {
+					return txn.Planned(ctx, g, g.plan(to), func(ctx context.Context) error {
+						<-sealed
+						return g.call(ctx, to, credit(1))
+					})
+				}))
+			})
+			time.Sleep(time.Millisecond)
+		}
+		for n := range older {
+			pay(w.key(1, n), moving)
+		}
+		pay(moving, w.key(2, 0))
+		began, drained := time.Now(), w.seal(w.silos[0], moving)
+		synctest.Wait()
+		close(sealed)
+		<-drained
+		took := time.Since(began)
+		calls.Wait()
+		require.Less(t, took, 100*time.Millisecond)
+		require.EqualValues(t, older, w.value(moving))
+	})
+}

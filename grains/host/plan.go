@@ -185,6 +185,9 @@ type share struct {
 }
 
 func (p *planner) Enter(ctx context.Context, by commit.Holder) (told []commit.Participant, reply link.PlanReply, err error) {
+	p.activation.wake()
+	p.activation.opens(by) // it will wait for the older blocks in the line, so a move must let them in
+	p.activation.rest()
 	h := p.activation.host
 	shares := h.shares(p.activation.id(), p.plan)
 	if reply = h.enterLines(h.Addr, link.PlanRequest{By: by, Steps: shares[0].steps}); reply.Late || len(shares) == 1 {

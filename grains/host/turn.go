@@ -289,9 +289,7 @@ func (t *turn) Open(b *link.Branch) {
 		a.host.presence.expect(b.Holder.Attempt, b.Coordinator)
 	}
 	a.wake()
-	if a.youngest.Older(b.Holder.Timestamp) {
-		a.youngest = b.Holder.Timestamp
-	}
+	a.opens(b.Holder)
 	signals := a.signal(a.turnstile.OpenBlock(t.call, holder(b, true)))
 	a.rest()
 	if late {

@@ -117,6 +117,13 @@ func (a *activation) goesAhead(by commit.Holder) bool {
 	return a.moving && a.phase.hasTurns() && !by.IsPlain() && by.Timestamp.Older(a.youngest) && !a.host.faults.endInPeace.On()
 }
 
+// opens notes the age of a block that a turn begins here, before the block waits for anything; a.mu is held.
+func (a *activation) opens(by commit.Holder) {
+	if a.youngest.Older(by.Timestamp) {
+		a.youngest = by.Timestamp
+	}
+}
+
 // waited says that a call that goes ahead waits no longer.
 func (a *activation) waited() {
 	a.wake()
