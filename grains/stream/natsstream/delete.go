@@ -50,7 +50,7 @@ func (l *log) purge(ctx context.Context, from, key string, sent *uint64) (none s
 		upTo = max(upTo, last.Seq)
 	}
 	if !before.Config.DenyPurge {
-		announced, err := l.announce(ctx, from, subject)
+		announced, err := l.announce(ctx, from, subject, before.Turn)
 		if err != nil {
 			return none, err
 		}

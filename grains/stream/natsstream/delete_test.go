@@ -126,3 +126,43 @@ func TestDeletionsThatOverlapAreNoExpiry(t *testing.T) {
 	remove(log, "ada", 30)
 	require.True(t, notes.failed.Load())
 }
+
+func TestDeletedEventsDoNotExpireWithTheOneBefore(t *testing.T) {
+	const bound, large = 64 << 10, 25 << 10 // two large events fit
+	p := newPast(t)
+	noted, err := natsstream.New(natsstream.Config{URL: p.server.ClientURL(), MaxBytes: bound}).Open(wire.EventSite{Cluster: "shop", Notes: p, Logger: slog.New(slog.DiscardHandler)})
+	require.NoError(t, err)
+	defer func() { require.NoError(t, noted.Close(context.Background())) }()
+	for _, log := range []wire.EventLog{open(t, stream.NewMemoryWith(stream.Retention{MaxBytes: bound})), noted} {
+		add := func(keys ...string) {
+			for _, key := range keys {
+				_, err := log.Append(t.Context(), "s", wire.Event{Key: key})
+				require.NoError(t, err)
+			}
+		}
+		remove := func(key string) {
+			_, err := log.(stream.Deleter).Delete(t.Context(), "s", key)
+			require.NoError(t, err)
+		}
+		requireNext := func(after, position uint64, mark wire.EventMark) {
+			t.Helper()
+			got := take(t, log, wire.EventQuery{Stream: "s", After: after, Marks: true}, 1)[0]
+			require.Equal(t, []any{position, mark}, []any{got.Position, got.Mark})
+		}
+		first := fill(t, log, 1, large)
+		add("ada", "bob", "ada", "eve")
+		second := fill(t, log, 1, large)
+		add("bob", "ada")
+		remove("ada")
+		remove("bob")
+		third := fill(t, log, 1, large) // the first expires
+		requireNext(first, second, 0)
+		remove("eve")
+		requireNext(first, second, 0)
+		fill(t, log, 1, large)
+		requireNext(second, third, 0)
+		requireNext(first, second, wire.MarkExpiredBefore)
+		fill(t, log, 1, large)
+		requireNext(second, third, wire.MarkExpiredBefore)
+	}
+}

@@ -19,6 +19,8 @@ type head struct {
 	To   uint64 `json:"to"`
 	// Pending has the last sequence of each key whose deletion may be under way. The record names no key.
 	Pending []uint64 `json:"pending,omitempty"`
+	// Holes has the deleted events that follow a kept one.
+	Holes holes `json:"holes,omitempty"`
 }
 
 func (h head) covers(first uint64) bool { return h.From <= first && first <= h.To }
@@ -28,7 +30,7 @@ func (h head) expired(s jetstream.StreamState) uint64 {
 	if h.covers(s.FirstSeq) {
 		s.FirstSeq = h.From
 	}
-	return max(s.FirstSeq, 1) - 1
+	return max(h.Holes.start(s.FirstSeq), 1) - 1
 }
 
 // expired is head.expired by a note that is not older than the state, if that matters.
@@ -46,12 +48,13 @@ func (r *reader) expired(ctx context.Context, s jetstream.StreamState) (uint64, 
 // doomed says for some subjects up to which sequence their events are about to be deleted.
 type doomed map[string]uint64
 
-// announce notes the deletion of a subject's events, and returns the sequence of the last.
-func (l *log) announce(ctx context.Context, stream, subject string) (uint64, error) {
+// announce notes the deletion of a subject's events in a turn of the timeline, and returns the sequence of the last.
+func (l *log) announce(ctx context.Context, stream, subject string, turn int) (uint64, error) {
 	last, err := l.get(ctx, stream, request{LastFor: subject})
 	if last == nil {
 		return 0, err
 	}
+	more := l.holesOf(ctx, stream, subject, last.Seq)
 	select {
 	case l.timelineOf(stream).announcing <- struct{}{}:
 		defer func() { <-l.timelineOf(stream).announcing }()
@@ -70,9 +73,10 @@ func (l *log) announce(ctx context.Context, stream, subject string) (uint64, err
 	if err != nil {
 		return 0, err
 	}
-	if t.Turn != before.Turn || t.Deleted.To != before.Deleted.To || !slices.Equal(t.Deleted.Pending, before.Deleted.Pending) {
+	if t.Turn != turn || t.Deleted.To != before.Deleted.To || !slices.Equal(t.Deleted.Pending, before.Deleted.Pending) {
 		return 0, errOvertaken
 	}
+	next.Holes = t.Deleted.Holes.with(more, next.To+1)
 	t.Deleted = next
 	if err = replace(t); err == nil {
 		l.adopt(stream, t)
@@ -130,15 +134,27 @@ func (l *log) firstKept(ctx context.Context, stream string, at, last uint64, all
 
 // skipDoomed is a short cut of firstKept. It stops early if anything fails.
 func (l *log) skipDoomed(ctx context.Context, stream string, at uint64, all doomed) uint64 {
+	l.eachEvent(ctx, stream, "", at, func(subject string, sequence uint64) bool {
+		if sequence > all[subject] {
+			return false
+		}
+		at = sequence + 1
+		return true
+	})
+	return at
+}
+
+// eachEvent yields the events from a sequence on, of one subject unless that is empty. It stops early if anything fails.
+func (l *log) eachEvent(ctx context.Context, stream, subject string, at uint64, yield func(subject string, sequence uint64) bool) {
 	ctx, cancel := context.WithTimeout(ctx, ackTimeout)
 	defer cancel()
 	name := rand.Text()
 	c, err := l.js().CreateOrUpdateConsumer(ctx, l.name(stream), jetstream.ConsumerConfig{
 		Name: name, AckPolicy: jetstream.AckNonePolicy, Replicas: 1, MemoryStorage: true, InactiveThreshold: abandonedAfter,
-		HeadersOnly: true, DeliverPolicy: jetstream.DeliverByStartSequencePolicy, OptStartSeq: at,
+		HeadersOnly: true, DeliverPolicy: jetstream.DeliverByStartSequencePolicy, OptStartSeq: at, FilterSubject: subject,
 	})
 	if err != nil {
-		return at
+		return
 	}
 	defer l.remove(stream, name)
 	for asked, got := uint64(0), uint64(0); got == asked && ctx.Err() == nil; asked += pullEvents {
@@ -148,11 +164,9 @@ func (l *log) skipDoomed(ctx context.Context, stream string, at uint64, all doom
 		}
 		for m := range batch.Messages() {
 			about, err := m.Metadata()
-			if got++; err != nil || about.Sequence.Consumer != got || about.Sequence.Stream > all[m.Subject()] {
-				return at
+			if got++; err != nil || about.Sequence.Consumer != got || !yield(m.Subject(), about.Sequence.Stream) {
+				return
 			}
-			at = about.Sequence.Stream + 1
 		}
 	}
-	return at
 }

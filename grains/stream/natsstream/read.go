@@ -345,8 +345,9 @@ func (c *consumer) expiredBefore(ctx context.Context, e wire.Event) error {
 	if err != nil {
 		return err
 	}
+	info.State.FirstSeq = min(info.State.FirstSeq, skipped+1)
 	expired, err := c.expired(ctx, info.State)
-	if expired = min(expired, skipped); expired > c.After {
+	if expired > c.After {
 		return c.mark(wire.MarkExpired, expired)
 	}
 	return err

@@ -375,6 +375,7 @@ func (l *log) keepNote(ctx context.Context, stream string) error {
 	}
 	next := c.timeline
 	next.Cluster, next.Reached = l.site.Cluster, reached{c.State.LastSeq, c.TimeStamp}
+	next.Deleted.Holes = next.Deleted.Holes.with(nil, c.State.FirstSeq)
 	last, err := l.get(ctx, stream, request{Seq: c.State.LastSeq})
 	if err != nil {
 		return err

@@ -1,0 +1,75 @@
+package natsstream
+
+import (
+	"cmp"
+	"context"
+	"encoding/binary"
+	"slices"
+)
+
+// When an event expires, the first sequence of its stream also passes the deleted events right after it. So a deletion notes
+// where these are. A hole that is not noted makes a reader hear of an expiry too many, and hides none.
+
+// mostHoles bounds the record of a stream, which is written every few seconds. mostListed bounds what a deletion reads of its key.
+const mostHoles, mostListed = 1024, 1 << 16
+
+// hole is the sequences from one up to another, without that.
+type hole struct{ from, to uint64 }
+
+// holes are in order, and do not touch. Each bound is a varint of its distance from the one before.
+type holes []byte
+
+func (b holes) decode() (all []hole) {
+	for at := uint64(0); ; {
+		gap, n := binary.Uvarint(b)
+		length, m := binary.Uvarint(b[max(n, 0):])
+		if n <= 0 || m <= 0 {
+			return all
+		}
+		all = append(all, hole{at + gap, at + gap + length})
+		at, b = at+gap+length, b[n+m:]
+	}
+}
+
+// with adds holes, and drops those that end before a sequence. Of too many it keeps the longest.
+func (b holes) with(more []hole, first uint64) (next holes) {
+	inOrder := func(x, y hole) int { return cmp.Compare(x.from, y.from) }
+	var all []hole
+	for _, h := range slices.SortedFunc(slices.Values(append(b.decode(), more...)), inOrder) {
+		if last := len(all) - 1; last >= 0 && h.from <= all[last].to {
+			all[last].to = max(all[last].to, h.to)
+		} else {
+			all = append(all, h)
+		}
+	}
+	if all = slices.DeleteFunc(all, func(h hole) bool { return h.to < first }); len(all) > mostHoles {
+		slices.SortStableFunc(all, func(x, y hole) int { return cmp.Compare(y.to-y.from, x.to-x.from) })
+		all = slices.SortedFunc(slices.Values(all[:mostHoles]), inOrder)
+	}
+	var at uint64
+	for _, h := range all {
+		next, at = binary.AppendUvarint(binary.AppendUvarint(next, h.from-at), h.to-h.from), h.to
+	}
+	return next
+}
+
+// start returns where the deleted events right before a sequence begin. Without any it returns that sequence.
+func (b holes) start(sequence uint64) uint64 {
+	for _, h := range b.decode() {
+		if h.from < sequence && sequence <= h.to {
+			return h.from
+		}
+	}
+	return sequence
+}
+
+// holesOf returns a hole for each event of a subject, up to a sequence.
+func (l *log) holesOf(ctx context.Context, stream, subject string, last uint64) (all []hole) {
+	l.eachEvent(ctx, stream, subject, 1, func(_ string, sequence uint64) bool {
+		if sequence <= last {
+			all = append(all, hole{sequence, sequence + 1})
+		}
+		return sequence < last && len(all) < mostListed
+	})
+	return all
+}
