@@ -62,7 +62,7 @@ func (p Purge) Run(ctx context.Context) error {
 	if err == nil {
 		err = p.outliveFiles(ctx)
 	}
-	return cmp.Or(err, p.Err())
+	return cmp.Or(p.Err(), Explain(err))
 }
 
 // repeat calls step until it is done.

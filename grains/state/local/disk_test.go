@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/martinelli-go/martinelli/cluster/disk"
+	"github.com/martinelli-go/martinelli/cluster/disk/pebblefs"
 	"github.com/martinelli-go/martinelli/grains/state"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
@@ -168,4 +169,31 @@ func TestNothingIsSavedOrLoadedAfterTheDiskHasFailed(t *testing.T) {
 	require.NoError(t, err)
 	requireSaved(t, s, saves, "power")
 	require.ErrorIs(t, save(t, s, saves), errClosed)
+}
+
+func TestADamagedTableIsNamed(t *testing.T) {
+	t.Parallel()
+	on := disk.NewMemory()
+	s, err := open(on, "states")
+	require.NoError(t, err)
+	require.NoError(t, save(t, s, 0))
+	require.NoError(t, s.db.Compact(t.Context(), []byte{0}, []byte{0xff}, false)) // so no merge reads it first
+	require.NoError(t, s.Close())
+	names, err := on.List("states")
+	require.NoError(t, err)
+	path := on.PathJoin("states", names[slices.IndexFunc(names, func(name string) bool { return strings.HasSuffix(name, ".sst") })])
+	b, err := disk.Read(on.MemFS, path, math.MaxInt32)
+	require.NoError(t, err)
+	b[10]++
+	require.NoError(t, disk.Replace(on, path, b))
+
+	s, err = open(on, "states")
+	require.NoError(t, err)
+	_, loading := s.Load(t.Context(), owner(0), []state.Field{{Number: 1}})
+	require.ErrorContains(t, loading, "restore a copy")
+	_, _, raw := s.db.Get(key(nil, owner(0), state.Field{Number: 1}))
+	for _, text := range []string{loading.Error(), pebblefs.Line("%s", []any{raw}), fmt.Sprint(s.Ping(t.Context())), fmt.Sprint(s.Close())} {
+		require.Contains(t, text, path+" is damaged")
+		require.NotContains(t, text, "carrier")
+	}
 }

@@ -13,6 +13,7 @@ package local
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/binary"
@@ -88,17 +89,25 @@ func open(on disk.FS, dir string) (_ *Store, err error) {
 	}
 	s := &Store{dir: dir, disk: disk.Watch(on), owners: map[slot]uint64{}, recent: map[field]*saved{}}
 	if s.files, err = pebblefs.Open(s.disk, dir, func(error) {}); err == nil { // saves and CheckDisk tell of a failure
-		s.db, err = pebble.Open(dir, &pebble.Options{FS: s.files, FormatMajorVersion: format, Logger: quiet{pebble.DefaultLogger}})
+		s.db, err = pebble.Open(dir, &pebble.Options{
+			FS: s.files, FormatMajorVersion: format, Logger: quiet{pebble.DefaultLogger, s.files},
+			EventListener: &pebble.EventListener{DataCorruption: s.damaged},
+		})
 	}
 	if err == nil && s.files.Err() != nil {
 		err = s.close()
 	}
 	if err != nil {
-		return nil, fmt.Errorf("local: open %s: %w. Keep the directory. If no other process has it open and its disk works, restore a copy of it", dir, err)
+		return nil, fmt.Errorf("local: open %s: %w. Keep the directory. If no other process has it open and its disk works, restore a copy of it", dir, pebblefs.Explain(err))
 	}
 	s.stalled, s.stall = context.WithCancelCause(context.Background())
 	_, _ = rand.Read(s.run[:]) // it never fails
 	return s, nil
+}
+
+// damaged fails the store. By itself, pebble would end the process.
+func (s *Store) damaged(i pebble.DataCorruptionInfo) {
+	s.files.Fail(fmt.Errorf("%w. Keep the directory, and restore a copy of it", pebblefs.Damage(i)))
 }
 
 // Close closes the directory. The silo must have stopped. If the disk has stalled, Close does not wait for it, and the
@@ -159,9 +168,19 @@ func (s *Store) CheckDisk(passed, limit time.Duration) (dir string, err error) {
 }
 
 // quiet is pebble's own logger without what is normal.
-type quiet struct{ pebble.Logger }
+type quiet struct {
+	pebble.Logger
+	files *pebblefs.FS
+}
 
 func (quiet) Infof(string, ...any) {}
+
+// Errorf is silent once the store has failed, because pebble repeats a failed merge without a pause.
+func (q quiet) Errorf(format string, args ...any) {
+	if q.files.Err() == nil {
+		q.Logger.Errorf(format, args...)
+	}
+}
 
 // key is where a field is: the lengths keep names apart that have any bytes.
 func key(b []byte, by state.Owner, f state.Field) []byte {
@@ -181,7 +200,7 @@ func (s *Store) List(ctx context.Context, kind string) iter.Seq2[state.Entry, er
 		}
 		defer s.users.Done()
 		if err := s.list(ctx, kind, func(e state.Entry) bool { return yield(e, nil) }); err != nil {
-			yield(state.Entry{}, fmt.Errorf("local: %w", err))
+			yield(state.Entry{}, fmt.Errorf("local: %w", cmp.Or(s.files.Err(), err)))
 		}
 	}
 }
@@ -217,7 +236,7 @@ func (s *Store) get(key []byte) (r state.Record, err error) {
 		return r, nil
 	}
 	if err != nil {
-		return r, fmt.Errorf("local: %w", err)
+		return r, fmt.Errorf("local: %w", cmp.Or(s.files.Err(), err))
 	}
 	defer closer.Close()
 	if len(b) < versionSize {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/martinelli-go/martinelli/cluster/disk/pebblefs"
 	"github.com/martinelli-go/martinelli/cluster/machine/faults"
 	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/crdt"
@@ -207,7 +208,7 @@ func (e *StoreError) Error() string {
 	case e.OtherType:
 		help = adviceOtherType
 	}
-	return fmt.Sprintf("variable host: %s:%s %s: %v: %s", e.Dir, of, e.What, e.Err, help)
+	return fmt.Sprintf("variable host: %s:%s %s: %v: %s", e.Dir, of, e.What, pebblefs.Explain(e.Err), help)
 }
 
 func (e *StoreError) Unwrap() error { return e.Err }

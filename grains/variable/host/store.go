@@ -106,7 +106,7 @@ type events struct{ store *store }
 func (e events) Infof(string, ...any) {}
 
 func (e events) Errorf(format string, args ...any) {
-	e.store.logger.Error("variable store: "+fmt.Sprintf(format, args...), "dir", e.store.dir)
+	e.store.logger.Error("variable store: "+pebblefs.Line(format, args), "dir", e.store.dir)
 }
 
 // Fatalf returns, although pebble does not expect it to: a host that fails must not take down the process
@@ -142,7 +142,7 @@ func openStore(cfg Config) (*store, error) {
 		L0CompactionThreshold:       32,
 		L0StopWritesThreshold:       128,
 		// Tables are read beside the writes, too, and merged into new ones.
-		EventListener: &pebble.EventListener{DataCorruption: func(i pebble.DataCorruptionInfo) { s.fail(fmt.Errorf("%s is damaged: %w", i.Path, i.Details)) }},
+		EventListener: &pebble.EventListener{DataCorruption: func(i pebble.DataCorruptionInfo) { s.fail(pebblefs.Damage(i)) }},
 	}
 	if cfg.Views != nil && cfg.Views.Lull != nil {
 		// The usual scheduler looks ten times a second whether more compactions may run at once, also during a lull. One may.

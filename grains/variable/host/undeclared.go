@@ -97,7 +97,10 @@ func (h *Host) UndeclaredKinds() (kinds []string, err error) {
 			}
 			ok = it.SeekGE(kindEnd(id.Kind()))
 		}
-		return it.Close()
+		if err := it.Close(); err != nil {
+			return &StoreError{Dir: h.store.dir, What: "cannot read", Err: err}
+		}
+		return nil
 	})
 	return kinds, err
 }

@@ -40,7 +40,7 @@ func (s *store) openDB(checkpoint string) (err error) {
 		MemTableSize:        uint64(min(max(s.of.share.Load()/5, 256<<10), 8<<20)), // pebble takes them from the cache of blocks
 		MaxManifestFileSize: 256 << 10,                                             // each checkpoint copies it
 		EventListener: &pebble.EventListener{
-			DataCorruption:  func(i pebble.DataCorruptionInfo) { s.fail(fmt.Errorf("%s: %w", i.Path, i.Details)) },
+			DataCorruption:  func(i pebble.DataCorruptionInfo) { s.fail(pebblefs.Damage(i)) },
 			BackgroundError: s.fail,
 		},
 		L0StopWritesThreshold: 1 << 20, // see mostUnmerged
@@ -54,7 +54,7 @@ func (s *store) openDB(checkpoint string) (err error) {
 	if err == nil {
 		s.db.Store(db)
 	}
-	return err
+	return pebblefs.Explain(err)
 }
 
 // link shares the tables of a checkpoint, which pebble never changes, and copies its other files.

@@ -1,0 +1,32 @@
+package pebblefs
+
+import (
+	"fmt"
+
+	"github.com/cockroachdb/pebble/v2"
+)
+
+// Damage returns the error for a file that pebble has found damaged.
+func Damage(i pebble.DataCorruptionInfo) error {
+	return fmt.Errorf("%s is damaged: %w", i.Path, i.Details)
+}
+
+// Explain replaces pebble's error about a damaged file, whose text has a placeholder for the file's name. Others stay as they are.
+func Explain(err error) error {
+	if i := pebble.ExtractDataCorruptionInfo(err); i != nil {
+		return Damage(*i)
+	}
+	return err
+}
+
+// Line formats a line of pebble's log, with its errors explained.
+func Line(format string, args []any) string {
+	shown := make([]any, len(args))
+	for i, arg := range args {
+		if err, ok := arg.(error); ok {
+			arg = Explain(err)
+		}
+		shown[i] = arg
+	}
+	return fmt.Sprintf(format, shown...)
+}
