@@ -92,10 +92,14 @@ func (v *verdict) whole(kind string, a action) bool {
 	return false
 }
 
+// blank is a part that has no value to show to a Which. Any rule allows it whose Who has.
+type blank struct{}
+
 // each says whether each part is allowed by one of some rules.
 func (v *verdict) each(parts []any, some ...allows) bool {
 	for _, part := range parts {
-		allowed := false
+		_, isBlank := part.(blank)
+		allowed := isBlank && len(some) > 0
 		for i := 0; i < len(some) && !allowed; i++ {
 			var err error
 			allowed, err = some[i](part)

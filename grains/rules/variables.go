@@ -144,13 +144,20 @@ func Cut[K, E comparable, H Sequence[E]](v Declared[K, H], who Who[K], which ...
 	return partial("Cut", v, takes, who, which, edits[E])
 }
 
-func edits[E comparable](ctx context.Context) (inserted, removed []E, err error) {
+func edits[E comparable](ctx context.Context) (given, taken []any, err error) {
 	// Until a block commits, its writer could use the same ids elsewhere, and so move what others have attached to them.
 	if wire.AskedOf(ctx).InBlock {
 		return nil, nil, errors.New("an edit in an atomic block requires rules.Write. Use a group, or a grain's method")
 	}
 	e, err := variable.Edited[E](ctx)
-	return append(e.Inserted, e.Moved...), append(e.Removed, e.Moved...), err
+	given, taken = boxed(append(e.Inserted, e.Moved...)), boxed(append(e.Removed, e.Moved...))
+	if e.Inserts {
+		given = append(given, blank{})
+	}
+	if e.Cuts {
+		taken = append(taken, blank{})
+	}
+	return given, taken, err
 }
 
 // Follow allows reading and holding a whole view, with all its groups and pages.

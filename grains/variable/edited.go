@@ -11,11 +11,16 @@ import (
 )
 
 // Edits is what a write does to a list. For a text, E is string, and each slice has one string at most.
-// Inserted is in the order of typing.
-type Edits[E any] struct{ Inserted, Removed, Moved []E }
+// Inserted is in the order of reading. Passages with older text between them come in the order in which they were begun.
+type Edits[E any] struct {
+	Inserted, Removed, Moved []E
+	// Inserts says that the write inserts or moves, and Cuts that it removes or moves. The slices may be empty all the same: they lack
+	// what the write both inserts and removes, and what is removed already.
+	Inserts, Cuts bool
+}
 
 // Edited returns what the write of a [Text], a [List] or a [MovableList] does. Give it the context of Config.Authorize. It reads the
-// variable if the write removes or moves anything.
+// variable if the write removes or moves anything. The hook should return its error: it also fails if it cannot see all of the write.
 func Edited[E comparable](ctx context.Context) (e Edits[E], err error) {
 	a, l := asked(ctx)
 	switch l := l.(type) {
@@ -24,16 +29,16 @@ func Edited[E comparable](ctx context.Context) (e Edits[E], err error) {
 		if !ok {
 			break
 		}
-		err = compare(ctx, a, l, func(state, draft *crdt.Text) {
+		err = compare(ctx, a, l, text, func(state, draft *crdt.Text) {
 			text.Inserted, text.Removed = unlessEmpty(draft.Inserted()), unlessEmpty(state.Removed(draft))
 		})
 		return e, err
 	case *drafts[*crdt.List[E]]:
-		err = compare(ctx, a, l, func(state, draft *crdt.List[E]) { e = Edits[E]{draft.Inserted(), state.Removed(draft), nil} })
+		err = compare(ctx, a, l, &e, func(state, draft *crdt.List[E]) { e.Inserted, e.Removed = draft.Inserted(), state.Removed(draft) })
 		return e, err
 	case *drafts[*crdt.MovableList[E]]:
-		err = compare(ctx, a, l, func(state, draft *crdt.MovableList[E]) {
-			e = Edits[E]{draft.Inserted(), state.Removed(draft), state.Moved(draft)}
+		err = compare(ctx, a, l, &e, func(state, draft *crdt.MovableList[E]) {
+			e.Inserted, e.Removed, e.Moved = draft.Inserted(), state.Removed(draft), state.Moved(draft)
 		})
 		return e, err
 	}
@@ -48,39 +53,43 @@ func unlessEmpty(s string) []string {
 }
 
 var (
-	errHidden = fmt.Errorf("the list has an element that this build cannot read. Upgrade the silos: %w", wire.ErrNotExecuted)
+	errHidden = fmt.Errorf("the change is about an element that this build cannot read. Upgrade the silos: %w", wire.ErrNotExecuted)
+	errHollow = errors.New("the change inserts a place without content: send both in one change")
+	errLacks  = errors.New("the change removes or moves what has not arrived: read the variable, and make the change again")
 	errCycle  = errors.New("the change attaches an insertion to itself, or to a later one")
 )
 
-// compare calls use with a write, and with a state that has all which that removes or moves.
-func compare[L sequence[L, V, C], V, C any](ctx context.Context, a *wire.Asked, l *drafts[L], use func(state, draft L)) error {
+// compare fills e with what a write does. It calls use with the write, and with a state that has all which that removes or moves.
+func compare[L sequence[L, V, C], V, C any](ctx context.Context, a *wire.Asked, l *drafts[L], e *Edits[V], use func(state, draft L)) error {
 	draft, err := l.ops.Decode(a.Op)
 	if err != nil {
 		return err
 	}
-	if crdt.Hides(draft) {
-		return errHidden
-	}
-	shape := draft.Shape()
-	for _, p := range shape.Places {
+	for _, p := range draft.Shape().Places {
 		if p.Parent.Actor == p.Actor && p.Parent.Counter >= p.From {
 			return errCycle
 		}
 	}
-	onlyInserts := len(shape.Deleted) == 0
-	for _, c := range shape.Contents {
-		onlyInserts = onlyInserts && c.Moved.IsZero()
-	}
-	if onlyInserts {
-		use(crdt.EmptyState(l.states), draft)
+	empty := crdt.EmptyState(l.states)
+	alone := empty.Reach(draft)
+	switch e.Inserts, e.Cuts = alone.Inserts, alone.Cuts; {
+	case alone.Hollow:
+		return errHollow
+	case alone.Hidden:
+		return errHidden
+	case !alone.Cuts:
+		use(empty, draft)
 		return nil
 	}
 	look := func(o wire.Object) {
 		state, check := o.(interface{ state() L }).state(), crdt.Admission{}
-		switch crdt.Admit(draft, state, &check); {
+		crdt.Admit(draft, state, &check)
+		switch reach := state.Reach(draft); {
 		case check.Refused != nil:
 			err = check.Refused
-		case crdt.Hides(state):
+		case reach.Lacks: // the silo asks again when its replica has caught up
+			err = errLacks
+		case reach.Hidden:
 			err = errHidden
 		default:
 			err = nil

@@ -17,6 +17,7 @@ type sequence[L, V, C any] interface {
 	crdt.Lattice[L]
 	Len() int
 	Shape() crdt.Shape[V]
+	Reach(draft L) crdt.Reach
 	Signed(crdt.Signature) L
 	JoinTrace(delta L, each func(C)) L
 	Changes(to L) []C
