@@ -270,9 +270,9 @@ func (h *handing) effectOf(c *Change, own []byte) effect {
 		return effect{cause: CauseInvalid, reason: err.Error()}
 	case found.Online != "":
 		return effect{cause: CauseInvalid, reason: found.Online}
-	case !found.OwnedBy(h.Owner, true):
+	case !found.OwnedBy(h.Owner, true) && !l.faults.anyWriter.On():
 		return effect{cause: CauseInvalid, reason: crdt.ErrOtherWriter.Error()}
-	case h.orphaned(c.Variable, found.Sequences):
+	case h.orphaned(c.Variable, found.Sequences) && !l.faults.takeOrphans.On():
 		return effect{cause: CauseInvalid, reason: crdt.Orphaned}
 	case found.Last-found.First != c.Last-c.After:
 		return effect{cause: CauseInvalid, reason: "it has another number of dots than on its device"}

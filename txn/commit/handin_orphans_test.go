@@ -5,6 +5,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	mutations "github.com/martinelli-go/martinelli/cluster/machine/faults"
 	"github.com/martinelli-go/martinelli/crdt"
 	"github.com/martinelli-go/martinelli/grains/variable"
 	"github.com/martinelli-go/martinelli/grains/wire"
@@ -93,5 +94,22 @@ func TestAnEditFailsWithWhatItBuildsOn(t *testing.T) {
 				require.Equal(t, ">bcde", d.state.Value())
 			}
 		})
+	}
+}
+
+func TestTheLedgersChecksOfEditsAreNeeded(t *testing.T) {
+	t.Parallel()
+	for _, off := range []mutations.Switch{false, true} {
+		d := newTyping(t)
+		d.pen, d.faults.anyWriter = crdt.NewPen("bob", 1, 0), off
+		d.hand(d.splice(bornAt(1), 0, 0, "x"))
+		require.Equal(t, off.On(), !d.state.IsEmpty(), "Ada writes with Bob's seed")
+
+		d = newTyping(t)
+		d.faults.takeOrphans = off
+		forked := d.splice(bornAt(1), 0, 0, "x")
+		forked.Number++
+		d.hand(forked, d.splice(bornAt(2), 1, 0, "y"))
+		require.Equal(t, off.On(), !d.state.IsEmpty(), "an edit is taken that never shows")
 	}
 }

@@ -128,6 +128,9 @@ type faults struct {
 	cutPastPrepares mutations.Switch // nor does Cut
 	noFloors        mutations.Switch // a state that is absent twice counts as absent in between
 	forgetDecisions mutations.Switch // a home keeps a commit no longer than other outcomes
+
+	anyWriter   mutations.Switch // a device may edit a text under the names of another principal
+	takeOrphans mutations.Switch // an edit takes effect although what it builds on has failed
 }
 
 // maxSeq keeps sums of sequences from overflowing.
