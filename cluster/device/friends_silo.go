@@ -49,6 +49,7 @@ type Ask struct {
 // desk is what Friends does in one session with a silo.
 type desk struct {
 	link   *link
+	began  int   // the tick
 	closed error // why the silo serves no friends
 	asks   [errands]*Ask
 	pauses [errands]int // the tick before which there is no further one
@@ -76,7 +77,7 @@ func (d *desk) idle(parcels int) bool {
 // changeDesk follows the beginning or the end of a session.
 func (f *Friends) changeDesk() {
 	m := f.m
-	f.desk = desk{link: m.silo, loaded: true, unfit: map[wire.ID]*common{}, putOff: map[commit.Owner]int{}, blocked: map[*entry]int{}}
+	f.desk = desk{link: m.silo, began: f.ticks, loaded: true, unfit: map[wire.ID]*common{}, putOff: map[commit.Owner]int{}, blocked: map[*entry]int{}}
 	maps.DeleteFunc(f.declined, func(_ strand, d decline) bool { return !d.final })
 	for _, c := range f.commons {
 		if c.next != nil {
@@ -189,7 +190,7 @@ func (f *Friends) holdsUp(e *entry) bool {
 	if p == nil {
 		return false
 	}
-	waits := slices.ContainsFunc(p.members, f.awaitsNames)
+	waits := slices.ContainsFunc(p.members, f.awaitsNames) || slices.ContainsFunc(p.members, f.awaitsReturned)
 	for i := 0; e.Grouped() && f.m.ofFriends > 0 && !waits && f.parcels[i] != p; i++ {
 		waits = f.parcels[i].ofFriend() && !f.parcels[i].counted
 	}

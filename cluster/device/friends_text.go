@@ -56,7 +56,23 @@ func (f *Friends) noteInsertions(one member) {
 }
 
 // foundations returns the waiting insertions that a change builds on, of earlier parcels.
-func (f *Friends) foundations(one member) (found []insertion) {
+func (f *Friends) foundations(one member) []insertion {
+	return slices.DeleteFunc(f.builtOn(one), func(in insertion) bool {
+		return one.parcel.order != 0 && in.by.parcel.order >= one.parcel.order // 0: it is not shelved yet
+	})
+}
+
+// awaitsReturned says whether a change of a log builds on a friend's that the device has given up, has got again, and is about to hand
+// in. That parcel is the later one now, and may claim to need the change. So the wait is short, and at the start of a session.
+func (f *Friends) awaitsReturned(one member) bool {
+	return f.m.ofFriends > 0 && f.ticks-f.desk.began <= lapseTicks && slices.ContainsFunc(f.builtOn(one), func(in insertion) bool {
+		p := in.by.parcel
+		return p.ofFriend() && !p.counted && p.order > one.parcel.order
+	})
+}
+
+// builtOn is foundations of all parcels.
+func (f *Friends) builtOn(one member) (found []insertion) {
 	if len(f.insertions) == 0 || one.parcel == nil {
 		return nil
 	}
@@ -64,9 +80,7 @@ func (f *Friends) foundations(one member) (found []insertion) {
 		for run := range s.Needs.Runs() {
 			all := f.insertions[writer{one.strand.variable, run.Actor}]
 			for i := sort.Search(len(all), func(i int) bool { return all[i].To >= run.From }); i < len(all) && all[i].From <= run.To; i++ {
-				if order := one.parcel.order; order == 0 || all[i].by.parcel.order < order { // 0: it is not shelved yet
-					found = append(found, all[i])
-				}
+				found = append(found, all[i])
 			}
 		}
 	}

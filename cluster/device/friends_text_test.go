@@ -6,6 +6,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/martinelli-go/martinelli/cluster/internal/friend"
+	mutations "github.com/martinelli-go/martinelli/cluster/machine/faults"
 	"github.com/martinelli-go/martinelli/crdt"
 	declared "github.com/martinelli-go/martinelli/grains/variable"
 )
@@ -30,10 +31,13 @@ func TestAFriendTypesOnlyInItsOwnName(t *testing.T) {
 	t.Parallel()
 	ahead := must(crdt.TextOf(crdt.Shape[string]{Deleted: []crdt.Run{{Actor: 7, From: 1, To: 99}}}))
 	for i, op := range [][]byte{typedAs("mallory"), typedAs("alice"), typedAs(""), trace(0, ahead.Append(nil))} {
-		s := textScene()
-		c, _ := s.firstChange(s.newOpening(), forAll[0], op)
-		s.tellBob(friend.Message{Parcels: s.byMallory(s.mallory.f.identity.Certificate, s.mallory.f.signed, c)})
-		require.Equal(t, i == 0, s.bob.Count() == 1, i)
+		for _, off := range []mutations.Switch{false, true} {
+			s := textScene()
+			s.bob.f.judge.Faults[friend.ParcelAdmission] = off
+			c, _ := s.firstChange(s.newOpening(), forAll[0], op)
+			s.tellBob(friend.Message{Parcels: s.byMallory(s.mallory.f.identity.Certificate, s.mallory.f.signed, c)})
+			require.Equal(t, i == 0 || off.On(), s.bob.Count() == 1, i)
+		}
 	}
 }
 
@@ -46,5 +50,34 @@ func TestASecretPenGoesToNoFriend(t *testing.T) {
 		s.act(s.alice)
 		s.drain()
 		require.Equal(t, principal == "", s.alice.f.parcels[0].Signed == nil)
+	}
+}
+
+// A replica would refuse Bob's edit if it came first.
+func TestAnEditWaitsForAFriendsChangeThatHasComeBack(t *testing.T) {
+	t.Parallel()
+	for _, jammed := range []string{"", "alice"} {
+		s, text := textScene(), crdt.NewText()
+		s.meet(s.alice, s.bob)
+		for i, g := range []*guest{s.alice, s.bob} {
+			op := must(text.Splice(crdt.NewPen(g.principal, 7, 0).Draft(), i, 0, "x")).Append(nil)
+			g.drafts = []Record{must(g.Make(forAll[0], trace(0, op)))}
+			s.act(g)
+			s.drain()
+		}
+		s.part(s.alice, s.bob)
+		s.bob.f.giveUp(func(*parcel) bool { return true })
+		s.act(s.bob)
+		require.Equal(t, 1, s.bob.Count())
+		s.meet(s.alice, s.bob)
+		s.drain()
+		s.part(s.alice, s.bob)
+		require.Equal(t, 2, s.bob.Count())
+
+		s.jammed = jammed
+		s.connect(s.bob)
+		require.True(t, s.bob.heldUp(s.bob.queue[0]))
+		s.rest()
+		require.Zero(t, s.bob.Count(), "it does not wait for ever")
 	}
 }
