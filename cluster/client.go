@@ -240,7 +240,7 @@ func Connect(ctx context.Context, c Config) (_ *Client, err error) {
 	cl.flows = dataflow.NewFollower(dataflow.FollowerConfig{
 		Views: cl.views, Kinds: cl.kinds, Transport: flows, Logger: c.Logger,
 	})
-	cl.door.Open(&engine.Engine{Route: cl.route, Variables: cl.variables, Flows: cl.flows, Blocks: cl.blocks, Kinds: cl.kinds, Observers: &cl.observers, Outgoing: c.Outgoing})
+	cl.door.Open(&engine.Engine{Route: cl.route, Variables: cl.variables, Flows: cl.flows, Blocks: cl.blocks, Kinds: cl.kinds, Observers: &cl.observers, Outgoing: c.Outgoing, MaxMessage: c.MaxMessage})
 	cl.node.Handle(link.ServiceObservers, func(ctx context.Context, from actor.Peer, b []byte) ([]byte, error) {
 		if !from.Silo {
 			return nil, actor.Refuse("only silos call observers")

@@ -60,6 +60,9 @@ func (m *Machine) Writer() wire.Writer {
 	return wire.Writer{Principal: m.meta.principal, Opening: uint64(m.opening.Name)}
 }
 
+// MaxChange returns how many bytes an operation may have, as the last silo has said.
+func (m *Machine) MaxChange() int { return m.meta.maxMessage }
+
 // dots returns the last dot that this opening has used in a variable.
 func (m *Machine) dots(id wire.ID) uint64 {
 	if s := m.made[commit.Sequence{Opening: m.opening.Name, Variable: id}]; s != nil {

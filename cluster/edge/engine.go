@@ -163,6 +163,13 @@ func (e *engine) Writer(ctx context.Context) wire.Writer {
 	return e.machine.Writer()
 }
 
+// MaxChange is for wire.MaxChangeOf.
+func (e *engine) MaxChange() int {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return e.machine.MaxChange()
+}
+
 // asFull makes an ErrFull of the errors of Config.MaxPending.
 func asFull(err error) error {
 	switch {

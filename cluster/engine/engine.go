@@ -54,7 +54,12 @@ type Engine struct {
 	Deleter wire.VariableDeleter
 	// Revoker ends sessions, nil on clients.
 	Revoker wire.Revoker
+	// MaxMessage is that of the node's Config.
+	MaxMessage int
 }
+
+// MaxChange is for wire.MaxChangeOf.
+func (e *Engine) MaxChange() int { return e.MaxMessage }
 
 // Events returns the log of streams' events; see wire.EventsOf.
 func (e *Engine) Events() wire.EventLog { return e.Log }
@@ -210,6 +215,14 @@ func (d *Door) Call(ctx context.Context, to wire.ID, c wire.Invocation) error {
 		return &wire.CallError{To: to, Method: c.Method().Info().Name, Cause: wire.ErrNotExecuted, Detail: d.Node + " has been stopped"}
 	}
 	return e.Call(ctx, to, c)
+}
+
+// MaxChange is for wire.MaxChangeOf.
+func (d *Door) MaxChange() int {
+	if e := d.engine.Load(); e != nil {
+		return e.MaxMessage
+	}
+	return 0
 }
 
 // Mutate implements wire.Engine.

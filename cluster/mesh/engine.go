@@ -100,6 +100,9 @@ func (e engine) Mutate(ctx context.Context, id wire.ID, op []byte) error {
 	return nil
 }
 
+// MaxChange is for wire.MaxChangeOf.
+func (engine) MaxChange() int { return MaxChange }
+
 func (e engine) admitWrite(ctx context.Context, id wire.ID, op []byte) error {
 	_, lends := e.n.variables[id.Kind()].Lattice.(wire.LendingLattice)
 	switch {

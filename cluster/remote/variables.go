@@ -76,6 +76,16 @@ func (e *engine) Mutate(ctx context.Context, variable wire.ID, op []byte) error 
 	return err
 }
 
+// MaxChange is for wire.MaxChangeOf.
+func (e *engine) MaxChange() int {
+	e.link.mu.Lock()
+	defer e.link.mu.Unlock()
+	if e.link.line == nil {
+		return 0
+	}
+	return e.link.line.MaxMessage
+}
+
 // Read implements wire.Engine.
 func (e *engine) Read(ctx context.Context, variable wire.ID, use func(wire.Object)) error {
 	lattice, err := e.lattice(variable.Kind())

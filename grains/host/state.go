@@ -267,6 +267,9 @@ func (a *activation) report(in *link.Branch) {
 	in.Merge(r)
 }
 
+// MaxChange is for wire.MaxChangeOf.
+func (a *activation) MaxChange() int { return wire.MaxChangeOf(a.host.Engine) }
+
 // Mutate records the operation in ctx's block, if it has one; that a block is open in the turn and ctx
 // is not its own is an error.
 func (a *activation) Mutate(ctx context.Context, variable wire.ID, op []byte) error {

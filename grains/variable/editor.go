@@ -1,11 +1,13 @@
 package variable
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
 	"sync"
+	"unicode/utf8"
 
 	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/crdt"
@@ -31,6 +33,7 @@ type TextEditor struct {
 
 	mu      sync.Mutex
 	text    *crdt.Text
+	limit   int // the bytes of one change, as last known
 	history crdt.History[*crdt.Text]
 	unsent  []*batch
 	news    *crdt.Text // for Pull
@@ -45,8 +48,12 @@ type batch struct {
 	sent  chan struct{}
 }
 
-// batchBytes bounds a batch of several edits.
-const batchBytes = 16 << 10
+const (
+	// batchBytes bounds a batch of several edits.
+	batchBytes = 16 << 10
+	// usualLimit is the default of MaxMessage.
+	usualLimit = 1 << 20
+)
 
 // ErrEditorClosed is the error of using a [TextEditor] after Close.
 var ErrEditorClosed = errors.New("the editor is closed: call Edit again")
@@ -63,6 +70,7 @@ func (h *TextHandle) Edit(ctx context.Context) (*TextEditor, error) {
 		return nil, err
 	}
 	e := &TextEditor{handle: h, text: text, news: crdt.NewText(), changed: make(chan struct{}, 1), queued: make(chan struct{}, 1)}
+	e.limit = cmp.Or(wire.MaxChangeOf(h.engine), usualLimit)
 	e.life, e.stop = context.WithCancelCause(context.WithValue(ctx, wire.StreamKey{}, nil)) // its goroutines have no turn to give away
 	e.workers.Go(func() { e.stop(e.sendAll()) })
 	e.workers.Go(func() {
@@ -86,6 +94,8 @@ func (e *TextEditor) Read(use func(*crdt.Text)) {
 }
 
 // Splice deletes remove code points at pos, and inserts a string there. It begins a step for Undo.
+//
+// An insertion that does not fit MaxMessage fails with grains.ErrTooLarge. Nothing has changed then, and the editor goes on.
 func (e *TextEditor) Splice(pos, remove int, insert string) error {
 	return e.splice(crdt.Splice{Pos: pos, Delete: remove, Insert: insert}, false)
 }
@@ -97,8 +107,12 @@ func (e *TextEditor) Continue(pos, remove int, insert string) error {
 
 func (e *TextEditor) splice(s crdt.Splice, merge bool) error {
 	_, err := e.apply(func(as *crdt.Minter) (*crdt.Text, error) {
+		if len(s.Insert) > e.limit {
+			const advice = "variable %s: %w: the insertion has %d bytes, and the limit is %d: insert it in parts"
+			return nil, fmt.Errorf(advice, e.handle.id, wire.ErrTooLarge, len(s.Insert), e.limit)
+		}
 		delta, err := e.text.Prepare(as, s)
-		if err == nil && !delta.IsEmpty() {
+		if err == nil {
 			e.history.Record(e.text, delta, merge)
 		}
 		return delta, err
@@ -120,9 +134,10 @@ func (e *TextEditor) apply(prepare func(*crdt.Minter) (*crdt.Text, error)) ([]cr
 	if err := context.Cause(e.life); err != nil {
 		return nil, err
 	}
-	pen := e.handle.pen(e.life)
+	pen, limit := e.handle.pen(e.life), wire.MaxChangeOf(e.handle.engine)
 	e.mu.Lock()
 	defer e.mu.Unlock()
+	e.limit = cmp.Or(limit, e.limit)
 	delta, err := prepare(pen.Draft())
 	if err != nil || delta.IsEmpty() {
 		return nil, err
@@ -134,9 +149,21 @@ func (e *TextEditor) apply(prepare func(*crdt.Minter) (*crdt.Text, error)) ([]cr
 	return changes, nil
 }
 
+// enqueue has an edit sent. One that does not fit a message, such as the Undo of a large deletion, goes as several changes.
 func (e *TextEditor) enqueue(pen *crdt.Pen, delta *crdt.Text) {
-	bytes := len(delta.Append(nil))
-	if n := len(e.unsent); n == 0 || e.unsent[n-1].pen != pen || e.unsent[n-1].bytes+bytes > batchBytes {
+	if bytes := len(delta.Append(nil)); bytes <= e.limit {
+		e.addToBatch(pen, delta, bytes)
+		return
+	}
+	_, signature := pen.Take(0)
+	for _, piece := range inPieces(delta, signature, max(1, e.limit/2/utf8.UTFMax)) {
+		e.addToBatch(pen, piece, len(piece.Append(nil)))
+	}
+}
+
+func (e *TextEditor) addToBatch(pen *crdt.Pen, delta *crdt.Text, bytes int) {
+	room := min(batchBytes, e.limit/2) // a join may be a little longer than its parts
+	if n := len(e.unsent); n == 0 || e.unsent[n-1].pen != pen || e.unsent[n-1].bytes+bytes > room {
 		e.unsent = append(e.unsent, &batch{pen: pen, delta: crdt.NewText(), sent: make(chan struct{})})
 	}
 	last := e.unsent[len(e.unsent)-1]

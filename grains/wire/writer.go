@@ -17,3 +17,11 @@ func WriterOf(ctx context.Context, e Engine) Writer {
 	}
 	return Writer{}
 }
+
+// MaxChangeOf returns how many bytes an operation may have that e makes. It is 0 if e does not know that now.
+func MaxChangeOf(e Engine) int {
+	if limited, ok := e.(interface{ MaxChange() int }); ok {
+		return limited.MaxChange()
+	}
+	return 0
+}

@@ -94,7 +94,7 @@ func Open(c Config) (*Hosts, error) {
 	s.Engine = engine.Engine{
 		Route: s.Grains.Call, Variables: s.Variables, Flows: views{s}, Blocks: s.Blocks, Kinds: s.Kinds, Outgoing: s.Limits.Outgoing, Observers: &s.Observers,
 		Log:     events.Serve(s.Deletions),
-		Deleter: s, Revoker: s.Revoker,
+		Deleter: s, Revoker: s.Revoker, MaxMessage: s.MaxMessage,
 	}
 	s.openLetters()
 	events.Deliver(s.Engine.Log, reminding{&s.Engine})

@@ -1,0 +1,84 @@
+package edges
+
+import (
+	"context"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/martinelli-go/martinelli/grains"
+	"github.com/martinelli-go/martinelli/grains/graintest"
+	"github.com/martinelli-go/martinelli/grains/variable"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+const smallMessage = 8 << 10
+
+func TestTextEditorsOutliveLargeEdits(t *testing.T) {
+	inNewsroom(t, graintest.Config{MaxMessage: smallMessage}, func(t *testing.T, ctx context.Context, r *newsroom) {
+		ada, page := r.writer("ada"), strings.Repeat("a🍷é.", smallMessage/8)
+		for _, p := range []variable.Place{r, r.Silo(1), ada} {
+			e := must(Essay.On(p).Edit(ctx))
+			r.do(e.Splice(0, 0, "kept"))
+			require.ErrorIs(t, e.Splice(0, 4, page+"x"), grains.ErrTooLarge)
+			require.Equal(t, "kept", e.Value())
+			must(e.Undo())
+			require.Empty(t, e.Value(), "the paste was no step")
+
+			for range 8 {
+				r.do(e.Splice(0, 0, page))
+			}
+			r.do(e.Splice(0, len([]rune(e.Value())), "x"))
+			must(e.Undo())
+			r.do(e.Flush(ctx), ada.Flush(ctx))
+			r.reads(strings.Repeat(page, 8), r, ada)
+			r.do(e.Splice(0, len([]rune(e.Value())), ""), e.Close())
+			r.reads("", r, ada)
+		}
+	})
+}
+
+// slowPlace holds writes back until open is closed.
+type slowPlace struct {
+	wire.Engine
+	open chan struct{}
+}
+
+func (s slowPlace) MaxChange() int { return wire.MaxChangeOf(s.Engine) }
+
+func (s slowPlace) Mutate(ctx context.Context, id wire.ID, op []byte) error {
+	<-s.open
+	return s.Engine.Mutate(ctx, id, op)
+}
+
+func TestTextEditsPileUpWithinTheLimit(t *testing.T) {
+	inNewsroom(t, graintest.Config{MaxMessage: smallMessage}, func(t *testing.T, ctx context.Context, r *newsroom) {
+		ada := r.writer("ada")
+		ada.Disconnect()
+		slow := slowPlace{wire.Of(ada), make(chan struct{})}
+		e := must(Essay.On(wire.NewPlace(slow)).Edit(ctx))
+		for i := range 200 {
+			r.do(e.Splice(i, 0, strings.Repeat("wine ", 40)))
+		}
+		close(slow.open)
+		r.do(e.Close())
+		r.handIn(ctx, ada)
+		r.reads(e.Value(), r, ada)
+	})
+}
+
+func TestTextEditorsStopAtADeletion(t *testing.T) {
+	inNewsroom(t, graintest.Config{}, func(t *testing.T, ctx context.Context, r *newsroom) {
+		ada := r.writer("ada")
+		r.do(Memos.At(r, "a").Append(ctx, "secret"), ada.Hold(ctx, Memos.At(ada, "a")))
+		editors := []*variable.TextEditor{must(Memos.At(r, "a").Edit(ctx)), must(Memos.At(ada, "a").Edit(ctx))}
+		r.do(Memos.Delete(ctx, r.Silo(0), "a"))
+		time.Sleep(20 * time.Second)
+		for i, e := range editors {
+			require.ErrorIs(t, e.Splice(0, 0, "x"), wire.ErrDeleted, "editor %d", i)
+			r.do(e.Close())
+		}
+	})
+}
