@@ -96,12 +96,19 @@ func (n *node) Peek(ctx context.Context, id wire.ID, use func(wire.Object)) erro
 	return n.Read(ctx, id, use)
 }
 
+// laterElement is what only a later build can read.
+const laterElement = "new"
+
+type ofLaterBuild struct{ error }
+
+func (ofLaterBuild) DependsOnBuild() {}
+
 func TestRulesSeeAllOfAnEdit(t *testing.T) {
 	t.Parallel()
 	older := text
 	older.Decode = func(b []byte) (string, error) {
-		if strings.HasSuffix(string(b), "new") {
-			return "", errors.New("of a later build")
+		if strings.HasSuffix(string(b), laterElement) {
+			return "", ofLaterBuild{errors.New("an unknown case")}
 		}
 		return text.Decode(b)
 	}
@@ -111,7 +118,7 @@ func TestRulesSeeAllOfAnEdit(t *testing.T) {
 	hers, his, unread, pending, pendingMove, hersPending, next := ofAda(1), ofBob(1), ofBob(2), ofBob(3), ofBob(4), ofAda(2), ofAda(3)
 	var state shape
 	for _, s := range []shape{
-		inserting(hers, "ada"), inserting(his, "bob"), inserting(unread, "new"), placing(pending), moving(pending, pendingMove), placing(hersPending),
+		inserting(hers, "ada"), inserting(his, "bob"), inserting(unread, laterElement), placing(pending), moving(pending, pendingMove), placing(hersPending),
 	} {
 		state = both(state, s)
 	}
@@ -138,7 +145,7 @@ func TestRulesSeeAllOfAnEdit(t *testing.T) {
 		"a backspace":                    {all, both(placing(next), deleting(next)), ""},
 		"a backspace without Insert":     {cut, both(placing(next), deleting(next)), "no rule"},
 		"a backspace without Cut":        {insert, both(placing(next), deleting(next)), "no rule"},
-		"an unreadable insertion":        {all, inserting(next, "new"), "Upgrade"},
+		"an unreadable insertion":        {all, inserting(next, laterElement), "Upgrade"},
 		"an unreadable removal":          {all, deleting(unread), "Upgrade"},
 		"an unreadable move":             {all, moving(unread, next), "Upgrade"},
 	} {
