@@ -1,5 +1,6 @@
+import { standardKeymap } from "@codemirror/commands";
 import { EditorState } from "@codemirror/state";
-import { EditorView, placeholder } from "@codemirror/view";
+import { EditorView, keymap, placeholder } from "@codemirror/view";
 import { sharedCarets, sharedText } from "@martinelli/client/codemirror";
 import type { SharedText } from "@martinelli/client/editing";
 import { useSharedText } from "@martinelli/client/editing/react";
@@ -133,6 +134,7 @@ function Description({ text, path, canEdit }: { text: SharedText | undefined; pa
     const extensions = [
       sharedText(text),
       sharedCarets(text, room, {}, { hue: (peer) => hueOf(peer.principal) }),
+      keymap.of(standardKeymap),
       placeholder(canEdit ? "Everybody can type here at the same time." : "There is no description."),
       EditorState.readOnly.of(!canEdit),
       EditorView.lineWrapping,

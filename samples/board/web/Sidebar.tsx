@@ -31,7 +31,7 @@ export function Sidebar() {
         <h3>Boards</h3>
         <nav aria-label="Boards">
           {boards.map(([id, { name }]) => (
-            <a key={id} href={`#${id}`} aria-current={id === board}>
+            <a key={id} href={`#${id}`} title={name} aria-current={id === board}>
               {name}
             </a>
           ))}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/martinelli-go/martinelli/cluster/silo"
 	"github.com/martinelli-go/martinelli/grains/graintest"
 	"github.com/martinelli-go/martinelli/samples/board"
 	"github.com/martinelli-go/martinelli/samples/browser"
@@ -18,131 +19,272 @@ import (
 func column(title string) string { return fmt.Sprintf(".column[aria-label=%q]", title) }
 func card(title string) string   { return fmt.Sprintf(".card[title=%q]", title) }
 
-// Ada uses the mouse, and Bob the keyboard. Each has a profile and a silo. Bob goes offline, reloads, and comes back.
+var ideas, next, doing = column("Ideas"), column("Up next"), column("In progress")
+
+// Ada uses the mouse, and Bob only the keyboard. Each has a profile and a silo. Each part has a board of its own.
 func TestBoardInChromium(t *testing.T) {
-	ctx := browser.Need(t)
+	browser.Need(t)
 	const built = "../../web/dist"
 	require.DirExists(t, built, "run make board-page")
 	var own ownSilo
-	c := graintest.StartWith(t, graintest.Config{Silos: 3, Grains: board.Grains(playMoney{}, &own), Rules: board.Rules()})
+	c := graintest.StartWith(t, graintest.Config{Silos: 3, Grains: board.Grains(playMoney{}, &own), Rules: board.Rules(), Friends: &silo.Friends{Grant: own.grant}})
 	own.Store(c.Silo(0))
-	ada, bob := signIn(ctx, t, newSite(c.Silo(0), built), "ada"), signIn(ctx, t, newSite(c.Silo(1), built), "bob")
-	bothSee := func(selector, texts string) {
-		t.Helper()
-		ada.sees(selector, texts)
-		bob.sees(selector, texts)
+	ada, bob := &person{name: "ada", hasMouse: true}, &person{name: "bob"}
+	ada.signsIn(t, newSite(c.Silo(0), built))
+	bob.signsIn(t, newSite(c.Silo(1), built))
+	ada.shoots("board-empty")
+
+	part := func(name, title string, play func(ada, bob *person)) {
+		t.Run(name, func(t *testing.T) {
+			for _, p := range []*person{ada, bob} {
+				p.t = t
+				p.cut(false)
+				p.presses(plain, "Escape") // the part before may have left a dialog open
+			}
+			found(ada, bob, title)
+			play(ada, bob)
+			require.Empty(t, append(ada.page.Errors(), bob.page.Errors()...))
+		})
 	}
-	const wine, tent, band, posters = "Order the wine", "Rent a tent", "Book a band", "Print posters"
-	ideas, next, doing := column("Ideas"), column("Up next"), column("In progress")
+	part("offline", "Cellar", editOffline)
+	part("friends", "Picnic", meetWithoutSilos)
+	part("online", "Wine fair", editOnline)
+	part("roles", "Harvest", takeRightsAway)
+	part("erasure", "Farewell", exportAndErase)
+}
 
-	t.Log("a board, its members and its plan")
-	ada.types("[name=board]", "Wine fair\n")
-	ada.clicks("#members")
-	ada.types("[name=member]", "bob\n")
-	ada.sees(".members strong", "ada|bob")
-	ada.types("[name=token]", "1\n")
-	ada.awaits(`document.querySelector("dialog [role=alert]").textContent.includes("declined")`)
-	ada.awaits(`(document.querySelector("[name=token]").select(), true)`)
-	ada.types("[name=token]", "4242\n")
-	ada.sees("#plan", "Team plan")
-	ada.shoots("board-members")
-	ada.clicks("dialog .close")
-	bob.types("nav[aria-label=Boards] a", "\n")
+func bothSee(ada, bob *person, selector string, texts ...string) {
+	ada.t.Helper()
+	ada.sees(selector, texts...)
+	bob.sees(selector, texts...)
+}
+
+const wine, tent, band, posters = "Order the wine", "Rent a tent", "Book a band", "Print posters"
+
+// found leaves both on a new board with three cards.
+func found(ada, bob *person, title string) {
+	ada.fills("[name=board]", title+"\n")
+	ada.sees("main h2", title)
+	ada.chooses("#members")
+	ada.fills("[name=member]", "bob\n")
+	ada.sees(".members strong", "ada", "bob")
+	ada.closesDialog()
+	bob.chooses(fmt.Sprintf("nav [title=%q]", title))
 	ada.finds(".visitors [title=bob]")
+	ada.fills(ideas+" [name=card]", wine+"\n"+tent+"\n"+band+"\n")
+	bothSee(ada, bob, ideas+" .title", wine, tent, band)
+}
 
-	t.Log("cards move")
-	ada.types(ideas+" [name=card]", wine+"\n"+tent+"\n"+band+"\n")
-	bothSee(ideas+" .title", wine+"|"+tent+"|"+band)
+func editOnline(ada, bob *person) {
 	ada.drags(card(wine), doing)
-	bothSee(doing+" .title", wine)
-	bob.types(card(tent), "")
+	bothSee(ada, bob, doing+" .title", wine)
+	bob.reaches(card(tent))
 	bob.presses(plain, "ArrowDown")
 	bob.presses(shift, "ArrowUp")
-	bothSee(ideas+" .title", band+"|"+tent)
+	bothSee(ada, bob, ideas+" .title", band, tent)
 	bob.presses(shift, "ArrowRight")
-	bothSee(next+" .title", band)
+	bothSee(ada, bob, next+" .title", band)
 	bob.finds(card(band) + ":focus")
 
-	t.Log("both edit one card")
-	ada.clicks(card(wine))
-	bob.types(card(wine), "\n")
-	ada.types(".cm-content", "Barolo")
-	bothSee(".cm-line", "Barolo")
-	bob.types("[name=comment]", "I will bring the <b>big</b> glasses.\n")
-	bothSee(".comments p", "I will bring the <b>big</b> glasses.")
-	bob.types(".cm-content", "")
-	bob.presses(plain, "End")
-	bob.types(".cm-content", " and Riesling")
-	bothSee(".cm-line", "Barolo and Riesling")
+	// Columns and cards come and go.
+	bob.fills("[name=column]", "Later\n")
+	ada.fills(column("Later")+" [name=card]", "Sweep\n")
+	bob.chooses(card("Sweep"))
+	bob.writes("End", "All")
+	bob.confirms("dialog .danger")
+	ada.chooses(column("Later") + " .cross")
+	bothSee(ada, bob, column("Later"))
+	ada.fills(ideas+" [name=card]", "Hold a blind tasting\n")
+	ada.fills(next+" [name=card]", posters+"\n")
+	ada.fills(doing+" [name=card]", "Permit\n")
+	ada.chooses(card("Permit"))
+	ada.replaces("dialog .heading", "Get the permit")
+	ada.selects("[name=assignee]", "a")
+	ada.chooses("#done")
+	bob.sees(card("Get the permit")+" .good", "Done")
+	ada.closesDialog()
+
+	// Both type in one description, and neither waits for the other.
+	ada.chooses(card(wine))
+	bob.chooses(card(wine))
+	bob.fills("[name=comment]", "I will bring the <b>big</b> glasses.\n")
+	bothSee(ada, bob, ".comments p", "I will bring the <b>big</b> glasses.")
+	ada.writes("End", "Barolo")
+	bothSee(ada, bob, ".cm-line", "Barolo")
+	ada.writes("Home", "")
+	bob.writes("End", "")
+	const hers, his = "Six cases of ", " and Riesling"
+	for i := range len(hers) {
+		ada.types(hers[i : i+1])
+		bob.types(his[i : i+1])
+	}
+	bothSee(ada, bob, ".cm-line", "Six cases of Barolo and Riesling")
 	ada.finds(".cm-peerCaret[data-label=bob]")
-	ada.types("[name=assignee]", "b")
-	ada.clicks("#due-now")
+	ada.selects("[name=assignee]", "b")
+	ada.chooses("#due-now")
 	bob.sees(".inbox strong", wine)
+	bothSee(ada, bob, "#sync", "All saved")
 	ada.shoots("board-card")
-
-	t.Log("Bob is offline")
-	bob.sees("#sync", "All saved")
-	bob.finds("#held")
-	bob.awaits(`navigator.serviceWorker.controller != null`)
-	bob.cut(true)
-	bob.finds("#sync.offline")
-	bob.types(".cm-content", ", well chilled")
-	bob.closesDialog()
-	bob.types(card(tent), "")
-	bob.presses(shift, "ArrowRight")
-	bob.types(ideas+" [name=card]", posters+"\n")
-	bob.types(card(posters), "\n")
-	bob.types(".cm-content", "Forty\nin colour") // a key that no silo knows yet
-	bob.sees(".cm-line", "Forty|in colour")
-	bob.closesDialog()
-	bob.awaits(`/^Offline, \d+ changes wait$/.test(document.querySelector("#sync").textContent)`)
-	require.NoError(t, bob.page.Reload(ctx))
-	bob.sees(ideas+" .title", posters)
-	bob.sees(next+" .title", tent+"|"+band)
-	bob.shoots("board-offline")
-	bob.types("#mine", "\n")
-	bob.sees(".tasks strong", wine)
-	bob.shoots("board-mine")
-	bob.types(".tasks a", "\n")
-	bob.sees(".cm-line", "Barolo and Riesling, well chilled")
-
-	ada.clicks(".cm-content")
-	ada.presses(plain, "Home")
-	ada.types(".cm-content", "Six cases of ")
-	ada.clicks("dialog .close")
-	ada.drags(card(tent), card(band))
-	ada.sees(next+" .title", tent+"|"+band)
-	ada.clicks(card(wine))
-
-	t.Log("Bob is back")
-	bob.cut(false)
-	bothSee(".cm-line", "Six cases of Barolo and Riesling, well chilled")
-	bothSee(".card .title", posters+"|"+tent+"|"+band+"|"+wine)
-	bothSee("#sync", "All saved")
 	bob.closesDialog()
 	bob.shoots("board")
-	ada.closesDialog()
-	ada.clicks(card(posters))
-	ada.sees(".cm-line", "Forty|in colour")
-	ada.clicks("dialog .close")
+	ada.prefers("dark")
+	ada.shoots("board-dark")
+	ada.prefers("light")
 	ada.resizes(420, 800)
+	ada.shoots("board-narrow-card")
+	ada.closesDialog()
 	ada.shoots("board-narrow")
 	ada.resizes(1280, 720)
-	require.Empty(t, append(ada.page.Errors(), bob.page.Errors()...))
+	bob.chooses("#mine")
+	bob.notices(".tasks .badge", "Wine fair")
+	bob.shoots("board-mine")
+}
 
-	t.Log("Bob takes his data, and goes")
-	downloads := t.TempDir()
+func editOffline(ada, bob *person) {
+	ada.chooses(card(wine))
+	ada.writes("End", "Barolo")
+	ada.selects("[name=assignee]", "b")
+	bob.chooses(card(wine))
+	bob.sees(".cm-line", "Barolo")
+	bob.sees("#mine small", "1")
+
+	bob.goesOffline()
+	bob.writes("End", ", well aired")
+	bob.closesDialog()
+	bob.reaches(card(tent))
+	bob.presses(shift, "ArrowRight")
+	bob.fills(ideas+" [name=card]", posters+"\n")
+	bob.chooses(card(posters))
+	bob.writes("End", "Forty\nin colour") // a key that no silo knows yet
+	bob.closesDialog()
+	bob.notices("#sync", "changes wait")
+	bob.does(bob.page.Reload)
+	bob.sees(ideas+" .title", wine, band, posters)
+	bob.sees(next+" .title", tent)
+	bob.notices("#sync", "changes wait")
+	bob.shoots("board-offline")
+	bob.chooses("#mine")
+	bob.sees(".tasks strong", wine)
+	bob.chooses(".tasks a")
+	bob.sees(".cm-line", "Barolo, well aired")
+
+	ada.writes("Home", "Old ")
+	ada.closesDialog()
+	ada.drags(card(tent), doing) // both move it, and it stays one card
+	ada.sees(doing+" .title", tent)
+	ada.chooses(card(wine))
+	ada.sees(".cm-line", "Old Barolo")
+
+	bob.cut(false)
+	bothSee(ada, bob, ".cm-line", "Old Barolo, well aired")
+	bothSee(ada, bob, "#sync", "All saved")
+	bothSee(ada, bob, ".card .title", wine, band, posters, tent)
+	ada.closesDialog()
+	ada.chooses(card(posters))
+	ada.sees(".cm-line", "Forty", "in colour")
+}
+
+// The browsers connect over the loopback interface, without a STUN or TURN server.
+func meetWithoutSilos(ada, bob *person) {
+	ada.goesOffline()
+	bob.goesOffline()
+	var address, invitation, reply string
+	bob.reads(&address, "body", "baseURI")
+	first := bob.page // it runs the node, and so has the connection
+	bob.opensTab(address)
+	defer func() {
+		second := bob.page
+		bob.page = first
+		bob.does(second.Close)
+		require.Empty(bob.t, second.Errors())
+	}()
+	ada.chooses("#friends")
+	ada.chooses("#invite")
+	ada.reads(&invitation, "dialog textarea", "value")
+	ada.shoots("board-invitation")
+	bob.chooses("#friends")
+	bob.replaces("[name=meeting]", invitation[:len(invitation)/2])
+	bob.finds("dialog [role=alert]")
+	bob.replaces("[name=meeting]", invitation)
+	bob.reads(&reply, "dialog textarea", "value")
+	bob.shoots("board-reply")
+	ada.replaces("[name=meeting]", reply)
+	ada.sees("dialog li strong", "bob")
+	bob.sees("dialog li strong", "ada")
+	ada.shoots("board-met")
+	ada.closesDialog()
+	bob.closesDialog()
+
+	ada.drags(card(wine), doing)
+	bothSee(ada, bob, doing+" .title", wine)
+	bob.fills(next+" [name=card]", posters+"\n")
+	ada.chooses(card(posters))
+	bob.chooses(card(posters))
+	ada.writes("End", "Forty")
+	bob.sees(".cm-line", "Forty")
+	bob.writes("End", " in colour")
+	ada.sees(".cm-line", "Forty in colour")
+	ada.closesDialog()
+	ada.notices("#sync", "changes wait")
+	ada.shoots("board-friends")
+
+	bob.cut(false) // he hands in her changes too
+	bob.sees("#sync", "All saved")
+	ada.sees("#sync", "Offline")
+	ada.cut(false)
+	ada.does(ada.page.Reload)
+	ada.sees("#sync", "All saved")
+	bothSee(ada, bob, ".card .title", tent, band, posters, wine)
+	ada.chooses(card(posters))
+	bothSee(ada, bob, ".cm-line", "Forty in colour")
+}
+
+func takeRightsAway(ada, bob *person) {
+	ada.chooses("#members")
+	ada.fills("[name=token]", "1\n")
+	ada.notices("dialog [role=alert]", "declined")
+	ada.notices("dialog [role=status]", "A free board")
+	ada.shoots("board-members")
+	ada.replaces("[name=token]", "4242")
+	bothSee(ada, bob, "#plan", "Team plan")
+
+	bob.goesOffline()
+	bob.fills(ideas+" [name=card]", posters+"\n")
+	bob.notices("#sync", "wait")
+	ada.selects(`[aria-label="Role of bob"]`, "v")
+	ada.finds(`[aria-label="Role of bob"] [value=viewer]:checked`)
+	bob.cut(false)
+	bob.sees(".problem blockquote", posters)
+	bob.notices("main header", "Read only")
+	bothSee(ada, bob, ".card .title", wine, tent, band)
+	bob.shoots("board-refused")
+	bob.chooses(".problem .cross")
+	bob.sees(".problem")
+
+	ada.confirms(".members li:last-child button")
+	bob.notices("main", "when an owner has added you")
+	bob.sees("nav [title=Harvest]")
+}
+
+func exportAndErase(ada, bob *person) {
+	ada.chooses(card(wine))
+	bob.chooses(card(wine))
+	bob.fills("[name=comment]", "Goodbye\n")
+	ada.sees(".comments p", "Goodbye")
+	bob.closesDialog()
+
+	downloads := bob.t.TempDir()
 	bob.call("Page.setDownloadBehavior", map[string]any{"behavior": "allow", "downloadPath": downloads})
-	bob.types("#account", "\n")
-	bob.types("#export", "\n")
-	require.Eventually(t, func() bool {
+	bob.chooses("#account")
+	bob.chooses("#export")
+	require.Eventually(bob.t, func() bool {
 		b, _ := os.ReadFile(filepath.Join(downloads, "bob.json"))
-		return strings.Contains(string(b), "glasses")
-	}, time.Minute, 50*time.Millisecond)
-	ada.clicks(card(wine))
-	ada.finds(".comments p")
-	bob.types("[name=erase]", "bob\n")
-	bob.finds("[name=user]")
-	ada.sees(".comments p", "")
-	ada.sees("[name=assignee] option", "Nobody|ada")
+		return strings.Contains(string(b), "Goodbye")
+	}, *patience, 50*time.Millisecond)
+	bob.shoots("board-account")
+	bob.fills("[name=erase]", "bob\n")
+	bob.fills("[name=user]", "bob\n")
+	bob.notices("[role=alert]", "erased")
+	ada.sees(".comments p")
+	ada.sees("[name=assignee] option", "Nobody", "ada")
 }
