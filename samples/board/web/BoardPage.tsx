@@ -1,4 +1,4 @@
-import { useLive, usePresence } from "@martinelli/client/react";
+import { useConnection, useLive, usePresence } from "@martinelli/client/react";
 import { useEffect, useState } from "react";
 
 import { Plans, Visits } from "../grain_gen.js";
@@ -12,6 +12,7 @@ import { me } from "./session.js";
 export function BoardPage({ id, name, card }: { id: string; name: string; card: string }) {
   const board = useBoard(id);
   const plan = useLive(Plans(id)) ?? "free";
+  const isOffline = useConnection().status === "offline";
   const [showsMembers, setShowsMembers] = useState(false);
   const [others, show] = usePresence(Visits(id));
   useEffect(() => show({ card }), [show, card]);
@@ -27,7 +28,9 @@ export function BoardPage({ id, name, card }: { id: string; name: string; card: 
           {plan === "paid" ? "Team plan" : "Free plan"}
         </span>
         {!board.canEdit && <span className="badge">Read only</span>}
-        <span className="visitors" role="group" aria-label="Here now">
+        {isOffline && <span className="badge warning">Working offline</span>}
+        <span className="visitors">
+          {namesOf(others).length > 0 && <small>Here now</small>}
           {namesOf(others).map((user) => (
             <Avatar key={user} name={user} />
           ))}

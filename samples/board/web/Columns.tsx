@@ -1,6 +1,6 @@
 import type { OpenBoard } from "./board.js";
 import { useArrows, useDragging } from "./moving.js";
-import { Avatar, Cross, DueDate, Prompt, report, TitleField } from "./parts.js";
+import { Avatar, Cross, DueDate, Prompt, report, tintOf, TitleField } from "./parts.js";
 
 export function Columns({ board, visitorsOf }: { board: OpenBoard; visitorsOf: (card: string) => string[] }) {
   const { drag, begin, onClick } = useDragging(board);
@@ -73,8 +73,10 @@ function Face({ board, card, visitors }: { board: OpenBoard; card: string; visit
       <span className="facts">
         {board.isDone(card) ? <span className="badge good">Done</span> : due !== undefined && <DueDate due={due} />}
         {comments > 0 && <span className="badge">{comments === 1 ? "1 comment" : `${comments} comments`}</span>}
+      </span>
+      <span className="flags">
         {visitors.map((name) => (
-          <span key={name} className="badge live">
+          <span key={name} style={tintOf(name)}>
             {name} is here
           </span>
         ))}

@@ -1,6 +1,6 @@
 import { useClient, useConnection, useGrain } from "@martinelli/client/react";
 
-import { Board, ErrDeclined, Purchase } from "../grain_gen.js";
+import { Board, Purchase } from "../grain_gen.js";
 import type { OpenBoard } from "./board.js";
 import { Avatar, Dialog, Prompt, report } from "./parts.js";
 import { go, me } from "./session.js";
@@ -25,9 +25,7 @@ export function MembersDialog({ board, plan, onClose }: { board: OpenBoard; plan
   async function buy(token: string) {
     const run = client.saga(Purchase(`${board.id}/${crypto.randomUUID()}`));
     await run.start({ board: board.id, token });
-    await run.wait().catch((error: unknown) => {
-      throw ErrDeclined.is(error) ? new Error("The payment was declined. Try another card.") : error;
-    });
+    await run.wait();
   }
 
   return (
@@ -59,19 +57,13 @@ export function MembersDialog({ board, plan, onClose }: { board: OpenBoard; plan
       )}
       <h3>Plan</h3>
       <p role="status">
-        {plan === "free" && "A free board has up to three members. The team plan lifts that limit, for €49 of play money."}
+        {plan === "free" &&
+          "A free board has up to three members. The team plan lifts that limit, for €49 of play money. The card 4242 pays, and all others are declined."}
         {plan === "paying" && "The payment is under way. It goes on if you close this page."}
         {plan === "paid" && "This board has the team plan. Add as many members as you like."}
       </p>
       {board.isOwner && plan !== "paid" && (
-        <Prompt
-          name="token"
-          placeholder="Test card: 4242 pays, all others are declined"
-          button="Buy"
-          maxLength={4}
-          disabled={isOffline}
-          onEnter={buy}
-        />
+        <Prompt name="token" placeholder="Number of the card" button="Buy" maxLength={4} disabled={isOffline} onEnter={buy} />
       )}
     </Dialog>
   );

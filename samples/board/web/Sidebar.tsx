@@ -3,6 +3,7 @@ import { useState } from "react";
 
 import { Board, Boards, Inbox, OpenCards } from "../grain_gen.js";
 import { AccountDialog } from "./AccountDialog.js";
+import { FriendsDialog } from "./FriendsDialog.js";
 import { Avatar, Cross, formatTime, Prompt, report } from "./parts.js";
 import { go, me, useRoute } from "./session.js";
 import { Sync } from "./Sync.js";
@@ -22,31 +23,30 @@ export function Sidebar() {
   }
 
   return (
-    <>
-      <aside>
-        <h1>Martinelli board</h1>
-        <a id="mine" href="#" aria-current={!board}>
-          My open cards <small>{tasks?.length}</small>
-        </a>
-        <h3>Boards</h3>
-        <nav aria-label="Boards">
-          {boards.map(([id, { name }]) => (
-            <a key={id} href={`#${id}`} title={name} aria-current={id === board}>
-              {name}
-            </a>
-          ))}
-        </nav>
-        <Prompt name="board" placeholder="New board" button="Add" disabled={isOffline} onEnter={found} />
-        <Reminders />
-        <footer>
-          <Sync />
-          <button id="account" aria-label={`Account of ${me}`} onClick={() => setShowsAccount(true)}>
-            <Avatar name={me} /> {me}
-          </button>
-        </footer>
-      </aside>
+    <aside>
+      <h1>Martinelli board</h1>
+      <a id="mine" href="#" aria-current={!board}>
+        My open cards <small>{tasks?.length}</small>
+      </a>
+      <h3>Boards</h3>
+      <nav aria-label="Boards">
+        {boards.map(([id, { name }]) => (
+          <a key={id} href={`#${id}`} title={name} aria-current={id === board}>
+            {name}
+          </a>
+        ))}
+      </nav>
+      <Prompt name="board" placeholder="New board" button="Add" disabled={isOffline} onEnter={found} />
+      <Reminders />
+      <footer>
+        <Sync />
+        <FriendsDialog />
+        <button id="account" aria-label={`Account of ${me}`} onClick={() => setShowsAccount(true)}>
+          <Avatar name={me} /> {me}
+        </button>
+      </footer>
       {showsAccount && <AccountDialog onClose={() => setShowsAccount(false)} />}
-    </>
+    </aside>
   );
 }
 

@@ -1,8 +1,9 @@
-import { type OfflineStatus, type Refusal, Refusals } from "@martinelli/client/offline";
+import { share, unshare } from "@martinelli/client/friends";
+import { type OfflineStatus, type OfflineStore, type Refusal, Refusals } from "@martinelli/client/offline";
 import { useLive, useLiveResult, useOffline, useOfflineStatus } from "@martinelli/client/react";
 import { useEffect, useState } from "react";
 
-import { Boards, Comments, Descriptions, Inbox, OpenCards, Titles } from "../grain_gen.js";
+import { Boards, Comments, Descriptions, Inbox, OpenCards, Plans, Roles, Titles } from "../grain_gen.js";
 import { partsOf } from "./board.js";
 import { Cross, explain, report, Reported } from "./parts.js";
 import { me } from "./session.js";
@@ -15,6 +16,17 @@ function describe({ state, pending, unsaved }: OfflineStatus): string {
   return pending === 0 ? "Offline" : `Offline, ${pending} ${pending === 1 ? "change waits" : "changes wait"}`;
 }
 
+/** Sharing needs a silo once. So it begins now, and not when friends meet. */
+async function keep(store: OfflineStore, board: string) {
+  await store.hold(Roles(board), Plans(board), ...partsOf(board));
+  await share(store, ...partsOf(board));
+}
+
+async function drop(store: OfflineStore, board: string) {
+  await unshare(store, ...partsOf(board));
+  await store.release(Roles(board), Plans(board), ...partsOf(board));
+}
+
 /** Keeps all boards of the user in the browser, and shows what is saved. */
 export function Sync() {
   const store = useOffline();
@@ -25,12 +37,12 @@ export function Sync() {
   useEffect(() => {
     if (!boards || !isOnline) return;
     let isCurrent = true;
-    const each = [...boards].map(([id, { left }]) => (left ? store.release(...partsOf(id)) : store.hold(...partsOf(id))));
+    const each = [...boards].map(([id, { left }]) => (left ? drop(store, id) : keep(store, id)));
     Promise.all([store.hold(Boards(me), Inbox(me), OpenCards.group(me)), ...each]).then(
       () => {
         if (isCurrent) setHeld(boards);
       },
-      (error: unknown) => console.warn("Some boards are not stored until the next connection:", error),
+      (error: unknown) => console.warn("Some boards are not stored or shared until the next connection:", error),
     );
     return () => {
       isCurrent = false;
@@ -75,7 +87,8 @@ export function Problems() {
       {refusals[0] && (
         <div className="problem" role="alert">
           <div>
-            <strong>Some changes were taken back.</strong> {explain(refusals[0].error)}
+            <strong>Some changes were taken back.</strong>
+            <p>{explain(refusals[0].error)}</p>
             <blockquote>{refusals.map(typedIn).join("").trim()}</blockquote>
           </div>
           <button onClick={() => void store.redo(...refusals).catch(report)}>Try again</button>

@@ -3,13 +3,13 @@ import { useList } from "@martinelli/client/editing/react";
 import { keysOf } from "@martinelli/client/offline";
 import { useLive, useOffline, useVariable } from "@martinelli/client/react";
 
-import { Assignees, Comments, Descriptions, Done, Due, type Item, Layout, Plans, Roles, Titles } from "../grain_gen.js";
+import { Assignees, Comments, Descriptions, Done, Due, type Item, Layout, Roles, Titles } from "../grain_gen.js";
 import { report, secondsOf } from "./parts.js";
 import { me } from "./session.js";
 
-/** All that a page needs to show a board offline. */
+/** All that members edit on a board. */
 export function partsOf(id: string) {
-  return [Layout(id), Titles(id), Assignees(id), Due(id), Done(id), Comments(id), Roles(id), Plans(id), keysOf(Descriptions, `${id}/`)];
+  return [Layout(id), Titles(id), Assignees(id), Due(id), Done(id), Comments(id), keysOf(Descriptions, `${id}/`)];
 }
 
 export interface Column {

@@ -1,7 +1,7 @@
 import { createClient, createHttpClient } from "@martinelli/client";
 import { offline } from "@martinelli/client/offline";
-import { MartinelliProvider, useLive } from "@martinelli/client/react";
-import { StrictMode } from "react";
+import { MartinelliProvider, useLive, useOfflineStatus } from "@martinelli/client/react";
+import { type ReactNode, StrictMode } from "react";
 import { createRoot } from "react-dom/client";
 
 import { Account, Boards } from "../grain_gen.js";
@@ -50,17 +50,22 @@ function Page() {
   );
 }
 
+/** Signing out closes the store in all tabs, before they load again. */
+function Session({ children }: { children: ReactNode }) {
+  return useOfflineStatus().state === "closed" ? <p className="empty">Signing out…</p> : <Boundary>{children}</Boundary>;
+}
+
 createRoot(document.getElementById("root") ?? document.body).render(
   <StrictMode>
     {me ? (
       <MartinelliProvider client={createClient({ url: "/api", token: me, offline: offline({ app: "board", user: me }) })}>
-        <Boundary>
+        <Session>
           <Sidebar />
           <main>
             <Page />
           </main>
-          <Problems />
-        </Boundary>
+        </Session>
+        <Problems />
       </MartinelliProvider>
     ) : (
       <SignIn />

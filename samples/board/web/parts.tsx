@@ -1,12 +1,14 @@
 import { MartinelliError } from "@martinelli/client";
 import { Component, type ComponentProps, type ReactNode, useEffect, useRef, useState, useSyncExternalStore } from "react";
+import { createPortal } from "react-dom";
 
 import { switchUser } from "./session.js";
 
 export function explain(error: unknown): string {
-  if (error instanceof MartinelliError && error.fate === "unknown")
-    return "The answer was lost. Look whether it has worked before you try again.";
-  const text = error instanceof Error ? error.message : String(error);
+  const known = error instanceof MartinelliError ? error : undefined;
+  if (known?.fate === "unknown") return "The answer was lost. Look whether it has worked before you try again.";
+  if (known?.code === "Denied") return "The board does not allow that. Your role may have changed.";
+  const text = known?.reason ?? (error instanceof Error ? error.message : String(error));
   return text.charAt(0).toUpperCase() + text.slice(1);
 }
 
@@ -38,9 +40,13 @@ export function hueOf(name: string): number {
   return Array.from(name).reduce((sum, letter) => (sum * 31 + 47 * letter.charCodeAt(0)) % 359, 0);
 }
 
+export function tintOf(name: string) {
+  return { background: `hsl(${hueOf(name)} 55% 32%)` };
+}
+
 export function Avatar({ name }: { name: string }) {
   return (
-    <span className="avatar" role="img" title={name} aria-label={name} style={{ background: `hsl(${hueOf(name)} 55% 34%)` }}>
+    <span className="avatar" role="img" title={name} aria-label={name} style={tintOf(name)}>
       {name[0]}
     </span>
   );
@@ -151,7 +157,7 @@ export function Dialog({
 }) {
   const dialog = useRef<HTMLDialogElement>(null);
   useEffect(() => dialog.current?.showModal(), []);
-  return (
+  return createPortal(
     <dialog ref={dialog} aria-label={label} closedby="any" onClose={onClose}>
       <header>
         {heading ?? <h2>{label}</h2>}
@@ -159,7 +165,8 @@ export function Dialog({
       </header>
       <Reported inDialog />
       {children}
-    </dialog>
+    </dialog>,
+    document.body,
   );
 }
 

@@ -6,7 +6,12 @@ import { defineConfig } from "vite";
 import { martinelli } from "../../../cluster/web/src/vite/index.js";
 
 export default defineConfig({
-  plugins: [martinelli({ go: "..", quality: 5 })],
+  plugins: [martinelli({ go: "..", quality: 5, friends: true })],
   resolve: { alias: { "@martinelli/client": fileURLToPath(new URL("../../../cluster/web/src", import.meta.url)) } },
-  build: { chunkSizeWarningLimit: 800 },
+  build: {
+    chunkSizeWarningLimit: 800,
+    reportCompressedSize: false,
+    // "use client" is for frameworks that render on a server. Vite's plugin for React hides this warning too.
+    rollupOptions: { onwarn: (warning, warn) => warning.code === "MODULE_LEVEL_DIRECTIVE" || warn(warning) },
+  },
 });

@@ -43,7 +43,7 @@ func TestBoardInChromium(t *testing.T) {
 			}
 			found(ada, bob, title)
 			play(ada, bob)
-			require.Empty(t, append(ada.page.Errors(), bob.page.Errors()...))
+			require.Empty(t, append(ada.surprises(), bob.surprises()...))
 		})
 	}
 	part("offline", "Cellar", editOffline)
@@ -107,8 +107,8 @@ func editOnline(ada, bob *person) {
 	// Both type in one description, and neither waits for the other.
 	ada.chooses(card(wine))
 	bob.chooses(card(wine))
-	bob.fills("[name=comment]", "I will bring the <b>big</b> glasses.\n")
-	bothSee(ada, bob, ".comments p", "I will bring the <b>big</b> glasses.")
+	bob.fills("[name=comment]", "I will bring the big glasses.\n")
+	bothSee(ada, bob, ".comments p", "I will bring the big glasses.")
 	ada.writes("End", "Barolo")
 	bothSee(ada, bob, ".cm-line", "Barolo")
 	ada.writes("Home", "")
@@ -126,7 +126,9 @@ func editOnline(ada, bob *person) {
 	bothSee(ada, bob, "#sync", "All saved")
 	ada.shoots("board-card")
 	bob.closesDialog()
+	bob.resizes(1280, 540)
 	bob.shoots("board")
+	bob.resizes(1280, 720)
 	ada.prefers("dark")
 	ada.shoots("board-dark")
 	ada.prefers("light")
@@ -250,17 +252,22 @@ func takeRightsAway(ada, bob *person) {
 
 	bob.goesOffline()
 	bob.fills(ideas+" [name=card]", posters+"\n")
+	bob.chooses(card(posters))
+	bob.writes("End", "Forty")
+	bob.closesDialog()
 	bob.notices("#sync", "wait")
 	ada.selects(`[aria-label="Role of bob"]`, "v")
 	ada.finds(`[aria-label="Role of bob"] [value=viewer]:checked`)
 	bob.cut(false)
-	bob.sees(".problem blockquote", posters)
+	bob.notices(".problem blockquote", posters)
+	bob.notices(".problem blockquote", "Forty")
 	bob.notices("main header", "Read only")
 	bothSee(ada, bob, ".card .title", wine, tent, band)
 	bob.shoots("board-refused")
 	bob.chooses(".problem .cross")
 	bob.sees(".problem")
 
+	bob.isExpelled = true
 	ada.confirms(".members li:last-child button")
 	bob.notices("main", "when an owner has added you")
 	bob.sees("nav [title=Harvest]")
@@ -282,6 +289,7 @@ func exportAndErase(ada, bob *person) {
 		return strings.Contains(string(b), "Goodbye")
 	}, *patience, 50*time.Millisecond)
 	bob.shoots("board-account")
+	bob.isExpelled = true
 	bob.fills("[name=erase]", "bob\n")
 	bob.fills("[name=user]", "bob\n")
 	bob.notices("[role=alert]", "erased")

@@ -10,6 +10,8 @@ import (
 	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"regexp"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -52,11 +54,12 @@ var patience = flag.Duration("patience", 2*time.Minute, "how long one step in th
 // person has the page open in a profile of their own.
 type person struct {
 	line
-	name     string
-	hasMouse bool       // without one, they reach everything by the Tab key
-	t        *testing.T // the part of the test that runs
-	browser  *browser.Browser
-	page     *browser.Page
+	name       string
+	hasMouse   bool // without one, they reach everything by the Tab key
+	isExpelled bool
+	t          *testing.T // the part of the test that runs
+	browser    *browser.Browser
+	page       *browser.Page
 }
 
 func (p *person) signsIn(t *testing.T, site http.Handler) {
@@ -97,6 +100,12 @@ func (p *person) does(step func(context.Context) error) {
 		_ = p.saveScreenshot(ctx, "failed-"+filepath.Base(p.t.Name()))
 	}
 	require.NoError(p.t, err, p.name)
+}
+
+// surprises returns the errors of the console. The page of an expelled member may be denied a board before it has closed that.
+func (p *person) surprises() []string {
+	denial := regexp.MustCompile(`^MartinelliError: .*(no rule allows|denied|deleted)`)
+	return slices.DeleteFunc(p.page.Errors(), func(line string) bool { return p.isExpelled && denial.MatchString(line) })
 }
 
 func (p *person) call(method string, params map[string]any) {
