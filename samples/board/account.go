@@ -45,6 +45,10 @@ type Account interface {
 	//
 	//grain:idempotent
 	Erase(ctx context.Context) error
+	// EndSessions is for boards that take a right away. The user's devices then drop what they may no longer read.
+	//
+	//grain:durable
+	EndSessions(ctx context.Context) error
 }
 
 type account struct {
@@ -101,6 +105,8 @@ func (a *account) Erase(ctx context.Context) error {
 	})
 }
 
+func (a *account) EndSessions(ctx context.Context) error { return grains.Revoke(ctx, a, a.Key()) }
+
 // Leaver is a user who is being erased.
 type Leaver struct {
 	User   string
@@ -123,7 +129,7 @@ func leave(ctx context.Context, c grains.Caller, l *Leaver) error {
 			l.Closed = append(l.Closed, id)
 		}
 	}
-	return GetDoor(c, l.User).Revoke(ctx)
+	return grains.Revoke(ctx, c, l.User)
 }
 
 func scrub(ctx context.Context, c grains.Caller, l *Leaver) error {
@@ -155,15 +161,8 @@ func removeTraces(ctx context.Context, c grains.Caller, id, user string) error {
 }
 
 func deleteBoard(ctx context.Context, c grains.Caller, id string) error {
-	for key, err := range Descriptions.Keys(ctx, c) {
-		if err == nil && boardOf(key) == id {
-			err = Descriptions.Delete(ctx, c, key)
-		}
-		if err != nil {
-			return err
-		}
-	}
 	return errors.Join(
+		Descriptions.DeletePrefix(ctx, c, id+"/"),
 		Layout.Delete(ctx, c, id), Titles.Delete(ctx, c, id), Assignees.Delete(ctx, c, id), Due.Delete(ctx, c, id),
 		Done.Delete(ctx, c, id), Comments.Delete(ctx, c, id), Roles.Delete(ctx, c, id), Plans.Delete(ctx, c, id),
 		rearm(ctx, c, id), // the alarm forgets whom it has told

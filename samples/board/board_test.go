@@ -85,6 +85,7 @@ func TestMembers(t *testing.T) {
 		require.ErrorIs(t, ada.SetRole(ctx, "c y", board.Editor), board.ErrName)
 		require.ErrorIs(t, ada.SetRole(ctx, "cy", "king"), board.ErrRole)
 		require.ErrorIs(t, board.GetAccount(o.as(o.bob), "ada").Erase(ctx), grains.ErrDenied)
+		require.ErrorIs(t, board.GetAccount(o.as(o.bob), "bob").EndSessions(ctx), grains.ErrDenied)
 
 		require.NoError(t, ada.Remove(ctx, "bob"))
 		time.Sleep(15 * time.Second)
@@ -115,6 +116,9 @@ func TestRules(t *testing.T) {
 		refused(o.bob, func() error { return board.Due.At(o.bob, id).Set(ctx, "wine", -1) })
 		refused(o.bob, func() error { return board.Assignees.At(o.bob, id).Set(ctx, "wine", "eve") })
 		refused(o.bob, func() error { return board.Roles.At(o.bob, id).Set(ctx, "bob", board.Owner) })
+		// No erasure would find these two.
+		require.ErrorIs(t, board.Done.At(o.as(o.bob), id+"/x").Add(ctx, "wine"), grains.ErrDenied)
+		require.ErrorIs(t, board.Descriptions.At(o.as(o.bob), id).Append(ctx, "No"), grains.ErrDenied)
 		require.Equal(t, []board.Comment{hers}, all(t, board.Comments.At(o.bob, id).All))
 
 		for _, part := range wholeBoard(stranger) {
@@ -171,6 +175,29 @@ func TestEachDueDateRemindsOnce(t *testing.T) {
 	})
 }
 
+func TestALateCardAndAMemberWhoReturnsAreReminded(t *testing.T) {
+	inOffice(t, func(ctx context.Context, t *testing.T, o *office) {
+		s := o.Silo(0)
+		require.NoError(t, addCard(ctx, o.ada, "wine", "bob"))
+		require.NoError(t, board.Assignees.At(o.ada, id).Set(ctx, "tent", "ada"))
+		o.flush(ctx, o.ada)
+		require.NoError(t, o.boardAs(o.ada).Remove(ctx, "bob"))
+		for _, card := range []string{"wine", "tent"} {
+			require.NoError(t, board.Due.At(o.ada, id).Set(ctx, card, time.Now().Unix()+1))
+		}
+		o.flush(ctx, o.ada)
+		require.Contains(t, must(board.GetAccount(s, "bob").Export(ctx))(t).Boards[0].Cards, "wine", "the board still has his name")
+
+		require.NoError(t, board.Layout.At(o.ada, id).Insert(ctx, 0, board.Item{ID: "tent"}))
+		o.flush(ctx, o.ada)
+		require.Len(t, all(t, board.Inbox.At(s, "ada").All), 1)
+		require.Empty(t, all(t, board.Inbox.At(s, "bob").All))
+		require.NoError(t, o.boardAs(o.ada).SetRole(ctx, "bob", board.Editor))
+		o.flush(ctx)
+		require.Len(t, all(t, board.Inbox.At(s, "bob").All), 1)
+	})
+}
+
 func TestABoardIsPaidForOnce(t *testing.T) {
 	inOffice(t, func(ctx context.Context, t *testing.T, o *office) {
 		start := func(d *graintest.Device, token string) error {
@@ -220,6 +247,9 @@ func TestExportAndErasure(t *testing.T) {
 		}
 		require.NoError(t, addCard(ctx, o.ada, "wine", "ada"))
 		require.NoError(t, board.Descriptions.At(o.ada, id+"/wine").Append(ctx, "Buy wine"))
+		emptied := board.Descriptions.At(s, id+"/tent")
+		require.NoError(t, emptied.Append(ctx, "Ask Cy"))
+		require.NoError(t, emptied.Set(ctx, ""))
 		adas, bobs, cys := say(o.ada, "ada"), say(o.bob, "bob"), say(o.join(ctx, "cy", board.Editor), "cy")
 		require.NoError(t, o.boardAs(o.ada).Remove(ctx, "cy"))
 
@@ -238,6 +268,7 @@ func TestExportAndErasure(t *testing.T) {
 
 		erase("bob") // the board goes with its last member
 		require.Empty(t, layout(t, s))
+		require.ErrorIs(t, emptied.Append(ctx, "Back"), variable.ErrDeleted)
 		require.Empty(t, must(board.Descriptions.At(s, id+"/wine").Value(ctx))(t))
 		require.ErrorIs(t, o.boardAs(o.device("eve")).Found(ctx, "Mine"), board.ErrTaken)
 
@@ -255,7 +286,7 @@ func TestExportAndErasure(t *testing.T) {
 func TestUpgradeFromTheFirstVersion(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := graintest.Start(t, 1, v1.Grains())
+		c := graintest.Start(t, 3, v1.Grains())
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
 		defer cancel()
 		ada := c.Device("ada")
@@ -267,13 +298,14 @@ func TestUpgradeFromTheFirstVersion(t *testing.T) {
 		ada.Disconnect()
 		require.NoError(t, v1.Layout.At(ada, id).Insert(ctx, 0, v1.Item{ID: "wine"}))
 
-		c.Upgrade(0, board.Grains(nil, nil))
+		c.UpgradeWith(threeSilos(nil), 0, 1, 2) // the migration has no way back
 		ada.Upgrade(board.Shared())
 		ada.Connect()
 		require.NoError(t, ada.Flush(ctx))
 		time.Sleep(time.Second)
 		s := c.Silo(0)
 		require.Equal(t, []string{"wine"}, layout(t, s))
+		require.ErrorIs(t, board.GetBoard(must(c.Device("bob").Online(ctx))(t), id).Remove(ctx, "ada"), grains.ErrDenied)
 		fair := board.GetBoard(s, id)
 		require.ErrorIs(t, fair.Remove(ctx, "ada"), board.ErrLastOwner)
 		require.NoError(t, fair.SetRole(ctx, "cy", board.Viewer))

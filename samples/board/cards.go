@@ -74,18 +74,16 @@ type Card struct {
 	Done            bool
 }
 
-// readCards returns the cards of a board by their ids. An assignee who has left the board counts as none.
+// readCards returns the cards of a board by their ids. An assignee may have left the board.
 func readCards(ctx context.Context, p variable.Place, id string) (map[string]Card, error) {
 	items, errItems := Layout.At(p, id).All(ctx)
 	done, errDone := Done.At(p, id).All(ctx)
 	titles, errTitles := entries(ctx, Titles.At(p, id))
 	assignees, errAssignees := entries(ctx, Assignees.At(p, id))
 	due, errDue := entries(ctx, Due.At(p, id))
-	roles, errRoles := entries(ctx, Roles.At(p, id))
-	if err := errors.Join(errItems, errDone, errTitles, errAssignees, errDue, errRoles); err != nil {
+	if err := errors.Join(errItems, errDone, errTitles, errAssignees, errDue); err != nil {
 		return nil, err
 	}
-	maps.DeleteFunc(assignees, func(_, user string) bool { return roles[user] == "" })
 	cards, finished := map[string]Card{}, slices.Collect(done)
 	for item := range items {
 		if !item.Column {

@@ -20,12 +20,10 @@ var (
 	_ Till    = tillRef{}
 	_ Alarm   = alarmRef{}
 	_ Board   = boardRef{}
-	_ Door    = doorRef{}
 	_ Account = (*account)(nil)
 	_ Till    = (*till)(nil)
 	_ Alarm   = (*alarm)(nil)
 	_ Board   = (*board)(nil)
-	_ Door    = (*door)(nil)
 )
 
 // GetAccount returns the Account of that key; it makes no call.
@@ -35,7 +33,7 @@ func GetAccount(c grains.Caller, key string) Account {
 
 type accountRef struct{ wire.Ref }
 
-var interfaceAccount = wire.Interface{Kind: "board.Account", Fingerprint: 0x146472765ec4f9ea, Lineage: 0x146472765ec4f9ea}
+var interfaceAccount = wire.Interface{Kind: "board.Account", Fingerprint: 0xd86397b24f3c6afc, Lineage: 0x146472765ec4f9ea}
 
 var refAccount = wire.RefType[Account]{
 	Kind: "board.Account",
@@ -61,6 +59,10 @@ func (r accountRef) Export(ctx context.Context) (Export, error) {
 func (r accountRef) Erase(ctx context.Context) error {
 	_, err := wire.Call(ctx, r.Ref, &methodAccountErase, struct{}{})
 	return err
+}
+
+func (r accountRef) EndSessions(ctx context.Context) error {
+	return wire.Post(ctx, r.Ref, &methodAccountEndSessions, struct{}{})
 }
 
 var methodAccountCheck = wire.Method[struct{}, struct{}]{
@@ -93,9 +95,19 @@ var methodAccountErase = wire.Method[struct{}, struct{}]{
 	},
 }
 
+var methodAccountEndSessions = wire.Method[struct{}, struct{}]{
+	Number: 4, Name: "EndSessions", Of: &interfaceAccount,
+	Traits: wire.Traits{Durable: true},
+	Args:   wire.EmptyCodec, Result: wire.EmptyCodec,
+	Errors: errorTable,
+	Do: func(ctx context.Context, impl any, _ struct{}) (struct{}, error) {
+		return struct{}{}, impl.(Account).EndSessions(ctx)
+	},
+}
+
 // AccountMethods is for the generated code of packages that implement Account.
 func AccountMethods() []wire.Handler {
-	return []wire.Handler{&methodAccountCheck, &methodAccountExport, &methodAccountErase}
+	return []wire.Handler{&methodAccountCheck, &methodAccountExport, &methodAccountErase, &methodAccountEndSessions}
 }
 
 // GetTill returns the Till of that key; it makes no call.
@@ -476,60 +488,6 @@ func BoardMethods() []wire.Handler {
 	return []wire.Handler{&methodBoardFound, &methodBoardSetRole, &methodBoardRemove, &methodBoardForget, &methodBoardChangePlan}
 }
 
-// GetDoor returns the Door of that key; it makes no call.
-func GetDoor(c grains.Caller, key string) Door {
-	return doorRef{wire.NewRef(c, "board.Door", key)}
-}
-
-type doorRef struct{ wire.Ref }
-
-var interfaceDoor = wire.Interface{Kind: "board.Door", Fingerprint: 0x5559877643cc61d6, Lineage: 0x5559877643cc61d6}
-
-var refDoor = wire.RefType[Door]{
-	Kind: "board.Door",
-	Make: func(r wire.Ref) Door { return doorRef{r} },
-}
-
-// ParseDoor is the opposite of what a reference prints as: "board.Door/" and the text of the key.
-// It makes no call. The error is a *wire.RefError, which says what is wrong with the text.
-func ParseDoor(c grains.Caller, text string) (Door, error) { return refDoor.Parse(c, text) }
-
-// DoorRefType is for the generated code of packages that pass references to Door on.
-func DoorRefType() *wire.RefType[Door] { return &refDoor }
-
-func (r doorRef) Revoke(ctx context.Context) error {
-	_, err := wire.Call(ctx, r.Ref, &methodDoorRevoke, struct{}{})
-	return err
-}
-
-func (r doorRef) RevokeSoon(ctx context.Context) error {
-	return wire.Post(ctx, r.Ref, &methodDoorRevokeSoon, struct{}{})
-}
-
-var methodDoorRevoke = wire.Method[struct{}, struct{}]{
-	Number: 1, Name: "Revoke", Of: &interfaceDoor,
-	Args: wire.EmptyCodec, Result: wire.EmptyCodec,
-	Errors: errorTable,
-	Do: func(ctx context.Context, impl any, _ struct{}) (struct{}, error) {
-		return struct{}{}, impl.(Door).Revoke(ctx)
-	},
-}
-
-var methodDoorRevokeSoon = wire.Method[struct{}, struct{}]{
-	Number: 2, Name: "RevokeSoon", Of: &interfaceDoor,
-	Traits: wire.Traits{Durable: true},
-	Args:   wire.EmptyCodec, Result: wire.EmptyCodec,
-	Errors: errorTable,
-	Do: func(ctx context.Context, impl any, _ struct{}) (struct{}, error) {
-		return struct{}{}, impl.(Door).RevokeSoon(ctx)
-	},
-}
-
-// DoorMethods is for the generated code of packages that implement Door.
-func DoorMethods() []wire.Handler {
-	return []wire.Handler{&methodDoorRevoke, &methodDoorRevokeSoon}
-}
-
 // Key is the key of the grain.
 func (g *account) Key() string {
 	return g.GrainID().Key()
@@ -550,19 +508,14 @@ func (g *board) Key() string {
 	return g.GrainID().Key()
 }
 
-// Key is the key of the grain.
-func (g *door) Key() string {
-	return g.GrainID().Key()
-}
-
 // Grains returns everything in this package that a silo hosts.
-func Grains(payments Payments, sessions Sessions) []grains.Kind {
+func Grains(payments Payments) []grains.Kind {
 	return wire.WithSchema(GrainSchema(), append(Shared(),
 		wire.NewKind("board.Account", wire.KindOptions{}, func(at *wire.Grain) *account {
 			impl := new(account)
 			wire.Bind(at, 1, "erased", &impl.erased, codecBool)
 			return impl
-		}, &methodAccountCheck, &methodAccountExport, &methodAccountErase),
+		}, &methodAccountCheck, &methodAccountExport, &methodAccountErase, &methodAccountEndSessions),
 		wire.NewKind("board.Till", wire.KindOptions{Workers: 8}, func(at *wire.Grain) *till {
 			impl := newTill(payments)
 			return impl
@@ -577,13 +530,11 @@ func Grains(payments Payments, sessions Sessions) []grains.Kind {
 			wire.Bind(at, 1, "team", &impl.team, migratedCodec1)
 			return impl
 		}, &methodBoardFound, &methodBoardSetRole, &methodBoardRemove, &methodBoardForget, &methodBoardChangePlan),
-		wire.NewKind("board.Door", wire.KindOptions{}, func(at *wire.Grain) *door {
-			impl := newDoor(sessions)
-			return impl
-		}, &methodDoorRevoke, &methodDoorRevokeSoon),
 		onDue.Kind(),
 		onAssignee.Kind(),
 		onDone.Kind(),
+		onLayout.Kind(),
+		onRole.Kind(),
 	))
 }
 
@@ -627,6 +578,7 @@ func GrainSchema() *wire.Schema {
 				{Is: "method", Number: 1, Name: "Check"},
 				{Is: "method", Number: 2, Name: "Export"},
 				{Is: "method", Number: 3, Name: "Erase"},
+				{Is: "stored call", Number: 4, Name: "EndSessions", Types: []string{"()"}},
 			}},
 			{Name: "board.Till", Is: "grain", Key: "string", Parts: []wire.PartSchema{
 				{Is: "method", Number: 1, Name: "Charge"},
@@ -644,10 +596,6 @@ func GrainSchema() *wire.Schema {
 				{Is: "method", Number: 4, Name: "Remove"},
 				{Is: "method", Number: 5, Name: "Forget"},
 				{Is: "method", Number: 6, Name: "ChangePlan"},
-			}},
-			{Name: "board.Door", Is: "grain", Key: "string", Parts: []wire.PartSchema{
-				{Is: "method", Number: 1, Name: "Revoke"},
-				{Is: "stored call", Number: 2, Name: "RevokeSoon", Types: []string{"()"}},
 			}},
 			{Name: "layout", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.MovableList[Item]"}}}},
 			{Name: "titles", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Map[string,string]"}}}},
@@ -670,6 +618,8 @@ func GrainSchema() *wire.Schema {
 			{Name: "on-due", Is: "process"},
 			{Name: "on-assignee", Is: "process"},
 			{Name: "on-done", Is: "process"},
+			{Name: "on-layout", Is: "process"},
+			{Name: "on-role", Is: "process"},
 			{Name: "saga:erasure", Is: "saga", Key: "string", Parts: []wire.PartSchema{{Is: "data", Types: []string{"Leaver"}}}},
 			{Name: "saga:purchase", Is: "saga", Key: "string", Parts: []wire.PartSchema{{Is: "data", Types: []string{"Order"}}}},
 		},
@@ -678,6 +628,7 @@ func GrainSchema() *wire.Schema {
 				{Number: 1, Name: "Check", Traits: wire.Traits{ReadOnly: true}},
 				{Number: 2, Name: "Export", Traits: wire.Traits{ReadOnly: true}, Result: "Export"},
 				{Number: 3, Name: "Erase", Traits: wire.Traits{Idempotent: true}},
+				{Number: 4, Name: "EndSessions", Traits: wire.Traits{Durable: true}},
 			}},
 			{Name: "board.Till", Is: "grain", Ref: "Till", Key: "string", Methods: []wire.MethodSchema{
 				{Number: 1, Name: "Charge", Args: []wire.FieldSchema{
@@ -703,10 +654,6 @@ func GrainSchema() *wire.Schema {
 					{Number: 1, Name: "from", Type: "string"},
 					{Number: 2, Name: "to", Type: "string"},
 				}},
-			}},
-			{Name: "board.Door", Is: "grain", Ref: "Door", Key: "string", Methods: []wire.MethodSchema{
-				{Number: 1, Name: "Revoke"},
-				{Number: 2, Name: "RevokeSoon", Traits: wire.Traits{Durable: true}},
 			}},
 			{Name: "visits", Is: "grain", Ref: "Visits", Key: "string", Methods: []wire.MethodSchema{
 				{Number: 1, Name: "Show", Traits: wire.Traits{ReadOnly: true}, Args: []wire.FieldSchema{

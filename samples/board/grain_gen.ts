@@ -161,11 +161,14 @@ export interface Account {
   export(): Promise<Export>;
   /** Erase closes the account for good, and starts its erasure. */
   erase(): Promise<void>;
+  /** EndSessions is for boards that take a right away. The user's devices then drop what they may no longer read. */
+  endSessions(): Promise<void>;
 }
 export const Account: $.Grain<string, Account> = /* @__PURE__ */ $.grain("board.Account", $.string, () => ({
   check: { name: "Check", params: {}, repeatable: true },
   export: { name: "Export", params: {}, result: $Export, repeatable: true },
   erase: { name: "Erase", params: {}, repeatable: true },
+  endSessions: { name: "EndSessions", params: {} },
 }));
 
 /** Till lets the steps of a purchase reach the payment service. */
@@ -206,18 +209,6 @@ export const Board: $.Grain<string, Board> = /* @__PURE__ */ $.grain("board.Boar
   remove: { name: "Remove", params: { user: $.string } },
   forget: { name: "Forget", params: { user: $.string }, result: $.boolean },
   changePlan: { name: "ChangePlan", params: { from: $.string, to: $.string } },
-}));
-
-/** Door ends the sessions of the user who is its key. The user's devices then drop what they may no longer read. */
-export interface Door {
-  /** Revoke returns when the sessions have ended. */
-  revoke(): Promise<void>;
-  /** RevokeSoon ends them if the caller's block commits, even if a silo dies in between. */
-  revokeSoon(): Promise<void>;
-}
-export const Door: $.Grain<string, Door> = /* @__PURE__ */ $.grain("board.Door", $.string, () => ({
-  revoke: { name: "Revoke", params: {} },
-  revokeSoon: { name: "RevokeSoon", params: {} },
 }));
 
 /** Layout has the cards of each column, and then that column. It is one list, so a card that two people move stays one card. */

@@ -6,7 +6,6 @@ import (
 	"iter"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -25,11 +24,10 @@ import (
 // id is the board of the tests.
 const id = "fair"
 
-// office is three silos with one board, whose owner is ada and whose editor is bob. Silo 0 is never killed.
+// office is three silos with one board, whose owner is ada and whose editor is bob.
 type office struct {
 	*graintest.Cluster
 	t        *testing.T
-	first    atomic.Pointer[silo.Silo]
 	bank     bank
 	ada, bob *graintest.Device
 }
@@ -38,13 +36,7 @@ func inOffice(t *testing.T, test func(ctx context.Context, t *testing.T, o *offi
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		o := &office{t: t, bank: bank{taken: map[string]int64{}}}
-		grant := func(ctx context.Context, s silo.Sharing) (bool, error) {
-			return board.MayEdit(ctx, o.first.Load(), s.Principal, s.Variable.Key())
-		}
-		o.Cluster = graintest.StartWith(t, graintest.Config{
-			Silos: 3, Grains: board.Grains(&o.bank, o), Rules: board.Rules(), Friends: &silo.Friends{Grant: grant},
-		})
-		o.first.Store(o.Silo(0))
+		o.Cluster = graintest.StartWith(t, threeSilos(&o.bank))
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
 		defer cancel()
 		o.ada = o.device("ada")
@@ -55,8 +47,11 @@ func inOffice(t *testing.T, test func(ctx context.Context, t *testing.T, o *offi
 	})
 }
 
-func (o *office) Revoke(ctx context.Context, user string) error {
-	return o.first.Load().Revoke(ctx, user)
+func threeSilos(payments board.Payments) graintest.Config {
+	grant := func(ctx context.Context, s silo.Sharing) (bool, error) {
+		return board.MayEdit(ctx, s.Principal, s.Variable.Key())
+	}
+	return graintest.Config{Silos: 3, Grains: board.Grains(payments), Rules: board.Rules(), Friends: &silo.Friends{Grant: grant}}
 }
 
 func (o *office) device(user string) *graintest.Device {

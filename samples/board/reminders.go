@@ -2,6 +2,7 @@ package board
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"time"
 
@@ -21,10 +22,13 @@ type Notice struct {
 var Inbox = variable.By[string](variable.Set[Notice]("inbox"))
 
 // A page that is offline calls no grain. So triggers set the alarm when its changes arrive.
+// Each variable that decides about a notice has one, because they arrive in any order.
 var (
 	onDue      = dataflow.TriggerEach("on-due", Due, rearm)
 	onAssignee = dataflow.TriggerEach("on-assignee", Assignees, rearm)
 	onDone     = dataflow.TriggerEach("on-done", Done, rearm)
+	onLayout   = dataflow.TriggerEach("on-layout", Layout, rearm)
+	onRole     = dataflow.TriggerEach("on-role", Roles, rearm)
 )
 
 func rearm(ctx context.Context, c grains.Caller, id string) error { return GetAlarm(c, id).Rearm(ctx) }
@@ -53,15 +57,16 @@ type alarm struct {
 func (a *alarm) Ring(ctx context.Context, _ grains.Tick) error { return a.Rearm(ctx) }
 
 func (a *alarm) Rearm(ctx context.Context) error {
-	cards, err := readCards(ctx, a, a.Key())
-	if err != nil {
+	cards, errCards := readCards(ctx, a, a.Key())
+	roles, errRoles := entries(ctx, Roles.At(a, a.Key()))
+	if err := errors.Join(errCards, errRoles); err != nil {
 		return err
 	}
 	var overdue []duty
 	var coming []int64
 	for id, card := range cards {
 		switch {
-		case card.Done || card.Due == 0 || card.Assignee == "":
+		case card.Done || card.Due == 0 || roles[card.Assignee] == "":
 		case card.Due > time.Now().Unix():
 			coming = append(coming, card.Due)
 		default:

@@ -7,8 +7,8 @@ import (
 	"strings"
 
 	"github.com/martinelli-go/martinelli/crdt/flow"
+	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/grains/rules"
-	"github.com/martinelli-go/martinelli/grains/variable"
 )
 
 type request = rules.Request[string]
@@ -16,50 +16,58 @@ type request = rules.Request[string]
 // Rules says what users may do. The silos deny all else.
 func Rules() []rules.Rule {
 	member, editor, owner := has(Viewer, Editor, Owner), has(Editor, Owner), has(Owner)
-	wholeBoard := func(ctx context.Context, r request) (bool, error) {
-		if !strings.HasSuffix(r.Key, "/") { // the range "a" would have the cards of the board "ab"
-			return false, nil
-		}
-		return member(ctx, r)
-	}
 	return []rules.Rule{
 		rules.Read(Layout, member), rules.Write(Layout, editor),
 		rules.Read(Titles, member), rules.Put(Titles, editor, validTitle), rules.Delete(Titles, editor),
 		rules.Read(Assignees, member), rules.Put(Assignees, editor, toMember), rules.Delete(Assignees, editor),
 		rules.Read(Due, member), rules.Put(Due, editor, validDate), rules.Delete(Due, editor),
 		rules.Read(Done, member), rules.Write(Done, editor),
-		rules.Read(Descriptions, member), rules.Prefix(Descriptions, wholeBoard), rules.Write(Descriptions, editor),
+		rules.Read(Descriptions, under(member)), rules.Prefix(Descriptions, under(member)), rules.Write(Descriptions, under(editor)),
 		rules.Read(Comments, member), rules.Insert(Comments, editor, ownComment),
 		rules.Cut(Comments, member, ownComment), rules.Cut(Comments, owner),
 		rules.Read(Visits, member), rules.Show(Visits, member),
-		rules.Read(Carets, member), rules.Show(Carets, member),
+		rules.Read(Carets, under(member)), rules.Show(Carets, under(member)),
 
 		rules.Read(Roles, member),
 		rules.Call(GetBoard, Board.Found, rules.SignedIn),
 		rules.Call(GetBoard, Board.SetRole, owner),
 		rules.Call(GetBoard, Board.Remove, owner), rules.CallWith(GetBoard, Board.Remove, member, oneself),
-		rules.Read(Plans, member), rules.Start(Purchase, owner, sameBoard), rules.Read(Purchase, owner),
+		rules.Read(Plans, member), rules.Start(Purchase, under(owner), sameBoard), rules.Read(Purchase, under(owner)),
 
-		rules.CallAll(GetAccount, rules.Owner),
+		rules.Call(GetAccount, Account.Check, rules.Owner),
+		rules.Call(GetAccount, Account.Export, rules.Owner),
+		rules.Call(GetAccount, Account.Erase, rules.Owner),
 		rules.Read(Boards, rules.Owner),
 		rules.Read(Inbox, rules.Owner), rules.Remove(Inbox, rules.Owner),
 		rules.Group(OpenCards, rules.Owner),
 	}
 }
 
-// MayEdit says whether a user may change what has this key. It answers silo.Friends.Grant, and fails for a stranger.
-func MayEdit(ctx context.Context, p variable.Place, user, key string) (bool, error) {
-	role, isMember, err := Roles.At(p, boardOf(key)).Get(ctx, user)
+// MayEdit says whether a user may change what has this key, and fails for a stranger. It is for silo.Friends.Grant.
+func MayEdit(ctx context.Context, user, key string) (bool, error) {
+	role, isMember, err := Roles.At(grains.HookOf(ctx), boardOf(key)).Get(ctx, user)
 	if err == nil && !isMember {
 		err = ErrNoBoard
 	}
 	return role == Editor || role == Owner, err
 }
 
+// has allows some members of the board that is the key.
 func has(roles ...Role) rules.Who[string] {
 	return func(ctx context.Context, r request) (bool, error) {
-		role, _, err := Roles.At(r, boardOf(r.Key)).Get(ctx, r.Principal)
+		role, _, err := Roles.At(r, r.Key).Get(ctx, r.Principal)
 		return slices.Contains(roles, role), err
+	}
+}
+
+// under is who for the keys "board/…". It demands the slash: the range "a" would have the cards of the board "ab".
+func under(who rules.Who[string]) rules.Who[string] {
+	return func(ctx context.Context, r request) (bool, error) {
+		if !strings.Contains(r.Key, "/") {
+			return false, nil
+		}
+		r.Key = boardOf(r.Key)
+		return who(ctx, r)
 	}
 }
 

@@ -140,8 +140,8 @@ func (b *board) SetRole(ctx context.Context, user string, role Role) error {
 		if !t.hasOwner() {
 			return ErrLastOwner
 		}
-		if before != "" && role == Viewer { // friends would go on showing this user's changes
-			return GetDoor(b, user).RevokeSoon(ctx)
+		if role == Viewer && (before == Editor || before == Owner) { // friends would go on showing this user's changes
+			return GetAccount(b, user).EndSessions(ctx)
 		}
 		return nil
 	})
@@ -158,7 +158,7 @@ func (b *board) Remove(ctx context.Context, user string) error {
 		if !t.hasOwner() {
 			return ErrLastOwner
 		}
-		return GetDoor(b, user).RevokeSoon(ctx)
+		return GetAccount(b, user).EndSessions(ctx)
 	})
 }
 
@@ -195,29 +195,3 @@ func (b *board) expel(ctx context.Context, t *Team, user string) error {
 	delete(t.Roles, user)
 	return errors.Join(Roles.At(b, b.Key()).Remove(ctx, user), Boards.At(b, user).Set(ctx, b.Key(), Membership{Name: t.Name, Left: true}))
 }
-
-// Sessions is the part of a silo that takes rights away.
-type Sessions interface {
-	Revoke(ctx context.Context, principal string) error
-}
-
-// Door ends the sessions of the user who is its key. The user's devices then drop what they may no longer read.
-type Door interface {
-	grains.Keyed[string]
-	// Revoke returns when the sessions have ended.
-	Revoke(ctx context.Context) error
-	// RevokeSoon ends them if the caller's block commits, even if a silo dies in between.
-	//
-	//grain:durable
-	RevokeSoon(ctx context.Context) error
-}
-
-type door struct {
-	grains.Implements[Door]
-	sessions Sessions
-}
-
-func newDoor(sessions Sessions) *door { return &door{sessions: sessions} }
-
-func (d *door) Revoke(ctx context.Context) error     { return d.sessions.Revoke(ctx, d.Key()) }
-func (d *door) RevokeSoon(ctx context.Context) error { return d.Revoke(ctx) }

@@ -45,14 +45,12 @@ func serve(ctx context.Context, at, data, page string) error {
 		return fmt.Errorf("%w. Choose another address with --http", err)
 	}
 	defer l.Close()
-	var own ownSilo
 	s, err := silo.Start(ctx, silo.Config{
-		Grains: board.Grains(playMoney{}, &own), Rules: board.Rules(), Friends: &silo.Friends{Grant: own.grant}, DataDir: data,
+		Grains: board.Grains(playMoney{}), Rules: board.Rules(), Friends: &silo.Friends{Grant: grant}, DataDir: data,
 	})
 	if err != nil {
 		return err
 	}
-	own.Store(s)
 
 	server := &http.Server{Handler: newSite(s, page), ReadHeaderTimeout: 10 * time.Second}
 	ended := make(chan error, 1) // one: the only one that is sent

@@ -2,13 +2,10 @@ package main
 
 import (
 	"context"
-	"fmt"
 	"net/http"
 	"strings"
-	"sync/atomic"
 
 	"github.com/martinelli-go/martinelli/cluster/silo"
-	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/samples/board"
 )
 
@@ -41,20 +38,9 @@ func newSite(s *silo.Silo, dir string) http.Handler {
 	return mux
 }
 
-// ownSilo gives grains and hooks their silo, which starts after they are made.
-type ownSilo struct{ atomic.Pointer[silo.Silo] }
-
-// Revoke implements board.Sessions.
-func (o *ownSilo) Revoke(ctx context.Context, principal string) error {
-	s := o.Load()
-	if s == nil {
-		return fmt.Errorf("the silo is still starting: %w", grains.ErrNotExecuted)
-	}
-	return s.Revoke(ctx, principal)
-}
-
-func (o *ownSilo) grant(ctx context.Context, s silo.Sharing) (write bool, err error) {
-	return board.MayEdit(ctx, o.Load(), s.Principal, s.Variable.Key())
+// grant says what the devices of two users may exchange without the silo.
+func grant(ctx context.Context, s silo.Sharing) (write bool, err error) {
+	return board.MayEdit(ctx, s.Principal, s.Variable.Key())
 }
 
 // playMoney is a payment service that takes nothing. It declines all cards but 4242.
