@@ -155,7 +155,7 @@ demo-board: board-page ## serve a task board that works offline at http://127.0.
 .PHONY: test-board
 test-board: board-page ## test the task board in two profiles of Chromium (SCREENSHOTS=/some/directory saves pictures)
 	@.ci/chromium
-	MARTINELLI_BROWSER=1 $(GO) test -vet=off -count=1 ./samples/board/cmd/board
+	MARTINELLI_BROWSER=1 $(GO) test -vet=off -count=1 -timeout 20m ./samples/board/cmd/board
 
 .PHONY: test-browser
 test-browser: ## run the tests of the edge and of the live page in Chromium, which apt-get installs if it is missing

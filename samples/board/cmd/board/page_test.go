@@ -26,12 +26,10 @@ func TestBoardInChromium(t *testing.T) {
 	browser.Need(t)
 	const built = "../../web/dist"
 	require.DirExists(t, built, "run make board-page")
-	var own ownSilo
-	c := graintest.StartWith(t, graintest.Config{Silos: 3, Grains: board.Grains(playMoney{}, &own), Rules: board.Rules(), Friends: &silo.Friends{Grant: own.grant}})
-	own.Store(c.Silo(0))
-	ada, bob := &person{name: "ada", hasMouse: true}, &person{name: "bob"}
-	ada.signsIn(t, newSite(c.Silo(0), built))
-	bob.signsIn(t, newSite(c.Silo(1), built))
+	c := graintest.StartWith(t, graintest.Config{Silos: 3, Grains: board.Grains(playMoney{}), Rules: board.Rules(), Friends: &silo.Friends{Grant: grant}})
+	ada, bob := &person{name: "ada", silo: c.Silo(0), hasMouse: true}, &person{name: "bob", silo: c.Silo(1)}
+	ada.signsIn(t, built)
+	bob.signsIn(t, built)
 	ada.shoots("board-empty")
 
 	part := func(name, title string, play func(ada, bob *person)) {
@@ -40,6 +38,7 @@ func TestBoardInChromium(t *testing.T) {
 				p.t = t
 				p.cut(false)
 				p.presses(plain, "Escape") // the part before may have left a dialog open
+				p.sees("dialog")
 			}
 			found(ada, bob, title)
 			play(ada, bob)
@@ -126,7 +125,7 @@ func editOnline(ada, bob *person) {
 	bothSee(ada, bob, "#sync", "All saved")
 	ada.shoots("board-card")
 	bob.closesDialog()
-	bob.resizes(1280, 540)
+	bob.resizes(1280, 580)
 	bob.shoots("board")
 	bob.resizes(1280, 720)
 	ada.prefers("dark")
@@ -258,11 +257,18 @@ func takeRightsAway(ada, bob *person) {
 	bob.notices("#sync", "wait")
 	ada.selects(`[aria-label="Role of bob"]`, "v")
 	ada.finds(`[aria-label="Role of bob"] [value=viewer]:checked`)
+	var id string
+	bob.reads(&id, "nav [aria-current=true]", "hash.slice(1)")
+	require.Eventually(bob.t, func() bool { // until his silo has heard of it, it would let the changes through
+		role, _, _ := board.Roles.At(bob.silo, id).Get(bob.t.Context(), "bob")
+		return role == board.Viewer
+	}, *patience, 50*time.Millisecond)
 	bob.cut(false)
 	bob.notices(".problem blockquote", posters)
 	bob.notices(".problem blockquote", "Forty")
 	bob.notices("main header", "Read only")
 	bothSee(ada, bob, ".card .title", wine, tent, band)
+	bob.sees("#sync", "All saved")
 	bob.shoots("board-refused")
 	bob.chooses(".problem .cross")
 	bob.sees(".problem")

@@ -19,6 +19,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/martinelli-go/martinelli/cluster/silo"
 	"github.com/martinelli-go/martinelli/samples/browser"
 )
 
@@ -55,6 +56,7 @@ var patience = flag.Duration("patience", 2*time.Minute, "how long one step in th
 type person struct {
 	line
 	name       string
+	silo       *silo.Silo
 	hasMouse   bool // without one, they reach everything by the Tab key
 	isExpelled bool
 	t          *testing.T // the part of the test that runs
@@ -62,9 +64,9 @@ type person struct {
 	page       *browser.Page
 }
 
-func (p *person) signsIn(t *testing.T, site http.Handler) {
+func (p *person) signsIn(t *testing.T, built string) {
 	p.t = t
-	server := httptest.NewUnstartedServer(site)
+	server := httptest.NewUnstartedServer(newSite(p.silo, built))
 	server.Config.ConnState = p.track
 	server.Start()
 	t.Cleanup(server.Close)
