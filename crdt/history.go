@@ -150,13 +150,11 @@ func renamedID(old *span[Dot], d Dot) Dot {
 	return Dot{old.v.Actor, old.v.Counter + d.Counter - old.From}
 }
 
-// followMoves has moves name the restored copies of their elements.
+// followMoves has moves name the restored copies of their elements. Nobody has read the positions or the hash of s.
 func followMoves(s *sequence[listItem], renamed *spans[Dot]) {
 	for d, i := range s.contents {
 		if old := renamed.at(i.element); old != nil {
-			move := listItem{element: renamedID(old, i.element)}
-			s.hash += d.hashWith(move.hash()) - d.hashWith(i.hash())
-			elementsOf(s.live.at(d), d.run())[0] = move
+			elementsOf(s.live.at(d), d.run())[0] = listItem{element: renamedID(old, i.element)}
 		}
 	}
 }

@@ -226,8 +226,8 @@ func (l *List[T]) valuesOf(ids []Run) (values []T) {
 	return values
 }
 
-// Inserted returns the elements that a delta holds, in the order of their ids.
-func (l *List[T]) Inserted() []T { return l.valuesOf(l.core().live.ids().runs) }
+// Inserted returns the elements that a delta holds, in the order of [Text.Inserted]. Moves do not count.
+func (l *List[T]) Inserted() []T { return l.valuesOf(l.core().inserted()) }
 
 // Removed returns the elements of the list that a delta would delete.
 func (l *List[T]) Removed(delta *List[T]) []T { return l.valuesOf(l.core().doomed(delta.core())) }
@@ -309,8 +309,8 @@ func (l *List[T]) IsEmpty() bool { return l == nil || l.core().isEmpty() }
 // Size implements Lattice. It counts the elements that are not deleted, or the runs of ids if those are more.
 func (l *List[T]) Size() int { return l.core().size() }
 
-// Hash implements Lattice. It costs O(1).
-func (l *List[T]) Hash() uint64 { return l.core().hash }
+// Hash implements Lattice. The first call reads the state, and later ones what has changed.
+func (l *List[T]) Hash() uint64 { return l.core().hash() }
 
 // Digest implements Lattice. It has a few bytes for each writer, and for each run of deleted ids.
 func (l *List[T]) Digest() []byte { return l.core().digest() }

@@ -3,8 +3,6 @@ package crdt
 import (
 	"cmp"
 	"strings"
-
-	"github.com/zeebo/xxh3"
 )
 
 // The id of an element of a list is its first place, which holds its value for good. A move inserts a further place that
@@ -29,7 +27,10 @@ func (i listItem) compare(o listItem) int {
 	return cmp.Or(i.element.Compare(o.element), strings.Compare(i.value, o.value))
 }
 
-func (i listItem) hash() uint64   { return i.element.hashWith(xxh3.HashString(i.value)) }
+func (i listItem) appendHashed(b []byte) []byte {
+	return append(appendPacked(i.element.appendFixed(b), uint64(len(i.value))), i.value...)
+}
+
 func (i listItem) moves() Dot     { return i.element }
 func (i listItem) readable() bool { return i.element.IsZero() && !i.hidden }
 

@@ -78,7 +78,7 @@ func decodeItems(b []byte, movable bool, check func(raw []byte) (hidden bool, er
 		values = r.reader // it reads the values again, when their number is known
 	}
 	var since uint64 // values since the last move
-	r.elements(n, func() listItem {
+	next := func() listItem {
 		if ahead := moves; moves.off < len(moves.b) && ahead.varint() == since {
 			moves, since = ahead, 0
 			id := Dot{Actor(moves.varint()), moves.varint()}
@@ -98,6 +98,11 @@ func decodeItems(b []byte, movable bool, check func(raw []byte) (hidden bool, er
 			r.failWith(err, "element")
 		}
 		return listItem{value: string(raw), hidden: hidden}
+	}
+	r.elements(n, func(chunk []listItem) {
+		for i := range chunk {
+			chunk[i] = next()
+		}
 	})
 	r.inner(&moves)
 	return finished(&r.reader, r.s)

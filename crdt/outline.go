@@ -7,14 +7,15 @@ import "math/bits"
 // The order is a walk through the tree of Fugue: the left children of an id, the id, its right children. Siblings ascend by
 // id. An id whose parents do not lead to the root is left out, and so cycles are.
 //
-// Nothing here walks that tree, which may be deep or wide. Each id has two depths: how many left edges, and how many right
+// No change walks that tree, which may be deep or wide. Each id has two depths: how many left edges, and how many right
 // edges lead to it. The subtree of an id ends before the next id whose right depth is not greater. It begins behind the last id
 // before it whose left depth is not greater. A B-tree finds both in O(log n).
 type outline struct {
 	places    *spans[anchor] // those of the sequence
 	root, end *stretch
 	leaves    spans[*stretch]
-	// children has the runs that hang on an id, by that id. It lacks chained runs that did not have to wait for their parent.
+	first     *forest // the runs that it began with
+	// children has the runs that hang on an id, by that id. It lacks first or chained runs that did not have to wait for their parent.
 	children spans[*siblings]
 
 	moved     map[Dot]*whereabouts // of a MovableList, by element
@@ -27,12 +28,28 @@ type outline struct {
 // siblings is the right children of an id, and the left ones.
 type siblings [2]spans[struct{}]
 
+// newOutline returns the order of some places, in which nothing is shown yet.
 func newOutline(places *spans[anchor]) *outline {
-	o := &outline{places: places, root: &stretch{}}
-	start := &stretch{up: o.root} // the zero Dot
-	o.end = &stretch{up: o.root}
-	o.root.below = []*stretch{start, o.end}
-	o.leaves.insert(Run{}, start)
+	o := &outline{places: places, first: forestOf(places)}
+	most := 2*places.n + 1 // each run may cut its parent's, and the zero Dot has a leaf
+	leaves, byID, rooted, n := make([]stretch, most+1), make([]int32, most), make([]bool, places.n+1), int32(0)
+	o.first.walk(Dot{}, func(b branch) {
+		leaf := &leaves[n]
+		leaf.Run, leaf.left, leaf.right = b.Run, b.left, b.right
+		n++
+		byID[b.rank+b.children], rooted[b.rank] = n, true // rank and children both ascend with the ids
+	})
+	for _, i := range byID {
+		if i > 0 {
+			o.leaves.push(leaves[i-1].Run, &leaves[i-1])
+		}
+	}
+	o.root, o.end = treeOf(leaves[:n+1]), &leaves[n]
+	for i := range o.first.runs {
+		if !rooted[i+1] {
+			o.attach(o.first.runs[i], nil) // it waits
+		}
+	}
 	return o
 }
 
@@ -73,9 +90,10 @@ func (o *outline) attach(run span[anchor], entered func(Run)) {
 }
 
 // elder returns the sibling before d, or zero.
-func (o *outline) elder(d Dot, a anchor) (elder Dot) {
+func (o *outline) elder(d Dot, a anchor) Dot {
+	elder := o.first.elder(d, a)
 	if in := o.children.at(a.parent); in != nil {
-		if before := in.v[boolInt(a.left)].before(d); before != nil {
+		if before := in.v[boolInt(a.left)].before(d); before != nil && elder.Compare(before.head()) < 0 {
 			elder = before.head()
 		}
 	}
@@ -157,8 +175,10 @@ func (o *outline) mark(r Run, on bool, chars []char) {
 			}
 			part, skip := Run{r.Actor, rest.From, min(rest.To, leaf.From+leafBits-1)}, rest.From-leaf.From
 			shown, wide := lowBits(part.length())<<skip, uint64(0)
-			for i := uint64(0); chars != nil && i < part.length(); i++ {
-				wide |= uint64(boolInt(chars[part.From-r.From+i].wide())) << (skip + i)
+			for i := uint64(0); chars != nil && i <= part.To-part.From; i++ {
+				if chars[part.From-r.From+i] >= firstWide {
+					wide |= 1 << (skip + i)
+				}
 			}
 			if o.trace != nil {
 				o.trace(part, leaf.offsetOf(part.From), on)

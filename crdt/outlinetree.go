@@ -31,13 +31,6 @@ type offset struct{ pos, units int }
 
 func (a offset) plus(b offset) offset { return offset{a.pos + b.pos, a.units + b.units} }
 
-func (a offset) in(units bool) int {
-	if units {
-		return a.units
-	}
-	return a.pos
-}
-
 func countBits(shown, wide uint64) offset {
 	n := bits.OnesCount64(shown)
 	return offset{n, n + bits.OnesCount64(wide)}
@@ -76,10 +69,27 @@ func (n *stretch) hold(below []*stretch) *stretch {
 	return n
 }
 
+// treeOf returns the root above two or more leaves.
+func treeOf(level []stretch) *stretch {
+	const width = fanOut * 2 / 3
+	for len(level) > 1 {
+		below := make([]*stretch, len(level))
+		for i := range level {
+			below[i] = &level[i]
+		}
+		level = make([]stretch, (len(below)+width-1)/width)
+		for i := range level {
+			level[i].hold(slices.Clip(below[i*width : min((i+1)*width, len(below))]))
+		}
+	}
+	return &level[0]
+}
+
 func (n *stretch) setBits(shown, wide uint64) {
 	more := countBits(shown, wide).plus(offset{-n.total.pos, -n.total.units})
 	for n.shown, n.wide = shown, wide; n != nil; n = n.up {
-		n.total = n.total.plus(more)
+		n.total.pos += more.pos
+		n.total.units += more.units
 	}
 }
 
@@ -124,10 +134,14 @@ func (o *outline) find(at int, units bool) (*stretch, Dot) {
 	n := o.root
 	for n.below != nil {
 		for _, n = range n.below {
-			if at < n.total.in(units) {
+			width := n.total.pos
+			if units {
+				width = n.total.units
+			}
+			if at < width {
 				break
 			}
-			at -= n.total.in(units)
+			at -= width
 		}
 	}
 	for rest := n.shown; ; rest &= rest - 1 {

@@ -1,7 +1,6 @@
 package crdt
 
 import (
-	"crypto/sha256"
 	"encoding/binary"
 	"errors"
 	"sync"
@@ -32,7 +31,7 @@ func (s Signature) Name() Actor {
 }
 
 func shortHash(b []byte) uint64 {
-	sum := sha256.Sum256(b)
+	sum := sum256(b)
 	return max(1, binary.BigEndian.Uint64(sum[:]))
 }
 
@@ -171,8 +170,11 @@ func (a *Admission) sequence(f Footprint, has func(Run) bool, contradicts bool) 
 	}
 	for r := range lacking.Runs() {
 		if r.Actor != own && a.Refused == nil && !has(r) {
-			a.Refuse(Unseen, Orphaned)
-			a.Refused.Orphan = true
+			a.orphan()
 		}
 	}
+}
+
+func (a *Admission) orphan() {
+	a.Refused = &Inadmissible{Fault: Unseen, Reason: Orphaned, Orphan: true}
 }

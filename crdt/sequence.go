@@ -9,25 +9,27 @@ import (
 // sequence is the state of a Text, a List or a MovableList: the tree of Fugue (Weidner and Kleppmann, "The Art of the
 // Fugue", 2023). It knows two things of each id, which are joined apart from each other and may arrive in any order:
 //
-//	its place     unknown < the anchors, in their order
+//	its place     unknown < any one anchor < the root
 //	its content   unknown < the elements, in their order < deleted
 //
-// An honest writer gives an id one anchor and one element. Their orders make replicas agree if a writer does not.
+// An honest writer gives an id one anchor and one element. These orders make replicas agree if a writer does not. An id with
+// two anchors hangs on the root. So a join can only shorten a path to the root, and hides nothing that any replica has shown.
 type sequence[E element[E]] struct {
 	places spans[anchor]   // maximal runs; the anchor is that of the first id, and the others are chained
 	live   spans[[]E]      // chunks, cut anywhere
 	dead   spans[struct{}] // maximal runs
 	filled int             // how many ids are live
-	hash   uint64          // a sum over ids, so it does not depend on cuts
 
 	signature Signature
-	index     atomic.Pointer[outline] // nil until somebody reads positions
+	index     atomic.Pointer[outline]  // nil until somebody reads positions
+	hashes    atomic.Pointer[hashTree] // nil until somebody reads the hash
 }
 
 // element is what an id holds. The methods that take the live chunks ignore their receiver.
 type element[E any] interface {
 	compare(E) int
-	hash() uint64
+	// appendHashed appends bytes with which those of no other element begin.
+	appendHashed(b []byte) []byte
 	// moves returns the element of a MovableList whose new place this is, or zero.
 	moves() Dot
 	// show tells an outline that the ids r have got their place or their elements, or are about to lose the elements.
@@ -68,37 +70,6 @@ func anchorAt(in *span[anchor], d Dot) anchor {
 
 func (a anchor) valid() bool { return a == anchor{} || a.parent.run().nameable() }
 
-func (a anchor) compare(b anchor) int {
-	return cmp.Or(a.parent.Compare(b.parent), boolInt(a.left)-boolInt(b.left))
-}
-
-// The hashes are part of digests, and must not change between releases.
-
-// hashWith is the hash of an id with a number.
-func (d Dot) hashWith(v uint64) uint64 { return Dot{Actor(d.hash()), v}.hash() }
-
-// hashAll is a difference, so the hashes of adjacent runs add up to that of the whole.
-func (r Run) hashAll(salt uint64) uint64 {
-	return Dot{r.Actor, r.To + 1 + salt}.hash() - Dot{r.Actor, r.From + salt}.hash()
-}
-
-const placedSalt, deadSalt = 1 << 60, 1 << 61
-
-func (a anchor) hash(r Run) uint64 {
-	if a == chained(r.head()) {
-		return r.hashAll(placedSalt)
-	}
-	return r.hashAll(placedSalt) + r.head().hashWith(a.parent.hash()+uint64(boolInt(a.left)))
-}
-
-func hashElements[E element[E]](d Dot, elements []E) (sum uint64) {
-	for _, e := range elements {
-		sum += d.hashWith(e.hash())
-		d.Counter++
-	}
-	return sum
-}
-
 // elementsOf returns a part of a chunk.
 func elementsOf[E any](chunk *span[[]E], part Run) []E {
 	return chunk.v[part.From-chunk.From : part.To-chunk.From+1]
@@ -113,7 +84,6 @@ func elementAt[E any](live *spans[[]E], d Dot) (e E, ok bool) {
 
 // place gives a place to ids that have none.
 func (s *sequence[E]) place(r Run, a anchor) {
-	s.hash += a.hash(r)
 	after := Dot{r.Actor, r.To + 1}
 	if next := s.places.at(after); next != nil && next.v == chained(after) {
 		r.To = next.To
@@ -132,7 +102,6 @@ func (s *sequence[E]) place(r Run, a anchor) {
 func (s *sequence[E]) unplace(r Run) {
 	s.places.inside(r, func(part Run, in *span[anchor]) {
 		was := *in
-		s.hash -= anchorAt(in, part.head()).hash(part)
 		if s.places.remove(part.head()); was.From < part.From {
 			s.places.insert(Run{r.Actor, was.From, part.From - 1}, was.v)
 		}
@@ -146,7 +115,7 @@ func (s *sequence[E]) unplace(r Run) {
 func (s *sequence[E]) fill(d Dot, elements []E) {
 	if chunk := s.live.at(Dot{d.Actor, d.Counter - 1}); chunk != nil && len(chunk.v)+len(elements) <= chunkLength {
 		chunk.v, chunk.To = append(chunk.v, elements...), chunk.To+uint64(len(elements))
-		s.hash, s.filled = s.hash+hashElements(d, elements), s.filled+len(elements)
+		s.filled += len(elements)
 		return
 	}
 	for ; len(elements) > 0; d.Counter += chunkLength {
@@ -159,14 +128,14 @@ func (s *sequence[E]) fill(d Dot, elements []E) {
 // adopt is fill for one chunk, which it keeps.
 func (s *sequence[E]) adopt(d Dot, chunk []E) {
 	s.live.insert(runOf(d, len(chunk)), chunk)
-	s.hash, s.filled = s.hash+hashElements(d, chunk), s.filled+len(chunk)
+	s.filled += len(chunk)
 }
 
 // unfill erases the elements of r.
 func (s *sequence[E]) unfill(r Run) {
 	s.live.inside(r, func(part Run, chunk *span[[]E]) {
 		gone := elementsOf(chunk, part)
-		s.hash, s.filled = s.hash-hashElements(part.head(), gone), s.filled-len(gone)
+		s.filled -= len(gone)
 		clear(gone)
 		head, tail := slices.Clip(chunk.v[:part.From-chunk.From]), chunk.v[part.To-chunk.From+1:]
 		if len(head)+len(tail) < len(gone) {
@@ -187,7 +156,6 @@ func (s *sequence[E]) unfill(r Run) {
 func (s *sequence[E]) kill(r Run) {
 	s.unfill(r)
 	s.dead.outside(r, func(part Run) {
-		s.hash += part.hashAll(deadSalt)
 		before, next := s.dead.at(Dot{r.Actor, part.From - 1}), s.dead.at(Dot{r.Actor, part.To + 1})
 		switch {
 		case before != nil && next != nil:
@@ -211,10 +179,10 @@ type news[E element[E]] struct {
 	overrules    bool // and one of those loses
 }
 
-// wins notes how an anchor or element of the delta compares with that of the state.
-func (n *news[E]) wins(order int) bool {
-	n.differs, n.overrules = n.differs || order != 0, n.overrules || order > 0
-	return order > 0
+// conflict notes that the delta has another anchor or element than the state, and returns whether the state's loses.
+func (n *news[E]) conflict(loses bool) bool {
+	n.differs, n.overrules = true, n.overrules || loses
+	return loses
 }
 
 // lacks compares a delta with s.
@@ -225,8 +193,8 @@ func (s *sequence[E]) lacks(delta *sequence[E]) news[E] {
 			d := part.head() // the ids after it are chained on both sides
 			if a := anchorAt(theirs, d); mine == nil {
 				n.place(part, a)
-			} else if n.wins(a.compare(anchorAt(mine, d))) {
-				n.place(d.run(), a)
+			} else if had := anchorAt(mine, d); a != had && n.conflict(had != anchor{}) {
+				n.place(d.run(), anchor{})
 			}
 		})
 	}
@@ -241,7 +209,7 @@ func (s *sequence[E]) lacks(delta *sequence[E]) news[E] {
 			}
 			offered := elementsOf(theirs, part)
 			for i, e := range elementsOf(mine, part) {
-				if n.wins(offered[i].compare(e)) {
+				if order := offered[i].compare(e); order != 0 && n.conflict(order > 0) {
 					n.fill(Dot{part.Actor, part.From + uint64(i)}, offered[i:i+1])
 				}
 			}
@@ -275,9 +243,10 @@ func (s *sequence[E]) join(delta *sequence[E], log *changeLog[E]) *sequence[E] {
 	return n.sequence
 }
 
-// overrule is apply for a novelty that replaces anchors or elements. The next reader builds the outline anew.
+// overrule is apply for a novelty that replaces anchors or elements. The next reader builds the outline and the hashes anew.
 func (s *sequence[E]) overrule(novelty *sequence[E]) {
 	s.index.Store(nil)
+	s.hashes.Store(nil)
 	for p := range novelty.places.all {
 		s.unplace(p.Run)
 	}
@@ -291,6 +260,9 @@ func (s *sequence[E]) overrule(novelty *sequence[E]) {
 func (s *sequence[E]) apply(novelty *sequence[E]) {
 	if novelty == nil {
 		return
+	}
+	if h := s.hashes.Load(); h != nil {
+		s.outdate(h, novelty)
 	}
 	var kind E
 	o := s.index.Load()
@@ -330,8 +302,12 @@ func (s *sequence[E]) attach(o *outline, places *spans[anchor]) {
 // outline returns the order of the ids. Several readers may ask at once.
 func (s *sequence[E]) outline() *outline {
 	if s.index.Load() == nil {
+		var kind E
 		o := newOutline(&s.places)
-		s.attach(o, &s.places)
+		for chunk := range s.live.all {
+			kind.show(o, &s.live, chunk.Run, chunk.v, true)
+		}
+		kind.settle(o, &s.live)
 		s.index.CompareAndSwap(nil, o)
 	}
 	return s.index.Load()
@@ -351,13 +327,13 @@ func (s *sequence[E]) size() int { return max(s.filled, s.places.n) }
 func (s *sequence[E]) lessOrEqual(o *sequence[E]) bool { return o.lacks(s).isEmpty() }
 
 func (s *sequence[E]) equal(o *sequence[E]) bool {
-	return s.hash == o.hash && s.lessOrEqual(o) && o.lessOrEqual(s)
+	return s.filled == o.filled && s.lessOrEqual(o) && o.lessOrEqual(s)
 }
 
 func (s *sequence[E]) clone() *sequence[E] {
 	out := &sequence[E]{
 		places: s.places.clone(), live: s.live.clone(), dead: s.dead.clone(),
-		filled: s.filled, hash: s.hash, signature: s.signature,
+		filled: s.filled, signature: s.signature,
 	}
 	for chunk := range out.live.all {
 		chunk.v = slices.Clone(chunk.v)

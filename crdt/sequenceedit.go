@@ -167,6 +167,12 @@ func (s *sequence[E]) admit(state *sequence[E], a *Admission) {
 		a.Work += state.size() + int(min(a.Earlier.count(), 1<<20))
 	}
 	a.sequence(f, state.places.covers, n.differs)
+	for p := range n.places.all {
+		// The writer may have seen its parent at another place, which never comes here.
+		if a.Stranger && a.Refused == nil && state.places.at(p.v.parent) != nil && state.outline().leaf(p.v.parent) == nil {
+			a.orphan()
+		}
+	}
 }
 
 // adrift says whether a draft has an element without a place, or may have a cycle. Others could not delete those. An honest

@@ -10,7 +10,7 @@ func (s *sequence[E]) digest() []byte {
 	dead, known := s.dead.ids(), s.live.ids()
 	known.Join(dead)
 	b := appendIDs(appendIDs(appendIDs(appendVersion(nil), 2, s.places.ids()), 3, known), 4, dead)
-	return appendFixed64(b, 5, s.hash)
+	return appendFixed64(b, 5, s.hash())
 }
 
 // since is exact, unless a writer has used an id twice. The hash shows that once both sides have the same ids, and then the
@@ -47,7 +47,7 @@ func (s *sequence[E]) since(digest []byte) (*sequence[E], error) {
 	for _, lacking := range s.live.ids().minus(&known).runs {
 		out.copyElements(s, lacking)
 	}
-	if out.isEmpty() && hash != s.hash {
+	if out.isEmpty() && hash != s.hash() {
 		if mine := s.digest(); slices.Equal(mine[:len(mine)-8], digest[:len(digest)-8]) {
 			out.apply(s)
 		}

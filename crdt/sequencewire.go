@@ -141,7 +141,7 @@ func (r *sequenceReader[E]) head() {
 	case deletedField:
 		for _, run := range r.ids().runs {
 			countSpan(r.b, &r.s.dead)
-			r.s.kill(run)
+			r.s.dead.push(run, struct{}{})
 		}
 	case filledField:
 		r.filled = r.ids()
@@ -218,7 +218,7 @@ func (r *sequenceReader[E]) places(writers []listedWriter) {
 			in.fail("a run continues the one before it")
 		case in.err == nil:
 			countSpan(r.b, &r.s.places)
-			r.s.place(run, a)
+			r.s.places.push(run, a)
 		}
 		last = run.To
 	}
@@ -228,21 +228,23 @@ func (r *sequenceReader[E]) places(writers []listedWriter) {
 	r.inner(&in)
 }
 
-// elements gives the live ids their elements, after the last field. The message has n, which next returns in order.
-func (r *sequenceReader[E]) elements(n int, next func() E) {
+// elements gives the live ids their elements, after the last field. The message has n, which next puts into chunks in order.
+func (r *sequenceReader[E]) elements(n int, next func(chunk []E)) {
+	var room []E // short chunks share an allocation
 	fill := func(run Run) {
 		if run.length() > uint64(n) {
 			r.fail("fewer elements than ids")
 		}
-		for ; r.err == nil && run.From <= run.To; run.From += chunkLength {
+		for r.err == nil && run.From <= run.To {
 			countSpan(r.b, &r.s.live)
-			some := int(min(run.length(), chunkLength))
-			chunk := meter.Grow(r.b, []E(nil), some)[:some]
-			for i := range chunk {
-				chunk[i] = next()
+			if len(room) == 0 {
+				room = meter.Grow(r.b, []E(nil), min(n, chunkLength))[:min(n, chunkLength)]
 			}
-			r.s.adopt(run.head(), chunk)
-			n -= some
+			some := int(min(run.length(), uint64(len(room))))
+			next(room[:some])
+			r.s.live.push(runOf(run.head(), some), room[:some:some])
+			room, run.From = room[some:], run.From+uint64(some)
+			n, r.s.filled = n-some, r.s.filled+some
 		}
 	}
 	for _, run := range r.filled.runs {

@@ -21,6 +21,8 @@ func (r *Run) endsBefore(d Dot) bool {
 
 // spans is a sorted list of spans that do not overlap. It has pages, so an insertion moves few of them. A pointer to a span
 // is valid until the next insertion or removal. Counters are at most maxCounter.
+//
+// Programs for browsers are compiled without inlining. So the loops here, and those over characters, avoid calls.
 type spans[V any] struct {
 	first []span[V] // a page of its own saves small deltas an allocation
 	rest  [][]span[V]
@@ -36,48 +38,49 @@ func (s *spans[V]) page(p int) *[]span[V] {
 	return &s.rest[p-1]
 }
 
-// seek returns page and index of the first span that does not end before d, or the end of the last page.
-func (s *spans[V]) seek(d Dot) (p, i int) {
-	p = len(s.rest)
-	page := *s.page(p)
-	if len(page) == 0 || page[len(page)-1].endsBefore(d) {
-		return p, len(page)
-	}
-	if !page[0].endsBefore(d) {
-		for low := 0; low < p; {
-			mid := (low + p) / 2
-			if other := *s.page(mid); other[len(other)-1].endsBefore(d) {
-				low = mid + 1
-			} else {
-				p, page = mid, other
-			}
+// seek returns the first span that does not end before d, or the end of the last page: the page, its number, and the index there.
+func (s *spans[V]) seek(d Dot) (page []span[V], p, i int) {
+	page = s.first
+	for high, mid := len(s.rest), len(s.rest); p < high; mid = (p + high + 1) >> 1 { // the last page is the most likely
+		before := s.first
+		if mid > 1 {
+			before = s.rest[mid-2]
+		}
+		if r := &before[len(before)-1].Run; r.Actor < d.Actor || r.Actor == d.Actor && r.To < d.Counter {
+			page, p = s.rest[mid-1], mid
+		} else {
+			high = mid - 1
 		}
 	}
-	for high := len(page) - 1; i < high; {
-		if mid := (i + high) / 2; page[mid].endsBefore(d) {
+	for high, mid := len(page), len(page)-1; i < high; mid = (i + high) >> 1 {
+		if r := &page[mid].Run; r.Actor < d.Actor || r.Actor == d.Actor && r.To < d.Counter {
 			i = mid + 1
 		} else {
 			high = mid
 		}
 	}
-	return p, i
+	return page, p, i
 }
 
 // meeting returns the first span that has an id of r, or nil.
 func (s *spans[V]) meeting(r Run) *span[V] {
-	p, i := s.seek(r.head())
-	if page := *s.page(p); i < len(page) && page[i].Actor == r.Actor && page[i].From <= r.To {
+	if page, _, i := s.seek(Dot{r.Actor, r.From}); i < len(page) && page[i].Actor == r.Actor && page[i].From <= r.To {
 		return &page[i]
 	}
 	return nil
 }
 
 // at returns the span that has d, or nil.
-func (s *spans[V]) at(d Dot) *span[V] { return s.meeting(d.run()) }
+func (s *spans[V]) at(d Dot) *span[V] {
+	if page, _, i := s.seek(d); i < len(page) && page[i].Actor == d.Actor && page[i].From <= d.Counter {
+		return &page[i]
+	}
+	return nil
+}
 
 // before returns the last span that ends before d, or nil.
 func (s *spans[V]) before(d Dot) *span[V] {
-	p, i := s.seek(d)
+	_, p, i := s.seek(d)
 	if i == 0 {
 		if p--; p < 0 {
 			return nil
@@ -93,9 +96,19 @@ func (s *spans[V]) last() *span[V] {
 	return &page[len(page)-1]
 }
 
+// push adds ids that come after all others.
+func (s *spans[V]) push(r Run, v V) {
+	if page := s.page(len(s.rest)); len(*page) < spansPerPage {
+		*page = append(*page, span[V]{v, r})
+	} else {
+		s.rest = append(s.rest, append(make([]span[V], 0, spansPerPage), span[V]{v, r}))
+	}
+	s.n++
+}
+
 // insert adds ids that no span has.
 func (s *spans[V]) insert(r Run, v V) {
-	p, i := s.seek(r.head())
+	_, p, i := s.seek(r.head())
 	if page := *s.page(p); len(page) == spansPerPage {
 		stay := spansPerPage / 2
 		if i == spansPerPage { // ascending insertions leave full pages
@@ -116,7 +129,7 @@ func (s *spans[V]) insert(r Run, v V) {
 
 // remove drops the span that has d. There must be one.
 func (s *spans[V]) remove(d Dot) {
-	p, i := s.seek(d)
+	_, p, i := s.seek(d)
 	page := s.page(p)
 	*page = slices.Delete(*page, i, i+1)
 	if s.n--; len(*page) > 0 || len(s.rest) == 0 {
@@ -130,12 +143,14 @@ func (s *spans[V]) remove(d Dot) {
 
 // all yields the spans in order. None may be inserted or removed meanwhile.
 func (s *spans[V]) all(yield func(*span[V]) bool) {
-	for p := 0; p <= len(s.rest); p++ {
-		page := *s.page(p)
+	for p, page := 0, s.first; ; p, page = p+1, s.rest[p] {
 		for i := range page {
 			if !yield(&page[i]) {
 				return
 			}
+		}
+		if p == len(s.rest) {
+			return
 		}
 	}
 }
@@ -158,11 +173,15 @@ func (s *spans[V]) walk(r Run, f func(part Run, in *span[V])) {
 
 // inside is walk for the parts that lie in a span, and outside for the others.
 func (s *spans[V]) inside(r Run, f func(part Run, in *span[V])) {
-	s.walk(r, func(part Run, in *span[V]) {
-		if in != nil {
-			f(part, in)
+	for r.From <= r.To {
+		in := s.meeting(r)
+		if in == nil {
+			return
 		}
-	})
+		part := Run{r.Actor, max(r.From, in.From), min(r.To, in.To)}
+		f(part, in)
+		r.From = part.To + 1
+	}
 }
 
 func (s *spans[V]) outside(r Run, f func(part Run)) {

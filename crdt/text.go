@@ -48,9 +48,11 @@ type TextChange struct {
 // char is the element of a Text.
 type char rune
 
+// firstWide is the first character that takes two units of UTF-16.
+const firstWide = 0x10000
+
 func (c char) compare(o char) int            { return cmp.Compare(c, o) }
-func (c char) hash() uint64                  { return uint64(c) }
-func (c char) wide() bool                    { return c > 0xffff }
+func (c char) appendHashed(b []byte) []byte  { return utf8.AppendRune(b, rune(c)) }
 func (char) moves() Dot                      { return Dot{} }
 func (char) settle(*outline, *spans[[]char]) {}
 
@@ -70,7 +72,11 @@ func charsOf(text string) ([]char, error) {
 
 func appendChars(b []byte, chars []char) []byte {
 	for _, c := range chars {
-		b = utf8.AppendRune(b, rune(c))
+		if c < utf8.RuneSelf {
+			b = append(b, byte(c))
+		} else {
+			b = utf8.AppendRune(b, rune(c))
+		}
 	}
 	return b
 }
@@ -97,10 +103,8 @@ func (t *Text) Value() string { return t.Slice(0, t.Len()) }
 // Slice returns the n characters from pos on, as far as there are any.
 func (t *Text) Slice(pos, n int) string {
 	s, b := t.core(), make([]byte, 0, max(0, min(n, t.Len())))
-	var chars []char
 	s.outline().each(pos, n, func(r Run) bool {
-		chars = s.read(chars[:0], r)
-		b = appendChars(b, chars)
+		s.live.inside(r, func(part Run, chunk *span[[]char]) { b = appendChars(b, elementsOf(chunk, part)) })
 		return true
 	})
 	return string(b)
@@ -165,8 +169,9 @@ func (t *Text) PrepareEdits(m *Minter, edits ...TextEdit) (*Text, error) {
 	return textOf(delta), err
 }
 
-// Inserted returns the characters that a delta holds, in the order of their ids.
-func (t *Text) Inserted() string { return string(t.appendLive(nil)) }
+// Inserted returns the characters that a delta holds, in the order of reading. A delta does not tell the order of passages that
+// have older text between them. Those come in the order in which they were begun.
+func (t *Text) Inserted() string { return t.charsAt(t.core().inserted()) }
 
 func (t *Text) appendLive(b []byte) []byte {
 	b = slices.Grow(b, t.core().filled)
@@ -177,9 +182,11 @@ func (t *Text) appendLive(b []byte) []byte {
 }
 
 // Removed returns the characters of t that a delta would delete, in their order. Hidden ones come last.
-func (t *Text) Removed(delta *Text) string {
+func (t *Text) Removed(delta *Text) string { return t.charsAt(t.core().doomed(delta.core())) }
+
+func (t *Text) charsAt(ids []Run) string {
 	var chars []char
-	for _, r := range t.core().doomed(delta.core()) {
+	for _, r := range ids {
 		chars = t.core().read(chars, r)
 	}
 	return string(chars)
@@ -215,7 +222,7 @@ func textChange(c loggedChange[char]) TextChange {
 	}
 	out.Removed = string(c.elements)
 	for _, gone := range c.elements {
-		out.Delete, out.DeleteUTF16 = out.Delete+1, out.DeleteUTF16+1+boolInt(gone.wide())
+		out.Delete, out.DeleteUTF16 = out.Delete+1, out.DeleteUTF16+1+boolInt(gone >= firstWide)
 	}
 	return out
 }
@@ -239,10 +246,16 @@ func DecodeText(b []byte) (*Text, error) {
 			r.fail("the text is empty, or not valid UTF-8")
 		}
 	}
-	r.elements(utf8.RuneCount(text), func() char {
-		c, size := utf8.DecodeRune(text)
-		text = text[size:]
-		return char(c)
+	r.elements(utf8.RuneCount(text), func(chunk []char) {
+		at := 0
+		for i := range chunk {
+			c, size := rune(text[at]), 1
+			if c >= utf8.RuneSelf {
+				c, size = utf8.DecodeRune(text[at:])
+			}
+			chunk[i], at = char(c), at+size
+		}
+		text = text[at:]
 	})
 	return finished(&r.reader, textOf(r.s))
 }
@@ -280,8 +293,8 @@ func (t *Text) IsEmpty() bool { return t == nil || t.core().isEmpty() }
 // Size implements Lattice. It counts the characters that are not deleted, or the runs of ids if those are more.
 func (t *Text) Size() int { return t.core().size() }
 
-// Hash implements Lattice. It costs O(1).
-func (t *Text) Hash() uint64 { return t.core().hash }
+// Hash implements Lattice. The first call reads the state, and later ones what has changed.
+func (t *Text) Hash() uint64 { return t.core().hash() }
 
 // Digest implements Lattice. It has a few bytes for each writer, and for each run of deleted ids.
 func (t *Text) Digest() []byte { return t.core().digest() }

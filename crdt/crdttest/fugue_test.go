@@ -22,8 +22,10 @@ type fugueNode struct {
 func (f fugue) join(delta fugue) {
 	for id, d := range delta {
 		n := f[id]
-		if d.placed && (!n.placed || cmp.Or(d.parent.Compare(n.parent), d.left-n.left) > 0) {
+		if d.placed && !n.placed {
 			n.placed, n.parent, n.left = true, d.parent, d.left
+		} else if d.placed && (d.parent != n.parent || d.left != n.left) {
+			n.parent, n.left = crdt.Dot{}, 0
 		}
 		if cmp.Or(d.moved.Compare(n.moved), int(d.value-n.value)) > 0 {
 			n.value, n.moved = d.value, d.moved

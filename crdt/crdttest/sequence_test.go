@@ -181,11 +181,21 @@ func (s sequenceType[L]) history(t *testing.T, draw choose, steps, most int, hos
 			require.Equal(t, s.value(other.l), s.follow(t, r.l, other.l, false))
 			r.l = copied(r.l)
 		}
+		var before []crdt.Dot
+		if hostile {
+			before = r.f.walk()
+			r.l.Hash() // it is kept from now on
+		}
 		r.f.join(delta.f)
 		all.join(delta.f)
 		places, want := r.f.shown()
 		require.Equal(t, string(want), s.follow(t, r.l, copied(delta.l), true))
 		require.Equal(t, string(want), s.value(r.l))
+		for _, id := range before {
+			if _, ok := r.l.Position(crdt.Cursor{ID: id}); !ok {
+				t.Fatalf("a join has taken %v out of the order", id)
+			}
+		}
 		if pos := draw("cursor", len(want)+1); pos > 0 {
 			at, ok := r.l.Position(crdt.Cursor{ID: places[pos-1]})
 			require.True(t, ok && at == pos && r.l.Cursor(pos).ID == places[pos-1])

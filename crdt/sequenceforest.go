@@ -1,0 +1,133 @@
+package crdt
+
+import "sort"
+
+// forest is the places of a sequence. It gives their order all at once, where an outline keeps it from change to change.
+// It has indexes in place of pointers, which cost much while the collector of a page runs.
+type forest struct {
+	runs     []span[anchor] // by id
+	byParent []int32        // then left before right, then by id
+}
+
+func forestOf(places *spans[anchor]) *forest {
+	n := places.n
+	runs, sorted, merged := append(make([]span[anchor], 0, n), places.first...), make([]int32, n), make([]int32, n)
+	for _, page := range places.rest {
+		runs = append(runs, page...)
+	}
+	for i := range sorted {
+		sorted[i] = int32(i)
+	}
+	for width := 1; width < n; width, sorted, merged = 2*width, merged, sorted { // a merge sort without calls; see spans
+		for to := 0; to < n; {
+			mid, end := min(to+width, n), min(to+2*width, n)
+			for i, j := to, mid; to < end; to++ {
+				second := i == mid
+				if i < mid && j < end {
+					a, b := &runs[sorted[j]].v, &runs[sorted[i]].v
+					p, q := a.parent, b.parent
+					second = p.Actor < q.Actor || p.Actor == q.Actor && p.Counter < q.Counter || p == q && a.left && !b.left
+				}
+				if second {
+					merged[to], j = sorted[j], j+1
+				} else {
+					merged[to], i = sorted[i], i+1
+				}
+			}
+		}
+	}
+	return &forest{runs, sorted}
+}
+
+// from returns the index in byParent of the first run whose parent is not before d.
+func (f *forest) from(d Dot) (i int) {
+	for high := len(f.runs); i < high; {
+		mid := (i + high) >> 1
+		if p := &f.runs[f.byParent[mid]].v.parent; p.Actor < d.Actor || p.Actor == d.Actor && p.Counter < d.Counter {
+			i = mid + 1
+		} else {
+			high = mid
+		}
+	}
+	return i
+}
+
+// elder returns the sibling before d, or zero.
+func (f *forest) elder(d Dot, a anchor) Dot {
+	children := f.byParent[f.from(a.parent):f.from(Dot{a.parent.Actor, a.parent.Counter + 1})]
+	i := sort.Search(len(children), func(i int) bool {
+		child := &f.runs[children[i]]
+		if child.v != a {
+			return a.left
+		}
+		return !child.endsBefore(d)
+	})
+	if i == 0 || f.runs[children[i-1]].v != a {
+		return Dot{}
+	}
+	return f.runs[children[i-1]].head()
+}
+
+// branch is chained ids, with the depths of the first.
+type branch struct {
+	Run
+	left     int
+	right    depth
+	rank     int // 1 + the index of its run
+	children int // the index in byParent of the first that a walk has not come to
+}
+
+// walk yields an id that has no place, and all ids below it, in their order. So it meets no cycle.
+func (f *forest) walk(top Dot, yield func(branch)) {
+	runs, byParent := f.runs, f.byParent
+	for stack := []branch{{Run: top.run(), children: f.from(top)}}; len(stack) > 0; {
+		b := stack[len(stack)-1]
+		stack = stack[:len(stack)-1]
+		if b.children == len(runs) || b.endsBefore(runs[byParent[b.children]].v.parent) {
+			yield(b)
+			continue
+		}
+		a, rest, left := runs[byParent[b.children]].v, b, b.left // b is cut where these children hang
+		for rest.children < len(runs) && runs[byParent[rest.children]].v == a {
+			rest.children++
+		}
+		if rest.From = a.parent.Counter + 1; a.left {
+			rest.From, left = a.parent.Counter, left+1
+		}
+		rest.right = b.right.plus(rest.From - b.From)
+		if b.To = rest.From - 1; b.From <= b.To {
+			yield(b)
+		}
+		goesOn := rest.From <= rest.To
+		for i := rest.children - 1; i >= b.children; i-- {
+			child := &runs[byParent[i]]
+			if goesOn && (a.left || child.endsBefore(rest.head())) {
+				stack, goesOn = append(stack, rest), false
+			}
+			stack = append(stack, branch{child.Run, left, rest.right, int(byParent[i]) + 1, f.from(child.head())})
+		}
+		if goesOn {
+			stack = append(stack, rest)
+		}
+	}
+}
+
+// inserted returns the live ids of a delta in their order. The delta does not tell the order of passages that hang on different
+// ids outside it, so these come as they were begun. Ids in a cycle or without a place come last.
+func (s *sequence[E]) inserted() (runs []Run) {
+	var seen spans[struct{}]
+	add := func(r Run) { runs = append(runs, r) }
+	f := forestOf(&s.places)
+	for p := range s.places.all {
+		if top := p.v.parent; s.places.at(top) == nil && seen.at(top) == nil {
+			f.walk(top, func(b branch) {
+				seen.insert(b.Run, struct{}{})
+				s.live.inside(b.Run, func(r Run, _ *span[[]E]) { add(r) })
+			})
+		}
+	}
+	for chunk := range s.live.all {
+		seen.outside(chunk.Run, add)
+	}
+	return runs
+}

@@ -1,0 +1,5 @@
+//go:build martinelli_page
+
+package crdt
+
+func sum256(b []byte) [32]byte { return plainSum256(b) }
