@@ -116,9 +116,12 @@ func TestRules(t *testing.T) {
 		refused(o.bob, func() error { return board.Due.At(o.bob, id).Set(ctx, "wine", -1) })
 		refused(o.bob, func() error { return board.Assignees.At(o.bob, id).Set(ctx, "wine", "eve") })
 		refused(o.bob, func() error { return board.Roles.At(o.bob, id).Set(ctx, "bob", board.Owner) })
+		refused(o.bob, func() error {
+			return board.Comments.At(o.bob, id).Append(ctx, board.Comment{Author: "bob", Text: "No card"})
+		})
 		// No erasure would find these two.
-		require.ErrorIs(t, board.Done.At(o.as(o.bob), id+"/x").Add(ctx, "wine"), grains.ErrDenied)
-		require.ErrorIs(t, board.Descriptions.At(o.as(o.bob), id).Append(ctx, "No"), grains.ErrDenied)
+		refused(o.bob, func() error { return board.Done.At(o.bob, id+"/x").Add(ctx, "wine") })
+		require.ErrorIs(t, o.bob.Hold(ctx, board.Descriptions.At(o.bob, id)), grains.ErrDenied)
 		require.Equal(t, []board.Comment{hers}, all(t, board.Comments.At(o.bob, id).All))
 
 		for _, part := range wholeBoard(stranger) {
@@ -170,6 +173,10 @@ func TestEachDueDateRemindsOnce(t *testing.T) {
 		first := board.Notice{Board: id, Card: "wine", Title: "wine", Due: now + 60}
 		require.Equal(t, []board.Notice{first}, all(t, inbox.All))
 		require.NoError(t, inbox.Remove(ctx, first))
+		require.NoError(t, board.Done.At(o.ada, id).Add(ctx, "wine"))
+		o.flush(ctx, o.ada)
+		require.NoError(t, board.Done.At(o.ada, id).Remove(ctx, "wine")) // what was dismissed stays so
+		o.flush(ctx, o.ada)
 		o.Advance(time.Minute)
 		require.Equal(t, []board.Notice{{Board: id, Card: "postponed", Title: "postponed", Due: now + 120}}, all(t, inbox.All))
 	})

@@ -7,8 +7,8 @@ package board
 import (
 	"context"
 	"errors"
+	"iter"
 	"maps"
-	"slices"
 	"strings"
 
 	"github.com/martinelli-go/martinelli/grains/presence"
@@ -84,10 +84,10 @@ func readCards(ctx context.Context, p variable.Place, id string) (map[string]Car
 	if err := errors.Join(errItems, errDone, errTitles, errAssignees, errDue); err != nil {
 		return nil, err
 	}
-	cards, finished := map[string]Card{}, slices.Collect(done)
+	cards, finished := map[string]Card{}, setOf(done)
 	for item := range items {
 		if !item.Column {
-			cards[item.ID] = Card{titles[item.ID], assignees[item.ID], due[item.ID], slices.Contains(finished, item.ID)}
+			cards[item.ID] = Card{titles[item.ID], assignees[item.ID], due[item.ID], finished[item.ID]}
 		}
 	}
 	return cards, nil
@@ -99,4 +99,12 @@ func entries[V comparable](ctx context.Context, m *variable.MapHandle[string, V]
 		return nil, err
 	}
 	return maps.Collect(all), nil
+}
+
+func setOf[E comparable](all iter.Seq[E]) map[E]bool {
+	set := map[E]bool{}
+	for e := range all {
+		set[e] = true
+	}
+	return set
 }

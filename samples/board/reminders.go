@@ -84,17 +84,20 @@ func (a *alarm) Rearm(ctx context.Context) error {
 	})
 }
 
+// tell remembers a notice until its card is deleted, or gets another assignee or date.
 func (a *alarm) tell(ctx context.Context, overdue []duty, cards map[string]Card) error {
 	return a.told.Update(ctx, func(told *[]duty) error {
+		*told = slices.DeleteFunc(*told, func(d duty) bool { return d != duty{d.Card, cards[d.Card].Assignee, cards[d.Card].Due} })
+		known := setOf(slices.Values(*told))
 		for _, d := range overdue {
-			if slices.Contains(*told, d) {
+			if known[d] {
 				continue
 			}
 			if err := Inbox.At(a, d.User).Add(ctx, Notice{a.Key(), d.Card, cards[d.Card].Title, d.Due}); err != nil {
 				return err
 			}
+			*told = append(*told, d)
 		}
-		*told = overdue
 		return nil
 	})
 }

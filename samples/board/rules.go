@@ -92,7 +92,7 @@ func ownComment(_ context.Context, r request, c Comment) (bool, error) {
 	if !fits(c.Text, 2000) {
 		return false, errors.New("a comment has 1 to 2,000 characters")
 	}
-	return c.Author == r.Principal, nil
+	return c.Author == r.Principal, CheckName(c.Card)
 }
 
 func oneself(_ context.Context, r request, user string) (bool, error) {
