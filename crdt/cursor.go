@@ -54,5 +54,5 @@ func (o *outline) position(c Cursor) (int, bool) {
 	if leaf == nil {
 		return 0, false
 	}
-	return leaf.offsetOf(c.ID.Counter + uint64(boolInt(!c.Before))).pos, true
+	return o.offsetOf(leaf, c.ID.Counter+uint64(boolInt(!c.Before))).pos, true
 }

@@ -12,8 +12,10 @@ import "math/bits"
 // before it whose left depth is not greater. A B-tree finds both in O(log n).
 type outline struct {
 	places    *spans[anchor] // those of the sequence
-	root, end *stretch
-	leaves    spans[*stretch]
+	nodes     []stretch
+	forks     []fork
+	root, end nodeID
+	leaves    spans[nodeID]
 	first     *forest // the runs that it began with
 	// children has the runs that hang on an id, by that id. It lacks first or chained runs that did not have to wait for their parent.
 	children spans[*siblings]
@@ -28,23 +30,34 @@ type outline struct {
 // siblings is the right children of an id, and the left ones.
 type siblings [2]spans[struct{}]
 
-// newOutline returns the order of some places, in which nothing is shown yet.
-func newOutline(places *spans[anchor]) *outline {
-	o := &outline{places: places, first: forestOf(places)}
-	most := 2*places.n + 1 // each run may cut its parent's, and the zero Dot has a leaf
-	leaves, byID, rooted, n := make([]stretch, most+1), make([]int32, most), make([]bool, places.n+1), int32(0)
+// newOutline returns the order of the ids, in which nothing is shown yet.
+func (s *sequence[E]) newOutline() *outline {
+	branches := 2*s.places.n + 1 // each run may cut its parent's, and the zero Dot has a leaf
+	leaves := branches + s.filled/leafBits + 1
+	forks := leaves/(plantedFanOut-1) + 1
+	o := &outline{places: &s.places, first: forestOf(&s.places), nodes: make([]stretch, 1, 1+leaves+forks), forks: make([]fork, 0, forks)}
+	byID, rooted := make([]struct{ from, to nodeID }, branches), make([]bool, s.places.n+1)
 	o.first.walk(Dot{}, func(b branch) {
-		leaf := &leaves[n]
-		leaf.Run, leaf.left, leaf.right = b.Run, b.left, b.right
-		n++
-		byID[b.rank+b.children], rooted[b.rank] = n, true // rank and children both ascend with the ids
+		made := &byID[b.rank+b.children] // both ascend with the ids
+		made.from, rooted[b.rank] = nodeID(len(o.nodes)), true
+		for b.To-b.From >= leafBits { // cutting now is cheaper than splitting later
+			chunk := s.live.meeting(Run{b.Actor, b.From + leafBits, b.To})
+			if chunk == nil {
+				break
+			}
+			cut := max(chunk.From, b.From+leafBits)
+			o.add(stretch{Run: Run{b.Actor, b.From, cut - 1}, left: b.left, right: b.right})
+			b.From, b.right = cut, b.right.plus(cut-b.From)
+		}
+		made.to = o.add(stretch{Run: b.Run, left: b.left, right: b.right}) + 1
 	})
-	for _, i := range byID {
-		if i > 0 {
-			o.leaves.push(leaves[i-1].Run, &leaves[i-1])
+	for _, made := range byID {
+		for id := made.from; id < made.to; id++ {
+			o.leaves.push(o.nodes[id].Run, id)
 		}
 	}
-	o.root, o.end = treeOf(leaves[:n+1]), &leaves[n]
+	o.end = o.add(stretch{})
+	o.plant()
 	for i := range o.first.runs {
 		if !rooted[i+1] {
 			o.attach(o.first.runs[i], nil) // it waits
@@ -56,7 +69,7 @@ func newOutline(places *spans[anchor]) *outline {
 // leaf returns the leaf that has an id, or nil if the id is not in the order.
 func (o *outline) leaf(d Dot) *stretch {
 	if in := o.leaves.at(d); in != nil {
-		return in.v
+		return &o.nodes[in.v]
 	}
 	return nil
 }
@@ -107,12 +120,12 @@ func (o *outline) elder(d Dot, a anchor) Dot {
 // enter puts a run into the order. Its parent and its elder siblings are there.
 func (o *outline) enter(r Run, a anchor) {
 	in, elder := o.leaves.at(a.parent), o.elder(r.head(), a)
-	parent := in.v
+	parent := &o.nodes[in.v]
 	if elder.IsZero() && a == chained(r.head()) {
 		in.To, parent.To = r.To, r.To
 		return
 	}
-	leaf := &stretch{Run: r, left: parent.left, right: parent.rightAt(a.parent)}
+	leaf := stretch{Run: r, left: parent.left, right: parent.rightAt(a.parent)}
 	if a.left {
 		leaf.left++
 	} else {
@@ -120,24 +133,25 @@ func (o *outline) enter(r Run, a anchor) {
 	}
 	switch {
 	case !elder.IsZero():
-		o.insert(leaf, o.leaf(elder).next(forwards, func(n *stretch) bool { return !leaf.right.less(n.right) }), backwards)
+		o.insert(leaf, o.next(o.leaf(elder), forwards, func(n *stretch) bool { return !leaf.right.less(n.right) }).self, backwards)
 	case a.left:
 		parent = o.split(parent, a.parent.Counter)
-		o.insert(leaf, parent.next(backwards, func(n *stretch) bool { return n.left < leaf.left }), forwards)
+		o.insert(leaf, o.next(parent, backwards, func(n *stretch) bool { return n.left < leaf.left }).self, forwards)
 	default:
+		id := parent.self
 		if a.parent.Counter < parent.To {
 			o.split(parent, a.parent.Counter+1)
 		}
-		o.insert(leaf, parent, forwards)
+		o.insert(leaf, id, forwards)
 	}
 }
 
 // behind returns the anchor of an id that is to follow d directly. The leaf has d.
-func (n *stretch) behind(d Dot) anchor {
+func (o *outline) behind(n *stretch, d Dot) anchor {
 	if d.Counter < n.To {
 		return anchor{Dot{d.Actor, d.Counter + 1}, true}
 	}
-	if next := n.next(forwards, anyStretch); n.rightAt(d).less(next.right) { // d has a right child
+	if next := o.next(n, forwards, anyStretch); n.rightAt(d).less(next.right) { // d has a right child
 		return anchor{next.head(), true}
 	}
 	return anchor{parent: d}
@@ -146,7 +160,7 @@ func (n *stretch) behind(d Dot) anchor {
 // cursorLeaf is leaf for the id of a cursor.
 func (o *outline) cursorLeaf(c Cursor) *stretch {
 	if c == (Cursor{Before: true}) {
-		return o.end
+		return &o.nodes[o.end]
 	}
 	return o.leaf(c.ID)
 }
@@ -157,19 +171,19 @@ func (o *outline) anchor(c Cursor) (anchor, bool) {
 	case leaf == nil:
 		return anchor{}, false
 	case !c.Before:
-		return leaf.behind(c.ID), true
+		return o.behind(leaf, c.ID), true
 	case c.ID.Counter > leaf.From:
 		return anchor{c.ID, true}, true
 	default:
-		leaf = leaf.next(backwards, anyStretch)
-		return leaf.behind(Dot{leaf.Actor, leaf.To}), true
+		leaf = o.next(leaf, backwards, anyStretch)
+		return o.behind(leaf, Dot{leaf.Actor, leaf.To}), true
 	}
 }
 
 // mark shows hidden ids, or hides shown ones. It skips those that are not in the order. A text passes their characters.
 func (o *outline) mark(r Run, on bool, chars []char) {
-	o.leaves.inside(r, func(rest Run, in *span[*stretch]) {
-		for leaf := in.v; rest.From <= rest.To; {
+	o.leaves.inside(r, func(rest Run, in *span[nodeID]) {
+		for leaf := &o.nodes[in.v]; rest.From <= rest.To; {
 			if rest.From-leaf.From >= leafBits {
 				leaf = o.split(leaf, rest.From)
 			}
@@ -181,12 +195,12 @@ func (o *outline) mark(r Run, on bool, chars []char) {
 				}
 			}
 			if o.trace != nil {
-				o.trace(part, leaf.offsetOf(part.From), on)
+				o.trace(part, o.offsetOf(leaf, part.From), on)
 			}
 			if on {
-				leaf.setBits(leaf.shown|shown, leaf.wide|wide)
+				o.setBits(leaf, leaf.shown|shown, leaf.wide|wide)
 			} else {
-				leaf.setBits(leaf.shown&^shown, leaf.wide&^wide)
+				o.setBits(leaf, leaf.shown&^shown, leaf.wide&^wide)
 			}
 			rest.From = part.To + 1
 		}
@@ -199,7 +213,8 @@ func (o *outline) shows(d Dot) bool {
 	return leaf != nil && leaf.shown>>(d.Counter-leaf.From)&1 != 0
 }
 
-func (o *outline) len() int { return o.root.total.pos }
+func (o *outline) total() offset { return o.nodes[o.root].total }
+func (o *outline) len() int      { return o.nodes[o.root].total.pos }
 
 // each yields the ids at n positions from pos on, as far as there are such positions.
 func (o *outline) each(pos, n int, yield func(Run) bool) {
@@ -213,7 +228,7 @@ func (o *outline) each(pos, n int, yield func(Run) bool) {
 	leaf, d := o.find(pos, false)
 	for rest := leaf.shown &^ lowBits(d.Counter-leaf.From); n > 0; {
 		if rest == 0 {
-			leaf = leaf.next(forwards, func(n *stretch) bool { return n.total.pos > 0 })
+			leaf = o.next(leaf, forwards, func(n *stretch) bool { return n.total.pos > 0 })
 			rest = leaf.shown
 		}
 		skip := bits.TrailingZeros64(rest)

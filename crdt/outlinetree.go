@@ -8,20 +8,30 @@ import (
 // stretch is a node of the B-tree of an outline. A leaf is chained ids that follow each other in the order. A deletion only
 // clears bits, so no node is ever removed.
 type stretch struct {
-	total offset // what is shown
-	left  int    // the least depths
-	right depth
-	up    *stretch
-	below []*stretch // nil in a leaf
+	total    offset // what is shown
+	right    depth  // the least depths
+	left     int32
+	self, up nodeID
+	fork     int32 // 1 + its index in outline.forks; 0 in a leaf
 
 	Run
 	// A leaf has a bit for each of its first ids: whether it is shown, and takes two units of UTF-16. No later id is shown.
 	shown, wide uint64
 }
 
+// nodeID is an index in outline.nodes, where 0 is unused. Pointers would cost the collector of a page as much as all other work.
+type nodeID int32
+
+// fork is the nodes below an inner node.
+type fork struct {
+	n     int
+	below [fanOut]nodeID
+}
+
 const (
-	leafBits = 64
-	fanOut   = 24
+	leafBits      = 64
+	fanOut        = 24
+	plantedFanOut = 16 // leaves room for edits
 
 	forwards, backwards = 1, -1
 )
@@ -43,8 +53,10 @@ func lowBits(n uint64) uint64 { return 1<<n - 1 }
 type depth struct{ high, low uint64 }
 
 func (d depth) plus(n uint64) depth {
-	low, carry := bits.Add64(d.low, n, 0)
-	return depth{d.high + carry, low}
+	if d.low += n; d.low < n {
+		d.high++
+	}
+	return d
 }
 
 func (d depth) less(o depth) bool { return d.high < o.high || d.high == o.high && d.low < o.low }
@@ -54,40 +66,68 @@ func (n *stretch) rightAt(d Dot) depth { return n.right.plus(d.Counter - n.From)
 
 // include counts a node that has come below n.
 func (n *stretch) include(part *stretch) {
-	if n.total, n.left = n.total.plus(part.total), min(n.left, part.left); part.right.less(n.right) {
+	n.total, n.left = offset{n.total.pos + part.total.pos, n.total.units + part.total.units}, min(n.left, part.left)
+	if part.right.less(n.right) {
 		n.right = part.right
 	}
 }
 
-// hold makes n the node above those, and above no others.
-func (n *stretch) hold(below []*stretch) *stretch {
-	n.below, n.total, n.left, n.right = below, offset{}, below[0].left, below[0].right
+// add stores a node. Pointers to the others are not valid afterwards.
+func (o *outline) add(n stretch) nodeID {
+	n.self = nodeID(len(o.nodes))
+	o.nodes = append(o.nodes, n)
+	return n.self
+}
+
+// addAbove is add for an inner node.
+func (o *outline) addAbove(below []nodeID) nodeID {
+	o.forks = append(o.forks, fork{})
+	id := o.add(stretch{fork: int32(len(o.forks))})
+	o.hold(id, below)
+	return id
+}
+
+// hold makes a node the one above those, and above no others.
+func (o *outline) hold(id nodeID, below []nodeID) {
+	n, first := &o.nodes[id], &o.nodes[below[0]]
+	f := &o.forks[n.fork-1]
+	f.n, n.total, n.left, n.right = copy(f.below[:], below), offset{}, first.left, first.right
 	for _, part := range below {
-		part.up = n
-		n.include(part)
+		o.nodes[part].up = id
+		n.include(&o.nodes[part])
 	}
-	return n
 }
 
-// treeOf returns the root above two or more leaves.
-func treeOf(level []stretch) *stretch {
-	const width = fanOut * 2 / 3
-	for len(level) > 1 {
-		below := make([]*stretch, len(level))
-		for i := range level {
-			below[i] = &level[i]
-		}
-		level = make([]stretch, (len(below)+width-1)/width)
-		for i := range level {
-			level[i].hold(slices.Clip(below[i*width : min((i+1)*width, len(below))]))
+// plant builds the tree, when there are only leaves, in their order.
+func (o *outline) plant() {
+	below := make([]nodeID, 0, plantedFanOut)
+	for first, last := nodeID(1), o.end; first < last; first, last = last+1, o.root {
+		for id := first; id <= last; id++ {
+			if below = append(below, id); len(below) == plantedFanOut || id == last {
+				o.root, below = o.addAbove(below), below[:0]
+			}
 		}
 	}
-	return &level[0]
 }
 
-func (n *stretch) setBits(shown, wide uint64) {
-	more := countBits(shown, wide).plus(offset{-n.total.pos, -n.total.units})
-	for n.shown, n.wide = shown, wide; n != nil; n = n.up {
+func (o *outline) below(n *stretch) []nodeID {
+	f := &o.forks[n.fork-1]
+	return f.below[:f.n]
+}
+
+// row returns the nodes below the one above n, and the index of n there.
+func (o *outline) row(n *stretch) (row []nodeID, i int) {
+	f := &o.forks[o.nodes[n.up].fork-1]
+	for f.below[i] != n.self {
+		i++
+	}
+	return f.below[:f.n], i
+}
+
+func (o *outline) setBits(leaf *stretch, shown, wide uint64) {
+	more := countBits(shown, wide).plus(offset{-leaf.total.pos, -leaf.total.units})
+	leaf.shown, leaf.wide = shown, wide
+	for n := leaf; n.self != 0; n = &o.nodes[n.up] {
 		n.total.pos += more.pos
 		n.total.units += more.units
 	}
@@ -97,33 +137,34 @@ func anyStretch(*stretch) bool { return true }
 
 // next returns the nearest leaf in a direction that fits. There must be one. An inner node must fit if and only if a leaf
 // below it does.
-func (n *stretch) next(direction int, fits func(*stretch) bool) *stretch {
-	for n, i := n.up, slices.Index(n.up.below, n)+direction; ; {
-		switch {
-		case i < 0 || i == len(n.below):
-			n, i = n.up, slices.Index(n.up.below, n)+direction
-		case !fits(n.below[i]):
-			i += direction
-		case n.below[i].below == nil:
-			return n.below[i]
+func (o *outline) next(n *stretch, direction int, fits func(*stretch) bool) *stretch {
+	for row, i := o.row(n); ; {
+		if i += direction; i < 0 || i == len(row) {
+			n = &o.nodes[n.up]
+			row, i = o.row(n)
+			continue
+		}
+		switch n = &o.nodes[row[i]]; {
+		case !fits(n):
+		case n.fork == 0:
+			return n
 		case direction == forwards:
-			n, i = n.below[i], 0
+			row, i = o.below(n), -1
 		default:
-			n, i = n.below[i], len(n.below[i].below)-1
+			row = o.below(n)
+			i = len(row)
 		}
 	}
 }
 
-// offsetOf counts what is shown before a counter of the leaf.
-func (n *stretch) offsetOf(counter uint64) offset {
+// offsetOf counts what is shown before a counter of a leaf.
+func (o *outline) offsetOf(n *stretch, counter uint64) offset {
 	before := lowBits(counter - n.From)
 	at := countBits(n.shown&before, n.wide&before)
-	for ; n.up != nil; n = n.up {
-		for _, other := range n.up.below {
-			if other == n {
-				break
-			}
-			at = at.plus(other.total)
+	for ; n.up != 0; n = &o.nodes[n.up] {
+		row, i := o.row(n)
+		for _, other := range row[:i] {
+			at = at.plus(o.nodes[other].total)
 		}
 	}
 	return at
@@ -131,9 +172,10 @@ func (n *stretch) offsetOf(counter uint64) offset {
 
 // find returns the id at a position, or at a unit of UTF-16, and its leaf. There must be one.
 func (o *outline) find(at int, units bool) (*stretch, Dot) {
-	n := o.root
-	for n.below != nil {
-		for _, n = range n.below {
+	n := &o.nodes[o.root]
+	for n.fork != 0 {
+		for _, id := range o.below(n) {
+			n = &o.nodes[id]
 			width := n.total.pos
 			if units {
 				width = n.total.units
@@ -154,34 +196,38 @@ func (o *outline) find(at int, units bool) (*stretch, Dot) {
 	}
 }
 
-// insert puts a new leaf on one side of another.
-func (o *outline) insert(leaf, beside *stretch, side int) {
-	o.leaves.insert(leaf.Run, leaf)
-	n := beside.up
-	leaf.up, n.below = n, slices.Insert(n.below, slices.Index(n.below, beside)+max(side, 0), leaf)
-	for above := n; above != nil; above = above.up {
-		above.include(leaf)
+// insert is add for a leaf, which it puts on one side of another. It returns the stored leaf.
+func (o *outline) insert(leaf stretch, beside nodeID, side int) *stretch {
+	id := o.add(leaf)
+	o.leaves.insert(leaf.Run, id)
+	for above := o.nodes[beside].up; above != 0; above = o.nodes[above].up {
+		o.nodes[above].include(&leaf)
 	}
-	for ; len(n.below) == fanOut; n = n.up {
-		if n.up == nil {
-			o.root = new(stretch).hold([]*stretch{n})
+	for n := id; ; {
+		up := o.nodes[beside].up
+		row, i := o.row(&o.nodes[beside])
+		row, o.nodes[n].up = slices.Insert(row, i+max(side, 0), n), up // in place
+		if o.forks[o.nodes[up].fork-1].n++; len(row) < fanOut {
+			return &o.nodes[id]
 		}
-		half := (&stretch{up: n.up}).hold(append(make([]*stretch, 0, fanOut), n.below[fanOut/2:]...))
-		n.hold(n.below[:fanOut/2])
-		n.up.below = slices.Insert(n.up.below, slices.Index(n.up.below, n)+1, half)
+		if up == o.root {
+			o.root = o.addAbove([]nodeID{up})
+		}
+		n, beside, side = o.addAbove(row[fanOut/2:]), up, forwards
+		o.hold(up, row[:fanOut/2])
 	}
 }
 
-// split makes a counter of a leaf the first of a leaf, and returns that one.
+// split makes a counter of a leaf the first of a leaf, and returns that one. It may add nodes.
 func (o *outline) split(leaf *stretch, counter uint64) *stretch {
 	stay := counter - leaf.From
 	if stay == 0 {
 		return leaf
 	}
-	rest := &stretch{Run: Run{leaf.Actor, counter, leaf.To}, left: leaf.left, right: leaf.right.plus(stay)}
-	rest.setBits(leaf.shown>>stay, leaf.wide>>stay)
-	leaf.setBits(leaf.shown&lowBits(stay), leaf.wide&lowBits(stay))
+	rest := stretch{Run: Run{leaf.Actor, counter, leaf.To}, left: leaf.left, right: leaf.right.plus(stay)}
+	rest.shown, rest.wide = leaf.shown>>stay, leaf.wide>>stay
+	rest.total = countBits(rest.shown, rest.wide)
+	o.setBits(leaf, leaf.shown&lowBits(stay), leaf.wide&lowBits(stay))
 	leaf.To, o.leaves.at(leaf.head()).To = counter-1, counter-1
-	o.insert(rest, leaf, forwards)
-	return rest
+	return o.insert(rest, leaf.self, forwards)
 }

@@ -303,7 +303,7 @@ func (s *sequence[E]) attach(o *outline, places *spans[anchor]) {
 func (s *sequence[E]) outline() *outline {
 	if s.index.Load() == nil {
 		var kind E
-		o := newOutline(&s.places)
+		o := s.newOutline()
 		for chunk := range s.live.all {
 			kind.show(o, &s.live, chunk.Run, chunk.v, true)
 		}

@@ -41,10 +41,10 @@ func (s *sequence[E]) read(to []E, r Run) []E {
 // offsetAt returns a position with its units of UTF-16. It is at most the length.
 func (o *outline) offsetAt(pos int) offset {
 	if pos >= o.len() {
-		return o.root.total
+		return o.total()
 	}
 	leaf, d := o.find(pos, false)
-	return leaf.offsetOf(d.Counter)
+	return o.offsetOf(leaf, d.Counter)
 }
 
 // changes returns what turns the value of s into that of any other sequence. It leaves alone the ids that both show.
@@ -59,7 +59,7 @@ func (s *sequence[E]) changes(to *sequence[E]) (log changeLog[E]) {
 		}
 		return r
 	}
-	comes := func(d Dot) bool { return o.shows(d) && o.leaf(d).offsetOf(d.Counter).pos >= pos }
+	comes := func(d Dot) bool { return o.shows(d) && o.offsetOf(o.leaf(d), d.Counter).pos >= pos }
 	var was, is []E
 	for len(old)+len(now) > 0 {
 		switch {
@@ -87,10 +87,11 @@ func (s *sequence[E]) doomed(delta *sequence[E]) (runs []Run) {
 	var all []span[int]
 	for d := range delta.dead.all {
 		s.live.inside(d.Run, func(live Run, _ *span[[]E]) {
-			s.outline().leaves.walk(live, func(part Run, in *span[*stretch]) {
-				pos := s.outline().len()
+			o := s.outline()
+			o.leaves.walk(live, func(part Run, in *span[nodeID]) {
+				pos := o.len()
 				if in != nil {
-					pos = in.v.offsetOf(part.From).pos
+					pos = o.offsetOf(&o.nodes[in.v], part.From).pos
 				}
 				all = append(all, span[int]{pos, part})
 			})

@@ -34,7 +34,16 @@ type insertion[E any] struct {
 	elements []E
 }
 
-func (s *sequence[E]) edit() editing[E] { return editing[E]{state: s, delta: &sequence[E]{}} }
+func (s *sequence[E]) edit() editing[E] {
+	d := &struct { // one allocation has room for the spans of a keystroke
+		delta  sequence[E]
+		live   [1]span[[]E]
+		places [1]span[anchor]
+		dead   [1]span[struct{}]
+	}{}
+	d.delta.places.first, d.delta.live.first, d.delta.dead.first = d.places[:0], d.live[:0], d.dead[:0]
+	return editing[E]{state: s, delta: &d.delta}
+}
 
 func (e *editing[E]) fail(err error) {
 	if e.err == nil {

@@ -7,36 +7,62 @@ import "sort"
 type forest struct {
 	runs     []span[anchor] // by id
 	byParent []int32        // then left before right, then by id
+	children []int32        // for each run, what from returns for its first id
 }
 
 func forestOf(places *spans[anchor]) *forest {
-	n := places.n
-	runs, sorted, merged := append(make([]span[anchor], 0, n), places.first...), make([]int32, n), make([]int32, n)
+	runs := append(make([]span[anchor], 0, places.n), places.first...)
 	for _, page := range places.rest {
 		runs = append(runs, page...)
 	}
-	for i := range sorted {
-		sorted[i] = int32(i)
-	}
-	for width := 1; width < n; width, sorted, merged = 2*width, merged, sorted { // a merge sort without calls; see spans
-		for to := 0; to < n; {
-			mid, end := min(to+width, n), min(to+2*width, n)
-			for i, j := to, mid; to < end; to++ {
-				second := i == mid
-				if i < mid && j < end {
-					a, b := &runs[sorted[j]].v, &runs[sorted[i]].v
-					p, q := a.parent, b.parent
-					second = p.Actor < q.Actor || p.Actor == q.Actor && p.Counter < q.Counter || p == q && a.left && !b.left
-				}
-				if second {
-					merged[to], j = sorted[j], j+1
-				} else {
-					merged[to], i = sorted[i], i+1
-				}
-			}
+	keys, sorted, spare := make([]uint64, len(runs)), make([]int32, len(runs)), make([]int32, len(runs))
+	for i := range runs {
+		if sorted[i], keys[i] = int32(i), 2*runs[i].v.parent.Counter; !runs[i].v.left {
+			keys[i]++
 		}
 	}
-	return &forest{runs, sorted}
+	radixSort(sorted, spare, keys)
+	for i := range runs {
+		keys[i] = uint64(runs[i].v.parent.Actor)
+	}
+	radixSort(sorted, spare, keys)
+	for i, at := 0, 0; i < len(runs); i++ {
+		for r := &runs[i].Run; at < len(runs); at++ {
+			if p := &runs[sorted[at]].v.parent; p.Actor > r.Actor || p.Actor == r.Actor && p.Counter >= r.From {
+				break
+			}
+		}
+		spare[i] = int32(at)
+	}
+	return &forest{runs, sorted, spare}
+}
+
+// radixSort sorts the indexes of keys, and is stable. It makes no call for a comparison; see spans.
+func radixSort(indexes, spare []int32, keys []uint64) {
+	for shift := uint(0); shift < 64 && !ascend(indexes, keys); shift += 8 {
+		var starts [257]int32
+		for _, key := range keys {
+			starts[key>>shift&255+1]++
+		}
+		for digit := range 256 {
+			starts[digit+1] += starts[digit]
+		}
+		for _, i := range indexes {
+			at := &starts[keys[i]>>shift&255]
+			spare[*at] = i
+			*at++
+		}
+		copy(indexes, spare)
+	}
+}
+
+func ascend(indexes []int32, keys []uint64) bool {
+	for i := 1; i < len(indexes); i++ {
+		if keys[indexes[i]] < keys[indexes[i-1]] {
+			return false
+		}
+	}
+	return true
 }
 
 // from returns the index in byParent of the first run whose parent is not before d.
@@ -54,11 +80,14 @@ func (f *forest) from(d Dot) (i int) {
 
 // elder returns the sibling before d, or zero.
 func (f *forest) elder(d Dot, a anchor) Dot {
-	children := f.byParent[f.from(a.parent):f.from(Dot{a.parent.Actor, a.parent.Counter + 1})]
+	children := f.byParent[f.from(a.parent):]
+	if len(children) == 0 || f.runs[children[0]].v.parent != a.parent {
+		return Dot{}
+	}
 	i := sort.Search(len(children), func(i int) bool {
 		child := &f.runs[children[i]]
 		if child.v != a {
-			return a.left
+			return a.left || child.v.parent != a.parent
 		}
 		return !child.endsBefore(d)
 	})
@@ -71,7 +100,7 @@ func (f *forest) elder(d Dot, a anchor) Dot {
 // branch is chained ids, with the depths of the first.
 type branch struct {
 	Run
-	left     int
+	left     int32
 	right    depth
 	rank     int // 1 + the index of its run
 	children int // the index in byParent of the first that a walk has not come to
@@ -104,7 +133,7 @@ func (f *forest) walk(top Dot, yield func(branch)) {
 			if goesOn && (a.left || child.endsBefore(rest.head())) {
 				stack, goesOn = append(stack, rest), false
 			}
-			stack = append(stack, branch{child.Run, left, rest.right, int(byParent[i]) + 1, f.from(child.head())})
+			stack = append(stack, branch{child.Run, left, rest.right, int(byParent[i]) + 1, int(f.children[byParent[i]])})
 		}
 		if goesOn {
 			stack = append(stack, rest)

@@ -106,8 +106,8 @@ func appendPlaces(b []byte, places *spans[anchor], signer Actor) []byte {
 // sequenceReader reads message Sequence.
 type sequenceReader[E element[E]] struct {
 	reader
-	s      *sequence[E]
-	filled Context
+	s               *sequence[E]
+	filled, deleted Context
 }
 
 func readSequence[E element[E]](b []byte) sequenceReader[E] {
@@ -139,7 +139,8 @@ func (r *sequenceReader[E]) head() {
 	case writersField:
 		r.places(r.writers())
 	case deletedField:
-		for _, run := range r.ids().runs {
+		r.deleted = r.ids()
+		for _, run := range r.deleted.runs {
 			countSpan(r.b, &r.s.dead)
 			r.s.dead.push(run, struct{}{})
 		}
@@ -202,8 +203,8 @@ func (r *sequenceReader[E]) places(writers []listedWriter) {
 		for ; step == 0 && in.err == nil; step = in.varint() {
 			at, last = at+1, 0
 		}
-		from, length := in.sum(last, step), in.varint()
-		run, a := Run{writer(at), from, in.sum(from, length>>flagBits)}, anchor{left: length&leftFlag != 0}
+		from, length := last+min(step, maxCounter+1), in.varint() // nothing overflows
+		run, a := Run{writer(at), from, from + length>>flagBits}, anchor{left: length&leftFlag != 0}
 		if parent := in.varint(); length&foreignFlag == 0 {
 			a.parent = Dot{run.Actor, from - uint64(unzigzag(parent))}
 		} else if parent == at+1 {
@@ -214,7 +215,7 @@ func (r *sequenceReader[E]) places(writers []listedWriter) {
 		switch {
 		case !run.nameable() || !a.valid():
 			in.fail("a run or its parent is out of range")
-		case step == 1 && a == chained(run.head()):
+		case step == 1 && a.parent.Counter == last && a == chained(run.head()):
 			in.fail("a run continues the one before it")
 		case in.err == nil:
 			countSpan(r.b, &r.s.places)
@@ -226,6 +227,35 @@ func (r *sequenceReader[E]) places(writers []listedWriter) {
 		in.fail("a writer is not used")
 	}
 	r.inner(&in)
+}
+
+// undeleted yields the maximal runs of ids that are placed and not deleted.
+func (r *sequenceReader[E]) undeleted(yield func(Run)) {
+	placed, deleted := Run{From: 1}, r.deleted.runs
+	flush := func() {
+		for placed.From <= placed.To {
+			switch {
+			case len(deleted) > 0 && deleted[0].endsBefore(placed.head()):
+				deleted = deleted[1:]
+			case len(deleted) == 0 || placed.endsBefore(deleted[0].head()):
+				yield(placed)
+				return
+			default:
+				if placed.From < deleted[0].From {
+					yield(Run{placed.Actor, placed.From, deleted[0].From - 1})
+				}
+				placed.From = deleted[0].To + 1
+			}
+		}
+	}
+	for p := range r.s.places.all {
+		if p.Actor != placed.Actor || p.From != placed.To+1 {
+			flush()
+			placed = p.Run
+		}
+		placed.To = p.To
+	}
+	flush()
 }
 
 // elements gives the live ids their elements, after the last field. The message has n, which next puts into chunks in order.
@@ -254,9 +284,7 @@ func (r *sequenceReader[E]) elements(n int, next func(chunk []E)) {
 		fill(run)
 	}
 	if r.filled.IsEmpty() && n > 0 {
-		for p := range r.s.places.all {
-			r.s.dead.outside(p.Run, fill)
-		}
+		r.undeleted(fill)
 	}
 	if n > 0 {
 		r.fail("more elements than ids")

@@ -72,6 +72,9 @@ func (s *spans[V]) meeting(r Run) *span[V] {
 
 // at returns the span that has d, or nil.
 func (s *spans[V]) at(d Dot) *span[V] {
+	if s.n == 0 {
+		return nil
+	}
 	if page, _, i := s.seek(d); i < len(page) && page[i].Actor == d.Actor && page[i].From <= d.Counter {
 		return &page[i]
 	}
@@ -98,7 +101,11 @@ func (s *spans[V]) last() *span[V] {
 
 // push adds ids that come after all others.
 func (s *spans[V]) push(r Run, v V) {
-	if page := s.page(len(s.rest)); len(*page) < spansPerPage {
+	page := &s.first
+	if len(s.rest) > 0 {
+		page = &s.rest[len(s.rest)-1]
+	}
+	if len(*page) < spansPerPage {
 		*page = append(*page, span[V]{v, r})
 	} else {
 		s.rest = append(s.rest, append(make([]span[V], 0, spansPerPage), span[V]{v, r}))
@@ -108,19 +115,20 @@ func (s *spans[V]) push(r Run, v V) {
 
 // insert adds ids that no span has.
 func (s *spans[V]) insert(r Run, v V) {
-	_, p, i := s.seek(r.head())
-	if page := *s.page(p); len(page) == spansPerPage {
-		stay := spansPerPage / 2
-		if i == spansPerPage { // ascending insertions leave full pages
-			stay = i
-		}
+	page, p, i := s.seek(r.head())
+	if i == len(page) {
+		s.push(r, v)
+		return
+	}
+	if len(page) == spansPerPage {
+		const stay = spansPerPage / 2
 		s.rest = slices.Insert(s.rest, p, append(make([]span[V], 0, spansPerPage), page[stay:]...))
 		*s.page(p) = slices.Delete(page, stay, len(page))
 		if i >= stay {
 			p, i = p+1, i-stay
 		}
 	}
-	page := append(*s.page(p), span[V]{})
+	page = append(*s.page(p), span[V]{})
 	copy(page[i+1:], page[i:])
 	page[i] = span[V]{v, r}
 	*s.page(p) = page

@@ -64,7 +64,12 @@ func (char) read(to []char, live *spans[[]char], r Run) []char {
 }
 
 func charsOf(text string) ([]char, error) {
-	if !utf8.ValidString(text) {
+	switch {
+	case text == "":
+		return nil, nil
+	case len(text) == 1 && text[0] < utf8.RuneSelf: // most keystrokes; a conversion takes several times as long
+		return []char{char(text[0])}, nil
+	case !utf8.ValidString(text):
 		return nil, badEdit("the text is not valid UTF-8: mend it with strings.ToValidUTF8")
 	}
 	return []char(text), nil
@@ -111,7 +116,7 @@ func (t *Text) Slice(pos, n int) string {
 }
 
 // LenUTF16 returns the length in units of UTF-16, as JavaScript counts.
-func (t *Text) LenUTF16() int { return t.core().outline().root.total.units }
+func (t *Text) LenUTF16() int { return t.core().outline().total().units }
 
 // ToUTF16 returns how many units of UTF-16 come before a position.
 func (t *Text) ToUTF16(pos int) int { return t.core().outline().offsetAt(max(pos, 0)).units }
@@ -119,10 +124,10 @@ func (t *Text) ToUTF16(pos int) int { return t.core().outline().offsetAt(max(pos
 // FromUTF16 reverses ToUTF16. The error is a *BadEdit if that is outside the text, or inside a surrogate pair.
 func (t *Text) FromUTF16(units int) (pos int, err error) {
 	o := t.core().outline()
-	at := o.root.total
+	at := o.total()
 	if units >= 0 && units < at.units {
 		leaf, d := o.find(units, true)
-		at = leaf.offsetOf(d.Counter)
+		at = o.offsetOf(leaf, d.Counter)
 	}
 	if at.units != units {
 		return 0, badEdit("no character begins at unit %d of %d in UTF-16: use a position between characters", units, t.LenUTF16())

@@ -114,12 +114,16 @@ func (r *reader) varint() uint64 {
 	if r.err != nil {
 		return 0
 	}
+	if r.off < len(r.b) && r.b[r.off] < 0x80 {
+		r.off++
+		return uint64(r.b[r.off-1])
+	}
 	v, n := protowire.ConsumeVarint(r.b[r.off:])
 	if n < 0 {
 		r.fail("bad varint")
 		return 0
 	}
-	if n != protowire.SizeVarint(v) {
+	if r.b[r.off+n-1] == 0 {
 		r.fail("varint is longer than it need be")
 		return 0
 	}
