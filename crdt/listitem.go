@@ -31,8 +31,9 @@ func (i listItem) appendHashed(b []byte) []byte {
 	return append(appendPacked(i.element.appendFixed(b), uint64(len(i.value))), i.value...)
 }
 
-func (i listItem) moves() Dot     { return i.element }
-func (i listItem) readable() bool { return i.element.IsZero() && !i.hidden }
+func (listItem) hashBlock() uint64 { return 8 }
+func (i listItem) moves() Dot      { return i.element }
+func (i listItem) readable() bool  { return i.element.IsZero() && !i.hidden }
 
 func readableAt(live *spans[[]listItem], d Dot) bool {
 	i, ok := elementAt(live, d)

@@ -30,7 +30,7 @@ type outline struct {
 // siblings is the right children of an id, and the left ones.
 type siblings [2]spans[struct{}]
 
-// newOutline returns the order of the ids, in which nothing is shown yet.
+// newOutline returns the leaves, in which nothing is shown yet. Each live id has a bit, so mark works before plant.
 func (s *sequence[E]) newOutline() *outline {
 	branches := 2*s.places.n + 1 // each run may cut its parent's, and the zero Dot has a leaf
 	leaves := branches + s.filled/leafBits + 1
@@ -40,7 +40,7 @@ func (s *sequence[E]) newOutline() *outline {
 	o.first.walk(Dot{}, func(b branch) {
 		made := &byID[b.rank+b.children] // both ascend with the ids
 		made.from, rooted[b.rank] = nodeID(len(o.nodes)), true
-		for b.To-b.From >= leafBits { // cutting now is cheaper than splitting later
+		for b.To-b.From >= leafBits {
 			chunk := s.live.meeting(Run{b.Actor, b.From + leafBits, b.To})
 			if chunk == nil {
 				break
@@ -57,7 +57,6 @@ func (s *sequence[E]) newOutline() *outline {
 		}
 	}
 	o.end = o.add(stretch{})
-	o.plant()
 	for i := range o.first.runs {
 		if !rooted[i+1] {
 			o.attach(o.first.runs[i], nil) // it waits
@@ -189,10 +188,8 @@ func (o *outline) mark(r Run, on bool, chars []char) {
 			}
 			part, skip := Run{r.Actor, rest.From, min(rest.To, leaf.From+leafBits-1)}, rest.From-leaf.From
 			shown, wide := lowBits(part.length())<<skip, uint64(0)
-			for i := uint64(0); chars != nil && i <= part.To-part.From; i++ {
-				if chars[part.From-r.From+i] >= firstWide {
-					wide |= 1 << (skip + i)
-				}
+			if chars != nil {
+				wide = wideBits(chars[part.From-r.From:part.To-r.From+1]) << skip
 			}
 			if o.trace != nil {
 				o.trace(part, o.offsetOf(leaf, part.From), on)

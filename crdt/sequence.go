@@ -28,6 +28,8 @@ type sequence[E element[E]] struct {
 // element is what an id holds. The methods that take the live chunks ignore their receiver.
 type element[E any] interface {
 	compare(E) int
+	// hashBlock says how many ids are hashed together, and so again when one of them changes.
+	hashBlock() uint64
 	// appendHashed appends bytes with which those of no other element begin.
 	appendHashed(b []byte) []byte
 	// moves returns the element of a MovableList whose new place this is, or zero.
@@ -308,6 +310,7 @@ func (s *sequence[E]) outline() *outline {
 			kind.show(o, &s.live, chunk.Run, chunk.v, true)
 		}
 		kind.settle(o, &s.live)
+		o.plant()
 		s.index.CompareAndSwap(nil, o)
 	}
 	return s.index.Load()

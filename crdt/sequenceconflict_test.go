@@ -65,6 +65,7 @@ func TestHashesOfSequencesDoNotAddUp(t *testing.T) {
 
 func TestTheHashFollowsEachChange(t *testing.T) {
 	t.Parallel()
+	hashBlock := int(char(0).hashBlock())
 	for seed := range seeds.Of(t, 20) {
 		r, text, states := rand.New(rand.NewPCG(seed, 0)), NewText(), map[uint64]string{}
 		for range 60 {

@@ -12,6 +12,7 @@ import (
 // Only the hash shows that a writer has used an id twice. With a sum over ids, that writer could choose two versions that cancel
 // out, whatever others add. Here only the root is cut to 64 bits, so a collision ends with the next edit.
 type hashTree struct {
+	block   uint64          // how many ids one has
 	mu      sync.Mutex      // among readers
 	stale   spans[struct{}] // blocks
 	buckets spans[hashBucket]
@@ -24,11 +25,11 @@ type hashBucket struct {
 	fresh  bool
 }
 
-const hashBlock, hashBuckets = 64, 128
+const hashBuckets = 128
 
 func (h *hashTree) touch(writer Actor, counter uint64) {
-	if first := (Dot{writer, counter - counter%hashBlock}); h.stale.at(first) == nil {
-		h.stale.insert(runOf(first, hashBlock), struct{}{})
+	if first := (Dot{writer, counter - counter%h.block}); h.stale.at(first) == nil {
+		h.stale.insert(runOf(first, int(h.block)), struct{}{})
 	}
 }
 
@@ -38,7 +39,7 @@ func (h *hashTree) touchEnds(r Run) {
 }
 
 func (h *hashTree) touchAll(r Run) {
-	for c := r.From - r.From%hashBlock; c <= r.To; c += hashBlock {
+	for c := r.From - r.From%h.block; c <= r.To; c += h.block {
 		h.touch(r.Actor, c)
 	}
 }
@@ -63,7 +64,8 @@ func (s *sequence[E]) hash() uint64 {
 		return 0
 	}
 	if s.hashes.Load() == nil {
-		h := &hashTree{}
+		var kind E
+		h := &hashTree{block: kind.hashBlock()}
 		s.outdate(h, s)
 		s.hashes.CompareAndSwap(nil, h)
 	}
@@ -112,10 +114,10 @@ func (d Dot) appendFixed(b []byte) []byte {
 }
 
 // appendBlock describes a block by records, which begin with a letter and the place in the block. A run that only passes through
-// has none, because it may pass through 2^47 blocks.
+// has none, because it may pass through billions of blocks.
 func (s *sequence[E]) appendBlock(b []byte, block Run) []byte {
 	record := func(letter byte, counter uint64) bool {
-		inside := counter-block.From < hashBlock
+		inside := counter-block.From < block.length()
 		if inside {
 			b = append(b, letter, byte(counter-block.From))
 		}

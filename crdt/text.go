@@ -53,6 +53,7 @@ const firstWide = 0x10000
 
 func (c char) compare(o char) int            { return cmp.Compare(c, o) }
 func (c char) appendHashed(b []byte) []byte  { return utf8.AppendRune(b, rune(c)) }
+func (char) hashBlock() uint64               { return 64 }
 func (char) moves() Dot                      { return Dot{} }
 func (char) settle(*outline, *spans[[]char]) {}
 
@@ -61,6 +62,16 @@ func (char) show(o *outline, _ *spans[[]char], r Run, chars []char, on bool) { o
 func (char) read(to []char, live *spans[[]char], r Run) []char {
 	live.inside(r, func(part Run, chunk *span[[]char]) { to = append(to, elementsOf(chunk, part)...) })
 	return to
+}
+
+// wideBits has a bit for each of up to 64 characters.
+func wideBits(chars []char) (wide uint64) {
+	for i, c := range chars {
+		if c >= firstWide {
+			wide |= 1 << uint(i)
+		}
+	}
+	return wide
 }
 
 func charsOf(text string) ([]char, error) {
@@ -86,6 +97,18 @@ func appendChars(b []byte, chars []char) []byte {
 	return b
 }
 
+// readChars fills a chunk from the start of a text, and returns how many bytes that took.
+func readChars(chunk []char, text []byte) (at int) {
+	for i := range chunk {
+		c, size := rune(text[at]), 1
+		if c >= utf8.RuneSelf {
+			c, size = utf8.DecodeRune(text[at:])
+		}
+		chunk[i], at = char(c), at+size
+	}
+	return at
+}
+
 // NewText returns an empty text.
 func NewText() *Text { return &Text{} }
 
@@ -108,8 +131,14 @@ func (t *Text) Value() string { return t.Slice(0, t.Len()) }
 // Slice returns the n characters from pos on, as far as there are any.
 func (t *Text) Slice(pos, n int) string {
 	s, b := t.core(), make([]byte, 0, max(0, min(n, t.Len())))
+	chunk := &span[[]char]{}
 	s.outline().each(pos, n, func(r Run) bool {
-		s.live.inside(r, func(part Run, chunk *span[[]char]) { b = appendChars(b, elementsOf(chunk, part)) })
+		for ; r.From <= r.To; r.From = chunk.To + 1 {
+			if chunk.Actor != r.Actor || r.From < chunk.From || r.From > chunk.To {
+				chunk = s.live.at(r.head())
+			}
+			b = appendChars(b, elementsOf(chunk, Run{r.Actor, r.From, min(r.To, chunk.To)}))
+		}
 		return true
 	})
 	return string(b)
@@ -175,7 +204,7 @@ func (t *Text) PrepareEdits(m *Minter, edits ...TextEdit) (*Text, error) {
 }
 
 // Inserted returns the characters that a delta holds, in the order of reading. A delta does not tell the order of passages that
-// have older text between them. Those come in the order in which they were begun.
+// have older text between them. Those may come in another order.
 func (t *Text) Inserted() string { return t.charsAt(t.core().inserted()) }
 
 func (t *Text) appendLive(b []byte) []byte {
@@ -251,17 +280,8 @@ func DecodeText(b []byte) (*Text, error) {
 			r.fail("the text is empty, or not valid UTF-8")
 		}
 	}
-	r.elements(utf8.RuneCount(text), func(chunk []char) {
-		at := 0
-		for i := range chunk {
-			c, size := rune(text[at]), 1
-			if c >= utf8.RuneSelf {
-				c, size = utf8.DecodeRune(text[at:])
-			}
-			chunk[i], at = char(c), at+size
-		}
-		text = text[at:]
-	})
+	at := 0
+	r.elements(utf8.RuneCount(text), func(chunk []char) { at += readChars(chunk, text[at:]) })
 	return finished(&r.reader, textOf(r.s))
 }
 

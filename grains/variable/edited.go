@@ -11,7 +11,7 @@ import (
 )
 
 // Edits is what a write does to a list. For a text, E is string, and each slice has one string at most.
-// Inserted is in the order of reading. Passages with older text between them come in the order in which they were begun.
+// Inserted is in the order of reading. Passages with older text between them may come in another order.
 type Edits[E any] struct {
 	Inserted, Removed, Moved []E
 	// Inserts says that the write inserts or moves, and Cuts that it removes or moves. The slices may be empty all the same: they lack
