@@ -20,7 +20,8 @@ type parcel struct {
 	kept    bool     // see keepWhole
 	friend.Carried
 
-	sequences [][]crdt.Footprint // of its first members; see Friends.sequences
+	sequences  [][]crdt.Footprint // of its first members; see Friends.sequences
+	waitsUntil int                // a tick; see awaitsReturned
 
 	*friend.Opened // nil for one in the logs; the rest is about a friend's
 	owner          commit.Owner

@@ -49,7 +49,6 @@ type Ask struct {
 // desk is what Friends does in one session with a silo.
 type desk struct {
 	link   *link
-	began  int   // the tick
 	closed error // why the silo serves no friends
 	asks   [errands]*Ask
 	pauses [errands]int // the tick before which there is no further one
@@ -77,7 +76,7 @@ func (d *desk) idle(parcels int) bool {
 // changeDesk follows the beginning or the end of a session.
 func (f *Friends) changeDesk() {
 	m := f.m
-	f.desk = desk{link: m.silo, began: f.ticks, loaded: true, unfit: map[wire.ID]*common{}, putOff: map[commit.Owner]int{}, blocked: map[*entry]int{}}
+	f.desk = desk{link: m.silo, loaded: true, unfit: map[wire.ID]*common{}, putOff: map[commit.Owner]int{}, blocked: map[*entry]int{}}
 	maps.DeleteFunc(f.declined, func(_ strand, d decline) bool { return !d.final })
 	for _, c := range f.commons {
 		if c.next != nil {

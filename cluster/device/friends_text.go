@@ -1,6 +1,7 @@
 package device
 
 import (
+	"cmp"
 	"slices"
 	"sort"
 
@@ -63,12 +64,17 @@ func (f *Friends) foundations(one member) []insertion {
 }
 
 // awaitsReturned says whether a change of a log builds on a friend's that the device has given up, has got again, and is about to hand
-// in. That parcel is the later one now, and may claim to need the change. So the wait is short, and at the start of a session.
+// in. That parcel is the later one now, and may claim to need the change. So the change waits only while some parcel can go, and for
+// patienceTicks at most.
 func (f *Friends) awaitsReturned(one member) bool {
-	return f.m.ofFriends > 0 && f.ticks-f.desk.began <= lapseTicks && slices.ContainsFunc(f.builtOn(one), func(in insertion) bool {
-		p := in.by.parcel
-		return p.ofFriend() && !p.counted && p.order > one.parcel.order
-	})
+	own := one.parcel
+	waits := func(p *parcel) bool { return p.ofFriend() && !p.counted }
+	returned := func(in insertion) bool { return waits(in.by.parcel) && in.by.parcel.order > own.order }
+	if f.m.ofFriends == 0 || !slices.ContainsFunc(f.builtOn(one), returned) {
+		return false
+	}
+	own.waitsUntil = cmp.Or(own.waitsUntil, f.ticks+patienceTicks)
+	return f.ticks < own.waitsUntil && slices.ContainsFunc(f.parcels, func(p *parcel) bool { return waits(p) && !f.overtakes(p, nil) })
 }
 
 // builtOn is foundations of all parcels.

@@ -74,10 +74,16 @@ func TestAnEditWaitsForAFriendsChangeThatHasComeBack(t *testing.T) {
 		s.part(s.alice, s.bob)
 		require.Equal(t, 2, s.bob.Count())
 
-		s.jammed = jammed
+		s.jammed = "alice"
 		s.connect(s.bob)
-		require.True(t, s.bob.heldUp(s.bob.queue[0]))
+		for range patienceTicks / 2 {
+			s.drain()
+			s.tick(s.bob)
+		}
+		require.True(t, s.states[forAll[0]].inner.Empty())
+		s.jammed = jammed
 		s.rest()
+		require.Equal(t, jammed == "", must(crdt.DecodeText(s.states[forAll[0]].inner.State())).Value() == "xx")
 		require.Zero(t, s.bob.Count(), "it does not wait for ever")
 	}
 }
