@@ -107,15 +107,17 @@ func (e *TextEditor) Continue(pos, remove int, insert string) error {
 
 func (e *TextEditor) splice(s crdt.Splice, merge bool) error {
 	_, err := e.apply(func(as *crdt.Minter) (*crdt.Text, error) {
-		if len(s.Insert) > e.limit {
-			const advice = "variable %s: %w: the insertion has %d bytes, and the limit is %d: insert it in parts"
-			return nil, fmt.Errorf(advice, e.handle.id, wire.ErrTooLarge, len(s.Insert), e.limit)
-		}
 		delta, err := e.text.Prepare(as, s)
-		if err == nil {
-			e.history.Record(e.text, delta, merge)
+		if err != nil || delta.IsEmpty() {
+			return nil, err
 		}
-		return delta, err
+		// In pieces, a replacement could delete although its insertion is refused.
+		if bytes := len(delta.Append(nil)); bytes > e.limit && s.Insert != "" {
+			const advice = "variable %s: %w: the edit has %d bytes, and the limit is %d: make it in parts"
+			return nil, fmt.Errorf(advice, e.handle.id, wire.ErrTooLarge, bytes, e.limit)
+		}
+		e.history.Record(e.text, delta, merge)
+		return delta, nil
 	})
 	return err
 }

@@ -18,11 +18,11 @@ const smallMessage = 8 << 10
 
 func TestTextEditorsOutliveLargeEdits(t *testing.T) {
 	inNewsroom(t, graintest.Config{MaxMessage: smallMessage}, func(t *testing.T, ctx context.Context, r *newsroom) {
-		ada, page := r.writer("ada"), strings.Repeat("a🍷é.", smallMessage/8)
+		ada, page := r.writer("ada"), strings.Repeat("a🍷é.", smallMessage/8-8)
 		for _, p := range []variable.Place{r, r.Silo(1), ada} {
 			e := must(Essay.On(p).Edit(ctx))
 			r.do(e.Splice(0, 0, "kept"))
-			require.ErrorIs(t, e.Splice(0, 4, page+"x"), grains.ErrTooLarge)
+			require.ErrorIs(t, e.Splice(0, 4, strings.Repeat("x", smallMessage)), grains.ErrTooLarge)
 			require.Equal(t, "kept", e.Value())
 			must(e.Undo())
 			require.Empty(t, e.Value(), "the paste was no step")
