@@ -20,8 +20,9 @@ const codePurgeFailed jetstream.ErrorCode = 10110
 func (l *log) Delete(ctx context.Context, from, key string) (stream.Deleted, error) {
 	var cause error
 	var sent uint64 // how many events a try without an answer may have deleted
+	var listed listing
 	for try := 0; ; try++ {
-		done, err := l.purge(ctx, from, key, &sent)
+		done, err := l.purge(ctx, from, key, &sent, &listed)
 		if err == nil || lasts(err) || codeOf(err) == codePurgeFailed {
 			return done, err
 		}
@@ -35,7 +36,7 @@ func (l *log) Delete(ctx context.Context, from, key string) (stream.Deleted, err
 }
 
 // purge is one try. It names a sequence, so a request that arrives late deletes no later event.
-func (l *log) purge(ctx context.Context, from, key string, sent *uint64) (none stream.Deleted, _ error) {
+func (l *log) purge(ctx context.Context, from, key string, sent *uint64, listed *listing) (none stream.Deleted, _ error) {
 	subject := l.subject(from, key)
 	last, err := l.get(ctx, from, request{LastFor: subject}) // only a leader answers that
 	if err != nil && codeOf(err) != jetstream.JSErrCodeStreamNotFound {
@@ -50,7 +51,7 @@ func (l *log) purge(ctx context.Context, from, key string, sent *uint64) (none s
 		upTo = max(upTo, last.Seq)
 	}
 	if !before.Config.DenyPurge {
-		announced, err := l.announce(ctx, from, subject, before.Turn)
+		announced, err := l.announce(ctx, from, subject, before.Turn, listed)
 		if err != nil {
 			return none, err
 		}

@@ -49,12 +49,14 @@ func (r *reader) expired(ctx context.Context, s jetstream.StreamState) (uint64, 
 type doomed map[string]uint64
 
 // announce notes the deletion of a subject's events in a turn of the timeline, and returns the sequence of the last.
-func (l *log) announce(ctx context.Context, stream, subject string, turn int) (uint64, error) {
+func (l *log) announce(ctx context.Context, stream, subject string, turn int, listed *listing) (uint64, error) {
 	last, err := l.get(ctx, stream, request{LastFor: subject})
 	if last == nil {
 		return 0, err
 	}
-	more := l.holesOf(ctx, stream, subject, last.Seq)
+	if listed.turn != turn || listed.last != last.Seq {
+		*listed = listing{turn, last.Seq, l.holesOf(ctx, stream, subject, last.Seq)}
+	}
 	select {
 	case l.timelineOf(stream).announcing <- struct{}{}:
 		defer func() { <-l.timelineOf(stream).announcing }()
@@ -76,7 +78,7 @@ func (l *log) announce(ctx context.Context, stream, subject string, turn int) (u
 	if t.Turn != turn || t.Deleted.To != before.Deleted.To || !slices.Equal(t.Deleted.Pending, before.Deleted.Pending) {
 		return 0, errOvertaken
 	}
-	next.Holes = t.Deleted.Holes.with(more, next.To+1)
+	next.Holes = t.Deleted.Holes.with(listed.holes, next.To+1)
 	t.Deleted = next
 	if err = replace(t); err == nil {
 		l.adopt(stream, t)

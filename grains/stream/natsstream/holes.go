@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/binary"
 	"slices"
+	"time"
 )
 
 // When an event expires, the first sequence of its stream also passes the deleted events right after it. So a deletion notes
@@ -63,13 +64,25 @@ func (b holes) start(sequence uint64) uint64 {
 	return sequence
 }
 
-// holesOf returns a hole for each event of a subject, up to a sequence.
+// listing is the holes of one deletion, which its tries share.
+type listing struct {
+	turn  int
+	last  uint64
+	holes []hole
+}
+
+// holesOf returns a hole for each event of a subject, up to its last. It leaves half of the time to the deletion.
 func (l *log) holesOf(ctx context.Context, stream, subject string, last uint64) (all []hole) {
+	if end, ok := ctx.Deadline(); ok {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, time.Until(end)/2)
+		defer cancel()
+	}
 	l.eachEvent(ctx, stream, subject, 1, func(_ string, sequence uint64) bool {
-		if sequence <= last {
+		if sequence < last {
 			all = append(all, hole{sequence, sequence + 1})
 		}
 		return sequence < last && len(all) < mostListed
 	})
-	return all
+	return append(all, hole{last, last + 1})
 }
