@@ -17,22 +17,6 @@ import (
 
 func isUnconfirmed(r wire.Reminder) bool { return !r.Post && len(r.Args) > 0 }
 
-// confirmation is the entries of one grain that have ticked, and the change of its record.
-type confirmation struct {
-	entries []*entry
-	read    commit.Read
-	value   []byte
-}
-
-func (c confirmation) apply(all wire.Reminders) (_ wire.Reminders, changed bool) {
-	for i, r := range all {
-		if isUnconfirmed(r) && slices.ContainsFunc(c.entries, func(e *entry) bool { return e.ID == r.ID }) {
-			all[i].Args, changed = nil, true
-		}
-	}
-	return all, changed
-}
-
 // confirm begins to confirm the reminders that have ticked. Their entries learn of it as news, because the source may lag.
 func (s *Service) confirm() {
 	s.mu.Lock()
@@ -51,73 +35,77 @@ func (s *Service) confirm() {
 	s.running.Go(func() {
 		defer s.confirming.Store(false)
 		for _, grains := range byLedger {
-			_ = s.confirmIn(grains) // the rest follows at the next flush. Notes and reads tell of a ledger that fails
+			// After an error the rest follows at the next flush. Notes and reads tell of a ledger that fails.
+			_ = s.confirmIn(slices.Collect(maps.Keys(grains)), grains)
 		}
 	})
 }
 
-// confirmIn confirms reminders of one ledger, many with each write.
-func (s *Service) confirmIn(grains map[wire.ID][]*entry) error {
-	for some := range slices.Chunk(slices.Collect(maps.Keys(grains)), slotsPerWrite) {
-		s.source.prefetch(some)
-		var batch []confirmation
-		for _, id := range some {
-			version, value, err := s.source.load(s.life, id)
-			if err != nil {
-				return err
-			}
-			c := confirmation{entries: grains[id], read: commit.Read{Key: remindersOf(id), Version: version}}
-			all, err := wire.ReminderCodec.Decode(value)
-			if all, changed := c.apply(all); changed && err == nil { // else news will end the matter
-				c.value = wire.ReminderCodec.Append(nil, all)
-				batch = append(batch, c)
-			}
-		}
-		if err := s.writeConfirmed(batch); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// writeConfirmed halves a batch that is too large, or in which a record has changed. A grain whose record keeps changing is
-// left until its next tick.
-func (s *Service) writeConfirmed(batch []confirmation) error {
-	var reads []commit.Read
-	var writes []commit.Write
-	size := 0
-	for _, c := range batch {
-		reads, writes = append(reads, c.read), append(writes, commit.Write{Key: c.read.Key, Value: c.value})
-		size += 2*len(c.read.Key.Grain.String()) + len(c.value)
-	}
-	ctx, cancel := context.WithTimeout(s.life, latest)
-	defer cancel()
+// confirmIn confirms the entries of some grains of one ledger. It halves a batch that is too large, or in which a record has
+// changed. A grain whose record keeps changing is left until its next tick.
+func (s *Service) confirmIn(batch []wire.ID, ticked map[wire.ID][]*entry) error {
 	err := wire.ErrTooLarge
-	switch {
-	case len(batch) == 0:
-		return nil
-	case len(batch) == 1:
-		err = s.rewrite(ctx, reads[0].Key.Grain, batch[0].apply)
-	case size <= bytesPerWrite:
-		_, err = s.Blocks.Write(ctx, reads, writes)
+	if len(batch) <= slotsPerWrite {
+		err = s.writeConfirmed(batch, ticked)
 	}
 	if err != nil && !errors.Is(err, host.ErrStale) && !errors.Is(err, wire.ErrTooLarge) {
 		return err
 	}
 	if half := len(batch) / 2; err != nil && half > 0 {
-		if err := s.writeConfirmed(batch[:half]); err != nil {
+		if err := s.confirmIn(batch[:half], ticked); err != nil {
 			return err
 		}
-		return s.writeConfirmed(batch[half:])
+		return s.confirmIn(batch[half:], ticked)
 	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for _, c := range batch {
-		for _, e := range c.entries {
+	for _, id := range batch {
+		s.Rewritten(id)
+		s.mu.Lock()
+		for _, e := range ticked[id] {
 			delete(s.toConfirm, e)
 		}
+		s.mu.Unlock()
 	}
 	return nil
+}
+
+// writeConfirmed changes the records of a batch in one write.
+func (s *Service) writeConfirmed(batch []wire.ID, ticked map[wire.ID][]*entry) error {
+	ctx, cancel := context.WithTimeout(s.life, latest)
+	defer cancel()
+	if id := batch[0]; len(batch) == 1 {
+		return s.rewrite(ctx, id, func(all wire.Reminders) (wire.Reminders, bool) { return all, unmark(all, ticked[id]) })
+	}
+	var reads []commit.Read
+	var writes []commit.Write
+	size := 0
+	s.source.prefetch(batch)
+	for _, id := range batch {
+		version, value, err := s.source.load(ctx, id)
+		if err != nil {
+			return err
+		}
+		if size += 2*len(id.String()) + len(value); size > bytesPerWrite {
+			return wire.ErrTooLarge
+		}
+		if all, err := wire.ReminderCodec.Decode(value); err == nil && unmark(all, ticked[id]) {
+			reads = append(reads, commit.Read{Key: remindersOf(id), Version: version})
+			writes = append(writes, commit.Write{Key: remindersOf(id), Value: wire.ReminderCodec.Append(nil, all)})
+		}
+	}
+	if len(writes) == 0 {
+		return nil
+	}
+	_, err := s.Blocks.Write(ctx, reads, writes)
+	return err
+}
+
+func unmark(all wire.Reminders, ticked []*entry) (changed bool) {
+	for i, r := range all {
+		if isUnconfirmed(r) && slices.ContainsFunc(ticked, func(e *entry) bool { return e.ID == r.ID }) {
+			all[i].Args, changed = nil, true
+		}
+	}
+	return changed
 }
 
 // learnConfirmed compares an entry with the stored reminders of its grain. s.mu is held.

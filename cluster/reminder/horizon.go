@@ -133,6 +133,9 @@ func (c *cursor) load() int { return c.waiting + max(0, c.stuckLoad-mostFetched)
 func (s *Service) loadOf(c *cursor) int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if c.round != nil { // what is unconfirmed cannot leave memory
+		return c.load() + max(0, len(s.toConfirm)-mostFetched)
+	}
 	return c.load()
 }
 

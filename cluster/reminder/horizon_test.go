@@ -30,6 +30,8 @@ func TestTheMarksOfReminders(t *testing.T) {
 		{Method: 5, Set: set, Post: true}, {Method: 6}, {Method: 5, Set: set, Post: true, ID: 2},
 		{Method: 5, Set: set, Post: true, To: wire.NewID("Mail", "a"), Schedule: wire.Schedule{At: time.Unix(2000, 0)}},
 	})))
+	unconfirmed := brief(wire.Reminder{Args: []byte{1}, Schedule: wire.Schedule{Cron: "@daily"}})
+	require.Equal(t, unconfirmed, Marks([]byte(unconfirmed))[0].Brief)
 	require.Equal(t, []commit.Mark{{List: "awake"}}, Marks([]byte{0xff}))
 }
 

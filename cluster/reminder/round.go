@@ -9,7 +9,7 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// A reminder that recurs sleeps between its ticks. A tick writes no state, so its list cannot be in the order of time. Its cursor
+// A reminder that recurs sleeps between its ticks. Only its first writes a state, so its list cannot be in the order of time. Its cursor
 // goes through it in rounds. Each fetches the ticks of a span of time, and jumps over the schedules and phases that have none.
 // The first round after a change of the membership cannot jump: it compares each mark with the progress of its slot.
 

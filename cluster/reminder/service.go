@@ -38,6 +38,8 @@ type Config struct {
 	Caller wire.Caller
 	// Active says whether a grain is in memory here.
 	Active func(id wire.ID) bool
+	// Rewritten says that the reminders of a grain were changed without it.
+	Rewritten func(id wire.ID)
 	// Applied waits until Ledger has reached a position.
 	Applied func(ctx context.Context, pos uint64) error
 	// GiveUp stores a dead letter.

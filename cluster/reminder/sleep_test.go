@@ -251,3 +251,24 @@ func TestABlockThatOutlivesTwoHoldersOfItsReminderLosesNoTick(t *testing.T) {
 		})
 	}
 }
+
+func TestConfirmedRemindersLeaveMemoryAndRepeatNoBlock(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var due atomic.Int64
+		kinds, run := job(&due)
+		began, c := time.Now(), graintest.Start(t, 3, kinds)
+		ref := func(n int) wire.Ref { return wire.NewRef(c, "Job", fmt.Sprintf("%0500d", n)) } // too long for one write
+		for n := range 150 {
+			require.NoError(t, wire.SetReminder(t.Context(), ref(n), run, grains.Cron("1 * * * *")))
+		}
+		time.Sleep(time.Until(began.Add(65 * time.Second)))
+		require.EqualValues(t, 150, due.Load())
+		require.Zero(t, gauge(c, "reminders"))
+		runs := 0
+		require.NoError(t, txn.Atomic(t.Context(), c, func(ctx context.Context) error {
+			runs++
+			return wire.ClearReminder(ctx, ref(0), run)
+		}))
+		require.Equal(t, 1, runs)
+	})
+}

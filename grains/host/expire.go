@@ -30,6 +30,17 @@ func (a *activation) WriteReminders(ctx context.Context, s wire.Saved, change fu
 	return a.after(ctx, err)
 }
 
+// UnloadReminders has an active grain load its reminders anew, unless a block uses them.
+func (h *Host) UnloadReminders(id wire.ID) {
+	s, hash := h.shard(id)
+	s.mu.Lock()
+	a := s.find(hash, id)
+	s.mu.Unlock()
+	if a != nil {
+		a.unloadReminders()
+	}
+}
+
 // unloadReminders saves the next block an attempt with an old copy of the reminders.
 func (a *activation) unloadReminders() {
 	a.wake()

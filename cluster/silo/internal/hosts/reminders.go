@@ -27,6 +27,7 @@ func (s *Hosts) startReminders() {
 	s.Reminders = reminder.Start(reminder.Config{
 		Ledger: s.Shelf.Ledger, Blocks: s.Blocks, Views: s.Self.Views, Kinds: s.Kinds, Logger: s.Self.Log, Caller: wire.NewCaller(reminding{&s.Engine}),
 		Holds: s.grantOf, Active: s.Grains.IsActive, Applied: s.Shelf.Group.WaitApplied, GiveUp: s.Letters.Keep,
+		Rewritten: s.Grains.UnloadReminders,
 		HasLetter: s.Letters.Has, DropLetter: s.Letters.TakeBack, View: func() uint64 { return s.Membership.Standing().Table().Number },
 	})
 	s.Grains.Work = s.Reminders
