@@ -229,6 +229,23 @@ test("edits have the pen that friends may see, unless they go to a silo", async 
   assert.match(JSON.stringify(await silo.take("write")), /"seed":"s".*\["5\.1","t"\]/);
 });
 
+test("an edit with the pen for friends waits for a node that lags", async (t) => {
+  const { silo, text, told, tab, start, last } = await beforeTheNode(t);
+  const json = JSON.stringify({ seed: "s", writer: "6", shared: { seed: "9.8", writer: "7" }, deltas: [typed("1.1", "one")] });
+  const problem = { name: "NotHeld", detail: "", fate: "not-run" } as const;
+  start();
+  const overtaking = await last("watch");
+  tab.message({ type: "missing", id: overtaking, problem });
+  tab.message({ type: "values", values: [{ ids: [await last("watch")], json }] });
+  text.splice(3, 0, "s");
+  tab.message({ type: "end", id: await last("write"), problem });
+  assert.deepEqual([await silo.rest(), text.unsaved], [[], 1]);
+  tab.message({ type: "values", values: [{ ids: [overtaking], json }] });
+  tab.message({ type: "end", id: await last("write") });
+  await settle();
+  assert.deepEqual([text.value, text.unsaved, told], ["ones", 0, []]);
+});
+
 test("a text stays with the socket if the node lacks its type", async (t) => {
   const { text, told, tab, start, last, state, answer } = await beforeTheNode(t);
   text.splice(3, 0, "s");

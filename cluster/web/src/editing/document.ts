@@ -77,7 +77,7 @@ export class Document implements Reader, Author {
       if (cause !== "edit") this.#tell({}); // The history may have lost steps.
       return false;
     }
-    const write = { change: { seed: pen.seed, delta: merged(draft.deltas) } };
+    const write = { change: { seed: pen.seed, delta: merged(draft.deltas) }, needsNode: pen === this.#sharedPen };
     const group = joinGroup(this.#routes, write.change);
     if (group) this.outbox.addGrouped(write, group);
     else this.outbox.add(write);

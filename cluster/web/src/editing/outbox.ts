@@ -7,6 +7,8 @@ import type { Routes } from "./feed.js";
 /** A change of this page that is not saved yet. */
 export interface Write {
   readonly change: { seed: string; delta: Delta };
+  /** Silos refuse its seed. So it waits for a node that lags. */
+  readonly needsNode: boolean;
   /** It waits for a silo, and not for the node. */
   isDirect?: boolean;
   /** A try has ended without an answer. */
@@ -189,7 +191,7 @@ export class Outbox {
     const batch: Write[] = [];
     let size = 0;
     for (const write of this.direct()) {
-      if (!this.#author.supports(write.change.delta)) continue;
+      if (!this.#author.supports(write.change.delta) || (write.needsNode && this.#routes.node)) continue;
       size += JSON.stringify(write.change.delta).length;
       if (batch[0] && (size > largestBatch || write.change.seed !== batch[0].change.seed)) break;
       if (batch.push(write) === this.#mostWrites) break;

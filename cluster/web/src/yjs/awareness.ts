@@ -21,7 +21,8 @@ function stateOf({ value }: Peer<AwarenessValue>): object | null {
 
 /** The client ids of Yjs are below this. */
 const firstSubstitute = 2 ** 32;
-const mostOwners = 10_000;
+/** How many ids stay with one principal. A room has no more values. */
+const mostIds = 256;
 
 /** Keeps an awareness equal to a room. The room orders and expires states, so the clocks of the awareness protocol are not used. */
 export class Bridge {
@@ -48,8 +49,10 @@ export class Bridge {
   #assign(others: readonly Peer<AwarenessValue>[]): void {
     for (const { principal, value } of others) {
       const client = Number(value.client);
-      if (this.#owners.has(client) || this.#owners.size === mostOwners || client >= firstSubstitute) continue;
-      if (others.every((peer) => peer.value.client !== value.client || peer.principal === principal)) this.#owners.set(client, principal);
+      if (this.#owners.has(client) || client >= firstSubstitute) continue;
+      if (others.some((peer) => peer.value.client === value.client && peer.principal !== principal)) continue;
+      this.#owners.set(client, principal);
+      for (const [old] of [...this.#owners].filter(([, owner]) => owner === principal).slice(0, -mostIds)) this.#owners.delete(old);
     }
   }
 
@@ -64,8 +67,8 @@ export class Bridge {
     this.peers = new Map();
     for (const peer of new Set([...holders, ...others])) {
       const claimed = Number(peer.value.client);
-      if (claimed === clientID) continue;
-      const isOwn = this.#owners.get(claimed) === peer.principal && !this.peers.has(claimed);
+      const isOwn = this.#owners.get(claimed) === peer.principal;
+      if (claimed === clientID || (isOwn && this.peers.has(claimed))) continue;
       const client = isOwn ? claimed : (substitutes.get(peer.id) ?? ++this.#lastSubstitute);
       if (before.get(client) !== peer) {
         const state = stateOf(peer);
