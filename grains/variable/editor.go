@@ -209,7 +209,7 @@ func (e *TextEditor) Flush(ctx context.Context) error {
 		select {
 		case <-b.sent:
 		case <-e.life.Done():
-			return context.Cause(e.life)
+			return fmt.Errorf("the editor has stopped, and its last edits may be only in Value: %w", context.Cause(e.life))
 		case <-ctx.Done():
 			return ctx.Err()
 		}
