@@ -40,7 +40,7 @@ const purgeRounds, purgePause = 30, time.Second
 func (g *Group) Purge(ctx context.Context, advance func(context.Context) error) (err error) {
 	log := g.storage.disk
 	if log == nil {
-		return nil
+		return g.purgeMemory(ctx, advance)
 	}
 	sealing, snapshots := &log.files.sealing, g.machine.snapshots.SnapshotStore.(*diskSnapshots)
 	sealing.last.Store(0)
@@ -64,6 +64,22 @@ func (g *Group) Purge(ctx context.Context, advance func(context.Context) error) 
 		}
 	}
 	return err
+}
+
+// purgeMemory drops the applied entries of a log in memory. A restart or a new replica would apply them again.
+func (g *Group) purgeMemory(ctx context.Context, advance func(context.Context) error) error {
+	upTo := g.raft.AppliedIndex()
+	if err := advance(ctx); err != nil {
+		return err
+	}
+	if err := g.Snapshot(); err != nil {
+		return err
+	}
+	first, err := g.storage.log.FirstIndex()
+	if err != nil || first == 0 || first > upTo {
+		return err
+	}
+	return g.storage.log.DeleteRange(first, upTo)
 }
 
 // purge drops the log up to an index that ends a file. It fails unless the directories then have nothing from up to there.
