@@ -36,7 +36,7 @@ type branches struct {
 	network *silo.Network
 	configs []silo.Config
 	silos   []atomic.Pointer[silo.Silo] // nil while one is dead
-	shops   []string                    // the first gets half of all payments
+	shops   []string                    // the first gets three quarters of all payments
 	leave   context.CancelFunc
 	inside  sync.WaitGroup
 }
@@ -84,7 +84,10 @@ func (b *branches) serve(ctx context.Context, i int) {
 func (b *branches) visit(ctx context.Context, s *silo.Silo) {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
-	name, shop := fmt.Sprint("customer-", rand.IntN(500)), b.shops[rand.IntN(2)*(1+rand.IntN(len(b.shops)-1))]
+	name, shop := fmt.Sprint("customer-", rand.IntN(500)), b.shops[0]
+	if rand.IntN(4) == 0 {
+		shop = b.shops[1+rand.IntN(len(b.shops)-1)]
+	}
 	switch rand.IntN(4) {
 	case 0:
 		_ = bank.GetAccount(s, name).Deposit(ctx, 20_00)
