@@ -141,6 +141,9 @@ func (l *load) more(ctx context.Context) error {
 		for g.ordered.Load() < until[i] {
 			select {
 			case <-look.C:
+				if failed := l.figures().Failed; len(failed) > 0 { // its guest orders no more
+					return errors.Join(failed...)
+				}
 			case <-ctx.Done():
 				return fmt.Errorf("%s has ordered %d of %d: %w", g.name, g.ordered.Load(), until, errors.Join(append(l.figures().Failed, ctx.Err())...))
 			}

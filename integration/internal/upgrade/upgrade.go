@@ -109,7 +109,10 @@ func Run(ctx context.Context, p Plan, says io.Writer) (_ *Figures, err error) {
 	}
 	running := make([]*child.Process, silos)
 	defer func() {
-		for _, s := range running {
+		for i, s := range running {
+			if s != nil && err != nil {
+				fmt.Fprintf(says, "silo %d has logged:\n%s", i+1, s.Log())
+			}
 			if s != nil {
 				err = errors.Join(err, s.Stop())
 			}
