@@ -38,6 +38,7 @@ var rows = map[string][]string{
 	"a constructor that":           {"constructor", "constructorvariadic"},
 	"parameters of constructors":   {"constructorparams"},
 	"a variable, node or rule":     {"names", "families"},
+	"a room whose value":           {"rooms"},
 	"an inner node":                {"captures"},
 	"a function of a graph":        {"captures"},
 	"a changed type of a locked":   {"changes", "renamedtype", "renamedtypes"},

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/martinelli-go/martinelli/grains"
+	"github.com/martinelli-go/martinelli/grains/presence"
 	"github.com/martinelli-go/martinelli/grains/stream"
 	"github.com/martinelli-go/martinelli/grains/variable"
 	"github.com/martinelli-go/martinelli/txn"
@@ -18,6 +19,9 @@ var Items = variable.By[string](variable.Set[string]("items"))
 
 // Sales has the amounts that each shop has sold.
 var Sales = stream.By[string](stream.Of[int64]("sales"))
+
+// Queue shows who waits in each shop.
+var Queue = presence.By[string](presence.Of[Order]("queue"))
 
 // Till adds up the sales of its shop.
 type Till interface {

@@ -302,6 +302,7 @@ func Shared() []grains.Kind {
 		[]grains.Kind{
 			variable.SetKindBy(Items, codecString).WithCode(0x69cb33084ac1b36b),
 			stream.KindBy(Sales, codecInt64),
+			Queue.Kind(codecOrder),
 		},
 		txn.SagaKinds(Buy, codecOrder, nil),
 	)
@@ -344,6 +345,21 @@ func GrainSchema() *wire.Schema {
 			}},
 			{Name: "doors.Bell", Is: "grain", Ref: "Bell", Key: "string", Methods: []wire.MethodSchema{{Number: 1, Name: "Ring", Args: []wire.FieldSchema{{Number: 1, Name: "ear", Type: "EarRef"}}}}},
 			{Name: "doors.Ear", Is: "observer", Ref: "EarRef", Methods: []wire.MethodSchema{{Number: 1, Name: "Hear"}}},
+			{Name: "queue", Is: "grain", Ref: "Queue", Key: "string", Methods: []wire.MethodSchema{
+				{Number: 1, Name: "Show", Traits: wire.Traits{ReadOnly: true}, Args: []wire.FieldSchema{
+					{Number: 1, Name: "member", Type: "string"},
+					{Number: 2, Name: "number", Type: "uint64"},
+					{Number: 3, Name: "value", Type: "Order"},
+				}},
+				{Number: 2, Name: "Hide", Traits: wire.Traits{ReadOnly: true}, Args: []wire.FieldSchema{
+					{Number: 1, Name: "member", Type: "string"},
+					{Number: 2, Name: "number", Type: "uint64"},
+				}},
+				{Number: 3, Name: "Watch", Traits: wire.Traits{ReadOnly: true}, Result: "presence.News[Order]", Args: []wire.FieldSchema{
+					{Number: 1, Name: "member", Type: "string"},
+					{Number: 2, Name: "after", Type: "uint64"},
+				}},
+			}},
 		},
 		Types: map[string]wire.TypeSchema{
 			"EarRef": {Class: "struct", Fields: []wire.FieldSchema{{Number: 1, Name: "ObserverRef", Type: "github.com/martinelli-go/martinelli/grains/wire.ObserverRef"}}},
@@ -351,11 +367,24 @@ func GrainSchema() *wire.Schema {
 				{Number: 1, Name: "Sent", Type: "bool"},
 				{Number: 2, Name: "Paid", Type: "bool"},
 			}},
-			"crdt.Set[string]": {Class: "Set", Of: []string{"string"}},
+			"[]presence.Peer[Order]": {Class: "slice", Of: []string{"presence.Peer[Order]"}},
+			"[]string":               {Class: "slice", Of: []string{"string"}},
+			"crdt.Set[string]":       {Class: "Set", Of: []string{"string"}},
 			"github.com/martinelli-go/martinelli/grains/wire.ObserverRef": {Class: "struct", Fields: []wire.FieldSchema{
 				{Number: 1, Name: "Node", Type: "string"},
 				{Number: 2, Name: "Run", Type: "uint64"},
 				{Number: 3, Name: "Number", Type: "uint64"},
+			}},
+			"presence.News[Order]": {Class: "struct", Fields: []wire.FieldSchema{
+				{Number: 1, Name: "Version", Type: "uint64"},
+				{Number: 2, Name: "Whole", Type: "bool"},
+				{Number: 3, Name: "Peers", Type: "[]presence.Peer[Order]"},
+				{Number: 4, Name: "Gone", Type: "[]string"},
+			}},
+			"presence.Peer[Order]": {Class: "struct", Fields: []wire.FieldSchema{
+				{Number: 1, Name: "ID", Type: "string"},
+				{Number: 2, Name: "Principal", Type: "string"},
+				{Number: 3, Name: "Value", Type: "Order"},
 			}},
 		},
 	}

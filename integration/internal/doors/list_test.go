@@ -124,6 +124,7 @@ var methods = map[string]map[uint32]string{
 		reserved: silosOnly, reserved + 16: silosOnly,
 	},
 	"sales":      {1: "Publish", 2: silosOnly, 3: "Events", reserved: silosOnly, reserved + 16: silosOnly},
+	"queue":      {1: "Show", 2: "Hide", 3: "Watch", reserved: silosOnly, reserved + 16: silosOnly},
 	"doors.Till": {1: "Total", 2: "Receipt", reserved: "Reminders", reserved + 1: silosOnly, reserved + 16: silosOnly},
 }
 
@@ -167,7 +168,7 @@ func TestEachRequestIsListed(t *testing.T) {
 	assert.ElementsMatch(t, slices.Collect(maps.Keys(requests)), found)
 }
 
-// The kinds of sagas and streams are the only ones that the framework makes. Add a new one to methods.
+// The kinds of sagas, streams and rooms are the only ones that the framework makes. Add a new one to methods.
 func TestEachKindIsListed(t *testing.T) {
 	var found []string
 	makes := regexp.MustCompile(`wire\.NewKind\(`)
@@ -182,7 +183,7 @@ func TestEachKindIsListed(t *testing.T) {
 			return nil
 		}))
 	}
-	assert.ElementsMatch(t, []string{"grains/stream/kind.go", "txn/saga_grain.go"}, found)
+	assert.ElementsMatch(t, []string{"grains/presence/kind.go", "grains/stream/kind.go", "txn/saga_grain.go"}, found)
 }
 
 // refusing starts a cluster whose hooks refuse everything. The function returns what they were asked since its last call: the

@@ -79,7 +79,8 @@ func TestAnEditorExchangesDeltas(t *testing.T) {
 			require.Contains(t, w.at(1).ask(named(`SEND `+taken+`}`)).problem.Detail, "names that are taken")
 		}
 		w.at(1).does(named(`
-			SEND {"places": [["W.3", 1, "W.9", false]], "contents": [["W.3", "x"]]}} => 503 Unavailable not-run
+			SEND {"places": [["W.3", 1, "7.9", false]], "contents": [["W.3", "x"]]}} => 503 Unavailable not-run
+			SEND {"places": [["W.3", 1, "W.9", false]], "contents": [["W.3", "x"]]}} => 403 Denied not-run
 			SEND {"places": [["W.3", 1]]}} => 400 BadRequest not-run delta.places[0]
 			SEND {"deleted": [["W.1", 0]]}} => 400 BadRequest not-run delta.deleted[0]
 			SEND {"deleted": [["W.18446744073709551615", 9]]}} => 400 BadRequest not-run delta
