@@ -32,9 +32,8 @@ func TestMain(m *testing.M) {
 }
 
 // Three silos with directories are replaced one by one, under load from old and new clients: no call fails, and
-// afterwards everything of the new build works.
+// afterwards everything of the new build works. It runs before the other tests begin to compile releases.
 func TestRollingUpgrade(t *testing.T) {
-	t.Parallel()
 	began := time.Now()
 	f, err := Run(t.Context(), Short, t.Output())
 	require.NoError(t, err)
