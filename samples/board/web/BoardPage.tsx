@@ -1,4 +1,4 @@
-import { useConnection, useLive, usePresence } from "@martinelli/client/react";
+import { useLive, usePresence } from "@martinelli/client/react";
 import { useEffect, useState } from "react";
 
 import { Plans, Visits } from "../grain_gen.js";
@@ -8,11 +8,11 @@ import { Columns } from "./Columns.js";
 import { MembersDialog } from "./MembersDialog.js";
 import { Avatar } from "./parts.js";
 import { me } from "./session.js";
+import { OfflineBadge } from "./Sync.js";
 
 export function BoardPage({ id, name, card }: { id: string; name: string; card: string }) {
   const board = useBoard(id);
   const plan = useLive(Plans(id)) ?? "free";
-  const isOffline = useConnection().status === "offline";
   const [showsMembers, setShowsMembers] = useState(false);
   const [others, show] = usePresence(Visits(id));
   useEffect(() => show({ card }), [show, card]);
@@ -28,7 +28,7 @@ export function BoardPage({ id, name, card }: { id: string; name: string; card: 
           {plan === "paid" ? "Team plan" : "Free plan"}
         </span>
         {!board.canEdit && <span className="badge">Read only</span>}
-        {isOffline && <span className="badge warning">Working offline</span>}
+        <OfflineBadge />
         <span className="visitors">
           {namesOf(others).length > 0 && <small>Here now</small>}
           {namesOf(others).map((user) => (

@@ -16,6 +16,10 @@ export function MembersDialog({ board, plan, onClose }: { board: OpenBoard; plan
     await grain.setRole(user, "editor");
   }
 
+  async function setRole(user: string, role: string) {
+    if (user !== me || confirm("Give up your role? Only another owner can give it back.")) await grain.setRole(user, role);
+  }
+
   async function remove(user: string) {
     if (!confirm(user === me ? "Leave this board?" : `Remove ${user} from this board?`)) return;
     await grain.remove(user);
@@ -40,7 +44,7 @@ export function MembersDialog({ board, plan, onClose }: { board: OpenBoard; plan
               aria-label={`Role of ${user}`}
               value={board.roles.get(user)}
               disabled={isOffline || !board.isOwner}
-              onChange={(event) => void grain.setRole(user, event.target.value).catch(report)}
+              onChange={(event) => void setRole(user, event.target.value).catch(report)}
             >
               <option value="owner">Owner</option>
               <option value="editor">Editor</option>

@@ -16,6 +16,10 @@ function describe({ state, pending, unsaved }: OfflineStatus): string {
   return pending === 0 ? "Offline" : `Offline, ${pending} ${pending === 1 ? "change waits" : "changes wait"}`;
 }
 
+export function OfflineBadge() {
+  return useOfflineStatus().state === "offline" && <span className="badge warning">Working offline</span>;
+}
+
 /** Sharing needs a silo once. So it begins now, and not when friends meet. */
 async function keep(store: OfflineStore, board: string) {
   await store.hold(Roles(board), Plans(board), ...partsOf(board));
@@ -32,28 +36,39 @@ export function Sync() {
   const store = useOffline();
   const status = useOfflineStatus();
   const boards = useLive(Boards(me));
-  const [held, setHeld] = useState<typeof boards>();
+  const [last, setLast] = useState<{ boards: typeof boards; problem: string }>();
+  const [tries, setTries] = useState(0);
+  const outcome = last?.boards === boards ? last : undefined;
   const isOnline = status.state === "online";
   useEffect(() => {
     if (!boards || !isOnline) return;
     let isCurrent = true;
     const each = [...boards].map(([id, { left }]) => (left ? drop(store, id) : keep(store, id)));
-    Promise.all([store.hold(Boards(me), Inbox(me), OpenCards.group(me)), ...each]).then(
-      () => {
-        if (isCurrent) setHeld(boards);
-      },
-      (error: unknown) => console.warn("Some boards are not stored or shared until the next connection:", error),
-    );
+    void Promise.all([store.hold(Boards(me), Inbox(me), OpenCards.group(me)), ...each])
+      .then(() => "", explain)
+      .then((problem) => isCurrent && setLast({ boards, problem }));
     return () => {
       isCurrent = false;
     };
-  }, [store, boards, isOnline]);
+  }, [store, boards, isOnline, tries]);
   return (
     <div>
       <p id="sync" className={status.state}>
         {describe(status)}
       </p>
-      {boards && held === boards && <small id="held">Your boards work offline</small>}
+      {outcome?.problem === "" && <small id="held">Your boards work offline</small>}
+      {outcome?.problem && isOnline && (
+        <>
+          <small role="alert">Some boards may not work offline. {outcome.problem}</small>
+          <button onClick={() => setTries(tries + 1)}>Try again</button>
+        </>
+      )}
+      {status.waits && (
+        <details>
+          <summary>Something is held up</summary>
+          <small>{explain(status.waits)}</small>
+        </details>
+      )}
     </div>
   );
 }

@@ -119,12 +119,14 @@ export function Prompt({ button, onEnter, ...input }: ComponentProps<"input"> & 
   );
 }
 
-/** An input that saves when the user leaves it or presses Enter. Changes of others do not disturb the typing. */
+/** An input that saves when the user leaves it or presses Enter. Escape drops the draft, and changes of others do not. */
 export function Field({ value, onSave, ...input }: ComponentProps<"input"> & { value: string; onSave: (value: string) => Promise<void> }) {
   const [draft, setDraft] = useState<string>();
-  function save({ validity }: HTMLInputElement) {
-    if (draft !== undefined && draft !== value && validity.valid) onSave(draft.trim()).catch(report);
+  function save({ validationMessage }: HTMLInputElement) {
     setDraft(undefined);
+    if (draft === undefined || draft === value) return;
+    if (validationMessage) report(`The change is not saved. ${validationMessage}`);
+    else onSave(draft.trim()).catch(report);
   }
   return (
     <input
@@ -133,7 +135,10 @@ export function Field({ value, onSave, ...input }: ComponentProps<"input"> & { v
       onChange={(event) => setDraft(event.target.value)}
       onBlur={(event) => save(event.currentTarget)}
       onKeyDown={(event) => {
-        if (event.key === "Enter" || event.key === "Escape") save(event.currentTarget);
+        if (event.key === "Enter" && event.currentTarget.reportValidity()) save(event.currentTarget);
+        if (event.key !== "Escape" || draft === undefined) return;
+        event.preventDefault(); // A dialog stays open.
+        setDraft(undefined);
       }}
     />
   );
