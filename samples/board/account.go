@@ -164,7 +164,7 @@ func deleteBoard(ctx context.Context, c grains.Caller, id string) error {
 	return errors.Join(
 		Descriptions.DeletePrefix(ctx, c, id+"/"),
 		Layout.Delete(ctx, c, id), Titles.Delete(ctx, c, id), Assignees.Delete(ctx, c, id), Due.Delete(ctx, c, id),
-		Done.Delete(ctx, c, id), Comments.Delete(ctx, c, id), Roles.Delete(ctx, c, id), Plans.Delete(ctx, c, id),
+		Columns.Delete(ctx, c, id), Done.Delete(ctx, c, id), Comments.Delete(ctx, c, id), Roles.Delete(ctx, c, id), Plans.Delete(ctx, c, id),
 		rearm(ctx, c, id), // the alarm forgets whom it has told
 	)
 }

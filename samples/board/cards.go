@@ -33,6 +33,8 @@ type Comment struct {
 var (
 	// Layout has the cards of each column, and then that column. It is one list, so a card that two people move stays one card.
 	Layout = variable.By[string](variable.MovableList[Item]("layout"))
+	// Columns has the order in which pages show the columns. So a column moves with all its cards, also with one that is added meanwhile.
+	Columns = variable.By[string](variable.MovableList[string]("columns"))
 	// Titles has the title of each card and column.
 	Titles = variable.By[string](variable.Map[string, string]("titles"))
 	// Assignees says who works on a card.

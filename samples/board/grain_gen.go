@@ -543,6 +543,7 @@ func Shared() []grains.Kind {
 	return slices.Concat(
 		[]grains.Kind{
 			variable.MovableListKindBy(Layout, codecItem).WithCode(0x337ad6d67ac31008),
+			variable.MovableListKindBy(Columns, codecString).WithCode(0x59776569088fa23c),
 			variable.MapKindBy(Titles, codecString, codecString).WithCode(0x1d0d92ffa039d862),
 			variable.MapKindBy(Assignees, codecString, codecString).WithCode(0x1d0d92ffa039d862),
 			variable.MapKindBy(Due, codecString, codecInt64).WithCode(0x739279ee48c37b2d),
@@ -598,6 +599,7 @@ func GrainSchema() *wire.Schema {
 				{Is: "method", Number: 6, Name: "ChangePlan"},
 			}},
 			{Name: "layout", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.MovableList[Item]"}}}},
+			{Name: "columns", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.MovableList[string]"}}}},
 			{Name: "titles", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Map[string,string]"}}}},
 			{Name: "assignees", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Map[string,string]"}}}},
 			{Name: "due", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Map[string,int64]"}}}},
@@ -781,6 +783,7 @@ func GrainSchema() *wire.Schema {
 			"crdt.Map[string,int64]":      {Class: "Map", Of: []string{"string", "int64"}},
 			"crdt.Map[string,string]":     {Class: "Map", Of: []string{"string", "string"}},
 			"crdt.MovableList[Item]":      {Class: "MovableList", Of: []string{"Item"}},
+			"crdt.MovableList[string]":    {Class: "MovableList", Of: []string{"string"}},
 			"crdt.Register[string]":       {Class: "Register", Of: []string{"string"}},
 			"crdt.Set[Notice]":            {Class: "Set", Of: []string{"Notice"}},
 			"crdt.Set[string]":            {Class: "Set", Of: []string{"string"}},

@@ -214,6 +214,9 @@ export const Board: $.Grain<string, Board> = /* @__PURE__ */ $.grain("board.Boar
 /** Layout has the cards of each column, and then that column. It is one list, so a card that two people move stays one card. */
 export const Layout = /* @__PURE__ */ (() => $.by($.string, $.movableList("layout", $Item)))();
 
+/** Columns has the order in which pages show the columns. So a column moves with all its cards, also with one that is added meanwhile. */
+export const Columns = /* @__PURE__ */ (() => $.by($.string, $.movableList("columns", $.string)))();
+
 /** Titles has the title of each card and column. */
 export const Titles = /* @__PURE__ */ (() => $.by($.string, $.mapVariable("titles", $.string, $.string)))();
 

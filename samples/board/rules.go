@@ -19,6 +19,7 @@ func Rules() []rules.Rule {
 	return []rules.Rule{
 		rules.Read(Layout, member), rules.Write(Layout, editor),
 		rules.Read(Titles, member), rules.Put(Titles, editor, validTitle), rules.Delete(Titles, editor),
+		rules.Read(Columns, member), rules.Write(Columns, editor),
 		rules.Read(Assignees, member), rules.Put(Assignees, editor, toMember), rules.Delete(Assignees, editor),
 		rules.Read(Due, member), rules.Put(Due, editor, validDate), rules.Delete(Due, editor),
 		rules.Read(Done, member), rules.Write(Done, editor),

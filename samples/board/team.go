@@ -117,6 +117,7 @@ func (b *board) Found(ctx context.Context, name string) error {
 		return errors.Join(
 			b.admit(ctx, t, grains.OriginOf(ctx).Principal, Owner),
 			Layout.At(b, b.Key()).Append(ctx, Item{"ideas", true}, Item{"next", true}, Item{"doing", true}),
+			Columns.At(b, b.Key()).Append(ctx, "ideas", "next", "doing"),
 			titles.Set(ctx, "ideas", "Ideas"), titles.Set(ctx, "next", "Up next"), titles.Set(ctx, "doing", "In progress"),
 		)
 	})

@@ -1,16 +1,29 @@
 import type { OpenBoard } from "./board.js";
-import { useArrows, useDragging } from "./moving.js";
+import { columnAt, itemBelow, useArrows, useDragging } from "./moving.js";
 import { Avatar, Cross, DueDate, Prompt, report, tintOf, TitleField } from "./parts.js";
 
 export function Columns({ board, visitorsOf }: { board: OpenBoard; visitorsOf: (card: string) => string[] }) {
-  const { drag, begin, onClick } = useDragging(board);
-  const { said, onKeyDown } = useArrows(board);
+  const { drag, begin, onClick } = useDragging(itemBelow, board.move);
+  const { drag: columnDrag, begin: beginColumn } = useDragging(columnAt, board.moveColumn);
+  const { said, onKeyDown, onGripKey } = useArrows(board);
   return (
-    <div className={drag ? "columns dragging" : "columns"}>
+    <div className={drag || columnDrag ? "columns dragging" : "columns"}>
       {board.columns.map(({ id, cards }, x) => (
         <div key={id} className="lane" data-column={id}>
-          <section className="column" aria-label={board.titleOf(id)}>
+          <section
+            className={columnDrag?.item === id ? "column lifted" : "column"}
+            data-drop={columnDrag?.place === id}
+            aria-label={board.titleOf(id)}
+          >
             <header>
+              {board.canEdit && (
+                <button
+                  className="grip"
+                  title="Move the column: drag it, or press an arrow key"
+                  onPointerDown={(event) => beginColumn(id, event)}
+                  onKeyDown={(event) => onGripKey(id, x, event)}
+                />
+              )}
               <TitleField
                 aria-label="Title of the column"
                 value={board.titleOf(id)}
@@ -25,15 +38,15 @@ export function Columns({ board, visitorsOf }: { board: OpenBoard; visitorsOf: (
             </header>
             <ol>
               {cards.map((card, y) => (
-                <li key={card} data-drop={drag?.before === card}>
+                <li key={card} data-drop={drag?.place === card}>
                   <a
-                    className={drag?.card === card ? "card lifted" : "card"}
+                    className={drag?.item === card ? "card lifted" : "card"}
                     href={`#${board.id}/${card}`}
                     title={board.titleOf(card)}
                     aria-describedby="keys"
                     data-card={card}
                     draggable={false}
-                    onPointerDown={(event) => begin(card, event)}
+                    onPointerDown={(event) => board.canEdit && begin(card, event)}
                     onClick={onClick}
                     onKeyDown={(event) => onKeyDown(card, x, y, event)}
                   >
@@ -41,7 +54,7 @@ export function Columns({ board, visitorsOf }: { board: OpenBoard; visitorsOf: (
                   </a>
                 </li>
               ))}
-              <li aria-hidden data-drop={drag?.before === id} />
+              <li aria-hidden data-drop={drag?.place === id} />
             </ol>
             {board.canEdit && <Prompt name="card" placeholder="Add a card" button="Add" onEnter={(title) => board.addCard(id, title)} />}
           </section>
@@ -54,8 +67,13 @@ export function Columns({ board, visitorsOf }: { board: OpenBoard; visitorsOf: (
       )}
       {drag && (
         <div className="card ghost" style={drag.box} aria-hidden>
-          <Face board={board} card={drag.card} visitors={[]} />
+          <Face board={board} card={drag.item} visitors={[]} />
         </div>
+      )}
+      {columnDrag && (
+        <strong className="card ghost" style={columnDrag.box} aria-hidden>
+          {board.titleOf(columnDrag.item)}
+        </strong>
       )}
       <p className="unseen" aria-live="polite">
         {said}

@@ -3,13 +3,13 @@ import { useList } from "@martinelli/client/editing/react";
 import { keysOf } from "@martinelli/client/offline";
 import { useLive, useOffline, useVariable } from "@martinelli/client/react";
 
-import { Assignees, Comments, Descriptions, Done, Due, type Item, Layout, Roles, Titles } from "../grain_gen.js";
+import { Assignees, Columns, Comments, Descriptions, Done, Due, type Item, Layout, Roles, Titles } from "../grain_gen.js";
 import { report, secondsOf } from "./parts.js";
 import { me } from "./session.js";
 
 /** All that members edit on a board. */
 export function partsOf(id: string) {
-  return [Layout(id), Titles(id), Assignees(id), Due(id), Done(id), Comments(id), keysOf(Descriptions, `${id}/`)];
+  return [Layout(id), Columns(id), Titles(id), Assignees(id), Due(id), Done(id), Comments(id), keysOf(Descriptions, `${id}/`)];
 }
 
 export interface Column {
@@ -17,7 +17,7 @@ export interface Column {
   cards: string[];
 }
 
-function columnsOf(items: readonly ListItem<Item>[]): Column[] {
+function columnsOf(items: readonly ListItem<Item>[], order: readonly string[]): Column[] {
   const columns: Column[] = [];
   const cards: string[] = [];
   for (const { value } of items) {
@@ -25,7 +25,8 @@ function columnsOf(items: readonly ListItem<Item>[]): Column[] {
     else cards.push(value.id);
   }
   columns.at(-1)?.cards.push(...cards); // Somebody has deleted their column meanwhile.
-  return columns;
+  const rankOf = ({ id }: Column) => (order.includes(id) ? order.indexOf(id) : order.length);
+  return columns.sort((a, b) => rankOf(a) - rankOf(b));
 }
 
 export type OpenBoard = NonNullable<ReturnType<typeof useBoard>>;
@@ -34,20 +35,38 @@ export type OpenBoard = NonNullable<ReturnType<typeof useBoard>>;
 export function useBoard(id: string) {
   const store = useOffline();
   const [items, layout] = useList(Layout(id), { onRefusal: report });
+  const [, order] = useList(Columns(id), { onRefusal: report });
   const [comments, thread] = useList(Comments(id), { onRefusal: report });
   const [titles, writeTitles] = useVariable(Titles(id));
   const [assignees, writeAssignees] = useVariable(Assignees(id));
   const [due, writeDue] = useVariable(Due(id));
   const [done, writeDone] = useVariable(Done(id));
   const roles = useLive(Roles(id));
-  if (!layout || !thread || !titles || !assignees || !due || !done || !roles) return undefined;
+  if (!layout || !order || !thread || !titles || !assignees || !due || !done || !roles) return undefined;
 
   const isOwner = roles.get(me) === "owner";
   const indexOf = (item: string) => layout.value.findIndex((other) => other.id === item);
-  const add = (at: number, title: string, column: boolean) =>
+
+  /** Makes the last column own the cards behind it, which it shows already. */
+  const adoptStrays = () => {
+    const last = layout.value.findLastIndex(({ column }) => column);
+    if (last >= 0 && last < layout.length - 1) layout.move(last, layout.length - 1);
+  };
+
+  /** Lists the columns that the order lacks: a new one, or all of a board of the first version. */
+  const completeOrder = () => {
+    for (const item of layout.value) if (item.column && !order.value.includes(item.id)) order.append(item.id);
+    // Two people may have done that at once.
+    for (const repeated of order.items.filter(({ value }, at) => order.value.indexOf(value) < at)) order.remove(repeated.id);
+  };
+
+  /** Adds a card to a column, or else a column. */
+  const add = (title: string, column?: string) =>
     together(store, (group) => {
       const item = crypto.randomUUID();
-      layout.insert(at, { id: item, column });
+      adoptStrays();
+      layout.insert(column ? indexOf(column) : layout.length, { id: item, column: !column });
+      if (!column) completeOrder();
       group.variable(Titles(id)).set(item, title);
     });
 
@@ -56,15 +75,15 @@ export function useBoard(id: string) {
     roles,
     isOwner,
     canEdit: isOwner || roles.get(me) === "editor",
-    columns: columnsOf(items),
+    columns: columnsOf(items, order.value),
     titleOf: (item: string) => titles.get(item) ?? "",
     assigneeOf: (card: string) => [...roles.keys()].find((user) => user === assignees.get(card)),
     dueOf: (card: string) => due.get(card),
     isDone: (card: string) => done.includes(card),
     commentsOn: (card: string) => comments.filter(({ value }) => value.card === card),
 
-    addColumn: (title: string) => add(layout.length, title, true),
-    addCard: (column: string, title: string) => add(indexOf(column), title, false),
+    addColumn: (title: string) => add(title),
+    addCard: (column: string, title: string) => add(title, column),
     rename: writeTitles.set,
     assign: (card: string, user: string) => (user ? writeAssignees.set(card, user) : writeAssignees.remove(card)),
     setDue: (card: string, date: Date | null) => (date ? writeDue.set(card, secondsOf(date)) : writeDue.remove(card)),
@@ -74,14 +93,23 @@ export function useBoard(id: string) {
 
     /** Puts a card before another card, or at the end of a column. */
     move: (card: string, before: string) => {
+      adoptStrays();
       const [from, to] = [indexOf(card), indexOf(before)];
       if (from >= 0 && to >= 0) layout.move(from, to > from ? to - 1 : to);
+    },
+
+    /** Gives a column the place of another. */
+    moveColumn: (column: string, other: string) => {
+      completeOrder();
+      const [from, to] = [order.value.indexOf(column), order.value.indexOf(other)];
+      if (from >= 0 && to >= 0) order.move(from, to);
     },
 
     /** Deletes a card or a column. The edits of `also` are a part of the same change. */
     remove: (item: string, also?: () => void) =>
       together(store, (group) => {
         layout.remove(indexOf(item));
+        if (order.value.includes(item)) order.remove(order.value.indexOf(item));
         if (titles.has(item)) group.variable(Titles(id)).remove(item);
         if (assignees.has(item)) group.variable(Assignees(id)).remove(item);
         if (due.has(item)) group.variable(Due(id)).remove(item);

@@ -3,15 +3,26 @@ import { type KeyboardEvent, type MouseEvent, type PointerEvent, useLayoutEffect
 import type { OpenBoard } from "./board.js";
 
 interface Drag {
-  card: string;
-  /** The card or the end of a column before which it would land. */
-  before: string | undefined;
+  item: string;
+  /** Where it would land. */
+  place: string | undefined;
   box: { left: number; top: number; width: number };
 }
 
-/** Returns the id of what lies below a point of the window. The whole lane under a column counts. */
-function placeAt(x: number, y: number): string | undefined {
-  const lane = document.elementFromPoint(x, y)?.closest<HTMLElement>("[data-column]");
+type Finder = (x: number, y: number) => string | undefined;
+
+function laneAt(x: number, y: number) {
+  return document.elementFromPoint(x, y)?.closest<HTMLElement>("[data-column]");
+}
+
+/** Returns the column at a point of the window. The whole lane under it counts. */
+export function columnAt(x: number, y: number): string | undefined {
+  return laneAt(x, y)?.dataset.column;
+}
+
+/** Returns the card, or the end of a column, that lies below a point of the window. */
+export function itemBelow(x: number, y: number): string | undefined {
+  const lane = laneAt(x, y);
   const below = [...(lane?.querySelectorAll<HTMLElement>("[data-card]") ?? [])].find((card) => {
     const { top, height } = card.getBoundingClientRect();
     return y < top + height / 2;
@@ -19,15 +30,15 @@ function placeAt(x: number, y: number): string | undefined {
   return below?.dataset.card ?? lane?.dataset.column;
 }
 
-/** Moves cards by the mouse or a pen. A finger scrolls instead, and picks the column in the card's dialog. */
-export function useDragging(board: OpenBoard) {
+/** Moves cards or columns. A finger on a card scrolls instead: the browser then cancels the drag. */
+export function useDragging(placeAt: Finder, move: (item: string, place: string) => void) {
   const [drag, setDrag] = useState<Drag>();
   const hasDragged = useRef(false);
 
-  function begin(card: string, down: PointerEvent<HTMLElement>) {
+  function begin(item: string, down: PointerEvent<HTMLElement>) {
     hasDragged.current = false;
-    if (!board.canEdit || down.button !== 0 || down.pointerType === "touch") return;
-    const { left, top, width } = down.currentTarget.getBoundingClientRect();
+    if (down.button !== 0) return;
+    const { left, top, width } = (down.currentTarget.closest("header") ?? down.currentTarget).getBoundingClientRect();
     // The window listens, because somebody else may move the card away meanwhile.
     const listening = new AbortController();
     const on = <K extends keyof WindowEventMap>(type: K, listener: (event: WindowEventMap[K]) => void) =>
@@ -39,12 +50,12 @@ export function useDragging(board: OpenBoard) {
     on("pointermove", ({ x, y }) => {
       const [dx, dy] = [x - down.clientX, y - down.clientY];
       hasDragged.current ||= Math.hypot(dx, dy) > 5;
-      if (hasDragged.current) setDrag({ card, before: placeAt(x, y), box: { left: left + dx, top: top + dy, width } });
+      if (hasDragged.current) setDrag({ item, place: placeAt(x, y), box: { left: left + dx, top: top + dy, width } });
     });
     on("pointerup", ({ x, y }) => {
-      const before = hasDragged.current && placeAt(x, y);
+      const place = hasDragged.current && placeAt(x, y);
       end();
-      if (before) board.move(card, before);
+      if (place) move(item, place);
     });
     on("pointercancel", end);
     on("keydown", ({ key }) => {
@@ -94,5 +105,14 @@ export function useArrows(board: OpenBoard) {
     say(`${board.titleOf(card)} is card ${Math.min(row, others.length) + 1} of ${others.length + 1} in ${board.titleOf(column.id)}`);
   }
 
-  return { said, onKeyDown };
+  function onGripKey(column: string, x: number, event: KeyboardEvent) {
+    const [dx = 0] = arrows[event.key] ?? [];
+    const other = board.columns[x + dx];
+    if (!other || dx === 0 || event.altKey || event.ctrlKey || event.metaKey) return;
+    event.preventDefault();
+    board.moveColumn(column, other.id);
+    say(`${board.titleOf(column)} is column ${x + dx + 1} of ${board.columns.length}`);
+  }
+
+  return { said, onKeyDown, onGripKey };
 }

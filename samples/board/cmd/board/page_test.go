@@ -6,7 +6,6 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -75,7 +74,7 @@ func found(ada, bob *person, title string) {
 }
 
 func editOnline(ada, bob *person) {
-	ada.drags(card(wine), doing)
+	ada.drags(card(wine), doing, "board-drag")
 	bothSee(ada, bob, doing+" .title", wine)
 	bob.reaches(card(tent))
 	bob.presses(plain, "ArrowDown")
@@ -84,6 +83,15 @@ func editOnline(ada, bob *person) {
 	bob.presses(shift, "ArrowRight")
 	bothSee(ada, bob, next+" .title", band)
 	bob.finds(card(band) + ":focus")
+
+	// A column moves with its cards.
+	ada.drags(doing+" .grip", ideas, "board-drag-column")
+	bothSee(ada, bob, ".card .title", wine, tent, band)
+	bob.reaches(doing + " .grip")
+	bob.presses(plain, "ArrowRight")
+	bothSee(ada, bob, ".card .title", tent, wine, band)
+	bob.presses(plain, "ArrowRight")
+	bothSee(ada, bob, ".card .title", tent, band, wine)
 
 	// Columns and cards come and go.
 	bob.fills("[name=column]", "Later\n")
@@ -171,7 +179,7 @@ func editOffline(ada, bob *person) {
 
 	ada.writes("Home", "Old ")
 	ada.closesDialog()
-	ada.drags(card(tent), doing) // both move it, and it stays one card
+	ada.drags(card(tent), doing, "board-drag") // both move it, and it stays one card
 	ada.sees(doing+" .title", tent)
 	ada.chooses(card(wine))
 	ada.sees(".cm-line", "Old Barolo")
@@ -189,16 +197,16 @@ func editOffline(ada, bob *person) {
 func meetWithoutSilos(ada, bob *person) {
 	ada.goesOffline()
 	bob.goesOffline()
-	var address, invitation, reply string
-	bob.reads(&address, "body", "baseURI")
 	first := bob.page // it runs the node, and so has the connection
-	bob.opensTab(address)
+	bob.opensTab(bob.address())
 	defer func() {
 		second := bob.page
 		bob.page = first
 		bob.does(second.Close)
 		require.Empty(bob.t, second.Errors())
 	}()
+
+	var invitation, reply string
 	ada.chooses("#friends")
 	ada.chooses("#invite")
 	ada.reads(&invitation, "dialog textarea", "value")
@@ -216,7 +224,7 @@ func meetWithoutSilos(ada, bob *person) {
 	ada.closesDialog()
 	bob.closesDialog()
 
-	ada.drags(card(wine), doing)
+	ada.drags(card(wine), doing, "board-drag")
 	bothSee(ada, bob, doing+" .title", wine)
 	bob.fills(next+" [name=card]", posters+"\n")
 	ada.chooses(card(posters))
@@ -232,6 +240,11 @@ func meetWithoutSilos(ada, bob *person) {
 	bob.cut(false) // he hands in her changes too
 	bob.sees("#sync", "All saved")
 	ada.sees("#sync", "Offline")
+	_, key, _ := strings.Cut(bob.address(), "#")
+	bob.waitsFor(func() bool {
+		text, _ := board.Descriptions.At(bob.silo, key).Value(bob.t.Context())
+		return text == "Forty in colour"
+	})
 	ada.cut(false)
 	ada.does(ada.page.Reload)
 	ada.sees("#sync", "All saved")
@@ -257,12 +270,11 @@ func takeRightsAway(ada, bob *person) {
 	bob.notices("#sync", "wait")
 	ada.selects(`[aria-label="Role of bob"]`, "v")
 	ada.finds(`[aria-label="Role of bob"] [value=viewer]:checked`)
-	var id string
-	bob.reads(&id, "nav [aria-current=true]", "hash.slice(1)")
-	require.Eventually(bob.t, func() bool { // until his silo has heard of it, it would let the changes through
+	_, id, _ := strings.Cut(bob.address(), "#")
+	bob.waitsFor(func() bool { // until his silo has heard of it, it would let the changes through
 		role, _, _ := board.Roles.At(bob.silo, id).Get(bob.t.Context(), "bob")
 		return role == board.Viewer
-	}, *patience, 50*time.Millisecond)
+	})
 	bob.cut(false)
 	bob.notices(".problem blockquote", posters)
 	bob.notices(".problem blockquote", "Forty")
@@ -290,10 +302,10 @@ func exportAndErase(ada, bob *person) {
 	bob.call("Page.setDownloadBehavior", map[string]any{"behavior": "allow", "downloadPath": downloads})
 	bob.chooses("#account")
 	bob.chooses("#export")
-	require.Eventually(bob.t, func() bool {
+	bob.waitsFor(func() bool {
 		b, _ := os.ReadFile(filepath.Join(downloads, "bob.json"))
 		return strings.Contains(string(b), "Goodbye")
-	}, *patience, 50*time.Millisecond)
+	})
 	bob.shoots("board-account")
 	bob.isExpelled = true
 	bob.fills("[name=erase]", "bob\n")

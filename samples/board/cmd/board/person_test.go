@@ -123,6 +123,18 @@ func (p *person) reads(result any, selector, property string) {
 	})
 }
 
+func (p *person) address() (url string) {
+	p.t.Helper()
+	p.reads(&url, "body", "ownerDocument.URL")
+	return url
+}
+
+// waitsFor a condition outside the page.
+func (p *person) waitsFor(condition func() bool) {
+	p.t.Helper()
+	require.Eventually(p.t, condition, *patience, 50*time.Millisecond)
+}
+
 func (p *person) resizes(width, height int) {
 	p.call("Emulation.setDeviceMetricsOverride", map[string]any{"width": width, "height": height, "deviceScaleFactor": 1, "mobile": false})
 }
@@ -262,7 +274,7 @@ func (p *person) closesDialog() {
 }
 
 // drags an element to the upper edge of another.
-func (p *person) drags(from, to string) {
+func (p *person) drags(from, to, picture string) {
 	p.t.Helper()
 	mouse := func(kind, selector string, buttons int) {
 		var r struct{ X, Y, Width float64 }
@@ -274,7 +286,7 @@ func (p *person) drags(from, to string) {
 	mouse("mousePressed", from, 1)
 	mouse("mouseMoved", to, 1)
 	p.finds(".ghost")
-	p.shoots("board-drag")
+	p.shoots(picture)
 	mouse("mouseReleased", to, 0)
 }
 
