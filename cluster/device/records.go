@@ -156,9 +156,23 @@ func (m *Machine) storeBase(v *variable, novelty []byte) {
 		novelty = v.base.State()
 		s.whole = len(novelty)
 	}
-	m.store(deltaKey(v.id, s.next), novelty)
-	s.next++
+	spacers := 0
+	if len(novelty) > largeRecord {
+		spacers = leafRecords
+	}
+	for i := range 2*spacers + 1 {
+		value := novelty
+		if i != spacers {
+			value = append([]byte{}, v.empty().State()...)
+		}
+		m.store(deltaKey(v.id, s.next), value)
+		s.next++
+	}
 }
+
+// bbolt rewrites a whole leaf when one of its records changes, and never splits a leaf of leafRecords. So a large record lies
+// between that many empty deltas on each side. Otherwise each write of a header would copy it.
+const largeRecord, leafRecords = 64 << 10, 4
 
 func (m *Machine) deleteBase(v *variable) {
 	s := &v.stored
@@ -285,9 +299,12 @@ func (s *storedBase) none() bool { return s.first == s.next }
 
 // loaded notes the next record.
 func (s *storedBase) loaded(number uint64, value []byte) {
-	if s.none() {
+	switch {
+	case s.none():
 		s.first, s.whole = number, len(value)
-	} else {
+	case number == s.first+leafRecords && len(value) > max(s.whole, largeRecord): // the state, after its spacers
+		s.whole = len(value)
+	default:
 		s.rest += len(value) + recordCost
 	}
 	s.next = number + 1
