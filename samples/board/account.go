@@ -20,6 +20,7 @@ type Export struct {
 	User    string
 	Boards  []BoardExport
 	Notices []Notice
+	Offers  map[string]string // the names of the boards that offer a membership, by their ids
 }
 
 // BoardExport is what one board has about a user.
@@ -70,10 +71,11 @@ func (a *account) Check(ctx context.Context) error {
 func (a *account) Export(ctx context.Context) (Export, error) {
 	boards, errBoards := entries(ctx, Boards.At(a, a.Key()))
 	notices, errNotices := Inbox.At(a, a.Key()).All(ctx)
-	if err := errors.Join(errBoards, errNotices); err != nil {
+	offers, errOffers := entries(ctx, Offers.At(a, a.Key()))
+	if err := errors.Join(errBoards, errNotices, errOffers); err != nil {
 		return Export{}, err
 	}
-	all := Export{User: a.Key(), Notices: slices.Collect(notices)}
+	all := Export{User: a.Key(), Notices: slices.Collect(notices), Offers: offers}
 	for _, id := range slices.Sorted(maps.Keys(boards)) {
 		role, _, errRole := Roles.At(a, id).Get(ctx, a.Key())
 		cards, errCards := readCards(ctx, a, id)
@@ -93,10 +95,14 @@ func (a *account) Erase(ctx context.Context) error {
 		if erased, err := a.erased.Read(ctx); erased || err != nil {
 			return err
 		}
-		// A board that admits the user at this moment is either in this list, or fails at Check.
-		boards, err := entries(txn.Validate(ctx), Boards.At(a, a.Key()))
-		if err != nil {
+		// A board that admits the user or makes an offer at this moment is either in these lists, or fails at Check.
+		boards, errBoards := entries(txn.Validate(ctx), Boards.At(a, a.Key()))
+		offers, errOffers := entries(txn.Validate(ctx), Offers.At(a, a.Key()))
+		if err := errors.Join(errBoards, errOffers); err != nil {
 			return err
+		}
+		for id := range offers {
+			boards[id] = Membership{}
 		}
 		return errors.Join(
 			a.erased.Update(ctx, func(erased *bool) error { *erased = true; return nil }),
@@ -144,7 +150,7 @@ func scrub(ctx context.Context, c grains.Caller, l *Leaver) error {
 			return err
 		}
 	}
-	return errors.Join(Inbox.Delete(ctx, c, l.User), Boards.Delete(ctx, c, l.User))
+	return errors.Join(Inbox.Delete(ctx, c, l.User), Boards.Delete(ctx, c, l.User), Offers.Delete(ctx, c, l.User))
 }
 
 func removeTraces(ctx context.Context, c grains.Caller, id, user string) error {
@@ -162,7 +168,7 @@ func removeTraces(ctx context.Context, c grains.Caller, id, user string) error {
 
 func deleteBoard(ctx context.Context, c grains.Caller, id string) error {
 	return errors.Join(
-		Descriptions.DeletePrefix(ctx, c, id+"/"),
+		Descriptions.DeletePrefix(ctx, c, id+"/"), Candidates.Delete(ctx, c, id),
 		Layout.Delete(ctx, c, id), Titles.Delete(ctx, c, id), Assignees.Delete(ctx, c, id), Due.Delete(ctx, c, id),
 		Columns.Delete(ctx, c, id), Done.Delete(ctx, c, id), Comments.Delete(ctx, c, id), Roles.Delete(ctx, c, id), Plans.Delete(ctx, c, id),
 		rearm(ctx, c, id), // the alarm forgets whom it has told

@@ -82,8 +82,9 @@ func TestMembers(t *testing.T) {
 		require.ErrorIs(t, ada.ChangePlan(ctx, board.Free, board.Paid), grains.ErrDenied)
 		require.ErrorIs(t, ada.SetRole(ctx, "ada", board.Editor), board.ErrLastOwner)
 		require.ErrorIs(t, ada.Remove(ctx, "ada"), board.ErrLastOwner)
-		require.ErrorIs(t, ada.SetRole(ctx, "c y", board.Editor), board.ErrName)
-		require.ErrorIs(t, ada.SetRole(ctx, "cy", "king"), board.ErrRole)
+		require.ErrorIs(t, ada.Offer(ctx, "c y", board.Editor), board.ErrName)
+		require.ErrorIs(t, ada.Offer(ctx, "cy", "king"), board.ErrRole)
+		require.ErrorIs(t, ada.SetRole(ctx, "bob", "king"), board.ErrRole)
 		require.ErrorIs(t, board.GetAccount(o.as(o.bob), "ada").Erase(ctx), grains.ErrDenied)
 		require.ErrorIs(t, board.GetAccount(o.as(o.bob), "bob").EndSessions(ctx), grains.ErrDenied)
 
@@ -91,6 +92,52 @@ func TestMembers(t *testing.T) {
 		time.Sleep(15 * time.Second)
 		_, err := board.Layout.At(o.bob, id).All(ctx)
 		require.ErrorIs(t, err, grains.ErrDenied, "his device has dropped its copy")
+	})
+}
+
+func TestAMembershipBeginsWhenTheUserAccepts(t *testing.T) {
+	inOffice(t, func(ctx context.Context, t *testing.T, o *office) {
+		device := o.device("cy")
+		ada, bob, cy := o.boardAs(o.ada), o.boardAs(o.bob), o.boardAs(device)
+		export := func() board.Export {
+			o.flush(ctx)
+			return must(board.GetAccount(o.as(device), "cy").Export(ctx))(t)
+		}
+		require.ErrorIs(t, ada.SetRole(ctx, "cy", board.Editor), board.ErrNoMember)
+		require.ErrorIs(t, cy.Accept(ctx), board.ErrNoOffer)
+		require.ErrorIs(t, bob.Offer(ctx, "cy", board.Editor), grains.ErrDenied)
+		require.ErrorIs(t, ada.Offer(ctx, "bob", board.Viewer), board.ErrOffered)
+
+		for _, who := range []board.Board{ada, cy} { // she withdraws, and he declines
+			require.NoError(t, ada.Offer(ctx, "cy", board.Editor))
+			require.ErrorIs(t, ada.SetRole(ctx, "cy", board.Viewer), board.ErrNoMember)
+			require.NoError(t, ada.Remove(ctx, "cy"))
+			require.NoError(t, who.Withdraw(ctx, "cy"))
+			require.ErrorIs(t, cy.Accept(ctx), board.ErrNoOffer)
+			require.Empty(t, export().Offers)
+		}
+
+		require.NoError(t, ada.Offer(ctx, "cy", board.Viewer))
+		require.ErrorIs(t, ada.Offer(ctx, "cy", board.Owner), board.ErrOffered)
+		require.ErrorIs(t, ada.Accept(ctx), board.ErrNoOffer)
+		require.ErrorIs(t, bob.Withdraw(ctx, "cy"), grains.ErrDenied)
+		require.Equal(t, map[string]string{id: "Wine fair"}, export().Offers)
+		require.Empty(t, export().Boards)
+		for _, part := range append(wholeBoard(device), board.Roles.At(device, id), board.Candidates.At(device, id), board.Offers.At(device, "bob")) {
+			require.ErrorIs(t, device.Hold(ctx, part), grains.ErrDenied)
+		}
+		require.False(t, o.revoked.Load())
+
+		require.NoError(t, cy.Accept(ctx))
+		require.Empty(t, export().Offers)
+		require.Equal(t, board.Viewer, export().Boards[0].Role)
+		require.NoError(t, device.Hold(ctx, wholeBoard(device)...))
+		require.ErrorIs(t, ada.Offer(ctx, "dan", board.Viewer), board.ErrFull)
+
+		require.NoError(t, ada.Remove(ctx, "cy"))
+		o.flush(ctx)
+		require.True(t, o.revoked.Load())
+		require.ErrorIs(t, o.boardAs(device).Accept(ctx), board.ErrNoOffer)
 	})
 }
 
@@ -199,7 +246,7 @@ func TestALateCardAndAMemberWhoReturnsAreReminded(t *testing.T) {
 		o.flush(ctx, o.ada)
 		require.Len(t, all(t, board.Inbox.At(s, "ada").All), 1)
 		require.Empty(t, all(t, board.Inbox.At(s, "bob").All))
-		require.NoError(t, o.boardAs(o.ada).SetRole(ctx, "bob", board.Editor))
+		o.join(ctx, "bob", board.Editor)
 		o.flush(ctx)
 		require.Len(t, all(t, board.Inbox.At(s, "bob").All), 1)
 	})
@@ -220,8 +267,8 @@ func TestABoardIsPaidForOnce(t *testing.T) {
 		require.ErrorIs(t, buy("empty"), board.ErrDeclined)
 		require.ErrorAs(t, buy("mute"), new(*txn.Failure))
 		require.Zero(t, o.bank.total())
-		require.NoError(t, o.boardAs(o.ada).SetRole(ctx, "cy", board.Viewer))
-		require.ErrorIs(t, o.boardAs(o.ada).SetRole(ctx, "dan", board.Viewer), board.ErrFull)
+		require.NoError(t, o.boardAs(o.ada).Offer(ctx, "cy", board.Viewer))
+		require.ErrorIs(t, o.boardAs(o.ada).Offer(ctx, "dan", board.Viewer), board.ErrFull)
 
 		require.NoError(t, start(o.ada, "good"))
 		for o.bank.total() == 0 && ctx.Err() == nil {
@@ -233,7 +280,7 @@ func TestABoardIsPaidForOnce(t *testing.T) {
 		require.NoError(t, buy("good"))
 		require.ErrorIs(t, buy("second"), board.ErrBought)
 		require.EqualValues(t, 4900, o.bank.total())
-		require.NoError(t, o.boardAs(o.ada).SetRole(ctx, "dan", board.Viewer))
+		require.NoError(t, o.boardAs(o.ada).Offer(ctx, "dan", board.Viewer))
 	})
 }
 
@@ -271,9 +318,20 @@ func TestExportAndErasure(t *testing.T) {
 		require.Empty(t, maps.Collect(must(board.Assignees.At(o.bob, id).All(ctx))(t)))
 		require.Equal(t, map[string]board.Role{"bob": board.Owner}, maps.Collect(must(board.Roles.At(s, id).All(ctx))(t)))
 		require.Empty(t, must(board.GetAccount(s, "ada").Export(ctx))(t).Boards)
-		require.ErrorIs(t, o.boardAs(o.bob).SetRole(ctx, "ada", board.Editor), board.ErrErased)
+		require.ErrorIs(t, o.boardAs(o.bob).Offer(ctx, "ada", board.Editor), board.ErrErased)
+
+		require.NoError(t, o.boardAs(o.bob).Offer(ctx, "dan", board.Owner))
+		require.NoError(t, o.boardAs(o.bob).Offer(ctx, "eve", board.Owner))
+		erase("dan") // who has only an offer
+		require.Equal(t, map[string]board.Role{"eve": board.Owner}, maps.Collect(must(board.Candidates.At(s, id).All(ctx))(t)))
+		require.NoError(t, o.boardAs(o.bob).Offer(ctx, "fay", board.Viewer))
 
 		erase("bob") // the board goes with its last member
+		for _, user := range []string{"dan", "eve", "fay"} {
+			require.Empty(t, must(board.GetAccount(s, user).Export(ctx))(t).Offers)
+		}
+		require.ErrorIs(t, o.boardAs(o.device("fay")).Accept(ctx), board.ErrNoOffer)
+		require.True(t, must(board.GetBoard(s, id).Forget(ctx, "eve"))(t), "an erasure may come late")
 		require.Empty(t, layout(t, s))
 		require.ErrorIs(t, emptied.Append(ctx, "Back"), variable.ErrDeleted)
 		require.Empty(t, must(board.Descriptions.At(s, id+"/wine").Value(ctx))(t))
@@ -282,7 +340,7 @@ func TestExportAndErasure(t *testing.T) {
 		// The operator's part, as in the README.
 		o.ada.Disconnect()
 		var keys []cluster.EraseKey
-		for _, kind := range []string{"Account", "boards", "inbox", "erasure"} {
+		for _, kind := range []string{"Account", "boards", "offers", "inbox", "erasure"} {
 			keys = append(keys, cluster.EraseKey{Kind: kind, Key: "ada"})
 		}
 		must(must(o.Operator().Data(ctx))(t).Erase(ctx, keys, cluster.EraseOptions{}))(t)
@@ -315,8 +373,9 @@ func TestUpgradeFromTheFirstVersion(t *testing.T) {
 		require.ErrorIs(t, board.GetBoard(must(c.Device("bob").Online(ctx))(t), id).Remove(ctx, "ada"), grains.ErrDenied)
 		fair := board.GetBoard(s, id)
 		require.ErrorIs(t, fair.Remove(ctx, "ada"), board.ErrLastOwner)
-		require.NoError(t, fair.SetRole(ctx, "cy", board.Viewer))
-		require.ErrorIs(t, fair.SetRole(ctx, "dan", board.Viewer), board.ErrFull)
+		require.NoError(t, fair.Offer(ctx, "cy", board.Viewer))
+		require.ErrorIs(t, fair.Offer(ctx, "dan", board.Viewer), board.ErrFull)
+		require.NoError(t, board.GetBoard(must(c.Device("cy").Online(ctx))(t), id).Accept(ctx))
 		require.NoError(t, fair.ChangePlan(ctx, board.Free, board.Paying))
 		require.Equal(t, "Wine fair", must(board.GetAccount(s, "bob").Export(ctx))(t).Boards[0].Name)
 	})

@@ -33,7 +33,7 @@ func GetAccount(c grains.Caller, key string) Account {
 
 type accountRef struct{ wire.Ref }
 
-var interfaceAccount = wire.Interface{Kind: "board.Account", Fingerprint: 0xd86397b24f3c6afc, Lineage: 0x146472765ec4f9ea}
+var interfaceAccount = wire.Interface{Kind: "board.Account", Fingerprint: 0x3ec6aafd6ba86e4c, Lineage: 0x146472765ec4f9ea}
 
 var refAccount = wire.RefType[Account]{
 	Kind: "board.Account",
@@ -296,7 +296,7 @@ func GetBoard(c grains.Caller, key string) Board {
 
 type boardRef struct{ wire.Ref }
 
-var interfaceBoard = wire.Interface{Kind: "board.Board", Fingerprint: 0x97653307a8dc0ac1, Lineage: 0xd08ecb8fa3952549}
+var interfaceBoard = wire.Interface{Kind: "board.Board", Fingerprint: 0xda3b35c830ee6d2c, Lineage: 0xd08ecb8fa3952549}
 
 var refBoard = wire.RefType[Board]{
 	Kind: "board.Board",
@@ -312,6 +312,21 @@ func BoardRefType() *wire.RefType[Board] { return &refBoard }
 
 func (r boardRef) Found(ctx context.Context, a1 string) error {
 	_, err := wire.Call(ctx, r.Ref, &methodBoardFound, a1)
+	return err
+}
+
+func (r boardRef) Offer(ctx context.Context, a1 string, a2 Role) error {
+	_, err := wire.Call(ctx, r.Ref, &methodBoardOffer, argsBoardOffer{a1, a2})
+	return err
+}
+
+func (r boardRef) Accept(ctx context.Context) error {
+	_, err := wire.Call(ctx, r.Ref, &methodBoardAccept, struct{}{})
+	return err
+}
+
+func (r boardRef) Withdraw(ctx context.Context, a1 string) error {
+	_, err := wire.Call(ctx, r.Ref, &methodBoardWithdraw, a1)
 	return err
 }
 
@@ -340,6 +355,85 @@ var methodBoardFound = wire.Method[string, struct{}]{
 	Errors: errorTable,
 	Do: func(ctx context.Context, impl any, args string) (struct{}, error) {
 		return struct{}{}, impl.(Board).Found(ctx, args)
+	},
+}
+
+type argsBoardOffer struct {
+	A1 string
+	A2 Role
+}
+
+func appendArgsBoardOffer(b []byte, v *argsBoardOffer) []byte {
+	if len(v.A1) > 0 {
+		b = wire.AppendText(append(b, 0x0a), v.A1)
+	}
+	if len(v.A2) > 0 {
+		b = wire.AppendText(append(b, 0x12), v.A2)
+	}
+	return b
+}
+
+var fieldsOfArgsBoardOffer = wire.Fields{
+	{0x0a, "user"},
+	{0x12, "role"},
+}
+
+func readArgsBoardOffer(b []byte, v *argsBoardOffer) error {
+	r := wire.NewReader(b, fieldsOfArgsBoardOffer)
+	for {
+		switch r.Next() {
+		case 0:
+			return r.Err()
+		case 0x0a: // user
+			v.A1 = r.Text()
+		case 0x12: // role
+			v.A2 = Role(r.Text())
+		default:
+			r.Skip()
+		}
+	}
+}
+
+func encodeArgsBoardOffer(b []byte, v argsBoardOffer) []byte {
+	if b != nil {
+		return appendArgsBoardOffer(b, &v)
+	}
+	s := wire.NewScratch()
+	return s.Copy(appendArgsBoardOffer(s.Bytes(), &v))
+}
+
+func decodeArgsBoardOffer(b []byte) (v argsBoardOffer, err error) {
+	if err := readArgsBoardOffer(b, &v); err != nil {
+		var none argsBoardOffer // a value that was decoded in part is not given away
+		return none, err
+	}
+	return v, nil
+}
+
+var methodBoardOffer = wire.Method[argsBoardOffer, struct{}]{
+	Number: 7, Name: "Offer", Of: &interfaceBoard,
+	Args: wire.Codec[argsBoardOffer]{Append: encodeArgsBoardOffer, Decode: decodeArgsBoardOffer}, Result: wire.EmptyCodec,
+	Errors: errorTable,
+	Do: func(ctx context.Context, impl any, args argsBoardOffer) (struct{}, error) {
+		return struct{}{}, impl.(Board).Offer(ctx, args.A1, args.A2)
+	},
+}
+
+var methodBoardAccept = wire.Method[struct{}, struct{}]{
+	Number: 8, Name: "Accept", Of: &interfaceBoard,
+	Args: wire.EmptyCodec, Result: wire.EmptyCodec,
+	Errors: errorTable,
+	Do: func(ctx context.Context, impl any, _ struct{}) (struct{}, error) {
+		return struct{}{}, impl.(Board).Accept(ctx)
+	},
+}
+
+var methodBoardWithdraw = wire.Method[string, struct{}]{
+	Number: 9, Name: "Withdraw", Of: &interfaceBoard,
+	Args: codecString, Result: wire.EmptyCodec,
+	Errors: errorTable,
+	Do: func(ctx context.Context, impl any, args string) (struct{}, error) {
+		return struct{}{}, impl.(Board).Withdraw(ctx, args)
 	},
 }
 
@@ -485,7 +579,7 @@ var methodBoardChangePlan = wire.Method[argsBoardChangePlan, struct{}]{
 
 // BoardMethods is for the generated code of packages that implement Board.
 func BoardMethods() []wire.Handler {
-	return []wire.Handler{&methodBoardFound, &methodBoardSetRole, &methodBoardRemove, &methodBoardForget, &methodBoardChangePlan}
+	return []wire.Handler{&methodBoardFound, &methodBoardOffer, &methodBoardAccept, &methodBoardWithdraw, &methodBoardSetRole, &methodBoardRemove, &methodBoardForget, &methodBoardChangePlan}
 }
 
 // Key is the key of the grain.
@@ -529,7 +623,7 @@ func Grains(payments Payments) []grains.Kind {
 			impl := new(board)
 			wire.Bind(at, 1, "team", &impl.team, migratedCodec1)
 			return impl
-		}, &methodBoardFound, &methodBoardSetRole, &methodBoardRemove, &methodBoardForget, &methodBoardChangePlan),
+		}, &methodBoardFound, &methodBoardOffer, &methodBoardAccept, &methodBoardWithdraw, &methodBoardSetRole, &methodBoardRemove, &methodBoardForget, &methodBoardChangePlan),
 		onDue.Kind(),
 		onAssignee.Kind(),
 		onDone.Kind(),
@@ -550,6 +644,8 @@ func Shared() []grains.Kind {
 			variable.SetKindBy(Done, codecString).WithCode(0x69cb33084ac1b36b),
 			variable.ListKindBy(Comments, codecComment).WithCode(0xfa33983fb9d6ff70),
 			variable.TextKindBy(Descriptions).WithCode(0x2ae0d82209fe160b),
+			variable.MapKindBy(Candidates, codecString, codecRole).WithCode(0x30259ce15105abfc),
+			variable.MapKindBy(Offers, codecString, codecString).WithCode(0x1d0d92ffa039d862),
 			variable.RegisterKindBy(Plans, codecPlan).WithCode(0xb470f20403fec187),
 			variable.SetKindBy(Inbox, codecNotice).WithCode(0x8364b7624d8bc33b),
 			variable.MapKindBy(Roles, codecString, codecRole).WithCode(0x30259ce15105abfc),
@@ -593,6 +689,9 @@ func GrainSchema() *wire.Schema {
 			{Name: "board.Board", Is: "grain", Key: "string", Parts: []wire.PartSchema{
 				{Is: "txn.State", Number: 1, Name: "team", Types: []string{"TeamV1", "Team"}},
 				{Is: "method", Number: 1, Name: "Found"},
+				{Is: "method", Number: 7, Name: "Offer"},
+				{Is: "method", Number: 8, Name: "Accept"},
+				{Is: "method", Number: 9, Name: "Withdraw"},
 				{Is: "method", Number: 3, Name: "SetRole"},
 				{Is: "method", Number: 4, Name: "Remove"},
 				{Is: "method", Number: 5, Name: "Forget"},
@@ -606,6 +705,8 @@ func GrainSchema() *wire.Schema {
 			{Name: "done", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Set[string]"}}}},
 			{Name: "comments", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.List[Comment]"}}}},
 			{Name: "descriptions", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Text"}}}},
+			{Name: "candidates", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Map[string,string]"}}}},
+			{Name: "offers", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Map[string,string]"}}}},
 			{Name: "plans", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Register[string]"}}}},
 			{Name: "inbox", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Set[Notice]"}}}},
 			{Name: "roles", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Map[string,string]"}}}},
@@ -646,6 +747,12 @@ func GrainSchema() *wire.Schema {
 			}},
 			{Name: "board.Board", Is: "grain", Ref: "Board", Key: "string", Methods: []wire.MethodSchema{
 				{Number: 1, Name: "Found", Args: []wire.FieldSchema{{Number: 1, Name: "name", Type: "string"}}},
+				{Number: 7, Name: "Offer", Args: []wire.FieldSchema{
+					{Number: 1, Name: "user", Type: "string"},
+					{Number: 2, Name: "role", Type: "string"},
+				}},
+				{Number: 8, Name: "Accept"},
+				{Number: 9, Name: "Withdraw", Args: []wire.FieldSchema{{Number: 1, Name: "user", Type: "string"}}},
 				{Number: 3, Name: "SetRole", Args: []wire.FieldSchema{
 					{Number: 1, Name: "user", Type: "string"},
 					{Number: 2, Name: "role", Type: "string"},
@@ -698,6 +805,9 @@ func GrainSchema() *wire.Schema {
 			{Number: 7, Name: "board.ErrTaken"},
 			{Number: 8, Name: "board.ErrNoBoard"},
 			{Number: 9, Name: "board.ErrFull"},
+			{Number: 11, Name: "board.ErrOffered"},
+			{Number: 12, Name: "board.ErrNoOffer"},
+			{Number: 13, Name: "board.ErrNoMember"},
 			{Number: 10, Name: "board.ErrLastOwner"},
 		},
 		Types: map[string]wire.TypeSchema{
@@ -730,6 +840,7 @@ func GrainSchema() *wire.Schema {
 				{Number: 1, Name: "User", Type: "string"},
 				{Number: 2, Name: "Boards", Type: "[]BoardExport"},
 				{Number: 3, Name: "Notices", Type: "[]Notice"},
+				{Number: 4, Name: "Offers", Type: "map[string]string"},
 			}},
 			"Item": {Class: "struct", Fields: []wire.FieldSchema{
 				{Number: 1, Name: "ID", Type: "string"},
@@ -842,10 +953,16 @@ var errorTable = &wire.ErrorTable{Package: "github.com/martinelli-go/martinelli/
 	wire.Sentinel(7, ErrTaken),
 	wire.Sentinel(8, ErrNoBoard),
 	wire.Sentinel(9, ErrFull),
+	wire.Sentinel(11, ErrOffered),
+	wire.Sentinel(12, ErrNoOffer),
+	wire.Sentinel(13, ErrNoMember),
 	wire.Sentinel(10, ErrLastOwner),
 }}
 
-func _(v *Export) { type runGoGenerate Export; _ = runGoGenerate{v.User, v.Boards, v.Notices} } // fails if there is a new field
+func _(v *Export) {
+	type runGoGenerate Export
+	_ = runGoGenerate{v.User, v.Boards, v.Notices, v.Offers}
+} // fails if there is a new field
 
 func appendExport(b []byte, v *Export) []byte {
 	if len(v.User) > 0 {
@@ -857,6 +974,7 @@ func appendExport(b []byte, v *Export) []byte {
 	for i := range v.Notices {
 		b = wire.Sealed(appendNotice(append(b, 0x1a, 0), &v.Notices[i]), len(b)+2)
 	}
+	b = wire.AppendMap(b, 4, v.Offers, wire.PutString[string], wire.PutString[string])
 	return b
 }
 
@@ -864,6 +982,7 @@ var fieldsOfExport = wire.Fields{
 	{0x0a, "Export.User"},
 	{0x12, "Export.Boards"},
 	{0x1a, "Export.Notices"},
+	{0x22, "Export.Offers"},
 }
 
 func readExport(b []byte, v *Export) error {
@@ -880,6 +999,8 @@ func readExport(b []byte, v *Export) error {
 		case 0x1a: // Export.Notices
 			v.Notices = wire.More(&r, v.Notices)
 			r.Fail(readNotice(r.Message(), &v.Notices[len(v.Notices)-1]))
+		case 0x22: // Export.Offers
+			v.Offers = wire.ReadMap(&r, v.Offers, wire.TakeString[string], wire.TakeString[string])
 		default:
 			r.Skip()
 		}
@@ -889,6 +1010,7 @@ func readExport(b []byte, v *Export) error {
 func cloneExport(v Export) Export {
 	v.Boards = wire.CloneSlice(v.Boards, cloneBoardExport)
 	v.Notices = wire.CloneSlice(v.Notices, nil)
+	v.Offers = wire.CloneMap(v.Offers, nil)
 	return v
 }
 

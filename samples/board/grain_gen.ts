@@ -69,11 +69,14 @@ export interface Export {
   user: string;
   boards: BoardExport[];
   notices: Notice[];
+  /** the names of the boards that offer a membership, by their ids */
+  offers: Record<string, string>;
 }
 const $Export: $.Codec<Export> = /* @__PURE__ */ $.struct<Export>(() => ({
   user: $.string,
   boards: $.array($BoardExport),
   notices: $.array($Notice),
+  offers: $.record($.string),
 }));
 
 /** Item is a card, or the end of a column. */
@@ -194,17 +197,26 @@ export const Alarm: $.Grain<string, Alarm> = /* @__PURE__ */ $.grain("board.Alar
 export interface Board {
   /** Found makes the caller the owner of a new board with three columns. */
   found(name: string): Promise<void>;
-  /** SetRole adds a member, or gives one another role. */
+  /** Offer asks a user to become a member. An open offer counts towards the plan's limit, and gives no rights. */
+  offer(user: string, role: string): Promise<void>;
+  /** Accept makes the caller a member, with the role that was offered. */
+  accept(): Promise<void>;
+  /** Withdraw ends the offer to a user, if there is one. That user calls it to decline. */
+  withdraw(user: string): Promise<void>;
+  /** SetRole gives a member another role. */
   setRole(user: string, role: string): Promise<void>;
   /** Remove takes the board away from a member. */
   remove(user: string): Promise<void>;
-  /** Forget is Remove for a user who is erased. The first member by name succeeds the last owner. */
+  /** Forget is Remove and Withdraw for a user who is erased. The first member by name succeeds the last owner. */
   forget(user: string): Promise<boolean>;
   /** ChangePlan is for the steps of a purchase. It fails with ErrBought unless the board has the plan from. */
   changePlan(from: string, to: string): Promise<void>;
 }
 export const Board: $.Grain<string, Board> = /* @__PURE__ */ $.grain("board.Board", $.string, () => ({
   found: { name: "Found", params: { name: $.string } },
+  offer: { name: "Offer", params: { user: $.string, role: $.string } },
+  accept: { name: "Accept", params: {} },
+  withdraw: { name: "Withdraw", params: { user: $.string } },
   setRole: { name: "SetRole", params: { user: $.string, role: $.string } },
   remove: { name: "Remove", params: { user: $.string } },
   forget: { name: "Forget", params: { user: $.string }, result: $.boolean },
@@ -234,6 +246,12 @@ export const Comments = /* @__PURE__ */ (() => $.by($.string, $.list("comments",
 
 /** Descriptions has a text for each card. Its key is "board/card", so a device holds those of a board as one range. */
 export const Descriptions = /* @__PURE__ */ (() => $.by($.string, $.text("descriptions")))();
+
+/** Candidates has the open offers of each board: the role, by the user. */
+export const Candidates = /* @__PURE__ */ (() => $.by($.string, $.mapVariable("candidates", $.string, $.string)))();
+
+/** Offers has the open offers to each user: the name of the board, by its id. */
+export const Offers = /* @__PURE__ */ (() => $.by($.string, $.mapVariable("offers", $.string, $.string)))();
 
 /** Plans shows the plan of each board to its members. A board without one is free. */
 export const Plans = /* @__PURE__ */ (() => $.by($.string, $.register("plans", $.string)))();
@@ -302,5 +320,11 @@ export const ErrTaken = /* @__PURE__ */ $.error("board.ErrTaken");
 export const ErrNoBoard = /* @__PURE__ */ $.error("board.ErrNoBoard");
 
 export const ErrFull = /* @__PURE__ */ $.error("board.ErrFull");
+
+export const ErrOffered = /* @__PURE__ */ $.error("board.ErrOffered");
+
+export const ErrNoOffer = /* @__PURE__ */ $.error("board.ErrNoOffer");
+
+export const ErrNoMember = /* @__PURE__ */ $.error("board.ErrNoMember");
 
 export const ErrLastOwner = /* @__PURE__ */ $.error("board.ErrLastOwner");

@@ -6,6 +6,7 @@ import (
 	"iter"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -30,13 +31,16 @@ type office struct {
 	t        *testing.T
 	bank     bank
 	ada, bob *graintest.Device
+	revoked  atomic.Bool // a board has ended somebody's sessions
 }
 
 func inOffice(t *testing.T, test func(ctx context.Context, t *testing.T, o *office)) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		o := &office{t: t, bank: bank{taken: map[string]int64{}}}
-		o.Cluster = graintest.StartWith(t, threeSilos(&o.bank))
+		config := threeSilos(&o.bank)
+		config.Incoming = []grains.Interceptor{o.noteRevocation}
+		o.Cluster = graintest.StartWith(t, config)
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
 		defer cancel()
 		o.ada = o.device("ada")
@@ -54,14 +58,22 @@ func threeSilos(payments board.Payments) graintest.Config {
 	return graintest.Config{Silos: 3, Grains: board.Grains(payments), Rules: board.Rules(), Friends: &silo.Friends{Grant: grant}}
 }
 
+func (o *office) noteRevocation(ctx context.Context, c grains.CallInfo, next func(context.Context) error) error {
+	if c.Method == "EndSessions" {
+		o.revoked.Store(true)
+	}
+	return next(ctx)
+}
+
 func (o *office) device(user string) *graintest.Device {
 	return o.DeviceWith(user, edge.Config{Grains: board.Shared(), Friends: friends.Enable(friends.Config{})})
 }
 
 func (o *office) join(ctx context.Context, user string, role board.Role) *graintest.Device {
 	o.t.Helper()
-	require.NoError(o.t, o.boardAs(o.ada).SetRole(ctx, user, role))
+	require.NoError(o.t, o.boardAs(o.ada).Offer(ctx, user, role))
 	d := o.device(user)
+	require.NoError(o.t, o.boardAs(d).Accept(ctx))
 	require.NoError(o.t, d.Hold(ctx, wholeBoard(d)...))
 	return d
 }

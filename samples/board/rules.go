@@ -29,8 +29,10 @@ func Rules() []rules.Rule {
 		rules.Read(Visits, member), rules.Show(Visits, member),
 		rules.Read(Carets, under(member)), rules.Show(Carets, under(member)),
 
-		rules.Read(Roles, member),
+		rules.Read(Roles, member), rules.Read(Candidates, member),
 		rules.Call(GetBoard, Board.Found, rules.SignedIn),
+		rules.Call(GetBoard, Board.Offer, owner), rules.Call(GetBoard, Board.Accept, rules.SignedIn),
+		rules.Call(GetBoard, Board.Withdraw, owner), rules.CallWith(GetBoard, Board.Withdraw, rules.SignedIn, oneself),
 		rules.Call(GetBoard, Board.SetRole, owner),
 		rules.Call(GetBoard, Board.Remove, owner), rules.CallWith(GetBoard, Board.Remove, member, oneself),
 		rules.Read(Plans, member), rules.Start(Purchase, under(owner), sameBoard), rules.Read(Purchase, under(owner)),
@@ -38,7 +40,7 @@ func Rules() []rules.Rule {
 		rules.Call(GetAccount, Account.Check, rules.Owner),
 		rules.Call(GetAccount, Account.Export, rules.Owner),
 		rules.Call(GetAccount, Account.Erase, rules.Owner),
-		rules.Read(Boards, rules.Owner),
+		rules.Read(Boards, rules.Owner), rules.Read(Offers, rules.Owner),
 		rules.Read(Inbox, rules.Owner), rules.Remove(Inbox, rules.Owner),
 		rules.Group(OpenCards, rules.Owner),
 	}

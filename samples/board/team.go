@@ -20,7 +20,10 @@ var (
 	ErrRole      = errors.New("a role is owner, editor or viewer")
 	ErrTaken     = errors.New("another board has this id: choose a random one")
 	ErrNoBoard   = errors.New("there is no such board")
-	ErrFull      = errors.New("a free board has up to three members: buy the team plan")
+	ErrFull      = errors.New("a free board has up to three members and open offers in all: buy the team plan")
+	ErrOffered   = errors.New("this user is a member already, or has an open offer")
+	ErrNoOffer   = errors.New("you have no open offer from this board: ask an owner for one")
+	ErrNoMember  = errors.New("this user is no member: offer a membership first")
 	ErrLastOwner = errors.New("a board needs an owner: make somebody else an owner first")
 )
 
@@ -53,6 +56,13 @@ const (
 	Owner  Role = "owner"  // gives roles, and pays
 )
 
+func checkRole(role Role) error {
+	if role != Owner && role != Editor && role != Viewer {
+		return ErrRole
+	}
+	return nil
+}
+
 // Membership is a board in a user's list.
 type Membership struct {
 	Name string
@@ -82,11 +92,17 @@ type Board interface {
 	grains.Keyed[string]
 	// Found makes the caller the owner of a new board with three columns.
 	Found(ctx context.Context, name string) error
-	// SetRole adds a member, or gives one another role.
+	// Offer asks a user to become a member. An open offer counts towards the plan's limit, and gives no rights.
+	Offer(ctx context.Context, user string, role Role) error
+	// Accept makes the caller a member, with the role that was offered.
+	Accept(ctx context.Context) error
+	// Withdraw ends the offer to a user, if there is one. That user calls it to decline.
+	Withdraw(ctx context.Context, user string) error
+	// SetRole gives a member another role.
 	SetRole(ctx context.Context, user string, role Role) error
 	// Remove takes the board away from a member.
 	Remove(ctx context.Context, user string) error
-	// Forget is Remove for a user who is erased. The first member by name succeeds the last owner.
+	// Forget is Remove and Withdraw for a user who is erased. The first member by name succeeds the last owner.
 	Forget(ctx context.Context, user string) (closed bool, err error)
 	// ChangePlan is for the steps of a purchase. It fails with ErrBought unless the board has the plan from.
 	ChangePlan(ctx context.Context, from, to Plan) error
@@ -124,16 +140,13 @@ func (b *board) Found(ctx context.Context, name string) error {
 }
 
 func (b *board) SetRole(ctx context.Context, user string, role Role) error {
-	if role != Owner && role != Editor && role != Viewer {
-		return ErrRole
+	if err := checkRole(role); err != nil {
+		return err
 	}
 	return b.change(ctx, func(ctx context.Context, t *Team) error {
 		before := t.Roles[user]
-		switch {
-		case !t.hasOwner():
-			return ErrNoBoard
-		case before == "" && t.Plan != Paid && len(t.Roles) >= freeMembers:
-			return ErrFull
+		if before == "" {
+			return ErrNoMember
 		}
 		if err := b.admit(ctx, t, user, role); err != nil {
 			return err
@@ -165,6 +178,9 @@ func (b *board) Remove(ctx context.Context, user string) error {
 
 func (b *board) Forget(ctx context.Context, user string) (closed bool, err error) {
 	err = b.change(ctx, func(ctx context.Context, t *Team) error {
+		if err := b.endOffer(ctx, user); err != nil {
+			return err
+		}
 		if t.Roles[user] != "" {
 			if err := b.expel(ctx, t, user); err != nil {
 				return err
@@ -174,6 +190,7 @@ func (b *board) Forget(ctx context.Context, user string) (closed bool, err error
 		switch {
 		case closed:
 			*t = Team{Closed: true}
+			return b.endAllOffers(ctx)
 		case !t.hasOwner():
 			heir := slices.Min(slices.Collect(maps.Keys(t.Roles)))
 			t.Roles[heir] = Owner

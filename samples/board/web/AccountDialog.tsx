@@ -40,7 +40,7 @@ export function AccountDialog({ onClose }: { onClose: () => void }) {
       <p>Signing out deletes the copies of your boards from this browser.</p>
       <button onClick={() => void signOut().catch(report)}>Sign out</button>
       <h3>Export</h3>
-      <p>The file has your boards, cards, comments and reminders.</p>
+      <p>The file has your boards, offers, cards, comments and reminders.</p>
       <button id="export" disabled={isOffline} onClick={() => void download().catch(report)}>
         Download my data
       </button>

@@ -1,6 +1,6 @@
-import { useClient, useConnection, useGrain } from "@martinelli/client/react";
+import { useClient, useConnection, useGrain, useLive } from "@martinelli/client/react";
 
-import { Board, Purchase } from "../grain_gen.js";
+import { Board, Candidates, Purchase } from "../grain_gen.js";
 import type { OpenBoard } from "./board.js";
 import { Avatar, Dialog, Prompt, report } from "./parts.js";
 import { go, me } from "./session.js";
@@ -9,12 +9,8 @@ export function MembersDialog({ board, plan, onClose }: { board: OpenBoard; plan
   const client = useClient();
   const grain = useGrain(Board(board.id), { idempotencyKey: true });
   const isOffline = useConnection().status !== "online";
-
-  async function invite(text: string) {
-    const user = text.toLowerCase();
-    if (board.roles.has(user)) throw new Error("This user is a member already.");
-    await grain.setRole(user, "editor");
-  }
+  const candidates = useLive(Candidates(board.id));
+  const offer = (user: string) => grain.offer(user.toLowerCase(), "editor");
 
   async function setRole(user: string, role: string) {
     if (user !== me || confirm("Give up your role? Only another owner can give it back.")) await grain.setRole(user, role);
@@ -55,14 +51,24 @@ export function MembersDialog({ board, plan, onClose }: { board: OpenBoard; plan
             </button>
           </li>
         ))}
+        {[...(candidates?.keys() ?? [])].sort().map((user) => (
+          <li key={user} className="candidate">
+            <Avatar name={user} />
+            <strong>{user}</strong>
+            <span className="badge">Open offer</span>
+            <button disabled={isOffline || !board.isOwner} onClick={() => void grain.withdraw(user).catch(report)}>
+              Withdraw
+            </button>
+          </li>
+        ))}
       </ul>
       {board.isOwner && (
-        <Prompt name="member" placeholder="Name of a new member" button="Add" maxLength={40} disabled={isOffline} onEnter={invite} />
+        <Prompt name="member" placeholder="Name of a new member" button="Offer" maxLength={40} disabled={isOffline} onEnter={offer} />
       )}
       <h3>Plan</h3>
       <p role="status">
         {plan === "free" &&
-          "A free board has up to three members. The team plan lifts that limit, for €49 of play money. The card 4242 pays, and all others are declined."}
+          "A free board has up to three members, and open offers count. The team plan lifts that limit, for €49 of play money. The card 4242 pays, and all others are declined."}
         {plan === "paying" && "The payment is under way. It goes on if you close this page."}
         {plan === "paid" && "This board has the team plan. Add as many members as you like."}
       </p>

@@ -13,7 +13,7 @@ export function MyCards({ boards }: { boards: ReadonlyMap<string, Membership> })
       </header>
       {tasks?.length === 0 && (
         <p className="empty">
-          {boards.size === 0 ? "Begin with a new board, or ask an owner to add you." : "No open card is assigned to you."}
+          {boards.size === 0 ? "Begin with a new board, or ask an owner to offer you a membership." : "No open card is assigned to you."}
         </p>
       )}
       <ul className="tasks">

@@ -1,7 +1,7 @@
 import { useClient, useConnection, useLive, useVariable } from "@martinelli/client/react";
 import { useState } from "react";
 
-import { Board, Boards, Inbox, OpenCards } from "../grain_gen.js";
+import { Board, Boards, Inbox, Offers, OpenCards } from "../grain_gen.js";
 import { AccountDialog } from "./AccountDialog.js";
 import { FriendsDialog } from "./FriendsDialog.js";
 import { Avatar, Cross, formatTime, Prompt, report } from "./parts.js";
@@ -37,6 +37,7 @@ export function Sidebar() {
         ))}
       </nav>
       <Prompt name="board" placeholder="New board" button="Add" disabled={isOffline} onEnter={found} />
+      <OpenOffers isOffline={isOffline} />
       <Reminders />
       <footer>
         <Sync />
@@ -47,6 +48,32 @@ export function Sidebar() {
       </footer>
       {showsAccount && <AccountDialog onClose={() => setShowsAccount(false)} />}
     </aside>
+  );
+}
+
+function OpenOffers({ isOffline }: { isOffline: boolean }) {
+  const client = useClient();
+  const offers = [...(useLive(Offers(me)) ?? [])];
+  const grainOf = (id: string) => client.grain(Board(id), { idempotencyKey: true });
+
+  async function accept(id: string) {
+    await grainOf(id).accept();
+    go(id);
+  }
+
+  return (
+    <section className="offers" aria-live="polite">
+      {offers.length > 0 && <h3>Offers</h3>}
+      {offers.map(([id, name]) => (
+        <fieldset key={id} disabled={isOffline}>
+          <legend>
+            Join <strong>{name}</strong>?
+          </legend>
+          <button onClick={() => void accept(id).catch(report)}>Accept</button>
+          <button onClick={() => void grainOf(id).withdraw(me).catch(report)}>Decline</button>
+        </fieldset>
+      ))}
+    </section>
   );
 }
 

@@ -3,7 +3,7 @@ import { type OfflineStatus, type OfflineStore, type Refusal, Refusals } from "@
 import { useLive, useLiveResult, useOffline, useOfflineStatus } from "@martinelli/client/react";
 import { useEffect, useState } from "react";
 
-import { Boards, Comments, Descriptions, Inbox, OpenCards, Plans, Roles, Titles } from "../grain_gen.js";
+import { Boards, Candidates, Comments, Descriptions, Inbox, Offers, OpenCards, Plans, Roles, Titles } from "../grain_gen.js";
 import { partsOf } from "./board.js";
 import { Cross, explain, report, Reported } from "./parts.js";
 import { me } from "./session.js";
@@ -22,13 +22,13 @@ export function OfflineBadge() {
 
 /** Sharing needs a silo once. So it begins now, and not when friends meet. */
 async function keep(store: OfflineStore, board: string) {
-  await store.hold(Roles(board), Plans(board), ...partsOf(board));
+  await store.hold(Roles(board), Candidates(board), Plans(board), ...partsOf(board));
   await share(store, ...partsOf(board));
 }
 
 async function drop(store: OfflineStore, board: string) {
   await unshare(store, ...partsOf(board));
-  await store.release(Roles(board), Plans(board), ...partsOf(board));
+  await store.release(Roles(board), Candidates(board), Plans(board), ...partsOf(board));
 }
 
 /** Keeps all boards of the user in the browser, and shows what is saved. */
@@ -44,7 +44,7 @@ export function Sync() {
     if (!boards || !isOnline) return;
     let isCurrent = true;
     const each = [...boards].map(([id, { left }]) => (left ? drop(store, id) : keep(store, id)));
-    void Promise.all([store.hold(Boards(me), Inbox(me), OpenCards.group(me)), ...each])
+    void Promise.all([store.hold(Boards(me), Inbox(me), Offers(me), OpenCards.group(me)), ...each])
       .then(() => "", explain)
       .then((problem) => isCurrent && setLast({ boards, problem }));
     return () => {

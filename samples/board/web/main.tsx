@@ -42,7 +42,7 @@ function Page() {
   if (!boards) return <p className="empty">Loading…</p>;
   if (!board) return <MyCards boards={boards} />;
   const membership = boards.get(board);
-  if (!membership || membership.left) return <p className="empty">This board shows when an owner has added you.</p>;
+  if (!membership || membership.left) return <p className="empty">This board shows when you have accepted an owner’s offer.</p>;
   return (
     <Boundary key={board}>
       <BoardPage id={board} name={membership.name} card={card} />

@@ -48,6 +48,7 @@ func TestBoardInChromium(t *testing.T) {
 	part("friends", "Picnic", meetWithoutSilos)
 	part("online", "Wine fair", editOnline)
 	part("roles", "Harvest", takeRightsAway)
+	part("offers", "Tasting", answerOffers)
 	part("erasure", "Farewell", exportAndErase)
 }
 
@@ -59,12 +60,21 @@ func bothSee(ada, bob *person, selector string, texts ...string) {
 
 const wine, tent, band, posters = "Order the wine", "Rent a tent", "Book a band", "Print posters"
 
-// found leaves both on a new board with three cards.
-func found(ada, bob *person, title string) {
+const accept, decline = ".offers button:first-of-type", ".offers button:last-of-type"
+
+func foundAndOffer(ada *person, title string) {
 	ada.fills("[name=board]", title+"\n")
 	ada.sees("main h2", title)
 	ada.chooses("#members")
 	ada.fills("[name=member]", "bob\n")
+}
+
+// found leaves both on a new board with three cards.
+func found(ada, bob *person, title string) {
+	foundAndOffer(ada, title)
+	bob.chooses(accept)
+	bob.sees("main h2", title)
+	ada.sees(".candidate")
 	ada.sees(".members strong", "ada", "bob")
 	ada.closesDialog()
 	bob.chooses(fmt.Sprintf("nav [title=%q]", title))
@@ -287,8 +297,43 @@ func takeRightsAway(ada, bob *person) {
 
 	bob.isExpelled = true
 	ada.confirms(".members li:last-child button")
-	bob.notices("main", "when an owner has added you")
+	bob.notices("main", "when you have accepted")
 	bob.sees("nav [title=Harvest]")
+}
+
+func answerOffers(ada, bob *person) {
+	foundAndOffer(ada, "Chores")
+	ada.sees(".candidate strong", "bob")
+	bob.chooses(decline)
+	ada.sees(".members strong", "ada")
+	bob.sees(".offers strong")
+	ada.closesDialog()
+
+	bob.fills("[name=board]", "Vineyard\n")
+	bob.sees("main h2", "Vineyard")
+	bob.chooses("#members")
+	offer := func() {
+		bob.sees(".members strong", "bob")
+		ada.sees(".offers strong")
+		bob.fills("[name=member]", "ada\n")
+		bob.sees(".candidate strong", "ada")
+		ada.sees(".offers strong", "Vineyard")
+		ada.sees("nav [title=Vineyard]")
+	}
+	offer()
+	bob.shoots("board-offered")
+	ada.shoots("board-offer")
+	ada.resizes(420, 800)
+	ada.shoots("board-narrow-offer")
+	ada.resizes(1280, 720)
+	bob.chooses(".candidate button")
+	offer()
+	ada.chooses(decline)
+	offer()
+	ada.chooses(accept)
+	ada.sees("main h2", "Vineyard")
+	bothSee(ada, bob, "#members", "Members · 2")
+	bob.closesDialog() // the next part reconnects, which disables the input that has the focus
 }
 
 func exportAndErase(ada, bob *person) {

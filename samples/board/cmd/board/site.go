@@ -18,7 +18,7 @@ func who(r *http.Request) (string, error) {
 // newSite serves the page that is built in dir, and all that it calls.
 func newSite(s *silo.Silo, dir string) http.Handler {
 	api := s.API(who, silo.APIConfig{Serve: []string{
-		"board.Account", "board.Board", "saga:purchase", "boards", "roles", "plans", "inbox", "open-cards",
+		"board.Account", "board.Board", "saga:purchase", "boards", "roles", "offers", "candidates", "plans", "inbox", "open-cards",
 		"layout", "columns", "titles", "assignees", "due", "done", "comments", "descriptions", "visits", "carets",
 	}})
 	files := http.FileServer(http.Dir(dir))
