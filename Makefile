@@ -157,6 +157,9 @@ test-board: board-page ## test the task board in two profiles of Chromium (SCREE
 	@.ci/chromium
 	MARTINELLI_BROWSER=1 $(GO) test -vet=off -count=1 -timeout 20m ./samples/board/cmd/board
 
+.PHONY: test-demos
+test-demos: run demo-edge test-board ## before a release: run the demos, for which CI has no time (ten minutes)
+
 .PHONY: test-browser
 test-browser: ## run the tests of the edge and of the live page in Chromium, which apt-get installs if it is missing
 	@.ci/chromium
