@@ -224,7 +224,7 @@ race: ## test the packages PKG under the race detector (default: all that have g
 	$(RACE) $(or $(PKG),$(filter-out $(SEQUENTIAL),$(TESTED)))
 
 .PHONY: race-short
-race-short: ## test the transport, the silo, the edge and the hosts under the race detector, as CI does
+race-short: ## test the transport, the silo, the edge and the hosts under the race detector (RACE_QUARTER=0 to 3: a quarter of the tests of large packages, as in CI)
 	$(RACE) ./cluster/silo/... ./actor ./cluster/edge/... ./cluster/mesh $(filter %/host,$(TESTED))
 
 # These have files for browsers only.
