@@ -381,7 +381,7 @@ bench-web: web-tools ## measure JSON calls, purchases by HTTP while silos are ki
 	$(GO) run ./integration/bench/web $(ARGS)
 
 .PHONY: bench-text
-bench-text: integration/bench/text/peers/node_modules ## measure texts beside Yjs and Loro, and on devices and silos, against their bars (some minutes; requires ../shared/data/traces)
+bench-text: integration/bench/text/peers/node_modules ## measure texts beside Yjs and Loro, and on devices and silos, against their bars (12 minutes; requires ../shared/data/traces)
 	$(GO) run ./integration/bench/text $(ARGS)
 
 .PHONY: bench-work
