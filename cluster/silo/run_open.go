@@ -253,6 +253,7 @@ func (s *run) openGroups(ctx context.Context, config consensus.Config, cluster s
 		Life: s.life, Ledger: ledger, Variables: s.variables, Fits: func() error { return s.judge.ByLedger(ledger) }, Restored: s.offers.KeepOwed,
 		Stores: s.stores, Own: s.self.Store,
 	})
+	config.SnapshotAfter = s.stores.LogLimit()
 	data := config
 	data.ClusterID, data.Identity, data.FSM, data.Form = id, part, machine, commit.Form
 	data.Dir, data.Store = s.config.dataDir().Below(ledgers.LedgerPart), s.config.Memory.log

@@ -42,6 +42,7 @@ func (s *store) openDB(checkpoint string) (err error) {
 		EventListener: &pebble.EventListener{
 			DataCorruption:  func(i pebble.DataCorruptionInfo) { s.fail(pebblefs.Damage(i)) },
 			BackgroundError: s.fail,
+			FlushEnd:        func(pebble.FlushInfo) { s.flushed.Store(true) },
 		},
 		L0StopWritesThreshold: 1 << 20, // see mostUnmerged
 	}
@@ -106,6 +107,13 @@ const batchBytes = 64 << 10
 // which would never return if the merge failed.
 const mostUnmerged = 20
 
+// awaitMerge costs more than the write of a small generation, even if it does not wait.
+func (s *store) awaitMerge(db *pebble.DB) {
+	for db.Metrics().Levels[0].Sublevels >= mostUnmerged && s.Err() == nil {
+		time.Sleep(pause)
+	}
+}
+
 // reserve is how many bytes of the disk a scratch store leaves to the logs.
 const reserve = 512 << 20
 
@@ -128,8 +136,8 @@ func (s *store) write(g *generation) error {
 		}
 		return a.key.Compare(b.key)
 	})
-	for db.Metrics().Levels[0].Sublevels >= mostUnmerged && s.Err() == nil {
-		time.Sleep(pause)
+	if s.flushed.Swap(false) {
+		s.awaitMerge(db)
 	}
 	batch := db.NewBatch()
 	defer batch.Close()

@@ -23,6 +23,7 @@ type store struct {
 	scratch  bool        // see Stores.Scratch
 	hasFiles atomic.Bool // a generation was sealed, or the store began with a checkpoint
 	failure  atomic.Pointer[error]
+	flushed  atomic.Bool // pebble has made a table since write has counted them
 	broken   atomic.Bool // pebble may hold its locks for ever
 	ending   sync.Once
 	closing  sync.Once

@@ -147,6 +147,9 @@ func (s *Stores) remove(gone *store) {
 // from disk is much slower if it must load filters and indexes too. s.mu is held.
 func (s *Stores) divide() { s.share.Store(int64(s.Cache / 2 / generations / max(1, len(s.open)))) }
 
+// LogLimit is how many bytes of a ledger's log make a snapshot due. A start applies that log, which is slower with a small cache.
+func (s *Stores) LogLimit() int64 { return int64(min(max(s.Cache/8, 1<<20), 16<<20)) }
+
 func (s *Stores) blockCache() *pebble.Cache {
 	s.mu.Lock()
 	defer s.mu.Unlock()
