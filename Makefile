@@ -286,7 +286,7 @@ bench-txn: ## measure purchases, reads, SmallBank and the capacity of several le
 	$(GO) run ./integration/bench txn $(ARGS)
 
 .PHONY: bench-txn-peers
-bench-txn-peers: ## compare purchases with PostgreSQL and etcd, side by side in one run (three minutes)
+bench-txn-peers: ## compare purchases with PostgreSQL and etcd, side by side in one run (five minutes; ARGS="--only equal", curve, network or others: one part)
 	PATH="$$(.ci/postgres):$$PATH" $(GO) run ./integration/bench txn-peers $(ARGS)
 
 .PHONY: bench-tunings

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"strings"
 
 	"github.com/martinelli-go/martinelli/cluster"
 	"github.com/martinelli-go/martinelli/cluster/machine/tuning"
@@ -52,7 +53,8 @@ func newGrainLocalRivals(ctx context.Context, callers int) (fromSilo, fromGrain 
 	return fromSilo, fromGrain, nil
 }
 
-// serveSilo is one silo; args are Listen, Join, DataDir, and the directory of certificates, "" for none.
+// serveSilo is one silo; args are Listen, Join, DataDir, and the directory of certificates, "" for none. Advertise may
+// follow Listen after a space.
 func serveSilo(ctx context.Context, p parent, args []string) error {
 	var ledgers int
 	if len(args) == 6 {
@@ -70,9 +72,10 @@ func serveSilo(ctx context.Context, p parent, args []string) error {
 	} else {
 		go tellHeap(ctx, p)
 	}
+	listen, advertise, _ := strings.Cut(args[0], " ")
 	s, err := silo.Start(ctx, silo.Config{
-		Grains: append(shop.Grains(), Grains()...), Listen: args[0], Join: args[1], DataDir: args[2], TLS: certificates(args[3]).files(siloCert), Logger: p.log,
-		Ledgers: ledgers,
+		Grains: append(shop.Grains(), Grains()...), Listen: listen, Join: args[1], DataDir: args[2], TLS: certificates(args[3]).files(siloCert), Logger: p.log,
+		Ledgers: ledgers, Advertise: advertise,
 	})
 	if err != nil {
 		return err

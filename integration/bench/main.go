@@ -4,7 +4,7 @@
 //	go run ./integration/bench [--short] [--json]
 //	go run ./integration/bench calls [--short] [--json]
 //	go run ./integration/bench txn [--short] [--json]
-//	go run ./integration/bench txn-peers [--short] [--json]
+//	go run ./integration/bench txn-peers [--only PARTS] [--short] [--json]
 //	go run -tags faults ./integration/bench tunings [--only NAMES] [--short] [--json]
 //
 // The last measures what each tuning gains.
@@ -65,7 +65,10 @@ func run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.
 	if len(args) > 0 && args[0] == callsCommand {
 		return runCalls(ctx, args[1:], stdout, stderr)
 	}
-	if len(args) > 0 && (args[0] == txnCommand || args[0] == peersCommand) {
+	if len(args) > 0 && args[0] == peersCommand {
+		return runPeers(ctx, args[1:], stdout, stderr)
+	}
+	if len(args) > 0 && args[0] == txnCommand {
 		return runTxn(ctx, args[0], args[1:], stdout, stderr)
 	}
 	if len(args) > 0 && args[0] == tuningsCommand {

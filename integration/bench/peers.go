@@ -2,9 +2,9 @@ package main
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"time"
@@ -13,11 +13,46 @@ import (
 	"github.com/martinelli-go/martinelli/integration/internal/report"
 )
 
-// peerClients is as many as PostgreSQL has connections.
+// peerClients is as many as PostgreSQL has connections, unless a turn says otherwise.
 const peerClients = 32
 
+func runPeers(ctx context.Context, args []string, stdout, stderr io.Writer) int {
+	command := report.Command{
+		Name: "bench " + peersCommand, Results: peersCommand + ".json", Parts: []string{"equal", "curve", "network", "others"},
+		About: "Measures purchases on three silo processes, on PostgreSQL and on etcd, in turns; five minutes.",
+	}
+	command.Measure = func(ctx context.Context, short bool, results string, stderr io.Writer) *report.Report {
+		b := &bench{results: results, stderr: stderr}
+		r := &report.Report{Environment: b.environment()}
+		plan := func(rounds int, turn time.Duration) txnPlan {
+			if short {
+				return shortTxn
+			}
+			return txnPlan{rounds: rounds, turn: turn}
+		}
+		for _, part := range command.Parts {
+			var err error
+			switch part {
+			case "equal":
+				err = b.onStore(ctx, r, txnPart{part, (*bench).equalLoad}, plan(7, 2*time.Second))
+			case "curve":
+				err = b.onStore(ctx, r, txnPart{part, (*bench).loadCurve}, plan(3, time.Second))
+			case "network":
+				err = b.realNetwork(ctx, r, plan(3, 2*time.Second))
+			case "others":
+				err = b.onStore(ctx, r, txnPart{part, (*bench).peers}, plan(3, 4*time.Second))
+			}
+			if err != nil {
+				r.Failures = append(r.Failures, fmt.Errorf("%s: not measured: %w", part, err))
+			}
+		}
+		return r
+	}
+	return command.Run(ctx, args, stdout, stderr)
+}
+
 // startPeer has the program in the directory peers run another system, on the disk of the silos.
-func (b *bench) startPeer(ctx context.Context, name string) (_ *child.Process, stop func() error, _ error) {
+func (b *bench) startPeer(ctx context.Context, name string, args ...string) (_ *child.Process, stop func() error, _ error) {
 	root, err := report.ModuleRoot()
 	if err != nil {
 		return nil, nil, err
@@ -31,7 +66,7 @@ func (b *bench) startPeer(ctx context.Context, name string) (_ *child.Process, s
 	if err != nil {
 		return nil, nil, err
 	}
-	peer, err := child.SpawnProgram(ctx, program, name, dir)
+	peer, err := child.SpawnProgram(ctx, program, append([]string{name, dir}, args...)...)
 	if err != nil {
 		return nil, nil, errors.Join(fmt.Errorf("%s: %w", name, err), os.RemoveAll(dir))
 	}
@@ -76,20 +111,24 @@ func (b *bench) peers(ctx context.Context, r *report.Report, s *store, p txnPlan
 }
 
 func peerLoad(peer *child.Process, way string, among int, d time.Duration) load {
-	return load{peer.Ready + ", " + way, func(ctx context.Context) (trade, error) {
-		if err := peer.Tell(fmt.Sprintf(`{"Way": %q, "Clients": %d, "Items": %d, "Time": %d}`, way, peerClients, among, d)); err != nil {
-			return trade{}, err
-		}
-		line, err := peer.Hear(ctx, d+time.Minute)
-		if err != nil {
-			return trade{}, err
-		}
+	return peerTurn{Way: way, Clients: peerClients, Items: among, Time: d}.at(peer, way)
+}
+
+// peerTurn is a turn as the program in the directory peers reads it.
+type peerTurn struct {
+	Way                         string
+	Clients, Connections, Items int
+	Time                        time.Duration
+}
+
+func (t peerTurn) at(peer *child.Process, name string) load {
+	return load{peer.Ready + ", " + name, func(ctx context.Context) (trade, error) {
 		var r struct {
 			Commits, Tries int64
 			Took           time.Duration
 			Latencies      []time.Duration
 		}
-		err = json.Unmarshal([]byte(line), &r)
+		err := peer.AskJSON(ctx, t, &r, t.Time+time.Minute)
 		return trade{sample: sample{calls: int(r.Commits), took: r.Took, latencies: r.Latencies}, commits: r.Commits, tries: r.Tries}, err
 	}}
 }

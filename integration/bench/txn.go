@@ -43,10 +43,6 @@ type txnPart struct {
 func runTxn(ctx context.Context, name string, args []string, stdout, stderr io.Writer) int {
 	about := "Measures purchases, reads and SmallBank on three silo processes, against their bars; three minutes."
 	parts := []txnPart{{"purchases", (*bench).purchaseBars}, {"SmallBank", (*bench).smallBank}}
-	if name == peersCommand {
-		about = "Measures purchases on three silo processes, on PostgreSQL and on etcd, in turns; three minutes."
-		parts = []txnPart{{"peers", (*bench).peers}}
-	}
 	command := report.Command{
 		Name: "bench " + name, About: about, Results: name + ".json",
 		Measure: func(ctx context.Context, short bool, results string, stderr io.Writer) *report.Report {

@@ -9,6 +9,7 @@ import (
 
 	"gonum.org/v1/plot/plotter"
 
+	"github.com/martinelli-go/martinelli/integration/internal/chart"
 	"github.com/martinelli-go/martinelli/integration/internal/trial"
 )
 
@@ -45,15 +46,15 @@ func drawAll(dir string, results, earlier []trial.Result) (chapters []chapter, e
 		}
 		for _, c := range chartsOf(scenario, now, before) {
 			for _, format := range []string{"svg", "png"} {
-				b, err := c.render(format)
+				b, err := c.Render(format)
 				if err == nil {
-					err = replaceFile(filepath.Join(dir, scenario+"-"+c.name+"."+format), b)
+					err = replaceFile(filepath.Join(dir, scenario+"-"+c.Name+"."+format), b)
 				}
 				if err != nil {
-					return nil, fmt.Errorf("plotting %q: %w", c.title, err)
+					return nil, fmt.Errorf("plotting %q: %w", c.Title, err)
 				}
 				if format == "svg" {
-					ch.Figures = append(ch.Figures, figure{c.title, b})
+					ch.Figures = append(ch.Figures, figure{c.Title, b})
 				}
 			}
 		}
@@ -64,7 +65,7 @@ func drawAll(dir string, results, earlier []trial.Result) (chapters []chapter, e
 
 // chartsOf returns the charts of one scenario: figures against the number of nodes, then the course of the runs for
 // each number of nodes. A variant has the same colour in all of them.
-func chartsOf(scenario string, now, before []trial.Result) (charts []chart) {
+func chartsOf(scenario string, now, before []trial.Result) (charts []chart.Chart) {
 	all := slices.Concat(now, before)
 	var variants []string
 	var sizes []int
@@ -79,47 +80,47 @@ func chartsOf(scenario string, now, before []trial.Result) (charts []chart) {
 			sizes = append(sizes, r.Nodes)
 		}
 	}
-	add := func(c chart, points func(trial.Result) plotter.XYs) {
-		c.title = scenario + ": " + c.title
+	add := func(c chart.Chart, points func(trial.Result) plotter.XYs) {
+		c.Title = scenario + ": " + c.Title
 		for i, r := range all {
 			v, earlier := variantOf[i], i >= len(now)
-			at := slices.IndexFunc(c.curves, func(k curve) bool { return k.style == v && k.earlier == earlier })
+			at := slices.IndexFunc(c.Curves, func(k chart.Curve) bool { return k.Style == v && k.Earlier == earlier })
 			if xys := points(r); len(xys) == 0 {
 				continue
 			} else if at < 0 {
-				c.curves = append(c.curves, curve{variants[v], v, earlier, xys})
+				c.Curves = append(c.Curves, chart.Curve{Name: variants[v], Style: v, Earlier: earlier, Points: xys})
 			} else {
-				c.curves[at].points = append(c.curves[at].points, xys...)
-				slices.SortStableFunc(c.curves[at].points, func(a, b plotter.XY) int { return cmp.Compare(a.X, b.X) })
+				c.Curves[at].Points = append(c.Curves[at].Points, xys...)
+				slices.SortStableFunc(c.Curves[at].Points, func(a, b plotter.XY) int { return cmp.Compare(a.X, b.X) })
 			}
 		}
-		if len(c.curves) > 0 {
+		if len(c.Curves) > 0 {
 			charts = append(charts, c)
 		}
 	}
-	bySize := func(c chart, y func(trial.Result) float64) {
-		c.bySize, c.x = true, "nodes"
+	bySize := func(c chart.Chart, y func(trial.Result) float64) {
+		c.BySize, c.X = true, "nodes"
 		add(c, func(r trial.Result) plotter.XYs {
-			if r.Failure != "" || c.log && y(r) <= 0 {
+			if r.Failure != "" || c.Log && y(r) <= 0 {
 				return nil
 			}
 			return plotter.XYs{{X: float64(r.Nodes), Y: y(r)}}
 		})
 	}
-	bySize(chart{name: "bytes", title: "bytes sent", y: "all nodes, overlay included", bytes: true, log: true},
+	bySize(chart.Chart{Name: "bytes", Title: "bytes sent", Y: "all nodes, overlay included", Unit: size, Log: true},
 		func(r trial.Result) float64 { return float64(r.Bytes) })
-	bySize(chart{name: "overhead", title: "overhead", y: "entries sent ÷ the least possible"}, trial.Result.Overhead)
-	bySize(chart{name: "memory", title: "memory", y: "for each node", bytes: true},
+	bySize(chart.Chart{Name: "overhead", Title: "overhead", Y: "entries sent ÷ the least possible"}, trial.Result.Overhead)
+	bySize(chart.Chart{Name: "memory", Title: "memory", Y: "for each node", Unit: size},
 		func(r trial.Result) float64 { return float64(r.Memory) })
-	bySize(chart{name: "convergence", title: "time to converge", y: "seconds after the last change"},
+	bySize(chart.Chart{Name: "convergence", Title: "time to converge", Y: "seconds after the last change"},
 		func(r trial.Result) float64 { return float64(r.Converged) })
 	if outcome := trial.Outcome(scenario); outcome != "" {
-		bySize(chart{name: "outcome", title: outcome, y: "per cent"}, func(r trial.Result) float64 { return r.Outcome })
+		bySize(chart.Chart{Name: "outcome", Title: outcome, Y: "per cent"}, func(r trial.Result) float64 { return r.Outcome })
 	}
 	slices.Sort(sizes)
 	for _, nodes := range slices.Compact(sizes) {
-		overTime := func(c chart, y func(trial.Sample) float64) {
-			c.name, c.title, c.x = fmt.Sprintf("%s-%d", c.name, nodes), fmt.Sprintf("%s, %d nodes", c.title, nodes), "seconds"
+		overTime := func(c chart.Chart, y func(trial.Sample) float64) {
+			c.Name, c.Title, c.X = fmt.Sprintf("%s-%d", c.Name, nodes), fmt.Sprintf("%s, %d nodes", c.Title, nodes), "seconds"
 			add(c, func(r trial.Result) (xys plotter.XYs) {
 				if r.Nodes == nodes {
 					for _, s := range r.Samples {
@@ -129,9 +130,9 @@ func chartsOf(scenario string, now, before []trial.Result) (charts []chart) {
 				return xys
 			})
 		}
-		overTime(chart{name: "divergence", title: "divergence", y: "changes that a node lacks, on average"},
+		overTime(chart.Chart{Name: "divergence", Title: "divergence", Y: "changes that a node lacks, on average"},
 			func(s trial.Sample) float64 { return s.Divergence })
-		overTime(chart{name: "bytes", title: "bytes sent so far", y: "all nodes, overlay included", bytes: true},
+		overTime(chart.Chart{Name: "bytes", Title: "bytes sent so far", Y: "all nodes, overlay included", Unit: size},
 			func(s trial.Sample) float64 { return float64(s.Bytes) })
 	}
 	return charts

@@ -2,6 +2,7 @@
 // who uses Martinelli gets their clients.
 //
 //	peers postgres|etcd DIR
+//	peers standby DIR PORT RELAYED
 //
 // It starts the system in DIR and prints its version. Then it answers each line of its input, a turn as JSON, with a result.
 package main
@@ -32,6 +33,7 @@ type turn struct {
 	Way            string
 	Clients, Items int
 	Time           time.Duration
+	Connections    int // for PostgreSQL: the clients share that many, in this and all later turns
 	Wallets        int // for PostgreSQL: it first gets that many, and this and all later turns use them
 }
 
@@ -64,6 +66,9 @@ func main() {
 
 func run(ctx context.Context, args []string) error {
 	starts := map[string]func(context.Context, string) (system, error){"postgres": startPostgres, "etcd": startEtcd}
+	if len(args) == 4 && args[0] == "standby" {
+		starts[args[0]], args = withStandby(args[2], args[3]), args[:2]
+	}
 	if len(args) != 2 || starts[args[0]] == nil {
 		return errors.New("usage: peers postgres|etcd DIR")
 	}
@@ -86,6 +91,11 @@ func run(ctx context.Context, args []string) error {
 				return err
 			}
 			held = t.Wallets
+		}
+		if p, ok := s.(*postgres); ok && t.Connections > 0 {
+			if err := p.connect(ctx, t.Connections); err != nil {
+				return err
+			}
 		}
 		t.Wallets = held
 		r, err := t.run(ctx, s)

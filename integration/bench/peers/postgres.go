@@ -33,12 +33,18 @@ end $$`, deposit, wallets, items, price)
 // postgres is one server with its default settings, which is reached over a socket of its own.
 type postgres struct {
 	server  *exec.Cmd
+	standby *exec.Cmd // nil without
 	pool    *pgxpool.Pool
 	sockets string
 	name    string
 }
 
-func startPostgres(ctx context.Context, dir string) (_ system, err error) {
+func startPostgres(ctx context.Context, dir string) (system, error) {
+	return startServer(ctx, dir, "5432", "-c", "listen_addresses=")
+}
+
+// startServer starts a server with further arguments. The port also names its socket.
+func startServer(ctx context.Context, dir, port string, args ...string) (_ *postgres, err error) {
 	p := &postgres{}
 	defer func() {
 		if err != nil {
@@ -59,7 +65,7 @@ func startPostgres(ctx context.Context, dir string) (_ system, err error) {
 	}
 	data := filepath.Join(dir, "data")
 	initdb := exec.CommandContext(ctx, "initdb", "-D", data, "-A", "trust", "-U", "postgres", "--locale=C")
-	server := exec.Command("postgres", "-D", data, "-k", p.sockets, "-c", "listen_addresses=")
+	server := exec.Command("postgres", append([]string{"-D", data, "-k", p.sockets, "-p", port}, args...)...)
 	initdb.Dir, initdb.SysProcAttr, server.Dir, server.SysProcAttr = dir, as, dir, as
 	if said, err := initdb.CombinedOutput(); err != nil {
 		return nil, fmt.Errorf("initdb: %w: %s", err, said)
@@ -68,7 +74,7 @@ func startPostgres(ctx context.Context, dir string) (_ system, err error) {
 		return nil, err
 	}
 	p.server = server
-	if p.pool, err = pgxpool.New(ctx, "user=postgres pool_max_conns=32 pool_min_conns=32 host="+p.sockets); err != nil {
+	if p.pool, err = pgxpool.New(ctx, "user=postgres pool_max_conns=32 pool_min_conns=32 port="+port+" host="+p.sockets); err != nil {
 		return nil, err
 	}
 	for began := time.Now(); p.pool.Ping(ctx) != nil && time.Since(began) < 15*time.Second; {
@@ -81,6 +87,32 @@ func startPostgres(ctx context.Context, dir string) (_ system, err error) {
 }
 
 func (p *postgres) version() string { return p.name }
+
+// connect gives the pool n connections. Each has made a purchase and rolled it back, so it has its plans.
+func (p *postgres) connect(ctx context.Context, n int) error {
+	config := p.pool.Config()
+	if config.MaxConns == int32(n) {
+		return nil
+	}
+	p.pool.Close()
+	config.MinConns, config.MaxConns = 0, int32(n)
+	pool, err := pgxpool.NewWithConfig(ctx, config)
+	if err != nil {
+		return err
+	}
+	p.pool = pool
+	for range n {
+		c, err := pool.Acquire(ctx)
+		if err != nil {
+			return err
+		}
+		defer c.Release() // not before all are made
+		if _, err := c.Exec(ctx, "begin; select buy(i, i) from generate_series(0, 7) i; rollback"); err != nil {
+			return err
+		}
+	}
+	return nil
+}
 
 // addWallets adds rows of 200 bytes. The server has no work left of them afterwards.
 func (p *postgres) addWallets(ctx context.Context, from, to int) error {
@@ -126,9 +158,11 @@ func (p *postgres) close() {
 	if p.pool != nil {
 		p.pool.Close()
 	}
-	if p.server != nil {
-		_ = p.server.Process.Signal(syscall.SIGINT)
-		_ = p.server.Wait()
+	for _, server := range []*exec.Cmd{p.server, p.standby} {
+		if server != nil {
+			_ = server.Process.Signal(syscall.SIGINT)
+			_ = server.Wait()
+		}
 	}
 	_ = os.RemoveAll(p.sockets)
 }

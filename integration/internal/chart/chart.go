@@ -1,4 +1,5 @@
-package main
+// Package chart draws the plots of experiments and benchmarks.
+package chart
 
 import (
 	"bytes"
@@ -14,20 +15,26 @@ import (
 	"gonum.org/v1/plot/vg/draw"
 )
 
-// chart is several runs in one picture.
-type chart struct {
-	name, title, x, y string
-	bySize            bool // x is the number of nodes, on a logarithmic axis
-	bytes, log        bool // of y
-	curves            []curve
+// Chart is several runs in one picture.
+type Chart struct {
+	Name, Title, X, Y string
+	BySize            bool                 // X is the number of nodes, on a logarithmic axis
+	Log               bool                 // of Y
+	Unit              func(float64) string // spells a value of Y; nil: as a number
+	Curves            []Curve
 }
 
-type curve struct {
-	name    string
-	style   int
-	earlier bool // it is drawn as a pale band behind the others
-	points  plotter.XYs
+// Curve is one line of a chart.
+type Curve struct {
+	Name    string
+	Style   int
+	Earlier bool // it is drawn as a pale band behind the others
+	Points  Points
+	Labels  []string // none, or one for each point
 }
+
+// Points are joined in their order.
+type Points = plotter.XYs
 
 // The colours are Okabe and Ito's, which people with colour blindness can tell apart.
 var (
@@ -38,13 +45,14 @@ var (
 	dashes = [][]vg.Length{nil, {7, 2}, {3, 3}, {1.5, 2}}
 )
 
-func (c chart) render(format string) ([]byte, error) {
+// Render returns the picture in a format such as "svg" or "png".
+func (c Chart) Render(format string) ([]byte, error) {
 	p, legend := plot.New(), plot.NewLegend()
 	for _, f := range []*font.Font{&p.Title.TextStyle.Font, &p.X.Label.TextStyle.Font, &p.Y.Label.TextStyle.Font,
 		&p.X.Tick.Label.Font, &p.Y.Tick.Label.Font, &legend.TextStyle.Font} {
 		f.Variant, f.Size = "Sans", 10
 	}
-	p.Title.Text, p.X.Label.Text = c.title, c.x
+	p.Title.Text, p.X.Label.Text = c.Title, c.X
 	p.Title.TextStyle.Font.Size, p.Title.Padding = 12, 8
 	legend.Top, legend.Left, legend.Padding, legend.YOffs = true, true, 4, -24
 	grid := plotter.NewGrid()
@@ -71,7 +79,7 @@ func (c chart) render(format string) ([]byte, error) {
 	// The plot's own label would take height from a logarithmic axis.
 	label := p.Y.Label.TextStyle
 	label.Rotation, label.XAlign, label.YAlign = math.Pi/2, draw.XCenter, draw.YTop
-	canvas.FillText(label, vg.Point{X: margin, Y: canvas.Center().Y}, c.y)
+	canvas.FillText(label, vg.Point{X: margin, Y: canvas.Center().Y}, c.Y)
 	p.Draw(draw.Crop(canvas, 3*margin, -legendWidth-margin, margin, -margin))
 	legend.Draw(draw.Crop(canvas, width, 0, margin, -margin))
 	var b bytes.Buffer
@@ -80,25 +88,37 @@ func (c chart) render(format string) ([]byte, error) {
 }
 
 // addCurves returns the names in the legend.
-func (c chart) addCurves(p *plot.Plot, legend *plot.Legend) (names []string, err error) {
+func (c Chart) addCurves(p *plot.Plot, legend *plot.Legend) (names []string, err error) {
 	var front []plot.Plotter
-	for _, k := range c.curves {
-		line, marks, err := plotter.NewLinePoints(k.points)
+	for _, k := range c.Curves {
+		line, marks, err := plotter.NewLinePoints(k.Points)
 		if err != nil {
 			return nil, err
 		}
-		colour, name := colours[k.style%len(colours)], k.name
-		line.Width, line.Dashes = 1.3, dashes[k.style%len(dashes)]
-		marks.Shape, marks.Radius = shapes[k.style%len(shapes)], 3.5
-		if k.earlier {
+		colour, name := colours[k.Style%len(colours)], k.Name
+		line.Width, line.Dashes = 1.3, dashes[k.Style%len(dashes)]
+		marks.Shape, marks.Radius = shapes[k.Style%len(shapes)], 3.5
+		if k.Earlier {
 			colour.A, line.Width, line.Dashes, marks.Shape, marks.Radius = 0x40, 5, nil, draw.CircleGlyph{}, 5
 		}
 		line.Color, marks.Color = colour, colour
 		drawn, thumbs := []plot.Plotter{line}, []plot.Thumbnailer{line}
-		if c.bySize {
+		if c.BySize || k.Labels != nil {
 			drawn, thumbs = append(drawn, marks), append(thumbs, marks)
 		}
-		if !k.earlier {
+		if k.Labels != nil {
+			labels, err := plotter.NewLabels(plotter.XYLabels{XYs: k.Points, Labels: k.Labels})
+			if err != nil {
+				return nil, err
+			}
+			for i := range labels.TextStyle {
+				s := &labels.TextStyle[i]
+				s.Color, s.Font.Variant, s.Font.Size = colour, "Sans", 8
+			}
+			labels.Offset = vg.Point{X: 5, Y: -7}
+			drawn = append(drawn, labels)
+		}
+		if !k.Earlier {
 			front = append(front, drawn...)
 		} else if p.Add(drawn...); slices.Contains(names, name) {
 			continue
@@ -109,20 +129,22 @@ func (c chart) addCurves(p *plot.Plot, legend *plot.Legend) (names []string, err
 		names = append(names, name)
 	}
 	p.Add(front...)
-	if slices.ContainsFunc(c.curves, func(k curve) bool { return k.earlier }) {
+	if slices.ContainsFunc(c.Curves, func(k Curve) bool { return k.Earlier }) {
 		names = append(names, "pale: the earlier build")
 		legend.Add(names[len(names)-1], &plotter.Line{LineStyle: draw.LineStyle{Color: color.Gray{0xcc}, Width: 5}})
 	}
 	return names, nil
 }
 
-func (c chart) setAxes(p *plot.Plot) {
+func (c Chart) setAxes(p *plot.Plot) {
 	number := func(v float64) string { return fmt.Sprintf("%.7g", v) }
 	p.X.Tick.Marker = roundTicks(number)
-	if c.bySize {
+	if !c.BySize {
+		p.X.Min = min(0, p.X.Min)
+	} else {
 		var ticks plot.ConstantTicks
-		for _, k := range c.curves {
-			for _, point := range k.points {
+		for _, k := range c.Curves {
+			for _, point := range k.Points {
 				if tick := (plot.Tick{Value: point.X, Label: number(point.X)}); !slices.Contains(ticks, tick) {
 					ticks = append(ticks, tick)
 				}
@@ -131,11 +153,11 @@ func (c chart) setAxes(p *plot.Plot) {
 		p.X.Scale, p.X.Tick.Marker, p.X.Min, p.X.Max = plot.LogScale{}, ticks, p.X.Min/1.1, p.X.Max*1.1
 	}
 	label := number
-	if c.bytes {
-		label = size
+	if c.Unit != nil {
+		label = c.Unit
 	}
 	// A few great values would press all others against the axis.
-	if c.log || c.bySize && p.Y.Min > 0 && p.Y.Max > 20*p.Y.Min {
+	if c.Log || c.BySize && p.Y.Min > 0 && p.Y.Max > 20*p.Y.Min {
 		p.Y.Scale, p.Y.Tick.Marker, p.Y.Min, p.Y.Max = plot.LogScale{}, logTicks(label), p.Y.Min/1.7, p.Y.Max*1.7
 		return
 	}
