@@ -86,6 +86,8 @@ type Config struct {
 	// CommitLag is how late a follower may learn of a commit when nothing
 	// follows it. Default 20 ms.
 	CommitLag time.Duration
+	// Prompt has a leader tell of such a commit at once. It is for groups whose followers are read.
+	Prompt bool
 	// Beat, if set, is the time between a leader's heartbeats, at most a third of
 	// Heartbeat. All groups with the same Beat send theirs at the same moment, so
 	// a process wakes once for them. Default: a tenth to a fifth of Heartbeat.
@@ -340,11 +342,12 @@ func Open(ctx context.Context, cfg Config) (_ *Group, err error) {
 	trans.raft.Store(g.raft)
 	g.machine.startFrom(end, restored)
 	g.queue = &queue{
-		apply:   g.apply,
-		ready:   g.proposable,
-		leader:  g.knownLeader,
-		wake:    make(chan struct{}, 1),
-		stopped: make(chan struct{}),
+		apply:     g.apply,
+		ready:     g.proposable,
+		leader:    g.knownLeader,
+		committed: g.committed,
+		wake:      make(chan struct{}, 1),
+		stopped:   make(chan struct{}),
 	}
 	g.queue.idle.Add(1)
 	go g.queue.run()

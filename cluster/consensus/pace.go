@@ -41,9 +41,10 @@ func (t *transport) AppendEntriesPipeline(id raft.ServerID, target raft.ServerAd
 	if err != nil {
 		return nil, err
 	}
-	q := &pipeline{AppendPipeline: p, of: t, ready: make(chan raft.AppendFuture), closed: make(chan struct{})}
+	q := &pipeline{AppendPipeline: p, of: t, ready: make(chan raft.AppendFuture), closed: make(chan struct{}), sending: make(chan struct{}, 1)}
 	t.pipelines.Add(1)
 	go q.pass()
+	go q.tell(t.commits.Load())
 	return q, nil
 }
 
@@ -56,8 +57,12 @@ type pipeline struct {
 	ready  chan raft.AppendFuture // unbuffered: raft takes them one by one
 	closed chan struct{}
 	once   sync.Once
-	told   told // by the last request without entries; one goroutine sends
-	toldAt time.Time
+
+	// sending is the lock of what follows. Simulated time would stand still while somebody waits for a mutex.
+	sending chan struct{}
+	next    raft.AppendEntriesRequest // see emptyAfter
+	told    told                      // by the last request without entries
+	toldAt  time.Time
 }
 
 // pass hands answers on until the pipeline ends.
@@ -85,7 +90,15 @@ func (p *pipeline) AppendEntries(r *raft.AppendEntriesRequest, answer *raft.Appe
 	p.of.lull.AwaitBeat(p.of.quit)
 	shorten(r)
 	p.of.ahead.limit(r)
-	if p.repeats(r) {
+	p.sending <- struct{}{}
+	defer func() { <-p.sending }()
+	p.of.commits.Load().raise(r) // it may have come since raft has made the request
+	return p.send(r, answer)
+}
+
+// send is called under p.sending.
+func (p *pipeline) send(r *raft.AppendEntriesRequest, answer *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
+	if p.next = emptyAfter(*r); p.repeats(r) {
 		return nil, nil // raft takes futures from Consumer alone
 	}
 	return p.AppendPipeline.AppendEntries(r, answer)

@@ -89,6 +89,8 @@ type queue struct {
 	ready  func() error // nil: submit; errHold: wait for a wake; else fail what waits
 	leader func() Server
 
+	committed func(term, index uint64) // may be nil
+
 	wake    chan struct{} // capacity 1: a pending wake covers all that came before it
 	stopped chan struct{}
 
@@ -221,6 +223,9 @@ func (q *queue) finish(b *batch, future raft.ApplyFuture) {
 	}
 	q.settle(b, out, err)
 	q.poke()
+	if err == nil && q.committed != nil {
+		q.committed(out.term, future.Index())
+	}
 }
 
 func (q *queue) settle(b *batch, out outcome, err error) {

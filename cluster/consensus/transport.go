@@ -35,6 +35,7 @@ type transport struct {
 	beat      time.Duration // Config.Beat
 	repeat    time.Duration // see pipeline.repeats
 	lull      *lull.Lull
+	commits   commits
 
 	stream *stream
 	quit   chan struct{} // closed by release
@@ -90,6 +91,7 @@ func newTransport(cfg Config, roster *roster, log *slog.Logger, bridge hclog.Log
 	go s.listen()
 	t := &transport{stream: s, quit: make(chan struct{}), resumed: map[raft.ServerID]chan struct{}{}, contacts: map[raft.ServerID]contact{}}
 	t.beat, t.repeat, t.lull = cfg.Beat, cfg.Heartbeat/2, cfg.Lull
+	t.commits.announce(0, 0)
 	over := func(s raft.StreamLayer) *raft.NetworkTransport {
 		return raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{Stream: s, MaxPool: 1, Timeout: 4 * cfg.Heartbeat, Logger: bridge})
 	}

@@ -261,7 +261,7 @@ func (s *run) openGroups(ctx context.Context, config consensus.Config, cluster s
 	if err != nil {
 		return err
 	}
-	data.Seed = seeds[0]
+	data.Seed, data.Prompt = seeds[0], true
 	group, err := open(ledgers.DataGroup, data)
 	if err != nil {
 		return err

@@ -54,6 +54,7 @@ func mechanisms() []mechanism {
 		{name: "HoldTime", loads: []work{purchases, uniform}},
 		{name: "BatchSaves", loads: []work{saves}},
 		{name: "SendAhead", loads: []work{lone}},
+		{name: "TellCommits", loads: []work{{"a purchase, until a silo shows its order", 1, 0, buyAndSee}, lone, {"purchases", peerClients, 0, buy(items)}, purchases}},
 		{name: "RecentEntries", loads: []work{lone, purchases}},
 		{name: "QuestionTime", loads: []work{loneReader}},
 		{name: "KeepWorkers", loads: []work{calls}},
@@ -81,6 +82,20 @@ func buy(among int) deed {
 		_, err := shop.GetWallet(s.client, shop.WalletID(r.IntN(wallets))).Buy(ctx, shop.ItemID(r.IntN(among)))
 		return err
 	}
+}
+
+// buyAndSee ends when the client's replica has the order.
+func buyAndSee(ctx context.Context, s *store, r *rand.Rand) error {
+	id := shop.WalletID(r.IntN(wallets))
+	orders := shop.Orders.At(s.client, id)
+	before, err := orders.Len(ctx)
+	if err == nil {
+		_, err = shop.GetWallet(s.client, id).Buy(ctx, shop.ItemID(r.IntN(items)))
+	}
+	for n := before; n == before && err == nil; {
+		n, err = orders.Len(ctx)
+	}
+	return err
 }
 
 func buyOrAudit(ctx context.Context, s *store, r *rand.Rand) error {

@@ -107,6 +107,8 @@ type Values struct {
 	QuestionTime time.Duration `try:"0 1us 1s"`
 	// CommitLag is how late a follower may learn of a commit, which saves messages. Current reads go to the leader.
 	CommitLag time.Duration `try:"5ms 200ms"`
+	// TellCommits spares the followers of ledger 0 that lag. The leader sends the same request, only sooner.
+	TellCommits bool
 
 	// What blocks do to variables.
 
@@ -158,7 +160,7 @@ var usual = Values{
 	TendTime: time.Second, FollowTime: 10 * time.Second, QuietTime: 30 * time.Second, FollowPause: 5 * time.Millisecond,
 
 	SendAhead: true, RecentEntries: true,
-	QuestionTime: 100 * time.Millisecond, CommitLag: 20 * time.Millisecond,
+	QuestionTime: 100 * time.Millisecond, CommitLag: 20 * time.Millisecond, TellCommits: true,
 
 	ConfirmTime: time.Second, UnloggedBytes: 2 << 20, UnloggedTime: 2 * time.Second, BesideWriters: 64, WritersTime: time.Minute,
 	JoinLate: true, MostOverlooked: 32, SendLate: true, SpareTime: 25 * time.Millisecond,

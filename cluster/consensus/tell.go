@@ -1,0 +1,70 @@
+package consensus
+
+import (
+	"sync/atomic"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/martinelli-go/martinelli/cluster/machine/tuning"
+)
+
+// Raft tells a follower of a commit with the next entries, or after Config.CommitLag. With Config.Prompt the leader does it at
+// once if no entry waits. It sends the request without entries that raft would send later, and pipeline.repeats drops that one.
+
+// commit is a batch that this replica has applied as the leader of its term. So it is durable here too.
+type commit struct {
+	term, index uint64
+	outdated    chan struct{} // closed when there is a later one
+}
+
+// commits has the last commit that followers are to hear of.
+type commits struct{ atomic.Pointer[commit] }
+
+func (c *commits) announce(term, index uint64) {
+	if before := c.Swap(&commit{term, index, make(chan struct{})}); before != nil {
+		close(before.outdated)
+	}
+}
+
+// raise has a request tell of the commit. One of another term may be about other entries.
+func (c *commit) raise(r *raft.AppendEntriesRequest) {
+	if r.Term == c.term {
+		r.LeaderCommitIndex = max(r.LeaderCommitIndex, min(c.index, r.PrevLogEntry+uint64(len(r.Entries))))
+	}
+}
+
+// committed is called after each batch that has succeeded.
+func (g *Group) committed(term, index uint64) {
+	if g.cfg.Prompt && tuning.Get().TellCommits && g.queue.empty() {
+		g.net.commits.announce(term, index)
+	}
+}
+
+// tell sends the commits after c, until the pipeline ends. A slow follower holds up only its own.
+func (p *pipeline) tell(c *commit) {
+	for {
+		select {
+		case <-c.outdated:
+		case <-p.closed:
+			return
+		}
+		p.sending <- struct{}{}
+		c = p.of.commits.Load()
+		r := p.next
+		if c.raise(&r); r.LeaderCommitIndex > p.next.LeaderCommitIndex {
+			if _, err := p.send(&r, new(raft.AppendEntriesResponse)); err != nil {
+				p.told = told{} // so raft's next request is sent, and fails too
+			}
+		}
+		<-p.sending
+	}
+}
+
+// emptyAfter returns the request without entries that continues r.
+func emptyAfter(r raft.AppendEntriesRequest) raft.AppendEntriesRequest {
+	if n := len(r.Entries); n > 0 {
+		r.PrevLogEntry, r.PrevLogTerm = r.Entries[n-1].Index, r.Entries[n-1].Term
+	}
+	r.Entries = nil
+	return r
+}

@@ -1,0 +1,42 @@
+package consensus
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/hashicorp/raft"
+	"github.com/stretchr/testify/require"
+)
+
+func TestFollowersHearOfACommitAtOnceAndOnlyOnce(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		var sent requests
+		c := newTrio(t, 3, func(cfg *Config) { cfg.Guard, cfg.Beat, cfg.Prompt = &sent, 100*time.Millisecond, true })
+		l := c.leader()
+		time.Sleep(time.Second)
+		sent.Store(0)
+		for i := range uint64(100) {
+			c.propose(l, "entry")
+			synctest.Wait()
+			for _, g := range c.groups {
+				require.Equal(t, i+1, g.AppliedIndex())
+			}
+			time.Sleep(100 * time.Millisecond)
+		}
+		require.LessOrEqual(t, float64(sent.Swap(0))/2/100, 3.1, "an entry, its commit and a heartbeat")
+		time.Sleep(10 * time.Second)
+		require.InDelta(t, 10+4.5, float64(sent.Load())/2/10, 1, "as in TestAnIdleLeaderSendsLittle")
+	})
+}
+
+func TestACommitIsToldWithinItsTermAndWhatWasCompared(t *testing.T) {
+	t.Parallel()
+	raised := func(term, end uint64) uint64 {
+		r := raft.AppendEntriesRequest{Term: term, PrevLogEntry: end, LeaderCommitIndex: 5}
+		(&commit{term: 3, index: 8}).raise(&r)
+		return r.LeaderCommitIndex
+	}
+	require.Equal(t, []uint64{8, 7, 5}, []uint64{raised(3, 9), raised(3, 7), raised(2, 9)})
+}
