@@ -289,6 +289,10 @@ bench-txn: ## measure purchases, reads, SmallBank and the capacity of several le
 bench-txn-peers: ## compare purchases with PostgreSQL and etcd, side by side in one run (five minutes; ARGS="--only equal", curve, network or others: one part)
 	PATH="$$(.ci/postgres):$$PATH" $(GO) run ./integration/bench txn-peers $(ARGS)
 
+.PHONY: bench-sagas
+bench-sagas: ## measure sagas alone and beside DBOS, and how soon silos follow a commit, against their bars (two minutes)
+	PATH="$$(.ci/postgres):$$PATH" $(GO) run ./integration/bench sagas $(ARGS)
+
 .PHONY: bench-tunings
 bench-tunings: ## measure each mechanism that exists for speed, on and off, and purchases beside 2d1121a (ten minutes; ARGS="--only HoldTime": one)
 	$(GO) run -tags faults ./integration/bench tunings $(ARGS)

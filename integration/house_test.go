@@ -277,6 +277,7 @@ var house = []struct {
 	{path: "integration/bench/text"},
 	{path: "integration/bench/clients"},
 	{path: "integration/internal/shop"},
+	{path: "integration/internal/errands"},
 	{path: "integration/bench"},
 	{path: "integration/bench/channels"},
 	{path: "integration/chaos/internal/listappend"},

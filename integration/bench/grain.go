@@ -5,11 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 
 	"github.com/martinelli-go/martinelli/cluster"
 	"github.com/martinelli-go/martinelli/cluster/machine/tuning"
 	"github.com/martinelli-go/martinelli/cluster/silo"
+	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/integration/internal/child"
 	"github.com/martinelli-go/martinelli/integration/internal/shop"
 )
@@ -55,7 +57,7 @@ func newGrainLocalRivals(ctx context.Context, callers int) (fromSilo, fromGrain 
 
 // serveSilo is one silo; args are Listen, Join, DataDir, and the directory of certificates, "" for none. Advertise may
 // follow Listen after a space.
-func serveSilo(ctx context.Context, p parent, args []string) error {
+func serveSilo(ctx context.Context, p parent, args []string, more ...grains.Kind) error {
 	var ledgers int
 	if len(args) == 6 {
 		_, err := fmt.Sscan(args[4], &ledgers)
@@ -74,7 +76,7 @@ func serveSilo(ctx context.Context, p parent, args []string) error {
 	}
 	listen, advertise, _ := strings.Cut(args[0], " ")
 	s, err := silo.Start(ctx, silo.Config{
-		Grains: append(shop.Grains(), Grains()...), Listen: listen, Join: args[1], DataDir: args[2], TLS: certificates(args[3]).files(siloCert), Logger: p.log,
+		Grains: slices.Concat(shop.Grains(), Grains(), more), Listen: listen, Join: args[1], DataDir: args[2], TLS: certificates(args[3]).files(siloCert), Logger: p.log,
 		Ledgers: ledgers, Advertise: advertise,
 	})
 	if err != nil {

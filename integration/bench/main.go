@@ -21,6 +21,8 @@
 //
 // It also has blocks get in each other's way, and looks for times in which none commits.
 //
+// `bench sagas` measures sagas beside DBOS, and how soon silos follow a commit.
+//
 // It exits 0 when it could measure, even if a bar is missed, and says so plainly; 1 when it could not; 2
 // for flags that it does not know. The bars are written to
 // integration/results too, to bench.json, calls.json, txn.json, txn-peers.json or tunings.json.
@@ -73,6 +75,9 @@ func run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.
 	}
 	if len(args) > 0 && args[0] == tuningsCommand {
 		return runTunings(ctx, args[1:], stdout, stderr)
+	}
+	if len(args) > 0 && args[0] == sagasCommand {
+		return runSagas(ctx, args[1:], stdout, stderr)
 	}
 	if len(args) > 0 && args[0] == diskCommand {
 		return runDisk(ctx, args[1:], stdout, stderr)

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+
+	"github.com/martinelli-go/martinelli/integration/internal/errands"
 )
 
 // serveCommand, as the first argument, makes the program a child of another; it is not for people.
@@ -41,6 +43,8 @@ func serve(ctx context.Context, args []string, stdin io.Reader, stdout, stderr i
 		return serveCluster(ctx, p)
 	case roleSilo:
 		return serveSilo(ctx, p, args[1:])
+	case roleErrands:
+		return serveSilo(ctx, p, args[1:], errands.Grains()...)
 	case roleIdle:
 		return serveIdle(ctx, p, args[1:])
 	default:

@@ -1,0 +1,188 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"slices"
+	"strconv"
+	"sync/atomic"
+	"time"
+
+	"github.com/martinelli-go/martinelli/cluster"
+	"github.com/martinelli-go/martinelli/integration/internal/child"
+	"github.com/martinelli-go/martinelli/integration/internal/errands"
+	"github.com/martinelli-go/martinelli/integration/internal/report"
+	"github.com/martinelli-go/martinelli/integration/internal/shop"
+	"github.com/martinelli-go/martinelli/txn"
+)
+
+// A client starts a saga of three steps, and waits for its result. A lone block is a purchase at one client. The bars hold for
+// both sagas of package errands. Each side of a comparison of rates counts with its better number of clients.
+const (
+	sagasCommand = "sagas"
+	roleErrands  = "errands" // a silo that hosts that package too
+	sagaSteps    = 3
+)
+
+var (
+	fullSagas   = txnPlan{rounds: 3, turn: 2 * time.Second}
+	sagaClients = []int{peerClients, manyClients}
+	sagaWays    = []string{"counting", "paying"}
+)
+
+func runSagas(ctx context.Context, args []string, stdout, stderr io.Writer) int {
+	command := report.Command{
+		Name: "bench " + sagasCommand, Results: "sagas.json", Parts: []string{"lone", "following", "rate"},
+		About: "Measures sagas on three silo processes and on DBOS, and how soon silos follow a commit; two minutes.",
+	}
+	parts := map[string]func(*sagaBench, context.Context, *report.Report) error{
+		"lone": (*sagaBench).lone, "following": (*sagaBench).following, "rate": (*sagaBench).rate,
+	}
+	command.Measure = func(ctx context.Context, short bool, results string, stderr io.Writer) *report.Report {
+		b := &sagaBench{bench: &bench{results: results, stderr: stderr}, size: fullSagas}
+		if short {
+			b.size = shortTxn
+		}
+		r := &report.Report{Environment: b.environment()}
+		err := b.open(ctx)
+		defer b.store.discard()
+		for _, name := range command.Parts {
+			if err == nil {
+				err = parts[name](b, ctx, r)
+			}
+		}
+		if err != nil {
+			r.Failures = append(r.Failures, err)
+		}
+		return r
+	}
+	return command.Run(ctx, args, stdout, stderr)
+}
+
+type sagaBench struct {
+	*bench
+	size       txnPlan
+	store      *store
+	runs, paid atomic.Int64
+}
+
+// open starts the silos, and gives the store a client that knows the sagas.
+func (b *sagaBench) open(ctx context.Context) (err error) {
+	b.store, err = openStoreOf(ctx, b.results, func(ctx context.Context, args ...string) (*child.Process, error) {
+		args[1] = roleErrands
+		return child.Spawn(ctx, args...)
+	})
+	if err != nil {
+		b.store = nil // it is closed
+		return err
+	}
+	client, err := cluster.Connect(ctx, cluster.Config{
+		Silos: b.store.silos[0].Ready, Grains: slices.Concat(shop.Shared(), errands.Shared()), Logger: quiet(io.Discard),
+	})
+	if err != nil {
+		return err
+	}
+	client, b.store.client = b.store.client, client
+	return client.Close()
+}
+
+// running is the load of one saga. It checks the accounts after each turn.
+func (b *sagaBench) running(way string, clients int, d time.Duration) load {
+	saga, pays := errands.Counting, int64(0)
+	if way == "paying" {
+		saga, pays = errands.Paying, sagaSteps
+	}
+	return load{fmt.Sprintf("silos, %s, clients: %d", way, clients), func(ctx context.Context) (trade, error) {
+		t, err := b.store.load(ctx, clients, d, func(ctx context.Context, r *rand.Rand) (int64, error) {
+			b.paid.Add(pays)
+			return 1, b.run(ctx, saga, r)
+		})
+		if err != nil || pays == 0 {
+			return t, err
+		}
+		return t, b.checkAccounts(ctx)
+	}}
+}
+
+func (b *sagaBench) run(ctx context.Context, saga txn.SagaOf[errands.Errand], r *rand.Rand) error {
+	run := saga.At(b.store.client, strconv.FormatInt(b.runs.Add(1), 10))
+	e := errands.Errand{Accounts: []int64{r.Int64N(wallets), r.Int64N(wallets), r.Int64N(wallets)}}
+	err := run.Start(ctx, e)
+	if err == nil {
+		e, err = run.Wait(ctx)
+	}
+	if err != nil || e.Made != sagaSteps {
+		return fmt.Errorf("a run has made %d steps: %v", e.Made, err) // not wrapped: store.load would take it for a block's error
+	}
+	return nil
+}
+
+func (b *sagaBench) checkAccounts(ctx context.Context) error {
+	var sum atomic.Int64
+	err := split(wallets, func(i int) error {
+		n, err := shop.GetAccount(b.store.client, shop.AccountID(i)).Balance(ctx)
+		sum.Add(n)
+		return err
+	})
+	if err == nil && sum.Load() != b.paid.Load() {
+		return fmt.Errorf("the steps have paid %d, and the accounts have %d", b.paid.Load(), sum.Load())
+	}
+	return err
+}
+
+// inBlocks lets loads take turns with a lone block, and bounds their median latencies by so many of those.
+func (b *sagaBench) inBlocks(ctx context.Context, r *report.Report, title string, most float64, loads []load) error {
+	section := &report.Section{Title: title, Columns: tradeColumns("", "a second"), Notes: []string{blockNote}}
+	all, err := b.inTurns(ctx, section, b.size.rounds, append([]load{b.store.buying("a lone block", 1, items, b.size.turn/4)}, loads...))
+	if err != nil {
+		return err
+	}
+	r.Sections = append(r.Sections, section)
+	for i, l := range loads {
+		r.AtMost(l.name+": p50 ÷ a lone block's", ratio(all[i+1].samples(), all[0].samples(), p50), most)
+	}
+	return nil
+}
+
+func (b *sagaBench) lone(ctx context.Context, r *report.Report) error {
+	var loads []load
+	for _, way := range sagaWays {
+		loads = append(loads, b.running(way, 1, b.size.turn/4))
+	}
+	return b.inBlocks(ctx, r, "a lone saga of three steps", 8, loads)
+}
+
+func (b *sagaBench) rate(ctx context.Context, r *report.Report) (err error) {
+	peer, stop, err := b.startPeer(ctx, "dbos")
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, stop()) }()
+	section := &report.Section{
+		Title: "sagas of three steps beside DBOS", Columns: tradeColumns("", "sagas/s"),
+		Notes: []string{"Silos: " + blockNote, "DBOS: its clients are in its process. Read committed. One server has synced."},
+	}
+	r.Sections = append(r.Sections, section)
+	for _, way := range sagaWays {
+		var loads []load
+		for _, clients := range sagaClients {
+			theirs := peerTurn{Way: way, Clients: clients, Items: items, Time: b.size.turn}
+			loads = append(loads, b.running(way, clients, b.size.turn), theirs.at(peer, fmt.Sprintf("%s, clients: %d", way, clients)))
+		}
+		all, err := b.inTurns(ctx, section, b.size.rounds, loads)
+		if err != nil {
+			return err
+		}
+		var best [2]trades // ours and theirs
+		for i, t := range all {
+			if best[i%2] == nil || t.perSecond() > best[i%2].perSecond() {
+				best[i%2] = t
+			}
+		}
+		r.AtLeast(way+": sagas/s ÷ those of DBOS", ratio(best[0].samples(), best[1].samples(), sample.perSecond), 3)
+	}
+	return nil
+}
