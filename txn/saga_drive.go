@@ -35,17 +35,28 @@ func (g *sagaGrain) advance(ctx context.Context) error {
 	defer func() { g.driver <- struct{}{} }()
 	d := sagaDriver{sagaGrain: g}
 	var err error
-	if d.seen, err = AtomicValue(ctx, g, g.run.Read); err != nil {
+	if d.seen, err = g.begin(ctx); err != nil {
 		return err
 	}
 	for !d.rests && err == nil {
 		err = d.next(ctx)
 	}
-	if !d.seen.unfinished() {
-		close(g.ended)
-		g.ended = make(chan struct{})
+	if !d.seen.unfinished() && g.end != nil {
+		g.end.run = d.seen
+		close(g.end.found)
+		g.end = nil
 	}
 	return errors.Join(err, d.panicked, d.stuck)
+}
+
+// begin returns the record from which a turn goes on. A run that was just started, and begins with a Step, is not read again.
+// Its start may not have committed, but the block of that step checks where the run is. A Call would not.
+func (g *sagaGrain) begin(ctx context.Context) (sagaRecord, error) {
+	if r := g.started; r != nil {
+		g.started = nil
+		return *r, nil
+	}
+	return AtomicValue(ctx, g, g.run.Read)
 }
 
 // longestWatch bounds the time between two calls of watch.
@@ -75,7 +86,7 @@ func (g *sagaGrain) watch(ctx context.Context) (bool, error) {
 // sagaDriver is one turn that advances a run.
 type sagaDriver struct {
 	*sagaGrain
-	seen  sagaRecord // as the last block has committed it
+	seen  sagaRecord // as the last block has committed it, or as begin has returned it
 	rests bool       // that block has provided for the next turn
 	// For the silo's log: the first panic, and the last try of a run that is stuck.
 	panicked, stuck error

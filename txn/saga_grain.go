@@ -20,9 +20,16 @@ type sagaGrain struct {
 	program *sagaProgram
 	run     State[sagaRecord]
 
-	driver chan struct{} // holds one token while a turn drives the run
-	ended  chan struct{} // is closed, and replaced, when the driver finds the run finished
-	flight *sagaFlight   // the call that is under way, or nil
+	driver  chan struct{} // holds one token while a turn drives the run
+	end     *sagaEnd      // nil until somebody waits
+	flight  *sagaFlight   // the call that is under way, or nil
+	started *sagaRecord   // see begin
+}
+
+// sagaEnd is how the driver tells those who wait that it has found the run finished.
+type sagaEnd struct {
+	found chan struct{}
+	run   sagaRecord // read after found is closed
 }
 
 // sagaOp is the number of a method. It travels.
@@ -68,7 +75,7 @@ func (p *sagaProgram) grain() grains.Kind {
 		methods = append(methods, op.method())
 	}
 	return wire.NewKind(SagaPrefix+p.name, wire.KindOptions{IdleAfter: time.Minute, Sealed: true}, func(at *wire.Grain) *sagaGrain {
-		g := &sagaGrain{program: p, driver: make(chan struct{}, 1), ended: make(chan struct{})}
+		g := &sagaGrain{program: p, driver: make(chan struct{}, 1)}
 		g.driver <- struct{}{}
 		wire.Bind(at, sagaState, "run", &g.run, sagaRecordCodec())
 		return g
@@ -118,7 +125,11 @@ func (g *sagaGrain) serve(ctx context.Context, op sagaOp, q sagaRequest) (sagaRe
 	case opStatus, opData:
 		return g.read(ctx, op == opData)
 	}
+	guess := op == opStart && wire.BlockOf(ctx) == nil // a caller's block would guess in each attempt
 	return AtomicValue(ctx, g, func(ctx context.Context) (sagaReply, error) {
+		if g.started = nil; guess {
+			ctx, guess = wire.ExpectAbsent(ctx), false
+		}
 		r, err := g.run.Read(ctx)
 		if err != nil {
 			return sagaReply{}, err
@@ -135,6 +146,9 @@ func (g *sagaGrain) serve(ctx context.Context, op sagaOp, q sagaRequest) (sagaRe
 			return sagaReply{}, err
 		}
 		if at, ok := r.next(); ok && op == opStart && g.flight == nil { // no call has to be cancelled, and nobody waits for the run
+			if r.Begun && sortOf(r.Step) == blockStep {
+				g.started = &r
+			}
 			return sagaReply{}, g.remind(ctx, later(at, now))
 		}
 		return sagaReply{}, g.remind(ctx, now)
@@ -263,6 +277,10 @@ func (g *sagaGrain) read(ctx context.Context, withData bool) (sagaReply, error) 
 	if err != nil {
 		return sagaReply{}, err
 	}
+	return g.reply(r, withData)
+}
+
+func (g *sagaGrain) reply(r sagaRecord, withData bool) (sagaReply, error) {
 	if r.Phase == 0 {
 		return sagaReply{}, g.about(ErrNoRun)
 	}
@@ -278,19 +296,27 @@ const longestPoll = 20 * time.Second
 
 // wait returns the run when it has finished, or else after some time.
 func (g *sagaGrain) wait(ctx context.Context) (sagaReply, error) {
-	a, err := g.read(ctx, true)
-	if err != nil || !a.Run.unfinished() {
-		return a, err
+	r, err := AtomicValue(ctx, g, g.run.Read)
+	if err != nil {
+		return sagaReply{}, err
 	}
-	ended := g.ended // the turn was not given up since the record was read
+	if !r.unfinished() {
+		return g.reply(r, true)
+	}
+	if g.end == nil {
+		g.end = &sagaEnd{found: make(chan struct{})}
+	}
+	end := g.end // the turn was not given up since the record was read
 	poll, cancel := context.WithTimeout(ctx, longestPoll)
 	defer cancel()
-	grains.Receive(poll, ended)
+	grains.Receive(poll, end.found)
 	select {
-	case <-ended:
+	case <-end.found:
+		if end.run.Nonce == r.Nonce { // so it has finished during this call
+			return g.reply(end.run, true)
+		}
 		return g.read(ctx, true)
 	default:
-		a.Run.Data = nil
-		return a, nil
+		return g.reply(r, false)
 	}
 }

@@ -60,6 +60,7 @@ func (s *Service) call(e *entry, tick wire.Tick) {
 	s.mu.Unlock()
 	s.news.wake()
 	if sweeps {
+		s.awaitSuccessor(e)
 		s.sweep(e.grain)
 	}
 }
@@ -259,7 +260,9 @@ func (s *Service) log(e *entry, tick wire.Tick, v verdict, err error) {
 func (s *Service) settle(e *entry, tick wire.Tick, v verdict, err error) {
 	_, single := e.plan.(once)
 	s.mark(e, false)
-	e.slot.dirty = true
+	if !single || v != delivered || e.named { // else the progress says nothing of it
+		e.slot.dirty = true
+	}
 	if e.Post {
 		if wire.Busy(err) {
 			s.narrow(e.queue, e.to())

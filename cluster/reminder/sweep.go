@@ -72,6 +72,16 @@ func (s *Service) Finished(grain wire.ID, id uint64) bool {
 	return is
 }
 
+// awaitSuccessor lets the replica see the last block of a saga's tick. That has mostly replaced the reminder, and left nothing
+// to sweep. Other work is swept at once, because it would run again after a crash.
+func (s *Service) awaitSuccessor(e *entry) {
+	if _, local := s.source.(replica); local && e.isSaga() {
+		ctx, cancel := context.WithTimeout(s.life, flushEvery)
+		defer cancel()
+		_ = s.Applied(ctx, s.Blocks.Decided()) // the sweep is right either way
+	}
+}
+
 // sweep removes the finished work of a grain, until there is none or the service stops.
 func (s *Service) sweep(grain wire.ID) {
 	var swept map[uint64]uint32

@@ -141,10 +141,12 @@ func (a *activation) cell(field wire.Cell) *cell {
 }
 
 // load reads the state from the ledger; the lock is held, so nobody else loads it.
-func (a *activation) load(ctx context.Context, c *cell) (commit.Attempt, error) {
-	version, value, err := a.host.Blocks.Load(ctx, c.key)
-	if err != nil {
-		return version, err
+func (a *activation) load(ctx context.Context, c *cell) (version commit.Attempt, err error) {
+	var value []byte
+	if !wire.ExpectsAbsent(ctx) {
+		if version, value, err = a.host.Blocks.Load(ctx, c.key); err != nil {
+			return version, err
+		}
 	}
 	if err := c.Load(c.stored(version, value)); err != nil {
 		return version, fmt.Errorf("the stored state is not what this silo's version of the type can decode: %w", &wire.DecodeFailure{Err: err})

@@ -179,6 +179,9 @@ func (c *Coordinator) result(sent time.Time, reply *link.LeaderReply, commands i
 	return rs[0], reply.Applied, nil
 }
 
+// Decided returns a position of ledger 0 that covers all that this coordinator has committed there.
+func (c *Coordinator) Decided() uint64 { return c.decided.Load() }
+
 // raise makes a number that only grows at least n.
 func raise(to *atomic.Uint64, n uint64) {
 	for last := to.Load(); last < n && !to.CompareAndSwap(last, n); last = to.Load() {
