@@ -51,6 +51,7 @@ func (s *SiloReport) figures(r *link.Report, clock trouble.Clock, compared bool,
 		ahead := math.Round(clock.Ahead.Seconds()*1000) / 1000
 		s.ClockAhead, s.clockWrong = &ahead, clock.Wrong()
 	}
+	s.CallRate = r.CallRate
 	if r.DiskFree+r.DiskUsed > 0 {
 		s.Disk = &Disk{Free: r.DiskFree, Used: r.DiskUsed}
 	}

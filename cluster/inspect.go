@@ -94,6 +94,8 @@ type SiloReport struct {
 	// are nil if the silo did not tell.
 	ClockAhead *float64 `json:"clock_ahead_s,omitempty"`
 	Disk       *Disk    `json:"disk,omitempty"`
+	// CallRate is the calls a second that count as its load. It is 0 without silo.Config.BalanceEvery.
+	CallRate uint64 `json:"calls_per_second,omitempty"`
 
 	clockWrong bool // by more than the comparison may be wrong
 	handsOver  int  // ledgers in which it votes, and an active silo could take its place

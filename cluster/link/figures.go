@@ -11,6 +11,8 @@ type ReportFigures struct {
 	DiskUsed uint64 `pb:"18"`
 	// Turns are the calls that have run for the longest, where the request was for grains.
 	Turns []ReportTurn `pb:"19"`
+	// CallRate is the calls a second that count as its load; 0 unless slots may move by load.
+	CallRate uint64 `pb:"32"`
 }
 
 // ReportTurn is a call that runs.

@@ -2048,6 +2048,7 @@ func putReport(b []byte, v *Report) []byte {
 		b = append(b, 0x9a, 0x01, 0)
 		b = wire.Sealed(putReportTurn(b, &v.ReportFigures.Turns[i]), len(b))
 	}
+	b = wire.AppendUint(b, 32, uint64(v.ReportFigures.CallRate))
 	return b
 }
 
@@ -2216,6 +2217,12 @@ func takeReport(b []byte, v *Report) (err error) {
 			var x ReportTurn
 			err = takeReportTurn(raw, &x)
 			v.ReportFigures.Turns = append(v.ReportFigures.Turns, x)
+		case 32:
+			raw, bad := f.Uint()
+			if bad != nil {
+				return bad
+			}
+			v.ReportFigures.CallRate = uint64(raw)
 		}
 	}
 	return err

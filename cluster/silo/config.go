@@ -83,6 +83,10 @@ type Config struct {
 	// Choose the zone that is nearest to the callers. It requires Zone, and counts unless two silos name different ones.
 	// Default: leaders are in any zone.
 	LeaderZone string
+	// BalanceEvery lets slots move from busy silos to others, and is how often their calls are compared: 10 seconds suit most
+	// clusters, and 100 ms is the least. Any grain may then move at any time, and loses what it neither saves nor hands over.
+	// Set it on all silos. See docs/balancing.md. Default: grains move only when silos come and go.
+	BalanceEvery time.Duration
 
 	// TLS names the files of certificates by which silos and clients authenticate each other, at both ports. They
 	// are read again when they change; open connections stay open. A node whose certificate has the DNS name
@@ -286,6 +290,9 @@ func (c Config) check() error {
 		if negative {
 			return &ConfigError{field, "is negative. Leave it out for the default"}
 		}
+	}
+	if c.BalanceEvery != 0 && c.BalanceEvery < 100*time.Millisecond {
+		return &ConfigError{"BalanceEvery", fmt.Sprintf("is %v. Use 100 ms or more, such as 10 * time.Second, or leave it out", c.BalanceEvery)}
 	}
 	for field, around := range map[string][]grains.Interceptor{"Incoming": c.Incoming, "Outgoing": c.Outgoing} {
 		for i, one := range around {

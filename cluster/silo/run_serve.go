@@ -9,6 +9,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/access"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/backups"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/balance"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/edges"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/eras"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/feeds"
@@ -40,7 +41,7 @@ func (s *run) host(context.Context) (err error) {
 	limits := grainhost.Config{
 		Limit: s.config.MaxMessage + link.Overhead/2, IdleAfter: s.config.IdleAfter, ReaderPause: s.config.ReaderPause,
 		MaxKey: s.config.MaxKey, MemoryLimit: s.config.MemoryLimit, Queue: s.config.Queue, Calls: s.config.Calls, CallBytes: s.config.CallBytes,
-		Incoming: s.config.Incoming, Outgoing: s.config.Outgoing,
+		Incoming: s.config.Incoming, Outgoing: s.config.Outgoing, CountSlots: s.config.BalanceEvery > 0,
 	}
 	if s.hosts, err = hosts.Open(hosts.Config{
 		Self: s.self, Life: s.life, Health: s.health, Kinds: s.silo.kinds, Restore: s.restore, Membership: s.membership,
@@ -83,11 +84,15 @@ func (s *run) host(context.Context) (err error) {
 		Backfill: s.hosts.Backfill, Events: s.hosts.Events, Rights: s.rights, HasStreams: s.config.Streams != nil,
 		Hosts: s.hosts, Drain: s.silo.order, SetAside: s.config.setAside, Lease: s.config.Lease,
 	}))
+	balancer := balance.Start(balance.Config{
+		Self: s.self, Life: s.life, Membership: s.membership, Council: s.shelf.Council, Grains: s.hosts.Grains, Every: s.config.BalanceEvery,
+	})
+	s.health.Watch(balancer.Examine)
 	s.reporter = reports.New(reports.Config{
 		Self: s.self, Life: s.life, Health: s.health, Kinds: s.silo.kinds, Dir: s.config.dataDir(), Judge: s.judge,
 		Membership: s.membership, Shelf: s.shelf, Variables: s.variables, Operators: s.config.operators(), Hosts: s.hosts,
 		Record: s.record, Edges: s.edges, Simulated: s.config.Network != nil, Ahead: s.config.Network.clocks(),
-		Watching: &s.silo.course.watching.figures, MaxMessage: s.config.MaxMessage, Zone: s.config.Zone,
+		Watching: &s.silo.course.watching.figures, CallRate: balancer.Rate, MaxMessage: s.config.MaxMessage, Zone: s.config.Zone,
 	})
 	s.handle()
 	return nil

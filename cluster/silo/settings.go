@@ -58,6 +58,9 @@ func (s *run) asMember() view.Member {
 	}
 	m.Versions = append(m.Versions, ledgersOf(s.self.Store).Versions()...)
 	m.Versions = append(m.Versions, reminder.CronVersion, link.GuestsVersion)
+	if s.config.BalanceEvery > 0 {
+		m.Versions = append(m.Versions, view.BalanceVersion())
+	}
 	m.Versions = append(m.Versions, view.GroupingVersions(s.silo.kinds)...)
 	m.Versions = append(m.Versions, versions.OfVariables(s.silo.kinds)...)
 	m.Versions = append(m.Versions, versions.OfFields(s.silo.kinds)...)

@@ -37,19 +37,23 @@ func printStatus(w io.Writer, r *cluster.Report) {
 	}
 	fmt.Fprintf(w, "cluster     %s\nhealth      %s\nmembership  %d\nleader      %s\nledger      %s\n%s\n", printable(r.Cluster), health, r.View, leader, ledger, undeclaredLine(r))
 	zoned := slices.ContainsFunc(r.Silos, func(s cluster.SiloReport) bool { return s.Zone != "" })
-	withZone := func(row table.Row, zone string) table.Row {
+	counts := slices.ContainsFunc(r.Silos, func(s cluster.SiloReport) bool { return s.CallRate > 0 })
+	withOptional := func(row table.Row, zone string, rate any) table.Row {
+		if counts {
+			row = append(row, rate)
+		}
 		if zoned {
 			return slices.Insert(row, 1, any(zone))
 		}
 		return row
 	}
-	t := newTable(withZone(table.Row{"silo", "state", "answers", "membership", "applied", "slots", "disk", "version"}, "zone")...)
+	t := newTable(withOptional(table.Row{"silo", "state", "answers", "membership", "applied", "slots", "disk", "version"}, "zone", "calls/s")...)
 	for _, s := range r.Silos {
 		row := table.Row{printable(s.Addr), printable(s.State), "yes", s.View, s.Applied, s.Slots, full(s.Disk), printable(s.Version)}
 		if s.Silent != "" {
 			row = table.Row{printable(s.Addr), printable(s.State), "no", none, none, s.Slots, none, none}
 		}
-		t.AppendRow(withZone(row, printable(cmp.Or(s.Zone, none))))
+		t.AppendRow(withOptional(row, printable(cmp.Or(s.Zone, none)), s.CallRate))
 	}
 	render(w, t)
 	if len(r.Ledgers) > 0 {

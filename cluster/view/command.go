@@ -11,7 +11,7 @@ import (
 )
 
 // Command is one thing that an entry of the view group's log says: [Join], [Ready], [Leave], [Left],
-// [Renew], [Release], [Remove], [Promote] or [Demote].
+// [Renew], [Release], [Remove], [Promote], [Demote] or [Steer].
 type Command interface {
 	tag() protowire.Number
 	append(b []byte) []byte
@@ -73,7 +73,7 @@ type (
 // a probe and a vote begin with that byte too. All fields are written, even zeros, and decoders take no other form.
 //
 //pb:message Entry - 1=join,type=[]Join 2=ready,type=[]Ready 3=leave,type=[]Leave 4=left,type=[]Left 5=renew,type=[]Renew
-//pb:fields 6=release,type=[]Release 7=remove,type=[]Remove 8=promote,type=[]Promote 9=demote,type=[]Demote
+//pb:fields 6=release,type=[]Release 7=remove,type=[]Remove 8=promote,type=[]Promote 9=demote,type=[]Demote 10=steer,type=[]Steer
 //pb:package always unknown=unknownField
 
 // NewJoin returns the Join of a member, with its lists in order, or says what is wrong with it.
@@ -150,6 +150,7 @@ const (
 	tagRemove  = 7
 	tagPromote = 8
 	tagDemote  = 9
+	tagSteer   = 10
 
 	maxCommands = 1 << 12
 )
@@ -221,6 +222,8 @@ func decodeCommand(f wire.Field, b []byte) (Command, error) {
 		return decodePromote(b)
 	case tagDemote:
 		return decodeDemote(b)
+	case tagSteer:
+		return decodeSteer(b)
 	}
 	return nil, f.Errorf("a command that this version does not know")
 }

@@ -22,7 +22,7 @@
 //
 // Who holds a slot is sticky; who is to hold it is computed (rendezvous hashing with bounded loads, see
 // place.go), and the holder hands over in three steps: sealed, released, served at the target. Kinds that
-// only some silos host are dealt out among those: see Table.
+// only some silos host are dealt out among those: see Table. A [Planner] may give slots other targets by their load.
 //
 // # How a host drives this
 //

@@ -15,7 +15,7 @@ import (
 //	3: the ledger knows whose the ids of calls and blocks are
 //	4: devices hand changes in to the ledger
 //	5: blocks validate reads of variables, and write large states by difference
-//	6: devices hand in groups of changes; grains are placed in groups; snapshots of ledgers have files; states are deleted
+//	6: devices hand in groups of changes; grains are placed in groups; snapshots of ledgers have files; states are deleted; slots move by load
 const Format = 6
 
 // FormatVersion is the version by which a member shows its Format.

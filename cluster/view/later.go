@@ -24,6 +24,7 @@ var (
 		afterFormat: nil, nothingElse: nil,
 		tagJoin: memberShape, tagReady: runShape, tagLeave: runShape, tagLeft: runShape, tagRenew: {1: renewalShape},
 		tagRelease: {1: nil, 2: nil, 3: nil, 4: nil}, tagRemove: renewalShape, tagPromote: {1: nil}, tagDemote: {1: nil},
+		tagSteer: {1: nil, 2: {1: nil, 2: nil, 3: nil}},
 	}
 	tableShape    = shape{afterFormat: nil, 1: nil, 2: memberShape, 3: {1: nil, 2: nil, 3: nil}}
 	snapshotShape = shape{afterFormat: nil, 1: tableShape, 2: nil, 3: nil, 4: renewalShape}

@@ -12,7 +12,7 @@ var drafts = sync.Pool{New: func() any { return new([Slots]row) }}
 
 // arrange brings the pools in line with the members: who hosts what, who is to hold what, and who holds
 // what nobody holds. It is called once for each entry that changed members or rows; t is still being made.
-// Where members did not change, targets do not, because they are a function of the members.
+// Where members did not change, it leaves the targets alone.
 func (g *Registry) arrange(t *Table, members bool) {
 	hosts := hostsByKind(t.Members)
 	if members {
@@ -80,7 +80,7 @@ func hostsByKind(members []Member) map[string]string {
 
 func candidates(members []Member, kind string) (from []candidate) {
 	for i := range members {
-		if m := &members[i]; m.State == Active && m.Hosts(kind) {
+		if m := &members[i]; m.takes(kind) {
 			from = append(from, candidate{m.seat, seedOf(m.ID)})
 		}
 	}

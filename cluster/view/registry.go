@@ -109,6 +109,8 @@ func (c *change) apply(command Command) Outcome {
 		return c.vote(x.ID, true)
 	case Demote:
 		return c.vote(x.ID, false)
+	case Steer:
+		return c.steer(x)
 	}
 	return Unknown
 }

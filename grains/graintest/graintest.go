@@ -89,6 +89,7 @@ type Config struct {
 	MaxMessage, Queue, Calls, CallBytes int
 	Ledgers, LedgerReplicas             int
 	IdleAfter, ReaderPause, Forget      time.Duration
+	BalanceEvery                        time.Duration
 	Authorize                           func(ctx context.Context, c grains.Call) error
 	AuthorizeRead                       func(ctx context.Context, r grains.Reading) error
 	AuthorizeEvents, AuthorizeRanges    bool
@@ -151,7 +152,7 @@ func (c *Cluster) configure(i int, config Config) {
 		Rules: config.Rules, Friends: config.Friends,
 		States: config.States, Services: config.Services,
 		Ledgers: config.Ledgers, LedgerReplicas: config.LedgerReplicas, Forget: config.Forget,
-		Quota: config.Quota, QuotaOf: config.QuotaOf,
+		Quota: config.Quota, QuotaOf: config.QuotaOf, BalanceEvery: config.BalanceEvery,
 	}
 	if i < len(config.Labels) {
 		m.config.Labels = config.Labels[i]

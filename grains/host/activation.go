@@ -211,6 +211,7 @@ func (a *activation) run(ctx context.Context, r running) (verdict, error) {
 		from: r.from, chain: r.chain, in: r.in, root: r.root, after: r.after, method: r.method,
 	}
 	a.host.shards[a.at].tally.count(a, t.call)
+	a.host.slotCalls.count(a)
 	if r.traits.ReadOnly {
 		t.traits |= readOnly
 	}

@@ -109,6 +109,8 @@ type Config struct {
 	Limit int
 	// MaxKey bounds the keys that clients call, in bytes. Zero: no limit.
 	MaxKey int
+	// CountSlots counts the calls of each slot, for TakeSlotCalls.
+	CountSlots bool
 	// IdleAfter is how long an activation is kept without calls, where its kind says nothing. Default 10
 	// minutes.
 	IdleAfter time.Duration
@@ -161,7 +163,8 @@ type Host struct {
 	shards     [shards]shard
 	first      commit.CallID // before those of all turns here
 	seed       maphash.Seed  // of the table
-	epoch      uint64        // names what attempts do at activations here apart from all others
+	slotCalls  slotCalls
+	epoch      uint64 // names what attempts do at activations here apart from all others
 	presence   presence
 	lines      lines
 	farewells  farewells
@@ -263,6 +266,7 @@ func New(c Config) *Host {
 	h.outbox.Limit, h.outbox.Logger = c.Limit, c.Logger
 	h.streams.Bytes = int64(c.CallBytes)
 	h.heat.since = time.Now()
+	h.slotCalls = newSlotCalls(c)
 	h.first = commit.CallID(rand.Uint64N(1<<48) &^ (shards - 1)) // what names a turn here names none elsewhere
 	h.faults.serveAnything, h.faults.forgetReads = mutations.Ownership.Switch(), mutations.Reads.Switch()
 	h.faults.readTwice = mutations.Versions.Switch()

@@ -131,6 +131,13 @@ type Values struct {
 	// SpareTime is how long deltas that a replica probably has wait to share a message. They stay queued until acknowledged.
 	SpareTime time.Duration `try:"0 1us 1s"`
 
+	// Moves by load, which silo.Config.BalanceEvery turns on.
+
+	// BalanceCalls is how many calls a silo counts before a round ends, so that chance matters little. Any placement is safe.
+	BalanceCalls int `try:"50 1000000"`
+	// BalanceGain is by how many percent moves must relieve the busiest silo. It too only picks when to move.
+	BalanceGain int `try:"1 50"`
+
 	// Messages and memory.
 
 	// KeepWorkers serves requests on goroutines whose stacks have grown. No request waits for another's handler.
@@ -164,6 +171,8 @@ var usual = Values{
 
 	ConfirmTime: time.Second, UnloggedBytes: 2 << 20, UnloggedTime: 2 * time.Second, BesideWriters: 64, WritersTime: time.Minute,
 	JoinLate: true, MostOverlooked: 32, SendLate: true, SpareTime: 25 * time.Millisecond,
+
+	BalanceCalls: 5000, BalanceGain: 4,
 
 	KeepWorkers: true, DeepStacks: true, AloneAfter: 8, UntoldBytes: 128 << 10, HugePages: true, StateCache: 128 << 20,
 }

@@ -47,6 +47,7 @@ type Config struct {
 	Simulated  bool                            // the network is in memory
 	Ahead      func(addr string) time.Duration // how wrong a simulated clock is; may be nil
 	Watching   *Watching
+	CallRate   func() uint64
 
 	// As in silo.Config.
 	MaxMessage int
@@ -86,6 +87,7 @@ func (s *Reporter) Serve(ctx context.Context, from actor.Peer, payload []byte) (
 		Leader: view.SiloID(stats.Leadership.Leader.ID), Leads: stats.Leadership.Self, Term: stats.Leadership.Term, Applied: stats.Applied,
 		Ledger: view.SiloID(decides.Leader.ID), LeadsLedger: decides.Self, LedgerTerm: decides.Term,
 	}
+	r.CallRate = s.CallRate()
 	r.ReportLedgers = link.ReportLedgers{Ledgers: s.Shelf.Layout, Replicas: s.Shelf.Report()}
 	// A store that has gone from the views is a member of the cluster until the ledger does without it too.
 	stores, ledger := s.Shelf.Members()

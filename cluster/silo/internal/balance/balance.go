@@ -1,0 +1,187 @@
+// Package balance moves slots by load. Each silo counts its calls, and tells the leader of the membership when it has enough.
+// The leader then takes the counts of all silos, and proposes what its view.Planner decides. So idle silos send nothing.
+package balance
+
+import (
+	"context"
+	"fmt"
+	"math"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/martinelli-go/martinelli/actor"
+	"github.com/martinelli-go/martinelli/cluster/consensus"
+	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/cluster/machine/tuning"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/identity"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/lifetime"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/membership"
+	"github.com/martinelli-go/martinelli/cluster/view"
+	grainhost "github.com/martinelli-go/martinelli/grains/host"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// Config is what [Balancer] depends on.
+type Config struct {
+	Self       *identity.Self
+	Life       *lifetime.Life
+	Membership *membership.Membership
+	Council    *consensus.Group // the log of the membership
+	Grains     *grainhost.Host
+	Every      time.Duration // silo.Config.BalanceEvery
+}
+
+// Balancer is a silo's part in moves by load.
+type Balancer struct {
+	Config
+	due     atomic.Bool   // a silo has counted enough for a round
+	rate    atomic.Uint64 // calls a second here, between the last two ticks
+	moved   atomic.Uint64 // slots, while this silo led
+	failing wire.Failing
+	planner view.Planner // of tick's goroutine
+	ticked  time.Time    // likewise
+
+	mu        sync.Mutex
+	calls     map[view.Place]uint64 // of this round
+	inRound   uint64                // their sum
+	sinceTick uint64
+}
+
+// Start returns the Balancer of a run. It does nothing if Every is zero.
+func Start(c Config) *Balancer {
+	s := &Balancer{Config: c, calls: map[view.Place]uint64{}}
+	if c.Every == 0 {
+		return s
+	}
+	c.Self.HandleForSilos(link.ServiceCounts, func(context.Context, []byte) ([]byte, error) { return s.endRound().Append(nil), nil })
+	c.Self.Node.HandleNotify(link.ServiceCounted, func(from actor.Peer, _ []byte) {
+		if from.Silo {
+			s.due.Store(true)
+		}
+	})
+	c.Life.Go(func() { c.Life.Repeat(c.Every, s.tick) })
+	return s
+}
+
+// Rate is how many calls a second this silo has counted lately, rounded up.
+func (s *Balancer) Rate() uint64 { return s.rate.Load() }
+
+// gather adds what the host has counted to this round; mu is held.
+func (s *Balancer) gather() {
+	t := s.Self.Views.Current()
+	s.Grains.TakeSlotCalls(func(kind string, slot int, calls uint64) {
+		if row, ok := t.OfSlot(kind, slot); ok {
+			s.calls[row.Place] += calls
+			s.inRound += calls
+			s.sinceTick += calls
+		}
+	})
+}
+
+// endRound returns the calls of this round, and begins the next.
+func (s *Balancer) endRound() (load view.Load) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.gather()
+	for at, calls := range s.calls {
+		load.Slots = append(load.Slots, view.SlotLoad{Pool: at.Pool, Slot: at.Slot, Calls: calls})
+	}
+	clear(s.calls)
+	s.inRound = 0
+	return load
+}
+
+// measure brings the rate up to date, and says whether this round has enough calls.
+func (s *Balancer) measure() (enough bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.gather()
+	if passed := time.Since(s.ticked); passed > s.Every/2 { // the tick after a late one comes early
+		s.rate.Store(uint64(math.Ceil(float64(s.sinceTick) / passed.Seconds())))
+		s.sinceTick, s.ticked = 0, time.Now()
+	}
+	return s.inRound >= uint64(tuning.Get().BalanceCalls)
+}
+
+func (s *Balancer) tick() {
+	enough, t := s.measure(), s.Self.Views.Current()
+	switch {
+	case !t.MayBalance() || s.Membership.Format() < view.SteerFormat:
+		s.endRound() // nobody will ask for it
+		s.planner = view.Planner{}
+	case !s.Council.IsLeader():
+		s.planner = view.Planner{}
+		if leader, known := s.Council.Leader(); known && enough {
+			_ = s.Self.Peers.With(link.ServiceCounted).Notify(view.SiloID(leader.ID), nil) // again at the next tick
+		}
+	case enough || s.due.Load():
+		err := s.lead(t)
+		s.due.Store(err != nil)
+		s.failing.NoteFor(err, 2*(s.Every+identity.AskTimeout))
+	}
+}
+
+// lead ends the round on all silos, and moves slots if that pays.
+func (s *Balancer) lead(t *view.Table) error {
+	ctx, cancel := context.WithTimeout(s.Life.Context(), identity.AskTimeout)
+	defer cancel()
+	var mu sync.Mutex
+	var loads []view.Load
+	if err := lifetime.AtOnce(t.Living(), func(m view.Member) error {
+		load, err := s.ask(ctx, m)
+		mu.Lock()
+		defer mu.Unlock()
+		loads = append(loads, load)
+		return err
+	}); err != nil {
+		s.planner = view.Planner{} // a silo that is silent would seem idle
+		return err
+	}
+	steer := s.planner.Round(t, loads)
+	if len(steer.Moves) == 0 {
+		return nil
+	}
+	result, err := s.Council.Propose(ctx, view.EncodeCommands(steer))
+	if err != nil {
+		return fmt.Errorf("proposing moves: %w", err)
+	}
+	outcomes, err := view.DecodeResult(result)
+	if slices.Contains(outcomes, view.Done) {
+		s.moved.Add(uint64(len(steer.Moves)))
+		s.Self.Log.Info("slots move to even out the load", "slots", len(steer.Moves), "membership", t.Number+1)
+	}
+	return err
+}
+
+func (s *Balancer) ask(ctx context.Context, m view.Member) (view.Load, error) {
+	if m.ID == s.Self.ID {
+		return s.endRound(), nil
+	}
+	b, err := s.Self.Peers.With(link.ServiceCounts).Request(ctx, m.ID, nil)
+	if err != nil {
+		return view.Load{}, fmt.Errorf("asking silo %s for its load: %w", m.Addr, err)
+	}
+	return view.DecodeLoad(b)
+}
+
+// Examine tells the figures, and why slots cannot move by load.
+func (s *Balancer) Examine(f *wire.Findings) {
+	if s.Every == 0 || !s.Membership.IsServing() { // until then its view may be an old one
+		return
+	}
+	f.Figure("martinelli_balance_calls_per_second", "Calls here that count as load, during the last Config.BalanceEvery.", float64(s.Rate()))
+	f.Figure("martinelli_balance_moved_slots_total", "Slots that were moved by load while this silo led the membership.", float64(s.moved.Load()))
+	trouble := func(why, next string) wire.Trouble {
+		return wire.Trouble{Area: wire.AreaSilo, Name: "Config.BalanceEvery", What: "no slots move by load, because " + why, Next: next}
+	}
+	switch {
+	case s.Membership.Format() < view.SteerFormat:
+		f.Trouble(trouble("a silo has an older build", "Upgrade that silo, or remove it"))
+	case slices.ContainsFunc(s.Self.Views.Current().Living(), func(m view.Member) bool { return !m.Balances() }):
+		f.Trouble(trouble("some silos lack the setting", "Set it on all silos, or on none"))
+	default:
+		s.failing.Report(f, trouble("silos do not answer the leader", "Check these silos, and the network between them"))
+	}
+}
