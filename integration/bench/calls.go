@@ -53,6 +53,8 @@ func (b *bench) measureCalls(ctx context.Context, c callsPlan) *report.Report {
 		{"remote", b.remote},
 		{"remote, TLS", b.remoteTLS},
 		{"idle", func(ctx context.Context, r *report.Report) error { return b.idle(ctx, r, c) }},
+		{"uneven", b.uneven},
+		{"uneven-simulated", b.unevenSimulated},
 		{"encoders", func(ctx context.Context, r *report.Report) error { return b.encoders(ctx, r, c) }},
 		{"overload", func(ctx context.Context, r *report.Report) error { return b.overload(ctx, r, c) }},
 		{"generator", func(ctx context.Context, r *report.Report) error { return b.generator(ctx, r, c) }},

@@ -1,0 +1,145 @@
+package uneven
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"math/rand/v2"
+	"strconv"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/martinelli-go/martinelli/actor/backoff"
+	"github.com/martinelli-go/martinelli/cluster"
+	"github.com/martinelli-go/martinelli/cluster/silo"
+	"github.com/martinelli-go/martinelli/cluster/view"
+	"github.com/martinelli-go/martinelli/grains"
+	"github.com/martinelli-go/martinelli/integration/internal/shop"
+)
+
+const (
+	// Every is the BalanceEvery of the real silos.
+	Every   = 250 * time.Millisecond
+	callers = 64
+)
+
+// fleet is real silos in one process, on a network in memory.
+type fleet struct {
+	network *silo.Network
+	silos   [Silos]*silo.Silo
+	turns   [Silos]atomic.Int64 // by an interceptor, and so apart from what the silos count
+	client  *cluster.Client
+}
+
+// Run makes calls of a load at real silos, in batches. After is by the turns that each silo has run in the last fifth of them.
+// Before is what the first placement would have made of the same calls. No call may fail.
+func Run(ctx context.Context, l Load, calls int) (r Result, err error) {
+	f := &fleet{network: silo.NewNetwork()}
+	defer func() { err = errors.Join(err, f.stop()) }()
+	if err := f.start(ctx); err != nil {
+		return r, err
+	}
+	const batches = 100 // each is shorter than the three rounds between two moves of a slot
+	first, byGrain, hot := f.client.View(), sumsOf(l.weights()), grains.IDOf(f.counter(0))
+	seen, made := first, make([]atomic.Int64, l.Grains)
+	for batch := range batches {
+		if batch == batches*4/5 {
+			clear(made)
+			clear(f.turns[:])
+		}
+		if err := f.call(ctx, byGrain, made, calls/batches); err != nil {
+			return r, err
+		}
+		now := f.client.View()
+		r.note(seen, now, view.Slot(hot))
+		seen = now
+	}
+	counted, slots := make([]float64, l.Grains), make([]float64, view.Slots)
+	for grain := range made {
+		counted[grain] = float64(made[grain].Load())
+		slots[view.Slot(grains.IDOf(f.counter(grain)))] += counted[grain]
+	}
+	least := bound(counted)
+	r.Before = busiest(first, hot.Kind(), slots) / least
+	for i := range f.turns {
+		r.After = max(r.After, float64(f.turns[i].Load())/least)
+	}
+	return r, nil
+}
+
+func (f *fleet) counter(grain int) shop.Counter {
+	return shop.GetCounter(f.client, strconv.Itoa(grain))
+}
+
+func (f *fleet) call(ctx context.Context, byGrain sums, made []atomic.Int64, calls int) error {
+	var all errgroup.Group
+	for range callers {
+		all.Go(func() error {
+			random := rand.New(rand.NewPCG(rand.Uint64(), 0))
+			for range calls / callers {
+				grain := byGrain.draw(random)
+				made[grain].Add(1)
+				if _, err := f.counter(grain).Add(ctx, 1); err != nil {
+					return err
+				}
+			}
+			return nil
+		})
+	}
+	return all.Wait()
+}
+
+func (f *fleet) start(ctx context.Context) (err error) {
+	ctx, cancel := context.WithTimeout(ctx, time.Minute)
+	defer cancel()
+	var addrs []string
+	for i := range Silos {
+		addrs = append(addrs, fmt.Sprintf("silo-%d:1", i))
+	}
+	join, quiet := strings.Join(addrs, ","), slog.New(slog.DiscardHandler)
+	var starts errgroup.Group
+	for i, addr := range addrs {
+		count := func(ctx context.Context, _ grains.CallInfo, next func(context.Context) error) error {
+			f.turns[i].Add(1)
+			return next(ctx)
+		}
+		starts.Go(func() (err error) {
+			f.silos[i], err = silo.Start(ctx, silo.Config{
+				Grains: shop.Grains(), Network: f.network, Advertise: addr, Join: join, Logger: quiet,
+				BalanceEvery: Every, Incoming: []grains.Interceptor{count},
+			})
+			return err
+		})
+	}
+	if err := starts.Wait(); err != nil {
+		return err
+	}
+	if f.client, err = f.network.Connect(ctx, cluster.Config{Silos: join, Grains: shop.Shared(), Logger: quiet}); err != nil {
+		return err
+	}
+	for t := f.client.View(); len(t.Living()) < Silos || !t.MayBalance(); t = f.client.View() {
+		if !backoff.Sleep(ctx, 10*time.Millisecond) {
+			return fmt.Errorf("the silos do not share the slots: %v", t)
+		}
+	}
+	return nil
+}
+
+func (f *fleet) stop() (err error) {
+	if f.client != nil {
+		err = f.client.Close()
+	}
+	dead, cancel := context.WithCancel(context.Background())
+	cancel()
+	for _, s := range f.silos {
+		if s != nil {
+			f.network.Kill(s.Addr())
+			_ = s.Stop(dead) // it has nobody to hand over to
+		}
+	}
+	return err
+}
