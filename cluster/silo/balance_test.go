@@ -36,7 +36,7 @@ func TestSlotsMoveByLoad(t *testing.T) {
 		defer client.Close()
 		fill(t, client)
 		siloOf := func(key int64) (i int) {
-			m, _ := client.View().Owner(grains.IDOf(purse.GetPurse(client, key)))
+			m, _ := client.View().Owner(purse.GetPurse(client, key).GrainID())
 			_, err := fmt.Sscanf(m.Addr, "silo-%d:1", &i)
 			require.NoError(t, err)
 			return i

@@ -44,7 +44,7 @@ func Run(ctx context.Context, l Load, calls int) (r Result, err error) {
 		return r, err
 	}
 	const batches = 100 // each is shorter than the three rounds between two moves of a slot
-	first, byGrain, hot := f.client.View(), sumsOf(l.weights()), grains.IDOf(f.counter(0))
+	first, byGrain, hot := f.client.View(), sumsOf(l.weights()), f.counter(0).GrainID()
 	seen, made := first, make([]atomic.Int64, l.Grains)
 	for batch := range batches {
 		if batch == batches*4/5 {
@@ -61,7 +61,7 @@ func Run(ctx context.Context, l Load, calls int) (r Result, err error) {
 	counted, slots := make([]float64, l.Grains), make([]float64, view.Slots)
 	for grain := range made {
 		counted[grain] = float64(made[grain].Load())
-		slots[view.Slot(grains.IDOf(f.counter(grain)))] += counted[grain]
+		slots[view.Slot(f.counter(grain).GrainID())] += counted[grain]
 	}
 	least := bound(counted)
 	r.Before = busiest(first, hot.Kind(), slots) / least
