@@ -1,12 +1,12 @@
 // Command grains measures what grains have beside calls, and ends with a table of bars.
 //
-//	go run ./integration/bench/grains [--short] [--json]
+//	go run ./integration/bench/grains [--short] [--json] [--only reminders,publishing,events,saves,postgres,tests]
 //
 // It starts three silos in one process, with networks and disks in memory, and gives 100,000 grains a reminder each that is
 // due every ten seconds. Then it measures how late they are, ends one of the silos as SIGKILL would, and counts what was
-// lost and what came twice. Then it publishes events beside bare NATS JetStream, and delivers some to 1,000 grains. Then
-// grains save their states with each provider, beside the same storage without grains. At last it times tests that use
-// graintest.
+// lost and what came twice. Then it publishes events, and delivers them to 1,000 grains, both beside bare NATS JetStream.
+// Then grains save their states with each provider, beside the same storage without grains. At last it times tests that use
+// graintest. Each bar on speed is a ratio to something that is measured in the same run.
 //
 // It exits 0 when it could measure, even if a bar is missed, and says so; 1 when it could not; 2 for flags that it does
 // not know. The bars are written to integration/results/grains.json too.
@@ -28,7 +28,6 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/cluster/silo"
 	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/integration/bench/grains/internal/clocks"
@@ -37,28 +36,44 @@ import (
 
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	code := command.Run(ctx, os.Args[1:], os.Stdout, os.Stderr)
+	code := command().Run(ctx, os.Args[1:], os.Stdout, os.Stderr)
 	stop()
 	os.Exit(code)
 }
 
-var command = report.Command{
-	Name:    "bench/grains",
-	About:   "Measures reminders, 100,000 of them, while a silo dies, streams, and saves; five minutes.",
-	Results: "grains.json",
-	Measure: func(ctx context.Context, short bool, _ string, stderr io.Writer) *report.Report {
+var parts = []struct {
+	name    string
+	measure func(plan, context.Context, *report.Report, io.Writer) error
+}{
+	{"reminders", plan.reminders}, {"publishing", plan.publishing}, {"events", plan.events},
+	{"saves", plan.saves}, {"postgres", plan.postgres}, {"tests", plan.tests},
+}
+
+func command() *report.Command {
+	c := &report.Command{
+		Name: "bench/grains", Results: "grains.json",
+		About: "Measures reminders, 100,000 of them, while a silo dies, streams, and saves; five minutes.",
+	}
+	for _, part := range parts {
+		c.Parts = append(c.Parts, part.name)
+	}
+	c.Measure = func(ctx context.Context, short bool, _ string, stderr io.Writer) *report.Report {
 		p := fullPlan
 		if short {
 			p = shortPlan
 		}
-		r := &report.Report{Environment: report.Machine()}
-		for _, measure := range []func(context.Context, *report.Report, io.Writer) error{p.measure, p.streams, p.saves, p.postgres, p.tests} {
-			if err := measure(ctx, r, stderr); err != nil {
-				r.Failures = append(r.Failures, fmt.Errorf("not measured: %w", err))
+		r := &report.Report{Environment: report.Machine() + "; parts: " + strings.Join(c.Parts, ", ")}
+		for _, part := range parts {
+			if !slices.Contains(c.Parts, part.name) {
+				continue
+			}
+			if err := part.measure(p, ctx, r, stderr); err != nil {
+				r.Failures = append(r.Failures, fmt.Errorf("%s: not measured: %w", part.name, err))
 			}
 		}
 		return r
-	},
+	}
+	return c
 }
 
 // plan is how much is measured.
@@ -69,12 +84,11 @@ type plan struct {
 
 	rounds int           // of publishing
 	round  time.Duration // each, bare and not
-	beats  int           // for each listener
 }
 
 var (
-	fullPlan  = plan{100_000, 10 * time.Second, 3, 5, 2 * time.Second, 20}
-	shortPlan = plan{200, time.Second, 2, 3, 300 * time.Millisecond, 2}
+	fullPlan  = plan{100_000, 10 * time.Second, 3, 5, 2 * time.Second}
+	shortPlan = plan{200, time.Second, 2, 3, 300 * time.Millisecond}
 )
 
 // cluster is three silos in memory.
@@ -123,57 +137,4 @@ func (c *cluster) kill(i int) {
 	cancel()
 	_ = c.silos[i].Stop(dead) // nobody hears of it
 	c.silos[i] = nil
-}
-
-func (p plan) measure(ctx context.Context, r *report.Report, stderr io.Writer) (err error) {
-	c, err := start(ctx, nil)
-	defer func() { err = errors.Join(err, c.stop()) }()
-	if err != nil {
-		return err
-	}
-	began := time.Now()
-	var g errgroup.Group
-	g.SetLimit(64)
-	for i := range p.clocks {
-		g.Go(func() error {
-			return clocks.SetClockStrike(ctx, clocks.GetClock(c.silos[i%len(c.silos)], int64(i)), grains.Each(p.period))
-		})
-	}
-	if err := g.Wait(); err != nil {
-		return fmt.Errorf("set the reminders: %w", err)
-	}
-	setting := time.Since(began)
-	fmt.Fprintf(stderr, "%d reminders set in %v\n", p.clocks, setting.Round(time.Millisecond))
-
-	wait := func() error { return backoff.Wait(ctx, time.Duration(p.periods)*p.period) }
-	clocks.Strikes.Begin(p.period)
-	if err := wait(); err != nil {
-		return err
-	}
-	quiet := clocks.Strikes.Sum()
-	c.kill(0)
-	if err := errors.Join(wait(), wait()); err != nil {
-		return err
-	}
-	all := clocks.Strikes.Sum()
-	slices.Sort(quiet.Late)
-	if len(quiet.Late) == 0 {
-		return errors.New("no reminder was delivered")
-	}
-	rate := float64(quiet.Ticks) / (time.Duration(p.periods) * p.period).Seconds()
-	r.Sections = append(r.Sections, &report.Section{
-		Title: "reminders", Columns: report.Row{"", "while all silos are up", "after one died"},
-		Rows: []report.Row{
-			{"ticks", quiet.Ticks, all.Ticks - quiet.Ticks},
-			{"median delay", quiet.Late[len(quiet.Late)/2].Round(time.Microsecond), "–"},
-			{"ticks that were left out, and the next said so", quiet.Missed, all.Missed - quiet.Missed},
-		},
-	})
-	r.Figure("reminders set a second", float64(p.clocks)/setting.Seconds())
-	r.Figure("ticks a second", rate)
-	r.AtMost("the latest tick while all silos are up, s", quiet.Late[len(quiet.Late)-1].Seconds(), 1)
-	r.AtMost("reminders without a tick", float64(p.clocks-all.Clocks), 0)
-	r.AtMost("ticks lost", float64(all.Lost), 0)
-	r.AtMost("ticks that came twice, the most of one reminder", float64(all.MostDup), 1)
-	return nil
 }

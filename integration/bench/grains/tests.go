@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/martinelli-go/martinelli/integration/internal/child"
 	"github.com/martinelli-go/martinelli/integration/internal/report"
@@ -49,22 +50,44 @@ func goTest(ctx context.Context, dir string, args ...string) (map[string]float64
 	return figures, nil
 }
 
-// tests measures what an application's tests take.
+// roundTrip returns the seconds in which a value goes to another goroutine and back.
+func roundTrip() float64 {
+	const n = 500_000
+	there, back := make(chan int), make(chan int)
+	defer close(there)
+	go func() {
+		for v := range there {
+			back <- v
+		}
+	}()
+	began := time.Now()
+	for i := range n {
+		there <- i
+		<-back
+	}
+	return time.Since(began).Seconds() / n
+}
+
+// tests measures what an application's tests take. They wait for no disk, network or clock, so their unit is a bare round trip
+// over channels.
 func (p plan) tests(ctx context.Context, r *report.Report, stderr io.Writer) error {
 	start, err := goTest(ctx, "grains/graintest", "-run", "^TestStartOfThreeSilos$")
 	if err != nil {
 		return err
 	}
-	r.AtMost("three silos start under synctest, ms of real time", 1000*start["seconds"], 20)
-	var took []float64
+	r.Figure("three silos start under synctest, ms of real time", 1000*start["seconds"])
+	r.AtMost("that start ÷ 1,000 round trips over channels", start["seconds"]/(1e3*roundTrip()), 40)
+	var took, bare []float64
 	for range p.rounds {
 		bank, err := goTest(ctx, "samples/bank", "-seeds", "10")
 		if err != nil {
 			return err
 		}
-		took = append(took, bank["elapsed"])
+		took, bare = append(took, bank["elapsed"]), append(bare, 1e6*roundTrip())
 	}
-	r.AtMost("the bank's tests with ten fault schedules, s", report.Median(took), 10)
+	ratio := medianRatio(took, bare)
+	r.Figure("the bank's tests with ten fault schedules, s", report.Median(took))
+	r.AtMost("those tests ÷ a million round trips over channels", ratio, 20)
 	fmt.Fprintln(stderr, "tests: measured")
 	return nil
 }

@@ -2,6 +2,7 @@ package clocks
 
 import (
 	"context"
+	"fmt"
 	"sync"
 	"time"
 
@@ -33,7 +34,7 @@ func (l *listener) Listen(context.Context) error { return nil }
 func (l *listener) onBeat(_ context.Context, sent int64, at stream.Position) error {
 	if at > l.last {
 		l.last = at
-		Heard.add(time.Since(time.Unix(0, sent)))
+		Heard.Add(sent)
 	}
 	return nil
 }
@@ -41,29 +42,40 @@ func (l *listener) onBeat(_ context.Context, sent int64, at stream.Position) err
 // Hearing records what listeners of this process have received.
 type Hearing struct {
 	mu     sync.Mutex
-	delays []time.Duration
+	delays []float64
+	wanted int
+	enough chan struct{} // closed when there are as many delays as wanted
 }
 
 // Heard records this process's listeners.
 var Heard = &Hearing{}
 
-func (h *Hearing) add(d time.Duration) {
+// Add records the arrival of a beat.
+func (h *Hearing) Add(sent int64) {
+	delay := time.Since(time.Unix(0, sent))
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.delays = append(h.delays, d)
+	if h.delays = append(h.delays, float64(delay)); len(h.delays) == h.wanted {
+		close(h.enough)
+	}
 }
 
-// Count is how many beats were received.
-func (h *Hearing) Count() int {
+// Take waits for exactly n beats, returns how many nanoseconds each took, and forgets them.
+func (h *Hearing) Take(ctx context.Context, n int) (all []float64, err error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return len(h.delays)
-}
-
-// Take returns how long each took, and forgets them.
-func (h *Hearing) Take() (all []time.Duration) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	all, h.delays = h.delays, nil
-	return all
+	if len(h.delays) < n {
+		h.wanted, h.enough = n, make(chan struct{})
+		h.mu.Unlock()
+		select {
+		case <-h.enough:
+		case <-time.After(time.Minute):
+		case <-ctx.Done():
+		}
+		h.mu.Lock()
+	}
+	if all, h.delays, h.wanted = h.delays, nil, 0; len(all) != n {
+		return nil, fmt.Errorf("%d events of %d have arrived", len(all), n)
+	}
+	return all, nil
 }
