@@ -1109,6 +1109,9 @@ func putCallRequest(b []byte, v *CallRequest) []byte {
 	if v.Background != nil {
 		b = wire.AppendUint(b, 27, uint64(v.Try))
 	}
+	for i := range v.Series {
+		b = protowire.AppendBytes(append(b, 0xe2, 0x01), v.Series[i])
+	}
 	return b
 }
 
@@ -1308,6 +1311,15 @@ func takeCallRequest(b []byte, v *CallRequest) (err error) {
 				return bad
 			}
 			v.Try = uint64(raw)
+		case 28:
+			if len(v.Series) >= 256 {
+				return f.Errorf("more than %d series", 256)
+			}
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			v.Series = append(v.Series, []byte(raw))
 		}
 	}
 	return err
@@ -1385,6 +1397,7 @@ func putCallReply(b []byte, v *CallReply) []byte {
 		b = append(b, 0x52, 0)
 		b = wire.Sealed(putCheck(b, &v.Checks[i]), len(b))
 	}
+	b = wire.AppendUint(b, 12, uint64(v.Passed))
 	return b
 }
 
@@ -1466,6 +1479,15 @@ func takeCallReply(b []byte, v *CallReply) (err error) {
 			var x commit.Check
 			err = takeCheck(raw, &x)
 			v.Checks = append(v.Checks, x)
+		case 12:
+			raw, bad := f.Uint()
+			if bad != nil {
+				return bad
+			}
+			if uint64(uint32(raw)) != uint64(raw) {
+				return f.Errorf("%d does not fit into its type", raw)
+			}
+			v.Passed = uint32(raw)
 		}
 	}
 	return err

@@ -53,6 +53,8 @@ type CallRequest struct {
 	// Background is set for a try of background work, and Try then names the request for ServiceTries. Only silos are believed.
 	Background *wire.Background `pb:"26,once"`
 	Try        uint64           `pb:"27,if=v.Background!=nil"`
+	// Series is the Args of that try's wire.Series.
+	Series [][]byte `pb:"28,limit=256"`
 }
 
 // Origin is what made a call that a silo sends on.
@@ -90,6 +92,8 @@ type CallReply struct {
 	Anywhere bool `pb:"9,cast"`
 	// Refused is [Branch.Refused].
 	Refused bool `pb:"11"`
+	// Passed is that of the request's wire.Series.
+	Passed uint32 `pb:"12"`
 }
 
 // Status says how a call ended.

@@ -67,7 +67,8 @@ type Calling struct {
 	// For is the client that a silo makes the call for; nil for a call of its own. Here is not used then.
 	For *Relay
 
-	try uint64 // CallRequest.Try; 0 unless the call is background work
+	try    uint64       // CallRequest.Try; 0 unless the call is background work
+	series *wire.Series // that travels with the try
 }
 
 // Relay says how a silo makes a call for a client that cannot route it. The call travels as one that was sent on, so
@@ -108,7 +109,7 @@ func (r *Router) Call(ctx context.Context, self view.SiloID, to wire.ID, inv wir
 		var end context.CancelFunc
 		ctx, end = context.WithTimeout(ctx, b.Longest()+wire.Grace)
 		defer end()
-		c.May, c.try = b.May, rand.Uint64()|1
+		c.May, c.try, c.series = b.May, rand.Uint64()|1, b.Series
 	} else {
 		ctx = searching
 	}
@@ -153,6 +154,10 @@ func (r *Router) Call(ctx context.Context, self view.SiloID, to wire.ID, inv wir
 		}
 		if answer.unsure && j.earlier == calling.None {
 			j.again()
+			j.payload = encode(ctx, to, inv, &j.c)
+		}
+		if j.c.series != nil { // its events may be deleted while the call waits
+			j.c.series = nil
 			j.payload = encode(ctx, to, inv, &j.c)
 		}
 		refused, straight = answer.why, ""
@@ -200,6 +205,9 @@ func encode(ctx context.Context, to wire.ID, inv wire.Invocation, c *Calling) []
 	}
 	if b, ok := inv.(*wire.BackgroundCall); ok {
 		req.Background, req.Try = &b.Background, c.try
+	}
+	if c.series != nil {
+		req.Series = c.series.Args
 	}
 	if method.Of != nil {
 		req.Of = *method.Of
@@ -402,6 +410,9 @@ func (j *journey) attempt(ctx context.Context, addr string) refusal {
 		if len(reply.Doomed) > 0 {
 			j.c.In.Doom(fmt.Errorf("silo %s: %w", addr, wire.DecodeError(reply.Doomed, nil)))
 		}
+	}
+	if s := j.c.series; s != nil {
+		s.Passed.Store(int32(min(reply.Passed, uint32(len(s.Args)))))
 	}
 	return j.answered(ctx, addr, &reply)
 }

@@ -129,9 +129,9 @@ func (a *activation) runBackground(t *turn, impl any, r *running) error {
 			return nil
 		}
 	}
-	timed, cancel := context.WithTimeoutCause(t, b.Limit(), errTimeout)
-	defer cancel()
-	ctx := timed
+	timed := &tryLimit{turn: t, deadline: time.Now().Add(b.Limit())}
+	defer timed.stop()
+	var ctx context.Context = timed
 	if b.Timeout <= 0 {
 		ctx = wire.WithoutDeadline(ctx)
 	}
@@ -141,7 +141,7 @@ func (a *activation) runBackground(t *turn, impl any, r *running) error {
 		} else {
 			err = a.intercepted(ctx, t, impl, *r)
 		}
-		if context.Cause(timed) != errTimeout || !errors.Is(err, context.DeadlineExceeded) || errors.Is(err, errTimeout) {
+		if err == nil || context.Cause(timed) != errTimeout || !errors.Is(err, context.DeadlineExceeded) || errors.Is(err, errTimeout) {
 			return err
 		}
 		err = fmt.Errorf("the method's %v are over: raise that with //grain:timeout: %w", b.Limit(), err)

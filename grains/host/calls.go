@@ -161,7 +161,11 @@ func (h *Host) try(ctx context.Context, to wire.ID, kind *wire.GrainKind, r *run
 	if over, v, err := h.before(ctx, to, r); over {
 		return a, v, err
 	}
-	v, err = a.run(ctx, *r)
+	if r.background != nil && r.background.Series != nil {
+		v, err = a.runSeries(ctx, *r)
+	} else {
+		v, err = a.run(ctx, *r)
+	}
 	for v == notRun && err == errOccupied {
 		v, err = a.depute(ctx, *r)
 	}
@@ -303,6 +307,9 @@ func (h *Host) answer(ctx context.Context, payload []byte, client *Client) ([]by
 		}
 		defer leave()
 		ctx = wire.WithoutDeadline(ctx)
+		if len(req.Series) > 0 {
+			req.Background.Series = &wire.Series{Args: req.Series}
+		}
 	}
 	var reply *link.CallReply
 	var refused error
@@ -509,6 +516,9 @@ func (h *Host) serve(ctx context.Context, s *service, admitted func()) (_ *link.
 		} else {
 			reply.Error = wire.AppendError(nil, err, method.ErrorTable())
 		}
+	}
+	if b := r.background; b != nil && b.Series != nil {
+		reply.Passed = uint32(b.Series.Passed.Load())
 	}
 	if r.in != nil {
 		reply.Record, reply.Checks, reply.Refused = r.in.Records(), r.in.Checks(), r.in.Refused()

@@ -230,17 +230,17 @@ func (f *following) refill(ctx context.Context, l *lane) (more bool, _ error) {
 	return more, nil
 }
 
-// bring calls the method with the first event of a lane until it has succeeded, or the event is a dead letter or deleted. It
-// returns false if ctx ends before.
+// bring calls the method with the first event of a lane until it has succeeded, or the event is a dead letter or deleted. A
+// series may make a later event the first. Bring returns false if ctx ends before.
 func (f *following) bring(ctx context.Context, l *lane, e wire.Event) (done bool) {
-	to, args := wire.NewRef(f.Caller, f.kind, e.Key), f.argsOf(e)
-	tries, most := l.tries, f.mostTries() // only this goroutine changes l.tries
+	to, most := wire.NewRef(f.Caller, f.kind, e.Key), f.mostTries()
 	for untaken := 0; ctx.Err() == nil; {
 		if f.skips(l, e) {
 			return true
 		}
-		known, err := wire.Try(f.life, to, f.deliverer.method, args, f.limits.Timeout)
-		switch {
+		last, known, err := f.try(to, l, e)
+		e = last
+		switch tries := l.tries; { // only this goroutine changes l.tries
 		case err == nil && known:
 			f.delivered.Add(1)
 			f.mu.Lock()

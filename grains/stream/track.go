@@ -66,6 +66,10 @@ type lane struct {
 	spilled bool
 	from    uint64
 
+	// Only the lane's goroutine uses these two.
+	series int    // how many events may travel with the first; 0 before the first series
+	singly uint64 // the events up to here travel alone
+
 	// The following are of the first event.
 	tries   int      // that have failed
 	trouble *trouble // nil before the first failure

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"sync/atomic"
 	"time"
 )
 
@@ -39,6 +40,16 @@ type Background struct {
 	// turn comes. Keeper is zero if there is nothing to check.
 	Keeper ID
 	ID     uint64
+	Series *Series // may be nil
+}
+
+// Series is further calls of a try's method, whose result is a bool. The grain's silo makes as many of them as it likes, in
+// order, each only if the call before has returned true. The try has the outcome of the last call that was made. Silos of
+// earlier releases make none.
+type Series struct {
+	Args [][]byte // encoded
+	// Passed is how many calls have succeeded before that last one. Without an answer, more may have.
+	Passed atomic.Int32
 }
 
 // Limit is how long the method may run.
@@ -91,8 +102,8 @@ func (b background) Call(ctx context.Context, to ID, inv Invocation) error {
 }
 
 // Try is Call for one try of background work; see InBackground.
-func Try[A, R any](ctx context.Context, r Ref, m *Method[A, R], args A, timeout time.Duration) (R, error) {
-	return Call(ctx, Ref{InBackground(r.at(), Background{Timeout: timeout}, nil), r.id}, m, args)
+func Try[A, R any](ctx context.Context, r Ref, m *Method[A, R], args A, b Background) (R, error) {
+	return Call(ctx, Ref{InBackground(r.at(), b, nil), r.id}, m, args)
 }
 
 // WithoutDeadline returns a context that ends with ctx, and does not say when.

@@ -140,6 +140,8 @@ type Values struct {
 
 	// Messages and memory.
 
+	// SeriesTime is how long a silo goes on with the events that came in one call, which saves calls. The sender keeps the rest.
+	SeriesTime time.Duration `try:"0 20us 1s"`
 	// KeepWorkers serves requests on goroutines whose stacks have grown. No request waits for another's handler.
 	KeepWorkers bool
 	// DeepStacks grows the stack of a short task once, at its start. Go would grow it later.
@@ -173,6 +175,8 @@ var usual = Values{
 	JoinLate: true, MostOverlooked: 32, SendLate: true, SpareTime: 25 * time.Millisecond,
 
 	BalanceCalls: 5000, BalanceGain: 4,
+
+	SeriesTime: 10 * time.Millisecond,
 
 	KeepWorkers: true, DeepStacks: true, AloneAfter: 8, UntoldBytes: 128 << 10, HugePages: true, StateCache: 128 << 20,
 }

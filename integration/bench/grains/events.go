@@ -7,12 +7,14 @@ import (
 	"fmt"
 	"io"
 	"iter"
+	"os"
 	"sync/atomic"
 	"time"
 
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/martinelli-go/martinelli/cluster/machine/tuning"
 	"github.com/martinelli-go/martinelli/grains/stream/natsstream"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/integration/bench/grains/internal/clocks"
@@ -50,7 +52,13 @@ func (p plan) events(ctx context.Context, r *report.Report, stderr io.Writer) er
 	if err := p.live(ctx, url, js, &own, &bare); err != nil {
 		return err
 	}
+	singly := side{stored: own.stored}
 	for round := range p.rounds {
+		if usual := os.Getenv(tuning.Variable); tuning.Set(usual+" SeriesTime=0") == nil { // only with the build tag faults
+			if err := errors.Join(singly.backlogOfGrains(ctx, url), tuning.Set(usual)); err != nil {
+				return err
+			}
+		}
 		if err := errors.Join(own.backlogOfGrains(ctx, url), bare.backlogOfConsumer(ctx, url, fmt.Sprint("backlog-", round))); err != nil {
 			return err
 		}
@@ -59,6 +67,9 @@ func (p plan) events(ctx context.Context, r *report.Report, stderr io.Writer) er
 	r.AtLeast("events to grains ÷ a bare consumer, steady", medianRatio(own.steady, bare.steady), 0.5)
 	r.AtLeast("events to grains ÷ a bare consumer, of a backlog", medianRatio(own.backlog, bare.backlog), 0.5)
 	r.AtMost("a lone event's arrival ÷ its publish", medianRatio(own.arrival, own.publish), 3)
+	if len(singly.backlog) > 0 {
+		r.AtLeast("a backlog with series ÷ without", medianRatio(own.backlog, singly.backlog), 1.05)
+	}
 	row := func(name string, show func(float64) string, own, bare []float64) report.Row {
 		return report.Row{name, show(report.Median(own)), show(report.Median(bare))}
 	}

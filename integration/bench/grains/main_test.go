@@ -29,7 +29,7 @@ func TestEveryBarIsMeasured(t *testing.T) {
 	r = &report.Report{}
 	require.NoError(t, plan{rounds: 1, round: 50 * time.Millisecond}.publishing(t.Context(), r, io.Discard))
 	require.NoError(t, plan{rounds: 1, round: 50 * time.Millisecond}.events(t.Context(), r, io.Discard))
-	require.Len(t, r.Bars, 4)
+	require.GreaterOrEqual(t, len(r.Bars), 4) // one more with the build tag faults
 	r = &report.Report{}
 	require.NoError(t, plan{rounds: 1, round: 50 * time.Millisecond}.saves(t.Context(), r, io.Discard))
 	require.Len(t, r.Bars, 3)

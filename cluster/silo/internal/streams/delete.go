@@ -5,9 +5,11 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"hash/maphash"
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -35,6 +37,9 @@ type Deletions struct {
 	leaders *ledgers.Leaders
 	letters func() *deadletter.Store
 	keeping chan struct{} // one: a lock, held while the letter of an event is written
+
+	// lately has when events were last deleted, by a hash of their key.
+	lately [256]atomic.Pointer[time.Time]
 
 	mu       sync.Mutex // before those of watchers
 	watchers map[wire.EventQuery]map[*watcher]struct{}
@@ -229,7 +234,20 @@ func (d *Deletions) WatchDeletions(q wire.EventQuery, f watcher) (cancel func())
 	}
 }
 
+// DeletedLately says whether a series of a key's events may have been sent before they were deleted. It may err towards yes.
+func (d *Deletions) DeletedLately(key string) bool {
+	at := d.lastOf(key).Load()
+	return at != nil && time.Since(*at) < time.Minute // a try looks for a silo for half as long
+}
+
+var keySeed = maphash.MakeSeed()
+
+func (d *Deletions) lastOf(key string) *atomic.Pointer[time.Time] {
+	return &d.lately[maphash.String(keySeed, key)%uint64(len(d.lately))]
+}
+
 func (d *Deletions) tell(topic wire.ID, upTo uint64) {
+	d.lastOf(topic.Key()).Store(new(time.Now()))
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for _, q := range []wire.EventQuery{{Stream: topic.Kind(), Key: topic.Key()}, {Stream: topic.Kind(), Part: stream.Part(topic.Key())}} {
