@@ -55,7 +55,7 @@ func (f *following) seriesOf(l *lane) (_ *wire.Series, last uint64) {
 	}
 	queue = queue[:min(len(queue), 1+l.series)]
 	args := make([][]byte, 0, len(queue))
-	var all []byte
+	all := make([]byte, 0, 48*len(queue)) // enough for small events
 	room := min(seriesBytes, f.events.MaxMessage()/2)
 	for i, e := range queue {
 		if room -= cost(e) + len(f.Handler.method); room < 0 {
