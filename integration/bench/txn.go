@@ -117,6 +117,9 @@ func (b *bench) purchaseBars(ctx context.Context, r *report.Report, s *store, p 
 		_, err := shop.GetWallet(s.client, shop.WalletID(r.IntN(wallets))).Purse(ctx)
 		return 1, err
 	}
+	saving := func(ctx context.Context, r *rand.Rand) (int64, error) {
+		return 1, shop.GetSheet(s.client, r.Int64N(wallets)).Save(ctx, 1)
+	}
 	all, err := b.inTurns(ctx, section, p.rounds, []load{
 		s.buying(fmt.Sprintf("%d items, 1 client", items), 1, items, p.turn),
 		s.buying(fmt.Sprintf("%d items, %d clients", items, manyClients), manyClients, items, p.turn),
@@ -125,14 +128,20 @@ func (b *bench) purchaseBars(ctx context.Context, r *report.Report, s *store, p 
 		{fmt.Sprintf("reading a wallet, %d clients", manyClients), func(ctx context.Context) (trade, error) {
 			return s.load(ctx, manyClients, p.turn, reading)
 		}},
+		{"a bare save, 1 client", func(ctx context.Context) (trade, error) { return s.load(ctx, 1, p.turn, saving) }},
+		{fmt.Sprintf("a bare save, %d clients", manyClients), func(ctx context.Context) (trade, error) {
+			return s.load(ctx, manyClients, p.turn, saving)
+		}},
 	})
 	if err != nil {
 		return err
 	}
 	r.Sections = append(r.Sections, section)
-	r.AtLeast(fmt.Sprintf("purchases/s over %d items", items), all[1].perSecond(), 10_000)
-	r.AtLeast("purchases/s of one hot item", all[2].perSecond(), 5_000)
-	r.AtMost("purchase at one client, p50, ms", all[0].samples().median(p50)/1e6, 2)
+	// A bare save is one call that stores one value as durably. A purchase stores three. On one item it may be half as fast.
+	loneSave, saves := all[5].samples(), all[6].samples()
+	r.AtLeast(fmt.Sprintf("purchases over %d items ÷ bare saves", items), ratio(all[1].samples(), saves, sample.perSecond), 0.33)
+	r.AtLeast("purchases of one hot item ÷ bare saves", ratio(all[2].samples(), saves, sample.perSecond), 0.17)
+	r.AtMost("p50 at one client: a purchase ÷ a bare save", ratio(all[0].samples(), loneSave, p50), 3)
 	r.Figure("silos' CPU a purchase, ms", all[1].median(trade.cost)/1e6)
 	r.Figure("blocks that only read, a second", all[4].perSecond())
 	return nil
