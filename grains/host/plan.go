@@ -49,14 +49,24 @@ func (l *lines) enter(r link.PlanRequest) link.PlanReply {
 	defer l.mu.Unlock()
 	ok, after, out := l.all.Enter(r.By, r.Steps)
 	l.wake(out)
-	return link.PlanReply{Late: !ok, After: after}
+	return link.PlanReply{Late: !ok, After: after, Busy: l.all.Busy(r.By.Attempt)}
 }
 
 func (l *lines) await(ctx context.Context, at commit.Place) {
+	if first := l.first(at); first != nil {
+		select {
+		case <-first:
+		case <-ctx.Done():
+		}
+	}
+}
+
+// first returns nil if a call may run, and else what is closed when it may.
+func (l *lines) first(at commit.Place) <-chan struct{} {
 	l.mu.Lock()
+	defer l.mu.Unlock()
 	if l.all.Go(at) {
-		l.mu.Unlock()
-		return
+		return nil
 	}
 	first := l.waiting[at]
 	if first == nil {
@@ -66,11 +76,13 @@ func (l *lines) await(ctx context.Context, at commit.Place) {
 		first = make(chan struct{})
 		l.waiting[at] = first
 	}
-	l.mu.Unlock()
-	select {
-	case <-first:
-	case <-ctx.Done():
-	}
+	return first
+}
+
+func (l *lines) length(grain wire.ID) int {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.all.Length(grain)
 }
 
 func (l *lines) has(at commit.Place) bool {
@@ -214,7 +226,7 @@ func (p *planner) Enter(ctx context.Context, by commit.Holder) (told []commit.Pa
 	asking.Wait()
 	for _, s := range others {
 		told = append(told, commit.Participant{Node: s.at.Addr, Grain: s.steps[0].Grain})
-		reply = link.PlanReply{Late: reply.Late || s.reply.Late, After: max(reply.After, s.reply.After)}
+		reply = link.PlanReply{Late: reply.Late || s.reply.Late, After: max(reply.After, s.reply.After), Busy: reply.Busy + s.reply.Busy}
 		if s.err != nil {
 			err = s.err
 		}

@@ -55,7 +55,7 @@ func (x *execution) submit(ctx context.Context, branch *link.Branch) commit.Verd
 	if x.guest == nil && !x.routes() {
 		s.send()
 	}
-	if x.planned {
+	if x.leavesTurn() {
 		x.planner.Away()
 	}
 	if s.proposal != nil {
