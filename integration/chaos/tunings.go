@@ -2,6 +2,7 @@ package main
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/martinelli-go/martinelli/cluster/machine/tuning"
@@ -13,10 +14,11 @@ const leastTuned = 200
 
 // choiceOf is what tuning.Set takes for --tunings and a seed.
 func choiceOf(tunings string, seed uint64) string {
-	if tunings == "random" {
-		return fmt.Sprint("random=", seed)
+	words := strings.Fields(tunings)
+	if i := slices.Index(words, "random"); i >= 0 {
+		words[i] = fmt.Sprint("random=", seed)
 	}
-	return tunings
+	return strings.Join(words, " ")
 }
 
 // tune gives the clients in this process the tunings of the run. Runs at once share those of the last.
