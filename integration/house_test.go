@@ -113,7 +113,6 @@ var house = []struct {
 	{path: "grains/state/local", not: []string{"actor", "cluster/link"}},
 	{path: "cluster/consensus", not: []string{"actor", "grains/wire"}},
 	{path: "grains/telemetry", not: []string{"actor", "cluster/link"}},
-	{path: "grains/host/internal/guess", not: []string{"actor", "cluster/link"}},
 	{path: "grains/host"},
 	{path: "grains/variable/host", not: []string{"actor", "cluster/link"}},
 	{path: "grains/dataflow/host", not: []string{"actor", "cluster/link"}},

@@ -37,8 +37,7 @@
 // Each grain's transactional state is locked by the block that touches it, until the block is submitted. Blocks do
 // not deadlock, even when they wait for turns of grains: an older block that needs what a younger one holds makes the
 // younger one release it and start again (wound-wait; Rosenkrantz, Stearns, Lewis 1978). A block that was begun in a
-// grain's turn gives up that turn between two tries, and may do so before the first if an earlier block needs the grain.
-// Other turns may run there meanwhile.
+// grain's turn gives up that turn between two tries: other turns may run there meanwhile.
 //
 // # Commit
 //

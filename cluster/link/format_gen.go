@@ -1636,7 +1636,6 @@ func DecodePlanReply(b []byte) (none PlanReply, _ error) {
 func putPlanReply(b []byte, v *PlanReply) []byte {
 	b = wire.AppendBool(b, 1, v.Late)
 	b = wire.AppendUint(b, 2, uint64(v.After))
-	b = wire.AppendUint(b, 3, uint64(v.Busy))
 	return b
 }
 
@@ -1660,12 +1659,6 @@ func takePlanReply(b []byte, v *PlanReply) (err error) {
 				return bad
 			}
 			v.After = int64(raw)
-		case 3:
-			raw, bad := f.Uint()
-			if bad != nil {
-				return bad
-			}
-			v.Busy = uint64(raw)
 		}
 	}
 	return err

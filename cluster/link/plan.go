@@ -35,6 +35,4 @@ type PlanReply struct {
 	// Late says that the attempt has no places. It may ask again with a time after After.
 	Late  bool  `pb:"1"`
 	After int64 `pb:"2"`
-	// Busy is how many of its lines have other attempts too. An older silo does not say.
-	Busy uint64 `pb:"3"`
 }

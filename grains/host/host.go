@@ -74,9 +74,6 @@ type Opener interface {
 	Yield(next commit.Holder) error
 	// Planner returns nil if a block that is begun in this turn cannot follow a plan.
 	Planner(plan []wire.ID) Planner
-	// Guess is Planner for a block without a plan. It returns nil unless a plan would pay. Learn follows when the block has ended.
-	Guess() Planner
-	Learn(Course)
 }
 
 // Config is what a host needs.
@@ -170,7 +167,6 @@ type Host struct {
 	epoch      uint64 // names what attempts do at activations here apart from all others
 	presence   presence
 	lines      lines
-	guessers   guessers
 	farewells  farewells
 	timers     timers
 	rewritten  rewritten

@@ -49,24 +49,14 @@ func (l *lines) enter(r link.PlanRequest) link.PlanReply {
 	defer l.mu.Unlock()
 	ok, after, out := l.all.Enter(r.By, r.Steps)
 	l.wake(out)
-	return link.PlanReply{Late: !ok, After: after, Busy: l.all.Busy(r.By.Attempt)}
+	return link.PlanReply{Late: !ok, After: after}
 }
 
 func (l *lines) await(ctx context.Context, at commit.Place) {
-	if first := l.first(at); first != nil {
-		select {
-		case <-first:
-		case <-ctx.Done():
-		}
-	}
-}
-
-// first returns nil if a call may run, and else what is closed when it may.
-func (l *lines) first(at commit.Place) <-chan struct{} {
 	l.mu.Lock()
-	defer l.mu.Unlock()
 	if l.all.Go(at) {
-		return nil
+		l.mu.Unlock()
+		return
 	}
 	first := l.waiting[at]
 	if first == nil {
@@ -76,13 +66,11 @@ func (l *lines) first(at commit.Place) <-chan struct{} {
 		first = make(chan struct{})
 		l.waiting[at] = first
 	}
-	return first
-}
-
-func (l *lines) length(grain wire.ID) int {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.all.Length(grain)
+	l.mu.Unlock()
+	select {
+	case <-first:
+	case <-ctx.Done():
+	}
 }
 
 func (l *lines) has(at commit.Place) bool {
@@ -226,7 +214,7 @@ func (p *planner) Enter(ctx context.Context, by commit.Holder) (told []commit.Pa
 	asking.Wait()
 	for _, s := range others {
 		told = append(told, commit.Participant{Node: s.at.Addr, Grain: s.steps[0].Grain})
-		reply = link.PlanReply{Late: reply.Late || s.reply.Late, After: max(reply.After, s.reply.After), Busy: reply.Busy + s.reply.Busy}
+		reply = link.PlanReply{Late: reply.Late || s.reply.Late, After: max(reply.After, s.reply.After)}
 		if s.err != nil {
 			err = s.err
 		}

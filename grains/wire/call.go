@@ -142,9 +142,6 @@ func (m *Method[A, R]) ResultCodec() any { return m.Result }
 // ErrorTable is the table by which errors of the method travel.
 func (m *Method[A, R]) ErrorTable() *ErrorTable { return m.Errors }
 
-// DecodeArgs returns the arguments of a call, for a host to look at.
-func (m *Method[A, R]) DecodeArgs(b []byte) (any, error) { return m.Args.Decode(b) }
-
 // Serve implements Handler.
 func (m *Method[A, R]) Serve(ctx context.Context, impl any, args, b []byte) ([]byte, error) {
 	a, err := m.Args.Decode(args)

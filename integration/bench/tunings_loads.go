@@ -28,7 +28,6 @@ func mechanisms() []mechanism {
 		lone       = work{"purchases", 1, 0, buy(items)}
 		hotSpread  = work{"purchases of one item, 6 ledgers", 16, 6, buy(1)}
 		uniform    = work{"SmallBank", manyClients, 0, transfer(0, shop.Account.Transfer)}
-		skewed     = work{"SmallBank, Zipf 1.5", bankClients, 0, transfer(1.5, shop.Account.Transfer)}
 		planned    = work{"SmallBank, Zipf 1.5, planned", bankClients, 0, transfer(1.5, shop.Account.TransferPlanned)}
 		audited    = work{"purchases and reads of 4 items", bankClients, 0, buyOrAudit}
 		edits      = work{"small changes of large states", bankClients, 0, edit}
@@ -47,7 +46,6 @@ func mechanisms() []mechanism {
 		{name: "SpareTime", loads: []work{tallies}},
 		{name: "PassStreak", loads: []work{hot}},
 		{name: "PlannedTries", loads: []work{planned}},
-		{name: "GuessAfter", loads: []work{skewed}, turn: time.Second},
 		{name: "PlanSlack", loads: []work{planned}},
 		{name: "AskReads", loads: []work{loneReader}},
 		{name: "LightReads", loads: []work{audited}},

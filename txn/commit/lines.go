@@ -95,19 +95,6 @@ func (l *Lines) find(at Place) *spot {
 // Has says whether an attempt has that place.
 func (l *Lines) Has(at Place) bool { return l.find(at) != nil }
 
-// Length is how many attempts are in the line of a grain.
-func (l *Lines) Length(grain wire.ID) int { return len(l.lines[grain]) }
-
-// Busy is how many of its lines an attempt that has just entered shares with others.
-func (l *Lines) Busy(a Attempt) (n uint64) {
-	for _, p := range l.plans[a] {
-		if l.Length(p.Grain) > 1 {
-			n++
-		}
-	}
-	return n
-}
-
 // Go says whether a call may run. If not, another method returns the place when it may. A call without a place runs at once.
 func (l *Lines) Go(at Place) bool {
 	p := l.find(at)

@@ -201,7 +201,6 @@ func (c *Coordinator) Atomic(ctx context.Context, cl wire.Closure, opener host.O
 		return err
 	}
 	err = x.execute(ctx)
-	x.learn(err == nil)
 	switch {
 	case x.rooted:
 	case wire.AsksAbout(err, wire.BlockID(x.id)):
@@ -272,8 +271,10 @@ func (c *Coordinator) begin(ctx context.Context, cl wire.Closure, opener host.Op
 	if opener != nil && !cl.ReadOnly {
 		root = opener.Root()
 	}
+	if opener != nil && cl.Plan != nil {
+		x.planner = opener.Planner(cl.Plan)
+	}
 	x.light = cl.ReadOnly || root.ReadOnly
-	x.plan()
 	x.logs = !tuning.Get().AskReads
 	var before uint32
 	switch {

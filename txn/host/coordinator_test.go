@@ -461,10 +461,6 @@ func TestReadAtomicIsRefusedBesideOlderSilos(t *testing.T) {
 
 func (*turn) Planner([]wire.ID) host.Planner { return nil }
 
-func (*turn) Guess() host.Planner { return nil }
-
-func (*turn) Learn(host.Course) {}
-
 func (*turn) Below(ctx context.Context) (context.Context, context.CancelCauseFunc) {
 	return context.WithCancelCause(ctx)
 }

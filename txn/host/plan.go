@@ -14,38 +14,9 @@ import (
 type planning struct {
 	planner host.Planner // nil: the block has no plan, or none that can be followed
 	planned bool         // the attempt has its places
-	keeps   bool         // it passes no locks on: its plan is guessed, or an earlier attempt may have come back to one
+	keeps   bool         // it passes no locks on: an earlier attempt may have come back to one
 	entered time.Time    // when the attempt got its places
-	guesses bool         // the program has given no plan, and the opener may guess one
-	busy    int          // see link.PlanReply
 }
-
-// plan finds the block's planner, if it has one.
-func (x *execution) plan() {
-	switch {
-	case x.opener == nil:
-	case x.cl.Plan != nil:
-		x.planner = x.opener.Planner(x.cl.Plan)
-	case !x.light && tuning.Get().GuessAfter > 0 && x.passes():
-		x.planner, x.guesses = x.opener.Guess(), true
-		// Blocks without a plan run beside it, at least until all silos guess. They would undo long chains of passed locks.
-		x.keeps = x.planner != nil
-	}
-}
-
-// learn tells the opener how the block went, for its next guesses.
-func (x *execution) learn(committed bool) {
-	if !x.guesses {
-		return
-	}
-	x.using.Lock()
-	defer x.using.Unlock()
-	x.opener.Learn(host.Course{Tries: x.tries + 1, Committed: committed, Records: x.block.Records(), Planned: x.planner != nil, Busy: x.busy})
-}
-
-// leavesTurn says whether other calls may run at the opener's grain before the attempt has ended. The caller of a txn.Atomic
-// relies on its turn, so a guessed plan does not allow that.
-func (x *execution) leavesTurn() bool { return x.planned && !x.guesses }
 
 // passes says whether the next attempt may pass locks on before it is submitted. That requires a leader that orders
 // decisions, and a function that does not wait for a client. A block that spans ledgers keeps its locks.
@@ -68,7 +39,7 @@ func (x *execution) enter(ctx context.Context) (told []commit.Participant, away 
 		by := x.block.Holder()
 		x.using.Unlock()
 		more, reply, err := x.planner.Enter(ctx, by)
-		told, after, x.busy = append(told, more...), reply.After, int(reply.Busy)
+		told, after = append(told, more...), reply.After
 		if x.planned = err == nil && !reply.Late; x.planned || err != nil {
 			break
 		}
@@ -91,11 +62,11 @@ func (x *execution) await(ctx context.Context, branch *link.Branch, told []commi
 }
 
 // slack is how long the attempt's decision may wait for others to share its batch: a quarter of the time that it has taken.
-// Attempts that come out of a line one by one would have a batch each. Nobody but its caller waits for the outcome of one that
-// leaves its turn.
+// Attempts that come out of a line one by one would have a batch each. Nobody but its caller waits for a planned attempt's
+// outcome.
 func (x *execution) slack(now time.Time) time.Duration {
 	slack := now.Sub(x.entered) / 4
-	if !x.leavesTurn() || slack < time.Millisecond || !tuning.Get().PlanSlack {
+	if !x.planned || slack < time.Millisecond || !tuning.Get().PlanSlack {
 		return 0
 	}
 	return min(slack, link.MaxSlack)

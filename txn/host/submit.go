@@ -55,7 +55,7 @@ func (x *execution) submit(ctx context.Context, branch *link.Branch) commit.Verd
 	if x.guest == nil && !x.routes() {
 		s.send()
 	}
-	if x.leavesTurn() {
+	if x.planned {
 		x.planner.Away()
 	}
 	if s.proposal != nil {

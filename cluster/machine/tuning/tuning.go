@@ -32,8 +32,6 @@ type Values struct {
 	OutcomeTime time.Duration `try:"1ms 2s"`
 	// PlannedTries is how many attempts follow a block's plan, which saves aborts. Later ones keep their age, and cannot starve.
 	PlannedTries int `try:"0 1 20"`
-	// GuessAfter is after how many repeated blocks of a method a silo guesses plans for them. A wrong plan only costs time.
-	GuessAfter int `try:"0 1 1000"`
 	// EnterTries is how often an attempt asks for places in lines. It then runs without, under the same locks.
 	EnterTries int `try:"1 20"`
 	// EnterTime is how long a silo may take to give places. The attempt then runs without, too.
@@ -160,7 +158,7 @@ type Values struct {
 
 var usual = Values{
 	PassStreak: 32, WorthStreak: 4096, MaxPassed: 1024, WaryVersions: 4, OutcomeTime: 400 * time.Millisecond,
-	PlannedTries: 3, GuessAfter: 8, EnterTries: 4, EnterTime: time.Second, WoundAfter: 5 * time.Millisecond, GiveWayAfter: 25 * time.Millisecond,
+	PlannedTries: 3, EnterTries: 4, EnterTime: time.Second, WoundAfter: 5 * time.Millisecond, GiveWayAfter: 25 * time.Millisecond,
 	RetryPause: 250 * time.Microsecond, AskReads: true, LightReads: true, CutTries: 5, Patches: true,
 
 	RegisterTime: 2 * time.Second, GatherTime: 2 * time.Millisecond, OrderTime: 200 * time.Millisecond, RingTime: 10 * time.Millisecond,
