@@ -39,7 +39,7 @@ func (p plan) reminders(ctx context.Context, r *report.Report, stderr io.Writer)
 
 	span := time.Duration(p.periods) * p.period
 	clocks.Strikes.Begin(p.period)
-	bare, err := c.bareTimer(ctx, span)
+	bare, err := bareTimer(ctx, span)
 	if err != nil {
 		return err
 	}
@@ -61,26 +61,26 @@ func (p plan) reminders(ctx context.Context, r *report.Report, stderr io.Writer)
 			{"ticks", quiet.Ticks, all.Ticks - quiet.Ticks},
 			{"median delay", quiet.Late[len(quiet.Late)/2].Round(time.Microsecond), "–"},
 			{"longest delay", latest.Round(time.Microsecond), "–"},
-			{"that of a bare timer that calls a grain", bare.Round(time.Microsecond), "–"},
+			{"that of a bare timer", bare.Round(time.Microsecond), "–"},
 			{"ticks that were left out, and the next said so", quiet.Missed, all.Missed - quiet.Missed},
 		},
 	})
 	r.Figure("reminders set a second", float64(p.clocks)/setting.Seconds())
 	r.Figure("ticks a second", rate)
-	r.AtMost("the latest tick ÷ the latest call of a bare timer", latest.Seconds()/bare.Seconds(), 20)
+	r.AtMost("the latest tick ÷ the latest of a bare timer", latest.Seconds()/bare.Seconds(), 20)
 	r.AtMost("reminders without a tick", float64(p.clocks-all.Clocks), 0)
 	r.AtMost("ticks lost", float64(all.Lost), 0)
 	r.AtMost("ticks that came twice, the most of one reminder", float64(all.MostDup), 1)
 	return nil
 }
 
-// bareTimer sleeps and calls a grain, again and again for a span, and returns how late the latest call was. It runs beside the
-// ticks, so each pause of the machine delays both.
-func (c *cluster) bareTimer(ctx context.Context, span time.Duration) (latest time.Duration, _ error) {
+// bareTimer sleeps again and again for a span, and returns its longest delay. It runs beside the ticks, so a pause of the
+// machine delays both. It uses no silo, so one that stalls delays only the ticks.
+func bareTimer(ctx context.Context, span time.Duration) (latest time.Duration, _ error) {
 	const pause = 5 * time.Millisecond
-	for key, end := int64(0), time.Now().Add(span); time.Now().Before(end); key++ {
+	for end := time.Now().Add(span); time.Now().Before(end); {
 		due := time.Now().Add(pause)
-		if err := errors.Join(backoff.Wait(ctx, pause), clocks.GetListener(c.silos[0], key%listeners).Listen(ctx)); err != nil {
+		if err := backoff.Wait(ctx, pause); err != nil {
 			return 0, err
 		}
 		latest = max(latest, time.Since(due))
