@@ -71,7 +71,7 @@ func run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.
 		return runPeers(ctx, args[1:], stdout, stderr)
 	}
 	if len(args) > 0 && args[0] == txnCommand {
-		return runTxn(ctx, args[0], args[1:], stdout, stderr)
+		return runTxn(ctx, args[1:], stdout, stderr)
 	}
 	if len(args) > 0 && args[0] == tuningsCommand {
 		return runTunings(ctx, args[1:], stdout, stderr)

@@ -40,11 +40,11 @@ type txnPart struct {
 	measure func(*bench, context.Context, *report.Report, *store, txnPlan) error
 }
 
-func runTxn(ctx context.Context, name string, args []string, stdout, stderr io.Writer) int {
+func runTxn(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	about := "Measures purchases, reads and SmallBank on three silo processes, against their bars; three minutes."
 	parts := []txnPart{{"purchases", (*bench).purchaseBars}, {"SmallBank", (*bench).smallBank}}
 	command := report.Command{
-		Name: "bench " + name, About: about, Results: name + ".json",
+		Name: "bench " + txnCommand, About: about, Results: txnCommand + ".json",
 		Measure: func(ctx context.Context, short bool, results string, stderr io.Writer) *report.Report {
 			b, p := &bench{results: results, stderr: stderr}, fullTxn
 			if short {
@@ -56,10 +56,8 @@ func runTxn(ctx context.Context, name string, args []string, stdout, stderr io.W
 					r.Failures = append(r.Failures, fmt.Errorf("%s: not measured: %w", part.name, err))
 				}
 			}
-			if name == txnCommand {
-				if err := capacity.Bars(r, short, stderr); err != nil {
-					r.Failures = append(r.Failures, fmt.Errorf("capacity: not measured: %w", err))
-				}
+			if err := capacity.Bars(r, short, stderr); err != nil {
+				r.Failures = append(r.Failures, fmt.Errorf("capacity: not measured: %w", err))
 			}
 			return r
 		},
