@@ -13,7 +13,9 @@ func ListOfRun(record []byte) (list string, order int64, brief string) {
 	if err != nil || r.Phase == 0 {
 		return "", 0, ""
 	}
-	return string(appendSagaRecord(nil, r.class())), r.order(), string(appendSagaRecord(nil, r.brief()))
+	b := appendSagaRecord(make([]byte, 0, len(record)-len(r.Data)), r.class())
+	list = string(b)
+	return list, r.order(), string(appendSagaRecord(b[:0], r.brief()))
 }
 
 // class keeps only what decides the selections of a run, in any build: see planOf. The ledger has a list for each class. So a

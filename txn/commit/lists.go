@@ -28,8 +28,10 @@ type Mark struct {
 }
 
 // Compare sorts by list, order and brief.
-func (m Mark) Compare(o Mark) int {
-	return cmp.Or(strings.Compare(m.List, o.List), cmp.Compare(m.Order, o.Order), strings.Compare(m.Brief, o.Brief))
+func (m Mark) Compare(o Mark) int { return cmp.Or(m.comparePlace(o), strings.Compare(m.Brief, o.Brief)) }
+
+func (m Mark) comparePlace(o Mark) int {
+	return cmp.Or(strings.Compare(m.List, o.List), cmp.Compare(m.Order, o.Order))
 }
 
 // The first byte of a row's key. A family is a kind and a state's number. Kinds and the names of lists begin with their lengths.
@@ -40,7 +42,7 @@ const (
 )
 
 func familyOf(kind string, state uint32) string {
-	return string(binary.BigEndian.AppendUint32(protowire.AppendString(nil, kind), state))
+	return string(binary.BigEndian.AppendUint32(protowire.AppendString(make([]byte, 0, 64), kind), state))
 }
 
 func listKey(family, list string) string { return string(protowire.AppendString([]byte(family), list)) }
@@ -132,15 +134,17 @@ func (ls *lists) move(k StateKey, from, to []Mark) {
 	slices.SortFunc(from, Mark.Compare)
 	slices.SortFunc(to, Mark.Compare)
 	for _, m := range from {
-		if _, stays := slices.BinarySearchFunc(to, m, Mark.Compare); !stays {
+		if _, stays := slices.BinarySearchFunc(to, m, Mark.comparePlace); !stays {
 			ls.rows.RemoveRow(key(m))
 			ls.count(family, m.List, -1)
 		}
 	}
 	for _, m := range to {
-		if _, was := slices.BinarySearchFunc(from, m, Mark.Compare); !was {
+		if i, was := slices.BinarySearchFunc(from, m, Mark.comparePlace); !was {
 			ls.rows.AddRow(key(m), m.Brief)
 			ls.count(family, m.List, +1)
+		} else if from[i].Brief != m.Brief {
+			ls.rows.PutRow(key(m), m.Brief)
 		}
 	}
 }
