@@ -60,6 +60,7 @@ func (Bytes) Release() {}
 type outcome struct {
 	first   uint64 // position of the first entry; that of the last applied for an empty batch
 	term    uint64 // raft's term of the batch
+	index   uint64 // and its index
 	results [][]byte
 	err     error // *Corrupt or *DiskFailed; nothing of the batch was applied
 }
@@ -135,7 +136,7 @@ func (m *machine) Apply(log *raft.Log) any {
 		m.fail(failed)
 		return outcome{err: failed}
 	}
-	out := outcome{first: at.position, term: log.Term}
+	out := outcome{first: at.position, term: log.Term, index: log.Index}
 	if len(entries) > 0 {
 		out.first++
 		out.results = make([][]byte, len(entries))

@@ -342,12 +342,14 @@ func Open(ctx context.Context, cfg Config) (_ *Group, err error) {
 	trans.raft.Store(g.raft)
 	g.machine.startFrom(end, restored)
 	g.queue = &queue{
-		apply:     g.apply,
-		ready:     g.proposable,
-		leader:    g.knownLeader,
-		committed: g.committed,
-		wake:      make(chan struct{}, 1),
-		stopped:   make(chan struct{}),
+		apply:   g.apply,
+		ready:   g.proposable,
+		leader:  g.knownLeader,
+		wake:    make(chan struct{}, 1),
+		stopped: make(chan struct{}),
+	}
+	if cfg.Prompt {
+		g.queue.teller = &teller{commits: &trans.commits}
 	}
 	g.queue.idle.Add(1)
 	go g.queue.run()

@@ -89,7 +89,7 @@ type queue struct {
 	ready  func() error // nil: submit; errHold: wait for a wake; else fail what waits
 	leader func() Server
 
-	committed func(term, index uint64) // may be nil
+	teller *teller // may be nil
 
 	wake    chan struct{} // capacity 1: a pending wake covers all that came before it
 	stopped chan struct{}
@@ -178,6 +178,7 @@ func (q *queue) step() bool {
 	}
 	b := q.pack()
 	q.mu.Unlock()
+	q.teller.submitting()
 	future := q.apply(b.data, enqueueTimeout)
 	go q.finish(b, future) // ends with raft at the latest, see endWith
 	return true
@@ -223,9 +224,6 @@ func (q *queue) finish(b *batch, future raft.ApplyFuture) {
 	}
 	q.settle(b, out, err)
 	q.poke()
-	if err == nil && q.committed != nil {
-		q.committed(out.term, future.Index())
-	}
 }
 
 func (q *queue) settle(b *batch, out outcome, err error) {
@@ -234,7 +232,9 @@ func (q *queue) settle(b *batch, out outcome, err error) {
 		q.mu.Unlock()
 		return
 	}
-	q.inFlight = nil
+	if q.inFlight = nil; err == nil {
+		q.teller.committed(out.term, out.index, len(q.waiting) > 0)
+	}
 	q.mu.Unlock()
 	next := 0
 	for _, p := range b.members {

@@ -13,8 +13,8 @@ import (
 // Simulated time passes only while all wait for timers.
 func TestARunWaitsForNoTimerOnAnySilo(t *testing.T) {
 	with(t, 3, nil, func(t *testing.T, b *bench) {
-		time.Sleep(time.Second)
 		for silo := range 3 {
+			time.Sleep(time.Second)
 			began := time.Now()
 			b.completes(b.start(Travel, b.idAt(silo, "travel", "a"), Trip{}), outcomes[""].made...)
 			require.Zero(t, time.Since(began))
