@@ -44,7 +44,7 @@ func (t *transport) AppendEntriesPipeline(id raft.ServerID, target raft.ServerAd
 	q := &pipeline{AppendPipeline: p, of: t, ready: make(chan raft.AppendFuture), closed: make(chan struct{}), sending: make(chan struct{}, 1)}
 	t.pipelines.Add(1)
 	go q.pass()
-	go q.tell(t.commits.Load())
+	go q.tell(t.commits.last())
 	return q, nil
 }
 
@@ -92,7 +92,7 @@ func (p *pipeline) AppendEntries(r *raft.AppendEntriesRequest, answer *raft.Appe
 	p.of.ahead.limit(r)
 	p.sending <- struct{}{}
 	defer func() { <-p.sending }()
-	p.of.commits.Load().raise(r) // it may have come since raft has made the request
+	p.of.commits.last().raise(r) // it may have come since raft has made the request
 	return p.send(r, answer)
 }
 

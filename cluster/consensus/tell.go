@@ -19,12 +19,19 @@ type commit struct {
 	outdated    chan struct{} // closed when there is a later one
 }
 
-// commits has the last commit that followers are to hear of.
+// commits has the last commit that followers are to hear of. The zero value is ready.
 type commits struct{ atomic.Pointer[commit] }
+
+func (c *commits) last() *commit {
+	if c.Load() == nil {
+		c.CompareAndSwap(nil, &commit{outdated: make(chan struct{})})
+	}
+	return c.Load()
+}
 
 func (c *commits) announce(term, index uint64) {
 	next := &commit{term, index, make(chan struct{})}
-	for before := c.Load(); before.index < index; before = c.Load() { // a later batch may have been faster
+	for before := c.last(); before.index < index; before = c.Load() { // a later batch may have been faster
 		if c.CompareAndSwap(before, next) {
 			close(before.outdated)
 		}
@@ -92,7 +99,7 @@ func (p *pipeline) tell(c *commit) {
 			return
 		}
 		p.sending <- struct{}{}
-		c = p.of.commits.Load()
+		c = p.of.commits.last()
 		r := p.next
 		if c.raise(&r); r.LeaderCommitIndex > p.next.LeaderCommitIndex {
 			if _, err := p.send(&r, new(raft.AppendEntriesResponse)); err != nil {

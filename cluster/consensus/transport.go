@@ -91,7 +91,6 @@ func newTransport(cfg Config, roster *roster, log *slog.Logger, bridge hclog.Log
 	go s.listen()
 	t := &transport{stream: s, quit: make(chan struct{}), resumed: map[raft.ServerID]chan struct{}{}, contacts: map[raft.ServerID]contact{}}
 	t.beat, t.repeat, t.lull = cfg.Beat, cfg.Heartbeat/2, cfg.Lull
-	t.commits.Store(&commit{outdated: make(chan struct{})})
 	over := func(s raft.StreamLayer) *raft.NetworkTransport {
 		return raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{Stream: s, MaxPool: 1, Timeout: 4 * cfg.Heartbeat, Logger: bridge})
 	}
