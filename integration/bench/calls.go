@@ -58,6 +58,7 @@ func (b *bench) measureCalls(ctx context.Context, c callsPlan) *report.Report {
 		{"encoders", func(ctx context.Context, r *report.Report) error { return b.encoders(ctx, r, c) }},
 		{"overload", func(ctx context.Context, r *report.Report) error { return b.overload(ctx, r, c) }},
 		{"generator", func(ctx context.Context, r *report.Report) error { return b.generator(ctx, r, c) }},
+		{"restart", func(ctx context.Context, r *report.Report) error { return b.restart(ctx, r, c) }},
 		{"upgrade", func(ctx context.Context, r *report.Report) error {
 			f, err := upgrade.Run(ctx, c.upgrade, b.stderr)
 			if err == nil {
