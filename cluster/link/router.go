@@ -176,7 +176,7 @@ func (r *Router) Call(ctx context.Context, self view.SiloID, to wire.ID, inv wir
 		} else if time.Since(hopeless) > r.patience() {
 			return j.fail(wire.ErrNoLease, refused.Error())
 		}
-		if !r.wait(searching, pause, answer.view) {
+		if !r.wait(searching, pause, answer.view, owner.Run) {
 			return j.fail(wire.ErrNotExecuted, fmt.Sprintf("gave up when the context ended (%v); the last refusal: %s", context.Cause(searching), refused))
 		}
 		pause = backoff.Next(pause, lastPause)
@@ -267,13 +267,17 @@ func (r *Router) patience() time.Duration {
 	return r.Patience
 }
 
-// wait waits for a view of at least that number, or for the pause; false when ctx ends.
-func (r *Router) wait(ctx context.Context, pause time.Duration, number uint64) bool {
+// wait waits for a view of at least that number, or for the pause; false when ctx ends. There is no pause once
+// the holder that was tried is no member any more: the next try goes elsewhere.
+func (r *Router) wait(ctx context.Context, pause time.Duration, number uint64, holder view.Run) bool {
 	began := time.Now()
 	if number > 0 {
 		bounded, cancel := context.WithTimeout(ctx, 4*pause)
 		r.Refresh(bounded, number)
 		cancel()
+	}
+	if _, member := r.Peers.Views.Current().Has(holder); !member && !holder.IsZero() {
+		return ctx.Err() == nil
 	}
 	return backoff.Sleep(ctx, pause-time.Since(began))
 }
@@ -456,6 +460,9 @@ func (j *journey) answered(ctx context.Context, addr string, reply *CallReply) r
 	case StatusNoLease:
 		return refusal{why: errors.New(reply.Detail), hopeless: true}
 	case StatusRefused:
+		if j.Leased == nil { // a client is told no views, and this may be the next run of a silo whose grains have moved
+			return refusal{why: errors.New(reply.Detail), view: j.Peers.Views.Current().Number + 1}
+		}
 		return refusal{why: errors.New(reply.Detail)}
 	case StatusStale:
 		stale := &Stale{wire.CallError{To: j.to, Method: j.inv.Method().Info().Name, Cause: wire.ErrFenced, Detail: "silo " + addr + ": " + reply.Detail}}
