@@ -44,6 +44,8 @@ type Config struct {
 	Identity *Store
 	// Returns says that a store which was removed may be added again: see [Store.Recall].
 	Returns bool
+	// Crashed says that the last run of this store has died. If it led, the others may still wait for it: see crashed.go.
+	Crashed bool
 
 	// Dir holds the log (raft/) and the snapshots (snapshots/). Empty: in memory.
 	Dir string
@@ -376,6 +378,9 @@ func Open(ctx context.Context, cfg Config) (_ *Group, err error) {
 	}
 	if cfg.Lull != nil {
 		g.tasks.Go(g.keepLulls)
+	}
+	if cfg.Crashed {
+		g.tasks.Go(g.callSuccessor)
 	}
 	g.standIfAlone()
 	return g, nil

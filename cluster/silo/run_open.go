@@ -68,6 +68,9 @@ func (s *run) open(views *view.Holder) (err error) {
 		return fmt.Errorf("silo: Config.DataDir: %w", err)
 	}
 	who := identity.Config{Store: store, Before: store.Run(), Incarnation: next, Addr: c.Advertise, Views: views, Log: s.silo.log}
+	if c.DataDir != "" && c.Disk == nil && c.Network == nil {
+		who.ProveCrash(s.life, last)
+	}
 	if _, err := store.Begin(next, last, c.Advertise); err != nil {
 		return fmt.Errorf("silo: Config.DataDir: %w", err)
 	}
@@ -179,7 +182,7 @@ func (s *run) found(ctx context.Context) error {
 	config := consensus.Config{
 		Self: self, Founders: servers, FS: s.config.on(), Lull: s.self.Views.Lull,
 		Fatal: func(err error) { s.stores.NoteDamage(err); s.life.Fail(err) }, CheckTables: s.stores.WasDamaged(),
-		Halt: s.disks.Context(), Logger: s.self.Log,
+		Halt: s.disks.Context(), Crashed: s.self.Outlived != 0, Logger: s.self.Log,
 	}
 	if err := s.openGroups(ctx, config, id, founders, ledger, history); err != nil {
 		return err

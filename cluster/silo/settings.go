@@ -64,8 +64,11 @@ func (s *run) asMember() view.Member {
 	m.Versions = append(m.Versions, view.GroupingVersions(s.silo.kinds)...)
 	m.Versions = append(m.Versions, versions.OfVariables(s.silo.kinds)...)
 	m.Versions = append(m.Versions, versions.OfFields(s.silo.kinds)...)
+	if s.self.Outlived != 0 {
+		m.Versions = append(m.Versions, view.OutlivedVersion(s.self.Outlived))
+	}
 	m.Versions = append(m.Versions, view.LackingVersions(lacking)...)
-	m.Versions = m.Versions[:min(len(m.Versions), view.MaxVersions)] // the last ones only make errors clearer
+	m.Versions = m.Versions[:min(len(m.Versions), view.MaxVersions)] // the last ones only save time, or make errors clearer
 	for name, value := range s.config.Labels {
 		m.Labels = append(m.Labels, view.Pair{Name: name, Value: value})
 	}

@@ -17,6 +17,7 @@
 //   - A removal is void if the log has a renewal of that silo that the leader did not know of when it
 //     decided; and it decides 1.1 leases after the last one that it knows. So whoever acquires the slots
 //     does so after the lease of who held them has run out, whatever became of messages and leaders.
+//     Only a run whose process is proven dead is removed sooner: see [OutlivedVersion].
 //   - Tokens travel with calls, replies and writes, and a [Fence] refuses those of activations that have
 //     successors: what is late under way does nothing.
 //

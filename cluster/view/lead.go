@@ -172,12 +172,19 @@ func (l *Lead) asked(c Command, out []Effect) []Effect {
 		}
 		return l.activate(out)
 	case Join:
-		if m, known := l.table.Member(c.Member.ID); known && m.Alive() && m.Incarnation < c.Member.Incarnation {
-			l.runs[m.Run].over = true // its next run has the store: it asks again when this one is removed
-			return out
+		m, known := l.table.Member(c.Member.ID)
+		occupied := known && m.Alive() && m.Incarnation < c.Member.Incarnation
+		if occupied {
+			l.runs[m.Run].over = true // its next run has the store
+			if !c.Member.Outlived(m.Run) {
+				return out // it asks again when this one is removed
+			}
 		}
 		if err := cmp.Or(l.table.AdmitsAt(l.cfg.Format(l.table), c.Member.ID, c.Member.Format()), l.table.admitsBuild(&c.Member)); err != nil {
 			return append(out, Reject{c.Member.Run, err})
+		}
+		if occupied {
+			return append(out, Propose{[]Command{Remove{m.Run, l.runs[m.Run].mark}, c}})
 		}
 	}
 	switch c.(type) {

@@ -277,7 +277,7 @@ func (k *Keeper) tick(now time.Duration, out []Effect) []Effect {
 	}
 	if c := k.next(now); c == nil {
 		k.asking = nil
-	} else if k.asking == nil || k.asking.tag() != c.tag() || now-k.asked >= k.cfg.Times.Retry {
+	} else if k.asking == nil || k.asking.tag() != c.tag() || now-k.asked >= k.cfg.Times.Retry || k.urgent() {
 		k.asking, k.asked = c, now
 		out = append(out, Ask{c})
 	}

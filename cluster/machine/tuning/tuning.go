@@ -142,6 +142,11 @@ type Values struct {
 	// BalanceGain is by how many percent moves must relieve the busiest silo. It too only picks when to move.
 	BalanceGain int `try:"1 50"`
 
+	// Restarts.
+
+	// ProveCrash lets a restarted silo prove that its last run is dead, so that nobody waits for it. Without proof they wait.
+	ProveCrash bool
+
 	// Messages and memory.
 
 	// SeriesTime is how long a silo goes on with the events that came in one call, which saves calls. The sender keeps the rest.
@@ -181,6 +186,8 @@ var usual = Values{
 	BalanceCalls: 5000, BalanceGain: 4,
 
 	SeriesTime: 10 * time.Millisecond,
+
+	ProveCrash: true,
 
 	KeepWorkers: true, DeepStacks: true, AloneAfter: 8, UntoldBytes: 128 << 10, HugePages: true, StateCache: 128 << 20,
 }

@@ -22,6 +22,7 @@ type Config struct {
 	Store       *consensus.Store // in which the run has begun
 	Before      consensus.Run    // the last run of that store; zero if there was none
 	Incarnation uint64
+	Outlived    uint64 // the incarnation that is proven dead, or 0: see ProveCrash
 	Addr        string
 	Views       *view.Holder
 	Log         *slog.Logger

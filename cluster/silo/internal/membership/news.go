@@ -69,6 +69,11 @@ func (s *News) tellOfMembers(before, now *view.Table) {
 				says = "was not heard for longer than its lease, and is removed: the others serve its grains"
 			}
 		}
+		if !known && before != nil {
+			if last, ok := before.Member(m.ID); ok && last.Alive() && m.Outlived(last.Run) {
+				says = "has crashed and restarts: its grains do not wait for its lease"
+			}
+		}
 		switch {
 		case says == "":
 		case m.Run == s.Self.Run():

@@ -1,0 +1,75 @@
+package osfile
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+
+	"golang.org/x/sys/unix"
+)
+
+// A process holds a name by a lock on a file in the kernel's memory. The kernel frees that lock when all threads of the process
+// have ended, and not while it is paused. The holder writes a stamp once it has the lock, and erases it before it lets go.
+// So a free lock on a stamped file proves that its holder has died. The stamp names the file itself, and fits no copy.
+//
+// The descriptor is no os.File, which the garbage collector may close.
+
+const heldPrefix = "/dev/shm/martinelli-"
+
+// Hold holds a name until release is called, once, or until the process ends. Nobody may have held the name before.
+func Hold(name string) (release func(), err error) {
+	path := heldPrefix + name
+	fd, err := unix.Open(path, unix.O_CREAT|unix.O_EXCL|unix.O_WRONLY|unix.O_CLOEXEC, 0o600)
+	if err != nil {
+		return nil, &fs.PathError{Op: "create", Path: path, Err: err}
+	}
+	release = func() {
+		_ = unix.Unlink(path)
+		if unix.Ftruncate(fd, 0) == nil { // or else the lock stays: somebody may have opened the file already
+			_ = unix.Close(fd)
+		}
+	}
+	stamp, err := lockForStamp(fd, name)
+	if err == nil {
+		_, err = unix.Write(fd, []byte(stamp))
+	}
+	if err != nil {
+		release()
+		return nil, &fs.PathError{Op: "lock", Path: path, Err: err}
+	}
+	return release, nil
+}
+
+// DiedHolding says that a process of this machine and account has ended while it held the name. It says so once, and removes
+// what that process has left. False proves nothing.
+func DiedHolding(name string) bool {
+	path := heldPrefix + name
+	fd, err := unix.Open(path, unix.O_RDONLY|unix.O_NOFOLLOW|unix.O_NONBLOCK|unix.O_CLOEXEC, 0)
+	if err != nil {
+		return false
+	}
+	defer unix.Close(fd)
+	stamp, err := lockForStamp(fd, name)
+	if err != nil {
+		return false
+	}
+	_ = unix.Unlink(path)
+	found := make([]byte, len(stamp)+1)
+	n, err := unix.Read(fd, found)
+	return err == nil && string(found[:n]) == stamp
+}
+
+// lockForStamp locks a file, and returns what tells it from all other files of all machines.
+func lockForStamp(fd int, name string) (string, error) {
+	var file unix.Stat_t
+	var system unix.Statfs_t
+	boot, err := os.ReadFile("/proc/sys/kernel/random/boot_id")
+	if err := errors.Join(err, unix.Fstat(fd, &file), unix.Fstatfs(fd, &system)); err != nil {
+		return "", err
+	}
+	if system.Type != unix.TMPFS_MAGIC || file.Uid != uint32(os.Geteuid()) {
+		return "", errors.New("it is not on tmpfs, or belongs to another account")
+	}
+	return fmt.Sprintf("%s %d %d %s", name, file.Dev, file.Ino, boot), unix.Flock(fd, unix.LOCK_EX|unix.LOCK_NB)
+}
