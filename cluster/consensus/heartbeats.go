@@ -21,6 +21,9 @@ func (t *transport) receive() {
 				rpc.Respond(nil, err)
 				continue
 			}
+			if _, stands := rpc.Command.(*raft.TimeoutNowRequest); stands {
+				t.CloseStreams() // raft asks for each vote once, and an idle connection may lead to a run that has ended
+			}
 			if !t.answerFetched(rpc) {
 				t.hand(rpc)
 			}
