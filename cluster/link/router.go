@@ -179,7 +179,9 @@ func (r *Router) Call(ctx context.Context, self view.SiloID, to wire.ID, inv wir
 		if !r.wait(searching, pause, answer.view, owner.Run) {
 			return j.fail(wire.ErrNotExecuted, fmt.Sprintf("gave up when the context ended (%v); the last refusal: %s", context.Cause(searching), refused))
 		}
-		pause = backoff.Next(pause, lastPause)
+		if pause = backoff.Next(pause, lastPause); r.gone(owner.Run) {
+			pause = firstPause // what the next holder refuses has another cause
+		}
 	}
 }
 
@@ -276,10 +278,16 @@ func (r *Router) wait(ctx context.Context, pause time.Duration, number uint64, h
 		r.Refresh(bounded, number)
 		cancel()
 	}
-	if _, member := r.Peers.Views.Current().Has(holder); !member && !holder.IsZero() {
+	if r.gone(holder) {
 		return ctx.Err() == nil
 	}
 	return backoff.Sleep(ctx, pause-time.Since(began))
+}
+
+// gone says that a holder is no member any more.
+func (r *Router) gone(holder view.Run) bool {
+	_, member := r.Peers.Views.Current().Has(holder)
+	return !member && !holder.IsZero()
 }
 
 // Unproven says that err is not a method's own: it may have run, and nobody knows.
