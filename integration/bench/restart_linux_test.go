@@ -1,20 +1,26 @@
 package main
 
 import (
+	"context"
 	"log/slog"
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/actor/porttest"
 	"github.com/martinelli-go/martinelli/cluster/silo"
 	"github.com/martinelli-go/martinelli/integration/internal/shop"
 )
 
-// A fourth silo logs how the killed run has left the membership. On a busy machine the lease may win, so there are several tries.
+// Each silo is killed amid purchases, and restarts at once. A fourth logs how the killed runs leave the membership. On a busy
+// machine the lease may run out first, so there are further tries.
 func TestARestartedSiloReplacesItsKilledRun(t *testing.T) {
 	ctx := t.Context()
 	c, err := openRestarts(ctx, t.TempDir())
@@ -30,18 +36,46 @@ func TestARestartedSiloReplacesItsKilledRun(t *testing.T) {
 	require.NoError(t, err)
 	defer witness.Stop(ctx)
 
+	const buyers, onSale = 16, 4
+	var bought, tried atomic.Int64
+	var buying sync.WaitGroup
+	defer buying.Wait()
+	open, end := context.WithCancel(ctx)
+	defer end()
+	for i := range buyers {
+		buying.Go(func() {
+			for backoff.Sleep(open, time.Millisecond) {
+				tried.Add(1)
+				if _, err := shop.GetWallet(c.client, shop.WalletID(i)).Buy(ctx, shop.ItemID(i%onSale)); err == nil {
+					bought.Add(1)
+				}
+			}
+		})
+	}
 	var said []byte
-	for try := int64(1); !strings.Contains(string(said), "has crashed and restarts"); try++ {
-		require.Less(t, try, int64(6), "%s", said)
-		c.silos[0].Kill()
-		require.NoError(t, c.start(ctx, 0))
+	for try := 0; try < silos || !strings.Contains(string(said), "has crashed and restarts"); try++ {
+		require.Less(t, try, 3*silos, "%s", said)
 		require.NoError(t, c.depositInAll(ctx))
-		for i := range restartWallets {
-			purse, err := shop.GetWallet(c.client, shop.WalletID(i)).Purse(ctx)
-			require.NoError(t, err)
-			require.GreaterOrEqual(t, purse.Balance, deposit+try)
-		}
+		c.silos[try%silos].Kill()
+		require.NoError(t, c.start(ctx, try%silos))
 		said, err = os.ReadFile(log.Name())
 		require.NoError(t, err)
 	}
+	end()
+	buying.Wait()
+
+	var paid, sold int64
+	for i := range buyers {
+		purse, err := shop.GetWallet(c.client, shop.WalletID(i)).Purse(ctx)
+		require.NoError(t, err)
+		paid += purse.Orders
+	}
+	for i := range onSale {
+		stock, err := shop.GetItem(c.client, shop.ItemID(i)).Stock(ctx)
+		require.NoError(t, err)
+		sold += stock.Sold
+	}
+	t.Logf("%d purchases tried, %d acknowledged, %d paid", tried.Load(), bought.Load(), paid)
+	require.Equal(t, paid, sold)
+	require.IsNonDecreasing(t, []int64{1, bought.Load(), paid, tried.Load()})
 }
