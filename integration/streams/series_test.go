@@ -20,6 +20,14 @@ import (
 // In these tests events gather behind one that takes a second, and then travel as a series. Eight keys are on all silos, so some
 // are called from their own and some from another.
 
+// gather publishes the other texts while the first is being tried. In a series of its own, that one would shorten the next.
+func (d *desk) gather(to stream.Family[string, string], key string, texts ...string) {
+	d.t.Helper()
+	d.publish(to, key, texts[0])
+	require.Eventually(d.t, func() bool { return d.tried(key) > 0 }, time.Minute, time.Millisecond)
+	d.publish(to, key, texts[1:]...)
+}
+
 func TestAFailureInASeriesCountsForItsEventAlone(t *testing.T) {
 	do := func(ctx context.Context, key, text string) error {
 		if text == "panic" {
@@ -31,7 +39,7 @@ func TestAFailureInASeriesCountsForItsEventAlone(t *testing.T) {
 		causes := map[string]string{"bad": errBad.Error(), "panic": "panic", "3m": "//grain:timeout"}
 		for _, n := range numbers(8) {
 			for bad := range causes {
-				d.publish(inbox.Jobs, d.Key(n+bad), "1s", "a", "b", bad, "c", "d")
+				d.gather(inbox.Jobs, d.Key(n+bad), "1s", "a", "b", bad, "c", "d")
 			}
 		}
 		d.Advance(8 * time.Minute)
@@ -56,7 +64,7 @@ func TestASeriesThatIsCutShortKeepsItsOrder(t *testing.T) {
 	atDesk(t, graintest.Config{Silos: 3}, wait, func(t *testing.T, d *desk) {
 		texts := slices.Concat([]string{"1s"}, numbers(150), []string{"3s", "4ms", "5ms", "6ms", strings.Repeat("x", 70_000)}, numbers(150))
 		for _, n := range numbers(8) {
-			d.publish(inbox.Notes, d.Key("key"+n), texts...)
+			d.gather(inbox.Notes, d.Key("key"+n), texts...)
 		}
 		other := d.neighbour(d.Key("key0")) // its events push that lane out of the window in the middle of a series
 		time.Sleep(2 * time.Second)
@@ -79,7 +87,7 @@ func TestADeletionEndsASeries(t *testing.T) {
 	atDesk(t, graintest.Config{Silos: 3}, do, func(t *testing.T, d *desk) {
 		at.Store(d)
 		for _, n := range numbers(8) {
-			d.publish(inbox.Notes, d.Key(n), "1s", "a", "delete", "b", "c")
+			d.gather(inbox.Notes, d.Key(n), "1s", "a", "delete", "b", "c")
 		}
 		time.Sleep(10 * time.Second)
 		for _, n := range numbers(8) {
@@ -103,7 +111,7 @@ func TestASeriesWithoutAnAnswerLosesNothing(t *testing.T) {
 	}
 	atDesk(t, graintest.Config{Silos: 3}, do, func(t *testing.T, d *desk) {
 		for _, n := range numbers(8) {
-			d.publish(inbox.Jobs, d.Key(n), "1s", "a", "b", "hang", "c")
+			d.gather(inbox.Jobs, d.Key(n), "1s", "a", "b", "hang", "c")
 		}
 		d.Advance(5 * time.Minute)
 		for _, n := range numbers(8) {
@@ -125,7 +133,7 @@ func TestASeriesEndsAtAnEventThatWasNotTaken(t *testing.T) {
 	atDesk(t, graintest.Config{Silos: 3, Incoming: []grains.Interceptor{third}}, wait, func(t *testing.T, d *desk) {
 		texts := []string{"1s", "a", "b", "c", "d"}
 		for _, n := range numbers(8) {
-			d.publish(inbox.Notes, d.Key(n), texts...)
+			d.gather(inbox.Notes, d.Key(n), texts...)
 		}
 		time.Sleep(5 * time.Second)
 		for _, n := range numbers(8) {
