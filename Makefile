@@ -334,7 +334,7 @@ bench-flow: ## compare operators of 10³ to 10⁶ elements with a bare map and a
 	$(GO) run ./integration/bench/flow $(ARGS)
 
 .PHONY: bench-flow-cluster
-bench-flow-cluster: ## measure five operators on three silos, a million idle variables and a query over a million grains (five minutes, 6 GB)
+bench-flow-cluster: ## measure five operators on three silos, a million idle variables and a query over a million grains (eight minutes, 6 GB)
 	$(GO) run ./integration/bench/flowcluster $(ARGS)
 
 .PHONY: bench-grains

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"log/slog"
 	"os"
 	"path/filepath"
@@ -26,9 +27,15 @@ type fleet struct {
 	client *cluster.Client
 }
 
+// site is where silos keep their data, and write their errors.
+type site struct {
+	results  string
+	progress io.Writer
+}
+
 // withFleet calls use with n silos, and stops them afterwards.
-func (b bench) withFleet(ctx context.Context, n int, c silo.Config, use func(fleet) error) (err error) {
-	dir, err := os.MkdirTemp(b.results, "data-") // not in the system's directory for temporary files: that may be memory
+func (s site) withFleet(ctx context.Context, n int, c silo.Config, use func(fleet) error) (err error) {
+	dir, err := os.MkdirTemp(s.results, "data-") // not in the system's directory for temporary files: that may be memory
 	if err != nil {
 		return err
 	}
@@ -37,7 +44,7 @@ func (b bench) withFleet(ctx context.Context, n int, c silo.Config, use func(fle
 	if err != nil {
 		return err
 	}
-	c.Grains, c.Join, c.Logger = graphs.Grains(), strings.Join(addrs, ","), slog.New(slog.NewTextHandler(b.progress, &slog.HandlerOptions{Level: slog.LevelError}))
+	c.Grains, c.Join, c.Logger = graphs.Grains(), strings.Join(addrs, ","), slog.New(slog.NewTextHandler(s.progress, &slog.HandlerOptions{Level: slog.LevelError}))
 	f := fleet{silos: make([]*silo.Silo, n)}
 	defer f.stop()
 	err = each(ctx, n, n, func(ctx context.Context, i int) (err error) {

@@ -90,8 +90,7 @@ func copyGo(from, to string) error {
 	})
 }
 
-// Build returns the path of a release's theatre command. It is built once for all checkouts, into the folder martinelli of
-// the user's cache, or into the checkout's folder bin if the user has no cache.
+// Build returns the path of a release's theatre command.
 func Build(ctx context.Context, commit string) (string, error) {
 	root, err := Root()
 	if err != nil {
@@ -101,11 +100,22 @@ func Build(ctx context.Context, commit string) (string, error) {
 	if err != nil {
 		return "", err
 	}
+	return BuildOnce(ctx, commit, "theatre", program, func(string) (string, error) { return Program(rolling) + "/cmd", nil })
+}
+
+// BuildOnce returns the path of a command at a commit. Add puts its source, whose hash is program, into the commit's
+// checkout, and returns its folder there. It is built once for all checkouts, into the folder martinelli of the user's cache,
+// or into this checkout's folder bin if the user has no cache.
+func BuildOnce(ctx context.Context, commit, name string, program [sha256.Size]byte, add func(checkout string) (string, error)) (string, error) {
+	root, err := Root()
+	if err != nil {
+		return "", err
+	}
 	folder := filepath.Join(root, "bin")
 	if cache, err := os.UserCacheDir(); err == nil {
 		folder = filepath.Join(cache, "martinelli")
 	}
-	exe := filepath.Join(folder, fmt.Sprintf("theatre-%s-%s-%s-%x", commit, runtime.GOOS, runtime.GOARCH, program[:6]))
+	exe := filepath.Join(folder, fmt.Sprintf("%s-%s-%s-%s-%x", name, commit, runtime.GOOS, runtime.GOARCH, program[:6]))
 	if _, err := os.Stat(exe); err == nil {
 		return exe, nil
 	}
@@ -116,12 +126,15 @@ func Build(ctx context.Context, commit string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	err = Checkout(ctx, commit, rolling, source)
-	if err == nil {
-		err = child.Build(ctx, source, "./"+Program(rolling)+"/cmd", "theatre")
+	var pkg string
+	if err = Checkout(ctx, commit, rolling, source); err == nil {
+		pkg, err = add(source)
 	}
 	if err == nil {
-		err = os.Rename(filepath.Join(source, "theatre"), exe) // whole at once, for who builds at the same time
+		err = child.Build(ctx, source, "./"+pkg, name)
+	}
+	if err == nil {
+		err = os.Rename(filepath.Join(source, name), exe) // whole at once, for who builds at the same time
 	}
 	return exe, errors.Join(err, os.RemoveAll(source))
 }
