@@ -8,19 +8,23 @@ import (
 	"log/slog"
 
 	"github.com/martinelli-go/martinelli/cluster/internal/calling"
+	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
 // Outbox makes the one-way calls of a node in the background: those that are made on it, and those that it has
-// taken in for its grains and answered before they ran. Its methods may be called from any goroutine. A
-// goroutine waits for each call; the bounds are what keeps them few.
+// taken in for its grains and answered before they ran. Its methods may be called from any goroutine. Each
+// call that waits has a goroutine; the bounds are what keeps them few.
 type Outbox struct {
 	// Calls and Bytes bound what is on its way, in number and in encoded arguments. Default 10,000 and 64 MiB.
 	Calls, Bytes int
 	// Limit is the most that the arguments of one call may measure.
 	Limit  int
 	Logger *slog.Logger
+	// Deliver makes the calls of Queue.
+	Deliver func(ctx context.Context, by view.Grant, to wire.ID, inv wire.Invocation) error
 
+	trays [4]trays
 	calling.Outbox
 }
 
@@ -30,12 +34,24 @@ var errTooLarge = fmt.Errorf("%w: %w", wire.ErrTooLarge, wire.ErrNotExecuted)
 // that has ctx's values and deadline, DefaultTimeout where there is none, and not its end. The error says that
 // the call is not on its way, and never will be; it is wire.ErrNotExecuted.
 func (o *Outbox) Send(ctx context.Context, to wire.ID, inv wire.Invocation, make func(context.Context) error) error {
-	name := inv.Method().Info().Name
+	size, err := o.weigh(ctx, to, inv)
+	if err != nil {
+		return err
+	}
+	if err := o.Go(ctx, to, inv.Method().Info().Name, size, make); err != nil {
+		return notAdmitted(to, inv, err)
+	}
+	return nil
+}
+
+// weigh returns the size of a call's arguments, or why the call cannot be made.
+func (o *Outbox) weigh(ctx context.Context, to wire.ID, inv wire.Invocation) (int, error) {
+	name, _ := wire.Describe(inv)
 	if wire.BlockOf(ctx) != nil {
-		return &wire.CallError{To: to, Method: name, Cause: wire.ErrOneWayInBlock}
+		return 0, &wire.CallError{To: to, Method: name, Cause: wire.ErrOneWayInBlock}
 	}
 	if ctx.Err() != nil {
-		return wire.Ended(ctx, to, name)
+		return 0, wire.Ended(ctx, to, name)
 	}
 	args := scratch.Get().(*[]byte)
 	*args = inv.AppendArgs((*args)[:0])
@@ -44,19 +60,27 @@ func (o *Outbox) Send(ctx context.Context, to wire.ID, inv wire.Invocation, make
 		scratch.Put(args)
 	}
 	if o.Limit > 0 && size > o.Limit {
-		return &wire.CallError{To: to, Method: name, Cause: errTooLarge, Detail: fmt.Sprintf("arguments of %d bytes, of %d at most", size, o.Limit)}
+		return 0, &wire.CallError{To: to, Method: name, Cause: errTooLarge, Detail: fmt.Sprintf("arguments of %d bytes, of %d at most", size, o.Limit)}
 	}
-	if err := o.Go(ctx, to, name, size, make); err == calling.ErrStopped {
-		return &wire.CallError{To: to, Method: name, Cause: err}
-	} else if err != nil {
-		return &wire.CallError{To: to, Method: name, Cause: wire.ErrOverloaded, Detail: err.Error()}
+	return size, nil
+}
+
+func notAdmitted(to wire.ID, inv wire.Invocation, why error) error {
+	name, _ := wire.Describe(inv)
+	if why == calling.ErrStopped {
+		return &wire.CallError{To: to, Method: name, Cause: why}
 	}
-	return nil
+	return &wire.CallError{To: to, Method: name, Cause: wire.ErrOverloaded, Detail: why.Error()}
+}
+
+func (o *Outbox) bounds() (calls, bytes int) {
+	return cmp.Or(max(o.Calls, 0), calling.MaxCalls), cmp.Or(max(o.Bytes, 0), calling.MaxBytes)
 }
 
 // Go is Send for a call of which that much is known; the error says that there is no room.
 func (o *Outbox) Go(ctx context.Context, to wire.ID, method string, size int, make func(context.Context) error) error {
-	own, cancel, err := o.Begin(ctx, size, cmp.Or(max(o.Calls, 0), calling.MaxCalls), cmp.Or(max(o.Bytes, 0), calling.MaxBytes))
+	calls, bytes := o.bounds()
+	own, cancel, err := o.Begin(ctx, size, calls, bytes)
 	if err != nil {
 		return err
 	}
@@ -65,17 +89,22 @@ func (o *Outbox) Go(ctx context.Context, to wire.ID, method string, size int, ma
 		err := ErrTold // stays if the method ends the goroutine
 		defer func() { o.End(to, size, err) }()
 		defer cancel()
-		if err = make(valued); err == nil || err == ErrTold {
-			return
-		}
-		if stale, ok := errors.AsType[*Stale](err); ok {
-			err = &stale.CallError
-		}
-		if o.Logger != nil {
-			o.Logger.Debug("a one-way call", "grain", to.String(), "method", method, "ran", calling.Failed(err, to), "error", err)
+		if err = make(valued); err != nil && err != ErrTold {
+			err = o.failed(to, method, err)
 		}
 	}()
 	return nil
+}
+
+// failed logs the error of a call, and returns it as it is counted.
+func (o *Outbox) failed(to wire.ID, method string, err error) error {
+	if stale, ok := errors.AsType[*Stale](err); ok {
+		err = &stale.CallError
+	}
+	if o.Logger != nil {
+		o.Logger.Debug("a one-way call", "grain", to.String(), "method", method, "ran", calling.Failed(err, to), "error", err)
+	}
+	return err
 }
 
 // ErrTold is returned by what Go has called where its caller is told what became of it: it is not counted.

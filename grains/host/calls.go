@@ -34,7 +34,7 @@ func (h *Host) Call(ctx context.Context, to wire.ID, inv wire.Invocation, root w
 func (h *Host) call(ctx context.Context, by *activation, to wire.ID, inv wire.Invocation, root wire.BlockID, retry bool) error {
 	name, traits := wire.Describe(inv)
 	if traits.OneWay {
-		return h.send(ctx, by, to, inv)
+		return h.send(ctx, by, to, inv, traits)
 	}
 	if ctx.Err() != nil {
 		return wire.Ended(ctx, to, name)

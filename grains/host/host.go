@@ -263,7 +263,7 @@ func New(c Config) *Host {
 		c.Logger = slog.Default()
 	}
 	h := &Host{Config: c, seed: maphash.MakeSeed(), epoch: rand.Uint64(), done: make(chan struct{}), deactivating: make(chan struct{}, deactivators)}
-	h.outbox.Limit, h.outbox.Logger = c.Limit, c.Logger
+	h.outbox.Limit, h.outbox.Logger, h.outbox.Deliver = c.Limit, c.Logger, h.deliverQueued
 	h.streams.Bytes = int64(c.CallBytes)
 	h.heat.since = time.Now()
 	h.slotCalls = newSlotCalls(c)

@@ -7,23 +7,36 @@ import (
 	"time"
 
 	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/cluster/machine/tuning"
 	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
 // send begins a one-way call, which the grain of by makes if by is not nil.
-func (h *Host) send(ctx context.Context, by *activation, to wire.ID, inv wire.Invocation) error {
+func (h *Host) send(ctx context.Context, by *activation, to wire.ID, inv wire.Invocation, traits *wire.Traits) error {
 	grant := by.asks()
+	if beside := traits.ReadOnly || traits.Reentrant || traits.Stream || h.roams(to); !beside && tuning.Get().TrayTime > 0 {
+		return h.outbox.Queue(ctx, grant, to, inv)
+	}
 	return h.outbox.Send(ctx, to, inv, func(ctx context.Context) error { return h.deliver(ctx, grant, to, inv) })
+}
+
+// deliverQueued is deliver for a call that has stood in a tray, perhaps beyond its deadline.
+func (h *Host) deliverQueued(ctx context.Context, by view.Grant, to wire.ID, inv wire.Invocation) error {
+	if ctx.Err() != nil {
+		h.load.expired.Add(1)
+		return wire.Ended(ctx, to, inv.Method().Info().Name)
+	}
+	return h.deliver(ctx, by, to, inv)
 }
 
 // deliver makes a call that no turn waits for, until it has run here, or another silo has taken it in.
 func (h *Host) deliver(ctx context.Context, by view.Grant, to wire.ID, inv wire.Invocation) error {
+	if done, _, err := h.here(ctx, by, to, inv, wire.BlockID{}, false); done {
+		return err
+	}
 	here := func(wire.BlockID, bool) (done bool, refused, err error) {
 		return h.here(ctx, by, to, inv, wire.BlockID{}, false)
-	}
-	if done, _, err := here(wire.BlockID{}, false); done {
-		return err
 	}
 	return h.Router.Call(ctx, h.Self, to, inv, link.Calling{By: by, Here: here})
 }

@@ -86,7 +86,7 @@ func (a *activation) enter(ctx context.Context, t *turn, back back, r *running) 
 		defer stop(nil)
 	}
 	a.host.load.waiting.Add(1)
-	err = a.await(ctx, t.call, w, patience)
+	err = a.await(link.KeepTray(ctx), t.call, w, patience)
 	a.host.load.waiting.Add(-1)
 	if err == nil {
 		a.wake()

@@ -38,6 +38,19 @@ const MaxCalls, MaxBytes = 10_000, 64 << 20
 // Begin admits a call with arguments of a size, if the bounds leave room. The call's context has the deadline of ctx or
 // the default one, and not its end. The caller must cancel it, and call End.
 func (o *Outbox) Begin(ctx context.Context, size, maxCalls, maxBytes int) (context.Context, context.CancelFunc, error) {
+	deadline, err := o.Admit(ctx, size, maxCalls, maxBytes)
+	if err != nil {
+		return nil, nil, err
+	}
+	own, cancel := context.WithDeadline(o.life, deadline)
+	return own, cancel, nil
+}
+
+// Life ends when the calls are given up. Only a call that was admitted may ask for it.
+func (o *Outbox) Life() context.Context { return o.life }
+
+// Admit is Begin for a caller that makes the context itself. It returns the deadline.
+func (o *Outbox) Admit(ctx context.Context, size, maxCalls, maxBytes int) (time.Time, error) {
 	deadline, ok := ctx.Deadline()
 	if !ok {
 		deadline = time.Now().Add(DefaultTimeout)
@@ -45,19 +58,18 @@ func (o *Outbox) Begin(ctx context.Context, size, maxCalls, maxBytes int) (conte
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if o.over {
-		return nil, nil, ErrStopped
+		return deadline, ErrStopped
 	}
 	if n := o.counts.Pending; n >= maxCalls || n > 0 && o.bytes+size > maxBytes {
 		o.counts.Refused++
-		return nil, nil, fmt.Errorf("%d one-way calls with %d bytes are on their way from this node, of %d with %d at most", n, o.bytes, maxCalls, maxBytes)
+		return deadline, fmt.Errorf("%d one-way calls with %d bytes are on their way from this node, of %d with %d at most", n, o.bytes, maxCalls, maxBytes)
 	}
 	if o.life == nil {
 		o.life, o.end = context.WithCancel(context.Background())
 	}
 	o.counts.Pending++
 	o.bytes += size
-	own, cancel := context.WithDeadline(o.life, deadline)
-	return own, cancel, nil
+	return deadline, nil
 }
 
 // Failed says whether the error of a call to a grain is its method's: its own, a panic, or that of a call which it has made.

@@ -153,6 +153,8 @@ type Values struct {
 	SeriesTime time.Duration `try:"0 20us 1s"`
 	// KeepWorkers serves requests on goroutines whose stacks have grown. No request waits for another's handler.
 	KeepWorkers bool
+	// TrayTime is how long one-way calls to a grain may stand in line for one goroutine. Their order is not promised.
+	TrayTime time.Duration `try:"0 10us 200ms"`
 	// DeepStacks grows the stack of a short task once, at its start. Go would grow it later.
 	DeepStacks bool
 	// AloneAfter is after how many lone envelopes senders write their own, and wake no thread. One lock keeps the order.
@@ -190,4 +192,5 @@ var usual = Values{
 	ProveCrash: true,
 
 	KeepWorkers: true, DeepStacks: true, AloneAfter: 8, UntoldBytes: 128 << 10, HugePages: true, StateCache: 128 << 20,
+	TrayTime: 20 * time.Millisecond,
 }
