@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"slices"
 
 	"github.com/martinelli-go/martinelli/integration/internal/report"
 	"github.com/martinelli-go/martinelli/integration/internal/upgrade"
@@ -18,14 +19,17 @@ func runCalls(ctx context.Context, args []string, stdout, stderr io.Writer) int 
 		Name:    "bench calls",
 		About:   "Measures calls beside what others reach, many idle grains, encoders, overload, the generator and a rolling\nupgrade, each against its bar; some ten minutes.",
 		Results: "calls.json",
-		Measure: func(ctx context.Context, short bool, results string, stderr io.Writer) *report.Report {
-			b := &bench{plan: fullPlan, results: results, stderr: stderr}
-			c := fullCalls
-			if short {
-				b.plan, c = shortPlan, shortCalls
-			}
-			return b.measureCalls(ctx, c)
-		},
+	}
+	for _, p := range new(bench).callsParts(fullCalls) {
+		command.Parts = append(command.Parts, p.name)
+	}
+	command.Measure = func(ctx context.Context, short bool, results string, stderr io.Writer) *report.Report {
+		b := &bench{plan: fullPlan, results: results, stderr: stderr}
+		c := fullCalls
+		if short {
+			b.plan, c = shortPlan, shortCalls
+		}
+		return b.measureCalls(ctx, c, command.Parts)
 	}
 	return command.Run(ctx, args, stdout, stderr)
 }
@@ -42,16 +46,17 @@ var (
 	shortCalls = callsPlan{rounds: 1, idle: 10_000, upgrade: upgrade.Short}
 )
 
-// measureCalls measures every section of calls. One that fails does not keep the others from being measured.
-func (b *bench) measureCalls(ctx context.Context, c callsPlan) *report.Report {
-	r := &report.Report{Environment: b.environment()}
-	for _, s := range []struct {
-		name    string
-		measure func(context.Context, *report.Report) error
-	}{
+type callsPart struct {
+	name    string
+	measure func(context.Context, *report.Report) error
+}
+
+func (b *bench) callsParts(c callsPlan) []callsPart {
+	return []callsPart{
 		{"local", b.local},
+		{"one-way", b.oneWay},
 		{"remote", b.remote},
-		{"remote, TLS", b.remoteTLS},
+		{"tls", b.remoteTLS},
 		{"idle", func(ctx context.Context, r *report.Report) error { return b.idle(ctx, r, c) }},
 		{"uneven", b.uneven},
 		{"uneven-simulated", b.unevenSimulated},
@@ -66,7 +71,16 @@ func (b *bench) measureCalls(ctx context.Context, c callsPlan) *report.Report {
 			}
 			return err
 		}},
-	} {
+	}
+}
+
+// measureCalls measures the named parts. One that fails does not keep the others from being measured.
+func (b *bench) measureCalls(ctx context.Context, c callsPlan, only []string) *report.Report {
+	r := &report.Report{Environment: b.environment()}
+	for _, s := range b.callsParts(c) {
+		if !slices.Contains(only, s.name) {
+			continue
+		}
 		if err := s.measure(ctx, r); err != nil {
 			r.Failures = append(r.Failures, fmt.Errorf("%s: not measured: %w", s.name, err))
 		}

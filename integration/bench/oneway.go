@@ -1,0 +1,100 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+
+	"github.com/asynkron/protoactor-go/actor"
+
+	"github.com/martinelli-go/martinelli/cluster/silo"
+	"github.com/martinelli-go/martinelli/integration/bench/internal/pokes"
+	"github.com/martinelli-go/martinelli/integration/internal/report"
+)
+
+// fullBurst keeps the calls of all senders below the 10,000 that may be on their way.
+const fullBurst = 128
+
+// bursts is a load: each sender makes a burst of calls, and waits until all of them have run.
+type bursts struct {
+	name                   string
+	senders, targets, size int // each sender has targets of its own
+}
+
+func (l bursts) rival(name string, send func(ctx context.Context, sender, target int) error) *rival {
+	return &rival{name: name, calls: func(ctx context.Context, sender, n int) error {
+		for ; n > 0; n -= l.size {
+			done := pokes.Expect(sender, min(n, l.size))
+			for i := range min(n, l.size) {
+				if err := send(ctx, sender, sender*l.targets+i%l.targets); err != nil {
+					return err
+				}
+			}
+			select {
+			case <-done:
+			case <-ctx.Done():
+				return fmt.Errorf("some calls have not run: %w", ctx.Err())
+			}
+		}
+		return nil
+	}}
+}
+
+// oneWay holds local one-way calls against calls that wait, and against protoactor-go's Send.
+func (b *bench) oneWay(ctx context.Context, r *report.Report) (err error) {
+	at, err := silo.Start(ctx, silo.Config{Grains: pokes.Grains(), Logger: quiet(io.Discard)})
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, at.Stop(context.WithoutCancel(ctx))) }()
+	system := newSystem(quiet(io.Discard))
+	defer system.Shutdown()
+	props := actor.PropsFromFunc(func(c actor.Context) {
+		if sender, ok := c.Message().(int); ok {
+			pokes.Ran(sender)
+		}
+	})
+	targets, actors := make([]pokes.Target, fullBurst), make([]*actor.PID, fullBurst)
+	for i := range targets {
+		targets[i], actors[i] = pokes.GetTarget(at, targetName(i)), system.Root.Spawn(props)
+	}
+	s := &report.Section{
+		Title:   "one-way: one process, until the methods have run",
+		Columns: report.Row{"", "load", "time a call", "spread", "allocs a call"},
+		Notes: []string{
+			fmt.Sprintf("A sender makes %d calls, and waits until all have run.", fullBurst),
+			"One at a time, it waits after each. That time includes the wake of the sender, and has no bar.",
+		},
+	}
+	r.Sections = append(r.Sections, s)
+	for _, l := range []bursts{
+		{"1 sender, 1 grain", 1, 1, fullBurst}, {"64 senders, 64 grains", pokes.Senders, 1, fullBurst},
+		{"1 sender, 128 grains", 1, fullBurst, fullBurst}, {"one at a time", 1, 1, 1},
+	} {
+		rivals := []*rival{
+			l.rival("one-way call", func(ctx context.Context, sender, i int) error { return targets[i].Poke(ctx, sender) }),
+			l.rival("call that waits", func(ctx context.Context, sender, i int) error { return targets[i].Call(ctx, sender) }),
+			l.rival("protoactor Send", func(_ context.Context, sender, i int) error { system.Root.Send(actors[i], sender); return nil }),
+			l.rival("one-way call without trays", func(ctx context.Context, sender, i int) error { return targets[i].PokeApart(ctx, sender) }),
+		}
+		all, err := b.rounds(ctx, "one-way", rivals, b.plan.localRounds, l.senders, fullBurst, b.plan.local)
+		if err != nil {
+			return err
+		}
+		for i, rival := range rivals {
+			s.Rows = append(s.Rows, report.Row{
+				rival.name, l.name, report.Nanos(all[i].median(callTime)), report.Percent(all[i].spread(callTime)), report.Number(all[i].median(allocs)),
+			})
+		}
+		title := "one-way, " + l.name + ": "
+		if name, times := title+"time / that of a call that waits", ratio(all[0], all[1], callTime); l.size > 1 {
+			r.AtMost(name, times, 1.5)
+		} else {
+			r.Figure(name, times)
+		}
+		r.Figure(title+"time / Send's (goal: 3)", ratio(all[0], all[2], callTime))
+		r.AtLeast(title+"gain of TrayTime", ratio(all[3], all[0], callTime), 1.05)
+	}
+	return nil
+}
