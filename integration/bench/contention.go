@@ -18,7 +18,6 @@ import (
 const (
 	appenders = 16
 	lists     = 4
-	longest   = 200 // ms without any commit
 )
 
 // contention has blocks read two of four lists and append to one, on one silo in memory, and looks for times in which
@@ -66,7 +65,7 @@ func (b *bench) contention(ctx context.Context, r *report.Report) (err error) {
 	}
 	all.Wait()
 	r.Figure("blocks/s of 16 callers that append to 4 lists", float64(committed)/time.Since(began).Seconds())
-	r.AtMost("the same: longest time without a commit, ms", float64(pause.Milliseconds()), longest)
+	r.Beside(report.Inserts(6), "the same: longest time without a commit", float64(pause), 8.7)
 	r.AtMost("the same: blocks that failed", float64(failed.Load()), 0)
 	return ctx.Err()
 }

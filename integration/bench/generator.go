@@ -36,6 +36,6 @@ func (b *bench) generator(ctx context.Context, r *report.Report, c callsPlan) er
 			took = append(took, time.Since(began).Seconds())
 		}
 	}
-	r.AtMost("grainc on samples/wine, warm, s", report.Median(took), 2)
+	r.Beside(report.Inserts(7), "grainc on samples/wine, warm", report.Median(took)*1e9, 8.7)
 	return nil
 }

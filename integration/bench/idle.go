@@ -109,8 +109,8 @@ func (b *bench) idle(ctx context.Context, r *report.Report, c callsPlan) error {
 		tails, spans = append(tails, float64(one.calls.quantile(0.999))/1e6), append(spans, one.calls.took.Seconds())
 	}
 	r.AtMost(fmt.Sprintf("%d idle grains: bytes of heap each", c.idle), report.Median(bytes), 800)
-	r.AtMost(fmt.Sprintf("%d idle grains: µs an activation", c.idle), report.Median(nanos)/1e3, 4)
-	r.AtMost(fmt.Sprintf("%d idle grains: p99.9 of other calls while all are collected, ms", c.idle), report.Median(tails), 10)
+	r.Beside(report.Inserts(2), fmt.Sprintf("%d idle grains: an activation", c.idle), report.Median(nanos), 1.7)
+	r.Beside(report.RoundTrip(100), fmt.Sprintf("%d idle grains: p99.9 of other calls while all are collected", c.idle), report.Median(tails)*1e6, 430)
 	r.Figure(fmt.Sprintf("%d idle grains: p99.9 of the same calls before, ms", c.idle), report.Median(quiet))
 	r.Figure(fmt.Sprintf("%d idle grains: seconds that collecting them takes", c.idle), report.Median(spans))
 	return nil

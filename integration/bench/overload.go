@@ -61,7 +61,7 @@ func (b *bench) overload(ctx context.Context, r *report.Report, c callsPlan) (er
 		_, most := at.server.Memory()
 		untyped += o.other.Load()
 		kept = append(kept, o.perSecond/best)
-		refusals = append(refusals, float64(o.refused.quantile(0.99))/1e6)
+		refusals = append(refusals, float64(o.refused.quantile(0.99)))
 		memory = append(memory, most)
 		if round == 0 {
 			first = most
@@ -77,7 +77,7 @@ func (b *bench) overload(ctx context.Context, r *report.Report, c callsPlan) (er
 		}
 	}
 	r.AtLeast("overload: throughput / best throughput", report.Median(kept), 0.7)
-	r.AtMost("overload: p99 until a call is refused, ms", report.Median(refusals), 20)
+	r.Beside(report.RoundTrip(100), "overload: p99 until a call is refused", report.Median(refusals), 870)
 	r.AtMost("overload: calls that failed in another way than by a typed refusal", float64(untyped), 0)
 	r.AtMost("overload: the silo's peak memory, last round / first round", last/first, 1.25)
 	r.AtMost("overload: the silo's peak memory, MiB", report.Median(memory), 512)

@@ -93,8 +93,7 @@ func measure(ctx context.Context, p plan, stderr io.Writer) *report.Report {
 		overShared = append(overShared, f.p99/rounds[shared][i].p99)
 		rate = append(rate, f.rate)
 	}
-	moved := report.Median(rate)
-	r.Require("transfers on their channel, MiB/s in all", moved, ">= 100", moved >= 100)
+	r.Beside(report.RoundTrip(1<<20), "transfers on their channel: time for 1 MiB", 1e9/report.Median(rate), 17)
 	r.AtMost("p99 of calls beside them / quiet p99", report.Median(overQuiet), 4)
 	r.AtMost("p99 of calls beside them / p99 on shared connections", report.Median(overShared), 0.25)
 	return r

@@ -84,7 +84,7 @@ func (b *bench) back(ctx context.Context) (err error) {
 		times = append(times, took.Seconds())
 		s.Rows = append(s.Rows, report.Row{round + 1, report.Nanos(float64(pause)), report.Nanos(float64(took - pause)), report.Nanos(float64(took))})
 	}
-	b.report.AtMost(fmt.Sprintf("%d offline changes are at all silos, median, s", p.changes), report.Median(times), 1)
-	b.report.AtMost(fmt.Sprintf("%d offline changes are at all silos, worst round, s", p.changes), slices.Max(times), 1)
+	b.report.Beside(report.Fsync(b.dir), fmt.Sprintf("%d offline changes are at all silos, median", p.changes), report.Median(times)*1e9, 6700)
+	b.report.Beside(report.Fsync(b.dir), fmt.Sprintf("%d offline changes are at all silos, worst round", p.changes), slices.Max(times)*1e9, 6700)
 	return nil
 }

@@ -69,8 +69,8 @@ func (b *bench) reads(ctx context.Context, n *edge.Node, net *network) error {
 			}
 		}
 		s.Rows = append(s.Rows, contains.row("Contains, "+while), value.row("Value of a counter, "+while))
-		b.report.AtMost("Contains, "+while+", p99, µs", contains.p99()/1e3, 10)
-		b.report.AtMost("Value of a counter, "+while+", p99, µs", value.p99()/1e3, 10)
+		b.report.Beside(report.Inserts(2), "Contains, "+while+", p99", contains.p99(), 4.3)
+		b.report.Beside(report.Inserts(2), "Value of a counter, "+while+", p99", value.p99(), 4.3)
 		return nil
 	}
 
@@ -139,9 +139,9 @@ func (b *bench) writes(ctx context.Context, n *edge.Node, net *network) (err err
 	}
 	s := b.section("writes on a device, one after the other", latencyColumns, "Online, the three silos write to the same disk.")
 	s.Rows = []report.Row{bare.row(fmt.Sprintf("bare: append %d bytes, fsync", bareSize)), offline.row("Add, offline"), online.row("Add, online")}
-	b.report.AtMost("a native write, offline, p99, ms", offline.p99()/1e6, 10)
-	b.report.AtMost("a native write, online, p99, ms", online.p99()/1e6, 10)
+	b.report.AtMost("a native write, offline ÷ a bare fsync, p99", offline.p99Over(&bare), 33)
+	b.report.AtMost("a native write, online ÷ a bare fsync, p99", online.p99Over(&bare), 33)
 	b.report.Figure("a bare fsync, p99, ms", bare.p99()/1e6)
-	b.report.Figure("a native write, offline ÷ a bare fsync, p99", offline.p99Over(&bare))
+	b.report.Figure("a native write, offline, p99, ms", offline.p99()/1e6)
 	return nil
 }

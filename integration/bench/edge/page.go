@@ -157,7 +157,7 @@ func (b *bench) firstOutput(ctx context.Context) error {
 		row("main begins", started), row("first output: the node is open, and its status is shown", opened),
 		row("a variable is fetched from the silo, and shown", fetched),
 	}
-	b.report.AtMost("first output in Chromium, median, s", report.Median(opened)/1e3, 0.5)
+	b.report.Beside(report.Inserts(7), "first output in Chromium, median", report.Median(opened)*1e6, 2.2)
 	b.report.Figure("first variable from a silo in Chromium, median, s", report.Median(fetched)/1e3)
 	return nil
 }
@@ -219,11 +219,13 @@ func (b *bench) pageWrites(ctx context.Context) error {
 	s := b.section("writes in Chromium, one after the other", latencyColumns, "The browser's clock has steps of 0.1 ms.",
 		"In the first minute after a store is made, each write is a transaction of IndexedDB. From then on it goes to a journal.")
 	s.Rows = append(old.rows("Add, "), young.rows("first minute: ")...)
-	b.report.AtMost("a write in Chromium, offline, p99, ms", old.offline.p99()/1e6, 10)
-	b.report.AtMost("a write in Chromium, online, p99, ms", max(old.online.p99(), old.long.p99())/1e6, 10)
-	b.report.AtMost("a write in Chromium, online with pauses, p99, ms", old.paused.p99()/1e6, 10)
-	b.report.AtMost("the highest of these in a store's first minute, ms",
-		max(young.offline.p99(), young.online.p99(), young.paused.p99(), young.long.p99())/1e6, 10)
+	const mostFsyncs = 67
+	fsync := report.Fsync(b.dir)
+	b.report.Beside(fsync, "a write in Chromium, offline, p99", old.offline.p99(), mostFsyncs)
+	b.report.Beside(fsync, "a write in Chromium, online, p99", max(old.online.p99(), old.long.p99()), mostFsyncs)
+	b.report.Beside(fsync, "a write in Chromium, online with pauses, p99", old.paused.p99(), mostFsyncs)
+	b.report.Beside(fsync, "the highest of these in a store's first minute",
+		max(young.offline.p99(), young.online.p99(), young.paused.p99(), young.long.p99()), mostFsyncs)
 	b.report.Figure("the slowest write in Chromium, ms", max(old.slowest(), young.slowest())/1e6)
 	return nil
 }

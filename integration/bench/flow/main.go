@@ -83,7 +83,7 @@ func measureAll(ctx context.Context, r *report.Report, p plan, stderr io.Writer)
 	least, most := p.sizes[0], p.sizes[len(p.sizes)-1]
 	ends := func(name string) (small, large *result) { return found[name][0], found[name][len(p.sizes)-1] }
 	small, large := ends(chainName)
-	r.AtMost(fmt.Sprintf("%s: µs a change, %d elements", chainName, most), large.change.Median(report.Time)/1e3, 3)
+	r.Beside(report.Inserts(2), fmt.Sprintf("%s, %d elements: a change", chainName, most), large.change.Median(report.Time), 1.3)
 	r.Require(fmt.Sprintf("%s: counted work of a change, %d elements / %d", chainName, most, least), large.steps/small.steps, "= 1", large.steps == small.steps)
 	r.AtMost(fmt.Sprintf("%s: time of a change / of an insert into a bare map, %d elements / %d", chainName, most, least), large.ratio()/small.ratio(), 2)
 	for _, name := range []string{joinName, productName} {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/martinelli-go/martinelli/cluster/silo"
 	"github.com/martinelli-go/martinelli/integration/bench/flowcluster/internal/graphs"
+	"github.com/martinelli-go/martinelli/integration/internal/report"
 )
 
 // inUse says that every hundredth variable stays in use.
@@ -51,12 +52,14 @@ func (b bench) idleVariables(ctx context.Context) error {
 		for offset, use := range []struct {
 			name string
 			do   func(int) error
-		}{{"read", read}, {"write", func(i int) error { return write(ctx, i) }}} {
+			bare report.Bare
+			most float64
+		}{{"read", read, report.Inserts(4), 4.3}, {"write", func(i int) error { return write(ctx, i) }, report.Fsync(b.results), 6.7}} {
 			took, err := timed(min(b.samples, len(order)), func(i int) error { return use.do(order[i]*inUse + len(heap) + offset) })
 			if err != nil {
 				return err
 			}
-			b.AtMost("first "+use.name+" of an idle variable: p50, ms", took.percentile(50), 1)
+			b.Beside(use.bare, "first "+use.name+" of an idle variable: p50", took.percentile(50)*1e6, use.most)
 			b.Figure("first "+use.name+" of an idle variable: p99, ms", took.percentile(99))
 		}
 		return nil

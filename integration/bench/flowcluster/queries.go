@@ -56,7 +56,7 @@ func (b bench) queries(ctx context.Context) error {
 		return err
 	}
 	b.Sections = append(b.Sections, s)
-	b.AtMost("query: first page, p50, ms, worst size", slices.Max(pages), 5)
+	b.Beside(report.RoundTrip(100), "query: first page, p50, worst size", slices.Max(pages)*1e6, 220)
 	b.AtMost("query: a change until a page shows it, worst size / with the fewest grains", slices.Max(lags)/lags[0], mostNoise)
 	return nil
 }

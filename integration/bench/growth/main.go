@@ -20,6 +20,7 @@ import (
 	"os/signal"
 	"runtime/debug"
 	"slices"
+	"strings"
 	"syscall"
 	"time"
 
@@ -73,7 +74,7 @@ const (
 	grows   kind = iota // in proportion
 	flat                // not at all
 	share               // a percentage, at most mostShare
-	bounded             // a wait in ms, at most mostWait
+	bounded             // a wait in ms, at most mostWait times a million inserts into a map
 )
 
 // figure is one thing that is measured at each size.
@@ -88,7 +89,7 @@ const (
 	mostGrowth = 13
 	mostNoise  = 2
 	mostShare  = 20
-	mostWait   = 200
+	mostWait   = 8.7
 )
 
 // note takes a figure down.
@@ -164,6 +165,6 @@ func (f *figure) require(r *report.Report) {
 	case share:
 		r.AtMost(f.name+": the most", slices.Max(f.values), mostShare)
 	case bounded:
-		r.AtMost(f.name+": the most", slices.Max(f.values), mostWait)
+		r.Beside(report.Inserts(6), strings.TrimSuffix(f.name, ", ms"), slices.Max(f.values)*1e6, mostWait)
 	}
 }

@@ -74,8 +74,7 @@ func (b *bench) lasp(ctx context.Context) error {
 	b.all("counter: sizes that converge", converged, len(sizes))
 	b.AtMost(fmt.Sprintf("counter, %d nodes, %v: GB sent in all", last.Nodes, duration), float64(last.Bytes)/1e9, 1)
 	b.AtMost("counter: KB of memory a node, at the worst size", float64(memory)/1e3, 200)
-	minutes := took.Duration().Minutes()
-	b.Require("counter: minutes for the series", minutes, "< 10", minutes < 10)
+	b.Beside(report.Inserts(9), "counter: real time of the series", float64(took.Duration()), 26)
 	return nil
 }
 

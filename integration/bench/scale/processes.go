@@ -97,7 +97,10 @@ func (b *bench) processes(ctx context.Context) (err error) {
 		return err
 	}
 	took := time.Since(began)
-	b.Require(fmt.Sprintf("%d processes: s until formed", n), took.Seconds(), "<= 30", formed && took <= 30*time.Second)
+	if !formed {
+		return fmt.Errorf("the processes are not connected after %v", took)
+	}
+	b.Beside(report.Inserts(9), fmt.Sprintf("%d processes: time until formed", n), float64(took), 1.3)
 
 	for range seconds {
 		if _, err := m.ask(ctx, "broadcast"); err != nil {

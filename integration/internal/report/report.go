@@ -21,6 +21,7 @@ type Bar struct {
 	Value    float64 `json:"value"`
 	Required string  `json:"required"`
 	OK       bool    `json:"ok"`
+	Times    string  `json:"times,omitempty"` // whose ratio the value is: see Beside
 }
 
 // None is what is required where nothing is.
@@ -50,7 +51,7 @@ func (r *Report) Figure(name string, value float64) { r.Require(name, value, Non
 
 // Require adds a bar that is met or not.
 func (r *Report) Require(name string, value float64, required string, ok bool) {
-	r.Bars = append(r.Bars, Bar{name, significant(value), required, ok})
+	r.Bars = append(r.Bars, Bar{Bar: name, Value: significant(value), Required: required, OK: ok})
 }
 
 // AtMost adds a bar that is met by values up to most, before they are rounded.
@@ -97,6 +98,9 @@ func (r *Report) Print(w io.Writer) {
 		}
 		if b.Required == None {
 			open++
+		}
+		if b.Times != "" {
+			b.Bar += " (" + b.Times + ")"
 		}
 		t.AppendRow(Row{b.Bar, Number(b.Value), b.Required, ok})
 	}
