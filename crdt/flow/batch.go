@@ -31,6 +31,9 @@ const (
 	tagWeight = 2<<3 | byte(protowire.VarintType)
 )
 
+// An item whose lengths and weight have one byte each takes shortItem bytes beside its element, of maxShortElem at most.
+const shortItem, maxShortElem = 6, 0x7f - 4
+
 // maxWeight bounds the weight of one item. It is far above what can be stored, and far below the range of
 // int64; see maxHeld.
 const maxWeight = 1 << 48
@@ -89,7 +92,7 @@ func appendBatch[E any](b []byte, items []Weighted[E], c crdt.Codec[E], r *room)
 	if len(items) == 0 {
 		return b, 0
 	}
-	arena, spans := r.arena[:0], slices.Grow(r.spans[:0], len(items))
+	arena, spans := slices.Grow(r.arena[:0], 8*len(items)), slices.Grow(r.spans[:0], len(items))
 	for _, it := range items {
 		if it.Weight == 0 {
 			continue
@@ -140,6 +143,10 @@ func summed(arena []byte, spans []span) []span {
 }
 
 func appendItem(b, elem []byte, weight int64) []byte {
+	if w := protowire.EncodeZigZag(weight); len(elem) <= maxShortElem && w < 0x80 {
+		b = append(b, tagItem, byte(len(elem)+4), tagElem, byte(len(elem)))
+		return append(append(b, elem...), tagWeight, byte(w))
+	}
 	b = append(b, tagItem)
 	b = protowire.AppendVarint(b, uint64(itemSize(len(elem), weight)))
 	b = append(b, tagElem)
@@ -211,6 +218,18 @@ func decodeInput[E comparable](items []Weighted[E], b []byte, c crdt.Codec[E]) (
 
 // readItem reads the item that starts at b[at]; elem aliases b.
 func readItem(b []byte, at int) (elem []byte, weight int64, next int, err error) {
+	if s := b[at:]; len(s) >= shortItem { // as a rule, each number has one byte
+		n := int(s[3])
+		if n <= maxShortElem && len(s) >= n+shortItem && s[0] == tagItem && int(s[1]) == n+4 && s[2] == tagElem && s[n+4] == tagWeight {
+			if w := s[n+5]; w > 0 && w < 0x80 {
+				return s[4 : n+4], protowire.DecodeZigZag(uint64(w)), at + n + shortItem, nil
+			}
+		}
+	}
+	return readAnyItem(b, at)
+}
+
+func readAnyItem(b []byte, at int) (elem []byte, weight int64, next int, err error) {
 	r := reader{b: b, at: at}
 	item := reader{b: r.bytes(1)}
 	elem, weight = item.bytes(1), protowire.DecodeZigZag(item.varint(2))
@@ -236,7 +255,7 @@ func readItem(b []byte, at int) (elem []byte, weight int64, next int, err error)
 func SplitBatch(batch []byte, limit int) iter.Seq[[]byte] {
 	return func(yield func([]byte) bool) {
 		from := 0
-		for at := 0; at < len(batch) && limit > 0; {
+		for at := 0; at < len(batch) && limit > 0 && len(batch)-from > limit; {
 			_, _, next, err := readItem(batch, at)
 			if err != nil {
 				break

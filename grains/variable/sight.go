@@ -192,13 +192,7 @@ func eachOnce(meant func(string) []string) func(string) []string {
 
 // widened returns the encodings to remove, and after them all others that the caller means by them.
 func (s *sight[E]) widened(mask string, held iter.Seq[string], removes []string) []string {
-	others := len(removes) > 8 // as a rule there are none, which a few comparisons show
-	for b := range held {
-		if others = others || !slices.Contains(removes, b); others {
-			break
-		}
-	}
-	if !others || len(removes) == 0 {
+	if len(removes) == 0 || allAmong(held, removes) { // as a rule there are no others
 		return removes
 	}
 	all, meant := slices.Clone(removes), eachOnce(s.meant(mask, held, removes))
@@ -210,6 +204,23 @@ func (s *sight[E]) widened(mask string, held iter.Seq[string], removes []string)
 		}
 	}
 	return all
+}
+
+// allAmong says whether a list has all that is held.
+func allAmong(held iter.Seq[string], list []string) bool {
+	var index map[string]bool // nil for a short list
+	if len(list) > 8 {
+		index = make(map[string]bool, len(list))
+		for _, b := range list {
+			index[b] = true
+		}
+	}
+	for b := range held {
+		if !index[b] && (index != nil || !slices.Contains(list, b)) {
+			return false
+		}
+	}
+	return true
 }
 
 // An operation has no field for the mask, because earlier releases refuse unknown fields of operations. It repeats its first

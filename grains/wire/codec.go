@@ -100,11 +100,18 @@ func TakeBool[T ~bool](b []byte) (T, error) {
 
 // TakeInt decodes a signed integer in field 1.
 func TakeInt[T Signed](b []byte) (T, error) {
+	u, ok := onlyVarint(b)
+	if v := protowire.DecodeZigZag(u); ok && int64(T(v)) == v {
+		return T(v), nil
+	}
 	return take(b, varintFirst, func(r Reader) (T, Reader) { v := ReadInt[T](&r); return v, r })
 }
 
 // TakeUint decodes an unsigned integer in field 1.
 func TakeUint[T Unsigned](b []byte) (T, error) {
+	if v, ok := onlyVarint(b); ok && uint64(T(v)) == v {
+		return T(v), nil
+	}
 	return take(b, varintFirst, func(r Reader) (T, Reader) { v := ReadUint[T](&r); return v, r })
 }
 
@@ -138,6 +145,15 @@ var (
 	bytesFirst   = Fields{{1<<3 | 2, ""}}
 	fixed32First = Fields{{1<<3 | 5, ""}}
 )
+
+// onlyVarint reads a message that has a varint in field 1 and nothing else. That takes a fraction of the time of a Reader.
+func onlyVarint(b []byte) (v uint64, ok bool) {
+	if len(b) == 0 || b[0] != 1<<3 {
+		return 0, len(b) == 0
+	}
+	v, n := protowire.ConsumeVarint(b[1:])
+	return v, n == len(b)-1
+}
 
 // take gives read the reader and has it back, because one that is pointed to would be allocated.
 func take[T any](b []byte, first Fields, read func(Reader) (T, Reader)) (v T, err error) {
