@@ -277,6 +277,7 @@ var house = []struct {
 	{path: "integration/bench/text/replay", wasm: true},
 	{path: "integration/bench/text"},
 	{path: "integration/bench/clients"},
+	{path: "integration/bench/internal/pokes"},
 	{path: "integration/internal/shop"},
 	{path: "integration/internal/errands"},
 	{path: "integration/internal/uneven"},
