@@ -43,7 +43,7 @@
 // slow down to leave them the processor. No disk stalls then: that rate cannot be kept up.
 //
 // With --tunings the commit path runs without all that exists for speed, or with extreme values that each seed draws. Only
-// the checkers decide then. Like --mutate, it requires the build tag faults.
+// the checkers decide then. Random ones also let slots move by load. Like --mutate, the flag requires the build tag faults.
 //
 // A safety check can be switched off with --mutate, to see that found. Then a scenario that needs the check is
 // played, with it and without, in place of all phases that are not named by --only:
@@ -334,6 +334,7 @@ func one(ctx context.Context, o *options, seed uint64, results string, say func(
 	}
 	r := &run{name: fmt.Sprintf("seed %d", seed), seed: seed, duration: o.duration, ledgers: o.ledgers, mutate: o.mutate, paced: o.paced, power: true, dir: dir, say: say}
 	r.tunings = choiceOf(o.tunings, seed)
+	r.balances = strings.Contains(r.tunings, "random")
 	if o.zoned() {
 		r.zones = fourSilos
 	}

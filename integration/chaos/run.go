@@ -69,6 +69,7 @@ type run struct {
 	duration time.Duration // of the load, where the script does not say
 	mutate   string        // the safety check that the silos run without
 	tunings  string        // for tuning.Set
+	balances bool          // slots move by load
 	ledgers  int           // silo.Config.Ledgers; 0: one
 	spare    int           // silos that have a place and are started by the script
 	joined   int           // of those, the ones that run from the beginning
@@ -219,6 +220,9 @@ func (r *run) start(ctx context.Context) error {
 		}
 		if r.tunings != "" {
 			s.args = append(s.args, "--tunings", r.tunings)
+		}
+		if r.balances {
+			s.args = append(s.args, "--balance", "250ms")
 		}
 		if r.zones != nil {
 			s.args = append(s.args, "--zone", r.zones[i])

@@ -50,6 +50,7 @@ func serve(ctx context.Context, args []string, stdin io.Reader, stdout, stderr i
 	fault := flags.String("mutate", "", "the safety check that is switched off")
 	ledgers := flags.Int("ledgers", 0, "among how many ledgers transactional state is divided")
 	zone := flags.String("zone", "", "where it runs")
+	balance := flags.Duration("balance", 0, "how often slots may move by load")
 	flags.Func("tunings", "a choice for tuning.Set", tuning.Set)
 	if err := flags.Parse(args); err != nil {
 		return err
@@ -91,7 +92,7 @@ func serve(ctx context.Context, args []string, stdin io.Reader, stdout, stderr i
 	defer started()
 	s, err := silo.Start(starting, silo.Config{
 		Grains: hosted(journal), Listen: *listen, Advertise: *advertise, Join: *join, DataDir: *dir, Ledgers: *ledgers, Zone: *zone,
-		Logger: slog.New(slog.NewTextHandler(stderr, nil)),
+		BalanceEvery: *balance, Logger: slog.New(slog.NewTextHandler(stderr, nil)),
 	})
 	if err != nil {
 		return err
