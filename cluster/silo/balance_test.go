@@ -70,7 +70,7 @@ func TestSlotsMoveByLoad(t *testing.T) {
 		f.config.BalanceEvery = 0
 		f.start(3)
 		require.Equal(t, 1, heat())
-		require.Contains(t, fmt.Sprint(f.report().Warnings), "some silos lack the setting")
+		require.Contains(t, fmt.Sprint(f.report().Warnings), "silo "+f.up[3].Addr()+" lacks the setting")
 
 		require.NoError(t, f.up[3].Stop(t.Context()))
 		delete(f.up, 3)

@@ -176,11 +176,12 @@ func (s *Balancer) Examine(f *wire.Findings) {
 	trouble := func(why, next string) wire.Trouble {
 		return wire.Trouble{Area: wire.AreaSilo, Name: "Config.BalanceEvery", What: "no slots move by load, because " + why, Next: next}
 	}
-	switch {
+	living := s.Self.Views.Current().Living()
+	switch lacks := slices.IndexFunc(living, func(m view.Member) bool { return !m.Balances() }); {
 	case s.Membership.Format() < view.SteerFormat:
 		f.Trouble(trouble("a silo has an older build", "Upgrade that silo, or remove it"))
-	case slices.ContainsFunc(s.Self.Views.Current().Living(), func(m view.Member) bool { return !m.Balances() }):
-		f.Trouble(trouble("some silos lack the setting", "Set it on all silos, or on none"))
+	case lacks >= 0:
+		f.Trouble(trouble("silo "+living[lacks].Addr+" lacks the setting", "Set it on all silos, or on none"))
 	default:
 		s.failing.Report(f, trouble("silos do not answer the leader", "Check these silos, and the network between them"))
 	}
