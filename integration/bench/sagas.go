@@ -163,7 +163,7 @@ func (b *sagaBench) rate(ctx context.Context, r *report.Report) (err error) {
 	defer func() { err = errors.Join(err, stop()) }()
 	section := &report.Section{
 		Title: "sagas of three steps beside DBOS", Columns: tradeColumns("", "sagas/s"),
-		Notes: []string{"Silos: " + blockNote, "DBOS: its clients are in its process. Read committed. One server has synced."},
+		Notes: []string{"Silos: " + blockNote, "DBOS: its clients are in its process, and share 32 connections. Read committed. One server has synced."},
 	}
 	r.Sections = append(r.Sections, section)
 	for _, way := range sagaWays {

@@ -1,4 +1,4 @@
-// Command text measures crdt.Text and its variables, beside Yjs and Loro. docs/performance.md has the method. It starts its own
+// Command text measures crdt.Text and its variables, beside Yjs and Loro. docs/scale.md has the method. It starts its own
 // silos, on loopback.
 package main
 
