@@ -59,7 +59,7 @@ func TestACallThatHangsHoldsUpOnlyItsTrayAndNotForLong(t *testing.T) {
 func TestWhatClosesATrayAtOnce(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
-		first     func(context.Context)
+		first  func(context.Context)
 		closes bool
 	}{
 		"a wait":                 {func(ctx context.Context) { <-ctx.Done() }, true},

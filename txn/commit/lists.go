@@ -28,7 +28,9 @@ type Mark struct {
 }
 
 // Compare sorts by list, order and brief.
-func (m Mark) Compare(o Mark) int { return cmp.Or(m.comparePlace(o), strings.Compare(m.Brief, o.Brief)) }
+func (m Mark) Compare(o Mark) int {
+	return cmp.Or(m.comparePlace(o), strings.Compare(m.Brief, o.Brief))
+}
 
 func (m Mark) comparePlace(o Mark) int {
 	return cmp.Or(strings.Compare(m.List, o.List), cmp.Compare(m.Order, o.Order))
