@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"sync"
 	"testing"
 	"time"
 
@@ -16,6 +17,7 @@ import (
 	"github.com/martinelli-go/martinelli/grains/statetest"
 	"github.com/martinelli-go/martinelli/grains/stream"
 	"github.com/martinelli-go/martinelli/grains/stream/natsserver"
+	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
 // withBucket returns a silo that has an event, and finds a bucket.
@@ -133,4 +135,42 @@ func TestABackupHoldsDeletionsBack(t *testing.T) {
 	require.Error(t, check())
 	abandon()
 	require.Eventually(t, func() bool { return check() == nil }, time.Minute, time.Millisecond)
+}
+
+// NATS may give a reader any replica, also one that still catches up.
+func TestAServerThatHasMissedADeletionShowsNothingOfIt(t *testing.T) {
+	t.Parallel()
+	c := newCluster()
+	a, b, late := c.join(t, "a"), c.join(t, "b"), c.join(t, "c")
+	c.start(t, a, b, late)
+	a.publish(t, "deleted")
+	a.isOn(t, 3)
+	late.stop(t)
+	_, err := a.log.(stream.Deleter).Delete(t.Context(), "s", "k")
+	require.NoError(t, err)
+	a.publish(t, "kept")
+
+	ctx, stop := context.WithCancel(t.Context())
+	var readers sync.WaitGroup
+	defer readers.Wait()
+	defer stop()
+	for range 4 {
+		readers.Go(func() {
+			for ctx.Err() == nil && !t.Failed() {
+				try, end := context.WithTimeout(ctx, 300*time.Millisecond)
+				for e, err := range a.log.Read(try, wire.EventQuery{Stream: "s", Key: "k"}) {
+					if err == nil && string(e.Data) != "kept" {
+						t.Errorf("a reader got %q", e.Data)
+					}
+					break
+				}
+				end()
+			}
+		})
+	}
+	c.start(t, late)
+	a.isOn(t, 3)
+	for range 20 {
+		late.reads(t, "kept")
+	}
 }

@@ -60,6 +60,7 @@ type reader struct {
 	turn    int
 	shifts  shifts
 	deleted head
+	doubt   doubt
 
 	begun   bool // errors are retried from here on: the caller may not know the position to go on from
 	fails   int  // in a row
@@ -170,9 +171,11 @@ func (r *reader) open(ctx context.Context) (string, error) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, ackTimeout)
 	defer cancel()
-	if _, err := r.js().CreateOrUpdateConsumer(ctx, r.name(r.Stream), config); err != nil {
+	made, err := r.js().CreateOrUpdateConsumer(ctx, r.name(r.Stream), config)
+	if err != nil {
 		return "", fmt.Errorf("stream %s of NATS: %w", r.name(r.Stream), r.explain(err))
 	}
+	r.doubt = r.doubtAbout(info, made.CachedInfo().Cluster)
 	return config.Name, nil
 }
 
@@ -252,6 +255,10 @@ func (c *consumer) pull(ctx context.Context) error {
 		if err == errFull || err == errOver {
 			return nil
 		}
+		began := time.Now()
+		if err == nil && e.Mark == 0 {
+			err = c.confirm(ctx, m.Subject, e.Position)
+		}
 		if err != nil {
 			return err
 		}
@@ -259,7 +266,6 @@ func (c *consumer) pull(ctx context.Context) error {
 		if m.Reply != "" {
 			got, bytes, largest, c.behind = got+1, bytes+m.Size(), max(largest, m.Size()), more
 		}
-		began := time.Now()
 		if check {
 			if err := c.expiredBefore(ctx, e); err != nil {
 				return err
