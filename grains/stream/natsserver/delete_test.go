@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -143,10 +144,12 @@ func TestAServerThatHasMissedADeletionShowsNothingOfIt(t *testing.T) {
 	c := newCluster()
 	a, b, late := c.join(t, "a"), c.join(t, "b"), c.join(t, "c")
 	c.start(t, a, b, late)
-	a.publish(t, "deleted")
+	_, err := a.log.Append(t.Context(), "s", wire.Event{Key: "other"}) // a backup begins at the oldest event that is kept
+	require.NoError(t, err)
+	a.publish(t, "deleted event")
 	a.isOn(t, 3)
 	late.stop(t)
-	_, err := a.log.(stream.Deleter).Delete(t.Context(), "s", "k")
+	_, err = a.log.(stream.Deleter).Delete(t.Context(), "s", "k")
 	require.NoError(t, err)
 	a.publish(t, "kept")
 
@@ -154,7 +157,16 @@ func TestAServerThatHasMissedADeletionShowsNothingOfIt(t *testing.T) {
 	var readers sync.WaitGroup
 	defer readers.Wait()
 	defer stop()
-	for range 4 {
+	for range 3 {
+		readers.Go(func() {
+			for ctx.Err() == nil && !t.Failed() {
+				try, end := context.WithTimeout(ctx, 3*time.Second)
+				if strings.Contains(tryBackup(try, b), "deleted event") {
+					t.Error("a backup has a deleted event")
+				}
+				end()
+			}
+		})
 		readers.Go(func() {
 			for ctx.Err() == nil && !t.Failed() {
 				try, end := context.WithTimeout(ctx, 300*time.Millisecond)
@@ -173,4 +185,17 @@ func TestAServerThatHasMissedADeletionShowsNothingOfIt(t *testing.T) {
 	for range 20 {
 		late.reads(t, "kept")
 	}
+	stop()
+	require.Contains(t, tryBackup(t.Context(), b), "kept")
+}
+
+// tryBackup returns as much of a backup as was written.
+func tryBackup(ctx context.Context, s *silo) string {
+	var backup strings.Builder
+	if capture, err := s.log.(keeper).Prepare(ctx); err == nil {
+		if write, err := capture(ctx); err == nil {
+			_ = write(&backup)
+		}
+	}
+	return backup.String()
 }

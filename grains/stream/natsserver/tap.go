@@ -1,6 +1,7 @@
 package natsserver
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -151,16 +152,42 @@ func (t *tap) start(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	c, err := t.js.CreateConsumer(ctx, t.stream, jetstream.ConsumerConfig{
-		AckPolicy: jetstream.AckNonePolicy, Replicas: 1, MemoryStorage: true, InactiveThreshold: stalledAfter,
-		DeliverPolicy: jetstream.DeliverByStartSequencePolicy, OptStartSeq: t.at + 1,
-	})
+	c, err := t.consumer(ctx)
 	if err != nil {
 		return err
 	}
 	t.delivered = 0
 	t.messages, err = c.Messages(jetstream.PullMaxBytes(4 * maxPayload))
 	return err
+}
+
+// placeTries is how many consumers are made in a row, for one at the leader.
+const placeTries = 16
+
+// consumer makes one. NATS picks its server by chance, and a server that is behind may still have deleted events. So events are
+// read at the stream's leader. A deleted state needs no such care: its marker follows it.
+func (t *tap) consumer(ctx context.Context) (jetstream.Consumer, error) {
+	ctx, cancel := context.WithTimeout(ctx, stalledAfter/3) // a server that has just died does not answer
+	defer cancel()
+	for range placeTries {
+		c, err := t.js.CreateConsumer(ctx, t.stream, jetstream.ConsumerConfig{
+			AckPolicy: jetstream.AckNonePolicy, Replicas: 1, MemoryStorage: true, InactiveThreshold: stalledAfter,
+			DeliverPolicy: jetstream.DeliverByStartSequencePolicy, OptStartSeq: t.at + 1,
+		})
+		if err != nil || !t.events {
+			return c, err
+		}
+		info, err := t.info(ctx, t.stream)
+		if info == nil {
+			return nil, cmp.Or(err, error(jetstream.ErrStreamNotFound))
+		}
+		made := c.CachedInfo()
+		if info.Cluster == nil || made.Cluster == nil || made.Cluster.Leader == info.Cluster.Leader {
+			return c, nil
+		}
+		_ = t.js.DeleteConsumer(ctx, t.stream, made.Name) // or else the server removes it later
+	}
+	return nil, errors.New("the leader of the stream takes no reader")
 }
 
 // stop lets go of the consumer, which the server removes after a while.
