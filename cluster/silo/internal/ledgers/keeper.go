@@ -3,11 +3,14 @@ package ledgers
 import (
 	"context"
 	"fmt"
+	"slices"
 	"sync"
+	"time"
 
 	"google.golang.org/protobuf/encoding/protowire"
 
 	"github.com/martinelli-go/martinelli/actor"
+	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/cluster/consensus"
 	"github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/health"
@@ -103,7 +106,35 @@ func (s *Keeper) tend(ctx context.Context, r *Replica) {
 	tasks.Go(func() { s.Blocks.Tend(ctx, r.Number, r.Ledger, r.Group.IsLeader) })
 	tasks.Go(func() { s.governLedger(ctx, r) })
 	tasks.Go(func() { s.followElections(ctx, r.Number, r.Group) })
+	tasks.Go(func() {
+		if s.awaitStray(ctx, r) {
+			cancel()
+		}
+	})
 	identity.AwaitRemoval(ctx, r.Group)
+}
+
+// strayEvery is how often a replica without a vote checks that it is still needed.
+const strayEvery = 3 * time.Second
+
+// awaitStray says whether a replica was dropped before it came to vote. One that has never applied its addition knows no members,
+// so nobody tells it of its removal. A mistake does no harm while the ledger has a leader, which recalls its silent members.
+func (s *Keeper) awaitStray(ctx context.Context, r *Replica) bool {
+	for backoff.Sleep(ctx, strayEvery) {
+		if members, _ := r.Group.Members(); members.Self == consensus.Voter {
+			break
+		}
+		isLed := func() bool { _, led := r.Group.Leader(); return led }
+		if isLed() || !s.knowsMembers() || slices.Contains(s.wanted(r.Number), s.Self.ID) {
+			continue
+		}
+		asking, cancel := context.WithTimeout(ctx, strayEvery)
+		_, err := s.Blocks.Position(asking, r.Number)
+		if cancel(); err == nil && !isLed() {
+			return true
+		}
+	}
+	return false
 }
 
 // followElections sends this silo's requests to each new leader of a ledger, as soon as the replica here has heard of it.
