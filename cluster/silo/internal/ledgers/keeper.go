@@ -114,14 +114,14 @@ func (s *Keeper) tend(ctx context.Context, r *Replica) {
 	identity.AwaitRemoval(ctx, r.Group)
 }
 
-// strayEvery is how often a replica without a vote checks that it is still needed.
+// strayEvery is how often a replica that waits for its addition checks that it is still needed.
 const strayEvery = 3 * time.Second
 
-// awaitStray says whether a replica was dropped before it came to vote. One that has never applied its addition knows no members,
+// awaitStray says whether a replica was dropped before it has applied its addition. It may know no members,
 // so nobody tells it of its removal. A mistake does no harm while the ledger has a leader, which recalls its silent members.
 func (s *Keeper) awaitStray(ctx context.Context, r *Replica) bool {
 	for backoff.Sleep(ctx, strayEvery) {
-		if members, _ := r.Group.Members(); members.Self == consensus.Voter {
+		if members, _ := r.Group.Members(); members.Self != consensus.Waiting {
 			break
 		}
 		isLed := func() bool { _, led := r.Group.Leader(); return led }
