@@ -9,6 +9,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"golang.org/x/sync/singleflight"
+
 	"github.com/martinelli-go/martinelli/cluster/consensus"
 	"github.com/martinelli-go/martinelli/cluster/device"
 	"github.com/martinelli-go/martinelli/cluster/internal/history"
@@ -31,13 +33,13 @@ type Eras struct {
 	Config
 	read      atomic.Pointer[readHistory]
 	begun     atomic.Bool
-	beginning chan struct{}                // one: held while this run begins an era
+	beginning singleflight.Group
 	told      atomic.Pointer[history.Mark] // the latest that a leader has answered a hand-in with
 }
 
 // New returns the Eras of a run. It starts nothing.
 func New(c Config) *Eras {
-	return &Eras{Config: c, beginning: make(chan struct{}, 1)}
+	return &Eras{Config: c}
 }
 
 // readHistory is one version of the record.
@@ -129,17 +131,22 @@ func (s *Eras) Begin(ctx context.Context, group *consensus.Group) error {
 	if s.begun.Load() {
 		return nil
 	}
-	if _, err := group.ReadIndex(ctx); err != nil { // only the leader has all entries
-		return err
-	}
 	select {
-	case s.beginning <- struct{}{}:
-		defer func() { <-s.beginning }()
+	case try := <-s.beginning.DoChan("", func() (any, error) { return nil, s.begin(group) }):
+		return try.Err
 	case <-ctx.Done():
 		return &consensus.NotSubmitted{Cause: ctx.Err()}
 	}
+}
+
+// begin is one try, which all callers share. An era's entry names the position before it, so no other entry may be on its way.
+// Hence a try outlasts callers that give up. It ends with the leadership or the group at the latest.
+func (s *Eras) begin(group *consensus.Group) error {
 	if s.begun.Load() {
 		return nil
+	}
+	if err := group.Barrier(context.Background()); err != nil { // it also settles the entry of an earlier try
+		return err
 	}
 	after, known := s.Ledger.Pos(), s.readHistory()
 	next := known.Begin(after, time.Now(), rand.Uint64())
@@ -149,7 +156,7 @@ func (s *Eras) Begin(ctx context.Context, group *consensus.Group) error {
 		return err
 	}
 	// The entry may be in doubt, but that of the caller is not.
-	if _, err := entry.Wait(ctx); err != nil || s.History().Mark(after+1) != next.Mark(after+1) {
+	if _, err := entry.Wait(context.Background()); err != nil || s.History().Mark(after+1) != next.Mark(after+1) {
 		return &consensus.NotLeader{}
 	}
 	s.begun.Store(true)

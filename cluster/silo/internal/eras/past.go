@@ -95,6 +95,8 @@ func (s *Past) ServeUptime(context.Context, []byte) ([]byte, error) {
 	return binary.AppendVarint(nil, int64(s.uptime())), nil
 }
 
+const lacksWhatWasSeen = "a client or a device says that it has seen changes that the cluster lacks: check whether silos were started from copies"
+
 // Judge says whether the cluster has what all marks of a device or a client stand for. After an error, ask again later.
 func (s *Past) Judge(ctx context.Context, past *device.Past) (device.Verdict, error) {
 	var stores []variables.Progress
@@ -105,6 +107,9 @@ func (s *Past) Judge(ctx context.Context, past *device.Past) (device.Verdict, er
 			continue
 		}
 		v, err := s.JudgeMark(ctx, past.Cluster, history.Mark{Era: m.Era, Position: m.Position})
+		if v.Relation == history.WentBack {
+			s.Self.Log.Warn(lacksWhatWasSeen, "era", m.Era, "seen", m.Position, "kept", v.Position)
+		}
 		if err != nil || v.Relation != history.Same {
 			return verdicts[v.Relation], err
 		}
@@ -118,7 +123,10 @@ func (s *Past) Judge(ctx context.Context, past *device.Past) (device.Verdict, er
 		ctx, cancel := context.WithTimeout(ctx, identity.AskTimeout)
 		defer cancel()
 		is, err := s.Variables.Lost(ctx, p)
-		lost.CompareAndSwap(false, is)
+		if is {
+			s.Self.Log.Warn(lacksWhatWasSeen, "store", p.Store, "run", p.Run, "seen", p.Position)
+			lost.Store(true)
+		}
 		return err
 	})
 	switch {
