@@ -307,7 +307,10 @@ func (s *Silo) Stop(ctx context.Context) error {
 	<-s.kept
 	if s.run != nil {
 		s.run.leave(ctx)
-		s.stopped = s.run.close(ctx)
+		late := ctx.Err() != nil && !s.run.hasLeft()
+		if s.stopped = s.run.close(ctx); s.stopped != nil && late {
+			s.stopped = fmt.Errorf("silo %s ran out of time before it had left the cluster: %w", s.Addr(), s.stopped)
+		}
 	}
 	return s.stopped
 }

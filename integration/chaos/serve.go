@@ -9,6 +9,7 @@ import (
 	"log/slog"
 	"net"
 	"path/filepath"
+	"runtime/pprof"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -105,6 +106,8 @@ func serve(ctx context.Context, args []string, stdin io.Reader, stdout, stderr i
 	}
 	bounded, stopped := context.WithTimeout(context.WithoutCancel(ctx), turnsWithin)
 	defer stopped()
+	// The stacks show what a late stop waits for. After the deadline they would be gone.
+	defer time.AfterFunc(turnsWithin-time.Second, func() { _ = pprof.Lookup("goroutine").WriteTo(stderr, 1) }).Stop()
 	if stopErr := s.Stop(bounded); err == nil {
 		err = stopErr
 	}
