@@ -56,7 +56,7 @@ func (o *Outbox) Queue(ctx context.Context, by view.Grant, to wire.ID, inv wire.
 	if err != nil {
 		return notAdmitted(to, inv, err)
 	}
-	o.put(&letter{by: by, to: to, inv: inv, size: size, deadline: deadline, values: wire.ValuesOf(ctx)})
+	o.put(&letter{TimeLimit: TimeLimit{Parent: o.Life(), At: deadline}, by: by, to: to, inv: inv, size: size, values: wire.ValuesOf(ctx)})
 	return nil
 }
 

@@ -129,8 +129,8 @@ func (a *activation) runBackground(t *turn, impl any, r *running) error {
 			return nil
 		}
 	}
-	timed := &tryLimit{turn: t, deadline: time.Now().Add(b.Limit())}
-	defer timed.stop()
+	timed := &link.TimeLimit{Parent: t, At: time.Now().Add(b.Limit()), Cause: errTimeout}
+	defer timed.Cancel()
 	var ctx context.Context = timed
 	if b.Timeout <= 0 {
 		ctx = wire.WithoutDeadline(ctx)
