@@ -42,6 +42,7 @@ type Series struct {
 	last    uint64
 	upTo    uint64              // all up to here are answered
 	beyond  map[uint64]struct{} // answered, after upTo
+	waited  time.Duration       // for a number, by callers whose time ran out
 	without time.Time           // until when calls do not wait for a number
 }
 
@@ -73,12 +74,17 @@ func (s *Series) Next(ctx context.Context, n Registrar) (wire.BlockID, error) {
 	if id := s.take(n); !id.IsZero() {
 		return id, nil
 	}
+	began := time.Now()
 	before, err := n.Register(ctx)
-	if err != nil {
-		return wire.BlockID{}, fmt.Errorf("getting a number from the ledger: %w", err)
-	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if err != nil {
+		if ctx.Err() != nil {
+			s.waited += time.Since(began)
+		}
+		return wire.BlockID{}, fmt.Errorf("getting a number from the ledger: %w", err)
+	}
+	s.waited = 0
 	s.of, s.number, s.last, s.upTo, s.beyond = n.Identity(), before.Client, before.Seq+1, before.Seq, map[uint64]struct{}{}
 	return wire.BlockID{Client: s.number, Seq: s.last}, nil
 }
@@ -98,10 +104,13 @@ func (s *Series) OfCall(ctx context.Context, n Registrar) wire.BlockID {
 	short, cancel := context.WithTimeout(ctx, registerTime)
 	defer cancel()
 	id, err := s.Next(short, n)
-	if err != nil && ctx.Err() == nil && n.Context().Err() == nil && !errors.Is(err, wire.ErrOverloaded) {
-		s.mu.Lock()
+	if err == nil || n.Context().Err() != nil || errors.Is(err, wire.ErrOverloaded) {
+		return id
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if ctx.Err() == nil || s.waited >= registerTime { // calls with short deadlines would otherwise all fail
 		s.without = time.Now().Add(registerTime)
-		s.mu.Unlock()
 	}
 	return id
 }

@@ -1,9 +1,14 @@
 package calling
 
 import (
+	"context"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
 type known struct {
@@ -28,4 +33,28 @@ func TestIDsAreAnsweredInOrder(t *testing.T) {
 		require.NotZero(t, s.take(n))
 	}
 	require.Zero(t, s.take(n), "a crowded series goes on")
+}
+
+type silentLedger struct{ known }
+
+func (silentLedger) Context() context.Context { return context.Background() }
+
+func (silentLedger) Register(ctx context.Context) (wire.BlockID, error) {
+	<-ctx.Done()
+	return wire.BlockID{}, ctx.Err()
+}
+
+func TestCallsWithShortDeadlinesGoOnWithoutALedger(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		s := NewSeries()
+		var inTime []bool
+		for range 6 {
+			ctx, cancel := context.WithTimeout(t.Context(), 500*time.Millisecond)
+			require.Zero(t, s.OfCall(ctx, silentLedger{}))
+			inTime = append(inTime, ctx.Err() == nil)
+			cancel()
+		}
+		require.Equal(t, []bool{false, false, false, false, true, true}, inTime)
+	})
 }
