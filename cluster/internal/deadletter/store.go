@@ -28,7 +28,7 @@ import (
 // Config is what a store needs.
 type Config struct {
 	Ledger *commit.Ledger
-	Blocks *host.Coordinator
+	Blocks Writer
 	Views  *view.Holder
 	Kinds  map[string]wire.Kind
 	Engine wire.Engine // makes the calls of retries
@@ -41,6 +41,11 @@ type Config struct {
 	Logger  *slog.Logger
 	// Room bounds the letters of the cluster. Default 16,384 letters with 64 MiB.
 	Room Amount
+}
+
+// Writer is a [host.Coordinator].
+type Writer interface {
+	Write(context.Context, []commit.Read, []commit.Write) (commit.Attempt, error)
 }
 
 // Amount measures letters.
@@ -83,6 +88,7 @@ type Store struct {
 type record struct {
 	version commit.Attempt
 	letter  *letter // nil if it is vacant
+	awaited bool    // this silo has sent a letter to replace that version
 }
 
 type method struct{ source, kind, name string }
@@ -178,7 +184,7 @@ func (s *Store) set(n int, version commit.Attempt, value []byte) {
 		}
 	}
 	l, err := decode(value)
-	if s.records[n] = (record{version, l}); l == nil {
+	if s.records[n] = (record{version, l, s.records[n].awaited && s.records[n].version == version}); l == nil {
 		return
 	}
 	if l.record = n; err != nil { // it stays, and can be dropped
@@ -240,7 +246,7 @@ func (s *Store) swap(ctx context.Context, choose func() (n int, value []byte, er
 		version, err := s.Blocks.Write(ctx, []commit.Read{read}, []commit.Write{{Key: read.Key, Value: value}})
 		if err == nil {
 			s.lock()
-			if n >= len(s.records) || s.records[n].version == read.Version { // this silo's replica is behind
+			if s.records[n].version == read.Version { // this silo's replica is behind
 				s.set(n, version, value)
 			}
 			s.mu.Unlock()
@@ -278,10 +284,24 @@ func (s *Store) Keep(ctx context.Context, given wire.Letter) error {
 		}
 		n := slices.IndexFunc(s.records, func(r record) bool { return r.letter == nil })
 		if n < 0 {
-			n = len(s.records)
+			n, s.records = len(s.records), append(s.records, record{})
 		}
+		s.records[n].awaited = true
 		return n, l.encode(), nil
 	})
+}
+
+// Settle returns when each letter whose Keep has failed here is stored, or never will be. It writes their records anew.
+func (s *Store) Settle(ctx context.Context) (err error) {
+	for n := 0; n >= 0 && err == nil; {
+		err = s.swap(ctx, func() (int, []byte, error) {
+			if n = slices.IndexFunc(s.records, func(r record) bool { return r.awaited }); n < 0 {
+				return 0, nil, nil
+			}
+			return n, []byte(vacant), nil
+		})
+	}
+	return err
 }
 
 // Has says whether this silo's replica has the letter that Keep would store.

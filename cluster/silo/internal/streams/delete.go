@@ -169,7 +169,7 @@ func (d *Deletions) Answer(ctx context.Context, order records.DeleteEvents) (awa
 				return nil, err
 			}
 		}
-		return nil, d.alone(ctx, func() error { return nil }) // a letter may be on its way
+		return nil, d.alone(ctx, func() error { return d.letters().Settle(ctx) }) // a letter may be on its way
 	}
 	for _, r := range d.shelf.All() {
 		if !r.Group.IsLeader() {
