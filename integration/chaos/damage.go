@@ -80,7 +80,13 @@ const refusedWithin = time.Second
 // refuse to serve; then an empty one takes its place. That the data is right is for the checks to find. The silo
 // ends in peace: what it has, others have too, so that nothing is lost with its files.
 func (r *run) damage(ctx context.Context, s *member, random uint64, down time.Duration) error {
-	if err := s.stop(); err != nil {
+	err := s.stop()
+	if err == nil && s.needsItsDirectory() { // only once: a silo that never hands over must still lose writes here
+		r.say("%s: silo %d asks to serve again before it loses its directory", r.name, s.number)
+		r.revive(ctx, s)
+		err = s.stop()
+	}
+	if err != nil {
 		r.revive(ctx, s)
 		return err
 	}
@@ -108,6 +114,13 @@ func (r *run) damage(ctx context.Context, s *member, random uint64, down time.Du
 	}
 	r.say("%s: %v", r.name, f)
 	return nil
+}
+
+// needsItsDirectory says whether a silo has warned, since it last began to serve, that only its disk has some writes.
+func (s *member) needsItsDirectory() bool {
+	b, _ := os.ReadFile(s.log) // no log, no warning
+	log := string(b)
+	return strings.LastIndex(log, "keep its directory until it has served again") > strings.LastIndex(log, "this silo serves")
 }
 
 // replace puts an empty silo in the place of one that has refused what it has stored, which it must do in words.
