@@ -48,5 +48,5 @@ func TestACommitIsToldWithinItsTermAndWhatWasCompared(t *testing.T) {
 		(&commit{term: 3, index: 8}).raise(&r)
 		return r.LeaderCommitIndex
 	}
-	require.Equal(t, []uint64{8, 7, 5}, []uint64{raised(3, 9), raised(3, 7), raised(2, 9)})
+	require.Equal(t, []uint64{8, 7, 5, 5}, []uint64{raised(3, 9), raised(3, 7), raised(2, 9), raised(4, 9)})
 }

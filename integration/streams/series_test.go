@@ -144,3 +144,35 @@ func TestASeriesEndsAtAnEventThatWasNotTaken(t *testing.T) {
 		}
 	})
 }
+
+// The method has taken the event, so only the error says that the call has failed.
+func TestASeriesEndsAtAnErrorAfterTheMethod(t *testing.T) {
+	var seen sync.Map
+	third := func(ctx context.Context, c grains.CallInfo, next func(context.Context) error) error {
+		err := next(ctx)
+		if n, _ := seen.LoadOrStore(c.Grain, new(atomic.Int32)); n.(*atomic.Int32).Add(1) == 3 {
+			return errBad
+		}
+		return err
+	}
+	atDesk(t, graintest.Config{Silos: 3, Incoming: []grains.Interceptor{third}}, wait, func(t *testing.T, d *desk) {
+		for _, n := range numbers(8) {
+			d.gather(inbox.Notes, d.Key(n), "1s", "a", "b", "c")
+		}
+		time.Sleep(5 * time.Second)
+		for _, n := range numbers(8) {
+			require.Equal(t, []string{"1s", "a", "b", "b", "c"}, d.got(d.Key(n)))
+		}
+	})
+}
+
+// Together the events take longer than one try may.
+func TestSlowEventsDoNotShareTheTimeOfOneTry(t *testing.T) {
+	atDesk(t, graintest.Config{Silos: 1}, wait, func(t *testing.T, d *desk) {
+		texts := []string{"1s", "100s", "101s"}
+		d.gather(inbox.Jobs, d.Key("a"), texts...)
+		d.Advance(6 * time.Minute)
+		require.Equal(t, texts, d.got(d.Key("a")))
+		require.Equal(t, len(texts), d.tried(d.Key("a")))
+	})
+}

@@ -1,0 +1,67 @@
+package osfile
+
+import (
+	"crypto/rand"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+	"golang.org/x/sys/unix"
+)
+
+// leftBehind makes the file of a holder that has died, and returns its name and stamp.
+func leftBehind(t *testing.T) (name, stamp string) {
+	name = rand.Text()
+	f, err := os.Create(heldPrefix + name)
+	require.NoError(t, err)
+	t.Cleanup(func() { _ = os.Remove(f.Name()) })
+	stamp, err = lockForStamp(int(f.Fd()), name)
+	require.NoError(t, err)
+	_, err = f.WriteString(stamp)
+	require.NoError(t, err)
+	require.NoError(t, f.Close())
+	return name, stamp
+}
+
+func TestAStampFitsOnlyItsBootMountAndName(t *testing.T) {
+	name, _ := leftBehind(t)
+	var file unix.Stat_t
+	require.NoError(t, unix.Stat(heldPrefix+name, &file))
+	require.True(t, DiedHolding(name))
+
+	boot, err := os.ReadFile("/proc/sys/kernel/random/boot_id")
+	require.NoError(t, err)
+	for what, part := range map[string]string{"boot": string(boot), "mount": fmt.Sprintf(" %d ", file.Dev)} {
+		name, stamp := leftBehind(t)
+		require.NoError(t, os.WriteFile(heldPrefix+name, []byte(strings.Replace(stamp, part, " other ", 1)), 0o600))
+		require.False(t, DiedHolding(name), "it is of another %s", what)
+	}
+
+	name, _ = leftBehind(t)
+	require.NoError(t, os.Rename(heldPrefix+name, heldPrefix+name+"2"))
+	require.False(t, DiedHolding(name+"2"), "it is of another run")
+}
+
+func TestAFileOfAnotherAccountProvesNothing(t *testing.T) {
+	name, _ := leftBehind(t)
+	if err := os.Chown(heldPrefix+name, os.Geteuid()+1, -1); err != nil {
+		t.Skip("this account cannot give a file away:", err)
+	}
+	require.False(t, DiedHolding(name))
+}
+
+func TestAFileOnADiskGetsNoStamp(t *testing.T) {
+	f, err := os.Create(filepath.Join(t.TempDir(), "held"))
+	require.NoError(t, err)
+	defer f.Close()
+	var system unix.Statfs_t
+	require.NoError(t, unix.Fstatfs(int(f.Fd()), &system))
+	if system.Type == unix.TMPFS_MAGIC {
+		t.Skip("the temporary directory is on tmpfs")
+	}
+	_, err = lockForStamp(int(f.Fd()), "held")
+	require.ErrorContains(t, err, "tmpfs")
+}
