@@ -43,9 +43,10 @@ type Config struct {
 	Room Amount
 }
 
-// Writer is a [host.Coordinator].
+// Writer is what a store uses of a [host.Coordinator].
 type Writer interface {
 	Write(context.Context, []commit.Read, []commit.Write) (commit.Attempt, error)
+	Swap(ctx context.Context, key commit.StateKey, change func(stored []byte) ([]byte, error)) error
 }
 
 // Amount measures letters.
@@ -67,8 +68,9 @@ type Store struct {
 	end     context.CancelFunc
 	unwatch []func()
 	running sync.WaitGroup
-	changed chan struct{} // one: that something has changed says nothing twice
-	writing chan struct{} // one: a lock that is held while the ledger is asked
+	changed chan struct{}    // one: that something has changed says nothing twice
+	writing chan struct{}    // one: a lock that is held while the ledger is asked
+	doubted map[int]struct{} // the records whose last write has failed, and may still arrive; guarded by writing
 
 	newsMu   sync.Mutex // the ledger takes it while it is locked
 	news     map[int]struct{}
@@ -88,7 +90,6 @@ type Store struct {
 type record struct {
 	version commit.Attempt
 	letter  *letter // nil if it is vacant
-	awaited bool    // this silo has sent a letter to replace that version
 }
 
 type method struct{ source, kind, name string }
@@ -106,7 +107,7 @@ func Open(c Config) *Store {
 		c.Room = Amount{16 << 10, 64 << 20}
 	}
 	s := &Store{
-		Config: c, changed: make(chan struct{}, 1), writing: make(chan struct{}, 1), news: map[int]struct{}{}, restored: true,
+		Config: c, changed: make(chan struct{}, 1), writing: make(chan struct{}, 1), news: map[int]struct{}{}, doubted: map[int]struct{}{}, restored: true,
 		byID: map[string]*letter{}, methods: map[method]*Amount{}, ticks: map[reminder]int{}, ordered: map[*letter]struct{}{}, retrying: map[wire.ID]bool{},
 	}
 	s.life, s.end = context.WithCancel(context.Background())
@@ -184,7 +185,7 @@ func (s *Store) set(n int, version commit.Attempt, value []byte) {
 		}
 	}
 	l, err := decode(value)
-	if s.records[n] = (record{version, l, s.records[n].awaited && s.records[n].version == version}); l == nil {
+	if s.records[n] = (record{version, l}); l == nil {
 		return
 	}
 	if l.record = n; err != nil { // it stays, and can be dropped
@@ -226,12 +227,10 @@ func (s *Store) hasRoom(m method) bool {
 func (s *Store) swap(ctx context.Context, choose func() (n int, value []byte, err error)) error {
 	ctx, cancel := link.Bounded(ctx)
 	defer cancel()
-	select {
-	case s.writing <- struct{}{}:
-		defer func() { <-s.writing }()
-	case <-ctx.Done():
-		return fmt.Errorf("waiting for other changes of dead letters: %w", context.Cause(ctx))
+	if err := s.beginWriting(ctx); err != nil {
+		return err
 	}
+	defer s.endWriting()
 	for {
 		s.lock()
 		n, value, err := choose()
@@ -245,8 +244,9 @@ func (s *Store) swap(ctx context.Context, choose func() (n int, value []byte, er
 		}
 		version, err := s.Blocks.Write(ctx, []commit.Read{read}, []commit.Write{{Key: read.Key, Value: value}})
 		if err == nil {
+			delete(s.doubted, n)
 			s.lock()
-			if s.records[n].version == read.Version { // this silo's replica is behind
+			if n >= len(s.records) || s.records[n].version == read.Version { // this silo's replica is behind
 				s.set(n, version, value)
 			}
 			s.mu.Unlock()
@@ -254,12 +254,45 @@ func (s *Store) swap(ctx context.Context, choose func() (n int, value []byte, er
 			return nil
 		}
 		if !errors.Is(err, host.ErrStale) {
+			s.doubted[n] = struct{}{}
 			return fmt.Errorf("writing a dead letter: %w", err)
 		}
 		if err := s.catchUp(ctx); err != nil {
 			return err
 		}
 	}
+}
+
+func (s *Store) beginWriting(ctx context.Context) error {
+	select {
+	case s.writing <- struct{}{}:
+		return nil
+	case <-ctx.Done():
+		return fmt.Errorf("waiting for other changes of dead letters: %w", context.Cause(ctx))
+	}
+}
+
+func (s *Store) endWriting() { <-s.writing }
+
+// Settle returns when each failed write of this store has arrived, or never will. It gives their records new versions.
+func (s *Store) Settle(ctx context.Context) error {
+	if err := s.beginWriting(ctx); err != nil {
+		return err
+	}
+	defer s.endWriting()
+	unchanged := func(stored []byte) ([]byte, error) {
+		if len(stored) == 0 {
+			return []byte(vacant), nil
+		}
+		return stored, nil
+	}
+	for n := range s.doubted {
+		if err := s.Blocks.Swap(ctx, keyOf(n), unchanged); err != nil {
+			return fmt.Errorf("settling a dead letter: %w", err)
+		}
+		delete(s.doubted, n)
+	}
+	return nil
 }
 
 func (s *Store) catchUp(ctx context.Context) error {
@@ -284,24 +317,10 @@ func (s *Store) Keep(ctx context.Context, given wire.Letter) error {
 		}
 		n := slices.IndexFunc(s.records, func(r record) bool { return r.letter == nil })
 		if n < 0 {
-			n, s.records = len(s.records), append(s.records, record{})
+			n = len(s.records)
 		}
-		s.records[n].awaited = true
 		return n, l.encode(), nil
 	})
-}
-
-// Settle returns when each letter whose Keep has failed here is stored, or never will be. It writes their records anew.
-func (s *Store) Settle(ctx context.Context) (err error) {
-	for n := 0; n >= 0 && err == nil; {
-		err = s.swap(ctx, func() (int, []byte, error) {
-			if n = slices.IndexFunc(s.records, func(r record) bool { return r.awaited }); n < 0 {
-				return 0, nil, nil
-			}
-			return n, []byte(vacant), nil
-		})
-	}
-	return err
 }
 
 // Has says whether this silo's replica has the letter that Keep would store.

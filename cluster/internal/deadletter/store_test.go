@@ -29,6 +29,15 @@ func (d *delaying) Write(_ context.Context, reads []commit.Read, writes []commit
 	return decision.Attempt, d.decide(decision)
 }
 
+func (d *delaying) Swap(ctx context.Context, key commit.StateKey, change func([]byte) ([]byte, error)) error {
+	version, value, _ := d.Get(key)
+	value, err := change(value)
+	if err == nil {
+		_, err = d.Write(ctx, []commit.Read{{Key: key, Version: version}}, []commit.Write{{Key: key, Value: value}})
+	}
+	return err
+}
+
 func (d *delaying) decide(decision commit.Decision) error {
 	d.Apply(d.Pos()+1, commit.EncodeEntry(commit.Register{}, decision))
 	if version, _, _ := d.Get(decision.Writes[0].Key); version != decision.Attempt {
