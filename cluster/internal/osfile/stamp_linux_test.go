@@ -4,7 +4,6 @@ import (
 	"crypto/rand"
 	"fmt"
 	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 
@@ -53,15 +52,10 @@ func TestAFileOfAnotherAccountProvesNothing(t *testing.T) {
 	require.False(t, DiedHolding(name))
 }
 
-func TestAFileOnADiskGetsNoStamp(t *testing.T) {
-	f, err := os.Create(filepath.Join(t.TempDir(), "held"))
+func TestAFileOutsideOfTmpfsGetsNoStamp(t *testing.T) {
+	f, err := os.Open("/proc/self/status") // it belongs to this account
 	require.NoError(t, err)
 	defer f.Close()
-	var system unix.Statfs_t
-	require.NoError(t, unix.Fstatfs(int(f.Fd()), &system))
-	if system.Type == unix.TMPFS_MAGIC {
-		t.Skip("the temporary directory is on tmpfs")
-	}
 	_, err = lockForStamp(int(f.Fd()), "held")
 	require.ErrorContains(t, err, "tmpfs")
 }
