@@ -42,6 +42,7 @@ type load struct {
 	shops []market.ShopID
 	mu    sync.Mutex
 	acked map[market.ShopID][]string
+	last  error // of the last publish
 	stop  chan struct{}
 	done  sync.WaitGroup
 }
@@ -59,11 +60,12 @@ func begin(ctx context.Context, c grains.Caller) *load {
 				case <-time.After(5 * time.Millisecond):
 				}
 				item := strconv.Itoa(n)
-				if market.Sales.At(c, shop).Publish(ctx, market.Sale{Item: item}) == nil {
-					l.mu.Lock()
+				err := market.Sales.At(c, shop).Publish(ctx, market.Sale{Item: item})
+				l.mu.Lock()
+				if l.last = err; err == nil {
 					l.acked[shop] = append(l.acked[shop], item)
-					l.mu.Unlock()
 				}
+				l.mu.Unlock()
 			}
 		})
 	}
@@ -83,6 +85,13 @@ func (l *load) count() (n int) {
 func (l *load) more(t *testing.T, n int) {
 	t.Helper()
 	before := l.count()
+	defer func() {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		if t.Failed() {
+			t.Log("the last publish:", l.last)
+		}
+	}()
 	require.Eventually(t, func() bool { return l.count() >= before+n }, time.Minute, 20*time.Millisecond, "%d events were acknowledged, and then no %d more", before, n)
 }
 
