@@ -145,6 +145,7 @@ func TestServersInSilos(t *testing.T) {
 	defer operator.Close()
 	require.Eventually(t, func() bool { return operator.Remove(t.Context(), silos[1].addr, false, nil) == nil }, time.Minute, time.Second)
 	silos[3].serves(t, "streams_sales")
+	awaitVoters(t, addrs[0], 3)
 	silos[2].Kill()
 	l.more(t, 100)
 	l.check(t)
