@@ -134,15 +134,17 @@ type running struct {
 	stopped func()    // see trackFiles; nil for a spare
 	spare   bool      // it stores nothing, and passes requests on
 
-	unfollow  func()     // see dialling.follow; nil if it names its cluster
-	watcher   *nats.Conn // see watch
+	unfollow  func() []*url.URL // see dialling.follow; nil if it names its cluster
+	watcher   *nats.Conn        // see watch
 	elections atomic.Int64
 	handed    map[string]time.Time // when the lead of each stream was last handed over
 	lagging   map[string]time.Time // since when each stream has had a copy that is not ready
 }
 
-func (r *running) lacks(route *url.URL) bool {
-	return !slices.ContainsFunc(r.routes, func(has *url.URL) bool { return has.Host == route.Host })
+func (r *running) lacks(route *url.URL) bool { return !hasRoute(r.routes, route) }
+
+func hasRoute(routes []*url.URL, route *url.URL) bool {
+	return slices.ContainsFunc(routes, func(has *url.URL) bool { return has.Host == route.Host })
 }
 
 // led says whether the servers have a leader that answers. What is asked before gets no answer.

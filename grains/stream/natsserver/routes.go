@@ -92,7 +92,11 @@ func (s *node) rename(g group) {
 		return
 	}
 	if s.mine.unfollow != nil {
-		s.mine.unfollow()
+		for _, route := range s.mine.unfollow() {
+			if s.mine.lacks(route) { // NATS would close it
+				s.mine.routes = append(s.mine.routes, route)
+			}
+		}
 		s.mine.unfollow = nil
 	}
 	o, err := s.grouped(s.dirOf(g.Epoch), g)

@@ -123,14 +123,18 @@ func TestStrangersStayOutDuringAnUpgrade(t *testing.T) {
 	t.Parallel()
 	c := newCluster()
 	c.site.Upgraded = func() (bool, bool) { return false, true }
-	a, b, away := c.join(t, "a"), c.join(t, "b"), c.join(t, "away")
-	c.start(t, a, b, away)
+	a, b := c.join(t, "a"), c.join(t, "b")
+	c.start(t, a, b)
 	a.publish(t, "one")
+	a.isOn(t, 2)
+	away := c.join(t, "away")
+	c.start(t, away) // the others learn of it by gossip
 	a.isOn(t, 3)
+	require.Eventually(t, func() bool { return a.server.Dials("away") && b.server.Dials("away") }, time.Minute, 50*time.Millisecond)
 	away.stop(t)
-	b.publish(t, "two")
 
 	stranger := earlierServer(t, &silo{name: "stranger", addr: away.addr}, a, b)
+	b.publish(t, "two")
 	require.Never(t, hearing(t, stranger, a), 3*time.Second, 50*time.Millisecond)
 	stranger.Shutdown()
 	stranger.WaitForShutdown()

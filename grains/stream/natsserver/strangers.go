@@ -93,7 +93,17 @@ type dialling struct {
 }
 
 func (s *node) newDialling(routes []*url.URL, secure *tls.Config) *dialling {
-	return &dialling{s, routes, secure, make([]string, len(routes))}
+	return &dialling{s, slices.Clone(routes), secure, make([]string, len(routes))}
+}
+
+// adopt adds the routes to members that have joined or moved since the server started. NATS learns of those by gossip. It
+// would dial such an address again right after it has lost the route, whatever the options say by then.
+func (d *dialling) adopt(reached map[string]bool) {
+	for _, route := range d.routes(slices.Collect(maps.Keys(reached))) {
+		if !hasRoute(d.all, route) {
+			d.all, d.names = append(d.all, route), append(d.names, "")
+		}
+	}
 }
 
 // ask asks at each address that the server has no route to.
@@ -121,7 +131,8 @@ func (d *dialling) restrict(o *server.Options) {
 }
 
 // follow keeps the routes of a server restricted, until stop is called. NATS dials again a second after it has lost a route.
-func (d *dialling) follow(up *server.Server, g group) (stop func()) {
+// stop returns all routes, the adopted ones too.
+func (d *dialling) follow(up *server.Server, g group) (stop func() []*url.URL) {
 	ctx, cancel := context.WithCancel(d.life)
 	var following sync.WaitGroup
 	applied := slices.Clone(d.names)
@@ -132,7 +143,9 @@ func (d *dialling) follow(up *server.Server, g group) (stop func()) {
 			case <-ctx.Done():
 				return
 			}
-			if d.ask(ctx, reaches(up)); ctx.Err() != nil || slices.Equal(applied, d.names) {
+			reached := reaches(up)
+			d.adopt(reached)
+			if d.ask(ctx, reached); ctx.Err() != nil || slices.Equal(applied, d.names) {
 				continue
 			}
 			o, err := d.grouped(d.dirOf(g.Epoch), g)
@@ -145,11 +158,12 @@ func (d *dialling) follow(up *server.Server, g group) (stop func()) {
 				d.at.Logger.Warn("the server of streams cannot change its routes", slog.Any("error", err))
 				continue
 			}
-			copy(applied, d.names)
+			applied = slices.Clone(d.names)
 		}
 	})
-	return func() {
+	return func() []*url.URL {
 		cancel()
 		following.Wait()
+		return d.all
 	}
 }
