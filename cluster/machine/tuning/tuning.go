@@ -67,6 +67,8 @@ type Values struct {
 	PlanSlack bool
 	// BatchSaves lets saves share a decision. It checks the version of each, and after a conflict each is tried alone.
 	BatchSaves bool
+	// DeafFor is how long a save spares itself the cost of watching its context. It only hears of a cancellation later.
+	DeafFor time.Duration `try:"0 1us 200ms"`
 	// HoldTime is how long notices of commits wait to travel together. Any notice may be late or lost.
 	HoldTime time.Duration `try:"0 1us 300ms"`
 	// BusyFrom attempts must run, and CalmFrom must have committed in a row, for holding to pay. They only pick when to hold.
@@ -173,7 +175,7 @@ var usual = Values{
 	RetryPause: 250 * time.Microsecond, AskReads: true, LightReads: true, CutTries: 5, Patches: true,
 
 	RegisterTime: 2 * time.Second, GatherTime: 2 * time.Millisecond, OrderTime: 200 * time.Millisecond, RingTime: 10 * time.Millisecond,
-	TicketTime: 2 * time.Second, PlanSlack: true, BatchSaves: true,
+	TicketTime: 2 * time.Second, PlanSlack: true, BatchSaves: true, DeafFor: 10 * time.Millisecond,
 	HoldTime: 15 * time.Millisecond, BusyFrom: 16, CalmFrom: 256, MostTold: 32, AskAfter: time.Second, OverFor: 5 * time.Second,
 
 	AskTime: 3 * time.Second, PeekTime: time.Second, KeepLocksTime: time.Second, MaxHeld: 12,
