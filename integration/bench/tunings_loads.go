@@ -65,7 +65,7 @@ func mechanisms() []mechanism {
 		// These come last in their cluster: they leave wary grains and large states behind.
 		{name: "OrderTime", loads: []work{planned}},
 		{name: "Patches", loads: []work{edits}},
-		{name: "KeepLocksTime", loads: []work{hotSpread}},
+		{name: "KeepLocksTime", loads: []work{hotSpread, {hotSpread.name, bankClients, hotSpread.ledgers, hotSpread.do}}},
 	}
 }
 
