@@ -50,18 +50,11 @@ func TestEveryChannelAnswers(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		done := make(chan error, 1)
 		go func() { _, err := n.Request(ctx, peer, on(ch, hang), nil); done <- err }()
-		for n.peer(peer).on[ch].calls.Load() == 0 {
-			runtime.Gosched()
-		}
-		_, err = n.Request(t.Context(), peer, on(ch, echo), nil)
-		require.NoError(t, err)
+		awaitBegun(t, n, peer, 1)
 		cancel()
-		if err := <-done; errors.Is(err, ErrUnknown) {
-			_, err = n.Request(t.Context(), peer, on(ch, hung), number(1)) // the cancellation travels
-			require.NoError(t, err)
-		} else {
-			require.ErrorIs(t, err, ErrNotExecuted)
-		}
+		require.ErrorIs(t, <-done, ErrUnknown)
+		_, err = n.Request(t.Context(), peer, on(ch, hung), number(1)) // the cancellation travels
+		require.NoError(t, err)
 	})
 }
 
@@ -71,11 +64,7 @@ func TestKilledPeerIsUnknownOnEveryChannel(t *testing.T) {
 	ended := make(chan error, int(channels))
 	for ch := range channels {
 		go func() { _, err := n.Request(t.Context(), peer.addr, on(ch, hang), nil); ended <- err }()
-		for n.peer(peer.addr).on[ch].calls.Load() == 0 {
-			runtime.Gosched()
-		}
-		_, err := n.Request(t.Context(), peer.addr, on(ch, echo), nil)
-		require.NoError(t, err)
+		awaitBegun(t, n, peer.addr, int(ch)+1)
 	}
 	require.NoError(t, peer.Process.Kill())
 	for range channels {
@@ -100,11 +89,7 @@ func TestChannelsAreLostOneByOne(t *testing.T) {
 	for ch := range channels {
 		ended[ch] = make(chan error, 1)
 		go func() { _, err := n.Request(ctx, peer, on(ch, hang), nil); ended[ch] <- err }()
-		for n.peer(peer).on[ch].calls.Load() == 0 {
-			runtime.Gosched()
-		}
-		_, err := n.Request(t.Context(), peer, on(ch, echo), nil)
-		require.NoError(t, err)
+		awaitBegun(t, n, peer, int(ch)+1)
 	}
 	for _, ch := range []Channel{Bulk, Control} {
 		n.transport.reset(peer, ch)

@@ -146,6 +146,13 @@ func requireCutOff(t *testing.T, err error) {
 	require.NotErrorIs(t, err, context.DeadlineExceeded)
 }
 
+// awaitBegun waits until a peer has begun to serve so many requests to hang and ordered.
+func awaitBegun(t *testing.T, n *Node, peer string, count int) {
+	t.Helper()
+	_, err := n.Request(t.Context(), peer, begun, number(count))
+	require.NoError(t, err)
+}
+
 var discard = slog.New(slog.DiscardHandler)
 
 const (
@@ -171,6 +178,7 @@ const (
 	pid               // the peer's incarnation
 	whoami            // what the peer knows of the caller
 	mallocs           // how many allocations the peer has made
+	begun             // waits until as many requests to hang and ordered as the payload says have begun
 )
 
 type wireError struct{ payload []byte }
@@ -196,7 +204,13 @@ func testServices(n *Node) {
 	callerServices(n)
 	var mu sync.Mutex
 	changed := sync.NewCond(&mu)
-	hangs, seen, disorder := 0, 0, 0
+	began, hangs, seen, disorder := 0, 0, 0, 0
+	raise := func(count *int) {
+		mu.Lock()
+		defer mu.Unlock()
+		*count++
+		changed.Broadcast()
+	}
 	await := func(count *int, p []byte) ([]byte, error) {
 		mu.Lock()
 		defer mu.Unlock()
@@ -206,11 +220,9 @@ func testServices(n *Node) {
 		return number(disorder), nil
 	}
 	handle(n, hang, func(ctx context.Context, _ Peer, _ []byte) ([]byte, error) {
+		raise(&began)
 		<-ctx.Done()
-		mu.Lock()
-		defer mu.Unlock()
-		hangs++
-		changed.Broadcast()
+		raise(&hangs)
 		return nil, ctx.Err()
 	})
 	handle(n, hung, func(_ context.Context, _ Peer, p []byte) ([]byte, error) { return await(&hangs, p) })
@@ -238,7 +250,11 @@ func testServices(n *Node) {
 			changed.Broadcast()
 		})
 	}
-	handle(n, ordered, func(_ context.Context, _ Peer, p []byte) ([]byte, error) { return await(&seen, p) })
+	handle(n, ordered, func(_ context.Context, _ Peer, p []byte) ([]byte, error) {
+		raise(&began)
+		return await(&seen, p)
+	})
+	handle(n, begun, func(_ context.Context, _ Peer, p []byte) ([]byte, error) { return await(&began, p) })
 	handle(n, callBack, func(ctx context.Context, from Peer, p []byte) ([]byte, error) {
 		return n.RequestPeer(ctx, from, echo, p)
 	})

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"net"
-	"runtime"
 	"strings"
 	"sync"
 	"testing"
@@ -26,13 +25,7 @@ func TestKilledPeerIsUnknownAndItsSuccessorAnswers(t *testing.T) {
 		_, err := n.Request(t.Context(), peer.addr, hang, nil)
 		done <- err
 	}()
-	_, err = n.Request(t.Context(), peer.addr, echo, nil)
-	require.NoError(t, err)
-	for n.peer(peer.addr).on[Calls].calls.Load() == 0 {
-		runtime.Gosched() // until the request is in flight
-	}
-	_, err = n.Request(t.Context(), peer.addr, echo, nil)
-	require.NoError(t, err)
+	awaitBegun(t, n, peer.addr, 1)
 	require.NoError(t, peer.Process.Kill())
 	requireCutOff(t, <-done)
 
@@ -76,11 +69,7 @@ func TestStoppingPeerAnswersFirst(t *testing.T) {
 		re, err := n.Request(t.Context(), peer.addr, ordered, number(1))
 		inFlight <- result{re, err}
 	}()
-	for n.peer(peer.addr).on[Calls].calls.Load() == 0 {
-		runtime.Gosched()
-	}
-	_, err := n.Request(t.Context(), peer.addr, echo, nil)
-	require.NoError(t, err)
+	awaitBegun(t, n, peer.addr, 1)
 	require.NoError(t, peer.stdin.Close())
 	require.Eventually(t, func() bool { // it refuses by saying so, not by being gone
 		_, err := n.Request(t.Context(), peer.addr, echo, nil)
