@@ -207,6 +207,7 @@ var house = []struct {
 	{path: "integration/internal/child"},
 	{path: "integration/internal/chart"},
 	{path: "integration/internal/delay"},
+	{path: "integration/internal/baddisk"},
 	{path: "integration/internal/synccount"},
 	{path: "integration/internal/capacity"},
 	{path: "integration/internal/trial"},

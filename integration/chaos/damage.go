@@ -2,75 +2,31 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
-	"io/fs"
 	"math/rand/v2"
 	"os"
-	"path/filepath"
 	"strings"
 	"time"
 
 	"github.com/martinelli-go/martinelli/cluster"
+	"github.com/martinelli-go/martinelli/integration/internal/baddisk"
 )
 
 // flip is one byte that was changed in the files of a silo that was down, and what became of it.
 type flip struct {
-	Silo int    `json:"silo"`
-	File string `json:"file"`
-	At   int64  `json:"at"`
-	Was  byte   `json:"was"`
-	Is   byte   `json:"is"`
+	Silo int `json:"silo"`
+	baddisk.Flip
 	// Refused is how the silo ended because of it; empty: it serves.
 	Refused string `json:"refused,omitempty"`
 }
 
 func (f flip) String() string {
-	s := fmt.Sprintf("silo %d: byte %d of %s, %#02x for %#02x", f.Silo, f.At, f.File, f.Is, f.Was)
+	s := fmt.Sprintf("silo %d: %v", f.Silo, f.Flip)
 	if f.Refused != "" {
 		return s + ", refused: " + f.Refused
 	}
 	return s + ", it serves"
-}
-
-// flipByte changes one byte in one of the files of a directory: each file is as likely, and each byte up to the
-// last that is not 0, since files are longer than what is in them.
-func flipByte(dir string, r *rand.Rand) (f flip, err error) {
-	var files []string
-	err = filepath.WalkDir(dir, func(path string, e fs.DirEntry, err error) error {
-		if err != nil || !e.Type().IsRegular() {
-			return err
-		}
-		files = append(files, path)
-		return nil
-	})
-	if err != nil {
-		return f, err
-	}
-	for _, i := range r.Perm(len(files)) {
-		b, err := os.ReadFile(files[i])
-		if err != nil {
-			return f, err
-		}
-		used := len(strings.TrimRight(string(b), "\x00"))
-		if used == 0 {
-			continue
-		}
-		f.At = r.Int64N(int64(used))
-		f.Was = b[f.At]
-		f.Is = f.Was ^ byte(1+r.IntN(255))
-		if f.File, err = filepath.Rel(dir, files[i]); err != nil {
-			return f, err
-		}
-		out, err := os.OpenFile(files[i], os.O_WRONLY, 0)
-		if err != nil {
-			return f, err
-		}
-		_, err = out.WriteAt([]byte{f.Is}, f.At)
-		return f, errors.Join(err, out.Close())
-	}
-	return f, fmt.Errorf("nothing is stored in %s", dir)
 }
 
 // refusedWithin is how long a damaged silo is looked at: it may come upon the damage when it serves.
@@ -90,12 +46,12 @@ func (r *run) damage(ctx context.Context, s *member, random uint64, down time.Du
 		r.revive(ctx, s)
 		return err
 	}
-	f, err := flipByte(s.dir, rand.New(rand.NewPCG(random, 0)))
+	changed, err := baddisk.FlipByte(s.dir, rand.New(rand.NewPCG(random, 0)))
 	if err != nil {
 		r.revive(ctx, s)
 		return err
 	}
-	f.Silo = s.number
+	f := flip{Silo: s.number, Flip: changed}
 	s.damaged.Store(&f)
 	defer func() { // it may refuse later, too
 		r.mu.Lock()
@@ -192,15 +148,15 @@ func (r *run) remove(ctx context.Context, s *member) error {
 // cutPower takes the power of all silos away at the same moment, and gives it back.
 func (r *run) cutPower(ctx context.Context, down time.Duration) error {
 	if r.disk == nil {
-		return errNoDisk
+		return baddisk.ErrNoImage
 	}
 	r.history.lose(true)
-	if err := r.disk.cut(); err != nil {
+	if err := r.disk.Cut(); err != nil {
 		return err
 	}
 	each(len(r.silos), func(i int) { r.silos[i].crash() })
 	hold(ctx, down)
-	err := r.disk.restore()
+	err := r.disk.Restore()
 	r.history.lose(false)
 	if err != nil {
 		return err

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"sync"
 	"time"
+
+	"github.com/martinelli-go/martinelli/integration/internal/baddisk"
 )
 
 // runSeed disturbs silos under load as the seed says, and checks. The error is that it could not.
@@ -93,7 +95,7 @@ func (r *run) inject(ctx context.Context, f fault) {
 		if !gone.excused {
 			r.violate(found(checkSilosStand, "%v", err))
 		}
-	case errors.Is(err, errNoDisk):
+	case errors.Is(err, baddisk.ErrNoImage):
 		return // the report says so
 	case err != nil:
 		r.missed(f, err)

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/martinelli-go/martinelli/integration/chaos/internal/register"
+	"github.com/martinelli-go/martinelli/integration/internal/baddisk"
 )
 
 // copyAge is how old a copy is at least when it is restored. Silos tell each other every two seconds how far they are, but
@@ -47,10 +48,8 @@ func (s *member) copyTo(dir string) error {
 		defer func() { _ = s.signal(sigCont) }()
 		time.Sleep(10 * time.Millisecond) // for its threads to leave the kernel
 	}
-	return copyDir(s.dir, dir)
+	return baddisk.Copy(s.dir, dir)
 }
-
-func copyDir(from, to string) error { return command("cp", "-a", "--sparse=always", from, to) }
 
 // restore kills a silo, and starts it with an older copy of its directory. It must refuse that: it has forgotten what it has
 // acknowledged, and whom it has voted for. Then the newest directory is put back, or else an empty silo takes its place.
@@ -76,7 +75,7 @@ func (r *run) restore(ctx context.Context, s *member, f fault) error {
 		r.revive(ctx, s)
 		return err
 	}
-	err := copyDir(c.dir, s.dir)
+	err := baddisk.Copy(c.dir, s.dir)
 	if err == nil {
 		hold(ctx, f.For)
 		r.expectRefusal(ctx, s, time.Since(c.at))

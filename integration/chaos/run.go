@@ -20,6 +20,7 @@ import (
 	"github.com/martinelli-go/martinelli/actor/porttest"
 	"github.com/martinelli-go/martinelli/cluster"
 	"github.com/martinelli-go/martinelli/integration/chaos/internal/register"
+	"github.com/martinelli-go/martinelli/integration/internal/baddisk"
 )
 
 // silos is how many found the cluster.
@@ -81,7 +82,7 @@ type run struct {
 	say      func(format string, args ...any)
 
 	fabric    *fabric
-	disk      *disk // nil: silos keep their data in dir
+	disk      *baddisk.Image // nil: silos keep their data in dir
 	silos     []*member
 	addrs     []string // by name
 	history   *history
@@ -202,13 +203,13 @@ func (r *run) start(ctx context.Context) error {
 	}
 	data := r.dir
 	if r.power {
-		if r.disk, err = newDisk(r.dir, r.paced); errors.Is(err, errNoDisk) {
+		if r.disk, err = baddisk.Mount(r.dir, r.paced); errors.Is(err, baddisk.ErrNoImage) {
 			r.say("%s: without power cuts: %v", r.name, err)
 			r.result.NoPower = err.Error()
 		} else if err != nil {
 			return err
 		} else {
-			data = r.disk.dir
+			data = r.disk.Dir
 		}
 	}
 	for i := range ports {
@@ -291,7 +292,7 @@ func (r *run) close() (errs []error) {
 		_ = r.fabric.close() // nobody listens any more
 	}
 	if r.disk != nil {
-		if err := r.disk.close(); err != nil {
+		if err := r.disk.Close(); err != nil {
 			r.say("%s: %v", r.name, err)
 		}
 	}

@@ -2,8 +2,6 @@ package main
 
 import (
 	"math/rand/v2"
-	"os"
-	"path/filepath"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -113,67 +111,4 @@ func TestTransactionsAreDrawn(t *testing.T) {
 		require.Greater(t, n, 100)
 	}
 	require.Greater(t, len(w.keys(0, allPlaces)), 2*walked, "full lists are left")
-}
-
-func TestOneByteIsChanged(t *testing.T) {
-	t.Parallel()
-	dir := t.TempDir()
-	require.NoError(t, os.Mkdir(filepath.Join(dir, "log"), 0o700))
-	was := map[string]string{"small": "abc", "log/long": "defg\x00\x00\x00\x00", "empty": "", "reserved": "\x00\x00"}
-	for name, text := range was {
-		require.NoError(t, os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600))
-	}
-	had := map[string]bool{}
-	for seed := range uint64(20) {
-		f, err := flipByte(dir, rand.New(rand.NewPCG(seed, 0)))
-		require.NoError(t, err)
-		b, err := os.ReadFile(filepath.Join(dir, f.File))
-		require.NoError(t, err)
-		want := []byte(was[f.File])
-		require.Equal(t, want[f.At], f.Was)
-		want[f.At] = f.Is
-		require.NotEqual(t, f.Was, f.Is)
-		require.Equal(t, want, b)
-		had[f.File] = true
-		require.NoError(t, os.WriteFile(filepath.Join(dir, f.File), []byte(was[f.File]), 0o600))
-	}
-	require.Len(t, had, 2, "what holds nothing is left alone")
-	_, err := flipByte(t.TempDir(), rand.New(rand.NewPCG(1, 0)))
-	require.Error(t, err)
-}
-
-// What was not synced is gone after a power cut, and what was is there.
-func TestADiskLosesPower(t *testing.T) {
-	t.Parallel()
-	t.Run("with flushes", func(t *testing.T) { cutPower(t, false) })
-	t.Run("cheap", func(t *testing.T) { cutPower(t, true) })
-}
-
-func cutPower(t *testing.T, cheap bool) {
-	d, err := newDisk(t.TempDir(), cheap)
-	if err != nil {
-		require.ErrorIs(t, err, errNoDisk)
-		t.Skip(err)
-	}
-	defer func() { require.NoError(t, d.close()) }()
-	write := func(name string, sync bool) {
-		f, err := os.Create(filepath.Join(d.dir, name))
-		require.NoError(t, err)
-		_, err = f.WriteString("text")
-		require.NoError(t, err)
-		if sync {
-			require.NoError(t, f.Sync())
-		}
-		require.NoError(t, f.Close())
-	}
-	write("synced", true)
-	write("not", false)
-	require.NoError(t, d.cut())
-	require.Error(t, os.WriteFile(filepath.Join(d.dir, "late"), nil, 0o600))
-	require.NoError(t, d.restore())
-	b, err := os.ReadFile(filepath.Join(d.dir, "synced"))
-	require.NoError(t, err)
-	require.Equal(t, "text", string(b))
-	b, _ = os.ReadFile(filepath.Join(d.dir, "not"))
-	require.Empty(t, b)
 }

@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"time"
 
+	"github.com/martinelli-go/martinelli/integration/internal/baddisk"
 	"github.com/martinelli-go/martinelli/integration/internal/report"
 )
 
@@ -31,7 +32,7 @@ func losingPower(ctx context.Context, e *experiment) error {
 				for range o.rounds {
 					hold(ctx, 2*time.Second)
 					begin := time.Now()
-					if err := r.cutPower(ctx, 0); errors.Is(err, errNoDisk) {
+					if err := r.cutPower(ctx, 0); errors.Is(err, baddisk.ErrNoImage) {
 						o.none = err
 						return nil
 					} else if err != nil {

@@ -109,10 +109,18 @@ func (a *application) round(ctx context.Context) error {
 	if err := a.check(ctx, "old data", nil); err != nil {
 		return err
 	}
+	keys, writes := a.nextRound()
+	if err := a.perform(ctx, fmt.Sprint("writing round ", a.last), writes); err != nil {
+		return err
+	}
+	return a.check(ctx, "new data", keys)
+}
+
+// nextRound returns the writes of a new round. Checks expect them from now on.
+func (a *application) nextRound() (keys []string, writes []task) {
 	a.last++
 	a.rounds++
-	keys := []string{probe.Kept, fmt.Sprint("round ", a.last)}
-	var writes []task
+	keys = []string{probe.Kept, fmt.Sprint("round ", a.last)}
 	for _, f := range a.features() {
 		for _, key := range keys {
 			if f.Write == nil || f.Single && key != probe.Kept {
@@ -125,10 +133,7 @@ func (a *application) round(ctx context.Context) error {
 			writes = append(writes, task{f, key, a.written[f.Name][key], f.Write})
 		}
 	}
-	if err := a.perform(ctx, fmt.Sprint("writing round ", a.last), writes); err != nil {
-		return err
-	}
-	return a.check(ctx, "new data", keys)
+	return keys, writes
 }
 
 // features lists those that must work now.

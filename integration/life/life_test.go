@@ -29,6 +29,7 @@ import (
 
 var (
 	ledgers = flag.Int("ledgers", 0, "the Config.Ledgers of TestUnderSimulatedTime")
+	seed    = flag.Uint64("seed", 1, "the Config.Seed of TestUnderSimulatedTime")
 	days    = flag.Int("days", 2, "how many days pass in TestUnderSimulatedTime; each takes up to half a second")
 )
 
@@ -42,7 +43,7 @@ func TestMain(m *testing.M) {
 func TestShortForm(t *testing.T) {
 	t.Parallel()
 	logs := t.TempDir()
-	r := measure(t.Context(), nil, true, logs, t.Output())
+	r := measure(t.Context(), nil, 1, true, logs, t.Output())
 	files, _ := filepath.Glob(filepath.Join(logs, "*", "*.log"))
 	for _, name := range files {
 		log, _ := os.ReadFile(name)
@@ -117,7 +118,7 @@ func (s *simulation) Post(ctx context.Context, path, key, body string) (int, str
 func TestUnderSimulatedTime(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		s, a := simulate(t, first, graintest.Config{Silos: 3, Ledgers: *ledgers, Lag: 200 * time.Millisecond, Seed: 1})
+		s, a := simulate(t, first, graintest.Config{Silos: 3, Ledgers: *ledgers, Lag: 200 * time.Millisecond, Seed: *seed})
 		require.NoError(t, a.round(t.Context()), "a new cluster")
 
 		s.Kill(2)

@@ -7,8 +7,10 @@ package main
 import (
 	"context"
 	"errors"
+	"flag"
 	"fmt"
 	"io"
+	"math/rand/v2"
 	"os"
 	"os/signal"
 	"path/filepath"
@@ -16,6 +18,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/martinelli-go/martinelli/integration/internal/baddisk"
 	"github.com/martinelli-go/martinelli/integration/internal/report"
 )
 
@@ -46,6 +49,8 @@ var rows = []row{
 	{"stalled-disk", "a disk stalls", false, (*trial).stalledDisk},
 	{"full-disk", "a disk fills", false, (*trial).fullDisk},
 	{"missing-file", "a directory lacks a file", false, (*trial).missingFile},
+	{"power-cut", "all silos lose power while they write", false, (*trial).powerCuts},
+	{"flipped-byte", "a byte changes in the files of a silo", false, (*trial).flippedBytes},
 	{"simulated", "a test under simulated time", false, (*trial).simulated},
 }
 
@@ -62,10 +67,14 @@ func main() {
 		os.Exit(serve(os.Args[2]))
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
+	var seed uint64
 	c := report.Command{
 		Name: "life", Results: "life.json",
 		About: "It takes an application with all features through the events in the life of a cluster, on real processes, in some\n" +
 			"ten minutes. --only takes rows, numbers of ledgers, or both. The exit code is 1 after a violation.",
+		Flags: func(f *flag.FlagSet) {
+			f.Uint64Var(&seed, "seed", 1, "chooses the silos that rows hit, the moments of power cuts, and the bytes that change")
+		},
 	}
 	for _, r := range rows {
 		c.Parts = append(c.Parts, r.name)
@@ -75,7 +84,7 @@ func main() {
 	}
 	violated := false
 	c.Measure = func(ctx context.Context, short bool, results string, stderr io.Writer) *report.Report {
-		r := measure(ctx, c.Parts, short, filepath.Join(results, "life"), stderr)
+		r := measure(ctx, c.Parts, seed, short, filepath.Join(results, "life"), stderr)
 		violated = slices.ContainsFunc(r.Bars, func(b report.Bar) bool { return !b.OK })
 		return r
 	}
@@ -96,7 +105,7 @@ func chosen[T any](all []T, parts []string, name func(T) string) []T {
 }
 
 // measure runs rows. The logs of the silos of a row that fails go into the directory logs.
-func measure(ctx context.Context, parts []string, short bool, logs string, progress io.Writer) *report.Report {
+func measure(ctx context.Context, parts []string, seed uint64, short bool, logs string, progress io.Writer) *report.Report {
 	events := chosen(rows, parts, func(r row) string { return r.name })
 	clusters := chosen(layouts, parts, func(l layout) string { return l.name })
 	if short {
@@ -115,11 +124,14 @@ func measure(ctx context.Context, parts []string, short bool, logs string, progr
 			var err error
 			if t == nil {
 				t = newTrial(l.ledgers, progress)
+				t.chance = rand.New(rand.NewPCG(seed, uint64(l.ledgers)))
 				err = t.found(ctx)
 			}
 			if err == nil {
+				t.shuffle()
 				err = event.happen(t, ctx)
 			}
+			skipped := errors.Is(err, baddisk.ErrNoImage)
 			if ctx.Err() != nil {
 				r.Failures = append(r.Failures, fmt.Errorf("%s was interrupted: %w", event.name, errors.Join(ctx.Err(), t.close())))
 				return r
@@ -127,13 +139,18 @@ func measure(ctx context.Context, parts []string, short bool, logs string, progr
 			rounds, checks := t.count()
 			table.Rows = append(table.Rows, report.Row{event.name, l.name, rounds, checks, int(time.Since(began).Seconds())})
 			wrong := violations(err)
-			r.AtMost(fmt.Sprintf("violations: %s, %s", event.name, l.name), float64(len(wrong)), 0)
+			if skipped {
+				r.Figure(fmt.Sprintf("skipped: %s, %s: %v", event.name, l.name, err), 0)
+				err = nil
+			} else {
+				r.AtMost(fmt.Sprintf("violations: %s, %s", event.name, l.name), float64(len(wrong)), 0)
+			}
 			if err != nil {
-				dir := filepath.Join(logs, l.name+"-"+event.name)
+				dir := filepath.Join(logs, fmt.Sprint(l.name, "-", event.name, "-", seed))
 				for _, v := range wrong {
 					fmt.Fprintf(progress, "  VIOLATION %.600s\n", strings.ReplaceAll(v.Error(), "\n", "; "))
 				}
-				fmt.Fprintf(progress, "  the silos' logs are in %s; again with --only %s,%s\n", dir, event.name, l.name)
+				fmt.Fprintf(progress, "  the silos' logs are in %s; again with --seed %d --only %s,%s\n", dir, seed, event.name, l.name)
 				if err := t.saveLogs(dir); err != nil {
 					r.Failures = append(r.Failures, err)
 				}

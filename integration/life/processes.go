@@ -21,6 +21,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/edge"
 	"github.com/martinelli-go/martinelli/cluster/session"
 	"github.com/martinelli-go/martinelli/grains"
+	"github.com/martinelli-go/martinelli/integration/internal/baddisk"
 	"github.com/martinelli-go/martinelli/integration/internal/child"
 )
 
@@ -41,6 +42,7 @@ type processes struct {
 	ran     []member // all processes that there were
 	ports   []func() // release them
 	dirs    int
+	image   *baddisk.Image // has the directories from the first power cut on
 
 	mu  sync.Mutex
 	web []string // where devices find silos
@@ -99,6 +101,13 @@ func (p *processes) launch(ctx context.Context, m *member, join []*member) error
 
 // start starts the silos that are down, and waits until the cluster has settled.
 func (p *processes) start(ctx context.Context) error {
+	if err := p.launchAll(ctx); err != nil {
+		return err
+	}
+	return p.settle(ctx)
+}
+
+func (p *processes) launchAll(ctx context.Context) error {
 	for _, m := range p.members {
 		if m.process == nil {
 			if err := p.launch(ctx, m, p.members); err != nil {
@@ -106,7 +115,16 @@ func (p *processes) start(ctx context.Context) error {
 			}
 		}
 	}
-	return p.settle(ctx)
+	return nil
+}
+
+// killAll kills the silos at one moment.
+func (p *processes) killAll() {
+	var all sync.WaitGroup
+	for _, m := range p.members {
+		all.Go(m.kill)
+	}
+	all.Wait()
 }
 
 // stop stops a silo in order.
@@ -297,6 +315,11 @@ func (p *processes) end() error {
 	}
 	for _, release := range p.ports {
 		release()
+	}
+	if p.image != nil {
+		if err := p.image.Close(); err != nil {
+			return err
+		}
 	}
 	return os.RemoveAll(p.dir)
 }

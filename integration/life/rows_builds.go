@@ -149,7 +149,7 @@ func (t *trial) simulated(ctx context.Context) error {
 	t.say("go test -run TestUnderSimulatedTime")
 	t.checks.Add(1)
 	test := exec.CommandContext(ctx, "go", "test", "-vet=off", "-count=1", "-run", "^TestUnderSimulatedTime$", "./integration/life",
-		"-days", "40", "-ledgers", fmt.Sprint(t.silos.ledgers))
+		"-days", "40", "-ledgers", fmt.Sprint(t.silos.ledgers), "-seed", fmt.Sprint(t.chance.Uint64()))
 	test.Dir, test.Stdout, test.Stderr = root, t.progress, os.Stderr
 	if err := test.Run(); err != nil {
 		return fmt.Errorf("TestUnderSimulatedTime: %w", err)

@@ -30,9 +30,7 @@ func (t *trial) erase(ctx context.Context) error {
 		},
 		func() error { return t.expect(ctx, "a feed must lose the person", t.fed) },
 		func() error {
-			for _, m := range t.silos.members {
-				m.kill()
-			}
+			t.silos.killAll()
 			return t.restarted(ctx, "all silos start from the files of an erasure")
 		},
 		func() error { return t.expect(ctx, "the person must be gone", isErased) })

@@ -135,9 +135,15 @@ func (t *trial) missingFile(ctx context.Context) error {
 			return err
 		},
 		func() error { return t.silos.launch(ctx, m, t.silos.members) },
+		func() error { return t.replaceRefusing(ctx, m) },
+		func() error { return t.after(ctx, "a silo that lacked a file was replaced") })
+}
+
+// replaceRefusing waits for a silo to refuse its directory, and puts an empty one in its place.
+func (t *trial) replaceRefusing(ctx context.Context, m *member) error {
+	return inOrder(
 		func() error { return m.awaitEnd(ctx, m.Dir) },
 		func() error { return t.silos.settle(ctx) },
 		func() error { return t.remove(ctx, m) },
-		func() error { delete(t.written, shop.OneReplica); return t.join(ctx, m.Zone) },
-		func() error { return t.after(ctx, "a silo that lacked a file was replaced") })
+		func() error { delete(t.written, shop.OneReplica); return t.join(ctx, m.Zone) })
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math/rand/v2"
 	"os"
 	"time"
 
@@ -19,11 +20,18 @@ type trial struct {
 	progress io.Writer
 	began    time.Time
 	copy     follower
+	chance   *rand.Rand
 }
 
 func newTrial(ledgers int, progress io.Writer) *trial {
 	p := &processes{ledgers: ledgers, clients: map[build]*cluster.Client{}}
-	return &trial{newApplication(p), p, progress, time.Now(), follower{}}
+	return &trial{application: newApplication(p), silos: p, progress: progress, began: time.Now()}
+}
+
+// shuffle changes which silos a row hits.
+func (t *trial) shuffle() {
+	all := t.silos.members
+	t.chance.Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
 }
 
 // prepare chooses the directories and addresses of three silos.

@@ -27,6 +27,8 @@ type Command struct {
 	Results string // the file's name under integration/results
 	// Parts names what it can measure by itself. If there are any, the flag --only leaves those that it names.
 	Parts []string
+	// Flags declares flags of its own. Most have none.
+	Flags func(*flag.FlagSet)
 	// Measure measures, or sees in a few seconds that it could when short is set. It says on stderr what
 	// it is doing, and may leave files in the directory results.
 	Measure func(ctx context.Context, short bool, results string, stderr io.Writer) *Report
@@ -50,6 +52,9 @@ func (c *Command) Run(ctx context.Context, args []string, stdout, stderr io.Writ
 			}
 			return nil
 		})
+	}
+	if c.Flags != nil {
+		c.Flags(flags)
 	}
 	switch err := flags.Parse(args); {
 	case errors.Is(err, flag.ErrHelp):

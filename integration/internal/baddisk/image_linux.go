@@ -1,4 +1,4 @@
-package main
+package baddisk
 
 import (
 	"fmt"
@@ -13,16 +13,16 @@ const (
 	ext4NoFlush  = 2
 )
 
-// cut takes the power away: from now on nothing is written, and what was not synced is lost.
-func (d *disk) cut() error {
-	f, err := os.Open(d.dir)
+// Cut takes the power away: from now on nothing is written, and what was not synced is lost.
+func (d *Image) Cut() error {
+	f, err := os.Open(d.Dir)
 	if err != nil {
 		return err
 	}
 	defer f.Close()
 	how := uint32(ext4NoFlush)
 	if _, _, errno := syscall.Syscall(syscall.SYS_IOCTL, f.Fd(), ext4Shutdown, uintptr(unsafe.Pointer(&how))); errno != 0 {
-		return fmt.Errorf("shut %s down: %w", d.dir, errno)
+		return fmt.Errorf("shut %s down: %w", d.Dir, errno)
 	}
 	return nil
 }

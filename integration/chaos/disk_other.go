@@ -1,5 +1,0 @@
-//go:build !linux
-
-package main
-
-func (d *disk) cut() error { return errNoDisk }

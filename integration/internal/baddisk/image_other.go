@@ -1,0 +1,5 @@
+//go:build !linux
+
+package baddisk
+
+func (d *Image) Cut() error { return ErrNoImage }

@@ -1,0 +1,92 @@
+package main
+
+import (
+	"context"
+	"path/filepath"
+	"strings"
+
+	"github.com/martinelli-go/martinelli/integration/internal/baddisk"
+	"github.com/martinelli-go/martinelli/integration/life/internal/probe"
+	"github.com/martinelli-go/martinelli/integration/life/internal/shop"
+)
+
+// damages is how often a row cuts the power, or changes a byte.
+const damages = 2
+
+// powerCuts cuts the power of all silos amid the writes of a round. The writes that got no answer are made again.
+func (t *trial) powerCuts(ctx context.Context) error {
+	err := t.moveToImage(ctx)
+	for i := 0; i < damages && err == nil; i++ {
+		_, writes := t.nextRound()
+		last := &writes[t.chance.IntN(len(writes))]
+		t.say("round %d: the power fails after %s was written", t.last, last.feature.Name)
+		last.do = func(try context.Context, u probe.Use) error {
+			if err := last.feature.Write(try, u); err != nil {
+				return err
+			}
+			if err := t.cutPower(ctx); err != nil {
+				return final{err}
+			}
+			return nil
+		}
+		err = inOrder(
+			func() error { return t.perform(ctx, "writing through a power cut", writes) },
+			func() error { return t.restarted(ctx, "the power is back") })
+	}
+	return err
+}
+
+// moveToImage moves the directories of the silos to a file system that can lose power.
+func (t *trial) moveToImage(ctx context.Context) (err error) {
+	const cheap = true
+	if t.silos.image, err = baddisk.Mount(t.silos.dir, cheap); err != nil {
+		return err
+	}
+	t.silos.killAll()
+	for _, m := range t.silos.members {
+		from := m.Dir
+		m.Dir = filepath.Join(t.silos.image.Dir, filepath.Base(from))
+		if err := baddisk.Copy(from, m.Dir); err != nil {
+			return err
+		}
+	}
+	// Restore mounts the image anew, which syncs the files.
+	return inOrder(t.silos.image.Restore, func() error { return t.silos.start(ctx) })
+}
+
+// cutPower kills the silos first, so that none answers without power. It does not wait for them to serve again.
+func (t *trial) cutPower(ctx context.Context) error {
+	t.silos.killAll()
+	return inOrder(t.silos.image.Cut, t.silos.image.Restore, func() error { return t.silos.launchAll(ctx) })
+}
+
+// flippedBytes changes bytes of a silo that has stopped. The silo must have the right data, or end and name its directory.
+// It is the same silo until it is replaced, so only one has damage at a time.
+func (t *trial) flippedBytes(ctx context.Context) (err error) {
+	t.stopped[shop.OneReplica] = true // a silo may come upon the byte amid a round
+	for i := 0; i < damages && err == nil; i++ {
+		m := t.silos.members[0]
+		err = inOrder(m.stop,
+			func() error {
+				flip, err := baddisk.FlipByte(m.Dir, t.chance)
+				t.say("silo %s: %v", m.Addr, flip)
+				return err
+			},
+			func() error { return t.silos.launchAll(ctx) },
+			func() error { return t.settleOrReplace(ctx) },
+			func() error { return t.round(ctx) },
+			func() error { return t.settleOrReplace(ctx) },
+			func() error { return t.after(ctx, "a byte was changed") })
+	}
+	return err
+}
+
+// settleOrReplace waits for a healthy cluster, and replaces the first silo if that ends.
+func (t *trial) settleOrReplace(ctx context.Context) error {
+	m, err := t.silos.members[0], t.silos.settle(ctx)
+	if why, ended := m.ended(); ended {
+		t.say("it refuses: %.200s", strings.TrimSpace(why))
+		return t.replaceRefusing(ctx, m)
+	}
+	return err
+}
