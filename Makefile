@@ -302,7 +302,7 @@ bench-disk: ## measure three silos with ten million states and a million sleepin
 	PATH="$$(.ci/postgres):$$PATH" $(GO) run ./integration/bench disk $(ARGS)
 
 .PHONY: life
-life: ## take an application with all features through upgrades, restores, moves and sick disks (some ten minutes; ARGS="--only restore": one row)
+life: ## take an application with all features through upgrades, restores, moves and sick disks (some 15 minutes; ARGS="--only restore": one row)
 	$(GO) run ./integration/life $(ARGS)
 
 .PHONY: chaos

@@ -71,7 +71,7 @@ func main() {
 	c := report.Command{
 		Name: "life", Results: "life.json",
 		About: "It takes an application with all features through the events in the life of a cluster, on real processes, in some\n" +
-			"ten minutes. --only takes rows, numbers of ledgers, or both. The exit code is 1 after a violation.",
+			"15 minutes. --only takes rows, numbers of ledgers, or both. The exit code is 1 after a violation.",
 		Flags: func(f *flag.FlagSet) {
 			f.Uint64Var(&seed, "seed", 1, "chooses the silos that rows hit, the moments of power cuts, and the bytes that change")
 		},

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"fmt"
 	"path/filepath"
 	"strings"
 
@@ -10,13 +11,13 @@ import (
 	"github.com/martinelli-go/martinelli/integration/life/internal/shop"
 )
 
-// damages is how often a row cuts the power, or changes a byte.
-const damages = 2
+// cuts is how often a row cuts the power.
+const cuts = 2
 
 // powerCuts cuts the power of all silos amid the writes of a round. The writes that got no answer are made again.
 func (t *trial) powerCuts(ctx context.Context) error {
 	err := t.moveToImage(ctx)
-	for i := 0; i < damages && err == nil; i++ {
+	for i := 0; i < cuts && err == nil; i++ {
 		_, writes := t.nextRound()
 		last := &writes[t.chance.IntN(len(writes))]
 		t.say("round %d: the power fails after %s was written", t.last, last.feature.Name)
@@ -62,14 +63,24 @@ func (t *trial) cutPower(ctx context.Context) error {
 
 // flippedBytes changes bytes of a silo that has stopped. The silo must have the right data, or end and name its directory.
 // It is the same silo until it is replaced, so only one has damage at a time.
-func (t *trial) flippedBytes(ctx context.Context) (err error) {
+func (t *trial) flippedBytes(ctx context.Context) error {
 	t.stopped[shop.OneReplica] = true // a silo may come upon the byte amid a round
-	for i := 0; i < damages && err == nil; i++ {
+	ledgers := "log"
+	if t.silos.ledgers > 0 {
+		ledgers = "ledger-*"
+	}
+	// Most files are those of NATS, so the ledgers get a byte of their own.
+	for _, pattern := range []string{ledgers, "."} {
 		m := t.silos.members[0]
-		err = inOrder(m.stop,
+		err := inOrder(m.stop,
 			func() error {
-				flip, err := baddisk.FlipByte(m.Dir, t.chance)
-				t.say("silo %s: %v", m.Addr, flip)
+				dirs, err := filepath.Glob(filepath.Join(m.Dir, pattern))
+				if len(dirs) == 0 {
+					return fmt.Errorf("%s has no directory %s: %v", m.Dir, pattern, err)
+				}
+				dir := dirs[t.chance.IntN(len(dirs))]
+				flip, err := baddisk.FlipByte(dir, t.chance)
+				t.say("in %s: %v", dir, flip)
 				return err
 			},
 			func() error { return t.silos.launchAll(ctx) },
@@ -77,8 +88,11 @@ func (t *trial) flippedBytes(ctx context.Context) (err error) {
 			func() error { return t.round(ctx) },
 			func() error { return t.settleOrReplace(ctx) },
 			func() error { return t.after(ctx, "a byte was changed") })
+		if err != nil {
+			return err
+		}
 	}
-	return err
+	return nil
 }
 
 // settleOrReplace waits for a healthy cluster, and replaces the first silo if that ends.
