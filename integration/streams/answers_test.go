@@ -102,7 +102,7 @@ func TestAnEventIsStoredOnceAfterAnOutage(t *testing.T) {
 // ailing is a provider that can refuse events, and readers too.
 type ailing struct {
 	wire.EventLog
-	full, away atomic.Bool
+	full, away, silent atomic.Bool
 }
 
 var errAiling = fmt.Errorf("not now: %w", wire.ErrNotExecuted)
@@ -112,6 +112,10 @@ func (a *ailing) Open(wire.EventSite) (wire.EventLog, error) { return a, nil }
 func (a *ailing) Check(string, wire.Event) error { return nil }
 
 func (a *ailing) Append(ctx context.Context, stream string, e wire.Event) (uint64, error) {
+	if a.silent.Load() {
+		<-ctx.Done()
+		return 0, fmt.Errorf("%w: %w", ctx.Err(), errAiling)
+	}
 	if a.full.Load() || a.away.Load() {
 		return 0, errAiling
 	}
@@ -147,6 +151,32 @@ func TestTheTroubleOfPublishingEndsWithTheOutage(t *testing.T) {
 		require.NotContains(t, d.warnings(), trouble)
 		failDuring(&events.full)
 		require.Contains(t, d.warnings(), trouble, "a stream that can be read may still refuse events")
+	})
+}
+
+func TestTheTroubleOfPublishingEndsWhenAnotherSiloPublishes(t *testing.T) {
+	log, err := stream.NewMemory().Open(wire.EventSite{})
+	require.NoError(t, err)
+	events := &ailing{EventLog: log}
+	atDesk(t, graintest.Config{Silos: 2, Streams: events}, nil, func(t *testing.T, d *desk) {
+		const trouble = "events cannot be published"
+		failDuring := func(fault *atomic.Bool) {
+			fault.Store(true)
+			for range 2 {
+				ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+				require.Error(t, inbox.News.On(d.Silo(0)).Publish(ctx, "lost"))
+				cancel()
+			}
+			fault.Store(false)
+			time.Sleep(20 * time.Second)
+			require.Contains(t, d.warnings(), trouble)
+			require.NoError(t, inbox.News.On(d.Silo(1)).Publish(t.Context(), "stored"))
+			time.Sleep(5 * time.Second)
+		}
+		failDuring(&events.silent)
+		require.NotContains(t, d.warnings(), trouble)
+		failDuring(&events.full)
+		require.Contains(t, d.warnings(), trouble, "a stream may refuse one silo alone")
 	})
 }
 

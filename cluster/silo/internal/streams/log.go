@@ -27,7 +27,23 @@ type eventService struct {
 type publishing struct {
 	stored, failed atomic.Int64
 	failing        wire.Failing
-	away           bool // the stream has not answered since it began to fail; of watch alone
+	asked          *answer // the last since it began to fail; of watch alone
+}
+
+// answer is what a stream says when it is asked for its last position.
+type answer struct {
+	given bool
+	last  uint64
+}
+
+// recovered takes the next answer, and says whether it ends the failure. A stream that has always answered may still refuse
+// events. But a short outage shows only in publishes that time out, and it is over when the stream has grown.
+func (p *publishing) recovered(now answer) bool {
+	before := p.asked
+	if p.asked = &now; before == nil || !now.given {
+		return false
+	}
+	return !before.given || now.last > before.last && errors.Is(p.failing.Err(), context.DeadlineExceeded)
 }
 
 const (
@@ -85,8 +101,7 @@ func (s *eventService) Append(ctx context.Context, stream string, e wire.Event) 
 	return position, err
 }
 
-// watch ends the failure of a stream that was away and answers again, until ctx ends. One that has always answered may
-// still refuse events.
+// watch ends the failure of a stream that has recovered, until ctx ends.
 func (s *eventService) watch(ctx context.Context) {
 	for failing := false; ; {
 		failure, again := s.failure, (<-chan time.Time)(nil)
@@ -103,13 +118,12 @@ func (s *eventService) watch(ctx context.Context) {
 		failing = false
 		for name, p := range s.streams {
 			if p.failing.Err() == nil {
-				p.away = false
+				p.asked = nil
 				continue
 			}
 			failing = true
 			asks.Go(func() {
-				was := p.away
-				if p.away = !s.answers(ctx, name); was && !p.away {
+				if p.recovered(s.askLast(ctx, name)) {
 					p.failing.Note(nil)
 				}
 			})
@@ -118,14 +132,13 @@ func (s *eventService) watch(ctx context.Context) {
 	}
 }
 
-// answers says whether a stream tells its last position in time.
-func (s *eventService) answers(ctx context.Context, stream string) bool {
+func (s *eventService) askLast(ctx context.Context, stream string) answer {
 	ctx, cancel := context.WithTimeout(ctx, askFailingEvery)
 	defer cancel()
-	for _, err := range s.Read(ctx, wire.EventQuery{Stream: stream, After: wire.NoEvent, Marks: true}) {
-		return err == nil
+	for e, err := range s.Read(ctx, wire.EventQuery{Stream: stream, After: wire.NoEvent, Marks: true}) {
+		return answer{err == nil, e.Position}
 	}
-	return false
+	return answer{}
 }
 
 // Read implements wire.EventLog.
