@@ -254,7 +254,8 @@ func (a *activation) run(ctx context.Context, r running) (verdict, error) {
 func (a *activation) perform(t *turn, r *running, inside bool) (verdict, error) {
 	// Having the turn comes before this question: who seals the slot asks for the turns after its silo has
 	// published that, and so sees this one or has it refused here.
-	began, err := a.begin(r.by, inside)
+	standing := a.host.Standing()
+	began, err := a.begin(standing, r.by, inside)
 	if err != nil {
 		return notRun, err
 	}
@@ -274,7 +275,7 @@ func (a *activation) perform(t *turn, r *running, inside bool) (verdict, error) 
 	if r.in != nil {
 		a.report(r.in)
 	}
-	if lost := a.reply(t); lost != nil {
+	if lost := a.reply(t, standing); lost != nil {
 		if r.in != nil { // its block has no effect: another attempt finds the grain where it is now
 			err := &wire.CallError{To: a.id(), Method: r.name, Cause: wire.ErrAborted, Detail: lost.Error()}
 			r.in.Doom(err)

@@ -19,10 +19,10 @@ import (
 // ready returns the implementation, made and activated in the first turn, for a turn that began then. The error is a
 // *wire.CallError: the method was not called.
 func (a *activation) ready(t *turn, method string, began time.Duration) (any, error) {
-	a.wake()
+	a.mu.Lock()
 	t.began = stampOf(began)
 	impl := a.impl
-	a.rest()
+	a.mu.Unlock()
 	if impl != nil {
 		return impl, nil
 	}

@@ -54,7 +54,7 @@ func lost(err error) bool {
 // no successor. At is when that was asked. A call inside of another turn of the grain is a part of that turn, which
 // may finish where no turn starts any more. Errors are errEnded, *view.Refusal and *view.StaleToken; nothing was
 // executed.
-func (a *activation) begin(by view.Grant, inside bool) (at time.Duration, err error) {
+func (a *activation) begin(standing *view.Standing, by view.Grant, inside bool) (at time.Duration, err error) {
 	h := a.host
 	if inside && a.isDropped() { // and with it what the call is a part of
 		return 0, errEnded
@@ -62,7 +62,6 @@ func (a *activation) begin(by view.Grant, inside bool) (at time.Duration, err er
 	if a.anywhere() {
 		return h.clock(), h.admits(by)
 	}
-	standing := h.Standing()
 	if at = h.clock(); inside {
 		err = standing.Resume(at, a.grant())
 	} else {
@@ -130,8 +129,8 @@ func fenced(id wire.ID, why error) error {
 	return fmt.Errorf("%s: %v: %w", id, why, wire.ErrFenced)
 }
 
-// reply says whether the reply of a turn may leave.
-func (a *activation) reply(t *turn) error {
+// reply says whether the reply of a turn may leave, which a standing has let begin.
+func (a *activation) reply(t *turn, began *view.Standing) error {
 	if err := t.isLost(); err != nil {
 		return err
 	}
@@ -140,7 +139,11 @@ func (a *activation) reply(t *turn) error {
 	if a.anywhere() {
 		return nil
 	}
-	err := a.host.Standing().Reply(now, a.grant())
+	standing := a.host.Standing()
+	if standing == began && standing.Leased(now) { // it is immutable, so it still holds the slot
+		return nil
+	}
+	err := standing.Reply(now, a.grant())
 	if err == nil || a.host.faults.serveAnything.On() && lost(err) {
 		return nil
 	}

@@ -39,7 +39,7 @@ func (a *activation) enter(ctx context.Context, t *turn, back back, r *running) 
 	inside = a.isPart(back)
 	if !inside && a.phase == serving && !a.turnstile.Passes(by, back.within, share) {
 		a.rest()
-		if _, err := a.begin(r.by, false); err != nil {
+		if _, err := a.begin(a.host.Standing(), r.by, false); err != nil {
 			return false, err
 		}
 		a.wake()
@@ -177,6 +177,16 @@ func (a *activation) leave(t *turn) {
 	}
 }
 
+// without removes an element. It is fast where that is the only one, as at the end of most turns.
+func without[T comparable](all []T, one T) []T {
+	if len(all) == 1 && all[0] == one {
+		var none T
+		all[0] = none
+		return all[:0]
+	}
+	return slices.DeleteFunc(all, func(other T) bool { return other == one })
+}
+
 // exit ends a turn.
 func (a *activation) exit(t *turn) {
 	a.wake()
@@ -186,8 +196,7 @@ func (a *activation) exit(t *turn) {
 		}
 		a.used += a.host.Views.Lull.Skipped() // see Host.now
 	}
-	a.turns = slices.DeleteFunc(a.turns, func(o *turn) bool { return o == t })
-	a.inside = slices.DeleteFunc(a.inside, func(c commit.CallID) bool { return c == t.call })
+	a.turns, a.inside = without(a.turns, t), without(a.inside, t.call)
 	if t.state&away != 0 {
 		a.abandon(t)
 	}

@@ -209,10 +209,6 @@ func (s *shard) disband(of wire.ID, c *crew) {
 	}
 }
 
-func without(all []*activation, a *activation) []*activation {
-	return slices.DeleteFunc(all, func(o *activation) bool { return o == a })
-}
-
 // comesBack says whether a turn of a grain of that name, here or elsewhere, waits for the call.
 func (r *running) comesBack(to wire.ID) bool {
 	for range r.awaiting(to) {

@@ -81,7 +81,13 @@ func (l *Lull) Skipped() time.Duration {
 }
 
 // Now reads a clock that stands still during lulls. It is for measuring how long others have been silent.
-func (l *Lull) Now() time.Time { return time.Now().Add(-l.Skipped()) }
+func (l *Lull) Now() time.Time {
+	now := time.Now()
+	if skipped := l.Skipped(); skipped > 0 { // each call of a grain reads this clock twice
+		return now.Add(-skipped)
+	}
+	return now
+}
 
 // Await returns when there is no lull, or done is closed. It is for loops that wait for nothing but their tickers. The
 // caller must hold no lock.

@@ -122,7 +122,7 @@ func (s *Hosts) openGrains() {
 	s.Life.Opened(s.Observers.Close)
 	c := s.Limits
 	c.Self, c.Addr, c.Views, c.Logger = s.Self.ID, s.Self.Addr, s.Self.Views, s.Self.Log
-	c.Standing, c.Now, c.Format = s.Membership.Standing, s.Membership.Now, s.Membership.Format
+	c.Standing, c.Now, c.Format = s.Membership.Standing, s.Membership.Clock(), s.Membership.Format
 	c.Kinds, c.Engine, c.Prepare, c.Observers = s.Kinds, &s.Engine, s.Engine.Prepare, &s.Observers
 	c.Router, c.HandOver = router, s.Self.Peers.With(link.ServiceHandover).Request
 	c.Authorize, c.MayUse = s.Policy.ForGrains(), s.Policy.MayUse

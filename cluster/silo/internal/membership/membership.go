@@ -93,6 +93,9 @@ func New(c Config) (*Membership, error) {
 // Now reads the clock of leases.
 func (m *Membership) Now() time.Duration { return m.now() }
 
+// Clock returns what Now calls, for those who read it at each call of a grain.
+func (m *Membership) Clock() func() time.Duration { return m.now }
+
 // Join asks the others to let this run in.
 func (m *Membership) Join() { m.step(view.Started{}) }
 
