@@ -205,7 +205,7 @@ const (
 
 // run admits a call, runs it and lets the next one in. Where it was not run the error is errEnded, errOccupied, a
 // *view.Refusal, a *view.StaleToken or a *wire.CallError.
-func (a *activation) run(ctx context.Context, r running) (verdict, error) {
+func (a *activation) run(ctx context.Context, r *running) (verdict, error) {
 	t := &turn{
 		Context: ctx, activation: a, call: a.host.number(a.at),
 		from: r.from, chain: r.chain, in: r.in, root: r.root, after: r.after, method: r.method,
@@ -227,27 +227,27 @@ func (a *activation) run(ctx context.Context, r running) (verdict, error) {
 	if _, ok := r.what.(*timer); ok || r.bare {
 		t.traits |= ticking
 	}
-	back, err := a.back(t, &r)
+	back, err := a.back(t, r)
 	if err != nil {
 		return notRun, err
 	}
-	if r.hurried = a.mayDepute(&r, back); r.hurried && (a.occupied() || a.isAtDeputy(&r)) {
+	if r.hurried = a.mayDepute(r, back); r.hurried && (a.occupied() || a.isAtDeputy(r)) {
 		return notRun, errOccupied
 	}
-	if err := a.admit(&r); err != nil {
+	if err := a.admit(r); err != nil {
 		return notRun, err
 	}
-	defer a.release(&r)
+	defer a.release(r)
 	inside := false
-	if a.joins(t, &r) {
+	if a.joins(t, r) {
 		defer t.finish()
 	} else {
-		if inside, err = a.enter(ctx, t, back, &r); err != nil {
+		if inside, err = a.enter(ctx, t, back, r); err != nil {
 			return notRun, err
 		}
 		defer a.leave(t)
 	}
-	return a.perform(t, &r, inside)
+	return a.perform(t, r, inside)
 }
 
 // perform runs a call that has the turn. Its results are those of run.

@@ -164,7 +164,7 @@ func (h *Host) try(ctx context.Context, to wire.ID, kind *wire.GrainKind, r *run
 	if r.background != nil && r.background.Series != nil {
 		v, err = a.runSeries(ctx, *r)
 	} else {
-		v, err = a.run(ctx, *r)
+		v, err = a.run(ctx, r)
 	}
 	for v == notRun && err == errOccupied {
 		v, err = a.depute(ctx, *r)

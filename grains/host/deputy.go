@@ -111,7 +111,7 @@ func (a *activation) depute(ctx context.Context, r running) (verdict, error) {
 		return notRun, errEnded
 	case !again && !a.isOccupied():
 		a.rest()
-		return a.run(ctx, r)
+		return a.run(ctx, &r)
 	case a.deputy == nil:
 		a.deputy = &deputy{activation: newActivation(a.host, a.at, a.id(), a.kind, a.grant())}
 		a.deputy.impl = a.deputy.core.NewGrain()
@@ -128,7 +128,7 @@ func (a *activation) depute(ctx context.Context, r running) (verdict, error) {
 		a.settle()
 	}()
 	r.deputed = true
-	return d.run(ctx, r)
+	return d.run(ctx, &r)
 }
 
 // relieve takes the reminders back from the deputy, for a block that has just got to them. It waits for the deputy's blocks,

@@ -66,7 +66,7 @@ func (a *activation) Observe(hear wire.Hear) (ref wire.ObserverRef, stop func(),
 		return ref, nil, fmt.Errorf("observing: %w", wire.ErrUnsupported)
 	}
 	ref, end, err := a.host.Observers.Observe(func(ctx context.Context, t wire.Told) error {
-		v, err := a.run(ctx, running{method: observed, name: "an observer's method", what: heard{hear, t}, own: true})
+		v, err := a.run(ctx, &running{method: observed, name: "an observer's method", what: heard{hear, t}, own: true})
 		if err == errEnded && v == notRun {
 			return nil // it is about to be stopped
 		}

@@ -45,7 +45,7 @@ func (h *Host) bareTurn(ctx context.Context, id wire.ID, by string, at func(*act
 		if err != nil {
 			return err
 		}
-		v, err := a.run(ctx, running{method: ownTurn, name: by, what: at(a), own: true, bare: true})
+		v, err := a.run(ctx, &running{method: ownTurn, name: by, what: at(a), own: true, bare: true})
 		if v == notRun {
 			err = h.notRun(a, err)
 		}

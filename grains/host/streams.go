@@ -24,7 +24,7 @@ func (a *activation) streaming() bool { return a.streams != nil && a.streams.Ope
 
 // endUnread ends the streams whose readers pause, in a turn. Where it gets none it is called again.
 func (a *activation) endUnread() {
-	_, _ = a.run(a.host.life, running{method: ownTurn, name: "the end of an iterator", what: unread{a}, own: true})
+	_, _ = a.run(a.host.life, &running{method: ownTurn, name: "the end of an iterator", what: unread{a}, own: true})
 }
 
 // ownTurn stands for a method where the host itself wants a turn.

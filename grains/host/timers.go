@@ -176,7 +176,7 @@ func (t *timer) tick() {
 	}
 	v, err := notRun, error(nil)
 	if _, leaves := t.at.host.timers.noticeOf(t.at); !leaves {
-		v, err = t.at.run(t.at.host.life, running{method: t.method, name: t.Name, traits: t.Traits, what: t, own: true})
+		v, err = t.at.run(t.at.host.life, &running{method: t.method, name: t.Name, traits: t.Traits, what: t, own: true})
 	}
 	if err == errEnded || t.at.host.life.Err() != nil {
 		t.stop()

@@ -69,7 +69,6 @@ func (a *activation) enter(ctx context.Context, t *turn, back back, r *running) 
 		w.back = inside
 		if ahead {
 			a.yielded++ // the activation does not end before the call has had its turn
-			defer a.waited()
 		}
 	}
 	a.rest()
@@ -80,34 +79,45 @@ func (a *activation) enter(ctx context.Context, t *turn, back back, r *running) 
 	if granted {
 		return inside || ahead, nil
 	}
+	if err := a.awaitTurn(ctx, t, r, w, ahead, inside && back.within != 0); err != nil {
+		return false, err
+	}
+	return inside || ahead, nil
+}
+
+// awaitTurn is the part of enter for a call that has to wait.
+func (a *activation) awaitTurn(ctx context.Context, t *turn, r *running, w *waiter, ahead, within bool) error {
+	if ahead {
+		defer a.waited()
+	}
 	if r.hurried {
 		var stop context.CancelCauseFunc
 		ctx, stop = a.untilOccupied(ctx)
 		defer stop(nil)
 	}
 	a.host.load.waiting.Add(1)
-	err = a.await(link.KeepTray(ctx), t.call, w, patience)
+	err := a.await(link.KeepTray(ctx), t.call, w, patience)
 	a.host.load.waiting.Add(-1)
 	if err == nil {
 		a.wake()
 		a.turns = append(a.turns, t)
-		a.has(t, share, inside && back.within != 0)
+		a.has(t, r.shares(), within)
 		a.rest()
-		return inside || ahead, nil
+		return nil
 	}
 	if err == context.Canceled && context.Cause(ctx) == errOccupied {
-		return false, errOccupied
+		return errOccupied
 	}
 	if err != errRefused {
 		a.host.load.expired.Add(1)
-		return false, &wire.CallError{To: a.id(), Method: r.name, Cause: wire.ErrNotExecuted, Detail: wire.NoTurn + err.Error(), Ended: wire.EndOf(ctx)}
+		return &wire.CallError{To: a.id(), Method: r.name, Cause: wire.ErrNotExecuted, Detail: wire.NoTurn + err.Error(), Ended: wire.EndOf(ctx)}
 	}
 	a.wake()
 	defer a.rest()
 	if a.phase != serving || t.in == nil {
-		return false, errEnded
+		return errEnded
 	}
-	return false, a.tooLate(t, r)
+	return a.tooLate(t, r)
 }
 
 // goesAhead says whether a block's call is let in although the grain moves; a.mu is held. A younger block that was opened

@@ -52,7 +52,7 @@ func (h *Host) employ(ctx context.Context, to wire.ID, kind *wire.GrainKind, r *
 		func() {
 			defer h.dismiss(a)
 			if v, err = notRun, h.stops(to, r); err == nil { // it may have waited
-				v, err = a.run(ctx, *r)
+				v, err = a.run(ctx, r)
 			}
 		}()
 		if v != notRun || err != errEnded {
