@@ -11,6 +11,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"time"
 
 	"github.com/martinelli-go/martinelli/cluster/machine/tuning"
@@ -110,17 +111,18 @@ func runTunings(ctx context.Context, args []string, stdout, stderr io.Writer) in
 // pass adds pairs to the trials that are not settled. Trials share a cluster while they can.
 func (b *bench) pass(ctx context.Context, all []*trial, pairs int, end time.Time) (failures []error) {
 	var on *store
+	var last *trial
 	for _, t := range all {
 		if t.settled(all) || time.Now().After(end) || ctx.Err() != nil {
 			continue
 		}
 		var err error
-		if on == nil || t.of.apart {
+		if on == nil || t.of.apart || t.work.ledgers != last.work.ledgers {
 			on.discard()
 			on, err = b.openSide(ctx, t, "")
 		}
 		off := on
-		if err == nil && t.of.apart {
+		if last = t; err == nil && t.of.apart {
 			off, err = b.openSide(ctx, t, t.of.name+"=0")
 		}
 		if err == nil {
@@ -177,7 +179,7 @@ func (b *bench) openSide(ctx context.Context, t *trial, choice string) (*store, 
 		if t.of.name == release && choice != "" {
 			return child.SpawnProgram(ctx, b.releaseProgram(), args...)
 		}
-		return child.Spawn(ctx, append(args, "0", choice)...) // one ledger
+		return child.Spawn(ctx, append(args, strconv.Itoa(t.work.ledgers), choice)...)
 	})
 }
 

@@ -23,18 +23,19 @@ const release = "release"
 
 func mechanisms() []mechanism {
 	var (
-		purchases  = work{"purchases", manyClients, buy(items)}
-		hot        = work{"purchases of one item", manyClients, buy(1)}
-		lone       = work{"purchases", 1, buy(items)}
-		uniform    = work{"SmallBank", manyClients, transfer(0, shop.Account.Transfer)}
-		planned    = work{"SmallBank, Zipf 1.5, planned", bankClients, transfer(1.5, shop.Account.TransferPlanned)}
-		audited    = work{"purchases and reads of 4 items", bankClients, buyOrAudit}
-		edits      = work{"small changes of large states", bankClients, edit}
-		saves      = work{"saves", bankClients, save}
-		tallies    = work{"a variable on two silos", bankClients, tally}
-		loneReader = work{"reads", 1, readWallet}
-		calls      = work{"calls", manyClients, touch}
-		loneCaller = work{"calls", 1, touch}
+		purchases  = work{"purchases", manyClients, 0, buy(items)}
+		hot        = work{"purchases of one item", manyClients, 0, buy(1)}
+		lone       = work{"purchases", 1, 0, buy(items)}
+		hotSpread  = work{"purchases of one item, 6 ledgers", 16, 6, buy(1)}
+		uniform    = work{"SmallBank", manyClients, 0, transfer(0, shop.Account.Transfer)}
+		planned    = work{"SmallBank, Zipf 1.5, planned", bankClients, 0, transfer(1.5, shop.Account.TransferPlanned)}
+		audited    = work{"purchases and reads of 4 items", bankClients, 0, buyOrAudit}
+		edits      = work{"small changes of large states", bankClients, 0, edit}
+		saves      = work{"saves", bankClients, 0, save}
+		tallies    = work{"a variable on two silos", bankClients, 0, tally}
+		loneReader = work{"reads", 1, 0, readWallet}
+		calls      = work{"calls", manyClients, 0, touch}
+		loneCaller = work{"calls", 1, 0, touch}
 	)
 	return []mechanism{
 		{name: release, loads: []work{purchases}, turn: time.Second / 2, apart: true},
@@ -53,7 +54,7 @@ func mechanisms() []mechanism {
 		{name: "HoldTime", loads: []work{purchases, uniform}},
 		{name: "BatchSaves", loads: []work{saves}},
 		{name: "SendAhead", loads: []work{lone}},
-		{name: "TellCommits", loads: []work{{"a purchase, until a silo shows its order", 1, buyAndSee}, lone, {"purchases", peerClients, buy(items)}, purchases}},
+		{name: "TellCommits", loads: []work{{"a purchase, until a silo shows its order", 1, 0, buyAndSee}, lone, {"purchases", peerClients, 0, buy(items)}, purchases}},
 		{name: "TellPause", loads: []work{lone}},
 		{name: "RecentEntries", loads: []work{lone, purchases}},
 		{name: "QuestionTime", loads: []work{loneReader}},
@@ -64,14 +65,15 @@ func mechanisms() []mechanism {
 		// These come last in their cluster: they leave wary grains and large states behind.
 		{name: "OrderTime", loads: []work{planned}},
 		{name: "Patches", loads: []work{edits}},
+		{name: "KeepLocksTime", loads: []work{hotSpread, {hotSpread.name, manyClients, hotSpread.ledgers, hotSpread.do}}, turn: time.Second},
 	}
 }
 
 // work is what some clients do over and over.
 type work struct {
-	name    string
-	clients int
-	do      deed
+	name             string
+	clients, ledgers int
+	do               deed
 }
 
 type deed func(context.Context, *store, *rand.Rand) error

@@ -34,7 +34,7 @@ func (c *Coordinator) Status(a commit.Attempt) link.Notice {
 	n := link.Notice{Kind: link.NoticeRunning, Attempt: a}
 	r.branch.With(func(b *commit.Block) {
 		// One that has ended says so itself, in a moment; until then its function may still be at its state.
-		if b.Attempt() == a && (b.Phase() == commit.Submitted || b.Phase() == commit.Asking) {
+		if b.Attempt() == a && !r.keeps.Load() && (b.Phase() == commit.Submitted || b.Phase() == commit.Asking) {
 			n.Kind = link.NoticeSubmitted
 		}
 	})

@@ -96,6 +96,7 @@ type faults struct {
 type running struct {
 	branch *link.Branch
 	stop   context.CancelCauseFunc
+	keeps  atomic.Bool // it is submitted, and keeps its locks
 }
 
 // New returns a coordinator that runs until Stop.

@@ -174,6 +174,37 @@ func (c *Coordinator) Serve(ctx context.Context, r *link.LeaderRequest) *link.Le
 	return &link.LeaderReply{Status: status, Detail: err.Error()}
 }
 
+// release lets the participants of a submitted attempt give their locks to others. If it spans ledgers they keep them until
+// its outcome is known: a successor could not be prepared before that, and a queue of successors would fail as a whole. The
+// caller calls what it returns before it tells the outcome.
+func (x *execution) release(branch *link.Branch, d commit.Decision) (now func()) {
+	notice := link.Notice{Kind: link.NoticeSubmitted, Attempt: d.Attempt}
+	if !x.spans(d) || tuning.Get().KeepLocksTime == 0 {
+		x.tell(branch, notice)
+		return nil
+	}
+	x.mu.Lock()
+	r := x.attempts[d.Attempt]
+	x.mu.Unlock()
+	if r == nil { // a client has used its id for two calls, and the other has ended
+		r = &running{}
+	}
+	r.keeps.Store(true)
+	tell := sync.OnceFunc(func() {
+		r.keeps.Store(false)
+		x.tell(branch, notice)
+	})
+	late := time.AfterFunc(tuning.Get().KeepLocksTime, tell)
+	return func() {
+		late.Stop()
+		tell()
+	}
+}
+
+func (c *Coordinator) spans(d commit.Decision) bool {
+	return c.Leader.Ledgers.Count > 0 && c.router().Spans(d)
+}
+
 // logs implements commit.Logs for one request.
 type logs struct {
 	leader  *link.Leader

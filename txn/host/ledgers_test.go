@@ -121,17 +121,20 @@ func TestWhatBlocksCostInSeveralLedgers(t *testing.T) {
 	})
 }
 
-func TestABlockThatSpansLedgersReleasesItsLocksWhenItIsSubmitted(t *testing.T) {
+func TestABlockThatSpansLedgersKeepsItsLocksForAWhile(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		o := newOffice(t)
-		o.desks[1].slow = time.Second
+		o.desks[1].slow = 2 * tuning.Get().KeepLocksTime
 		done := make(chan error)
 		go func() {
 			_, err := o.change(t.Context(), 1, 2)
 			done <- err
 		}()
-		synctest.Wait()
+		time.Sleep(tuning.Get().KeepLocksTime / 2)
+		require.Empty(t, o.notices())
+		require.Equal(t, link.NoticeRunning, o.Status(commit.Attempt{ID: commit.ID{Client: 1, Seq: 1}, N: 1}).Kind)
+		time.Sleep(tuning.Get().KeepLocksTime)
 		require.Equal(t, []link.NoticeKind{link.NoticeSubmitted}, o.notices())
 		require.NoError(t, <-done)
 		require.Equal(t, []link.NoticeKind{link.NoticeSubmitted, link.NoticeCommitted}, o.notices())

@@ -51,8 +51,7 @@ func (x *execution) submit(ctx context.Context, branch *link.Branch) commit.Verd
 		return x.ask(ctx, branch, d)
 	}
 	x.missed, x.cut = false, nil
-	x.tell(branch, link.Notice{Kind: link.NoticeSubmitted, Attempt: d.Attempt}) // participants may give their locks to others
-	s := submission{execution: x, branch: branch, decision: x.completed(d)}
+	s := submission{execution: x, branch: branch, release: x.release(branch, d), decision: x.completed(d)}
 	if x.guest == nil && !x.routes() {
 		s.send()
 	}
@@ -87,6 +86,7 @@ type submission struct {
 	*execution
 	branch   *link.Branch
 	decision commit.Decision
+	release  func() // may be nil
 
 	// The first try costs no goroutine. Proposal is nil if it was not made.
 	proposal *link.Proposal
@@ -189,6 +189,9 @@ func (s *submission) decide(ctx context.Context) (v commit.Verdict) {
 
 // finish tells the participants a verdict, and returns it.
 func (s *submission) finish(v commit.Verdict, applied uint64) commit.Verdict {
+	if s.release != nil {
+		s.release()
+	}
 	n := link.Notice{Attempt: s.decision.Attempt}
 	switch {
 	case v.Action == commit.InDoubt:

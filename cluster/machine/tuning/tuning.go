@@ -86,6 +86,8 @@ type Values struct {
 	AskTime time.Duration `try:"300ms 6s"`
 	// PeekTime bounds a first look for a block's outcome in all ledgers. Silence decides nothing here either.
 	PeekTime time.Duration `try:"10ms 2s"`
+	// KeepLocksTime is how long a submitted block that spans ledgers keeps its locks, which saves aborts. Prepares guard its states.
+	KeepLocksTime time.Duration `try:"0 1us 3s"`
 	// MaxHeld is how often a decision is sent while prepares are in its way. Then the attempt aborts.
 	MaxHeld int `try:"1 20"`
 	// TendTime is the time between rounds of recovery, which frees the states of abandoned prepares. The home ledger decides.
@@ -176,7 +178,7 @@ var usual = Values{
 	TicketTime: 2 * time.Second, PlanSlack: true, BatchSaves: true, DeafFor: 10 * time.Millisecond,
 	HoldTime: 15 * time.Millisecond, BusyFrom: 16, CalmFrom: 256, MostTold: 32, AskAfter: time.Second, OverFor: 5 * time.Second,
 
-	AskTime: 3 * time.Second, PeekTime: time.Second, MaxHeld: 12,
+	AskTime: 3 * time.Second, PeekTime: time.Second, KeepLocksTime: time.Second, MaxHeld: 12,
 	TendTime: time.Second, FollowTime: 10 * time.Second, QuietTime: 30 * time.Second, FollowPause: 5 * time.Millisecond,
 
 	SendAhead: true, RecentEntries: true,
