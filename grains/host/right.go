@@ -129,7 +129,7 @@ func fenced(id wire.ID, why error) error {
 	return fmt.Errorf("%s: %v: %w", id, why, wire.ErrFenced)
 }
 
-// reply says whether the reply of a turn may leave, which a standing has let begin.
+// reply says whether the reply of a turn may leave. Began is the standing under which the turn began.
 func (a *activation) reply(t *turn, began *view.Standing) error {
 	if err := t.isLost(); err != nil {
 		return err

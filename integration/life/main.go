@@ -9,6 +9,7 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"hash/crc32"
 	"io"
 	"math/rand/v2"
 	"os"
@@ -124,10 +125,10 @@ func measure(ctx context.Context, parts []string, seed uint64, short bool, logs 
 			var err error
 			if t == nil {
 				t = newTrial(l.ledgers, progress)
-				t.chance = rand.New(rand.NewPCG(seed, uint64(l.ledgers)))
 				err = t.found(ctx)
 			}
 			if err == nil {
+				t.chance = rand.New(rand.NewPCG(seed, uint64(crc32.ChecksumIEEE([]byte(l.name+event.name)))))
 				t.shuffle()
 				err = event.happen(t, ctx)
 			}

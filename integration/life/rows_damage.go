@@ -62,11 +62,11 @@ func (t *trial) cutPower(ctx context.Context) error {
 }
 
 // flippedBytes changes bytes of a silo that has stopped. The silo must have the right data, or end and name its directory.
-// It is the same silo until it is replaced, so only one has damage at a time.
+// Both changes hit one silo, unless it was replaced, so at most one is damaged. A byte that nobody reads has no effect.
 func (t *trial) flippedBytes(ctx context.Context) error {
 	t.stopped[shop.OneReplica] = true // a silo may come upon the byte amid a round
 	ledgers := "log"
-	if t.silos.ledgers > 0 {
+	if t.chance.IntN(1+t.silos.ledgers) > 0 {
 		ledgers = "ledger-*"
 	}
 	// Most files are those of NATS, so the ledgers get a byte of their own.

@@ -168,10 +168,11 @@ func TestTheTroubleOfPublishingEndsWhenAnotherSiloPublishes(t *testing.T) {
 				cancel()
 			}
 			fault.Store(false)
-			time.Sleep(20 * time.Second)
-			require.Contains(t, d.warnings(), trouble)
-			require.NoError(t, inbox.News.On(d.Silo(1)).Publish(t.Context(), "stored"))
 			time.Sleep(5 * time.Second)
+			require.NoError(t, inbox.News.On(d.Silo(1)).Publish(t.Context(), "stored"))
+			time.Sleep(20 * time.Second)
+			require.Contains(t, d.warnings(), trouble, "the next publish of this silo may time out too")
+			time.Sleep(20 * time.Second)
 		}
 		failDuring(&events.silent)
 		require.NotContains(t, d.warnings(), trouble)

@@ -220,7 +220,8 @@ func (p plan) deafSaves(ctx context.Context, r *report.Report, save put) error {
 	for pair := range 10 * p.rounds {
 		for _, side := range []int{1 - pair%2, pair % 2} {
 			if tuning.Set(choices[side]) != nil {
-				return nil // only with the build tag faults
+				r.Figure("saves with DeafFor ÷ without, skipped: it requires GOFLAGS=-tags=faults", 0)
+				return nil
 			}
 			got, _, err := timed(ctx, p.round/5, save)
 			if err != nil {

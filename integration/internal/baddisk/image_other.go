@@ -2,4 +2,5 @@
 
 package baddisk
 
+// Cut requires Linux.
 func (d *Image) Cut() error { return ErrNoImage }

@@ -27,28 +27,35 @@ type eventService struct {
 type publishing struct {
 	stored, failed atomic.Int64
 	failing        wire.Failing
-	asked          *answer // the last since it began to fail; of watch alone
+	asked          *answer // the first answer since the last failure; only watch uses it
 }
 
 // answer is what a stream says when it is asked for its last position.
 type answer struct {
-	given bool
-	last  uint64
+	given  bool
+	last   uint64
+	at     time.Time
+	failed int64 // publishes until then
 }
 
 // recovered takes the next answer, and says whether it ends the failure. A stream that has always answered may still refuse
-// events. But a short outage shows only in publishes that time out, and it is over when the stream has grown.
+// events. But a short outage shows only in publishes that time out. It is over when none has for a while, and the stream grows.
 func (p *publishing) recovered(now answer) bool {
+	now.at, now.failed = time.Now(), p.failed.Load()
 	before := p.asked
-	if p.asked = &now; before == nil || !now.given {
-		return false
+	if before == nil || before.given != now.given || before.failed != now.failed {
+		p.asked = &now
+		return before != nil && !before.given && now.given
 	}
-	return !before.given || now.last > before.last && errors.Is(p.failing.Err(), context.DeadlineExceeded)
+	hasGrown, timedOut := now.last > before.last, errors.Is(p.failing.Err(), context.DeadlineExceeded)
+	return hasGrown && timedOut && now.at.Sub(before.at) >= timedOutLately
 }
 
 const (
 	// failedLately is for how long a stream counts as failing when nobody publishes again, although it answers.
 	failedLately = 2 * time.Minute
+	// timedOutLately is the same for a stream that takes the events of others. It is longer than the usual deadline of a call.
+	timedOutLately = 35 * time.Second
 	// askFailingEvery is how often a stream that fails is asked, and how long it may take to answer.
 	askFailingEvery = 2 * time.Second
 )
@@ -136,7 +143,10 @@ func (s *eventService) askLast(ctx context.Context, stream string) answer {
 	ctx, cancel := context.WithTimeout(ctx, askFailingEvery)
 	defer cancel()
 	for e, err := range s.Read(ctx, wire.EventQuery{Stream: stream, After: wire.NoEvent, Marks: true}) {
-		return answer{err == nil, e.Position}
+		if err != nil {
+			break
+		}
+		return answer{given: true, last: e.Position}
 	}
 	return answer{}
 }
