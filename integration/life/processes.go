@@ -45,7 +45,7 @@ type processes struct {
 	image   *baddisk.Image // has the directories from the first power cut on
 
 	mu  sync.Mutex
-	web []string // where devices find silos
+	web []member // where devices find silos
 }
 
 var quiet = slog.New(slog.DiscardHandler)
@@ -205,7 +205,7 @@ func (p *processes) await(ctx context.Context, healthy bool) (err error) {
 	p.mu.Lock()
 	p.web = nil
 	for _, m := range up {
-		p.web = append(p.web, m.Web)
+		p.web = append(p.web, *m)
 	}
 	p.mu.Unlock()
 	return insist(ctx, "the cluster must settle", func(ctx context.Context) error {
@@ -278,11 +278,18 @@ func (p *processes) store(name string, c *edge.Config) error {
 	return nil
 }
 
-// about returns the address of a path at any silo, for a request about a principal.
+// about returns the address of a path at any silo that runs, for a request about a principal.
 func (p *processes) about(path, principal string) string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.web[rand.IntN(len(p.web))] + path + "?principal=" + url.QueryEscape(principal)
+	var m member
+	for _, i := range rand.Perm(len(p.web)) {
+		m = p.web[i]
+		if _, ended := m.ended(); !ended {
+			break
+		}
+	}
+	return m.Web + path + "?principal=" + url.QueryEscape(principal)
 }
 
 func (p *processes) dial(ctx context.Context, principal string) (session.Conn, error) {

@@ -65,6 +65,7 @@ func (t *trial) cutPower(ctx context.Context) error {
 // Both changes hit one silo, unless it was replaced, so at most one is damaged. A byte that nobody reads has no effect.
 func (t *trial) flippedBytes(ctx context.Context) error {
 	t.stopped[shop.OneReplica] = true // a silo may come upon the byte amid a round
+	round := func() error { t.say("round %d: a byte was changed", t.last+1); return t.round(ctx) }
 	ledgers := "log"
 	if t.chance.IntN(1+t.silos.ledgers) > 0 {
 		ledgers = "ledger-*"
@@ -84,10 +85,12 @@ func (t *trial) flippedBytes(ctx context.Context) error {
 				return err
 			},
 			func() error { return t.silos.launchAll(ctx) },
-			func() error { return t.settleOrReplace(ctx) },
-			func() error { return t.round(ctx) },
-			func() error { return t.settleOrReplace(ctx) },
-			func() error { return t.after(ctx, "a byte was changed") })
+			func() error { return t.orReplace(ctx, t.silos.settle) },
+			round,
+			func() error { return t.orReplace(ctx, t.silos.settle) },
+			round,
+			func() error { return t.orReplace(ctx, t.silos.settle) },
+			func() error { return t.orReplace(ctx, t.sound) })
 		if err != nil {
 			return err
 		}
@@ -95,12 +98,13 @@ func (t *trial) flippedBytes(ctx context.Context) error {
 	return nil
 }
 
-// settleOrReplace waits for a healthy cluster, and replaces the first silo if that ends.
-func (t *trial) settleOrReplace(ctx context.Context) error {
-	m, err := t.silos.members[0], t.silos.settle(ctx)
-	if why, ended := m.ended(); ended {
-		t.say("it refuses: %.200s", strings.TrimSpace(why))
-		return t.replaceRefusing(ctx, m)
+// orReplace makes a check that requires all silos. If the first has ended, it replaces that one and checks again, also all data.
+func (t *trial) orReplace(ctx context.Context, check func(context.Context) error) error {
+	m, err := t.silos.members[0], check(ctx)
+	why, ended := m.ended()
+	if !ended {
+		return err
 	}
-	return err
+	t.say("it refuses: %.200s", strings.TrimSpace(why))
+	return inOrder(func() error { return t.replaceRefusing(ctx, m) }, func() error { return t.after(ctx, "that silo was replaced") })
 }

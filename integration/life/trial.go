@@ -80,6 +80,10 @@ func (t *trial) after(ctx context.Context, event string) error {
 	if err := t.round(ctx); err != nil || !t.whole() {
 		return err
 	}
+	return t.sound(ctx)
+}
+
+func (t *trial) sound(ctx context.Context) error {
 	return errors.Join(t.expect(ctx, "the replicas must agree", t.converged), t.expect(ctx, "status must be calm", t.calm),
 		t.expect(ctx, "a feed must keep its copy", t.fed))
 }
