@@ -43,7 +43,7 @@ type store struct {
 // generations is how many a store keeps: one that fills, one that may be unwritten, and one for reads alone.
 const generations = 3
 
-// generation never changes once it is sealed.
+// generation never changes once it is sealed, but lets go of its rows when pebble has them.
 type generation struct {
 	entries map[commit.StateKey]entry
 	rows    *rowTree
@@ -192,6 +192,7 @@ func (s *store) writeSealed() {
 			close(g.then.taken)
 		}
 		s.mu.Lock()
+		g.rows = newRowTree() // few are read again, and the collector would follow all
 		s.unwritten--
 		s.changed.Broadcast()
 	}
