@@ -22,8 +22,14 @@ func (s *share) handIn(h commit.HandIn) (fit []commit.Change, later []commit.Ans
 	// A principal at its limit must be able to make the hand-in that frees room.
 	h.Owner, h.Now = owner, time.Now().UnixNano()
 	frees, before := sync.OnceValues(func() (commit.Opening, int64) { return ledger.Frees(h) }), usage.Bytes
+	most, oneDevice := usage.Bytes, true
+	for _, c := range changes {
+		most, oneDevice = most+commit.ReceiptSize(c.Variable), oneDevice && c.Opening.Device == h.Device
+	}
+	// Receipts are on disk. They need not be read if a new one for each change would fit.
+	allFit := oneDevice && ledger.HasDevice(owner, h.Device) && s.account.HasRoom(most, all)
 	admit := func(c *commit.Change) *wire.OverQuota {
-		if sequences[c.Sequence()] || ledger.Counted(owner, c.Sequence()) {
+		if allFit || sequences[c.Sequence()] || ledger.Counted(owner, c.Sequence()) {
 			return nil
 		}
 		next := commit.Usage{Devices: usage.Devices, Bytes: usage.Bytes + commit.ReceiptSize(c.Variable)}

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/martinelli-go/martinelli/crdt"
+	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
 // A receipt is three rows, whose keys end with its name. They are no states, so no list, export or feed shows them. A row that
@@ -20,6 +21,14 @@ const (
 func (k receiptKey) name() string {
 	text := func(s string) string { return strings.ReplaceAll(s, "\x00", "\x00\xff") + "\x00\x01" }
 	return text(k.Variable.Kind()) + text(k.Variable.Key()) + bigEndian(uint64(k.Opening)) + string(k.owner[:])
+}
+
+// variableIn returns the variable in the name of a receipt.
+func variableIn(name string) wire.ID {
+	text := func(s string) string { return strings.ReplaceAll(s, "\x00\xff", "\x00") }
+	kind, rest, _ := strings.Cut(name, "\x00\x01")
+	key, _, _ := strings.Cut(rest, "\x00\x01")
+	return wire.NewID(text(kind), text(key))
 }
 
 func bigEndian(n uint64) string { return string(binary.BigEndian.AppendUint64(nil, n)) }
@@ -58,11 +67,16 @@ func (d *devices) putReceipt(r receiptRecord, isNew bool) {
 	}
 }
 
-// removeReceipts removes those of an opening.
+// removeReceipts removes those of an opening, without reading them.
 func (d *devices) removeReceipts(k deviceKey, o opening) {
 	rows := d.rows.CaptureRows()
 	defer rows.Release()
-	eachReceipt(rows, k.rowsOf(o.name), d.removeReceipt)
+	prefix := k.rowsOf(o.name)
+	_ = rows.Scan(prefix, "", func(key, _ string) bool { // a failure halts the ledger
+		of := Sequence{o.name, variableIn(key[len(prefix):])}
+		d.removeReceipt(receiptRecord{receiptKey: receiptKey{k.owner, of}, device: k.id})
+		return true
+	})
 }
 
 func (d *devices) removeReceipt(r receiptRecord) {

@@ -216,10 +216,21 @@ func (a *Account) use(r Resource, n int64) {
 func (a *Account) Fits(r Resource, n, bytes, bytesOfAll int64) *wire.OverQuota {
 	a.book.mu.Lock()
 	defer a.book.mu.Unlock()
-	if a.limits[r] > 0 && n > a.limits[r] || a.beyond(r, n) > 0 && max(4*bytes, bytesOfAll) >= a.book.Spare(Stored) {
+	if a.exceeds(r, n, bytes, bytesOfAll) {
 		return a.refuse(r, rules[r].wait)
 	}
 	return nil
+}
+
+// HasRoom is Fits for Stored, but counts no refusal.
+func (a *Account) HasRoom(bytes, bytesOfAll int64) bool {
+	a.book.mu.Lock()
+	defer a.book.mu.Unlock()
+	return !a.exceeds(Stored, bytes, bytes, bytesOfAll)
+}
+
+func (a *Account) exceeds(r Resource, n, bytes, bytesOfAll int64) bool {
+	return a.limits[r] > 0 && n > a.limits[r] || a.beyond(r, n) > 0 && max(4*bytes, bytesOfAll) >= a.book.Spare(Stored)
 }
 
 // Spend spends an amount. A principal that has spent nothing lately may spend any amount.
