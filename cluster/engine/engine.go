@@ -74,7 +74,7 @@ func (e *Engine) Call(ctx context.Context, to wire.ID, c wire.Invocation) error 
 }
 
 func (e *Engine) call(ctx context.Context, to wire.ID, c wire.Invocation) error {
-	if _, traits := wire.Describe(c); !calling.HasID(ctx, *traits) {
+	if !calling.HasID(ctx, c.Traits()) {
 		return e.Route(ctx, to, c, wire.BlockID{}, false)
 	}
 	root, retry := wire.RetryOf(ctx)
