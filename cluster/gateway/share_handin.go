@@ -26,7 +26,7 @@ func (s *share) handIn(h commit.HandIn) (fit []commit.Change, later []commit.Ans
 	for _, c := range changes {
 		most, oneDevice = most+commit.ReceiptSize(c.Variable), oneDevice && c.Opening.Device == h.Device
 	}
-	// Receipts are on disk. They need not be read if a new one for each change would fit.
+	// Receipts are on disk. Those of a known device need not be read if a new one for each change would fit.
 	allFit := oneDevice && ledger.HasDevice(owner, h.Device) && s.account.HasRoom(most, all)
 	admit := func(c *commit.Change) *wire.OverQuota {
 		if allFit || sequences[c.Sequence()] || ledger.Counted(owner, c.Sequence()) {

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"path/filepath"
 	"strings"
@@ -102,7 +103,7 @@ func (t *trial) flippedBytes(ctx context.Context) error {
 func (t *trial) orReplace(ctx context.Context, check func(context.Context) error) error {
 	m, err := t.silos.members[0], check(ctx)
 	why, ended := m.ended()
-	if !ended {
+	if !ended || errors.Is(err, errDiverged) {
 		return err
 	}
 	t.say("it refuses: %.200s", strings.TrimSpace(why))

@@ -98,6 +98,8 @@ func (t *trial) expect(ctx context.Context, what string, try func(ctx context.Co
 	return insist(ctx, what, func(ctx context.Context) error { return try(ctx, c) })
 }
 
+var errDiverged = errors.New("they differ")
+
 func (t *trial) converged(ctx context.Context, _ grains.Caller) error {
 	silos, err := t.silos.clients[t.build].Audit(ctx)
 	hashes := map[[2]string]uint64{}
@@ -105,7 +107,7 @@ func (t *trial) converged(ctx context.Context, _ grains.Caller) error {
 		for kind, keys := range kinds {
 			for key, hash := range keys {
 				if other, seen := hashes[[2]string{kind, key}]; seen && other != hash {
-					return fmt.Errorf("silo %s has another %s at %q", addr, kind, key)
+					return fmt.Errorf("%w: silo %s has another %s at %q", errDiverged, addr, kind, key)
 				}
 				hashes[[2]string{kind, key}] = hash
 			}

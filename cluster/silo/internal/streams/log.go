@@ -26,6 +26,7 @@ type eventService struct {
 // publishing is what became of the events of one stream.
 type publishing struct {
 	stored, failed atomic.Int64
+	noted          atomic.Int64 // failures that were not the caller's
 	failing        wire.Failing
 	asked          *answer // the first answer since the last failure; only watch uses it
 }
@@ -41,7 +42,7 @@ type answer struct {
 // recovered takes the next answer, and says whether it ends the failure. A stream that has always answered may still refuse
 // events. But a short outage shows only in publishes that time out. It is over when none has for a while, and the stream grows.
 func (p *publishing) recovered(now answer) bool {
-	now.at, now.failed = time.Now(), p.failed.Load()
+	now.at, now.failed = time.Now(), p.noted.Load()
 	before := p.asked
 	if before == nil || before.given != now.given || before.failed != now.failed {
 		p.asked = &now
@@ -98,6 +99,7 @@ func (s *eventService) Append(ctx context.Context, stream string, e wire.Event) 
 		p.failing.Note(nil)
 	default:
 		if p.failed.Add(1); !errors.Is(err, wire.ErrTooLarge) && !errors.Is(err, context.Canceled) { // these are the caller's
+			p.noted.Add(1)
 			p.failing.NoteFor(err, failedLately)
 			select {
 			case s.failure <- struct{}{}:
