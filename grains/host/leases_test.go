@@ -239,6 +239,18 @@ func TestLeaseThatRunsOutBeforeTheReply(t *testing.T) {
 	}
 }
 
+// The silo keeps its lease, and its host has not heard of the new view yet.
+func TestSlotThatIsLostBeforeTheReply(t *testing.T) {
+	t.Parallel()
+	w := start(t, 2)
+	here := w.silos[0]
+	err := w.call(within(t, 20*time.Second), here, w.key(0, 0), func(context.Context, *grain) error {
+		here.stands.Store(view.Always(view.Run{ID: here.id, Incarnation: 1}, w.view(2, w.silos[1])))
+		return nil
+	})
+	require.ErrorIs(t, err, grains.ErrUnknown)
+}
+
 // Without a lease a silo says so at once, and who calls from elsewhere learns it after some patience; nobody
 // waits for a context that has no end.
 func TestCallsWithoutALease(t *testing.T) {
