@@ -66,8 +66,8 @@ type KeyPage struct {
 	Next string // the first key of the next page; empty on the last one
 }
 
-// Keys lists the grains, variables or runs of a kind that have stored something. A provider may add grains that have not. For
-// each page, silos look at all states of their ledgers: to read everything, take a backup and use [OpenBackup].
+// Keys lists the grains, variables or runs of a kind that have stored something. A provider may add grains that have not. A
+// page of variables, or of states at a provider, reads all keys of its kind: to read everything, take a backup and use [OpenBackup].
 func (d *Data) Keys(ctx context.Context, q KeyQuery) (KeyPage, error) {
 	if q.Limit <= 0 {
 		q.Limit = 100
