@@ -131,7 +131,7 @@ func DecodeResult(b []byte) ([]Outcome, error) {
 	outcomes := make([]Outcome, len(b))
 	for i, o := range b {
 		if o < byte(Done) || o > byte(Full) {
-			return nil, fmt.Errorf("view: result: %w: no outcome has the number %d", ErrMalformed, o)
+			return nil, fmt.Errorf("membership: result: %w: no outcome has the number %d", ErrMalformed, o)
 		}
 		outcomes[i] = Outcome(o)
 	}
@@ -176,7 +176,7 @@ func DecodeCommands(b []byte) ([]Command, error) { return passing(b, commandsSha
 
 func decodeCommands(b []byte) ([]Command, error) {
 	if len(b) == 0 || b[0] != formatV1 {
-		return nil, fmt.Errorf("view: entry: %w: not of a format that this version knows", ErrMalformed)
+		return nil, fmt.Errorf("membership: entry: %w: not of a format that this version knows", ErrMalformed)
 	}
 	var commands []Command
 	err := wire.EachField(b[1:], func(f wire.Field) error {
@@ -194,10 +194,10 @@ func decodeCommands(b []byte) ([]Command, error) {
 		return err
 	})
 	if err != nil {
-		return nil, fmt.Errorf("view: entry: command %d: %w: %w", len(commands), ErrMalformed, err)
+		return nil, fmt.Errorf("membership: entry: command %d: %w: %w", len(commands), ErrMalformed, err)
 	}
 	if !bytes.Equal(EncodeCommands(commands...), b) {
-		return nil, fmt.Errorf("view: entry: %w: not in its canonical form", ErrMalformed)
+		return nil, fmt.Errorf("membership: entry: %w: not in its canonical form", ErrMalformed)
 	}
 	return commands, nil
 }

@@ -119,27 +119,27 @@ func (m *Member) check() error {
 	}
 	switch {
 	case m.ID == "" || tooLong(string(m.ID)):
-		return fmt.Errorf("view: a member whose store id has %d bytes: want 1 to %d", len(m.ID), maxName)
+		return fmt.Errorf("membership: a member whose store id has %d bytes: want 1 to %d", len(m.ID), maxName)
 	case m.Incarnation == 0:
-		return fmt.Errorf("view: member %s has no incarnation", m.ID)
+		return fmt.Errorf("membership: member %s has no incarnation", m.ID)
 	case tooLong(m.Addr):
-		return fmt.Errorf("view: member %s: an address of %d bytes: at most %d", m.ID, len(m.Addr), maxName)
+		return fmt.Errorf("membership: member %s: an address of %d bytes: at most %d", m.ID, len(m.Addr), maxName)
 	case len(m.Kinds) > maxKinds:
-		return fmt.Errorf("view: member %s hosts %d kinds: at most %d", m.ID, len(m.Kinds), maxKinds)
+		return fmt.Errorf("membership: member %s hosts %d kinds: at most %d", m.ID, len(m.Kinds), maxKinds)
 	case slices.ContainsFunc(m.Kinds, tooLong):
-		return fmt.Errorf("view: member %s: a kind's name is longer than %d bytes", m.ID, maxName)
+		return fmt.Errorf("membership: member %s: a kind's name is longer than %d bytes", m.ID, maxName)
 	case !slices.IsSortedFunc(m.Kinds, func(a, b string) int { return cmp.Or(cmp.Compare(a, b), -1) }):
-		return fmt.Errorf("view: member %s: kinds are not sorted, or one is there twice", m.ID)
+		return fmt.Errorf("membership: member %s: kinds are not sorted, or one is there twice", m.ID)
 	}
 	for what, pairs := range map[string][]Pair{"labels": m.Labels, "versions": m.Versions} {
 		if len(pairs) > maxPairs {
-			return fmt.Errorf("view: member %s has %d %s: at most %d", m.ID, len(pairs), what, maxPairs)
+			return fmt.Errorf("membership: member %s has %d %s: at most %d", m.ID, len(pairs), what, maxPairs)
 		}
 		if !rising(pairs) {
-			return fmt.Errorf("view: member %s: %s are not sorted, or one is there twice", m.ID, what)
+			return fmt.Errorf("membership: member %s: %s are not sorted, or one is there twice", m.ID, what)
 		}
 		if slices.ContainsFunc(pairs, func(p Pair) bool { return tooLong(p.Name) || tooLong(p.Value) }) {
-			return fmt.Errorf("view: member %s: one of its %s is longer than %d bytes", m.ID, what, maxName)
+			return fmt.Errorf("membership: member %s: one of its %s is longer than %d bytes", m.ID, what, maxName)
 		}
 	}
 	return nil

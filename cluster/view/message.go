@@ -37,13 +37,13 @@ func decodeVote(b []byte) (v Vote, err error) {
 // decodeMessage decodes the fields of b and then requires that again makes the same bytes.
 func decodeMessage(what string, b []byte, take func([]byte) error, again func() []byte) error {
 	if len(b) == 0 || b[0] != formatV1 {
-		return fmt.Errorf("view: %s: %w: not of a format that this version knows", what, ErrMalformed)
+		return fmt.Errorf("membership: %s: %w: not of a format that this version knows", what, ErrMalformed)
 	}
 	if err := take(b[1:]); err != nil {
-		return fmt.Errorf("view: %s: %w: %w", what, ErrMalformed, err)
+		return fmt.Errorf("membership: %s: %w: %w", what, ErrMalformed, err)
 	}
 	if !bytes.Equal(again(), b) {
-		return fmt.Errorf("view: %s: %w: not in its canonical form", what, ErrMalformed)
+		return fmt.Errorf("membership: %s: %w: not in its canonical form", what, ErrMalformed)
 	}
 	return nil
 }

@@ -299,7 +299,7 @@ func TestMembersAreBounded(t *testing.T) {
 		"very long store": {Run: Run{SiloID(make([]byte, maxName+1)), 1}},
 	} {
 		_, err := NewJoin(m)
-		require.ErrorContains(t, err, "view: ", name)
+		require.ErrorContains(t, err, "membership: ", name)
 		_, err = DecodeCommands(EncodeCommands(Join{m}))
 		require.ErrorIs(t, err, ErrMalformed, name)
 	}

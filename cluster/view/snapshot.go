@@ -120,10 +120,10 @@ func (g *Registry) Snapshot() []byte {
 func (g *Registry) Restore(r io.Reader) error {
 	b, err := io.ReadAll(io.LimitReader(r, maxSnapshot+1))
 	if err != nil {
-		return fmt.Errorf("view: reading a snapshot: %w", err)
+		return fmt.Errorf("membership: reading a snapshot: %w", err)
 	}
 	if len(b) == 0 || len(b) > maxSnapshot || b[0] != formatV1 {
-		return fmt.Errorf("view: snapshot: %w: of %d bytes, or not of a format that this version knows", ErrMalformed, len(b))
+		return fmt.Errorf("membership: snapshot: %w: of %d bytes, or not of a format that this version knows", ErrMalformed, len(b))
 	}
 	next, err := passing(b, snapshotShape, decodeSnapshot)
 	if err != nil {

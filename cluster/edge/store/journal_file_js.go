@@ -20,7 +20,7 @@ var journalAge = time.Minute
 // workerTime is how long the worker may take. One that the browser has ended says nothing.
 var workerTime = 10 * time.Second
 
-var errNoWorker = errors.New("the journal's worker has failed")
+var errNoWorker = errors.New("the worker of the write-ahead file has failed")
 
 // journalFile is a file in the origin's private file system, and the worker that writes it. One request runs at a time.
 type journalFile struct {

@@ -45,7 +45,7 @@ func (r *receipts) once(ctx context.Context, tab string, number int64, write fun
 	case number:
 		return nil
 	case -number:
-		return fmt.Errorf("the tab with the store ended while a silo made this change. Read before you repeat it: %w", wire.ErrUnknown)
+		return fmt.Errorf("the tab with the database ended while a silo made this change. Read before you repeat it: %w", wire.ErrUnknown)
 	}
 	return write(context.WithValue(ctx, embedded.RiderKey{}, embedded.Rider{
 		Record:     device.Record(receipt(tab, number)),

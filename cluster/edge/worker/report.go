@@ -117,7 +117,7 @@ func whyOffline(err error) []byte {
 	case mismatch && m.Earlier:
 		return problem("WentBack", "the silos have gone back in time, and may lack changes that this browser has seen. Call handBack or startOver")
 	case mismatch:
-		return problem("OtherCluster", "the store belongs to another cluster, or the silo was started without its data. Call startOver")
+		return problem("OtherCluster", "the database belongs to another cluster, or the silo was started without its data. Call startOver")
 	case errors.Is(err, wire.ErrDenied):
 		return problem("Unauthenticated", err.Error())
 	}
