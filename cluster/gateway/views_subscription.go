@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/cluster/mirror/exchange"
 	"github.com/martinelli-go/martinelli/cluster/session"
 	"github.com/martinelli-go/martinelli/grains/wire"
@@ -57,15 +58,8 @@ func (s *viewSubscription) guard() {
 	if every <= 0 {
 		every = viewAskEvery
 	}
-	timer := time.NewTimer(every)
-	defer timer.Stop()
 	view, group := wire.SplitGroup(s.view.name)
-	for {
-		select {
-		case <-s.life.Done():
-			return
-		case <-timer.C:
-		}
+	for pause := every; backoff.Sleep(s.life, pause); {
 		ctx, cancel := context.WithTimeout(s.life, every)
 		err := s.guest.mayFollow(ctx, view, group)
 		cancel()
@@ -75,9 +69,9 @@ func (s *viewSubscription) guard() {
 			_ = s.notify(s.guest.life, &exchange.Message{Denied: err.Error()}) // Without a session there is nobody to tell.
 			return
 		case err != nil:
-			timer.Reset(min(every, viewAskAgain))
+			pause = min(every, viewAskAgain)
 		default:
-			timer.Reset(every)
+			pause = every
 			select {
 			case s.allowed <- struct{}{}:
 			default:

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/cluster/machine/tuning"
 	"github.com/martinelli-go/martinelli/grains/wire"
@@ -58,7 +59,7 @@ func (a *activation) outwaitPlanned(ctx context.Context, c *cell, in *link.Branc
 	a.wake()
 	patience := tuning.Get().GiveWayAfter
 	if in.Mode&link.ModePlanned == 0 { // else others may wait for the attempt itself
-		patience = min(patience<<min(in.Holder.Attempt.N-1, 8), tuning.Get().OutcomeTime)
+		patience = backoff.Doubled(patience, int(min(in.Holder.Attempt.N-1, 8)), tuning.Get().OutcomeTime)
 	}
 	return a.waitWhile(ctx, patience, undecided)
 }

@@ -39,7 +39,7 @@ func (h *Host) borrowing(ctx context.Context, t target, op []byte, once string) 
 	var asked uint64 // the hash before the last round
 	var inherited bool
 	var left error // why rights of stores that are gone have not returned
-	for began, pause := time.Now(), time.Duration(0); ; pause = min(2*pause+time.Millisecond, borrowPause) {
+	for began, pause := time.Now(), time.Duration(0); ; pause = max(backoff.Next(pause, borrowPause), time.Millisecond) {
 		delta, err := h.mutateHere(ctx, t, op, once)
 		lack, lacks := errors.AsType[*crdt.NoRights](err)
 		if !lacks || !l.Spends(op) {
