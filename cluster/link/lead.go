@@ -11,6 +11,7 @@ import (
 
 	"github.com/martinelli-go/martinelli/actor"
 	"github.com/martinelli-go/martinelli/actor/backoff"
+	"github.com/martinelli-go/martinelli/cluster/machine/tuning"
 	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
@@ -50,9 +51,6 @@ type shunned struct {
 	id    view.SiloID
 	until time.Time
 }
-
-// shunTime is for how long.
-const shunTime = time.Second
 
 // Do asks until the leader has answered, or ctx ends. The error is wire.ErrNotExecuted where an entry
 // surely was not appended, wire.ErrDenied where it may not be, wire.ErrTooLarge where it never can be, and wire.ErrUnknown where it may have
@@ -107,7 +105,7 @@ func (l *Leader) do(ctx context.Context, r *LeaderRequest, until time.Time) (_ *
 				}
 			}
 		}
-		pause := min(time.Duration(try/2)*5*time.Millisecond, 50*time.Millisecond)
+		pause := min(time.Duration(try/2)*tuning.Get().AskPause, 50*time.Millisecond)
 		if !backoff.Sleep(ctx, pause) {
 			return nil, nil, fmt.Errorf("no leader of %s took the request before the context ended (%v; the last refusal: %s): %w", l.name(r.Ledger), context.Cause(ctx), refusal, wire.ErrNotExecuted)
 		}
@@ -243,7 +241,7 @@ func (l *Leader) shun(id view.SiloID, passed bool, err error) {
 		l.shunned.Store(nil)
 	case errors.Is(err, context.DeadlineExceeded), // it stands still
 		errors.Is(err, wire.ErrNotExecuted) && !errors.As(err, new(*actor.LimitReached)): // else it has too much to do
-		l.shunned.Store(&shunned{id, time.Now().Add(shunTime)})
+		l.shunned.Store(&shunned{id, time.Now().Add(tuning.Get().ShunTime)})
 	}
 }
 
@@ -272,7 +270,7 @@ func (l *Leader) answerTime() time.Duration {
 	if l.Patience > 0 {
 		return l.Patience
 	}
-	return 2 * time.Second
+	return tuning.Get().LeaderTime
 }
 
 // askLeader asks a silo that may lead. The error is wire.ErrNotExecuted, wire.ErrTooLarge or wire.ErrUnknown.

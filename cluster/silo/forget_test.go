@@ -16,7 +16,6 @@ import (
 	"github.com/martinelli-go/martinelli/cluster"
 	"github.com/martinelli-go/martinelli/cluster/consensus"
 	"github.com/martinelli-go/martinelli/cluster/machine/tuning"
-	"github.com/martinelli-go/martinelli/cluster/silo/internal/ledgers"
 	"github.com/martinelli-go/martinelli/integration/bank"
 	"github.com/martinelli-go/martinelli/txn"
 	"github.com/martinelli-go/martinelli/txn/commit"
@@ -113,7 +112,7 @@ func TestBlocksOfFewQuietClientsAreKept(t *testing.T) {
 		require.NoError(t, err)
 		defer func() { require.NoError(t, s.Stop(ctx)) }()
 		_, first := s.run.shelf.Ledger.Owner(0)
-		const gone = 4 * ledgers.KeptQuiet
+		const gone = 4 * commit.KeptQuiet
 		var came, made []commit.Command
 		for n := range uint64(gone) {
 			came = append(came, commit.Register{})
@@ -135,8 +134,8 @@ func TestBlocksOfFewQuietClientsAreKept(t *testing.T) {
 				known++
 			}
 		}
-		require.LessOrEqual(t, known, ledgers.KeptQuiet)
-		require.Greater(t, known, ledgers.KeptQuiet/2)
+		require.LessOrEqual(t, known, commit.KeptQuiet)
+		require.Greater(t, known, commit.KeptQuiet/2)
 	})
 }
 
@@ -149,7 +148,7 @@ func TestWhatIsKeptForQuietClientsIsBounded(t *testing.T) {
 		require.NoError(t, err)
 		defer func() { require.NoError(t, s.Stop(ctx)) }()
 		reply := make([]byte, 100_000)
-		for range 2 * ledgers.KeptForQuiet / len(reply) {
+		for range 2 * commit.KeptForQuiet / len(reply) {
 			b, err := s.run.shelf.Group.Propose(ctx, commit.EncodeEntry(commit.Register{}))
 			require.NoError(t, err)
 			rs, err := commit.DecodeResults(b)
@@ -158,10 +157,10 @@ func TestWhatIsKeptForQuietClientsIsBounded(t *testing.T) {
 			_, err = s.run.shelf.Group.Propose(ctx, commit.EncodeEntry(commit.Decision{Attempt: commit.Attempt{ID: id, N: 1}, Reply: reply, HasReply: true}))
 			require.NoError(t, err)
 		}
-		require.Greater(t, s.run.shelf.Ledger.Remembered(), ledgers.KeptForQuiet*3/2)
+		require.Greater(t, s.run.shelf.Ledger.Remembered(), commit.KeptForQuiet*3/2)
 		time.Sleep(3 * tuning.Get().QuietTime)
 		synctest.Wait()
-		require.Less(t, s.run.shelf.Ledger.Remembered(), ledgers.KeptForQuiet)
-		require.Greater(t, s.run.shelf.Ledger.Remembered(), ledgers.KeptForQuiet/2, "the others are still remembered")
+		require.Less(t, s.run.shelf.Ledger.Remembered(), commit.KeptForQuiet)
+		require.Greater(t, s.run.shelf.Ledger.Remembered(), commit.KeptForQuiet/2, "the others are still remembered")
 	})
 }

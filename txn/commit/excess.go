@@ -4,8 +4,14 @@ package commit
 
 import "slices"
 
-// KeptForOwner is how many bytes a ledger keeps of the outcomes of one principal's blocks.
-const KeptForOwner = 128 << 20
+const (
+	// KeptForOwner is how many bytes a ledger keeps of the outcomes of one principal's blocks.
+	KeptForOwner = 128 << 20
+	// KeptForQuiet is how many bytes it may take for clients that are quiet, and for what became of their blocks.
+	KeptForQuiet = 8 << 20
+	// KeptQuiet bounds the number of those clients. One that is gone without a goodbye leaves some hundred bytes.
+	KeptQuiet = 2048
+)
 
 // Excess returns what makes the ledger forget the quietest clients of principals that take too much, so that those of others
 // need not give way. A principal's outcomes may take limit bytes. When three quarters of Config.Clients are taken, a principal

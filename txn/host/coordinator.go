@@ -417,7 +417,7 @@ func pause(ctx context.Context, tries int) {
 	if tries < 2 {
 		return
 	}
-	backoff.Sleep(ctx, min(time.Duration(tries)*5*time.Millisecond, 100*time.Millisecond))
+	backoff.Sleep(ctx, min(time.Duration(tries)*tuning.Get().AskPause, 100*time.Millisecond))
 }
 
 // answered gives the reply of an earlier attempt that has turned out to be committed.

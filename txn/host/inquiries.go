@@ -3,18 +3,15 @@ package host
 import (
 	"context"
 	"fmt"
-	"time"
 
 	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/cluster/machine/tuning"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
 // Any client may ask what became of a silo's block, and the ids are easy to guess. The ledger aborts a block that it is asked
 // about, also one that has not begun. So a silo first asks whether the block has returned.
-
-// vouchTime is how long it waits for the other silos. One that does not answer may have died, which is why clients ask.
-const vouchTime = time.Second
 
 // doubt notes that a block has returned with its id.
 func (c *Coordinator) doubt(id commit.ID) {
@@ -53,7 +50,7 @@ func (c *Coordinator) isOpenElsewhere(ctx context.Context, id commit.ID) bool {
 		return false
 	}
 	// The asker must not be able to cut this short.
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), vouchTime)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), tuning.Get().VouchTime)
 	defer cancel()
 	silos := c.Views.Current().Living()
 	open := make(chan bool, len(silos)) // no sender waits

@@ -12,12 +12,6 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-const (
-	// A ledger keeps the outcomes of keptQuiet quiet clients, in keptForQuiet bytes, as ledger 0 does.
-	keptQuiet    = 2048
-	keptForQuiet = 8 << 20
-)
-
 // Tend does the work of a ledger's leader in a cluster with several, whenever this silo leads it: it recovers prepares, settles
 // commits and forgets clients. It returns when ctx ends.
 func (c *Coordinator) Tend(ctx context.Context, number int, replica *commit.Ledger, leads func() bool) {
@@ -72,7 +66,7 @@ func (c *Coordinator) Tend(ctx context.Context, number int, replica *commit.Ledg
 		}
 		if leads() && quiet.pos > 0 {
 			// Numbers end in ledger 0 alone.
-			forget := append(replica.Surplus(quiet.pos, keptQuiet, keptForQuiet), replica.Excess(c.Replica, commit.KeptForOwner)...)
+			forget := append(replica.Surplus(quiet.pos, commit.KeptQuiet, commit.KeptForQuiet), replica.Excess(c.Replica, commit.KeptForOwner)...)
 			via.send(number, slices.DeleteFunc(forget, func(c commit.Command) bool {
 				_, ends := c.(commit.End)
 				return ends

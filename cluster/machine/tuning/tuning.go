@@ -55,6 +55,12 @@ type Values struct {
 
 	// RegisterTime is how long a call waits for an id, and later ones go without. A call without one is not repeated in doubt.
 	RegisterTime time.Duration `try:"500ms 5s"`
+	// LeaderTime is how long a silo that may lead has for its answer, before another is asked. Silence counts as doubt.
+	LeaderTime time.Duration `try:"1s 4s"`
+	// ShunTime is how long requests then avoid that silo, which saves more silence. It only picks whom to ask.
+	ShunTime time.Duration `try:"1ms 3s"`
+	// AskPause is by how much the pause between vain requests grows, to spare the silos. It only picks when to ask.
+	AskPause time.Duration `try:"500us 50ms"`
 	// GatherTime is how long entries wait for an unanswered request, to share the next. Each has its own outcome.
 	GatherTime time.Duration `try:"0 1us 50ms"`
 	// OrderTime is how long the leader holds a decision for one whose version it has read. If it overtakes, it is refused.
@@ -63,6 +69,8 @@ type Values struct {
 	RingTime time.Duration `try:"500us 300ms"`
 	// TicketTime is how long the leader keeps outcomes of held decisions. A coordinator that comes later asks the ledger.
 	TicketTime time.Duration `try:"1ms 20s"`
+	// MostTickets bounds the requests that the leader has answered in part, and so its memory. Further replies wait until they are whole.
+	MostTickets int `try:"1 100000"`
 	// PlanSlack lets a planned decision wait at the leader to share a batch. That only delays it.
 	PlanSlack bool
 	// BatchSaves lets saves share a decision. It checks the version of each, and after a conflict each is tried alone.
@@ -77,6 +85,8 @@ type Values struct {
 	MostTold int `try:"1 1000"`
 	// AskAfter is how long a participant waits for news before it asks. It never decides an outcome itself.
 	AskAfter time.Duration `try:"50ms 2s"`
+	// VouchTime is how long silos have to say that a block runs, when a client asks about it. The ledger then aborts it, if it is open.
+	VouchTime time.Duration `try:"10ms 2s"`
 	// OverFor is how long a silo refuses the late calls of an aborted attempt. A later one holds a lock until the silo asks.
 	OverFor time.Duration `try:"50ms 1m"`
 
@@ -109,6 +119,8 @@ type Values struct {
 	QuestionTime time.Duration `try:"0 1us 1s"`
 	// CommitLag is how late a follower may learn of a commit, which saves messages. Current reads go to the leader.
 	CommitLag time.Duration `try:"5ms 200ms"`
+	// LedgerLag is the same for the ledgers beside ledger 0, whose followers no block reads.
+	LedgerLag time.Duration `try:"5ms 500ms"`
 	// TellCommits spares the followers of ledger 0 that lag. The leader sends the same request, only sooner.
 	TellCommits bool
 	// TellPause is how long that request waits for the next batch, which saves it. It only picks when to send.
@@ -175,13 +187,14 @@ var usual = Values{
 	RetryPause: 250 * time.Microsecond, AskReads: true, LightReads: true, CutTries: 5, Patches: true,
 
 	RegisterTime: 2 * time.Second, GatherTime: 2 * time.Millisecond, OrderTime: 200 * time.Millisecond, RingTime: 10 * time.Millisecond,
-	TicketTime: 2 * time.Second, PlanSlack: true, BatchSaves: true, DeafFor: 10 * time.Millisecond,
+	LeaderTime: 2 * time.Second, ShunTime: time.Second, AskPause: 5 * time.Millisecond, VouchTime: time.Second,
+	TicketTime: 2 * time.Second, MostTickets: 256, PlanSlack: true, BatchSaves: true, DeafFor: 10 * time.Millisecond,
 	HoldTime: 15 * time.Millisecond, BusyFrom: 16, CalmFrom: 256, MostTold: 32, AskAfter: time.Second, OverFor: 5 * time.Second,
 
 	AskTime: 3 * time.Second, PeekTime: time.Second, KeepLocksTime: time.Second, MaxHeld: 12,
 	TendTime: time.Second, FollowTime: 10 * time.Second, QuietTime: 30 * time.Second, FollowPause: 5 * time.Millisecond,
 
-	SendAhead: true, RecentEntries: true,
+	SendAhead: true, RecentEntries: true, LedgerLag: 200 * time.Millisecond,
 	QuestionTime: 100 * time.Millisecond, CommitLag: 20 * time.Millisecond, TellCommits: true, TellPause: 2 * time.Millisecond, TellStreak: 16,
 
 	ConfirmTime: time.Second, UnloggedBytes: 2 << 20, UnloggedTime: 2 * time.Second, BesideWriters: 64, WritersTime: time.Minute,

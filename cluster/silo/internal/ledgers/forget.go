@@ -9,13 +9,6 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-const (
-	// KeptForQuiet is how many bytes the ledger may take for clients that are quiet, and for what became of their blocks.
-	KeptForQuiet = 8 << 20
-	// KeptQuiet bounds the number of those clients. One that is gone without a goodbye leaves some hundred bytes.
-	KeptQuiet = 2048
-)
-
 // ForgetClients has the ledger, where this silo leads it, forget what became of the blocks of clients that were quiet for
 // longest, and of the principals that take too much.
 func (s *Keeper) ForgetClients(ctx context.Context) {
@@ -30,7 +23,7 @@ func (s *Keeper) ForgetClients(ctx context.Context) {
 		}
 		at := s.Shelf.Ledger.Pos()
 		if since > 0 && s.Shelf.Group.IsLeader() && s.Shelf.Eras.Begin(ctx, s.Shelf.Group) == nil {
-			forget := append(s.Shelf.Ledger.Surplus(since, KeptQuiet, KeptForQuiet), s.Shelf.Ledger.Excess(s.Shelf.Ledger, commit.KeptForOwner)...)
+			forget := append(s.Shelf.Ledger.Surplus(since, commit.KeptQuiet, commit.KeptForQuiet), s.Shelf.Ledger.Excess(s.Shelf.Ledger, commit.KeptForOwner)...)
 			for some := range slices.Chunk(forget, 4096) {
 				_, _ = s.Shelf.Group.Submit(commit.EncodeEntry(some...)) // again the next time, if it is lost
 			}

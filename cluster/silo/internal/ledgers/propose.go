@@ -116,10 +116,6 @@ func (s *Leaders) answerHeld(ctx context.Context, ticket uint64) *link.LeaderRep
 	return s.answerProposals(ctx, p)
 }
 
-// mostTickets bounds the tickets that are out, but for requests that are answered at the same moment. While there are
-// as many, a reply waits for all its entries.
-const mostTickets = 256
-
 // tickets has the requests that were answered in part. The zero value is ready.
 type tickets struct {
 	mu  sync.Mutex
@@ -129,7 +125,7 @@ type tickets struct {
 func (t *tickets) full() bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return len(t.out) >= mostTickets
+	return len(t.out) >= tuning.Get().MostTickets
 }
 
 // give returns a ticket that others cannot guess.

@@ -11,6 +11,7 @@ import (
 
 	"github.com/martinelli-go/martinelli/cluster/consensus"
 	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/cluster/machine/tuning"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/address"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/disks"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/eras"
@@ -181,7 +182,7 @@ func (s *Shelf) openReplica(ctx context.Context, number int, part *consensus.Sto
 	c.ClusterID, c.Identity, c.Returns, c.Seed, c.Founders = part.Cluster(), part, true, seed, nil
 	c.Dir, c.Store, c.Segment = s.Dir.Below(PartOf(number)), s.InMemory(number), 4<<20
 	c.FSM, c.Form = r.FSM, commit.Form
-	c.CommitLag = 200 * time.Millisecond // nobody reads from a follower
+	c.CommitLag = tuning.Get().LedgerLag
 	c.Beat = 100 * time.Millisecond
 	c.Group, c.Logger = DataGroup+byte(number), s.Self.Log.With("ledger", number)
 	founding, _ := part.Founded()
