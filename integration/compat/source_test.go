@@ -233,7 +233,7 @@ func inManual(dir string, declared map[string]map[string]bool) (map[string]bool,
 	}
 	symbol := regexp.MustCompile("`\\*?([a-z]+)\\.([A-Z]\\w*)")
 	for _, page := range append(pages, filepath.Join(dir, "README.md")) {
-		if slices.Contains([]string{"internals.md", "tuning.md", "decisions.md", "tested.md"}, filepath.Base(page)) {
+		if slices.Contains([]string{"internals.md", "protocols.md", "tuning.md", "decisions.md", "tested.md"}, filepath.Base(page)) {
 			continue
 		}
 		b, err := os.ReadFile(page)
