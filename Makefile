@@ -22,7 +22,7 @@ demo-edge: ## run the wine shop in headless browsers, for one customer and for f
 # Debug information costs an eighth of the compiler's time, and half of the linker's.
 # Fewer collections of garbage save a quarter of the time.
 # Without cgo no C is compiled, and no second linker runs. The race detector turns it on again.
-CHECKS := test test-all test-quick test-rest test-deploy test-routers test-postgres test-sqlfeed test-wasm test-web test-offline test-board test-browser test-ledgers test-omissions \
+CHECKS := test test-all test-quick test-rest test-deploy test-routers test-grpc test-postgres test-sqlfeed test-wasm test-web test-offline test-board test-browser test-ledgers test-omissions \
 	test-overlay test-mesh test-devices test-friends test-seeds test-random test-edits test-zones test-sync test-protoc cover race race-short lint
 $(CHECKS): export GOFLAGS := $(shell $(GO) env GOFLAGS) -tags=faults -gcflags=all=-dwarf=false -ldflags=-w
 $(CHECKS): export GOGC ?= 400
@@ -45,10 +45,11 @@ QUICK := ./grains/stream/natsserver ./cluster/silo ./crdt ./crdt/crdttest ./crdt
 test: ## before each commit: test the packages for applications, and the rules for imports and comments
 	@if .ci/postgres >/dev/null; then more=test-postgres; else more=; echo "test-postgres is skipped."; fi; \
 	$(MAKE) --no-print-directory -j test-quick $$more
+	@$(MAKE) --no-print-directory test-grpc
 
 # The examples of these packages start silos. With a test inside such a package, Go would compile and check the whole silo
 # once more. So those tests have the build tag "inside", and are named by their files, without the examples.
-INSIDE := grains grains/variable grains/dataflow txn
+INSIDE := grains grains/variable grains/dataflow grains/stream txn
 inside = for package in $(INSIDE); do (cd $$package && $(1) $$($(GO) list -tags faults,inside -f '{{join .GoFiles " "}} {{join .TestGoFiles " "}}')) || exit 1; done
 
 # The rules are named by their files, because the other tests of their package need whole clusters.
@@ -77,8 +78,12 @@ test-deploy: ## check the manifest for Kubernetes against the published schema, 
 
 # A module of its own, too. Without msgpack Gin compiles in a few seconds.
 .PHONY: test-routers
-test-routers: ## test the handlers of silos behind Gin, Echo, chi and a reverse proxy, and gRPC with grpcurl, which micromamba installs
-	cd integration/routers && PATH="$$PATH:$$(../../.ci/conda grpcurl)" $(GO) test -vet=off -tags faults,nomsgpack ./...
+test-routers: ## test the handlers of silos behind Gin, Echo, chi and a reverse proxy
+	cd integration/routers && $(GO) test -vet=off -tags faults,nomsgpack .
+
+.PHONY: test-grpc
+test-grpc: ## test package cluster/grpcapi, also with grpcurl, which micromamba installs
+	cd integration/routers && PATH="$$PATH:$$(../../.ci/conda grpcurl)" $(GO) test -vet=off ./grpc
 
 # A module of its own, too.
 .PHONY: test-postgres
@@ -157,9 +162,6 @@ test-board: board-page ## test the task board in two profiles of Chromium (SCREE
 	@.ci/chromium
 	MARTINELLI_BROWSER=1 $(GO) test -vet=off -count=1 -timeout 20m ./samples/board/cmd/board
 
-.PHONY: test-demos
-test-demos: run demo-edge test-board ## before a release: run the demos, for which CI has no time (ten minutes)
-
 .PHONY: test-browser
 test-browser: ## run the tests of the edge and of the live page in Chromium, which apt-get installs if it is missing
 	@.ci/chromium
@@ -222,6 +224,10 @@ RACE = CGO_ENABLED=1 GORACE="atexit_sleep_ms=0 $$GORACE" $(GO) test -vet=off -ra
 .PHONY: race
 race: ## test the packages PKG under the race detector (default: all that have goroutines; requires a C compiler)
 	$(RACE) $(or $(PKG),$(filter-out $(SEQUENTIAL),$(TESTED)))
+ifeq ($(PKG),)
+	$(call inside,$(RACE))
+	export PATH="$$(.ci/postgres):$$PATH"; for package in grains/state/postgres cluster/sqlfeed integration/routers/grpc; do (cd $$package && $(RACE) ./...) || exit 1; done
+endif
 
 .PHONY: race-short
 race-short: ## test the transport, the silo, the edge and the hosts under the race detector (RACE_QUARTER=0 to 3: a quarter of the tests of large packages, as in CI)

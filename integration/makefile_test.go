@@ -38,7 +38,7 @@ func TestMakeTestCoversThePackagesForApplications(t *testing.T) {
 	require.NotEmpty(t, rows)
 
 	// A package without tests of its own is covered by the tests that import it.
-	packages, covered := list(t), []string{"grains/state/postgres", "cluster/grpcapi"} // modules of their own, with targets of their own
+	packages, covered := list(t), []string{"grains/state/postgres", "cluster/grpcapi"} // modules of their own, whose targets make test calls
 	for _, path := range testedBy(t, "test-quick") {
 		p := packages[path]
 		for _, imported := range slices.Concat(p.TestImports, p.XTestImports) {

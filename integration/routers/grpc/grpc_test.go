@@ -1,9 +1,11 @@
-package routers
+// Package grpc tests cluster/grpcapi with silos.
+package grpc
 
 import (
 	"context"
 	"encoding/base64"
 	"io"
+	"log/slog"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -22,7 +24,7 @@ import (
 )
 
 func webProto(t *testing.T) string {
-	text, err := os.ReadFile("../internal/web/web.proto")
+	text, err := os.ReadFile("../../internal/web/web.proto")
 	require.NoError(t, err)
 	return string(text)
 }
@@ -35,7 +37,7 @@ type rpcSilo struct {
 
 func startRPC(t *testing.T, join string, serve ...string) rpcSilo {
 	s, err := silo.Start(t.Context(), silo.Config{
-		Grains: web.Grains(), Rules: web.Rules(), Streams: stream.NewMemory(), Logger: quiet,
+		Grains: web.Grains(), Rules: web.Rules(), Streams: stream.NewMemory(), Logger: slog.New(slog.DiscardHandler),
 		Listen: porttest.Addr(t), Join: join, Secret: "known to all who run these tests",
 		QuotaOf: func(principal string) silo.Quota { return map[string]silo.Quota{"hasty": {Rate: 1}}[principal] },
 	})
@@ -91,12 +93,12 @@ func TestGRPCAndConnect(t *testing.T) {
 
 	t.Run("grpcurl", func(t *testing.T) {
 		if _, err := exec.LookPath("grpcurl"); err != nil {
-			t.Skip("there is no grpcurl: make test-routers installs it")
+			t.Skip("there is no grpcurl: make test-grpc installs it")
 		}
 		for _, s := range []rpcSilo{a, b} {
 			require.Equal(t, `{"value":"70"}`, s.grpcurl(t, "web.Account/Deposit", "ada", `{"amount":70}`, "-H", "idempotency-key: first"))
 		}
-		require.Equal(t, `{"value":"70"}`, a.grpcurl(t, "web.Account/Balance", "ada", `{}`, "-import-path", "../internal/web", "-proto", "web.proto"))
+		require.Equal(t, `{"value":"70"}`, a.grpcurl(t, "web.Account/Balance", "ada", `{}`, "-import-path", "../../internal/web", "-proto", "web.proto"))
 		require.Regexp(t, `FailedPrecondition.*lacks30.*"data":"{\\"lacks\\":30}","fate":"run".*web.TooPoor`, a.grpcurl(t, "web.Account/Purchase", "ada", `{"item":"tea","price":100}`))
 		const parcel = `{"name":"ä","big":"9007199254740993","sent":{"seconds":"1"},"cards":[{},{"open":true}],"counts":[{"key":{"value":"a"},"value":{}}],"note":{}}`
 		require.Equal(t, parcel, a.grpcurl(t, "web.Room/Echo", "lobby", parcel))

@@ -1,4 +1,4 @@
-package routers
+package grpc
 
 import (
 	"encoding/binary"
