@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"strings"
 
+	"github.com/martinelli-go/martinelli/cluster"
 	"github.com/martinelli-go/martinelli/integration/internal/baddisk"
 	"github.com/martinelli-go/martinelli/integration/life/internal/probe"
 	"github.com/martinelli-go/martinelli/integration/life/internal/shop"
@@ -107,5 +108,30 @@ func (t *trial) orReplace(ctx context.Context, check func(context.Context) error
 		return err
 	}
 	t.say("it refuses: %.200s", strings.TrimSpace(why))
-	return inOrder(func() error { return t.replaceRefusing(ctx, m) }, func() error { return t.after(ctx, "that silo was replaced") })
+	var store string
+	return inOrder(
+		func() (err error) { store, err = t.storeOf(ctx, m); return err },
+		func() error { return t.replaceRefusing(ctx, m) },
+		func() error { // if it had joined before it found the byte, it did not stop in order
+			return insist(ctx, "returning its rights", func(ctx context.Context) error { return t.silos.ReturnRights(ctx, store) })
+		},
+		func() error { return t.after(ctx, "that silo was replaced") })
+}
+
+// storeOf returns the id of a silo's store.
+func (t *trial) storeOf(ctx context.Context, m *member) (id string, err error) {
+	err = insist(ctx, "looking for silo "+m.Addr, func(ctx context.Context) error {
+		r, err := t.silos.Inspect(ctx, cluster.Inspection{})
+		if err != nil {
+			return err
+		}
+		for _, s := range r.Silos {
+			if s.Addr == m.Addr {
+				id = string(s.ID)
+				return nil
+			}
+		}
+		return errors.New("the status lacks it")
+	})
+	return id, err
 }
