@@ -27,7 +27,6 @@ func mechanisms() []mechanism {
 		hot        = work{"purchases of one item", manyClients, 0, buy(1)}
 		lone       = work{"purchases", 1, 0, buy(items)}
 		hotSpread  = work{"purchases of one item, 6 ledgers", 16, 6, buy(1)}
-		uniform    = work{"SmallBank", manyClients, 0, transfer(0, shop.Account.Transfer)}
 		planned    = work{"SmallBank, Zipf 1.5, planned", bankClients, 0, transfer(1.5, shop.Account.TransferPlanned)}
 		audited    = work{"purchases and reads of 4 items", bankClients, 0, buyOrAudit}
 		edits      = work{"small changes of large states", bankClients, 0, edit}
@@ -51,7 +50,6 @@ func mechanisms() []mechanism {
 		{name: "LightReads", loads: []work{audited}},
 		{name: "CutTries", loads: []work{audited}},
 		{name: "GatherTime", loads: []work{purchases, hot}},
-		{name: "HoldTime", loads: []work{purchases, uniform}},
 		{name: "BatchSaves", loads: []work{saves}},
 		{name: "SendAhead", loads: []work{lone}},
 		{name: "TellCommits", loads: []work{{"a purchase, until a silo shows its order", 1, 0, buyAndSee}, lone, {"purchases", peerClients, 0, buy(items)}, purchases}},

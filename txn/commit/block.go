@@ -192,17 +192,6 @@ func (b *Block) Records() []Record { return b.records.All }
 // Passed notes that the attempt has passed the lock of a grain on.
 func (b *Block) Passed(grain wire.ID) { b.records.Pass(grain) }
 
-// PassedReads says whether the attempt has passed a grain's lock on, and has read a state there without changing it. The
-// next writer of that state waits for this attempt's outcome.
-func (b *Block) PassedReads() bool {
-	for i := range b.records.All {
-		if r := &b.records.All[i]; r.Passed && len(r.Reads) > len(r.Writes) {
-			return true
-		}
-	}
-	return false
-}
-
 // Reads lists what the attempt's records have read so far, in no order; a state that two participants
 // read is there twice.
 func (b *Block) Reads() []Read {

@@ -69,9 +69,6 @@ type Coordinator struct {
 	mu       sync.Mutex
 	attempts map[commit.Attempt]*running
 	ended    endings // for participants that ask
-	calm     int     // attempts that have committed in a row, up to the tuning CalmFrom
-
-	held heldNotices
 
 	life   context.Context
 	cancel context.CancelFunc
@@ -136,7 +133,6 @@ func (c *Coordinator) Stop() {
 	c.cancel()
 	c.Leader.Stop()
 	c.settle.Wait()
-	c.sendHeld()
 }
 
 // propose appends one command to the log and returns its result.

@@ -77,10 +77,6 @@ type Values struct {
 	BatchSaves bool
 	// DeafFor is how long a save spares itself the cost of watching its context. It only hears of a cancellation later.
 	DeafFor time.Duration `try:"0 1us 200ms"`
-	// HoldTime is how long notices of commits wait to travel together. Any notice may be late or lost.
-	HoldTime time.Duration `try:"0 1us 300ms"`
-	// BusyFrom attempts must run, and CalmFrom must have committed in a row, for holding to pay. They only pick when to hold.
-	BusyFrom, CalmFrom int `try:"1 2"`
 	// MostTold bounds how many silos hear of an abort with unknown participants, and free locks at once. The others ask.
 	MostTold int `try:"1 1000"`
 	// AskAfter is how long a participant waits for news before it asks. It never decides an outcome itself.
@@ -189,7 +185,7 @@ var usual = Values{
 	RegisterTime: 2 * time.Second, GatherTime: 2 * time.Millisecond, OrderTime: 200 * time.Millisecond, RingTime: 10 * time.Millisecond,
 	LeaderTime: 2 * time.Second, ShunTime: time.Second, AskPause: 5 * time.Millisecond, VouchTime: time.Second,
 	TicketTime: 2 * time.Second, MostTickets: 256, PlanSlack: true, BatchSaves: true, DeafFor: 10 * time.Millisecond,
-	HoldTime: 15 * time.Millisecond, BusyFrom: 16, CalmFrom: 256, MostTold: 32, AskAfter: time.Second, OverFor: 5 * time.Second,
+	MostTold: 32, AskAfter: time.Second, OverFor: 5 * time.Second,
 
 	AskTime: 3 * time.Second, PeekTime: time.Second, KeepLocksTime: time.Second, MaxHeld: 12,
 	TendTime: time.Second, FollowTime: 10 * time.Second, QuietTime: 30 * time.Second, FollowPause: 5 * time.Millisecond,
