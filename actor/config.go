@@ -110,7 +110,6 @@ type Config struct {
 	// address space, and up to as much memory for garbage; it counts as heap in
 	// Go's own figures. The most that any node of the process asks for holds.
 	// Default 32 MiB; negative: nothing, as where GOGC or a memory limit is set.
-	// With a floor, a silo also asks Linux for huge pages for a part of its heap.
 	HeapFloor int
 
 	// Timeout is the deadline of requests whose context has none. Default 30 s.

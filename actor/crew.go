@@ -52,10 +52,7 @@ type row struct {
 // run has s served, and returns.
 func (c *crew) run(n *Node, s *served) {
 	if c.most == 0 || !tuning.Get().KeepWorkers {
-		go func() {
-			DeepStack()
-			n.do(s)
-		}()
+		go n.do(s)
 		return
 	}
 	r := s.from.row

@@ -5,8 +5,6 @@ import (
 	"os"
 	"runtime/debug"
 	"sync"
-
-	"github.com/martinelli-go/martinelli/cluster/machine/tuning"
 )
 
 // Go collects garbage whenever the heap has doubled. A process that holds little and answers much does so tens
@@ -31,9 +29,6 @@ func holdFloor(n *Node) {
 	floor.holders[n] = n.cfg.HeapFloor
 	settleFloor()
 	floor.Unlock()
-	if n.cfg.Silo && tuning.Get().HugePages {
-		askForHugePages() // afterwards: the floor needs none
-	}
 }
 
 func dropFloor(n *Node) {

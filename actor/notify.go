@@ -104,12 +104,7 @@ func newSystem(log slog.Handler) *protoactor.ActorSystem {
 type dispatcher struct{}
 
 // Schedule implements protoactor.Dispatcher.
-func (dispatcher) Schedule(run func()) {
-	go func() {
-		DeepStack()
-		run()
-	}()
-}
+func (dispatcher) Schedule(run func()) { go run() }
 
 // Throughput implements protoactor.Dispatcher. It is how many messages an inbox handles before it lets others run.
 func (dispatcher) Throughput() int { return 300 }

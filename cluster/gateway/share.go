@@ -6,7 +6,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/martinelli-go/martinelli/actor"
 	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/cluster/internal/quota"
 	"github.com/martinelli-go/martinelli/cluster/remote/protocol"
@@ -169,8 +168,6 @@ func (s *share) Serve(ctx context.Context, service session.Service, b []byte, ha
 	switch service {
 	case session.ServicePast: // An idle client asks that. It is cheap, and its frames are paced.
 		return handle(ctx, b)
-	case session.ServiceCalls:
-		actor.DeepStack()
 	}
 	kind, op := classify(service, b)
 	return s.serve(ctx, service, kind, op, b, handle)

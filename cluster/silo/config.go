@@ -181,7 +181,6 @@ type Config struct {
 	// tens of times per second while little is in memory, which costs a silo that answers many small calls a fifth of
 	// its processors. It takes address space, and lets as much garbage pile up; Go's own figures count it as heap in
 	// use. Default 32 MiB; none if it is negative, if there is a MemoryLimit or GOGC is set, and without Listen.
-	// With a floor, the silo also asks Linux for huge pages for 128 MiB of its heap, unless GODEBUG has disablethp=1.
 	HeapFloor int
 	// Queue is how many calls may wait for their turn at one grain. One more is refused (grains.ErrOverloaded). A
 	// longer queue absorbs longer bursts, but calls that are refused in the end have waited longer. Default 1,024.

@@ -38,7 +38,6 @@ func mechanisms() []mechanism {
 	)
 	return []mechanism{
 		{name: release, loads: []work{purchases}, turn: time.Second / 2, apart: true},
-		{name: "HugePages", loads: []work{purchases, calls}, turn: time.Second / 2, apart: true},
 		{name: "UnloggedBytes", loads: []work{purchases}, turn: time.Second},
 		{name: "JoinLate", loads: []work{purchases}, turn: time.Second},
 		{name: "SendLate", loads: []work{purchases}, turn: time.Second / 2},
@@ -57,7 +56,6 @@ func mechanisms() []mechanism {
 		{name: "RecentEntries", loads: []work{lone, purchases}},
 		{name: "QuestionTime", loads: []work{loneReader}},
 		{name: "KeepWorkers", loads: []work{calls}},
-		{name: "DeepStacks", loads: []work{lone, planned, loneReader, audited}},
 		{name: "AloneAfter", loads: []work{loneCaller, lone}},
 		{name: "UntoldBytes", loads: []work{loneCaller, lone}},
 		// These come last in their cluster: they leave wary grains and large states behind.
