@@ -226,7 +226,7 @@ race: ## test the packages PKG under the race detector (default: all that have g
 	$(RACE) $(or $(PKG),$(filter-out $(SEQUENTIAL),$(TESTED)))
 ifeq ($(PKG),)
 	$(call inside,$(RACE))
-	export PATH="$$(.ci/postgres):$$PATH"; for package in grains/state/postgres cluster/sqlfeed integration/routers/grpc; do (cd $$package && $(RACE) ./...) || exit 1; done
+	export PATH="$$(.ci/postgres):$$PATH:$$(.ci/conda grpcurl)"; for package in grains/state/postgres cluster/sqlfeed integration/routers; do (cd $$package && $(RACE) -tags faults,nomsgpack ./...) || exit 1; done
 endif
 
 .PHONY: race-short

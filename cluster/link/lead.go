@@ -22,8 +22,8 @@ type Leader struct {
 	// Self is this silo, whose requests go to Local without a message; "" on a client.
 	Self  view.SiloID
 	Local func(ctx context.Context, r *LeaderRequest) *LeaderReply
-	// Patience is how long one silo may take to answer, an entry to be applied: longer than an election. Default
-	// 2 seconds.
+	// Patience is how long one silo may take to answer, an entry to be applied: longer than an election. The default
+	// is the tuning LeaderTime.
 	Patience time.Duration
 	// Hint tells who this node believes to lead, and where that is; nil on a client.
 	Hint func() (LeaderAt, bool)

@@ -15,7 +15,7 @@ type mechanism struct {
 	name  string
 	loads []work
 	turn  time.Duration // 0: usualTurn. Work that is put off needs longer turns, and a part of it still falls outside of them
-	apart bool          // its effect outlasts a turn, so each side has a cluster of its own
+	apart bool          // it cannot be switched, so each side has a cluster of its own
 }
 
 // release stands among the mechanisms for all of this build: off is the silos of tuningsRelease.

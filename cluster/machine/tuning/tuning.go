@@ -81,7 +81,7 @@ type Values struct {
 	MostTold int `try:"1 1000"`
 	// AskAfter is how long a participant waits for news before it asks. It never decides an outcome itself.
 	AskAfter time.Duration `try:"50ms 2s"`
-	// VouchTime is how long silos have to say that a block runs, when a client asks about it. The ledger then aborts it, if it is open.
+	// VouchTime is how long silos have to say that a block still runs, which spares it an abort when a client asks. A commit stays.
 	VouchTime time.Duration `try:"10ms 2s"`
 	// OverFor is how long a silo refuses the late calls of an aborted attempt. A later one holds a lock until the silo asks.
 	OverFor time.Duration `try:"50ms 1m"`

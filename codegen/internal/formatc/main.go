@@ -73,6 +73,9 @@ func marked() (dirs []string, _ error) {
 		if path == "codegen" || filepath.Base(path) == "testdata" {
 			return fs.SkipDir
 		}
+		if errors.Is(err, fs.ErrNotExist) { // a build beside this run has removed its output
+			return nil
+		}
 		if err != nil || !strings.HasSuffix(path, ".go") || strings.HasSuffix(path, "_test.go") {
 			return err
 		}

@@ -14,7 +14,7 @@ import { type Edit, missingTheirElements, undoes, type Write, Writes } from "./w
 function closedError(): MartinelliError {
   return new MartinelliError({
     code: "Closed",
-    message: "The client was closed, or its store was erased. Create a new client",
+    message: "The client was closed, or its database was erased. Create a new client",
     fate: "not-run",
   });
 }

@@ -11,7 +11,7 @@ export interface OfflineStatus {
    * - `"connecting"`: it runs, and makes its first attempt to reach a silo.
    * - `"online"`, `"offline"`: it runs, with a silo or without.
    * - `"unavailable"`: it cannot run. The client works as it does without the option `offline`.
-   * - `"closed"`: the client was closed, or its store was erased.
+   * - `"closed"`: the client was closed, or its database was erased.
    */
   readonly state: "loading" | "connecting" | "online" | "offline" | "unavailable" | "closed";
   /** Why the node is offline or unavailable. */
@@ -20,9 +20,9 @@ export interface OfflineStatus {
   readonly storageError?: MartinelliError | undefined;
   /** Why a change is not handed in, a variable is not shared, or what a friend has sent does not show. */
   readonly waits?: string | undefined;
-  /** How many writes of this tab are not in the store yet. They may be lost if the tab closes. */
+  /** How many writes of this tab are not in the database yet. They may be lost if the tab closes. */
   readonly unsaved: number;
-  /** How many changes of all tabs wait in the store for the silos. */
+  /** How many changes of all tabs wait in the database for the silos. */
   readonly pending: number;
   /** How many changes are in {@link Refusals}. */
   readonly refused: number;
@@ -71,7 +71,7 @@ export interface OfflineStore extends Store {
   readonly status: OfflineStatus;
   /** Reports each change of `status`, until the result is called. */
   onStatus(listener: (status: OfflineStatus) => void): () => void;
-  /** Keeps variables and views in the store and up to date, until `release`. It fails with "NotHeld" offline if a copy is missing. */
+  /** Keeps variables and views in the database and up to date, until `release`. It fails with "NotHeld" offline if a copy is missing. */
   hold(...refs: Source[]): Promise<void>;
   /** Holds variables with new keys. They begin empty, so they can be read at once, also offline. */
   create(...refs: Source[]): Promise<void>;
@@ -85,7 +85,7 @@ export interface OfflineStore extends Store {
   redo(...refusals: Refusal[]): Promise<void>;
   /** Takes changes out of {@link Refusals}. */
   dismiss(...refusals: Refusal[]): Promise<void>;
-  /** After the error "WentBack", gives the silos the changes of this store that they lack. */
+  /** After the error "WentBack", gives the silos the changes of this database that they lack. */
   handBack(): Promise<void>;
   /** After "WentBack" or "OtherCluster", takes the silos' state as it is. Pending changes become refusals. */
   startOver(): Promise<void>;
