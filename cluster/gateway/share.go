@@ -165,8 +165,7 @@ func (s *share) await(ctx context.Context, turn quota.Turn) {
 
 // Serve implements session.Meter.
 func (s *share) Serve(ctx context.Context, service session.Service, b []byte, handle func(context.Context, []byte) ([]byte, error)) (answer []byte, err error) {
-	switch service {
-	case session.ServicePast: // An idle client asks that. It is cheap, and its frames are paced.
+	if service == session.ServicePast { // An idle client asks that. It is cheap, and its frames are paced.
 		return handle(ctx, b)
 	}
 	kind, op := classify(service, b)
