@@ -52,7 +52,10 @@ type row struct {
 // run has s served, and returns.
 func (c *crew) run(n *Node, s *served) {
 	if c.most == 0 || !tuning.Get().KeepWorkers {
-		go n.do(s)
+		go func() {
+			DeepStack()
+			n.do(s)
+		}()
 		return
 	}
 	r := s.from.row

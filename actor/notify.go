@@ -104,7 +104,12 @@ func newSystem(log slog.Handler) *protoactor.ActorSystem {
 type dispatcher struct{}
 
 // Schedule implements protoactor.Dispatcher.
-func (dispatcher) Schedule(run func()) { go run() }
+func (dispatcher) Schedule(run func()) {
+	go func() {
+		DeepStack()
+		run()
+	}()
+}
 
 // Throughput implements protoactor.Dispatcher. It is how many messages an inbox handles before it lets others run.
 func (dispatcher) Throughput() int { return 300 }

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/martinelli-go/martinelli/actor"
 	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/cluster/internal/quota"
 	"github.com/martinelli-go/martinelli/cluster/remote/protocol"
@@ -165,8 +166,11 @@ func (s *share) await(ctx context.Context, turn quota.Turn) {
 
 // Serve implements session.Meter.
 func (s *share) Serve(ctx context.Context, service session.Service, b []byte, handle func(context.Context, []byte) ([]byte, error)) (answer []byte, err error) {
-	if service == session.ServicePast { // An idle client asks that. It is cheap, and its frames are paced.
+	switch service {
+	case session.ServicePast: // An idle client asks that. It is cheap, and its frames are paced.
 		return handle(ctx, b)
+	case session.ServiceCalls:
+		actor.DeepStack()
 	}
 	kind, op := classify(service, b)
 	return s.serve(ctx, service, kind, op, b, handle)

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/martinelli-go/martinelli/actor"
 	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/cluster/internal/calling"
 	"github.com/martinelli-go/martinelli/cluster/internal/front"
@@ -184,6 +185,7 @@ func (v *Visitor) serveInTime(ctx context.Context, request []byte) ([]byte, erro
 	go func() {
 		defer close(done)
 		defer v.survive(session.ServiceCalls, &call.panicked)
+		actor.DeepStack()
 		call.reply, call.err = v.silo.ServeCall(ctx, request)
 	}()
 	select {

@@ -171,6 +171,7 @@ func (l *Leader) sendLate(ledger int) {
 // send makes a request. If it is the last that is answered, it goes on with what has come meanwhile.
 func (l *Leader) send(ledger int, all []*Proposal) {
 	defer l.senders.running.Done()
+	actor.DeepStack()
 	for q := &l.lanes[ledger]; all != nil; {
 		l.together(ledger, all)
 		l.senders.mu.Lock()
@@ -266,6 +267,7 @@ func (l *Leader) askAll(ledger int, to *LeaderAt, all []*Proposal) (*LeaderReply
 // sendAlone looks for a leader that takes one proposal. The caller is a sender, or holds senders.mu.
 func (l *Leader) sendAlone(ledger int, p *Proposal, began time.Time) {
 	l.senders.running.Go(func() {
+		actor.DeepStack()
 		r := &LeaderRequest{Op: OpPropose, Entry: p.Entry, Locked: p.Locked, Ledger: ledger}
 		reply, by, err := l.do(l.senders.life, r, began.Add(l.answerTime()))
 		if err != nil {

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/martinelli-go/martinelli/actor"
 	"github.com/martinelli-go/martinelli/cluster/machine/tuning"
 	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/grains/wire"
@@ -131,6 +132,7 @@ func (in *tray) close() {
 
 // courier makes calls until its tray is empty and no other lacks a courier.
 func (s *trays) courier() {
+	actor.DeepStack()
 	l := s.next(nil)
 	defer func() {
 		if l != nil { // the method has ended the goroutine

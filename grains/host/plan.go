@@ -6,6 +6,7 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/martinelli-go/martinelli/actor"
 	"github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/cluster/machine/tuning"
 	"github.com/martinelli-go/martinelli/cluster/view"
@@ -204,7 +205,10 @@ func (p *planner) Enter(ctx context.Context, by commit.Holder) (told []commit.Pa
 	}
 	var asking sync.WaitGroup
 	for i := 1; i < len(others); i++ {
-		asking.Go(func() { ask(&others[i]) })
+		asking.Go(func() {
+			actor.DeepStack()
+			ask(&others[i])
+		})
 	}
 	ask(&others[0])
 	asking.Wait()

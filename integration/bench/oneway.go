@@ -5,9 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
 
 	"github.com/asynkron/protoactor-go/actor"
 
+	"github.com/martinelli-go/martinelli/cluster/machine/tuning"
 	"github.com/martinelli-go/martinelli/cluster/silo"
 	"github.com/martinelli-go/martinelli/integration/bench/internal/pokes"
 	"github.com/martinelli-go/martinelli/integration/internal/report"
@@ -95,6 +97,30 @@ func (b *bench) oneWay(ctx context.Context, r *report.Report) (err error) {
 		}
 		r.Figure(title+"time / Send's (goal: 3)", ratio(all[0], all[2], callTime))
 		r.AtLeast(title+"gain of TrayTime", ratio(all[3], all[0], callTime), 1.05)
+		if l.size == 1 {
+			if err := b.deepStacks(ctx, r, rivals[0]); err != nil {
+				return err
+			}
+		}
 	}
 	return nil
+}
+
+// deepStacks measures that tuning with calls that each begin a goroutine. It requires the build tag faults.
+func (b *bench) deepStacks(ctx context.Context, r *report.Report, lone *rival) error {
+	usual := os.Getenv(tuning.Variable)
+	if tuning.Set(usual+" DeepStacks=true") != nil {
+		r.Figure("gain of DeepStacks, skipped: it requires GOFLAGS=-tags=faults", 0)
+		return nil
+	}
+	with := func(setting string) *rival {
+		return &rival{name: setting, calls: func(ctx context.Context, sender, n int) error {
+			return errors.Join(tuning.Set(usual+" "+setting), lone.calls(ctx, sender, n))
+		}}
+	}
+	all, err := b.rounds(ctx, "one-way", []*rival{with("DeepStacks=true"), with("DeepStacks=false")}, b.plan.localRounds, 1, fullBurst, b.plan.local)
+	if err == nil {
+		r.AtLeast("one-way, one at a time: gain of DeepStacks", ratio(all[1], all[0], callTime), leastGain)
+	}
+	return errors.Join(err, tuning.Set(usual))
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/martinelli-go/martinelli/actor"
 	"github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
@@ -120,6 +121,7 @@ func (s *submission) first() (commit.Result, uint64, error) {
 func (s submission) pursue(ctx context.Context) commit.Verdict {
 	verdict := make(chan commit.Verdict, 1) // one: the only send never waits
 	s.settle.Go(func() {
+		actor.DeepStack()
 		deadline, cancel := context.WithTimeout(s.life, s.Settle)
 		defer cancel()
 		verdict <- s.decide(deadline)

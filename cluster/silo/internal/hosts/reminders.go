@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/martinelli-go/martinelli/actor"
 	"github.com/martinelli-go/martinelli/cluster/engine"
 	"github.com/martinelli-go/martinelli/cluster/reminder"
 	"github.com/martinelli-go/martinelli/cluster/view"
@@ -14,6 +15,7 @@ import (
 type reminding struct{ *engine.Engine }
 
 func (r reminding) Call(ctx context.Context, to wire.ID, c wire.Invocation) error {
+	actor.DeepStack() // each try has a new goroutine
 	return r.Route(ctx, to, c, wire.BlockID{}, false)
 }
 
