@@ -49,7 +49,7 @@ func (c *Coordinator) isOpenElsewhere(ctx context.Context, id commit.ID) bool {
 	if s, _ := c.seriesOf(id.Client); s != nil || c.Views == nil || c.Views.Current() == nil {
 		return false
 	}
-	// The asker must not be able to cut this short.
+	// The asker must not be able to cut this short. A silo that does not answer may have died, which is why clients ask.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), tuning.Get().VouchTime)
 	defer cancel()
 	silos := c.Views.Current().Living()

@@ -117,7 +117,7 @@ type Values struct {
 	CommitLag time.Duration `try:"5ms 200ms"`
 	// LedgerLag is the same for the ledgers beside ledger 0, whose followers no block reads.
 	LedgerLag time.Duration `try:"5ms 500ms"`
-	// TellCommits spares the followers of ledger 0 that lag. The leader sends the same request, only sooner.
+	// TellCommits spares the followers of ledger 0 their CommitLag. The leader sends the same request, only sooner.
 	TellCommits bool
 	// TellPause is how long that request waits for the next batch, which saves it. It only picks when to send.
 	TellPause time.Duration `try:"0 1us 50ms"`
