@@ -22,7 +22,7 @@ demo-edge: ## run the wine shop in headless browsers, for one customer and for f
 # Debug information costs an eighth of the compiler's time, and half of the linker's.
 # Fewer collections of garbage save a quarter of the time.
 # Without cgo no C is compiled, and no second linker runs. The race detector turns it on again.
-CHECKS := test test-all test-quick test-rest test-deploy test-routers test-grpc test-postgres test-sqlfeed test-wasm test-web test-offline test-board test-browser test-ledgers test-omissions \
+CHECKS := test test-all test-quick test-inside test-rest test-deploy test-routers test-grpc test-postgres test-sqlfeed test-wasm test-web test-offline test-board test-browser test-ledgers test-omissions \
 	test-overlay test-mesh test-devices test-friends test-seeds test-random test-edits test-zones test-sync test-protoc cover race race-short lint
 $(CHECKS): export GOFLAGS := $(shell $(GO) env GOFLAGS) -tags=faults -gcflags=all=-dwarf=false -ldflags=-w
 $(CHECKS): export GOGC ?= 400
@@ -36,26 +36,29 @@ LONG := ./integration/docs ./integration/life ./integration/internal/upgrade ./i
 TESTED = $(patsubst $(shell $(GO) list -m)/%,./%,$(shell $(GO) list -e -tags faults -f '{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}}{{end}}' ./...))
 
 # The tests of the packages for applications, which docs/stability.md lists. Those of grains/rules are in permissions.
-QUICK := ./grains/stream/natsserver ./cluster/silo ./crdt ./crdt/crdttest ./crdt/flow ./cluster ./grains ./grains/variable ./grains/dataflow \
-	./txn ./grains/graintest ./integration/internal/permissions ./grains/telemetry ./grains/wire ./grains/presence ./grains/stream ./grains/stream/natsstream \
+QUICK := ./grains/stream/natsserver ./grains/stream/natsstream ./cluster/silo ./crdt ./crdt/crdttest ./crdt/flow ./cluster ./grains ./grains/variable ./grains/dataflow \
+	./txn ./grains/graintest ./integration/internal/permissions ./grains/telemetry ./grains/wire ./grains/presence ./grains/stream \
 	./grains/state ./grains/state/local ./grains/state/natskv ./cluster/discovery ./cluster/edge ./cluster/edge/store ./cluster/edge/worker ./cluster/edge/qr ./codegen/wasm \
 	./cluster/overlay ./cluster/overlay/host ./cluster/mesh ./cluster/overlay/deltasync ./cluster/machine/sim ./cluster/machine/omit
 
 .PHONY: test
-test: ## before each commit: test the packages for applications, and the rules for imports and comments
+test: test-quick ## before each commit: test the packages for applications, and the rules for imports and comments
 	@if .ci/postgres >/dev/null; then more=test-postgres; else more=; echo "test-postgres is skipped."; fi; \
-	$(MAKE) --no-print-directory -j test-quick $$more
-	@$(MAKE) --no-print-directory test-grpc
+	$(MAKE) --no-print-directory -j test-grpc test-inside $$more
 
 # The examples of these packages start silos. With a test inside such a package, Go would compile and check the whole silo
 # once more. So those tests have the build tag "inside", and are named by their files, without the examples.
 INSIDE := grains grains/variable grains/dataflow grains/stream txn
 inside = for package in $(INSIDE); do (cd $$package && $(1) $$($(GO) list -tags faults,inside -f '{{join .GoFiles " "}} {{join .TestGoFiles " "}}')) || exit 1; done
 
-# The rules are named by their files, because the other tests of their package need whole clusters.
+# It runs alone: two go commands with an empty cache would compile the same packages twice.
 .PHONY: test-quick
 test-quick:
 	$(GO) test -vet=off -p $(AT_ONCE) $(QUICK)
+
+# The rules are named by their files, because the other tests of their package need whole clusters.
+.PHONY: test-inside
+test-inside:
 	$(GO) test -vet=off -count=1 integration/house_test.go integration/docs_test.go integration/makefile_test.go
 	$(GO) test -vet=off -tags= ./cluster/machine/faults
 	$(call inside,$(GO) test -vet=off)
