@@ -27,7 +27,7 @@ func mechanisms() []mechanism {
 		hot        = work{"purchases of one item", manyClients, 0, buy(1)}
 		lone       = work{"purchases", 1, 0, buy(items)}
 		hotSpread  = work{"purchases of one item, 6 ledgers", 16, 6, buy(1)}
-		planned    = work{"SmallBank, Zipf 1.5, planned", bankClients, 0, transfer(1.5, shop.Account.TransferPlanned)}
+		planned    = work{"SmallBank, Zipf 1.5, planned", bankClients, 0, plannedTransfer(1.5)}
 		audited    = work{"purchases and reads of 4 items", bankClients, 0, buyOrAudit}
 		edits      = work{"small changes of large states", bankClients, 0, edit}
 		saves      = work{"saves", bankClients, 0, save}
@@ -110,11 +110,11 @@ func buyOrAudit(ctx context.Context, s *store, r *rand.Rand) error {
 }
 
 // transfer moves no money, so the accounts need none. It writes them all the same.
-func transfer(skew float64, form func(shop.Account, context.Context, int64, []shop.AccountID) (int64, error)) deed {
+func plannedTransfer(skew float64) deed {
 	z := newZipf(fullTxn.accounts, skew)
 	return func(ctx context.Context, s *store, r *rand.Rand) error {
 		ids := z.draw(r, transferSize)
-		_, err := form(shop.GetAccount(s.client, ids[0]), ctx, 0, ids[1:])
+		_, err := shop.GetAccount(s.client, ids[0]).TransferPlanned(ctx, 0, ids[1:])
 		return err
 	}
 }
