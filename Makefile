@@ -46,9 +46,9 @@ test: test-quick ## before each commit: test the packages for applications, and 
 	@if .ci/postgres >/dev/null; then more=test-postgres; else more=; echo "test-postgres is skipped."; fi; \
 	$(MAKE) --no-print-directory -j test-grpc test-inside $$more
 
-# The examples of these packages start silos. With a test inside such a package, Go would compile and check the whole silo
-# once more. So those tests have the build tag "inside", and are named by their files, without the examples.
-INSIDE := grains grains/variable grains/dataflow grains/stream txn
+# The examples and outer tests of these packages start silos. With a test inside such a package, Go would compile and check the whole silo
+# once more. So those tests have the build tag "inside", and are named by their files, without the others.
+INSIDE := cluster grains grains/variable grains/dataflow grains/stream txn
 inside = for package in $(INSIDE); do (cd $$package && $(1) $$($(GO) list -tags faults,inside -f '{{join .GoFiles " "}} {{join .TestGoFiles " "}}')) || exit 1; done
 
 # It runs alone: two go commands with an empty cache would compile the same packages twice.
@@ -58,7 +58,7 @@ test-quick:
 
 # The rules are named by their files, because the other tests of their package need whole clusters.
 .PHONY: test-inside
-test-inside:
+test-inside: ## run the tests with the build tag inside, and check the rules for imports and comments
 	$(GO) test -vet=off -count=1 integration/house_test.go integration/docs_test.go integration/makefile_test.go
 	$(GO) test -vet=off -tags= ./cluster/machine/faults
 	$(call inside,$(GO) test -vet=off)
