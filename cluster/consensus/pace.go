@@ -41,7 +41,10 @@ func (t *transport) AppendEntriesPipeline(id raft.ServerID, target raft.ServerAd
 	if err != nil {
 		return nil, err
 	}
-	q := &pipeline{AppendPipeline: p, of: t, ready: make(chan raft.AppendFuture), closed: make(chan struct{}), sending: make(chan struct{}, 1)}
+	q := &pipeline{
+		AppendPipeline: p, of: t, ready: make(chan raft.AppendFuture), failed: make(chan raft.AppendFuture, 1),
+		closed: make(chan struct{}), sending: make(chan struct{}, 1),
+	}
 	t.pipelines.Add(1)
 	go q.pass()
 	go q.tell(t.commits.last())
@@ -55,6 +58,7 @@ type pipeline struct {
 	raft.AppendPipeline
 	of     *transport
 	ready  chan raft.AppendFuture // unbuffered: raft takes them one by one
+	failed chan raft.AppendFuture // the first request that could not be sent
 	closed chan struct{}
 	once   sync.Once
 
@@ -68,18 +72,20 @@ type pipeline struct {
 // pass hands answers on until the pipeline ends.
 func (p *pipeline) pass() {
 	for {
+		var f raft.AppendFuture
 		select {
-		case f := <-p.AppendPipeline.Consumer():
-			select {
-			case p.ready <- f:
-			case <-p.closed:
-				return
-			}
-			if r := f.Response(); !r.Success || r.Term > f.Request().Term {
-				_ = p.Close() // whoever sends learns of it
-				return
-			}
+		case f = <-p.AppendPipeline.Consumer():
+		case f = <-p.failed:
 		case <-p.closed:
+			return
+		}
+		select {
+		case p.ready <- f:
+		case <-p.closed:
+			return
+		}
+		if r := f.Response(); !r.Success || r.Term > f.Request().Term {
+			_ = p.Close() // whoever sends waits no longer
 			return
 		}
 	}
@@ -93,16 +99,35 @@ func (p *pipeline) AppendEntries(r *raft.AppendEntriesRequest, answer *raft.Appe
 	p.sending <- struct{}{}
 	defer func() { <-p.sending }()
 	p.of.commits.last().raise(r) // it may have come since raft has made the request
-	return p.send(r, answer)
+	p.send(r, answer)
+	return nil, nil // raft takes futures from Consumer alone
 }
 
 // send is called under p.sending.
-func (p *pipeline) send(r *raft.AppendEntriesRequest, answer *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
+func (p *pipeline) send(r *raft.AppendEntriesRequest, answer *raft.AppendEntriesResponse) {
 	if p.next = emptyAfter(*r); p.repeats(r) {
-		return nil, nil // raft takes futures from Consumer alone
+		return
 	}
-	return p.AppendPipeline.AppendEntries(r, answer)
+	if _, err := p.AppendPipeline.AppendEntries(r, answer); err != nil {
+		select {
+		case p.failed <- unsent{r, time.Now(), err}:
+		default:
+		}
+	}
 }
+
+// unsent is a request that could not be sent. Raft gets it like one whose answer was lost, and ends the pipeline.
+// An error from AppendEntries would race with a change of the follower's address (hashicorp/raft issue 681).
+type unsent struct {
+	request *raft.AppendEntriesRequest
+	at      time.Time
+	err     error
+}
+
+func (u unsent) Error() error                          { return u.err }
+func (u unsent) Start() time.Time                      { return u.at }
+func (u unsent) Request() *raft.AppendEntriesRequest   { return u.request }
+func (u unsent) Response() *raft.AppendEntriesResponse { return new(raft.AppendEntriesResponse) }
 
 // Consumer implements raft.AppendPipeline.
 func (p *pipeline) Consumer() <-chan raft.AppendFuture { return p.ready }

@@ -73,39 +73,59 @@ func TestRequestsAreCutByBytes(t *testing.T) {
 	}
 }
 
+// pipelineTo returns a pipeline to a follower that always gives the same answer.
+func pipelineTo(t *testing.T, answer raft.AppendEntriesResponse) *pipeline {
+	follower, err := raft.NewTCPTransport("127.0.0.1:0", nil, 3, time.Second, io.Discard)
+	require.NoError(t, err)
+	t.Cleanup(func() { _ = follower.Close() })
+	go func() {
+		for call := range follower.Consumer() {
+			call.Respond(&answer, nil)
+		}
+	}()
+	leader, err := raft.NewTCPTransportWithConfig("127.0.0.1:0", nil, &raft.NetworkTransportConfig{Timeout: time.Minute, ServerAddressProvider: onlyPeer(follower.LocalAddr())})
+	require.NoError(t, err)
+	t.Cleanup(func() { _ = leader.Close() })
+	p, err := (&transport{NetworkTransport: leader}).AppendEntriesPipeline("f", follower.LocalAddr())
+	require.NoError(t, err)
+	return p.(*pipeline)
+}
+
+// sendMany sends more requests than a pipeline has room for.
+func sendMany(p *pipeline) error {
+	for range 1000 {
+		if _, err := p.AppendEntries(&raft.AppendEntriesRequest{Term: 1}, new(raft.AppendEntriesResponse)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // A leader that learns of a newer term while it sends stops sending, and can be closed. Raft takes no answers from then
 // on, and waits for them before it sends more.
 func TestASenderIsNotLeftWaiting(t *testing.T) {
 	t.Parallel()
-	follower, err := raft.NewTCPTransport("127.0.0.1:0", nil, 3, time.Second, io.Discard)
-	require.NoError(t, err)
-	defer follower.Close()
-	go func() {
-		for call := range follower.Consumer() {
-			call.Respond(&raft.AppendEntriesResponse{Term: 2}, nil)
-		}
-	}()
-	leader, err := raft.NewTCPTransportWithConfig("127.0.0.1:0", nil, &raft.NetworkTransportConfig{Timeout: time.Second, ServerAddressProvider: onlyPeer(follower.LocalAddr())})
-	require.NoError(t, err)
-	defer leader.Close()
-	p, err := (&transport{NetworkTransport: leader}).AppendEntriesPipeline("f", follower.LocalAddr())
-	require.NoError(t, err)
+	p := pipelineTo(t, raft.AppendEntriesResponse{Term: 2})
 	stopped := make(chan error, 1)
-	go func() {
-		for {
-			if _, err := p.AppendEntries(&raft.AppendEntriesRequest{Term: 1}, new(raft.AppendEntriesResponse)); err != nil {
-				stopped <- err
-				return
-			}
-		}
-	}()
+	go func() { stopped <- sendMany(p) }()
 	require.EqualValues(t, 2, (<-p.Consumer()).Response().Term) // raft takes this one, and no other
 	select {
 	case err := <-stopped:
-		require.Error(t, err)
+		require.NoError(t, err)
 	case <-time.After(10 * time.Second):
 		t.Fatal("it waits for room that nobody makes")
 	}
+}
+
+func TestARequestThatCannotBeSentEndsThePipelineByItsAnswer(t *testing.T) {
+	t.Parallel()
+	p := pipelineTo(t, raft.AppendEntriesResponse{Term: 1, Success: true})
+	require.NoError(t, p.AppendPipeline.Close())
+	require.NoError(t, sendMany(p), "raft would read the follower's address without its lock")
+	answer := <-p.Consumer()
+	require.Error(t, answer.Error())
+	require.False(t, answer.Response().Success)
+	<-p.closed
 }
 
 // A new leader reads the end of its log, is delayed while its first entry commits, and then reads the commit index.

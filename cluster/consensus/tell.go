@@ -102,9 +102,7 @@ func (p *pipeline) tell(c *commit) {
 		c = p.of.commits.last()
 		r := p.next
 		if c.raise(&r); r.LeaderCommitIndex > p.next.LeaderCommitIndex {
-			if _, err := p.send(&r, new(raft.AppendEntriesResponse)); err != nil {
-				p.told = told{} // so raft's next request is sent, and fails too
-			}
+			p.send(&r, new(raft.AppendEntriesResponse))
 		}
 		<-p.sending
 	}
