@@ -66,7 +66,7 @@ func TestLargeFilesAreSyncedInPieces(t *testing.T) {
 	below := &loads{File: plain}
 	f := &observedFile{File: below, by: Watch(memory), name: "large"}
 	half := bytes.Repeat([]byte("0123456"), piece/5)
-	n, err := f.Write(half)
+	n, err := f.Write(bytes.Clone(half)) // an FS may change what it is given
 	require.NoError(t, err)
 	require.Len(t, half, n)
 	n, err = f.WriteAt(half, int64(len(half)))
