@@ -218,7 +218,7 @@ cover: ## measure the test coverage of crdt and crdt/flow; it fails below 90 %
 
 # The race detector would find nothing in these. They simulate on one goroutine, or wait for the go command.
 SEQUENTIAL := ./cluster/mesh/internal/spread ./crdt/crdttest ./crdt/flow ./cluster/machine/sim ./cluster/machine/omit ./cluster/overlay ./cluster/overlay/deltasync \
-	./cluster/replica ./cluster/device ./codegen/% ./integration/docs ./integration/omissions ./integration/internal/capacity \
+	./cluster/internal/cron ./cluster/replica ./cluster/device ./codegen/% ./integration/docs ./integration/omissions ./integration/internal/capacity \
 	./integration/internal/encoders ./integration/internal/synccount ./integration/bench/crdt ./integration/bench/flow ./integration/bench/sync
 # With -short, simulations take fewer seeds. Without GORACE each process would sleep for a second when it ends.
 # More tests at once than processors would starve those that run in real time.
