@@ -109,7 +109,7 @@ func buyOrAudit(ctx context.Context, s *store, r *rand.Rand) error {
 	return err
 }
 
-// transfer moves no money, so the accounts need none. It writes them all the same.
+// plannedTransfer moves no money, so the accounts need none. It writes them all the same.
 func plannedTransfer(skew float64) deed {
 	z := newZipf(fullTxn.accounts, skew)
 	return func(ctx context.Context, s *store, r *rand.Rand) error {
