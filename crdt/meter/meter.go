@@ -155,6 +155,10 @@ func Grow[S ~[]T, T any](b []byte, s S, n int) S {
 	}
 	size := unsafe.Sizeof(s[0])
 	Take(b, len(s)+n, size)
+	// Here slices.Grow leaves no spare room either. But under the race detector it allocates twice.
+	if len(s)+n > 2*cap(s) {
+		return append(make(S, 0, len(s)+n), s...)
+	}
 	s = slices.Grow(s, n)
 	Take(b, cap(s)-len(s)-n, size)
 	return s
