@@ -3,10 +3,10 @@ package device
 import (
 	"cmp"
 	"fmt"
-	"slices"
 
 	"google.golang.org/protobuf/encoding/protowire"
 
+	"github.com/martinelli-go/martinelli/crdt/meter"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
@@ -58,7 +58,7 @@ func (l list) count(b []byte) (n int, err error) {
 func roomFor[T any](all *[]T, b []byte, l list) error {
 	n, err := l.count(b)
 	if err == nil {
-		*all = slices.Grow(*all, n)
+		*all = meter.Grow(nil, *all, n)
 	}
 	return err
 }

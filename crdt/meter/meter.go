@@ -148,7 +148,7 @@ func Refuse(b []byte) {
 	}
 }
 
-// Grow is slices.Grow for the decoder of b.
+// Grow is slices.Grow for the decoder of b. With nil for b, no trial counts the room.
 func Grow[S ~[]T, T any](b []byte, s S, n int) S {
 	if n <= cap(s)-len(s) {
 		return s

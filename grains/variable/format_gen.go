@@ -3,9 +3,9 @@
 package variable
 
 import (
+	"github.com/martinelli-go/martinelli/crdt/meter"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"google.golang.org/protobuf/encoding/protowire"
-	"slices"
 )
 
 func putInquiry(b []byte, v *inquiry) []byte {
@@ -40,7 +40,7 @@ func takeInquiry(b []byte, v *inquiry) (err error) {
 					}
 					return nil
 				})
-				v.arguments = slices.Grow(v.arguments, n)
+				v.arguments = meter.Grow(nil, v.arguments, n)
 			}
 			raw, bad := f.Bytes()
 			if bad != nil {

@@ -3,11 +3,12 @@ package wire
 import (
 	"fmt"
 	"math"
-	"slices"
 	"time"
 	"unsafe"
 
 	"google.golang.org/protobuf/encoding/protowire"
+
+	"github.com/martinelli-go/martinelli/crdt/meter"
 )
 
 // Field is one field of an encoded message, as a decoder meets it.
@@ -97,7 +98,7 @@ func Roomy[T any](list []T, b []byte, f Field) ([]T, error) {
 		return list, nil
 	}
 	n, err := f.rest(b, int64(unsafe.Sizeof(list[0])))
-	return slices.Grow(list, n), err
+	return meter.Grow(nil, list, n), err
 }
 
 // rest counts f and the later fields of its number, which are elements of a size.

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 
 	"github.com/martinelli-go/martinelli/crdt"
+	"github.com/martinelli-go/martinelli/crdt/meter"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
@@ -212,7 +213,7 @@ func (r *Receipt) makeRoom(b []byte) error {
 		}
 		return nil
 	})
-	r.Refusals = slices.Grow(r.Refusals, refusals)
+	r.Refusals = meter.Grow(nil, r.Refusals, refusals)
 	return err
 }
 
@@ -225,7 +226,7 @@ func (r *Receipt) decodeFolds(f wire.Field) error {
 	for _, c := range b { // the last byte of each is less than 0x80
 		numbers += int(^c >> 7)
 	}
-	r.Folds = slices.Grow(r.Folds, max(0, numbers/3-1))
+	r.Folds = meter.Grow(nil, r.Folds, max(0, numbers/3-1))
 	for len(b) > 0 {
 		var v [3]uint64
 		for i := range v {

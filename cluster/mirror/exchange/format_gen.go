@@ -3,9 +3,9 @@
 package exchange
 
 import (
+	"github.com/martinelli-go/martinelli/crdt/meter"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"google.golang.org/protobuf/encoding/protowire"
-	"slices"
 )
 
 func putMessage(b []byte, v *Message) []byte {
@@ -142,7 +142,7 @@ func takeMessage(b []byte, v *Message) (err error) {
 				if n > maxEntries {
 					return f.Errorf("more than %d entries", maxEntries)
 				}
-				v.Entries = slices.Grow(v.Entries, n)
+				v.Entries = meter.Grow(nil, v.Entries, n)
 			}
 			raw, bad := f.Bytes()
 			if bad != nil {

@@ -4,9 +4,9 @@ package protocol
 
 import (
 	"github.com/martinelli-go/martinelli/crdt"
+	"github.com/martinelli-go/martinelli/crdt/meter"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"google.golang.org/protobuf/encoding/protowire"
-	"slices"
 )
 
 // Append appends the encoding to b.
@@ -285,7 +285,7 @@ func takeReply(b []byte, v *Reply) (err error) {
 					}
 					return nil
 				})
-				v.Novelties = slices.Grow(v.Novelties, n)
+				v.Novelties = meter.Grow(nil, v.Novelties, n)
 			}
 			raw, bad := f.Bytes()
 			if bad != nil {
@@ -303,7 +303,7 @@ func takeReply(b []byte, v *Reply) (err error) {
 					}
 					return nil
 				})
-				v.Texts = slices.Grow(v.Texts, n)
+				v.Texts = meter.Grow(nil, v.Texts, n)
 			}
 			raw, bad := f.Bytes()
 			if bad != nil {
@@ -432,7 +432,7 @@ func takeNotEverywhere(b []byte, v *wire.NotEverywhere) (err error) {
 					}
 					return nil
 				})
-				v.Silos = slices.Grow(v.Silos, n)
+				v.Silos = meter.Grow(nil, v.Silos, n)
 			}
 			raw, bad := f.Bytes()
 			if bad != nil {

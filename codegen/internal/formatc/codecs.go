@@ -233,7 +233,7 @@ func (s *schema) take(f *field) {
 	if f.has("counted") {
 		s.line("if %s == nil {\nn := 0\n_ = wire.EachField(b, func(f wire.Field) error {\nif f.Number == %d {\nn++\n}\nreturn nil\n})", x, f.number)
 		s.refuse(limit != "", "n > "+limit, tooMany, limit)
-		s.line("%s = slices.Grow(%[1]s, n)\n}", x)
+		s.line("%s = meter.Grow(nil, %[1]s, n)\n}", x)
 	} else {
 		s.refuse(limit != "", "len("+x+") >= "+limit, tooMany, limit)
 	}
