@@ -155,8 +155,8 @@ func Grow[S ~[]T, T any](b []byte, s S, n int) S {
 	}
 	size := unsafe.Sizeof(s[0])
 	Take(b, len(s)+n, size)
-	// Here slices.Grow leaves no spare room either. But under the race detector it allocates twice.
-	if len(s)+n > 2*cap(s) {
+	// A large step needs no spare room. Under the race detector, slices.Grow would allocate it twice.
+	if len(s)+n > cap(s)+cap(s)/2 {
 		return append(make(S, 0, len(s)+n), s...)
 	}
 	s = slices.Grow(s, n)

@@ -142,7 +142,7 @@ func ofClients() []decodetest.Decoder {
 		{Name: "a request to an operator", Decode: func(b []byte) { dataflow.Asked(b) }, Seeds: [][]byte{fields(2, 8, 15, 18)}},
 		{Name: "its frontier", Decode: func(b []byte) { dataflow.Asked(b) }, Seeds: [][]byte{fields(7), sources}, Constant: 2 << 20},
 		{Name: "an entry of the ledger", Seeds: [][]byte{entry[1:]}, Decode: func(b []byte) {
-			_ = narrow.Weigh(slices.Concat(entry[:1], b), func(b []byte) { _, _ = commit.DecodeEntry(b) })
+			_ = narrow.Weigh(append(entry[:1:1], b...), func(b []byte) { _, _ = commit.DecodeEntry(b) })
 		}},
 	}
 }
