@@ -267,6 +267,9 @@ func TestOverload(t *testing.T) {
 	for i := range int64(1024) {
 		all.Go(func() {
 			_, err := GetDesk(c, i).Echo(f.ctx, nil)
+			for errors.Is(err, grains.ErrOverloaded) { // the client's own periodic request takes a place for a moment
+				_, err = GetDesk(c, i).Echo(f.ctx, nil)
+			}
 			assert.NoError(t, err)
 		})
 	}

@@ -147,7 +147,7 @@ func TestThePauseAfterATryOutlastsTheActivation(t *testing.T) {
 	c := &club{leaves: true}
 	c.run(t, func(t *testing.T) {
 		c.publish(inbox.Tips, "ann", "bad")
-		c.call(200, 50*time.Millisecond)
+		c.call(200, 51*time.Millisecond) // no call comes in the instant of a try, before that try is stored
 		require.Empty(t, c.letters())
 		require.EqualValues(t, 7, c.failures.Load())
 		c.mended.Store(true)
