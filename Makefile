@@ -23,7 +23,7 @@ demo-edge: ## run the wine shop in headless browsers, for one customer and for f
 # Fewer collections of garbage save a quarter of the time.
 # Without cgo no C is compiled, and no second linker runs. The race detector turns it on again.
 CHECKS := test test-all test-quick test-inside test-rest test-deploy test-routers test-grpc test-postgres test-sqlfeed test-wasm test-web test-offline test-board test-browser test-ledgers test-omissions \
-	test-overlay test-mesh test-devices test-friends test-seeds test-random test-edits test-zones test-sync test-protoc cover race race-short lint
+	test-overlay test-mesh test-devices test-friends test-seeds test-random test-edits test-zones test-sync test-protoc cover race race-apart race-short lint
 $(CHECKS): export GOFLAGS := $(shell $(GO) env GOFLAGS) -tags=faults -gcflags=all=-dwarf=false -ldflags=-w
 $(CHECKS): export GOGC ?= 400
 $(CHECKS): export CGO_ENABLED ?= 0
@@ -228,9 +228,14 @@ RACE = CGO_ENABLED=1 GORACE="atexit_sleep_ms=0 $$GORACE" $(GO) test -vet=off -ra
 race: ## test the packages PKG under the race detector (default: all that have goroutines; requires a C compiler)
 	$(RACE) $(or $(PKG),$(filter-out $(SEQUENTIAL),$(TESTED)))
 ifeq ($(PKG),)
+	@$(MAKE) --no-print-directory race-apart
+endif
+
+# The tests that ./... does not reach.
+.PHONY: race-apart
+race-apart:
 	$(call inside,$(RACE))
 	export PATH="$$(.ci/postgres):$$PATH:$$(.ci/conda grpcurl)"; for package in grains/state/postgres cluster/sqlfeed integration/routers; do (cd $$package && $(RACE) -tags faults,nomsgpack ./...) || exit 1; done
-endif
 
 .PHONY: race-short
 race-short: ## test the transport, the silo, the edge and the hosts under the race detector (RACE_QUARTER=0 to 3: a quarter of the tests of large packages, as in CI)
