@@ -157,11 +157,18 @@ func Grow[S ~[]T, T any](b []byte, s S, n int) S {
 	Take(b, len(s)+n, size)
 	// A large step needs no spare room. Under the race detector, slices.Grow would allocate it twice.
 	if len(s)+n > cap(s)+cap(s)/2 {
+		Take(b, 1, rounding(uintptr(len(s)+n)*size))
 		return append(make(S, 0, len(s)+n), s...)
 	}
 	s = slices.Grow(s, n)
 	Take(b, cap(s)-len(s)-n, size)
 	return s
+}
+
+// rounding is about what the runtime adds to an allocation, to fill a size class or a page.
+func rounding(bytes uintptr) uintptr {
+	const page = 8 << 10
+	return min(bytes/8, page)
 }
 
 // Entry counts a further entry of a map that has so many. The sizes are those of its keys and values.

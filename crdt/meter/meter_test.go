@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"reflect"
+	"slices"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -43,6 +44,23 @@ func TestReserveIsAskedBeforeTheAllocation(t *testing.T) {
 		t.Error("the trial has gone on")
 	}))
 	require.Equal(t, Free+80, asked)
+}
+
+// These sizes lie just above a size class or a page.
+func TestListsOfAwkwardSizesStayWithinTheBound(t *testing.T) {
+	t.Parallel()
+	b := make([]byte, 1<<20)
+	for _, size := range []int{3457, 4097, 6913, 32769, 65537} {
+		rounded := cap(slices.Grow([]byte(nil), size))
+		allocated := 2 * len(b) // the copy, and texts
+		require.ErrorIs(t, Scale{}.Weigh(b, func(own []byte) {
+			for {
+				Grow(own, []byte(nil), size)
+				allocated += rounded
+			}
+		}), ErrTooMuch)
+		require.Less(t, allocated, 16*len(b), "lists of %d bytes", size)
+	}
 }
 
 func TestPointersCountForMessagesAndNotForBytes(t *testing.T) {
