@@ -27,6 +27,7 @@ import (
 type fleet struct {
 	t       *testing.T
 	network *silo.Network
+	mu      sync.Mutex // guards both maps while starts overlap
 	memory  map[string]*silo.Memory
 	silos   map[string]*silo.Silo
 	kinds   []grains.Kind
@@ -47,6 +48,8 @@ func newFleet(t *testing.T) *fleet {
 }
 
 func (f *fleet) config(addr string) silo.Config {
+	f.mu.Lock()
+	defer f.mu.Unlock()
 	if f.memory[addr] == nil {
 		f.memory[addr] = silo.NewMemory()
 	}
@@ -56,10 +59,7 @@ func (f *fleet) config(addr string) silo.Config {
 // start starts silos with a Join, all at once.
 func (f *fleet) start(ctx context.Context, join string, addrs ...string) {
 	f.t.Helper()
-	var (
-		mu     sync.Mutex
-		starts sync.WaitGroup
-	)
+	var starts sync.WaitGroup
 	for _, addr := range addrs {
 		c := f.config(addr)
 		c.Join = join
@@ -69,8 +69,8 @@ func (f *fleet) start(ctx context.Context, join string, addrs ...string) {
 				f.t.Errorf("silo %s: %v", addr, err)
 				return
 			}
-			mu.Lock()
-			defer mu.Unlock()
+			f.mu.Lock()
+			defer f.mu.Unlock()
 			f.silos[addr] = s
 		})
 	}
