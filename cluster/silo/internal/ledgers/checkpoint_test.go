@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"fmt"
+	"io"
 	"log/slog"
 	"math"
 	"math/rand/v2"
@@ -124,7 +125,7 @@ type cuts struct {
 
 func newCuts() *cuts {
 	c, memory := &cuts{left: map[*vfs.MemFS]uint64{}}, vfs.NewCrashableMem()
-	c.FS = errorfs.Wrap(memory, errorfs.InjectorFunc(func(op errorfs.Op) error {
+	c.FS = errorfs.Wrap(betweenCuts{memory, &c.mu}, errorfs.InjectorFunc(func(op errorfs.Op) error {
 		if op.Kind.ReadOrWrite() == errorfs.OpIsWrite && (c.ofLog.Load() || strings.Contains(op.Path, "states") || strings.Contains(op.Path, "snapshots")) {
 			c.mu.Lock()
 			defer c.mu.Unlock()
@@ -134,6 +135,30 @@ func newCuts() *cuts {
 		return nil
 	}))
 	return c
+}
+
+// betweenCuts keeps three methods of pebble's MemFS apart from CrashClone. They take its read lock twice, and would deadlock.
+type betweenCuts struct {
+	disk.FS
+	mu *sync.Mutex
+}
+
+func (b betweenCuts) Link(old, name string) error {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.FS.Link(old, name)
+}
+
+func (b betweenCuts) ReuseForWrite(old, name string, c vfs.DiskWriteCategory) (disk.File, error) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.FS.ReuseForWrite(old, name, c)
+}
+
+func (b betweenCuts) Lock(name string) (io.Closer, error) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.FS.Lock(name)
 }
 
 func (c *cuts) check(t *testing.T, self, of int) {
