@@ -152,6 +152,7 @@ func TestAnyByteIsWrong(t *testing.T) {
 		for seed := range uint64(24) {
 			t.Run(fmt.Sprint(seed), func(t *testing.T) {
 				t.Parallel()                       // a silo waits until the lease of its run before is over
+				ctx := within(t, 120*time.Second)  // the wait for a turn does not count
 				disk := p.disk.CutPower(100, seed) // a copy of all that is there
 				what, err := disk.Damage("silo-0", seed)
 				require.NoError(t, err)
