@@ -322,6 +322,9 @@ func (b *backingUp) step(ctx context.Context, addr string, r link.BackupRequest)
 	defer cancel()
 	r.Backup = b.id
 	answer, err := b.node.Request(ctx, addr, link.ServiceBackup, r.Append(nil))
+	if err != nil && ctx.Err() != nil {
+		return nil, b.refused(addr, ErrUnreachable, "%v: see siloctl status, or allow the backup more time", err)
+	}
 	if err != nil {
 		return nil, b.refused(addr, ErrUnreachable, "%v: silos of the first release cannot be backed up: all must have been upgraded", err)
 	}

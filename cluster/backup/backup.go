@@ -314,8 +314,10 @@ func ReadRecord(r *bufio.Reader) (*Record, error) {
 			return nil, errors.New("a record of a variable that is too long")
 		}
 		var b bytes.Buffer
-		if _, err := io.CopyN(&b, r, int64(n)); err != nil {
+		if _, err := io.CopyN(&b, r, int64(n)); errors.Is(err, io.EOF) {
 			return nil, io.ErrUnexpectedEOF
+		} else if err != nil {
+			return nil, err
 		}
 		parts[i] = b.Bytes()
 	}

@@ -15,6 +15,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/iotest"
 
 	"github.com/stretchr/testify/require"
 	"google.golang.org/protobuf/encoding/protowire"
@@ -298,4 +299,15 @@ func TestMemoryStaysFlat(t *testing.T) {
 		}
 		return nil
 	}))
+}
+
+func TestARecordThatBreaksOffNamesTheCause(t *testing.T) {
+	t.Parallel()
+	record, cause := AppendRecord(nil, wire.NewID("kind", "key"), []byte("state")), errors.New("the silo is gone")
+	for n := 1; n < len(record); n++ {
+		_, err := ReadRecord(bufio.NewReader(io.MultiReader(bytes.NewReader(record[:n]), iotest.ErrReader(cause))))
+		require.ErrorIs(t, err, cause)
+		_, err = ReadRecord(bufio.NewReader(bytes.NewReader(record[:n])))
+		require.ErrorIs(t, err, io.ErrUnexpectedEOF)
+	}
 }
