@@ -64,7 +64,9 @@ var backupFiles = []string{backup.Ledger, backup.Variables, backup.Streams}
 
 // backUp takes a backup, on a base unless that is empty, and reads it.
 func (t *trial) backUp(ctx context.Context, base string) (dir string, _ error) {
-	err := insist(ctx, "taking a backup", func(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, patience) // it may take longer than one try
+	defer cancel()
+	err := insist(ctx, "taking a backup", func(context.Context) error {
 		dir = t.silos.newDir("backup")
 		_, err := t.silos.Backup(ctx, dir, cluster.BackupOptions{Base: base})
 		return err
