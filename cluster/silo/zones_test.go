@@ -84,6 +84,17 @@ func zoneTroubles(r *cluster.Report) string {
 
 func TestAClusterGoesOnWithoutAZone(t *testing.T) {
 	t.Parallel()
+	t.Run("at once", func(t *testing.T) { goOnWithoutAZone(t, func(f *fleet) { f.kill(4, 5) }) })
+	t.Run("one by one", func(t *testing.T) {
+		goOnWithoutAZone(t, func(f *fleet) {
+			f.kill(4)
+			time.Sleep(2 * time.Second)
+			f.kill(5)
+		})
+	})
+}
+
+func goOnWithoutAZone(t *testing.T, loseZone func(*fleet)) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFleet(t, 6, silo.Config{Grains: zoneGrains(), Ledgers: 3, LeaderZone: "c"}, "a", "a", "b", "b", "c", "c")
 		whole := func(r *cluster.Report) string {
@@ -100,13 +111,14 @@ func TestAClusterGoesOnWithoutAZone(t *testing.T) {
 
 		audit := pay(t, client)
 		time.Sleep(time.Second)
-		f.kill(4, 5) // with all leaders
+		loseZone(f) // with all leaders
 		time.Sleep(15 * time.Second)
 		audit()
 		tally(t, client, 2)
 		require.NoError(t, purse.GetPurse(client, 100).Change(t.Context(), 7))
 		r := f.report()
-		require.Equal(t, "abc", ledgers(r), "the ledgers wait for the zone")
+		// Until both silos are found dead, a ledger may begin to move from the one to the other.
+		require.Contains(t, []string{"abc", "?abcc", "?abcc abc"}, ledgers(r), "the ledgers wait for the zone")
 		require.Contains(t, zoneTroubles(r), "a: the membership")
 		require.Contains(t, zoneTroubles(r), "b: ledgers of transactional state")
 		f.await("false", func(r *cluster.Report) string { return fmt.Sprint(strings.ContainsAny(ledgers(r), "c?")) })
