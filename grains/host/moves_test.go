@@ -9,6 +9,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -240,11 +241,15 @@ func TestCallsAreSentOnOnce(t *testing.T) {
 // A grain is activated where its slot is held, and nowhere else.
 func TestOwnershipIsCheckedAtActivation(t *testing.T) {
 	t.Parallel()
-	ran := func(faults ...host.Fault) int {
-		w := start(t, 2, faults...)
-		a := wire.NewID(kindName, w.key(1, 0))
-		w.served(within(t, 20*time.Second), w.silos[0], &link.CallRequest{To: a, Forwarded: true})
-		return w.ran(w.silos[0]) // the activation may be found out, and gone, by now
+	ran := func(faults ...host.Fault) (turns int) {
+		synctest.Test(t, func(t *testing.T) {
+			w := start(t, 2, faults...)
+			synctest.Wait() // a host that still applies the first view would end the activation before its turn
+			a := wire.NewID(kindName, w.key(1, 0))
+			w.served(within(t, 20*time.Second), w.silos[0], &link.CallRequest{To: a, Forwarded: true})
+			turns = w.ran(w.silos[0])
+		})
+		return turns
 	}
 	require.Zero(t, ran())
 	require.Equal(t, 1, ran(host.ActivateAnything, host.ServeAnything), "nothing notices that a grain is active where it is not held")
