@@ -168,6 +168,12 @@ func Grow[S ~[]T, T any](b []byte, s S, n int) S {
 // rounding is about what the runtime adds to an allocation, to fill a size class or a page.
 func rounding(bytes uintptr) uintptr {
 	const page = 8 << 10
+	switch {
+	case bytes <= 32: // these classes are 8 bytes apart
+		return -bytes % 8
+	case bytes <= 256:
+		return -bytes % 16
+	}
 	return min(bytes/8, page)
 }
 

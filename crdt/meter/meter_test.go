@@ -50,7 +50,7 @@ func TestReserveIsAskedBeforeTheAllocation(t *testing.T) {
 func TestListsOfAwkwardSizesStayWithinTheBound(t *testing.T) {
 	t.Parallel()
 	b := make([]byte, 1<<20)
-	for _, size := range []int{3457, 4097, 6913, 32769, 65537} {
+	for _, size := range []int{9, 17, 33, 49, 257, 769, 3457, 4097, 6913, 32769, 65537} {
 		rounded := cap(slices.Grow([]byte(nil), size))
 		allocated := 2 * len(b) // the copy, and texts
 		require.ErrorIs(t, Scale{}.Weigh(b, func(own []byte) {
