@@ -318,15 +318,21 @@ func (b *backingUp) all(ctx context.Context, r link.BackupRequest) ([]*link.Back
 
 // step asks one silo.
 func (b *backingUp) step(ctx context.Context, addr string, r link.BackupRequest) (*link.BackupReply, error) {
-	ctx, cancel := context.WithTimeout(ctx, 2*orderTimeout)
+	asking, cancel := context.WithTimeout(ctx, 2*orderTimeout)
 	defer cancel()
 	r.Backup = b.id
-	answer, err := b.node.Request(ctx, addr, link.ServiceBackup, r.Append(nil))
-	if err != nil && ctx.Err() != nil {
-		return nil, b.refused(addr, ErrUnreachable, "%v: see siloctl status, or allow the backup more time", err)
-	}
+	answer, err := b.node.Request(asking, addr, link.ServiceBackup, r.Append(nil))
 	if err != nil {
-		return nil, b.refused(addr, ErrUnreachable, "%v: silos of the first release cannot be backed up: all must have been upgraded", err)
+		advice := "see siloctl status, and try again"
+		switch {
+		case errors.Is(ctx.Err(), context.DeadlineExceeded):
+			advice = "allow the backup more time"
+		case ctx.Err() != nil:
+			advice = "the backup was cancelled"
+		case strings.Contains(err.Error(), "no handler for service"): // the first release has no status for it
+			advice = "the silo is starting, or has the first release: back up when all silos are upgraded and active"
+		}
+		return nil, b.refused(addr, ErrUnreachable, "%v: %s", err, advice)
 	}
 	reply, err := link.DecodeBackupReply(answer)
 	if err == nil && reply.Status != link.AdminOK {

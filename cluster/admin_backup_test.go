@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -16,6 +17,36 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/cluster/view"
 )
+
+func TestAStepOfABackupNamesWhyItFailed(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		network := &actor.Network{}
+		nodeOn(t, network, "old")
+		nodeOn(t, network, "silent").Handle(link.ServiceBackup, func(context.Context, actor.Peer, []byte) ([]byte, error) {
+			<-t.Context().Done()
+			return nil, nil
+		})
+		b := &backingUp{Operator: &Operator{node: nodeOn(t, network, "operator")}}
+		fails := func(ctx context.Context, addr, advice string) {
+			t.Helper()
+			_, err := b.step(ctx, addr, link.BackupRequest{Op: link.BackupHold})
+			require.ErrorIs(t, err, ErrUnreachable)
+			require.ErrorContains(t, err, advice)
+		}
+		fails(t.Context(), "old", "first release")
+		fails(t.Context(), "gone", "see siloctl status, and try again")
+		fails(t.Context(), "silent", "see siloctl status, and try again")
+
+		short, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		fails(short, "silent", "allow the backup more time")
+
+		cancelled, cancel := context.WithCancel(t.Context())
+		cancel()
+		fails(cancelled, "silent", "was cancelled")
+	})
+}
 
 // A backup is refused if a silo cannot tell whether it has stayed at the position, and after some tries if one never has.
 func TestABackupRequiresThatAllHaveStayed(t *testing.T) {

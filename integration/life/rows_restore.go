@@ -64,7 +64,7 @@ var backupFiles = []string{backup.Ledger, backup.Variables, backup.Streams}
 
 // backUp takes a backup, on a base unless that is empty, and reads it.
 func (t *trial) backUp(ctx context.Context, base string) (dir string, _ error) {
-	ctx, cancel := context.WithTimeout(ctx, patience) // it may take longer than one try
+	ctx, cancel := context.WithTimeout(ctx, patience) // a backup may outlast oneTry, so all tries share this deadline
 	defer cancel()
 	err := insist(ctx, "taking a backup", func(context.Context) error {
 		dir = t.silos.newDir("backup")
