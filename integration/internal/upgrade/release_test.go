@@ -4,6 +4,7 @@ import (
 	"errors"
 	"os"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -15,6 +16,10 @@ import (
 
 // theatreCommand, as the first argument, makes this test the command of package theatre.
 const theatreCommand = "theatre"
+
+// oneUpgrade lets upgrades take turns, because the clients of each use all processors. Under the race detector a silo needs
+// seconds of processor time to catch up with those of a release, which are built without it.
+var oneUpgrade sync.Mutex
 
 func TestUpgradeFromTheLastRelease(t *testing.T) { upgradeFrom(t, releases.Release) }
 
@@ -45,7 +50,13 @@ func upgradeFrom(t *testing.T, commit string) {
 		exe, err := releases.Regenerated(t.Context(), t.TempDir())
 		require.NoError(t, err)
 		newCode = []string{exe}
+		// A single silo with the race detector would apply the log hardly faster than the others write it.
+		exe, err = releases.Unchanged(t.Context(), t.TempDir())
+		require.NoError(t, err)
+		oldCode = []string{exe}
 	}
+	oneUpgrade.Lock()
+	defer oneUpgrade.Unlock()
 	began := time.Now()
 	require.NoError(t, RunRelease(t.Context(), ReleasePlan{
 		Release: []string{release}, This: newCode, OldCode: oldCode, OlderFormat: releases.Releases[commit] < view.Format,
