@@ -56,6 +56,8 @@ type Minter struct {
 	pen     *Pen       // names what a draft inserts into sequences
 	inserts bool       // that has named something
 	mute    string     // the type without Effect that this is the draft's minter of; see NewDraftOf
+
+	clipped bool
 }
 
 // Mint returns the next dot. It panics if Actor is 0 or 2^64-1, or if the counter is used up.

@@ -153,6 +153,17 @@ func Effect[L Lattice[L]](draft L, m *Minter, own L) (delta L, err error) {
 	return orNil(delta), nil
 }
 
+// Clipped says that an [Effect] with m has reached the end of a counter's row, and has left out the rest of an amount. Silos use it
+// to refuse the write.
+func (m *Minter) Clipped() bool { return m.clipped }
+
+// add returns a number of a counter's row after an amount.
+func (m *Minter) add(number, amount uint64) uint64 {
+	sum := addSaturated(number, amount)
+	m.clipped = m.clipped || sum-number != amount
+	return sum
+}
+
 // mark returns where the minter is, which may be nil: drafts of many types need none.
 func (m *Minter) mark() uint64 {
 	if m == nil {

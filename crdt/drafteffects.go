@@ -180,10 +180,10 @@ func (c *Counter) Effect(m *Minter, own *Counter) (*Counter, error) {
 		mustOwn(m.Actor)
 		row := own.Row(m.Actor)
 		if r.P > 0 {
-			delta.raise(m.Actor, addSaturated(row.P, r.P), 0)
+			delta.raise(m.Actor, m.add(row.P, r.P), 0)
 		}
 		if r.N > 0 {
-			delta.raise(m.Actor, 0, addSaturated(row.N, r.N))
+			delta.raise(m.Actor, 0, m.add(row.N, r.N))
 		}
 	}
 	own.Join(delta)
@@ -208,7 +208,7 @@ func (c *GCounter) Effect(m *Minter, own *GCounter) (*GCounter, error) {
 	for _, r := range c.list() {
 		if r.of == draftActor {
 			mustOwn(m.Actor)
-			r = amount{number{of: m.Actor}, addSaturated(own.Row(m.Actor), r.n)}
+			r = amount{number{of: m.Actor}, m.add(own.Row(m.Actor), r.n)}
 		}
 		delta.sum.add(delta.rows.raise(r.number, r.n))
 	}
@@ -237,7 +237,9 @@ func (c *LexCounter) Effect(m *Minter, own *LexCounter) (*LexCounter, error) {
 			continue
 		}
 		row := own.Row(m.Actor)
+		sum := row.V + r.V
 		delta.Join(LexCounterOp{N: r.V}.Effect(m.Actor, &row)) // nil when what went up came down again
+		m.clipped = m.clipped || row.V != sum
 	}
 	own.Join(delta)
 	return orNil(delta), nil
@@ -280,7 +282,7 @@ func (c *ResetCounter) Effect(m *Minter, own *ResetCounter) (*ResetCounter, erro
 		add := func(sub, n uint64) {
 			if n > 0 {
 				k := number{m.Actor, sub}
-				delta.rows.raise(k, addSaturated(own.rows.get(k), n))
+				delta.rows.raise(k, m.add(own.rows.get(k), n))
 			}
 		}
 		add(resetP, total.P-min(total.P, observed.P))
@@ -351,6 +353,7 @@ func (c *BoundedCounter) Effect(m *Minter, own *BoundedCounter) (*BoundedCounter
 			gifts = append(gifts, r)
 		}
 	}
+	m.add(mine.rows.get(number{m.Actor, uint64(m.Actor)}), op.Inc) // for Clipped
 	done, err := op.Effect(m.Actor, mine)
 	if err != nil {
 		return nil, err

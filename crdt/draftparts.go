@@ -43,7 +43,7 @@ func (p *LexPair[A, B]) Effect(m *Minter, own *LexPair[A, B]) (*LexPair[A, B], e
 	if err != nil {
 		return nil, err
 	}
-	m.Next = observing.Next
+	m.Next, m.clipped = observing.Next, observing.clipped
 	if m.rules.check {
 		_, err = effectPart(p.Second(), m, &mineB)
 		return nil, err

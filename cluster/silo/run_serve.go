@@ -27,7 +27,9 @@ import (
 
 // host starts what serves calls, variables, views and blocks, and makes the parts that rely on that.
 func (s *run) host(context.Context) (err error) {
-	leaders := ledgers.NewLeaders(ledgers.LeadersConfig{Self: s.self, Health: s.health, Shelf: s.shelf, MaxMessage: s.config.MaxMessage})
+	leaders := ledgers.NewLeaders(ledgers.LeadersConfig{
+		Self: s.self, Health: s.health, Shelf: s.shelf, Format: s.membership.Format, MaxMessage: s.config.MaxMessage,
+	})
 	policy := access.New(access.Config{
 		Self: s.self, Kinds: s.silo.kinds, Ledger: s.shelf.Ledger, Builds: s.builds, Authorize: s.config.Authorize,
 		AuthorizeRead: s.config.AuthorizeRead,

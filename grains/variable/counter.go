@@ -2,6 +2,7 @@ package variable
 
 import (
 	"context"
+	"math"
 
 	"github.com/martinelli-go/martinelli/crdt"
 	"github.com/martinelli-go/martinelli/crdt/flow"
@@ -85,7 +86,14 @@ func counted[L, O any](effect func(O, crdt.Actor, *crdt.CounterRow) L) func(O, c
 				return delta, nil, err
 			}
 		}
+		before := row
 		delta = effect(op, actor, &row)
+		if from.exact && max(row.P, row.N) == math.MaxUint64 {
+			var amount crdt.CounterRow
+			if effect(op, actor, &amount); row.P-before.P != amount.P || row.N-before.N != amount.N {
+				return delta, nil, errRowFull
+			}
+		}
 		return delta, row.Append(nil), nil
 	}
 }

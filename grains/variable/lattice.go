@@ -47,6 +47,7 @@ type typed[L crdt.Lattice[L], O any] struct {
 type origin struct {
 	past   wire.Past    // of an operation of an atomic block
 	naming *crdt.Naming // of one that a device has made
+	exact  bool         // see EffectExactly
 }
 
 var (
@@ -69,12 +70,27 @@ func (t *typed[L, O]) Effect(actor crdt.Actor, own, op []byte) (delta, newOwn []
 }
 
 func (t *typed[L, O]) EffectAfter(actor crdt.Actor, own, op []byte, past wire.Past) (delta, newOwn []byte, err error) {
+	return t.effect(actor, own, op, origin{past: past})
+}
+
+// errRowFull is a result of the ledger, so its text must not change.
+var errRowFull = fmt.Errorf("the counter has no room left for the amount: use a smaller amount, or another variable: %w", wire.ErrTooLarge)
+
+// EffectExactly implements wire.ExactLattice.
+func (t *typed[L, O]) EffectExactly(actor crdt.Actor, own, op []byte, past wire.Past, n *crdt.Naming) (delta, newOwn []byte, err error) {
+	if n != nil {
+		return t.effectAs(actor, own, op, origin{naming: n, exact: true})
+	}
+	return t.effect(actor, own, op, origin{past: past, exact: true})
+}
+
+func (t *typed[L, O]) effect(actor crdt.Actor, own, op []byte, from origin) (delta, newOwn []byte, err error) {
 	if t.shortcut != nil {
 		if delta, newOwn, ok := t.shortcut(actor, own, op); ok {
 			return delta, newOwn, nil
 		}
 	}
-	return t.operations.applied(op, actor, own, origin{past: past})
+	return t.operations.applied(op, actor, own, from)
 }
 
 // TryOperation implements wire.TrialLattice.

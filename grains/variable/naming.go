@@ -10,17 +10,22 @@ var (
 	_ wire.Copyable      = (*object[*crdt.Counter, crdt.CounterOp])(nil)
 )
 
-// EffectAs implements wire.NamingLattice. Operations come from devices, and one that panics must not end all silos.
+// EffectAs implements wire.NamingLattice.
 func (t *typed[L, O]) EffectAs(actor crdt.Actor, own, op []byte, n *crdt.Naming) (delta, newOwn []byte, err error) {
+	return t.effectAs(actor, own, op, origin{naming: n})
+}
+
+// effectAs takes operations of devices. One that panics must not end all silos.
+func (t *typed[L, O]) effectAs(actor crdt.Actor, own, op []byte, from origin) (delta, newOwn []byte, err error) {
 	defer func() {
 		if recover() != nil {
 			delta, newOwn, err = nil, nil, errPanics
 		}
 	}()
-	if delta, newOwn, err = t.operations.applied(op, actor, own, origin{naming: n}); err != nil {
+	if delta, newOwn, err = t.operations.applied(op, actor, own, from); err != nil {
 		return nil, nil, err
 	}
-	return delta, newOwn, n.Found.Err
+	return delta, newOwn, from.naming.Found.Err
 }
 
 // Blind implements wire.NamingLattice.

@@ -184,6 +184,9 @@ func newDrafts[L crdt.Lattice[L]](codec wire.Codec[L]) *drafts[L] {
 			} else if err != nil {
 				return delta, nil, err
 			}
+			if from.exact && k.minter.Clipped() {
+				return delta, nil, errRowFull
+			}
 			return delta, k.append(codec), nil
 		},
 		late:   lateDraft[L],

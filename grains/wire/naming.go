@@ -32,3 +32,10 @@ type Copyable interface {
 	// because silos of earlier releases cannot read it.
 	FineDigest() []byte
 }
+
+// ExactLattice is a lattice whose amounts count in full or not at all.
+type ExactLattice interface {
+	// EffectExactly is EffectAs if n is not nil, and else EffectAfter, whose past may be nil. Those stop at the end of a counter's
+	// row. This returns an ErrTooLarge.
+	EffectExactly(actor crdt.Actor, own, op []byte, past Past, n *crdt.Naming) (delta, newOwn []byte, err error)
+}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
@@ -317,6 +318,9 @@ func (b *Block) Resolved(r Result) Verdict {
 	case Invalid:
 		if b.unsure && r.Attempt != b.Attempt() { // the inquiry was not understood: still unknown
 			return b.GiveUp(errors.New(r.Reason))
+		}
+		if why, tooLarge := strings.CutSuffix(r.Reason, wire.ErrTooLarge.Error()); tooLarge {
+			return Verdict{Action: Fail, Err: fmt.Errorf("atomic block %v was refused: %s%w", b.id, why, wire.ErrTooLarge)}
 		}
 		return Verdict{Action: Fail, Err: fmt.Errorf("atomic block %v was refused: %s", b.id, r.Reason)}
 	case Forgotten:

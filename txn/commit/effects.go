@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/martinelli-go/martinelli/crdt"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
@@ -77,18 +78,53 @@ func (l *Ledger) effects(d Decision) (e effects, err error) {
 // may keep.
 func (l *Ledger) effect(own []byte, late bool, past missed) (delta, newOwn []byte, err error) {
 	variable, op := past.op.Variable, l.past.copies.of(past.op.Op)
+	var lent wire.Past
 	if late && l.config.EffectAfter != nil {
 		past.ledger = l
-		l.past.lent = past
-		delta, newOwn, err = l.config.EffectAfter(variable, own, op, &l.past.lent)
-		l.past.lent = missed{}
-	} else {
+		l.past.lent, lent = past, &l.past.lent
+	}
+	switch exact := l.exactLattice(variable, op); {
+	case exact != nil:
+		delta, newOwn, err = exact.EffectExactly(Actor, own, op, lent, nil)
+	case lent != nil:
+		delta, newOwn, err = l.config.EffectAfter(variable, own, op, lent)
+	default:
 		delta, newOwn, err = l.config.Effect(variable, own, op)
 	}
+	l.past.lent = missed{}
 	if err != nil {
 		return nil, nil, fmt.Errorf("an operation on %v: %w", variable, err)
 	}
 	return delta, newOwn, nil
+}
+
+// ExactFormat is the first format of entries in which an amount is refused that the ledger's row of a counter cannot hold. In
+// earlier ones it counts in part, as it does in the releases that wrote them.
+const ExactFormat = formatV6
+
+// Exactly returns an entry with ExactFormat at least. It leaves the given bytes as they are.
+func Exactly(entry []byte) []byte {
+	if len(entry) == 0 || entry[0] == 0 || entry[0] >= ExactFormat {
+		return entry
+	}
+	entry = bytes.Clone(entry)
+	entry[0] = ExactFormat
+	return entry
+}
+
+func (l *Ledger) exactLattice(variable wire.ID, op []byte) wire.ExactLattice {
+	if !l.exact || l.config.Exact == nil {
+		return nil
+	}
+	return l.config.Exact(variable, op)
+}
+
+// effectAs is effect for a change of a device.
+func (l *Ledger) effectAs(variable wire.ID, own, op []byte, n *crdt.Naming) (delta, newOwn []byte, err error) {
+	if exact := l.exactLattice(variable, op); exact != nil {
+		return exact.EffectExactly(Actor, own, op, nil, n)
+	}
+	return l.config.EffectAs(variable, own, op, n)
 }
 
 // copies makes small copies, many with one allocation. Whoever keeps one keeps its neighbours.

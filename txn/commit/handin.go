@@ -259,7 +259,7 @@ func (h *handing) effectOf(c *Change, own []byte) effect {
 	naming := &crdt.Naming{Latest: l.devices.times.next(h.Now), Became: func(run crdt.Run, each func(crdt.Run)) error {
 		return h.became(c.Variable, run, each)
 	}}
-	delta, newOwn, err := l.config.EffectAs(c.Variable, own, bytes.Clone(c.Op), naming)
+	delta, newOwn, err := l.effectAs(c.Variable, own, bytes.Clone(c.Op), naming)
 	found := naming.Found
 	switch {
 	case errors.As(err, &l.halted):

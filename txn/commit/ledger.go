@@ -27,6 +27,9 @@ type Config struct {
 	EffectAfter func(variable wire.ID, own, op []byte, past wire.Past) (delta, newOwn []byte, err error)
 	// EffectAs is Effect for the changes of devices, under [Actor]; see [wire.NamingLattice]. Nil: every [HandIn] is Invalid.
 	EffectAs func(variable wire.ID, own, op []byte, n *crdt.Naming) (delta, newOwn []byte, err error)
+	// Exact returns the lattice whose effects, under [Actor], replace those three in entries of [ExactFormat]. If it is nil or
+	// returns nil, they stay.
+	Exact func(variable wire.ID, op []byte) wire.ExactLattice
 	// Object returns an empty state of a variable that EffectAfter or EffectAs knows.
 	Object func(variable wire.ID) wire.Object
 	// Past is about how many bytes are kept of what blocks did to variables lately, for operations that were prepared
@@ -96,6 +99,7 @@ type Ledger struct {
 	spans      spans
 	floors     floors
 	format     byte     // the newest of the entries that were applied
+	exact      bool     // the entry that is being applied has ExactFormat
 	halted     *Unknown // why nothing more is applied
 	fresh      []Delta  // made and not yet drained
 	watched    uint32   // the number of the states of which watch hears
@@ -216,6 +220,7 @@ func (l *Ledger) Apply(pos uint64, entry []byte) (result []byte) {
 	before := l.pos
 	l.pos = pos
 	if err == nil {
+		l.exact = entry[0] >= ExactFormat
 		l.format = max(l.format, min(entry[0], formatV4)) // see conclude for what format 5 adds to a snapshot
 	}
 	rs := l.scratch.results[:0]

@@ -106,6 +106,19 @@ func (h *Host) prepare(o wire.Object, op []byte, a *admission) ([]byte, error) {
 	return nil, a.Refused
 }
 
+// effect makes the delta of an admitted write. The state that has admitted it lacks the writes that wait for the disk, and those
+// may have filled this replica's row.
+func (h *Host) effect(l wire.Lattice, own, op []byte) (delta, newOwn []byte, err error) {
+	exact, ok := l.(wire.ExactLattice)
+	if !ok {
+		return l.Effect(h.cfg.Actor, own, op)
+	}
+	if delta, newOwn, err = exact.EffectExactly(h.cfg.Actor, own, op, nil, nil); errors.Is(err, wire.ErrTooLarge) {
+		err = fmt.Errorf("%w: %w", err, wire.ErrNotExecuted) // so the next replica is tried
+	}
+	return delta, newOwn, err
+}
+
 // hopeless is the error of a write that no replica admits. Another silo gets its text, and errHopeless as its cause.
 type hopeless struct{ error }
 

@@ -90,7 +90,7 @@ func (h *Host) enqueue(v *variable, op []byte, at *placing, receipt string, a *a
 	if err != nil {
 		return nil, err
 	}
-	delta, own, err := v.lattice.Effect(h.cfg.Actor, own, prepared)
+	delta, own, err := h.effect(v.lattice, own, prepared)
 	if err != nil {
 		return nil, err
 	}

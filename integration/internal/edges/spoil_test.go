@@ -156,6 +156,59 @@ func TestAnAmountThatCannotCountIsRefused(t *testing.T) {
 	})
 }
 
+// The states that admit these writes show none of the others yet.
+func TestConcurrentAmountsCountInFullOrNotAtAll(t *testing.T) {
+	for way, write := range map[string]func(context.Context, *commons, func(context.Context) error) error{
+		"plain": func(ctx context.Context, _ *commons, add func(context.Context) error) error { return add(ctx) },
+		"in block": func(ctx context.Context, c *commons, add func(context.Context) error) error {
+			return txn.Atomic(ctx, c, add)
+		},
+	} {
+		t.Run(way, func(t *testing.T) {
+			onCommons(t, 1, func(t *testing.T, c *commons) {
+				const amount, writers, fit = uint64(1 << 62), 32, 3
+				views, results := c.views.On(c), make(chan error, writers)
+				for range writers {
+					go func() {
+						results <- write(t.Context(), c, func(ctx context.Context) error { return views.Add(ctx, amount) })
+					}()
+				}
+				counted := 0
+				for range writers {
+					if err := <-results; err == nil {
+						counted++
+					} else {
+						require.ErrorIs(t, err, grains.ErrTooLarge)
+					}
+				}
+				require.Equal(t, fit, counted)
+				time.Sleep(2 * time.Second)
+				value, err := views.Value(t.Context())
+				require.NoError(t, err)
+				require.Equal(t, fit*amount, value)
+			})
+		})
+	}
+}
+
+// A silo without a replica asks nobody about a small amount.
+func TestTheLedgerRefusesAChangeThatItsRowCannotHold(t *testing.T) {
+	onCommons(t, 1, func(t *testing.T, c *commons) {
+		const nearlyFull = uint64(math.MaxUint64 - 1)
+		views := c.views.On(c)
+		require.NoError(t, txn.Atomic(t.Context(), c, func(ctx context.Context) error { return views.Add(ctx, nearlyFull) }))
+		for silo := range 3 {
+			answer := c.handIn(silo, wire.NewID("views", ""), crdt.GCounterOp{N: 2}.Append(nil))
+			why, refused := answer.Receipt.Refused(1)
+			require.True(t, refused, "at silo %d", silo)
+			require.Contains(t, why.Reason, "no room left")
+		}
+		value, err := views.Value(t.Context())
+		require.NoError(t, err)
+		require.Equal(t, nearlyFull, value)
+	})
+}
+
 func (c *commons) rename(ctx context.Context, p variable.Place, name string, at int64) error {
 	return c.contact.On(p).Mutate(ctx, func(l *contact, as *crdt.Minter) (*contact, error) {
 		return l.ChangeFirst(func(r *crdt.Register[string]) *crdt.Register[string] { return r.Set(at, as.Actor, name) }), nil

@@ -19,6 +19,8 @@ type LeadersConfig struct {
 	Self   *identity.Self
 	Health *health.Health
 	Shelf  *Shelf
+	// Format is the newest that the cluster may write.
+	Format func() int
 
 	// As in silo.Config.
 	MaxMessage int

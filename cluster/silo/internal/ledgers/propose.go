@@ -42,6 +42,7 @@ func (s *Leaders) proposeAll(ctx context.Context, group *consensus.Group, ledger
 	if group == s.Shelf.Group {
 		notNow = s.Shelf.Eras.Begin(ctx, s.Shelf.Group)
 	}
+	exact := group == s.Shelf.Group && s.Format() >= commit.ExactFormat // only ledger 0 changes variables
 	bundle, leads := group.Bundle(len(all)), group.IsLeader()
 	taken, entries := make([]link.Proposed, 0, len(all)), make([]*consensus.Pending, 0, len(all))
 	for i, p := range all {
@@ -60,6 +61,9 @@ func (s *Leaders) proposeAll(ctx context.Context, group *consensus.Group, ledger
 		if err != nil {
 			bundle.Refuse(i, err)
 			continue
+		}
+		if exact {
+			p.Entry = commit.Exactly(p.Entry)
 		}
 		taken, entries = append(taken, p), append(entries, bundle.Add(i, p.Entry))
 	}
