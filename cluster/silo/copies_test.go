@@ -14,9 +14,9 @@ import (
 
 	"github.com/martinelli-go/martinelli/cluster/consensus"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/ledgers"
-	"github.com/martinelli-go/martinelli/cluster/silo/internal/versions"
 	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/integration/bank"
+	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
 // A silo has left, and its store still has a copy of the ledger. While that is so, nothing is written that its build did not
@@ -89,7 +89,7 @@ func TestADirectorySaysWhichBuildsKnowIt(t *testing.T) {
 	require.NoError(t, err)
 	ledger, err := store.Part(ledgers.LedgerPart)
 	require.NoError(t, err)
-	require.Equal(t, versions.FormatOfDevices, ledger.Form())
+	require.Equal(t, commit.ExactFormat, ledger.Form())
 	require.NoError(t, ledger.Require(view.Format+1))
 	require.NoError(t, store.Close())
 	_, err = Start(ctx, config)
