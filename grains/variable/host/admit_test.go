@@ -2,9 +2,11 @@ package host
 
 import (
 	"fmt"
+	"math"
 	"slices"
 	"testing"
 
+	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 	"github.com/stretchr/testify/require"
 	"google.golang.org/protobuf/encoding/protowire"
 
@@ -95,4 +97,24 @@ func TestARemovalDoesNotWaitForALostDotOfTheLedger(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, commit.Change{Op: removal}, *changes[0])
 	})
+}
+
+// The state lacks the writes that wait for the disk, so it admits all three.
+func TestWritesThatWaitForTheDiskDoNotOverfillARow(t *testing.T) {
+	t.Parallel()
+	w, d := newWorld(t, 1, 1), &slowDisk{}
+	w.nodes[0].fs = errorfs.Wrap(w.nodes[0].fs, d)
+	h, id := w.start(0), wire.NewID("test.Count", "a")
+	require.NoError(t, h.Mutate(t.Context(), id, plus(1)))
+	results := make(chan error, 3)
+	func() {
+		defer close(d.hold())
+		for range cap(results) {
+			go func() { results <- h.Mutate(t.Context(), id, plus(math.MaxInt64)) }()
+		}
+		w.eventually("one write is refused", func() bool { return len(results) > 0 })
+	}()
+	require.ErrorIs(t, <-results, wire.ErrTooLarge)
+	require.NoError(t, <-results)
+	require.NoError(t, <-results)
 }
