@@ -19,7 +19,8 @@ type Command interface {
 
 // An entry of a ledger's log is one byte, its format from 1 to 6, and then this message. The commands are applied in the order of
 // their bytes. Format 2 adds late decisions, 3 owners and calls, 4 hand-ins, and 5 checks, patches and the commands from 10 on.
-// Format 6 adds groups of changes, deletions and erasures. An entry with a field that its format lacks is Invalid.
+// Format 6 adds groups of changes, deletions and erasures. It also refuses an amount that a counter cannot hold.
+// An entry with a field that its format lacks is Invalid.
 //
 //pb:message Entry - 1=register,type=[]Register 2=decision,type=[]Decision 3=inquire,type=[]Inquire 4=confirm,type=[]Confirm
 //pb:fields 5=end,type=[]End 6=logged,type=[]Logged 7=left,type=[]Left 8=handIn,type=[]HandIn 10=prepare,type=[]Prepare

@@ -83,7 +83,9 @@ func (l *Ledger) effect(own []byte, late bool, past missed) (delta, newOwn []byt
 		past.ledger = l
 		l.past.lent, lent = past, &l.past.lent
 	}
-	switch exact := l.exactLattice(variable, op); {
+	exact, err := l.exactLattice(variable, op)
+	switch {
+	case err != nil:
 	case exact != nil:
 		delta, newOwn, err = exact.EffectExactly(Actor, own, op, lent, nil)
 	case lent != nil:
@@ -98,8 +100,8 @@ func (l *Ledger) effect(own []byte, late bool, past missed) (delta, newOwn []byt
 	return delta, newOwn, nil
 }
 
-// ExactFormat is the first format of entries in which an amount is refused that the ledger's row of a counter cannot hold. In
-// earlier ones it counts in part, as it does in the releases that wrote them.
+// ExactFormat is the first format in which the ledger refuses an amount that its row of a counter cannot hold. In entries of
+// earlier formats the amount counts in part, as it does in the releases that wrote them.
 const ExactFormat = formatV6
 
 // Exactly returns an entry with ExactFormat at least. It leaves the given bytes as they are.
@@ -112,16 +114,20 @@ func Exactly(entry []byte) []byte {
 	return entry
 }
 
-func (l *Ledger) exactLattice(variable wire.ID, op []byte) wire.ExactLattice {
+func (l *Ledger) exactLattice(variable wire.ID, op []byte) (wire.ExactLattice, error) {
 	if !l.exact || l.config.Exact == nil {
-		return nil
+		return nil, nil
 	}
 	return l.config.Exact(variable, op)
 }
 
 // effectAs is effect for a change of a device.
 func (l *Ledger) effectAs(variable wire.ID, own, op []byte, n *crdt.Naming) (delta, newOwn []byte, err error) {
-	if exact := l.exactLattice(variable, op); exact != nil {
+	exact, err := l.exactLattice(variable, op)
+	if err != nil {
+		return nil, nil, err
+	}
+	if exact != nil {
 		return exact.EffectExactly(Actor, own, op, nil, n)
 	}
 	return l.config.EffectAs(variable, own, op, n)

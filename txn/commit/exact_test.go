@@ -43,9 +43,10 @@ func TestOnlyExactEntriesRefuseAnAmountBeyondTheRow(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			lattice := c.kind.Variable().Lattice
+			var lookup error
 			l := NewLedger(Config{
 				Effect: func(_ wire.ID, own, op []byte) ([]byte, []byte, error) { return lattice.Effect(Actor, own, op) },
-				Exact:  func(wire.ID, []byte) wire.ExactLattice { return lattice.(wire.ExactLattice) },
+				Exact:  func(wire.ID, []byte) (wire.ExactLattice, error) { return lattice.(wire.ExactLattice), lookup },
 			})
 			apply := func(entry []byte) Result {
 				results, err := DecodeResults(l.Apply(l.Pos()+1, entry))
@@ -64,6 +65,10 @@ func TestOnlyExactEntriesRefuseAnAmountBeyondTheRow(t *testing.T) {
 			require.Equal(t, "an operation on v: the counter has no room left for the amount: use a smaller amount, or another variable: the message is too large",
 				refused.Reason, "the text is a part of the ledger's hash")
 			require.Equal(t, Committed, apply(block()).Code)
+
+			lookup = &Unknown{Variable: "v"}
+			l.Apply(l.Pos()+1, Exactly(block()))
+			require.ErrorIs(t, l.Halted(), lookup, "a failed lookup must not lead to an effect without the check")
 		})
 	}
 }

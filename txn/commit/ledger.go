@@ -28,8 +28,8 @@ type Config struct {
 	// EffectAs is Effect for the changes of devices, under [Actor]; see [wire.NamingLattice]. Nil: every [HandIn] is Invalid.
 	EffectAs func(variable wire.ID, own, op []byte, n *crdt.Naming) (delta, newOwn []byte, err error)
 	// Exact returns the lattice whose effects, under [Actor], replace those three in entries of [ExactFormat]. If it is nil or
-	// returns nil, they stay.
-	Exact func(variable wire.ID, op []byte) wire.ExactLattice
+	// returns no lattice, those three apply. Its errors count as those of Effect.
+	Exact func(variable wire.ID, op []byte) (wire.ExactLattice, error)
 	// Object returns an empty state of a variable that EffectAfter or EffectAs knows.
 	Object func(variable wire.ID) wire.Object
 	// Past is about how many bytes are kept of what blocks did to variables lately, for operations that were prepared

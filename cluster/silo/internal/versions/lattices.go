@@ -89,10 +89,12 @@ func (s *Lattices) LedgerConfig(founders []consensus.Server) commit.Config {
 			}
 			return nil, nil, errors.New("its type takes no changes of devices")
 		},
-		Exact: func(variable wire.ID, op []byte) wire.ExactLattice {
-			l, _ := s.latticeFor(variable, op) // the functions above return the error
-			exact, _ := l.(wire.ExactLattice)
-			return exact
+		Exact: func(variable wire.ID, op []byte) (wire.ExactLattice, error) {
+			l, err := s.latticeFor(variable, op)
+			if exact, ok := l.(wire.ExactLattice); ok {
+				return exact, nil
+			}
+			return nil, err
 		},
 		Object: func(variable wire.ID) wire.Object { return s.Kinds[variable.Kind()].Variable().Lattice.New() },
 	}
