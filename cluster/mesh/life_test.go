@@ -332,3 +332,14 @@ func TestTheStoreGrowsWithWhatLivesAndWithRunsThatWrite(t *testing.T) {
 		require.Less(t, w.Disk(1).Size(), 2*2*17*runs)
 	})
 }
+
+func TestAnAmountBeyondTheRowIsRefused(t *testing.T) {
+	simulate(t, mesh.Config{Grains: app()}, func(ctx context.Context, t *testing.T, w *world) {
+		const half = 1 << 63
+		w.Grow(2)
+		n := w.Node(1)
+		require.NoError(t, Shown.At(n, "ad").Add(ctx, half))
+		require.ErrorIs(t, Shown.At(n, "ad").Add(ctx, half), grains.ErrTooLarge)
+		counts(t, n, "ad", half)
+	})
+}

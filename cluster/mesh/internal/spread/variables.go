@@ -128,7 +128,7 @@ func (m *Machine) Write(id wire.ID, now int64, op []byte) error {
 		if err != nil {
 			return err
 		}
-		delta, own, err := m.cfg.Kinds[id.Kind()].Lattice.Effect(v.actor, v.own, prepared)
+		delta, own, err := v.effect(m.cfg.Kinds[id.Kind()].Lattice, prepared)
 		if err != nil {
 			return err
 		}
@@ -142,6 +142,14 @@ func (m *Machine) Write(id wire.ID, now int64, op []byte) error {
 		m.closeGaps(v)
 		return nil
 	})
+}
+
+// effect refuses an amount that the node's row of a counter cannot hold.
+func (v *variable) effect(l wire.Lattice, op []byte) (delta, own []byte, err error) {
+	if exact, ok := l.(wire.ExactLattice); ok {
+		return exact.EffectExactly(v.actor, v.own, op, nil, nil)
+	}
+	return l.Effect(v.actor, v.own, op)
 }
 
 func (m *Machine) closeGaps(v *variable) {
