@@ -73,7 +73,8 @@ func (c *BoundedCounter) count(k number, by uint64) {
 }
 
 // Inc adds n, and gives the replica the rights to it. It returns the delta, or nil if n is 0. The sum of a replica's
-// increments stops at 2^64-1. Replica id 0 panics.
+// increments stops at 2^64-1.
+// A draft does not stop there; see [ErrOverflow]. Replica id 0 panics.
 func (c *BoundedCounter) Inc(actor Actor, n uint64) *BoundedCounter {
 	delta, _ := BoundedCounterOp{Inc: n}.Effect(actor, c) // only decrements and transfers are refused
 	return delta
@@ -354,6 +355,9 @@ func (op BoundedCounterOp) Effect(actor Actor, own *BoundedCounter) (*BoundedCou
 	}
 	self, spent, given := number{actor, uint64(actor)}, number{actor, 0}, number{actor, uint64(op.To)}
 	rows := own.list()
+	if (CounterRow{P: rows.get(self)}).overflows(actor, CounterRow{P: op.Inc}) {
+		return own.Inc(overflowActor, 1), nil
+	}
 	up := addSaturated(rows.get(self), op.Inc)
 	have := addSaturated(own.Rights(actor), up-rows.get(self))
 	if op.Dec > 0 { // nothing is taken that its number cannot show

@@ -153,35 +153,30 @@ func Effect[L Lattice[L]](draft L, m *Minter, own L) (delta L, err error) {
 	return orNil(delta), nil
 }
 
-// Clipped says that an [Effect] with m has reached the end of a counter's row, and has left out the rest of an amount. Silos use it
-// to refuse the write.
-func (m *Minter) Clipped() bool { return m.clipped }
-
-// add returns a number of a counter's row after an amount.
-func (m *Minter) add(number, amount uint64) uint64 {
-	sum := addSaturated(number, amount)
-	m.clipped = m.clipped || sum-number != amount
-	return sum
+// minterMark is what an Effect changes of a minter.
+type minterMark struct {
+	next    uint64
+	clipped bool
 }
 
 // mark returns where the minter is, which may be nil: drafts of many types need none.
-func (m *Minter) mark() uint64 {
+func (m *Minter) mark() minterMark {
 	if m == nil {
-		return 0
+		return minterMark{}
 	}
-	return m.Next
+	return minterMark{m.Next, m.clipped}
 }
 
 // reset takes back what was minted since a mark and went nowhere.
-func (m *Minter) reset(mark uint64) {
+func (m *Minter) reset(mark minterMark) {
 	if m != nil {
-		m.Next = mark
+		m.Next, m.clipped = mark.next, mark.clipped
 	}
 }
 
 // CheckDraft says, before a draft is sent, whether no replica at all could put it into effect. Errors: *NoEffect if
-// the draft changes a part whose type is not an [Operation], and *ForeignChange if it holds a change under another
-// identity than the draft's.
+// the draft changes a part whose type is not an [Operation], *ForeignChange if it holds a change under another
+// identity than the draft's, and [ErrOverflow] if its amounts exceed a counter's row.
 //
 // state is the state from which the draft was made, or a later one. It is the least state if the draft was made
 // without any. Only a [LexPair] needs it, because its deltas carry the first part as it is: what is also in the
@@ -189,6 +184,9 @@ func (m *Minter) reset(mark uint64) {
 // walk over the draft, and a copy of those parts of state that the draft changes.
 func CheckDraft[L Lattice[L]](draft, state L) error {
 	_, err := effectPart(draft, &Minter{Actor: draftActor, rules: draftRules{check: true}}, &state)
+	if foreign := (*ForeignChange)(nil); errors.As(err, &foreign) && foreign.Actor == overflowActor {
+		return ErrOverflow
+	}
 	return err
 }
 

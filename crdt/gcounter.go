@@ -178,9 +178,13 @@ type GCounterOp struct {
 }
 
 // Effect adds to P of the replica's own row, which its owner stores. It returns the delta, or nil if the number did
-// not grow. It needs no other state. The number stops at 2^64-1. Replica id 0 panics.
+// not grow. It needs no other state. The number stops at 2^64-1.
+// A draft does not stop there; see [ErrOverflow]. Replica id 0 panics.
 func (op GCounterOp) Effect(actor Actor, row *CounterRow) *GCounter {
 	mustOwn(actor)
+	if row.overflows(actor, CounterRow{P: op.N}) {
+		return new(GCounter).Add(overflowActor, 1)
+	}
 	p := addSaturated(row.P, op.N)
 	if p == row.P {
 		return nil

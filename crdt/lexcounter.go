@@ -249,8 +249,8 @@ type LexCounterOp struct {
 }
 
 // Effect adds to the replica's own row, which its owner stores. It returns the delta, or nil if nothing changed. It
-// needs no other state. A row stops at the ends of int64. Replica id 0 panics, and so does a decrement after 2^64-1
-// decrements.
+// needs no other state. A row stops at the ends of int64. A draft does not stop there; see [ErrOverflow].
+// Replica id 0 panics, and so does a decrement after 2^64-1 decrements.
 func (op LexCounterOp) Effect(actor Actor, row *LexRow) *LexCounter {
 	mustOwn(actor)
 	next := *row
@@ -263,6 +263,9 @@ func (op LexCounterOp) Effect(actor Actor, row *LexRow) *LexCounter {
 		}
 		next.Epoch++
 		next.V += max(op.N, math.MinInt64-min(next.V, 0))
+	}
+	if actor == draftActor && next.V != row.V+op.N {
+		return new(LexCounter).Add(overflowActor, 1)
 	}
 	if next == *row {
 		return nil

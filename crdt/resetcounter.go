@@ -244,11 +244,14 @@ func (c *ResetCounter) Prepare(op ResetCounterOp) ResetCounterOp {
 }
 
 // Effect adds to the replica's own row, which its owner stores. It returns the delta, or nil if nothing changed. It
-// needs no other state, and a reset alone needs neither replica nor row. A number stops at 2^64-1. Adding as replica
-// id 0 panics.
+// needs no other state, and a reset alone needs neither replica nor row. A number stops at 2^64-1.
+// A draft does not stop there; see [ErrOverflow]. Adding as replica id 0 panics.
 //
 // Effect does not check Observed. If you take operations from strangers, check that they may reset.
 func (op ResetCounterOp) Effect(actor Actor, row *CounterRow) *ResetCounter {
+	if op.N != 0 && row.overflows(actor, rowOf(op.N)) {
+		return new(ResetCounter).Add(overflowActor, 1)
+	}
 	delta := &ResetCounter{}
 	if op.Reset {
 		for _, o := range op.Observed {

@@ -290,6 +290,8 @@ func (h *Handle[L]) check(ctx context.Context, l *drafts[L], draft L) error {
 		return nil
 	case inBlock && errors.As(err, &mute):
 		return &NotInBlock{h.id, mute.Type}
+	case errors.Is(err, crdt.ErrOverflow):
+		return fmt.Errorf("variable %s: %w: %w", h.id, err, wire.ErrTooLarge)
 	}
 	return fmt.Errorf("variable %s: %w", h.id, err)
 }

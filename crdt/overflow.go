@@ -1,0 +1,30 @@
+package crdt
+
+import (
+	"errors"
+	"math"
+)
+
+// ErrOverflow says that the running sum of a draft's amounts has passed the end of a counter's row. The mutator
+// that passes it returns a delta that [CheckDraft] refuses with this error. Its counter's value means nothing then.
+var ErrOverflow = errors.New("crdt: the amounts of one change add up to more than a counter holds: use smaller amounts")
+
+// overflowActor marks such a draft, because mutators return no error. A row in this name takes the place of the amount.
+// Joins and compositions treat it as they would the amount, so [CheckDraft] finds it.
+const overflowActor = BlockActor - 1
+
+// overflows says whether the row is a draft's, and has no room for the amounts.
+func (row CounterRow) overflows(of Actor, amounts CounterRow) bool {
+	return of == draftActor && (amounts.P > math.MaxUint64-row.P || amounts.N > math.MaxUint64-row.N)
+}
+
+// Clipped says that an [Effect] with m has reached the end of a counter's row, and has left out the rest of an amount. Silos use it
+// to refuse the write.
+func (m *Minter) Clipped() bool { return m.clipped }
+
+// add returns a number of a counter's row after an amount.
+func (m *Minter) add(number, amount uint64) uint64 {
+	sum := addSaturated(number, amount)
+	m.clipped = m.clipped || sum-number != amount
+	return sum
+}
