@@ -139,16 +139,6 @@ func BuildOnce(ctx context.Context, commit, name string, program [sha256.Size]by
 	return exe, errors.Join(err, os.RemoveAll(source))
 }
 
-// Unchanged builds the program of rolling upgrades from this checkout into dir, with its old generated code.
-func Unchanged(ctx context.Context, dir string) (exe string, err error) {
-	root, err := Root()
-	if err != nil {
-		return "", err
-	}
-	exe = filepath.Join(dir, "theatre")
-	return exe, child.Build(ctx, root, "./"+Program(rolling)+"/cmd", exe)
-}
-
 // Regenerated builds this checkout's theatre command into dir, with the code that today's grainc generates from the
 // program and its lock file. That is what most applications deploy. It returns the command's path.
 func Regenerated(ctx context.Context, dir string) (exe string, err error) {

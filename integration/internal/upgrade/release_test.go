@@ -17,8 +17,7 @@ import (
 // theatreCommand, as the first argument, makes this test the command of package theatre.
 const theatreCommand = "theatre"
 
-// oneUpgrade lets upgrades take turns, because the clients of each use all processors. Under the race detector a silo needs
-// seconds of processor time to catch up with those of a release, which are built without it.
+// oneUpgrade lets upgrades take turns, because the clients of each use all processors.
 var oneUpgrade sync.Mutex
 
 func TestUpgradeFromTheLastRelease(t *testing.T) { upgradeFrom(t, releases.Release) }
@@ -50,10 +49,6 @@ func upgradeFrom(t *testing.T, commit string) {
 		exe, err := releases.Regenerated(t.Context(), t.TempDir())
 		require.NoError(t, err)
 		newCode = []string{exe}
-		// A single silo with the race detector would apply the log hardly faster than the others write it.
-		exe, err = releases.Unchanged(t.Context(), t.TempDir())
-		require.NoError(t, err)
-		oldCode = []string{exe}
 	}
 	oneUpgrade.Lock()
 	defer oneUpgrade.Unlock()
@@ -62,6 +57,9 @@ func upgradeFrom(t *testing.T, commit string) {
 		Release: []string{release}, This: newCode, OldCode: oldCode, OlderFormat: releases.Releases[commit] < view.Format,
 		Steps:   []Step{{Silo: 0}, {Silo: 0, Back: true}, {Silo: 1, OldCode: true}, {Silo: 2}, {Silo: 0}, {Silo: 1}},
 		Between: 100,
+		// make race sets -short. Releases are built without the detector, and write the log about as fast as a silo with it
+		// catches up. TestRollingUpgrade starts such silos under load, among their like.
+		QuietStarts: testing.Short(),
 	}, t.Output()))
 	t.Log("the upgrade took", time.Since(began))
 }
