@@ -220,14 +220,17 @@ cover: ## measure the test coverage of crdt and crdt/flow; it fails below 90 %
 SEQUENTIAL := ./cluster/mesh/internal/spread ./crdt/crdttest ./crdt/flow ./cluster/machine/sim ./cluster/machine/omit ./cluster/overlay ./cluster/overlay/deltasync \
 	./cluster/internal/cron ./cluster/replica ./cluster/device ./codegen/% ./integration/docs ./integration/omissions ./integration/internal/capacity \
 	./integration/internal/encoders ./integration/internal/synccount ./integration/bench/crdt ./integration/bench/flow ./integration/bench/sync
+# These load many silo processes, which would starve the tests of another package. So each runs alone.
+CROWDED := ./integration/life ./integration/internal/upgrade
 # With -short, simulations take fewer seeds. Without GORACE each process would sleep for a second when it ends.
 # More tests at once than processors would starve those that run in real time.
 RACE = CGO_ENABLED=1 GORACE="atexit_sleep_ms=0 $$GORACE" $(GO) test -vet=off -race -exec '"$(CURDIR)/.ci/race"' -short -count=1 -timeout 30m -parallel $$(getconf _NPROCESSORS_ONLN)
 
 .PHONY: race
 race: ## test the packages PKG under the race detector (default: all that have goroutines; requires a C compiler)
-	$(RACE) $(or $(PKG),$(filter-out $(SEQUENTIAL),$(TESTED)))
+	$(RACE) $(or $(PKG),$(filter-out $(SEQUENTIAL) $(CROWDED),$(TESTED)))
 ifeq ($(PKG),)
+	$(RACE) -p 1 $(CROWDED)
 	@$(MAKE) --no-print-directory race-apart
 endif
 
