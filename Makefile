@@ -241,7 +241,7 @@ race-apart:
 	export PATH="$$(.ci/postgres):$$PATH:$$(.ci/conda grpcurl)"; for package in grains/state/postgres cluster/sqlfeed integration/routers; do (cd $$package && $(RACE) -tags faults,nomsgpack ./...) || exit 1; done
 
 .PHONY: race-short
-race-short: ## test the transport, the silo, the edge and the hosts under the race detector (RACE_QUARTER=0 to 3: a quarter of the tests of large packages, as in CI)
+race-short: ## test the transport, the silo, the edge and the hosts under the race detector (RACE_EIGHTH=0 to 7: an eighth of the tests of large packages, as in CI)
 	$(RACE) ./cluster/silo/... ./actor ./cluster/edge/... ./cluster/mesh $(filter %/host,$(TESTED))
 
 # These have files for browsers only.
