@@ -91,20 +91,28 @@ func leakySubject(m *mistake) Subject[*leaky] {
 	}
 }
 
+// fixedHistories runs the same 100 histories each time. Counts over them depend neither on chance nor on RAPID_CHECKS.
+func fixedHistories(s Subject[*leaky]) []history[*leaky] {
+	all := make([]history[*leaky], 100)
+	for seed := range all {
+		all[seed] = rapid.Custom(s.run).Example(seed)
+	}
+	return all
+}
+
 // A novelty or a delta that is the state changes with it, and says later what it did not say when it was sent.
 func TestLawsFindWhatShares(t *testing.T) {
 	t.Parallel()
 	t.Run("nothing", func(t *testing.T) { t.Parallel(); Laws(t, leakySubject(&mistake{})) })
-	found := func(m mistake, in func(s Subject[*leaky], t *rapid.T, h history[*leaky]) string) int {
+	found := func(m mistake) int {
 		n, s := 0, leakySubject(&m)
-		rapid.Check(t, func(t *rapid.T) {
-			if in(s, t, s.run(t)) != "" {
+		for _, h := range fixedHistories(s) {
+			if h.shared != "" {
 				n++
 			}
-		})
+		}
 		return n
 	}
-	inHistory := func(_ Subject[*leaky], _ *rapid.T, h history[*leaky]) string { return h.shared }
 	inJoin := func(m mistake) string {
 		s := leakySubject(&m)
 		b, c := s.New(), s.New()
@@ -114,8 +122,8 @@ func TestLawsFindWhatShares(t *testing.T) {
 	}
 	require.Contains(t, inJoin(mistake{novelty: true}), "a novelty shares")
 	require.Empty(t, inJoin(mistake{}))
-	require.Positive(t, found(mistake{delta: true}, inHistory), "deltas in histories")
-	require.Zero(t, found(mistake{}, inHistory))
+	require.Positive(t, found(mistake{delta: true}), "deltas in histories")
+	require.Zero(t, found(mistake{}))
 }
 
 func TestLawsSayWhatTheSubjectLacks(t *testing.T) {
@@ -142,13 +150,14 @@ func TestLawsOfNothingFail(t *testing.T) {
 	}
 	var n effort
 	idle := s.counted(&n)
-	rapid.Check(t, func(t *rapid.T) { idle.run(t) })
+	fixedHistories(idle)
 	require.GreaterOrEqual(t, n.tried, enoughTries)
 	require.Contains(t, n.idle(), "changed anything")
 
 	n = effort{}
 	busy := leakySubject(&mistake{}).counted(&n)
-	rapid.Check(t, func(t *rapid.T) { busy.run(t) })
+	fixedHistories(busy)
+	require.GreaterOrEqual(t, n.tried, enoughTries)
 	require.Empty(t, n.idle())
 	require.Empty(t, effort{tried: enoughTries - 1}.idle(), "too few to tell")
 }
