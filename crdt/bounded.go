@@ -74,7 +74,7 @@ func (c *BoundedCounter) count(k number, by uint64) {
 
 // Inc adds n, and gives the replica the rights to it. It returns the delta, or nil if n is 0. The sum of a replica's
 // increments stops at 2^64-1.
-// A draft does not stop there; see [ErrOverflow]. Replica id 0 panics.
+// A draft that goes further is refused; see [ErrOverflow]. Replica id 0 panics.
 func (c *BoundedCounter) Inc(actor Actor, n uint64) *BoundedCounter {
 	delta, _ := BoundedCounterOp{Inc: n}.Effect(actor, c) // only decrements and transfers are refused
 	return delta
@@ -367,6 +367,9 @@ func (op BoundedCounterOp) Effect(actor Actor, own *BoundedCounter) (*BoundedCou
 		have = min(have, math.MaxUint64-rows.get(given))
 	}
 	if op.Dec > have || op.Give > have-op.Dec {
+		if actor == draftActor && own.Rights(overflowActor) > 0 {
+			return nil, ErrOverflow // the rights lack the amount that did not fit
+		}
 		return nil, &NoRights{Actor: actor, Have: have, Want: addSaturated(op.Dec, op.Give)}
 	}
 	var delta tally

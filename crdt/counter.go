@@ -257,7 +257,7 @@ type CounterOp struct {
 
 // Effect adds to the replica's own row, which its owner stores. It returns the delta, which is the number that grew,
 // or nil if none did. It needs no other state. A number stops at 2^64-1.
-// A draft does not stop there; see [ErrOverflow]. Replica id 0 panics.
+// A draft that goes further is refused; see [ErrOverflow]. Replica id 0 panics.
 func (op CounterOp) Effect(actor Actor, row *CounterRow) *Counter {
 	mustOwn(actor)
 	if row.overflows(actor, rowOf(op.N)) {

@@ -95,6 +95,8 @@ type draftRules struct {
 	block *blockDots
 	// gaps says that no delta names the dots of other parts; see LeaveGaps.
 	gaps bool
+	// replay says that overflowActor is a name like any other; see Replay.
+	replay bool
 	// taken is which dots the parts of the draft's composition have got; nil: nobody asks.
 	taken *taken
 	// walk is set where a state is visited in place of a draft, for its contexts.
@@ -117,6 +119,8 @@ func (m *Minter) admits(a Actor, known bool) error {
 // its next addition would be lost. What it has written may be observed.
 func (m *Minter) admitsRow(a Actor, known bool) error {
 	switch {
+	case a == overflowActor && !m.rules.check && !m.rules.replay && m.rules.walk == nil:
+		return &ForeignChange{a} // also where other names count as observed
 	case a == draftActor || a != m.Actor:
 		return m.admits(a, known)
 	case !known:
@@ -128,8 +132,8 @@ func (m *Minter) admitsRow(a Actor, known bool) error {
 // errNotObserved: taking effect it would win over every later write.
 var errNotObserved = errors.New("crdt: a draft has a write without a time: call Observe on it at a replica first")
 
-// Effect makes the delta of a draft; see [Operation]. Errors: *NoEffect if the type is not an Operation, and
-// *ForeignChange if a change is not the draft's. After an error, m and own are as they were.
+// Effect makes the delta of a draft; see [Operation]. Errors: *NoEffect if the type is not an Operation,
+// *ForeignChange if a change is not the draft's, and [ErrOverflow]. After an error, m and own are as they were.
 //
 // In a composition, the delta of a part also names the dots that m has made for other parts since, as dead. So the
 // contexts of the parts have no gaps, and the size of a state does not depend on how many changes there were; see
@@ -147,7 +151,7 @@ func Effect[L Lattice[L]](draft L, m *Minter, own L) (delta L, err error) {
 	if delta, err = op.Effect(m, own); err != nil {
 		m.reset(before)
 		var none L
-		return none, err
+		return none, explainOverflow(err)
 	}
 	follows(draft, delta, m)
 	return orNil(delta), nil
@@ -184,17 +188,14 @@ func (m *Minter) reset(mark minterMark) {
 // walk over the draft, and a copy of those parts of state that the draft changes.
 func CheckDraft[L Lattice[L]](draft, state L) error {
 	_, err := effectPart(draft, &Minter{Actor: draftActor, rules: draftRules{check: true}}, &state)
-	if foreign := (*ForeignChange)(nil); errors.As(err, &foreign) && foreign.Actor == overflowActor {
-		return ErrOverflow
-	}
-	return err
+	return explainOverflow(err)
 }
 
 // hopeless says whether an error is one that CheckDraft looks for.
 func hopeless(err error) bool {
 	var mute *NoEffect
 	var foreign *ForeignChange
-	return errors.As(err, &mute) || errors.As(err, &foreign)
+	return errors.As(err, &mute) || errors.As(err, &foreign) || errors.Is(err, ErrOverflow)
 }
 
 // Observe adds to a draft what a replica with that state knows; see [Observer].

@@ -179,7 +179,7 @@ type GCounterOp struct {
 
 // Effect adds to P of the replica's own row, which its owner stores. It returns the delta, or nil if the number did
 // not grow. It needs no other state. The number stops at 2^64-1.
-// A draft does not stop there; see [ErrOverflow]. Replica id 0 panics.
+// A draft that goes further is refused; see [ErrOverflow]. Replica id 0 panics.
 func (op GCounterOp) Effect(actor Actor, row *CounterRow) *GCounter {
 	mustOwn(actor)
 	if row.overflows(actor, CounterRow{P: op.N}) {

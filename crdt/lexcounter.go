@@ -249,7 +249,7 @@ type LexCounterOp struct {
 }
 
 // Effect adds to the replica's own row, which its owner stores. It returns the delta, or nil if nothing changed. It
-// needs no other state. A row stops at the ends of int64. A draft does not stop there; see [ErrOverflow].
+// needs no other state. A row stops at the ends of int64. A draft that goes further is refused; see [ErrOverflow].
 // Replica id 0 panics, and so does a decrement after 2^64-1 decrements.
 func (op LexCounterOp) Effect(actor Actor, row *LexRow) *LexCounter {
 	mustOwn(actor)

@@ -6,12 +6,24 @@ import (
 )
 
 // ErrOverflow says that the running sum of a draft's amounts has passed the end of a counter's row. The mutator
-// that passes it returns a delta that [CheckDraft] refuses with this error. Its counter's value means nothing then.
+// that passes it returns a delta that [CheckDraft] and [Effect] refuse with this error. Its counter's value means nothing then.
 var ErrOverflow = errors.New("crdt: the amounts of one change add up to more than a counter holds: use smaller amounts")
 
 // overflowActor marks such a draft, because mutators return no error. A row in this name takes the place of the amount.
 // Joins and compositions treat it as they would the amount, so [CheckDraft] finds it.
 const overflowActor = BlockActor - 1
+
+// explainOverflow returns ErrOverflow in place of the error that the mark causes.
+func explainOverflow(err error) error {
+	if foreign, ok := errors.AsType[*ForeignChange](err); ok && foreign.Actor == overflowActor {
+		return ErrOverflow
+	}
+	return err
+}
+
+// Replay has an [Effect] with m accept every draft that it accepted in format 5, which had no [ErrOverflow]. Silos use
+// it, because a ledger's log must have the same result in every release.
+func (m *Minter) Replay() { m.rules.replay = true }
 
 // overflows says whether the row is a draft's, and has no room for the amounts.
 func (row CounterRow) overflows(of Actor, amounts CounterRow) bool {

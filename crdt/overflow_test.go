@@ -24,7 +24,15 @@ func overfills[L crdt.Lattice[L], N any](empty L, add func(L, crdt.Actor, N) L, 
 		require.ErrorIs(t, crdt.CheckDraft(crdt.NewPair(empty, draft), crdt.NewPair(empty, empty)), crdt.ErrOverflow)
 		require.ErrorIs(t, crdt.CheckDraft(crdt.NewLexPair(draft, empty), crdt.NewLexPair(empty, empty)), crdt.ErrOverflow)
 		_, err := crdt.Effect(draft, &crdt.Minter{Actor: 1}, empty.Clone())
-		require.Error(t, err, "a replica refuses it too")
+		require.ErrorIs(t, err, crdt.ErrOverflow)
+
+		m, own := &crdt.Minter{Actor: 1}, crdt.NewLexPair(empty.Clone(), empty.Clone())
+		_, err = crdt.Effect(crdt.NewLexPair(draft, empty), m, own)
+		require.ErrorIs(t, err, crdt.ErrOverflow)
+		require.True(t, own.IsEmpty())
+		m.Replay()
+		_, err = crdt.Effect(crdt.NewLexPair(draft, empty), m, own)
+		require.NoError(t, err, "format 5 took every name in a first part for observed")
 	}
 }
 
@@ -38,6 +46,14 @@ func TestADraftWhoseAmountsOverflowIsRefused(t *testing.T) {
 	t.Run("reset up", overfills(new(crdt.ResetCounter), (*crdt.ResetCounter).Add, third, 3))
 	t.Run("reset down", overfills(new(crdt.ResetCounter), (*crdt.ResetCounter).Add, -third, 3))
 	t.Run("bounded", overfills(new(crdt.BoundedCounter), (*crdt.BoundedCounter).Inc, third, 3))
+}
+
+func TestADecrementAfterAnOverflowNamesIt(t *testing.T) {
+	c, as := new(crdt.BoundedCounter), crdt.NewDraft().Actor
+	c.Inc(as, 1)
+	c.Inc(as, math.MaxUint64)
+	_, err := c.Dec(as, 10)
+	require.ErrorIs(t, err, crdt.ErrOverflow)
 }
 
 func TestAnEffectThatFailsHasClippedNothing(t *testing.T) {

@@ -245,7 +245,7 @@ func (c *ResetCounter) Prepare(op ResetCounterOp) ResetCounterOp {
 
 // Effect adds to the replica's own row, which its owner stores. It returns the delta, or nil if nothing changed. It
 // needs no other state, and a reset alone needs neither replica nor row. A number stops at 2^64-1.
-// A draft does not stop there; see [ErrOverflow]. Adding as replica id 0 panics.
+// A draft that goes further is refused; see [ErrOverflow]. Adding as replica id 0 panics.
 //
 // Effect does not check Observed. If you take operations from strangers, check that they may reset.
 func (op ResetCounterOp) Effect(actor Actor, row *CounterRow) *ResetCounter {

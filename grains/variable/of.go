@@ -179,6 +179,9 @@ func newDrafts[L crdt.Lattice[L]](codec wire.Codec[L]) *drafts[L] {
 				// Replicas close gaps from the state. Ledgers in which silos of ea1da76 take part make what those make.
 				k.minter.LeaveGaps()
 			}
+			if !from.exact {
+				k.minter.Replay()
+			}
 			if delta, err = crdt.Effect(draft, &k.minter, k.part); errors.As(err, new(*crdt.UnknownField)) {
 				return delta, nil, fmt.Errorf("%w: %w", err, wire.ErrNotExecuted) // so the next replica is tried
 			} else if err != nil {
