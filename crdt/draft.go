@@ -150,8 +150,11 @@ func Effect[L Lattice[L]](draft L, m *Minter, own L) (delta L, err error) {
 	defer tracks(m, own)()
 	if delta, err = op.Effect(m, own); err != nil {
 		m.reset(before)
+		if m == nil || !m.rules.replay { // ledgers store the text
+			err = explainOverflow(err)
+		}
 		var none L
-		return none, explainOverflow(err)
+		return none, err
 	}
 	follows(draft, delta, m)
 	return orNil(delta), nil

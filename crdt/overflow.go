@@ -6,7 +6,8 @@ import (
 )
 
 // ErrOverflow says that the running sum of a draft's amounts has passed the end of a counter's row. The mutator
-// that passes it returns a delta that [CheckDraft] and [Effect] refuse with this error. Its counter's value means nothing then.
+// that passes it returns a delta that [CheckDraft] and [Effect] refuse with this error. Its counter's value means nothing then,
+// so a [BoundedCounter] returns this error in place of *NoRights.
 var ErrOverflow = errors.New("crdt: the amounts of one change add up to more than a counter holds: use smaller amounts")
 
 // overflowActor marks such a draft, because mutators return no error. A row in this name takes the place of the amount.
@@ -21,7 +22,7 @@ func explainOverflow(err error) error {
 	return err
 }
 
-// Replay has an [Effect] with m accept every draft that it accepted in format 5, which had no [ErrOverflow]. Silos use
+// Replay has an [Effect] with m accept and refuse drafts as in format 5, which had no [ErrOverflow]. Silos use
 // it, because a ledger's log must have the same result in every release.
 func (m *Minter) Replay() { m.rules.replay = true }
 

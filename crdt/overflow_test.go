@@ -33,6 +33,8 @@ func overfills[L crdt.Lattice[L], N any](empty L, add func(L, crdt.Actor, N) L, 
 		m.Replay()
 		_, err = crdt.Effect(crdt.NewLexPair(draft, empty), m, own)
 		require.NoError(t, err, "format 5 took every name in a first part for observed")
+		_, err = crdt.Effect(draft, m, empty.Clone())
+		require.ErrorAs(t, err, new(*crdt.ForeignChange), "as in format 5")
 	}
 }
 

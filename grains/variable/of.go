@@ -184,6 +184,8 @@ func newDrafts[L crdt.Lattice[L]](codec wire.Codec[L]) *drafts[L] {
 			}
 			if delta, err = crdt.Effect(draft, &k.minter, k.part); errors.As(err, new(*crdt.UnknownField)) {
 				return delta, nil, fmt.Errorf("%w: %w", err, wire.ErrNotExecuted) // so the next replica is tried
+			} else if errors.Is(err, crdt.ErrOverflow) {
+				return delta, nil, errRowFull
 			} else if err != nil {
 				return delta, nil, err
 			}
