@@ -108,11 +108,12 @@ NPM_BIN := cluster/web/node_modules/.bin
 TYPESCRIPT := cluster/web/src cluster/web/test samples/chat/web/*.tsx samples/board/web/*.ts samples/board/web/*.tsx
 
 .PHONY: web-tools
-web-tools: cluster/web/node_modules ## install the tools of the npm package in cluster/web
+web-tools: cluster/web/node_modules/.installed ## install the tools of the npm package in cluster/web
 	@ln -sfn ../../../cluster/web/node_modules samples/chat/web/node_modules
 	@ln -sfn ../../../cluster/web/node_modules samples/board/web/node_modules
 
-%/node_modules: %/package-lock.json
+# The directory itself does not say that npm has finished: an interrupted install leaves it too.
+%/node_modules/.installed: %/package-lock.json
 	@.ci/npm
 	cd $* && npm install --no-save --ignore-scripts
 	@touch $@
@@ -402,7 +403,7 @@ bench-web: web-tools ## measure JSON calls, purchases by HTTP while silos are ki
 	$(GO) run ./integration/bench/web $(ARGS)
 
 .PHONY: bench-text
-bench-text: integration/bench/text/peers/node_modules ## measure texts beside Yjs and Loro, and on devices and silos, against their bars (12 minutes; requires ../shared/data/traces)
+bench-text: integration/bench/text/peers/node_modules/.installed ## measure texts beside Yjs and Loro, and on devices and silos, against their bars (12 minutes; requires ../shared/data/traces)
 	$(GO) run ./integration/bench/text $(ARGS)
 
 .PHONY: bench-work
