@@ -3,13 +3,11 @@ package integration
 import (
 	"context"
 	"fmt"
-	"slices"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/codegen/grainc/testdata/ok/placed"
 	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/grains/graintest"
@@ -47,10 +45,7 @@ func TestGrainsPlacedByALabelAreOnSilosThatHaveIt(t *testing.T) {
 	require.Equal(t, []int{0, 32, 0, -1}, models(t, c, c.Silo(2)), "all are where the label is left")
 
 	c.Restart(3)
-	require.Eventually(t, func() bool {
-		joining := slices.ContainsFunc(c.View().Living(), func(m view.Member) bool { return m.State != view.Active })
-		return !joining && len(c.View().Living()) == 4 && c.View().Settled()
-	}, 30*time.Second, time.Millisecond)
+	c.Settle()
 	again := models(t, c, c)
 	require.Equal(t, []int{0, 32 - again[3], 0, 32 - again[1]}, again)
 	require.Positive(t, again[3], "a silo that joins gets its share")

@@ -71,3 +71,21 @@ func TestFaults(t *testing.T) {
 		})
 	}
 }
+
+// A restart is faster than the client asks for the membership, whose old copy also has three silos and no move.
+func TestSettleWaitsForTheRestartedSilo(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := Start(t, 3, purse.Grains())
+		for round := range 12 {
+			i := round % 3
+			id := purse.GetPurse(c, c.keyAt(i)).GrainID()
+			before, _ := c.View().Owner(id)
+			c.Kill(i)
+			c.Restart(i)
+			c.Settle()
+			_, still := c.View().Has(before.Run)
+			require.False(t, still, "silo %d", i)
+		}
+	})
+}

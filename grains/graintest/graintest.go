@@ -17,6 +17,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -49,8 +50,9 @@ type Cluster struct {
 }
 
 type member struct {
-	config silo.Config
-	silo   *silo.Silo // nil while it is down
+	config  silo.Config
+	silo    *silo.Silo // nil while it is down
+	started time.Time
 	// reachable is the silo as devices see it. They dial from goroutines of their own.
 	reachable *silo.Silo
 }
@@ -131,7 +133,7 @@ func StartWith(t testing.TB, config Config) *Cluster {
 	client, err := c.network.Connect(ctx, cluster.Config{Silos: strings.Join(addrs, ","), Grains: kinds, Logger: c.logger, Outgoing: config.Outgoing, MaxMessage: config.MaxMessage})
 	require.NoError(t, err)
 	c.Client = client
-	c.await(silos)
+	c.await()
 	return c
 }
 
@@ -174,6 +176,7 @@ func (c *Cluster) startTogether(silos []*member) {
 func (c *Cluster) start(m *member) {
 	ctx, cancel := context.WithTimeout(c.t.Context(), timeout)
 	defer cancel()
+	m.started = time.Now()
 	s, err := silo.Start(ctx, m.config)
 	if err != nil {
 		c.t.Errorf("starting silo %s: %v", m.config.Advertise, err)
@@ -185,10 +188,10 @@ func (c *Cluster) start(m *member) {
 	m.reachable = s
 }
 
-// await waits until the client knows that so many silos are up, and nothing moves between them.
-func (c *Cluster) await(up int) {
+// await waits until the client knows the silos that are up, and nothing moves between them.
+func (c *Cluster) await() {
 	c.t.Helper()
-	require.Eventually(c.t, func() bool { return c.active() == up && c.View().Settled() }, timeout, 10*time.Millisecond, "waiting for %d silos to share the slots", up)
+	require.Eventually(c.t, c.shareSlots, timeout, 10*time.Millisecond, "waiting for %d silos to share the slots", len(c.silos))
 }
 
 // Settle waits until all silos that are up serve, all others have been removed, and no grain moves. It requires a
@@ -199,27 +202,37 @@ func (c *Cluster) Settle() {
 }
 
 func (c *Cluster) settled() bool {
-	up := 0
 	for _, m := range c.silos {
 		if m.silo == nil {
 			continue
 		}
-		up++
 		answer := httptest.NewRecorder()
 		if m.silo.Handler().ServeHTTP(answer, httptest.NewRequest(http.MethodGet, "/readyz", nil)); answer.Code != http.StatusOK {
 			return false
 		}
 	}
-	return c.active() == up && c.View().Settled()
+	return c.shareSlots()
 }
 
-func (c *Cluster) active() (n int) {
-	for _, m := range c.View().Members {
-		if m.State == view.Active {
-			n++
+// shareSlots says whether the client's membership has just the silos that are up, and no slot moves. That copy may be
+// from before a restart, so a count of its silos is not enough.
+func (c *Cluster) shareSlots() bool {
+	table := c.View()
+	living, up := table.Living(), 0
+	for _, m := range c.silos {
+		if m.silo == nil {
+			continue
+		}
+		if up++; !slices.ContainsFunc(living, m.servesAs) {
+			return false
 		}
 	}
-	return n
+	return len(living) == up && table.Settled()
+}
+
+// servesAs says whether listed is an active run of m since its last start. An incarnation is at least the time of its start.
+func (m *member) servesAs(listed view.Member) bool {
+	return listed.Addr == m.config.Advertise && listed.State == view.Active && listed.Incarnation >= uint64(m.started.UnixNano())
 }
 
 // Silo returns the i-th silo, for calls from there; nil while it is down.
