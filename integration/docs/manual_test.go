@@ -299,6 +299,9 @@ func TestNamedTestsExist(t *testing.T) {
 	there := map[string]bool{}
 	declared := regexp.MustCompile(`(?m)^func (Test\w+)\(`)
 	require.NoError(t, filepath.WalkDir("../..", func(path string, d fs.DirEntry, err error) error {
+		if err == nil && d.IsDir() && changesMeanwhile(d.Name()) {
+			return fs.SkipDir
+		}
 		if err != nil || !strings.HasSuffix(path, "_test.go") {
 			return err
 		}
@@ -313,4 +316,9 @@ func TestNamedTestsExist(t *testing.T) {
 			require.True(t, there[found[1]], "%s names %s", p.path, found[1])
 		}
 	}
+}
+
+// changesMeanwhile says whether other tests make and remove directories of that name, or in one.
+func changesMeanwhile(dir string) bool {
+	return strings.HasPrefix(dir, "scratch-") || dir == "node_modules" || dir == "bin" || dir == ".git"
 }

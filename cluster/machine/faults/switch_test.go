@@ -5,6 +5,7 @@ import (
 	"os"
 	"path"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -14,7 +15,10 @@ import (
 // A Switch that is read like a bool would work in any build.
 func TestSwitchesAreReadByOn(t *testing.T) {
 	module, sources := os.DirFS("../../.."), map[string]string{}
-	require.NoError(t, fs.WalkDir(module, ".", func(name string, _ fs.DirEntry, err error) error {
+	require.NoError(t, fs.WalkDir(module, ".", func(name string, d fs.DirEntry, err error) error {
+		if err == nil && d.IsDir() && slices.Contains([]string{"testdata", "node_modules", "bin", ".git"}, d.Name()) {
+			return fs.SkipDir // other tests make and remove directories there
+		}
 		if err != nil || path.Ext(name) != ".go" || strings.HasSuffix(name, "_test.go") {
 			return err
 		}

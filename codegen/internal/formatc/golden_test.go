@@ -37,7 +37,7 @@ func TestDescriptionsFitTheGoldenBytes(t *testing.T) {
 	goldens := map[string]string{}
 	require.NoError(t, fs.WalkDir(os.DirFS(root), ".", func(name string, entry fs.DirEntry, err error) error {
 		switch {
-		case slices.Contains([]string{".git", "codegen", "integration", "samples", "cluster/web"}, name) && entry.IsDir():
+		case slices.Contains([]string{".git", "bin", "codegen", "integration", "samples", "cluster/web"}, name) && entry.IsDir():
 			return fs.SkipDir
 		case path.Ext(name) == ".proto":
 			protos = append(protos, name)

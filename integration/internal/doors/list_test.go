@@ -174,6 +174,9 @@ func TestEachKindIsListed(t *testing.T) {
 	makes := regexp.MustCompile(`wire\.NewKind\(`)
 	for _, dir := range []string{"cluster", "grains", "txn"} {
 		require.NoError(t, fs.WalkDir(os.DirFS("../../.."), dir, func(path string, _ fs.DirEntry, err error) error {
+			if path == "cluster/web" {
+				return fs.SkipDir // npm may be at work there
+			}
 			if err != nil || !strings.HasSuffix(path, ".go") || strings.HasSuffix(path, "_test.go") || strings.HasSuffix(path, "_gen.go") {
 				return err
 			}
