@@ -13,6 +13,8 @@ import (
 	"os/exec"
 	"path/filepath"
 	"runtime"
+	"runtime/debug"
+	"slices"
 	"strings"
 
 	"github.com/martinelli-go/martinelli/integration/internal/child"
@@ -90,6 +92,15 @@ func copyGo(from, to string) error {
 	})
 }
 
+// raceFlags returns -race if this program has the race detector. Programs that run with it must be equally slow:
+// silos without the detector write the log faster than a silo with it can catch up.
+func raceFlags() []string {
+	if info, ok := debug.ReadBuildInfo(); ok && slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"}) {
+		return []string{"-race"}
+	}
+	return nil
+}
+
 // Build returns the path of a release's theatre command.
 func Build(ctx context.Context, commit string) (string, error) {
 	root, err := Root()
@@ -115,7 +126,7 @@ func BuildOnce(ctx context.Context, commit, name string, program [sha256.Size]by
 	if cache, err := os.UserCacheDir(); err == nil {
 		folder = filepath.Join(cache, "martinelli")
 	}
-	exe := filepath.Join(folder, fmt.Sprintf("%s-%s-%s-%s-%x", name, commit, runtime.GOOS, runtime.GOARCH, program[:6]))
+	exe := filepath.Join(folder, fmt.Sprintf("%s-%s-%s-%s-%x", name, commit, runtime.GOOS, runtime.GOARCH, program[:6])) + strings.Join(raceFlags(), "")
 	if _, err := os.Stat(exe); err == nil {
 		return exe, nil
 	}
@@ -131,7 +142,7 @@ func BuildOnce(ctx context.Context, commit, name string, program [sha256.Size]by
 		pkg, err = add(source)
 	}
 	if err == nil {
-		err = child.Build(ctx, source, "./"+pkg, name)
+		err = child.Build(ctx, source, "./"+pkg, name, raceFlags()...)
 	}
 	if err == nil {
 		err = os.Rename(filepath.Join(source, name), exe) // whole at once, for who builds at the same time
@@ -181,7 +192,7 @@ func Regenerated(ctx context.Context, dir string) (exe string, err error) {
 	if err := errors.Join(err, os.WriteFile(overlay, b, 0o644)); err != nil {
 		return "", err
 	}
-	return exe, child.Build(ctx, root, "./"+Program(rolling)+"/cmd", exe, "-overlay", overlay)
+	return exe, child.Build(ctx, root, "./"+Program(rolling)+"/cmd", exe, append(raceFlags(), "-overlay", overlay)...)
 }
 
 // hash is that of a folder's Go files.

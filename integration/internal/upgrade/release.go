@@ -28,8 +28,6 @@ type ReleasePlan struct {
 	Steps []Step
 	// Between is how many calls each client makes between two steps.
 	Between int64
-	// QuietStarts says that the clients make their calls before and after the start of a silo, and none during it.
-	QuietStarts bool
 }
 
 // Step replaces a silo, by this build or, going back, by the release.
@@ -135,21 +133,11 @@ func RunRelease(ctx context.Context, p ReleasePlan, says io.Writer) (err error) 
 		if err := connect(); err != nil {
 			return err
 		}
-		if p.QuietStarts {
-			if err := errors.Join(callMore(ctx, clients, p.Between), disconnect("")); err != nil {
-				return fmt.Errorf("without silo %d: %w", step.Silo+1, err)
-			}
-		}
 		began := time.Now()
 		if running[step.Silo], err = start(step.Silo, program); err != nil {
 			return fmt.Errorf("silo %d, of %s: %w", step.Silo+1, name, err)
 		}
 		fmt.Fprintf(says, "silo %d is of %s, and serves after %v\n", step.Silo+1, name, time.Since(began).Round(time.Millisecond))
-		if p.QuietStarts {
-			if err := connect(); err != nil {
-				return err
-			}
-		}
 		if err := callMore(ctx, clients, p.Between); err != nil {
 			return fmt.Errorf("with silo %d of %s: %w", step.Silo+1, name, err)
 		}

@@ -17,7 +17,7 @@ import (
 // theatreCommand, as the first argument, makes this test the command of package theatre.
 const theatreCommand = "theatre"
 
-// oneUpgrade lets upgrades take turns, because the clients of each use all processors.
+// oneUpgrade lets upgrades take turns, because the builds and the clients of each use all processors.
 var oneUpgrade sync.Mutex
 
 func TestUpgradeFromTheLastRelease(t *testing.T) { upgradeFrom(t, releases.Release) }
@@ -36,11 +36,15 @@ func TestUpgradeFromEarlierReleases(t *testing.T) {
 // has written since all know its format. After the last release, the application's code is generated anew too.
 func upgradeFrom(t *testing.T, commit string) {
 	t.Parallel()
+	oneUpgrade.Lock()
+	defer oneUpgrade.Unlock()
 	release, err := releases.Build(t.Context(), commit)
 	if errors.Is(err, releases.ErrNoHistory) && os.Getenv("CI") == "" {
 		t.Skip(err)
 	}
 	require.NoError(t, err)
+	// A release cannot be mended, so the race detector reports only on this build.
+	unreported := []string{"env", "GORACE=report_bugs=0 atexit_sleep_ms=0", release}
 	this, err := os.Executable()
 	require.NoError(t, err)
 	oldCode := []string{this, theatreCommand}
@@ -50,16 +54,11 @@ func upgradeFrom(t *testing.T, commit string) {
 		require.NoError(t, err)
 		newCode = []string{exe}
 	}
-	oneUpgrade.Lock()
-	defer oneUpgrade.Unlock()
 	began := time.Now()
 	require.NoError(t, RunRelease(t.Context(), ReleasePlan{
-		Release: []string{release}, This: newCode, OldCode: oldCode, OlderFormat: releases.Releases[commit] < view.Format,
+		Release: unreported, This: newCode, OldCode: oldCode, OlderFormat: releases.Releases[commit] < view.Format,
 		Steps:   []Step{{Silo: 0}, {Silo: 0, Back: true}, {Silo: 1, OldCode: true}, {Silo: 2}, {Silo: 0}, {Silo: 1}},
 		Between: 100,
-		// make race sets -short. Releases are built without the detector, and write the log about as fast as a silo with it
-		// catches up. TestRollingUpgrade starts such silos under load, among their like.
-		QuietStarts: testing.Short(),
 	}, t.Output()))
 	t.Log("the upgrade took", time.Since(began))
 }
