@@ -72,7 +72,7 @@ func TestFaults(t *testing.T) {
 	}
 }
 
-// A restart is faster than the client asks for the membership, whose old copy also has three silos and no move.
+// A silo can restart before the client has fetched the membership again. The old membership looks settled too.
 func TestSettleWaitsForTheRestartedSilo(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -86,6 +86,23 @@ func TestSettleWaitsForTheRestartedSilo(t *testing.T) {
 			c.Settle()
 			_, still := c.View().Has(before.Run)
 			require.False(t, still, "silo %d", i)
+			require.Len(t, c.View().Living(), 3)
+			require.True(t, c.View().Settled())
 		}
+	})
+}
+
+// A removed silo joins again by itself. The client may still have the membership from before.
+func TestSettleRefusesAMembershipFromBeforeARemoval(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := Start(t, 3, purse.Grains())
+		before := c.View()
+		c.Partition(0)
+		time.Sleep(20 * time.Second)
+		c.Heal()
+		c.Settle()
+		require.True(t, c.shareSlots(before), "it looks settled")
+		require.False(t, c.settled(before))
 	})
 }

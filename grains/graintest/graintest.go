@@ -50,9 +50,8 @@ type Cluster struct {
 }
 
 type member struct {
-	config  silo.Config
-	silo    *silo.Silo // nil while it is down
-	started time.Time
+	config silo.Config
+	silo   *silo.Silo // nil while it is down
 	// reachable is the silo as devices see it. They dial from goroutines of their own.
 	reachable *silo.Silo
 }
@@ -176,7 +175,6 @@ func (c *Cluster) startTogether(silos []*member) {
 func (c *Cluster) start(m *member) {
 	ctx, cancel := context.WithTimeout(c.t.Context(), timeout)
 	defer cancel()
-	m.started = time.Now()
 	s, err := silo.Start(ctx, m.config)
 	if err != nil {
 		c.t.Errorf("starting silo %s: %v", m.config.Advertise, err)
@@ -191,33 +189,37 @@ func (c *Cluster) start(m *member) {
 // await waits until the client knows the silos that are up, and nothing moves between them.
 func (c *Cluster) await() {
 	c.t.Helper()
-	require.Eventually(c.t, c.shareSlots, timeout, 10*time.Millisecond, "waiting for %d silos to share the slots", len(c.silos))
+	require.Eventually(c.t, func() bool { return c.shareSlots(c.View()) }, timeout, 10*time.Millisecond, "waiting for %d silos to share the slots", len(c.silos))
 }
 
 // Settle waits until all silos that are up serve, all others have been removed, and no grain moves. It requires a
 // majority, and a network without faults.
 func (c *Cluster) Settle() {
 	c.t.Helper()
-	require.Eventually(c.t, c.settled, 2*timeout, 50*time.Millisecond, "waiting for the silos that are up to share the slots")
+	require.Eventually(c.t, func() bool { return c.settled(c.View()) }, 2*timeout, 50*time.Millisecond, "waiting for the silos that are up to share the slots")
 }
 
-func (c *Cluster) settled() bool {
+// settled trusts a membership only if no silo knows a newer one. An older one may list a run that has ended.
+func (c *Cluster) settled(table *view.Table) bool {
+	if !c.shareSlots(table) {
+		return false
+	}
 	for _, m := range c.silos {
 		if m.silo == nil {
 			continue
 		}
-		answer := httptest.NewRecorder()
-		if m.silo.Handler().ServeHTTP(answer, httptest.NewRequest(http.MethodGet, "/readyz", nil)); answer.Code != http.StatusOK {
+		if m.get("/readyz").Code != http.StatusOK {
+			return false
+		}
+		if version, ok := m.membershipVersion(); !ok || version > table.Number {
 			return false
 		}
 	}
-	return c.shareSlots()
+	return true
 }
 
-// shareSlots says whether the client's membership has just the silos that are up, and no slot moves. That copy may be
-// from before a restart, so a count of its silos is not enough.
-func (c *Cluster) shareSlots() bool {
-	table := c.View()
+// shareSlots says whether a membership has just the silos that are up, and no slot moves.
+func (c *Cluster) shareSlots(table *view.Table) bool {
 	living, up := table.Living(), 0
 	for _, m := range c.silos {
 		if m.silo == nil {
@@ -230,9 +232,27 @@ func (c *Cluster) shareSlots() bool {
 	return len(living) == up && table.Settled()
 }
 
-// servesAs says whether listed is an active run of m since its last start. An incarnation is at least the time of its start.
 func (m *member) servesAs(listed view.Member) bool {
-	return listed.Addr == m.config.Advertise && listed.State == view.Active && listed.Incarnation >= uint64(m.started.UnixNano())
+	return listed.Addr == m.config.Advertise && listed.State == view.Active
+}
+
+var versionMetric = regexp.MustCompile(`(?m)^martinelli_membership_version (.+)$`)
+
+// membershipVersion returns the newest version that the silo knows. It knows none while it joins.
+func (m *member) membershipVersion() (uint64, bool) {
+	found := versionMetric.FindStringSubmatch(m.get("/metrics").Body.String())
+	if found == nil {
+		return 0, false
+	}
+	version, err := strconv.ParseFloat(found[1], 64)
+	return uint64(version), err == nil
+}
+
+// get asks the silo's monitor.
+func (m *member) get(path string) *httptest.ResponseRecorder {
+	answer := httptest.NewRecorder()
+	m.silo.Handler().ServeHTTP(answer, httptest.NewRequest(http.MethodGet, path, nil))
+	return answer
 }
 
 // Silo returns the i-th silo, for calls from there; nil while it is down.
