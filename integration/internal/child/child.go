@@ -11,6 +11,7 @@ import (
 	"io"
 	"os"
 	"os/exec"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -49,10 +50,15 @@ func Spawn(ctx context.Context, args ...string) (*Process, error) {
 }
 
 // SpawnProgram is [Spawn] for another program, such as an older build.
-func SpawnProgram(ctx context.Context, exe string, args ...string) (_ *Process, err error) {
+func SpawnProgram(ctx context.Context, exe string, args ...string) (*Process, error) {
+	return SpawnCommand(ctx, []string{exe}, args...)
+}
+
+// SpawnCommand is [SpawnProgram] for a command of several words, which are no part of the role.
+func SpawnCommand(ctx context.Context, command []string, args ...string) (_ *Process, err error) {
 	role := strings.Join(args[:min(2, len(args))], " ")
 	c := &Process{role: role, log: &tail{}, lines: make(chan string, 16), exited: make(chan struct{})} // more lines than any role prints
-	c.cmd = exec.Command(exe, args...)
+	c.cmd = exec.Command(command[0], slices.Concat(command[1:], args)...)
 	c.cmd.Stderr = c.log
 	if c.stdin, err = c.cmd.StdinPipe(); err != nil {
 		return nil, err

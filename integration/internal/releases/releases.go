@@ -92,7 +92,7 @@ func copyGo(from, to string) error {
 	})
 }
 
-// raceFlags returns -race if this program has the race detector. Programs that run with it must be equally slow:
+// raceFlags returns -race if this program has the race detector. The programs that it builds need the detector too:
 // silos without the detector write the log faster than a silo with it can catch up.
 func raceFlags() []string {
 	if info, ok := debug.ReadBuildInfo(); ok && slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"}) {
@@ -116,7 +116,7 @@ func Build(ctx context.Context, commit string) (string, error) {
 
 // BuildOnce returns the path of a command at a commit. Add puts its source, whose hash is program, into the commit's
 // checkout, and returns its folder there. It is built once for all checkouts, into the folder martinelli of the user's cache,
-// or into this checkout's folder bin if the user has no cache.
+// or into this checkout's folder bin if the user has no cache. A caller with the race detector gets a build that has it too.
 func BuildOnce(ctx context.Context, commit, name string, program [sha256.Size]byte, add func(checkout string) (string, error)) (string, error) {
 	root, err := Root()
 	if err != nil {

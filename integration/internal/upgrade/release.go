@@ -56,7 +56,7 @@ func RunRelease(ctx context.Context, p ReleasePlan, says io.Writer) (err error) 
 	}
 	join := strings.Join(addrs, ",")
 	spawn := func(program []string, args ...string) (*child.Process, error) {
-		return child.SpawnProgram(ctx, program[0], append(program[1:len(program):len(program)], args...)...)
+		return child.SpawnCommand(ctx, program, args...)
 	}
 	start := func(i int, program []string) (*child.Process, error) {
 		return spawn(program, "silo", addrs[i], join, filepath.Join(dir, fmt.Sprintf("silo-%d", i+1)))
@@ -161,9 +161,19 @@ func RunRelease(ctx context.Context, p ReleasePlan, says io.Writer) (err error) 
 // failedCall matches a line by which a load reports a failure: its caller, what that did, and the error.
 var failedCall = regexp.MustCompile(`(?m)^(?:theatre: )?(\S+), round \d+, after [^:]+: ([^:]+): (.*)$`)
 
+// crash matches the start of a report of a panic or a data race.
+var crash = regexp.MustCompile(`(?m)^(?:panic: |fatal error: |WARNING: DATA RACE)`)
+
+// raceOfTheLoad matches a data race that has both sides in the load itself. That program stays as it was released,
+// and counts its failures without its lock.
+var raceOfTheLoad = regexp.MustCompile(`WARNING: DATA RACE\n.+\n.+theatre\.\(\*Load\)\.call\(\)\n(?:.+\n)*\nPrevious .+\n.+theatre\.\(\*Load\)\.call\(\)\n`)
+
 // onlyCutOff says that all failures in a load's log are calls that the end of the silo at addr has cut off. A caller that
 // has lost a payment into its own purse miscounts from then on, which is no further failure.
 func onlyCutOff(log, addr string) bool {
+	if crash.MatchString(raceOfTheLoad.ReplaceAllString(log, "")) {
+		return false
+	}
 	failures := failedCall.FindAllStringSubmatch(log, -1)
 	miscounts := map[string]bool{}
 	for _, f := range failures {

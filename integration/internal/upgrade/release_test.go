@@ -68,7 +68,12 @@ func TestOnlyCallsThatAReleaseCutsOffAreExcused(t *testing.T) {
 	const (
 		lost      = "theatre: old1-0, round 2, after 2s: filling: silo 127.0.0.1:7000: the peer is gone\n"
 		miscounts = "old1-0, round 10, after 1ms: a purse: 1 coins after 2 were put in\n"
+		load      = "theatre.(*Load).call()"
+		client    = "cluster.(*Client).Close()"
 	)
+	race := func(write, read string) string {
+		return "WARNING: DATA RACE\nWrite at 0x28 by goroutine 26:\n  " + write + "\n      a.go:77\n\nPrevious read at 0x28 by goroutine 29:\n  " + read + "\n      a.go:79\n\n"
+	}
 	for log, excused := range map[string]bool{
 		lost:                                     true,
 		lost + miscounts:                         true,
@@ -77,6 +82,10 @@ func TestOnlyCallsThatAReleaseCutsOffAreExcused(t *testing.T) {
 		strings.Replace(lost, "7000", "7010", 1): false,
 		lost + strings.Replace(miscounts, "old1-0", "old1-1", 1):        false,
 		lost + "old1-0, round 3, after 20s: a payment: not executed \n": false,
+		lost + "panic: oh":                           false,
+		race(load, load) + lost:                      true,
+		race(load, client) + lost:                    false,
+		race(client, load) + race(load, load) + lost: false,
 	} {
 		require.Equal(t, excused, onlyCutOff(log, "127.0.0.1:7000"), log)
 	}
