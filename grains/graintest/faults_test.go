@@ -106,3 +106,16 @@ func TestSettleRefusesAMembershipFromBeforeARemoval(t *testing.T) {
 		require.False(t, c.settled(before))
 	})
 }
+
+// The client can learn of a membership before the last silo does.
+func TestSettleRefusesAMembershipThatASiloLacks(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := Start(t, 3, purse.Grains())
+		c.Settle()
+		next := *c.View()
+		require.True(t, c.settled(&next))
+		next.Number++
+		require.False(t, c.settled(&next))
+	})
+}

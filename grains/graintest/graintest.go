@@ -199,7 +199,7 @@ func (c *Cluster) Settle() {
 	require.Eventually(c.t, func() bool { return c.settled(c.View()) }, 2*timeout, 50*time.Millisecond, "waiting for the silos that are up to share the slots")
 }
 
-// settled trusts a membership only if no silo knows a newer one. An older one may list a run that has ended.
+// settled trusts a membership only if it is the newest at every silo. An older one may list a run that has ended, or a move.
 func (c *Cluster) settled(table *view.Table) bool {
 	if !c.shareSlots(table) {
 		return false
@@ -211,7 +211,7 @@ func (c *Cluster) settled(table *view.Table) bool {
 		if m.get("/readyz").Code != http.StatusOK {
 			return false
 		}
-		if version, ok := m.membershipVersion(); !ok || version > table.Number {
+		if version, ok := m.membershipVersion(); !ok || version != table.Number {
 			return false
 		}
 	}
