@@ -225,7 +225,7 @@ SEQUENTIAL := ./cluster/mesh/internal/spread ./crdt/crdttest ./crdt/flow ./clust
 CROWDED := ./integration/life ./integration/internal/upgrade
 # With -short, simulations take fewer seeds. Without GORACE each process would sleep for a second when it ends.
 # More tests at once than processors would starve those that run in real time.
-RACE = CGO_ENABLED=1 GORACE="atexit_sleep_ms=0 $$GORACE" $(GO) test -vet=off -race -overlay="$$("$(CURDIR)/.ci/race-overlay" $(GO))" \
+RACE = overlay=$$("$(CURDIR)/.ci/race-overlay" $(GO)) && CGO_ENABLED=1 GORACE="atexit_sleep_ms=0 $$GORACE" $(GO) test -vet=off -race -overlay="$$overlay" \
 	-exec '"$(CURDIR)/.ci/race"' -short -count=1 -timeout 30m -parallel $$(getconf _NPROCESSORS_ONLN)
 
 .PHONY: race
