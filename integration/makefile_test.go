@@ -58,7 +58,7 @@ func TestMakeTestCoversThePackagesForApplications(t *testing.T) {
 func TestEachPackageIsInMakeTestOrInMakeTestAll(t *testing.T) {
 	t.Parallel()
 	var all []string
-	for path, p := range list(t) {
+	for path, p := range list(t, "GOFLAGS=-buildvcs=false -tags=faults") { // as the Makefile does
 		if p.hasTests() {
 			all = append(all, path)
 		}
