@@ -3,6 +3,8 @@ package tree
 import (
 	"slices"
 	"time"
+
+	"github.com/martinelli-go/martinelli/actor/backoff"
 )
 
 // maxDoublings bounds how the pause between two grafts grows.
@@ -92,7 +94,7 @@ func (m *Missing[ID, N]) Due(now time.Duration, graft func(id ID, from N)) {
 			m.Arrived(l.id)
 		default:
 			graft(l.id, l.announcers[l.tries%n])
-			l.due = now + m.Retry<<min(l.tries/n, maxDoublings)
+			l.due = now + backoff.Doubled(m.Retry, l.tries/n, m.Retry<<maxDoublings)
 			l.tries++
 		}
 	}
