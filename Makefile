@@ -217,7 +217,7 @@ cover: ## measure the test coverage of crdt and crdt/flow; it fails below 90 %
 			enough = $$3 + 0 >= 90; print of ": " $$3 " of statements, 90 % asked for" (enough ? "" : ": too few"); exit !enough }' || exit 1; \
 	done
 
-# The race detector would find nothing in these. They simulate on one goroutine, or wait for the go command.
+# The race detector would find little in these. Nearly all their tests simulate on one goroutine, or wait for the go command.
 SEQUENTIAL := ./cluster/mesh/internal/spread ./crdt/crdttest ./crdt/flow ./cluster/machine/sim ./cluster/machine/omit ./cluster/overlay ./cluster/overlay/deltasync \
 	./cluster/internal/cron ./cluster/replica ./cluster/device ./codegen/% ./integration/docs ./integration/omissions ./integration/internal/capacity \
 	./integration/internal/encoders ./integration/internal/synccount ./integration/bench/crdt ./integration/bench/flow ./integration/bench/sync

@@ -95,7 +95,7 @@ func (t *Table) check() error {
 		}
 		for slot, r := range p.rows {
 			if !alive[r.holder] || !alive[r.target] || r.token > t.Number {
-				return fmt.Errorf("slot %d of pool %d is of nobody who lives, or of a view to come", slot, p.id)
+				return fmt.Errorf("slot %d of pool %d belongs to a silo that is gone, or to a later membership", slot, p.id)
 			}
 		}
 	}
