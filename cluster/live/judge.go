@@ -118,7 +118,7 @@ func (s *Snapshot) judgeLeases() {
 }
 
 func (s *Snapshot) judgeMembers() {
-	const down = "A silo is removed when it dies, stops or is cut off. Start it again, or remove it for good with siloctl remove."
+	const down = "A silo counts as down when it dies, stops or is cut off. Start it again, or remove it for good with siloctl remove."
 	if voters := s.those(func(x *Silo) bool { return x.Condition == Down && x.Voter }); len(voters) > 0 {
 		s.say(Critical, voters, "The cluster misses a vote. "+down, "%s down.", subject(voters, "is", "are"))
 	}
