@@ -201,7 +201,7 @@ func decodeBatch[E any](items []Weighted[E], b []byte, c crdt.Codec[E]) ([]Weigh
 }
 
 // decodeInput is decodeBatch for those who must find the elements again.
-func decodeInput[E comparable](items []Weighted[E], b []byte, c crdt.Codec[E]) ([]Weighted[E], error) {
+func decodeInput(items []item, b []byte, c codec) ([]item, error) {
 	in, err := decodeBatch(items, b, c)
 	if err != nil {
 		return nil, err

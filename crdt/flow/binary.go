@@ -3,103 +3,66 @@ package flow
 import (
 	"fmt"
 	"iter"
-
-	"github.com/martinelli-go/martinelli/crdt"
 )
 
 // pairing is what an operator with two inputs is, without bytes. Its output is a function of the two
 // inputs as they are now, so it does not matter which of them a change came from first.
-type pairing[A, B, C comparable] interface {
-	// left and right take a change of an input, of which they keep nothing but elements, and return the
-	// change of the output; equal elements may repeat in it. After an error, a *WeightError, nothing has
-	// changed.
-	left(in []Weighted[A], steps *int64) ([]Weighted[C], error)
-	right(in []Weighted[B], steps *int64) ([]Weighted[C], error)
-	// quiet says whether changes are only held: left and right then return nothing, and look at no pair.
+type pairing interface {
+	// apply takes a change of an input, of which it keeps nothing but elements, and returns the change of the output;
+	// equal elements may repeat in it. After an error, a *WeightError, nothing has changed.
+	apply(port int, in []item, steps *int64) ([]item, error)
+	// quiet says whether changes are only held: apply then returns nothing, and looks at no pair.
 	quiet(bool)
 	// has says whether c is in the output; the weight of what is there is 1.
-	has(c C) bool
-	// keptLeft and keptRight yield the inputs, which are all the state there is.
-	keptLeft() iter.Seq[Weighted[A]]
-	keptRight() iter.Seq[Weighted[B]]
-	all() iter.Seq[Weighted[C]]
+	has(c any) bool
+	// kept yields an input. The inputs are all the state there is.
+	kept(port int) iter.Seq[item]
+	all() iter.Seq[item]
 	len() int
 	entries() int
 }
 
 // duo is a pairing between codecs: the engine of operators whose ports 0 and 1 carry different elements.
-type duo[A, B, C comparable] struct {
-	a      crdt.Codec[A]
-	b      crdt.Codec[B]
-	out    crdt.Codec[C]
-	fresh  func() pairing[A, B, C]
-	core   pairing[A, B, C]
+type duo struct {
+	in     [2]codec
+	out    codec
+	fresh  func() pairing
+	core   pairing
 	done   Work
 	broken bool
-	lefts  []Weighted[A] // what a change was decoded into, empty between changes
-	rights []Weighted[B]
+	items  []item // what a change was decoded into, empty between changes
 	room   room
 }
 
-// buildDuo returns a Spec's build for an operator with two types of input.
-func buildDuo[A, B, C comparable](fresh func() pairing[A, B, C]) func([]any, any) (engine, error) {
-	return func(inputs []any, output any) (engine, error) {
-		d := &duo[A, B, C]{fresh: fresh, core: fresh()}
-		if len(inputs) != 2 {
-			return nil, fmt.Errorf("it has %d inputs, not two", len(inputs))
-		}
-		var err error
-		if d.out, err = codecOf[C](output); err != nil {
-			return nil, fmt.Errorf("output: %w", err)
-		}
-		if d.a, err = codecOf[A](inputs[0]); err != nil {
-			return nil, fmt.Errorf("input 0: %w", err)
-		}
-		if d.b, err = codecOf[B](inputs[1]); err != nil {
-			return nil, fmt.Errorf("input 1: %w", err)
-		}
-		return d, nil
+// buildDuo returns the builder of an operator with two types of input.
+func buildDuo(fresh func() pairing) builder {
+	return func(inputs []codec, output codec) engine {
+		return &duo{in: [2]codec(inputs), out: output, fresh: fresh, core: fresh()}
 	}
 }
 
-func (d *duo[A, B, C]) ports() int { return 2 }
+func (d *duo) ports() int { return 2 }
 
 // feed decodes a change of one input and gives it to core; after an error core is what it was.
-func (d *duo[A, B, C]) feed(core pairing[A, B, C], port int, batch []byte, done *Work) ([]Weighted[C], error) {
-	if port == 0 {
-		in, err := decodeInput(d.lefts, batch, d.a)
-		if err != nil {
-			return nil, err
-		}
-		out, err := core.left(in, &done.Steps)
-		if err == nil {
-			done.In += int64(len(in))
-		}
-		d.lefts = emptied(in)
-		return out, err
-	}
-	in, err := decodeInput(d.rights, batch, d.b)
+func (d *duo) feed(core pairing, port int, batch []byte, done *Work) ([]item, error) {
+	in, err := decodeInput(d.items, batch, d.in[port])
 	if err != nil {
 		return nil, err
 	}
-	out, err := core.right(in, &done.Steps)
+	out, err := core.apply(port, in, &done.Steps)
 	if err == nil {
 		done.In += int64(len(in))
 	}
-	d.rights = emptied(in)
+	d.items = emptied(in)
 	return out, err
 }
 
-func (d *duo[A, B, C]) check(port int, batch []byte) (err error) {
-	if port == 0 {
-		_, err = decodeInput(nil, batch, d.a)
-	} else {
-		_, err = decodeInput(nil, batch, d.b)
-	}
+func (d *duo) check(port int, batch []byte) error {
+	_, err := decodeInput(nil, batch, d.in[port])
 	return err
 }
 
-func (d *duo[A, B, C]) apply(port int, batch []byte) ([]byte, error) {
+func (d *duo) apply(port int, batch []byte) ([]byte, error) {
 	if d.broken {
 		return nil, ErrBroken
 	}
@@ -114,7 +77,7 @@ func (d *duo[A, B, C]) apply(port int, batch []byte) ([]byte, error) {
 	return encoded, nil
 }
 
-func (d *duo[A, B, C]) replace(inputs [][][]byte) ([]byte, error) {
+func (d *duo) replace(inputs [][][]byte) ([]byte, error) {
 	if d.broken {
 		return nil, ErrBroken
 	}
@@ -128,7 +91,7 @@ func (d *duo[A, B, C]) replace(inputs [][][]byte) ([]byte, error) {
 		}
 	}
 	next.quiet(false)
-	var diff []Weighted[C] // never both outputs whole: they may be far larger than the inputs
+	var diff []item // never both outputs whole: they may be far larger than the inputs
 	for it := range next.all() {
 		if !d.core.has(it.Elem) {
 			diff = append(diff, it)
@@ -136,7 +99,7 @@ func (d *duo[A, B, C]) replace(inputs [][][]byte) ([]byte, error) {
 	}
 	for it := range d.core.all() {
 		if !next.has(it.Elem) {
-			diff = append(diff, Weighted[C]{it.Elem, -1})
+			diff = append(diff, item{it.Elem, -1})
 		}
 	}
 	encoded, n := appendBatch(nil, diff, d.out, &d.room)
@@ -145,30 +108,25 @@ func (d *duo[A, B, C]) replace(inputs [][][]byte) ([]byte, error) {
 	return encoded, nil
 }
 
-func (d *duo[A, B, C]) trial() trial {
+func (d *duo) trial() trial {
 	core, steps := d.fresh(), int64(0)
 	core.quiet(true)
 	return func(port int, batch []byte, each func(elem any, take func())) {
-		if port == 0 {
-			in, _ := decodeInput(nil, batch, d.a)
-			try(in, each, func(in []Weighted[A]) { _, _ = core.left(in, &steps) })
-			return
-		}
-		in, _ := decodeInput(nil, batch, d.b)
-		try(in, each, func(in []Weighted[B]) { _, _ = core.right(in, &steps) })
+		in, _ := decodeInput(nil, batch, d.in[port])
+		try(in, each, func(in []item) { _, _ = core.apply(port, in, &steps) })
 	}
 }
 
-func (d *duo[A, B, C]) snapshot() []byte { return encodeAll(d.core.all(), d.out) }
+func (d *duo) snapshot() []byte { return encodeAll(d.core.all(), d.out) }
 
-func (d *duo[A, B, C]) state() ([][]byte, error) {
+func (d *duo) state() ([][]byte, error) {
 	if d.broken {
 		return nil, ErrBroken
 	}
-	return [][]byte{encodeAll(d.core.keptLeft(), d.a), encodeAll(d.core.keptRight(), d.b)}, nil
+	return [][]byte{encodeAll(d.core.kept(0), d.in[0]), encodeAll(d.core.kept(1), d.in[1])}, nil
 }
 
-func (d *duo[A, B, C]) restore(state [][]byte) error {
+func (d *duo) restore(state [][]byte) error {
 	if len(state) != 2 {
 		return fmt.Errorf("%d inputs are held, not two", len(state))
 	}
@@ -185,17 +143,17 @@ func (d *duo[A, B, C]) restore(state [][]byte) error {
 	return nil
 }
 
-func (d *duo[A, B, C]) len() int { return d.core.len() }
+func (d *duo) len() int { return d.core.len() }
 
-func (d *duo[A, B, C]) work() Work {
+func (d *duo) work() Work {
 	w := d.done
 	w.Entries = d.core.entries()
 	return w
 }
 
 // encodeAll returns the canonical batch of what seq yields.
-func encodeAll[E any](seq iter.Seq[Weighted[E]], c crdt.Codec[E]) []byte {
-	var items []Weighted[E]
+func encodeAll(seq iter.Seq[item], c codec) []byte {
+	var items []item
 	for it := range seq {
 		items = append(items, it)
 	}

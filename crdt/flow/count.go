@@ -11,23 +11,27 @@ import "iter"
 func CountBy[K, E comparable](name string, in Node[E], by func(E) K) Node[Entry[K, int64]] {
 	s := declare("count-by", name, in.spec)
 	s.refuse(by == nil, "its function is nil")
-	s.build = buildStage(func() core[E, Entry[K, int64]] {
-		return &countBy[K, E]{by: by, counts: make(map[K]int64)}
-	})
-	return Node[Entry[K, int64]]{s}
+	entry := func(k any, n int64) any { return Entry[K, int64]{as[K](k), n} }
+	return node[Entry[K, int64]](s, buildCount(boxedFunc(by), entry))
 }
 
-type countBy[K, E comparable] struct {
-	by     func(E) K
-	seen   weights[E]  // distinct: who counts already
-	counts map[K]int64 // positive only; the output is enumerated from it
+//go:noinline
+func buildCount(by func(any) any, entry func(k any, n int64) any) builder {
+	return buildStage(func(_, _ codec) core { return &countBy{by: by, entry: entry, counts: make(map[any]int64)} })
 }
 
-func (c *countBy[K, E]) apply(in []Weighted[E], steps *int64) ([]Weighted[Entry[K, int64]], error) {
+type countBy struct {
+	by     func(any) any
+	entry  func(k any, n int64) any
+	seen   weights       // distinct: who counts already
+	counts map[any]int64 // positive only; the output is enumerated from it
+}
+
+func (c *countBy) apply(in []item, steps *int64) ([]item, error) {
 	if err := c.seen.admit(in); err != nil {
 		return nil, err
 	}
-	before := make(map[K]int64) // of the groups that this batch touches
+	before := make(map[any]int64) // of the groups that this batch touches
 	for _, it := range in {
 		*steps++
 		d := c.seen.cross(it.Elem, it.Weight)
@@ -39,7 +43,7 @@ func (c *countBy[K, E]) apply(in []Weighted[E], steps *int64) ([]Weighted[Entry[
 		mustFind(k, "CountBy")
 		bump(c.counts, before, k, int64(d))
 	}
-	return replaced(c.counts, before, steps, func(k K) K { return k }), nil
+	return replaced(c.counts, before, steps, c.entry), nil
 }
 
 // bump changes a count, which is absent while zero, and remembers what it was before the batch.
@@ -56,36 +60,35 @@ func bump[K comparable](counts, before map[K]int64, k K, by int64) {
 }
 
 // replaced gives the old entry of each count that a batch changed to death and the new one to birth.
-func replaced[I, K comparable](counts, before map[I]int64, steps *int64, key func(I) K) []Weighted[Entry[K, int64]] {
-	var out []Weighted[Entry[K, int64]]
-	for i, was := range before {
+func replaced[K comparable](counts, before map[K]int64, steps *int64, entry func(K, int64) any) []item {
+	out := make([]item, 0, 2*len(before))
+	for k, was := range before {
 		*steps++
-		is := counts[i]
+		is := counts[k]
 		if is == was {
 			continue
 		}
-		k := key(i)
 		if was != 0 {
-			out = append(out, Weighted[Entry[K, int64]]{Entry[K, int64]{k, was}, -1})
+			out = append(out, item{entry(k, was), -1})
 		}
 		if is != 0 {
-			out = append(out, Weighted[Entry[K, int64]]{Entry[K, int64]{k, is}, +1})
+			out = append(out, item{entry(k, is), +1})
 		}
 	}
 	return out
 }
 
-func (c *countBy[K, E]) kept() iter.Seq[Weighted[E]] { return c.seen.all() }
+func (c *countBy) kept() iter.Seq[item] { return c.seen.all() }
 
-func (c *countBy[K, E]) all() iter.Seq[Weighted[Entry[K, int64]]] {
-	return func(yield func(Weighted[Entry[K, int64]]) bool) {
+func (c *countBy) all() iter.Seq[item] {
+	return func(yield func(item) bool) {
 		for k, n := range c.counts {
-			if !yield(Weighted[Entry[K, int64]]{Entry[K, int64]{k, n}, 1}) {
+			if !yield(item{c.entry(k, n), 1}) {
 				return
 			}
 		}
 	}
 }
 
-func (c *countBy[K, E]) len() int     { return len(c.counts) }
-func (c *countBy[K, E]) entries() int { return len(c.seen.of) + len(c.counts) }
+func (c *countBy) len() int     { return len(c.counts) }
+func (c *countBy) entries() int { return len(c.seen.of) + len(c.counts) }

@@ -6,7 +6,7 @@ type trial func(port int, batch []byte, each func(elem any, take func()))
 
 // try does what a trial does with what it has decoded. Every element comes in once: functions are pure, and what
 // leaves has been given to them before.
-func try[E any](in []Weighted[E], each func(elem any, take func()), take func([]Weighted[E])) {
+func try(in []item, each func(elem any, take func()), take func([]item)) {
 	for i := range in {
 		in[i].Weight = 1
 	}

@@ -24,6 +24,8 @@ type Entry[K, V any] struct {
 }
 
 // PairCodec returns the codec of pairs whose parts have codecs a and b. It is meant for generated code.
+//
+//go:noinline
 func PairCodec[A, B any](a crdt.Codec[A], b crdt.Codec[B]) crdt.Codec[Pair[A, B]] {
 	c := crdt.Codec[Pair[A, B]]{
 		Append: func(buf []byte, p Pair[A, B]) []byte { return appendTwo(buf, p.A, p.B, a, b) },
@@ -40,6 +42,8 @@ func PairCodec[A, B any](a crdt.Codec[A], b crdt.Codec[B]) crdt.Codec[Pair[A, B]
 
 // EntryCodec returns the codec of entries whose key and value have codecs k and v. It is meant for generated code.
 // The feed of a family encodes its elements with it.
+//
+//go:noinline
 func EntryCodec[K, V any](k crdt.Codec[K], v crdt.Codec[V]) crdt.Codec[Entry[K, V]] {
 	c := crdt.Codec[Entry[K, V]]{
 		Append: func(buf []byte, e Entry[K, V]) []byte { return appendTwo(buf, e.Key, e.Value, k, v) },
@@ -104,13 +108,13 @@ func splitTwo(b []byte) (first, second []byte, err error) {
 }
 
 // sortByBytes sorts elems by their encodings.
-func sortByBytes[E any](elems []E, c crdt.Codec[E]) {
+func sortByBytes(elems []any, c codec) {
 	if len(elems) < 2 {
 		return
 	}
 	type encoded struct {
 		bytes string
-		elem  E
+		elem  any
 	}
 	keyed := make([]encoded, len(elems))
 	var buf []byte

@@ -5,8 +5,6 @@ import (
 	"math/bits"
 
 	"github.com/zeebo/xxh3"
-
-	"github.com/martinelli-go/martinelli/crdt"
 )
 
 // FoldBy groups the elements of in by the key that by returns, and joins of(e) over each group with join. The output
@@ -31,18 +29,24 @@ import (
 func FoldBy[K, E, V comparable](name string, in Node[E], by func(E) K, of func(E) V, join func(a, b V) V) Node[Entry[K, V]] {
 	s := declare("fold-by", name, in.spec)
 	s.refuse(by == nil || of == nil || join == nil, "one of its functions is nil")
-	s.build = buildFold("FoldBy", by, true, func(f *groupFold[K, E, V]) group[E, V] {
-		return &folded[E, V]{of: of, join: join, codec: f.codec}
+	joinBoxed := func(a, b any) any { return join(as[V](a), as[V](b)) }
+	return node[Entry[K, V]](s, buildFold(boxedFunc(by), boxedFunc(of), joinBoxed, entries[K, V]()))
+}
+
+//go:noinline
+func buildFold(by, of func(any) any, join func(a, b any) any, entry halves) builder {
+	return buildStage(func(in, _ codec) core {
+		fresh := func() group { return &folded{of: of, join: join, codec: in} }
+		return &groupFold{op: "FoldBy", by: by, fresh: fresh, entry: entry, indexed: true, groups: make(map[any]group)}
 	})
-	return Node[Entry[K, V]]{s}
 }
 
 // folded is a group as a binary trie over hashes, without nodes that have one child.
-type folded[E comparable, V any] struct {
-	of    func(E) V
-	join  func(a, b V) V
-	codec crdt.Codec[E]
-	root  *knot[E, V]
+type folded struct {
+	of    func(any) any
+	join  func(a, b any) any
+	codec codec
+	root  *knot
 	buf   []byte
 
 	hash func([]byte) uint64 // in tests, so that hashes meet; nil for the real one
@@ -54,16 +58,16 @@ const leafBit = 64
 // knot is a node of the trie. Below an inner one the hashes agree in the bits before bit, counted from
 // the highest; those with a 0 there are to the left. A leaf holds one element; further ones of the same
 // hash follow in next, by ascending encoding.
-type knot[E, V any] struct {
+type knot struct {
 	hash        uint64 // of a leaf; of an inner knot, one that agrees with all below in the bits before bit
 	bit         int
-	left, right *knot[E, V]
-	next        *knot[E, V]
-	elem        E
-	value       V
+	left, right *knot
+	next        *knot
+	elem        any
+	value       any
 }
 
-func (f *folded[E, V]) hashOf(e E) uint64 {
+func (f *folded) hashOf(e any) uint64 {
 	f.buf = f.codec.Append(f.buf[:0], e)
 	if f.hash != nil {
 		return f.hash(f.buf)
@@ -71,27 +75,27 @@ func (f *folded[E, V]) hashOf(e E) uint64 {
 	return xxh3.Hash(f.buf)
 }
 
-func (f *folded[E, V]) empty() bool { return f.root == nil }
-func (f *folded[E, V]) value() V    { return f.root.value }
+func (f *folded) empty() bool { return f.root == nil }
+func (f *folded) value() any  { return f.root.value }
 
-func (f *folded[E, V]) enter(e E, steps *int64) {
-	f.root = f.insert(f.root, &knot[E, V]{hash: f.hashOf(e), bit: leafBit, elem: e, value: f.of(e)}, steps)
+func (f *folded) enter(e any, steps *int64) {
+	f.root = f.insert(f.root, &knot{hash: f.hashOf(e), bit: leafBit, elem: e, value: f.of(e)}, steps)
 }
 
-func (f *folded[E, V]) leave(e E, steps *int64) bool {
+func (f *folded) leave(e any, steps *int64) bool {
 	root, found := f.remove(f.root, f.hashOf(e), e, steps)
 	f.root = root
 	return found
 }
 
-func (f *folded[E, V]) insert(at, leaf *knot[E, V], steps *int64) *knot[E, V] {
+func (f *folded) insert(at, leaf *knot, steps *int64) *knot {
 	*steps++
 	if at == nil {
 		return leaf
 	}
 	differ := bits.LeadingZeros64(at.hash ^ leaf.hash)
 	if differ < at.bit {
-		up := &knot[E, V]{hash: leaf.hash, bit: differ, left: leaf, right: at}
+		up := &knot{hash: leaf.hash, bit: differ, left: leaf, right: at}
 		if right(leaf.hash, differ) {
 			up.left, up.right = at, leaf
 		}
@@ -106,7 +110,7 @@ func (f *folded[E, V]) insert(at, leaf *knot[E, V], steps *int64) *knot[E, V] {
 }
 
 // chain puts leaf among those of its hash.
-func (f *folded[E, V]) chain(at, leaf *knot[E, V], steps *int64) *knot[E, V] {
+func (f *folded) chain(at, leaf *knot, steps *int64) *knot {
 	*steps++
 	if at != nil && bytes.Compare(f.codec.Append(nil, at.elem), f.codec.Append(nil, leaf.elem)) < 0 {
 		at.next = f.chain(at.next, leaf, steps)
@@ -116,7 +120,7 @@ func (f *folded[E, V]) chain(at, leaf *knot[E, V], steps *int64) *knot[E, V] {
 	return f.chained(leaf)
 }
 
-func (f *folded[E, V]) remove(at *knot[E, V], hash uint64, e E, steps *int64) (*knot[E, V], bool) {
+func (f *folded) remove(at *knot, hash uint64, e any, steps *int64) (*knot, bool) {
 	*steps++
 	switch {
 	case at == nil:
@@ -140,7 +144,7 @@ func (f *folded[E, V]) remove(at *knot[E, V], hash uint64, e E, steps *int64) (*
 	}
 }
 
-func (f *folded[E, V]) unchain(at *knot[E, V], e E, steps *int64) (*knot[E, V], bool) {
+func (f *folded) unchain(at *knot, e any, steps *int64) (*knot, bool) {
 	*steps++
 	switch {
 	case at == nil:
@@ -157,13 +161,13 @@ func (f *folded[E, V]) unchain(at *knot[E, V], e E, steps *int64) (*knot[E, V], 
 }
 
 // joined gives an inner knot its value.
-func (f *folded[E, V]) joined(at *knot[E, V]) *knot[E, V] {
+func (f *folded) joined(at *knot) *knot {
 	at.value = f.join(at.left.value, at.right.value)
 	return at
 }
 
 // chained gives a leaf the value of it and of all that follow.
-func (f *folded[E, V]) chained(at *knot[E, V]) *knot[E, V] {
+func (f *folded) chained(at *knot) *knot {
 	at.value = f.of(at.elem)
 	if at.next != nil {
 		at.value = f.join(at.value, at.next.value)
@@ -171,7 +175,7 @@ func (f *folded[E, V]) chained(at *knot[E, V]) *knot[E, V] {
 	return at
 }
 
-func (k *knot[E, V]) child(hash uint64) **knot[E, V] {
+func (k *knot) child(hash uint64) **knot {
 	if right(hash, k.bit) {
 		return &k.right
 	}

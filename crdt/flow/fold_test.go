@@ -23,23 +23,25 @@ var intCodec = crdt.Codec[int]{
 }
 
 // list joins to the elements from left to right, so that it shows the shape's order.
-func newFolded(hash func([]byte) uint64) *folded[int, []int] {
-	return &folded[int, []int]{
-		of:    func(n int) []int { return []int{n} },
-		join:  func(a, b []int) []int { return append(slices.Clone(a), b...) },
-		codec: intCodec, hash: hash,
-	}
+func newFolded(hash func([]byte) uint64) *folded {
+	f := foldOf(func(n int) []int { return []int{n} }, func(a, b []int) []int { return append(slices.Clone(a), b...) })
+	f.hash = hash
+	return f
+}
+
+func foldOf[V any](of func(int) V, join func(a, b V) V) *folded {
+	return &folded{of: boxedFunc(of), join: func(a, b any) any { return join(a.(V), b.(V)) }, codec: boxedCodec(intCodec)}
 }
 
 // shape is the tree without the order of what happened to it.
-func (k *knot[E, V]) shape() []any {
+func (k *knot) shape() []any {
 	if k == nil {
 		return nil
 	}
 	return []any{k.bit, k.elem, k.value, k.next.shape(), k.left.shape(), k.right.shape()}
 }
 
-func (k *knot[E, V]) depth() int {
+func (k *knot) depth() int {
 	if k == nil {
 		return 0
 	}
@@ -88,7 +90,7 @@ func TestFoldsTreeDependsOnItsElementsAlone(t *testing.T) {
 					return
 				}
 				require.Equal(t, other.value(), f.value())
-				require.Equal(t, len(has), len(f.value()))
+				require.Len(t, f.value(), len(has))
 				require.Equal(t, other.root.shape(), f.root.shape())
 			})
 		})
@@ -97,7 +99,7 @@ func TestFoldsTreeDependsOnItsElementsAlone(t *testing.T) {
 
 func TestFoldsTreeStaysLow(t *testing.T) {
 	t.Parallel()
-	f := &folded[int, int]{of: func(n int) int { return n }, join: func(a, b int) int { return max(a, b) }, codec: intCodec}
+	f := foldOf(func(n int) int { return n }, func(a, b int) int { return max(a, b) })
 	var steps int64
 	for n := range 100_000 {
 		f.enter(n, &steps)
@@ -118,14 +120,14 @@ func TestFoldOfFloatsDependsOnTheElementsAlone(t *testing.T) {
 	for seed := range seeds.UpTo(t, 20) {
 		rng := rand.New(rand.NewPCG(seed, 2))
 		rng.Shuffle(len(floats), func(i, j int) { floats[i], floats[j] = floats[j], floats[i] })
-		f := &folded[int, float64]{of: value, join: func(a, b float64) float64 { return a + b }, codec: intCodec}
+		f := foldOf(value, func(a, b float64) float64 { return a + b })
 		var steps int64
 		sum := 0.0
 		for _, n := range floats {
 			f.enter(n, &steps)
 			sum += value(n)
 		}
-		arrived[sum], folds[f.value()] = true, true
+		arrived[sum], folds[f.value().(float64)] = true, true
 	}
 	require.Greater(t, len(arrived), 1, "the mistake shows")
 	require.Len(t, folds, 1)
@@ -137,8 +139,7 @@ func (w wide) big() *big.Int {
 }
 
 func checkNarrow[N Integer](t *rapid.T, least, greatest *big.Int, draw *rapid.Generator[N]) {
-	var s sum[N, N]
-	s.of = func(n N) N { return n }
+	s := sum{of: widened(func(n N) N { return n }), show: total[N]}
 	want := new(big.Int)
 	for range rapid.IntRange(1, 20).Draw(t, "numbers") {
 		n := draw.Draw(t, "number")
@@ -157,7 +158,7 @@ func checkNarrow[N Integer](t *rapid.T, least, greatest *big.Int, draw *rapid.Ge
 		if near.Cmp(greatest) > 0 {
 			near = greatest
 		}
-		require.Zero(t, near.Cmp(widen(s.value()).big()), "%v shows as %v", want, s.value())
+		require.Zero(t, near.Cmp(widen(s.value().(N)).big()), "%v shows as %v", want, s.value())
 	}
 }
 

@@ -122,9 +122,11 @@ func (g *Gate) Take(at int, c Change) (out Change, fired bool, err error) {
 	if !maps.Equal(c.From, reached) {
 		return Change{}, false, &GapError{Node: g.op.node.Name, Port: at, Held: maps.Clone(reached), From: c.From, To: c.To}
 	}
-	// What cannot be applied must not wait before what can.
-	if err := g.op.e.check(at, c.Batch); err != nil {
-		return Change{}, false, fmt.Errorf("flow: node %q, port %d: %w", g.op.node.Name, at, err)
+	// What cannot be applied must not wait before what can. With one port, nothing waits.
+	if len(g.ports) > 1 {
+		if err := g.op.e.check(at, c.Batch); err != nil {
+			return Change{}, false, fmt.Errorf("flow: node %q, port %d: %w", g.op.node.Name, at, err)
+		}
 	}
 	p.waiting = append(p.waiting, c)
 	out, fired, err = g.fire()

@@ -17,7 +17,8 @@ import (
 // Bound is a node with its codec and its fingerprint, which only generated code knows.
 type Bound struct {
 	spec        *Spec
-	codec       any // crdt.Codec[E]
+	typed       any // crdt.Codec[E]
+	boxed       *codec
 	usable      bool
 	fingerprint uint64
 	code        uint64
@@ -26,7 +27,7 @@ type Bound struct {
 // Bind gives the node n the codec of its elements, and the fingerprint of its functions and of everything that they
 // call. For a source, this is the fingerprint of its element type. Bind is meant for generated code.
 func Bind[E comparable](n Node[E], c crdt.Codec[E], fingerprint uint64) Bound {
-	return Bound{n.spec, c, c.Append != nil && c.Decode != nil, fingerprint, 0}
+	return Bound{n.spec, c, new(boxedCodec(c)), c.Append != nil && c.Decode != nil, fingerprint, 0}
 }
 
 // WithCode returns b with a second fingerprint, which does not depend on what things are called in the source. It is meant
@@ -35,6 +36,9 @@ func (b Bound) WithCode(code uint64) Bound {
 	b.code = code
 	return b
 }
+
+// Boxed returns the node's codec for elements that are held as interface values. It is meant for hosts, which are not generic.
+func (b Bound) Boxed() crdt.Codec[any] { return *b.boxed }
 
 // Spec describes the bound node.
 func (b Bound) Spec() *Spec { return b.spec }
@@ -85,8 +89,8 @@ type Graph struct {
 type vertex struct {
 	info   NodeInfo
 	spec   *Spec
-	inputs []any // codecs
-	codec  any
+	inputs []codec
+	bound  Bound
 }
 
 // Compile checks the nodes and makes a graph of them. Every node needs a name of its own, its functions and its
@@ -165,7 +169,7 @@ func (c *compiler) bind(b Bound) {
 		c.bound[s] = b
 		return
 	}
-	if _, err := s.build(nil, b.codec); err != nil {
+	if err := s.fits(b.typed); err != nil {
 		c.report(b.spec, fmt.Sprintf("it and the node at %s read one source as different types of element: %v", s.Place, err))
 		return
 	}
@@ -194,14 +198,15 @@ func (c *compiler) visit(s *Spec) *vertex {
 		c.report(s, what)
 		whole = false
 	}
-	v := &vertex{spec: s, codec: b.codec, info: NodeInfo{
+	v := &vertex{spec: s, bound: b, info: NodeInfo{
 		Name: s.Name, Op: s.Op, Source: s.Source, Keyed: s.Keyed, Place: s.Place,
 	}}
 	h, code, coded := fnv.New64a(), fnv.New64a(), b.code != 0
 	fmt.Fprintf(io.MultiWriter(h, code), "%q %q %q %q", s.Op, s.Name, s.Source, s.param)
 	writeUint64(h, b.fingerprint)
 	writeUint64(code, b.code)
-	for _, in := range s.Inputs {
+	var misfit error
+	for i, in := range s.Inputs {
 		if in == nil {
 			continue // reported with the problems
 		}
@@ -210,7 +215,10 @@ func (c *compiler) visit(s *Spec) *vertex {
 			whole = false
 			continue
 		}
-		v.inputs = append(v.inputs, u.codec)
+		if err := in.fits(u.bound.typed); err != nil && misfit == nil {
+			misfit = fmt.Errorf("input %d: %w", i, err)
+		}
+		v.inputs = append(v.inputs, u.bound.Boxed())
 		v.info.Inputs = append(v.info.Inputs, u.info.Name)
 		writeUint64(h, u.info.Fingerprint)
 		writeUint64(code, u.info.Code)
@@ -222,8 +230,11 @@ func (c *compiler) visit(s *Spec) *vertex {
 	if v.info.Fingerprint = h.Sum64(); coded {
 		v.info.Code = code.Sum64()
 	}
-	if _, err := s.build(v.inputs, v.codec); err != nil {
-		c.report(s, err.Error())
+	if err := s.fits(b.typed); err != nil {
+		misfit = fmt.Errorf("output: %w", err)
+	}
+	if misfit != nil {
+		c.report(s, misfit.Error())
 		return nil
 	}
 	c.done[s] = v
@@ -266,11 +277,7 @@ func (g *Graph) New(name string) (*Operator, error) {
 		return nil, fmt.Errorf("flow: the graph has no node %q; it has %s", name, g.names())
 	}
 	v := g.named[name]
-	e, err := v.spec.build(v.inputs, v.codec)
-	if err != nil {
-		return nil, fmt.Errorf("flow: node %q at %s: %w", name, info.Place, err)
-	}
-	return &Operator{info, e}, nil
+	return &Operator{info, v.spec.build(v.inputs, v.bound.Boxed())}, nil
 }
 
 // CodecOf returns the codec with which the node n is bound in g. Hosts make the node's Materialized with it.
@@ -283,11 +290,10 @@ func CodecOf[E any](g *Graph, n Node[E]) (crdt.Codec[E], error) {
 	if !ok || v.spec != n.spec && (n.spec.Source == "" || v.spec.Op != n.spec.Op) {
 		return none, fmt.Errorf("flow: node %q at %s is not in the graph; it has %s", n.spec.Name, n.spec.Place, g.names())
 	}
-	c, err := codecOf[E](v.codec)
-	if err != nil {
+	if err := n.spec.fits(v.bound.typed); err != nil {
 		return none, fmt.Errorf("flow: node %q at %s: %w", n.spec.Name, n.spec.Place, err)
 	}
-	return c, nil
+	return v.bound.typed.(crdt.Codec[E]), nil
 }
 
 func (g *Graph) names() string {

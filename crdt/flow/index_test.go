@@ -13,7 +13,7 @@ import (
 )
 
 // balancedSize checks the heights and returns how many nodes there are.
-func (w *twig[E]) balancedSize(t require.TestingT) int {
+func (w *twig) balancedSize(t require.TestingT) int {
 	if w == nil {
 		return 0
 	}
@@ -22,15 +22,17 @@ func (w *twig[E]) balancedSize(t require.TestingT) int {
 	return w.left.balancedSize(t) + 1 + w.right.balancedSize(t)
 }
 
-func (t *tree[E]) list() (all []E) {
-	t.each(func(e E) bool { all = append(all, e); return true })
+func (t *tree) list() (all []int) {
+	t.each(func(e any) bool { all = append(all, e.(int)); return true })
 	return all
 }
+
+var ascending = boxedOrder(cmp.Compare[int])
 
 func TestTreeIsASortedList(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
-		var tr tree[int]
+		var tr tree
 		var list []int
 		var steps int64
 		for range rapid.IntRange(1, 60).Draw(t, "operations") {
@@ -39,12 +41,12 @@ func TestTreeIsASortedList(t *testing.T) {
 			switch {
 			case found:
 				list = slices.Delete(list, at, at+1)
-				require.True(t, tr.remove(e, cmp.Compare[int], &steps))
+				require.True(t, tr.remove(e, ascending, &steps))
 			case rapid.Bool().Draw(t, "insert"):
 				list = slices.Insert(list, at, e)
-				tr.insert(e, cmp.Compare[int], &steps)
+				tr.insert(e, ascending, &steps)
 			default:
-				require.False(t, tr.remove(e, cmp.Compare[int], &steps))
+				require.False(t, tr.remove(e, ascending, &steps))
 			}
 			require.Equal(t, len(list), tr.root.balancedSize(t))
 			require.Equal(t, len(list), tr.n)
@@ -66,16 +68,16 @@ func TestTreeStaysLowWhateverTheOrder(t *testing.T) {
 		"descending": func(i int) int { return n - i },
 		"outside in": func(i int) int { return i * (1 - 2*(i%2)) },
 	} {
-		var tr tree[int]
+		var tr tree
 		var steps int64
 		for i := range n {
 			before := steps
-			tr.insert(at(i), cmp.Compare[int], &steps)
+			tr.insert(at(i), ascending, &steps)
 			require.LessOrEqual(t, steps-before, int64(low), name)
 		}
 		for i := range n {
 			before := steps
-			require.True(t, tr.remove(at(i), cmp.Compare[int], &steps), name)
+			require.True(t, tr.remove(at(i), ascending, &steps), name)
 			require.LessOrEqual(t, steps-before, int64(low), name)
 		}
 		require.Nil(t, tr.root)
@@ -86,17 +88,14 @@ func TestTreeStaysLowWhateverTheOrder(t *testing.T) {
 func TestTogetherGivesNumbersAgain(t *testing.T) {
 	t.Parallel()
 	type fact = Entry[string, string]
-	op := &together[string, string, fact]{
-		group:   func(f fact) string { return f.Key },
-		item:    func(f fact) string { return f.Value },
-		cmp:     strings.Compare,
-		numbers: map[string]uint32{}, groups: map[string][]member{}, counts: map[uint64]int64{},
-	}
+	type counted = Entry[Pair[string, string], int64]
+	build := CountTogether("together", Input[fact]("facts"), func(f fact) string { return f.Key }, func(f fact) string { return f.Value }, strings.Compare).spec.build
+	op := build([]codec{{}}, codec{}).(*stage).core.(*together)
 	var steps int64
-	put := func(weight int64, items ...string) []Weighted[Entry[Pair[string, string], int64]] {
-		var in []Weighted[fact]
+	put := func(weight int64, items ...string) []item {
+		var in []item
 		for _, i := range items {
-			in = append(in, Weighted[fact]{fact{"g", i}, weight})
+			in = append(in, item{fact{"g", i}, weight})
 		}
 		out, err := op.apply(in, &steps)
 		require.NoError(t, err)
@@ -104,10 +103,10 @@ func TestTogetherGivesNumbersAgain(t *testing.T) {
 	}
 	put(+1, "stays")
 	for i := range 1000 {
-		item := fmt.Sprint(i)
-		born := put(+1, item)
-		require.Equal(t, []Weighted[Entry[Pair[string, string], int64]]{{Entry[Pair[string, string], int64]{Pair[string, string]{item, "stays"}, 1}, 1}}, born)
-		died := put(-1, item)
+		name := fmt.Sprint(i)
+		born := put(+1, name)
+		require.Equal(t, []item{{counted{Pair[string, string]{name, "stays"}, 1}, 1}}, born)
+		died := put(-1, name)
 		require.Equal(t, born[0].Elem, died[0].Elem)
 		require.LessOrEqual(t, len(op.items), 2)
 	}

@@ -17,8 +17,7 @@ import (
 func Join[K, A, B comparable](name string, a Node[A], ka func(A) K, b Node[B], kb func(B) K) Node[Pair[A, B]] {
 	s := declare("join", name, a.spec, b.spec)
 	s.refuse(ka == nil || kb == nil, "one of its functions is nil")
-	s.build = buildDuo(func() pairing[A, B, Pair[A, B]] { return newJoin("Join", ka, kb) })
-	return Node[Pair[A, B]]{s}
+	return node[Pair[A, B]](s, buildJoin("Join", boxedFunc(ka), boxedFunc(kb), pairs[A, B]()))
 }
 
 // Product returns the collection of all pairs of an element of a and an element of b. A pair is in the output
@@ -27,96 +26,73 @@ func Join[K, A, B comparable](name string, a Node[A], ka func(A) K, b Node[B], k
 // Product is Join on a key that all elements share, with the same source.
 func Product[A, B comparable](name string, a Node[A], b Node[B]) Node[Pair[A, B]] {
 	s := declare("product", name, a.spec, b.spec)
-	s.build = buildDuo(func() pairing[A, B, Pair[A, B]] {
-		return newJoin("Product", func(A) struct{} { return struct{}{} }, func(B) struct{} { return struct{}{} })
-	})
-	return Node[Pair[A, B]]{s}
+	return node[Pair[A, B]](s, buildJoin("Product", sharedKey, sharedKey, pairs[A, B]()))
 }
 
-func newJoin[K, A, B comparable](op string, ka func(A) K, kb func(B) K) *join[K, A, B] {
-	return &join[K, A, B]{a: newSide(op, ka), b: newSide(op, kb)}
+func sharedKey(any) any { return nil }
+
+//go:noinline
+func buildJoin(op string, ka, kb func(any) any, pair halves) builder {
+	return buildDuo(func() pairing { return &join{sides: [2]*side{newSide(op, ka), newSide(op, kb)}, pair: pair} })
 }
 
-type join[K, A, B comparable] struct {
-	a     *side[K, A]
-	b     *side[K, B]
+type join struct {
+	sides [2]*side
+	pair  halves
 	pairs int
 	held  bool // quiet
 
 	needBoth faults.Switch // in tests: an element that meets nobody is forgotten
 }
 
-func (j *join[K, A, B]) left(in []Weighted[A], steps *int64) (out []Weighted[Pair[A, B]], err error) {
-	if err := j.a.admit(in); err != nil {
+func (j *join) apply(port int, in []item, steps *int64) (out []item, err error) {
+	own, other := j.sides[port], j.sides[1-port]
+	if err := own.admit(in); err != nil {
 		return nil, err
 	}
 	for _, it := range in {
-		k, d := j.a.cross(it, steps)
+		k, d := own.cross(it, steps)
 		if d == 0 {
 			continue
 		}
 		*steps++
-		others := j.b.groups[k]
-		if j.needBoth.On() && d > 0 && len(others) == 0 {
-			j.a.cross(Weighted[A]{it.Elem, -it.Weight}, steps)
+		partners := other.groups[k]
+		if j.needBoth.On() && d > 0 && len(partners) == 0 {
+			own.cross(item{it.Elem, -it.Weight}, steps)
 			continue
 		}
-		j.pairs += d * len(others)
+		j.pairs += d * len(partners)
 		if j.held {
 			continue
 		}
-		for _, b := range others {
+		var parts [2]any
+		for _, partner := range partners {
 			*steps++
-			out = append(out, Weighted[Pair[A, B]]{Pair[A, B]{it.Elem, b}, int64(d)})
+			parts[port], parts[1-port] = it.Elem, partner
+			out = append(out, item{j.pair.of(parts[0], parts[1]), int64(d)})
 		}
 	}
 	return out, nil
 }
 
-func (j *join[K, A, B]) right(in []Weighted[B], steps *int64) (out []Weighted[Pair[A, B]], err error) {
-	if err := j.b.admit(in); err != nil {
-		return nil, err
-	}
-	for _, it := range in {
-		k, d := j.b.cross(it, steps)
-		if d == 0 {
-			continue
-		}
-		*steps++
-		others := j.a.groups[k]
-		if j.needBoth.On() && d > 0 && len(others) == 0 {
-			j.b.cross(Weighted[B]{it.Elem, -it.Weight}, steps)
-			continue
-		}
-		j.pairs += d * len(others)
-		if j.held {
-			continue
-		}
-		for _, a := range others {
-			*steps++
-			out = append(out, Weighted[Pair[A, B]]{Pair[A, B]{a, it.Elem}, int64(d)})
-		}
-	}
-	return out, nil
+func (j *join) quiet(on bool) { j.held = on }
+
+func (j *join) has(pair any) bool {
+	a, b := j.pair.split(pair)
+	left, right := j.sides[0], j.sides[1]
+	return left.held[a].weight > 0 && right.held[b].weight > 0 && left.by(a) == right.by(b)
 }
 
-func (j *join[K, A, B]) quiet(on bool) { j.held = on }
-
-func (j *join[K, A, B]) has(p Pair[A, B]) bool {
-	return j.a.held[p.A].weight > 0 && j.b.held[p.B].weight > 0 && j.a.by(p.A) == j.b.by(p.B)
-}
-
-func (j *join[K, A, B]) keptLeft() iter.Seq[Weighted[A]]  { return j.a.all() }
-func (j *join[K, A, B]) keptRight() iter.Seq[Weighted[B]] { return j.b.all() }
+func (j *join) kept(port int) iter.Seq[item] { return j.sides[port].all() }
 
 // all makes the pairs as they are asked for.
-func (j *join[K, A, B]) all() iter.Seq[Weighted[Pair[A, B]]] {
-	return func(yield func(Weighted[Pair[A, B]]) bool) {
-		for k, as := range j.a.groups {
-			bs := j.b.groups[k]
-			for _, a := range as {
-				for _, b := range bs {
-					if !yield(Weighted[Pair[A, B]]{Pair[A, B]{a, b}, 1}) {
+func (j *join) all() iter.Seq[item] {
+	return func(yield func(item) bool) {
+		for k, lefts := range j.sides[0].groups {
+			rights := j.sides[1].groups[k]
+			for _, a := range lefts {
+				for _, b := range rights {
+					if !yield(item{j.pair.of(a, b), 1}) {
 						return
 					}
 				}
@@ -125,16 +101,16 @@ func (j *join[K, A, B]) all() iter.Seq[Weighted[Pair[A, B]]] {
 	}
 }
 
-func (j *join[K, A, B]) len() int     { return j.pairs }
-func (j *join[K, A, B]) entries() int { return j.a.entries() + j.b.entries() }
+func (j *join) len() int     { return j.pairs }
+func (j *join) entries() int { return j.sides[0].entries() + j.sides[1].entries() }
 
 // side is one input of a join: the weights of its elements, and those that are present by key.
-type side[K, E comparable] struct {
+type side struct {
 	op     string // for messages
-	by     func(E) K
-	held   map[E]seat
-	groups map[K][]E // present elements, in no order; none is empty
-	n      int       // present elements
+	by     func(any) any
+	held   map[any]seat
+	groups map[any][]any // present elements, in no order; none is empty
+	n      int           // present elements
 
 	changed changes
 }
@@ -145,18 +121,18 @@ type seat struct {
 	at     int
 }
 
-func newSide[K, E comparable](op string, by func(E) K) *side[K, E] {
-	return &side[K, E]{op: op, by: by, held: make(map[E]seat), groups: make(map[K][]E)}
+func newSide(op string, by func(any) any) *side {
+	return &side{op: op, by: by, held: make(map[any]seat), groups: make(map[any][]any)}
 }
 
 // admit is weights.admit.
-func (s *side[K, E]) admit(in []Weighted[E]) error {
-	return admit(&s.changed, in, func(e E) int64 { return s.held[e].weight })
+func (s *side) admit(in []item) error {
+	return admit(&s.changed, in, func(e any) int64 { return s.held[e].weight })
 }
 
 // cross takes a change of weight and returns +1 and the key when the element enters the collection, -1
 // and the key when it leaves, else 0.
-func (s *side[K, E]) cross(it Weighted[E], steps *int64) (k K, d int) {
+func (s *side) cross(it item, steps *int64) (k any, d int) {
 	*steps++
 	was := s.held[it.Elem]
 	is := seat{was.weight + it.Weight, was.at}
@@ -184,7 +160,7 @@ func (s *side[K, E]) cross(it Weighted[E], steps *int64) (k K, d int) {
 }
 
 // vacate takes e out of its group; the last of the group takes its place.
-func (s *side[K, E]) vacate(k K, e E, at int) {
+func (s *side) vacate(k any, e any, at int) {
 	g := s.groups[k]
 	if at >= len(g) || g[at] != e {
 		panic(notPure(s.op))
@@ -195,29 +171,28 @@ func (s *side[K, E]) vacate(k K, e E, at int) {
 		g[at] = moved
 		s.held[moved] = seat{s.held[moved].weight, at}
 	}
-	var none E
-	g[last] = none
+	g[last] = nil
 	switch g = g[:last]; {
 	case last == 0:
 		delete(s.groups, k)
 	case cap(g) > 32 && last < cap(g)/4: // what a group once was must not be held for ever
-		s.groups[k] = append(make([]E, 0, 2*last), g...)
+		s.groups[k] = append(make([]any, 0, 2*last), g...)
 	default:
 		s.groups[k] = g
 	}
 }
 
-func (s *side[K, E]) all() iter.Seq[Weighted[E]] {
-	return func(yield func(Weighted[E]) bool) {
+func (s *side) all() iter.Seq[item] {
+	return func(yield func(item) bool) {
 		for e, at := range s.held {
-			if !yield(Weighted[E]{e, at.weight}) {
+			if !yield(item{e, at.weight}) {
 				return
 			}
 		}
 	}
 }
 
-func (s *side[K, E]) entries() int { return len(s.held) + s.n + len(s.groups) }
+func (s *side) entries() int { return len(s.held) + s.n + len(s.groups) }
 
 // notPure is what operators panic with when they cannot find what they put away: carrying on would let
 // the view drift away in silence.

@@ -26,7 +26,7 @@ type changes int64
 
 // admit says whether the weights of in, in which elements may repeat, can be added to those that weight
 // tells. While all that ever changed is in range it costs an addition for each item, and else a search.
-func admit[E comparable](sofar *changes, in []Weighted[E], weight func(E) int64) error {
+func admit(sofar *changes, in []item, weight func(any) int64) error {
 	total := *sofar
 	for i := range in {
 		if total += changes(max(in[i].Weight, -in[i].Weight)); total > maxHeld {
@@ -37,9 +37,9 @@ func admit[E comparable](sofar *changes, in []Weighted[E], weight func(E) int64)
 	return nil
 }
 
-func admitExactly[E comparable](in []Weighted[E], weight func(E) int64) error {
+func admitExactly(in []item, weight func(any) int64) error {
 	const far = 1 << 62
-	sums := make(map[E]int64, len(in))
+	sums := make(map[any]int64, len(in))
 	for _, it := range in {
 		sum, ok := sums[it.Elem]
 		if !ok {
@@ -60,7 +60,7 @@ func admitExactly[E comparable](in []Weighted[E], weight func(E) int64) error {
 
 // itself says whether each element equals itself, and else which is the first that does not, which no index
 // finds again: a NaN, or what holds one.
-func itself[E comparable](items []Weighted[E]) (at int, ok bool) {
+func itself(items []item) (at int, ok bool) {
 	for i := range items {
 		if e, same := items[i].Elem, items[i].Elem; e != same {
 			return i, false
@@ -75,7 +75,7 @@ func notItself(op string) string {
 }
 
 // mustFind panics with notItself where k could not be found again.
-func mustFind[K comparable](k K, op string) {
+func mustFind(k any, op string) {
 	if same := k; k != same {
 		panic(notItself(op))
 	}

@@ -11,10 +11,7 @@ import "iter"
 func Map[A, B comparable](name string, in Node[A], f func(A) B) Node[B] {
 	s := declare("map", name, in.spec)
 	s.refuse(f == nil, "its function is nil")
-	s.build = buildStage(func() core[A, B] {
-		return &linear[A, B]{f: func(a A) (B, bool) { return f(a), true }}
-	})
-	return Node[B]{s}
+	return node[B](s, buildMap(boxedFunc(f)))
 }
 
 // FlatMap returns the collection of everything that f(e) yields for the elements e of in. An element of the output
@@ -24,8 +21,11 @@ func Map[A, B comparable](name string, in Node[A], f func(A) B) Node[B] {
 func FlatMap[A, B comparable](name string, in Node[A], f func(A) iter.Seq[B]) Node[B] {
 	s := declare("flat-map", name, in.spec)
 	s.refuse(f == nil, "its function is nil")
-	s.build = buildStage(func() core[A, B] { return &flat[A, B]{f: f} })
-	return Node[B]{s}
+	return node[B](s, buildFlat(func(a any, each func(any)) {
+		for b := range f(as[A](a)) {
+			each(b)
+		}
+	}))
 }
 
 // Filter returns the collection of the elements of in for which keep returns true. keep must be pure. A change costs
@@ -33,11 +33,8 @@ func FlatMap[A, B comparable](name string, in Node[A], f func(A) iter.Seq[B]) No
 func Filter[E comparable](name string, in Node[E], keep func(E) bool) Node[E] {
 	s := declare("filter", name, in.spec)
 	s.refuse(keep == nil, "its function is nil")
-	s.keep = keep
-	s.build = buildStage(func() core[E, E] {
-		return &linear[E, E]{f: func(e E) (E, bool) { return e, keep(e) }}
-	})
-	return Node[E]{s}
+	s.keep = func(e any) bool { return keep(as[E](e)) }
+	return node[E](s, buildFilter(s.keep))
 }
 
 // Union returns the collection of the elements that are in any of ins. An element has the sum of its weights there,
@@ -50,26 +47,44 @@ func Union[E comparable](name string, ins ...Node[E]) Node[E] {
 	}
 	s := declare("union", name, specs...)
 	s.refuse(len(ins) == 0, "it has no input; a union needs at least one")
-	s.build = buildStage(identity[E])
-	return Node[E]{s}
+	return node[E](s, buildUnion)
 }
 
-func identity[E comparable]() core[E, E] {
-	return &linear[E, E]{f: func(e E) (E, bool) { return e, true }}
+func buildLinear(f func(any) (any, bool)) builder {
+	return buildStage(func(_, _ codec) core { return &linear{f: f} })
+}
+
+//go:noinline
+func buildMap(f func(any) any) builder {
+	return buildLinear(func(e any) (any, bool) { return f(e), true })
+}
+
+//go:noinline
+func buildFilter(keep func(any) bool) builder {
+	return buildLinear(func(e any) (any, bool) { return e, keep(e) })
+}
+
+//go:noinline
+func buildFlat(f func(e any, each func(any))) builder {
+	return buildStage(func(_, _ codec) core { return &flat{f: f} })
+}
+
+func buildUnion(inputs []codec, output codec) engine {
+	return buildLinear(func(e any) (any, bool) { return e, true })(inputs, output)
 }
 
 // linear passes weights on element by element. Its only state is its output, which cannot be enumerated
 // from anything else.
-type linear[A, B comparable] struct {
-	f    func(A) (B, bool)
-	view weights[B]
+type linear struct {
+	f    func(any) (any, bool)
+	view weights
 }
 
-func (l *linear[A, B]) apply(in []Weighted[A], steps *int64) ([]Weighted[B], error) {
-	out := make([]Weighted[B], 0, len(in))
+func (l *linear) apply(in []item, steps *int64) ([]item, error) {
+	out := in[:0]
 	for _, it := range in {
 		if e, ok := l.f(it.Elem); ok {
-			out = append(out, Weighted[B]{e, it.Weight})
+			out = append(out, item{e, it.Weight})
 		}
 	}
 	*steps += int64(len(in) + len(out))
@@ -77,7 +92,7 @@ func (l *linear[A, B]) apply(in []Weighted[A], steps *int64) ([]Weighted[B], err
 }
 
 // load adds to the view; after an error, a *WeightError, it has not.
-func (l *linear[A, B]) load(more []Weighted[B]) error {
+func (l *linear) load(more []item) error {
 	if err := l.view.admit(more); err != nil {
 		return err
 	}
@@ -87,22 +102,23 @@ func (l *linear[A, B]) load(more []Weighted[B]) error {
 	return nil
 }
 
-func (l *linear[A, B]) all() iter.Seq[Weighted[B]] { return l.view.all() }
-func (l *linear[A, B]) len() int                   { return l.view.positive }
-func (l *linear[A, B]) entries() int               { return len(l.view.of) }
+func (l *linear) all() iter.Seq[item] { return l.view.all() }
+func (l *linear) len() int            { return l.view.positive }
+func (l *linear) entries() int        { return len(l.view.of) }
 
 // flat is linear with any number of elements for one.
-type flat[A, B comparable] struct {
-	linear[A, B] // the view; its f is not used
-	f            func(A) iter.Seq[B]
+type flat struct {
+	linear // the view; its f is not used
+	f      func(e any, each func(any))
 }
 
-func (l *flat[A, B]) apply(in []Weighted[A], steps *int64) ([]Weighted[B], error) {
-	var out []Weighted[B]
+func (l *flat) apply(in []item, steps *int64) ([]item, error) {
+	var out []item
+	var weight int64
+	add := func(e any) { out = append(out, item{e, weight}) }
 	for _, it := range in {
-		for e := range l.f(it.Elem) {
-			out = append(out, Weighted[B]{e, it.Weight})
-		}
+		weight = it.Weight
+		l.f(it.Elem, add)
 	}
 	*steps += int64(len(in) + len(out))
 	return out, l.load(out)

@@ -9,19 +9,76 @@ import (
 
 // Materialized is a reader's copy of a node's collection, kept up to date from snapshots and changes. The zero value
 // is not usable. It is not safe for concurrent use.
-type Materialized[E comparable] struct {
-	codec crdt.Codec[E]
-	view  weights[E]
-}
+type Materialized[E comparable] struct{ boxed materialized }
 
 // NewMaterialized returns an empty collection of a node whose elements have codec c.
 func NewMaterialized[E comparable](c crdt.Codec[E]) *Materialized[E] {
-	return &Materialized[E]{codec: c}
+	return &Materialized[E]{materialized{codec: boxedCodec(c)}}
 }
 
 // Apply applies a change. It returns the elements that entered the collection and those that left it, each in the
 // order of the batch. It costs O(change). Errors: *BatchError and *WeightError; nothing has changed then.
 func (m *Materialized[E]) Apply(batch []byte) (born, died []E, err error) {
+	come, gone, err := m.boxed.apply(batch)
+	return unboxed[E](come), unboxed[E](gone), err
+}
+
+// Reset replaces the collection by that of snapshots, which come from Operator.Snapshot. It returns the elements
+// that entered and those that left, each in the order of their encodings. Errors wrap a *BatchError or a
+// *WeightError; nothing has changed then.
+func (m *Materialized[E]) Reset(snapshots [][]byte) (born, died []E, err error) {
+	come, gone, err := m.boxed.reset(snapshots)
+	return unboxed[E](come), unboxed[E](gone), err
+}
+
+// All yields the elements, in no order; see Sorted. Do not change the collection meanwhile.
+func (m *Materialized[E]) All() iter.Seq[E] {
+	return func(yield func(E) bool) {
+		for e, w := range m.boxed.view.of {
+			if w > 0 && !yield(as[E](e)) {
+				return
+			}
+		}
+	}
+}
+
+// Sorted returns the elements in the order of their encodings, so equal collections give the same order. It costs O(n
+// log n), and encodes each element.
+func (m *Materialized[E]) Sorted() []E {
+	if m.Len() == 0 {
+		return []E{}
+	}
+	return unboxed[E](m.boxed.missing(m.boxed.view, weights{}))
+}
+
+// Len returns how many elements are in the collection.
+func (m *Materialized[E]) Len() int { return m.boxed.view.positive }
+
+// Contains says whether e is in the collection.
+func (m *Materialized[E]) Contains(e E) bool { return m.boxed.view.of[e] > 0 }
+
+// Weight returns the number of supports of e, or 0 if e is not in the collection.
+func (m *Materialized[E]) Weight(e E) int64 { return max(0, m.boxed.view.of[e]) }
+
+// unboxed returns nil for no elements.
+func unboxed[E any](boxed []any) []E {
+	if len(boxed) == 0 {
+		return nil
+	}
+	all := make([]E, len(boxed))
+	for i, e := range boxed {
+		all[i] = as[E](e)
+	}
+	return all
+}
+
+// materialized is a Materialized of boxed elements.
+type materialized struct {
+	codec codec
+	view  weights
+}
+
+func (m *materialized) apply(batch []byte) (born, died []any, err error) {
 	items, err := decodeInput(nil, batch, m.codec)
 	if err == nil {
 		err = m.view.admit(items)
@@ -40,11 +97,8 @@ func (m *Materialized[E]) Apply(batch []byte) (born, died []E, err error) {
 	return born, died, nil
 }
 
-// Reset replaces the collection by that of snapshots, which come from Operator.Snapshot. It returns the elements
-// that entered and those that left, each in the order of their encodings. Errors wrap a *BatchError or a
-// *WeightError; nothing has changed then.
-func (m *Materialized[E]) Reset(snapshots [][]byte) (born, died []E, err error) {
-	var next weights[E]
+func (m *materialized) reset(snapshots [][]byte) (born, died []any, err error) {
+	var next weights
 	for i, batch := range snapshots {
 		items, err := decodeInput(nil, batch, m.codec)
 		if err == nil {
@@ -63,8 +117,8 @@ func (m *Materialized[E]) Reset(snapshots [][]byte) (born, died []E, err error) 
 }
 
 // missing returns the elements of a that are not in b, in the order of their encodings.
-func (m *Materialized[E]) missing(a, b weights[E]) []E {
-	var only []E
+func (m *materialized) missing(a, b weights) []any {
+	var only []any
 	for e, w := range a.of {
 		if w > 0 && b.of[e] <= 0 {
 			only = append(only, e)
@@ -73,34 +127,3 @@ func (m *Materialized[E]) missing(a, b weights[E]) []E {
 	sortByBytes(only, m.codec)
 	return only
 }
-
-// All yields the elements, in no order; see Sorted. Do not change the collection meanwhile.
-func (m *Materialized[E]) All() iter.Seq[E] {
-	return func(yield func(E) bool) {
-		for e, w := range m.view.of {
-			if w > 0 && !yield(e) {
-				return
-			}
-		}
-	}
-}
-
-// Sorted returns the elements in the order of their encodings, so equal collections give the same order. It costs O(n
-// log n), and encodes each element.
-func (m *Materialized[E]) Sorted() []E {
-	all := make([]E, 0, m.Len())
-	for e := range m.All() {
-		all = append(all, e)
-	}
-	sortByBytes(all, m.codec)
-	return all
-}
-
-// Len returns how many elements are in the collection.
-func (m *Materialized[E]) Len() int { return m.view.positive }
-
-// Contains says whether e is in the collection.
-func (m *Materialized[E]) Contains(e E) bool { return m.view.of[e] > 0 }
-
-// Weight returns the number of supports of e, or 0 if e is not in the collection.
-func (m *Materialized[E]) Weight(e E) int64 { return max(0, m.view.of[e]) }

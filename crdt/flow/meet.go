@@ -8,40 +8,43 @@ import "iter"
 // section 4), which passes on only the crossings of zero.
 func Distinct[E comparable](name string, in Node[E]) Node[E] {
 	s := declare("distinct", name, in.spec)
-	s.build = buildStage(func() core[E, E] { return &distinct[E]{} })
-	return Node[E]{s}
+	return node[E](s, buildDistinct)
 }
 
-type distinct[E comparable] struct{ seen weights[E] }
+func buildDistinct(inputs []codec, output codec) engine {
+	return buildStage(func(_, _ codec) core { return &distinct{} })(inputs, output)
+}
 
-func (d *distinct[E]) apply(in []Weighted[E], steps *int64) ([]Weighted[E], error) {
+type distinct struct{ seen weights }
+
+func (d *distinct) apply(in []item, steps *int64) ([]item, error) {
 	if err := d.seen.admit(in); err != nil {
 		return nil, err
 	}
-	var out []Weighted[E]
+	var out []item
 	for _, it := range in {
 		*steps++
 		if c := d.seen.cross(it.Elem, it.Weight); c != 0 {
-			out = append(out, Weighted[E]{it.Elem, int64(c)})
+			out = append(out, item{it.Elem, int64(c)})
 		}
 	}
 	return out, nil
 }
 
-func (d *distinct[E]) kept() iter.Seq[Weighted[E]] { return d.seen.all() }
+func (d *distinct) kept() iter.Seq[item] { return d.seen.all() }
 
-func (d *distinct[E]) all() iter.Seq[Weighted[E]] {
-	return func(yield func(Weighted[E]) bool) {
+func (d *distinct) all() iter.Seq[item] {
+	return func(yield func(item) bool) {
 		for e, w := range d.seen.of {
-			if w > 0 && !yield(Weighted[E]{e, 1}) {
+			if w > 0 && !yield(item{e, 1}) {
 				return
 			}
 		}
 	}
 }
 
-func (d *distinct[E]) len() int     { return d.seen.positive }
-func (d *distinct[E]) entries() int { return len(d.seen.of) }
+func (d *distinct) len() int     { return d.seen.positive }
+func (d *distinct) entries() int { return len(d.seen.of) }
 
 // Intersection returns the collection of the elements that are in both a and b, each with weight 1. An element that
 // one side removes leaves the output, however many supports it has on the other, and returns when that side adds it
@@ -50,10 +53,7 @@ func (d *distinct[E]) entries() int { return len(d.seen.of) }
 // of zero, which needs no pairs.
 func Intersection[E comparable](name string, a, b Node[E]) Node[E] {
 	s := declare("intersection", name, a.spec, b.spec)
-	s.build = buildDuo(func() pairing[E, E, E] {
-		return newMeet(func(a, b bool) bool { return a && b }, func(m *meet[E]) int { return m.both })
-	})
-	return Node[E]{s}
+	return node[E](s, buildIntersection)
 }
 
 // DifferenceNonMonotone returns the collection of the elements that are in a and not in b, each with weight 1. A
@@ -70,87 +70,71 @@ func Intersection[E comparable](name string, a, b Node[E]) Node[E] {
 // are at rest, it is their difference.
 func DifferenceNonMonotone[E comparable](name string, a, b Node[E]) Node[E] {
 	s := declare("difference-non-monotone", name, a.spec, b.spec)
-	s.build = buildDuo(func() pairing[E, E, E] {
-		return newMeet(func(a, b bool) bool { return a && !b }, func(m *meet[E]) int { return m.a.positive - m.both })
-	})
-	return Node[E]{s}
+	return node[E](s, buildDifference)
 }
 
-// meet holds whether each element is present on either side; in decides from that alone, and an element
-// that is nowhere is out.
-type meet[E comparable] struct {
-	in   func(a, b bool) bool
-	size func(*meet[E]) int
-	a, b weights[E]
-	both int // elements that are present on both sides
+func buildIntersection(inputs []codec, output codec) engine {
+	return buildDuo(func() pairing { return &meet{inSecond: true} })(inputs, output)
 }
 
-func newMeet[E comparable](in func(a, b bool) bool, size func(*meet[E]) int) *meet[E] {
-	return &meet[E]{in: in, size: size}
+func buildDifference(inputs []codec, output codec) engine {
+	return buildDuo(func() pairing { return &meet{inSecond: false} })(inputs, output)
 }
 
-func (m *meet[E]) left(in []Weighted[E], steps *int64) (out []Weighted[E], err error) {
-	if err := m.a.admit(in); err != nil {
+// meet holds two inputs. Its output is the elements of the first that are in the second, or else those that are not.
+type meet struct {
+	inSecond bool
+	sides    [2]weights
+	both     int // elements that are present on both sides
+}
+
+func (m *meet) apply(port int, in []item, steps *int64) (out []item, err error) {
+	own, other := &m.sides[port], &m.sides[1-port]
+	if err := own.admit(in); err != nil {
 		return nil, err
 	}
 	for _, it := range in {
 		*steps++
-		if d := m.a.cross(it.Elem, it.Weight); d != 0 {
-			*steps++
-			there := m.b.of[it.Elem] > 0
-			out = m.crossed(out, it.Elem, d, there, m.in(false, there), m.in(true, there))
+		d := own.cross(it.Elem, it.Weight)
+		if d == 0 {
+			continue
+		}
+		*steps++
+		there := other.of[it.Elem] > 0
+		if there {
+			m.both += d
+		}
+		switch {
+		case port == 0 && there == m.inSecond, port == 1 && there && m.inSecond:
+			out = append(out, item{it.Elem, int64(d)})
+		case port == 1 && there: // an element that enters the second input leaves the difference
+			out = append(out, item{it.Elem, int64(-d)})
 		}
 	}
 	return out, nil
 }
 
-func (m *meet[E]) right(in []Weighted[E], steps *int64) (out []Weighted[E], err error) {
-	if err := m.b.admit(in); err != nil {
-		return nil, err
-	}
-	for _, it := range in {
-		*steps++
-		if d := m.b.cross(it.Elem, it.Weight); d != 0 {
-			*steps++
-			there := m.a.of[it.Elem] > 0
-			out = m.crossed(out, it.Elem, d, there, m.in(there, false), m.in(there, true))
-		}
-	}
-	return out, nil
-}
+func (m *meet) quiet(bool) {} // its output is no larger than its inputs
 
-// crossed appends what it means that e entered (d = +1) or left one side: absent and present say whether
-// it is in the output while it is not, and while it is, on that side.
-func (m *meet[E]) crossed(out []Weighted[E], e E, d int, there, absent, present bool) []Weighted[E] {
-	if there {
-		m.both += d
-	}
-	switch {
-	case present && !absent:
-		return append(out, Weighted[E]{e, int64(d)})
-	case absent && !present:
-		return append(out, Weighted[E]{e, int64(-d)})
-	default:
-		return out
-	}
-}
+func (m *meet) has(e any) bool { return m.sides[0].of[e] > 0 && m.sides[1].of[e] > 0 == m.inSecond }
 
-func (m *meet[E]) quiet(bool) {} // its output is no larger than its inputs
+func (m *meet) kept(port int) iter.Seq[item] { return m.sides[port].all() }
 
-func (m *meet[E]) has(e E) bool { return m.in(m.a.of[e] > 0, m.b.of[e] > 0) }
-
-func (m *meet[E]) keptLeft() iter.Seq[Weighted[E]]  { return m.a.all() }
-func (m *meet[E]) keptRight() iter.Seq[Weighted[E]] { return m.b.all() }
-
-func (m *meet[E]) all() iter.Seq[Weighted[E]] {
-	return func(yield func(Weighted[E]) bool) {
-		for e, w := range m.a.of {
-			if w > 0 && m.in(true, m.b.of[e] > 0) && !yield(Weighted[E]{e, 1}) {
+func (m *meet) all() iter.Seq[item] {
+	return func(yield func(item) bool) {
+		for e := range m.sides[0].of {
+			if m.has(e) && !yield(item{e, 1}) {
 				return
 			}
 		}
 	}
 }
 
-func (m *meet[E]) len() int     { return m.size(m) }
-func (m *meet[E]) entries() int { return len(m.a.of) + len(m.b.of) }
+func (m *meet) len() int {
+	if m.inSecond {
+		return m.both
+	}
+	return m.sides[0].positive - m.both
+}
+
+func (m *meet) entries() int { return len(m.sides[0].of) + len(m.sides[1].of) }

@@ -3,6 +3,8 @@ package flow
 import (
 	"fmt"
 	"runtime"
+
+	"github.com/martinelli-go/martinelli/crdt"
 )
 
 // Node is the output of an operator: a collection of E that changes. It has no mutators. Declare nodes once, in
@@ -23,12 +25,21 @@ type Spec struct {
 
 	param    string // what the fingerprint must know besides the functions
 	problems []string
-	// build makes an empty instance from the codecs, each a crdt.Codec of the type at that place. The
-	// codecs are untyped here only: nothing on the path of an update looks at a type.
-	build func(inputs []any, output any) (engine, error)
+	// zeroCodec is the zero crdt.Codec of the node's elements. Compile compares its type with that of the bound codec.
+	zeroCodec any
+	build     builder
 
-	keep   any                            // of a Filter: its function
-	stored func(input, output any) Stored // of a StoreBy, from its codecs
+	keep   func(any) bool                   // of a Filter: its function
+	stored func(input, output codec) Stored // of a StoreBy
+}
+
+// builder makes an empty instance of a node from the codecs of its inputs and of its output.
+type builder func(inputs []codec, output codec) engine
+
+// node completes a declaration.
+func node[E any](s *Spec, build builder) Node[E] {
+	s.zeroCodec, s.build = crdt.Codec[E]{}, build
+	return Node[E]{s}
 }
 
 // declare describes a node on behalf of an exported function, whose caller is the place.
@@ -90,8 +101,7 @@ func From[H Collection[E], E comparable](v source[H]) Node[E] {
 	s := declare("from", name)
 	s.refuse(v == nil, "it reads no variable, but nil")
 	s.Source = name
-	s.build = buildSource[E]
-	return Node[E]{s}
+	return node[E](s, buildSource)
 }
 
 // Each returns the collection of what the variables of the family f hold, each element under its variable's key. Its
@@ -104,14 +114,12 @@ func Each[K comparable, H Collection[E], E comparable](f keyed[K, H]) Node[Entry
 	s := declare("each", name)
 	s.refuse(f == nil, "it reads no family, but nil")
 	s.Source, s.Keyed = name, true
-	s.build = buildSource[Entry[K, E]]
-	return Node[Entry[K, E]]{s}
+	return node[Entry[K, E]](s, buildSource)
 }
 
 // Input declares a source that is not a variable. A test, or a program without a cluster, gives it batches: its own,
 // or those of a Feed for a type of package crdt (NewFeed).
 func Input[E comparable](name string) Node[E] {
 	s := declare("input", name)
-	s.build = buildSource[E]
-	return Node[E]{s}
+	return node[E](s, buildSource)
 }

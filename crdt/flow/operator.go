@@ -4,8 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"iter"
-
-	"github.com/martinelli-go/martinelli/crdt"
 )
 
 // ErrBroken says that an operator, a gate or a network stopped in the middle of a change, so its contents are in
@@ -53,7 +51,7 @@ type Operator struct {
 	e    engine
 }
 
-// engine is an operator whose element types are hidden.
+// engine is an operator that takes and returns bytes.
 type engine interface {
 	ports() int
 	apply(port int, batch []byte) ([]byte, error)
@@ -146,74 +144,45 @@ func (o *Operator) Snapshot(limit int) iter.Seq[[]byte] {
 // Work returns the counters.
 func (o *Operator) Work() Work { return o.e.work() }
 
-// core is what an operator is, without bytes. All of its ports carry A. Its state is either its input,
+// core is what an operator is, without bytes. All of its ports carry one type. Its state is either its input,
 // which it then yields (kept), or its view, which it then takes (load).
-type core[A, B comparable] interface {
-	// apply takes a change, of which it keeps nothing but elements, and returns the change of the output;
-	// equal elements may repeat in it. After an error, a *WeightError, nothing has changed.
-	apply(in []Weighted[A], steps *int64) ([]Weighted[B], error)
-	all() iter.Seq[Weighted[B]]
+type core interface {
+	// apply takes a change, of which it keeps nothing but elements, and returns the change of the output, which
+	// may take the place of in. Equal elements may repeat in it.
+	// After an error, a *WeightError, nothing has changed.
+	apply(in []item, steps *int64) ([]item, error)
+	all() iter.Seq[item]
 	len() int
 	entries() int
 }
 
 // stage is a core between codecs.
-type stage[A, B comparable] struct {
-	in     []crdt.Codec[A]
-	out    crdt.Codec[B]
-	fresh  func() core[A, B]
-	core   core[A, B]
+type stage struct {
+	in     []codec
+	out    codec
+	fresh  func() core
+	core   core
 	done   Work
 	broken bool
-	items  []Weighted[A] // what a change was decoded into, empty between changes
+	items  []item // what a change was decoded into, empty between changes
 	room   room
 }
 
-// buildStage returns a Spec's build for an operator with one type of input.
-func buildStage[A, B comparable](fresh func() core[A, B]) func([]any, any) (engine, error) {
-	return func(inputs []any, output any) (engine, error) {
-		s := &stage[A, B]{fresh: fresh, core: fresh()}
-		var err error
-		if s.out, err = codecOf[B](output); err != nil {
-			return nil, fmt.Errorf("output: %w", err)
-		}
-		for i, in := range inputs {
-			c, err := codecOf[A](in)
-			if err != nil {
-				return nil, fmt.Errorf("input %d: %w", i, err)
-			}
-			s.in = append(s.in, c)
-		}
-		s.bind(s.core)
-		return s, nil
+// buildStage returns the builder of an operator with one type of input. fresh gets the codecs of that input and of the output.
+func buildStage(fresh func(in, out codec) core) builder {
+	return func(inputs []codec, output codec) engine {
+		s := &stage{in: inputs, out: output, fresh: func() core { return fresh(inputs[0], output) }}
+		s.core = s.fresh()
+		return s
 	}
 }
 
-// buildSource is buildStage for a source, whose only port carries its own elements.
-func buildSource[E comparable](_ []any, output any) (engine, error) {
-	return buildStage(identity[E])([]any{output}, output)
-}
+// buildSource is the builder of a source, whose only port carries its own elements.
+func buildSource(_ []codec, output codec) engine { return buildUnion([]codec{output}, output) }
 
-// bind gives the codecs to a core that orders elements by their bytes.
-func (s *stage[A, B]) bind(c core[A, B]) {
-	if o, ok := c.(interface {
-		bind(crdt.Codec[A], crdt.Codec[B])
-	}); ok {
-		o.bind(s.in[0], s.out)
-	}
-}
+func (s *stage) ports() int { return len(s.in) }
 
-func codecOf[E any](c any) (crdt.Codec[E], error) {
-	codec, ok := c.(crdt.Codec[E])
-	if !ok {
-		return codec, fmt.Errorf("it is bound with a %T, not a %T", c, codec)
-	}
-	return codec, nil
-}
-
-func (s *stage[A, B]) ports() int { return len(s.in) }
-
-func (s *stage[A, B]) apply(port int, batch []byte) ([]byte, error) {
+func (s *stage) apply(port int, batch []byte) ([]byte, error) {
 	if s.broken {
 		return nil, ErrBroken
 	}
@@ -238,7 +207,7 @@ func (s *stage[A, B]) apply(port int, batch []byte) ([]byte, error) {
 }
 
 // emptied returns items for the next change, holding none of them; nothing when they were many.
-func emptied[E any](items []Weighted[E]) []Weighted[E] {
+func emptied(items []item) []item {
 	if cap(items) > roomKept {
 		return nil
 	}
@@ -246,12 +215,11 @@ func emptied[E any](items []Weighted[E]) []Weighted[E] {
 	return items[:0]
 }
 
-func (s *stage[A, B]) replace(inputs [][][]byte) ([]byte, error) {
+func (s *stage) replace(inputs [][][]byte) ([]byte, error) {
 	if s.broken {
 		return nil, ErrBroken
 	}
 	next := s.fresh()
-	s.bind(next)
 	done := s.done
 	for port, batches := range inputs {
 		for i, batch := range batches {
@@ -265,7 +233,7 @@ func (s *stage[A, B]) replace(inputs [][][]byte) ([]byte, error) {
 			done.In += int64(len(in))
 		}
 	}
-	diff := make([]Weighted[B], 0, next.entries())
+	diff := make([]item, 0, next.entries())
 	for it := range next.all() {
 		diff = append(diff, it)
 	}
@@ -273,7 +241,7 @@ func (s *stage[A, B]) replace(inputs [][][]byte) ([]byte, error) {
 		panic(notItself("the operator"))
 	}
 	for it := range s.core.all() {
-		diff = append(diff, Weighted[B]{it.Elem, -it.Weight})
+		diff = append(diff, item{it.Elem, -it.Weight})
 	}
 	encoded, n := appendBatch(nil, diff, s.out, &s.room)
 	done.Out += int64(n)
@@ -281,12 +249,11 @@ func (s *stage[A, B]) replace(inputs [][][]byte) ([]byte, error) {
 	return encoded, nil
 }
 
-func (s *stage[A, B]) trial() trial {
+func (s *stage) trial() trial {
 	core, steps := s.fresh(), int64(0)
-	s.bind(core)
 	return func(port int, batch []byte, each func(elem any, take func())) {
 		in, _ := decodeInput(nil, batch, s.in[port])
-		try(in, each, func(in []Weighted[A]) {
+		try(in, each, func(in []item) {
 			out, _ := core.apply(in, &steps)
 			if _, ok := itself(out); !ok {
 				panic(notItself("the operator"))
@@ -295,30 +262,29 @@ func (s *stage[A, B]) trial() trial {
 	}
 }
 
-func (s *stage[A, B]) snapshot() []byte { return encodeAll(s.core.all(), s.out) }
+func (s *stage) snapshot() []byte { return encodeAll(s.core.all(), s.out) }
 
-func (s *stage[A, B]) check(port int, batch []byte) error {
+func (s *stage) check(port int, batch []byte) error {
 	_, err := decodeInput(nil, batch, s.in[port])
 	return err
 }
 
-func (s *stage[A, B]) state() ([][]byte, error) {
+func (s *stage) state() ([][]byte, error) {
 	if s.broken {
 		return nil, ErrBroken
 	}
-	if k, ok := s.core.(interface{ kept() iter.Seq[Weighted[A]] }); ok {
+	if k, ok := s.core.(interface{ kept() iter.Seq[item] }); ok {
 		return [][]byte{encodeAll(k.kept(), s.in[0])}, nil
 	}
 	return [][]byte{s.snapshot()}, nil
 }
 
-func (s *stage[A, B]) restore(state [][]byte) error {
+func (s *stage) restore(state [][]byte) error {
 	if len(state) != 1 {
 		return fmt.Errorf("%d collections are held, not one", len(state))
 	}
 	next, done := s.fresh(), s.done
-	s.bind(next)
-	if l, ok := next.(interface{ load([]Weighted[B]) error }); ok {
+	if l, ok := next.(interface{ load([]item) error }); ok {
 		view, err := decodeInput(nil, state[0], s.out)
 		if err == nil {
 			err = l.load(view)
@@ -339,9 +305,9 @@ func (s *stage[A, B]) restore(state [][]byte) error {
 	return nil
 }
 
-func (s *stage[A, B]) len() int { return s.core.len() }
+func (s *stage) len() int { return s.core.len() }
 
-func (s *stage[A, B]) work() Work {
+func (s *stage) work() Work {
 	w := s.done
 	w.Entries = s.core.entries()
 	return w

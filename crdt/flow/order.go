@@ -15,18 +15,14 @@ const OpOrderBy = "order-by"
 func OrderBy[K, E comparable](name string, in Node[E], by func(E) K, cmp func(a, b E) int) Node[Entry[K, E]] {
 	s := declare(OpOrderBy, name, in.spec)
 	s.refuse(by == nil || cmp == nil, "one of its functions is nil")
-	s.build = buildTop("OrderBy", by, math.MaxInt, cmp)
-	return Node[Entry[K, E]]{s}
+	return node[Entry[K, E]](s, buildTop("OrderBy", boxedFunc(by), math.MaxInt, boxedOrder(cmp), entries[K, E]()))
 }
 
 // Page calls each with the encoded entries of one group of an OrderBy, in order, until it returns false. from is an encoded
 // entry whose key names the group. With after, the entries up to from are left out, whether from is in the group or not. Page
 // returns the size of the group. It costs O(log g), and O(1) for each entry.
 func (o *Operator) Page(from []byte, after bool, each func(entry []byte) bool) (total int, err error) {
-	p, ok := o.e.(interface {
-		page([]byte, bool, func([]byte) bool) (int, error)
-	})
-	if !ok || o.node.Op != OpOrderBy {
+	if o.node.Op != OpOrderBy {
 		return 0, fmt.Errorf("flow: node %q is a %s and has no pages; put an OrderBy behind it", o.node.Name, o.node.Op)
 	}
 	defer func() {
@@ -34,10 +30,10 @@ func (o *Operator) Page(from []byte, after bool, each func(entry []byte) bool) (
 			err = &Panicked{Node: o.node.Name, Place: o.node.Place, Value: v}
 		}
 	}()
-	return p.page(from, after, each)
+	return o.e.(*stage).page(from, after, each)
 }
 
-func (s *stage[A, B]) page(from []byte, after bool, each func([]byte) bool) (int, error) {
+func (s *stage) page(from []byte, after bool, each func([]byte) bool) (int, error) {
 	if s.broken {
 		return 0, ErrBroken
 	}
@@ -45,18 +41,16 @@ func (s *stage[A, B]) page(from []byte, after bool, each func([]byte) bool) (int
 	if err != nil {
 		return 0, fmt.Errorf("flow: the start of a page: %w", err)
 	}
-	groups := s.core.(interface {
-		page(B, bool, func(B) bool) int
-	})
-	return groups.page(first, after, func(e B) bool { return each(s.out.Append(nil, e)) }), nil
+	return s.core.(*topBy).page(first, after, func(e any) bool { return each(s.out.Append(nil, e)) }), nil
 }
 
-func (t *topBy[K, E]) page(from Entry[K, E], after bool, each func(Entry[K, E]) bool) int {
-	g := t.groups[from.Key]
+func (t *topBy) page(from any, after bool, each func(entry any) bool) int {
+	k, last := t.entry.split(from)
+	g := t.groups[k]
 	if g == nil {
 		return 0
 	}
-	skips := func(e E) bool { return after && t.order(e, from.Value) <= 0 }
-	g.top.root.from(skips, func(e E) bool { return each(Entry[K, E]{from.Key, e}) })
+	skips := func(e any) bool { return after && t.order(e, last) <= 0 }
+	g.top.root.from(skips, func(e any) bool { return each(t.entry.of(k, e)) })
 	return g.top.n
 }

@@ -7,8 +7,6 @@ import (
 	"math"
 	"slices"
 	"strings"
-
-	"github.com/martinelli-go/martinelli/crdt"
 )
 
 // StoreBy is an OrderBy whose pages silos keep on their disks. It sorts each group by rank, least first. Elements of one rank
@@ -19,32 +17,29 @@ func StoreBy[K, E comparable, R int64 | string](name string, in Node[E], by func
 	s := declare(OpOrderBy, name, in.spec)
 	s.param = "stored"
 	s.refuse(by == nil || rank == nil, "one of its functions is nil")
-	source, filters := in.spec, []func(E) bool(nil)
+	byRank := func(a, b E) int { return cmp.Compare(rank(a), rank(b)) }
+	return node[Entry[K, E]](s, s.store(boxedFunc(by), boxedFunc(rank), boxedOrder(byRank), entries[K, E]()))
+}
+
+// store completes the Spec of a StoreBy, and returns its builder.
+func (s *Spec) store(by, rank func(any) any, byRank func(a, b any) int, entry halves) builder {
+	source, filters := s.Inputs[0], []func(any) bool(nil)
 	for ; source != nil && source.keep != nil; source = source.Inputs[0] {
-		filters = append(filters, source.keep.(func(E) bool))
+		filters = append(filters, source.keep)
 	}
 	slices.Reverse(filters)
 	s.refuse(source != nil && source.Op != "input", "only Filters may stand between an index of grains and a StoreBy; use OrderBy for other inputs")
-	s.build = func(inputs []any, output any) (engine, error) {
-		entries, err := codecOf[Entry[K, E]](output)
-		if err != nil {
-			return nil, err
-		}
+	s.stored = func(rows, entries codec) Stored { return &stored{source.Name, filters, by, rank, entry, rows, entries} }
+	return func(inputs []codec, entries codec) engine {
 		var x, y []byte
-		return buildTop("StoreBy", by, math.MaxInt, func(a, b E) int {
-			if c := cmp.Compare(rank(a), rank(b)); c != 0 {
+		return buildTop("StoreBy", by, math.MaxInt, func(a, b any) int {
+			if c := byRank(a, b); c != 0 {
 				return c
 			}
-			x, y = entries.Append(x[:0], Entry[K, E]{Value: a}), entries.Append(y[:0], Entry[K, E]{Value: b})
+			x, y = entries.Append(x[:0], entry.of(nil, a)), entries.Append(y[:0], entry.of(nil, b))
 			return bytes.Compare(x, y)
-		})(inputs, output)
+		}, entry)(inputs, entries)
 	}
-	s.stored = func(input, output any) Stored {
-		rows, _ := codecOf[E](input) // Compile has checked both
-		entries, _ := codecOf[Entry[K, E]](output)
-		return &stored[K, E, R]{source.Name, filters, by, rank, rows, entries}
-	}
-	return Node[Entry[K, E]]{s}
 }
 
 // Stored is a StoreBy as hosts see it. A group is sorted by the bytes of a rank, followed by those of the encoded entry. The
@@ -61,37 +56,39 @@ type Stored interface {
 // Stored returns nil unless StoreBy has declared the node with that name.
 func (g *Graph) Stored(name string) Stored {
 	if v := g.named[name]; v != nil && v.spec.stored != nil {
-		return v.spec.stored(v.inputs[0], v.codec)
+		return v.spec.stored(v.inputs[0], v.bound.Boxed())
 	}
 	return nil
 }
 
-type stored[K, E comparable, R int64 | string] struct {
+type stored struct {
 	source  string
-	filters []func(E) bool
-	by      func(E) K
-	rank    func(E) R
-	rows    crdt.Codec[E]
-	entries crdt.Codec[Entry[K, E]]
+	filters []func(any) bool
+	by      func(any) any
+	rank    func(any) any
+	entry   halves
+	rows    codec
+	entries codec
 }
 
-func (s *stored[K, E, R]) Source() string { return s.source }
+func (s *stored) Source() string { return s.source }
 
-func (s *stored[K, E, R]) Place(row []byte) (rank, entry []byte, err error) {
+func (s *stored) Place(row []byte) (rank, entry []byte, err error) {
 	e, err := s.rows.Decode(row)
-	if err != nil || slices.ContainsFunc(s.filters, func(keep func(E) bool) bool { return !keep(e) }) {
+	if err != nil || slices.ContainsFunc(s.filters, func(keep func(any) bool) bool { return !keep(e) }) {
 		return nil, nil, err
 	}
-	return rankBytes(s.rank(e)), s.entries.Append(nil, Entry[K, E]{s.by(e), e}), nil
+	return rankBytes(s.rank(e)), s.entries.Append(nil, s.entry.of(s.by(e), e)), nil
 }
 
-func (s *stored[K, E, R]) Start(from []byte, after bool) (rank, entry []byte, err error) {
+func (s *stored) Start(from []byte, after bool) (rank, entry []byte, err error) {
 	e, err := s.entries.Decode(from)
 	if err != nil {
 		return nil, nil, err
 	}
 	if after {
-		rank = rankBytes(s.rank(e.Value))
+		_, row := s.entry.split(e)
+		rank = rankBytes(s.rank(row))
 	}
 	return rank, s.entries.Append(nil, e), nil
 }

@@ -23,8 +23,7 @@ type Integer interface {
 func SumBy[K, E comparable, N Integer](name string, in Node[E], by func(E) K, of func(E) N) Node[Entry[K, N]] {
 	s := declare("sum-by", name, in.spec)
 	s.refuse(by == nil || of == nil, "one of its functions is nil")
-	s.build = buildFold("SumBy", by, false, func(*groupFold[K, E, N]) group[E, N] { return &sum[E, N]{of: of} })
-	return Node[Entry[K, N]]{s}
+	return node[Entry[K, N]](s, buildSum("SumBy", boxedFunc(by), widened(of), total[N], entries[K, N]()))
 }
 
 // Average is a mean as the exact fraction Sum / Count.
@@ -57,34 +56,47 @@ func (a Average) Float64() float64 {
 func AverageBy[K, E comparable, N Integer](name string, in Node[E], by func(E) K, of func(E) N) Node[Entry[K, Average]] {
 	s := declare("average-by", name, in.spec)
 	s.refuse(by == nil || of == nil, "one of its functions is nil")
-	s.build = buildFold("AverageBy", by, false, func(*groupFold[K, E, Average]) group[E, Average] { return &mean[E, N]{sum[E, N]{of: of}} })
-	return Node[Entry[K, Average]]{s}
+	return node[Entry[K, Average]](s, buildSum("AverageBy", boxedFunc(by), widened(of), mean, entries[K, Average]()))
+}
+
+//go:noinline
+func widened[E any, N Integer](of func(E) N) func(any) wide {
+	return func(e any) wide { return widen(of(as[E](e))) }
+}
+
+func total[N Integer](sum wide, _ int64) any { return narrow[N](sum) }
+
+func mean(sum wide, count int64) any { return Average{narrow[int64](sum), count} }
+
+//go:noinline
+func buildSum(op string, by func(any) any, of func(any) wide, show func(sum wide, count int64) any, entry halves) builder {
+	fresh := func() group { return &sum{of: of, show: show} }
+	return buildStage(func(_, _ codec) core {
+		return &groupFold{op: op, by: by, fresh: fresh, entry: entry, groups: make(map[any]group)}
+	})
 }
 
 // sum is a group that is added up.
-type sum[E any, N Integer] struct {
-	of    func(E) N
+type sum struct {
+	of    func(any) wide
+	show  func(sum wide, count int64) any
 	total wide
 	n     int64
 }
 
-func (s *sum[E, N]) enter(e E, _ *int64) {
-	s.total = s.total.plus(widen(s.of(e)))
+func (s *sum) enter(e any, _ *int64) {
+	s.total = s.total.plus(s.of(e))
 	s.n++
 }
 
-func (s *sum[E, N]) leave(e E, _ *int64) bool {
-	s.total = s.total.minus(widen(s.of(e)))
+func (s *sum) leave(e any, _ *int64) bool {
+	s.total = s.total.minus(s.of(e))
 	s.n--
 	return s.n >= 0
 }
 
-func (s *sum[E, N]) empty() bool { return s.n == 0 }
-func (s *sum[E, N]) value() N    { return narrow[N](s.total) }
-
-type mean[E any, N Integer] struct{ sum[E, N] }
-
-func (m *mean[E, N]) value() Average { return Average{narrow[int64](m.total), m.n} }
+func (s *sum) empty() bool { return s.n == 0 }
+func (s *sum) value() any  { return s.show(s.total, s.n) }
 
 // wide is an integer of 128 bits in two's complement: no sum of fewer than 2⁶³ numbers leaves it.
 type wide struct{ hi, lo uint64 }

@@ -4,8 +4,6 @@ import (
 	"bytes"
 	"iter"
 	"slices"
-
-	"github.com/martinelli-go/martinelli/crdt"
 )
 
 // CountTogether counts, for each unordered pair of different items, the groups that hold both. An element e of in
@@ -21,33 +19,39 @@ import (
 func CountTogether[G, I, E comparable](name string, in Node[E], group func(E) G, item func(E) I, cmp func(a, b I) int) Node[Entry[Pair[I, I], int64]] {
 	s := declare("count-together", name, in.spec)
 	s.refuse(group == nil || item == nil || cmp == nil, "one of its functions is nil")
-	s.build = buildStage(func() core[E, Entry[Pair[I, I], int64]] {
-		return &together[G, I, E]{
-			group: group, item: item, cmp: cmp,
-			numbers: make(map[I]uint32), groups: make(map[G][]member), counts: make(map[uint64]int64),
+	entry := func(a, b any, n int64) any { return Entry[Pair[I, I], int64]{Pair[I, I]{as[I](a), as[I](b)}, n} }
+	return node[Entry[Pair[I, I], int64]](s, buildTogether(boxedFunc(group), boxedFunc(item), boxedOrder(cmp), entry))
+}
+
+//go:noinline
+func buildTogether(group, item func(any) any, cmp func(a, b any) int, entry func(a, b any, n int64) any) builder {
+	return buildStage(func(_, out codec) core {
+		return &together{
+			group: group, item: item, cmp: cmp, entry: entry, codec: out,
+			numbers: make(map[any]uint32), groups: make(map[any][]member), counts: make(map[uint64]int64),
 		}
 	})
-	return Node[Entry[Pair[I, I], int64]]{s}
 }
 
 // together numbers the items, so that what there is most of, the pairs, is a map between plain numbers.
-type together[G, I, E comparable] struct {
-	group func(E) G
-	item  func(E) I
-	cmp   func(a, b I) int
-	codec crdt.Codec[Entry[Pair[I, I], int64]]
+type together struct {
+	group func(any) any
+	item  func(any) any
+	cmp   func(a, b any) int
+	entry func(a, b any, n int64) any
+	codec codec
 
-	seen    weights[E] // distinct
-	numbers map[I]uint32
-	items   []numbered[I] // by number
-	free    []uint32      // numbers that nobody has
-	groups  map[G][]member
+	seen    weights // distinct
+	numbers map[any]uint32
+	items   []numbered // by number
+	free    []uint32   // numbers that nobody has
+	groups  map[any][]member
 	held    int              // sum of the sizes of all groups
 	counts  map[uint64]int64 // by pairOf; the output is enumerated from it
 }
 
-type numbered[I any] struct {
-	item   I
+type numbered struct {
+	item   any
 	groups int // how many hold it
 }
 
@@ -60,11 +64,7 @@ type member struct {
 // pairOf names an unordered pair of numbers.
 func pairOf(a, b uint32) uint64 { return uint64(min(a, b))<<32 | uint64(max(a, b)) }
 
-func (t *together[G, I, E]) bind(_ crdt.Codec[E], out crdt.Codec[Entry[Pair[I, I], int64]]) {
-	t.codec = out
-}
-
-func (t *together[G, I, E]) apply(in []Weighted[E], steps *int64) ([]Weighted[Entry[Pair[I, I], int64]], error) {
+func (t *together) apply(in []item, steps *int64) ([]item, error) {
 	if err := t.seen.admit(in); err != nil {
 		return nil, err
 	}
@@ -79,7 +79,7 @@ func (t *together[G, I, E]) apply(in []Weighted[E], steps *int64) ([]Weighted[En
 			gone = t.leave(it.Elem, before, gone, steps)
 		}
 	}
-	out := replaced(t.counts, before, steps, t.pair)
+	out := replaced(t.counts, before, steps, t.counted)
 	// Numbers are given back only now, because the pairs that died are named by them.
 	for _, n := range gone {
 		t.release(n)
@@ -87,7 +87,7 @@ func (t *together[G, I, E]) apply(in []Weighted[E], steps *int64) ([]Weighted[En
 	return out, nil
 }
 
-func (t *together[G, I, E]) enter(e E, before map[uint64]int64, steps *int64) {
+func (t *together) enter(e any, before map[uint64]int64, steps *int64) {
 	*steps += 2
 	g, i := t.group(e), t.item(e)
 	mustFind(g, "CountTogether")
@@ -105,7 +105,7 @@ func (t *together[G, I, E]) enter(e E, before map[uint64]int64, steps *int64) {
 	t.items[n].groups++
 }
 
-func (t *together[G, I, E]) leave(e E, before map[uint64]int64, gone []uint32, steps *int64) []uint32 {
+func (t *together) leave(e any, before map[uint64]int64, gone []uint32, steps *int64) []uint32 {
 	*steps += 2
 	g := t.group(e)
 	n, known := t.numbers[t.item(e)]
@@ -133,7 +133,7 @@ func (t *together[G, I, E]) leave(e E, before map[uint64]int64, gone []uint32, s
 }
 
 // count changes the counts of the pairs of n with each of others.
-func (t *together[G, I, E]) count(others []member, n uint32, by int64, before map[uint64]int64, steps *int64) {
+func (t *together) count(others []member, n uint32, by int64, before map[uint64]int64, steps *int64) {
 	*steps += int64(len(others))
 	for _, m := range others {
 		bump(t.counts, before, pairOf(n, m.number), by)
@@ -147,7 +147,7 @@ func find(members []member, n uint32) (int, bool) {
 }
 
 // number returns the number of i, giving it one when it has none.
-func (t *together[G, I, E]) number(i I) uint32 {
+func (t *together) number(i any) uint32 {
 	if n, ok := t.numbers[i]; ok {
 		return n
 	}
@@ -156,14 +156,14 @@ func (t *together[G, I, E]) number(i I) uint32 {
 		n, t.free = t.free[last], t.free[:last]
 		t.items[n].item = i
 	} else {
-		t.items = append(t.items, numbered[I]{item: i})
+		t.items = append(t.items, numbered{item: i})
 	}
 	t.numbers[i] = n
 	return n
 }
 
 // release gives n back unless its item came back within the batch, or n was given back already.
-func (t *together[G, I, E]) release(n uint32) {
+func (t *together) release(n uint32) {
 	if int(n) >= len(t.items) {
 		return
 	}
@@ -172,7 +172,7 @@ func (t *together[G, I, E]) release(n uint32) {
 		return
 	}
 	delete(t.numbers, i)
-	t.items[n] = numbered[I]{}
+	t.items[n] = numbered{}
 	if len(t.numbers) == 0 {
 		t.items, t.free = nil, nil
 		return
@@ -180,36 +180,33 @@ func (t *together[G, I, E]) release(n uint32) {
 	t.free = append(t.free, n)
 }
 
-// pair returns the items of a pair in their order.
-func (t *together[G, I, E]) pair(p uint64) Pair[I, I] {
-	ab := Pair[I, I]{t.items[p>>32].item, t.items[uint32(p)].item}
-	ba := Pair[I, I]{ab.B, ab.A}
-	c := t.cmp(ab.A, ab.B)
+// counted returns the entry of a pair, with the items in their order.
+func (t *together) counted(pair uint64, n int64) any {
+	a, b := t.items[pair>>32].item, t.items[uint32(pair)].item
+	c := t.cmp(a, b)
 	if c == 0 {
-		c = bytes.Compare(
-			t.codec.Append(nil, Entry[Pair[I, I], int64]{Key: ab}),
-			t.codec.Append(nil, Entry[Pair[I, I], int64]{Key: ba}))
+		c = bytes.Compare(t.codec.Append(nil, t.entry(a, b, 0)), t.codec.Append(nil, t.entry(b, a, 0)))
 	}
 	if c > 0 {
-		return ba
+		a, b = b, a
 	}
-	return ab
+	return t.entry(a, b, n)
 }
 
-func (t *together[G, I, E]) kept() iter.Seq[Weighted[E]] { return t.seen.all() }
+func (t *together) kept() iter.Seq[item] { return t.seen.all() }
 
-func (t *together[G, I, E]) all() iter.Seq[Weighted[Entry[Pair[I, I], int64]]] {
-	return func(yield func(Weighted[Entry[Pair[I, I], int64]]) bool) {
+func (t *together) all() iter.Seq[item] {
+	return func(yield func(item) bool) {
 		for p, n := range t.counts {
-			if !yield(Weighted[Entry[Pair[I, I], int64]]{Entry[Pair[I, I], int64]{t.pair(p), n}, 1}) {
+			if !yield(item{t.counted(p, n), 1}) {
 				return
 			}
 		}
 	}
 }
 
-func (t *together[G, I, E]) len() int { return len(t.counts) }
+func (t *together) len() int { return len(t.counts) }
 
-func (t *together[G, I, E]) entries() int {
+func (t *together) entries() int {
 	return len(t.seen.of) + len(t.numbers) + t.held + len(t.counts)
 }

@@ -4,8 +4,6 @@ import (
 	"bytes"
 	"fmt"
 	"iter"
-
-	"github.com/martinelli-go/martinelli/crdt"
 )
 
 // TopBy groups the elements of in by the key that by returns, and keeps the n greatest elements of each group by
@@ -21,8 +19,7 @@ func TopBy[K, E comparable](name string, in Node[E], by func(E) K, n int, cmp fu
 	s.param = fmt.Sprintf("n=%d", n)
 	s.refuse(by == nil || cmp == nil, "one of its functions is nil")
 	s.refuse(n < 1, fmt.Sprintf("it keeps the %d greatest of each group; it must keep at least 1", n))
-	s.build = buildTop("TopBy", by, n, cmp)
-	return Node[Entry[K, E]]{s}
+	return node[Entry[K, E]](s, buildTop("TopBy", boxedFunc(by), n, boxedOrder(cmp), entries[K, E]()))
 }
 
 // MaxBy groups the elements of in by the key that by returns, and keeps the greatest element of each group by cmp.
@@ -32,8 +29,7 @@ func TopBy[K, E comparable](name string, in Node[E], by func(E) K, n int, cmp fu
 func MaxBy[K, E comparable](name string, in Node[E], by func(E) K, cmp func(a, b E) int) Node[Entry[K, E]] {
 	s := declare("max-by", name, in.spec)
 	s.refuse(by == nil || cmp == nil, "one of its functions is nil")
-	s.build = buildTop("MaxBy", by, 1, cmp)
-	return Node[Entry[K, E]]{s}
+	return node[Entry[K, E]](s, buildTop("MaxBy", boxedFunc(by), 1, boxedOrder(cmp), entries[K, E]()))
 }
 
 // MinBy groups the elements of in by the key that by returns, and keeps the least element of each group by cmp. If
@@ -41,36 +37,40 @@ func MaxBy[K, E comparable](name string, in Node[E], by func(E) K, cmp func(a, b
 func MinBy[K, E comparable](name string, in Node[E], by func(E) K, cmp func(a, b E) int) Node[Entry[K, E]] {
 	s := declare("min-by", name, in.spec)
 	s.refuse(by == nil || cmp == nil, "one of its functions is nil")
-	s.build = buildTop("MinBy", by, 1, func(a, b E) int { return cmp(b, a) })
-	return Node[Entry[K, E]]{s}
+	return node[Entry[K, E]](s, buildTop("MinBy", boxedFunc(by), 1, reversed(boxedOrder(cmp)), entries[K, E]()))
 }
 
-func buildTop[K, E comparable](op string, by func(E) K, n int, cmp func(a, b E) int) func([]any, any) (engine, error) {
-	return buildStage(func() core[E, Entry[K, E]] {
-		return &topBy[K, E]{op: op, by: by, n: n, cmp: cmp, groups: make(map[K]*ranked[E])}
+//go:noinline
+func reversed(cmp func(a, b any) int) func(a, b any) int {
+	return func(a, b any) int { return cmp(b, a) }
+}
+
+//go:noinline
+func buildTop(op string, by func(any) any, n int, cmp func(a, b any) int, entry halves) builder {
+	return buildStage(func(in, _ codec) core {
+		return &topBy{op: op, by: by, n: n, cmp: cmp, entry: entry, codec: in, groups: make(map[any]*ranked)}
 	})
 }
 
-type topBy[K, E comparable] struct {
+type topBy struct {
 	op     string // for messages
-	by     func(E) K
+	by     func(any) any
 	n      int
-	cmp    func(a, b E) int
-	codec  crdt.Codec[E]
-	seen   weights[E] // distinct
-	groups map[K]*ranked[E]
+	cmp    func(a, b any) int
+	entry  halves
+	codec  codec
+	seen   weights // distinct
+	groups map[any]*ranked
 	tops   int // sum of the sizes of all tops
 
 	a, b []byte // encodings of elements that cmp does not tell apart
 }
 
 // ranked is a group: every element of top precedes every one of rest, which is empty unless top is full.
-type ranked[E any] struct{ top, rest tree[E] }
-
-func (t *topBy[K, E]) bind(in crdt.Codec[E], _ crdt.Codec[Entry[K, E]]) { t.codec = in }
+type ranked struct{ top, rest tree }
 
 // order is total: cmp, then the lesser encoding is the greater element.
-func (t *topBy[K, E]) order(a, b E) int {
+func (t *topBy) order(a, b any) int {
 	if a == b {
 		return 0
 	}
@@ -82,11 +82,11 @@ func (t *topBy[K, E]) order(a, b E) int {
 	return bytes.Compare(t.b, t.a)
 }
 
-func (t *topBy[K, E]) apply(in []Weighted[E], steps *int64) ([]Weighted[Entry[K, E]], error) {
+func (t *topBy) apply(in []item, steps *int64) ([]item, error) {
 	if err := t.seen.admit(in); err != nil {
 		return nil, err
 	}
-	var out []Weighted[Entry[K, E]]
+	var out []item
 	for _, it := range in {
 		*steps++
 		switch t.seen.cross(it.Elem, it.Weight) {
@@ -99,13 +99,13 @@ func (t *topBy[K, E]) apply(in []Weighted[E], steps *int64) ([]Weighted[Entry[K,
 	return out, nil
 }
 
-func (t *topBy[K, E]) enter(out []Weighted[Entry[K, E]], e E, steps *int64) []Weighted[Entry[K, E]] {
+func (t *topBy) enter(out []item, e any, steps *int64) []item {
 	*steps++
 	k := t.by(e)
 	g := t.groups[k]
 	if g == nil {
 		mustFind(k, t.op)
-		g = new(ranked[E])
+		g = new(ranked)
 		t.groups[k] = g
 	}
 	if g.top.n == t.n {
@@ -117,14 +117,14 @@ func (t *topBy[K, E]) enter(out []Weighted[Entry[K, E]], e E, steps *int64) []We
 		t.remove(&g.top, last, steps)
 		g.rest.insert(last, t.order, steps)
 		t.tops--
-		out = append(out, Weighted[Entry[K, E]]{Entry[K, E]{k, last}, -1})
+		out = append(out, item{t.entry.of(k, last), -1})
 	}
 	g.top.insert(e, t.order, steps)
 	t.tops++
-	return append(out, Weighted[Entry[K, E]]{Entry[K, E]{k, e}, +1})
+	return append(out, item{t.entry.of(k, e), +1})
 }
 
-func (t *topBy[K, E]) leave(out []Weighted[Entry[K, E]], e E, steps *int64) []Weighted[Entry[K, E]] {
+func (t *topBy) leave(out []item, e any, steps *int64) []item {
 	*steps++
 	k := t.by(e)
 	g := t.groups[k]
@@ -137,13 +137,13 @@ func (t *topBy[K, E]) leave(out []Weighted[Entry[K, E]], e E, steps *int64) []We
 	}
 	t.remove(&g.top, e, steps)
 	t.tops--
-	out = append(out, Weighted[Entry[K, E]]{Entry[K, E]{k, e}, -1})
+	out = append(out, item{t.entry.of(k, e), -1})
 	if g.rest.n > 0 {
 		next := g.rest.max(steps)
 		t.remove(&g.rest, next, steps)
 		g.top.insert(next, t.order, steps)
 		t.tops++
-		out = append(out, Weighted[Entry[K, E]]{Entry[K, E]{k, next}, +1})
+		out = append(out, item{t.entry.of(k, next), +1})
 	}
 	if g.top.n == 0 {
 		delete(t.groups, k)
@@ -153,27 +153,27 @@ func (t *topBy[K, E]) leave(out []Weighted[Entry[K, E]], e E, steps *int64) []We
 
 // remove takes out an element that is there if the functions keep their promises; carrying on without it
 // would let the view drift away in silence.
-func (t *topBy[K, E]) remove(from *tree[E], e E, steps *int64) {
+func (t *topBy) remove(from *tree, e any, steps *int64) {
 	if !from.remove(e, t.order, steps) {
 		panic("flow: a function given to " + t.op + " is not pure, or its cmp is no order: an element that is there was not found")
 	}
 }
 
-func (t *topBy[K, E]) kept() iter.Seq[Weighted[E]] { return t.seen.all() }
+func (t *topBy) kept() iter.Seq[item] { return t.seen.all() }
 
-func (t *topBy[K, E]) all() iter.Seq[Weighted[Entry[K, E]]] {
-	return func(yield func(Weighted[Entry[K, E]]) bool) {
+func (t *topBy) all() iter.Seq[item] {
+	return func(yield func(item) bool) {
 		for k, g := range t.groups {
-			if !g.top.each(func(e E) bool { return yield(Weighted[Entry[K, E]]{Entry[K, E]{k, e}, 1}) }) {
+			if !g.top.each(func(e any) bool { return yield(item{t.entry.of(k, e), 1}) }) {
 				return
 			}
 		}
 	}
 }
 
-func (t *topBy[K, E]) len() int { return t.tops }
+func (t *topBy) len() int { return t.tops }
 
-func (t *topBy[K, E]) entries() int {
+func (t *topBy) entries() int {
 	// Every distinct element is in exactly one tree.
 	return len(t.seen.of) + t.seen.positive + len(t.groups)
 }

@@ -2,25 +2,25 @@ package flow
 
 // tree is an ordered set: an AVL tree, so that every operation visits O(log n) nodes whatever the order
 // of the insertions. Its order is given with each call and must always be the same.
-type tree[E any] struct {
-	root *twig[E]
+type tree struct {
+	root *twig
 	n    int
 }
 
-type twig[E any] struct {
-	elem        E
-	left, right *twig[E]
+type twig struct {
+	elem        any
+	left, right *twig
 	height      int
 }
 
 // insert adds e, which must not be there.
-func (t *tree[E]) insert(e E, order func(a, b E) int, steps *int64) {
+func (t *tree) insert(e any, order func(a, b any) int, steps *int64) {
 	t.root = t.root.insert(e, order, steps)
 	t.n++
 }
 
 // remove takes e out and says whether it was there.
-func (t *tree[E]) remove(e E, order func(a, b E) int, steps *int64) bool {
+func (t *tree) remove(e any, order func(a, b any) int, steps *int64) bool {
 	root, ok := t.root.remove(e, order, steps)
 	if ok {
 		t.root = root
@@ -30,7 +30,7 @@ func (t *tree[E]) remove(e E, order func(a, b E) int, steps *int64) bool {
 }
 
 // min returns the least element; the tree must not be empty.
-func (t *tree[E]) min(steps *int64) E {
+func (t *tree) min(steps *int64) any {
 	at := t.root
 	for *steps++; at.left != nil; *steps++ {
 		at = at.left
@@ -39,7 +39,7 @@ func (t *tree[E]) min(steps *int64) E {
 }
 
 // max returns the greatest element; the tree must not be empty.
-func (t *tree[E]) max(steps *int64) E {
+func (t *tree) max(steps *int64) any {
 	at := t.root
 	for *steps++; at.right != nil; *steps++ {
 		at = at.right
@@ -48,24 +48,24 @@ func (t *tree[E]) max(steps *int64) E {
 }
 
 // each yields the elements in ascending order until yield returns false.
-func (t *tree[E]) each(yield func(E) bool) bool { return t.root.each(yield) }
+func (t *tree) each(yield func(any) bool) bool { return t.root.each(yield) }
 
-func (w *twig[E]) each(yield func(E) bool) bool {
+func (w *twig) each(yield func(any) bool) bool {
 	return w == nil || w.left.each(yield) && yield(w.elem) && w.right.each(yield)
 }
 
 // from is each without the first elements, for which skips is true.
-func (w *twig[E]) from(skips, yield func(E) bool) bool {
+func (w *twig) from(skips, yield func(any) bool) bool {
 	for w != nil && skips(w.elem) {
 		w = w.right
 	}
 	return w == nil || w.left.from(skips, yield) && yield(w.elem) && w.right.each(yield)
 }
 
-func (w *twig[E]) insert(e E, order func(a, b E) int, steps *int64) *twig[E] {
+func (w *twig) insert(e any, order func(a, b any) int, steps *int64) *twig {
 	*steps++
 	if w == nil {
-		return &twig[E]{elem: e, height: 1}
+		return &twig{elem: e, height: 1}
 	}
 	if order(e, w.elem) < 0 {
 		w.left = w.left.insert(e, order, steps)
@@ -75,7 +75,7 @@ func (w *twig[E]) insert(e E, order func(a, b E) int, steps *int64) *twig[E] {
 	return w.balanced()
 }
 
-func (w *twig[E]) remove(e E, order func(a, b E) int, steps *int64) (*twig[E], bool) {
+func (w *twig) remove(e any, order func(a, b any) int, steps *int64) (*twig, bool) {
 	*steps++
 	if w == nil {
 		return nil, false
@@ -100,31 +100,31 @@ func (w *twig[E]) remove(e E, order func(a, b E) int, steps *int64) (*twig[E], b
 	return w.balanced(), true
 }
 
-func (w *twig[E]) takeMin(steps *int64) (*twig[E], E) {
+func (w *twig) takeMin(steps *int64) (*twig, any) {
 	*steps++
 	if w.left == nil {
 		return w.right, w.elem
 	}
-	var e E
+	var e any
 	w.left, e = w.left.takeMin(steps)
 	return w.balanced(), e
 }
 
-func (w *twig[E]) h() int {
+func (w *twig) h() int {
 	if w == nil {
 		return 0
 	}
 	return w.height
 }
 
-func (w *twig[E]) lean() int { return w.left.h() - w.right.h() }
+func (w *twig) lean() int { return w.left.h() - w.right.h() }
 
-func (w *twig[E]) measured() *twig[E] {
+func (w *twig) measured() *twig {
 	w.height = 1 + max(w.left.h(), w.right.h())
 	return w
 }
 
-func (w *twig[E]) balanced() *twig[E] {
+func (w *twig) balanced() *twig {
 	switch w.lean() {
 	case 2:
 		if w.left.lean() < 0 {
@@ -141,14 +141,14 @@ func (w *twig[E]) balanced() *twig[E] {
 	}
 }
 
-func (w *twig[E]) turnRight() *twig[E] {
+func (w *twig) turnRight() *twig {
 	up := w.left
 	w.left, up.right = up.right, w
 	w.measured()
 	return up.measured()
 }
 
-func (w *twig[E]) turnLeft() *twig[E] {
+func (w *twig) turnLeft() *twig {
 	up := w.right
 	w.right, up.left = up.left, w
 	w.measured()

@@ -8,8 +8,8 @@ import (
 )
 
 // weights is a collection: the weight of every element whose weight is not zero.
-type weights[E comparable] struct {
-	of       map[E]int64
+type weights struct {
+	of       map[any]int64
 	positive int // elements that are in the collection
 	changed  changes
 
@@ -17,19 +17,19 @@ type weights[E comparable] struct {
 }
 
 // admit is whether changes of weight may be made; after an error, a *WeightError, they must not be.
-func (s *weights[E]) admit(in []Weighted[E]) error {
-	return admit(&s.changed, in, func(e E) int64 { return s.of[e] })
+func (s *weights) admit(in []item) error {
+	return admit(&s.changed, in, func(e any) int64 { return s.of[e] })
 }
 
 // add changes the weight of e and returns what it was and what it is.
-func (s *weights[E]) add(e E, change int64) (was, is int64) {
+func (s *weights) add(e any, change int64) (was, is int64) {
 	was = s.of[e]
 	is = was + change
 	switch {
 	case is == 0:
 		delete(s.of, e)
 	case s.of == nil:
-		s.of = map[E]int64{e: is}
+		s.of = map[any]int64{e: is}
 	default:
 		s.of[e] = is
 	}
@@ -44,7 +44,7 @@ func (s *weights[E]) add(e E, change int64) (was, is int64) {
 
 // cross is add for those who count an element once however many supports it has: it returns +1 when e
 // enters the collection, -1 when it leaves, else 0.
-func (s *weights[E]) cross(e E, change int64) int {
+func (s *weights) cross(e any, change int64) int {
 	was, is := s.add(e, change)
 	switch {
 	case s.everySupport.On():
@@ -59,10 +59,10 @@ func (s *weights[E]) cross(e E, change int64) int {
 }
 
 // all yields every element of weight other than zero, in no order.
-func (s *weights[E]) all() iter.Seq[Weighted[E]] {
-	return func(yield func(Weighted[E]) bool) {
+func (s *weights) all() iter.Seq[item] {
+	return func(yield func(item) bool) {
 		for e, w := range s.of {
-			if !yield(Weighted[E]{e, w}) {
+			if !yield(item{e, w}) {
 				return
 			}
 		}

@@ -130,9 +130,9 @@ func bind[E comparable](ctx context.Context, view *View[E], set *variable.SetHan
 // confirmed returns the changes that the view asks for now. Its watch lags, and may tell of a time when it was not whole.
 func confirmed[E comparable](ctx context.Context, view *View[E], add, remove []E) (_, _ []E, err error) {
 	if len(add)+len(remove) > 0 {
-		err = view.use(ctx, func(m *flow.Materialized[E]) {
+		err = view.use(ctx, func(m viewCopy) {
 			add = slices.DeleteFunc(add, func(e E) bool { return !m.Contains(e) })
-			remove = slices.DeleteFunc(remove, m.Contains)
+			remove = slices.DeleteFunc(remove, func(e E) bool { return m.Contains(e) })
 		})
 	}
 	return add, remove, err

@@ -44,8 +44,8 @@ func (g *Group[K, E]) view(ctx context.Context) (context.Context, *View[flow.Ent
 	return wire.WithGroup(ctx, g.ID().Kind()), &View[flow.Entry[K, E]]{g.engine, g.spec.Name, whole}
 }
 
-func (g *Group[K, E]) own(entries iter.Seq[flow.Entry[K, E]]) (values []E) {
-	for e := range entries {
+func (g *Group[K, E]) own(entries []flow.Entry[K, E]) (values []E) {
+	for _, e := range entries {
 		if e.Key == g.key {
 			values = append(values, e.Value)
 		}
@@ -57,7 +57,13 @@ func (g *Group[K, E]) own(entries iter.Seq[flow.Entry[K, E]]) (values []E) {
 func (g *Group[K, E]) All(ctx context.Context) (iter.Seq[E], error) {
 	var all []E
 	ctx, view := g.view(ctx)
-	err := view.use(ctx, func(m *flow.Materialized[flow.Entry[K, E]]) { all = g.own(m.All()) })
+	err := view.use(ctx, func(m viewCopy) {
+		for boxed := range m.All() {
+			if e := boxed.(flow.Entry[K, E]); e.Key == g.key {
+				all = append(all, e.Value)
+			}
+		}
+	})
 	return slices.Values(all), err
 }
 
@@ -67,7 +73,7 @@ func (g *Group[K, E]) Watch(ctx context.Context) iter.Seq2[Change[E], error] {
 		ctx, view := g.view(ctx)
 		first := true
 		for whole, err := range view.Watch(ctx) {
-			c := Change[E]{g.own(slices.Values(whole.Born)), g.own(slices.Values(whole.Died)), whole.Reset}
+			c := Change[E]{g.own(whole.Born), g.own(whole.Died), whole.Reset}
 			if (first || err != nil || c.Reset || len(c.Born)+len(c.Died) > 0) && !yield(c, err) {
 				return
 			}

@@ -1,11 +1,11 @@
 package dataflow
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"iter"
+	"reflect"
 
 	"github.com/martinelli-go/martinelli/crdt/flow"
 	"github.com/martinelli-go/martinelli/grains/variable"
@@ -66,10 +66,11 @@ func (v *View[E]) ID() wire.ID { return wire.NewID(v.name, "") }
 // All returns the elements, in no particular order.
 func (v *View[E]) All(ctx context.Context) (iter.Seq[E], error) {
 	var all []E
-	err := v.use(ctx, func(m *flow.Materialized[E]) {
+	err := v.use(ctx, func(m viewCopy) {
 		all = make([]E, 0, m.Len())
 		for e := range m.All() {
-			all = append(all, e)
+			typed, _ := e.(E)
+			all = append(all, typed)
 		}
 	})
 	return func(yield func(E) bool) {
@@ -83,13 +84,13 @@ func (v *View[E]) All(ctx context.Context) (iter.Seq[E], error) {
 
 // Contains says whether the view has the element e.
 func (v *View[E]) Contains(ctx context.Context, e E) (held bool, err error) {
-	err = v.use(ctx, func(m *flow.Materialized[E]) { held = m.Contains(e) })
+	err = v.use(ctx, func(m viewCopy) { held = m.Contains(e) })
 	return held, err
 }
 
 // Len returns the number of elements.
 func (v *View[E]) Len(ctx context.Context) (n int, err error) {
-	err = v.use(ctx, func(m *flow.Materialized[E]) { n = m.Len() })
+	err = v.use(ctx, func(m viewCopy) { n = m.Len() })
 	return n, err
 }
 
@@ -144,31 +145,40 @@ func (v *View[E]) Watch(ctx context.Context) iter.Seq2[Change[E], error] {
 	}
 }
 
-func (v *View[E]) use(ctx context.Context, use func(*flow.Materialized[E])) error {
-	f, err := v.engine.Follow(ctx, v.name)
+// viewCopy is a node's copy of a view. Its elements have the view's type.
+type viewCopy interface {
+	Len() int
+	Contains(element any) bool
+	All() iter.Seq[any]
+}
+
+func (v *View[E]) use(ctx context.Context, use func(viewCopy)) error {
+	if kind, _ := v.engine.Hosted(v.name); kind.Node() != nil {
+		if _, ok := wire.NodeCodec[E](kind); !ok {
+			return fmt.Errorf("view %s has no elements of type %s on this node: %w: two nodes share the name", v.name, reflect.TypeFor[E](), wire.ErrNoSuchKind)
+		}
+	}
+	return useCopy(ctx, v.engine, v.name, v.whole, use)
+}
+
+// useCopy calls use with the copy of a view. With whole, it fails while variables of the view's sources are out of reach.
+func useCopy(ctx context.Context, engine wire.Engine, name string, whole bool, use func(viewCopy)) error {
+	f, err := engine.Follow(ctx, name)
 	if err != nil {
 		return err
 	}
-	var wrong error
-	typed := func(m any) {
-		typed, ok := m.(*flow.Materialized[E])
-		if !ok {
-			wrong = fmt.Errorf("view %s is a %T on this node: %w: two nodes share the name", v.name, m, wire.ErrNoSuchKind)
-			return
-		}
-		use(typed)
-	}
+	typed := func(m any) { use(m.(viewCopy)) }
 	stamped, isStamped := f.(wire.Stamped)
 	checked, isChecked := f.(wholeCopy)
 	switch s := wire.ConsistencyOf(ctx).Session; {
 	case isStamped && s != nil:
-		if err = stamped.UseIn(ctx, s, typed); err == nil && isChecked && v.whole {
+		if err = stamped.UseIn(ctx, s, typed); err == nil && isChecked && whole {
 			err = checked.UseWhole(func(any) {})
 		}
-	case isChecked && v.whole:
+	case isChecked && whole:
 		err = checked.UseWhole(typed)
 	default:
 		f.Use(typed)
 	}
-	return cmp.Or(err, wrong)
+	return err
 }

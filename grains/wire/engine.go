@@ -75,7 +75,7 @@ type Stamped interface {
 
 // Followed is a node's copy of an operator's output.
 type Followed interface {
-	// Use calls use with the copy, a *flow.Materialized of the operator's element type, while nothing
+	// Use calls use with the copy, a *flow.Materialized[any] of the operator's elements, while nothing
 	// changes it.
 	Use(use func(materialized any))
 	// Watch calls changed, from one goroutine at a time, with the whole present output as born and then

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"iter"
 	"reflect"
+	"slices"
 	"time"
 
 	"github.com/martinelli-go/martinelli/crdt"
@@ -268,7 +269,7 @@ type Materialized interface {
 	Replace(batches [][]byte) (born, died any, err error)
 	// All is the whole copy as a slice of the element type.
 	All() any
-	// Typed is the *flow.Materialized.
+	// Typed is the *flow.Materialized[any]. Its elements have the type of the operator's.
 	Typed() any
 }
 
@@ -279,6 +280,8 @@ func NewNode[E comparable](n flow.Node[E], codec Codec[E], fingerprint uint64) K
 }
 
 // BindNode returns what is needed to host n.
+//
+//go:noinline
 func BindNode[E comparable](n flow.Node[E], codec Codec[E], fingerprint uint64) *NodeKind {
 	encode := func(elements any, yield func([]byte) bool) {
 		var b []byte
@@ -289,30 +292,49 @@ func BindNode[E comparable](n flow.Node[E], codec Codec[E], fingerprint uint64) 
 			}
 		}
 	}
-	return &NodeKind{Bound: flow.Bind(n, codec, fingerprint), codec: codec, encode: encode, Materialize: func() Materialized {
-		return &materialized[E]{*flow.NewMaterialized(codec)}
-	}}
+	return newNodeKind(flow.Bind(n, codec, fingerprint), codec, encode, typedSlice[E])
 }
 
-type materialized[E comparable] struct{ flow.Materialized[E] }
-
-func (m *materialized[E]) Apply(batch []byte) (born, died any, err error) {
-	return m.Materialized.Apply(batch)
-}
-
-func (m *materialized[E]) Replace(batches [][]byte) (born, died any, err error) {
-	return m.Materialized.Reset(batches)
-}
-
-func (m *materialized[E]) All() any {
-	all := make([]E, 0, m.Len())
-	for e := range m.Materialized.All() {
-		all = append(all, e)
+// typedSlice returns a []E, which is nil for no elements.
+func typedSlice[E any](boxed []any) any {
+	var all []E
+	if len(boxed) > 0 {
+		all = make([]E, len(boxed))
+	}
+	for i, e := range boxed {
+		all[i], _ = e.(E)
 	}
 	return all
 }
 
-func (m *materialized[E]) Typed() any { return &m.Materialized }
+//go:noinline
+func newNodeKind(bound flow.Bound, codec any, encode func(any, func([]byte) bool), typed func([]any) any) *NodeKind {
+	return &NodeKind{Bound: bound, codec: codec, encode: encode, Materialize: func() Materialized {
+		return &materialized{flow.NewMaterialized(bound.Boxed()), typed}
+	}}
+}
+
+// materialized is not generic, so that it is compiled once.
+type materialized struct {
+	copy  *flow.Materialized[any]
+	typed func([]any) any
+}
+
+func (m *materialized) Apply(batch []byte) (born, died any, err error) {
+	come, gone, err := m.copy.Apply(batch)
+	return m.typed(come), m.typed(gone), err
+}
+
+func (m *materialized) Replace(batches [][]byte) (born, died any, err error) {
+	come, gone, err := m.copy.Reset(batches)
+	return m.typed(come), m.typed(gone), err
+}
+
+func (m *materialized) All() any {
+	return m.typed(slices.AppendSeq(make([]any, 0, m.copy.Len()), m.copy.All()))
+}
+
+func (m *materialized) Typed() any { return m.copy }
 
 // ProcessKind is a function that reads variables and views, writes variables, and runs again when what
 // it read has changed.

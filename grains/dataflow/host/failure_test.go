@@ -254,7 +254,7 @@ func TestIngressWaitsForItsCopies(t *testing.T) {
 	lag.copyFrom(n.vars)
 	f, err := h.Follow(t.Context(), "likes")
 	require.NoError(t, err)
-	f.Use(func(v any) { require.Equal(t, len(m.likes()), v.(*flow.Materialized[liked]).Len()) })
+	f.Use(func(v any) { require.Equal(t, len(m.likes()), v.(*flow.Materialized[any]).Len()) })
 }
 
 // lateVariables knows the keys that others hold.

@@ -39,7 +39,7 @@ func TestRefusedChangeIsFollowedByASnapshot(t *testing.T) {
 	holds := func(want int) func() error {
 		return func() (err error) {
 			sink.Use(func(v any) {
-				m := v.(*flow.Materialized[string])
+				m := v.(*flow.Materialized[any])
 				if m.Len() != want {
 					err = fmt.Errorf("%d elements, not %d", m.Len(), want)
 				}
