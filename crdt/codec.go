@@ -25,6 +25,8 @@ type Codec[T any] struct {
 }
 
 // Copy returns a copy of v that shares nothing mutable with it. If T is an immutable type, it returns v itself.
+//
+//go:noinline
 func (c Codec[T]) Copy(v T) T {
 	if c.Clone == nil {
 		return v

@@ -20,7 +20,7 @@ type extreme[V any] struct {
 
 // adopt takes codec and order from o where they are missing.
 func (x *extreme[V]) adopt(o *extreme[V]) {
-	x.codec = x.codec.or(o.codec)
+	x.codec = either(x.codec, o.codec)
 	if x.order == nil {
 		x.order = o.order
 	}

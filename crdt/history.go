@@ -150,21 +150,12 @@ func renamedID(old *span[Dot], d Dot) Dot {
 	return Dot{old.v.Actor, old.v.Counter + d.Counter - old.From}
 }
 
-// followMoves has moves name the restored copies of their elements. Nobody has read the positions or the hash of s.
-func followMoves(s *sequence[listItem], renamed *spans[Dot]) {
-	for d, i := range s.contents {
-		if old := renamed.at(i.element); old != nil {
-			elementsOf(s.live.at(d), d.run())[0] = listItem{element: renamedID(old, i.element)}
-		}
-	}
-}
-
-func (t *Text) inverse(delta *Text) *Text { return textOf(t.core().inverse(delta.core())) }
+func (t *Text) inverse(delta *Text) *Text { return textOf(charsIn(t).inverse(charsIn(delta))) }
 
 func (t *Text) revert(m *Minter, step *Text, others []*Text) (*Text, error) {
-	delta, renamed, err := t.core().revert(m, step.core())
+	delta, renamed, err := charsIn(t).revert(m, charsIn(step))
 	for _, other := range others {
-		other.core().follow(&renamed)
+		charsIn(other).follow(&renamed)
 	}
 	return textOf(delta), err
 }
@@ -172,14 +163,7 @@ func (t *Text) revert(m *Minter, step *Text, others []*Text) (*Text, error) {
 func (l *List[T]) inverse(delta *List[T]) *List[T] { return l.with(l.core().inverse(delta.core())) }
 
 func (l *List[T]) revert(m *Minter, step *List[T], others []*List[T]) (*List[T], error) {
-	delta, renamed, err := l.core().revert(m, step.core())
-	if renamed.n > 0 {
-		followMoves(delta, &renamed)
-		for _, other := range others {
-			other.core().follow(&renamed)
-			followMoves(other.core(), &renamed)
-		}
-	}
+	delta, err := l.core().revert(m, step.core(), itemsOfAll(others))
 	return l.with(delta), err
 }
 
@@ -188,5 +172,14 @@ func (l *MovableList[T]) inverse(delta *MovableList[T]) *MovableList[T] {
 }
 
 func (l *MovableList[T]) revert(m *Minter, step *MovableList[T], others []*MovableList[T]) (*MovableList[T], error) {
-	return movableResult(l.list().revert(m, step.list(), slices.Collect(converted(slices.Values(others), (*MovableList[T]).list))))
+	delta, err := l.core().revert(m, step.core(), itemsOfAll(others))
+	return movableOf(l.list().with(delta)), err
+}
+
+func itemsOfAll[L AnyList](lists []L) []items {
+	all := make([]items, len(lists))
+	for i, l := range lists {
+		all[i] = l.core()
+	}
+	return all
 }

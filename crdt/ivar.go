@@ -90,7 +90,7 @@ func (x *IVar[V]) Join(delta *IVar[V]) *IVar[V] {
 	if delta.LessOrEqual(x) {
 		return nil
 	}
-	x.codec = x.codec.or(delta.codec)
+	x.codec = either(x.codec, delta.codec)
 	if x.state == ivarEmpty {
 		x.state, x.value = delta.state, delta.value
 	} else {
@@ -114,7 +114,7 @@ func (x *IVar[V]) Equal(o *IVar[V]) bool {
 	case !x.is(ivarAssigned) || !o.is(ivarAssigned):
 		return x.IsEmpty() == o.IsEmpty() && x.InConflict() == o.InConflict()
 	}
-	return compareValues(x.codec.or(o.codec), x.value, o.value) == 0
+	return compareValues(either(x.codec, o.codec), x.value, o.value) == 0
 }
 
 // Clone implements Lattice; the value itself is shared.

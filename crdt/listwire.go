@@ -17,9 +17,10 @@ func MovableListCodec[T any](elements Codec[T]) Codec[*MovableList[T]] {
 }
 
 // Append appends the canonical encoding, message Sequence of crdt.proto.
-func (l *List[T]) Append(b []byte) []byte { return appendItems(b, l.core()) }
+func (l *List[T]) Append(b []byte) []byte { return l.core().append(b) }
 
-func appendItems(b []byte, s *sequence[listItem]) []byte {
+func (x items) append(b []byte) []byte {
+	s := sequenceIn(x)
 	var moves []byte
 	var values uint64 // since the last move
 	for _, i := range s.contents {
@@ -58,7 +59,7 @@ func decodeList[T any](b []byte, codec Codec[T], movable bool) (*List[T], error)
 	return NewList(codec).with(s), err
 }
 
-func decodeItems(b []byte, movable bool, check func(raw []byte) (hidden bool, err error)) (*sequence[listItem], error) {
+func decodeItems(b []byte, movable bool, check func(raw []byte) (hidden bool, err error)) (items, error) {
 	r, n := readSequence[listItem](b), 0
 	moves, values := reader{message: "Sequence.moves"}, r.reader
 	for r.next(valuesField) {
@@ -105,5 +106,5 @@ func decodeItems(b []byte, movable bool, check func(raw []byte) (hidden bool, er
 		}
 	})
 	r.inner(&moves)
-	return finished(&r.reader, r.s)
+	return finished(&r.reader, itemsOf(r.s))
 }

@@ -1,9 +1,6 @@
 package crdt
 
-import (
-	"iter"
-	"slices"
-)
+import "iter"
 
 // MovableList is a [List] whose elements can be moved. An element keeps its id when it moves. If several writers move it at
 // the same time, it ends up at one of these positions, once. A deletion wins over a concurrent move.
@@ -15,6 +12,7 @@ type MovableList[T any] List[T]
 func NewMovableList[T any](codec Codec[T]) *MovableList[T] { return movableOf(NewList(codec)) }
 
 func (l *MovableList[T]) list() *List[T]          { return (*List[T])(l) }
+func (l *MovableList[T]) core() items             { return l.list().core() }
 func movableOf[T any](l *List[T]) *MovableList[T] { return (*MovableList[T])(l) }
 
 func movableResult[T any](l *List[T], err error) (*MovableList[T], error) { return movableOf(l), err }
@@ -28,11 +26,8 @@ func (l *MovableList[T]) Move(m *Minter, from, to int) (*MovableList[T], error) 
 
 // PrepareMove returns the delta of Move, and does not change the list.
 func (l *MovableList[T]) PrepareMove(m *Minter, from, to int) (*MovableList[T], error) {
-	if e := l.list().core().edit(); !e.spans(from, 1) || !e.spans(to, 1) || from == to {
-		return nil, e.err
-	}
-	id, _ := l.ID(from)
-	return l.PrepareEdits(m, ListEdit[T]{At: l.Cursor(to + boolInt(to > from)), Move: []Dot{id}})
+	delta, err := l.core().prepareMove(m, from, to)
+	return movableOf(l.list().with(delta)), err
 }
 
 // PrepareEdits is as [List.PrepareEdits], and can move.
@@ -42,15 +37,7 @@ func (l *MovableList[T]) PrepareEdits(m *Minter, edits ...ListEdit[T]) (*Movable
 
 // Moved returns the elements of the list that a delta would move, or whose moves it would take back.
 func (l *MovableList[T]) Moved(delta *MovableList[T]) []T {
-	s, d := l.list().core(), delta.list().core()
-	var ids []Dot
-	for _, places := range []*sequence[listItem]{d, s.inverse(d)} {
-		for _, i := range places.contents {
-			ids = append(ids, i.element)
-		}
-	}
-	moved := contextOf(ids)
-	return l.list().valuesOf(moved.minus(d.dead.ids()).runs)
+	return listValues(l.list().elements(), l.core().moved(delta.core()))
 }
 
 // Len is as [List.Len].
@@ -150,7 +137,7 @@ func (l *MovableList[T]) Since(digest []byte) (*MovableList[T], error) {
 
 // Parts is as [List.Parts].
 func (l *MovableList[T]) Parts() []*MovableList[T] {
-	return slices.Collect(converted(slices.Values(l.list().Parts()), movableOf[T]))
+	return convert(l.list().Parts(), movableOf[T])
 }
 
 // Effect is as [List.Effect].
@@ -164,7 +151,9 @@ func (l *MovableList[T]) Signed(s Signature) *MovableList[T] { return movableOf(
 func (l *MovableList[T]) admit(state *MovableList[T], a *Admission) { l.list().admit(state.list(), a) }
 
 func (l *MovableList[T]) divide(n func() int) iter.Seq[*MovableList[T]] {
-	return converted(l.list().divide(n), movableOf[T])
+	return func(yield func(*MovableList[T]) bool) {
+		l.core().divide(n, func(piece items) bool { return yield(movableOf(l.list().with(piece))) })
+	}
 }
 
 // Append is as [List.Append].

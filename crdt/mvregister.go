@@ -115,7 +115,7 @@ func (r *MVRegister[V]) Join(delta *MVRegister[V]) *MVRegister[V] {
 	if delta == nil {
 		return nil
 	}
-	r.codec = r.codec.or(delta.codec)
+	r.codec = either(r.codec, delta.codec)
 	return r.wrap(r.set.Join(&delta.set))
 }
 

@@ -105,7 +105,7 @@ func (p *phases[E]) join(delta *phases[E]) *phases[E] {
 	if delta == nil || p == delta {
 		return nil
 	}
-	p.codec = p.codec.or(delta.codec)
+	p.codec = either(p.codec, delta.codec)
 	var novelty *phases[E]
 	for e, removed := range delta.entries.all {
 		if !p.raise(e, removed) {

@@ -91,7 +91,7 @@ func (r *Register[V]) compare(o *Register[V]) int {
 	case r == o:
 		return 0
 	}
-	return compareValues(r.codec.or(o.codec), r.value, o.value)
+	return compareValues(either(r.codec, o.codec), r.value, o.value)
 }
 
 func boolInt(b bool) int {
@@ -101,8 +101,8 @@ func boolInt(b bool) int {
 	return 0
 }
 
-// or returns c, or o when c is the zero Codec.
-func (c Codec[T]) or(o Codec[T]) Codec[T] {
+// either returns c, or o when c is the zero Codec.
+func either[T any](c, o Codec[T]) Codec[T] {
 	if c.Append == nil {
 		return o
 	}
@@ -121,7 +121,7 @@ func (r *Register[V]) Join(delta *Register[V]) *Register[V] {
 	if delta == nil {
 		return nil
 	}
-	r.codec = r.codec.or(delta.codec)
+	r.codec = either(r.codec, delta.codec)
 	if delta.compare(r) <= 0 {
 		return nil
 	}

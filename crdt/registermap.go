@@ -191,7 +191,7 @@ func (m *RegisterMap[K, V]) Join(delta *RegisterMap[K, V]) *RegisterMap[K, V] {
 	if delta == nil || m == delta {
 		return nil
 	}
-	m.keys, m.values = m.keys.or(delta.keys), m.values.or(delta.values)
+	m.keys, m.values = either(m.keys, delta.keys), either(m.values, delta.values)
 	var novelty *RegisterMap[K, V]
 	for k, e := range delta.entries.all {
 		novelty = m.write(novelty, k, e)
@@ -206,7 +206,7 @@ func (m *RegisterMap[K, V]) LessOrEqual(o *RegisterMap[K, V]) bool {
 	}
 	for k, e := range m.list().all {
 		other, ok := o.entries.get(k)
-		if !ok || compareEntries(m.values.or(o.values), &e, &other) > 0 {
+		if !ok || compareEntries(either(m.values, o.values), &e, &other) > 0 {
 			return false
 		}
 	}

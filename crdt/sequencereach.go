@@ -15,13 +15,11 @@ type Reach struct {
 
 // Reach compares a draft with the text.
 func (t *Text) Reach(draft *Text) Reach {
-	return t.core().reach(draft.core(), func(char) bool { return false })
+	return charsIn(t).reach(charsIn(draft), func(char) bool { return false })
 }
 
 // Reach compares a draft with the list.
-func (l *List[T]) Reach(draft *List[T]) Reach {
-	return l.core().reach(draft.core(), func(i listItem) bool { return i.hidden })
-}
+func (l *List[T]) Reach(draft *List[T]) Reach { return l.core().reach(draft.core()) }
 
 // Reach is as [List.Reach].
 func (l *MovableList[T]) Reach(draft *MovableList[T]) Reach { return l.list().Reach(draft.list()) }

@@ -75,7 +75,7 @@ func (s *Set[E]) fuller(o *Set[E], d Dot, e, other E) bool {
 	if e == other && mine.as.equal(theirs.as) {
 		return false
 	}
-	codec := Codec[E]{Append: s.encode}.or(Codec[E]{Append: o.encode})
+	codec := either(Codec[E]{Append: s.encode}, Codec[E]{Append: o.encode})
 	return codec.Append != nil && compareFullness(mine.append(nil, codec), theirs.append(nil, codec)) > 0
 }
 

@@ -35,23 +35,24 @@ func shapeWith[V any, E element[E]](s *sequence[E], contents []Content[V]) Shape
 // Shape returns the structure, sorted by ids.
 func (t *Text) Shape() Shape[string] {
 	var contents []Content[string]
-	for _, r := range t.core().live.ids().runs {
-		contents = append(contents, Content[string]{ID: r.head(), Value: string(t.core().read(nil, r))})
+	for _, r := range charsIn(t).live.ids().runs {
+		contents = append(contents, Content[string]{ID: r.head(), Value: string(charsIn(t).read(nil, r))})
 	}
-	return shapeWith(t.core(), contents)
+	return shapeWith(charsIn(t), contents)
 }
 
 // Shape returns the structure, sorted by ids. It lacks the contents that this build cannot decode.
 func (l *List[T]) Shape() Shape[T] {
-	var contents []Content[T]
-	for d, i := range l.core().contents {
-		if i.readable() {
-			contents = append(contents, Content[T]{ID: d, Value: l.value(i)})
-		} else if !i.hidden {
-			contents = append(contents, Content[T]{ID: d, Moved: i.element})
+	encoded := l.core().shape()
+	shape := Shape[T]{Places: encoded.Places, Deleted: encoded.Deleted}
+	for _, c := range encoded.Contents {
+		content := Content[T]{ID: c.ID, Moved: c.Moved}
+		if c.Moved.IsZero() {
+			content.Value = listValue(l.codec, c.Value)
 		}
+		shape.Contents = append(shape.Contents, content)
 	}
-	return shapeWith(l.core(), contents)
+	return shape
 }
 
 // TextOf reverses [Text.Shape]. The lists may have any order. The error is a *BadEdit.
@@ -82,13 +83,14 @@ func MovableListOf[T any](shape Shape[T], codec Codec[T]) (*MovableList[T], erro
 	s, err := sequenceOf(shape, func(c Content[T]) ([]listItem, error) {
 		switch {
 		case c.Moved == Dot{}:
-			return l.items(c.Value)
+			encoded, err := listEncodings(codec, c.Value)
+			return placed(encoded), err
 		case !c.Moved.run().nameable():
 			return nil, badShape("move", c.ID)
 		}
 		return []listItem{{element: c.Moved}}, nil
 	})
-	return movableOf(l.with(s)), err
+	return movableOf(l.with(itemsOf(s))), err
 }
 
 func badShape(what string, d Dot) error {

@@ -17,7 +17,9 @@ import (
 // is hidden until that one arrives.
 //
 // An edit or a join costs O(log n) for each passage that it changes. The first read after Clone or DecodeText builds an index.
-type Text sequence[char]
+type Text struct {
+	s any // a *sequence[char], or nil; see charsIn
+}
 
 // Splice deletes Delete characters at Pos, and inserts Insert there.
 type Splice struct {
@@ -110,27 +112,48 @@ func readChars(chunk []char, text []byte) (at int) {
 }
 
 // NewText returns an empty text.
-func NewText() *Text { return &Text{} }
+//
+//go:noinline
+func NewText() *Text { return textOf(&sequence[char]{}) }
 
-func textOf(s *sequence[char]) *Text { return (*Text)(s) }
+func textOf(s *sequence[char]) *Text {
+	if s == nil {
+		return nil
+	}
+	return &Text{s}
+}
 
-// core returns the sequence for reading, also of nil.
-func (t *Text) core() *sequence[char] {
-	if t == nil {
+// charsIn returns the sequence of a text for reading, also of nil.
+//
+// A package that can reach a generic type compiles it again. So no field and no method of a text or a list names a sequence.
+// This function is not inlined, which keeps its callers from being inlined into other packages too.
+//
+//go:noinline
+func charsIn(t *Text) *sequence[char] {
+	if t == nil || t.s == nil {
 		return &sequence[char]{}
 	}
-	return (*sequence[char])(t)
+	return t.s.(*sequence[char])
+}
+
+// ownChars returns the sequence of a text for a change.
+func ownChars(t *Text) *sequence[char] {
+	s := charsIn(t)
+	if t.s == nil {
+		t.s = s
+	}
+	return s
 }
 
 // Len returns the number of code points.
-func (t *Text) Len() int { return t.core().outline().len() }
+func (t *Text) Len() int { return charsIn(t).outline().len() }
 
 // Value returns the text.
 func (t *Text) Value() string { return t.Slice(0, t.Len()) }
 
 // Slice returns the n characters from pos on, as far as there are any.
 func (t *Text) Slice(pos, n int) string {
-	s, b := t.core(), make([]byte, 0, max(0, min(n, t.Len())))
+	s, b := charsIn(t), make([]byte, 0, max(0, min(n, t.Len())))
 	chunk := &span[[]char]{}
 	s.outline().each(pos, n, func(r Run) bool {
 		for ; r.From <= r.To; r.From = chunk.To + 1 {
@@ -145,14 +168,14 @@ func (t *Text) Slice(pos, n int) string {
 }
 
 // LenUTF16 returns the length in units of UTF-16, as JavaScript counts.
-func (t *Text) LenUTF16() int { return t.core().outline().total().units }
+func (t *Text) LenUTF16() int { return charsIn(t).outline().total().units }
 
 // ToUTF16 returns how many units of UTF-16 come before a position.
-func (t *Text) ToUTF16(pos int) int { return t.core().outline().offsetAt(max(pos, 0)).units }
+func (t *Text) ToUTF16(pos int) int { return charsIn(t).outline().offsetAt(max(pos, 0)).units }
 
 // FromUTF16 reverses ToUTF16. The error is a *BadEdit if that is outside the text, or inside a surrogate pair.
 func (t *Text) FromUTF16(units int) (pos int, err error) {
-	o := t.core().outline()
+	o := charsIn(t).outline()
 	at := o.total()
 	if units >= 0 && units < at.units {
 		leaf, d := o.find(units, true)
@@ -168,14 +191,16 @@ func (t *Text) FromUTF16(units int) (pos int, err error) {
 // dot of m. Errors: *BadEdit, and *DotReused if the text has one of these dots.
 func (t *Text) Splice(m *Minter, pos, remove int, insert string) (*Text, error) {
 	delta, err := t.Prepare(m, Splice{pos, remove, insert})
-	(*sequence[char])(t).apply((*sequence[char])(delta))
+	if delta != nil {
+		ownChars(t).apply(charsIn(delta))
+	}
 	return delta, err
 }
 
 // Prepare returns the delta of splices, and does not change t. All positions refer to t as it is. The splices must ascend, and
 // must not overlap. The errors are those of Splice.
 func (t *Text) Prepare(m *Minter, splices ...Splice) (*Text, error) {
-	e, end := t.core().edit(), 0
+	e, end := charsIn(t).edit(), 0
 	for _, s := range splices {
 		chars, err := charsOf(s.Insert)
 		e.fail(err)
@@ -190,7 +215,7 @@ func (t *Text) Prepare(m *Minter, splices ...Splice) (*Text, error) {
 
 // PrepareEdits is Prepare for edits that were made against an earlier state. t must have the ids that they name.
 func (t *Text) PrepareEdits(m *Minter, edits ...TextEdit) (*Text, error) {
-	e := t.core().edit()
+	e := charsIn(t).edit()
 	for _, edit := range edits {
 		chars, err := charsOf(edit.Insert)
 		e.fail(err)
@@ -205,23 +230,23 @@ func (t *Text) PrepareEdits(m *Minter, edits ...TextEdit) (*Text, error) {
 
 // Inserted returns the characters that a delta holds, in the order of reading. A delta does not tell the order of passages that
 // have older text between them. Those may come in another order.
-func (t *Text) Inserted() string { return t.charsAt(t.core().inserted()) }
+func (t *Text) Inserted() string { return t.charsAt(charsIn(t).inserted()) }
 
 func (t *Text) appendLive(b []byte) []byte {
-	b = slices.Grow(b, t.core().filled)
-	for chunk := range t.core().live.all {
+	b = slices.Grow(b, charsIn(t).filled)
+	for chunk := range charsIn(t).live.all {
 		b = appendChars(b, chunk.v)
 	}
 	return b
 }
 
 // Removed returns the characters of t that a delta would delete, in their order. Hidden ones come last.
-func (t *Text) Removed(delta *Text) string { return t.charsAt(t.core().doomed(delta.core())) }
+func (t *Text) Removed(delta *Text) string { return t.charsAt(charsIn(t).doomed(charsIn(delta))) }
 
 func (t *Text) charsAt(ids []Run) string {
 	var chars []char
 	for _, r := range ids {
-		chars = t.core().read(chars, r)
+		chars = charsIn(t).read(chars, r)
 	}
 	return string(chars)
 }
@@ -233,10 +258,10 @@ func (t *Text) Join(delta *Text) *Text { return t.JoinTrace(delta, nil) }
 // before it. each may be nil.
 func (t *Text) JoinTrace(delta *Text, each func(TextChange)) (novelty *Text) {
 	if each == nil {
-		return textOf((*sequence[char])(t).join(delta.core(), nil))
+		return textOf(ownChars(t).join(charsIn(delta), nil))
 	}
 	var log changeLog[char]
-	novelty = textOf((*sequence[char])(t).join(delta.core(), &log))
+	novelty = textOf(ownChars(t).join(charsIn(delta), &log))
 	for _, c := range log {
 		each(textChange(c))
 	}
@@ -245,7 +270,7 @@ func (t *Text) JoinTrace(delta *Text, each func(TextChange)) (novelty *Text) {
 
 // Changes returns what turns t into any other state, as JoinTrace reports it. It costs O(n).
 func (t *Text) Changes(to *Text) []TextChange {
-	return slices.Collect(converted(slices.Values(t.core().changes(to.core())), textChange))
+	return slices.Collect(converted(slices.Values(charsIn(t).changes(charsIn(to))), textChange))
 }
 
 func textChange(c loggedChange[char]) TextChange {
@@ -263,7 +288,7 @@ func textChange(c loggedChange[char]) TextChange {
 
 // Append appends the canonical encoding, message Sequence of crdt.proto.
 func (t *Text) Append(b []byte) []byte {
-	if b = t.core().appendHead(b); t.core().filled == 0 {
+	if b = charsIn(t).appendHead(b); charsIn(t).filled == 0 {
 		return b
 	}
 	return appendNested(b, textField, t.appendLive)
@@ -292,64 +317,64 @@ func (t *Text) String() string { return strconv.Quote(t.Value()) }
 func (t *Text) MarshalJSON() ([]byte, error) { return json.Marshal(t.Value()) }
 
 // IDs returns the ids of the n characters from pos on, as far as there are any.
-func (t *Text) IDs(pos, n int) []Run { return t.core().outline().ids(pos, n) }
+func (t *Text) IDs(pos, n int) []Run { return charsIn(t).outline().ids(pos, n) }
 
 // Cursor returns the cursor at pos that stays behind the character before it. It takes the nearest position that there is.
-func (t *Text) Cursor(pos int) Cursor { return t.core().outline().cursor(pos, false) }
+func (t *Text) Cursor(pos int) Cursor { return charsIn(t).outline().cursor(pos, false) }
 
 // CursorBefore returns the cursor at pos that stays before the character behind it.
-func (t *Text) CursorBefore(pos int) Cursor { return t.core().outline().cursor(pos, true) }
+func (t *Text) CursorBefore(pos int) Cursor { return charsIn(t).outline().cursor(pos, true) }
 
 // Position returns where a cursor is now, or false if its character has not arrived.
-func (t *Text) Position(c Cursor) (pos int, ok bool) { return t.core().outline().position(c) }
+func (t *Text) Position(c Cursor) (pos int, ok bool) { return charsIn(t).outline().position(c) }
 
 // LessOrEqual implements Lattice.
-func (t *Text) LessOrEqual(o *Text) bool { return t.core().lessOrEqual(o.core()) }
+func (t *Text) LessOrEqual(o *Text) bool { return charsIn(t).lessOrEqual(charsIn(o)) }
 
 // Equal implements Lattice.
-func (t *Text) Equal(o *Text) bool { return t.core().equal(o.core()) }
+func (t *Text) Equal(o *Text) bool { return charsIn(t).equal(charsIn(o)) }
 
 // Clone implements Lattice.
-func (t *Text) Clone() *Text { return textOf(t.core().clone()) }
+func (t *Text) Clone() *Text { return textOf(charsIn(t).clone()) }
 
 // IsEmpty implements Lattice. It is false after everything was deleted: use Len.
-func (t *Text) IsEmpty() bool { return t == nil || t.core().isEmpty() }
+func (t *Text) IsEmpty() bool { return t == nil || charsIn(t).isEmpty() }
 
 // Size implements Lattice. It counts the characters that are not deleted, or the runs of ids if those are more.
-func (t *Text) Size() int { return t.core().size() }
+func (t *Text) Size() int { return charsIn(t).size() }
 
 // Hash implements Lattice. The first call reads the state, and later ones what has changed.
-func (t *Text) Hash() uint64 { return t.core().hash() }
+func (t *Text) Hash() uint64 { return charsIn(t).hash() }
 
 // Digest implements Lattice. It has a few bytes for each writer, and for each run of deleted ids.
-func (t *Text) Digest() []byte { return t.core().digest() }
+func (t *Text) Digest() []byte { return charsIn(t).digest() }
 
 // Since implements Lattice. The answer is exact. An id that was used twice takes a second exchange, of the whole state.
 func (t *Text) Since(digest []byte) (*Text, error) {
-	lacking, err := t.core().since(digest)
+	lacking, err := charsIn(t).since(digest)
 	return textOf(lacking), err
 }
 
 // Parts implements Lattice. With over 4,096 parts, or long deleted runs, it returns larger pieces whose join is the state.
-func (t *Text) Parts() []*Text { return slices.Collect(converted(t.core().parts(64), textOf)) }
+func (t *Text) Parts() []*Text { return slices.Collect(converted(charsIn(t).parts(64), textOf)) }
 
 // Effect implements Operation. The ids stay as their writer has made them; see [Pen].
 func (t *Text) Effect(m *Minter, own *Text) (*Text, error) {
 	if t.IsEmpty() || visited(t, own, m) {
 		return nil, nil
 	}
-	delta, err := t.core().effect(m)
+	delta, err := charsIn(t).effect(m)
 	return textOf(delta), err
 }
 
 // Signed gives a delta the signature of its writer, and returns it; see [Pen].
 func (t *Text) Signed(s Signature) *Text {
 	if !t.IsEmpty() {
-		t.core().signature = s
+		charsIn(t).signature = s
 	}
 	return t
 }
 
-func (t *Text) admit(state *Text, a *Admission) { t.core().admit(state.core(), a) }
+func (t *Text) admit(state *Text, a *Admission) { charsIn(t).admit(charsIn(state), a) }
 
-func (t *Text) divide(n func() int) iter.Seq[*Text] { return converted(t.core().divide(n), textOf) }
+func (t *Text) divide(n func() int) iter.Seq[*Text] { return converted(charsIn(t).divide(n), textOf) }

@@ -1,0 +1,286 @@
+package crdt
+
+import (
+	"iter"
+	"slices"
+)
+
+// items is a list of encoded elements. It is the part of a [List] that is not generic, and so is compiled once.
+type items struct {
+	s any // a *sequence[listItem], or nil for no list; see charsIn
+}
+
+func itemsOf(s *sequence[listItem]) items {
+	if s == nil {
+		return items{}
+	}
+	return items{s}
+}
+
+// sequenceIn returns the sequence for reading. It is not inlined, for the reason of charsIn.
+//
+//go:noinline
+func sequenceIn(x items) *sequence[listItem] {
+	if x.s == nil {
+		return &sequence[listItem]{}
+	}
+	return x.s.(*sequence[listItem])
+}
+
+// ownSequence returns the sequence for a change.
+func ownSequence(x *items) *sequence[listItem] {
+	s := sequenceIn(*x)
+	if x.s == nil {
+		x.s = s
+	}
+	return s
+}
+
+// placed returns what places hold of some encoded values.
+func placed(values []string) []listItem {
+	return convert(values, func(v string) listItem { return listItem{value: v} })
+}
+
+// shownItems yields what readers see at n positions from pos on.
+func shownItems(s *sequence[listItem], pos, n int) iter.Seq[listItem] {
+	return func(yield func(listItem) bool) {
+		var read []listItem
+		s.outline().each(pos, n, func(r Run) bool {
+			read = s.read(read[:0], r)
+			return !slices.ContainsFunc(read, func(i listItem) bool { return !yield(i) })
+		})
+	}
+}
+
+// The methods are those of List.
+
+func (x items) len() int             { return sequenceIn(x).outline().len() }
+func (x items) ids(pos, n int) []Run { return sequenceIn(x).outline().ids(pos, n) }
+func (x items) cursor(pos int, before bool) Cursor {
+	return sequenceIn(x).outline().cursor(pos, before)
+}
+func (x items) position(c Cursor) (int, bool)   { return sequenceIn(x).outline().position(c) }
+func (x items) lessOrEqual(o items) bool        { return sequenceIn(x).lessOrEqual(sequenceIn(o)) }
+func (x items) equal(o items) bool              { return sequenceIn(x).equal(sequenceIn(o)) }
+func (x items) clone() items                    { return itemsOf(sequenceIn(x).clone()) }
+func (x items) isEmpty() bool                   { return x.s == nil || sequenceIn(x).isEmpty() }
+func (x items) size() int                       { return sequenceIn(x).size() }
+func (x items) hash() uint64                    { return sequenceIn(x).hash() }
+func (x items) digest() []byte                  { return sequenceIn(x).digest() }
+func (x items) admit(state items, a *Admission) { sequenceIn(x).admit(sequenceIn(state), a) }
+func (x items) inverse(delta items) items       { return itemsOf(sequenceIn(x).inverse(sequenceIn(delta))) }
+func (x items) inserted() []string              { return x.valuesOf(sequenceIn(x).inserted()) }
+func (x items) removed(delta items) []string {
+	return x.valuesOf(sequenceIn(x).doomed(sequenceIn(delta)))
+}
+func (x items) parts() []items     { return slices.Collect(converted(sequenceIn(x).parts(1), itemsOf)) }
+func (x *items) apply(delta items) { ownSequence(x).apply(sequenceIn(delta)) }
+
+func (x items) at(pos int) (id Dot, value string, ok bool) {
+	for i := range shownItems(sequenceIn(x), pos, 1) {
+		id, value, ok = i.element, i.value, true
+	}
+	return id, value, ok
+}
+
+func (x items) index(id Dot) (pos int, ok bool) {
+	s := sequenceIn(x)
+	if !readableAt(&s.live, id) {
+		return 0, false
+	}
+	o := s.outline()
+	if w := o.moved[id]; w != nil {
+		id = w.shown
+	}
+	return o.position(Cursor{id, true})
+}
+
+func (x items) all(yield func(id Dot, value string) bool) {
+	shownItems(sequenceIn(x), 0, x.len())(func(i listItem) bool { return yield(i.element, i.value) })
+}
+
+func (x items) values() []string {
+	values := make([]string, 0, x.len())
+	for _, v := range x.all {
+		values = append(values, v)
+	}
+	return values
+}
+
+// valuesOf returns the values that the list holds under these ids.
+func (x items) valuesOf(ids []Run) (values []string) {
+	for _, r := range ids {
+		sequenceIn(x).live.inside(r, func(part Run, chunk *span[[]listItem]) {
+			for _, i := range elementsOf(chunk, part) {
+				if i.readable() {
+					values = append(values, i.value)
+				}
+			}
+		})
+	}
+	return values
+}
+
+func (x items) moved(delta items) []string {
+	s, d := sequenceIn(x), sequenceIn(delta)
+	var ids []Dot
+	for _, places := range []*sequence[listItem]{d, s.inverse(d)} {
+		for _, i := range places.contents {
+			ids = append(ids, i.element)
+		}
+	}
+	moved := contextOf(ids)
+	return x.valuesOf(moved.minus(d.dead.ids()).runs)
+}
+
+func (x items) hides() bool {
+	for _, i := range sequenceIn(x).contents {
+		if i.hidden {
+			return true
+		}
+	}
+	return false
+}
+
+func (x items) shape() Shape[string] {
+	var contents []Content[string]
+	for d, i := range sequenceIn(x).contents {
+		if !i.hidden {
+			contents = append(contents, Content[string]{d, i.value, i.element})
+		}
+	}
+	return shapeWith(sequenceIn(x), contents)
+}
+
+func (x items) reach(draft items) Reach {
+	return sequenceIn(x).reach(sequenceIn(draft), func(i listItem) bool { return i.hidden })
+}
+
+// prepare fails with bad, if that is set: it is the error of encoding what is inserted.
+func (x items) prepare(m *Minter, pos, remove int, insert []string, bad error) (items, error) {
+	e := sequenceIn(x).edit()
+	e.fail(bad)
+	e.splice(pos, remove, placed(insert))
+	for i := range shownItems(e.state, pos, remove) {
+		e.delta.kill(i.element.run())
+		e.forgetMoves(i.element)
+	}
+	delta, err := e.finish(m)
+	return itemsOf(delta), err
+}
+
+func (x items) prepareMove(m *Minter, from, to int) (items, error) {
+	if e := sequenceIn(x).edit(); !e.spans(from, 1) || !e.spans(to, 1) || from == to {
+		return items{}, e.err
+	}
+	id, _, _ := x.at(from)
+	move := ListEdit[string]{At: x.cursor(to+boolInt(to > from), false), Move: []Dot{id}}
+	return x.prepareEdits(m, []itemEdit{{ListEdit: move}})
+}
+
+// itemEdit is an edit, with the error of encoding what it inserts.
+type itemEdit struct {
+	ListEdit[string]
+	bad error
+}
+
+func (x items) prepareEdits(m *Minter, edits []itemEdit) (items, error) {
+	e := sequenceIn(x).edit()
+	// leaves has an element leave its places. It is false if the element is deleted already.
+	leaves := func(id Dot) bool {
+		if i, live := elementAt(&e.state.live, id); !live {
+			e.knows(id.run())
+		} else if !i.element.IsZero() {
+			e.fail(badEdit("%v is a place, not an element: pass what ID or All returns", id))
+		}
+		if e.err != nil || e.state.dead.at(id) != nil {
+			return false
+		}
+		e.forgetMoves(id)
+		return true
+	}
+	for _, edit := range edits {
+		inserted := placed(edit.Insert)
+		e.fail(edit.bad)
+		for _, id := range edit.Move {
+			if leaves(id) {
+				inserted = append(inserted, listItem{element: id})
+			}
+		}
+		e.insert(edit.At, inserted)
+		for _, id := range edit.Delete {
+			if leaves(id) {
+				e.delta.kill(id.run())
+			}
+		}
+	}
+	delta, err := e.finish(m)
+	return itemsOf(delta), err
+}
+
+// join returns the changes only if it is asked to trace them.
+func (x *items) join(delta items, trace bool) (novelty items, changes []ListChange[string]) {
+	if !trace {
+		return itemsOf(ownSequence(x).join(sequenceIn(delta), nil)), nil
+	}
+	var log changeLog[listItem]
+	novelty = itemsOf(ownSequence(x).join(sequenceIn(delta), &log))
+	return novelty, convert(log, itemChange)
+}
+
+func (x items) changes(to items) []ListChange[string] {
+	return convert(sequenceIn(x).changes(sequenceIn(to)), itemChange)
+}
+
+func itemChange(c loggedChange[listItem]) ListChange[string] {
+	out := ListChange[string]{Pos: c.at.pos}
+	values := &out.Removed
+	if c.inserts {
+		values = &out.Insert
+	}
+	for _, i := range c.elements {
+		*values, out.IDs = append(*values, i.value), append(out.IDs, i.element)
+	}
+	return out
+}
+
+func (x items) since(digest []byte) (items, error) {
+	lacking, err := sequenceIn(x).since(digest)
+	return itemsOf(lacking), err
+}
+
+func (x items) effect(m *Minter) (items, error) {
+	delta, err := sequenceIn(x).effect(m)
+	return itemsOf(delta), err
+}
+
+func (x items) sign(s Signature) {
+	if !x.isEmpty() {
+		sequenceIn(x).signature = s
+	}
+}
+
+func (x items) divide(n func() int, yield func(items) bool) {
+	sequenceIn(x).divide(n)(func(piece *sequence[listItem]) bool { return yield(itemsOf(piece)) })
+}
+
+func (x items) revert(m *Minter, step items, others []items) (items, error) {
+	delta, renamed, err := sequenceIn(x).revert(m, sequenceIn(step))
+	if renamed.n > 0 {
+		followMoves(delta, &renamed)
+		for _, other := range others {
+			sequenceIn(other).follow(&renamed)
+			followMoves(sequenceIn(other), &renamed)
+		}
+	}
+	return itemsOf(delta), err
+}
+
+// followMoves has moves name the restored copies of their elements. Nobody has read the positions or the hash of s.
+func followMoves(s *sequence[listItem], renamed *spans[Dot]) {
+	for d, i := range s.contents {
+		if old := renamed.at(i.element); old != nil {
+			elementsOf(s.live.at(d), d.run())[0] = listItem{element: renamedID(old, i.element)}
+		}
+	}
+}
