@@ -126,9 +126,9 @@ func (t *typed[L, O]) AdmitBlock(ops [][]byte) (err error) {
 }
 
 // observable is a set whose operations observe dots.
-type observable[E comparable] interface {
+type observable interface {
 	dotted
-	AdmitObserved([]crdt.Dot, wire.Codec[E], *crdt.Admission) []string
+	AdmitObserved([]crdt.Dot, wire.Codec[encoding], *crdt.Admission) []string
 }
 
 // maxCompared bounds the work of comparing fields for one operation.
@@ -144,7 +144,7 @@ func workOf(elements []string) (n int) {
 
 // admitSet checks an operation on a set. One that a device has prepared may end only the elements that it names: those are what
 // hooks and rules see. Any other gets its observed dots from the replica.
-func admitSet[E comparable](op crdt.SetOp[string], s observable[E], sees *sight[E], mints bool, a *crdt.Admission) {
+func admitSet(op crdt.SetOp[string], s observable, sees *elementType, mints bool, a *crdt.Admission) {
 	if mints {
 		a.Mints(s.Context())
 	}
@@ -182,7 +182,7 @@ func admitSet[E comparable](op crdt.SetOp[string], s observable[E], sees *sight[
 	}
 }
 
-func admitMap[K, V comparable](op mapOp, m *crdt.RegisterMap[K, V], key wire.Codec[K], a *crdt.Admission) {
+func admitMap(op mapOp, m *encodedMap, key wire.Codec[encoding], a *crdt.Admission) {
 	writes := func(encoded string, at int64) {
 		var held int64
 		if k, err := key.Decode([]byte(encoded)); err == nil {

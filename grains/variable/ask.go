@@ -121,7 +121,7 @@ type collection[E any] interface {
 const maxTranslated = 4096
 
 // setAnswers are the answers of a set, whose method Encoded is encoded.
-func setAnswers[L collection[E], E comparable, T interface{ All() iter.Seq[string] }](sees *sight[E], encoded func(L, wire.Codec[E], ...string) T) answers[L] {
+func setAnswers[L collection[E], E comparable, T interface{ All() iter.Seq[string] }](sees *elementType, elem wire.Codec[E], encoded func(L, wire.Codec[E], ...string) T) answers[L] {
 	return func(set L, q question, arguments [][]byte, mask string) ([]byte, error) {
 		same := mask == "" || mask == sees.mask()
 		switch {
@@ -133,14 +133,14 @@ func setAnswers[L collection[E], E comparable, T interface{ All() iter.Seq[strin
 		held := make([]byte, len(arguments))
 		if !same {
 			wanted := texts(arguments)
-			meant := sees.meant(mask, encoded(set, sees.codec, sees.among(mask, wanted)...).All(), wanted)
+			meant := sees.meant(mask, encoded(set, elem, sees.among(mask, wanted)...).All(), wanted)
 			for i, b := range wanted {
 				held[i] = byte(min(1, len(meant(b))))
 			}
 			return held, nil
 		}
 		for i, b := range arguments {
-			e, err := sees.codec.Decode(b)
+			e, err := elem.Decode(b)
 			if err != nil {
 				return nil, err
 			}
@@ -206,64 +206,4 @@ func holdsOf[L collection[E], E any](ctx context.Context, h base, some []E) ([]b
 			}
 			return held, nil
 		})
-}
-
-// entryCodec encodes keys and values of a map.
-type entryCodec[K, V any] struct {
-	key   wire.Codec[K]
-	value wire.Codec[V]
-}
-
-// entry is the value of a key, if there is one.
-type entry[V any] struct {
-	value V
-	held  bool
-}
-
-// mapAnswers are the answers of a map. They have a value as it was written.
-func mapAnswers[K, V comparable](sees *sight[K], values wire.Codec[V]) answers[*crdt.RegisterMap[K, V]] {
-	return func(m *crdt.RegisterMap[K, V], q question, arguments [][]byte, mask string) (answer []byte, _ error) {
-		if q != askEntry || len(arguments) != 1 {
-			return nil, errUnasked
-		}
-		wanted := texts(arguments)
-		if _, err := crdt.EncodedCodec(sees.codec).Decode(arguments[0]); err != nil {
-			return nil, err
-		}
-		part := m.Encoded(sees.codec, values, sees.among(mask, wanted)...)
-		keys := sees.meant(mask, liveKeys(part), wanted)(wanted[0])
-		if len(keys) > 1 {
-			return nil, errUnasked // the reader's own map says which of them shows
-		}
-		for _, k := range keys {
-			v, _ := part.Get(k)
-			answer = append([]byte{1}, v...)
-		}
-		return answer, nil
-	}
-}
-
-// get asks a map for the value of a key.
-func get[M interface{ Get(K) (V, bool) }, K, V any](ctx context.Context, h base, k K) (v V, held bool, err error) {
-	var codec entryCodec[K, V]
-	e, err := ask(ctx, h, askEntry,
-		func(of any) [][]byte {
-			codec = of.(entryCodec[K, V])
-			return [][]byte{codec.key.Append(nil, k)}
-		},
-		func(m M) (e entry[V]) {
-			e.value, e.held = m.Get(k)
-			return e
-		},
-		func(b []byte) (e entry[V], err error) {
-			if len(b) > 0 {
-				e.value, err = codec.value.Decode(b[1:])
-				e.held = err == nil
-			}
-			if err != nil && unreadable(codec.value, b[1:]) {
-				return entry[V]{}, nil
-			}
-			return e, err
-		})
-	return e.value, e.held, err
 }

@@ -8,6 +8,7 @@ import (
 	"math"
 	"reflect"
 	"slices"
+	"strings"
 
 	"github.com/martinelli-go/martinelli/crdt"
 	"github.com/martinelli-go/martinelli/crdt/flow"
@@ -44,19 +45,32 @@ func notAsked(function, what string, of ...reflect.Type) error {
 // The hook should return its error: it also fails for an operation that would remove other elements than it names.
 func Elements[E comparable](ctx context.Context) (added, removed []E, err error) {
 	a, l := asked(ctx)
-	switch l := l.(type) {
-	case *setLattice[E]:
-		return elements(ctx, a, l.sees, func(s *crdt.Set[E]) iter.Seq[string] { return s.Encoded(l.sees.codec).All() })
-	case *rwSetLattice[E]:
-		return elements(ctx, a, l.sees, func(s *crdt.RWSet[E]) iter.Seq[string] { return s.Encoded(l.sees.codec).All() })
-	case *drafts[*crdt.GSet[E]]:
-		draft, err := l.ops.Decode(a.Op)
-		if err != nil {
-			return nil, nil, err
-		}
-		return slices.Collect(draft.All()), nil, nil
+	if set, elem, ok := engineAs[setEngine, wire.Codec[E]](l); ok {
+		added, removed, err := set.asked(ctx, a)
+		return decodeAll(elem, added), decodeAll(elem, removed), err
+	}
+	if draft, ok, err := draftAs[interface{ All() iter.Seq[E] }](a, l, "GSet"); err != nil {
+		return nil, nil, err
+	} else if ok {
+		draft.All()(func(e E) bool {
+			added = append(added, e)
+			return true
+		})
+		return added, nil, nil
 	}
 	return nil, nil, notAsked("Elements", "such a set", reflect.TypeFor[E]())
+}
+
+// draftAs returns the write of a variable whose states are of a generic type of package crdt, if that is a D too. It takes the
+// type's name, because to name the type would compile it in each package that has a rule.
+func draftAs[D any](a *wire.Asked, l wire.Lattice, name string) (draft D, ok bool, err error) {
+	d, ok := draftEngineAs(l, nil)
+	if !ok || !strings.HasPrefix(stateType(l), "*crdt."+name+"[") {
+		return draft, false, nil
+	}
+	op, err := d.decode(a.Op)
+	draft, ok = op.(D)
+	return draft, ok, err
 }
 
 var errOtherElements = errors.New("the operation removes additions that are not those of its elements")
@@ -65,7 +79,7 @@ var errOtherElements = errors.New("the operation removes additions that are not 
 type dotted interface{ Context() *crdt.Context }
 
 // elements is Elements of a set of type S, of which held yields the encoded elements.
-func elements[E comparable, S dotted](ctx context.Context, a *wire.Asked, sees *sight[E], held func(S) iter.Seq[string]) (added, removed []E, err error) {
+func elements[S dotted](ctx context.Context, a *wire.Asked, sees *elementType, held func(S) iter.Seq[string]) (added, removed []encoding, err error) {
 	op, err := crdt.DecodeSetOp(a.Op, verbatim)
 	if err != nil {
 		return nil, nil, err
@@ -130,7 +144,7 @@ func removesOnlyItsOwn[S dotted](ctx context.Context, a *wire.Asked, op crdt.Set
 
 // removals returns the elements or keys that a removal means. With another mask than this build's, it means all that differ
 // only in the fields that the mask lacks. Then the result has those that the state holds, and one without these fields.
-func removals[E comparable, S any](ctx context.Context, a *wire.Asked, sees *sight[E], marked []string, held func(S) iter.Seq[string]) ([]E, error) {
+func removals[S any](ctx context.Context, a *wire.Asked, sees *elementType, marked []string, held func(S) iter.Seq[string]) ([]encoding, error) {
 	named, mask := unmarked(marked)
 	all := named
 	if sees.differs(mask) {
@@ -151,8 +165,9 @@ func removals[E comparable, S any](ctx context.Context, a *wire.Asked, sees *sig
 	return decoded(sees.codec, all)
 }
 
-func decoded[E any](codec wire.Codec[E], encodings []string) (all []E, err error) {
-	for _, b := range encodings {
+// decoded returns this build's encodings of what some build has written.
+func decoded(codec wire.Codec[encoding], written []string) (all []encoding, err error) {
+	for _, b := range written {
 		e, err := codec.Decode([]byte(b))
 		if err != nil {
 			return nil, err
@@ -165,41 +180,27 @@ func decoded[E any](codec wire.Codec[E], encodings []string) (all []E, err error
 // Entries returns what the write of a [Map] sets and removes. Give it the context of Config.Authorize.
 func Entries[K, V comparable](ctx context.Context) (set []flow.Entry[K, V], removed []K, err error) {
 	a, some := asked(ctx)
-	l, ok := some.(*mapLattice[K, V])
+	l, codec, ok := engineAs[mapEngine, entryCodec[K, V]](some)
 	if !ok {
 		return nil, nil, notAsked("Entries", "such a map", reflect.TypeFor[K](), reflect.TypeFor[V]())
 	}
-	op, err := l.ops.Decode(a.Op)
-	if err != nil {
-		return nil, nil, err
+	entries, keys, err := l.asked(ctx, a)
+	for _, e := range entries {
+		set = append(set, flow.Entry[K, V]{Key: decode(codec.key, e.Key), Value: decode(codec.value, e.Value)})
 	}
-	for _, e := range op.Set {
-		key, errKey := l.sees.codec.Decode([]byte(e.Key))
-		value, errValue := l.value.Decode([]byte(e.Value))
-		if err := errors.Join(errKey, errValue); err != nil {
-			return nil, nil, err
-		}
-		set = append(set, flow.Entry[K, V]{Key: key, Value: value})
-	}
-	_, keys := keysOf(op)
-	removed, err = removals(ctx, a, l.sees, keys, func(m *crdt.RegisterMap[K, V]) iter.Seq[string] {
-		return liveKeys(m.Encoded(l.sees.codec, l.value))
-	})
-	return set, removed, err
+	return set, decodeAll(codec.key, keys), err
 }
 
 // Assigned returns the value that the write of a [Register] or an [MVRegister] sets. Give it the context of Config.Authorize.
 func Assigned[V comparable](ctx context.Context) (value V, err error) {
 	a, l := asked(ctx)
-	switch l := l.(type) {
-	case *registerLattice[V]:
-		op, err := l.ops.Decode(a.Op)
-		return op.Value, err
-	case *drafts[*crdt.MVRegister[V]]:
-		draft, err := l.ops.Decode(a.Op)
-		if err != nil {
-			return value, err
-		}
+	if register, codec, ok := engineAs[registerEngine, wire.Codec[V]](l); ok {
+		v, err := register.asked(a)
+		return decodeOptional(codec, optional{v, err == nil}), err
+	}
+	if draft, ok, err := draftAs[interface{ Values() []V }](a, l, "MVRegister"); err != nil {
+		return value, err
+	} else if ok {
 		if all := draft.Values(); len(all) == 1 {
 			return all[0], nil
 		}

@@ -42,28 +42,28 @@ func (c *Carrier) Take(delta []byte, step int64) (write func(context.Context) er
 
 // NewCarrier returns a carrier whose copy is empty.
 func NewCarrier[A, B comparable](p Place, from MoveSource[A], to MoveTarget[B], convert func(A) B) (*Carrier, error) {
-	l, err := lattice[wire.Lattice](at(p, from.ID()))
+	l, err := hostedLattice(at(p, from.ID()))
 	if err != nil {
 		return nil, err
 	}
-	target, weights := to.receiver(), map[A]int{}
+	target, weights := to.target().receiver, map[A]int{}
 	c := &Carrier{Copy: l.New().(wire.Copyable), Timed: target.timed()}
 	c.join = func(delta []byte, step int64, write bool) (func(context.Context) error, error) {
 		var touched []A
-		before := map[A]carried[B]{}
+		before := map[A]carried{}
 		err := from.trace(c.Copy, delta, func(a A, weight int, at int64) {
 			if !has(before, a) {
 				if at <= 0 {
 					at = step
 				}
-				touched, before[a] = append(touched, a), carried[B]{change: -min(weights[a], 1), at: at}
+				touched, before[a] = append(touched, a), carried{change: -min(weights[a], 1), at: at}
 			}
 			weights[a] += weight
 		})
 		if err != nil {
 			return nil, err
 		}
-		changes := make([]carried[B], 0, len(touched))
+		changes := make([]carried, 0, len(touched))
 		for _, a := range touched {
 			one := before[a]
 			if weights[a] > 0 {
@@ -80,8 +80,8 @@ func NewCarrier[A, B comparable](p Place, from MoveSource[A], to MoveTarget[B], 
 }
 
 // carried is a change of the old variable, with the element converted.
-type carried[E any] struct {
-	value  E
+type carried struct {
+	value  any
 	change int // +1: it has come; -1: it has gone; 0: it was written again
 	at     int64
 }
@@ -103,16 +103,26 @@ func joinInto[L any](h base, into wire.Object, delta []byte, join func(state, de
 	return nil
 }
 
+// traceEncoded is trace of a variable that holds encodings.
+func traceEncoded[E any](h base, l engine, elem wire.Codec[E], into wire.Object, delta []byte, tell func(E, int, int64)) error {
+	return l.trace(h, into, delta, func(e encoding, weight int, at int64) { tell(decode(elem, e), weight, at) })
+}
+
+// traceNamed is traceEncoded of a set or a register.
+func traceNamed[E any](h base, name string, into wire.Object, delta []byte, tell func(E, int, int64)) error {
+	l, elem, err := engineOf[engine, wire.Codec[E]](h, name)
+	if err != nil {
+		return err
+	}
+	return traceEncoded(h, l, elem, into, delta, tell)
+}
+
 func (s *SetHandle[E]) trace(into wire.Object, delta []byte, tell func(E, int, int64)) error {
-	return joinInto(s.base, into, delta, func(set, d *crdt.Set[E]) {
-		set.JoinTrace(d, func(e E, _ crdt.Dot) { tell(e, +1, 0) }, func(e E, _ crdt.Dot) { tell(e, -1, 0) })
-	})
+	return traceNamed(s.base, "Set", into, delta, tell)
 }
 
 func (h *RWSetHandle[E]) trace(into wire.Object, delta []byte, tell func(E, int, int64)) error {
-	return joinInto(h.base, into, delta, func(set, d *crdt.RWSet[E]) {
-		set.JoinTrace(d, func(e E) { tell(e, +1, 0) }, func(e E) { tell(e, -1, 0) })
-	})
+	return traceNamed(h.base, "RWSet", into, delta, tell)
 }
 
 func (h *GSetHandle[E]) trace(into wire.Object, delta []byte, tell func(E, int, int64)) error {
@@ -140,15 +150,11 @@ func (h *ORMapHandle[K, S]) trace(into wire.Object, delta []byte, tell func(K, i
 }
 
 func (h *MapHandle[K, V]) trace(into wire.Object, delta []byte, tell func(flow.Entry[K, V], int, int64)) error {
-	return joinInto(h.base, into, delta, func(m, d *crdt.RegisterMap[K, V]) {
-		weigh := func(weight int) func(K, V) {
-			return func(k K, v V) {
-				at, _ := d.Timestamp(k)
-				tell(flow.Entry[K, V]{Key: k, Value: v}, weight, at)
-			}
-		}
-		m.JoinTrace(d, weigh(+1), weigh(-1))
-	})
+	l, codec, err := h.open()
+	if err != nil {
+		return err
+	}
+	return traceEncoded(h.base, l, flow.EntryCodec(codec.key, codec.value), into, delta, tell)
 }
 
 // traceValue is trace of a type that shows one value, once it is not empty.
@@ -168,10 +174,7 @@ func traceValue[L crdt.Lattice[L], V any](h base, into wire.Object, delta []byte
 }
 
 func (h *RegisterHandle[V]) trace(into wire.Object, delta []byte, tell func(V, int, int64)) error {
-	return traceValue(h.base, into, delta, tell, func(r *crdt.Register[V]) (V, int64) {
-		v, _ := r.Get()
-		return v, r.Timestamp()
-	})
+	return traceNamed(h.base, "Register", into, delta, tell)
 }
 
 func (h *CounterHandle) trace(into wire.Object, delta []byte, tell func(int64, int, int64)) error {

@@ -6,36 +6,52 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/martinelli-go/martinelli/crdt"
 	"github.com/martinelli-go/martinelli/crdt/flow"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
 // MoveTarget is the handle of a variable that dataflow.Move can write: a Set, RWSet, Map, Register, Counter or GCounter. E is
 // its element, as in graphs.
-type MoveTarget[E any] interface{ receiver() receiver[E] }
+type MoveTarget[E any] interface{ target() target[E] }
 
-// receiver knows what a move has written to a variable.
-type receiver[E any] interface {
+// target is a receiver whose values are of type E.
+type target[E any] struct{ receiver receiver }
+
+// receiver knows what a move has written to a variable. It holds values as any, so that it is compiled once.
+type receiver interface {
 	timed() bool // see Carrier.Timed
 	// take notes the changes of one step. With write it returns what writes them.
-	take(changes []carried[E], write bool) func(context.Context) error
+	take(changes []carried, write bool) func(context.Context) error
 }
 
 // setReceiver keeps an element for as long as any element of the source converts to it.
-type setReceiver[E comparable] struct {
-	counts map[E]int
-	change func(ctx context.Context, add, remove []E) error
+type setReceiver struct {
+	counts map[any]int
+	change func(ctx context.Context, add, remove []any) error
 }
 
-func (s *SetHandle[E]) receiver() receiver[E]   { return setReceiver[E]{map[E]int{}, s.Change} }
-func (h *RWSetHandle[E]) receiver() receiver[E] { return setReceiver[E]{map[E]int{}, h.Change} }
+func (s *SetHandle[E]) target() target[E]   { return setTarget[E](s.base, "Set") }
+func (h *RWSetHandle[E]) target() target[E] { return setTarget[E](h.base, "RWSet") }
 
-func (setReceiver[E]) timed() bool { return false }
+func setTarget[E any](h base, name string) target[E] {
+	return target[E]{&setReceiver{map[any]int{}, func(ctx context.Context, add, remove []any) error {
+		return changeSet(ctx, h, name, unboxed[E](add), unboxed[E](remove))
+	}}}
+}
 
-func (r setReceiver[E]) take(changes []carried[E], _ bool) func(context.Context) error {
-	var touched, add, remove []E
-	was := map[E]bool{}
+func unboxed[E any](boxed []any) []E {
+	all := make([]E, len(boxed))
+	for i, e := range boxed {
+		all[i], _ = e.(E)
+	}
+	return all
+}
+
+func (*setReceiver) timed() bool { return false }
+
+func (r *setReceiver) take(changes []carried, _ bool) func(context.Context) error {
+	var touched, add, remove []any
+	was := map[any]bool{}
 	for _, c := range changes {
 		if !has(was, c.value) {
 			touched, was[c.value] = append(touched, c.value), r.counts[c.value] > 0
@@ -56,28 +72,28 @@ func (r setReceiver[E]) take(changes []carried[E], _ bool) func(context.Context)
 // sumReceiver adds what has come, and subtracts what has gone.
 type sumReceiver[N int64 | uint64] func(ctx context.Context, come, gone N) error
 
-func (h *CounterHandle) receiver() receiver[int64] {
-	return sumReceiver[int64](func(ctx context.Context, come, gone int64) error { return h.Add(ctx, come-gone) })
+func (h *CounterHandle) target() target[int64] {
+	return target[int64]{sumReceiver[int64](func(ctx context.Context, come, gone int64) error { return h.Add(ctx, come-gone) })}
 }
 
-func (h *GCounterHandle) receiver() receiver[uint64] {
-	return sumReceiver[uint64](func(ctx context.Context, come, gone uint64) error {
+func (h *GCounterHandle) target() target[uint64] {
+	return target[uint64]{sumReceiver[uint64](func(ctx context.Context, come, gone uint64) error {
 		if gone > come {
 			return fmt.Errorf("variable %s only grows, and what is moved to it has shrunk by %d: move it to a Counter", h.id, gone-come)
 		}
 		return h.Add(ctx, come-gone)
-	})
+	})}
 }
 
 func (sumReceiver[N]) timed() bool { return false }
 
-func (r sumReceiver[N]) take(changes []carried[N], _ bool) func(context.Context) error {
+func (r sumReceiver[N]) take(changes []carried, _ bool) func(context.Context) error {
 	var come, gone N
 	for _, c := range changes {
 		if c.change > 0 {
-			come += c.value
+			come += c.value.(N)
 		} else if c.change < 0 {
-			gone += c.value
+			gone += c.value.(N)
 		}
 	}
 	return func(ctx context.Context) error {
@@ -89,72 +105,76 @@ func (r sumReceiver[N]) take(changes []carried[N], _ bool) func(context.Context)
 }
 
 // timedWrite is a write of a register, or of a key of a map, at a given time.
-type timedWrite[K, V any] struct {
-	key     K
-	value   V
-	removes bool
-	at      int64
+type timedWrite struct {
+	key, value any
+	removes    bool
+	at         int64
 }
 
 // timedReceiver writes registers with the times of the source's writes. So the later write wins, whether the move or the
 // application has made it, and whichever arrives first.
-type timedReceiver[E any, K, V comparable] struct {
-	split func(E) (K, V)
-	write func(context.Context, []timedWrite[K, V]) error
-	keys  map[K]*candidates[V]
+type timedReceiver struct {
+	split func(element any) (key, value any)
+	write func(context.Context, []timedWrite) error
+	keys  map[any]*candidates
 }
 
 // candidates is the values that elements of the source convert to under one key. Mostly there is one.
-type candidates[V comparable] struct {
-	counts map[V]int
-	value  V     // the one that was written
+type candidates struct {
+	counts map[any]int
+	value  any   // the one that was written
 	at     int64 // of that write
 }
 
-func (h *RegisterHandle[V]) receiver() receiver[V] {
-	write := func(ctx context.Context, all []timedWrite[struct{}, V]) error {
-		l, err := lattice[*registerLattice[V]](h.base)
-		if err != nil || all[0].removes { // a register keeps its last value
+func (h *RegisterHandle[V]) target() target[V] {
+	write := func(ctx context.Context, all []timedWrite) error {
+		if all[0].removes { // a register keeps its last value
+			return nil
+		}
+		v, _ := all[0].value.(V)
+		return h.setAt(ctx, v, -all[0].at)
+	}
+	return target[V]{&timedReceiver{withoutKey, write, map[any]*candidates{}}}
+}
+
+func withoutKey(value any) (_, _ any) { return nil, value }
+
+func (h *MapHandle[K, V]) target() target[flow.Entry[K, V]] {
+	split := func(e any) (k, v any) { return e.(flow.Entry[K, V]).Key, e.(flow.Entry[K, V]).Value }
+	write := func(ctx context.Context, all []timedWrite) error {
+		l, codec, err := h.open()
+		if err != nil {
 			return err
 		}
-		return h.engine.Mutate(ctx, h.id, l.ops.Append(nil, crdt.RegisterOp[V]{Value: all[0].value, Timestamp: -all[0].at}))
-	}
-	return timedReceiver[V, struct{}, V]{func(v V) (struct{}, V) { return struct{}{}, v }, write, map[struct{}]*candidates[V]{}}
-}
-
-func (h *MapHandle[K, V]) receiver() receiver[flow.Entry[K, V]] {
-	write := func(ctx context.Context, all []timedWrite[K, V]) error {
-		var op crdt.RegisterMapOp[K, V]
-		for _, w := range all {
-			if w.removes {
-				op.Remove = append(op.Remove, crdt.RegisterMapRemove[K]{Key: w.key, Timestamp: -w.at})
-			} else {
-				op.Set = append(op.Set, crdt.RegisterMapSet[K, V]{Key: w.key, Value: w.value, Timestamp: -w.at})
-			}
+		writes := make([]mapWrite, len(all))
+		for i, w := range all {
+			k, _ := w.key.(K)
+			v, _ := w.value.(V)
+			writes[i] = mapWrite{encode(codec.key, k), encode(codec.value, v), w.removes, -w.at}
 		}
-		return h.mutate(ctx, op)
+		return l.write(ctx, h.base, writes...)
 	}
-	return timedReceiver[flow.Entry[K, V], K, V]{func(e flow.Entry[K, V]) (K, V) { return e.Key, e.Value }, write, map[K]*candidates[V]{}}
+	return target[flow.Entry[K, V]]{&timedReceiver{split, write, map[any]*candidates{}}}
 }
 
-func (timedReceiver[E, K, V]) timed() bool { return true }
+func (*timedReceiver) timed() bool { return true }
 
-func (r timedReceiver[E, K, V]) take(changes []carried[E], write bool) func(context.Context) error {
-	var all []timedWrite[K, V]
-	places := map[K]int{} // in all
-	slices.SortStableFunc(changes, func(a, b carried[E]) int { return a.change - b.change })
+func (r *timedReceiver) take(changes []carried, write bool) func(context.Context) error {
+	var all []timedWrite
+	places := map[any]int{} // in all
+	slices.SortStableFunc(changes, func(a, b carried) int { return a.change - b.change })
 	for _, one := range changes {
 		k, v := r.split(one.value)
 		c := r.keys[k]
 		if c == nil {
-			c = &candidates[V]{counts: map[V]int{}}
+			c = &candidates{counts: map[any]int{}}
 			r.keys[k] = c
 		}
 		if !c.take(v, one.change, one.at) {
 			continue
 		}
 		if !has(places, k) {
-			places[k], all = len(all), append(all, timedWrite[K, V]{key: k})
+			places[k], all = len(all), append(all, timedWrite{key: k})
 		}
 		w := &all[places[k]]
 		w.value, w.removes, w.at = c.value, len(c.counts) == 0, max(w.at, one.at)
@@ -170,7 +190,7 @@ func (r timedReceiver[E, K, V]) take(changes []carried[E], write bool) func(cont
 }
 
 // take says whether a change calls for a write.
-func (c *candidates[V]) take(v V, change int, at int64) bool {
+func (c *candidates) take(v any, change int, at int64) bool {
 	c.counts[v] += change
 	switch {
 	case c.counts[v] <= 0:
@@ -188,7 +208,7 @@ func (c *candidates[V]) take(v V, change int, at int64) bool {
 }
 
 // writeAll makes one write, or several if that would be too large.
-func (r timedReceiver[E, K, V]) writeAll(ctx context.Context, all []timedWrite[K, V]) error {
+func (r *timedReceiver) writeAll(ctx context.Context, all []timedWrite) error {
 	if len(all) == 0 {
 		return nil
 	}
@@ -199,31 +219,4 @@ func (r timedReceiver[E, K, V]) writeAll(ctx context.Context, all []timedWrite[K
 		return err
 	}
 	return r.writeAll(ctx, all[len(all)/2:])
-}
-
-// A write that comes to a replica with a negative timestamp is one of a move, and keeps that time.
-
-// keptTime returns the time of a write that has come with given, and would get prepared.
-func keptTime(given, prepared, now int64) int64 {
-	if given >= 0 {
-		return prepared
-	}
-	return -max(given, -now-int64(crdt.DefaultMaxDrift))
-}
-
-func prepareRegister[V any](r *crdt.Register[V], op crdt.RegisterOp[V], now int64) crdt.RegisterOp[V] {
-	prepared := r.Prepare(op, now)
-	prepared.Timestamp = keptTime(op.Timestamp, prepared.Timestamp, now)
-	return prepared
-}
-
-func prepareMap[K, V comparable](m *crdt.RegisterMap[K, V], op crdt.RegisterMapOp[K, V], now int64) crdt.RegisterMapOp[K, V] {
-	prepared := m.Prepare(op, now)
-	for i, w := range op.Set {
-		prepared.Set[i].Timestamp = keptTime(w.Timestamp, prepared.Set[i].Timestamp, now)
-	}
-	for i, w := range op.Remove {
-		prepared.Remove[i].Timestamp = keptTime(w.Timestamp, prepared.Remove[i].Timestamp, now)
-	}
-	return prepared
 }

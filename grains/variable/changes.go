@@ -3,34 +3,63 @@ package variable
 import (
 	"context"
 	"iter"
+	"reflect"
 	"slices"
 
 	"github.com/martinelli-go/martinelli/crdt"
 	"github.com/martinelli-go/martinelli/crdt/flow"
+	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
 // Change is a change of a set, or of the entries of a map. The first of a watch has all elements as Added.
 type Change[E any] struct{ Added, Removed []E }
 
-func (c *Change[E]) add(e E)    { c.Added = append(c.Added, e) }
-func (c *Change[E]) remove(e E) { c.Removed = append(c.Removed, e) }
+func changes[E any](c Change[E]) bool { return len(c.Added)+len(c.Removed) > 0 }
 
-func (c *Change[E]) any() (Change[E], bool) { return *c, len(c.Added)+len(c.Removed) > 0 }
+// collect returns a function that appends to a slice.
+func collect[E any](to *[]E) func(E) { return func(e E) { *to = append(*to, e) } }
 
-// since turns the first change of a watch into the difference to the first change of an earlier one.
-func (c *Change[E]) since(earlier Change[E]) (changed bool) {
-	gone := make(map[any]bool, len(earlier.Added))
+// since returns the difference between the first changes of two watches.
+func since(earlier, now Change[encoding]) Change[encoding] {
+	gone := make(map[encoding]bool, len(earlier.Added))
 	for _, e := range earlier.Added {
 		gone[e] = true
 	}
-	c.Added = slices.DeleteFunc(c.Added, func(e E) bool {
+	added := slices.DeleteFunc(now.Added, func(e encoding) bool {
 		stays := gone[e]
 		delete(gone, e)
 		return stays
 	})
-	c.Removed = slices.DeleteFunc(earlier.Added, func(e E) bool { return !gone[e] })
-	_, changed = c.any()
-	return changed
+	return Change[encoding]{added, slices.DeleteFunc(earlier.Added, func(e encoding) bool { return !gone[e] })}
+}
+
+// decodeChanges is a watch of encodings as one of elements.
+//
+//go:noinline
+func decodeChanges[E any](codec wire.Codec[E], all iter.Seq2[Change[encoding], error]) iter.Seq2[Change[E], error] {
+	return func(yield func(Change[E], error) bool) {
+		all(func(c Change[encoding], err error) bool {
+			return yield(Change[E]{decodeAll(codec, c.Added), decodeAll(codec, c.Removed)}, err)
+		})
+	}
+}
+
+// failed is a watch that cannot begin.
+//
+//go:noinline
+func failed[V any](err error) iter.Seq2[V, error] {
+	return func(yield func(V, error) bool) {
+		var none V
+		yield(none, err)
+	}
+}
+
+func watchSet[E any](ctx context.Context, h base, name string, at *Cursor) iter.Seq2[Change[E], error] {
+	l, elem, err := engineOf[setEngine, wire.Codec[E]](h, name)
+	if err != nil {
+		return failed[Change[E]](err)
+	}
+	return decodeChanges(elem, l.watch(ctx, h, at))
 }
 
 // values is the step of a watch that yields something of the state after each novelty.
@@ -44,8 +73,19 @@ func values[L crdt.Lattice[L], V any](of func(L) V) func(state, delta L) (V, boo
 func itself[L any](l L) L { return l }
 
 // Watch yields the state after each change; see [Cursor]. The reader must not change it, nor keep it beyond the next one.
+//
+//go:noinline
 func (h *Handle[L]) Watch(ctx context.Context, at *Cursor) iter.Seq2[L, error] {
-	return watch(ctx, h.base, at, values(itself[L]))
+	d, err := draftEngineOf(h.base, reflect.TypeFor[L]())
+	if err != nil {
+		return failed[L](err)
+	}
+	return func(yield func(L, error) bool) {
+		d.watch(ctx, h.base, at)(func(state any, err error) bool {
+			typed, _ := state.(L) // nil beside an error
+			return yield(typed, err)
+		})
+	}
 }
 
 // Watch yields the map after each change; see [Cursor]. The reader must not change it, nor keep it beyond the next one.
@@ -84,7 +124,13 @@ func (h *DWFlagHandle) Watch(ctx context.Context, at *Cursor) iter.Seq2[bool, er
 
 // Watch yields the value after each write that wins; see [Cursor]. The first is the zero V if nothing was written.
 func (h *RegisterHandle[V]) Watch(ctx context.Context, at *Cursor) iter.Seq2[V, error] {
-	return watch(ctx, h.base, at, values(func(r *crdt.Register[V]) V { v, _ := r.Get(); return v }))
+	l, value, err := h.open()
+	if err != nil {
+		return failed[V](err)
+	}
+	return func(yield func(V, error) bool) {
+		l.watch(ctx, h.base, at)(func(o optional, err error) bool { return yield(decodeOptional(value, o), err) })
+	}
 }
 
 // Watch yields the values after each write; see [Cursor].
@@ -94,53 +140,36 @@ func (h *MVRegisterHandle[V]) Watch(ctx context.Context, at *Cursor) iter.Seq2[[
 
 // Watch yields the elements that enter and leave the set; see [Cursor].
 func (s *SetHandle[E]) Watch(ctx context.Context, at *Cursor) iter.Seq2[Change[E], error] {
-	return watch(ctx, s.base, at, func(set, delta *crdt.Set[E]) (c Change[E], _ bool) {
-		var touched []E
-		gained := map[E]int{} // dots
-		count := func(n int) func(E, crdt.Dot) {
-			return func(e E, _ crdt.Dot) {
-				if !has(gained, e) {
-					touched = append(touched, e)
-				}
-				gained[e] += n
-			}
-		}
-		set.JoinTrace(delta, count(+1), count(-1))
-		for _, e := range touched {
-			switch dots := len(set.Dots(e)); {
-			case dots == 0:
-				c.remove(e)
-			case dots == gained[e]:
-				c.add(e)
-			}
-		}
-		return c.any()
-	})
+	return watchSet[E](ctx, s.base, "Set", at)
 }
 
 // Watch yields the elements that enter and leave the set; see [Cursor].
 func (h *RWSetHandle[E]) Watch(ctx context.Context, at *Cursor) iter.Seq2[Change[E], error] {
-	return watch(ctx, h.base, at, func(set, delta *crdt.RWSet[E]) (c Change[E], _ bool) {
-		set.JoinTrace(delta, c.add, c.remove)
-		return c.any()
-	})
+	return watchSet[E](ctx, h.base, "RWSet", at)
 }
 
 // Watch yields the elements that enter the set; see [Cursor].
 func (h *GSetHandle[E]) Watch(ctx context.Context, at *Cursor) iter.Seq2[Change[E], error] {
-	return watch(ctx, h.base, at, func(set, delta *crdt.GSet[E]) (c Change[E], _ bool) {
-		set.JoinTrace(delta, c.add)
-		return c.any()
-	})
+	l, err := lattice[*drafts[*crdt.GSet[E]]](h.base)
+	if err != nil {
+		return failed[Change[E]](err)
+	}
+	elem, ok := l.arguments.(wire.Codec[E])
+	if !ok {
+		return failed[Change[E]](&otherType{h.id, "a grow-only set", "variable.Of"})
+	}
+	return decodeChanges(elem, watch(ctx, h.base, at, func(set, delta *crdt.GSet[E]) (c Change[encoding], _ bool) {
+		set.JoinTrace(delta, func(e E) { c.Added = append(c.Added, encode(elem, e)) })
+		return c, changes(c)
+	}))
 }
 
 // Watch yields the entries that enter and leave the map; see [Cursor]. A key that is set again is in both lists: apply
 // Removed first.
 func (h *MapHandle[K, V]) Watch(ctx context.Context, at *Cursor) iter.Seq2[Change[flow.Entry[K, V]], error] {
-	return watch(ctx, h.base, at, func(m, delta *crdt.RegisterMap[K, V]) (c Change[flow.Entry[K, V]], _ bool) {
-		m.JoinTrace(delta,
-			func(k K, v V) { c.add(flow.Entry[K, V]{Key: k, Value: v}) },
-			func(k K, v V) { c.remove(flow.Entry[K, V]{Key: k, Value: v}) })
-		return c.any()
-	})
+	l, codec, err := h.open()
+	if err != nil {
+		return failed[Change[flow.Entry[K, V]]](err)
+	}
+	return decodeChanges(flow.EntryCodec(codec.key, codec.value), l.watch(ctx, h.base, at))
 }

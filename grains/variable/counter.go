@@ -18,19 +18,25 @@ type CounterHandle struct {
 
 // Counter declares a counter.
 func Counter(name string, options ...Option) Var[*CounterHandle] {
-	return Var[*CounterHandle]{declared[*CounterHandle]{Name: name}, chosen(options), func(p Place, id wire.ID) *CounterHandle {
-		return &CounterHandle{base: at(p, id)}
-	}}
+	return newVar(name, options, func(p Place, id wire.ID) *CounterHandle { return &CounterHandle{base: at(p, id)} })
 }
 
 // CounterKind returns the kind of a counter, for generated code.
 func CounterKind(v Var[*CounterHandle]) wire.Kind {
-	return source(v, newCounterLattice(), flow.CounterElements())
+	elem, counter := newCounter()
+	return source(v, elem, counter)
 }
 
 // CounterKindBy returns the kind of a family of counters, for generated code.
 func CounterKindBy[K comparable](f Family[K, *CounterHandle]) wire.Kind {
-	return sourceBy(f, newCounterLattice(), flow.CounterElements())
+	elem, counter := newCounter()
+	return sourceBy(f, elem, counter)
+}
+
+//go:noinline
+func newCounter() (wire.Codec[int64], fed) {
+	value := flow.CounterElements()
+	return value.Codec(), feeding(newCounterLattice(), value)
 }
 
 // Add adds n, which may be negative. After an error that wraps grains.ErrUnknown it may have been added:

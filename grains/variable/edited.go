@@ -23,26 +23,33 @@ type Edits[E any] struct {
 // variable if the write removes or moves anything. The hook should return its error: it also fails if it cannot see all of the write.
 func Edited[E comparable](ctx context.Context) (e Edits[E], err error) {
 	a, l := asked(ctx)
-	switch l := l.(type) {
-	case *drafts[*crdt.Text]:
-		text, ok := any(&e).(*Edits[string])
-		if !ok {
-			break
+	d, ok := draftEngineAs(l, nil)
+	if !ok {
+		return e, notAsked("Edited", "such a text or list", reflect.TypeFor[E]())
+	}
+	switch empty := d.empty().(type) {
+	case *crdt.Text:
+		if text, ok := any(&e).(*Edits[string]); ok {
+			err = compareTexts(ctx, a, d, empty, text)
+			return e, err
 		}
-		err = compare(ctx, a, l, text, func(state, draft *crdt.Text) {
-			text.Inserted, text.Removed = unlessEmpty(draft.Inserted()), unlessEmpty(state.Removed(draft))
-		})
+	case *crdt.List[E]:
+		err = compare(ctx, a, d, empty, &e, func(state, draft *crdt.List[E]) { e.Inserted, e.Removed = draft.Inserted(), state.Removed(draft) })
 		return e, err
-	case *drafts[*crdt.List[E]]:
-		err = compare(ctx, a, l, &e, func(state, draft *crdt.List[E]) { e.Inserted, e.Removed = draft.Inserted(), state.Removed(draft) })
-		return e, err
-	case *drafts[*crdt.MovableList[E]]:
-		err = compare(ctx, a, l, &e, func(state, draft *crdt.MovableList[E]) {
+	case *crdt.MovableList[E]:
+		err = compare(ctx, a, d, empty, &e, func(state, draft *crdt.MovableList[E]) {
 			e.Inserted, e.Removed, e.Moved = draft.Inserted(), state.Removed(draft), state.Moved(draft)
 		})
 		return e, err
 	}
 	return e, notAsked("Edited", "such a text or list", reflect.TypeFor[E]())
+}
+
+//go:noinline
+func compareTexts(ctx context.Context, a *wire.Asked, d draftEngine, empty *crdt.Text, e *Edits[string]) error {
+	return compare(ctx, a, d, empty, e, func(state, draft *crdt.Text) {
+		e.Inserted, e.Removed = unlessEmpty(draft.Inserted()), unlessEmpty(state.Removed(draft))
+	})
 }
 
 func unlessEmpty(s string) []string {
@@ -60,17 +67,17 @@ var (
 )
 
 // compare fills e with what a write does. It calls use with the write, and with a state that has all which that removes or moves.
-func compare[L sequence[L, V, C], V, C any](ctx context.Context, a *wire.Asked, l *drafts[L], e *Edits[V], use func(state, draft L)) error {
-	draft, err := l.ops.Decode(a.Op)
+func compare[L sequence[L, V, C], V, C any](ctx context.Context, a *wire.Asked, d draftEngine, empty L, e *Edits[V], use func(state, draft L)) error {
+	decoded, err := d.decode(a.Op)
 	if err != nil {
 		return err
 	}
+	draft := decoded.(L)
 	for _, p := range draft.Shape().Places {
 		if p.Parent.Actor == p.Actor && p.Parent.Counter >= p.From {
 			return errCycle
 		}
 	}
-	empty := crdt.EmptyState(l.states)
 	alone := empty.Reach(draft)
 	switch e.Inserts, e.Cuts = alone.Inserts, alone.Cuts; {
 	case alone.Hollow:
@@ -82,7 +89,7 @@ func compare[L sequence[L, V, C], V, C any](ctx context.Context, a *wire.Asked, 
 		return nil
 	}
 	look := func(o wire.Object) {
-		state, check := o.(interface{ state() L }).state(), crdt.Admission{}
+		state, check := shownOf(o).(L), crdt.Admission{}
 		crdt.Admit(draft, state, &check)
 		switch reach := state.Reach(draft); {
 		case check.Refused != nil:

@@ -6,29 +6,66 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// source is the kind of a variable that graphs read, as the collection that elements says.
-func source[H flow.Collection[E], L crdt.Lattice[L], E comparable](v Var[H], l wire.Lattice, elements flow.Elements[L, E]) wire.Kind {
+// fed is a lattice that graphs read, with what makes its feeds.
+type fed struct {
+	lattice wire.Lattice
+	single  func() flow.Feed
+	// family takes a function that checks the text of a key.
+	family func(check func(key string) error) flow.Feed
+}
+
+// feeding returns a lattice whose states are the collection that elements says.
+func feeding[L crdt.Lattice[L], E comparable](l wire.Lattice, elements flow.Elements[L, E]) fed {
+	return fed{
+		lattice: l,
+		single:  func() flow.Feed { return flow.NewFeed(elements) },
+		family:  func(check func(string) error) flow.Feed { return flow.NewFeedBy(keyTexts(check), elements) },
+	}
+}
+
+// keyTexts is keyCodec for keys that stay texts. A key has only one text.
+//
+//go:noinline
+func keyTexts(check func(string) error) wire.Codec[string] {
+	return wire.Codec[string]{Append: verbatim.Append, Decode: func(b []byte) (string, error) { return string(b), check(string(b)) }}
+}
+
+// source is the kind of a variable that graphs read. elem encodes the elements as the feed does.
+//
+//go:noinline
+func source[H flow.Collection[E], E comparable](v Var[H], elem wire.Codec[E], of fed) wire.Kind {
 	return wire.NewVariable(v.Name, wire.VariableKind{
-		Lattice: l, Replicas: v.options.replicas,
-		Source:  wire.BindNode(flow.From[H, E](v), elements.Codec(), 0),
-		NewFeed: func() flow.Feed { return flow.NewFeed(elements) },
+		Lattice: of.lattice, Replicas: v.options.replicas,
+		Source: wire.BindNode(flow.From[H, E](v), elem, 0), NewFeed: of.single,
 	})
 }
 
 // sourceBy is the kind of a family of them.
-func sourceBy[K comparable, H flow.Collection[E], L crdt.Lattice[L], E comparable](f Family[K, H], l wire.Lattice, elements flow.Elements[L, E]) wire.Kind {
-	keys := keyCodec(f.keys)
+//
+//go:noinline
+func sourceBy[K comparable, H flow.Collection[E], E comparable](f Family[K, H], elem wire.Codec[E], of fed) wire.Kind {
+	keys, check := keyCodec(f.keys.KeyCodec)
 	return wire.NewVariable(f.Name, wire.VariableKind{
-		Lattice: l, Replicas: f.options.replicas, Family: true, Parts: f.options.parts, Problem: f.problem,
-		Source:  wire.BindNode(flow.Each[K, H, E](f), flow.EntryCodec(keys, elements.Codec()), 0),
-		NewFeed: func() flow.Feed { return flow.NewFeedBy(keys, elements) },
+		Lattice: of.lattice, Replicas: f.options.replicas, Family: true, Parts: f.options.parts, Problem: f.keys.problem,
+		Source: wire.BindNode(flow.Each[K, H, E](f), flow.EntryCodec(keys, elem), 0), NewFeed: of.familyWith(check),
 	})
 }
 
-// keyCodec encodes keys as elements of graphs, by their text.
-func keyCodec[K comparable](keys wire.KeyCodec[K]) wire.Codec[K] {
-	return wire.Codec[K]{
+//go:noinline
+func (f fed) familyWith(check func(string) error) func() flow.Feed {
+	return func() flow.Feed { return f.family(check) }
+}
+
+// keyCodec encodes keys as elements of graphs, by their text. check returns the error of a text that is no key.
+//
+//go:noinline
+func keyCodec[K comparable](keys wire.KeyCodec[K]) (_ wire.Codec[K], check func(string) error) {
+	codec := wire.Codec[K]{
 		Append: func(b []byte, k K) []byte { return append(b, keys.Text(k)...) },
 		Decode: func(b []byte) (K, error) { return keys.Parse(string(b)) },
+	}
+	return codec, func(text string) error {
+		_, err := keys.Parse(text)
+		return err
 	}
 }

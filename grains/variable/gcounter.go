@@ -17,21 +17,23 @@ type GCounterHandle struct {
 
 // GCounter declares a grow-only counter.
 func GCounter(name string, options ...Option) Var[*GCounterHandle] {
-	return declare(name, options, func(h Handle[*crdt.GCounter]) *GCounterHandle { return &GCounterHandle{base: h.base} })
+	return newVar(name, options, func(p Place, id wire.ID) *GCounterHandle { return &GCounterHandle{base: at(p, id)} })
 }
 
 // GCounterKind returns the kind of a grow-only counter, for generated code.
 func GCounterKind(v Var[*GCounterHandle]) wire.Kind {
-	return source(v, newGCounter(), gcounterElements())
+	return source(v, amounts, newGCounter())
 }
 
 // GCounterKindBy returns the kind of a family of grow-only counters, for generated code.
 func GCounterKindBy[K comparable](f Family[K, *GCounterHandle]) wire.Kind {
-	return sourceBy(f, newGCounter(), gcounterElements())
+	return sourceBy(f, amounts, newGCounter())
 }
 
-func gcounterElements() flow.Elements[*crdt.GCounter, uint64] {
-	return flow.ValueElements(crdt.CodecOf(crdt.DecodeGCounter), amounts, func(c *crdt.GCounter) (uint64, bool) { return c.Value(), !c.IsEmpty() })
+//go:noinline
+func newGCounter() fed {
+	value := func(c *crdt.GCounter) (uint64, bool) { return c.Value(), !c.IsEmpty() }
+	return feeding(newGCounterLattice(), flow.ValueElements(crdt.CodecOf(crdt.DecodeGCounter), amounts, value))
 }
 
 // Add adds n. After an error that wraps grains.ErrUnknown it may have been added: adding again may count twice. AddOnce does not.
@@ -57,7 +59,7 @@ func (h *GCounterHandle) Value(ctx context.Context) (uint64, error) {
 
 type gcounterLattice = typed[*crdt.GCounter, crdt.GCounterOp]
 
-func newGCounter() *gcounterLattice {
+func newGCounterLattice() *gcounterLattice {
 	states := crdt.CodecOf(crdt.DecodeGCounter)
 	ops := wire.Codec[crdt.GCounterOp]{Append: func(b []byte, op crdt.GCounterOp) []byte { return op.Append(b) }, Decode: crdt.DecodeGCounterOp}
 	return &gcounterLattice{

@@ -3,6 +3,7 @@ package variable
 import (
 	"context"
 	"iter"
+	"reflect"
 	"slices"
 
 	"github.com/martinelli-go/martinelli/crdt"
@@ -97,13 +98,13 @@ func MVRegister[V comparable](name string, options ...Option) Var[*MVRegisterHan
 
 // MVRegisterKind returns the kind of a multi-value register, for generated code.
 func MVRegisterKind[V comparable](v Var[*MVRegisterHandle[V]], value wire.Codec[V]) wire.Kind {
-	return kindOf(v, newDrafts(crdt.MVRegisterCodec(value)).withDots(!scalar[V]()))
+	return kindOf(v, newDrafts(crdt.MVRegisterCodec(value)).withDots(!isScalar(reflect.TypeFor[V]())))
 }
 
 // MVRegisterKindBy returns the kind of a family of multi-value registers, for
 // generated code.
 func MVRegisterKindBy[K, V comparable](f Family[K, *MVRegisterHandle[V]], value wire.Codec[V]) wire.Kind {
-	return kindBy(f, newDrafts(crdt.MVRegisterCodec(value)).withDots(!scalar[V]()))
+	return kindBy(f, newDrafts(crdt.MVRegisterCodec(value)).withDots(!isScalar(reflect.TypeFor[V]())))
 }
 
 // Set writes v in place of the values that the nearest replica holds.
@@ -131,19 +132,19 @@ func GSet[E comparable](name string, options ...Option) Var[*GSetHandle[E]] {
 
 // GSetKind returns the kind of a grow-only set, for generated code.
 func GSetKind[E comparable](v Var[*GSetHandle[E]], elem wire.Codec[E]) wire.Kind {
-	return source(v, newGSetLattice(elem), flow.GSetElements(elem))
+	return source(v, elem, feeding(newGSetLattice(elem), flow.GSetElements(elem)))
 }
 
 // GSetKindBy returns the kind of a family of grow-only sets, for generated
 // code.
 func GSetKindBy[K, E comparable](f Family[K, *GSetHandle[E]], elem wire.Codec[E]) wire.Kind {
-	return sourceBy(f, newGSetLattice(elem), flow.GSetElements(elem))
+	return sourceBy(f, elem, feeding(newGSetLattice(elem), flow.GSetElements(elem)))
 }
 
 func newGSetLattice[E comparable](elem wire.Codec[E]) *drafts[*crdt.GSet[E]] {
 	l := newDrafts(crdt.GSetCodec(elem))
-	sees := newSight(elem)
-	l.answers, l.arguments, l.mask = setAnswers(sees, (*crdt.GSet[E]).Encoded), elem, sees.mask
+	sees := elementTypeOf(elem)
+	l.answers, l.arguments, l.mask = setAnswers(sees, elem, (*crdt.GSet[E]).Encoded), elem, sees.mask
 	return l
 }
 
@@ -164,95 +165,6 @@ func (h *GSetHandle[E]) Contains(ctx context.Context, e E) (held bool, err error
 	return holds[*crdt.GSet[E]](ctx, h.base, e)
 }
 
-// RWSetHandle is a handle on a remove-wins set: an element that is added and removed at the same time is not in it.
-type RWSetHandle[E comparable] struct {
-	//lint:ignore U1000 staticcheck does not see that a generic alias is used by being embedded
-	of[E]
-	base
-}
-
-// RWSet declares a remove-wins set. A removed element costs as much as one that is present; see [crdt.RWSet].
-func RWSet[E comparable](name string, options ...Option) Var[*RWSetHandle[E]] {
-	return Var[*RWSetHandle[E]]{declared[*RWSetHandle[E]]{Name: name}, chosen(options), func(p Place, id wire.ID) *RWSetHandle[E] {
-		return &RWSetHandle[E]{base: at(p, id)}
-	}}
-}
-
-// RWSetKind returns the kind of a remove-wins set, for generated code.
-func RWSetKind[E comparable](v Var[*RWSetHandle[E]], elem wire.Codec[E]) wire.Kind {
-	return source(v, newRWSetLattice(elem), flow.RWSetElements(elem))
-}
-
-// RWSetKindBy returns the kind of a family of remove-wins sets, for generated
-// code.
-func RWSetKindBy[K, E comparable](f Family[K, *RWSetHandle[E]], elem wire.Codec[E]) wire.Kind {
-	return sourceBy(f, newRWSetLattice(elem), flow.RWSetElements(elem))
-}
-
-type rwSetLattice[E comparable] struct {
-	typed[*crdt.RWSet[E], crdt.RWSetOp[string]]
-	sees *sight[E]
-}
-
-func newRWSetLattice[E comparable](elem wire.Codec[E]) *rwSetLattice[E] {
-	type operation = crdt.RWSetOp[string]
-	sees, elements := newSight(elem), crdt.EncodedCodec(elem)
-	ops := wire.Codec[operation]{
-		Append: func(b []byte, op operation) []byte { return crdt.AppendRWSetOp(b, op, elements) },
-		Decode: func(b []byte) (operation, error) { return crdt.DecodeRWSetOp(b, elements) },
-	}
-	return &rwSetLattice[E]{typed[*crdt.RWSet[E], operation]{
-		states: crdt.RWSetCodec(elem), ops: ops, dotsOnly: !sees.scalar,
-		answers: setAnswers(sees, (*crdt.RWSet[E]).Encoded), arguments: elem, mask: sees.mask,
-		shows: func(s *crdt.RWSet[E]) bool { return s.Len() > 0 },
-		operations: &operator[*crdt.RWSet[E], *crdt.RWSet[string], operation]{
-			ops: ops, deltas: crdt.RWSetCodec(verbatim), effect: minted(operation.Effect),
-			admit: func(op operation, s *crdt.RWSet[E], a *crdt.Admission) {
-				admitSet(crdt.SetOp[string](op), s, sees, true, a)
-			},
-			rename: func(op *operation, by crdt.Renaming) { (*crdt.SetOp[string])(op).Rename(by) },
-			prepare: func(s *crdt.RWSet[E], op operation, _ int64) operation {
-				removes, mask := unmarked(op.Remove)
-				part := s.Encoded(elem, sees.among(mask, slices.Concat(op.Add, removes))...)
-				op.Remove = sees.widened(mask, part.All(), removes)
-				return part.Prepare(op)
-			},
-			late: late(func(s *crdt.RWSet[E], op operation) operation {
-				return s.Encoded(elem, slices.Concat(op.Add, op.Remove)...).ObserveLate(op)
-			}, nil),
-			observes: func(op operation) bool { return len(op.Add) > 0 },
-		},
-	}, sees}
-}
-
-// Add adds elements. It overrides only the removals that the nearest replica
-// knows.
-func (h *RWSetHandle[E]) Add(ctx context.Context, e ...E) error { return h.Change(ctx, e, nil) }
-
-// Remove removes elements. It wins over additions at the same time.
-func (h *RWSetHandle[E]) Remove(ctx context.Context, e ...E) error { return h.Change(ctx, nil, e) }
-
-// Change removes and adds elements in one write: the set then holds an element that is in both.
-func (h *RWSetHandle[E]) Change(ctx context.Context, add, remove []E) error {
-	l, err := lattice[*rwSetLattice[E]](h.base)
-	if err != nil || len(add)+len(remove) == 0 {
-		return err
-	}
-	return h.engine.Mutate(ctx, h.id, l.ops.Append(nil, crdt.RWSetOp[string]{Add: l.sees.encoded(add), Remove: l.sees.marked(remove)}))
-}
-
-// All returns a copy of the elements, as they are now, in an order that equal sets share.
-func (h *RWSetHandle[E]) All(ctx context.Context) (iter.Seq[E], error) {
-	var all []E
-	err := read(ctx, h.base, func(s *crdt.RWSet[E]) { all = slices.Collect(s.All()) })
-	return slices.Values(all), err
-}
-
-// Contains says whether the set holds e.
-func (h *RWSetHandle[E]) Contains(ctx context.Context, e E) (held bool, err error) {
-	return holds[*crdt.RWSet[E]](ctx, h.base, e)
-}
-
 // ORMapHandle is a handle on an add-wins map of causal values. The values are stores of package crdt, which can be
 // maps themselves. As a source of graphs it is the collection of its keys.
 type ORMapHandle[K comparable, S crdt.DotStore[S]] struct {
@@ -269,20 +181,18 @@ type ORMapHandle[K comparable, S crdt.DotStore[S]] struct {
 //		return n.Add(as, 1)
 //	})
 func ORMap[K comparable, S crdt.DotStore[S]](name string, options ...Option) Var[*ORMapHandle[K, S]] {
-	return Var[*ORMapHandle[K, S]]{declared[*ORMapHandle[K, S]]{Name: name}, chosen(options), func(p Place, id wire.ID) *ORMapHandle[K, S] {
-		return &ORMapHandle[K, S]{base: at(p, id)}
-	}}
+	return newVar(name, options, func(p Place, id wire.ID) *ORMapHandle[K, S] { return &ORMapHandle[K, S]{base: at(p, id)} })
 }
 
 // ORMapKind returns the kind of an add-wins map, for generated code.
 func ORMapKind[K comparable, S crdt.DotStore[S]](v Var[*ORMapHandle[K, S]], keys wire.Codec[K], values wire.Codec[S]) wire.Kind {
-	return source(v, newORMapLattice(keys, values), flow.ORMapKeys(keys, values))
+	return source(v, keys, feeding(newORMapLattice(keys, values), flow.ORMapKeys(keys, values)))
 }
 
 // ORMapKindBy returns the kind of a family of add-wins maps, for generated
 // code.
 func ORMapKindBy[F, K comparable, S crdt.DotStore[S]](f Family[F, *ORMapHandle[K, S]], keys wire.Codec[K], values wire.Codec[S]) wire.Kind {
-	return sourceBy(f, newORMapLattice(keys, values), flow.ORMapKeys(keys, values))
+	return sourceBy(f, keys, feeding(newORMapLattice(keys, values), flow.ORMapKeys(keys, values)))
 }
 
 type ormapLattice[K comparable, S crdt.DotStore[S]] = typed[*crdt.ORMap[K, S], crdt.ORMapOp[K, S]]

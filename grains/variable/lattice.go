@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"iter"
+	"reflect"
 
 	"github.com/martinelli-go/martinelli/crdt"
 	"github.com/martinelli-go/martinelli/grains/wire"
@@ -14,6 +15,14 @@ import (
 type typed[L crdt.Lattice[L], O any] struct {
 	states wire.Codec[L]
 	ops    wire.Codec[O]
+	// name and codecs are set if the states hold encodings: see engine. Then print takes the place of their String.
+	name   string
+	codecs any
+	print  func(L) string
+	// drafting is how a [Handle] reaches the lattice; nil unless drafts change it.
+	drafting draftEngine
+	// shown returns a state as handles give it out; nil if they give out the state itself.
+	shown func(L) any
 	// shows says whether a reader of the state sees anything.
 	shows func(L) bool
 	// operations prepares and applies what ops has encoded.
@@ -59,8 +68,13 @@ var (
 
 // stateType names the states' type; t may be nil.
 func (t *typed[L, O]) stateType() string {
-	var none L
-	return fmt.Sprintf("%T", none)
+	if t != nil && t.name != "" {
+		return stateName(t.name, reflect.TypeOf(t.codecs))
+	}
+	if t != nil {
+		return t.shownType().String()
+	}
+	return reflect.TypeFor[L]().String()
 }
 
 func (t *typed[L, O]) New() wire.Object { return &object[L, O]{t, crdt.EmptyState(t.states)} }
@@ -203,7 +217,7 @@ type object[L crdt.Lattice[L], O any] struct {
 func (o *object[L, O]) state() L { return o.value }
 
 // Typed returns the state, for a front that shows it as JSON.
-func (o *object[L, O]) Typed() any { return o.value }
+func (o *object[L, O]) Typed() any { return o.shown() }
 
 func (o *object[L, O]) stateType() string { return o.of.stateType() }
 
@@ -254,7 +268,13 @@ func (o *object[L, O]) Hash() uint64 {
 func (o *object[L, O]) Digest() []byte { return o.value.Digest() }
 func (o *object[L, O]) State() []byte  { return o.of.states.Append(make([]byte, 0, 64), o.value) }
 func (o *object[L, O]) Empty() bool    { return !o.of.shows(o.value) }
-func (o *object[L, O]) String() string { return o.value.String() }
+
+func (o *object[L, O]) String() string {
+	if o.of.print != nil {
+		return o.of.print(o.value)
+	}
+	return o.shown().(fmt.Stringer).String()
+}
 
 func (o *object[L, O]) Since(digest []byte) ([]byte, error) {
 	d, err := o.value.Since(digest)

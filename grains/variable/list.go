@@ -3,8 +3,8 @@ package variable
 import (
 	"context"
 	"errors"
-	"fmt"
 	"iter"
+	"reflect"
 	"slices"
 
 	"github.com/martinelli-go/martinelli/crdt"
@@ -30,39 +30,50 @@ type MovableListHandle[E comparable] struct {
 // List declares a list.
 func List[E comparable](name string, options ...Option) Var[*ListHandle[E]] {
 	return declare(name, options, func(h Handle[*crdt.List[E]]) *ListHandle[E] {
-		return &ListHandle[E]{listHandle: listHandle[*crdt.List[E], E]{h, crdt.ListOf[E]}}
+		return &ListHandle[E]{listHandle: listHandle[*crdt.List[E], E]{h}}
 	})
 }
 
 // MovableList declares a list whose elements can be moved.
 func MovableList[E comparable](name string, options ...Option) Var[*MovableListHandle[E]] {
 	return declare(name, options, func(h Handle[*crdt.MovableList[E]]) *MovableListHandle[E] {
-		return &MovableListHandle[E]{listHandle: listHandle[*crdt.MovableList[E], E]{h, crdt.MovableListOf[E]}}
+		return &MovableListHandle[E]{listHandle: listHandle[*crdt.MovableList[E], E]{h}}
 	})
 }
 
 // ListKind returns the kind of a list, for generated code.
 func ListKind[E comparable](v Var[*ListHandle[E]], elem wire.Codec[E]) wire.Kind {
-	return source(v, newList(crdt.ListCodec(elem), elem), flow.ListElements(elem))
+	return source(v, elem, newList(elem, elementTypeOf(elem), showList(elem)))
 }
 
 // ListKindBy returns the kind of a family of lists, for generated code.
 func ListKindBy[K, E comparable](f Family[K, *ListHandle[E]], elem wire.Codec[E]) wire.Kind {
-	return sourceBy(f, newList(crdt.ListCodec(elem), elem), flow.ListElements(elem))
+	return sourceBy(f, elem, newList(elem, elementTypeOf(elem), showList(elem)))
 }
 
 // MovableListKind returns the kind of a movable list, for generated code.
 func MovableListKind[E comparable](v Var[*MovableListHandle[E]], elem wire.Codec[E]) wire.Kind {
-	return source(v, newList(crdt.MovableListCodec(elem), elem), flow.MovableListElements(elem))
+	return source(v, elem, newMovableList(elem, elementTypeOf(elem), showMovableList(elem)))
 }
 
 // MovableListKindBy returns the kind of a family of movable lists, for generated code.
 func MovableListKindBy[K, E comparable](f Family[K, *MovableListHandle[E]], elem wire.Codec[E]) wire.Kind {
-	return sourceBy(f, newList(crdt.MovableListCodec(elem), elem), flow.MovableListElements(elem))
+	return sourceBy(f, elem, newMovableList(elem, elementTypeOf(elem), showMovableList(elem)))
+}
+
+//go:noinline
+func showList[E any](elem wire.Codec[E]) func(crdt.AnyList) any {
+	return func(l crdt.AnyList) any { return crdt.ListAs(l, elem) }
+}
+
+//go:noinline
+func showMovableList[E any](elem wire.Codec[E]) func(crdt.AnyList) any {
+	return func(l crdt.AnyList) any { return (*crdt.MovableList[E])(crdt.ListAs(l, elem)) }
 }
 
 // anyList is a list of either kind.
 type anyList[L, E any] interface {
+	crdt.AnyList
 	sequence[L, E, crdt.ListChange[E]]
 	Values() []E
 	All() iter.Seq2[crdt.Dot, E]
@@ -71,31 +82,34 @@ type anyList[L, E any] interface {
 	PrepareEdits(as *crdt.Minter, edits ...crdt.ListEdit[E]) (L, error)
 }
 
-// newList answers no question about positions: the replica's build may show other elements than the asker's.
-func newList[L anyList[L, E], E any](codec wire.Codec[L], elem wire.Codec[E]) *drafts[L] {
-	l := newSequence(codec)
-	l.arguments, l.answers = elem, func(list L, q question, _ [][]byte, _ string) ([]byte, error) {
-		if q != askListEnd {
-			return nil, errUnasked
-		}
-		probe, err := probeEnd(list)
-		if err != nil {
-			return nil, err
-		}
-		return codec.Append(nil, probe), nil
-	}
-	return l
-}
-
-func probeEnd[L anyList[L, E], E any](list L) (L, error) {
-	var placeholder E
-	return list.Prepare(crdt.NewDraft(), list.Len(), 0, placeholder)
-}
-
 // listHandle has the methods of both kinds.
 type listHandle[L anyList[L, E], E any] struct {
 	Handle[L]
-	build func(crdt.Shape[E], wire.Codec[E]) (L, error)
+}
+
+// listEngine is what the engine of a list does without typed states.
+type listEngine interface {
+	append(ctx context.Context, h base, elements []encoding) error
+	watchEdits(ctx context.Context, h base, at *Cursor) iter.Seq2[[]crdt.ListChange[encoding], error]
+	// codec returns the typed codec.
+	codec() any
+}
+
+//go:noinline
+func (h *listHandle[L, E]) open() (l listEngine, elem wire.Codec[E], err error) {
+	d, err := draftEngineOf(h.base, reflect.TypeFor[L]())
+	if err != nil {
+		return nil, elem, err
+	}
+	l, ok := d.(listEngine)
+	if !ok {
+		return nil, elem, &otherType{h.id, "a list", "variable.Of"}
+	}
+	return l, l.codec().(wire.Codec[E]), nil
+}
+
+func (h *listHandle[L, E]) edit(ctx context.Context, prepare func(list L, as *crdt.Minter) (L, error)) error {
+	return editDraft(ctx, h.base, reflect.TypeFor[L](), boxedChange(prepare))
 }
 
 // All returns the elements, in order. At an edge.Refusal it returns those that the change has inserted.
@@ -117,42 +131,26 @@ func (h *listHandle[L, E]) Len(ctx context.Context) (n int, err error) {
 
 // Insert inserts elements at pos, as one change.
 func (h *listHandle[L, E]) Insert(ctx context.Context, pos int, es ...E) error {
-	return edit(ctx, h.base, func(list L, as *crdt.Minter) (L, error) { return list.Prepare(as, pos, 0, es...) })
+	return h.edit(ctx, func(list L, as *crdt.Minter) (L, error) { return list.Prepare(as, pos, 0, es...) })
 }
 
 // Append inserts elements at the end, as one change. It does not transfer the list.
 func (h *listHandle[L, E]) Append(ctx context.Context, es ...E) error {
-	l, err := lattice[*drafts[L]](h.base)
-	if err != nil || len(es) == 0 {
-		return err
-	}
-	elem, ok := l.arguments.(wire.Codec[E])
-	if !ok {
-		return &otherType{h.id, "a list", "variable.Of"}
-	}
-	shape, id, signature, err := probed(ctx, h.base, askListEnd, nil, probeEnd[L, E], len(es))
+	l, elem, err := h.open()
 	if err != nil {
 		return err
 	}
-	for _, e := range es {
-		shape.Contents = append(shape.Contents, crdt.Content[E]{ID: id, Value: e})
-		id.Counter++
-	}
-	delta, err := h.build(shape, elem)
-	if err != nil {
-		return fmt.Errorf("variable %s: %w", h.id, err)
-	}
-	return send(ctx, h.base, delta.Signed(signature))
+	return l.append(ctx, h.base, encodeAll(elem, es))
 }
 
 // Remove removes n elements at pos. Prefer RemoveFunc if others may have changed the list since it was read.
 func (h *listHandle[L, E]) Remove(ctx context.Context, pos, n int) error {
-	return edit(ctx, h.base, func(list L, as *crdt.Minter) (L, error) { return list.Prepare(as, pos, n) })
+	return h.edit(ctx, func(list L, as *crdt.Minter) (L, error) { return list.Prepare(as, pos, n) })
 }
 
 // RemoveFunc removes all elements that match. match must not use variables.
 func (h *listHandle[L, E]) RemoveFunc(ctx context.Context, match func(E) bool) error {
-	return edit(ctx, h.base, func(list L, as *crdt.Minter) (L, error) {
+	return h.edit(ctx, func(list L, as *crdt.Minter) (L, error) {
 		var ids []crdt.Dot
 		for id, e := range list.All() {
 			if match(e) {
@@ -166,12 +164,24 @@ func (h *listHandle[L, E]) RemoveFunc(ctx context.Context, match func(E) bool) e
 // Watch yields insertions and removals; see [Cursor]. Apply them one after another, beginning with an empty list. A move is
 // a removal and an insertion with the same id.
 func (h *listHandle[L, E]) Watch(ctx context.Context, at *Cursor) iter.Seq2[[]crdt.ListChange[E], error] {
-	return watchSequence[L](ctx, h.base, at)
+	l, elem, err := h.open()
+	if err != nil {
+		return failed[[]crdt.ListChange[E]](err)
+	}
+	return func(yield func([]crdt.ListChange[E], error) bool) {
+		l.watchEdits(ctx, h.base, at)(func(encoded []crdt.ListChange[encoding], err error) bool {
+			var all []crdt.ListChange[E]
+			for _, c := range encoded {
+				all = append(all, crdt.ListChange[E]{Pos: c.Pos, Removed: decodeAll(elem, c.Removed), Insert: decodeAll(elem, c.Insert), IDs: c.IDs})
+			}
+			return yield(all, err)
+		})
+	}
 }
 
 // Move moves the element at from, so that it is at to. Prefer MoveFunc if others may have changed the list since it was read.
 func (h *MovableListHandle[E]) Move(ctx context.Context, from, to int) error {
-	return edit(ctx, h.base, func(list *crdt.MovableList[E], as *crdt.Minter) (*crdt.MovableList[E], error) {
+	return h.edit(ctx, func(list *crdt.MovableList[E], as *crdt.Minter) (*crdt.MovableList[E], error) {
 		return list.PrepareMove(as, from, to)
 	})
 }
@@ -182,7 +192,7 @@ var ErrNoElement = errors.New("the list has no such element: read it again")
 // MoveFunc moves the first element that matches, so that it is at to, or last in a shorter list. match must not use variables.
 // Without such an element it fails with [ErrNoElement].
 func (h *MovableListHandle[E]) MoveFunc(ctx context.Context, match func(E) bool, to int) error {
-	return edit(ctx, h.base, func(list *crdt.MovableList[E], as *crdt.Minter) (*crdt.MovableList[E], error) {
+	return h.edit(ctx, func(list *crdt.MovableList[E], as *crdt.Minter) (*crdt.MovableList[E], error) {
 		from := slices.IndexFunc(list.Values(), match)
 		if from < 0 {
 			return nil, ErrNoElement

@@ -5,7 +5,6 @@ import (
 	"reflect"
 	"slices"
 	"strings"
-	"sync"
 
 	"google.golang.org/protobuf/encoding/protowire"
 
@@ -26,31 +25,14 @@ const (
 	maxMask = 16 << 10
 )
 
-// sight is how this build reads the elements or keys of a variable.
-type sight[E comparable] struct {
-	codec  wire.Codec[E]
-	scalar bool // E has no fields
-	mask   func() string
-}
-
-func newSight[E comparable](codec wire.Codec[E]) *sight[E] {
-	return &sight[E]{codec, scalar[E](), sync.OnceValue(func() string { return string(probe(codec, nil)) })}
-}
-
-func scalar[E any]() bool {
-	kind := reflect.TypeFor[E]().Kind()
-	return kind <= reflect.Complex128 || kind == reflect.String
-}
-
 // probe returns the mask of the struct at a path, by trying what the codec makes of each field. It is nil for no struct.
-func probe[E comparable](codec wire.Codec[E], path []protowire.Number) (mask []byte) {
+func probe(decode func([]byte) (any, error), path []protowire.Number) (mask []byte) {
 	try := func(field []byte) (decodes, ignored bool) {
 		for _, n := range slices.Backward(path) {
 			field = wire.AppendBytes(nil, n, field)
 		}
-		var zero E
-		e, err := codec.Decode(field)
-		return err == nil, err == nil && e == zero
+		e, err := decode(field)
+		return err == nil, err == nil && (e == nil || reflect.ValueOf(e).IsZero())
 	}
 	other := wire.AppendUint(nil, maskField, uint64(1))
 	decodes, drops := try(other)
@@ -68,7 +50,7 @@ func probe[E comparable](codec wire.Codec[E], path []protowire.Number) (mask []b
 			}
 		}
 		if _, nested := try(wire.AppendBytes(nil, n, other)); nested && len(path) < maskDepth {
-			mask, last = wire.AppendText(protowire.AppendTag(mask, n, protowire.BytesType), probe(codec, append(path, n))), n
+			mask, last = wire.AppendText(protowire.AppendTag(mask, n, protowire.BytesType), probe(decode, append(path, n))), n
 		} else if drops || width < 5 { // else it cannot be told from a field that is kept
 			mask, last = wire.AppendUint(mask, n, width), n
 		}
@@ -139,10 +121,10 @@ func sortedFields(b []byte) []byte {
 }
 
 // differs says whether the caller with a mask tells other elements apart than this build. Earlier releases send no mask.
-func (s *sight[E]) differs(mask string) bool { return !s.scalar && mask != "" && mask != s.mask() }
+func (s *elementType) differs(mask string) bool { return !s.scalar && mask != "" && mask != s.mask() }
 
 // among returns what to give to a state's Encoded, to find all that a caller means by some encodings. Nil asks for all.
-func (s *sight[E]) among(mask string, encodings []string) []string {
+func (s *elementType) among(mask string, encodings []string) []string {
 	if s.differs(mask) {
 		return nil
 	}
@@ -150,7 +132,7 @@ func (s *sight[E]) among(mask string, encodings []string) []string {
 }
 
 // meant returns a function that says which of the held encodings a caller means by one of its own.
-func (s *sight[E]) meant(mask string, held iter.Seq[string], wanted []string) func(string) []string {
+func (s *elementType) meant(mask string, held iter.Seq[string], wanted []string) func(string) []string {
 	var theirs masked
 	if s.differs(mask) {
 		theirs = decodeMask([]byte(mask), 0)
@@ -160,7 +142,7 @@ func (s *sight[E]) meant(mask string, held iter.Seq[string], wanted []string) fu
 			return string(theirs.project([]byte(encoded)))
 		}
 		if e, err := s.codec.Decode([]byte(encoded)); err == nil {
-			return string(s.codec.Append(nil, e))
+			return string(e)
 		}
 		return encoded
 	}
@@ -191,7 +173,7 @@ func eachOnce(meant func(string) []string) func(string) []string {
 }
 
 // widened returns the encodings to remove, and after them all others that the caller means by them.
-func (s *sight[E]) widened(mask string, held iter.Seq[string], removes []string) []string {
+func (s *elementType) widened(mask string, held iter.Seq[string], removes []string) []string {
 	if len(removes) == 0 || allAmong(held, removes) { // as a rule there are no others
 		return removes
 	}
@@ -227,7 +209,7 @@ func allAmong(held iter.Seq[string], list []string) bool {
 // removed element at the end instead, with the mask as a field of the element. Earlier releases skip that field.
 
 // mark returns the element that carries this build's mask; false if none is needed.
-func (s *sight[E]) mark(first string) (string, bool) {
+func (s *elementType) mark(first string) (string, bool) {
 	if s.scalar || s.mask() == "" {
 		return "", false
 	}
@@ -235,13 +217,13 @@ func (s *sight[E]) mark(first string) (string, bool) {
 }
 
 // Mark is mark, for a front that encodes operations itself.
-func (l *setLattice[E]) Mark(first string) (string, bool)    { return l.sees.mark(first) }
-func (l *rwSetLattice[E]) Mark(first string) (string, bool)  { return l.sees.mark(first) }
-func (l *mapLattice[K, V]) Mark(first string) (string, bool) { return l.sees.mark(first) }
+func (l *setLattice) Mark(first string) (string, bool)   { return l.sees.mark(first) }
+func (l *rwSetLattice) Mark(first string) (string, bool) { return l.sees.mark(first) }
+func (l *mapLattice) Mark(first string) (string, bool)   { return l.sees.mark(first) }
 
 // marked returns encoded elements that are removed, with their mark.
-func (s *sight[E]) marked(removes []E) []string {
-	all := s.encoded(removes)
+func (s *elementType) marked(removes []encoding) []string {
+	all := asWritten(removes)
 	if len(all) > 0 {
 		if mark, ok := s.mark(all[0]); ok {
 			all = append(all, mark)
@@ -250,10 +232,11 @@ func (s *sight[E]) marked(removes []E) []string {
 	return all
 }
 
-func (s *sight[E]) encoded(elements []E) []string {
+// asWritten returns the bytes that this build writes for some elements.
+func asWritten(elements []encoding) []string {
 	all := make([]string, len(elements), len(elements)+1)
 	for i, e := range elements {
-		all[i] = string(s.codec.Append(nil, e))
+		all[i] = string(e)
 	}
 	return all
 }

@@ -15,7 +15,7 @@ import (
 // A caller whose mask has none of the fields means every element by any.
 func TestARemoveNamesEachElementOnce(t *testing.T) {
 	t.Parallel()
-	sees := &sight[string]{codec: wire.StringCodec[string](), mask: func() string { return "" }}
+	sees := &elementType{codec: wire.StringCodec[encoding](), mask: func() string { return "" }}
 	var held []string
 	for _, text := range strings.Fields("a b c d e f g h i j") {
 		held = append(held, string(wire.AppendString(nil, 1, text)))

@@ -28,19 +28,18 @@ func Text(name string, options ...Option) Var[*TextHandle] {
 }
 
 // TextKind returns the kind of a text, for generated code.
-func TextKind(v Var[*TextHandle]) wire.Kind { return source(v, newText(), textLines()) }
+func TextKind(v Var[*TextHandle]) wire.Kind { return source(v, wire.StringCodec[string](), newText()) }
 
 // TextKindBy returns the kind of a family of texts, for generated code.
 func TextKindBy[K comparable](f Family[K, *TextHandle]) wire.Kind {
-	return sourceBy(f, newText(), textLines())
+	return sourceBy(f, wire.StringCodec[string](), newText())
 }
 
-func textLines() flow.Elements[*crdt.Text, string] { return flow.TextLines(wire.StringCodec[string]()) }
-
-func newText() *drafts[*crdt.Text] {
+//go:noinline
+func newText() fed {
 	l := newSequence(crdt.CodecOf(crdt.DecodeText))
 	l.answers = textAnswers
-	return l
+	return feeding(l, flow.TextLines(wire.StringCodec[string]()))
 }
 
 func textAnswers(t *crdt.Text, q question, arguments [][]byte, _ string) ([]byte, error) {

@@ -53,6 +53,10 @@ type Var[H any] struct {
 	bind    func(p Place, id wire.ID) H
 }
 
+func newVar[H any](name string, options []Option, bind func(Place, wire.ID) H) Var[H] {
+	return Var[H]{declared[H]{Name: name}, chosen(options), bind}
+}
+
 // On returns the variable's handle at p.
 func (v Var[H]) On(p Place) H { return v.bind(p, wire.NewID(v.Name, "")) }
 
@@ -61,44 +65,60 @@ type Family[K comparable, H any] struct {
 	family[K, H]
 	options Option
 	bind    func(p Place, id wire.ID) H
-	keys    wire.KeyCodec[K]
+	keys    *keyType[K]
+}
+
+// keyType is the part of a family that does not depend on its handle, and so is compiled once for all families with such keys.
+type keyType[K comparable] struct {
+	wire.KeyCodec[K]
 	problem error
+}
+
+//go:noinline
+func keyTypeOf[K comparable]() *keyType[K] {
+	keys, err := wire.KeyCodecFor[K]()
+	if err != nil {
+		// No node accepts the kind, so every call of a handle is refused.
+		keys.Text = func(k K) string { return fmt.Sprint(k) }
+		keys.Parse = func(string) (none K, _ error) { return none, err }
+	}
+	return &keyType[K]{keys, err}
 }
 
 // By turns the declaration of one variable into that of a family. K is a string, an int64, a [16]byte, a type made of
 // one of them, or a struct of them. Nodes refuse a family with any other K.
 func By[K comparable, H any](v Var[H]) Family[K, H] {
-	keys, err := wire.KeyCodecFor[K]()
-	return Family[K, H]{family[K, H]{Name: v.Name}, v.options, v.bind, keys, err}
+	return Family[K, H]{family[K, H]{Name: v.Name}, v.options, v.bind, keyTypeOf[K]()}
 }
 
 // At returns the handle of the variable of that key at p.
-func (f Family[K, H]) At(p Place, k K) H {
-	if f.problem != nil {
-		// No node accepts the kind, so every call of the handle is refused.
-		return f.bind(p, wire.NewID(f.Name, fmt.Sprint(k)))
-	}
-	return f.bind(p, wire.NewID(f.Name, f.keys.Text(k)))
-}
+//
+//go:noinline
+func (f Family[K, H]) At(p Place, k K) H { return f.bind(p, wire.NewID(f.Name, f.keys.Text(k))) }
 
 // Keys yields the keys of the variables that hold anything (a set with an element, a counter that is not 0, a
 // register that was set), in the order of their texts. Before it yields the first, it asks all silos that may hold
 // some, in parallel. An error ends the sequence. The keys are never a part of an atomic block's conflict check.
 func (f Family[K, H]) Keys(ctx context.Context, p Place) iter.Seq2[K, error] {
+	return allKeys(ctx, p, f.Name, f.keys)
+}
+
+//go:noinline
+func allKeys[K comparable](ctx context.Context, p Place, family string, keys *keyType[K]) iter.Seq2[K, error] {
 	return func(yield func(K, error) bool) {
 		var none K
-		texts, err := []string(nil), f.problem
+		texts, err := []string(nil), keys.problem
 		if err == nil {
-			texts, err = wire.Of(p).Keys(ctx, f.Name)
+			texts, err = wire.Of(p).Keys(ctx, family)
 		}
 		if err != nil {
 			yield(none, err)
 			return
 		}
 		for _, text := range texts {
-			k, err := f.keys.Parse(text)
+			k, err := keys.Parse(text)
 			if err != nil {
-				err = fmt.Errorf("key %q of %s: %w", text, f.Name, err)
+				err = fmt.Errorf("key %q of %s: %w", text, family, err)
 			}
 			if !yield(k, err) || err != nil {
 				return
@@ -109,9 +129,6 @@ func (f Family[K, H]) Keys(ctx context.Context, p Place) iter.Seq2[K, error] {
 
 // ParseKey returns the key that has this text.
 func (f Family[K, H]) ParseKey(text string) (k K, err error) {
-	if f.problem != nil {
-		return k, f.problem
-	}
 	return f.keys.Parse(text)
 }
 
@@ -128,22 +145,27 @@ func (h base) ID() wire.ID { return h.id }
 
 func (h base) String() string { return h.id.String() }
 
-// lattice returns the lattice that the node at hand was given for the variable.
-func lattice[L wire.Lattice](h base) (L, error) {
-	var none L
+// hostedLattice returns the lattice that the node at hand was given for the variable.
+func hostedLattice(h base) (wire.Lattice, error) {
 	k, ok := h.engine.Hosted(h.id.Kind())
 	if !ok || k.Variable() == nil {
-		return none, fmt.Errorf("variable %s: %w: add the Shared() of its package to this node's Config.Grains", h.id, wire.ErrNoSuchKind)
+		return nil, fmt.Errorf("variable %s: %w: add the Shared() of its package to this node's Config.Grains", h.id, wire.ErrNoSuchKind)
 	}
-	l, ok := k.Variable().Lattice.(L)
 	if outer, wraps := k.Variable().Lattice.(interface{ inner() wire.Lattice }); wraps {
-		l, ok = outer.inner().(L)
+		return outer.inner(), nil
 	}
-	if !ok {
+	return k.Variable().Lattice, nil
+}
+
+// lattice is hostedLattice for a handle that requires an L.
+func lattice[L wire.Lattice](h base) (L, error) {
+	hosted, err := hostedLattice(h)
+	l, ok := hosted.(L)
+	if err == nil && !ok {
 		wanted := reflect.New(reflect.TypeFor[L]().Elem()).Interface()
-		return none, &otherType{h.id, stateType(wanted), stateType(k.Variable().Lattice)}
+		err = &otherType{h.id, stateType(wanted), stateType(hosted)}
 	}
-	return l, nil
+	return l, err
 }
 
 // otherType says that the node was given a variable of another type under that name. The kind that the caller

@@ -72,7 +72,7 @@ func (t *typed[L, O]) decode(delta []byte) (L, error) { return t.states.Decode(d
 
 // open binds the cursor to a variable, and returns its copy.
 func open[L any](h base, c *Cursor) (l watchable[L], state L, err error) {
-	hosted, err := lattice[wire.Lattice](h)
+	hosted, err := hostedLattice(h)
 	if err != nil {
 		return nil, state, err
 	}
@@ -138,9 +138,10 @@ func replace[L crdt.Lattice[L], V any](l watchable[L], c *Cursor, whole L, step 
 	state = stateOf(c.copy)
 	v, _ = step(state, whole)
 	switch now := any(&v).(type) {
-	case interface{ since(V) bool }:
-		changed = now.since(before)
-	case *int64, *uint64, *bool:
+	case *Change[encoding]:
+		*now = since(any(before).(Change[encoding]), *now)
+		changed = changes(*now)
+	case *int64, *uint64, *bool, *optional:
 		changed = any(v) != any(before)
 	default:
 		changed = !old.Equal(state)

@@ -35,7 +35,7 @@ func hasUnknown(t reflect.Type, seen map[reflect.Type]bool) bool {
 	switch seen[t] = true; t.Kind() {
 	case reflect.Pointer, reflect.Slice, reflect.Array, reflect.Map:
 		return hasUnknown(t.Elem(), seen)
-	case reflect.Func: // The state of an MVRegister has its values only in the type of its codec.
+	case reflect.Func: // A state that holds encodings has its types only in its codecs.
 		return t.NumOut() > 0 && hasUnknown(t.Out(0), seen)
 	case reflect.Struct:
 		for i := range t.NumField() {
@@ -48,8 +48,11 @@ func hasUnknown(t reflect.Type, seen map[reflect.Type]bool) bool {
 }
 
 func (v *variable) keepsUnknown() bool {
-	object, ok := v.lattice.New().(interface{ Typed() any })
-	return ok && keepsUnknown(object.Typed())
+	object, ok := v.lattice.New().(interface {
+		Typed() any
+		Codecs() any
+	})
+	return ok && (keepsUnknown(object.Typed()) || keepsUnknown(object.Codecs()))
 }
 
 func viewKeepsUnknown(k *wire.NodeKind) bool {

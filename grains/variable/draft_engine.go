@@ -1,0 +1,257 @@
+package variable
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"iter"
+	"reflect"
+
+	"github.com/martinelli-go/martinelli/crdt"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// draftEngine is the engine of a [Handle]. States and deltas are of the type that the handle gives out. The handle names no
+// lattice, so that it compiles none: see encoding.go.
+type draftEngine interface {
+	// empty returns an empty state.
+	empty() any
+	decode(op []byte) (draft any, err error)
+	mutate(ctx context.Context, h base, change draftChange) error
+	join(ctx context.Context, h base, delta any) error
+	// edit is that of a text or a list.
+	edit(ctx context.Context, h base, prepare draftChange) error
+	watch(ctx context.Context, h base, at *Cursor) iter.Seq2[any, error]
+	covers(h base, least any) Condition
+}
+
+// draftChange returns the delta of a change of a state.
+type draftChange func(state any, as *crdt.Minter) (delta any, err error)
+
+func (t *typed[L, O]) draftEngine() draftEngine { return t.drafting }
+
+// shown returns the state as handles give it out.
+func (o *object[L, O]) shown() any { return o.of.show(o.value) }
+
+func (t *typed[L, O]) show(state L) any {
+	if t.shown != nil {
+		return t.shown(state)
+	}
+	return state
+}
+
+// shownType returns the type of what show returns.
+func (t *typed[L, O]) shownType() reflect.Type {
+	var none L
+	return reflect.TypeOf(t.show(none))
+}
+
+// draftEngineAs returns the engine of a lattice, if its handles give out states of that type. Nil stands for any type.
+func draftEngineAs(l wire.Lattice, states reflect.Type) (draftEngine, bool) {
+	typed, ok := l.(interface {
+		draftEngine() draftEngine
+		shownType() reflect.Type
+	})
+	if !ok || typed.draftEngine() == nil || states != nil && typed.shownType() != states {
+		return nil, false
+	}
+	return typed.draftEngine(), true
+}
+
+// draftEngineOf returns the engine that the node at hand was given for a variable.
+func draftEngineOf(h base, states reflect.Type) (draftEngine, error) {
+	l, err := hostedLattice(h)
+	if err != nil {
+		return nil, err
+	}
+	d, ok := draftEngineAs(l, states)
+	if !ok {
+		return nil, &otherType{h.id, states.String(), stateType(l)}
+	}
+	return d, nil
+}
+
+// readShown is [Handle.Read].
+func readShown(ctx context.Context, h base, states reflect.Type, use func(state any)) error {
+	var wrong error
+	err := h.engine.Read(ctx, h.id, func(o wire.Object) {
+		if state := shownOf(o); reflect.TypeOf(state) == states {
+			use(state)
+		} else {
+			wrong = &otherType{h.id, states.String(), stateType(o)}
+		}
+	})
+	return cmp.Or(err, wrong)
+}
+
+// shownOf returns nil for an object of another package.
+func shownOf(o wire.Object) any {
+	if typed, ok := o.(interface{ shown() any }); ok {
+		return typed.shown()
+	}
+	return nil
+}
+
+// staleTries is how often a change is made that a device finds stale.
+const staleTries = 3
+
+// mutateDraft is [Handle.Mutate].
+func mutateDraft(ctx context.Context, h base, states reflect.Type, change draftChange) error {
+	d, err := draftEngineOf(h, states)
+	if err != nil {
+		return err
+	}
+	for try := 1; ; try++ {
+		if err := d.mutate(ctx, h, change); try == staleTries || !errors.Is(err, wire.ErrStale) {
+			return err
+		}
+	}
+}
+
+// joinDraft is [Handle.Join].
+func joinDraft(ctx context.Context, h base, states reflect.Type, delta any) error {
+	d, err := draftEngineOf(h, states)
+	if err != nil {
+		return err
+	}
+	return d.join(ctx, h, delta)
+}
+
+// editDraft is edit for a handle.
+func editDraft(ctx context.Context, h base, states reflect.Type, prepare draftChange) error {
+	d, err := draftEngineOf(h, states)
+	if err != nil {
+		return err
+	}
+	return d.edit(ctx, h, prepare)
+}
+
+// covering is [Handle.Covers].
+func covering(h base, states reflect.Type, least any) Condition {
+	d, err := draftEngineOf(h, states)
+	if err != nil {
+		return Condition{func(context.Context) error { return err }}
+	}
+	return d.covers(h, least)
+}
+
+// drafter implements draftEngine.
+type drafter[L crdt.Lattice[L]] struct {
+	of *drafts[L]
+	// held reverses the lattice's shown. It is nil if that is.
+	held func(shown any) L
+}
+
+func (d *drafter[L]) hold(shown any) L {
+	if d.held != nil {
+		return d.held(shown)
+	}
+	return shown.(L)
+}
+
+// typed returns a change of what the lattice holds.
+func (d *drafter[L]) typed(change draftChange) func(L, *crdt.Minter) (L, error) {
+	return func(state L, as *crdt.Minter) (L, error) {
+		delta, err := change(d.of.show(state), as)
+		return d.hold(delta), err
+	}
+}
+
+func (d *drafter[L]) empty() any { return d.of.show(crdt.EmptyState(d.of.states)) }
+
+func (d *drafter[L]) decode(op []byte) (any, error) {
+	draft, err := d.of.ops.Decode(op)
+	return d.of.show(draft), err
+}
+
+func (d *drafter[L]) edit(ctx context.Context, h base, prepare draftChange) error {
+	return edit(ctx, h, d.typed(prepare))
+}
+
+func (d *drafter[L]) watch(ctx context.Context, h base, at *Cursor) iter.Seq2[any, error] {
+	return watch(ctx, h, at, values(d.of.show))
+}
+
+func (d *drafter[L]) covers(h base, least any) Condition {
+	return when(h, d.hold(least).Clone().LessOrEqual)
+}
+
+func (d *drafter[L]) mutate(ctx context.Context, h base, change draftChange) error {
+	delta, err := d.draft(ctx, h, wire.WriterOf(ctx, h.engine), d.typed(change))
+	if err != nil {
+		return err
+	}
+	if delta.IsEmpty() && performs[L]() && wire.BlockOf(ctx) != nil {
+		// That there was nothing to change is true only while no other block has changed it.
+		return h.engine.Mutate(ctx, h.id, d.of.ops.Append(nil, delta))
+	}
+	return d.send(ctx, h, delta)
+}
+
+// copyOf returns a copy of the state at the nearest replica.
+func copyOf[L crdt.Lattice[L]](ctx context.Context, h base) (state L, err error) {
+	err = read(ctx, h, func(held L) { state = held.Clone() })
+	return state, err
+}
+
+// draft calls change with a copy of the state, and with the pen of a writer.
+func (d *drafter[L]) draft(ctx context.Context, h base, w wire.Writer, change func(L, *crdt.Minter) (L, error)) (delta L, _ error) {
+	state, err := copyOf[L](ctx, h)
+	if err != nil {
+		return delta, err
+	}
+	if !d.of.sequences || !performs[L]() {
+		return change(state, crdt.NewDraftOf[L]())
+	}
+	as := penOf(h.id, w).Draft()
+	delta, err = change(state, as)
+	if err == nil && w.Principal != "" && as.Inserts() && d.of.Sequences(d.of.ops.Append(nil, delta)).Online != "" {
+		return d.draft(ctx, h, wire.Writer{}, change) // it goes to a replica, which takes no names of a device
+	}
+	return delta, err
+}
+
+func (d *drafter[L]) join(ctx context.Context, h base, delta any) error {
+	return d.send(ctx, h, d.hold(delta))
+}
+
+func (d *drafter[L]) send(ctx context.Context, h base, delta L) error {
+	if delta.IsEmpty() {
+		return nil
+	}
+	if err := d.check(ctx, h, delta); err != nil {
+		return err
+	}
+	return h.engine.Mutate(ctx, h.id, d.of.ops.Append(nil, delta))
+}
+
+// check refuses here, with an error that keeps its type, what no replica could do.
+func (d *drafter[L]) check(ctx context.Context, h base, draft L) error {
+	inBlock := wire.BlockOf(ctx) != nil
+	if !performs[L]() {
+		if inBlock {
+			return &NotInBlock{h.id, fmt.Sprintf("%T", draft)}
+		}
+		return nil
+	}
+	err := crdt.CheckDraft(draft, crdt.EmptyState(d.of.states))
+	var foreign *crdt.ForeignChange
+	if errors.As(err, &foreign) { // unless it is what a LexPair's first part held
+		state, unread := copyOf[L](ctx, h)
+		if unread != nil {
+			return unread
+		}
+		err = crdt.CheckDraft(draft, state)
+	}
+	var mute *crdt.NoEffect
+	switch {
+	case err == nil:
+		return nil
+	case inBlock && errors.As(err, &mute):
+		return &NotInBlock{h.id, mute.Type}
+	case errors.Is(err, crdt.ErrOverflow):
+		return fmt.Errorf("variable %s: %w: %w", h.id, err, wire.ErrTooLarge)
+	}
+	return fmt.Errorf("variable %s: %w", h.id, err)
+}

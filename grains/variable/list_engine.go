@@ -1,0 +1,86 @@
+package variable
+
+import (
+	"context"
+	"fmt"
+	"iter"
+
+	"github.com/martinelli-go/martinelli/crdt"
+	"github.com/martinelli-go/martinelli/crdt/flow"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// newList returns a list as a source. codec is the typed one, and show returns a state with that codec.
+//
+//go:noinline
+func newList(codec any, elem *elementType, show func(crdt.AnyList) any) fed {
+	held := func(l crdt.AnyList) *crdt.List[encoding] { return crdt.ListAs(l, elem.codec) }
+	l := &listDrafter[*crdt.List[encoding]]{typedCodec: codec, elem: elem, build: crdt.ListOf[encoding]}
+	return feeding(l.lattice(crdt.ListCodec(elem.codec), show, held), flow.ListElements(elem.codec))
+}
+
+// newMovableList is newList for a list whose elements can be moved.
+//
+//go:noinline
+func newMovableList(codec any, elem *elementType, show func(crdt.AnyList) any) fed {
+	held := func(l crdt.AnyList) *crdt.MovableList[encoding] {
+		return (*crdt.MovableList[encoding])(crdt.ListAs(l, elem.codec))
+	}
+	l := &listDrafter[*crdt.MovableList[encoding]]{typedCodec: codec, elem: elem, build: crdt.MovableListOf[encoding]}
+	return feeding(l.lattice(crdt.MovableListCodec(elem.codec), show, held), flow.MovableListElements(elem.codec))
+}
+
+// listDrafter is the engine of a list of either kind.
+type listDrafter[L anyList[L, encoding]] struct {
+	drafter[L]
+	typedCodec any
+	elem       *elementType
+	build      func(crdt.Shape[encoding], wire.Codec[encoding]) (L, error)
+}
+
+// lattice answers no question about positions: the replica's build may show other elements than the asker's.
+func (d *listDrafter[L]) lattice(states wire.Codec[L], show func(crdt.AnyList) any, held func(crdt.AnyList) L) *drafts[L] {
+	l := newSequence(states)
+	d.of, d.held = l, func(shown any) L { return held(shown.(crdt.AnyList)) }
+	l.drafting, l.shown = d, func(state L) any { return show(state) }
+	l.answers = func(list L, q question, _ [][]byte, _ string) ([]byte, error) {
+		if q != askListEnd {
+			return nil, errUnasked
+		}
+		probe, err := d.probeEnd(list)
+		if err != nil {
+			return nil, err
+		}
+		return states.Append(nil, probe), nil
+	}
+	return l
+}
+
+func (d *listDrafter[L]) probeEnd(list L) (L, error) {
+	return list.Prepare(crdt.NewDraft(), list.Len(), 0, d.elem.zero())
+}
+
+func (d *listDrafter[L]) codec() any { return d.typedCodec }
+
+func (d *listDrafter[L]) append(ctx context.Context, h base, elements []encoding) error {
+	if len(elements) == 0 {
+		return nil
+	}
+	shape, id, signature, err := probed(ctx, h, askListEnd, nil, d.probeEnd, len(elements))
+	if err != nil {
+		return err
+	}
+	for _, e := range elements {
+		shape.Contents = append(shape.Contents, crdt.Content[encoding]{ID: id, Value: e})
+		id.Counter++
+	}
+	delta, err := d.build(shape, d.elem.codec)
+	if err != nil {
+		return fmt.Errorf("variable %s: %w", h.id, err)
+	}
+	return send(ctx, h, delta.Signed(signature))
+}
+
+func (d *listDrafter[L]) watchEdits(ctx context.Context, h base, at *Cursor) iter.Seq2[[]crdt.ListChange[encoding], error] {
+	return watchSequence[L](ctx, h, at)
+}

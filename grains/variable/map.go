@@ -1,0 +1,110 @@
+package variable
+
+import (
+	"context"
+	"iter"
+
+	"github.com/martinelli-go/martinelli/crdt/flow"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// MapHandle is a handle on a map of last-writer-wins registers. Concurrent writes are resolved for each key
+// separately.
+type MapHandle[K, V comparable] struct {
+	//lint:ignore U1000 staticcheck does not see that a generic alias is used by being embedded
+	of[flow.Entry[K, V]]
+	base
+}
+
+// Map declares a map of last-writer-wins registers. As a source of graphs it is the collection of its entries.
+func Map[K, V comparable](name string, options ...Option) Var[*MapHandle[K, V]] {
+	return newVar(name, options, func(p Place, id wire.ID) *MapHandle[K, V] { return &MapHandle[K, V]{base: at(p, id)} })
+}
+
+// MapKind returns the kind of a map, for generated code.
+func MapKind[K, V comparable](v Var[*MapHandle[K, V]], key wire.Codec[K], value wire.Codec[V]) wire.Kind {
+	return source(v, flow.EntryCodec(key, value), newMap(entryCodec[K, V]{key, value}, elementTypeOf(key), elementTypeOf(value)))
+}
+
+// MapKindBy returns the kind of a family of maps, for generated code.
+func MapKindBy[F, K, V comparable](f Family[F, *MapHandle[K, V]], key wire.Codec[K], value wire.Codec[V]) wire.Kind {
+	return sourceBy(f, flow.EntryCodec(key, value), newMap(entryCodec[K, V]{key, value}, elementTypeOf(key), elementTypeOf(value)))
+}
+
+// entryCodec encodes keys and values of a map.
+type entryCodec[K, V any] struct {
+	key   wire.Codec[K]
+	value wire.Codec[V]
+}
+
+// encodedEntry is an entry of a map that holds encodings.
+type encodedEntry = flow.Entry[encoding, encoding]
+
+// mapWrite sets or removes one key. at is 0, or the negative time of a move: see keptTime.
+type mapWrite struct {
+	key, value encoding
+	removes    bool
+	at         int64
+}
+
+// mapEngine is the engine of a Map.
+type mapEngine interface {
+	collectionEngine
+	write(ctx context.Context, h base, all ...mapWrite) error
+	get(ctx context.Context, h base, key encoding) (optional, error)
+	all(ctx context.Context, h base) ([]encodedEntry, error)
+	// asked is [Entries].
+	asked(ctx context.Context, a *wire.Asked) (set []encodedEntry, removed []encoding, err error)
+}
+
+func (h *MapHandle[K, V]) open() (mapEngine, entryCodec[K, V], error) {
+	return engineOf[mapEngine, entryCodec[K, V]](h.base, "RegisterMap")
+}
+
+// Set writes v under k.
+func (h *MapHandle[K, V]) Set(ctx context.Context, k K, v V) error {
+	l, codec, err := h.open()
+	if err != nil {
+		return err
+	}
+	return l.write(ctx, h.base, mapWrite{key: encode(codec.key, k), value: encode(codec.value, v)})
+}
+
+// Remove removes the keys and their values. If a key is set at the same time, the later timestamp wins.
+func (h *MapHandle[K, V]) Remove(ctx context.Context, k ...K) error {
+	l, codec, err := h.open()
+	if err != nil {
+		return err
+	}
+	all := make([]mapWrite, len(k))
+	for i, k := range k {
+		all[i] = mapWrite{key: encode(codec.key, k), removes: true}
+	}
+	return l.write(ctx, h.base, all...)
+}
+
+// Get returns the value of k. held is false if there is none.
+func (h *MapHandle[K, V]) Get(ctx context.Context, k K) (v V, held bool, err error) {
+	l, codec, err := h.open()
+	if err != nil {
+		return v, false, err
+	}
+	found, err := l.get(ctx, h.base, encode(codec.key, k))
+	return decodeOptional(codec.value, found), found.held, err
+}
+
+// All returns a copy of the entries, as they are now, in an order that equal maps share.
+func (h *MapHandle[K, V]) All(ctx context.Context) (iter.Seq2[K, V], error) {
+	var all []encodedEntry
+	l, codec, err := h.open()
+	if err == nil {
+		all, err = l.all(ctx, h.base)
+	}
+	return func(yield func(K, V) bool) {
+		for _, e := range all {
+			if !yield(decode(codec.key, e.Key), decode(codec.value, e.Value)) {
+				return
+			}
+		}
+	}, err
+}

@@ -1,0 +1,220 @@
+package variable
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"iter"
+	"slices"
+
+	"github.com/martinelli-go/martinelli/crdt"
+	"github.com/martinelli-go/martinelli/crdt/flow"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// mapLattice is a map of registers as hosts know it.
+type mapLattice struct {
+	typed[*encodedMap, mapOp]
+	sees  *elementType // of the keys
+	value wire.Codec[encoding]
+}
+
+type encodedMap = crdt.RegisterMap[encoding, encoding]
+
+// The operations of maps have keys and values as bytes.
+type (
+	mapOp     = crdt.RegisterMapOp[string, string]
+	mapRemove = crdt.RegisterMapRemove[string]
+)
+
+// newMap returns a map as a source. codecs are the typed ones.
+//
+//go:noinline
+func newMap(codecs any, keys, values *elementType) fed {
+	return feeding(newMapLattice(codecs, keys, values), flow.RegisterMapElements(keys.codec, values.codec))
+}
+
+func newMapLattice(codecs any, sees, valueType *elementType) *mapLattice {
+	key, value, keys, values := sees.codec, valueType.codec, sees.written, valueType.written
+	printEntry := func(e encodedEntry) string { return sees.print(e.Key) + ":" + valueType.print(e.Value) }
+	ops := wire.Codec[mapOp]{
+		Append: func(b []byte, op mapOp) []byte { return crdt.AppendRegisterMapOp(b, op, keys, values) },
+		Decode: func(b []byte) (mapOp, error) { return crdt.DecodeRegisterMapOp(b, keys, values) },
+	}
+	return &mapLattice{typed[*encodedMap, mapOp]{
+		name: "RegisterMap", codecs: codecs,
+		print: func(m *encodedMap) string {
+			return fmt.Sprintf("RegisterMap(%d, %d removed)%s", m.Len(), m.Size()-m.Len(), printed(entriesOf(m), printEntry))
+		},
+		states: crdt.RegisterMapCodec(key, value), ops: ops,
+		answers: mapAnswers(sees, value), mask: sees.mask,
+		shows: func(m *encodedMap) bool { return m.Len() > 0 },
+		operations: &operator[*encodedMap, *crdt.RegisterMap[string, string], mapOp]{
+			ops: ops, deltas: crdt.RegisterMapCodec(verbatim, verbatim), effect: signed(mapOp.EffectAs),
+			admit: func(op mapOp, m *encodedMap, a *crdt.Admission) { admitMap(op, m, key, a) },
+			prepare: func(m *encodedMap, op mapOp, now int64) mapOp {
+				set, removed := keysOf(op)
+				removed, mask := unmarked(removed)
+				part := m.Encoded(key, value, sees.among(mask, slices.Concat(set, removed))...)
+				if op.Remove = op.Remove[:len(removed)]; len(removed) > 0 {
+					meant := eachOnce(sees.meant(mask, liveKeys(part), removed))
+					for _, e := range op.Remove {
+						for _, other := range meant(e.Key) {
+							if other != e.Key {
+								op.Remove = append(op.Remove, mapRemove{Key: other, Timestamp: e.Timestamp})
+							}
+						}
+					}
+				}
+				return prepareMap(part, op, now)
+			},
+			late: late(func(m *encodedMap, op mapOp) mapOp {
+				return m.Encoded(key, value, slices.Concat(keysOf(op))...).ObserveLate(op)
+			}, nil),
+		},
+	}, sees, value}
+}
+
+func keysOf(op mapOp) (set, removed []string) {
+	for _, e := range op.Set {
+		set = append(set, e.Key)
+	}
+	for _, e := range op.Remove {
+		removed = append(removed, e.Key)
+	}
+	return set, removed
+}
+
+func liveKeys(m *crdt.RegisterMap[string, string]) iter.Seq[string] {
+	return func(yield func(string) bool) { m.All()(func(k, _ string) bool { return yield(k) }) }
+}
+
+func prepareMap(m *crdt.RegisterMap[string, string], op mapOp, now int64) mapOp {
+	prepared := m.Prepare(op, now)
+	for i, w := range op.Set {
+		prepared.Set[i].Timestamp = keptTime(w.Timestamp, prepared.Set[i].Timestamp, now)
+	}
+	for i, w := range op.Remove {
+		prepared.Remove[i].Timestamp = keptTime(w.Timestamp, prepared.Remove[i].Timestamp, now)
+	}
+	return prepared
+}
+
+func entriesOf(m *encodedMap) iter.Seq[encodedEntry] {
+	return func(yield func(encodedEntry) bool) {
+		m.All()(func(k, v encoding) bool { return yield(encodedEntry{Key: k, Value: v}) })
+	}
+}
+
+// mapAnswers are the answers of a map. They have a value as it was written.
+func mapAnswers(sees *elementType, values wire.Codec[encoding]) answers[*encodedMap] {
+	return func(m *encodedMap, q question, arguments [][]byte, mask string) (answer []byte, _ error) {
+		if q != askEntry || len(arguments) != 1 {
+			return nil, errUnasked
+		}
+		wanted := texts(arguments)
+		if _, err := sees.written.Decode(arguments[0]); err != nil {
+			return nil, err
+		}
+		part := m.Encoded(sees.codec, values, sees.among(mask, wanted)...)
+		keys := sees.meant(mask, liveKeys(part), wanted)(wanted[0])
+		if len(keys) > 1 {
+			return nil, errUnasked // the reader's own map says which of them shows
+		}
+		for _, k := range keys {
+			v, _ := part.Get(k)
+			answer = append([]byte{1}, v...)
+		}
+		return answer, nil
+	}
+}
+
+func (l *mapLattice) write(ctx context.Context, h base, all ...mapWrite) error {
+	if len(all) == 0 {
+		return nil
+	}
+	var op mapOp
+	for _, w := range all {
+		if w.removes {
+			op.Remove = append(op.Remove, mapRemove{Key: string(w.key), Timestamp: w.at})
+		} else {
+			op.Set = append(op.Set, crdt.RegisterMapSet[string, string]{Key: string(w.key), Value: string(w.value), Timestamp: w.at})
+		}
+	}
+	if len(op.Remove) > 0 {
+		if mark, ok := l.sees.mark(op.Remove[0].Key); ok {
+			op.Remove = append(op.Remove, mapRemove{Key: mark, Timestamp: op.Remove[0].Timestamp})
+		}
+	}
+	return h.engine.Mutate(ctx, h.id, l.ops.Append(nil, op))
+}
+
+func (l *mapLattice) get(ctx context.Context, h base, key encoding) (optional, error) {
+	return ask(ctx, h, askEntry,
+		func(any) [][]byte { return [][]byte{key.bytes()} },
+		func(m *encodedMap) (o optional) {
+			o.value, o.held = m.Get(key)
+			return o
+		},
+		func(b []byte) (optional, error) {
+			if len(b) == 0 {
+				return optional{}, nil
+			}
+			v, err := l.value.Decode(b[1:])
+			if err != nil && unreadable(l.value, b[1:]) {
+				return optional{}, nil
+			}
+			return optional{v, err == nil}, err
+		})
+}
+
+func (l *mapLattice) all(ctx context.Context, h base) (all []encodedEntry, err error) {
+	err = read(ctx, h, func(m *encodedMap) { all = slices.Collect(entriesOf(m)) })
+	return all, err
+}
+
+func (l *mapLattice) asked(ctx context.Context, a *wire.Asked) (set []encodedEntry, removed []encoding, err error) {
+	op, err := l.ops.Decode(a.Op)
+	if err != nil {
+		return nil, nil, err
+	}
+	for _, e := range op.Set {
+		key, errKey := l.sees.codec.Decode([]byte(e.Key))
+		value, errValue := l.value.Decode([]byte(e.Value))
+		if err := errors.Join(errKey, errValue); err != nil {
+			return nil, nil, err
+		}
+		set = append(set, encodedEntry{Key: key, Value: value})
+	}
+	_, keys := keysOf(op)
+	removed, err = removals(ctx, a, l.sees, keys, func(m *encodedMap) iter.Seq[string] {
+		return liveKeys(m.Encoded(l.sees.codec, l.value))
+	})
+	return set, removed, err
+}
+
+// element returns an entry as graphs see it.
+func (l *mapLattice) element(k, v encoding) encoding {
+	return encode(flow.EntryCodec(l.sees.codec, l.value), encodedEntry{Key: k, Value: v})
+}
+
+func (l *mapLattice) watch(ctx context.Context, h base, at *Cursor) iter.Seq2[Change[encoding], error] {
+	return watch(ctx, h, at, func(m, delta *encodedMap) (c Change[encoding], _ bool) {
+		m.JoinTrace(delta,
+			func(k, v encoding) { c.Added = append(c.Added, l.element(k, v)) },
+			func(k, v encoding) { c.Removed = append(c.Removed, l.element(k, v)) })
+		return c, changes(c)
+	})
+}
+
+func (l *mapLattice) trace(h base, into wire.Object, delta []byte, tell func(encoding, int, int64)) error {
+	return joinInto(h, into, delta, func(m, d *encodedMap) {
+		weigh := func(weight int) func(k, v encoding) {
+			return func(k, v encoding) {
+				at, _ := d.Timestamp(k)
+				tell(l.element(k, v), weight, at)
+			}
+		}
+		m.JoinTrace(d, weigh(+1), weigh(-1))
+	})
+}

@@ -1,0 +1,110 @@
+package variable
+
+import (
+	"context"
+	"fmt"
+	"iter"
+
+	"github.com/martinelli-go/martinelli/crdt"
+	"github.com/martinelli-go/martinelli/crdt/flow"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// registerLattice is a register as hosts know it.
+type registerLattice struct {
+	typed[*crdt.Register[encoding], crdt.RegisterOp[encoding]]
+}
+
+// newRegister returns a register as a source. codec is the typed one.
+//
+//go:noinline
+func newRegister(codec any, values *elementType) fed {
+	return feeding(newRegisterLattice(codec, values), flow.RegisterElements(values.codec))
+}
+
+func newRegisterLattice(codec any, values *elementType) *registerLattice {
+	type operation = crdt.RegisterOp[string]
+	// stamped returns a register with the same stamp, which is all that an operation observes.
+	stamped := func(r *crdt.Register[encoding]) *crdt.Register[string] {
+		if r.IsEmpty() {
+			return nil
+		}
+		return crdt.NewRegister(verbatim).Set(r.Timestamp(), r.Actor(), "")
+	}
+	return &registerLattice{typed[*crdt.Register[encoding], crdt.RegisterOp[encoding]]{
+		name: "Register", codecs: codec,
+		print: func(r *crdt.Register[encoding]) string {
+			if v, held := r.Get(); held {
+				return fmt.Sprintf("Register(%s at %d by %d)", values.print(v), r.Timestamp(), r.Actor())
+			}
+			return r.String()
+		},
+		states: crdt.RegisterCodec(values.codec), ops: registerOps(values.codec),
+		shows: func(r *crdt.Register[encoding]) bool { return !r.IsEmpty() },
+		operations: &operator[*crdt.Register[encoding], *crdt.Register[string], operation]{
+			ops: registerOps(values.written), deltas: crdt.RegisterCodec(verbatim), effect: signed(operation.EffectAs),
+			admit: func(op operation, r *crdt.Register[encoding], a *crdt.Admission) {
+				a.Writes(op.Timestamp, r.Timestamp())
+			},
+			prepare: func(r *crdt.Register[encoding], op operation, now int64) operation {
+				return prepareRegister(stamped(r), op, now)
+			},
+			late: late(func(r *crdt.Register[encoding], op operation) operation { return stamped(r).ObserveLate(op) }, nil),
+		},
+	}}
+}
+
+func registerOps[V any](value wire.Codec[V]) wire.Codec[crdt.RegisterOp[V]] {
+	return wire.Codec[crdt.RegisterOp[V]]{
+		Append: func(b []byte, op crdt.RegisterOp[V]) []byte { return crdt.AppendRegisterOp(b, op, value) },
+		Decode: func(b []byte) (crdt.RegisterOp[V], error) { return crdt.DecodeRegisterOp(b, value) },
+	}
+}
+
+// A write that comes to a replica with a negative timestamp is one of a move, and keeps that time.
+
+// keptTime returns the time of a write that has come with given, and would get prepared.
+func keptTime(given, prepared, now int64) int64 {
+	if given >= 0 {
+		return prepared
+	}
+	return -max(given, -now-int64(crdt.DefaultMaxDrift))
+}
+
+func prepareRegister(r *crdt.Register[string], op crdt.RegisterOp[string], now int64) crdt.RegisterOp[string] {
+	prepared := r.Prepare(op, now)
+	prepared.Timestamp = keptTime(op.Timestamp, prepared.Timestamp, now)
+	return prepared
+}
+
+func (l *registerLattice) set(ctx context.Context, h base, v encoding, at int64) error {
+	return h.engine.Mutate(ctx, h.id, l.ops.Append(nil, crdt.RegisterOp[encoding]{Value: v, Timestamp: at}))
+}
+
+func valueOf(r *crdt.Register[encoding]) (o optional) {
+	o.value, o.held = r.Get()
+	return o
+}
+
+func (l *registerLattice) value(ctx context.Context, h base) (o optional, err error) {
+	err = read(ctx, h, func(r *crdt.Register[encoding]) { o = valueOf(r) })
+	return o, err
+}
+
+func (l *registerLattice) state(ctx context.Context, h base) (state []byte, err error) {
+	err = read(ctx, h, func(r *crdt.Register[encoding]) { state = l.states.Append(nil, r) })
+	return state, err
+}
+
+func (l *registerLattice) asked(a *wire.Asked) (encoding, error) {
+	op, err := l.ops.Decode(a.Op)
+	return op.Value, err
+}
+
+func (l *registerLattice) watch(ctx context.Context, h base, at *Cursor) iter.Seq2[optional, error] {
+	return watch(ctx, h, at, values(valueOf))
+}
+
+func (l *registerLattice) trace(h base, into wire.Object, delta []byte, tell func(encoding, int, int64)) error {
+	return traceValue(h, into, delta, tell, func(r *crdt.Register[encoding]) (encoding, int64) { return valueOf(r).value, r.Timestamp() })
+}

@@ -1,0 +1,243 @@
+package variable
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"iter"
+	"slices"
+
+	"github.com/martinelli-go/martinelli/crdt"
+	"github.com/martinelli-go/martinelli/crdt/flow"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// setLattice is an add-wins set as hosts know it.
+type setLattice struct {
+	typed[*crdt.Set[encoding], crdt.SetOp[string]]
+	sees *elementType
+}
+
+// newSet returns a set as a source. codec is the typed one.
+//
+//go:noinline
+func newSet(codec any, sees *elementType) fed {
+	return feeding(newSetLattice(codec, sees), flow.SetElements(sees.codec))
+}
+
+func newSetLattice(codec any, sees *elementType) *setLattice {
+	type operation = crdt.SetOp[string]
+	elem, elements := sees.codec, sees.written
+	ops := wire.Codec[operation]{
+		Append: func(b []byte, op operation) []byte { return crdt.AppendSetOp(b, op, elements) },
+		Decode: func(b []byte) (operation, error) { return crdt.DecodeSetOp(b, elements) },
+	}
+	// An add replaces the same bytes only. The operation keeps its mask, because it may observe again in the ledger.
+	observed := func(s *crdt.Set[encoding], op operation) []crdt.Dot {
+		if s.Size() == 0 {
+			return nil
+		}
+		removes, mask := unmarked(op.Remove)
+		part := s.Encoded(elem, sees.among(mask, slices.Concat(op.Add, removes))...)
+		if part.Size() == 0 {
+			return nil
+		}
+		return part.Prepare(operation{Add: op.Add, Remove: sees.widened(mask, part.All(), removes)}).Observed
+	}
+	removes := func(op operation) bool { return len(op.Remove) > 0 }
+	return &setLattice{typed[*crdt.Set[encoding], operation]{
+		name: "Set", codecs: codec,
+		print: func(s *crdt.Set[encoding]) string {
+			return fmt.Sprintf("Set(%d)%s%v", s.Len(), printed(s.All(), sees.print), s.Context())
+		},
+		states: crdt.SetCodec(elem), ops: ops, dotsOnly: !sees.scalar,
+		shows:   func(s *crdt.Set[encoding]) bool { return s.Size() > 0 },
+		answers: setAnswers(sees, elem, (*crdt.Set[encoding]).Encoded), arguments: elem, mask: sees.mask,
+		operations: &operator[*crdt.Set[encoding], *crdt.Set[string], operation]{
+			ops: ops, deltas: crdt.SetCodec(verbatim), effect: minted(operation.Effect), observes: removes,
+			rename: (*operation).Rename,
+			admit: func(op operation, s *crdt.Set[encoding], a *crdt.Admission) {
+				admitSet(op, s, sees, len(op.Add) > 0, a)
+			},
+			prepare: func(s *crdt.Set[encoding], op operation, _ int64) operation {
+				op.Observed = observed(s, op)
+				return op
+			},
+			late: late(func(s *crdt.Set[encoding], op operation) operation {
+				op.Observed = append(op.Observed, observed(s, op)...)
+				return op
+			}, removes),
+		},
+
+		plain:     func(s *crdt.Set[encoding], op []byte) bool { return addsNew(s, op, elem) },
+		decodeAll: func(deltas [][]byte) (*crdt.Set[encoding], error) { return crdt.DecodeSets(deltas, elem) },
+		shortcut: func(actor crdt.Actor, own, op []byte) (delta, newOwn []byte, ok bool) {
+			m, err := decodeMinter(actor, own)
+			if err != nil {
+				return nil, nil, false
+			}
+			scratch := wire.NewScratch()
+			if delta, ok = crdt.AppendSetAdd(scratch.Bytes(), op, &m, elements); !ok {
+				scratch.Copy(delta) // gives it back
+				return nil, nil, false
+			}
+			n := len(delta)
+			both := scratch.Copy(m.Append(delta))
+			return both[:n:n], both[n:], true
+		},
+	}, sees}
+}
+
+// addsNew says whether an operation only adds one element that the set lacks, in the encoding that this build gives it.
+func addsNew(s *crdt.Set[encoding], encoded []byte, elem wire.Codec[encoding]) bool {
+	op, err := crdt.DecodeSetOp(encoded, elem)
+	if err != nil || len(op.Add) != 1 || len(op.Remove)+len(op.Observed) > 0 || s.Contains(op.Add[0]) {
+		return false
+	}
+	scratch := wire.NewScratch()
+	again := crdt.AppendSetOp(scratch.Bytes(), op, elem)
+	same := bytes.Equal(again, encoded)
+	scratch.Copy(again[:0]) // gives it back
+	return same
+}
+
+func (l *setLattice) change(ctx context.Context, h base, add, remove []encoding) error {
+	if len(add)+len(remove) == 0 {
+		return nil
+	}
+	if len(remove) > 0 && !l.sees.scalar {
+		return h.engine.Mutate(ctx, h.id, l.ops.Append(nil, crdt.SetOp[string]{Add: asWritten(add), Remove: l.sees.marked(remove)}))
+	}
+	scratch := wire.NewScratch()
+	op := crdt.SetOp[encoding]{Add: add, Remove: remove}
+	return h.engine.Mutate(ctx, h.id, scratch.Copy(crdt.AppendSetOp(scratch.Bytes(), op, l.sees.codec)))
+}
+
+func (l *setLattice) all(ctx context.Context, h base) (all []encoding, err error) {
+	err = read(ctx, h, func(set *crdt.Set[encoding]) { all = slices.AppendSeq(make([]encoding, 0, set.Len()), set.All()) })
+	return all, err
+}
+
+func (l *setLattice) contains(ctx context.Context, h base, e encoding) (bool, error) {
+	return holds[*crdt.Set[encoding]](ctx, h, e)
+}
+
+func (l *setLattice) len(ctx context.Context, h base) (int, error) {
+	return askFor(ctx, h, askLen, lengths, (*crdt.Set[encoding]).Len)
+}
+
+func (l *setLattice) asked(ctx context.Context, a *wire.Asked) (added, removed []encoding, err error) {
+	return elements(ctx, a, l.sees, func(s *crdt.Set[encoding]) iter.Seq[string] { return s.Encoded(l.sees.codec).All() })
+}
+
+func (l *setLattice) watch(ctx context.Context, h base, at *Cursor) iter.Seq2[Change[encoding], error] {
+	return watch(ctx, h, at, func(set, delta *crdt.Set[encoding]) (c Change[encoding], _ bool) {
+		var touched []encoding
+		gained := map[encoding]int{} // dots
+		count := func(n int) func(encoding, crdt.Dot) {
+			return func(e encoding, _ crdt.Dot) {
+				if !has(gained, e) {
+					touched = append(touched, e)
+				}
+				gained[e] += n
+			}
+		}
+		set.JoinTrace(delta, count(+1), count(-1))
+		for _, e := range touched {
+			switch dots := len(set.Dots(e)); {
+			case dots == 0:
+				c.Removed = append(c.Removed, e)
+			case dots == gained[e]:
+				c.Added = append(c.Added, e)
+			}
+		}
+		return c, changes(c)
+	})
+}
+
+func (l *setLattice) trace(h base, into wire.Object, delta []byte, tell func(encoding, int, int64)) error {
+	return joinInto(h, into, delta, func(set, d *crdt.Set[encoding]) {
+		set.JoinTrace(d, func(e encoding, _ crdt.Dot) { tell(e, +1, 0) }, func(e encoding, _ crdt.Dot) { tell(e, -1, 0) })
+	})
+}
+
+// rwSetLattice is a remove-wins set as hosts know it.
+type rwSetLattice struct {
+	typed[*crdt.RWSet[encoding], crdt.RWSetOp[string]]
+	sees *elementType
+}
+
+// newRWSet returns a remove-wins set as a source. codec is the typed one.
+//
+//go:noinline
+func newRWSet(codec any, sees *elementType) fed {
+	return feeding(newRWSetLattice(codec, sees), flow.RWSetElements(sees.codec))
+}
+
+func newRWSetLattice(codec any, sees *elementType) *rwSetLattice {
+	type operation = crdt.RWSetOp[string]
+	elem, elements := sees.codec, sees.written
+	ops := wire.Codec[operation]{
+		Append: func(b []byte, op operation) []byte { return crdt.AppendRWSetOp(b, op, elements) },
+		Decode: func(b []byte) (operation, error) { return crdt.DecodeRWSetOp(b, elements) },
+	}
+	return &rwSetLattice{typed[*crdt.RWSet[encoding], operation]{
+		name: "RWSet", codecs: codec,
+		print: func(s *crdt.RWSet[encoding]) string {
+			return fmt.Sprintf("RWSet(%d)%s%v", s.Len(), printed(s.All(), sees.print), s.Context())
+		},
+		states: crdt.RWSetCodec(elem), ops: ops, dotsOnly: !sees.scalar,
+		answers: setAnswers(sees, elem, (*crdt.RWSet[encoding]).Encoded), arguments: elem, mask: sees.mask,
+		shows: func(s *crdt.RWSet[encoding]) bool { return s.Len() > 0 },
+		operations: &operator[*crdt.RWSet[encoding], *crdt.RWSet[string], operation]{
+			ops: ops, deltas: crdt.RWSetCodec(verbatim), effect: minted(operation.Effect),
+			admit: func(op operation, s *crdt.RWSet[encoding], a *crdt.Admission) {
+				admitSet(crdt.SetOp[string](op), s, sees, true, a)
+			},
+			rename: func(op *operation, by crdt.Renaming) { (*crdt.SetOp[string])(op).Rename(by) },
+			prepare: func(s *crdt.RWSet[encoding], op operation, _ int64) operation {
+				removes, mask := unmarked(op.Remove)
+				part := s.Encoded(elem, sees.among(mask, slices.Concat(op.Add, removes))...)
+				op.Remove = sees.widened(mask, part.All(), removes)
+				return part.Prepare(op)
+			},
+			late: late(func(s *crdt.RWSet[encoding], op operation) operation {
+				return s.Encoded(elem, slices.Concat(op.Add, op.Remove)...).ObserveLate(op)
+			}, nil),
+			observes: func(op operation) bool { return len(op.Add) > 0 },
+		},
+	}, sees}
+}
+
+func (l *rwSetLattice) change(ctx context.Context, h base, add, remove []encoding) error {
+	if len(add)+len(remove) == 0 {
+		return nil
+	}
+	return h.engine.Mutate(ctx, h.id, l.ops.Append(nil, crdt.RWSetOp[string]{Add: asWritten(add), Remove: l.sees.marked(remove)}))
+}
+
+func (l *rwSetLattice) all(ctx context.Context, h base) (all []encoding, err error) {
+	err = read(ctx, h, func(set *crdt.RWSet[encoding]) { all = slices.Collect(set.All()) })
+	return all, err
+}
+
+func (l *rwSetLattice) contains(ctx context.Context, h base, e encoding) (bool, error) {
+	return holds[*crdt.RWSet[encoding]](ctx, h, e)
+}
+
+func (l *rwSetLattice) asked(ctx context.Context, a *wire.Asked) (added, removed []encoding, err error) {
+	return elements(ctx, a, l.sees, func(s *crdt.RWSet[encoding]) iter.Seq[string] { return s.Encoded(l.sees.codec).All() })
+}
+
+func (l *rwSetLattice) watch(ctx context.Context, h base, at *Cursor) iter.Seq2[Change[encoding], error] {
+	return watch(ctx, h, at, func(set, delta *crdt.RWSet[encoding]) (c Change[encoding], _ bool) {
+		set.JoinTrace(delta, collect(&c.Added), collect(&c.Removed))
+		return c, changes(c)
+	})
+}
+
+func (l *rwSetLattice) trace(h base, into wire.Object, delta []byte, tell func(encoding, int, int64)) error {
+	return joinInto(h, into, delta, func(set, d *crdt.RWSet[encoding]) {
+		set.JoinTrace(d, func(e encoding) { tell(e, +1, 0) }, func(e encoding) { tell(e, -1, 0) })
+	})
+}
