@@ -12,23 +12,45 @@ import (
 )
 
 // SagaOf is a saga whose runs have data of type T. [Saga] declares one. Its methods may be called from any goroutine.
-type SagaOf[T any] struct {
+type SagaOf[T any] struct{ sagaDeclaration }
+
+// sagaDeclaration is a SagaOf whose functions take the data as any, which is a *T. So all that works on it is compiled once.
+type sagaDeclaration struct {
 	name          string
 	version       uint32
-	steps         []StepOf[T]
-	earlier       []earlierSteps[T]
-	moves         []earlierData[T]
+	steps         []stepDeclaration
+	earlier       []earlierSteps
+	moves         []earlierData
 	keep, timeout time.Duration
 }
 
-type earlierSteps[T any] struct {
+type earlierSteps struct {
 	version uint32
-	steps   []StepOf[T]
+	steps   []stepDeclaration
 }
 
-type earlierData[T any] struct {
+type earlierData struct {
 	version uint32
-	convert func(*T) error
+	convert func(data any) error
+}
+
+//go:noinline
+func declarations[T any](steps []StepOf[T]) []stepDeclaration {
+	all := make([]stepDeclaration, len(steps))
+	for i, s := range steps {
+		all[i] = s.stepDeclaration
+	}
+	return all
+}
+
+// onData returns f as a function of any data, and nil for nil.
+//
+//go:noinline
+func onData[T, R any](f func(*T) R) func(any) R {
+	if f == nil {
+		return nil
+	}
+	return func(data any) R { return f(data.(*T)) }
 }
 
 // Saga declares steps that are made one after the other, whatever happens to the silos. If a step fails, the steps before
@@ -46,7 +68,7 @@ type earlierData[T any] struct {
 // Each run is a grain of the kind "saga:NAME", whose transactional state is the run's position and data. Runs are not
 // isolated: others see what a step has done before it is compensated.
 func Saga[T any](name string, steps ...StepOf[T]) SagaOf[T] {
-	return SagaOf[T]{name: name, version: 1, steps: steps, keep: 24 * time.Hour}
+	return SagaOf[T]{sagaDeclaration{name: name, version: 1, steps: declarations(steps), keep: 24 * time.Hour}}
 }
 
 // Keep says how long a finished run is kept: 24 hours by default. Then it is deleted, and its id can start a new run.
@@ -71,7 +93,7 @@ func (s SagaOf[T]) Version(n uint32) SagaOf[T] {
 
 // Finishes has the runs of an earlier version finish with that version's steps.
 func (s SagaOf[T]) Finishes(version uint32, steps ...StepOf[T]) SagaOf[T] {
-	s.earlier = append(slices.Clip(s.earlier), earlierSteps[T]{version, steps})
+	s.earlier = append(slices.Clip(s.earlier), earlierSteps{version, declarations(steps)})
 	return s
 }
 
@@ -81,7 +103,7 @@ func (s SagaOf[T]) Finishes(version uint32, steps ...StepOf[T]) SagaOf[T] {
 // A run cannot move while the present version lacks a [Call] that the run has begun, or a compensation that it may need.
 // Declare Finishes too for such runs.
 func (s SagaOf[T]) Moves(version uint32, convert func(*T) error) SagaOf[T] {
-	s.moves = append(slices.Clip(s.moves), earlierData[T]{version, convert})
+	s.moves = append(slices.Clip(s.moves), earlierData{version, onData(convert)})
 	return s
 }
 
@@ -90,15 +112,31 @@ func (s SagaOf[T]) Moves(version uint32, convert func(*T) error) SagaOf[T] {
 type Action[T any] = func(ctx context.Context, c grains.Caller, data *T) error
 
 // StepOf is a step of a [SagaOf] T. [Step], [Call] and [Await] make one. Its name is that of its function, or of its signal.
-type StepOf[T any] struct {
+type StepOf[T any] struct{ stepDeclaration }
+
+// stepDeclaration is a StepOf whose functions take the data as any.
+type stepDeclaration struct {
 	stepRules
-	do, undo Action[T]
-	receive  func(signal any) (func(ctx context.Context, c grains.Caller, data *T, payload []byte) error, bool)
-	when     func(*T) bool
-	at       func(*T) time.Time
+	function any // the Action that gives the step its name
+	do, undo dataAction
+	// receive returns the function of an Await, if a codec is that of its signal.
+	receive func(codec any) (dataAction, bool)
+	when    func(data any) bool
+	at      func(data any) time.Time
 }
 
-// stepRules is the part of a step that does not depend on the type of the data.
+// dataAction is an Action. Only that of an Await reads the encoded signal.
+type dataAction func(ctx context.Context, c grains.Caller, data any, signal []byte) error
+
+//go:noinline
+func actionOf[T any](f Action[T]) dataAction {
+	if f == nil {
+		return nil
+	}
+	return func(ctx context.Context, c grains.Caller, data any, _ []byte) error { return f(ctx, c, data.(*T)) }
+}
+
+// stepRules is a step without its functions.
 type stepRules struct {
 	sort                  stepSort
 	name                  string
@@ -124,7 +162,12 @@ const (
 // for Retry too. Without Retry the run fails if the fifth try does that. If do could not reach a grain, or panicked, it is tried
 // again without limit.
 func Step[T any](do, undo Action[T]) StepOf[T] {
-	return StepOf[T]{stepRules: stepRules{sort: blockStep, tries: 1, pause: time.Second, timeout: 30 * time.Second}, do: do, undo: undo}
+	return newStep(stepRules{sort: blockStep, tries: 1, pause: time.Second, timeout: 30 * time.Second}, do, undo)
+}
+
+//go:noinline
+func newStep[T any](rules stepRules, do, undo Action[T]) StepOf[T] {
+	return StepOf[T]{stepDeclaration{stepRules: rules, function: do, do: actionOf(do), undo: actionOf(undo)}}
 }
 
 // Call is a step that acts outside of the cluster. It is made at least once, and [grains.CallKey] is the same in each try:
@@ -134,24 +177,24 @@ func Step[T any](do, undo Action[T]) StepOf[T] {
 // have been lost. So it must succeed if there is nothing to undo. A request of do may also arrive after that of undo, and the
 // other system must then refuse it: [Try.Key] tells undo the key of do.
 func Call[T any](do, undo Action[T]) StepOf[T] {
-	return StepOf[T]{stepRules: stepRules{sort: callStep, pause: time.Second, timeout: 30 * time.Second}, do: do, undo: undo}
+	return newStep(stepRules{sort: callStep, pause: time.Second, timeout: 30 * time.Second}, do, undo)
 }
 
 // Await is a step that waits until the run has been sent a signal, without limit or as [StepOf.Timeout] says. Then it is
 // a [Step] whose function gets the signal's value. A signal that comes early is kept.
 func Await[T, V any](signal SignalOf[V], do func(ctx context.Context, c grains.Caller, data *T, value V) error, undo Action[T]) StepOf[T] {
-	s := StepOf[T]{stepRules: stepRules{sort: awaitStep, name: signal.name, tries: 1, pause: time.Second}, undo: undo}
+	s := newStep(stepRules{sort: awaitStep, name: signal.name, tries: 1, pause: time.Second}, nil, undo)
 	if do == nil {
 		return s
 	}
-	s.receive = func(declared any) (func(context.Context, grains.Caller, *T, []byte) error, bool) {
+	s.receive = func(declared any) (dataAction, bool) {
 		codec, ok := declared.(wire.Codec[V])
-		return func(ctx context.Context, c grains.Caller, data *T, payload []byte) error {
+		return func(ctx context.Context, c grains.Caller, data any, payload []byte) error {
 			value, err := codec.Decode(payload)
 			if err != nil {
 				return &wire.DecodeFailure{Err: wire.At("signal "+signal.name, err)}
 			}
-			return do(ctx, c, data, value)
+			return do(ctx, c, data.(*T), value)
 		}, ok
 	}
 	return s
@@ -186,13 +229,13 @@ func (s StepOf[T]) After(d time.Duration) StepOf[T] {
 
 // At has the run sleep before the step, until the time that f finds in its data.
 func (s StepOf[T]) At(f func(*T) time.Time) StepOf[T] {
-	s.at = f
+	s.at = onData(f)
 	return s
 }
 
 // If leaves the step out, and its compensation, unless f returns true when the run comes to it.
 func (s StepOf[T]) If(f func(*T) bool) StepOf[T] {
-	s.when = f
+	s.when = onData(f)
 	return s
 }
 

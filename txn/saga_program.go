@@ -88,6 +88,26 @@ func (s SignalOf[V]) Codec(codec wire.Codec[V]) SignalCodec {
 // SagaKinds returns the grains and the index of a saga, for generated code. Nodes refuse to start with the kinds of a wrong
 // declaration.
 func SagaKinds[T any](s SagaOf[T], codec wire.Codec[T], errs *wire.ErrorTable, signals ...SignalCodec) []grains.Kind {
+	return sagaKinds(s.sagaDeclaration, dataCodecOf(codec), errs, signals)
+}
+
+// dataCodec encodes the data of runs, which it takes and returns as a *T.
+type dataCodec struct {
+	typed  any // the wire.Codec[T]
+	decode func([]byte) (any, error)
+	encode func(any) []byte
+}
+
+//go:noinline
+func dataCodecOf[T any](codec wire.Codec[T]) dataCodec {
+	decode := func(b []byte) (any, error) {
+		v, err := codec.Decode(b)
+		return &v, err
+	}
+	return dataCodec{codec, decode, func(data any) []byte { return codec.Append(nil, *data.(*T)) }}
+}
+
+func sagaKinds(s sagaDeclaration, codec dataCodec, errs *wire.ErrorTable, signals []SignalCodec) []grains.Kind {
 	p, err := compileSaga(s, codec, errs, signals)
 	if err != nil {
 		return []grains.Kind{wire.NewVariable(SagaPrefix+s.name, wire.VariableKind{Problem: err})}
@@ -95,7 +115,7 @@ func SagaKinds[T any](s SagaOf[T], codec wire.Codec[T], errs *wire.ErrorTable, s
 	return append(p.index(), p.grain())
 }
 
-func compileSaga[T any](s SagaOf[T], codec wire.Codec[T], errs *wire.ErrorTable, signals []SignalCodec) (p *sagaProgram, err error) {
+func compileSaga(s sagaDeclaration, codec dataCodec, errs *wire.ErrorTable, signals []SignalCodec) (p *sagaProgram, err error) {
 	switch {
 	case !isSagaName(s.name):
 		return nil, errors.New("the name of a saga has 1 to 64 letters, digits, hyphens and underscores")
@@ -107,10 +127,10 @@ func compileSaga[T any](s SagaOf[T], codec wire.Codec[T], errs *wire.ErrorTable,
 		return nil, fmt.Errorf("Timeout(%v) is negative", s.timeout)
 	}
 	p = &sagaProgram{
-		name: s.name, keep: s.keep, timeout: s.timeout, codec: codec, errors: errs,
+		name: s.name, keep: s.keep, timeout: s.timeout, codec: codec.typed, errors: errs,
 		earlier: map[uint32]*sagaPlan{}, moves: map[uint32]func([]byte) ([]byte, error){}, signals: map[string]SignalCodec{},
 	}
-	p.recode = func(data []byte) ([]byte, error) { return withData(codec, data, func(*T) error { return nil }) }
+	p.recode = func(data []byte) ([]byte, error) { return withData(codec, data, func(any) error { return nil }) }
 	if p.present, err = compilePlan(p, s.version, s.steps, codec, signals); err != nil {
 		return nil, err
 	}
@@ -136,7 +156,7 @@ func compileSaga[T any](s SagaOf[T], codec wire.Codec[T], errs *wire.ErrorTable,
 	return p, nil
 }
 
-func compilePlan[T any](p *sagaProgram, version uint32, steps []StepOf[T], codec wire.Codec[T], signals []SignalCodec) (*sagaPlan, error) {
+func compilePlan(p *sagaProgram, version uint32, steps []stepDeclaration, codec dataCodec, signals []SignalCodec) (*sagaPlan, error) {
 	if len(steps) == 0 {
 		return nil, fmt.Errorf("version %d of the saga has no step", version)
 	}
@@ -156,13 +176,13 @@ func compilePlan[T any](p *sagaProgram, version uint32, steps []StepOf[T], codec
 	return plan, nil
 }
 
-func compileStep[T any](p *sagaProgram, d StepOf[T], codec wire.Codec[T], signals []SignalCodec) (*sagaStep, error) {
+func compileStep(p *sagaProgram, d stepDeclaration, codec dataCodec, signals []SignalCodec) (*sagaStep, error) {
 	s := &sagaStep{stepRules: d.stepRules, do: bindAction(codec, d.do), undo: bindAction(codec, d.undo)}
 	if d.do == nil && d.receive == nil {
 		return nil, errors.New("its function is nil")
 	}
 	if s.name == "" && d.do != nil {
-		s.name = functionName(d.do)
+		s.name = functionName(d.function)
 	}
 	switch {
 	case s.name == "":
@@ -180,7 +200,7 @@ func compileStep[T any](p *sagaProgram, d StepOf[T], codec wire.Codec[T], signal
 		if d.when == nil && d.at == nil {
 			return made, at, nil
 		}
-		_, err = withData(codec, data, func(v *T) error {
+		_, err = withData(codec, data, func(v any) error {
 			if made = d.when == nil || d.when(v); made && d.at != nil {
 				at = later(at, d.at(v))
 			}
@@ -194,40 +214,38 @@ func compileStep[T any](p *sagaProgram, d StepOf[T], codec wire.Codec[T], signal
 	for _, signal := range signals {
 		if receive, ok := d.receive(signal.codec); ok && signal.name == s.name {
 			p.signals[s.name] = signal
-			s.do = func(ctx context.Context, c grains.Caller, data, payload []byte) ([]byte, error) {
-				return withData(codec, data, func(v *T) error { return receive(ctx, c, v, payload) })
-			}
+			s.do = bindAction(codec, receive)
 			return s, nil
 		}
 	}
 	return nil, fmt.Errorf("no signal %s is known: declare it at package level beside the saga, do not rename its step, and run go generate", s.name)
 }
 
-func bindAction[T any](codec wire.Codec[T], f Action[T]) sagaAction {
+func bindAction(codec dataCodec, f dataAction) sagaAction {
 	if f == nil {
 		return nil
 	}
-	return func(ctx context.Context, c grains.Caller, data, _ []byte) ([]byte, error) {
-		return withData(codec, data, func(v *T) error { return f(ctx, c, v) })
+	return func(ctx context.Context, c grains.Caller, data, signal []byte) ([]byte, error) {
+		return withData(codec, data, func(v any) error { return f(ctx, c, v, signal) })
 	}
 }
 
 // withData calls a function of the application with the decoded data, and returns what it has made of them.
-func withData[T any](codec wire.Codec[T], data []byte, f func(*T) error) (changed []byte, err error) {
+func withData(codec dataCodec, data []byte, f func(any) error) (changed []byte, err error) {
 	defer func() {
 		if p := recover(); p != nil {
 			err = &stepPanic{fmt.Sprint(p), debug.Stack()}
 		}
 	}()
-	v, err := codec.Decode(data)
+	v, err := codec.decode(data)
 	if err != nil {
 		return nil, &wire.DecodeFailure{Err: wire.At("the data of the run", err)}
 	}
-	if err := f(&v); err != nil {
+	if err := f(v); err != nil {
 		_ = err.Error() // a nil pointer may panic
 		return nil, err
 	}
-	if changed = codec.Append(nil, v); len(changed) > maxSagaData {
+	if changed = codec.encode(v); len(changed) > maxSagaData {
 		return nil, dataOutgrown{tooMuchData(len(changed))}
 	}
 	return changed, nil
@@ -250,7 +268,7 @@ type stepPanic struct {
 func (p *stepPanic) Error() string { return "panic: " + p.value }
 
 // functionName is the name with which a function or method was declared, "" for a literal.
-func functionName[T any](f Action[T]) string {
+func functionName(f any) string {
 	full := runtime.FuncForPC(reflect.ValueOf(f).Pointer()).Name()
 	full = strings.TrimSuffix(strings.TrimSuffix(full, "-fm"), "[...]")
 	name := full[strings.LastIndexByte(full, '.')+1:]

@@ -155,7 +155,7 @@ func unreached(err error) bool {
 // Run is a reference to one run of a saga. Its methods are calls of the run's grain, and may be called from any goroutine.
 // Repeating any but Delete does no harm. Inside an atomic block they are a part of the block, except Wait. All but Start and
 // Delete return [ErrNoRun] if there is no such run.
-type Run[T any] struct{ runRef }
+type Run[T any] struct{ run runRef }
 
 // AnyRun is a [Run] of any saga.
 type AnyRun interface{ ref() runRef }
@@ -171,7 +171,7 @@ const maxRunID = 256
 // At returns the run with that id, which has 1 to 256 bytes. It makes no call.
 func (s SagaOf[T]) At(c grains.Caller, id string) Run[T] { return Run[T]{runRef{c, s.name, id}} }
 
-func (r runRef) ref() runRef { return r }
+func (r Run[T]) ref() runRef { return r.run }
 
 func (r runRef) call(ctx context.Context, op sagaOp, q sagaRequest) (sagaReply, error) {
 	if op != opList {
@@ -180,6 +180,14 @@ func (r runRef) call(ctx context.Context, op sagaOp, q sagaRequest) (sagaReply, 
 		}
 	}
 	return wire.Call(ctx, wire.NewRef(r.caller, SagaPrefix+r.saga, r.id), op.method(), q)
+}
+
+// send makes a call whose reply says nothing.
+//
+//go:noinline
+func (r runRef) send(ctx context.Context, op sagaOp, signal string, data []byte) error {
+	_, err := r.call(ctx, op, sagaRequest{Name: signal, Data: data})
+	return err
 }
 
 func checkRunID(id string) error {
@@ -200,13 +208,13 @@ func (r runRef) program() (*sagaProgram, error) {
 }
 
 func (r Run[T]) codec() (*sagaProgram, wire.Codec[T], error) {
-	p, err := r.program()
+	p, err := r.run.program()
 	if err != nil {
 		return nil, wire.Codec[T]{}, err
 	}
 	codec, ok := codecAs[T](p.codec, p.recode)
 	if !ok {
-		err = fmt.Errorf("saga %s has data of another type at this node: %w", r.saga, wire.ErrIncompatible)
+		err = fmt.Errorf("saga %s has data of another type at this node: %w", r.run.saga, wire.ErrIncompatible)
 	}
 	return p, codec, err
 }
@@ -225,7 +233,7 @@ func codecAs[T any](codec any, recode func([]byte) ([]byte, error)) (wire.Codec[
 func (r Run[T]) Start(ctx context.Context, data T) error {
 	_, codec, err := r.codec()
 	if err == nil {
-		_, err = r.call(ctx, opStart, sagaRequest{Data: codec.Append(nil, data)})
+		err = r.run.send(ctx, opStart, "", codec.Append(nil, data))
 	}
 	return err
 }
@@ -243,13 +251,18 @@ func (r Run[T]) Wait(ctx context.Context) (data T, err error) {
 	if err != nil {
 		return data, err
 	}
-	run, err := r.finished(ctx, waitPatience+p.longestTurn())
+	run, err := r.run.finished(ctx, waitPatience+p.longestTurn())
 	if err != nil {
 		return data, err
 	}
 	if data, err = codec.Decode(run.Data); err != nil || run.Phase == Completed {
 		return data, err
 	}
+	return data, r.run.failure(p, &run)
+}
+
+// failure says why a finished run did not complete.
+func (r runRef) failure(p *sagaProgram, run *sagaRecord) error {
 	f := &Failure{Saga: r.saga, Run: r.id, Step: nameOf(run.Failed)}
 	switch {
 	case run.Phase == Abandoned:
@@ -261,7 +274,7 @@ func (r Run[T]) Wait(ctx context.Context) (data T, err error) {
 	default:
 		f.Cause = wire.DecodeError(run.Cause, p.errors)
 	}
-	return data, f
+	return f
 }
 
 func (r runRef) finished(ctx context.Context, patience time.Duration) (sagaRecord, error) {
@@ -290,7 +303,7 @@ func (r Run[T]) Data(ctx context.Context) (data T, err error) {
 	if err != nil {
 		return data, err
 	}
-	a, err := r.call(ctx, opData, sagaRequest{})
+	a, err := r.run.call(ctx, opData, sagaRequest{})
 	if err != nil {
 		return data, err
 	}
@@ -299,37 +312,25 @@ func (r Run[T]) Data(ctx context.Context) (data T, err error) {
 
 // Status says where the run is.
 func (r Run[T]) Status(ctx context.Context) (Status, error) {
-	a, err := r.call(ctx, opStatus, sagaRequest{})
+	a, err := r.run.call(ctx, opStatus, sagaRequest{})
 	return a.Run.status(), err
 }
 
 // Cancel fails the run with [ErrCancelled], and ends the context of a [Call] that is under way. If it returns nil, the run will
 // be compensated or has been. Error: [ErrTooLate].
-func (r Run[T]) Cancel(ctx context.Context) error {
-	_, err := r.call(ctx, opCancel, sagaRequest{})
-	return err
-}
+func (r Run[T]) Cancel(ctx context.Context) error { return r.run.send(ctx, opCancel, "", nil) }
 
 // Resume ends the pause after a failed try, and moves a run that waits to the present version. It does not shorten a sleep.
-func (r Run[T]) Resume(ctx context.Context) error {
-	_, err := r.call(ctx, opResume, sagaRequest{})
-	return err
-}
+func (r Run[T]) Resume(ctx context.Context) error { return r.run.send(ctx, opResume, "", nil) }
 
 // Abandon finishes the run at once, without further steps or compensations. It is for a compensation that can never succeed:
 // [Status.Uncompensated] then names what is left to you. Error: [ErrTooLate].
-func (r Run[T]) Abandon(ctx context.Context) error {
-	_, err := r.call(ctx, opAbandon, sagaRequest{})
-	return err
-}
+func (r Run[T]) Abandon(ctx context.Context) error { return r.run.send(ctx, opAbandon, "", nil) }
 
 // Delete forgets a finished run before its [SagaOf.Keep] is over. It returns nil if there is no run. The id can then start
 // a new run, whose steps have other idempotency keys. So delete a run only when nobody may repeat its Start.
 // Errors: [ErrUnfinished], and those of [State.Delete]. A silo of an older release answers grains.ErrNoSuchMethod.
-func (r Run[T]) Delete(ctx context.Context) error {
-	_, err := r.call(ctx, opDelete, sagaRequest{})
-	return err
-}
+func (r Run[T]) Delete(ctx context.Context) error { return r.run.send(ctx, opDelete, "", nil) }
 
 // Send stores the signal in a run. Only the first value counts: sending again returns nil. Inside an atomic block the signal
 // is sent if the block commits. Errors: [ErrNoRun], [ErrNoSignal], [ErrTooLate] and [ErrRunLimit].
@@ -343,8 +344,7 @@ func (s SignalOf[V]) Send(ctx context.Context, to AnyRun, value V) error {
 	if !ok {
 		return p.noSignal(s.name)
 	}
-	_, err = r.call(ctx, opSignal, sagaRequest{Name: s.name, Data: codec.Append(nil, value)})
-	return err
+	return r.send(ctx, opSignal, s.name, codec.Append(nil, value))
 }
 
 func (p *sagaProgram) noSignal(name string) error {

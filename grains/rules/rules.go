@@ -117,6 +117,8 @@ func request[K comparable](ctx context.Context, key K) Request[K] {
 }
 
 // keyed returns a rule about a kind whose keys are texts.
+//
+//go:noinline
 func keyed[K comparable, E any](name, kind string, actions func(wire.Kind) ([]action, error), who Who[K], which ...Which[K, E]) Rule {
 	keys, err := wire.KeyCodecFor[K]()
 	var none K
@@ -133,6 +135,7 @@ func keyed[K comparable, E any](name, kind string, actions func(wire.Kind) ([]ac
 	})
 }
 
+//go:noinline
 func newRule[K comparable, E any](name, kind string, actions func(wire.Kind) ([]action, error), who Who[K], which []Which[K, E], keyOf func(context.Context, string) (K, bool)) Rule {
 	lacks := who == nil
 	for _, f := range which {

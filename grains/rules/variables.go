@@ -15,19 +15,21 @@ import (
 // Data and Wait of a run. For a room of package presence it allows seeing the others.
 func Read[K comparable, T any](v Declared[K, T], who Who[K]) Rule {
 	name, _, _ := v.Declaration()
-	return keyed[K, any]("Read", name, func(k wire.Kind) ([]action, error) {
-		switch {
-		case k.Events() != nil:
-			return []action{"Events"}, nil
-		case k.Presence() != nil:
-			return []action{"Watch"}, nil
-		case k.Grain() != nil:
-			return []action{"Status", "Data", "Wait"}, nil
-		case k.Variable() != nil && !k.Variable().Family: // as the source of a view it shows the same
-			return []action{reads, follows}, nil
-		}
-		return []action{reads}, nil
-	}, who)
+	return keyed[K, any]("Read", name, readsOf, who)
+}
+
+func readsOf(k wire.Kind) ([]action, error) {
+	switch {
+	case k.Events() != nil:
+		return []action{"Events"}, nil
+	case k.Presence() != nil:
+		return []action{"Watch"}, nil
+	case k.Grain() != nil:
+		return []action{"Status", "Data", "Wait"}, nil
+	case k.Variable() != nil && !k.Variable().Family: // as the source of a view it shows the same
+		return []action{reads, follows}, nil
+	}
+	return []action{reads}, nil
 }
 
 // List allows listing the keys of a family of variables.
@@ -38,15 +40,19 @@ func List[K comparable, H any](f variable.Family[K, H], who Who[Single]) Rule {
 // Write allows every change of a variable, of any type.
 func Write[K comparable, H any](v Declared[K, H], who Who[K]) Rule {
 	name, _, _ := v.Declaration()
-	return keyed[K, any]("Write", name, func(k wire.Kind) ([]action, error) {
-		if k.Variable() == nil {
-			return nil, errors.New("that is no variable. Use Publish for a stream, and Start for a saga")
-		}
-		return []action{writes}, nil
-	}, who)
+	return keyed[K, any]("Write", name, writesOf, who)
+}
+
+func writesOf(k wire.Kind) ([]action, error) {
+	if k.Variable() == nil {
+		return nil, errors.New("that is no variable. Use Publish for a stream, and Start for a saga")
+	}
+	return []action{writes}, nil
 }
 
 // partial returns a rule about what writes give or take.
+//
+//go:noinline
 func partial[K comparable, H, E, G, T any](name string, v Declared[K, H], a action, who Who[K], which []Which[K, E], parts func(context.Context) ([]G, []T, error)) Rule {
 	kind, _, _ := v.Declaration()
 	r := keyed(name, kind, always(a), who, which...)

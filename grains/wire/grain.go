@@ -227,10 +227,10 @@ func ReadSlot[T any](ctx context.Context, field interface{ slot() *Slot[T] }) (T
 	s := field.slot()
 	atomic.AddInt32(&s.users, 1)
 	defer atomic.AddInt32(&s.users, -1)
-	if err := s.touch(ctx, false); err != nil {
-		return s.given(err)
+	if err := touch(ctx, s, false); err != nil {
+		return given(s, err)
 	}
-	return s.codec.Copy(*s.current()), nil
+	return s.codec.Copy(*current(s)), nil
 }
 
 // Given is returned by [Activation.Touch] to a read that shall see another value than the field's. Like io.EOF, it is no
@@ -240,7 +240,7 @@ type Given struct{ Value []byte }
 func (*Given) Error() string { return "the state is read without its lock" }
 
 // given returns the value of a *Given, and any other error as it is.
-func (s *Slot[T]) given(err error) (zero T, _ error) {
+func given[T any](s *Slot[T], err error) (zero T, _ error) {
 	g, ok := err.(*Given)
 	if !ok {
 		return zero, err
@@ -279,10 +279,10 @@ func UpdateSlot[T any](ctx context.Context, field interface{ slot() *Slot[T] }, 
 	s := field.slot()
 	atomic.AddInt32(&s.users, 1)
 	defer atomic.AddInt32(&s.users, -1)
-	if err := s.touch(ctx, true); err != nil {
+	if err := touch(ctx, s, true); err != nil {
 		return err
 	}
-	u := &update[T]{cell: cell[T]{s}, value: s.codec.Copy(*s.current()), after: s.updates}
+	u := &update[T]{cell: cell[T]{s}, value: s.codec.Copy(*current(s)), after: s.updates}
 	if err := f(&u.value); err != nil {
 		return err
 	}
@@ -298,7 +298,7 @@ func DeleteSlot[T any](ctx context.Context, field interface{ slot() *Slot[T] }) 
 	s := field.slot()
 	atomic.AddInt32(&s.users, 1)
 	defer atomic.AddInt32(&s.users, -1)
-	if err := s.touch(ctx, true); err != nil {
+	if err := touch(ctx, s, true); err != nil {
 		return err
 	}
 	if err := s.grain.activation.Change(ctx, Deletion{&update[T]{cell: cell[T]{s}, after: s.updates}}); err != nil {
@@ -307,14 +307,14 @@ func DeleteSlot[T any](ctx context.Context, field interface{ slot() *Slot[T] }) 
 	return s.grain.renew(ctx, s.number, true)
 }
 
-func (s *Slot[T]) touch(ctx context.Context, update bool) error {
+func touch[T any](ctx context.Context, s *Slot[T], update bool) error {
 	if s.grain == nil {
 		return ErrUnbound
 	}
 	return s.grain.activation.Touch(ctx, cell[T]{s}, update)
 }
 
-func (s *Slot[T]) current() *T {
+func current[T any](s *Slot[T]) *T {
 	if s.drafted {
 		return &s.draft
 	}

@@ -68,6 +68,9 @@ func encode[T any](c Codec[T], b []byte, v T) (_ []byte, err error) {
 
 // duplicate is c.Copy for a value that may contain itself.
 func duplicate[T any](c Codec[T], v T) (_ T, err error) {
+	if c.Clone == nil {
+		return v, nil
+	}
 	defer nested(&err)
-	return c.Copy(v), nil
+	return c.Clone(v), nil
 }
