@@ -413,12 +413,17 @@ type Memory struct {
 	log   *consensus.MemoryStore // of the ledger
 	views *consensus.MemoryStore
 	files vfs.FS
+	more  *moreMemory // nil before the first run. It is a pointer, so that a Memory can be compared
+	// incarnation is that of the last run.
+	incarnation uint64
+}
+
+// moreMemory is the rest of a Memory.
+type moreMemory struct {
 	// ledgers has a *consensus.MemoryStore for each of several, by number.
 	ledgers sync.Map
 	// schemas is the copy of the cluster's.
 	schemas []byte
-	// incarnation is that of the last run.
-	incarnation uint64
 }
 
 // NewMemory returns an empty disk.

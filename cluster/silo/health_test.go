@@ -41,9 +41,9 @@ func TestAClockThatIsOff(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, network := t.Context(), NewNetwork()
 		var off atomic.Int64
-		network.ahead = func(addr string) time.Duration {
+		network.ahead = new(func(addr string) time.Duration {
 			return map[string]time.Duration{"b:1": 500 * time.Millisecond, "c:1": time.Duration(off.Load())}[addr]
-		}
+		})
 		var log transcript
 		var last *Silo
 		for _, addr := range []string{"a:1", "b:1", "c:1"} {

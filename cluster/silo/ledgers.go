@@ -73,6 +73,6 @@ func otherLedgers(err error) error {
 
 // ledger is the storage of one of several ledgers.
 func (m *Memory) ledger(number int) *consensus.MemoryStore {
-	store, _ := m.ledgers.LoadOrStore(number, consensus.NewMemoryStore())
+	store, _ := m.more.ledgers.LoadOrStore(number, consensus.NewMemoryStore())
 	return store.(*consensus.MemoryStore)
 }

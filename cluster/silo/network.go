@@ -17,8 +17,9 @@ type Network struct {
 	lull     lull.Lull
 	lag      time.Duration // see Lag
 	seed     uint64
-	// ahead says how wrong the clock is that a silo shows to others. Only tests of this package set it.
-	ahead func(addr string) time.Duration
+	// ahead says how wrong the clock is that a silo shows to others. Only tests of this package set it. It is a pointer, so
+	// that a Network can be compared.
+	ahead *func(addr string) time.Duration
 }
 
 // NewNetwork returns a network without nodes.

@@ -57,8 +57,8 @@ func (n *Network) lulls() *lull.Lull {
 
 // clocks is ahead, and nil for silos over TCP.
 func (n *Network) clocks() func(addr string) time.Duration {
-	if n == nil {
+	if n == nil || n.ahead == nil {
 		return nil
 	}
-	return n.ahead
+	return *n.ahead
 }

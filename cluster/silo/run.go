@@ -80,8 +80,9 @@ func newRun(silo *Silo, views *view.Holder, abort context.CancelCauseFunc) *run 
 	s.health = health.New(s.life)
 	s.health.Watch(silo.examineServices)
 	s.disks = silo.watchDisks(s)
+	s.config.Memory.more = cmp.Or(s.config.Memory.more, &moreMemory{})
 	s.judge = schemas.New(schemas.Config{
-		Log: s.silo.log, Dir: s.config.dataDir(), Build: s.silo.build, Memory: &s.config.Memory.schemas,
+		Log: s.silo.log, Dir: s.config.dataDir(), Build: s.silo.build, Memory: &s.config.Memory.more.schemas,
 		AcceptSchemas: s.config.AcceptSchemas,
 	})
 	s.lattices = versions.NewLattices(versions.LatticesConfig{Views: views, Kinds: s.silo.kinds, Ran: s.judge.Ran})

@@ -11,7 +11,7 @@ type StreamRoom struct {
 
 	mu    sync.Mutex
 	taken int64
-	by    map[reader]int64
+	by    *map[reader]int64 // a pointer, so that a StreamRoom can be compared
 }
 
 // reader is who has opened a stream: a principal, or the silos.
@@ -27,18 +27,18 @@ func (r *StreamRoom) take(who reader, n int64) bool {
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	most := r.Bytes
-	if r.by[who]+n <= r.Bytes/64 {
+	if r.by == nil {
+		r.by = &map[reader]int64{}
+	}
+	most, by := r.Bytes, *r.by
+	if by[who]+n <= r.Bytes/64 {
 		most += r.Bytes / 4
 	}
 	if r.taken+n > most {
 		return false
 	}
-	if r.by == nil {
-		r.by = map[reader]int64{}
-	}
 	r.taken += n
-	r.by[who] += n
+	by[who] += n
 	return true
 }
 
@@ -49,8 +49,9 @@ func (r *StreamRoom) give(who reader, n int64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.taken -= n
-	if r.by[who] -= n; r.by[who] == 0 {
-		delete(r.by, who)
+	by := *r.by
+	if by[who] -= n; by[who] == 0 {
+		delete(by, who)
 	}
 }
 

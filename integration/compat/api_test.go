@@ -42,7 +42,8 @@ var promised = map[string][]string{
 //   - the import paths of all packages, the commands with their subcommands and flags, the HTTP routes, and the directives
 //     of grainc.
 //
-// An interface that anybody can implement is one line, because a method more is a break there.
+// An interface that anybody can implement is one line, because a method more is a break there. A struct or an array that can be
+// compared has a line that says so, because an unexported field can end that.
 func API(dir string, named []string) ([]string, error) {
 	l := lister{seen: map[types.Object]bool{}, lines: map[string]bool{}}
 	for folder, whole := range promised {
@@ -79,7 +80,9 @@ func (l *lister) packages(dir string, whole []string, some map[string][]string) 
 	for _, path := range slices.AppendSeq(slices.Clone(whole), maps.Keys(some)) {
 		patterns = append(patterns, module+path)
 	}
-	loaded, err := packages.Load(&packages.Config{Dir: dir, Mode: packages.NeedName | packages.NeedImports | packages.NeedTypes | packages.NeedTypesSizes}, patterns...)
+	// With NeedDeps the types come from the source, and nothing is compiled.
+	const mode = packages.NeedName | packages.NeedImports | packages.NeedDeps | packages.NeedTypes | packages.NeedTypesSizes
+	loaded, err := packages.Load(&packages.Config{Dir: dir, Mode: mode}, patterns...)
 	if err != nil {
 		return err
 	}
@@ -164,6 +167,9 @@ func (l *lister) typeName(name string, o *types.TypeName) {
 		return
 	}
 	what := name + l.params(named.TypeParams())
+	if isComparable(named) {
+		l.say("comparable %s", name)
+	}
 	switch u := named.Underlying().(type) {
 	case *types.Struct:
 		l.say("type %s struct", what)
@@ -184,6 +190,20 @@ func (l *lister) typeName(name string, o *types.TypeName) {
 			}
 		}
 	}
+}
+
+// isComparable says whether a type is a struct or an array that == takes. A generic one is tried with comparable arguments.
+func isComparable(named *types.Named) bool {
+	switch named.Underlying().(type) {
+	case *types.Struct, *types.Array:
+	default:
+		return false
+	}
+	if named.TypeParams().Len() == 0 {
+		return types.Comparable(named)
+	}
+	instance, err := types.Instantiate(nil, named, slices.Repeat([]types.Type{types.Typ[types.Int]}, named.TypeParams().Len()), false)
+	return err == nil && types.Comparable(instance)
 }
 
 // fields lists the exported fields of a struct, with those that it has from embedded structs without an exported name.

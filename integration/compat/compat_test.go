@@ -8,6 +8,10 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"go/ast"
+	"go/parser"
+	"go/token"
+	"go/types"
 	"io"
 	"log/slog"
 	"os"
@@ -107,6 +111,9 @@ func unpack(t *testing.T, archive, dir string) {
 	}
 }
 
+// broken are the lines that a release has made untrue by mistake, and that cannot be made true again. The changelog names each.
+var broken = []string{"comparable crdt.Findings"}
+
 // Nothing that a release offered may disappear or change. What is new is free: it is listed with the next release that
 // gets a folder, see the package comment.
 func TestNothingOfTheAPIIsGone(t *testing.T) {
@@ -127,9 +134,29 @@ func TestNothingOfTheAPIIsGone(t *testing.T) {
 	for list, lines := range listed {
 		gone := slices.DeleteFunc(lines, func(line string) bool {
 			_, found := slices.BinarySearch(now, line)
-			return found
+			return found || slices.Contains(broken, line)
 		})
 		require.Empty(t, gone, "these lines of %s are no longer true: programs that were written against that release do not compile any more, or not as they did. Offer what they need beside what is new", list)
+	}
+}
+
+func TestTheAPIListSaysWhatIsComparable(t *testing.T) {
+	t.Parallel()
+	const source = `package p
+		type Plain struct{ A int; b *func() }
+		type Hidden struct{ A int; b func() }
+		type Nested [2]Hidden
+		type Handle[T any] struct{ v T }
+		type Coded[T any] struct{ decode func([]byte) T }`
+	files := token.NewFileSet()
+	f, err := parser.ParseFile(files, "p.go", source, 0)
+	require.NoError(t, err)
+	p, err := new(types.Config).Check(module+"p", files, []*ast.File{f}, nil)
+	require.NoError(t, err)
+	l := lister{seen: map[types.Object]bool{}, lines: map[string]bool{}}
+	for name, want := range map[string]bool{"Plain": true, "Hidden": false, "Nested": false, "Handle": true, "Coded": false} {
+		l.object(p.Scope().Lookup(name))
+		require.Equal(t, want, l.lines["comparable p."+name], name)
 	}
 }
 
@@ -170,6 +197,6 @@ func TestMake(t *testing.T) {
 	require.NoError(t, err)
 	_, err = child.Run(ctx, dir, "./theatre", "store", stored)
 	require.NoError(t, err)
-	_, err = child.Run(ctx, stored, "tar", "--sort=name", "--owner=0", "--group=0", "--numeric-owner", "--format=gnu", "-cSzf", archive, ".")
+	_, err = child.Run(ctx, stored, "tar", "--sort=name", "--owner=0", "--group=0", "--numeric-owner", "--format=gnu", "--hard-dereference", "-cSzf", archive, ".")
 	require.NoError(t, err)
 }

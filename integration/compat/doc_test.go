@@ -1,6 +1,6 @@
 // Package compat holds the project to what it has promised: programs that were written against a release keep
-// compiling and working, what a release stored opens whole, and silos of a release are replaced one by one by this
-// build.
+// compiling and working, what a release stored opens whole, and silos of the last release are replaced one by one by
+// this build.
 //
 // Each format version that was ever written has a folder testdata/formatN. In it are
 //
@@ -15,6 +15,6 @@
 //	go test ./integration/compat -run TestMake -make N -commit COMMIT
 //
 // which generates its code, stores the directory and writes api.txt, all by the release itself. Then add the program to
-// the tests of this package, let Release and Format of package releases name the release, and add it to Releases. A release that writes no new
-// format gets its api.txt by the same command, in the folder that there is.
+// the tests of this package, add Release of package releases to Earlier, and let Release and Format name the new one.
+// A release that writes no new format gets its api.txt by the same command, in the folder that there is.
 package compat

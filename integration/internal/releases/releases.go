@@ -22,12 +22,18 @@ import (
 
 // Release is the commit of the last release, and Format what it writes.
 const (
-	Release = "2d1121a"
-	Format  = 5
+	Release = "811117a"
+	Format  = 6
 )
 
-// Releases are the commits whose silos this build replaces, with the formats that they write.
-var Releases = map[string]int{"ea1da76": 1, Release: Format}
+// Earlier are the commits of the releases before it. Their silos have to stop before one of this build starts.
+var Earlier = []string{"ea1da76", "2d1121a"}
+
+// Wanted says whether tests may build releases, which takes minutes. If not, they skip with [NotWanted].
+func Wanted() bool { return os.Getenv("MARTINELLI_RELEASES") == "1" }
+
+// NotWanted is why a test that builds a release is skipped.
+const NotWanted = "it builds an earlier release: run make check-release PART=releases, or set MARTINELLI_RELEASES=1"
 
 // rolling is the format whose program runs in rolling upgrades. Every release compiles it.
 const rolling = 1

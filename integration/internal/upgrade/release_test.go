@@ -20,43 +20,45 @@ const theatreCommand = "theatre"
 // oneUpgrade lets upgrades take turns, because the builds and the clients of each use all processors.
 var oneUpgrade sync.Mutex
 
-func TestUpgradeFromTheLastRelease(t *testing.T) { upgradeFrom(t, releases.Release) }
-
-func TestUpgradeFromEarlierReleases(t *testing.T) {
-	t.Parallel()
-	for commit := range releases.Releases {
-		if commit != releases.Release {
-			t.Run(commit, func(t *testing.T) { upgradeFrom(t, commit) })
-		}
+// turn skips a test that may not build releases, and else waits until it has the processors.
+func turn(t *testing.T) {
+	if !releases.Wanted() {
+		t.Skip(releases.NotWanted)
 	}
-}
-
-// Silos of a release are replaced by this build while an old and a new client call. One goes back in between:
-// until all are new, nothing is written that the release does not know. Then a silo of this build opens what this build
-// has written since all know its format. After the last release, the application's code is generated anew too.
-func upgradeFrom(t *testing.T, commit string) {
 	t.Parallel()
 	oneUpgrade.Lock()
-	defer oneUpgrade.Unlock()
-	release, err := releases.Build(t.Context(), commit)
+	t.Cleanup(oneUpgrade.Unlock)
+}
+
+// commandOf returns the theatre command of a release.
+func commandOf(t *testing.T, commit string) []string {
+	exe, err := releases.Build(t.Context(), commit)
 	if errors.Is(err, releases.ErrNoHistory) && os.Getenv("CI") == "" {
 		t.Skip(err)
 	}
 	require.NoError(t, err)
 	// A release cannot be mended, so the race detector reports only on this build.
-	unreported := []string{"env", "GORACE=report_bugs=0 atexit_sleep_ms=0", release}
-	this, err := os.Executable()
+	return []string{"env", "GORACE=report_bugs=0 atexit_sleep_ms=0", exe}
+}
+
+// thisBuild returns the theatre command of this build, with the code that the first release has generated.
+func thisBuild(t *testing.T) []string {
+	exe, err := os.Executable()
 	require.NoError(t, err)
-	oldCode := []string{this, theatreCommand}
-	newCode := oldCode
-	if commit == releases.Release {
-		exe, err := releases.Regenerated(t.Context(), t.TempDir())
-		require.NoError(t, err)
-		newCode = []string{exe}
-	}
+	return []string{exe, theatreCommand}
+}
+
+// Silos of the last release are replaced by this build while an old and a new client call. One goes back in between:
+// until all are new, nothing is written that the release does not know. Then a silo of this build opens what this build
+// has written since all know its format. The application's code is generated anew too.
+func TestUpgradeFromTheLastRelease(t *testing.T) {
+	turn(t)
+	release := commandOf(t, releases.Release)
+	newCode, err := releases.Regenerated(t.Context(), t.TempDir())
+	require.NoError(t, err)
 	began := time.Now()
 	require.NoError(t, RunRelease(t.Context(), ReleasePlan{
-		Release: unreported, This: newCode, OldCode: oldCode, OlderFormat: releases.Releases[commit] < view.Format,
+		Release: release, This: []string{newCode}, OldCode: thisBuild(t), OlderFormat: releases.Format < view.Format,
 		Steps:   []Step{{Silo: 0}, {Silo: 0, Back: true}, {Silo: 1, OldCode: true}, {Silo: 2}, {Silo: 0}, {Silo: 1}},
 		Between: 100,
 	}, t.Output()))

@@ -3,6 +3,9 @@
 package theatre
 
 import (
+	"context"
+	"strconv"
+
 	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/grains/variable"
 	"github.com/martinelli-go/martinelli/grains/wire"
@@ -10,14 +13,102 @@ import (
 
 const _ = wire.GeneratedCodeAndModuleDisagree_RunGoGenerate_4
 
+var (
+	_ Show = showRef{}
+	_ Show = (*show)(nil)
+)
+
+// GetShow returns the Show of that key; it makes no call.
+func GetShow(c grains.Caller, key int64) Show {
+	return showRef{wire.NewRef(c, "theatre.Show", strconv.FormatInt(key, 10))}
+}
+
+type showRef struct{ wire.Ref }
+
+var interfaceShow = wire.Interface{Kind: "theatre.Show", Fingerprint: 0x5bd0fbcc18df5fba, Lineage: 0x5bd0fbcc18df5fba}
+
+var refShow = wire.RefType[Show]{
+	Kind: "theatre.Show",
+	Make: func(r wire.Ref) Show { return showRef{r} },
+	Check: func(key string) error {
+		_, err := wire.ParseInt64Key(key)
+		return err
+	},
+}
+
+// ParseShow is the opposite of what a reference prints as: "theatre.Show/" and the text of the key.
+// It makes no call. The error is a *wire.RefError, which says what is wrong with the text.
+func ParseShow(c grains.Caller, text string) (Show, error) { return refShow.Parse(c, text) }
+
+// ShowRefType is for the generated code of packages that pass references to Show on.
+func ShowRefType() *wire.RefType[Show] { return &refShow }
+
+func (r showRef) Open(ctx context.Context) error {
+	_, err := wire.Call(ctx, r.Ref, &methodShowOpen, struct{}{})
+	return err
+}
+
+func (r showRef) Strike(ctx context.Context) error {
+	_, err := wire.Call(ctx, r.Ref, &methodShowStrike, struct{}{})
+	return err
+}
+
+func (r showRef) Describe(ctx context.Context) (string, error) {
+	return wire.Call(ctx, r.Ref, &methodShowDescribe, struct{}{})
+}
+
+var methodShowOpen = wire.Method[struct{}, struct{}]{
+	Number: 1, Name: "Open", Of: &interfaceShow,
+	Args: wire.EmptyCodec, Result: wire.EmptyCodec,
+	Do: func(ctx context.Context, impl any, _ struct{}) (struct{}, error) {
+		return struct{}{}, impl.(Show).Open(ctx)
+	},
+}
+
+var methodShowStrike = wire.Method[struct{}, struct{}]{
+	Number: 2, Name: "Strike", Of: &interfaceShow,
+	Args: wire.EmptyCodec, Result: wire.EmptyCodec,
+	Do: func(ctx context.Context, impl any, _ struct{}) (struct{}, error) {
+		return struct{}{}, impl.(Show).Strike(ctx)
+	},
+}
+
+var methodShowDescribe = wire.Method[struct{}, string]{
+	Number: 3, Name: "Describe", Of: &interfaceShow,
+	Args: wire.EmptyCodec, Result: codecString,
+	Do: func(ctx context.Context, impl any, _ struct{}) (string, error) {
+		return impl.(Show).Describe(ctx)
+	},
+}
+
+// ShowMethods is for the generated code of packages that implement Show.
+func ShowMethods() []wire.Handler {
+	return []wire.Handler{&methodShowOpen, &methodShowStrike, &methodShowDescribe}
+}
+
+// Key is the key of the grain.
+func (g *show) Key() int64 {
+	return wire.MustKey(wire.ParseInt64Key(g.GrainID().Key()))
+}
+
 // Grains returns everything in this package that a silo hosts.
 func Grains() []grains.Kind {
-	return wire.WithSchema(GrainSchema(), Shared())
+	return wire.WithSchema(GrainSchema(), append(Shared(),
+		wire.NewKind("theatre.Show", wire.KindOptions{}, func(at *wire.Grain) *show {
+			impl := new(show)
+			wire.Keep(at, 1, "title", &impl.title, &impl.title.Value, codecString)
+			wire.KeepJournal(at, 2, "sales", &impl.sales, codecTakings, codecInt64, (Takings).Fold)
+			wire.FoldIs(&impl.sales, 0xa193f230694439bd)
+			wire.Bind(at, 3, "script", &impl.script, codecString)
+			return impl
+		}, &methodShowOpen, &methodShowStrike, &methodShowDescribe),
+	))
 }
 
 // Shared returns its variables and operators: what clients need of it.
 func Shared() []grains.Kind {
 	return []grains.Kind{
+		variable.SetKindBy(Cast, codecString).WithCode(0xf6c25e37153b5a7b),
 		variable.SetKindBy(Seats, codecString).WithCode(0x69cb33084ac1b36b),
 		variable.CounterKind(Guests).WithCode(0x7c56debcd67ed5b9),
 	}
@@ -28,9 +119,23 @@ func GrainSchema() *wire.Schema {
 	return &wire.Schema{
 		Package: "github.com/martinelli-go/martinelli/integration/compat/testdata/format6/theatre",
 		Kinds: []wire.KindSchema{
+			{Name: "theatre.Show", Is: "grain", Key: "int64", Parts: []wire.PartSchema{
+				{Is: "grains.State", Number: 1, Name: "title", Types: []string{"string"}},
+				{Is: "grains.Journal", Number: 2, Name: "sales", Types: []string{"int64"}},
+				{Is: "txn.State", Number: 3, Name: "script", Types: []string{"string"}},
+				{Is: "method", Number: 1, Name: "Open"},
+				{Is: "method", Number: 2, Name: "Strike"},
+				{Is: "method", Number: 3, Name: "Describe"},
+			}},
+			{Name: "cast", Is: "variable", Key: "int64", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Set[string]"}}}},
 			{Name: "seats", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Set[string]"}}}},
 			{Name: "guests", Is: "variable", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Counter"}}}},
 		},
+		Interfaces: []wire.InterfaceSchema{{Name: "theatre.Show", Is: "grain", Ref: "Show", Key: "int64", Methods: []wire.MethodSchema{
+			{Number: 1, Name: "Open"},
+			{Number: 2, Name: "Strike"},
+			{Number: 3, Name: "Describe", Result: "string"},
+		}}},
 		Types: map[string]wire.TypeSchema{
 			"crdt.Counter":     {Class: "Counter"},
 			"crdt.Set[string]": {Class: "Set", Of: []string{"string"}},
@@ -38,6 +143,51 @@ func GrainSchema() *wire.Schema {
 	}
 }
 
+func _(v *Takings) { type runGoGenerate Takings; _ = runGoGenerate{v.Cents} } // fails if there is a new field
+
+func appendTakings(b []byte, v *Takings) []byte {
+	if v.Cents != 0 {
+		b = wire.AppendVarint(append(b, 0x08), wire.ZigZag(v.Cents))
+	}
+	return b
+}
+
+var fieldsOfTakings = wire.Fields{
+	{0x08, "Takings.Cents"},
+}
+
+func readTakings(b []byte, v *Takings) error {
+	r := wire.NewReader(b, fieldsOfTakings)
+	for {
+		switch r.Next() {
+		case 0:
+			return r.Err()
+		case 0x08: // Takings.Cents
+			v.Cents = wire.ReadInt[int64](&r)
+		default:
+			r.Skip()
+		}
+	}
+}
+
+func encodeTakings(b []byte, v Takings) []byte {
+	if b != nil {
+		return appendTakings(b, &v)
+	}
+	s := wire.NewScratch()
+	return s.Copy(appendTakings(s.Bytes(), &v))
+}
+
+func decodeTakings(b []byte) (v Takings, err error) {
+	if err := readTakings(b, &v); err != nil {
+		var none Takings // a value that was decoded in part is not given away
+		return none, err
+	}
+	return v, nil
+}
+
 var (
-	codecString = wire.StringCodec[string]()
+	codecInt64   = wire.IntCodec[int64]()
+	codecString  = wire.StringCodec[string]()
+	codecTakings = wire.Codec[Takings]{Append: encodeTakings, Decode: decodeTakings}
 )

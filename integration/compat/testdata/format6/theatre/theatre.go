@@ -1,5 +1,5 @@
-// Package theatre stores what came with format 6: groups of changes in the ledger, and a device with groups and a range. It is never
-// changed.
+// Package theatre stores what came with format 6: groups of changes in the ledger, a device with groups and a range, states on
+// disk, and deletions. It is never changed.
 package theatre
 
 import (
@@ -58,9 +58,9 @@ func seat(ctx context.Context, n *edge.Node, place string) error {
 	})
 }
 
-// Store leaves a group that was applied, one that was refused, and one that waits.
+// Store leaves a group that was applied, one that was refused, and one that waits. It leaves the archive too.
 func Store(ctx context.Context, dir string) error {
-	return errors.Join(on(ctx, dir, true, func(n *edge.Node) error {
+	return errors.Join(storeArchive(ctx, dir), on(ctx, dir, true, func(n *edge.Node) error {
 		return errors.Join(n.Hold(ctx, Guests.On(n), edge.Prefix(n, Seats, "hamlet/")), seat(ctx, n, "a1"), seat(ctx, n, "box"), n.Flush(ctx))
 	}), on(ctx, dir, false, func(n *edge.Node) error { return seat(ctx, n, "a2") }))
 }
@@ -76,7 +76,7 @@ func Check(ctx context.Context, dir string) error {
 		}
 		return errors.Join(errSeats, err)
 	}
-	return errors.Join(on(ctx, dir, false, check), on(ctx, dir, true, func(n *edge.Node) error {
+	return errors.Join(checkArchive(ctx, dir), on(ctx, dir, false, check), on(ctx, dir, true, func(n *edge.Node) error {
 		err := errors.Join(n.Flush(ctx), check(n))
 		guests, errGuests := Guests.On(n).Value(variable.WithLevel(ctx, variable.All))
 		if errGuests == nil && guests != 2 {
