@@ -14,7 +14,7 @@ import (
 // message is taken in on the sender's goroutine. The zero value is ready.
 type Network struct {
 	mu     sync.RWMutex
-	nodes  map[string]*Node
+	nodes  map[string]any // see nodeAt
 	names  int
 	cut    map[direction]bool
 	rules  map[direction]rule
@@ -47,14 +47,14 @@ type line struct {
 
 type delayed struct {
 	due  time.Time
-	from *Node
+	from any // a *Node: see nodeAt
 	env  []byte
 }
 
 var errUnreachable = errors.New("no node at this address")
 
 // join sets n's address and transport before anybody can find it.
-func (w *Network) join(n *Node) error {
+func (n *Node) join(w *Network) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	addr := n.cfg.Advertise
@@ -66,7 +66,7 @@ func (w *Network) join(n *Node) error {
 		addr = fmt.Sprintf("memory-%d", w.names)
 	}
 	if w.nodes == nil {
-		w.nodes = map[string]*Node{}
+		w.nodes = map[string]any{}
 	}
 	if w.nodes[addr] != nil {
 		return &PortInUse{Addr: addr, Cause: errors.New("another node of this network has it")}
@@ -105,7 +105,7 @@ func (w *Network) setCut(a, b string, cut bool) {
 // Reset breaks the connection from one address to another, and the caller notices: its requests in flight are unknown.
 // The next one connects anew.
 func (w *Network) Reset(from, to string) {
-	if n := w.node(from); n != nil {
+	if n := nodeAt(w, from); n != nil {
 		n.Fail(to)
 	}
 }
@@ -172,9 +172,7 @@ func (w *Network) Tamper(f func(from, to string, s Service) (drop bool, delay ti
 // unknown at once at their callers, its own end likewise, and what it serves is
 // cancelled without an answer. Its address is free afterwards.
 func (w *Network) Kill(addr string) {
-	w.mu.Lock()
-	n := w.nodes[addr]
-	w.mu.Unlock()
+	n := nodeAt(w, addr)
 	if n == nil {
 		return
 	}
@@ -185,7 +183,7 @@ func (w *Network) Kill(addr string) {
 }
 
 // leave takes n out and tells the others.
-func (w *Network) leave(n *Node) {
+func (n *Node) leave(w *Network) {
 	w.mu.Lock()
 	if w.nodes[n.addr] != n {
 		w.mu.Unlock()
@@ -194,7 +192,7 @@ func (w *Network) leave(n *Node) {
 	delete(w.nodes, n.addr)
 	var others []*Node
 	for _, o := range w.nodes {
-		others = append(others, o)
+		others = append(others, o.(*Node))
 	}
 	w.mu.Unlock()
 	for _, o := range others {
@@ -250,7 +248,8 @@ func (m *memory) send(o outgoing) error {
 	w, l := m.network, direction{m.node.addr, o.to}
 	w.mu.RLock()
 	member := w.nodes[l.from] == m.node
-	target, lost, r, tamper := w.nodes[l.to], w.cut[l], w.rules[l], w.tamper
+	target, _ := w.nodes[l.to].(*Node)
+	lost, r, tamper := w.cut[l], w.rules[l], w.tamper
 	w.mu.RUnlock()
 	switch {
 	case !member || m.node.left.Load():
@@ -279,7 +278,7 @@ func (m *memory) send(o outgoing) error {
 	}
 	ch := o.channel()
 	w.line(lane{l, ch}).push(w, lane{l, ch}, delayed{time.Now().Add(r.delay), m.node, encoded}, r.delay > 0 || w.held(l) != nil)
-	if o.call != nil && w.node(l.to) != target {
+	if o.call != nil && nodeAt(w, l.to) != target {
 		// It left between our look and our push, perhaps before this call
 		// could be seen to have begun.
 		m.node.calls.fail(l.to, ch, "the peer is gone", true)
@@ -287,10 +286,13 @@ func (m *memory) send(o outgoing) error {
 	return nil
 }
 
-func (w *Network) node(addr string) *Node {
+// nodeAt returns the node at an address, or nil. No field or method that Network leads to names a Node. The Configs of silos
+// and clients have a Network, so each package that uses them would compile the generic code of nodes again.
+func nodeAt(w *Network, addr string) *Node {
 	w.mu.RLock()
 	defer w.mu.RUnlock()
-	return w.nodes[addr]
+	n, _ := w.nodes[addr].(*Node)
+	return n
 }
 
 func (w *Network) line(l lane) *line {
@@ -353,7 +355,8 @@ func (q *line) run(w *Network, l lane) {
 // was sent still loses it, and so does its sender's end.
 func (w *Network) deliver(l lane, d delayed) {
 	w.mu.RLock()
-	target, lost, principal := w.nodes[l.to], w.cut[l.direction] || w.nodes[l.from] != d.from, w.owners[l.from]
+	target, _ := w.nodes[l.to].(*Node)
+	lost, principal := w.cut[l.direction] || w.nodes[l.from] != d.from, w.owners[l.from]
 	w.mu.RUnlock()
 	if target == nil || lost {
 		return
@@ -363,7 +366,8 @@ func (w *Network) deliver(l lane, d delayed) {
 		target.garbage("an envelope that does not decode", nil)
 		return
 	}
-	target.receive(a, origin{identity: identity{silo: d.from.cfg.Silo, principal: principal, store: d.from.store}, channel: l.channel})
+	from := d.from.(*Node)
+	target.receive(a, origin{identity: identity{silo: from.cfg.Silo, principal: principal, store: from.store}, channel: l.channel})
 }
 
 func (m *memory) reset(string, Channel) {}
@@ -401,4 +405,4 @@ func (w *Network) delays(addr string) bool {
 	return false
 }
 
-func (m *memory) close() { m.network.leave(m.node) }
+func (m *memory) close() { m.node.leave(m.network) }

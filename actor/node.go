@@ -147,7 +147,7 @@ func Start(cfg Config) (*Node, error) {
 		n.store = cfg.Identity.Introduce().Store
 	}
 	if cfg.Network != nil {
-		err = cfg.Network.join(n)
+		err = n.join(cfg.Network)
 	} else {
 		err = startTCP(n)
 	}

@@ -83,15 +83,18 @@ type Progress struct {
 // orders from whoever has the cluster's secret, or a certificate with a name in their Config.Operators. If there is
 // neither TLS nor a secret, they accept them from everybody on their own machine.
 type Operator struct {
-	node  *actor.Node
+	node  any // see nodeOf
 	seeds []string
 }
+
+// nodeOf hides the type of a node, for the same reason as connectedOf.
+func nodeOf(o *Operator) *actor.Node { return o.node.(*actor.Node) }
 
 // Operate starts an operator of the cluster that c.Silos names. It uses the same fields of the Config as Inspect.
 // secret is the silos' Config.Secret, or empty. With TLS it counts only together with a silo's certificate. Errors:
 // *ConfigError, and *NoSilo if Silos yields no address. Close ends the operator.
 func Operate(ctx context.Context, c Config, secret string) (*Operator, error) {
-	node, seeds, err := c.visit(ctx, secret)
+	node, seeds, err := visit(ctx, c, secret)
 	if err != nil {
 		return nil, err
 	}
@@ -99,11 +102,15 @@ func Operate(ctx context.Context, c Config, secret string) (*Operator, error) {
 }
 
 // Close disconnects. Orders that were accepted go on.
-func (o *Operator) Close() error { return endVisit(context.Background(), o.node) }
+//
+//go:noinline
+func (o *Operator) Close() error { return endVisit(context.Background(), nodeOf(o)) }
 
 // Inspect reports the state of the cluster; see the function Inspect.
+//
+//go:noinline
 func (o *Operator) Inspect(ctx context.Context, what Inspection) (*Report, error) {
-	return inspect(ctx, o.node, o.seeds, what)
+	return inspect(ctx, nodeOf(o), o.seeds, what)
 }
 
 const (
@@ -249,7 +256,7 @@ func (w *watch) look(ctx context.Context) (*Report, error) {
 			seeds = append(slices.Clone(seeds), addr)
 		}
 	}
-	r, err := inspect(ctx, w.node, seeds, Inspection{})
+	r, err := inspect(ctx, nodeOf(w.Operator), seeds, Inspection{})
 	if err != nil {
 		return nil, err
 	}
@@ -309,7 +316,7 @@ func (w *watch) give(ctx context.Context, to func() []string, r *link.AdminReque
 func (o *Operator) ask(ctx context.Context, addr string, r *link.AdminRequest) (*link.AdminReply, error) {
 	ctx, cancel := context.WithTimeout(ctx, orderTimeout)
 	defer cancel()
-	b, err := o.node.Request(ctx, addr, link.ServiceAdmin, r.Append(nil))
+	b, err := nodeOf(o).Request(ctx, addr, link.ServiceAdmin, r.Append(nil))
 	if err != nil {
 		return nil, err
 	}

@@ -152,7 +152,7 @@ func (b *backingUp) refused(silo string, cause error, format string, args ...any
 
 // members finds out who takes part: all that live.
 func (b *backingUp) members(ctx context.Context) (runs []string, err error) {
-	r, err := inspect(ctx, b.node, b.seeds, Inspection{})
+	r, err := inspect(ctx, nodeOf(b.Operator), b.seeds, Inspection{})
 	if err != nil {
 		return nil, err
 	}
@@ -321,7 +321,7 @@ func (b *backingUp) step(ctx context.Context, addr string, r link.BackupRequest)
 	asking, cancel := context.WithTimeout(ctx, 2*orderTimeout)
 	defer cancel()
 	r.Backup = b.id
-	answer, err := b.node.Request(asking, addr, link.ServiceBackup, r.Append(nil))
+	answer, err := nodeOf(b.Operator).Request(asking, addr, link.ServiceBackup, r.Append(nil))
 	if err != nil {
 		advice := "see siloctl status, and try again"
 		switch {

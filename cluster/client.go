@@ -86,8 +86,8 @@ func (c Config) withDefaults() Config {
 	return c
 }
 
-// start starts the node by which silos are reached. With a secret it shows that it knows it, as silos do.
-func (c Config) start(secret string) (*actor.Node, error) {
+// startNode starts the node by which silos are reached. With a secret it shows that it knows it, as silos do.
+func startNode(c Config, secret string) (*actor.Node, error) {
 	return actor.Start(actor.Config{
 		Addr: c.Listen, Network: c.Network, Limit: c.MaxMessage + link.Overhead, SilosOnly: true, TLS: c.TLS, Silo: secret != "", Secret: secret,
 		Incarnation: uint64(time.Now().UnixNano()), HeapFloor: c.HeapFloor, Logger: c.Logger,
@@ -133,6 +133,22 @@ type caller = wire.AtCaller
 // Client is a grains.Caller in a process that is not a silo. Its methods may be called from any goroutine.
 type Client struct {
 	caller
+	held any // see connectedOf
+}
+
+// connectedOf returns what a client consists of. No field or method of Client names that type, and no method that uses it is
+// inlined: each package that uses a Client would compile the generic code of its engines again.
+func connectedOf(c *Client) *connected { return c.held.(*connected) }
+
+// withClient gives c its Client.
+func withClient(c *connected) *connected {
+	c.Client = &Client{held: c}
+	return c
+}
+
+// connected is what a client consists of.
+type connected struct {
+	*Client
 	node      *actor.Node
 	addr      string
 	log       *slog.Logger
@@ -174,7 +190,7 @@ func Connect(ctx context.Context, c Config) (_ *Client, err error) {
 	if c.Token != nil || c.HTTPClient != nil {
 		return nil, &ConfigError{"Silos", "names no wss:// URL, and Token and HTTPClient are only for those. Remove them, or connect by WebSocket"}
 	}
-	cl := &Client{views: &view.Holder{Lull: lull.From(ctx)}, log: c.Logger}
+	cl := withClient(&connected{views: &view.Holder{Lull: lull.From(ctx)}, log: c.Logger})
 	cl.life, cl.end = context.WithCancel(context.Background())
 	if cl.seeds.source, err = discovery.Parse(c.Silos); err != nil {
 		return nil, &ConfigError{"Silos", err.Error()}
@@ -195,7 +211,7 @@ func Connect(ctx context.Context, c Config) (_ *Client, err error) {
 	if cl.kinds, err = c.kinds(); err != nil {
 		return nil, err
 	}
-	cl.node, err = c.start("")
+	cl.node, err = startNode(c, "")
 	if err != nil {
 		return nil, fmt.Errorf("cluster: Config.Listen: %w", err)
 	}
@@ -257,7 +273,7 @@ func Connect(ctx context.Context, c Config) (_ *Client, err error) {
 	cl.views.Subscribe(cl.moved)
 	cl.loops.Add(1)
 	go cl.watchViews()
-	return cl, nil
+	return cl.Client, nil
 }
 
 // registerTime is how long a client waits for a majority of the silos when it connects. Variables need none.
@@ -266,7 +282,7 @@ const registerTime = 5 * time.Second
 // register gets the client's number from the log. Whether a try has taken one does not matter, and the silo that
 // leads the log may be the one that cannot answer: the next try goes by way of another. Without a majority there is no
 // number: a later call, or block, gets it.
-func (c *Client) register(ctx context.Context) error {
+func (c *connected) register(ctx context.Context) error {
 	bounded, cancel := context.WithTimeout(ctx, registerTime)
 	defer cancel()
 	for {
@@ -283,7 +299,7 @@ func (c *Client) register(ctx context.Context) error {
 }
 
 // route makes a call at the silo that owns the grain.
-func (c *Client) route(ctx context.Context, to wire.ID, inv wire.Invocation, root wire.BlockID, retry bool) error {
+func (c *connected) route(ctx context.Context, to wire.ID, inv wire.Invocation, root wire.BlockID, retry bool) error {
 	if inv.Traits().OneWay && c.door.Barred() == nil {
 		return c.outbox.Send(ctx, to, inv, func(ctx context.Context) error { return c.router.Call(ctx, "", to, inv, link.Calling{}) })
 	}
@@ -295,21 +311,22 @@ func (c *Client) route(ctx context.Context, to wire.ID, inv wire.Invocation, roo
 
 // OneWay is what became of the one-way calls that were made on this client.
 func (c *Client) OneWay() grains.OneWayCounts {
-	if c.remote != nil {
-		return c.remote.OneWay()
+	cl := connectedOf(c)
+	if cl.remote != nil {
+		return cl.remote.OneWay()
 	}
-	return c.outbox.Counts()
+	return cl.outbox.Counts()
 }
 
 // notice is the handler of link.ServiceBlocks: an attempt of this client's is wounded.
-func (c *Client) notice(from actor.Peer, payload []byte) {
+func (c *connected) notice(from actor.Peer, payload []byte) {
 	if n, err := link.DecodeNotice(payload); err == nil && n.Kind == link.NoticeWound && from.Silo {
 		c.blocks.Wounded(from.Addr, n.Attempt)
 	}
 }
 
 // serveStatus is the handler of link.ServiceStatus.
-func (c *Client) serveStatus(_ context.Context, _ actor.Peer, payload []byte) ([]byte, error) {
+func (c *connected) serveStatus(_ context.Context, _ actor.Peer, payload []byte) ([]byte, error) {
 	n, err := link.DecodeNotice(payload)
 	if err != nil {
 		return nil, err
@@ -320,30 +337,31 @@ func (c *Client) serveStatus(_ context.Context, _ actor.Peer, payload []byte) ([
 // Close disconnects. Blocks that are submitted are decided all the same. Close waits up to 5 seconds for one-way
 // calls that are on their way.
 func (c *Client) Close() error {
-	c.once.Do(func() {
-		if c.remote != nil {
-			c.closeRemote()
+	cl := connectedOf(c)
+	cl.once.Do(func() {
+		if cl.remote != nil {
+			cl.closeRemote()
 			return
 		}
-		c.door.Close()
+		cl.door.Close()
 		ctx, cancel := context.WithTimeout(context.Background(), calling.CloseTime)
 		defer cancel()
-		_ = c.observers.Close(ctx)
-		c.outbox.Drain(ctx)
-		c.end()
-		c.loops.Wait()
-		c.flows.Stop()
-		c.blocks.Stop()
+		_ = cl.observers.Close(ctx)
+		cl.outbox.Drain(ctx)
+		cl.end()
+		cl.loops.Wait()
+		cl.flows.Stop()
+		cl.blocks.Stop()
 		ctx, cancel = context.WithTimeout(context.Background(), 5*time.Second)
 		defer cancel()
-		c.sayGoodbye(ctx)
-		c.err = c.node.Stop(ctx)
+		cl.sayGoodbye(ctx)
+		cl.err = cl.node.Stop(ctx)
 	})
-	return c.err
+	return cl.err
 }
 
 // sayGoodbye has the silos forget what became of this client's blocks. If they do not hear it, they do so later.
-func (c *Client) sayGoodbye(ctx context.Context) {
+func (c *connected) sayGoodbye(ctx context.Context) {
 	if c.door.Barred() != nil { // its number may be another client's now
 		return
 	}
@@ -357,11 +375,14 @@ const goodbyeTime = time.Second
 
 // Membership returns the client's copy of the newest membership: which silos there are, and which of them serves what.
 // A client by WebSocket has none, and gets an empty table with the number 0.
+//
+//go:noinline
 func (c *Client) Membership() *view.Table {
-	if c.remote != nil {
+	cl := connectedOf(c)
+	if cl.remote != nil {
 		return &view.Table{}
 	}
-	return c.views.Current()
+	return cl.views.Current()
 }
 
 // View is another name of Membership.
@@ -371,20 +392,21 @@ func (c *Client) View() *view.Table { return c.Membership() }
 // tools that compare replicas. Removed stores are left out. If a store is only down, Audit returns an error. It costs
 // one message per some thousand variables. A client by WebSocket gets an error.
 func (c *Client) Audit(ctx context.Context) (map[string]map[string]map[string]uint64, error) {
-	if c.remote != nil {
+	cl := connectedOf(c)
+	if cl.remote != nil {
 		return nil, errByWebSocket
 	}
 	all := map[string]map[string]map[string]uint64{}
-	for _, s := range c.views.Current().Members {
+	for _, s := range cl.views.Current().Members {
 		if !s.Keeps() {
 			continue
 		}
 		kinds := map[string]map[string]uint64{}
-		for name, k := range c.kinds {
+		for name, k := range cl.kinds {
 			if k.Variable() == nil || name == record.Name {
 				continue
 			}
-			hashes, err := c.variables.RemoteHashes(ctx, s.ID, name)
+			hashes, err := cl.variables.RemoteHashes(ctx, s.ID, name)
 			if err != nil {
 				return nil, fmt.Errorf("variables %s on silo %s: %w", name, s.Addr, err)
 			}

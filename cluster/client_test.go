@@ -37,7 +37,7 @@ func TestConnectWaitsForAViewWithSilos(t *testing.T) {
 		})
 		client, err := actor.Start(actor.Config{Network: network, Addr: "client", Logger: slog.New(slog.DiscardHandler)})
 		require.NoError(t, err)
-		c := &Client{node: client, views: &view.Holder{}}
+		c := withClient(&connected{node: client, views: &view.Holder{}})
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 		require.ErrorIs(t, c.fetchServing(ctx, "a"), errFounding, what)
 		require.NoError(t, c.fetchServing(ctx, "a"), what)
@@ -67,7 +67,7 @@ func TestAnOldViewIsMended(t *testing.T) {
 	start("b").Handle(link.ServiceView, func(context.Context, actor.Peer, []byte) ([]byte, error) {
 		return views(2, view.Dead, view.Active).Append(nil), nil
 	})
-	c := &Client{node: start("client"), views: &view.Holder{}}
+	c := withClient(&connected{node: start("client"), views: &view.Holder{}})
 	c.views.Set(views(1, view.Active, view.Dead)) // and nobody is at a any more
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 	defer cancel()
@@ -101,7 +101,7 @@ func TestAClientAsksOneSiloForViews(t *testing.T) {
 			return nil, nil
 		})
 	}
-	c := &Client{node: start("client"), views: &view.Holder{}, life: t.Context()}
+	c := withClient(&connected{node: start("client"), views: &view.Holder{}, life: t.Context()})
 	c.views.Set(view.Frozen(7, nil, members...))
 	asked := c.askOne("")
 	require.NotEmpty(t, asked)

@@ -184,7 +184,7 @@ func (d *Data) ask(ctx context.Context, order, about, first string, r records.Re
 func (d *Data) askOne(ctx context.Context, addr string, request []byte) (reply records.Reply, err error) {
 	ctx, cancel := context.WithTimeout(ctx, recordsTimeout)
 	defer cancel()
-	b, err := d.operator.node.Request(ctx, addr, link.ServiceRecords, request)
+	b, err := nodeOf(d.operator).Request(ctx, addr, link.ServiceRecords, request)
 	if err == nil {
 		err = json.Unmarshal(b, &reply)
 	}

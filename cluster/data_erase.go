@@ -103,7 +103,7 @@ func (e *erasing) at(ctx context.Context, addr string, step records.EraseStep, g
 	request, _ := json.Marshal(records.Request{Erase: &records.Erase{Step: step, Grains: grains}}) // texts and bytes
 	for began := time.Now(); ; {
 		var reply records.Reply
-		b, err := e.operator.node.Request(ctx, addr, link.ServiceRecords, request)
+		b, err := nodeOf(e.operator).Request(ctx, addr, link.ServiceRecords, request)
 		if err == nil {
 			err = json.Unmarshal(b, &reply)
 		}

@@ -109,7 +109,7 @@ func (o *Operator) changeLetters(ctx context.Context, order string, ids []string
 
 // silosUp returns the addresses of the silos that answer.
 func (o *Operator) silosUp(ctx context.Context) (addrs []string, err error) {
-	r, err := inspect(ctx, o.node, o.seeds, Inspection{})
+	r, err := inspect(ctx, nodeOf(o), o.seeds, Inspection{})
 	if err != nil {
 		return nil, err
 	}
@@ -130,7 +130,7 @@ func (o *Operator) askLetters(ctx context.Context, order string, silos []string,
 	reasons := []string{"run siloctl status to see whether a majority of the silos is up, and has this release"}
 	for _, addr := range silos {
 		var reply letterReply
-		b, err := o.node.Request(ctx, addr, link.ServiceDeadLetters, request)
+		b, err := nodeOf(o).Request(ctx, addr, link.ServiceDeadLetters, request)
 		if err == nil {
 			err = json.Unmarshal(b, &reply)
 		}

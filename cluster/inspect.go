@@ -137,7 +137,7 @@ const inspectTimeout = 2 * time.Second
 // Logger and Network of the Config. Listen is by default the address of this machine that faces the silos, with any
 // free port. Errors: *ConfigError, and *NoSilo if no silo answered.
 func Inspect(ctx context.Context, c Config, what Inspection) (_ *Report, err error) {
-	node, seeds, err := c.visit(ctx, "")
+	node, seeds, err := visit(ctx, c, "")
 	if err != nil {
 		return nil, err
 	}
@@ -146,7 +146,7 @@ func Inspect(ctx context.Context, c Config, what Inspection) (_ *Report, err err
 }
 
 // visit starts a node by which silos are asked now, and says where they are.
-func (c Config) visit(ctx context.Context, secret string) (*actor.Node, []string, error) {
+func visit(ctx context.Context, c Config, secret string) (*actor.Node, []string, error) {
 	if c.byWebSocket() {
 		return nil, nil, &ConfigError{"Silos", "is a URL, and operators ask each silo. Name the silos' own addresses"}
 	}
@@ -168,7 +168,7 @@ func (c Config) visit(ctx context.Context, secret string) (*actor.Node, []string
 	if err := c.trusts(append([]string{c.Listen}, seeds...)); err != nil {
 		return nil, nil, err
 	}
-	node, err := c.start(secret)
+	node, err := startNode(c, secret)
 	if err != nil {
 		return nil, nil, &ConfigError{"Listen", err.Error()}
 	}
@@ -184,14 +184,15 @@ func endVisit(ctx context.Context, node *actor.Node) error {
 // Inspect reports the state of the client's cluster; see the function Inspect. A client by WebSocket gets
 // an error.
 func (c *Client) Inspect(ctx context.Context, what Inspection) (*Report, error) {
-	if c.remote != nil {
+	cl := connectedOf(c)
+	if cl.remote != nil {
 		return nil, errByWebSocket
 	}
 	var addrs []string
-	for _, s := range c.views.Current().Members {
+	for _, s := range cl.views.Current().Members {
 		addrs = append(addrs, s.Addr)
 	}
-	return inspect(ctx, c.node, addrs, what)
+	return inspect(ctx, cl.node, addrs, what)
 }
 
 var errAskedOnce = errors.New("each was asked once")

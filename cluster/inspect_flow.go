@@ -16,7 +16,7 @@ func (in *inspection) sampleFlow(ctx context.Context) (*Report, error) {
 	second := newInspection(in.node, in.what)
 	if !backoff.Sleep(ctx, in.what.Flow) {
 		r := in.report()
-		r.addFlow(second, in) // compared with an empty sample
+		addFlow(r, second, in) // compared with an empty sample
 		r.Warnings = append(r.Warnings, "the edges have no rates: the time ran out before the second sample")
 		return r, nil
 	}
@@ -25,12 +25,12 @@ func (in *inspection) sampleFlow(ctx context.Context) (*Report, error) {
 		return nil, err
 	}
 	r := second.report()
-	r.addFlow(in, second)
+	addFlow(r, in, second)
 	return r, nil
 }
 
 // addFlow makes one graph of what the silos have said, and says what is wrong with it.
-func (r *Report) addFlow(before, now *inspection) {
+func addFlow(r *Report, before, now *inspection) {
 	r.Flow = &Flow{Nodes: []FlowNode{}, Edges: []FlowEdge{}}
 	nodes, complete, codes := flowNodes{}, map[string]bool{}, flowCodes{}
 	for _, s := range r.Silos {

@@ -20,7 +20,7 @@ import (
 // Here is how a client finds its cluster, and follows its membership.
 
 // find asks the seeds for a view in which some silo is up.
-func (c *Client) find(ctx context.Context) error {
+func (c *connected) find(ctx context.Context) error {
 	var reasons map[string]string
 	for pause := 10 * time.Millisecond; ; pause = backoff.Next(pause, 200*time.Millisecond) {
 		addrs, err := c.seeds.get(ctx)
@@ -49,7 +49,7 @@ func (c *Client) find(ctx context.Context) error {
 
 // fetchServing fetches the first view, from the silo at addr. One in which nobody is up is not kept: it is that
 // of a silo which starts, and has not read all of its log yet.
-func (c *Client) fetchServing(ctx context.Context, addr string) error {
+func (c *connected) fetchServing(ctx context.Context, addr string) error {
 	err := c.fetch(ctx, addr, false, func(v *view.Table) error {
 		if len(v.Living()) == 0 {
 			return errFounding
@@ -65,12 +65,12 @@ func (c *Client) fetchServing(ctx context.Context, addr string) error {
 var errFounding = errors.New("the cluster is still being founded, or its silos are starting")
 
 // fetchView fetches a newer view from the silo at addr, if that has one.
-func (c *Client) fetchView(ctx context.Context, addr string) error {
+func (c *connected) fetchView(ctx context.Context, addr string) error {
 	return c.fetchNewer(ctx, addr, false)
 }
 
 // fetchNewer is fetchView; with leased it fails where the silo may have been cut off from the others.
-func (c *Client) fetchNewer(ctx context.Context, addr string, leased bool) error {
+func (c *connected) fetchNewer(ctx context.Context, addr string, leased bool) error {
 	return c.fetch(ctx, addr, leased, func(v *view.Table) error {
 		if had := c.views.Current(); had != nil && !related(had, v) {
 			return errUnrelated
@@ -80,7 +80,7 @@ func (c *Client) fetchNewer(ctx context.Context, addr string, leased bool) error
 }
 
 // fetch fetches a view that is newer than the one that is known, and keeps it if check has nothing against it.
-func (c *Client) fetch(ctx context.Context, addr string, leased bool, check func(*view.Table) error) error {
+func (c *connected) fetch(ctx context.Context, addr string, leased bool, check func(*view.Table) error) error {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
 	var known []byte
@@ -117,7 +117,7 @@ func related(a, b *view.Table) bool {
 
 // watchViews keeps the copy of the view fresh. It asks one silo for as long as that one serves: each that is asked has
 // one more connection.
-func (c *Client) watchViews() {
+func (c *connected) watchViews() {
 	defer c.loops.Done()
 	tick := time.NewTicker(viewEvery)
 	defer tick.Stop()
@@ -162,15 +162,18 @@ var ErrOtherCluster = wire.ErrOtherCluster
 
 // Err returns an [ErrOtherCluster] while another cluster has taken the place of the client's, and else nil. It suits a health
 // check that has the process restarted.
+//
+//go:noinline
 func (c *Client) Err() error {
-	if c.remote != nil {
-		return c.remote.Barred()
+	cl := connectedOf(c)
+	if cl.remote != nil {
+		return cl.remote.Barred()
 	}
-	return c.door.Barred()
+	return cl.door.Barred()
 }
 
 // noteReplaced has everything refused with err, or served again if that is nil.
-func (c *Client) noteReplaced(err error) {
+func (c *connected) noteReplaced(err error) {
 	if (err == nil) == (c.door.Barred() == nil) || c.life.Err() != nil {
 		return
 	}
@@ -183,7 +186,7 @@ func (c *Client) noteReplaced(err error) {
 
 // askOne asks the silo at addr for a newer view, or another where that one is not up, and returns whom to ask next time:
 // "" if it has not answered as one that serves.
-func (c *Client) askOne(addr string) string {
+func (c *connected) askOne(addr string) string {
 	up := c.views.Current().Living()
 	if len(up) == 0 {
 		return ""
@@ -198,7 +201,7 @@ func (c *Client) askOne(addr string) string {
 }
 
 // moved lets requests to silos that are dead fail at once, wherever the new view came from.
-func (c *Client) moved(t *view.Table) {
+func (c *connected) moved(t *view.Table) {
 	c.seenMu.Lock()
 	defer c.seenMu.Unlock()
 	if old := c.seen; old == nil || t.Number > old.Number {
@@ -213,12 +216,12 @@ func (c *Client) moved(t *view.Table) {
 // viewEvery is how old a client's view may be before it asks.
 const viewEvery = 500 * time.Millisecond
 
-func (c *Client) awaitView(ctx context.Context, number uint64) { c.askSilos(ctx, number) }
+func (c *connected) awaitView(ctx context.Context, number uint64) { c.askSilos(ctx, number) }
 
 // askSilos asks the silos once, each until one has a view of at least that number. Those that the client's
 // view has as down are asked where none of the others answers: it may be the view that is old. It is false
 // when nobody answers.
-func (c *Client) askSilos(ctx context.Context, number uint64) (answered bool) {
+func (c *connected) askSilos(ctx context.Context, number uint64) (answered bool) {
 	for _, up := range []bool{true, false} {
 		for _, s := range c.views.Current().Members {
 			if s.Alive() != up {

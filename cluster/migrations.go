@@ -38,7 +38,7 @@ var phases = []link.MigrationPhase{MigrationFailing, MigrationWaiting, Migration
 // Migrations asks each silo that is up. Anybody may ask, and operators are also told the keys that have failed. The error is a
 // *NoSilo.
 func (o *Operator) Migrations(ctx context.Context) (Migrations, error) {
-	r, err := inspect(ctx, o.node, o.seeds, Inspection{})
+	r, err := inspect(ctx, nodeOf(o), o.seeds, Inspection{})
 	if err != nil {
 		return Migrations{}, err
 	}
@@ -51,7 +51,7 @@ func (o *Operator) Migrations(ctx context.Context) (Migrations, error) {
 			ctx, cancel := context.WithTimeout(ctx, orderTimeout)
 			defer cancel()
 			var b []byte
-			if b, errs[i] = o.node.Request(ctx, s.Addr, link.ServiceMigrations, nil); errs[i] == nil {
+			if b, errs[i] = nodeOf(o).Request(ctx, s.Addr, link.ServiceMigrations, nil); errs[i] == nil {
 				errs[i] = json.Unmarshal(b, &told[i])
 			}
 			return nil

@@ -78,7 +78,7 @@ func (p *past) follow(s *session.Session, lulls *lull.Lull) {
 }
 
 // askPast asks one of some silos, and returns errWentBack if that is what a silo has said last.
-func (c *Client) askPast(addrs ...string) error {
+func (c *connected) askPast(addrs ...string) error {
 	ctx, cancel := context.WithTimeout(c.life, time.Second)
 	defer cancel()
 	question, first := c.past.question(""), new(sync.Once)

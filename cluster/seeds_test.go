@@ -26,12 +26,12 @@ type world struct {
 	t       *testing.T
 	network *actor.Network
 	file    string
-	client  *Client
+	client  *connected
 }
 
 func newWorld(t *testing.T) *world {
 	w := &world{t: t, network: &actor.Network{}, file: filepath.Join(t.TempDir(), "silos")}
-	w.client = &Client{node: w.node("client"), views: &view.Holder{}, seeds: seeds{source: discovery.File{Path: w.file}}, log: slog.New(slog.DiscardHandler)}
+	w.client = withClient(&connected{node: w.node("client"), views: &view.Holder{}, seeds: seeds{source: discovery.File{Path: w.file}}, log: slog.New(slog.DiscardHandler)})
 	w.client.life, w.client.end = context.WithCancel(t.Context())
 	t.Cleanup(w.client.end)
 	return w

@@ -46,7 +46,7 @@ func connectByWebSocket(ctx context.Context, c Config) (*Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	cl := &Client{kinds: kinds, views: &view.Holder{}, copies: mirror.New(mirror.Config{Kinds: kinds})}
+	cl := withClient(&connected{kinds: kinds, views: &view.Holder{}, copies: mirror.New(mirror.Config{Kinds: kinds})})
 	lulls := lull.From(ctx)
 	var first string // the cluster; only the link's goroutine uses it
 	cl.remote, err = remote.Keep(remote.Config{
@@ -76,7 +76,7 @@ func connectByWebSocket(ctx context.Context, c Config) (*Client, error) {
 	}
 	cl.caller = wire.NewCaller(cl.remote.Engine())
 	if err = cl.remote.AwaitAdmission(ctx); err == nil {
-		return cl, nil
+		return cl.Client, nil
 	}
 	_, why := cl.remote.State()
 	cl.closeRemote()
@@ -92,7 +92,7 @@ func connectByWebSocket(ctx context.Context, c Config) (*Client, error) {
 	return nil, &NoSilo{map[string]string{"WebSocket": strings.TrimSuffix(why.Error(), ": "+ErrOffline.Error())}, context.Cause(ctx)}
 }
 
-func (c *Client) closeRemote() {
+func (c *connected) closeRemote() {
 	_ = c.remote.Close() // It cannot fail.
 	c.loops.Wait()
 	c.copies.Close()

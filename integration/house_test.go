@@ -232,6 +232,7 @@ var house = []struct {
 	{path: "integration/internal/encoders"},
 	{path: "integration/internal/releases"},
 	{path: "integration/compat"},
+	{path: "integration/compiled"},
 	{path: "integration/internal/diary"},
 	{path: "integration/internal/mishaps"},
 	{path: "integration/internal/inbox"},

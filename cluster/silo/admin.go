@@ -11,10 +11,10 @@ import (
 var ErrLeft = errors.New("the silo has left its cluster, because an operator wanted it to")
 
 // order has keep give the silo away.
-func (s *Silo) order() { s.once.Do(func() { close(s.ordered) }) }
+func (s *server) order() { s.once.Do(func() { close(s.ordered) }) }
 
 // leaveAsOrdered gives everything away, and says so to whoever has started the silo. Stop ends it early.
-func (s *Silo) leaveAsOrdered() {
+func (s *server) leaveAsOrdered() {
 	r := s.run
 	r.disks.Try(func() { r.offers.OfferUntilDone(s.life) })
 	r.leave(s.life)

@@ -21,9 +21,10 @@ type APIConfig = api.Config
 //
 // Event streams and sockets end when the silo stops. Shutdown of the HTTP server ends event streams too.
 func (s *Silo) API(who func(*http.Request) (principal string, err error), config APIConfig) http.Handler {
-	s.warnUnguarded("api", "caller")
-	s.prefixes.Store(config.Prefix, nil)
+	srv := serverOf(s)
+	srv.warnUnguarded("api", "caller")
+	srv.prefixes.Store(config.Prefix, nil)
 	return api.New(who, config, api.Silo{
-		Kinds: s.config.Grains, MaxMessage: s.config.MaxMessage, Host: s.edgeHost, Logger: s.log, Metrics: &s.api,
+		Kinds: srv.config.Grains, MaxMessage: srv.config.MaxMessage, Host: srv.edgeHost, Logger: srv.log, Metrics: &srv.api,
 	})
 }

@@ -420,8 +420,9 @@ type Memory struct {
 
 // moreMemory is the rest of a Memory.
 type moreMemory struct {
-	// ledgers has a *consensus.MemoryStore for each of several, by number.
-	ledgers sync.Map
+	// ledgers has a store for each of several, by number.
+	ledgers   map[int]*consensus.MemoryStore
+	ledgersMu sync.Mutex
 	// schemas is the copy of the cluster's.
 	schemas []byte
 }

@@ -15,8 +15,8 @@ func TestWhoJoinsIsWaitedFor(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	network := NewNetwork()
-	start := func(addr string) *Silo {
-		s, err := Start(ctx, Config{Advertise: addr, Join: "a:1", Network: network, Logger: slog.New(slog.DiscardHandler)})
+	start := func(addr string) *server {
+		s, err := startServer(ctx, Config{Advertise: addr, Join: "a:1", Network: network, Logger: slog.New(slog.DiscardHandler)})
 		require.NoError(t, err)
 		t.Cleanup(func() { _ = s.Stop(context.Background()) })
 		return s

@@ -25,12 +25,12 @@ func TestTheBuildOfACopyCounts(t *testing.T) {
 	t.Parallel()
 	ctx, network := t.Context(), NewNetwork()
 	addrs := []string{"a:1", "b:1", "c:1"}
-	begin := func(addr string) *Silo {
-		s, err := Start(ctx, Config{Advertise: addr, Join: strings.Join(addrs, ","), Network: network, Logger: slog.New(slog.DiscardHandler)})
+	begin := func(addr string) *server {
+		s, err := startServer(ctx, Config{Advertise: addr, Join: strings.Join(addrs, ","), Network: network, Logger: slog.New(slog.DiscardHandler)})
 		assert.NoError(t, err)
 		return s
 	}
-	silos := make([]*Silo, len(addrs))
+	silos := make([]*server, len(addrs))
 	var all sync.WaitGroup
 	for i, addr := range addrs {
 		all.Go(func() { silos[i] = begin(addr) })
@@ -66,7 +66,7 @@ func TestTheBuildOfACopyCounts(t *testing.T) {
 	require.False(t, m.Voter)
 	require.Equal(t, 1, written())
 	require.Eventually(t, func() bool {
-		return slices.ContainsFunc(silos, func(s *Silo) bool { return s.run.membership.Expel(id) })
+		return slices.ContainsFunc(silos, func(s *server) bool { return s.run.membership.Expel(id) })
 	}, time.Minute, 10*time.Millisecond)
 	require.Eventually(t, func() bool { return written() == view.Format }, time.Minute, 10*time.Millisecond)
 }
@@ -76,7 +76,7 @@ func TestADirectorySaysWhichBuildsKnowIt(t *testing.T) {
 	t.Parallel()
 	ctx, dir := t.Context(), t.TempDir()
 	config := Config{Grains: bank.Grains(), Advertise: "a:1", Network: NewNetwork(), DataDir: dir, Logger: slog.New(slog.DiscardHandler)}
-	s, err := Start(ctx, config)
+	s, err := startServer(ctx, config)
 	require.NoError(t, err)
 	_, err = bank.GetAccount(s, "a").Deposit(ctx, 5)
 	require.NoError(t, err)
@@ -92,7 +92,7 @@ func TestADirectorySaysWhichBuildsKnowIt(t *testing.T) {
 	require.Equal(t, commit.ExactFormat, ledger.Form())
 	require.NoError(t, ledger.Require(view.Format+1))
 	require.NoError(t, store.Close())
-	_, err = Start(ctx, config)
+	_, err = startServer(ctx, config)
 	var newer *consensus.NewerBuild
 	require.ErrorAs(t, err, &newer)
 	require.Equal(t, filepath.Join(dir, ledgers.LedgerPart), newer.Dir)

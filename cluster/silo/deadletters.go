@@ -25,7 +25,7 @@ var ErrNoDeadLetter = link.ErrNoDeadLetter
 // DeadLetters lists the dead letters of the whole cluster. It requires a majority of the silos, as the other methods for
 // dead letters do.
 func (s *Silo) DeadLetters(ctx context.Context, q DeadLetterQuery) (DeadLetterPage, error) {
-	reply, err := s.askLetters(ctx, operations.LetterRequest{List: &q})
+	reply, err := serverOf(s).askLetters(ctx, operations.LetterRequest{List: &q})
 	return reply.Page, err
 }
 
@@ -33,20 +33,24 @@ func (s *Silo) DeadLetters(ctx context.Context, q DeadLetterQuery) (DeadLetterPa
 // tried oldest first. A letter is gone when its method has returned nil. Otherwise it stays, with the new error.
 //
 // The error is [ErrNoDeadLetter] if some ids are unknown. The others were retried.
+//
+//go:noinline
 func (s *Silo) RetryDeadLetters(ctx context.Context, ids ...string) error {
-	_, err := s.askLetters(ctx, operations.LetterRequest{Retry: ids})
+	_, err := serverOf(s).askLetters(ctx, operations.LetterRequest{Retry: ids})
 	return err
 }
 
 // DropDeadLetters removes letters for good. A retry that has not begun does not begin any more.
 //
 // The error is [ErrNoDeadLetter] if some ids are unknown. The others were dropped.
+//
+//go:noinline
 func (s *Silo) DropDeadLetters(ctx context.Context, ids ...string) error {
-	_, err := s.askLetters(ctx, operations.LetterRequest{Drop: ids})
+	_, err := serverOf(s).askLetters(ctx, operations.LetterRequest{Drop: ids})
 	return err
 }
 
-func (s *Silo) askLetters(ctx context.Context, r operations.LetterRequest) (operations.LetterReply, error) {
+func (s *server) askLetters(ctx context.Context, r operations.LetterRequest) (operations.LetterReply, error) {
 	run := s.serving.Load()
 	if run == nil || s.stop.Load() {
 		return operations.LetterReply{}, fmt.Errorf("%s does not serve: ask another silo: %w", s.door.Node, wire.ErrNotExecuted)

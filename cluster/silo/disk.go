@@ -19,11 +19,13 @@ import (
 // Disk is a disk in memory whose power can be cut. Silos of one process that share a Disk, each with a DataDir of its
 // own, lose power at the same moment. For tests.
 type Disk struct {
-	files  *disk.Memory
+	files  disk.FS        // a *disk.Memory. That type leads to generic code: see serverOf
 	stalls *disk.Stalling // on files
 }
 
 // NewDisk returns an empty disk.
+//
+//go:noinline
 func NewDisk() *Disk { return diskOf(disk.NewMemory()) }
 
 func diskOf(files *disk.Memory) *Disk { return &Disk{files, disk.NewStalling(files)} }
@@ -36,7 +38,9 @@ func (d *Disk) Stall(path string, ops disk.Ops) (resume func()) { return d.stall
 // nothing that has to be stored. It returns the disk as it is when the power is back: with everything that was
 // synced, and with about unsynced percent of the file blocks and file names that were not, chosen by the seed. Kill
 // the silos (Network.Kill), stop them, and start them on the new disk.
-func (d *Disk) CutPower(unsynced int, seed uint64) *Disk { return diskOf(d.files.Cut(unsynced, seed)) }
+func (d *Disk) CutPower(unsynced int, seed uint64) *Disk {
+	return diskOf(d.files.(*disk.Memory).Cut(unsynced, seed))
+}
 
 // Damage flips one bit in a file below dir, both chosen by the seed, and says which.
 func (d *Disk) Damage(dir string, seed uint64) (string, error) {

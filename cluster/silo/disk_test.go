@@ -69,7 +69,7 @@ func TestAnyFileIsMissing(t *testing.T) {
 	whole := NewDisk()
 	synctest.Test(t, func(t *testing.T) {
 		for round := range rounds { // each start moves the variables into a table
-			s, err := Start(t.Context(), aloneOn(whole))
+			s, err := startServer(t.Context(), aloneOn(whole))
 			require.NoError(t, err)
 			for n := range accounts {
 				_, err := bank.GetAccount(s, account(n)).Deposit(t.Context(), 1)
@@ -88,7 +88,7 @@ func TestAnyFileIsMissing(t *testing.T) {
 			cancel()
 		}
 	})
-	hasAll := func(t *testing.T, s *Silo) {
+	hasAll := func(t *testing.T, s *server) {
 		defer func() { require.NoError(t, s.Stop(t.Context())) }()
 		for n := range accounts {
 			balance, err := bank.GetAccount(s, account(n)).Balance(t.Context())
@@ -111,13 +111,13 @@ func TestAnyFileIsMissing(t *testing.T) {
 				defer cancel()
 				on := whole.CutPower(100, 1) // a copy
 				require.NoError(t, on.files.RemoveAll(path))
-				s, err := Start(ctx, aloneOn(on))
+				s, err := startServer(ctx, aloneOn(on))
 				if err != nil {
 					t.Log(err)
 					require.True(t, errors.As(err, new(*consensus.Damaged)) || errors.As(err, new(*variables.StoreError)))
 					require.ErrorContains(t, err, "keep the directory")
-					putBack(t, whole.files.MemFS, on.files, path)
-					s, err = Start(ctx, aloneOn(on))
+					putBack(t, whole.files.(*disk.Memory).MemFS, on.files, path)
+					s, err = startServer(ctx, aloneOn(on))
 					require.NoError(t, err)
 				}
 				hasAll(t, s)
@@ -132,7 +132,7 @@ func TestAPartOfABackupFoundsNoCluster(t *testing.T) {
 	c.DataDir = t.TempDir()
 	require.NoError(t, os.Mkdir(backup.Pending(c.DataDir), 0o700))
 	require.NoError(t, os.WriteFile(filepath.Join(backup.Pending(c.DataDir), backup.Ledger), []byte("all the money"), 0o600))
-	_, err := Start(t.Context(), c)
+	_, err := startServer(t.Context(), c)
 	require.ErrorContains(t, err, "holds a part of a backup")
 }
 
@@ -153,7 +153,7 @@ func TestStopDoesNotWaitForADrainThatHasStalled(t *testing.T) {
 	t.Parallel()
 	c := aloneOn(NewDisk())
 	c.DiskTimeout = time.Second
-	s, err := Start(t.Context(), c)
+	s, err := startServer(t.Context(), c)
 	require.NoError(t, err)
 	offers := inside[sync.Mutex](s.run.offers, "mu")
 	offers.Lock()
@@ -172,7 +172,7 @@ func TestTheDiskOfLocalStatesStalls(t *testing.T) {
 	states, err := local.Open(dir)
 	disk.OS = machine
 	require.NoError(t, err)
-	s, err := Start(t.Context(), Config{Grains: bank.Grains(), States: states, DiskTimeout: 300 * time.Millisecond, Logger: slog.New(slog.DiscardHandler)})
+	s, err := startServer(t.Context(), Config{Grains: bank.Grains(), States: states, DiskTimeout: 300 * time.Millisecond, Logger: slog.New(slog.DiscardHandler)})
 	require.NoError(t, err)
 	defer stalling.Stall(dir, disk.Syncs)()
 	_, err = states.Save(t.Context(), grainstate.Owner{Grain: wire.NewID("a.Kind", "a"), Silos: 1}, grainstate.Field{Number: 1}, grainstate.Record{Value: []byte("a")})

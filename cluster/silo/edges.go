@@ -33,16 +33,17 @@ type EdgeConfig = gateway.Config
 //
 // Sessions end when the silo stops or has to join again. Stopping the HTTP server does not end them.
 func (s *Silo) Edges(who func(*http.Request) (principal string, err error), options ...EdgeConfig) http.Handler {
-	s.warnUnguarded("edges", "device")
+	srv := serverOf(s)
+	srv.warnUnguarded("edges", "device")
 	prefix := ""
 	if len(options) > 0 {
 		prefix = options[0].Prefix
 	}
-	s.prefixes.Store(prefix, nil)
-	return gateway.NewHandler(who, s.edgeHost, s.log, options...)
+	srv.prefixes.Store(prefix, nil)
+	return gateway.NewHandler(who, srv.edgeHost, srv.log, options...)
 }
 
-func (s *Silo) warnUnguarded(handler, guest string) {
+func (s *server) warnUnguarded(handler, guest string) {
 	if writes, reads := s.config.Authorize != nil, s.config.AuthorizeRead != nil; s.rules == nil && (!writes || !reads) {
 		s.log.Warn(handler+": set both Config.Authorize and Config.AuthorizeRead; a missing hook allows every "+guest+" everything",
 			"writes_checked", writes, "reads_checked", reads)
@@ -52,12 +53,13 @@ func (s *Silo) warnUnguarded(handler, guest string) {
 // EdgePipe returns a connection in memory that the silo serves as [Silo.Edges] would, for a principal that it does not check.
 // It is for tests and simulations: return it from edge.Config.Dial. The caller closes it.
 func (s *Silo) EdgePipe(principal string) session.Conn {
-	return gateway.NewHandler(func(*http.Request) (string, error) { return principal, nil }, s.edgeHost, s.log).Pipe()
+	srv := serverOf(s)
+	return gateway.NewHandler(func(*http.Request) (string, error) { return principal, nil }, srv.edgeHost, srv.log).Pipe()
 }
 
 // edgeHost returns the host of the present run; nil while the silo takes no sessions. Older silos would not know whose
 // a call or an id is.
-func (s *Silo) edgeHost() *gateway.Host {
+func (s *server) edgeHost() *gateway.Host {
 	r := s.serving.Load()
 	if r == nil || s.stop.Load() || r.membership.Format() < versions.FormatOfOwners {
 		return nil

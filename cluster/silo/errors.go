@@ -31,7 +31,7 @@ func (e *NotResolved) Error() string {
 
 func (e *NotResolved) Unwrap() []error { return []error{e.Last, e.Cause} }
 
-func (s *Silo) unresolved(last, cause error) error {
+func (s *server) unresolved(last, cause error) error {
 	return &NotResolved{s.source.String(), s.config.Expect, last, cause}
 }
 

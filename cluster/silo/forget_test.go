@@ -26,7 +26,7 @@ func TestClientsThatAreGoneLeaveLittle(t *testing.T) { // not in parallel: it lo
 	synctest.Test(t, func(t *testing.T) {
 		ctx := t.Context()
 		network, quiet := NewNetwork(), slog.New(slog.DiscardHandler)
-		s, err := Start(ctx, Config{Grains: bank.Grains(), Advertise: "a:1", Network: network, Logger: quiet})
+		s, err := startServer(ctx, Config{Grains: bank.Grains(), Advertise: "a:1", Network: network, Logger: quiet})
 		require.NoError(t, err)
 		defer func() { require.NoError(t, s.Stop(ctx)) }()
 		visit := func(i int) {
@@ -82,7 +82,7 @@ func TestAClientWhoseNumberIsGone(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		ctx, network, quiet := t.Context(), NewNetwork(), slog.New(slog.DiscardHandler)
-		s, err := Start(ctx, Config{Grains: bank.Grains(), Advertise: "a:1", Network: network, Logger: quiet})
+		s, err := startServer(ctx, Config{Grains: bank.Grains(), Advertise: "a:1", Network: network, Logger: quiet})
 		require.NoError(t, err)
 		defer func() { require.NoError(t, s.Stop(ctx)) }()
 		c, err := cluster.Connect(ctx, cluster.Config{Silos: "a:1", Listen: "client:1", Grains: bank.Shared(), Network: network.Messages, Logger: quiet})
@@ -108,7 +108,7 @@ func TestBlocksOfFewQuietClientsAreKept(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		ctx := t.Context()
-		s, err := Start(ctx, Config{Grains: bank.Grains(), Advertise: "a:1", Network: NewNetwork(), Logger: slog.New(slog.DiscardHandler)})
+		s, err := startServer(ctx, Config{Grains: bank.Grains(), Advertise: "a:1", Network: NewNetwork(), Logger: slog.New(slog.DiscardHandler)})
 		require.NoError(t, err)
 		defer func() { require.NoError(t, s.Stop(ctx)) }()
 		_, first := s.run.shelf.Ledger.Owner(0)
@@ -144,7 +144,7 @@ func TestWhatIsKeptForQuietClientsIsBounded(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		ctx := t.Context()
-		s, err := Start(ctx, Config{Grains: bank.Grains(), Advertise: "a:1", Network: NewNetwork(), Logger: slog.New(slog.DiscardHandler)})
+		s, err := startServer(ctx, Config{Grains: bank.Grains(), Advertise: "a:1", Network: NewNetwork(), Logger: slog.New(slog.DiscardHandler)})
 		require.NoError(t, err)
 		defer func() { require.NoError(t, s.Stop(ctx)) }()
 		reply := make([]byte, 100_000)

@@ -45,9 +45,9 @@ func TestAClockThatIsOff(t *testing.T) {
 			return map[string]time.Duration{"b:1": 500 * time.Millisecond, "c:1": time.Duration(off.Load())}[addr]
 		})
 		var log transcript
-		var last *Silo
+		var last *server
 		for _, addr := range []string{"a:1", "b:1", "c:1"} {
-			s, err := Start(ctx, Config{Advertise: addr, Join: "a:1", Network: network, Logger: slog.New(slog.NewTextHandler(&log, nil))})
+			s, err := startServer(ctx, Config{Advertise: addr, Join: "a:1", Network: network, Logger: slog.New(slog.NewTextHandler(&log, nil))})
 			require.NoError(t, err)
 			defer func() { require.NoError(t, s.Stop(ctx)) }()
 			last = s

@@ -29,8 +29,8 @@ import (
 )
 
 // startAll starts the first of the silos a, b and c, with their directories in one.
-func (c *campus) startAll(n int, dir string) []*Silo {
-	addrs, silos := []string{"a:1", "b:1", "c:1"}[:n], make([]*Silo, n)
+func (c *campus) startAll(n int, dir string) []*server {
+	addrs, silos := []string{"a:1", "b:1", "c:1"}[:n], make([]*server, n)
 	var starts sync.WaitGroup
 	for i, addr := range addrs {
 		starts.Go(func() {
@@ -53,7 +53,7 @@ func (c *campus) copyAll() {
 }
 
 // restartAll kills all silos, and starts them from some directories.
-func (c *campus) restartAll(silos []*Silo, dir string) []*Silo {
+func (c *campus) restartAll(silos []*server, dir string) []*server {
 	for _, s := range silos {
 		c.config.Network.Kill(s.Addr())
 	}
@@ -85,8 +85,8 @@ func TestAClusterFromCopiesGivesOutNewIDs(t *testing.T) {
 					}
 					return next(ctx)
 				}}
-				var there atomic.Pointer[Silo]
-				blocks := func(s *Silo) (ids []wire.BlockID) {
+				var there atomic.Pointer[server]
+				blocks := func(s *server) (ids []wire.BlockID) {
 					there.Store(s)
 					clients := []*cluster.Client{c.connect(c.client("client:1", "a:1")), c.connect(c.webClient(&there))}
 					for _, at := range []grains.Caller{s, clients[0], clients[1], s, clients[0], clients[1]} {
@@ -129,7 +129,7 @@ func TestAClusterFromCopiesNamesCrossingsAnew(t *testing.T) {
 			ids <- dataflow.CrossingOf(ctx).ID
 			return nil
 		})
-		cross := func(s *Silo) string {
+		cross := func(s *server) string {
 			require.NoError(c, shown.At(s, "ad").Add(c.Context(), 1))
 			time.Sleep(10 * time.Second)
 			require.Len(c, ids, 1)
@@ -153,10 +153,10 @@ func TestClientsAndSessionsNoticeCopies(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			onCampus(t, func(c *campus) {
 				ctx, silos := c.Context(), c.startAll(3, "data")
-				var there atomic.Pointer[Silo]
+				var there atomic.Pointer[server]
 				there.Store(silos[0])
 				clients := []*cluster.Client{c.connect(c.client("client:1", "a:1,b:1,c:1")), c.connect(c.webClient(&there))}
-				read := func(s *Silo, token string) (string, error) {
+				read := func(s *server, token string) (string, error) {
 					resumed, err := variable.ResumeSession(token)
 					require.NoError(c, err)
 					_, err = sessions.Numbers.On(s).All(variable.WithSession(ctx, resumed))
@@ -212,7 +212,7 @@ func TestAClientNoticesThatOnlyAWriteOutsideOfBlocksIsLost(t *testing.T) {
 }
 
 // device opens the store of a name, with a connection to a silo.
-func (c *campus) device(name string, s *Silo) *edge.Node {
+func (c *campus) device(name string, s *server) *edge.Node {
 	n, err := edge.Open(c.Context(), edge.Config{
 		Grains: c.config.Grains, Dir: filepath.Join(c.root, name), Sync: "ws://127.0.0.1/edge",
 		Dial: func(context.Context, string) (session.Conn, error) { return s.EdgePipe("ann"), nil },
@@ -223,7 +223,7 @@ func (c *campus) device(name string, s *Silo) *edge.Node {
 }
 
 // isAhead says whether the device of a name finds that a silo has gone back in time.
-func (c *campus) isAhead(name string, s *Silo) bool {
+func (c *campus) isAhead(name string, s *server) bool {
 	n := c.device(name, s)
 	err := n.CatchUp(c.Context())
 	require.NoError(c, n.Close())
@@ -239,7 +239,7 @@ func TestADeviceNoticesThatOnlyAWriteOutsideOfBlocksIsLost(t *testing.T) {
 				clicks := variable.GCounter("clicks", variable.Replicas(replicas))
 				c.config.Grains = []grains.Kind{variable.GCounterKind(clicks)}
 				ctx, silos := c.Context(), c.startAll(3, "data")
-				hold := func(name string, s *Silo) *edge.Node {
+				hold := func(name string, s *server) *edge.Node {
 					n := c.device(name, s)
 					require.NoError(c, errors.Join(n.Hold(ctx, clicks.On(n)), n.CatchUp(ctx)))
 					return n

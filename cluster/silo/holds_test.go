@@ -17,7 +17,7 @@ import (
 	"github.com/martinelli-go/martinelli/integration/bank"
 )
 
-func deviceOf(t *testing.T, s *Silo) *edge.Node {
+func deviceOf(t *testing.T, s *server) *edge.Node {
 	t.Helper()
 	n, err := edge.Open(t.Context(), edge.Config{
 		Grains: bank.Shared(), Sync: "ws://127.0.0.1/edge",
@@ -32,7 +32,7 @@ func deviceOf(t *testing.T, s *Silo) *edge.Node {
 func TestChangesOfDevicesWaitForTheLastUpgrade(t *testing.T) {
 	t.Parallel()
 	ctx := t.Context()
-	s, err := Start(ctx, Config{Grains: bank.Grains(), Logger: slog.New(slog.DiscardHandler)})
+	s, err := startServer(ctx, Config{Grains: bank.Grains(), Logger: slog.New(slog.DiscardHandler)})
 	require.NoError(t, err)
 	defer s.Stop(ctx)
 	n := deviceOf(t, s)

@@ -73,6 +73,13 @@ func otherLedgers(err error) error {
 
 // ledger is the storage of one of several ledgers.
 func (m *Memory) ledger(number int) *consensus.MemoryStore {
-	store, _ := m.more.ledgers.LoadOrStore(number, consensus.NewMemoryStore())
-	return store.(*consensus.MemoryStore)
+	m.more.ledgersMu.Lock()
+	defer m.more.ledgersMu.Unlock()
+	if m.more.ledgers == nil {
+		m.more.ledgers = map[int]*consensus.MemoryStore{}
+	}
+	if m.more.ledgers[number] == nil {
+		m.more.ledgers[number] = consensus.NewMemoryStore()
+	}
+	return m.more.ledgers[number]
 }

@@ -31,7 +31,7 @@ func napSaga(woken *atomic.Int64) (txn.SagaOf[string], []grains.Kind) {
 }
 
 // startNaps returns the ids of the runs, oldest first.
-func startNaps(t *testing.T, nap txn.SagaOf[string], at *Silo) (ids []string) {
+func startNaps(t *testing.T, nap txn.SagaOf[string], at *server) (ids []string) {
 	for n := range 24 {
 		ids = append(ids, fmt.Sprint(n))
 		require.NoError(t, nap.At(at, ids[n]).Start(t.Context(), ""))
@@ -41,7 +41,7 @@ func startNaps(t *testing.T, nap txn.SagaOf[string], at *Silo) (ids []string) {
 	return ids
 }
 
-func listRuns(t *testing.T, nap txn.SagaOf[string], at *Silo, which txn.Selection) (ids []string) {
+func listRuns(t *testing.T, nap txn.SagaOf[string], at *server, which txn.Selection) (ids []string) {
 	for after := ""; ; {
 		page, err := nap.List(t.Context(), at, which, after, 5)
 		require.NoError(t, err)
@@ -61,7 +61,7 @@ func TestSagasSleepInCheckpoints(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			var woken atomic.Int64
 			nap, kinds := napSaga(&woken)
-			network, on, silos := NewNetwork(), NewDisk(), make([]*Silo, 3)
+			network, on, silos := NewNetwork(), NewDisk(), make([]*server, 3)
 			onAll := func(do func(i int) error) {
 				var all sync.WaitGroup
 				for i := range silos {
@@ -70,7 +70,7 @@ func TestSagasSleepInCheckpoints(t *testing.T) {
 				all.Wait()
 			}
 			start := func(i int) (err error) {
-				silos[i], err = Start(t.Context(), Config{
+				silos[i], err = startServer(t.Context(), Config{
 					Grains: kinds, Ledgers: ledgers, Network: network, Advertise: fmt.Sprintf("s%d:1", i), Join: "s0:1,s1:1,s2:1",
 					Disk: on, DataDir: fmt.Sprint("data-", i), StateCache: 4000, Logger: slog.New(slog.DiscardHandler),
 				})

@@ -55,7 +55,7 @@ type watching struct {
 
 // serveLive is the handler of /live/.
 func (m *Monitor) serveLive(w http.ResponseWriter, r *http.Request) {
-	s := m.silo.Load()
+	s := serverAt(m)
 	if s == nil {
 		state(m.unready).ServeHTTP(w, r)
 		return
@@ -65,7 +65,7 @@ func (m *Monitor) serveLive(w http.ResponseWriter, r *http.Request) {
 	own.page.ServeHTTP(w, r)
 }
 
-func (s *Silo) livePage(m *Monitor) http.Handler {
+func (s *server) livePage(m *Monitor) http.Handler {
 	c := s.config
 	if !c.Live.Loopback && !c.Live.Operators {
 		return http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
@@ -84,7 +84,7 @@ func (s *Silo) livePage(m *Monitor) http.Handler {
 }
 
 // operatorsOnly does not rely on what the HTTP server has verified: that may trust other authorities too.
-func (s *Silo) operatorsOnly() func([]*x509.Certificate) error {
+func (s *server) operatorsOnly() func([]*x509.Certificate) error {
 	var mu sync.Mutex
 	var principalOf func([]*x509.Certificate) (string, error)
 	return func(chain []*x509.Certificate) (err error) {
@@ -109,7 +109,7 @@ func (s *Silo) operatorsOnly() func([]*x509.Certificate) error {
 
 // watched is the cluster as a silo's live page reaches it.
 type watched struct {
-	silo    *Silo
+	silo    *server
 	monitor *Monitor
 }
 

@@ -36,7 +36,7 @@ type complaints struct{ *Monitor }
 
 // Println implements promhttp.Logger.
 func (c complaints) Println(v ...any) {
-	if s := c.silo.Load(); s != nil {
+	if s := serverAt(c.Monitor); s != nil {
 		s.log.Warn("a figure of this silo could not be told", slog.Any("error", v))
 	}
 }
@@ -51,7 +51,7 @@ func (f *figures) Describe(chan<- *prometheus.Desc) {}
 func (f *figures) Collect(to chan<- prometheus.Metric) {
 	out := sheet(to)
 	out.Gauge("martinelli_ready", "Whether the silo serves, as /readyz says: 1 or 0.", reports.Truth(f.of.unready() == nil))
-	s := f.of.silo.Load()
+	s := serverAt(f.of)
 	if s == nil || f.of.ill() != nil {
 		return
 	}
@@ -134,7 +134,7 @@ func bytesBelow(on disk.FS, dir string) (size int64, err error) {
 
 // Stats returns the silo's current counters, or the zero Stats while it joins again. It looks at each of its grains.
 func (s *Silo) Stats() grains.Stats {
-	r := s.serving.Load()
+	r := serverOf(s).serving.Load()
 	if r == nil {
 		return grains.Stats{}
 	}

@@ -33,6 +33,14 @@ func (s *Silo) Handler() http.Handler {
 	return m
 }
 
+// serverAt returns the silo of a monitor, or nil before its start.
+func serverAt(m *Monitor) *server {
+	if s := m.silo.Load(); s != nil {
+		return serverOf(s)
+	}
+	return nil
+}
+
 // ServeHTTP implements http.Handler.
 func (m *Monitor) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	m.making.Do(func() {
@@ -80,7 +88,7 @@ func (m *Monitor) ill() error {
 	if err := m.failure.Load(); err != nil {
 		return *err
 	}
-	if s := m.silo.Load(); s != nil {
+	if s := serverAt(m); s != nil {
 		return s.course.over(s)
 	}
 	return nil
@@ -91,7 +99,7 @@ func (m *Monitor) unready() error {
 	if err := m.ill(); err != nil {
 		return err
 	}
-	s := m.silo.Load()
+	s := serverAt(m)
 	if s == nil {
 		return errors.New("the silo has not been started yet")
 	}
@@ -119,7 +127,7 @@ type course struct {
 func (c *course) ended(err error) { c.failure.CompareAndSwap(nil, &err) }
 
 // over says why a silo has ended.
-func (c *course) over(s *Silo) error {
+func (c *course) over(s *server) error {
 	if err := c.failure.Load(); err != nil {
 		return *err
 	}

@@ -29,14 +29,14 @@ func withPeerSilos(t *testing.T, f func(t *testing.T, runs []*run, client *actor
 func withSilosOf(t *testing.T, config Config, f func(t *testing.T, runs []*run, client *actor.Node)) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		network, silos, quiet := NewNetwork(), make([]*Silo, 3), slog.New(slog.DiscardHandler)
+		network, silos, quiet := NewNetwork(), make([]*server, 3), slog.New(slog.DiscardHandler)
 		var all sync.WaitGroup
 		for i := range silos {
 			all.Go(func() {
 				var err error
 				c := config
 				c.Network, c.Advertise, c.Join, c.Logger = network, fmt.Sprintf("s%d:1", i), "s0:1,s1:1,s2:1", quiet
-				silos[i], err = Start(t.Context(), c)
+				silos[i], err = startServer(t.Context(), c)
 				assert.NoError(t, err)
 			})
 		}

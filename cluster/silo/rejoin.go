@@ -19,7 +19,7 @@ import (
 const removedSuffix = ".removed-"
 
 // beginOrRejoin begins the first run: with a new directory, if Config.Rejoin allows that and the old one was removed.
-func (s *Silo) beginOrRejoin(ctx context.Context) (*run, error) {
+func (s *server) beginOrRejoin(ctx context.Context) (*run, error) {
 	r, err := s.beginBeside(ctx)
 	// A run whose store is removed while it joins may hear only that the run was. The next one is told of the store, or serves.
 	if errors.Is(err, errRemoved) && backoff.Sleep(ctx, againPause) {
@@ -40,7 +40,7 @@ func (s *Silo) beginOrRejoin(ctx context.Context) (*run, error) {
 }
 
 // beginBeside begins a run. If a directory was set aside, it makes the new one first: DataDir may be a link to it.
-func (s *Silo) beginBeside(ctx context.Context) (*run, error) {
+func (s *server) beginBeside(ctx context.Context) (*run, error) {
 	if s.config.wasRemoved() {
 		dir := s.config.realDir()
 		if err := disk.MakeDir(s.config.on(), dir); err != nil { // which syncs both names

@@ -55,27 +55,27 @@ func onCampus(t *testing.T, test func(c *campus)) {
 }
 
 // try starts a silo. Dir is the name of its directory; without one it is in memory.
-func (c *campus) try(addr, join, dir string) (*Silo, error) {
+func (c *campus) try(addr, join, dir string) (*server, error) {
 	config := c.config
 	if config.Advertise, config.Join = addr, join; dir != "" {
 		config.DataDir = filepath.Join(c.root, dir)
 	}
 	ctx, cancel := context.WithTimeout(c.Context(), time.Minute)
 	defer cancel()
-	s, err := Start(ctx, config)
+	s, err := startServer(ctx, config)
 	if err == nil {
 		c.Cleanup(func() { c.stop(s) })
 	}
 	return s, err
 }
 
-func (c *campus) start(addr, join, dir string) *Silo {
+func (c *campus) start(addr, join, dir string) *server {
 	s, err := c.try(addr, join, dir)
 	require.NoError(c, err)
 	return s
 }
 
-func (c *campus) stop(s *Silo) {
+func (c *campus) stop(s *server) {
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 	defer cancel()
 	_ = s.Stop(ctx) // it may have been killed
@@ -119,7 +119,7 @@ func (c *campus) backUp(dirs ...string) (b *cluster.Backup) {
 	return b
 }
 
-func (c *campus) blockAt(s *Silo) (id wire.BlockID) {
+func (c *campus) blockAt(s *server) (id wire.BlockID) {
 	require.NoError(c, txn.Atomic(c.Context(), s, func(ctx context.Context) error {
 		id = wire.BlockID(link.BranchOf(wire.BlockOf(ctx)).Holder.Attempt.ID)
 		_, err := sessions.GetDesk(s, 1).Add(ctx, 1)
@@ -164,7 +164,7 @@ func TestOnlyACrossingThatWasUnderWayKeepsItsID(t *testing.T) {
 			}
 			return nil
 		})
-		cross := func(s *Silo, key string) string {
+		cross := func(s *server, key string) string {
 			ids.Delete(key)
 			require.NoError(c, shown.At(s, key).Add(c.Context(), 1))
 			time.Sleep(20 * time.Second)
@@ -208,7 +208,7 @@ func (l pipeListener) Accept() (net.Conn, error) {
 }
 
 // webClient reaches the edges of whichever silo is there.
-func (c *campus) webClient(there *atomic.Pointer[Silo]) cluster.Config {
+func (c *campus) webClient(there *atomic.Pointer[server]) cluster.Config {
 	l := pipeListener{make(chan net.Conn), c.Context().Done()}
 	go func() {
 		_ = http.Serve(l, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { // until the test ends
@@ -233,7 +233,7 @@ func (c *campus) webClient(there *atomic.Pointer[Silo]) cluster.Config {
 func TestClientsAndSessionsOfTheOldClusterAreTold(t *testing.T) {
 	onCampus(t, func(c *campus) {
 		ctx, old := c.Context(), c.start("a:1", "a:1", "old")
-		var there atomic.Pointer[Silo]
+		var there atomic.Pointer[server]
 		there.Store(old)
 		connect := func(listen string) (all []*cluster.Client) {
 			for _, config := range []cluster.Config{c.client(listen, "a:1"), c.webClient(&there)} {
@@ -353,13 +353,13 @@ func TestOneBackupFoundsOneCluster(t *testing.T) {
 
 func TestALedgerKnowsThatItWentBack(t *testing.T) {
 	onCampus(t, func(c *campus) {
-		write := func(s *Silo, blocks int) history.Mark {
+		write := func(s *server, blocks int) history.Mark {
 			for range blocks {
 				c.blockAt(s)
 			}
 			return s.serving.Load().shelf.Eras.Mark()
 		}
-		judge := func(s *Silo, cluster string, m history.Mark) history.Relation {
+		judge := func(s *server, cluster string, m history.Mark) history.Relation {
 			r := s.serving.Load()
 			v, err := r.past.JudgeMark(c.Context(), cmp.Or(cluster, r.self.Store.Cluster()), m)
 			require.NoError(c, err)

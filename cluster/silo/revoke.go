@@ -25,8 +25,9 @@ import (
 // some may not have, and it can be repeated. The error is a txn.ErrUnsupported if a silo runs an earlier release; the
 // others have obeyed then. A grain calls [grains.Revoke].
 func (s *Silo) Revoke(ctx context.Context, principal string) error {
-	s.warnOfPrefix(principal)
-	return s.withdrawing(ctx, fmt.Sprintf("revoke %q", principal), func(ctx context.Context, r *run) error {
+	srv := serverOf(s)
+	srv.warnOfPrefix(principal)
+	return srv.withdrawing(ctx, fmt.Sprintf("revoke %q", principal), func(ctx context.Context, r *run) error {
 		// A session that went on would get the new ticket. One that is not reached must not save the old ones.
 		end, _ := ctx.Deadline()
 		half, cancel := context.WithTimeout(ctx, time.Until(end)/2)
@@ -36,7 +37,7 @@ func (s *Silo) Revoke(ctx context.Context, principal string) error {
 }
 
 // warnOfPrefix warns of a name that no handler of this silo gives. That is no error: another silo may have other handlers.
-func (s *Silo) warnOfPrefix(principal string) {
+func (s *server) warnOfPrefix(principal string) {
 	var lacks []string
 	for prefix := range s.prefixes.Range {
 		if strings.HasPrefix(principal, prefix.(string)) {
@@ -56,9 +57,10 @@ func (s *Silo) warnOfPrefix(principal string) {
 //
 // With Config.Friends it also ends all grants for the variable, which requires a majority. Devices get new ones at their next contact.
 func (s *Silo) Recheck(ctx context.Context, variable grains.ID) error {
-	return s.withdrawing(ctx, fmt.Sprintf("recheck %v", variable), func(ctx context.Context, r *run) error {
+	srv := serverOf(s)
+	return srv.withdrawing(ctx, fmt.Sprintf("recheck %v", variable), func(ctx context.Context, r *run) error {
 		name, _ := wire.SplitGroup(variable.Kind())
-		if k := s.kinds[name]; k.Variable() == nil && k.Node() == nil {
+		if k := srv.kinds[name]; k.Variable() == nil && k.Node() == nil {
 			return fmt.Errorf("%w: pass the ID of a variable or a view", wire.ErrNoSuchKind)
 		}
 		// Grants end last, so that the hooks which are asked for new ones see why.
@@ -67,7 +69,7 @@ func (s *Silo) Recheck(ctx context.Context, variable grains.ID) error {
 }
 
 // withdrawing runs do, and adds to its error what the caller has to know.
-func (s *Silo) withdrawing(ctx context.Context, what string, do func(context.Context, *run) error) error {
+func (s *server) withdrawing(ctx context.Context, what string, do func(context.Context, *run) error) error {
 	r := s.serving.Load()
 	if r == nil {
 		return fmt.Errorf("%s: silo %s does not serve. Try another silo, or later: %w", what, s.Addr(), wire.ErrNotExecuted)

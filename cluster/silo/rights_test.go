@@ -21,8 +21,8 @@ import (
 )
 
 // stocked starts the silos a, b and c. The last has the rights to all of a stock of 10.
-func (c *campus) stocked() []*Silo {
-	silos := make([]*Silo, 3)
+func (c *campus) stocked() []*server {
+	silos := make([]*server, 3)
 	var starts sync.WaitGroup
 	for i, addr := range []string{"a:1", "b:1", "c:1"} {
 		starts.Go(func() {
@@ -39,7 +39,7 @@ func (c *campus) stocked() []*Silo {
 }
 
 // sellOut has some silos take one by one, all at once, until each was refused five times. It returns how many they took.
-func (c *campus) sellOut(silos ...*Silo) int64 {
+func (c *campus) sellOut(silos ...*server) int64 {
 	var sold atomic.Int64
 	var all sync.WaitGroup
 	for _, s := range silos {
@@ -74,7 +74,7 @@ func (c *campus) release(store string) error {
 }
 
 // drain takes the silo c away in order, and switches its machine off.
-func (c *campus) drain(s *Silo) {
+func (c *campus) drain(s *server) {
 	require.NoError(c, c.operate(func(o *cluster.Operator) error { return o.Drain(c.Context(), "c:1", nil) }))
 	c.stop(s)
 	c.cutOff("c:1")
@@ -229,7 +229,7 @@ func TestWritesThatAskAtOnceLearnOneHeir(t *testing.T) {
 			c.config.Network.Kill(s.Addr())
 			c.stop(s)
 		}
-		restored := []*Silo{c.start("a:1", "a:1", "new"), c.start("b:1", "a:1", "")}
+		restored := []*server{c.start("a:1", "a:1", "new"), c.start("b:1", "a:1", "")}
 		time.Sleep(5 * time.Second)
 		heirs := make([]crdt.Actor, 8)
 		var all sync.WaitGroup

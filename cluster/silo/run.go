@@ -35,7 +35,7 @@ import (
 // removed, or stops. It makes its parts, each from those before it, and decides the order in which they start and stop. The
 // parts are the packages under internal, and do not know the run.
 type run struct {
-	silo   *Silo
+	silo   *server
 	config Config // the silo's, with a disk that is watched and hooks that ask the rules
 
 	// From newRun on.
@@ -71,7 +71,7 @@ type run struct {
 }
 
 // newRun makes the parts that open nothing. Abort ends the start.
-func newRun(silo *Silo, views *view.Holder, abort context.CancelCauseFunc) *run {
+func newRun(silo *server, views *view.Holder, abort context.CancelCauseFunc) *run {
 	s := &run{silo: silo, config: silo.config, life: lifetime.New(views.Lull, abort, func(err error) { silo.fail(public(err)) })}
 	if s.config.DataDir != "" {
 		s.config.watched = disk.Watch(s.config.on())
@@ -98,7 +98,7 @@ func newRun(silo *Silo, views *view.Holder, abort context.CancelCauseFunc) *run 
 }
 
 // begin starts a run, and returns when it serves.
-func (s *Silo) begin(ctx context.Context) (_ *run, err error) {
+func (s *server) begin(ctx context.Context) (_ *run, err error) {
 	ctx, abort := context.WithCancelCause(ctx)
 	defer abort(nil)
 	views := &view.Holder{Lull: s.config.Network.lulls()}

@@ -73,12 +73,12 @@ func Serve(ctx context.Context, c Config, h HTTP) error {
 	}
 	defer application.Close()
 
-	s, err := Start(running, c)
+	s, err := startServer(running, c)
 	switch {
 	case err == nil:
 		mux := http.NewServeMux()
 		if h.Routes != nil {
-			h.Routes(s, mux)
+			h.Routes(s.Silo, mux)
 		}
 		f.routes.Store(mux)
 		err = s.finish(running, func() { f.stop(application) })

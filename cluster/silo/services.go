@@ -64,7 +64,7 @@ const (
 )
 
 // startServices starts what the Config lists.
-func (s *Silo) startServices() {
+func (s *server) startServices() {
 	v := &s.services
 	v.life, v.end = context.WithCancel(context.WithValue(context.WithValue(context.Background(), serviceKey{}, s), wire.TellerKey{}, &s.door))
 	v.left = map[string]chan struct{}{}
@@ -79,7 +79,7 @@ func (s *Silo) startServices() {
 }
 
 // keepRunning runs a service until it is done or the silo stops.
-func (s *Silo) keepRunning(ctx context.Context, one Service, failing *wire.Failing) {
+func (s *server) keepRunning(ctx context.Context, one Service, failing *wire.Failing) {
 	defer failing.Note(nil)
 	log := s.log.With(slog.String("service", one.Name))
 	for pause := firstServicePause; ; pause = backoff.Next(pause, lastServicePause) {
@@ -105,7 +105,7 @@ func (s *Silo) keepRunning(ctx context.Context, one Service, failing *wire.Faili
 	}
 }
 
-func (s *Silo) examineServices(f *wire.Findings) {
+func (s *server) examineServices(f *wire.Findings) {
 	for i, one := range s.config.Services {
 		s.services.failing[i].Report(f, wire.Trouble{
 			Area: wire.AreaService, Name: one.Name, What: "it fails again and again", Next: "Mend its function Run, or what the cause names",
@@ -116,7 +116,7 @@ func (s *Silo) examineServices(f *wire.Findings) {
 var errServiceExited = errors.New("it has ended its goroutine (runtime.Goexit)")
 
 // runOnce runs a service on a goroutine that it may end.
-func (s *Silo) runOnce(ctx context.Context, one Service) error {
+func (s *server) runOnce(ctx context.Context, one Service) error {
 	result := make(chan error, 1) // one: nobody waits to send it
 	go func() {
 		err := errServiceExited
@@ -126,13 +126,13 @@ func (s *Silo) runOnce(ctx context.Context, one Service) error {
 			}
 			result <- err
 		}()
-		err = one.Run(ctx, s)
+		err = one.Run(ctx, s.Silo)
 	}()
 	return <-result
 }
 
 // stopServices tells all services that the silo stops, and waits for them, until half of the time of ctx has passed.
-func (s *Silo) stopServices(ctx context.Context) {
+func (s *server) stopServices(ctx context.Context) {
 	v := &s.services
 	if v.end == nil { // none was started
 		return
@@ -158,7 +158,7 @@ func (s *Silo) stopServices(ctx context.Context) {
 }
 
 // inService says whether ctx is that of a service of this silo, which Stop would wait for.
-func (s *Silo) inService(ctx context.Context) error {
+func (s *server) inService(ctx context.Context) error {
 	if ctx.Value(serviceKey{}) != s {
 		return nil
 	}

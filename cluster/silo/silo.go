@@ -57,6 +57,16 @@ type caller = wire.AtCaller
 // Calls that it makes before it has joined again do not run.
 type Silo struct {
 	caller
+	held any // see serverOf
+}
+
+// serverOf returns what a silo consists of. No field or method of Silo names that type, and no method that uses it is
+// inlined: each package that uses a Silo would compile the generic code of all engines again.
+func serverOf(s *Silo) *server { return s.held.(*server) }
+
+// server is what a silo keeps through all its runs.
+type server struct {
+	*Silo
 	config   Config
 	source   discovery.Source // of Join
 	log      *slog.Logger
@@ -97,7 +107,17 @@ type Silo struct {
 // *actor.Foreign, if another silo has another Secret or TLS; *consensus.InUse for a directory that another process
 // uses; *consensus.OldCopy for a copy of a directory that has been used since; *consensus.Damaged for a directory
 // with damaged files; and *consensus.DiskFailed, if the disk is full or does not answer.
-func Start(ctx context.Context, c Config) (_ *Silo, err error) {
+//
+//go:noinline
+func Start(ctx context.Context, c Config) (*Silo, error) {
+	s, err := startServer(ctx, c)
+	if err != nil {
+		return nil, err
+	}
+	return s.Silo, nil
+}
+
+func startServer(ctx context.Context, c Config) (_ *server, err error) {
 	defer func() {
 		if err != nil {
 			c.Monitor.fails(err)
@@ -131,17 +151,17 @@ func Start(ctx context.Context, c Config) (_ *Silo, err error) {
 	if c.DataDir == "" && c.Network == nil {
 		c.Logger.Warn("this silo has no DataDir: nothing that it keeps survives it", "silo", c.Advertise)
 	}
-	s := &Silo{
+	s := &server{
 		config: c.inMemory(), source: source, kinds: kinds, rules: book, build: builds.New(c.Grains), log: c.Logger.With("silo", c.Advertise),
 		kept: make(chan struct{}), failure: make(chan error, 1), ordered: make(chan struct{}), gone: make(chan struct{}),
 	}
+	s.Silo = &Silo{caller: wire.NewCaller(&s.door), held: s}
 	s.services.failing = make([]wire.Failing, len(c.Services))
 	s.copies = dataflow.NewCopies(s.gone)
 	s.door.Node = "silo " + c.Advertise
-	s.caller = wire.NewCaller(&s.door)
 	s.life, s.end = context.WithCancel(context.Background())
 	s.patient, s.hurry = context.WithCancel(context.Background())
-	c.Monitor.begins(s)
+	c.Monitor.begins(s.Silo)
 	if s.run, err = s.beginOrRejoin(ctx); err != nil {
 		s.end()
 		return nil, err
@@ -154,7 +174,7 @@ func Start(ctx context.Context, c Config) (_ *Silo, err error) {
 }
 
 // keep begins a new run where one was removed.
-func (s *Silo) keep() {
+func (s *server) keep() {
 	defer close(s.kept)
 	for {
 		select {
@@ -179,7 +199,7 @@ func (s *Silo) keep() {
 }
 
 // again replaces a run that was removed by a new one.
-func (s *Silo) again() error {
+func (s *server) again() error {
 	old := s.run
 	old.disks.Try(func() {
 		old.hosts.Grains.Drop()
@@ -261,7 +281,7 @@ func (c Config) checkIndexes(kinds map[string]wire.Kind) error {
 }
 
 // fail notes an error with which the silo cannot go on.
-func (s *Silo) fail(err error) {
+func (s *server) fail(err error) {
 	s.course.ended(err)
 	select {
 	case s.failure <- err:
@@ -278,54 +298,59 @@ func (s *Silo) fail(err error) {
 // Stop may be called more than once: a call while the silo stops waits for that until its ctx ends. A turn of the silo
 // cannot wait for it: there, and in a [Service], Stop returns [grains.ErrCycle] and does nothing.
 func (s *Silo) Stop(ctx context.Context) error {
-	if r := s.serving.Load(); r != nil {
+	srv := serverOf(s)
+	if r := srv.serving.Load(); r != nil {
 		if grain, within := r.hosts.Grains.Within(ctx); within {
 			return fmt.Errorf("silo %s: Stop would wait for the turn of %s that calls it: call it on another goroutine, with a context that is not the turn's: %w", s.Addr(), grain, wire.ErrCycle)
 		}
 	}
-	if err := s.inService(ctx); err != nil {
+	if err := srv.inService(ctx); err != nil {
 		return err
 	}
-	if s.stop.Swap(true) {
+	if srv.stop.Swap(true) {
 		select {
-		case <-s.gone:
-			return s.stopped
+		case <-srv.gone:
+			return srv.stopped
 		default:
 		}
 		select {
-		case <-s.gone:
-			return s.stopped
+		case <-srv.gone:
+			return srv.stopped
 		case <-ctx.Done():
 			return fmt.Errorf("silo %s is still stopping: %w", s.Addr(), ctx.Err())
 		}
 	}
-	defer close(s.gone)
-	defer context.AfterFunc(ctx, s.hurry)()
-	s.stopServices(ctx)
-	s.door.Close()
-	s.end()
-	<-s.kept
-	if s.run != nil {
-		s.run.leave(ctx)
-		late := ctx.Err() != nil && !s.run.hasLeft()
-		if s.stopped = s.run.close(ctx); s.stopped != nil && late {
-			s.stopped = fmt.Errorf("silo %s ran out of time before it had left the cluster: %w", s.Addr(), s.stopped)
+	defer close(srv.gone)
+	defer context.AfterFunc(ctx, srv.hurry)()
+	srv.stopServices(ctx)
+	srv.door.Close()
+	srv.end()
+	<-srv.kept
+	if srv.run != nil {
+		srv.run.leave(ctx)
+		late := ctx.Err() != nil && !srv.run.hasLeft()
+		if srv.stopped = srv.run.close(ctx); srv.stopped != nil && late {
+			srv.stopped = fmt.Errorf("silo %s ran out of time before it had left the cluster: %w", s.Addr(), srv.stopped)
 		}
 	}
-	return s.stopped
+	return srv.stopped
 }
 
 // Addr is where others reach the silo.
-func (s *Silo) Addr() string { return s.config.Advertise }
+//
+//go:noinline
+func (s *Silo) Addr() string { return serverOf(s).config.Advertise }
 
 // Failed yields an error if the silo cannot go on: its disk failed, say. Stop it then. It yields ErrLeft if an
 // operator has drained the silo.
-func (s *Silo) Failed() <-chan error { return s.failure }
+//
+//go:noinline
+func (s *Silo) Failed() <-chan error { return serverOf(s).failure }
 
 // Run starts a silo. When ctx ends, or an operator has drained the silo, Run stops it and returns. It also returns
 // when the silo cannot go on. [Serve] does the same, and also handles signals and serves HTTP.
 func Run(ctx context.Context, c Config) error {
-	s, err := Start(ctx, c)
+	s, err := startServer(ctx, c)
 	if err != nil {
 		return err
 	}
@@ -333,7 +358,7 @@ func Run(ctx context.Context, c Config) error {
 }
 
 // finish waits until ctx ends or the silo cannot go on. Then it calls before, and stops the silo.
-func (s *Silo) finish(ctx context.Context, before func()) (err error) {
+func (s *server) finish(ctx context.Context, before func()) (err error) {
 	select {
 	case <-ctx.Done():
 	case err = <-s.Failed():

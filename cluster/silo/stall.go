@@ -12,7 +12,7 @@ import (
 )
 
 // watchDisks watches the disks of a run until that has been closed. Call it before the run opens anything.
-func (s *Silo) watchDisks(r *run) *disks.Disks {
+func (s *server) watchDisks(r *run) *disks.Disks {
 	providers := map[string]disks.OwnDisk{} // by directory
 	for name := range s.kinds {
 		from, to := blocks.Ends(r.config.States, name)
@@ -30,7 +30,7 @@ func (s *Silo) watchDisks(r *run) *disks.Disks {
 }
 
 // cutOff ends all that others see of a run, and the calls that wait in it. Whatever may wait for the disk gets a goroutine.
-func (s *Silo) cutOff(r *run, err error) {
+func (s *server) cutOff(r *run, err error) {
 	if !r.life.Abort(err) {
 		return // begin closes it
 	}

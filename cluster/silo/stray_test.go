@@ -21,11 +21,11 @@ func TestAReplicaThatWasDroppedAtOnceIsClosed(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		const all, ledger, version = "a:1,b:1,c:1,d:1", 1, 1
-		network, silos := NewNetwork(), make([]*Silo, 4)
+		network, silos := NewNetwork(), make([]*server, 4)
 		var starts sync.WaitGroup
 		for i, addr := range strings.Split(all, ",") {
 			starts.Go(func() {
-				s, err := Start(t.Context(), Config{Advertise: addr, Join: all, Ledgers: 2, LedgerReplicas: 3, Network: network, Logger: slog.New(slog.DiscardHandler)})
+				s, err := startServer(t.Context(), Config{Advertise: addr, Join: all, Ledgers: 2, LedgerReplicas: 3, Network: network, Logger: slog.New(slog.DiscardHandler)})
 				if silos[i] = s; assert.NoError(t, err) {
 					t.Cleanup(func() { _ = s.Stop(context.Background()) })
 				}
@@ -34,7 +34,7 @@ func TestAReplicaThatWasDroppedAtOnceIsClosed(t *testing.T) {
 		starts.Wait()
 		require.False(t, t.Failed())
 		time.Sleep(10 * time.Second)
-		at := slices.IndexFunc(silos, func(s *Silo) bool { return s.run.shelf.Replica(ledger) == nil })
+		at := slices.IndexFunc(silos, func(s *server) bool { return s.run.shelf.Replica(ledger) == nil })
 		stray, other := silos[at].run, silos[(at+1)%len(silos)].run
 		for range 2 {
 			before := stray.shelf.Arrivals()

@@ -32,7 +32,10 @@ type memoryRows struct {
 	tree    *btreemap.BTreeMap[string, string]
 }
 
-func newMemoryRows() *memoryRows {
+// newMemoryRows is not inlined, or each package that makes a ledger would compile the tree again.
+//
+//go:noinline
+func newMemoryRows() Rows {
 	return &memoryRows{tree: btreemap.New[string, string](16, strings.Compare)}
 }
 

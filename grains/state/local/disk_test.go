@@ -46,7 +46,7 @@ func filled(t *testing.T) (on *disk.Memory, saves int) {
 	s, err := open(on, "states")
 	require.NoError(t, err)
 	for ; saves < 4; saves++ {
-		require.NoError(t, s.db.Flush())
+		require.NoError(t, dbOf(s).Flush())
 		require.NoError(t, save(t, s, saves))
 	}
 	require.NoError(t, s.Close())
@@ -146,7 +146,7 @@ func TestTooManyOpenFilesForAMoment(t *testing.T) {
 	}}, "states")
 	require.NoError(t, err)
 	require.NoError(t, save(t, s, 0))
-	require.NoError(t, s.db.Flush())
+	require.NoError(t, dbOf(s).Flush())
 	require.True(t, refused.Load())
 	require.NoError(t, save(t, s, 1))
 	requireSaved(t, s, 2, "a free descriptor")
@@ -177,7 +177,7 @@ func TestADamagedTableIsNamed(t *testing.T) {
 	s, err := open(on, "states")
 	require.NoError(t, err)
 	require.NoError(t, save(t, s, 0))
-	require.NoError(t, s.db.Compact(t.Context(), []byte{0}, []byte{0xff}, false)) // so no merge reads it first
+	require.NoError(t, dbOf(s).Compact(t.Context(), []byte{0}, []byte{0xff}, false)) // so no merge reads it first
 	require.NoError(t, s.Close())
 	names, err := on.List("states")
 	require.NoError(t, err)
@@ -191,7 +191,7 @@ func TestADamagedTableIsNamed(t *testing.T) {
 	require.NoError(t, err)
 	_, loading := s.Load(t.Context(), owner(0), []state.Field{{Number: 1}})
 	require.ErrorContains(t, loading, "restore a copy")
-	_, _, raw := s.db.Get(key(nil, owner(0), state.Field{Number: 1}))
+	_, _, raw := dbOf(s).Get(key(nil, owner(0), state.Field{Number: 1}))
 	for _, text := range []string{loading.Error(), pebblefs.Line("%s", []any{raw}), fmt.Sprint(s.Ping(t.Context())), fmt.Sprint(s.Close())} {
 		require.Contains(t, text, path+" is damaged")
 		require.NotContains(t, text, "carrier")

@@ -11,11 +11,14 @@ import (
 
 // group is saves that share one batch of pebble, and one sync.
 type group struct {
-	batch   *pebble.Batch
+	batch   any           // see batchOf
 	written bool          // guarded by Store.mu
 	done    chan struct{} // closed when err is set
 	err     error
 }
+
+// batchOf hides a type of pebble, as dbOf does.
+func batchOf(g *group) *pebble.Batch { return g.batch.(*pebble.Batch) }
 
 // groupBytes is the size at which a group takes no more saves. Pebble refuses batches of 4 GiB.
 const groupBytes = 16 << 20
@@ -23,9 +26,9 @@ const groupBytes = 16 << 20
 // add adds a record, or its removal if there is no version.
 func (g *group) add(key []byte, version string, value []byte) error {
 	if version == "" {
-		return g.batch.Delete(key, nil)
+		return batchOf(g).Delete(key, nil)
 	}
-	op := g.batch.SetDeferred(len(key), len(version)+len(value))
+	op := batchOf(g).SetDeferred(len(key), len(version)+len(value))
 	copy(op.Key, key)
 	copy(op.Value[copy(op.Value, version):], value)
 	return op.Finish()
@@ -42,8 +45,8 @@ func (s *Store) wait(g *group) error {
 
 // group returns the group that takes the next save. s.mu is held.
 func (s *Store) group() *group {
-	if n := len(s.waiting); n == 0 || s.waiting[n-1].batch.Len() > groupBytes {
-		s.waiting = append(s.waiting, &group{batch: s.db.NewBatch(), done: make(chan struct{})})
+	if n := len(s.waiting); n == 0 || batchOf(s.waiting[n-1]).Len() > groupBytes {
+		s.waiting = append(s.waiting, &group{batch: dbOf(s).NewBatch(), done: make(chan struct{})})
 	}
 	if !s.writing {
 		s.writing = true
@@ -55,7 +58,7 @@ func (s *Store) group() *group {
 // write writes groups in their order, until none waits.
 func (s *Store) write() {
 	for g := s.after(nil); g != nil; g = s.after(g) {
-		if err := errors.Join(g.batch.Commit(pebble.Sync), g.batch.Close(), s.files.Err()); err != nil {
+		if err := errors.Join(batchOf(g).Commit(pebble.Sync), batchOf(g).Close(), s.files.Err()); err != nil {
 			g.err = fmt.Errorf("local: %w", err)
 		}
 		g.batch = nil

@@ -42,7 +42,7 @@ const format = pebble.FormatValueSeparation
 // Store is a directory with states. It implements [state.Lister] and [state.Pinger].
 type Store struct {
 	dir   string
-	db    *pebble.DB
+	db    any // see dbOf
 	disk  *disk.Watched
 	files *pebblefs.FS // on disk
 	run   [8]byte      // differs in each run, so that versions do
@@ -105,6 +105,10 @@ func open(on disk.FS, dir string) (_ *Store, err error) {
 	return s, nil
 }
 
+// dbOf returns the database of a store. If a field or a method of Store named its type, each package that uses a Store
+// would compile pebble's generic code again.
+func dbOf(s *Store) *pebble.DB { return s.db.(*pebble.DB) }
+
 // damaged fails the store. By itself, pebble would end the process.
 func (s *Store) damaged(i pebble.DataCorruptionInfo) {
 	s.files.Fail(fmt.Errorf("%w. Keep the directory, and restore a copy of it", pebblefs.Damage(i)))
@@ -154,7 +158,7 @@ func (s *Store) Ping(context.Context) error {
 	return s.refusal()
 }
 
-func (s *Store) close() error { return errors.Join(s.db.Close(), s.files.Close(), s.files.Err()) }
+func (s *Store) close() error { return errors.Join(dbOf(s).Close(), s.files.Close(), s.files.Err()) }
 
 // CheckDisk is for the silo, which calls it periodically and says how much time has passed. It returns the directory, and an
 // error if the disk has failed or an operation has waited for the limit (*disk.Stalled). Saves fail from then on.
@@ -208,7 +212,7 @@ func (s *Store) List(ctx context.Context, kind string) iter.Seq2[state.Entry, er
 // list returns nil if each has returned false.
 func (s *Store) list(ctx context.Context, kind string, each func(state.Entry) bool) error {
 	prefix := appendName(nil, kind)
-	all, err := s.db.NewIter(&pebble.IterOptions{LowerBound: prefix})
+	all, err := dbOf(s).NewIter(&pebble.IterOptions{LowerBound: prefix})
 	if err != nil {
 		return err
 	}
@@ -231,7 +235,7 @@ func (s *Store) list(ctx context.Context, kind string, each func(state.Entry) bo
 const versionSize = 16
 
 func (s *Store) get(key []byte) (r state.Record, err error) {
-	b, closer, err := s.db.Get(key)
+	b, closer, err := dbOf(s).Get(key)
 	if errors.Is(err, pebble.ErrNotFound) {
 		return r, nil
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 
 	"github.com/cockroachdb/pebble/v2"
 
@@ -13,7 +14,7 @@ import (
 // Capture is what a host had stored at one moment. It must be released before the host is closed.
 type Capture struct {
 	host *Host
-	at   *pebble.Snapshot
+	at   io.Closer // a *pebble.Snapshot: see storeOf
 }
 
 // Capture returns everything that was handed over before, once that is durable. It copies nothing.
@@ -21,7 +22,7 @@ func (h *Host) Capture(ctx context.Context) (*Capture, error) {
 	if err := h.Durable(ctx); err != nil {
 		return nil, err
 	}
-	return &Capture{h, h.store.db.NewSnapshot()}, nil
+	return &Capture{h, storeOf(h).db.NewSnapshot()}, nil
 }
 
 // Release gives the capture back.
@@ -41,7 +42,7 @@ func (c *Capture) Each(f func(id wire.ID, state []byte) error) error {
 		object = nil
 		return f(last, state)
 	}
-	err := c.host.store.each(c.at, func(id wire.ID, what byte, _ uint64, value []byte) error {
+	err := storeOf(c.host).each(c.at.(*pebble.Snapshot), func(id wire.ID, what byte, _ uint64, value []byte) error {
 		if what == partOwn { // of the store, which a restored cluster does not have
 			return nil
 		}

@@ -252,7 +252,7 @@ func firstOf(errs ...error) error {
 // them over again after a crash, unless Durable has returned since. With fewer replicas, all of them could be removed
 // while they are down, and the ledger would forget the deltas.
 func (h *Host) write(batch []*entry, mustSync bool) error {
-	b := h.store.db.NewBatch()
+	b := storeOf(h).db.NewBatch()
 	own := map[*variable][]byte{}
 	for _, e := range batch {
 		v := e.variable
@@ -260,7 +260,7 @@ func (h *Host) write(batch []*entry, mustSync bool) error {
 			_ = b.Set(keepersKey, e.settled, nil)
 		}
 		if e.receipt != "" {
-			h.receipts.write(b, e.receipt)
+			writeReceipt(b, &h.receipts, e.receipt)
 		}
 		if v == nil {
 			continue
@@ -290,15 +290,15 @@ func (h *Host) write(batch []*entry, mustSync bool) error {
 	if !mustSync {
 		h.unsynced.Store(true)
 		if b.Empty() {
-			return firstOf(h.store.err(), b.Close())
+			return firstOf(storeOf(h).err(), b.Close())
 		}
-		return h.store.commit(b, pebble.NoSync)
+		return storeOf(h).commit(b, pebble.NoSync)
 	}
 	if b.Empty() && !h.unsynced.Load() {
-		return firstOf(h.store.err(), b.Close())
+		return firstOf(storeOf(h).err(), b.Close())
 	}
 	h.unsynced.Store(false)
-	return h.progress.sync(h.store, b)
+	return storeOf(h).sync(&h.progress, b)
 }
 
 // publish joins what is durable now, and tells the machine and watchers, in the order of the batch.
@@ -366,7 +366,7 @@ func (h *Host) publish(batch []*entry) {
 // compact rewrites the variables of a batch whose log has become longer than their base. What it writes
 // is not waited for: it becomes durable with the next fsync or not at all, and says the same either way.
 func (h *Host) compact(batch []*entry) error {
-	b, o := h.store.db.NewBatch(), pebble.NoSync
+	b, o := storeOf(h).db.NewBatch(), pebble.NoSync
 	for _, e := range batch {
 		v := e.variable
 		if e.err != nil && !e.later {
@@ -384,17 +384,17 @@ func (h *Host) compact(batch []*entry) error {
 		if v.log <= v.base+logMin || h.closeGaps(v) {
 			continue
 		}
-		v.rebase(b)
+		rebase(b, v)
 	}
 	if b.Empty() {
 		return b.Close()
 	}
-	return h.store.commit(b, o)
+	return storeOf(h).commit(b, o)
 }
 
 // rebase replaces the stored base and log by the state. That holds everything that the log says, since what is durable is joined.
 // It may hold more that arrived meanwhile and is queued; it holds no dot of this store that is not durable.
-func (v *variable) rebase(b *pebble.Batch) {
+func rebase(b *pebble.Batch, v *variable) {
 	state := v.State()
 	_ = b.Set(part(v.id, partBase), state, nil) // a batch in memory cannot fail
 	if v.first < v.next {

@@ -45,7 +45,7 @@ func (d *deletedTags) add(tag commit.Tag) {
 	d.all[tag] = struct{}{}
 }
 
-func (d *deletedTags) load(s *store) error {
+func (s *store) loadDeleted(d *deletedTags) error {
 	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: deletedFrom, UpperBound: deletedTo})
 	if err == nil {
 		for ok := it.First(); ok; ok = it.Next() {
@@ -124,7 +124,7 @@ func (h *Host) betweenBatches(f func() error) error {
 
 // remove takes deleted variables out of memory and the store. It needs no fsync: the ledger tells them again after a crash.
 func (h *Host) remove(tags []commit.Tag, ids []wire.ID) error {
-	b := h.store.db.NewBatch()
+	b := storeOf(h).db.NewBatch()
 	for _, tag := range tags {
 		_ = b.Set(slices.Concat(deletedFrom, tag[:]), nil, nil) // a batch in memory cannot fail
 	}
@@ -137,7 +137,7 @@ func (h *Host) remove(tags []commit.Tag, ids []wire.ID) error {
 		changed = append(changed, change{id: id})
 	}
 	h.unsynced.Store(true)
-	if err := h.store.commit(b, pebble.NoSync); err != nil {
+	if err := storeOf(h).commit(b, pebble.NoSync); err != nil {
 		return err
 	}
 	h.watchers.tell(changed)
@@ -197,7 +197,7 @@ func (ts *trails) end(id wire.ID) {
 
 // Purge replaces the files that have anything of some deleted variables, or what was removed from the variables of a kind.
 func (h *Host) Purge(ctx context.Context, ids []wire.ID, kind string) error {
-	s := h.store
+	s := storeOf(h)
 	p := pebblefs.Purge{DB: s.db, On: h.cfg.FS, Dir: s.dir, Err: s.err, Logs: s.files}
 	for _, id := range ids {
 		if !h.IsDeleted(id) {
@@ -221,13 +221,13 @@ func (h *Host) rebaseAll(ctx context.Context, kind string) error {
 	h.Names(kind, func(id wire.ID) { all = append(all, id) })
 	for some := range slices.Chunk(all, restBatch) {
 		err := h.betweenBatches(func() error {
-			b := h.store.db.NewBatch()
+			b := storeOf(h).db.NewBatch()
 			for _, id := range some {
 				if v := h.table.get(id); v != nil {
-					v.rebase(b)
+					rebase(b, v)
 				}
 			}
-			return h.store.commit(b, pebble.NoSync)
+			return storeOf(h).commit(b, pebble.NoSync)
 		})
 		if err = firstOf(err, h.table.err(), ctx.Err()); err != nil {
 			return err

@@ -29,7 +29,7 @@ type Host struct {
 	logger *slog.Logger
 	remote *Client // to the other silos
 	bulk   *Client // likewise, for what is large
-	store  *store
+	store  any     // see storeOf
 	table  table
 	queue  *queue
 	start  time.Time
@@ -118,7 +118,7 @@ func Open(ctx context.Context, cfg Config) (*Host, error) {
 		MaxDelta: cfg.RepairLimit - slack, MaxDeltaTo: h.wholeTo, MaxMessage: min(256<<10, delta), MaxPage: min(128<<10, delta),
 	})
 	if err = h.load(ctx); err == nil {
-		err = h.progress.begin(s, cfg.Incarnation)
+		err = s.beginRun(&h.progress, cfg.Incarnation)
 	}
 	if err != nil {
 		return nil, errors.Join(err, s.close())
@@ -181,7 +181,7 @@ func (h *Host) Close() error {
 		h.queue.close(errClosed)
 		<-h.commitsEnd
 		h.stop()
-		h.closeErr = h.store.close()
+		h.closeErr = storeOf(h).close()
 	})
 	return h.closeErr
 }

@@ -165,7 +165,7 @@ func TestAStoreThatCannotBeReadNeverAnswersEmpty(t *testing.T) {
 			simulate(t, 1, func(t *testing.T, w *world) {
 				require.NoError(t, bag.On(w.on(0)).Add(t.Context(), "a"))
 				w.rested(bag.Name, 1, 0)
-				require.NoError(t, w.host(0).store.db.Flush())
+				require.NoError(t, storeOf(w.host(0)).db.Flush())
 				synctest.Wait()
 				unreadable.Store(true)
 				require.ErrorContains(t, use(t.Context(), w), "bad sector")

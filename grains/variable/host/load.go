@@ -13,13 +13,13 @@ import (
 // load reads the store into the table and the machine. If variables have rested before, all begin at rest: they may not fit
 // into memory.
 func (h *Host) load(ctx context.Context) (err error) {
-	if h.store.rests, err = h.store.has(restsKey); err != nil {
+	if storeOf(h).rests, err = storeOf(h).has(restsKey); err != nil {
 		return err
 	}
-	if err = h.table.deleted.load(h.store); err != nil {
+	if err = storeOf(h).loadDeleted(&h.table.deleted); err != nil {
 		return err
 	}
-	err = h.store.variables(h.store.db, variablesFrom, func(id wire.ID) wire.Lattice {
+	err = storeOf(h).variables(storeOf(h).db, variablesFrom, func(id wire.ID) wire.Lattice {
 		if k := h.cfg.Kinds[id.Kind()].Variable(); k != nil {
 			return k.Lattice
 		}
@@ -29,7 +29,7 @@ func (h *Host) load(ctx context.Context) (err error) {
 			return fmt.Errorf("variable host: loading %s: %w", h.cfg.Dir, ctx.Err())
 		}
 		shrinks := v.log > 0 && v.empty()
-		if h.machine.Add(v.id, v); h.store.rests && !shrinks && h.rest(v) {
+		if h.machine.Add(v.id, v); storeOf(h).rests && !shrinks && h.rest(v) {
 			return nil
 		}
 		if h.table.add(v); v.empty() {
@@ -40,7 +40,7 @@ func (h *Host) load(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	return h.receipts.load(h.store)
+	return storeOf(h).loadReceipts(&h.receipts)
 }
 
 // reading calls read unless the store is closed, and keeps it open meanwhile.

@@ -42,8 +42,8 @@ type progress struct {
 	received atomic.Int64 // novelties of other replicas that are shown, and wait for the disk
 }
 
-// begin reads the earlier runs of a store, and adds one.
-func (p *progress) begin(s *store, run uint64) error {
+// beginRun reads the earlier runs into p, and adds one.
+func (s *store) beginRun(p *progress, run uint64) error {
 	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: runsFrom, UpperBound: runsTo})
 	if err == nil {
 		for ok := it.First(); ok; ok = it.Next() {
@@ -62,11 +62,11 @@ func (p *progress) begin(s *store, run uint64) error {
 	}
 	p.key = runKey(run)
 	p.position.Store(firstPosition - 1)
-	return p.sync(s, b)
+	return s.sync(p, b)
 }
 
 // sync makes a batch durable, with the next position. One goroutine calls it at a time.
-func (p *progress) sync(s *store, b *pebble.Batch) error {
+func (s *store) sync(p *progress, b *pebble.Batch) error {
 	var value [8]byte
 	binary.BigEndian.PutUint64(value[:], p.position.Load()+1)
 	_ = b.Set(p.key, value[:], nil)

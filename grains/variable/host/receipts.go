@@ -84,8 +84,8 @@ func (r *receipts) serve(ctx context.Context, id string) (done func(), err error
 	}
 }
 
-// has says whether a write of that id was made.
-func (r *receipts) has(s *store, id string) (bool, error) {
+// hasReceipt says whether a write of that id was made.
+func (s *store) hasReceipt(r *receipts, id string) (bool, error) {
 	r.mu.Lock()
 	queued, perhaps, generation := r.queued[id], r.last.mayHave(id) || r.before.mayHave(id), r.generation
 	r.mu.Unlock()
@@ -99,8 +99,8 @@ func receiptKey(generation uint64, id string) []byte {
 	return append(binary.BigEndian.AppendUint64(slices.Clone(receiptsFrom), generation), id...)
 }
 
-// load continues the last generation that is stored.
-func (r *receipts) load(s *store) error {
+// loadReceipts continues the last generation that is stored.
+func (s *store) loadReceipts(r *receipts) error {
 	r.serving, r.queued = map[string]chan struct{}{}, map[string]bool{}
 	ran := map[uint64]uint64{} // by generation
 	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: receiptsFrom, UpperBound: receiptsTo})
@@ -132,7 +132,7 @@ func (h *Host) borrowingAs(ctx context.Context, t target, op []byte, d demands) 
 	if _, lends := t.kind.Lattice.(wire.LendingLattice); !lends || !strings.HasPrefix(d.once, renewable) || h.cfg.hooks.ignoreDemands.On() {
 		return h.borrowing(ctx, t, op, d.once)
 	}
-	refused, err := h.receipts.has(h.store, refusalOf(d.once))
+	refused, err := storeOf(h).hasReceipt(&h.receipts, refusalOf(d.once))
 	switch {
 	case err != nil:
 		return nil, err
@@ -165,7 +165,7 @@ func (h *Host) logRefusal(ctx context.Context, id string) error {
 // enqueueOnce is enqueue for a write whose id the caller serves. For one that was made before it queues an entry without a change.
 func (h *Host) enqueueOnce(v *variable, op []byte, at *placing, id string, a *admission) (*entry, error) {
 	r := &h.receipts
-	made, err := r.has(h.store, id)
+	made, err := storeOf(h).hasReceipt(r, id)
 	if err != nil {
 		return nil, err
 	}
@@ -181,8 +181,8 @@ func (h *Host) enqueueOnce(v *variable, op []byte, at *placing, id string, a *ad
 	return e, err
 }
 
-// write adds a receipt to a batch, and drops a generation if that is due.
-func (r *receipts) write(b *pebble.Batch, id string) {
+// writeReceipt adds a receipt to a batch, and drops a generation if that is due.
+func writeReceipt(b *pebble.Batch, r *receipts, id string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if time.Since(r.began) > receiptTime {

@@ -104,7 +104,7 @@ func (h *Host) putToRest() error {
 	if at := h.placing.Load(); at.view == nil || slices.ContainsFunc(at.view.Members, old) {
 		return nil
 	}
-	t, b, rested := &h.table, h.store.db.NewBatch(), 0
+	t, b, rested := &h.table, storeOf(h).db.NewBatch(), 0
 	for _, l := range []*line{&t.emptied, &t.active} {
 		for _, v := range l.take(h.patience(l)) {
 			switch {
@@ -113,22 +113,22 @@ func (h *Host) putToRest() error {
 				l.add(v)
 			default:
 				rested++
-				h.shrink(b, v)
+				shrink(b, h, v)
 			}
 		}
 	}
 	t.emptied.rested(rested)
 	t.active.rested(rested)
 	t.written.rested(rested)
-	if rested > 0 && !h.store.rests {
-		h.store.rests = true
+	if rested > 0 && !storeOf(h).rests {
+		storeOf(h).rests = true
 		_ = b.Set(restsKey, nil, nil)
 	}
 	h.rests() // writers come first
 	if b.Empty() {
 		return b.Close()
 	}
-	return h.store.commit(b, pebble.NoSync)
+	return storeOf(h).commit(b, pebble.NoSync)
 }
 
 // rest puts a variable to rest, unless something of it is under way.
@@ -148,7 +148,7 @@ func (h *Host) rest(v *variable) bool {
 }
 
 // shrink replaces the log of a variable that holds nothing by its state, which says the same in less.
-func (h *Host) shrink(b *pebble.Batch, v *variable) {
+func shrink(b *pebble.Batch, h *Host, v *variable) {
 	if v.log == 0 || !v.empty() {
 		return
 	}
@@ -177,7 +177,7 @@ func same(l wire.Lattice, state []byte, hash uint64) bool {
 
 // fetchResting reads a variable from the store; nil if that fails, which table.err says from then on.
 func (h *Host) fetchResting(id wire.ID, l wire.Lattice) *variable {
-	v, err := h.store.variable(id, l)
+	v, err := storeOf(h).variable(id, l)
 	if err == nil {
 		return v
 	}
@@ -185,7 +185,7 @@ func (h *Host) fetchResting(id wire.ID, l wire.Lattice) *variable {
 		return nil
 	}
 	if !errors.Is(err, errClosed) {
-		h.store.fail(err)
+		storeOf(h).fail(err)
 		h.fail(err)
 		err = fmt.Errorf("%w: %w", errFailed, err)
 	}

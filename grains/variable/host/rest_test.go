@@ -82,7 +82,7 @@ func TestWhatHoldsNothingIsPutToRest(t *testing.T) {
 	check()
 	w.rested(count.Name, n, 0, 1, 2)
 	records := 0
-	require.NoError(t, hosts[0].store.each(hosts[0].store.db, func(_ wire.ID, what byte, _ uint64, value []byte) error {
+	require.NoError(t, storeOf(hosts[0]).each(storeOf(hosts[0]).db, func(_ wire.ID, what byte, _ uint64, value []byte) error {
 		records++
 		require.NotEqual(t, byte(partLog), what)
 		require.Less(t, len(value), 60)

@@ -41,7 +41,7 @@ func (h *Host) standIn(ctx context.Context, t target, r request) (reply, error) 
 
 // fetchFor fetches the state on which a write must be made, from the first replica that serves. A write that was made needs none.
 func (h *Host) fetchFor(ctx context.Context, t target, r request) error {
-	if made, err := h.receipts.has(h.store, r.once); made && err == nil {
+	if made, err := storeOf(h).hasReceipt(&h.receipts, r.once); made && err == nil {
 		return nil
 	}
 	var fresh *NotCounted

@@ -38,7 +38,7 @@ func (b *blocks) apply(id wire.ID, op []byte, hosts ...*Host) {
 }
 
 func logRecords(t *testing.T, h *Host, id wire.ID) (n int) {
-	require.NoError(t, h.store.under(h.store.db, part(id, partLog), func(wire.ID, byte, uint64, []byte) error { n++; return nil }))
+	require.NoError(t, storeOf(h).under(storeOf(h).db, part(id, partLog), func(wire.ID, byte, uint64, []byte) error { n++; return nil }))
 	return n
 }
 

@@ -92,13 +92,13 @@ func (h *Host) snapshotStored(kind string, each func(id wire.ID, state []byte)) 
 	if err := h.Durable(h.life); err != nil { // what blocks did may not be in the store yet
 		return err
 	}
-	return h.store.reading(func() error {
-		at := h.store.db.NewSnapshot()
+	return storeOf(h).reading(func() error {
+		at := storeOf(h).db.NewSnapshot()
 		defer at.Close()
 		if err := h.Durable(h.life); err != nil { // the store shows a batch before its fsync
 			return err
 		}
-		return h.store.variables(at, under, func(wire.ID) wire.Lattice { return l }, func(v *variable) error {
+		return storeOf(h).variables(at, under, func(wire.ID) wire.Lattice { return l }, func(v *variable) error {
 			each(v.id, v.State())
 			return h.life.Err()
 		})

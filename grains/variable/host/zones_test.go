@@ -52,7 +52,7 @@ func TestASiloThatZonesMakeAReplicaCatchesUp(t *testing.T) {
 			}
 		}
 		w.eventually("the zones are stored", func() bool {
-			stored, err := w.host(5).store.keepers()
+			stored, err := storeOf(w.host(5)).keepers()
 			return err == nil && stored.SameKeepers(w.views.Current())
 		})
 	}

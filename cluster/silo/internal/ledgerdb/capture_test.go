@@ -15,7 +15,7 @@ func TestACaptureHoldsUpNoWrite(t *testing.T) {
 	const states = 8 * collectAtOnce
 	for _, cache := range []int{4 << 20, 64 << 20} {
 		stores := storesOn(t, vfs.NewMem(), cache)
-		s := stores.add(stores.FS)
+		s := addStore(stores, stores.FS)
 		want, got := map[commit.StateKey]commit.Value{}, map[commit.StateKey]commit.Value{}
 		for n := range states {
 			want[keyOf(n)] = valueOf(n)

@@ -34,7 +34,7 @@ func (s *store) openDB(checkpoint string) (err error) {
 		}
 	}
 	options := &pebble.Options{
-		FS: s.files, Cache: s.of.blockCache(), Logger: events{s}, FormatMajorVersion: tableFormat,
+		FS: s.files, Cache: blockCache(s.of), Logger: events{s}, FormatMajorVersion: tableFormat,
 		DisableWAL:          true,
 		ErrorIfNotExists:    checkpoint != "",
 		MemTableSize:        uint64(min(max(s.of.share.Load()/5, 256<<10), 8<<20)), // pebble takes them from the cache of blocks

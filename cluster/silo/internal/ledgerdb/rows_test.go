@@ -128,7 +128,7 @@ func TestMergedPagesEndWhereOneWasCutOff(t *testing.T) {
 func TestOnlyAnOlderRowLeavesATombstone(t *testing.T) {
 	t.Parallel()
 	stores := storesOn(t, vfs.NewMem(), 1<<20)
-	s := stores.add(stores.FS)
+	s := addStore(stores, stores.FS)
 	s.AddRow("old", "")
 	s.writeAll()
 	s.RemoveRow("old")

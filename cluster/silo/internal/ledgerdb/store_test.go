@@ -46,7 +46,7 @@ func reopened(t *testing.T, stores *Stores, c commit.Checkpoint) commit.Store {
 }
 
 func filled(t *testing.T, stores *Stores, states int) commit.Store {
-	s := stores.add(stores.FS)
+	s := addStore(stores, stores.FS)
 	defer s.Close()
 	for n := range states {
 		s.Put(keyOf(n), valueOf(n))
@@ -62,7 +62,7 @@ func TestAStoreIsAMap(t *testing.T) {
 		r := rand.New(rand.NewPCG(uint64(seed), 0))
 		text := func() string { return texts[r.IntN(len(texts))] }
 		stores := storesOn(t, vfs.NewMem(), cache)
-		var s commit.Store = stores.add(stores.FS)
+		var s commit.Store = addStore(stores, stores.FS)
 		model, later := map[commit.StateKey]commit.Value{}, func() {}
 		for step := range 5000 {
 			k := commit.StateKey{Grain: wire.NewID(text(), text()), State: []uint32{1, wire.ReminderState, 1 << 31}[r.IntN(3)]}
@@ -121,7 +121,7 @@ func TestTheCacheIsBounded(t *testing.T) {
 	t.Parallel()
 	const cache = 100_000
 	stores := storesOn(t, vfs.NewMem(), cache)
-	s := stores.add(stores.FS)
+	s := addStore(stores, stores.FS)
 	for n := range 10_000 {
 		s.Put(keyOf(n), valueOf(n))
 		_, _, err := s.Get(keyOf(n / 2))
@@ -220,7 +220,7 @@ func TestAFullDiskYieldsNoCheckpoint(t *testing.T) {
 			return nil
 		})), 4000)
 		stores.Fail = func(error) {}
-		s := stores.add(stores.FS)
+		s := addStore(stores, stores.FS)
 		for n := range 50 {
 			s.Put(keyOf(n), valueOf(n))
 		}

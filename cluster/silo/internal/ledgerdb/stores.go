@@ -43,13 +43,20 @@ type Stores struct {
 	noting sync.Once
 
 	mu     sync.Mutex
-	open   map[*store]struct{}
-	blocks *pebble.Cache // nil until a store has files
+	open   map[member]struct{}
+	blocks interface{ Unref() } // a *pebble.Cache; nil until a store has files
 	closed bool
 }
 
+// member is a *store. No field or method of Stores names that type, because each package that uses Stores would compile
+// the generic code of pebble and btreemap again.
+type member interface {
+	purge(ctx context.Context, spans []pebble.KeyRange) error
+	end()
+}
+
 // New returns the Stores of a run. It touches no file.
-func New(c Config) *Stores { return &Stores{Config: c, open: map[*store]struct{}{}} }
+func New(c Config) *Stores { return &Stores{Config: c, open: map[member]struct{}{}} }
 
 // Clear removes the working copies. The caller has locked the data directory.
 func (s *Stores) Clear() error {
@@ -65,7 +72,7 @@ func (s *Stores) Clear() error {
 // Ledger returns an empty ledger, which has a store unless the silo is in memory. Close it.
 func (s *Stores) Ledger(c commit.Config) *commit.Ledger {
 	if c.Lister = s.Lister; s.Dir != "" {
-		c.NewStore = func() commit.Store { return s.add(s.FS) }
+		c.NewStore = func() commit.Store { return addStore(s, s.FS) }
 	}
 	return commit.NewLedger(c)
 }
@@ -75,7 +82,7 @@ func (s *Stores) Ledger(c commit.Config) *commit.Ledger {
 func (s *Stores) Scratch(ctx context.Context, c commit.Config) *commit.Ledger {
 	if s.Dir != "" {
 		c.NewStore = func() commit.Store {
-			made := s.add(s.FS)
+			made := addStore(s, s.FS)
 			made.scratch = true
 			context.AfterFunc(ctx, made.end)
 			return made
@@ -108,7 +115,7 @@ func (s *Stores) Checked() { _ = s.FS.Remove(s.damageNote()) } // or the next st
 
 // Open returns a store with the states of a checkpoint, which it does not change. It reads none of them.
 func (s *Stores) Open(on disk.FS, checkpoint string) (commit.Store, error) {
-	made := s.add(on)
+	made := addStore(s, on)
 	if !made.enter() {
 		return nil, errClosed
 	}
@@ -124,7 +131,7 @@ func (s *Stores) Open(on disk.FS, checkpoint string) (commit.Store, error) {
 	return made, nil
 }
 
-func (s *Stores) add(on disk.FS) *store {
+func addStore(s *Stores, on disk.FS) *store {
 	made := newStore(s, on)
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -136,7 +143,7 @@ func (s *Stores) add(on disk.FS) *store {
 	return made
 }
 
-func (s *Stores) remove(gone *store) {
+func (s *Stores) remove(gone member) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	delete(s.open, gone)
@@ -150,13 +157,13 @@ func (s *Stores) divide() { s.share.Store(int64(s.Cache / 2 / generations / max(
 // LogLimit is how many bytes of a ledger's log make a snapshot due. A start applies that log, which is slower with a small cache.
 func (s *Stores) LogLimit() int64 { return int64(min(max(s.Cache/8, 1<<20), 16<<20)) }
 
-func (s *Stores) blockCache() *pebble.Cache {
+func blockCache(s *Stores) *pebble.Cache {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.blocks == nil {
 		s.blocks = pebble.NewCache(int64(s.Cache / 2))
 	}
-	return s.blocks
+	return s.blocks.(*pebble.Cache)
 }
 
 func (s *Stores) newDir(on disk.FS) string {
