@@ -120,6 +120,9 @@ func appendSpans(b, arena []byte, spans []span) ([]byte, int) {
 	for _, s := range spans {
 		size += 1 + protowire.SizeBytes(itemSize(s.to-s.from, s.weight))
 	}
+	if b == nil {
+		b = make([]byte, 0, size) // in half the time of Grow
+	}
 	b = slices.Grow(b, size)
 	for _, s := range spans {
 		b = appendItem(b, arena[s.from:s.to], s.weight)

@@ -36,9 +36,16 @@ func boxedFunc[A, B any](f func(A) B) func(any) any {
 	return func(a any) any { return f(as[A](a)) }
 }
 
+// boxedOrder returns 0 for equal elements, whatever cmp says of them.
+//
 //go:noinline
-func boxedOrder[E any](cmp func(a, b E) int) func(a, b any) int {
-	return func(a, b any) int { return cmp(as[E](a), as[E](b)) }
+func boxedOrder[E comparable](cmp func(a, b E) int) func(a, b any) int {
+	return func(a, b any) int {
+		if x, y := as[E](a), as[E](b); x != y {
+			return cmp(x, y)
+		}
+		return 0
+	}
 }
 
 // halves makes and splits boxed elements that have two parts: entries or pairs.

@@ -15,7 +15,7 @@ func try(in []item, each func(elem any, take func()), take func([]item)) {
 		return
 	}
 	for i := range in {
-		each(in[i].Elem, func() { take(in[i : i+1]) })
+		each(in[i].Elem, func() { take(in[i : i+1 : i+1]) })
 	}
 }
 

@@ -3,7 +3,6 @@ package flow
 // CountEverySupport switches off the distinct of a fold.
 func CountEverySupport(o *Operator) { o.e.(*stage).core.(interface{ everySupport() }).everySupport() }
 
-func (c *countBy) everySupport()   { c.seen.everySupport = true }
 func (t *topBy) everySupport()     { t.seen.everySupport = true }
 func (t *together) everySupport()  { t.seen.everySupport = true }
 func (f *groupFold) everySupport() { f.seen.everySupport = true }

@@ -23,17 +23,53 @@ type groupFold struct {
 	groups map[any]group
 }
 
-// valueBefore is a group's value before a batch, if it had one.
-type valueBefore struct {
+// touchedGroup is a group that a batch changes, with its value before the batch if it had one.
+type touchedGroup struct {
+	key   any
+	group group
 	value any
 	was   bool
+}
+
+// fewGroups is up to how many groups of a batch are searched one by one.
+const fewGroups = 4
+
+// touchedGroups are the groups of one batch.
+type touchedGroups struct {
+	all   []touchedGroup
+	index map[any]group // nil while there are few
+}
+
+func (t *touchedGroups) find(key any) group {
+	if t.index != nil {
+		return t.index[key]
+	}
+	for i := range t.all {
+		if t.all[i].key == key {
+			return t.all[i].group
+		}
+	}
+	return nil
+}
+
+func (t *touchedGroups) add(g touchedGroup) {
+	t.all = append(t.all, g)
+	switch {
+	case t.index != nil:
+		t.index[g.key] = g.group
+	case len(t.all) > fewGroups:
+		t.index = make(map[any]group)
+		for _, g := range t.all {
+			t.index[g.key] = g.group
+		}
+	}
 }
 
 func (f *groupFold) apply(in []item, steps *int64) ([]item, error) {
 	if err := f.seen.admit(in); err != nil {
 		return nil, err
 	}
-	before := make(map[any]valueBefore) // of the groups that this batch touches
+	touched := touchedGroups{all: make([]touchedGroup, 0, min(len(in), fewGroups))}
 	for _, it := range in {
 		*steps++
 		d := f.seen.cross(it.Elem, it.Weight)
@@ -41,52 +77,51 @@ func (f *groupFold) apply(in []item, steps *int64) ([]item, error) {
 			continue
 		}
 		*steps++
-		k := f.by(it.Elem)
-		g, ok := f.groups[k]
-		if _, touched := before[k]; !touched {
-			var v valueBefore
-			if ok {
-				v = valueBefore{g.value(), true}
-			}
-			before[k] = v
-		}
+		g := f.touch(f.by(it.Elem), &touched)
 		if d > 0 {
-			if !ok {
-				mustFind(k, f.op)
-				g = f.fresh()
-				f.groups[k] = g
-			}
 			g.enter(it.Elem, steps)
-			continue
-		}
-		if !ok || !g.leave(it.Elem, steps) {
+		} else if g.empty() || !g.leave(it.Elem, steps) {
 			panic(notPure(f.op))
 		}
-		if g.empty() {
-			delete(f.groups, k)
-		}
 	}
-	return f.replaced(before, steps), nil
+	return f.replaced(in[:0], touched.all, steps), nil
 }
 
-// replaced gives the old entry of each group that changed to death and the new one to birth.
-func (f *groupFold) replaced(before map[any]valueBefore, steps *int64) []item {
-	out := make([]item, 0, 2*len(before))
-	for k, old := range before {
+// touch returns the group of a key, which may be new. The operator holds a new group only when the batch ends.
+func (f *groupFold) touch(key any, touched *touchedGroups) group {
+	if g := touched.find(key); g != nil {
+		return g
+	}
+	t := touchedGroup{key: key}
+	if t.group, t.was = f.groups[key]; t.was {
+		t.value = t.group.value()
+	} else {
+		mustFind(key, f.op)
+		t.group = f.fresh()
+	}
+	touched.add(t)
+	return t.group
+}
+
+// replaced ends a batch. For each group that has changed, it appends the death of the old entry and the birth of the new one.
+func (f *groupFold) replaced(out []item, touched []touchedGroup, steps *int64) []item {
+	for _, old := range touched {
 		*steps++
-		g, is := f.groups[k]
 		var v any
-		if is {
-			v = g.value()
+		is := !old.group.empty()
+		if !is {
+			delete(f.groups, old.key)
+		} else if v = old.group.value(); !old.was {
+			f.groups[old.key] = old.group
 		}
 		if is == old.was && v == old.value {
 			continue
 		}
 		if old.was {
-			out = append(out, item{f.entry.of(k, old.value), -1})
+			out = append(out, item{f.entry.of(old.key, old.value), -1})
 		}
 		if is {
-			out = append(out, item{f.entry.of(k, v), +1})
+			out = append(out, item{f.entry.of(old.key, v), +1})
 		}
 	}
 	return out

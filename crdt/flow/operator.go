@@ -202,6 +202,7 @@ func (s *stage) apply(port int, batch []byte) ([]byte, error) {
 	encoded, n := appendBatch(nil, out, s.out, &s.room)
 	s.done.In += int64(len(in))
 	s.done.Out += int64(n)
+	clear(out) // it may reach beyond in, within its capacity
 	s.items = emptied(in)
 	return encoded, nil
 }

@@ -79,7 +79,7 @@ func (t *together) apply(in []item, steps *int64) ([]item, error) {
 			gone = t.leave(it.Elem, before, gone, steps)
 		}
 	}
-	out := replaced(t.counts, before, steps, t.counted)
+	out := t.replaced(before, steps)
 	// Numbers are given back only now, because the pairs that died are named by them.
 	for _, n := range gone {
 		t.release(n)
@@ -136,8 +136,32 @@ func (t *together) leave(e any, before map[uint64]int64, gone []uint32, steps *i
 func (t *together) count(others []member, n uint32, by int64, before map[uint64]int64, steps *int64) {
 	*steps += int64(len(others))
 	for _, m := range others {
-		bump(t.counts, before, pairOf(n, m.number), by)
+		pair := pairOf(n, m.number)
+		was := t.counts[pair]
+		if _, ok := before[pair]; !ok {
+			before[pair] = was
+		}
+		if was+by == 0 {
+			delete(t.counts, pair)
+		} else {
+			t.counts[pair] = was + by
+		}
 	}
+}
+
+// replaced returns, for each count that a batch has changed, the death of the old entry and the birth of the new one.
+func (t *together) replaced(before map[uint64]int64, steps *int64) (out []item) {
+	for pair, was := range before {
+		*steps++
+		is := t.counts[pair]
+		if is != was && was != 0 {
+			out = append(out, item{t.counted(pair, was), -1})
+		}
+		if is != was && is != 0 {
+			out = append(out, item{t.counted(pair, is), +1})
+		}
+	}
+	return out
 }
 
 func find(members []member, n uint32) (int, bool) {

@@ -71,10 +71,7 @@ type ranked struct{ top, rest tree }
 
 // order is total: cmp, then the lesser encoding is the greater element.
 func (t *topBy) order(a, b any) int {
-	if a == b {
-		return 0
-	}
-	if c := t.cmp(a, b); c != 0 {
+	if c := t.cmp(a, b); c != 0 || a == b {
 		return c
 	}
 	t.a = t.codec.Append(t.a[:0], a)

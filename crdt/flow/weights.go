@@ -23,14 +23,21 @@ func (s *weights) admit(in []item) error {
 
 // add changes the weight of e and returns what it was and what it is.
 func (s *weights) add(e any, change int64) (was, is int64) {
-	was = s.of[e]
-	is = was + change
-	switch {
-	case is == 0:
+	if s.of == nil {
+		s.of = make(map[any]int64)
+	}
+	if held := len(s.of); change > 0 {
+		if s.of[e] += change; len(s.of) > held { // as a rule e is new, and then it is hashed only once
+			s.positive++
+			return 0, change
+		}
+		was = s.of[e] - change
+	} else {
+		was = s.of[e]
+	}
+	if is = was + change; is == 0 {
 		delete(s.of, e)
-	case s.of == nil:
-		s.of = map[any]int64{e: is}
-	default:
+	} else {
 		s.of[e] = is
 	}
 	switch {

@@ -1,6 +1,7 @@
 package variable
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"iter"
@@ -206,4 +207,52 @@ func holdsOf[L collection[E], E any](ctx context.Context, h base, some []E) ([]b
 			}
 			return held, nil
 		})
+}
+
+// finder is the engine of a set or a map, as far as it looks one element or key up.
+type finder interface {
+	// find returns false for a state of another type.
+	find(state wire.Object, key encoding) (_ optional, ok bool)
+	// found reads a replica's answer.
+	found(answer []byte) (optional, error)
+	// callerMask returns the mask of this build.
+	callerMask() string
+}
+
+func (t *typed[L, O]) callerMask() string { return t.mask() }
+
+// lookup is one call of lookUp.
+type lookup struct {
+	wire.Question
+	h      base
+	q      question
+	in     finder
+	key    encoding
+	result optional
+	wrong  error
+}
+
+// lookUp is ask for one element or key. These are the commonest reads, so it makes half as many allocations.
+func lookUp(ctx context.Context, h base, q question, in finder, key encoding) (optional, error) {
+	l := &lookup{h: h, q: q, in: in, key: key}
+	l.Question = wire.Question{Encode: l.encode, Answered: l.answered}
+	err := h.engine.Read(wire.WithQuestion(ctx, &l.Question), h.id, l.use)
+	if err = cmp.Or(err, l.wrong); err != nil {
+		return optional{}, err
+	}
+	return l.result, nil
+}
+
+func (l *lookup) encode() []byte { return l.q.encode([][]byte{l.key.bytes()}, l.in.callerMask()) }
+
+func (l *lookup) answered(answer []byte) (err error) {
+	l.result, err = l.in.found(answer)
+	return err
+}
+
+func (l *lookup) use(state wire.Object) {
+	var ok bool
+	if l.result, ok = l.in.find(state, l.key); !ok {
+		l.wrong = &otherType{l.h.id, stateType(l.in), stateType(state)}
+	}
 }

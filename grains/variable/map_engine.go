@@ -150,22 +150,26 @@ func (l *mapLattice) write(ctx context.Context, h base, all ...mapWrite) error {
 }
 
 func (l *mapLattice) get(ctx context.Context, h base, key encoding) (optional, error) {
-	return ask(ctx, h, askEntry,
-		func(any) [][]byte { return [][]byte{key.bytes()} },
-		func(m *encodedMap) (o optional) {
-			o.value, o.held = m.Get(key)
-			return o
-		},
-		func(b []byte) (optional, error) {
-			if len(b) == 0 {
-				return optional{}, nil
-			}
-			v, err := l.value.Decode(b[1:])
-			if err != nil && unreadable(l.value, b[1:]) {
-				return optional{}, nil
-			}
-			return optional{v, err == nil}, err
-		})
+	return lookUp(ctx, h, askEntry, l, key)
+}
+
+func (l *mapLattice) find(state wire.Object, key encoding) (o optional, ok bool) {
+	m, ok := state.(interface{ state() *encodedMap })
+	if ok {
+		o.value, o.held = m.state().Get(key)
+	}
+	return o, ok
+}
+
+func (l *mapLattice) found(answer []byte) (optional, error) {
+	if len(answer) == 0 {
+		return optional{}, nil
+	}
+	v, err := l.value.Decode(answer[1:])
+	if err != nil && unreadable(l.value, answer[1:]) {
+		return optional{}, nil
+	}
+	return optional{v, err == nil}, err
 }
 
 func (l *mapLattice) all(ctx context.Context, h base) (all []encodedEntry, err error) {

@@ -119,8 +119,15 @@ func (l *setLattice) all(ctx context.Context, h base) (all []encoding, err error
 }
 
 func (l *setLattice) contains(ctx context.Context, h base, e encoding) (bool, error) {
-	return holds[*crdt.Set[encoding]](ctx, h, e)
+	found, err := lookUp(ctx, h, askHeld, l, e)
+	return found.held, err
 }
+
+func (l *setLattice) find(state wire.Object, e encoding) (optional, bool) {
+	return findIn[*crdt.Set[encoding]](state, e)
+}
+
+func (l *setLattice) found(answer []byte) (optional, error) { return heldIn(answer) }
 
 func (l *setLattice) len(ctx context.Context, h base) (int, error) {
 	return askFor(ctx, h, askLen, lengths, (*crdt.Set[encoding]).Len)
@@ -222,8 +229,15 @@ func (l *rwSetLattice) all(ctx context.Context, h base) (all []encoding, err err
 }
 
 func (l *rwSetLattice) contains(ctx context.Context, h base, e encoding) (bool, error) {
-	return holds[*crdt.RWSet[encoding]](ctx, h, e)
+	found, err := lookUp(ctx, h, askHeld, l, e)
+	return found.held, err
 }
+
+func (l *rwSetLattice) find(state wire.Object, e encoding) (optional, bool) {
+	return findIn[*crdt.RWSet[encoding]](state, e)
+}
+
+func (l *rwSetLattice) found(answer []byte) (optional, error) { return heldIn(answer) }
 
 func (l *rwSetLattice) asked(ctx context.Context, a *wire.Asked) (added, removed []encoding, err error) {
 	return elements(ctx, a, l.sees, func(s *crdt.RWSet[encoding]) iter.Seq[string] { return s.Encoded(l.sees.codec).All() })
@@ -240,4 +254,18 @@ func (l *rwSetLattice) trace(h base, into wire.Object, delta []byte, tell func(e
 	return joinInto(h, into, delta, func(set, d *crdt.RWSet[encoding]) {
 		set.JoinTrace(d, func(e encoding) { tell(e, +1, 0) }, func(e encoding) { tell(e, -1, 0) })
 	})
+}
+
+// findIn is find of a set of type S.
+func findIn[S collection[encoding]](state wire.Object, e encoding) (optional, bool) {
+	set, ok := state.(interface{ state() S })
+	return optional{held: ok && set.state().Contains(e)}, ok
+}
+
+// heldIn is found of a set.
+func heldIn(answer []byte) (optional, error) {
+	if len(answer) != 1 {
+		return optional{}, fmt.Errorf("%w: an answer about %d elements, of 1", wire.ErrDecode, len(answer))
+	}
+	return optional{held: answer[0] == 1}, nil
 }
