@@ -109,10 +109,10 @@ func appendBatch[E any](b []byte, items []Weighted[E], c crdt.Codec[E], r *room)
 
 // appendSpans sorts, sums and writes; it is not generic so that it is compiled once.
 func appendSpans(b, arena []byte, spans []span) ([]byte, int) {
-	order.By(spans, func(x, y span) int {
-		return bytes.Compare(arena[x.from:x.to], arena[y.from:y.to])
-	})
-	spans = summed(arena, spans)
+	if len(spans) > 1 {
+		order.By(spans, func(x, y span) int { return bytes.Compare(arena[x.from:x.to], arena[y.from:y.to]) })
+		spans = summed(arena, spans)
+	}
 	if len(spans) == 0 {
 		return b, 0
 	}

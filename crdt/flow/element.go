@@ -3,6 +3,7 @@ package flow
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"google.golang.org/protobuf/encoding/protowire"
@@ -62,25 +63,28 @@ func EntryCodec[K, V any](k crdt.Codec[K], v crdt.Codec[V]) crdt.Codec[Entry[K, 
 //
 //pb:message Pair - 1=first,type=bytes 2=second,type=bytes
 func appendTwo[A, B any](buf []byte, x A, y B, a crdt.Codec[A], b crdt.Codec[B]) []byte {
-	at := len(buf)
-	buf = insertHeader(a.Append(buf, x), at, 1)
-	at = len(buf)
-	return insertHeader(b.Append(buf, y), at, 2)
+	at := len(buf) + shortHeader
+	buf = endField(a.Append(append(buf, tagFirst, 0), x), at)
+	at = len(buf) + shortHeader
+	return endField(b.Append(append(buf, tagSecond, 0), y), at)
 }
 
-// insertHeader turns what follows b[at] into a length-delimited field.
-func insertHeader(b []byte, at int, field protowire.Number) []byte {
+const (
+	tagFirst  = 1<<3 | byte(protowire.BytesType)
+	tagSecond = 2<<3 | byte(protowire.BytesType)
+	// shortHeader is a tag, and a length below 128.
+	shortHeader = 2
+)
+
+// endField writes the length of the field whose content is b[at:], behind a short header.
+func endField(b []byte, at int) []byte {
 	n := len(b) - at
-	var room [protowireHeader]byte
-	head := protowire.AppendVarint(protowire.AppendTag(room[:0], field, protowire.BytesType), uint64(n))
-	b = append(b, head...)
-	copy(b[at+len(head):], b[at:at+n])
-	copy(b[at:], head)
-	return b
+	if n < 0x80 {
+		b[at-1] = byte(n)
+		return b
+	}
+	return slices.Replace(b, at-1, at, protowire.AppendVarint(nil, uint64(n))...)
 }
-
-// protowireHeader is the longest tag of one of the first fields with the longest length.
-const protowireHeader = 1 + 10
 
 func decodeTwo[A, B any](what string, buf []byte, a crdt.Codec[A], b crdt.Codec[B]) (x A, y B, err error) {
 	first, second, err := splitTwo(buf)
@@ -99,6 +103,11 @@ func decodeTwo[A, B any](what string, buf []byte, a crdt.Codec[A], b crdt.Codec[
 var errTwo = errors.New("not two fields of bytes in canonical form")
 
 func splitTwo(b []byte) (first, second []byte, err error) {
+	if len(b) >= 2*shortHeader && b[0] == tagFirst && b[1] < 0x80 { // as a rule, both lengths have one byte
+		if at := shortHeader + int(b[1]); at+shortHeader <= len(b) && b[at] == tagSecond && b[at+1] < 0x80 && at+shortHeader+int(b[at+1]) == len(b) {
+			return b[shortHeader:at], b[at+shortHeader:], nil
+		}
+	}
 	r := reader{b: b}
 	first, second = r.bytes(1), r.bytes(2)
 	if r.fault != "" || r.more() {
