@@ -48,7 +48,7 @@ test: test-quick ## before each commit: test the packages for applications, and 
 
 # The examples and outer tests of these packages start silos. With a test inside such a package, Go would compile and check the whole silo
 # once more. So those tests have the build tag "inside", and are named by their files, without the others.
-INSIDE := cluster grains grains/variable grains/dataflow grains/stream txn
+INSIDE := cluster cluster/reminder grains grains/variable grains/dataflow grains/stream txn
 inside = for package in $(INSIDE); do (cd $$package && $(1) $$($(GO) list -tags faults,inside -f '{{join .GoFiles " "}} {{join .TestGoFiles " "}}')) || exit 1; done
 
 # It runs alone: two go commands with an empty cache would compile the same packages twice.

@@ -1,3 +1,5 @@
+//go:build inside
+
 package reminder
 
 import (
@@ -15,8 +17,8 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// SetRoom lowers mostFetched for a test, which must not be parallel.
-func SetRoom(t *testing.T, n int) {
+// setRoom lowers mostFetched for a test, which must not be parallel.
+func setRoom(t *testing.T, n int) {
 	before := mostFetched
 	mostFetched = n
 	t.Cleanup(func() { mostFetched = before })
@@ -62,7 +64,7 @@ func (s *Service) successor() *Service {
 }
 
 func TestRoundsLoseNoTickAndRepeatNone(t *testing.T) {
-	SetRoom(t, 8)
+	setRoom(t, 8)
 	schedules := []wire.Schedule{
 		{Period: 7 * time.Second}, {Period: 5 * time.Minute}, {Period: time.Hour}, {Period: 200500 * time.Millisecond},
 		{Cron: "*/10 * * * *"}, {Cron: "@hourly"}, {Cron: "@every 3m"}, {Cron: "CRON_TZ=UTC @every 4m"},
@@ -108,7 +110,7 @@ func TestRoundsLoseNoTickAndRepeatNone(t *testing.T) {
 }
 
 func TestACrowdOfOneScheduleTakesLittleMemory(t *testing.T) {
-	SetRoom(t, 16)
+	setRoom(t, 16)
 	synctest.Test(t, func(t *testing.T) {
 		s, ticks := unstarted(1000, wire.Schedule{Cron: "@daily"}), 0
 		early := s.store("early", time.Now().Add(-5*time.Second), wire.Schedule{Period: 24 * time.Hour})
@@ -200,7 +202,7 @@ func TestABlockThatCommitsLateLosesNoTick(t *testing.T) {
 }
 
 func TestTheYoungestCallsArePostponed(t *testing.T) {
-	SetRoom(t, 10)
+	setRoom(t, 10)
 	s, q, to := unstarted(0, wire.Schedule{}), &queue{lanes: map[wire.ID]*lane{}}, wire.NewID("Till", "busy")
 	var all []*entry
 	for i := range int64(30) {

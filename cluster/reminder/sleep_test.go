@@ -13,16 +13,29 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+	_ "unsafe" // for go:linkname
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/martinelli-go/martinelli/cluster/reminder"
 	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/grains/graintest"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn"
 )
+
+// A test file inside the package could export this, but Go would then compile the whole silo again for these tests.
+//
+//go:linkname mostFetched github.com/martinelli-go/martinelli/cluster/reminder.mostFetched
+var mostFetched int
+
+// setRoom lowers mostFetched for a test, which must not be parallel.
+func setRoom(t *testing.T, n int) {
+	before := mostFetched
+	require.Greater(t, before, n, "the package has no variable mostFetched any more")
+	mostFetched = n
+	t.Cleanup(func() { mostFetched = before })
+}
 
 func TestTicksSleepOutsideOfMemoryAndComeOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -88,7 +101,7 @@ func TestRemindersThatRecurSleepBetweenTheirTicks(t *testing.T) {
 }
 
 func recurAndSleep(t *testing.T, ledgers int) {
-	reminder.SetRoom(t, 4)
+	setRoom(t, 4)
 	synctest.Test(t, func(t *testing.T) {
 		var due atomic.Int64
 		kinds, run := job(&due)
@@ -113,7 +126,7 @@ func recurAndSleep(t *testing.T, ledgers int) {
 }
 
 func TestCallsThatAreStuckLeaveMemoryAndHoldUpNoOthers(t *testing.T) {
-	reminder.SetRoom(t, 4)
+	setRoom(t, 4)
 	synctest.Test(t, func(t *testing.T) {
 		var mended atomic.Bool
 		var made atomic.Int64
@@ -156,7 +169,7 @@ func TestCallsThatAreStuckLeaveMemoryAndHoldUpNoOthers(t *testing.T) {
 }
 
 func TestPostponedCallsLookLikeOthers(t *testing.T) {
-	reminder.SetRoom(t, 4)
+	setRoom(t, 4)
 	for _, ledgers := range []int{0, 2} {
 		synctest.Test(t, func(t *testing.T) {
 			send := method(1, "Send", wire.Traits{Durable: true}, wire.EmptyCodec)
