@@ -1,10 +1,10 @@
-# Everything here needs Go and make, test-wasm and the web targets Node.js too; `make help` lists it.
+# Everything here needs Go and make, the targets for WebAssembly and the web Node.js too; `make help` lists it.
 .DEFAULT_GOAL := help
 GO ?= go
 
 .PHONY: help
 help: ## list these targets
-	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  %-14s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  %-18s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
 .PHONY: run
 run: ## run a wine shop on three silos on this machine, one of which is killed and restarted (under 90 s; ARGS=-h lists its flags)
@@ -17,13 +17,13 @@ demo-edge: ## run the wine shop in headless browsers, for one customer and for f
 	@case " $(ARGS) " in *" --serve "*|*" -h "*) ;; *) .ci/chromium ;; esac
 	@bin/wine edge $(ARGS)
 
-# All checks compile with the same flags, and so do the programs that tests build: then nothing is compiled twice.
+# All checks and demos compile with the same flags, and so do the programs that tests build: then nothing is compiled twice.
+# Only go tool ignores the flags, so grainc and staticcheck have their own copies of what they import.
 # The tag compiles the switches that turn safety checks off.
 # Debug information costs an eighth of the compiler's time, and half of the linker's.
 # Fewer collections of garbage save a quarter of the time.
 # Without cgo no C is compiled, and no second linker runs. The race detector turns it on again.
-CHECKS := test test-all test-quick test-inside test-rest test-deploy test-routers test-grpc test-postgres test-sqlfeed test-wasm test-web test-offline test-board test-browser test-ledgers test-omissions \
-	test-overlay test-mesh test-devices test-friends test-seeds test-random test-edits test-zones test-sync test-protoc cover race race-apart race-short lint
+CHECKS := run demo-% test test-% lint lint-% cover race race-% check-% part-%
 $(CHECKS): export GOFLAGS := $(shell $(GO) env GOFLAGS) -tags=faults -gcflags=all=-dwarf=false -ldflags=-w
 $(CHECKS): export GOGC ?= 400
 $(CHECKS): export CGO_ENABLED ?= 0
@@ -64,15 +64,17 @@ test-inside: ## run the tests with the build tag inside, and check the rules for
 	$(call inside,$(GO) test -vet=off)
 
 .PHONY: test-all
-test-all: test-rest ## run all tests that make test leaves out: engines, generator, samples, manual, whole clusters, WebAssembly
-	@if .ci/node; then more=test-wasm; else more=; echo "test-wasm is skipped."; fi; \
-	if .ci/postgres >/dev/null; then more="$$more test-sqlfeed"; else echo "test-sqlfeed is skipped."; fi; \
-	$(MAKE) --no-print-directory -j test-deploy test-routers $$more
+test-all: test-rest ## run the Go tests that make test leaves out: engines, generator, samples, manual, whole clusters
+	@if .ci/postgres >/dev/null; then more=test-sqlfeed; else more=; echo "test-sqlfeed is skipped."; fi; \
+	$(MAKE) --no-print-directory -j test-routers $$more
+
+# These tests compile for WebAssembly, the standard library included. make test-wasm-builds runs them.
+WASM_BUILDS := ^TestClientInWebAssembly$$|^TestCodeFollowsBuildTags$$|^TestItWritesTheProgramTwiceAndItsLoader$$|^TestCommandsOfTheManual$$/^edge$$
 
 # Go's cache of results does not know what the programs that these tests build are made of.
 .PHONY: test-rest
 test-rest: ## test the packages PKG (default: those of this module that make test leaves out)
-	$(GO) test -vet=off -count=1 -timeout 20m -p $(AT_ONCE) $(or $(PKG),$(LONG) $(filter-out $(QUICK) $(LONG),$(TESTED)))
+	$(GO) test -vet=off -count=1 -timeout 20m -p $(AT_ONCE) $(or $(PKG),-skip '$(WASM_BUILDS)' $(LONG) $(filter-out $(QUICK) $(LONG),$(TESTED)))
 
 # It is a module of its own: nobody who uses Martinelli gets the modules of Kubernetes.
 .PHONY: test-deploy
@@ -103,6 +105,11 @@ test-sqlfeed: ## test the command sqlfeed with a server of PostgreSQL, as test-p
 test-wasm: ## run the tests of crdt/... in WebAssembly, under Node.js, which apt-get installs if it is missing
 	@.ci/node
 	GOOS=js GOARCH=wasm $(GO) test -vet=off -exec 'env -i PATH="$(PATH)" HOME="$(HOME)" GOGC="$(GOGC)" RAPID_CHECKS=20 $(shell $(GO) env GOROOT)/lib/wasm/go_js_wasm_exec' ./crdt/...
+
+.PHONY: test-wasm-builds
+test-wasm-builds: ## run the tests that build programs for WebAssembly, which make test-all skips
+	@.ci/node
+	$(GO) test -vet=off -count=1 -timeout 20m -p 1 -run '$(WASM_BUILDS)' ./integration/sessions ./codegen/grainc ./codegen/wasmc ./integration/docs
 
 NPM_BIN := cluster/web/node_modules/.bin
 TYPESCRIPT := cluster/web/src cluster/web/test samples/chat/web/*.tsx samples/board/web/*.ts samples/board/web/*.tsx
@@ -171,7 +178,17 @@ test-browser: ## run the tests of the edge and of the live page in Chromium, whi
 	@.ci/chromium
 	MARTINELLI_BROWSER=1 $(GO) test -vet=off -p 1 ./samples/browser ./cluster/edge/store ./cluster/edge/internal/peer
 	MARTINELLI_BROWSER=1 $(GO) test -vet=off -p 1 -run 'Chromium|EnterStops' ./cluster/live ./samples/bank/cmd/bank ./samples/wine/cmd/wine
-	if .ci/npm; then $(MAKE) chat-page && MARTINELLI_BROWSER=1 $(GO) test -vet=off -run Chromium ./samples/chat/cmd/chat; fi
+	if .ci/npm; then $(MAKE) test-chat; fi
+
+.PHONY: test-chat
+test-chat: chat-page ## test the React page of samples/chat in Chromium
+	@.ci/chromium
+	MARTINELLI_BROWSER=1 $(GO) test -vet=off -count=1 -run Chromium ./samples/chat/cmd/chat
+
+# The script has programs that were written against releases, and the directories that they stored.
+.PHONY: test-compat
+test-compat: ## try the programs and data of the releases RELEASES (default: all; requires ../shared/compat)
+	@if [ -x ../shared/compat/run ]; then ../shared/compat/run $(RELEASES); else echo "test-compat is skipped: ../shared is missing."; fi
 
 .PHONY: test-ledgers
 test-ledgers: ## simulate two-phase commit with 20,000 seeds, and silos with several ledgers with 20 (some ten minutes)
@@ -242,28 +259,76 @@ race-apart:
 	$(call inside,$(RACE))
 	export PATH="$$(.ci/postgres):$$PATH:$$(.ci/conda grpcurl)"; for package in grains/state/postgres cluster/sqlfeed integration/routers; do (cd $$package && $(RACE) -tags faults,nomsgpack ./...) || exit 1; done
 
-.PHONY: race-short
-race-short: ## test the transport, the silo, the edge and the hosts under the race detector (RACE_EIGHTH=0 to 7: an eighth of the tests of large packages, as in CI)
-	$(RACE) ./cluster/silo/... ./actor ./cluster/edge/... ./cluster/mesh $(filter %/host,$(TESTED))
+RACE_SILO := ./cluster/silo/... ./actor
+RACE_HOSTS = ./cluster/edge/... ./cluster/mesh $(filter %/host,$(TESTED))
 
-# These have files for browsers only.
-PAGES := ./cluster/edge/... ./cluster/session ./grains/wire ./crdt/internal/order ./samples/wine/cmd/page ./samples/wine/cmd/codes ./integration/bench/edge/page
+.PHONY: race-short
+race-short: ## test the transport, the silo, the edge and the hosts under the race detector (20 minutes)
+	$(RACE) $(RACE_SILO) $(RACE_HOSTS)
+
+# Runs vet and staticcheck in other modules.
+lint-in = check=$$($(GO) tool -n staticcheck) && for module in $(1); do (cd $$module && $(GO) vet -tags faults,nomsgpack ./... && "$$check" -tags faults,nomsgpack ./...) || exit 1; done
 
 .PHONY: lint
-lint: ## check formatting, vet, staticcheck, browser builds of what applications import, and that generated code is fresh
+lint: ## check formatting, vet, staticcheck, and that generated code is fresh
 	@fmt=$$(gofmt -l $$(git ls-files '*.go' | grep -v '^codegen/.*testdata/')) && if [ -n "$$fmt" ]; then echo "not formatted (run gofmt -w):"; echo "$$fmt"; exit 1; fi
 	$(GO) vet ./...
 	$(GO) tool staticcheck -tags faults ./...
 	$(call inside,$(GO) vet)
 	$(call inside,$(GO) tool staticcheck -tags faults)
-	@check=$$($(GO) tool -n staticcheck) && for module in cluster/grpcapi cluster/sqlfeed grains/state/postgres samples/deploy/validate integration/bench/peers integration/routers; do (cd $$module && $(GO) vet -tags faults,nomsgpack ./... && "$$check" -tags faults,nomsgpack ./...) || exit 1; done
+	@$(call lint-in,cluster/grpcapi cluster/sqlfeed grains/state/postgres integration/routers)
+	$(GO) run ./codegen/internal/formatc -check
+	$(GO) tool grainc -check ./samples/... ./integration/...
+	cd integration/internal/web && $(GO) tool grainc -check -ts grain_gen.ts -proto web.proto
+
+# These have files for browsers only.
+PAGES := ./cluster/edge/... ./cluster/session ./grains/wire ./crdt/internal/order ./samples/wine/cmd/page ./samples/wine/cmd/codes ./integration/bench/edge/page
+
+.PHONY: lint-cross
+lint-cross: ## build what applications import for browsers, and check the files for browsers and Windows
 	GOOS=js GOARCH=wasm $(GO) build ./crdt/... ./grains ./grains/wire ./grains/variable ./grains/dataflow ./txn
 	GOOS=js GOARCH=wasm $(GO) vet $(PAGES)
 	GOOS=windows $(GO) vet ./cluster/internal/osfile
 	@check=$$($(GO) tool -n staticcheck) && GOOS=js GOARCH=wasm "$$check" -tags faults -tests=false $(PAGES) ./samples/wine/internal/shopper
-	$(GO) run ./codegen/internal/formatc -check
-	$(GO) tool grainc -check ./samples/... ./integration/...
-	cd integration/internal/web && $(GO) tool grainc -check -ts grain_gen.ts -proto web.proto
+
+.PHONY: lint-apart
+lint-apart: ## check the two modules that import nothing of Martinelli, but Kubernetes and other frameworks
+	@$(call lint-in,samples/deploy/validate integration/bench/peers)
+
+# The parts of make check-release. Each compiles something that the gate does not: for WebAssembly, with the race detector,
+# an earlier release, or large dependencies of its own. The gate, .ci/run, adds one of them, which may take 15 minutes on two cores.
+# A long part has slices. SLICE is any number, and chooses one. The other parts ignore it.
+PARTS := race-silo race-hosts wasm wasm-builds cross browser demo offline board modules releases
+
+.PHONY: check-release
+check-release: ## run all that the gate .ci/run leaves out (PART=wasm: one of those that make parts lists; SLICE=2: a slice of a long one)
+	$(if $(filter-out $(PARTS),$(PART)),$(error There is no part "$(PART)". Choose one of: $(PARTS)))
+	@for part in $(or $(PART),$(PARTS)); do $(MAKE) --no-print-directory part-$$part || exit 1; done
+
+.PHONY: parts
+parts: ## list the parts of make check-release
+	@echo $(PARTS)
+
+part-race-silo:
+	export RACE_EIGHTH=$(SLICE); $(RACE) $(RACE_SILO)
+part-race-hosts:
+	export RACE_EIGHTH=$(SLICE); $(RACE) $(RACE_HOSTS)
+part-wasm: test-wasm
+part-wasm-builds: test-wasm-builds
+part-cross: lint-cross
+part-browser: test-browser
+part-demo: demo-edge
+part-offline: test-offline
+part-board: test-board
+part-modules: test-deploy lint-apart
+
+# With the variable, tests check out earlier releases and build them.
+EARLIER := MARTINELLI_RELEASES=1 $(GO) test -vet=off -count=1 -timeout 30m -p 1
+half = $(if $(SLICE),$(shell echo $$(($(SLICE) % 2))))
+part-releases:
+	$(if $(filter 1,$(half)),,$(EARLIER) ./integration/internal/upgrade/...)
+	$(if $(filter 0,$(half)),,$(EARLIER) ./integration/compat/... ./integration/life)
+	$(if $(filter 0,$(half)),,$(MAKE) --no-print-directory test-compat RELEASES=)
 
 .PHONY: test-random
 test-random: web-tools ## run grainc on 100 random interfaces (make test-all: on 24); each run makes others
@@ -279,7 +344,7 @@ test-zones: ## compare five years of daily, weekly and monthly jobs in all time 
 
 .PHONY: test-sync
 test-sync: ## compare the exact counts of bench-sync with the recorded ones (requires ../shared/data/overlays.json)
-	$(GO) test -run TestExactCounts ./integration/bench/sync -exact
+	$(GO) test -vet=off -run TestExactCounts ./integration/bench/sync -exact
 
 .PHONY: test-protoc
 test-protoc: ## check that protoc accepts the output of grainc -proto; apt-get installs protoc if it is missing
