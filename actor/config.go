@@ -48,6 +48,9 @@ type Config struct {
 	// Identity says which cluster and store a silo is of, and judges those of
 	// others. Default: nothing is said, and whoever shows to be a silo is one of ours.
 	Identity Identity
+	// FirstRelease is called with the address of a silo of the first release, which says nothing of itself. Its error refuses the
+	// connection. An operator's command of that release is served without asking. Default: such silos are served too.
+	FirstRelease func(addr string) error
 	// SilosOnly refuses, as a [*Foreign], to send requests and notifications to
 	// nodes that have not shown to be silos.
 	SilosOnly bool

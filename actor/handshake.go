@@ -104,14 +104,14 @@ type Guard struct {
 	self    Identity               // nil: it says nothing
 	cluster atomic.Pointer[string] // of a client, once it knows
 	addr    string                 // by which others reach the node; set before it accepts
-	newer   atomic.Bool            // all silos know the newer form
+	first   func(string) error     // Config.FirstRelease
 	limit   int64                  // incoming connections
 	open    atomic.Int64           // incoming connections that have been let in
 	shaking places                 // those that have not
 }
 
 func newGuard(cfg Config) (*Guard, error) {
-	g := &Guard{secret: []byte(cfg.Secret), logger: cfg.Logger, limit: int64(cfg.Connections), self: cfg.Identity, addr: cfg.Advertise}
+	g := &Guard{secret: []byte(cfg.Secret), logger: cfg.Logger, limit: int64(cfg.Connections), self: cfg.Identity, first: cfg.FirstRelease, addr: cfg.Advertise}
 	g.shaking.limit, g.shaking.queue = max(cfg.Connections/4, leastShaking), max(cfg.Connections, leastShaking)
 	if cfg.Silo {
 		g.role = roleSilo
@@ -171,11 +171,6 @@ func (g *Guard) Accept(conn net.Conn) (net.Conn, error) {
 	return in, nil
 }
 
-// AllNewer says that all silos know the newer form of handshakes: from now on
-// this one proves itself in the older to those alone who have done so first: an
-// operator's command of the first release, say.
-func (g *Guard) AllNewer() { g.newer.Store(true) }
-
 // dial is the dialler's end. The returned connection has no deadline. It does
 // not close conn.
 func (g *Guard) dial(conn net.Conn, channel byte, to destination, until time.Time) (net.Conn, identity, error) {
@@ -226,8 +221,10 @@ func (g *Guard) dial(conn net.Conn, channel byte, to destination, until time.Tim
 func (g *Guard) proveOld(conn net.Conn, to destination, who identity, said transcript) error {
 	addr := to.addr
 	both := who.silo && g.role == roleSilo
-	if both && g.newer.Load() && !to.older && len(g.secret) > 0 && g.keys == nil {
-		return &Foreign{Addr: addr, Reason: "it speaks an older form of the protocol than all silos of this cluster know: somebody may have changed what it said, or it is to be upgraded"}
+	if both && !to.older { // before the proof: somebody in between may have asked for the older form
+		if err := g.meetFirst(addr); err != nil {
+			return err
+		}
 	}
 	if _, err := conn.Write(g.proof("dialler", said, both)); err != nil {
 		return err
@@ -238,6 +235,17 @@ func (g *Guard) proveOld(conn net.Conn, to destination, who identity, said trans
 	}
 	if both && !g.proves("acceptor", said, last[1:]) {
 		return noSecret(addr)
+	}
+	return nil
+}
+
+// meetFirst says why a silo of the first release is refused.
+func (g *Guard) meetFirst(addr string) error {
+	if g.first == nil {
+		return nil
+	}
+	if err := g.first(addr); err != nil {
+		return &Foreign{Addr: addr, Reason: "it is not to be spoken with", Cause: err}
 	}
 	return nil
 }
@@ -328,6 +336,13 @@ func (g *Guard) checkOld(conn net.Conn, addr string, who identity, said transcri
 		last[0] = verdictSecret
 		_, _ = conn.Write(last[:])
 		return who, noSecret(addr)
+	}
+	if both && said.channel == logChannel { // on other channels it may be an operator's command
+		if err := g.meetFirst(addr); err != nil {
+			last[0] = verdictGreeting
+			_, _ = conn.Write(last[:])
+			return who, err
+		}
 	}
 	last[0] = verdictWelcome
 	copy(last[1:], g.proof("acceptor", said, both))

@@ -188,18 +188,20 @@ func (f firstRelease) proof(by string, channel, dialler, acceptor byte, nonces .
 	return h.Sum(nil)
 }
 
-func (f firstRelease) dial(c net.Conn) (proof []byte, ok bool) {
+func (f firstRelease) dial(c net.Conn) (proof []byte, ok bool) { return f.dialOn(c, 1) }
+
+func (f firstRelease) dialOn(c net.Conn, channel byte) (proof []byte, ok bool) {
 	nonce := make([]byte, 16)
 	_, _ = rand.Read(nonce)
-	_, _ = c.Write(append([]byte("martinelli\x02\x01"+string(f.role)), nonce...))
+	_, _ = c.Write(append(append([]byte("martinelli\x02"), channel, f.role), nonce...))
 	answer, last := make([]byte, 18), make([]byte, 33)
 	if _, err := io.ReadFull(c, answer); err != nil || answer[0] != 1 {
 		return nil, false
 	}
-	_, _ = c.Write(f.proof("dialler", 1, f.role, answer[1], nonce, answer[2:]))
+	_, _ = c.Write(f.proof("dialler", channel, f.role, answer[1], nonce, answer[2:]))
 	_, err := io.ReadFull(c, last)
 	return last[1:], err == nil && last[0] == 1 &&
-		(f.role == 0 || hmac.Equal(last[1:], f.proof("acceptor", 1, f.role, answer[1], nonce, answer[2:])))
+		(f.role == 0 || hmac.Equal(last[1:], f.proof("acceptor", channel, f.role, answer[1], nonce, answer[2:])))
 }
 
 func (f firstRelease) accept(c net.Conn) bool {
@@ -218,8 +220,8 @@ func (f firstRelease) accept(c net.Conn) bool {
 	return err == nil
 }
 
-// Silos and clients of the first release are served, in their form. Once all silos know the newer, none proves itself
-// in the older: somebody in between could have asked for it.
+// Nodes of the first release are served, in their form. A silo that refuses such silos does not prove itself to them: somebody
+// in between could have asked for that form.
 func TestTheFirstReleaseIsServed(t *testing.T) {
 	t.Parallel()
 	for _, role := range []byte{roleClient, roleSilo} {
@@ -245,21 +247,34 @@ func TestTheFirstReleaseIsServed(t *testing.T) {
 		proof, ok := old.dial(near)
 		require.True(t, ok)
 		require.Len(t, proof, 32)
-		silo.AllNewer()
+		silo.first = refuseFirst
 		if role == roleClient {
 			require.NoError(t, dial())
 		} else {
-			require.ErrorAs(t, dial(), new(*Foreign))
+			require.ErrorIs(t, dial(), errFirst)
 		}
 	}
 }
 
-// A command of the first release proves that it knows the secret, and is answered when all silos know the newer form.
+var errFirst = errors.New("it is too old")
+
+func refuseFirst(string) error { return errFirst }
+
+func TestASiloOfTheFirstReleaseIsKeptFromTheLogs(t *testing.T) {
+	t.Parallel()
+	silo := guardOf(t, Config{Silo: true, Secret: "s", FirstRelease: refuseFirst})
+	near, far := net.Pipe()
+	defer near.Close()
+	go firstRelease{roleSilo, "s"}.dialOn(near, logChannel)
+	_, err := silo.Accept(far)
+	require.ErrorIs(t, err, errFirst)
+}
+
+// A command of the first release proves that it knows the secret, and is answered by a silo that refuses silos of that release.
 func TestOperatorsOfTheFirstReleaseAreAnswered(t *testing.T) {
 	t.Parallel()
-	silo := overTCP(t, Config{Silo: true, Secret: "s"})
+	silo := overTCP(t, Config{Silo: true, Secret: "s", FirstRelease: refuseFirst})
 	testServices(silo)
-	silo.Guard().AllNewer()
 	back, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
 	defer back.Close()

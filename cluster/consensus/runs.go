@@ -38,7 +38,7 @@ type Run struct {
 	ServedBefore uint64 `json:"servedBefore,omitempty"`
 	// Addr is where the run is reached.
 	Addr string `json:"addr,omitempty"`
-	// KnowsZones says that the run's build places by zones.
+	// KnowsZones says that the run's build places by zones. No release before 811117a does.
 	KnowsZones bool `json:"knowsZones,omitempty"`
 }
 

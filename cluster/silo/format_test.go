@@ -1,7 +1,8 @@
 package silo_test
 
 import (
-	"fmt"
+	"context"
+	"encoding/json"
 	"log/slog"
 	"testing"
 	"time"
@@ -16,7 +17,9 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// A store whose build does not know what the log holds is refused, with the build that it needs.
+const advice = "upgrade to 811117a first, or stop all silos"
+
+// A new store of a release before the last is refused, with advice.
 func TestAnOldBuildIsNotAdmitted(t *testing.T) {
 	t.Parallel()
 	network := silo.NewNetwork()
@@ -33,8 +36,61 @@ func TestAnOldBuildIsNotAdmitted(t *testing.T) {
 		_, err = old.RequestPeer(ctx, actor.Peer{Addr: "a:1", Silo: true}, link.ServiceAdmit, append([]byte{1}, b...))
 		return err
 	}
-	require.ErrorContains(t, apply(0), fmt.Sprintf("knows the cluster's formats up to 1, and the cluster writes format %d: start it with build", view.Format))
+	for format := range view.Oldest {
+		require.ErrorContains(t, apply(format), advice)
+	}
 	require.NoError(t, apply(view.Format))
+}
+
+// introduction is what a silo says when a connection begins.
+type introduction actor.Introduction
+
+func (i introduction) Introduce() actor.Introduction         { return actor.Introduction(i) }
+func (introduction) Meet(actor.Introduction) ([]byte, error) { return nil, nil }
+func (introduction) Refused([]byte) error                    { return nil }
+
+// memberAt starts a node that introduces itself as a silo of a cluster: as one of 811117a, or as one of 2d1121a.
+func memberAt(t *testing.T, network *silo.Network, addr, cluster string, last bool) *actor.Node {
+	run, err := json.Marshal(consensus.Run{Store: addr, Number: 1, Addr: addr, KnowsZones: last})
+	require.NoError(t, err)
+	n, err := actor.Start(actor.Config{
+		Addr: addr, Network: network.Messages, Silo: true, Identity: introduction{Cluster: cluster, Store: addr, Run: run}, Logger: slog.New(slog.DiscardHandler),
+	})
+	require.NoError(t, err)
+	t.Cleanup(func() { require.NoError(t, n.Stop(context.Background())) })
+	return n
+}
+
+// A member comes back with a release before the last. It could vote and lead, so it gets no connection. The others go on.
+func TestNobodySpeaksWithAMemberOfAnEarlierRelease(t *testing.T) {
+	t.Parallel()
+	network := silo.NewNetwork()
+	ctx := within(t, 30*time.Second)
+	s, err := silo.Start(ctx, silo.Config{Advertise: "a:1", Network: network, Logger: slog.New(slog.DiscardHandler)})
+	require.NoError(t, err)
+	defer func() { require.NoError(t, s.Stop(ctx)) }()
+	ask := func(from *actor.Node) ([]byte, error) {
+		return from.RequestPeer(ctx, actor.Peer{Addr: "a:1", Silo: true}, link.ServiceFounding, nil)
+	}
+	b, err := ask(memberAt(t, network, "new:1", "", false))
+	require.NoError(t, err, "a silo without a cluster hears the advice when it asks to be admitted")
+	a, err := consensus.DecodeAnswer(b)
+	require.NoError(t, err)
+
+	_, err = ask(memberAt(t, network, "old:1", a.ClusterID, false))
+	require.ErrorAs(t, err, new(*actor.Foreign))
+	_, err = ask(memberAt(t, network, "last:1", a.ClusterID, true))
+	require.NoError(t, err)
+	require.Empty(t, s.Failed())
+}
+
+func TestASiloDoesNotStartBesideOneOfAnEarlierRelease(t *testing.T) {
+	t.Parallel()
+	network := silo.NewNetwork()
+	memberAt(t, network, "old:1", "theirs", false)
+	_, err := silo.Start(within(t, 30*time.Second), silo.Config{Advertise: "a:1", Join: "old:1", Network: network, Logger: slog.New(slog.DiscardHandler)})
+	require.ErrorContains(t, err, "silo old:1 has a release before 811117a")
+	require.ErrorContains(t, err, advice)
 }
 
 // What a store refuses, what the ledger refuses and what the view announces is one number: else a build could write a form

@@ -17,6 +17,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/founding"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/identity"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/ledgers"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/lifetime"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/membership"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/operations"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/rights"
@@ -105,7 +106,7 @@ const repairLimit = 128 << 20
 
 // found founds or joins the cluster, and opens what is replicated in it.
 func (s *run) found(ctx context.Context) error {
-	if err := s.joiner.LookBehind(ctx); err != nil {
+	if err := cmp.Or(s.joiner.LookBehind(ctx), lifetime.Halted(ctx)); err != nil {
 		return err
 	}
 	s.self.Node.Handle(link.ServiceAdmit, founding.Admitting(s.admission.Load))

@@ -1,6 +1,7 @@
 package silo
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -15,6 +16,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/feeds"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/hosts"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/ledgers"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/lifetime"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/membership"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/operations"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/reports"
@@ -163,6 +165,10 @@ func (s *run) serve(ctx context.Context) error {
 		}
 	}
 	if err := s.keeper.ConfirmFirst(ctx); err != nil {
+		return err
+	}
+	s.membership.CountFormat(s.shelf.Group) // for the copies of the ledger
+	if err := cmp.Or(s.admission.Load().CheckUpgrade(ctx), lifetime.Halted(ctx)); err != nil {
 		return err
 	}
 	if err := s.hosts.CheckStates(ctx); err != nil {

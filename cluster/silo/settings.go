@@ -52,6 +52,7 @@ func (s *run) asMember() view.Member {
 			{Name: versions.SettingMessage, Value: strconv.Itoa(s.config.MaxMessage)},
 			{Name: view.BuildVersion, Value: versions.Module()},
 			view.FormatVersion(),
+			view.OldestVersion(),
 			builds.Shown,
 			view.ZoneVersion(s.config.Zone, s.config.LeaderZone),
 		},

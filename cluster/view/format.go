@@ -18,6 +18,20 @@ import (
 //	6: devices hand in groups of changes; grains are placed in groups; snapshots of ledgers have files; states are deleted; slots move by load
 const Format = 6
 
+// Oldest is the Format of the last release. Silos run only beside those whose builds know it. What older ones have stored
+// still opens, so a table may list members with any format.
+const Oldest = 6
+
+// OldestVersion is the version by which a member shows that it runs beside no build with a format before Oldest.
+func OldestVersion() Pair { return Pair{"oldest", strconv.Itoa(Oldest)} }
+
+// TooOld says that a silo has a build with a format before Oldest.
+type TooOld struct{ Addr string }
+
+func (e *TooOld) Error() string {
+	return "silo " + e.Addr + " has a release before 811117a, and this release does not run beside it: upgrade to 811117a first, or stop all silos"
+}
+
 // FormatVersion is the version by which a member shows its Format.
 func FormatVersion() Pair { return Pair{formatName, strconv.Itoa(Format)} }
 

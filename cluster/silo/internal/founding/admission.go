@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/martinelli-go/martinelli/actor"
@@ -13,6 +14,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/address"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/identity"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/ledgers"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/lifetime"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/membership"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/restore"
 	"github.com/martinelli-go/martinelli/cluster/view"
@@ -35,6 +37,7 @@ type AdmissionConfig struct {
 type Admission struct {
 	AdmissionConfig
 	admits map[byte]*consensus.Group // by number
+	tooOld atomic.Value              // the id of the store that was last refused for its release
 }
 
 // NewAdmission returns the Admission of a run. It starts nothing.
@@ -71,8 +74,15 @@ func (s *Admission) serve(ctx context.Context, from actor.Peer, payload []byte) 
 	if s.Restore.Active() {
 		return nil, errFounding
 	}
+	if a.Format < view.Oldest {
+		err := &view.TooOld{Addr: from.Addr}
+		if s.tooOld.Swap(a.ID) != a.ID { // it asks again and again
+			s.Self.Log.Warn("a silo is not let in", "error", err)
+		}
+		return nil, actor.Refuse(err.Error())
+	}
 	t := s.Self.Views.Current()
-	if err := t.AdmitsAt(t.FormatOf(s.Membership.HasCopy), view.SiloID(a.ID), max(a.Format, 1)); err != nil {
+	if err := t.AdmitsAt(t.FormatOf(s.Membership.HasCopy), view.SiloID(a.ID), a.Format); err != nil {
 		return nil, actor.Refuse(err.Error())
 	}
 	admission, err := group.Admit(ctx, a)
@@ -156,4 +166,36 @@ func (s *Admission) readmitTo(ctx context.Context, number byte, group *consensus
 		}
 		return
 	}
+}
+
+// CheckUpgrade refuses to run beside silos of an earlier release while the cluster counts another silo from before 811117a.
+// They would let that one in, and keep to its ways until then. Call it before the run joins. The error is a *view.TooOld.
+//
+// After a stop of all silos the table still lists their runs as alive. So only a run that answers counts.
+func (s *Admission) CheckUpgrade(ctx context.Context) error {
+	others := slices.DeleteFunc(slices.Clone(s.Self.Views.Current().Members), func(m view.Member) bool { return m.ID == s.Self.ID })
+	old := slices.IndexFunc(others, func(m view.Member) bool {
+		return m.Format() < view.Oldest && (m.Alive() || m.Voter || s.Membership.HasCopy(m.ID))
+	})
+	if old < 0 {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, identity.AskTimeout)
+	defer cancel()
+	var answered atomic.Bool
+	_ = lifetime.AtOnce(others, func(m view.Member) error { // an error says that the run is not there
+		if !m.Alive() || slices.Contains(m.Versions, view.OldestVersion()) {
+			return nil
+		}
+		run := actor.Peer{Addr: m.Addr, Incarnation: m.Incarnation, Silo: true, Store: string(m.ID)}
+		_, err := s.Self.Node.RequestPeer(ctx, run, link.ServiceFounding, nil)
+		if err == nil {
+			answered.Store(true)
+		}
+		return err
+	})
+	if answered.Load() {
+		return &view.TooOld{Addr: others[old].Addr}
+	}
+	return nil
 }

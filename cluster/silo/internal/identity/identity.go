@@ -15,7 +15,17 @@ import (
 )
 
 // identity is what a silo says of its store at the beginning of each connection, and what it makes of others'.
-type identity struct{ store *consensus.Store }
+type identity struct {
+	store *consensus.Store
+	life  *lifetime.Life
+}
+
+// tooOld refuses a silo of a release before 811117a. A run that meets one does not start. One that has started goes on without it.
+func (i identity) tooOld(addr string) error {
+	err := &view.TooOld{Addr: addr}
+	i.life.Refuse(err)
+	return err
+}
 
 // Introduce implements actor.Identity.
 func (i identity) Introduce() actor.Introduction {
@@ -28,6 +38,9 @@ func (i identity) Meet(other actor.Introduction) (refusal []byte, err error) {
 	var run consensus.Run
 	if len(other.Run) == 0 || json.Unmarshal(other.Run, &run) != nil || run.Store != other.Store {
 		return nil, nil // a tool, which has no store
+	}
+	if !run.KnowsZones && other.Cluster != "" { // one without a cluster is told why when it asks to be admitted
+		return []byte("{}"), i.tooOld(run.Addr) // it reads that as a run of no store, and so takes itself for no old copy
 	}
 	err = i.store.Meet(run)
 	if old := (*consensus.OldCopy)(nil); errors.As(err, &old) {

@@ -42,7 +42,9 @@ type Self struct {
 
 // Start starts a node that introduces itself as the run.
 func Start(life *lifetime.Life, c Config, port actor.Config) (*Self, error) {
-	port.Identity, port.Advertise, port.Incarnation, port.Logger, port.Silo = identity{c.Store}, c.Addr, c.Incarnation, c.Log, true
+	who := identity{c.Store, life}
+	port.Identity, port.FirstRelease = who, who.tooOld
+	port.Advertise, port.Incarnation, port.Logger, port.Silo = c.Addr, c.Incarnation, c.Log, true
 	node, err := actor.Start(port)
 	if err != nil {
 		return nil, err

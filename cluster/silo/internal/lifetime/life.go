@@ -73,6 +73,9 @@ func (s *Life) Halt(err error) {
 	})
 }
 
+// Refuse ends the start as Halt does, and does nothing once that has succeeded.
+func (s *Life) Refuse(err error) { s.abort(halted{err}) }
+
 // Fail ends the silo because it cannot go on without lying.
 func (s *Life) Fail(err error) { s.failed(err) }
 

@@ -40,9 +40,6 @@ func (s *News) Moved(t *view.Table) {
 	s.tellOfMembers(s.seen, t)
 	s.seen = t
 	s.Membership.CountFormat(s.Group)
-	if s.Membership.Format() >= versions.FormatOfNames {
-		s.Self.Node.Guard().AllNewer()
-	}
 	s.compareSettings(t)
 }
 
