@@ -123,7 +123,7 @@ type EventSite struct {
 	// Nil stands for none.
 	Zones func() (of map[string]string, leaders string)
 	// Upgraded says whether no silo of the cluster runs a release from before events had names for each key, and servers
-	// knew their cluster. That is not known while the silo starts. Nil stands for yes.
+	// knew their cluster. Both results are false while the silo starts, and true once it serves. Nil stands for yes.
 	Upgraded func() (yes, known bool)
 	// Secret is that of the cluster, "" for none. The others are the files of certificates, and the name in those of silos.
 	Secret, Cert, Key, CA, SiloName string

@@ -7,7 +7,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go/jetstream"
 )
 
@@ -41,16 +40,6 @@ func (p *Server) JetStream() (jetstream.JetStream, error) {
 		return nil, err
 	}
 	return jetstream.New(conn)
-}
-
-// Dials says whether this silo's server has a route to another because of its options, and not by gossip.
-func (p *Server) Dials(name string) bool {
-	up := p.newest.Load().serving.Load()
-	if up == nil {
-		return false
-	}
-	all, err := up.Routez(nil)
-	return err == nil && slices.ContainsFunc(all.Routes, func(r *server.RouteInfo) bool { return r.RemoteName == name && r.IsConfigured })
 }
 
 // Aged returns a backup as if it had been taken so much earlier.

@@ -38,7 +38,7 @@ type group struct {
 	Joining string `json:"joining,omitempty"`
 	// Leaving is the one that has become a spare, while the others still count its vote.
 	Leaving string `json:"leaving,omitempty"`
-	// Named says that the servers name their cluster to each other. Earlier releases cannot, and drop the field.
+	// Named says that the servers name their cluster to each other. They always do, but silos of 811117a go by it.
 	Named bool `json:"named,omitempty"`
 }
 
@@ -67,7 +67,7 @@ func (g group) next(self string, members map[string]string, gone []string, spare
 	to := g
 	switch {
 	case len(gone) == len(g.Servers): // a new cluster, or one that was restored from a backup
-		to = group{Epoch: g.Epoch + 1, Servers: all, Moved: g.Moved, Named: true}
+		to = group{Epoch: g.Epoch + 1, Servers: all, Moved: g.Moved}
 	case staying == 0: // there is nobody to join
 		return g, false
 	case slices.Contains(gone, g.From): // what it had is gone with it
@@ -107,6 +107,7 @@ func (s *node) open() (g group, replace func(group) error, err error) {
 		err = json.Unmarshal(b, &g)
 	}
 	return g, func(g group) error {
+		g.Named = true
 		b, err := json.Marshal(g)
 		if err != nil {
 			return err
@@ -134,17 +135,14 @@ type running struct {
 	stopped func()    // see trackFiles; nil for a spare
 	spare   bool      // it stores nothing, and passes requests on
 
-	unfollow  func() []*url.URL // see dialling.follow; nil if it names its cluster
-	watcher   *nats.Conn        // see watch
+	watcher   *nats.Conn // see watch
 	elections atomic.Int64
 	handed    map[string]time.Time // when the lead of each stream was last handed over
 	lagging   map[string]time.Time // since when each stream has had a copy that is not ready
 }
 
-func (r *running) lacks(route *url.URL) bool { return !hasRoute(r.routes, route) }
-
-func hasRoute(routes []*url.URL, route *url.URL) bool {
-	return slices.ContainsFunc(routes, func(has *url.URL) bool { return has.Host == route.Host })
+func (r *running) lacks(route *url.URL) bool {
+	return !slices.ContainsFunc(r.routes, func(has *url.URL) bool { return has.Host == route.Host })
 }
 
 // led says whether the servers have a leader that answers. What is asked before gets no answer.
@@ -182,9 +180,8 @@ func (s *node) run() {
 		}
 		seen := ""
 		if s.mine != nil {
-			upgraded, known := s.upgraded()
 			zones, leaders := s.zones(members)
-			seen = fmt.Sprint(members, zones, leaders, upgraded, known, len(s.mine.ActivePeers()), s.active(s.mine.Server), s.mine.JetStreamEnabled(), s.mine.JetStreamIsLeader(), s.mine.elections.Load())
+			seen = fmt.Sprint(members, zones, leaders, s.knowsMembers(), len(s.mine.ActivePeers()), s.active(s.mine.Server), s.mine.JetStreamEnabled(), s.mine.JetStreamIsLeader(), s.mine.elections.Load())
 			if seen == s.mine.seen && time.Since(s.mine.checked) < sureEvery {
 				continue
 			}
@@ -223,8 +220,7 @@ func (s *node) step(members map[string]string) (settled bool, err error) {
 	}
 	zones, _ := s.zones(members)
 	spare := g.isSpare(s.at.Store, zones)
-	upgraded, known := s.upgraded()
-	unsure := zones[s.at.Store] != "" && !known // it may not know the others' zones yet, and be a spare
+	unsure := zones[s.at.Store] != "" && !s.knowsMembers() // it may not know the others' zones yet, and be a spare
 	if next, other := g.next(s.at.Store, members, gone, spare || unsure); other {
 		if err := replace(next); err != nil {
 			return false, err
@@ -234,10 +230,6 @@ func (s *node) step(members map[string]string) (settled bool, err error) {
 		}
 		return false, nil
 	}
-	if known && upgraded != g.Named {
-		g.Named = upgraded
-		return false, replace(g)
-	}
 	if !spare && !slices.Contains(g.Servers, s.at.Store) {
 		s.say("this silo's server joins the others when a change among them is done")
 		return false, nil
@@ -246,9 +238,6 @@ func (s *node) step(members map[string]string) (settled bool, err error) {
 	// NATS turns JetStream off in a server that was a spare, if it meets its own removal in the log.
 	if s.mine != nil && (s.mine.Epoch != g.Epoch || s.mine.spare != spare || len(g.Servers) > 1 && s.mine.JetStreamEnabled() == spare) {
 		s.stop()
-	}
-	if s.mine != nil && s.mine.Named != g.Named {
-		s.rename(g)
 	}
 	if s.mine != nil && spare {
 		s.redial(g)
@@ -375,20 +364,11 @@ func (s *node) start(g group) (err error) {
 	}
 	s.admit(o)
 	routes, cluster := slices.Clone(o.Routes), o.Cluster
-	var dialled *dialling
-	if len(routes) > 0 && !g.Named {
-		dialled = s.newDialling(routes, cluster.TLSConfig)
-		dialled.ask(s.life, nil)
-		dialled.restrict(o)
-	}
 	up, err := s.launch(o)
 	if err != nil {
 		return err
 	}
 	s.mine = &running{Server: up, group: g, routes: routes, cluster: cluster, spare: !o.JetStream, handed: map[string]time.Time{}}
-	if dialled != nil {
-		s.mine.unfollow = dialled.follow(up, g)
-	}
 	if !s.mine.spare {
 		s.mine.stopped = s.trackFiles(s.dirOf(g.Epoch))
 	}
@@ -405,7 +385,6 @@ func (s *node) launch(o *server.Options) (*server.Server, error) {
 	if err != nil {
 		return nil, err
 	}
-	s.familiar.Store(up.ID(), true)
 	said := &logger{to: s.at.Logger}
 	up.SetLoggerV2(said, false, false, false)
 	up.Start()
@@ -435,9 +414,6 @@ func (s *node) stop() {
 	s.pause()
 	if s.mine == nil {
 		return
-	}
-	if s.mine.unfollow != nil {
-		s.mine.unfollow()
 	}
 	if s.mine.watcher != nil {
 		s.mine.watcher.Close()

@@ -27,14 +27,14 @@ func TestNext(t *testing.T) {
 		self, members, gone string
 		want                group
 	}{
-		"a new cluster":            {group{}, "b", "abc", "", group{Epoch: 1, Servers: list("abc"), Named: true}},
+		"a new cluster":            {group{}, "b", "abc", "", group{Epoch: 1, Servers: list("abc")}},
 		"all is as it should be":   {group{Epoch: 1, Servers: list("abc")}, "b", "abc", "", group{Epoch: 1, Servers: list("abc")}},
 		"one gets company":         {group{Epoch: 1, Servers: list("a")}, "c", "abc", "", group{Epoch: 2, Servers: list("abc"), From: "a"}},
 		"events move":              {group{Epoch: 2, Servers: list("ab"), From: "a"}, "c", "abc", "", group{Epoch: 2, Servers: list("ab"), From: "a"}},
 		"who had them is gone":     {group{Epoch: 2, Servers: list("ab"), From: "a"}, "b", "b", "a", group{Epoch: 2, Servers: list("ab")}},
 		"one more":                 {group{Epoch: 2, Servers: list("ab"), Moved: 1}, "c", "abcd", "", group{Epoch: 2, Servers: list("abc"), Moved: 1, Joining: "c"}},
 		"another waits for that":   {group{Epoch: 2, Servers: list("abc"), Joining: "c"}, "d", "abcd", "", group{Epoch: 2, Servers: list("abc"), Joining: "c"}},
-		"restored, in other silos": {group{Epoch: 2, Servers: list("ab"), Joining: "b"}, "c", "cd", "ab", group{Epoch: 3, Servers: list("cd"), Named: true}},
+		"restored, in other silos": {group{Epoch: 2, Servers: list("ab"), Joining: "b"}, "c", "cd", "ab", group{Epoch: 3, Servers: list("cd")}},
 		"not known to be gone yet": {group{Epoch: 2, Servers: list("ab")}, "c", "c", "a", group{Epoch: 2, Servers: list("ab")}},
 		"nobody has them to move":  {group{Epoch: 1, Servers: list("a")}, "c", "bc", "", group{Epoch: 1, Servers: list("a")}},
 		"the others are gone":      {group{Epoch: 2, Servers: list("ab")}, "a", "a", "b", group{Epoch: 2, Servers: list("ab")}},
@@ -86,11 +86,11 @@ func TestAServerOfSeveralLetsNobodyIn(t *testing.T) {
 	g := group{Epoch: 1, Servers: []string{"a", "b"}}
 	require.NoError(t, s.start(g))
 	defer s.stop()
-	for _, g.Named = range []bool{true, false} {
+	for range 2 {
 		require.True(t, s.mine.ReadyForConnections(time.Minute))
 		_, err = nats.Connect(s.mine.ClientURL())
 		require.ErrorIs(t, err, nats.ErrAuthorization)
-		s.rename(g)
+		s.reroute(g, s.routes(g.Servers))
 		require.NotNil(t, s.mine, "the server has stopped")
 	}
 }

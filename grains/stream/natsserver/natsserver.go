@@ -114,7 +114,6 @@ type node struct {
 	gone    map[string]time.Time          // since when servers have been of no silo
 	archive func() (io.ReadCloser, error) // of a backup, until it is loaded
 
-	familiar sync.Map     // the ids of servers that were found to be of this cluster
 	captures atomic.Int32 // of backups whose events are not copied yet
 	adapting wire.Failing
 	emptied  atomic.Pointer[emptied]

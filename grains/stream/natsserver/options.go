@@ -64,10 +64,10 @@ func (s *node) grouped(dir string, g group) (*server.Options, error) {
 	if s.at.Secret != "" {
 		o.Cluster.Username, o.Cluster.Password = routeUser, routePassword(s.at.Secret)
 	}
-	if o.Cluster.TLSConfig, err = s.routeTLS(g.Named); err != nil {
+	if o.Cluster.TLSConfig, err = s.routeTLS(); err != nil {
 		return nil, err
 	}
-	o.Cluster.TLSTimeout, o.CustomRouterAuthentication = 5, door{s}
+	o.Cluster.TLSTimeout = 5
 	o.Routes = s.routes(g.Servers)
 	return o, nil
 }

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"log/slog"
 	"math/big"
+	"net/url"
 	"slices"
 
 	"github.com/martinelli-go/martinelli/actor"
@@ -18,20 +19,19 @@ import (
 // servers name their cluster in a TLS handshake, as the protocol that they speak, and both ends compare it.
 //
 // The means of NATS do not serve. A server without a password accepts any, and streams cannot follow when their cluster of
-// NATS is renamed. For the time of an upgrade see strangers.go.
+// NATS is renamed.
 
-var errStranger = errors.New("the server there belongs to another cluster, or to an earlier release")
+var errStranger = errors.New("the server there belongs to another cluster")
 
-// routeTLS returns what secures routes. It is nil if silos have no certificates, and servers do not name their cluster.
-func (s *node) routeTLS(named bool) (c *tls.Config, err error) {
-	switch {
-	case s.at.Cert != "":
+// routeTLS returns what secures routes.
+func (s *node) routeTLS() (c *tls.Config, err error) {
+	if s.at.Cert != "" {
 		c, err = actor.TLS{Cert: s.at.Cert, Key: s.at.Key, CA: s.at.CA, SiloName: s.at.SiloName}.BetweenSilos(s.at.Logger)
-	case named:
+	} else {
 		c, err = anonymous()
 	}
-	if err != nil || !named {
-		return c, err
+	if err != nil {
+		return nil, err
 	}
 	protocol, verify := "martinelli/"+s.at.Cluster, c.VerifyConnection
 	c.NextProtos = []string{protocol}
@@ -64,54 +64,34 @@ func anonymous() (*tls.Config, error) {
 	}, nil
 }
 
-// upgraded is that of the silo's wire.EventSite.
-func (s *node) upgraded() (yes, known bool) {
+// knowsMembers says that the silo serves. Before that, its members and zones may be old ones.
+func (s *node) knowsMembers() bool {
 	if s.at.Upgraded == nil {
-		return true, true
+		return true
 	}
-	return s.at.Upgraded()
+	_, known := s.at.Upgraded()
+	return known
 }
 
 // redial has the server of a spare dial those that have joined or moved since it started. They do not dial spares.
 func (s *node) redial(g group) {
-	routes := s.routes(g.Servers)
-	switch {
-	case !slices.ContainsFunc(routes, s.mine.lacks):
-	case g.Named:
-		s.mine.routes = routes
-		s.rename(g)
-	default: // it has to ask who is there before it dials
-		s.stop()
+	if routes := s.routes(g.Servers); slices.ContainsFunc(routes, s.mine.lacks) {
+		s.reroute(g, routes)
 	}
 }
 
-// rename has this silo's server begin or cease to name its cluster, and dial s.mine.routes. It keeps running, so nobody waits
-// for an election.
-func (s *node) rename(g group) {
-	if len(g.Servers) == 1 || len(s.mine.routes) == 0 {
+// reroute has this silo's server dial other routes. It keeps running, so nobody waits for an election.
+func (s *node) reroute(g group, routes []*url.URL) {
+	s.mine.routes = routes
+	if len(g.Servers) == 1 {
 		return
-	}
-	if s.mine.unfollow != nil {
-		for _, route := range s.mine.unfollow() {
-			if s.mine.lacks(route) { // NATS would close it
-				s.mine.routes = append(s.mine.routes, route)
-			}
-		}
-		s.mine.unfollow = nil
 	}
 	o, err := s.grouped(s.dirOf(g.Epoch), g)
 	if err == nil {
 		s.admit(o)
-		o.Routes = slices.Clone(s.mine.routes)
+		o.Routes = slices.Clone(routes)
 		s.mine.cluster = o.Cluster
 		err = s.mine.ReloadOptions(o)
-	}
-	if err == nil && !g.Named {
-		dialled := s.newDialling(s.mine.routes, o.Cluster.TLSConfig)
-		for i := range dialled.names {
-			dialled.names[i] = unasked
-		}
-		s.mine.unfollow = dialled.follow(s.mine.Server, g)
 	}
 	if err != nil {
 		s.at.Logger.Warn("the server of streams starts again, because it cannot change its routes", slog.Any("error", err))

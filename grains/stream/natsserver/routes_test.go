@@ -39,20 +39,12 @@ func TestTheServersOfTwoClustersStayApart(t *testing.T) {
 	certified := wire.EventSite{CA: ca.File, SiloName: "silo.example", Secret: "secret"}
 	certified.Cert, certified.Key, err = ca.Issue("silo", "silo.example")
 	require.NoError(t, err)
-	older := func() (bool, bool) { return false, true }
-	for name, c := range map[string]struct {
-		site     wire.EventSite
-		upgraded func() (bool, bool) // of the second cluster
-	}{
-		"both upgraded":                    {},
-		"the second is not":                {upgraded: older},
-		"the same certificates and secret": {site: certified, upgraded: older},
-	} {
+	for name, site := range map[string]wire.EventSite{"neither certificates nor a secret": {}, "the same certificates and secret": certified} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			first, second := newCluster(), newCluster()
-			first.site, second.site = c.site, c.site
-			first.site.Cluster, second.site.Cluster, second.site.Upgraded = "first", "second", c.upgraded
+			first.site, second.site = site, site
+			first.site.Cluster, second.site.Cluster = "first", "second"
 			a, b, away := first.join(t, "a"), first.join(t, "b"), first.join(t, "away")
 			first.start(t, b, away)
 			var refused refusals
@@ -117,37 +109,28 @@ func hearing(t *testing.T, at *server.Server, from *silo) (heard func() bool) {
 	}
 }
 
-// A cluster is being upgraded. An earlier release's server of another cluster gets the address of a silo that has stopped,
-// and it dials the others too. That of a member is let in.
-func TestStrangersStayOutDuringAnUpgrade(t *testing.T) {
+// A server of an earlier release gets the address of a silo that has stopped, and it dials the others too.
+func TestAServerThatNamesNoClusterStaysOut(t *testing.T) {
 	t.Parallel()
 	c := newCluster()
-	c.site.Upgraded = func() (bool, bool) { return false, true }
+	a, b, away := c.join(t, "a"), c.join(t, "b"), c.join(t, "away")
+	c.start(t, a, b, away)
+	a.publish(t, "one")
+	away.stop(t)
+	stranger := earlierServer(t, away, a, b)
+	require.Never(t, hearing(t, stranger, a), 3*time.Second, 50*time.Millisecond)
+}
+
+// Silos of an earlier release have left the list, and have all stopped.
+func TestServersNameTheirClusterWhateverTheListSays(t *testing.T) {
+	t.Parallel()
+	c := newCluster()
+	c.notes[groupID] = []byte(`{"epoch":1,"servers":["a","b"]}`)
 	a, b := c.join(t, "a"), c.join(t, "b")
 	c.start(t, a, b)
 	a.publish(t, "one")
-	a.isOn(t, 2)
-	away := c.join(t, "away")
-	c.start(t, away) // the others learn of it by gossip
-	a.isOn(t, 3)
-	require.Eventually(t, func() bool { return a.server.Dials("away") && b.server.Dials("away") }, time.Minute, 50*time.Millisecond)
-	away.stop(t)
-
-	stranger := earlierServer(t, &silo{name: "stranger", addr: away.addr}, a, b)
-	b.publish(t, "two")
-	require.Never(t, hearing(t, stranger, a), 3*time.Second, 50*time.Millisecond)
-	stranger.Shutdown()
-	stranger.WaitForShutdown()
-
-	member := earlierServer(t, away) // it has to be dialled
-	require.Eventually(t, hearing(t, member, a), time.Minute, 50*time.Millisecond)
-	member.Shutdown()
-	member.WaitForShutdown()
-	newcomer := earlierServer(t, c.join(t, "newcomer"), a) // nobody dials it
-	require.Eventually(t, hearing(t, newcomer, a), time.Minute, 50*time.Millisecond)
-
-	c.start(t, away)
-	away.reads(t, "one", "two")
+	b.reads(t, "one")
+	require.True(t, a.names(c.site.Cluster) && b.names(c.site.Cluster))
 }
 
 // names says whether the server of a silo speaks of its cluster on a new route.
@@ -160,30 +143,6 @@ func (s *silo) names(cluster string) bool {
 	}
 	defer c.Close()
 	return c.ConnectionState().NegotiatedProtocol != ""
-}
-
-// Servers speak as earlier releases do until the upgrade is over. Then they name their cluster, and no server stops for that.
-func TestServersNameTheirClusterAfterAnUpgrade(t *testing.T) {
-	t.Parallel()
-	var over atomic.Bool
-	c := newCluster()
-	c.site.Secret, c.site.Upgraded = "secret", func() (bool, bool) { return over.Load(), true }
-	a, b := c.join(t, "a"), c.join(t, "b")
-	c.start(t, a, b)
-	a.publish(t, "one")
-	require.False(t, a.names(c.site.Cluster))
-	watcher, err := nats.Connect(a.config.Listen, nats.NoReconnect())
-	require.NoError(t, err)
-	defer watcher.Close()
-
-	over.Store(true)
-	require.Eventually(t, func() bool { return a.names(c.site.Cluster) && b.names(c.site.Cluster) }, time.Minute, 100*time.Millisecond)
-	b.publish(t, "two")
-	require.NoError(t, watcher.Flush())
-	b.stop(t)
-	c.start(t, b)
-	b.publish(t, "three")
-	a.reads(t, "one", "two", "three")
 }
 
 // An earlier release has left a restored cluster so: its first silo waits to join servers that are all gone.

@@ -141,7 +141,7 @@ func (s *node) layout(g group, members map[string]string, z zones, streams []*se
 		return layout{}, errors.New("the server does not know its group yet")
 	}
 	l := layout{zones: z, servers: g.Servers, voters: peersOf(s.at.Store, all.Meta.Replicas), whole: whole}
-	if surplus := g.surplus(members, z); surplus == "" || !g.Named { // earlier releases drop Leaving
+	if surplus := g.surplus(members, z); surplus == "" {
 		s.mine.crowded = time.Time{}
 	} else if s.mine.crowded = cmp.Or(s.mine.crowded, time.Now()); time.Since(s.mine.crowded) > crowdedFor {
 		l.leaving = surplus

@@ -114,8 +114,7 @@ func (a *appending) try(ctx context.Context) (uint64, error) {
 		return 0, err
 	}
 	if a.ID == "" {
-		at, _, err := a.publish(ctx, nil)
-		return at, err
+		return a.publish(ctx, nil)
 	}
 	// The rest of the window is for the way here, and to the server.
 	if !a.since.IsZero() && time.Since(a.since) > s.window/4 {
@@ -124,61 +123,28 @@ func (a *appending) try(ctx context.Context) (uint64, error) {
 		}
 	}
 	if a.Unique {
-		at, _, err := a.publish(ctx, plainHeader(a.Event))
-		return at, err
+		return a.publish(ctx, plainHeader(a.Event))
 	}
 	return a.tryNamed(ctx, s.window)
 }
 
-var errStarting = errors.New("the silo does not serve yet, and does not know how the others name events. Try again when it has started")
-
-// tryNamed is try for an event that the application has named. While silos use both of its names, it looks for the other.
+// tryNamed is try for an event that the application has named. While its plain name may still count, it looks for that.
 func (a *appending) tryNamed(ctx context.Context, window time.Duration) (uint64, error) {
-	recent := func(until time.Time) (uint64, error) {
-		return a.find(ctx, a.to, a.Event, time.Now().Add(-window), until, window)
-	}
-	own := a.spellNow()
-	if own == nil {
-		return 0, errStarting
-	}
-	if err := a.agree(ctx, own); err != nil {
-		return 0, err
-	}
-	publish := func(h nats.Header) (uint64, bool, error) {
-		if a.spellNow() != own { // it has looked for long, and the others have not waited
-			return 0, false, errNaming
+	if until, now := a.plainUntil(), time.Now(); now.Sub(until) < window {
+		if now.Before(until) {
+			until = now
 		}
-		return a.publish(ctx, h)
-	}
-	keyed := own.began.Add(switchWithin) // from then on no silo uses plain names
-	switch now := time.Now(); {
-	case own.naming == plainNames:
-		if at, err := recent(now); at != 0 || err != nil {
-			return at, err
-		}
-		at, duplicate, err := publish(plainHeader(a.Event))
-		if err != nil || !duplicate {
-			return at, err
-		}
-		if at, err := recent(time.Now()); at != 0 || err != nil { // or else another event has the plain name
-			return at, err
-		}
-	case now.Sub(keyed) < window:
-		if now.Before(keyed) {
-			keyed = now
-		}
-		if at, err := recent(keyed); at != 0 || err != nil {
+		if at, err := a.find(ctx, a.to, a.Event, now.Add(-window), until, window); at != 0 || err != nil {
 			return at, err
 		}
 	}
-	at, _, err := publish(nats.Header{nats.MsgIdHdr: {keyedName(a.Event)}})
-	return at, err
+	return a.publish(ctx, nats.Header{nats.MsgIdHdr: {keyedName(a.Event)}})
 }
 
 // publish sends the event once.
-func (a *appending) publish(ctx context.Context, h nats.Header) (position uint64, duplicate bool, err error) {
+func (a *appending) publish(ctx context.Context, h nats.Header) (position uint64, err error) {
 	if err := ctx.Err(); err != nil {
-		return 0, false, err
+		return 0, err
 	}
 	m := &nats.Msg{Subject: a.Prefix + "." + a.to + "." + stream.KeyToken(a.Key), Data: a.Data, Header: h}
 	if a.Origin.Client {
@@ -191,11 +157,11 @@ func (a *appending) publish(ctx context.Context, h nats.Header) (position uint64
 	ack, err := a.js().PublishMsgAsync(m)
 	if err != nil {
 		a.doubt(a.to) // another server may have another max_payload
-		return 0, false, a.explain(err)
+		return 0, a.explain(err)
 	}
 	select {
 	case stored := <-ack.Ok():
-		return stored.Sequence, stored.Duplicate, nil
+		return stored.Sequence, nil
 	case err = <-ack.Err():
 	case <-ctx.Done():
 		err = ctx.Err()
@@ -203,11 +169,11 @@ func (a *appending) publish(ctx context.Context, h nats.Header) (position uint64
 	a.doubt(a.to)
 	switch code := codeOf(err); {
 	case code == codeTooLarge:
-		return 0, false, fmt.Errorf("%w: %w", err, wire.ErrTooLarge)
+		return 0, fmt.Errorf("%w: %w", err, wire.ErrTooLarge)
 	case code == codeNameInProcess, code == 0 && !errors.Is(err, jetstream.ErrNoStreamResponse):
 		if a.unsure = true; a.since.IsZero() {
 			a.since = sent
 		}
 	}
-	return 0, false, a.explain(err)
+	return 0, a.explain(err)
 }

@@ -156,7 +156,7 @@ type log struct {
 	timelines map[string]*course   // by stream
 	waiting   map[*reader]bool     // those that have failed, and try again
 	scans     map[string]*scan     // by subject
-	spell     *spell               // see spellNow
+	serving   time.Time            // since when the silo is known to serve
 	swept     time.Time            // when scans were last looked through
 }
 
@@ -181,7 +181,7 @@ func (l *log) Ping(ctx context.Context) error {
 		return fmt.Errorf("NATS JetStream does not answer: %w", l.explain(err))
 	}
 	l.payload.Store(l.conn().MaxPayload())
-	l.spellNow() // so that a silo that publishes seldom sees each change
+	l.plainUntil() // so that a silo that publishes seldom notices when it began to serve
 	return nil
 }
 

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"maps"
 	"strconv"
@@ -14,7 +13,6 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/grains/stream"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
@@ -22,15 +20,15 @@ import (
 // The server stores the first of two events with one name, but it remembers names only for a short window, and does not
 // look at keys. This file makes up for both.
 //
-// An event has two names. The keyed one is its own. The plain one is all that earlier releases know, so it is used while one
-// of them may repeat the event. Other events can have it too.
+// An event has two names. The keyed one is its own. Releases before 811117a have stored it under the plain one, and so does
+// 811117a until it has replaced them. Other events can have that name too.
 
 const (
 	// clockSlack is how far the clocks of silos may differ. The age of a block's event may have been measured by two.
 	clockSlack = 5 * time.Minute
 	// rememberFor is how long scans are kept after their last use. It is longer than the server's window.
 	rememberFor = 5 * time.Minute
-	// switchWithin is how much later than this silo another may learn that the upgrade is over.
+	// switchWithin is how much later than this silo another may learn that no plain names are used any more.
 	switchWithin = 5 * time.Second
 	// keyedHeader has the keyed name beside a plain one that another ID may have too.
 	keyedHeader = "Martinelli-Name"
@@ -61,78 +59,19 @@ func plainHeader(e wire.Event) nats.Header {
 // nameIn returns the most exact name that a stored event has.
 func nameIn(h nats.Header) string { return cmp.Or(h.Get(keyedHeader), h.Get(nats.MsgIdHdr)) }
 
-// naming says which name of an event silos use. It is stored.
-type naming string
-
-const plainNames, keyedNames naming = "plain", "keyed"
-
-// spell is a time in which this silo uses one naming.
-type spell struct {
-	naming naming
-	began  time.Time
-
-	// The following are under the log's lock.
-	agreed   bool      // the ledger has had its naming
-	disputed time.Time // when it first found the other one there
-}
-
-// spellNow returns the present one, and nil while the silo does not know its cluster.
-func (l *log) spellNow() *spell {
-	yes, known := true, true
+// plainUntil returns the time after which no silo has stored an application's event under its plain name.
+func (l *log) plainUntil() time.Time {
+	serves := true
 	if l.site.Upgraded != nil {
-		yes, known = l.site.Upgraded()
-	}
-	own := plainNames
-	if yes {
-		own = keyedNames
+		serves, _ = l.site.Upgraded()
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.sweep()
-	if !known {
-		l.spell = nil
-	} else if l.spell == nil || l.spell.naming != own {
-		l.spell = &spell{naming: own, began: time.Now()}
+	if !serves || l.serving.IsZero() {
+		l.serving = time.Now()
 	}
-	return l.spell
-}
-
-var errNaming = errors.New("the silos change how they name events. Try again")
-
-// agree notes in the ledger which names this silo is about to use. Two silos that use different ones at a time could both
-// store an event. So a silo that finds the other naming there waits: either the others see what it has seen, or it sees what
-// they have. The wait is of the silo, so that it also ends if each caller gives up before.
-func (l *log) agree(ctx context.Context, own *spell) error {
-	l.mu.Lock()
-	agreed := own.agreed
-	l.mu.Unlock()
-	if agreed || l.site.Notes == nil {
-		return nil
-	}
-	noted, replace, err := l.site.Notes.Open(ctx, wire.NewID("martinelli.streams", "naming"))
-	if err != nil {
-		return fmt.Errorf("the ledger does not say how the silos name events: %v", err)
-	}
-	if naming(noted) != own.naming {
-		if len(noted) > 0 {
-			l.mu.Lock()
-			if own.disputed.IsZero() {
-				own.disputed = time.Now()
-			}
-			patience := switchWithin - time.Since(own.disputed)
-			l.mu.Unlock()
-			if !backoff.Sleep(ctx, patience) || l.spellNow() != own {
-				return errNaming
-			}
-		}
-		if err := replace(ctx, []byte(own.naming)); err != nil {
-			return fmt.Errorf("%w: %v", errNaming, err) // the fate of that write is not the event's
-		}
-	}
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	own.agreed = true
-	return nil
+	return l.serving.Add(switchWithin)
 }
 
 // sweep forgets what was not used for long. l.mu is held.

@@ -7,14 +7,12 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
-	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
-	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/martinelli-go/martinelli/grains/stream"
@@ -26,7 +24,7 @@ import (
 func TestNoTwoEventsAreTakenForOne(t *testing.T) {
 	t.Parallel()
 	for name, log := range map[string]wire.EventLog{
-		"memory": open(t, stream.NewMemory()), "JetStream": siloAt(t, broker(t), true), "JetStream in an upgrade": siloAt(t, broker(t), false),
+		"memory": open(t, stream.NewMemory()), "JetStream": siloAt(t, broker(t), true), "JetStream while the silo starts": siloAt(t, broker(t), false),
 	} {
 		seen := map[uint64]string{}
 		for round := range 2 {
@@ -45,16 +43,16 @@ func TestNoTwoEventsAreTakenForOne(t *testing.T) {
 	}
 }
 
-// siloAt opens the log of a silo whose cluster has been upgraded, or still has a silo of an earlier release.
-func siloAt(t *testing.T, s *server.Server, upgraded bool) wire.EventLog {
-	site := wire.EventSite{Logger: slog.New(slog.DiscardHandler), Upgraded: func() (bool, bool) { return upgraded, true }}
+// siloAt opens the log of a silo that serves, or still starts.
+func siloAt(t *testing.T, s *server.Server, serves bool) wire.EventLog {
+	site := wire.EventSite{Logger: slog.New(slog.DiscardHandler), Upgraded: func() (bool, bool) { return serves, serves }}
 	log, err := natsstream.New(natsstream.Config{URL: s.ClientURL()}).Open(site)
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, log.Close(context.Background())) })
 	return log
 }
 
-// The repeating silo has not seen the first copy, and the server does not know the name that this silo would use.
+// The repeating silo has not seen the first copy.
 func TestANameCountsOnAllSilos(t *testing.T) {
 	t.Parallel()
 	s := broker(t)
@@ -76,152 +74,23 @@ func TestANameCountsOnAllSilos(t *testing.T) {
 	}
 }
 
-// A silo that starts does not know which name the others use. They may have ceased long ago to look for the plain one.
-func TestANamedEventWaitsUntilTheSiloKnowsItsCluster(t *testing.T) {
-	t.Parallel()
-	s := broker(t)
-	var known atomic.Bool
-	site := wire.EventSite{Logger: slog.New(slog.DiscardHandler), Upgraded: func() (bool, bool) { k := known.Load(); return k, k }}
-	log, err := natsstream.New(natsstream.Config{URL: s.ClientURL()}).Open(site)
-	require.NoError(t, err)
-	defer log.Close(t.Context())
-	_, err = log.Append(t.Context(), "s", wire.Event{Key: "k", ID: "of a block", Unique: true})
-	require.NoError(t, err, "it has one name only")
-
-	e := wire.Event{Key: "k", ID: "17"}
-	short, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
-	defer cancel()
-	_, err = log.Append(short, "s", e)
-	require.ErrorIs(t, err, wire.ErrNotExecuted)
-
-	time.AfterFunc(50*time.Millisecond, func() { known.Store(true) })
-	_, err = log.Append(t.Context(), "s", e)
-	require.NoError(t, err)
-	require.Equal(t, "17 k", take(t, log, wire.EventQuery{Stream: "s", Key: "k"}, 2)[1].ID)
-}
-
-// records is the ledger's notes.
-type records struct{ byID sync.Map }
-
-func (r *records) Open(ctx context.Context, id wire.ID) ([]byte, func(context.Context, []byte) error, error) {
-	record, _ := r.byID.LoadOrStore(id, &past{})
-	return record.(*past).Open(ctx, id)
-}
-
-// One silo has seen that the upgrade is over, and the other sees it a second later.
-func TestANameCountsAtTheEndOfAnUpgrade(t *testing.T) {
-	t.Parallel()
-	for first, name := range []string{"the late silo has published", "the early silo has published"} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			s, notes := broker(t), &records{}
-			var upgraded [2]atomic.Bool
-			var silos [2]wire.EventLog
-			upgraded[1].Store(true)
-			for i := range silos {
-				site := wire.EventSite{Logger: slog.New(slog.DiscardHandler), Notes: notes, Upgraded: func() (bool, bool) { return upgraded[i].Load(), true }}
-				log, err := natsstream.New(natsstream.Config{URL: s.ClientURL()}).Open(site)
-				require.NoError(t, err)
-				defer log.Close(t.Context())
-				silos[i] = log
-			}
-			_, err := silos[first].Append(t.Context(), "s", wire.Event{Key: "k", ID: "first"})
-			require.NoError(t, err)
-
-			time.AfterFunc(time.Second, func() { upgraded[0].Store(true) })
-			var at [2][30]uint64
-			var calls sync.WaitGroup
-			for n := range at[0] {
-				for i, log := range silos {
-					calls.Go(func() {
-						var err error
-						at[i][n], err = log.Append(t.Context(), "s", wire.Event{Key: fmt.Sprint("k", n), ID: fmt.Sprint("order-", n)})
-						assert.NoError(t, err)
-					})
-				}
-			}
-			calls.Wait()
-			require.Equal(t, at[0], at[1])
-		})
-	}
-}
-
-// namer is a silo that shares a ledger with others, and sees for itself whether the upgrade is over.
-type namer struct {
-	wire.EventLog
-	upgraded atomic.Bool
-}
-
-func newNamer(t *testing.T, s *server.Server, notes wire.EventNotes, upgraded bool) *namer {
-	n := &namer{}
-	n.upgraded.Store(upgraded)
-	site := wire.EventSite{Logger: slog.New(slog.DiscardHandler), Notes: notes, Upgraded: func() (bool, bool) { return n.upgraded.Load(), true }}
-	var err error
-	n.EventLog, err = natsstream.New(natsstream.Config{URL: s.ClientURL()}).Open(site)
-	require.NoError(t, err)
-	t.Cleanup(func() { require.NoError(t, n.Close(context.Background())) })
-	return n
-}
-
-// stores says whether the silo publishes a named event within half a second.
-func (n *namer) stores(id string) bool {
-	ctx, cancel := context.WithTimeout(context.Background(), 500*time.Millisecond)
-	defer cancel()
-	_, err := n.Append(ctx, "s", wire.Event{Key: "k", ID: id})
-	return err == nil
-}
-
-// A silo of an earlier release joins an upgraded cluster, and goes again. One silo publishes nothing meanwhile.
-func TestSilosAgreeEachTimeTheNamingChanges(t *testing.T) {
-	t.Parallel()
-	s, notes := broker(t), &records{}
-	idle, busy := newNamer(t, s, notes, true), newNamer(t, s, notes, true)
-	_, err := idle.Append(t.Context(), "s", wire.Event{Key: "k", ID: "before"})
-	require.NoError(t, err)
-
-	idle.upgraded.Store(false)
-	require.NoError(t, idle.EventLog.(wire.Pinger).Ping(t.Context()))
-	busy.upgraded.Store(false)
-	require.Eventually(t, func() bool { return busy.stores("meanwhile") }, 30*time.Second, time.Millisecond, "no caller waits five seconds")
-
-	idle.upgraded.Store(true)
-	require.False(t, idle.stores("after"), "the other silo still uses plain names")
-}
-
-// A silo has run for long, and has not seen yet that one of an earlier release has joined. Another has.
-func TestASiloThatIsBehindDoesNotOverruleTheNaming(t *testing.T) {
-	t.Parallel()
-	s, notes := broker(t), &records{}
-	behind, ahead := newNamer(t, s, notes, true), newNamer(t, s, notes, false)
-	require.NoError(t, behind.EventLog.(wire.Pinger).Ping(t.Context()))
-	at, err := ahead.Append(t.Context(), "s", wire.Event{Key: "k", ID: "17"})
-	require.NoError(t, err)
-	record, _ := notes.byID.Load(wire.NewID("martinelli.streams", "timeline/streams_s"))
-	record.(*past).t = t
-	record.(*past).noted(at) // which takes five seconds
-	require.False(t, behind.stores("18"))
-}
-
+// Silos of an earlier release have stored an event, and have all stopped. It is repeated.
 func TestANameCountsBetweenReleases(t *testing.T) {
 	t.Parallel()
 	s := broker(t)
-	mixed, upgraded := siloAt(t, s, false), siloAt(t, s, true)
+	starting, serving := siloAt(t, s, false), siloAt(t, s, true)
+	_, err := starting.Append(t.Context(), "s", wire.Event{Key: "k"}) // it makes the stream
+	require.NoError(t, err)
 	conn, err := nats.Connect(s.ClientURL())
 	require.NoError(t, err)
 	defer conn.Close()
 	js, err := conn.JetStream()
 	require.NoError(t, err)
 	for id, header := range map[string]string{"17": "17", "a%2Fb": "a%2Fb", "a b": "a%20b", "50%": "50%"} { // as earlier releases write them
-		at, err := mixed.Append(t.Context(), "s", wire.Event{Key: "k", ID: "new" + id})
+		old, err := js.Publish("streams.s.k", nil, nats.MsgId("old"+header))
 		require.NoError(t, err)
-		old, err := js.Publish("streams.s.k", nil, nats.MsgId("new"+header))
-		require.NoError(t, err)
-		require.Equal(t, at, old.Sequence, id)
-
-		old, err = js.Publish("streams.s.k", nil, nats.MsgId("old"+header))
-		require.NoError(t, err)
-		for _, log := range []wire.EventLog{mixed, upgraded} {
-			at, err = log.Append(t.Context(), "s", wire.Event{Key: "k", ID: "old" + id})
+		for _, log := range []wire.EventLog{starting, serving} {
+			at, err := log.Append(t.Context(), "s", wire.Event{Key: "k", ID: "old" + id})
 			require.NoError(t, err)
 			require.Equal(t, old.Sequence, at, id)
 		}
@@ -230,8 +99,8 @@ func TestANameCountsBetweenReleases(t *testing.T) {
 
 func TestANameCountsOnlyWithinTheWindow(t *testing.T) {
 	t.Parallel()
-	for _, upgraded := range []bool{false, true} {
-		log := siloAt(t, brokerWith(t, func(o *server.Options) { o.JetStreamLimits.Duplicates = forgetful }), upgraded)
+	for _, serves := range []bool{false, true} {
+		log := siloAt(t, brokerWith(t, func(o *server.Options) { o.JetStreamLimits.Duplicates = forgetful }), serves)
 		first, err := log.Append(t.Context(), "s", wire.Event{ID: "tick"})
 		require.NoError(t, err)
 		require.Eventually(t, func() bool {

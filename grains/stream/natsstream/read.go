@@ -123,11 +123,6 @@ func (r *reader) locate(ctx context.Context) (*jetstream.StreamInfo, error) {
 	if err != nil {
 		return nil, err
 	}
-	if c.back {
-		r.timelineOf(r.Stream).awaits.NoteFor(errAwaitsUpgrade, 2*time.Minute)
-		return nil, errAwaitsUpgrade
-	}
-	r.timelineOf(r.Stream).awaits.Note(nil)
 	if r.course, r.turn, r.shifts = r.timelineOf(r.Stream), c.Turn, c.Shifts; after != 0 {
 		r.After = r.shifts.sequence(after)
 	}

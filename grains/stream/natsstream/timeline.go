@@ -103,8 +103,6 @@ type course struct {
 	timeline
 	seen reached // by its readers, in this turn
 
-	awaits wire.Failing // its readers wait for the upgrade
-
 	announcing chan struct{} // one: a lock, so that the deletions of this silo do not compete for the record
 }
 
@@ -190,9 +188,6 @@ type compared struct {
 	timeline
 	*jetstream.StreamInfo
 	replace func(timeline) error
-	// deferred says that positions have to be shifted once no silo takes them for sequences. Back says that it is because the
-	// stream has gone back.
-	deferred, back bool
 }
 
 // reconcile asks the server about a stream, and shifts its positions if it has gone back. Delivered is a position that the
@@ -233,16 +228,6 @@ func (l *log) reconcile(ctx context.Context, stream string, delivered uint64) (c
 		next, err := l.nextTurn(ctx, stream, c, lacks)
 		if err != nil {
 			return c, err
-		}
-		if !slices.Equal(next.Shifts, c.Shifts) && l.site.Upgraded != nil {
-			yes, known := l.site.Upgraded()
-			if !known {
-				backoff.Sleep(ctx, 50*time.Millisecond)
-				continue
-			}
-			if !yes {
-				c.deferred, c.back, next = true, lacks.Seq != 0, c.timeline
-			}
 		}
 		if len(next.Shifts) > 0 { // before the ledger has them
 			if err := l.fence(ctx, stream, c.Config); err != nil {
@@ -370,7 +355,7 @@ func (l *log) keepNotes(life context.Context) {
 
 func (l *log) keepNote(ctx context.Context, stream string) error {
 	c, err := l.reconcile(ctx, stream, 0)
-	if err != nil || c.deferred || c.State.LastSeq <= c.Reached.Seq || c.TimeStamp.Sub(c.Reached.Time) < noteEvery/2 {
+	if err != nil || c.State.LastSeq <= c.Reached.Seq || c.TimeStamp.Sub(c.Reached.Time) < noteEvery/2 {
 		return err
 	}
 	next := c.timeline
@@ -389,28 +374,12 @@ func (l *log) keepNote(ctx context.Context, stream string) error {
 	return err
 }
 
-var errAwaitsUpgrade = errors.New("NATS has an older copy of the stream than the cluster expects. Finish the upgrade: new events wait until no silo of an earlier release runs")
-
 var errShifted = errors.New("the stream has gone back, and its positions have changed")
 
 // examineLosses reports the streams that have lately lost events, or turned out to be shared. l.mu is held.
 func (l *log) examineLosses(f *wire.Findings) {
 	for stream, k := range l.timelines {
-		if err := k.awaits.Err(); err != nil {
-			f.Trouble(wire.Trouble{
-				Area: wire.AreaStream, Name: stream, What: "NATS has an older copy of the stream than the cluster expects, and its readers wait",
-				Next: "Finish the upgrade: silos of earlier releases skip its new events",
-			})
-		}
 		t, _ := k.now()
-		if len(t.Shifts) > 0 && l.site.Upgraded != nil {
-			if yes, known := l.site.Upgraded(); known && !yes {
-				f.Trouble(wire.Trouble{
-					Area: wire.AreaStream, Name: stream, What: "silos of earlier releases cannot use the stream, and events wait for them",
-					Next: "Upgrade those silos. Keep the Prefix, although their errors advise another",
-				})
-			}
-		}
 		if time.Since(t.Shared) < showLoss {
 			f.Trouble(wire.Trouble{
 				Area: wire.AreaStream, Name: stream, What: "another cluster has made the stream, and its events are delivered here too", Cause: "cluster " + t.Maker,

@@ -10,7 +10,6 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -30,8 +29,6 @@ type past struct {
 	port        int
 	dir, copied string
 	server      *server.Server
-
-	older atomic.Bool // a silo of an earlier release runs
 
 	mu     sync.Mutex
 	note   []byte
@@ -89,7 +86,7 @@ func (p *past) noted(position uint64) {
 
 func (p *past) silo(cluster string) wire.EventLog {
 	log, err := natsstream.New(natsstream.Config{URL: p.server.ClientURL()}).Open(wire.EventSite{
-		Cluster: cluster, Notes: p, Logger: slog.New(slog.DiscardHandler), Upgraded: func() (bool, bool) { return !p.older.Load(), true },
+		Cluster: cluster, Notes: p, Logger: slog.New(slog.DiscardHandler),
 	})
 	require.NoError(p.t, err)
 	p.t.Cleanup(func() { require.NoError(p.t, log.Close(context.Background())) })
@@ -241,32 +238,6 @@ func TestAStreamThatHasPartlyGrownBack(t *testing.T) {
 	require.Len(t, take(t, p.silo("c"), wire.EventQuery{Stream: "s", Part: stream.Part(""), After: noted + 5}, 2), 2)
 }
 
-// Silos of earlier releases take positions for sequences.
-func TestPositionsSkipOnlyAfterTheUpgrade(t *testing.T) {
-	p := newPast(t)
-	p.older.Store(true)
-	before := p.silo("c")
-	kept := fill(t, before, 1, 1)
-	p.copy()
-	lost := fill(t, before, 2, 1)
-	p.noted(lost)
-	require.NoError(t, before.Close(t.Context()))
-	p.putBack()
-	log := p.silo("c")
-	require.Equal(t, kept+1, fill(t, log, 1, 7))
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	defer cancel()
-	var err error
-	for _, err = range log.Read(ctx, wire.EventQuery{Stream: "s", After: lost}) {
-		break
-	}
-	require.ErrorContains(t, err, "Finish the upgrade")
-	require.Contains(t, troubles(log), "its readers wait")
-	p.older.Store(false)
-	require.Len(t, take(t, log, wire.EventQuery{Stream: "s", After: lost}, 1)[0].Data, 7)
-	require.NotContains(t, troubles(log), "its readers wait")
-}
-
 // earlierReleasesRead makes the check with which their silos begin to use a stream.
 func (p *past) earlierReleasesRead() bool {
 	conn, err := nats.Connect(p.server.ClientURL())
@@ -292,8 +263,6 @@ func TestEarlierReleasesRefuseAStreamWhosePositionsSkip(t *testing.T) {
 	next := fill(t, restored, 1, 1)
 	require.False(t, p.earlierReleasesRead())
 	require.Equal(t, next, take(t, p.silo("restored"), wire.EventQuery{Stream: "s", Part: stream.Part(""), After: last}, 1)[0].Position)
-	p.older.Store(true)
-	require.Contains(t, troubles(restored), "earlier releases cannot use the stream")
 
 	p.restart(func() { p.dir = t.TempDir() })
 	fill(t, p.silo("restored"), 1, 1)

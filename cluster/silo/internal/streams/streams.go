@@ -57,13 +57,19 @@ func Open(c Config, notes Notes) (*Streams, error) {
 	return s, s.openEvents()
 }
 
+// upgraded is wire.EventSite.Upgraded.
+func (s *Streams) upgraded() (yes, known bool) {
+	serving := s.Membership.IsServing()
+	return serving, serving
+}
+
 // openEvents opens the log of events.
 func (s *Streams) openEvents() (err error) {
 	if s.Provider == nil {
 		return nil
 	}
 	s.Events, err = s.Provider.Open(wire.EventSite{
-		Store: string(s.Self.ID), Addr: s.Self.Addr, Listen: s.Listen, Dir: s.Dir.Below("streams"), Members: s.addresses, Notes: s.notes, Upgraded: s.Membership.Upgraded, Logger: s.Self.Log,
+		Store: string(s.Self.ID), Addr: s.Self.Addr, Listen: s.Listen, Dir: s.Dir.Below("streams"), Members: s.addresses, Notes: s.notes, Upgraded: s.upgraded, Logger: s.Self.Log,
 		Zones: s.zonesOfStores, Cluster: s.Self.Store.Cluster(), Restoring: s.Restore.Active(), Archive: s.Restore.Archive(),
 		Secret: s.Secret, Cert: s.TLS.Cert, Key: s.TLS.Key, CA: s.TLS.CA, SiloName: cmp.Or(s.TLS.SiloName, actor.DefaultSiloName),
 	})
