@@ -50,28 +50,6 @@ func (s *Store) SetZoned(zoned bool) error {
 	return s.change(func(state *storeState) { state.Zoned = zoned })
 }
 
-// refusesVote says why a request for a vote must not reach raft. A voter that was down since before zones counted can come back
-// with a build without zones. The leader keeps it out of the membership. As the leader it would let itself in, and serve
-// variables that have moved.
-func (s *Store) refusesVote(request any) error {
-	var candidate []byte
-	switch r := request.(type) {
-	case *raft.RequestPreVoteRequest:
-		candidate = r.ID
-	case *raft.RequestVoteRequest:
-		candidate = r.ID
-	}
-	if candidate == nil || s == nil || !s.Zoned() {
-		return nil
-	}
-	s.runs.mu.Lock()
-	defer s.runs.mu.Unlock()
-	if run := s.runs.others[string(candidate)]; run.Number != 0 && !run.KnowsZones {
-		return fmt.Errorf("silo %s has a build without zones, and cannot lead silos that have zones: start it with their build", run.Addr)
-	}
-	return nil
-}
-
 // require notes the newest form of entries that are about to be stored.
 func (l *raftLog) require(entries []*raft.Log) error {
 	if l.form == nil || l.identity == nil || l.identity.now().Format >= newestForm {

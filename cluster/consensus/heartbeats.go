@@ -17,10 +17,6 @@ func (t *transport) receive() {
 	for {
 		select {
 		case rpc := <-t.serving.Consumer():
-			if err := t.stream.roster.store.refusesVote(rpc.Command); err != nil {
-				rpc.Respond(nil, err)
-				continue
-			}
 			if _, stands := rpc.Command.(*raft.TimeoutNowRequest); stands {
 				t.CloseStreams() // raft asks for each vote once, and an idle connection may lead to a run that has ended
 			}

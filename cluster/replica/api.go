@@ -47,8 +47,6 @@ type Config struct {
 	// Fetching says whether the host itself is fetching all that this node lacks from a neighbour. Nothing is compared with
 	// it meanwhile: comparisons would bring the same once more. It must end, also where the host fails. Default: never.
 	Fetching func(peer machine.NodeID) bool
-	// ByKind says whether a neighbour's build compares kinds by themselves. Default: all do.
-	ByKind func(peer machine.NodeID) bool
 
 	// Window bounds the novelties that wait for one neighbour's acknowledgement, in bytes. Beyond it they
 	// are dropped and repaired later: larger windows ride out longer interruptions without a repair and
@@ -90,9 +88,6 @@ func (c Config) withDefaults() Config {
 	set(&c.MaxDelta, 3<<20)
 	if c.Fetching == nil {
 		c.Fetching = func(machine.NodeID) bool { return false }
-	}
-	if c.ByKind == nil {
-		c.ByKind = func(machine.NodeID) bool { return true }
 	}
 	if c.MaxDeltaTo == nil {
 		c.MaxDeltaTo = func(machine.NodeID) int { return c.MaxDelta }

@@ -109,7 +109,6 @@ type cluster struct {
 
 	key      func(i int) wire.ID
 	follows  followed                                  // nil: see cfg.Shares
-	old      []machine.NodeID                          // whose builds do not compare by kind
 	treeless []machine.NodeID                          // whose builds know no trees
 	look     func(from, to machine.NodeID, m *message) // sees what is sent
 
@@ -158,11 +157,6 @@ func (c *cluster) boot(env *sim.Env[packet]) sim.Handler[packet] {
 		cfg.Shares = func(k wire.ID, peer machine.NodeID) bool {
 			here, there := c.keeps(env.ID(), k), c.keeps(peer, k)
 			return here && there || here && h.knows[peer][k.Kind()] || there && c.follows[env.ID()][k.Kind()]
-		}
-	}
-	if len(c.old) > 0 {
-		cfg.ByKind = func(peer machine.NodeID) bool {
-			return !slices.Contains(c.old, peer) && !slices.Contains(c.old, env.ID())
 		}
 	}
 	h.m = New(cfg)
@@ -230,9 +224,6 @@ func (h *host) Receive(from machine.NodeID, p packet) {
 	h.heard[from] = h.env.Now()
 	h.step(PeerUp{from, p.incarnation})
 	if p.bytes != nil {
-		if m, err := decode(p.bytes); err == nil && slices.Contains(h.c.old, h.env.ID()) {
-			require.True(h.c.t, m.totals == nil && m.unequal == nil && (m.sums == nil || m.sums.kind == ""), "an old build knows no %v", p)
-		}
 		h.step(Received{from, p.incarnation, p.bytes})
 	}
 }

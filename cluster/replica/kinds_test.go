@@ -125,29 +125,6 @@ func TestOneKindIsComparedAlone(t *testing.T) {
 	require.Less(t, c.bytes, 8<<10)
 }
 
-// A neighbour of the first release is sent nothing that it does not know.
-func TestNeighboursThatDoNotCompareByKind(t *testing.T) {
-	t.Parallel()
-	p := newPairOf(t, Config{AntiEntropy: time.Second, ByKind: func(machine.NodeID) bool { return false }})
-	for _, x := range []*end{p.a, p.b} {
-		x.look = func(_ *end, s Send) {
-			m, err := decode(s.Message)
-			require.NoError(t, err)
-			require.True(t, m.totals == nil && m.unequal == nil)
-			require.True(t, m.sums == nil || m.sums.kind == "")
-		}
-	}
-	for i := range 100 {
-		p.a.change(key(i), func(s *set) []byte { return s.add(dot{1, 1}, "x") })
-		p.b.change(wire.NewID("other", fmt.Sprint(i)), func(s *set) []byte { return s.add(dot{2, 1}, "x") })
-	}
-	p.exchangeFor(1000)
-	p.a.step(Replaced{Kind: "other"})
-	p.exchangeFor(1000)
-	require.Equal(t, 200, p.a.m.Len())
-	require.Equal(t, 200, p.b.m.Len())
-}
-
 // followed is who follows which kinds, in a cluster where each variable is kept on two nodes.
 type followed map[machine.NodeID]map[string]bool
 
@@ -192,31 +169,29 @@ func (c *cluster) follow(id machine.NodeID, kind string) {
 func TestSimulatedFollowing(t *testing.T) {
 	t.Parallel()
 	small := Config{Window: 2000, MaxMessage: 500, MaxPage: 300, MaxDelta: 1 << 16}
-	for name, old := range map[string][]machine.NodeID{"new": nil, "mixed": {1, 4}} {
-		for faulty, faults := range map[string]sim.Faults{"calm": {}, "faults": {Partition: time.Second, Crash: time.Second, Pause: time.Second}} {
-			t.Run(name+" "+faulty, func(t *testing.T) {
-				t.Parallel()
-				net := simConfig()
-				if faulty == "faults" {
-					net.Loss, net.Duplicate = 0.1, 0.1
+	for faulty, faults := range map[string]sim.Faults{"calm": {}, "faults": {Partition: time.Second, Crash: time.Second, Pause: time.Second}} {
+		t.Run(faulty, func(t *testing.T) {
+			t.Parallel()
+			net := simConfig()
+			if faulty == "faults" {
+				net.Loss, net.Duplicate = 0.1, 0.1
+			}
+			sim.Run(t, 12, net, func(t *testing.T, s *sim.Sim[packet]) {
+				c := newCluster(t, s, 4, small, hooks{})
+				c.follows = followed{}
+				c.key = func(i int) wire.ID { return wire.NewID(fmt.Sprintf("kind%d", i%4), fmt.Sprint(i)) }
+				c.start()
+				for range 8 {
+					at := time.Duration(s.Rand().IntN(4000)) * time.Millisecond
+					id, kind := c.ids[s.Rand().IntN(4)], fmt.Sprintf("kind%d", s.Rand().IntN(4))
+					s.After(at, func() { c.follow(id, kind) })
 				}
-				sim.Run(t, 12, net, func(t *testing.T, s *sim.Sim[packet]) {
-					c := newCluster(t, s, 4, small, hooks{})
-					c.follows, c.old = followed{}, old
-					c.key = func(i int) wire.ID { return wire.NewID(fmt.Sprintf("kind%d", i%4), fmt.Sprint(i)) }
-					c.start()
-					for range 8 {
-						at := time.Duration(s.Rand().IntN(4000)) * time.Millisecond
-						id, kind := c.ids[s.Rand().IntN(4)], fmt.Sprintf("kind%d", s.Rand().IntN(4))
-						s.After(at, func() { c.follow(id, kind) })
-					}
-					if faulty == "faults" {
-						s.Disturb(4*time.Second, faults)
-					}
-					c.traffic(5*time.Second, 400, 60)
-					c.verify(t, false)
-				})
+				if faulty == "faults" {
+					s.Disturb(4*time.Second, faults)
+				}
+				c.traffic(5*time.Second, 400, 60)
+				c.verify(t, false)
 			})
-		}
+		})
 	}
 }

@@ -51,9 +51,6 @@ func (m *Machine) pumpPass(p *peer) {
 		*ps = pass{running: true, at: m.now, complete: ps.complete, slow: ps.complete, only: ps.only}
 		ps.routine = ps.slow && len(p.stuck)+len(p.bringing) == 0
 		p.passes++
-		if !m.cfg.ByKind(p.id) {
-			ps.told, ps.todo = true, []string{""}
-		}
 		if len(ps.only) == 0 {
 			clear(p.stuck) // what still cannot be brought over is found again
 			clear(p.bringing)
@@ -84,7 +81,7 @@ func (m *Machine) pumpPass(p *peer) {
 // compareAnew begins a pass over one kind, or over all, because others are shared now.
 func (m *Machine) compareAnew(p *peer, kind string) {
 	ps := &p.pass
-	if kind == "" || !m.cfg.ByKind(p.id) || !ps.complete && len(ps.only) == 0 {
+	if kind == "" || !ps.complete && len(ps.only) == 0 {
 		*ps = pass{wanted: true, at: m.now}
 		return
 	}

@@ -108,7 +108,7 @@ func (m *Machine) quiet(e *entry) bool {
 	}
 	for _, p := range m.order {
 		asked := func(q *question) bool { return slices.Contains(q.about, e) }
-		if !m.cfg.ByKind(p.id) || p.dirty.has(e) || p.stuck[e.key] || p.bringing[e.key] || slices.ContainsFunc(p.asked, asked) {
+		if p.dirty.has(e) || p.stuck[e.key] || p.bringing[e.key] || slices.ContainsFunc(p.asked, asked) {
 			return false
 		}
 	}

@@ -180,7 +180,7 @@ func (l *Lead) asked(c Command, out []Effect) []Effect {
 				return out // it asks again when this one is removed
 			}
 		}
-		if err := cmp.Or(l.table.AdmitsAt(l.cfg.Format(l.table), c.Member.ID, c.Member.Format()), l.table.admitsBuild(&c.Member)); err != nil {
+		if err := l.table.AdmitsAt(l.cfg.Format(l.table), c.Member.ID, c.Member.Format()); err != nil {
 			return append(out, Reject{c.Member.Run, err})
 		}
 		if occupied {

@@ -2,7 +2,6 @@ package view
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
 	"strings"
 )
@@ -172,14 +171,3 @@ func (t *Table) MostReplicas(n int, silos []SiloID) (most int) {
 
 // Spreads says whether variables have other replicas in this view than a build without zones computes.
 func (t *Table) Spreads() bool { return len(t.groups) > 1 && len(t.groups) < len(t.keep) }
-
-// admitsBuild refuses a voter that comes back with a build without zones, while those decide where variables are. It is a keeper
-// already. So it would not notice that its variables are others now, and would serve them empty. It is let in once another silo
-// has its vote. Only a voter that was down since before zones counted gets this far: such a build refuses the directory of
-// any other.
-func (t *Table) admitsBuild(m *Member) error {
-	if was, _ := t.Member(m.ID); !was.Voter || m.KnowsZones() || !t.Spreads() {
-		return nil
-	}
-	return fmt.Errorf("silo %s has a build without zones, and keeps variables that are placed by zones: start it with the build of the other silos. To go back to its build, first restart all silos without Config.Zone", m.Addr)
-}

@@ -187,22 +187,6 @@ func TestAnOlderBuildEndsZonesWhileItLivesOrVotes(t *testing.T) {
 	require.False(t, r.table().Zoned())
 }
 
-func TestAVoterCannotGoBackToABuildWithoutZones(t *testing.T) {
-	t.Parallel()
-	rejected := func(zones string, silo int) bool {
-		r := newRegion(t, 1, zones, "")
-		r.members[silo].State = Dead
-		l := NewLead(LeadConfig{Format: func(*Table) int { return 1 }}, 0, Applied{Table: r.table()})
-		out := l.Step(0, Asked{Command: Join{Member{Run: Run{r.members[silo].ID, 2}}}}, nil)
-		return slices.ContainsFunc(out, func(e Effect) bool { _, is := e.(Reject); return is })
-	}
-	require.True(t, rejected("aabbcc", 1))
-	require.False(t, rejected("aabbcc", 5), "it does not vote")
-	require.False(t, rejected("aabbc?", 1), "the upgrade is not over")
-	require.False(t, rejected("abc", 1), "zones change nothing")
-	require.False(t, rejected("------", 1))
-}
-
 func TestAllQuestionsAboutReplicasAgreeWithZones(t *testing.T) {
 	t.Parallel()
 	for seed, zones := range []string{"aabbcc", "aaaabbc", "aaabbb", "aa--bc", "aaaa", "abcdefghijkk"} {

@@ -18,27 +18,13 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// released makes requests and answers what they are if the asker or the silo is of the last release. That knows neither codes
-// nor roles, and refuses in words.
-type released struct {
-	Transport
-	asker bool
-	silos map[view.SiloID]bool
-}
+// released makes requests what they are if the asker is a client of 2d1121a. That knows neither codes nor roles.
+type released struct{ Transport }
 
 func (r released) Request(ctx context.Context, to view.SiloID, payload []byte) ([]byte, error) {
 	m, _ := decodeMessage(payload)
-	if r.asker {
-		m.Build.Code, m.Role = 0, 0
-	}
-	if r.silos[to] {
-		m.Build.Code, m.Role = 0, asOwner
-	}
-	b, err := r.Transport.Request(ctx, to, m.append(nil))
-	if answer, _ := decodeMessage(b); err == nil && answer.Lacks && r.silos[to] {
-		b = refusal(fmt.Sprintf("node %s is made by other code there than here: the same version must run everywhere", m.Node)).append(nil)
-	}
-	return b, err
+	m.Build.Code, m.Role = 0, 0
+	return r.Transport.Request(ctx, to, m.append(nil))
 }
 
 // shelf is an application with enough views for each silo to own some.
@@ -69,25 +55,22 @@ func newShelf(least int, coded bool, options ...variable.Option) shelf {
 	return s
 }
 
-// mixed returns silos with the builds, of which the first older are of the last release, and a client of that release.
-func mixed(t *testing.T, older int, reader shelf, builds ...shelf) (*world, *node) {
+// mixed returns silos with the builds, and a client of 2d1121a.
+func mixed(t *testing.T, reader shelf, builds ...shelf) (*world, *node) {
 	w := newWorld(t, 0, 1)
-	silos := map[view.SiloID]bool{}
 	for i := range builds {
 		w.view = append(w.view, view.Member{Run: view.Run{ID: view.SiloID(fmt.Sprint("silo-", i)), Incarnation: 1}, State: view.Active, Addr: fmt.Sprint("addr-", i)})
-		silos[w.view[i].ID] = i < older
 	}
 	w.kinds = reader.kinds
 	w.setView()
 	w.tune = func(c *Config) {
 		c.Kinds = builds[slices.IndexFunc(w.view, func(m view.Member) bool { return m.ID == c.Self })].kinds
-		c.Transport = released{c.Transport, silos[c.Self], silos}
 	}
 	for _, m := range w.view {
 		w.add(m)
 	}
 	client := w.addClient("client")
-	client.client.peers.transport = released{client.client.peers.transport, true, silos}
+	client.client.peers.transport = released{client.client.peers.transport}
 	return w, client
 }
 
@@ -122,23 +105,22 @@ func (w *world) relays() (n int) {
 	return n
 }
 
-func TestReadersOfTheLastReleaseGoOn(t *testing.T) {
+func TestReadersOfAnEarlierReleaseGoOn(t *testing.T) {
 	before, split := newShelf(2, false), newShelf(2, false, variable.Split(2))
 	for name, c := range map[string]struct {
-		older   int
 		builds  []shelf
 		newest  int // elements that the last silo shows for each key
 		relayed bool
 	}{
-		"only the generator has changed":           {2, []shelf{before, before, newShelf(2, true)}, 2, false},
-		"only silos of that release have the code": {2, []shelf{before, before, newShelf(3, true)}, 1, true},
-		"another split":                            {2, []shelf{split, split, newShelf(2, true, variable.Split(3))}, 2, false},
-		"a silo of this release has the code":      {0, []shelf{newShelf(2, true), newShelf(3, true), newShelf(3, true)}, 1, true},
+		"only the generator has changed":             {[]shelf{before, before, newShelf(2, true)}, 2, false},
+		"only silos with old generated code have it": {[]shelf{before, before, newShelf(3, true)}, 1, true},
+		"another split":                         {[]shelf{split, split, newShelf(2, true, variable.Split(3))}, 2, false},
+		"a silo with new generated code has it": {[]shelf{newShelf(2, true), newShelf(3, true), newShelf(3, true)}, 1, true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {
-				w, client := mixed(t, c.older, before, c.builds...)
+				w, client := mixed(t, before, c.builds...)
 				for i, key := range []string{"x", "y"} {
 					w.stock(key)
 					before.shows(t, client, 2*(i+1))
@@ -160,7 +142,7 @@ func TestASourceWithACodeIsNotSharedWithOneWithout(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				builds := []shelf{pair[0], pair[0], pair[0]}
 				builds[odd] = pair[1]
-				w, _ := mixed(t, 0, before, builds...)
+				w, _ := mixed(t, before, builds...)
 				h := w.at(odd).host
 				_, err := h.Follow(t.Context(), "bottles")
 				require.NoError(t, err)
@@ -170,11 +152,11 @@ func TestASourceWithACodeIsNotSharedWithOneWithout(t *testing.T) {
 	}
 }
 
-func TestAReaderOfTheLastReleaseIsToldThatItsBuildIsGone(t *testing.T) {
+func TestAReaderOfAnEarlierReleaseIsToldThatItsBuildIsGone(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		before, after := newShelf(2, false), newShelf(3, true)
-		w, client := mixed(t, 0, before, before, after, after)
+		w, client := mixed(t, before, before, after, after)
 		w.stock("x")
 		before.shows(t, client, 2)
 		w.kill(0)

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"maps"
 	"slices"
-	"strings"
 	"sync"
 
 	"github.com/zeebo/xxh3"
@@ -56,19 +55,10 @@ func (s spot) address(m message) *message {
 	return &m
 }
 
-// verdict is what a silo's refusal has shown of a target.
-type verdict uint8
-
-const (
-	untried    verdict = iota
-	lacksCode          // it never runs the target
-	ownersOnly         // it is of an older release, and runs only the stations of its slots, and local ones
-)
-
-// verdicts are those that a node has heard.
+// verdicts are the targets that runs of silos have refused, because they lack the code.
 type verdicts struct {
 	mu  sync.Mutex
-	all map[runTarget]verdict
+	all map[runTarget]bool
 }
 
 type runTarget struct {
@@ -84,7 +74,7 @@ func (t target) on(run view.Run) runTarget {
 // maxVerdicts are kept. Guests can ask for any target, and a verdict that is forgotten only costs another request.
 const maxVerdicts = 1 << 17
 
-func (vs *verdicts) of(m *view.Member, t target) verdict {
+func (vs *verdicts) lacks(m *view.Member, t target) bool {
 	vs.mu.Lock()
 	defer vs.mu.Unlock()
 	return vs.all[t.on(m.Run)]
@@ -95,25 +85,15 @@ var errElsewhere = errors.New("the silo has another build")
 
 // learn notes what the answer of a silo says of its build, and returns errElsewhere if that rules the silo out.
 func (vs *verdicts) learn(at spot, answer *message) error {
-	var v verdict
-	switch text := answer.Text; {
-	case answer.Type != answerRefused || answer.Failure != nil || answer.Denied:
-		return nil
-	case answer.Lacks,
-		// Older releases say it in words.
-		strings.HasPrefix(text, "this silo's graph has no node "), strings.HasSuffix(text, "the same version must run everywhere"):
-		v = lacksCode
-	case at.role == asStandIn && strings.HasPrefix(text, "the operator is at silo "):
-		v = ownersOnly
-	default:
+	if answer.Type != answerRefused || answer.Failure != nil || answer.Denied || !answer.Lacks {
 		return nil
 	}
 	vs.mu.Lock()
 	defer vs.mu.Unlock()
 	if vs.all == nil || len(vs.all) >= maxVerdicts {
-		vs.all = map[runTarget]verdict{}
+		vs.all = map[runTarget]bool{}
 	}
-	vs.all[at.on(at.Run)] = v
+	vs.all[at.on(at.Run)] = true
 	return errElsewhere
 }
 
@@ -121,7 +101,7 @@ func (vs *verdicts) learn(at spot, answer *message) error {
 func (vs *verdicts) keep(t *view.Table) {
 	vs.mu.Lock()
 	defer vs.mu.Unlock()
-	maps.DeleteFunc(vs.all, func(k runTarget, _ verdict) bool {
+	maps.DeleteFunc(vs.all, func(k runTarget, _ bool) bool {
 		_, alive := t.Has(k.run)
 		return !alive
 	})
@@ -145,29 +125,21 @@ func (p *peers) place(t target) (spot, error) {
 	if err != nil {
 		return spot{}, err
 	}
-	if p.verdicts.of(&owner, t) != lacksCode {
+	if !p.verdicts.lacks(&owner, t) {
 		return spot{owner, t, asOwner}, nil
 	}
-	all := ranked(p.views.Current(), xxh3.HashString(t.name))
-	for _, m := range all {
-		if p.verdicts.of(m, t) == untried {
+	for _, m := range ranked(p.views.Current(), xxh3.HashString(t.name)) {
+		if !p.verdicts.lacks(m, t) {
 			return spot{*m, t, asStandIn}, nil
 		}
 	}
-	at := siteOf(t.name)
-	local := target{site{node: at.node, local: true}.name(), t.build}
-	for _, m := range all {
-		if at.part == 0 && p.verdicts.of(m, t) == ownersOnly && p.verdicts.of(m, local) == untried {
-			return spot{*m, local, asStandIn}, nil
-		}
-	}
-	return spot{}, &wire.BuildError{View: at.node}
+	return spot{}, &wire.BuildError{View: siteOf(t.name).node}
 }
 
 // nearby returns a silo that computes a local target for this node: itself, or for a client the one that a number chooses.
 func (p *peers) nearby(t target, choice uint64) (spot, error) {
 	for _, m := range ranked(p.views.Current(), choice) {
-		if m.ID == p.self || p.self == "" && m.State == view.Active && p.verdicts.of(m, t) == untried {
+		if m.ID == p.self || p.self == "" && m.State == view.Active && !p.verdicts.lacks(m, t) {
 			return spot{*m, t, asStandIn}, nil
 		}
 	}

@@ -18,8 +18,7 @@ import (
 // replica looks equal to the others. An audit compares checksums of the whole states instead. Replicas that differ send each
 // other all that they have, and the join keeps the fuller bytes.
 //
-// A silo audits the variables that it shares with each other silo after its start, and again when a run of an earlier release
-// has ended. Those runs refuse audits, so nothing is repaired with them in vain.
+// A silo audits the variables that it shares with each other silo after its start.
 
 const (
 	// auditEvery is how often a silo looks for audits that are due.
@@ -31,13 +30,6 @@ const (
 // Summary is the hash and the checksum of one state. The zero Summary stands for none.
 type Summary struct{ Hash, Checksum uint64 }
 
-// auditee is what is known of another silo.
-type auditee struct {
-	run   uint64 // the incarnation that has said whether it takes audits
-	older bool   // it does not
-	due   bool
-}
-
 // audits runs the audits that are due, until ctx ends.
 func (h *Host) audits(ctx context.Context) {
 	var kinds []string
@@ -46,54 +38,45 @@ func (h *Host) audits(ctx context.Context) {
 			kinds = append(kinds, name)
 		}
 	}
-	others, again := map[view.SiloID]auditee{}, true
+	var due map[view.SiloID]bool // the members of the first view that are not audited yet
 	for len(kinds) > 0 && backoff.Sleep(ctx, auditEvery) {
 		h.cfg.Views.Lull.Await(ctx.Done())
 		v := h.placing.Load().view
 		if v == nil {
 			continue
 		}
-		for id, a := range others {
+		if due == nil {
+			due = map[view.SiloID]bool{}
+			for _, m := range v.Members {
+				due[m.ID] = true
+			}
+			delete(due, h.cfg.Self)
+		}
+		maps.DeleteFunc(due, func(id view.SiloID, _ bool) bool {
 			m, member := memberOf(v, id)
-			if a.older && (!m.Alive() || m.Incarnation != a.run) {
-				others[id], again = auditee{}, true
-			} else if !member {
-				delete(others, id)
-			}
+			return !member || m.Alive() && h.auditAll(ctx, id, kinds)
+		})
+		if len(due) == 0 {
+			return
 		}
-		for _, m := range v.Members {
-			a := others[m.ID]
-			if a.due = a.due || again; m.ID != h.cfg.Self && m.Alive() {
-				a = h.auditIfDue(ctx, m, a, kinds)
-			}
-			others[m.ID] = a
-		}
-		again = false
 	}
 }
 
-func (h *Host) auditIfDue(ctx context.Context, m view.Member, a auditee, kinds []string) auditee {
-	if a.run != m.Incarnation {
-		_, err := h.bulk.ask(ctx, m.ID, request{op: opAudit}.append(nil))
-		if err != nil && (!answered(err) || notExecuted(err)) {
-			return a
-		}
-		a.run, a.older = m.Incarnation, err != nil
-	}
-	if !a.due || a.older {
-		return a
+// auditAll says whether the audit of a silo is done.
+func (h *Host) auditAll(ctx context.Context, silo view.SiloID, kinds []string) bool {
+	if _, err := h.bulk.ask(ctx, silo, request{op: opAudit}.append(nil)); err != nil { // it is not up yet
+		return false
 	}
 	for _, kind := range kinds {
-		if err := h.audit(ctx, m.ID, kind); err != nil && !errors.Is(err, wire.ErrNoSuchKind) {
-			h.logger.Debug("variable: comparing checksums", "with", string(m.ID), "kind", kind, "error", err)
+		if err := h.audit(ctx, silo, kind); err != nil && !errors.Is(err, wire.ErrNoSuchKind) {
+			h.logger.Debug("variable: comparing checksums", "with", string(silo), "kind", kind, "error", err)
 			if !answered(err) || notExecuted(err) {
 				backoff.Sleep(ctx, 10*auditEvery)
-				return a
+				return false
 			}
 		}
 	}
-	a.due = false
-	return a
+	return true
 }
 
 // sharing says whether another silo keeps a variable, or follows it.

@@ -1,14 +1,12 @@
 package host
 
 import (
-	"context"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/crdt"
 	declare "github.com/martinelli-go/martinelli/grains/variable"
 	"github.com/martinelli-go/martinelli/grains/wire"
@@ -41,50 +39,25 @@ func (w *world) served(op uint64) int {
 	return w.asked[op]
 }
 
-// withoutAudits has one silo answer as an earlier release does.
-type withoutAudits struct {
-	Transport
-	silo view.SiloID
-}
-
-func (x withoutAudits) Request(ctx context.Context, to view.SiloID, payload []byte) ([]byte, error) {
-	if r, _ := decodeRequest(payload); to == x.silo && r.op >= opAudit && r.op <= opMend {
-		return Refused(wire.ErrUnsupported), nil
-	}
-	return x.Transport.Request(ctx, to, payload)
-}
-
-func TestAnAuditFollowsTheEndOfAnEarlierRelease(t *testing.T) {
+// Silos of an earlier release have dropped a field, and have all stopped. The one that has it starts last.
+func TestAnAuditFollowsAStart(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		w := notesWorld(t, 3)
 		for i := range 2 {
-			w.nodes[i].incarnation++
-			config := w.config(i)
-			config.Repairs = withoutAudits{config.Repairs, w.nodes[2].id}
-			h, err := Open(t.Context(), config)
-			require.NoError(t, err)
-			w.mu.Lock()
-			w.nodes[i].host = h
-			w.mu.Unlock()
-			w.tell(i, true)
+			plant(t, w.start(i), 7, "tax")
 		}
-		w.start(2)
 		time.Sleep(5 * time.Second)
-		audits := w.served(opAudit)
-		for i, note := range []string{"tax, due on the 31st", "tax", "tax"} {
-			plant(t, w.host(i), 7, note)
+		plant(t, w.start(2), 7, "tax, due on the 31st")
+		full := contents(w.host(2), notesID)
+		require.NotEqual(t, full, contents(w.host(0), notesID))
+		time.Sleep(5 * time.Second)
+		for i := range 3 {
+			require.Equal(t, full, contents(w.host(i), notesID))
 		}
+		audits := w.served(opAudit)
 		time.Sleep(time.Minute)
 		require.Equal(t, audits, w.served(opAudit), "audits go on without a reason")
-		full := contents(w.host(0), notesID)
-		require.NotEqual(t, full, contents(w.host(1), notesID))
-
-		w.close(2)
-		w.tell(2, false)
-		time.Sleep(5 * time.Second)
-		require.Equal(t, full, contents(w.host(0), notesID))
-		require.Equal(t, full, contents(w.host(1), notesID))
 	})
 }
 

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/martinelli-go/martinelli/actor/backoff"
-	"github.com/martinelli-go/martinelli/cluster/machine"
 	"github.com/martinelli-go/martinelli/cluster/replica"
 	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/grains/wire"
@@ -19,25 +18,11 @@ import (
 // itself, and a transfer that was cut goes on where it was: the other side's digest says what it has. One silo is
 // brought one variable at a time.
 
-// wholeState is the size up to which a delta travels in one message, to silos that know what is coming in pieces.
+// wholeState is the size up to which a delta travels in one message.
 const wholeState = 8 << 20
 
 // whole is how much of a variable goes to a silo in one message.
-func (h *Host) whole(at *placing, to view.SiloID) int {
-	limit := h.cfg.RepairLimit - slack
-	if m, ok := memberOf(at.view, to); ok && m.Format() >= 2 {
-		return min(limit, wholeState)
-	}
-	return limit
-}
-
-// wholeTo is whole for the machine.
-func (h *Host) wholeTo(node machine.NodeID) int {
-	if p := h.peers[node]; p != nil {
-		return h.whole(h.placing.Load(), p.silo)
-	}
-	return h.cfg.RepairLimit - slack
-}
+func (h *Host) whole() int { return min(h.cfg.RepairLimit-slack, wholeState) }
 
 // bring has a silo brought what it lacks of a variable. The caller holds mu.
 func (h *Host) bring(p *peer, v *variable) {

@@ -7,20 +7,14 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/crdt"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
 // largeWorld has the least limits, so that a state of some megabytes is too large for any message.
-func largeWorld(t *testing.T, nodes int, format int) (*world, []*Host) {
+func largeWorld(t *testing.T, nodes int) (*world, []*Host) {
 	w := newWorld(t, nodes, 1)
 	w.limit = 4 * slack
-	if format == 1 {
-		for i := range nodes {
-			w.old(i)
-		}
-	}
 	return w, w.startAll()
 }
 
@@ -54,53 +48,48 @@ func holds(h *Host, id wire.ID) (n int) {
 // replica does not serve it, also when it has a part; what it has when the transfer is cut is not sent again.
 func TestALargeStateReachesANewReplica(t *testing.T) {
 	t.Parallel()
-	for format := 1; format <= view.Format; format++ {
-		t.Run(fmt.Sprint("format ", format), func(t *testing.T) {
-			t.Parallel()
-			w, hosts := largeWorld(t, 3, format)
-			w.keep(0, 1)
-			w.synced()
-			n := swell(t, hosts[0], theBag, "")
-			w.eventually("both replicas have it", func() bool { return holds(hosts[1], theBag) == n })
+	w, hosts := largeWorld(t, 3)
+	w.keep(0, 1)
+	w.synced()
+	n := swell(t, hosts[0], theBag, "")
+	w.eventually("both replicas have it", func() bool { return holds(hosts[1], theBag) == n })
 
-			// The network loses all pieces but the first ones. Two replicas bring them, and may bring the same.
-			// What is left must not fit one message either, or it would come without pieces.
-			room := beyond * 3 / 4
-			w.mu.Lock()
-			w.refused = func(r request) bool {
-				if r.op != opTake {
-					return false
-				}
-				room-- // a piece has one element
-				return room < 0
-			}
-			w.mu.Unlock()
-			w.keep(0, 1, 2)
-			w.eventually("some of it is there", func() bool { return holds(hosts[2], theBag) > beyond/4 })
-			w.partition(2)
-			had := holds(hosts[2], theBag)
-			require.Less(t, had, n)
-			refused(t, hosts[2], theBag)
-			w.mu.Lock()
-			w.requests[2], w.refused = 0, nil
-			w.mu.Unlock()
-			w.partition()
-			w.eventually("the new replica serves", func() bool {
-				_, err := at(t, hosts[2], opPrepare, theBag, remove("a"))
-				return err == nil
-			})
-			require.Equal(t, n, holds(hosts[2], theBag))
-			w.mu.Lock()
-			defer w.mu.Unlock()
-			t.Logf("%d elements, %d at the cut, %d requests after it", n, had, w.requests[2])
-		})
+	// The network loses all pieces but the first ones. Two replicas bring them, and may bring the same.
+	// What is left must not fit one message either, or it would come without pieces.
+	room := beyond * 3 / 4
+	w.mu.Lock()
+	w.refused = func(r request) bool {
+		if r.op != opTake {
+			return false
+		}
+		room-- // a piece has one element
+		return room < 0
 	}
+	w.mu.Unlock()
+	w.keep(0, 1, 2)
+	w.eventually("some of it is there", func() bool { return holds(hosts[2], theBag) > beyond/4 })
+	w.partition(2)
+	had := holds(hosts[2], theBag)
+	require.Less(t, had, n)
+	refused(t, hosts[2], theBag)
+	w.mu.Lock()
+	w.requests[2], w.refused = 0, nil
+	w.mu.Unlock()
+	w.partition()
+	w.eventually("the new replica serves", func() bool {
+		_, err := at(t, hosts[2], opPrepare, theBag, remove("a"))
+		return err == nil
+	})
+	require.Equal(t, n, holds(hosts[2], theBag))
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	t.Logf("%d elements, %d at the cut, %d requests after it", n, had, w.requests[2])
 }
 
 // Replicas that have each more than a message takes become equal, and so does one that a former replica hands over to.
 func TestLargeDifferences(t *testing.T) {
 	t.Parallel()
-	w, hosts := largeWorld(t, 2, view.Format)
+	w, hosts := largeWorld(t, 2)
 	w.synced()
 	w.partition(1)
 	n := swell(t, hosts[0], theBag, "a") + swell(t, hosts[1], theBag, "b")
@@ -111,7 +100,7 @@ func TestLargeDifferences(t *testing.T) {
 
 func TestAFormerReplicaHandsOverALargeState(t *testing.T) {
 	t.Parallel()
-	w, hosts := largeWorld(t, 5, view.Format)
+	w, hosts := largeWorld(t, 5)
 	id, old, stays := w.displaced()
 	w.synced()
 	w.partition(old)

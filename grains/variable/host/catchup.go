@@ -25,16 +25,13 @@ const (
 	arrivalPause = 50 * time.Millisecond
 	// listTime is for how long a silo that has not said what it has is asked again, before it is compared with, too.
 	listTime = 2 * time.Second
-	// comingPause is the time between two looks at what a silo brings in pieces, and refusedPause the same where it
-	// cannot: its build sends no pieces.
-	comingPause, refusedPause = 200 * time.Millisecond, 10 * time.Second
+	// comingPause is the time between two looks at what a silo brings in pieces.
+	comingPause = 200 * time.Millisecond
 	// askedAtOnce is how many variables a question is about. Whoever writes on either side waits while an answer is put together
 	// or taken in, so it is not more.
 	askedAtOnce = 256
 	// askedBytes and answerBytes are how much a question and its answer carry, but for a single variable.
 	askedBytes, answerBytes = 256 << 10, 1 << 20
-	// transfers is how many variables are asked of a silo at once whose build answers for one at a time.
-	transfers = 16
 	// wants is how many variables that somebody waits for are asked for at once.
 	wants = 64
 )
@@ -311,13 +308,10 @@ type batch struct {
 // fetch asks a silo for what it has more of a batch's variables, and queues it. What one answer has no room for stays in
 // the batch.
 func (h *Host) fetch(ctx context.Context, silo view.SiloID, b *batch) error {
-	if m, _ := memberOf(h.placing.Load().view, silo); m.Format() < 2 {
-		return h.fetchEach(ctx, silo, b)
-	}
 	return h.ask(ctx, silo, b, request{resumed: true})
 }
 
-// ask is fetch from a silo whose build answers for many variables at once. r says what the silo is to have reached.
+// ask is fetch with a request that says what the silo is to have reached.
 func (h *Host) ask(ctx context.Context, silo view.SiloID, b *batch, r request) error {
 	r.op, r.kind, r.items = opSinceMany, b.kind, make([]item, 0, len(b.ids))
 	size := 0
@@ -358,50 +352,6 @@ func (h *Host) ask(ctx context.Context, silo view.SiloID, b *batch, r request) e
 	return nil
 }
 
-// fetchEach is fetch from a silo whose build answers for one variable at a time.
-func (h *Host) fetchEach(ctx context.Context, silo view.SiloID, b *batch) error {
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
-	var (
-		all   sync.WaitGroup
-		mu    sync.Mutex
-		slots = make(chan struct{}, transfers)
-	)
-	for _, id := range b.ids {
-		slots <- struct{}{}
-		if ctx.Err() != nil {
-			break
-		}
-		all.Go(func() {
-			defer func() { <-slots }()
-			r := request{op: opSince, kind: id.Kind(), key: id.Key()}
-			if v := h.table.look(id); v != nil {
-				r.body = v.Digest()
-			}
-			answer, err := h.bulk.ask(ctx, silo, r.append(nil))
-			if err == nil {
-				err = h.keep(silo, id, answer.body)
-			}
-			mu.Lock()
-			defer mu.Unlock()
-			switch {
-			case err == nil:
-				b.heard = append(b.heard, id)
-			case answered(err) && errors.Is(err, wire.ErrTooLarge):
-				b.pause = refusedPause
-				h.logger.Warn("variable: this new replica does not serve it yet: a silo of an older build has more than it can send", "variable", id.String(), "of", string(silo), "error", err)
-			case answered(err) && notExecuted(err):
-				b.pause = max(b.pause, comingPause)
-			default:
-				cancel(err)
-			}
-		})
-	}
-	all.Wait()
-	b.ids = nil
-	return context.Cause(ctx)
-}
-
 // keep queues what another silo has more of a variable.
 func (h *Host) keep(from view.SiloID, id wire.ID, delta []byte) error {
 	k, err := kindOf(h.cfg.Kinds, id.Kind())
@@ -431,7 +381,7 @@ func (h *Host) hearOf(ctx context.Context, id wire.ID) {
 			continue
 		}
 		for _, m := range a.from.Replicas(id, k.Replicas) {
-			if now, _ := memberOf(at.view, m.ID); a.hears(m.ID, id) || !now.Alive() || now.Format() < 2 {
+			if now, _ := memberOf(at.view, m.ID); a.hears(m.ID, id) || !now.Alive() {
 				continue
 			}
 			all.Go(func() {
@@ -519,7 +469,7 @@ func (h *Host) since(from view.SiloID, id wire.ID, digest []byte) (reply, error)
 		if err != nil {
 			return reply{}, fmt.Errorf("variable %v: %w", id, err)
 		}
-		if p == nil || len(delta) <= h.whole(h.placing.Load(), from) {
+		if p == nil || len(delta) <= h.whole() {
 			return bounded(id, delta, h.cfg.RepairLimit)
 		}
 		h.mu.Lock()

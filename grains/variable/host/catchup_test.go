@@ -9,7 +9,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
@@ -47,41 +46,29 @@ func stored(t testing.TB, n int, hosts ...*Host) {
 	}
 }
 
-// A new replica fetches many variables with one request, of silos that can answer that.
+// A new replica fetches many variables with one request.
 func TestANewReplicaFetchesInBatches(t *testing.T) {
 	t.Parallel()
 	const n = 1500
-	for format := 1; format <= view.Format; format++ {
-		t.Run(fmt.Sprint("format ", format), func(t *testing.T) {
-			t.Parallel()
-			w := newWorld(t, 4, 1)
-			hosts := w.startAll()
-			w.keep(0, 1, 2)
-			if format == 1 {
-				w.old(0, 1, 2)
-			}
-			stored(t, n, hosts[:3]...)
-			w.synced()
-			w.silent(true)
-			w.mu.Lock()
-			clear(w.asked)
-			w.mu.Unlock()
-			w.keep(0, 1, 2, 3)
-			w.eventually("all is heard", func() bool { return len(hosts[3].placing.Load().arrivals) == 0 })
-			w.silent(false)
-			w.synced()
-			w.equal(count.Name)
-			w.mu.Lock()
-			defer w.mu.Unlock()
-			t.Logf("%v", w.asked)
-			if format == 1 {
-				require.Greater(t, w.asked[opSince], n/2)
-				return
-			}
-			require.Zero(t, w.asked[opSince])
-			require.LessOrEqual(t, w.asked[opSinceMany], 3*(n/askedAtOnce+1), "all of them from each of three silos")
-		})
-	}
+	w := newWorld(t, 4, 1)
+	hosts := w.startAll()
+	w.keep(0, 1, 2)
+	stored(t, n, hosts[:3]...)
+	w.synced()
+	w.silent(true)
+	w.mu.Lock()
+	clear(w.asked)
+	w.mu.Unlock()
+	w.keep(0, 1, 2, 3)
+	w.eventually("all is heard", func() bool { return len(hosts[3].placing.Load().arrivals) == 0 })
+	w.silent(false)
+	w.synced()
+	w.equal(count.Name)
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	t.Logf("%v", w.asked)
+	require.Zero(t, w.asked[opSince])
+	require.LessOrEqual(t, w.asked[opSinceMany], 3*(n/askedAtOnce+1), "all of them from each of three silos")
 }
 
 // A variable whose only replica is new is served as soon as that was heard itself, whatever else is yet to come.

@@ -200,11 +200,10 @@ func receiver(at *placing, id wire.ID, replicas, choice int) (to view.SiloID, so
 	return all[choice%len(all)].ID, true
 }
 
-// nextInLine is the first silo that would be a replica without those that are down; "" unless this silo is a replica. Builds without
-// zones would refuse what it is handed.
+// nextInLine is the first silo that would be a replica without those that are down; "" unless this silo is a replica.
 func nextInLine(at *placing, id wire.ID, replicas int) view.SiloID {
 	all := at.view.Replicas(id, wire.Everywhere)
-	i := slices.IndexFunc(all, func(m view.Member) bool { return m.ID != at.self && m.State == view.Active && m.KnowsZones() })
+	i := slices.IndexFunc(all, func(m view.Member) bool { return m.ID != at.self && m.State == view.Active })
 	if i < 0 || !at.view.IsReplica(id, replicas, at.self) {
 		return ""
 	}

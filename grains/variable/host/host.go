@@ -114,8 +114,8 @@ func Open(ctx context.Context, cfg Config) (*Host, error) {
 	h.machine = replica.New(replica.Config{
 		Self: nodeOf(cfg.Self), Incarnation: machine.Incarnation(cfg.Incarnation),
 		Empty: func(id wire.ID) replica.Object { return cfg.Kinds[id.Kind()].Variable().Lattice.New() },
-		Open:  h.open, Shares: h.shares, Fetching: h.fetching, ByKind: h.byKind,
-		MaxDelta: cfg.RepairLimit - slack, MaxDeltaTo: h.wholeTo, MaxMessage: min(256<<10, delta), MaxPage: min(128<<10, delta),
+		Open:  h.open, Shares: h.shares, Fetching: h.fetching,
+		MaxDelta: cfg.RepairLimit - slack, MaxDeltaTo: func(machine.NodeID) int { return h.whole() }, MaxMessage: min(256<<10, delta), MaxPage: min(128<<10, delta),
 	})
 	if err = h.load(ctx); err == nil {
 		err = s.beginRun(&h.progress, cfg.Incarnation)

@@ -163,16 +163,6 @@ func (h *Host) shares(id wire.ID, node machine.NodeID) bool {
 	return here && there || here && at.follow(p.silo, id) || there && at.follow(h.cfg.Self, id)
 }
 
-// byKind says whether a silo's build compares kinds by themselves.
-func (h *Host) byKind(node machine.NodeID) bool {
-	p := h.peers[node]
-	if p == nil {
-		return false
-	}
-	m, _ := memberOf(h.placing.Load().view, p.silo)
-	return m.Format() >= 2
-}
-
 // everyone says whether a silo is a replica of all variables of a kind, as all others are: then it shares no more when it
 // follows the kind.
 func (p *placing) everyone(silo view.SiloID, k *wire.VariableKind, kind string) bool {

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/cockroachdb/pebble/v2"
-	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
@@ -97,11 +96,9 @@ func (h *Host) rests() {
 	}
 }
 
-// putToRest puts to rest what can be: nothing while a silo's build would miss it in comparisons. It belongs to the
-// goroutine that commits.
+// putToRest puts to rest what can be. It belongs to the goroutine that commits.
 func (h *Host) putToRest() error {
-	old := func(m view.Member) bool { return m.Alive() && m.Format() < 2 }
-	if at := h.placing.Load(); at.view == nil || slices.ContainsFunc(at.view.Members, old) {
+	if h.placing.Load().view == nil {
 		return nil
 	}
 	t, b, rested := &h.table, storeOf(h).db.NewBatch(), 0

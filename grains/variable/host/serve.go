@@ -109,7 +109,7 @@ func (h *Host) serve(ctx context.Context, from view.SiloID, r request) (reply, e
 		return h.since(from, id, r.body)
 	}
 	at := h.replicaBy(k, id)
-	if (r.op == opDigest || r.op == opTake) && from != "" && (at.takes(k, id) || at.misleads(from) || at.parts(from, k, id)) {
+	if (r.op == opDigest || r.op == opTake) && from != "" && (at.takes(k, id) || at.parts(from, k, id)) {
 		if r.op == opTake {
 			return reply{}, h.take(ctx, from, k, id, r.body)
 		}

@@ -64,10 +64,3 @@ func (h *Host) fetchFor(ctx context.Context, t target, r request) error {
 	}
 	return fmt.Errorf("variable %v: silo %s is no replica of it, and no replica serves: %w", t.id, h.cfg.Self, cause)
 }
-
-// misleads says whether a silo hands its variables to others than their replicas: zones began when it left, and its build does not
-// know them. What it hands over is taken here, and passed on.
-func (p *placing) misleads(silo view.SiloID) bool {
-	m, ok := memberOf(p.view, silo)
-	return ok && p.view.Zoned() && !m.KnowsZones()
-}

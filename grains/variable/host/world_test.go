@@ -104,7 +104,7 @@ func newWorld(t testing.TB, n int, seed uint64) *world {
 	return w
 }
 
-// old makes a view in which nodes are of the first release, as far as others know.
+// old makes a view in which nodes were last of the first release.
 func (w *world) old(nodes ...int) {
 	v := w.views.Current()
 	silos := slices.Clone(v.Members)

@@ -6,7 +6,6 @@ import (
 	"slices"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -97,51 +96,6 @@ func TestClientsWithoutZonesAreServed(t *testing.T) {
 			require.EqualValues(t, 11, counter.Value())
 		}))
 	}
-}
-
-// The silo that leaves has a view without zones. Its first receiver is down, and its second is no replica by zones.
-func TestTheLastSiloWithoutZonesHandsOver(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, 6, 1)
-		for i := range 5 {
-			w.start(i)
-		}
-		w.old(5)
-		w.die(5)
-		plain, shared := w.views.Current(), w.views
-		w.inZones("aaabb-")
-		w.old(5)
-		var id wire.ID
-		for key := 0; id.IsZero(); key++ {
-			one := wire.NewID("test.Bags", fmt.Sprint(key))
-			if !w.views.Current().IsReplica(one, 2, plain.Replicas(one, 2)[1].ID) {
-				id = one
-			}
-		}
-		w.synced()
-		time.Sleep(time.Minute)
-
-		w.views = &view.Holder{}
-		w.views.Set(plain)
-		w.nodes[5].incarnation++
-		leaving, err := Open(t.Context(), w.config(5))
-		w.views = shared
-		require.NoError(t, err)
-		defer leaving.Close()
-		_, err = leaving.mutateHere(t.Context(), target{leaving.placing.Load(), w.kinds[id.Kind()].Variable(), id}, add("a"), "")
-		require.NoError(t, err)
-		w.mu.Lock()
-		w.cut[[2]int{5, w.index(plain.Replicas(id, 2)[0].ID)}] = true
-		w.mu.Unlock()
-		ctx, cancel := context.WithTimeout(t.Context(), 9*time.Second)
-		defer cancel()
-		require.NoError(t, leaving.HandOver(ctx))
-		time.Sleep(time.Minute)
-		for _, m := range w.views.Current().Replicas(id, 2) {
-			require.Equal(t, "a", of(t, w.hostOf(m), id))
-		}
-	})
 }
 
 func TestAStandInWritesOnTheStateOfAReplica(t *testing.T) {
