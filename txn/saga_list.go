@@ -1,11 +1,9 @@
 package txn
 
 import (
-	"cmp"
 	"context"
 	"encoding/base64"
 	"fmt"
-	"iter"
 
 	"github.com/martinelli-go/martinelli/crdt/flow"
 	"github.com/martinelli-go/martinelli/grains"
@@ -89,7 +87,7 @@ func (r *sagaRecord) order() int64 {
 	return -r.Ended.UnixMicro()
 }
 
-// sagaRow is a run in the index.
+// sagaRow is a run in a list.
 //
 //pb:options decode=decodeSagaRow
 type sagaRow struct {
@@ -114,43 +112,18 @@ func (p *sagaProgram) row(id string, r sagaRecord) sagaRow {
 	return row
 }
 
-// lists yields the row once for each list that it is in.
-func (r sagaRow) lists() iter.Seq[sagaRow] {
-	return func(yield func(sagaRow) bool) {
-		if r.In != 0 && yield(r) && r.In == Stuck {
-			r.In = Unfinished
-			yield(r)
-		}
-	}
-}
-
 func sagaRowCodecs() (wire.Codec[sagaRow], wire.Codec[flow.Entry[Selection, sagaRow]]) {
 	rows := wire.Codec[sagaRow]{Append: appendSagaRow, Decode: decodeSagaRow}
 	return rows, flow.EntryCodec(wire.UintCodec[Selection](), rows)
 }
 
-// sagaIndexCode is the fingerprint of the index's operators. Raise it when rows change so that builds cannot share them.
-const sagaIndexCode = 1
-
+// view is the name under which silos answer for the lists of runs: see AnswerRuns.
 func (p *sagaProgram) view() string { return SagaPrefix + p.name + ".runs" }
 
-// index returns the operators that sort the runs. They run only beside silos of earlier releases: see AnswerRuns.
-func (p *sagaProgram) index() []grains.Kind {
-	kind := SagaPrefix + p.name
-	states := flow.Input[sagaRow](kind + ".states")
-	listed := flow.FlatMap(kind+".listed", states, sagaRow.lists)
-	runs := flow.OrderBy(p.view(), listed, func(r sagaRow) Selection { return r.In }, func(a, b sagaRow) int {
-		return cmp.Or(cmp.Compare(a.Order, b.Order), cmp.Compare(a.ID, b.ID))
-	})
-	rows, entries := sagaRowCodecs()
-	return []grains.Kind{
-		wire.NewIndex(states, rows, sagaIndexCode, wire.Index{Grain: kind, State: sagaState}, sagaRecordCodec(), p.row),
-		wire.NewNode(listed, rows, sagaIndexCode),
-		wire.NewNode(runs, entries, sagaIndexCode),
-	}
-}
+// index returns no operators, because the ledgers keep the lists.
+func (p *sagaProgram) index() []grains.Kind { return nil }
 
-// list reads a page of the index, so that callers need not know the saga.
+// list reads a page of a list, so that callers need not know the saga.
 func (g *sagaGrain) list(ctx context.Context, q sagaRequest) (a sagaReply, err error) {
 	if err := q.checkPage(); err != nil {
 		return a, err

@@ -18,8 +18,8 @@ const ServiceTries = actor.OnControl | 52
 const (
 	// askEvery is how often a silo is asked whether it still serves a try. Its request or its reply may have been lost.
 	askEvery = 15 * time.Second
-	// mostUnanswered is after how many questions in a row without an answer a try counts as lost. Silos of earlier releases
-	// answer none. Two answers that the try is not there count as much: after the first, its reply may be on its way.
+	// mostUnanswered is after how many questions in a row without an answer a try counts as lost. Two answers that the try is not
+	// there count as much: after the first, its reply may be on its way.
 	mostUnanswered = 240
 	// tryBytes bounds the requests of the tries under way to one silo. It is half of actor.Config.PeerQueueBytes.
 	tryBytes = 32 << 20

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"maps"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -16,7 +17,7 @@ import (
 
 	"github.com/martinelli-go/martinelli/actor"
 	"github.com/martinelli-go/martinelli/cluster/link"
-	"github.com/martinelli-go/martinelli/crdt/flow"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/versions"
 	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn"
@@ -103,26 +104,17 @@ func TestSagasSleepInCheckpoints(t *testing.T) {
 	}
 }
 
-// A silo of an earlier release asks the operators. A caller may get one page from it, and the next from the lists.
-func TestTheIndexOfRunsAgreesAndEndsWhenNobodyAsks(t *testing.T) {
-	nap, kinds := napSaga(new(atomic.Int64))
-	withSilosOf(t, Config{Grains: kinds, Ledgers: 2}, func(t *testing.T, runs []*run, client *actor.Node) {
-		startNaps(t, nap, runs[0].silo)
-		entries := flow.EntryCodec(wire.UintCodec[txn.Selection](), wire.EmptyCodec)
-		q := wire.Query{From: entries.Append(nil, flow.Entry[txn.Selection, struct{}]{Key: txn.Unfinished}), Size: 12}
-		for range 2 {
-			index, lists := q, q
-			_, err := runs[0].hosts.Flows.Follow(wire.WithQuery(t.Context(), &index), "saga:nap.runs")
-			require.NoError(t, err)
-			_, err = runs[0].hosts.Engine.Follow(wire.WithQuery(t.Context(), &lists), "saga:nap.runs")
-			require.NoError(t, err)
-			require.Equal(t, index, lists)
-			q.From, q.After = lists.Entries[q.Size-1], true
-		}
-		time.Sleep(time.Minute)
-		for _, s := range runs {
-			require.Empty(t, s.hosts.Flows.Survey().Stations)
-		}
+// Silos of 811117a count three views for each saga. With another hash they would take this build for another application.
+func TestASagaCountsWithItsFormerViews(t *testing.T) {
+	_, kinds := napSaga(new(atomic.Int64))
+	withSilosOf(t, Config{Grains: kinds}, func(t *testing.T, runs []*run, _ *actor.Node) {
+		names := append(slices.Collect(maps.Keys(runs[0].silo.kinds)), "saga:nap.states", "saga:nap.listed", "saga:nap.runs")
+		require.Equal(t, versions.KindsHash(names), versions.Setting(runs[0].asMember(), versions.SettingKinds))
+	})
+}
+
+func TestOnlySilosAskForLists(t *testing.T) {
+	withSilosOf(t, Config{Ledgers: 2}, func(t *testing.T, runs []*run, client *actor.Node) {
 		_, err := client.Request(t.Context(), runs[0].self.Addr, link.ServicePropose, (&link.LeaderRequest{Op: link.OpList, Ledger: 1}).Append(nil))
 		require.ErrorContains(t, err, "only silos may ask this")
 	})

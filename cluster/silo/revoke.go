@@ -4,13 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 	"time"
 
 	"github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/edges"
-	"github.com/martinelli-go/martinelli/cluster/silo/internal/versions"
 	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
@@ -22,8 +20,7 @@ import (
 // hooks see, with its EdgeConfig.Prefix.
 //
 // Revoke returns when all silos have done that. It waits until ctx ends, or for 30 seconds if ctx has no end. After an error
-// some may not have, and it can be repeated. The error is a txn.ErrUnsupported if a silo runs an earlier release; the
-// others have obeyed then. A grain calls [grains.Revoke].
+// some may not have, and it can be repeated. A grain calls [grains.Revoke].
 func (s *Silo) Revoke(ctx context.Context, principal string) error {
 	srv := serverOf(s)
 	srv.warnOfPrefix(principal)
@@ -78,10 +75,6 @@ func (s *server) withdrawing(ctx context.Context, what string, do func(context.C
 	defer cancel()
 	if err := do(ctx, r); err != nil {
 		return fmt.Errorf("%s: %w", what, err)
-	}
-	living := r.self.Views.Current().Living()
-	if i := slices.IndexFunc(living, versions.PredatesGuests); i >= 0 {
-		return fmt.Errorf("%s: silo %s runs an earlier release, and asks again only after EdgeConfig.Every. Upgrade it: %w", what, living[i].Addr, wire.ErrUnsupported)
 	}
 	return nil
 }

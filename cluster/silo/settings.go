@@ -4,8 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"maps"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -48,7 +46,7 @@ func (s *run) asMember() view.Member {
 	m := view.Member{
 		Run: view.Run{ID: s.self.ID, Incarnation: s.self.Incarnation}, Addr: s.self.Addr, Kinds: kinds,
 		Versions: []view.Pair{
-			{Name: versions.SettingKinds, Value: versions.KindsHash(slices.Collect(maps.Keys(s.silo.kinds)))},
+			{Name: versions.SettingKinds, Value: versions.KindsHash(versions.KindNames(s.silo.kinds))},
 			{Name: versions.SettingMessage, Value: strconv.Itoa(s.config.MaxMessage)},
 			{Name: view.BuildVersion, Value: versions.Module()},
 			view.FormatVersion(),

@@ -30,9 +30,11 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/session"
 	"github.com/martinelli-go/martinelli/cluster/silo"
 	"github.com/martinelli-go/martinelli/crdt"
+	"github.com/martinelli-go/martinelli/crdt/flow"
 	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/grains/dataflow/record"
 	"github.com/martinelli-go/martinelli/grains/graintest"
+	"github.com/martinelli-go/martinelli/grains/variable"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
@@ -310,29 +312,29 @@ func TestEachRequestIsGuarded(t *testing.T) {
 	})
 }
 
-// The framework has views and a variable of its own. This cluster has no hooks.
+// The framework has a variable of its own, and in 811117a three views for each saga. This cluster has no hooks.
 func TestTheFrameworksOwnDataIsClosed(t *testing.T) {
+	views, text := []string{"saga:buy.states", "saga:buy.listed", "saga:buy.runs"}, wire.StringCodec[string]()
+	source := variable.By[string](variable.Set[string]("runs"))
+	kinds := append(Grains(), variable.SetKindBy(source, text))
+	for _, view := range views {
+		kinds = append(kinds, wire.NewNode(flow.Map(view, flow.Each(source), func(e flow.Entry[string, string]) string { return e.Value }), text, 1))
+	}
 	synctest.Test(t, func(t *testing.T) {
-		c, ctx := graintest.Start(t, 1, Grains()), t.Context()
+		c, ctx := graintest.Start(t, 1, kinds), t.Context()
 		s := bare(t, c.Silo(0).EdgePipe("bob"), "")
 		require.NoError(t, Buy.At(c, "alice/1").Start(ctx, Order{}))
-		var views []string
-		for _, k := range Grains() {
-			if k.Node() == nil || k.Variable() != nil {
-				continue
-			}
-			views = append(views, k.Name())
+		for _, view := range views {
 			for _, m := range []exchange.Message{
-				{Type: exchange.Open, View: k.Name()}, {Type: exchange.Open, View: wire.GroupName(k.Name(), []byte{1})}, {Type: exchange.Page, View: k.Name(), Want: 10},
+				{Type: exchange.Open, View: view}, {Type: exchange.Open, View: wire.GroupName(view, []byte{1})}, {Type: exchange.Page, View: view, Want: 10},
 			} {
 				m.Subscription = 1
 				_, err := s.Request(ctx, session.ServiceViews, session.Calls, m.Encode())
 				assert.ErrorIs(t, err, grains.ErrDenied, m.View)
 			}
-			_, err := wire.Of(c).Follow(ctx, k.Name())
-			assert.ErrorIs(t, err, grains.ErrDenied, "%s, for a client with a port", k.Name())
+			_, err := wire.Of(c).Follow(ctx, view)
+			assert.ErrorIs(t, err, grains.ErrDenied, "%s, for a client with a port", view)
 		}
-		assert.ElementsMatch(t, []string{"saga:buy.states", "saga:buy.listed", "saga:buy.runs"}, views)
 
 		forged := protocol.Request{
 			Op: protocol.Mutate, To: wire.NewID(record.Name, record.Key("process", "alice")),

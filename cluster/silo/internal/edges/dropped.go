@@ -1,7 +1,6 @@
 package edges
 
 import (
-	"maps"
 	"slices"
 
 	"github.com/martinelli-go/martinelli/cluster/gateway"
@@ -11,7 +10,7 @@ import (
 
 // presence says which silos have a variable that this build lacks. A silo that is down counts while it has a vote.
 func (s *Edges) presence(kind string) gateway.Presence {
-	own := versions.KindsHash(slices.Collect(maps.Keys(s.Kinds)))
+	own := versions.KindsHash(versions.KindNames(s.Kinds))
 	for _, m := range s.Self.Views.Current().Members {
 		if (m.Alive() || m.Voter) && s.Builds.MayHave(&m, own, kind) {
 			return gateway.Elsewhere

@@ -6,7 +6,6 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/martinelli-go/martinelli/actor"
@@ -16,7 +15,6 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/internal/grant/signing"
 	"github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/ledgers"
-	"github.com/martinelli-go/martinelli/cluster/silo/internal/versions"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
 	blocks "github.com/martinelli-go/martinelli/txn/host"
@@ -107,12 +105,8 @@ func (s *Edges) EndTickets(ctx context.Context, principal string) error {
 	return fmt.Errorf("ending the tickets for peers: %w", err)
 }
 
-// loginRefused ends the tickets of a principal. It tries until ctx ends. It does nothing beside a silo of an earlier release,
-// which would go on giving out the old ones, and part the principal's devices.
+// loginRefused ends the tickets of a principal. It tries until ctx ends.
 func (s *Edges) loginRefused(ctx context.Context, principal string) {
-	if slices.ContainsFunc(s.Self.Views.Current().Living(), versions.PredatesGuests) {
-		return
-	}
 	for pause := time.Second; ; pause = backoff.Next(pause, time.Minute) {
 		try, cancel := link.Bounded(ctx)
 		err := s.EndTickets(try, principal)

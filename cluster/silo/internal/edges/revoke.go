@@ -10,7 +10,6 @@ import (
 
 	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/cluster/link"
-	"github.com/martinelli-go/martinelli/cluster/silo/internal/versions"
 	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
@@ -26,11 +25,11 @@ const (
 // orderAgain is the pause before an order is sent again.
 const orderAgain = 100 * time.Millisecond
 
-// OrderAll has each living silo obey that knows how. One that has died meanwhile has lost its sessions, or will before it
+// OrderAll has each living silo obey. One that has died meanwhile has lost its sessions, or will before it
 // joins again.
 func (s *Edges) OrderAll(ctx context.Context, order byte, about wire.ID) error {
 	b := link.Revocation{Order: order, About: about}.Append(nil)
-	members := slices.DeleteFunc(s.Self.Views.Current().Living(), func(m view.Member) bool { return m.ID == s.Self.ID || versions.PredatesGuests(m) })
+	members := slices.DeleteFunc(s.Self.Views.Current().Living(), func(m view.Member) bool { return m.ID == s.Self.ID })
 	failures := make([]error, len(members))
 	var sent sync.WaitGroup
 	for i, m := range members {

@@ -120,7 +120,7 @@ func (s *Eras) HearOfEra(reply *link.LeaderReply) {
 
 // CrossingSuffix is empty while a silo of an earlier release may take a crossing over, and would repeat it without the suffix.
 func (s *Eras) CrossingSuffix() string {
-	if upgraded, _ := s.Membership.Upgraded(); !upgraded {
+	if !s.Membership.IsServing() || versions.HasEarlierRelease(s.Self.Views.Current()) { // before it serves, the view may be an old one
 		return ""
 	}
 	return s.History().Suffix()

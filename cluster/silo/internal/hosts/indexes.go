@@ -17,12 +17,3 @@ func (s *Hosts) StartIndexes() {
 	s.Pages.Start()
 	s.Health.Watch(s.Pages.Examine)
 }
-
-// storedPages leaves pages to the operators in memory while an earlier release may have all replicas of a ledger.
-type storedPages struct {
-	*indexes.Pages
-	views views
-}
-
-// Has implements dataflow.StoredPages.
-func (s storedPages) Has(node string) bool { return s.Pages.Has(node) && s.views.hasLists() }

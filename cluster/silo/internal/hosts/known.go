@@ -5,21 +5,17 @@ import (
 	"slices"
 
 	"github.com/martinelli-go/martinelli/cluster/link"
-	"github.com/martinelli-go/martinelli/cluster/silo/internal/versions"
 	"github.com/martinelli-go/martinelli/cluster/view"
 )
 
 // isKnown says whether a member or a client is at an address. A client keeps a connection with some silo, which it asks for
-// the membership. A silo of an earlier release does not say which clients it has, so beside one each address counts.
+// the membership.
 func (s *Hosts) isKnown(ctx context.Context, addr string) bool {
 	t := s.Self.Views.Current()
 	if _, member := t.At(addr); member || s.Self.Node.Knows(addr) {
 		return true
 	}
 	others := slices.DeleteFunc(t.Living(), func(m view.Member) bool { return m.ID == s.Self.ID })
-	if slices.ContainsFunc(others, versions.PredatesGuests) {
-		return true
-	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	answers := make(chan bool, len(others)) // nobody waits to send

@@ -5,7 +5,6 @@ import (
 
 	"github.com/martinelli-go/martinelli/cluster/internal/records"
 	"github.com/martinelli-go/martinelli/cluster/link"
-	"github.com/martinelli-go/martinelli/cluster/silo/internal/versions"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn"
 	"github.com/martinelli-go/martinelli/txn/commit"
@@ -35,14 +34,13 @@ func sagasOf(kinds map[string]wire.Kind) map[string]saga {
 	return all
 }
 
-// views answers the queries of sagas from the ledgers' lists, and leaves all else to the dataflow. The operators of a saga's view
-// have all runs in memory. They run only for silos of earlier releases, and while one of those may lead a ledger with runs.
+// views answers the queries of sagas from the ledgers' lists, and leaves all else to the dataflow.
 type views struct{ *Hosts }
 
 // Follow implements engine.Flows.
 func (s views) Follow(ctx context.Context, node string) (wire.Followed, error) {
 	runs, q := s.sagas[node], wire.QueryOf(ctx)
-	if runs == nil || q == nil || !s.hasLists() {
+	if runs == nil || q == nil {
 		return s.Flows.Follow(ctx, node)
 	}
 	ctx, cancel := link.Bounded(ctx)
@@ -55,19 +53,4 @@ func (s views) Follow(ctx context.Context, node string) (wire.Followed, error) {
 		}
 		return total, page.More, err
 	})
-}
-
-// hasLists says whether all replicas that this silo may ask for runs have lists.
-func (s views) hasLists() bool {
-	return s.Shelf.Layout.Count == 0 || max(s.Membership.Format(), s.Self.Store.Form()) >= versions.FormatOfCheckpoints
-}
-
-// onDemand says that a node has stored pages, or is the view of a saga that no silo is known to query. Starting its operators
-// reads all states.
-func (s *Hosts) onDemand(node string) bool {
-	if s.sagas[node] == nil {
-		return s.Pages.Has(node)
-	}
-	upgraded, known := s.Membership.Upgraded()
-	return upgraded || !known
 }

@@ -36,8 +36,7 @@ func marksOfRun(record []byte) []commit.Mark {
 	return nil
 }
 
-// List returns a page of the wanted lists of a txn.State, and their length. Each ledger's part is of one moment. Several
-// ledgers require format 6.
+// List returns a page of the wanted lists of a txn.State, and their length. Each ledger's part is of one moment.
 func (s *Leaders) List(ctx context.Context, q commit.ListQuery, wanted func(list string) bool) (page commit.ListPage, total int, _ error) {
 	parts := make([]commit.ListPage, max(s.Shelf.Layout.Count, 1))
 	asking, ctx := errgroup.WithContext(ctx)

@@ -14,7 +14,6 @@ import (
 
 	"github.com/martinelli-go/martinelli/actor"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/lifetime"
-	"github.com/martinelli-go/martinelli/cluster/silo/internal/versions"
 	"github.com/martinelli-go/martinelli/cluster/view"
 )
 
@@ -108,14 +107,6 @@ func (m *Membership) Removed() <-chan struct{} { return m.removed }
 // IsServing says that the others have let this run in: they would have refused an old copy, whose numbers for
 // changes of variables have been given out before.
 func (m *Membership) IsServing() bool { return lifetime.IsClosed(m.serving) }
-
-// Upgraded is wire.EventSite.Upgraded. Before the silo serves, its view may be an old one.
-func (m *Membership) Upgraded() (yes, known bool) {
-	if !m.IsServing() {
-		return false, false
-	}
-	return !versions.HasEarlierRelease(m.views.Current()), true
-}
 
 // Standing is what the silo may serve.
 func (m *Membership) Standing() *view.Standing { return m.standing.Load() }

@@ -100,7 +100,7 @@ func (s *Exchange) JudgeByOthers(ctx context.Context, addrs []string) error {
 			if err == nil && len(a.Page) > 0 {
 				theirs, err = s.pullCopy(ctx, addr, request, a)
 			}
-			if err != nil { // it is down, or of an earlier release
+			if err != nil { // it is down
 				return
 			}
 			mu.Lock()

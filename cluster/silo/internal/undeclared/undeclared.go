@@ -9,13 +9,11 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"slices"
 	"sync"
 	"time"
 
 	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/cluster/backup"
-	"github.com/martinelli-go/martinelli/cluster/internal/builds"
 	"github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/health"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/identity"
@@ -112,7 +110,7 @@ func (s *Offers) offerAll(ctx context.Context) (err error) {
 		s.keepers, s.done = t, map[view.Run]bool{}
 	}
 	for _, m := range t.Keepers() {
-		if m.ID == s.Self.ID || m.State != view.Active || s.done[m.Run] || !slices.Contains(m.Versions, builds.Shown) {
+		if m.ID == s.Self.ID || m.State != view.Active || s.done[m.Run] {
 			continue
 		}
 		if failed := s.offerTo(ctx, t, m.ID); failed != nil {

@@ -14,6 +14,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/view"
 	dataflow "github.com/martinelli-go/martinelli/grains/dataflow/host"
 	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/txn"
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
@@ -121,12 +122,10 @@ func (s *Builds) has(m *view.Member, kind string) bool {
 func (s *Builds) guess(m *view.Member, kind string) (has, known bool) {
 	want := Setting(*m, SettingKinds)
 	names := slices.DeleteFunc(slices.Clone(m.Kinds), func(k string) bool { return k == dataflow.NodeKind })
-	var others []string
-	for name, k := range s.Kinds {
-		if k.Grain() == nil && k.Process() == nil {
-			others = append(others, name)
-		}
-	}
+	others := slices.DeleteFunc(KindNames(s.Kinds), func(name string) bool {
+		k, ok := s.Kinds[name]
+		return ok && (k.Grain() != nil || k.Process() != nil)
+	})
 	slices.Sort(others)
 	matches := func(without ...string) bool {
 		all := slices.Clone(names)
@@ -158,6 +157,18 @@ func (s *Builds) guess(m *view.Member, kind string) (has, known bool) {
 
 // guessPairs is up to how many variables and views it is tried whether two are missing.
 const guessPairs = 100
+
+// KindNames returns the names whose hash a member shows. In 811117a each saga has three views, and the hashes of one
+// application must be equal in both releases.
+func KindNames(kinds map[string]wire.Kind) (names []string) {
+	for name, k := range kinds {
+		names = append(names, name)
+		if k.Grain() != nil && strings.HasPrefix(name, txn.SagaPrefix) {
+			names = append(names, name+".states", name+".listed", name+".runs")
+		}
+	}
+	return names
+}
 
 // KindsHash is the same for the same names.
 func KindsHash(names []string) string {

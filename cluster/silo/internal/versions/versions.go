@@ -9,7 +9,6 @@ import (
 	"sync"
 
 	"github.com/martinelli-go/martinelli/cluster/internal/builds"
-	"github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/cluster/view"
 )
 
@@ -29,9 +28,6 @@ func Setting(m view.Member, name string) string {
 	return ""
 }
 
-// FormatOfNames is the view.Format from which on silos say who they are when connections begin.
-const FormatOfNames = 2
-
 // FormatOfOwners is the view.Format from which on the ledger knows whose ids are.
 const FormatOfOwners = 3
 
@@ -47,15 +43,13 @@ const FormatOfGroups = 6
 // FormatOfCheckpoints is the format from which the snapshots of ledgers may have files.
 const FormatOfCheckpoints = 6
 
-// HasEarlierRelease says that a silo of an earlier release lives or votes.
+// HasEarlierRelease says that the last run of a member that lives or votes was of a release before 811117a. Such a run has
+// stopped, but its release may get the directories back.
 func HasEarlierRelease(t *view.Table) bool {
 	return slices.ContainsFunc(t.Members, func(m view.Member) bool {
 		return (m.Alive() || m.Voter) && !slices.Contains(m.Versions, builds.Shown)
 	})
 }
-
-// PredatesGuests says that a member's build answers no questions about its clients and sessions.
-func PredatesGuests(m view.Member) bool { return !slices.Contains(m.Versions, link.GuestsVersion) }
 
 // Module is that of this module in the running program, with the commit where it is the program's own.
 var Module = sync.OnceValue(func() string {
