@@ -459,6 +459,10 @@ bench-edge: ## measure devices, natively and in Chromium, and what they cost a s
 bench-change: ## measure sets beside the last release, and a backfill of a million states, against their bars (some minutes, 4 GB)
 	$(GO) run ./integration/bench/change $(ARGS)
 
+.PHONY: bench-compile
+bench-compile: ## measure compile times, and variables and operators at run time, beside 811117a, against their bars (three minutes after the first build; requires ../shared/trials)
+	$(GO) run ./integration/bench/compile $(ARGS)
+
 .PHONY: bench-fair
 bench-fair: ## measure 20 users beside a principal who floods the silos, and what rules cost, against their bars (five minutes, 3 GB)
 	$(GO) run ./integration/bench/fair $(ARGS)

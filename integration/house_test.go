@@ -259,6 +259,7 @@ var house = []struct {
 	{path: "integration/internal/twofields"},
 	{path: "integration/internal/purses"},
 	{path: "integration/bench/change"},
+	{path: "integration/bench/compile"},
 	{path: "integration/bench/fair/server"},
 	{path: "integration/bench/fair"},
 	{path: "integration/bench/crdt"},

@@ -120,9 +120,6 @@ func sagaRowCodecs() (wire.Codec[sagaRow], wire.Codec[flow.Entry[Selection, saga
 // view is the name under which silos answer for the lists of runs: see AnswerRuns.
 func (p *sagaProgram) view() string { return SagaPrefix + p.name + ".runs" }
 
-// index returns no operators, because the ledgers keep the lists.
-func (p *sagaProgram) index() []grains.Kind { return nil }
-
 // list reads a page of a list, so that callers need not know the saga.
 func (g *sagaGrain) list(ctx context.Context, q sagaRequest) (a sagaReply, err error) {
 	if err := q.checkPage(); err != nil {

@@ -85,7 +85,7 @@ func (s SignalOf[V]) Codec(codec wire.Codec[V]) SignalCodec {
 	}}
 }
 
-// SagaKinds returns the grains and the index of a saga, for generated code. Nodes refuse to start with the kinds of a wrong
+// SagaKinds returns the kind of the grains of a saga, for generated code. Nodes refuse to start with the kinds of a wrong
 // declaration.
 func SagaKinds[T any](s SagaOf[T], codec wire.Codec[T], errs *wire.ErrorTable, signals ...SignalCodec) []grains.Kind {
 	return sagaKinds(s.sagaDeclaration, dataCodecOf(codec), errs, signals)
@@ -112,7 +112,7 @@ func sagaKinds(s sagaDeclaration, codec dataCodec, errs *wire.ErrorTable, signal
 	if err != nil {
 		return []grains.Kind{wire.NewVariable(SagaPrefix+s.name, wire.VariableKind{Problem: err})}
 	}
-	return append(p.index(), p.grain())
+	return []grains.Kind{p.grain()}
 }
 
 func compileSaga(s sagaDeclaration, codec dataCodec, errs *wire.ErrorTable, signals []SignalCodec) (p *sagaProgram, err error) {

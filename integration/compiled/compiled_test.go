@@ -25,6 +25,8 @@ func TestApplicationsCompileFewFunctions(t *testing.T) {
 		{"../../samples/hello", 300},
 		{"./testdata/server", 350},
 		{"./testdata/tested", 600},
+		{"./testdata/shared", 5000},
+		{"../../samples/board", 6500},
 	} {
 		t.Run(c.pkg, func(t *testing.T) {
 			names := functions(t, c.pkg)
@@ -32,6 +34,9 @@ func TestApplicationsCompileFewFunctions(t *testing.T) {
 			require.LessOrEqual(t, len(names), c.most, "functions by the type or package that they come from:\n%s", origins(names))
 			for _, name := range names {
 				require.NotRegexp(t, hidden, name, "a field, a method or an inlined function leads to this type")
+				if c.pkg != "./testdata/shared" { // it has the variables whose handles give out typed states
+					require.NotRegexp(t, engines, name, "the engine of a variable is compiled again")
+				}
 			}
 		})
 	}
@@ -39,6 +44,9 @@ func TestApplicationsCompileFewFunctions(t *testing.T) {
 
 // hidden matches instances of generic types that only the engines use.
 var hidden = regexp.MustCompile(`(cockroachdb/|RaduBerinde/|benbjohnson/|martinelli/(actor|cluster/link|cluster/replica|txn/commit)\.)[\w/.()*]*\[`)
+
+// engines matches instances of the generic types that hold the states of variables.
+var engines = regexp.MustCompile(`(crdt\.(\(\*)?(Set|RWSet|RegisterMap|sequence)|variable\.(\(\*)?(typed|object)|flow\.(\(\*)?(feed|Materialized))\[`)
 
 var function = regexp.MustCompile(`(?m)^\s*[0-9a-f]+ [Tt] (.+)$`)
 
