@@ -17,8 +17,8 @@ import (
 type Codec[T any] struct {
 	// Append appends the encoding of v to b.
 	Append func(b []byte, v T) []byte
-	// Decode reads a value that fills b entirely. The result does not alias b. Other bytes give an error that says
-	// where they are wrong, and never a panic. Decode allocates at most a small multiple of len(b).
+	// Decode reads a value that fills b entirely. It does not change b, and the result does not alias b. Other bytes give an
+	// error that says where they are wrong, and never a panic. Decode allocates at most a small multiple of len(b).
 	Decode func(b []byte) (T, error)
 	// Clone returns a copy that shares nothing mutable with v. If Clone is nil, T is an immutable type.
 	Clone func(v T) T

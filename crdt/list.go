@@ -39,8 +39,9 @@ func NewList[T any](codec Codec[T]) *List[T] { return &List[T]{codec: codec} }
 // AnyList is a *[List] or a *[MovableList] with elements of any type.
 type AnyList interface{ core() items }
 
-// ListAs returns a list that reads the elements of another by its own codec, which must accept the same bytes. The two share their
-// state, so change neither while the other is in use. It is for variables, whose engine knows no types; applications do not need it.
+// ListAs returns a list that reads the elements of another by its own codec, which must accept the same bytes. Nil gives an empty list.
+// The two may share their state, so change neither while the other is in use. ListAs is for variables, whose engine knows no types.
+// Applications do not need it.
 func ListAs[T any](l AnyList, codec Codec[T]) *List[T] { return &List[T]{l.core(), codec} }
 
 // core returns the items for reading, also of nil.

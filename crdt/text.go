@@ -17,6 +17,7 @@ import (
 // is hidden until that one arrives.
 //
 // An edit or a join costs O(log n) for each passage that it changes. The first read after Clone or DecodeText builds an index.
+// Copy a Text with Clone: a copy of the struct shares its state.
 type Text struct {
 	s any // a *sequence[char], or nil; see charsIn
 }

@@ -116,7 +116,7 @@ func (m *meet) apply(port int, in []item, steps *int64) (out []item, err error) 
 
 func (m *meet) quiet(bool) {} // its output is no larger than its inputs
 
-func (m *meet) has(e any) bool { return m.sides[0].of[e] > 0 && m.sides[1].of[e] > 0 == m.inSecond }
+func (m *meet) has(e any) bool { return m.sides[0].of[e] > 0 && (m.sides[1].of[e] > 0) == m.inSecond }
 
 func (m *meet) kept(port int) iter.Seq[item] { return m.sides[port].all() }
 

@@ -41,8 +41,8 @@
 //
 // # Costs and errors
 //
-// On a silo that keeps the variable, a read is a lock and a copy, and a write waits for the disk, together with all
-// other writes that wait there. Elsewhere a write is a round trip to the nearest replica. So are reads that ask for one
+// On a silo that keeps the variable, a read takes a lock, and decodes the elements that it returns. A write waits for the disk,
+// together with all other writes that wait there. Elsewhere a write is a round trip to the nearest replica. So are reads that ask for one
 // thing: Contains, Len, Get, On, Count, and the Value of a counter. Other reads transfer the variable's whole state, with
 // a round trip for each message that it fills. A client that reads much of the same should follow a view (package
 // dataflow).

@@ -31,29 +31,27 @@ type draftChange func(state any, as *crdt.Minter) (delta any, err error)
 
 func (t *typed[L, O]) draftEngine() draftEngine { return t.drafting }
 
-// shown returns the state as handles give it out.
-func (o *object[L, O]) shown() any { return o.of.show(o.value) }
-
-func (t *typed[L, O]) show(state L) any {
-	if t.shown != nil {
-		return t.shown(state)
+// given returns a state as a [Handle] gives it out.
+func (t *typed[L, O]) given(state L) any {
+	if t.toTyped != nil {
+		return t.toTyped(state)
 	}
 	return state
 }
 
-// shownType returns the type of what show returns.
-func (t *typed[L, O]) shownType() reflect.Type {
+// givenType returns the type of what given returns.
+func (t *typed[L, O]) givenType() reflect.Type {
 	var none L
-	return reflect.TypeOf(t.show(none))
+	return reflect.TypeOf(t.given(none))
 }
 
 // draftEngineAs returns the engine of a lattice, if its handles give out states of that type. Nil stands for any type.
 func draftEngineAs(l wire.Lattice, states reflect.Type) (draftEngine, bool) {
 	typed, ok := l.(interface {
 		draftEngine() draftEngine
-		shownType() reflect.Type
+		givenType() reflect.Type
 	})
-	if !ok || typed.draftEngine() == nil || states != nil && typed.shownType() != states {
+	if !ok || typed.draftEngine() == nil || states != nil && typed.givenType() != states {
 		return nil, false
 	}
 	return typed.draftEngine(), true
@@ -72,11 +70,11 @@ func draftEngineOf(h base, states reflect.Type) (draftEngine, error) {
 	return d, nil
 }
 
-// readShown is [Handle.Read].
-func readShown(ctx context.Context, h base, states reflect.Type, use func(state any)) error {
+// readTyped is [Handle.Read].
+func readTyped(ctx context.Context, h base, states reflect.Type, use func(state any)) error {
 	var wrong error
 	err := h.engine.Read(ctx, h.id, func(o wire.Object) {
-		if state := shownOf(o); reflect.TypeOf(state) == states {
+		if state := typedOf(o); reflect.TypeOf(state) == states {
 			use(state)
 		} else {
 			wrong = &otherType{h.id, states.String(), stateType(o)}
@@ -85,10 +83,10 @@ func readShown(ctx context.Context, h base, states reflect.Type, use func(state 
 	return cmp.Or(err, wrong)
 }
 
-// shownOf returns nil for an object of another package.
-func shownOf(o wire.Object) any {
-	if typed, ok := o.(interface{ shown() any }); ok {
-		return typed.shown()
+// typedOf returns nil for an object of another package.
+func typedOf(o wire.Object) any {
+	if typed, ok := o.(interface{ Typed() any }); ok {
+		return typed.Typed()
 	}
 	return nil
 }
@@ -139,30 +137,30 @@ func covering(h base, states reflect.Type, least any) Condition {
 // drafter implements draftEngine.
 type drafter[L crdt.Lattice[L]] struct {
 	of *drafts[L]
-	// held reverses the lattice's shown. It is nil if that is.
-	held func(shown any) L
+	// toHeld turns a delta of a handle into one that the lattice holds. It is nil if both have the same type.
+	toHeld func(typed any) L
 }
 
-func (d *drafter[L]) hold(shown any) L {
-	if d.held != nil {
-		return d.held(shown)
+func (d *drafter[L]) hold(typed any) L {
+	if d.toHeld != nil {
+		return d.toHeld(typed)
 	}
-	return shown.(L)
+	return typed.(L)
 }
 
 // typed returns a change of what the lattice holds.
 func (d *drafter[L]) typed(change draftChange) func(L, *crdt.Minter) (L, error) {
 	return func(state L, as *crdt.Minter) (L, error) {
-		delta, err := change(d.of.show(state), as)
+		delta, err := change(d.of.given(state), as)
 		return d.hold(delta), err
 	}
 }
 
-func (d *drafter[L]) empty() any { return d.of.show(crdt.EmptyState(d.of.states)) }
+func (d *drafter[L]) empty() any { return d.of.given(crdt.EmptyState(d.of.states)) }
 
 func (d *drafter[L]) decode(op []byte) (any, error) {
 	draft, err := d.of.ops.Decode(op)
-	return d.of.show(draft), err
+	return d.of.given(draft), err
 }
 
 func (d *drafter[L]) edit(ctx context.Context, h base, prepare draftChange) error {
@@ -170,7 +168,7 @@ func (d *drafter[L]) edit(ctx context.Context, h base, prepare draftChange) erro
 }
 
 func (d *drafter[L]) watch(ctx context.Context, h base, at *Cursor) iter.Seq2[any, error] {
-	return watch(ctx, h, at, values(d.of.show))
+	return watch(ctx, h, at, values(d.of.given))
 }
 
 func (d *drafter[L]) covers(h base, least any) Condition {

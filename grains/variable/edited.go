@@ -89,7 +89,7 @@ func compare[L sequence[L, V, C], V, C any](ctx context.Context, a *wire.Asked, 
 		return nil
 	}
 	look := func(o wire.Object) {
-		state, check := shownOf(o).(L), crdt.Admission{}
+		state, check := typedOf(o).(L), crdt.Admission{}
 		crdt.Admit(draft, state, &check)
 		switch reach := state.Reach(draft); {
 		case check.Refused != nil:

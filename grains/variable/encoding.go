@@ -29,6 +29,8 @@ func (e encoding) bytes() []byte { return unsafe.Slice(unsafe.StringData(string(
 type elementType struct {
 	// codec decodes the bytes of any build to this build's encoding. It refuses what the typed codec refuses.
 	codec wire.Codec[encoding]
+	// listed is codec for lists, which keep only the writer's bytes. It counts nothing more for a stranger's bytes: see package meter.
+	listed wire.Codec[encoding]
 	// written leaves the writer's bytes as they are; see [crdt.EncodedCodec].
 	written wire.Codec[string]
 	// value decodes to the type itself.
@@ -59,19 +61,24 @@ func elementTypeOf[E any](codec wire.Codec[E]) *elementType {
 }
 
 func newElementType(of reflect.Type, recode func(to, b []byte) ([]byte, error), value func([]byte) (any, error)) *elementType {
-	// A state counts the size of an encoding for each element. Readers and views will need that of the type.
-	beyond := max(0, int(of.Size())-int(unsafe.Sizeof(encoding(""))))
 	decode := func(b []byte) (encoding, error) {
 		scratch := wire.NewScratch()
 		again, err := recode(scratch.Bytes(), b)
-		meter.Take(b, beyond+max(0, len(again)-len(b)), 1)
 		e := encoding(again)
 		scratch.Copy(again[:0]) // gives it back
 		return e, err
 	}
+	// The decoder of a state counts the size of a string for each element. Readers and views hold the type, which may be larger.
+	beyond := max(0, int(of.Size())-int(unsafe.Sizeof(encoding(""))))
+	counted := func(b []byte) (encoding, error) {
+		e, err := decode(b)
+		meter.Take(b, beyond+max(0, len(e)-len(b)), 1)
+		return e, err
+	}
 	return &elementType{
-		codec: wire.Codec[encoding]{Append: appendEncoding, Decode: decode},
-		value: value, scalar: isScalar(of),
+		codec:  wire.Codec[encoding]{Append: appendEncoding, Decode: counted},
+		listed: wire.Codec[encoding]{Append: appendEncoding, Decode: decode},
+		value:  value, scalar: isScalar(of),
 		mask: sync.OnceValue(func() string { return string(probe(value, nil)) }),
 	}
 }

@@ -21,8 +21,8 @@ type typed[L crdt.Lattice[L], O any] struct {
 	print  func(L) string
 	// drafting is how a [Handle] reaches the lattice; nil unless drafts change it.
 	drafting draftEngine
-	// shown returns a state as handles give it out; nil if they give out the state itself.
-	shown func(L) any
+	// toTyped returns a state as a [Handle] gives it out. It is nil if a Handle gives out the state itself.
+	toTyped func(L) any
 	// shows says whether a reader of the state sees anything.
 	shows func(L) bool
 	// operations prepares and applies what ops has encoded.
@@ -72,7 +72,7 @@ func (t *typed[L, O]) stateType() string {
 		return stateName(t.name, reflect.TypeOf(t.codecs))
 	}
 	if t != nil {
-		return t.shownType().String()
+		return t.givenType().String()
 	}
 	return reflect.TypeFor[L]().String()
 }
@@ -216,8 +216,8 @@ type object[L crdt.Lattice[L], O any] struct {
 
 func (o *object[L, O]) state() L { return o.value }
 
-// Typed returns the state, for a front that shows it as JSON.
-func (o *object[L, O]) Typed() any { return o.shown() }
+// Typed returns the state as a [Handle] gives it out. The elements of a Set, an RWSet, a Map and a Register stay encoded.
+func (o *object[L, O]) Typed() any { return o.of.given(o.value) }
 
 func (o *object[L, O]) stateType() string { return o.of.stateType() }
 
@@ -273,7 +273,7 @@ func (o *object[L, O]) String() string {
 	if o.of.print != nil {
 		return o.of.print(o.value)
 	}
-	return o.shown().(fmt.Stringer).String()
+	return o.Typed().(fmt.Stringer).String()
 }
 
 func (o *object[L, O]) Since(digest []byte) ([]byte, error) {

@@ -43,31 +43,31 @@ func MovableList[E comparable](name string, options ...Option) Var[*MovableListH
 
 // ListKind returns the kind of a list, for generated code.
 func ListKind[E comparable](v Var[*ListHandle[E]], elem wire.Codec[E]) wire.Kind {
-	return source(v, elem, newList(elem, elementTypeOf(elem), showList(elem)))
+	return source(v, elem, newList(elem, elementTypeOf(elem), typedList(elem)))
 }
 
 // ListKindBy returns the kind of a family of lists, for generated code.
 func ListKindBy[K, E comparable](f Family[K, *ListHandle[E]], elem wire.Codec[E]) wire.Kind {
-	return sourceBy(f, elem, newList(elem, elementTypeOf(elem), showList(elem)))
+	return sourceBy(f, elem, newList(elem, elementTypeOf(elem), typedList(elem)))
 }
 
 // MovableListKind returns the kind of a movable list, for generated code.
 func MovableListKind[E comparable](v Var[*MovableListHandle[E]], elem wire.Codec[E]) wire.Kind {
-	return source(v, elem, newMovableList(elem, elementTypeOf(elem), showMovableList(elem)))
+	return source(v, elem, newMovableList(elem, elementTypeOf(elem), typedMovableList(elem)))
 }
 
 // MovableListKindBy returns the kind of a family of movable lists, for generated code.
 func MovableListKindBy[K, E comparable](f Family[K, *MovableListHandle[E]], elem wire.Codec[E]) wire.Kind {
-	return sourceBy(f, elem, newMovableList(elem, elementTypeOf(elem), showMovableList(elem)))
+	return sourceBy(f, elem, newMovableList(elem, elementTypeOf(elem), typedMovableList(elem)))
 }
 
 //go:noinline
-func showList[E any](elem wire.Codec[E]) func(crdt.AnyList) any {
+func typedList[E any](elem wire.Codec[E]) func(crdt.AnyList) any {
 	return func(l crdt.AnyList) any { return crdt.ListAs(l, elem) }
 }
 
 //go:noinline
-func showMovableList[E any](elem wire.Codec[E]) func(crdt.AnyList) any {
+func typedMovableList[E any](elem wire.Codec[E]) func(crdt.AnyList) any {
 	return func(l crdt.AnyList) any { return (*crdt.MovableList[E])(crdt.ListAs(l, elem)) }
 }
 

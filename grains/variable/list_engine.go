@@ -10,24 +10,24 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// newList returns a list as a source. codec is the typed one, and show returns a state with that codec.
+// newList returns a list as a source. codec is the typed one, and toTyped returns a state with that codec.
 //
 //go:noinline
-func newList(codec any, elem *elementType, show func(crdt.AnyList) any) fed {
-	held := func(l crdt.AnyList) *crdt.List[encoding] { return crdt.ListAs(l, elem.codec) }
+func newList(codec any, elem *elementType, toTyped func(crdt.AnyList) any) fed {
+	held := func(l crdt.AnyList) *crdt.List[encoding] { return crdt.ListAs(l, elem.listed) }
 	l := &listDrafter[*crdt.List[encoding]]{typedCodec: codec, elem: elem, build: crdt.ListOf[encoding]}
-	return feeding(l.lattice(crdt.ListCodec(elem.codec), show, held), flow.ListElements(elem.codec))
+	return feeding(l.lattice(crdt.ListCodec(elem.listed), toTyped, held), flow.ListElements(elem.listed))
 }
 
 // newMovableList is newList for a list whose elements can be moved.
 //
 //go:noinline
-func newMovableList(codec any, elem *elementType, show func(crdt.AnyList) any) fed {
+func newMovableList(codec any, elem *elementType, toTyped func(crdt.AnyList) any) fed {
 	held := func(l crdt.AnyList) *crdt.MovableList[encoding] {
-		return (*crdt.MovableList[encoding])(crdt.ListAs(l, elem.codec))
+		return (*crdt.MovableList[encoding])(crdt.ListAs(l, elem.listed))
 	}
 	l := &listDrafter[*crdt.MovableList[encoding]]{typedCodec: codec, elem: elem, build: crdt.MovableListOf[encoding]}
-	return feeding(l.lattice(crdt.MovableListCodec(elem.codec), show, held), flow.MovableListElements(elem.codec))
+	return feeding(l.lattice(crdt.MovableListCodec(elem.listed), toTyped, held), flow.MovableListElements(elem.listed))
 }
 
 // listDrafter is the engine of a list of either kind.
@@ -39,10 +39,10 @@ type listDrafter[L anyList[L, encoding]] struct {
 }
 
 // lattice answers no question about positions: the replica's build may show other elements than the asker's.
-func (d *listDrafter[L]) lattice(states wire.Codec[L], show func(crdt.AnyList) any, held func(crdt.AnyList) L) *drafts[L] {
+func (d *listDrafter[L]) lattice(states wire.Codec[L], toTyped func(crdt.AnyList) any, held func(crdt.AnyList) L) *drafts[L] {
 	l := newSequence(states)
-	d.of, d.held = l, func(shown any) L { return held(shown.(crdt.AnyList)) }
-	l.drafting, l.shown = d, func(state L) any { return show(state) }
+	d.of, d.toHeld = l, func(typed any) L { return held(typed.(crdt.AnyList)) }
+	l.drafting, l.toTyped = d, func(state L) any { return toTyped(state) }
 	l.answers = func(list L, q question, _ [][]byte, _ string) ([]byte, error) {
 		if q != askListEnd {
 			return nil, errUnasked
@@ -74,7 +74,7 @@ func (d *listDrafter[L]) append(ctx context.Context, h base, elements []encoding
 		shape.Contents = append(shape.Contents, crdt.Content[encoding]{ID: id, Value: e})
 		id.Counter++
 	}
-	delta, err := d.build(shape, d.elem.codec)
+	delta, err := d.build(shape, d.elem.listed)
 	if err != nil {
 		return fmt.Errorf("variable %s: %w", h.id, err)
 	}

@@ -69,7 +69,7 @@ func (h *Handle[L]) Value(ctx context.Context) (l L, err error) {
 //
 //go:noinline
 func (h *Handle[L]) Read(ctx context.Context, use func(L)) error {
-	return readShown(ctx, h.base, reflect.TypeFor[L](), func(state any) { use(state.(L)) })
+	return readTyped(ctx, h.base, reflect.TypeFor[L](), func(state any) { use(state.(L)) })
 }
 
 // Mutate calls change with a copy of the state. change uses the type's mutators on the copy and returns the join of

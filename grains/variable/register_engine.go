@@ -10,9 +10,11 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+type encodedRegister = crdt.Register[encoding]
+
 // registerLattice is a register as hosts know it.
 type registerLattice struct {
-	typed[*crdt.Register[encoding], crdt.RegisterOp[encoding]]
+	typed[*encodedRegister, crdt.RegisterOp[encoding]]
 }
 
 // newRegister returns a register as a source. codec is the typed one.
@@ -25,31 +27,31 @@ func newRegister(codec any, values *elementType) fed {
 func newRegisterLattice(codec any, values *elementType) *registerLattice {
 	type operation = crdt.RegisterOp[string]
 	// stamped returns a register with the same stamp, which is all that an operation observes.
-	stamped := func(r *crdt.Register[encoding]) *crdt.Register[string] {
+	stamped := func(r *encodedRegister) *crdt.Register[string] {
 		if r.IsEmpty() {
 			return nil
 		}
 		return crdt.NewRegister(verbatim).Set(r.Timestamp(), r.Actor(), "")
 	}
-	return &registerLattice{typed[*crdt.Register[encoding], crdt.RegisterOp[encoding]]{
+	return &registerLattice{typed[*encodedRegister, crdt.RegisterOp[encoding]]{
 		name: "Register", codecs: codec,
-		print: func(r *crdt.Register[encoding]) string {
+		print: func(r *encodedRegister) string {
 			if v, held := r.Get(); held {
 				return fmt.Sprintf("Register(%s at %d by %d)", values.print(v), r.Timestamp(), r.Actor())
 			}
 			return r.String()
 		},
 		states: crdt.RegisterCodec(values.codec), ops: registerOps(values.codec),
-		shows: func(r *crdt.Register[encoding]) bool { return !r.IsEmpty() },
-		operations: &operator[*crdt.Register[encoding], *crdt.Register[string], operation]{
+		shows: func(r *encodedRegister) bool { return !r.IsEmpty() },
+		operations: &operator[*encodedRegister, *crdt.Register[string], operation]{
 			ops: registerOps(values.written), deltas: crdt.RegisterCodec(verbatim), effect: signed(operation.EffectAs),
-			admit: func(op operation, r *crdt.Register[encoding], a *crdt.Admission) {
+			admit: func(op operation, r *encodedRegister, a *crdt.Admission) {
 				a.Writes(op.Timestamp, r.Timestamp())
 			},
-			prepare: func(r *crdt.Register[encoding], op operation, now int64) operation {
+			prepare: func(r *encodedRegister, op operation, now int64) operation {
 				return prepareRegister(stamped(r), op, now)
 			},
-			late: late(func(r *crdt.Register[encoding], op operation) operation { return stamped(r).ObserveLate(op) }, nil),
+			late: late(func(r *encodedRegister, op operation) operation { return stamped(r).ObserveLate(op) }, nil),
 		},
 	}}
 }
@@ -81,18 +83,18 @@ func (l *registerLattice) set(ctx context.Context, h base, v encoding, at int64)
 	return h.engine.Mutate(ctx, h.id, l.ops.Append(nil, crdt.RegisterOp[encoding]{Value: v, Timestamp: at}))
 }
 
-func valueOf(r *crdt.Register[encoding]) (o optional) {
+func valueOf(r *encodedRegister) (o optional) {
 	o.value, o.held = r.Get()
 	return o
 }
 
 func (l *registerLattice) value(ctx context.Context, h base) (o optional, err error) {
-	err = read(ctx, h, func(r *crdt.Register[encoding]) { o = valueOf(r) })
+	err = read(ctx, h, func(r *encodedRegister) { o = valueOf(r) })
 	return o, err
 }
 
 func (l *registerLattice) state(ctx context.Context, h base) (state []byte, err error) {
-	err = read(ctx, h, func(r *crdt.Register[encoding]) { state = l.states.Append(nil, r) })
+	err = read(ctx, h, func(r *encodedRegister) { state = l.states.Append(nil, r) })
 	return state, err
 }
 
@@ -102,9 +104,18 @@ func (l *registerLattice) asked(a *wire.Asked) (encoding, error) {
 }
 
 func (l *registerLattice) watch(ctx context.Context, h base, at *Cursor) iter.Seq2[optional, error] {
-	return watch(ctx, h, at, values(valueOf))
+	step := values(valueOf)
+	return watchWith(ctx, h, at, step, func(w watchable[*encodedRegister], c *Cursor, whole *encodedRegister) (*encodedRegister, optional, bool) {
+		before := valueOf(c.copy.(interface{ state() *encodedRegister }).state())
+		state, now, changed := replace(w, c, whole, step)
+		switch l.codecs.(type) {
+		case wire.Codec[int64], wire.Codec[uint64], wire.Codec[bool]: // as counters and flags do: see replace
+			changed = now != before
+		}
+		return state, now, changed
+	})
 }
 
 func (l *registerLattice) trace(h base, into wire.Object, delta []byte, tell func(encoding, int, int64)) error {
-	return traceValue(h, into, delta, tell, func(r *crdt.Register[encoding]) (encoding, int64) { return valueOf(r).value, r.Timestamp() })
+	return traceValue(h, into, delta, tell, func(r *encodedRegister) (encoding, int64) { return valueOf(r).value, r.Timestamp() })
 }

@@ -194,7 +194,7 @@ func newRWSetLattice(codec any, sees *elementType) *rwSetLattice {
 			return fmt.Sprintf("RWSet(%d)%s%v", s.Len(), printed(s.All(), sees.print), s.Context())
 		},
 		states: crdt.RWSetCodec(elem), ops: ops, dotsOnly: !sees.scalar,
-		answers: setAnswers(sees, elem, (*crdt.RWSet[encoding]).Encoded), arguments: elem, mask: sees.mask,
+		answers: setAnswers(sees, elem, (*crdt.RWSet[encoding]).Encoded), mask: sees.mask,
 		shows: func(s *crdt.RWSet[encoding]) bool { return s.Len() > 0 },
 		operations: &operator[*crdt.RWSet[encoding], *crdt.RWSet[string], operation]{
 			ops: ops, deltas: crdt.RWSetCodec(verbatim), effect: minted(operation.Effect),

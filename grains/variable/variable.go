@@ -148,6 +148,9 @@ func (h base) String() string { return h.id.String() }
 // hostedLattice returns the lattice that the node at hand was given for the variable.
 func hostedLattice(h base) (wire.Lattice, error) {
 	k, ok := h.engine.Hosted(h.id.Kind())
+	if !ok && wire.Unbound(h.engine) {
+		return nil, fmt.Errorf("variable %s: %w: %w", h.id, wire.ErrNoSuchKind, wire.ErrUnbound)
+	}
 	if !ok || k.Variable() == nil {
 		return nil, fmt.Errorf("variable %s: %w: add the Shared() of its package to this node's Config.Grains", h.id, wire.ErrNoSuchKind)
 	}

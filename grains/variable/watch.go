@@ -141,7 +141,7 @@ func replace[L crdt.Lattice[L], V any](l watchable[L], c *Cursor, whole L, step 
 	case *Change[encoding]:
 		*now = since(any(before).(Change[encoding]), *now)
 		changed = changes(*now)
-	case *int64, *uint64, *bool, *optional:
+	case *int64, *uint64, *bool:
 		changed = any(v) != any(before)
 	default:
 		changed = !old.Equal(state)

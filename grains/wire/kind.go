@@ -295,10 +295,10 @@ func BindNode[E comparable](n flow.Node[E], codec Codec[E], fingerprint uint64) 
 	return newNodeKind(flow.Bind(n, codec, fingerprint), codec, encode, typedSlice[E])
 }
 
-// typedSlice returns a []E, which is nil for no elements.
+// typedSlice returns a []E, which is nil for nil.
 func typedSlice[E any](boxed []any) any {
 	var all []E
-	if len(boxed) > 0 {
+	if boxed != nil {
 		all = make([]E, len(boxed))
 	}
 	for i, e := range boxed {

@@ -39,6 +39,12 @@ func Of(p Place) Engine {
 	return nowhere{}
 }
 
+// Unbound says whether no silo, client or node has made the place of an engine.
+func Unbound(e Engine) bool {
+	_, is := e.(nowhere)
+	return is
+}
+
 // nowhere is the engine of the zero Place: of a grain's struct that was made by hand, in a test say.
 type nowhere struct{}
 

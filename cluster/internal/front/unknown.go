@@ -35,7 +35,7 @@ func hasUnknown(t reflect.Type, seen map[reflect.Type]bool) bool {
 	switch seen[t] = true; t.Kind() {
 	case reflect.Pointer, reflect.Slice, reflect.Array, reflect.Map:
 		return hasUnknown(t.Elem(), seen)
-	case reflect.Func: // A state that holds encodings has its types only in its codecs.
+	case reflect.Func: // An MVRegister, and a state that holds encodings, have their types only in their codecs.
 		return t.NumOut() > 0 && hasUnknown(t.Out(0), seen)
 	case reflect.Struct:
 		for i := range t.NumField() {
