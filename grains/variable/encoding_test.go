@@ -64,7 +64,7 @@ func TestReplicasAreAsTheTypedStates(t *testing.T) {
 func TestAReplicaRefusesAnElementThatDoesNotDecode(t *testing.T) {
 	t.Parallel()
 	replica := variable.SetKind(variable.Set[int64]("set"), number).Variable().Lattice.New()
-	_, err := replica.Join(crdt.NewSet[string]().Add(&crdt.Minter{Actor: 7}, "\xff").Append(nil, text))
+	_, err := replica.Join(crdt.NewSet[string]().Add(&crdt.Minter{Actor: 7}, "\xff").Append(nil, crdt.StringCodec[string]()))
 	require.Error(t, err)
 	require.True(t, replica.Empty())
 }
