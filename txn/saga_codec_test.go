@@ -43,7 +43,7 @@ func weigh(context.Context, grains.Caller, *string) error         { return nil }
 
 // Runs store the names of steps and their hash, and other systems store their keys.
 func TestStepsKeepTheirNames(t *testing.T) {
-	p, err := compileSaga(Saga("s", Step(weigh, nil), Call(new(clerk).file, nil), Step(stamp[string], nil)), wire.StringCodec[string](), nil, nil)
+	p, err := compileSaga(Saga("s", Step(weigh, nil), Call(new(clerk).file, nil), Step(stamp[string], nil)).sagaDeclaration, dataCodecOf(wire.StringCodec[string]()), nil, nil)
 	require.NoError(t, err)
 	for i, label := range []string{"step weigh", "call file", "step stamp"} {
 		require.Equal(t, label, p.present.steps[i].label)
