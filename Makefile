@@ -296,9 +296,9 @@ lint-apart: ## check the two modules that import nothing of Martinelli, but Kube
 	@$(call lint-in,samples/deploy/validate integration/bench/peers)
 
 # The parts of make check-release. Each compiles something that the gate does not: for WebAssembly, with the race detector,
-# an earlier release, or large dependencies of its own. The gate, .ci/run, adds one of them, which may take 15 minutes on two cores.
+# without the tag faults, an earlier release, or large dependencies of its own. The gate, .ci/run, adds one of them, which may take 15 minutes on two cores.
 # A long part has slices. SLICE is any number, and chooses one. The other parts ignore it.
-PARTS := race-silo race-hosts wasm wasm-builds cross browser demo offline board modules releases
+PARTS := race-silo race-hosts wasm wasm-builds cross browser demo offline board plain modules releases
 
 .PHONY: check-release
 check-release: ## run all that the gate .ci/run leaves out (PART=wasm: one of those that make parts lists; SLICE=2: a slice of a long one)
@@ -320,14 +320,18 @@ part-browser: test-browser
 part-demo: demo-edge
 part-offline: test-offline
 part-board: test-board
+# Applications are built without the tag faults.
+part-plain:
+	export GOFLAGS="$$GOFLAGS -tags="; mkdir -p bin && $(GO) build -o bin/wine-plain ./samples/wine/cmd/wine && bin/wine-plain
 part-modules: test-deploy lint-apart
 
 # With the variable, tests check out earlier releases and build them.
 EARLIER := MARTINELLI_RELEASES=1 $(GO) test -vet=off -count=1 -timeout 30m -p 1
+BEFORE_LAST := TestSilosOfEarlierReleasesStopFirst
 half = $(if $(SLICE),$(shell echo $$(($(SLICE) % 2))))
 part-releases:
-	$(if $(filter 1,$(half)),,$(EARLIER) ./integration/internal/upgrade/...)
-	$(if $(filter 0,$(half)),,$(EARLIER) ./integration/compat/... ./integration/life)
+	$(if $(filter 1,$(half)),,$(EARLIER) -skip $(BEFORE_LAST) ./integration/internal/upgrade)
+	$(if $(filter 0,$(half)),,$(EARLIER) -run $(BEFORE_LAST) ./integration/internal/upgrade)
 	$(if $(filter 0,$(half)),,$(MAKE) --no-print-directory test-compat RELEASES=)
 
 .PHONY: test-random

@@ -138,7 +138,12 @@ type Client struct {
 
 // connectedOf returns what a client consists of. No field or method of Client names that type, and no method that uses it is
 // inlined: each package that uses a Client would compile the generic code of its engines again.
-func connectedOf(c *Client) *connected { return c.held.(*connected) }
+func connectedOf(c *Client) *connected {
+	if held, ok := c.held.(*connected); ok {
+		return held
+	}
+	return &connected{Client: c} // of the zero Client
+}
 
 // withClient gives c its Client.
 func withClient(c *connected) *connected {

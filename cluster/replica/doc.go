@@ -43,10 +43,11 @@
 // nodes to which nothing happens compare all with one small message. Only the variables of those kinds are looked
 // at. The space of their keys' hashes is cut into ranges of some sixteen variables; one side sends sums of state
 // hashes, the other answers with the keys and hashes of the ranges that differ, up to a limit, and with how far it
-// got. Variables that differ are then repaired one by one: the first side sends their digests, the other answers each with the delta that it
-// has more and with its own digest, and what that lacks goes into the stream. A delta that is larger than a
-// message is left to the host, which brings it in pieces (Large). States' hashes decide, not versions or
-// contexts, so removals are found, too. All of this is driven by one side, which repeats a
+// got. Variables that differ are then repaired one by one: the first side sends their digests, the other
+// answers each with the delta that it has more and with its own digest, and what that lacks goes into the stream.
+// A delta that is larger than a message is left to the host, which brings it in pieces (Large).
+// States' hashes decide, not versions or contexts, so removals are found, too.
+// All of this is driven by one side, which repeats a
 // question until it is answered; the other keeps nothing in mind.
 //
 // An unknown incarnation begins with a pass. So does a change of what is shared (Replaced), for one kind if only that

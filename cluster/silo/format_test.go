@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"log/slog"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -14,6 +15,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/cluster/silo"
 	"github.com/martinelli-go/martinelli/cluster/view"
+	"github.com/martinelli-go/martinelli/integration/compat/testdata/format1/theatre"
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
@@ -82,6 +84,24 @@ func TestNobodySpeaksWithAMemberOfAnEarlierRelease(t *testing.T) {
 	_, err = ask(memberAt(t, network, "last:1", a.ClusterID, true))
 	require.NoError(t, err)
 	require.Empty(t, s.Failed())
+}
+
+// A silo that has lost its lease joins again as a new run. A stray silo of an earlier release must not end it then.
+func TestASiloJoinsAgainBesideOneOfAnEarlierRelease(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		f, _ := cutOffWithAWrite(t, "")
+		old := memberAt(t, f.config.Network, "old:1", "theirs", false)
+		f.config.Network.Heal(fleetAddr(0), fleetAddr(1))
+		f.config.Network.Heal(fleetAddr(0), fleetAddr(2))
+		for range 2000 {
+			_, err := old.RequestPeer(within(t, time.Second), actor.Peer{Addr: fleetAddr(0), Silo: true}, link.ServiceFounding, nil)
+			require.Error(t, err)
+			time.Sleep(5 * time.Millisecond)
+		}
+		require.Empty(t, f.up[0].Failed())
+		require.NoError(t, theatre.Payments.On(f.up[0]).Add(within(t, time.Minute), 1))
+	})
 }
 
 func TestASiloDoesNotStartBesideOneOfAnEarlierRelease(t *testing.T) {

@@ -69,6 +69,7 @@ func (s *run) open(views *view.Holder) (err error) {
 		return fmt.Errorf("silo: Config.DataDir: %w", err)
 	}
 	who := identity.Config{Store: store, Before: store.Run(), Incarnation: next, Addr: c.Advertise, Views: views, Log: s.silo.log}
+	who.HasServed = s.silo.hasServed
 	if c.DataDir != "" && c.Disk == nil && c.Network == nil {
 		who.ProveCrash(s.life, last)
 	}

@@ -62,7 +62,12 @@ type Silo struct {
 
 // serverOf returns what a silo consists of. No field or method of Silo names that type, and no method that uses it is
 // inlined: each package that uses a Silo would compile the generic code of all engines again.
-func serverOf(s *Silo) *server { return s.held.(*server) }
+func serverOf(s *Silo) *server {
+	if held, ok := s.held.(*server); ok {
+		return held
+	}
+	return &server{Silo: s} // of the zero Silo
+}
 
 // server is what a silo keeps through all its runs.
 type server struct {
@@ -79,20 +84,21 @@ type server struct {
 	door     engine.Door
 	copies   *dataflow.Copies
 
-	life    context.Context // until Stop
-	end     context.CancelFunc
-	patient context.Context // until the context of Stop ends
-	hurry   context.CancelFunc
-	kept    chan struct{}       // closed when keep has returned
-	run     *run                // of keep's goroutine, then of Stop's; nil while there is none
-	serving atomic.Pointer[run] // run, for others
-	stop    atomic.Bool
-	stopped error         // what Stop returns once gone is closed
-	gone    chan struct{} // closed when the first Stop has done its work
-	failure chan error    // one: the first that ends the silo
-	once    sync.Once
-	ordered chan struct{} // closed when an operator wants the silo to leave
-	course  course
+	life      context.Context // until Stop
+	end       context.CancelFunc
+	patient   context.Context // until the context of Stop ends
+	hurry     context.CancelFunc
+	kept      chan struct{}       // closed when keep has returned
+	run       *run                // of keep's goroutine, then of Stop's; nil while there is none
+	serving   atomic.Pointer[run] // run, for others
+	hasServed bool                // an earlier run has served; of keep's goroutine
+	stop      atomic.Bool
+	stopped   error         // what Stop returns once gone is closed
+	gone      chan struct{} // closed when the first Stop has done its work
+	failure   chan error    // one: the first that ends the silo
+	once      sync.Once
+	ordered   chan struct{} // closed when an operator wants the silo to leave
+	course    course
 
 	services services
 }
@@ -210,7 +216,7 @@ func (s *server) again() error {
 	if err := old.close(over); err != nil && !errors.Is(err, context.Canceled) {
 		s.log.Warn("ending a run that was removed", "error", err)
 	}
-	s.run = nil
+	s.run, s.hasServed = nil, true
 	s.serving.Store(nil)
 	for {
 		if err := cmp.Or(old.disks.Stall(), s.life.Err()); err != nil {

@@ -29,7 +29,7 @@ func OldestVersion() Pair { return Pair{"oldest", strconv.Itoa(Oldest)} }
 type TooOld struct{ Addr string }
 
 func (e *TooOld) Error() string {
-	return "silo " + e.Addr + " has a release before 811117a, and this release does not run beside it: upgrade to 811117a first, or stop all silos"
+	return "silo " + e.Addr + " has a release before 811117a, and this release does not run beside it: upgrade to 811117a first, or stop all silos. If the others have this release already, stop only that silo"
 }
 
 // FormatVersion is the version by which a member shows its Format.

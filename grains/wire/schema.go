@@ -155,8 +155,7 @@ func (k Kind) Schema() (*KindSchema, map[string]TypeSchema) {
 	return k.schema, k.table.Types
 }
 
-// Described says whether the kind comes from generated code that has a schema. The lists of a saga come with it, and
-// have no schema of their own.
+// Described says whether the kind comes from generated code that has a schema.
 func (k Kind) Described() bool { return k.table != nil }
 
 // Table returns the schema of the kind's package, which is only read. It is nil unless the kind is Described.

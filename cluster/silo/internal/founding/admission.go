@@ -168,8 +168,8 @@ func (s *Admission) readmitTo(ctx context.Context, number byte, group *consensus
 	}
 }
 
-// CheckUpgrade refuses to run beside silos of an earlier release while the cluster counts another silo from before 811117a.
-// They would let that one in, and keep to its ways until then. Call it before the run joins. The error is a *view.TooOld.
+// CheckUpgrade refuses to start beside silos of 811117a while a silo from before 811117a is still a member.
+// They would let that member in, and behave as its release does until then. Call it before the run joins. The error is a *view.TooOld.
 //
 // After a stop of all silos the table still lists their runs as alive. So only a run that answers counts.
 func (s *Admission) CheckUpgrade(ctx context.Context) error {
@@ -177,7 +177,7 @@ func (s *Admission) CheckUpgrade(ctx context.Context) error {
 	old := slices.IndexFunc(others, func(m view.Member) bool {
 		return m.Format() < view.Oldest && (m.Alive() || m.Voter || s.Membership.HasCopy(m.ID))
 	})
-	if old < 0 {
+	if old < 0 || s.Self.HasServed {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, identity.AskTimeout)

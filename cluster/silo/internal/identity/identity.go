@@ -16,14 +16,18 @@ import (
 
 // identity is what a silo says of its store at the beginning of each connection, and what it makes of others'.
 type identity struct {
-	store *consensus.Store
-	life  *lifetime.Life
+	store     *consensus.Store
+	life      *lifetime.Life
+	hasServed bool
 }
 
-// tooOld refuses a silo of a release before 811117a. A run that meets one does not start. One that has started goes on without it.
+// tooOld refuses a silo of a release before 811117a. A silo that meets one does not start. A silo that has served goes on
+// without it, also when it joins again as a new run.
 func (i identity) tooOld(addr string) error {
 	err := &view.TooOld{Addr: addr}
-	i.life.Refuse(err)
+	if !i.hasServed {
+		i.life.Refuse(err)
+	}
 	return err
 }
 

@@ -23,6 +23,7 @@ type Config struct {
 	Before      consensus.Run    // the last run of that store; zero if there was none
 	Incarnation uint64
 	Outlived    uint64 // the incarnation that is proven dead, or 0: see ProveCrash
+	HasServed   bool   // an earlier run of this process has served
 	Addr        string
 	Views       *view.Holder
 	Log         *slog.Logger
@@ -42,7 +43,7 @@ type Self struct {
 
 // Start starts a node that introduces itself as the run.
 func Start(life *lifetime.Life, c Config, port actor.Config) (*Self, error) {
-	who := identity{c.Store, life}
+	who := identity{c.Store, life, c.HasServed}
 	port.Identity, port.FirstRelease = who, who.tooOld
 	port.Advertise, port.Incarnation, port.Logger, port.Silo = c.Addr, c.Incarnation, c.Log, true
 	node, err := actor.Start(port)
