@@ -234,6 +234,10 @@ func putSagaRecord(b []byte, v *sagaRecord) []byte {
 	b = wire.AppendBytes(b, 28, v.Cause)
 	b = wire.AppendString(b, 29, string(v.ID))
 	b = wire.AppendString(b, 30, string(v.Problem))
+	for i := range v.Waits {
+		b = append(b, 0xfa, 0x01, 0)
+		b = wire.Sealed(putSagaWait(b, &v.Waits[i]), len(b))
+	}
 	return b
 }
 
@@ -434,6 +438,59 @@ func takeSagaRecord(b []byte, v *sagaRecord) (err error) {
 				return bad
 			}
 			v.Problem = string(raw)
+		case 31:
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			var x sagaWait
+			err = takeSagaWait(raw, &x)
+			v.Waits = append(v.Waits, x)
+		}
+	}
+	return err
+}
+
+func putSagaWait(b []byte, v *sagaWait) []byte {
+	b = wire.AppendString(b, 1, string(v.Step))
+	b = wire.AppendTime(b, 2, v.Reached)
+	b = wire.AppendTime(b, 3, v.At)
+	b = wire.AppendTime(b, 4, v.Began)
+	return b
+}
+
+func takeSagaWait(b []byte, v *sagaWait) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		if err != nil {
+			return err
+		}
+		switch f.Number {
+		case 1:
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			v.Step = string(raw)
+		case 2:
+			raw, bad := f.Time()
+			if bad != nil {
+				return bad
+			}
+			v.Reached = time.Time(raw)
+		case 3:
+			raw, bad := f.Time()
+			if bad != nil {
+				return bad
+			}
+			v.At = time.Time(raw)
+		case 4:
+			raw, bad := f.Time()
+			if bad != nil {
+				return bad
+			}
+			v.Began = time.Time(raw)
 		}
 	}
 	return err

@@ -99,9 +99,10 @@ func (s SagaOf[T]) Finishes(version uint32, steps ...StepOf[T]) SagaOf[T] {
 
 // Moves has the runs of an earlier version go on with the present steps. A run moves when it next wakes: convert, which may be
 // nil, changes its data. The run then makes each present step that it has not made, in their order. Steps are matched by name.
+// What the run has slept before a step, or waited for its signal, counts when the run comes back to that step.
 //
-// A run cannot move while the present version lacks a [Call] that the run has begun, or a compensation that it may need.
-// Declare Finishes too for such runs.
+// A run cannot move while the present version lacks a [Call] that the run has begun, a compensation that it may need, or the pivot
+// that it has made. Declare Finishes too for such runs.
 func (s SagaOf[T]) Moves(version uint32, convert func(*T) error) SagaOf[T] {
 	s.moves = append(slices.Clip(s.moves), earlierData{version, onData(convert)})
 	return s

@@ -88,6 +88,8 @@ type sagaDriver struct {
 	*sagaGrain
 	seen  sagaRecord // as the last block has committed it, or as begin has returned it
 	rests bool       // that block has provided for the next turn
+	// triedMove says that this turn has tried to move the run.
+	triedMove bool
 	// For the silo's log: the first panic, and the last try of a run that is stuck.
 	panicked, stuck error
 }
@@ -96,6 +98,9 @@ type sagaDriver struct {
 func (d *sagaDriver) next(ctx context.Context) error {
 	r, now := d.seen, time.Now()
 	if !r.unfinished() {
+		if r.Phase != 0 && r.follow(d.program, nil) {
+			return d.follow(ctx, nil)
+		}
 		if !r.due(now) {
 			return d.change(ctx, nil, nil)
 		}
@@ -108,18 +113,23 @@ func (d *sagaDriver) next(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("the run is left untouched: %w", err)
 	}
-	if limit := r.limit(); !limit.IsZero() && !limit.After(now) {
+	// The run moves, and takes this build's options, before it may time out. The new rules may give it more time.
+	s := plan.step(r.Step)
+	if plan.version != r.Version && (!r.Again.After(now) || r.overdue(now) && !d.triedMove) {
+		return d.move(ctx, plan)
+	}
+	if r.follow(d.program, s) {
+		return d.follow(ctx, s)
+	}
+	if r.overdue(now) {
 		return d.change(ctx, nil, func(r *sagaRecord, now time.Time) error {
-			if limit := r.limit(); !limit.IsZero() && !limit.After(now) { // unless the signal has just come
+			if r.overdue(now) { // unless the signal has just come
 				r.fail(timedOut, ErrTimeout.Error(), now)
 			}
 			return nil
 		})
 	}
-	s := plan.step(r.Step)
 	switch {
-	case plan.version != r.Version && !r.Again.After(now):
-		return d.move(ctx, plan)
 	case !r.due(now):
 		return d.change(ctx, nil, nil)
 	case !r.Begun:
@@ -176,7 +186,16 @@ func (d *sagaDriver) make(ctx context.Context, r sagaRecord, work func(context.C
 	return r, d.store(ctx, r)
 }
 
+// follow stores the times that the options of this build call for.
+func (d *sagaDriver) follow(ctx context.Context, s *sagaStep) error {
+	return d.change(ctx, nil, func(r *sagaRecord, _ time.Time) error {
+		r.follow(d.program, s)
+		return nil
+	})
+}
+
 func (d *sagaDriver) move(ctx context.Context, to *sagaPlan) error {
+	d.triedMove = true
 	err := d.change(ctx, nil, func(r *sagaRecord, now time.Time) error {
 		data, err := d.program.moves[r.Version](r.Data)
 		if err != nil {

@@ -63,7 +63,7 @@ func (p *sagaProgram) summary(id string, r sagaRecord) sagaRecord {
 		if _, err := p.planOf(&r); err != nil {
 			r.Problem = err.Error()
 		}
-		r.Undo = nil
+		r.Undo, r.Done = nil, nil
 	}
 	r.ID = id
 	return r.brief()
@@ -72,7 +72,10 @@ func (p *sagaProgram) summary(id string, r sagaRecord) sagaRecord {
 // brief leaves out what no summary needs.
 func (r sagaRecord) brief() sagaRecord {
 	names := r.Signals
-	r.Nonce, r.Data, r.Cause, r.Values, r.Done, r.Signals = "", nil, nil, nil, nil, nil
+	r.Nonce, r.Data, r.Cause, r.Values, r.Waits, r.Signals = "", nil, nil, nil, nil, nil
+	if !r.Past { // see lacksForMove
+		r.Done = nil
+	}
 	for name := range names {
 		r.signal(name, nil)
 	}

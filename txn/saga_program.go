@@ -61,8 +61,8 @@ type sagaStep struct {
 	stepRules
 	label    string // sort and name: how records refer to it
 	do, undo sagaAction
-	// enter says whether the step is made, and not before when.
-	enter func(data []byte, now time.Time) (made bool, at time.Time, err error)
+	// enter says whether the step is made, and returns the time of its At, or zero.
+	enter func(data []byte) (made bool, at time.Time, err error)
 }
 
 type sagaAction func(ctx context.Context, c grains.Caller, data, signal []byte) ([]byte, error)
@@ -195,14 +195,13 @@ func compileStep(p *sagaProgram, d stepDeclaration, codec dataCodec, signals []S
 		return nil, fmt.Errorf("Timeout(%v) is not positive", s.timeout)
 	}
 	s.label = string(s.sort) + " " + s.name
-	s.enter = func(data []byte, now time.Time) (made bool, at time.Time, err error) {
-		made, at = true, now.Add(d.after)
+	s.enter = func(data []byte) (made bool, at time.Time, err error) {
 		if d.when == nil && d.at == nil {
-			return made, at, nil
+			return true, at, nil
 		}
 		_, err = withData(codec, data, func(v any) error {
 			if made = d.when == nil || d.when(v); made && d.at != nil {
-				at = later(at, d.at(v))
+				at = d.at(v)
 			}
 			return nil
 		})
@@ -311,10 +310,30 @@ func (p *sagaPlan) lacks(r *sagaRecord) string {
 	return ""
 }
 
+// lacksForMove is lacks for a run of another version, which also needs the pivot that it has made. Under another name, the run
+// would make that again. A record does not say which of its steps was the pivot. So a step that is gone counts as the pivot,
+// unless the plan has pivots and the run has made them all.
+func (p *sagaPlan) lacksForMove(r *sagaRecord) string {
+	if lacked := p.lacks(r); lacked != "" || !r.Past {
+		return lacked
+	}
+	made := slices.ContainsFunc(p.steps, func(s *sagaStep) bool { return s.pivot && r.passed(s) })
+	ahead := slices.ContainsFunc(p.steps, func(s *sagaStep) bool { return s.pivot && !r.passed(s) })
+	if made && !ahead {
+		return ""
+	}
+	for _, label := range slices.Backward(r.Done) {
+		if !slices.ContainsFunc(p.steps, func(s *sagaStep) bool { return s.name == nameOf(label) }) {
+			return fmt.Sprintf("the step %s, which may be the pivot that the run has made (if you have renamed it, add .Named(%[1]q))", nameOf(label))
+		}
+	}
+	return ""
+}
+
 // planOf returns the plan by which this build goes on with an unfinished run. If its version is not the run's, the run moves
 // to it. The error says why this build cannot go on.
 func (p *sagaProgram) planOf(r *sagaRecord) (*sagaPlan, error) {
-	if p.moves[r.Version] != nil && p.present.lacks(r) == "" {
+	if p.moves[r.Version] != nil && p.present.lacksForMove(r) == "" {
 		return p.present, nil
 	}
 	own := p.earlier[r.Version]
@@ -325,7 +344,7 @@ func (p *sagaProgram) planOf(r *sagaRecord) (*sagaPlan, error) {
 	case own == nil && r.Version > p.present.version:
 		return nil, fmt.Errorf("the run has version %d, and this silo's build has version %d: it waits for a silo with the newer build", r.Version, p.present.version)
 	case own == nil && p.moves[r.Version] != nil:
-		return nil, fmt.Errorf("the run cannot move from version %d, because version %d lacks %s: declare Finishes(%[1]d, …) too", r.Version, p.present.version, p.present.lacks(r))
+		return nil, fmt.Errorf("the run cannot move from version %d, because version %d lacks %s: declare Finishes(%[1]d, …) too", r.Version, p.present.version, p.present.lacksForMove(r))
 	case own == nil:
 		return nil, fmt.Errorf("the run has version %d, and this silo's build has version %d: declare Finishes(%[1]d, …) or Moves(%[1]d, …)", r.Version, p.present.version)
 	case own.hash != r.Plan:

@@ -50,6 +50,10 @@ type sagaRecord struct {
 	Why    string        `pb:"27"` // the text of the cause, shortened
 	Cause  []byte        `pb:"28"` // the step's error, encoded
 
+	// Waits has the steps that the run has come to and not made: the present one, and those that a move has put off.
+	// A step that neither sleeps nor awaits has an entry only after such a move. Runs of 811117a have none.
+	Waits []sagaWait `pb:"31"`
+
 	// Only replies have these.
 	ID      string `pb:"29"`
 	Problem string `pb:"30"` // why the build cannot go on
@@ -103,7 +107,7 @@ func (r *sagaRecord) arrive(p *sagaPlan, now time.Time) error {
 		if r.passed(s) {
 			continue
 		}
-		made, at, err := s.enter(r.Data, now)
+		made, at, err := s.enter(r.Data)
 		if err != nil {
 			return fmt.Errorf("the If or At of %s: %w", s.name, err)
 		}
@@ -111,7 +115,10 @@ func (r *sagaRecord) arrive(p *sagaPlan, now time.Time) error {
 			r.Done = append(r.Done, s.label)
 			continue
 		}
-		if r.Step, r.Due = s.label, at; !at.After(now) {
+		if sleeps := s.after > 0 || at.After(now); r.wait(s.name) == nil && (sleeps || s.sort == awaitStep) {
+			r.Waits = append(r.Waits, sagaWait{Step: s.name, Reached: now, At: at})
+		}
+		if r.Step, r.Due = s.label, r.wait(s.name).end(s); !r.Due.After(now) {
 			r.begin(s, now)
 		}
 		return nil
@@ -124,11 +131,14 @@ func (r *sagaRecord) arrive(p *sagaPlan, now time.Time) error {
 func (r *sagaRecord) begin(s *sagaStep, now time.Time) {
 	r.Change++
 	r.Begun, r.Due = true, time.Time{}
-	switch {
-	case s.sort == callStep:
+	if s.sort == awaitStep {
+		r.noteWait(s, now) // a run of 811117a may have slept before it
+	}
+	if w := r.wait(s.name); w != nil && w.Began.IsZero() {
+		w.Began = now
+	}
+	if r.Until = r.patience(s); s.sort == callStep {
 		r.acts(s)
-	case s.sort == awaitStep && s.timeout > 0 && !r.Past:
-		r.Until = now.Add(s.timeout)
 	}
 }
 
@@ -156,6 +166,7 @@ func (r *sagaRecord) succeed(p *sagaPlan, s *sagaStep, data []byte, now time.Tim
 		r.Past, r.Undo = true, nil
 	}
 	r.Done = append(r.Done, s.label)
+	r.Waits = slices.DeleteFunc(r.Waits, func(w sagaWait) bool { return w.Step == s.name })
 	return r.arrive(p, now)
 }
 
@@ -186,7 +197,7 @@ func (r *sagaRecord) compensate(now time.Time) {
 func (r *sagaRecord) finish(p Phase, now time.Time) {
 	r.leave()
 	r.Phase, r.Ended, r.Due = p, now, now.Add(r.Keep)
-	r.Done, r.Values = nil, nil
+	r.Done, r.Values, r.Waits = nil, nil, nil
 	if p != Abandoned { // those say what is left to do by hand
 		r.Undo = nil
 	}
@@ -204,9 +215,10 @@ func (r *sagaRecord) move(to *sagaPlan, data []byte, now time.Time) error {
 		return nil
 	}
 	next := slices.IndexFunc(to.steps, func(s *sagaStep) bool { return !r.passed(s) })
-	if next >= 0 && to.steps[next].label == r.Step { // its sleep does not begin again
+	if next >= 0 && to.steps[next].label == r.Step {
 		return nil
 	}
+	r.noteWait(to.step(r.Step), now) // when the run comes back to the step, it does not wait again
 	return r.arrive(to, now)
 }
 
@@ -225,6 +237,12 @@ func (r *sagaRecord) limit() time.Time {
 		return r.Until
 	}
 	return r.Deadline
+}
+
+// overdue says whether the run has timed out.
+func (r *sagaRecord) overdue(now time.Time) bool {
+	limit := r.limit()
+	return !limit.IsZero() && !limit.After(now)
 }
 
 // next is when there is something to do: the zero time for at once. It is false if only a call can change the run.
@@ -252,5 +270,6 @@ func briefly(err error) string {
 
 func cloneSagaRecord(r sagaRecord) sagaRecord {
 	r.Done, r.Undo, r.Signals = slices.Clone(r.Done), slices.Clone(r.Undo), maps.Clone(r.Signals) // bytes are replaced, never changed
+	r.Waits = slices.Clone(r.Waits)
 	return r
 }

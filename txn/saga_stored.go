@@ -28,6 +28,9 @@ func (r *sagaRecord) class() sagaRecord {
 	if r.Phase == Running && r.Begun && sortOf(r.Step) == callStep {
 		class.Step, class.Begun = r.Step, true
 	}
+	if r.Past {
+		class.Past, class.Done = true, r.Done
+	}
 	if r.Tries >= stuckAfter {
 		class.Tries = stuckAfter
 	}

@@ -140,8 +140,9 @@ func (e *evolution) refused() string {
 	e.t.Helper()
 	before := e.lock()
 	write(e.t, e.src, e.dir, "bank.go")
-	code, _, errs := command(e.t, e.dir, ".")
+	code, out, errs := command(e.t, e.dir, ".")
 	require.Equal(e.t, 1, code)
+	require.Regexp(e.t, `^(Nothing is written|$)`, out, "it shows changes as if it had made them")
 	require.Equal(e.t, before, e.lock())
 	return errs
 }

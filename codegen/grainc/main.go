@@ -100,13 +100,17 @@ func run(ctx context.Context, dir string, args []string, stdout, stderr io.Write
 		fmt.Fprintln(stderr, "grainc:", err)
 		return 1
 	}
+	failed := len(result.problems) > 0 || *strict && len(result.warnings) > 0
+	if (failed || *check) && len(result.changes) > 0 {
+		fmt.Fprintln(stdout, "Nothing is written. The code differs from its lock files in this:")
+	}
 	for _, line := range result.changes {
 		fmt.Fprintln(stdout, line)
 	}
 	for _, p := range slices.Concat(result.warnings, result.problems) {
 		fmt.Fprintln(stderr, p)
 	}
-	if len(result.problems) > 0 || *strict && len(result.warnings) > 0 {
+	if failed {
 		return 1
 	}
 	stale := result.stale()

@@ -674,11 +674,12 @@ var A = txn.Saga("a", txn.Call(pay, nil).Pivot(), txn.Step(ship, nil))
 var B = txn.Saga("b", txn.Call(pay, nil), txn.Step(ship, nil)).Version(2).Finishes(1, txn.Call(ship, nil).Named("pay"))
 var C = txn.Saga("c", txn.Call(pay, nil)).Version(2).Finishes(1, txn.Step(pay, nil))
 var D = txn.Saga("d", txn.Call(pay, nil))
-var G = txn.Signal[int]("g")`,
+var G = txn.Signal[int]("g")
+var H = txn.Saga("h", txn.Call(pay, nil).Pivot(), txn.Step(ship, nil))`,
 		[]string{
 			"saga a: version1 was (call pay) and is now (call pay, step ship), so what was sent or stored before could not be read: give the new steps .Version(2)",
 			"saga c: version1 was (call pay) and is now (step pay)", "saga d: data was int and is now string",
-			"signal g: value was string and is now int",
+			"signal g: value was string and is now int", `if pay is the renamed charge, add .Named("charge") to it; else give the new steps .Version(2)`,
 		}},
 	{"syntax", `
 //grain:version 2

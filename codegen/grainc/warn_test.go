@@ -213,7 +213,7 @@ var lockFiles = map[string]string{
 	"places":           "interface X\n\tkey string\n\t1 F (int, int) // json from to\n\t2 G (int, int) // json from to\n",
 	"placement":        "interface X\n\tkey string\n\t1 F ()\n",
 	"regroups":         "group x.X\n\t1 field 1\n",
-	"sagasteps":        "saga a\n\t1 data string\n\t2 version1 (call pay)\n\nsaga b\n\t1 data string\n\t2 version1 (call pay)\n\nsaga c\n\t1 data string\n\t2 version1 (call pay)\n\nsaga d\n\t1 data int\n\t2 version1 (call pay)\n\nsignal g\n\t1 value string\n",
+	"sagasteps":        "saga a\n\t1 data string\n\t2 version1 (call pay)\n\nsaga b\n\t1 data string\n\t2 version1 (call pay)\n\nsaga c\n\t1 data string\n\t2 version1 (call pay)\n\nsaga d\n\t1 data int\n\t2 version1 (call pay)\n\nsaga h\n\t1 data string\n\t2 version1 (call charge, step ship)\n\nsignal g\n\t1 value string\n",
 	"keys":             "interface X\n\tkey string\n\t1 F ()\n",
 	"renamedtypes":     "interface X\n\tkey string\n\t1 F (&Y, Old) One\n\ninterface Y\n\t1 G ()\n\nstruct Old\n\t1 A int\n\t2 Next []Old\n\nstruct One\n\t1 A int\n\t2 B int\n\nstruct Other\n\t1 A int\n\t2 B int\n",
 	"renamedtype":      "interface X\n\tkey string\n\t1 F (&Y, *Old)\n\ninterface Y\n\t1 G ()\n\nstruct Old\n\t1 A int\n\t2 Next []Old\n",

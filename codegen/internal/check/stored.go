@@ -325,14 +325,39 @@ func (n *numberer) sagas() {
 	for _, s := range n.m.Sagas {
 		data := &versioned{t: s.Data, history: &s.History, called: "saga:" + s.Called}
 		all := []numbered{n.ofVersions(data, s.Pos, "data", "declare a saga with another name")}
+		section := n.f.Section("saga " + s.Called)
 		for _, v := range s.Versions {
+			name := fmt.Sprint("version", v.Number)
 			fix := fmt.Sprintf("give the new steps .Version(%d), and say with .Finishes(%d, …) or .Moves(%d, …) what becomes of unfinished runs", v.Number+1, v.Number, v.Number)
-			all = append(all, numbered{pos: v.Pos, name: fmt.Sprint("version", v.Number), shape: v.Steps, fix: fix, garbled: lock.RenameWords(v.Steps, n.words)})
+			if locked := section.Entry(name); locked != nil {
+				fix = renamedSteps(locked.Shape, v.Steps) + fix
+			}
+			all = append(all, numbered{pos: v.Pos, name: name, shape: v.Steps, fix: fix, garbled: lock.RenameWords(v.Steps, n.words)})
 		}
-		n.take(n.f.Section("saga "+s.Called), "saga "+s.Called+": ", all)
+		n.take(section, "saga "+s.Called+": ", all)
 	}
 	for _, s := range n.m.Signals {
 		value := &versioned{t: s.Value, history: &s.History, called: "signal:" + s.Called}
 		n.take(n.f.Section("signal "+s.Called), "signal "+s.Called+": ", []numbered{n.ofVersions(value, s.Pos, "value", "declare a signal with another name")})
 	}
+}
+
+// renamedSteps returns the advice on steps that may have been renamed, or "". Both lists have the form "(call pay, step ship)".
+// Under a new version, runs would take a renamed step for another one, and make it again.
+func renamedSteps(locked, declared string) (advice string) {
+	before, now := strings.Split(strings.Trim(locked, "()"), ", "), strings.Split(strings.Trim(declared, "()"), ", ")
+	come := slices.DeleteFunc(slices.Clone(now), func(step string) bool { return slices.Contains(before, step) })
+	for _, gone := range before {
+		sort, old, _ := strings.Cut(gone, " ")
+		i := slices.IndexFunc(come, func(step string) bool { return strings.HasPrefix(step, sort+" ") })
+		if i < 0 || sort == "await" || slices.Contains(now, gone) { // an Await has the name of its signal
+			continue
+		}
+		advice += fmt.Sprintf("if %s is the renamed %s, add .Named(%q) to it; ", strings.TrimPrefix(come[i], sort+" "), old, old)
+		come = slices.Delete(come, i, i+1)
+	}
+	if advice != "" {
+		advice += "else "
+	}
+	return advice
 }
