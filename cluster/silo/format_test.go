@@ -90,15 +90,28 @@ func TestNobodySpeaksWithAMemberOfAnEarlierRelease(t *testing.T) {
 func TestASiloJoinsAgainBesideOneOfAnEarlierRelease(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		f, _ := cutOffWithAWrite(t, "")
-		old := memberAt(t, f.config.Network, "old:1", "theirs", false)
-		f.config.Network.Heal(fleetAddr(0), fleetAddr(1))
-		f.config.Network.Heal(fleetAddr(0), fleetAddr(2))
-		for range 2000 {
-			_, err := old.RequestPeer(within(t, time.Second), actor.Peer{Addr: fleetAddr(0), Silo: true}, link.ServiceFounding, nil)
-			require.Error(t, err)
-			time.Sleep(5 * time.Millisecond)
+		f, removed := cutOffWithAWrite(t, "the other silos have removed this one")
+		network := f.config.Network
+		ask := func(from *actor.Node, i int) ([]byte, error) {
+			return from.RequestPeer(within(t, time.Second), actor.Peer{Addr: fleetAddr(i), Silo: true}, link.ServiceFounding, nil)
 		}
+		others := func(do func(a, b string)) {
+			do(fleetAddr(0), fleetAddr(1))
+			do(fleetAddr(0), fleetAddr(2))
+		}
+		b, err := ask(memberAt(t, network, "new:1", "", false), 1)
+		require.NoError(t, err)
+		a, err := consensus.DecodeAnswer(b)
+		require.NoError(t, err)
+
+		removed.then = func() { others(network.Cut) } // so the new run is still joining when the old silo comes
+		others(network.Heal)
+		<-removed.at
+		time.Sleep(10 * time.Second)
+		_, err = ask(memberAt(t, network, "old:1", a.ClusterID, false), 0)
+		require.ErrorAs(t, err, new(*actor.Foreign))
+		others(network.Heal)
+		time.Sleep(10 * time.Second)
 		require.Empty(t, f.up[0].Failed())
 		require.NoError(t, theatre.Payments.On(f.up[0]).Add(within(t, time.Minute), 1))
 	})
