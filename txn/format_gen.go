@@ -238,6 +238,9 @@ func putSagaRecord(b []byte, v *sagaRecord) []byte {
 		b = append(b, 0xfa, 0x01, 0)
 		b = wire.Sealed(putSagaWait(b, &v.Waits[i]), len(b))
 	}
+	for i := range v.Pivots {
+		b = wire.AppendString(b, 32, string(v.Pivots[i]))
+	}
 	return b
 }
 
@@ -446,6 +449,12 @@ func takeSagaRecord(b []byte, v *sagaRecord) (err error) {
 			var x sagaWait
 			err = takeSagaWait(raw, &x)
 			v.Waits = append(v.Waits, x)
+		case 32:
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			v.Pivots = append(v.Pivots, string(raw))
 		}
 	}
 	return err

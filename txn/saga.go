@@ -83,9 +83,9 @@ func (s SagaOf[T]) Timeout(d time.Duration) SagaOf[T] {
 	return s
 }
 
-// Version numbers the list of steps, 1 by default. Raise it when you add, remove, rename or reorder steps, and say with
+// Version numbers the list of steps, 1 by default. Raise it when you add, remove or reorder steps, and say with
 // [SagaOf.Finishes] or [SagaOf.Moves] what becomes of the unfinished runs. A build leaves runs of other versions untouched,
-// and reports them as stuck.
+// and reports them as stuck. If you rename the function of a step, use [StepOf.Named] instead.
 func (s SagaOf[T]) Version(n uint32) SagaOf[T] {
 	s.version = n
 	return s

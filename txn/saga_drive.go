@@ -201,7 +201,11 @@ func (d *sagaDriver) move(ctx context.Context, to *sagaPlan) error {
 		if err != nil {
 			return fmt.Errorf("moving from version %d: %w", r.Version, err)
 		}
-		return r.move(to, data, now)
+		if err := r.move(d.program, data, now); err != nil {
+			return err
+		}
+		r.follow(d.program, to.step(r.Step))
+		return nil
 	})
 	if err == nil {
 		return nil

@@ -73,7 +73,7 @@ func (p *sagaProgram) summary(id string, r sagaRecord) sagaRecord {
 func (r sagaRecord) brief() sagaRecord {
 	names := r.Signals
 	r.Nonce, r.Data, r.Cause, r.Values, r.Waits, r.Signals = "", nil, nil, nil, nil, nil
-	if !r.Past { // see lacksForMove
+	if !r.lostPivots() { // see lacksForMove
 		r.Done = nil
 	}
 	for name := range names {

@@ -310,20 +310,26 @@ func (p *sagaPlan) lacks(r *sagaRecord) string {
 	return ""
 }
 
-// lacksForMove is lacks for a run of another version, which also needs the pivot that it has made. Under another name, the run
-// would make that again. A record does not say which of its steps was the pivot. So a step that is gone counts as the pivot,
-// unless the plan has pivots and the run has made them all.
+// lacksForMove is lacks for a run of another version, which also needs the pivots that it has made. Under another name, the run
+// would make one again.
 func (p *sagaPlan) lacksForMove(r *sagaRecord) string {
-	if lacked := p.lacks(r); lacked != "" || !r.Past {
+	if lacked := p.lacks(r); lacked != "" {
 		return lacked
+	}
+	gone := func(name string) bool {
+		return !slices.ContainsFunc(p.steps, func(s *sagaStep) bool { return s.name == name })
+	}
+	if i := slices.IndexFunc(r.Pivots, gone); i >= 0 {
+		return fmt.Sprintf("the pivot %s, which the run has made (if you have renamed it, add .Named(%[1]q))", r.Pivots[i])
 	}
 	made := slices.ContainsFunc(p.steps, func(s *sagaStep) bool { return s.pivot && r.passed(s) })
 	ahead := slices.ContainsFunc(p.steps, func(s *sagaStep) bool { return s.pivot && !r.passed(s) })
-	if made && !ahead {
+	if !r.lostPivots() || made && !ahead {
 		return ""
 	}
+	// Any step that is gone may be the pivot, because the run has not made just those of the plan.
 	for _, label := range slices.Backward(r.Done) {
-		if !slices.ContainsFunc(p.steps, func(s *sagaStep) bool { return s.name == nameOf(label) }) {
+		if gone(nameOf(label)) {
 			return fmt.Sprintf("the step %s, which may be the pivot that the run has made (if you have renamed it, add .Named(%[1]q))", nameOf(label))
 		}
 	}

@@ -53,6 +53,8 @@ type sagaRecord struct {
 	// Waits has the steps that the run has come to and not made: the present one, and those that a move has put off.
 	// A step that neither sleeps nor awaits has an entry only after such a move. Runs of 811117a have none.
 	Waits []sagaWait `pb:"31"`
+	// Pivots names the pivots that were made. A silo of 811117a drops Waits and Pivots when it stores the run.
+	Pivots []string `pb:"32,omitempty"`
 
 	// Only replies have these.
 	ID      string `pb:"29"`
@@ -81,6 +83,9 @@ func (r *sagaRecord) unfinished() bool { return r.Phase == Running || r.Phase ==
 
 // reachedPivot says that the run cannot be cancelled. An earlier release may have stored Past without Firm.
 func (r *sagaRecord) reachedPivot() bool { return r.Firm || r.Past }
+
+// lostPivots says that the run has made a pivot, and that an earlier release has stored the run without its name.
+func (r *sagaRecord) lostPivots() bool { return r.Past && len(r.Pivots) == 0 }
 
 // isAt says whether the run is still where it was seen.
 func (r *sagaRecord) isAt(seen *sagaRecord) bool {
@@ -115,8 +120,13 @@ func (r *sagaRecord) arrive(p *sagaPlan, now time.Time) error {
 			r.Done = append(r.Done, s.label)
 			continue
 		}
-		if sleeps := s.after > 0 || at.After(now); r.wait(s.name) == nil && (sleeps || s.sort == awaitStep) {
+		switch w := r.wait(s.name); {
+		case w == nil && (s.after > 0 || at.After(now) || s.sort == awaitStep):
 			r.Waits = append(r.Waits, sagaWait{Step: s.name, Reached: now, At: at})
+		case w != nil && w.Reached.IsZero(): // At also stands for the end of its After
+			w.At = later(w.At, at)
+		case w != nil:
+			w.At = at
 		}
 		if r.Step, r.Due = s.label, r.wait(s.name).end(s); !r.Due.After(now) {
 			r.begin(s, now)
@@ -162,6 +172,9 @@ func (r *sagaRecord) succeed(p *sagaPlan, s *sagaStep, data []byte, now time.Tim
 	if s.sort != callStep {
 		r.acts(s)
 	}
+	if s.pivot || r.Firm && !r.Past {
+		r.Pivots = append(r.Pivots, s.name)
+	}
 	if r.Firm { // it was a pivot when it began, whatever this build says
 		r.Past, r.Undo = true, nil
 	}
@@ -197,7 +210,7 @@ func (r *sagaRecord) compensate(now time.Time) {
 func (r *sagaRecord) finish(p Phase, now time.Time) {
 	r.leave()
 	r.Phase, r.Ended, r.Due = p, now, now.Add(r.Keep)
-	r.Done, r.Values, r.Waits = nil, nil, nil
+	r.Done, r.Values, r.Waits, r.Pivots = nil, nil, nil, nil
 	if p != Abandoned { // those say what is left to do by hand
 		r.Undo = nil
 	}
@@ -206,12 +219,17 @@ func (r *sagaRecord) finish(p Phase, now time.Time) {
 	}
 }
 
-// move gives the run another version, which has all that it needs.
-func (r *sagaRecord) move(to *sagaPlan, data []byte, now time.Time) error {
+// move gives the run the present version, which has all that it needs.
+func (r *sagaRecord) move(p *sagaProgram, data []byte, now time.Time) error {
+	to := p.present
 	r.Change++
 	r.Version, r.Plan, r.Data = to.version, to.hash, data
 	r.Tries, r.Error, r.Again = 0, "", time.Time{}
-	if r.Phase == Compensating || r.Begun && sortOf(r.Step) == callStep {
+	r.follow(p, nil)
+	if r.Phase == Running && !r.Deadline.IsZero() && !r.Deadline.After(now) { // it must not begin a pivot now
+		r.fail(timedOut, ErrTimeout.Error(), now)
+	}
+	if r.Phase != Running || r.Begun && sortOf(r.Step) == callStep {
 		return nil
 	}
 	next := slices.IndexFunc(to.steps, func(s *sagaStep) bool { return !r.passed(s) })
@@ -270,6 +288,6 @@ func briefly(err error) string {
 
 func cloneSagaRecord(r sagaRecord) sagaRecord {
 	r.Done, r.Undo, r.Signals = slices.Clone(r.Done), slices.Clone(r.Undo), maps.Clone(r.Signals) // bytes are replaced, never changed
-	r.Waits = slices.Clone(r.Waits)
+	r.Waits, r.Pivots = slices.Clone(r.Waits), slices.Clone(r.Pivots)
 	return r
 }

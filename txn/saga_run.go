@@ -320,7 +320,8 @@ func (r Run[T]) Status(ctx context.Context) (Status, error) {
 // be compensated or has been. Error: [ErrTooLate].
 func (r Run[T]) Cancel(ctx context.Context) error { return r.run.send(ctx, opCancel, "", nil) }
 
-// Resume ends the pause after a failed try, and moves a run that waits to the present version. It does not shorten a sleep.
+// Resume ends the pause after a failed try, and gives a run that waits the present version and its options.
+// It does not end a sleep that those options still call for.
 func (r Run[T]) Resume(ctx context.Context) error { return r.run.send(ctx, opResume, "", nil) }
 
 // Abandon finishes the run at once, without further steps or compensations. It is for a compensation that can never succeed:

@@ -29,7 +29,10 @@ func (r *sagaRecord) class() sagaRecord {
 		class.Step, class.Begun = r.Step, true
 	}
 	if r.Past {
-		class.Past, class.Done = true, r.Done
+		class.Past, class.Pivots = true, r.Pivots
+	}
+	if r.lostPivots() {
+		class.Done = r.Done
 	}
 	if r.Tries >= stuckAfter {
 		class.Tries = stuckAfter

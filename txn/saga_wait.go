@@ -63,7 +63,7 @@ func (r *sagaRecord) follow(p *sagaProgram, s *sagaStep) (changed bool) {
 			*t, changed = to, true
 		}
 	}
-	if r.Keep != p.keep {
+	if r.Keep < p.keep { // never less: during a rollout, an older build would forget the ids of a newer one
 		r.Keep, changed = p.keep, true
 	}
 	if !r.unfinished() {
@@ -72,9 +72,11 @@ func (r *sagaRecord) follow(p *sagaProgram, s *sagaStep) (changed bool) {
 	if r.Phase != Running {
 		return changed
 	}
-	if p.timeout == 0 || r.reachedPivot() {
+	switch {
+	case r.Version != p.present.version: // the saga's Timeout was chosen for the present steps
+	case p.timeout == 0 || r.reachedPivot():
 		set(&r.Deadline, time.Time{})
-	} else {
+	default:
 		set(&r.Deadline, r.Started.Add(p.timeout))
 	}
 	if s == nil || r.wait(s.name) == nil {
