@@ -101,7 +101,7 @@ func run(ctx context.Context, dir string, args []string, stdout, stderr io.Write
 		return 1
 	}
 	failed := len(result.problems) > 0 || *strict && len(result.warnings) > 0
-	if (failed || *check) && len(result.changes) > 0 {
+	if failed && len(result.changes) > 0 {
 		fmt.Fprintln(stdout, "Nothing is written. The code differs from its lock files in this:")
 	}
 	for _, line := range result.changes {
