@@ -322,12 +322,10 @@ func (p *sagaPlan) lacksForMove(r *sagaRecord) string {
 	if i := slices.IndexFunc(r.Pivots, gone); i >= 0 {
 		return fmt.Sprintf("the pivot %s, which the run has made (if you have renamed it, add .Named(%[1]q))", r.Pivots[i])
 	}
-	made := slices.ContainsFunc(p.steps, func(s *sagaStep) bool { return s.pivot && r.passed(s) })
-	ahead := slices.ContainsFunc(p.steps, func(s *sagaStep) bool { return s.pivot && !r.passed(s) })
-	if !r.lostPivots() || made && !ahead {
+	if !r.lostPivots() {
 		return ""
 	}
-	// Any step that is gone may be the pivot, because the run has not made just those of the plan.
+	// Any step that is gone may be the pivot.
 	for _, label := range slices.Backward(r.Done) {
 		if gone(nameOf(label)) {
 			return fmt.Sprintf("the step %s, which may be the pivot that the run has made (if you have renamed it, add .Named(%[1]q))", nameOf(label))

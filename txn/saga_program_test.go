@@ -1,0 +1,23 @@
+//go:build inside
+
+package txn
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+// 811117a stored no name of a pivot. The pivots of a later version do not say which step it was.
+func TestARunWithoutTheNameOfItsPivotNeedsAllItsSteps(t *testing.T) {
+	step := func(name string, pivot bool) *sagaStep {
+		s := &sagaStep{label: "step " + name}
+		s.name, s.pivot = name, pivot
+		return s
+	}
+	r := &sagaRecord{Phase: Running, Past: true, Done: []string{"step check", "step pay"}}
+	renamed := &sagaPlan{steps: []*sagaStep{step("check", true), step("charge", false)}}
+	require.Contains(t, renamed.lacksForMove(r), `.Named("pay")`)
+	kept := &sagaPlan{steps: []*sagaStep{step("check", false), step("pay", true), step("ship", false)}}
+	require.Empty(t, kept.lacksForMove(r))
+}
