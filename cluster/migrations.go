@@ -32,6 +32,9 @@ type Migrations struct {
 	Silent []string `json:"silent,omitempty"`
 }
 
+// mostFailures is how many failures of a migration are shown.
+const mostFailures = 10
+
 // phases go from the worst to the best. Where silos differ, the worse one is shown.
 var phases = []link.MigrationPhase{MigrationFailing, MigrationWaiting, MigrationRunning, MigrationOnUse, MigrationDone}
 
@@ -70,6 +73,15 @@ func (o *Operator) Migrations(ctx context.Context) (Migrations, error) {
 	slices.SortFunc(m.All, func(a, b Migration) int {
 		return cmp.Or(name(a, b), cmp.Compare(slices.Index(phases, a.Phase), slices.Index(phases, b.Phase)), cmp.Compare(b.Converted, a.Converted))
 	})
+	for i := len(m.All) - 1; i > 0; i-- { // each silo knows the failures of its own slots
+		if first := &m.All[i-1]; name(*first, m.All[i]) == 0 {
+			for _, f := range m.All[i].Failures {
+				if len(first.Failures) < mostFailures && !slices.Contains(first.Failures, f) {
+					first.Failures = append(first.Failures, f)
+				}
+			}
+		}
+	}
 	m.All = slices.CompactFunc(m.All, func(a, b Migration) bool { return name(a, b) == 0 })
 	return m, nil
 }

@@ -31,6 +31,7 @@ type sagaProgram struct {
 	earlier       map[uint32]*sagaPlan
 	moves         map[uint32]func(data []byte) ([]byte, error)
 	signals       map[string]SignalCodec            // those that some version awaits
+	allSignals    []SignalCodec                     // of its package. Its schema lists them all, and a run may keep one that no version awaits any more
 	codec         any                               // a wire.Codec of the data
 	recode        func(data []byte) ([]byte, error) // returns data as this build encodes them
 	errors        *wire.ErrorTable                  // of the saga's package
@@ -128,7 +129,7 @@ func compileSaga(s sagaDeclaration, codec dataCodec, errs *wire.ErrorTable, sign
 	}
 	p = &sagaProgram{
 		name: s.name, keep: s.keep, timeout: s.timeout, codec: codec.typed, errors: errs,
-		earlier: map[uint32]*sagaPlan{}, moves: map[uint32]func([]byte) ([]byte, error){}, signals: map[string]SignalCodec{},
+		earlier: map[uint32]*sagaPlan{}, moves: map[uint32]func([]byte) ([]byte, error){}, signals: map[string]SignalCodec{}, allSignals: signals,
 	}
 	p.recode = func(data []byte) ([]byte, error) { return withData(codec, data, func(any) error { return nil }) }
 	if p.present, err = compilePlan(p, s.version, s.steps, codec, signals); err != nil {

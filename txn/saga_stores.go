@@ -10,7 +10,8 @@ func (g *sagaGrain) GrainStores() []wire.Store {
 			r.Data, err = g.program.recode(r.Data)
 			return err
 		})}
-	for name, signal := range g.program.signals {
+	for _, signal := range g.program.allSignals {
+		name := signal.name
 		all = append(all, sagaStore(wire.Store{Is: wire.IsSignal, Signal: name},
 			func(r *sagaRecord) ([]byte, bool) {
 				value, sent := r.Signals[name]

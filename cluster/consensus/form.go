@@ -11,7 +11,7 @@ import (
 // store. Those of the first release know form 1.
 
 // newestForm is the newest form of entries that this build knows.
-const newestForm = 6
+const newestForm = 7
 
 // NewerBuild says that a data directory holds entries of a form that this build does not know.
 type NewerBuild struct {

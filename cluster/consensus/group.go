@@ -315,6 +315,9 @@ func Open(ctx context.Context, cfg Config) (_ *Group, err error) {
 		return nil, errors.Join(err, trans.Close(), store.Close())
 	}
 	end, restored, err := store.end()
+	if err == nil {
+		err = g.guardSnapshot()
+	}
 	if err != nil {
 		return nil, errors.Join(err, trans.Close(), store.Close())
 	}

@@ -20,7 +20,9 @@ func (t *transport) receive() {
 			if _, stands := rpc.Command.(*raft.TimeoutNowRequest); stands {
 				t.CloseStreams() // raft asks for each vote once, and an idle connection may lead to a run that has ended
 			}
-			if !t.answerFetched(rpc) {
+			if refuses := t.refuses.Load(); refuses != nil && (*refuses)(rpc) {
+				rpc.Respond(&raft.AppendEntriesResponse{}, ErrClosed)
+			} else if !t.answerFetched(rpc) {
 				t.hand(rpc)
 			}
 		case <-t.quit:

@@ -28,7 +28,8 @@ type transport struct {
 	raft     atomic.Pointer[raft.Raft] // nil until it runs
 	requests chan raft.RPC             // one: a heartbeat waits there while raft is busy
 
-	snapshots atomic.Pointer[diskSnapshots] // nil in memory
+	snapshots atomic.Pointer[diskSnapshots]       // nil in memory
+	refuses   atomic.Pointer[func(raft.RPC) bool] // nil without a snapshot: see guardSnapshot
 
 	ahead     *aheadLog     // nil in memory
 	pipelines atomic.Int64  // that are open

@@ -31,6 +31,17 @@ func (m *Machine) forsake(e *entry) {
 	}
 }
 
+// refuseRest gives the later changes of a sequence the refusal of one that the ledger has not counted. It would take them for
+// those of a clone, because it lacks that one.
+func (m *Machine) refuseRest(v *variable, refused *entry) {
+	for _, e := range v.log {
+		if !e.done && e.Sequence() == refused.Sequence() && e.Number > refused.Number {
+			e.done, e.Refusal, e.Reason = true, refused.Refusal, refused.Reason
+			m.storeAnswer(e)
+		}
+	}
+}
+
 // settle moves what the silo has sent into the base, and takes the changes out of the log that the ledger has answered. It
 // does nothing while the first may contain changes that are not among the second.
 func (m *Machine) settle(v *variable) {

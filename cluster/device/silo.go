@@ -510,6 +510,9 @@ func (m *Machine) answer(v *variable, e *entry, a *commit.Answered) {
 		if a.Stop != commit.CauseForgotten || e.Opening.Name == m.opening.Name { // the rest of an old one may get new names
 			m.forsake(e)
 		}
+		if a.Stop == commit.CauseDenied || a.Stop == commit.CauseInvalid {
+			m.refuseRest(v, e)
+		}
 	}
 	merge(&v.answered, Receipt{e.Opening.Name, a.Receipt, e.Number - 1})
 	if v.asked && (e.Number <= a.Before || a.Stop != 0) {

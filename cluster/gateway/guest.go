@@ -8,6 +8,7 @@ package gateway
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"sync/atomic"
 	"time"
@@ -74,7 +75,25 @@ func denied(what fmt.Stringer, err error) error {
 	if err == nil {
 		return nil
 	}
-	return fmt.Errorf("%v: %w: %w", what, err, wire.ErrDenied)
+	return &denial{what.String(), err}
+}
+
+// denial is the refusal of a hook. What was refused may name the principal.
+type denial struct {
+	what string
+	why  error
+}
+
+func (d *denial) Error() string { return fmt.Sprintf("%s: %v: %v", d.what, d.why, wire.ErrDenied) }
+
+func (d *denial) Unwrap() []error { return []error{d.why, wire.ErrDenied} }
+
+// keptReason is reasonOf for the receipt of a change. The ledger keeps that for long, so it leaves the principal out.
+func keptReason(err error) string {
+	if d, is := errors.AsType[*denial](err); is {
+		err = d.why
+	}
+	return reasonOf(err)
 }
 
 // Part is something that a silo does for its guests. If it has a method Close() or Close() error, that is called when

@@ -112,7 +112,7 @@ func (d *holder) propose(ctx context.Context, h commit.HandIn) (handed commit.Ha
 		case verdict == nil && device.Void(&c):
 			c.Op, c.Refusal, c.Reason = nil, commit.CauseInvalid, device.ErrLost.Error()
 		case refuses(verdict):
-			c.Op, c.Refusal, c.Reason = nil, commit.CauseDenied, reasonOf(verdict)
+			c.Op, c.Refusal, c.Reason = nil, commit.CauseDenied, keptReason(verdict)
 		case verdict != nil:
 			later = append(later, commit.Answered{Sequence: c.Sequence(), Stop: commit.CauseLater, Reason: verdict.Error()})
 			continue

@@ -166,7 +166,7 @@ func (o *ordered) mayMake(ctx context.Context, c commit.Change, earlier []commit
 	case errors.Is(f.verdict, errDropped), o.abandoned([]commit.Change{c}, map[wire.ID]error{c.Variable: f.verdict}) != nil:
 		return &refusal{commit.CauseInvalid, device.ErrDropped.Error()}
 	case refuses(f.verdict):
-		return &refusal{commit.CauseDenied, reasonOf(f.verdict)}
+		return &refusal{commit.CauseDenied, keptReason(f.verdict)}
 	default:
 		return f.verdict
 	}

@@ -95,8 +95,9 @@ const (
 	OpProposeAll                     // OpPropose for several entries; only for a silo that has said TakesAll
 	OpForgo                          // no decision of an attempt will come: let those go that wait for it. For silos alone
 
-	OpList LeaderOp = 19 // answer the commit.ListQuery in Entry with a commit.ListPage in Result. For silos alone, from format 6 on
-	OpRead LeaderOp = 32 // answer the ReadRequest in Entry with a ReadReply in Result. For silos alone, if ledgers have whole grains
+	OpList  LeaderOp = 19 // answer the commit.ListQuery in Entry with a commit.ListPage in Result. For silos alone, from format 6 on
+	OpRead  LeaderOp = 32 // answer the ReadRequest in Entry with a ReadReply in Result. For silos alone, if ledgers have whole grains
+	OpTally LeaderOp = 33 // answer with commit.Tallies in Result. For silos alone, from format 7 on
 )
 
 // LeaderReply answers a LeaderRequest.

@@ -42,6 +42,8 @@ const (
 	ServicePlans     = actor.OnCalls | 28         // places for a block with a plan
 	ServicePast      = actor.OnControl | 37       // whether the cluster has all that a client has seen
 	ServiceUptime    = actor.OnControl | 38       // for how long some silo of the cluster has always been up
+	ServiceSeen      = actor.OnControl | 39       // on which states of the ledger and of other stores a silo's variables depend
+	ServiceRest      = actor.OnControl | 41       // that slots are to rest, because they are about to move by load
 	ServiceEcho      = actor.OnCalls | 63         // has no handler: its refusal shows that a node runs
 )
 

@@ -172,6 +172,9 @@ func (s *run) found(ctx context.Context) error {
 		Zoned: s.markZoned, Heir: heir, Stores: ledger.Silos, FirstView: func() uint64 { return history.History().Founding().View },
 		MayChange: s.builds.MayChange, MayApply: s.builds.MayApply, LedgerKeeps: ledger.Keeps, BlindWriters: s.config.AuthorizeRead != nil,
 		IdleAfter: s.config.IdleAfter, Short: func() bool { return grainhost.MemoryShort(s.config.MemoryLimit) },
+		OnTrial: s.self.Before.Number != 0, WentBack: func(witness view.SiloID) error {
+			return eras.OlderCopy(s.config.DataDir, s.self.Store.Where(string(witness)))
+		},
 	}); err != nil {
 		return fmt.Errorf("silo: %w", err)
 	}
@@ -256,7 +259,7 @@ func (s *run) openGroups(ctx context.Context, config consensus.Config, cluster s
 	}
 	machine := ledgers.NewFSM(ledgers.FSMConfig{
 		Life: s.life, Ledger: ledger, Variables: s.variables, Fits: func() error { return s.judge.ByLedger(ledger) }, Restored: s.offers.KeepOwed,
-		Stores: s.stores, Own: s.self.Store,
+		Stores: s.stores, Own: s.self.Store, Eras: history,
 	})
 	config.SnapshotAfter = s.stores.LogLimit()
 	data := config

@@ -31,6 +31,7 @@ import (
 func (s *run) host(context.Context) (err error) {
 	leaders := ledgers.NewLeaders(ledgers.LeadersConfig{
 		Self: s.self, Health: s.health, Shelf: s.shelf, Format: s.membership.Format, MaxMessage: s.config.MaxMessage,
+		AcceptSplitBlocks: s.config.AcceptSplitBlocks,
 	})
 	policy := access.New(access.Config{
 		Self: s.self, Kinds: s.silo.kinds, Ledger: s.shelf.Ledger, Builds: s.builds, Authorize: s.config.Authorize,
@@ -134,6 +135,7 @@ func (s *run) handle() {
 // serve waits until the silo is active.
 func (s *run) serve(ctx context.Context) error {
 	s.membership.CountFormat(s.shelf.Group)
+	trial := eras.NewTrial(eras.TrialConfig{Self: s.self, Life: s.life, Variables: s.variables, Dir: s.config.DataDir})
 	news := membership.NewNews(membership.NewsConfig{
 		Self: s.self, Membership: s.membership, Group: s.shelf.Group, MaxMessage: s.config.MaxMessage,
 	})
@@ -163,6 +165,11 @@ func (s *run) serve(ctx context.Context) error {
 		case <-ctx.Done():
 			return fmt.Errorf("silo: replaying the cluster's logs: %w", context.Cause(ctx))
 		}
+	}
+	s.life.Go(s.hosts.Leaders.Compare)
+	stores, _ := s.shelf.Members()
+	if err := trial.Pass(ctx, s.past, stores); err != nil {
+		return fmt.Errorf("silo: %w", err)
 	}
 	if err := s.keeper.ConfirmFirst(ctx); err != nil {
 		return err

@@ -28,16 +28,35 @@ func (t *Table) MayBalance() bool {
 type Planner struct {
 	view uint64 // of the last round
 	plan []Move
+	busy map[Place]int // for how many more rounds each stays where it is
+}
+
+// busyRounds is for how many rounds a slot that could not move is left out of plans.
+const busyRounds = 16
+
+// Busy says that some slots of the last proposal cannot move now.
+func (p *Planner) Busy(places []Place) {
+	if p.busy == nil {
+		p.busy = map[Place]int{}
+	}
+	for _, at := range places {
+		p.busy[at] = busyRounds
+	}
 }
 
 // Round takes the loads of all living members of t. The result has no moves unless it is to be proposed.
 func (p *Planner) Round(t *Table, loads []Load) Steer {
 	last := *p
-	*p = Planner{view: t.Number}
+	*p = Planner{view: t.Number, busy: last.busy}
+	for at := range p.busy {
+		if p.busy[at]--; p.busy[at] == 0 {
+			delete(p.busy, at)
+		}
+	}
 	if last.view != t.Number || !t.MayBalance() { // the silos have not counted for the same time, or in the same placement
 		return Steer{}
 	}
-	r := newRound(t, loads)
+	r := newRound(t, loads, p.busy)
 	if len(last.plan) > 0 && r.busiestAfter(last.plan) <= r.worthwhile() {
 		return Steer{t.Number, last.plan}
 	}
@@ -59,7 +78,7 @@ type weighed struct {
 	hosts  []int
 }
 
-func newRound(t *Table, loads []Load) *round {
+func newRound(t *Table, loads []Load, busy map[Place]int) *round {
 	calls := map[Place]float64{}
 	for _, load := range loads {
 		for _, s := range load.Slots {
@@ -74,7 +93,11 @@ func newRound(t *Table, loads []Load) *round {
 		}
 		for slot, row := range p.rows {
 			if at := (Place{p.id, slot}); calls[at] > 0 {
-				r.slots = append(r.slots, weighed{at, calls[at], t.seats[row.holder], hosts})
+				s := weighed{at, calls[at], t.seats[row.holder], hosts}
+				if busy[at] > 0 {
+					s.hosts = []int{s.holder}
+				}
+				r.slots = append(r.slots, s)
 				r.silos[t.seats[row.holder]] += calls[at]
 			}
 		}

@@ -212,6 +212,7 @@ func (a *activation) run(ctx context.Context, r *running) (verdict, error) {
 	}
 	a.host.shards[a.at].tally.count(a, t.call)
 	a.host.slotCalls.count(a)
+	a.awaitRest(ctx, r)
 	if r.traits.ReadOnly {
 		t.traits |= readOnly
 	}

@@ -2,7 +2,9 @@ package host
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"time"
 
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
@@ -28,6 +30,36 @@ func (a *activation) WriteReminders(ctx context.Context, s wire.Saved, change fu
 		err = fmt.Errorf("the expiry of state %s of %s: %w", s.Name(), a.id(), err)
 	}
 	return a.after(ctx, err)
+}
+
+// Restored implements wire.ReminderWriter.
+func (a *activation) Restored() time.Time {
+	if a.host.Restored == nil {
+		return time.Time{}
+	}
+	return a.host.Restored(a.id().Kind())
+}
+
+var errHasExpiry = errors.New("the value has its reminder")
+
+// SetExpiry gives a value the reminder that deletes it at a time. Without replace, one that is there stays.
+func (h *Host) SetExpiry(ctx context.Context, id wire.ID, s wire.Store, end time.Time, replace bool) error {
+	defer h.UnloadReminders(id)
+	err := h.Blocks.Swap(ctx, commit.StateKey{Grain: id, State: wire.ReminderState}, func(stored []byte) ([]byte, error) {
+		all, err := wire.ReminderCodec.Decode(stored)
+		if err != nil {
+			return nil, err
+		}
+		all, changed := s.WithExpiry(all, end, replace)
+		if !changed {
+			return nil, errHasExpiry
+		}
+		return wire.ReminderCodec.Append(nil, all), nil
+	})
+	if errors.Is(err, errHasExpiry) {
+		return nil
+	}
+	return err
 }
 
 // UnloadReminders has an active grain load its reminders anew, unless a block uses them.

@@ -97,6 +97,8 @@ type Config struct {
 	Blocks Coordinator
 	// States keeps the durable state of grains. It may be set after New as well. Nil: grains with such state are refused.
 	States states.Provider
+	// Restored returns when the cluster was restored, if a provider has the states of a kind. Otherwise it is zero. It may be nil.
+	Restored func(kind string) time.Time
 	// Directory is required where a kind chooses slots. It may be set after New as well.
 	Directory Directory
 	// Schedulable says what is wrong with the schedule of a reminder. Nil: there are no reminders here.
@@ -164,7 +166,9 @@ type Host struct {
 	first      commit.CallID // before those of all turns here
 	seed       maphash.Seed  // of the table
 	slotCalls  slotCalls
-	epoch      uint64 // names what attempts do at activations here apart from all others
+	resting    atomic.Pointer[rest]
+	snapshots  sync.Map // a *wire.Failing for each kind whose journals have failed to save one
+	epoch      uint64   // names what attempts do at activations here apart from all others
 	presence   presence
 	lines      lines
 	farewells  farewells

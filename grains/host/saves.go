@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/martinelli-go/martinelli/cluster/view"
 	states "github.com/martinelli-go/martinelli/grains/state"
@@ -62,7 +63,7 @@ func (a *activation) loadRest(ctx context.Context, c wire.Continued) error {
 	for {
 		next := c.Next()
 		if r, ok := c.(wire.Rebuilt); ok && r.Unsaved(next == nil) && a.goOn(ctx) == nil {
-			_ = a.store(ctx, r, false) // without it the next activation has more to load, and that is all
+			_ = a.store(ctx, r, false) // without it the next activation has more to load, which store reports
 		}
 		if next == nil {
 			return nil
@@ -115,7 +116,31 @@ func (a *activation) Save(ctx context.Context, s wire.Saved, clear bool) error {
 	return a.store(ctx, s, clear)
 }
 
-func (a *activation) store(ctx context.Context, s wire.Saved, clear bool) error {
+// SaveLimit implements wire.SaveLimiter.
+func (a *activation) SaveLimit() int { return a.host.Limit }
+
+// showOversize is for how long snapshots that are too large are a trouble.
+const showOversize = time.Hour
+
+// examineSnapshots tells of the journals that activations have to fold.
+func (h *Host) examineSnapshots(f *wire.Findings) {
+	for kind, failing := range h.snapshots.Range {
+		failing.(*wire.Failing).Report(f, wire.Trouble{
+			Area: wire.AreaProvider, Name: kind.(string), What: "the state of a journal fits no snapshot, so each activation folds all events since the last",
+			Next: "Keep less in the state, or raise Config.MaxMessage and the limit of the provider",
+		})
+	}
+}
+
+func (a *activation) store(ctx context.Context, s wire.Saved, clear bool) (err error) {
+	if _, isSnapshot := s.(wire.Rebuilt); isSnapshot {
+		defer func() {
+			if errors.Is(err, wire.ErrTooLarge) {
+				failing, _ := a.host.snapshots.LoadOrStore(a.id().Kind(), new(wire.Failing))
+				failing.(*wire.Failing).NoteFor(err, showOversize)
+			}
+		}()
+	}
 	var value []byte
 	if !clear {
 		value = s.Append([]byte{})

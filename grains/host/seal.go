@@ -52,15 +52,11 @@ func (h *Host) Seal(rows []view.Row, drained func([]view.Row)) {
 }
 
 func (h *Host) seal(rows []view.Row, drained func([]view.Row)) {
-	type slot struct {
-		kind string
-		slot int
-	}
 	table := h.Standing().Table()
-	at := map[slot]int{}
+	at := map[kindSlot]int{}
 	for i, r := range rows {
 		for _, kind := range table.Kinds(r.Pool) {
-			at[slot{kind, r.Slot}] = i
+			at[kindSlot{kind, r.Slot}] = i
 		}
 	}
 	in, cancel := context.WithTimeout(h.life, handoverTime)
@@ -70,7 +66,7 @@ func (h *Host) seal(rows []view.Row, drained func([]view.Row)) {
 	ended := make(chan int, len(all)) // rows; with room for all, so that what ends waits for nobody
 	ends := 0
 	for _, a := range all {
-		i, ok := at[slot{a.id().Kind(), int(a.slot)}]
+		i, ok := at[kindSlot{a.id().Kind(), int(a.slot)}]
 		if !ok || a.anywhere() {
 			continue
 		}

@@ -241,8 +241,9 @@ func (t *timer) note(err error) {
 	}
 }
 
-// Examine tells of the timers whose last tick failed. The one that has failed for longest stands for its kind.
+// Examine tells of journals without snapshots, and of the timers whose last tick failed. The one that has failed for longest stands for its kind.
 func (h *Host) Examine(f *wire.Findings) {
+	h.examineSnapshots(f)
 	type sum struct {
 		oldest *timer
 		since  time.Time

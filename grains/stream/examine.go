@@ -48,7 +48,11 @@ func (r *receiver) mayWarn() bool {
 }
 
 // expired tells operators that events of a part or a grain have expired unread.
-func (f *following) expired(of string, upTo uint64) {
+func (f *following) expired(of string, mark wire.Event) {
+	upTo := mark.Position
+	if mark.OrDeleted {
+		of += " (" + orDeleted + ")"
+	}
 	f.expiries.Add(1)
 	f.lastExpiry.Store(&trouble{hasExpired, fmt.Errorf("%s: up to position %d", of, upTo), time.Now()})
 	f.Logger.Error("events have expired before they were delivered: raise MaxAge or MaxBytes", slog.String("stream", f.stream),

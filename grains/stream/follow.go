@@ -109,7 +109,8 @@ var (
 func (f *following) read(ctx context.Context) error {
 	timer := time.NewTimer(patience)
 	defer timer.Stop()
-	for e, err := range f.Log.Read(ctx, wire.EventQuery{Stream: f.stream, Part: f.number, After: f.track.front, Marks: true}) { // only this goroutine changes front
+	t := f.track // only this goroutine changes its front and its newest
+	for e, err := range f.Log.Read(ctx, wire.EventQuery{Stream: f.stream, Part: f.number, After: t.front, Marks: true, Newest: t.newest.at, NewestTime: t.newest.time}) {
 		if err != nil {
 			return err
 		}
@@ -125,7 +126,7 @@ func (f *following) read(ctx context.Context) error {
 		f.mu.Unlock()
 		switch e.Mark {
 		case wire.MarkExpired:
-			f.expired(fmt.Sprint("part ", f.number), e.Position)
+			f.expired(fmt.Sprint("part ", f.number), e)
 		case wire.MarkExpiredBefore: // earlier releases do not note that a part was only quiet
 			f.Logger.Warn("events may have expired while no silo delivered them", slog.String("stream", f.stream),
 				slog.String("method", f.kind+"."+f.Handler.method), slog.Int("part", f.number), slog.Uint64("up to", e.Position))
@@ -217,7 +218,7 @@ func (f *following) refill(ctx context.Context, l *lane) (more bool, _ error) {
 			}
 			events = append(events, e)
 		} else if e.Mark != 0 && e.Mark != wire.MarkPassed {
-			f.expired(wire.NewID(f.kind, l.key).String(), e.Position)
+			f.expired(wire.NewID(f.kind, l.key).String(), e)
 		}
 		if upTo = min(e.Position, last); upTo == last {
 			break

@@ -152,6 +152,8 @@ func putProgressRecord(b []byte, v *progressRecord) []byte {
 		b = append(b, 0x22, 0)
 		b = wire.SealedUnlessEmpty(putRow(b, &v.tries[i]), len(b)-2, 2)
 	}
+	b = wire.AppendUint(b, 5, uint64(v.newest.at))
+	b = wire.AppendTime(b, 6, v.newest.time)
 	return b
 }
 
@@ -191,6 +193,18 @@ func takeProgressRecord(b []byte, v *progressRecord) (err error) {
 			var x row
 			err = takeRow(raw, &x)
 			v.tries = append(v.tries, x)
+		case 5:
+			raw, bad := f.Uint()
+			if bad != nil {
+				return bad
+			}
+			v.newest.at = uint64(raw)
+		case 6:
+			raw, bad := f.Time()
+			if bad != nil {
+				return bad
+			}
+			v.newest.time = time.Time(raw)
 		}
 	}
 	return err
@@ -335,6 +349,7 @@ func putStoredEvent(b []byte, v *wire.Event) []byte {
 	b = wire.AppendBytes(b, 2, v.Data)
 	b = wire.AppendTime(b, 3, v.Time)
 	b = wire.AppendUint(b, 4, uint64(v.Mark))
+	b = wire.AppendBool(b, 5, v.OrDeleted)
 	return b
 }
 
@@ -370,6 +385,12 @@ func takeStoredEvent(b []byte, v *wire.Event) (err error) {
 				return bad
 			}
 			v.Mark = wire.EventMark(raw)
+		case 5:
+			raw, bad := f.Bool()
+			if bad != nil {
+				return bad
+			}
+			v.OrDeleted = bool(raw)
 		}
 	}
 	return err

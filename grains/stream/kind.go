@@ -227,5 +227,5 @@ func (p *publisher) read(ctx context.Context, after uint64, marks bool) iter.Seq
 
 // storedCodec is how events travel to clients: the key is known there.
 //
-//pb:message StoredEvent wire.Event decode=decodeStoredEvent 1=Position 2=Data,copy 3=Time 4=Mark,cast
+//pb:message StoredEvent wire.Event decode=decodeStoredEvent 1=Position 2=Data,copy 3=Time 4=Mark,cast 5=OrDeleted
 var storedCodec = wire.Codec[wire.Event]{Append: func(b []byte, v wire.Event) []byte { return putStoredEvent(b, &v) }, Decode: decodeStoredEvent}

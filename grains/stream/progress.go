@@ -3,6 +3,7 @@ package stream
 import (
 	"maps"
 	"slices"
+	"time"
 )
 
 // progress says which events of a part were delivered: all up to a position and some after it, except for the keys that
@@ -16,6 +17,13 @@ type progress struct {
 	had    map[uint64]bool // after upTo
 	behind map[string]span // by key
 	tries  map[uint64]int  // by position, of events that were not delivered
+	newest newest
+}
+
+// newest is the last event that was read: see wire.EventQuery.
+type newest struct {
+	at   uint64
+	time time.Time
 }
 
 // span is the positions of a key's events that were not delivered.
@@ -27,11 +35,12 @@ type progressRecord struct {
 	had    []uint64 `pb:"2,omitempty"` // less upTo
 	behind []row    `pb:"3,omitempty"` // key, after, last
 	tries  []row    `pb:"4,omitempty"` // position, count
+	newest `pb:"5=at 6=time"`
 }
 
 // encode returns the two records.
 func (p progress) encode() (plain, full []byte) {
-	r, least := progressRecord{upTo: p.upTo}, p.upTo
+	r, least := progressRecord{upTo: p.upTo, newest: p.newest}, p.upTo
 	for _, at := range slices.Sorted(maps.Keys(p.had)) {
 		r.had = append(r.had, at-p.upTo)
 	}
@@ -46,7 +55,7 @@ func (p progress) encode() (plain, full []byte) {
 		r.tries = append(r.tries, row{nil, at, uint64(p.tries[at])})
 	}
 	if least < p.upTo {
-		plain = putProgressRecord(nil, &progressRecord{upTo: least})
+		plain = putProgressRecord(nil, &progressRecord{upTo: least, newest: p.newest})
 	}
 	return plain, putProgressRecord(nil, &r)
 }
@@ -70,9 +79,12 @@ func decodeProgress(plain, full []byte) (progress, error) {
 }
 
 // add takes in a record, and returns its upTo.
-func (p progress) add(record []byte) (upTo uint64, _ error) {
+func (p *progress) add(record []byte) (upTo uint64, _ error) {
 	var r progressRecord
 	err := takeProgressRecord(record, &r)
+	if r.at > p.newest.at {
+		p.newest = r.newest
+	}
 	for _, n := range r.had {
 		p.had[r.upTo+n] = true
 	}

@@ -43,6 +43,9 @@ func (r Retention) Fits(bytes int) error {
 // ErrExpired says that events have expired before a reader got them. See [Topic.Events] and [Topic.OnExpired].
 var ErrExpired = errors.New("events have expired unread. Go on after the position that came with this error")
 
+// orDeleted is said of a mark that has OrDeleted.
+const orDeleted = "or they went with a deletion that was too large to be noted"
+
 // OnExpired returns the topic for a reader that must not miss an event unnoticed. [Topic.Events] and [Subscribe] call f
 // when events after the reader's position have expired, and then go on after upTo. Subscribe calls it in a turn of the
 // grain, until it succeeds. Events ends with its error.

@@ -202,6 +202,8 @@ func (t Topic[E]) Events(ctx context.Context, after Position) iter.Seq2[Event[E]
 				}
 			case t.expired != nil:
 				err, at = (*t.expired)(ctx, at), now
+			case t.loses(e.Mark) && e.OrDeleted:
+				err = fmt.Errorf("%w (%s)", ErrExpired, orDeleted)
 			case t.loses(e.Mark):
 				err = ErrExpired
 			}

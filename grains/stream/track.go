@@ -27,6 +27,7 @@ const (
 // track knows which events of a part are on their way. It does no I/O, and its owner locks it.
 type track struct {
 	front  uint64 // the part was read up to here
+	newest newest
 	window []entry
 	lanes  map[string]*lane // those with events that were not delivered
 	// had and tries are what was noted of events that were not read again yet.
@@ -87,7 +88,7 @@ func (l *lane) after() uint64 {
 }
 
 func newTrack(p progress) *track {
-	t := &track{front: p.upTo, lanes: map[string]*lane{}, had: p.had, tries: p.tries, deleted: map[string]uint64{}}
+	t := &track{front: p.upTo, newest: p.newest, lanes: map[string]*lane{}, had: p.had, tries: p.tries, deleted: map[string]uint64{}}
 	for key, s := range p.behind {
 		t.lanes[key] = &lane{key: key, behind: true, spilled: true, from: s.after, left: s.last, last: s.last, waiting: 1}
 		t.keys += len(key) + keyCost
@@ -166,6 +167,9 @@ func (t *track) settle() {
 // begin takes the next event of the part, for which there is room. It returns the event's lane if that is new.
 func (t *track) begin(e wire.Event, now time.Time) (begun *lane) {
 	defer t.settle()
+	if e.Position > t.newest.at {
+		t.newest = newest{e.Position, e.Time}
+	}
 	if t.front = e.Position; t.had[e.Position] || e.Position <= t.deleted[e.Key] {
 		delete(t.had, e.Position)
 		t.window = append(t.window, entry{at: e.Position})
@@ -236,7 +240,7 @@ func (t *track) goesOn(l *lane) bool {
 
 // progress says what was delivered.
 func (t *track) progress() progress {
-	p := progress{upTo: t.front, had: map[uint64]bool{}, behind: map[string]span{}, tries: map[uint64]int{}}
+	p := progress{upTo: t.front, newest: t.newest, had: map[uint64]bool{}, behind: map[string]span{}, tries: map[uint64]int{}}
 	if len(t.window) > 0 {
 		p.upTo = t.window[0].at - 1
 	}

@@ -25,6 +25,8 @@ type Event struct {
 	Unique bool
 	// Mark is zero for an event. Otherwise the element only says something of the positions up to Position.
 	Mark EventMark
+	// OrDeleted says of a MarkExpired that the log cannot tell whether the events have expired or were deleted.
+	OrDeleted bool
 }
 
 // EventMark tells a reader of positions that it gets no events of. See EventQuery.Marks.
@@ -54,6 +56,10 @@ type EventQuery struct {
 	Part   int    // in place of Key, from 1 on: the events of all keys in that part
 	// Marks asks for marks between the events. If After is NoEvent, the first element is the MarkPassed of the last position.
 	Marks bool
+	// Newest, if it is not 0, is the position of an event that the log has had, and NewestTime its time. By these a log that has
+	// gone back in time finds out which of its events are new.
+	Newest     uint64
+	NewestTime time.Time
 }
 
 // NoEvent as a position is after all events that there are.

@@ -2,15 +2,21 @@ package wire
 
 import (
 	"context"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"math"
 	"slices"
 	"time"
+
+	"google.golang.org/protobuf/encoding/protowire"
 )
 
 // A state that expires has a reminder, which each write sets anew. That of a txn.State changes in the block of the write. That
 // of a grains.State is set before the save, and cleared after the value. So no value lacks one, or has that of an earlier value.
+//
+// That fails if the ledger or a provider goes back in time without the other. So a grains.State is also stored with the time at
+// which it expires. That time puts an early tick off, and a backfill makes the reminders that are missing.
 
 // expiryMethods plus the number of a field is the number of the method that deletes it.
 const expiryMethods = reservedMethods + 1<<20
@@ -23,14 +29,17 @@ type ReminderWriter interface {
 	ReminderKeeper
 	// WriteReminders replaces the reminders by compare-and-swap, if ctx's turn may save s.
 	WriteReminders(ctx context.Context, s Saved, change func(Reminders) (Reminders, error)) error
+	// Restored is when the cluster was restored, if a provider has the grain's states. Otherwise it is zero.
+	Restored() time.Time
 }
 
 // expiry is that of one field. It has functions, so that programs without one link no reminders.
 type expiry struct {
 	number uint32
+	after  time.Duration
 	// renew sets the reminder, or clears it.
 	renew func(ctx context.Context, clear bool) error
-	// expire deletes the value, if its reminder is due.
+	// expire deletes the value, if its reminder is due. It then ends the activation, which may have made something of the value.
 	expire func(context.Context) error
 }
 
@@ -44,6 +53,14 @@ func (c *Core) expiryOf(number uint32) *expiry {
 		}
 	}
 	return nil
+}
+
+// endOf returns when a value of a field expires that is saved now, in milliseconds since 1970; 0 for never.
+func (c *Core) endOf(number uint32) int64 {
+	if e := c.expiryOf(number); e != nil {
+		return time.Now().Add(e.after).UnixMilli()
+	}
+	return 0
 }
 
 // renew sets or clears the reminder of a field, if that expires.
@@ -73,12 +90,18 @@ func (all Reminders) due(method uint32) error {
 func ExpireSlot[T any](field interface{ slot() *Slot[T] }, after time.Duration) {
 	s := field.slot()
 	g, r := s.grain, expiryReminder(s.number, s.name, after)
-	e := &expiry{number: s.number}
+	e := &expiry{number: s.number, after: after}
 	e.renew = func(ctx context.Context, clear bool) error {
 		_, err := changeReminders(ctx, g.id, g.activation, reminderChange{r, clear})
 		return err
 	}
 	e.expire = func(ctx context.Context) error {
+		deleted := false // perhaps
+		defer func() {
+			if deleted {
+				g.activation.Deactivate()
+			}
+		}()
 		return g.activation.Atomic(ctx, Closure{
 			Run: func(ctx context.Context) error {
 				all, err := changeReminders(ctx, g.id, g.activation, reminderChange{})
@@ -88,6 +111,7 @@ func ExpireSlot[T any](field interface{ slot() *Slot[T] }, after time.Duration) 
 				if err != nil {
 					return err
 				}
+				deleted = true
 				return DeleteSlot(ctx, field)
 			},
 			Encode:  func(any) ([]byte, bool) { return nil, true },
@@ -100,11 +124,13 @@ func ExpireSlot[T any](field interface{ slot() *Slot[T] }, after time.Duration) 
 // ExpireField has a grains.State cleared some time after its last save. Generated code calls it after Keep.
 func ExpireField[T any](field interface{ keeper() *Keeper[T] }, after time.Duration) {
 	k := field.keeper()
+	e, r := &expiry{number: k.number, after: after}, expiryReminder(k.number, k.name, after)
+	k.grain.bound.expiries = append(k.grain.bound.expiries, e)
 	at, ok := k.grain.activation.(ReminderWriter)
 	if !ok { // no silo has made the grain
+		e.renew = func(context.Context, bool) error { return nil }
 		return
 	}
-	e, r := &expiry{number: k.number}, expiryReminder(k.number, k.name, after)
 	e.renew = func(ctx context.Context, clear bool) error {
 		return at.WriteReminders(ctx, saved[T]{k}, func(all Reminders) (_ Reminders, err error) {
 			if !clear {
@@ -114,14 +140,75 @@ func ExpireField[T any](field interface{ keeper() *Keeper[T] }, after time.Durat
 		})
 	}
 	e.expire = func(ctx context.Context) error {
-		// The write changes nothing. It proves that the reminder is current.
-		err := at.WriteReminders(ctx, saved[T]{k}, func(all Reminders) (Reminders, error) { return all, all.due(r.Method) })
-		if err != nil {
+		if due, err := e.isDue(ctx, at, saved[T]{k}, k.expires()); !due {
 			return err
 		}
+		defer k.grain.activation.Deactivate()
 		return ClearField(ctx, field)
 	}
-	k.grain.bound.expiries = append(k.grain.bound.expiries, e)
+}
+
+// isDue says whether a grains.State is to be cleared now. If the value lasts longer than its reminder says, it moves the reminder.
+// End is the value's own.
+func (e *expiry) isDue(ctx context.Context, at ReminderWriter, s Saved, end time.Time) (due bool, _ error) {
+	if end.IsZero() && s.Version() != "" { // 811117a has saved it, perhaps after the backup
+		end = at.Restored().Add(e.after)
+	}
+	// Even a write that changes nothing proves that the reminder is current.
+	err := at.WriteReminders(ctx, s, func(all Reminders) (Reminders, error) {
+		err := all.due(expiryMethods + e.number)
+		if due = !time.Now().Before(end); !due {
+			all, _ = Store{Number: e.number, Name: s.Name()}.WithExpiry(all, end, true)
+		}
+		return all, err
+	})
+	return due && err == nil, err
+}
+
+// WithExpiry returns the reminders of a grain with the one that deletes the value at a time. Without replace, one that is there stays.
+func (s Store) WithExpiry(all Reminders, end time.Time, replace bool) (_ Reminders, changed bool) {
+	r := expiryReminder(s.Number, s.Name, max(time.Until(end), time.Millisecond))
+	if !replace && slices.ContainsFunc(all, func(other Reminder) bool { return other.Method == r.Method }) {
+		return all, false
+	}
+	return all.with(reminderChange{Reminder: r}, time.Now()), true
+}
+
+// never is the time of the reminder of a value that ClearReminder has kept. No reminder at all would look like a lost one.
+const never = 7258118400 // the year 2200, in seconds since 1970
+
+// isKept says that r only notes that a value does not expire.
+func (r Reminder) isKept() bool { return isExpiry(r.Method) && r.Schedule.At.Unix() == never }
+
+// The stored value of a grains.State that expires ends with a field that no type has. It has 8 bytes, little-endian: when the
+// value expires, in milliseconds since 1970. Builds that do not know it skip it.
+const endField, endBytes = layerField + 1, 3 + 1 + 8
+
+// AppendExpiry adds the time at which a value expires, unless that is zero.
+func AppendExpiry(value []byte, end time.Time) []byte {
+	if end.IsZero() {
+		return value
+	}
+	return protowire.AppendBytes(protowire.AppendTag(value, endField, protowire.BytesType), binary.LittleEndian.AppendUint64(nil, uint64(end.UnixMilli())))
+}
+
+// CutExpiry is the inverse of AppendExpiry.
+func CutExpiry(stored []byte) (value []byte, end time.Time) {
+	at := len(stored) - endBytes
+	if at < 0 {
+		return stored, end
+	}
+	if number, _, _ := protowire.ConsumeTag(stored[at:]); number != endField {
+		return stored, end
+	}
+	fields := stored[:at] // they are whole unless those bytes are a part of the last
+	if at > 0 && fields[0] == noWayBack {
+		fields = fields[1:]
+	}
+	if EachField(fields, func(Field) error { return nil }) != nil {
+		return stored, end
+	}
+	return stored[:at:at], time.UnixMilli(int64(binary.LittleEndian.Uint64(stored[len(stored)-8:])))
 }
 
 // expiryMethod returns the method that the reminder of a field calls. It does nothing if the field no longer expires.

@@ -323,14 +323,45 @@ func (l *Log[S, E]) AppendEvents(ctx context.Context, events []E) error {
 	}()
 	l.take(events) // first: an event that makes the fold panic must not be stored
 	l.tail.events = append(before[:len(before):len(before)], events...)
+	if err := l.checkSnapshot(events); err != nil {
+		return err
+	}
 	if err := at.Save(ctx, l.tail, false); err != nil {
 		return err
 	}
 	saved = true
 	if l.tail.isFull() {
-		_ = at.Save(ctx, l.journal, false) // without it the next activation has more to load, and that is all
+		_ = at.Save(ctx, l.journal, false) // without it the next activation has more to load, which the host reports
 	}
 	return nil
+}
+
+// SaveLimiter is an [Activation] that knows how many bytes a record of durable state may have, 0 for any.
+type SaveLimiter interface{ SaveLimit() int }
+
+// snapshotOverhead is the most that a snapshot has beside its state, and eventOverhead what an event has in a segment.
+const snapshotOverhead, eventOverhead = 64, 16
+
+// checkSnapshot refuses the newest events of the tail if they fill it, and the state then fits no snapshot. A journal that an
+// earlier release has let grow beyond that goes on.
+func (l *Log[S, E]) checkSnapshot(newest []E) error {
+	at, ok := l.grain.activation.(SaveLimiter)
+	if !ok || at.SaveLimit() <= 0 {
+		return nil
+	}
+	bytes := l.tail.bytes
+	for _, e := range newest {
+		bytes += len(l.events.Append(nil, e)) + eventOverhead
+	}
+	if len(l.tail.events) < segmentEvents && bytes < segmentBytes {
+		return nil
+	}
+	size, room := len(l.states.Append(nil, l.state)), at.SaveLimit()-snapshotOverhead
+	if size <= room || len(l.states.Append(nil, l.base)) > room {
+		return nil
+	}
+	return fmt.Errorf("journal %s of %s: its state would have %d bytes, and a snapshot has room for %d. Keep less in the state, or raise Config.MaxMessage: %w",
+		l.name, l.grain.id, size, room, ErrTooLarge)
 }
 
 // Events returns the events from one on, counted from 0.

@@ -74,6 +74,14 @@ func VersionOf(stored []byte) uint32 {
 	return max(1, l.version)
 }
 
+// UpTo returns a stored value as a build sees it that has versions up to one. A value without a way back stays as it is.
+func UpTo(stored []byte, version uint32) []byte {
+	if _, b := newestLayer(stored, version); len(b) != 1 || b[0] != noWayBack {
+		return b
+	}
+	return stored
+}
+
 type layer struct {
 	version uint32
 	value   []byte

@@ -256,6 +256,9 @@ func (all Reminders) with(c reminderChange, now time.Time) (after Reminders) {
 		}
 		if c.clear && c.ID != 0 {
 			same = c.ID == r.ID && isExpiry(c.Method) == isExpiry(r.Method) // clients are refused by the method that they name
+			if same && isExpiry(r.Method) {
+				r.Schedule.At, r.ID, same = time.Unix(never, 0), set.ID, false
+			}
 		}
 		if !same {
 			after = append(after, r)
@@ -272,7 +275,7 @@ func (all Reminders) with(c reminderChange, now time.Time) (after Reminders) {
 
 // listed returns what is told of the reminders: not what calls carry.
 func (all Reminders) listed() Reminders {
-	told := slices.Clone(all)
+	told := slices.DeleteFunc(slices.Clone(all), Reminder.isKept)
 	for i := range told {
 		told[i].Args, told[i].Values = nil, nil
 		if told[i].Post { // silos note there that they have postponed it

@@ -1,6 +1,9 @@
 package wire
 
-import "context"
+import (
+	"context"
+	"time"
+)
 
 // Saved is a field of durable state as its host sees it. The host uses it in a turn of its grain alone.
 type Saved interface {
@@ -30,6 +33,14 @@ type Keeper[T any] struct {
 	value   *T
 	version string
 	doubt   bool
+	end     int64 // when the stored value expires, in milliseconds since 1970; 0 if it does not say
+}
+
+func (k *Keeper[T]) expires() time.Time {
+	if k.end == 0 || k.version == "" {
+		return time.Time{}
+	}
+	return time.UnixMilli(k.end)
 }
 
 type saved[T any] struct{ *Keeper[T] }
@@ -42,6 +53,10 @@ func (s saved[T]) Version() string { return s.version }
 
 func (s saved[T]) Load(version string, b []byte) error {
 	var v T
+	b, end := CutExpiry(b)
+	if s.end = 0; !end.IsZero() {
+		s.end = end.UnixMilli()
+	}
 	if version != "" {
 		var err error
 		if v, err = s.codec.Decode(b); err != nil {
@@ -52,7 +67,12 @@ func (s saved[T]) Load(version string, b []byte) error {
 	return nil
 }
 
-func (s saved[T]) Append(b []byte) []byte { return s.codec.Append(b, *s.value) }
+func (s saved[T]) Append(b []byte) []byte {
+	if b = s.codec.Append(b, *s.value); s.end != 0 {
+		b = AppendExpiry(b, time.UnixMilli(s.end))
+	}
+	return b
+}
 
 func (s saved[T]) Is(version string) {
 	if s.version, s.doubt = version, false; version == "" {
@@ -81,9 +101,11 @@ func SaveField[T any](ctx context.Context, field interface{ keeper() *Keeper[T] 
 	if k.grain == nil {
 		return ErrUnbound
 	}
+	end := k.grain.endOf(k.number) // not after the time of the reminder
 	if err := k.grain.renew(ctx, k.number, false); err != nil {
 		return err
 	}
+	k.end = end
 	return k.grain.activation.Save(ctx, saved[T]{k}, false)
 }
 

@@ -1,11 +1,16 @@
 package wire
 
+import "time"
+
 // Store is a place where the grains of a kind store values of one type. It converts them without their grain.
 type Store struct {
 	// Is is IsTxnState, IsState, IsJournal, IsData or IsSignal.
 	Is Sort
 	// Number is that of the field.
 	Number uint32
+	// Name is that of a field that expires, and Expires how long after a write. Both are zero for others.
+	Name    string
+	Expires time.Duration
 	// Signal is the name of a saga's signal.
 	Signal string
 	// Older says whether a record has a value in a version before that one.
@@ -36,15 +41,21 @@ func (k *GrainKind) Stores() (all []Store) {
 	if own, ok := k.New(g).(interface{ GrainStores() []Store }); ok {
 		return own.GrainStores()
 	}
+	add := func(s Store, name string) {
+		if e := g.core.expiryOf(s.Number); e != nil {
+			s.Name, s.Expires = name, e.after
+		}
+		all = append(all, s)
+	}
 	cells, saved := g.Fields()
 	for _, c := range cells {
 		if s, ok := c.(stored); ok {
-			all = append(all, s.store())
+			add(s.store(), c.Name())
 		}
 	}
 	for _, f := range saved {
 		if s, ok := f.(stored); ok {
-			all = append(all, s.store())
+			add(s.store(), f.Name())
 		}
 	}
 	return all
@@ -60,11 +71,12 @@ func storeOf[T any](is Sort, number uint32, codec Codec[T]) Store {
 		Is: is, Number: number,
 		Older: func(record []byte, version uint32) bool { return VersionOf(record) < version },
 		Convert: func(record []byte, _ uint32) ([]byte, error) {
+			record, end := CutExpiry(record)
 			v, err := codec.Decode(record)
 			if err != nil {
 				return nil, err
 			}
-			return codec.Append(nil, v), nil
+			return AppendExpiry(codec.Append(nil, v), end), nil
 		},
 	}
 }

@@ -24,7 +24,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/martinelli-go/martinelli/cluster/silo"
-	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/integration/compat/testdata/format1/theatre"
 	second "github.com/martinelli-go/martinelli/integration/compat/testdata/format2/theatre"
@@ -59,7 +58,7 @@ func readAndTouch(kinds []grains.Kind, read, touch func(context.Context, grains.
 // What a release stored is read whole by this build, written on, and read again.
 func TestStoredDirectoriesOpen(t *testing.T) {
 	t.Parallel()
-	require.Len(t, programs, view.Format, "each format has a program: see the package comment")
+	require.Len(t, programs, releases.Format, "each format of a release has a program: see the package comment")
 	for format, use := range programs {
 		t.Run(fmt.Sprint("format", format), func(t *testing.T) {
 			t.Parallel()

@@ -90,8 +90,9 @@ const (
 	formatV4 = 4 // devices hand in changes
 	formatV5 = 5 // decisions have checks and patches, and span ledgers
 	formatV6 = 6 // changes of devices have groups, and writes may delete
+	formatV7 = 7 // ledgers count the blocks that span them, and an erasure drops reasons
 
-	newestFormat = formatV6
+	newestFormat = formatV7
 
 	tagRegister = 1
 	tagDecision = 2
@@ -138,11 +139,24 @@ func EncodeDecision(d *Decision, c Confirm) []byte {
 // formatOf is the first format of entries that can have a command.
 func formatOf(c Command) byte {
 	switch c := c.(type) {
-	case Prepare, Conclude:
-		return max(formatV5, ShareOf(c).format())
-	case Finish, Abort, Peek, Settled:
+	case Prepare:
+		return max(formatV5, c.Share.format())
+	case Conclude:
+		if c.Counted {
+			return formatV7
+		}
+		return max(formatV5, c.Share.format())
+	case Finish:
+		if c.Counted {
+			return formatV7
+		}
+		return formatV5
+	case Abort, Peek, Settled:
 		return formatV5
 	case Erase:
+		if c.Reasons {
+			return formatV7
+		}
 		return formatV6
 	case HandIn:
 		if c.HasGroup() {

@@ -16,7 +16,14 @@ type Erase struct {
 	Replies bool `pb:"3"`
 	// Variable says that Grain names a variable, which is deleted for good.
 	Variable bool `pb:"4"`
+	// Reasons takes the texts out of the denials in some receipts, because nobody knows whom they name. It is a form of
+	// [ReasonsFormat]. The answer's Reply, if there is one, is the From of the next command.
+	Reasons bool   `pb:"5"`
+	From    string `pb:"6"`
 }
+
+// ReasonsFormat is the first format with Erase.Reasons.
+const ReasonsFormat = formatV7
 
 const tagErase = 16
 

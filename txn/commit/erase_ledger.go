@@ -36,5 +36,39 @@ func (l *Ledger) erase(c Erase) Result {
 			}
 		}
 	}
+	if c.Reasons {
+		next := l.dropReasons(c.From)
+		return Result{Code: Done, Reply: []byte(next), HasReply: next != ""}
+	}
 	return Result{Code: Done}
+}
+
+// receiptsAtOnce is how many receipts one Erase looks at. No block commits meanwhile.
+const receiptsAtOnce = 4096
+
+// dropReasons gives denials the plain reason, in the receipts from a name on. It returns where to go on, or "".
+func (l *Ledger) dropReasons(from string) (next string) {
+	for len(l.devices.gone) > 0 { // replicas may differ in the receipts of these
+		l.bury(l.devices.gone[0].deviceKey)
+	}
+	rows := l.devices.rows.CaptureRows()
+	defer rows.Release()
+	plain, left := wire.ErrDenied.Error(), receiptsAtOnce
+	_ = rows.Scan(receiptRow, from, func(key, row string) bool { // a failure halts the ledger
+		if left--; left < 0 {
+			next = key[len(receiptRow):]
+			return false
+		}
+		r, changed := receiptOf(row), false
+		for i, refusal := range r.receipt.Refusals {
+			if refusal.Cause == CauseDenied && refusal.Reason != plain {
+				r.receipt.Refusals[i].Reason, changed = plain, true
+			}
+		}
+		if changed {
+			l.devices.putReceipt(r, false)
+		}
+		return true
+	})
+	return next
 }

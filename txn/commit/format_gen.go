@@ -456,6 +456,8 @@ func putErase(b []byte, v *Erase) []byte {
 	b = wire.AppendString(b, 2, string(v.Grain.Key()))
 	b = wire.AppendBool(b, 3, v.Replies)
 	b = wire.AppendBool(b, 4, v.Variable)
+	b = wire.AppendBool(b, 5, v.Reasons)
+	b = wire.AppendString(b, 6, string(v.From))
 	return b
 }
 
@@ -480,6 +482,12 @@ func takeErase(b []byte, v *Erase) (err error) {
 		case 4:
 			raw, _ := f.Raw()
 			v.Variable = raw != 0
+		case 5:
+			raw, _ := f.Raw()
+			v.Reasons = raw != 0
+		case 6:
+			_, raw := f.Raw()
+			v.From = string(raw)
 		default:
 			err = unknownField(f)
 		}
@@ -1251,6 +1259,7 @@ func putResult(b []byte, v *Result) []byte {
 	b = wire.AppendString(b, 6, string(v.Reason))
 	b = wire.AppendUint(b, 7, uint64(v.After))
 	b = wire.AppendBool(b, 8, v.Decided)
+	b = wire.AppendBool(b, 9, v.Counted)
 	return b
 }
 
@@ -1293,6 +1302,9 @@ func takeResult(b []byte, v *Result) (err error) {
 		case 8:
 			raw, _ := f.Raw()
 			v.Decided = raw != 0
+		case 9:
+			raw, _ := f.Raw()
+			v.Counted = raw != 0
 		default:
 			err = unknownField(f)
 		}
@@ -1621,6 +1633,7 @@ func putConclude(b []byte, v *Conclude) []byte {
 	if v.Sum != (Sum{}) {
 		b = protowire.AppendBytes(append(b, 0x1a), v.Sum[:])
 	}
+	b = wire.AppendBool(b, 4, v.Counted)
 	return b
 }
 
@@ -1644,6 +1657,13 @@ func takeConclude(b []byte, v *Conclude, c decoding) (err error) {
 			var x Sum
 			x, err = decodeSum(f)
 			v.Sum = x
+		case 4:
+			if !(c.format >= formatV7 && isOne(f)) {
+				err = unknownField(f)
+				continue
+			}
+			raw, _ := f.Raw()
+			v.Counted = raw != 0
 		default:
 			err = unknownField(f)
 		}
@@ -1663,6 +1683,7 @@ func putFinish(b []byte, v *Finish) []byte {
 	if v.Sum != (Sum{}) {
 		b = protowire.AppendBytes(append(b, 0x1a), v.Sum[:])
 	}
+	b = wire.AppendBool(b, 4, v.Counted)
 	return b
 }
 
@@ -1689,6 +1710,9 @@ func takeFinish(b []byte, v *Finish) (err error) {
 				return f.Errorf("%d bytes where %d are expected", len(raw), len(Sum{}))
 			}
 			v.Sum = Sum(raw)
+		case 4:
+			raw, _ := f.Raw()
+			v.Counted = raw != 0
 		default:
 			err = unknownField(f)
 		}
@@ -1813,6 +1837,106 @@ func takeSettled(b []byte, v *Settled) (err error) {
 			var x Attempt
 			err = takeAttempt(raw, &x)
 			v.Attempt = x
+		default:
+			err = unknownField(f)
+		}
+	}
+	return err
+}
+
+// body appends the encoding to b.
+func (v Tally) body(b []byte) []byte { return putTally(b, &v) }
+
+// decodeTally decodes the message Tally. Bytes alias b, unless their field is copied.
+func decodeTally(b []byte) (none Tally, _ error) {
+	var v Tally
+	if err := takeTally(b, &v); err != nil {
+		return none, err
+	}
+	return v, nil
+}
+
+func putTally(b []byte, v *Tally) []byte {
+	b = wire.AppendUint(b, 1, uint64(v.Other))
+	b = wire.AppendUint(b, 2, uint64(v.Committed))
+	b = wire.AppendUint(b, 3, uint64(v.Finished))
+	for i := range v.Decided {
+		b = protowire.AppendVarint(append(b, 0x20), uint64(v.Decided[i]))
+	}
+	for i := range v.Prepared {
+		b = protowire.AppendVarint(append(b, 0x28), uint64(v.Prepared[i]))
+	}
+	return b
+}
+
+func takeTally(b []byte, v *Tally) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		err = vetField(&f, err)
+		if err != nil {
+			return err
+		}
+		switch f.Number {
+		case 1:
+			raw, _ := f.Raw()
+			if uint64(raw) > uint64(maxLedger) {
+				return f.Errorf("%d, of %d at most", raw, uint64(maxLedger))
+			}
+			v.Other = int(raw)
+		case 2:
+			raw, _ := f.Raw()
+			v.Committed = uint64(raw)
+		case 3:
+			raw, _ := f.Raw()
+			v.Finished = uint64(raw)
+		case 4:
+			raw, _ := f.Raw()
+			v.Decided = append(v.Decided, uint64(raw))
+		case 5:
+			raw, _ := f.Raw()
+			v.Prepared = append(v.Prepared, uint64(raw))
+		default:
+			err = unknownField(f)
+		}
+	}
+	return err
+}
+
+// Append appends the encoding to b.
+func (v Tallies) Append(b []byte) []byte { return putTallies(b, &v) }
+
+// DecodeTallies decodes the message Tallies. Bytes alias b, unless their field is copied.
+func DecodeTallies(b []byte) (none Tallies, _ error) {
+	var v Tallies
+	if err := takeTallies(b, &v); err != nil {
+		return none, err
+	}
+	return v, nil
+}
+
+func putTallies(b []byte, v *Tallies) []byte {
+	for i := range v.All {
+		b = append(b, 0x0a, 0)
+		b = wire.Sealed(putTally(b, &v.All[i]), len(b))
+	}
+	return b
+}
+
+func takeTallies(b []byte, v *Tallies) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		err = vetField(&f, err)
+		if err != nil {
+			return err
+		}
+		switch f.Number {
+		case 1:
+			_, raw := f.Raw()
+			var x Tally
+			err = takeTally(raw, &x)
+			v.All = append(v.All, x)
 		default:
 			err = unknownField(f)
 		}

@@ -60,6 +60,8 @@ type Result struct {
 	// Decided, to a Conclude or an Abort, says that the home has committed the attempt with that Sum, and has not settled
 	// it. Nothing else commits a prepare.
 	Decided bool `pb:"8"`
+	// Counted, beside Decided, says that the home has counted the commit in its [Tally].
+	Counted bool `pb:"9"`
 }
 
 // The answer to an entry is the byte 1, and then this message.

@@ -53,6 +53,8 @@ type Router struct {
 	Whole bool
 	// Zero is a replica of ledger 0. It may lag.
 	Zero *Ledger
+	// Counts says that all silos know [TallyFormat].
+	Counts bool
 
 	faults routeFaults
 }
@@ -133,7 +135,7 @@ func (r Router) divide(d Decision, home int, sum Sum, beside []Command) (Command
 		s.Writes = append(s.Writes, x)
 	}
 	delete(shares, home)
-	c := Conclude{Share: own, Sum: sum, Participants: slices.Sorted(maps.Keys(shares))}
+	c := Conclude{Share: own, Sum: sum, Participants: slices.Sorted(maps.Keys(shares)), Counted: r.Counts}
 	prepares := make([]Request, len(c.Participants))
 	for i, n := range c.Participants {
 		prepares[i] = request(n, append([]Command{Prepare{Share: *shares[n], Home: home, Sum: sum}}, beside...)...)
@@ -178,7 +180,7 @@ func (r Router) Decide(logs Logs, d Decision, beside ...Command) (_ Result, fini
 func (r Router) ended(x *deciding, prepares []Request, result Result, err error) (_ Result, finish []Request, _ error) {
 	if x.decided {
 		for _, p := range prepares {
-			finish = append(finish, request(p.Ledger, Finish{Attempt: x.attempt, Sum: x.sum, Commit: result.Decided}))
+			finish = append(finish, request(p.Ledger, Finish{Attempt: x.attempt, Sum: x.sum, Commit: result.Decided, Counted: result.Counted}))
 		}
 	}
 	if err == nil && result.Code == Refused && result.Attempt == (Attempt{ID: x.attempt.ID, N: AllAttempts}) {
@@ -196,7 +198,7 @@ func (r Router) ended(x *deciding, prepares []Request, result Result, err error)
 	if err == nil && result.Code == Forgotten && x.unsure {
 		err = unknown(ErrClientGone)
 	}
-	result.Decided = false
+	result.Decided, result.Counted = false, false
 	return result, finish, err
 }
 

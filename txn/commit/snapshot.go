@@ -114,16 +114,16 @@ func (s *Snapshot) Release() {
 
 // A snapshot is its magic, such as "martinelli ledger 6\n", and then records in the order of their numbers. A record is like a field,
 // but its tag is the bare number: two varints, number and length, and the body. The last record has the XXH3 of all that stands
-// before it, in 8 bytes, little-endian. Its number is 8 in format 1, 11 in formats 2 and 3, 15 in format 4, and 18 in format 5.
+// before it, in 8 bytes, little-endian. Its number is 8 in format 1, 11 in formats 2 and 3, 15 in format 4, 18 in format 5, and 20 in format 7.
 //
 // From the first entry of format 2 on, the magic is another one, and the ledger's past stands before the end. From the
-// first of format 3 on, it is another one again, and clients have owners. Format 4 adds devices, and format 5 spans. Builds that know no
+// first of format 3 on, it is another one again, and clients have owners. Format 4 adds devices, format 5 spans, and format 7 tallies. Builds that know no
 // such entries are never given such a snapshot.
 //
 //pb:message Snapshot - 1=head,type=Head 2=clients,type=[]ClientRecord 3=kept,type=[]KeptRecord 4=states,type=[]StateRecord
 //pb:fields 5=own,type=[]Delta 6=logged,type=[]Logged 7=owed,type=[]Delta 9=eras,type=[]Era 10=past,type=[]Delta 12=times,type=Times
 //pb:fields 13=devices,type=[]DeviceRecord 14=receipts,type=[]ReceiptRecord 16=prepared,type=[]Prepare 17=decided,type=[]Conclude
-//pb:fields 18=end,type=bytes
+//pb:fields 18=end,type=bytes 19=tallies,type=[]Tally 20=tally_end,type=bytes
 //pb:message Head Snapshot append=*head 1=pos 2=hash 3=nextClient
 //pb:message Era era append=*body 1=after
 const (
@@ -132,6 +132,7 @@ const (
 	snapshotMagicOwners = "martinelli ledger 4\n"
 	snapshotMagicEdge   = "martinelli ledger 5\n"
 	snapshotMagicSpans  = "martinelli ledger 6\n"
+	snapshotMagicTally  = "martinelli ledger 7\n"
 
 	recHead   = 1
 	recClient = 2
@@ -154,6 +155,9 @@ const (
 	recPrepared = 16
 	recDecided  = 17
 	recSpansEnd = 18 // in place of recEdgeEnd
+	// Of format 7:
+	recTally    = 19
+	recTallyEnd = 20 // in place of recSpansEnd
 
 	maxRecord = 1 << 30 // bytes
 )
@@ -180,7 +184,10 @@ type stateRecord struct {
 }
 
 // magics are those of snapshots, by the newest format of the entries that were applied.
-var magics = map[byte]string{formatV1: snapshotMagic, formatV2: snapshotMagicPast, formatV3: snapshotMagicOwners, formatV4: snapshotMagicEdge, formatV5: snapshotMagicSpans}
+var magics = map[byte]string{
+	formatV1: snapshotMagic, formatV2: snapshotMagicPast, formatV3: snapshotMagicOwners, formatV4: snapshotMagicEdge, formatV5: snapshotMagicSpans,
+	formatV7: snapshotMagicTally,
+}
 
 // Write writes the snapshot. Two ledgers that were fed the same entries write the same bytes. It sorts
 // the keys, so it takes time, but holds no lock.
@@ -225,6 +232,9 @@ func (s *Snapshot) Write(w io.Writer) error {
 		s.spans.write(&e)
 		end = recSpansEnd
 	}
+	if s.format >= formatV7 {
+		end = recTallyEnd
+	}
 	e.record(end, func(b []byte) []byte { return protowire.AppendFixed64(b, e.sum.Sum64()) })
 	if e.err != nil {
 		return fmt.Errorf("commit: write snapshot at %d: %w", s.pos, e.err)
@@ -241,7 +251,7 @@ func (s *Snapshot) writeStates(e *recordWriter) {
 		e.record(recState, func(b []byte) []byte { return putStateRecord(b, &stateRecord{k, st}) })
 		return e.err == nil
 	}
-	inMemory := sortedStates(only(s.devices.withTombstones(s.states), func(k StateKey) bool { return !s.detached || k.State != SlotState }))
+	inMemory := sortedStates(only(s.devices.withTombstones(s.states), func(k StateKey) bool { return !s.detached || StoredAs(k).Backup }))
 	if s.stored == nil {
 		inMemory(write)
 		return

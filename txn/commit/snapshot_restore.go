@@ -62,6 +62,8 @@ func (l *Ledger) read(r io.Reader) error {
 		end, l.format = recEdgeEnd, formatV4
 	case snapshotMagicSpans:
 		end, l.format = recSpansEnd, formatV5
+	case snapshotMagicTally:
+		end, l.format = recTallyEnd, formatV7
 	default:
 		return fmt.Errorf("%w: it begins with %q", ErrSnapshot, magic)
 	}
@@ -172,6 +174,8 @@ func (l *Ledger) readRecord(tag uint64, b []byte) error {
 		return l.readPrepared(b)
 	case recDecided:
 		return l.readDecided(b)
+	case recTally:
+		return l.readTally(b)
 	}
 	return errMalformed
 }

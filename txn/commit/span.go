@@ -11,6 +11,7 @@ type spans struct {
 	prepared map[Attempt]*prepared
 	holds    map[StateKey]hold
 	decided  map[Attempt]decided // committed here, with the participants that may still ask
+	tallies  map[int]Tally       // by the other ledger, without Decided and Prepared
 }
 
 // prepared is a vote to commit. Its Prepare never changes.
@@ -23,6 +24,7 @@ type prepared struct {
 type decided struct {
 	sum          Sum
 	participants []int
+	counted      bool
 }
 
 // commits says whether a home has decided to commit what a prepare is a share of.
@@ -67,7 +69,7 @@ func (s *spans) decide(c Conclude) {
 	if s.decided == nil {
 		s.decided = map[Attempt]decided{}
 	}
-	s.decided[c.Share.Attempt] = decided{c.Sum, c.Participants}
+	s.decided[c.Share.Attempt] = decided{c.Sum, c.Participants, c.Counted}
 }
 
 // obstacles says what prepares mean for a decision. It waits for one that it comes after: that holds a read of what it
@@ -138,7 +140,12 @@ func (l *Ledger) conclude(c Conclude) Result {
 	if r.Decided = r.Code == Committed; r.Decided && !l.faults.forgetDecisions.On() {
 		l.spans.decide(c)
 		l.stageStep(StageConcluded, c.Sum)
-		l.format = formatV5
+		l.format = max(l.format, formatV5)
+		if r.Counted = c.Counted; c.Counted {
+			for _, participant := range c.Participants {
+				l.count(participant, 1, 0)
+			}
+		}
 	}
 	return r
 }
@@ -149,6 +156,9 @@ func (l *Ledger) finish(c Finish) Result {
 		if c.Commit {
 			l.write(c.Attempt, p.Share.Writes)
 			l.stageStep(StageFinished, c.Sum)
+		}
+		if c.Commit && c.Counted {
+			l.count(p.Home, 0, 1)
 		}
 	}
 	// No Prepare of this name is taken from now on. A late one would hold states until it is recovered, and that of another
@@ -169,6 +179,7 @@ func (l *Ledger) abort(c Abort) Result {
 	}
 	if r.Code != Done {
 		r.Decided = commits(l.spans.decided, c.Attempt, c.Sum)
+		r.Counted = r.Decided && l.spans.decided[c.Attempt].counted
 		return r
 	}
 	k, _ := l.kept.get(id)
@@ -263,10 +274,11 @@ func (l *Ledger) Pending() (prepares, decisions int) {
 type capturedSpans struct {
 	prepared map[Attempt]*prepared
 	decided  map[Attempt]decided
+	tallies  map[int]Tally
 }
 
 func (s *spans) capture() capturedSpans {
-	return capturedSpans{maps.Clone(s.prepared), maps.Clone(s.decided)}
+	return capturedSpans{maps.Clone(s.prepared), maps.Clone(s.decided), maps.Clone(s.tallies)}
 }
 
 func sortedAttempts[V any](m map[Attempt]V) []Attempt {
@@ -278,7 +290,11 @@ func (s capturedSpans) write(e *recordWriter) {
 		e.record(recPrepared, s.prepared[a].body)
 	}
 	for _, a := range sortedAttempts(s.decided) {
-		e.record(recDecided, Conclude{Share: Decision{Attempt: a}, Participants: s.decided[a].participants, Sum: s.decided[a].sum}.body)
+		d := s.decided[a]
+		e.record(recDecided, Conclude{Share: Decision{Attempt: a}, Participants: d.participants, Sum: d.sum, Counted: d.counted}.body)
+	}
+	for _, other := range slices.Sorted(maps.Keys(s.tallies)) {
+		e.record(recTally, s.tallies[other].body)
 	}
 }
 
@@ -296,7 +312,7 @@ func (l *Ledger) readPrepared(b []byte) error {
 }
 
 func (l *Ledger) readDecided(b []byte) error {
-	c, err := decodeSpanCommand(tagConclude, b, formatV5)
+	c, err := decodeSpanCommand(tagConclude, b, max(l.format, formatV5))
 	if err == nil {
 		l.spans.decide(c.(Conclude))
 	}

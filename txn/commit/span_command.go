@@ -42,6 +42,7 @@ type Conclude struct {
 	Share        Decision `pb:"1,omitempty,dec=c.decision"` // the home's reads and writes, and all else of the block
 	Participants []int    `pb:"2,add=addLedger"`
 	Sum          Sum      `pb:"3,omitzero,get=decodeSum"`
+	Counted      bool     `pb:"4,known=c.format>=formatV7&&isOne(f)"` // a commit counts in the [Tally] of each participant
 }
 
 // Finish tells a participant what the home has answered. It changes nothing if no such attempt is prepared with that sum.
@@ -51,6 +52,7 @@ type Finish struct {
 	Attempt Attempt `pb:"1,omitzero"`
 	Commit  bool    `pb:"2"`
 	Sum     Sum     `pb:"3,omitzero"`
+	Counted bool    `pb:"4"` // as the home has said
 }
 
 // Abort records that no attempt up to this one will commit in this ledger, unless one has. It is answered Committed, Aborted
@@ -130,7 +132,7 @@ func decodeSpanCommand(tag protowire.Number, b []byte, format byte) (Command, er
 	a, err := decodeAbort(b)
 	switch tag {
 	case tagFinish:
-		return Finish{Attempt: a.Attempt, Commit: a.Parts, Sum: a.Sum}, err
+		return Finish{Attempt: a.Attempt, Commit: a.Parts, Sum: a.Sum, Counted: a.Bare && format >= formatV7}, err
 	case tagAbort:
 		return a, err
 	case tagPeek:

@@ -75,7 +75,7 @@ func (l *Ledger) Absorb(parts []*Ledger) error {
 		}
 		l.absorbOutcomes(s)
 	}
-	l.spans.decided, l.format = nil, min(l.format, formatV4)
+	l.spans.decided, l.spans.tallies, l.format = nil, nil, min(l.format, formatV4)
 	return nil
 }
 

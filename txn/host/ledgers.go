@@ -23,7 +23,7 @@ func (c *Coordinator) router() commit.Router { return c.routerBy(c.table()) }
 
 // routerBy returns a router that takes from a table how the kinds are grouped that this build lacks.
 func (c *Coordinator) routerBy(t *view.Table) commit.Router {
-	return commit.Router{Ledgers: c.Leader.Ledgers.Count, Whole: c.Leader.Ledgers.Whole, Zero: c.Replica, Of: func(grain wire.ID) int {
+	return commit.Router{Ledgers: c.Leader.Ledgers.Count, Whole: c.Leader.Ledgers.Whole, Zero: c.Replica, Counts: c.Format() >= commit.TallyFormat, Of: func(grain wire.ID) int {
 		if k, own := c.Kinds[grain.Kind()]; own {
 			return c.Leader.Ledgers.OfSlot(view.SlotIn(grain, k.Grouping()))
 		}

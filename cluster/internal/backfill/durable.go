@@ -9,6 +9,7 @@ import (
 
 	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/grains/state"
+	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
 	blocks "github.com/martinelli-go/martinelli/txn/host"
 )
@@ -24,6 +25,8 @@ type durable struct {
 	// older and convert are nil for a move: loading a record moves it.
 	older   func(record []byte) bool
 	convert func(record []byte) ([]byte, error)
+	// visit, if set, is called with each record in the turn of its grain, in place of those two.
+	visit func(ctx context.Context, grain wire.ID, record []byte) error
 }
 
 // held returns the slots of a kind that this silo holds.
@@ -132,6 +135,9 @@ func (d *durable) do(ctx context.Context, _ share, records []state.Entry) []outc
 
 func (d *durable) rewrite(ctx context.Context, e state.Entry) (o outcome) {
 	o.err = d.States.Host.Rewrite(ctx, e.Grain, state.Field{Number: e.Field, Name: d.name}, func(record []byte) ([]byte, error) {
+		if d.visit != nil {
+			return nil, d.visit(ctx, e.Grain, record)
+		}
 		if o.changed = d.older == nil || d.older(record); d.convert == nil || !o.changed {
 			return nil, nil
 		}

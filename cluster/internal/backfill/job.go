@@ -40,11 +40,15 @@ type job struct {
 	plan func(context.Context) (plan, error)
 	// advice is for when it is done.
 	advice string
+	// unlisted is set if nobody has to wait for it. It shows only as a trouble.
+	unlisted bool
 
-	mu  sync.Mutex
-	now plan
+	mu       sync.Mutex
+	now      plan
+	failures []failure
 
 	planning, passing wire.Failing
+	looking           chan struct{} // one: a lock, held during look
 
 	// The rest is work's.
 	goal  Goal
@@ -64,6 +68,8 @@ type plan struct {
 	source source
 	// finish is called when all slots are finished. It may be nil.
 	finish func(context.Context) error
+	// events is set in place of a source for a stream, whose events nobody converts.
+	events *events
 }
 
 func waitFor(format string, args ...any) plan {
@@ -78,13 +84,21 @@ func (s *Service) newMigration(kind wire.Kind, part wire.PartSchema) *job {
 		advice: fmt.Sprintf("No value is older than version %d: the migration may be removed", version),
 	}
 	store, ok := storeOf(kind, part)
+	var stream *events
+	if kind.Events() != nil && s.Events != nil {
+		stream = &events{log: s.Events, stream: name, version: version}
+	}
 	j.plan = func(ctx context.Context) (plan, error) {
-		if !ok {
+		if !ok && stream == nil {
 			return plan{phase: link.MigrationOnUse, detail: "Old values are converted when they are read. Keep the migration for as long as any is kept"}, nil
 		}
 		round, older, err := s.Builds(name, part)
 		if err != nil || len(older) > 0 {
 			return waitFor("the silos with an older build: %s. Upgrade or remove them", strings.Join(older, ", ")), err
+		}
+		if stream != nil {
+			const detail = "Old events are converted when they are read. It is done when the last has expired, or is deleted"
+			return plan{phase: link.MigrationOnUse, detail: detail, goal: Goal{version, round}, events: stream}, nil
 		}
 		p := plan{goal: Goal{version, round}, source: &transactional{s, name, store, version}}
 		if !store.Durable() {
@@ -173,6 +187,12 @@ func canList(p state.Provider) bool {
 func (j *job) look(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, stepTime)
 	defer cancel()
+	select {
+	case j.looking <- struct{}{}:
+		defer func() { <-j.looking }()
+	case <-ctx.Done():
+		return
+	}
 	p, err := j.plan(ctx)
 	if err == nil && p.finish != nil && j.progress().Reached == p.goal {
 		if err = p.finish(ctx); err == nil {
@@ -219,6 +239,10 @@ func (j *job) record(ctx context.Context, g Goal, change func(progress) progress
 // work goes through the slots of this silo that are not finished.
 func (j *job) work(ctx context.Context) {
 	p, _ := j.current()
+	if p.events != nil {
+		j.watch(ctx, p)
+		return
+	}
 	if p.source == nil || j.goal != p.goal {
 		j.passing.Note(nil)
 	}
@@ -311,13 +335,14 @@ func (j *job) report() link.Migration {
 	if p.source != nil {
 		record = record.towards(p.goal)
 		m.Percent, m.Failed = 100*count(record.finished())/view.Slots, record.failed()
-		for _, f := range record.Failures {
-			m.Failures = append(m.Failures, link.MigrationFailure{Key: f.Key, Error: f.Error})
+		for _, f := range j.failuresIn(record) {
+			m.Failures = append(m.Failures, link.MigrationFailure{Key: f.key, Error: f.error})
 		}
 	}
 	m.Phase, m.Detail, m.Converted = p.phase, p.detail, record.Converted
+	endsAtGoal := p.source != nil && p.finish == nil || p.events != nil
 	switch {
-	case p.phase == link.MigrationDone, p.source != nil && p.finish == nil && record.Reached == p.goal:
+	case p.phase == link.MigrationDone, endsAtGoal && record.Reached == p.goal:
 		m.Phase, m.Detail, m.Percent = link.MigrationDone, j.advice, 100
 	case p.source == nil:
 	case m.Failed > 0:
@@ -359,9 +384,8 @@ func (j *job) examine(f *wire.Findings) {
 		return
 	}
 	t.What, t.Next = "stored values cannot be converted or moved", "List them with siloctl migrations. Mend the migration, or what their errors name"
-	if len(record.Failures) > 0 {
-		one := record.Failures[max(0, slices.IndexFunc(record.Failures, func(f failure) bool { return holds(f.Slot) }))]
-		t.Cause = one.Key + ": " + one.Error
+	if all := j.failuresIn(record); len(all) > 0 {
+		t.Cause = all[0].key + ": " + all[0].error
 	}
 	f.Trouble(t)
 }

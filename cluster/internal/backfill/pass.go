@@ -210,8 +210,9 @@ func (p *pass) tell(ctx context.Context) error {
 	if len(p.news.failures) > 0 {
 		f := p.news.failures[0]
 		p.Logger.Warn("a backfill has failed for a grain, and tries again later. siloctl migrations shows all",
-			"grain", wire.NewID(p.title.Kind, f.Key).String(), "part", p.title.Part, "error", f.Error)
+			"grain", wire.NewID(p.title.Kind, f.key).String(), "part", p.title.Part, "error", f.error)
 	}
+	p.keepFailures(p.news)
 	err := p.keep(ctx, p.plan.goal, func(was progress) progress { return was.with(p.news) })
 	p.news, p.recorded = news{slots: map[int]int{}}, time.Now()
 	return err

@@ -4,7 +4,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
-	"slices"
 
 	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/grains/wire"
@@ -48,18 +47,8 @@ type progress struct {
 	Goal      Goal        `json:"goal"`
 	Slots     []byte      `json:"slots"` // a view.SlotSet of those that are finished
 	Converted int64       `json:"converted"`
-	Failed    map[int]int `json:"failed,omitempty"`   // how many values, by slot
-	Failures  []failure   `json:"failures,omitempty"` // at most mostFailures of them
+	Failed    map[int]int `json:"failed,omitempty"` // how many values, by slot
 }
-
-type failure struct {
-	Slot  int    `json:"slot"`
-	Key   string `json:"key"`
-	Error string `json:"error"`
-}
-
-// mostFailures is how many failures a record describes.
-const mostFailures = 10
 
 // decodeProgress takes a record that it cannot read for none: the backfill then begins again.
 func decodeProgress(record []byte) (p progress) {
@@ -112,9 +101,7 @@ func (p progress) with(n news) progress {
 	maps.Copy(failed, p.Failed)
 	maps.Copy(failed, n.slots)
 	maps.DeleteFunc(failed, func(slot, _ int) bool { return after.Has(slot) })
-	failures := slices.DeleteFunc(slices.Clone(p.Failures), func(f failure) bool { _, seen := n.slots[f.Slot]; return seen })
-	failures = slices.DeleteFunc(append(failures, n.failures...), func(f failure) bool { return after.Has(f.Slot) })
-	p.Slots, p.Failed, p.Failures = after[:], failed, failures[:min(len(failures), mostFailures)]
+	p.Slots, p.Failed = after[:], failed
 	p.Converted += n.converted
 	if count(after) == view.Slots {
 		p.Reached = p.Goal

@@ -29,6 +29,10 @@ type Config struct {
 	Builds func(kind string, part wire.PartSchema) (round uint64, older []string, err error)
 	// Copies are the indexed fields at providers.
 	Copies []Copying
+	// IsOutside says whether the Config has a provider for a kind, beside the ledger.
+	IsOutside func(kind string) bool
+	// Events has those of all streams. It is nil if there are none.
+	Events wire.EventLog
 	// Limit is the most that a value may measure, in bytes.
 	Limit  int
 	Logger *slog.Logger
@@ -68,6 +72,13 @@ func New(c Config) *Service {
 		if c.States.Moves(name) && len(c.States.DurableFields(name)) > 0 {
 			s.jobs = append(s.jobs, s.newMove(name))
 		}
+		if g := kinds[name].Grain(); g != nil && len(c.States.DurableFields(name)) > 0 && c.IsOutside(name) {
+			for _, store := range g.Stores() {
+				if store.Durable() && store.Expires > 0 {
+					s.jobs = append(s.jobs, s.newExpiring(name, store))
+				}
+			}
+		}
 		schema, _ := kinds[name].Schema()
 		if schema == nil {
 			continue
@@ -77,6 +88,9 @@ func New(c Config) *Service {
 				s.jobs = append(s.jobs, s.newMigration(kinds[name], part))
 			}
 		}
+	}
+	for _, j := range s.jobs {
+		j.looking = make(chan struct{}, 1)
 	}
 	return s
 }
@@ -138,11 +152,23 @@ func (s *Service) findStranded(ctx context.Context) {
 	}
 }
 
+// Refresh brings the jobs up to date that wait for other silos. Otherwise a report may name one that was upgraded a moment ago.
+func (s *Service) Refresh(ctx context.Context) {
+	catchUp := sync.OnceValue(func() error { return s.States.CatchUp(ctx) })
+	for _, j := range s.jobs {
+		if p, _ := j.current(); p.phase == link.MigrationWaiting && catchUp() == nil {
+			j.look(ctx)
+		}
+	}
+}
+
 // Report returns the migrations and moves of this silo. It does not wait.
 func (s *Service) Report() []link.Migration {
 	all := make([]link.Migration, 0, len(s.jobs))
 	for _, j := range s.jobs {
-		all = append(all, j.report())
+		if !j.unlisted {
+			all = append(all, j.report())
+		}
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()

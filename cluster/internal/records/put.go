@@ -98,5 +98,5 @@ func (r Rule) Judge(e Encoded, read string, stored []byte, found bool) (Outcome,
 func (p *Part) same(a, b []byte) bool {
 	shownA, errA := p.toJSON(a)
 	shownB, errB := p.toJSON(b)
-	return errA == nil && errB == nil && wire.VersionOf(a) == wire.VersionOf(b) && bytes.Equal(shownA, shownB)
+	return errA == nil && errB == nil && wire.VersionOf(p.asRead(a)) == wire.VersionOf(p.asRead(b)) && bytes.Equal(shownA, shownB)
 }

@@ -23,7 +23,7 @@ func (c *Catalog) Show(key commit.StateKey, stored []byte) []Record {
 	r, k := Record{Kind: key.Grain.Kind(), Key: key.Grain.Key()}, c.kinds[key.Grain.Kind()]
 	isOfSilos := k == nil && strings.HasPrefix(r.Kind, "martinelli.") || k != nil && k.Schema.Is != wire.IsGrain && k.Schema.Is != wire.IsSaga
 	switch {
-	case isOfSilos || !commit.OfApplication(key.State) || commit.IsCopy(key.State):
+	case isOfSilos || !commit.StoredAs(key).Export:
 		return nil
 	case k != nil && k.Schema.Is == wire.IsSaga && key.State == RunState:
 		return k.showRun(r, stored)
@@ -66,9 +66,23 @@ func unknown(r Record, state string, stored []byte) []Record {
 	return []Record{r.with(nil, errNoSchema, stored)}
 }
 
-// show gives a record a value, in the version in which that is stored.
+// asRead returns what the present build reads of a stored value. After a rollback, that leaves out the later version.
+func (p *Part) asRead(value []byte) []byte {
+	if p == nil {
+		return value
+	}
+	if p.Is == wire.IsState {
+		value, _ = wire.CutExpiry(value)
+	}
+	if wire.VersionOf(value) <= p.Version() {
+		return value
+	}
+	return wire.UpTo(value, p.Version())
+}
+
+// show gives a record a value, in the version that the present build reads of it.
 func (p *Part) show(r Record, value []byte) Record {
-	r.Version = wire.VersionOf(value)
+	r.Version = wire.VersionOf(p.asRead(value))
 	shown, leftOut, err := p.checkedJSON(value)
 	if leftOut {
 		r.Problem, r.Encoded = "the JSON leaves out stored fields that the schema lacks", value
@@ -83,6 +97,7 @@ func (p *Part) toJSON(value []byte) ([]byte, error) {
 
 // checkedJSON also says whether the value has fields that the schema lacks.
 func (p *Part) checkedJSON(value []byte) (shown []byte, leftOut bool, err error) {
+	value = p.asRead(value)
 	version := wire.VersionOf(value)
 	if p == nil || p.types[version] == nil {
 		return nil, false, errNoSchema
@@ -211,8 +226,9 @@ func (k *Kind) showRun(r Record, stored []byte) []Record {
 	if err == nil && run.Phase == 0 { // it is forgotten
 		return nil
 	}
-	if r.Is, r.Version = IsRun, wire.VersionOf(data); err == nil {
-		run.Data, err = k.part(func(p *Part) bool { return p.Is == wire.IsData }).toJSON(data)
+	part := k.part(func(p *Part) bool { return p.Is == wire.IsData })
+	if r.Is, r.Version = IsRun, wire.VersionOf(part.asRead(data)); err == nil {
+		run.Data, err = part.toJSON(data)
 	}
 	var shown []byte
 	if err == nil {

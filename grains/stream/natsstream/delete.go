@@ -42,7 +42,7 @@ func (l *log) purge(ctx context.Context, from, key string, sent *uint64, listed 
 	if err != nil && codeOf(err) != jetstream.JSErrCodeStreamNotFound {
 		return none, err
 	}
-	before, err := l.reconcile(ctx, from, 0)
+	before, err := l.reconcile(ctx, from)
 	if err != nil {
 		return none, err
 	}

@@ -21,6 +21,8 @@ type head struct {
 	Pending []uint64 `json:"pending,omitempty"`
 	// Holes has the deleted events that follow a kept one.
 	Holes holes `json:"holes,omitempty"`
+	// Unlisted is the sequence up to which Holes may lack some.
+	Unlisted uint64 `json:"unlisted,omitempty"`
 }
 
 func (h head) covers(first uint64) bool { return h.From <= first && first <= h.To }
@@ -55,7 +57,8 @@ func (l *log) announce(ctx context.Context, stream, subject string, turn int, li
 		return 0, err
 	}
 	if listed.turn != turn || listed.last != last.Seq {
-		*listed = listing{turn, last.Seq, l.holesOf(ctx, stream, subject, last.Seq)}
+		*listed = listing{turn: turn, last: last.Seq}
+		listed.holes, listed.whole = l.holesOf(ctx, stream, subject, last.Seq)
 	}
 	select {
 	case l.timelineOf(stream).announcing <- struct{}{}:
@@ -79,6 +82,12 @@ func (l *log) announce(ctx context.Context, stream, subject string, turn int, li
 		return 0, errOvertaken
 	}
 	next.Holes = t.Deleted.Holes.with(listed.holes, next.To+1)
+	if next.Unlisted = t.Deleted.Unlisted; !listed.whole {
+		next.Unlisted = max(next.Unlisted, last.Seq)
+	}
+	if all := next.Holes.decode(); len(all) == mostHoles { // the shortest may have been left out
+		next.Unlisted = max(next.Unlisted, last.Seq, all[len(all)-1].to)
+	}
 	t.Deleted = next
 	if err = replace(t); err == nil {
 		l.adopt(stream, t)

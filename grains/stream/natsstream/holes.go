@@ -9,7 +9,7 @@ import (
 )
 
 // When an event expires, the first sequence of its stream also passes the deleted events right after it. So a deletion notes
-// where these are. A hole that is not noted makes a reader hear of an expiry too many, and hides none.
+// where these are. A hole that is not noted hides no expiry. A reader that meets it is told that it may be either.
 
 // mostHoles bounds the record of a stream, which is written every few seconds. mostListed bounds what a deletion reads of its key.
 const mostHoles, mostListed = 1024, 1 << 16
@@ -69,10 +69,11 @@ type listing struct {
 	turn  int
 	last  uint64
 	holes []hole
+	whole bool // it has all
 }
 
 // holesOf returns a hole for each event of a subject, up to its last. It leaves half of the time to the deletion.
-func (l *log) holesOf(ctx context.Context, stream, subject string, last uint64) (all []hole) {
+func (l *log) holesOf(ctx context.Context, stream, subject string, last uint64) (all []hole, whole bool) {
 	if end, ok := ctx.Deadline(); ok {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, time.Until(end)/2)
@@ -82,7 +83,8 @@ func (l *log) holesOf(ctx context.Context, stream, subject string, last uint64) 
 		if sequence < last {
 			all = append(all, hole{sequence, sequence + 1})
 		}
-		return sequence < last && len(all) < mostListed
+		whole = sequence >= last
+		return !whole && len(all) < mostListed
 	})
-	return append(all, hole{last, last + 1})
+	return append(all, hole{last, last + 1}), whole
 }

@@ -224,6 +224,7 @@ var errForeign = errors.New("it was not made by natsstream, and its messages hav
 // Codes of the server's errors that its client has no names for.
 const (
 	codeAccountFull      jetstream.ErrorCode = 10002
+	codeTooManyConsumers jetstream.ErrorCode = 10026
 	codeTooManyStreams   jetstream.ErrorCode = 10027
 	codeNoStorage        jetstream.ErrorCode = 10047
 	codeInvalidConfig    jetstream.ErrorCode = 10052
@@ -260,7 +261,7 @@ func (l *log) ensure(ctx context.Context, stream string) (*settings, error) {
 	var err error
 	switch s := l.settingsOf(stream); {
 	case l.timelineOf(stream) == nil:
-		_, err = l.reconcile(ctx, stream, 0)
+		_, err = l.reconcile(ctx, stream)
 	case s == nil || s.stale:
 		_, err = l.ask(ctx, stream)
 	default:
@@ -293,7 +294,10 @@ func (l *log) ask(ctx context.Context, stream string) (*jetstream.StreamInfo, er
 	s, err := l.js().Stream(ctx, wanted.Name)
 	if errors.Is(err, jetstream.ErrStreamNotFound) {
 		wanted.Replicas, wanted.Metadata = l.Count(), map[string]string{makerKey: l.site.Cluster}
-		s, err = l.js().CreateStream(ctx, wanted)
+		if s, err = l.js().CreateStream(ctx, wanted); codeOf(err) == codeTooManyConsumers { // the account's own limit is lower, and counts then
+			wanted.MaxConsumers = -1
+			s, err = l.js().CreateStream(ctx, wanted)
+		}
 		if errors.Is(err, jetstream.ErrStreamNameAlreadyInUse) {
 			s, err = l.js().Stream(ctx, wanted.Name)
 		} else if lasts(err) {

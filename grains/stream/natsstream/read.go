@@ -101,7 +101,8 @@ func (r *reader) note(err error) {
 
 // mark goes on after a position that no event is yielded for.
 func (r *reader) mark(m wire.EventMark, upTo uint64) error {
-	if r.After = upTo; r.Marks && !r.yield(wire.Event{Position: r.shifts.position(upTo), Mark: m}, nil) {
+	e := wire.Event{Position: r.shifts.position(upTo), Mark: m, OrDeleted: m == wire.MarkExpired && r.After < r.deleted.Unlisted}
+	if r.After = upTo; r.Marks && !r.yield(e, nil) {
 		return errStopped
 	}
 	return nil
@@ -119,7 +120,7 @@ func (r *reader) locate(ctx context.Context) (*jetstream.StreamInfo, error) {
 	if r.Part != 0 { // other readers may be given any position
 		delivered = after
 	}
-	c, err := r.reconcile(ctx, r.Stream, delivered)
+	c, err := r.reconcile(ctx, r.Stream, reached{r.Newest, r.NewestTime}, reached{Seq: delivered})
 	if err != nil {
 		return nil, err
 	}

@@ -190,10 +190,11 @@ type compared struct {
 	replace func(timeline) error
 }
 
-// reconcile asks the server about a stream, and shifts its positions if it has gone back. Delivered is a position that the
-// stream has had, or 0.
-func (l *log) reconcile(ctx context.Context, stream string, delivered uint64) (c compared, err error) {
+// reconcile asks the server about a stream, and shifts its positions if it has gone back. Had are positions that the
+// stream has had, first those with a time.
+func (l *log) reconcile(ctx context.Context, stream string, had ...reached) (c compared, err error) {
 	var doubted time.Time // since when a leader lacks a sequence
+	waited := false
 	for try, refused := 0, 0; ; try++ {
 		var own timeline
 		var seen reached
@@ -212,7 +213,11 @@ func (l *log) reconcile(ctx context.Context, stream string, delivered uint64) (c
 		if own.Turn != c.Turn {
 			seen = reached{}
 		}
-		lacks, err := l.lacks(ctx, stream, c.StreamInfo, seen, c.Reached, reached{Seq: c.Shifts.sequence(delivered)})
+		all := []reached{seen, c.Reached}
+		for _, position := range had {
+			all = append(all, reached{c.Shifts.sequence(position.Seq), position.Time})
+		}
+		lacks, err := l.lacks(ctx, stream, c.StreamInfo, all...)
 		if err != nil {
 			return c, err
 		}
@@ -224,6 +229,10 @@ func (l *log) reconcile(ctx context.Context, stream string, delivered uint64) (c
 				backoff.Sleep(ctx, backoff.Doubled(5*time.Millisecond, try, time.Second))
 				continue
 			}
+		}
+		if lacks.Seq != 0 && lacks.Time.IsZero() && !waited { // the reader of another part may know from where on the events are new
+			waited = backoff.Sleep(ctx, time.Second)
+			continue
 		}
 		next, err := l.nextTurn(ctx, stream, c, lacks)
 		if err != nil {
@@ -354,7 +363,7 @@ func (l *log) keepNotes(life context.Context) {
 }
 
 func (l *log) keepNote(ctx context.Context, stream string) error {
-	c, err := l.reconcile(ctx, stream, 0)
+	c, err := l.reconcile(ctx, stream)
 	if err != nil || c.State.LastSeq <= c.Reached.Seq || c.TimeStamp.Sub(c.Reached.Time) < noteEvery/2 {
 		return err
 	}

@@ -292,13 +292,19 @@ func (h *Host) write(batch []*entry, mustSync bool) error {
 		if b.Empty() {
 			return firstOf(storeOf(h).err(), b.Close())
 		}
+		h.note(b, false)
 		return storeOf(h).commit(b, pebble.NoSync)
 	}
 	if b.Empty() && !h.unsynced.Load() {
 		return firstOf(storeOf(h).err(), b.Close())
 	}
 	h.unsynced.Store(false)
-	return storeOf(h).sync(&h.progress, b)
+	durable := h.note(b, slices.ContainsFunc(batch, func(e *entry) bool { return e.original }))
+	err := storeOf(h).sync(&h.progress, b)
+	if err == nil {
+		durable()
+	}
+	return err
 }
 
 // publish joins what is durable now, and tells the machine and watchers, in the order of the batch.
@@ -389,6 +395,7 @@ func (h *Host) compact(batch []*entry) error {
 	if b.Empty() {
 		return b.Close()
 	}
+	h.note(b, false)
 	return storeOf(h).commit(b, o)
 }
 

@@ -85,6 +85,10 @@ type Config struct {
 	// Zoned, if set, is told whether a build without zones must refuse the silo's directory: it would serve variables that were
 	// never here. It is called for each view, and must not call the host.
 	Zoned func(bool)
+	// OnTrial says that the directory may be a copy. The host then exchanges nothing with other silos until Trust is called.
+	OnTrial bool
+	// WentBack, if set, returns the error for Fatal when another silo has a write of this store that the store lacks.
+	WentBack func(witness view.SiloID) error
 
 	hooks hooks
 }

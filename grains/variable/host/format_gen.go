@@ -444,6 +444,121 @@ func takeNotCounted(b []byte, v *NotCounted) (err error) {
 	return err
 }
 
+// Append appends the encoding to b.
+func (v Seen) Append(b []byte) []byte { return putSeen(b, &v) }
+
+// DecodeSeen decodes the message Seen. Bytes alias b, unless their field is copied.
+func DecodeSeen(b []byte) (none Seen, _ error) {
+	var v Seen
+	if err := takeSeen(b, &v); err != nil {
+		return none, err
+	}
+	return v, nil
+}
+
+func putSeen(b []byte, v *Seen) []byte {
+	if v.Era != 0 {
+		b = protowire.AppendFixed64(append(b, 0x09), uint64(v.Era))
+	}
+	b = wire.AppendUint(b, 2, uint64(v.Position))
+	for i := range v.Writes {
+		b = append(b, 0x1a, 0)
+		b = wire.Sealed(putLastWrite(b, &v.Writes[i]), len(b))
+	}
+	return b
+}
+
+func takeSeen(b []byte, v *Seen) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		if err != nil {
+			return err
+		}
+		switch f.Number {
+		case 1:
+			raw, bad := f.Fixed64()
+			if bad != nil {
+				return bad
+			}
+			v.Era = uint64(raw)
+		case 2:
+			raw, bad := f.Uint()
+			if bad != nil {
+				return bad
+			}
+			v.Position = uint64(raw)
+		case 3:
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			var x LastWrite
+			err = takeLastWrite(raw, &x)
+			v.Writes = append(v.Writes, x)
+		}
+	}
+	return err
+}
+
+func putLastWrite(b []byte, v *LastWrite) []byte {
+	if v.Store != 0 {
+		b = protowire.AppendFixed64(append(b, 0x09), uint64(v.Store))
+	}
+	if v.Run != 0 {
+		b = protowire.AppendFixed64(append(b, 0x11), uint64(v.Run))
+	}
+	b = wire.AppendUint(b, 3, uint64(v.Position))
+	if v.RunBefore != 0 {
+		b = protowire.AppendFixed64(append(b, 0x21), uint64(v.RunBefore))
+	}
+	b = wire.AppendUint(b, 5, uint64(v.PositionBefore))
+	return b
+}
+
+func takeLastWrite(b []byte, v *LastWrite) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		if err != nil {
+			return err
+		}
+		switch f.Number {
+		case 1:
+			raw, bad := f.Fixed64()
+			if bad != nil {
+				return bad
+			}
+			v.Store = uint64(raw)
+		case 2:
+			raw, bad := f.Fixed64()
+			if bad != nil {
+				return bad
+			}
+			v.Run = uint64(raw)
+		case 3:
+			raw, bad := f.Uint()
+			if bad != nil {
+				return bad
+			}
+			v.Position = uint64(raw)
+		case 4:
+			raw, bad := f.Fixed64()
+			if bad != nil {
+				return bad
+			}
+			v.RunBefore = uint64(raw)
+		case 5:
+			raw, bad := f.Uint()
+			if bad != nil {
+				return bad
+			}
+			v.PositionBefore = uint64(raw)
+		}
+	}
+	return err
+}
+
 // decodeNews decodes the message News. Bytes alias b, unless their field is copied.
 func decodeNews(b []byte) (none news, _ error) {
 	var v news

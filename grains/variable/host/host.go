@@ -43,6 +43,7 @@ type Host struct {
 	lastKind lastKind
 	position position
 	progress progress
+	notes    notes
 	states   states
 	trails   trails
 	vouching vouching
@@ -94,8 +95,7 @@ func Open(ctx context.Context, cfg Config) (*Host, error) {
 	}
 	h := &Host{
 		cfg: cfg, logger: cfg.Logger, store: s, queue: newQueue(), start: cfg.Views.Lull.Now(),
-		remote:   NewClient(cfg.Views, cfg.Kinds, cfg.Requests, cfg.Limit),
-		bulk:     NewClient(cfg.Views, cfg.Kinds, patient{cfg.Repairs}, cfg.RepairLimit),
+		notes:    notes{trusted: make(chan struct{}), versions: map[uint64]uint64{}},
 		peers:    map[machine.NodeID]*peer{},
 		trails:   trails{of: map[wire.ID]*trail{}},
 		vouching: vouching{to: map[view.SiloID]*unvouched{}, by: map[machine.NodeID][]vouched{}},
@@ -103,12 +103,21 @@ func Open(ctx context.Context, cfg Config) (*Host, error) {
 		announce: make(chan struct{}, 1), displaced: make(chan struct{}, 1), arrived: make(chan struct{}, 1), wanted: make(chan wire.ID, wants),
 		ended: make(chan struct{}), commitsEnd: make(chan struct{}),
 	}
+	h.cfg.Requests, h.cfg.Repairs = noting{cfg.Requests, h}, noting{cfg.Repairs, h}
+	h.remote = NewClient(cfg.Views, cfg.Kinds, h.cfg.Requests, cfg.Limit)
+	h.bulk = NewClient(cfg.Views, cfg.Kinds, patient{h.cfg.Repairs}, cfg.RepairLimit)
 	h.halted, h.halt = context.WithCancelCause(context.Background())
 	h.table = table{kinds: map[string]*family{}, active: line{bit: 1}, emptied: line{bit: 2}, written: line{bit: 4},
 		fetch: h.fetchResting}
 	h.placing.Store(&placing{self: cfg.Self})
-	if h.settled, err = s.keepers(); err != nil {
+	if h.settled, err = s.keepers(); err == nil {
+		h.notes.now, err = s.seen()
+	}
+	if err != nil {
 		return nil, errors.Join(err, s.close())
+	}
+	if !cfg.OnTrial {
+		h.Trust()
 	}
 	delta := cfg.Limit - slack
 	h.machine = replica.New(replica.Config{

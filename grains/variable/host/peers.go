@@ -280,16 +280,27 @@ func (h *Host) onSilo(s view.Member) {
 
 // deliver hands the messages for a silo to the transport, in their order.
 func (h *Host) deliver(p *peer) {
+	var told uint64     // the version of the Seen that the silo has had
+	var began time.Time // when it last got all of that
 	for {
 		select {
 		case <-h.ended:
 			return
 		case m := <-p.out:
-			transport := h.cfg.Replicas
-			if m.Repair || len(m.Message) > h.cfg.Limit {
-				transport = h.cfg.Repairs
+			// The machine repeats what does not arrive.
+			switch message := m.Message; {
+			case !h.IsTrusted():
+			case m.Repair || len(message) > h.cfg.Limit:
+				message, _ = h.withSeen(message, 0)
+				_ = h.cfg.Repairs.Notify(p.silo, message)
+			default:
+				if time.Since(began) > retellTime {
+					told, began = 0, time.Now()
+				}
+				if message, told = h.withSeen(message, told); h.cfg.Replicas.Notify(p.silo, message) != nil {
+					told = 0
+				}
 			}
-			_ = transport.Notify(p.silo, m.Message) // the machine repeats what does not arrive
 		}
 	}
 }
@@ -297,6 +308,9 @@ func (h *Host) deliver(p *peer) {
 // ServeNotify takes a message of another silo's host: the handler of the transport Replicas. It does not
 // block for the disk or the network, and keeps payload.
 func (h *Host) ServeNotify(from view.SiloID, incarnation uint64, payload []byte) {
+	if _, err := h.takeSeen(from, payload); err != nil {
+		return
+	}
 	h.others.Lock()
 	defer h.others.Unlock()
 	h.mu.Lock()

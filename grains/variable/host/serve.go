@@ -13,6 +13,10 @@ import (
 // the transport Requests. What goes wrong is part of the answer, so that its identity travels; the error
 // is always nil.
 func (h *Host) ServeRequest(ctx context.Context, from view.SiloID, payload []byte) ([]byte, error) {
+	told, err := h.takeSeen(from, payload)
+	if err != nil {
+		return Refused(err), nil
+	}
 	r, err := decodeRequest(payload)
 	var answer reply
 	if err == nil {
@@ -27,7 +31,11 @@ func (h *Host) ServeRequest(ctx context.Context, from view.SiloID, payload []byt
 	if err != nil {
 		answer = reply{err: err}
 	}
-	return answer.append(nil), nil
+	b := answer.append(nil)
+	if told {
+		b, _ = h.withSeen(b, 0)
+	}
+	return b, nil
 }
 
 // Written names the variable that a request would write; it is zero for requests that write none, and for

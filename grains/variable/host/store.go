@@ -20,7 +20,7 @@ import (
 )
 
 // The layout: under metaKey the store's actor, and under keepersKey who kept variables when this silo last had heard
-// all of what it became a replica of; under runsFrom how far each run has come; for each variable, under its prefix, its base (a state),
+// all of what it became a replica of; under runsFrom how far each run has come; under seenKey on what the variables depend; for each variable, under its prefix, its base (a state),
 // the log of deltas since, by sequence number, and its own record. Receipts follow the variables. Under deletedFrom are
 // the tags of deleted variables.
 var (

@@ -18,6 +18,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/identity"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/lifetime"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/membership"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/versions"
 	"github.com/martinelli-go/martinelli/cluster/view"
 	grainhost "github.com/martinelli-go/martinelli/grains/host"
 	"github.com/martinelli-go/martinelli/grains/wire"
@@ -39,6 +40,7 @@ type Balancer struct {
 	due     atomic.Bool   // a silo has counted enough for a round
 	rate    atomic.Uint64 // calls a second here, between the last two ticks
 	moved   atomic.Uint64 // slots, while this silo led
+	endRest atomic.Pointer[context.CancelFunc]
 	failing wire.Failing
 	planner view.Planner // of tick's goroutine
 	ticked  time.Time    // likewise
@@ -56,6 +58,7 @@ func Start(c Config) *Balancer {
 		return s
 	}
 	c.Self.HandleForSilos(link.ServiceCounts, func(context.Context, []byte) ([]byte, error) { return s.endRound().Append(nil), nil })
+	c.Self.HandleForSilos(link.ServiceRest, s.serveRest)
 	c.Self.Node.HandleNotify(link.ServiceCounted, func(from actor.Peer, _ []byte) {
 		if from.Silo {
 			s.due.Store(true)
@@ -108,7 +111,7 @@ func (s *Balancer) measure() (enough bool) {
 func (s *Balancer) tick() {
 	enough, t := s.measure(), s.Self.Views.Current()
 	switch {
-	case !t.MayBalance() || s.Membership.Format() < view.SteerFormat:
+	case !t.MayBalance() || s.Membership.Format() < versions.FormatOfRests:
 		s.endRound() // nobody will ask for it
 		s.planner = view.Planner{}
 	case !s.Council.IsLeader():
@@ -142,6 +145,11 @@ func (s *Balancer) lead(t *view.Table) error {
 	steer := s.planner.Round(t, loads)
 	if len(steer.Moves) == 0 {
 		return nil
+	}
+	if busy, err := s.rest(ctx, t, steer.Moves); err != nil || len(busy) > 0 {
+		s.planner.Busy(busy)
+		_, _ = s.rest(ctx, t, nil) // or else they end by themselves
+		return err
 	}
 	result, err := s.Council.Propose(ctx, view.EncodeCommands(steer))
 	if err != nil {
@@ -178,7 +186,7 @@ func (s *Balancer) Examine(f *wire.Findings) {
 	}
 	living := s.Self.Views.Current().Living()
 	switch lacks := slices.IndexFunc(living, func(m view.Member) bool { return !m.Balances() }); {
-	case s.Membership.Format() < view.SteerFormat:
+	case s.Membership.Format() < versions.FormatOfRests:
 		f.Trouble(trouble("a silo has an older build", "Upgrade that silo, or remove it"))
 	case lacks >= 0:
 		f.Trouble(trouble("silo "+living[lacks].Addr+" lacks the setting", "Set it on all silos, or on none"))

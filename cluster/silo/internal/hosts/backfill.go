@@ -21,7 +21,7 @@ import (
 func (s *Hosts) openBackfill() {
 	s.Backfill = backfill.New(backfill.Config{
 		States: s.indexed.Providers, Copies: s.indexed.Backfills(), Builds: (&olderBuilds{ledger: s.Shelf.Ledger, views: s.Self.Views, kinds: s.Kinds}).of, Limit: s.MaxMessage, Logger: s.Self.Log,
-		Ledgers: s.Shelf.Layout,
+		Ledgers: s.Shelf.Layout, Events: s.Events, IsOutside: func(kind string) bool { return len(blocks.Outside(s.States, kind)) > 0 },
 		Replica: func(number int) (backfill.Replica, bool) {
 			r := s.Shelf.Replica(number)
 			if r == nil {
@@ -51,12 +51,15 @@ type olderBuilds struct {
 	views  *view.Holder
 	kinds  map[string]wire.Kind
 
+	mu      sync.Mutex
 	version commit.Attempt // of the record that known is made of
 	known   builds.Known
 }
 
 // of is backfill.Config.Builds.
 func (b *olderBuilds) of(kind string, part wire.PartSchema) (round uint64, older []string, err error) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
 	if version, _, _ := b.ledger.Get(builds.Key); version != b.version {
 		if b.known, err = builds.Read(b.ledger.Get); err != nil {
 			return 0, nil, err

@@ -126,6 +126,12 @@ func (s *Hosts) openGrains() {
 	c.Kinds, c.Engine, c.Prepare, c.Observers = s.Kinds, &s.Engine, s.Engine.Prepare, &s.Observers
 	c.Router, c.HandOver = router, s.Self.Peers.With(link.ServiceHandover).Request
 	c.Authorize, c.MayUse = s.Policy.ForGrains(), s.Policy.MayUse
+	c.Restored = func(kind string) time.Time {
+		if len(blocks.Outside(s.States, kind)) == 0 {
+			return time.Time{}
+		}
+		return s.Shelf.Eras.History().Founding().At
+	}
 	s.Grains = grainhost.New(c)
 	s.Blocks = blocks.New(blocks.Config{
 		Addr: s.Self.Addr, Silo: true, Tell: s.tell, Ask: s.ask, Views: s.Self.Views, Logger: s.Self.Log,

@@ -43,6 +43,7 @@ type stamper struct {
 	next  time.Time // by the clock of lulls
 
 	wentBack func(context.Context) error // is called when the store is older
+	differs  func(context.Context) error // likewise, and when it is newer
 }
 
 // PollStores looks for stores that are older than the ledger. A store that a kind moves to only gets its first stamp, by
@@ -68,6 +69,7 @@ func (s *Hosts) PollStores() {
 		p.wentBack = func(ctx context.Context) error {
 			return s.indexed.Distrust(ctx, func(other string) bool { return other == kind || s.mayKeep(store, other) })
 		}
+		p.differs = s.Backfill.CheckExpiries
 		hangs := wire.Trouble{Area: wire.AreaProvider, Name: kind, What: "the storage of states cannot be stamped", Next: "Mend Load and Save of its provider"}
 		s.Health.Poll(health.ExamineEvery, hangs, func(ctx context.Context, f *wire.Findings) error {
 			if _, holds := s.Membership.Standing().Holds(wire.NewID(kind, "")); !holds && to == nil {
@@ -123,6 +125,11 @@ func (p *stamper) stamp(ctx context.Context, onlyFirst bool) error {
 	note := func() error {
 		b, _ := json.Marshal(noted) // texts and times
 		return replace(ctx, b)
+	}
+	if cause != "" || !onlyFirst && noted.Store != "" && !stored.Time.Equal(noted.Time) {
+		if err := p.differs(ctx); err != nil {
+			return err
+		}
 	}
 	if cause != "" { // before the new stamp hides it
 		if err := p.wentBack(ctx); err != nil {

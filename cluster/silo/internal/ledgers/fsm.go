@@ -8,6 +8,7 @@ import (
 
 	"github.com/martinelli-go/martinelli/cluster/consensus"
 	"github.com/martinelli-go/martinelli/cluster/disk"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/eras"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/ledgerdb"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/lifetime"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/versions"
@@ -23,11 +24,12 @@ type FSM struct {
 	failed  func(error)
 	stores  *ledgerdb.Stores
 	own     *consensus.Store // knows the cluster's format
-	// Only ledger 0 has these four.
+	// Only ledger 0 has these five.
 	variables *variables.Host // is told of deletions
 	fits      func() error    // says why this build must not apply what follows
 	halt      func(error)     // is told that
 	restored  func() error    // runs after a snapshot was restored
+	eras      *eras.Eras
 
 	halted error // what follows requires another build
 	// stopped says the same to other goroutines. The position goes on, and the ledger does not.
@@ -45,6 +47,7 @@ type FSMConfig struct {
 	Ledger    *commit.Ledger
 	Stores    *ledgerdb.Stores
 	Own       *consensus.Store
+	Eras      *eras.Eras
 	Variables *variables.Host // gets what blocks did to variables
 	Fits      func() error    // says why this build must not apply what follows
 	Restored  func() error    // runs after a snapshot was restored
@@ -54,7 +57,7 @@ type FSMConfig struct {
 func NewFSM(c FSMConfig) *FSM {
 	return &FSM{
 		ledger: c.Ledger, apply: c.Variables.ApplyAt, applied: c.Variables.Applied, failed: c.Life.Fail,
-		fits: c.Fits, halt: c.Life.Halt, restored: c.Restored, stores: c.Stores, own: c.Own, variables: c.Variables,
+		fits: c.Fits, halt: c.Life.Halt, restored: c.Restored, stores: c.Stores, own: c.Own, variables: c.Variables, eras: c.Eras,
 	}
 }
 
@@ -115,6 +118,9 @@ func (f *FSM) drain() {
 	}
 	pos := f.ledger.Pos()
 	if len(deltas) > 0 {
+		if f.eras != nil {
+			f.variables.SeeEntry(f.eras.History().Mark(pos).Era, pos)
+		}
 		if err := f.apply(pos, deltas); err != nil {
 			f.failed(fmt.Errorf("applying what an atomic block did to variables: %w", err))
 			return

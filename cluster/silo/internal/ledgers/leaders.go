@@ -23,7 +23,8 @@ type LeadersConfig struct {
 	Format func() int
 
 	// As in silo.Config.
-	MaxMessage int
+	MaxMessage        int
+	AcceptSplitBlocks bool
 }
 
 // Leaders answers requests for the ledgers that this silo leads, and takes requests to the leaders of all.
@@ -32,14 +33,16 @@ type Leaders struct {
 	// Link takes requests to the leaders. The coordinator of blocks stops it.
 	Link *link.Leader
 
-	cuts      blocks.Cuts
-	tickets   tickets
-	decisions decisionOrder // of ledger 0
+	cuts       blocks.Cuts
+	tickets    tickets
+	decisions  decisionOrder // of ledger 0
+	comparison comparison
 }
 
 // NewLeaders returns the Leaders of a run. It starts nothing.
 func NewLeaders(c LeadersConfig) *Leaders {
 	s := &Leaders{LeadersConfig: c}
+	s.comparison.needed = c.Shelf.Layout.Count > 0 && c.Self.Before.Number != 0 && c.Self.Store.Form() >= commit.TallyFormat
 	s.Link = &link.Leader{
 		Peers: c.Self.Peers.With(link.ServicePropose), Self: c.Self.ID, Local: s.Lead, Hint: c.Shelf.ledgerLeader, Ledgers: c.Shelf.Layout, HintOf: c.Shelf.leaderOf,
 	}
@@ -57,6 +60,13 @@ func (s *Leaders) Lead(ctx context.Context, r *link.LeaderRequest) *link.LeaderR
 	elsewhere := func() *link.LeaderReply {
 		leader, _ := s.Self.LeaderIn(group)
 		return &link.LeaderReply{Status: link.LeaderElsewhere, Leader: leader.ID, Addr: leader.Addr, Detail: "silo " + s.Self.Addr + " does not lead the ledger"}
+	}
+	if r.Op != link.OpTally && !s.mayAnswer(ctx, r.Ledger, group) {
+		reply := elsewhere()
+		if reply.Leader == s.Self.ID {
+			reply.Detail = "silo " + s.Self.Addr + " has yet to compare the ledgers"
+		}
+		return reply
 	}
 	switch r.Op {
 	case link.OpPropose:
@@ -97,7 +107,7 @@ func (s *Leaders) Lead(ctx context.Context, r *link.LeaderRequest) *link.LeaderR
 			return elsewhere()
 		}
 		return &link.LeaderReply{Status: link.LeaderOK, Version: version, Value: value}
-	case link.OpValidate:
+	case link.OpValidate, link.OpTally:
 		at, err := group.ReadIndex(ctx)
 		if errors.Is(err, consensus.ErrNotLeader) {
 			return elsewhere()
@@ -113,6 +123,9 @@ func (s *Leaders) Lead(ctx context.Context, r *link.LeaderRequest) *link.LeaderR
 		}
 		if s.Shelf.FSM.stopped.Load() || ledger.Halted() != nil {
 			return elsewhere()
+		}
+		if r.Op == link.OpTally {
+			return &link.LeaderReply{Status: link.LeaderOK, Result: ledger.Tallies().Append(nil)}
 		}
 		if r.Cut != (commit.ID{}) {
 			return s.withAbsence(ledger, r, s.cuts.Take(ledger, r, s.MaxMessage/2))

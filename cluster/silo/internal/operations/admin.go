@@ -226,7 +226,12 @@ func (s *Admin) keepsEvents(store view.SiloID) *link.AdminReply {
 }
 
 // ServeMigrations is the handler of link.ServiceMigrations.
-func (s *Admin) ServeMigrations(_ context.Context, from actor.Peer, _ []byte) ([]byte, error) {
+func (s *Admin) ServeMigrations(ctx context.Context, from actor.Peer, _ []byte) ([]byte, error) {
+	if s.Membership.IsServing() && s.Operators.Operates(from) {
+		soon, cancel := context.WithTimeout(ctx, identity.AskTimeout)
+		defer cancel()
+		s.Backfill.Refresh(soon)
+	}
 	all := s.Backfill.Report()
 	if !s.Operators.Operates(from) { // keys and errors may be personal data
 		for i := range all {

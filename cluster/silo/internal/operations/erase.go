@@ -9,10 +9,8 @@ import (
 
 	"github.com/martinelli-go/martinelli/actor"
 	"github.com/martinelli-go/martinelli/cluster/internal/builds"
-	"github.com/martinelli-go/martinelli/cluster/internal/idempotency"
 	"github.com/martinelli-go/martinelli/cluster/internal/records"
 	"github.com/martinelli-go/martinelli/cluster/link"
-	"github.com/martinelli-go/martinelli/cluster/reminder"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/ledgers"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/sparse"
 	grainhost "github.com/martinelli-go/martinelli/grains/host"
@@ -285,36 +283,6 @@ func (e *erasing) deleteTransactional(ctx context.Context, k *records.Kind, id w
 			return err
 		}
 	}
-}
-
-// sweep removes the grains from what silos keep for themselves.
-func (e *erasing) sweep(ctx context.Context) error {
-	directory := e.Backfill.States.Directory
-	if err := reminder.Erase(ctx, directory, e.grains); err != nil { // and the replica catches up
-		return err
-	}
-	if err := idempotency.Erase(ctx, directory, e.grains); err != nil {
-		return err
-	}
-	calls, letters := e.Letters.Of(e.grains)
-	if e.order.DropCalls { // otherwise they are new, and the purge reports them
-		letters = append(letters, calls...)
-	}
-	if _, err := e.Letters.Drop(ctx, letters); err != nil {
-		return err
-	}
-	e.Deleted += len(letters)
-	for _, id := range e.grains {
-		if _, err := e.propose(ctx, 0, commit.Erase{Grain: id}); err != nil {
-			return err
-		}
-	}
-	for ledger := range 1 + e.Shelf.Layout.Count {
-		if _, err := e.propose(ctx, ledger, commit.Erase{Replies: true}); err != nil {
-			return err
-		}
-	}
-	return nil
 }
 
 // propose appends a command to a ledger, and returns a position at which it is applied.

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"golang.org/x/sync/errgroup"
 
@@ -96,11 +97,16 @@ func (p putting) put(ctx context.Context, to *target, r records.Record) (done re
 		if done.Outcome == records.Unchanged || done.Outcome == records.Kept {
 			return nil, nil
 		}
+		value, err := p.withExpiry(ctx, id, to.storeOf(e.Part), e.Value, stored, found)
+		if err != nil {
+			done.Outcome = ""
+			return nil, err
+		}
 		before := done.Tag
-		done.Tag = records.TagOf(e.Value)
+		done.Tag = records.TagOf(value)
 		p.Self.Log.InfoContext(sparse.Always(ctx), "an operator puts a state", "grain", id.String(), "state", e.Part.Name, "was", before, "tag", done.Tag,
 			"from", p.from.Addr, "principal", p.from.Principal)
-		return e.Value, nil
+		return value, nil
 	}
 	if e.Part.Is == wire.IsTxnState {
 		err = p.putTransactional(ctx, commit.StateKey{Grain: id, State: e.Part.Number}, decide)
@@ -108,6 +114,23 @@ func (p putting) put(ctx context.Context, to *target, r records.Record) (done re
 		err = p.Hosts.Grains.Replace(ctx, id, state.Field{Number: e.Part.Number, Name: e.Part.Name}, decide)
 	}
 	return done, err
+}
+
+func (t *target) storeOf(p *records.Part) wire.Store {
+	return t.stores[slices.IndexFunc(t.stores, func(s wire.Store) bool { return s.Number == p.Number })]
+}
+
+// withExpiry returns a value as it is to be stored. A new one gets the whole time of its field, and another keeps what it has left.
+func (p putting) withExpiry(ctx context.Context, id wire.ID, s wire.Store, value, stored []byte, found bool) (_ []byte, err error) {
+	_, end := wire.CutExpiry(stored)
+	if !found && s.Expires > 0 {
+		end = time.Now().Add(s.Expires)
+		err = p.Hosts.Grains.SetExpiry(ctx, id, s, end, true)
+	}
+	if s.Durable() {
+		value = wire.AppendExpiry(slices.Clip(value), end)
+	}
+	return value, err
 }
 
 // encode passes a value through the application's own codec. So it gets the present version, and a way back if that has one.
@@ -118,7 +141,7 @@ func (p putting) encode(ctx context.Context, to *target, id wire.ID, r records.R
 	if e, err = to.Encode(r); err != nil {
 		return e, err
 	}
-	store := to.stores[slices.IndexFunc(to.stores, func(s wire.Store) bool { return s.Number == e.Part.Number })]
+	store := to.storeOf(e.Part)
 	given, version := e.Value, e.Part.Version()
 	converted, err := p.Backfill.Migrate(ctx, func() ([]byte, error) { return store.Convert(given, version) })
 	e.Value = append([]byte{}, converted...)

@@ -21,7 +21,7 @@ func (s *Server) serveLeader(ctx context.Context, from actor.Peer, payload []byt
 		return nil, err
 	}
 	if !from.Silo {
-		if r.Op == link.OpLoad || r.Op == link.OpFollow || r.Op == link.OpForgo || r.Op == link.OpList || r.Op == link.OpRead {
+		if r.Op == link.OpLoad || r.Op == link.OpFollow || r.Op == link.OpForgo || r.Op == link.OpList || r.Op == link.OpRead || r.Op == link.OpTally {
 			return nil, identity.ErrSilosOnly
 		}
 		for _, c := range r.Copies {

@@ -43,6 +43,12 @@ const FormatOfGroups = 6
 // FormatOfCheckpoints is the format from which the snapshots of ledgers may have files.
 const FormatOfCheckpoints = 6
 
+// FormatOfTrials is that of the builds that note on what their variables depend.
+const FormatOfTrials = 7
+
+// FormatOfRests is that of the builds that let slots rest before they move by load.
+const FormatOfRests = 7
+
 // HasEarlierRelease says that the last run of a member that lives or votes was of a release before 811117a. Such a run has
 // stopped, but its release may get the directories back.
 func HasEarlierRelease(t *view.Table) bool {

@@ -1,0 +1,52 @@
+package consensus
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"github.com/hashicorp/raft"
+)
+
+// MixedCopies says that silos were started from copies of their directories that are not of one instant.
+type MixedCopies struct {
+	Dir    string // of the silo that refuses to serve
+	Proof  string
+	Advice string
+}
+
+func (e *MixedCopies) Error() string {
+	return fmt.Sprintf("data directory %s does not fit those of the other silos, because they are copies of different ages: %s. %s", cmp.Or(e.Dir, "in memory"), e.Proof, e.Advice)
+}
+
+// NewerCopy returns the error of a directory that has something which the running cluster has lost.
+func NewerCopy(dir, proof string) *MixedCopies {
+	return &MixedCopies{dir, proof, "Keep this directory: no other may have these changes. " +
+		"To go on without them, remove this store (siloctl remove) and start the silo with a new directory. Otherwise restore a backup"}
+}
+
+// overwrites says whether a leader sends entries that would replace what a snapshot stands for. Those were committed, so the
+// leader's log has gone back in time. Raft would take them and keep the snapshot's state, and this replica would differ for good.
+func (snapshot mark) overwrites(rpc raft.RPC) bool {
+	request, appends := rpc.Command.(*raft.AppendEntriesRequest)
+	return appends && slices.ContainsFunc(request.Entries, func(e *raft.Log) bool { return e.Index <= snapshot.index && e.Term > snapshot.term })
+}
+
+// guardSnapshot ends the replica if a leader lacks its newest snapshot. Call it before raft runs.
+func (g *Group) guardSnapshot() error {
+	all, err := g.storage.snapshots.List()
+	if err != nil {
+		return fmt.Errorf("consensus: listing snapshots: %w", err)
+	}
+	if len(all) > 0 {
+		newest := mark{index: all[0].Index, term: all[0].Term}
+		g.net.refuses.Store(new(func(rpc raft.RPC) bool {
+			if !newest.overwrites(rpc) {
+				return false
+			}
+			g.machine.fail(NewerCopy(g.cfg.Dir, "it has a snapshot of entries that the leader of the log lacks"))
+			return true
+		}))
+	}
+	return nil
+}

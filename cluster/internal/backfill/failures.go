@@ -1,0 +1,65 @@
+package backfill
+
+import (
+	"bytes"
+	"context"
+	"slices"
+
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/txn/commit"
+)
+
+// failure is a value that could not be converted. Its key and error may be personal data, so only the silo's memory has them.
+type failure struct {
+	slot       int
+	key, error string
+}
+
+// mostFailures is how many failures of a job a silo keeps.
+const mostFailures = 10
+
+// keepFailures replaces those of the slots that a pass has been through.
+func (j *job) keepFailures(n news) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	all := append(slices.DeleteFunc(j.failures, func(f failure) bool { _, seen := n.slots[f.slot]; return seen }), n.failures...)
+	j.failures = all[:min(len(all), mostFailures)]
+}
+
+// failuresIn returns those of the slots that still fail. Another silo may have finished one.
+func (j *job) failuresIn(p progress) []failure {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	return slices.DeleteFunc(slices.Clone(j.failures), func(f failure) bool { return p.Failed[f.slot] == 0 })
+}
+
+// Forget drops the failures of some grains from memory.
+func (s *Service) Forget(grains []wire.ID) {
+	for _, j := range s.jobs {
+		j.mu.Lock()
+		j.failures = slices.DeleteFunc(j.failures, func(f failure) bool {
+			return slices.ContainsFunc(grains, func(id wire.ID) bool { return id.Kind() == j.title.Kind && shortened(id.Key()) == f.key })
+		})
+		j.mu.Unlock()
+	}
+}
+
+// DropStoredFailures takes the failures out of the records that 811117a and earlier releases have written.
+func (s *Service) DropStoredFailures(ctx context.Context) error {
+	var keys []commit.StateKey
+	s.States.Ledger.Records(func(w commit.Write) {
+		if w.Key.Grain.Kind() == RecordsKind && bytes.Contains(w.Value, []byte(`"failures":`)) {
+			keys = append(keys, w.Key)
+		}
+	})
+	for _, key := range keys {
+		err := s.States.Change(ctx, []commit.StateKey{key}, func(records [][]byte) error {
+			records[0] = decodeProgress(records[0]).encode()
+			return nil
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}

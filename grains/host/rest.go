@@ -1,0 +1,78 @@
+package host
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/martinelli-go/martinelli/actor/backoff"
+	"github.com/martinelli-go/martinelli/cluster/view"
+)
+
+// A sealed slot serves nobody until its last turn has ended, and cannot be opened again. That is too much for a move that nobody
+// needs. So such a slot first rests: new calls wait for a moment, and the move is given up unless all turns end meanwhile.
+
+// restTime is how long turns may take to end in a slot that rests.
+const restTime = 250 * time.Millisecond
+
+type kindSlot struct {
+	kind string
+	slot int
+}
+
+// rest is some slots in which calls wait.
+type rest struct {
+	places map[kindSlot]view.Place
+	over   chan struct{}
+}
+
+func (r *rest) placeOf(a *activation) (view.Place, bool) {
+	at, ok := r.places[kindSlot{a.id().Kind(), int(a.slot)}]
+	return at, ok && !a.anywhere()
+}
+
+// awaitRest holds a call back while its slot rests. What a turn or a block calls goes on, so that those can end.
+func (a *activation) awaitRest(ctx context.Context, call *running) {
+	r := a.host.resting.Load()
+	if r == nil || call.from != nil || len(call.chain) > 0 || call.in != nil {
+		return
+	}
+	if _, rests := r.placeOf(a); rests {
+		select {
+		case <-r.over:
+		case <-ctx.Done():
+		}
+	}
+}
+
+// Rest holds back new calls in some slots until end is called. It returns those in which a turn has not ended within restTime,
+// or somebody reads an iterator. It takes the place of an earlier rest.
+func (h *Host) Rest(ctx context.Context, places []view.Place) (busy []view.Place, end func()) {
+	r, table := &rest{places: map[kindSlot]view.Place{}, over: make(chan struct{})}, h.Standing().Table()
+	for _, at := range places {
+		for _, kind := range table.Kinds(at.Pool) {
+			r.places[kindSlot{kind, at.Slot}] = at
+		}
+	}
+	h.resting.Store(r)
+	working := slices.DeleteFunc(h.activations(), func(a *activation) bool { _, rests := r.placeOf(a); return !rests })
+	for began := time.Now(); len(working) > 0 && time.Since(began) < restTime && backoff.Sleep(ctx, time.Millisecond); {
+		working = slices.DeleteFunc(working, (*activation).isAtRest)
+	}
+	for _, a := range working {
+		if at, _ := r.placeOf(a); !slices.Contains(busy, at) {
+			busy = append(busy, at)
+		}
+	}
+	return busy, sync.OnceFunc(func() {
+		h.resting.CompareAndSwap(r, nil)
+		close(r.over)
+	})
+}
+
+func (a *activation) isAtRest() bool {
+	a.wake()
+	defer a.rest()
+	return len(a.turns) == 0 && a.turnstile.Queued() == 0 && !a.streaming()
+}

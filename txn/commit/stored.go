@@ -1,0 +1,117 @@
+package commit
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// Stored declares one sort of thing that ledgers store. Backups, exports and erasures follow the declarations. An erasure fails
+// while a ledger has a record without one.
+type Stored struct {
+	Name string
+	// Kind and Number are those of its keys, if it is kept as states. An empty Kind stands for those of the application.
+	Kind   string
+	Number uint32
+	// Records are the numbers under which a snapshot has it, if it is not kept as states.
+	Records []int
+
+	Backup, Export bool
+	Erasure        Erasure
+}
+
+// Erasure says what becomes of something stored when a key is erased.
+type Erasure uint8
+
+// The ways.
+const (
+	// Impersonal has no key and no value of the application, or only hashes of them.
+	Impersonal Erasure = iota + 1
+	// WithKey is deleted with the grain, variable or key of a stream that it belongs to.
+	WithKey
+	// Swept may name any key. An erasure has a step for it, which goes by its Name.
+	Swept
+)
+
+// The names of what is Swept.
+const (
+	ChosenSlots, TickProgress, BackfillProgress = "chosen slots", "progress of reminders", "progress of backfills"
+	DeadLetters, Answers, Replies, Receipts     = "dead letters", "answers for idempotency keys", "outcomes of blocks", "receipts of devices"
+)
+
+const ownKinds = "martinelli."
+
+var (
+	applicationStates = Stored{Name: "states, journals, reminders and runs", Backup: true, Export: true, Erasure: WithKey}
+	indexedCopies     = Stored{Name: "copies of indexed states at providers", Backup: true, Erasure: WithKey}
+)
+
+// AllStored declares everything else.
+var AllStored = []Stored{
+	{Name: "claims of slots", Number: SlotState, Erasure: Impersonal},
+	{Name: TickProgress, Number: wire.ReminderState + 1, Backup: true, Erasure: Swept},
+	{Name: "progress of deliveries", Number: wire.EventState, Backup: true, Erasure: WithKey},
+	{Name: ChosenSlots, Number: wire.PlaceState, Backup: true, Erasure: Swept},
+
+	{Name: BackfillProgress, Kind: "martinelli.backfill", Number: wire.PlaceState, Backup: true, Erasure: Swept},
+	{Name: BackfillProgress, Kind: "martinelli.backfill", Number: SlotState, Erasure: Swept}, // a restored cluster looks at providers anew
+	{Name: DeadLetters, Kind: "martinelli.deadletters", Number: wire.PlaceState, Backup: true, Erasure: Swept},
+	{Name: Answers, Kind: "martinelli.idempotency", Number: wire.PlaceState, Backup: true, Erasure: Swept},
+	{Name: "the secret of pages", Kind: "martinelli.api", Number: wire.PlaceState, Backup: true, Erasure: Impersonal},
+	{Name: "schemas and builds", Kind: "martinelli.schemas", Number: wire.PlaceState, Backup: true, Erasure: Impersonal},
+	{Name: "eras", Kind: "martinelli.history", Number: wire.PlaceState, Backup: true, Erasure: Impersonal},
+	{Name: "heirs of rights", Kind: "martinelli.rights", Number: wire.PlaceState, Backup: true, Erasure: Impersonal},
+	{Name: "tickets, revocations and grouped families", Kind: "martinelli.peers", Number: wire.PlaceState, Backup: true, Erasure: Impersonal},
+	{Name: "providers of kinds", Kind: "martinelli.states", Number: wire.PlaceState, Backup: true, Erasure: Impersonal},
+	{Name: "runs that use a provider", Kind: "martinelli.states", Number: SlotState, Erasure: Impersonal},
+	{Name: "rounds of copies", Kind: "martinelli.copies", Number: wire.PlaceState, Backup: true, Erasure: Impersonal},
+	{Name: "stamps of providers", Kind: "martinelli.stamps", Number: wire.EventState, Backup: true, Erasure: Impersonal},
+	{Name: "servers, timelines and tries of streams", Kind: "martinelli.streams", Number: wire.EventState, Backup: true, Erasure: Impersonal},
+	{Name: "slots of erased grains", Kind: "martinelli.places", Number: wire.PlaceState, Backup: true, Erasure: Impersonal},
+	{Name: "deleted variables", Kind: "martinelli.deleted", Number: wire.PlaceState, Backup: true, Erasure: Impersonal},
+	{Name: "families with deleted variables", Kind: "martinelli.deleted-families", Number: wire.PlaceState, Backup: true, Erasure: Impersonal},
+	{Name: "tombstones of devices", Kind: "martinelli.devices", Number: wire.PlaceState, Backup: true, Erasure: Impersonal},
+	{Name: "variables of groups", Kind: "martinelli.circles", Number: wire.PlaceState, Backup: true, Erasure: Impersonal},
+	{Name: "groups of principals", Kind: "martinelli.circle-queues", Number: wire.PlaceState, Backup: true, Erasure: Impersonal},
+	{Name: "groups of variables", Kind: "martinelli.seats", Number: wire.PlaceState, Backup: true, Erasure: Impersonal},
+
+	{Name: "position, clients and devices", Records: []int{recHead, recClient, recTimes, recDevice}, Backup: true, Erasure: Impersonal},
+	{Name: Replies, Records: []int{recKept}, Backup: true, Erasure: Swept},
+	{Name: Receipts, Records: []int{recReceipt}, Backup: true, Erasure: Swept},
+	{Name: "the ledger's part and latest changes of variables", Records: []int{recOwn, recEra, recPast}, Backup: true, Erasure: WithKey},
+	{Name: "changes that silos have yet to store", Records: []int{recLogged, recOwed}, Erasure: WithKey}, // the variables of a backup have them
+	{Name: "prepared blocks", Records: []int{recPrepared}, Erasure: WithKey},                             // a backup finishes them
+	{Name: "decisions and tallies of several ledgers", Records: []int{recDecided, recTally}, Erasure: Impersonal},
+}
+
+// StoredAs returns the declaration of a state. An application may have a package with the name martinelli, so a kind with
+// that name and no declaration of its own gets that of the application's kinds.
+func StoredAs(k StateKey) Stored {
+	switch {
+	case IsCopy(k.State):
+		return indexedCopies
+	case OfApplication(k.State):
+		return applicationStates
+	}
+	if s, ok := declared(k.Grain.Kind(), k.State); ok {
+		return s
+	}
+	if s, ok := declared("", k.State); ok {
+		return s
+	}
+	return Stored{Backup: true} // a later build may know it
+}
+
+// IsDeclared says whether a state has a declaration. OfApplication says that a build has its kind.
+func IsDeclared(k StateKey, ofApplication bool) bool {
+	s := StoredAs(k)
+	return s.Erasure != 0 && (s.Kind != "" || ofApplication || !strings.HasPrefix(k.Grain.Kind(), ownKinds))
+}
+
+func declared(kind string, number uint32) (Stored, bool) {
+	if i := slices.IndexFunc(AllStored, func(s Stored) bool { return s.Kind == kind && s.Number == number && s.Records == nil }); i >= 0 {
+		return AllStored[i], true
+	}
+	return Stored{}, false
+}
