@@ -32,7 +32,7 @@ $(CHECKS): export CGO_ENABLED ?= 0
 # make lint runs vet.
 AT_ONCE ?= $$(($$(getconf _NPROCESSORS_ONLN) + 2))
 LONG := ./integration/docs ./integration/life ./integration/internal/upgrade ./integration/streams ./integration/chaos ./integration/changing \
-	./integration/sessions ./integration ./samples/wine/cmd/wine ./codegen/grainc
+	./integration/pairs ./integration/sessions ./integration ./samples/wine/cmd/wine ./codegen/grainc
 TESTED = $(patsubst $(shell $(GO) list -m)/%,./%,$(shell $(GO) list -e -tags faults -f '{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}}{{end}}' ./...))
 
 # The tests of the packages for applications, which docs/stability.md lists. Those of grains/rules are in permissions.
@@ -345,6 +345,10 @@ test-edits: ## run grainc on 2,000 random changes of stored data (make test-all:
 .PHONY: test-zones
 test-zones: ## compare five years of daily, weekly and monthly jobs in all time zones with an oracle (make test-all: in some; four minutes)
 	$(GO) test -count=1 -vet=off -timeout 30m -v -run TestAJobTicksOnceForEachDate ./cluster/internal/cron -all-zones
+
+.PHONY: test-copies
+test-copies: ## start silos from copies of different ages with 45 seeds, and after 30 power cuts (make test-all: with a few; some minutes)
+	$(GO) test -count=1 -vet=off -run 'TestCopies|PowerCut' ./integration/pairs -long
 
 .PHONY: test-sync
 test-sync: ## compare the exact counts of bench-sync with the recorded ones (requires ../shared/data/overlays.json)

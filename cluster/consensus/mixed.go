@@ -27,9 +27,10 @@ func NewerCopy(dir, proof string) *MixedCopies {
 
 // overwrites says whether a leader sends entries that would replace what a snapshot stands for. Those were committed, so the
 // leader's log has gone back in time. Raft would take them and keep the snapshot's state, and this replica would differ for good.
-func (snapshot mark) overwrites(rpc raft.RPC) bool {
+// It refuses a deposed leader by itself, whose term is below this replica's.
+func (snapshot mark) overwrites(rpc raft.RPC, term uint64) bool {
 	request, appends := rpc.Command.(*raft.AppendEntriesRequest)
-	return appends && slices.ContainsFunc(request.Entries, func(e *raft.Log) bool { return e.Index <= snapshot.index && e.Term > snapshot.term })
+	return appends && request.Term >= term && slices.ContainsFunc(request.Entries, func(e *raft.Log) bool { return e.Index <= snapshot.index && e.Term > snapshot.term })
 }
 
 // guardSnapshot ends the replica if a leader lacks its newest snapshot. Call it before raft runs.
@@ -39,9 +40,10 @@ func (g *Group) guardSnapshot() error {
 		return fmt.Errorf("consensus: listing snapshots: %w", err)
 	}
 	if len(all) > 0 {
+		term, _ := g.storage.stable.GetUint64([]byte("CurrentTerm")) // raft reads it next, and reports an error
 		newest := mark{index: all[0].Index, term: all[0].Term}
 		g.net.refuses.Store(new(func(rpc raft.RPC) bool {
-			if !newest.overwrites(rpc) {
+			if !newest.overwrites(rpc, term) {
 				return false
 			}
 			g.machine.fail(NewerCopy(g.cfg.Dir, "it has a snapshot of entries that the leader of the log lacks"))

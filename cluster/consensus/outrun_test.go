@@ -235,3 +235,22 @@ func TestOneIdleConnectionIsKept(t *testing.T) {
 		require.Equal(t, 1, kept)
 	})
 }
+
+// The leader has started from an older copy of its directory, and has written other entries since.
+func TestALeaderThatLacksTheSnapshotEndsTheReplica(t *testing.T) {
+	onBoth(t, func(p *puppet) {
+		require.True(p.t, p.append(1, 1, 200, 1))
+		p.term = 4
+		require.True(p.t, p.append(200, 2, 200, 1))
+		p.term = 2
+		p.restart(func(stored raft.SnapshotStore) { p.save(150, stored) })
+		send := func(term uint64) error {
+			args := &raft.AppendEntriesRequest{RPCHeader: p.header(), Term: term, PrevLogEntry: 99, PrevLogTerm: 2, Entries: []*raft.Log{{Index: 100, Term: term, Type: raft.LogNoop}}}
+			id, addr := p.to()
+			return p.trans.NetworkTransport.AppendEntries(id, addr, args, &raft.AppendEntriesResponse{})
+		}
+		require.NoError(p.t, send(3), "a deposed leader proves nothing")
+		require.Error(p.t, send(5))
+		require.ErrorAs(p.t, p.c.groups[follower].machine.failure(), new(*MixedCopies))
+	})
+}

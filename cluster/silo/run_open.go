@@ -172,8 +172,8 @@ func (s *run) found(ctx context.Context) error {
 		Zoned: s.markZoned, Heir: heir, Stores: ledger.Silos, FirstView: func() uint64 { return history.History().Founding().View },
 		MayChange: s.builds.MayChange, MayApply: s.builds.MayApply, LedgerKeeps: ledger.Keeps, BlindWriters: s.config.AuthorizeRead != nil,
 		IdleAfter: s.config.IdleAfter, Short: func() bool { return grainhost.MemoryShort(s.config.MemoryLimit) },
-		OnTrial: s.self.Before.Number != 0, WentBack: func(witness view.SiloID) error {
-			return eras.OlderCopy(s.config.DataDir, s.self.Store.Where(string(witness)))
+		OnTrial: s.self.Before.Number != 0, Misfit: func(witness view.SiloID, older bool) error {
+			return eras.Misfit(s.config.DataDir, s.self.Store.Where(string(witness)), older)
 		},
 	}); err != nil {
 		return fmt.Errorf("silo: %w", err)

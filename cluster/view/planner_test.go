@@ -69,7 +69,7 @@ func TestPlans(t *testing.T) {
 		l := balancing(t, "r")
 		loads := loadAt(l.Table(), c.kind, c.silos...)
 		require.Equal(t, c.moved, l.balance(loads), name)
-		require.Equal(t, c.want, newRound(l.Table(), loads).silos, name)
+		require.Equal(t, c.want, newRound(l.Table(), loads, nil).silos, name)
 	}
 }
 
@@ -144,7 +144,7 @@ func FuzzLoad(f *testing.F) {
 	table := Frozen(1, nil, member(0, 1), member(1, 1))
 	f.Fuzz(func(_ *testing.T, b []byte) {
 		if load, err := DecodeLoad(b); err == nil {
-			newRound(table, []Load{load}).plan()
+			newRound(table, []Load{load}, nil).plan()
 		}
 	})
 }

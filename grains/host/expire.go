@@ -42,7 +42,7 @@ func (a *activation) Restored() time.Time {
 
 var errHasExpiry = errors.New("the value has its reminder")
 
-// SetExpiry gives a value the reminder that deletes it at a time. Without replace, one that is there stays.
+// SetExpiry gives a value the reminder that deletes it at a time. Without replace, one stays that fits that time.
 func (h *Host) SetExpiry(ctx context.Context, id wire.ID, s wire.Store, end time.Time, replace bool) error {
 	defer h.UnloadReminders(id)
 	err := h.Blocks.Swap(ctx, commit.StateKey{Grain: id, State: wire.ReminderState}, func(stored []byte) ([]byte, error) {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/martinelli-go/martinelli/actor/backoff"
@@ -25,6 +26,7 @@ type kindSlot struct {
 type rest struct {
 	places map[kindSlot]view.Place
 	over   chan struct{}
+	whole  atomic.Bool // all calls wait
 }
 
 func (r *rest) placeOf(a *activation) (view.Place, bool) {
@@ -32,13 +34,14 @@ func (r *rest) placeOf(a *activation) (view.Place, bool) {
 	return at, ok && !a.anywhere()
 }
 
-// awaitRest holds a call back while its slot rests. What a turn or a block calls goes on, so that those can end.
+// awaitRest holds a call back while its slot rests. What a turn or a block calls goes on at first, so that those can end.
 func (a *activation) awaitRest(ctx context.Context, call *running) {
 	r := a.host.resting.Load()
-	if r == nil || call.from != nil || len(call.chain) > 0 || call.in != nil {
+	if r == nil {
 		return
 	}
-	if _, rests := r.placeOf(a); rests {
+	isAwaited := call.from != nil || len(call.chain) > 0 || call.in != nil
+	if _, rests := r.placeOf(a); rests && (!isAwaited || r.whole.Load()) {
 		select {
 		case <-r.over:
 		case <-ctx.Done():
@@ -56,9 +59,12 @@ func (h *Host) Rest(ctx context.Context, places []view.Place) (busy []view.Place
 		}
 	}
 	h.resting.Store(r)
-	working := slices.DeleteFunc(h.activations(), func(a *activation) bool { _, rests := r.placeOf(a); return !rests })
-	for began := time.Now(); len(working) > 0 && time.Since(began) < restTime && backoff.Sleep(ctx, time.Millisecond); {
-		working = slices.DeleteFunc(working, (*activation).isAtRest)
+	ctx, cancel := context.WithTimeout(ctx, restTime)
+	defer cancel()
+	working := r.await(ctx, h)
+	if len(working) == 0 { // others may have begun turns meanwhile
+		r.whole.Store(true)
+		working = r.await(ctx, h)
 	}
 	for _, a := range working {
 		if at, _ := r.placeOf(a); !slices.Contains(busy, at) {
@@ -69,6 +75,15 @@ func (h *Host) Rest(ctx context.Context, places []view.Place) (busy []view.Place
 		h.resting.CompareAndSwap(r, nil)
 		close(r.over)
 	})
+}
+
+// await returns the activations whose turns have not ended when ctx does.
+func (r *rest) await(ctx context.Context, h *Host) []*activation {
+	working := slices.DeleteFunc(h.activations(), func(a *activation) bool { _, rests := r.placeOf(a); return !rests })
+	for len(working) > 0 && backoff.Sleep(ctx, time.Millisecond) {
+		working = slices.DeleteFunc(working, (*activation).isAtRest)
+	}
+	return working
 }
 
 func (a *activation) isAtRest() bool {

@@ -25,7 +25,7 @@ type Event struct {
 	Unique bool
 	// Mark is zero for an event. Otherwise the element only says something of the positions up to Position.
 	Mark EventMark
-	// OrDeleted says of a MarkExpired that the log cannot tell whether the events have expired or were deleted.
+	// OrDeleted says of a mark of expiry that the log cannot tell whether the events have expired or were deleted.
 	OrDeleted bool
 }
 

@@ -165,10 +165,10 @@ func (e *expiry) isDue(ctx context.Context, at ReminderWriter, s Saved, end time
 	return due && err == nil, err
 }
 
-// WithExpiry returns the reminders of a grain with the one that deletes the value at a time. Without replace, one that is there stays.
+// WithExpiry returns the reminders of a grain with the one that deletes the value at a time. Without replace, one stays that fits that time.
 func (s Store) WithExpiry(all Reminders, end time.Time, replace bool) (_ Reminders, changed bool) {
 	r := expiryReminder(s.Number, s.Name, max(time.Until(end), time.Millisecond))
-	if !replace && slices.ContainsFunc(all, func(other Reminder) bool { return other.Method == r.Method }) {
+	if !replace && slices.ContainsFunc(all, func(other Reminder) bool { return other.Method == r.Method && other.fits(end) }) {
 		return all, false
 	}
 	return all.with(reminderChange{Reminder: r}, time.Now()), true
@@ -176,6 +176,21 @@ func (s Store) WithExpiry(all Reminders, end time.Time, replace bool) (_ Reminde
 
 // never is the time of the reminder of a value that ClearReminder has kept. No reminder at all would look like a lost one.
 const never = 7258118400 // the year 2200, in seconds since 1970
+
+// kept returns the reminder of a value that does not expire. Its Args say when the value would have, in milliseconds since 1970.
+func (r Reminder) kept(id uint64) Reminder {
+	r.Args, r.Schedule.At, r.ID = binary.AppendVarint(nil, r.Schedule.At.UnixMilli()), time.Unix(never, 0), id
+	return r
+}
+
+// fits says whether a reminder may be that of a value which expires at end. One that is early is put off by its tick.
+func (r Reminder) fits(end time.Time) bool {
+	if r.isKept() { // a later write ends that
+		due, _ := binary.Varint(r.Args)
+		return end.UnixMilli() <= due
+	}
+	return r.Schedule.At.Before(end.Add(time.Second))
+}
 
 // isKept says that r only notes that a value does not expire.
 func (r Reminder) isKept() bool { return isExpiry(r.Method) && r.Schedule.At.Unix() == never }

@@ -257,7 +257,7 @@ func (all Reminders) with(c reminderChange, now time.Time) (after Reminders) {
 		if c.clear && c.ID != 0 {
 			same = c.ID == r.ID && isExpiry(c.Method) == isExpiry(r.Method) // clients are refused by the method that they name
 			if same && isExpiry(r.Method) {
-				r.Schedule.At, r.ID, same = time.Unix(never, 0), set.ID, false
+				r, same = r.kept(set.ID), false
 			}
 		}
 		if !same {

@@ -44,7 +44,10 @@ func (w *world) compare() {
 
 func (w *world) requireAllowed(reader, key string, found map[string]string, began time.Time) {
 	for field, text := range found {
-		require.True(w, w.model[key].allows(field, text, began), "at %v %s has %q in %s of %s, and the model %+v", began, reader, text, field, key, w.model[key][field])
+		if v := w.model[key][field]; !w.model[key].allows(field, text, began) {
+			run, _ := club.Joining.At(w.client, key).Status(w.Context())
+			w.Fatalf("at %v %s has %q in %s of %s. The model has %q, and %q from %v on. The run: %+v", began, reader, text, field, key, v.now, v.then, v.at, run)
+		}
 	}
 }
 

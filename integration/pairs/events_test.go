@@ -3,8 +3,6 @@ package pairs_test
 import (
 	"bytes"
 	"errors"
-	"io/fs"
-	"os"
 	"path/filepath"
 	"slices"
 	"time"
@@ -180,13 +178,7 @@ func (w *world) erase(key string) {
 	delete(w.model, key)
 	w.odd = nil
 	for _, root := range []string{w.dir, w.backUp()} {
-		_ = filepath.WalkDir(root, func(path string, _ fs.DirEntry, _ error) error {
-			b, _ := os.ReadFile(path)
-			for _, text := range gone {
-				require.False(w, bytes.Contains(b, []byte(text)), "%s has %s", path, text)
-			}
-			return nil
-		})
+		requireAbsent(w.T, root, gone...)
 	}
 }
 

@@ -28,10 +28,10 @@ func TestGoldenBytes(t *testing.T) {
 	}
 	for _, encode := range []any{
 		func(a Register, b Inquire, c Confirm, d End, e Logged, f Left) []byte { return entry(a, b, c, d, e, f) },
-		func(a Finish, b Abort, c Peek, d Settled) []byte { return entry(a, b, c, d) },
+		func(a Finish, b Abort, c Peek, d Settled) []byte { a.Counted = false; return entry(a, b, c, d) },
 		func(d Decision) []byte { return entry(d) },
 		func(p Prepare) []byte { return entry(p) },
-		func(c Conclude) []byte { slices.Sort(c.Participants); return entry(c) },
+		func(c Conclude) []byte { slices.Sort(c.Participants); c.Counted = false; return entry(c) },
 		func(h HandIn) []byte {
 			for i := range h.Changes {
 				h.Changes[i].Opening.Name += crdt.FirstOpening
@@ -47,7 +47,11 @@ func TestGoldenBytes(t *testing.T) {
 	decodetest.Golden(t, "Entry/deletion", func() []byte { return EncodeEntry(deletion(attempt(1, 2, 1), key("a"), attempt(1, 1, 1)))[1:] },
 		func(b []byte) ([]Command, error) { return DecodeEntry(append([]byte{formatV6}, b...)) })
 	decodetest.Golden(t, "Entry/erasure", func(c Erase) []byte { return EncodeEntry(c)[1:] },
-		func(b []byte) ([]Command, error) { return DecodeEntry(append([]byte{formatV6}, b...)) })
+		func(b []byte) ([]Command, error) { return DecodeEntry(append([]byte{formatV7}, b...)) })
+	decodetest.Golden(t, "Entry/counted", func() []byte {
+		return EncodeEntry(Conclude{Decision{Attempt: attempt(1, 5, 1)}, []int{1}, Sum{2}, true}, Finish{attempt(1, 5, 1), true, Sum{2}, true})[1:]
+	}, func(b []byte) ([]Command, error) { return DecodeEntry(append([]byte{formatV7}, b...)) })
+	decodetest.Golden(t, "Tallies", Tallies.Append, DecodeTallies)
 	decodetest.Golden(t, "HandIn/group", func(g Group) []byte {
 		c := Change{Opening: Opening{Name: crdt.FirstOpening, Born: 1}, Variable: wire.NewID("k", "v"), Number: 1, Group: g}
 		return HandIn{Changes: []Change{c}}.Append(nil)
@@ -99,7 +103,7 @@ func TestGoldenBytesOfASnapshot(t *testing.T) {
 	d.Reply, d.HasReply, d.Late, d.Call = []byte("reply"), true, true, attempt(1, 3, 1)
 	c.Apply(1, EncodeEntry(Register{c.owner}, Logged{Silo: "a"}))
 	c.Apply(2, EncodeEntry(d, Confirm{1, 1}, Logged{"a", 1}, Prepare{write(attempt(1, 4, 1), key("b"), Attempt{}, "w"), 2, Sum{1}},
-		Conclude{Decision{Attempt: attempt(1, 5, 1)}, []int{1, 2}, Sum{2}}))
+		Conclude{Decision{Attempt: attempt(1, 5, 1)}, []int{1, 2}, Sum{2}, false}))
 	c.devices.times.horizon, c.devices.times.skipped = 5, 6
 	c.handIn(HandIn{Device: 7, Shared: true, Changes: []Change{c.open(7).add("x")}})
 	retag := func(b []byte, to func(uint64) uint64) (out []byte) {
@@ -110,12 +114,17 @@ func TestGoldenBytesOfASnapshot(t *testing.T) {
 		}
 		return out
 	}
-	decodetest.Golden(t, "Snapshot", func() []byte {
-		return retag(snapshotBytes(t, c.Ledger)[len(snapshotMagicSpans):], func(tag uint64) uint64 { return tag<<3 | 2 })
-	}, func(b []byte) (same bool, _ error) {
-		b = append([]byte(snapshotMagicSpans), retag(b, func(tag uint64) uint64 { return tag >> 3 })...)
-		l := deviceLedger()
-		err := l.Restore(bytes.NewReader(b))
-		return bytes.Equal(b, snapshotBytes(t, l)), err
-	})
+	golden := func(name, magic string) {
+		decodetest.Golden(t, name, func() []byte {
+			return retag(snapshotBytes(t, c.Ledger)[len(magic):], func(tag uint64) uint64 { return tag<<3 | 2 })
+		}, func(b []byte) (same bool, _ error) {
+			b = append([]byte(magic), retag(b, func(tag uint64) uint64 { return tag >> 3 })...)
+			l := deviceLedger()
+			err := l.Restore(bytes.NewReader(b))
+			return bytes.Equal(b, snapshotBytes(t, l)), err
+		})
+	}
+	golden("Snapshot", snapshotMagicSpans)
+	c.Apply(c.Pos()+1, EncodeEntry(Conclude{Decision{Attempt: attempt(1, 6, 1)}, []int{2}, Sum{3}, true}))
+	golden("Snapshot/tallies", snapshotMagicTally)
 }

@@ -30,6 +30,7 @@ const (
 // spanWorld runs blocks over several ledgers. There are no locks, and a block reads whatever an activation could have: the
 // committed version, or one that was submitted and may never commit. So the ledgers alone keep blocks apart.
 type spanWorld struct {
+	gap error // that the tallies have shown
 	*sim.Sim[letter]
 	ledgers        []*Ledger
 	router         Router
@@ -438,8 +439,13 @@ func runSpans(s *sim.Sim[letter], mutate func(*spanWorld)) (*spanWorld, error) {
 	})
 	var backup []spanValue
 	s.After(time.Duration(s.Rand().Int64N(int64(time.Second))), func() { backup = w.backUp() })
+	s.After(300*time.Millisecond, func() { w.router.Counts = true }) // an upgrade ends
 	for w.working > 0 || backup == nil {
+		before := talliesOf(w.ledgers)
 		s.RunFor(time.Duration(s.Rand().Int64N(int64(160 * time.Millisecond))))
+		if gap, found := FindGap(before, talliesOf(w.ledgers)); found {
+			w.gap = fmt.Errorf("the tallies show %+v", gap)
+		}
 		id, lasting := frail[s.Rand().IntN(len(frail))], time.Duration(s.Rand().Int64N(int64(250*time.Millisecond)))
 		switch fault := s.Rand().IntN(4); {
 		case !s.Up(id):
@@ -460,7 +466,7 @@ func runSpans(s *sim.Sim[letter], mutate func(*spanWorld)) (*spanWorld, error) {
 	if !s.RunUntil(w.isIdle, 10*time.Second) {
 		w.fail("states are held for ever")
 	}
-	return w, errors.Join(w.wrong, w.check(backup))
+	return w, errors.Join(w.wrong, w.check(backup), w.gap)
 }
 
 func (w *spanWorld) check(backup []spanValue) error {

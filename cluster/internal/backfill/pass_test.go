@@ -56,10 +56,11 @@ func TestAPassDoesEachRecordOnceInGroups(t *testing.T) {
 		s := &numbered{done: make([]int, records), errs: map[int]error{failing: errors.New("no"), moved: &view.Refusal{}}}
 		goal := Goal{Version: 2, Round: 1}
 		record := progress{Goal: goal}
+		j := &job{Service: &Service{Config: Config{Logger: slog.New(slog.DiscardHandler)}}}
 		through := func() {
 			finished := record.finished()
 			p := pass{
-				job: &job{Service: &Service{Config: Config{Logger: slog.New(slog.DiscardHandler)}}}, plan: plan{goal: goal, source: s},
+				job: j, plan: plan{goal: goal, source: s},
 				share: share{slots: view.SlotsWhere(func(slot int) bool { return !finished.Has(slot) })},
 				keep: func(_ context.Context, _ Goal, change func(progress) progress) error {
 					record = decodeProgress(change(record).encode())
@@ -79,7 +80,7 @@ func TestAPassDoesEachRecordOnceInGroups(t *testing.T) {
 		require.LessOrEqual(t, s.most, groupSize)
 		require.EqualValues(t, records-2, record.Converted)
 		require.Equal(t, view.Slots-2, count(record.finished()))
-		require.Equal(t, []failure{{failing, "7", "no"}}, record.Failures)
+		require.Equal(t, []failure{{failing, "7", "no"}}, j.failuresIn(record))
 		require.Equal(t, 1, record.failed())
 		require.Zero(t, record.Reached)
 
@@ -87,7 +88,7 @@ func TestAPassDoesEachRecordOnceInGroups(t *testing.T) {
 		through()
 		require.Equal(t, []int{2, 1, 2}, s.done[failing:moved+1], "only unfinished slots are done again")
 		require.Equal(t, goal, record.Reached)
-		require.Empty(t, record.Failures)
+		require.Empty(t, j.failuresIn(record))
 		require.Zero(t, record.failed())
 		require.Zero(t, count(record.towards(Goal{Version: 2, Round: 2}).finished()))
 	})

@@ -166,3 +166,23 @@ func TestDeletedEventsDoNotExpireWithTheOneBefore(t *testing.T) {
 		requireNext(second, third, wire.MarkExpiredBefore)
 	}
 }
+
+// Each deleted event is a hole of its own, and they are more than the ledger notes.
+func TestALargeDeletionIsNotCalledAnExpiry(t *testing.T) {
+	const bound = 256 << 10
+	p := newPast(t)
+	log, err := natsstream.New(natsstream.Config{URL: p.server.ClientURL(), MaxBytes: bound}).Open(wire.EventSite{Cluster: "shop", Notes: p, Logger: slog.New(slog.DiscardHandler)})
+	require.NoError(t, err)
+	defer func() { require.NoError(t, log.Close(context.Background())) }()
+	for _, key := range slices.Repeat([]string{"bob", "ada"}, 1100) {
+		_, err := log.Append(t.Context(), "s", wire.Event{Key: key})
+		require.NoError(t, err)
+	}
+	_, err = log.(stream.Deleter).Delete(t.Context(), "s", "ada")
+	require.NoError(t, err)
+	last := fill(t, log, 12, bound/4)
+	for after, unsure := range map[uint64]bool{1: true, last - 10: false} {
+		got := take(t, log, wire.EventQuery{Stream: "s", After: after, Marks: true}, 1)[0]
+		require.Equal(t, []any{wire.MarkExpiredBefore, unsure}, []any{got.Mark, got.OrDeleted})
+	}
+}

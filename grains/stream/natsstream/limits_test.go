@@ -134,3 +134,13 @@ func TestPingSaysWhyNATSDoesNotAnswer(t *testing.T) {
 		assert.ErrorContains(c, refused.Ping(ctx), "uthorization")
 	}, 10*time.Second, 50*time.Millisecond)
 }
+
+func TestAnAccountMayLimitItsConsumers(t *testing.T) {
+	t.Parallel()
+	s := broker(t)
+	limits := server.JetStreamAccountLimits{MaxMemory: -1, MaxStore: -1, MaxStreams: -1, MaxConsumers: 10_000}
+	require.NoError(t, s.GlobalAccount().UpdateJetStreamLimits(map[string]server.JetStreamAccountLimits{"": limits}))
+	log := open(t, natsstream.New(natsstream.Config{URL: s.ClientURL()}))
+	fill(t, log, 1, 1)
+	require.Len(t, take(t, log, wire.EventQuery{Stream: "s"}, 1), 1)
+}

@@ -101,7 +101,7 @@ func (r *reader) note(err error) {
 
 // mark goes on after a position that no event is yielded for.
 func (r *reader) mark(m wire.EventMark, upTo uint64) error {
-	e := wire.Event{Position: r.shifts.position(upTo), Mark: m, OrDeleted: m == wire.MarkExpired && r.After < r.deleted.Unlisted}
+	e := wire.Event{Position: r.shifts.position(upTo), Mark: m, OrDeleted: m != wire.MarkPassed && r.After < r.deleted.Unlisted}
 	if r.After = upTo; r.Marks && !r.yield(e, nil) {
 		return errStopped
 	}

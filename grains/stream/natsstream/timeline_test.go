@@ -268,3 +268,20 @@ func TestEarlierReleasesRefuseAStreamWhosePositionsSkip(t *testing.T) {
 	fill(t, p.silo("restored"), 1, 1)
 	require.False(t, p.earlierReleasesRead(), "the stream was made anew, and the shift stays")
 }
+
+// The ledger knows nothing of the lost events, but a subscriber has had them.
+func TestAReaderKnowsFromWhereOnEventsAreNew(t *testing.T) {
+	p := newPast(t)
+	before := p.silo("c")
+	fill(t, before, 1, 1)
+	p.copy()
+	note, _, _ := p.Open(t.Context(), wire.ID{})
+	fill(t, before, 2, 2)
+	newest := take(t, before, wire.EventQuery{Stream: "s"}, 3)[2]
+	require.NoError(t, before.Close(t.Context()))
+	p.putBack()
+	p.note = note
+	p.foreign(3)
+	fresh := take(t, p.silo("c"), wire.EventQuery{Stream: "s", After: newest.Position, Newest: newest.Position, NewestTime: newest.Time}, 3)
+	require.Len(t, fresh, 3)
+}

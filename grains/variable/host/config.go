@@ -87,8 +87,9 @@ type Config struct {
 	Zoned func(bool)
 	// OnTrial says that the directory may be a copy. The host then exchanges nothing with other silos until Trust is called.
 	OnTrial bool
-	// WentBack, if set, returns the error for Fatal when another silo has a write of this store that the store lacks.
-	WentBack func(witness view.SiloID) error
+	// Misfit, if set, returns the error for Fatal when a message proves that the directories are of different ages. If this one is
+	// older, it lacks a write of its own. Otherwise it has a write that another store has lost.
+	Misfit func(witness view.SiloID, older bool) error
 
 	hooks hooks
 }

@@ -21,6 +21,7 @@ func TestGoldenBytes(t *testing.T) {
 	decodetest.Golden(t, "NoRights", putNoRights, decodeNoRights)
 	decodetest.Golden(t, "NotCounted", putNotCounted, decodeNotCounted)
 	decodetest.Golden(t, "NotEverywhere", putNotEverywhere, decodeNotEverywhere)
+	decodetest.Golden(t, "Seen", Seen.Append, DecodeSeen)
 	decodetest.Golden(t, "Request", request.append, decodeRequest)
 	decodetest.Golden(t, "Reply", func(r reply, i item) []byte { r.err, r.items = nil, page{}.with(i); return r.append(nil) }, decodeReply)
 	decodetest.Golden(t, "Reply/NoRights", func(e *crdt.NoRights) []byte { return reply{err: e}.append(nil) }, decodeRefusal[*crdt.NoRights])

@@ -235,8 +235,9 @@ func (h *Host) takeSeen(from view.SiloID, message []byte) (told bool, _ error) {
 	}
 	n := &h.notes
 	n.mu.Lock()
-	wentBack := n.now.Lacks(h.cfg.Self, theirs) || n.now.Repeats(h.cfg.Self, theirs)
-	if !wentBack {
+	older := n.now.Lacks(h.cfg.Self, theirs) || n.now.Repeats(h.cfg.Self, theirs)
+	misfits := older || n.now.Outdated(theirs)
+	if !misfits {
 		n.takeEntry(theirs.Era, theirs.Position)
 		for _, w := range theirs.Writes {
 			if n.versions[w.Store] != 0 || h.remembers(w.Store) {
@@ -245,8 +246,8 @@ func (h *Host) takeSeen(from view.SiloID, message []byte) (told bool, _ error) {
 		}
 	}
 	n.mu.Unlock()
-	if wentBack && h.cfg.WentBack != nil { // the two silos did not reach each other when they started
-		h.fail(h.cfg.WentBack(from))
+	if misfits && h.cfg.Misfit != nil { // the silos did not reach each other when they started
+		h.fail(h.cfg.Misfit(from, older))
 		return false, errFailed
 	}
 	return true, nil
@@ -277,8 +278,14 @@ func (t noting) Request(ctx context.Context, to view.SiloID, payload []byte) ([]
 
 // isForCaller says that a request is one which clients make too. Neither side stores what the other's replica has.
 func isForCaller(request []byte) bool {
+	op := firstOp(request)
+	return op == opMutate || op == opPrepare || op == opRead || op == opTail
+}
+
+// firstOp returns the operation of a request that a host or a Client has encoded.
+func firstOp(request []byte) uint64 {
 	var first wire.Field
 	_, _ = first.Read(request, 0)
 	op, _ := plainOp(first)
-	return op == opMutate || op == opPrepare || op == opRead || op == opTail
+	return op
 }

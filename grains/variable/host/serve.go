@@ -14,7 +14,7 @@ import (
 // is always nil.
 func (h *Host) ServeRequest(ctx context.Context, from view.SiloID, payload []byte) ([]byte, error) {
 	told, err := h.takeSeen(from, payload)
-	if err != nil {
+	if err != nil && (err != errOnTrial || firstOp(payload) != opLost) { // that answer has no variable, and devices depend on it
 		return Refused(err), nil
 	}
 	r, err := decodeRequest(payload)

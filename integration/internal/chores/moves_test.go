@@ -2,10 +2,13 @@ package chores
 
 import (
 	"context"
+	"fmt"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/martinelli-go/martinelli/grains"
@@ -139,5 +142,38 @@ func TestAnotherTryIsForTheSameTickAfterARestart(t *testing.T) {
 		require.WithinDuration(t, first.Due, second.Due, 0)
 		require.Equal(t, []int64{first.Missed, 1}, []int64{second.Missed, second.Try})
 		require.True(t, third.Due.After(first.Due))
+	})
+}
+
+// Three hot hands of one silo each share their slot with one that works for minutes.
+func TestAMoveByLoadFailsNoCallBehindALongJob(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		kinds := bodies{"Hurry": func(ctx context.Context, _ Call) error { return sleep(ctx, 100*time.Second) }}.kinds()
+		c := graintest.StartWith(t, graintest.Config{Silos: 3, Grains: kinds, BalanceEvery: time.Second})
+		time.Sleep(6 * time.Second)
+		table, next := c.View(), 0
+		find := func(fits func(grains.ID) bool) Hand {
+			for next++; !fits(GetHand(c, fmt.Sprint(next)).GrainID()); next++ {
+			}
+			return GetHand(c, fmt.Sprint(next))
+		}
+		var callers sync.WaitGroup
+		for range 3 {
+			hot := find(func(id grains.ID) bool { m, _ := table.Owner(id); return m.Addr == table.Living()[0].Addr })
+			require.NoError(t, find(func(id grains.ID) bool { return table.Slot(id) == table.Slot(hot.GrainID()) }).Hurry(t.Context(), ""))
+			callers.Go(func() {
+				for i := range 12_000 {
+					began := time.Now()
+					if !assert.NoError(t, hot.Do(t.Context(), "")) || !assert.Less(t, time.Since(began), time.Second) {
+						return
+					}
+					if i%10 == 0 {
+						time.Sleep(5 * time.Millisecond)
+					}
+				}
+			})
+		}
+		callers.Wait()
+		c.Advance(2 * time.Minute)
 	})
 }

@@ -125,3 +125,18 @@ func TestAnExpiryThatFailsIsRepeatedAndTakesNoNewValue(t *testing.T) {
 		requireTexts(t, renewed, "/b")
 	})
 }
+
+func TestAValueIsKeptUntilItsNextWrite(t *testing.T) {
+	simulate(t, graintest.Config{States: &state.Memory{}}, func(t *testing.T, c *graintest.Cluster) {
+		ctx, m := t.Context(), GetMemo(c.Silo(0), "a")
+		require.NoError(t, m.Save(ctx, "a"))
+		set, err := grains.Reminders(ctx, m)
+		require.NoError(t, err)
+		require.NoError(t, grains.ClearReminder(ctx, m, set[0]))
+		c.Advance(2 * Day)
+		requireTexts(t, m, "/a")
+		require.NoError(t, m.Save(ctx, "b"))
+		c.Advance(2 * Day)
+		requireTexts(t, m, "/")
+	})
+}

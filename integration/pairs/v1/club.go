@@ -27,6 +27,8 @@ var (
 	Tags = variable.By[string](variable.Set[string]("tags"))
 	// Letters are for the Member with their key.
 	Letters = stream.By[string](stream.Of[string]("letters"))
+	// Arrivals have a migration.
+	Arrivals = stream.By[string](stream.Of[Person]("arrivals"))
 	// Listed has the index of each person.
 	Listed = flow.OrderBy("listed", MemberListedIndex, func(r MemberListedRow) string { return r.Key }, func(_, _ MemberListedRow) int { return 0 })
 	// Farewell asks for a signal that Joining does not await.

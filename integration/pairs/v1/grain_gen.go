@@ -395,6 +395,7 @@ func Shared() []grains.Kind {
 		[]grains.Kind{
 			variable.SetKindBy(Tags, codecString).WithCode(0x69cb33084ac1b36b),
 			stream.KindBy(Letters, stream.TextCodec[string]()),
+			stream.KindBy(Arrivals, codecPerson),
 			wire.NewIndex(MemberProfileIndex, codecMemberProfileRow, 0xdbbee7d7c7d4cf8e, wire.Index{Grain: "club.Member", State: 1, Durable: false}, codecPerson,
 				func(key string, state Person) MemberProfileRow { return MemberProfileRow{key, state.Since} }).WithCode(0x92320db309074a6d),
 			wire.NewIndex(MemberListedIndex, codecMemberListedRow, 0x64f43d3d27ed8962, wire.Index{Grain: "club.Member", State: 2, Durable: false}, codecPerson,
@@ -441,6 +442,7 @@ func GrainSchema() *wire.Schema {
 			}},
 			{Name: "tags", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Set[string]"}}}},
 			{Name: "letters", Is: "stream", Key: "string", Parts: []wire.PartSchema{{Is: "event", Types: []string{"string"}}}},
+			{Name: "arrivals", Is: "stream", Key: "string", Parts: []wire.PartSchema{{Is: "event", Types: []string{"Person"}}}},
 			{Name: "club.Member.profile", Is: "view", Parts: []wire.PartSchema{{Is: "value", Types: []string{"MemberProfileRow"}}}},
 			{Name: "club.Member.listed", Is: "view", Parts: []wire.PartSchema{{Is: "value", Types: []string{"MemberListedRow"}}}},
 			{Name: "club.Member.code", Is: "view", Parts: []wire.PartSchema{{Is: "value", Types: []string{"MemberCodeRow"}}}},

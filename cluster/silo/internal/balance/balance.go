@@ -148,11 +148,12 @@ func (s *Balancer) lead(t *view.Table) error {
 	}
 	if busy, err := s.rest(ctx, t, steer.Moves); err != nil || len(busy) > 0 {
 		s.planner.Busy(busy)
-		_, _ = s.rest(ctx, t, nil) // or else they end by themselves
+		s.endRests(t)
 		return err
 	}
 	result, err := s.Council.Propose(ctx, view.EncodeCommands(steer))
 	if err != nil {
+		s.endRests(t)
 		return fmt.Errorf("proposing moves: %w", err)
 	}
 	outcomes, err := view.DecodeResult(result)

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/identity"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/lifetime"
 	"github.com/martinelli-go/martinelli/cluster/view"
 )
@@ -38,6 +39,13 @@ func (s *Balancer) rest(ctx context.Context, t *view.Table, moves []view.Move) (
 		return err
 	})
 	return busy, err
+}
+
+// endRests gives a plan up. A rest whose holder does not hear that ends by itself.
+func (s *Balancer) endRests(t *view.Table) {
+	ctx, cancel := context.WithTimeout(s.Life.Context(), identity.AskTimeout)
+	defer cancel()
+	_, _ = s.rest(ctx, t, nil)
 }
 
 func placesOf(l view.Load) (all []view.Place) {

@@ -72,9 +72,9 @@ func (t *Trial) judge(other actor.Peer, theirs variables.Seen, theyServe bool) (
 	case t.refusal != nil:
 		return false
 	case own.Lacks(t.Self.ID, theirs), theyServe && own.Repeats(t.Self.ID, theirs):
-		t.refusal = OlderCopy(t.Dir, other.Addr)
+		t.refusal = Misfit(t.Dir, other.Addr, true)
 	case own.Outdated(theirs), theyServe && theirs.Lacks(view.SiloID(other.Store), own):
-		t.refusal = consensus.NewerCopy(t.Dir, "it has writes to variables that the silo at "+other.Addr+" has lost")
+		t.refusal = Misfit(t.Dir, other.Addr, false)
 	default:
 		return false
 	}
@@ -82,8 +82,11 @@ func (t *Trial) judge(other actor.Peer, theirs variables.Seen, theyServe bool) (
 	return false
 }
 
-// OlderCopy returns the error of a directory that lacks its own writes.
-func OlderCopy(dir, witness string) error {
+// Misfit returns the error of a directory that is older than another silo's, or newer.
+func Misfit(dir, witness string, older bool) error {
+	if !older {
+		return consensus.NewerCopy(dir, "it has writes to variables that the silo at "+witness+" has lost")
+	}
 	return &consensus.MixedCopies{
 		Dir: dir, Proof: "it lacks writes to variables that it has made, and that the silo at " + witness + " has",
 		Advice: "Start the other silos, remove this store (siloctl remove), and start this silo with a new directory. If the others are no majority, restore a backup",

@@ -1,0 +1,43 @@
+package wire
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+)
+
+// The ledger and the provider may be of different times.
+func TestAReminderGivesWayToTheTimeOfItsValue(t *testing.T) {
+	s, end := Store{Number: 1, Name: "user"}, time.Now().Add(time.Hour).Truncate(time.Millisecond)
+	set, _ := s.WithExpiry(nil, end, false)
+	kept, err := ReminderCodec.Decode(ReminderCodec.Append(nil, set.with(reminderChange{set[0], true}, time.Now())))
+	require.NoError(t, err)
+	for name, c := range map[string]struct {
+		all      Reminders
+		later    time.Duration
+		replaced bool
+	}{
+		"its own":                 {set, 0, false},
+		"that of an earlier save": {set, time.Minute, false},
+		"that of a later save":    {set, -time.Minute, true},
+		"it is kept":              {kept, 0, false},
+		"an earlier one was kept": {kept, time.Minute, true},
+	} {
+		_, changed := s.WithExpiry(c.all, end.Add(c.later), false)
+		require.Equal(t, c.replaced, changed, name)
+	}
+}
+
+func TestOnlyTheLastFieldIsTheTimeOfAValue(t *testing.T) {
+	end := time.UnixMilli(1_800_000_000_000)
+	value := AppendString(nil, 1, "ada")
+	cut, found := CutExpiry(AppendExpiry(value, end))
+	require.Equal(t, value, cut)
+	require.True(t, end.Equal(found))
+
+	forged := AppendString(nil, 1, string(AppendExpiry(nil, end)))
+	cut, found = CutExpiry(forged)
+	require.Equal(t, forged, cut)
+	require.Zero(t, found)
+}

@@ -1,0 +1,54 @@
+package commit
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+func talliesOf(ledgers []*Ledger) map[int]Tallies {
+	all := map[int]Tallies{}
+	for n, l := range ledgers {
+		all[n] = l.Tallies()
+	}
+	return all
+}
+
+// A block has its home in ledger 1. That and ledger 2 each go back to every step of it.
+func TestTalliesShowJustTheCopiesThatSplitABlock(t *testing.T) {
+	t.Parallel()
+	const begun, prepared, decided, finished, settled = 0, 1, 2, 3, 4
+	s := newShelf(t)
+	s.Counts = true
+	var home, participant []*Ledger
+	keep := func(Request) {
+		home, participant = append(home, copyOf(s.ledgers[1], NewLedger(Config{Number: 1}))), append(participant, copyOf(s.ledgers[2], NewLedger(Config{Number: 2})))
+	}
+	s.before = keep
+	require.Equal(t, Committed, s.decide(s.change(1, 1, 2)).Code)
+	keep(Request{})
+	s.before = func(Request) {}
+	(&Recovery{Router: s.Router, Replica: s.ledgers[1]}).Settle(s)
+	keep(Request{})
+	require.Len(t, home, settled+1)
+
+	for h := range home {
+		for p := range participant {
+			var want Gap
+			switch {
+			case h >= decided && p == begun, h == settled && p < finished:
+				want = Gap{Lacks: 2, Has: 1, Blocks: 1}
+			case h <= prepared && p >= finished:
+				want = Gap{Lacks: 1, Has: 2, Blocks: 1}
+			}
+			all := talliesOf([]*Ledger{s.ledgers[0], home[h], participant[p]})
+			gap, _ := FindGap(all, all)
+			require.Equal(t, want, gap, "the home at step %d, and the participant at %d", h, p)
+		}
+	}
+
+	s.ledgers[2] = participant[begun]
+	require.Equal(t, Committed, s.decide(s.change(2, 1, 2)).Code)
+	_, found := FindGap(talliesOf(s.ledgers), talliesOf(s.ledgers))
+	require.True(t, found, "later blocks do not close the gap")
+}
