@@ -386,7 +386,7 @@ bench-sagas: ## measure sagas alone and beside DBOS, and how soon silos follow a
 	PATH="$$(.ci/postgres):$$PATH" $(GO) run ./integration/bench sagas $(ARGS)
 
 .PHONY: bench-tunings
-bench-tunings: ## measure each mechanism that exists for speed, on and off, and purchases beside 2d1121a (ten minutes; ARGS="--only GatherTime": one)
+bench-tunings: ## measure each mechanism that exists for speed, on and off, and purchases beside 811117a (ten minutes; ARGS="--only GatherTime": one)
 	$(GO) run -tags faults ./integration/bench tunings $(ARGS)
 
 .PHONY: bench-disk

@@ -27,7 +27,7 @@ import (
 // close cases. What ends within two standard errors of its bar is called undecided.
 const (
 	tuningsCommand = "tunings"
-	tuningsRelease = "2d1121a"
+	tuningsRelease = "811117a"
 	tuningsTime    = 9 * time.Minute // after it, no further trial begins
 	usualTurn      = 150 * time.Millisecond
 	pairsAPass     = 6
