@@ -22,7 +22,7 @@ func (e *MixedCopies) Error() string {
 // NewerCopy returns the error of a directory that has something which the running cluster has lost.
 func NewerCopy(dir, proof string) *MixedCopies {
 	return &MixedCopies{dir, proof, "Keep this directory: no other may have these changes. " +
-		"To go on without them, remove this store (siloctl remove) and start the silo with a new directory. Otherwise restore a backup"}
+		"To go on without them, run siloctl remove with this silo's address, and start it with a new directory. Otherwise restore a backup"}
 }
 
 // overwrites says whether a leader sends entries that would replace what a snapshot stands for. Those were committed, so the

@@ -36,9 +36,9 @@ type Config struct {
 	// would misread them (*WrongBuild). Name only kinds of which nothing was ever stored: the cluster forgets their
 	// earlier schemas, and stored values may be misread. Remove it when all silos have the build. Default: none.
 	AcceptSchemas []string
-	// AcceptSplitBlocks lets a cluster with several Ledgers run although one lacks its part of atomic blocks, after a start from
-	// copies of different ages. It is for getting at the data if there is no backup. Default: Start fails with a *consensus.MixedCopies.
-	AcceptSplitBlocks bool
+	// AcceptMixedCopies lets silos serve whose directories are copies of different ages. Blocks may be split then, and new writes
+	// lost. It is for taking a backup if there is none. Default: Start fails with a *consensus.MixedCopies.
+	AcceptMixedCopies bool
 
 	// Listen is the host:port where other silos and clients reach this one. The cluster's logs use the next port.
 	// An address that is not a loopback address requires TLS or TrustNetwork. Default: only this process reaches the

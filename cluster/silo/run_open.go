@@ -172,9 +172,7 @@ func (s *run) found(ctx context.Context) error {
 		Zoned: s.markZoned, Heir: heir, Stores: ledger.Silos, FirstView: func() uint64 { return history.History().Founding().View },
 		MayChange: s.builds.MayChange, MayApply: s.builds.MayApply, LedgerKeeps: ledger.Keeps, BlindWriters: s.config.AuthorizeRead != nil,
 		IdleAfter: s.config.IdleAfter, Short: func() bool { return grainhost.MemoryShort(s.config.MemoryLimit) },
-		OnTrial: s.self.Before.Number != 0, Misfit: func(witness view.SiloID, older bool) error {
-			return eras.Misfit(s.config.DataDir, s.self.Store.Where(string(witness)), older)
-		},
+		OnTrial: s.self.Before.Number != 0 && !s.config.AcceptMixedCopies, Misfit: s.misfit(),
 	}); err != nil {
 		return fmt.Errorf("silo: %w", err)
 	}
@@ -285,4 +283,15 @@ func (s *run) openGroups(ctx context.Context, config consensus.Config, cluster s
 		Ledger: ledger, FSM: machine, Stores: s.stores, Eras: history, Cluster: cluster, Common: config, Port: port, InMemory: s.config.Memory.ledger,
 	}, founders, seeds)
 	return err
+}
+
+// misfit returns the error of a directory whose variables do not fit the others, or nil if that is accepted.
+func (s *run) misfit() func(witness view.SiloID, older bool) error {
+	if s.config.AcceptMixedCopies {
+		s.self.Log.Warn("Config.AcceptMixedCopies is set, so new writes may be lost. Take a backup, and restore it without that setting")
+		return nil
+	}
+	return func(witness view.SiloID, older bool) error {
+		return eras.Misfit(s.config.DataDir, s.self.Store.Where(string(witness)), older)
+	}
 }

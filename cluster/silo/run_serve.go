@@ -31,7 +31,7 @@ import (
 func (s *run) host(context.Context) (err error) {
 	leaders := ledgers.NewLeaders(ledgers.LeadersConfig{
 		Self: s.self, Health: s.health, Shelf: s.shelf, Format: s.membership.Format, MaxMessage: s.config.MaxMessage,
-		AcceptSplitBlocks: s.config.AcceptSplitBlocks,
+		AcceptMixedCopies: s.config.AcceptMixedCopies,
 	})
 	policy := access.New(access.Config{
 		Self: s.self, Kinds: s.silo.kinds, Ledger: s.shelf.Ledger, Builds: s.builds, Authorize: s.config.Authorize,

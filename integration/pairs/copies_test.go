@@ -274,9 +274,23 @@ func TestLedgersThatDisagreeServeOnlyIfThatIsAccepted(t *testing.T) {
 			require.ErrorContains(t, copies.refusals[0], "ledger 1 lacks its part")
 			clear(copies.refusals)
 		}
-		copies.config.AcceptSplitBlocks = true
+		copies.config.AcceptMixedCopies = true
 		copies.start(0)
 		_, err := bank.GetAccount(copies.silos[0], 0).Change(t.Context(), 1)
 		require.NoError(t, err)
+	})
+}
+
+func TestANewerDirectoryServesIfThatIsAccepted(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		s := newerThird(t, func(s *site) {
+			require.NoError(s, bank.Visitors.On(s.silos[0]).Add(variable.WithLevel(s.Context(), variable.All), "lost"))
+		})
+		s.config.AcceptMixedCopies = true
+		s.start(2)
+		found, err := bank.Visitors.On(s.silos[2]).Contains(t.Context(), "lost")
+		require.NoError(t, err)
+		require.True(t, found)
 	})
 }

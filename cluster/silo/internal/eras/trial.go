@@ -89,7 +89,8 @@ func Misfit(dir, witness string, older bool) error {
 	}
 	return &consensus.MixedCopies{
 		Dir: dir, Proof: "it lacks writes to variables that it has made, and that the silo at " + witness + " has",
-		Advice: "Start the other silos, remove this store (siloctl remove), and start this silo with a new directory. If the others are no majority, restore a backup",
+		Advice: "If a majority of the other silos starts, run siloctl remove with this silo's address, and start it with a new directory. " +
+			"Otherwise restore a backup. If there is none, see Config.AcceptMixedCopies",
 	}
 }
 

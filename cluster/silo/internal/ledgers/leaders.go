@@ -24,7 +24,7 @@ type LeadersConfig struct {
 
 	// As in silo.Config.
 	MaxMessage        int
-	AcceptSplitBlocks bool
+	AcceptMixedCopies bool
 }
 
 // Leaders answers requests for the ledgers that this silo leads, and takes requests to the leaders of all.

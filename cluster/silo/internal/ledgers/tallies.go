@@ -76,13 +76,13 @@ func (s *Leaders) compare() (all bool) {
 	if gap, found := commit.FindGap(first, second); found {
 		mixed := &consensus.MixedCopies{
 			Dir: s.Shelf.Dir.Path, Proof: fmt.Sprintf("ledger %d lacks its part of %d atomic blocks that ledger %d has", gap.Lacks, gap.Blocks, gap.Has),
-			Advice: "Restore a backup. If there is none, start all silos with Config.AcceptSplitBlocks, repair the data, and restore a new backup",
+			Advice: "Restore a backup. If there is none, see Config.AcceptMixedCopies",
 		}
-		if !s.AcceptSplitBlocks {
+		if !s.AcceptMixedCopies {
 			s.Shelf.Life.Halt(mixed)
 			return false
 		}
-		s.Self.Log.Warn("Config.AcceptSplitBlocks lets this silo serve although atomic blocks are split", "proof", mixed.Proof)
+		s.Self.Log.Warn("Config.AcceptMixedCopies lets this silo serve although atomic blocks are split", "proof", mixed.Proof)
 	}
 	for number := range second {
 		s.comparison.fits[number].Store(true)
