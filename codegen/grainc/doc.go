@@ -328,6 +328,8 @@
 //	  is passed on inside of it
 //	a readonly method that updates a txn.State,      take the directive off, or only read
 //	  saves a grains.State or writes a variable
+//	a sum, count, average or fold after a Map,       flow.All around its input to count every
+//	  FlatMap, Union, list or text                     contribution, else flow.Once
 //	an exported constructor of an implementation     write the one that is called, newX
 //	  that has no other
 //	another kind for grains that store nothing       //grain:kind, if builds that run are to find them

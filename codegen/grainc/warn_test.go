@@ -66,6 +66,46 @@ func (g *x) Put(ctx context.Context) error {
 		"warning: X.Peek is //grain:readonly and writes Likes.At(g, \"a\"), again if its reply is lost: take the directive off, or only read",
 		"warning: X.Peek is //grain:readonly and updates g.n, which fails with txn.ErrReadOnly: take the directive off, or only read",
 	}},
+	{name: "merged", source: `import "github.com/martinelli-go/martinelli/crdt/flow"
+import "github.com/martinelli-go/martinelli/grains/variable"
+var Set = variable.Set[int]("set")
+var List = variable.List[int]("list")
+func same(n int) int { return n }
+func odd(n int) bool { return n%2 == 1 }
+func add(a, b int) int { return a + b }
+func first(p flow.Pair[int, int]) int { return p.A }
+var halves = flow.Map("halves", flow.From(Set), func(n int) int { return n / 2 })
+var some = flow.Filter("some", halves, odd)
+var both = flow.Union("both", flow.From(Set), flow.From(List))
+var unique = flow.Distinct("unique", halves)
+var pairs = flow.Join("pairs", flow.From(Set), same, some, same)
+var meant = flow.Join("meant", flow.From(Set), same, flow.Once(some), same)
+var firsts = flow.Map("firsts", pairs, first)
+var A = flow.SumBy("a", some, same, same)
+var B = flow.CountBy("b", both, same)
+var C = flow.AverageBy("c", flow.From(List), same, same)
+var D = flow.FoldBy("d", halves, same, same, add)
+var E = flow.CountBy("e", flow.All(firsts), same)
+var F = flow.SumBy("f", flow.All(some), same, same)
+var G = flow.SumBy("g", flow.Once(some), same, same)
+var H = flow.SumBy("h", unique, same, same)
+var I = flow.SumBy("i", flow.From(Set), same, same)
+var J = flow.CountBy("j", flow.All(flow.From(List)), same)
+var K = flow.CountBy("k", meant, first)`, want: []string{
+		"warning: the SumBy A counts equal elements once, and the Map halves may give it equal ones: write flow.All(some) to count every contribution, or flow.Once(some) if once is meant",
+		"warning: the CountBy B counts equal elements once, and the Union both may",
+		"warning: the AverageBy C counts equal elements once, and the list List may",
+		"warning: the FoldBy D counts equal elements once, and the Map halves may give it equal ones: if each is to count in D, keep an id in the elements; then write flow.Once(halves) in D",
+		"warning: the Join pairs counts equal elements once, and the Map halves may give it equal ones: if each is to count in E, keep an id in the elements; then write flow.Once(some) in pairs",
+	}},
+	{name: "misplacedall", source: `import "github.com/martinelli-go/martinelli/crdt/flow"
+import "github.com/martinelli-go/martinelli/grains/variable"
+var Set = variable.Set[int]("set")
+var A = flow.Distinct("a", flow.All(flow.From(Set)))
+var B = flow.All(A)`, want: []string{
+		"flow.Distinct cannot take flow.All: write it at the input of a CountBy, SumBy or AverageBy",
+		"flow.All declares no node: remove B, and write the call where an operator takes its input",
+	}},
 	{name: "exportedconstructor", source: `type X interface { grains.Keyed[string]; F(ctx context.Context) error }
 type a struct { grains.Implements[X] }
 func NewA(n int) (*a, error) { return nil, nil }

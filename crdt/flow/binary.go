@@ -5,7 +5,7 @@ import (
 	"iter"
 )
 
-// pairing is what an operator with two inputs is, without bytes. Its output is a function of the two
+// pairing is what an operator with inputs of different types is, without bytes. Its output is a function of the
 // inputs as they are now, so it does not matter which of them a change came from first.
 type pairing interface {
 	// apply takes a change of an input, of which it keeps nothing but elements, and returns the change of the output;
@@ -22,9 +22,9 @@ type pairing interface {
 	entries() int
 }
 
-// duo is a pairing between codecs: the engine of operators whose ports 0 and 1 carry different elements.
+// duo is a pairing between codecs: the engine of operators whose ports carry different elements. All but a tally have two.
 type duo struct {
-	in     [2]codec
+	in     []codec
 	out    codec
 	fresh  func() pairing
 	core   pairing
@@ -34,14 +34,14 @@ type duo struct {
 	room   room
 }
 
-// buildDuo returns the builder of an operator with two types of input.
+// buildDuo returns the builder of an operator with several types of input.
 func buildDuo(fresh func() pairing) builder {
 	return func(inputs []codec, output codec) engine {
-		return &duo{in: [2]codec(inputs), out: output, fresh: fresh, core: fresh()}
+		return &duo{in: inputs, out: output, fresh: fresh, core: fresh()}
 	}
 }
 
-func (d *duo) ports() int { return 2 }
+func (d *duo) ports() int { return len(d.in) }
 
 // feed decodes a change of one input and gives it to core; after an error core is what it was.
 func (d *duo) feed(core pairing, port int, batch []byte, done *Work) ([]item, error) {
@@ -123,12 +123,20 @@ func (d *duo) state() ([][]byte, error) {
 	if d.broken {
 		return nil, ErrBroken
 	}
-	return [][]byte{encodeAll(d.core.kept(0), d.in[0]), encodeAll(d.core.kept(1), d.in[1])}, nil
+	state := make([][]byte, len(d.in))
+	for port, c := range d.in {
+		state[port] = encodeAll(d.core.kept(port), c)
+	}
+	return state, nil
 }
 
 func (d *duo) restore(state [][]byte) error {
-	if len(state) != 2 {
-		return fmt.Errorf("%d inputs are held, not two", len(state))
+	if len(state) != len(d.in) {
+		ports := "two"
+		if len(d.in) != 2 {
+			ports = fmt.Sprint(len(d.in))
+		}
+		return fmt.Errorf("%d inputs are held, not %s", len(state), ports)
 	}
 	next, done := d.fresh(), d.done
 	next.quiet(true)

@@ -1,7 +1,8 @@
 package flow
 
 // CountBy groups the elements of in by the key that by returns, and counts each group. The output has one entry for
-// every group that is not empty. An element counts once, whatever its weight. by must be pure. A change costs O(1).
+// every group that is not empty. Equal elements count once, unless in is wrapped in [All]. by must be pure. A change
+// costs O(1).
 //
 // A count is a distributive aggregate with an inverse, in the terms of "Data Cube" (Gray et al., Data Mining and
 // Knowledge Discovery 1, 1997), so the operator adds and subtracts. When a count changes, the old entry dies and the
@@ -9,12 +10,12 @@ package flow
 func CountBy[K, E comparable](name string, in Node[E], by func(E) K) Node[Entry[K, int64]] {
 	s := declare("count-by", name, in.spec)
 	s.refuse(by == nil, "its function is nil")
-	return node[Entry[K, int64]](s, buildCount(boxedFunc(by), entries[K, int64]()))
+	return node[Entry[K, int64]](s, buildCount(s, boxedFunc(by), entries[K, int64]()))
 }
 
 //go:noinline
-func buildCount(by func(any) any, entry halves) builder {
-	return buildStage(func(_, _ codec) core {
+func buildCount(s *Spec, by func(any) any, entry halves) builder {
+	return buildTotal(s, func() *groupFold {
 		return &groupFold{op: "CountBy", by: by, fresh: func() group { return new(count) }, entry: entry, groups: make(map[any]group)}
 	})
 }

@@ -20,7 +20,8 @@
 //
 // Cost is the number of index accesses for each element that changes, where n is the size of its group. Held is what
 // an operator stores; this includes its output only where the table says so. Folds and operators with two different
-// inputs count an element once, however large its weight. Map, FlatMap, Filter and Union pass weights on.
+// inputs count an element once, however large its weight. Map, FlatMap, Filter and Union pass weights on. To have a count,
+// a sum or an average count equal contributions too, wrap its input in All.
 //
 //	operator                 its collection                            cost            held
 //	From, Each, Input        a variable, a family, a test's feed       1               the elements

@@ -50,7 +50,7 @@ func (b Bound) Fingerprint() uint64 { return b.fingerprint }
 type NodeInfo struct {
 	Name   string
 	Op     string
-	Inputs []string // names, by port; none for a source
+	Inputs []string // names, by port; none for a source. An operator over All reads nodes that come before its input
 	Source string   // the variable or family of a From or Each, else empty
 	Keyed  bool     // the source is a family
 	Place  string   // file:line of the declaration
@@ -210,6 +210,11 @@ func (c *compiler) visit(s *Spec) *vertex {
 		if in == nil {
 			continue // reported with the problems
 		}
+		if in.all != nil {
+			c.report(s, "only CountBy, SumBy and AverageBy take All; remove it here")
+			whole = false
+			continue
+		}
 		u := c.visit(in)
 		if u == nil {
 			whole = false
@@ -226,6 +231,13 @@ func (c *compiler) visit(s *Spec) *vertex {
 	}
 	if !whole {
 		return nil
+	}
+	if s.ports != nil { // they come before its input, whose fingerprint covers them
+		v.inputs, v.info.Inputs = nil, nil
+		for _, from := range s.ports {
+			u := c.visit(from)
+			v.inputs, v.info.Inputs = append(v.inputs, u.bound.Boxed()), append(v.info.Inputs, u.info.Name)
+		}
 	}
 	if v.info.Fingerprint = h.Sum64(); coded {
 		v.info.Code = code.Sum64()

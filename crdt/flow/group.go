@@ -72,19 +72,22 @@ func (f *groupFold) apply(in []item, steps *int64) ([]item, error) {
 	touched := touchedGroups{all: make([]touchedGroup, 0, min(len(in), fewGroups))}
 	for _, it := range in {
 		*steps++
-		d := f.seen.cross(it.Elem, it.Weight)
-		if d == 0 {
-			continue
-		}
-		*steps++
-		g := f.touch(f.by(it.Elem), &touched)
-		if d > 0 {
-			g.enter(it.Elem, steps)
-		} else if g.empty() || !g.leave(it.Elem, steps) {
-			panic(notPure(f.op))
+		if d := f.seen.cross(it.Elem, it.Weight); d != 0 {
+			f.move(it.Elem, d > 0, &touched, steps)
 		}
 	}
 	return f.replaced(in[:0], touched.all, steps), nil
+}
+
+// move has an element enter or leave its group.
+func (f *groupFold) move(e any, enters bool, touched *touchedGroups, steps *int64) {
+	*steps++
+	g := f.touch(f.by(e), touched)
+	if enters {
+		g.enter(e, steps)
+	} else if g.empty() || !g.leave(e, steps) {
+		panic(notPure(f.op))
+	}
 }
 
 // touch returns the group of a key, which may be new. The operator holds a new group only when the batch ends.

@@ -11,7 +11,7 @@ import "iter"
 func Map[A, B comparable](name string, in Node[A], f func(A) B) Node[B] {
 	s := declare("map", name, in.spec)
 	s.refuse(f == nil, "its function is nil")
-	return node[B](s, buildMap(boxedFunc(f)))
+	return node[B](s, buildMap(s, boxedFunc(f)))
 }
 
 // FlatMap returns the collection of everything that f(e) yields for the elements e of in. An element of the output
@@ -21,7 +21,7 @@ func Map[A, B comparable](name string, in Node[A], f func(A) B) Node[B] {
 func FlatMap[A, B comparable](name string, in Node[A], f func(A) iter.Seq[B]) Node[B] {
 	s := declare("flat-map", name, in.spec)
 	s.refuse(f == nil, "its function is nil")
-	return node[B](s, buildFlat(func(a any, each func(any)) {
+	return node[B](s, buildFlat(s, func(a any, each func(any)) {
 		for b := range f(as[A](a)) {
 			each(b)
 		}
@@ -34,7 +34,7 @@ func Filter[E comparable](name string, in Node[E], keep func(E) bool) Node[E] {
 	s := declare("filter", name, in.spec)
 	s.refuse(keep == nil, "its function is nil")
 	s.keep = func(e any) bool { return keep(as[E](e)) }
-	return node[E](s, buildFilter(s.keep))
+	return node[E](s, buildFilter(s, s.keep))
 }
 
 // Union returns the collection of the elements that are in any of ins. An element has the sum of its weights there,
@@ -47,6 +47,7 @@ func Union[E comparable](name string, ins ...Node[E]) Node[E] {
 	}
 	s := declare("union", name, specs...)
 	s.refuse(len(ins) == 0, "it has no input; a union needs at least one")
+	s.yields = unchanged
 	return node[E](s, buildUnion)
 }
 
@@ -55,19 +56,28 @@ func buildLinear(f func(any) (any, bool)) builder {
 }
 
 //go:noinline
-func buildMap(f func(any) any) builder {
+func buildMap(s *Spec, f func(any) any) builder {
+	s.yields = func(e any, each func(any)) { each(f(e)) }
 	return buildLinear(func(e any) (any, bool) { return f(e), true })
 }
 
 //go:noinline
-func buildFilter(keep func(any) bool) builder {
+func buildFilter(s *Spec, keep func(any) bool) builder {
+	s.yields = func(e any, each func(any)) {
+		if keep(e) {
+			each(e)
+		}
+	}
 	return buildLinear(func(e any) (any, bool) { return e, keep(e) })
 }
 
 //go:noinline
-func buildFlat(f func(e any, each func(any))) builder {
+func buildFlat(s *Spec, f path) builder {
+	s.yields = f
 	return buildStage(func(_, _ codec) core { return &flat{f: f} })
 }
+
+func unchanged(e any, each func(any)) { each(e) }
 
 func buildUnion(inputs []codec, output codec) engine {
 	return buildLinear(func(e any) (any, bool) { return e, true })(inputs, output)

@@ -31,6 +31,12 @@ type Spec struct {
 
 	keep   func(any) bool                   // of a Filter: its function
 	stored func(input, output codec) Stored // of a StoreBy
+
+	yields  path    // of a Map, FlatMap, Filter or Union: what it makes of an element
+	repeats bool    // of a source: a weight says how often a list or a text has the element
+	ports   []*Spec // of an operator over All: what it reads in place of Inputs
+	// all is set in what All returns. It completes the declaration s, whose input that is.
+	all func(s *Spec, fold func() *groupFold) builder
 }
 
 // builder makes an empty instance of a node from the codecs of its inputs and of its output.
@@ -95,12 +101,14 @@ type keyed[K, H any] interface{ family() (string, K, H) }
 // Types" (Almeida, Shoker, Baquero, 2018), which define what a join makes live and dead.
 func From[H Collection[E], E comparable](v source[H]) Node[E] {
 	var name string
+	var h H
 	if v != nil {
 		name, _ = v.declared()
 	}
 	s := declare("from", name)
 	s.refuse(v == nil, "it reads no variable, but nil")
 	s.Source = name
+	_, s.repeats = any(h).(sequence[E])
 	return node[E](s, buildSource)
 }
 
@@ -108,12 +116,14 @@ func From[H Collection[E], E comparable](v source[H]) Node[E] {
 // name is the family's. Several nodes from one family are one source. Its feed works as in From.
 func Each[K comparable, H Collection[E], E comparable](f keyed[K, H]) Node[Entry[K, E]] {
 	var name string
+	var h H
 	if f != nil {
 		name, _, _ = f.family()
 	}
 	s := declare("each", name)
 	s.refuse(f == nil, "it reads no family, but nil")
 	s.Source, s.Keyed = name, true
+	_, s.repeats = any(h).(sequence[E])
 	return node[Entry[K, E]](s, buildSource)
 }
 

@@ -14,8 +14,8 @@ type Integer interface {
 }
 
 // SumBy groups the elements of in by the key that by returns, and adds up of(e) over each group. The output has one
-// entry for every group that is not empty, even if the sum is 0. An element counts once, whatever its weight. by and
-// of must be pure. A change costs O(1).
+// entry for every group that is not empty, even if the sum is 0. Equal elements count once, unless in is wrapped in
+// [All]. by and of must be pure. A change costs O(1).
 //
 // The sum is exact, and kept in 128 bits. While it is out of N's range, the entry shows the nearest end of that
 // range. If that may happen, convert to a wider type in of. SumBy is a distributive aggregate with an inverse, as
@@ -23,7 +23,7 @@ type Integer interface {
 func SumBy[K, E comparable, N Integer](name string, in Node[E], by func(E) K, of func(E) N) Node[Entry[K, N]] {
 	s := declare("sum-by", name, in.spec)
 	s.refuse(by == nil || of == nil, "one of its functions is nil")
-	return node[Entry[K, N]](s, buildSum("SumBy", boxedFunc(by), widened(of), total[N], entries[K, N]()))
+	return node[Entry[K, N]](s, buildSum(s, "SumBy", boxedFunc(by), widened(of), total[N], entries[K, N]()))
 }
 
 // Average is a mean as the exact fraction Sum / Count.
@@ -47,8 +47,8 @@ func (a Average) Float64() float64 {
 }
 
 // AverageBy groups the elements of in by the key that by returns, and takes the mean of of(e) over each group. The
-// output has one entry for every group that is not empty. An element counts once, whatever its weight. by and of
-// must be pure. A change costs O(1).
+// output has one entry for every group that is not empty. Equal elements count once, unless in is wrapped in [All].
+// by and of must be pure. A change costs O(1).
 //
 // The mean is an exact fraction, so it does not depend on the order of arrival. A sum out of the range of int64
 // shows as with SumBy. AverageBy is an algebraic aggregate, made of a sum and a count ("Data Cube", Gray et al.,
@@ -56,7 +56,7 @@ func (a Average) Float64() float64 {
 func AverageBy[K, E comparable, N Integer](name string, in Node[E], by func(E) K, of func(E) N) Node[Entry[K, Average]] {
 	s := declare("average-by", name, in.spec)
 	s.refuse(by == nil || of == nil, "one of its functions is nil")
-	return node[Entry[K, Average]](s, buildSum("AverageBy", boxedFunc(by), widened(of), mean, entries[K, Average]()))
+	return node[Entry[K, Average]](s, buildSum(s, "AverageBy", boxedFunc(by), widened(of), mean, entries[K, Average]()))
 }
 
 //go:noinline
@@ -69,9 +69,9 @@ func total[N Integer](sum wide, _ int64) any { return narrow[N](sum) }
 func mean(sum wide, count int64) any { return Average{narrow[int64](sum), count} }
 
 //go:noinline
-func buildSum(op string, by func(any) any, of func(any) wide, show func(sum wide, count int64) any, entry halves) builder {
+func buildSum(s *Spec, op string, by func(any) any, of func(any) wide, show func(sum wide, count int64) any, entry halves) builder {
 	fresh := func() group { return &sum{of: of, show: show} }
-	return buildStage(func(_, _ codec) core {
+	return buildTotal(s, func() *groupFold {
 		return &groupFold{op: op, by: by, fresh: fresh, entry: entry, groups: make(map[any]group)}
 	})
 }

@@ -237,12 +237,17 @@ func (c *checker) node(v *types.Var, call *ast.CallExpr) string {
 	if f.Name() == "From" || f.Name() == "Each" {
 		return ""
 	}
+	if f.Name() == "All" || f.Name() == "Once" {
+		c.report(call.Pos(), "flow.%s declares no node: remove %s, and write the call where an operator takes its input", f.Name(), v.Name())
+		return ""
+	}
 	args, _ := load.Is(v.Type(), flowPath, "Node")
 	n := &Node{Name: v.Name(), Pos: v.Pos(), Called: c.declaredName(v, call), Paged: f.Name() == "OrderBy" || f.Name() == "StoreBy"}
 	n.Elem = c.element(v.Pos(), "an element of "+v.Name(), args[0])
 	for _, arg := range call.Args[min(1, len(call.Args)):] {
-		c.nodeArg(v, n, arg)
+		c.nodeArg(v, n, c.unmarked(f.Name(), arg))
 	}
+	c.merged(v, f.Name(), call)
 	c.m.Nodes = append(c.m.Nodes, n)
 	return n.Called
 }

@@ -1,0 +1,157 @@
+package check
+
+import (
+	"go/ast"
+	"go/types"
+
+	"github.com/martinelli-go/martinelli/codegen/internal/load"
+)
+
+// ofFlow returns the call of a function of package flow that e is, and the function's name; "" if e is none.
+func ofFlow(info *types.Info, e ast.Expr) (*ast.CallExpr, string) {
+	if call, ok := ast.Unparen(e).(*ast.CallExpr); ok && len(call.Args) > 0 {
+		if f := callee(info, call); f != nil && f.Pkg() != nil && f.Pkg().Path() == flowPath {
+			return call, f.Name()
+		}
+	}
+	return nil, ""
+}
+
+func takesAll(op string) bool { return op == "CountBy" || op == "SumBy" || op == "AverageBy" }
+
+// unmarked returns an input of the operator op without the flow.All or flow.Once around it.
+func (c *checker) unmarked(op string, input ast.Expr) ast.Expr {
+	call, mark := ofFlow(c.p.Info, input)
+	if mark != "All" && mark != "Once" {
+		return input
+	}
+	if mark == "All" && !takesAll(op) {
+		c.report(input.Pos(), "flow.%s cannot take flow.All: write it at the input of a CountBy, SumBy or AverageBy", op)
+	}
+	return ast.Unparen(call.Args[0])
+}
+
+// merged warns if equal elements may come to the operator op, which declares v and would count them once.
+func (c *checker) merged(v *types.Var, op string, call *ast.CallExpr) {
+	if !takesAll(op) && op != "FoldBy" || len(call.Args) < 2 {
+		return
+	}
+	s := merges{c: c, seen: map[way]bool{}}
+	l, found := s.find(c.p, call.Args[1], reader{v.Name(), op, call.Args[1]})
+	if !found {
+		return
+	}
+	input := types.ExprString(l.input)
+	fix := "write flow.All(" + input + ") to count every contribution, or flow.Once(" + input + ") if once is meant"
+	if !takesAll(l.op) {
+		fix = "if each is to count in " + v.Name() + ", keep an id in the elements; then write flow.Once(" + input + ") in " + l.name
+	}
+	c.warn(call.Args[1].Pos(), "the %s %s counts equal elements once, and %s may give it equal ones: %s", l.op, l.name, l.merger, fix)
+}
+
+// merges searches upstream of a sum, in the packages of this module.
+type merges struct {
+	c    *checker
+	seen map[way]bool
+}
+
+// reader is an operator that counts the elements of an input once. It is zero where flow.All counts them.
+type reader struct {
+	name, op string
+	input    ast.Expr
+}
+
+type way struct {
+	node *ast.CallExpr
+	all  bool
+}
+
+// loss is where contributions may get lost.
+type loss struct {
+	reader
+	merger string
+}
+
+// find looks for a loss between the sources and r, which reads the node e of package p.
+func (s merges) find(p *load.Package, e ast.Expr, r reader) (loss, bool) {
+	name := types.ExprString(e)
+	p, call, op := s.declared(p, e)
+	all := r == reader{}
+	if call == nil || s.seen[way{call, all}] {
+		return loss{}, false
+	}
+	s.seen[way{call, all}] = true
+	inputs, once := call.Args[1:], false
+	switch op {
+	case "All":
+		return s.find(p, call.Args[0], reader{})
+	case "From", "Each":
+		sort := sequenceSort(p.Info.TypeOf(call.Args[0]))
+		return loss{r, "the " + sort + " " + types.ExprString(call.Args[0])}, !all && sort != ""
+	case "Map", "FlatMap", "Union":
+		if !all {
+			return loss{r, "the " + op + " " + name}, true
+		}
+	case "Filter":
+	case "DifferenceNonMonotone":
+		inputs, once = inputs[:min(1, len(inputs))], true
+	case "Join", "Product", "Intersection", "TopBy", "OrderBy":
+		once = true
+	default: // Once and Distinct say what is meant, and the others make one element for each group
+		return loss{}, false
+	}
+	for _, in := range inputs {
+		if t := p.Info.TypeOf(in); t == nil || !isNode(t) {
+			continue
+		}
+		if once {
+			r = reader{name, op, in}
+		}
+		if l, found := s.find(p, in, r); found {
+			return l, true
+		}
+	}
+	return loss{}, false
+}
+
+// declared follows package-level variables from e to a call of package flow. The call is nil if there is none to be read.
+func (s merges) declared(p *load.Package, e ast.Expr) (*load.Package, *ast.CallExpr, string) {
+	for seen := map[types.Object]bool{}; ; {
+		if sel, ok := ast.Unparen(e).(*ast.SelectorExpr); ok {
+			e = sel.Sel
+		}
+		id, ok := ast.Unparen(e).(*ast.Ident)
+		if !ok {
+			call, op := ofFlow(p.Info, e)
+			return p, call, op
+		}
+		v := p.Info.Uses[id]
+		if v == nil || v.Pkg() == nil || seen[v] {
+			return nil, nil, ""
+		}
+		if p, e, seen[v] = s.c.program.Source[v.Pkg().Path()], nil, true; p == nil || p.Info == nil {
+			return nil, nil, ""
+		}
+		for _, init := range p.Info.InitOrder {
+			if init.Lhs[0] == v {
+				e = init.Rhs
+			}
+		}
+	}
+}
+
+// sequenceSort returns "list" or "text" for a variable or family of these, and else "".
+func sequenceSort(t types.Type) string {
+	named, ok := types.Unalias(t).(*types.Named)
+	if !ok || named.TypeArgs().Len() == 0 {
+		return ""
+	}
+	if handle, ok := types.Unalias(named.TypeArgs().At(named.TypeArgs().Len() - 1)).(*types.Pointer); ok {
+		for name, sort := range map[string]string{"ListHandle": "list", "MovableListHandle": "list", "TextHandle": "text"} {
+			if _, is := load.Is(handle.Elem(), variablePath, name); is {
+				return sort
+			}
+		}
+	}
+	return ""
+}
