@@ -64,6 +64,7 @@ func TestClientsSeeWhatIsServed(t *testing.T) {
 		require.Contains(t, read(t, dir, file), `Add"`)
 		require.NotContains(t, read(t, dir, file), "unit")
 	}
+	require.Contains(t, read(t, dir, "api.json"), `"#/components/parameters/Key"`, "a path with a key takes ?key=")
 	code, _, errs = command(t, dir, "-serve", "counter.*,Counter", "-ts", "api.ts")
 	require.Equal(t, 1, code)
 	require.Contains(t, errs, `"Counter" matches nothing`)

@@ -107,7 +107,7 @@ func (d *document) add(m *check.Model) {
 		})
 	}
 	for _, s := range m.Sagas {
-		d.resource(m.Prefix, s.Name, docs[s.Pos], "/sagas/"+url.PathEscape(s.Called)).with("id", "The id of the run.").saga(s, m.Signals)
+		d.resource(m.Prefix, s.Name, docs[s.Pos], "/sagas/"+url.PathEscape(s.Called)).with("id", "The id of the run.").orInQuery().saga(s, m.Signals)
 	}
 }
 
@@ -155,7 +155,13 @@ func (r resource) keyed(key types.Type) resource {
 	if key == nil {
 		return r
 	}
-	return r.with("key", "Keys are "+emit.KeyText(key)+".")
+	return r.with("key", "Keys are "+emit.KeyText(key)+".").orInQuery()
+}
+
+// orInQuery adds the parameter that stands for the one in the path, if that is "-".
+func (r resource) orInQuery() resource {
+	r.params = append(r.params, component("parameters", "Key"))
+	return r
 }
 
 // watchable is said in words. With a second type of content, generated clients would ask for events in every read.
