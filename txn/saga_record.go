@@ -1,6 +1,7 @@
 package txn
 
 import (
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -283,7 +284,11 @@ func briefly(err error) string {
 	if len(text) <= maxErrorInStatus {
 		return text
 	}
-	return strings.ToValidUTF8(text[:maxErrorInStatus], "") + " …"
+	short := strings.ToValidUTF8(text[:maxErrorInStatus], "") + " …"
+	if errors.Is(err, wire.ErrPanic) { // by these words a silo knows what to hide from sessions
+		short += ": " + wire.ErrPanic.Error()
+	}
+	return short
 }
 
 func cloneSagaRecord(r sagaRecord) sagaRecord {

@@ -5,7 +5,9 @@ import (
 	"crypto/sha256"
 	"encoding/base64"
 	"fmt"
+	"time"
 
+	"github.com/martinelli-go/martinelli/cluster/internal/quota"
 	"github.com/martinelli-go/martinelli/cluster/remote/protocol"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
@@ -18,9 +20,19 @@ func (c *client) guardedCall(ctx context.Context, r *protocol.Request) protocol.
 		if err := k.Closed(r.Method.Number, r.Body); err != nil {
 			return protocol.Reply{Error: &wire.CallError{To: r.To, Method: r.Method.Name, Cause: wire.ErrDenied, Detail: err.Error()}}
 		}
+		if len(r.Body) > lightBody && c.guest.visitor == nil { // The handler of a visitor has asked.
+			if err := c.mayCall(ctx, r, true); err != nil {
+				return protocol.Reply{Error: err}
+			}
+		}
 		w := &weight{guest: c.guest, body: len(r.Body)}
 		defer w.release()
 		if err := w.weighCall(kind, r, c.silo.MaxMessage); err != nil {
+			return protocol.Reply{Error: err}
+		}
+	}
+	if s := c.guest.share; kind.Events() != nil && !c.traitsOf(r).Stream && s != nil { // It publishes.
+		if err := s.refusal(s.account.Spend(quota.Written, int64(len(r.Body)), time.Now())); err != nil {
 			return protocol.Reply{Error: err}
 		}
 	}

@@ -108,7 +108,7 @@ func (c *client) handle(service session.Service, serve func(*client, context.Con
 			defer exit()
 		}
 		reply := serve(c, ctx, r)
-		return reply.Append(nil), nil
+		return c.shown(ctx, service, r, reply), nil
 	})
 }
 

@@ -13,6 +13,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/martinelli-go/martinelli/cluster/internal/conceal"
 	"github.com/martinelli-go/martinelli/cluster/internal/guard"
 	"github.com/martinelli-go/martinelli/cluster/session"
 	"github.com/martinelli-go/martinelli/grains/dataflow/record"
@@ -34,6 +35,7 @@ type Guest struct {
 	blockTime time.Duration // likewise
 	refused   atomic.Bool   // the session has ended because the application has refused its login
 
+	errors    *conceal.Filter
 	visitor   *Visitor // nil unless it is one
 	share     *share   // nil: it has no quota
 	written   written

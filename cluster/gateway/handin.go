@@ -69,22 +69,29 @@ func (d *holder) propose(ctx context.Context, h commit.HandIn) (handed commit.Ha
 	for _, a := range later {
 		d.postponed.note(a.Variable, true)
 	}
-	heavy := map[int]error{}
-	for i, c := range h.Changes { // Nothing is reserved: a device that is told to wait would send the same again for ever.
-		if err := weighOperation(config.Kinds[c.Variable.Kind()], c.Op, meter.For(config.MaxMessage)); err != nil {
-			heavy[i] = err
-			device.MakeVoid(&h.Changes[i]) // so no hook decodes it
+	all, heavy := h.Changes, map[int]error{} // of those that are weighed
+	weigh := func(i int) {
+		if _, done := heavy[i]; !done {
+			if heavy[i] = d.weigh(all[i].Variable, all[i].Op); heavy[i] != nil {
+				device.MakeVoid(&all[i]) // so nobody decodes it
+			}
+		}
+	}
+	for i, c := range all {
+		if len(c.Op) <= lightBody {
+			weigh(i)
 		}
 	}
 	judged := d.authorize(ctx, h.Device, h.Changes)
 	verdicts := judged.verdicts
 	abandoned := d.abandoned(h.Changes, verdicts)
-	for _, c := range h.Changes {
+	for i, c := range all {
 		if verdicts[c.Variable] == nil && config.MayApply != nil {
-			verdicts[c.Variable] = config.MayApply(c.Variable, c.Op)
+			weigh(i)
+			verdicts[c.Variable] = config.MayApply(c.Variable, all[i].Op)
 		}
 	}
-	all, bytes := h.Changes, 0
+	bytes := 0
 	h.Changes = make([]commit.Change, 0, len(all))
 	enter := func() error {
 		part, waiting, err := d.enter(ctx, h)
@@ -103,6 +110,9 @@ func (d *holder) propose(ctx context.Context, h commit.HandIn) (handed commit.Ha
 		if verdict == errNoTime {
 			d.postponed.noteAll(all[i:])
 			break // the device sends the rest again
+		}
+		if verdict == nil || errors.Is(verdict, errWeighed) {
+			weigh(i)
 		}
 		switch c.Refusal, c.Reason = 0, ""; {
 		case abandoned[c.Sequence()] || errors.Is(verdict, errDropped): // earlier releases cannot read a new cause
@@ -136,6 +146,15 @@ func (d *holder) propose(ctx context.Context, h commit.HandIn) (handed commit.Ha
 	}
 	handed.Sequences = append(handed.Sequences, slices.DeleteFunc(later, func(a commit.Answered) bool { return answered[a.Sequence] })...)
 	return handed, nil
+}
+
+// errWeighed is in the verdict on a change that was too heavy for a rule to look at.
+var errWeighed = errors.New("the change takes too much memory")
+
+// weigh reserves nothing: a device that is told to wait would send the same again for ever.
+func (d *holder) weigh(id wire.ID, op []byte) error {
+	config := &d.holds.config
+	return weighOperation(config.Kinds[id.Kind()], op, meter.For(config.MaxMessage))
 }
 
 // enter appends changes to the ledger as one entry. It returns the answers for those that it has left out too.

@@ -181,7 +181,14 @@ func (d *holder) askAfter(ctx context.Context, id wire.ID, op []byte, earlier []
 	if d.holds.config.Became == nil {
 		a.Names, a.Admits = nil, nil
 	}
+	weighing := &lazily{weigh: func() error { return d.weigh(id, op) }}
+	if len(op) > lightBody {
+		a.Weigh = weighing.result
+	}
 	f := finding{verdict: undecided(ctx, d.mayChange(wire.Asking(ctx, a), id)), op: op}
+	if weighing.refused() != nil {
+		f.verdict = denied(id, errWeighed)
+	}
 	mu.Lock()
 	defer mu.Unlock()
 	for id := range reads {

@@ -11,7 +11,6 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/device"
 	"github.com/martinelli-go/martinelli/cluster/internal/guard"
 	"github.com/martinelli-go/martinelli/crdt"
-	"github.com/martinelli-go/martinelli/crdt/meter"
 	variables "github.com/martinelli-go/martinelli/grains/variable/host"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
@@ -155,10 +154,13 @@ func (o *ordered) mayMake(ctx context.Context, c commit.Change, earlier []commit
 	if device.Void(&c) {
 		return &refusal{commit.CauseInvalid, device.ErrLost.Error()}
 	}
-	if err := weighOperation(config.Kinds[c.Variable.Kind()], c.Op, meter.For(config.MaxMessage)); err != nil {
-		return &refusal{commit.CauseInvalid, wire.WithoutFate(err.Error())}
+	f := o.askAfter(ctx, c.Variable, c.Op, earlier)
+	if f.verdict == nil || errors.Is(f.verdict, errWeighed) {
+		if err := o.weigh(c.Variable, c.Op); err != nil {
+			return &refusal{commit.CauseInvalid, wire.WithoutFate(err.Error())}
+		}
 	}
-	switch f := o.askAfter(ctx, c.Variable, c.Op, earlier); {
+	switch {
 	case slices.ContainsFunc(f.reads, func(id wire.ID) bool { return o.changed[id] }):
 		return errOutdated
 	case f.verdict == nil && config.MayApply != nil:

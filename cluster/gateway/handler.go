@@ -217,7 +217,7 @@ func (h *Handler) identify(r *http.Request) (principal string, why *session.Refu
 	principal, err := h.who(r)
 	switch config := &h.config; {
 	case err != nil && (r.Context().Err() != nil || unanswered(err)):
-		return "", &session.Refused{Reason: session.Unavailable, Detail: "the login could not be checked: " + wire.WithoutFate(err.Error())}
+		return "", &session.Refused{Reason: session.Unavailable, Detail: "the login could not be checked: " + h.shown(wire.WithoutFate(err.Error()))}
 	case err != nil:
 	case principal == "" && (config.RefuseAnonymous || config.Prefix != ""):
 		err = errors.New("the login names nobody")
@@ -226,7 +226,15 @@ func (h *Handler) identify(r *http.Request) (principal string, why *session.Refu
 	default:
 		return config.Prefix + principal, nil
 	}
-	return "", &session.Refused{Reason: session.Denied, Detail: err.Error()}
+	return "", &session.Refused{Reason: session.Denied, Detail: h.shown(err.Error())}
+}
+
+// shown returns what a caller may see of the text of an error.
+func (h *Handler) shown(text string) string {
+	if host := h.host(); host != nil {
+		return host.Errors.Text(text)
+	}
+	return text
 }
 
 // unanswered says whether an error of the function who leaves open if the login is valid. No ticket ends because of that.

@@ -246,7 +246,7 @@ func (d *holder) allowed(id wire.ID) bool {
 func (d *holder) guarded(f func()) {
 	defer func() {
 		if p := recover(); p != nil {
-			d.guest.Session.Close(fmt.Errorf("the silo has panicked while it served this device: %v", p))
+			d.guest.Session.Close(errors.New(d.guest.errors.Text(fmt.Sprint("the silo has panicked while it served this device: ", p))))
 		}
 	}()
 	f()
@@ -278,9 +278,10 @@ var encodings = sync.Pool{New: func() any { return new([]byte) }}
 func (d *holder) send(class session.Class, m *device.Message) {
 	s := d.guest.Session
 	if err := d.mark(class, m); err != nil {
-		s.Close(err)
+		s.Close(errors.New(d.guest.errors.Text(err.Error())))
 		return
 	}
+	d.conceal(m)
 	b := encodings.Get().(*[]byte)
 	*b = m.Append((*b)[:0])
 	_ = s.Notify(s.Context(), session.ServiceSync, class, *b) // it fails only when the session has ended

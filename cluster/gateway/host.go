@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/martinelli-go/martinelli/cluster/internal/conceal"
 	"github.com/martinelli-go/martinelli/cluster/internal/idempotency"
 	"github.com/martinelli-go/martinelli/cluster/session"
 	"github.com/martinelli-go/martinelli/grains/wire"
@@ -28,6 +29,8 @@ type Host struct {
 	Quotas *Quotas
 	// Keys has the idempotency keys of visitors. The host closes it. A host with visitors requires it, and Quotas.
 	Keys *idempotency.Store
+	// Errors hides what no session may see of an error. Default: nothing is hidden.
+	Errors *conceal.Filter
 	// Logger defaults to slog.Default().
 	Logger *slog.Logger
 
@@ -67,7 +70,7 @@ func (h *Host) serve(ctx context.Context, c session.Conn, a arrival) (_ *Guest, 
 	if every <= 0 {
 		every = defaultEvery
 	}
-	limits := session.Config{MaxMessage: max(16<<20, 2*h.MaxMessage), Panicked: h.panicked}
+	limits := session.Config{MaxMessage: max(16<<20, 2*h.MaxMessage), Panicked: h.panicked, Shown: h.Errors.Error}
 	share, over := h.Quotas.open(ctx, principal)
 	if over != nil {
 		session.RefuseOverQuota(ctx, c, over)
@@ -83,7 +86,7 @@ func (h *Host) serve(ctx context.Context, c session.Conn, a arrival) (_ *Guest, 
 		}
 	}()
 	g := &Guest{Principal: principal, Session: s, share: share, Every: every, Authorize: h.Authorize, AuthorizeRead: h.AuthorizeRead}
-	g.noBlocks, g.blockTime = a.config.NoBlocks, a.config.BlockTime
+	g.noBlocks, g.blockTime, g.errors = a.config.NoBlocks, a.config.BlockTime, h.Errors
 	if full := a.seats.take(g); full != nil { // After its quota, so that what is refused or paced takes no seat.
 		session.Refuse(ctx, c, full)
 		return nil, full
@@ -95,7 +98,7 @@ func (h *Host) serve(ctx context.Context, c session.Conn, a arrival) (_ *Guest, 
 		}
 	}
 	if welcome.Now = time.Now().UnixNano(); err != nil {
-		why := &session.Refused{Reason: session.Unavailable, Detail: err.Error()}
+		why := &session.Refused{Reason: session.Unavailable, Detail: h.Errors.Text(err.Error())}
 		session.Refuse(ctx, c, why)
 		return nil, why
 	}

@@ -163,7 +163,21 @@ func (d *deputies) end(g *group) {
 	for _, stop := range g.stops {
 		stop()
 	}
-	delete(d.claims, g.claim)
+	if d.claims[g.claim] == g {
+		delete(d.claims, g.claim)
+	}
+}
+
+// revoke ends the deputies of a principal whose sessions have ended.
+func (d *deputies) revoke(principal string) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	for who, g := range d.claims {
+		if who.principal == principal {
+			delete(d.of, g.guest)
+			d.end(g)
+		}
+	}
 }
 
 func (d *deputies) close() {

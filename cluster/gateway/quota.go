@@ -40,7 +40,7 @@ type Quota struct {
 	// Devices bounds its devices that the ledger remembers, and Stored the bytes that the ledger keeps for them. Both count in
 	// the whole cluster. Shares: 1,024 and 32 MiB. It borrows until the ledger keeps 256 MiB for it, or 1 GiB for all.
 	Devices, Stored int
-	// Written bounds the bytes of its changes of variables in a day. Share: 256 MiB. It borrows until the silo's disk is
+	// Written bounds the bytes of its changes of variables and of its events in a day. Share: 256 MiB. It borrows until the silo's disk is
 	// nearly full.
 	Written int64
 }

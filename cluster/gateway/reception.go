@@ -46,6 +46,9 @@ func NewReception(who func(*http.Request) (string, error), host func() *Host, lo
 // Allows says whether the page that makes a request may.
 func (d *Reception) Allows(r *http.Request) bool { return d.handler.allows(r) }
 
+// Shown returns what a caller may see of the text of an error.
+func (d *Reception) Shown(text string) string { return d.handler.shown(text) }
+
 // Visit returns the visitor of a plain request, until done.
 func (d *Reception) Visit(r *http.Request) (_ *Visitor, done func(), _ error) {
 	host := d.handler.host()

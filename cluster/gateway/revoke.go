@@ -28,8 +28,17 @@ func (h *Host) revocationCount() uint64 {
 	return h.revoked.count
 }
 
-// EndSessions ends the sessions of a principal, also those that are about to begin.
+// EndSessions ends the sessions of a principal, also those that are about to begin, and the observers that it could resume.
 func (h *Host) EndSessions(principal string) {
+	h.endSessions(principal)
+	for _, p := range h.Parts {
+		if c, ok := p.(*Clients); ok {
+			c.deputies.revoke(principal)
+		}
+	}
+}
+
+func (h *Host) endSessions(principal string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	r := &h.revoked

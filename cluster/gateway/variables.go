@@ -1,6 +1,7 @@
 package gateway
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -49,14 +50,15 @@ func requiring(ctx context.Context, how wire.Consistency) context.Context {
 func (c *client) mutate(ctx context.Context, r *protocol.Request, how wire.Consistency) (reply protocol.Reply) {
 	w := &weight{guest: c.guest, body: len(r.Body)}
 	defer w.release()
-	if err := weighOperation(c.silo.Kinds[r.To.Kind()], r.Body, w.scale(c.silo.MaxMessage)); err != nil {
-		return protocol.Reply{Error: err}
-	}
-	asked := &wire.Asked{Op: r.Body}
+	weighing := &lazily{weigh: func() error { return weighOperation(c.silo.Kinds[r.To.Kind()], r.Body, w.scale(c.silo.MaxMessage)) }}
+	asked := &wire.Asked{Op: r.Body, Weigh: weighing.result}
 	if in := link.BranchOf(wire.BlockOf(ctx)); in != nil {
 		asked.Before = in.Changes
 	}
 	if err := c.guest.MayWrite(wire.Asking(ctx, asked), r.To); err != nil {
+		return protocol.Reply{Error: cmp.Or(weighing.refused(), err)}
+	}
+	if err := weighing.result(); err != nil {
 		return protocol.Reply{Error: err}
 	}
 	defer c.guest.written.add(r.To)

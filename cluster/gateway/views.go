@@ -204,7 +204,7 @@ func (p *Views) Attach(g *Guest) (detach func()) {
 		if err != nil {
 			return nil, err
 		}
-		return m.Encode(), nil
+		return guest.shown(m), nil
 	})
 	return end
 }

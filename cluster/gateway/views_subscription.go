@@ -92,7 +92,7 @@ func (s *viewSubscription) endAt(recheck <-chan struct{}) {
 
 func (s *viewSubscription) notify(ctx context.Context, m *exchange.Message) error {
 	m.View, m.Subscription = s.view.name, s.id
-	return s.guest.Session.Notify(ctx, session.ServiceViewChanges, session.Changes, m.Encode())
+	return s.guest.Session.Notify(ctx, session.ServiceViewChanges, session.Changes, s.guest.shown(m))
 }
 
 // listen begins to send what follows a version.

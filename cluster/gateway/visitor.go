@@ -98,6 +98,13 @@ func (v *Visitor) drain(ctx context.Context) {
 // Hold counts memory against the principal's quota, until release.
 func (v *Visitor) Hold(bytes int) (release func(), err error) { return v.guest.Session.Hold(bytes) }
 
+// Weigh returns what counts the memory that a request decodes to, until release. Its argument is the total so far. Body is what
+// counts already.
+func (v *Visitor) Weigh(body int) (reserve func(total int) error, release func()) {
+	w := &weight{guest: v.guest, body: body}
+	return w.reserve, w.release
+}
+
 // Pace counts a message that the handler moves. It waits if others need the silo.
 func (v *Visitor) Pace(ctx context.Context, bytes int) {
 	s := v.guest.share
@@ -222,7 +229,16 @@ func hasRun(reply protocol.Reply) bool {
 
 func (v *Visitor) callWithID(ctx context.Context, r *protocol.Request) protocol.Reply {
 	hasID := calling.HasID(ctx, r.Method.Traits) && !r.Method.ReadOnly
-	if front.OnceOf(ctx).Key != "" {
+	keyed := front.OnceOf(ctx).Key != ""
+	if keyed || hasID && !v.ids.HasNumber() { // Both write to the ledger.
+		if err := v.mayCall(ctx, r, true); err != nil {
+			return protocol.Reply{Error: err}
+		}
+	}
+	if keyed {
+		once := front.OnceOf(ctx)
+		once.Refusal = v.mayCallNow(ctx, r)
+		ctx = front.WithOnce(ctx, once)
 		return v.once(ctx, r, hasID, v.tryCall)
 	}
 	if hasID {
@@ -234,6 +250,18 @@ func (v *Visitor) callWithID(ctx context.Context, r *protocol.Request) protocol.
 	return reply
 }
 
+// mayCallNow is mayMutateNow for a call.
+func (v *Visitor) mayCallNow(ctx context.Context, r *protocol.Request) error {
+	w := &weight{guest: v.guest, body: len(r.Body)}
+	defer w.release()
+	if kind := v.silo.Kinds[r.To.Kind()]; kind.Grain() != nil && v.guest.Authorize != nil {
+		if err := w.weighCall(kind, r, v.silo.MaxMessage); err != nil {
+			return err
+		}
+	}
+	return v.mayCall(ctx, r, false)
+}
+
 // Mutate implements wire.Engine.
 func (v *Visitor) Mutate(ctx context.Context, id wire.ID, op []byte) error {
 	ctx, cancel := calling.Bounded(ctx)
@@ -242,7 +270,15 @@ func (v *Visitor) Mutate(ctx context.Context, id wire.ID, op []byte) error {
 	if front.OnceOf(ctx).Key != "" {
 		handle = v.mutateOnce
 	}
-	return v.ask(ctx, session.ServiceVariables, &protocol.Request{Op: protocol.Mutate, To: id, Body: op}, handle).Error
+	r := &protocol.Request{Op: protocol.Mutate, To: id, Body: op}
+	err := v.ask(ctx, session.ServiceVariables, r, handle).Error
+	if v.mayCount(ctx, r, err) {
+		p := front.Explain(err)
+		p.Shown = true
+		p.Detail = wire.DecodeError(v.host.Errors.OfReadable(wire.AppendError(nil, err, nil)), nil).Error()
+		return p
+	}
+	return err
 }
 
 // Read implements wire.Engine. Of the object that use gets, only State may be called.

@@ -1,6 +1,7 @@
 package gateway
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -110,7 +111,7 @@ func (v *Visitor) claim(ctx, caller context.Context, r *protocol.Request, hasID 
 			return share.refusal(share.account.Fits(quota.Stored, own, own, all))
 		},
 	}
-	if hasID {
+	if hasID && once.Refusal == nil { // Only a new key needs an id.
 		if request.ID, err = v.ids.Next(ctx, v); errors.Is(err, wire.ErrOverloaded) {
 			return nil, err
 		} else if err != nil {
@@ -150,7 +151,11 @@ func (v *Visitor) tryCall(ctx context.Context, r *protocol.Request, c *idempoten
 
 func (v *Visitor) mutateOnce(ctx context.Context, r *protocol.Request) protocol.Reply {
 	once := front.OnceOf(ctx)
-	if once.Effect == front.Counts {
+	if err := v.MayBegin(ctx, wire.Access{Variable: r.To}); err != nil {
+		return protocol.Reply{Error: err}
+	}
+	once.Refusal = cmp.Or(once.Refusal, v.mayMutateNow(ctx, r))
+	if ctx = front.WithOnce(ctx, once); once.Effect == front.Counts {
 		return v.once(ctx, r, true, v.tryInBlock)
 	}
 	return v.once(ctx, r, false, func(ctx context.Context, r *protocol.Request, c *idempotency.Claim) (protocol.Reply, ending) {
@@ -163,6 +168,20 @@ func (v *Visitor) mutateOnce(ctx context.Context, r *protocol.Request) protocol.
 		reply := v.variable(ctx, r)
 		return reply, endOfWrite(reply.Error, c)
 	})
+}
+
+// mayMutateNow asks about a write before its key is claimed. A refusal does not count for a repetition, because the rule may
+// refuse what the first request has done.
+func (v *Visitor) mayMutateNow(ctx context.Context, r *protocol.Request) error {
+	if r.Body == nil || v.guest.Authorize == nil {
+		return nil
+	}
+	w := &weight{guest: v.guest, body: len(r.Body)}
+	defer w.release()
+	if err := weighOperation(v.silo.Kinds[r.To.Kind()], r.Body, w.scale(v.silo.MaxMessage)); err != nil {
+		return err
+	}
+	return v.guest.MayWrite(wire.Asking(ctx, &wire.Asked{Op: r.Body}), r.To)
 }
 
 func endOfWrite(err error, c *idempotency.Claim) ending {

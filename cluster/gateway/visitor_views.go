@@ -136,8 +136,8 @@ func (r *viewReader) whole() (front.Change, error) {
 	switch {
 	case v.ended != nil:
 		return front.Change{}, fmt.Errorf("the silo has stopped following the view: %v: %w", v.ended, wire.ErrNotExecuted)
-	case v.failure != nil: // Its text has an element, which may be of another group.
-		return front.Change{}, front.Refuse(front.Internal, "operator %s has panicked. The silo's log says why", v.failure.Operator)
+	case v.failure != nil:
+		return front.Change{}, front.Refuse(front.Internal, "%v", v.failure)
 	}
 	r.begun, r.version = true, v.state.Version
 	return front.Change{Born: slices.Collect(v.all), Whole: true}, nil

@@ -12,6 +12,8 @@ import (
 	"strings"
 
 	"connectrpc.com/connect"
+
+	"github.com/martinelli-go/martinelli/cluster/internal/front"
 )
 
 // answer is the http.ResponseWriter for the API. It keeps a result or a problem, and passes events on as they come.
@@ -35,19 +37,24 @@ func (a *answer) Unwrap() http.ResponseWriter { return a.outer }
 func (a *answer) Flush() {}
 
 func (a *answer) WriteHeader(status int) {
-	if a.status != 0 {
-		return
+	if a.status == 0 {
+		a.status = status
+		a.passHeaders()
 	}
-	a.status = status
+}
+
+// passHeaders moves those that the API has set so far to the caller's answer.
+func (a *answer) passHeaders() {
 	header := a.outer.Header()
 	for name, values := range a.header {
 		if !strings.HasPrefix(name, "Content-") {
 			header[name] = append(header[name], values...)
 		}
 	}
-	if header.Get("Access-Control-Allow-Origin") != "" {
+	if a.header.Get("Access-Control-Allow-Origin") != "" {
 		header.Add("Access-Control-Expose-Headers", "Grpc-Status, Grpc-Message, Grpc-Status-Details-Bin")
 	}
+	clear(a.header)
 }
 
 func (a *answer) Write(b []byte) (int, error) {
@@ -127,6 +134,10 @@ var codes = map[int]connect.Code{
 
 func (p problem) asError() error {
 	code := cmp.Or(codes[p.Status], connect.CodeUnknown)
+	isRefusal := code == connect.CodePermissionDenied || code == connect.CodeInvalidArgument || code == connect.CodeUnimplemented
+	if isRefusal && p.Fate == front.Run { // The method has passed on what another call has got.
+		code = connect.CodeFailedPrecondition
+	}
 	if p.Status == http.StatusServiceUnavailable && p.Retry { // Clients and proxies repeat a call after this code.
 		code = connect.CodeUnavailable
 	}

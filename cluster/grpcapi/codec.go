@@ -2,14 +2,18 @@ package grpcapi
 
 import (
 	"bytes"
+	"cmp"
+	"compress/gzip"
 	"errors"
-	"net/http"
+	"io"
 
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/types/dynamicpb"
 
+	"github.com/martinelli-go/martinelli/cluster/internal/front"
+	"github.com/martinelli-go/martinelli/crdt/meter"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
@@ -52,39 +56,101 @@ func (c codec) Marshal(v any) ([]byte, error) {
 	return protojson.Marshal(message)
 }
 
-// arguments is the body for the API. It is converted at the first Read, so nothing is decoded for a caller who is refused.
-type arguments struct {
-	of      *method
-	request *request
-	json    *bytes.Reader
+// packed is a connect.Decompressor that leaves a message as it is.
+type packed struct{ io.Reader }
+
+func (p *packed) Reset(r io.Reader) error {
+	p.Reader = r
+	return nil
 }
 
-func (a *arguments) Read(b []byte) (int, error) {
-	if a.json == nil {
-		json, err := a.convert()
-		if errors.Is(err, wire.ErrTooLarge) {
-			return 0, &http.MaxBytesError{Limit: int64(a.of.MaxMessage)}
-		} else if err != nil {
-			return 0, err
-		}
-		a.json = bytes.NewReader(json)
-	}
-	return a.json.Read(b)
+func (*packed) Close() error { return nil }
+
+const (
+	// smallMessage is the size up to which a message is covered by what its request counts as.
+	smallMessage = 1 << 10
+	// objectBytes and valueBytes are about what protobuf's library takes for each object and each value of a JSON text.
+	objectBytes, valueBytes = 768, 256
+	// maxDepth bounds the nesting of messages in JSON. The API allows 100 levels, and a map takes three messages for one.
+	maxDepth = 400
+)
+
+// conversion counts the memory of its steps before it takes them.
+type conversion struct {
+	*exchange
+	total int
 }
 
-// maxDepth bounds the nesting of messages in JSON. The API allows 100 levels, and a map takes three messages for one.
-const maxDepth = 400
+func (c *conversion) take(bytes int) error {
+	if c.total += bytes; c.total <= meter.Free {
+		return nil
+	}
+	return c.inner.Reserve(c.total)
+}
 
-func (a *arguments) convert() (_ []byte, err error) {
-	encoded := a.request.bytes
-	if a.request.isJSON {
-		message := dynamicpb.NewMessage(a.of.rpc.Input())
-		if err := (protojson.UnmarshalOptions{RecursionLimit: maxDepth}).Unmarshal(bytes.TrimPrefix(encoded, []byte("\ufeff")), message); err != nil {
+// convert returns the body for the API.
+func (x *exchange) convert(in *request) (_ []byte, err error) {
+	c, message := &conversion{x, copies * len(in.bytes)}, in.bytes
+	if bytes.HasPrefix(message, []byte("\x1f\x8b")) { // Neither protobuf nor JSON begins so.
+		message, err = c.inflate(message)
+	}
+	if err == nil && in.isJSON {
+		message, err = c.fromJSON(message)
+	}
+	if err != nil {
+		return nil, err
+	}
+	most := min(x.MaxMessage, x.inner.MaxBody)
+	for room := min(most, 4*len(message)+smallMessage); ; room = min(most, 8*room) { // Two bytes may stand for a large struct.
+		if err := c.take(2 * room); err != nil {
 			return nil, err
 		}
-		if encoded, err = proto.Marshal(message); err != nil {
-			return nil, err
+		json, err := x.Args.ToJSONUpTo(nil, message, room)
+		if !errors.Is(err, wire.ErrTooLarge) {
+			return json, err
+		} else if room == most {
+			return nil, tooLarge(most)
 		}
 	}
-	return a.of.Args.ToJSONUpTo(nil, encoded, a.of.MaxMessage)
+}
+
+func tooLarge(most int) error {
+	return front.Refuse(front.TooLarge, "a request has at most %d bytes, also unpacked and as JSON. Send less at a time, or raise Config.MaxMessage and APIConfig.MaxBody", most)
+}
+
+// inflate unpacks a message twice: first to learn its size, and no further than the limit.
+func (c *conversion) inflate(packed []byte) ([]byte, error) {
+	z, err := gzip.NewReader(bytes.NewReader(packed))
+	if err != nil {
+		return nil, err
+	}
+	size, err := io.Copy(io.Discard, io.LimitReader(z, int64(c.MaxMessage)+1))
+	if size > int64(c.MaxMessage) {
+		return nil, tooLarge(c.MaxMessage)
+	}
+	if err == nil {
+		err = cmp.Or(c.take(int(size)), z.Reset(bytes.NewReader(packed)))
+	}
+	if err != nil {
+		return nil, err
+	}
+	message := make([]byte, size)
+	_, err = io.ReadFull(z, message)
+	return message, err
+}
+
+func (c *conversion) fromJSON(json []byte) ([]byte, error) {
+	objects, values := front.Count(json)
+	weight := 2*len(json) + objects*objectBytes + values*valueBytes
+	if weight > meter.PerByte*len(json)+meter.For(c.MaxMessage).Spare {
+		return nil, front.Refuse(front.TooLarge, "the message takes too much memory for its size. Send fewer elements at a time, or protobuf in place of JSON")
+	}
+	if err := c.take(weight); err != nil {
+		return nil, err
+	}
+	message := dynamicpb.NewMessage(c.rpc.Input())
+	if err := (protojson.UnmarshalOptions{RecursionLimit: maxDepth}).Unmarshal(bytes.TrimPrefix(json, []byte("\ufeff")), message); err != nil {
+		return nil, err
+	}
+	return proto.Marshal(message)
 }

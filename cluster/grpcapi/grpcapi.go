@@ -14,6 +14,7 @@ import (
 	"slices"
 	"strconv"
 
+	"connectrpc.com/grpchealth"
 	"connectrpc.com/grpcreflect"
 	"github.com/bufbuild/protocompile"
 	"google.golang.org/protobuf/reflect/protoreflect"
@@ -48,6 +49,7 @@ func New(api http.Handler, c Config) (http.Handler, error) {
 			return nil, fmt.Errorf("grpcapi: Protos[%d]: %w", n, err)
 		}
 	}
+	s.mux.Handle(grpchealth.NewHandler(health{s}, smallRequests))
 	if c.Reflection {
 		details, err := detailsFile()
 		if err == nil {
@@ -58,8 +60,8 @@ func New(api http.Handler, c Config) (http.Handler, error) {
 		}
 		services := grpcreflect.NamerFunc(func() []string { return s.services })
 		reflector := grpcreflect.NewReflector(services, grpcreflect.WithDescriptorResolver(&s.files))
-		s.mux.Handle(grpcreflect.NewHandlerV1(reflector, s.limit()))
-		s.mux.Handle(grpcreflect.NewHandlerV1Alpha(reflector, s.limit()))
+		s.mux.Handle(grpcreflect.NewHandlerV1(reflector, smallRequests))
+		s.mux.Handle(grpcreflect.NewHandlerV1Alpha(reflector, smallRequests))
 	}
 	return &s.mux, nil
 }

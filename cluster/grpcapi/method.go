@@ -1,6 +1,7 @@
 package grpcapi
 
 import (
+	"compress/gzip"
 	"context"
 	"errors"
 	"fmt"
@@ -13,6 +14,7 @@ import (
 	"connectrpc.com/connect"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
+	"github.com/martinelli-go/martinelli/cluster/internal/front"
 	"github.com/martinelli-go/martinelli/grains/wire/transcode"
 )
 
@@ -42,15 +44,11 @@ func hidesFields(t *transcode.Type, seen map[*transcode.Type]bool) bool {
 	return slices.ContainsFunc(t.Fields, inField) || slices.ContainsFunc(t.Of, inPart)
 }
 
-// exchange is the HTTP request under a call. Connect does not pass it on, and a login may depend on any part of it.
-type exchange struct {
-	w http.ResponseWriter
-	r *http.Request
+func (s *server) limit() connect.HandlerOption {
+	// Connect would unpack all of a message to tell its size, and outside of the quota. So a request stays packed: see inflate.
+	return connect.WithHandlerOptions(connect.WithReadMaxBytes(s.MaxMessage), connect.WithCompression("gzip",
+		func() connect.Decompressor { return new(packed) }, func() connect.Compressor { return gzip.NewWriter(io.Discard) }))
 }
-
-type exchangeKey struct{}
-
-func (s *server) limit() connect.HandlerOption { return connect.WithReadMaxBytes(s.MaxMessage) }
 
 func (m *method) handler() (path string, _ http.Handler) {
 	path = fmt.Sprintf("/%s/%s", m.rpc.Parent().FullName(), m.rpc.Name())
@@ -63,16 +61,23 @@ func (m *method) handler() (path string, _ http.Handler) {
 		handler = connect.NewServerStreamHandlerSimple(path, m.stream, options...)
 	}
 	return path, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if r.Method == http.MethodOptions { // The API knows which origins may call.
+		switch {
+		case r.Method == http.MethodOptions: // The API knows which origins may call.
 			m.api.ServeHTTP(w, r)
-			return
+		case r.Method != http.MethodPost:
+			handler.ServeHTTP(w, r) // It refuses.
+		case m.lossy:
+			const detail = `gRPC cannot carry a field with json:"-", and the types of this method have one. Remove the tag, or call it by the HTTP API`
+			refusal := problem{Status: http.StatusNotImplemented, Name: "Unsupported", Fate: front.NotRun, Detail: detail}
+			_ = connect.NewErrorWriter().Write(w, r, refusal.asError()) // Nobody is left to tell.
+		default:
+			m.serve(handler, w, r)
 		}
-		handler.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), exchangeKey{}, exchange{w, r})))
 	})
 }
 
 func (m *method) unary(ctx context.Context, in *request) (*response, error) {
-	result, err := m.call(ctx, in, nil)
+	result, err := exchangeOf(ctx).call(ctx, in, nil)
 	if err != nil {
 		return nil, err
 	}
@@ -83,7 +88,7 @@ func (m *method) unary(ctx context.Context, in *request) (*response, error) {
 }
 
 func (m *method) stream(ctx context.Context, in *request, out *connect.ServerStream[response]) error {
-	_, err := m.call(ctx, in, func(element []byte) error {
+	_, err := exchangeOf(ctx).call(ctx, in, func(element []byte) error {
 		r, err := m.response(element)
 		if err != nil {
 			return err
@@ -101,27 +106,18 @@ func (m *method) response(json []byte) (*response, error) {
 	return &response{encoded}, nil
 }
 
-// call asks the API, and returns the result in JSON. An iterator's elements go to yield.
-func (m *method) call(ctx context.Context, in *request, yield func([]byte) error) ([]byte, error) {
-	if m.lossy {
-		const detail = `gRPC cannot carry a field with json:"-", and the types of this method have one. Remove the tag, or call it by the HTTP API`
-		return nil, problem{Status: http.StatusNotImplemented, Name: "Unsupported", Fate: "not-run", Detail: detail}.asError()
-	}
-	outer := ctx.Value(exchangeKey{}).(exchange)
-	key, err := keyOf(outer.r.Header)
+// request returns what the API is asked. A login may depend on any part of the caller's request.
+func (m *method) request(ctx context.Context, outer *http.Request, inner *front.Inner) *http.Request {
+	key, err := keyOf(outer.Header)
 	if err != nil {
-		return nil, problem{Status: http.StatusBadRequest, Name: "BadRequest", Fate: "not-run", Detail: err.Error()}.asError()
+		inner.Refusal = front.Refuse(front.BadRequest, "%v", err)
 	}
-	r := outer.r.Clone(ctx)
-	r.URL = &url.URL{Path: "/grains/" + m.kind + "/-/" + m.Name, RawQuery: "key=" + url.QueryEscape(key)}
+	r := outer.Clone(inner.In(ctx))
+	r.URL, r.ContentLength = &url.URL{Path: "/grains/" + m.kind + "/-/" + m.Name, RawQuery: "key=" + url.QueryEscape(key)}, -1
 	for _, name := range []string{"Accept", "Accept-Encoding", "Content-Encoding", "Content-Length", "Content-Type", "Last-Event-Id"} {
 		r.Header.Del(name)
 	}
-	// The length is what the quota counts.
-	r.Body, r.ContentLength = io.NopCloser(&arguments{of: m, request: in}), int64(len(in.bytes))
-	a := &answer{outer: outer.w, header: http.Header{}, yield: yield}
-	m.api.ServeHTTP(a, r)
-	return a.result(ctx)
+	return r
 }
 
 func keyOf(header http.Header) (string, error) {

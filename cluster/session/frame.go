@@ -109,6 +109,13 @@ func (a *assembler) keep(m *unfinished, chunk []byte) {
 		}
 		m.taken += len(chunk)
 	}
+	if need := len(m.data) + len(chunk); need > cap(m.data) { // The room doubles, and its last step is the message's size.
+		room := int(m.size)
+		for (room+1)/2 >= need && room > 1 {
+			room = (room + 1) / 2
+		}
+		m.data = append(make([]byte, 0, room), m.data...)
+	}
 	m.data = append(m.data, chunk...)
 }
 

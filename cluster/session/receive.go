@@ -190,7 +190,9 @@ func (s *Session) serve(ctx *served, cancel func(), handle func(context.Context,
 		s.queueAnswer(ctx, int(h.size), answer)
 	}()
 	if b, err := handle(ctx, data); err != nil {
-		answer.data = wire.AppendError(nil, err, nil)
+		if answer.data = wire.AppendError(nil, err, nil); s.config.Shown != nil {
+			answer.data = s.config.Shown(answer.data)
+		}
 	} else {
 		answer.kind, answer.data = kindAnswer, b
 	}

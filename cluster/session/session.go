@@ -22,6 +22,8 @@ type Config struct {
 	Silence time.Duration
 	// Meter bounds what the other side takes of this one. Default: nothing does.
 	Meter Meter
+	// Shown returns what the other side gets of a handler's error, which is encoded. Default: all.
+	Shown func(encoded []byte) []byte
 	// Panicked is told when a handler has panicked. Default: only the other side is told.
 	Panicked func(service Service, value any, stack []byte)
 }

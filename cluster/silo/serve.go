@@ -14,6 +14,8 @@ import (
 	"sync/atomic"
 	"syscall"
 	"time"
+
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/bodies"
 )
 
 // HTTP says what [Serve] serves beside the silo. The zero value serves nothing.
@@ -26,8 +28,11 @@ type HTTP struct {
 	// Routes is called once, when the silo serves. It adds the application's handlers, and [Silo.Edges] for devices. Add
 	// a router of your own as the handler of "/".
 	Routes func(s *Silo, mux *http.ServeMux)
-	// TLS makes Addr serve HTTPS. Default: HTTP, for a proxy that ends TLS.
+	// TLS makes Addr serve HTTPS. Default: HTTP, for a proxy that ends TLS. Both have HTTP/2, which gRPC requires.
 	TLS *tls.Config
+	// BodyTime is how long the body of a request may take, with one more second for each KiB that arrives. Negative: the handlers
+	// set their own deadlines, as streams from a client need to. Default one minute.
+	BodyTime time.Duration
 }
 
 const (
@@ -58,7 +63,7 @@ func Serve(ctx context.Context, c Config, h HTTP) error {
 	defer broken(nil)
 
 	c.Monitor = cmp.Or(c.Monitor, &Monitor{})
-	f := &front{log: cmp.Or(c.Logger, slog.Default()), broken: broken}
+	f := &front{log: cmp.Or(c.Logger, slog.Default()), broken: broken, bodyTime: cmp.Or(h.BodyTime, time.Minute)}
 	probes := http.NewServeMux()
 	probes.Handle("/", c.Monitor)
 	probes.Handle("GET /readyz", state(func() error { return cmp.Or(c.Monitor.unready(), f.unready()) }))
@@ -95,6 +100,7 @@ func Serve(ctx context.Context, c Config, h HTTP) error {
 // front is the handler of HTTP.Addr.
 type front struct {
 	log      *slog.Logger
+	bodyTime time.Duration
 	broken   context.CancelCauseFunc       // is told why a server has ended
 	routes   atomic.Pointer[http.ServeMux] // nil until the silo serves
 	stopping atomic.Bool
@@ -124,9 +130,12 @@ func (f *front) unready() error {
 // listen serves an address until the server is closed. Without an address the server does nothing.
 func (f *front) listen(field, addr string, h http.Handler, secure *tls.Config) (*http.Server, error) {
 	server := &http.Server{
-		Handler: h, TLSConfig: secure.Clone(), ReadHeaderTimeout: headerTime, IdleTimeout: idleTime,
+		Handler: bodies.InTime(h, f.bodyTime), Protocols: new(http.Protocols), TLSConfig: secure.Clone(), ReadHeaderTimeout: headerTime, IdleTimeout: idleTime,
 		ErrorLog: slog.NewLogLogger(f.log.Handler(), slog.LevelWarn),
 	}
+	server.Protocols.SetHTTP1(true)
+	server.Protocols.SetHTTP2(true)
+	server.Protocols.SetUnencryptedHTTP2(secure == nil)
 	if addr == "" {
 		return server, nil
 	}

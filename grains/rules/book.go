@@ -81,7 +81,7 @@ func (v *verdict) whole(kind string, a action) bool {
 		if v.note(err); allows == nil {
 			continue
 		}
-		if r.parts == nil {
+		if r.parts == nil || wire.AskedOf(v.ctx).Early {
 			return true
 		}
 		given, _, err := r.parts(v.ctx)
@@ -125,8 +125,8 @@ func (v *verdict) partly() bool {
 			}
 		}
 	}
-	if one == nil {
-		return false
+	if one == nil || wire.AskedOf(v.ctx).Early {
+		return one != nil
 	}
 	given, taken, err := one.parts(v.ctx)
 	v.note(err)

@@ -155,7 +155,7 @@ func Signal[T, V any](saga txn.SagaOf[T], signal txn.SignalOf[V], who Who[string
 		return carrying("Signal", kind, always("Signal"), who, which) // it says what is wrong
 	}
 	return carrying("Signal", kind, always("Signal"), func(ctx context.Context, r Request[string]) (bool, error) {
-		if !signal.IsAsked(ctx) {
+		if !wire.AskedOf(ctx).Early && !signal.IsAsked(ctx) {
 			return false, nil
 		}
 		return who(ctx, r)

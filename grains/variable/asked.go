@@ -30,7 +30,9 @@ func asked(ctx context.Context) (*wire.Asked, wire.Lattice) {
 	if a == nil || a.Place == nil {
 		return nil, nil
 	}
-	a.Looked.Store(true)
+	if a.Looked.Store(true); a.Early || a.Weigh != nil && a.Weigh() != nil {
+		return nil, nil
+	}
 	if k, _ := a.Place.Hosted(a.Variable.Kind()); k.Variable() != nil {
 		return a, k.Variable().Lattice
 	}

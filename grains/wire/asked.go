@@ -35,13 +35,18 @@ type Asked struct {
 	Method Handler
 	Args   []byte
 
+	// Weigh, if it is set, says why Op must not be decoded. It is called before that.
+	Weigh func() error
+	// Early says that Op and Args have not come yet. Only the Who of rules is asked, and a refusal counts unless it has Looked.
+	Early bool
+
 	// Group is the encoded key of the group of View that is read, and nil for the whole view.
 	View  string
 	Group []byte
 
 	// Place is set by the silo before it asks.
 	Place HookPlace
-	// Looked is set when the answer may depend on Op, and Doubt when it may depend on a replica that lags.
+	// Looked is set when the answer may depend on Op or Args, and Doubt when it may depend on a replica that lags.
 	Looked, Doubt atomic.Bool
 }
 
@@ -105,6 +110,9 @@ type Carrier interface {
 
 // Arguments decodes the arguments of a call: one value, or a struct of several. Those of a durable call are the method's own.
 func (a *Asked) Arguments() (any, error) {
+	if a.Looked.Store(true); a.Early {
+		return nil, ErrNoArguments
+	}
 	called, args := a.Method, a.Args
 	if IsAboutReminders(called) {
 		c, err := decodeReminderChange(args)

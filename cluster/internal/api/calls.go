@@ -23,14 +23,23 @@ type caller struct {
 }
 
 func (h *handler) caller(v *gateway.Visitor) *caller {
-	return &caller{handler: h, visitor: v, data: front.Data{
+	c := &caller{handler: h, visitor: v}
+	c.data = front.Data{
 		Engine: v, Table: h.table, Shapes: h.shapes, Serves: h.serves, MaxSize: h.MaxBody, Follow: v.FollowView, Hold: v.Hold,
-		Sealer: v, KeepsKeys: true,
-	}}
+		Admit: c.admit, Sealer: v, KeepsKeys: true,
+	}
+	return c
 }
 
 // do serves a request. It returns nil if that has no result. Only subscriptions and iterators call emit.
 func (c *caller) do(ctx context.Context, r *front.Request, emit front.Emit) ([]byte, error) {
+	if r.Op != "write" { // That asks when it is its turn.
+		release, err := c.admit(ctx, r)
+		if err != nil {
+			return nil, err
+		}
+		defer release()
+	}
 	switch r.Op {
 	case "call":
 		return c.call(ctx, r, emit)

@@ -1,6 +1,7 @@
 package api
 
 import (
+	"errors"
 	"reflect"
 
 	"github.com/martinelli-go/martinelli/cluster/internal/front"
@@ -27,8 +28,14 @@ func (c codec) recode(b []byte) ([]byte, error) {
 // stored returns a caller's value as Go code would store it, so that older builds can read it too.
 func (c *caller) stored(own codec, value []byte) ([]byte, error) {
 	try := func(b []byte) { own.decode.Call([]reflect.Value{reflect.ValueOf(b)}) }
-	if err := meter.For(c.MaxMessage).WeighValue(value, own.decode.Type().Out(0), try); err != nil {
+	scale := meter.For(c.MaxMessage)
+	reserve, release := c.visitor.Weigh(len(value))
+	defer release()
+	scale.Reserve = reserve
+	if err := scale.WeighValue(value, own.decode.Type().Out(0), try); errors.Is(err, meter.ErrTooMuch) {
 		return nil, front.Refuse(front.TooLarge, "the value is refused, because %v. Send fewer elements at a time", err)
+	} else if err != nil {
+		return nil, err
 	}
 	value, err := own.recode(value)
 	if err != nil {

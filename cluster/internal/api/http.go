@@ -1,19 +1,12 @@
 package api
 
 import (
-	"bytes"
 	"context"
-	"errors"
-	"io"
-	"mime"
 	"net/http"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
-	"unicode/utf8"
 
-	"github.com/martinelli-go/martinelli/cluster/charset"
 	"github.com/martinelli-go/martinelli/cluster/gateway"
 	"github.com/martinelli-go/martinelli/cluster/internal/front"
 )
@@ -36,7 +29,7 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		err = h.respond(w, r, &to)
 	}
 	if err != nil {
-		p := explain(err)
+		p := h.shown(explain(err))
 		h.Metrics.count(&to.Request, p)
 		writeProblem(w, r, p, &to)
 	}
@@ -79,12 +72,23 @@ func (h *handler) respond(w http.ResponseWriter, r *http.Request, to *route) err
 		w.Header().Set("Cache-Control", "no-store")
 		w.Header().Set("X-Content-Type-Options", "nosniff")
 	}
+	inner := front.InnerOf(r.Context())
+	if inner != nil && inner.Probe {
+		if h.Host() == nil {
+			return tryAgain("the silo does not serve")
+		}
+		w.WriteHeader(http.StatusNoContent)
+		return nil
+	}
 	v, done, err := h.reception.Visit(r)
 	if err != nil {
 		return err
 	}
 	defer done()
 	c, ctx := h.caller(v), r.Context()
+	if inner != nil && inner.Refusal != nil {
+		return inner.Refusal
+	}
 	if err := c.route(r, to); err != nil {
 		return err
 	}
@@ -94,6 +98,11 @@ func (h *handler) respond(w http.ResponseWriter, r *http.Request, to *route) err
 			return err
 		}
 		defer release()
+	}
+	if inner != nil && !inner.Deadline.IsZero() && !to.iterates {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithDeadline(ctx, inner.Deadline)
+		defer cancel()
 	}
 	switch {
 	case to.Op == "watch" || to.Op == "events" || to.iterates:
@@ -147,6 +156,7 @@ func (c *caller) answer(w http.ResponseWriter, r *http.Request, to *route, resul
 		}
 		defer release()
 		c.visitor.Pace(r.Context(), len(result))
+		_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(sendTime(len(result)))) // A client may never read it.
 	}
 	c.Metrics.count(&to.Request, nil)
 	switch {
@@ -179,101 +189,4 @@ func writeProblem(w http.ResponseWriter, r *http.Request, p *front.Problem, to *
 	}
 	w.WriteHeader(p.Status)
 	_, _ = w.Write(append(p.Append(nil), '\n')) // Nobody is left to tell.
-}
-
-func (h *handler) tooLarge() error {
-	return front.Refuse(front.TooLarge, "a request has at most %d bytes. Send less at a time, or raise APIConfig.MaxBody", h.MaxBody)
-}
-
-// receive reads the key and the body of a POST. The body counts as the principal's memory until release.
-func (c *caller) receive(w http.ResponseWriter, r *http.Request, to *route) (release func(), err error) {
-	if keys := r.Header["Idempotency-Key"]; keys != nil {
-		// The draft of the IETF puts a key in quotes, and most clients do not.
-		if to.Once = strings.Trim(keys[0], `"`); to.Once == "" || len(keys) > 1 {
-			return nil, front.Wrong("Idempotency-Key", "give one key that is not empty")
-		}
-	}
-	size := r.ContentLength
-	if size > int64(c.MaxBody) {
-		return nil, c.tooLarge()
-	} else if size < 0 {
-		size = int64(c.MaxBody)
-	}
-	if release, err = c.visitor.Hold(int(size) - smallBody); err != nil {
-		return nil, err
-	}
-	body, err := readAll(http.MaxBytesReader(w, r.Body, int64(c.MaxBody)), min(int(size), smallBody))
-	switch {
-	case err == nil:
-		to.Body, err = toUTF8(r.Header, body)
-	case errors.As(err, new(*http.MaxBytesError)):
-		err = c.tooLarge()
-	default:
-		err = front.Wrong("body", "%v", err)
-	}
-	if err != nil {
-		release()
-		return nil, err
-	}
-	if len(body) > smallBody {
-		c.visitor.Pace(r.Context(), len(body))
-	}
-	return release, nil
-}
-
-// readAll is io.ReadAll that allocates no more than it must for a body of the expected size.
-func readAll(r io.Reader, expected int) ([]byte, error) {
-	for b := make([]byte, 0, expected+1); ; b = slices.Grow(b, 1) {
-		n, err := r.Read(b[len(b):cap(b)])
-		if b = b[:len(b)+n]; err == io.EOF {
-			return b, nil
-		} else if err != nil {
-			return nil, err
-		}
-	}
-}
-
-// toUTF8 returns JSON as people send it in UTF-8.
-func toUTF8(header http.Header, body []byte) ([]byte, error) {
-	if coding := header.Get("Content-Encoding"); coding != "" && coding != "identity" {
-		return nil, front.Refuse(unsupportedMedia, "the body is encoded as %.40q. Send it uncompressed", coding)
-	}
-	name, err := charsetOf(header.Get("Content-Type"))
-	if err != nil {
-		return nil, err
-	}
-	switch marked := bytes.HasPrefix(body, []byte("\xff\xfe")) || bytes.HasPrefix(body, []byte("\xfe\xff")); {
-	case marked:
-	case name == "iso-8859-1" || name == "latin1":
-		var text []byte
-		for _, b := range body {
-			text = utf8.AppendRune(text, rune(b))
-		}
-		return text, nil
-	case name != "" && name != "utf-8" && name != "utf8" && name != "us-ascii" && !strings.HasPrefix(name, "utf-16"):
-		return nil, front.Refuse(unsupportedMedia, "the charset %.40q is not supported. Send UTF-8", name)
-	case len(body) > 1 && body[0] == 0: // JSON begins with a character of ASCII, which tells the order of UTF-16.
-		body = append([]byte("\xfe\xff"), body...)
-	case len(body) > 1 && body[1] == 0:
-		body = append([]byte("\xff\xfe"), body...)
-	default:
-		return bytes.TrimPrefix(body, []byte("\ufeff")), nil
-	}
-	text, _, err := charset.Decode(string(body))
-	if err != nil {
-		return nil, front.Wrong("body", "%v", err)
-	}
-	return []byte(text), nil
-}
-
-// charsetOf also takes the types that curl and fetch give to a body by default.
-func charsetOf(contentType string) (string, error) {
-	if contentType == "" || contentType == "application/json" {
-		return "", nil
-	}
-	media, parameters, err := mime.ParseMediaType(contentType)
-	if err != nil || !strings.HasSuffix(media, "json") && media != "text/plain" && media != "application/x-www-form-urlencoded" {
-		return "", front.Refuse(unsupportedMedia, "the body is of the type %.100q. Send application/json", contentType)
-	}
-	return strings.ToLower(parameters["charset"]), nil
 }

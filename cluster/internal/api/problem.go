@@ -55,6 +55,16 @@ func explain(err error) *front.Problem {
 	}
 }
 
+// shown returns what the caller may see of a problem, which may be nil. Each one passes it before it leaves.
+func (h *handler) shown(p *front.Problem) *front.Problem {
+	if p == nil || p.Shown {
+		return p
+	}
+	own := *p
+	own.Detail, own.Reason = h.reception.Shown(p.Detail), h.reception.Shown(p.Reason)
+	return &own
+}
+
 func tryAgain(why string) *front.Problem {
 	p := front.Refuse(unavailable, "%s. Try again", why)
 	p.Retry = true

@@ -19,6 +19,8 @@ type route struct {
 	front.Request
 	query url.Values
 	posts bool
+	// keyInQuery says that the path leaves the key to the parameter of that name.
+	keyInQuery bool
 
 	allow    string // the methods that the URL takes
 	accepted bool   // the work goes on after the answer
@@ -69,6 +71,8 @@ func (c *caller) checkQuery(root string, to *route) error {
 		case slices.Contains(c.Query, name):
 		case !slices.Contains(known, name):
 			return front.Wrong(name, "this route has no such parameter, only %s. If your own code reads it, add it to APIConfig.Query", strings.Join(known, ", "))
+		case name == "key" && !to.keyInQuery && values[0] != to.Key:
+			return front.Wrong(name, "the path names another key. Write - in its place. If your own code reads the parameter, add it to APIConfig.Query")
 		case len(values) > 1:
 			return front.Wrong(name, "the parameter comes twice")
 		}
@@ -92,9 +96,9 @@ func (c *caller) route(r *http.Request, to *route) (err error) {
 	}
 	to.Name, to.posts, to.allow = parts[1], r.Method == http.MethodPost, getAndPost
 	rest := parts[2:]
-	keyed := len(rest) > 0 || to.query.Has("key")
-	if to.query.Has("key") {
-		to.Key = to.query.Get("key")
+	keyed := len(rest) > 0
+	if to.keyInQuery = keyed && rest[0] == "-" || !keyed && !slices.Contains(c.Query, "key"); to.keyInQuery && to.query.Has("key") {
+		to.Key, keyed = to.query.Get("key"), true
 	} else if keyed {
 		to.Key = rest[0]
 	}

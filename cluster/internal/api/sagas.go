@@ -36,6 +36,7 @@ func (c *caller) saga(ctx context.Context, r *front.Request) ([]byte, error) {
 		if err != nil {
 			return nil, err
 		}
+		status.Problem, status.Cause = c.reception.Shown(status.Problem), c.reception.Shown(status.Cause)
 		return json.Marshal(status)
 	case "data":
 		data, err = run.Data(ctx)

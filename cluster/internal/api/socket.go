@@ -1,9 +1,12 @@
 package api
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"io"
 	"net/http"
+	"slices"
 	"sync"
 	"time"
 
@@ -13,6 +16,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/gateway"
 	"github.com/martinelli-go/martinelli/cluster/internal/front"
 	"github.com/martinelli-go/martinelli/cluster/session"
+	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
 const (
@@ -88,7 +92,7 @@ func (s *socket) run(r *http.Request, v *gateway.Visitor) *front.Problem {
 	c.observers = new(sync.Map)
 	keeping := gateway.Keeping{Time: min(s.KeepKeys, socketKeys), Replayed: func() { s.Metrics.replays.Add(1) }}
 	conn := front.NewConn(keeping.In(ctx), front.ConnConfig{
-		Data: &c.data, Other: c.do, Explain: explain, Ended: s.Metrics.count,
+		Data: &c.data, Other: c.do, Explain: func(err error) *front.Problem { return s.shown(explain(err)) }, Ended: s.Metrics.count,
 		Send: func(message []byte) error {
 			v.Pace(ctx, len(message))
 			return s.send(message)
@@ -154,15 +158,13 @@ func (s *socket) read(conn *front.Conn, v *gateway.Visitor) error {
 	var refusal error
 	var dropped int64
 	if len(message) == smallBody {
-		var release func()
-		if release, refusal = v.Hold(s.MaxBody); refusal == nil {
-			rest, err := io.ReadAll(io.LimitReader(r, int64(s.MaxBody+maxEnvelope)))
-			if release(); err != nil {
-				return err
-			}
-			message, refusal = append(message, rest...), s.tooLarge()
+		held, most := &counted{hold: v.Hold}, smallBody+s.MaxBody+maxEnvelope
+		message, refusal = held.read(r, slices.Clip(message), -1, most)
+		if held.release(); refusal != nil && !errors.Is(refusal, wire.ErrNotExecuted) { // Otherwise a quota has refused it.
+			return refusal
 		}
-		if len(message) == smallBody || len(message) == smallBody+s.MaxBody+maxEnvelope {
+		if refusal != nil || len(message) == most {
+			refusal = cmp.Or(refusal, s.tooLarge())
 			if dropped, err = io.Copy(io.Discard, io.LimitReader(r, s.readLimit()/2)); err != nil {
 				return err
 			}
@@ -211,7 +213,7 @@ func (s *socket) token(ctx context.Context) (string, error) {
 func (s *socket) bye(why *front.Problem) {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()
-	if s.ws.Write(ctx, websocket.MessageText, front.Object{}.Text("op", "bye").Raw("error", why.Append(nil)).End()) == nil {
+	if s.ws.Write(ctx, websocket.MessageText, front.Object{}.Text("op", "bye").Raw("error", s.shown(why).Append(nil)).End()) == nil {
 		_ = s.ws.Close(websocket.StatusNormalClosure, "") // It ends either way.
 	}
 }

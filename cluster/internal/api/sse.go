@@ -47,9 +47,10 @@ func (c *caller) stream(w http.ResponseWriter, r *http.Request, to *route) error
 	defer release()
 	c.Metrics.streams.Add(1)
 	defer c.Metrics.streams.Add(-1)
-	_ = http.NewResponseController(w).SetReadDeadline(time.Time{}) // The server's ReadTimeout would end the stream.
+	control := http.NewResponseController(w) // The server's timeouts would end the stream.
+	_, _ = control.SetReadDeadline(time.Time{}), control.SetWriteDeadline(time.Now().Add(beatEvery+sendTime(0)))
 	out := &eventWriter{caller: c, w: w, turn: make(chan struct{}, 1)}
-	p := out.run(r, to, last)
+	p := c.shown(out.run(r, to, last))
 	c.Metrics.count(&to.Request, p)
 	switch {
 	case out.err != nil || r.Context().Err() != nil:
@@ -75,7 +76,7 @@ func (out *eventWriter) run(r *http.Request, to *route, last string) *front.Prob
 		cancel()
 	})
 	emit := func(u front.Update) error {
-		known := u.Position == last
+		known := last != "" && u.Position == last
 		if last = ""; known {
 			return out.write([]byte(":\n\n"))
 		}
@@ -90,7 +91,7 @@ func (out *eventWriter) run(r *http.Request, to *route, last string) *front.Prob
 		return out.write(event("", u.Position, u.JSON))
 	}
 	var err error
-	if to.iterates {
+	if to.iterates && front.InnerOf(r.Context()) == nil {
 		err = out.play(ctx, &to.Request, last, emit)
 	} else {
 		_, err = out.do(ctx, &to.Request, emit)

@@ -108,7 +108,7 @@ func (c *caller) fill(ctx context.Context, r *front.Request, t *tape) (err error
 			err = fmt.Errorf("%v: %w", v, wire.ErrPanic)
 		}
 	}()
-	_, err = c.call(ctx, r, func(u front.Update) error {
+	_, err = c.do(ctx, r, func(u front.Update) error {
 		release, err := c.visitor.Hold(len(u.JSON) + elementBytes)
 		if err != nil {
 			return front.Ran{Err: err}

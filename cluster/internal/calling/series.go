@@ -60,6 +60,13 @@ func (s *Series) take(n Registrar) wire.BlockID {
 	return wire.BlockID{Client: s.number, Seq: s.last}
 }
 
+// HasNumber says whether the ledger has given the series a number.
+func (s *Series) HasNumber() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.number != 0
+}
+
 // Next returns a new id.
 func (s *Series) Next(ctx context.Context, n Registrar) (wire.BlockID, error) {
 	if id := s.take(n); !id.IsZero() {

@@ -27,6 +27,8 @@ type Data struct {
 	Follow func(ctx context.Context, name string, changed func(Change) bool) error
 	// Hold counts memory until release, or refuses it.
 	Hold func(bytes int) (release func(), err error)
+	// Admit is asked before the body of a write is decoded. It counts what that takes, until release.
+	Admit func(context.Context, *Request) (release func(), err error)
 	// Sealer hides the next of a page whose rows have fields that JSON leaves out. A device has none: it holds the rows.
 	Sealer Sealer
 	// KeepsKeys says that Engine heeds the Once of a write.

@@ -29,6 +29,8 @@ type Problem struct {
 	// Retry says that sending the same request again is safe, and may help. RetryAfter is how long to wait first.
 	Retry      bool
 	RetryAfter time.Duration
+	// Shown says that the caller may see all of Detail.
+	Shown bool
 }
 
 // The fates.

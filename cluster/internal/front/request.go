@@ -16,6 +16,8 @@ type Request struct {
 	// Body and Group are JSON, or nil.
 	Body, Group           []byte
 	Size, Window, Version int64
+	// Admitted says that a rule has been asked who may, before the body was read.
+	Admitted bool
 }
 
 // ParseRequest reads a message of a socket, and shares its memory. With an error it returns the fields that it could read.

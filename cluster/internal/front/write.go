@@ -32,6 +32,13 @@ type write struct {
 
 // write makes a write, and returns its leaves.
 func (v *variable) write(ctx context.Context, r *Request) (map[string]bool, error) {
+	if v.Admit != nil {
+		release, err := v.Admit(ctx, r)
+		if err != nil {
+			return nil, err
+		}
+		defer release()
+	}
 	w := &write{variable: v, ctx: ctx, as: crdt.NewDraft(), leaves: map[string]bool{}}
 	w.members = w.object("", r.Body)
 	op := v.shape.operation(w)

@@ -108,6 +108,9 @@ func (g *Guard) mayAccess(ctx context.Context, access wire.Access) error {
 		if g.Rules != nil && !a.Judged {
 			err = g.Rules.MayAccess(ctx, access)
 		}
+		if a.Early { // hooks expect to be asked once, and about the whole request
+			return err
+		}
 		if err == nil && g.WriteHook != nil {
 			err = g.WriteHook(ctx, access)
 		}

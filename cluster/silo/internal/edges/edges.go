@@ -9,6 +9,7 @@ import (
 	"github.com/martinelli-go/martinelli/actor"
 	"github.com/martinelli-go/martinelli/cluster/consensus"
 	"github.com/martinelli-go/martinelli/cluster/gateway"
+	"github.com/martinelli-go/martinelli/cluster/internal/conceal"
 	"github.com/martinelli-go/martinelli/cluster/internal/friend"
 	"github.com/martinelli-go/martinelli/cluster/internal/idempotency"
 	"github.com/martinelli-go/martinelli/cluster/link"
@@ -71,8 +72,10 @@ func (s *Edges) Host() *gateway.Host {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.host == nil && !s.closed {
+		filter := conceal.New(s.Self.Views, s.Self.Log)
+		filter.Counters = s.AuthorizeRead == nil
 		s.host = &gateway.Host{
-			Cluster: s.Self.Store.Cluster(), MaxMessage: s.MaxMessage, Logger: s.Self.Log,
+			Errors: filter, Cluster: s.Self.Store.Cluster(), MaxMessage: s.MaxMessage, Logger: s.Self.Log,
 			Authorize: s.Authorize, AuthorizeRead: s.AuthorizeRead, Parts: s.edgeParts(),
 			Quotas: s.newQuotas(),
 			Keys:   idempotency.New(blocks.Directory{Blocks: s.Hosts.Blocks, Ledger: s.Ledger, Applied: s.Group.WaitApplied, Self: s.Self.Run()}, s.Self.Views),

@@ -1,0 +1,72 @@
+package gateway
+
+import (
+	"context"
+	"errors"
+	"sync"
+
+	"github.com/martinelli-go/martinelli/cluster/remote/protocol"
+	"github.com/martinelli-go/martinelli/grains/rules"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// To weigh a request is to decode it on trial. So one of more than lightBody bytes is weighed only after a rule has admitted its
+// sender. And the ledger hears of a request only if that is allowed.
+
+// mayAccess asks the rules and hooks of this silo. The error is nil, a refusal, or says that they could not decide.
+func (g *Guest) mayAccess(ctx context.Context, access wire.Access, asked *wire.Asked) error {
+	if g.Authorize == nil {
+		return nil
+	}
+	access.Principal = g.Principal
+	err := g.Authorize(g.asking(wire.Asking(ctx, asked), access.Variable), access)
+	if asked.Early && (asked.Looked.Load() || rules.Undecided(err)) { // the whole request will be asked about
+		return nil
+	}
+	if err == nil || access.Method == "" {
+		return denied(access, err)
+	}
+	refusal := &wire.CallError{To: access.Grain, Method: access.Method, Cause: wire.ErrDenied, Detail: denied(access, err).Error()}
+	if refusal.Detail = reasonOf(errors.New(refusal.Detail)); rules.Undecided(err) {
+		refusal.Cause = wire.ErrNotExecuted
+	}
+	return refusal
+}
+
+// mayCall asks about a call, early or whole. The grain's silo asks again, and alone if this build lacks the method.
+func (c *client) mayCall(ctx context.Context, r *protocol.Request, early bool) error {
+	kind := c.silo.Kinds[r.To.Kind()]
+	if kind.Grain() == nil || kind.Grain().Method(r.Method.Number) == nil {
+		return nil
+	}
+	called := kind.Grain().Method(r.Method.Number)
+	name, err := kind.Grain().Subject(called, r.Body)
+	if err != nil {
+		return nil
+	}
+	return c.guest.mayAccess(ctx, wire.Access{Grain: r.To, Method: name}, &wire.Asked{Early: early, Kind: kind, Method: called, Args: r.Body})
+}
+
+// MayBegin says why the rules admit no request of the visitor about a grain's method or a variable, whatever its body is.
+func (v *Visitor) MayBegin(ctx context.Context, access wire.Access) (err error) {
+	defer v.survive(0, &err)
+	return v.guest.mayAccess(ctx, access, &wire.Asked{Early: true, Kind: v.silo.Kinds[access.Grain.Kind()]})
+}
+
+// lazily weighs an operation when a rule first looks at it, and else when the result is asked for.
+type lazily struct {
+	once  sync.Once
+	weigh func() error
+	err   error
+}
+
+func (l *lazily) result() error {
+	l.once.Do(func() { l.err = l.weigh() })
+	return l.err
+}
+
+// refused returns the error of the weighing, if that has happened. It prevents a later one.
+func (l *lazily) refused() error {
+	l.once.Do(func() {})
+	return l.err
+}

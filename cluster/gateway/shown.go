@@ -1,0 +1,89 @@
+package gateway
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strings"
+
+	"github.com/martinelli-go/martinelli/cluster/device"
+	"github.com/martinelli-go/martinelli/cluster/internal/conceal"
+	"github.com/martinelli-go/martinelli/cluster/mirror/exchange"
+	"github.com/martinelli-go/martinelli/cluster/remote/protocol"
+	"github.com/martinelli-go/martinelli/cluster/session"
+	"github.com/martinelli-go/martinelli/crdt"
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/txn"
+)
+
+// Each message that leaves for a session passes one of these functions. They find its errors, and package conceal decides.
+// Visitors get whole errors, and Silo.API passes its problems through Reception.Shown.
+
+// shown encodes the reply to a client.
+func (c *client) shown(ctx context.Context, service session.Service, r *protocol.Request, reply protocol.Reply) []byte {
+	f := c.guest.errors
+	switch {
+	case service != session.ServiceCalls:
+	case reply.Status == protocol.MethodError:
+		reply.Body = f.Error(reply.Body)
+	case c.traitsOf(r).Stream:
+		reply.Body = f.Batch(reply.Body)
+	case strings.HasPrefix(r.To.Kind(), txn.SagaPrefix):
+		reply.Body = f.Runs(reply.Body)
+	}
+	if reply.Error == nil {
+		return reply.Append(nil)
+	}
+	show := f.Error
+	if c.mayCount(ctx, r, reply.Error) {
+		show = f.OfReadable
+	} else if lack, ok := errors.AsType[*crdt.NoRights](reply.Error); ok && c.guest.AuthorizeRead != nil {
+		*lack = crdt.NoRights{Want: lack.Want} // its replica has made it for this request
+	}
+	const errorField = 2
+	return conceal.Field(reply.Append(nil), errorField, show)
+}
+
+// traitsOf returns those of the method that a request calls. The guest's word counts only if this build lacks the method.
+func (c *client) traitsOf(r *protocol.Request) wire.Traits {
+	if k := c.silo.Kinds[r.To.Kind()].Grain(); k != nil && k.Method(r.Method.Number) != nil {
+		return k.Method(r.Method.Number).Info().Traits
+	}
+	return r.Method.Traits
+}
+
+// mayCount says whether a write has failed for want of rights, and the guest may read that counter.
+func (c *client) mayCount(ctx context.Context, r *protocol.Request, err error) bool {
+	return r.Op == protocol.Mutate && errors.As(err, new(*crdt.NoRights)) && c.guest.MayRead(ctx, wire.Reading{Variable: r.To}) == nil
+}
+
+// shown encodes a message about a view.
+func (g *viewGuest) shown(m *exchange.Message) []byte {
+	own := *m // its sender compares the failure with the next
+	own.Failure, own.Denied = g.errors.Operator(m.Failure), g.errors.Text(m.Denied)
+	return own.Encode()
+}
+
+// conceal changes the reasons in a message to a device.
+func (d *holder) conceal(m *device.Message) {
+	f := d.guest.errors
+	each := func(all []device.Problem) {
+		for i := range all {
+			all[i].Reason = f.Text(all[i].Reason)
+		}
+	}
+	each(m.Revoked)
+	if m.Failed = f.Text(m.Failed); m.Fetched != nil {
+		each(m.Fetched.Problems)
+	}
+	if m.Listed != nil {
+		m.Listed.Reason = f.Text(m.Listed.Reason)
+	}
+	for i := 0; m.Handed != nil && i < len(m.Handed.Sequences); i++ {
+		a := &m.Handed.Sequences[i]
+		a.Reason, a.Receipt.Refusals = f.Text(a.Reason), slices.Clone(a.Receipt.Refusals) // receipts share their slices
+		for j, r := range a.Receipt.Refusals {
+			a.Receipt.Refusals[j].Reason = f.Text(r.Reason)
+		}
+	}
+}

@@ -1,0 +1,133 @@
+package grpcapi
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"io"
+	"net/http"
+	"time"
+
+	"connectrpc.com/connect"
+
+	"github.com/martinelli-go/martinelli/cluster/internal/front"
+)
+
+// exchange is one call. The API runs first, on a goroutine of its own. Connect receives the message only when the API reads its
+// body, and so after the login and the rules.
+type exchange struct {
+	*method
+	inner  front.Inner
+	answer answer
+	cancel context.CancelFunc
+
+	wanted  chan struct{} // closed when the API reads
+	message chan *request // one
+	done    chan struct{} // closed when the API has returned
+	panic   any           // of the API
+
+	json *bytes.Reader // of the API's goroutine
+	err  error         // likewise
+}
+
+type exchangeKey struct{}
+
+func exchangeOf(ctx context.Context) *exchange { return ctx.Value(exchangeKey{}).(*exchange) }
+
+func (m *method) serve(handler http.Handler, w http.ResponseWriter, r *http.Request) {
+	x := &exchange{
+		method: m, answer: answer{outer: w, header: http.Header{}}, inner: front.Inner{MaxBody: m.MaxMessage, Reserve: func(int) error { return nil }},
+		wanted: make(chan struct{}), message: make(chan *request, 1), done: make(chan struct{}),
+	}
+	ctx, cancel := context.WithCancel(r.Context())
+	inner := m.request(ctx, r, &x.inner)
+	x.cancel, inner.Body = cancel, io.NopCloser(x)
+	go func() {
+		defer close(x.done)
+		defer func() { x.panic = recover() }()
+		m.api.ServeHTTP(&x.answer, inner)
+	}()
+	defer func() {
+		cancel()
+		close(x.message)
+		if <-x.done; x.panic != nil {
+			panic(x.panic)
+		}
+	}()
+	select {
+	case <-x.wanted:
+	case <-x.done:
+		if _, err := x.result(ctx); err != nil {
+			_ = connect.NewErrorWriter().Write(w, r, err) // Nobody is left to tell.
+			return
+		}
+	}
+	outer := r.WithContext(context.WithValue(r.Context(), exchangeKey{}, x))
+	outer.Body = &metered{ReadCloser: r.Body, reserve: x.inner.Reserve}
+	handler.ServeHTTP(w, outer)
+}
+
+// Read is that of the API's body.
+func (x *exchange) Read(b []byte) (int, error) {
+	if x.json == nil && x.err == nil {
+		x.answer.passHeaders() // Connect may refuse the message, and a page needs those of CORS to hear that.
+		close(x.wanted)
+		var json []byte
+		if in := <-x.message; in == nil {
+			x.err = errors.New("the message has not arrived")
+		} else {
+			json, x.err = x.convert(in)
+			in.bytes = nil // No quota counts it from now on.
+		}
+		x.json = bytes.NewReader(json)
+	}
+	if x.err != nil {
+		return 0, x.err
+	}
+	n, err := x.json.Read(b)
+	if x.json.Len() == 0 {
+		x.json.Reset(nil) // The API has its own copy.
+	}
+	return n, err
+}
+
+// call gives the API its body, and returns the result in JSON. An iterator's elements go to yield.
+func (x *exchange) call(ctx context.Context, in *request, yield func([]byte) error) ([]byte, error) {
+	defer context.AfterFunc(ctx, x.cancel)()
+	x.inner.Deadline, _ = ctx.Deadline()
+	x.answer.yield = yield
+	x.message <- in
+	<-x.done
+	if end := x.inner.Deadline; !end.IsZero() && !time.Now().Before(end) { // The API may have noticed first.
+		<-ctx.Done()
+	}
+	return x.result(ctx)
+}
+
+func (x *exchange) result(ctx context.Context) ([]byte, error) {
+	if x.panic != nil {
+		return nil, connect.NewError(connect.CodeInternal, errors.New("the server has panicked"))
+	}
+	return x.answer.result(ctx)
+}
+
+// metered counts a message while Connect receives it.
+type metered struct {
+	io.ReadCloser
+	reserve func(total int) error
+	bytes   int
+}
+
+// copies is how often a message is in memory: Connect's buffer doubles, and the codec keeps a copy.
+const copies = 3
+
+func (m *metered) Read(b []byte) (int, error) {
+	n, err := m.ReadCloser.Read(b)
+	if m.bytes += n; m.bytes > smallMessage {
+		if refusal := m.reserve(copies * m.bytes); refusal != nil {
+			p := front.Explain(refusal)
+			return 0, errorOf(p.Status, p.Append(nil))
+		}
+	}
+	return n, err
+}

@@ -1,0 +1,68 @@
+package api
+
+import (
+	"context"
+	"strings"
+
+	"github.com/martinelli-go/martinelli/cluster/internal/front"
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/txn"
+)
+
+const (
+	// lightBody is the size up to which a body costs less to decode than the rules to ask twice.
+	lightBody = 1 << 10
+	// valueBytes is about what a write takes for each value of its JSON, while it becomes an operation.
+	valueBytes = 96
+)
+
+// mayBegin asks the rules who may make a request, without its body. What is wrong with its names is found later.
+func (c *caller) mayBegin(ctx context.Context, r *front.Request) error {
+	if r.Admitted {
+		return nil
+	}
+	r.Admitted = true
+	access := wire.Access{Grain: wire.NewID(r.Name, r.Key)}
+	switch r.Op {
+	case "call":
+		_, m, err := c.method(r)
+		if err != nil {
+			return err
+		}
+		access.Method = m.Name
+	case "write":
+		access = wire.Access{Variable: access.Grain}
+	case "publish":
+		access.Method = "Publish"
+	case "saga":
+		name := txn.SagaPrefix + strings.TrimPrefix(r.Name, txn.SagaPrefix)
+		if access = (wire.Access{Grain: wire.NewID(name, r.Key), Method: sagaMethods[r.Method]}); !c.served[part{name, access.Method}] {
+			return nil
+		}
+	default:
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, c.Timeout)
+	defer cancel()
+	return c.visitor.MayBegin(ctx, access)
+}
+
+// admit comes before a body is decoded. It counts the result of that, until release.
+func (c *caller) admit(ctx context.Context, r *front.Request) (release func(), err error) {
+	if len(r.Body) <= lightBody {
+		return func() {}, nil
+	}
+	if err := c.mayBegin(ctx, r); err != nil {
+		return nil, err
+	}
+	total := len(r.Body)
+	if r.Op == "write" {
+		_, values := front.Count(r.Body)
+		total = 3*total + valueBytes*values
+	}
+	reserve, release := c.visitor.Weigh(len(r.Body))
+	if total > smallBody {
+		err = reserve(total)
+	}
+	return release, err
+}

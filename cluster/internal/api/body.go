@@ -1,0 +1,145 @@
+package api
+
+import (
+	"bytes"
+	"errors"
+	"io"
+	"mime"
+	"net/http"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/martinelli-go/martinelli/cluster/charset"
+	"github.com/martinelli-go/martinelli/cluster/internal/front"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+func (h *handler) tooLarge() error {
+	return front.Refuse(front.TooLarge, "a request has at most %d bytes. Send less at a time, or raise APIConfig.MaxBody", h.MaxBody)
+}
+
+// receive reads the key and the body of a POST. The body counts as the principal's memory until release.
+func (c *caller) receive(w http.ResponseWriter, r *http.Request, to *route) (release func(), err error) {
+	if keys := r.Header["Idempotency-Key"]; keys != nil {
+		// The draft of the IETF puts a key in quotes, and most clients do not.
+		if to.Once = strings.Trim(keys[0], `"`); to.Once == "" || len(keys) > 1 {
+			return nil, front.Wrong("Idempotency-Key", "give one key that is not empty")
+		}
+	}
+	if r.ContentLength > int64(c.MaxBody) {
+		return nil, c.tooLarge()
+	}
+	if r.ContentLength > lightBody || r.ContentLength < 0 {
+		if err := c.mayBegin(r.Context(), &to.Request); err != nil {
+			return nil, err
+		}
+	}
+	held := &counted{hold: c.visitor.Hold}
+	if inner := front.InnerOf(r.Context()); inner != nil {
+		reserve, release := c.visitor.Weigh(0)
+		defer release()
+		inner.Reserve, inner.MaxBody = reserve, c.MaxBody
+	}
+	body, err := held.read(http.MaxBytesReader(w, r.Body, int64(c.MaxBody)), nil, int(r.ContentLength), c.MaxBody+1)
+	switch {
+	case err == nil:
+		to.Body, err = toUTF8(r.Header, body)
+	case errors.As(err, new(*http.MaxBytesError)):
+		err = c.tooLarge()
+	case !errors.Is(err, wire.ErrNotExecuted) && !errors.As(err, new(*front.Problem)): // Otherwise a quota or an inner door has refused it.
+		err = front.Wrong("body", "%v", err)
+	}
+	if err != nil {
+		held.release()
+		return nil, err
+	}
+	if len(body) > smallBody {
+		c.visitor.Pace(r.Context(), len(body))
+	}
+	return held.release, nil
+}
+
+// counted is the memory that a message takes while it arrives.
+type counted struct {
+	hold     func(bytes int) (release func(), err error)
+	releases []func()
+}
+
+func (c *counted) release() {
+	for _, release := range c.releases {
+		release()
+	}
+}
+
+// read appends to b until the end, or until b has most bytes. It counts room before it takes any. Expected is negative if the
+// size is not known: the room then doubles.
+func (c *counted) read(r io.Reader, b []byte, expected, most int) ([]byte, error) {
+	for len(b) < most {
+		if len(b) == cap(b) {
+			room := min(max(2*cap(b), lightBody), most)
+			if expected >= len(b) {
+				room = expected + 1
+			}
+			if more := room - max(cap(b), smallBody); more > 0 {
+				release, err := c.hold(more)
+				if err != nil {
+					return b, err
+				}
+				c.releases = append(c.releases, release)
+			}
+			b = append(make([]byte, 0, room), b...)
+		}
+		n, err := r.Read(b[len(b):min(cap(b), most)])
+		if b = b[:len(b)+n]; err == io.EOF {
+			break
+		} else if err != nil {
+			return b, err
+		}
+	}
+	return b, nil
+}
+
+// toUTF8 returns JSON as people send it in UTF-8.
+func toUTF8(header http.Header, body []byte) ([]byte, error) {
+	if coding := header.Get("Content-Encoding"); coding != "" && coding != "identity" {
+		return nil, front.Refuse(unsupportedMedia, "the body is encoded as %.40q. Send it uncompressed", coding)
+	}
+	name, err := charsetOf(header.Get("Content-Type"))
+	if err != nil {
+		return nil, err
+	}
+	switch marked := bytes.HasPrefix(body, []byte("\xff\xfe")) || bytes.HasPrefix(body, []byte("\xfe\xff")); {
+	case marked:
+	case name == "iso-8859-1" || name == "latin1":
+		var text []byte
+		for _, b := range body {
+			text = utf8.AppendRune(text, rune(b))
+		}
+		return text, nil
+	case name != "" && name != "utf-8" && name != "utf8" && name != "us-ascii" && !strings.HasPrefix(name, "utf-16"):
+		return nil, front.Refuse(unsupportedMedia, "the charset %.40q is not supported. Send UTF-8", name)
+	case len(body) > 1 && body[0] == 0: // JSON begins with a character of ASCII, which tells the order of UTF-16.
+		body = append([]byte("\xfe\xff"), body...)
+	case len(body) > 1 && body[1] == 0:
+		body = append([]byte("\xff\xfe"), body...)
+	default:
+		return bytes.TrimPrefix(body, []byte("\ufeff")), nil
+	}
+	text, _, err := charset.Decode(string(body))
+	if err != nil {
+		return nil, front.Wrong("body", "%v", err)
+	}
+	return []byte(text), nil
+}
+
+// charsetOf also takes the types that curl and fetch give to a body by default.
+func charsetOf(contentType string) (string, error) {
+	if contentType == "" || contentType == "application/json" {
+		return "", nil
+	}
+	media, parameters, err := mime.ParseMediaType(contentType)
+	if err != nil || !strings.HasSuffix(media, "json") && media != "text/plain" && media != "application/x-www-form-urlencoded" {
+		return "", front.Refuse(unsupportedMedia, "the body is of the type %.100q. Send application/json", contentType)
+	}
+	return strings.ToLower(parameters["charset"]), nil
+}

@@ -1,0 +1,107 @@
+// Package conceal decides what a session may see of an error, whichever door it has come by. Three things are hidden: what a
+// panic says, the addresses of silos, and the value of a counter. The silo logs the whole text, under an id that takes their place.
+//
+// It goes by texts, because errors come from other silos, from stored records, and through the application's own errors.
+package conceal
+
+import (
+	"fmt"
+	"hash/maphash"
+	"log/slog"
+	"regexp"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/martinelli-go/martinelli/cluster/view"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// Filter hides things for one run of a silo. Its methods may be called from any goroutine. A nil Filter hides nothing.
+type Filter struct {
+	views  *view.Holder
+	logger *slog.Logger
+	seed   maphash.Seed
+	logged [256]atomic.Uint64 // recent ids
+
+	// Counters says that every session may read every counter.
+	Counters bool
+}
+
+// New returns a filter that hides the addresses of a membership.
+func New(views *view.Holder, logger *slog.Logger) *Filter {
+	return &Filter{views: views, logger: logger, seed: maphash.MakeSeed()}
+}
+
+var (
+	// What the framework says before the value of a panic. The value has no end that could be found.
+	panics    = regexp.MustCompile(`panicked(: | at the element | while it served this device)|(^|: )panic: `)
+	addresses = regexp.MustCompile(`\b(\d{1,3}(\.\d{1,3}){3}|\[[0-9a-fA-F:.]+(%\w+)?\]):\d+\b|\[[0-9a-fA-F:.]+\]:\d+\b`)
+	// What crdt.NoRights and a replica's refusal say of a bounded counter.
+	amounts = regexp.MustCompile(`(the counter holds|got rights to only|has rights to|: have) \d+( and wants| transferred|,|;|:|$)`)
+)
+
+// hiding is the work on one error, whose parts all get the same id.
+type hiding struct {
+	*Filter
+	whole  string // the error's text
+	panic  string // what a method has panicked with, if that is known
+	counts bool   // the session may read the counter
+	mark   string // empty until something is hidden
+}
+
+// marked returns what stands for the hidden parts. Within a minute, equal errors have one id and one line in the log.
+func (h *hiding) marked() string {
+	if h.mark == "" {
+		id := maphash.String(h.seed, h.whole+time.Now().Truncate(time.Minute).String())
+		h.mark = fmt.Sprintf("[see %016x in the silo's log]", id)
+		if h.logged[id%uint64(len(h.logged))].Swap(id) != id {
+			h.logger.Warn("a session sees only a part of an error", "id", fmt.Sprintf("%016x", id), "error", h.whole)
+		}
+	}
+	return h.mark
+}
+
+func (h *hiding) text(text string) string {
+	method := ": " + wire.ErrPanic.Error()
+	if h.panic != "" && strings.Contains(text, h.panic+method) {
+		text = strings.ReplaceAll(text, h.panic+method, h.marked()+method)
+	}
+	switch {
+	case text == h.panic && text != "":
+		return h.marked()
+	case strings.Contains(text, method) && (h.mark == "" || strings.Count(text, method) > strings.Count(text, h.mark+method)):
+		return h.marked() + method
+	case panics.MatchString(text):
+		return "code of the application has panicked " + h.marked()
+	}
+	if table := h.views.Current(); table != nil {
+		for _, m := range table.Members {
+			if m.Addr != "" && strings.Contains(text, m.Addr) {
+				text = strings.ReplaceAll(text, m.Addr, h.marked())
+			}
+		}
+	}
+	text = addresses.ReplaceAllStringFunc(text, func(string) string { return h.marked() })
+	if !h.counts && !h.Counters && amounts.MatchString(text) {
+		text = amounts.ReplaceAllString(text, "$1 "+h.marked()+"$2")
+	}
+	return text
+}
+
+// Text returns what a session may see of the text of an error.
+func (f *Filter) Text(text string) string {
+	if f == nil || text == "" {
+		return text
+	}
+	return (&hiding{Filter: f, whole: text}).text(text)
+}
+
+// Operator returns what a session may see of the failure of a view. The element may be of another group.
+func (f *Filter) Operator(e *wire.OperatorError) *wire.OperatorError {
+	if f == nil || e == nil || e.Place == (&wire.BuildError{}).Operator().Place { // that is no panic
+		return e
+	}
+	mark := (&hiding{Filter: f, whole: e.Error()}).marked()
+	return &wire.OperatorError{Operator: e.Operator, Place: "at the silo", Panic: mark}
+}

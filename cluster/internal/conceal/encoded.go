@@ -1,0 +1,101 @@
+package conceal
+
+import (
+	"errors"
+	"strings"
+
+	"google.golang.org/protobuf/encoding/protowire"
+
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// Errors stay encoded here, because the silo may lack the application's types in them. The numbers are those of format_gen.proto
+// in the packages wire and txn.
+
+// fields says what becomes of some fields of a message.
+type fields map[protowire.Number]func([]byte) []byte
+
+// in returns a message with those fields replaced. It copies nothing unless the message has one.
+func (change fields) in(message []byte) []byte {
+	var out []byte
+	copied := 0
+	for at := 0; at < len(message); {
+		number, sort, size := protowire.ConsumeField(message[at:])
+		if size < 0 {
+			break // its reader says so
+		}
+		if f := change[number]; f != nil && sort == protowire.BytesType {
+			_, _, tag := protowire.ConsumeTag(message[at:])
+			value, _ := protowire.ConsumeBytes(message[at+tag:])
+			if shown := f(value); string(shown) != string(value) {
+				out, copied = protowire.AppendBytes(append(out, message[copied:at+tag]...), shown), at+size
+			}
+		}
+		at += size
+	}
+	if out == nil {
+		return message
+	}
+	return append(out, message[copied:]...)
+}
+
+func asBytes(f func(string) string) func([]byte) []byte {
+	return func(b []byte) []byte { return []byte(f(string(b))) }
+}
+
+// Error is Text for what wire.AppendError has made. Its types and its fate stay.
+func (f *Filter) Error(encoded []byte) []byte { return f.error(encoded, false) }
+
+// OfReadable is Error for a write to a variable that the session may read.
+func (f *Filter) OfReadable(encoded []byte) []byte { return f.error(encoded, true) }
+
+func (f *Filter) error(encoded []byte, counts bool) []byte {
+	if f == nil || len(encoded) == 0 {
+		return encoded
+	}
+	err := wire.DecodeError(encoded, nil)
+	h := &hiding{Filter: f, whole: err.Error(), counts: counts}
+	if call, ok := errors.AsType[*wire.CallError](err); ok && errors.Is(call.Cause, wire.ErrPanic) {
+		h.panic = call.Detail
+	}
+	text := h.text
+	if errors.Is(err, wire.ErrPanic) {
+		text = func(s string) string {
+			if s != h.panic && strings.HasSuffix(s, " bytes in all)") { // it was shortened, and has lost the words at its end
+				s += ": " + wire.ErrPanic.Error()
+			}
+			return h.text(s)
+		}
+	}
+	const errorText, errorCall, callDetail, callCause = 1, 6, 4, 5
+	var ofError, ofCall fields
+	depth := 0
+	ofError = fields{errorText: asBytes(text), errorCall: func(b []byte) []byte { return ofCall.in(b) }}
+	ofCall = fields{callDetail: asBytes(text), callCause: func(b []byte) []byte {
+		const deepest = 8 // more than any reader decodes
+		if depth++; depth > deepest {
+			return nil
+		}
+		return ofError.in(b)
+	}}
+	return ofError.in(encoded)
+}
+
+// Batch is Error for the result of a call that reads an iterator.
+func (f *Filter) Batch(result []byte) []byte {
+	const anError, detail = 3, 5
+	return fields{anError: f.Error, detail: asBytes(f.Text)}.in(result)
+}
+
+// Runs is Error for the result of a call of a saga.
+func (f *Filter) Runs(result []byte) []byte {
+	const run, page, lastError, why, cause, problem = 1, 2, 17, 27, 28, 30
+	text := asBytes(f.Text)
+	record := fields{lastError: text, why: text, cause: f.Error, problem: text}.in
+	return fields{run: record, page: record}.in(result)
+}
+
+// Field is Error for an error in a field of a message.
+func Field(message []byte, number protowire.Number, show func(encoded []byte) []byte) []byte {
+	return fields{number: show}.in(message)
+}
