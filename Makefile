@@ -69,7 +69,7 @@ test-all: test-rest ## run the Go tests that make test leaves out: engines, gene
 	$(MAKE) --no-print-directory -j test-routers $$more
 
 # These tests compile for WebAssembly, the standard library included. make test-wasm-builds runs them.
-WASM_BUILDS := ^TestClientInWebAssembly$$|^TestCodeFollowsBuildTags$$|^TestItWritesTheProgramTwiceAndItsLoader$$|^TestCommandsOfTheManual$$/^edge$$
+WASM_BUILDS := ^TestClientInWebAssembly$$|^TestCodeFollowsBuildTags$$|^TestItWritesTheProgramTwiceAndItsLoader$$|^TestAPageLacksWhatOnlySilosRun$$|^TestCommandsOfTheManual$$/^edge$$
 
 # Go's cache of results does not know what the programs that these tests build are made of.
 .PHONY: test-rest
@@ -109,7 +109,7 @@ test-wasm: ## run the tests of crdt/... in WebAssembly, under Node.js, which apt
 .PHONY: test-wasm-builds
 test-wasm-builds: ## run the tests that build programs for WebAssembly, which make test-all skips
 	@.ci/node
-	$(GO) test -vet=off -count=1 -timeout 20m -p 1 -run '$(WASM_BUILDS)' ./integration/sessions ./codegen/grainc ./codegen/wasmc ./integration/docs
+	$(GO) test -vet=off -count=1 -timeout 20m -p 1 -run '$(WASM_BUILDS)' ./integration/sessions ./codegen/grainc ./codegen/wasm ./codegen/wasmc ./integration/docs
 
 NPM_BIN := cluster/web/node_modules/.bin
 TYPESCRIPT := cluster/web/src cluster/web/test samples/chat/web/*.tsx samples/board/web/*.ts samples/board/web/*.tsx

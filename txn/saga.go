@@ -66,7 +66,7 @@ func onData[T, R any](f func(*T) R) func(any) R {
 // underscores, and is unique in the cluster. T must be a type that grainc can encode, and its encoding has at most 256 KiB.
 //
 // Each run is a grain of the kind "saga:NAME", whose transactional state is the run's position and data. Runs are not
-// isolated: others see what a step has done before it is compensated.
+// isolated: others see what a step has done before it is compensated. wasmc leaves the functions of the steps out of pages.
 func Saga[T any](name string, steps ...StepOf[T]) SagaOf[T] {
 	return SagaOf[T]{sagaDeclaration{name: name, version: 1, steps: declarations(steps), keep: 24 * time.Hour}}
 }

@@ -132,6 +132,10 @@ func compileSaga(s sagaDeclaration, codec dataCodec, errs *wire.ErrorTable, sign
 		earlier: map[uint32]*sagaPlan{}, moves: map[uint32]func([]byte) ([]byte, error){}, signals: map[string]SignalCodec{}, allSignals: signals,
 	}
 	p.recode = func(data []byte) ([]byte, error) { return withData(codec, data, func(any) error { return nil }) }
+	if inPage {
+		p.outline(s)
+		return p, nil
+	}
 	if p.present, err = compilePlan(p, s.version, s.steps, codec, signals); err != nil {
 		return nil, err
 	}
@@ -155,6 +159,24 @@ func compileSaga(s sagaDeclaration, codec dataCodec, errs *wire.ErrorTable, sign
 		}
 	}
 	return p, nil
+}
+
+// outline gives the program what a caller needs of the steps: the codecs of signals, and timeouts. The silos check the rest.
+func (p *sagaProgram) outline(s sagaDeclaration) {
+	plan := func(version uint32, steps []stepDeclaration) *sagaPlan {
+		plan := &sagaPlan{version: version}
+		for _, d := range steps {
+			plan.steps = append(plan.steps, &sagaStep{stepRules: d.stepRules})
+		}
+		return plan
+	}
+	p.present = plan(s.version, s.steps)
+	for _, e := range s.earlier {
+		p.earlier[e.version] = plan(e.version, e.steps)
+	}
+	for _, signal := range p.allSignals {
+		p.signals[signal.name] = signal
+	}
 }
 
 func compilePlan(p *sagaProgram, version uint32, steps []stepDeclaration, codec dataCodec, signals []SignalCodec) (*sagaPlan, error) {

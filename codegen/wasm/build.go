@@ -6,9 +6,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/andybalholm/brotli"
@@ -25,11 +27,42 @@ const (
 // The program has no paths and no symbols. Its stack traces still have files and lines. Functions are inlined only in
 // syscall/js, which would otherwise allocate for each call of JavaScript. The build tag martinelli_page is set beside tags:
 // it leaves out packages that only silos use. The result passes through Optimize.
+//
+// The program lacks the functions of sagas, triggers and invariants, and the rules that package-level variables hold. It has the
+// function of a process only if its code names that process, or Grains. Packages in Go's cache of modules stay as they are.
 func Build(ctx context.Context, pkg, dir string, tags ...string) error {
-	return build(ctx, pkg, dir, tags)
+	return build(ctx, pkg, dir, tags, nil)
 }
 
-func build(ctx context.Context, pkg, dir string, tags []string, flags ...string) error {
+var compilerFlags = []string{"-trimpath", "-gcflags=all=-l", "-gcflags=syscall/js="}
+
+// compile writes the program to file. added has source files that are not on the disk.
+func compile(ctx context.Context, pkg, file string, tags []string, added map[string][]byte, flags []string) error {
+	scratch, err := os.MkdirTemp("", "wasmc")
+	if err != nil {
+		return err
+	}
+	defer os.RemoveAll(scratch)
+	overlay, err := writeOverlay(scratch, added)
+	if err != nil {
+		return err
+	}
+	flags = slices.Concat(flags, compilerFlags, []string{overlay})
+	files, err := strip(ctx, pkg, tags, flags, added)
+	if err != nil {
+		return err
+	}
+	maps.Copy(files, added)
+	if _, err := writeOverlay(scratch, files); err != nil {
+		return err
+	}
+	if said, err := goCommand(ctx, "build", tags, append(flags, "-ldflags=-s -w", "-o", file, pkg)).CombinedOutput(); err != nil {
+		return fmt.Errorf("%w\n%s", err, bytes.TrimSpace(said))
+	}
+	return nil
+}
+
+func build(ctx context.Context, pkg, dir string, tags []string, added map[string][]byte, flags ...string) error {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return err
 	}
@@ -38,9 +71,8 @@ func build(ctx context.Context, pkg, dir string, tags []string, flags ...string)
 	if err := os.Remove(file); err != nil && !errors.Is(err, os.ErrNotExist) {
 		return err
 	}
-	cmd := goCommand(ctx, "build", tags, append(flags, "-trimpath", "-gcflags=all=-l", "-gcflags=syscall/js=", "-ldflags=-s -w", "-o", file, pkg))
-	if said, err := cmd.CombinedOutput(); err != nil {
-		return fmt.Errorf("compile %s for browsers: %w\n%s", pkg, err, bytes.TrimSpace(said))
+	if err := compile(ctx, pkg, file, tags, added, flags); err != nil {
+		return fmt.Errorf("compile %s for browsers: %w", pkg, err)
 	}
 	module, err := os.ReadFile(file)
 	if err != nil {

@@ -39,20 +39,10 @@ func buildWorker(ctx context.Context, packages []string, dir string, tags []stri
 	if err := workerMain.Execute(&source, app); err != nil {
 		return err
 	}
-	scratch, err := os.MkdirTemp("", "wasmc")
-	if err != nil {
-		return err
-	}
-	defer os.RemoveAll(scratch)
 	// The go command sees the main below the application, whose internal packages it may import then. Nothing is written there.
 	seen := filepath.Join(app.home, "martinelli-worker", "main.go")
-	actual, overlay := filepath.Join(scratch, "main.go"), filepath.Join(scratch, "overlay.json")
-	replace, err := json.Marshal(map[string]map[string]string{"Replace": {seen: actual}})
-	if err = errors.Join(err, os.WriteFile(actual, source.Bytes(), 0o600), os.WriteFile(overlay, replace, 0o600)); err != nil {
-		return err
-	}
 	// With a commit in it, browsers would fetch the program again after each deployment.
-	return build(ctx, filepath.Dir(seen), dir, tags, "-overlay="+overlay, "-buildvcs=false")
+	return build(ctx, filepath.Dir(seen), dir, tags, map[string][]byte{seen: source.Bytes()}, "-buildvcs=false")
 }
 
 var workerMain = template.Must(template.New("").Parse(`package main

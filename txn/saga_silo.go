@@ -1,0 +1,5 @@
+//go:build !martinelli_page
+
+package txn
+
+const inPage = false
