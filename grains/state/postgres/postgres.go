@@ -7,6 +7,9 @@
 //
 // A save is as durable as the server makes a commit: leave synchronous_commit on. The pool bounds how many saves are under
 // way at a time. The database may have any default isolation.
+//
+// PgBouncer may pool the transactions. If that loses prepared statements, the provider goes on without them. PgBouncer
+// refuses a search_path in the URL, so set that with ALTER ROLE.
 package postgres
 
 import (
@@ -82,9 +85,9 @@ func New(ctx context.Context, pool *pgxpool.Pool) (state.Provider, error) {
 	var deletes bool
 	err := pgx.BeginTxFunc(ctx, pool, pgx.TxOptions{IsoLevel: pgx.ReadCommitted}, func(tx pgx.Tx) error {
 		var creates bool
-		_, err := tx.Exec(ctx, "SELECT pg_advisory_xact_lock($1)", int64(mine))
+		_, err := tx.Exec(ctx, "SELECT pg_advisory_xact_lock($1)", unprepared, int64(mine))
 		if err == nil {
-			err = tx.QueryRow(ctx, mayCreate).Scan(&creates)
+			err = tx.QueryRow(ctx, mayCreate, unprepared).Scan(&creates)
 		}
 		if err == nil && creates {
 			err = create(ctx, tx)
@@ -92,7 +95,7 @@ func New(ctx context.Context, pool *pgxpool.Pool) (state.Provider, error) {
 		if err != nil {
 			return err
 		}
-		return tx.QueryRow(ctx, mayUse).Scan(&usable, &role, &deletes)
+		return tx.QueryRow(ctx, mayUse, unprepared).Scan(&usable, &role, &deletes)
 	})
 	grant := fmt.Sprintf("GRANT SELECT, INSERT, UPDATE, DELETE ON martinelli_state TO %s; GRANT USAGE ON martinelli_version TO %[1]s", role)
 	switch {
@@ -105,7 +108,7 @@ func New(ctx context.Context, pool *pgxpool.Pool) (state.Provider, error) {
 	case !deletes:
 		slog.WarnContext(ctx, "postgres: the role may not delete, so the keys of cleared states stay in martinelli_state. Run the statement as its owner, and restart the silos", "statement", grant)
 	}
-	return provider{pool: pool, deletes: deletes, strict: new(atomic.Bool), epoch: new(atomic.Int64)}, nil
+	return provider{pool: pool, deletes: deletes, strict: new(atomic.Bool), pooled: new(atomic.Bool), epoch: new(atomic.Int64)}, nil
 }
 
 // create makes what is missing in the first schema of the search path. A table in a later one may be another cluster's. If
@@ -113,7 +116,7 @@ func New(ctx context.Context, pool *pgxpool.Pool) (state.Provider, error) {
 func create(ctx context.Context, tx pgx.Tx) error {
 	var found, granted bool
 	var later, first string
-	switch err := scan(&found, &later, &first, &granted)(tx.QueryRow(ctx, hidden)); {
+	switch err := scan(&found, &later, &first, &granted)(tx.QueryRow(ctx, hidden, unprepared)); {
 	case err != nil:
 		return err
 	case granted:
@@ -129,6 +132,7 @@ type provider struct {
 	pool    *pgxpool.Pool
 	deletes bool         // the role may
 	strict  *atomic.Bool // the database's default isolation has failed a transaction
+	pooled  *atomic.Bool // a prepared statement was lost, or was there already
 	// epoch grows with each save that fails, because that may still arrive. It is the fraction of the tokens in the table. So the
 	// next load fences such a save as it would an earlier owner.
 	epoch *atomic.Int64
@@ -158,9 +162,13 @@ func (p provider) transact(ctx context.Context, queue func(*pgx.Batch)) error {
 	if queue(&b); strict {
 		b.Queue("COMMIT")
 	}
-	switch err := p.pool.SendBatch(ctx, &b).Close(); {
+	pooled := p.pooled.Load()
+	switch err := p.send(ctx, &b, pooled); {
 	case err == nil:
 		return nil
+	case !pooled && (hasCode(err, notPrepared) || hasCode(err, preparedTwice)): // nothing was changed
+		p.pooled.Store(true)
+		return p.transact(ctx, queue)
 	case !strict && hasCode(err, notSerializable): // nothing was changed
 		p.strict.Store(true)
 		return p.transact(ctx, queue)

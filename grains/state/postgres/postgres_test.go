@@ -111,6 +111,7 @@ func TestProvider(t *testing.T) {
 		require.NoError(t, err)
 		return p
 	}
+	t.Run("behind a pooler", func(t *testing.T) { testPoolers(t, all) })
 	t.Run("keeping", func(t *testing.T) {
 		t.Parallel()
 		statetest.Run(t, open)
