@@ -33,11 +33,18 @@ type feeder struct {
 type refusal struct{ error }
 
 func isFinal(err error) bool {
-	if failed, ok := errors.AsType[*pgconn.PgError](err); ok { // the login, the database's name, or rights and statements
-		return slices.ContainsFunc([]string{"28", "3D", "42"}, func(class string) bool { return strings.HasPrefix(failed.Code, class) })
-	}
-	return errors.As(err, new(refusal)) || errors.As(err, new(*cluster.ConfigError)) ||
+	return ofClass(err, "28", "3D", "42") != nil || // the login, the database's name, or rights and statements
+		errors.As(err, new(refusal)) || errors.As(err, new(*cluster.ConfigError)) ||
 		errors.Is(err, cluster.ErrNotOperator) || errors.Is(err, grains.ErrNoSuchKind)
+}
+
+// ofClass returns the server's error if its code begins with one of the classes.
+func ofClass(err error, classes ...string) *pgconn.PgError {
+	failed, ok := errors.AsType[*pgconn.PgError](err)
+	if ok && slices.ContainsFunc(classes, func(class string) bool { return strings.HasPrefix(failed.Code, class) }) {
+		return failed
+	}
+	return nil
 }
 
 const (
@@ -181,6 +188,11 @@ func (s *session) tell() {
 	kinds := s.feed.Elsewhere()
 	if len(kinds) > 0 && !slices.Equal(kinds, s.elsewhere) {
 		s.log.Warn("another provider keeps the grains.State and journals of these kinds, so the tables do not follow those", "kinds", kinds)
+	}
+	if s.tables.refused > 0 {
+		s.log.Warn("an index or a constraint of yours has refused values, so their rows have none. records.problem says why. Change it, and run once with --fresh",
+			"schema", s.schema, "rows", s.tables.refused)
+		s.tables.refused = 0
 	}
 	if s.elsewhere = kinds; time.Since(s.told) > tellCurrent {
 		s.log.Info("the tables are up to date", "schema", s.schema, "changes", s.changes)

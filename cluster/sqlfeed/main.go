@@ -123,6 +123,9 @@ func parse(args []string, getenv func(string) string, stdout io.Writer) (_ *feed
 	}
 	f.database.ConnectTimeout = cmp.Or(f.database.ConnectTimeout, 10*time.Second)
 	f.database.RuntimeParams["client_encoding"] = "UTF8"
+	if f.database.DefaultQueryExecMode == pgx.QueryExecModeCacheStatement { // behind PgBouncer, no prepared statement outlasts its transaction
+		f.database.DefaultQueryExecMode = pgx.QueryExecModeCacheDescribe
+	}
 	if f.log = slog.New(slog.NewTextHandler(stdout, nil)); *asJSON {
 		f.log = slog.New(slog.NewJSONHandler(stdout, nil))
 	}

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/jackc/pgx/v5"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
@@ -25,6 +26,7 @@ func TestWithAServer(t *testing.T) {
 	url := startServer(t)
 	for name, test := range map[string]func(*testing.T, reporter){
 		"the command": testCommand, "two feeders": testTwoFeeders, "builds": testBuilds, "a grant": testGrant, "a slow feeder": testSlowFeeder,
+		"a pooler": testPooler, "nil pointers": testNilPointers, "indexes of a user": testIndexes,
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -194,11 +196,64 @@ func textOf(kind, text string) cluster.Change {
 	return cluster.Change{Kind: kind, Key: text, Place: 1, Records: []cluster.Record{{Version: 1, Value: []byte(`"` + text + `"`)}}}
 }
 
+func valueOf(key, value string) cluster.Change {
+	return cluster.Change{Kind: "a.B", Key: key, Place: 1, Records: []cluster.Record{{Version: 1, Value: []byte(value)}}}
+}
+
+func store(ctx context.Context, to *tables, changes ...cluster.Change) error {
+	return to.transact(ctx, func() error { return to.apply(ctx, cluster.FeedBatch{Changes: changes}) })
+}
+
+// Behind PgBouncer each transaction may have another connection. So none may leave a prepared statement.
+func testPooler(t *testing.T, r reporter) {
+	ctx := t.Context()
+	f := must(parse([]string{"--silos", "a:1", "--postgres", r.url}, func(string) string { return "" }, nil))
+	r.conn = must(pgx.ConnectConfig(ctx, f.database))
+	defer r.conn.Close(ctx)
+	s := &session{feeder: f, tables: must(openTables(ctx, r.conn, "pooled")), feed: &overtaken{copies: 1}}
+	s.log = slog.New(slog.DiscardHandler)
+	require.NoError(t, s.tables.transact(ctx, func() error { return s.update(ctx) }))
+	require.NoError(t, s.tables.describe(ctx, []cluster.StoredKind{{Name: "a.B", States: []cluster.StoredState{{Name: "n", Number: 1}}}}))
+	require.Equal(t, "0", r.ask(`SELECT key FROM pooled."a.B.n"`))
+	require.Empty(t, r.ask("SELECT statement FROM pg_prepared_statements"))
+}
+
+func testNilPointers(t *testing.T, r reporter) {
+	ctx := t.Context()
+	tables := must(openTables(ctx, r.conn, "pointers"))
+	require.NoError(t, store(ctx, tables, valueOf("nil", `null`), valueOf("unset", `{"to":null}`), valueOf("text", `{"to":"null"}`), valueOf("no", `{"to":false}`)))
+	state := cluster.StoredState{Name: "n", Number: 1, Version: 1, Columns: []cluster.Column{{Type: "json"}, {Path: []string{"to"}, Type: "json"}}}
+	require.NoError(t, tables.describe(ctx, []cluster.StoredKind{{Name: "a.B", States: []cluster.StoredState{state}}}))
+	require.Equal(t, "nil|t|t\nno|f|f\ntext|f|f\nunset|f|t", r.ask(`SELECT key, value IS NULL, "to" IS NULL FROM pointers."a.B.n" ORDER BY key`))
+}
+
+func testIndexes(t *testing.T, r reporter) {
+	ctx, long := t.Context(), ""
+	for len(long) < 4000 {
+		long += rand.Text()
+	}
+	var printed strings.Builder
+	s := &session{feeder: &feeder{log: slog.New(slog.NewTextHandler(&printed, nil))}, tables: must(openTables(ctx, r.conn, "indexed")), feed: &overtaken{}}
+	r.ask(`CREATE UNIQUE INDEX names ON indexed.records ((value ->> 'name')); CREATE INDEX ON indexed.records (((value ->> 'age')::int));
+		CREATE INDEX ON indexed.records USING hash ((value ->> 'note')); CREATE INDEX ON indexed.records (left(value ->> 'note', 500))`)
+	require.NoError(t, store(ctx, s.tables, valueOf("a", `{"name":"Ada"}`), valueOf("b", `{"name":"`+long+`"}`), valueOf("c", `{"note":"`+long+`"}`),
+		valueOf("d", `{"age":"old"}`), valueOf("e", `{"name":"Ada"}`), valueOf("f", `{"age":7}`)))
+	require.Equal(t, "a c f", r.ask("SELECT string_agg(key, ' ' ORDER BY key) FROM indexed.records WHERE value IS NOT NULL AND problem IS NULL"))
+	require.Regexp(t, `^b\|PostgreSQL refuses the value: index row .*"names"\nd\|.*"old"\ne\|.*unique.*"names"$`, r.ask("SELECT key, problem FROM indexed.records WHERE value IS NULL ORDER BY key"))
+	s.tell()
+	require.Regexp(t, "WARN.*has refused values.*rows=3", printed.String())
+
+	require.NoError(t, store(ctx, s.tables, valueOf("b", `{"name":"Bob"}`)))
+	require.Equal(t, "Bob|", r.ask("SELECT value ->> 'name', problem FROM indexed.records WHERE key = 'b'"))
+	r.ask("CREATE INDEX ON indexed.records (long_key)")
+	require.ErrorContains(t, store(ctx, s.tables, valueOf(long, "{}")), "also without its value")
+}
+
 // PostgreSQL tries the cheapest condition first. This one fails for the key of the other kind, and would name it.
 func testGrant(t *testing.T, r reporter) {
 	ctx := t.Context()
 	tables := must(openTables(ctx, r.conn, "granted"))
-	require.NoError(t, tables.apply(ctx, cluster.FeedBatch{Changes: []cluster.Change{textOf("a.Open", "7"), textOf("a.Closed", "secret")}}))
+	require.NoError(t, store(ctx, tables, textOf("a.Open", "7"), textOf("a.Closed", "secret")))
 	require.NoError(t, tables.describe(ctx, []cluster.StoredKind{{Name: "a.Open", States: []cluster.StoredState{{Name: "n", Number: 1}}}}))
 	r.ask(`CREATE ROLE clerk; GRANT USAGE ON SCHEMA granted TO clerk; GRANT SELECT ON granted."a.Open.n" TO clerk;
 		SET ROLE clerk; SET enable_indexscan = off; SET enable_bitmapscan = off;
@@ -218,6 +273,8 @@ func (o *overtaken) Next(context.Context) (cluster.FeedBatch, error) {
 	}
 	return cluster.FeedBatch{Drop: []string{"a.B"}, Changes: []cluster.Change{textOf("a.B", fmt.Sprint(o.copies))}}, nil
 }
+
+func (*overtaken) Elsewhere() []string { return nil }
 
 func testSlowFeeder(t *testing.T, r reporter) {
 	ctx := t.Context()

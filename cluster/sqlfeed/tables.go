@@ -16,6 +16,7 @@ type tables struct {
 	conn      *pgx.Conn
 	schema    string
 	described []cluster.StoredKind // by the views
+	refused   int                  // values, since the last warning
 }
 
 const layout = `
@@ -156,8 +157,42 @@ func (t *tables) apply(ctx context.Context, b cluster.FeedBatch) error {
 		return err
 	}
 	slices.Reverse(rows) // a copy then fills the index in order
+	return t.insert(ctx, rows)
+}
+
+// insert adds rows. One whose value an index of the user refuses is added without it, and with the reason as its problem.
+// Otherwise anybody who may store a long text could stop the feed. It finds such rows by halving.
+func (t *tables) insert(ctx context.Context, rows [][]any) error {
+	if len(rows) == 0 {
+		return nil
+	}
+	if err := t.exec(ctx, "SAVEPOINT batch"); err != nil {
+		return err
+	}
 	_, err := t.conn.CopyFrom(ctx, pgx.Identifier{t.schema, "records"}, recordColumns, pgx.CopyFromRows(rows))
-	return err
+	if err == nil {
+		return t.exec(ctx, "RELEASE batch")
+	}
+	why := ofClass(err, "22", "23", "54") // a cast, a unique index, or the size of an entry
+	if why == nil {
+		return err
+	}
+	if err := t.exec(ctx, "ROLLBACK TO batch; RELEASE batch"); err != nil {
+		return err
+	}
+	if half := len(rows) / 2; half > 0 {
+		if err := t.insert(ctx, rows[:half]); err != nil {
+			return err
+		}
+		return t.insert(ctx, rows[half:])
+	}
+	value, problem := slices.Index(recordColumns, "value"), slices.Index(recordColumns, "problem")
+	if rows[0][value] == nil {
+		return fmt.Errorf("%s refuses a row of %s, also without its value: %w. Drop or change your index or constraint", t.name("records"), rows[0][0], err)
+	}
+	rows[0][value], rows[0][problem] = nil, fmt.Sprintf("PostgreSQL refuses the value: %.300s", why.Message)
+	t.refused++
+	return t.insert(ctx, rows)
 }
 
 func orNull[T comparable](v T) any {

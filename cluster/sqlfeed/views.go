@@ -67,7 +67,9 @@ func (v *view) add(c cluster.Column, when string) {
 	for _, member := range c.Path {
 		part += " -> " + literal(storable(member))
 	}
-	if typ != "jsonb" {
+	if typ == "jsonb" {
+		part = "nullif(" + part + ", 'null')" // IS NULL finds a nil pointer
+	} else {
 		part += " #>> '{}'"
 	}
 	if c.Type == "time" {
