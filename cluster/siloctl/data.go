@@ -15,6 +15,7 @@ import (
 	"github.com/jedib0t/go-pretty/v6/table"
 
 	"github.com/martinelli-go/martinelli/cluster"
+	"github.com/martinelli-go/martinelli/cluster/siloctl/internal/files"
 )
 
 // dataCommand is one that shows or changes stored values.
@@ -316,7 +317,7 @@ func put(ctx context.Context, r *dataRun) error {
 	record := cluster.Record{Kind: r.words[0], Key: r.words[1], Value: []byte(r.words[2]), Tag: r.tag, Version: uint32(r.version)}
 	d, err := r.open(ctx)
 	if err == nil && r.words[2] == "-" {
-		record.Value, err = io.ReadAll(r.stdin)
+		record.Value, err = readText(r.stdin)
 	}
 	if err != nil {
 		return err
@@ -339,6 +340,15 @@ func put(ctx context.Context, r *dataRun) error {
 	}
 	_, err = fmt.Fprintf(r.stdout, "%s: %s, tag %s\n", printable(state.Name), result.Outcome, result.Tag)
 	return err
+}
+
+// readText also reads what Windows programs write: a byte-order mark, and UTF-16.
+func readText(from io.Reader) ([]byte, error) {
+	text, err := files.Text(from, "")
+	if err != nil {
+		return nil, err
+	}
+	return io.ReadAll(text)
 }
 
 // storedVersion returns the version in which get has shown a state; 0 if it is not stored.

@@ -42,7 +42,7 @@ func siloWith(t *testing.T, config silo.Config) (*silo.Silo, func(code int, args
 	return s, func(code int, args ...string) string {
 		t.Helper()
 		var out bytes.Buffer
-		p := program{stdin: strings.NewReader("12\n"), stdout: &out, stderr: &out, getenv: func(string) string { return "" },
+		p := program{stdin: strings.NewReader("\ufeff12\r\n"), stdout: &out, stderr: &out, getenv: func(string) string { return "" },
 			operate: func(ctx context.Context, c cluster.Config, secret string) (operator, error) {
 				c.Listen, c.Network = "operator:1", config.Network.Messages
 				return cluster.Operate(ctx, c, secret)

@@ -20,7 +20,7 @@ const exportHelp = `FILE is a new file, or - for standard output. Without --back
 FILE, and removes that afterwards. So all silos must be up, and the disk needs room for it. FILE is of one moment.
 
 JSON Lines has a line for each state, event, reminder, durable call, variable and run. CSV has one state of one
---kind, with a column for each field. An apostrophe stands before a text that a spreadsheet would run or change.
+--kind, with a column for each field. An apostrophe stands before what a spreadsheet would run or change.
 
 States that Config.States keeps outside of the ledger are exported only with --providers. They are read one by one
 after the backup, so they are not of its moment. The exit code is 1 if any are missing.

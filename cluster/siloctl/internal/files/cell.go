@@ -19,24 +19,36 @@ import (
 // it keeps it a text. A text that CSV cannot hold is an apostrophe and a string of JSON.
 const guard = "'"
 
-// namedMonth begins a text such as "March 1" or "SEPT2".
-var namedMonth = regexp.MustCompile(`(?i)^(jan|feb|mar|apr|may|jun|jul|aug|sep|oct|nov|dec)[a-z]*[-./, ]*\d`)
+var (
+	// namedMonth begins a text such as "March 1" or "SEPT2".
+	namedMonth = regexp.MustCompile(`(?i)^(jan|feb|mar|mär|mrz|apr|may|mai|jun|jul|aug|sep|oct|okt|nov|dec|dez)[a-z]*[-./, ]*\d`)
+	// innerFormula would begin a cell. A spreadsheet that splits at semicolons or tabs heeds no quotes that follow a comma.
+	innerFormula = regexp.MustCompile(`[;\t\n][\s"]*[-=+@＝＋－＠]`)
+	// truths are what spreadsheets make of a boolean, in some of their languages.
+	truths = map[string]bool{"true": true, "wahr": true, "vrai": true, "verdadero": true, "false": false, "falsch": false, "faux": false, "falso": false}
+)
 
 // needsGuard says whether a text would not come back from a spreadsheet as it is, or would be taken for a guarded one.
 func needsGuard(text string) bool {
 	first, _ := utf8.DecodeRuneInString(text)
-	isValue := unicode.In(first, unicode.Nd, unicode.Sc) || namedMonth.MatchString(text) || strings.EqualFold(text, "true") || strings.EqualFold(text, "false")
+	_, isTruth := truths[strings.ToLower(text)]
+	isValue := isTruth || unicode.In(first, unicode.Nd, unicode.Sc) || namedMonth.MatchString(text)
 	return isValue || strings.ContainsRune(guard+"=+-@＝＋－＠.,(#%", first) || text != strings.TrimSpace(text)
 }
 
 func textCell(text string) string {
 	switch {
-	case !utf8.ValidString(text) || strings.ContainsAny(text, "\r\x00"):
-		return guard + string(transcode.AppendText(nil, text))
+	case !utf8.ValidString(text) || strings.ContainsAny(text, "\r\x00") || innerFormula.MatchString(text):
+		return guard + defused(transcode.AppendText(nil, text))
 	case needsGuard(text):
 		return guard + text
 	}
 	return text
+}
+
+// defused returns the same JSON without an [innerFormula].
+func defused(value []byte) string {
+	return innerFormula.ReplaceAllStringFunc(string(value), func(found string) string { return strings.Replace(found, ";", `\u003b`, 1) })
 }
 
 // textOf is the inverse of textCell. The apostrophe of 'tis may be a part of the text, or be left from a text that was edited.
@@ -51,9 +63,6 @@ func textOf(cell string) (string, error) {
 	return cell, fmt.Errorf("%.50q begins with an apostrophe: write two if it is a part of the text, or else none", cell)
 }
 
-// exactDigits is how many digits of a number a spreadsheet keeps.
-const exactDigits = 15
-
 // cellOf returns the cell of a value.
 func cellOf(typ string, value []byte) string {
 	text, err := transcode.Text(value)
@@ -62,21 +71,19 @@ func cellOf(typ string, value []byte) string {
 		return text
 	case isString:
 		return textCell(text)
-	case isLongNumber(string(value)):
+	case decimal.Match(value) && !safeNumber.Match(value):
 		return guard + string(value)
 	}
-	return string(value)
+	return defused(value)
 }
 
-func isLongNumber(value string) bool {
-	_, err := strconv.ParseFloat(value, 64)
-	digits, _, _ := strings.Cut(strings.ToLower(value), "e")
-	return err == nil && len(strings.TrimLeft(strings.ReplaceAll(digits, ".", ""), "-0")) > exactDigits
-}
+// safeNumber comes back from a spreadsheet as it is. That saves a number as it shows it: Excel with 11 characters, and with few
+// digits before an exponent. Where a comma is the decimal sign, a point before three digits separates thousands.
+var safeNumber = regexp.MustCompile(`^(0|-?[1-9]\d{0,10}|-?\d{1,8}\.\d\d?)$`)
 
 // Spelling says how to read what a cell alone does not tell.
 type Spelling struct {
-	// Dates is "dmy" or "mdy", for 01/02/2026. If it is empty, such a date is refused.
+	// Dates is "dmy" or "mdy", for 01/02/2026. If it is empty, such a date is refused, and 01.02.2026 begins with the day.
 	Dates string
 	// Zone is that of times without an offset.
 	Zone *time.Location
@@ -97,8 +104,12 @@ func (s Spelling) valueOf(typ, cell string) ([]byte, error) {
 		text, err := textOf(cell)
 		return transcode.AppendText(nil, text), err
 	}
-	if cell = strings.TrimSpace(strings.TrimPrefix(strings.TrimSpace(cell), guard)); cell == "" {
+	cell, guarded := strings.CutPrefix(strings.TrimSpace(cell), guard)
+	if cell = strings.TrimSpace(cell); cell == "" {
 		return []byte(zeros[typ]), nil
+	}
+	if guarded && strings.Contains(cell, ".") { // as export has written it, whatever separates the cells by now
+		s.Decimal = "."
 	}
 	switch typ {
 	case records.Integer:
@@ -109,22 +120,32 @@ func (s Spelling) valueOf(typ, cell string) ([]byte, error) {
 	case records.Number:
 		return s.number(cell)
 	case records.Boolean:
-		if value, ok := booleans[strings.ToLower(cell)]; ok {
+		if value, ok := booleanOf(cell); ok {
 			return strconv.AppendBool(nil, value), nil
 		}
 		return nil, fmt.Errorf("%.50q is neither true nor false", cell)
 	case records.Time:
 		return s.time(cell)
 	}
-	if !json.Valid([]byte(cell)) {
-		return nil, fmt.Errorf(`%.50q is no JSON. A list is ["a","b"], a map {"a":1}, and a text has quotes`, cell)
+	if json.Valid([]byte(cell)) {
+		return []byte(cell), nil
 	}
-	return []byte(cell), nil
+	if value, ok := booleanOf(cell); ok { // for a pointer. The schema refuses it anywhere else
+		return strconv.AppendBool(nil, value), nil
+	}
+	return nil, fmt.Errorf(`%.50q is no JSON. A list is ["a","b"], a map {"a":1}, and a text has quotes`, cell)
+}
+
+func booleanOf(cell string) (value, ok bool) {
+	if value, ok = truths[strings.ToLower(cell)]; !ok {
+		value, ok = booleans[strings.ToLower(cell)]
+	}
+	return value, ok
 }
 
 var (
 	zeros    = map[string]string{records.Integer: "0", records.Number: "0", records.Boolean: "false", records.Time: `"0001-01-01T00:00:00Z"`, records.JSON: "null"}
-	booleans = map[string]bool{"true": true, "yes": true, "y": true, "1": true, "false": false, "no": false, "n": false, "0": false}
+	booleans = map[string]bool{"t": true, "yes": true, "y": true, "on": true, "1": true, "f": false, "no": false, "n": false, "off": false, "0": false}
 )
 
 func (s Spelling) number(cell string) ([]byte, error) {
@@ -146,11 +167,11 @@ func (s Spelling) number(cell string) ([]byte, error) {
 
 var (
 	// The layouts of time.Parse. Seconds may have a fraction.
-	dates  = []string{"2006-1-2", "2006/1/2", "2006.1.2", "2.1.2006", "2 Jan 2006", "2 January 2006", "2-Jan-2006", "Jan 2, 2006", "January 2, 2006", "Jan 2 2006", "20060102"}
+	dates  = []string{"2006-1-2", "2006/1/2", "2006.1.2", "2 Jan 2006", "2 January 2006", "2-Jan-2006", "Jan 2, 2006", "January 2, 2006", "Jan 2 2006", "20060102"}
 	clocks = []string{"", "T15:04:05", "T15:04", " 15:04:05", " 15:04", " 3:04:05 PM", " 3:04 PM"}
 	zones  = []string{"", "Z07:00", "Z0700", "Z07", " Z07:00", " Z0700"}
 	// eitherWay is a date that begins with the day in some countries, and with the month in others.
-	eitherWay = regexp.MustCompile(`^(\d\d?)[/-](\d\d?)[/-](\d{4})\b`)
+	eitherWay = regexp.MustCompile(`^(\d\d?)[/.-](\d\d?)[/.-](\d{4})`)
 	farYear   = regexp.MustCompile(`^[+-]\d{6}`)
 )
 
@@ -165,8 +186,11 @@ func (s Spelling) time(cell string) ([]byte, error) {
 		switch {
 		case s.Dates == "mdy", s.Dates == "" && month > 12:
 			day, month = month, day
-		case s.Dates == "" && day <= 12 && day != month:
+		case s.Dates == "" && day <= 12 && day != month && !strings.Contains(parts[0], "."):
 			return nil, fmt.Errorf("%.50q may begin with the day or with the month: give --dates dmy or --dates mdy", cell)
+		}
+		if month > 12 && day <= 12 {
+			return nil, fmt.Errorf("%.50q has the month %d with --dates %s: give the other order, or write 2026-12-31", cell, month, s.Dates)
 		}
 		text = fmt.Sprintf("%s-%d-%d%s", parts[3], month, day, text[len(parts[0]):])
 	}

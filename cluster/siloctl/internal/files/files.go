@@ -112,8 +112,14 @@ func (m oldMac) Read(b []byte) (int, error) {
 // IsLines says whether a text is JSON Lines, or else a table.
 func IsLines(text *bufio.Reader) bool {
 	head, _ := text.Peek(sample)
-	head = bytes.TrimSpace(head)
+	for head = bytes.TrimSpace(head); isComment(head); head = bytes.TrimSpace(head) { // either may have them at its top
+		_, head, _ = bytes.Cut(head, []byte("\n"))
+	}
 	return len(head) == 0 || head[0] == '{' || head[0] == '['
+}
+
+func isComment(line []byte) bool {
+	return bytes.HasPrefix(line, []byte("#")) || bytes.HasPrefix(line, []byte("//"))
 }
 
 // ReadLines yields the records of JSON Lines. An error is the last thing that it yields.
@@ -144,6 +150,9 @@ func ReadLines(text *bufio.Reader) iter.Seq2[Row, error] {
 func decodeLine(line []byte, r *cluster.Record) error {
 	if !utf8.Valid(line) {
 		return errNotUTF8
+	}
+	if isComment(line) {
+		return errors.New("JSON Lines has no comments: remove the line")
 	}
 	if line[0] != '{' || line[len(line)-1] != '}' {
 		return errors.New("JSON Lines has one whole object in each line. jq -c '.[]' makes that of an array")

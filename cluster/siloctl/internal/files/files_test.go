@@ -86,6 +86,9 @@ func TestATableAsPeopleSaveIt(t *testing.T) {
 		"other names":            with("key", "KEY ", "home.town", "Home.Town", "active", "Value.Active", "\n", ",,\n"),
 		"other spellings":        with("true", "YES", "-5", "-5.0", "1.5", "15E-1", date, "2/13/2026 12:00 am"),
 		"a month's name":         with(date, `"Feb 13, 2026 01:00 +01:00"`),
+		"PostgreSQL":             with("true", "t", date, "2026-02-13 01:00:00+01"),
+		"German":                 with("true", "WAHR"),
+		"comments":               "# Members\n// of today\n" + header + row,
 		"no guards":              with("'", ""),
 	} {
 		got, err := read(file, members, Spelling{}, "")
@@ -116,6 +119,8 @@ func TestAnErrorNamesItsLineAndCause(t *testing.T) {
 		`line 4: bare "`:                                           with("Köln", `K"ln`),
 		`line 1: profile of a.Member has no field "nick"`:          "key,nick\n",
 		`line 1: the column "Name" is there twice`:                 "key,name,Name\n",
+		`line 4: it repeats the header`:                            with(row, header),
+		`line 1: JSON Lines has no comments`:                       "# March\n\n// all\n{\"key\":\"a\"}\n",
 		`no line is a header`:                                      row,
 		`is a workbook`:                                            "PK\x03\x04 and so on",
 		`line 3: JSON Lines has one whole object in each line`:     "{\"key\":\"a\"}\n\n{\n",
@@ -130,10 +135,11 @@ func TestAnErrorNamesItsLineAndCause(t *testing.T) {
 func TestAnyTextComesBackAndIsNoFormula(t *testing.T) {
 	t.Parallel()
 	texts := tableOf(" text")
-	pieces := rapid.SliceOfN(rapid.SampledFrom([]string{"'", `"`, "=", "+", "-", "@", "\t", "\r", "\n", " ", ",", ";", "1", "a", "true", "Mar", "€", "\xff", "\x00", `\`}), 0, 5)
+	pieces := rapid.SliceOfN(rapid.SampledFrom([]string{"'", `"`, "=", "+", "-", "@", "\t", "|", "Total", "\r", "\n", " ", ",", ";", "1", "a", "true", "Mar", "€", "\xff", "\x00", `\`}), 0, 5)
 	rapid.Check(t, func(t *rapid.T) {
 		key, text := strings.Join(pieces.Draw(t, "key"), ""), strings.Join(pieces.Draw(t, "text"), "")
 		require.NotRegexp(t, `^(\s|[-+=@€\d]|Mar ?1|true$)`, textCell(text))
+		require.NotRegexp(t, `[;\t\n]"*[-+=@]`, textCell(text))
 		want := cluster.Record{Kind: texts.Kind, Key: key, State: "profile", Version: 1, Tag: "t1", Value: transcode.AppendText(nil, text)}
 		var lines bytes.Buffer
 		w := NewLinesWriter(&lines)
@@ -150,7 +156,13 @@ func TestAnyTextComesBackAndIsNoFormula(t *testing.T) {
 func TestASpreadsheetRoundsNoNumber(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct{ typ, value, cell string }{
-		{"integer", `-999999999999999`, `-999999999999999`},
+		{"integer", `-99999999999`, `-99999999999`},
+		{"integer", `-999999999999999`, `'-999999999999999`},
+		{"number", `-1250.25`, `-1250.25`},
+		{"number", `1.234`, `'1.234`},
+		{"number", `0.125`, `'0.125`},
+		{"number", `1.2345678e-07`, `'1.2345678e-07`},
+		{"json", `1.234`, `'1.234`},
 		{"integer", `1000000000000001`, `'1000000000000001`},
 		{"integer", `"-9223372036854775808"`, `'-9223372036854775808`},
 		{"number", `0.30000000000000004`, `'0.30000000000000004`},
@@ -158,9 +170,83 @@ func TestASpreadsheetRoundsNoNumber(t *testing.T) {
 		{"time", `"+012345-01-01T00:00:00Z"`, `'+012345-01-01T00:00:00Z`},
 	} {
 		require.Equal(t, c.cell, cellOf(c.typ, []byte(c.value)))
-		back, err := Spelling{}.valueOf(c.typ, c.cell)
-		require.NoError(t, err)
-		require.Equal(t, strings.Trim(c.value, `"`), strings.Trim(string(back), `"`))
+		for _, sign := range []string{"", ".", ","} {
+			back, err := Spelling{Decimal: sign}.valueOf(c.typ, c.cell)
+			require.NoError(t, err)
+			require.Equal(t, strings.Trim(c.value, `"`), strings.Trim(string(back), `"`))
+		}
+	}
+}
+
+// values returns the keys and values of a file, or its error.
+func values(file string, t Table, s Spelling) string {
+	all, err := read(file, t, s, "")
+	if err != nil {
+		return err.Error()
+	}
+	var found []string
+	for _, r := range all {
+		found = append(found, r.Key+"="+string(r.Value))
+	}
+	return strings.Join(found, " ")
+}
+
+func TestASpreadsheetSplitsNoCell(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct{ typ, value, cell string }{
+		{"text", `"tea; green"`, `"tea; green"`},
+		{"text", `"a\tb"`, "\"a\tb\""},
+		{"text", `"x;=1+1"`, `"'""x\u003b=1+1"""`},
+		{"json", `["a;b","x; @y"]`, `"[""a;b"",""x\u003b @y""]"`},
+	} {
+		table := tableOf(" " + c.typ)
+		file := written(t, table, cluster.Record{Key: "k", Version: 1, Tag: "t1", Value: []byte(c.value)})
+		require.Equal(t, mark+"key,value,tag\nk,"+c.cell+",t1\n", file)
+		require.JSONEq(t, c.value, strings.TrimPrefix(values(file, table, Spelling{}), "k="))
+	}
+}
+
+func TestAnExportOfAnEarlierReleaseIsRead(t *testing.T) {
+	t.Parallel()
+	file := mark + "key,name,n,tag\ntotal,x;=1+1,1.234,t1\nMai 1,wahr,1e-7,t2\nlong,'true,'0.30000000000000004,t3\n"
+	require.Equal(t, `total={"name":"x;=1+1","n":1.234} Mai 1={"name":"wahr","n":1e-07} long={"name":"true","n":0.30000000000000004}`,
+		values(file, tableOf("name text", "n number"), Spelling{}))
+}
+
+func TestCellsInOtherSpellings(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct{ typ, dates, cell, want string }{
+		{"boolean", "", "f", `=false`},
+		{"json", "", "TRUE", `=true`},
+		{"json", "", "f", `=false`},
+		{"json", "", "1", `=1`},
+		{"time", "", "03.04.2026", `="2026-04-03T00:00:00Z"`},
+		{"time", "", "03.04.2026T10:00", `="2026-04-03T10:00:00Z"`},
+		{"time", "dmy", "03.04.2026", `="2026-04-03T00:00:00Z"`},
+		{"time", "mdy", "03.04.2026", `="2026-03-04T00:00:00Z"`},
+		{"time", "mdy", "31.12.2026", `has the month 31 with --dates mdy`},
+		{"time", "dmy", "12/31/2026", `has the month 31 with --dates dmy`},
+		{"time", "", "03.04.20261", `is no date`},
+	} {
+		require.Contains(t, values("key,value\nk,"+c.cell, tableOf(" "+c.typ), Spelling{Dates: c.dates}), c.want, c.cell)
+	}
+}
+
+func TestTotalsAndNotesAreNoRecords(t *testing.T) {
+	t.Parallel()
+	for last, want := range map[string]string{
+		"Total,,3,0.3":      `line 4: "Total" looks like the label of a row of totals`,
+		"Summe:,2 rows,,":   `line 4: "Summe:" looks like the label of a row of totals`,
+		"Yhteensä,,3,0.30":  `line 4: "Yhteensä" looks like the label of a row of totals`,
+		"Source: a list,,,": `line 4: "Source: a list" looks like a note`,
+		"'Total,,3,0.3":     ` Total={"name":"","n":3,"kilos":0.3}`,
+		"Total,,3,0.3,t1":   ` Total={"name":"","n":3,"kilos":0.3}`,
+		"'cy,,,":            ` cy={"name":"","n":0,"kilos":0}`,
+		"cy,Cy,3,0.3":       ` cy={"name":"Cy","n":3,"kilos":0.3}`,
+		"cy,,3,0.4":         ` cy={"name":"","n":3,"kilos":0.4}`,
+	} {
+		file := "key,name,n,kilos,tag\nada,Ada,1,0.1\nbob,Bob,2,0.2\n" + last
+		require.Contains(t, values(file, tableOf("name text", "n integer", "kilos number"), Spelling{}), want)
 	}
 }
 

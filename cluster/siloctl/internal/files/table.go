@@ -56,7 +56,18 @@ func plain(name string) string {
 
 type tableWriter struct {
 	Table
-	csv *csv.Writer
+	out *bufio.Writer
+}
+
+// writeRow also puts a cell with a semicolon or a tab in quotes, which encoding/csv cannot. LibreOffice would split it there.
+func (w tableWriter) writeRow(cells []string) error {
+	for i, cell := range cells {
+		if strings.ContainsAny(cell, ",;\t\"\r\n") {
+			cells[i] = `"` + strings.ReplaceAll(cell, `"`, `""`) + `"`
+		}
+	}
+	_, err := w.out.WriteString(strings.Join(cells, ",") + "\n")
+	return err
 }
 
 // NewTableWriter returns a writer of the records that a table [Table.Has].
@@ -64,7 +75,7 @@ func NewTableWriter(to io.Writer, t Table) (Writer, error) {
 	if _, err := io.WriteString(to, mark); err != nil { // without it, Excel takes UTF-8 for another encoding
 		return nil, err
 	}
-	w, header := tableWriter{t, csv.NewWriter(to)}, []string{keyColumn}
+	w, header := tableWriter{t, bufio.NewWriter(to)}, []string{keyColumn}
 	if t.isJournal() {
 		header = append(header, eventColumn)
 	}
@@ -74,7 +85,7 @@ func NewTableWriter(to io.Writer, t Table) (Writer, error) {
 	if t.State.Name != "" && !t.isJournal() {
 		header = append(header, tagColumn)
 	}
-	return w, w.csv.Write(header)
+	return w, w.writeRow(header)
 }
 
 // Has says whether a record belongs into the table.
@@ -103,7 +114,7 @@ func (w tableWriter) Write(r cluster.Record) error {
 	if r.Tag != "" {
 		row = append(row, r.Tag)
 	}
-	return w.csv.Write(row)
+	return w.writeRow(row)
 }
 
 // appendCells appends the cells of some columns. Their paths are the same up to a depth, where they lead to a value.
@@ -126,10 +137,7 @@ func appendCells(row []string, columns []cluster.Column, depth int, value []byte
 	return row, err
 }
 
-func (w tableWriter) Flush() error {
-	w.csv.Flush()
-	return w.csv.Error()
-}
+func (w tableWriter) Flush() error { return w.out.Flush() }
 
 // tableReader reads the rows below a header.
 type tableReader struct {
@@ -140,6 +148,9 @@ type tableReader struct {
 	width    int   // of the header, up to its last name
 	key, tag int   // their cells; -1: none
 	cells    []int // likewise for each column
+	header   []string
+	rows     int     // that were read
+	tallies  []tally // of those, for each column
 }
 
 // ReadTable yields the records of a table. An error is the last thing that it yields.
@@ -206,6 +217,7 @@ func (r *tableReader) readHeader(text *bufio.Reader) error {
 	if err != nil {
 		return err
 	}
+	r.header, r.tallies = header, make([]tally, len(r.cells))
 	for at, name := range header {
 		switch cell := r.cellOf(strings.TrimPrefix(name, guard)); {
 		case plain(name) == "":
@@ -287,13 +299,23 @@ func (r *tableReader) fill(record *cluster.Record, cells []string) (err error) {
 	if isBlank(cells[r.key]) {
 		return errors.New("the key is empty")
 	}
-	if record.Key, err = textOf(cells[r.key]); err != nil {
-		return fmt.Errorf("%s: %w", keyColumn, err)
-	} else if record.Key == cells[r.key] {
-		record.Key = strings.TrimSpace(record.Key)
+	if slices.Equal(cells, r.header) {
+		return errors.New("it repeats the header: remove it")
 	}
 	if r.tag >= 0 && r.tag < len(cells) {
 		record.Tag = strings.TrimSpace(cells[r.tag])
+	}
+	key, guarded := strings.CutPrefix(cells[r.key], guard)
+	record.Key, err = textOf(cells[r.key])
+	switch like := r.looksLike(key, cells); {
+	case like != "" && !guarded && record.Tag == "":
+		return fmt.Errorf("%.50q looks like %s: remove the row. If it is a key, write an apostrophe before it", key, like)
+	case like != "" && err != nil:
+		record.Key = key
+	case err != nil:
+		return fmt.Errorf("%s: %w", keyColumn, err)
+	case !guarded:
+		record.Key = strings.TrimSpace(key)
 	}
 	var value object
 	for i, c := range r.columns() {

@@ -1,0 +1,56 @@
+package files
+
+import (
+	"math"
+	"regexp"
+	"strconv"
+	"strings"
+
+	"github.com/martinelli-go/martinelli/cluster/internal/records"
+)
+
+// totalsLabel is what people and spreadsheets write before a row of totals.
+var totalsLabel = regexp.MustCompile(`(?i)^((grand |sub-?)?totals?|total result|sum|summe|gesamt(summe|ergebnis)?|somme|suma|totale|totaal|итого|合計|合计) ?:?$`)
+
+// tally is what the rows so far have in one column.
+type tally struct {
+	sum    float64
+	filled int
+}
+
+// looksLike says what a row may be if it is no record; "" if nothing points to that. Call it once for each row, in their order.
+// Totals under any label are told by their cells: each number is the sum of those above, and a text that all those have is missing.
+func (r *tableReader) looksLike(key string, cells []string) string {
+	var columns, filled, sums int
+	var lacks bool
+	for i, c := range r.columns() {
+		if r.cells[i] < 0 {
+			continue
+		}
+		columns++
+		cell, above := cells[r.cells[i]], &r.tallies[i]
+		isNumber := c.Type == records.Integer || c.Type == records.Number
+		if isBlank(cell) {
+			lacks = lacks || !isNumber && above.filled == r.rows
+			continue
+		}
+		filled++
+		above.filled++
+		if isNumber {
+			value, _ := r.valueOf(c.Type, cell) // a cell that is wrong gets its error later
+			x, _ := strconv.ParseFloat(string(value), 64)
+			if x != 0 && math.Abs(x-above.sum) <= 0.005 { // it may be rounded to cents
+				sums++
+			}
+			above.sum += x
+		}
+	}
+	r.rows++
+	switch {
+	case totalsLabel.MatchString(strings.TrimSpace(key)), r.rows > 2 && lacks && sums > 0 && sums == filled:
+		return "the label of a row of totals"
+	case columns > 1 && filled == 0:
+		return "a note or a heading, because all other cells are empty"
+	}
+	return ""
+}
