@@ -54,7 +54,7 @@ inside = for package in $(INSIDE); do (cd $$package && $(1) $$($(GO) list -tags 
 # It runs alone: two go commands with an empty cache would compile the same packages twice.
 .PHONY: test-quick
 test-quick:
-	$(GO) test -vet=off -p $(AT_ONCE) $(QUICK)
+	$(GO) test -vet=off -p $(AT_ONCE) -skip '$(WASM_BUILDS)' $(QUICK)
 
 # The rules are named by their files, because the other tests of their package need whole clusters.
 .PHONY: test-inside
