@@ -2,6 +2,7 @@ package front
 
 import (
 	"context"
+	"encoding/base64"
 	"encoding/binary"
 	"strconv"
 	"strings"
@@ -17,10 +18,16 @@ import (
 // deltasMethod is the method of an editor's watch.
 const deltasMethod = "deltas"
 
+// sketchPrefix begins the "after" of an editor that can say what it has. Its sketch follows in Base64, if it has anything.
+const sketchPrefix = "sketch:"
+
+// smallState is the bytes up to which a whole state is cheaper than asking for a sketch.
+const smallState = 2 << 10
+
 // deltaFeed is the source of an editor.
 type deltaFeed struct {
 	*variable
-	after  string // the position of a read
+	after  string // the position of a read, or the sketch of a watch
 	toJSON func(delta []byte) (string, error)
 }
 
@@ -53,16 +60,54 @@ func (f *deltaFeed) read(context.Context) ([]byte, error) {
 }
 
 func (f *deltaFeed) watch(ctx context.Context, emit Emit) error {
-	for n := f.ask(ctx, wire.Tail{}); ; n = f.await(ctx, wire.Tail{Trail: n.at.Trail, Number: n.at.Number}) {
-		json, err := f.update(n)
-		if err == nil {
-			err = emit(Update{JSON: json})
+	encoded, canSketch := strings.CutPrefix(f.after, sketchPrefix)
+	if _, isText := f.shape.(sequence[*crdt.Text, textForm]); !isText || !canSketch {
+		encoded, canSketch = "", false // The JSON of a list's elements depends on the build, so no hash can stand for it.
+	}
+	theirs, err := base64.StdEncoding.DecodeString(encoded)
+	if err != nil || len(theirs) > 0 && (len(theirs) == saltBytes || len(theirs)%(sketchRows*cellBytes) != saltBytes) {
+		return Wrong("after", "this is no sketch. Leave it out to get the whole state")
+	}
+	for n, first := f.ask(ctx, wire.Tail{}), true; ; n, first = f.await(ctx, wire.Tail{Trail: n.at.Trail, Number: n.at.Number}), false {
+		var json []byte // nil: the editor has to send a new sketch
+		switch {
+		case n.err != nil || !canSketch || len(n.state) <= smallState || first && len(theirs) == 0:
+			json, err = f.update(n)
+		case first:
+			json, err = f.difference(n, theirs)
 		}
 		if err != nil {
 			return err
 		}
+		if json == nil {
+			return emit(Update{JSON: []byte(`{"again":true}`)})
+		}
+		if err := emit(Update{JSON: json}); err != nil {
+			return err
+		}
 	}
 }
+
+// difference returns the update with what a sketch lacks of a text, or nil if the sketch is too small to tell.
+func (f *deltaFeed) difference(n news, theirs []byte) ([]byte, error) {
+	release, err := f.hold(indexBytes*len(n.state) + len(theirs))
+	if err != nil {
+		return nil, err
+	}
+	defer release()
+	text, err := crdt.DecodeText(n.state)
+	if err != nil {
+		return nil, err
+	}
+	lacking, sum, ok := sketch(theirs).lacks(text.Shape())
+	if !ok {
+		return nil, nil
+	}
+	delta := shapeJSON(lacking, func(content string) string { return textForm{}.show(f.variable, content) })
+	return Object{}.Text("at", n.position()).Text("sum", decimal(sum)).Raw("deltas", array([]string{delta})).End(), nil
+}
+
+func (n news) position() string { return decimal(n.at.Trail) + "." + decimal(n.at.Number) }
 
 // update has a seed if it has the whole state. The editor may write under that.
 func (f *deltaFeed) update(n news) ([]byte, error) {
@@ -74,7 +119,7 @@ func (f *deltaFeed) update(n news) ([]byte, error) {
 		return nil, err
 	}
 	defer release()
-	o, encoded := Object{}.Text("at", decimal(n.at.Trail)+"."+decimal(n.at.Number)), n.at.Novelties
+	o, encoded := Object{}.Text("at", n.position()), n.at.Novelties
 	if n.state != nil {
 		o, encoded = withPen(o, ""), append(encoded, n.state)
 		if f.Friend != "" {
@@ -120,6 +165,10 @@ func (w *write) signature() crdt.Signature {
 
 func decimal(n uint64) string { return strconv.FormatUint(n, 10) }
 
+func idText(writer crdt.Actor, counter uint64) string {
+	return decimal(uint64(writer)) + "." + decimal(counter)
+}
+
 func numberPair(text string) (a, b uint64, ok bool) {
 	first, second, _ := strings.Cut(text, ".")
 	a, badA := strconv.ParseUint(first, 10, 64)
@@ -128,7 +177,7 @@ func numberPair(text string) (a, b uint64, ok bool) {
 }
 
 func shapeJSON(s crdt.Shape[string], show func(content string) string) string {
-	id := func(d crdt.Dot) string { return `"` + decimal(uint64(d.Actor)) + "." + decimal(d.Counter) + `"` }
+	id := func(d crdt.Dot) string { return `"` + idText(d.Actor, d.Counter) + `"` }
 	run := func(r crdt.Run) string {
 		return id(crdt.Dot{Actor: r.Actor, Counter: r.From}) + "," + decimal(r.To-r.From+1)
 	}

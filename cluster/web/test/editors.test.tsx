@@ -1,5 +1,6 @@
 // Open texts and lists, their hooks and CodeMirror, against three silos.
 import assert from "node:assert/strict";
+import { on } from "node:events";
 import { after, test, type TestContext } from "node:test";
 import { setTimeout } from "node:timers/promises";
 
@@ -8,8 +9,10 @@ import { Window } from "happy-dom";
 import { StrictMode } from "react";
 import { flushSync } from "react-dom";
 import { createRoot } from "react-dom/client";
+import { WebSocket } from "ws";
 
 import { sharedCarets, sharedText } from "../src/codemirror/index.js";
+import { type Batch, merged, rootId } from "../src/editing/delta.js";
 import { openList, openText } from "../src/editing/index.js";
 import { useList, useProperty, useText } from "../src/editing/react.js";
 import { createClient, createHttpClient } from "../src/node.js";
@@ -121,21 +124,117 @@ test("hooks show edits at once, and those of others", async (t) => {
 test("CodeMirror shows the others' selections, and undoes only its own typing", async (t) => {
   await http.variable(Texts("cm")).set("a\r\n🍷 wine");
   const [ada, bob] = await Promise.all([editor(t, "cm", "ada", 0), editor(t, "cm", "bob", 1)]);
-  await Promise.all([ada.shows("a\r\n🍷 wine"), bob.shows("a\r\n🍷 wine")]);
-  bob.view.dispatch({ changes: { from: 10, insert: "s" }, selection: { anchor: 6, head: 11 } });
-  ada.view.dispatch({ changes: { from: 6, insert: "red " } });
-  await bob.shows("a\r\n🍷 red wines");
+  await Promise.all([ada.shows("a\n🍷 wine"), bob.shows("a\n🍷 wine")]);
+  bob.view.dispatch({ changes: { from: 9, insert: "s" }, selection: { anchor: 5, head: 10 } });
+  ada.view.dispatch({ changes: { from: 5, insert: "red " } });
+  await bob.shows("a\n🍷 red wines");
+  assert.equal(bob.text.value, "a\r\n🍷 red wines");
   await eventually(() => assert.equal(ada.view.dom.querySelector(".cm-peerSelection")?.textContent, "wines"));
   assert.equal(ada.view.dom.querySelector(".cm-peerCaret")?.getAttribute("data-label"), "bob");
   ada.press("z");
-  await bob.shows("a\r\n🍷 wines");
-  ada.view.dispatch({ changes: { from: 0, to: 3, insert: "No!" } });
-  await ada.shows("a\r\n🍷 wines");
+  await bob.shows("a\n🍷 wines");
+  ada.view.dispatch({ changes: { from: 0, to: 2, insert: "No!" } });
+  await ada.shows("a\n🍷 wines");
   assert.deepEqual(ada.refused, ["No!"]);
-  ada.view.dispatch({ changes: { from: 0, to: 4 } }); // half of the glass
+  ada.view.dispatch({ changes: { from: 0, to: 3 } }); // half of the glass
   await Promise.all([ada.shows("\ufffd wines"), bob.shows("\ufffd wines")]);
   ada.client.close();
   await eventually(() => assert.ok(ada.view.state.readOnly));
+});
+
+test("CodeMirror has one line end for each of the text, and keeps those that it does not edit", async (t) => {
+  await http.variable(Texts("crlf")).set("one\r\n\r\ntwo\rthree\r\n");
+  const { text, view, shows } = await editor(t, "crlf", "ada", 0);
+  await shows("one\n\ntwo\nthree\n");
+  const has = (value: string) => assert.equal(text.value, value);
+  view.dispatch({ changes: [0, 3, 4].map((from) => ({ from, insert: "X" })) });
+  has("XoneX\r\nX\r\ntwo\rthree\r\n");
+  view.dispatch({ changes: { from: 5, to: 6 } });
+  has("XoneXX\r\ntwo\rthree\r\n");
+  const [below, words] = [seeded(1), ["\r", "\n", "\r\n", "a", "🍷", ""]];
+  for (let round = 0; round < 300; round++) {
+    const { at, remove, insert } = randomSplice(round % 3 ? text.value : view.state.doc.toString(), below, words);
+    if (round % 3 === 0) view.dispatch({ changes: { from: at, to: at + remove, insert } });
+    else if (below(4)) text.splice(at, remove, insert);
+    else text.undo();
+    if (round % 3 === 0) await Promise.resolve(); // The edit may have made one line end of two.
+    assert.equal(view.state.doc.toString(), text.value.replace(/\r\n?/g, "\n"), `round ${round}`);
+  }
+  await text.flush();
+});
+
+/** Writes the text that a million keystrokes leave: 20,000 times, 40 letters at a random place, and 10 of them deleted again. */
+async function typeAMillion(key: string): Promise<void> {
+  const socket = new WebSocket(`${silos[0].url.replace("http", "ws")}/socket`);
+  const messages = on(socket, "message");
+  const ask = async (request: object) => {
+    socket.send(JSON.stringify(request));
+    return JSON.parse(String(((await messages.next()).value as [Buffer])[0])) as { update: Batch };
+  };
+  await new Promise((resolve) => socket.once("open", resolve));
+  await ask({ op: "hello", version: 1, token: "eve" });
+  const { seed, writer = "" } = (await ask({ id: 1, op: "watch", name: "texts", key, method: "deltas" })).update;
+  socket.close();
+  const below = seeded(1);
+  for (let done = 0; done < 800_000;) {
+    const delta = merged([]);
+    for (let n = 0; n < 4000; n++, done += 40) {
+      delta.places.push([`${writer}.${done + 1}`, 40, done ? `${writer}.${1 + below(done)}` : rootId, done > 0]);
+      delta.contents.push([`${writer}.${done + 1}`, "the quick brown fox jumps over"]);
+      delta.deleted.push([`${writer}.${done + 31}`, 10]);
+    }
+    const request = { method: "POST", headers: { "Content-Type": "application/json" }, body: JSON.stringify({ seed, delta }) };
+    await eventually(async () => assert.equal((await fetch(`${silos[0].url}/variables/texts/${key}`, request)).status, 204));
+  }
+}
+
+test("a reconnection costs what has changed, also at another silo and with unsaved edits", async (t) => {
+  await typeAMillion("million");
+  let [received, isOnline] = [0, true];
+  class Counted extends WebSocket {
+    constructor(url: string) {
+      super(url.replace(new URL(url).host, new URL(silos[received ? 1 : 0].url).host));
+      this.on("message", (data: Buffer) => (received += data.length));
+    }
+  }
+  const client = createClient({ url: urls, token: () => (isOnline ? "ada" : assert.fail("offline")), WebSocket: Counted });
+  t.after(() => client.close());
+  const text = await openText(client, Texts("million"));
+  await eventually(() => assert.equal(text.length, 600_000));
+  // The second number of edits is too large for the first sketch.
+  for (const [edits, most] of [
+    [10, 10_000],
+    [200, 200_000],
+  ] as const) {
+    isOnline = false;
+    client.reconnect();
+    const splices = Array.from({ length: edits }, (_, i) => ({ at: 7 + (i * 500_000) / edits, remove: i % 3, insert: "né🍷" }));
+    await eventually(async () => assert.equal(await http.get(Texts("million")), text.value));
+    await fetch(`${silos[0].url}/variables/texts/million`, {
+      method: "POST",
+      body: JSON.stringify({ splices }),
+      headers: { "Content-Type": "application/json" },
+    });
+    const expected = splices.reduce((all, { at, remove, insert }) => all.slice(0, at) + insert + all.slice(at + remove), text.value);
+    text.splice(text.length - 1, 1, "mine");
+    const before = received;
+    isOnline = true;
+    client.reconnect();
+    await text.flush();
+    await eventually(() => assert.ok(text.value === `${expected.slice(0, -1)}mine`));
+    t.diagnostic(`${edits} edits: ${received - before} bytes`);
+    assert.ok(received - before <= most, `${received - before} bytes`);
+  }
+});
+
+test("undo brings back a text that does not fit one message", async (t) => {
+  const text = await openText(connect(t, "ada"), Texts("undo"), { onRefusal: assert.ifError });
+  for (let n = 0; n < 4; n++) text.splice(0, 0, `${n}🍷`.repeat(60_000));
+  const { value } = text;
+  text.splice(0, text.length);
+  text.undo();
+  await text.flush();
+  await eventually(async () => assert.ok(text.value === value && (await http.get(Texts("undo"))) === value));
 });
 
 test("random edits converge, through lost connections and refusals", async (t) => {

@@ -6,6 +6,7 @@ import { type Delta, idAfter, merged, parseId, rootId } from "../src/editing/del
 import { Draft } from "../src/editing/draft.js";
 import { openList, openText } from "../src/editing/index.js";
 import { Replica } from "../src/editing/replica.js";
+import { Facts } from "../src/editing/sketch.js";
 import { createClient, MartinelliError } from "../src/index.js";
 import { Host } from "../src/offline/host.js";
 import type { LineListener } from "../src/offline/line.js";
@@ -143,6 +144,54 @@ test("a refusal takes back its edit and those that build on it, and no others", 
   assert.deepEqual([text.value, text.unsaved, told], ["gone", 0, ["Denied not-run !", "Denied not-run ?"]]);
   assert.deepEqual([text.undo(), text.undo(), text.value], [true, false, "one"]);
   await flushed;
+});
+
+test("an undo that is too large for a silo goes in parts, and a replacement does not", async (t) => {
+  const { silo, text, told, answer } = await opened(t);
+  const [long, tooLarge] = ["🍷abc".repeat(100), problem("TooLarge", "not-run")];
+  text.splice(0, 3, long);
+  await answer(tooLarge);
+  assert.deepEqual([text.value, told.splice(0).length], ["one", 1]);
+  text.splice(0, 3, long);
+  await answer();
+  text.splice(0, text.length);
+  await answer();
+  text.undo();
+  const saved = [];
+  while (text.unsaved > 0) {
+    const fits = JSON.stringify((await silo.rest())[0]).length < 300;
+    const inserted = await answer(fits ? undefined : tooLarge);
+    if (fits) saved.push(inserted);
+  }
+  assert.deepEqual([text.value, saved.join(""), saved.length > 1, told], [long, long, true, []]);
+});
+
+test("a page takes a difference only if it leads to the silo's state", async (t) => {
+  t.mock.method(Math, "random", () => 0.5); // the salt
+  const { silo, text, remote, state } = await opened(t);
+  const [long, added] = [typed("2.1", "x".repeat(20_000), "1.3"), typed("3.1", "y", "2.20000")];
+  await remote(long);
+  const answer = async (update: object) => {
+    const { id, after = "" } = await silo.take("watch");
+    await silo.say({ id, update });
+    return atob(after.replace("sketch:", "")).length;
+  };
+  await silo.cut();
+  await silo.welcome();
+  assert.equal(await answer({ again: true }), 4612);
+  const sum = new Facts([typed("1.1", "one"), long, added]).sum();
+  assert.deepEqual([await answer({ sum, deltas: [added] }), text.value.slice(-2)], [36868, "xy"]);
+  await silo.cut();
+  await silo.welcome();
+  await answer({ sum: new Facts([typed("1.1", "own"), long, added]).sum(), deltas: [] });
+  assert.equal((await silo.rest()).at(-1)?.after, "sketch:");
+  await state(typed("1.1", "own"));
+  assert.equal(text.value, "own");
+  await remote(long);
+  await silo.cut();
+  await silo.welcome();
+  // So answers a silo that knows no sketches.
+  assert.deepEqual([await answer({ seed: "s", writer: "6", deltas: [typed("1.1", "old")] }), text.value], [4612, "old"]);
 });
 
 test("edits outlast a connection, and a replica that has confirmed them", async (t) => {

@@ -1,8 +1,9 @@
-import type { Extension, Range } from "@codemirror/state";
+import { type ChangeDesc, ChangeSet, type Extension, type Range } from "@codemirror/state";
 import { Decoration, type DecorationSet, EditorView, ViewPlugin, type ViewUpdate, WidgetType } from "@codemirror/view";
 
 import type { Cursor, SharedText } from "../editing/index.js";
 import type { Peer, Presence } from "../presence.js";
+import { hideReturns } from "./returns.js";
 
 /** A selection. In Go it is a struct with the strings Anchor and Head. */
 export interface Caret {
@@ -94,14 +95,18 @@ class Carets<V extends Caret> {
     this.presence.set(null);
   }
 
-  get #isCurrent(): boolean {
-    return this.view.state.doc.length === this.text.length;
+  /** Returns the way from positions of the text to those of the view, unless the view lags. */
+  #toView(): ChangeDesc | undefined {
+    const { length } = this.view.state.doc;
+    const hidden = length === this.text.length ? ChangeSet.empty(length) : hideReturns(this.text.value);
+    return hidden.newLength === length ? hidden : undefined;
   }
 
   #send(): void {
-    if (!this.#isCurrent) return;
+    const toText = this.#toView()?.invertedDesc;
+    if (!toText) return;
     const { anchor, head, to } = this.view.state.selection.main;
-    const cursor = (at: number) => this.text.cursor(at, at < to ? "before" : "behind");
+    const cursor = (at: number) => this.text.cursor(toText.mapPos(at), at < to ? "before" : "behind");
     const caret = { anchor: cursor(anchor), head: cursor(head) };
     if (this.#sent === caret.anchor + caret.head) return;
     this.#sent = caret.anchor + caret.head;
@@ -109,7 +114,8 @@ class Carets<V extends Caret> {
   }
 
   #draw(): DecorationSet {
-    if (!this.#isCurrent) return Decoration.none;
+    const toView = this.#toView();
+    if (!toView) return Decoration.none;
     const [before, ranges] = [this.#placed, [] as Range<Decoration>[]];
     this.#placed = new Map();
     for (const peer of this.presence.others) {
@@ -117,7 +123,7 @@ class Carets<V extends Caret> {
         const [anchor, head] = [this.text.position(caret.anchor), this.text.position(caret.head)];
         if (anchor === undefined || head === undefined) continue;
         this.#placed.set(peer.id, caret);
-        ranges.push(...this.#decorate(peer, anchor, head));
+        ranges.push(...this.#decorate(peer, toView.mapPos(anchor), toView.mapPos(head)));
         break;
       }
     }

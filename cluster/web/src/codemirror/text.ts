@@ -3,6 +3,7 @@ import { EditorView, keymap, ViewPlugin, type ViewUpdate } from "@codemirror/vie
 
 import type { SharedText, Splice } from "../editing/index.js";
 import { difference, wellFormed } from "../editing/unicode.js";
+import { hideReturns, withNewlines } from "./returns.js";
 
 /** Marks the transactions of the binding. It says whether the text is open. */
 const fromText = Annotation.define<boolean>();
@@ -10,7 +11,7 @@ const fromText = Annotation.define<boolean>();
 /** The milliseconds between two keystrokes that undo takes back together. */
 const typingPause = 500;
 
-/** Keeps a carriage return as a character, so that positions are the same on both sides. */
+/** Keeps a carriage return as a character, so that positions are those of the text. */
 function linesOf(text: string): Text {
   return Text.of(text.split("\n"));
 }
@@ -25,7 +26,7 @@ function changesOf(splices: readonly Splice<string>[], length: number): ChangeSe
   return first.compose(changesOf(splices.slice(splices.length >> 1), first.newLength));
 }
 
-/** Keeps the document of a view equal to a text. Both change in the same step, so no position is ever stale. */
+/** Keeps the document of a view equal to a text, but for its line ends. Both change in the same step, so no position is ever stale. */
 class Binding {
   readonly #view: EditorView;
   readonly #text: SharedText;
@@ -33,6 +34,8 @@ class Binding {
   /** The view differs from the text until the next microtask. A view takes no transaction while it is built or updated. */
   #isStale = false;
   #lastKey = { time: 0, kind: "" };
+  /** The text as the view last had it, and the way from there to the view. It is undefined while both are the same. */
+  #original: { doc: Text; hidden: ChangeSet } | undefined;
 
   constructor(view: EditorView, text: SharedText) {
     this.#view = view;
@@ -41,7 +44,8 @@ class Binding {
       text.watch((splices, { cause, origin }) => origin === this || this.#show(splices, cause === "undo" || cause === "redo")),
       text.subscribe(() => text.isOpen || this.#reload()),
     ];
-    if (!text.isOpen || view.state.doc.toString() !== text.value) this.#reload();
+    this.#keep(text.value);
+    if (!text.isOpen || view.state.doc.toString() !== withNewlines(text.value)) this.#reload();
   }
 
   update({ transactions }: ViewUpdate): void {
@@ -58,22 +62,52 @@ class Binding {
   }
 
   #save(transaction: Transaction): void {
-    if (this.#isStale || !this.#text.isOpen || transaction.startState.doc.length !== this.#text.length) {
+    const { doc } = this.#original ?? transaction.startState;
+    if (this.#isStale || !this.#text.isOpen || doc.length !== this.#text.length) {
       this.#reload();
       return;
     }
     const splices: Splice<string>[] = [];
-    transaction.changes.iterChanges((at, end, _from, _to, lines) => splices.push({ at, remove: end - at, insert: lines.toString() }));
+    const back = this.#original?.hidden.invertedDesc;
+    transaction.changes.iterChanges((from, to, _from, _to, lines) => {
+      const [at, end] = back ? [back.mapPos(from), back.mapPos(to)] : [from, to];
+      splices.push({ at, remove: end - at, insert: lines.toString() });
+    });
+    const edited = () => changesOf(splices.toReversed(), doc.length).apply(doc).toString();
     const options = { origin: this, undo: this.#undoOf(transaction) };
     try {
       this.#text.edit(splices, options);
-      if (splices.some(({ insert }) => insert !== wellFormed(insert))) this.#reload();
+      if (this.#original) this.#keep(edited());
+      const isJoined = this.#original && this.#original.hidden.newLength !== transaction.newDoc.length; // "\r" has met "\n".
+      if (isJoined || splices.some(({ insert }) => insert !== withNewlines(wellFormed(insert)))) this.#reload();
     } catch (error) {
       if (!(error instanceof RangeError)) throw error;
       // The change has split a surrogate pair.
-      this.#text.set(transaction.newDoc.toString(), options);
-      if (this.#text.value !== transaction.newDoc.toString()) this.#reload();
+      this.#text.set(edited(), options);
+      this.#keep(this.#text.value);
+      if (withNewlines(this.#text.value) !== transaction.newDoc.toString()) this.#reload();
     }
+  }
+
+  #keep(value: string): void {
+    this.#original = value.includes("\r") ? { doc: linesOf(value), hidden: hideReturns(value) } : undefined;
+  }
+
+  /** Turns splices of the text into changes of the view. */
+  #translate(splices: readonly Splice<string>[]): ChangeSet {
+    const before = this.#original;
+    const { doc } = before ?? this.#view.state;
+    const changes = changesOf(splices, doc.length);
+    if (!before && !splices.some(({ insert }) => insert.includes("\r"))) return changes;
+    this.#keep(changes.apply(doc).toString());
+    // In between, each "\r" is a line end of its own.
+    const asLines = (text: string) => text.replaceAll("\r", "\n");
+    const spliced = changesOf(
+      splices.map((splice) => ({ ...splice, insert: asLines(splice.insert) })),
+      doc.length,
+    );
+    const shown = before ? before.hidden.invert(linesOf(asLines(doc.toString()))).compose(spliced) : spliced;
+    return this.#original ? shown.compose(this.#original.hidden) : shown;
   }
 
   #undoOf(transaction: Transaction): "step" | "merge" | "never" {
@@ -89,14 +123,13 @@ class Binding {
   #show(splices: readonly Splice<string>[], movesCaret: boolean): void {
     if (this.#isStale) return;
     try {
-      this.#dispatch(splices, movesCaret && this.#view.hasFocus);
+      this.#dispatch(this.#translate(splices), movesCaret && this.#view.hasFocus);
     } catch {
       this.#reload(); // A watcher has edited the text during an update of the view.
     }
   }
 
-  #dispatch(splices: readonly Splice<string>[], movesCaret: boolean): void {
-    const changes = changesOf(splices, this.#view.state.doc.length);
+  #dispatch(changes: ChangeSet, movesCaret: boolean): void {
     let anchor = 0;
     changes.iterChangedRanges((_from, _to, _at, end) => (anchor = end));
     const annotations = [fromText.of(this.#text.isOpen), Transaction.remote.of(true), Transaction.addToHistory.of(false)];
@@ -108,7 +141,9 @@ class Binding {
     queueMicrotask(() => {
       if (!this.#isStale) return;
       this.#isStale = false;
-      this.#dispatch([difference(this.#view.state.doc.toString(), this.#text.value)], false);
+      const [{ doc }, { value }] = [this.#view.state, this.#text];
+      this.#keep(value);
+      this.#dispatch(changesOf([difference(doc.toString(), withNewlines(value))], doc.length), false);
     });
   }
 }

@@ -1,5 +1,6 @@
 // The changes of texts and lists as they travel. The Go side is cluster/internal/front/deltas.go.
 import type { Json } from "../codec.js";
+import { unitsOf } from "./unicode.js";
 
 /** Names a code point or an element for good: its writer and a counter, as in "7.12". */
 export type Id = string;
@@ -26,6 +27,10 @@ export interface Batch {
   /** The secret that lets this page write as `writer`. */
   seed?: string;
   writer?: string;
+  /** The deltas are what a sketch has lacked. This is the sum of the silo's state, to check the result. */
+  sum?: string;
+  /** The watch ends, and the silo asks for a new sketch. There are no deltas. */
+  again?: boolean;
   /** From a node with friends: a seed that is bound to the user, so that friends may see it. Only the node takes its edits. */
   shared?: { seed: string; writer: string };
 }
@@ -47,4 +52,44 @@ export function merged(all: readonly Partial<Delta>[]): Delta {
     moves: all.flatMap(({ moves = [] }) => moves),
     deleted: all.flatMap(({ deleted = [] }) => deleted),
   };
+}
+
+/** About how many characters of JSON an entry of a delta takes, beside its value. */
+const entrySize = 50;
+
+/** Estimates the characters of JSON. */
+export function sizeOf({ places, contents, moves, deleted }: Delta): number {
+  const entries = places.length + contents.length + moves.length + deleted.length;
+  return contents.reduce((size, [, value]) => size + JSON.stringify(value).length, entries * entrySize);
+}
+
+/**
+ * Cuts the delta of a draft into deltas of about a size, which silos admit one after another. Insertions come first, so that
+ * nothing is missing if the rest is never sent.
+ */
+export function inPieces({ places, contents, moves, deleted }: Delta, size: number): Delta[] {
+  const pieces: Partial<Delta>[][] = [];
+  let room = 0;
+  const add = (part: Partial<Delta>) => {
+    const taken = sizeOf(merged([part]));
+    if (taken > room) {
+      pieces.push([]);
+      room = size;
+    }
+    pieces.at(-1)?.push(part);
+    room -= taken;
+  };
+  const [values, elements] = [new Map(contents), new Map(moves)];
+  for (let [id, length, parent, isLeft] of places) {
+    let value = values.get(id) ?? null;
+    for (; length > size; length -= size) {
+      const units = unitsOf(value as string, size); // Only characters come in runs.
+      add({ places: [[id, size, parent, isLeft]], contents: [[id, (value as string).slice(0, units)]] });
+      [id, parent, isLeft, value] = [idAfter(id, size), idAfter(id, size - 1), false, (value as string).slice(units)];
+    }
+    const element = elements.get(id);
+    add({ places: [[id, length, parent, isLeft]], ...(element ? { moves: [[id, element]] } : { contents: [[id, value]] }) });
+  }
+  for (const run of deleted) add({ deleted: [run] });
+  return pieces.map(merged);
 }

@@ -80,7 +80,9 @@ export class Document implements Reader, Author {
     const write = { change: { seed: pen.seed, delta: merged(draft.deltas) }, needsNode: pen === this.#sharedPen };
     const group = joinGroup(this.#routes, write.change);
     if (group) this.outbox.addGrouped(write, group);
-    else this.outbox.add(write);
+    // In pieces, a replacement could delete although its insertion is refused.
+    else if (cause === "edit" && write.change.delta.places.length > 0) this.outbox.add(write);
+    else this.outbox.addDivisible(write);
     this.#tell({ change: { trace: draft.trace, cause, origin } });
     return true;
   }
@@ -102,6 +104,10 @@ export class Document implements Reader, Author {
     }
     this.#tell({ change: { trace, cause: "remote" } });
     if (seed && this.#routes.source === "node") this.outbox.handOver();
+  }
+
+  known(): readonly Delta[] | undefined {
+    return this.isLoaded && this.replica.isText && !this.replica.isContradicted ? this.#log : undefined;
   }
 
   fail(error: MartinelliError): void {

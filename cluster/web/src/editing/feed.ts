@@ -3,7 +3,8 @@ import type { Tab } from "../offline/tab.js";
 import { requestFor, type Session, type Target } from "../protocol.js";
 import { onAbort, sessionChanged, sleep } from "../retry.js";
 import { closed, type Socket } from "../socket.js";
-import type { Batch } from "./delta.js";
+import type { Batch, Delta } from "./delta.js";
+import { Facts, narrowest } from "./sketch.js";
 
 const retryTime = 5000;
 
@@ -36,6 +37,8 @@ export class Routes {
 export interface Reader {
   /** A whole state replaces the copy, unless `mayBeOlder`. */
   receive(batch: Batch, mayBeOlder: boolean): void;
+  /** Returns all that was received or saved, if a silo may send only what that lacks. */
+  known(): readonly Delta[] | undefined;
   fail(error: MartinelliError): void;
   /** Resolves when the node has answered the writes so far. */
   stored(): Promise<unknown>;
@@ -73,7 +76,7 @@ export class Feed {
     this.restart();
   }
 
-  /** Asks for the whole state again. */
+  /** Compares the copy with the whole state again. */
   restart(): void {
     if (this.#life.aborted) return;
     this.#attempt.abort();
@@ -96,21 +99,36 @@ export class Feed {
     return ["connecting", "online", "offline"].includes(state) ? "running" : state;
   }
 
-  #watchSilo(): void {
+  /** `width` is that of the first sketch. With Infinity there is none, and the silo sends the whole state. */
+  #watchSilo(width = narrowest): void {
     const routes = this.#routes;
+    /** What the sketch stands for, until that is answered. Writes that are saved meanwhile may be missing in the answer. */
+    let sketched: Facts | undefined;
     this.#leaveSilo();
     this.#stopSilo = routes.socket.follow({
-      begin() {
+      begin: () => {
         routes.checkSession();
-        return { ...requestFor("watch", routes.target), method: "deltas" };
+        const known = this.#reader.known();
+        const facts = known && new Facts(known);
+        const sketch = facts?.sketch(width) ?? "";
+        sketched = sketch ? facts : undefined;
+        return { ...requestFor("watch", routes.target), method: "deltas", after: `sketch:${sketch}` };
       },
       update: (update) => {
+        const { again, sum, deltas } = update as Batch;
+        if (sum) sketched?.add(deltas);
+        // The sums differ if the silo lacks something. Only its whole state says what.
+        if (again || (sum && sum !== sketched?.sum())) {
+          this.#watchSilo(!again ? Infinity : sketched ? 8 * width : narrowest);
+          return;
+        }
+        [sketched, width] = [undefined, narrowest];
         const isFirst = this.#routes.source !== "silo";
         this.#routes.source = "silo";
         if (isFirst && this.#phase === "running") this.restart(); // The node has to overtake this.
         this.#reader.receive(update as Batch, routes.node !== undefined);
       },
-      fail: (error) => this.#siloFailed(error),
+      fail: (error) => (sketched && error.code === "TooLarge" ? this.#watchSilo(Infinity) : this.#siloFailed(error)),
     });
   }
 

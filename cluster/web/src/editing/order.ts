@@ -113,6 +113,14 @@ export class Order {
     return at;
   }
 
+  /** Returns the piece before one, also if that shows nothing. */
+  previous(piece: Piece): Piece {
+    const block = piece.block as Block;
+    let found = block.pieces[block.pieces.indexOf(piece) - 1];
+    for (let index = found ? 0 : this.#blocks.indexOf(block); !found && index > 0; index--) found = this.#blocks[index - 1]?.pieces.at(-1);
+    return found ?? this.root;
+  }
+
   /** Returns the piece that shows a position, and the offset in it. */
   find(position: number): [Piece, number] {
     let rest = position;

@@ -1,7 +1,7 @@
 import { isTransient, MartinelliError, typed } from "../errors.js";
 import { writeOf } from "../protocol.js";
 import { backoff, sleep } from "../retry.js";
-import { type Delta, merged } from "./delta.js";
+import { type Delta, inPieces, merged, sizeOf } from "./delta.js";
 import type { Routes } from "./feed.js";
 
 /** A change of this page that is not saved yet. */
@@ -9,6 +9,8 @@ export interface Write {
   readonly change: { seed: string; delta: Delta };
   /** Silos refuse its seed. So it waits for a node that lags. */
   readonly needsNode: boolean;
+  /** It goes as several changes if it is too large for one. */
+  isDivisible?: boolean;
   /** It waits for a silo, and not for the node. */
   isDirect?: boolean;
   /** A try has ended without an answer. */
@@ -28,6 +30,8 @@ export interface Author {
 
 /** The characters of JSON up to which waiting writes leave as one. */
 const largestBatch = 64 << 10;
+/** The size from which a divisible write is not even tried. A character takes up to 3 bytes, and limits are usually 1 MiB. */
+const largestWhole = 300 << 10;
 /** For how many milliseconds a saved write is sent again if the next replica lacks it. */
 const repairTime = 5 * 60_000;
 /** For how many milliseconds a write waits for what it builds on. */
@@ -79,9 +83,15 @@ export class Outbox {
         const nodeLags =
           this.#routes.source === "silo" && (isTransient(error) || ["NotHeld", "Offline", "Unsupported"].includes(error.code));
         if (nodeLags || (write.inDoubt && !this.#routes.node)) this.#sendDirectly(write);
-        else this.refuse([write], error);
+        else if (!this.#divide(write, error)) this.refuse([write], error);
       },
     );
+  }
+
+  /** Adds a deletion, an undo or a redo. The user cannot make those in parts. */
+  addDivisible(write: Write): void {
+    const { delta } = write.change;
+    for (const piece of sizeOf(delta) > largestWhole ? inPieces(delta, largestBatch) : [delta]) this.add(partOf(write, piece));
   }
 
   /** Gives the node all that waits for a silo. */
@@ -117,6 +127,17 @@ export class Outbox {
     const fate = open.some(({ inDoubt }) => inDoubt) ? "unknown" : error.fate;
     const { code, message, status, field } = error;
     if (open.length > 0) this.#author.refused(open, new MartinelliError({ code, message, status, field, fate }));
+  }
+
+  /** Puts smaller writes in the place of one that was too large, if it can. */
+  #divide(write: Write, { code }: MartinelliError): boolean {
+    const { delta } = write.change;
+    if (code !== "TooLarge" || !write.isDivisible || !this.writes.has(write)) return false;
+    const parts = inPieces(delta, Math.ceil(sizeOf(delta) / 4)).map((piece) => partOf(write, piece));
+    if (parts.length < 2) return false;
+    this.writes = new Set([...this.writes].flatMap((other) => (other === write ? parts : [other])));
+    for (const part of parts) this.add(part);
+    return true;
   }
 
   #save(writes: Write[]): void {
@@ -177,7 +198,7 @@ export class Outbox {
       // The next build of the silo may have the variable.
       if (isTransient(error) || error.code === "NotFound" || error.code === "Unsupported") return error;
       this.#mostWrites = Math.floor(batch.length / 2) || Infinity;
-      if (batch.length === 1) this.refuse(batch, error);
+      if (batch.length === 1 && !this.#divide(batch[0], error)) this.refuse(batch, error);
       return undefined;
     }
     this.#forgetOld();
@@ -198,6 +219,10 @@ export class Outbox {
     }
     return batch;
   }
+}
+
+function partOf({ change: { seed }, needsNode, inDoubt = false }: Write, delta: Delta): Write {
+  return { change: { seed, delta }, needsNode, inDoubt, isDivisible: true };
 }
 
 function orphaned(): MartinelliError {

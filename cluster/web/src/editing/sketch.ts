@@ -1,0 +1,148 @@
+// Tells a silo what a page has of a text. The Go side is in cluster/internal/front/text.go, and docs/editors.md has the format.
+import { type Delta, type Id, parseId } from "./delta.js";
+
+/** The cells in a row of the first sketch. That is enough for about fifty edits in different places. */
+export const narrowest = 128;
+/** The widest sketch has 400 KB, and so fits the usual `MaxBody`. */
+const widest = 8192;
+const rows = 3;
+/** No fact has characters on both sides of a multiple of this. */
+const factLength = 64;
+
+interface Span {
+  from: number;
+  end: number;
+  parent?: Id;
+  isLeft?: boolean;
+}
+
+interface Writer {
+  places: Span[];
+  deleted: Span[];
+  /** By the counter divided by `factLength`, and by the rest. */
+  characters: Map<number, string[]>;
+}
+
+/** The join of some deltas of a text, as facts that do not depend on how the deltas were cut. */
+export class Facts {
+  readonly #writers = new Map<string, Writer>();
+  readonly #salt = Math.floor(Math.random() * 2 ** 32);
+
+  constructor(deltas: readonly Delta[]) {
+    this.add(deltas);
+  }
+
+  add(deltas: readonly Delta[]): void {
+    for (const { places, contents, deleted } of deltas) {
+      for (const [id, length, parent, isLeft] of places) {
+        const [writer, from] = this.#find(id);
+        writer.places.push({ from, end: from + length, parent, isLeft });
+      }
+      for (const [id, length] of deleted) {
+        const [writer, from] = this.#find(id);
+        writer.deleted.push({ from, end: from + length });
+      }
+      for (const [id, text] of contents) {
+        const [{ characters }, from] = this.#find(id);
+        let counter = from;
+        let block: string[] | undefined;
+        for (const character of text as string) {
+          if (!block || counter % factLength === 0) {
+            const number = Math.floor(counter / factLength);
+            characters.set(number, (block = characters.get(number) ?? []));
+          }
+          block[counter++ % factLength] = character;
+        }
+      }
+    }
+  }
+
+  /** Returns the sketch in Base64, or "" if the whole state is cheaper. `width` is the cells of a row. */
+  sketch(width: number): string {
+    if (width > widest) return "";
+    const words = new DataView(new ArrayBuffer(4 + 12 * rows * width));
+    const toggle = (at: number, word: number) => words.setInt32(at, words.getInt32(at) ^ word);
+    toggle(0, this.#salt);
+    let count = 0;
+    this.#each((high, low) => {
+      const spread = (n: number) => stir(high ^ stir(low + n)) >>> 0;
+      for (let row = 0; row < rows; row++) {
+        const at = 4 + 12 * (row * width + (spread(row) % width));
+        toggle(at, high);
+        toggle(at + 4, low);
+        toggle(at + 8, spread(rows));
+      }
+      count++;
+    });
+    return count < width / 4 ? "" : btoa(Array.from(new Uint8Array(words.buffer), (byte) => String.fromCharCode(byte)).join(""));
+  }
+
+  /** Returns the XOR of all hashes. It is that of the silo if both have the same state. */
+  sum(): string {
+    let [highs, lows] = [0, 0];
+    this.#each((high, low) => {
+      highs ^= high;
+      lows ^= low;
+    });
+    return String((BigInt(highs >>> 0) << 32n) + BigInt(lows >>> 0));
+  }
+
+  #find(id: Id): [Writer, counter: number] {
+    const [name, counter] = parseId(id);
+    if (!this.#writers.has(name)) this.#writers.set(name, { places: [], deleted: [], characters: new Map() });
+    return [this.#writers.get(name) as Writer, counter];
+  }
+
+  /** Visits the two halves of each fact's hash. */
+  #each(visit: (high: number, low: number) => void): void {
+    const tell = (fact: string) => {
+      let high = this.#salt | 0;
+      let low = high;
+      for (let at = 0; at < fact.length; at++) {
+        const point = fact.codePointAt(at) as number;
+        if (point > 0xffff) at++;
+        high = stir(high ^ point);
+        low = stir((low + high) | 0);
+      }
+      visit(high, low);
+    };
+    for (const [name, writer] of this.#writers) {
+      writer.places = joined(writer.places, ({ from, parent, isLeft }) => !isLeft && parent === `${name}.${from - 1}`);
+      const deleted = (writer.deleted = joined(writer.deleted, () => true));
+      for (const { from, end, parent = "", isLeft } of writer.places) tell(`p${name}.${from},${end - from},${parent},${String(isLeft)}`);
+      for (const { from, end } of deleted) tell(`d${name}.${from},${end - from}`);
+      let next = 0;
+      for (const [number, characters] of [...writer.characters].sort(([a], [b]) => a - b)) {
+        for (let i = 0, fact = ""; i <= characters.length; i++) {
+          const counter = number * factLength + i;
+          const character = characters[i];
+          while ((deleted[next]?.end ?? Infinity) <= counter) next++;
+          if (character && counter < (deleted[next]?.from ?? Infinity)) {
+            fact = (fact || `c${name}.${counter},`) + character;
+          } else if (fact) {
+            tell(fact);
+            fact = "";
+          }
+        }
+      }
+    }
+  }
+}
+
+/** Sorts spans, and joins those that overlap or go on. */
+function joined(spans: Span[], goesOn: (span: Span) => boolean): Span[] {
+  const all: Span[] = [];
+  for (const span of spans.sort((a, b) => a.from - b.from)) {
+    const last = all.at(-1);
+    if (last && (span.from < last.end || (span.from === last.end && goesOn(span)))) last.end = Math.max(last.end, span.end);
+    else all.push(span);
+  }
+  return all;
+}
+
+/** The finalizer of MurmurHash3. Its result is signed, which is faster. */
+function stir(n: number): number {
+  n = Math.imul(n ^ (n >>> 16), 0x85ebca6b);
+  n = Math.imul(n ^ (n >>> 13), 0xc2b2ae35);
+  return n ^ (n >>> 16);
+}
