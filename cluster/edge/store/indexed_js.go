@@ -36,10 +36,12 @@ type indexed struct {
 	// lost says that the browser has closed the connection. Safari does that to pages in the background, and all browsers do
 	// when the site's data are cleared.
 	lost atomic.Bool
+	life context.Context
+	gone func() // ends life
 
 	mu       sync.Mutex
 	db       js.Value
-	unlisten func() // ends the listener that sets lost
+	unlisten func() // ends the listeners that set lost
 	sizes    keySizes
 	closed   bool
 	// These hear the end of each writing transaction, and send its outcome to ended. One runs at a time, so that has
@@ -69,10 +71,13 @@ func Open(ctx context.Context, dir string) (Store, error) {
 	if !navigator.Truthy() || !navigator.Get("locks").Truthy() || !js.Global().Get("indexedDB").Truthy() {
 		return nil, ErrUnavailable
 	}
+	s.life, s.gone = context.WithCancel(context.Background())
 	var err error
 	if s.unlock, err = lock(ctx, "martinelli store "+dir); err != nil {
 		return nil, s.explain("open", err)
 	}
+	s.mu.Lock() // against reconnect
+	defer s.mu.Unlock()
 	if err := s.connect(true); err != nil {
 		s.unlock()
 		return nil, s.explain("open", err)
@@ -81,6 +86,7 @@ func Open(ctx context.Context, dir string) (Store, error) {
 	s.onComplete = js.FuncOf(func(js.Value, []js.Value) any { s.ended <- nil; return nil })
 	s.onAbort = js.FuncOf(func(tx js.Value, _ []js.Value) any { s.ended <- script.Thrown(tx.Get("error")); return nil })
 	if err := s.recoverJournal(ctx); err != nil {
+		s.closed = true
 		s.disconnect()
 		return nil, err
 	}
@@ -93,11 +99,15 @@ func Open(ctx context.Context, dir string) (Store, error) {
 	return s, nil
 }
 
-var errCleared = fmt.Errorf("%w: the browser has deleted its database", ErrClosed)
+// Life returns a context that ends when the browser has deleted the database.
+func (s *indexed) Life() context.Context { return s.life }
 
 // connect opens the database, in place of an earlier connection. Without create it must be there: a new one would get only a
 // part of the records.
 func (s *indexed) connect(create bool) error {
+	if s.life.Err() != nil {
+		return ErrCleared
+	}
 	var request js.Value
 	if err := script.Try(func() { request = js.Global().Get("indexedDB").Call("open", s.name, 1) }); err != nil {
 		return err
@@ -111,15 +121,32 @@ func (s *indexed) connect(create bool) error {
 		}
 	})()
 	if err := outcome(request); missing {
-		return errCleared
+		s.gone()
+		return ErrCleared
 	} else if err != nil {
 		return err
 	}
 	s.hangUp()
 	s.db = request.Get("result")
 	s.lost.Store(false)
-	s.unlisten = script.Listen(s.db, "close", func(js.Value) { s.lost.Store(true) })
+	db := s.db
+	lose := func(js.Value) {
+		db.Call("close") // A deletion would wait for this, and later take all that was written meanwhile.
+		s.lost.Store(true)
+		go s.reconnect()
+	}
+	closing, deleting := script.Listen(db, "close", lose), script.Listen(db, "versionchange", lose)
+	s.unlisten = func() { closing(); deleting() }
 	return nil
+}
+
+// reconnect finds out whether the database is still there, also if nothing is written. The next write has any other error.
+func (s *indexed) reconnect() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !s.closed && s.lost.Load() {
+		_ = s.connect(false)
+	}
 }
 
 func (s *indexed) hangUp() {

@@ -80,7 +80,7 @@ func (s *indexed) closeJournal() {
 	if f == nil {
 		return
 	}
-	if moved {
+	if moved || s.life.Err() != nil {
 		_ = f.write(make([]byte, journalSize-journalStart), journalStart, false)
 	}
 	f.close()
@@ -194,7 +194,7 @@ func (s *indexed) apply(objects js.Value, records []Record) {
 // It may be called again, with a new connection.
 func (s *indexed) transact(durability js.Value, fill func(objects js.Value)) error {
 	doubt, err := s.connected(func() error { return s.transactOnce(durability, fill) })
-	if doubt && err != nil {
+	if doubt && err != nil && !errors.Is(err, ErrCleared) {
 		s.doubt = true
 		return fmt.Errorf("the connection to the database was lost, and it may have the records: %v", err) // so it is no ErrFull
 	}

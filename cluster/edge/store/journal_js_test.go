@@ -177,6 +177,16 @@ func TestStoreRefusesWritesOnceTheSiteIsCleared(t *testing.T) {
 	}
 }
 
+func TestStoreLetsItsDatabaseBeDeletedAndSaysSo(t *testing.T) {
+	s := openJournaled(t, place(t))
+	is(t, s.Write(t.Context(), numbered(1, 1), true), nil)
+	is(t, outcome(js.Global().Get("indexedDB").Call("deleteDatabase", s.name)), nil)
+	<-s.Life().Done()
+	is(t, s.Write(t.Context(), numbered(1, 1), true), ErrCleared)
+	is(t, s.Close(), nil)
+	holds(t, mustOpen(t, s.name))
+}
+
 // loseConnection closes the connection as a browser does, which may tell of it.
 func (s *indexed) loseConnection(told bool) {
 	if s.db.Call("close"); told {

@@ -48,6 +48,8 @@ var (
 	ErrInUse = errors.New("the database is open already: close the program or tab that has it, or use another directory")
 	// ErrClosed says that the store was closed.
 	ErrClosed = errors.New("the database is closed: open it again")
+	// ErrCleared says that the browser has deleted the database of an open store. It is an [ErrClosed]. [Open] makes a new one.
+	ErrCleared = fmt.Errorf("%w: the browser has deleted its database", ErrClosed)
 	// ErrTooLarge says that a record exceeds [MaxKey] or [MaxValue].
 	ErrTooLarge = errors.New("the record is too large: use a shorter key or a smaller value")
 	// ErrUnavailable says that the browser gives this page no storage.

@@ -19,11 +19,13 @@ import (
 type receipts struct {
 	store.Store
 	last map[string]int64 // as loaded: a tab sends a write to each worker once
+	used bool             // Load has found a record
 }
 
 // Load implements store.Store.
 func (r *receipts) Load(ctx context.Context, each func(key string, value []byte) error) error {
 	return r.Store.Load(ctx, func(key string, value []byte) (err error) {
+		r.used = true
 		tab, isReceipt := strings.CutPrefix(key, embedded.Prefix)
 		if !isReceipt {
 			return each(key, value)
@@ -33,6 +35,14 @@ func (r *receipts) Load(ctx context.Context, each func(key string, value []byte)
 		}
 		return nil
 	})
+}
+
+// life returns a context that ends when the browser has deleted the database.
+func (r *receipts) life() context.Context {
+	if s, ok := r.Store.(interface{ Life() context.Context }); ok {
+		return s.Life()
+	}
+	return context.Background()
 }
 
 func receipt(tab string, number int64) store.Record {

@@ -31,7 +31,11 @@ func about(variable wire.ID) front.Object {
 
 func (s *service) status() []byte {
 	status := s.node.Status()
+	if s.receipts.life().Err() != nil {
+		status.Storage = store.ErrCleared
+	}
 	o := front.Object{}.Int("pending", int64(status.Pending)).Int("refused", int64(status.Refused))
+	o = o.Raw("fresh", strconv.AppendBool(nil, !s.receipts.used))
 	return o.Text("waits", status.Waits).Raw("offline", whyOffline(status.Offline)).Raw("storage", explain(status.Storage)).End()
 }
 
@@ -85,6 +89,9 @@ func explain(err error) []byte {
 	if err == nil {
 		return nil
 	}
+	if errors.Is(err, store.ErrCleared) { // Whatever the database has kept is gone with it, so the fate is known.
+		return problem("Cleared", "the browser has deleted the database. The node makes a new one when the silos have the changes that wait")
+	}
 	if code := codeOf(err); code != "" && !errors.Is(err, wire.ErrUnknown) {
 		return problem(code, err.Error())
 	}
@@ -113,7 +120,8 @@ func whyOffline(err error) []byte {
 	m, mismatch := errors.AsType[*edge.Mismatch](err)
 	switch {
 	case mismatch && m.What == "principal":
-		return problem("OtherUser", fmt.Sprintf("the option user is %q, and the silo knows this login as %q. Create a client for that user", m.Stored, m.Found))
+		return problem("OtherUser", fmt.Sprintf("the option user is %q, and the silo knows this login as %q. If that is the same person, "+
+			"put the Prefix of EdgeConfig before user. Otherwise sign in as the first, or create a client for the second", m.Stored, m.Found))
 	case mismatch && m.Earlier:
 		return problem("WentBack", "the silos have gone back in time, and may lack changes that this browser has seen. Call handBack or startOver")
 	case mismatch:

@@ -89,6 +89,21 @@ func TestAWriteThatWentToASiloIsNotRepeated(t *testing.T) {
 	require.Equal(t, 1, sent)
 }
 
+func TestTheStatusSaysWhetherTheDatabaseIsNew(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	for _, fresh := range []string{`"fresh":true`, `"fresh":false`} {
+		s := start(t, dir)
+		ask(t, s, `{"op":"create","body":[{"name":"favorites","key":"ann"}]}`)
+		require.Contains(t, ask(t, s, `{"op":"read","name":%q}`, statusName), fresh)
+		ask(t, s, `{"op":"close"}`)
+	}
+}
+
+func TestAnotherUserMayOnlyLackThePrefix(t *testing.T) {
+	require.Contains(t, string(whyOffline(&edge.Mismatch{What: "principal", Stored: "ann", Found: "user:ann"})), "put the Prefix of EdgeConfig before user")
+}
+
 func TestReceiptsKeepTheirBytes(t *testing.T) {
 	require.Equal(t, store.Record{Key: "xtab", Value: []byte("-17")}, receipt("tab", -17))
 }
@@ -112,6 +127,7 @@ func TestErrorsHaveCodes(t *testing.T) {
 	for code, err := range map[string]error{
 		"WentBack":     &edge.Mismatch{What: "cluster", Earlier: true},
 		"OtherCluster": &edge.Mismatch{What: "cluster"},
+		"Cleared":      fmt.Errorf("%w: %w", store.ErrCleared, wire.ErrUnknown),
 		"Unknown":      fmt.Errorf("%w: %w", edge.ErrOffline, wire.ErrUnknown),
 	} {
 		require.Contains(t, string(whyOffline(err)), `"name":"`+code+`"`)

@@ -23,8 +23,12 @@ export type Offline<S> = (thin: Store, options: ClientOptions) => S;
 
 /** A client with one WebSocket. Each subscription returns a function that stops it, and goes on by itself after a lost connection. */
 export interface Client<S = Store | undefined> extends HttpClient {
-  /** Reports the value of a variable, a view or a page, and each later one. This client's writes of the variable show at once. */
-  watch<T>(ref: LiveRef<T>, onValue: (value: T) => void, onError?: OnError): () => void;
+  /**
+   * Reports the value of a variable, a view or a page, and each later one. This client's writes of the variable show at once.
+   *
+   * `onReset` says that the user may have changed: stop showing the value. With it, a watch that has failed begins again at the next login.
+   */
+  watch<T>(ref: LiveRef<T>, onValue: (value: T) => void, onError?: OnError, onReset?: () => void): () => void;
   /** Returns the value that the watchers of a reference have now, if there is one. */
   peek<T>(ref: LiveRef<T>): T | undefined;
   /** Reports the events of a stream, in order and once each. */
@@ -34,7 +38,7 @@ export interface Client<S = Store | undefined> extends HttpClient {
   readonly connection: Connection;
   /** Reports each change of `connection`. */
   onConnection(listener: (connection: Connection) => void): () => void;
-  /** Connects anew with the present token. Call it when the user has signed in or out. */
+  /** Connects anew with the present token. Call it when the user has signed in or out: watches and hooks then drop their values. */
   reconnect(): void;
   /** Ends all subscriptions, and fails the requests that wait. */
   close(): void;
@@ -54,11 +58,12 @@ export function createClient<S extends Store | undefined = undefined>(
   const thin = new ThinStore(socket);
   const offline = options.offline?.(thin, options);
   const store = offline ?? thin;
-  const watches = new Watches(store);
+  socket.audience.owner = offline?.user;
+  const watches = new Watches(store, socket.audience);
   return {
     ...callsOver(options, socket, store),
     [socketKey]: socket,
-    watch: (ref, onValue, onError = logError) => watches.add(ref, { onValue, onError }),
+    watch: (ref, onValue, onError = logError, onReset) => watches.add(ref, { onValue, onError, onReset }),
     peek: (ref) => watches.peek(ref),
     subscribe: (ref, onEvent, settings) => subscribe(socket, ref, onEvent, settings),
     observe: (kind, handlers, settings) => observe(socket, kind, handlers, settings),

@@ -1,6 +1,7 @@
-import { createContext, createElement, type ReactNode, useContext, useMemo } from "react";
+import { createContext, createElement, type ReactNode, useContext, useMemo, useSyncExternalStore } from "react";
 
-import type { Client } from "./client.js";
+import { type Client, socketKey } from "./client.js";
+import type { Socket } from "./socket.js";
 
 const ClientContext = /* @__PURE__ */ createContext<Client | undefined>(undefined);
 
@@ -16,8 +17,31 @@ export function useClient(): Client {
   return client;
 }
 
+/**
+ * Returns a number that changes when the user may have changed, and undefined while nothing may show.
+ * As the `key` of an error boundary, it lets the next user try again.
+ */
+export function useLogin(): number | undefined {
+  // An application's test may have a client of its own making.
+  const audience = (useClient()[socketKey] as Socket | undefined)?.audience;
+  return useSyncExternalStore(
+    audience?.listen ?? never,
+    () => (audience?.isHidden ? undefined : (audience?.turn ?? 0)),
+    () => 0,
+  );
+}
+
+const never = () => () => undefined;
+
+/** Like {@link useSame}, for hooks that show values. Each login gets another object, and there is null between two. */
+export function useStable<R extends { target: object } | null>(ref: R): R | null {
+  const same = useSame(ref);
+  const login = useLogin();
+  return useMemo(() => (login === undefined || !same ? null : { ...same }), [same, login]);
+}
+
 /** Keeps one reference while renders make new ones that name the same thing. */
-export function useStable<R extends { target: object } | null>(ref: R): R {
+export function useSame<R extends { target: object } | null>(ref: R): R {
   // eslint-disable-next-line react-hooks/exhaustive-deps -- the target is the reference's identity
   return useMemo(() => ref, [JSON.stringify(ref?.target)]);
 }

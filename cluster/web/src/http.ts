@@ -5,7 +5,7 @@ import { either } from "./retry.js";
 
 /** Settings that both clients have. */
 export interface HttpOptions {
-  /** Where `Silo.API` is served. In a browser it may be a path. Of several, the client takes the next when one fails. */
+  /** Where `Silo.API` is served. A path works in a browser, and fails requests elsewhere. Of several, the client takes the next when one fails. */
   url: string | readonly string[];
   /** The bearer token. A function is asked for each HTTP request and each connection, and when a silo wants a fresh token. */
   token?: string | (() => string | null | undefined | Promise<string | null | undefined>) | undefined;
@@ -15,14 +15,24 @@ export interface HttpOptions {
   fetch?: ((url: string, init: RequestInit) => Promise<Response>) | undefined;
 }
 
-/** Returns the addresses in full, without a slash at the end. */
+/** Says whether an address lacks its host. A server that renders a page runs the page's modules, so only a request may fail for that. */
+export function isRelative(address: string): boolean {
+  return !/^[a-z][\w+.-]*:/i.test(address);
+}
+
+export function noHost(): MartinelliError {
+  const message = "The url is relative, and this is no browser. Give it in full, as in http://127.0.0.1:7000/api";
+  return new MartinelliError({ code: "NotSent", message, fate: "not-run" });
+}
+
+/** Returns the addresses without a slash at the end. In a browser they are in full. */
 export function addressesOf({ url }: HttpOptions): string[] {
   const base = typeof location === "undefined" ? undefined : location.href;
-  const all = [url].flat().map((one) => (one ? new URL(one, base).href.replace(/\/$/, "") : ""));
-  if (all.length === 0 || !all.every((one) => /^https?:/.test(one))) {
+  const all = [url].flat().map((one) => (one && (base || !isRelative(one)) ? new URL(one, base).href : one));
+  if (all.length === 0 || !all.every((one) => one && /^(https?:|\.{0,2}\/|[^:]+$)/.test(one))) {
     throw new TypeError("Set url to the http:// or https:// address of Silo.API");
   }
-  return all;
+  return all.map((one) => one.replace(/\/$/, ""));
 }
 
 export async function tokenOf({ token }: HttpOptions): Promise<string | undefined> {
@@ -83,6 +93,8 @@ export function httpLink(options: HttpOptions): Link {
   let current = 0;
 
   async function open(request: Request, signal: AbortSignal, address: number): Promise<Response> {
+    // The fetch that a framework gives to a server may know the page's address.
+    if (!options.fetch && isRelative(addresses[address] ?? "")) throw noHost();
     const headers = new Headers();
     let url: string, init: RequestInit;
     try {

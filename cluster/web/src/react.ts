@@ -3,7 +3,7 @@
 import { type DependencyList, useCallback, useEffect, useMemo, useRef, useState, useSyncExternalStore } from "react";
 
 import type { Client } from "./client.js";
-import { useClient, useStable } from "./context.js";
+import { useClient, useLogin, useSame, useStable } from "./context.js";
 import type { MartinelliError } from "./errors.js";
 import { enter, type Peer, type Presence, type PresenceRef } from "./presence.js";
 import type { CallOptions } from "./retry.js";
@@ -12,7 +12,7 @@ import type { Connection } from "./socket.js";
 import type { ObserveOptions, StreamEvent, SubscribeOptions } from "./subscriptions.js";
 import type { LiveRef, Page, QueryRef, VariableRef } from "./variables.js";
 
-export { MartinelliProvider, useClient } from "./context.js";
+export { MartinelliProvider, useClient, useLogin } from "./context.js";
 export { useOffline, useOfflineStatus } from "./offline/react.js";
 
 /** A live value. Both fields are undefined while it loads. */
@@ -84,14 +84,14 @@ export function useLive<T>(ref: LiveRef<T> | null): T | undefined {
 /** Returns the value of a variable, and the methods that change it. A write shows at once, and is taken back if it fails. */
 export function useVariable<T, W>(ref: VariableRef<T, W>): [value: T | undefined, writer: W] {
   const client = useClient();
-  const stable = useStable(ref);
+  const stable = useSame(ref);
   return [useLive(stable), useMemo(() => client.variable(stable), [client, stable])];
 }
 
 /** Returns the methods of a grain. They stay the same between renders. */
 export function useGrain<I>(ref: GrainRef<I>, { signal, timeout, idempotencyKey }: CallOptions = {}): I {
   const client = useClient();
-  const stable = useStable(ref);
+  const stable = useSame(ref);
   return useMemo(() => client.grain(stable, { signal, timeout, idempotencyKey }), [client, stable, signal, timeout, idempotencyKey]);
 }
 
@@ -121,7 +121,7 @@ export function usePages<R>(query: QueryRef<R> | null, size = 50): Pages<R> {
   const loadMore = useCallback(() => {
     if (page && hasMore) setGrown({ client, query: stable, limit: Math.min(limit + size, largestPage), before: page });
   }, [client, stable, page, hasMore, limit, size]);
-  return { items: shown?.items ?? none, total: shown?.total, isLoading: stable !== null && !page, hasMore, loadMore };
+  return { items: shown?.items ?? none, total: shown?.total, isLoading: query !== null && !page, hasMore, loadMore };
 }
 
 const none: readonly never[] = [];
@@ -149,17 +149,19 @@ export function useEvents<E>(
 
 /**
  * Lets grains call `handlers` while the component is mounted. Calls go to the handlers of the last render.
- * A new observer is registered when one of `deps` changes. Without `onError`, an error goes to the nearest error boundary.
+ * A new observer is registered when one of `deps` changes, and for each login. Without `onError`, an error goes to the nearest error boundary.
  */
 export function useObserver<I>(kind: Observer<I>, handlers: NoInfer<I>, options: ObserveOptions<I>, deps: DependencyList): void {
   type Handlers = Record<string, (...args: unknown[]) => void>;
   const client = useClient();
+  const login = useLogin();
   const [failure, setFailure] = useState<{ error: unknown }>();
   const latest = useRef({ handlers, options });
   useEffect(() => {
     latest.current = { handlers, options };
   });
   useEffect(() => {
+    if (login === undefined) return;
     const forwards: Handlers = {};
     for (const name of Object.keys(kind.methods())) {
       forwards[name] = (...args) => (latest.current.handlers as Handlers)[name]?.(...args);
@@ -174,7 +176,7 @@ export function useObserver<I>(kind: Observer<I>, handlers: NoInfer<I>, options:
       },
     });
     // eslint-disable-next-line react-hooks/exhaustive-deps -- the caller names what the registration depends on
-  }, [client, kind, options.renew, ...deps]);
+  }, [client, login, kind, options.renew, ...deps]);
   if (failure) throw failure.error;
 }
 
@@ -187,7 +189,7 @@ export function usePresence<V>(
   { onError = console.error }: Pick<SubscribeOptions, "onError"> = {},
 ): [others: readonly Peer<V>[], set: (value: V | null) => void] {
   const client = useClient();
-  const stable = useStable(ref);
+  const stable = useSame(ref);
   const latest = useRef(onError);
   useEffect(() => {
     latest.current = onError;

@@ -1,6 +1,7 @@
+import { Audience } from "./audience.js";
 import type { Json } from "./codec.js";
 import { badResponse, disconnected, fromProblem, isTransient, MartinelliError, notify, type Problem, typed } from "./errors.js";
-import { addressesOf, type HttpOptions, tokenOf } from "./http.js";
+import { addressesOf, type HttpOptions, isRelative, noHost, tokenOf } from "./http.js";
 import type { Link, Request, Session, Update } from "./protocol.js";
 import { backoff, either, onAbort, sleep } from "./retry.js";
 
@@ -51,7 +52,7 @@ interface Open {
   reject(error: MartinelliError): void;
 }
 
-/** The client pings after this much silence, and gives up the connection after as much again. */
+/** The client pings after this much silence, and gives up the connection after twice its patience. */
 const shortestPatience = 10_000;
 const longestPatience = 80_000;
 
@@ -68,16 +69,22 @@ export class Socket implements Link {
   session: Session | undefined;
   login = 0;
   connection: Connection = { status: "connecting" };
+  readonly audience = new Audience();
 
   readonly #options: SocketOptions;
   readonly #addresses: string[];
+  /** Why there will never be a connection. */
+  readonly #unusable: MartinelliError | undefined;
   readonly #open = new Map<number, Open>();
   readonly #listeners = new Set<() => void>();
   #wire: WebSocketLike | undefined;
   #lastSession: Session | undefined;
   /** The heartbeat while there is a wire, and the pause while there is none. */
   #timer: ReturnType<typeof setTimeout> | undefined;
+  /** It is longer only for the first values of a connection, and falls with the first pong. */
   #patience = shortestPatience;
+  /** Until when the connection counts as new. It is zero once a later message has come. */
+  #newUntil = 0;
   #address = 0;
   #failures = 0;
   #lastId = 0;
@@ -85,6 +92,7 @@ export class Socket implements Link {
   constructor(options: SocketOptions) {
     this.#options = options;
     this.#addresses = addressesOf(options);
+    if (this.#addresses.some(isRelative)) this.connection = { status: "offline", error: (this.#unusable = noHost()) };
   }
 
   /** Calls the listener after each change of `connection`. */
@@ -149,12 +157,12 @@ export class Socket implements Link {
 
   /** Connects anew, with the present token. Later requests are made for whomever it names. */
   reconnect(): void {
-    if (this.connection.status === "closed") return;
+    if (this.connection.status === "closed" || this.#unusable) return;
     this.session = undefined;
     this.login++;
     this.#hangUp();
     this.#connect();
-    this.#announce({ status: "connecting" });
+    this.#announce({ status: "connecting" }, () => this.audience.asked());
   }
 
   close(): void {
@@ -183,6 +191,7 @@ export class Socket implements Link {
 
   async #nextChange(signal: AbortSignal): Promise<void> {
     if (this.connection.status === "closed") throw closed();
+    if (this.#unusable) throw this.#unusable;
     let forget: (() => void) | undefined;
     await either(new Promise<void>((resolve) => (forget = this.listen(resolve))), signal).finally(forget);
   }
@@ -194,7 +203,7 @@ export class Socket implements Link {
   }
 
   readonly #connect = (): void => {
-    if (this.#wire) return;
+    if (this.#wire || this.#unusable) return;
     if (typeof addEventListener === "function") addEventListener("online", this.#connect);
     let wire: WebSocketLike;
     try {
@@ -214,12 +223,12 @@ export class Socket implements Link {
     wire.addEventListener("error", lose);
     wire.addEventListener("message", ({ data }) => {
       if (this.#wire !== wire) return;
-      this.#expectMessage();
       try {
         this.#receive(wire, JSON.parse(data as string) as Message);
       } catch (cause) {
         this.#lose(badResponse("not-run", cause));
       }
+      if (this.#wire === wire) this.#expectMessage();
     });
   };
 
@@ -239,7 +248,8 @@ export class Socket implements Link {
         const last = this.#lastSession;
         if (last?.principal !== principal || last.cluster !== cluster) this.#lastSession = { principal, cluster };
         this.session = this.#lastSession;
-        this.#announce({ status: "online", principal });
+        this.#newUntil = Date.now() + shortestPatience;
+        this.#announce({ status: "online", principal }, () => this.audience.welcomed(principal));
         break;
       }
       case "bye":
@@ -280,11 +290,18 @@ export class Socket implements Link {
   }
 
   #expectMessage(): void {
-    this.#schedule(this.#patience, () => {
-      if (this.connection.status === "online") this.#post({ op: "ping" });
-      this.#schedule(this.#patience, () => {
-        // A large value on a slow link looks like silence. It gets more time on the next connection.
-        if (this.connection.status === "online") this.#patience = Math.min(2 * this.#patience, longestPatience);
+    if (this.#newUntil && Date.now() >= this.#newUntil) {
+      this.#newUntil = 0;
+      // A busy connection is never pinged otherwise. The pong comes behind the first values.
+      if (this.#patience > shortestPatience) this.#post({ op: "ping" });
+    }
+    this.#schedule(shortestPatience, () => {
+      const isOnline = this.connection.status === "online";
+      if (isOnline) this.#post({ op: "ping" });
+      this.#schedule(isOnline ? 2 * this.#patience - shortestPatience : shortestPatience, () => {
+        // A large first value on a slow link looks like silence. It gets more time on the next connection.
+        const mayBeSlow = isOnline && (this.#newUntil > 0 || this.#patience > shortestPatience);
+        if (mayBeSlow) this.#patience = Math.min(2 * this.#patience, longestPatience);
         this.#lose(disconnected("not-run"));
       });
     });
@@ -294,12 +311,13 @@ export class Socket implements Link {
     this.#hangUp();
     this.#address = (this.#address + 1) % this.#addresses.length;
     this.#schedule(backoff(isTransient(error) ? this.#failures++ : Infinity, error), this.#connect);
-    this.#announce({ status: "offline", error });
+    this.#announce({ status: "offline", error }, () => ["Unauthenticated", "Denied"].includes(error.code) && this.audience.refused());
   }
 
   #hangUp(): void {
     const wire = this.#wire;
     this.#wire = undefined;
+    this.#newUntil = 0;
     clearTimeout(this.#timer);
     wire?.close();
     for (const open of this.#open.values()) open.reject(disconnected("unknown"));
@@ -315,8 +333,10 @@ export class Socket implements Link {
     this.#wire?.send(JSON.stringify(message));
   }
 
-  #announce(connection: Connection): void {
+  /** `first` runs before the listeners, so that none of them finds a value of the last user. */
+  #announce(connection: Connection, first?: () => unknown): void {
     this.connection = connection;
+    first?.();
     for (const listener of [...this.#listeners]) notify(listener);
   }
 }

@@ -17,6 +17,8 @@ export interface Source {
 
 /** Reads, watches and writes variables and views, as JSON. */
 export interface Store {
+  /** The only principal to whom the store may show. Only a store that keeps values has it. */
+  readonly user?: string | undefined;
   read(source: Source, options?: CallOptions): Promise<Json>;
   /** Reports the whole value, at first and after each change. An error ends the watch, and so does a call of the result. */
   watch(source: Source, onValue: (whole: Json) => void, onError: (error: MartinelliError) => void): () => void;

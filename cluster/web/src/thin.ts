@@ -11,6 +11,8 @@ interface Write extends Layer {
   request: Request;
   session: Session | undefined;
   login: number;
+  /** The audience's turn in which it was made. It shows in no other. */
+  turn: number;
   /** It still waits for an earlier write, and has no signal or key of its own. */
   isReplaceable: boolean;
   done: Promise<void>;
@@ -112,7 +114,7 @@ export class ThinStore implements Store {
       pacer.cancel();
       if (activity.watches.delete(watch)) this.#release(source, activity);
     };
-    for (const write of activity.writes.values()) value.add(write);
+    for (const write of activity.writes.values()) if (write.turn === this.#socket.audience.turn) value.add(write);
     activity.watches.add(watch);
     return stop;
   }
@@ -162,8 +164,8 @@ export class ThinStore implements Store {
         throw error;
       },
     );
-    const { session, login } = this.#socket;
-    const write: Write = { ...layer, request, session, login, isReplaceable: before.length > 0, done };
+    const { session, login, audience } = this.#socket;
+    const write: Write = { ...layer, request, session, login, turn: audience.turn, isReplaceable: before.length > 0, done };
     activity.writes.set(request, write);
     activity.last = write;
     for (const part of partsOf(layer)) occupy(activity, part, done);

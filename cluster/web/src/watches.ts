@@ -1,3 +1,4 @@
+import type { Audience } from "./audience.js";
 import type { Json } from "./codec.js";
 import { type MartinelliError, notify, typed } from "./errors.js";
 import type { Store } from "./store.js";
@@ -5,23 +6,30 @@ import type { OnError } from "./subscriptions.js";
 import type { LiveRef } from "./variables.js";
 
 interface Watcher<T> {
-  onValue(value: T): void;
+  onValue: (value: T) => void;
   onError: OnError;
+  /** A watcher that has it outlasts errors. */
+  onReset: (() => void) | undefined;
+  isStopped?: boolean;
 }
 
 interface Shared {
+  ref: LiveRef<unknown>;
   watchers: Set<Watcher<unknown>>;
   value?: unknown;
-  stop?: () => void;
+  stop?: (() => void) | undefined;
 }
 
 /** Lets all watchers of a reference share one watch of the store, and one decoded value. */
 export class Watches {
   readonly #store: Store;
+  readonly #audience: Audience;
   readonly #all = new Map<string, Shared>();
 
-  constructor(store: Store) {
+  constructor(store: Store, audience: Audience) {
     this.#store = store;
+    this.#audience = audience;
+    audience.listen(() => this.#follow());
   }
 
   peek<T>(ref: LiveRef<T>): T | undefined {
@@ -29,56 +37,84 @@ export class Watches {
   }
 
   /** Never calls the watcher before it has returned, so that the watcher can use the result. */
-  add<T>(ref: LiveRef<T>, { onValue, onError }: { onValue: (value: T) => void; onError: OnError }): () => void {
+  add<T>(ref: LiveRef<T>, { onValue, onError, onReset }: Watcher<T>): () => void {
     const id = JSON.stringify(ref.target);
-    const shared = this.#all.get(id) ?? this.#begin(id, ref);
-    let last: T | undefined;
-    const watcher: Watcher<T | undefined> = {
+    const shared = this.#all.get(id) ?? { ref, watchers: new Set() };
+    this.#run(id, shared);
+    this.#all.set(id, shared);
+    let last: unknown;
+    const watcher: Watcher<unknown> = {
       onValue(value) {
         if (value === undefined || value === last) return;
         last = value;
-        onValue(value);
+        onValue(value as T);
       },
-      onError,
+      onError(error) {
+        last = undefined;
+        onError(error);
+      },
+      onReset:
+        onReset &&
+        (() => {
+          last = undefined;
+          onReset();
+        }),
     };
     shared.watchers.add(watcher);
     queueMicrotask(() => {
-      if (shared.watchers.has(watcher)) watcher.onValue(shared.value as T | undefined);
+      if (shared.watchers.has(watcher)) watcher.onValue(shared.value);
     });
     return () => {
+      watcher.isStopped = true;
       shared.watchers.delete(watcher);
       // React unmounts one component before it mounts the next, which may want the same value.
-      queueMicrotask(() => {
-        if (shared.watchers.size === 0) this.#end(id, shared);
-      });
+      queueMicrotask(() => this.#tidy(id, shared));
     };
   }
 
-  #begin(id: string, ref: LiveRef<unknown>): Shared {
-    const shared: Shared = { watchers: new Set() };
+  /** Begins the store's watch, unless it runs or must wait for a login. */
+  #run(id: string, shared: Shared): void {
+    if (shared.stop || this.#audience.isHidden) return;
     const fail = (error: MartinelliError) =>
       queueMicrotask(() => {
-        this.#end(id, shared);
-        for (const watcher of shared.watchers) notify(() => watcher.onError(error));
-        shared.watchers.clear();
+        if (shared.stop !== stop) return;
+        const watchers = [...shared.watchers];
+        for (const watcher of watchers) if (!watcher.onReset) shared.watchers.delete(watcher);
+        halt(shared);
+        this.#tidy(id, shared);
+        for (const watcher of watchers) if (!watcher.isStopped) notify(() => watcher.onError(error));
       });
     const show = (whole: Json) => {
       try {
-        shared.value = ref.decode(whole);
+        shared.value = shared.ref.decode(whole);
       } catch (error) {
         fail(typed(error));
       }
       // A watcher may write. Those after it then get the newest value, once.
       for (const watcher of shared.watchers) notify(() => watcher.onValue(shared.value));
     };
-    shared.stop = this.#store.watch(ref, show, fail);
-    this.#all.set(id, shared);
-    return shared;
+    const stop = this.#store.watch(shared.ref, show, fail);
+    shared.stop = stop;
   }
 
-  #end(id: string, shared: Shared): void {
-    if (this.#all.get(id) !== shared) return;
-    this.#all.delete(id);
-    shared.stop?.();
+  #follow(): void {
+    const all = [...this.#all];
+    if (this.#audience.isHidden) {
+      for (const [, shared] of all) halt(shared);
+      for (const [, { watchers }] of all) for (const { onReset } of watchers) if (onReset) notify(onReset);
+    } else {
+      for (const [id, shared] of all) this.#run(id, shared);
+    }
   }
+
+  #tidy(id: string, shared: Shared): void {
+    if (shared.watchers.size > 0 || this.#all.get(id) !== shared) return;
+    this.#all.delete(id);
+    halt(shared);
+  }
+}
+
+function halt(shared: Shared): void {
+  shared.stop?.();
+  shared.stop = shared.value = undefined;
 }

@@ -53,7 +53,8 @@ test("an iterator whose response breaks off does not look complete", async () =>
 });
 
 test("a wrong url is refused at once", () => {
-  for (const url of ["", [], "/api", "localhost:7000"]) assert.throws(() => createHttpClient({ url }), TypeError);
+  for (const url of ["", [], "localhost:7000", "127.0.0.1:7000/api", "ws://127.0.0.1/api"])
+    assert.throws(() => createHttpClient({ url }), TypeError);
 });
 
 test("a write does not succeed by a proxy's redirect or empty answer", async (t) => {

@@ -1,9 +1,11 @@
 import assert from "node:assert/strict";
 import type { TestContext } from "node:test";
 
+import type { Offline } from "../src/client.js";
 import { type ClientOptions, createClient, type Fate } from "../src/index.js";
 import type { Request } from "../src/protocol.js";
 import type { WebSocketLike } from "../src/socket.js";
+import type { Store } from "../src/store.js";
 
 export type Sent = Omit<Request, "op"> & { op: string; id: number; token?: string };
 
@@ -27,7 +29,10 @@ export function simulateTime(t: TestContext): (time: number) => Promise<void> {
 }
 
 /** Returns a client whose silo the test plays, message by message and in simulated time. */
-export function scripted(t: TestContext, options: Partial<ClientOptions> = {}) {
+export function scripted<S extends Store | undefined = undefined>(
+  t: TestContext,
+  options: Partial<ClientOptions> & { offline?: Offline<S> } = {},
+) {
   const pass = simulateTime(t);
   const wires: Wire[] = [];
 
@@ -81,7 +86,7 @@ export function scripted(t: TestContext, options: Partial<ClientOptions> = {}) {
       await pass(5000);
     },
   };
-  const client = createClient({ url: "http://127.0.0.1/api", WebSocket: Wire, ...options });
+  const client = createClient<S>({ url: "http://127.0.0.1/api", WebSocket: Wire, ...options });
   t.after(() => client.close());
   return { client, silo, pass };
 }

@@ -1,7 +1,7 @@
 import type { Json } from "../codec.js";
 import type { Target } from "../protocol.js";
 import { either, sleep } from "../retry.js";
-import { type Ask, type FromHost, idOf, type NodeStatus, ownPrefix, type ToHost } from "./messages.js";
+import { type Ask, cleared, type FromHost, idOf, type NodeStatus, ownPrefix, type ToHost } from "./messages.js";
 import { type EdgeNode, problemOf } from "./program.js";
 
 interface Task {
@@ -20,6 +20,8 @@ const turnTime = 5000;
 /** The same for taking from a bounded counter, which holds up only its own tab. */
 const takeTime = 30_000;
 const retryTime = 1000;
+/** For how many milliseconds a node without a database waits for a silo that answers, and takes no change. */
+const rescueTime = 20_000;
 
 function named({ kind, name, key }: Target): Record<string, Json> {
   return key === undefined ? { name } : { name, [kind === "variable" ? "key" : "group"]: key };
@@ -45,7 +47,11 @@ export class Host {
   #turn: Promise<unknown> = Promise.resolve();
   #isPublishing = false;
   #isConnecting = true;
+  #openWrites = 0;
+  #rescue: ReturnType<typeof setTimeout> | undefined;
   status: NodeStatus = { pending: 0, refused: 0 };
+  /** Is called when the browser has deleted the database, and the node has nothing more to hand in. Close the host then. */
+  onSpent: (() => void) | undefined;
 
   /** `onGone` calls `act` when a tab has ended. */
   constructor(node: EdgeNode, post: (message: FromHost) => void, onGone: (tab: string, act: () => void) => void) {
@@ -68,6 +74,7 @@ export class Host {
 
   async close(): Promise<void> {
     this.#life.abort();
+    clearTimeout(this.#rescue);
     for (const task of this.#tasks.values()) this.#drop(task);
     await this.#turn;
     await this.#node({ op: "close" });
@@ -109,7 +116,8 @@ export class Host {
 
   #end(task: Task, outcome: Omit<FromHost & { type: "end" }, "type" | "id">): void {
     this.#drop(task);
-    this.#post({ type: "end", id: task.id, ...outcome });
+    // The tab repeats this at the next host, which has a new database.
+    if (outcome.problem?.name !== cleared) this.#post({ type: "end", id: task.id, ...outcome });
   }
 
   #inTurn<T>(act: () => Promise<T>): Promise<T> {
@@ -124,7 +132,11 @@ export class Host {
     if (ask.op === "write") {
       // A take waits for a silo. Tabs do not predict it, so it needs no turn.
       const isTake = ask.edits.every(({ change }) => change.take !== undefined);
-      return isTake ? this.#write(task, ask, takeTime) : this.#inTurn(() => this.#write(task, ask, turnTime));
+      this.#openWrites++;
+      return (isTake ? this.#write(task, ask, takeTime) : this.#inTurn(() => this.#write(task, ask, turnTime))).finally(() => {
+        this.#openWrites--;
+        this.#checkSpent();
+      });
     }
     let json;
     if (ask.op === "read") {
@@ -191,6 +203,20 @@ export class Host {
     if (this.status.offline && !status.offline) this.#wake();
     this.status = status;
     this.#post({ type: "status", status });
+    this.#checkSpent();
+  }
+
+  /**
+   * A node without a database still has the changes that wait, so it stays until the silos have them.
+   * It answers its writes first: the next node has no receipts, and would make them again.
+   */
+  #checkSpent(): void {
+    const { storage, offline, pending } = this.status;
+    clearTimeout(this.#rescue);
+    if (storage?.name !== cleared || this.#life.signal.aborted) return;
+    const mayCome = offline && !["WentBack", "OtherCluster"].includes(offline.name);
+    if (pending > 0 && mayCome) return;
+    this.#rescue = setTimeout(() => this.#openWrites > 0 || this.onSpent?.(), pending > 0 ? rescueTime : 0);
   }
 
   #refresh(isMeant: (target: Target) => boolean): void {

@@ -3,7 +3,7 @@ import { addressesOf, tokenOf } from "../http.js";
 import { built, type NodeFiles } from "./files.js";
 import { BrowserLine, type Connect } from "./line.js";
 import { lockName } from "./locks.js";
-import type { Message, Settings } from "./messages.js";
+import { cleared, type Message, type Settings } from "./messages.js";
 import { Tab } from "./tab.js";
 import type { OfflineStore } from "./types.js";
 
@@ -13,7 +13,7 @@ export { keysOf, Pending, Refusals } from "./types.js";
 
 /** Names a store. */
 export interface StoreName {
-  /** The principal that the silos know this user as. The node exchanges nothing under another login. */
+  /** The principal that the silos know this user as, with the `Prefix` of their `EdgeConfig`. Nothing shows or is exchanged under another login. */
   user: string;
   /** Keeps applications apart that share an origin. */
   app?: string | undefined;
@@ -34,7 +34,8 @@ export interface OfflineOptions extends StoreName {
 
 /** The name of the database and of the channel. It begins the names of locks. */
 function storeOf({ user, app = "" }: StoreName): string {
-  if (!user || typeof user !== "string") throw new TypeError("Set the option user of offline() to the principal of who has signed in");
+  if (!user || typeof user !== "string")
+    throw new TypeError("Set the option user of offline() to the principal of who has signed in, with the silos' Prefix");
   return `martinelli/${encodeURIComponent(app)}/${encodeURIComponent(user)}`;
 }
 
@@ -44,9 +45,11 @@ export function offline(options: OfflineOptions): Offline<OfflineStore> {
   const store = storeOf(options);
   if (!node) throw new TypeError("There is no node. Add martinelli() of @martinelli/client/vite to Vite's plugins, or set the option node");
   return (thin, client) => {
-    const silos = addressesOf(client);
-    const absolute = (url: string) => new URL(url, typeof location === "undefined" ? silos[0] : location.href).href;
-    const edges = options.sync ? [options.sync].flat().map(absolute) : silos.map((url) => new URL("/edge", url).href);
+    // A server that renders the page starts no node, so any base will do there.
+    const absolute = (url: string) => new URL(url, typeof location === "undefined" ? "http://localhost" : location.href).href;
+    const edges = options.sync
+      ? [options.sync].flat().map(absolute)
+      : addressesOf(client).map((url) => new URL("/edge", absolute(url)).href);
     const sync = edges.map((url) => url.replace(/^http/, "ws")).join(",");
     const wasm = absolute(node.wasm);
     // When the page was loaded, and not now: an old tab may make a new client.
@@ -60,7 +63,7 @@ export function offline(options: OfflineOptions): Offline<OfflineStore> {
     };
     const { relay } = node;
     const connect: Connect | undefined = relay && ((port, life) => relay(port, iceServers, life));
-    const tab = new Tab(thin, new BrowserLine(settings, () => tokenOf(client), install, connect), client.timeout);
+    const tab = new Tab(thin, new BrowserLine(settings, () => tokenOf(client), install, connect), client.timeout, user);
     guard(tab);
     return tab;
   };
@@ -71,8 +74,10 @@ function guard(tab: Tab): void {
   if (typeof document === "undefined") return;
   const confirmLeaving = (event: Event) => event.preventDefault();
   let hasAsked = false;
-  tab.onStatus(({ state, pending, unsaved }) => {
-    if (unsaved > 0 && (state === "loading" || state === "connecting")) addEventListener("beforeunload", confirmLeaving);
+  tab.onStatus(({ state, pending, unsaved, storageError }) => {
+    const isOnlyInMemory =
+      storageError?.code === cleared ? pending + unsaved > 0 : unsaved > 0 && ["loading", "connecting"].includes(state);
+    if (isOnlyInMemory) addEventListener("beforeunload", confirmLeaving);
     else removeEventListener("beforeunload", confirmLeaving);
     // Firefox asks the user, so this waits until there is something to lose.
     if (hasAsked || state !== "offline" || pending === 0) return;

@@ -37,6 +37,8 @@ export class BrowserLine implements Line {
   #life!: AbortSignal;
   #channel: BroadcastChannel | undefined;
   #host: string | undefined;
+  /** Its last answers may come after the release of its lock. They count, because a new database would know no repetition. */
+  #lastHost: string | undefined;
   /** Aborting it ends the worker and its connections. */
   #worker: AbortController | undefined;
   #restart: ReturnType<typeof setTimeout> | undefined;
@@ -91,7 +93,7 @@ export class BrowserLine implements Line {
     if (message.type === "hello" || message.type === "ask" || message.type === "stop") return;
     if (message.type === "erase") this.#listener.erased();
     else if (message.type === "host") this.#consider(message);
-    else if (message.host === this.#host) this.#listener.message(message);
+    else if (message.host === (message.type === "end" ? this.#lastHost : this.#host)) this.#listener.message(message);
   }
 
   #consider(announcement: Announcement & { host: string }): void {
@@ -99,7 +101,7 @@ export class BrowserLine implements Line {
     // Such a host may lack this build's variables. It resigns when this tab's worker has loaded.
     const isOutdated = announcement.build !== build && announcement.since < opened && !this.#error;
     if (this.#host || isOutdated) return;
-    this.#host = announcement.host;
+    this.#host = this.#lastHost = announcement.host;
     onReleased(lockName(store, "host", this.#host), this.#life, () => {
       this.#host = undefined;
       this.#seek();

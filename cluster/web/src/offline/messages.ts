@@ -25,6 +25,8 @@ export interface NodeStatus {
   /** The first attempt to reach a silo has not ended. */
   connecting?: boolean;
   storage?: Problem;
+  /** The database was empty when this node opened it. */
+  fresh?: boolean;
   waits?: string;
   pending: number;
   refused: number;
@@ -75,6 +77,9 @@ export type FromWorker =
   | { type: "connect"; port: MessagePort }
   | { type: "token"; id: number }
   | { type: "failed"; stage: Stage; problem: Problem };
+
+/** The code with which a node says that the browser has deleted its database. */
+export const cleared = "Cleared";
 
 /** Begins the names of what only the node has, such as its refusals. */
 export const ownPrefix = "offline:";

@@ -1,5 +1,6 @@
 import type { Json } from "../codec.js";
 import { fromProblem, MartinelliError, notify } from "../errors.js";
+import type { Target } from "../protocol.js";
 import type { CallOptions } from "../retry.js";
 import { type Change, counts, type Source, type Store } from "../store.js";
 import type { VariableRef } from "../variables.js";
@@ -35,6 +36,9 @@ export class Tab implements OfflineStore {
   readonly #listeners = new Set<(status: OfflineStatus) => void>();
   /** Only the first is under way. So one number in the store tells the next host which writes were made. */
   readonly #writes = new Writes();
+  /** What this tab has asked the node to keep. A new database is asked again, when it has a silo. */
+  readonly #kept = { hold: new Map<string, Target>(), share: new Map<string, Target>() };
+  #lacksKept = false;
   #lastWrite = 0;
   #isCatchingUp = false;
   /** How many writes the thin store makes for lack of a node. A node that comes after all waits for them. */
@@ -45,8 +49,10 @@ export class Tab implements OfflineStore {
   /** Why no host is to be expected. */
   #failure: MartinelliError | undefined;
   status = loading;
+  readonly user: string | undefined;
 
-  constructor(thin: Store, line: Line, timeout?: number) {
+  constructor(thin: Store, line: Line, timeout?: number, user?: string) {
+    this.user = user;
     this.#thin = thin;
     this.#timeout = timeout;
     this.requests = new Requests(line);
@@ -174,8 +180,25 @@ export class Tab implements OfflineStore {
   }
 
   /** Asks the node without a time limit: it may have to wait for downloads of any size, or for people. */
-  request(ask: Ask): Promise<Json> {
-    return this.#ask(ask, { timeout: Infinity });
+  async request(ask: Ask): Promise<Json> {
+    const answer = await this.#ask(ask, { timeout: Infinity });
+    const { hold, share } = this.#kept;
+    for (const target of "targets" in ask ? ask.targets : []) {
+      const id = idOf(target);
+      if (ask.op === "release") hold.delete(id);
+      else if (ask.op !== "unshare") hold.set(id, target);
+      if (ask.op === "share") share.set(id, target);
+      else if (ask.op === "release" || ask.op === "unshare") share.delete(id);
+    }
+    return answer;
+  }
+
+  /** It asks for each target alone, because the silos may refuse one by now. A read of that one says so. */
+  #keepAgain(): void {
+    this.#lacksKept = false;
+    for (const op of ["hold", "share"] as const) {
+      for (const target of this.#kept[op].values()) this.requests.begin({ op, targets: [target] }, { end: () => undefined });
+    }
   }
 
   async #command(ask: Ask): Promise<void> {
@@ -339,6 +362,8 @@ export class Tab implements OfflineStore {
     this.#node = message.status;
     this.#hasHost = true;
     this.#failure = undefined;
+    if (message.type === "host" && message.status.fresh) this.#lacksKept = true;
+    if (this.#lacksKept && !message.status.offline) this.#keepAgain();
     this.#advance();
     this.#tellStatus();
   }

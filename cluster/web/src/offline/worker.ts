@@ -45,15 +45,17 @@ async function newestCandidate(store: string): Promise<Candidate> {
     .reduce((a, b) => (a.opened > b.opened ? a : b));
 }
 
-/** Serves the tabs until another build has the newest candidate. */
+/** Serves the tabs until another build has the newest candidate, or the database is gone. */
 async function serve({ store, build }: Settings, channel: BroadcastChannel, node: EdgeNode): Promise<void> {
   const id = crypto.randomUUID();
   const term = new AbortController();
   const post = (message: FromHost) => channel.postMessage({ ...message, host: id } satisfies Message);
   const host = new Host(node, post, (tab, act) => onReleased(lockName(store, "tab", tab), term.signal, act));
   await hold(lockName(store, "host", id), term.signal);
+  const spent = new Promise<void>((resolve) => (host.onSpent = resolve));
   await host.start();
   await new Promise<void>((resign) => {
+    void spent.then(resign);
     const announce = async () => {
       const newest = await newestCandidate(store);
       if (newest.build === build) post({ type: "host", build, since: newest.opened, status: host.status });

@@ -227,6 +227,7 @@ test("a store sends nothing under another user's login, and can be erased", asyn
   const eve = await world.open("/?user=eve&login=fay");
   await eve.evaluate(() => app.client.variable(app.web.Items("fay")).add("of eve"));
   await becomes(eve, () => [app.client.offline.status.error?.code, app.client.offline.status.pending], ["OtherUser", 1]);
+  await shows(eve, "offline, 1 pending, undefined likes, undefined items");
   const fay = await world.open("/?user=fay");
   await shows(fay, "online, 0 pending, 0 likes, 0 items");
   assert.deepEqual(await world.elsewhere("fay").get(Items("fay")), []);
@@ -366,6 +367,49 @@ test("a card goes from one list to another, or stays", async () => {
   world.mend();
   await becomes(tab, columns, "c,b | a");
   await eventually(async () => assert.deepEqual([await silos.get(Columns("board/todo")), await silos.get(Likes("uma"))], [["c", "b"], 1]));
+});
+
+/** Deletes a user's database as a browser does that is short of space, or as a script of the page does. */
+async function deleteDatabase(tab: Page, user: string, by: "browser" | "script"): Promise<void> {
+  if (by === "browser" && !isFirefox) {
+    const origin = new URL(tab.url()).origin;
+    await (await tab.createCDPSession()).send("Storage.clearDataForOrigin", { origin, storageTypes: "indexeddb,file_systems" });
+    return;
+  }
+  await tab.evaluate((name) => new Promise((deleted) => (indexedDB.deleteDatabase(name).onsuccess = deleted)), `martinelli//${user}`);
+}
+
+test("tabs go on when their database is deleted, and lose no change", async () => {
+  const silos = world.elsewhere("zoe");
+  await silos.variable(Notes("zoe")).add("held");
+  const [one, other] = [await world.open("/?user=zoe&aged"), await openEditor("user=zoe", "zoe")];
+  const bothShow = (text: string) =>
+    Promise.all([one, other].map((tab) => becomes(tab, () => document.getElementById("root")?.textContent, text)));
+  await other.evaluate(() => app.client.offline.hold(app.web.Notes("zoe")));
+  await type(other, 0, "a");
+  await one.evaluate(() => app.like());
+  await bothShow("online, 0 pending, 1 likes, 0 items");
+  await deleteDatabase(one, "zoe", "browser");
+  await Promise.all([one, other].map((tab) => tab.evaluate(() => app.like())));
+  await type(other, 1, "b");
+  await other.evaluate(() => editor.text.flush().then(() => app.client.offline.flush()));
+  await bothShow("online, 0 pending, 3 likes, 0 items");
+  await becomes(one, () => app.hasStored("held"), true);
+
+  world.cut(/^\/(edge|api)/);
+  await one.evaluate(() => app.like());
+  await type(other, 2, "c");
+  await bothShow("offline, 2 pending, 4 likes, 0 items");
+  await deleteDatabase(one, "zoe", "script");
+  await becomes(other, () => app.client.offline.status.storageError?.code, "Cleared");
+  await one.evaluate(() => void app.writes.push(app.like()));
+  await type(other, 3, "d");
+  world.mend();
+  await one.evaluate(() => Promise.all(app.writes));
+  await bothShow("online, 0 pending, 5 likes, 0 items");
+  await becomes(other, () => [app.client.offline.status.storageError?.code ?? "", app.client.offline.status.refused], ["", 0]);
+  await edits(other, "abcd");
+  await eventually(async () => assert.deepEqual([await silos.get(Likes("zoe")), await silos.get(Texts("zoe"))], [5, "abcd"]));
 });
 
 test("a group of a query is held", async () => {

@@ -49,6 +49,14 @@ const exposed = {
   /** Loses what the present host says from now on. */
   deafen: () => (ignoredHost = host),
   usesJournal: async () => (await (await (await journal(false)).getFile()).text()).includes("likes"),
+  /** Says whether the database or its write-ahead file has a text. */
+  async hasStored(text: string) {
+    const resultOf = <T,>(request: IDBRequest<T>) => new Promise<T>((resolve) => (request.onsuccess = () => resolve(request.result)));
+    const database = await resultOf(indexedDB.open(`martinelli//${user}`));
+    const records = (await resultOf(database.transaction("records").objectStore("records").getAll())) as BlobPart[];
+    database.close();
+    return (await new Blob([...records, await (await journal(false)).getFile()]).text()).includes(text);
+  },
   async hasStore() {
     const { held = [] } = await navigator.locks.query();
     const own = held.find(({ name }) => name?.includes(`"opened":${performance.timeOrigin},`));
