@@ -97,13 +97,16 @@ func (s *sequence[E]) revert(m *Minter, step *sequence[E]) (delta *sequence[E], 
 			}
 		})
 	}
-	// Ids of one leaf have nothing between them, so their elements come back together, directly before their old places.
+	// Chained ids with nothing between them come back together, directly before their old places. That must not depend on where
+	// this copy has cut its leaves.
 	var last *stretch
 	for d, element := range step.contents {
 		switch leaf := o.leaf(d); {
 		case leaf == nil || s.dead.at(d) == nil || !e.mayMoveBack(element.moves(), step):
-		case leaf == last && renamed.last().To+1 == d.Counter:
+		case last != nil && last.Actor == d.Actor && renamed.last().To+1 == d.Counter &&
+			(leaf == last || o.next(last, forwards, anyStretch) == leaf && anchorAt(s.places.at(d), d) == chained(d)):
 			renamed.last().To++
+			last = leaf
 		default:
 			renamed.insert(d.run(), Dot{})
 			last = leaf

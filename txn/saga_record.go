@@ -1,11 +1,9 @@
 package txn
 
 import (
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/martinelli-go/martinelli/actor/backoff"
@@ -284,11 +282,7 @@ func briefly(err error) string {
 	if len(text) <= maxErrorInStatus {
 		return text
 	}
-	short := strings.ToValidUTF8(text[:maxErrorInStatus], "") + " …"
-	if errors.Is(err, wire.ErrPanic) { // by these words a silo knows what to hide from sessions
-		short += ": " + wire.ErrPanic.Error()
-	}
-	return short
+	return wire.Cut(text, maxErrorInStatus) + " …"
 }
 
 func cloneSagaRecord(r sagaRecord) sagaRecord {

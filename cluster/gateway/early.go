@@ -6,6 +6,7 @@ import (
 	"sync"
 
 	"github.com/martinelli-go/martinelli/cluster/remote/protocol"
+	"github.com/martinelli-go/martinelli/cluster/session"
 	"github.com/martinelli-go/martinelli/grains/rules"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
@@ -47,10 +48,29 @@ func (c *client) mayCall(ctx context.Context, r *protocol.Request, early bool) e
 	return c.guest.mayAccess(ctx, wire.Access{Grain: r.To, Method: name}, &wire.Asked{Early: early, Kind: kind, Method: called, Args: r.Body})
 }
 
-// MayBegin says why the rules admit no request of the visitor about a grain's method or a variable, whatever its body is.
-func (v *Visitor) MayBegin(ctx context.Context, access wire.Access) (err error) {
-	defer v.survive(0, &err)
-	return v.guest.mayAccess(ctx, access, &wire.Asked{Early: true, Kind: v.silo.Kinds[access.Grain.Kind()]})
+// MayBegin says why the rules admit no request of the visitor about a grain's method or a variable, whatever its body is. A
+// repetition under an idempotency key passes, because it gets the first answer.
+//
+// A request that passes is counted later. A refusal counts here, and so the next question comes after the quota.
+func (v *Visitor) MayBegin(ctx context.Context, access wire.Access, key string) error {
+	ask := func(ctx context.Context, _ *protocol.Request) (reply protocol.Reply) {
+		defer v.survive(session.ServiceCalls, &reply.Error)
+		reply.Error = v.guest.mayAccess(ctx, access, &wire.Asked{Early: true, Kind: v.silo.Kinds[access.Grain.Kind()]})
+		return reply
+	}
+	if !v.refused.Load() && ask(ctx, nil).Error == nil {
+		return nil
+	}
+	r := &protocol.Request{Method: wire.MethodInfo{Traits: wire.Traits{ReadOnly: true}}}
+	err := v.ask(ctx, session.ServiceCalls, r, func(ctx context.Context, r *protocol.Request) protocol.Reply {
+		reply := ask(ctx, r)
+		if reply.Error != nil && key != "" && v.host.Keys.MayHave(ctx, v.guest.Principal, key) {
+			reply.Error = nil
+		}
+		return reply
+	}).Error
+	v.refused.Store(err != nil)
+	return err
 }
 
 // lazily weighs an operation when a rule first looks at it, and else when the result is asked for.

@@ -92,6 +92,9 @@ func (d *holder) serveFriends(ctx context.Context, b []byte) ([]byte, error) {
 	if config.Tally.Count(r, answer, n.Forged); !errors.Is(ctx.Err(), context.Canceled) { // that is a device which has left
 		config.Tally.Served(err)
 	}
+	for i, result := range answer.Results {
+		answer.Results[i].Reason = d.guest.errors.Text(result.Reason)
+	}
 	if grouped, _ := d.holds.cutNow(); grouped != "" && len(r.Wants) > 0 {
 		d.sendCut() // the device takes no statement that is ahead of it
 	}

@@ -85,10 +85,18 @@ func (d *holder) propose(ctx context.Context, h commit.HandIn) (handed commit.Ha
 	judged := d.authorize(ctx, h.Device, h.Changes)
 	verdicts := judged.verdicts
 	abandoned := d.abandoned(h.Changes, verdicts)
+	mayApply := func(i int) error {
+		if weigh(i); verdicts[all[i].Variable] == nil && config.MayApply != nil {
+			verdicts[all[i].Variable] = config.MayApply(all[i].Variable, all[i].Op)
+		}
+		return verdicts[all[i].Variable]
+	}
+	deferred := map[int]bool{} // large changes that will probably be refused
 	for i, c := range all {
-		if verdicts[c.Variable] == nil && config.MayApply != nil {
-			weigh(i)
-			verdicts[c.Variable] = config.MayApply(c.Variable, all[i].Op)
+		if len(c.Op) > lightBody && judged.found[c.Variable].verdict != nil {
+			deferred[i] = true
+		} else {
+			_ = mayApply(i) // It is in verdicts.
 		}
 	}
 	bytes := 0
@@ -111,8 +119,10 @@ func (d *holder) propose(ctx context.Context, h commit.HandIn) (handed commit.Ha
 			d.postponed.noteAll(all[i:])
 			break // the device sends the rest again
 		}
-		if verdict == nil || errors.Is(verdict, errWeighed) {
+		if errors.Is(verdict, errWeighed) {
 			weigh(i)
+		} else if verdict == nil && deferred[i] {
+			verdict = mayApply(i)
 		}
 		switch c.Refusal, c.Reason = 0, ""; {
 		case abandoned[c.Sequence()] || errors.Is(verdict, errDropped): // earlier releases cannot read a new cause
@@ -130,7 +140,7 @@ func (d *holder) propose(ctx context.Context, h commit.HandIn) (handed commit.Ha
 			c.Refusal, c.Reason = commit.CauseInvalid, fmt.Sprintf("it has %d bytes, and the limit is %d", len(c.Op), config.MaxMessage)
 			c.Op = nil
 		}
-		c.Reason = c.Reason[:min(len(c.Reason), commit.MaxReason)]
+		c.Reason = wire.Cut(c.Reason, commit.MaxReason)
 		if bytes += c.Size(); bytes > config.MaxMessage && bytes > c.Size() {
 			d.postponed.noteAll(all[i:])
 			break

@@ -58,7 +58,7 @@ func (d *holder) admit(ctx context.Context, h *commit.HandIn) (later []commit.An
 		why := waits[c.Variable]
 		if why != nil && (len(later) == 0 || later[len(later)-1].Sequence != c.Sequence()) {
 			reason := why.Error()
-			later = append(later, commit.Answered{Sequence: c.Sequence(), Stop: commit.CauseLater, Reason: reason[:min(len(reason), commit.MaxReason)]})
+			later = append(later, commit.Answered{Sequence: c.Sequence(), Stop: commit.CauseLater, Reason: wire.Cut(reason, commit.MaxReason)})
 		}
 		return why != nil
 	})

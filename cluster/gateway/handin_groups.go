@@ -68,7 +68,7 @@ func (d *holder) proposeInOrder(ctx context.Context, h commit.HandIn) (commit.Ha
 		}
 		if r, refused := verdict.(*refusal); refused && unit[0].Grouped() {
 			strip(unit)
-			unit[0].Refusal, unit[0].Reason = r.cause, r.reason[:min(len(r.reason), commit.MaxReason)]
+			unit[0].Refusal, unit[0].Reason = r.cause, wire.Cut(r.reason, commit.MaxReason)
 		} else if verdict != nil && first {
 			return waiting(unit, verdict), nil
 		} else if verdict != nil {
@@ -99,7 +99,7 @@ func strip(unit []commit.Change) {
 func waiting(unit []commit.Change, why error) (handed commit.Handed) {
 	reason := why.Error()
 	for _, c := range unit {
-		handed.Sequences = append(handed.Sequences, commit.Answered{Sequence: c.Sequence(), Stop: commit.CauseLater, Reason: reason[:min(len(reason), commit.MaxReason)]})
+		handed.Sequences = append(handed.Sequences, commit.Answered{Sequence: c.Sequence(), Stop: commit.CauseLater, Reason: wire.Cut(reason, commit.MaxReason)})
 	}
 	return handed
 }

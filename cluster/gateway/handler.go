@@ -14,7 +14,9 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/martinelli-go/martinelli/cluster/internal/conceal"
 	"github.com/martinelli-go/martinelli/cluster/session"
+	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
@@ -57,6 +59,8 @@ type Handler struct {
 	logger *slog.Logger
 	broken error // what is wrong with the arguments of NewHandler
 
+	errors atomic.Pointer[conceal.Filter] // of the last host, because requests end while the silo stops
+
 	lobby lobby
 	seats seats
 }
@@ -68,7 +72,15 @@ func NewHandler(who func(*http.Request) (string, error), host func() *Host, logg
 }
 
 func newHandler(name string, who func(*http.Request) (string, error), host func() *Host, logger *slog.Logger, configs ...Config) *Handler {
-	h := &Handler{name: name, who: who, host: host, logger: logger}
+	h := &Handler{name: name, who: who, logger: logger}
+	h.errors.Store(conceal.New(new(view.Holder), logger))
+	h.host = func() *Host {
+		now := host()
+		if now != nil && now.Errors != h.errors.Load() {
+			h.errors.Store(now.Errors)
+		}
+		return now
+	}
 	if len(configs) > 0 {
 		h.config = configs[0]
 	}
@@ -231,10 +243,7 @@ func (h *Handler) identify(r *http.Request) (principal string, why *session.Refu
 
 // shown returns what a caller may see of the text of an error.
 func (h *Handler) shown(text string) string {
-	if host := h.host(); host != nil {
-		return host.Errors.Text(text)
-	}
-	return text
+	return h.errors.Load().Text(text)
 }
 
 // unanswered says whether an error of the function who leaves open if the login is valid. No ticket ends because of that.

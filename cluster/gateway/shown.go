@@ -38,11 +38,22 @@ func (c *client) shown(ctx context.Context, service session.Service, r *protocol
 	if c.mayCount(ctx, r, reply.Error) {
 		show = f.OfReadable
 	} else if lack, ok := errors.AsType[*crdt.NoRights](reply.Error); ok && c.guest.AuthorizeRead != nil {
-		*lack = crdt.NoRights{Want: lack.Want} // its replica has made it for this request
+		reply.Error = replaced{reply.Error, &crdt.NoRights{Want: lack.Want}}
+	}
+	if lacking, ok := errors.AsType[*wire.NotEverywhere](reply.Error); ok && f != nil {
+		reply.Error = replaced{reply.Error, &wire.NotEverywhere{Variable: lacking.Variable}}
 	}
 	const errorField = 2
 	return conceal.Field(reply.Append(nil), errorField, show)
 }
+
+// replaced is an error in which errors.As finds another value of one type.
+type replaced struct {
+	error
+	by error
+}
+
+func (r replaced) Unwrap() []error { return []error{r.by, r.error} }
 
 // traitsOf returns those of the method that a request calls. The guest's word counts only if this build lacks the method.
 func (c *client) traitsOf(r *protocol.Request) wire.Traits {

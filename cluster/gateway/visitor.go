@@ -29,6 +29,7 @@ type Visitor struct {
 	ids   *calling.Series
 
 	leaving  atomic.Bool  // the silo stops
+	refused  atomic.Bool  // by the last MayBegin
 	changing atomic.Int64 // requests whose fate would be unknown if it stopped now
 }
 
@@ -229,17 +230,14 @@ func hasRun(reply protocol.Reply) bool {
 
 func (v *Visitor) callWithID(ctx context.Context, r *protocol.Request) protocol.Reply {
 	hasID := calling.HasID(ctx, r.Method.Traits) && !r.Method.ReadOnly
-	keyed := front.OnceOf(ctx).Key != ""
-	if keyed || hasID && !v.ids.HasNumber() { // Both write to the ledger.
+	if once := front.OnceOf(ctx); once.Key != "" {
+		once.Refusal = v.mayCallNow(ctx, r)
+		return v.once(front.WithOnce(ctx, once), r, hasID, v.tryCall)
+	}
+	if hasID && !v.ids.HasNumber() { // To get one writes to the ledger.
 		if err := v.mayCall(ctx, r, true); err != nil {
 			return protocol.Reply{Error: err}
 		}
-	}
-	if keyed {
-		once := front.OnceOf(ctx)
-		once.Refusal = v.mayCallNow(ctx, r)
-		ctx = front.WithOnce(ctx, once)
-		return v.once(ctx, r, hasID, v.tryCall)
 	}
 	if hasID {
 		r.ID = v.ids.OfCall(ctx, v)

@@ -151,9 +151,6 @@ func (v *Visitor) tryCall(ctx context.Context, r *protocol.Request, c *idempoten
 
 func (v *Visitor) mutateOnce(ctx context.Context, r *protocol.Request) protocol.Reply {
 	once := front.OnceOf(ctx)
-	if err := v.MayBegin(ctx, wire.Access{Variable: r.To}); err != nil {
-		return protocol.Reply{Error: err}
-	}
 	once.Refusal = cmp.Or(once.Refusal, v.mayMutateNow(ctx, r))
 	if ctx = front.WithOnce(ctx, once); once.Effect == front.Counts {
 		return v.once(ctx, r, true, v.tryInBlock)

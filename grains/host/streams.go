@@ -22,6 +22,20 @@ func (a *activation) Streams() *wire.Streams {
 // streaming says whether somebody reads a stream; a.mu is held.
 func (a *activation) streaming() bool { return a.streams != nil && a.streams.Open() > 0 }
 
+// EndStreamsOf ends the streams that a principal reads. Its client would go on with them in its next session.
+func (h *Host) EndStreamsOf(principal string) {
+	if !h.streams.IsRead(principal) {
+		return
+	}
+	for _, a := range h.activations() {
+		a.wake()
+		streams := a.streams
+		if a.rest(); streams != nil {
+			streams.Revoke(principal)
+		}
+	}
+}
+
 // endUnread ends the streams whose readers pause, in a turn. Where it gets none it is called again.
 func (a *activation) endUnread() {
 	_, _ = a.run(a.host.life, &running{method: ownTurn, name: "the end of an iterator", what: unread{a}, own: true})

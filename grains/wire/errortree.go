@@ -16,7 +16,20 @@ func shortened(text string) string {
 	if len(text) <= maxErrorText {
 		return text
 	}
-	return strings.ToValidUTF8(text[:maxErrorText], "") + fmt.Sprintf(" … (%d bytes in all)", len(text))
+	return Cut(text, maxErrorText) + fmt.Sprintf(" … (%d bytes in all)", len(text))
+}
+
+// Cut returns the text of an error in so many bytes at most. It keeps the words that follow the value of a method's panic: by
+// those a silo knows what to hide from sessions.
+func Cut(text string, most int) string {
+	if len(text) <= most {
+		return text
+	}
+	words := ": " + ErrPanic.Error()
+	if strings.Count(text[:most], words) == strings.Count(text, words) {
+		words = ""
+	}
+	return strings.ToValidUTF8(text[:most-len(words)], "") + words
 }
 
 // mostErrors is how many errors one error may be made of.

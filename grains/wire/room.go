@@ -20,6 +20,17 @@ type reader struct {
 	client    bool
 }
 
+// IsRead says whether a principal has a stream.
+func (r *StreamRoom) IsRead(principal string) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.by == nil {
+		return false
+	}
+	_, has := (*r.by)[reader{principal, true}]
+	return has
+}
+
 // take says whether there was room for n bytes, which are taken until give.
 func (r *StreamRoom) take(who reader, n int64) bool {
 	if r == nil {

@@ -62,6 +62,7 @@ type stream struct {
 	used   time.Time // when the last of them ended
 	over   bool      // the method has returned
 	takes  int64     // of the room
+	barred bool      // its reader was revoked
 }
 
 // anySource is a *source of the types of its method.
@@ -104,9 +105,10 @@ func (s *Streams) read(id uint64) *stream {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	n := s.all[id]
-	if n != nil {
-		n.reads++
+	if n == nil || n.barred {
+		return nil
 	}
+	n.reads++
 	return n
 }
 
@@ -114,8 +116,9 @@ func (s *Streams) read(id uint64) *stream {
 func (s *Streams) joins(p pull) bool {
 	s.mu.Lock()
 	n := s.all[p.id]
+	open := n != nil && !n.barred
 	s.mu.Unlock()
-	return n != nil && n.source.joins(p)
+	return open && n.source.joins(p)
 }
 
 // add keeps a stream, unless there is one of that id, which it returns, or there are too many. The call that has
@@ -123,7 +126,9 @@ func (s *Streams) joins(p pull) bool {
 func (s *Streams) add(id uint64, n *stream) (*stream, bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if had := s.all[id]; had != nil {
+	if had := s.all[id]; had != nil && had.barred {
+		return nil, false
+	} else if had != nil {
 		had.reads++
 		return had, true
 	}
@@ -227,14 +232,33 @@ func (s *Streams) look() {
 var (
 	errPaused = errors.New("its reader has paused for too long")
 	errGone   = errors.New("its grain has left its silo, or was idle")
+	errBarred = errors.New("the application has revoked its reader")
 )
+
+// Revoke ends the streams that a principal reads. No later call gets an element of them.
+func (s *Streams) Revoke(principal string) {
+	s.mu.Lock()
+	var lost []*stream
+	for _, n := range s.all {
+		if n.reader == (reader{principal, true}) {
+			n.barred, lost = true, append(lost, n)
+		}
+	}
+	s.mu.Unlock()
+	for _, n := range lost {
+		n.source.interrupt(errBarred)
+	}
+	if len(lost) > 0 {
+		go s.expire() // it waits for a turn
+	}
+}
 
 // Expire ends the streams whose readers pause, in the turn of ctx.
 func (s *Streams) Expire(ctx context.Context) {
 	s.mu.Lock()
 	var lost []*stream
 	for id, n := range s.all {
-		if !n.over && n.reads == 0 && time.Since(n.used) >= s.pause {
+		if !n.over && n.reads == 0 && (n.barred || time.Since(n.used) >= s.pause) {
 			lost = append(lost, n)
 			s.remove(id)
 		}

@@ -44,7 +44,7 @@ func (c *caller) mayBegin(ctx context.Context, r *front.Request) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, c.Timeout)
 	defer cancel()
-	return c.visitor.MayBegin(ctx, access)
+	return c.visitor.MayBegin(ctx, access, r.Once)
 }
 
 // admit comes before a body is decoded. It counts the result of that, until release.

@@ -38,8 +38,11 @@ var (
 	panics    = regexp.MustCompile(`panicked(: | at the element | while it served this device)|(^|: )panic: `)
 	addresses = regexp.MustCompile(`\b(\d{1,3}(\.\d{1,3}){3}|\[[0-9a-fA-F:.]+(%\w+)?\]):\d+\b|\[[0-9a-fA-F:.]+\]:\d+\b`)
 	// What crdt.NoRights and a replica's refusal say of a bounded counter.
-	amounts = regexp.MustCompile(`(the counter holds|got rights to only|has rights to|: have) \d+( and wants| transferred|,|;|:|$)`)
+	amounts = regexp.MustCompile(`(the counter holds|got rights to only|has rights to) \d+|(: have) \d+( transferred by)`)
 )
+
+// mostLogged bounds an error in the log, in bytes.
+const mostLogged = 4 << 10
 
 // hiding is the work on one error, whose parts all get the same id.
 type hiding struct {
@@ -56,7 +59,7 @@ func (h *hiding) marked() string {
 		id := maphash.String(h.seed, h.whole+time.Now().Truncate(time.Minute).String())
 		h.mark = fmt.Sprintf("[see %016x in the silo's log]", id)
 		if h.logged[id%uint64(len(h.logged))].Swap(id) != id {
-			h.logger.Warn("a session sees only a part of an error", "id", fmt.Sprintf("%016x", id), "error", h.whole)
+			h.logger.Warn("a session sees only a part of an error", "id", fmt.Sprintf("%016x", id), "error", wire.Cut(h.whole, mostLogged))
 		}
 	}
 	return h.mark
@@ -84,7 +87,7 @@ func (h *hiding) text(text string) string {
 	}
 	text = addresses.ReplaceAllStringFunc(text, func(string) string { return h.marked() })
 	if !h.counts && !h.Counters && amounts.MatchString(text) {
-		text = amounts.ReplaceAllString(text, "$1 "+h.marked()+"$2")
+		text = amounts.ReplaceAllString(text, "$1$2 "+h.marked()+"$3")
 	}
 	return text
 }

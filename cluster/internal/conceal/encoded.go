@@ -2,7 +2,6 @@ package conceal
 
 import (
 	"errors"
-	"strings"
 
 	"google.golang.org/protobuf/encoding/protowire"
 
@@ -58,20 +57,11 @@ func (f *Filter) error(encoded []byte, counts bool) []byte {
 	if call, ok := errors.AsType[*wire.CallError](err); ok && errors.Is(call.Cause, wire.ErrPanic) {
 		h.panic = call.Detail
 	}
-	text := h.text
-	if errors.Is(err, wire.ErrPanic) {
-		text = func(s string) string {
-			if s != h.panic && strings.HasSuffix(s, " bytes in all)") { // it was shortened, and has lost the words at its end
-				s += ": " + wire.ErrPanic.Error()
-			}
-			return h.text(s)
-		}
-	}
 	const errorText, errorCall, callDetail, callCause = 1, 6, 4, 5
 	var ofError, ofCall fields
 	depth := 0
-	ofError = fields{errorText: asBytes(text), errorCall: func(b []byte) []byte { return ofCall.in(b) }}
-	ofCall = fields{callDetail: asBytes(text), callCause: func(b []byte) []byte {
+	ofError = fields{errorText: asBytes(h.text), errorCall: func(b []byte) []byte { return ofCall.in(b) }}
+	ofCall = fields{callDetail: asBytes(h.text), callCause: func(b []byte) []byte {
 		const deepest = 8 // more than any reader decodes
 		if depth++; depth > deepest {
 			return nil

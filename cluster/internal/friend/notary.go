@@ -50,7 +50,7 @@ func (r Refusal) Error() string { return r.Why.Error() }
 
 func failed(err error) Result {
 	r := Result{Outcome: Later, Reason: err.Error()}
-	if r.Reason = r.Reason[:min(len(r.Reason), commit.MaxReason)]; errors.As(err, new(Refusal)) {
+	if r.Reason = wire.Cut(r.Reason, commit.MaxReason); errors.As(err, new(Refusal)) {
 		r.Outcome = Never
 	}
 	return r

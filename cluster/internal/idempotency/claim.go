@@ -105,6 +105,17 @@ func (s *Store) Claim(ctx context.Context, r Request) (c *Claim, refusal, err er
 	}
 }
 
+// MayHave is false if a principal has no such key. It writes nothing.
+func (s *Store) MayHave(ctx context.Context, principal, key string) bool {
+	name := hash(principal, key)
+	has := func() bool {
+		b, err := decodeBucket(s.read(keyOf(recordOf(name))).value)
+		b.expire()
+		return err != nil || b.find(name) != nil
+	}
+	return has() || s.ledger.CatchUp(ctx) != nil || has()
+}
+
 // claim makes a claim in a bucket. It returns neither that nor a refusal while another try runs.
 func (s *Store) claim(ctx context.Context, b *bucket, r *Request, name string, try uint64) (*Claim, error) {
 	owner, request := hash(r.Principal), hash(r.Content...)

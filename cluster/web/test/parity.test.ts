@@ -52,7 +52,7 @@ async function editor(writer: string) {
 }
 
 test("three writers' edits and undos give the same texts as in Go", async () => {
-  const { EDITOR_SCRIPTS = "100", EDITOR_SEED = "1", EDITOR_LONGEST = "8" } = process.env;
+  const { EDITOR_SCRIPTS = "100", EDITOR_SEED = "1", EDITOR_LONGEST = "200" } = process.env;
   const flags = ["-scripts", EDITOR_SCRIPTS, "-seed", EDITOR_SEED, "-longest", EDITOR_LONGEST];
   const command = ["run", "../../integration/internal/web/editors", ...flags];
   const lines = execFileSync("go", command, { encoding: "utf8", maxBuffer: Infinity }).trim().split("\n");

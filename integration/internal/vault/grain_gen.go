@@ -140,6 +140,7 @@ func Shared() []grains.Kind {
 		[]grains.Kind{
 			variable.SetKindBy(Notes, codecString).WithCode(0x69cb33084ac1b36b),
 			variable.BoundedCounterKind(Seats).WithCode(0xcb856997df1a5a65),
+			variable.SetKind(Expelled, codecString).WithCode(0xa0ba8c63591dc158),
 			stream.Kind(Posts, stream.TextCodec[string]()),
 			wire.NewNode(entries, codecEntry, 0x3e07e07faa7be308).WithCode(0x373d908f2238804f),
 			wire.NewNode(Book, codecElementFlowEntryOfStringAndEntry, 0xc03439585817c74e).WithCode(0x3e5f4fbf03145295),
@@ -162,6 +163,7 @@ func GrainSchema() *wire.Schema {
 			}},
 			{Name: "notes", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Set[string]"}}}},
 			{Name: "seats", Is: "variable", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.BoundedCounter"}}}},
+			{Name: "expelled", Is: "variable", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Set[string]"}}}},
 			{Name: "posts", Is: "stream", Parts: []wire.PartSchema{{Is: "event", Types: []string{"string"}}}},
 			{Name: "entries", Is: "view", Parts: []wire.PartSchema{{Is: "value", Types: []string{"Entry"}}}},
 			{Name: "book", Is: "view", Paged: true, Parts: []wire.PartSchema{{Is: "value", Types: []string{"entry[string,Entry]"}}}},

@@ -7,6 +7,7 @@ import (
 	"context"
 	"fmt"
 	"iter"
+	"strings"
 	"time"
 
 	"github.com/martinelli-go/martinelli/crdt/flow"
@@ -41,6 +42,8 @@ var (
 	Book = flow.OrderBy("book", entries, func(e Entry) string { return e.Owner }, func(a, b Entry) int { return cmp.Compare(a.Note, b.Note) })
 	// Seats are taken by members, and read by the boss.
 	Seats = variable.BoundedCounter("seats")
+	// Expelled own nothing.
+	Expelled = variable.Set[string]("expelled")
 	// Posts are published by members.
 	Posts = stream.Of[string]("posts")
 	// Audit has a step that panics.
@@ -93,7 +96,11 @@ func (v *vault) Fail(ctx context.Context, how string) error {
 	case "another's panic":
 		return fmt.Errorf("asking the neighbour: %v", GetVault(v, "neighbour").Fail(ctx, "panic"))
 	case "seats":
-		return Seats.On(v).Take(ctx, 10_000)
+		return fmt.Errorf("no seat (%w). Try later", Seats.On(v).Take(ctx, 10_000))
+	case "a long panic":
+		panic(strings.Repeat(Secret, 10_000))
+	case "another's long panic":
+		return fmt.Errorf("asking the neighbour: %w", GetVault(v, "neighbour").Fail(ctx, "a long panic"))
 	}
 	return fmt.Errorf("%s", how)
 }
@@ -112,10 +119,11 @@ func (v *vault) Ticks(ctx context.Context, how string) iter.Seq2[int64, error] {
 
 func (*vault) Ring(ctx context.Context, ear EarRef) error { return ear.Hear(ctx) }
 
-// Rules let nobody but "eve" use what begins with their name. They look at values too.
+// Rules let everybody but "eve" use the keys that begin with their name. They look at values too.
 func Rules() []rules.Rule {
-	owner := func(_ context.Context, r rules.Request[string]) (bool, error) {
-		return r.Principal != "eve" && len(r.Key) >= len(r.Principal) && r.Key[:len(r.Principal)] == r.Principal, nil
+	owner := func(ctx context.Context, r rules.Request[string]) (bool, error) {
+		expelled, err := Expelled.On(r).Contains(ctx, r.Principal)
+		return r.Principal != "eve" && strings.HasPrefix(r.Key, r.Principal) && !expelled, err
 	}
 	member := func(_ context.Context, r rules.Request[rules.Single]) (bool, error) { return r.Principal != "eve", nil }
 	return []rules.Rule{

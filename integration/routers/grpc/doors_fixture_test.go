@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"iter"
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
@@ -67,7 +68,7 @@ func newHouse(t *testing.T) *house {
 		Network: network, Advertise: "silo:7000", Join: "silo:7000", Memory: silo.NewMemory(), Streams: stream.NewMemory(),
 		Grains: vault.Grains(), Rules: vault.Rules(), Logger: slog.New(slog.NewTextHandler(&h.log, nil)),
 		QuotaOf: func(principal string) silo.Quota {
-			return map[string]silo.Quota{"strict": {Memory: strictMemory}, "poster": {Written: 1000}}[principal]
+			return map[string]silo.Quota{"strict": {Memory: strictMemory}, "poster": {Written: 1000}, "hasty": {Rate: 1}}[principal]
 		},
 	}))
 	t.Cleanup(func() { _ = h.silo.Stop(context.Background()) })
@@ -377,7 +378,17 @@ var bySession = door{
 		ring := func() error { return vault.GetVault(h.silo, user).Ring(h.Context(), ref) }
 		require.NoError(h, ring())
 		<-heard
-		return func() { require.ErrorIs(h, ring(), grains.ErrObserverGone) }
+		next, end := iter.Pull2(vault.GetVault(h.online(user), user).Ticks(h.Context(), ""))
+		_, err, _ = next()
+		require.NoError(h, err)
+		return func() {
+			defer end()
+			require.ErrorIs(h, ring(), grains.ErrObserverGone)
+			for n := 0; err == nil; n++ {
+				require.Less(h, n, 30, "more elements than had arrived")
+				_, err, _ = next()
+			}
+		}
 	},
 }
 

@@ -3,8 +3,10 @@ package grpc
 import (
 	"bytes"
 	"compress/gzip"
+	"errors"
 	"fmt"
 	"io"
+	"net/http"
 	"net/http/httptest"
 	"path/filepath"
 	"regexp"
@@ -17,6 +19,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/martinelli-go/martinelli/cluster"
+	"github.com/martinelli-go/martinelli/cluster/silo"
 	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/grains/dataflow"
 	"github.com/martinelli-go/martinelli/integration/internal/vault"
@@ -32,14 +35,9 @@ func TestEveryDoorKeepsThePromises(t *testing.T) {
 		{"over each limit", overEachLimit}, {"a strict quota", aStrictQuota}, {"a revoked member", aRevokedMember},
 		{"a panic", aPanic}, {"an address", anAddress}, {"a counter", aCounter}, {"a failing view", aFailingView},
 	}
-	h := newHouse(t)
-	require.NoError(t, vault.Seats.On(h.silo).Add(t.Context(), seats))
 	for _, row := range rows {
 		for name, d := range allDoors {
-			t.Run(row.name+"/"+name, func(sub *testing.T) {
-				h.T = sub
-				row.try(h, d)
-			})
+			t.Run(row.name+"/"+name, func(t *testing.T) { row.try(newHouse(t), d) })
 		}
 	}
 }
@@ -169,8 +167,9 @@ func (h *house) requireHidden(secret, told string) {
 func aPanic(h *house, d door) {
 	for _, method := range []string{"Fail", "Ticks"} {
 		if d.fail != nil {
-			h.requireHidden(vault.Secret, d.fail(h, "ada", method, "panic"))
-			h.requireHidden(vault.Secret, d.fail(h, "ada", method, "another's panic"))
+			for _, how := range []string{"panic", "another's panic", "a long panic", "another's long panic"} {
+				h.requireHidden(vault.Secret, d.fail(h, "ada", method, how))
+			}
 			require.Contains(h, d.fail(h, "ada", method, "the horse has panicked"), "the horse has panicked")
 		}
 	}
@@ -193,6 +192,7 @@ func anAddress(h *house, d door) {
 const seats = 4711
 
 func aCounter(h *house, d door) {
+	require.NoError(h, vault.Seats.On(h.silo).Add(h.Context(), seats))
 	if d.fail != nil {
 		h.requireHidden(fmt.Sprint(seats), d.fail(h, "ada", "Fail", "seats"))
 	}
@@ -223,6 +223,41 @@ func TestEventsCountAsWritten(t *testing.T) {
 	}
 	require.ErrorAs(t, err, new(*grains.OverQuota))
 	require.Contains(t, h.ask(h.api, "poster", "POST", "/streams/posts", []byte(`"`+strings.Repeat("x", 600)+`"`)), "OverQuota")
+}
+
+func TestARepetitionGetsItsAnswerAfterItsRightIsGone(t *testing.T) {
+	t.Parallel()
+	h := newHouse(t)
+	all := func(key string) (answers string) {
+		for _, count := range []int{1, 900} {
+			body, key := fmt.Appendf(nil, `{"lines":%s}`, linesJSON(count)), fmt.Sprint(key, count)
+			answers += h.ask(h.api, "ada", "POST", "/grains/vault.Vault/ada/Store", body, "Idempotency-Key", key)
+			answers += h.ask(h.rpc, "ada", "POST", "/vault.Vault/Store", body, "Idempotency-Key", key, "Grain-Key", "ada")
+			answers += h.ask(h.api, "ada", "POST", "/variables/notes/ada", notesJSON(count), "Idempotency-Key", "notes"+key)
+		}
+		return answers
+	}
+	require.Empty(t, all("first"))
+	require.NoError(t, vault.Expelled.On(h.silo).Add(t.Context(), "ada"))
+	require.Empty(t, all("first"))
+	require.Equal(t, 6, strings.Count(all("second"), "no rule allows it"))
+}
+
+func TestEarlyRefusalsCountAsRequests(t *testing.T) {
+	t.Parallel()
+	h, answers := newHouse(t), ""
+	for range 50 {
+		answers += h.ask(h.api, "hasty", "POST", "/variables/notes/ada", notesJSON(900))
+	}
+	require.Contains(t, answers, "OverQuota")
+}
+
+func TestErrorsAreFilteredWhileTheSiloStops(t *testing.T) {
+	t.Parallel()
+	h := newHouse(t)
+	api := h.silo.API(func(*http.Request) (string, error) { return "", errors.New("dial 10.1.2.3:5432: refused") }, silo.APIConfig{Serve: []string{"*"}})
+	require.NoError(t, h.silo.Stop(t.Context()))
+	h.requireHidden("10.1.2.3", h.ask(api, "ada", "GET", "/variables/notes/ada", nil))
 }
 
 func TestThePathNamesTheKey(t *testing.T) {

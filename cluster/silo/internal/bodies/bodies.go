@@ -15,6 +15,11 @@ func InTime(h http.Handler, limit time.Duration) http.Handler {
 			_ = body.control.SetReadDeadline(time.Now().Add(limit)) // The server reads what the handler leaves.
 			own := *r
 			own.Body, r = body, &own
+			defer func() {
+				if own.MultipartForm != nil { // The server removes only the files of its own request.
+					_ = own.MultipartForm.RemoveAll()
+				}
+			}()
 		}
 		h.ServeHTTP(w, r)
 	})

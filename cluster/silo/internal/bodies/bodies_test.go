@@ -7,6 +7,8 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"net/http/httptest"
+	"os"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -73,4 +75,17 @@ func TestABodyHasItsTime(t *testing.T) {
 			time.Sleep(time.Minute)
 		})
 	}
+}
+
+func TestUploadedFilesAreRemoved(t *testing.T) {
+	dir := t.TempDir()
+	t.Setenv("TMPDIR", dir)
+	r := httptest.NewRequest("POST", "/", strings.NewReader("--b\r\nContent-Disposition: form-data; name=f; filename=a\r\n\r\nsome text\r\n--b--\r\n"))
+	r.Header.Set("Content-Type", "multipart/form-data; boundary=b")
+	files := func() []os.DirEntry { all, _ := os.ReadDir(dir); return all }
+	InTime(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		require.NoError(t, r.ParseMultipartForm(1))
+		require.Len(t, files(), 1)
+	}), time.Minute).ServeHTTP(httptest.NewRecorder(), r)
+	require.Empty(t, files())
 }

@@ -60,6 +60,9 @@ func (s *Edges) ServeRevoke(ctx context.Context, b []byte) ([]byte, error) {
 	if err == nil && r.Order == orderCatchUp {
 		return nil, s.catchUp(ctx)
 	}
+	if err == nil && r.Order == OrderEndSessions { // Its session may be with another silo.
+		s.Hosts.Grains.EndStreamsOf(r.About.Key())
+	}
 	host := s.Present()
 	if err != nil || host == nil {
 		return nil, err

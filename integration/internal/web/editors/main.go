@@ -128,8 +128,7 @@ func run(nodes []*node, r *rand.Rand) (steps []step) {
 	return steps
 }
 
-// longest is small by default, because Go restores a passage of over 64 characters in parts: see docs/editors.md.
-var longest = flag.Int("longest", 8, "the most code points of an insertion")
+var longest = flag.Int("longest", 200, "the most code points of an insertion")
 
 // edit makes a random splice, and notes it in the step.
 func edit(e *variable.TextEditor, s step, r *rand.Rand) step {

@@ -76,7 +76,7 @@ func TestABoundedCounterIsNotChangedAgain(t *testing.T) {
 		const add = `POST /variables/seats/k {"increment": 1}`
 		doomed, other := w.at(0).key("k"), w.at(1).key("k")
 		go doomed.ask(add)
-		time.Sleep(time.Second)
+		time.Sleep(3 * time.Second) // The hook is asked before the key is claimed, and again before the write.
 		w.Kill(0)
 		other.does(add + ` => 504 Unknown unknown
 			GET /variables/seats/k => 200 0`)
