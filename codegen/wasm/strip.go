@@ -15,6 +15,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 )
@@ -32,6 +33,9 @@ const (
 	dataflowPath = framework + "grains/dataflow"
 	rulesPath    = framework + "grains/rules"
 )
+
+// generated has the names of the files that grainc writes.
+var generated = regexp.MustCompile(`^grain_gen(\.\d+)?\.go$`)
 
 // compiled is what go list says of a package of the program.
 type compiled struct {
@@ -138,7 +142,7 @@ func (s *stripper) read(p compiled, added map[string][]byte) error {
 		return errors.Join(err, errors.New("run wasmc as go tool wasmc, so that it has the version of the go command"))
 	}
 	for id, o := range info.Uses {
-		if o.Pkg() != nil && o.Parent() == o.Pkg().Scope() && filepath.Base(s.fset.File(id.Pos()).Name()) != "grain_gen.go" {
+		if o.Pkg() != nil && o.Parent() == o.Pkg().Scope() && !generated.MatchString(filepath.Base(s.fset.File(id.Pos()).Name())) {
 			s.wanted[o.Pkg().Path()+"."+o.Name()] = true
 		}
 	}
