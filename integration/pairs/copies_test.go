@@ -18,7 +18,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/consensus"
 	"github.com/martinelli-go/martinelli/cluster/silo"
 	"github.com/martinelli-go/martinelli/grains/variable"
-	"github.com/martinelli-go/martinelli/integration/pairs/bank"
+	"github.com/martinelli-go/martinelli/integration/pairs/internal/bank"
 )
 
 const accounts = 12

@@ -113,7 +113,7 @@ func Shared() []grains.Kind {
 // GrainSchema describes what the package stores and sends. Shared does not call it, so pages do not link it.
 func GrainSchema() *wire.Schema {
 	return &wire.Schema{
-		Package: "github.com/martinelli-go/martinelli/integration/pairs/bank",
+		Package: "github.com/martinelli-go/martinelli/integration/pairs/internal/bank",
 		Kinds: []wire.KindSchema{
 			{Name: "bank.Account", Is: "grain", Key: "int64", Parts: []wire.PartSchema{
 				{Is: "txn.State", Number: 1, Name: "balance", Types: []string{"int64"}},

@@ -33,7 +33,8 @@ var (
 	Listed = flow.OrderBy("listed", MemberListedIndex, func(r MemberListedRow) string { return r.Key }, func(_, _ MemberListedRow) int { return 0 })
 	// Farewell asks for a signal that Joining does not await.
 	Farewell = txn.Saga("farewell", txn.Await(Goodbye, part, nil))
-	Goodbye  = txn.Signal[Person]("goodbye")
+	// Goodbye is that signal.
+	Goodbye = txn.Signal[Person]("goodbye")
 )
 
 // Member has its states in the ledger.

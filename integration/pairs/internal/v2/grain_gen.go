@@ -366,12 +366,12 @@ func Grains() []grains.Kind {
 		stream.Subscribed(
 			wire.NewKind("club.Member", wire.KindOptions{}, func(at *wire.Grain) *member {
 				impl := new(member)
-				wire.Bind(at, 1, "profile", &impl.profile, codecPerson)
-				wire.Bind(at, 2, "listed", &impl.listed, codecPerson)
-				wire.Bind(at, 3, "code", &impl.code, codecPerson)
+				wire.Bind(at, 1, "profile", &impl.profile, migratedCodec1)
+				wire.Bind(at, 2, "listed", &impl.listed, migratedCodec1)
+				wire.Bind(at, 3, "code", &impl.code, migratedCodec1)
 				wire.ExpireSlot(&impl.code, 600000000000 /* 10m0s */)
-				wire.KeepJournal(at, 4, "diary", &impl.diary, codecDiary, codecPerson, (Diary).Fold)
-				wire.FoldIs(&impl.diary, 0x65765ecaf1a0e9d2)
+				wire.KeepJournal(at, 4, "diary", &impl.diary, codecDiary, migratedCodec1, (Diary).Fold)
+				wire.FoldIs(&impl.diary, 0xec99fe1b6f7e104d)
 				wire.Keep(at, 5, "letter", &impl.letter, &impl.letter.Value, codecString)
 				wire.Bind(at, 6, "rung", &impl.rung, codecString)
 				wire.Bind(at, 7, "welcomed", &impl.welcomed, codecString)
@@ -381,8 +381,8 @@ func Grains() []grains.Kind {
 		),
 		wire.NewKind("club.Cart", wire.KindOptions{}, func(at *wire.Grain) *cart {
 			impl := new(cart)
-			wire.Keep(at, 1, "item", &impl.item, &impl.item.Value, codecPerson)
-			wire.Keep(at, 2, "login", &impl.login, &impl.login.Value, codecPerson)
+			wire.Keep(at, 1, "item", &impl.item, &impl.item.Value, migratedCodec1)
+			wire.Keep(at, 2, "login", &impl.login, &impl.login.Value, migratedCodec1)
 			wire.ExpireField(&impl.login, 600000000000 /* 10m0s */)
 			return impl
 		}, &methodCartWrite, &methodCartShow, &methodCartDelete),
@@ -395,34 +395,34 @@ func Shared() []grains.Kind {
 		[]grains.Kind{
 			variable.SetKindBy(Tags, codecString).WithCode(0x69cb33084ac1b36b),
 			stream.KindBy(Letters, stream.TextCodec[string]()),
-			stream.KindBy(Arrivals, codecPerson),
-			wire.NewIndex(MemberProfileIndex, codecMemberProfileRow, 0xdbbee7d7c7d4cf8e, wire.Index{Grain: "club.Member", State: 1, Durable: false}, codecPerson,
-				func(key string, state Person) MemberProfileRow { return MemberProfileRow{key, state.Since} }).WithCode(0x92320db309074a6d),
-			wire.NewIndex(MemberListedIndex, codecMemberListedRow, 0x64f43d3d27ed8962, wire.Index{Grain: "club.Member", State: 2, Durable: false}, codecPerson,
-				func(key string, state Person) MemberListedRow { return MemberListedRow{key, state.Since} }).WithCode(0x17fb146658033f1d),
-			wire.NewIndex(MemberCodeIndex, codecMemberCodeRow, 0xaf2282478d9bd997, wire.Index{Grain: "club.Member", State: 3, Durable: false}, codecPerson,
-				func(key string, state Person) MemberCodeRow { return MemberCodeRow{key, state.Since} }).WithCode(0xcbfc0496db8c060a),
-			wire.NewIndex(CartItemIndex, codecCartItemRow, 0x24a1e0f6852a28fe, wire.Index{Grain: "club.Cart", State: 1, Durable: true}, codecPerson,
-				func(key string, state Person) CartItemRow { return CartItemRow{key, state.Since} }).WithCode(0x01e9014f7f198eb9),
-			wire.NewIndex(CartLoginIndex, codecCartLoginRow, 0x188bba1d894608c0, wire.Index{Grain: "club.Cart", State: 2, Durable: true}, codecPerson,
-				func(key string, state Person) CartLoginRow { return CartLoginRow{key, state.Since} }).WithCode(0x6caa255b421e066f),
+			stream.KindBy(Arrivals, migratedCodec1),
+			wire.NewIndex(MemberProfileIndex, codecMemberProfileRow, 0xdbbee7d7c7d4cf8f, wire.Index{Grain: "club.Member", State: 1, Durable: false}, migratedCodec1,
+				func(key string, state Person) MemberProfileRow { return MemberProfileRow{key, state.Since} }).WithCode(0x6ca0b96519fbfaa7),
+			wire.NewIndex(MemberListedIndex, codecMemberListedRow, 0x64f43d3d27ed8963, wire.Index{Grain: "club.Member", State: 2, Durable: false}, migratedCodec1,
+				func(key string, state Person) MemberListedRow { return MemberListedRow{key, state.Since} }).WithCode(0x124f5d57f8a528e5),
+			wire.NewIndex(MemberCodeIndex, codecMemberCodeRow, 0xaf2282478d9bd998, wire.Index{Grain: "club.Member", State: 3, Durable: false}, migratedCodec1,
+				func(key string, state Person) MemberCodeRow { return MemberCodeRow{key, state.Since} }).WithCode(0xe7fba8d54a148d48),
+			wire.NewIndex(CartItemIndex, codecCartItemRow, 0x24a1e0f6852a28ff, wire.Index{Grain: "club.Cart", State: 1, Durable: true}, migratedCodec1,
+				func(key string, state Person) CartItemRow { return CartItemRow{key, state.Since} }).WithCode(0x028bf21f697232d9),
+			wire.NewIndex(CartLoginIndex, codecCartLoginRow, 0x188bba1d894608c1, wire.Index{Grain: "club.Cart", State: 2, Durable: true}, migratedCodec1,
+				func(key string, state Person) CartLoginRow { return CartLoginRow{key, state.Since} }).WithCode(0xbc9e1903935aa566),
 			wire.NewNode(Listed, codecElementFlowEntryOfStringAndMemberListedRow, 0x107b87eb16709333).WithCode(0xeedea1e5c85f3778),
 		},
-		txn.SagaKinds(Farewell, codecPerson, nil, Goodbye.Codec(codecPerson)),
-		txn.SagaKinds(Joining, codecPerson, nil, Goodbye.Codec(codecPerson)),
+		txn.SagaKinds(Farewell, migratedCodec1, nil, Goodbye.Codec(migratedCodec1)),
+		txn.SagaKinds(Joining, migratedCodec1, nil, Goodbye.Codec(migratedCodec1)),
 	)
 }
 
 // GrainSchema describes what the package stores and sends. Shared does not call it, so pages do not link it.
 func GrainSchema() *wire.Schema {
 	return &wire.Schema{
-		Package: "github.com/martinelli-go/martinelli/integration/pairs/v1",
+		Package: "github.com/martinelli-go/martinelli/integration/pairs/internal/v2",
 		Kinds: []wire.KindSchema{
 			{Name: "club.Member", Is: "grain", Key: "string", Parts: []wire.PartSchema{
-				{Is: "txn.State", Number: 1, Name: "profile", Types: []string{"Person"}},
-				{Is: "txn.State", Number: 2, Name: "listed", Types: []string{"Person"}},
-				{Is: "txn.State", Number: 3, Name: "code", Types: []string{"Person"}},
-				{Is: "grains.Journal", Number: 4, Name: "diary", Types: []string{"Person"}},
+				{Is: "txn.State", Number: 1, Name: "profile", Types: []string{"PersonV1", "Person"}, Back: 1},
+				{Is: "txn.State", Number: 2, Name: "listed", Types: []string{"PersonV1", "Person"}, Back: 1},
+				{Is: "txn.State", Number: 3, Name: "code", Types: []string{"PersonV1", "Person"}, Back: 1},
+				{Is: "grains.Journal", Number: 4, Name: "diary", Types: []string{"PersonV1", "Person"}, Back: 1},
 				{Is: "grains.State", Number: 5, Name: "letter", Types: []string{"string"}},
 				{Is: "txn.State", Number: 6, Name: "rung", Types: []string{"string"}},
 				{Is: "txn.State", Number: 7, Name: "welcomed", Types: []string{"string"}},
@@ -434,15 +434,15 @@ func GrainSchema() *wire.Schema {
 				{Is: "stored call", Number: 6, Name: "Ring", Types: []string{"(github.com/martinelli-go/martinelli/grains/wire.Tick)"}},
 			}},
 			{Name: "club.Cart", Is: "grain", Key: "string", Parts: []wire.PartSchema{
-				{Is: "grains.State", Number: 1, Name: "item", Types: []string{"Person"}},
-				{Is: "grains.State", Number: 2, Name: "login", Types: []string{"Person"}},
+				{Is: "grains.State", Number: 1, Name: "item", Types: []string{"PersonV1", "Person"}, Back: 1},
+				{Is: "grains.State", Number: 2, Name: "login", Types: []string{"PersonV1", "Person"}, Back: 1},
 				{Is: "method", Number: 1, Name: "Write"},
 				{Is: "method", Number: 2, Name: "Show"},
 				{Is: "method", Number: 3, Name: "Delete"},
 			}},
 			{Name: "tags", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Set[string]"}}}},
 			{Name: "letters", Is: "stream", Key: "string", Parts: []wire.PartSchema{{Is: "event", Types: []string{"string"}}}},
-			{Name: "arrivals", Is: "stream", Key: "string", Parts: []wire.PartSchema{{Is: "event", Types: []string{"Person"}}}},
+			{Name: "arrivals", Is: "stream", Key: "string", Parts: []wire.PartSchema{{Is: "event", Types: []string{"PersonV1", "Person"}, Back: 1}}},
 			{Name: "club.Member.profile", Is: "view", Parts: []wire.PartSchema{{Is: "value", Types: []string{"MemberProfileRow"}}}},
 			{Name: "club.Member.listed", Is: "view", Parts: []wire.PartSchema{{Is: "value", Types: []string{"MemberListedRow"}}}},
 			{Name: "club.Member.code", Is: "view", Parts: []wire.PartSchema{{Is: "value", Types: []string{"MemberCodeRow"}}}},
@@ -450,12 +450,12 @@ func GrainSchema() *wire.Schema {
 			{Name: "club.Cart.login", Is: "view", Parts: []wire.PartSchema{{Is: "value", Types: []string{"CartLoginRow"}}}},
 			{Name: "listed", Is: "view", Paged: true, Parts: []wire.PartSchema{{Is: "value", Types: []string{"entry[string,MemberListedRow]"}}}},
 			{Name: "saga:farewell", Is: "saga", Key: "string", Parts: []wire.PartSchema{
-				{Is: "data", Types: []string{"Person"}},
-				{Is: "signal", Name: "goodbye", Types: []string{"Person"}},
+				{Is: "data", Types: []string{"PersonV1", "Person"}, Back: 1},
+				{Is: "signal", Name: "goodbye", Types: []string{"PersonV1", "Person"}, Back: 1},
 			}},
 			{Name: "saga:joining", Is: "saga", Key: "string", Parts: []wire.PartSchema{
-				{Is: "data", Types: []string{"Person"}},
-				{Is: "signal", Name: "goodbye", Types: []string{"Person"}},
+				{Is: "data", Types: []string{"PersonV1", "Person"}, Back: 1},
+				{Is: "signal", Name: "goodbye", Types: []string{"PersonV1", "Person"}, Back: 1},
 			}},
 		},
 		Interfaces: []wire.InterfaceSchema{
@@ -502,6 +502,11 @@ func GrainSchema() *wire.Schema {
 				{Number: 2, Name: "Since", Type: "int64"},
 			}},
 			"Person": {Class: "struct", Fields: []wire.FieldSchema{
+				{Number: 1, Name: "First", Type: "string"},
+				{Number: 2, Name: "Last", Type: "string"},
+				{Number: 3, Name: "Since", Type: "int64"},
+			}},
+			"PersonV1": {Class: "struct", Fields: []wire.FieldSchema{
 				{Number: 1, Name: "Name", Type: "string"},
 				{Number: 2, Name: "Since", Type: "int64"},
 			}},
@@ -583,9 +588,9 @@ func readWireTick(b []byte, v *wire.Tick) error {
 	}
 }
 
-func _(v *Person) { type runGoGenerate Person; _ = runGoGenerate{v.Name, v.Since} } // fails if there is a new field
+func _(v *PersonV1) { type runGoGenerate PersonV1; _ = runGoGenerate{v.Name, v.Since} } // fails if there is a new field
 
-func appendPerson(b []byte, v *Person) []byte {
+func appendPersonV1(b []byte, v *PersonV1) []byte {
 	if len(v.Name) > 0 {
 		b = wire.AppendText(append(b, 0x0a), v.Name)
 	}
@@ -595,9 +600,46 @@ func appendPerson(b []byte, v *Person) []byte {
 	return b
 }
 
+var fieldsOfPersonV1 = wire.Fields{
+	{0x0a, "PersonV1.Name"},
+	{0x10, "PersonV1.Since"},
+}
+
+func readPersonV1(b []byte, v *PersonV1) error {
+	r := wire.NewReader(b, fieldsOfPersonV1)
+	for {
+		switch r.Next() {
+		case 0:
+			return r.Err()
+		case 0x0a: // PersonV1.Name
+			v.Name = r.Text()
+		case 0x10: // PersonV1.Since
+			v.Since = wire.ReadInt[int64](&r)
+		default:
+			r.Skip()
+		}
+	}
+}
+
+func _(v *Person) { type runGoGenerate Person; _ = runGoGenerate{v.First, v.Last, v.Since} } // fails if there is a new field
+
+func appendPerson(b []byte, v *Person) []byte {
+	if len(v.First) > 0 {
+		b = wire.AppendText(append(b, 0x0a), v.First)
+	}
+	if len(v.Last) > 0 {
+		b = wire.AppendText(append(b, 0x12), v.Last)
+	}
+	if v.Since != 0 {
+		b = wire.AppendVarint(append(b, 0x18), wire.ZigZag(v.Since))
+	}
+	return b
+}
+
 var fieldsOfPerson = wire.Fields{
-	{0x0a, "Person.Name"},
-	{0x10, "Person.Since"},
+	{0x0a, "Person.First"},
+	{0x12, "Person.Last"},
+	{0x18, "Person.Since"},
 }
 
 func readPerson(b []byte, v *Person) error {
@@ -606,9 +648,11 @@ func readPerson(b []byte, v *Person) error {
 		switch r.Next() {
 		case 0:
 			return r.Err()
-		case 0x0a: // Person.Name
-			v.Name = r.Text()
-		case 0x10: // Person.Since
+		case 0x0a: // Person.First
+			v.First = r.Text()
+		case 0x12: // Person.Last
+			v.Last = r.Text()
+		case 0x18: // Person.Since
 			v.Since = wire.ReadInt[int64](&r)
 		default:
 			r.Skip()
@@ -957,6 +1001,22 @@ func decodeCartLoginRow(b []byte) (v CartLoginRow, err error) {
 	return v, nil
 }
 
+func encodePersonV1(b []byte, v PersonV1) []byte {
+	if b != nil {
+		return appendPersonV1(b, &v)
+	}
+	s := wire.NewScratch()
+	return s.Copy(appendPersonV1(s.Bytes(), &v))
+}
+
+func decodePersonV1(b []byte) (v PersonV1, err error) {
+	if err := readPersonV1(b, &v); err != nil {
+		var none PersonV1 // a value that was decoded in part is not given away
+		return none, err
+	}
+	return v, nil
+}
+
 var (
 	codecCartItemRow                                = wire.Codec[CartItemRow]{Append: encodeCartItemRow, Decode: decodeCartItemRow}
 	codecCartLoginRow                               = wire.Codec[CartLoginRow]{Append: encodeCartLoginRow, Decode: decodeCartLoginRow}
@@ -967,6 +1027,9 @@ var (
 	codecMemberListedRow                            = wire.Codec[MemberListedRow]{Append: encodeMemberListedRow, Decode: decodeMemberListedRow}
 	codecMemberProfileRow                           = wire.Codec[MemberProfileRow]{Append: encodeMemberProfileRow, Decode: decodeMemberProfileRow}
 	codecPerson                                     = wire.Codec[Person]{Append: encodePerson, Decode: decodePerson}
+	codecPersonV1                                   = wire.Codec[PersonV1]{Append: encodePersonV1, Decode: decodePersonV1}
 	codecString                                     = wire.StringCodec[string]()
 	codecWireTick                                   = wire.Codec[wire.Tick]{Append: encodeWireTick, Decode: decodeWireTick}
 )
+
+var migratedCodec1 = wire.Migrated(2, codecPersonV1, codecPerson, splitName, joinName)
