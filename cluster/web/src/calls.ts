@@ -138,7 +138,7 @@ export function callsOver(settings: HttpOptions, socket?: Link, store?: Store): 
     variable: (ref, options) =>
       ref.writer(async (encode) => {
         const body = encoded(encode);
-        if (store && !hasOwnKey(options)) return store.write(ref, body, timed(options));
+        if (store && !hasOwnKey(options)) return store.write(ref, body, options);
         // This write goes past the store, and must not overtake those that wait there.
         const turn = options?.idempotencyKey ? store?.drain?.(timed(options)) : undefined;
         await send(writeOf(ref.target, body), { ...writePolicy(body, options), turn });

@@ -55,7 +55,7 @@ export function createClient<S extends Store | undefined = undefined>(
   options: ClientOptions & { offline?: Offline<S> | undefined },
 ): Client<S> {
   const socket = new Socket(options);
-  const thin = new ThinStore(socket);
+  const thin = new ThinStore(socket, options.timeout);
   const offline = options.offline?.(thin, options);
   const store = offline ?? thin;
   socket.audience.owner = offline?.user;

@@ -1,5 +1,6 @@
 import { createContext, createElement, type ReactNode, useContext, useMemo, useSyncExternalStore } from "react";
 
+import type { Audience } from "./audience.js";
 import { type Client, socketKey } from "./client.js";
 import type { Socket } from "./socket.js";
 
@@ -22,13 +23,17 @@ export function useClient(): Client {
  * As the `key` of an error boundary, it lets the next user try again.
  */
 export function useLogin(): number | undefined {
-  // An application's test may have a client of its own making.
-  const audience = (useClient()[socketKey] as Socket | undefined)?.audience;
+  const audience = audienceOf(useClient());
   return useSyncExternalStore(
     audience?.listen ?? never,
     () => (audience?.isHidden ? undefined : (audience?.turn ?? 0)),
     () => 0,
   );
+}
+
+/** An application's test may have a client of its own making, which has none. */
+export function audienceOf(client: Client): Audience | undefined {
+  return (client[socketKey] as Socket | undefined)?.audience;
 }
 
 const never = () => () => undefined;

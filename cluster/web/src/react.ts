@@ -3,7 +3,7 @@
 import { type DependencyList, useCallback, useEffect, useMemo, useRef, useState, useSyncExternalStore } from "react";
 
 import type { Client } from "./client.js";
-import { useClient, useLogin, useSame, useStable } from "./context.js";
+import { audienceOf, useClient, useLogin, useSame, useStable } from "./context.js";
 import type { MartinelliError } from "./errors.js";
 import { enter, type Peer, type Presence, type PresenceRef } from "./presence.js";
 import type { CallOptions } from "./retry.js";
@@ -182,14 +182,14 @@ export function useObserver<I>(kind: Observer<I>, handlers: NoInfer<I>, options:
 
 /**
  * Is in a room while the component is mounted. It returns what the others show, and a function that shows a value or null.
- * Another room begins without a value. Without `onError`, errors go to the console: a page works without presence.
+ * Another room or login begins without a value. Without `onError`, errors go to the console: a page works without presence.
  */
 export function usePresence<V>(
   ref: PresenceRef<V> | null,
   { onError = console.error }: Pick<SubscribeOptions, "onError"> = {},
 ): [others: readonly Peer<V>[], set: (value: V | null) => void] {
   const client = useClient();
-  const stable = useSame(ref);
+  const stable = useStable(ref);
   const latest = useRef(onError);
   useEffect(() => {
     latest.current = onError;
@@ -207,7 +207,13 @@ export function usePresence<V>(
         if (stable) member = enter(client, stable, { onError: (error) => latest.current(error) });
         member?.onOthers(changed);
         member?.set(own);
-        return () => member?.leave();
+        // The member would show its value as the next user before React has rendered again.
+        const audience = audienceOf(client);
+        const forget = audience?.listen(() => audience.isHidden && member?.leave());
+        return () => {
+          forget?.();
+          member?.leave();
+        };
       },
     };
   }, [client, stable]);

@@ -22,6 +22,7 @@ export interface Store {
   read(source: Source, options?: CallOptions): Promise<Json>;
   /** Reports the whole value, at first and after each change. An error ends the watch, and so does a call of the result. */
   watch(source: Source, onValue: (whole: Json) => void, onError: (error: MartinelliError) => void): () => void;
+  /** The store applies the client's timeout if the write has none. */
   write(source: Source, change: Change, options?: CallOptions): Promise<void>;
   /** Waits until the silos have the writes that have resolved. Only a store that keeps writes has it. */
   drain?(options?: CallOptions): Promise<void>;

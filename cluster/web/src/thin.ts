@@ -72,10 +72,12 @@ export function same(a: Json, b: Json | undefined): boolean {
 /** The store without a replica: silos send values and changes, and writes show at once. */
 export class ThinStore implements Store {
   readonly #socket: Socket;
+  readonly #timeout: number | undefined;
   readonly #activities = new Map<string, Activity>();
   readonly #openWrites = new Semaphore(mostOpenWrites);
 
-  constructor(socket: Socket) {
+  constructor(socket: Socket, timeout?: number) {
+    this.#timeout = timeout;
     this.#socket = socket;
   }
 
@@ -129,7 +131,7 @@ export class ThinStore implements Store {
       // Otherwise a slider would queue a round trip for each of its positions.
       Object.assign(write, layer).request.body = change;
     } else {
-      write = this.#begin(source, activity, layer, options);
+      write = this.#begin(source, activity, layer, { ...options, timeout: options.timeout ?? this.#timeout });
       write.isReplaceable &&= isPlain;
     }
     for (const watch of activity.watches) watch.show();

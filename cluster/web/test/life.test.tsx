@@ -9,6 +9,7 @@ import { createRoot } from "react-dom/client";
 import { renderToString } from "react-dom/server";
 
 import { useText } from "../src/editing/react.js";
+import { typed } from "../src/errors.js";
 import { type Client, createClient, createHttpClient, MartinelliError } from "../src/index.js";
 import { Host } from "../src/offline/host.js";
 import { offline } from "../src/offline/index.js";
@@ -16,8 +17,8 @@ import type { Line, LineListener } from "../src/offline/line.js";
 import type { FromHost, NodeStatus, ToHost } from "../src/offline/messages.js";
 import type { EdgeNode } from "../src/offline/program.js";
 import { Tab } from "../src/offline/tab.js";
-import { MartinelliProvider, useEvents, useLive, useLiveResult, useObserver, usePages, useVariable } from "../src/react.js";
-import { ByOwner, Items, Likes, Listener, Notes, Sales, Texts, Title } from "./app.js";
+import { MartinelliProvider, useEvents, useLive, useLiveResult, useObserver, usePages, usePresence, useVariable } from "../src/react.js";
+import { ByOwner, Carets, Items, Likes, Listener, Notes, Sales, Texts, Title } from "./app.js";
 import { problem, scripted, settle, simulateTime } from "./scripted.js";
 
 const { window, document } = parseHTML("<html><body></body></html>");
@@ -116,6 +117,12 @@ for (const [how, signOut] of Object.entries(signOuts)) {
       assert.ifError,
       () => seen.push("reset"),
     );
+    const plain: unknown[] = [];
+    client.watch(
+      Title("a"),
+      (title) => plain.push(title),
+      (error) => plain.push(error),
+    );
     await silo.welcome("ada");
     assert.equal(await answerAll(script, "ada"), 7);
     assert.equal(await text(), "ada ada ada ada ada text ");
@@ -128,6 +135,32 @@ for (const [how, signOut] of Object.entries(signOuts)) {
     assert.equal(await answerAll(script, "bob"), 7);
     assert.equal(await text(), "bob bob bob bob bob text ");
     assert.deepEqual(seen, ["ada", "reset", "bob"]);
+    assert.deepEqual(plain, ["ada", "bob"]);
+  });
+
+  test(`usePresence drops its value at a sign-out ${how}`, async (t) => {
+    const script = scripted(t);
+    const { client, silo, pass } = script;
+    let show!: (name: string) => void;
+    function Caret() {
+      const [, set] = usePresence(Carets("a"));
+      show = (name) => set({ anchor: "", head: "", name });
+      return null;
+    }
+    const text = mount(t, client, <Caret />);
+    const shown = async () => {
+      await text();
+      await pass(500);
+      return JSON.stringify(await silo.rest()).match(/of (ada|bob)/g);
+    };
+    await silo.welcome("ada");
+    show("of ada");
+    assert.deepEqual(await shown(), ["of ada"]);
+    await (signOut ? signOut(script) : silo.cut());
+    await silo.welcome("bob");
+    assert.equal(await shown(), null);
+    show("of bob");
+    assert.deepEqual(await shown(), ["of bob"]);
   });
 }
 
@@ -173,7 +206,7 @@ function playedLine() {
   const asks = () => sent.splice(0).filter((message) => message.type === "ask");
   const announce = (status: Partial<NodeStatus> = {}) =>
     listener.message({ type: "host", build: "", since: 0, status: { pending: 0, refused: 0, ...status } });
-  return { line, asks, announce, tell: (message: FromHost) => listener.message(message) };
+  return { line, asks, announce, tell: (message: FromHost) => listener.message(message), down: () => listener.down() };
 }
 
 test("an offline store shows without a silo and after its login has expired, but not after a sign-out or to another user", async (t) => {
@@ -222,6 +255,91 @@ test("a new database is asked to keep what the tab has held, when it has a silo"
   );
 });
 
+test("writes wait for a new database beyond the default timeout, but not beyond their own", async (t) => {
+  const { line, asks, announce, tell, down } = playedLine();
+  const { client, pass } = scripted(t, { timeout: 10_000, offline: (thin, { timeout }) => new Tab(thin, line, timeout) });
+  const outcomes: string[] = [];
+  const like = (options = {}) =>
+    void client
+      .variable(Likes("a"), options)
+      .add(1)
+      .then(
+        () => outcomes.push("made"),
+        (error: unknown) => outcomes.push(typed(error).code),
+      );
+  announce({ pending: 1 });
+  like();
+  tell({ type: "status", status: { storage: lost("Cleared"), offline: lost("Offline"), pending: 1, refused: 0 } });
+  like();
+  like({ timeout: 40_000 });
+  await pass(89_000);
+  assert.deepEqual([outcomes.splice(0), client.offline.status.unsaved], [["Timeout"], 2]);
+  asks();
+  down();
+  announce({ fresh: true });
+  await pass(5000);
+  for (let n = 0; n < 2; n++) for (const { id } of asks()) tell({ type: "end", id });
+  like();
+  await pass(10_000);
+  assert.deepEqual(outcomes, ["made", "made", "Timeout"]);
+});
+
+test("without a node, a write has the client's timeout", async (t) => {
+  const { client, pass } = scripted(t, { timeout: 1000 });
+  const codes: string[] = [];
+  client
+    .variable(Likes("a"))
+    .add(1)
+    .catch((error: unknown) => codes.push(typed(error).code));
+  await pass(1000);
+  assert.deepEqual(codes, ["Timeout"]);
+});
+
+for (const pending of [0, 2]) {
+  test(`a tab says so if a node without a database ends with changes: ${pending}`, async (t) => {
+    const { line, asks, announce, tell, down } = playedLine();
+    const tab = scripted(t, { offline: (thin) => new Tab(thin, line) }).client.offline;
+    const flush = () =>
+      tab.flush().then(
+        () => "flushed",
+        (error: unknown) => typed(error).code,
+      );
+    const answered = <T,>(done: Promise<T>) => {
+      for (const { id } of asks()) tell({ type: "end", id });
+      return done;
+    };
+    announce({ storage: lost("Cleared"), pending: 3 });
+    const early = Promise.all([flush(), flush()]);
+    down();
+    tell({ type: "status", status: { storage: lost("Cleared"), pending, refused: 0 } }); // The host's lock may go before this comes.
+    assert.equal(tab.status.state, "loading");
+    announce({ fresh: true });
+    assert.deepEqual(await answered(early), pending ? ["Lost", "Lost"] : ["flushed", "flushed"]);
+    assert.equal(await answered(flush()), "flushed");
+    down();
+    announce();
+    const { code, data } = tab.status.storageError ?? {};
+    assert.deepEqual([code, data], pending ? ["Lost", { changes: 2 }] : [undefined, undefined]);
+
+    tell({ type: "status", status: { storage: lost("Cleared"), pending: 1, refused: 0 } });
+    down();
+    announce({ fresh: true });
+    await answered(tab.drain());
+    assert.deepEqual([await answered(flush()), tab.status.storageError?.data], ["Lost", { changes: pending + 1 }]);
+  });
+}
+
+test("a node that has its database gives way to another build at once", (t) => {
+  const host = new Host(
+    () => Promise.resolve(""),
+    () => undefined,
+    () => undefined,
+  );
+  const spent = (host.onSpent = t.mock.fn(() => undefined));
+  host.resign();
+  assert.equal(spent.mock.callCount(), 1);
+});
+
 for (const [name, last, wait] of [
   ["has handed in all", { pending: 0 }, 1],
   ["has a silo that takes nothing", { pending: 1 }, 20_000],
@@ -249,6 +367,7 @@ for (const [name, last, wait] of [
     for (const [tab, change] of Object.entries({ adder: { increment: 1 }, taker: { take: 1 } })) {
       host.receive({ type: "ask", tab, id: tab, ask: { op: "write", number: 1, edits: [{ target: Likes("a").target, change }] } });
     }
+    host.resign();
     await pass(30_000);
     status = { storage: lost("Cleared"), ...last };
     changed?.();

@@ -4,7 +4,7 @@ import { test, type TestContext } from "node:test";
 
 import { type Delta, idAfter, merged, parseId, rootId } from "../src/editing/delta.js";
 import { Draft } from "../src/editing/draft.js";
-import { openList, openText } from "../src/editing/index.js";
+import { openList, openText, type SharedText } from "../src/editing/index.js";
 import { Replica } from "../src/editing/replica.js";
 import { Facts } from "../src/editing/sketch.js";
 import { createClient, MartinelliError } from "../src/index.js";
@@ -166,6 +166,55 @@ test("an undo that is too large for a silo goes in parts, and a replacement does
   assert.deepEqual([text.value, saved.join(""), saved.length > 1, told], [long, long, true, []]);
 });
 
+/** Replaces the text and its replacement, so that the next undo inserts much and deletes "new". */
+async function beforeALargeUndo(text: SharedText, size: number, save: () => Promise<unknown>): Promise<string> {
+  const long = "x".repeat(size);
+  for (const value of [long, "new"]) {
+    text.splice(0, text.length, value);
+    await save();
+  }
+  return long;
+}
+
+for (const [how, size] of Object.entries({ "at once": 400_000, "after a try": 4000 })) {
+  test(`an undo that is divided ${how} deletes nothing if an insertion is refused`, async (t) => {
+    const { silo, text, told, answer } = await opened(t);
+    await beforeALargeUndo(text, size, answer);
+    text.undo();
+    if (how === "after a try") await answer(problem("TooLarge", "not-run"));
+    while (text.unsaved > 0) {
+      assert.match(JSON.stringify(await silo.rest()), /"deleted":\[\]/);
+      await answer(problem("Denied", "not-run"));
+    }
+    assert.deepEqual([text.value, told.length, await silo.rest()], ["new", 1, []]);
+  });
+}
+
+for (const isRefused of [false, true]) {
+  test(`the node gets the deletions of a divided undo only when it has stored the insertions: ${isRefused ? "never" : "last"}`, async (t) => {
+    const { text, tab, sent, start, last } = await beforeTheNode(t);
+    const end = async (name?: string) => {
+      tab.message({ type: "end", id: await last("write"), ...(name && { problem: { name, detail: "", fate: "not-run" } }) });
+      await settle();
+    };
+    start();
+    const json = JSON.stringify({ seed: "s", writer: "6", deltas: [typed("1.1", "one")] });
+    tab.message({ type: "values", values: [{ ids: [await last("watch")], json }] });
+    const long = await beforeALargeUndo(text, 4000, end);
+    text.undo();
+    const flushed = text.flush().then(
+      () => text.unsaved,
+      (error: unknown) => (error as MartinelliError).code,
+    );
+    await end("TooLarge");
+    sent.splice(0, sent.length - 1);
+    await end(isRefused ? "Full" : undefined);
+    for (let n = 0; n < 10; n++) await end(isRefused ? "NotHeld" : undefined);
+    const deletions = JSON.stringify(sent).match(/"deleted":\[\[/g)?.length;
+    assert.deepEqual([text.value, text.unsaved, deletions, await flushed], isRefused ? ["new", 0, undefined, "Full"] : [long, 0, 1, 0]);
+  });
+}
+
 test("a page takes a difference only if it leads to the silo's state", async (t) => {
   t.mock.method(Math, "random", () => 0.5); // the salt
   const { silo, text, remote, state } = await opened(t);
@@ -293,6 +342,29 @@ test("an edit with the pen for friends waits for a node that lags", async (t) =>
   tab.message({ type: "end", id: await last("write") });
   await settle();
   assert.deepEqual([text.value, text.unsaved, told], ["ones", 0, []]);
+});
+
+test("an edit waits while a node with a new database has no copy", async (t) => {
+  const { silo, text, told, tab, sent, start, last, pass } = await beforeTheNode(t);
+  const json = JSON.stringify({ seed: "s", writer: "6", deltas: [typed("1.1", "one")] });
+  const problem = { name: "NotHeld", detail: "", fate: "not-run" } as const;
+  start();
+  tab.message({ type: "values", values: [{ ids: [await last("watch")], json }] });
+  await silo.cut();
+  tab.down();
+  start({ fresh: true, offline: { ...problem, name: "Offline" } });
+  const watch = await last("watch");
+  tab.message({ type: "missing", id: watch, problem });
+  text.splice(0, 3, "two");
+  tab.message({ type: "end", id: await last("write"), problem });
+  await pass(60_000);
+  sent.length = 0;
+  text.splice(3, 0, "s");
+  assert.deepEqual([text.value, text.unsaved, told, await last("write")], ["twos", 2, [], ""]);
+  tab.message({ type: "values", values: [{ ids: [watch], json }] });
+  for (let n = 0; n < 2; n++) tab.message({ type: "end", id: await last("write") });
+  await settle();
+  assert.deepEqual([text.value, text.unsaved, told], ["twos", 0, []]);
 });
 
 test("a text stays with the socket if the node lacks its type", async (t) => {

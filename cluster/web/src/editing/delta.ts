@@ -64,8 +64,8 @@ export function sizeOf({ places, contents, moves, deleted }: Delta): number {
 }
 
 /**
- * Cuts the delta of a draft into deltas of about a size, which silos admit one after another. Insertions come first, so that
- * nothing is missing if the rest is never sent.
+ * Cuts the delta of a draft into deltas of about a size, which silos admit one after another. Insertions come first, and
+ * share no delta with deletions, so that nothing is missing if the rest is never sent.
  */
 export function inPieces({ places, contents, moves, deleted }: Delta, size: number): Delta[] {
   const pieces: Partial<Delta>[][] = [];
@@ -90,6 +90,7 @@ export function inPieces({ places, contents, moves, deleted }: Delta, size: numb
     const element = elements.get(id);
     add({ places: [[id, length, parent, isLeft]], ...(element ? { moves: [[id, element]] } : { contents: [[id, value]] }) });
   }
+  room = 0;
   for (const run of deleted) add({ deleted: [run] });
   return pieces.map(merged);
 }

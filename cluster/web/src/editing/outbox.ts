@@ -9,8 +9,10 @@ export interface Write {
   readonly change: { seed: string; delta: Delta };
   /** Silos refuse its seed. So it waits for a node that lags. */
   readonly needsNode: boolean;
-  /** It goes as several changes if it is too large for one. */
-  isDivisible?: boolean;
+  /** It goes as several changes if it is too large for one. All of those share this list of them. */
+  readonly parts?: Write[];
+  /** It deletes, and waits until the parts that insert are saved. */
+  isHeld?: boolean;
   /** It waits for a silo, and not for the node. */
   isDirect?: boolean;
   /** A try has ended without an answer. */
@@ -49,6 +51,8 @@ export class Outbox {
   /** What a replica has confirmed lately. It may die before the others have it. */
   #recent: { write: Write; time: number }[] = [];
   #isSending = false;
+  /** The node has no copy. It would store an insertion ahead of the waiting write that this builds on. */
+  #lacksCopy = false;
   /** A refused batch is halved until one write is found to be the cause. */
   #mostWrites = Infinity;
   writes = new Set<Write>();
@@ -63,7 +67,7 @@ export class Outbox {
 
   /** The node, if it gets the next write. */
   get node(): Routes["node"] {
-    return this.#isSending && this.#routes.source !== "node" ? undefined : this.#routes.node;
+    return this.#isSending && (this.#routes.source !== "node" || this.#lacksCopy) ? undefined : this.#routes.node;
   }
 
   add(write: Write): void {
@@ -82,7 +86,10 @@ export class Outbox {
         // The page may have the variable from the socket, while the node has no copy or an older one.
         const nodeLags =
           this.#routes.source === "silo" && (isTransient(error) || ["NotHeld", "Offline", "Unsupported"].includes(error.code));
-        if (nodeLags || (write.inDoubt && !this.#routes.node)) this.#sendDirectly(write);
+        // A node with a new database has no copy either. It lags, unless the page too has lost what the write builds on.
+        const lacksCopy = error.code === "NotHeld" && this.#author.supports(write.change.delta);
+        this.#lacksCopy ||= lacksCopy;
+        if (nodeLags || lacksCopy || (write.inDoubt && !this.#routes.node)) this.#sendDirectly(write);
         else if (!this.#divide(write, error)) this.refuse([write], error);
       },
     );
@@ -91,11 +98,17 @@ export class Outbox {
   /** Adds a deletion, an undo or a redo. The user cannot make those in parts. */
   addDivisible(write: Write): void {
     const { delta } = write.change;
-    for (const piece of sizeOf(delta) > largestWhole ? inPieces(delta, largestBatch) : [delta]) this.add(partOf(write, piece));
+    this.#addParts(partsOf(write, sizeOf(delta) > largestWhole ? inPieces(delta, largestBatch) : [delta]));
+  }
+
+  /** Says whether something of a write is neither saved nor refused. */
+  has(write: Write): boolean {
+    return (write.parts ?? [write]).some((part) => this.writes.has(part));
   }
 
   /** Gives the node all that waits for a silo. */
   handOver(): void {
+    this.#lacksCopy = false;
     for (const write of this.direct()) this.add(Object.assign(write, { isDirect: false }));
   }
 
@@ -122,8 +135,10 @@ export class Outbox {
     return [...this.writes].filter(({ isDirect }) => isDirect);
   }
 
+  /** Takes back writes, and with each its other parts that are not with the node. */
   refuse(writes: Write[], error: MartinelliError): void {
-    const open = writes.filter((write) => this.writes.delete(write));
+    const unsent = writes.flatMap(({ parts = [] }) => parts.filter(({ isHeld, isDirect }) => isHeld === true || isDirect));
+    const open = [...writes, ...unsent].filter((write) => this.writes.delete(write));
     const fate = open.some(({ inDoubt }) => inDoubt) ? "unknown" : error.fate;
     const { code, message, status, field } = error;
     if (open.length > 0) this.#author.refused(open, new MartinelliError({ code, message, status, field, fate }));
@@ -132,16 +147,35 @@ export class Outbox {
   /** Puts smaller writes in the place of one that was too large, if it can. */
   #divide(write: Write, { code }: MartinelliError): boolean {
     const { delta } = write.change;
-    if (code !== "TooLarge" || !write.isDivisible || !this.writes.has(write)) return false;
-    const parts = inPieces(delta, Math.ceil(sizeOf(delta) / 4)).map((piece) => partOf(write, piece));
-    if (parts.length < 2) return false;
+    if (code !== "TooLarge" || !write.parts || !this.writes.has(write)) return false;
+    const pieces = inPieces(delta, Math.ceil(sizeOf(delta) / 4));
+    if (pieces.length < 2) return false;
+    const parts = partsOf(write, pieces);
     this.writes = new Set([...this.writes].flatMap((other) => (other === write ? parts : [other])));
-    for (const part of parts) this.add(part);
+    this.#addParts(parts);
     return true;
   }
 
+  /** Insertions go at once, because later edits may build on them. None builds on a deletion. */
+  #addParts(parts: Write[]): void {
+    for (const part of parts) {
+      if (inserts(part)) this.add(part);
+      else this.writes.add(Object.assign(part, { isHeld: true }));
+    }
+    this.#release(parts[0]?.parts);
+  }
+
+  /** Sends the deletions of a change, if its insertions are saved. */
+  #release(parts: Write[] = []): void {
+    const open = parts.filter((part) => this.writes.has(part));
+    if (open.some(inserts)) return;
+    for (const part of open) if (part.isHeld) this.add(Object.assign(part, { isHeld: false }));
+  }
+
   #save(writes: Write[]): void {
-    this.#author.saved(writes.filter((write) => this.writes.delete(write)));
+    const open = writes.filter((write) => this.writes.delete(write));
+    for (const { parts } of open) this.#release(parts);
+    this.#author.saved(open);
   }
 
   #forgetOld(): void {
@@ -221,8 +255,15 @@ export class Outbox {
   }
 }
 
-function partOf({ change: { seed }, needsNode, inDoubt = false }: Write, delta: Delta): Write {
-  return { change: { seed, delta }, needsNode, inDoubt, isDivisible: true };
+/** Makes a write of each piece, and adds those to the parts of the change. */
+function partsOf({ change: { seed }, needsNode, inDoubt = false, parts = [] }: Write, pieces: Delta[]): Write[] {
+  const added = pieces.map((delta) => ({ change: { seed, delta }, needsNode, inDoubt, parts }));
+  parts.push(...added);
+  return added;
+}
+
+function inserts({ change }: Write): boolean {
+  return change.delta.places.length > 0;
 }
 
 function orphaned(): MartinelliError {

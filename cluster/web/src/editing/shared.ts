@@ -159,7 +159,7 @@ export abstract class Shared<V> {
     return new Promise((resolve, reject) => {
       const check = ({ refusal }: News) => {
         if (refusal) reject(refusal.error);
-        else if (awaited.findLast((write) => outbox.writes.has(write))) return;
+        else if (awaited.findLast((write) => outbox.has(write))) return;
         resolve();
         stop();
       };

@@ -20,7 +20,7 @@ const turnTime = 5000;
 /** The same for taking from a bounded counter, which holds up only its own tab. */
 const takeTime = 30_000;
 const retryTime = 1000;
-/** For how many milliseconds a node without a database waits for a silo that answers, and takes no change. */
+/** For how many milliseconds a node without a database waits for a silo that answers, and takes no change. The tabs then report a loss. */
 const rescueTime = 20_000;
 
 function named({ kind, name, key }: Target): Record<string, Json> {
@@ -50,7 +50,7 @@ export class Host {
   #openWrites = 0;
   #rescue: ReturnType<typeof setTimeout> | undefined;
   status: NodeStatus = { pending: 0, refused: 0 };
-  /** Is called when the browser has deleted the database, and the node has nothing more to hand in. Close the host then. */
+  /** Is called after `resign`, or when a node without a database has nothing more to hand in. Close the host then. */
   onSpent: (() => void) | undefined;
 
   /** `onGone` calls `act` when a tab has ended. */
@@ -70,6 +70,11 @@ export class Host {
       changed();
     });
     await this.#tellStatus();
+  }
+
+  /** Gives way to another build. A node without a database does so only when it is spent: it has the only copy of its changes. */
+  resign(): void {
+    if (this.status.storage?.name !== cleared) this.onSpent?.();
   }
 
   async close(): Promise<void> {

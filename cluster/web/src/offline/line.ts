@@ -5,7 +5,7 @@ import type { Announcement, FromHost, FromWorker, Message, Settings, Stage, ToHo
 
 /** What a tab hears of its hosts. */
 export interface LineListener {
-  /** A host's messages begin with one announcement. */
+  /** A host's messages begin with one announcement. Its last answers and statuses may come after `down`. */
   message(message: FromHost): void;
   /** There is no host now. With an error, none is to be expected. */
   down(error?: MartinelliError): void;
@@ -37,7 +37,10 @@ export class BrowserLine implements Line {
   #life!: AbortSignal;
   #channel: BroadcastChannel | undefined;
   #host: string | undefined;
-  /** Its last answers may come after the release of its lock. They count, because a new database would know no repetition. */
+  /**
+   * Its last answers may come after the release of its lock. They count, because a new database would know no repetition.
+   * So does its last status, which says whether changes have ended with it.
+   */
   #lastHost: string | undefined;
   /** Aborting it ends the worker and its connections. */
   #worker: AbortController | undefined;
@@ -93,7 +96,7 @@ export class BrowserLine implements Line {
     if (message.type === "hello" || message.type === "ask" || message.type === "stop") return;
     if (message.type === "erase") this.#listener.erased();
     else if (message.type === "host") this.#consider(message);
-    else if (message.host === (message.type === "end" ? this.#lastHost : this.#host)) this.#listener.message(message);
+    else if (message.host === (["end", "status"].includes(message.type) ? this.#lastHost : this.#host)) this.#listener.message(message);
   }
 
   #consider(announcement: Announcement & { host: string }): void {

@@ -59,10 +59,10 @@ export class Requests {
 }
 
 /** Begins some work, and returns what ends it. That says what has become of work that is not finished. */
-type Work = (resolve: (result: Json) => void, reject: (error: unknown) => void) => () => Fate;
+export type Work = (resolve: (result: Json) => void, reject: (error: unknown) => void) => () => Fate;
 
-/** Waits for work, within the signal and the timeout of a call. */
-export async function bounded({ signal, timeout = defaultTimeout }: CallOptions, work: Work): Promise<Json> {
+/** Waits for work, within the signal and the timeout of a call. `wait` lets the timeout pass. */
+export async function bounded({ signal, timeout = defaultTimeout }: CallOptions, work: Work, wait = sleep): Promise<Json> {
   const over = new AbortController();
   let end: (() => Fate) | undefined;
   try {
@@ -75,7 +75,7 @@ export async function bounded({ signal, timeout = defaultTimeout }: CallOptions,
       if (signal?.aborted) return;
       end = work(resolve, reject);
       if (timeout === Infinity) return;
-      void sleep(timeout, over.signal).then(() => giveUp("Timeout", "The offline node did not answer in time. See client.offline.status"));
+      void wait(timeout, over.signal).then(() => giveUp("Timeout", "The offline node did not answer in time. See client.offline.status"));
     });
   } finally {
     over.abort();

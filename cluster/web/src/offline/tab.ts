@@ -1,12 +1,13 @@
 import type { Json } from "../codec.js";
 import { fromProblem, MartinelliError, notify } from "../errors.js";
 import type { Target } from "../protocol.js";
-import type { CallOptions } from "../retry.js";
+import { type CallOptions, sleep } from "../retry.js";
 import { type Change, counts, type Source, type Store } from "../store.js";
 import type { VariableRef } from "../variables.js";
+import { Clearing } from "./clearing.js";
 import type { Line } from "./line.js";
 import { type Ask, type FromHost, idOf, type NodeStatus, ownPrefix } from "./messages.js";
-import { bounded, Requests } from "./requests.js";
+import { bounded, Requests, type Work } from "./requests.js";
 import { Topic, type Watcher } from "./topic.js";
 import { type Group, loading, type OfflineStatus, type OfflineStore, type Refusal } from "./types.js";
 import { layerOf } from "./value.js";
@@ -38,6 +39,7 @@ export class Tab implements OfflineStore {
   readonly #writes = new Writes();
   /** What this tab has asked the node to keep. A new database is asked again, when it has a silo. */
   readonly #kept = { hold: new Map<string, Target>(), share: new Map<string, Target>() };
+  readonly #clearing = new Clearing();
   #lacksKept = false;
   #lastWrite = 0;
   #isCatchingUp = false;
@@ -128,14 +130,18 @@ export class Tab implements OfflineStore {
     return this.#command({ op: "release", targets: refs.map(({ target }) => target) });
   }
 
-  async flush(options?: CallOptions): Promise<void> {
-    if (this.#writes.first) await this.#write([], this.#limits(options)); // It ends after all that are queued.
+  flush(options?: CallOptions): Promise<void> {
+    return this.#clearing.check(this.#flush(options));
+  }
+
+  async #flush(options?: CallOptions): Promise<void> {
+    if (this.#writes.first) await this.#write([], options); // It ends after all that are queued.
     await this.#ask({ op: "flush" }, options);
   }
 
   async drain(options?: CallOptions): Promise<void> {
     try {
-      await this.flush(options);
+      await this.#flush(options);
     } catch (error) {
       if (!this.#failure) throw error; // Without a node there is nothing to wait for.
     }
@@ -244,7 +250,7 @@ export class Tab implements OfflineStore {
     }
     const edits = changes.map(([source, change]) => this.#editOf(source, change));
     if (this.#failure) return this.#writeThin({ edits, options }, this.#failure);
-    await bounded(this.#limits(options), (resolve, reject) => {
+    const queue: Work = (resolve, reject) => {
       const write: Write = { edits, options, state: "queued", resolve, reject };
       this.#writes.add(write);
       this.#moved(write);
@@ -253,7 +259,9 @@ export class Tab implements OfflineStore {
         this.#remove(write);
         return "not-run";
       };
-    });
+    };
+    // Changes wait for a new database, unless they have a timeout of their own. A flush does not.
+    await bounded(this.#limits(options), queue, options.timeout === undefined && edits.length > 0 ? this.#clearing.sleep : sleep);
   }
 
   #editOf(source: Source, change: Change): Edit {
@@ -360,10 +368,13 @@ export class Tab implements OfflineStore {
     this.requests.receive(message);
     if (message.type !== "host" && message.type !== "status") return;
     this.#node = message.status;
-    this.#hasHost = true;
-    this.#failure = undefined;
-    if (message.type === "host" && message.status.fresh) this.#lacksKept = true;
-    if (this.#lacksKept && !message.status.offline) this.#keepAgain();
+    this.#clearing.note(message.status);
+    if (message.type === "host") {
+      this.#hasHost = true;
+      this.#failure = undefined;
+      this.#lacksKept ||= message.status.fresh === true;
+    }
+    if (this.#hasHost && this.#lacksKept && !message.status.offline) this.#keepAgain();
     this.#advance();
     this.#tellStatus();
   }
@@ -409,7 +420,7 @@ export class Tab implements OfflineStore {
     this.status = {
       state: this.#state(),
       error,
-      storageError: storage && fromProblem(storage),
+      storageError: storage ? fromProblem(storage) : this.#clearing.loss,
       waits: waits || undefined,
       unsaved,
       pending,

@@ -16,7 +16,10 @@ export interface OfflineStatus {
   readonly state: "loading" | "connecting" | "online" | "offline" | "unavailable" | "closed";
   /** Why the node is offline or unavailable. */
   readonly error?: MartinelliError | undefined;
-  /** Why copies cannot be stored now. They are kept in memory meanwhile. */
+  /**
+   * Why copies cannot be stored now. They are kept in memory meanwhile.
+   * Otherwise it is "Lost" once changes have gone with a deleted database, until the client closes. `data.changes` counts them.
+   */
   readonly storageError?: MartinelliError | undefined;
   /** Why a change is not handed in, a variable is not shared, or what a friend has sent does not show. */
   readonly waits?: string | undefined;
@@ -79,7 +82,7 @@ export interface OfflineStore extends Store {
   release(...refs: Source[]): Promise<void>;
   /** Makes changes that are stored, authorized and applied all or none. The function must not be async. */
   group(make: (group: Group) => undefined, options?: CallOptions): Promise<void>;
-  /** Waits until the silos have applied or refused all changes so far. */
+  /** Waits until the silos have applied or refused all changes so far. It fails once with "Lost" if some went with a deleted database. */
   flush(options?: CallOptions): Promise<void>;
   /** Makes refused changes again. It skips those that are no longer in {@link Refusals}. */
   redo(...refusals: Refusal[]): Promise<void>;

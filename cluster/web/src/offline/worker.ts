@@ -54,19 +54,17 @@ async function serve({ store, build }: Settings, channel: BroadcastChannel, node
   await hold(lockName(store, "host", id), term.signal);
   const spent = new Promise<void>((resolve) => (host.onSpent = resolve));
   await host.start();
-  await new Promise<void>((resign) => {
-    void spent.then(resign);
-    const announce = async () => {
-      const newest = await newestCandidate(store);
-      if (newest.build === build) post({ type: "host", build, since: newest.opened, status: host.status });
-      else resign();
-    };
-    channel.onmessage = ({ data }: MessageEvent<Message>) => {
-      if (data.type === "hello") void announce();
-      else if ((data.type === "ask" || data.type === "stop") && data.host === id) host.receive(data);
-    };
-    void announce();
-  });
+  const announce = async () => {
+    const newest = await newestCandidate(store);
+    if (newest.build === build) post({ type: "host", build, since: newest.opened, status: host.status });
+    else host.resign();
+  };
+  channel.onmessage = ({ data }: MessageEvent<Message>) => {
+    if (data.type === "hello") void announce();
+    else if ((data.type === "ask" || data.type === "stop") && data.host === id) host.receive(data);
+  };
+  void announce();
+  await spent;
   channel.onmessage = null;
   term.abort();
   await host.close();
