@@ -161,7 +161,7 @@ func (e *erasing) delete(ctx context.Context) error {
 		}
 		e.Deleted, e.Remains = append(e.Deleted, done.Deleted), append(e.Remains, done.Remains...)
 	}
-	e.tell("dropping dead letters, kept replies and the reasons of denials")
+	e.tell("dropping dead letters and kept replies")
 	done, err := e.atAny(ctx, records.Erase{Step: records.StepSweep}, e.grains...)
 	e.Letters, e.Remains = done.Deleted, append(e.Remains, done.Remains...)
 	return err

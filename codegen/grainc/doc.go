@@ -265,6 +265,8 @@
 //	  a name, named twice, or not declared directly
 //	a room whose value is no struct or contains      a struct of plain data; a name as for a
 //	  itself, or with a name that is not allowed     stream
+//	flow.All that is not at the input of a count,    write it there
+//	  sum or average
 //	an inner node without a variable                 a package-level variable
 //	a function of a graph that captures              a constant, a function, or data
 //	a changed type of a locked field, method, state  add another; //grain:was above a type that has

@@ -39,6 +39,8 @@ var rows = map[string][]string{
 	"parameters of constructors":   {"constructorparams"},
 	"a variable, node or rule":     {"names", "families"},
 	"a room whose value":           {"rooms"},
+	"flow.All that is not":         {"misplacedall"},
+	"a sum, count, average":        {"merged"},
 	"an inner node":                {"captures"},
 	"a function of a graph":        {"captures"},
 	"a changed type of a locked":   {"changes", "renamedtype", "renamedtypes"},

@@ -7,6 +7,7 @@ import (
 	"iter"
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -31,8 +32,9 @@ const spread = 12
 
 func account(i int) bank.AccountID { return bank.AccountID(strconv.Itoa(i)) }
 
-// checkErrors calls an empty account. Nothing tells apart where the caller is, and where the grain.
-func checkErrors(t *testing.T, ctx context.Context, at grains.Caller, id bank.AccountID) {
+// checkErrors calls an empty account. Nothing tells apart where the caller is, and where the grain. Only a session does not see
+// the value of a panic.
+func checkErrors(t *testing.T, ctx context.Context, at grains.Caller, id bank.AccountID, isSession bool) {
 	a := bank.GetAccount(at, id)
 	require.Equal(t, a, bank.GetAccount(at, id), "references compare")
 	require.Equal(t, "bank.Account/"+string(id), fmt.Sprint(a))
@@ -49,7 +51,7 @@ func checkErrors(t *testing.T, ctx context.Context, at grains.Caller, id bank.Ac
 
 	err = a.Panic(ctx)
 	require.ErrorIs(t, err, grains.ErrPanic)
-	require.ErrorContains(t, err, "as asked")
+	require.Equal(t, !isSession, strings.Contains(err.Error(), "as asked"), err)
 
 	require.Len(t, must(a.Big(ctx, 900_000)), 900_000)
 
@@ -76,7 +78,7 @@ func testCalls(t *testing.T, w way) {
 	})))
 	for i := range spread {
 		for _, at := range []grains.Caller{c, f.silos[0], f.silos[1], f.silos[2]} {
-			checkErrors(t, ctx, at, account(i))
+			checkErrors(t, ctx, at, account(i), at == grains.Caller(c) && f.way == byWebSocket)
 		}
 		a, d := bank.GetAccount(c, account(i)), GetDesk(c, int64(i))
 		require.EqualValues(t, 5, must(a.Deposit(ctx, 5)))

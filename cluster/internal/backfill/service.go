@@ -72,7 +72,7 @@ func New(c Config) *Service {
 		if c.States.Moves(name) && len(c.States.DurableFields(name)) > 0 {
 			s.jobs = append(s.jobs, s.newMove(name))
 		}
-		if g := kinds[name].Grain(); g != nil && len(c.States.DurableFields(name)) > 0 && c.IsOutside(name) {
+		if g := kinds[name].Grain(); g != nil && c.IsOutside(name) { // Stores calls the constructor
 			for _, store := range g.Stores() {
 				if store.Durable() && store.Expires > 0 {
 					s.jobs = append(s.jobs, s.newExpiring(name, store))
