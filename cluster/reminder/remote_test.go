@@ -38,7 +38,7 @@ func atLeaders(t *testing.T, s *Service, answers func(ledger int, q link.ReadReq
 		return &link.LeaderReply{Status: link.LeaderOK, Result: reply.Append(nil)}
 	}
 	s.life, s.Views = t.Context(), &view.Holder{}
-	s.Blocks = &host.Coordinator{Config: host.Config{Kinds: s.Kinds, Leader: &link.Leader{
+	s.Blocks = &host.Coordinator{Config: host.Config{Kinds: s.Kinds, Format: func() int { return view.Format }, Leader: &link.Leader{
 		Self: "a", Local: lead, Ledgers: view.Ledgers{Count: 2, Whole: true},
 		HintOf: func(int) (link.LeaderAt, bool) { return link.LeaderAt{ID: "a"}, true },
 	}}}

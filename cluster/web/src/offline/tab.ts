@@ -135,7 +135,7 @@ export class Tab implements OfflineStore {
   }
 
   async #flush(options?: CallOptions): Promise<void> {
-    if (this.#writes.first) await this.#write([], options); // It ends after all that are queued.
+    if (this.#writes.first) await this.#write([], this.#limits(options)); // It ends after all that are queued.
     await this.#ask({ op: "flush" }, options);
   }
 
