@@ -152,8 +152,8 @@ func putProgressRecord(b []byte, v *progressRecord) []byte {
 		b = append(b, 0x22, 0)
 		b = wire.SealedUnlessEmpty(putRow(b, &v.tries[i]), len(b)-2, 2)
 	}
-	b = wire.AppendUint(b, 5, uint64(v.newest.at))
-	b = wire.AppendTime(b, 6, v.newest.time)
+	b = wire.AppendUint(b, 5, uint64(v.newestAt))
+	b = wire.AppendUint(b, 6, uint64(v.newestTime))
 	return b
 }
 
@@ -198,13 +198,13 @@ func takeProgressRecord(b []byte, v *progressRecord) (err error) {
 			if bad != nil {
 				return bad
 			}
-			v.newest.at = uint64(raw)
+			v.newestAt = uint64(raw)
 		case 6:
-			raw, bad := f.Time()
+			raw, bad := f.Uint()
 			if bad != nil {
 				return bad
 			}
-			v.newest.time = time.Time(raw)
+			v.newestTime = uint64(raw)
 		}
 	}
 	return err

@@ -35,12 +35,25 @@ type progressRecord struct {
 	had    []uint64 `pb:"2,omitempty"` // less upTo
 	behind []row    `pb:"3,omitempty"` // key, after, last
 	tries  []row    `pb:"4,omitempty"` // position, count
-	newest `pb:"5=at 6=time"`
+	// These two have the bit beyond, because 2d1121a takes every unknown field for one of had. The time is in nanoseconds since 1970.
+	newestAt   uint64 `pb:"5"`
+	newestTime uint64 `pb:"6"`
+}
+
+// beyond makes a number larger than all positions.
+const beyond = 1 << 63
+
+// record returns one with nothing but a position and the newest event.
+func (p progress) record(upTo uint64) progressRecord {
+	if p.newest.at == 0 || p.newest.time.IsZero() {
+		return progressRecord{upTo: upTo}
+	}
+	return progressRecord{upTo: upTo, newestAt: beyond | p.newest.at, newestTime: beyond | uint64(p.newest.time.UnixNano())}
 }
 
 // encode returns the two records.
 func (p progress) encode() (plain, full []byte) {
-	r, least := progressRecord{upTo: p.upTo, newest: p.newest}, p.upTo
+	r, least := p.record(p.upTo), p.upTo
 	for _, at := range slices.Sorted(maps.Keys(p.had)) {
 		r.had = append(r.had, at-p.upTo)
 	}
@@ -55,7 +68,7 @@ func (p progress) encode() (plain, full []byte) {
 		r.tries = append(r.tries, row{nil, at, uint64(p.tries[at])})
 	}
 	if least < p.upTo {
-		plain = putProgressRecord(nil, &progressRecord{upTo: least, newest: p.newest})
+		plain = putProgressRecord(nil, new(p.record(least)))
 	}
 	return plain, putProgressRecord(nil, &r)
 }
@@ -82,8 +95,8 @@ func decodeProgress(plain, full []byte) (progress, error) {
 func (p *progress) add(record []byte) (upTo uint64, _ error) {
 	var r progressRecord
 	err := takeProgressRecord(record, &r)
-	if r.at > p.newest.at {
-		p.newest = r.newest
+	if at := r.newestAt &^ beyond; at > p.newest.at {
+		p.newest = newest{at, time.Unix(0, int64(r.newestTime&^beyond))}
 	}
 	for _, n := range r.had {
 		p.had[r.upTo+n] = true

@@ -40,7 +40,7 @@ func TestATrackDeliversEachEventOnce(t *testing.T) {
 		var log []wire.Event
 		next := map[string][]uint64{}
 		for at := uint64(1000); len(log) < 6000; at += 1 + random.Uint64N(3) {
-			e := wire.Event{Position: at, Key: strings.Repeat("k", random.IntN(1+random.IntN(12))), Data: make([]byte, random.IntN(300))}
+			e := wire.Event{Position: at, Time: now, Key: strings.Repeat("k", random.IntN(1+random.IntN(12))), Data: make([]byte, random.IntN(300))}
 			log, next[e.Key] = append(log, e), append(next[e.Key], at)
 		}
 		after := func(at uint64) []wire.Event {
