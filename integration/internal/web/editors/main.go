@@ -19,6 +19,8 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+//go:generate go tool grainc .
+
 var (
 	texts = variable.By[string](variable.Text("texts"))
 	kind  = variable.TextKindBy(texts)
