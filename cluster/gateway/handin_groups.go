@@ -154,9 +154,14 @@ func (o *ordered) mayMake(ctx context.Context, c commit.Change, earlier []commit
 	if device.Void(&c) {
 		return &refusal{commit.CauseInvalid, device.ErrLost.Error()}
 	}
-	f := o.askAfter(ctx, c.Variable, c.Op, earlier)
+	weighing := &lazily{weigh: func() error { return o.weigh(c.Variable, c.Op) }}
+	var f finding
+	// A small change is weighed before a rule can decode it. A large change is weighed only if it is read or allowed.
+	if len(c.Op) > lightBody || weighing.result() == nil {
+		f = o.askAfter(ctx, c.Variable, c.Op, earlier)
+	}
 	if f.verdict == nil || errors.Is(f.verdict, errWeighed) {
-		if err := o.weigh(c.Variable, c.Op); err != nil {
+		if err := weighing.result(); err != nil {
 			return &refusal{commit.CauseInvalid, wire.WithoutFate(err.Error())}
 		}
 	}
