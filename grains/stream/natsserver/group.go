@@ -127,6 +127,7 @@ type running struct {
 	unled   time.Time  // since when the servers have had no leader
 	rescued time.Time  // when they were told last to go on without those that are gone
 	quorum  int        // and with how many votes
+	counted time.Time  // when they were told last to count the vote of an empty log
 	cluster server.ClusterOpts
 	company *server.Server // see accompany
 	checked time.Time
@@ -293,6 +294,8 @@ func (s *node) seekLeader(g group, replace func(group) error, gone []string) err
 	}
 	left := slices.DeleteFunc(slices.Clone(g.Servers), func(id string) bool { return slices.Contains(gone, id) })
 	stranded := len(gone) > 0 && 2*len(left) <= voters
+	// The vote of a new server is needed if it has raised the majority, or if the majority is all that are left.
+	needsNew := g.Joining != "" && voters%2 == 0 || len(gone) > 0 && len(left) == voters/2+1
 	newest := len(left) > 1 && left[len(left)-1] == self
 	switch {
 	case newest && 2*len(gone) >= len(g.Servers)-1 && (g.Joining == self || waited > joinWithin) && s.hasNothing(g):
@@ -307,6 +310,8 @@ func (s *node) seekLeader(g group, replace func(group) error, gone []string) err
 	case !stranded && g.Leaving == self && waited > patience: // the others may need its vote
 		g.Servers, g.Leaving = append(slices.Clone(g.Servers), self), ""
 		return replace(g)
+	case needsNew && !s.mine.spare && waited > patience:
+		return s.countEmptyLogs(voters/2 + 1)
 	}
 	return nil
 }

@@ -3,6 +3,7 @@ package natsserver_test
 import (
 	"context"
 	"crypto/rand"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -422,4 +423,54 @@ func TestOneSiloIsLeftAndStartsAgain(t *testing.T) {
 	c.start(t, a)
 	a.publish(t, "two")
 	a.reads(t, "one", "two")
+}
+
+// A fourth server has been let in, and has none of the servers' log yet when another one dies. Three of four votes are
+// needed then, and NATS does not count that of an empty log.
+func TestAServerDiesWhileAFourthJoins(t *testing.T) {
+	t.Parallel()
+	for _, removed := range []bool{false, true} {
+		t.Run(fmt.Sprint("removed=", removed), func(t *testing.T) {
+			t.Parallel()
+			c := newCluster()
+			all := c.joinAll(t, "a", "b", "d")
+			c.start(t, all...)
+			all[0].publish(t, "one")
+			all[0].isOn(t, 3)
+			fourth := c.join(t, "e")
+			c.start(t, fourth)
+			fourth.reads(t, "one")
+			stopAll(t, append(all, fourth)...)
+
+			logs, err := filepath.Glob(filepath.Join(fourth.dir, "*/jetstream/$SYS/_js_/_meta_/[ms]*s"))
+			require.NoError(t, err)
+			require.Len(t, logs, 2, "msgs and snapshots")
+			for _, dir := range logs {
+				require.NoError(t, os.RemoveAll(dir))
+			}
+			if removed {
+				c.remove(all[1])
+				c.setJoining(t, "")
+			} else {
+				c.setJoining(t, fourth.name)
+			}
+			c.start(t, all[0], all[2], fourth)
+			fourth.publish(t, "two")
+			fourth.reads(t, "one", "two")
+			if removed {
+				fourth.isOn(t, 3)
+			}
+		})
+	}
+}
+
+// setJoining says in the list of servers which one has not finished joining. No server runs.
+func (c *cluster) setJoining(t *testing.T, name string) {
+	id := wire.NewID("martinelli.streams", "servers")
+	var group map[string]any
+	require.NoError(t, json.Unmarshal(c.notes[id], &group))
+	group["joining"] = name
+	changed, err := json.Marshal(group)
+	require.NoError(t, err)
+	c.notes[id] = changed
 }

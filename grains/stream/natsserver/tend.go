@@ -73,7 +73,7 @@ func (s *node) joined(id string, gone []string) bool {
 	}
 	there := id == s.at.Store || slices.Contains(gone, id) || time.Since(s.mine.joining) > joinWithin
 	if all, err := s.mine.Jsz(&server.JSzOptions{}); err == nil && all.Meta != nil {
-		there = there || slices.ContainsFunc(all.Meta.Replicas, func(p *server.PeerInfo) bool { return p.Name == id && !p.Offline })
+		there = there || slices.ContainsFunc(all.Meta.Replicas, func(p *server.PeerInfo) bool { return p.Name == id && p.Current && !p.Offline })
 	}
 	if there {
 		s.mine.joining = time.Time{}
@@ -91,17 +91,35 @@ func (s *node) lead(left int) error {
 			return fmt.Errorf("go on without the other servers: %w", err)
 		}
 	}
+	if err := s.rescue(left); err != nil {
+		return fmt.Errorf("go on without the other servers: %w", err)
+	}
+	s.mine.rescued, s.mine.quorum = time.Now(), left
+	return nil
+}
+
+// countEmptyLogs has the vote of a server count that was let in, and has none of the servers' log yet. NATS takes such a
+// server for one that has lost its disk, and counts its vote only in a rescue. The majority stays the same.
+func (s *node) countEmptyLogs(majority int) error {
+	if time.Since(s.mine.counted) < 2*answerWithin { // each request puts the election off
+		return nil
+	}
+	s.mine.counted = time.Now()
+	if err := s.rescue(majority); !server.IsNatsErr(err, server.JSClusterRescueErr) { // the new server itself refuses
+		return err
+	}
+	return nil
+}
+
+// rescue tells all servers how many votes elect a leader, and returns the first answer.
+func (s *node) rescue(votes int) error {
 	c, err := s.connect(s.mine.Server, systemUser)
 	if err != nil {
 		return err
 	}
 	defer c.Close()
 	var said server.JSApiMetaRescueResponse
-	if err := s.ask(c, server.JSApiMetaRescue, server.JSApiMetaRescueRequest{QuorumNeeded: left}, &said, &said.ApiResponse); err != nil {
-		return fmt.Errorf("go on without the other servers: %w", err)
-	}
-	s.mine.rescued, s.mine.quorum = time.Now(), left
-	return nil
+	return s.ask(c, server.JSApiMetaRescue, server.JSApiMetaRescueRequest{QuorumNeeded: votes}, &said, &said.ApiResponse)
 }
 
 // accompany starts a server that stores nothing and connects to this silo's. A server applies its log and holds an election
