@@ -237,6 +237,23 @@ test("undo brings back a text that does not fit one message", async (t) => {
   await eventually(async () => assert.ok(text.value === value && (await http.get(Texts("undo"))) === value));
 });
 
+test("silos take a divided undo that inserts and deletes", async (t) => {
+  const client = connect(t, "ada");
+  const text = await openText(client, Texts("replaced"), { onRefusal: assert.ifError });
+  const list = await openList(client, Columns("replaced"), { onRefusal: assert.ifError });
+  const parts = ["a", "b", "c", "d"].map((letter) => letter.repeat(100_000));
+  for (const part of parts) {
+    text.splice(text.length, 0, part);
+    list.insert(list.length, part);
+  }
+  text.splice(0, text.length, "new");
+  list.splice(0, list.length, ["new"]);
+  for (const shared of [text, list]) shared.undo();
+  await Promise.all([text.flush(), list.flush()]);
+  await eventually(async () => assert.ok((await http.get(Texts("replaced"))) === parts.join("")));
+  await eventually(async () => assert.ok((await http.get(Columns("replaced"))).join() === parts.join()));
+});
+
 test("random edits converge, through lost connections and refusals", async (t) => {
   const below = seeded(1);
   const users = await Promise.all(

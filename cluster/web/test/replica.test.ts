@@ -215,6 +215,35 @@ for (const isRefused of [false, true]) {
   });
 }
 
+test("the deletion of a divided undo builds on each insertion that the node has stored", async (t) => {
+  const { text, tab, sent, start, last } = await beforeTheNode(t);
+  const storeAll = async () => {
+    while (text.unsaved > 0) {
+      tab.message({ type: "end", id: await last("write") });
+      await settle();
+    }
+  };
+  start();
+  const json = JSON.stringify({ seed: "s", writer: "6", deltas: [typed("1.1", "one")] });
+  tab.message({ type: "values", values: [{ ids: [await last("watch")], json }] });
+  const long = await beforeALargeUndo(text, 400_000, storeAll);
+  const undone = sent.length;
+  text.undo();
+  await storeAll();
+  const deltasOf = (message: ToHost) =>
+    message.type === "ask" && message.ask.op === "write" ? message.ask.edits.map(({ change }) => change.delta as Delta) : [];
+  const [earlier, parts] = [sent.slice(0, undone).flatMap(deltasOf), sent.slice(undone).flatMap(deltasOf)];
+  const deletion = parts.pop() as Delta;
+  /** Gives the deletion to a silo that has only some of the insertions. */
+  const withOnly = (insertions: Delta[]) => {
+    const replica = new Replica(true);
+    for (const delta of [typed("1.1", "one"), ...earlier, ...insertions, deletion]) replica.join(delta);
+    return { isSupported: replica.supports(deletion), isRestored: valueOf(replica) === long };
+  };
+  assert.deepEqual([parts.length > 1, withOnly(parts)], [true, { isSupported: true, isRestored: true }]);
+  for (const refused of parts) assert.equal(withOnly(parts.filter((part) => part !== refused)).isSupported, false);
+});
+
 test("a page takes a difference only if it leads to the silo's state", async (t) => {
   t.mock.method(Math, "random", () => 0.5); // the salt
   const { silo, text, remote, state } = await opened(t);

@@ -77,7 +77,7 @@ export class Document implements Reader, Author {
       if (cause !== "edit") this.#tell({}); // The history may have lost steps.
       return false;
     }
-    const write = { change: { seed: pen.seed, delta: merged(draft.deltas) }, needsNode: pen === this.#sharedPen };
+    const write = { change: { seed: pen.seed, delta: merged(draft.deltas) }, pen, needsNode: pen === this.#sharedPen };
     const group = joinGroup(this.#routes, write.change);
     if (group) this.outbox.addGrouped(write, group);
     // In pieces, a replacement could delete although its insertion is refused.

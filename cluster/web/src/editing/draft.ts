@@ -10,6 +10,22 @@ export interface Pen {
   last: number;
 }
 
+/** Uses up consecutive ids. */
+function take(pen: Pen, length: number): Run {
+  const first = `${pen.writer}.${pen.last + 1}`;
+  pen.last += length;
+  return [first, length];
+}
+
+/**
+ * Returns a delta that shows nothing, and builds on some ids: it attaches a deleted place to each. Silos do not apply a change
+ * with it unless they have all of those ids.
+ */
+export function buildingOn(ids: Id[], pen: Pen): Delta {
+  const run = take(pen, ids.length);
+  return { places: ids.map((id, i) => [idAfter(run[0], i), 1, id, false]), contents: [], moves: [], deleted: [run] };
+}
+
 /** What undo has to know of an edit. */
 export type Act = { kind: "insert"; run: Run } | { kind: "remove"; run: Run; value: Json; place: Id } | { kind: "move"; from: Id; to: Id };
 
@@ -43,7 +59,7 @@ export class Draft {
   }
 
   insert(behind: Id, value: Json): Run {
-    const run = this.#name(this.replica.isText ? countPoints(value as string) : 1);
+    const run = take(this.#pen, this.replica.isText ? countPoints(value as string) : 1);
     this.acts.push({ kind: "insert", run });
     this.#apply({ places: [[...run, ...this.replica.behind(behind)]], contents: [[run[0], value]] });
     return run;
@@ -65,16 +81,10 @@ export class Draft {
   move(element: Id, behind: Id): Id {
     const piece = this.replica.piece(element);
     const deleted = (piece.moves ?? []).filter(({ block }) => block).map(({ id }): Run => [id, 1]);
-    const [to] = this.#name(1);
+    const [to] = take(this.#pen, 1);
     this.acts.push({ kind: "move", from: this.replica.placeOf(piece).id, to });
     this.#apply({ places: [[to, 1, ...this.replica.behind(behind)]], moves: [[to, element]], deleted });
     return to;
-  }
-
-  #name(length: number): Run {
-    const first = `${this.#pen.writer}.${this.#pen.last + 1}`;
-    this.#pen.last += length;
-    return [first, length];
   }
 
   #apply(delta: Partial<Delta>): void {

@@ -2,17 +2,21 @@ import { isTransient, MartinelliError, typed } from "../errors.js";
 import { writeOf } from "../protocol.js";
 import { backoff, sleep } from "../retry.js";
 import { type Delta, inPieces, merged, sizeOf } from "./delta.js";
+import { buildingOn, type Pen } from "./draft.js";
 import type { Routes } from "./feed.js";
 
 /** A change of this page that is not saved yet. */
 export interface Write {
   readonly change: { seed: string; delta: Delta };
+  readonly pen: Pen;
   /** Silos refuse its seed. So it waits for a node that lags. */
   readonly needsNode: boolean;
   /** It goes as several changes if it is too large for one. All of those share this list of them. */
   readonly parts?: Write[];
   /** It deletes, and waits until the parts that insert are saved. */
   isHeld?: boolean;
+  /** It is sent with a part that deletes. So the silos refuse that if they refuse an insertion which the node has stored. */
+  condition?: Delta;
   /** It waits for a silo, and not for the node. */
   isDirect?: boolean;
   /** A try has ended without an answer. */
@@ -78,7 +82,7 @@ export class Outbox {
       this.#sendDirectly(write);
       return;
     }
-    this.stored = node.write({ target }, write.change, { timeout: Infinity }).then(
+    this.stored = node.write({ target }, changeOf(write.change.seed, [write]), { timeout: Infinity }).then(
       () => this.#save([write]),
       (thrown: unknown) => {
         const error = typed(thrown);
@@ -87,7 +91,7 @@ export class Outbox {
         const nodeLags =
           this.#routes.source === "silo" && (isTransient(error) || ["NotHeld", "Offline", "Unsupported"].includes(error.code));
         // A node with a new database has no copy either. It lags, unless the page too has lost what the write builds on.
-        const lacksCopy = error.code === "NotHeld" && this.#author.supports(write.change.delta);
+        const lacksCopy = error.code === "NotHeld" && this.#isSupported(write);
         this.#lacksCopy ||= lacksCopy;
         if (nodeLags || lacksCopy || (write.inDoubt && !this.#routes.node)) this.#sendDirectly(write);
         else if (!this.#divide(write, error)) this.refuse([write], error);
@@ -169,7 +173,16 @@ export class Outbox {
   #release(parts: Write[] = []): void {
     const open = parts.filter((part) => this.writes.has(part));
     if (open.some(inserts)) return;
-    for (const part of open) if (part.isHeld) this.add(Object.assign(part, { isHeld: false }));
+    const inserted = new Set(parts.flatMap(({ change }) => change.delta.places.slice(0, 1).map(([id]) => id)));
+    for (const part of open.filter(({ isHeld }) => isHeld)) {
+      if (inserted.size > 0) part.condition = buildingOn([...inserted], part.pen);
+      this.add(Object.assign(part, { isHeld: false }));
+    }
+  }
+
+  /** Says whether the copy has all that a write builds on. */
+  #isSupported({ change, condition }: Write): boolean {
+    return this.#author.supports(condition ? merged([change.delta, { places: condition.places }]) : change.delta);
   }
 
   #save(writes: Write[]): void {
@@ -213,14 +226,14 @@ export class Outbox {
 
   /** Returns the writes for a silo that build on what the copy no longer has. */
   orphans(): Write[] {
-    return this.direct().filter(({ change }) => !this.#author.supports(change.delta));
+    return this.direct().filter((write) => !this.#isSupported(write));
   }
 
   /** Returns the error after which to try again. */
   async #sendBatch(): Promise<MartinelliError | undefined> {
     const batch = this.#nextBatch();
     if (!batch[0]) return orphaned();
-    const change = { seed: batch[0].change.seed, delta: merged(batch.map(({ change }) => change.delta)) };
+    const change = changeOf(batch[0].change.seed, batch);
     const certain = batch.filter(({ inDoubt }) => !inDoubt);
     try {
       this.#routes.checkSession();
@@ -246,7 +259,7 @@ export class Outbox {
     const batch: Write[] = [];
     let size = 0;
     for (const write of this.direct()) {
-      if (!this.#author.supports(write.change.delta) || (write.needsNode && this.#routes.node)) continue;
+      if (!this.#isSupported(write) || (write.needsNode && this.#routes.node)) continue;
       size += JSON.stringify(write.change.delta).length;
       if (batch[0] && (size > largestBatch || write.change.seed !== batch[0].change.seed)) break;
       if (batch.push(write) === this.#mostWrites) break;
@@ -255,9 +268,14 @@ export class Outbox {
   }
 }
 
+/** Returns what is sent for writes of one seed. */
+function changeOf(seed: string, writes: Write[]): Write["change"] {
+  return { seed, delta: merged(writes.flatMap(({ change, condition = {} }) => [change.delta, condition])) };
+}
+
 /** Makes a write of each piece, and adds those to the parts of the change. */
-function partsOf({ change: { seed }, needsNode, inDoubt = false, parts = [] }: Write, pieces: Delta[]): Write[] {
-  const added = pieces.map((delta) => ({ change: { seed, delta }, needsNode, inDoubt, parts }));
+function partsOf({ change: { seed }, pen, needsNode, inDoubt = false, parts = [] }: Write, pieces: Delta[]): Write[] {
+  const added = pieces.map((delta) => ({ change: { seed, delta }, pen, needsNode, inDoubt, parts }));
   parts.push(...added);
   return added;
 }
