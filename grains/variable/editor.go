@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"slices"
 	"sync"
-	"unicode/utf8"
 
 	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/crdt"
@@ -157,10 +156,7 @@ func (e *TextEditor) enqueue(pen *crdt.Pen, delta *crdt.Text) {
 		e.addToBatch(pen, delta, bytes)
 		return
 	}
-	_, signature := pen.Take(0)
-	for _, piece := range inPieces(delta, signature, max(1, e.limit/2/utf8.UTFMax)) {
-		e.addToBatch(pen, piece, len(piece.Append(nil)))
-	}
+	e.enqueuePieces(pen, delta.Shape())
 }
 
 func (e *TextEditor) addToBatch(pen *crdt.Pen, delta *crdt.Text, bytes int) {

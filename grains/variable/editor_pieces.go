@@ -1,31 +1,61 @@
 package variable
 
-import "github.com/martinelli-go/martinelli/crdt"
+import (
+	"unicode/utf8"
 
-// inPieces cuts the delta of one edit into changes of at most n code points, which replicas admit one after another. crdt.Pieces
-// would send places without their characters. Insertions come first, so that nothing is missing if the rest is never sent.
-func inPieces(delta *crdt.Text, signature crdt.Signature, n int) (pieces []*crdt.Text) {
-	add := func(s crdt.Shape[string]) {
+	"github.com/martinelli-go/martinelli/crdt"
+)
+
+// enqueuePieces has one edit sent as several changes, which replicas admit one after another. Insertions come first, so that
+// nothing is missing if the rest is never sent.
+//
+// A device sends the deletions before it knows whether the silos take the insertions. So they build on those, and are refused
+// with them: each change that inserts gets a mark, which is a place that is deleted at once, and each deletion names all marks.
+// The marks have consecutive ids, so that is one run however many they are.
+func (e *TextEditor) enqueuePieces(pen *crdt.Pen, edit crdt.Shape[string]) {
+	_, signature := pen.Take(0)
+	add := func(s crdt.Shape[string]) *batch {
 		piece, _ := crdt.TextOf(s) // a part of a valid shape is valid
-		pieces = append(pieces, piece.Signed(signature))
+		piece = piece.Signed(signature)
+		e.addToBatch(pen, piece, len(piece.Append(nil)))
+		return e.unsent[len(e.unsent)-1]
 	}
-	shape := delta.Shape()
+	var inserted []crdt.Dot // one id of each change
+	var last *batch
+	for _, piece := range insertions(edit, max(1, e.limit/2/utf8.UTFMax)) {
+		if b := add(piece); b != last {
+			inserted, last = append(inserted, piece.Contents[0].ID), b
+		}
+	}
+	var marks []crdt.Run
+	if len(inserted) > 0 && len(edit.Deleted) > 0 {
+		first, _ := pen.Take(len(inserted))
+		marks = []crdt.Run{{Actor: first.Actor, From: first.Counter, To: first.Counter + uint64(len(inserted)) - 1}}
+		for i, id := range inserted {
+			mark := crdt.Run{Actor: first.Actor, From: first.Counter + uint64(i), To: first.Counter + uint64(i)}
+			add(crdt.Shape[string]{Places: []crdt.Placement{{Run: mark, Parent: id}}, Deleted: []crdt.Run{mark}})
+		}
+	}
+	for _, run := range edit.Deleted {
+		add(crdt.Shape[string]{Deleted: append([]crdt.Run{run}, marks...)})
+	}
+}
+
+// insertions cuts what one edit inserts into pieces of at most n code points. crdt.Pieces would send places without their characters.
+func insertions(edit crdt.Shape[string], n int) (pieces []crdt.Shape[string]) {
 	var letters []rune // of all places, because one edit deletes none of its own
-	for _, c := range shape.Contents {
+	for _, c := range edit.Contents {
 		letters = append(letters, []rune(c.Value)...)
 	}
-	for _, rest := range shape.Places {
+	for _, rest := range edit.Places {
 		for rest.From <= rest.To {
 			p, some := rest, min(uint64(n), rest.To-rest.From+1)
 			p.To = p.From + some - 1
 			content := crdt.Content[string]{ID: crdt.Dot{Actor: p.Actor, Counter: p.From}, Value: string(letters[:some])}
-			add(crdt.Shape[string]{Places: []crdt.Placement{p}, Contents: []crdt.Content[string]{content}})
+			pieces = append(pieces, crdt.Shape[string]{Places: []crdt.Placement{p}, Contents: []crdt.Content[string]{content}})
 			letters = letters[some:]
 			rest.From, rest.Parent, rest.Left = p.To+1, crdt.Dot{Actor: p.Actor, Counter: p.To}, false
 		}
-	}
-	for _, run := range shape.Deleted {
-		add(crdt.Shape[string]{Deleted: []crdt.Run{run}})
 	}
 	return pieces
 }

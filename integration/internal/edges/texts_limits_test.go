@@ -40,6 +40,46 @@ func TestTextEditorsOutliveLargeEdits(t *testing.T) {
 	})
 }
 
+// The undo restores two passages, and deletes "new". The silos refuse a part of one passage.
+func TestTextOfADividedUndoIsNotDeletedAlone(t *testing.T) {
+	long := strings.Repeat("x", smallMessage*3/4)
+	for name, c := range map[string]struct {
+		first, second string
+		offline       bool
+	}{
+		"first part, offline": {"!" + long, long, true},
+		"first part, online":  {"!" + long, long, false},
+		"last part, offline":  {long, long + "!", true},
+		"last part, online":   {long, long + "!", false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inNewsroom(t, graintest.Config{MaxMessage: smallMessage}, func(t *testing.T, ctx context.Context, r *newsroom) {
+				ada := r.writer("ada")
+				e := must(Essay.On(ada).Edit(ctx))
+				r.free.Store(true)
+				r.do(e.Splice(0, 0, c.second), e.Splice(0, 0, c.first))
+				r.do(e.Splice(0, len(e.Value()), "new"), e.Flush(ctx), ada.Flush(ctx))
+				r.free.Store(false)
+				if c.offline {
+					ada.Disconnect()
+				}
+				must(e.Undo())
+				r.do(e.Flush(ctx))
+				r.handIn(ctx, ada)
+				kept := must(Essay.On(r).Value(ctx))
+				require.Equal(t, "new", strings.ReplaceAll(kept, "x", ""))
+				require.Contains(t, givenBack(ctx, ada.Node), "!")
+				must(e.Pull())
+				require.Equal(t, kept, e.Value())
+
+				r.free.Store(true)
+				r.do(ada.Redo(ctx, ada.Refused()...), ada.Flush(ctx), e.Close())
+				r.reads(c.first+c.second, r, ada)
+			})
+		})
+	}
+}
+
 // slowPlace holds writes back until open is closed.
 type slowPlace struct {
 	wire.Engine
