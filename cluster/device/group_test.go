@@ -8,7 +8,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/martinelli-go/martinelli/crdt"
 	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
 // collect adds some actions to a group. Later ones remove or replace what earlier ones have added.
@@ -54,6 +56,39 @@ func TestARefusedGroupIsMadeAgainAsOne(t *testing.T) {
 		w.rest()
 		require.Empty(t, d.Refused())
 		require.Equal(t, []reading{want, want}, []reading{w.shown(d), w.atSilo()}, s.kind.Name())
+	}
+}
+
+// The ledger counts no refusal of a principal that has had too many. The later changes of that sequence cannot be applied then.
+func TestAGroupAfterAnUncountedDenialBlamesNoClone(t *testing.T) {
+	t.Parallel()
+	w, d := alone(&plain()[0])
+	other := w.key("other")
+	ok(d.Hold(other))
+	w.rest()
+	w.disconnect(d)
+	flood := commit.HandIn{Owner: commit.OwnerOf("p"), Now: w.now}
+	for i := range 1 << 12 {
+		c := commit.Change{Opening: commit.Opening{Name: crdt.FirstOpening + 1, Device: 1, Born: w.now}, Variable: w.key(fmt.Sprint(i)), Number: 1}
+		c.Refusal = commit.CauseDenied
+		flood.Changes = append(flood.Changes, c)
+	}
+	w.apply(commit.EncodeEntry(flood))
+
+	add := func(id int) []byte {
+		return trace(1<<id, w.subject.operation(w.subject.lattice().New(), action{id: id, x: id, how: 1}))
+	}
+	w.storeGroup(d, []Record{must(d.Make(w.id, add(0)))})
+	g := d.NewGroup()
+	ok(d.Add(g, other, add(1)))
+	ok(d.Add(g, w.id, add(2)))
+	w.storeGroup(d, must(d.MakeGroup(g)))
+	w.storeGroup(d, []Record{must(d.Make(other, add(3)))})
+	w.denied = 1
+	w.rest()
+	require.Len(t, d.Refused(), 4)
+	for _, r := range d.Refused() {
+		require.Equal(t, commit.CauseDenied, r.Refusal, "change %d of %v", r.Number, r.Variable)
 	}
 }
 

@@ -42,6 +42,27 @@ func (m *Machine) refuseRest(v *variable, refused *entry) {
 	}
 }
 
+// explainGap corrects the answer to a change whose group is refused already. After a refusal that it has not counted, the ledger
+// finds a gap in the group, and answers as it does to a clone.
+func (m *Machine) explainGap(e *entry, a *commit.Answered) {
+	if a.Stop != commit.CauseForked || !e.Grouped() || e.Number <= a.Receipt.Count {
+		return
+	}
+	explain := func(other *commit.Change) {
+		if other.Refusal == commit.CauseDenied || other.Refusal == commit.CauseInvalid {
+			a.Stop, a.Reason = other.Refusal, other.Reason
+		}
+	}
+	for _, other := range m.groups[e.Group.ID] {
+		explain(&other.Change)
+	}
+	for _, other := range m.refused.ofGroup(e.Group) { // those that have left their logs
+		if other != nil {
+			explain(&other.Change)
+		}
+	}
+}
+
 // settle moves what the silo has sent into the base, and takes the changes out of the log that the ledger has answered. It
 // does nothing while the first may contain changes that are not among the second.
 func (m *Machine) settle(v *variable) {

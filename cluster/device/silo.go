@@ -505,6 +505,7 @@ func (m *Machine) answer(v *variable, e *entry, a *commit.Answered) {
 	if !e.done {
 		m.conclude(e, &a.Receipt)
 	}
+	m.explainGap(e, a)
 	if a.Stop != 0 && (e.Number > a.Receipt.Count || e.Number <= a.Before) {
 		e.done, e.Refusal, e.Reason = true, a.Stop, a.Reason                     // it is not known where two sequences of one name have parted
 		if a.Stop != commit.CauseForgotten || e.Opening.Name == m.opening.Name { // the rest of an old one may get new names
