@@ -16,6 +16,7 @@ import (
 
 	"github.com/martinelli-go/martinelli/cluster/consensus"
 	"github.com/martinelli-go/martinelli/cluster/silo"
+	"github.com/martinelli-go/martinelli/grains"
 	variables "github.com/martinelli-go/martinelli/grains/variable/host"
 	"github.com/martinelli-go/martinelli/integration/bank"
 )
@@ -23,6 +24,7 @@ import (
 // powered is a cluster whose silos lose their power at the same moment.
 type powered struct {
 	t     *testing.T
+	kinds []grains.Kind
 	net   *silo.Network
 	disk  *silo.Disk
 	addrs []string
@@ -37,7 +39,7 @@ func (p *powered) start(ctx context.Context) {
 		starts.Go(func() {
 			var err error
 			p.silos[i], err = silo.Start(ctx, silo.Config{
-				Grains: bank.Grains(), Network: p.net, Advertise: addr, Join: strings.Join(p.addrs, ","),
+				Grains: p.kinds, Network: p.net, Advertise: addr, Join: strings.Join(p.addrs, ","),
 				Disk: p.disk, DataDir: fmt.Sprint("silo-", i), Logger: slog.New(slog.DiscardHandler),
 			})
 			assert.NoError(p.t, err)
@@ -63,7 +65,7 @@ func (p *powered) stop() {
 func TestPowerCut(t *testing.T) {
 	t.Parallel()
 	ctx := within(t, 120*time.Second)
-	p := &powered{t: t, net: silo.NewNetwork(), disk: silo.NewDisk(), addrs: []string{"a:100", "b:100", "c:100"}}
+	p := &powered{t: t, kinds: bank.Grains(), net: silo.NewNetwork(), disk: silo.NewDisk(), addrs: []string{"a:100", "b:100", "c:100"}}
 	p.start(ctx)
 	defer func() { p.stop() }()
 	const callers = 6
@@ -135,7 +137,7 @@ func TestPowerCut(t *testing.T) {
 func TestAnyByteIsWrong(t *testing.T) {
 	t.Parallel()
 	ctx := within(t, 240*time.Second)
-	p := &powered{t: t, net: silo.NewNetwork(), disk: silo.NewDisk(), addrs: []string{"a:100"}}
+	p := &powered{t: t, kinds: bank.Grains(), net: silo.NewNetwork(), disk: silo.NewDisk(), addrs: []string{"a:100"}}
 	for round := range 2 { // the first round's variables are in a table then
 		p.start(ctx)
 		for i := range 15 {

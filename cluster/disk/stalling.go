@@ -13,6 +13,7 @@ type Stalling struct {
 
 	mu     sync.Mutex
 	stalls []*stall
+	syncs  int
 }
 
 // Ops says which operations of a [Stalling] wait.
@@ -47,6 +48,13 @@ func (s *Stalling) Stall(path string, ops Ops) (resume func()) {
 	return sync.OnceFunc(func() { close(one.over) })
 }
 
+// Synced is how many syncs have begun.
+func (s *Stalling) Synced() int {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.syncs
+}
+
 func asDir(path string) string {
 	const separator = string(filepath.Separator)
 	return strings.TrimSuffix(filepath.Clean(path), separator) + separator
@@ -55,6 +63,9 @@ func asDir(path string) string {
 func (s *Stalling) begin(op, name string) int {
 	s.mu.Lock()
 	stalls := s.stalls
+	if op == opSync {
+		s.syncs++
+	}
 	s.mu.Unlock()
 	for _, one := range stalls {
 		waits := op == opSync || op == opWrite && one.ops == Writes || one.ops == Everything

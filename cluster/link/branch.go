@@ -24,6 +24,8 @@ type Branch struct {
 	Copies *Copies
 	// PassOwn is called before each call that the block's function makes; nil but for the first attempt with a plan.
 	PassOwn func(in *Branch, to wire.ID)
+	// Lane is told when the attempt begins to wait for more than a processor. It is nil but at the coordinator.
+	Lane interface{ Leave() }
 
 	changes changes
 
@@ -52,6 +54,13 @@ func RootBranch(b *commit.Block, coordinator string, mu *sync.Mutex) *Branch {
 func BranchOf(b wire.Block) *Branch {
 	br, _ := b.(*Branch)
 	return br
+}
+
+// Waits says that the attempt is about to wait for another node, or for a commit. The branch may be nil.
+func (b *Branch) Waits() {
+	if b != nil && b.Lane != nil {
+		b.Lane.Leave()
+	}
 }
 
 // BlockID names the block.

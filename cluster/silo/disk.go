@@ -34,6 +34,9 @@ func diskOf(files *disk.Memory) *Disk { return &Disk{files, disk.NewStalling(fil
 // testing/synctest the clock stands still while anybody waits for a lock.
 func (d *Disk) Stall(path string, ops disk.Ops) (resume func()) { return d.stalls.Stall(path, ops) }
 
+// Syncs is how often the silos have synced a file or a directory of the disk.
+func (d *Disk) Syncs() int { return d.stalls.Synced() }
+
 // CutPower cuts the power of all silos that use the disk: from then on they cannot store anything, and acknowledge
 // nothing that has to be stored. It returns the disk as it is when the power is back: with everything that was
 // synced, and with about unsynced percent of the file blocks and file names that were not, chosen by the seed. Kill

@@ -61,6 +61,7 @@ func (s *run) asMember() view.Member {
 		m.Versions = append(m.Versions, view.BalanceVersion())
 	}
 	m.Versions = append(m.Versions, view.GroupingVersions(s.silo.kinds)...)
+	m.Versions = append(m.Versions, view.GatherVersions(s.silo.kinds)...)
 	m.Versions = append(m.Versions, versions.OfVariables(s.silo.kinds)...)
 	m.Versions = append(m.Versions, versions.OfFields(s.silo.kinds)...)
 	if s.self.Outlived != 0 {

@@ -259,10 +259,13 @@ func kindsOf(list []wire.Kind) (map[string]wire.Kind, error) {
 		}
 		kinds[k.Name()] = k
 	}
-	grouped := 0
+	grouped, withLedger := 0, 0
 	for _, k := range kinds {
 		if k.Grouping() != wire.Ungrouped {
 			grouped++
+		}
+		if g := k.Grain(); g != nil && g.WithLedger {
+			withLedger++
 		}
 		if p := k.Process(); p != nil && p.Of != "" {
 			if of, ok := kinds[p.Of]; !ok || of.Variable() == nil {
@@ -272,6 +275,9 @@ func kindsOf(list []wire.Kind) (map[string]wire.Kind, error) {
 	}
 	if grouped > view.MaxGrouped {
 		return nil, &ConfigError{"Grains", fmt.Sprintf("%d kinds have //grain:group, and a silo can have %d: host some on other silos", grouped, view.MaxGrouped)}
+	}
+	if withLedger > view.MaxGathered {
+		return nil, &ConfigError{"Grains", fmt.Sprintf("%d kinds have //grain:place ledger, and a silo can have %d: remove it from some", withLedger, view.MaxGathered)}
 	}
 	return kinds, nil
 }

@@ -11,7 +11,7 @@ import (
 )
 
 // Command is one thing that an entry of the view group's log says: [Join], [Ready], [Leave], [Left],
-// [Renew], [Release], [Remove], [Promote], [Demote] or [Steer].
+// [Renew], [Release], [Remove], [Promote], [Demote], [Steer] or [Gather].
 type Command interface {
 	tag() protowire.Number
 	append(b []byte) []byte
@@ -74,6 +74,7 @@ type (
 //
 //pb:message Entry - 1=join,type=[]Join 2=ready,type=[]Ready 3=leave,type=[]Leave 4=left,type=[]Left 5=renew,type=[]Renew
 //pb:fields 6=release,type=[]Release 7=remove,type=[]Remove 8=promote,type=[]Promote 9=demote,type=[]Demote 10=steer,type=[]Steer
+//pb:fields 11=gather,type=[]Gather
 //pb:package always unknown=unknownField
 
 // NewJoin returns the Join of a member, with its lists in order, or says what is wrong with it.
@@ -151,6 +152,7 @@ const (
 	tagPromote = 8
 	tagDemote  = 9
 	tagSteer   = 10
+	tagGather  = 11
 
 	maxCommands = 1 << 12
 )
@@ -224,6 +226,8 @@ func decodeCommand(f wire.Field, b []byte) (Command, error) {
 		return decodeDemote(b)
 	case tagSteer:
 		return decodeSteer(b)
+	case tagGather:
+		return decodeGather(b)
 	}
 	return nil, f.Errorf("a command that this version does not know")
 }

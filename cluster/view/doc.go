@@ -23,7 +23,8 @@
 //
 // Who holds a slot is sticky; who is to hold it is computed (rendezvous hashing with bounded loads, see
 // place.go), and the holder hands over in three steps: sealed, released, served at the target. Kinds that
-// only some silos host are dealt out among those: see Table. A [Planner] may give slots other targets by their load.
+// only some silos host are dealt out among those: see Table. A [Planner] may give slots other targets by their load,
+// and [Gather] keeps the slots of some kinds where their ledgers lead.
 //
 // # How a host drives this
 //

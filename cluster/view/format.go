@@ -16,7 +16,7 @@ import (
 //	4: devices hand changes in to the ledger
 //	5: blocks validate reads of variables, and write large states by difference
 //	6: devices hand in groups of changes; grains are placed in groups; snapshots of ledgers have files; states are deleted; slots move by load
-//	7: ledgers count the blocks that they share; an erasure drops the reasons of denials; slots rest before they move by load
+//	7: ledgers count the blocks that they share; an erasure drops the reasons of denials; slots rest before they move by load; grains are placed with their ledgers
 const Format = 7
 
 // Oldest is the Format of the last release. Silos run only beside those whose builds know it. What older ones have stored

@@ -595,6 +595,37 @@ func takeProbe(b []byte, v *Probe) (err error) {
 	return err
 }
 
+// append appends the encoding to b.
+func (v Gather) append(b []byte) []byte { return putGather(b, &v) }
+
+// decodeGather decodes the message Gather. Bytes alias b, unless their field is copied.
+func decodeGather(b []byte) (none Gather, _ error) {
+	var v Gather
+	if err := takeGather(b, &v); err != nil {
+		return none, err
+	}
+	return v, nil
+}
+
+func putGather(b []byte, v *Gather) []byte {
+	return b
+}
+
+func takeGather(b []byte, v *Gather) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		if err != nil {
+			return err
+		}
+		switch f.Number {
+		default:
+			err = unknownField(f)
+		}
+	}
+	return err
+}
+
 func putVote(b []byte, v *Vote) []byte {
 	b = append(b, 0x0a, 0)
 	b = wire.Sealed(putRun(b, &v.By), len(b))
@@ -1066,6 +1097,7 @@ func putTable(b []byte, v *Table) []byte {
 			b = wire.Sealed(putPool(b, v.pools[i]), len(b))
 		}
 	}
+	b = wire.AppendBool(b, 4, v.gathering)
 	return b
 }
 
@@ -1102,6 +1134,12 @@ func takeTable(b []byte, v *Table) (err error) {
 			var x pool
 			err = takePool(raw, &x)
 			v.pools = append(v.pools, new(x))
+		case 4:
+			raw, bad := f.Bool()
+			if bad != nil {
+				return bad
+			}
+			v.gathering = bool(raw)
 		default:
 			err = unknownField(f)
 		}

@@ -24,9 +24,9 @@ var (
 		afterFormat: nil, nothingElse: nil,
 		tagJoin: memberShape, tagReady: runShape, tagLeave: runShape, tagLeft: runShape, tagRenew: {1: renewalShape},
 		tagRelease: {1: nil, 2: nil, 3: nil, 4: nil}, tagRemove: renewalShape, tagPromote: {1: nil}, tagDemote: {1: nil},
-		tagSteer: {1: nil, 2: {1: nil, 2: nil, 3: nil}},
+		tagSteer: {1: nil, 2: {1: nil, 2: nil, 3: nil}}, tagGather: {},
 	}
-	tableShape    = shape{afterFormat: nil, 1: nil, 2: memberShape, 3: {1: nil, 2: nil, 3: nil}}
+	tableShape    = shape{afterFormat: nil, 1: nil, 2: memberShape, 3: {1: nil, 2: nil, 3: nil}, 4: nil}
 	snapshotShape = shape{afterFormat: nil, 1: tableShape, 2: nil, 3: nil, 4: renewalShape}
 	probeShape    = shape{afterFormat: nil, 1: nil, 2: nil, 3: runShape, 4: runShape, 5: runShape}
 	voteShape     = shape{afterFormat: nil, 1: runShape, 2: runShape, 3: nil}

@@ -75,6 +75,7 @@ type Lead struct {
 	batched    time.Duration // last entry of renewals
 	ready      []Command     // of founders that wait for the others
 	firstReady time.Duration // when the first of them asked
+	gatherAt   time.Duration // when Gather may be proposed again
 }
 
 // reckoning is what a leader knows of a member.
@@ -126,7 +127,7 @@ func (l *Lead) Step(now time.Duration, in Input, out []Effect) []Effect {
 			k.over = true
 		}
 	case Tick:
-		out = l.remove(l.batch(l.activate(out)))
+		out = l.remove(l.batch(l.activate(l.gather(out))))
 	}
 	return out
 }
@@ -161,6 +162,7 @@ func (l *Lead) asked(c Command, out []Effect) []Effect {
 		}
 		return l.batch(out)
 	case Ready:
+		out = l.gather(out) // first, or the slots would move twice
 		if slices.ContainsFunc(l.table.Members, func(m Member) bool { return m.State != Joining }) {
 			break // the cluster is not new
 		}
@@ -192,6 +194,15 @@ func (l *Lead) asked(c Command, out []Effect) []Effect {
 		out = append(out, Propose{[]Command{c}})
 	}
 	return out
+}
+
+// gather proposes Gather when a member needs it, and all know it.
+func (l *Lead) gather(out []Effect) []Effect {
+	if l.now < l.gatherAt || !l.table.awaitsGather() || l.cfg.Format(l.table) < GatherFormat {
+		return out
+	}
+	l.gatherAt = l.now + l.cfg.Times.Retry
+	return append(out, Propose{[]Command{Gather{}}})
 }
 
 // activate proposes the founders that are ready, when all are or the first has waited long enough.

@@ -91,10 +91,11 @@ func newRound(t *Table, loads []Load, busy map[Place]int) *round {
 		for _, c := range candidates(t.Members, p.kinds[0]) {
 			hosts = append(hosts, t.seats[c.seat])
 		}
+		fixed := t.WithLedger(p.kinds[0])
 		for slot, row := range p.rows {
 			if at := (Place{p.id, slot}); calls[at] > 0 {
 				s := weighed{at, calls[at], t.seats[row.holder], hosts}
-				if busy[at] > 0 {
+				if fixed || busy[at] > 0 {
 					s.hosts = []int{s.holder}
 				}
 				r.slots = append(r.slots, s)

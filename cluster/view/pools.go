@@ -14,7 +14,7 @@ var drafts = sync.Pool{New: func() any { return new([Slots]row) }}
 // what nobody holds. It is called once for each entry that changed members or rows; t is still being made.
 // Where members did not change, it leaves the targets alone.
 func (g *Registry) arrange(t *Table, members bool) {
-	hosts := hostsByKind(t.Members)
+	hosts := t.hostsByKind()
 	if members {
 		t.pools = g.repool(t.pools, hosts)
 	} else {
@@ -22,10 +22,15 @@ func (g *Registry) arrange(t *Table, members bool) {
 	}
 	rows := drafts.Get().(*[Slots]row)
 	defer drafts.Put(rows)
+	var home seat
 	for i, p := range t.pools {
 		*rows = *p.rows
 		if members {
-			place(rows, candidates(t.Members, p.kinds[0]))
+			if t.WithLedger(p.kinds[0]) {
+				home = t.placeWithLedger(rows, p.kinds[0], home)
+			} else {
+				place(rows, candidates(t.Members, p.kinds[0]))
+			}
 			for _, first := range t.pools[:i] {
 				if hosts[first.kinds[0]] == hosts[p.kinds[0]] { // so that the two can become one
 					for slot := range rows {
@@ -61,10 +66,11 @@ func (t *Table) acquire(rows *[Slots]row) {
 	}
 }
 
-// hostsByKind says of each kind which living members host it, as a string that is equal for equal sets.
-func hostsByKind(members []Member) map[string]string {
+// hostsByKind says of each kind which living members host it, as a string that is equal for equal sets. Kinds that are
+// placed with their ledgers have other strings, and so other pools.
+func (t *Table) hostsByKind() map[string]string {
 	hosts := map[string][]byte{}
-	for _, m := range members {
+	for _, m := range t.Members {
 		if m.Alive() {
 			for _, k := range m.Kinds {
 				hosts[k] = binary.BigEndian.AppendUint32(hosts[k], uint32(m.seat))
@@ -73,6 +79,9 @@ func hostsByKind(members []Member) map[string]string {
 	}
 	sets := make(map[string]string, len(hosts))
 	for k, b := range hosts {
+		if t.WithLedger(k) {
+			b = append(b, 0)
+		}
 		sets[k] = string(b)
 	}
 	return sets

@@ -62,7 +62,7 @@ func (g *Registry) Apply(entry []byte) (Applied, error) {
 	if err != nil {
 		return Applied{Table: g.table}, err
 	}
-	next := &change{registry: g, table: &Table{Number: g.table.Number + 1, Members: g.table.Members, pools: g.table.pools}}
+	next := &change{registry: g, table: &Table{Number: g.table.Number + 1, Members: g.table.Members, pools: g.table.pools, gathering: g.table.gathering}}
 	var a Applied
 	for _, c := range commands {
 		a.Outcomes = append(a.Outcomes, next.apply(c))
@@ -111,6 +111,8 @@ func (c *change) apply(command Command) Outcome {
 		return c.vote(x.ID, false)
 	case Steer:
 		return c.steer(x)
+	case Gather:
+		return c.gather()
 	}
 	return Unknown
 }

@@ -7,7 +7,8 @@ import (
 )
 
 // Steer gives slots other targets. Their holders then hand them over as they do for a silo that joins. It is Outdated unless
-// View is the newest view, and Unknown if a move names no pool, or no active host of it. Then nothing moves.
+// View is the newest view, and Unknown if a move names no pool, no active host of it, or a pool that is placed with the ledger.
+// Then nothing moves.
 //
 // A table does not remember it: the next change of the members gives all silos the same number of slots again.
 //
@@ -40,7 +41,7 @@ func (c *change) steer(x Steer) Outcome {
 	pools := slices.Clone(t.pools)
 	for _, m := range x.Moves {
 		i := slices.Index(t.pools, t.pool(m.Pool))
-		if i < 0 || m.To >= len(t.Members) || !t.Members[m.To].takes(pools[i].kinds[0]) {
+		if i < 0 || m.To >= len(t.Members) || !t.Members[m.To].takes(pools[i].kinds[0]) || t.WithLedger(pools[i].kinds[0]) {
 			return Unknown
 		}
 		if p := pools[i]; p == t.pools[i] {

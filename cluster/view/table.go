@@ -23,6 +23,8 @@ type Table struct {
 	Number  uint64   `pb:"1"`
 	Members []Member `pb:"2,limit=maxListed"` // by ID, with the dead that are remembered
 
+	gathering bool `pb:"4,always=off"` // see Gather
+
 	pools []*pool `pb:"3"` // by id
 	kinds map[string]*pool
 	seats map[seat]int // of the living

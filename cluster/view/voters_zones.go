@@ -76,10 +76,9 @@ func (e Electorate) candidate(s survey) Server {
 }
 
 // exchange gives one more server a vote if that spreads the voters better. Then they are too many, and demote takes the vote of
-// one in the most crowded zone. It waits until all voters answer.
+// one in the most crowded zone.
 func (e Electorate) exchange(s survey) (VoterChange, bool) {
-	silent := func(v Server) bool { return !e.answers(v.ID) }
-	if !e.Table.Zoned() || len(s.serving) != s.want || len(s.ready) == 0 || len(s.dead)+len(s.leaving) > 0 || !s.allCame(e.Table) || slices.ContainsFunc(s.serving, silent) {
+	if !e.Table.Zoned() || len(s.ready) == 0 || !e.mayExchange(s) {
 		return VoterChange{}, false
 	}
 	to := e.candidate(s)
@@ -90,8 +89,18 @@ func (e Electorate) exchange(s survey) (VoterChange, bool) {
 	return VoterChange{PromoteVoter, to.ID, to.Addr}, true
 }
 
-// Successor names a voter in the leaders' zone that can take the lead, if the leader is elsewhere.
+// mayExchange says that the voters are complete, and that all answer.
+func (e Electorate) mayExchange(s survey) bool {
+	silent := func(v Server) bool { return !e.answers(v.ID) }
+	return len(s.serving) == s.want && len(s.dead)+len(s.leaving) == 0 && s.allCame(e.Table) && !slices.ContainsFunc(s.serving, silent)
+}
+
+// Successor names a voter that should lead in place of the leader, and can: Home, or else one in the leaders' zone.
 func (e Electorate) Successor() (SiloID, bool) {
+	if e.Home != "" {
+		votes := slices.ContainsFunc(e.Servers, func(v Server) bool { return v.ID == e.Home && v.Voting })
+		return e.Home, e.Home != e.Leader && votes && e.CaughtUp(e.Home)
+	}
 	zone := e.Table.LeaderZone()
 	if zone == "" || e.Table.ZoneOf(e.Leader) == zone {
 		return "", false

@@ -225,7 +225,7 @@ type T interface { grains.Keyed[string]; F(ctx context.Context) error }
 //grain:place least-loaded=1
 type f struct { grains.Implements[T] }
 func (*f) F(context.Context) error { return nil }`, []string{
-		"//grain:place gpu is not known: write local, least-loaded, or a label of silo.Config.Labels: label=gpu, or label=zone=eu",
+		"//grain:place gpu is not known: write ledger, local, least-loaded, or a label of silo.Config.Labels: label=gpu, or label=zone=eu",
 		"//grain:place label=zone=: the label is a name, or a name and a value, without spaces: //grain:place label=gpu, or label=zone=eu",
 		"c is a //grain:worker, which runs on the silo that calls it: remove that or //grain:place",
 		"//grain:place belongs directly above a struct that embeds grains.Implements",

@@ -265,6 +265,9 @@ func (a *activation) perform(t *turn, r *running, inside bool) (verdict, error) 
 		impl, err = a.ready(t, r.name, began)
 	}
 	if err == nil {
+		if a.isOneBlock(impl, r) {
+			t.done.set(isOneBlock)
+		}
 		if r.background != nil {
 			err = a.runBackground(t, impl, r)
 		} else if len(a.host.Incoming) == 0 || r.own {

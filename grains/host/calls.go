@@ -65,6 +65,7 @@ func (a *activation) asks() view.Grant {
 // elsewhere makes a call that could not be made here, or could not be made here yet.
 func (h *Host) elsewhere(ctx context.Context, by *activation, to wire.ID, inv wire.Invocation, c link.Calling) error {
 	c.In, c.By = link.BranchOf(wire.BlockOf(ctx)), by.asks()
+	c.In.Waits()
 	c.Chain = turnOf(ctx).links(c.In)
 	if c.Root.IsZero() {
 		c.Within = turnOf(ctx).course(c.In)

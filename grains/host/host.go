@@ -72,6 +72,11 @@ type Opener interface {
 	Open(b *link.Branch)
 	Close(b *link.Branch)
 	Yield(next commit.Holder) error
+	// Queue calls wait before an attempt, and returns with the turn; an error ends the block. Before a retry it gives the turn up
+	// meanwhile, in place of Yield. Before the first attempt it does so only if no program can notice.
+	Queue(ctx context.Context, retry bool, wait func()) error
+	// Submitted says that the attempt waits for its commit. If mayEnd, no later turn can tell it from a committed one.
+	Submitted(mayEnd bool)
 	// Planner returns nil if a block that is begun in this turn cannot follow a plan.
 	Planner(plan []wire.ID) Planner
 }

@@ -120,6 +120,7 @@ func (t *turn) waiters(in *link.Branch) func(yield func(link.Link) bool) {
 // whileAway makes a call for which t gives the turn up, unless a block is open in it. The turn is back before
 // it returns.
 func (a *activation) whileAway(ctx context.Context, t *turn, call func() error) error {
+	a.takeBack(t)
 	if t.in == nil && wire.BlockOf(ctx) == nil && a.giveUp(t) {
 		defer a.comeBack(t, commit.Holder{})
 	}
@@ -239,6 +240,7 @@ func (a *activation) abandon(t *turn) {
 // It comes back from the calls that are under way first. The error says that turns which wait for t have the
 // grain's turn too, or that t must not go on.
 func (a *activation) own(ctx context.Context, t *turn) error {
+	a.takeBack(t)
 	a.wake()
 	for t.state&away != 0 {
 		changed := a.change()

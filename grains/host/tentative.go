@@ -69,6 +69,7 @@ func (a *activation) waitWhile(ctx context.Context, limit time.Duration, holds f
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	for holds() {
+		link.BranchOf(wire.BlockOf(ctx)).Waits()
 		if ctx.Err() != nil {
 			return false
 		}

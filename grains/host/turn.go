@@ -32,6 +32,7 @@ type turn struct {
 	attempt atomic.Pointer[context.CancelCauseFunc] // ends a context that is not below own; see Below
 	kept    atomic.Int32                            // by methods that go on in it when its call has been answered
 	done    marks
+	early   atomic.Bool // see giveUpEarly
 
 	looked time.Duration // when the reply was let go, by the host's clock; 0: it was not
 	traits trait
@@ -44,9 +45,11 @@ type turn struct {
 type marks struct{ bits atomic.Uint32 }
 
 const (
-	isOver   uint32 = 1 << iota
-	isRooted        // a block has taken root
-	isSound         // the method has returned nil in a block, and the block is not known to fail
+	isOver     uint32 = 1 << iota
+	isRooted          // a block has taken root
+	isSound           // the method has returned nil in a block, and the block is not known to fail
+	isOneBlock        // see activation.isOneBlock
+	isWaiting         // its block has waited for the lane or for its commit, and has kept the turn
 )
 
 func (m *marks) has(mark uint32) bool { return m.bits.Load()&mark != 0 }
@@ -316,6 +319,11 @@ func (t *turn) Close(b *link.Branch) {
 // Yield implements Opener.
 func (t *turn) Yield(next commit.Holder) error {
 	t.opened.Store(nil)
+	if t.early.Load() {
+		if err := t.activation.own(t, t); err != nil {
+			return err
+		}
+	}
 	if err := t.activation.yield(t.call, next); err != nil {
 		return err
 	}

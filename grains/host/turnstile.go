@@ -67,6 +67,9 @@ func (a *activation) enter(ctx context.Context, t *turn, back back, r *running) 
 		a.has(t, share, inside && back.within != 0)
 	} else {
 		w.back = inside
+		if t.in != nil && a.hasWaitingTurn() {
+			t.in.Waits()
+		}
 		if ahead {
 			a.yielded++ // the activation does not end before the call has had its turn
 		}

@@ -7,6 +7,7 @@ import (
 	"iter"
 	"reflect"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/martinelli-go/martinelli/crdt"
@@ -68,6 +69,8 @@ func (k Kind) Process() *ProcessKind { return k.process }
 
 // GrainKind is how a silo makes and calls grains of a kind.
 type GrainKind struct {
+	blockMethods []uint32
+
 	KindOptions
 	// New makes an instance for g, its fields bound; what it returns implements the grain's interface.
 	New func(g *Grain) any
@@ -101,6 +104,9 @@ func (k *GrainKind) Method(number uint32) Handler {
 	return k.Methods[number]
 }
 
+// IsBlockMethod says whether BlockMethods names the method with that number.
+func (k *GrainKind) IsBlockMethod(number uint32) bool { return slices.Contains(k.blockMethods, number) }
+
 // KindOptions are what the directives of an implementation say of its grains.
 type KindOptions struct {
 	// IdleAfter is how long an activation is kept without calls; 0: as long as the silo's Config says.
@@ -114,6 +120,10 @@ type KindOptions struct {
 	PreferLocal bool
 	// LeastLoadedOf puts a grain on the silo with the fewest activations, of so many that its first call picks at random.
 	LeastLoadedOf int
+	// WithLedger keeps a grain on the silo that leads the ledger of its states.
+	WithLedger bool
+	// BlockMethods names the methods that use their context only to return the result of an atomic block, with spaces between them.
+	BlockMethods string
 	// Group says which part of its key alone decides the slot of a grain.
 	Group Grouping
 	// Sealed is for the framework's own grains. Clients can store durable calls there, but neither call a durable or reminder
@@ -144,6 +154,9 @@ func NewKind[G interface{ attach(*Grain) }](name string, o KindOptions, build fu
 			k.Methods = append(k.Methods, nil)
 		}
 		k.Methods[n] = m
+		if slices.Contains(strings.Fields(o.BlockMethods), info.Name) {
+			k.blockMethods = append(k.blockMethods, info.Number)
+		}
 	}
 	if k.Of != nil && k.Of.Kind != "" {
 		name = k.Of.Kind

@@ -113,6 +113,9 @@ func (b *book) add(with string, amount Cents) error {
 	return nil
 }
 
+// A transfer computes little, so the accounts are on the silo that commits it.
+//
+//grain:place ledger
 type account struct {
 	grains.Implements[Account]
 	owner grains.State[string]

@@ -115,6 +115,9 @@ type Cellar interface {
 	Return(ctx context.Context, bottles int64) error
 }
 
+// A purchase computes little, so users and cellars are on the silo that commits it.
+//
+//grain:place ledger
 type user struct {
 	grains.Implements[User]
 	wallet    txn.State[Wallet]
@@ -167,6 +170,7 @@ func (u *user) Purchase(ctx context.Context, wine WineID) (Order, error) {
 	})
 }
 
+//grain:place ledger
 type cellar struct {
 	grains.Implements[Cellar]
 	shelf txn.State[Shelf]

@@ -65,6 +65,7 @@ type Coordinator struct {
 	changed       atomic.Uint64 // the latest position at which a block of this coordinator's has changed a variable
 	decided       atomic.Uint64 // the leader had applied the log up to here when it last answered
 	reached       reached
+	lane          lane
 
 	mu       sync.Mutex
 	attempts map[commit.Attempt]*running
@@ -215,7 +216,11 @@ func (x *execution) execute(ctx context.Context) error {
 		return fmt.Errorf("txn.ReadAtomic: %w", ErrNoChecks)
 	}
 	for {
-		v := x.attempt(ctx)
+		visit, err := x.queue(ctx)
+		if err != nil {
+			return fmt.Errorf("atomic block %v, before try %d: %w: %w", x.id, x.tries+1, wire.ErrAborted, err)
+		}
+		v := x.attempt(ctx, visit)
 		switch v.Action {
 		case commit.Answer:
 			became = &x.counts.committed
@@ -257,6 +262,9 @@ type execution struct {
 	failed error // what the function returned, when that is the block's end
 	tries  int
 	after  uint64 // up to where replicas apply the ledger before they prepare the block's operations
+	// yieldsInLane says that the opener's turn has yet to be given up after a failed attempt. Yield would wound the lane's holder.
+	yieldsInLane bool
+	visit        *visit // of the attempt, until it is submitted or over
 	reading
 	planning
 }
@@ -293,8 +301,9 @@ func (c *Coordinator) begin(ctx context.Context, cl wire.Closure, opener host.Op
 }
 
 // attempt runs the function once and, if it goes well, has the attempt decided.
-func (x *execution) attempt(ctx context.Context) commit.Verdict {
-	x.failed = nil
+func (x *execution) attempt(ctx context.Context, visit *visit) commit.Verdict {
+	x.failed, x.visit = nil, visit
+	defer x.leaveLane(false) // if the function panics
 	told, away := x.enter(ctx)
 	x.using.Lock()
 	branch := link.RootBranch(x.block, x.Addr, &x.using)
@@ -305,6 +314,9 @@ func (x *execution) attempt(ctx context.Context) commit.Verdict {
 	branch.Mode, branch.Copies = x.mode(), x.copies
 	if x.planned && x.tries == 0 && x.passes() {
 		branch.PassOwn = x.planner.PassOwn
+	}
+	if visit != nil {
+		branch.Lane = visit
 	}
 	name := branch.Holder.Attempt
 	inside, stop := x.below(ctx)
@@ -329,6 +341,11 @@ func (x *execution) attempt(ctx context.Context) commit.Verdict {
 	}
 	if err == nil && doom == nil && ctx.Err() == nil {
 		return x.submit(inside, branch)
+	}
+	if doom != nil { // its locks go first
+		defer x.leaveLane(errors.Is(doom, commit.ErrWounded))
+	} else {
+		x.leaveLane(false)
 	}
 	if ctx.Err() != nil {
 		return x.abandon(branch, fmt.Errorf("the caller's context ended: %w", context.Cause(ctx)))
@@ -448,7 +465,8 @@ func (x *execution) again(ctx context.Context, v commit.Verdict) error {
 	if x.cut != nil {
 		next.Need = commit.AwaitsTurn
 	}
-	if x.opener != nil {
+	x.yieldsInLane = x.usesLane() && x.lane.isOpen()
+	if x.opener != nil && !x.yieldsInLane {
 		if err := x.opener.Yield(next); err != nil {
 			return over(err)
 		}

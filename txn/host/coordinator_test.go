@@ -464,3 +464,10 @@ func (*turn) Planner([]wire.ID) host.Planner { return nil }
 func (*turn) Below(ctx context.Context) (context.Context, context.CancelCauseFunc) {
 	return context.WithCancelCause(ctx)
 }
+
+func (t *turn) Submitted(bool) {}
+
+func (t *turn) Queue(_ context.Context, _ bool, wait func()) error {
+	wait()
+	return nil
+}

@@ -8,6 +8,7 @@ type Counts struct {
 	Aborted   uint64 // by their function, by their context, or because the ledger could not be reached
 	Unknown   uint64 // may have committed
 	Again     uint64 // attempts after the first, because other blocks were in the way
+	InLane    uint64 // attempts that ran one after another, because blocks collided
 }
 
 type counts struct{ committed, aborted, unknown, again atomic.Uint64 }
@@ -16,5 +17,6 @@ type counts struct{ committed, aborted, unknown, again atomic.Uint64 }
 func (c *Coordinator) Counts() Counts {
 	return Counts{
 		Committed: c.counts.committed.Load(), Aborted: c.counts.aborted.Load(), Unknown: c.counts.unknown.Load(), Again: c.counts.again.Load(),
+		InLane: c.lane.count(),
 	}
 }

@@ -3,6 +3,7 @@ package host
 import (
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/martinelli-go/martinelli/actor"
@@ -48,6 +49,7 @@ func (x *execution) submit(ctx context.Context, branch *link.Branch) commit.Verd
 		x.opener.Close(branch)
 	}
 	if d.Checks = branch.Checks(); len(d.Writes)+len(d.Ops) == 0 && x.mayAsk(d) {
+		x.leaveLane(false)
 		return x.ask(ctx, branch, d)
 	}
 	x.missed, x.cut = false, nil
@@ -57,7 +59,10 @@ func (x *execution) submit(ctx context.Context, branch *link.Branch) commit.Verd
 	}
 	if x.planned {
 		x.planner.Away()
+	} else if x.opener != nil && x.planner == nil {
+		x.opener.Submitted(s.release == nil && changesOnlyStates(d))
 	}
+	x.leaveLane(false)
 	if s.proposal != nil {
 		select {
 		case <-s.proposal.Done():
@@ -70,6 +75,12 @@ func (x *execution) submit(ctx context.Context, branch *link.Branch) commit.Verd
 		}
 	}
 	return s.pursue(ctx)
+}
+
+// changesOnlyStates says that a decision writes nothing but fields of grains. Only blocks read those, and see them from the submission
+// on. Variables, reminders, events and durable calls are seen from the commit on.
+func changesOnlyStates(d commit.Decision) bool {
+	return len(d.Ops) == 0 && !slices.ContainsFunc(d.Writes, func(w commit.Write) bool { return w.Key.State >= wire.ReminderState })
 }
 
 // completed returns a decision in the newest form that all silos know.

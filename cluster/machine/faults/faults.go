@@ -26,10 +26,11 @@ const (
 	Outcome   Fault = "outcome"   // a block that is asked about is called aborted, without logging that
 	Versions  Fault = "versions"  // a block that reads a state twice loads it again, validates the first version and changes the second
 	Order     Fault = "order"     // what blocks do to variables observes a replica, and not the blocks committed before
+	Turn      Fault = "turn"      // a turn is given up when its block is submitted, whatever the method and the block do
 )
 
 // All lists the faults.
-var All = []Fault{Lease, Epoch, Ownership, Wait, Reads, Outcome, Versions, Order}
+var All = []Fault{Lease, Epoch, Ownership, Wait, Reads, Outcome, Versions, Order, Turn}
 
 var on atomic.Value // Fault
 

@@ -42,6 +42,12 @@ type Values struct {
 	GiveWayAfter time.Duration `try:"100us 500ms"`
 	// RetryPause is by how much the random pause between attempts grows, to let others finish. The block keeps its age.
 	RetryPause time.Duration `try:"20us 10ms"`
+	// LaneTime is how long one attempt may keep the lane, in which blocks that collide run one after another. Locks work as ever.
+	LaneTime time.Duration `try:"0 20us 200ms"`
+	// LaneBlocks is after how many attempts a silo tries to do without the lane, or with it again. It only picks who waits.
+	LaneBlocks int `try:"8 1000000"`
+	// EarlyTurn ends the turn of a method that is one block at its submission. Whoever reads its states fails if it fails.
+	EarlyTurn bool
 	// AskReads spares a block that only reads its entry. A confirmed leader validates the reads as the ledger would.
 	AskReads bool
 	// LightReads lets such a block unlock each grain when the call returns, so writers go on. Its reads are still validated.
@@ -179,6 +185,7 @@ var usual = Values{
 	PassStreak: 32, WorthStreak: 4096, MaxPassed: 1024, WaryVersions: 4, OutcomeTime: 400 * time.Millisecond,
 	PlannedTries: 3, EnterTries: 4, EnterTime: time.Second, WoundAfter: 5 * time.Millisecond, GiveWayAfter: 25 * time.Millisecond,
 	RetryPause: 250 * time.Microsecond, AskReads: true, LightReads: true, CutTries: 5, Patches: true,
+	LaneTime: 2 * time.Millisecond, LaneBlocks: 4096, EarlyTurn: true,
 
 	RegisterTime: 2 * time.Second, GatherTime: 2 * time.Millisecond, OrderTime: 200 * time.Millisecond, RingTime: 10 * time.Millisecond,
 	LeaderTime: 2 * time.Second, ShunTime: time.Second, AskPause: 5 * time.Millisecond, VouchTime: time.Second,

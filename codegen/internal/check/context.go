@@ -14,11 +14,11 @@ func (c *checker) contexts() {
 	for _, f := range c.p.Files {
 		ast.Inspect(f, func(n ast.Node) bool {
 			call, ok := n.(*ast.CallExpr)
-			if !ok || len(call.Args) != 3 {
+			if !ok {
 				return true
 			}
-			to := callee(c.p.Info, call)
-			if to == nil || to.Pkg() == nil || to.Pkg().Path() != txnPath || to.Name() != "Atomic" && to.Name() != "AtomicValue" {
+			to := c.beginsBlock(call)
+			if to == nil {
 				return true
 			}
 			if lit := c.literalOf(call.Args[2]); lit != nil {

@@ -112,6 +112,8 @@ type Impl struct {
 	Label         string // that silos need to have the grains; "" for none
 	PreferLocal   bool
 	LeastLoadedOf int
+	WithLedger    bool
+	BlockMethods  []string // see wire.KindOptions
 	Group         wire.Grouping
 }
 

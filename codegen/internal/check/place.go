@@ -22,6 +22,8 @@ func (c *checker) place(t *types.TypeName, m *Impl) {
 		c.report(one.pos, "%s is a //grain:worker, which runs on the silo that calls it: remove that or //grain:place", m.Name)
 	case one.arg == "local":
 		m.PreferLocal = true
+	case one.arg == "ledger":
+		m.WithLedger = true
 	case one.arg == "least-loaded":
 		m.LeastLoadedOf = 2
 	case how == "least-loaded":
@@ -33,7 +35,7 @@ func (c *checker) place(t *types.TypeName, m *Impl) {
 	case how == "label":
 		c.label(one, with, m)
 	default:
-		c.report(one.pos, "//grain:place %s is not known: write local, least-loaded, or a label of silo.Config.Labels: label=gpu, or label=zone=eu", one.arg)
+		c.report(one.pos, "//grain:place %s is not known: write ledger, local, least-loaded, or a label of silo.Config.Labels: label=gpu, or label=zone=eu", one.arg)
 	}
 }
 

@@ -114,6 +114,12 @@ func (e *emitter) kind(i *check.Impl, names []string) {
 	if i.LeastLoadedOf > 0 {
 		options = append(options, fmt.Sprintf("LeastLoadedOf: %d", i.LeastLoadedOf))
 	}
+	if i.WithLedger {
+		options = append(options, "WithLedger: true")
+	}
+	if len(i.BlockMethods) > 0 {
+		options = append(options, fmt.Sprintf("BlockMethods: %q", strings.Join(i.BlockMethods, " ")))
+	}
 	if i.Group != 0 {
 		options = append(options, fmt.Sprintf("Group: %d", i.Group))
 	}

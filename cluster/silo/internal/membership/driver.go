@@ -34,7 +34,7 @@ type Driver struct {
 	DriverConfig
 	rejected view.Run                  // the last, of the goroutine that carries effects out
 	died     map[view.SiloID]time.Time // of govern's goroutine: see noteDeaths
-	heirs    map[*consensus.Group]heir // likewise: see leadFromZone
+	heirs    map[*consensus.Group]heir // likewise: see handLead
 }
 
 // NewDriver returns the Driver of a run. It starts nothing.

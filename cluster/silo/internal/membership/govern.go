@@ -145,6 +145,9 @@ func (d *Driver) governOnce(ctx context.Context, group *consensus.Group, members
 			return at
 		},
 	}
+	if group == d.Group {
+		e.Home = e.Table.Home()
+	}
 	for _, s := range members.List {
 		id := view.SiloID(s.ID)
 		caughtUp[id] = s.CaughtUp
@@ -154,7 +157,7 @@ func (d *Driver) governOnce(ctx context.Context, group *consensus.Group, members
 		m.Change(ctx, group, c, members.Version)
 		return
 	}
-	d.leadFromZone(group, members, e)
+	d.handLead(group, members, e)
 }
 
 // Change changes a group's members as was decided from a version of them, and says whether that has worked.

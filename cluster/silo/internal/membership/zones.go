@@ -41,27 +41,29 @@ func (d *Driver) awaited(id view.SiloID) bool {
 type heir struct {
 	id          view.SiloID
 	since, seen time.Time
+	tried       time.Time // when this silo last handed the lead to anybody
 }
 
-// leadFromZone hands the lead of a group to the leaders' zone. A voter there must have been fit for a while: a silo that has just
-// given the lead away, to stop, does not get it back.
-func (d *Driver) leadFromZone(group *consensus.Group, members consensus.Members, e view.Electorate) {
+// handLead hands the lead of a group to the silo that has its grains, or to the leaders' zone. A voter in that zone must have been
+// fit for a while: a silo that has just given the lead away, to stop, does not get it back. A silo that stops has no grains.
+func (d *Driver) handLead(group *consensus.Group, members consensus.Members, e view.Electorate) {
 	id, ok := e.Successor()
+	h, now := d.heirs[group], time.Now()
 	if !ok {
-		delete(d.heirs, group)
+		d.heirs[group] = heir{tried: h.tried}
 		return
 	}
-	h, now := d.heirs[group], time.Now()
 	if h.id != id || now.Sub(h.seen) > HandOverAgain/2 {
-		h = heir{id: id, since: now}
+		h.id, h.since = id, now
 	}
-	if h.seen = now; now.Sub(h.since) < HandOverAgain {
+	fit := id == e.Home || now.Sub(h.since) >= HandOverAgain
+	if h.seen = now; !fit || now.Sub(h.tried) < HandOverAgain {
 		d.heirs[group] = h
 		return
 	}
-	delete(d.heirs, group)
+	d.heirs[group] = heir{tried: now}
 	to, _ := members.Find(string(id))
 	if err := group.HandTo(to.Server); err != nil {
-		d.Membership.log.Info("the lead could not be handed to the zone of leaders", "group", group.ClusterID(), "to", to.ID, "error", err)
+		d.Membership.log.Info("the lead could not be handed over", "group", group.ClusterID(), "to", to.ID, "error", err)
 	}
 }

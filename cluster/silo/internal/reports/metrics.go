@@ -52,6 +52,7 @@ func (s *Reporter) Measure(out Sheet) {
 	out.Counter("martinelli_blocks_total", blocks, b.Aborted, "outcome", "aborted")
 	out.Counter("martinelli_blocks_total", blocks, b.Unknown, "outcome", "unknown")
 	out.Counter("martinelli_block_retries_total", "Further attempts of atomic blocks, because others were in their way.", b.Again)
+	out.Counter("martinelli_block_lane_total", "Attempts of atomic blocks that ran one after another, because blocks collided.", b.InLane)
 	s.measureFlows(out)
 	s.measureHealth(out)
 }

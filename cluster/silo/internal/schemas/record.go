@@ -97,7 +97,10 @@ func (s *Record) BlockCounts() blocks.Counts {
 		return blocks.Counts{}
 	}
 	all, own := s.Blocks.Counts(), s.writes
-	return blocks.Counts{Committed: all.Committed - own.Committed, Aborted: all.Aborted - own.Aborted, Unknown: all.Unknown - own.Unknown, Again: all.Again - own.Again}
+	return blocks.Counts{
+		Committed: all.Committed - own.Committed, Aborted: all.Aborted - own.Aborted, Unknown: all.Unknown - own.Unknown, Again: all.Again - own.Again,
+		InLane: all.InLane - own.InLane,
+	}
 }
 
 // copyFailed is a failure of the disk, which another try does not mend.

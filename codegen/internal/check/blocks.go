@@ -1,0 +1,80 @@
+package check
+
+import (
+	"go/ast"
+	"go/types"
+	"slices"
+)
+
+// blockMethods finds the methods that are one atomic block. Silos give up the turn of such a method when the block is submitted.
+func (c *checker) blockMethods(m *Impl, of *types.Named) {
+	if c.p.Info == nil || len(m.States) == 0 {
+		return
+	}
+	for _, declared := range c.methods(of) {
+		o, _, _ := types.LookupFieldOrMethod(types.NewPointer(m.Type), false, declared.Pkg(), declared.Name())
+		f, ok := o.(*types.Func)
+		if !ok || f.Pkg() != c.p.Types || f.Signature().Params().Len() == 0 {
+			continue
+		}
+		if decl := declarationOf(c.p, f); decl != nil && decl.Body != nil && c.isOneBlock(decl.Body, f.Signature().Params().At(0)) {
+			m.BlockMethods = append(m.BlockMethods, f.Name())
+		}
+	}
+	slices.Sort(m.BlockMethods)
+}
+
+// isOneBlock says whether a method uses its context only to return the result of a block, and leaves nothing to run after that.
+// Without the context it cannot have read or changed anything of the cluster before.
+func (c *checker) isOneBlock(body *ast.BlockStmt, ctx *types.Var) bool {
+	blocks, other := 0, false
+	var visit func(ast.Node) bool
+	uses := func(n ast.Node) bool {
+		id, ok := n.(*ast.Ident)
+		other = other || ok && c.p.Info.Uses[id] == ctx
+		return true
+	}
+	visit = func(n ast.Node) bool {
+		switch n := n.(type) {
+		case *ast.DeferStmt, *ast.GoStmt:
+			other = true
+		case *ast.FuncLit: // its return statements do not end the method
+			ast.Inspect(n, uses)
+			return false
+		case *ast.ReturnStmt:
+			if call := c.returnedBlock(n, ctx); call != nil {
+				blocks++
+				ast.Inspect(call.Args[1], visit)
+				ast.Inspect(call.Args[2], visit)
+				return false
+			}
+		}
+		return uses(n)
+	}
+	ast.Inspect(body, visit)
+	return blocks > 0 && !other
+}
+
+// returnedBlock returns the call in "return txn.Atomic(ctx, …)", and nil for any other statement.
+func (c *checker) returnedBlock(s *ast.ReturnStmt, ctx *types.Var) *ast.CallExpr {
+	if len(s.Results) != 1 {
+		return nil
+	}
+	call, ok := ast.Unparen(s.Results[0]).(*ast.CallExpr)
+	if !ok || c.beginsBlock(call) == nil {
+		return nil
+	}
+	if first, ok := ast.Unparen(call.Args[0]).(*ast.Ident); !ok || c.p.Info.Uses[first] != ctx {
+		return nil
+	}
+	return call
+}
+
+// beginsBlock returns txn.Atomic or txn.AtomicValue if a call is of one of them, and else nil.
+func (c *checker) beginsBlock(call *ast.CallExpr) *types.Func {
+	to := callee(c.p.Info, call)
+	if len(call.Args) != 3 || to == nil || to.Pkg() == nil || to.Pkg().Path() != txnPath || to.Name() != "Atomic" && to.Name() != "AtomicValue" {
+		return nil
+	}
+	return to
+}
