@@ -381,6 +381,10 @@ bench-txn: ## measure purchases, reads, SmallBank and the capacity of several le
 bench-txn-peers: ## compare purchases with PostgreSQL and etcd, side by side in one run (five minutes; ARGS="--only equal", curve, network or others: one part)
 	PATH="$$(.ci/postgres):$$PATH" $(GO) run ./integration/bench txn-peers $(ARGS)
 
+.PHONY: bench-placement
+bench-placement: ## measure grains with the ledger and the lane, beside spread grains, PostgreSQL and 811117a, against their bars (four minutes)
+	PATH="$$(.ci/postgres):$$PATH" $(GO) run -tags faults ./integration/bench placement $(ARGS)
+
 .PHONY: bench-sagas
 bench-sagas: ## measure sagas alone and beside DBOS, and how soon silos follow a commit, against their bars (two minutes)
 	PATH="$$(.ci/postgres):$$PATH" $(GO) run ./integration/bench sagas $(ARGS)

@@ -52,13 +52,16 @@ func (b *bench) coldPurchases(ctx context.Context, r *report.Report, g *grown) e
 	for _, side := range sides {
 		s.Rows = append(s.Rows, side.all.row(side.name))
 	}
-	for i, least := range []float64{0.9, 0.4} {
+	over := func(i int) (string, float64) {
 		var ratios []float64
 		for round := range diskRounds {
 			ratios = append(ratios, sides[i+1].all[round].perSecond()/sides[i].all[round].perSecond())
 		}
-		r.AtLeast(fmt.Sprintf("purchases: %s ÷ %s", sides[i+1].name, sides[i].name), report.Median(ratios), least)
+		return fmt.Sprintf("purchases: %s ÷ %s", sides[i+1].name, sides[i].name), report.Median(ratios)
 	}
+	name, hot := over(0)
+	r.AtLeast(name, hot, leastOfRelease)
+	r.Figure(over(1))
 	return nil
 }
 

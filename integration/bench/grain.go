@@ -19,7 +19,10 @@ import (
 // Typed calls of grains: on the silo of the caller, which is the silo itself or a grain, and from a
 // client to a silo in another process.
 
-const roleSilo = "silo"
+const (
+	roleSilo   = "silo"
+	rolePlaced = "placed" // a silo whose shop is placed with the ledger
+)
 
 // newGrainLocalRivals starts one silo and returns two ways to call its grains.
 func newGrainLocalRivals(ctx context.Context, callers int) (fromSilo, fromGrain *rival, err error) {
@@ -57,7 +60,7 @@ func newGrainLocalRivals(ctx context.Context, callers int) (fromSilo, fromGrain 
 
 // serveSilo is one silo; args are Listen, Join, DataDir, and the directory of certificates, "" for none. Advertise may
 // follow Listen after a space.
-func serveSilo(ctx context.Context, p parent, args []string, more ...grains.Kind) error {
+func serveSilo(ctx context.Context, p parent, args []string, kinds []grains.Kind) error {
 	var ledgers int
 	if len(args) == 6 {
 		_, err := fmt.Sscan(args[4], &ledgers)
@@ -76,7 +79,7 @@ func serveSilo(ctx context.Context, p parent, args []string, more ...grains.Kind
 	}
 	listen, advertise, _ := strings.Cut(args[0], " ")
 	s, err := silo.Start(ctx, silo.Config{
-		Grains: slices.Concat(shop.Grains(), Grains(), more), Listen: listen, Join: args[1], DataDir: args[2], TLS: certificates(args[3]).files(siloCert), Logger: p.log,
+		Grains: slices.Concat(kinds, Grains()), Listen: listen, Join: args[1], DataDir: args[2], TLS: certificates(args[3]).files(siloCert), Logger: p.log,
 		Ledgers: ledgers, Advertise: advertise,
 	})
 	if err != nil {

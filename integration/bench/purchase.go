@@ -41,7 +41,12 @@ func openStore(ctx context.Context, results string) (*store, error) {
 }
 
 // openStoreOf is openStore with another way to start a silo.
-func openStoreOf(ctx context.Context, results string, spawn func(context.Context, ...string) (*child.Process, error)) (_ *store, err error) {
+func openStoreOf(ctx context.Context, results string, spawn func(context.Context, ...string) (*child.Process, error)) (*store, error) {
+	return openStoreOn(ctx, results, silos, spawn)
+}
+
+// openStoreOn is openStoreOf with another number of silos.
+func openStoreOn(ctx context.Context, results string, silos int, spawn func(context.Context, ...string) (*child.Process, error)) (_ *store, err error) {
 	s := &store{}
 	defer func() {
 		if err != nil {

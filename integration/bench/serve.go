@@ -8,6 +8,7 @@ import (
 	"log/slog"
 
 	"github.com/martinelli-go/martinelli/integration/internal/errands"
+	"github.com/martinelli-go/martinelli/integration/internal/shop"
 )
 
 // serveCommand, as the first argument, makes the program a child of another; it is not for people.
@@ -42,9 +43,11 @@ func serve(ctx context.Context, args []string, stdin io.Reader, stdout, stderr i
 	case roleCluster:
 		return serveCluster(ctx, p)
 	case roleSilo:
-		return serveSilo(ctx, p, args[1:])
+		return serveSilo(ctx, p, args[1:], shop.Grains())
+	case rolePlaced:
+		return serveSilo(ctx, p, args[1:], shop.WithLedger())
 	case roleErrands:
-		return serveSilo(ctx, p, args[1:], errands.Grains()...)
+		return serveSilo(ctx, p, args[1:], append(shop.Grains(), errands.Grains()...))
 	case roleIdle:
 		return serveIdle(ctx, p, args[1:])
 	default:

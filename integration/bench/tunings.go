@@ -117,7 +117,7 @@ func (b *bench) pass(ctx context.Context, all []*trial, pairs int, end time.Time
 			continue
 		}
 		var err error
-		if on == nil || t.of.apart || t.work.ledgers != last.work.ledgers {
+		if on == nil || t.of.apart || t.work.ledgers != last.work.ledgers || t.of.placed != last.of.placed {
 			on.discard()
 			on, err = b.openSide(ctx, t, "")
 		}
@@ -178,6 +178,9 @@ func (b *bench) openSide(ctx context.Context, t *trial, choice string) (*store, 
 	return openStoreOf(ctx, b.results, func(ctx context.Context, args ...string) (*child.Process, error) {
 		if t.of.name == release && choice != "" {
 			return child.SpawnProgram(ctx, b.releaseProgram(), args...)
+		}
+		if t.of.placed {
+			args[1] = rolePlaced
 		}
 		return child.Spawn(ctx, append(args, strconv.Itoa(t.work.ledgers), choice)...)
 	})

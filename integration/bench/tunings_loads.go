@@ -12,10 +12,11 @@ import (
 
 // mechanism is a field of tuning.Values whose zero turns something off, with the loads that it should help most.
 type mechanism struct {
-	name  string
-	loads []work
-	turn  time.Duration // 0: usualTurn. Work that is put off needs longer turns, and a part of it still falls outside of them
-	apart bool          // it cannot be switched, so each side has a cluster of its own
+	name   string
+	loads  []work
+	turn   time.Duration // 0: usualTurn. Work that is put off needs longer turns, and a part of it still falls outside of them
+	apart  bool          // it cannot be switched, so each side has a cluster of its own
+	placed bool          // its silos place the shop with the ledger
 }
 
 // release stands among the mechanisms for all of this build: off is the silos of tuningsRelease.
@@ -28,6 +29,7 @@ func mechanisms() []mechanism {
 		lone       = work{"purchases", 1, 0, buy(items)}
 		hotSpread  = work{"purchases of one item, 6 ledgers", 16, 6, buy(1)}
 		planned    = work{"SmallBank, Zipf 1.5, planned", bankClients, 0, plannedTransfer(1.5)}
+		skewed     = work{"SmallBank, Zipf 1.5, with the ledger", bankClients, 0, plainTransfer(1.5)}
 		audited    = work{"purchases and reads of 4 items", bankClients, 0, buyOrAudit}
 		edits      = work{"small changes of large states", bankClients, 0, edit}
 		saves      = work{"saves", bankClients, 0, save}
@@ -43,6 +45,8 @@ func mechanisms() []mechanism {
 		{name: "SendLate", loads: []work{purchases}, turn: time.Second / 2},
 		{name: "SpareTime", loads: []work{tallies}},
 		{name: "PassStreak", loads: []work{hot}},
+		{name: "LaneTime", loads: []work{skewed}, turn: time.Second / 2, placed: true},
+		{name: "EarlyTurn", loads: []work{skewed}, turn: time.Second / 2, placed: true},
 		{name: "PlannedTries", loads: []work{planned}},
 		{name: "PlanSlack", loads: []work{planned}},
 		{name: "AskReads", loads: []work{loneReader}},
@@ -110,11 +114,15 @@ func buyOrAudit(ctx context.Context, s *store, r *rand.Rand) error {
 }
 
 // plannedTransfer moves no money, so the accounts need none. It writes them all the same.
-func plannedTransfer(skew float64) deed {
+func plannedTransfer(skew float64) deed { return transfer(skew, shop.Account.TransferPlanned) }
+
+func plainTransfer(skew float64) deed { return transfer(skew, shop.Account.Transfer) }
+
+func transfer(skew float64, form func(shop.Account, context.Context, int64, []shop.AccountID) (int64, error)) deed {
 	z := newZipf(fullTxn.accounts, skew)
 	return func(ctx context.Context, s *store, r *rand.Rand) error {
 		ids := z.draw(r, transferSize)
-		_, err := shop.GetAccount(s.client, ids[0]).TransferPlanned(ctx, 0, ids[1:])
+		_, err := form(shop.GetAccount(s.client, ids[0]), ctx, 0, ids[1:])
 		return err
 	}
 }

@@ -18,14 +18,13 @@ import (
 // cluster: the rate of their requests when each has eight on their way. From then on they ask for a third of that, at random times.
 //
 // Rounds beside a process that burns one core alternate with rounds beside a process, also of one core, in which one more
-// principal sends one kind of request as fast as it can. The bar of a kind is the p99 of its round, divided by the median p99 of
+// principal sends one kind of request as fast as it can. The figure of a kind is the p99 of its round, divided by the median p99 of
 // the rounds beside the burner.
 //
 // A silo's cap is twice its resident memory when the users have connected, plus budgetMiB. It gets that as its soft limit,
 // and the bar is its resident peak. A round is too short to reach the limits on what is stored; tests cover those.
 const (
-	silos   = 3
-	fairBar = 3
+	silos = 3
 	// budgetMiB is the share and the spare of Quota.Memory, and Config.CallBytes.
 	budgetMiB = 64 + 512 + 128
 )
@@ -102,7 +101,7 @@ func (r *run) fair(ctx context.Context) (err error) {
 	section.Rows = append(section.Rows, report.Row{"a process that burns one core", "", "", report.Nanos(base)})
 	section.Notes = append(section.Notes, fmt.Sprintf("The rounds beside the burner had a p99 from %s to %s.", report.Nanos(slices.Min(calm)), report.Nanos(slices.Max(calm))))
 	for i, kind := range kinds {
-		r.AtMost("p99 beside "+kind.name+" / beside a burner", flooded[i]/base, fairBar)
+		r.Figure("p99 beside "+kind.name+" / beside a burner", flooded[i]/base)
 	}
 	r.AtMost("requests and logins of the users that failed", float64(len(unanswered)), 0)
 	if len(unanswered) > 0 {

@@ -1,7 +1,7 @@
 // Command peers runs the purchase of `bench txn-peers` on PostgreSQL or on etcd, and the sagas of `bench sagas` on DBOS. It is a
 // module of its own, so that nobody who uses Martinelli gets their clients.
 //
-//	peers postgres|etcd|dbos DIR
+//	peers postgres|quorum|etcd|dbos DIR
 //	peers standby DIR PORT RELAYED
 //
 // It starts the system in DIR and prints its version. Then it answers each line of its input, a turn as JSON, with a result.
@@ -65,12 +65,12 @@ func main() {
 }
 
 func run(ctx context.Context, args []string) error {
-	starts := map[string]func(context.Context, string) (system, error){"postgres": startPostgres, "etcd": startEtcd, "dbos": startDBOS}
+	starts := map[string]func(context.Context, string) (system, error){"postgres": startPostgres, "quorum": startQuorum, "etcd": startEtcd, "dbos": startDBOS}
 	if len(args) == 4 && args[0] == "standby" {
 		starts[args[0]], args = withStandby(args[2], args[3]), args[:2]
 	}
 	if len(args) != 2 || starts[args[0]] == nil {
-		return errors.New("usage: peers postgres|etcd|dbos DIR")
+		return errors.New("usage: peers postgres|quorum|etcd|dbos DIR")
 	}
 	s, err := starts[args[0]](ctx, args[1])
 	if err != nil {

@@ -32,11 +32,11 @@ end $$`, deposit, wallets, items, price)
 
 // postgres is one server with its default settings, which is reached over a socket of its own.
 type postgres struct {
-	server  *exec.Cmd
-	standby *exec.Cmd // nil without
-	pool    *pgxpool.Pool
-	sockets string
-	name    string
+	server   *exec.Cmd
+	standbys []*exec.Cmd
+	pool     *pgxpool.Pool
+	sockets  string
+	name     string
 }
 
 func startPostgres(ctx context.Context, dir string) (system, error) {
@@ -158,7 +158,7 @@ func (p *postgres) close() {
 	if p.pool != nil {
 		p.pool.Close()
 	}
-	for _, server := range []*exec.Cmd{p.server, p.standby} {
+	for _, server := range append([]*exec.Cmd{p.server}, p.standbys...) {
 		if server != nil {
 			_ = server.Process.Signal(syscall.SIGINT)
 			_ = server.Wait()
