@@ -33,6 +33,7 @@ const (
 	checkConvergence  check = "replicas of variables converge"
 	checkSerial       check = "transactions over lists are strictly serializable"
 	checkMarked       check = "what blocks do to variables takes effect in the order in which they commit"
+	checkTurns        check = "a turn with code after its block is not given up before that has run"
 	checkDamage       check = "a silo whose files were changed has the right data, or says why it does not serve"
 	checkRestored     check = "a silo with an older copy of its directory says why it does not serve"
 	checkSilosStand   check = "no silo ends by itself, each comes back, and stops when it is asked to"
@@ -41,7 +42,7 @@ const (
 
 var checks = []check{
 	checkAnswers, checkLinear, checkActivations, checkCommits, checkRelays, checkSets, checkCounters, checkTransfers,
-	checkConvergence, checkSerial, checkMarked, checkDamage, checkRestored, checkSilosStand, checkClockIsSound,
+	checkConvergence, checkSerial, checkMarked, checkTurns, checkDamage, checkRestored, checkSilosStand, checkClockIsSound,
 }
 
 func found(c check, format string, args ...any) violation {

@@ -44,6 +44,7 @@ type member struct {
 	runs int
 	// damaged is the byte that was changed in what it has stored, until the silo refuses that: then it may end.
 	damaged atomic.Pointer[flip]
+	inLane  atomic.Int64 // attempts that have had the lane, in all runs; only counted with placed grains
 }
 
 // process is one run.
@@ -114,7 +115,7 @@ func (s *member) start(ctx context.Context) error {
 	s.runs++
 	run := s.runs
 	s.mu.Unlock()
-	p, err := spawn(s.log, nil, append([]string{serveCommand}, append(s.args, "--journal", s.journal(run))...)...)
+	p, err := spawn(s.log, s.hear, append([]string{serveCommand}, append(s.args, "--journal", s.journal(run))...)...)
 	if err != nil {
 		return fmt.Errorf("start silo %d: %w", s.number, err)
 	}

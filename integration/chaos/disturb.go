@@ -30,6 +30,10 @@ func (r *run) disturb(ctx context.Context) error {
 	}
 	return r.underLoad(ctx, func(ctx context.Context) error {
 		r.load.hire(r.seed, rushers, (*caller).rush)
+		r.load.hire(r.seed, raisers, (*caller).raise)
+		if r.placed {
+			r.load.hire(r.seed, colliders, (*caller).collide)
+		}
 		if r.paced {
 			r.load.callers.Go(r.load.deal)
 			r.load.hire(r.seed, strollers, (*caller).stroll)

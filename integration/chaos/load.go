@@ -15,6 +15,7 @@ import (
 	"github.com/martinelli-go/martinelli/integration/bank"
 	"github.com/martinelli-go/martinelli/integration/chaos/internal/lists"
 	"github.com/martinelli-go/martinelli/integration/chaos/internal/register"
+	"github.com/martinelli-go/martinelli/integration/chaos/internal/tally"
 	"github.com/martinelli-go/martinelli/txn"
 )
 
@@ -57,7 +58,7 @@ func variableKey(i int) register.Key  { return register.Key(fmt.Sprintf("variabl
 func accountKey(i int) bank.AccountID { return bank.AccountID(fmt.Sprintf("account-%d", i)) }
 func noteOf(o *operation) string      { return fmt.Sprintf("%d %s %s %d", o.ID, o.Key, o.To, o.Amount) }
 func shared() []grains.Kind {
-	return slices.Concat(register.Shared(), lists.Shared(), bank.Shared())
+	return slices.Concat(register.Shared(), lists.Shared(), tally.Shared(), bank.Shared())
 }
 func quiet(w io.Writer) *slog.Logger {
 	return slog.New(slog.NewTextHandler(w, &slog.HandlerOptions{Level: slog.LevelError}))
@@ -266,7 +267,7 @@ func (c *caller) do(o *operation) {
 		return
 	}
 	switch o.Kind {
-	case register.Write, register.CompareAndSet, transfer, walk, mark:
+	case register.Write, register.CompareAndSet, transfer, walk, mark, collide:
 		c.settle(o, err)
 	}
 }

@@ -1,7 +1,7 @@
 // Command chaos disturbs silo processes under load, and checks what they have done.
 //
 //	go run -tags faults ./integration/chaos [--seed 1] [--seeds 1] [--duration 98s] [--only NAMES] [--short] [--ledgers N]
-//		[--paced] [--together N] [--tunings off|random] [--mutate NAME] [--json] [--keep]
+//		[--paced] [--placed] [--together N] [--tunings off|random] [--mutate NAME] [--json] [--keep]
 //
 // Its phases, which --only names, separated by commas:
 //
@@ -31,7 +31,7 @@
 // package listappend); the journals that the silos keep of their turns show that no two
 // activations of a grain were at work at once in a way that counts, and that none was heard that had a
 // successor; variables and accounts hold what was answered, once, and sets what blocks did to them, in the order
-// in which the blocks have committed; replicas are equal.
+// in which the blocks have committed; replicas are equal; a turn with code after its block lasts until that has run.
 //
 // Seeds of the whole duration have four silos in three zones, unless they are paced; others have three silos.
 //
@@ -41,6 +41,10 @@
 // In seeds, transactions also come in rushes that all pass through one list: see shapes. With --paced further
 // transactions go over many lists, at a rate that commits 50,000 in three minutes with a margin, and the other callers
 // slow down to leave them the processor. No disk stalls then: that rate cannot be kept up.
+//
+// Even seeds keep lists, accounts and tallies on the silos that lead their ledgers, as //grain:place ledger does, unless they are
+// paced. With --placed all seeds do. Further transactions then read the hottest list before they append to it, and collide, so that
+// they run in the lane. Registers stay spread, and so do all grains in the other phases.
 //
 // With --tunings the commit path runs without all that exists for speed, or with extreme values that each seed draws. Only
 // the checkers decide then. Random ones also let slots move by load. Like --mutate, the flag requires the build tag faults.
@@ -56,6 +60,7 @@
 //	outcome    a block that is asked about is called aborted, and may commit after that
 //	versions   a block that reads a state in two versions validates the first, and changes the second
 //	order      what a block does to a variable observes a replica, and not the blocks that were committed before
+//	turn       a turn is given up when its block is submitted, whatever the method and the block do
 //
 // It ends with a table of bars, which it writes to integration/results/chaos.json too, or with --ledgers to
 // chaos-ledgers.json. It exits 0 when it
@@ -106,7 +111,8 @@ type options struct {
 	short    bool
 	ledgers  int // 0: one
 	paced    bool
-	together int // clusters at once
+	placed   bool // in all seeds
+	together int  // clusters at once
 	mutate   string
 	tunings  string
 	json     bool
@@ -273,6 +279,7 @@ func parse(args []string, stderr io.Writer) (*options, int) {
 	flags.IntVar(&o.seeds, "seeds", 1, "how many seeds to run")
 	flags.IntVar(&o.together, "together", together(), "how many clusters run at once, each with ports and directories of its own")
 	flags.BoolVar(&o.paced, "paced", false, fmt.Sprintf("pace the load of seeds to commit %d transactions in %v, and require that", pacedBlocks, pacedRun))
+	flags.BoolVar(&o.placed, "placed", false, "keep lists, accounts and tallies with their ledgers in all seeds (default: in even seeds that are not paced)")
 	flags.DurationVar(&o.duration, "duration", wholeRun, "of the load of each seed, at least "+shortestRun.String())
 	flags.IntVar(&o.ledgers, "ledgers", 1, fmt.Sprintf("among how many ledgers transactional state is divided; transactions then span up to %d", mostLedgers))
 	flags.StringVar(&o.mutate, "mutate", "", fmt.Sprintf("switch a safety check off, for a checker to notice: one of %v", faults.All))
@@ -333,7 +340,7 @@ func one(ctx context.Context, o *options, seed uint64, results string, say func(
 		return nil, err
 	}
 	r := &run{name: fmt.Sprintf("seed %d", seed), seed: seed, duration: o.duration, ledgers: o.ledgers, mutate: o.mutate, paced: o.paced, power: true, dir: dir, say: say}
-	r.tunings = choiceOf(o.tunings, seed)
+	r.tunings, r.placed = choiceOf(o.tunings, seed), o.placedIn(seed)
 	r.balances = strings.Contains(r.tunings, "random")
 	if o.zoned() {
 		r.zones = fourSilos

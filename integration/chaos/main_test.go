@@ -29,7 +29,7 @@ func TestFlagsThatCannotBe(t *testing.T) {
 // good is a result that misses nothing.
 func good() *result {
 	res := &result{
-		Seed: 7, Operations: 40_000, Checked: 39_000, Walked: 4_100, Faults: map[kind]int{}, Goodput: goodput{Quiet: 500, Windows: 2, Worst: 0.9},
+		Seed: 7, Operations: 40_000, Checked: 39_000, Walked: 4_100, Raised: 100, Faults: map[kind]int{}, Goodput: goodput{Quiet: 500, Windows: 2, Worst: 0.9},
 		Takeover:  map[string][]time.Duration{"silo": {time.Second}, "leader": {2 * time.Second}},
 		AfterKill: []time.Duration{3 * time.Second}, AfterStall: []time.Duration{21 * time.Second}, AfterZone: []time.Duration{21 * time.Second},
 	}
@@ -55,6 +55,9 @@ func TestBarsThatAreMissedAreSaid(t *testing.T) {
 		{"everything is refused", func(r *result) { r.Checked = 32_665 }, false},
 		{"too few transactions", func(r *result) { r.Walked = 4_082 }, false},
 		{"too few at the hottest list", func(r *result) { r.Shapes[shapes[4].name] = 44 }, false},
+		{"too few turns of the tally", func(r *result) { r.Raised = 44 }, false},
+		{"placed grains without the lane", func(r *result) { r.Seed = 8 }, false},
+		{"placed grains in the lane", func(r *result) { r.Seed, r.InLane = 8, 100 }, true},
 		{"no directory was restored", func(r *result) { r.Faults[restored] = 0 }, false},
 		{"no power cuts here", func(r *result) { r.Faults[powerCut], r.NoPower = 0, "no root" }, true},
 		{"no power cut", func(r *result) { r.Faults[powerCut] = 0 }, false},

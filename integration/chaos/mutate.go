@@ -50,6 +50,8 @@ var scenarios = []scenario{
 		func(ctx context.Context, r *run) error {
 			return r.contendUntil(ctx, 6*time.Second, 100, func() bool { return r.unmarked(ctx) })
 		}},
+	{faults.Turn, "calls wait for a grain whose method has code after its block", checkTurns, 0, true,
+		func(ctx context.Context, r *run) error { return r.raiseUntil(ctx) }},
 }
 
 // scenarioOf returns the scenario of a switch.

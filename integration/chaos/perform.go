@@ -9,6 +9,7 @@ import (
 	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/integration/bank"
 	"github.com/martinelli-go/martinelli/integration/chaos/internal/register"
+	"github.com/martinelli-go/martinelli/integration/chaos/internal/tally"
 	"github.com/martinelli-go/martinelli/txn"
 )
 
@@ -43,6 +44,8 @@ func act(ctx context.Context, c *cluster.Client, o *operation) (seen register.Se
 		return register.Seen{Value: int64(len(items)), Swapped: slices.Contains(items, o.Item)}, nil
 	case count:
 		err = register.Counted.At(c, register.Key(o.Key)).Add(ctx, o.Amount)
+	case raise:
+		seen.Value, err = tally.GetTally(c, tally.Key(o.Key)).Raise(ctx)
 	case inquiry:
 		o.Result, err = txn.Outcome(ctx, c, o.Block)
 	default:

@@ -36,6 +36,9 @@ func newReport(o *options) *report.Report {
 	if o.paced {
 		r.Environment += fmt.Sprintf("; paced, %d seeds at once", min(o.together, o.seeds))
 	}
+	if o.placed {
+		r.Environment += "; grains placed with their ledgers in all seeds"
+	}
 	if o.tunings != "" {
 		r.Environment += "; tunings: " + o.tunings
 	}
@@ -52,6 +55,7 @@ func sumSeeds(r *report.Report, o *options, results []*result) {
 	sumOperations(r, o, results)
 	sumSpans(r, o, results)
 	sumShapes(r, o, results)
+	sumEarly(r, o, results)
 	sumFaults(r, o, results)
 	sumGoodput(r, results)
 	sumTakeover(r, o, results)
@@ -125,6 +129,9 @@ func again(o *options, seed uint64) string {
 	}
 	if o.paced {
 		parts = append(parts, "--paced")
+	}
+	if o.placed {
+		parts = append(parts, "--placed")
 	}
 	return strings.Join(parts, " ") + ledgersFlag(o.ledgers) + tuningsFlag(o.tunings)
 }

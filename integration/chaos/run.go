@@ -36,6 +36,8 @@ type result struct {
 	InTime     int                        `json:"inTime"`          // those that had committed when the planned duration was over
 	AmidFaults int                        `json:"amidFaults"`      // those that committed while a fault lasted
 	Shapes     map[shape]int              `json:"shapes"`          // transactions of rushes that ended as they should
+	Raised     int                        `json:"raised"`          // successful calls of the tally
+	InLane     int                        `json:"inLane"`          // attempts; only counted with placed grains
 	Outcomes   map[outcome]int            `json:"outcomes"`
 	Faults     map[kind]int               `json:"faults"`
 	Flips      []*flip                    `json:"flips,omitempty"`    // bytes that were changed
@@ -77,6 +79,7 @@ type run struct {
 	zones    []string      // of the silos, in their order; nil: they have none
 	places   int           // of clients beyond those
 	paced    bool          // see pace
+	placed   bool          // see hosted
 	power    bool          // all may lose it at once
 	dir      string
 	say      func(format string, args ...any)
@@ -170,6 +173,7 @@ func (r *run) check(ctx context.Context) error {
 	r.violate(activations(turns, r.ops, r.began.UnixNano())...)
 	r.violate(commits(turns)...)
 	r.violate(relays(turns)...)
+	r.violate(earlyTurns(r.ops)...)
 	return context.Cause(ctx)
 }
 
@@ -219,8 +223,11 @@ func (r *run) start(ctx context.Context) error {
 			"--silo", strconv.Itoa(n), "--listen", net.JoinHostPort(direct.String(), strconv.Itoa(ports[i][0])),
 			"--advertise", r.addrs[i], "--join", r.join(), "--dir", s.dir, "--mutate", r.mutate, "--ledgers", strconv.Itoa(r.ledgers),
 		}
-		if r.tunings != "" {
-			s.args = append(s.args, "--tunings", r.tunings)
+		if tunings := r.siloTunings(); tunings != "" {
+			s.args = append(s.args, "--tunings", tunings)
+		}
+		if r.placed {
+			s.args = append(s.args, "--placed")
 		}
 		if r.balances {
 			s.args = append(s.args, "--balance", "250ms")
@@ -414,6 +421,9 @@ func (r *run) leaderOf(ctx context.Context, of func(*cluster.Report) string) (in
 // count sums the history up.
 func (r *run) count(ops []*operation) {
 	res := &r.result
+	for _, s := range r.silos {
+		res.InLane += int(s.inLane.Load())
+	}
 	for _, s := range r.still {
 		res.Stalled += time.Duration(s.to - s.from)
 	}
@@ -429,6 +439,9 @@ func (r *run) count(ops []*operation) {
 		}
 		if o.Outcome == done {
 			res.Checked++
+			if o.Kind == raise {
+				res.Raised++
+			}
 			if len(o.Steps) > 0 {
 				if res.Walked++; o.Return <= r.began.Add(r.duration).UnixNano() {
 					res.InTime++

@@ -22,6 +22,7 @@ import (
 	"github.com/martinelli-go/martinelli/integration/bank"
 	"github.com/martinelli-go/martinelli/integration/chaos/internal/lists"
 	"github.com/martinelli-go/martinelli/integration/chaos/internal/register"
+	"github.com/martinelli-go/martinelli/integration/chaos/internal/tally"
 )
 
 // serveCommand, as the first argument, makes the program one of the silos; it is not for people.
@@ -33,6 +34,7 @@ const (
 	saysStopping = "stopping in a turn"
 	saysNeeds    = "the zone is needed"
 	saysSpares   = "the zone can be lost"
+	saysInLane   = "attempts in the lane: " // since it last said so
 	tellZone     = "say whether this zone is needed: "
 	tellStop     = "stop in a turn: " // and its kind
 	tellStall    = "stall the disk: " // which operations, and in which store
@@ -52,6 +54,7 @@ func serve(ctx context.Context, args []string, stdin io.Reader, stdout, stderr i
 	ledgers := flags.Int("ledgers", 0, "among how many ledgers transactional state is divided")
 	zone := flags.String("zone", "", "where it runs")
 	balance := flags.Duration("balance", 0, "how often slots may move by load")
+	placed := flags.Bool("placed", false, "keep lists, accounts and tallies with their ledgers")
 	flags.Func("tunings", "a choice for tuning.Set", tuning.Set)
 	if err := flags.Parse(args); err != nil {
 		return err
@@ -91,8 +94,8 @@ func serve(ctx context.Context, args []string, stdin io.Reader, stdout, stderr i
 	}()
 	starting, started := context.WithTimeout(ctx, startWithin)
 	defer started()
-	s, err := silo.Start(starting, silo.Config{
-		Grains: hosted(journal), Listen: *listen, Advertise: *advertise, Join: *join, DataDir: *dir, Ledgers: *ledgers, Zone: *zone,
+	s, err := silo.Start(starting, silo.Config{ // without incoming interceptors: with one, no turn ends early
+		Grains: hosted(journal, *placed), Listen: *listen, Advertise: *advertise, Join: *join, DataDir: *dir, Ledgers: *ledgers, Zone: *zone,
 		BalanceEvery: *balance, Logger: slog.New(slog.NewTextHandler(stderr, nil)),
 	})
 	if err != nil {
@@ -100,6 +103,9 @@ func serve(ctx context.Context, args []string, stdin io.Reader, stdout, stderr i
 	}
 	serving.Store(s)
 	fmt.Fprintln(stdout, saysServing)
+	if *placed {
+		go tellLane(ctx, s.Handler(), stdout)
+	}
 	select {
 	case <-ctx.Done():
 	case err = <-s.Failed():
@@ -114,9 +120,16 @@ func serve(ctx context.Context, args []string, stdin io.Reader, stdout, stderr i
 	return err
 }
 
-// hosted is everything that the silos host; j is nil where only its outlines matter.
-func hosted(j *register.Journal) []grains.Kind {
-	return slices.Concat(register.Grains(j), lists.Grains(), bank.Grains())
+// hosted is everything that the silos host; j is nil where only its outlines matter. Placed is as if all kinds but the
+// registers had //grain:place ledger. Registers stay spread: they show which silos serve, and how soon one takes over.
+func hosted(j *register.Journal, placed bool) []grains.Kind {
+	kinds := slices.Concat(lists.Grains(), tally.Grains(), bank.Grains())
+	for _, k := range kinds {
+		if g := k.Grain(); g != nil {
+			g.WithLedger = placed
+		}
+	}
+	return append(register.Grains(j), kinds...)
 }
 
 // stopper stops its process in the middle of a turn.

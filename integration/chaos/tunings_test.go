@@ -35,7 +35,7 @@ func TestHistoriesWithOtherTunings(t *testing.T) {
 
 // checkInMemory has transactions get in each other's way before a silo dies, while it is away, and after it is back.
 func checkInMemory(t *testing.T, ledgers int) {
-	c := graintest.StartWith(t, graintest.Config{Silos: silos, Grains: hosted(nil), Ledgers: ledgers})
+	c := graintest.StartWith(t, graintest.Config{Silos: silos, Grains: hosted(nil, false), Ledgers: ledgers})
 	for i := range silos * silos {
 		c.Delay(i/silos, i%silos, time.Millisecond) // so that blocks overlap
 	}

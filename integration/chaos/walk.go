@@ -136,7 +136,7 @@ func (o *operation) elements() {
 
 // step does the steps of a transaction, in the block of ctx if that is the client's own.
 func step(ctx context.Context, c *cluster.Client, o *operation) (did []lists.Step, err error) {
-	if !o.Own && o.ID%2 == 0 {
+	if !o.Own && o.Kind != collide && o.ID%2 == 0 {
 		return lists.GetList(c, o.Steps[0].Key).WalkPlanned(ctx, o.Steps)
 	}
 	if !o.Own {

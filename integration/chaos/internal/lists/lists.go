@@ -47,6 +47,7 @@ type List interface {
 	WalkPlanned(ctx context.Context, steps []Step) ([]Step, error)
 }
 
+// list has only a state, and Walk is one block, so its turns end at submission. Another field would leave that unchecked.
 type list struct {
 	grains.Implements[List]
 	elements txn.State[[]int64]

@@ -1,0 +1,42 @@
+// Package tally is how the program chaos sees whether a turn lasts until its block has committed.
+package tally
+
+import (
+	"context"
+	"sync/atomic"
+
+	"github.com/martinelli-go/martinelli/grains"
+	"github.com/martinelli-go/martinelli/txn"
+)
+
+//go:generate go tool grainc .
+
+// Key names a tally.
+type Key string
+
+// Tally is a number that grows. It has a plain field, and code after its block, so its turns must not end early.
+type Tally interface {
+	grains.Keyed[Key]
+	// Raise adds one, in an atomic block. It returns how many other turns of the activation began between the block's last
+	// attempt and the end of the method. That must be none. Between two attempts, other turns may run.
+	Raise(ctx context.Context) (int64, error)
+}
+
+type tally struct {
+	grains.Implements[Tally]
+	sum   txn.State[int64]
+	turns atomic.Int64 // that have begun; atomic, because turns overlap if the check is off
+}
+
+func (t *tally) Raise(ctx context.Context) (int64, error) {
+	t.turns.Add(1)
+	var before int64
+	err := txn.Atomic(ctx, t, func(ctx context.Context) error {
+		before = t.turns.Load()
+		return t.sum.Update(ctx, func(n *int64) error { *n++; return nil })
+	})
+	if err != nil {
+		return 0, err
+	}
+	return t.turns.Load() - before, nil
+}
