@@ -2,7 +2,10 @@ package integration
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -12,8 +15,11 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/martinelli-go/martinelli/cluster"
+	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/grains/graintest"
+	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/integration/internal/shop"
 	"github.com/martinelli-go/martinelli/txn"
 )
@@ -138,4 +144,107 @@ func TestATurnEndsAtSubmission(t *testing.T) {
 			})
 		})
 	}
+}
+
+// slowCommits starts three silos, and returns a wallet whose messages to the leader take 200 ms.
+func slowCommits(t *testing.T, config graintest.Config) (*graintest.Cluster, shop.WalletID) {
+	config.Silos = 3
+	c := graintest.StartWith(t, config)
+	leader := siloAt(t, ledgerLeader(t, c))
+	for id := shop.WalletID(0); ; id++ {
+		if m, _ := c.View().Owner(shop.GetWallet(c, id).GrainID()); siloAt(t, m.Addr) != leader {
+			require.NoError(t, shop.GetWallet(c, id).Deposit(t.Context(), 0))
+			c.Delay(siloAt(t, m.Addr), leader, 200*time.Millisecond)
+			return c, id
+		}
+	}
+}
+
+func TestCallsWithoutTheTurnCountInTheQueue(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		const queue = 4
+		c, id := slowCommits(t, graintest.Config{Grains: shop.Grains(), Queue: queue})
+		var served atomic.Int64
+		var all sync.WaitGroup
+		for range 3 * queue {
+			all.Go(func() {
+				if err := shop.GetWallet(c, id).Deposit(t.Context(), 1); err == nil {
+					served.Add(1)
+				} else {
+					assert.ErrorIs(t, err, grains.ErrOverloaded)
+				}
+			})
+			synctest.Wait()
+		}
+		all.Wait()
+		require.EqualValues(t, 1+queue, served.Load())
+	})
+}
+
+func TestAnErasureWaitsForACallWithoutTheTurn(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c, id := slowCommits(t, graintest.Config{Grains: shop.Grains()})
+		data, err := c.Operator().Data(t.Context())
+		require.NoError(t, err)
+		var deposit sync.WaitGroup
+		deposit.Go(func() { assert.NoError(t, shop.GetWallet(c, id).Deposit(t.Context(), 1)) })
+		synctest.Wait()
+		done, err := data.Erase(t.Context(), []cluster.EraseKey{{Kind: "shop.Wallet", Key: fmt.Sprint(id)}}, cluster.EraseOptions{})
+		require.NoError(t, err)
+		require.True(t, done.Erased)
+		deposit.Wait()
+		purse, err := shop.GetWallet(c, id).Purse(t.Context())
+		require.NoError(t, err)
+		require.Zero(t, purse.Balance)
+	})
+}
+
+// edited has got a second block in Credit since grainc ran.
+type edited struct {
+	grains.Implements[shop.Account]
+}
+
+var editedRuns, editedOverlaps atomic.Int64
+
+func (e *edited) Credit(ctx context.Context, wallet int64) error {
+	if editedRuns.Add(1) > 1 {
+		editedOverlaps.Add(1)
+	}
+	defer editedRuns.Add(-1)
+	deposit := func(ctx context.Context) error { return shop.GetWallet(e, shop.WalletID(wallet)).Deposit(ctx, 1) }
+	return errors.Join(txn.Atomic(ctx, e, deposit), txn.Atomic(ctx, e, deposit))
+}
+
+func (*edited) Balance(context.Context) (int64, error) { return 0, errors.ErrUnsupported }
+
+func (*edited) Transfer(context.Context, int64, []shop.AccountID) (int64, error) {
+	return 0, errors.ErrUnsupported
+}
+
+func (*edited) TransferPlanned(context.Context, int64, []shop.AccountID) (int64, error) {
+	return 0, errors.ErrUnsupported
+}
+
+func TestAMethodThatDoesMoreThanGraincSawKeepsItsTurn(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		kinds := slices.DeleteFunc(shop.Grains(), func(k grains.Kind) bool { return k.Name() == "shop.Account" })
+		stale := wire.NewKind("shop.Account", wire.KindOptions{BlockMethods: "Credit"}, func(*wire.Grain) *edited { return &edited{} }, shop.AccountMethods()...)
+		c, wallet := slowCommits(t, graintest.Config{Grains: append(kinds, stale)})
+		with, _ := c.View().Owner(shop.GetWallet(c, wallet).GrainID())
+		var account shop.Account
+		for id, at := shop.AccountID(0), (view.Member{}); at.ID != with.ID; id++ {
+			account = shop.GetAccount(c, id)
+			at, _ = c.View().Owner(account.GrainID())
+		}
+		require.NoError(t, account.Credit(t.Context(), int64(wallet)))
+		var all sync.WaitGroup
+		for range 4 {
+			all.Go(func() { assert.NoError(t, account.Credit(t.Context(), int64(wallet))) })
+		}
+		all.Wait()
+		require.Zero(t, editedOverlaps.Load())
+	})
 }

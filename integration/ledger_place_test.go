@@ -23,7 +23,7 @@ func ledgerLeader(t *testing.T, c *graintest.Cluster) string {
 }
 
 // awaitTogether waits until each slot of the accounts is on the silo that leads its ledger, and returns the silo of the first.
-func awaitTogether(t *testing.T, c *graintest.Cluster) (silo int) {
+func awaitTogether(t *testing.T, c *graintest.Cluster) int {
 	t.Helper()
 	c.Settle()
 	ctx := t.Context()
@@ -41,7 +41,11 @@ func awaitTogether(t *testing.T, c *graintest.Cluster) (silo int) {
 		}
 	}, 20*time.Second, 250*time.Millisecond)
 	m, _ := c.View().OwnerOfSlot("shop.Account", 0)
-	_, err := fmt.Sscanf(m.Addr, "silo-%d:", &silo)
+	return siloAt(t, m.Addr)
+}
+
+func siloAt(t *testing.T, addr string) (silo int) {
+	_, err := fmt.Sscanf(addr, "silo-%d:", &silo)
 	require.NoError(t, err)
 	return silo
 }

@@ -46,8 +46,8 @@
 // current. Locks are released when the entry is submitted, before it is decided: a block that reads what an undecided
 // one wrote fails if that one fails.
 //
-// A grain at which many blocks wait releases its lock sooner, when the call that changed it returns. Blocks that share
-// several such grains should name them beforehand: see [Planned].
+// Blocks that collide on one silo run one after another. A grain at which many blocks wait releases its lock sooner, when the
+// call that changed it returns. Blocks that share such grains of several silos should name them beforehand: see [Planned].
 //
 // A block that only reads usually has no entry. In a cluster with several ledgers, a block that spans them commits in two
 // phases, and keeps its locks until it is decided.

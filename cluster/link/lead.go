@@ -284,6 +284,7 @@ func (p Peers) askLeader(ctx context.Context, to LeaderAt, r *LeaderRequest) (*L
 	if at == "" {
 		return nil, fmt.Errorf("silo %s is not in the membership: %w", to.ID, wire.ErrNotExecuted)
 	}
+	BranchOf(wire.BlockOf(ctx)).Waits()
 	b, err := p.Node.RequestPeer(ctx, actor.Peer{Addr: at, Silo: true, Store: string(to.ID)}, p.Service, r.Append(nil))
 	if err != nil {
 		fate := Fate(err)

@@ -5,6 +5,7 @@ import (
 
 	"github.com/martinelli-go/martinelli/actor"
 	"github.com/martinelli-go/martinelli/cluster/view"
+	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
 // Transport carries messages for hosts that know no package actor: requests to one service,
@@ -23,6 +24,7 @@ func (t Transport) notified() actor.Service {
 
 // Request sends a request to a silo.
 func (t Transport) Request(ctx context.Context, to view.SiloID, payload []byte) ([]byte, error) {
+	BranchOf(wire.BlockOf(ctx)).Waits()
 	return Told(t.Peers.Request(ctx, to, payload))
 }
 

@@ -84,31 +84,33 @@ func (c *change) gather() Outcome {
 	return Done
 }
 
-// Home is the silo that should lead a cluster's only ledger, because grains are placed there. It is "" if none are, and
-// with several ledgers: see [Ledgers.PlaceIn].
-func (t *Table) Home() SiloID {
+// WantedLeader is the silo that should lead a cluster's only ledger, because grains are placed there. It is "" if no voter has
+// any, and with several ledgers: see [Ledgers.PlaceIn].
+func (t *Table) WantedLeader() SiloID {
 	if t.Ledgers().Count > 0 {
 		return ""
 	}
 	for _, p := range t.pools {
 		if target := p.rows[0].target; target != 0 && t.WithLedger(p.kinds[0]) {
-			return t.run(target).ID
+			if m := t.Members[t.seats[target]]; m.Voter {
+				return m.ID
+			}
 		}
 	}
 	return ""
 }
 
 // placeWithLedger gives each row of a kind the silo that is to lead its ledger. Rows that cannot go there stay, or are dealt out.
-// Home is the silo of the kinds before, and the result that of the kinds after. The table is still being made.
-func (t *Table) placeWithLedger(rows *[Slots]row, kind string, home seat) seat {
+// Others is the silo of the kinds before, and the result that of the kinds after. The table is still being made.
+func (t *Table) placeWithLedger(rows *[Slots]row, kind string, others seat) seat {
 	t.indexZones()
 	ledgers := t.Ledgers()
 	if ledgers.Count == 0 {
-		target := t.chooseHome(kind, cmp.Or(home, rows[0].target))
+		target := t.chooseLeader(kind, others, rows[0].target)
 		for slot := range rows {
 			rows[slot].target = target
 		}
-		return cmp.Or(home, target)
+		return cmp.Or(others, target)
 	}
 	before, takers := *rows, candidates(t.Members, kind)
 	place(rows, takers)
@@ -131,12 +133,13 @@ func (t *Table) placeWithLedger(rows *[Slots]row, kind string, home seat) seat {
 	return 0
 }
 
-// chooseHome returns the best silo for a kind and the lead of the only ledger, or 0 if none can take the kind. Among those that
-// may lead, the present one stays. Otherwise it is the one that has started last, which a rolling upgrade will not stop again.
-func (t *Table) chooseHome(kind string, present seat) seat {
+// chooseLeader returns the best silo for a kind and the lead of the only ledger, or 0 if none can take the kind. Among those that
+// may lead, it is the silo of the other kinds, or the present one. Otherwise it is the one that has started last, which a rolling
+// upgrade will not stop again.
+func (t *Table) chooseLeader(kind string, others, present seat) seat {
 	zone := t.LeaderZone()
 	merits := func(m *Member) []uint64 {
-		return []uint64{bit(m.Voter), bit(zone != "" && m.Zone() == zone), bit(m.seat == present), m.Since}
+		return []uint64{bit(m.Voter), bit(zone != "" && m.Zone() == zone), bit(m.seat == others), bit(m.seat == present), m.Since}
 	}
 	var best *Member
 	for i := range t.Members {

@@ -38,29 +38,29 @@ func TestAKindStaysWithTheOnlyLedger(t *testing.T) {
 		l.serve(gatherer(n, 1))
 	}
 	require.Len(t, slotsBySilo(l.Table(), "near"), 3, "an older build would make this table too")
-	require.Empty(t, l.Table().Home())
+	require.Empty(t, l.Table().WantedLeader())
 	require.Equal(t, []Outcome{Done, Already}, l.put(Gather{}, Gather{}).Outcomes)
 	l.settle()
-	home := l.Table().Home()
-	require.Equal(t, map[SiloID]int{home: Slots}, slotsBySilo(l.Table(), "near"))
+	wanted := l.Table().WantedLeader()
+	require.Equal(t, map[SiloID]int{wanted: Slots}, slotsBySilo(l.Table(), "near"))
 	require.Len(t, slotsBySilo(l.Table(), "k"), 3)
 
 	restored := NewRegistry()
 	require.NoError(t, restored.Restore(bytes.NewReader(l.Snapshot())))
-	require.Equal(t, home, restored.Table().Home())
+	require.Equal(t, wanted, restored.Table().WantedLeader())
 
 	l.serve(gatherer(3, 1))
-	require.Equal(t, home, l.Table().Home(), "a new silo takes nothing of it")
+	require.Equal(t, wanted, l.Table().WantedLeader(), "a new silo takes nothing of it")
 	row, _ := l.Table().OfSlot("near", 0)
 	require.Equal(t, []Outcome{Unknown}, l.put(Steer{l.Table().Number, []Move{{row.Pool, 0, 3}}}).Outcomes)
 
-	l.put(Leave{Run{home, 1}})
+	l.put(Leave{Run{wanted, 1}})
 	l.settle()
 	require.Equal(t, map[SiloID]int{gatherer(3, 1).ID: Slots}, slotsBySilo(l.Table(), "near"), "the one that has started last")
 
 	l.serve(member(4, 1, "k", "near"))
 	require.Len(t, slotsBySilo(l.Table(), "near"), 4, "a build without the directive spreads it")
-	require.Empty(t, l.Table().Home())
+	require.Empty(t, l.Table().WantedLeader())
 }
 
 func TestAKindFollowsSeveralLedgers(t *testing.T) {
@@ -80,7 +80,7 @@ func TestAKindFollowsSeveralLedgers(t *testing.T) {
 	}
 	before := slotsBySilo(l.Table(), "near")
 	require.Len(t, before, 4)
-	require.Empty(t, l.Table().Home())
+	require.Empty(t, l.Table().WantedLeader())
 	l.put(Remove{Run: gatherer(1, 1).Run})
 	l.settle()
 	together()
@@ -95,23 +95,31 @@ func TestGatherWaitsForTheFormat(t *testing.T) {
 	format++
 	require.Equal(t, []Effect{Propose{[]Command{Gather{}}}}, lead.Step(2, Tick{}, nil))
 	require.Empty(t, lead.Step(3, Tick{}, nil))
+
+	format--
+	lead = NewLead(LeadConfig{Format: func(*Table) int { return format }}, 0, l.Current())
+	older := member(1, 1)
+	older.Versions = []Pair{{formatName, "6"}}
+	require.Len(t, lead.Step(1, Asked{Join{older}}, nil), 1)
+	format++
+	require.Empty(t, lead.Step(2, Tick{}, nil), "the Join of an older build is on its way")
 }
 
 // With four silos the two logs may have different voters.
-func TestHomeGetsAVoteAndTheLead(t *testing.T) {
+func TestTheWantedLeaderGetsAVoteAndTheLead(t *testing.T) {
 	t.Parallel()
 	c := newCouncil(t, 3)
 	for n := range 4 {
 		c.serve(gatherer(n, 1))
 	}
 	c.settle()
-	home := member(3, 1).ID
+	wanted := member(3, 1).ID
 	e := c.electorate()
-	e.Home = home
+	e.Wanted = wanted
 	_, ok := e.Successor()
 	require.False(t, ok, "it has no vote")
 	change, _ := e.Next()
-	require.Equal(t, VoterChange{PromoteVoter, home, member(3, 1).Addr}, change)
+	require.Equal(t, VoterChange{PromoteVoter, wanted, member(3, 1).Addr}, change)
 	e.Servers[3].Voting = true
 	_, ok = e.Next()
 	require.False(t, ok, "all keep their votes until it leads")
@@ -119,5 +127,5 @@ func TestHomeGetsAVoteAndTheLead(t *testing.T) {
 	require.True(t, ok)
 	change, _ = e.Next()
 	require.Equal(t, DemoteVoter, change.Op)
-	require.NotEqual(t, home, change.ID)
+	require.NotEqual(t, wanted, change.ID)
 }

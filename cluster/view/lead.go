@@ -185,6 +185,9 @@ func (l *Lead) asked(c Command, out []Effect) []Effect {
 		if err := l.table.AdmitsAt(l.cfg.Format(l.table), c.Member.ID, c.Member.Format()); err != nil {
 			return append(out, Reject{c.Member.Run, err})
 		}
+		if c.Member.Format() < GatherFormat { // the table does not show it yet
+			l.gatherAt = l.now + gatherAfterOlder*l.cfg.Times.Retry
+		}
 		if occupied {
 			return append(out, Propose{[]Command{Remove{m.Run, l.runs[m.Run].mark}, c}})
 		}
@@ -195,6 +198,9 @@ func (l *Lead) asked(c Command, out []Effect) []Effect {
 	}
 	return out
 }
+
+// gatherAfterOlder is for how many retries Gather waits for the Join of an older build to be applied.
+const gatherAfterOlder = 10
 
 // gather proposes Gather when a member needs it, and all know it.
 func (l *Lead) gather(out []Effect) []Effect {

@@ -22,12 +22,12 @@ func (g *Registry) arrange(t *Table, members bool) {
 	}
 	rows := drafts.Get().(*[Slots]row)
 	defer drafts.Put(rows)
-	var home seat
+	var leader seat
 	for i, p := range t.pools {
 		*rows = *p.rows
 		if members {
 			if t.WithLedger(p.kinds[0]) {
-				home = t.placeWithLedger(rows, p.kinds[0], home)
+				leader = t.placeWithLedger(rows, p.kinds[0], leader)
 			} else {
 				place(rows, candidates(t.Members, p.kinds[0]))
 			}

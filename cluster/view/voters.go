@@ -55,8 +55,8 @@ type Electorate struct {
 	Gone func(SiloID) bool
 	// Awaited says that a silo has died a short while ago, and may be back soon. Nil: none is.
 	Awaited func(SiloID) bool
-	// Home is the silo that should lead, see [Table.Home]. "": any of the leaders' zone.
-	Home SiloID
+	// Wanted is the silo that should lead, see [Table.WantedLeader]. "": any of the leaders' zone.
+	Wanted SiloID
 	// Max is the most voters that there are to be. Default 5.
 	Max int
 }
@@ -76,7 +76,7 @@ type Electorate struct {
 // given a vote again.
 func (e Electorate) Next() (VoterChange, bool) {
 	s := e.survey()
-	for _, step := range []func(survey) (VoterChange, bool){e.add, e.drop, e.promote, e.bury, e.demote, e.exchange, e.promoteHome} {
+	for _, step := range []func(survey) (VoterChange, bool){e.add, e.drop, e.promote, e.bury, e.demote, e.exchange, e.promoteWanted} {
 		if c, ok := step(s); ok {
 			return c, true
 		}
@@ -161,13 +161,13 @@ func (e Electorate) promote(s survey) (VoterChange, bool) {
 	return VoterChange{PromoteVoter, v.ID, v.Addr}, true
 }
 
-// promoteHome gives Home a vote beyond those that are wanted. Once it leads, demote takes that of another.
-func (e Electorate) promoteHome(s survey) (VoterChange, bool) {
-	i := slices.IndexFunc(s.ready, func(v Server) bool { return v.ID == e.Home })
-	if m, _ := e.Table.Member(e.Home); i < 0 || !m.Voter || !e.mayExchange(s) {
+// promoteWanted gives Wanted a vote beyond those that are wanted. Once it leads, demote takes that of another.
+func (e Electorate) promoteWanted(s survey) (VoterChange, bool) {
+	i := slices.IndexFunc(s.ready, func(v Server) bool { return v.ID == e.Wanted })
+	if i < 0 || !e.mayExchange(s) {
 		return VoterChange{}, false
 	}
-	return VoterChange{PromoteVoter, e.Home, s.ready[i].Addr}, true
+	return VoterChange{PromoteVoter, e.Wanted, s.ready[i].Addr}, true
 }
 
 // gone says that a store that is no member any more will not come back.
@@ -218,8 +218,8 @@ func (e Electorate) demote(s survey) (VoterChange, bool) {
 		return VoterChange{}, false // whoever leaves votes until there is another
 	}
 	candidates := s.leaving
-	_, handsOver := e.Successor() // to Home, which keeps its vote as the leader
-	if len(s.serving) > s.want && len(s.dead) == 0 && s.allCame(e.Table) && !(handsOver && e.Home != "") {
+	_, handsOver := e.Successor() // to Wanted, which keeps its vote as the leader
+	if len(s.serving) > s.want && len(s.dead) == 0 && s.allCame(e.Table) && !(handsOver && e.Wanted != "") {
 		candidates = slices.Clone(s.serving)
 		slices.SortStableFunc(candidates, func(a, b Server) int { return cmp.Compare(e.crowd(s, a.ID, 0), e.crowd(s, b.ID, 0)) })
 		candidates = append(candidates, s.leaving...)

@@ -95,11 +95,11 @@ func (e Electorate) mayExchange(s survey) bool {
 	return len(s.serving) == s.want && len(s.dead)+len(s.leaving) == 0 && s.allCame(e.Table) && !slices.ContainsFunc(s.serving, silent)
 }
 
-// Successor names a voter that should lead in place of the leader, and can: Home, or else one in the leaders' zone.
+// Successor names a voter that should lead in place of the leader, and can: Wanted, or else one in the leaders' zone.
 func (e Electorate) Successor() (SiloID, bool) {
-	if e.Home != "" {
-		votes := slices.ContainsFunc(e.Servers, func(v Server) bool { return v.ID == e.Home && v.Voting })
-		return e.Home, e.Home != e.Leader && votes && e.CaughtUp(e.Home)
+	if e.Wanted != "" {
+		votes := slices.ContainsFunc(e.Servers, func(v Server) bool { return v.ID == e.Wanted && v.Voting })
+		return e.Wanted, e.Wanted != e.Leader && votes && e.CaughtUp(e.Wanted)
 	}
 	zone := e.Table.LeaderZone()
 	if zone == "" || e.Table.ZoneOf(e.Leader) == zone {

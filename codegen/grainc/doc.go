@@ -149,6 +149,7 @@
 //	                     to so many activations of each key
 //	//grain:place label=gpu  an implementation: its grains are on silos with that label; label=zone=eu asks for one
 //	                     value of it
+//	//grain:place ledger  an implementation: its grains are on the silo that leads the ledger of their states
 //	//grain:place local  an implementation: the first call of a grain puts it on the caller's silo
 //	//grain:place least-loaded=3  an implementation: the first call puts it on the least loaded of 3 silos (default 2)
 //	//grain:group Tenant an implementation: grains with the same value in that field of their keys share a silo and
@@ -295,7 +296,7 @@
 //	  //grain:readonly or //grain:idempotent
 //	//grain:worker above an implementation that      another grain for what it saves
 //	  saves something, or has a stream or a reminder
-//	//grain:place with an unknown word, or above a   local, least-loaded or label=gpu; remove one
+//	//grain:place with an unknown word, or above a   ledger, local, least-loaded or label=gpu; remove one
 //	  //grain:worker
 //	//grain:group with what is no field of the key,  a field, or key for all of it; another interface
 //	  beside another placement, or changed

@@ -265,7 +265,7 @@ func (a *activation) perform(t *turn, r *running, inside bool) (verdict, error) 
 		impl, err = a.ready(t, r.name, began)
 	}
 	if err == nil {
-		if a.isOneBlock(impl, r) {
+		if a.runsOneBlock(impl, r) {
 			t.done.set(isOneBlock)
 		}
 		if r.background != nil {

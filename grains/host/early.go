@@ -6,43 +6,86 @@ import (
 
 	mutations "github.com/martinelli-go/martinelli/cluster/machine/faults"
 	"github.com/martinelli-go/martinelli/cluster/machine/tuning"
+	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
 // Here a turn is given up while its block waits for the lane, or for its commit, where no program can notice that.
 
-// isOneBlock says that nothing but a block runs in the turn of a call, and that the grain has nothing that locks do not guard.
+// runsOneBlock says that nothing but a block runs in the turn of a call, and that the grain has nothing that locks do not guard.
 // Interceptors and background work go on when the method has returned. Nobody waits for a one-way call, so its sender can tell
 // its end only from the next turn.
-func (a *activation) isOneBlock(impl any, r *running) bool {
-	if r.in != nil || r.method == nil || r.background != nil || r.traits.OneWay || len(a.host.Incoming) > 0 {
+func (a *activation) runsOneBlock(impl any, r *running) bool {
+	h := a.host
+	if r.in != nil || r.method == nil || r.background != nil || r.traits.OneWay || len(h.Incoming) > 0 || h.erasing.Load() > 0 {
 		return false
 	}
-	return a.kind.IsBlockMethod(r.method.Info().Number) && onlyStates(impl)
+	number := r.method.Info().Number
+	if !a.kind.IsBlockMethod(number) || !onlyStates(impl) {
+		return false
+	}
+	_, stale := h.stale.Load(methodOf{a.kind, number})
+	return !stale
+}
+
+type methodOf struct {
+	kind   *wire.GrainKind
+	number uint32
+}
+
+func (t *turn) isOneBlock() bool { return t.done.has(isOneBlock) && !t.done.has(doesMore) }
+
+// checkOneBlock comes before each use of a turn's context. If that is outside of the turn's one block, the method was changed after
+// grainc ran. It gets its turn back, and keeps it in all later calls.
+func (a *activation) checkOneBlock(ctx context.Context, t *turn) {
+	inBlock := t.done.has(hasBlock) && !t.done.has(hadBlock)
+	if !t.isOneBlock() || inBlock || wire.BlockOf(ctx) != nil {
+		return
+	}
+	t.done.set(doesMore)
+	info := t.method.Info()
+	if _, known := a.host.stale.LoadOrStore(methodOf{a.kind, info.Number}, true); !known {
+		a.host.Logger.Error("the generated code says that a method is one atomic block, and it does more: run go generate. Other calls may have run during its turn",
+			"kind", a.id().Kind(), "method", info.Name)
+	}
+	a.takeBack(t)
 }
 
 // Queue implements Opener.
-func (t *turn) Queue(ctx context.Context, retry bool, wait func()) error {
-	a := t.activation
-	if t.method == nil || a.anywhere() || !retry && !t.done.has(isOneBlock) {
+func (t *turn) Queue(ctx context.Context, next commit.Holder, wait func()) error {
+	a, retry := t.activation, !next.IsPlain()
+	if !t.isOneBlock() {
+		if retry {
+			if err := t.Yield(next); err != nil {
+				return err
+			}
+		}
 		t.done.set(isWaiting)
 		wait()
-		if retry {
-			return t.Yield(commit.Holder{})
-		}
 		return a.goOn(ctx)
 	}
 	a.giveUpEarly(t)
 	wait()
+	if err := a.takeBackWithin(ctx, t); err != nil {
+		return err
+	}
 	if err := a.own(ctx, t); err != nil {
 		return err
+	}
+	if retry {
+		a.wake()
+		err := a.mayRetry()
+		a.rest()
+		if err != nil {
+			return err
+		}
 	}
 	return a.goOn(ctx)
 }
 
 // Submitted implements Opener.
 func (t *turn) Submitted(mayEnd bool) {
-	if mayEnd && t.done.has(isOneBlock) && tuning.Get().EarlyTurn || mutations.Is(mutations.Turn) && t.method != nil {
+	if mayEnd && t.isOneBlock() && tuning.Get().EarlyTurn || mutations.Is(mutations.Turn) && t.method != nil {
 		t.activation.giveUpEarly(t)
 	} else {
 		t.done.set(isWaiting)
@@ -65,7 +108,48 @@ func (a *activation) takeBack(t *turn) {
 	}
 }
 
+// takeBackWithin is takeBack for a method that can return without its turn. It waits no longer than a call that has not begun.
+func (a *activation) takeBackWithin(ctx context.Context, t *turn) error {
+	if !t.early.Load() {
+		return nil
+	}
+	a.wake()
+	granted, w, wounds := a.arrive(t, commit.Holder{}, 0, false)
+	if !granted {
+		w.back = true
+	}
+	a.rest()
+	a.act(wounds)
+	if !granted {
+		if err := a.await(ctx, t.call, w, patience); err != nil {
+			return err
+		}
+	}
+	a.wake()
+	defer a.rest()
+	t.early.Store(false)
+	t.out--
+	a.isBack(t)
+	return nil
+}
+
 // hasWaitingTurn says that the grain's turn is kept by a block that waits for the lane or for its commit; a.mu is held.
 func (a *activation) hasWaitingTurn() bool {
 	return slices.ContainsFunc(a.turns, func(t *turn) bool { return t.done.has(isWaiting) && t.state&away == 0 })
+}
+
+// earlyTurns counts the calls that are under way without the turn, which they would have kept otherwise; a.mu is held.
+func (a *activation) earlyTurns() (n int) {
+	for _, t := range a.turns {
+		if t.done.has(isOneBlock) && t.state&away != 0 {
+			n++
+		}
+	}
+	return n
+}
+
+// fullOfEarlyTurns says that so many calls are under way that one more would have waited beyond Config.Queue; a.mu is held.
+func (a *activation) fullOfEarlyTurns() bool {
+	room := a.host.Queue - a.turnstile.Queued()
+	return len(a.turns) > max(room, 0) && a.earlyTurns() > max(room, 0) && !a.host.faults.unbounded.On()
 }

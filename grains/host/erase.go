@@ -3,7 +3,10 @@ package host
 import (
 	"context"
 	"errors"
+	"fmt"
+	"time"
 
+	"github.com/martinelli-go/martinelli/actor/backoff"
 	states "github.com/martinelli-go/martinelli/grains/state"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
@@ -13,16 +16,29 @@ var errErased = errors.New("an operator erases it")
 // Erase waits for a turn of a grain, and ends its activation without OnDeactivate, which might save. Then it calls erase. The
 // next activation begins after that. The error is a *view.Refusal if this silo does not serve the grain.
 func (h *Host) Erase(ctx context.Context, id wire.ID, erase func(states.Owner) error) error {
-	var e erasure
-	err := h.bareTurn(ctx, id, "an operator", func(a *activation) runner {
-		e = erasure{a: a, erase: erase}
-		return &e
-	})
-	if e.ran { // the turn was fenced with all others
-		return e.err
+	h.erasing.Add(1)
+	defer h.erasing.Add(-1)
+	for {
+		var e erasure
+		err := h.bareTurn(ctx, id, "an operator", func(a *activation) runner {
+			e = erasure{a: a, erase: erase}
+			return &e
+		})
+		switch {
+		case e.ran: // the turn was fenced with all others
+			return e.err
+		case err != errEarlyTurns:
+			return err
+		case !backoff.Sleep(ctx, earlyTurnsPause):
+			return fmt.Errorf("%w: %w", err, context.Cause(ctx))
+		}
 	}
-	return err
 }
+
+// errEarlyTurns: an erasure waits for these as for a call that has the turn. It waits without the turn, which they may need again.
+var errEarlyTurns = errors.New("atomic blocks of the grain are under way")
+
+const earlyTurnsPause = 10 * time.Millisecond
 
 // erasure is the turn of an Erase.
 type erasure struct {
@@ -36,6 +52,10 @@ type erasure struct {
 func (e *erasure) Run(context.Context, any) error {
 	a := e.a
 	a.wake()
+	if a.earlyTurns() > 0 {
+		a.rest()
+		return errEarlyTurns
+	}
 	a.dropped = true
 	wounds := a.end()
 	a.rest()

@@ -72,9 +72,9 @@ type Opener interface {
 	Open(b *link.Branch)
 	Close(b *link.Branch)
 	Yield(next commit.Holder) error
-	// Queue calls wait before an attempt, and returns with the turn; an error ends the block. Before a retry it gives the turn up
-	// meanwhile, in place of Yield. Before the first attempt it does so only if no program can notice.
-	Queue(ctx context.Context, retry bool, wait func()) error
+	// Queue calls wait before an attempt, and returns with the turn; an error ends the block. It gives the turn up meanwhile
+	// if no program can notice. Next is zero, or a retry for which Queue takes the place of Yield.
+	Queue(ctx context.Context, next commit.Holder, wait func()) error
 	// Submitted says that the attempt waits for its commit. If mayEnd, no later turn can tell it from a committed one.
 	Submitted(mayEnd bool)
 	// Planner returns nil if a block that is begun in this turn cannot follow a plan.
@@ -166,6 +166,9 @@ type Config struct {
 
 // Host runs grains.
 type Host struct {
+	erasing atomic.Int32 // calls of Erase. Meanwhile no turn is given up early
+	stale   sync.Map     // by methodOf: see checkOneBlock
+
 	Config
 	shards     [shards]shard
 	first      commit.CallID // before those of all turns here

@@ -120,7 +120,6 @@ func (t *turn) waiters(in *link.Branch) func(yield func(link.Link) bool) {
 // whileAway makes a call for which t gives the turn up, unless a block is open in it. The turn is back before
 // it returns.
 func (a *activation) whileAway(ctx context.Context, t *turn, call func() error) error {
-	a.takeBack(t)
 	if t.in == nil && wire.BlockOf(ctx) == nil && a.giveUp(t) {
 		defer a.comeBack(t, commit.Holder{})
 	}
@@ -185,11 +184,16 @@ func (a *activation) comeBack(t *turn, by commit.Holder) {
 			a.wake()
 			continue
 		}
-		t.state &^= away
-		a.yielded--
-		a.inside = append(a.inside, t.call)
-		a.tellChange()
+		a.isBack(t)
 	}
+}
+
+// isBack notes that t has the turn again; a.mu is held.
+func (a *activation) isBack(t *turn) {
+	t.state &^= away
+	a.yielded--
+	a.inside = append(a.inside, t.call)
+	a.tellChange()
 }
 
 // fetch waits for the turn for t, whose method runs, whatever happens meanwhile. It is false where the method

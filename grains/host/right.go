@@ -103,6 +103,9 @@ func (a *activation) goOn(ctx context.Context) error {
 		}
 	}
 	own := t != nil && t.activation == a
+	if own {
+		a.checkOneBlock(ctx, t)
+	}
 	if !own && a.losing() { // on behalf of a turn that must not go on, or beside it
 		return fmt.Errorf("%s: it was lost, or a turn that has not ended yet has lost it: %w", a.id(), wire.ErrFenced)
 	}

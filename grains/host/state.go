@@ -399,6 +399,10 @@ func (a *activation) Atomic(ctx context.Context, c wire.Closure) error {
 	if wire.BlockOf(ctx) != nil {
 		return c.Run(ctx)
 	}
+	if t != nil && t.isOneBlock() {
+		t.done.set(hasBlock)
+		defer t.done.set(hadBlock)
+	}
 	if err := a.goOn(ctx); err != nil {
 		return err
 	}

@@ -48,7 +48,10 @@ const (
 	isOver     uint32 = 1 << iota
 	isRooted          // a block has taken root
 	isSound           // the method has returned nil in a block, and the block is not known to fail
-	isOneBlock        // see activation.isOneBlock
+	isOneBlock        // see runsOneBlock
+	hasBlock          // that block has begun
+	hadBlock          // and it has ended
+	doesMore          // see checkOneBlock
 	isWaiting         // its block has waited for the lane or for its commit, and has kept the turn
 )
 

@@ -37,6 +37,10 @@ func (a *activation) enter(ctx context.Context, t *turn, back back, r *running) 
 		a.wake()
 	}
 	inside = a.isPart(back)
+	if !inside && a.phase == serving && t.in == nil && !r.own && a.fullOfEarlyTurns() {
+		a.rest()
+		return false, a.tooMany(r)
+	}
 	if !inside && a.phase == serving && !a.turnstile.Passes(by, back.within, share) {
 		a.rest()
 		if _, err := a.begin(a.host.Standing(), r.by, false); err != nil {
@@ -284,6 +288,11 @@ func (a *activation) yield(call commit.CallID, next commit.Holder) error {
 	if !granted {
 		a.yielded--
 	}
+	return a.mayRetry()
+}
+
+// mayRetry says why a block that was begun here must not be tried again; a.mu is held.
+func (a *activation) mayRetry() error {
 	if a.outwaited { // another try would let an older block wait again
 		return fmt.Errorf("%s ends: call anew: %w", a.id(), wire.ErrAborted)
 	}

@@ -262,9 +262,9 @@ type execution struct {
 	failed error // what the function returned, when that is the block's end
 	tries  int
 	after  uint64 // up to where replicas apply the ledger before they prepare the block's operations
-	// yieldsInLane says that the opener's turn has yet to be given up after a failed attempt. Yield would wound the lane's holder.
-	yieldsInLane bool
-	visit        *visit // of the attempt, until it is submitted or over
+	// yieldFor is the next attempt, if the opener's turn has yet to be given up for it. Yield would wound the lane's holder.
+	yieldFor commit.Holder
+	visit    *visit // of the attempt, until it is submitted or over
 	reading
 	planning
 }
@@ -465,8 +465,9 @@ func (x *execution) again(ctx context.Context, v commit.Verdict) error {
 	if x.cut != nil {
 		next.Need = commit.AwaitsTurn
 	}
-	x.yieldsInLane = x.usesLane() && x.lane.isOpen()
-	if x.opener != nil && !x.yieldsInLane {
+	if x.usesLane() && x.lane.isOpen() {
+		x.yieldFor = next
+	} else if x.opener != nil {
 		if err := x.opener.Yield(next); err != nil {
 			return over(err)
 		}

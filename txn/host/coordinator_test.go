@@ -467,7 +467,7 @@ func (*turn) Below(ctx context.Context) (context.Context, context.CancelCauseFun
 
 func (t *turn) Submitted(bool) {}
 
-func (t *turn) Queue(_ context.Context, _ bool, wait func()) error {
+func (t *turn) Queue(_ context.Context, _ commit.Holder, wait func()) error {
 	wait()
 	return nil
 }

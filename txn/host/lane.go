@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/martinelli-go/martinelli/cluster/machine/tuning"
+	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
 // lane lets the attempts of one coordinator run one after another, each until it is submitted. Then they do not wound each other.
@@ -15,7 +16,7 @@ import (
 // The lane uses one processor, so it is open only while it pays. It opens when more than a quarter of the attempts are wounded
 // without having waited for another node or a commit. No wound shows that it is still needed, so it closes after
 // tuning.Values.LaneBlocks attempts, and wounds open it again. If more than a quarter of the attempts leave it early, it closes at
-// once, and stays closed for as many attempts.
+// once, and stays closed for a while.
 type lane struct {
 	mu      sync.Mutex
 	open    bool
@@ -33,6 +34,8 @@ const (
 	laneWeight = 3
 	// laneScore is the score at which the lane opens or closes.
 	laneScore = 16 * laneWeight
+	// laneRest is how many times shorter than its period the pause is after the lane has failed.
+	laneRest = 8
 )
 
 // visit is one attempt's use of a lane. Its fields are guarded by the lane's mu.
@@ -154,7 +157,7 @@ func (l *lane) next(early bool) {
 	l.left--
 	switch {
 	case l.weigh(early):
-		l.close(tuning.Get().LaneBlocks)
+		l.close(tuning.Get().LaneBlocks / laneRest)
 	case l.left <= 0:
 		l.close(0)
 	case len(l.waiting) > 0:
@@ -180,8 +183,8 @@ func (x *execution) usesLane() bool {
 
 // queue returns when the next attempt may run. An error ends the block. The visit is nil if the block does not use the lane.
 func (x *execution) queue(ctx context.Context) (*visit, error) {
-	yields := x.yieldsInLane
-	x.yieldsInLane = false
+	next, yields := x.yieldFor, !x.yieldFor.IsPlain()
+	x.yieldFor = commit.Holder{}
 	if !x.usesLane() && !yields {
 		return nil, nil
 	}
@@ -191,7 +194,7 @@ func (x *execution) queue(ctx context.Context) (*visit, error) {
 		v.await(ctx)
 		return v, nil
 	}
-	if err := x.opener.Queue(ctx, yields, func() { v.await(ctx) }); err != nil {
+	if err := x.opener.Queue(ctx, next, func() { v.await(ctx) }); err != nil {
 		v.end(false)
 		return nil, err
 	}

@@ -41,7 +41,7 @@ func TestTheLaneIsOpenWhileItPays(t *testing.T) {
 	require.True(t, l.isOpen())
 	l.attempts(16, false, true)
 	require.False(t, l.isOpen(), "too many have left it")
-	l.attempts(period, true, false)
+	l.attempts(period/laneRest, true, false)
 	require.False(t, l.isOpen(), "it stays closed")
 	l.attempts(16, true, false)
 	require.True(t, l.isOpen())

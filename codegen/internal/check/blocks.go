@@ -38,6 +38,8 @@ func (c *checker) isOneBlock(body *ast.BlockStmt, ctx *types.Var) bool {
 		switch n := n.(type) {
 		case *ast.DeferStmt, *ast.GoStmt:
 			other = true
+		case *ast.RangeStmt: // an iterator goes on after a return statement in the loop
+			other = other || mayBeFunction(c.p.Info.TypeOf(n.X))
 		case *ast.FuncLit: // its return statements do not end the method
 			ast.Inspect(n, uses)
 			return false
@@ -53,6 +55,15 @@ func (c *checker) isOneBlock(body *ast.BlockStmt, ctx *types.Var) bool {
 	}
 	ast.Inspect(body, visit)
 	return blocks > 0 && !other
+}
+
+// mayBeFunction is also true of no type, which an expression has if it uses code that is not generated yet.
+func mayBeFunction(t types.Type) bool {
+	if t == nil {
+		return true
+	}
+	_, is := t.Underlying().(*types.Signature)
+	return is
 }
 
 // returnedBlock returns the call in "return txn.Atomic(ctx, …)", and nil for any other statement.

@@ -146,7 +146,7 @@ func (d *Driver) governOnce(ctx context.Context, group *consensus.Group, members
 		},
 	}
 	if group == d.Group {
-		e.Home = e.Table.Home()
+		e.Wanted = e.Table.WantedLeader()
 	}
 	for _, s := range members.List {
 		id := view.SiloID(s.ID)

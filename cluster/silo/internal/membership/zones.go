@@ -56,7 +56,7 @@ func (d *Driver) handLead(group *consensus.Group, members consensus.Members, e v
 	if h.id != id || now.Sub(h.seen) > HandOverAgain/2 {
 		h.id, h.since = id, now
 	}
-	fit := id == e.Home || now.Sub(h.since) >= HandOverAgain
+	fit := id == e.Wanted || now.Sub(h.since) >= HandOverAgain
 	if h.seen = now; !fit || now.Sub(h.tried) < HandOverAgain {
 		d.heirs[group] = h
 		return
