@@ -2,12 +2,15 @@ package streams
 
 import (
 	"context"
+	"fmt"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/martinelli-go/martinelli/cluster"
+	"github.com/martinelli-go/martinelli/cluster/silo"
 	"github.com/martinelli-go/martinelli/grains/graintest"
 	"github.com/martinelli-go/martinelli/grains/stream"
 	"github.com/martinelli-go/martinelli/grains/wire"
@@ -74,6 +77,63 @@ func TestADeletionDuringTheLastTryLeavesNoLetter(t *testing.T) {
 		require.NoError(t, inbox.Jobs.At(d.Silo(0), d.Key("a")).Delete(t.Context()))
 		d.Advance(2 * time.Minute)
 		require.Empty(t, d.letters())
+	})
+}
+
+// lateLetter cuts a silo off during the last try of an event, and calls remove. Then its letter reaches the ledger. It tries each
+// silo and several keys, since the letter is late only if that silo writes it.
+func lateLetter(t *testing.T, remove func(ctx context.Context, d *desk, paused int, key string)) {
+	for paused := range 3 {
+		for _, n := range numbers(3) {
+			t.Run(fmt.Sprint("silo ", paused, " and key ", n), func(t *testing.T) {
+				var tries atomic.Int32
+				var pause func()
+				do := func(context.Context, string, string) error {
+					try := tries.Add(1)
+					if try > 3 { // the next silo keeps no letter
+						return nil
+					}
+					if try == 3 {
+						pause()
+					}
+					return errBad
+				}
+				atDesk(t, graintest.Config{Silos: 3}, do, func(t *testing.T, d *desk) {
+					last := make(chan struct{})
+					pause = func() {
+						d.Pause(paused)
+						close(last)
+					}
+					d.publish(inbox.Jobs, d.Key(n), "bad")
+					<-last
+					patient, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
+					defer cancel()
+					remove(patient, d, paused, d.Key(n))
+					d.Resume(paused)
+					time.Sleep(10 * time.Second)
+					page, err := d.Silo((paused+1)%3).DeadLetters(t.Context(), silo.DeadLetterQuery{})
+					require.NoError(t, err)
+					require.Empty(t, page.Letters)
+				})
+			})
+		}
+	}
+}
+
+func TestALetterOfARemovedSiloIsRefusedAfterADeletion(t *testing.T) {
+	lateLetter(t, func(ctx context.Context, d *desk, paused int, key string) {
+		require.NoError(d.t, inbox.Jobs.At(d.Silo((paused+1)%3), key).Delete(ctx))
+	})
+}
+
+func TestALetterOfARemovedSiloIsRefusedAfterAnErasure(t *testing.T) {
+	lateLetter(t, func(ctx context.Context, d *desk, paused int, key string) {
+		time.Sleep(5 * time.Second) // the others find a leader
+		require.NoError(d.t, d.Operator().Remove(ctx, d.Silo(paused).Addr(), true, nil))
+		data, err := d.Operator().Data(ctx)
+		require.NoError(d.t, err)
+		_, err = data.Erase(ctx, []cluster.EraseKey{{Kind: "Worker", Key: key}}, cluster.EraseOptions{})
+		require.NoError(d.t, err)
 	})
 }
 

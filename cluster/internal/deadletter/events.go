@@ -6,8 +6,12 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// DropEvents removes the letters of a topic's events up to a position, and of those that could not be published.
+// DropEvents removes the letters of a topic's events up to a position, and of those that could not be published. Call it when
+// all living silos have settled.
 func (s *Store) DropEvents(ctx context.Context, topic wire.ID, upTo uint64) error {
+	if err := s.Fence(ctx); err != nil {
+		return err
+	}
 	if err := s.catchUp(ctx); err != nil {
 		return err
 	}

@@ -3,6 +3,8 @@
 // Each letter is a record of ledger 0, so every silo has all of them, and so has a backup. The ledger never forgets a key.
 // So records are numbered, and a new letter takes the first that is vacant, by compare-and-swap. Two silos that keep a letter
 // at the same time meet there. A retry is a mark in the record, and the silo that holds the letter's grain makes the try.
+//
+// Each write also reads the first record. So a new version of that one stops all writes that are on their way: see [Store.Fence].
 package deadletter
 
 import (
@@ -36,6 +38,8 @@ type Config struct {
 	CatchUp func(ctx context.Context) error
 	// Holds says whether this silo serves a grain.
 	Holds func(id wire.ID) bool
+	// Leased says whether this silo has a lease now, and so has not been removed.
+	Leased func() bool
 	// Reports is true on one silo. That one reports the letters of the whole cluster.
 	Reports func() bool
 	Logger  *slog.Logger
@@ -60,6 +64,8 @@ const (
 	// The sizes of a page.
 	usualPage, largestPage = 100, 1000
 )
+
+var errNoLease = errors.New("this silo has no lease, so it keeps no dead letter. Check that it reaches a majority of the silos")
 
 // Store runs until Stop. Its methods may be called from any goroutine.
 type Store struct {
@@ -234,15 +240,16 @@ func (s *Store) swap(ctx context.Context, choose func() (n int, value []byte, er
 	for {
 		s.lock()
 		n, value, err := choose()
-		read := commit.Read{Key: keyOf(n)}
-		if n < len(s.records) {
-			read.Version = s.records[n].version
+		read := s.read(n)
+		reads := []commit.Read{read}
+		if n > 0 {
+			reads = append(reads, s.read(0)) // for Fence
 		}
 		s.mu.Unlock()
 		if value == nil {
 			return err
 		}
-		version, err := s.Blocks.Write(ctx, []commit.Read{read}, []commit.Write{{Key: read.Key, Value: value}})
+		version, err := s.Blocks.Write(ctx, reads, []commit.Write{{Key: read.Key, Value: value}})
 		if err == nil {
 			delete(s.doubted, n)
 			s.lock()
@@ -263,6 +270,15 @@ func (s *Store) swap(ctx context.Context, choose func() (n int, value []byte, er
 	}
 }
 
+// read returns the version of a record that this silo knows. s.mu is held.
+func (s *Store) read(n int) commit.Read {
+	read := commit.Read{Key: keyOf(n)}
+	if n < len(s.records) {
+		read.Version = s.records[n].version
+	}
+	return read
+}
+
 func (s *Store) beginWriting(ctx context.Context) error {
 	select {
 	case s.writing <- struct{}{}:
@@ -280,12 +296,6 @@ func (s *Store) Settle(ctx context.Context) error {
 		return err
 	}
 	defer s.endWriting()
-	unchanged := func(stored []byte) ([]byte, error) {
-		if len(stored) == 0 {
-			return []byte(vacant), nil
-		}
-		return stored, nil
-	}
 	for n := range s.doubted {
 		if err := s.Blocks.Swap(ctx, keyOf(n), unchanged); err != nil {
 			return fmt.Errorf("settling a dead letter: %w", err)
@@ -293,6 +303,26 @@ func (s *Store) Settle(ctx context.Context) error {
 		delete(s.doubted, n)
 	}
 	return nil
+}
+
+// Fence returns when each letter of a silo that was removed before the call has arrived, or never will. That includes the
+// earlier runs of a silo. Nobody can ask those to Settle.
+//
+// Such a silo has lost its lease before the first record gets its new version. So it has either read the old version, which the
+// ledger refuses, or it finds in Keep that it has no lease.
+func (s *Store) Fence(ctx context.Context) error {
+	if err := s.Blocks.Swap(ctx, keyOf(0), unchanged); err != nil {
+		return fmt.Errorf("stopping the dead letters of removed silos: %w", err)
+	}
+	return nil
+}
+
+// unchanged is a change that only gives a record a new version.
+func unchanged(stored []byte) ([]byte, error) {
+	if len(stored) == 0 {
+		return []byte(vacant), nil
+	}
+	return stored, nil
 }
 
 func (s *Store) catchUp(ctx context.Context) error {
@@ -312,6 +342,8 @@ func (s *Store) Keep(ctx context.Context, given wire.Letter) error {
 		switch {
 		case s.byID[l.id] != nil:
 			return 0, nil, nil
+		case !s.Leased(): // Fence requires that this is asked after the versions were read
+			return 0, nil, errNoLease
 		case !s.hasRoom(l.method()), l.Source == wire.FromTick && s.ticks[reminder{l.Grain, l.Method}] >= ticksPerGrain:
 			return 0, nil, wire.ErrNoRoom
 		}

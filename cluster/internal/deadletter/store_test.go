@@ -2,6 +2,8 @@ package deadletter
 
 import (
 	"context"
+	"errors"
+	"strconv"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -50,7 +52,7 @@ func TestALetterInDoubtIsSettled(t *testing.T) {
 	t.Parallel()
 	for _, arrivesBefore := range []bool{false, true} {
 		ledger := &delaying{Ledger: commit.NewLedger(commit.Config{})}
-		s := Open(Config{Ledger: ledger.Ledger, Blocks: ledger, Views: &view.Holder{}})
+		s := Open(Config{Ledger: ledger.Ledger, Blocks: ledger, Views: &view.Holder{}, Leased: func() bool { return true }})
 		letter := wire.Letter{Source: wire.FromStream, Grain: wire.NewID("kind", "key"), Method: "Take"}
 		require.Error(t, s.Keep(t.Context(), letter))
 		if arrivesBefore {
@@ -62,5 +64,30 @@ func TestALetterInDoubtIsSettled(t *testing.T) {
 		}
 		require.Equal(t, arrivesBefore, s.Has(letter))
 		require.NoError(t, s.Stop(t.Context()))
+	}
+}
+
+// The removed silo has a replica that still follows the ledger. Its letter is for the first record, or for a later one.
+func TestARemovedSiloKeepsNoLetterAfterADeletion(t *testing.T) {
+	t.Parallel()
+	for earlier := range 3 {
+		ledger, leased := &delaying{Ledger: commit.NewLedger(commit.Config{})}, true
+		for n := range earlier {
+			attempt, key := commit.Attempt{ID: commit.ID{Client: 1, Seq: uint64(10 + n)}, N: 1}, keyOf(n)
+			value := (&letter{id: strconv.Itoa(n)}).encode()
+			require.NoError(t, ledger.decide(commit.Decision{Attempt: attempt, Reads: []commit.Read{{Key: key}}, Writes: []commit.Write{{Key: key, Value: value}}}))
+		}
+		config := Config{Ledger: ledger.Ledger, Blocks: ledger, Views: &view.Holder{}, Leased: func() bool { return leased }}
+		config.CatchUp = func(context.Context) error { return nil }
+		removed, other := Open(config), Open(config)
+		late := wire.Letter{Source: wire.FromStream, Grain: wire.NewID("kind", "key"), Method: "Take"}
+		require.Error(t, removed.Keep(t.Context(), late))
+		leased = false
+		require.NoError(t, other.DropEvents(t.Context(), late.Grain, 1))
+		require.ErrorIs(t, ledger.decide(ledger.first), host.ErrStale)
+		require.ErrorIs(t, removed.Keep(t.Context(), late), errNoLease)
+		require.NoError(t, errors.Join(removed.Stop(t.Context()), other.Stop(t.Context())))
+		require.False(t, other.Has(late))
+		require.Len(t, other.byID, earlier, "the others stay")
 	}
 }

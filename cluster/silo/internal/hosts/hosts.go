@@ -165,6 +165,7 @@ func (s *Hosts) openLetters() {
 	s.Letters = deadletter.Open(deadletter.Config{
 		Ledger: s.Shelf.Ledger, Blocks: s.Blocks, Views: s.Self.Views, Kinds: s.Kinds, Engine: reminding{&s.Engine}, CatchUp: s.Leaders.CatchUp,
 		Reports: s.Shelf.Group.IsLeader, Logger: s.Self.Log,
+		Leased: func() bool { return s.Membership.Standing().Leased(s.Membership.Now()) },
 		Holds: func(id wire.ID) bool {
 			_, ok := s.grantOf(id)
 			return ok

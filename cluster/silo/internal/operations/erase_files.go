@@ -59,6 +59,9 @@ func (e *erasing) purge(ctx context.Context) error {
 	if err := e.Letters.Settle(ctx); err != nil {
 		return err
 	}
+	if err := e.Letters.Fence(ctx); err != nil {
+		return err
+	}
 	if err := e.checkAbsent(ctx, all); err != nil {
 		return err
 	}
