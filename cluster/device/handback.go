@@ -226,10 +226,14 @@ func (m *Machine) doubtDates(contact int64) {
 // mayHaveBeenAhead says that the ledger may have moved a timestamp of a change back. Now the change would get a later one, and
 // win over the writes that have replaced it.
 func (m *Machine) mayHaveBeenAhead(v *variable, e *entry) bool {
-	if e.ahead || e.answeredAt == 0 {
+	if e.ahead || e.answeredAt == 0 && !m.config.Peers {
 		return e.ahead
 	}
-	ahead, err := v.isAhead(e, min(e.answeredAt, m.Now())) // a peer may have handed it in
+	at := m.Now() // a peer may have handed it in by now, even if no answer has come
+	if e.answeredAt != 0 {
+		at = min(at, e.answeredAt)
+	}
+	ahead, err := v.isAhead(e, at)
 	return ahead || err != nil
 }
 

@@ -319,6 +319,45 @@ func TestAWriteFromTheFutureIsNotHandedBackIfAPeerHandedItIn(t *testing.T) {
 	}
 }
 
+// Both clocks are ahead, so the peer confirms the date. The phone's is set right while it is closed. The date has not passed
+// at the restore.
+func TestAWriteThatIsStillInTheFutureIsNotHandedBack(t *testing.T) {
+	t.Parallel()
+	w := newWorld(2, &plain()[6], mutation{})
+	phone, laptop, restore := w.devices[0], w.devices[1], w.backUp()
+	all := w.devices
+	w.reliable, w.peers = true, true
+	for _, d := range []*simDevice{phone, laptop} {
+		w.disconnect(d)
+		w.sync(d)
+		d.config.Peers, d.skew = true, int64(time.Hour)
+		w.restart(d)
+	}
+	w.do(phone, action{id: 0})
+	w.meet(phone, laptop)
+	for range 2 * lazyTicks {
+		for due := w.due(); len(due) > 0; due = w.due() {
+			due[0]()
+		}
+		w.tickAll()
+	}
+	w.part(phone, laptop)
+	w.devices = all[1:]
+	w.rest()
+	require.Equal(t, winner(0, true), w.atSilo().winners)
+	w.now += int64(time.Minute)
+	w.do(laptop, action{id: 1})
+	w.rest()
+	w.devices, w.now = all, w.now+int64(10*time.Minute)
+	w.sync(phone)
+	phone.skew = 0
+	w.restart(phone)
+	restore(false)
+	w.rest()
+	require.Equal(t, winner(1, true), w.atSilo().winners)
+	require.EqualValues(t, 0b1, refusedIDs(phone))
+}
+
 // Neither device can check its clock, but the two agree.
 func TestAWriteThatWentToAPeerDuringAnOutageIsHandedBack(t *testing.T) {
 	t.Parallel()
