@@ -2,9 +2,11 @@ package decoders
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"math/rand/v2"
 	"slices"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -20,6 +22,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/silo"
 	"github.com/martinelli-go/martinelli/crdt"
 	"github.com/martinelli-go/martinelli/grains"
+	"github.com/martinelli-go/martinelli/grains/rules"
 	"github.com/martinelli-go/martinelli/grains/variable"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
@@ -33,7 +36,7 @@ var quiet = slog.New(slog.DiscardHandler)
 // harbour runs a test with a silo, in simulated time.
 func harbour(t *testing.T, config silo.Config, test func(*testing.T, *silo.Silo, silo.Config)) {
 	synctest.Test(t, func(t *testing.T) {
-		config.Network, config.Memory, config.Advertise, config.Logger, config.Grains = silo.NewNetwork(), silo.NewMemory(), "silo:7000", quiet, Grains()
+		config.Network, config.Memory, config.Advertise, config.Logger, config.Grains = silo.NewNetwork(), silo.NewMemory(), "silo:7000", quiet, append(Grains(), config.Grains...)
 		s, err := silo.Start(t.Context(), config)
 		require.NoError(t, err)
 		defer func() { assert.NoError(t, s.Stop(t.Context())) }()
@@ -251,5 +254,55 @@ func TestAHeavyChangeOfADeviceIsRefusedAlone(t *testing.T) {
 		all, err := Yard.On(s).Len(ctx)
 		require.NoError(t, err)
 		require.Equal(t, 1, all)
+	})
+}
+
+// container takes 120 KiB in memory, and one byte on the wire.
+type container [120 << 10]byte
+
+func TestASmallChangeOfAGroupIsWeighedBeforeARuleDecodesIt(t *testing.T) {
+	containers, texted := variable.Set[container]("containers"), variable.Set[string]("containers")
+	codec := wire.Codec[container]{
+		Append: func(b []byte, c container) []byte { return append(b, c[0]) },
+		Decode: func(b []byte) (c container, _ error) {
+			copy(c[:1], b)
+			return c, nil
+		},
+	}
+	var shown atomic.Int32
+	counts := func(context.Context, rules.Request[rules.Single], container) (bool, error) {
+		shown.Add(1)
+		return true, nil
+	}
+	config := silo.Config{
+		Grains: []grains.Kind{variable.SetKind(containers, codec)},
+		Rules:  []rules.Rule{rules.Read(containers, rules.Anybody), rules.Add(containers, rules.Anybody, counts)},
+	}
+	harbour(t, config, func(t *testing.T, s *silo.Silo, _ silo.Config) {
+		ctx := t.Context()
+		// This device takes the containers for texts, so only the silo can tell.
+		phone, err := edge.Open(ctx, edge.Config{Sync: "wss://silo/edge", Dial: pipeTo(s), Logger: quiet, Grains: []grains.Kind{variable.SetKind(texted, crdt.StringCodec[string]())}})
+		require.NoError(t, err)
+		defer phone.Close()
+		require.NoError(t, phone.Hold(ctx, texted.On(phone)))
+		// add makes a group of two changes. The first has less than 1 KiB.
+		add := func(n int) error {
+			var all []string
+			for i := range n {
+				all = append(all, string([]byte{byte(i)}))
+			}
+			require.NoError(t, phone.Group(ctx, func(ctx context.Context) error {
+				return errors.Join(texted.On(phone).Add(ctx, all...), texted.On(phone).Add(ctx, "\xff"))
+			}))
+			return phone.Flush(ctx)
+		}
+		require.NoError(t, add(2))
+		require.Empty(t, phone.Refused())
+		require.NotZero(t, shown.Swap(0))
+
+		_ = add(200) // it may tell of the refusal
+		require.NotEmpty(t, phone.Refused())
+		require.ErrorContains(t, phone.Refused()[0], "Send fewer elements")
+		require.Zero(t, shown.Load())
 	})
 }
