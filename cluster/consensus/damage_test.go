@@ -391,7 +391,6 @@ func TestAReadOfAFileThatWasJustDroppedIsNoDamage(t *testing.T) {
 	require.NoError(t, err)
 	defer l.Close()
 	require.NoError(t, l.StoreLog(&raft.Log{Index: 1, Term: 1, Type: raft.LogNoop}))
-	l.last.drop()
 	dropped.Store(true)
 	require.NoError(t, l.GetLog(1, new(raft.Log)))
 	require.False(t, dropped.Load())

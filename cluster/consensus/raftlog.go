@@ -67,7 +67,6 @@ type raftLog struct {
 	*wal.WAL
 	dir   string
 	files *logFiles
-	last  recent
 
 	form     func(entry []byte) int // Config.Form
 	identity *Store                 // nil: nobody notes forms
@@ -193,9 +192,6 @@ func (l *raftLog) run(tell func(error)) {
 
 // GetLog implements raft.LogStore.
 func (l *raftLog) GetLog(index uint64, entry *raft.Log) error {
-	if l.last.get(index, entry) {
-		return nil
-	}
 	if first, err := l.FirstIndex(); err == nil && index < first {
 		return raft.ErrLogNotFound // raft-wal goes on showing what was dropped from its last file
 	}
@@ -214,21 +210,16 @@ func (l *raftLog) StoreLog(entry *raft.Log) error { return l.StoreLogs([]*raft.L
 
 // StoreLogs implements raft.LogStore.
 func (l *raftLog) StoreLogs(entries []*raft.Log) error {
-	err := l.write(func() error {
+	return l.write(func() error {
 		if err := l.require(entries); err != nil {
 			return err
 		}
 		return l.WAL.StoreLogs(entries)
 	})
-	if err == nil {
-		l.last.put(entries)
-	}
-	return err
 }
 
 // DeleteRange implements raft.LogStore.
 func (l *raftLog) DeleteRange(first, last uint64) error {
-	l.last.drop()
 	return l.write(func() error { return l.WAL.DeleteRange(first, last) })
 }
 

@@ -109,8 +109,6 @@ type Values struct {
 
 	// SendAhead lets a leader send entries while it syncs them. Nothing follows from an entry before that sync has ended.
 	SendAhead bool
-	// RecentEntries reads the end of the log from memory. The copies are dropped before the log is cut.
-	RecentEntries bool
 	// QuestionTime is how long an idle leader tries to confirm itself by heartbeats, without a sync. Then an entry confirms it.
 	QuestionTime time.Duration `try:"0 1us 1s"`
 	// CommitLag is how late a follower may learn of a commit, which saves messages. Current reads go to the leader.
@@ -188,7 +186,7 @@ var usual = Values{
 	AskTime: 3 * time.Second, PeekTime: time.Second, KeepLocksTime: time.Second, MaxHeld: 12,
 	TendTime: time.Second, FollowTime: 10 * time.Second, QuietTime: 30 * time.Second, FollowPause: 5 * time.Millisecond,
 
-	SendAhead: true, RecentEntries: true, LedgerLag: 200 * time.Millisecond,
+	SendAhead: true, LedgerLag: 200 * time.Millisecond,
 	QuestionTime: 100 * time.Millisecond, CommitLag: 20 * time.Millisecond, TellCommits: true, TellPause: 2 * time.Millisecond, TellStreak: 16,
 
 	ConfirmTime: time.Second, UnloggedBytes: 2 << 20, UnloggedTime: 2 * time.Second, BesideWriters: 64, WritersTime: time.Minute,

@@ -11,7 +11,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/disk"
 )
 
-// What raft reads back is what it stored last under an index, whether it comes from memory or from the disk.
+// What raft reads back is what it stored last under an index.
 func TestEntriesAreReadBackAsTheyWereStoredLast(t *testing.T) {
 	l, err := openLog(disk.OS, t.TempDir(), segmentOnOS, hclog.NewNullLogger())
 	require.NoError(t, err)
@@ -30,7 +30,7 @@ func TestEntriesAreReadBackAsTheyWereStoredLast(t *testing.T) {
 			require.Equal(t, []uint64{i, term, uint64(size)}, []uint64{e.Index, e.Term, uint64(len(e.Data))})
 		}
 	}
-	const end = 3*recentEntries + 7
+	const end, medium, large = 775, 16<<10 + 1, 128<<10 + 1
 	store(1, end, 1, 10)
 	check(1, end, 1, 10)
 
@@ -39,14 +39,14 @@ func TestEntriesAreReadBackAsTheyWereStoredLast(t *testing.T) {
 	for i := uint64(end - 4); i <= end; i++ {
 		require.ErrorIs(t, l.GetLog(i, new(raft.Log)), wal.ErrNotFound)
 	}
-	store(end-4, end, 2, recentBytes+1)
-	check(end-4, end, 2, recentBytes+1)
+	store(end-4, end, 2, medium)
+	check(end-4, end, 2, medium)
 	check(1, end-5, 1, 10)
 
 	require.NoError(t, l.DeleteRange(1, end-2))
-	check(end-1, end, 2, recentBytes+1)
+	check(end-1, end, 2, medium)
 	require.NoError(t, l.DeleteRange(end, end))
 	require.ErrorIs(t, l.GetLog(end, new(raft.Log)), wal.ErrNotFound)
-	store(end, end, 3, largeBytes+1)
-	check(end, end, 3, largeBytes+1)
+	store(end, end, 3, large)
+	check(end, end, 3, large)
 }
