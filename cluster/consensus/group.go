@@ -354,7 +354,7 @@ func Open(ctx context.Context, cfg Config) (_ *Group, err error) {
 		stopped: make(chan struct{}),
 	}
 	if cfg.Prompt {
-		g.queue.teller = &teller{commits: &trans.commits}
+		g.queue.commits = &trans.commits
 	}
 	g.queue.idle.Add(1)
 	go g.queue.run()

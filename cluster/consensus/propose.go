@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/martinelli-go/martinelli/cluster/machine/tuning"
 )
 
 const (
@@ -89,7 +91,7 @@ type queue struct {
 	ready  func() error // nil: submit; errHold: wait for a wake; else fail what waits
 	leader func() Server
 
-	teller *teller // may be nil
+	commits *commits // nil without Config.Prompt
 
 	wake    chan struct{} // capacity 1: a pending wake covers all that came before it
 	stopped chan struct{}
@@ -178,7 +180,6 @@ func (q *queue) step() bool {
 	}
 	b := q.pack()
 	q.mu.Unlock()
-	q.teller.submitting()
 	future := q.apply(b.data, enqueueTimeout)
 	go q.finish(b, future) // ends with raft at the latest, see endWith
 	return true
@@ -232,8 +233,8 @@ func (q *queue) settle(b *batch, out outcome, err error) {
 		q.mu.Unlock()
 		return
 	}
-	if q.inFlight = nil; err == nil {
-		q.teller.committed(out.term, out.index, len(q.waiting) > 0)
+	if q.inFlight = nil; err == nil && len(q.waiting) == 0 && q.commits != nil && tuning.Get().TellCommits {
+		q.commits.announce(out.term, out.index)
 	}
 	q.mu.Unlock()
 	next := 0

@@ -1,13 +1,9 @@
 package consensus
 
 import (
-	"sync"
 	"sync/atomic"
-	"time"
 
 	"github.com/hashicorp/raft"
-
-	"github.com/martinelli-go/martinelli/cluster/machine/tuning"
 )
 
 // Raft tells a follower of a commit with the next entries, or after Config.CommitLag. With Config.Prompt the leader does it at
@@ -42,51 +38,6 @@ func (c *commits) announce(term, index uint64) {
 func (c *commit) raise(r *raft.AppendEntriesRequest) {
 	if r.Term == c.term {
 		r.LeaderCommitIndex = max(r.LeaderCommitIndex, min(c.index, r.PrevLogEntry+uint64(len(r.Entries))))
-	}
-}
-
-// teller decides when a leader announces its commits. A nil *teller announces none.
-//
-// While batches follow each other closely, each carries the commit before it, and a request in between would only delay it.
-// So after a streak of those the teller waits for the next. If the proposers wait for a follower instead, that ends the streak.
-type teller struct {
-	commits *commits
-
-	mu     sync.Mutex
-	last   time.Time // of a commit
-	streak int
-	pause  *time.Timer // nil unless a commit waits
-}
-
-// submitting is called before each batch.
-func (t *teller) submitting() {
-	if t == nil {
-		return
-	}
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if t.pause != nil {
-		t.pause.Stop()
-		t.pause = nil
-	}
-	if t.streak++; time.Since(t.last) >= tuning.Get().TellPause {
-		t.streak = 0
-	}
-}
-
-// committed is called after each batch that has succeeded. Followed says that entries wait for the next.
-func (t *teller) committed(term, index uint64, followed bool) {
-	if t == nil || !tuning.Get().TellCommits {
-		return
-	}
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	switch t.last = time.Now(); {
-	case followed:
-	case t.streak < tuning.Get().TellStreak:
-		t.commits.announce(term, index)
-	default:
-		t.pause = time.AfterFunc(tuning.Get().TellPause, func() { t.commits.announce(term, index) })
 	}
 }
 

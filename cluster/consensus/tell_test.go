@@ -28,16 +28,6 @@ func TestFollowersHearOfACommitAtOnceAndOnlyOnce(t *testing.T) {
 		require.LessOrEqual(t, float64(sent.Swap(0))/2/100, 3.1, "an entry, its commit and a heartbeat")
 		time.Sleep(10 * time.Second)
 		require.InDelta(t, 10+4.5, float64(sent.Load())/2/10, 1, "as in TestAnIdleLeaderSendsLittle")
-
-		sent.Store(0)
-		for range 100 {
-			c.propose(l, "entry")
-			synctest.Wait()
-		}
-		for _, g := range c.groups {
-			require.NoError(t, g.WaitApplied(within(t, 3*time.Millisecond), 200), "the last of a streak")
-		}
-		require.Less(t, float64(sent.Load())/2/100, 1.25, "each entry of a streak tells of the one before")
 	})
 }
 

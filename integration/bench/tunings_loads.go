@@ -52,7 +52,6 @@ func mechanisms() []mechanism {
 		{name: "BatchSaves", loads: []work{saves}},
 		{name: "SendAhead", loads: []work{lone}},
 		{name: "TellCommits", loads: []work{{"a purchase, until a silo shows its order", 1, 0, buyAndSee}, lone, {"purchases", peerClients, 0, buy(items)}, purchases}},
-		{name: "TellPause", loads: []work{lone}},
 		{name: "QuestionTime", loads: []work{loneReader}},
 		{name: "KeepWorkers", loads: []work{calls}},
 		{name: "AloneAfter", loads: []work{loneCaller, lone}},

@@ -117,10 +117,6 @@ type Values struct {
 	LedgerLag time.Duration `try:"5ms 500ms"`
 	// TellCommits spares the followers of ledger 0 their CommitLag. The leader sends the same request, only sooner.
 	TellCommits bool
-	// TellPause is how long that request waits for the next batch, which saves it. It only picks when to send.
-	TellPause time.Duration `try:"0 1us 50ms"`
-	// TellStreak batches in a row must have come within that time, for waiting to pay. It too only picks when to send.
-	TellStreak int `try:"1 1000"`
 
 	// What blocks do to variables.
 
@@ -187,7 +183,7 @@ var usual = Values{
 	TendTime: time.Second, FollowTime: 10 * time.Second, QuietTime: 30 * time.Second, FollowPause: 5 * time.Millisecond,
 
 	SendAhead: true, LedgerLag: 200 * time.Millisecond,
-	QuestionTime: 100 * time.Millisecond, CommitLag: 20 * time.Millisecond, TellCommits: true, TellPause: 2 * time.Millisecond, TellStreak: 16,
+	QuestionTime: 100 * time.Millisecond, CommitLag: 20 * time.Millisecond, TellCommits: true,
 
 	ConfirmTime: time.Second, UnloggedBytes: 2 << 20, UnloggedTime: 2 * time.Second, BesideWriters: 64, WritersTime: time.Minute,
 	JoinLate: true, MostOverlooked: 32, SendLate: true, SpareTime: 25 * time.Millisecond,
