@@ -42,8 +42,7 @@
 //
 // Between processes each connection carries frames: one for each envelope, or,
 // on Bulk, chunks of several transfers in turns. All that waits for a connection
-// is written at once; nothing waits for more to come. While envelopes travel alone,
-// their senders write them, on Linux and without TLS. The length of a frame is
+// is written at once; nothing waits for more to come. The length of a frame is
 // checked before memory is made for it, queues are bounded, a refused address
 // costs a round trip, and an end that does not answer a ping for five seconds is
 // gone. Notifications go through actors of protoactor-go, one for each sender

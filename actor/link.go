@@ -50,18 +50,13 @@ func appendHead(b []byte, kind byte, number, length uint32) []byte {
 
 // link is what a node has to one address on one channel. One goroutine dials
 // and writes; it runs while there is something to write or a connection, and
-// the link ends with it. While that goroutine sleeps, a sender may write in its
-// place; see streamWriter.try.
+// the link ends with it.
 type link struct {
 	tcp     *tcp
 	addr    string
 	channel Channel
 	wake    chan struct{} // capacity 1: there is something to write
 	pinged  uint32        // the last ping on this connection; of who writes
-
-	writing sync.Mutex    // held by who writes; taken before mu
-	asleep  *streamWriter // of the connection, while its goroutine sleeps and it has written all that it took
-	used    bool          // something was written since the last beat
 
 	mu      sync.Mutex // taken before the shards of Node.calls, after nothing
 	running bool
@@ -130,28 +125,10 @@ func (l *link) send(o outgoing) error {
 		go l.run()
 	}
 	l.mu.Unlock()
-	if first && !l.try() {
+	if first {
 		l.rouse()
 	}
 	return nil
-}
-
-// try reports whether it has written what waits, without the link's goroutine.
-func (l *link) try() bool {
-	if !l.writing.TryLock() {
-		return false
-	}
-	defer l.writing.Unlock()
-	w := l.asleep
-	if w == nil || !w.mayTry() {
-		return false
-	}
-	l.used = true
-	if !w.try() {
-		l.asleep = nil
-		return false
-	}
-	return true
 }
 
 // queued is what o counts in a queue.
@@ -263,15 +240,14 @@ func (l *link) use(conn *watched, who identity) {
 // write writes until the connection or the link ends. Where it may part, it does so when the connection was not used
 // for a while, and says so.
 func (l *link) write(conn *watched, w writer, mayPart bool) (parted bool) {
-	l.writing.Lock()
-	defer l.writing.Unlock()
 	var due atomic.Bool // a beat
 	beat := time.AfterFunc(beatEvery, func() {
 		due.Store(true)
 		l.rouse()
 	})
 	defer beat.Stop()
-	l.pinged, l.used = 0, true
+	l.pinged = 0
+	used := true // something was written since the last beat
 	quiet := time.Duration(0)
 	for {
 		// The ping that a flush waits for comes behind all that was sent before it: what is asked for after the
@@ -289,8 +265,8 @@ func (l *link) write(conn *watched, w writer, mayPart bool) (parted bool) {
 		case due.Load():
 			due.Store(false)
 			beat.Reset(beatEvery)
-			if quiet += beatEvery; l.used || more {
-				l.used, quiet = false, 0
+			if quiet += beatEvery; used || more {
+				used, quiet = false, 0
 			}
 			if !more {
 				w.rest()
@@ -300,27 +276,18 @@ func (l *link) write(conn *watched, w writer, mayPart bool) (parted bool) {
 				return true
 			}
 		case more:
-			l.used = true
+			used = true
 			continue
 		case wanted != l.pinged:
 			l.pinged = wanted
 		default:
-			l.sleep(w)
+			<-l.wake
 			continue
 		}
 		if l.ping(conn) != nil {
 			return false
 		}
 	}
-}
-
-// sleep returns when the link is roused. Senders may write meanwhile. l.writing is held before and after.
-func (l *link) sleep(w writer) {
-	l.asleep, _ = w.(*streamWriter)
-	l.writing.Unlock()
-	<-l.wake
-	l.writing.Lock()
-	l.asleep = nil
 }
 
 // isIdle says that nobody needs the link, and has another take its place: it takes nothing more.

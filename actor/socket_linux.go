@@ -29,7 +29,6 @@ type transfers struct {
 	b     []byte
 	n     int
 	errno syscall.Errno
-	once  bool // do not wait for room
 }
 
 // newSocket returns what is not a TCP connection as it is.
@@ -64,18 +63,11 @@ func (s *socket) Read(b []byte) (int, error) {
 }
 
 // Write implements net.Conn.
-func (s *socket) Write(b []byte) (int, error) { return s.write(b, false) }
-
-func (s *socket) writeNow(b []byte) int {
-	n, _ := s.write(b, true) // the next Write fails too
-	return n
-}
-
-func (s *socket) write(b []byte, once bool) (int, error) {
+func (s *socket) Write(b []byte) (int, error) {
 	t := &s.out
 	t.Lock()
 	defer t.Unlock()
-	t.b, t.n, t.errno, t.once = b, 0, 0, once
+	t.b, t.n, t.errno = b, 0, 0
 	err := s.raw.Write(t.step)
 	t.b = nil
 	return t.n, s.failure("write", err, t.errno)
@@ -114,7 +106,7 @@ func (t *transfers) write(fd uintptr) (done bool) {
 			t.n += n
 		case syscall.EINTR:
 		case syscall.EAGAIN:
-			return t.once
+			return false
 		default:
 			t.errno = errno
 		}

@@ -4,8 +4,6 @@ import (
 	"encoding/binary"
 	"runtime"
 	"sync/atomic"
-
-	"github.com/martinelli-go/martinelli/cluster/machine/tuning"
 )
 
 const (
@@ -30,8 +28,7 @@ type streamWriter struct {
 	taken []outgoing   // from the queue
 	next  int          // of taken
 	buf   []byte
-	held  int  // bytes of the queue that are in buf
-	alone uint // batches in a row that had one envelope
+	held  int // bytes of the queue that are in buf
 }
 
 func newStreamWriter(l *link, conn *watched, who identity, wrote *atomic.Bool, hello outgoing) *streamWriter {
@@ -55,34 +52,6 @@ func (w *streamWriter) write() (more bool, err error) {
 	}
 	w.done()
 	return true, nil
-}
-
-// mayTry says whether the next envelope is likely to travel alone, over a connection that can be written without waiting.
-func (w *streamWriter) mayTry() bool {
-	_, plain := w.conn.Conn.(eager)
-	after := tuning.Get().AloneAfter // one in so many still waits for the link's goroutine, to see whether others join it
-	return plain && !w.conn.ended() && after > 0 && w.alone > after && w.alone%after != 0
-}
-
-// try writes what waits on the sender's goroutine, as far as the kernel takes it at once. That spares a lone envelope
-// the time that it takes to wake a thread. It reports false when something is left for write, which also finds errors.
-func (w *streamWriter) try() (all bool) {
-	w.take()
-	if w.fill(); len(w.buf) > 0 {
-		w.wrote.Store(true)
-		if n := w.conn.Conn.(eager).writeNow(w.buf); n < len(w.buf) {
-			w.buf = w.buf[n:]
-			return false
-		}
-		w.done()
-	}
-	return w.next == len(w.taken)
-}
-
-// eager is a connection that can be written without waiting.
-type eager interface {
-	// writeNow returns how much of b the kernel has taken.
-	writeNow(b []byte) int
 }
 
 // fill encodes a batch of what was taken.
@@ -126,11 +95,6 @@ func (w *streamWriter) take() {
 	w.taken, w.next = w.link.waiting, 0
 	w.link.waiting = spare
 	w.link.mu.Unlock()
-	if len(w.taken) > 1 {
-		w.alone = 0
-	} else {
-		w.alone += uint(len(w.taken))
-	}
 }
 
 // rest leaves the queue's memory too, if it is empty.

@@ -54,7 +54,6 @@ func mechanisms() []mechanism {
 		{name: "TellCommits", loads: []work{{"a purchase, until a silo shows its order", 1, 0, buyAndSee}, lone, {"purchases", peerClients, 0, buy(items)}, purchases}},
 		{name: "QuestionTime", loads: []work{loneReader}},
 		{name: "KeepWorkers", loads: []work{calls}},
-		{name: "AloneAfter", loads: []work{loneCaller, lone}},
 		{name: "UntoldBytes", loads: []work{loneCaller, lone}},
 		// These come last in their cluster: they leave wary grains and large states behind.
 		{name: "OrderTime", loads: []work{planned}},

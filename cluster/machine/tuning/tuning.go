@@ -161,8 +161,6 @@ type Values struct {
 	TrayTime time.Duration `try:"0 10us 200ms"`
 	// DeepStacks grows the stack of a short task once, at its start. Go would grow it later.
 	DeepStacks bool
-	// AloneAfter is after how many lone envelopes senders write their own, and wake no thread. One lock keeps the order.
-	AloneAfter uint `try:"0 2 1000"`
 	// UntoldBytes is the most that a busy process copies to or from a socket without waking Go's monitor. Such calls never block.
 	UntoldBytes int `try:"0 100 10000000"`
 	// StateCache is the default of silo.Config.StateCache, which saves reads of the disk. The disk has the same states.
@@ -194,6 +192,6 @@ var usual = Values{
 
 	ProveCrash: true,
 
-	KeepWorkers: true, DeepStacks: true, AloneAfter: 8, UntoldBytes: 128 << 10, StateCache: 128 << 20,
+	KeepWorkers: true, DeepStacks: true, UntoldBytes: 128 << 10, StateCache: 128 << 20,
 	TrayTime: 20 * time.Millisecond,
 }
