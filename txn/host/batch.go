@@ -5,7 +5,6 @@ import (
 	"errors"
 	"runtime"
 	"sync"
-	"time"
 
 	"github.com/martinelli-go/martinelli/cluster/machine/tuning"
 	"github.com/martinelli-go/martinelli/grains/wire"
@@ -39,9 +38,6 @@ type batch struct {
 	bytes  int
 	savers sync.WaitGroup // that have not returned from wait
 
-	// awake is closed with done, or after the tuning DeafFor.
-	awake   chan struct{}
-	alarm   *time.Timer
 	done    chan struct{} // closed when the following are set
 	version commit.Attempt
 	err     error
@@ -71,9 +67,6 @@ func (b *batch) add(s save) bool {
 // wait returns false if ctx ends before the batch is done.
 func (b *batch) wait(ctx context.Context) bool {
 	defer b.savers.Done()
-	if tuning.Get().DeafFor > 0 {
-		<-b.awake
-	}
 	select {
 	case <-b.done:
 		return true
@@ -126,8 +119,7 @@ func (q *batcher) join(c *Coordinator, s save) *batch {
 	}
 	q.made++
 	b := &batch{number: q.made, reads: make([]commit.Read, 0, 2*q.usual), writes: make([]commit.Write, 0, q.usual)}
-	b.awake, b.done = make(chan struct{}), make(chan struct{})
-	b.alarm = time.AfterFunc(tuning.Get().DeafFor, func() { close(b.awake) })
+	b.done = make(chan struct{})
 	b.add(s)
 	q.waiting = append(q.waiting, b)
 	if q.senders == 0 || len(q.waiting) > 1 { // a full batch gains nothing by waiting
@@ -141,9 +133,7 @@ func (q *batcher) join(c *Coordinator, s save) *batch {
 func (q *batcher) send(c *Coordinator) {
 	for b := q.next(); b != nil; b = q.next() {
 		b.version, b.err = c.writeOnce(b.reads, b.writes)
-		if close(b.done); b.alarm.Stop() {
-			close(b.awake)
-		}
+		close(b.done)
 		// All are runnable, so this takes microseconds. Without it, busy grains split into two groups that take turns at the disk.
 		b.savers.Wait()
 	}

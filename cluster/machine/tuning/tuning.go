@@ -75,8 +75,6 @@ type Values struct {
 	PlanSlack bool
 	// BatchSaves lets saves share a decision. It checks the version of each, and after a conflict each is tried alone.
 	BatchSaves bool
-	// DeafFor is how long a save spares itself the cost of watching its context. It only hears of a cancellation later.
-	DeafFor time.Duration `try:"0 1us 200ms"`
 	// MostTold bounds how many silos hear of an abort with unknown participants, and free locks at once. The others ask.
 	MostTold int `try:"1 1000"`
 	// AskAfter is how long a participant waits for news before it asks. It never decides an outcome itself.
@@ -174,7 +172,7 @@ var usual = Values{
 
 	RegisterTime: 2 * time.Second, GatherTime: 2 * time.Millisecond, OrderTime: 200 * time.Millisecond, RingTime: 10 * time.Millisecond,
 	LeaderTime: 2 * time.Second, ShunTime: time.Second, AskPause: 5 * time.Millisecond, VouchTime: time.Second,
-	TicketTime: 2 * time.Second, MostTickets: 256, PlanSlack: true, BatchSaves: true, DeafFor: 10 * time.Millisecond,
+	TicketTime: 2 * time.Second, MostTickets: 256, PlanSlack: true, BatchSaves: true,
 	MostTold: 32, AskAfter: time.Second, OverFor: 5 * time.Second,
 
 	AskTime: 3 * time.Second, PeekTime: time.Second, KeepLocksTime: time.Second, MaxHeld: 12,

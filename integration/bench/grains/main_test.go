@@ -32,5 +32,5 @@ func TestEveryBarIsMeasured(t *testing.T) {
 	require.GreaterOrEqual(t, len(r.Bars), 4) // one more with the build tag faults
 	r = &report.Report{}
 	require.NoError(t, plan{rounds: 1, round: 50 * time.Millisecond}.saves(t.Context(), r, io.Discard))
-	require.Len(t, r.Bars, 4)
+	require.Len(t, r.Bars, 3)
 }

@@ -19,7 +19,6 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/martinelli-go/martinelli/cluster/machine/tuning"
 	"github.com/martinelli-go/martinelli/cluster/silo"
 	"github.com/martinelli-go/martinelli/grains/state"
 	"github.com/martinelli-go/martinelli/grains/state/local"
@@ -198,11 +197,6 @@ func (p plan) saves(ctx context.Context, r *report.Report, stderr io.Writer) (er
 		}
 		table.Rows = append(table.Rows, report.Row{b.name, report.Number(report.Median(ours)), seconds(report.Median(late)), report.Number(report.Median(bare)), seconds(report.Median(bareLate))})
 		r.AtLeast("saves "+b.name, report.Median(ratios), 0.7)
-		if b.provider == nil {
-			if err := p.deafSaves(ctx, r, save); err != nil {
-				return err
-			}
-		}
 		fmt.Fprintf(stderr, "saves %s: measured\n", b.name)
 		if err := stop(); err != nil {
 			return err
@@ -210,28 +204,6 @@ func (p plan) saves(ctx context.Context, r *report.Report, stderr io.Writer) (er
 	}
 	r.Sections = append(r.Sections, table)
 	return nil
-}
-
-// deafSaves measures the gain of the tuning DeafFor. Each side goes first in every other pair.
-func (p plan) deafSaves(ctx context.Context, r *report.Report, save put) error {
-	usual := os.Getenv(tuning.Variable)
-	choices := [2]string{usual, usual + " DeafFor=0"}
-	var rates [2][]float64
-	for pair := range 10 * p.rounds {
-		for _, side := range []int{1 - pair%2, pair % 2} {
-			if tuning.Set(choices[side]) != nil {
-				r.Figure("saves with DeafFor ÷ without, skipped: it requires GOFLAGS=-tags=faults", 0)
-				return nil
-			}
-			got, _, err := timed(ctx, p.round/5, save)
-			if err != nil {
-				return err
-			}
-			rates[side] = append(rates[side], got)
-		}
-	}
-	r.AtLeast("saves with DeafFor ÷ without", medianRatio(rates[0], rates[1]), 1.05)
-	return tuning.Set(usual)
 }
 
 func seconds(s float64) time.Duration {
