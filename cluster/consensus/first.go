@@ -1,7 +1,6 @@
 package consensus
 
 import (
-	"errors"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -45,17 +44,13 @@ func (g *Group) callFirst() {
 	}
 }
 
-// standIfAlone has the only voter of a group stand for election at once. Raft looks for a leader whenever its timeout is
-// lowered. A short timeout for good would break the connections to those who join later.
+// standIfAlone has the only voter of a group stand for election at once. A short timeout for good would break the
+// connections to those who join later.
 func (g *Group) standIfAlone() {
 	if members, _ := g.roster.members(); members.Self != Voter || members.Voters() > 1 {
 		return
 	}
-	usual := g.raft.ReloadableConfig()
-	longer := usual
-	longer.HeartbeatTimeout++
-	longer.ElectionTimeout++
-	if err := errors.Join(g.raft.ReloadConfig(longer), g.raft.ReloadConfig(usual)); err != nil {
+	if err := g.net.prod(g.raft); err != nil {
 		g.log.Debug("standing for election at once", "error", err)
 	}
 }

@@ -88,11 +88,11 @@ type Config struct {
 	// CommitLag is how late a follower may learn of a commit when nothing
 	// follows it. Default 20 ms.
 	CommitLag time.Duration
-	// Prompt has a leader tell of such a commit at once. It is for groups whose followers are read.
+	// Prompt has a leader tell of such a commit at once. It is for groups whose followers act on what they apply.
 	Prompt bool
-	// Beat, if set, is the time between a leader's heartbeats, at most a third of
+	// Beat is the time between a leader's heartbeats, at most a third of
 	// Heartbeat. All groups with the same Beat send theirs at the same moment, so
-	// a process wakes once for them. Default: a tenth to a fifth of Heartbeat.
+	// a process wakes once for them. Default: a quarter of Heartbeat.
 	Beat time.Duration
 	// Lull suspends heartbeats and elections while a test lets time pass. It is for groups on a Network.
 	Lull *lull.Lull
@@ -135,6 +135,9 @@ func (c Config) withDefaults() Config {
 	}
 	if c.Election == 0 {
 		c.Election = c.Heartbeat
+	}
+	if c.Beat == 0 {
+		c.Beat = c.Heartbeat / 4
 	}
 	if c.CommitLag == 0 {
 		c.CommitLag = tuning.Get().CommitLag
@@ -399,7 +402,7 @@ func newRaft(conf *raft.Config, m *machine, s *storage, trans *transport) (r *ra
 			}
 		}
 	}()
-	return raft.NewRaft(conf, m, trans.lulled(s.log), s.stable, s.snapshots, trans)
+	return raft.NewRaft(conf, m, watchedLog{s.log, trans}, s.stable, s.snapshots, trans)
 }
 
 func (g *Group) awaitHalt() {

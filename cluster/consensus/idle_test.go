@@ -7,6 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/hashicorp/raft"
 	"github.com/stretchr/testify/require"
 )
 
@@ -30,14 +31,14 @@ func TestAnIdleLeaderSendsLittle(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		var sent requests
-		c := newTrio(t, 3, func(cfg *Config) { cfg.Guard, cfg.Beat = &sent, 100*time.Millisecond })
+		c := newTrio(t, 3, func(cfg *Config) { cfg.Guard = &sent })
 		l := c.leader()
 		follower, before := (l+1)%3, c.groups[l].Stats().Leadership
 		c.propose(l, "first")
 		time.Sleep(time.Second)
 		sent.Store(0)
 		time.Sleep(10 * time.Second)
-		require.InDelta(t, 10+4.5, float64(sent.Load())/2/10, 1, "heartbeats and repetitions, to a follower in a second")
+		require.InDelta(t, 10+1, float64(sent.Load())/2/10, 0.5, "heartbeats and repetitions, to a follower in a second")
 		require.Equal(t, before, c.groups[l].Stats().Leadership)
 
 		began := time.Now()
@@ -47,10 +48,50 @@ func TestAnIdleLeaderSendsLittle(t *testing.T) {
 		c.propose(l, "second")
 		require.NoError(t, c.groups[follower].WaitApplied(within(t, 41*time.Millisecond), 2), "twice CommitLag")
 
+		for i := range time.Duration(10) { // at all moments between two repetitions
+			time.Sleep(time.Second + i*110*time.Millisecond)
+			c.kill(follower)
+			c.start(follower)
+			require.NoError(t, c.groups[follower].WaitApplied(within(t, 400*time.Millisecond), 2), "it is told again what is committed")
+		}
+	})
+}
+
+// readLog counts the entries that are read.
+type readLog struct {
+	raft.LogStore
+	reads *atomic.Int64
+}
+
+func (l readLog) GetLog(index uint64, entry *raft.Log) error {
+	l.reads.Add(1)
+	return l.LogStore.GetLog(index, entry)
+}
+
+// Raft reads the last entry whenever it wakes to look for a commit.
+func TestAnIdleLeaderRests(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		var reads atomic.Int64
+		c := newTrio(t, 3, func(cfg *Config) {
+			cfg.wrapLog = func(log raft.LogStore) raft.LogStore { return readLog{log, &reads} }
+		})
+		l := c.leader()
+		c.propose(l, "first")
 		time.Sleep(time.Second)
-		c.kill(follower)
-		c.start(follower)
-		require.NoError(t, c.groups[follower].WaitApplied(within(t, time.Second), 2), "it is told again what is committed")
+		reads.Store(0)
+		time.Sleep(10 * time.Second)
+		require.InDelta(t, 1, float64(reads.Load())/2/10, 0.5, "wake-ups for a follower in a second")
+
+		for i := range uint64(20) { // at all moments of a rest
+			time.Sleep(time.Second + time.Duration(i)*50*time.Millisecond)
+			began := time.Now()
+			c.propose(l, "entry")
+			require.Zero(t, time.Since(began), "an entry ends the rest")
+			for _, g := range c.groups {
+				require.NoError(t, g.WaitApplied(within(t, 41*time.Millisecond), i+2), "twice CommitLag")
+			}
+		}
 	})
 }
 

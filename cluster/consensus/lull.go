@@ -60,29 +60,9 @@ func (g *Group) stir() {
 	}
 }
 
-// lulled returns the log as raft gets it.
-func (t *transport) lulled(log raft.LogStore) raft.LogStore {
-	if t.lull == nil {
-		return log
-	}
-	return lulledLog{log, t}
-}
-
-// lulledLog holds the goroutine with which a leader measures its log every ten seconds. That begins with FirstIndex. Else
-// raft asks for it only at its start and after a snapshot.
-type lulledLog struct {
-	raft.LogStore
-	of *transport
-}
-
-// FirstIndex implements raft.LogStore.
-func (l lulledLog) FirstIndex() (uint64, error) {
+// FirstIndex implements raft.LogStore. During a lull it holds the goroutine with which a leader measures its log every ten
+// seconds. Else raft calls it only at its start and after a snapshot.
+func (l watchedLog) FirstIndex() (uint64, error) {
 	l.of.lull.AwaitBeat(l.of.quit)
 	return l.LogStore.FirstIndex()
-}
-
-// IsMonotonic implements raft.MonotonicLogStore.
-func (l lulledLog) IsMonotonic() bool {
-	m, ok := l.LogStore.(raft.MonotonicLogStore)
-	return ok && m.IsMonotonic()
 }

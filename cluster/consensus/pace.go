@@ -3,6 +3,7 @@ package consensus
 import (
 	"net"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -61,12 +62,13 @@ type pipeline struct {
 	failed chan raft.AppendFuture // the first request that could not be sent
 	closed chan struct{}
 	once   sync.Once
+	stored atomic.Uint64 // the last entry that the follower has acknowledged
 
 	// sending is the lock of what follows. Simulated time would stand still while somebody waits for a mutex.
 	sending chan struct{}
 	next    raft.AppendEntriesRequest // see emptyAfter
 	told    told                      // by the last request without entries
-	toldAt  time.Time
+	again   time.Time                 // when that request is to be repeated
 }
 
 // pass hands answers on until the pipeline ends.
@@ -88,11 +90,15 @@ func (p *pipeline) pass() {
 			_ = p.Close() // whoever sends waits no longer
 			return
 		}
+		p.stored.Store(emptyAfter(*f.Request()).PrevLogEntry)
 	}
 }
 
 // AppendEntries implements raft.AppendPipeline.
 func (p *pipeline) AppendEntries(r *raft.AppendEntriesRequest, answer *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
+	if !p.rest(r) {
+		return nil, nil
+	}
 	p.of.lull.AwaitBeat(p.of.quit)
 	shorten(r)
 	p.of.ahead.limit(r)

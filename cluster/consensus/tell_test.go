@@ -27,7 +27,7 @@ func TestFollowersHearOfACommitAtOnceAndOnlyOnce(t *testing.T) {
 		}
 		require.LessOrEqual(t, float64(sent.Swap(0))/2/100, 3.1, "an entry, its commit and a heartbeat")
 		time.Sleep(10 * time.Second)
-		require.InDelta(t, 10+4.5, float64(sent.Load())/2/10, 1, "as in TestAnIdleLeaderSendsLittle")
+		require.InDelta(t, 10+1, float64(sent.Load())/2/10, 0.5, "as in TestAnIdleLeaderSendsLittle")
 	})
 }
 

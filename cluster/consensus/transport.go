@@ -37,6 +37,8 @@ type transport struct {
 	repeat    time.Duration // see pipeline.repeats
 	lull      *lull.Lull
 	commits   commits
+	end       logEnd
+	failures  atomic.Uint64 // of heartbeats
 
 	stream *stream
 	quit   chan struct{} // closed by release
@@ -91,7 +93,7 @@ func newTransport(cfg Config, roster *roster, log *slog.Logger, bridge hclog.Log
 	s.tasks.Add(1)
 	go s.listen()
 	t := &transport{stream: s, quit: make(chan struct{}), resumed: map[raft.ServerID]chan struct{}{}, contacts: map[raft.ServerID]contact{}}
-	t.beat, t.repeat, t.lull = cfg.Beat, cfg.Heartbeat/2, cfg.Lull
+	t.beat, t.repeat, t.lull = cfg.Beat, 5*cfg.Heartbeat/2, cfg.Lull
 	over := func(s raft.StreamLayer) *raft.NetworkTransport {
 		return raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{Stream: s, MaxPool: 1, Timeout: 4 * cfg.Heartbeat, Logger: bridge})
 	}
@@ -158,6 +160,9 @@ func (t *transport) heartbeat(id raft.ServerID, target raft.ServerAddress, args 
 	err := t.NetworkTransport.AppendEntries(id, peerAt(id, target), args, resp)
 	if err == nil {
 		t.answered(id, contact{at: time.Now(), end: resp.LastLog})
+	} else {
+		t.failures.Add(1)
+		t.end.wake()
 	}
 	return err
 }

@@ -250,6 +250,7 @@ func (s *run) openGroups(ctx context.Context, config consensus.Config, cluster s
 	views.Dir, views.Store = s.config.dataDir().Below("views"), s.config.Memory.views
 	views.Segment = 2 << 20 // its entries are small, and few
 	views.Routine = true    // nearly all are renewals
+	views.Prompt = true     // while the silos are awake for the entry
 	views.Seed = s.restore.SeedViews()
 	council, err := open(ledgers.ViewGroup, views)
 	if err != nil {

@@ -113,7 +113,7 @@ type Values struct {
 	CommitLag time.Duration `try:"5ms 200ms"`
 	// LedgerLag is the same for the ledgers beside ledger 0, whose followers no block reads.
 	LedgerLag time.Duration `try:"5ms 500ms"`
-	// TellCommits spares the followers of ledger 0 their CommitLag. The leader sends the same request, only sooner.
+	// TellCommits spares the followers of ledger 0 and of the membership their CommitLag. The leader sends the same request, only sooner.
 	TellCommits bool
 
 	// What blocks do to variables.

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"slices"
 	"sync/atomic"
-	"time"
 
 	"github.com/martinelli-go/martinelli/cluster/consensus"
 	"github.com/martinelli-go/martinelli/cluster/link"
@@ -183,7 +182,6 @@ func (s *Shelf) openReplica(ctx context.Context, number int, part *consensus.Sto
 	c.Dir, c.Store, c.Segment = s.Dir.Below(PartOf(number)), s.InMemory(number), 4<<20
 	c.FSM, c.Form = r.FSM, commit.Form
 	c.CommitLag = tuning.Get().LedgerLag
-	c.Beat = 100 * time.Millisecond
 	c.Group, c.Logger = DataGroup+byte(number), s.Self.Log.With("ledger", number)
 	founding, _ := part.Founded()
 	for _, f := range founding.Founders {
