@@ -88,7 +88,7 @@ func newRun(silo *server, views *view.Holder, abort context.CancelCauseFunc) *ru
 	s.lattices = versions.NewLattices(versions.LatticesConfig{Views: views, Kinds: s.silo.kinds, Ran: s.judge.Ran})
 	s.stores = ledgerdb.New(ledgerdb.Config{
 		FS: s.config.on(), Dir: s.config.dataDir().Below("states"), Cache: cmp.Or(s.config.StateCache, tuning.Get().StateCache),
-		Fail: s.life.Halt, Simulated: views.Lull != nil, Lister: ledgers.Lister,
+		Fail: s.life.Halt, Lister: ledgers.Lister,
 	})
 	s.restore = restore.New(restore.Config{
 		Log: s.silo.log, Views: views, Dir: s.config.dataDir(), Layout: s.config.ledgers(),

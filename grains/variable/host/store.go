@@ -148,10 +148,8 @@ func openStore(cfg Config) (*store, error) {
 		// Tables are read beside the writes, too, and merged into new ones.
 		EventListener: &pebble.EventListener{DataCorruption: func(i pebble.DataCorruptionInfo) { s.fail(pebblefs.Damage(i)) }},
 	}
-	if cfg.Views != nil && cfg.Views.Lull != nil {
-		// The usual scheduler looks ten times a second whether more compactions may run at once, also during a lull. One may.
-		options.Experimental.CompactionScheduler = pebble.NewConcurrencyLimitSchedulerWithNoPeriodicGrantingForTest()
-	}
+	// The usual scheduler wakes ten times a second to see whether more compactions may run at once. Here only one may.
+	options.Experimental.CompactionScheduler = pebble.NewConcurrencyLimitSchedulerWithNoPeriodicGrantingForTest()
 	db, err := pebble.Open(cfg.Dir, options)
 	if err != nil {
 		return nil, &StoreError{Dir: cfg.Dir, What: "cannot open", Err: err}

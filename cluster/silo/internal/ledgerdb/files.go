@@ -48,9 +48,8 @@ func (s *store) openDB(checkpoint string) (err error) {
 	}
 	options.Levels[0].FilterPolicy = bloom.FilterPolicy(10) // the other levels follow
 	options.TargetFileSizes[0] = 8 << 20
-	if s.of.Simulated {
-		options.Experimental.CompactionScheduler = pebble.NewConcurrencyLimitSchedulerWithNoPeriodicGrantingForTest()
-	}
+	// The usual scheduler wakes ten times a second to see whether more compactions may run at once. Here only one may.
+	options.Experimental.CompactionScheduler = pebble.NewConcurrencyLimitSchedulerWithNoPeriodicGrantingForTest()
 	db, err := pebble.Open(s.dir, options)
 	if err == nil {
 		s.db.Store(db)

@@ -52,7 +52,6 @@ func TestAPurgeWaitsForReadersAndRunsBesideWrites(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const states = 2000
 		stores := storesOn(t, vfs.NewMem(), 30_000)
-		stores.Simulated = true
 		s := filled(t, stores, states).(*store)
 		for _, key := range []string{" Lovelace", "5Lovelace", "~Lovelace"} { // before, among and after the others
 			id, elsewhere := wire.NewID("kind", key), []byte("a"+key)

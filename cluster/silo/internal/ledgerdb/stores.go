@@ -31,8 +31,6 @@ type Config struct {
 	Lister commit.Lister
 	// Fail is told of the first failure of each store: a *consensus.DiskFailed or a *consensus.Damaged.
 	Fail func(error)
-	// Simulated says that time is, so that pebble must have no periodic work.
-	Simulated bool
 }
 
 // Stores makes the stores of one run, which share its cache.

@@ -53,7 +53,7 @@ func host(t *testing.T, on disk.FS, network *consensus.Network, self, of int) (*
 	h := &hosted{}
 	fail := func(err error) { h.failure.CompareAndSwap(nil, &err) }
 	c := consensus.Config{ClusterID: "c", Network: network, FS: on, Segment: 16 << 10, TrailingLogs: 1, Fatal: fail, Logger: slog.New(slog.DiscardHandler)}
-	stores := ledgerdb.New(ledgerdb.Config{FS: on, Cache: 4000, Fail: fail, Simulated: true})
+	stores := ledgerdb.New(ledgerdb.Config{FS: on, Cache: 4000, Fail: fail})
 	if on != nil {
 		c.Dir, stores.Dir = "data/log", "data/states"
 	}
