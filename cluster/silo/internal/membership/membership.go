@@ -96,7 +96,12 @@ func (m *Membership) Now() time.Duration { return m.now() }
 func (m *Membership) Clock() func() time.Duration { return m.now }
 
 // Join asks the others to let this run in.
-func (m *Membership) Join() { m.step(view.Started{}) }
+func (m *Membership) Join() {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.stepAll(view.Started{})
+	m.stepAll(view.Tick{}) // it asks at once
+}
 
 // Serving is closed when the silo is active.
 func (m *Membership) Serving() <-chan struct{} { return m.serving }
@@ -117,6 +122,9 @@ func (m *Membership) apply(entry []byte) ([]byte, error) {
 	a, err := m.registry.Apply(entry)
 	if err == nil {
 		m.stepAll(a)
+		if own, ok := a.Table.Has(m.self); ok && own.State == view.Joining {
+			m.stepAll(view.Tick{}) // it asks for its lease, and then for slots, without waiting for a tick
+		}
 	}
 	m.mu.Unlock()
 	if err != nil {
