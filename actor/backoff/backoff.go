@@ -1,4 +1,4 @@
-// Package backoff has the pauses between tries: a sleep that a context ends, and a length that doubles.
+// Package backoff has pauses: a sleep that a context ends, a length that doubles, and ticks that coincide.
 // It is an engine, and not for applications: see docs/stability.md.
 package backoff
 

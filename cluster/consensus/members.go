@@ -9,6 +9,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/cluster/machine/faults"
 )
 
@@ -146,6 +147,7 @@ func (g *Group) inquire() {
 		g.cfg.Lull.Await(g.closed)
 		select {
 		case <-tick.C:
+			backoff.Align(tick, 5*g.cfg.Heartbeat)
 		case <-g.closed:
 			return
 		}

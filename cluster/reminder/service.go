@@ -18,6 +18,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
@@ -242,6 +243,7 @@ func (s *Service) run() {
 		case <-s.life.Done():
 			return
 		case <-s.Views.Lull.Tick(flush):
+			backoff.Align(flush, flushEvery)
 			if s.learn(); !s.horizon.advanced { // first: what is noted as delivered includes what is not known here yet
 				s.evict()
 			}

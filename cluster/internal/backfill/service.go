@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/grains/wire"
@@ -120,6 +121,7 @@ func (s *Service) everyJob(ctx context.Context, jobs []*job, do func(*job, conte
 		s.States.Host.Views.Lull.Await(ctx.Done())
 		select {
 		case <-tick.C:
+			backoff.Align(tick, lookEvery)
 		case <-ctx.Done():
 			return
 		}

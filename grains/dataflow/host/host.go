@@ -12,6 +12,7 @@ import (
 
 	"github.com/zeebo/xxh3"
 
+	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/grains/state"
 	"github.com/martinelli-go/martinelli/grains/wire"
@@ -210,6 +211,7 @@ func (h *Host) tick() {
 		case <-h.life.Done():
 			return
 		case <-t.C:
+			backoff.Align(t, h.timing.tick)
 		}
 		for _, node := range h.plan.ordered {
 			if as := h.placedHere(node); as != 0 && !h.onDemand(node) {

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/cluster/machine"
 	"github.com/martinelli-go/martinelli/cluster/replica"
 	"github.com/martinelli-go/martinelli/cluster/view"
@@ -204,6 +205,7 @@ func (h *Host) ticks(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-t.C:
+			backoff.Align(t, tick)
 		}
 		h.states.mu.Lock()
 		h.states.expire(time.Now().Add(-statesTime))

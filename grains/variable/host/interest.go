@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/cluster/keymap"
 	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/grains/wire"
@@ -310,6 +311,7 @@ func (in *Interests) watchReplicas() {
 		case <-in.life.Done():
 			return
 		case <-t.C:
+			backoff.Align(t, time.Second)
 		}
 		if at := in.host.placing.Load(); at.since != since {
 			since = at.since

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/cluster/consensus"
 	"github.com/martinelli-go/martinelli/cluster/disk"
 	"github.com/martinelli-go/martinelli/cluster/internal/lull"
@@ -103,6 +104,7 @@ func (c Config) awaitStall(ctx context.Context, all []OwnDisk) error {
 	for {
 		select {
 		case <-c.Lull.Tick(tick):
+			backoff.Align(tick, every)
 		case <-ctx.Done():
 			return nil
 		}

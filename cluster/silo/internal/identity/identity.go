@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/martinelli-go/martinelli/actor"
+	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/cluster/consensus"
 	"github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/health"
@@ -75,6 +76,7 @@ func (s *Self) Advance(ctx context.Context, troubles *health.Health, serving <-c
 	for {
 		select {
 		case <-s.Views.Lull.Tick(tick):
+			backoff.Align(tick, markEvery)
 		case <-begins:
 			note, begins = s.Store.Advance, nil
 		case <-ctx.Done():

@@ -11,6 +11,7 @@ import (
 
 	"google.golang.org/protobuf/encoding/protowire"
 
+	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/cluster/internal/lull"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
@@ -55,6 +56,7 @@ func (k *keeper) run(ctx context.Context, lull *lull.Lull) {
 				waiting = append(waiting, <-k.asks)
 			}
 		case <-lull.Tick(tick):
+			backoff.Align(tick, followEvery)
 		case <-ctx.Done():
 		}
 	}

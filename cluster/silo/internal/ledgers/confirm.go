@@ -26,6 +26,7 @@ func (s *Keeper) ConfirmLogged() {
 		case <-s.Life.Done():
 			return
 		case <-tick.C:
+			backoff.Align(tick, tuning.Get().ConfirmTime)
 		}
 		// Not the ledger's own position: what it has applied may still be on its way to the replicas.
 		at := s.Shelf.FSM.Drained()

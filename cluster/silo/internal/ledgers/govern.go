@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/cluster/consensus"
 	"github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/address"
@@ -29,6 +30,7 @@ func (s *Keeper) governLedger(ctx context.Context, r *Replica) {
 		s.Self.Views.Lull.Await(ctx.Done())
 		select {
 		case <-tick.C:
+			backoff.Align(tick, membership.GovernEvery)
 		case <-ctx.Done():
 			return
 		}

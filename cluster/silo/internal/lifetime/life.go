@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/cluster/internal/lull"
 )
 
@@ -87,6 +88,7 @@ func (s *Life) Repeat(every time.Duration, f func()) {
 		f()
 		select {
 		case <-tick.C:
+			backoff.Align(tick, every)
 		case <-s.Done():
 		}
 		s.lull.Await(s.Done())

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/cluster/consensus"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/address"
 	"github.com/martinelli-go/martinelli/cluster/view"
@@ -49,6 +50,7 @@ func (d *Driver) govern(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-tick.C:
+			backoff.Align(tick, GovernEvery)
 		}
 		m.CountFormat(d.Group)
 		d.MarkFormat()
