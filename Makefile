@@ -389,6 +389,10 @@ bench-sagas: ## measure sagas alone and beside DBOS, and how soon silos follow a
 bench-tunings: ## measure each mechanism that exists for speed, on and off, and purchases beside 811117a (ten minutes; ARGS="--only GatherTime": one)
 	$(GO) run -tags faults ./integration/bench tunings $(ARGS)
 
+.PHONY: bench-idle
+bench-idle: ## measure three idle silos, and the outage when one is killed, beside 811117a (five minutes)
+	$(GO) run ./integration/bench idle $(ARGS)
+
 .PHONY: bench-disk
 bench-disk: ## measure three silos with ten million states and a million sleeping sagas: memory, purchases, a restart, a join, a backup (40 minutes, 20 GB of disk)
 	PATH="$$(.ci/postgres):$$PATH" $(GO) run ./integration/bench disk $(ARGS)

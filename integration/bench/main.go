@@ -21,7 +21,7 @@
 //
 // It also has blocks get in each other's way, and looks for times in which none commits.
 //
-// `bench sagas` measures sagas beside DBOS, and how soon silos follow a commit.
+// `bench sagas` measures sagas beside DBOS, and how soon silos follow a commit. `bench idle` measures idle silos.
 //
 // It exits 0 when it could measure, even if a bar is missed, and says so plainly; 1 when it could not; 2
 // for flags that it does not know. The bars are written to
@@ -75,6 +75,9 @@ func run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.
 	}
 	if len(args) > 0 && args[0] == tuningsCommand {
 		return runTunings(ctx, args[1:], stdout, stderr)
+	}
+	if len(args) > 0 && args[0] == restCommand {
+		return runRest(ctx, args[1:], stdout, stderr)
 	}
 	if len(args) > 0 && args[0] == sagasCommand {
 		return runSagas(ctx, args[1:], stdout, stderr)

@@ -11,6 +11,7 @@ import (
 	"io"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -179,6 +180,21 @@ func (c *Process) CPU() (time.Duration, bool) {
 	user, err1 := strconv.ParseInt(fields[11], 10, 64)
 	system, err2 := strconv.ParseInt(fields[12], 10, 64)
 	return time.Duration(user+system) * 10 * time.Millisecond, err1 == nil && err2 == nil
+}
+
+// Switches is how often the system has taken a thread of the child off a processor. Not every system tells.
+func (c *Process) Switches() (n int64, ok bool) {
+	threads, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/status", c.cmd.Process.Pid)) // the pattern is valid
+	for _, thread := range threads {
+		b, _ := os.ReadFile(thread)                  // it may have ended
+		for line := range strings.Lines(string(b)) { // "voluntary_ctxt_switches: 12", and the same with "non", see proc(5)
+			if _, count, is := strings.Cut(line, "voluntary_ctxt_switches:"); is {
+				more, err := strconv.ParseInt(strings.TrimSpace(count), 10, 64)
+				n, ok = n+more, err == nil
+			}
+		}
+	}
+	return n, ok
 }
 
 // Memory is what the child has of the machine's memory now, and the most that it had, in MiB. Not every
