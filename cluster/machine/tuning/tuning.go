@@ -81,8 +81,6 @@ type Values struct {
 	PlanSlack bool
 	// BatchSaves lets saves share a decision. It checks the version of each, and after a conflict each is tried alone.
 	BatchSaves bool
-	// DeafFor is how long a save spares itself the cost of watching its context. It only hears of a cancellation later.
-	DeafFor time.Duration `try:"0 1us 200ms"`
 	// MostTold bounds how many silos hear of an abort with unknown participants, and free locks at once. The others ask.
 	MostTold int `try:"1 1000"`
 	// AskAfter is how long a participant waits for news before it asks. It never decides an outcome itself.
@@ -115,20 +113,14 @@ type Values struct {
 
 	// SendAhead lets a leader send entries while it syncs them. Nothing follows from an entry before that sync has ended.
 	SendAhead bool
-	// RecentEntries reads the end of the log from memory. The copies are dropped before the log is cut.
-	RecentEntries bool
 	// QuestionTime is how long an idle leader tries to confirm itself by heartbeats, without a sync. Then an entry confirms it.
 	QuestionTime time.Duration `try:"0 1us 1s"`
 	// CommitLag is how late a follower may learn of a commit, which saves messages. Current reads go to the leader.
 	CommitLag time.Duration `try:"5ms 200ms"`
 	// LedgerLag is the same for the ledgers beside ledger 0, whose followers no block reads.
 	LedgerLag time.Duration `try:"5ms 500ms"`
-	// TellCommits spares the followers of ledger 0 their CommitLag. The leader sends the same request, only sooner.
+	// TellCommits spares the followers of ledger 0 and of the membership their CommitLag. The leader sends the same request, only sooner.
 	TellCommits bool
-	// TellPause is how long that request waits for the next batch, which saves it. It only picks when to send.
-	TellPause time.Duration `try:"0 1us 50ms"`
-	// TellStreak batches in a row must have come within that time, for waiting to pay. It too only picks when to send.
-	TellStreak int `try:"1 1000"`
 
 	// What blocks do to variables.
 
@@ -173,8 +165,6 @@ type Values struct {
 	TrayTime time.Duration `try:"0 10us 200ms"`
 	// DeepStacks grows the stack of a short task once, at its start. Go would grow it later.
 	DeepStacks bool
-	// AloneAfter is after how many lone envelopes senders write their own, and wake no thread. One lock keeps the order.
-	AloneAfter uint `try:"0 2 1000"`
 	// UntoldBytes is the most that a busy process copies to or from a socket without waking Go's monitor. Such calls never block.
 	UntoldBytes int `try:"0 100 10000000"`
 	// StateCache is the default of silo.Config.StateCache, which saves reads of the disk. The disk has the same states.
@@ -189,14 +179,14 @@ var usual = Values{
 
 	RegisterTime: 2 * time.Second, GatherTime: 2 * time.Millisecond, OrderTime: 200 * time.Millisecond, RingTime: 10 * time.Millisecond,
 	LeaderTime: 2 * time.Second, ShunTime: time.Second, AskPause: 5 * time.Millisecond, VouchTime: time.Second,
-	TicketTime: 2 * time.Second, MostTickets: 256, PlanSlack: true, BatchSaves: true, DeafFor: 10 * time.Millisecond,
+	TicketTime: 2 * time.Second, MostTickets: 256, PlanSlack: true, BatchSaves: true,
 	MostTold: 32, AskAfter: time.Second, OverFor: 5 * time.Second,
 
 	AskTime: 3 * time.Second, PeekTime: time.Second, KeepLocksTime: time.Second, MaxHeld: 12,
 	TendTime: time.Second, FollowTime: 10 * time.Second, QuietTime: 30 * time.Second, FollowPause: 5 * time.Millisecond,
 
-	SendAhead: true, RecentEntries: true, LedgerLag: 200 * time.Millisecond,
-	QuestionTime: 100 * time.Millisecond, CommitLag: 20 * time.Millisecond, TellCommits: true, TellPause: 2 * time.Millisecond, TellStreak: 16,
+	SendAhead: true, LedgerLag: 200 * time.Millisecond,
+	QuestionTime: 100 * time.Millisecond, CommitLag: 20 * time.Millisecond, TellCommits: true,
 
 	ConfirmTime: time.Second, UnloggedBytes: 2 << 20, UnloggedTime: 2 * time.Second, BesideWriters: 64, WritersTime: time.Minute,
 	JoinLate: true, MostOverlooked: 32, SendLate: true, SpareTime: 25 * time.Millisecond,
@@ -207,6 +197,6 @@ var usual = Values{
 
 	ProveCrash: true,
 
-	KeepWorkers: true, DeepStacks: true, AloneAfter: 8, UntoldBytes: 128 << 10, StateCache: 128 << 20,
+	KeepWorkers: true, DeepStacks: true, UntoldBytes: 128 << 10, StateCache: 128 << 20,
 	TrayTime: 20 * time.Millisecond,
 }
