@@ -297,6 +297,7 @@ var house = []struct {
 	{path: "integration/chaos/internal/listappend"},
 	{path: "integration/chaos/internal/lists"},
 	{path: "integration/chaos/internal/register"},
+	{path: "integration/chaos/internal/tally"},
 	{path: "integration/chaos"},
 }
 

@@ -6,12 +6,15 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"os"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
 // Fault is something that happens to a cluster while [Explore] tries a program.
@@ -51,6 +54,9 @@ const (
 // Program runs while the faults happen. So its calls may fail, as they may in production: what it does then is a part of
 // what is tried. It takes its decisions from r. Ctx ends after ten minutes. When it has returned, all silos are up and reach
 // each other again, and invariant is called. Time is simulated: see testing/synctest.
+//
+// Blocks take no simulated time where their ledger leads, so no fault would come between two of them. Odd seeds therefore
+// ignore //grain:place ledger.
 //
 // Faults and decisions follow from a seed. The error names it, and lists the faults. Set GRAINTEST_SEED to that number to
 // try it alone, a hundred times: which goroutine is first is up to Go, so one run may go well.
@@ -113,6 +119,12 @@ const tryWithin = 10 * time.Minute
 
 func (e exploration) try(t *testing.T, seed uint64) *finding {
 	e.config.Seed = seed
+	if seed%2 == 1 {
+		e.config.Grains = slices.Clone(e.config.Grains)
+		for i, k := range e.config.Grains {
+			e.config.Grains[i] = wire.Spread(k)
+		}
+	}
 	c := StartWith(t, e.config)
 	ctx, cancel := context.WithTimeout(t.Context(), tryWithin)
 	defer cancel()

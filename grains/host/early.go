@@ -24,13 +24,8 @@ func (a *activation) runsOneBlock(impl any, r *running) bool {
 	if !a.kind.IsBlockMethod(number) || !onlyStates(impl) {
 		return false
 	}
-	_, stale := h.stale.Load(methodOf{a.kind, number})
+	_, stale := h.stale.Load(methodOf{a.id().Kind(), number})
 	return !stale
-}
-
-type methodOf struct {
-	kind   *wire.GrainKind
-	number uint32
 }
 
 func (t *turn) isOneBlock() bool { return t.done.has(isOneBlock) && !t.done.has(doesMore) }
@@ -44,7 +39,7 @@ func (a *activation) checkOneBlock(ctx context.Context, t *turn) {
 	}
 	t.done.set(doesMore)
 	info := t.method.Info()
-	if _, known := a.host.stale.LoadOrStore(methodOf{a.kind, info.Number}, true); !known {
+	if _, known := a.host.stale.LoadOrStore(methodOf{a.id().Kind(), info.Number}, true); !known {
 		a.host.Logger.Error("the generated code says that a method is one atomic block, and it does more: run go generate. Other calls may have run during its turn",
 			"kind", a.id().Kind(), "method", info.Name)
 	}
@@ -94,23 +89,25 @@ func (t *turn) Submitted(mayEnd bool) {
 
 // giveUpEarly gives a turn up until the method needs it again, which it may never do.
 func (a *activation) giveUpEarly(t *turn) {
-	if t.early.Load() {
+	if t.done.has(isEarly) {
 		return
 	}
 	a.disown(t)
-	t.early.Store(a.giveUp(t))
+	if a.giveUp(t) {
+		t.done.set(isEarly)
+	}
 }
 
 // takeBack returns when a turn that giveUpEarly has given up is back.
 func (a *activation) takeBack(t *turn) {
-	if t.early.Swap(false) {
+	if t.done.clear(isEarly) {
 		a.comeBack(t, commit.Holder{})
 	}
 }
 
 // takeBackWithin is takeBack for a method that can return without its turn. It waits no longer than a call that has not begun.
 func (a *activation) takeBackWithin(ctx context.Context, t *turn) error {
-	if !t.early.Load() {
+	if !t.done.has(isEarly) {
 		return nil
 	}
 	a.wake()
@@ -127,7 +124,7 @@ func (a *activation) takeBackWithin(ctx context.Context, t *turn) error {
 	}
 	a.wake()
 	defer a.rest()
-	t.early.Store(false)
+	t.done.clear(isEarly)
 	t.out--
 	a.isBack(t)
 	return nil

@@ -32,7 +32,6 @@ type turn struct {
 	attempt atomic.Pointer[context.CancelCauseFunc] // ends a context that is not below own; see Below
 	kept    atomic.Int32                            // by methods that go on in it when its call has been answered
 	done    marks
-	early   atomic.Bool // see giveUpEarly
 
 	looked time.Duration // when the reply was let go, by the host's clock; 0: it was not
 	traits trait
@@ -49,6 +48,7 @@ const (
 	isRooted          // a block has taken root
 	isSound           // the method has returned nil in a block, and the block is not known to fail
 	isOneBlock        // see runsOneBlock
+	isEarly           // it is given up by giveUpEarly. This mark alone changes back
 	hasBlock          // that block has begun
 	hadBlock          // and it has ended
 	doesMore          // see checkOneBlock
@@ -59,6 +59,9 @@ func (m *marks) has(mark uint32) bool { return m.bits.Load()&mark != 0 }
 
 // set says whether the mark had been set before.
 func (m *marks) set(mark uint32) bool { return m.bits.Or(mark)&mark != 0 }
+
+// clear says whether the mark had been set.
+func (m *marks) clear(mark uint32) bool { return m.bits.And(^mark)&mark != 0 }
 
 // trait is what a turn's method is.
 type trait uint8
@@ -322,7 +325,7 @@ func (t *turn) Close(b *link.Branch) {
 // Yield implements Opener.
 func (t *turn) Yield(next commit.Holder) error {
 	t.opened.Store(nil)
-	if t.early.Load() {
+	if t.done.has(isEarly) {
 		if err := t.activation.own(t, t); err != nil {
 			return err
 		}

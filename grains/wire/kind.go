@@ -69,8 +69,6 @@ func (k Kind) Process() *ProcessKind { return k.process }
 
 // GrainKind is how a silo makes and calls grains of a kind.
 type GrainKind struct {
-	blockMethods []uint32
-
 	KindOptions
 	// New makes an instance for g, its fields bound; what it returns implements the grain's interface.
 	New func(g *Grain) any
@@ -80,6 +78,8 @@ type GrainKind struct {
 	Of *Interface
 	// Delivery brings the grains the events of streams, nil where they are subscribed to none.
 	Delivery *Delivery
+
+	blockMethods []uint32
 
 	presence any // see Kind.Presence
 }
@@ -106,6 +106,15 @@ func (k *GrainKind) Method(number uint32) Handler {
 
 // IsBlockMethod says whether BlockMethods names the method with that number.
 func (k *GrainKind) IsBlockMethod(number uint32) bool { return slices.Contains(k.blockMethods, number) }
+
+// Spread returns a kind without //grain:place ledger.
+func Spread(k Kind) Kind {
+	if k.grain != nil && k.grain.WithLedger {
+		spread := *k.grain
+		spread.WithLedger, k.grain = false, &spread
+	}
+	return k
+}
 
 // KindOptions are what the directives of an implementation say of its grains.
 type KindOptions struct {
