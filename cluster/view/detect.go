@@ -314,7 +314,8 @@ func (d *Detector) received(now time.Duration, p Probe, out []Effect) []Effect {
 			return out
 		}
 		d.seq++
-		d.relays = append(d.relays, relay{d.seq, p.Seq, from, p.About, now + d.cfg.Timeout})
+		// The Nack must be back before the other's probe ends, although both wait for ticks. Lifeguard takes four fifths too.
+		d.relays = append(d.relays, relay{d.seq, p.Seq, from, p.About, now + d.cfg.Timeout*4/5})
 		return d.send(out, about, Probe{Kind: Ping, Seq: d.seq})
 	case Ack:
 		return d.acked(now, p, out)

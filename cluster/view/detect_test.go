@@ -190,3 +190,20 @@ func TestSlowSilosDistrustThemselves(t *testing.T) {
 		require.Len(t, w.against(w.run(0)), probed)
 	}
 }
+
+// Silos tick at the same moments, so a request for help arrives just after a tick. Its Nack must not be a tick late: the silo that
+// asked would take itself for slow, and find a dead silo a second later.
+func TestANackIsInTimeWhenTicksCoincide(t *testing.T) {
+	t.Parallel()
+	const tick = 50 * time.Millisecond
+	l := newLog(t)
+	helper, asker, dead := l.join(0, 1), l.join(1, 1), l.join(2, 1)
+	d := NewDetector(DetectorConfig{Self: helper}, rand.New(rand.NewPCG(1, 1)))
+	d.Step(0, l.Current(), nil)
+	d.Step(time.Millisecond, Probed{Probe{Kind: Help, Seq: 7, From: asker, To: helper, About: dead}}, nil)
+	var out []Effect
+	for now := tick; now <= d.cfg.Timeout; now += tick {
+		out = d.Step(now, Tick{}, out)
+	}
+	require.Contains(t, out, Effect(SendProbe{member(1, 1).Addr, Probe{Kind: Nack, Seq: 7, From: helper, To: asker, About: dead}}))
+}

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
@@ -103,6 +104,7 @@ func (h *Host) collect(every time.Duration) {
 		case <-idle.C:
 			h.collectIdle()
 		case <-short:
+			backoff.Align(memory, memoryEvery)
 			h.relieve(liveHeap())
 		}
 	}

@@ -11,6 +11,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/cluster/machine/tuning"
 	"github.com/martinelli-go/martinelli/grains/wire"
@@ -305,12 +306,14 @@ func (h *Host) ask() {
 		h.Views.Lull.Await(h.life.Done())
 		select {
 		case <-age.C:
+			backoff.Align(age, tuning.Get().OverFor)
 			h.presence.age()
 			continue
 		case <-h.life.Done():
 			h.giveUp()
 			return
 		case <-tick.C:
+			backoff.Align(tick, h.AskAfter/2)
 		}
 		h.lines.tick()
 		silent, missed, wounded := h.presence.overdue(time.Now().Add(-h.AskAfter))
