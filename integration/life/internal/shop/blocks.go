@@ -83,6 +83,7 @@ type Desk interface {
 }
 
 //grain:group key
+//grain:place ledger
 type desk struct {
 	grains.Implements[Desk]
 	rounds txn.State[[]int64]
@@ -116,6 +117,7 @@ type Drawer interface {
 }
 
 //grain:group Title
+//grain:place ledger
 type drawer struct {
 	grains.Implements[Drawer]
 	rounds txn.State[[]int64]

@@ -16,6 +16,7 @@ type Voucher interface {
 	Rounds(ctx context.Context) ([]int64, error)
 }
 
+//grain:place ledger
 type voucher struct {
 	grains.Implements[Voucher]
 	lasting txn.State[int64]    //grain:expire 3650d

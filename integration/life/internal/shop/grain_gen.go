@@ -1989,12 +1989,12 @@ func Grains() []grains.Kind {
 			wire.Bind(at, 1, "rounds", &impl.rounds, codecSliceOfInt64)
 			return impl
 		}, &methodAccountEnter, &methodAccountBook, &methodAccountRounds),
-		wire.NewKind("shop.Desk", wire.KindOptions{BlockMethods: "File Rounds", Group: -1}, func(at *wire.Grain) *desk {
+		wire.NewKind("shop.Desk", wire.KindOptions{WithLedger: true, BlockMethods: "File Rounds", Group: -1}, func(at *wire.Grain) *desk {
 			impl := new(desk)
 			wire.Bind(at, 1, "rounds", &impl.rounds, codecSliceOfInt64)
 			return impl
 		}, &methodDeskFile, &methodDeskRounds),
-		wire.NewKind("shop.Drawer", wire.KindOptions{Group: 1}, func(at *wire.Grain) *drawer {
+		wire.NewKind("shop.Drawer", wire.KindOptions{WithLedger: true, Group: 1}, func(at *wire.Grain) *drawer {
 			impl := new(drawer)
 			wire.Bind(at, 1, "rounds", &impl.rounds, codecSliceOfInt64)
 			return impl
@@ -2031,7 +2031,7 @@ func Grains() []grains.Kind {
 			wire.Keep(at, 1, "heard", &impl.heard, &impl.heard.Value, codecHeard)
 			return impl
 		}, &methodAuditorRounds),
-		wire.NewKind("shop.Voucher", wire.KindOptions{BlockMethods: "Rounds"}, func(at *wire.Grain) *voucher {
+		wire.NewKind("shop.Voucher", wire.KindOptions{WithLedger: true, BlockMethods: "Rounds"}, func(at *wire.Grain) *voucher {
 			impl := new(voucher)
 			wire.Bind(at, 1, "lasting", &impl.lasting, codecInt64)
 			wire.ExpireSlot(&impl.lasting, 315360000000000000 /* 87600h0m0s */)
