@@ -38,4 +38,14 @@ func TestGoldenBytes(t *testing.T) {
 		table, err := DecodeTable(b)
 		return cmp.Or(table, &Table{}).Members, err
 	}))
+
+	gather := EncodeCommands(Gather{})
+	decodetest.Golden(t, "Entry/gather", func() []byte { return gather[1:] }, behindFormat(DecodeCommands))
+	g = NewRegistry()
+	_, err = g.Apply(gather)
+	require.NoError(t, err)
+	decodetest.Golden(t, "Table/gathering", func() []byte { return g.table.Append(nil)[1:] }, behindFormat(func(b []byte) (bool, error) {
+		table, err := DecodeTable(b)
+		return cmp.Or(table, &Table{}).gathering, err
+	}))
 }
