@@ -186,10 +186,23 @@ func (c *Cluster) start(m *member) {
 	m.reachable = s
 }
 
-// await waits until the client knows the silos that are up, and nothing moves between them.
+// mostVoters is how many silos vote at most. Their number is odd, unless it is two.
+const mostVoters = 5
+
+// await waits until the client knows the silos that are up, and nothing moves between them. Silos serve before the
+// membership lists its voters, which is one more change of it.
 func (c *Cluster) await() {
 	c.t.Helper()
-	require.Eventually(c.t, func() bool { return c.shareSlots(c.View()) }, timeout, 10*time.Millisecond, "waiting for %d silos to share the slots", len(c.silos))
+	want := min(len(c.silos), mostVoters)
+	if want > 2 && want%2 == 0 {
+		want--
+	}
+	founded := func() bool {
+		table := c.View()
+		voters := slices.DeleteFunc(table.Living(), func(m view.Member) bool { return !m.Voter })
+		return c.shareSlots(table) && len(voters) >= want
+	}
+	require.Eventually(c.t, founded, timeout, 10*time.Millisecond, "waiting for %d silos to share the slots", len(c.silos))
 }
 
 // Settle waits until all silos that are up serve, all others have been removed, and no grain moves. It requires a

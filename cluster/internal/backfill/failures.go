@@ -26,11 +26,13 @@ func (j *job) keepFailures(n news) {
 	j.failures = all[:min(len(all), mostFailures)]
 }
 
-// failuresIn returns those of the slots that still fail. Another silo may have finished one.
+// failuresIn returns those of the slots that still fail. Another silo may have finished one. The record here may lack a failure
+// that another silo counts already.
 func (j *job) failuresIn(p progress) []failure {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	return slices.DeleteFunc(slices.Clone(j.failures), func(f failure) bool { return p.Failed[f.slot] == 0 })
+	finished := p.finished()
+	return slices.DeleteFunc(slices.Clone(j.failures), func(f failure) bool { return finished.Has(f.slot) })
 }
 
 // Forget drops the failures of some grains from memory.

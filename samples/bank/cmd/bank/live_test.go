@@ -73,7 +73,7 @@ func TestThePageNamesEachFault(t *testing.T) {
 		require.InEpsilon(t, (metric(t, b, aborts)-aborted)/5, s.Total.Aborted, 0.2)
 		require.Len(t, s.Links, 3)
 		require.Equal(t, live.Grain{Kind: "bank.Account", Key: "bakery"}, s.Hot[0].Grain)
-		require.Equal(t, 4096, s.Silos[0].Slots+s.Silos[1].Slots+s.Silos[2].Slots)
+		require.Equal(t, 2*4096, s.Silos[0].Slots+s.Silos[1].Slots+s.Silos[2].Slots, "the accounts have slots of their own")
 		require.True(t, slices.ContainsFunc(s.Flows, func(f live.Flow) bool { return strings.HasSuffix(f.Name, "custom") && f.Elements > 0 }), "%+v", s.Flows)
 
 		// The silo of the page must ask through another. A silo that does not reach the leader would be removed.
