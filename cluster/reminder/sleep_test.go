@@ -151,6 +151,8 @@ func TestCallsThatAreStuckLeaveMemoryAndHoldUpNoOthers(t *testing.T) {
 				require.NoError(t, wire.Post(t.Context(), wire.NewRef(c, "Mail", key(i)), send, struct{}{}))
 			}
 		}
+		// Postponed calls are in memory for their tries, at multiples of five seconds. The looks below lie between those.
+		time.Sleep(time.Until(time.Now().Truncate(5 * time.Second).Add(5600 * time.Millisecond)))
 		post(90, func(i int) string { return fmt.Sprint("bad", i) })
 		for range 5 {
 			time.Sleep(3 * time.Second)
