@@ -113,7 +113,7 @@ func (r *run) perform(ctx context.Context, script func(context.Context) error) (
 	r.history = newHistory()
 	r.result = result{Seed: r.seed, Spans: map[int]int{}, Shapes: map[shape]int{}, Faults: map[kind]int{}, Outcomes: map[outcome]int{}, Takeover: map[string][]time.Duration{}}
 	// The clock on the wall orders what processes note; the other one tells whether it was set meanwhile.
-	wall, mono := time.Now().Round(0), time.Now()
+	first := bothClocks()
 	watch := watchStalls()
 	err := r.start(ctx)
 	if err == nil {
@@ -132,7 +132,8 @@ func (r *run) perform(ctx context.Context, script func(context.Context) error) (
 		}
 		return nil, err
 	}
-	if off := (time.Now().Round(0).Sub(wall) - time.Since(mono)).Abs(); off > 5*time.Millisecond {
+	last := bothClocks()
+	if off := (last.Round(0).Sub(first.Round(0)) - last.Sub(first)).Abs(); off > 5*time.Millisecond {
 		r.violate(found(checkClockIsSound, "it moved by %v against the monotonic one: the run proves nothing, run it again", off))
 	}
 	blame(r.result.Violations, r.began.UnixNano(), r.spans)
@@ -479,4 +480,14 @@ func (r *run) writeResult() error {
 		return err
 	}
 	return os.WriteFile(filepath.Join(r.dir, "result.json"), append(b, '\n'), 0o644)
+}
+
+// bothClocks is time.Now, read again if the process may have been paused between its wall clock and its monotonic one.
+func bothClocks() time.Time {
+	for {
+		before, now := time.Now(), time.Now()
+		if time.Since(before) < time.Millisecond {
+			return now
+		}
+	}
 }
