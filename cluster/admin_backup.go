@@ -41,6 +41,17 @@ type BackupOptions struct {
 	Progress func(bytes int64)
 	// Base, if set, is the directory of an earlier backup of this cluster, which may be incremental itself. The new backup then
 	// stores only what has changed since. It needs the base whenever it is read, at the same relative path.
+	//
+	// The base is named by that path and by a hash of its contents. If Base is a symbolic link, the backup names its target.
+	// Silos keep nothing about earlier backups, so any number of chains can go on side by side. The costs:
+	//
+	//   - Disk: each state, variable and event that is new or has changed, and a few bytes for its position. A large value
+	//     with a small change may be stored whole.
+	//   - Network: a hash and a key for each section of about 2 KiB, and the sections that differ. Small variables are mostly
+	//     sent again if each silo has only some of them.
+	//   - Time: it grows with all data. Silos read as much as for a full backup, and the chain is read several times.
+	//   - Memory: a few megabytes for each silo more than a full backup takes.
+	//   - Open files: one for each backup of the chain, times the number of silos plus three. Each has a buffer of 32 KiB.
 	Base string
 }
 

@@ -71,6 +71,10 @@ type Config struct {
 }
 
 // TLS names the files of a node's certificates.
+//
+//	Cert, Key string // this node's certificate, with those between it and the CA, and its private key, in PEM
+//	CA        string // the certificates, in PEM, from which those of all nodes derive
+//	SiloName  string // the DNS name that only the certificates of silos have. Default "silo.martinelli"
 type TLS = actor.TLS
 
 func (c Config) withDefaults() Config {

@@ -79,6 +79,10 @@ func (d *Data) Keys(ctx context.Context, q KeyQuery) (KeyPage, error) {
 // Get yields what is stored under a key: of a grain its states, reminders and durable calls, and then the events of its journals.
 // Each is read by itself, so a block may commit between two. A variable is read at a majority of its replicas. Get activates no
 // grain. An error is the last thing that it yields. That of a deleted variable is a variable.ErrDeleted.
+//
+// A value that is not migrated yet comes in its old version; after a rollback, in the version that the running build
+// reads. Of a kind that no silo declares, Get and [Data.Keys] show what the ledger has. Its variables are only in a
+// backup. Events of streams and dead letters are not shown.
 func (d *Data) Get(ctx context.Context, kind, key string) iter.Seq2[Record, error] {
 	return d.reader().Get(ctx, kind, key)
 }
@@ -87,6 +91,10 @@ func (d *Data) Get(ctx context.Context, kind, key string) iter.Seq2[Record, erro
 var ErrNoProvider = errors.New("no silo hosts the kind with its saved states and their schema")
 
 // All is Get for each key of a kind in Elsewhere. It ends with ErrNoProvider where Get would show only what the ledger has.
+//
+// It reads one grain at a time and in its turn, so the records are not of one moment. Like [Data.Keys], it needs a
+// state.Lister, and a silo that hosts the kind. A provider lists its keys in any order, so All has it list the whole kind
+// for each 10,000 keys, and fails if that takes over a minute.
 func (d *Data) All(ctx context.Context, kind string) iter.Seq2[Record, error] {
 	reader := d.reader()
 	reader.Ask = func(ctx context.Context, order, about, first string, r records.Request) (records.Reply, error) {

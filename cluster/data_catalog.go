@@ -21,6 +21,13 @@ type (
 	//	Value     json.RawMessage
 	//	Problem   string          // why there is no Value, or what that leaves out
 	//	Encoded   []byte          // the stored bytes then
+	//
+	// A Tag is a hash of the stored bytes. So a value that has changed and changed back has its old tag, and the tag of a
+	// value with a map may change when it is saved again. The arguments of a durable call are named by their positions, from
+	// "1" on. Value leaves nothing out that the schema has, not even references to observers. If the stored value has fields
+	// that the schema lacks, Problem says so: another build has written those, or the application has removed them. A
+	// variable that HTTP shows only by its MarshalJSON, such as a graph, has only Encoded. So has all of a kind whose
+	// generated code has no schema.
 	Record = records.Record
 
 	// Column is a part of a value that is no struct. Its Path has the JSON names of the fields that lead to it. Its Type is "text",

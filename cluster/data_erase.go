@@ -47,10 +47,37 @@ type Erasure struct {
 	Remains []string `json:"remains,omitempty"`
 }
 
-// Erase deletes all that up to 256 grains, variables and finished runs have stored, and has each silo replace the files that had it. It
-// returns nil when all silos have done so. After any error it can be repeated. It refuses unfinished runs
-// and grains with unmade durable calls before it deletes anything. See docs/erase.md for what it does not reach, such as backups.
-// The key of a variable cannot be used again.
+// Erase deletes all that up to 256 grains, variables and finished runs have stored, and has each silo replace the files
+// that had it. It returns nil when all silos have done so. After any error it can be repeated. It refuses unfinished runs
+// and grains with unmade durable calls before it deletes anything. The key of a variable cannot be used again. See
+// docs/data.md for what it does not reach, such as backups.
+//
+// Keys are deleted one by one, and so are the grains.State fields and journals of each. No method runs. These go:
+//
+//   - Each txn.State, grains.State and journal of a grain, also in fields that the application has dropped.
+//   - Its reminders, and the dead letters of its ticks and of events for it. The ledger refuses a letter that is still on
+//     its way from a removed silo.
+//   - With DropCalls: the durable calls that it keeps, and the dead letters of calls from or to it. Events that its
+//     blocks have yet to publish count as calls.
+//   - Its activation. Erase waits for the grain's turn, and OnDeactivate does not run.
+//   - The answers that are kept for its idempotency keys, and its key and error in a migration that fails.
+//   - A variable, with the records that processes over its family keep for its key, and what any process has recorded of
+//     its assignments to it. Devices keep the key, so that no peer brings the variable back.
+//   - The record of a finished run.
+//   - The events of a key of a stream, and their dead letters.
+//   - All kept replies of atomic blocks, and all reasons why changes of devices were denied. The ledger does not know
+//     whose data those have.
+//
+// So a call that committed before the erasure and is repeated after it gets txn.ErrReplyLost. So does a repeated HTTP
+// request to an erased grain, unless it had failed: then it gets a plain error that says so. None runs again. A device
+// that has yet to hear of a denial gets grains.ErrDenied without the reason.
+//
+// An element that the application has removed from another variable is not erased. The ledger keeps the latest changes of
+// blocks and devices until others push them out.
+//
+// One silo after the other rewrites the tables around the keys, and takes two snapshots of each ledger. For a variable it
+// also rewrites the records of all processes. With several ledgers, a silo first fetches each ledger of which it was a
+// replica once. Silos log each step with the kinds and the caller's address and name, and without the keys.
 func (d *Data) Erase(ctx context.Context, keys []EraseKey, o EraseOptions) (Erasure, error) {
 	e := erasing{Data: d, EraseOptions: o, Erasure: Erasure{Deleted: []int{}, Silos: []string{}}}
 	err := e.check(ctx, keys)

@@ -13,6 +13,19 @@ var ErrFeedPosition = records.ErrPosition
 
 // Feed passes on what a cluster commits, so that a reader can keep a copy. It has all that grains and sagas store in the ledgers,
 // and no variables. It is for one goroutine at a time, and works until its operator is closed.
+//
+// It lacks the events of streams, kinds whose generated code has no schema, and what another provider than the ledger
+// keeps. A fresh copy skips the values in between, so keep a history in a journal. The change for a new event of a
+// journal repeats some earlier events. A deleted journal goes as its grain removes the events, the last ones first.
+//
+// While somebody reads, a silo keeps the changes of 15 minutes in memory, up to 64 MiB of all kinds. Its replicas of
+// ledgers share that, and each has at least 4 MiB. A change counts with its whole value and up to 300 bytes more. A
+// reader that falls further behind gets a fresh copy. Each page of a copy holds up the commits of its ledger while the
+// leader collects the states that are not on disk yet, which silo.Config.StateCache bounds.
+//
+// A value that is deleted and not erased stays in that memory for up to 16 minutes, and so does the key of a deletion.
+// After [Data.Erase], a reader that is behind gets deletions in place of the erased values. It then lacks that part of
+// the earlier blocks, and needs no fresh copy.
 type Feed struct{ feed *records.Feed }
 
 // FeedOptions says what a feed has, and where it begins.

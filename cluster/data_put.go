@@ -51,6 +51,10 @@ type PutResult struct {
 // A txn.State changes as by an atomic block. A grains.State changes in a turn of its grain, which then leaves memory and loses
 // what it has not saved. The error is [ErrChanged] if the tag is another, also if the value is this one. After a
 // grains.ErrUnknown the state may have changed: get it again. After any other error it has not.
+//
+// A value that has null for a number, a text or a struct replaces nothing. The silo migrates a value of an older version.
+// A block that has read the old txn.State runs again, and an activation that has the old grains.State can no longer save
+// it. The silo's log has the grain, both tags, and the caller's address.
 func (d *Data) Put(ctx context.Context, r Record, o PutOptions) (PutResult, error) {
 	if r.Tag == "" {
 		return PutResult{}, errors.New("cluster: put: the record has no tag: get the state first")

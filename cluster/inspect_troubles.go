@@ -11,6 +11,34 @@ import (
 )
 
 // Trouble is background work that has been failing for five seconds or longer. It ends when its cause does.
+//
+// Silos log a trouble at its beginning, every ten minutes, and at its end. They also log a silo that cannot be reached,
+// less and less often, down to once in ten minutes. The age of a trouble is counted on the silo that does the work, so it
+// may begin anew when the work moves. These are troubles, by area:
+//
+//   - provider: The storage of events or states has failed two pings in a row, or the last loads and saves of a kind have
+//     all failed within the last minute. For an hour: a storage of states was older than the cluster, or the state of a
+//     journal has fitted no snapshot. Providers are pinged every five seconds: those of NATS and PostgreSQL, local, and
+//     each state.Pinger.
+//   - stream: A subscribed method fails, no silo takes an event, or the stream cannot be read. For an hour: events have
+//     expired unread.
+//   - reminder, durable call: The last try has failed, no grain takes the call, or the build lacks the method.
+//   - dead letter: Work was given up, and waits to be retried or dropped.
+//   - saga: Runs are stuck.
+//   - process: The function has failed for a key the last time, or ignores the end of its context. That includes
+//     invariants, Bind and Move.
+//   - view: An operator has failed or hangs, a source or an index leaves out keys that it cannot read or reach, or a silo
+//     cannot follow a view. Operators start only when somebody reads their view, but a failed one is tried again about
+//     once a minute. A source that has refused a change of a variable lacks it, and is a trouble, until it starts again.
+//   - migration: A backfill or a move of states fails, as a whole or for some values.
+//   - timer: The last tick has failed.
+//   - service: A silo.Service fails again and again, within ten minutes each time.
+//   - silo: Its clock is more than a second off, its disk does not answer, another silo has ended because its disk
+//     stalled, the rights of a removed silo to bounded counters are held back, a backup was restored twice, slots cannot
+//     move by load, or its housekeeping fails. Each silo compares its clock with up to six others every 15 seconds; of
+//     two silos, both report the difference. [Inspect] compares all clocks itself, and calls a wrong one a problem.
+//   - zone: Its loss would stop something now, if silos that are down count as lost too. Or some silos have no zone, or
+//     silo.Config.LeaderZone cannot be followed.
 type Trouble struct {
 	// Area is stream, provider, reminder, durable call, dead letter, saga, process, view, migration, timer, service, silo or zone.
 	// Name is the declared name of what fails.

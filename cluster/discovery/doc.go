@@ -25,6 +25,8 @@
 //	withdraw, err := discovery.NATS{Servers: []string{"nats://10.0.0.9:4222"}, Name: "wine"}.Announce(ctx, s.Addr())
 //	defer withdraw(ctx)
 //
+// A connection to NATS that has closed for good is opened again.
+//
 // The package checks only that addresses are well formed. Whoever can write to a source can send clients and silos
 // to any address.
 package discovery

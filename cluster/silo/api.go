@@ -7,6 +7,18 @@ import (
 )
 
 // APIConfig says what the handler of [Silo.API] serves, and to whom. Only Serve is required.
+//
+//	Serve           []string      // kinds ("shop.User", "favorites", "saga:buy") or methods ("shop.User.Purchase"); * is any text
+//	Origins         []string      // other origins whose pages may call, with the user's cookies: "https://*.shop.example"
+//	Query           []string      // query parameters that who or your middleware reads; other unknown ones are refused
+//	Prefix          string        // as in EdgeConfig; give both the same
+//	RefuseAnonymous bool          // likewise
+//	Reserved        []string      // likewise
+//	Every           time.Duration // how often the login of a socket or an event stream is checked again. Default 5 minutes
+//	MaxSockets      int           // bounds the WebSockets. Default 10,000
+//	MaxBody         int           // bounds the JSON of a request, in bytes. Default: Config.MaxMessage
+//	Timeout         time.Duration // bounds a call. Default 30 seconds
+//	KeepKeys        time.Duration // how long an Idempotency-Key counts; all silos keep the answers in memory. Default 24 hours
 type APIConfig = api.Config
 
 // API returns a handler that serves grains, variables, views, sagas and streams as JSON: by plain requests, by server-sent

@@ -88,7 +88,7 @@ type Config struct {
 	LeaderZone string
 	// BalanceEvery lets slots move from busy silos to others, and is how often their calls are compared: 10 seconds suit most
 	// clusters, and 100 ms is the least. Any grain may then move at any time, and loses what it neither saves nor hands over.
-	// Set it on all silos. See docs/balancing.md. Default: grains move only when silos come and go.
+	// Set it on all silos. See docs/ledgers.md. Default: grains move only when silos come and go.
 	BalanceEvery time.Duration
 
 	// TLS names the files of certificates by which silos and clients authenticate each other, at both ports. They
@@ -401,6 +401,10 @@ func (c Config) spell(addrs []string) []string {
 }
 
 // TLS names the files of a node's certificates.
+//
+//	Cert, Key string // this node's certificate, with those between it and the CA, and its private key, in PEM
+//	CA        string // the certificates, in PEM, from which those of all nodes derive
+//	SiloName  string // the DNS name that only the certificates of silos have. Default "silo.martinelli"
 type TLS = actor.TLS
 
 // times are those of leases and failure detection.

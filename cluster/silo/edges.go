@@ -9,6 +9,15 @@ import (
 )
 
 // EdgeConfig says which sessions the handler of [Silo.Edges] admits. The zero value works.
+//
+//	Origins         []string      // other origins whose pages may connect, with the user's cookies: "https://*.shop.example"
+//	MaxSessions     int           // bounds the sessions of the handler, which principals share. Default 10,000
+//	Every           time.Duration // how often a session's login and rights are checked again. Default 5 minutes
+//	RefuseAnonymous bool          // refuses the empty principal
+//	Prefix          string        // is put before each principal ("user:"), so that none has the name of a certificate
+//	Reserved        []string      // principals that no session may have
+//	NoBlocks        bool          // refuses the atomic blocks that sessions begin; grains still begin their own
+//	BlockTime       time.Duration // how long the function of such a block may run and hold locks. Default 10 seconds
 type EdgeConfig = gateway.Config
 
 // Edges returns the handler at which edge nodes, browsers and clients without a listening port connect by WebSocket.
@@ -31,7 +40,8 @@ type EdgeConfig = gateway.Config
 //
 // Only pages of the handler's own origin may connect. Pass one EdgeConfig to change that, or the limits.
 //
-// Sessions end when the silo stops or has to join again. Stopping the HTTP server does not end them.
+// Sessions end when the silo stops or has to join again. Stopping the HTTP server does not end them. A silo that stops
+// gives their calls and blocks 2 seconds to finish.
 func (s *Silo) Edges(who func(*http.Request) (principal string, err error), options ...EdgeConfig) http.Handler {
 	srv := serverOf(s)
 	srv.warnUnguarded("edges", "device")
@@ -68,4 +78,17 @@ func (s *server) edgeHost() *gateway.Host {
 }
 
 // Quota bounds what the devices and the clients by WebSocket of one principal take of a silo. The zero value works.
+//
+//	Sessions     int   // its sessions
+//	Calls, Bytes int   // its requests that wait or run, and their size
+//	Memory       int   // the bytes of its messages that arrive, are served, or wait to be read
+//	Rate         int   // its requests and hand-ins in a second
+//	Readers      int   // its observers, its watches of variables, and the views that it follows
+//	Held         int   // the variables that its devices hold
+//	Entries      int   // how often in a minute it gets a number for its ids, or asks for an outcome
+//	Devices      int   // its devices that the ledger remembers, in the whole cluster
+//	Stored       int   // the bytes that the ledger keeps for those
+//	Written      int64 // the bytes of its changes of variables and of its events in a day
+//
+// "go doc gateway.Quota" has the default of each field, and how much a principal may borrow.
 type Quota = gateway.Quota

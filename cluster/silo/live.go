@@ -22,6 +22,42 @@ import (
 
 // Live says who may see the live page, which the silo's [Monitor] serves at /live/. The page shows the whole cluster,
 // and changes nothing. With the zero value there is no page.
+//
+// With Loopback, a request must come from a loopback address, and its Host must be localhost or a loopback address. That
+// stops DNS rebinding. Requests that another site's page makes are refused, and so are those with a proxy's headers, such
+// as X-Forwarded-For. The page loads nothing from other hosts. Silos tell each other keys only if they authenticate each
+// other, by TLS or a Secret, or listen on loopback addresses.
+//
+// While a page is open, its silo asks each member for its figures once a second. Each member then probes the others, or
+// its 64 nearest neighbours in a larger cluster. More browsers on one silo add nothing to that. When no page is open,
+// silos only count messages and sample calls.
+//
+// Beside missing majorities, leaders, leases and silos, the page reports these problems:
+//
+//   - A silo does not answer for 2 seconds, neither directly nor through another silo.
+//   - Probes between two silos get no answers for 2 seconds. The link is one-way if messages still arrive in one
+//     direction, and otherwise broken.
+//   - An operator has failed, or the follower of a view is cut off or 3 seconds behind.
+//   - Background work fails. The page names the ten oldest troubles, and storage that is down.
+//   - A replica has acknowledged nothing, or has had variables that differ, for 5 seconds. These are counted for each
+//     pair of silos, and not named.
+//   - A silo has refused calls in the last 5 seconds, or has less than 5 % of its disk left.
+//   - A call has been running for 10 seconds. Silos with more than 50,000 grains do not look for these.
+//   - Blocks end in doubt, or have more retries than commits and at least 5 retries a second.
+//
+// Rates are those of the last 5 seconds, and come from the same counters as the metrics. The lag of a view is the larger
+// of martinelli_flow_lag_seconds and martinelli_flow_delay_seconds. Blocks are those that silos coordinate, with the
+// saves of grains.State and the silos' own writes; one whose function returns an error counts as an abort. Hot grains are
+// counted over 3 seconds or more, and under load from one call in eight. The graph draws the 60 busiest links and all
+// faulty ones. A click on a silo shows its links alone, with their round trips.
+//
+// /live/state.json has the figures. Ask it once a second, because the first answer has no rates. Its member "settled" is
+// false while a problem may not have shown yet. With Values, /live/values.json answers as siloctl list and get do, with
+// the same cost and limits:
+//
+//	no query                           the kinds
+//	kind, and perhaps prefix and from  100 "keys", escaped as in a URL, and the "next" one
+//	kind and key, and perhaps skip     up to 100 "records", and whether there are "more"; skipped ones are read too
 type Live struct {
 	// Loopback opens the page to browsers on the silo's machine, at localhost or a loopback address. That includes every
 	// account there, and every tunnel that ends there. Do not set it if a proxy on that machine passes on requests of

@@ -19,6 +19,10 @@ import (
 // The text of a 503 says why in a sentence. A start can take long, because it waits for other silos. To answer
 // meanwhile, serve a zero Monitor before, and give it to the silo in Config.Monitor. A Monitor belongs to one silo. Only
 // the live page has access control. The other answers name silos and kinds of grains: do not serve them on the internet.
+//
+// Metrics are read when Prometheus asks, and each has a help text. Those of Silo.API appear with its first request. A
+// single silo reports no martinelli_replication_lag_seconds. martinelli_background_overdue_seconds also grows while a
+// slow method runs.
 type Monitor struct {
 	silo    atomic.Pointer[Silo]
 	failure atomic.Pointer[error] // of the start

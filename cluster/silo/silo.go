@@ -1,27 +1,3 @@
-// Package silo runs a server of a cluster. A silo hosts grains, variables, operators and processes, and keeps the
-// cluster's logs together with the other silos.
-//
-//	s, err := silo.Start(ctx, silo.Config{Grains: wine.Grains(mail)})
-//	order, err := wine.GetUser(s, "alice").Purchase(ctx, "100062")
-//
-// The zero Config is one silo in memory. Three silos on one machine, each with a directory of its own:
-//
-//	silo.Run(ctx, silo.Config{
-//		Grains: wine.Grains(mail), Listen: "127.0.0.1:7000", DataDir: "/var/lib/wine-1",
-//		Join: "127.0.0.1:7000,127.0.0.1:7010,127.0.0.1:7020",
-//	})
-//
-// If addresses are not known beforehand, Join can name where to find them (package discovery), and Expect how many
-// there are.
-//
-// All silos of the list found the cluster together, once. Afterwards silos join and leave by being started and
-// stopped. A silo that starts with an empty directory, and a Join that names any silo of the cluster, becomes a member
-// and receives its share of the grains. A silo that stops gives its grains to the others first.
-//
-// The cluster works while a majority of the voting silos (up to five) is up. Grains of a silo that dies are served
-// elsewhere when its lease has run out (Config.Silence, Config.Lease). A silo that is cut off, or paused for longer
-// than its lease, stops serving grains and joins again by itself; it serves variables all the time. The command siloctl
-// (package cluster/siloctl) founds, drains and removes silos by hand.
 package silo
 
 import (

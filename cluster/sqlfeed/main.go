@@ -1,8 +1,3 @@
-// Command sqlfeed keeps a copy of what a cluster stores in PostgreSQL, for reports in SQL. It needs no binary of the application.
-//
-//	sqlfeed --silos 10.0.0.1:7000,10.0.0.2:7000 --postgres postgres://feeder@db/reports
-//
-// docs/sql.md describes the tables, and what happens after failures.
 package main
 
 import (

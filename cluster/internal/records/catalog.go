@@ -1,5 +1,3 @@
-// Package records shows what a cluster stores as JSON, for operators. It needs only the schemas that the cluster keeps, and none
-// of the application's types. It also has the messages by which silos give out and replace stored values.
 package records
 
 import (

@@ -1,0 +1,43 @@
+// Package records shows what a cluster stores as JSON, for operators. It needs only the schemas that the cluster keeps, and none
+// of the application's types. It also has the messages by which silos give out and replace stored values.
+//
+// # Reading and putting
+//
+// Silos give out the stored bytes and the schemas, and the administrator's process turns them into JSON. A put travels as
+// JSON. A silo that hosts the kind encodes it by its own schema, and passes it through the application's codec. So it
+// refuses a field that its build lacks, and writes the version that its build writes.
+//
+// # Erasing
+//
+// The administrator's process drives the steps (cluster/data_erase.go), and silos make them
+// (cluster/silo/internal/operations). The cluster keeps no record of an erasure, because that would name the keys.
+// commit.AllStored declares all that a ledger stores, with how it is backed up, exported and erased.
+//
+//  1. Find. A replica of each ledger lists the records of the keys, because schemas may lack old fields.
+//  2. Delete a grain. Its silo takes a turn, fences the activation, and deletes. A journal is marked first, so a failure
+//     leaves no part of it.
+//  3. Delete a variable. Ledger 0 notes a hash of its name, drops its deltas, and moves its receipts under the hash. Each
+//     silo removes it, and ignores what others still send. A silo that gets a snapshot finds it by hashing all its names.
+//  4. Sweep. One silo removes the keys from the silos' own records. The slot that was chosen for a grain moves under a
+//     hash. If it were forgotten, a silo that is behind could serve the grain beside another.
+//  5. Visit. A former replica of a ledger must keep its log, or its vote could make a second leader. So it joins again
+//     without a vote, catches up, and leaves after the next two steps.
+//  6. Tables. Pebble merges the tables around each key until no tombstone is left. It then begins new manifests, because
+//     those name the first and last key of each table. The database of variables also replaces its logs, which pebble
+//     would reuse.
+//  7. Logs. The replica ends the present file of its log, takes two snapshots, and removes all that is older.
+//  8. Survey. A silo that has started or got a snapshot meanwhile may have old files again. Then all silos repeat the
+//     last three steps.
+//
+// # Feeds
+//
+// Silos store nothing for a feed. While somebody reads, every replica keeps the writes of its last entries in memory
+// (cluster/silo/internal/feeds). That ends 15 minutes after the last read, and commits then do no work for it. A position
+// has the cluster's id, the position and hash of each ledger, and a hash of each kind's schemas. So any replica can tell
+// whether it has the same past.
+//
+// The reader does the rest. It reads several ledgers twice, and passes on the blocks of the first round with all that
+// they depend on (feed_cut.go). It copies a kind in pages of a megabyte, and applies the changes between the pages. So a
+// copy pins no file between its pages, and may take longer than silos keep changes. Changes that do not fit into one
+// batch are read again for the next, because they may have been erased.
+package records

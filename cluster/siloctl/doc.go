@@ -1,0 +1,98 @@
+// Command siloctl shows the state of a cluster and its data, changes which silos belong to it, and makes backups.
+//
+//	siloctl status  --silos 10.0.0.1:7000      whether the cluster is healthy, and if not, why, and what to do
+//	siloctl members --silos dns:silos:7000     the silos, their states and their part in the logs
+//	siloctl grains  --silos file:/etc/silos    active grains, variables and operators by kind and silo, and the longest turns
+//	siloctl slots   --silos nats://n:4222/wine the slots that each silo holds, and those that are moving
+//	siloctl flow    --silos 10.0.0.1:7000      the running dataflow graph, with rates and lag; --svg FILE draws it
+//	siloctl schema  --silos 10.0.0.1:7000      the kinds, whether the running builds agree on them, and undeclared data
+//
+// --silos takes what cluster.Config.Silos takes; the environment variable MARTINELLI_SILOS stands in for it, and
+// MARTINELLI_CA, MARTINELLI_CERT and MARTINELLI_KEY for --ca, --cert and --key.
+// One silo that answers is enough, and no majority is needed. With --json each of these commands prints one
+// document, the [cluster.Report], which has the counts of grains, the graph or the kinds if the command asks for them.
+//
+// Four commands change something. Silos take them from operators alone: from who shows the cluster's secret
+// (--secret-file, or the environment variable MARTINELLI_SECRET) or a certificate with a name in the silos'
+// Config.Operators, and, where there is neither TLS nor a secret, from their own machine.
+//
+//	siloctl drain ADDR|ID        has a silo give everything to the others, and end as if told to stop
+//	siloctl remove ADDR|ID       takes a silo's store out for good: its directory can never come back
+//	siloctl return-rights ID     returns the rights to bounded counters of a removed store that did not stop in order
+//	siloctl init ADDR,ADDR,…     founds a cluster of silos that were started without a list, and wait
+//
+// To take a machine away, drain its silo and then remove it. A silo that is only started anew needs neither. One
+// whose directory was lost comes back as another store: remove the old one, by its id. What each refuses, and
+// what to do then, its --help says. They wait until what they were told is done, say how far it is on standard
+// error, and with --json print a document of their own: order, silo, done and, if there is one, problem.
+//
+// Three are about backups. Their --help describes how to make and restore one:
+//
+//	siloctl backup DIR           writes a consistent copy of a running cluster into a new directory
+//	siloctl verify DIR           reads a whole backup, and describes it
+//	siloctl restore DIR DATADIR  makes the data directory of a new cluster's first silo from a backup
+//
+// The last two ask no silo. They accept the flags that say how to reach one, and ignore them.
+//
+// Six show and change stored values as JSON, without the application's binary. They are for operators:
+//
+//	siloctl list [KIND]          the kinds that store something, or the keys of one
+//	siloctl get KIND KEY         what a grain, a variable or a run has stored
+//	siloctl put KIND KEY JSON    replaces a state, if it still has the tag that --if names
+//	siloctl export FILE          writes JSON Lines or CSV, from the cluster or from a backup
+//	siloctl import FILE          stores the states in such a file
+//	siloctl erase KIND KEY…      deletes grains, runs and variables, and removes their bytes from all silos
+//
+// One is about sagas, and acts as a client of the cluster:
+//
+//	siloctl sagas [SAGA]         the unfinished runs; with show, resume, cancel or abandon SAGA ID, one of them
+//
+// One is about background work that was given up, and is for operators:
+//
+//	siloctl dead-letters         the events, durable calls and ticks; with show, retry or drop ID, those letters
+//
+// One follows a change of the application:
+//
+//	siloctl migrations           how far stored values are converted or moved, and when old ones are gone; --wait waits
+//
+// The exit code is 0 if the cluster is healthy, or the command succeeded; 1 if not (standard error and the document
+// say why); 2 if the command line is wrong; and 3 if no silo answered. Background work that fails is a warning, and
+// changes the exit code only with status --strict.
+//
+// # CSV
+//
+// A table comes back from a spreadsheet as it was. Export puts an apostrophe before these, and import takes it off:
+//
+//   - A text that begins like a formula, a number, an amount or a date, or with an apostrophe: '=1+1, '007.
+//   - A number with more than two decimals, with an exponent, or with more than 11 digits (8 before a point): '1.234,
+//     which would be 1234 in German.
+//   - A text with a carriage return, with bytes that are not UTF-8, or with a formula after a semicolon, a tab or a line
+//     end. It becomes a string of JSON: '"x\u003b=1+1".
+//
+// Import refuses any other apostrophe at the start of a text: write two for one. It takes any line ends, empty rows, and
+// columns in any order and case. Spaces around a key do not count, unless an apostrophe stands before it. Those around a
+// text do.
+//
+//   - Booleans may be true, t, yes, on, 1 or WAHR, for example.
+//   - The number 1,500 requires --decimal unless semicolons separate the cells, and 1.500 unless commas do.
+//   - The date 01/02/2026 requires --dates. So does 01.02.2026, if it is in January.
+//   - Separators of thousands, years of two digits, and times that a zone's clocks skip or repeat are errors.
+//
+// A row without a tag is refused if it looks like no record: its key is a word such as Total, it has only the sums of the
+// rows above, or all its other cells are empty and there are several. Remove the row, or write an apostrophe before its
+// key. A repeated header and a comment in JSON Lines are refused too.
+//
+// # Export and import
+//
+// The memory of an export does not grow with the number of values. An import needs about 50 bytes of memory for each
+// line, and 34 on the disk. A state may be in one line only. --overwrite implies --create. The command names the first
+// ten lines that were kept, and each that is in doubt.
+//
+// If --kind stores JSON Lines under another kind, the tags are ignored, and the values must have the present version of
+// their own kind. A kind that the cluster does not know counts as an earlier name, with the same versions.
+//
+// Before an import sends a line, it notes that in FILE.progress. A line is known there by its state and its value. When
+// the command is run again, it only compares those lines with their states, and keeps a state that the application has
+// changed or cleared. It removes the file at the end, unless a line is in doubt or was kept in this way. It refuses the
+// file of another cluster.
+package main

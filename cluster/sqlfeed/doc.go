@@ -1,0 +1,40 @@
+// Command sqlfeed keeps a copy of what a cluster stores in PostgreSQL, for reports in SQL. It needs no binary of the application.
+//
+//	sqlfeed --silos 10.0.0.1:7000,10.0.0.2:7000 --postgres postgres://feeder@db/reports
+//
+// docs/data.md describes the tables, and what happens after failures.
+//
+// # Tables and views
+//
+// The table records has one row for each cluster.Record, so reminders and durable calls too. Its columns are kind, key,
+// sort (the record's Is), state, event, version, value and problem. The columns field, place and item are for the feeder.
+//
+// Each SQL view is a security_barrier, so it shows nothing of the others. A condition on its key can use an index. A
+// field whose name is taken gets "value." before it. A time is rounded to microseconds, and is null outside the years 1
+// to 9999. A nil pointer is null, so IS NULL finds it; inside a jsonb it is JSON's null.
+//
+// # What PostgreSQL cannot hold
+//
+//   - A zero byte, or a byte that is not UTF-8, becomes U+FFFD and two hex digits, in keys and values. If a text has such
+//     a sequence itself, the three bytes of its U+FFFD are written that way. So different texts stay different.
+//   - A key of more than 1,000 bytes is cut, and ends with a hash. The column records.long_key has all of it.
+//   - A name of more than 63 bytes is cut, and ends with a hash.
+//   - A view has the first 1,500 columns. The column records.value has all fields.
+//
+// # Your own indexes
+//
+// An index can refuse a value: a B-tree takes about 2,700 bytes, a cast can fail, and a unique index can meet a
+// duplicate. A hash index takes any text, and so does this B-tree:
+//
+//	CREATE INDEX ON martinelli.records (left(value ->> 'name', 500)) WHERE kind = 'club.Member';
+//
+// The feeder stores a refused row with a null value and PostgreSQL's reason in problem, warns, and goes on. The row gets
+// its value with its next change that fits. A B-tree on long_key can refuse the row even without its value, which stops
+// the feed.
+//
+// # Transactions
+//
+// Each update is one SQL transaction, and so is a whole copy. PgBouncer may pool sessions or transactions. If one update
+// would copy a kind for the third time, the feeder rolls it back, warns, and begins again. With --once it ends with the
+// exit code 1.
+package main
