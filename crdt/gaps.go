@@ -24,6 +24,9 @@ import (
 //
 // It costs a walk over all parts of a [Pair], a [LexPair], a [GMap] and a struct with a [Layout]. It leaves the first
 // part of a LexPair alone, because a change there drops the second part.
+//
+// Variables of a cluster close their gaps by themselves, with one exception: if atomic blocks change a map of sets,
+// only the 256 keys that were changed last are kept free of gaps.
 func CloseGaps[L Lattice[L]](state L, m *Minter) L {
 	return orNil(closePart(state, &gapWalk{upTo: Dot{m.Actor, m.Next}}))
 }

@@ -19,6 +19,12 @@ type Sequence[L any] interface {
 // taken back unless somebody has moved the element since.
 //
 // A History holds deleted text, in memory only. Its zero value is ready for use. It is not safe for concurrent use.
+//
+// Record must see the state before the change. So in the Mutate of a variable, use Prepare and not Splice:
+//
+//	delta, err := list.Prepare(as, 0, 1)
+//	history.Record(list, delta, false) // a later Mutate returns history.Undo(list, as)
+//	return delta, err
 type History[L Sequence[L]] struct {
 	// Limit is how many steps can be undone. 0 means 1,000.
 	Limit int

@@ -17,6 +17,12 @@ package crdt
 //	MarshalJSON        to have a JSON form other than its String.
 //
 // All types of this package have what they need of these.
+//
+// A type T of your own can be a variable of a cluster (variable.Of). It needs these methods on *T, a method Append(b
+// []byte) []byte, and a function DecodeT(b []byte) (*T, error) beside it. Its changes are its own methods, which return
+// deltas. Without Effect it cannot be part of another lattice, and an atomic block refuses it with a
+// *variable.NotInBlock. With a method Len() int, Family.Keys lists only the keys whose variable shows something. Test
+// the type with Laws and Drafts of package crdttest.
 type Lattice[L any] interface {
 	// Join makes the receiver the least upper bound of itself and delta. It returns the novelty: the smallest delta
 	// that would have done the same, or nil if delta held nothing new. Send on only the novelty. Join does not
@@ -38,7 +44,8 @@ type Lattice[L any] interface {
 	Hash() uint64
 	// Digest identifies this state. For a large state, it is usually far shorter than the encoding.
 	Digest() []byte
-	// Since returns what a replica with that digest lacks, or nil if it lacks nothing.
+	// Since returns what a replica with that digest lacks, or nil if it lacks nothing. An invalid digest is an error,
+	// and never a panic.
 	Since(digest []byte) (L, error)
 	// Parts returns the join-irreducible parts: the state is their join, and none of them is the join of lesser
 	// states. It is for tests, and for dividing your own deltas.

@@ -18,6 +18,11 @@ import (
 //
 // An edit or a join costs O(log n) for each passage that it changes. The first read after Clone or DecodeText builds an index.
 // Copy a Text with Clone: a copy of the struct shares its state.
+//
+// The order is that of Fugue (Weidner and Kleppmann, "The Art of the Fugue", 2023). A dishonest writer can give one
+// insertion two positions, at replicas that have not heard of each other's. It then counts as typed into the empty
+// text, and so stands before or behind other passages. What others have attached to it goes with it, in its order.
+// Nothing is hidden or lost.
 type Text struct {
 	s any // a *sequence[char], or nil; see charsIn
 }

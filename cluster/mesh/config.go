@@ -40,7 +40,8 @@ type Config struct {
 	// Advertise is the host:port that others use to reach Listen, if it differs.
 	Advertise string
 	// Join names other nodes as silo.Config.Join does: addresses with commas between them, or a source of package discovery.
-	// The node announces itself to a source that takes announcements. The first node needs none.
+	// The node announces itself to a source that takes announcements, such as a file or NATS. It joins six addresses of a source,
+	// or all with overlay.Static. The first node needs none.
 	Join string
 	// TLS secures all connections. An address that is not a loopback address requires it, or TrustNetwork.
 	TLS TLS

@@ -11,4 +11,79 @@
 //
 // Each process and each invariant runs at every node that was given it and holds what it reads. So repeating an action, also
 // much later, must do no harm. docs/mesh.md is the manual, and package meshtest simulates thousands of nodes.
+//
+// # Processes
+//
+// After Open and SetInterest, processes wait until the node has caught up. They wait at most five seconds without a
+// neighbour, and 240 periods more with one. A process runs at most four times a period for one key.
+//
+// A process must compute the same on all nodes, also in two builds. While inputs differ between nodes, an output may go
+// back and forth. A process that sets a register should read it first, and write only a difference. It then also
+// corrects what a node with old inputs has written. Each node's writes travel, so in a large mesh give a process to
+// only a few nodes.
+//
+// An invariant's action also runs again at a node that restarts without its store, or from an old copy. A node that has
+// not heard of a raised threshold acts on the old one.
+//
+// If a process fails, panics or hangs, only its key waits. Its context ends after a minute. It is repeated for ever,
+// with pauses of up to 30 seconds.
+//
+// # Forwarding and delivering
+//
+// A node stores only its interest. It forwards a variable if it lies between two nodes that want it, and keeps a copy
+// in memory meanwhile. Changes go around nodes that want little, where the links allow it. Otherwise such nodes share
+// that work. With overlay.ClientServer, let the servers hold everything, so that clients need not forward. Each
+// interest is told to all nodes up to the next one that holds everything.
+//
+// A stored variable is dormant while it is outside the interest, or the build lacks it. It is back when the node wants
+// it again.
+//
+// A node delivers each variable that leaves its interest: it keeps the variable in memory until a node that wants it
+// has stored it, however long that takes. A receiver without a store confirms from memory. A delivery costs a question
+// and a hash if both copies are equal, and otherwise the variable's size. With a store it goes on after a restart. A
+// variable that the build lacks waits in the store for a build that has it.
+//
+// A node that ceases to forward a variable delivers it too, because its writer may have left. It stores that copy as a
+// dormant variable if the delivery takes more than 64 periods, or at Close. Before that the copy is only in memory, and
+// a crash loses it.
+//
+// [Node.Sync] waits for the deliveries that a connected node wants. In other modes than deltasync.Tree it waits for one
+// try only.
+//
+// # Failures and changes
+//
+//   - If the disk is full or fails, the writes under way give grains.ErrUnknown, and later ones grains.ErrNotExecuted.
+//     The node goes on reading and forwarding, and tries the store again each period.
+//   - If the disk stalls, writes, SetInterest and Prune wait until their contexts end, and may have taken effect. Other
+//     nodes are not held up.
+//   - Open refuses a damaged store. Start with an empty Dir.
+//   - If a node gets another address or leaves for good, the others need to do nothing.
+//   - If a build adds a variable, old builds cannot forward it, and say so. It travels around them where the links
+//     allow it, and reaches all after their upgrade.
+//   - If a build changes a variable's type, Open refuses a store with the other type. Neighbours exchange all other
+//     variables, and say why not this one.
+//
+// # What grows
+//
+// Each incarnation of a node writes under a new replica id, because it cannot know whether its store is an old copy. It
+// leaves an entry in each counter or set that it has added to: about 17 encoded bytes, and 24 bytes of memory in a
+// counter. Even an emptied variable keeps these entries, until all nodes have pruned it. An incarnation that only reads
+// leaves nothing. A register keeps only its last writer, and a write always replaces what its node has seen.
+//
+// The records of a variable take up to twice its size. Removed elements stay in them until they are rewritten.
+//
+// # How it works
+//
+// Each end of a link of a spanning tree says what its side wants, and the link carries what both want. When that grows,
+// the two compare the new part. Nothing else is kept about a neighbour, so there is no list of members to clean up. In
+// a HyParView whose nodes differ, those that hold equally much also link to each other, as a group of the overlay.
+//
+//	cluster/internal/spanning     ordered channels over the overlay's links, the tree, and packed rows of counters
+//	cluster/mesh/internal/spread  the state machine: routes by interest, sends deltas, compares hashes and digests
+//	cluster/mesh/internal/seam    what TCP and the simulator each give a node
+//	cluster/internal/derive       computes views, as on devices
+//	this package                  the store, watches and processes
+//
+// The simulator of the state machine checks each variable against the history of writes, under loss, partitions,
+// crashes, old copies, and changing links and interests. The command make test-mesh runs 1,500 histories.
 package mesh

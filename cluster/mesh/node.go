@@ -305,6 +305,9 @@ const handOverTime, closeTime = 2 * time.Second, 30 * time.Second
 // If Close returns nil, no write that the node has made, forwarded or taken over is lost with it. A store keeps all that others may
 // lack, for the next run: call [Node.Drain] if there will be none. A node without a store waits up to 20 seconds until nodes that
 // want those writes have confirmed them. Otherwise the error is [ErrUndelivered], and the node is closed all the same.
+//
+// That wait lasts only while the node is still joining, or a connected node wants the variables. So the last node of a
+// mesh without stores gets ErrUndelivered if it has such a write. What a node has only received ends with it.
 func (n *Node) Close() error { return n.close() }
 
 func (n *Node) shutDown() error {

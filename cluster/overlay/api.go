@@ -70,11 +70,12 @@ type Overlay interface {
 	Members() []Peer
 	// Neighbours lists the nodes that this one has links to in a group, by id.
 	Neighbours(g Group) []Peer
-	// Send sends a payload to one node. It may be lost, doubled or overtaken.
+	// Send sends a payload to one node. It may be lost, doubled or overtaken. Clients and static nodes send only to neighbours.
 	Send(to Peer, payload []byte) error
-	// Broadcast sends a payload to all subscribers of a group, this node included.
+	// Broadcast sends a payload to all subscribers of a group, this node included, which must be one. It returns
+	// ErrBusy if the broadcasts of the last two seconds fill Config.RetainBytes.
 	Broadcast(g Group, payload []byte) error
-	// Subscribe and Unsubscribe begin and end this node's interest in a group.
+	// Subscribe and Unsubscribe begin and end this node's interest in a group. A node cannot leave Everybody.
 	Subscribe(g Group) error
 	Unsubscribe(g Group) error
 	// SetHook adds or replaces the hook of a name. A nil hook removes it.
@@ -225,7 +226,9 @@ type (
 	// Missed says that this node lacks broadcasts that nobody keeps any more. The Span names those that were announced,
 	// or that leave a gap in their sender's numbers. It may name one twice, or name an advert of the overlay's own.
 	// A zero Span says that the node had no neighbour for about Config.Retain or longer, so it may lack any.
-	// A node that kept neighbours during a long partition is told only of the gaps that it can see.
+	// A node that kept neighbours during a long partition is told only of the gaps that it can see: it needs broadcasts of
+	// that sender from before and after, and forgets a silent sender after five times Retain.
+	// The event comes Retain after the announcement, or after the broadcast that shows the gap. A zero Span comes with the next link.
 	Missed struct {
 		Group Group
 		Span  Span

@@ -7,6 +7,9 @@
 // All four share one kind of link. A node requests it and the other accepts. Then both send heartbeats,
 // and a link that is silent for [Config.Timeout] is dropped. Packets may be lost, doubled and reordered.
 //
+// Over TCP, a closed connection drops its link at once. A node tries its last eight failed neighbours again for an
+// hour, and its contacts for ever. So the parts of a partition find each other.
+//
 // # Broadcast
 //
 // Broadcast is Plumtree (Leitão, Pereira and Rodrigues: Epidemic Broadcast Trees, 2007), with one tree for
@@ -17,9 +20,13 @@
 // Unlike in the paper, links begin lazy. The first broadcast of a sender is announced at once and grafted
 // hop by hop. That takes three delays for each hop, but sends no payload twice.
 //
-// A broadcast is delivered at most once to each run of a node, in no particular order. It reaches every
+// A broadcast is delivered at most once to each incarnation of a node, in no particular order. It reaches every
 // subscriber that is connected to a node that has it within [Config.Retain]. Nodes that join in that time get it too.
 // A node that comes back later loses it: see [Missed].
+//
+// So does a node that was cut off while more than [Config.RetainBytes] were broadcast. A broadcast is lost if its
+// sender crashes before a neighbour has it. Leave, and Stop of package host, hand the last broadcasts to the neighbours
+// that the node has in each group.
 //
 // # Groups
 //
@@ -27,10 +34,35 @@
 // So no other node sees their payloads. They find each other by small adverts that go to everybody.
 // Clients of [ClientServer] link only to servers, so a server carries the groups of its clients.
 //
+// An advert goes out every 15 seconds, and a new subscriber has its links after a few seconds. A server that subscribes
+// to a group which it has carried for clients does not deliver the earlier broadcasts.
+//
 // # Faults and the monitor
 //
 // A [Hook] drops, delays, doubles or rewrites messages. A node with [Config.Monitor] collects the links of
 // the others, raises an [Alert] for each [Problem] that lasts, orders repairs, and keeps a [Snapshot] of each change.
 //
-// Nodes trust each other: sizes and tables are bounded, but a member can lie about who sent a broadcast.
+// Set Monitor on one node or a few, and list their addresses in host.Config.Monitors on all nodes. Nodes report their
+// links of [Everybody] every three seconds. A problem that lasts for three rounds raises an Alert, and a warning in the
+// log. The monitor repairs it unless [MonitorConfig.AlertOnly] is set, and so may add links to a Static topology:
+//
+//   - An [Isolated] node, or one node of a [Split], is told to link to the largest component.
+//   - For a [OneWay] link, the node that does not hear the other is told to link again. A fault of the network remains.
+//   - A node is [Silent] after 12 seconds without a report. Nothing repairs that, and the node is forgotten after ten
+//     minutes.
+//
+// Nodes trust each other: sizes and tables are bounded, but a member can subscribe to any group, and lie about who sent
+// a broadcast.
+//
+// # Costs
+//
+// An idle node needs about 10 KB. It keeps about 200 bytes for each sender of the last five minutes, and about 100
+// bytes and the payload for each broadcast of the last minute. It remembers at most 32,768 senders in a group.
+//
+// A node pushes at most 32 MiB at once. If a payload times its neighbours is more, the rest of them ask for it after
+// [Config.Graft]. Lost messages and changing links cost more copies and longer paths. A broadcast whose way leads
+// through a dead node waits for Graft, or for Timeout if the receiver has no other neighbour.
+//
+// The times in this comment hold for the default [Config.Heartbeat]. Silos and devices run no overlay: they keep their
+// own connections, and have broadcast trees of their own.
 package overlay

@@ -106,9 +106,9 @@
 // Renames are made all at once, so in a chain (B was A, and C was B) each keeps its own number. Swapping two names
 // takes two steps, through a third name.
 //
-// Fields of lattices have numbers too, from 2 on, but none of these fields may be removed. Replicas refuse states
-// with fields that they do not know, rather than lose what is in them. So all silos need the new code before a new
-// field is written.
+// Fields of lattices have numbers too, from 2 on. They may be added and renamed, but not removed: move the variable
+// instead. A replica keeps and passes on the fields that it does not know. Atomic blocks and devices can change a new
+// field once all silos have it.
 //
 // A Go type may change as long as its encoding does not (string to UserID, int32 to int64). A change that would misread,
 // narrow or orphan what was sent or stored is refused, unless //grain:migrate or //grain:dropped says what becomes of
@@ -120,6 +120,24 @@
 // new lock file starts a new lineage, and different lineages refuse each other. The fingerprint is a hash of the
 // methods: their numbers, names and traits, and the encoding of what they take and return. The order, the comments
 // and the names of Go types are not part of it.
+//
+// # Changes
+//
+// These rules add to the table in docs/changing.md.
+//
+//   - The arguments and results of a method change like those of a stored call. If the method is not stored, a field
+//     may go without a directive. A method that was once durable or a reminder counts as a stored call for good.
+//   - A wider integer is safe while its values fit the old one. The integer of a MaxRegister or a MinRegister cannot be
+//     widened.
+//   - A subscribed method is renamed with //grain:was, and removed with //grain:dropped.
+//   - A process has its records under its name in quotes, so it keeps that name until it is dropped.
+//   - grainc cannot see a change of meaning, such as two fields of one type that swap names. It does not look into
+//     protobuf messages, or into lattices with an encoding of their own.
+//   - A struct of your module that gains a field does not compile until grainc has run again.
+//
+// Migrations can follow each other, one for each version. The old and the new type must differ in more than their Go
+// names. If a migration panics, loading that value fails. While it has a way back, each value takes about twice the
+// bytes. Events that are a string or a []byte are stored as they are, and cannot be migrated.
 //
 // # Directives
 //

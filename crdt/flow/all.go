@@ -18,11 +18,18 @@ import (
 // FlatMap or Union, and calls their functions itself. It holds those elements that contribute. A change costs O(its
 // contributions). This is the bag semantics of SQL's SUM(ALL x).
 //
+// All changes the code of its operator, so builds with and without it compute the view apart. siloctl flow shows the
+// edge from the node that the operator really reads. One silo holds all elements that contribute, also of a family with
+// variable.Split.
+//
 //go:noinline
 func All[E any](in Node[E]) Node[E] { return Node[E]{allOf(in.spec)} }
 
 // Once returns in. It tells readers, and grainc, that the operator is meant to count equal elements of in once, as
 // operators do without [All]. It changes no result and no fingerprint.
+//
+// Other operators, such as Join and FoldBy, always take equal elements once. Keep an id in the elements that pass them,
+// and wrap their input in Once to end the warning of grainc.
 func Once[E any](in Node[E]) Node[E] { return in }
 
 func allOf(in *Spec) *Spec {

@@ -69,6 +69,10 @@
 // which turn deltas of the type into batches. Without a cluster, an Input takes these batches. Each of these feeds is a
 // HashedFeed: a host compares their hashes to find out that two instances of a graph have the same input.
 //
+// A text yields its lines without their ends, and leaves out empty ones. A line of more than 16 KiB comes in pieces. A
+// change of a text costs as much as the lines from its first edit to its last. The collection of a text or a list has
+// no order. A process of package dataflow can read the order, or a whole text.
+//
 // # Running
 //
 // Generated code binds each node to the codec of its elements (Bind). Compile checks the nodes and makes a Graph of

@@ -12,6 +12,9 @@ const OpOrderBy = "order-by"
 // all elements under their keys. Hosts read a group page by page: see Operator.Page, and package dataflow. If cmp returns 0,
 // the greater encoding comes first. by and cmp must be pure, and cmp must be a weak order. A change costs O(log g) in a group of
 // g. OrderBy is TopBy without a limit, and has the same source.
+//
+// In a cluster, an OrderBy starts with its silo, without waiting for a reader. If it moves to another silo, it is built
+// again.
 func OrderBy[K, E comparable](name string, in Node[E], by func(E) K, cmp func(a, b E) int) Node[Entry[K, E]] {
 	s := declare(OpOrderBy, name, in.spec)
 	s.refuse(by == nil || cmp == nil, "one of its functions is nil")

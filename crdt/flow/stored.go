@@ -13,6 +13,24 @@ import (
 // have a fixed order. in is an index of grains, or Filters of one. by and rank must be pure.
 //
 // Only pages are read from disk. For any other reader, and for an operator behind it, StoreBy runs in memory as OrderBy does.
+//
+// In a cluster:
+//
+//   - Memory grows neither with the rows nor with the groups. A page asks each ledger twice. Each replica of a ledger
+//     calls the functions for each write, and stores the row twice.
+//   - A row must fit into one message (MaxMessage), together with its rank and three times its group.
+//   - After a start, or a move of a slot, no state is read again if the ledger has checkpoints.
+//   - After a new or changed query, or a restore, each replica reads all states of the kind once, in the background.
+//     Pages wait until one replica of each ledger has finished. A query has changed if its code has: see package
+//     dataflow.
+//   - A reader needs a replica of each ledger on a silo that has the reader's query. With several ledgers, the first or
+//     last silos of a build may lack one, and pages wait. To avoid that, deploy the new query under another name before
+//     you read it.
+//   - If a function panics, pages fail with a *dataflow.OperatorError until that state or the function changes.
+//   - If a function is slow or hangs, commits go on, and their states queue up on disk. Pages wait, and siloctl status
+//     says so.
+//   - Pages come from a replica whose build decodes all states. If none answers, they lack the rows that cannot be
+//     decoded, and siloctl status says so. A silo tries such states again when it starts.
 func StoreBy[K, E comparable, R int64 | string](name string, in Node[E], by func(E) K, rank func(E) R) Node[Entry[K, E]] {
 	s := declare(OpOrderBy, name, in.spec)
 	s.param = "stored"

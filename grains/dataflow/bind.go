@@ -17,6 +17,8 @@ import (
 // Bind declares a process that keeps a set equal to the output of a node. The output is then stored and replicated like any
 // variable. Bind owns the set: it undoes what others write there. It costs O(change), and holds a copy of both on its silo.
 // While the node lacks variables that are out of reach, the set keeps its last value.
+//
+// The set also keeps its last value while an operator has failed. In both cases the silo logs the error.
 func Bind[E comparable](name string, n flow.Node[E], to variable.Var[*variable.SetHandle[E]]) Rule {
 	r := Process(name, func(ctx context.Context, t *Turn) error {
 		c := wire.NewPlace(t.engine.(wire.Fenced).Caller())

@@ -41,6 +41,9 @@ func CrossingOf(ctx context.Context) Crossing {
 // Each crossing is recorded in the replicated log before its action runs, so actions wait while there is no majority. An action
 // runs again, with the same [Crossing], if it returned an error, or if its silo lost the key before the success was recorded. Calls
 // and writes through c fail on a silo that has lost the key. The context of an action ends after a minute.
+//
+// A variable also crosses again after a time below its threshold, unless that time was too short to be noticed. A
+// variable that was never written does not cross, even at a threshold of 0. Counting goes on while actions wait.
 func Invariant[K comparable, H variable.Growing, L Limit[K]](name string, of variable.Family[K, H], threshold L, action func(ctx context.Context, c grains.Caller, k K) error) Rule {
 	r := ForEach(name, of, func(ctx context.Context, t *Turn, k K) error {
 		amount, err := of.At(t, k).Amount(ctx)

@@ -14,6 +14,9 @@ type place = wire.AtPlace
 // Turn is the Place where one run of a process reads and writes. If something that was read there changes, the
 // process runs again. What was assigned there is recorded, so that the next run writes only the difference. A Turn is
 // valid until its run ends. It is not a grains.Caller: a process cannot call grains or begin atomic blocks.
+//
+// Assign remembers what it has taken back until no replica of the set has it. Until then it removes such an element
+// again if somebody else adds it.
 type Turn struct {
 	place
 	engine wire.Engine

@@ -25,6 +25,14 @@ import (
 // Actions wait while the silos have no majority. Calls and writes through c fail on a silo that has lost the key.
 //
 // Deleting a variable ends its trigger, even if an action has not succeeded yet. An action that is under way may read the empty value.
+//
+// Only its own variable starts a trigger. A renamed trigger counts as a new one. An action runs as the silo, and one
+// that panics counts as failed. Other keys go on while up to 256 actions wait on a silo. The durable calls of the last
+// action see the change too.
+//
+// Nothing polls. After an action has succeeded, the ledger records the hash of the variable's state. That takes one
+// entry each time, and one record for each key, which stays. A silo compares the two hashes when the variable changes,
+// and when it gets the key. So it misses no change after a death, a move or a restore.
 func TriggerEach[K comparable, H any](name string, of variable.Family[K, H], action func(ctx context.Context, c grains.Caller, k K) error) Rule {
 	r := ForEach(name, of, func(ctx context.Context, t *Turn, k K) error {
 		return trigger(ctx, t, wire.NewID(of.Name, t.key), func(c grains.Caller) error { return action(ctx, c, k) })

@@ -10,6 +10,23 @@ import (
 // BoundedCounterHandle is a handle on a counter that never falls below zero. A replica can take only as much as it
 // has rights to: what was added there, or given to it; see [crdt.BoundedCounter]. Replicas give each other rights as
 // Take requires them. Atomic blocks have rights of their own, which they get when a block adds to the counter.
+//
+// Silos cannot borrow the rights of blocks, and a block can take no others. Only a variable that [BoundedCounter]
+// declares borrows rights and gets them back. A crdt.BoundedCounter inside another type does neither.
+//
+// A silo that is down keeps its rights. They can return when its data directory has left the cluster: after a restore,
+// siloctl remove or Config.Forget. The first Take that lacks them fetches them. That requires a majority, and an answer
+// from every silo that is left, because any of them may know what the removed silo took last.
+//
+//   - The rights return if the silo was drained or stopped in order, or belongs to the cluster before a restore.
+//   - They are held back if it was killed, lost or cut off, because nobody can tell whether it goes on taking. The
+//     error of Take and siloctl status name its store id. Make sure that it does not run, and run siloctl return-rights
+//     ID.
+//
+// While the rights of one silo are held back, those of no other return: that silo may have borrowed them.
+//
+// A Take that reached no other replica is lost with its data directory, and the amount can be taken again. Take at the
+// level [Majority] if that must not happen.
 type BoundedCounterHandle struct{ Handle[*crdt.BoundedCounter] }
 
 // BoundedCounter declares a bounded counter.

@@ -24,6 +24,9 @@ const (
 // write, the error is a grains.ErrNotExecuted. If too few confirm a write, it is a grains.ErrUnknown.
 //
 // The level does not travel with calls of grains, and writes in atomic blocks ignore it.
+//
+// A level above One adds one round trip between silos to a read, and two to a write. It adds more while replicas
+// differ. A GSet or a Map also hashes all its elements after each change.
 func WithLevel(ctx context.Context, l Level) context.Context {
 	return wire.WithConsistency(ctx, func(c *wire.Consistency) { c.Level = l })
 }
@@ -44,6 +47,11 @@ type Session struct{ seen wire.Session }
 // same variable, at whichever replica, or fails with [ErrBehind]. A nil s stands for no session.
 //
 // The session does not travel with calls of grains: pass its token. It does not cover writes in atomic blocks.
+//
+// A replica that is behind the session fetches what it lacks from the silo that served the session last. The error is
+// ErrBehind if that silo fails before the others have confirmed its state. A restart loses these confirmations. The
+// error is [ErrSessionLost] after a restore, and if the silos have lost that state by starting from copies of their
+// directories.
 func WithSession(ctx context.Context, s *Session) context.Context {
 	return wire.WithConsistency(ctx, func(c *wire.Consistency) {
 		if c.Session = nil; s != nil {
@@ -54,6 +62,8 @@ func WithSession(ctx context.Context, s *Session) context.Context {
 
 // Token returns the session as a text for a cookie, a header or an argument. It contains the keys of the variables, and is
 // not encrypted.
+//
+// It has about 50 characters and the name for each variable.
 func (s *Session) Token() string { return base64.RawURLEncoding.EncodeToString(s.seen.Append(nil)) }
 
 // ResumeSession continues the session of a token, in any process. The empty token starts a new session.

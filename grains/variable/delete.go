@@ -15,6 +15,28 @@ var ErrDeleted = wire.ErrDeleted
 //
 // p is a silo, a grain, or the caller of an action. Clients, devices and the turns of processes get grains.ErrDenied. Delete is
 // refused inside an atomic block, and while a silo has a release that cannot delete.
+//
+// After the deletion:
+//
+//   - A read shows the empty value, also to a rule. A replica that is behind the ledger serves the old value until it
+//     has caught up, at any level. Writes that it takes meanwhile are deleted too.
+//   - Watch and Await fail with ErrDeleted, as writes do. Writes of processes and moves are skipped, and those of
+//     actions fail.
+//   - A device drops its copy at the next contact, and its reads then fail with ErrDeleted. Its waiting changes are
+//     refused with that error, and so are their groups.
+//   - A view loses the variable's elements.
+//   - A dataflow.ForEach over the family takes back what it has assigned for the key, and ends.
+//   - An invariant, a trigger or a move over the family ends for the key, even if an action has not succeeded yet. An
+//     action that is under way may read the empty value. The new variable of a move stays: delete it too.
+//   - An invariant whose threshold it was finishes a crossing that is recorded, and has no further one.
+//   - A process that assigns to it takes it off its record, and goes on.
+//
+// The silos and backups keep the hash for good, and one more for each process over the family, or two for a move. A
+// hash takes about 300 bytes of memory on every silo. Old files have the name and the value until they are replaced, or
+// until siloctl erase.
+//
+// Each deletion holds up the blocks of ledger 0 while the silos search its recent changes and finish their current
+// writes of variables. So spread many deletions over time. A variable without keys cannot be deleted.
 func (f Family[K, H]) Delete(ctx context.Context, p Place, k K) error {
 	return deleteKey(ctx, p, f.Name, f.keys.Text(k), f.keys.problem)
 }
@@ -32,6 +54,9 @@ func deleteKey(ctx context.Context, p Place, family, key string, problem error) 
 //
 // DeletePrefix asks every silo for these keys, and fails with grains.ErrNotExecuted while one is down. It then deletes them one
 // by one, and can be repeated after any error. Keys that nobody has written stay usable, so first take the right to write away.
+//
+// Its cost grows with these keys, and not with the family. The text of a struct key has commas between its fields, as
+// in "board1,card7", and a backslash before each comma or backslash within a field.
 func (f Family[K, H]) DeletePrefix(ctx context.Context, p Place, prefix string) error {
 	return deletePrefix(ctx, p, f.Name, prefix, f.keys.problem)
 }

@@ -36,8 +36,7 @@
 // inside a block shows what the block has written. Blocks can write a variable once the builds of all silos have it;
 // until then they get a [*NotEverywhere].
 //
-// Elements of sets, and keys, are comparable values that grainc can encode. Builds may give their structs other fields:
-// every replica keeps the writer's bytes, and a build shows elements that it cannot tell apart as one.
+// Elements of sets, and keys, are comparable values that grainc can encode.
 //
 // # Costs and errors
 //
@@ -54,4 +53,99 @@
 //	                       counter again may count twice, except with a Once
 //	grains.ErrTooLarge     the change, or the name with the key, is over its limit
 //	grains.ErrNoSuchKind   the node was started without the variable
+//
+// A write sends one copy to each other replica, and one small message that says that all have it. Up to three replicas
+// also pass it on to each other. With more replicas, one that misses a write gets it from another after about 0.4
+// seconds. While a replica is down, the others also announce each write to each other.
+//
+// After a crash, a replica may lack the last second of atomic blocks, until a majority of the silos is up and it has
+// caught up.
+//
+// # Memory
+//
+// A state is as large as its contents, and some bytes for each replica that has changed it. Each variable takes about
+// 100 bytes of memory, even while it is only on disk. An unused one leaves memory after one to two Config.IdleAfter of
+// the silo, or sooner near Config.MemoryLimit. A graph keeps its own copy of its sources in memory. A dataflow.ForEach
+// or an invariant keeps one to two kilobytes for each key.
+//
+// An emptied variable keeps its 100 bytes, and a note on disk of what was removed, until [Family.Delete]. So a silo
+// that missed the removal cannot bring an element back.
+//
+// # How a change travels
+//
+// A change has to be made at a replica, but your code runs where the caller is. So [Handle.Mutate] runs it on a copy of
+// the state, under an identity that belongs to nobody. The resulting delta is a draft. The replica adds its clock with
+// Observe, and puts in its own identity with Effect. Sets, counters, registers and maps need no copy: they have
+// operations that travel by themselves.
+//
+// # Elements in two builds
+//
+// A build may add a field to the struct of an element, key or value, remove one, or widen an integer. Replicas and
+// devices keep the writer's bytes. So every build passes on what it cannot read, and shows it after its upgrade. A
+// build that lacks a field behaves as follows:
+//
+//   - It reads the element without the field. Elements or keys that differ only there show once, in All, Len, Contains,
+//     Watch and views. Of such keys, a Map shows the value that was set last, an ORMap all their values together, and a
+//     crdt.GMap one of them.
+//   - It removes all that it showed as that element or key, whichever build the replica has.
+//   - It adds an element, or writes under a key, without the field. The other build shows that as another element or
+//     key.
+//   - It sets a value as a whole, so the field becomes zero.
+//
+// A build does not show an element, key or value with an integer that is too wide for it. A Register then looks unset.
+// Nothing is lost, and other writes go on.
+//
+// A struct that embeds grains.Unknown keeps the fields of other builds, if you change a value that you have read. A new
+// value has no unknown fields. Elements and keys that differ in an unknown field are different in every build. A nested
+// struct needs its own grains.Unknown.
+//
+// While a caller and its replica have other fields in an element or key, Remove, Contains and Get cost the replica a
+// walk over the variable, and Len transfers the variable.
+//
+// A struct of CRDTs may gain a field too. A build that lacks the field stores and passes on its changes, but cannot
+// make them. So during the upgrade:
+//
+//   - A change of the field goes to a replica that has it. If none is up, the error is grains.ErrNotExecuted.
+//   - An atomic block that changes it fails with a [*NotEverywhere], and a device's change waits, until all silos have
+//     it.
+//   - Replicas that lack the field are repaired only while it has at most 1 MiB. Beyond that, they get what they have
+//     missed after their upgrade.
+//
+// # Writers who are not trusted
+//
+// A replica compares each write of a device or session with its state, so that one writer cannot make the writes of
+// others fail or vanish. A device finds its refused changes in Node.Refused.
+//
+//   - An amount up to 2²⁴, about 16 million, counts if the counter has room and its value stays within the type. It
+//     takes 200 billion other writes to use up that room.
+//   - A larger amount must leave 2⁵⁷ of room for each of its bits. A counter takes only a few amounts near 2⁵⁶ in two
+//     minutes. So it takes 100 million writes to keep an amount of a billion out. No amount may be above 2⁵⁶.
+//   - A time that is more than a second ahead is moved back to that bound.
+//   - A device's change that replaces a value which a silo has dated ahead waits for that time, for up to an hour.
+//     Beyond that it is refused: write with a [Level].
+//   - A write is refused if it removes additions, or resets amounts, that no replica knows. A device's change waits
+//     while a silo may know them, even one that is down. It may name additions that were lost with all replicas. Of the
+//     additions of removed silos, 16 ranges of dots count. A device that shows further ones must remove them again.
+//   - A write is refused if it removes an element of a Set or an RWSet that it does not name.
+//   - A write is refused if it gives the rights of a bounded counter to anything but a silo or atomic blocks.
+//
+// Amounts in an ORMap have no bound: they need no room, and removing the key takes them back. A type of your own is
+// checked only as far as it consists of types of package crdt.
+//
+// # The room of a counter
+//
+// A Counter has a row for each replica, which holds 2⁶⁴ of additions and as much of subtractions. Atomic blocks and
+// devices share one row. A replica whose row is full leaves the write to the next one, and concurrent writes cannot
+// overfill a row. An amount for which there is no room fails with grains.ErrTooLarge, even from a trusted writer. So
+// does a Mutate whose amounts exceed a row.
+//
+// Silos, and clients of their own port, are trusted with amounts, times and removals. They must keep the value within
+// its type, because no replica knows all rows at once. Beyond its type, a Counter wraps around and a GCounter shows
+// 2⁶⁴−1.
+//
+// # When a silo leaves
+//
+// A silo that stops in order, or learns that the others have removed it, first hands over the writes that only it has.
+// That can fail if it is cut off, or if a replica does not answer. Its log then warns: keep the directory. A variable
+// with one replica is handed over too. It is served again when its silo returns or is removed.
 package variable

@@ -21,6 +21,17 @@ type Edits[E any] struct {
 
 // Edited returns what the write of a [Text], a [List] or a [MovableList] does. Give it the context of Config.Authorize. It reads the
 // variable if the write removes or moves anything. The hook should return its error: it also fails if it cannot see all of the write.
+//
+// The following holds for a hook, and for rules.Insert and rules.Cut:
+//
+//   - A change may delete what it inserts itself. That requires the Who of both rules, and no Which sees it. The same
+//     holds for a writer's own insertion that has not reached the judging silo yet, if the change repeats it.
+//   - A silo puts off a change that inserts, removes or moves an element which its build cannot read.
+//   - Looking at the removal of what the same hand-in has inserted takes an entry of the ledger.
+//   - To bound a text, add the inserted length to its Size, and allow removals without a bound. Size counts characters,
+//     or ranges of ids if those are more. Each change of a device then takes an entry of the ledger.
+//
+// A client's atomic block requires rules.Write.
 func Edited[E comparable](ctx context.Context) (e Edits[E], err error) {
 	a, l := asked(ctx)
 	d, ok := draftEngineAs(l, nil)

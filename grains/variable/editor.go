@@ -20,6 +20,16 @@ import (
 // why. The copy keeps what was typed.
 //
 // On a device, a change that is refused later leaves the copy in a Pull, and the editor goes on.
+//
+// A write fails for good if it is denied or over a limit that the node did not know, if the device is full, or if the
+// variable is deleted. The editor repeats a write whose answer is lost, and it counts once. The editor also stops when
+// its context ends, so close it first.
+//
+// Edits that pile up are sent together, in changes of at most 16 KiB that fit MaxMessage. A device assumes a MaxMessage
+// of 1 MiB until its first contact. A change is refused as a whole, so call Flush between two edits to keep them apart.
+//
+// A deletion, an Undo or a Redo that does not fit is sent as several changes, which rules judge one by one. Those that
+// delete build on those that insert, so nothing is deleted if an insertion is refused.
 type TextEditor struct {
 	handle  *TextHandle
 	life    context.Context
@@ -122,6 +132,9 @@ func (e *TextEditor) splice(s crdt.Splice, merge bool) error {
 }
 
 // Undo takes back this editor's last step, and leaves what others have written. It returns how the copy has changed.
+//
+// An editor keeps 1,000 steps, in memory. Restored characters are new ones: cursors do not return to them, and two
+// people who undo the same deletion double the text.
 func (e *TextEditor) Undo() ([]crdt.TextChange, error) {
 	return e.apply(func(as *crdt.Minter) (*crdt.Text, error) { return e.history.Undo(e.text, as), nil })
 }

@@ -26,6 +26,8 @@ import (
 // The replica that may have made the change has its id on disk, and repetitions go there. While that silo is down they fail
 // with grains.ErrUnknown. An hour after the first try they fail with [ErrTooLate]. After a *crdt.NoRights nothing was
 // taken, and no earlier try will take anything.
+//
+// A Once does not outlive its process.
 type Once struct {
 	write    wire.Once
 	variable wire.ID

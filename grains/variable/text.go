@@ -17,6 +17,62 @@ import (
 // replica has it at that moment. For positions in what a user sees, use [TextHandle.Edit].
 //
 // An edit outside the text, or with invalid UTF-8, fails with a *crdt.BadEdit.
+//
+// The sections below hold for lists too.
+//
+// # Costs
+//
+// An editor's edits, Splice and Append neither copy nor transfer the state. These cost as much as the variable is long:
+//
+//   - Mutate, and so each edit of a field of a struct.
+//   - Set, and the methods that end in Func.
+//   - Other changes of lists, and a handle's cursors, on a node without a replica or a copy.
+//   - Further edits of the same variable in one atomic block or group.
+//   - A removal or a move that rules.Cut or [Edited] looks at, in a group or on a silo without a replica.
+//   - A refusal, and each signed state of a variable that is shared with friends.
+//   - The first read, and a client's first insertion, after a node has loaded the variable.
+//
+// An atomic block that edits a text runs again if another block or a device has changed the text meanwhile, as under
+// txn.Validate.
+//
+// # Refusals
+//
+// Each insertion is attached to a neighbouring character. If the silos refuse a change of a device, they also refuse
+// the changes that are attached to it or delete a part of it. Value at the edge.Refusal returns what the change has
+// inserted, in the order in which a rule sees it. In a struct, call Inserted on the field. Redo puts the characters
+// back, and never doubles them.
+//
+// A change is also refused if it is attached to one of these:
+//
+//   - A friend's change that this device has given up. Redo helps after the friend has handed that change in.
+//   - What the silos have lost in a restore. Redo helps after its writer has handed it back.
+//   - A change that the silos have forgotten, and have never applied. Redo that change first.
+//   - What only a replica has that is down. Redo helps when that silo is back.
+//
+// # What remains of deleted text
+//
+// The state keeps the ids and positions of deleted characters. It has no times and no principals. The content stays in
+// these places:
+//
+//   - The logs of the ledger and of replicas, and the databases of devices, until they are compacted.
+//   - The ledger's last 16 MiB of changes of variables, however old they are. New backups have those too.
+//   - Backups that were taken before, and devices that have not been online since.
+//   - The writer's device, among its last acknowledged changes and its refusals.
+//   - An open editor, for Undo.
+//
+// # How characters are named
+//
+//  1. The node that makes an edit names its characters, by a random seed and a counter (crdt.Pen). These are never
+//     stored, so no crash or restore can make a node give a name twice.
+//  2. The name of the writer is a hash of the seed, with 64 bits. A change carries the seed, and a state does not. So a
+//     reader cannot write under another's name.
+//  3. Friends see changes. So a device's hash includes its principal, which the ledger and the friends check. What a
+//     device has typed before its first contact goes to no friend.
+//  4. Nobody translates names. A change is its own delta, and receiving it again changes nothing.
+//  5. A replica admits a change only if it has the characters that the change builds on, and knows their positions.
+//     Before it refuses a device, it catches up with the ledger and the other replicas.
+//  6. An edit may build on a waiting change of a peer, or of an earlier incarnation of its device. The device then
+//     waits for the answer to that change first, which costs a round trip.
 type TextHandle struct {
 	Handle[*crdt.Text]
 	flow.Of[string]

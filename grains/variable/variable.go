@@ -26,6 +26,8 @@ func Replicas(n int) Option { return Option{replicas: max(n, 1)} }
 
 // Split divides a family by key into n parts for graphs, at most 64. Each part, and each Map, FlatMap and Filter of it, is an
 // operator of its own, and its silo follows only the keys of that part. Split has no effect on a single variable.
+//
+// The first other operator gathers the parts. A later build may choose another n.
 func Split(n int) Option { return Option{parts: min(max(n, 1), 64)} }
 
 func chosen(options []Option) (all Option) {

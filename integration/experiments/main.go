@@ -1,4 +1,4 @@
-// Command experiments runs scenarios on many nodes, and writes tables, plots and a report. See docs/experiments.md.
+// Command experiments runs scenarios on many nodes, and writes tables, plots and a report. See README.md in this folder.
 package main
 
 import (

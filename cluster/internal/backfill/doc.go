@@ -8,4 +8,19 @@
 // A txn.State is replaced in the ledger, on the condition that its version is still the one that was converted. An
 // activation that has it in memory finds that out like any other conflict, and runs its block again. A grains.State and
 // the segments of a journal are replaced in a turn of their grain, which does not activate it.
+//
+// # When it runs
+//
+// A backfill converts txn.State, grains.State, the events of journals, and the data and signals of sagas. It begins
+// when all silos have the migration. If an older build starts, it begins again once that build is gone. With several
+// ledgers, a replica of each must host the kind, or the backfill waits.
+//
+// While the build has the migration, the silos read the whole kind again after the backfill has finished, and then less
+// often, down to once an hour. A start does not read it.
+//
+// # Failures
+//
+// A value fails if its migration panics, does not return within 10 seconds, or makes a value larger than MaxMessage.
+// All other values are converted. Failed ones are tried again, after 5 minutes at most. Administrators are shown ten
+// keys with their errors, which only the memory of silos has.
 package backfill

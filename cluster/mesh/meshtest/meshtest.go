@@ -10,6 +10,8 @@
 // These are the nodes of package mesh. Only the network, the clock and the disk are simulated. Write on the goroutine that runs
 // the simulator. Processes run there too, so a seed always gives the same run. Watch and Await block, and need goroutines of their
 // own. So does dataflow.Bind: use testing/synctest to wait for them.
+//
+// Sync needs a goroutine too, and Close does not wait for deliveries here.
 package meshtest
 
 import (

@@ -4,6 +4,9 @@
 // ends when its peer has been silent for twice the overlay's Timeout. So a node of HyParView keeps about ten,
 // however large the overlay is. Package actor is not used: it keeps a connection to every node that it
 // has met, and its libraries alone add 3 MB to a process.
+//
+// All nodes may have the same Config.Join, and start in any order. A node refuses those with another name, membership
+// or CA: see [Foreign].
 package host
 
 import (
