@@ -46,7 +46,7 @@ func HookOf(ctx context.Context) Hook {
 }
 
 // ErrNoArguments is the error of [Arguments] for a request that has none. Such a request is no call, sets a reminder, or asks for a
-// later batch of a stream.
+// later batch of an iterator.
 var ErrNoArguments = wire.ErrNoArguments
 
 // Arguments decodes the arguments of the call that a hook is asked about. A is the type of the method's one argument. For

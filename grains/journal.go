@@ -42,9 +42,12 @@ func (j *Journal[S, E]) State() S { return j.journal.State() }
 // Len returns how many events there are.
 func (j *Journal[S, E]) Len() uint64 { return j.journal.Len() }
 
-// Append saves events, all or none, and folds them into the state. Together they may have Config.MaxMessage less 64 KiB. Its
-// errors are those of [State.Save]. After an error
-// the state is as it was. If the error leaves it open whether the events were saved, a later Append removes them.
+// Append saves events, all or none, and folds them into the state. Together they may have Config.MaxMessage less 64
+// KiB. Its errors are those of [State.Save]. An activation loads a snapshot and at most 64 events, so Append also fails
+// with [ErrTooLarge] when a snapshot is due and the state exceeds MaxMessage.
+//
+// After an error the state is as it was. If the error leaves it open whether the events were saved, a later Append
+// removes them.
 func (j *Journal[S, E]) Append(ctx context.Context, events ...E) error {
 	return j.journal.AppendEvents(ctx, events)
 }
@@ -58,5 +61,5 @@ func (j *Journal[S, E]) Events(ctx context.Context, from uint64) iter.Seq2[E, er
 // Delete removes all events, and makes the state the zero S. The next event is number 0 again. It costs up to three saves, and one
 // for each 64 events or 64 KiB. Its errors are those of [State.Save], and txn.ErrUnsupported while a silo runs an older release.
 //
-// After an error the grain has all events or none, but some may still be stored: call Delete again.
+// After an error the grain has all events or none, but some may still be stored, where administrators see them: call Delete again.
 func (j *Journal[S, E]) Delete(ctx context.Context) error { return wire.DeleteJournal(ctx, j) }

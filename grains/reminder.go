@@ -30,8 +30,41 @@ type (
 )
 
 // Cron is a schedule by the five fields minute, hour, day of the month, month and day of the week: "30 6 * * 1-5" is
-// half past six from Monday to Friday. A sixth field, in front, is for seconds. Times are UTC unless a zone stands before them: "CRON_TZ=Europe/Rome 30 6 * * *".
-// Spellings are those of Vixie cron, such as "@daily". A time of the day ticks once on each day, also if the clock skips or repeats it.
+// half past six from Monday to Friday. A sixth field, in front, is for seconds. Times are UTC unless the schedule names
+// a zone.
+//
+//	1,15  9-17  *  ?         a list, a range, and two spellings of all values
+//	*/15, 9-17/2, 5/15       steps through the field, through a range, from a value on. They start again with
+//	                         the field: the minute */45 is 0 and 45
+//	jan, MON-FRI, sat-sun    names, also in full. Sunday is also 0 and 7
+//	0 6 $ * *, 0 6 L * *     the last day of each month. A month without a 31st has no tick for 31
+//	0 6 1 * mon              with both fields for days, a day that matches either
+//	@yearly, @annually, @monthly, @weekly, @daily, @midnight, @hourly
+//	                         at the start of each. A week starts on Sunday
+//	@every 90m               like Each, in whole seconds
+//	CRON_TZ=Europe/Rome 30 2 * * *
+//	                         in that zone
+//
+// Changes of the clock follow Vixie cron. If the clock skips a fixed time of the day ("30 2 * * *", "@daily"), the
+// schedule ticks at the change, once for all skipped times. If the clock repeats such a time, it ticks the first time.
+// A schedule with * or an open step in the minute or the hour ("30 * * * *", "0 */2 * * *") has no tick for a skipped
+// time, and two for a repeated one.
+//
+// A silo looks for a zone in the folder that ZONEINFO names, then in the machine's database, then in its own copy. Keep
+// the databases of all silos equally recent. A silo that lacks the zone of a stored schedule logs that, and keeps the
+// ticks for a silo that has it. The metric martinelli_background_overdue_seconds then counts from the last tick.
+//
+// Setting a schedule that would not tick as it reads fails with an *[Invalid]:
+//
+//	refused                                     write instead
+//	a step longer than its field: */90 * * * *  Each
+//	@every 1500ms                               Each
+//	a range that runs backwards: 22-2           22-23,0-2
+//	0 0 */2 * mon                               0 0 1-31/2 * mon, for days that match either
+//	CRON_TZ=Local, or an empty zone             the zone's name
+//	@reboot                                     a silo.Service
+//
+// The fourth has a step from * in one field for days while the other is restricted. Crons disagree on what that means.
 func Cron(fields string) Schedule { return Schedule{Cron: fields} }
 
 // Each is a schedule with a period, which begins when it is set. It is a second or more.

@@ -43,8 +43,9 @@ const (
 // A tick is a turn of the grain: it waits until no other call runs, and no other call runs beside it. If it returns an
 // error or panics, the silo logs that, and the timer goes on. Its context ends when the grain has moved.
 //
-// The timer ends with the activation. It does not keep the grain in memory: ticks are no calls ([KeepAlive] does). What
-// has to happen although the grain is not in memory is not for a timer.
+// The timer ends with the activation. It does not keep the grain in memory: ticks are no calls ([KeepAlive] does). When
+// the silo finds the grain idle, no further tick begins, and the grain leaves after those that run. Use a reminder for
+// what must happen although the grain is not in memory.
 //
 // A period that is not positive is an *[Invalid].
 func Every(g Implementation, period time.Duration, tick func(context.Context) error, options ...TimerOption) (*Timer, error) {

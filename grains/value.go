@@ -14,7 +14,7 @@ import (
 //	ctx = Tenant.With(ctx, "acme")          // where the request comes in
 //	tenant := Tenant.Of(ctx)                // in any grain that it leads to
 //
-// Values travel with one-way calls and with streams too. They prove nothing: the caller chooses them. A call carries
+// Values travel with one-way calls and with iterators too. They prove nothing: the caller chooses them. A call carries
 // at most 32 values, and 8 KiB of values and names together. Calls without values pay nothing.
 type Value[T ~string] struct{ name string }
 

@@ -26,6 +26,17 @@ type Plan []interface{ GrainID() grains.ID }
 //
 // A wrong plan changes no result, but can be much slower than none. A plan is ignored outside of a grain's method, and inside another
 // block. Errors: those of Atomic, and grains.ErrTooLarge for more than MaxPlan calls.
+//
+// Whether a plan pays:
+//
+//   - Where nothing is busy, it costs about a fifth of the throughput.
+//   - All frequent blocks of a busy grain need one, also those that only read. So read several busy grains in a planned
+//     block of some grain, and not in a [ReadAtomic]. One block without a plan that runs all the time takes the whole
+//     gain away.
+//   - The plan must be right, and its blocks must seldom fail after their first change, because the blocks behind a
+//     failed one run again. Otherwise Atomic is as fast or faster: up to ten times on one silo in memory.
+//   - Others wait for a slow block for a second at most. Then they go ahead, and the slow block may have to run again.
+//   - With several ledgers it gains next to nothing, because blocks keep their locks there.
 func Planned(ctx context.Context, c grains.Caller, plan Plan, f func(context.Context) error) error {
 	return plan.run(ctx, c, closure(f))
 }

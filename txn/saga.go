@@ -67,6 +67,19 @@ func onData[T, R any](f func(*T) R) func(any) R {
 //
 // Each run is a grain of the kind "saga:NAME", whose transactional state is the run's position and data. Runs are not
 // isolated: others see what a step has done before it is compensated. wasmc leaves the functions of the steps out of pages.
+//
+// Costs:
+//
+//   - Each step is one atomic block, and so is each failed try. Starting and waking cost blocks too: a run of three
+//     Steps has four entries in the ledger by its end. Wait costs one read.
+//   - With several ledgers, a run and its reminder are in one. A step that changes a grain in another ledger spans
+//     both.
+//   - Runs and their lists are on disk. A run that sleeps, awaits a signal or has finished takes no memory once its
+//     grain is idle.
+//   - On each silo, 36,864 runs of a saga can be inside a step, and 4,096 can begin a slow step every five seconds.
+//     Further runs wait. Cancel has room of its own to end a call under way.
+//   - A run that gets a signal, Resume or Cancel during a [Call] costs a block each minute until the call returns, and
+//     more in the first minute. If its silo ends meanwhile, the run goes on up to a minute later.
 func Saga[T any](name string, steps ...StepOf[T]) SagaOf[T] {
 	return SagaOf[T]{sagaDeclaration{name: name, version: 1, steps: declarations(steps), keep: 24 * time.Hour}}
 }
@@ -86,6 +99,20 @@ func (s SagaOf[T]) Timeout(d time.Duration) SagaOf[T] {
 // Version numbers the list of steps, 1 by default. Raise it when you add, remove or reorder steps, and say with
 // [SagaOf.Finishes] or [SagaOf.Moves] what becomes of the unfinished runs. A build leaves runs of other versions untouched,
 // and reports them as stuck. If you rename the function of a step, use [StepOf.Named] instead.
+//
+// A run starts with the version of the silo that has its grain. If a new run comes to an old silo during a rolling
+// upgrade, it waits there, untouched, until a new silo has it.
+//
+// The code inside a step, and the options of steps and of the saga, may change without a new version. A run has the
+// options of its silo, also during a rolling upgrade:
+//
+//   - It takes a changed Timeout or After when it next wakes, and keeps what it has waited. A run that only waits for a
+//     signal does not wake: use [Run.Resume].
+//   - It takes a longer Keep, and never a shorter one.
+//   - If it finishes by an earlier version, it keeps the saga's Timeout that it had.
+//   - If it has begun a [Call], it ignores a Pivot that is added or removed there, and a compensation that is added.
+//   - If a compensation that it may need is removed, it is stuck until that is restored.
+//   - If a silo of the release 811117a has stored it, it keeps the times of its present step.
 func (s SagaOf[T]) Version(n uint32) SagaOf[T] {
 	s.version = n
 	return s
@@ -103,6 +130,9 @@ func (s SagaOf[T]) Finishes(version uint32, steps ...StepOf[T]) SagaOf[T] {
 //
 // A run cannot move while the present version lacks a [Call] that the run has begun, a compensation that it may need, or the pivot
 // that it has made. Declare Finishes too for such runs.
+//
+// A run also makes a step that now stands before its position. The release 811117a did not store which step was the
+// pivot. So its runs that are past the pivot can move only if the present version has every step that they have made.
 func (s SagaOf[T]) Moves(version uint32, convert func(*T) error) SagaOf[T] {
 	s.moves = append(slices.Clip(s.moves), earlierData{version, onData(convert)})
 	return s
@@ -162,6 +192,13 @@ const (
 // An error of do fails the run, unless the step has a [StepOf.Retry]. A try that outlasts its [StepOf.Timeout] counts
 // for Retry too. Without Retry the run fails if the fifth try does that. If do could not reach a grain, or panicked, it is tried
 // again without limit.
+//
+// A try in which do returns context.DeadlineExceeded or context.Canceled of a context of its own counts like one that
+// has timed out. There are five because a lost message may be the cause. Changes that the cluster refuses, as too large
+// or not authorized, are tried without limit, and the run is listed as stuck.
+//
+// A Step keeps the run's turn until it ends. Status and Cancel wait for it until their deadline, and Wait goes on
+// waiting. A Step can start a run of another saga as a part of its block.
 func Step[T any](do, undo Action[T]) StepOf[T] {
 	return newStep(stepRules{sort: blockStep, tries: 1, pause: time.Second, timeout: 30 * time.Second}, do, undo)
 }
@@ -177,6 +214,9 @@ func newStep[T any](rules stepRules, do, undo Action[T]) StepOf[T] {
 // Its compensation undo may be nil. It runs for every call that was begun, also for one that has failed, because an answer may
 // have been lost. So it must succeed if there is nothing to undo. A request of do may also arrive after that of undo, and the
 // other system must then refuse it: [Try.Key] tells undo the key of do.
+//
+// Every failed try counts for Retry, also a panic or a grain that cannot be reached. A Call may take days, if its
+// Timeout allows that. Its run answers Status and Cancel meanwhile.
 func Call[T any](do, undo Action[T]) StepOf[T] {
 	return newStep(stepRules{sort: callStep, pause: time.Second, timeout: 30 * time.Second}, do, undo)
 }
@@ -242,6 +282,9 @@ func (s StepOf[T]) If(f func(*T) bool) StepOf[T] {
 
 // Pivot marks the point of no return. Once the step has succeeded, the run is never compensated: later steps are tried, and
 // signals are awaited, without limit. From then on Cancel is refused; if the step is a [Call], from when it begins.
+//
+// Mark a Call that cannot be undone. If such a Call has a compensation and runs out of tries, it is compensated.
+// Without one it ignores the limit of Retry, and is tried until it succeeds or returns a [Final] error.
 func (s StepOf[T]) Pivot() StepOf[T] {
 	s.pivot = true
 	return s

@@ -37,6 +37,10 @@ type RunPage struct {
 
 // List returns up to size runs, from 1 to 1,000. after is "" for the first page, and else the Next of the page before. The list
 // follows the runs some milliseconds later, and is no part of an atomic block.
+//
+// With several ledgers, a page asks the leader of each. The answer names each different set of compensations that
+// unfinished runs have, and must fit Config.MaxMessage. The default has room for a few thousand sets. Each step with
+// both If and a compensation can double their number.
 func (s SagaOf[T]) List(ctx context.Context, c grains.Caller, which Selection, after string, size int) (RunPage, error) {
 	q := sagaRequest{Which: which, Name: after, Size: size}
 	if err := q.checkPage(); err != nil {

@@ -122,7 +122,7 @@ type Failure struct {
 	// Saga and Run are the saga's name and the run's id. Step is where the run was when it failed.
 	Saga, Run, Step string
 	// Cause is the step's last error, [ErrCancelled], [ErrTimeout] or [ErrAbandoned]. The exported errors of the saga's
-	// package keep their identity.
+	// package keep their identity. It is a context.DeadlineExceeded if the last try of a Step or Call outlasted its Timeout.
 	Cause error
 }
 

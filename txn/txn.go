@@ -1,71 +1,3 @@
-// Package txn provides atomic blocks. A block changes the transactional state of several grains, and variables, all
-// or nothing. Blocks are strictly serializable among each other.
-//
-//	type account struct {
-//		grains.Implements[Account]
-//		balance txn.State[int64]
-//	}
-//
-//	func (a *account) Transfer(ctx context.Context, to AccountID, amount int64) error {
-//		return txn.Atomic(ctx, a, func(ctx context.Context) error {
-//			err := a.balance.Update(ctx, func(b *int64) error {
-//				if amount <= 0 || amount > *b {
-//					return ErrAmount
-//				}
-//				*b -= amount
-//				return nil
-//			})
-//			if err != nil {
-//				return err
-//			}
-//			return GetAccount(a, to).Deposit(ctx, amount)
-//		})
-//	}
-//
-// # What a block is
-//
-// The function that is passed to [Atomic] is the block. Whatever it does with the context that it is given (reads and
-// updates of [State], calls of grains that do so, operations on variables) takes effect together when it returns nil,
-// and not at all when it returns an error. It may be called several times, because a block that is in the way of an
-// older one is undone and tried again. So it must have no other effect.
-//
-// A method that returns an error inside a block undoes nothing by itself: return the error from the
-// block to undo everything.
-//
-// # Locks
-//
-// Each grain's transactional state is locked by the block that touches it, until the block is submitted. Blocks do
-// not deadlock, even when they wait for turns of grains: an older block that needs what a younger one holds makes the
-// younger one release it and start again (wound-wait; Rosenkrantz, Stearns, Lewis 1978). A block that was begun in a
-// grain's turn gives up that turn between two tries: other turns may run there meanwhile.
-//
-// # Commit
-//
-// The decision is one entry of a replicated log, the ledger. It contains what the block wrote, and for each state
-// that the block read, which attempt wrote that state. It takes effect only if everything that was read is still
-// current. Locks are released when the entry is submitted, before it is decided: a block that reads what an undecided
-// one wrote fails if that one fails.
-//
-// Blocks that collide on one silo run one after another. A grain at which many blocks wait releases its lock sooner, when the
-// call that changed it returns. Blocks that share such grains of several silos should name them beforehand: see [Planned].
-//
-// A block that only reads usually has no entry. In a cluster with several ledgers, a block that spans them commits in two
-// phases, and keeps its locks until it is decided.
-//
-// # Variables
-//
-// A block's operations on variables take effect in the order in which blocks commit: a later block wins over
-// all that committed before it. That happens soon after the block has returned. The node that committed it
-// shows it from then on; a read at another node may not show it yet. A read inside a block shows the nearest
-// replica, with the operations of the block itself.
-//
-// # Outcomes
-//
-// [Atomic] returns nil (committed), an error of the function or one that wraps [ErrAborted] (no effect), or an
-// *[InDoubt] that carries the block's id: ask [Outcome]. If the function fails because no silo could serve a call at
-// the moment, its error wraps ErrAborted too: begin the block again. The first block that a call from outside the
-// grains begins has the id of that call. After a [grains.ErrUnknown], [IDOf] returns this id, Outcome says what
-// became of the block, and [Retry] repeats the call so that it is executed at most once.
 package txn
 
 import (
@@ -213,6 +145,13 @@ func restoreNothing(any, []byte) error { return nil }
 // of a call are parts of it: the call is committed if one of them is. Outcome costs an entry of the ledger. An error,
 // for example because ctx ended before a leader answered, says nothing about the block: ask again. If the id is another
 // principal's, the error is a grains.ErrDenied.
+//
+// Any process of the same principal can ask, also after a restart of the silos. A client can ask about a silo's block
+// only after that block has returned, or its silo has stopped answering. So its question aborts no such block.
+//
+// An outcome is forgotten once its caller has the answer. If the answer was lost, the outcome is kept for at least 30
+// seconds, however many calls the client makes. Of clients that have begun no block for 30 seconds, the ledger keeps
+// the outcomes of the last 1,500, up to 8 MiB, and forgets the oldest. A principal also has a quota.
 func Outcome(ctx context.Context, c grains.Caller, id ID) (Result, error) {
 	return wire.Of(c).Outcome(ctx, id)
 }
@@ -234,4 +173,11 @@ func IDOf(err error) (ID, bool) {
 // call began has committed, nothing runs, and the result is the reply that was kept, or [ErrReplyLost]. If not,
 // its earlier tries cannot commit any more, and the call runs. Once [Outcome] has answered Aborted, a retry is
 // refused with an ErrAborted: make a new call.
+//
+// No reply is kept if the method's result is not the value of its [AtomicValue], if the client has more than 16 MiB of
+// newer replies, or after an erasure. If the repeated call cannot be made, the outcome is still unknown, and the error
+// has the same id.
+//
+// If the method begins no block, and calls grains that do, the call is not repeated once one of those blocks has
+// committed. The error is then ErrReplyLost. Only a method with //grain:idempotent runs again.
 func Retry(ctx context.Context, id ID) context.Context { return wire.WithRetry(ctx, id) }

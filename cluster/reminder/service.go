@@ -1,10 +1,3 @@
-// Package reminder calls the methods of grains by their schedules, and makes the durable calls that grains keep.
-// It is an engine, and not for applications: see docs/stability.md.
-//
-// The reminders of a grain are a part of its transactional state, which a silo reads at its replica, or at the leader of their
-// ledger. The silo that holds the slot of a grain calls its methods. Twice a second it notes in the ledger, for each slot
-// that had ticks, up to when all were delivered; its successor goes on from there. Work that has failed too often
-// becomes a dead letter. Work is not in memory until it is nearly due, and there is room for it.
 package reminder
 
 import (

@@ -11,6 +11,16 @@ const longestWait = time.Minute
 // Under testing/synctest it is time.Sleep at a fraction of the cost, because silos that have nothing to do skip their
 // heartbeats. The cost follows what happens, not d. Outside of synctest nothing can set the clock that grains read. So
 // Advance takes d of real time there, and fails the test if that is more than a minute.
+//
+// Idle grains leave memory, and the others keep theirs. References, watches and devices stay usable. Work that is due
+// in the last moment may not have finished. Under synctest these cost processor time:
+//
+//   - After a write, such as a tick, a step or a try, the silos run in full until a second after the last write that
+//     follows from it. That costs some tens of milliseconds. Writes every few seconds cost as much as time.Sleep.
+//   - When a fault begins or ends, the silos run in full for 15 seconds, so they elect leaders and move grains as
+//     usual.
+//   - A device, a Watch of a variable, a process, a Bind, and a cut-off silo with a reminder due go on asking every few
+//     seconds. That costs up to some seconds for each simulated day.
 func (c *Cluster) Advance(d time.Duration) {
 	c.t.Helper()
 	switch {

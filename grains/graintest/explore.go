@@ -60,6 +60,8 @@ const (
 //
 // Faults and decisions follow from a seed. The error names it, and lists the faults. Set GRAINTEST_SEED to that number to
 // try it alone, a hundred times: which goroutine is first is up to Go, so one run may go well.
+//
+// Faults begin within a second of simulated time, so let program take some seconds.
 func Explore(t *testing.T, config Config, seeds int, faults Fault, program func(ctx context.Context, c *Cluster, r *rand.Rand), invariant func(ctx context.Context, c *Cluster) error) {
 	t.Helper()
 	tries := make([]uint64, seeds)

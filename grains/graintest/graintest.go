@@ -81,9 +81,11 @@ type Config struct {
 	Incoming, Outgoing []grains.Interceptor
 	// Lag makes replicas of variables, views and queries follow a write late, as they do in production. Each hop takes
 	// between half of Lag and Lag: to another replica, into a view, and from silo to silo or to the client. It is at most a
-	// second. Default: none. Calls and atomic blocks are not delayed.
+	// second. Default: none. Calls and atomic blocks are not delayed, and a replica shows its own writes at once.
+	// A write needs one hop to another replica, one into a view or query, and one more for each silo or client on its way.
 	Lag time.Duration
-	// Seed decides the lag of each hop. [Explore] sets it to the seed that it tries.
+	// Seed decides the lag of each hop. [Explore] sets it to the seed that it tries. It does not decide where
+	// replicas and operators are placed.
 	Seed uint64
 	// The other fields are those of the same names in silo.Config, for every silo, with the same defaults. MaxMessage
 	// is also the client's. The client has no certificate, so its Principal is empty. A [Device] has one.

@@ -1,14 +1,3 @@
-// Package presence has short-lived values in rooms, such as cursors and who is online. They pass neither the ledger nor a disk.
-//
-//	var Cursors = presence.By[string](presence.Of[Cursor]("cursors"))
-//
-//	me, err := Cursors.Enter(ctx, client, "doc-17")
-//	defer me.Leave()
-//	err = me.Set(Cursor{Line: 3})
-//	for others, err := range me.Others(ctx) { … }
-//
-// A room is a grain that keeps the values in memory. Each member renews its own, so a room that has moved fills again.
-// docs/presence.md has the limits.
 package presence
 
 import (

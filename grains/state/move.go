@@ -19,6 +19,11 @@ var Ledger Provider = ledger{}
 //
 // Keep the Move until siloctl migrations says that it is done. Then set Config.States to the new provider. A silo that is
 // given only one of the two before that is refused. To go back, give the silos the opposite Move, at any time.
+//
+// A silo that is given the old provider after the move is refused too. Take a new backup afterwards: one from before a
+// move into the ledger needs a backup of the old provider from the same time.
+//
+// Only the fields that the build declares leave the ledger. An indexed grains.State keeps a copy there.
 func Move(from, to Provider) Provider { return move{from: from, to: to} }
 
 type ledger struct{ silos }

@@ -1,21 +1,3 @@
-// Package state is where silos keep what grains save: the values of [grains.State].
-//
-// A silo has one [Provider], its Config.States. By default that is the replicated log: a value is on the disks of a
-// majority of the silos when Save returns, and each silo holds all values in memory. Other providers keep them
-// elsewhere. [ByKind] uses several, and [Move] moves the values from one to another.
-//
-// # Writing a provider
-//
-// A Provider has two methods. Package grains/statetest tests one: it says what is wrong with it. What makes a provider
-// safe is fencing. Two silos may believe for a moment that they have the same grain: one was paused, and wakes up after
-// the grain has moved. Each grain has an [Owner], whose Token grows whenever the grain may have got another one. So
-// Load notes the token, and from then on no owner with a smaller token can save.
-//
-// Storage that offers only compare-and-swap does it by writing the token into each of the grain's records in Load:
-// that changes their versions, and a save that is late no longer finds the version that it knows.
-//
-// A provider should also be a [Lister]. Silos then convert and move the values of grains that nobody calls. If it
-// is a [Pinger], they report that its storage is down before a call needs it.
 package state
 
 import (

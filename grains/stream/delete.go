@@ -18,6 +18,35 @@ import (
 //
 // Errors: txn.ErrUnsupported on a client, in a block, while a silo runs a release that cannot delete, or if the log of
 // Config.Streams is no [Deleter].
+//
+// Delete waits, and may run out of time, in these cases:
+//
+//   - A silo has died, and is not removed yet.
+//   - Events of committed blocks are not published yet. That takes five seconds if the deleting grain keeps one.
+//   - A grain keeps an unpublished event of the key, and no silo hosts its kind. The error names the kind.
+//   - So many grains keep unpublished events of the stream that a silo cannot read them in nine seconds.
+//   - A backup has yet to copy the events of natsserver. One that was abandoned counts for two more minutes.
+//
+// After Delete has returned:
+//
+//   - The events are in no later backup. The ledger refuses a dead letter that is still on its way from a removed silo.
+//   - A second later, the progress of subscribed methods no longer names the key. siloctl erase also cleans the
+//     progress of methods that were removed. It takes the stream's name, or stream:NAME if another kind has that name
+//     too.
+//   - A name of PublishOnce still counts for the rest of its two minutes, unless NATS restarts.
+//
+// Readers do not take a deletion for an expiry, even if it is interrupted. With NATS, a stream remembers the 1,024
+// longest gaps that deletions have left between its events. One deletion notes up to 65,536 events, as far as NATS
+// lists them within five seconds. A reader that meets a gap beyond these limits gets [ErrExpired], whose text says that
+// the events may have been deleted.
+//
+// The bytes of the events may stay on disks. The key stays with them, with %2C for a comma and the like:
+//
+//   - in a file of events in NATS, until NATS compacts it or all its events are gone;
+//   - in the Raft log of a stream on several servers, until NATS has taken a snapshot and dropped that file of the log;
+//   - in a directory N.aside-… of natsserver, until you remove it;
+//   - in the ledger's tables, if a grain has published the event in a block, until newer data replace them or you erase
+//     that grain.
 func (t Topic[E]) Delete(ctx context.Context) error {
 	if _, err := t.codec(); err != nil {
 		return err

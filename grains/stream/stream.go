@@ -91,11 +91,16 @@ type Event[E any] struct {
 //
 // Errors: grains.ErrUnknown if it was sent and nobody has said that it was stored; *grains.Invalid for a name or a key
 // that cannot be; grains.ErrTooLarge if it exceeds Config.MaxMessage or a limit of the provider, also inside a block.
+//
+// If NATS refuses the stream, for example over a limit of its account, Publish fails at once with that cause.
 func (t Topic[E]) Publish(ctx context.Context, e E) error { return t.PublishOnce(ctx, "", e) }
 
 // PublishOnce is Publish for an event that the caller has a name for, such as the number of an order. If two events of a
 // key with one name are published within two minutes, the first is stored. The name has up to 128 bytes. A name that a
 // device or another session gives counts for its principal alone.
+//
+// A MaxAge below two minutes shortens that time. With NATS, PublishOnce is slower for two minutes after a silo starts,
+// because it first reads the names of the key's recent events.
 func (t Topic[E]) PublishOnce(ctx context.Context, id string, e E) error {
 	if err := checkID(id); err != nil {
 		return err

@@ -43,6 +43,11 @@ func (s *Subscription) Stop() { s.end() }
 //
 // The subscription ends with the activation. It does not keep the grain in memory, nor bring it back: see
 // grains.KeepAlive. A method with the directive //grain:subscribe is called whether or not its grain is in memory.
+//
+// Tries and their pauses carry over to a later activation if that subscribes with the same function, and gets the event
+// again. An activation that begins before the last try is stored makes one more. A crash may lose the first seven
+// tries. The retry of a dead letter needs a subscription with the same function too. For tries shorter than 24 hours,
+// use context.WithTimeout.
 func Subscribe[E any](g grains.Implementation, t Topic[E], after Position, on func(ctx context.Context, e E, at Position) error) (*Subscription, error) {
 	codec, err := t.codec()
 	if err != nil {

@@ -1,10 +1,3 @@
-// Package deadletter keeps the events, durable calls and ticks that silos have given up, and retries them on an operator's order.
-//
-// Each letter is a record of ledger 0, so every silo has all of them, and so has a backup. The ledger never forgets a key.
-// So records are numbered, and a new letter takes the first that is vacant, by compare-and-swap. Two silos that keep a letter
-// at the same time meet there. A retry is a mark in the record, and the silo that holds the letter's grain makes the try.
-//
-// Each write also reads the first record. So a new version of that one stops all writes that are on their way: see [Store.Fence].
 package deadletter
 
 import (

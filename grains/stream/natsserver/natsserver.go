@@ -1,26 +1,3 @@
-// Package natsserver keeps the events of streams in the silos themselves, by a server of NATS JetStream that runs in each.
-//
-//	silo.Run(ctx, silo.Config{Streams: natsserver.New(natsserver.Config{}), Grains: …, Listen: …, DataDir: …, Join: …})
-//
-// Give it to all silos of a cluster. An event is on disk when Publish returns: with one silo there, with two on both, and
-// from three on, on two of three at least. The servers can keep the durable state of grains too: see [Server.States].
-//
-// A backup of the cluster has the events and the states.
-//
-// # Ports
-//
-// The server of a silo that is alone uses no port. Those of several silos reach each other at the port that is two after the
-// silo's; the port between them is that of the cluster's logs. They use the silos' TLS and Secret, and refuse the
-// servers of other clusters. Without TLS the servers send a password made from the Secret, which anybody can use who
-// intercepts the network's traffic.
-//
-// # When silos come and go
-//
-// When a second silo joins the first, the events move to a group of servers, and publishing waits meanwhile. A silo that
-// stops or dies keeps its events, and gets what it lacks when it is back. When a silo is removed for good, its server
-// leaves the group, and another one gets copies of what it had.
-//
-// If silos have zones, the copies of each stream move to different ones.
 package natsserver
 
 import (

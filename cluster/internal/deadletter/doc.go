@@ -1,0 +1,18 @@
+// Package deadletter keeps the events, durable calls and ticks that silos have given up, and retries them on an administrator's order.
+//
+// Each letter is a record of ledger 0, so every silo has all of them, and so has a backup. The ledger never forgets a key.
+// So records are numbered, and a new letter takes the first that is vacant, by compare-and-swap. Two silos that keep a letter
+// at the same time meet there. A retry is a mark in the record, and the silo that holds the letter's grain makes the try.
+//
+// Each write also reads the first record. So a new version of that one stops all writes that are on their way: see [Store.Fence].
+//
+// A silo that dies just after it has stored a letter may leave the work to the next silo, for one more try. If that
+// succeeds, the letter is dropped.
+//
+// # Room
+//
+// A cluster keeps 16,384 letters with 64 MiB. One method has at most as much as is still free, so half if it is alone.
+// A grain has at most 100 letters for the ticks of one method. No letter is pushed out. Without room, a durable call or
+// a single tick goes on being tried, and an event waits. A recurring reminder skips the tick, and counts it in the
+// Missed of its next one.
+package deadletter

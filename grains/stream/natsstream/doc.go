@@ -1,0 +1,43 @@
+// Package natsstream keeps the events of streams in NATS JetStream.
+//
+//	s, err := silo.Start(ctx, silo.Config{Streams: natsstream.New(natsstream.Config{URL: "nats://10.0.0.5:4222"}), …})
+//
+// Publish returns when the server has acknowledged the event. By default NATS does that before its disk has the message:
+// set sync_interval to always in the jetstream section of its configuration.
+//
+// # Subjects and format
+//
+// Other programs can publish and read with any client of NATS. The events of the declared stream "sales" are in a
+// JetStream stream of the name streams_sales, which a silo makes when it first needs it. Publish on
+//
+//	streams.sales.KEY
+//
+// Every byte of the key but letters, digits, hyphens and underscores is written as % and two digits of upper-case hex, and
+// an empty key as a single %. The data of a text or of bytes is the event itself. Other events are messages of protobuf,
+// which grainc -proto describes. A header Nats-Msg-Id names the event: of two with one name within two minutes the first
+// is stored, whatever their keys. PublishOnce writes its name, a space and the key there, both encoded as keys are. The
+// server's acknowledgement of JetStream contains the position.
+//
+// The server stores the event under streams.sales.PART.KEY, where PART is a number from 0 to 15 that it computes from
+// the key. Read with a consumer, of streams.sales.*.KEY for example. The sequence of a message is its position,
+// until the cluster or the stream is restored. Positions then skip far ahead, so that none is used twice.
+//
+// For a session, PublishOnce writes a hash of the principal and the name. Silos also write the header
+// Martinelli-Origin, which says who has begun the request if a client or a device has.
+//
+// # Several clusters
+//
+// Clusters with one [Config.Prefix] share their events. siloctl status of the later cluster says so for an hour. Silos
+// refuse a stream of another cluster that replaces their own, as when other servers get the address.
+//
+// # Restores and lost events
+//
+// Positions never go back. In a restored cluster, new events get positions far beyond any that the original can have
+// given out. The same happens when NATS has an older copy of a stream than the cluster has seen: after a restore of
+// NATS, or a crash that lost events. siloctl status names such a stream for an hour, with the positions that it lacks.
+// Stop the silos while you restore NATS, or they make the streams anew.
+//
+// Silos note the end of each stream every five seconds. If all of them are down while NATS loses less than that, they
+// notice it only for methods with //grain:subscribe, which note their newest event. The events of those seconds that
+// NATS still has may then come again, with new positions.
+package natsstream

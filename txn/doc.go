@@ -1,0 +1,138 @@
+// Package txn provides atomic blocks. A block changes the transactional state of several grains, and variables, all
+// or nothing. Blocks are strictly serializable among each other.
+//
+//	type account struct {
+//		grains.Implements[Account]
+//		balance txn.State[int64]
+//	}
+//
+//	func (a *account) Transfer(ctx context.Context, to AccountID, amount int64) error {
+//		return txn.Atomic(ctx, a, func(ctx context.Context) error {
+//			err := a.balance.Update(ctx, func(b *int64) error {
+//				if amount <= 0 || amount > *b {
+//					return ErrAmount
+//				}
+//				*b -= amount
+//				return nil
+//			})
+//			if err != nil {
+//				return err
+//			}
+//			return GetAccount(a, to).Deposit(ctx, amount)
+//		})
+//	}
+//
+// # What a block is
+//
+// The function that is passed to [Atomic] is the block. Whatever it does with the context that it is given (reads and
+// updates of [State], calls of grains that do so, operations on variables) takes effect together when it returns nil,
+// and not at all when it returns an error. It may be called several times, because a block that is in the way of an
+// older one is undone and tried again. So it must have no other effect.
+//
+// A method that returns an error inside a block undoes nothing by itself: return the error from the
+// block to undo everything.
+//
+// A block that is about to be repeated may see states of different grains that do not fit together.
+//
+// # Locks
+//
+// Each grain's transactional state is locked by the block that touches it, until the block is submitted. Blocks do
+// not deadlock, even when they wait for turns of grains: an older block that needs what a younger one holds makes the
+// younger one release it and start again (wound-wait; Rosenkrantz, Stearns, Lewis 1978). A block that was begun in a
+// grain's turn gives up that turn between two tries: other turns may run there meanwhile.
+//
+// Clients take the time from the silos, so a wrong clock does no harm. The locks of a block that does not end in order
+// are released as follows:
+//
+//   - If a client's process ends inside a block, within 2 seconds.
+//   - If the client is paused, or its machine does not answer, within 5 seconds.
+//   - If a block ends while one of its calls is unanswered, when the silos have been told. With more than 32 silos, the
+//     grains that this call has called stay locked for up to 2 seconds.
+//   - If the function of a session's block does not return, after silo.EdgeConfig.BlockTime. Any other function keeps
+//     its locks until it returns.
+//
+// # Commit
+//
+// The decision is one entry of a replicated log, the ledger. It contains what the block wrote, and for each state
+// that the block read, which attempt wrote that state. It takes effect only if everything that was read is still
+// current. Locks are released when the entry is submitted, before it is decided: a block that reads what an undecided
+// one wrote fails if that one fails.
+//
+// A block that only reads usually has no entry, and asks the ledger's leader instead. If a state has changed meanwhile,
+// the next try of an [Atomic] locks and has an entry, so that it cannot starve. For [ReadAtomic] and read-only methods,
+// see there. The first block of any other method always has an entry, because a retry of the call must not run the
+// method again.
+//
+// In a cluster with several ledgers, a block that spans them commits in two phases, and keeps its locks until it is
+// decided.
+//
+// # Busy grains
+//
+// Blocks that collide on one silo run serially instead of undoing each other, if all their grains are on that silo. A
+// block lets the next one begin when it is submitted, when it waits for another silo or a commit, and after 2 ms. A
+// silo turns serial execution on only while blocks often undo each other. So martinelli_block_lane_total may stay 0
+// while martinelli_block_retries_total is small.
+//
+// A grain takes its next call while its last block is being committed, if no program can notice:
+//
+//   - The grain has only [State] fields.
+//   - The method uses its context only in "return txn.Atomic(ctx, …)" or AtomicValue, and has no defer or go. Checks of
+//     arguments may come first. Wrap errors inside the block's function. grainc lists such methods as BlockMethods.
+//   - The block changes only States: no variable, reminder, event or durable call.
+//   - The silo has no incoming interceptor, and the call is neither one-way nor background work.
+//
+// If the generated code is stale, other calls may run beside code that was added after the block. A silo notices only a
+// further use of the context. It then logs an error, and the method keeps its turn from then on.
+//
+// A grain at which many blocks wait learns to release its lock early, when the call that changed it returns. The next
+// block builds on that change, and runs again if the first one fails. A block that is slow after such a call runs again
+// too.
+//
+// Blocks that share busy grains of several silos should name them beforehand: see [Planned].
+//
+// # Grains with their ledger
+//
+// With //grain:place ledger, the grains of a kind are on the silo that leads their ledger. A block over such grains
+// sends no messages but those of the log. The grains move together with the lead, and never by load. The directive
+// applies while all silos that host the kind have it. A silo can have 128 such kinds. Kinds that are co-located by
+// //grain:group must all have it, or none.
+//
+// With one ledger, martinelli_activations of these kinds is above 0 only on the silo whose
+// martinelli_log_leads{log="ledger"} is 1.
+//
+// # Variables
+//
+// A block's operations on variables take effect in the order in which blocks commit: a later block wins over
+// all that committed before it. That happens soon after the block has returned. The node that committed it
+// shows it from then on, and a device shows the writes of its own function. A read at another node may not show it yet.
+// A read inside a block shows the nearest replica, with the operations of the block itself. A block also removes from a
+// set what that replica shows. An element that has not arrived there counts as added concurrently, and stays.
+//
+// # Outcomes
+//
+// [Atomic] returns nil (committed), an error of the function or one that wraps [ErrAborted] (no effect), or an
+// *[InDoubt] that carries the block's id: ask [Outcome]. If the function fails because no silo could serve a call at
+// the moment, its error wraps ErrAborted too: begin the block again. The first block that a call from outside the
+// grains begins has the id of that call. After a [grains.ErrUnknown], [IDOf] returns this id, Outcome says what
+// became of the block, and [Retry] repeats the call so that it is executed at most once.
+//
+// An InDoubt does not wrap the context's error. An ErrAborted is also a grains.ErrDenied if the principal may not
+// change one of the block's grains or variables, or its session may begin no block (silo.EdgeConfig.NoBlocks).
+//
+// # Mistakes
+//
+// These errors arise inside a block. Return them, and change the program:
+//
+//	ErrNoBlock              State or Validate was used outside a block: wrap the code in Atomic
+//	ErrOutsideBlock         the context is not the block's: pass on the one that the function received
+//	ErrNestedUpdate         a call inside Update has updated the same state: call before or after Update
+//	ErrReadOnly             a readonly method or ReadAtomic has changed something: remove the directive, or use Atomic
+//	ErrUnsupported          a silo or the client runs a release that cannot validate or delete: finish the upgrade
+//	grains.ErrSaveInBlock   a grains.State was saved: save before or after the block
+//	grains.ErrOneWayInBlock a one-way call cannot be undone: call after the block, or mark the method durable
+//	grains.ErrYieldInBlock  nor can a yield: end the block first
+//
+// # Sagas
+//
+// Work that calls other systems or takes days does not fit a block. Declare a [Saga] for it.
+package txn
