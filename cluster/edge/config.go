@@ -55,7 +55,8 @@ type Config struct {
 	// fail while refused changes take twice as much. Default 64 MiB.
 	MaxPending int
 	// MaxAcknowledged bounds the bytes of the changes that the node keeps after the silos have applied them, for HandBack. Each
-	// takes up to about 130 beside its elements. The oldest go first. Default 1 MiB; a negative value keeps none.
+	// takes up to about 130 beside its elements. The oldest go first. Default 1 MiB, which is 6,000 small changes or
+	// more; a negative value keeps none.
 	MaxAcknowledged int
 	// Outgoing interceptors run around every call of a grain. The first is the outermost.
 	Outgoing []grains.Interceptor

@@ -26,4 +26,128 @@
 //
 // The package builds with GOOS=js GOARCH=wasm, smallest by the command wasmc. Its methods wait for the browser, so a callback of package syscall/js must call
 // them on a goroutine of its own.
+//
+// Anybody can read the program: see the command wasmc for what it contains. Importing log/slog, encoding/json or net/http makes
+// it larger, and so does each further element type. Keep what only silos use in files with the build constraint !js. The tests
+// run in Chromium on Linux; only those of the TypeScript client also run in Firefox.
+//
+// One tab can have a database open, and another gets [ErrInUse]. If the browser closes the connection to IndexedDB, as Safari
+// does, the node connects again. A browser may delete the database when space is short, with the pending changes;
+// navigator.storage.persist() asks it not to. Writes then fail until the node is opened again. Safari deletes all that a site
+// has stored, its service worker's files too, after seven days without use.
+//
+// A worker writes a write-ahead file, so a Content-Security-Policy should have "worker-src 'self' blob:". Otherwise writes are
+// slower. To delete a device's data for certain, delete its database in IndexedDB, and then that file. It is in the origin's
+// private file system, and its name is "martinelli-journal-" and the name of the database. Deleting the file alone damages the
+// database.
+//
+// # Copies
+//
+// The node stores what a silo sends, and shows it when all is there. After a restart in the middle it fetches only the rest. A
+// view that a silo computes is the exception: after a restart the node fetches its whole difference again. A silo ends the
+// session of a device that takes less than 128 KiB a minute of a large variable.
+//
+// At 16,384 variables, and when the disk is full, the node releases those that were only read, the least recently used first.
+// It keeps what is held or watched, what has pending changes, and what its views and processes depend on. While the disk is
+// full, copies are updated in memory only, and must be fetched again after a restart.
+//
+// The silos ask rules and hooks about each variable and view: at each contact, every five minutes while that lasts, and after
+// Recheck or Revoke. If they refuse, the node deletes its copy, the hold ends, and reads fail with grains.ErrDenied. The node
+// then asks no peer for that variable until a silo allows it again, or until Release. A full disk does not prevent the
+// deletion. But if there is no room to store the refusal, a peer may bring the copy back after a restart, until the next
+// contact.
+//
+// A hook's context ends after five seconds, and the hook must return then. An error after that time is no refusal, and neither
+// is one that wraps grains.ErrNotExecuted: the silo asks again later.
+//
+// A view that the node computes itself has no stored copy. Hold and Release of that view do nothing, so keep its sources held.
+// A process runs for the keys that the node holds.
+//
+// # Pending changes
+//
+// Changes wait while the node is offline, and while the silos have no majority. After a restart in the middle of a long queue,
+// the node goes on there, and repeats one batch at most. A change that the silos have never had is accepted at any age, and
+// after any number of offline starts.
+//
+// Every change passes the ledger, which every silo has. The ledger keeps a receipt on disk for each variable that the device
+// has changed in its last eight incarnations, and in those of the last 30 days if it has peers. An incarnation lasts from Open
+// to Close. A node whose database is in memory is a new device at each start.
+//
+// The ledger forgets a device 400 days after its last hand-in. It then keeps only how many changes it had counted: about 200
+// bytes for good, and 9 for each receipt. A change whose answer was lost comes back as a refusal that is grains.ErrUnknown.
+// Changes that remove or replace what it has added are refused with it. All pending changes of a forgotten device come back as
+// unknown if it had more than 25,000 receipts.
+//
+// After a lost answer, a device can show its own increment twice until its next hand-in is answered. If a peer or a copy of its
+// database has handed a change in, it can also show an element that was removed since, until it has fetched the variable after
+// that answer. The silos apply each change once. If a peer knows that the silos have answered a change, but not how, the change
+// waits for a silo or comes back as grains.ErrUnknown.
+//
+// # Groups on other devices
+//
+// The ledger applies a group in one entry, once, also in a cluster with several ledgers. A peer gets a pending group in one
+// message, after all changes that waited before it. A device shows all that it holds of an applied group, or none of it,
+// whoever sends it, and with its new keys in their ranges. Unless a friend has brought the group, the device then also shows
+// all that devices and blocks have committed before. Both hold after a lost connection or a crash too.
+//
+// That has a price for each variable or family that a group has ever changed, and for no other. News and first copies of these
+// variables wait in the cases below. Status.Waits names the cause. The device's own changes always show at once.
+//
+//   - The device cannot fetch something that it has a copy of, or a new key of a range. They wait from the next group on, and
+//     so does Flush of their changes.
+//   - A change of the device is pending, and others have changed its variable. They wait likewise, because the silos' state may
+//     contain that change.
+//   - New keys appear in a range faster than the device fetches them. They wait for a pause.
+//   - The silos have no majority. A silo cannot tell then whether a replica has a part of a group.
+//   - The device is offline, and a peer has later groups. They come only if the peer holds all of these variables that the
+//     device holds. Otherwise the peer's changes wait too.
+//   - The device is offline, and a peer lacks groups that the device has. No first copy comes from that peer.
+//   - The device is offline, and a friend has later groups. They come only with the rest of those groups: see package friends.
+//
+// A silo that starts, or catches up from a snapshot, does not know which groups the snapshot stands for. So its devices compare
+// all their copies again, and the snapshot counts as a group in this list.
+//
+// What a group does not promise:
+//
+//   - Replicas get a group variable by variable, as they get the writes of an atomic block. So reads at the silos, and views
+//     that a silo computes, can show a part for a moment. A device that follows such a view and goes offline in that moment
+//     keeps that copy. Validated reads in a block see all or none.
+//   - A change that the device has no answer for still shows, even if an applied group has removed its element.
+//   - A group does not wait for a write that was made at a silo outside of a block. That write may be on one replica only, and
+//     may never arrive. Nor can a peer pass on the earlier changes of a variable that it does not hold, once the silos have
+//     them.
+//   - Two reads are two steps, also on the device that makes the group. The group may arrive between them.
+//
+// # Clocks
+//
+// The device's clock orders the writes of registers and maps. The node corrects it at each contact, when it jumps, and every
+// five minutes while it is online. Writes of two devices within a few milliseconds may win in either order. A silo moves a time
+// that is more than a second ahead of its own clock back to that bound.
+//
+// Offline, a node cannot tell a clock that is moved forward from sleep, nor notice most changes of the clock while it is
+// closed. A step forward by more than Config.Keep hides its copies until the next contact. A step back shows them for longer,
+// and the node's writes may lose.
+//
+// # Copies of a database
+//
+// A database that is copied or restored while it is closed is safe. A running process that is cloned, as with a virtual
+// machine, is found out at its next contact. If a clone restarts before that, changes that it has made since the cloning can be
+// lost.
+//
+// Suppose that a database was opened with a clock far ahead, and a copy from that time is restored after more than eight later
+// starts. Then the changes of its next incarnation can come back as refusals.
+//
+// A device tells by the ledger that the silos have gone back in time. It does not notice if they have lost only writes outside
+// of blocks, since a copy that was taken while they ran. It may also miss the loss of its last hand-in, if the copy was taken a
+// moment before that.
+//
+// # Peers
+//
+// A device proves its principal to a peer with a ticket from a silo, which is good for seven days. It drops the ticket when its
+// login is refused. The devices of a principal share the secrets of their tickets. So all get a new ticket after Revoke, and
+// when one login is refused during its session. Devices that are online get it at once, and then refuse peers with the old one.
+// A device that is offline remains a peer of other offline devices, a lost one too, until it reaches a silo.
+//
+// A node has up to 16 connections to devices of its principal, and 16 to friends. One friend gets four of those. Browsers stay
+// connected until a page is reloaded.
 package edge

@@ -19,6 +19,15 @@ import (
 // A group has no isolation: nobody checks that what f has read is still true. Use txn.Atomic for that. Calls of grains are no part
 // of a group. A write that requires the silos fails with txn.ErrUnsupported. More than 256 writes or 256 KiB fail with
 // grains.ErrTooLarge.
+//
+// Each write counts 120 bytes and the name of its variable besides. The silos' MaxMessage is the limit if it is less.
+//
+// A write with another context is no part of the group. The node shows the group in one step, also in the views that it
+// computes. The silos take a group only when they have answered all changes that the node showed before, in any variable, and
+// all later changes wait for the group. So one variable that waits holds up everything from the next group on. An earlier
+// change that is refused does not refuse the group.
+//
+// If one change is refused, Refused has an entry for each, with the same Group and that change's reason.
 func (n *Node) Group(ctx context.Context, f func(ctx context.Context) error) error {
 	if outer := n.groupOf(ctx); outer != nil {
 		return outer.fail(f(ctx))

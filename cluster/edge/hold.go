@@ -21,7 +21,7 @@ type Holdable interface{ ID() grains.ID }
 // makes room by releasing those that were only read.
 //
 // The error is an ErrNotHeld if a copy is missing and the node is offline; it is fetched at the next contact. It is a
-// grains.ErrDenied if the silo's Config.AuthorizeRead refuses it, and ErrDropped if the silos no longer declare a variable.
+// grains.ErrDenied if the silo's rules or hooks refuse it, and ErrDropped if the silos no longer declare a variable.
 func (n *Node) Hold(ctx context.Context, all ...Holdable) error {
 	var first error
 	n.step(func(m *device.Machine) {

@@ -19,6 +19,23 @@ import (
 // need no [Node.Create].
 //
 // The silos must allow the range itself too: see rules.Prefix and rules.Under. A node may hold 256 ranges.
+//
+//   - Keys and Watch have the keys whose variables have arrived and hold something. If a pending group has changed a key that
+//     has yet to arrive, Keys waits for that key, or fails offline with ErrNotHeld. [Node.CatchUp] waits for the keys that have
+//     appeared while the node was away.
+//   - A device does not hear of a key that it may not read, and a read of that key fails with grains.ErrDenied after the next
+//     contact. The silos ask again when the key changes, every five minutes, and after Recheck of a key in the range. A range
+//     that is refused stays asked for until Release. To take a whole range away at once, call Revoke.
+//   - Release of the range deletes its copies, except those that are held by themselves or by another range. Until then the
+//     node gives up only the variables that are like new.
+//   - An emptied Set, ORMap, MVRegister, EWFlag, Counter or BoundedCounter is like new, and leaves the range. Other types, such
+//     as RWSet and Map, may remember a removal that would win over a write which has not seen it. So devices hold their emptied
+//     keys too, although Keys omits them. DeletePrefix of the family deletes the variables of a range.
+//   - A range may have 16,384 keys that are not like new, readable or not. Beyond that the error is grains.ErrTooLarge, and the
+//     node never gets a part of the keys. It asks again within 30 seconds after the range fits.
+//   - A range counts in the quota Readers, and each of its variables in Held. Over a quota the error is an ErrNotHeld that
+//     names it, and the node goes on asking.
+//   - A range is not listed while all replicas of some possible key are down. The node keeps the keys that it has.
 type Range[K comparable] struct {
 	prefix
 	parse func(string) (K, error)

@@ -77,6 +77,9 @@ func (n *Node) Refused() (all []*Refusal) {
 // of the store, so a crash neither loses nor doubles it. A change whose refusal is a grains.ErrUnknown may count twice then.
 //
 // Redo stops at the first error. That is one of a write, ErrDismissed, ErrPartOfGroup or ErrOtherCluster. The rest stays in Refused.
+//
+// A removal from a Set, an RWSet or a Map removes the elements as the node shows them now. In other types, a change removes or
+// replaces only what it had seen. After a StartOver for another cluster, such a change may fail with ErrOtherCluster.
 func (n *Node) Redo(ctx context.Context, all ...*Refusal) error {
 	all = slices.Clone(all)
 	sort.Slice(all, func(i, j int) bool { return all[i].change.Place < all[j].change.Place })

@@ -27,6 +27,18 @@ func (n *Node) StartOver(ctx context.Context) error {
 //
 // HandBack does nothing if the node can connect as it is. The error is an ErrOffline if it reaches no silo, and a *Mismatch if
 // the silo names another principal.
+//
+// What the node has changed in atomic blocks or by calls is not handed back. The kept changes include elements that were
+// removed since, and a full disk takes their room. A change comes to Refused in four cases. Look at the variable, and then call
+// Redo or make the change anew.
+//
+//   - The silos lack an earlier change of the same variable and incarnation, and the node no longer has it.
+//   - The change removes or replaces what others have added, and the silos may have lost that.
+//   - It writes a register or a map, and may have been dated in the future, so that it would now win over later writes. The
+//     node compares its clock with that of the silo or the peer that it gives the write to. A node with peers also refuses each
+//     write whose date has not come at the hand-back.
+//   - Another change of its group cannot be handed back. If the node has only a part of that group, Redo fails with
+//     ErrPartOfGroup.
 func (n *Node) HandBack(ctx context.Context) error {
 	err := n.contact(ctx)
 	if !errors.As(err, new(*Mismatch)) {
@@ -78,6 +90,9 @@ type Leftover struct {
 // Leftovers returns what StartOver and HandBack have set aside, oldest first. It hides a copy that no silo has confirmed for
 // Config.Keep. The node deletes a leftover when it finds that the silos have all of it, when they name another principal or deny
 // its variable, at the first contact after Config.Keep, and on Discard. Reading one that is hidden or deleted is an ErrNotHeld.
+//
+// A leftover has the changes of peers too, and the node's own acknowledged ones. If Config.Keep has passed for a copy already,
+// only the changes are set aside.
 func (n *Node) Leftovers() (all []*Leftover) {
 	n.mu.Lock()
 	defer n.mu.Unlock()

@@ -130,6 +130,10 @@ type Session struct{ caller }
 // may be a *SessionRefused or a *Mismatch.
 //
 // Calls do not wait for the node's changes; see Flush.
+//
+// What grains write shows on the node a moment later. A call that finds the node offline waits three seconds for a silo. An
+// atomic block waits for the pending changes of each variable that its function uses. When it returns, the node shows what that
+// function has written.
 func (n *Node) Online(ctx context.Context) (*Session, error) {
 	if err := n.contact(ctx); err != nil {
 		return nil, err

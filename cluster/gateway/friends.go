@@ -29,6 +29,9 @@ type Friends struct {
 	//
 	// Without it, a variable is granted as rules and hooks say, and a prefix is refused. A grant for a prefix covers all its keys,
 	// also those that rules would hide from the principal: devices cannot ask rules.
+	//
+	// If Grant has read a variable and then refuses, or allows only reading, the silo asks it once more, and shows it all that was
+	// committed.
 	Grant func(ctx context.Context, s Sharing) (write bool, err error)
 }
 

@@ -1,9 +1,3 @@
-// Package gateway is the silo's side of sessions (package session). It admits clients without a listening port and edge
-// nodes, and speaks for them in the cluster. Applications use it through Silo.Edges.
-// It is an engine, and not for applications: see docs/stability.md.
-//
-// A [Handler] turns HTTP requests into sessions. A [Host] holds the sessions of one run of a silo. Each session is a
-// [Guest], which the host's [Part]s serve. A guest is never trusted: whatever it sends is checked under its principal.
 package gateway
 
 import (

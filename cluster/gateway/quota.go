@@ -18,30 +18,50 @@ import (
 // a *grains.OverQuota. Changes of a device wait on the device.
 type Quota struct {
 	// Sessions bounds its sessions. Share: 64. It borrows until the handler is full; then it gives way to others.
+	//
+	// In a full handler, the principal with the most sessions loses its newest.
 	Sessions int
 	// Calls bounds its requests that wait or run, and apart from these its atomic blocks. Bytes bounds their size. Share: a
 	// 16th of Config.Calls, and of Config.CallBytes. Spare: half of these, divided by the number of silos.
+	//
+	// By default the shares are 1,024 and 8 MiB, and the spares 8,192 and 64 MiB before that division.
 	Calls, Bytes int
 	// Memory bounds the bytes of its messages that arrive, are served, or wait to be read. Share: 64 MiB. Spare: 512 MiB.
+	//
+	// An answer that does not fit becomes grains.ErrUnknown, and a device connects again.
 	Memory int
 	// Rate bounds its requests and hand-ins in a second. Default: no limit.
 	//
 	// While others make requests too, the principal is paced, as far as the silo's processors do not keep up. It can still
 	// begin 100 requests a second for each processor, or Rate if that is more. Each 16 KiB that it moves count as a request.
 	// A negative Rate turns that off too.
+	//
+	// Paced requests wait, and are not refused; martinelli_quota_paced_seconds_total sums the waits. The principal also gets twice
+	// as many as the others have on average. Only the sessions of other principals start pacing.
 	Rate int
 	// Readers bounds its observers, its watches of variables, and the views that it follows. Share: 1,024. Spare: 65,536.
+	//
+	// Ranges count too. A new observer beyond the limit fails at once.
 	Readers int
 	// Held bounds the variables that its devices hold. Share: 65,536. Spare: 2,097,152.
 	Held int
 	// Entries bounds how often in a minute it gets a number for its ids, or asks for an outcome. Each is an entry of the
 	// ledger. Share: 12,000. Spare: none.
+	//
+	// One session gets 10 numbers a second.
 	Entries int
 	// Devices bounds its devices that the ledger remembers, and Stored the bytes that the ledger keeps for them. Both count in
 	// the whole cluster. Shares: 1,024 and 32 MiB. It borrows until the ledger keeps 256 MiB for it, or 1 GiB for all.
+	//
+	// Beyond Devices, the changes of a new device wait. The ledger forgets a device 400 days after its last change. Beyond Stored,
+	// changes that need a new receipt wait, unless they let the ledger forget as many bytes of older ones. Apart from the
+	// receipts, each idempotency key counts against Stored with 128 bytes and its answer.
 	Devices, Stored int
 	// Written bounds the bytes of its changes of variables and of its events in a day. Share: 256 MiB. It borrows until the silo's disk is
 	// nearly full.
+	//
+	// Nearly full means that less than a tenth of the disk, and less than 8 GiB, is free. Each silo counts by itself, and begins
+	// anew when it starts.
 	Written int64
 }
 

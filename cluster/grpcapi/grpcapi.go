@@ -1,7 +1,3 @@
-// Package grpcapi serves grains by gRPC, gRPC-Web and Connect, for the .proto files that grainc writes.
-//
-// It passes each call to the handler of Silo.API, inside the process. So both have the same principals, rules, quotas and
-// idempotency keys, and serve the same methods. docs/grpc.md is the manual.
 package grpcapi
 
 import (

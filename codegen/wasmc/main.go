@@ -1,4 +1,24 @@
 // Command wasmc builds a program for browsers, as small as it gets. See docs/edge.md.
+//
+// It writes main.wasm, Go's loader, and main.wasm.br. Plain go build works too, but gives a larger download that has the code
+// of silos.
+//
+// # What a page contains
+//
+// Anybody can download main.wasm, and read its code and constants. Of the application it has:
+//
+//   - the names and types of grains, variables, views, streams, rooms, sagas and signals, and the options of variables and
+//     steps;
+//   - the functions of views, the types of variables with their methods, and the migrations of variables and of the data of
+//     sagas;
+//   - init functions, the initializers of other package-level variables, and all that these or the page's own code refer to;
+//   - the functions of a process or a move, but only in a page in Go whose packages name it, or Grains, in code that is not
+//     generated;
+//   - the implementations of grains, but only if the page calls Grains.
+//
+// It lacks rules, and the functions of sagas, triggers and invariants. So a constant in a saga's step stays on the silos, but a
+// variable such as key = decode("…") beside it does not. wasmc cannot take functions out of a module that Go has downloaded,
+// unless you vendor it. The same holds for the node of the TypeScript client.
 package main
 
 import (

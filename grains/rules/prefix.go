@@ -12,6 +12,9 @@ import (
 
 // Prefix allows a device to hold an edge.Prefix of a family. The request's Key is the prefix, which is not empty. The device
 // learns only of the keys that [Read] allows. [List] allows every prefix.
+//
+// The device chooses its prefix, so who must demand the separator itself. The range needs a rule of its own, because Read alone
+// would give away keys that nobody could guess.
 func Prefix[K comparable, H any](f variable.Family[K, H], who Who[string]) Rule {
 	return keyed[string, any]("Prefix", f.Name, always(ranges), who)
 }

@@ -1,21 +1,3 @@
-// Package rules says what clients and devices may do. Write the rules beside the declarations that they are about:
-//
-//	func member(ctx context.Context, r rules.Request[BoardID]) (bool, error) {
-//		return Members.At(r, r.Key).Contains(ctx, r.Principal)
-//	}
-//
-//	func own(_ context.Context, r rules.Request[BoardID], c Comment) (bool, error) {
-//		return c.Author == r.Principal, nil
-//	}
-//
-//	func Rules() []rules.Rule {
-//		return []rules.Rule{rules.Read(Comments, member), rules.Add(Comments, member, own), rules.Remove(Comments, member, own)}
-//	}
-//
-// Give them to every silo, as Config.Rules. The silos then deny clients and devices all that no rule allows. One rule that
-// allows something is enough. Grains, processes and the silos' own code are never asked about.
-//
-// Return the rules from a function, and not from a variable: then a page for the browser does not contain them.
 package rules
 
 import (
@@ -34,7 +16,7 @@ type Request[K comparable] struct {
 	Principal string
 	// Key is that of the variable, the grain, the stream or the group.
 	Key K
-	// Session says that the request has come through Silo.Edges, and not to the silos' own port.
+	// Session says that the request has come through Silo.Edges or Silo.API, and not to the silos' own port.
 	Session bool
 	// InBlock says that it is a part of an atomic block.
 	InBlock bool
@@ -174,13 +156,15 @@ func allowsAll(any) (bool, error) { return true, nil }
 
 func anyKey(context.Context, string) (Single, bool) { return Single{}, true }
 
-// Admin allows everything to some principals, such as your own servers and operators.
+// Admin allows everything to some principals, such as your own servers and administrators.
 func Admin(who Who[Single]) Rule {
 	return newRule[Single, any]("Admin", "", always(everything), who, nil, anyKey)
 }
 
 // Others allows everything with the variables, grains, streams, sagas and views that no rule is about. With Others(Anybody) these
 // are left to Config.Authorize and Config.AuthorizeRead, so an application can move to rules step by step.
+//
+// That includes a view, or any operator of a graph, over a variable that has rules.
 func Others(who Who[Single]) Rule {
 	return newRule[Single, any]("Others", "", always(unruled), who, nil, anyKey)
 }

@@ -126,6 +126,8 @@ func Assign[K, V comparable, H Register[V]](v Declared[K, H], who Who[K], which 
 }
 
 // Put allows setting entries of a variable.Map, whether or not their keys have a value.
+//
+// Which sees each new entry, and not the one that it replaces. So put the owner of an entry into its key.
 func Put[K, M, V comparable](v Declared[K, *variable.MapHandle[M, V]], who Who[K], which ...Which[K, flow.Entry[M, V]]) Rule {
 	return partial("Put", v, gives, who, which, variable.Entries[M, V])
 }

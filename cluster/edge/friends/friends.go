@@ -1,10 +1,3 @@
-// Package friends lets an edge node exchange variables with the devices of other principals, while no silo is reachable:
-//
-//	n, err := edge.Open(ctx, edge.Config{Grains: Shared(), Dir: "alice", Sync: url, Friends: friends.Enable(friends.Config{})})
-//	...
-//	err = n.Share(ctx, Lists.At(n, "picnic"))
-//
-// The silos need silo.Config.Friends. It is a package of its own so that other pages link no signatures. See docs/friends.md.
 package friends
 
 import (

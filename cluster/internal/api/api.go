@@ -1,6 +1,3 @@
-// Package api is the handler of Silo.API. It turns HTTP requests and the messages of sockets into a front.Request, and serves
-// that through a gateway.Visitor, which asks the rules and counts the quotas. Package front has the operations on variables
-// and views, and this one those that require a silo. docs/http.md describes the protocol.
 package api
 
 import (

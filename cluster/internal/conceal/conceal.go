@@ -1,7 +1,15 @@
-// Package conceal decides what a session may see of an error, whichever door it has come by. Three things are hidden: what a
+// Package conceal decides what a session may see of an error, at every endpoint. Three things are hidden: what a
 // panic says, the addresses of silos, and the value of a counter. The silo logs the whole text, under an id that takes their place.
 //
 // It goes by texts, because errors come from other silos, from stored records, and through the application's own errors.
+//
+// The exact list: the value of a panic, and the element at which a view has stopped; the address of a silo, and any IP address
+// with a port; and the value of a bounded counter that has too little. A session sees that value if it has written to the
+// counter itself and may read it, or if reads have no rules or hooks. The type and the fate of the error stay. Clients at the
+// silos' port see everything.
+//
+// The session's silo logs at most 20 such warnings in ten seconds. The stack of a panic is in the log of the silo where it
+// happened.
 package conceal
 
 import (

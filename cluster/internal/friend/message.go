@@ -1,6 +1,3 @@
-// Package friend is the protocol by which devices of different principals exchange variables: its messages, the checks that
-// devices and silos make of them, and the silo's side. It has no I/O. The device's side is in package device, and
-// docs/friends.md has the design.
 package friend
 
 import (

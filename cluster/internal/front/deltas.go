@@ -13,7 +13,7 @@ import (
 )
 
 // An editor has a replica of its own, and names what it inserts. So the front keeps nothing for it, and only translates deltas.
-// A write may be repeated at any silo or worker. docs/editors.md has the format.
+// A write may be repeated at any silo or worker. doc.go has the format.
 
 // deltasMethod is the method of an editor's watch.
 const deltasMethod = "deltas"

@@ -1,7 +1,3 @@
-// Package front serves variables and views as JSON, over any engine and without a transport. Silos put it behind HTTP and
-// WebSockets (package api), and a browser's worker runs it over an edge node. So it imports neither net/http nor encoding/json.
-//
-// [Data] has the operations. A [Conn] speaks the protocol of the socket, which docs/http.md describes.
 package front
 
 import (

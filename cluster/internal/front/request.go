@@ -7,7 +7,7 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire/transcode"
 )
 
-// Request is an operation, whichever transport has brought it. docs/http.md says which fields each has.
+// Request is an operation, whichever transport has brought it. doc.go says which fields each has.
 type Request struct {
 	ID                                          int64
 	Op, Name, Key, Method, Signal, After, Token string

@@ -84,7 +84,7 @@ func replacing(text string) edit[*crdt.Text] {
 
 // sketch is what an editor has of a text, in a size that depends only on how much it expects to lack: an invertible Bloom lookup
 // table (Eppstein and others, "What's the Difference?", 2011). It is a salt, and rows of cells. Each fact about the text has a
-// hash, which is in one cell of each row. docs/editors.md has the format, and cluster/web/src/editing/sketch.ts the other side.
+// hash, which is in one cell of each row. doc.go has the format, and cluster/web/src/editing/sketch.ts the other side.
 type sketch []byte
 
 const (

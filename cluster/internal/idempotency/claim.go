@@ -4,6 +4,12 @@
 // answer. A repetition gets that answer, or waits for it. If the first try has ended without one, or its silo is dead, the
 // repetition takes the claim over and runs under the same id. The ledger commits one atomic block for an id, so that block takes
 // effect once even if both tries run.
+//
+// So the promise does not depend on knowing that the first silo is dead. Other silos need nothing new: they see ordinary calls
+// and records.
+//
+// The keys are spread over 65,536 records by their hashes. One more record has the secret that encrypts the cursors of pages.
+// Silos that have called Silo.API remove expired keys within ten minutes.
 package idempotency
 
 import (

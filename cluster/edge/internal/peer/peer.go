@@ -12,6 +12,16 @@
 // Browsers that have no silo, and friends' browsers, meet by an invitation: people carry the offer and the answer.
 //
 // A native node and a browser cannot be peers.
+//
+// # What a connection proves
+//
+// Natively, a device of the same principal shows a key from its ticket. A friend shows its certificate, and signs a secret of
+// the TLS connection. After an invitation, DTLS uses the fingerprints of the two texts. A device of the same principal then
+// shows an HMAC of both fingerprints, under a key from its ticket, and a friend signs both. So a proof is of no use on another
+// connection. Two devices of one principal always need valid tickets.
+//
+// Any principal of the cluster can connect as a friend, and gets only what it has a grant for. A device with friends tells its
+// principal to whoever answers its call or its invitation. One that listens tells it only after the caller's proof.
 package peer
 
 import (

@@ -1,4 +1,4 @@
-// Tells a silo what a page has of a text. The Go side is in cluster/internal/front/text.go, and docs/editors.md has the format.
+// Tells a silo what a page has of a text. The Go side is in cluster/internal/front/text.go, and doc.go beside it has the format.
 import { type Delta, type Id, parseId } from "./delta.js";
 
 /** The cells in a row of the first sketch. That is enough for about fifty edits in different places. */

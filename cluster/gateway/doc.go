@@ -1,0 +1,96 @@
+// Package gateway is the silo's side of sessions (package session). It admits clients without a listening port and edge
+// nodes, and speaks for them in the cluster. Applications use it through Silo.Edges.
+// It is an engine, and not for applications: see docs/stability.md.
+//
+// A [Handler] turns HTTP requests into sessions. A [Host] holds the sessions of one incarnation of a silo. Each session is a
+// [Guest], which the host's [Part]s serve. A guest is never trusted: whatever it sends is checked under its principal.
+//
+// A [Visitor] is the same for a caller of Silo.API. It runs the checks of a session on the request's own goroutine. A local
+// method gets another goroutine, so that the request ends at its deadline.
+//
+// # Sizes
+//
+// A silo checks these limits while it decodes a request, before it asks rules and hooks:
+//
+//   - The key of a grain has up to Config.MaxKey of the silo, and arguments or one operation up to MaxMessage. More is
+//     ErrTooLarge. Code in a silo may use any key, and so reaches all that is stored.
+//   - The kind and key of a variable have up to 4 KiB together. More is ErrTooLarge, and in a device's message it ends the
+//     session.
+//   - Other names have up to 1 KiB, and that of a view 8 KiB. More is ErrDecode.
+//   - One hand-in has up to 512 changes, whose names have 256 KiB together. One message fetches or releases up to 256
+//     variables. More ends the session. Devices send the rest in the next message.
+//
+// These are checked later:
+//
+//   - A session has up to 1,024 requests without an answer, which have 32 MiB with their answers. More is ErrOverloaded.
+//   - Answers that a session has not taken have up to 16 MiB, or twice MaxMessage if that is more. Further reads wait, and so
+//     do calls whose results are usually large. One answer of any size gets through.
+//   - A session has up to 1,024 observers; more is ErrOverloaded. It follows up to 1,024 views or keys of views; more is
+//     ErrTooLarge.
+//   - The kind and key of a grain whose state is in NATS have about 2,800 bytes (natskv.Config.MaxControlLine). More is
+//     ErrTooLarge for that grain, unless the bucket has it already.
+//   - The key of an event has up to 1,024 characters in a subject. More is a *grains.Invalid.
+//   - One write to a counter has an amount of up to 2⁵⁶, and less while the counter is nearly full. More is ErrTooLarge, or a
+//     refused change.
+//   - The time of a write is at most one second ahead of the silo's clock. A later time is moved back.
+//
+// # Memory for decoding
+//
+// Decoding a request, a message of a device, an operation or a digest allocates at most 16 times its bytes, and a constant. But
+// an element of a list, a map or a set takes the size of its type, even if it is empty on the wire.
+//
+// So the silo computes what a session's arguments, events, data of sagas and changes will take, before anybody decodes them.
+// Above 1 KiB, a rule must first have admitted the sender. The result may be 12 times the bytes, and 16 times MaxMessage
+// besides, and counts as the principal's Memory. More is ErrTooLarge: by default, a call may have 16,000 empty elements of 1
+// KiB.
+//
+// In a type with pointers, each nested struct or empty text may count as the largest thing that they point to. Lists inside a
+// protobuf message are not counted. Calls of clients at the silos' port have the same limit, and so do the changes that a
+// device makes. A device ignores a variable of a peer that sends far more. Stored values and the calls of silos have no limit.
+//
+// # Quotas
+//
+// [Quota] has the limits that can be set. All sessions without a principal count as one principal. Clients at the silos' port
+// have no quota. Of Silo.API, each WebSocket counts as a session, and all plain requests of a principal as one more.
+//
+// An OverQuota names the quota and the time to wait. Clients and devices wait that long and ask again. They return the error
+// only if their context would end first, or the wait is longer than 30 seconds. A device offers a change again every second.
+// The log names the principal once a minute.
+//
+// These limits have no field in Quota:
+//
+//   - A grain has 64 open iterators, and 64 more for principals that have fewer than 4 there. A silo has about 2,000 (by
+//     Config.CallBytes), and 500 more for principals that have fewer than 32. More is ErrOverloaded. All who may call one grain
+//     share its queue.
+//   - A silo sends 16 large variables at a time, and 12 of them to the devices of one principal. Others wait.
+//   - The ledger keeps 4 MiB of notes about which variables a principal's groups were the first to change together: about
+//     10,000 different pairs. It forgets the oldest. A friend's copy then waits at a device that lacks those groups.
+//   - As many connections as [Config.MaxSessions], and at least 256, may wait to be admitted, each for 10 seconds. Beyond that,
+//     the one that has waited longest is closed.
+//   - A ledger keeps 128 MiB of outcomes of a principal's blocks, and forgets the oldest.
+//   - Once the ledger has given out 49,152 numbers for ids, a principal keeps 1,024. Its oldest end, and their clients get new
+//     ones.
+//
+// # Atomic blocks of sessions
+//
+// The function of a session's block has [Config.BlockTime], 10 seconds, for all its attempts. The commit does not count. After
+// that the block ends with txn.ErrAborted, and its locks are free.
+//
+// Slow blocks put their principal into debt at their silo. The debt is the time that each runs beyond its first second, up to
+// 20 seconds in all. Waiting for the first result is free, and later waiting counts half, up to 5 seconds. A second of debt
+// passes in ten. The next blocks of the principal count as younger by its debt, and older blocks take their locks. A block gets
+// up to 20 seconds if its principal has at most 2 seconds of debt, so it outlasts the blocks that it has waited for. All these
+// times grow with BlockTime.
+//
+// # What only silos can do
+//
+// Whatever rules and hooks say, no client or device can deliver an event to a grain, or advance a saga. None can list, set or
+// clear the reminders of a saga or a stream. None can list the runs of a saga through any key but the empty one, or read their
+// index as a view.
+//
+// The name that a session gives to PublishOnce counts for its principal alone, and so does a grains.CallKey that it passes on.
+// This requires that the session's silo declares the stream. Silos and the clients at their port share their names.
+//
+// Whoever has the reference to an observer can call it. A reference has 64 random bits, and errors show only three digits of
+// them. A silo dials the address in a reference only if it belongs to a member, or to a client that is connected to some silo.
+package gateway

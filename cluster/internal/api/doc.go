@@ -1,0 +1,52 @@
+// Package api is the handler of Silo.API. It turns HTTP requests and the messages of sockets into a front.Request, and serves
+// that through a gateway.Visitor, which asks the rules and counts the quotas. Package front has the operations on variables
+// and views, and this one those that require a silo. docs/http.md has the routes, and package front the protocol of
+// the socket.
+//
+// # Requests
+//
+// A package main in cmd/shop counts as "shop" in the name of a kind. The parameter ?key= never replaces another key in the
+// path. A body is JSON in UTF-8, UTF-16 or ISO-8859-1, with or without a byte-order mark. The content types that "curl -d" and
+// fetch set by default count as JSON. Objects and arrays may be nested 100 levels deep. An array of fixed length that JSON
+// leaves out is filled with zeros, up to eight times MaxBody in all.
+//
+// All silos ask the same replica of a variable while that is up, so a caller reads its own writes. An increment or a splice
+// with an idempotency key is an atomic block. A watch of a view combines the changes of up to 200 ms.
+//
+// Revoke ends sockets and server-sent events with Unavailable. The client may connect again, unless the login or a rule now
+// refuses it. Recheck covers watches.
+//
+// # Idempotency keys
+//
+//   - A key counts by the clocks of the silos, and for its principal alone. Callers without a principal share their keys.
+//   - A repetition gets the first answer, also a method's error. Rules are not asked again. Spacing and the order of fields
+//     make no difference to what counts as the same request.
+//   - A request with a key goes on when its caller has gone. A first request that did not run leaves its key free.
+//   - Readonly methods ignore a key, and other iterators refuse it.
+//   - An answer of more than 64 KiB is not kept. A repetition gets ReplyLost, or a plain error if the request had failed.
+//   - An increment counts once for a Counter, a GCounter and a CounterStore. If the ledger has forgotten the outcome of the
+//     first try, the fate stays unknown, and nothing runs twice.
+//
+// Package idempotency has the mechanism.
+//
+// # Server-sent events
+//
+// The first error that an iterator yields ends it. An iterator resumes only at the same silo, because a method cannot run again
+// from its middle. A problem before the first update is an ordinary answer with its status. But a resumed request gets a
+// problem with "retry" as an event, so that an EventSource keeps trying.
+//
+// The silo sends a comment every 15 seconds. It closes a connection that has not taken a message within 30 seconds, and a
+// second more for each 16 KiB.
+//
+// # Rarer limits
+//
+//   - A watch of a variable keeps a copy of it, which counts as the principal's Memory. Watchers of a view share one copy of
+//     the whole view, also those of a page.
+//   - Iterators that have ended and can still resume take up to 32 MiB, outside the quotas. Beyond that a resumed request gets
+//     StreamLost.
+//   - The arguments of up to 64 small calls at a time on a silo, of about 256 KiB each, count against no Memory. Further ones
+//     count.
+//   - A socket has up to 1,024 open requests. More is Overloaded.
+//   - The key by which a view's rows are selected has up to 4 KiB. More is TooLarge.
+//   - The application's HTTP server bounds connections, and the time of a header and a body. silo.Serve has defaults for that.
+package api

@@ -1,0 +1,118 @@
+// Package front serves variables and views as JSON, over any engine and without a transport. Silos put it behind HTTP and
+// WebSockets (package api), and a browser's worker runs it over an edge node. So it imports neither net/http nor encoding/json.
+//
+// [Data] has the operations. A [Conn] speaks the protocol of the socket. docs/http.md has the JSON forms of variables.
+//
+// # The WebSocket
+//
+// The TypeScript client uses GET /socket, and other clients may. Each message is one JSON object.
+//
+//	→ {"op":"hello","version":1,"token":"…"}
+//	← {"op":"welcome","principal":"alice","cluster":"…"}
+//	→ {"id":1,"op":"watch","name":"items","key":"alice"}
+//	← {"id":1,"update":{"value":["milk"]}}
+//	→ {"id":2,"op":"write","name":"items","key":"alice","body":{"add":["tea"]}}
+//	← {"id":1,"update":{"added":["tea"],"removed":[]},"ack":2}
+//	← {"id":2,"result":null}
+//
+// A request begins with a positive id that is not in use. It ends with one result or error. once is an idempotency key, which
+// counts for ten minutes here. These are the values of op, with their fields:
+//
+//   - call: name, key, method, body, once. With window, an iterator sends only so many updates, until more.
+//   - read, watch: name, and key or group. A page has size and after. An editor has a method: see below.
+//   - write, publish: name, key, body, once.
+//   - keys: name.
+//   - events: name, key, after.
+//   - outcome: the id as key.
+//   - saga: name, key, body, signal, once. method is start, status, data, result, signal, cancel, resume or abandon.
+//   - observe: the interface as name. The first update has ref, which calls on this socket can pass. The others have method and
+//     args.
+//   - stop: the id of a request.
+//   - more: the id of a request, and a further window.
+//   - ping: no id. The answer is pong.
+//   - token: the silo asks for the present token. Answer within ten seconds with the same op and token.
+//   - bye: the silo closes the socket, and error says why. The fate of open requests is unknown. It does so too when it has
+//     lost its majority.
+//
+// The writes of a socket are made in order, and all else runs concurrently. The first update that contains a write has its id
+// as ack. So a client can show its writes at once, and drop each in that step. A watch begins with the writes that were sent
+// before it. Nothing survives a socket: send open writes again, then watches and observers.
+//
+// # Editors
+//
+// An editor orders characters by the same rules as package crdt, and names what it inserts. Silos and the worker only translate
+// deltas, and keep nothing for it.
+//
+//	→ {"id":1,"op":"watch","name":"descriptions","key":"picnic","method":"deltas"}
+//	← {"id":1,"update":{"at":"…","seed":"81","writer":"7","deltas":[…]}}
+//	→ {"id":2,"op":"write","name":"descriptions","key":"picnic",
+//	   "body":{"seed":"81","delta":{"places":[["7.1",3,"0.0",false]],"contents":[["7.1","Buy"]]}}}
+//
+// An update with a seed has the whole state, and replaces what came before. The seed is a secret that lets the editor use the
+// ids of writer. An id is a writer and a counter, and names one code point or element. A delta that inserts under the ids of
+// another writer, or gives an id a second meaning, is a BadRequest and has no effect. A delta has four lists, with these
+// entries:
+//
+//   - places: [first id, length, parent, is a left child]. Each further id is the right child of the one before. "0.0" is the
+//     root.
+//   - contents: [first id, characters], or [id, element].
+//   - moves: [place, element]. An element shows at the greatest such place that is not deleted, or else at its own.
+//   - deleted: [first id, length].
+//
+// To make a deletion build on an insertion, the editor adds a place to it whose parent is in that insertion, and lists that
+// place as deleted too.
+//
+// # Resuming a text
+//
+// A watch of a text may have "after":"sketch:…", with a sketch in Base64 of what the client has received or saved. The sketch
+// is empty if the client has nothing. Two more updates can then come:
+//
+//   - {"at":"…","sum":"…","deltas":[…]} has what the sketch lacks. Join that with what the sketch stood for. The XOR of all
+//     hashes must then be sum. Otherwise watch again with an empty sketch.
+//   - {"again":true} ends the watch. As a first update, it asks for a wider sketch. Later, it says that the silo has lost track
+//     of the changes, and asks for a new one.
+//
+// A sketch is an invertible Bloom lookup table of facts. A fact is one of these strings, for as many consecutive ids as
+// possible:
+//
+//	p7.1,3,0.0,false  places
+//	c7.1,Bu           characters that are not deleted, cut before each counter that 64 divides
+//	d7.3,1            deleted ids
+//
+// Numbers have 32 bits, and are big-endian. stir is the finalizer of MurmurHash3.
+//
+//  1. The sketch is a random salt, and three rows of equally many cells. A cell is three numbers.
+//  2. A hash is high and low, which both begin as the salt. For each code point c of a fact, high = stir(high ^ c), and then
+//     low = stir(low + high).
+//  3. spread(n) is stir(high ^ stir(low + n)). In each row from 0 to 2, the cell spread(row) % width takes the XOR with high,
+//     low and spread(3).
+//
+// # Composed variables, and lattices without a form
+//
+// A splice reads the whole variable, and its positions are those of that moment. A write of an ORMap or a struct reads the
+// whole variable first too, as Mutate does, and requires the right to. A watch of one sends the whole value each time.
+//
+// JSON has no form for graphs, for an application's own lattices, and for structs of another package. A variable that contains
+// one shows as its MarshalJSON writes it, with Go's names. A whole number beyond ±(2⁵³−1) becomes a string. A write gets
+// Unsupported, and so does a read if another part has the tag json:"-". Give that tag to all fields without a form, or call a
+// grain. In a struct of lattices of another package, the tag has no effect.
+//
+// # Fields that JSON leaves out
+//
+// The cursor of a page has fields with the tag json:"-" encrypted, and only silos accept that text. Elements of a view that
+// differ only in such fields show as one, except in pages, and each watch of such a view keeps its own copy. JSON cannot write
+// a variable whose elements or keys have such a field, because it cannot tell them apart.
+//
+// A silo also leaves out the fields that its own build does not have. Its callers get what Go code of that build gets, with
+// these differences:
+//
+//   - Elements and keys that differ only in such fields show as one, even with grains.Unknown. A removal means them all. With
+//     grains.Unknown, the replica reads the whole variable for that, and each watch of a view keeps its own copy.
+//   - With grains.Unknown, a value that is set keeps such fields of the value that it replaces. Of several in an MVRegister,
+//     that is the one that looks the same, or else any.
+//   - A removal that leaves out a field may have been read from an older silo. It gets status 400 if an element or key differs
+//     from it only there. Read again, and give all fields.
+//
+// The last two read the whole variable first, so change a large map of such values through a grain. If the caller may not read,
+// the missing fields are zero.
+package front
