@@ -3,7 +3,7 @@
 // It knows nothing of grains: a payload is bytes.
 // It is an engine, and not for applications: see docs/stability.md.
 //
-// A [Node] has an address and an incarnation, the number of one run of its
+// A [Node] has an address and an incarnation, a number that is new at each start of its
 // process. [Node.Request] sends a payload to a [Service] of another node and
 // waits for its answer; [Node.Notify] sends and does not wait. Both travel in
 // one stable message, the Envelope of envelope.proto.
@@ -35,7 +35,7 @@
 //
 // Connections begin with a handshake, inside TLS where [Config] has it: silos
 // show that they are by their certificate, by the cluster's secret, or, with
-// neither, by saying so. Handlers learn it from [Peer]. Who is refused gets a
+// neither, by saying so. Handlers learn it from [Peer]. A refused node gets a
 // [*Foreign] or a [*LimitReached]; both are [ErrNotExecuted] to requests.
 //
 // # Transports
@@ -48,4 +48,18 @@
 // gone. Notifications go through actors of protoactor-go, one for each sender
 // and service, but see [Node.HandleNotifyAtOnce]. For tests [Network] joins nodes of one process and can cut, drop,
 // delay and kill.
+//
+// # Reasons
+//
+// The four channels share one port, because several ports would mean more firewall rules and certificates. They have
+// separate connections, because channels within one connection would all wait for one lost packet.
+//
+// A connection's writer yields the processor once, and does not wait for more envelopes. A pause would save processor
+// time, but leave the processors idle for as long. It would also delay a caller that is alone, and chains of calls.
+// Commits gather in batches above the connection, and only under load.
+//
+// A node that was refused at a limit of 1,024 requests or more applies that limit itself for a second (bound.go). So the
+// metrics of an overloaded silo count only the refusals that reach it.
+//
+// [Config.HeapFloor] reserves address space and does not set GOGC, because that setting belongs to the application.
 package actor

@@ -1,3 +1,3 @@
-// Package integration holds what concerns the whole house: the rules of who may import whom, tests of
-// real processes, and the measurements against others.
+// Package integration tests the whole system: the rules for imports and comments, clusters in memory, and real
+// processes. README.md is the index of these tests, and bench/README.md that of the benchmarks.
 package integration

@@ -1,5 +1,9 @@
 // Package backoff has pauses: a sleep that a context ends, a length that doubles, and ticks that coincide.
 // It is an engine, and not for applications: see docs/stability.md.
+//
+// An idle silo spends most of its processor time on waking up. So its periodic loops, those of the membership, of
+// variables, of dataflow and most others, each keep their own period but tick at multiples of 50 ms on the wall clock:
+// see [Align]. The clocks of silos need not agree for that.
 package backoff
 
 import (

@@ -2,6 +2,9 @@
 // silo of a cluster and applies its entries to a state machine.
 // It is an engine, and not for applications: see docs/stability.md.
 //
+// A [Store] is a silo's data directory, with the id by which others know it. Several
+// groups share one [Port].
+//
 // A [Group] is one replica. The replica that leads takes entries by
 // [Group.Propose] (or [Group.Submit], which keeps the order of its calls),
 // packs those that arrive together into one entry of the log, and returns what
@@ -51,11 +54,11 @@
 // that is gone is [*Damaged], a copy of the directory that is older than the
 // membership is a [*ForeignStore].
 //
-// # Runs
+// # Copies of directories
 //
 // A data directory may be restored from a copy, or copied and used twice. Each
-// opening of a store is a run ([Store.Begin]) and notes its progress
-// ([Store.Advance]). Stores tell each other of their runs when connections begin
+// opening of a store is a new incarnation ([Store.Begin]) and notes its progress
+// ([Store.Advance]). Stores tell each other of these when connections begin
 // ([Config.Guard]) and remember them ([Store.Meet]). One that does not remember
 // what others were told is an [*OldCopy]: no vote or entry of it counts, because
 // nobody speaks with it.
@@ -92,4 +95,51 @@
 // written: [Config.Fatal] is told ([*DiskFailed]), the other replicas go on, and
 // this one can be opened again when the disk works. The same follows from
 // [Config.Halt], for a disk that does not answer at all.
+//
+// hashicorp/raft would sync a batch before it sends it. Here the log returns early, and holds back all that follows from
+// an entry until it is durable (ahead.go). So a commit takes the time of one sync, not two.
+//
+// # Snapshots with files
+//
+// A [Checkpointer] keeps most of its state in files. A snapshot has those files by hard links, with their sizes and
+// checksums, and the rest of the state in state.bin. A new replica gets the files with Raft's transfer of the snapshot,
+// and both ends compare the checksums. After a broken transfer the leader leaves out the files that have arrived whole,
+// unless the replica has restarted (resume.go). The leader keeps the log after that snapshot during the transfer, and
+// then for twice as long, at least 10 seconds. It keeps nothing for a transfer that stands still for a minute.
+//
+// # Idle groups
+//
+// hashicorp/raft looks for commits and sends heartbeats on random timers, and each wakes the process. Longer timers would
+// delay commits and elections. So an idle leader holds raft's goroutines in its transport (idle.go):
+//
+//   - Heartbeats of all groups leave at the same multiples of [Config.Beat] on the wall clock, 100 ms in a silo.
+//   - The leader looks for new commits every [Config.CommitLag], until the follower has the whole log and knows that it
+//     is committed. Then it waits for the next entry.
+//   - Once a second, and after a failed heartbeat, a request repeats what is committed. It finds a broken connection, and
+//     informs a follower that has restarted.
+//
+// Followers learn of a commit with the next batch. With [Config.Prompt] the leader tells them at once if no batch waits.
+// Silos set that for the membership log and ledger 0. No call waits for the followers of other ledgers.
+//
+// # Faults of the libraries that this package avoids
+//
+// These concern hashicorp/raft 1.8.0:
+//
+//   - It handles heartbeats beside its main loop, so a deposed leader can make an entry in its successor's term
+//     (TestADeposedLeaderMakesNoEntryInItsSuccessorsTerm). Here only the main loop gets requests. A follower answers its
+//     own leader's heartbeats without that loop, or a slow disk would cost an election. The price: a follower that
+//     installs a snapshot or replays its log answers a new leader only afterwards.
+//   - After two failed transfers of leadership it can refuse all entries (TestFailedHandOversDoNotStopALeader), and it
+//     may choose a dead successor. So a leader hands over by the code in handover.go.
+//   - It stores a vote's term and candidate apart, and its followers commit up to the end of their own log. Each can lose
+//     or replace a committed entry (TestAVoteIsStoredWholeOrNotAtAll, TestAFollowerCommitsNoEntryThatWasNotCompared).
+//     Here a vote is one write, and a request commits nothing beyond its own entries.
+//   - After it has installed a snapshot, it believes that it still has the entries that followed, and would refuse all
+//     further ones. So the log keeps them (base.go).
+//   - A leader that is replaced while it sends can wait for ever. So the transport ends the transfer.
+//   - It reads a follower's address without its lock when a send fails. So the transport reports that as a lost answer.
+//     Two such reads remain: the race detector can report them if a follower answers while its address changes.
+//
+// raft-wal checks only the last append of a log, so this package checks all of them. It stays at 0.4.1: 0.4.0 could not
+// reopen a log that was truncated before a crash (TestTruncatedLogIsOpenedAgain), and 0.4.2 needs an older raft.
 package consensus

@@ -3,7 +3,7 @@
 // It is an engine, and not for applications: see docs/stability.md.
 //
 // A variable is an Object: opaque state of which the machine knows how to join a delta, which returns the
-// novelty, how to hash it and how to say what it lacks. Only what was new travels on, and never back to where
+// novelty (the new part of that delta), how to hash it and how to say what it lacks. Only what was new travels on, and never back to where
 // it came from. What arrives is joined at once, but it is acknowledged, forwarded and shown to watchers
 // only after the host has logged it.
 //
@@ -28,13 +28,21 @@
 // all its own sharers, as on a full mesh. So its links begin lazy. When all have acknowledged, the root settles the novelty,
 // and nobody announces it. A write then costs one payload and one note for each other node, and their acknowledgements.
 //
+// If the root has not settled a novelty within half of Config.Retry, 250 ms by default, the others announce it to each
+// other.
+//
+// Three replicas make no tree. It would save two small frames, cost two notes, and make the way round a broken link
+// slower.
+//
 // Each message says whether its sender knows trees. A neighbour that does not is sent payloads in place of announcements.
+// Older builds skip that field, so trees need no format of the cluster.
 //
 // # A common log
 //
 // What all nodes take from one log (Applied) need not travel. Each node says in its acknowledgements how far it is in that
 // log. A delta is sent only to a neighbour that has not reached its position a little later: one that lags, that has left
-// it out, or whose build does not say how far it is.
+// it out, or whose build does not say how far it is. The last is sent it at once, the others after 250 ms. Deltas of that log
+// for variables that not all nodes have are always sent. Under load they gather for up to 75 ms (tuning.Values.SpareTime).
 //
 // # Repair
 //
@@ -46,7 +54,7 @@
 // got. Variables that differ are then repaired one by one: the first side sends their digests, the other
 // answers each with the delta that it has more and with its own digest, and what that lacks goes into the stream.
 // A delta that is larger than a message is left to the host, which brings it in pieces (Large).
-// States' hashes decide, not versions or contexts, so removals are found, too.
+// A repair leaves out what is in flight. States' hashes decide, not versions or contexts, so removals are found, too.
 // All of this is driven by one side, which repeats a
 // question until it is answered; the other keeps nothing in mind.
 //

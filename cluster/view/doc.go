@@ -1,25 +1,26 @@
-// Package view is who the silos are, which of them may serve what, and how they agree on it: pure
-// functions and plain state machines. Nothing here does I/O, reads a clock or starts a goroutine.
+// Package view has the membership: which silos exist, which slots each may serve, and how they agree on that. It has
+// pure functions and plain state machines. Nothing here does I/O, reads a clock or starts a goroutine.
 // It is an engine, and not for applications: see docs/stability.md.
 //
 // # Views, leases and slots
 //
-// The silos of a cluster share one replicated log, the view group. Its entries are [Command]s, and the
-// [Registry] makes numbered views of them, each a [Table]: the members, and who holds each slot.
+// The silos of a cluster share one replicated log, the membership log. Its entries are [Command]s, and the
+// [Registry] makes numbered versions of the membership from them. In this package, such a version is a view, which has
+// nothing to do with dataflow. Each is a [Table]: the members, and who holds each slot.
 //
-// The key space of a kind is [Slots] slots. Each has a holder, a token, the number of the view in which the
-// holder acquired it, and a target. Every node finds a grain in its own copy of the table, without asking.
-// That no grain acts twice at once, in a way that counts, rests on four things:
+// The key space of a kind is [Slots] slots. Each has a holder, a target, and a fencing token: the number of
+// the view in which the holder acquired it. Every node finds a grain in its own copy of the table, without asking.
+// Only one activation of a grain has effects at a time. That rests on four things:
 //
 //   - The holder of a slot changes only by its own logged [Release] or by its logged removal.
 //   - A silo serves only under its [Lease], which runs for 2.5 s from the moment when the silo asked for
 //     it, and which it has when the log has its renewal.
 //   - A removal is void if the log has a renewal of that silo that the leader did not know of when it
 //     decided; and it decides 1.1 leases after the last one that it knows. So whoever acquires the slots
-//     does so after the lease of who held them has run out, whatever became of messages and leaders.
-//     Only a run whose process is proven dead is removed sooner: see [OutlivedVersion].
+//     does so after the lease of their last holder has run out, whatever became of messages and leaders.
+//     Only an incarnation whose process is proven dead is removed sooner: see [OutlivedVersion].
 //   - Tokens travel with calls, replies and writes, and a [Fence] refuses those of activations that have
-//     successors: what is late under way does nothing.
+//     successors: a late message does nothing.
 //
 // Who holds a slot is sticky; who is to hold it is computed (rendezvous hashing with bounded loads, see
 // place.go), and the holder hands over in three steps: sealed, released, served at the target. Kinds that
@@ -47,7 +48,7 @@
 //	Probed     to the Detector: a probe arrived, see DecodeProbe
 //	Asked      to the Lead: another silo's Ask (its own too) arrived, see DecodeCommands
 //	Vote       to the Lead: another silo's Verdict (its own too) arrived, see DecodeVote
-//	Expel      to the Lead: an operator wants a silo removed that cannot be told to stop
+//	Expel      to the Lead: an administrator wants a silo removed that cannot be told to stop
 //
 // What goes out, and what the host does about it:
 //
@@ -64,7 +65,7 @@
 //	Ended      drop every activation; if removed, start again with a new incarnation
 //
 // A Lead is made when leadership is gained and everything before it is applied (consensus.Group.IsLeader;
-// Leadership.Term names the term), and dropped when it is lost. Who has no view yet, because it is not in
+// Leadership.Term names the term), and dropped when it is lost. A silo that has no view yet, because it is not in
 // the log's configuration, sends its Join to any silo, which passes it on to the leader.
 //
 // After each Step of the Keeper the host publishes its [Standing] in an atomic pointer; calls, turns and
@@ -73,4 +74,68 @@
 //
 // The leader also asks the [Electorate] now and then who is to vote, and changes the log's configuration,
 // one server at a time.
+//
+// # Slots
+//
+// Without moves by load, each of n silos is to hold ⌊4096/n⌋ slots or one more. Only what has to move for that moves.
+//
+// Kinds that not every silo hosts have a table of slots of their own, a pool. To walk on from a slot's holder to the next
+// silo that hosts the kind would end differently in two views, and both silos could serve. When the last silo gains a
+// kind, its pool merges with that of the others, which raises fencing tokens. Those slots are sealed too, and return to
+// the same holder (raised.go). A silo without the label of //grain:place does not host the kind, so such kinds have pools
+// too (labels.go).
+//
+// Kinds with //grain:place ledger have pools whose slots go to the silo that is to lead their ledger (gather.go). One
+// computation chooses that silo for both, so grains and leadership cannot chase each other. With one ledger, that silo
+// stays as long as it serves.
+//
+// No new turn begins in a sealed slot, with one exception. While turns are left there, the call of a block that is older
+// than a block opened there is let in, so that both can end. A silo routes no block over a kind that it has not heard of,
+// because it would not know how that kind is placed (grouping.go).
+//
+// # Removal
+//
+// Each silo renews its lease and probes a neighbour every 500 ms, and watches three neighbours. A silo that its
+// neighbours find dead is removed after 1.1 leases, and one that only stops renewing after two. The next incarnation of a
+// silo waits for the removal of the previous one, unless it proves that one dead: the previous one may only be paused,
+// and the directory may be a copy. With such a proof it asks to join every 50 ms, where other silos ask every 300. A silo
+// that joins waits for no tick between its steps.
+//
+// A dead voter loses its vote first, and its store is removed from the logs later, because that is final and most silos
+// that die are started again. The store is removed when an administrator says so, or after an hour of silence
+// (silo.Config.Forget). Until then it keeps its vote, unless another store replaces it, or the log survives more failures
+// without that vote.
+//
+// # Zones
+//
+// A view is zoned if all members that live or vote know zones, and one names a zone. A silo without a zone is a zone of
+// its own. If all such silos were one zone, the first silo that names a zone would get a replica of everything. Ledgers
+// are founded without regard to zones, and move afterwards.
+//
+// A lost zone keeps one vote. Variables are kept on voters, so none is copied while the zone is away. The price: four of
+// five voters live, until the zone returns or is removed. Two of three would survive no further failure, so with three
+// voters another silo may take the vote after 30 seconds.
+//
+// Three silos vote where five cannot be spread. With zones of 4, 1 and 1 silos, five voters would survive the loss of two
+// silos, but not that of the large zone.
+//
+// # Moves by load
+//
+//  1. Silos count the calls of each kind and slot. A round ends when one has counted tuning.Values.BalanceCalls, and the
+//     leader then takes the counts of all.
+//  2. The [Planner] looks for the lowest limit that all silos can stay under. It places the hottest slots first, and
+//     leaves a slot where it is unless that silo has too much. The busiest silo must lose tuning.Values.BalanceGain
+//     percent of its calls, and more than three standard deviations of its count.
+//  3. The holders hold back new calls in those slots, until the running turns have ended. If a turn goes on, the leader
+//     gives the plan up. They do not seal the slots yet, because a sealed slot cannot be opened again.
+//  4. One entry, a [Steer], gives the slots new targets. It is void if the view has changed since the plan, and adds
+//     nothing to the table that clients read.
+//  5. The holders seal and release the slots, as for any other move.
+//
+// # Older releases
+//
+// A silo whose build is before [Oldest] is refused in the handshake, and not by the leader: it could vote, and as the
+// leader let itself in. The membership cannot say who runs, because after a stop of all silos it still lists them. Silos
+// of 811117a do let an older one in while it is still a member, so a new silo does not start beside them during that
+// time.
 package view

@@ -1,4 +1,4 @@
-// Package bank is what tests and experiments of the whole house run on: accounts whose sum must stay,
+// Package bank is what tests and experiments of the whole system run on: accounts whose sum must stay,
 // and variables that blocks change along with them.
 package bank
 

@@ -7,11 +7,12 @@
 //	go run ./integration/bench txn-peers [--only PARTS] [--short] [--json]
 //	go run -tags faults ./integration/bench tunings [--only NAMES] [--short] [--json]
 //
-// The last measures what each tuning gains.
-// The two before it measure atomic blocks against their bars, and beside PostgreSQL and etcd. The second measures calls and what belongs to them against the bars for it: local and remote calls, with
-// TLS too, many idle grains, encoders, overload, the generator, a rolling upgrade. The first has three
-// sections, each in several rounds in which the rivals take turns, so that whatever else happens on the
-// machine happens to all of them; every figure is the median of the rounds, every ratio the median of the
+// `bench calls` measures local and remote calls, with TLS too, many idle grains, encoders, overload, the generator and a
+// rolling upgrade. `bench txn` measures atomic blocks, and `bench txn-peers` compares them with PostgreSQL and etcd.
+// `bench tunings` measures what each tuning gains. README.md has the bars and the methods.
+//
+// Without a subcommand it has three sections. The competitors take turns in several rounds, so that whatever else happens
+// on the machine happens to all of them. Every figure is the median of the rounds, and every ratio the median of the
 // rounds' ratios:
 //
 //	local     a typed grain call beside a mutex-guarded method, protoactor-go's RequestFuture and its
@@ -22,7 +23,7 @@
 // It also has blocks get in each other's way, and looks for times in which none commits.
 //
 // `bench sagas` measures sagas beside DBOS, and how soon silos follow a commit. `bench placement` measures grains that are placed
-// with the ledger, and the lane. `bench idle` measures idle silos.
+// with the ledger, and serial execution. `bench idle` measures idle silos.
 //
 // It exits 0 when it could measure, even if a bar is missed, and says so plainly; 1 when it could not; 2
 // for flags that it does not know. The bars are written to

@@ -34,6 +34,7 @@ type keptCut struct {
 }
 
 const (
+	// cutBytes bounds the memory of all cuts, and so of each.
 	cutBytes = 32 << 20
 	// cutCost is about what a cut takes, and valueCost what a state in it takes beside its name and value, in bytes.
 	cutCost   = 800

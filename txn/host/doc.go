@@ -6,4 +6,79 @@
 // The rules are package commit's; this package gives them goroutines, clocks and messages. A block that
 // is submitted belongs to a goroutine of its own until its outcome is known, whatever becomes of the
 // caller: its participants are always told.
+//
+// # The way of a commit record
+//
+// A commit record (commit.Decision) waits in three places, each named by its field of tuning.Values:
+//
+//   - At its coordinator, while a request to the leader is unanswered, for 2 ms at most. Records then travel together in
+//     the next request (GatherTime).
+//   - At the leader, until the records whose versions it has read have arrived, because it would fail if it overtook
+//     them. That lasts 200 ms at most, or 600 if those wait themselves (OrderTime, [Order]).
+//   - For up to 5 ms more if its block has a plan, so that it shares a batch (PlanSlack).
+//
+// A state of 512 bytes or more travels, and is logged, as a patch of the version that was read. A reply is kept in the
+// record if it is the block's value. The reply of a method that goes on after its block cannot be there, so a retry of
+// that call gets ErrReplyLost.
+//
+// Saves of grains share records, because a record costs more than the value in it. If one save is stale, each is tried
+// alone.
+//
+// The goroutine that reads a connection handles the notices that tell participants an outcome. So their handler must not
+// wait: probes and votes arrive on the same connection.
+//
+// # Blocks that collide
+//
+// When local attempts keep wounding each other, the coordinator runs them one after another: see lane.go. Planned and
+// read-only blocks do not take part, nor do those of clients.
+//
+// An attempt with a plan first gets a position in the queue of each grain, by its timestamp (commit.Lines). If a silo
+// refuses, because a younger attempt has gone ahead, it asks again with a later time. The third retry runs without a
+// plan, and keeps its age.
+//
+// A block that spans ledgers keeps its locks until it is decided, for a second at most (KeepLocksTime). The price is a
+// lower rate with few clients.
+//
+// # Blocks that only read
+//
+//  1. The first attempt locks each grain only until the call returns. Then it asks the leader whether all that it has
+//     read is still current.
+//  2. If not, the leader keeps the values that those states have at one moment: a snapshot read, which the code calls a
+//     cut ([Cuts]). The next attempt reads these values. It takes no lock and waits for none, and each state costs one
+//     request to the leader. The coordinator accepts the attempt if all versions that it has read are those of the cut.
+//  3. If that attempt reads a state that is not in the cut, it is validated like the first. If it reads another state of
+//     the same grain too, it fails at once. The next cut has both.
+//
+// A cut lasts until the leader changes, 15 seconds have passed, or 32 MiB of newer cuts have followed. The block locks
+// what it reads, and has an entry in the log, only in these cases:
+//
+//   - Five attempts have failed because of their states. Each may have read other states than the last, lost a silo, lost
+//     its cut, or validated a variable that has changed since the cut.
+//   - The leader gives no cut. It does not answer, the values take more than 32 MiB, or their names do not fit one
+//     message.
+//   - The states lie in several ledgers, and those in two or more change all the time. Or blocks that span ledgers hold
+//     one of them all the time.
+//   - The block has a plan, or calls a method that changes something.
+//
+// A block whose function has failed after it only read is checked through the leader too. A commit record of its own
+// would make its id count as committed.
+//
+// A validated read of a variable holds if no entry has changed the variable since the replica's position. The block has
+// one entry if the ledger does not remember such changes far enough back. If blocks change the variables of a
+// txn.ReadAtomic while it runs, its second attempt copies them. The ledger brings the copies to one moment, and a third
+// attempt reads those. No old versions are needed: a CRDT cannot be taken back to an earlier position, but it can be
+// brought forward to a common one.
+//
+// # Saves in several ledgers
+//
+// The holder of a slot may have no replica of its ledger, so it reads at the leader (remote.go). Each request names the
+// last position that the silo has seen there, and a leader that is behind refuses it. Before its first load, a silo
+// claims the slot in that ledger. Each save reads the claim, so an earlier holder saves nothing. Grains that have chosen
+// one slot may be in any ledger, so their slot has a claim in each.
+//
+// # Moves between providers
+//
+// A [Move] removes each value from the old provider once it has copied it. So a value that is still there is always the
+// right one, a cleared value needs no tombstone, and the move can be reversed in the middle. Each silo enrols in the
+// ledger before it first loads a kind, so no move begins without regard to it (homes.go).
 package host

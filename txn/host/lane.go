@@ -32,9 +32,9 @@ type lane struct {
 const (
 	// laneWeight is how many ordinary attempts make up for one that speaks for a change.
 	laneWeight = 3
-	// laneScore is the score at which the lane opens or closes.
+	// laneScore is the score at which the lane opens or closes: 16 wounds in a row open it.
 	laneScore = 16 * laneWeight
-	// laneRest is how many times shorter than its period the pause is after the lane has failed.
+	// laneRest is how many times shorter than its period the pause is after the lane has failed: 512 attempts, of 4,096.
 	laneRest = 8
 )
 

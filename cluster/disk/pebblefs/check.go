@@ -38,6 +38,7 @@ func numberOf(name string) uint64 {
 
 // check finds what is damaged or missing. Pebble misses its manifest and its tables by itself. Without the marker that names
 // the manifest it would begin a new database and remove the old one, and without a log it would go on as if that were empty.
+// A missing log counts only if the manifest still needs it.
 func (d *FS) check() error {
 	names, err := d.FS.List(d.dir)
 	if err != nil {

@@ -1,12 +1,19 @@
 // Package lull lets a cluster in memory skip its periodic work, so that a test under testing/synctest can let months pass.
 //
-// Idle silos spend their time on heartbeats, leases, probes and comparisons. During a lull these loops wait, and the
+// Idle silos spend their time on heartbeats, leases, probes and comparisons. During a lull, an idle period, these loops wait, and the
 // clocks that they measure silence on stand still, for all nodes at once. So no lease runs out and nobody seems dead.
 // Everything else keeps the clock of the test: reminders, timers, deadlines and the application's own code. Calls are
 // served as usual. A write stirs the cluster, which ends the lull, and the periodic work that follows the write is done.
 //
 // Only a network in memory has a Lull, and only [Lull.Pass] begins a lull. All other methods work on a nil Lull, which
 // is what silos over TCP have: they never wait then, and their clocks never stand still.
+//
+// graintest's Advance sleeps on the clock of testing/synctest, and lets lulls begin. They grow up to six hours, and
+// between two each loop has one round. Raft's leader is held meanwhile, and its followers get a longer timeout (see
+// package consensus). A write or a fault ends the lull, and heartbeats go first.
+//
+// So tests keep the real protocols. Longer leases and heartbeats would also slow down what follows a fault. A clock of
+// our own would reach neither time.Now in applications nor Raft's timers.
 package lull
 
 import (

@@ -1,5 +1,5 @@
-// Command text measures crdt.Text and its variables, beside Yjs and Loro. docs/scale.md has the method. It starts its own
-// silos, on loopback.
+// Command text measures crdt.Text and its variables, beside Yjs and Loro. integration/bench/README.md has the method.
+// It starts its own silos, on loopback.
 package main
 
 import (

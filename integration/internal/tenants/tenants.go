@@ -1,4 +1,4 @@
-// Package tenants is an application for the tests of groups of grains, and of what operators do with stored values.
+// Package tenants is an application for the tests of co-located grains, and of what administrators do with stored values.
 package tenants
 
 import (

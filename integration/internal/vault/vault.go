@@ -1,5 +1,5 @@
 // Package vault has something of each sort that a caller must not see, or make the silo pay for. integration/routers/grpc takes
-// every door through it.
+// every endpoint through it.
 package vault
 
 import (
