@@ -49,6 +49,8 @@ type Findings struct {
 	First, Last uint64
 	// Rows says that it adds to its replica's row of a counter, and Stamps that it has a last-writer-wins write.
 	Rows, Stamps bool
+	// Newest is the greatest timestamp of those writes, before Naming.Latest bounds it.
+	Newest int64
 	// Observed says that it has observed changes under the name of a device.
 	Observed bool
 	// Sequences has its changes of texts and lists, whose names stay as they are.
@@ -133,7 +135,7 @@ func (n *Naming) sign(at int64, a Actor) stamp {
 	if n == nil {
 		return stamp{at, a}
 	}
-	n.Found.Stamps = true
+	n.Found.Stamps, n.Found.Newest = true, max(n.Found.Newest, at)
 	if n.Latest != 0 {
 		at = min(at, n.Latest)
 	}

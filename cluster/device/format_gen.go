@@ -407,6 +407,10 @@ func takeMessage(b []byte, v *Message, c *decoder) (err error) {
 func putGrouped(b []byte, v *Grouped) []byte {
 	b = commit.AppendChanges(b, 1, v.Changes)
 	b = wire.AppendBool(b, 2, v.Refused)
+	for i := range v.Dates {
+		b = append(b, 0x1a, 0)
+		b = wire.Sealed(putDate(b, &v.Dates[i]), len(b))
+	}
 	return b
 }
 
@@ -429,6 +433,45 @@ func takeGrouped(b []byte, v *Grouped) (err error) {
 				return bad
 			}
 			v.Refused = bool(raw)
+		case 3:
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			var x Date
+			err = takeDate(raw, &x)
+			v.Dates = append(v.Dates, x)
+		}
+	}
+	return err
+}
+
+func putDate(b []byte, v *Date) []byte {
+	b = wire.AppendUint(b, 1, uint64(v.Index))
+	b = wire.AppendInt(b, 2, int64(v.At))
+	return b
+}
+
+func takeDate(b []byte, v *Date) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		if err != nil {
+			return err
+		}
+		switch f.Number {
+		case 1:
+			raw, bad := f.Uint()
+			if bad != nil {
+				return bad
+			}
+			v.Index = uint64(raw)
+		case 2:
+			raw, bad := f.Int()
+			if bad != nil {
+				return bad
+			}
+			v.At = int64(raw)
 		}
 	}
 	return err
@@ -601,6 +644,10 @@ func putShare(b []byte, v *Share) []byte {
 		b = wire.Sealed(putReceipt(b, &v.Receipts[i]), len(b))
 	}
 	b = commit.AppendChanges(b, 7, v.Changes)
+	for i := range v.Dates {
+		b = append(b, 0x42, 0)
+		b = wire.Sealed(putDate(b, &v.Dates[i]), len(b))
+	}
 	return b
 }
 
@@ -653,6 +700,14 @@ func takeShare(b []byte, v *Share) (err error) {
 			v.Receipts = append(v.Receipts, x)
 		case 7:
 			v.Changes, err = addChange(v.Changes, f)
+		case 8:
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			var x Date
+			err = takeDate(raw, &x)
+			v.Dates = append(v.Dates, x)
 		}
 	}
 	return err
@@ -1065,6 +1120,7 @@ func putStoredChange(b []byte, v *storedChange) []byte {
 	b = wire.AppendUint(b, 11, uint64(v.group.Size))
 	b = wire.AppendBool(b, 12, v.hidden)
 	b = wire.AppendUint(b, 13, uint64(v.rank))
+	b = wire.AppendInt(b, 14, int64(v.notBefore))
 	return b
 }
 
@@ -1150,6 +1206,12 @@ func takeStoredChange(b []byte, v *storedChange) (err error) {
 				return bad
 			}
 			v.rank = uint64(raw)
+		case 14:
+			raw, bad := f.Int()
+			if bad != nil {
+				return bad
+			}
+			v.notBefore = int64(raw)
 		}
 	}
 	return err

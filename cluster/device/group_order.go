@@ -4,8 +4,6 @@ import (
 	"cmp"
 	"slices"
 	"sort"
-
-	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
 // A group takes effect after all that its maker had seen. The silos have the bases, so that is about the logs of all variables.
@@ -159,6 +157,7 @@ func (m *Machine) offerGroups(p *peer) bool {
 			for _, e := range run {
 				g.Changes = append(g.Changes, m.expose(p, e))
 			}
+			g.Dates = datesOf(run)
 			m.send(p.id, Message{Group: g})
 		}
 		all = all[n:]
@@ -218,12 +217,12 @@ func (m *Machine) takeGroup(p *peer, g *Grouped, bytes int) {
 
 // adoptGroup returns the variables whose logs have grown.
 func (m *Machine) adoptGroup(p *peer, g *Grouped, bytes int) (grown []*variable) {
-	var lacking []commit.Change
+	var lacking []int
 	refused := g.Refused
-	for _, c := range g.Changes {
+	for i, c := range g.Changes {
 		v := m.variable(c.Variable)
 		if !m.has(v, c) {
-			lacking = append(lacking, c)
+			lacking = append(lacking, i)
 		} else if !refused {
 			_, refused = m.fate(v, &c)
 		}
@@ -232,12 +231,13 @@ func (m *Machine) adoptGroup(p *peer, g *Grouped, bytes int) (grown []*variable)
 	if lacking == nil || !m.hasRoom(p, bytes) {
 		return nil
 	}
-	for _, c := range lacking {
-		v := m.variable(c.Variable)
-		m.logShared(v, p, c)
+	dates := datesByIndex(g.Dates)
+	for _, i := range lacking {
+		v := m.variable(g.Changes[i].Variable)
+		m.logShared(v, p, g.Changes[i], dates[i])
 		grown = append(grown, v)
 	}
-	id := lacking[0].Group.ID
+	id := g.Changes[lacking[0]].Group.ID
 	if m.out.Records = append(m.out.Records, groupRecord(id)); refused || m.groups[id][0].hidden {
 		m.hideGroup(id)
 	}

@@ -1,7 +1,6 @@
 package device
 
 import (
-	"bytes"
 	"slices"
 	"strings"
 
@@ -168,73 +167,6 @@ func (m *Machine) lose(e *entry) {
 	lost := *e
 	lost.Refusal, lost.Reason = commit.CauseInvalid, ErrLost.Error()
 	m.refuse(&lost, earlier)
-}
-
-// isAhead says whether a change has a timestamp that a ledger moves back, if it applies the change at a time.
-func (v *variable) isAhead(e *entry, at int64) (bool, error) {
-	naming := &crdt.Naming{After: e.After}
-	free, _, err := v.lattice.EffectAs(e.Opening.Name, nil, e.Op, naming)
-	if err != nil || !naming.Found.Stamps {
-		return false, err
-	}
-	bounded, _, err := v.lattice.EffectAs(e.Opening.Name, nil, e.Op, &crdt.Naming{After: e.After, Latest: at + int64(crdt.DefaultMaxDrift)})
-	return !bytes.Equal(free, bounded), err
-}
-
-// noteAhead stores that a change may be ahead when it first leaves, for a silo or a peer. Its answer may come much later, or never.
-// vouched is that of the peer.
-func (m *Machine) noteAhead(e *entry, vouched int64) {
-	v := m.variables[e.Variable]
-	if !e.own || e.timely || e.ahead || v.lattice == nil {
-		return
-	}
-	now := m.Now()
-	ahead, err := v.isAhead(e, now-max(0, m.clock.unsure-vouched)) // the clock may have jumped
-	if e.timely, e.ahead = !ahead && err == nil && vouched == 0, ahead || err != nil; e.ahead {
-		m.out.Records = append(m.out.Records, e.record())
-	}
-}
-
-// doubtDates stores that the clock has been ahead, at some time after a contact. A peer may have handed in what was dated by it.
-func (m *Machine) doubtDates(contact int64) {
-	if !m.config.Peers {
-		return
-	}
-	doubts := func(v *variable, e *entry) bool {
-		if !e.own || e.ahead || e.void() || v.lattice == nil {
-			return false
-		}
-		ahead, err := v.isAhead(e, contact)
-		e.ahead = ahead || err != nil
-		return e.ahead
-	}
-	for _, v := range m.sorted() {
-		for _, e := range v.log {
-			if e.exposed && doubts(v, e) {
-				m.out.Records = append(m.out.Records, e.record())
-			}
-		}
-		for _, e := range v.back {
-			if doubts(v, e) {
-				m.store(placeKey(returningPrefix, e.place), e.encode(m.owner()))
-			}
-		}
-	}
-	m.predate(contact)
-}
-
-// mayHaveBeenAhead says that the ledger may have moved a timestamp of a change back. Now the change would get a later one, and
-// win over the writes that have replaced it.
-func (m *Machine) mayHaveBeenAhead(v *variable, e *entry) bool {
-	if e.ahead || e.answeredAt == 0 && !m.config.Peers {
-		return e.ahead
-	}
-	at := m.Now() // a peer may have handed it in by now, even if no answer has come
-	if e.answeredAt != 0 {
-		at = min(at, e.answeredAt)
-	}
-	ahead, err := v.isAhead(e, at)
-	return ahead || err != nil
 }
 
 // strange says whether the dots of an actor may mean other elements than before the store has started over. A restored cluster

@@ -342,6 +342,7 @@ func TestAWriteThatIsStillInTheFutureIsNotHandedBack(t *testing.T) {
 		w.tickAll()
 	}
 	w.part(phone, laptop)
+	laptop.variables[w.id].log[0].notBefore = 0 // an earlier release does not wait for the date
 	w.devices = all[1:]
 	w.rest()
 	require.Equal(t, winner(0, true), w.atSilo().winners)
@@ -356,6 +357,117 @@ func TestAWriteThatIsStillInTheFutureIsNotHandedBack(t *testing.T) {
 	w.rest()
 	require.Equal(t, winner(1, true), w.atSilo().winners)
 	require.EqualValues(t, 0b1, refusedIDs(phone))
+}
+
+// Both clocks are ahead, and the phone's is set right while it is closed. It stays offline until the date has passed, so it
+// never learns that the date was wrong. The laptop hands the write in, and has it from the phone or through a tablet.
+func TestAWriteThatAPeerHasConfirmedWaitsForItsDate(t *testing.T) {
+	t.Parallel()
+	type outcome struct {
+		before, after map[int]int // the winners at the silo before the restore, and after it
+		refused       uint64
+	}
+	play := func(skew time.Duration, relayed, grouped bool, f faults) (o outcome) {
+		w := newWorld(3, &plain()[6], mutation{groups: grouped, faults: f})
+		phone, laptop, tablet, restore := w.devices[0], w.devices[1], w.devices[2], w.backUp()
+		all := w.devices
+		w.reliable, w.peers = true, true
+		for _, d := range all {
+			w.disconnect(d)
+			w.sync(d)
+			if d.config.Peers = true; d != laptop || !relayed {
+				d.skew = int64(skew)
+			}
+			w.restart(d)
+		}
+		exchange := func(a, b *simDevice) {
+			w.meet(a, b)
+			for range 2 * lazyTicks {
+				for due := w.due(); len(due) > 0; due = w.due() {
+					due[0]()
+				}
+				w.tickAll()
+			}
+			w.part(a, b)
+			w.sync(b)
+			w.restart(b)
+		}
+		if g := phone.NewGroup(); grouped {
+			w.collect(phone, g, 0, 1)
+			w.storeGroup(phone, must(phone.MakeGroup(g)))
+		} else {
+			w.do(phone, action{id: 0})
+		}
+		if relayed {
+			exchange(phone, tablet)
+			exchange(tablet, laptop)
+		} else {
+			exchange(phone, laptop)
+		}
+		w.devices = all[1:2]
+		w.rest()
+		if skew > time.Hour {
+			require.Empty(t, w.atSilo().winners)
+			require.Zero(t, laptop.Count())
+			w.devices = all[:2]
+			w.rest()
+			return outcome{before: w.atSilo().winners, refused: uint64(refusedIDs(phone))}
+		}
+		if !f.earlyDates.On() {
+			require.Empty(t, w.atSilo().winners)
+			require.Contains(t, laptop.Why(), whyEarly)
+			w.now += int64(skew)
+			w.rest()
+			require.Equal(t, winner(0, true), w.atSilo().winners)
+		}
+		w.now += int64(time.Minute)
+		w.do(laptop, action{id: 1})
+		w.rest()
+		o.before = w.atSilo().winners
+		w.devices, w.now = all[:2], w.now+int64(2*skew)
+		w.sync(phone)
+		phone.skew = 0
+		w.restart(phone)
+		restore(false)
+		w.rest()
+		o.after, o.refused = w.atSilo().winners, uint64(refusedIDs(phone))
+		return o
+	}
+	right := outcome{before: winner(1, true), after: winner(1, true)}
+	refused := outcome{refused: 0b1}
+	for _, relayed := range []bool{false, true} {
+		for _, grouped := range []bool{false, true} {
+			require.Equal(t, right, play(time.Hour, relayed, grouped, faults{}), "relayed %v, grouped %v", relayed, grouped)
+			require.Equal(t, refused, play(24*time.Hour, relayed, grouped, faults{}), "relayed %v, grouped %v", relayed, grouped)
+		}
+	}
+	if unchecked := (faults{earlyDates: true}); unchecked.earlyDates.On() {
+		require.Equal(t, winner(0, true), play(time.Hour, false, false, unchecked).after)
+	}
+}
+
+// The author goes online while its write waits at a peer.
+func TestAWriteStopsWaitingForItsDateWhenItsAuthorHandsItIn(t *testing.T) {
+	t.Parallel()
+	w := newWorld(2, &plain()[6], mutation{})
+	phone, laptop, all := w.devices[0], w.devices[1], w.devices
+	w.reliable, w.peers = true, true
+	for _, d := range []*simDevice{phone, laptop} {
+		w.disconnect(d)
+		w.sync(d)
+		d.skew = int64(time.Hour)
+		w.restart(d)
+	}
+	w.do(phone, action{id: 0})
+	w.meet(phone, laptop)
+	w.devices = all[1:]
+	w.rest()
+	require.Contains(t, laptop.Why(), whyEarly)
+	w.devices = all
+	w.rest()
+	require.Equal(t, winner(0, true), w.atSilo().winners)
+	require.Zero(t, laptop.Count())
+	require.Empty(t, laptop.Why())
 }
 
 // Neither device can check its clock, but the two agree.

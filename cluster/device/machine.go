@@ -52,6 +52,7 @@ type faults struct {
 	uncounted      mutations.Switch // the counts of a tombstone are ignored
 	noMarks        mutations.Switch // marks are not kept
 	sameDots       mutations.Switch // dots are taken to mean the same after the cluster has gone back
+	earlyDates     mutations.Switch // a write that only a peer's clock has confirmed is handed in before its date
 	fixedOffset    mutations.Switch // jumps of the clock are ignored
 	hastyEdits     mutations.Switch // an edit is handed in with the change of another opening that it builds on
 
@@ -341,6 +342,9 @@ func (m *Machine) Tick() {
 		for _, v := range l.later {
 			v.paused = false
 			m.wantFetch(v)
+			if nothingToTry := v.unanswered() == nil && len(v.back) == 0 && !v.stale && v.fetch == 0; nothingToTry {
+				m.setWaits(v, "") // a peer has brought the receipts
+			}
 		}
 		l.later, l.retry = nil, len(m.parked) > 0
 	}

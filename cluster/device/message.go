@@ -76,6 +76,13 @@ const (
 type Grouped struct {
 	Changes []commit.Change `pb:"1,put=commit.AppendChanges,add=addChange,type=commit.Change"`
 	Refused bool            `pb:"2"` // one of those was
+	Dates   []Date          `pb:"3"`
+}
+
+// Date is the time before which no peer may hand in one of the changes of a message.
+type Date struct {
+	Index uint64 `pb:"1"` // of the change
+	At    int64  `pb:"2,zigzag"`
 }
 
 // Follow asks for the keys with a prefix, and for new ones from then on. The Number 0 ends that.
@@ -153,6 +160,7 @@ type Share struct {
 	Confirmed int64           `pb:"5,zigzag"`
 	Receipts  []Receipt       `pb:"6"`
 	Changes   []commit.Change `pb:"7,put=commit.AppendChanges,add=addChange,type=commit.Change"`
+	Dates     []Date          `pb:"8"`
 }
 
 // Receipt is the receipt of one opening for some variable.

@@ -282,15 +282,16 @@ func (m *Machine) expose(p *peer, e *entry) commit.Change {
 // sendChanges sends those of some entries of one variable that a peer lacks.
 func (m *Machine) sendChanges(p *peer, entries []*entry) {
 	var changes []commit.Change
+	var sent []*entry
 	size := 0
 	for i, e := range entries {
 		if p.lacks(e) {
 			c := m.expose(p, e)
-			changes, size = append(changes, c), size+c.Size()
+			changes, sent, size = append(changes, c), append(sent, e), size+c.Size()
 		}
 		if len(changes) > 0 && (size > batchBytes || i == len(entries)-1) {
-			m.send(p.id, Message{Share: &Share{Variable: e.Variable, Changes: changes}})
-			changes, size = nil, 0
+			m.send(p.id, Message{Share: &Share{Variable: e.Variable, Changes: changes, Dates: datesOf(sent)}})
+			changes, sent, size = nil, nil, 0
 		}
 	}
 }
@@ -368,8 +369,9 @@ func (m *Machine) readInbox(v *variable) {
 		if s.based || !v.asked {
 			m.absorbShared(v, s)
 		}
-		for _, c := range s.Changes {
-			m.adopt(v, s.from, c)
+		dates := datesByIndex(s.Dates)
+		for i, c := range s.Changes {
+			m.adopt(v, s.from, c, dates[i])
 		}
 	}
 	if len(inbox) > 0 && (v.arrived || len(v.early)+len(v.staged)+len(v.answered) > 0) {
@@ -436,10 +438,10 @@ func (m *Machine) has(v *variable, c commit.Change) bool {
 }
 
 // adopt adds a peer's change to the log, unless the device has it. One that finds no room stays with the peer.
-func (m *Machine) adopt(v *variable, p *peer, c commit.Change) {
+func (m *Machine) adopt(v *variable, p *peer, c commit.Change, notBefore int64) {
 	duplicate := m.has(v, c)
 	if m.arrived(p, c.Opening.Name, duplicate); !duplicate && m.hasRoom(p, c.Size()) {
-		m.logShared(v, p, c)
+		m.logShared(v, p, c, notBefore)
 	}
 }
 
@@ -449,9 +451,9 @@ func (m *Machine) hasRoom(p *peer, bytes int) bool {
 	return !p.crowded
 }
 
-func (m *Machine) logShared(v *variable, p *peer, c commit.Change) {
+func (m *Machine) logShared(v *variable, p *peer, c commit.Change, notBefore int64) {
 	m.last++
-	e := &entry{Change: c, place: m.last, exposed: true, due: m.ticks + lazyTicks}
+	e := &entry{Change: c, place: m.last, exposed: true, due: m.ticks + lazyTicks, notBefore: notBefore}
 	m.bytes += e.Size()
 	m.out.Records = append(m.out.Records, e.record())
 	m.show(v, e)

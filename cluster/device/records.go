@@ -117,12 +117,14 @@ type storedChange struct {
 	group  commit.Group `pb:"9=ID 10=Index 11=Size"`
 	hidden bool         `pb:"12"`
 	rank   uint64       `pb:"13"`
+
+	notBefore int64 `pb:"14,zigzag"`
 }
 
 func (e *entry) encode(owner string) []byte {
 	c := e.Change
 	c.Group = commit.Group{}
-	return putStoredChange(nil, &storedChange{[]commit.Change{c}, e.own, e.done, owner, e.became, e.answeredAt, e.ahead, e.Group, e.hidden, e.rank})
+	return putStoredChange(nil, &storedChange{[]commit.Change{c}, e.own, e.done, owner, e.became, e.answeredAt, e.ahead, e.Group, e.hidden, e.rank, e.notBefore})
 }
 
 func (m *Machine) storeRefusal(r *refusal) {
@@ -241,13 +243,13 @@ func (m *Machine) loadChange(key string, value []byte) error {
 	switch m.last = max(m.last, place); key[0] {
 	case returningPrefix:
 		m.returnsTo = s.cluster
-		m.putBack(m.variable(one[0].Variable), &entry{Change: one[0], place: place, rank: s.rank, own: s.own, done: s.done, ahead: s.ahead, became: s.became, answeredAt: s.answeredAt})
+		m.putBack(m.variable(one[0].Variable), &entry{Change: one[0], place: place, rank: s.rank, own: s.own, done: s.done, ahead: s.ahead, became: s.became, answeredAt: s.answeredAt, notBefore: s.notBefore})
 	case refusedPrefix:
 		m.refused.add(&refusal{Refused: Refused{place, one[0]}, cluster: s.cluster})
 	case remadePrefix:
 		m.refused.noteRemade(place, one[0], one[len(one)-1])
 	default:
-		e := &entry{Change: one[0], place: place, rank: s.rank, own: s.own, exposed: true, hidden: s.hidden, done: s.done, ahead: s.ahead}
+		e := &entry{Change: one[0], place: place, rank: s.rank, own: s.own, exposed: true, hidden: s.hidden, done: s.done, ahead: s.ahead, notBefore: s.notBefore}
 		v := m.variable(e.Variable)
 		flushed := v.after(v.flushed) == len(v.log)
 		m.log(v, e)

@@ -188,6 +188,9 @@ func (m *Machine) handIn() {
 		if m.friends != nil {
 			h.Changes[i].Op = m.friends.forSilo(v, e.Op)
 		}
+		if m.earlyBy(e) > longestWait {
+			MakeVoid(&h.Changes[i])
+		}
 		if v.sure = m.current(v); v.sure {
 			v.early, v.staged = v.fewer(append(v.early, v.staged...)), nil
 		}
@@ -219,7 +222,7 @@ func (m *Machine) gather() {
 	take := func(e *entry) bool {
 		switch n := len(l.handing); {
 		case n > 0 && e.Group.Follows(l.handing[n-1].Group):
-		case m.heldUp(e):
+		case m.heldUp(e), m.awaitsDate(e):
 			return false
 		case n == 0:
 			l.probing = l.doubts(e)

@@ -80,6 +80,8 @@ type entry struct {
 	answeredAt int64    // in a back: when it was acknowledged; 0 if it was not
 	remakes    *refusal // whose place a draft takes
 
+	notBefore int64 // its timestamp, if only a peer's clock has confirmed that; see dates.go
+
 	ahead    bool // it was dated in the future when it was handed in
 	timely   bool // it is known not to be
 	inquires bool // it is in no log, and only asks for a receipt

@@ -1,0 +1,140 @@
+package device
+
+import (
+	"time"
+
+	"github.com/martinelli-go/martinelli/crdt"
+)
+
+// A write of a register or a map has a timestamp. The ledger moves a timestamp of the future back to the present. A restored
+// ledger would get the same write later, and leave it a later timestamp: it would win over the writes that have replaced it.
+// So the author must know of each write that a ledger may have moved back, and must not hand that write back.
+//
+// The author compares the timestamp with a silo's clock, or with the time that it has counted since its last contact. After a
+// restart or a sleep it has only the word of a peer, whose clock may be wrong in the same way. Such a write travels with its
+// date, and no other device hands it in before that date. Then no ledger moves it back without the author's knowledge.
+
+// longestWait bounds how long a peer's write waits for its date. A write that is dated further ahead is refused.
+const longestWait = int64(time.Hour)
+
+const whyEarly = "a write of a peer is dated in the future. It waits for that time"
+
+// dateOf returns the greatest timestamp of a change; 0 if it has none.
+func (v *variable) dateOf(e *entry) (int64, error) {
+	naming := &crdt.Naming{After: e.After}
+	_, _, err := v.lattice.EffectAs(e.Opening.Name, nil, e.Op, naming)
+	return naming.Found.Newest, err
+}
+
+// movesBack says whether a ledger moves a timestamp back, if it applies the write at a time.
+func movesBack(date, at int64) bool { return date != 0 && date > at+int64(crdt.DefaultMaxDrift) }
+
+// isAhead says whether a change has a timestamp that a ledger moves back, if it applies the change at a time.
+func (v *variable) isAhead(e *entry, at int64) (bool, error) {
+	date, err := v.dateOf(e)
+	return err == nil && movesBack(date, at), err
+}
+
+// noteAhead stores that a change may be ahead when it first leaves, for a silo or a peer. Its answer may come much later, or never.
+// vouched is that of the peer.
+func (m *Machine) noteAhead(e *entry, vouched int64) {
+	v := m.variables[e.Variable]
+	if !e.own || e.timely || e.ahead || v.lattice == nil {
+		return
+	}
+	date, err := v.dateOf(e)
+	now := m.Now()
+	switch {
+	case err != nil || movesBack(date, now-max(0, m.clock.unsure-vouched)): // the clock may have jumped
+		e.ahead, e.notBefore = true, 0
+		m.out.Records = append(m.out.Records, e.record())
+	case movesBack(date, now-m.clock.unsure):
+		e.notBefore = date
+	default:
+		e.timely, e.notBefore = true, 0
+	}
+}
+
+// earlyBy returns how long a peer's change must still wait for its date; 0 if it may be handed in.
+func (m *Machine) earlyBy(e *entry) int64 {
+	if e.own || e.notBefore == 0 || m.config.faults.earlyDates.On() {
+		return 0
+	}
+	return max(0, e.notBefore-int64(crdt.DefaultMaxDrift)-m.Now())
+}
+
+// awaitsDate postpones the variable of a change that is early, or of an early change of its group, and says whether it has.
+func (m *Machine) awaitsDate(first *entry) bool {
+	unit := []*entry{first}
+	if first.Grouped() {
+		unit = m.groups[first.Group.ID]
+	}
+	for _, e := range unit {
+		if by := m.earlyBy(e); by > 0 && by <= longestWait {
+			m.postpone(m.variables[e.Variable], whyEarly)
+			return true
+		}
+	}
+	return false
+}
+
+// datesOf lists the dates that some entries travel with.
+func datesOf(entries []*entry) (dates []Date) {
+	for i, e := range entries {
+		if e.notBefore != 0 {
+			dates = append(dates, Date{Index: uint64(i), At: e.notBefore})
+		}
+	}
+	return dates
+}
+
+// datesByIndex is the inverse of datesOf.
+func datesByIndex(dates []Date) map[int]int64 {
+	at := make(map[int]int64, len(dates))
+	for _, d := range dates {
+		at[int(d.Index)] = d.At
+	}
+	return at
+}
+
+// doubtDates stores that the clock has been ahead, at some time after a contact. A peer may have handed in what was dated by it.
+func (m *Machine) doubtDates(contact int64) {
+	if !m.config.Peers {
+		return
+	}
+	doubts := func(v *variable, e *entry) bool {
+		if !e.own || e.ahead || e.void() || v.lattice == nil {
+			return false
+		}
+		ahead, err := v.isAhead(e, contact)
+		e.ahead = ahead || err != nil
+		return e.ahead
+	}
+	for _, v := range m.sorted() {
+		for _, e := range v.log {
+			if e.exposed && doubts(v, e) {
+				m.out.Records = append(m.out.Records, e.record())
+			}
+		}
+		for _, e := range v.back {
+			if doubts(v, e) {
+				m.store(placeKey(returningPrefix, e.place), e.encode(m.owner()))
+			}
+		}
+	}
+	m.predate(contact)
+}
+
+// mayHaveBeenAhead says that the ledger may have moved a timestamp of a change back. Now the change would get a later one, and
+// win over the writes that have replaced it.
+func (m *Machine) mayHaveBeenAhead(v *variable, e *entry) bool {
+	if e.ahead || e.answeredAt == 0 && !m.config.Peers {
+		return e.ahead
+	}
+	at := m.Now() // a peer may have handed it in by now, even if no answer has come
+	if e.answeredAt != 0 {
+		at = min(at, e.answeredAt)
+	}
+	ahead, err := v.isAhead(e, at)
+	return ahead || err != nil
+}
