@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"sort"
+	"strings"
 
 	"github.com/martinelli-go/martinelli/cluster/device"
 	"github.com/martinelli-go/martinelli/grains"
@@ -29,13 +30,16 @@ type Refusal struct {
 	// Removes says that the change removes something, which the refusal does not show.
 	Removes bool
 	// Group is the same number for all changes of a [Node.Group], and 0 for others. Redo and Dismiss take the whole group.
-	Group  uint64
+	Group uint64
+	// Reason is the sentence with which a rule or a hook of the application has refused the change, or another change of its
+	// group. Show it to the user. It is "" unless the refusal is a grains.ErrDenied.
+	Reason string
 	change device.Refused
 }
 
 // Error says why, and what to do.
 func (r *Refusal) Error() string {
-	why := r.change.Reason
+	why := strings.TrimPrefix(r.change.Reason, device.GroupDenial(r.Variable))
 	switch r.change.Refusal {
 	case commit.CauseForgotten:
 		why = "they do not remember whether this database, or a copy of it, has handed it in. Look at the variable before you make it again"
@@ -48,6 +52,9 @@ func (r *Refusal) Error() string {
 	}
 	return fmt.Sprintf("variable %v: %v: %s", r.Variable, ErrRefused, why)
 }
+
+// DenialReason returns Reason, for grains.DenialReason.
+func (r *Refusal) DenialReason() string { return r.Reason }
 
 // Is says which errors the refusal is.
 func (r *Refusal) Is(target error) bool {
@@ -66,9 +73,11 @@ func (r *Refusal) Is(target error) bool {
 func (n *Node) Refused() (all []*Refusal) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	for _, r := range n.machine.Refused() {
+	refused := n.machine.Refused()
+	reasons := device.DenialReasons(refused)
+	for i, r := range refused {
 		shown := still{wire.Of(place{}), n, r.Variable, func(m *device.Machine) (wire.Object, error) { return m.Undelivered(r), nil }}
-		all = append(all, &Refusal{wire.NewPlace(stillChange{shown}), r.Variable, n.machine.Removes(r), r.Group.ID, r})
+		all = append(all, &Refusal{wire.NewPlace(stillChange{shown}), r.Variable, n.machine.Removes(r), r.Group.ID, reasons[i], r})
 	}
 	return all
 }

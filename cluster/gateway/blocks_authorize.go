@@ -152,5 +152,5 @@ func (c *client) mayOperate(ctx context.Context, o commit.Operation, all []commi
 	ctx = c.guest.asking(wire.Asking(ctx, asked), o.Variable)
 	asked.InBlock = true
 	access := wire.Access{Principal: c.guest.Principal, Variable: o.Variable}
-	return denied(access, c.guest.Authorize(ctx, access))
+	return wire.Denied(access, c.guest.Authorize(ctx, access))
 }

@@ -25,9 +25,9 @@ func (g *Guest) mayAccess(ctx context.Context, access wire.Access, asked *wire.A
 		return nil
 	}
 	if err == nil || access.Method == "" {
-		return denied(access, err)
+		return wire.Denied(access, err)
 	}
-	refusal := &wire.CallError{To: access.Grain, Method: access.Method, Cause: wire.ErrDenied, Detail: denied(access, err).Error()}
+	refusal := &wire.CallError{To: access.Grain, Method: access.Method, Cause: wire.ErrDenied, Detail: wire.Denied(access, err).Error()}
 	if refusal.Detail = reasonOf(errors.New(refusal.Detail)); rules.Undecided(err) {
 		refusal.Cause = wire.ErrNotExecuted
 	}

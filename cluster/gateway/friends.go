@@ -184,7 +184,7 @@ func (o *office) rights(ctx context.Context, s grant.Scope) (write bool, err err
 	}
 	if hook := o.config.Grant; hook != nil {
 		if write, err = hook(o.guest.asking(ctx, s.Variable), Sharing{o.guest.Principal, s.Variable, s.Prefix}); err != nil || !write || s.Prefix {
-			return write, denied(s.Variable, err)
+			return write, wire.Denied(s.Variable, err)
 		}
 	} else if s.Prefix {
 		return false, fmt.Errorf("the silos grant no prefix. Set Friends.Grant: %w", wire.ErrDenied)

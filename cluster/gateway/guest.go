@@ -53,7 +53,7 @@ func (g *Guest) MayWrite(ctx context.Context, variable wire.ID) error {
 		return nil
 	}
 	a := wire.Access{Principal: g.Principal, Variable: variable}
-	return denied(a, g.Authorize(g.asking(ctx, variable), a))
+	return wire.Denied(a, g.Authorize(g.asking(ctx, variable), a))
 }
 
 // MayRead asks whether the guest may read something; it sets r.Principal. A refusal is wire.ErrDenied, and wraps the
@@ -70,30 +70,13 @@ func (g *Guest) MayRead(ctx context.Context, r wire.Reading) error {
 	if r.View != "" {
 		about = wire.NewID(r.View, "")
 	}
-	return denied(r, g.AuthorizeRead(g.asking(ctx, about), r))
+	return wire.Denied(r, g.AuthorizeRead(g.asking(ctx, about), r))
 }
-
-func denied(what fmt.Stringer, err error) error {
-	if err == nil {
-		return nil
-	}
-	return &denial{what.String(), err}
-}
-
-// denial is the refusal of a hook. What was refused may name the principal.
-type denial struct {
-	what string
-	why  error
-}
-
-func (d *denial) Error() string { return fmt.Sprintf("%s: %v: %v", d.what, d.why, wire.ErrDenied) }
-
-func (d *denial) Unwrap() []error { return []error{d.why, wire.ErrDenied} }
 
 // keptReason is reasonOf for the receipt of a change. The ledger keeps that for long, so it leaves the principal out.
 func keptReason(err error) string {
-	if d, is := errors.AsType[*denial](err); is {
-		err = d.why
+	if d, is := errors.AsType[*wire.Denial](err); is {
+		err = d.Why
 	}
 	return reasonOf(err)
 }

@@ -187,7 +187,7 @@ func (d *holder) askAfter(ctx context.Context, id wire.ID, op []byte, earlier []
 	}
 	f := finding{verdict: undecided(ctx, d.mayChange(wire.Asking(ctx, a), id)), op: op}
 	if weighing.refused() != nil {
-		f.verdict = denied(id, errWeighed)
+		f.verdict = wire.Denied(id, errWeighed)
 	}
 	mu.Lock()
 	defer mu.Unlock()

@@ -173,7 +173,7 @@ func (o *ordered) mayMake(ctx context.Context, c commit.Change, earlier []commit
 	case errors.Is(f.verdict, errDropped), o.abandoned([]commit.Change{c}, map[wire.ID]error{c.Variable: f.verdict}) != nil:
 		return &refusal{commit.CauseInvalid, device.ErrDropped.Error()}
 	case refuses(f.verdict):
-		return &refusal{commit.CauseDenied, fmt.Sprintf("writing %.100v: %s", c.Variable, keptReason(f.verdict))} // it is told for the whole group
+		return &refusal{commit.CauseDenied, device.GroupDenial(c.Variable) + keptReason(f.verdict)} // it is told for the whole group
 	default:
 		return f.verdict
 	}

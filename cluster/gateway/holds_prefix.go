@@ -233,7 +233,7 @@ func (f *follower) list(ctx context.Context) ([]string, error) {
 	case k == nil:
 		return nil, d.holds.lacking(kind)
 	case !k.Family || kind == record.Name:
-		return nil, denied(f.Prefix, errors.New("it is no family of the application"))
+		return nil, wire.Denied(f.Prefix, errors.New("it is no family of the application"))
 	}
 	asking, cancel := context.WithTimeout(ctx, hookTime)
 	defer cancel()

@@ -141,7 +141,7 @@ func (p problem) asError() error {
 	if p.Status == http.StatusServiceUnavailable && p.Retry { // Clients and proxies repeat a call after this code.
 		code = connect.CodeUnavailable
 	}
-	metadata := map[string]string{"fate": p.Fate, "id": p.ID, "field": p.Field, "data": string(p.Data)}
+	metadata := map[string]string{"fate": p.Fate, "id": p.ID, "field": p.Field, "reason": p.Reason, "data": string(p.Data)}
 	maps.DeleteFunc(metadata, func(_, value string) bool { return value == "" })
 	failure := connect.NewError(code, errors.New(p.Detail))
 	add := func(detail *connect.ErrorDetail, err error) {

@@ -184,7 +184,7 @@ func (e *received) Unwrap() []error { return e.causes }
 
 const (
 	errText, errFramework, errEntry, errDoubt, errCall, errCallError = 1, 2, 3, 4, 5, 6
-	errQuota                                                         = 7
+	errQuota, errReason                                              = 7, 8
 	maxCauses                                                        = 64
 )
 
@@ -311,6 +311,9 @@ func appendErrorAt(b []byte, err error, t *ErrorTable, f fate, depth int) []byte
 	if over := (*OverQuota)(nil); f.says(ErrOverloaded) && errors.As(err, &over) {
 		b = appendMessage(b, errQuota, over.Append(nil))
 	}
+	if d, ok := errors.AsType[reasoned](err); ok && errors.Is(err, ErrDenied) {
+		b = AppendString(b, errReason, shortened(d.DenialReason()))
+	}
 	if t == nil {
 		return b
 	}
@@ -368,6 +371,10 @@ func decodeError(b []byte, t *ErrorTable, depth int) error {
 		case errQuota:
 			over, err := DecodeOverQuota(f)
 			e.causes = append(e.causes, over)
+			return err
+		case errReason:
+			reason, err := f.String()
+			e.causes = append(e.causes, receivedDenial(reason))
 			return err
 		case errEntry:
 			cause, err := decodeEntry(f, t)

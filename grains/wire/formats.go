@@ -9,9 +9,10 @@ package wire
 //pb:message Invalid Invalid decode=*decodeInvalid 1=What 2=Value 3=Reason 4=Example
 
 // An error is its text, and what it is made of. Framework has indexes of frameworkErrors, and entries are the application's.
+// Reason is the sentence of the rule or the hook that has refused a request.
 //
 //pb:message Error - 1=text,type=string 2=framework,type=[]uint64 3=entries,type=[]NumberedError 4=inDoubt,type=BlockID
-//pb:fields 5=call,type=BlockID 6=callError,type=CallError 7=quota,type=OverQuota
+//pb:fields 5=call,type=BlockID 6=callError,type=CallError 7=quota,type=OverQuota 8=reason,type=string
 
 // Ended is 1 if the call was canceled, and 2 after its deadline. Own says that it is not of a call that the method has made.
 //

@@ -30,6 +30,9 @@ func TestGoldenBytes(t *testing.T) {
 		e.Cause = errors.Join(doubt, over, own)
 		return AppendError(nil, e, &reminderErrors)
 	}, func(b []byte) any { return DecodeError(b, &reminderErrors) })
+	decodetest.Golden(t, "Error/denial", func(what, why string) []byte {
+		return AppendError(nil, &Denial{what, errors.New(why)}, nil)
+	}, func(b []byte) string { return DenialReason(DecodeError(b, nil)) })
 	decodetest.Golden(t, "Session", func(id ID, stamps []Stamp, v ViewStamp) []byte {
 		return (&Session{variables: map[ID][]Stamp{id: stamps}, views: map[string]ViewStamp{"v": v}}).Append(nil)
 	}, (*Session).Merge)

@@ -22,7 +22,7 @@ type Problem struct {
 	// Field is the path of what is wrong in the request, Step is where a saga has failed, and At is the position after
 	// which a reader of events goes on.
 	Field, Step, At string
-	// Reason is the message of what has made a saga fail.
+	// Reason is the application's own sentence: that of the rule that has refused the request, or of what has made a saga fail.
 	Reason string
 	// Data is an error struct of the application, as JSON.
 	Data []byte
@@ -95,6 +95,8 @@ type Ran struct{ Err error }
 func (e Ran) Error() string { return e.Err.Error() }
 func (e Ran) Unwrap() error { return e.Err }
 
+var denied = Class{"Denied", 403}
+
 // causes explain errors. The first that fits counts.
 var causes = []struct {
 	err   error
@@ -114,7 +116,7 @@ var causes = []struct {
 	{wire.ErrUnsupported, Unsupported, NotRun, false},
 	{wire.ErrOverloaded, Class{"Overloaded", 503}, NotRun, true},
 	{wire.ErrNotExecuted, Class{"Unavailable", 503}, NotRun, true}, // before ErrDenied: a rule that could not read has not refused
-	{wire.ErrDenied, Class{"Denied", 403}, NotRun, false},
+	{wire.ErrDenied, denied, NotRun, false},
 	{wire.ErrAborted, Class{"Aborted", 503}, NotRun, true},
 	{context.DeadlineExceeded, Class{"Unknown", 504}, Unknown, false},
 	{context.Canceled, Class{"Unknown", 504}, Unknown, false},
@@ -126,6 +128,9 @@ func Explain(err error) *Problem {
 		return new(*p)
 	}
 	p := classify(err)
+	if p.Status == denied.Status {
+		p.Reason = wire.DenialReason(err)
+	}
 	if call, ok := errors.AsType[*wire.CallError](err); ok && call.Cause == wire.ErrDenied && strings.Contains(call.Detail, call.To.String()) {
 		p.Detail = strings.Replace(p.Detail, call.Error(), call.Detail+": "+call.Cause.Error(), 1) // The refusal names the call.
 	}

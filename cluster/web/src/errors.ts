@@ -31,7 +31,7 @@ export class MartinelliError extends Error {
   declare readonly data?: Json | undefined;
   /** The step at which a saga failed. */
   declare readonly step?: string | undefined;
-  /** The message of what made a saga fail, without the names of the run and the step. */
+  /** The application's own sentence, to show to the user: that of the rule that refused the request, or of what made a saga fail. */
   declare readonly reason?: string | undefined;
   /** The position of an event that cannot be read. Subscribe after `BigInt(at)` to skip it. */
   declare readonly at?: string | undefined;

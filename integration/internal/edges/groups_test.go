@@ -79,9 +79,13 @@ func TestAGroupIsAppliedOrRefusedAsOne(t *testing.T) {
 		requireClicks(t, c, "moves", 2)
 		refused := d.Refused()
 		require.Len(t, refused, 4)
+		require.Equal(t, "it is not reviewed", refused[3].Reason)
 		for _, r := range refused[:3] {
 			require.ErrorIs(t, r, grains.ErrDenied)
-			require.ErrorContains(t, r, "writing notes/done: it is not reviewed")
+			require.Equal(t, "it is not reviewed", r.Reason)
+			require.Equal(t, r.Reason, grains.DenialReason(r))
+			require.ErrorContains(t, r, r.Reason)
+			require.Equal(t, 1, strings.Count(r.Error(), "notes/done"), r.Error())
 			require.True(t, r.Group != 0 && r.Group == refused[0].Group && refused[3].Group == 0)
 		}
 

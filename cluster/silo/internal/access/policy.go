@@ -57,7 +57,7 @@ func asking(ctx context.Context, from actor.Peer, a *wire.Asked) context.Context
 // mayAccess asks Config.Authorize. It returns nil, or an error that is wire.ErrDenied.
 func (s *Policy) mayAccess(ctx context.Context, a wire.Access) error {
 	if err := s.Authorize(ctx, a); err != nil {
-		return fmt.Errorf("%v: %w: %w", a, err, wire.ErrDenied)
+		return wire.Denied(a, err)
 	}
 	return nil
 }

@@ -2,7 +2,6 @@ package access
 
 import (
 	"context"
-	"fmt"
 
 	"github.com/martinelli-go/martinelli/actor"
 	"github.com/martinelli-go/martinelli/cluster/internal/guard"
@@ -27,7 +26,7 @@ func (s *Policy) GroupUnreadable(ctx context.Context, from actor.Peer, r wire.Re
 	}
 	r.Principal = from.Principal
 	if err := s.AuthorizeRead(asking(ctx, from, &wire.Asked{Group: group}), r); err != nil {
-		return fmt.Errorf("%v: %w: %w", r, err, wire.ErrDenied)
+		return wire.Denied(r, err)
 	}
 	return nil
 }

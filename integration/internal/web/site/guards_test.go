@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/martinelli-go/martinelli/cluster/silo"
@@ -30,12 +31,13 @@ func hooked(silos int, may func(principal string) error) graintest.Config {
 }
 
 func TestEachRouteAsksTheHooks(t *testing.T) {
+	const closedNow = "Closed: come back tomorrow"
 	var closed atomic.Bool
 	simulate(t, hooked(1, func(principal string) error {
 		if principal == "odd" {
 			panic("as asked")
 		} else if closed.Load() {
-			return errors.New("closed")
+			return errors.New(closedNow)
 		}
 		return nil
 	}), func(t *testing.T, w *world) {
@@ -48,8 +50,8 @@ func TestEachRouteAsksTheHooks(t *testing.T) {
 		}
 		for _, write := range writes {
 			closed.Store(true)
-			u.does(`POST ` + write + ` => 403 Denied not-run`)
-			u.key(write).does(`POST ` + write + ` => 403 Denied not-run`)
+			assert.Equal(t, closedNow, u.does(`POST `+write+` => 403 Denied not-run`).problem.Reason, write)
+			assert.Equal(t, closedNow, u.key(write).does(`POST `+write+` => 403 Denied not-run`).problem.Reason, write)
 			closed.Store(false)
 			first := u.key(write).ask(`POST ` + write).short
 			require.Regexp(t, "^20", first, write)
@@ -57,14 +59,16 @@ func TestEachRouteAsksTheHooks(t *testing.T) {
 			u.key(write).does(`POST ` + write + ` => ` + first)
 		}
 		for _, read := range []string{"variables/items", "variables/baskets", "views/open", "streams/sales/k", "sagas/checkout/1", "sagas/checkout/1/data", "sagas/checkout/1/result"} {
-			u.does(`GET /` + read + ` => 403 Denied not-run`)
+			assert.Equal(t, closedNow, u.does(`GET /`+read+` => 403 Denied not-run`).problem.Reason, read)
 		}
 		for _, request := range []string{`POST /grains/web.Room/r/Poke`, `GET /variables/tags`, `GET /views/open`} {
 			require.Regexp(t, "^(500|403) ", u.as("odd").ask(request).short, "a hook that panics allows nothing")
 		}
-		_, err := web.GetRoom(w, "r").Who(t.Context())
+		_, err := web.GetRoom(w, "r: s").Who(t.Context())
 		require.ErrorIs(t, err, grains.ErrDenied)
-		require.Regexp(t, "closed: not authorized$", err.Error(), "a Go client")
+		assert.Equal(t, closedNow, grains.DenialReason(err))
+		assert.Equal(t, closedNow, grains.DenialReason(web.Notes.At(w, "a: b").Add(t.Context(), "note")))
+		require.Regexp(t, closedNow+": not authorized$", err.Error(), "a Go client")
 	})
 }
 

@@ -131,9 +131,9 @@ func (u user) open(line string) (*http.Response, error) {
 }
 
 type problem struct {
-	Name, Fate, Field, Step, ID, Detail string
-	Data                                json.RawMessage
-	Retry                               bool
+	Name, Fate, Field, Step, ID, Detail, Reason string
+	Data                                        json.RawMessage
+	Retry                                       bool
 }
 
 func (p problem) String() string {
