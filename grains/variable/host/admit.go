@@ -51,28 +51,36 @@ type admission struct {
 	target
 }
 
-func (h *Host) admission(ctx context.Context, t target, maker crdt.Actor) *admission {
+// admitter decides whether a write fits the state of a variable here.
+type admitter struct {
+	cfg     *Config
+	placing *placingPointer
+
+	promises promises
+}
+
+func (ad *admitter) admission(ctx context.Context, t target, maker crdt.Actor) *admission {
 	a := &admission{crdt.Admission{Maker: maker, InBlock: maker == ledger}, t}
 	if ctx.Value(strangerKey{}) != nil {
-		a.Stranger, a.Member = true, h.isMember
+		a.Stranger, a.Member = true, ad.isMember
 	}
 	return a
 }
 
 // isMember says whether an actor is the ledger, or the store of a silo. One that is down counts while it keeps variables.
-func (h *Host) isMember(actor crdt.Actor) bool {
-	if actor == ledger || actor == h.cfg.Actor {
+func (ad *admitter) isMember(actor crdt.Actor) bool {
+	if actor == ledger || actor == ad.cfg.Actor {
 		return true
 	}
-	v := h.placing.Load().view
-	is := func(m view.Member) bool { return (m.Alive() || m.Keeps()) && h.cfg.ActorOf(m.ID) == actor }
-	return v != nil && h.cfg.ActorOf != nil && slices.ContainsFunc(v.Members, is)
+	v := ad.placing.Load().view
+	is := func(m view.Member) bool { return (m.Alive() || m.Keeps()) && ad.cfg.ActorOf(m.ID) == actor }
+	return v != nil && ad.cfg.ActorOf != nil && slices.ContainsFunc(v.Members, is)
 }
 
 // prepare prepares an operation, if it is admitted. The caller has locked the object.
-func (h *Host) prepare(o wire.Object, op []byte, a *admission) ([]byte, error) {
+func (ad *admitter) prepare(o wire.Object, op []byte, a *admission) ([]byte, error) {
 	if !a.Handed {
-		a.Now = h.cfg.Now().UnixNano()
+		a.Now = ad.cfg.Now().UnixNano()
 	}
 	admitting, ok := o.(admittingObject)
 	switch {
@@ -81,7 +89,7 @@ func (h *Host) prepare(o wire.Object, op []byte, a *admission) ([]byte, error) {
 	case !ok:
 		return o.Prepare(a.Now, op)
 	case a.Stranger:
-		a.Promised = h.promises.of(a.id)
+		a.Promised = ad.promises.of(a.id)
 	}
 	prepared, err := admitting.Admit(op, &a.Admission)
 	switch r := a.Refused; {
@@ -91,10 +99,10 @@ func (h *Host) prepare(o wire.Object, op []byte, a *admission) ([]byte, error) {
 		return nil, fmt.Errorf("the counter has taken too many amounts of this size in the last minutes: use a smaller one than %d: %w", a.Amount, wire.ErrTooLarge)
 	case r == nil:
 		if a.Amount > 0 && a.at.view != nil { // each replica may promise as much at this moment
-			h.promises.add(a.id, a.Amount, len(a.replicas()))
+			ad.promises.add(a.id, a.Amount, len(a.replicas()))
 		}
 		return prepared, nil
-	case r.Fault == crdt.Unseen && r.Actor != h.cfg.Actor:
+	case r.Fault == crdt.Unseen && r.Actor != ad.cfg.Actor:
 		return nil, fmt.Errorf("%w: %w", r, wire.ErrNotExecuted)
 	case r.Fault == crdt.Full && a.Maker != ledger:
 		return nil, fmt.Errorf("%w: %w: %w", r, wire.ErrTooLarge, wire.ErrNotExecuted)
@@ -104,19 +112,6 @@ func (h *Host) prepare(o wire.Object, op []byte, a *admission) ([]byte, error) {
 		return nil, hopeless{r}
 	}
 	return nil, a.Refused
-}
-
-// effect makes the delta of an admitted write. The state that has admitted it lacks the writes that wait for the disk, and those
-// may have filled this replica's row.
-func (h *Host) effect(l wire.Lattice, own, op []byte) (delta, newOwn []byte, err error) {
-	exact, ok := l.(wire.ExactLattice)
-	if !ok {
-		return l.Effect(h.cfg.Actor, own, op)
-	}
-	if delta, newOwn, err = exact.EffectExactly(h.cfg.Actor, own, op, nil, nil); errors.Is(err, wire.ErrTooLarge) {
-		err = fmt.Errorf("%w: %w", err, wire.ErrNotExecuted) // so the next replica is tried
-	}
-	return delta, newOwn, err
 }
 
 // hopeless is the error of a write that no replica admits. Another silo gets its text, and errHopeless as its cause.
@@ -225,8 +220,8 @@ func (h *Host) AdmitAfter(ctx context.Context, id wire.ID, now int64, inserted *
 		return 0, nil
 	}
 	at := h.placing.Load()
-	if replica := at.view != nil && h.serves(target{at, k, id}) == nil; !replica {
-		changes = h.dependent(k, now, changes)
+	if replica := at.view != nil && h.placer.serves(target{at, k, id}) == nil; !replica {
+		changes = h.admitter.dependent(k, now, changes)
 	}
 	if len(changes) == 0 {
 		return 0, nil
@@ -255,22 +250,22 @@ func (h *Host) AdmitAfter(ctx context.Context, id wire.ID, now int64, inserted *
 		}
 		return nil
 	}
-	err = h.nearest(ctx, k, id, here, elsewhere)
+	err = h.placer.nearest(ctx, k, id, here, elsewhere)
 	if notExecuted(err) && ctx.Err() == nil { // no replica has what they name, so it may be lost
 		r.resumed = true
-		err = h.nearest(ctx, k, id, here, elsewhere)
+		err = h.placer.nearest(ctx, k, id, here, elsewhere)
 	}
 	return work, err
 }
 
 // dependent returns the changes that the empty state does not admit as they are, or that depend on the state.
-func (h *Host) dependent(k *wire.VariableKind, now int64, changes []*commit.Change) []*commit.Change {
+func (ad *admitter) dependent(k *wire.VariableKind, now int64, changes []*commit.Change) []*commit.Change {
 	empty, ok := k.Lattice.New().(admittingObject)
 	return slices.DeleteFunc(slices.Clone(changes), func(c *commit.Change) bool {
 		if !ok {
 			return true
 		}
-		a := crdt.Admission{Maker: ledger, Now: now, Stranger: true, Handed: true, Member: h.isMember}
+		a := crdt.Admission{Maker: ledger, Now: now, Stranger: true, Handed: true, Member: ad.isMember}
 		_, err := empty.Admit(c.Op, &a)
 		return err == nil && a.Refused == nil && !a.Depends && !a.Changed
 	})
@@ -338,10 +333,10 @@ func (h *Host) admitNow(t target, r request, minted uint64, sure bool) (answer r
 			answer.more, answer.at = true, uint64(i)
 			break
 		}
-		a := &admission{crdt.Admission{Maker: ledger, Now: int64(r.amount), Stranger: true, Handed: true, Member: h.isMember, Minted: minted, Earlier: &earlier}, t}
+		a := &admission{crdt.Admission{Maker: ledger, Now: int64(r.amount), Stranger: true, Handed: true, Member: h.admitter.isMember, Minted: minted, Earlier: &earlier}, t}
 		var op []byte
 		var refusal error
-		if err := h.readHere(t.kind, t.id, func(o wire.Object) { op, refusal = h.prepare(o, change.delta, a) }); err != nil {
+		if err := h.readHere(t.kind, t.id, func(o wire.Object) { op, refusal = h.admitter.prepare(o, change.delta, a) }); err != nil {
 			return reply{}, err
 		}
 		if refusal == nil {

@@ -24,7 +24,7 @@ func (h *Host) Align(ctx context.Context, id wire.ID) (hash, absent uint64, err 
 	}
 	for pause := patienceStep; ; pause = backoff.Next(pause, patienceMost) {
 		t := target{h.placing.Load(), k, id}
-		hash, err = h.alignReplicas(ctx, t)
+		hash, err = h.exchange.alignReplicas(ctx, t)
 		if err == nil && h.cfg.Views.Current().Number > t.at.view.Number {
 			err = errNewerView
 		}
@@ -50,28 +50,28 @@ func absentOf(replicas []view.Member) (hash uint64) {
 }
 
 // alignReplicas is Align for the replicas of one view.
-func (h *Host) alignReplicas(ctx context.Context, t target) (hash uint64, err error) {
+func (x *exchange) alignReplicas(ctx context.Context, t target) (hash uint64, err error) {
 	id := t.id
-	err = h.atLivingReplicas(t, func(silo view.SiloID) error {
+	err = x.atLivingReplicas(t, func(silo view.SiloID) error {
 		ctx, cancel := context.WithTimeout(ctx, spreadTime)
 		defer cancel()
-		_, err := h.consult(ctx, t, silo, wire.One, h.table.hash(id))
+		_, err := x.consult(ctx, t, silo, wire.One, x.table.hash(id))
 		return err
 	})
 	if err != nil {
 		return 0, err
 	}
-	hash = h.table.hash(id)
-	if err := h.Durable(ctx); err != nil {
+	hash = x.table.hash(id)
+	if err := x.queue.durable(ctx); err != nil {
 		return 0, err
 	}
-	return hash, h.atLivingReplicas(t, func(silo view.SiloID) error {
+	return hash, x.atLivingReplicas(t, func(silo view.SiloID) error {
 		ctx, cancel := context.WithTimeout(ctx, spreadTime)
 		defer cancel()
-		if err := h.equalise(ctx, silo, id.Kind(), []string{id.Key()}); err != nil {
+		if err := x.equalise(ctx, silo, id.Kind(), []string{id.Key()}); err != nil {
 			return err
 		}
-		answer, err := h.remote.ask(ctx, silo, request{op: opConsult, kind: id.Kind(), key: id.Key()}.append(nil))
+		answer, err := x.remote.ask(ctx, silo, request{op: opConsult, kind: id.Kind(), key: id.Key()}.append(nil))
 		if answer.view > t.at.view.Number {
 			return errNewerView
 		}
@@ -80,7 +80,7 @@ func (h *Host) alignReplicas(ctx context.Context, t target) (hash uint64, err er
 }
 
 // atLivingReplicas calls ask for all other replicas that are up, at once. It fails if no replica is up.
-func (h *Host) atLivingReplicas(t target, ask func(view.SiloID) error) error {
+func (x *exchange) atLivingReplicas(t target, ask func(view.SiloID) error) error {
 	var replicas []view.Member
 	if t.at.view != nil {
 		replicas = t.replicas()
@@ -89,7 +89,7 @@ func (h *Host) atLivingReplicas(t target, ask func(view.SiloID) error) error {
 	var asking sync.WaitGroup
 	for i, m := range replicas {
 		anyUp = anyUp || m.Alive()
-		if !m.Alive() || m.ID == h.cfg.Self {
+		if !m.Alive() || m.ID == x.cfg.Self {
 			continue
 		}
 		asking.Go(func() {

@@ -17,7 +17,7 @@ func TestAlignWaitsForAViewThatAReplicaHas(t *testing.T) {
 		require.NoError(t, bag.On(w.on(0)).Add(t.Context(), "a"))
 		now := w.views.Current()
 		newer := view.Frozen(now.Number+1, nil, now.Members...)
-		w.host(1).onView(newer)
+		w.host(1).placer.onView(newer)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		_, _, err := w.host(0).Align(ctx, theBag)

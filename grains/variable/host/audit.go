@@ -30,18 +30,27 @@ const (
 // Summary is the hash and the checksum of one state. The zero Summary stands for none.
 type Summary struct{ Hash, Checksum uint64 }
 
-// audits runs the audits that are due, until ctx ends.
-func (h *Host) audits(ctx context.Context) {
+// auditor runs the audits of this silo, and answers those of others.
+type auditor struct {
+	cfg      *Config
+	placing  *placingPointer
+	table    *table
+	bulk     *Client
+	exchange *exchange
+}
+
+// run runs the audits that are due, until ctx ends.
+func (a *auditor) run(ctx context.Context) {
 	var kinds []string
-	for _, name := range slices.Sorted(maps.Keys(h.cfg.Kinds)) {
-		if k := h.cfg.Kinds[name].Variable(); k != nil && wire.NeedsChecksum(k.Lattice) {
+	for _, name := range slices.Sorted(maps.Keys(a.cfg.Kinds)) {
+		if k := a.cfg.Kinds[name].Variable(); k != nil && wire.NeedsChecksum(k.Lattice) {
 			kinds = append(kinds, name)
 		}
 	}
 	var due map[view.SiloID]bool // the members of the first view that are not audited yet
 	for len(kinds) > 0 && backoff.Sleep(ctx, auditEvery) {
-		h.cfg.Views.Lull.Await(ctx.Done())
-		v := h.placing.Load().view
+		a.cfg.Views.Lull.Await(ctx.Done())
+		v := a.placing.Load().view
 		if v == nil {
 			continue
 		}
@@ -50,11 +59,11 @@ func (h *Host) audits(ctx context.Context) {
 			for _, m := range v.Members {
 				due[m.ID] = true
 			}
-			delete(due, h.cfg.Self)
+			delete(due, a.cfg.Self)
 		}
 		maps.DeleteFunc(due, func(id view.SiloID, _ bool) bool {
 			m, member := memberOf(v, id)
-			return !member || m.Alive() && h.auditAll(ctx, id, kinds)
+			return !member || m.Alive() && a.auditAll(ctx, id, kinds)
 		})
 		if len(due) == 0 {
 			return
@@ -63,13 +72,13 @@ func (h *Host) audits(ctx context.Context) {
 }
 
 // auditAll says whether the audit of a silo is done.
-func (h *Host) auditAll(ctx context.Context, silo view.SiloID, kinds []string) bool {
-	if _, err := h.bulk.ask(ctx, silo, request{op: opAudit}.append(nil)); err != nil { // it is not up yet
+func (a *auditor) auditAll(ctx context.Context, silo view.SiloID, kinds []string) bool {
+	if _, err := a.bulk.ask(ctx, silo, request{op: opAudit}.append(nil)); err != nil { // it is not up yet
 		return false
 	}
 	for _, kind := range kinds {
-		if err := h.audit(ctx, silo, kind); err != nil && !errors.Is(err, wire.ErrNoSuchKind) {
-			h.logger.Debug("variable: comparing checksums", "with", string(silo), "kind", kind, "error", err)
+		if err := a.audit(ctx, silo, kind); err != nil && !errors.Is(err, wire.ErrNoSuchKind) {
+			a.cfg.Logger.Debug("variable: comparing checksums", "with", string(silo), "kind", kind, "error", err)
 			if !answered(err) || notExecuted(err) {
 				backoff.Sleep(ctx, 10*auditEvery)
 				return false
@@ -79,27 +88,22 @@ func (h *Host) auditAll(ctx context.Context, silo view.SiloID, kinds []string) b
 	return true
 }
 
-// sharing says whether another silo keeps a variable, or follows it.
-func (p *placing) sharing(silo view.SiloID, k *wire.VariableKind, id wire.ID) bool {
-	return isReplica(p.view, k, id, silo) || p.follow(silo, id)
-}
-
 // audit compares the variables of a kind with another silo's.
-func (h *Host) audit(ctx context.Context, silo view.SiloID, kind string) error {
-	k, l := h.cfg.Kinds[kind].Variable(), hashesOf
+func (a *auditor) audit(ctx context.Context, silo view.SiloID, kind string) error {
+	k, l := a.cfg.Kinds[kind].Variable(), hashesOf
 	l.keeps = func(id wire.ID) bool {
-		at := h.placing.Load()
+		at := a.placing.Load()
 		return at.holds(k, id) && at.sharing(silo, k, id)
 	}
 	for r, more := (request{kind: kind}), true; more; r.resumed = true {
 		var all []item
-		page := h.page(r, l)
+		page := l.page(a.table, r, a.cfg.Limit)
 		if err := page.items.each(func(i item) { all, r.key = append(all, i), i.key }); err != nil {
 			return err
 		}
 		for some := range slices.Chunk(all, askedAtOnce) {
 			began := time.Now()
-			if err := h.auditSome(ctx, silo, kind, some); err != nil {
+			if err := a.auditSome(ctx, silo, kind, some); err != nil {
 				return err
 			}
 			if !backoff.Sleep(ctx, auditRest*time.Since(began)) {
@@ -108,27 +112,27 @@ func (h *Host) audit(ctx context.Context, silo view.SiloID, kind string) error {
 		}
 		more = page.more
 	}
-	return h.table.err()
+	return a.table.err()
 }
 
-func (h *Host) auditSome(ctx context.Context, silo view.SiloID, kind string, some []item) error {
+func (a *auditor) auditSome(ctx context.Context, silo view.SiloID, kind string, some []item) error {
 	for i := range some {
-		some[i].digest = h.checksum(wire.NewID(kind, some[i].key))
+		some[i].digest = a.checksum(wire.NewID(kind, some[i].key))
 	}
-	answer, err := h.bulk.ask(ctx, silo, request{op: opAudit, kind: kind, items: some}.append(nil))
+	answer, err := a.bulk.ask(ctx, silo, request{op: opAudit, kind: kind, items: some}.append(nil))
 	if err != nil {
 		return err
 	}
 	unreadable := answer.items.each(func(i item) {
-		if v := h.table.look(wire.NewID(kind, i.key)); v != nil && err == nil {
-			err = h.auditOne(ctx, silo, v)
+		if v := a.table.look(wire.NewID(kind, i.key)); v != nil && err == nil {
+			err = a.auditOne(ctx, silo, v)
 		}
 	})
 	return firstOf(err, unreadable)
 }
 
-func (h *Host) checksum(id wire.ID) []byte {
-	v := h.table.look(id)
+func (a *auditor) checksum(id wire.ID) []byte {
+	v := a.table.look(id)
 	if v == nil {
 		return nil
 	}
@@ -137,76 +141,76 @@ func (h *Host) checksum(id wire.ID) []byte {
 
 // auditOne finds out whether a variable differs by more than writes that are under way, and mends it then. It brings the
 // other silo up to a copy of the state, and the copy up to that silo.
-func (h *Host) auditOne(ctx context.Context, silo view.SiloID, v *variable) error {
+func (a *auditor) auditOne(ctx context.Context, silo view.SiloID, v *variable) error {
 	copied := v.lattice.New()
 	if _, err := copied.Join(v.State()); err != nil {
 		return err
 	}
-	if err := h.give(ctx, silo, v); err != nil {
+	if err := a.exchange.give(ctx, silo, v); err != nil {
 		return err
 	}
 	r := request{op: opAuditOne, kind: v.id.Kind(), key: v.id.Key(), body: copied.Digest()}
-	answer, err := h.bulk.ask(ctx, silo, r.append(nil))
+	answer, err := a.bulk.ask(ctx, silo, r.append(nil))
 	if err == nil && len(answer.body) > 0 {
 		_, err = copied.Join(answer.body)
 	}
 	if err != nil || answer.summary.Checksum == wire.Checksum(copied.State()) {
 		return err
 	}
-	h.logger.Info("variable: replicas have other bytes of the same writes, and exchange their states", "variable", v.id.String(), "with", string(silo))
+	a.cfg.Logger.Info("variable: replicas have other bytes of the same writes, and exchange their states", "variable", v.id.String(), "with", string(silo))
 	r.op, r.body = opMend, nil
-	if _, err := h.bulk.ask(ctx, silo, r.append(nil)); err != nil {
+	if _, err := a.bulk.ask(ctx, silo, r.append(nil)); err != nil {
 		return err
 	}
-	return h.mend(ctx, v.id)
+	return a.mend(ctx, v.id)
 }
 
 // mend sends the whole state of a variable to all silos that share it and are up.
-func (h *Host) mend(ctx context.Context, id wire.ID) (err error) {
-	at, k := h.placing.Load(), h.cfg.Kinds[id.Kind()].Variable()
-	v := h.table.look(id)
+func (a *auditor) mend(ctx context.Context, id wire.ID) (err error) {
+	at, k := a.placing.Load(), a.cfg.Kinds[id.Kind()].Variable()
+	v := a.table.look(id)
 	if v == nil || at.view == nil {
-		return h.table.err()
+		return a.table.err()
 	}
 	for _, m := range at.view.Members {
-		if m.ID == h.cfg.Self || !m.Alive() || !at.sharing(m.ID, k, id) {
+		if m.ID == a.cfg.Self || !m.Alive() || !at.sharing(m.ID, k, id) {
 			continue
 		}
-		if failed := h.giveSince(ctx, m.ID, v, nil); !errors.Is(failed, errNeverTaken) {
+		if failed := a.exchange.giveSince(ctx, m.ID, v, nil); !errors.Is(failed, errNeverTaken) {
 			err = firstOf(err, failed)
 		}
 	}
 	return err
 }
 
-// serveAudit answers opAudit with the variables that have other bytes here, opAuditOne with what a digest lacks and the
+// serve answers opAudit with the variables that have other bytes here, opAuditOne with what a digest lacks and the
 // summary of the same state, and opMend when it has mended.
-func (h *Host) serveAudit(ctx context.Context, r request) (answer reply, err error) {
+func (a *auditor) serve(ctx context.Context, r request) (answer reply, err error) {
 	if r.op == opAudit && len(r.items) == 0 {
 		return reply{}, nil
 	}
-	if _, err := kindOf(h.cfg.Kinds, r.kind); err != nil {
-		return reply{}, fmt.Errorf("silo %s: %w", h.cfg.Self, err)
+	if _, err := kindOf(a.cfg.Kinds, r.kind); err != nil {
+		return reply{}, fmt.Errorf("silo %s: %w", a.cfg.Self, err)
 	}
 	for _, i := range r.items {
-		if sum := h.checksum(wire.NewID(r.kind, i.key)); sum != nil && !slices.Equal(sum, i.digest) {
+		if sum := a.checksum(wire.NewID(r.kind, i.key)); sum != nil && !slices.Equal(sum, i.digest) {
 			answer.items = answer.items.with(item{key: i.key})
 		}
 	}
 	id := wire.NewID(r.kind, r.key)
 	if r.op == opMend {
-		return reply{}, h.mend(ctx, id)
+		return reply{}, a.mend(ctx, id)
 	}
 	if r.op != opAuditOne {
 		return answer, nil
 	}
-	if v := h.table.look(id); v != nil {
+	if v := a.table.look(id); v != nil {
 		v.use(func(o wire.Object) {
 			answer.body, err = o.Since(r.body)
 			answer.summary = summaryOf(o)
 		})
 	}
-	if len(answer.body) > h.cfg.RepairLimit-slack {
+	if len(answer.body) > a.cfg.RepairLimit-slack {
 		return reply{}, fmt.Errorf("variable %v: the silo that asks has not caught up: %w", id, wire.ErrNotExecuted)
 	}
 	return answer, err

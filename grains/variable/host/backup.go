@@ -22,7 +22,7 @@ func (h *Host) Capture(ctx context.Context) (*Capture, error) {
 	if err := h.Durable(ctx); err != nil {
 		return nil, err
 	}
-	return &Capture{h, storeOf(h).db.NewSnapshot()}, nil
+	return &Capture{h, storeOf(h.store).db.NewSnapshot()}, nil
 }
 
 // Release gives the capture back.
@@ -42,7 +42,7 @@ func (c *Capture) Each(f func(id wire.ID, state []byte) error) error {
 		object = nil
 		return f(last, state)
 	}
-	err := storeOf(c.host).each(c.at.(*pebble.Snapshot), func(id wire.ID, what byte, _ uint64, value []byte) error {
+	err := storeOf(c.host.store).each(c.at.(*pebble.Snapshot), func(id wire.ID, what byte, _ uint64, value []byte) error {
 		if what == partOwn { // of the store, which a restored cluster does not have
 			return nil
 		}

@@ -1,11 +1,9 @@
 package host
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"slices"
-	"time"
 
 	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/cluster/replica"
@@ -21,21 +19,19 @@ import (
 // wholeState is the size up to which a delta travels in one message.
 const wholeState = 8 << 20
 
-// whole is how much of a variable goes to a silo in one message.
-func (h *Host) whole() int { return min(h.cfg.RepairLimit-slack, wholeState) }
+// maxWhole is how much of a variable goes to a silo in one message.
+func (c *Config) maxWhole() int { return min(c.RepairLimit-slack, wholeState) }
 
 // bring has a silo brought what it lacks of a variable. The caller holds mu.
-func (h *Host) bring(p *peer, v *variable) {
-	select {
-	case <-h.ended:
+func (rep *replicator) bring(p *peer, v *variable) {
+	if rep.lifetime.over() {
 		return
-	default:
 	}
 	if p.awaits(v) {
 		return
 	}
 	if p.lacks = append(p.lacks, v); len(p.lacks) == 1 {
-		h.running.Go(func() { h.bringAll(p) })
+		rep.lifetime.running.Go(func() { rep.bringAll(p) })
 	}
 }
 
@@ -45,14 +41,14 @@ func (p *peer) awaits(v *variable) bool {
 }
 
 // bringAll brings a silo one variable after another, as long as it is up.
-func (h *Host) bringAll(p *peer) {
+func (rep *replicator) bringAll(p *peer) {
 	next := func(done *variable, err error) *variable {
-		h.mu.Lock()
-		defer h.mu.Unlock()
+		rep.mu.Lock()
+		defer rep.mu.Unlock()
 		if done != nil {
 			p.lacks = p.lacks[1:]
 			if err == nil { // else a later pass finds that it is still missing
-				h.step(replica.Brought{Key: done.id, Peer: nodeOf(p.silo)})
+				rep.step(replica.Brought{Key: done.id, Peer: nodeOf(p.silo)})
 			}
 		}
 		if !p.up {
@@ -65,14 +61,14 @@ func (h *Host) bringAll(p *peer) {
 	}
 	defer p.bringing.Note(nil)
 	for v := next(nil, nil); v != nil; {
-		err := h.give(h.life, p.silo, v)
+		err := rep.exchange.give(rep.lifetime.ctx, p.silo, v)
 		p.bringing.Note(err)
 		switch {
 		case errors.Is(err, errNeverTaken):
-			h.logger.Error("variable: it is too large for a message, and its pieces were refused", "variable", v.id.String(), "by", string(p.silo), "error", err)
+			rep.cfg.Logger.Error("variable: it is too large for a message, and its pieces were refused", "variable", v.id.String(), "by", string(p.silo), "error", err)
 		case err != nil:
-			h.logger.Debug("variable: bringing it in pieces", "variable", v.id.String(), "to", string(p.silo), "error", err)
-			if !backoff.Sleep(h.life, handOverPause) {
+			rep.cfg.Logger.Debug("variable: bringing it in pieces", "variable", v.id.String(), "to", string(p.silo), "error", err)
+			if !backoff.Sleep(rep.lifetime.ctx, handOverPause) {
 				return
 			}
 			v = next(nil, nil)
@@ -82,42 +78,28 @@ func (h *Host) bringAll(p *peer) {
 	}
 }
 
-// give has a silo log what it lacks of a variable.
-func (h *Host) give(ctx context.Context, to view.SiloID, v *variable) error {
-	r := request{op: opDigest, kind: v.id.Kind(), key: v.id.Key()}
-	digest, err := h.bulk.ask(ctx, to, r.append(nil))
-	if err != nil {
-		return never(err)
+// since answers with what this silo has more of a variable than a digest says. What is too large for that is brought
+// in pieces, also to silos whose build knows nothing of it: they ask again until it is there.
+func (rep *replicator) since(from view.SiloID, id wire.ID, digest []byte) (reply, error) {
+	v := rep.table.look(id)
+	if v == nil {
+		return reply{}, nil
 	}
-	return h.giveSince(ctx, to, v, digest.body)
-}
-
-// giveSince has a silo log what a digest lacks of a variable.
-func (h *Host) giveSince(ctx context.Context, to view.SiloID, v *variable, digest []byte) error {
-	pieces, err := v.Pieces(digest, h.cfg.Limit-slack)
-	if err != nil {
-		return fmt.Errorf("%w: its digest: %w", errNeverTaken, err)
-	}
-	r := request{op: opTake, kind: v.id.Kind(), key: v.id.Key()}
-	for r.body = range pieces {
-		if limit := h.cfg.RepairLimit - slack; len(r.body) > limit { // one that cannot be divided
-			return fmt.Errorf("%w: %d bytes, the limit of a message is %d: %w", errNeverTaken, len(r.body), limit, wire.ErrTooLarge)
+	rep.mu.Lock()
+	p := rep.peers[nodeOf(from)]
+	coming := p != nil && p.awaits(v)
+	rep.mu.Unlock()
+	if !coming {
+		delta, err := v.Since(digest)
+		if err != nil {
+			return reply{}, fmt.Errorf("variable %v: %w", id, err)
 		}
-		if _, err := h.bulk.ask(ctx, to, r.append(nil)); err != nil {
-			return never(err)
+		if p == nil || len(delta) <= rep.cfg.maxWhole() {
+			return bounded(id, delta, rep.cfg.RepairLimit)
 		}
+		rep.mu.Lock()
+		rep.bring(p, v)
+		rep.mu.Unlock()
 	}
-	return nil
-}
-
-// patient bounds each request by itself, and not what is made of many: that takes as long as it takes.
-type patient struct{ Transport }
-
-// answerTime is longer than the largest message takes over a slow link.
-const answerTime = 2 * time.Minute
-
-func (p patient) Request(ctx context.Context, to view.SiloID, payload []byte) ([]byte, error) {
-	ctx, cancel := context.WithTimeout(ctx, answerTime)
-	defer cancel()
-	return p.Transport.Request(ctx, to, payload)
+	return reply{}, fmt.Errorf("variable %v: it is too large for a message and on its way in pieces: %w", id, wire.ErrNotExecuted)
 }

@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/martinelli-go/martinelli/actor/backoff"
-	"github.com/martinelli-go/martinelli/cluster/machine"
 	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
@@ -36,8 +35,21 @@ const (
 	wants = 64
 )
 
-// catchUp asks those that have not been heard, until ctx ends.
-func (h *Host) catchUp(ctx context.Context) {
+// catchUp fetches the variables of which this silo has become a replica, and answers other silos that do so. It notes how far
+// it has come in the keeperChanges of the placement.
+type catchUp struct {
+	cfg        *Config
+	placing    *placingPointer
+	table      *table
+	queue      *queue
+	position   *position
+	bulk       *Client
+	replicator *replicator
+	placer     *placer
+}
+
+// run asks those that have not been heard, until ctx ends.
+func (cu *catchUp) run(ctx context.Context) {
 	type question struct {
 		of   *arrival
 		silo view.SiloID
@@ -66,34 +78,34 @@ func (h *Host) catchUp(ctx context.Context) {
 	}
 	for {
 		var retry <-chan time.Time
-		if len(h.placing.Load().arrivals) > 0 {
+		if len(cu.placing.Load().arrivals) > 0 {
 			retry = time.After(arrivalPause)
 		}
 		select {
 		case <-ctx.Done():
 			return
-		case id := <-h.wanted:
-			once(question{id: id}, func() { h.hearOf(ctx, id) })
-		case <-h.arrived:
+		case id := <-cu.placer.wanted:
+			once(question{id: id}, func() { cu.hearOf(ctx, id) })
+		case <-cu.placer.arrived:
 		case <-retry:
 		}
-		at := h.placing.Load()
+		at := cu.placing.Load()
 		for _, a := range at.arrivals {
-			for _, silo := range a.missing(at.view, h.cfg.Self) {
-				once(question{of: a, silo: silo}, func() { h.listen(ctx, a, silo) })
+			for _, silo := range a.missing(at.view, cu.cfg.Self) {
+				once(question{of: a, silo: silo}, func() { cu.listen(ctx, a, silo) })
 			}
 		}
 	}
 }
 
 // listen hears a silo of all variables, as far as it can tell now.
-func (h *Host) listen(ctx context.Context, a *arrival, silo view.SiloID) {
-	pause, err := h.hear(ctx, a, silo)
+func (cu *catchUp) listen(ctx context.Context, a *arrival, silo view.SiloID) {
+	pause, err := cu.hear(ctx, a, silo)
 	if err != nil {
-		h.logger.Debug("variable: asking a replica of before", "silo", string(silo), "error", err)
+		cu.cfg.Logger.Debug("variable: asking a replica of before", "silo", string(silo), "error", err)
 	}
 	a.listened(silo)
-	h.forgetHeard()
+	cu.placer.forgetHeard()
 	backoff.Sleep(ctx, pause)
 }
 
@@ -109,31 +121,9 @@ func (a *arrival) listened(silo view.SiloID) {
 	}
 }
 
-// fetching says whether what another silo has is about to come, because this silo listens to it for the first time. If
-// that fails, comparisons bring it as well as they can.
-func (h *Host) fetching(node machine.NodeID) bool {
-	p, at := h.peers[node], h.placing.Load()
-	return p != nil && slices.ContainsFunc(at.arrivals, func(a *arrival) bool {
-		_, asked := a.asked.Load(p.silo)
-		return !asked && slices.Contains(a.missing(at.view, h.cfg.Self), p.silo)
-	})
-}
-
-// forgetHeard forgets the arrivals of which all was heard.
-func (h *Host) forgetHeard() {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	next := *h.placing.Load()
-	heard := func(a *arrival) bool { return len(a.missing(next.view, h.cfg.Self)) == 0 }
-	if slices.ContainsFunc(next.arrivals, heard) {
-		next.arrivals = slices.DeleteFunc(slices.Clone(next.arrivals), heard)
-		h.settle(&next)
-	}
-}
-
 // hear asks a silo what it has, and fetches what it has more of the variables that this one became a replica of. It
 // returns how long to wait before asking for what the silo has not sent.
-func (h *Host) hear(ctx context.Context, a *arrival, silo view.SiloID) (pause time.Duration, err error) {
+func (cu *catchUp) hear(ctx context.Context, a *arrival, silo view.SiloID) (pause time.Duration, err error) {
 	var lacks []lacking
 	a.mu.Lock()
 	known := a.heard[silo]
@@ -142,9 +132,9 @@ func (h *Host) hear(ctx context.Context, a *arrival, silo view.SiloID) (pause ti
 	}
 	a.mu.Unlock()
 	if known == nil || !known.listed {
-		lacks, err = h.compare(ctx, a, silo)
+		lacks, err = cu.compare(ctx, a, silo)
 		if err == nil {
-			err = h.Durable(ctx) // what is equal may be on its way to the disk
+			err = cu.queue.durable(ctx) // what is equal may be on its way to the disk
 		}
 		if err != nil {
 			return 0, err
@@ -162,7 +152,7 @@ func (h *Host) hear(ctx context.Context, a *arrival, silo view.SiloID) (pause ti
 		a.set(silo, &hearing{listed: true, behind: behind})
 		a.mu.Unlock()
 	}
-	return h.fetchAll(ctx, a, silo, lacks)
+	return cu.fetchAll(ctx, a, silo, lacks)
 }
 
 // lacking is a variable of which another silo has more, and its hash there.
@@ -223,16 +213,16 @@ func (a *arrival) note(silo view.SiloID, ids []wire.ID) {
 }
 
 // compare returns the variables that this silo became a replica of and another silo has otherwise, kind by kind.
-func (h *Host) compare(ctx context.Context, a *arrival, silo view.SiloID) (behind []lacking, _ error) {
-	applied := h.position.upTo.Load() // before it was a replica, maybe
-	for kind := range h.cfg.Kinds {
-		k := h.cfg.Kinds[kind].Variable()
+func (cu *catchUp) compare(ctx context.Context, a *arrival, silo view.SiloID) (behind []lacking, _ error) {
+	applied := cu.position.upTo.Load() // before it was a replica, maybe
+	for kind := range cu.cfg.Kinds {
+		k := cu.cfg.Kinds[kind].Variable()
 		if k == nil || k.Lattice == nil {
 			continue
 		}
-		err := h.bulk.pages(ctx, silo, request{op: opAll, kind: kind, before: a.from.Number, after: a.to.Number, applied: applied}, func(i item) {
+		err := cu.bulk.pages(ctx, silo, request{op: opAll, kind: kind, before: a.from.Number, after: a.to.Number, applied: applied}, func(i item) {
 			id := wire.NewID(kind, i.key)
-			if !h.has(id, i.hash) && isReplica(a.to, k, id, h.cfg.Self) && !isReplica(a.from, k, id, h.cfg.Self) {
+			if !cu.table.has(id, i.hash) && isReplica(a.to, k, id, cu.cfg.Self) && !isReplica(a.from, k, id, cu.cfg.Self) {
 				behind = doubling(behind, lacking{id, i.hash})
 			}
 		})
@@ -243,19 +233,14 @@ func (h *Host) compare(ctx context.Context, a *arrival, silo view.SiloID) (behin
 	return behind, nil
 }
 
-// has says whether a variable is here in the state of that hash.
-func (h *Host) has(id wire.ID, hash uint64) bool {
-	return h.table.hash(id) == hash
-}
-
 // fetchAll fetches what a silo that has said what it has is yet to be heard of.
-func (h *Host) fetchAll(ctx context.Context, a *arrival, silo view.SiloID, lacks []lacking) (pause time.Duration, err error) {
+func (cu *catchUp) fetchAll(ctx context.Context, a *arrival, silo view.SiloID, lacks []lacking) (pause time.Duration, err error) {
 	before := func() error { return nil } // waits until the batch before is durable
 	for _, all := range runsOf(lacks) {
 		left := &batch{kind: all[0].id.Kind()}
 		for len(all)+len(left.ids) > 0 {
 			for len(all) > 0 && len(left.ids) < askedAtOnce {
-				if one := all[0]; h.has(one.id, one.hash) {
+				if one := all[0]; cu.table.has(one.id, one.hash) {
 					left.heard = append(left.heard, one.id)
 				} else {
 					left.ids = append(left.ids, one.id)
@@ -263,12 +248,12 @@ func (h *Host) fetchAll(ctx context.Context, a *arrival, silo view.SiloID, lacks
 				all = all[1:]
 			}
 			if len(left.ids) > 0 {
-				if err := h.fetch(ctx, silo, left); err != nil {
+				if err := cu.fetch(ctx, silo, left); err != nil {
 					return 0, err
 				}
 			}
 			pause = max(pause, left.pause)
-			durable, err := h.noteWhenDurable(ctx, a, silo, left.heard)
+			durable, err := cu.noteWhenDurable(ctx, a, silo, left.heard)
 			if err == nil {
 				err = before()
 			}
@@ -283,13 +268,13 @@ func (h *Host) fetchAll(ctx context.Context, a *arrival, silo view.SiloID, lacks
 
 // noteWhenDurable returns what waits until all that other replicas have brought by now is durable, and then notes that a
 // silo was heard of some variables.
-func (h *Host) noteWhenDurable(ctx context.Context, a *arrival, silo view.SiloID, ids []wire.ID) (wait func() error, err error) {
+func (cu *catchUp) noteWhenDurable(ctx context.Context, a *arrival, silo view.SiloID, ids []wire.ID) (wait func() error, err error) {
 	e := &entry{done: make(chan error, 1), bulk: true}
-	if err := h.queue.put(e, false); err != nil {
+	if err := cu.queue.put(e, false); err != nil {
 		return nil, err
 	}
 	return func() error {
-		err := h.wait(ctx, e)
+		err := cu.queue.wait(ctx, e)
 		if err == nil {
 			a.note(silo, ids)
 		}
@@ -307,17 +292,17 @@ type batch struct {
 
 // fetch asks a silo for what it has more of a batch's variables, and queues it. What one answer has no room for stays in
 // the batch.
-func (h *Host) fetch(ctx context.Context, silo view.SiloID, b *batch) error {
-	return h.ask(ctx, silo, b, request{resumed: true})
+func (cu *catchUp) fetch(ctx context.Context, silo view.SiloID, b *batch) error {
+	return cu.ask(ctx, silo, b, request{resumed: true})
 }
 
 // ask is fetch with a request that says what the silo is to have reached.
-func (h *Host) ask(ctx context.Context, silo view.SiloID, b *batch, r request) error {
+func (cu *catchUp) ask(ctx context.Context, silo view.SiloID, b *batch, r request) error {
 	r.op, r.kind, r.items = opSinceMany, b.kind, make([]item, 0, len(b.ids))
 	size := 0
 	for _, id := range b.ids {
 		i := item{key: id.Key()}
-		if v := h.table.look(id); v != nil {
+		if v := cu.table.look(id); v != nil {
 			i.digest = v.Digest()
 		}
 		if size += i.size(); size > askedBytes && len(r.items) > 0 {
@@ -325,7 +310,7 @@ func (h *Host) ask(ctx context.Context, silo view.SiloID, b *batch, r request) e
 		}
 		r.items = append(r.items, i)
 	}
-	answer, err := h.bulk.ask(ctx, silo, r.append(nil))
+	answer, err := cu.bulk.ask(ctx, silo, r.append(nil))
 	if err != nil {
 		return err
 	}
@@ -343,7 +328,7 @@ func (h *Host) ask(ctx context.Context, silo view.SiloID, b *batch, r request) e
 			b.pause = max(b.pause, comingPause)
 			continue
 		}
-		if err := h.keep(silo, id, i.delta); err != nil {
+		if err := cu.keep(silo, id, i.delta); err != nil {
 			return err
 		}
 		b.heard = append(b.heard, id)
@@ -353,8 +338,8 @@ func (h *Host) ask(ctx context.Context, silo view.SiloID, b *batch, r request) e
 }
 
 // keep queues what another silo has more of a variable.
-func (h *Host) keep(from view.SiloID, id wire.ID, delta []byte) error {
-	k, err := kindOf(h.cfg.Kinds, id.Kind())
+func (cu *catchUp) keep(from view.SiloID, id wire.ID, delta []byte) error {
+	k, err := kindOf(cu.cfg.Kinds, id.Kind())
 	if err != nil {
 		return err
 	}
@@ -362,22 +347,22 @@ func (h *Host) keep(from view.SiloID, id wire.ID, delta []byte) error {
 	if e == nil {
 		return err
 	}
-	e.variable = h.table.make(id, k.Lattice)
-	e.repaired = isReplica(h.placing.Load().view, k, id, from) // then it tells the others itself
-	return h.queue.put(e, true)
+	e.variable = cu.table.make(id, k.Lattice)
+	e.repaired = isReplica(cu.placing.Load().view, k, id, from) // then it tells the others itself
+	return cu.queue.put(e, true)
 }
 
 // hearOf hears those that were replicas of a variable before of that one alone, because somebody waits for it.
-func (h *Host) hearOf(ctx context.Context, id wire.ID) {
-	at := h.placing.Load()
-	k, err := kindOf(h.cfg.Kinds, id.Kind())
+func (cu *catchUp) hearOf(ctx context.Context, id wire.ID) {
+	at := cu.placing.Load()
+	k, err := kindOf(cu.cfg.Kinds, id.Kind())
 	if err != nil {
 		return
 	}
-	applied := h.position.upTo.Load()
+	applied := cu.position.upTo.Load()
 	var all sync.WaitGroup
 	for _, a := range at.arrivals {
-		if isReplica(a.from, k, id, h.cfg.Self) {
+		if isReplica(a.from, k, id, cu.cfg.Self) {
 			continue
 		}
 		for _, m := range a.from.Replicas(id, k.Replicas) {
@@ -386,15 +371,15 @@ func (h *Host) hearOf(ctx context.Context, id wire.ID) {
 			}
 			all.Go(func() {
 				b := &batch{kind: id.Kind(), ids: []wire.ID{id}}
-				err := h.ask(ctx, m.ID, b, request{before: a.from.Number, after: a.to.Number, applied: applied})
+				err := cu.ask(ctx, m.ID, b, request{before: a.from.Number, after: a.to.Number, applied: applied})
 				if err == nil && len(b.heard) > 0 {
 					var durable func() error
-					if durable, err = h.noteWhenDurable(ctx, a, m.ID, b.heard); err == nil {
+					if durable, err = cu.noteWhenDurable(ctx, a, m.ID, b.heard); err == nil {
 						err = durable()
 					}
 				}
 				if err != nil {
-					h.logger.Debug("variable: asking a replica of before", "variable", id.String(), "silo", string(m.ID), "error", err)
+					cu.cfg.Logger.Debug("variable: asking a replica of before", "variable", id.String(), "silo", string(m.ID), "error", err)
 				}
 			})
 		}
@@ -403,34 +388,34 @@ func (h *Host) hearOf(ctx context.Context, id wire.ID) {
 }
 
 // reached says why this silo cannot be heard yet by one that became a replica; nil if it can.
-func (h *Host) reached(ctx context.Context, r request, counts func(*placing) bool) error {
-	if at := h.placing.Load(); at.view == nil || at.view.Number < r.after || !counts(at) {
-		return fmt.Errorf("silo %s has not reached version %d of the membership yet: %w", h.cfg.Self, r.after, wire.ErrNotExecuted)
+func (cu *catchUp) reached(ctx context.Context, r request, counts func(*placing) bool) error {
+	if at := cu.placing.Load(); at.view == nil || at.view.Number < r.after || !counts(at) {
+		return fmt.Errorf("silo %s has not reached version %d of the membership yet: %w", cu.cfg.Self, r.after, wire.ErrNotExecuted)
 	}
-	if !h.position.await(ctx, r.applied) { // the other has left out what blocks did up to there
-		return fmt.Errorf("silo %s has not applied the ledger up to %d yet: %w", h.cfg.Self, r.applied, wire.ErrNotExecuted)
+	if !cu.position.await(ctx, r.applied) { // the other has left out what blocks did up to there
+		return fmt.Errorf("silo %s has not applied the ledger up to %d yet: %w", cu.cfg.Self, r.applied, wire.ErrNotExecuted)
 	}
-	return h.Durable(ctx) // what was taken before that view
+	return cu.queue.durable(ctx) // what was taken before that view
 }
 
-// all answers who became a replica with what is here of a kind, whether it is kept here now or not.
-func (h *Host) all(ctx context.Context, r request) (reply, error) {
+// serveAll answers who became a replica with what is here of a kind, whether it is kept here now or not.
+func (cu *catchUp) serveAll(ctx context.Context, r request) (reply, error) {
 	if !r.resumed {
-		err := h.reached(ctx, r, func(at *placing) bool {
+		err := cu.reached(ctx, r, func(at *placing) bool {
 			return !slices.ContainsFunc(at.arrivals, func(a *arrival) bool { return a.from.Number < r.before })
 		})
 		if err != nil {
 			return reply{}, err
 		}
 	}
-	return h.page(r, hashesOf), nil
+	return hashesOf.page(cu.table, r, cu.cfg.Limit), nil
 }
 
-// sinceMany answers with what this silo has more of variables than digests say, as far as a message takes it. One that
+// serveSinceMany answers with what this silo has more of variables than digests say, as far as a message takes it. One that
 // asks before it was told what is here says what this silo is to have reached.
-func (h *Host) sinceMany(ctx context.Context, from view.SiloID, k *wire.VariableKind, r request) (reply, error) {
+func (cu *catchUp) serveSinceMany(ctx context.Context, from view.SiloID, k *wire.VariableKind, r request) (reply, error) {
 	if !r.resumed {
-		err := h.reached(ctx, r, func(at *placing) bool {
+		err := cu.reached(ctx, r, func(at *placing) bool {
 			return !slices.ContainsFunc(r.items, func(i item) bool { return !at.counts(k, wire.NewID(r.kind, i.key), r.before) })
 		})
 		if err != nil {
@@ -440,41 +425,15 @@ func (h *Host) sinceMany(ctx context.Context, from view.SiloID, k *wire.Variable
 	var answer reply
 	size := 0
 	for _, asked := range r.items {
-		one, err := h.since(from, wire.NewID(r.kind, asked.key), asked.digest)
+		one, err := cu.replicator.since(from, wire.NewID(r.kind, asked.key), asked.digest)
 		i := item{key: asked.key, delta: one.body}
 		if i.coming = err != nil && notExecuted(err); err != nil && !i.coming {
 			return reply{}, err
 		}
-		if size += i.size(); size > min(answerBytes, h.cfg.RepairLimit-slack) && len(answer.items) > 0 {
+		if size += i.size(); size > min(answerBytes, cu.cfg.RepairLimit-slack) && len(answer.items) > 0 {
 			break
 		}
 		answer.items = answer.items.with(i)
 	}
 	return answer, nil
-}
-
-// since answers with what this silo has more of a variable than a digest says. What is too large for that is brought
-// in pieces, also to silos whose build knows nothing of it: they ask again until it is there.
-func (h *Host) since(from view.SiloID, id wire.ID, digest []byte) (reply, error) {
-	v := h.table.look(id)
-	if v == nil {
-		return reply{}, nil
-	}
-	h.mu.Lock()
-	p := h.peers[nodeOf(from)]
-	coming := p != nil && p.awaits(v)
-	h.mu.Unlock()
-	if !coming {
-		delta, err := v.Since(digest)
-		if err != nil {
-			return reply{}, fmt.Errorf("variable %v: %w", id, err)
-		}
-		if p == nil || len(delta) <= h.whole() {
-			return bounded(id, delta, h.cfg.RepairLimit)
-		}
-		h.mu.Lock()
-		h.bring(p, v)
-		h.mu.Unlock()
-	}
-	return reply{}, fmt.Errorf("variable %v: it is too large for a message and on its way in pieces: %w", id, wire.ErrNotExecuted)
 }

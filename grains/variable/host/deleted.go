@@ -10,7 +10,6 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/martinelli-go/martinelli/cluster/disk/pebblefs"
-	"github.com/martinelli-go/martinelli/cluster/replica"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
@@ -64,8 +63,9 @@ func (s *store) loadDeleted(d *deletedTags) error {
 // IsDeleted says whether this silo knows that a variable is deleted.
 func (h *Host) IsDeleted(id wire.ID) bool { return h.table.deleted.has(id) }
 
-func (h *Host) checkLives(id wire.ID) error {
-	if h.IsDeleted(id) {
+// checkLives returns a wire.ErrDeleted for a deleted variable.
+func (t *table) checkLives(id wire.ID) error {
+	if t.deleted.has(id) {
 		return fmt.Errorf("variable %v: %w", id, wire.ErrDeleted)
 	}
 	return nil
@@ -73,13 +73,10 @@ func (h *Host) checkLives(id wire.ID) error {
 
 // Drop removes a variable that the ledger has deleted. Watchers have been told when it returns.
 func (h *Host) Drop(id wire.ID) error {
-	return h.betweenBatches(func() error {
+	return h.queue.betweenBatches(func() error {
 		tag := commit.TagOf(id)
-		h.mu.Lock()
-		h.step(replica.Evicted{Key: id}) // first: the machine asks who has shared it
-		h.table.deleted.add(tag)
-		h.mu.Unlock()
-		return h.remove([]commit.Tag{tag}, []wire.ID{id})
+		h.replicator.markDeleted(id, tag)
+		return h.committer.remove([]commit.Tag{tag}, []wire.ID{id})
 	})
 }
 
@@ -88,7 +85,7 @@ func (h *Host) DropTagged(tags []commit.Tag) error {
 	if tags = slices.DeleteFunc(tags, h.table.deleted.hasTag); len(tags) == 0 {
 		return nil
 	}
-	return h.betweenBatches(func() error {
+	return h.queue.betweenBatches(func() error {
 		for _, tag := range tags {
 			h.table.deleted.add(tag)
 		}
@@ -103,28 +100,14 @@ func (h *Host) DropTagged(tags []commit.Tag) error {
 		if err := h.Undeclared(func(id wire.ID, _ []byte) error { note(id); return nil }); err != nil {
 			return err
 		}
-		h.mu.Lock()
-		for _, id := range ids {
-			h.step(replica.Evicted{Key: id})
-		}
-		h.step(replica.Replaced{})
-		h.mu.Unlock()
-		return h.remove(tags, ids)
+		h.replicator.forgetDeleted(ids)
+		return h.committer.remove(tags, ids)
 	})
 }
 
-// betweenBatches has the goroutine that commits call f, and waits for that.
-func (h *Host) betweenBatches(f func() error) error {
-	e := &entry{then: f, replayed: true, done: make(chan error, 1)}
-	if err := h.queue.put(e, false); err != nil {
-		return err
-	}
-	return h.wait(context.Background(), e)
-}
-
 // remove takes deleted variables out of memory and the store. It needs no fsync: the ledger tells them again after a crash.
-func (h *Host) remove(tags []commit.Tag, ids []wire.ID) error {
-	b := storeOf(h).db.NewBatch()
+func (c *committer) remove(tags []commit.Tag, ids []wire.ID) error {
+	b := storeOf(c.store).db.NewBatch()
 	for _, tag := range tags {
 		_ = b.Set(slices.Concat(deletedFrom, tag[:]), nil, nil) // a batch in memory cannot fail
 	}
@@ -132,15 +115,15 @@ func (h *Host) remove(tags []commit.Tag, ids []wire.ID) error {
 	for _, id := range ids {
 		span := spanOf(id)
 		_ = b.DeleteRange(span.Start, span.End, nil)
-		h.table.remove(id)
-		h.trails.end(id)
+		c.table.remove(id)
+		c.trails.end(id)
 		changed = append(changed, change{id: id})
 	}
-	h.unsynced.Store(true)
-	if err := storeOf(h).commit(b, pebble.NoSync); err != nil {
+	c.unsynced.Store(true)
+	if err := storeOf(c.store).commit(b, pebble.NoSync); err != nil {
 		return err
 	}
-	h.watchers.tell(changed)
+	c.watchers.tell(changed)
 	return nil
 }
 
@@ -175,9 +158,9 @@ func (t *table) remove(id wire.ID) {
 }
 
 // skipDeleted empties the entries of deleted variables. They are acknowledged, as if they had come before the deletion.
-func (h *Host) skipDeleted(batch []*entry) {
+func (c *committer) skipDeleted(batch []*entry) {
 	for _, e := range batch {
-		if v := e.variable; v != nil && v.rests.Load() && h.IsDeleted(v.id) {
+		if v := e.variable; v != nil && v.rests.Load() && c.table.deleted.has(v.id) {
 			e.variable, e.at, e.displaced = nil, nil, false
 		}
 	}
@@ -197,7 +180,7 @@ func (ts *trails) end(id wire.ID) {
 
 // Purge replaces the files that have anything of some deleted variables, or what was removed from the variables of a kind.
 func (h *Host) Purge(ctx context.Context, ids []wire.ID, kind string) error {
-	s := storeOf(h)
+	s := storeOf(h.store)
 	p := pebblefs.Purge{DB: s.db, On: h.cfg.FS, Dir: s.dir, Err: s.err, Logs: s.files}
 	for _, id := range ids {
 		if !h.IsDeleted(id) {
@@ -220,14 +203,14 @@ func (h *Host) rebaseAll(ctx context.Context, kind string) error {
 	var all []wire.ID
 	h.Names(kind, func(id wire.ID) { all = append(all, id) })
 	for some := range slices.Chunk(all, restBatch) {
-		err := h.betweenBatches(func() error {
-			b := storeOf(h).db.NewBatch()
+		err := h.queue.betweenBatches(func() error {
+			b := storeOf(h.store).db.NewBatch()
 			for _, id := range some {
 				if v := h.table.get(id); v != nil {
 					rebase(b, v)
 				}
 			}
-			return storeOf(h).commit(b, pebble.NoSync)
+			return storeOf(h.store).commit(b, pebble.NoSync)
 		})
 		if err = firstOf(err, h.table.err(), ctx.Err()); err != nil {
 			return err

@@ -81,13 +81,13 @@ func (h *Host) writeAs(ctx context.Context, t target, d demands, op []byte) ([]w
 	if err != nil {
 		return nil, err
 	}
-	delta, err := h.borrowingAs(ctx, t, op, d)
+	delta, err := h.lender.mutateOnce(ctx, t, op, d)
 	if err != nil || !d.any() {
 		return nil, err
 	}
-	stamps, err := h.stamp(ctx, t, d)
+	stamps, err := h.sessions.stamp(ctx, t, d)
 	if err == nil {
-		err = h.spread(ctx, t, d.level, delta, equal)
+		err = h.exchange.spread(ctx, t, d.level, delta, equal)
 	}
 	if err != nil { // not wrapped: it may say that something was not executed
 		return nil, fmt.Errorf("variable %v: %w: silo %s has made the write, but %v", t.id, wire.ErrUnknown, h.cfg.Self, err)
@@ -103,7 +103,7 @@ func (h *Host) readAs(ctx context.Context, t target, d demands, read func() erro
 	if err := read(); err != nil {
 		return nil, err
 	}
-	return h.stamp(ctx, t, d)
+	return h.sessions.stamp(ctx, t, d)
 }
 
 // errSilent says that other replicas have not answered in time. The request is not passed on to them: that would take a
@@ -126,9 +126,9 @@ func (h *Host) meet(ctx context.Context, t target, d demands) (equal []view.Silo
 		}
 	}()
 	for _, s := range d.stamps {
-		if err := h.cover(ctx, t, s); err != nil {
+		if err := h.sessions.cover(ctx, t, s); err != nil {
 			return nil, err
 		}
 	}
-	return h.gather(ctx, t, d.level)
+	return h.exchange.gather(ctx, t, d.level)
 }

@@ -114,7 +114,7 @@ func (h *Host) Follow(kind string) error {
 	if _, err := kindOf(h.cfg.Kinds, kind); err != nil || h.placing.Load().follows.kinds[kind] {
 		return err
 	}
-	h.refollow(func(f following) { f.kinds[kind] = true })
+	h.placer.refollow(func(f following) { f.kinds[kind] = true })
 	return nil
 }
 
@@ -124,7 +124,7 @@ func (h *Host) FollowShare(name string, s view.Share) error {
 	if _, err := kindOf(h.cfg.Kinds, s.Kind); err != nil || old == nil && empty || old != nil && *old == s {
 		return err
 	}
-	h.refollow(func(f following) {
+	h.placer.refollow(func(f following) {
 		if f.shares[name], f.ever[s.Kind] = &s, true; empty {
 			delete(f.shares, name)
 		}
@@ -144,8 +144,8 @@ func (h *Host) Gather(ctx context.Context, kind string, match func(wire.ID) bool
 	for _, m := range v.Keepers() {
 		if m.ID != h.cfg.Self && m.Alive() {
 			asking.Go(func() {
-				if err := h.gatherFrom(ctx, m.ID, k, kind, match); err != nil {
-					h.logger.Debug("variable: gathering", "kind", kind, "silo", string(m.ID), "error", err)
+				if err := h.exchange.gatherFrom(ctx, m.ID, k, kind, match); err != nil {
+					h.cfg.Logger.Debug("variable: gathering", "kind", kind, "silo", string(m.ID), "error", err)
 					failed.Add(1)
 				}
 			})
@@ -156,43 +156,43 @@ func (h *Host) Gather(ctx context.Context, kind string, match func(wire.ID) bool
 	return int(failed.Load())
 }
 
-func (h *Host) gatherFrom(ctx context.Context, silo view.SiloID, k *wire.VariableKind, kind string, match func(wire.ID) bool) error {
+func (x *exchange) gatherFrom(ctx context.Context, silo view.SiloID, k *wire.VariableKind, kind string, match func(wire.ID) bool) error {
 	differing := map[wire.ID]uint64{}
 	withFormer := demands{level: wire.All} // what the silo is handing over, too; earlier releases ignore it
-	err := h.remote.pages(ctx, silo, request{op: opHashes, kind: kind, demands: withFormer}, func(i item) {
-		if id := wire.NewID(kind, i.key); match(id) && !h.has(id, i.hash) {
+	err := x.remote.pages(ctx, silo, request{op: opHashes, kind: kind, demands: withFormer}, func(i item) {
+		if id := wire.NewID(kind, i.key); match(id) && !x.table.has(id, i.hash) {
 			differing[id] = i.hash
 		}
 	})
 	for id, hash := range differing {
-		if err == nil && !h.has(id, hash) { // another silo may have brought it
-			_, err = h.consult(ctx, target{id: id, kind: k}, silo, wire.One, h.table.hash(id))
+		if err == nil && !x.table.has(id, hash) { // another silo may have brought it
+			_, err = x.consult(ctx, target{id: id, kind: k}, silo, wire.One, x.table.hash(id))
 		}
 	}
 	return err
 }
 
 // refollow changes what this silo follows.
-func (h *Host) refollow(change func(following)) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	next := *h.placing.Load()
+func (pl *placer) refollow(change func(following)) {
+	pl.replicator.mu.Lock()
+	defer pl.replicator.mu.Unlock()
+	next := *pl.placing.Load()
 	old := next.follows
 	next.follows = following{version: old.version + 1, kinds: map[string]bool{}, shares: map[string]*view.Share{}, ever: map[string]bool{}}
 	maps.Copy(next.follows.ever, old.ever)
 	maps.Copy(next.follows.kinds, old.kinds)
 	maps.Copy(next.follows.shares, old.shares)
 	change(next.follows)
-	h.placing.Store(&next)
-	h.compareFollowed(h.cfg.Self, 0, old, next.follows)
-	h.kick()
+	pl.placing.Store(&next)
+	pl.compareFollowed(pl.cfg.Self, 0, old, next.follows)
+	pl.announce.raise()
 }
 
 // onFollowing takes what another silo says that it follows.
-func (h *Host) onFollowing(from view.SiloID, f following) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	next := *h.placing.Load()
+func (pl *placer) onFollowing(from view.SiloID, f following) {
+	pl.replicator.mu.Lock()
+	defer pl.replicator.mu.Unlock()
+	next := *pl.placing.Load()
 	known := next.theirs[from]
 	if f.incarnation < known.incarnation || f.incarnation == known.incarnation && f.version <= known.version {
 		return
@@ -201,34 +201,39 @@ func (h *Host) onFollowing(from view.SiloID, f following) {
 		next.theirs = map[view.SiloID]following{}
 	}
 	next.theirs[from] = f
-	h.placing.Store(&next)
-	h.compareFollowed(from, nodeOf(from), known, f)
+	pl.placing.Store(&next)
+	pl.compareFollowed(from, nodeOf(from), known, f)
 }
 
 // compareFollowed has the kinds compared of which a silo follows something else now: with one neighbour, or with all if that
 // is 0. The caller holds mu.
-func (h *Host) compareFollowed(silo view.SiloID, with machine.NodeID, old, now following) {
+func (pl *placer) compareFollowed(silo view.SiloID, with machine.NodeID, old, now following) {
 	kinds := map[string]bool{}
 	old.beyond(now, kinds)
 	now.beyond(old, kinds)
 	for kind := range kinds {
-		if k, err := kindOf(h.cfg.Kinds, kind); err == nil && !h.placing.Load().everyone(silo, k, kind) {
-			h.step(replica.Replaced{Peer: with, Kind: kind})
+		if k, err := kindOf(pl.cfg.Kinds, kind); err == nil && !pl.placing.Load().everyone(silo, k, kind) {
+			pl.replicator.step(replica.Replaced{Peer: with, Kind: kind})
 		}
 	}
 }
 
-// kick has announcements looked at.
-func (h *Host) kick() {
-	select {
-	case h.announce <- struct{}{}:
-	default:
-	}
+// announceWait bounds one announcement, and is the pause before it is repeated.
+const announceWait = time.Second
+
+// announcer tells the other silos what this one follows.
+type announcer struct {
+	cfg     *Config
+	placing *placingPointer
+	remote  *Client
+
+	due     signal       // the view, or what is followed, has changed
+	failing wire.Failing // see Host.Examine
 }
 
-// announcements tells every silo that is up what this one follows, until it has answered; each run of
+// run tells every silo that is up what this one follows, until it has answered; each run of
 // each silo, and again when that changes.
-func (h *Host) announcements(ctx context.Context) {
+func (an *announcer) run(ctx context.Context) {
 	type told struct {
 		incarnation uint64
 		version     uint64
@@ -243,49 +248,40 @@ func (h *Host) announcements(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 			return
-		case <-h.announce:
+		case <-an.due:
 		case <-retry:
 		}
 		again = false
-		at := h.placing.Load()
+		at := an.placing.Load()
 		if at.view == nil || at.follows.version == 0 {
 			continue
 		}
 		var all sync.WaitGroup
 		var failed error
-		message := at.follows.request(h.cfg.Incarnation).append(nil)
+		message := at.follows.request(an.cfg.Incarnation).append(nil)
 		for _, s := range at.view.Members {
 			now := told{s.Incarnation, at.follows.version}
 			mu.Lock()
 			known := done[s.ID] == now
 			mu.Unlock()
-			if s.ID == h.cfg.Self || !s.Alive() || known {
+			if s.ID == an.cfg.Self || !s.Alive() || known {
 				continue
 			}
 			all.Go(func() {
 				ctx, cancel := context.WithTimeout(ctx, announceWait)
 				defer cancel()
-				_, err := h.remote.ask(ctx, s.ID, message)
+				_, err := an.remote.ask(ctx, s.ID, message)
 				mu.Lock()
 				defer mu.Unlock()
 				if err != nil {
 					again, failed = true, errors.Join(failed, fmt.Errorf("silo %s: %w", s.Addr, err))
-					h.logger.Debug("variable: announcing what is followed", "to", string(s.ID), "error", fmt.Sprint(err))
+					an.cfg.Logger.Debug("variable: announcing what is followed", "to", string(s.ID), "error", fmt.Sprint(err))
 					return
 				}
 				done[s.ID] = now
 			})
 		}
 		all.Wait()
-		h.announcing.Note(failed)
+		an.failing.Note(failed)
 	}
-}
-
-// followedStamp returns the stamp of the copy here, if a read must not be behind it. The replica that answers may not be the
-// one that brought the last change.
-func (h *Host) followedStamp(how wire.Consistency, id wire.ID) []wire.Stamp {
-	if !how.Followed || h.has(id, 0) {
-		return nil
-	}
-	return []wire.Stamp{{Silo: uint64(nodeOf(h.cfg.Self)), Hash: h.table.hash(id)}}
 }

@@ -63,10 +63,10 @@ func TestAShareIsFollowedAtAnOlderBuild(t *testing.T) {
 	simulate(t, 2, func(t *testing.T, w *world) {
 		w.keep(0)
 		keys, s := fillCounters(t, w.on(0), 40), half(count.Name, 0)
-		w.host(0).onFollowing(w.nodes[1].id, following{incarnation: 1, version: 99, kinds: map[string]bool{count.Name: true}})
+		w.host(0).placer.onFollowing(w.nodes[1].id, following{incarnation: 1, version: 99, kinds: map[string]bool{count.Name: true}})
 		require.NoError(t, w.host(1).FollowShare("mine", s))
 		w.synced()
 		keys = slices.DeleteFunc(keys, func(key string) bool { return !s.Has(wire.NewID(count.Name, key)) })
-		require.Equal(t, keys, w.host(1).keysHere(count.Name))
+		require.Equal(t, keys, w.host(1).lister.keysHere(count.Name))
 	})
 }

@@ -22,7 +22,7 @@ func TestAProcessReadsWhatWokeIt(t *testing.T) {
 	w.drop = 1
 	w.mu.Unlock()
 	require.NoError(t, hosts[second].Mutate(t.Context(), id, add("x")))
-	require.NoError(t, hosts[second].give(t.Context(), follower.cfg.Self, hosts[second].table.get(id)))
+	require.NoError(t, hosts[second].exchange.give(t.Context(), follower.cfg.Self, hosts[second].table.get(id)))
 
 	for _, followed := range []bool{false, true} {
 		ctx, shown := wire.WithConsistency(t.Context(), func(c *wire.Consistency) { c.Followed = followed }), false

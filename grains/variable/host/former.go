@@ -1,7 +1,6 @@
 package host
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -25,9 +24,23 @@ import (
 // handOverPause is the time between two tries to hand over what could not be.
 const handOverPause = time.Second
 
-// handOver hands over what is kept here of variables that others keep now, after each view that may have
+// handover gives other replicas what only this silo may have.
+type handover struct {
+	cfg      *Config
+	placing  *placingPointer
+	table    *table
+	queue    *queue
+	remote   *Client
+	exchange *exchange
+
+	displaced  signal                     // there may be something to hand over
+	handedOver atomic.Pointer[view.Table] // as of this view all was handed over; nil before the first
+	failing    wire.Failing               // see Host.Examine
+}
+
+// run hands over what is kept here of variables that others keep now, after each view that may have
 // changed that, until ctx ends.
-func (h *Host) handOver(ctx context.Context) {
+func (ho *handover) run(ctx context.Context) {
 	handed := map[wire.ID]uint64{} // their hashes
 	for again := false; ; {
 		var retry <-chan time.Time
@@ -37,19 +50,19 @@ func (h *Host) handOver(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 			return
-		case <-h.displaced:
+		case <-ho.displaced:
 		case <-retry:
 		}
-		at := h.placing.Load()
-		if own, ok := memberOf(at.view, h.cfg.Self); !ok || own.State != view.Active && own.State != view.Leaving {
-			h.handing.Note(nil)
+		at := ho.placing.Load()
+		if own, ok := memberOf(at.view, ho.cfg.Self); !ok || own.State != view.Active && own.State != view.Leaving {
+			ho.failing.Note(nil)
 			continue // it is about to be a replica again, or is no silo of the cluster
 		}
 		var left error
-		handed, left = h.handOverAll(ctx, at, 0, handed, func(k *wire.VariableKind, id wire.ID) bool { return !at.holds(k, id) })
-		h.handing.Note(left)
+		handed, left = ho.round(ctx, at, 0, handed, func(k *wire.VariableKind, id wire.ID) bool { return !at.holds(k, id) })
+		ho.failing.Note(left)
 		if again = left != nil; !again {
-			h.handedOver.Store(at.view)
+			ho.handedOver.Store(at.view)
 		}
 	}
 }
@@ -58,12 +71,15 @@ var errParting = fmt.Errorf("the silo is handing its variables over: %w", wire.E
 
 // HandOver has other replicas log what they lack of all that is here, for a run that ends: its directory may never be
 // seen again. Reads and writes go to other replicas from now on. It costs a comparison of hashes with each of them.
-func (h *Host) HandOver(ctx context.Context) error {
-	if h.placing.Load().view == nil {
+func (h *Host) HandOver(ctx context.Context) error { return h.handover.beforeStop(ctx) }
+
+// beforeStop is Host.HandOver.
+func (ho *handover) beforeStop(ctx context.Context) error {
+	if ho.placing.Load().view == nil {
 		return nil
 	}
-	h.queue.part()
-	if err := h.Durable(ctx); err != nil { // a write that waits for the disk is acknowledged next
+	ho.queue.part()
+	if err := ho.queue.durable(ctx); err != nil { // a write that waits for the disk is acknowledged next
 		return fmt.Errorf("variables were not handed over: %w", err)
 	}
 	ctx, cancel := context.WithCancel(ctx)
@@ -76,7 +92,7 @@ func (h *Host) HandOver(ctx context.Context) error {
 	var tries sync.WaitGroup
 	for choice := range receivers {
 		tries.Go(func() {
-			if backoff.Sleep(ctx, time.Duration(choice)*patience) && h.handOverTo(ctx, choice) {
+			if backoff.Sleep(ctx, time.Duration(choice)*patience) && ho.untilDone(ctx, choice) {
 				done.Store(true)
 				cancel()
 			}
@@ -91,26 +107,18 @@ func (h *Host) HandOver(ctx context.Context) error {
 // receivers is how many replicas of a variable HandOver tries. The first may be cut off, and a run that ends gets no new view.
 const receivers = 2
 
-// handOverTo hands all variables to that choice among their replicas. It is false if ctx ends first.
-func (h *Host) handOverTo(ctx context.Context, choice int) bool {
+// untilDone hands all variables to that choice among their replicas. It is false if ctx ends first.
+func (ho *handover) untilDone(ctx context.Context, choice int) bool {
 	all := func(*wire.VariableKind, wire.ID) bool { return true }
 	var handed map[wire.ID]uint64
 	for {
 		var left error
-		if handed, left = h.handOverAll(ctx, h.placing.Load(), choice, handed, all); left == nil {
+		if handed, left = ho.round(ctx, ho.placing.Load(), choice, handed, all); left == nil {
 			return ctx.Err() == nil
 		}
 		if !backoff.Sleep(ctx, handOverPause) {
 			return false
 		}
-	}
-}
-
-// handDisplaced has that looked at.
-func (h *Host) handDisplaced() {
-	select {
-	case h.displaced <- struct{}{}:
-	default:
 	}
 }
 
@@ -120,17 +128,17 @@ type load struct {
 	kind string
 }
 
-// handOverAll hands over those of which that was not done as they are now. It returns of which it was, and why
+// round hands over those of which that was not done as they are now. It returns of which it was, and why
 // something is left, if anything is.
-func (h *Host) handOverAll(ctx context.Context, at *placing, choice int, before map[wire.ID]uint64, which func(*wire.VariableKind, wire.ID) bool) (handed map[wire.ID]uint64, left error) {
+func (ho *handover) round(ctx context.Context, at *placing, choice int, before map[wire.ID]uint64, which func(*wire.VariableKind, wire.ID) bool) (handed map[wire.ID]uint64, left error) {
 	handed = map[wire.ID]uint64{}
 	loads := map[load][]wire.ID{}
-	for id := range h.table.ids {
-		k := h.cfg.Kinds[id.Kind()].Variable()
+	for id := range ho.table.ids {
+		k := ho.cfg.Kinds[id.Kind()].Variable()
 		if !which(k, id) {
 			continue
 		}
-		switch hash := h.table.hash(id); {
+		switch hash := ho.table.hash(id); {
 		case hash == 0:
 		case hash == before[id]:
 			handed[id] = hash
@@ -147,41 +155,34 @@ func (h *Host) handOverAll(ctx context.Context, at *placing, choice int, before 
 		}
 	}
 	for l, all := range loads {
-		theirs, err := h.remote.RemoteHashes(ctx, l.to, l.kind)
+		theirs, err := ho.remote.RemoteHashes(ctx, l.to, l.kind)
 		for _, id := range all {
 			if ctx.Err() != nil {
 				return handed, nil
 			}
-			hash := h.table.hash(id)
+			hash := ho.table.hash(id)
 			if handed[id] == hash { // it is listed twice
 				continue
 			}
 			if err == nil && theirs[id.Key()] != hash {
-				v := h.table.look(id)
-				if err = h.table.err(); err == nil && v != nil { // nil: it was deleted meanwhile
-					err = h.give(ctx, l.to, v)
+				v := ho.table.look(id)
+				if err = ho.table.err(); err == nil && v != nil { // nil: it was deleted meanwhile
+					err = ho.exchange.give(ctx, l.to, v)
 				}
 			}
 			if errors.Is(err, errNeverTaken) {
-				h.logger.Error("variable: what a former replica holds was not handed over", "variable", id.String(), "to", string(l.to), "error", err)
+				ho.cfg.Logger.Error("variable: what a former replica holds was not handed over", "variable", id.String(), "to", string(l.to), "error", err)
 				err = nil
 			}
 			if err != nil {
 				left = errors.Join(left, fmt.Errorf("%s to store %s: %w", id, l.to, err))
-				h.logger.Debug("variable: handing over", "kind", l.kind, "to", string(l.to), "error", err)
+				ho.cfg.Logger.Debug("variable: handing over", "kind", l.kind, "to", string(l.to), "error", err)
 				break // it may not be there, or have another view
 			}
 			handed[id] = hash
 		}
 	}
 	return handed, left
-}
-
-func memberOf(t *view.Table, id view.SiloID) (view.Member, bool) {
-	if t == nil {
-		return view.Member{}, false
-	}
-	return t.Member(id)
 }
 
 // receiver is one of the replicas that are up. Choice 0 has been up for longest: it lacks the least. It is "" where none is up;
@@ -214,43 +215,4 @@ func nextInLine(at *placing, id wire.ID, replicas int) view.SiloID {
 func (p *placing) parts(silo view.SiloID, k *wire.VariableKind, id wire.ID) bool {
 	m, ok := memberOf(p.view, silo)
 	return ok && m.State != view.Active && isReplica(p.view, k, id, silo)
-}
-
-// errNeverTaken is wrapped by what will not be otherwise the next time.
-var errNeverTaken = errors.New("it cannot be")
-
-// never tells refusals that are for good from those by silos that have another view, or are not there.
-func never(err error) error {
-	if answered(err) && !errors.Is(err, wire.ErrNotExecuted) && !errors.Is(err, wire.ErrUnknown) {
-		return fmt.Errorf("%w: %w", errNeverTaken, err)
-	}
-	return err
-}
-
-// takes says whether this silo logs what others bring of a variable: it keeps it, or is to hear of it by an arrival.
-func (p *placing) takes(k *wire.VariableKind, id wire.ID) bool {
-	return p.holds(k, id) || slices.ContainsFunc(p.arrivals, func(a *arrival) bool { return isReplica(a.to, k, id, p.self) })
-}
-
-// relayBytes is the size up to which a delta of another replica is passed on. It may be a write whose sender dies next.
-const relayBytes = 4 << 10
-
-// take logs what another silo brings. What a former replica hands over, or one that leaves, is shared as if it was
-// written here; one that stays a replica brings large deltas to the others itself.
-func (h *Host) take(ctx context.Context, from view.SiloID, k *wire.VariableKind, id wire.ID, delta []byte) error {
-	if err := CheckID(id); err != nil {
-		return err
-	}
-	changes, err := check(k.Lattice, delta)
-	if err != nil || !changes {
-		return err
-	}
-	at := h.placing.Load()
-	sender, _ := memberOf(at.view, from)
-	e := &entry{variable: h.table.make(id, k.Lattice), delta: bytes.Clone(delta), done: make(chan error, 1), displaced: !at.holds(k, id),
-		repaired: len(delta) > relayBytes && sender.State == view.Active && isReplica(at.view, k, id, from)}
-	if err := h.queue.put(e, false); err != nil {
-		return err
-	}
-	return h.wait(ctx, e)
 }

@@ -16,7 +16,7 @@ type gapped interface {
 
 // closeGaps queues what closes the gaps of this store's dots in a variable, and says whether there were any. It is asked
 // once for each time that the log is rewritten. It belongs to the goroutine that commits.
-func (h *Host) closeGaps(v *variable) bool {
+func (v *variable) closeGaps(cfg *Config, q *queue) bool {
 	if v.closing = !v.closing; !v.closing {
 		return false
 	}
@@ -24,12 +24,12 @@ func (h *Host) closeGaps(v *variable) bool {
 	var err error
 	v.use(func(o wire.Object) {
 		if g, ok := o.(gapped); ok {
-			delta, err = g.CloseGaps(h.cfg.Actor, v.joined)
+			delta, err = g.CloseGaps(cfg.Actor, v.joined)
 		}
 	})
 	if err != nil {
-		h.logger.Error("variable: gaps are left in its state", "variable", v.id.String(), "error", err)
+		cfg.Logger.Error("variable: gaps are left in its state", "variable", v.id.String(), "error", err)
 	}
-	v.closing = err == nil && len(delta) > 0 && h.queue.put(&entry{variable: v, delta: delta}, false) == nil
+	v.closing = err == nil && len(delta) > 0 && q.put(&entry{variable: v, delta: delta}, false) == nil
 	return v.closing
 }

@@ -31,7 +31,7 @@ func TestKeysAreListedUntilTheyAreHandedOver(t *testing.T) {
 	hosts := w.startAll()
 	id, old, _ := w.displaced()
 	w.eventually("nothing is to be handed over", func() bool {
-		v := hosts[old].handedOver.Load()
+		v := hosts[old].handover.handedOver.Load()
 		return v != nil && len(v.Keepers()) == 4
 	})
 	w.synced()
@@ -39,8 +39,8 @@ func TestKeysAreListedUntilTheyAreHandedOver(t *testing.T) {
 	require.NoError(t, hosts[old].Mutate(t.Context(), id, add("a")))
 	w.keep(0, 1, 2, 3, 4)
 	w.eventually("it has the view", func() bool { return len(hosts[old].placing.Load().view.Keepers()) == 5 })
-	require.Equal(t, []string{id.Key()}, hosts[old].keysHere(id.Kind()))
+	require.Equal(t, []string{id.Key()}, hosts[old].lister.keysHere(id.Kind()))
 
 	w.partition()
-	w.eventually("it is handed over", func() bool { return len(hosts[old].keysHere(id.Kind())) == 0 })
+	w.eventually("it is handed over", func() bool { return len(hosts[old].lister.keysHere(id.Kind())) == 0 })
 }

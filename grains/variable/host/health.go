@@ -8,11 +8,9 @@ func (h *Host) Examine(f *wire.Findings) {
 	tell := func(failing *wire.Failing, what, next string) {
 		failing.Report(f, wire.Trouble{Area: wire.AreaSilo, Name: "variables", What: what, Next: next})
 	}
-	tell(&h.handing, "they cannot be handed over to their new replicas, and this silo may have the only copy of some writes", reach+". Keep this silo's directory meanwhile")
-	tell(&h.announcing, "other silos cannot be told which of them this one follows, so its views and processes may miss changes", reach)
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	for _, p := range h.peers {
-		tell(&p.bringing, "a large one cannot be brought to another replica", reach)
-	}
+	tell(&h.handover.failing, "they cannot be handed over to their new replicas, and this silo may have the only copy of some writes", reach+". Keep this silo's directory meanwhile")
+	tell(&h.announcer.failing, "other silos cannot be told which of them this one follows, so its views and processes may miss changes", reach)
+	h.replicator.eachTransfer(func(failing *wire.Failing) {
+		tell(failing, "a large one cannot be brought to another replica", reach)
+	})
 }

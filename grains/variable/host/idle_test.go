@@ -116,7 +116,7 @@ func TestWritersThatRaceWithRestLoseNothing(t *testing.T) {
 	simulate(t, 2, func(t *testing.T, w *world) {
 		const rounds = 40
 		keys := strings.Split("abcdefgh", "")
-		time.Sleep(tick - time.Since(w.host(0).start)%tick)
+		time.Sleep(tick - time.Since(w.host(0).replicator.start)%tick)
 		var all sync.WaitGroup
 		for i := range 4 * len(keys) {
 			all.Go(func() {
@@ -127,7 +127,7 @@ func TestWritersThatRaceWithRestLoseNothing(t *testing.T) {
 					got, err := n.Value(t.Context())
 					assert.NoError(t, err)
 					assert.Greater(t, got, round)
-					assert.Contains(t, w.host(i%2).keysHere(count.Name), keys[i/4])
+					assert.Contains(t, w.host(i%2).lister.keysHere(count.Name), keys[i/4])
 				}
 			})
 		}
@@ -165,7 +165,7 @@ func TestAStoreThatCannotBeReadNeverAnswersEmpty(t *testing.T) {
 			simulate(t, 1, func(t *testing.T, w *world) {
 				require.NoError(t, bag.On(w.on(0)).Add(t.Context(), "a"))
 				w.rested(bag.Name, 1, 0)
-				require.NoError(t, storeOf(w.host(0)).db.Flush())
+				require.NoError(t, storeOf(w.host(0).store).db.Flush())
 				synctest.Wait()
 				unreadable.Store(true)
 				require.ErrorContains(t, use(t.Context(), w), "bad sector")

@@ -21,21 +21,21 @@ const inheritTime = 2 * time.Second
 
 // inherit gives the rights of stores that are gone to their heirs, and says whether there were any. The error says why
 // none has returned.
-func (h *Host) inherit(ctx context.Context, t target) (bool, error) {
-	if h.cfg.Heir == nil {
+func (ln *lender) inherit(ctx context.Context, t target) (bool, error) {
+	if ln.cfg.Heir == nil {
 		return false, nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, inheritTime)
 	defer cancel()
-	c, err := h.counter(t.id)
+	c, err := ln.counter(t.id)
 	if err != nil {
 		return false, err
 	}
-	stores := h.cfg.Stores() // first: one that is removed meanwhile is neither heard nor held back
+	stores := ln.cfg.Stores() // first: one that is removed meanwhile is neither heard nor held back
 	heirs := map[crdt.Actor]crdt.Actor{}
 	for holder, rights := range c.All() {
 		for rights > 0 && heirs[holder] == 0 { // an heir may be gone, too
-			heir, err := h.cfg.Heir(ctx, holder)
+			heir, err := ln.cfg.Heir(ctx, holder)
 			if err != nil { // a store that may still take may have borrowed from any other
 				return false, err
 			}
@@ -48,8 +48,8 @@ func (h *Host) inherit(ctx context.Context, t target) (bool, error) {
 	if len(heirs) == 0 {
 		return false, nil
 	}
-	if err = h.hearAll(ctx, t, stores); err == nil {
-		c, err = h.counter(t.id)
+	if err = ln.hearAll(ctx, t, stores); err == nil {
+		c, err = ln.counter(t.id)
 	}
 	if err != nil {
 		return false, err
@@ -62,7 +62,7 @@ func (h *Host) inherit(ctx context.Context, t target) (bool, error) {
 		}
 	}
 	if !gifts.IsEmpty() { // or another replica has written them
-		if err := h.take(ctx, "", t.kind, t.id, gifts.Append(nil)); err != nil {
+		if err := ln.exchange.take(ctx, "", t.kind, t.id, gifts.Append(nil)); err != nil {
 			return false, err
 		}
 	}
@@ -70,20 +70,20 @@ func (h *Host) inherit(ctx context.Context, t target) (bool, error) {
 }
 
 // counter returns a copy of a bounded counter.
-func (h *Host) counter(id wire.ID) (*crdt.BoundedCounter, error) {
-	v := h.table.get(id)
+func (ln *lender) counter(id wire.ID) (*crdt.BoundedCounter, error) {
+	v := ln.table.get(id)
 	if v == nil {
-		return crdt.NewBoundedCounter(), h.table.err()
+		return crdt.NewBoundedCounter(), ln.table.err()
 	}
 	return crdt.DecodeBoundedCounter(v.State())
 }
 
 // hearAll fetches what any other store of the cluster has more of a variable.
-func (h *Host) hearAll(ctx context.Context, t target, stores []string) error {
+func (ln *lender) hearAll(ctx context.Context, t target, stores []string) error {
 	var asks errgroup.Group
-	hash := h.table.hash(t.id)
+	hash := ln.table.hash(t.id)
 	for _, store := range stores {
-		if store == string(h.cfg.Self) {
+		if store == string(ln.cfg.Self) {
 			continue
 		}
 		asks.Go(func() error {
@@ -91,7 +91,7 @@ func (h *Host) hearAll(ctx context.Context, t target, stores []string) error {
 			if !up(t.at.view, view.SiloID(store)) {
 				return fmt.Errorf("store %s at %s is down, and may know what was taken: start it, or remove it", store, m.Addr)
 			}
-			if _, err := h.consult(ctx, t, m.ID, wire.One, hash); err != nil {
+			if _, err := ln.exchange.consult(ctx, t, m.ID, wire.One, hash); err != nil {
 				return fmt.Errorf("silo %s does not say what it knows to be taken: %v", m.Addr, err)
 			}
 			return nil

@@ -72,7 +72,7 @@ var errLags = fmt.Errorf("its replica has not yet applied all that the device ha
 // on: the interest has ended then. Both must be quick.
 func (h *Host) Interests(changed func(id wire.ID, novelty []byte), lost func(wire.ID)) *Interests {
 	in := &Interests{host: h, changed: changed, lost: lost, sources: map[view.SiloID]*source{}, progress: map[uint64]Progress{}}
-	life, cancel := context.WithCancel(h.life)
+	life, cancel := context.WithCancel(h.lifetime.ctx)
 	unwatch := h.Watch(func(id wire.ID) bool {
 		in.mu.Lock()
 		defer in.mu.Unlock()
@@ -110,7 +110,7 @@ type Comparison struct {
 func (in *Interests) Lacks(ctx context.Context, c Comparison) (pieces [][]byte, err error) {
 	h, id := in.host, c.Variable
 	k, err := kindOf(h.cfg.Kinds, id.Kind())
-	if err = firstOf(err, CheckID(id), h.checkLives(id)); err != nil {
+	if err = firstOf(err, CheckID(id), h.table.checkLives(id)); err != nil {
 		return nil, err
 	}
 	c.After = max(c.After, h.remote.known.of(id)) // the device may have begun that block
@@ -135,7 +135,7 @@ func (in *Interests) Lacks(ctx context.Context, c Comparison) (pieces [][]byte, 
 // candidates yields the replicas that are up, this silo first. It lists the others only if they are needed.
 func (in *Interests) candidates(k *wire.VariableKind, id wire.ID) iter.Seq[view.SiloID] {
 	return func(yield func(view.SiloID) bool) {
-		v, self := in.host.replicaBy(k, id).view, in.host.cfg.Self
+		v, self := in.host.placer.replicaBy(k, id).view, in.host.cfg.Self
 		if v == nil || isReplica(v, k, id, self) && !yield(self) {
 			return
 		}
@@ -190,11 +190,11 @@ func (in *Interests) ask(ctx context.Context, k *wire.VariableKind, i *interest,
 	case err != nil:
 		return nil, err
 	case s.silo == h.cfg.Self:
-		return h.lacks(ctx, k, c)
+		return h.subscribers.lacks(ctx, k, c)
 	}
 	by := h.remote
 	if c.Large {
-		by = h.bulk
+		by = h.exchange.bulk
 	} else {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, tailTime)

@@ -2,6 +2,7 @@ package host
 
 import (
 	"iter"
+	"math"
 
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
@@ -23,11 +24,21 @@ var (
 	keysOf = list{show: func(v *variable) (item, bool) { return item{key: v.id.Key()}, !v.empty() }}
 )
 
+// lister lists the keys and hashes of the variables that this silo keeps. The table may have others too, which are stale.
+type lister struct {
+	cfg      *Config
+	placing  *placingPointer
+	table    *table
+	position *position
+	remote   *Client
+	handover *handover
+}
+
 // keeps says which variables of a kind this silo keeps now. What it kept while it followed the kind, in another run
 // perhaps, is not among them: nobody keeps that up to date. It is nil where the silo keeps all.
-func (h *Host) keeps(k *wire.VariableKind, kind string) func(wire.ID) bool {
-	at := h.placing.Load()
-	if at.everyone(h.cfg.Self, k, kind) {
+func (ls *lister) keeps(k *wire.VariableKind, kind string) func(wire.ID) bool {
+	at := ls.placing.Load()
+	if at.everyone(ls.cfg.Self, k, kind) {
 		return nil
 	}
 	return func(id wire.ID) bool { return at.holds(k, id) }
@@ -35,12 +46,28 @@ func (h *Host) keeps(k *wire.VariableKind, kind string) func(wire.ID) bool {
 
 // own narrows a list to the variables that this silo keeps. With moving it also has those that the silo is still handing over,
 // because their new replicas may lack them.
-func (h *Host) own(l list, k *wire.VariableKind, kind string, moving bool) list {
-	keeps, before := h.keeps(k, kind), h.handedOver.Load()
+func (ls *lister) own(l list, k *wire.VariableKind, kind string, moving bool) list {
+	keeps, before := ls.keeps(k, kind), ls.handover.handedOver.Load()
 	if l.keeps = keeps; keeps != nil && before != nil && moving {
-		l.keeps = func(id wire.ID) bool { return keeps(id) || isReplica(before, k, id, h.cfg.Self) }
+		l.keeps = func(id wire.ID) bool { return keeps(id) || isReplica(before, k, id, ls.cfg.Self) }
 	}
 	return l
+}
+
+// listHere calls each with what a list shows of the variables of a kind that this silo keeps, in the order of their keys.
+func (ls *lister) listHere(kind string, l list, each func(item)) {
+	if k := ls.cfg.Kinds[kind].Variable(); k != nil {
+		l = ls.own(l, k, kind, !l.hashes)
+		for i := range l.items(l.find(ls.table, request{kind: kind}, math.MaxInt)) {
+			each(i)
+		}
+	}
+}
+
+// keysHere returns the keys of the variables kept here that hold something, sorted.
+func (ls *lister) keysHere(kind string) (keys []string) {
+	ls.listHere(kind, keysOf, func(i item) { keys = append(keys, i.key) })
+	return keys
 }
 
 // find returns the variables of a kind that a page of the list may have: those that are awake, and what is shown of those
@@ -100,17 +127,17 @@ func (l list) items(awake []*variable, rest []item) iter.Seq[item] {
 }
 
 // page answers with as many variables of a kind as a message takes, after the last that the request has.
-func (h *Host) page(r request, l list) reply {
-	awake, rest := l.find(&h.table, r, h.cfg.Limit)
+func (l list) page(t *table, r request, limit int) reply {
+	awake, rest := l.find(t, r, limit)
 	var answer reply
 	size := slack
 	for i := range l.items(awake, rest) {
-		if size += i.size(); size > h.cfg.Limit && len(answer.items) > 0 {
+		if size += i.size(); size > limit && len(answer.items) > 0 {
 			answer.more = true
 			break
 		}
 		if answer.items == nil { // the others will be about as large
-			answer.items = make(page, 0, min((len(awake)+len(rest))*i.size(), h.cfg.Limit))
+			answer.items = make(page, 0, min((len(awake)+len(rest))*i.size(), limit))
 		}
 		answer.items = answer.items.with(i)
 	}

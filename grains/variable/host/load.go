@@ -7,19 +7,20 @@ import (
 	"fmt"
 
 	"github.com/cockroachdb/pebble/v2"
+
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
 // load reads the store into the table and the machine. If variables have rested before, all begin at rest: they may not fit
 // into memory.
 func (h *Host) load(ctx context.Context) (err error) {
-	if storeOf(h).rests, err = storeOf(h).has(restsKey); err != nil {
+	if storeOf(h.store).rests, err = storeOf(h.store).has(restsKey); err != nil {
 		return err
 	}
-	if err = storeOf(h).loadDeleted(&h.table.deleted); err != nil {
+	if err = storeOf(h.store).loadDeleted(&h.table.deleted); err != nil {
 		return err
 	}
-	err = storeOf(h).variables(storeOf(h).db, variablesFrom, func(id wire.ID) wire.Lattice {
+	err = storeOf(h.store).variables(storeOf(h.store).db, variablesFrom, func(id wire.ID) wire.Lattice {
 		if k := h.cfg.Kinds[id.Kind()].Variable(); k != nil {
 			return k.Lattice
 		}
@@ -29,7 +30,7 @@ func (h *Host) load(ctx context.Context) (err error) {
 			return fmt.Errorf("variable host: loading %s: %w", h.cfg.Dir, ctx.Err())
 		}
 		shrinks := v.log > 0 && v.empty()
-		if h.machine.Add(v.id, v); storeOf(h).rests && !shrinks && h.rest(v) {
+		if h.replicator.addStored(v); storeOf(h.store).rests && !shrinks && h.replicator.rest(v) {
 			return nil
 		}
 		if h.table.add(v); v.empty() {
@@ -40,7 +41,7 @@ func (h *Host) load(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	return storeOf(h).loadReceipts(&h.receipts)
+	return storeOf(h.store).loadReceipts(h.receipts)
 }
 
 // reading calls read unless the store is closed, and keeps it open meanwhile.

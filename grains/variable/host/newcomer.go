@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math"
 	"slices"
 	"sync"
 	"time"
@@ -98,11 +97,6 @@ func (a *arrival) missing(now *view.Table, self view.SiloID) (silos []view.SiloI
 	return silos
 }
 
-func up(t *view.Table, id view.SiloID) bool {
-	m, ok := memberOf(t, id)
-	return ok && m.Alive()
-}
-
 // counts says whether this silo, which is a replica, has heard from a quorum of the replicas that there were before
 // it became one, or from all of them that were or are up. Changes since the view number before are left out.
 func (p *placing) counts(k *wire.VariableKind, id wire.ID, before uint64) bool {
@@ -126,43 +120,6 @@ func (p *placing) counts(k *wire.VariableKind, id wire.ID, before uint64) bool {
 		}
 	}
 	return true
-}
-
-// refusal says why this silo, which is a replica, does not serve a variable; nil if it does. If it does not serve it
-// yet, it asks for that variable before all others.
-func (h *Host) refusal(at *placing, k *wire.VariableKind, id wire.ID) error {
-	if h.queue.parting.Load() { // a reader here would miss its own writes, which go elsewhere
-		return errParting
-	}
-	if h.cfg.hooks.countAtOnce.On() || at.counts(k, id, math.MaxUint64) {
-		return nil
-	}
-	select {
-	case h.wanted <- id:
-	default: // the caller tries again
-	}
-	return &NotCounted{id, h.cfg.Self}
-}
-
-// nearest runs here if this silo is a replica that counts, and elsewhere if it is not or did not execute it. While
-// replicas refuse because they are new, it tries again.
-func (h *Host) nearest(ctx context.Context, k *wire.VariableKind, id wire.ID, here func(*placing) error, elsewhere func() error) error {
-	return patiently(ctx, func() error {
-		at := h.replicaBy(k, id)
-		var refused error
-		if isReplica(at.view, k, id, h.cfg.Self) {
-			if refused = h.refusal(at, k, id); refused == nil {
-				if refused = here(at); !notExecuted(refused) || errors.Is(refused, errSilent) || errors.Is(refused, wire.ErrSessionLost) {
-					return refused
-				}
-			}
-		}
-		err := elsewhere()
-		if refused != nil && notExecuted(err) {
-			err = fmt.Errorf("%w: %w", err, refused)
-		}
-		return err
-	})
 }
 
 func notExecuted(err error) bool {
@@ -190,19 +147,6 @@ func patiently(ctx context.Context, try func() error) error {
 	}
 }
 
-// arrive returns the arrivals as of a newer view.
-func (h *Host) arrive(old *placing, v *view.Table) []*arrival {
-	before := old.view
-	if before == nil || before.Number < h.settled.Number {
-		before = h.settled
-	}
-	arrivals := slices.Clone(old.arrivals)
-	if v.Number > before.Number && brings(before, v, h.cfg.Self) {
-		arrivals = append(arrivals, &arrival{from: before, to: v, since: time.Now()})
-	}
-	return slices.DeleteFunc(arrivals, func(a *arrival) bool { return len(a.missing(v, h.cfg.Self)) == 0 })
-}
-
 // brings says whether self may be a replica by a view of what it was none before: it kept nothing, or others that
 // did are gone, or in other zones. What it became a replica of it hears of even if it ceases to be one, for those that
 // come after it.
@@ -210,27 +154,4 @@ func brings(before, v *view.Table, self view.SiloID) bool {
 	keeps := func(t *view.Table, id view.SiloID) bool { m, ok := t.Member(id); return ok && m.Keeps() }
 	gone := func(m view.Member) bool { return !keeps(v, m.ID) || before.ZoneOf(m.ID) != v.ZoneOf(m.ID) }
 	return keeps(v, self) && (!keeps(before, self) || slices.ContainsFunc(before.Keepers(), gone))
-}
-
-// settle takes what this silo has yet to hear, and stores who keeps variables when that is nothing. The caller holds
-// mu.
-func (h *Host) settle(next *placing) {
-	before := h.placing.Load()
-	if zoned := next.view.Spreads(); h.cfg.Zoned != nil && next.view.Number >= h.settled.Number && (zoned || len(next.arrivals) == 0) {
-		h.cfg.Zoned(zoned) // from the first view with zones, until all is heard after the last
-	}
-	h.placing.Store(next)
-	if len(next.arrivals) > 0 {
-		select {
-		case h.arrived <- struct{}{}:
-		default:
-		}
-		return
-	}
-	same := len(before.arrivals) == 0 && next.view.SameKeepers(h.settled)
-	if same || next.view.Number <= h.settled.Number {
-		return
-	}
-	h.settled = next.view
-	_ = h.queue.put(&entry{settled: appendKeepers(nil, next.view)}, false) // or it is found again after a restart
 }

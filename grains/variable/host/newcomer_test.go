@@ -231,7 +231,7 @@ func TestOneThatIsNewItselfIsNotHeard(t *testing.T) {
 	require.Len(t, first, 1)
 	require.Len(t, second, 1)
 	ask := func(a *arrival) error {
-		_, err := hosts[1].all(t.Context(), request{kind: "test.Bag", before: a.from.Number, after: a.to.Number})
+		_, err := hosts[1].catchUp.serveAll(t.Context(), request{kind: "test.Bag", before: a.from.Number, after: a.to.Number})
 		return err
 	}
 	require.ErrorIs(t, ask(second[0]), wire.ErrNotExecuted)
@@ -252,7 +252,7 @@ func TestNewnessOutlivesARestart(t *testing.T) {
 	w.keep(0, 1)
 	require.NoError(t, hosts[0].Mutate(t.Context(), theBag, add("a")))
 	w.synced()
-	w.eventually("it is known who kept variables", func() bool { k, err := storeOf(hosts[2]).keepers(); return err == nil && len(k.Keepers()) == 2 })
+	w.eventually("it is known who kept variables", func() bool { k, err := storeOf(hosts[2].store).keepers(); return err == nil && len(k.Keepers()) == 2 })
 	w.silent(true)
 	w.partition(2)
 	w.keep(0, 1, 2)
@@ -262,7 +262,7 @@ func TestNewnessOutlivesARestart(t *testing.T) {
 	refused(t, again, theBag)
 	w.partition()
 	w.serves(again, theBag, "a")
-	w.eventually("all is heard", func() bool { k, err := storeOf(again).keepers(); return err == nil && len(k.Keepers()) == 3 })
+	w.eventually("all is heard", func() bool { k, err := storeOf(again.store).keepers(); return err == nil && len(k.Keepers()) == 3 })
 
 	for i := range hosts {
 		w.crash(i, 0)

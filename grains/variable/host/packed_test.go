@@ -75,7 +75,7 @@ func TestFetchedVariablesRestRiseAndSurviveACrash(t *testing.T) {
 	w.synced()
 	w.eventually("the emptied one rests", func() bool { n, _ := atRest(hosts[1], kind); return n == 1 })
 	require.Subset(t, slices.Collect(hosts[1].table.ids), []wire.ID{small, large, emptied})
-	require.Equal(t, []string{"large", "small"}, hosts[1].keysHere(kind))
+	require.Equal(t, []string{"large", "small"}, hosts[1].lister.keysHere(kind))
 	require.NoError(t, hosts[1].Mutate(t.Context(), emptied, add("c")))
 
 	w.close(0)
@@ -107,7 +107,7 @@ func TestAnIdleVariableIsPackedAgain(t *testing.T) {
 
 	require.Equal(t, hash, v.Hash())
 	require.Equal(t, digest, v.Digest())
-	require.Equal(t, []string{"large", "small"}, h.keysHere("test.Bags"))
+	require.Equal(t, []string{"large", "small"}, h.lister.keysHere("test.Bags"))
 	pieces, err := v.Pieces(nil, pieceBytes)
 	require.NoError(t, err)
 	require.Equal(t, [][]byte{state}, slices.Collect(pieces))

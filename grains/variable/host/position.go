@@ -31,6 +31,15 @@ func (p *position) now() uint64 {
 	return upTo
 }
 
+// noteApplied notes that the ledger has given the host all deltas up to pos.
+func (p *position) noteApplied(pos uint64) { p.reach(&p.upTo, pos) }
+
+// noteQueued notes that deltas of the ledger's entry at pos are about to be queued.
+func (p *position) noteQueued(pos uint64) { p.handed.Store(pos) }
+
+// noteJoined notes that the committer has joined them.
+func (p *position) noteJoined(pos uint64) { p.reach(&p.joined, pos) }
+
 func (p *position) reach(of *atomic.Uint64, pos uint64) {
 	of.Store(pos)
 	if p.waiting.Load() == 0 {
@@ -78,7 +87,7 @@ func (p *position) await(ctx context.Context, pos uint64) bool {
 const lagTime = 500 * time.Millisecond
 
 // Applied notes that all that atomic blocks did to variables up to a position of the ledger was given to Apply.
-func (h *Host) Applied(pos uint64) { h.position.reach(&h.position.upTo, pos) }
+func (h *Host) Applied(pos uint64) { h.position.noteApplied(pos) }
 
 // behind says why a replica does not serve an atomic block yet; nil if it has applied what the block comes after.
 func (h *Host) behind(ctx context.Context, id wire.ID, after uint64) error {

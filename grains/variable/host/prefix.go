@@ -155,7 +155,7 @@ func (in *Interests) KeysUnder(ctx context.Context, prefix wire.ID, most int, af
 // keysAt has one silo answer an opPrefix, and name later changes.
 func (in *Interests) keysAt(ctx context.Context, m view.Member, k *wire.VariableKind, r request) ([]string, error) {
 	if m.ID == in.host.cfg.Self || !m.Alive() {
-		return in.host.keysAt(ctx, m, k, r)
+		return in.host.lister.keysAt(ctx, m, k, r)
 	}
 	ctx, cancel := context.WithTimeout(ctx, tailTime)
 	defer cancel()
@@ -166,7 +166,7 @@ func (in *Interests) keysAt(ctx context.Context, m view.Member, k *wire.Variable
 		return nil, err
 	}
 	r.version = s.id
-	return in.host.keysAt(ctx, m, k, r)
+	return in.host.lister.keysAt(ctx, m, k, r)
 }
 
 // Written returns the sorted keys with a prefix whose variables somebody has written, once the silos have applied the ledger up
@@ -182,7 +182,7 @@ func (h *Host) Written(ctx context.Context, prefix wire.ID, after uint64) (keys 
 	}
 	r := request{op: opPrefix, kind: prefix.Kind(), key: prefix.Key(), amount: math.MaxUint64, applied: after, emptied: true}
 	for _, m := range v.Keepers() {
-		some, err := h.keysAt(ctx, m, k, r)
+		some, err := h.lister.keysAt(ctx, m, k, r)
 		if err != nil {
 			return nil, err
 		}
@@ -192,17 +192,17 @@ func (h *Host) Written(ctx context.Context, prefix wire.ID, after uint64) (keys 
 }
 
 // keysAt has one silo answer an opPrefix.
-func (h *Host) keysAt(ctx context.Context, m view.Member, k *wire.VariableKind, r request) (keys []string, _ error) {
+func (ls *lister) keysAt(ctx context.Context, m view.Member, k *wire.VariableKind, r request) (keys []string, _ error) {
 	switch {
-	case m.ID == h.cfg.Self && !h.position.await(ctx, r.applied):
+	case m.ID == ls.cfg.Self && !ls.position.await(ctx, r.applied):
 		return nil, errLags
-	case m.ID == h.cfg.Self:
-		return h.keysUnder(k, r), h.table.err()
+	case m.ID == ls.cfg.Self:
+		return ls.keysUnder(k, r), ls.table.err()
 	case !m.Alive():
 		return nil, fmt.Errorf("silo %s is down", m.Addr)
 	}
 	for ; ; r.body = append([]byte(keys[len(keys)-1]), 0) {
-		page, err := h.remote.ask(ctx, m.ID, r.append(nil))
+		page, err := ls.remote.ask(ctx, m.ID, r.append(nil))
 		if errors.Is(err, wire.ErrUnsupported) {
 			return nil, fmt.Errorf("silo %s lists no prefixes. Upgrade it", m.Addr)
 		}
@@ -227,9 +227,9 @@ func (in *Interests) DropPrefix(prefix wire.ID) {
 }
 
 // servePrefix answers opPrefix. The interest begins before the keys are read, so none is missed in between.
-func (h *Host) servePrefix(ctx context.Context, k *wire.VariableKind, r request) (answer reply, _ error) {
+func (subs *subscribers) servePrefix(ctx context.Context, k *wire.VariableKind, r request) (answer reply, _ error) {
 	if r.from != 0 { // the serial of an interest
-		s, err := h.subscriber(r.version)
+		s, err := subs.get(r.version)
 		if err != nil {
 			return reply{}, err
 		}
@@ -238,12 +238,12 @@ func (h *Host) servePrefix(ctx context.Context, k *wire.VariableKind, r request)
 		s.prefixes.Put(prefix, max(s.prefixes.Get(prefix), r.from))
 		s.mu.Unlock()
 	}
-	if !h.position.await(ctx, r.applied) {
+	if !subs.position.await(ctx, r.applied) {
 		return reply{}, errLags
 	}
-	for _, key := range h.keysUnder(k, r) {
+	for _, key := range subs.lister.keysUnder(k, r) {
 		i := item{key: key}
-		if answer.more = len(answer.items) > 0 && len(answer.items)+i.size() > h.cfg.Limit-slack; answer.more {
+		if answer.more = len(answer.items) > 0 && len(answer.items)+i.size() > subs.cfg.Limit-slack; answer.more {
 			break
 		}
 		answer.items = answer.items.with(i)
@@ -252,13 +252,13 @@ func (h *Host) servePrefix(ctx context.Context, k *wire.VariableKind, r request)
 }
 
 // keysUnder returns the first keys that an opPrefix asks for, sorted.
-func (h *Host) keysUnder(k *wire.VariableKind, r request) (keys []string) {
+func (ls *lister) keysUnder(k *wire.VariableKind, r request) (keys []string) {
 	l := keysOf
 	if r.emptied {
 		l = hashesOf
 	}
-	l = h.own(l, k, r.kind, true)
-	for i := range l.items(l.under(&h.table, r)) {
+	l = ls.own(l, k, r.kind, true)
+	for i := range l.items(l.under(ls.table, r)) {
 		if keys = append(keys, i.key); uint64(len(keys)) >= r.amount {
 			break
 		}

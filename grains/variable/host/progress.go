@@ -34,8 +34,11 @@ var runsFrom, runsTo = []byte{0, 'p'}, []byte{0, 'q'}
 
 func runKey(run uint64) []byte { return binary.BigEndian.AppendUint64(slices.Clip(runsFrom), run) }
 
-// progress is how far the runs of this store have come.
+// progress is how far each incarnation of this store has come. Only the goroutine that commits advances it.
 type progress struct {
+	cfg   *Config
+	queue *queue
+
 	earlier  []Progress // oldest first
 	key      []byte     // of this run
 	position atomic.Uint64
@@ -78,24 +81,33 @@ func (s *store) sync(p *progress, b *pebble.Batch) error {
 }
 
 // Progress names what is durable here.
-func (h *Host) Progress() Progress {
-	return Progress{uint64(nodeOf(h.cfg.Self)), h.cfg.Incarnation, h.progress.position.Load()}
+func (h *Host) Progress() Progress { return h.progress.now() }
+
+// now names what is durable here.
+func (pr *progress) now() Progress {
+	return Progress{uint64(nodeOf(pr.cfg.Self)), pr.cfg.Incarnation, pr.position.Load()}
 }
 
+// noteReceived counts a novelty of another replica that is joined, and waits for the disk.
+func (pr *progress) noteReceived() { pr.received.Add(1) }
+
+// noteLogged notes that one of them is durable.
+func (pr *progress) noteLogged() { pr.received.Add(-1) }
+
 // shown names all that this replica has shown so far, but for changes of the ledger. It waits until that is durable.
-func (h *Host) shown(ctx context.Context) (_ Progress, err error) {
-	if h.progress.received.Load() > 0 {
+func (pr *progress) shown(ctx context.Context) (_ Progress, err error) {
+	if pr.received.Load() > 0 {
 		e := &entry{done: make(chan error, 1), bulk: true, replayed: true}
-		if err = h.queue.put(e, false); err == nil {
-			err = h.wait(ctx, e)
+		if err = pr.queue.put(e, false); err == nil {
+			err = pr.queue.wait(ctx, e)
 		}
 	}
-	return h.Progress(), err
+	return pr.now(), err
 }
 
 // withShown adds that to a reply which has a part of a state for devices.
-func (h *Host) withShown(ctx context.Context, r reply) (reply, error) {
-	p, err := h.shown(ctx)
+func (pr *progress) withShown(ctx context.Context, r reply) (reply, error) {
+	p, err := pr.shown(ctx)
 	r.stamps = []wire.Stamp{p.stamp()}
 	return r, err
 }
@@ -107,8 +119,8 @@ func (p Progress) stamp() wire.Stamp {
 func progressOf(s wire.Stamp) Progress { return Progress{s.Silo, s.Run, s.Number >> stampBits} }
 
 // lost says whether a stamp is of this store, and of a state that it has lost.
-func (h *Host) lost(s wire.Stamp) bool {
-	p, now, earlier := progressOf(s), h.Progress(), h.progress.earlier
+func (pr *progress) lost(s wire.Stamp) bool {
+	p, now, earlier := progressOf(s), pr.now(), pr.earlier
 	switch at := slices.IndexFunc(earlier, func(run Progress) bool { return run.Run == p.Run }); {
 	case p.Store != now.Store || p.Position < firstPosition || p.Run == now.Run:
 		return false
@@ -122,7 +134,7 @@ func (h *Host) lost(s wire.Stamp) bool {
 // cannot tell.
 func (h *Host) Lost(ctx context.Context, p Progress) (bool, error) {
 	if p.Store == uint64(nodeOf(h.cfg.Self)) {
-		return h.lost(p.stamp()), nil
+		return h.progress.lost(p.stamp()), nil
 	}
 	for _, m := range h.cfg.Views.Current().Members {
 		if uint64(nodeOf(m.ID)) != p.Store || !m.Alive() && !m.Keeps() {
@@ -175,6 +187,6 @@ func (in *Interests) Progress(ctx context.Context, ids iter.Seq[wire.ID]) (all [
 	if !local {
 		return all, nil
 	}
-	own, err := in.host.shown(ctx)
+	own, err := in.host.progress.shown(ctx)
 	return append([]Progress{own}, all...), err
 }

@@ -11,9 +11,10 @@ import (
 	"time"
 
 	"github.com/cockroachdb/pebble/v2"
+	"github.com/zeebo/xxh3"
+
 	"github.com/martinelli-go/martinelli/crdt"
 	"github.com/martinelli-go/martinelli/grains/wire"
-	"github.com/zeebo/xxh3"
 )
 
 // A write with an id is logged together with a receipt. Receipts are stored by generation, and the last two are kept. A
@@ -85,14 +86,15 @@ func (r *receipts) serve(ctx context.Context, id string) (done func(), err error
 }
 
 // hasReceipt says whether a write of that id was made.
-func (s *store) hasReceipt(r *receipts, id string) (bool, error) {
+func (w *writer) hasReceipt(id string) (bool, error) {
+	r := w.receipts
 	r.mu.Lock()
 	queued, perhaps, generation := r.queued[id], r.last.mayHave(id) || r.before.mayHave(id), r.generation
 	r.mu.Unlock()
 	if queued || !perhaps {
 		return queued, nil
 	}
-	return s.has(receiptKey(generation, id), receiptKey(generation-1, id))
+	return storeOf(w.store).has(receiptKey(generation, id), receiptKey(generation-1, id))
 }
 
 func receiptKey(generation uint64, id string) []byte {
@@ -124,15 +126,15 @@ func (s *store) loadReceipts(r *receipts) error {
 // refusalOf names the receipt of a refusal. No id is as long.
 func refusalOf(id string) string { return id + strings.Repeat("!", maxReceipt+1) }
 
-// borrowingAs is borrowing for a write that may have an id, which the caller serves. Once a repetition was refused, all tries are.
-func (h *Host) borrowingAs(ctx context.Context, t target, op []byte, d demands) (delta []byte, err error) {
+// mutateOnce is borrowing for a write that may have an id, which the caller serves. Once a repetition was refused, all tries are.
+func (ln *lender) mutateOnce(ctx context.Context, t target, op []byte, d demands) (delta []byte, err error) {
 	if len(d.once) > maxReceipt {
 		return nil, fmt.Errorf("variable %v: %w: the id of a write has more than %d bytes", t.id, wire.ErrTooLarge, maxReceipt)
 	}
-	if _, lends := t.kind.Lattice.(wire.LendingLattice); !lends || !strings.HasPrefix(d.once, renewable) || h.cfg.hooks.ignoreDemands.On() {
-		return h.borrowing(ctx, t, op, d.once)
+	if _, lends := t.kind.Lattice.(wire.LendingLattice); !lends || !strings.HasPrefix(d.once, renewable) || ln.cfg.hooks.ignoreDemands.On() {
+		return ln.mutate(ctx, t, op, d.once)
 	}
-	refused, err := storeOf(h).hasReceipt(&h.receipts, refusalOf(d.once))
+	refused, err := ln.writer.hasReceipt(refusalOf(d.once))
 	switch {
 	case err != nil:
 		return nil, err
@@ -140,10 +142,10 @@ func (h *Host) borrowingAs(ctx context.Context, t target, op []byte, d demands) 
 		_, _, err = t.kind.Lattice.Effect(trier, nil, op) // who has no rights
 		err = fmt.Errorf("variable %v: an earlier try was refused: %w", t.id, firstOf(err, &crdt.NoRights{}))
 	default:
-		delta, err = h.borrowing(ctx, t, op, d.once)
+		delta, err = ln.mutate(ctx, t, op, d.once)
 	}
 	if d.again && errors.As(err, new(*crdt.NoRights)) {
-		if failure := h.logRefusal(ctx, d.once); failure != nil { // not wrapped: it may say that something was not executed
+		if failure := ln.writer.logRefusal(ctx, d.once); failure != nil { // not wrapped: it may say that something was not executed
 			return nil, fmt.Errorf("variable %v: %w: an earlier try may still arrive: %v", t.id, wire.ErrUnknown, failure)
 		}
 		err = fmt.Errorf("%w; %s", err, refusedForGood)
@@ -152,31 +154,30 @@ func (h *Host) borrowingAs(ctx context.Context, t target, op []byte, d demands) 
 }
 
 // logRefusal returns when the receipt of a refusal is durable.
-func (h *Host) logRefusal(ctx context.Context, id string) error {
+func (w *writer) logRefusal(ctx context.Context, id string) error {
 	e := &entry{receipt: refusalOf(id), done: make(chan error, 1)}
-	h.receipts.await(e.receipt)
-	if err := h.queue.put(e, false); err != nil {
-		h.receipts.written(e.receipt)
+	w.receipts.await(e.receipt)
+	if err := w.queue.put(e, false); err != nil {
+		w.receipts.written(e.receipt)
 		return err
 	}
-	return h.wait(ctx, e)
+	return w.queue.wait(ctx, e)
 }
 
 // enqueueOnce is enqueue for a write whose id the caller serves. For one that was made before it queues an entry without a change.
-func (h *Host) enqueueOnce(v *variable, op []byte, at *placing, id string, a *admission) (*entry, error) {
-	r := &h.receipts
-	made, err := storeOf(h).hasReceipt(r, id)
+func (w *writer) enqueueOnce(v *variable, op []byte, at *placing, id string, a *admission) (*entry, error) {
+	made, err := w.hasReceipt(id)
 	if err != nil {
 		return nil, err
 	}
-	if made && !h.cfg.hooks.ignoreDemands.On() {
+	if made && !w.cfg.hooks.ignoreDemands.On() {
 		e := &entry{done: make(chan error, 1)}
-		return e, h.queue.put(e, false)
+		return e, w.queue.put(e, false)
 	}
-	r.await(id)
-	e, err := h.enqueue(v, op, at, id, a)
+	w.receipts.await(id)
+	e, err := w.enqueue(v, op, at, id, a)
 	if e == nil {
-		r.written(id)
+		w.receipts.written(id)
 	}
 	return e, err
 }

@@ -115,7 +115,7 @@ func TestReceiptsAreKeptForTwoGenerations(t *testing.T) {
 			require.NoError(t, repeat())
 			require.EqualValues(t, forgotten, value(t, h, theCount)-before)
 		}
-		it, err := storeOf(w.host(0)).db.NewIter(nil)
+		it, err := storeOf(w.host(0).store).db.NewIter(nil)
 		require.NoError(t, err)
 		defer it.Close()
 		require.True(t, it.SeekGE(receiptsFrom))

@@ -5,9 +5,11 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2"
+
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
@@ -78,79 +80,78 @@ func (l *line) rested(n int) {
 	}
 }
 
+// unloader decides which variables are unloaded, and when.
+type unloader struct {
+	cfg        *Config
+	store      storeRef
+	placing    *placingPointer
+	table      *table
+	queue      *queue
+	replicator *replicator
+
+	short atomic.Bool // memory is short
+}
+
+// checkMemory asks whether memory is short.
+func (u *unloader) checkMemory() { u.short.Store(u.cfg.Short()) }
+
 // patience returns how long the variables of a line are left alone.
-func (h *Host) patience(l *line) time.Duration {
+func (u *unloader) patience(l *line) time.Duration {
 	switch {
-	case l == &h.table.emptied && h.cfg.hooks.restAtOnce.On():
+	case l == &u.table.emptied && u.cfg.hooks.restAtOnce.On():
 		return 0
-	case l == &h.table.emptied || h.short.Load():
-		return min(restAfter, h.cfg.IdleAfter)
+	case l == &u.table.emptied || u.short.Load():
+		return min(restAfter, u.cfg.IdleAfter)
 	}
-	return h.cfg.IdleAfter
+	return u.cfg.IdleAfter
 }
 
-// rests has the goroutine that commits look at the lines, if something has waited for long enough.
-func (h *Host) rests() {
-	if t := &h.table; t.emptied.due(h.patience(&t.emptied)) || t.active.due(h.patience(&t.active)) {
-		h.queue.tell()
+// schedule has the goroutine that commits look at the lines, if something has waited for long enough.
+func (u *unloader) schedule() {
+	if t := u.table; t.emptied.due(u.patience(&t.emptied)) || t.active.due(u.patience(&t.active)) {
+		u.queue.tell()
 	}
 }
 
-// putToRest puts to rest what can be. It belongs to the goroutine that commits.
-func (h *Host) putToRest() error {
-	if h.placing.Load().view == nil {
+// unloadIdle puts to rest what can be. It belongs to the goroutine that commits.
+func (u *unloader) unloadIdle() error {
+	if u.placing.Load().view == nil {
 		return nil
 	}
-	t, b, rested := &h.table, storeOf(h).db.NewBatch(), 0
+	t, b, rested := u.table, storeOf(u.store).db.NewBatch(), 0
 	for _, l := range []*line{&t.emptied, &t.active} {
-		for _, v := range l.take(h.patience(l)) {
+		for _, v := range l.take(u.patience(l)) {
 			switch {
 			case v.rests.Load() || l == &t.emptied && !v.empty():
-			case v.used.Load()&l.bit != 0 || v.empty() && h.closeGaps(v) || !h.rest(v):
+			case v.used.Load()&l.bit != 0 || v.empty() && v.closeGaps(u.cfg, u.queue) || !u.replicator.rest(v):
 				l.add(v)
 			default:
 				rested++
-				shrink(b, h, v)
+				shrink(b, v, &u.cfg.hooks)
 			}
 		}
 	}
 	t.emptied.rested(rested)
 	t.active.rested(rested)
 	t.written.rested(rested)
-	if rested > 0 && !storeOf(h).rests {
-		storeOf(h).rests = true
+	if rested > 0 && !storeOf(u.store).rests {
+		storeOf(u.store).rests = true
 		_ = b.Set(restsKey, nil, nil)
 	}
-	h.rests() // writers come first
+	u.schedule() // writers come first
 	if b.Empty() {
 		return b.Close()
 	}
-	return storeOf(h).commit(b, pebble.NoSync)
-}
-
-// rest puts a variable to rest, unless something of it is under way.
-func (h *Host) rest(v *variable) bool {
-	v.Hash()    // which may take long
-	h.mu.Lock() // nobody else joins anything meanwhile
-	defer h.mu.Unlock()
-	s := summary{v.Hash(), !v.empty()}
-	if !h.machine.Rest(v.id) {
-		return false
-	}
-	if !h.table.rest(v, s) {
-		h.machine.Add(v.id, v)
-		return false
-	}
-	return true
+	return storeOf(u.store).commit(b, pebble.NoSync)
 }
 
 // shrink replaces the log of a variable that holds nothing by its state, which says the same in less.
-func shrink(b *pebble.Batch, h *Host, v *variable) {
+func shrink(b *pebble.Batch, v *variable, hooks *hooks) {
 	if v.log == 0 || !v.empty() {
 		return
 	}
 	state := v.State()
-	if h.cfg.hooks.forgetAtRest.On() {
+	if hooks.forgetAtRest.On() {
 		state = v.lattice.New().State()
 	} else if !same(v.lattice, state, v.Hash()) {
 		return
@@ -174,7 +175,7 @@ func same(l wire.Lattice, state []byte, hash uint64) bool {
 
 // fetchResting reads a variable from the store; nil if that fails, which table.err says from then on.
 func (h *Host) fetchResting(id wire.ID, l wire.Lattice) *variable {
-	v, err := storeOf(h).variable(id, l)
+	v, err := storeOf(h.store).variable(id, l)
 	if err == nil {
 		return v
 	}
@@ -182,10 +183,10 @@ func (h *Host) fetchResting(id wire.ID, l wire.Lattice) *variable {
 		return nil
 	}
 	if !errors.Is(err, errClosed) {
-		storeOf(h).fail(err)
+		storeOf(h.store).fail(err)
 		h.fail(err)
 		err = fmt.Errorf("%w: %w", errFailed, err)
 	}
-	h.table.unread.CompareAndSwap(nil, &err)
+	h.table.noteUnreadable(err)
 	return nil
 }

@@ -82,7 +82,7 @@ func TestWhatHoldsNothingIsPutToRest(t *testing.T) {
 	check()
 	w.rested(count.Name, n, 0, 1, 2)
 	records := 0
-	require.NoError(t, storeOf(hosts[0]).each(storeOf(hosts[0]).db, func(_ wire.ID, what byte, _ uint64, value []byte) error {
+	require.NoError(t, storeOf(hosts[0].store).each(storeOf(hosts[0].store).db, func(_ wire.ID, what byte, _ uint64, value []byte) error {
 		records++
 		require.NotEqual(t, byte(partLog), what)
 		require.Less(t, len(value), 60)
@@ -164,9 +164,9 @@ func TestAWriteThatMeetsRest(t *testing.T) {
 		require.NoError(t, h.Mutate(t.Context(), id, remove("x")))
 		w.rested(id.Kind(), 1, 0)
 		if i%2 == 0 {
-			e, err := h.enqueue(held, add("y"), h.placing.Load(), "", &admission{})
+			e, err := h.writer.enqueue(held, add("y"), h.placing.Load(), "", &admission{})
 			require.NoError(t, err)
-			require.NoError(t, h.wait(t.Context(), e))
+			require.NoError(t, h.queue.wait(t.Context(), e))
 		} else {
 			delta, _, err := held.lattice.Effect(900+crdt.Actor(i), nil, add("y"))
 			require.NoError(t, err)

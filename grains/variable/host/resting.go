@@ -6,8 +6,9 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/martinelli-go/martinelli/grains/wire"
 	"google.golang.org/protobuf/encoding/protowire"
+
+	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
 // resting is what the table keeps of a variable at rest: see rest.go.
@@ -103,6 +104,9 @@ func (t *table) err() error {
 	return nil
 }
 
+// noteUnreadable sets what err returns. The first reason counts.
+func (t *table) noteUnreadable(err error) { t.unread.CompareAndSwap(nil, &err) }
+
 // hash returns the hash of a variable's state, 0 if there is none here.
 func (t *table) hash(id wire.ID) uint64 {
 	_, v, r := t.find(id)
@@ -111,6 +115,9 @@ func (t *table) hash(id wire.ID) uint64 {
 	}
 	return v.Hash()
 }
+
+// has says whether a variable is here in the state of that hash.
+func (t *table) has(id wire.ID, hash uint64) bool { return t.hash(id) == hash }
 
 // ids yields the name of every variable, at rest or not. One that has been at rest may come several times.
 func (t *table) ids(yield func(wire.ID) bool) {

@@ -30,29 +30,40 @@ const (
 	refreshTime = 250 * time.Millisecond
 )
 
-// borrowing is mutateHere, which borrows rights if it lacks some.
-func (h *Host) borrowing(ctx context.Context, t target, op []byte, once string) ([]byte, error) {
+// lender makes the writes that may need rights: it borrows what they lack, and lends to other silos. Rights are part of the state
+// of a counter, so the lender keeps nothing itself.
+type lender struct {
+	cfg      *Config
+	table    *table
+	queue    *queue
+	remote   *Client
+	exchange *exchange
+	writer   *writer
+}
+
+// mutate is mutateHere, which borrows rights if it lacks some.
+func (ln *lender) mutate(ctx context.Context, t target, op []byte, once string) ([]byte, error) {
 	l, lends := t.kind.Lattice.(wire.LendingLattice)
 	if !lends {
-		return h.mutateHere(ctx, t, op, once)
+		return ln.writer.mutate(ctx, t, op, once)
 	}
 	var asked uint64 // the hash before the last round
 	var inherited bool
 	var left error // why rights of stores that are gone have not returned
 	for began, pause := time.Now(), time.Duration(0); ; pause = max(backoff.Next(pause, borrowPause), time.Millisecond) {
-		delta, err := h.mutateHere(ctx, t, op, once)
+		delta, err := ln.writer.mutate(ctx, t, op, once)
 		lack, lacks := errors.AsType[*crdt.NoRights](err)
 		if !lacks || !l.Spends(op) {
 			return delta, err
 		}
-		own, all := h.rights(l, t.id) // own differs while writes wait for the disk
+		own, all := ln.rights(l, t.id) // own differs while writes wait for the disk
 		if all < lack.Want && pause == 0 {
-			h.refresh(ctx, t)
-			own, all = h.rights(l, t.id)
+			ln.refresh(ctx, t)
+			own, all = ln.rights(l, t.id)
 		}
-		stuck := own == lack.Have && h.has(t.id, asked) || time.Since(began) > borrowPatience
+		stuck := own == lack.Have && ln.table.has(t.id, asked) || time.Since(began) > borrowPatience
 		if stuck && all >= lack.Want && !inherited {
-			if inherited, left = h.inherit(ctx, t); inherited {
+			if inherited, left = ln.inherit(ctx, t); inherited {
 				began, asked = time.Now(), 0
 				continue
 			}
@@ -61,8 +72,8 @@ func (h *Host) borrowing(ctx context.Context, t target, op []byte, once string) 
 			return nil, &shortage{lack, all, left}
 		}
 		if backoff.Sleep(ctx, rand.N(pause+1)) {
-			asked = h.table.hash(t.id)
-			h.borrow(ctx, t, l, lack)
+			asked = ln.table.hash(t.id)
+			ln.borrow(ctx, t, l, lack)
 		}
 	}
 }
@@ -88,55 +99,55 @@ func (e *shortage) Error() string {
 func (e *shortage) Unwrap() error { return e.lack }
 
 // refresh fetches what the replicas within reach have more.
-func (h *Host) refresh(ctx context.Context, t target) {
+func (ln *lender) refresh(ctx context.Context, t target) {
 	ctx, cancel := context.WithTimeout(ctx, refreshTime)
 	defer cancel()
 	var all sync.WaitGroup
 	for _, m := range t.replicas() {
-		if m.ID != h.cfg.Self && m.Alive() {
-			all.Go(func() { _, _ = h.consult(ctx, t, m.ID, wire.One, h.table.hash(t.id)) }) // a silent one would not lend either
+		if m.ID != ln.cfg.Self && m.Alive() {
+			all.Go(func() { _, _ = ln.exchange.consult(ctx, t, m.ID, wire.One, ln.table.hash(t.id)) }) // a silent one would not lend either
 		}
 	}
 	all.Wait()
 }
 
-func (h *Host) rights(l wire.LendingLattice, id wire.ID) (own, all uint64) {
-	if v := h.table.get(id); v != nil {
-		v.use(func(o wire.Object) { own, all = l.Rights(o, h.cfg.Actor) })
+func (ln *lender) rights(l wire.LendingLattice, id wire.ID) (own, all uint64) {
+	if v := ln.table.get(id); v != nil {
+		v.use(func(o wire.Object) { own, all = l.Rights(o, ln.cfg.Actor) })
 	}
 	return own, all
 }
 
 // borrow asks the replicas, and if that changes nothing, the other silos, which may have been replicas.
-func (h *Host) borrow(ctx context.Context, t target, l wire.LendingLattice, lack *crdt.NoRights) {
-	before := h.table.hash(t.id)
-	if h.borrowFrom(ctx, t, l, lack, t.replicas()); h.has(t.id, before) {
+func (ln *lender) borrow(ctx context.Context, t target, l wire.LendingLattice, lack *crdt.NoRights) {
+	before := ln.table.hash(t.id)
+	if ln.borrowFrom(ctx, t, l, lack, t.replicas()); ln.table.has(t.id, before) {
 		replica := func(m view.Member) bool { return isReplica(t.at.view, t.kind, t.id, m.ID) }
-		h.borrowFrom(ctx, t, l, lack, slices.DeleteFunc(slices.Clone(t.at.view.Members), replica))
+		ln.borrowFrom(ctx, t, l, lack, slices.DeleteFunc(slices.Clone(t.at.view.Members), replica))
 	}
 }
 
 // borrowFrom asks some silos at once, until the rights here suffice.
-func (h *Host) borrowFrom(ctx context.Context, t target, l wire.LendingLattice, lack *crdt.NoRights, silos []view.Member) {
+func (ln *lender) borrowFrom(ctx context.Context, t target, l wire.LendingLattice, lack *crdt.NoRights, silos []view.Member) {
 	ctx, enough := context.WithTimeout(ctx, borrowTime)
 	defer enough()
-	r := request{op: opBorrow, kind: t.id.Kind(), key: t.id.Key(), actor: h.cfg.Actor, amount: lack.Want - lack.Have}
-	if v := h.table.get(t.id); v != nil {
+	r := request{op: opBorrow, kind: t.id.Kind(), key: t.id.Key(), actor: ln.cfg.Actor, amount: lack.Want - lack.Have}
+	if v := ln.table.get(t.id); v != nil {
 		r.body = v.State()
 	}
 	var all sync.WaitGroup
 	for _, m := range silos {
-		if m.ID == h.cfg.Self || !m.Alive() {
+		if m.ID == ln.cfg.Self || !m.Alive() {
 			continue
 		}
 		all.Go(func() {
-			answer, err := h.remote.ask(ctx, m.ID, r.append(nil))
+			answer, err := ln.remote.ask(ctx, m.ID, r.append(nil))
 			if err == nil {
-				err = h.take(ctx, m.ID, t.kind, t.id, answer.body)
+				err = ln.exchange.take(ctx, m.ID, t.kind, t.id, answer.body)
 			}
 			if err != nil {
-				h.logger.Debug("variable: borrowing rights", "variable", t.id.String(), "from", m.Addr, "error", err)
-			} else if own, _ := h.rights(l, t.id); own >= lack.Want {
+				ln.cfg.Logger.Debug("variable: borrowing rights", "variable", t.id.String(), "from", m.Addr, "error", err)
+			} else if own, _ := ln.rights(l, t.id); own >= lack.Want {
 				enough()
 			}
 		})
@@ -145,18 +156,18 @@ func (h *Host) borrowFrom(ctx context.Context, t target, l wire.LendingLattice, 
 }
 
 // lend answers opBorrow with the state after the gift.
-func (h *Host) lend(ctx context.Context, from view.SiloID, t target, r request) (reply, error) {
+func (ln *lender) lend(ctx context.Context, from view.SiloID, t target, r request) (reply, error) {
 	l, ok := t.kind.Lattice.(wire.LendingLattice)
 	if !ok || r.actor == 0 {
 		return reply{}, fmt.Errorf("variable %v: lending rights: %w", t.id, wire.ErrUnsupported)
 	}
-	if err := h.receive(ctx, from, t, l, r); err != nil {
+	if err := ln.receive(ctx, from, t, l, r); err != nil {
 		return reply{}, err
 	}
-	for own, _ := h.rights(l, t.id); own > 0; {
+	for own, _ := ln.rights(l, t.id); own > 0; {
 		op, err := l.Gift(r.actor, min(own, max(r.amount, own/2)))
 		if err == nil {
-			_, err = h.mutateHere(ctx, t, op, "")
+			_, err = ln.writer.mutate(ctx, t, op, "")
 		}
 		if lack, ok := errors.AsType[*crdt.NoRights](err); ok { // writes that wait for the disk have used some
 			own = lack.Have
@@ -167,18 +178,18 @@ func (h *Host) lend(ctx context.Context, from view.SiloID, t target, r request) 
 		}
 		break
 	}
-	if err := h.Durable(ctx); err != nil { // earlier gifts may wait for the disk
+	if err := ln.queue.durable(ctx); err != nil { // earlier gifts may wait for the disk
 		return reply{}, err
 	}
-	if v := h.table.get(t.id); v != nil {
-		return bounded(t.id, v.State(), h.cfg.Limit)
+	if v := ln.table.get(t.id); v != nil {
+		return bounded(t.id, v.State(), ln.cfg.Limit)
 	}
 	return reply{}, nil
 }
 
 // receive logs a borrower's state, if the rights here are too few and that state may have a gift which has not arrived.
-func (h *Host) receive(ctx context.Context, from view.SiloID, t target, l wire.LendingLattice, r request) error {
-	own, _ := h.rights(l, t.id)
+func (ln *lender) receive(ctx context.Context, from view.SiloID, t target, l wire.LendingLattice, r request) error {
+	own, _ := ln.rights(l, t.id)
 	if own >= r.amount || len(r.body) == 0 {
 		return nil
 	}
@@ -186,8 +197,8 @@ func (h *Host) receive(ctx context.Context, from view.SiloID, t target, l wire.L
 	if _, err := theirs.Join(r.body); err != nil {
 		return fmt.Errorf("variable %v: the state of a borrower: %w", t.id, err)
 	}
-	if granted, _ := l.Rights(theirs, h.cfg.Actor); granted <= own {
+	if granted, _ := l.Rights(theirs, ln.cfg.Actor); granted <= own {
 		return nil
 	}
-	return h.take(ctx, from, t.kind, t.id, r.body)
+	return ln.exchange.take(ctx, from, t.kind, t.id, r.body)
 }

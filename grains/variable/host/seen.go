@@ -83,8 +83,12 @@ const (
 	retellTime = time.Second
 )
 
-// notes is the Seen of a host. It does not change before the host is trusted.
+// dependencies keeps the Seen of a host, and compares it with those of other silos. It does not change before the host is trusted.
 type notes struct {
+	cfg      *Config
+	progress *progress
+	fail     func(error) // Host.fail
+
 	trusted chan struct{} // closed by Trust
 	stored  uint64        // the version on disk; of the goroutine that commits
 
@@ -126,26 +130,34 @@ func (n *notes) takeEntry(era, position uint64) {
 }
 
 // Seen returns on what the variables here depend.
-func (h *Host) Seen() Seen {
-	h.notes.mu.Lock()
-	defer h.notes.mu.Unlock()
-	s := h.notes.now
+func (h *Host) Seen() Seen { return h.notes.current() }
+
+// current returns a copy of the Seen.
+func (n *notes) current() Seen {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	s := n.now
 	s.Writes = slices.Clone(s.Writes)
 	return s
 }
 
 // Trust lets a host with Config.OnTrial exchange variables with other silos. Call it once.
-func (h *Host) Trust() {
-	h.notes.mu.Lock()
-	defer h.notes.mu.Unlock()
-	h.notes.now.Writes = slices.DeleteFunc(h.notes.now.Writes, func(w LastWrite) bool { return !h.remembers(w.Store) })
-	close(h.notes.trusted)
+func (h *Host) Trust() { h.notes.trust() }
+
+// trust ends the trial, and forgets the stores that the membership has forgotten.
+func (n *notes) trust() {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.now.Writes = slices.DeleteFunc(n.now.Writes, func(w LastWrite) bool { return !n.remembers(w.Store) })
+	close(n.trusted)
 }
 
 // IsTrusted is false until a host with Config.OnTrial is told to Trust.
-func (h *Host) IsTrusted() bool {
+func (h *Host) IsTrusted() bool { return h.notes.isTrusted() }
+
+func (n *notes) isTrusted() bool {
 	select {
-	case <-h.notes.trusted:
+	case <-n.trusted:
 		return true
 	default:
 		return false
@@ -153,34 +165,44 @@ func (h *Host) IsTrusted() bool {
 }
 
 // remembers says whether a store is this one, or the membership still lists it.
-func (h *Host) remembers(store uint64) bool {
-	v := h.cfg.Views.Current()
-	return v == nil || store == uint64(nodeOf(h.cfg.Self)) || slices.ContainsFunc(v.Members, func(m view.Member) bool { return uint64(nodeOf(m.ID)) == store })
+func (n *notes) remembers(store uint64) bool {
+	v := n.cfg.Views.Current()
+	return v == nil || store == uint64(nodeOf(n.cfg.Self)) || slices.ContainsFunc(v.Members, func(m view.Member) bool { return uint64(nodeOf(m.ID)) == store })
 }
 
 // SeeEntry notes an entry of the ledger, before its changes are given to ApplyAt.
-func (h *Host) SeeEntry(era, position uint64) {
-	if h.IsTrusted() {
-		h.notes.mu.Lock()
-		defer h.notes.mu.Unlock()
-		h.notes.takeEntry(era, position)
+func (h *Host) SeeEntry(era, position uint64) { h.notes.seeEntry(era, position) }
+
+func (n *notes) seeEntry(era, position uint64) {
+	if n.isTrusted() {
+		n.mu.Lock()
+		defer n.mu.Unlock()
+		n.takeEntry(era, position)
 	}
 }
 
-// note adds the Seen to a batch, unless that is stored. A batch with writes of this store must be synced next, and then
-// durable must be called.
-func (h *Host) note(b *pebble.Batch, writes bool) (durable func()) {
-	n := &h.notes
+// writeSeen adds the Seen to a batch, unless that is stored. writes says that the batch has writes of this store. Such a batch
+// must be synced next, and then durable must be called.
+func writeSeen(b *pebble.Batch, n *notes, writes bool) (durable func()) {
+	record, durable := n.record(writes)
+	if record != nil {
+		_ = b.Set(seenKey, record, nil) // a batch in memory cannot fail
+	}
+	return durable
+}
+
+// record encodes the Seen for writeSeen. The record is nil if the store has it already.
+func (n *notes) record(writes bool) (record []byte, durable func()) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if !writes {
 		if n.stored != n.version {
 			n.stored = n.version
-			_ = b.Set(seenKey, n.now.Append(nil), nil) // a batch in memory cannot fail
+			record = n.now.Append(nil)
 		}
-		return func() {}
+		return record, func() {}
 	}
-	at := h.Progress()
+	at := n.progress.now()
 	own := n.now.of(at.Store)
 	if own.Run != at.Run {
 		own.RunBefore, own.PositionBefore = own.Run, own.Position
@@ -188,8 +210,7 @@ func (h *Host) note(b *pebble.Batch, writes bool) (durable func()) {
 	own.Run, own.Position = at.Run, at.Position+1
 	next := n.now
 	next.Writes = append(slices.DeleteFunc(slices.Clone(next.Writes), func(w LastWrite) bool { return w.Store == at.Store }), own)
-	_ = b.Set(seenKey, next.Append(nil), nil)
-	return func() {
+	return next.Append(nil), func() {
 		n.mu.Lock()
 		defer n.mu.Unlock()
 		n.take(own)
@@ -197,8 +218,7 @@ func (h *Host) note(b *pebble.Batch, writes bool) (durable func()) {
 }
 
 // withSeen returns a message with what the Seen has gained after a version, and the present version. Version 0 stands for all.
-func (h *Host) withSeen(message []byte, after uint64) (_ []byte, version uint64) {
-	n := &h.notes
+func (n *notes) withSeen(message []byte, after uint64) (_ []byte, version uint64) {
 	n.mu.Lock()
 	news := Seen{Era: n.now.Era, Position: n.now.Position}
 	for _, w := range n.now.Writes {
@@ -218,8 +238,8 @@ func (h *Host) withSeen(message []byte, after uint64) (_ []byte, version uint64)
 var errOnTrial = fmt.Errorf("the silo has yet to compare its directory with those of the others: %w", wire.ErrNotExecuted)
 
 // takeSeen takes the Seen of a message, and says whether it has one. After an error the rest of the message must not be taken.
-func (h *Host) takeSeen(from view.SiloID, message []byte) (told bool, _ error) {
-	if !h.IsTrusted() {
+func (n *notes) takeSeen(from view.SiloID, message []byte) (told bool, _ error) {
+	if !n.isTrusted() {
 		return false, errOnTrial
 	}
 	var theirs Seen
@@ -233,21 +253,20 @@ func (h *Host) takeSeen(from view.SiloID, message []byte) (told bool, _ error) {
 	if !told {
 		return false, nil
 	}
-	n := &h.notes
 	n.mu.Lock()
-	older := n.now.Lacks(h.cfg.Self, theirs) || n.now.Repeats(h.cfg.Self, theirs)
+	older := n.now.Lacks(n.cfg.Self, theirs) || n.now.Repeats(n.cfg.Self, theirs)
 	misfits := older || n.now.Outdated(theirs)
 	if !misfits {
 		n.takeEntry(theirs.Era, theirs.Position)
 		for _, w := range theirs.Writes {
-			if n.versions[w.Store] != 0 || h.remembers(w.Store) {
+			if n.versions[w.Store] != 0 || n.remembers(w.Store) {
 				n.take(w)
 			}
 		}
 	}
 	n.mu.Unlock()
-	if misfits && h.cfg.Misfit != nil { // the silos did not reach each other when they started
-		h.fail(h.cfg.Misfit(from, older))
+	if misfits && n.cfg.Misfit != nil { // the silos did not reach each other when they started
+		n.fail(n.cfg.Misfit(from, older))
 		return false, errFailed
 	}
 	return true, nil
@@ -256,7 +275,7 @@ func (h *Host) takeSeen(from view.SiloID, message []byte) (told bool, _ error) {
 // noting is a Transport whose requests and their replies have a Seen, if they can carry the changes of a replica.
 type noting struct {
 	Transport
-	host *Host
+	notes *notes
 }
 
 func (t noting) Request(ctx context.Context, to view.SiloID, payload []byte) ([]byte, error) {
@@ -264,14 +283,14 @@ func (t noting) Request(ctx context.Context, to view.SiloID, payload []byte) ([]
 		return t.Transport.Request(ctx, to, payload)
 	}
 	select {
-	case <-t.host.notes.trusted:
+	case <-t.notes.trusted:
 	case <-ctx.Done():
 		return nil, errOnTrial
 	}
-	payload, _ = t.host.withSeen(payload, 0)
+	payload, _ = t.notes.withSeen(payload, 0)
 	reply, err := t.Transport.Request(ctx, to, payload)
 	if err == nil {
-		_, err = t.host.takeSeen(to, reply)
+		_, err = t.notes.takeSeen(to, reply)
 	}
 	return reply, err
 }

@@ -13,7 +13,7 @@ import (
 // the transport Requests. What goes wrong is part of the answer, so that its identity travels; the error
 // is always nil.
 func (h *Host) ServeRequest(ctx context.Context, from view.SiloID, payload []byte) ([]byte, error) {
-	told, err := h.takeSeen(from, payload)
+	told, err := h.notes.takeSeen(from, payload)
 	if err != nil && (err != errOnTrial || firstOp(payload) != opLost) { // that answer has no variable, and devices depend on it
 		return Refused(err), nil
 	}
@@ -33,7 +33,7 @@ func (h *Host) ServeRequest(ctx context.Context, from view.SiloID, payload []byt
 	}
 	b := answer.append(nil)
 	if told {
-		b, _ = h.withSeen(b, 0)
+		b, _ = h.notes.withSeen(b, 0)
 	}
 	return b, nil
 }
@@ -60,6 +60,18 @@ func Read(payload []byte) (id wire.ID, keys, prepares bool) {
 	return wire.NewID(r.kind, r.key), false, r.op == opPrepare
 }
 
+// Operation returns the operation of a request that writes a variable, or prepares a write.
+func Operation(payload []byte) []byte {
+	r, _ := decodeRequest(payload) // what is no request has none
+	return r.body
+}
+
+// Waits says whether a request waits for the next change of a variable. For a session its answer is small.
+func Waits(payload []byte) bool {
+	r, err := decodeRequest(payload)
+	return err == nil && r.op == opTail && !r.pages
+}
+
 // Refused is the answer to a request that says err.
 func Refused(err error) []byte { return reply{err: err}.append(nil) }
 
@@ -72,36 +84,37 @@ func (h *Host) serve(ctx context.Context, from view.SiloID, r request) (reply, e
 	}
 	switch r.op {
 	case opFollowing:
-		h.onFollowing(from, followingOf(r))
+		h.placer.onFollowing(from, followingOf(r))
 		return reply{}, nil
 	case opVouch:
-		h.vouching.onVouch(from, r)
+		h.sessions.onVouch(from, r)
 		return reply{}, nil
 	case opDiffer:
-		return h.differing(ctx, r)
+		return h.exchange.differing(ctx, r)
 	case opAudit, opAuditOne, opMend:
-		return h.serveAudit(ctx, r)
+		return h.auditor.serve(ctx, r)
 	case opLost:
-		return reply{more: slices.ContainsFunc(r.stamps, h.lost)}, nil
+		return reply{more: slices.ContainsFunc(r.stamps, h.progress.lost)}, nil
 	case opNews:
-		return h.serveNews(ctx, r)
+		return h.subscribers.serveNews(ctx, r)
 	}
 	k, err := kindOf(h.cfg.Kinds, r.kind)
 	if err != nil {
 		return reply{}, fmt.Errorf("silo %s: %w", h.cfg.Self, err)
 	}
 	if r.op == opPrefix {
-		return h.servePrefix(ctx, k, r)
+		return h.subscribers.servePrefix(ctx, k, r)
 	}
 	if r.op == opLacks {
-		return h.serveLacks(ctx, k, r)
+		return h.subscribers.serveLacks(ctx, k, r)
 	}
 	if r.op == opKeys || r.op == opHashes {
 		l := keysOf
 		if r.op == opHashes {
 			l = hashesOf
 		}
-		return h.page(r, h.own(l, k, r.kind, r.op == opKeys || r.level == wire.All)), nil
+		l = h.lister.own(l, k, r.kind, r.op == opKeys || r.level == wire.All)
+		return l.page(h.table, r, h.cfg.Limit), nil
 	}
 
 	id := wire.NewID(r.kind, r.key)
@@ -110,16 +123,16 @@ func (h *Host) serve(ctx context.Context, from view.SiloID, r request) (reply, e
 		case from == "":
 			return reply{}, fmt.Errorf("variable %v: silos alone catch up with silos: %w", id, wire.ErrNotExecuted)
 		case r.op == opAll:
-			return h.all(ctx, r)
+			return h.catchUp.serveAll(ctx, r)
 		case r.op == opSinceMany:
-			return h.sinceMany(ctx, from, k, r)
+			return h.catchUp.serveSinceMany(ctx, from, k, r)
 		}
-		return h.since(from, id, r.body)
+		return h.replicator.since(from, id, r.body)
 	}
-	at := h.replicaBy(k, id)
+	at := h.placer.replicaBy(k, id)
 	if (r.op == opDigest || r.op == opTake) && from != "" && (at.takes(k, id) || at.parts(from, k, id)) {
 		if r.op == opTake {
-			return reply{}, h.take(ctx, from, k, id, r.body)
+			return reply{}, h.exchange.take(ctx, from, k, id, r.body)
 		}
 		var digest []byte
 		if v := h.table.look(id); v != nil {
@@ -133,7 +146,7 @@ func (h *Host) serve(ctx context.Context, from view.SiloID, r request) (reply, e
 	case opConsult:
 		return h.consulted(t, r)
 	case opBorrow:
-		return h.lend(ctx, from, t, r)
+		return h.lender.lend(ctx, from, t, r)
 	case opMutate, opPrepare, opRead, opTail, opAdmit:
 		if from == "" && h.standsIn(t) {
 			return h.standIn(ctx, t, r)
@@ -143,18 +156,10 @@ func (h *Host) serve(ctx context.Context, from view.SiloID, r request) (reply, e
 	return reply{}, fmt.Errorf("request %d to a host of variables: %w: this silo's release does not know it", r.op, wire.ErrUnsupported)
 }
 
-// serves says why this silo does not serve a variable; nil if it does.
-func (h *Host) serves(t target) error {
-	if !isReplica(t.at.view, t.kind, t.id, h.cfg.Self) {
-		return fmt.Errorf("variable %v: silo %s is no replica of it: %w", t.id, h.cfg.Self, wire.ErrNotExecuted)
-	}
-	return h.refusal(t.at, t.kind, t.id)
-}
-
 // serveUser answers what the handles of variables ask.
 func (h *Host) serveUser(ctx context.Context, t target, r request) (reply, error) {
 	repeated := r.op == opMutate && r.again && r.once != "" && t.at.view != nil // no other silo has its receipt
-	if err := h.serves(t); err != nil && !repeated {
+	if err := h.placer.serves(t); err != nil && !repeated {
 		return reply{}, err
 	}
 	return h.answerUser(ctx, t, r)
@@ -169,7 +174,7 @@ func (h *Host) answerUser(ctx context.Context, t target, r request) (answer repl
 	var stamps []wire.Stamp
 	switch r.op {
 	case opTail:
-		return h.serveTail(ctx, t.id, r)
+		return h.trails.serveTail(ctx, t.id, r)
 	case opAdmit:
 		return h.admitHere(ctx, t, r)
 	case opMutate:
@@ -186,7 +191,7 @@ func (h *Host) answerUser(ctx context.Context, t target, r request) (answer repl
 		h.position.await(ctx, r.applied)
 		position = h.position.now()
 		stamps, err = h.readAs(ctx, t, r.demands, func() (err error) {
-			answer, err = h.read(t.kind, t.id, r)
+			answer, err = h.states.read(t.kind, t.id, r)
 			return err
 		})
 	}
@@ -201,4 +206,12 @@ func bounded(id wire.ID, body []byte, limit int) (reply, error) {
 			id, wire.ErrTooLarge, len(body), limit)
 	}
 	return reply{body: body}, nil
+}
+
+// ServeNotify takes a message of another silo's host: the handler of the transport Replicas. It does not
+// block for the disk or the network, and keeps payload.
+func (h *Host) ServeNotify(from view.SiloID, incarnation uint64, payload []byte) {
+	if _, err := h.notes.takeSeen(from, payload); err == nil {
+		h.replicator.receive(from, incarnation, payload)
+	}
 }

@@ -32,8 +32,18 @@ const (
 	maxEpochs = 16
 )
 
-// vouching is what this silo has stamped, and what others have vouched for. Its lock comes before Host.mu.
-type vouching struct {
+// sessions keeps what this silo has stamped, and what others have vouched for. Its lock comes before replicator.mu.
+type sessions struct {
+	cfg        *Config
+	lifetime   *lifetime
+	table      *table
+	queue      *queue
+	progress   *progress
+	remote     *Client
+	exchange   *exchange
+	replicator *replicator
+	committer  *committer
+
 	mu     sync.Mutex
 	number uint64 // of the last stamp
 	to     map[view.SiloID]*unvouched
@@ -51,98 +61,91 @@ type unvouched struct {
 type vouched struct{ run, after, upTo uint64 }
 
 // stamp returns the stamp of a variable's state, once that is durable. There is none without a session or a state.
-func (h *Host) stamp(ctx context.Context, t target, d demands) ([]wire.Stamp, error) {
+func (ss *sessions) stamp(ctx context.Context, t target, d demands) ([]wire.Stamp, error) {
 	if !d.session {
 		return nil, nil
 	}
-	v := h.table.get(t.id)
+	v := ss.table.get(t.id)
 	if v == nil || !v.large.Load() && v.Hash() == 0 {
-		return nil, h.table.err()
+		return nil, ss.table.err()
 	}
-	if h.stampsRunOut() {
-		h.unsynced.Store(true) // the next position has new ones
+	if ss.stampsRunOut() {
+		ss.committer.requireSync() // the next position has new ones
 	}
-	// Whoever has joined something holds mu until it is queued. A closed queue drops it.
-	h.mu.Lock()
-	idle := h.unlogged.logged() && h.queue.idle() && h.queue.open() && !h.unsynced.Load()
-	h.mu.Unlock()
 	var err error
-	if !idle {
-		err = h.Durable(ctx)
+	if !ss.committer.allDurable() {
+		err = ss.queue.durable(ctx)
 	}
-	return []wire.Stamp{h.nextStamp(t, v)}, err // after that, so that its position has what the session has seen
+	return []wire.Stamp{ss.nextStamp(t, v)}, err // after that, so that its position has what the session has seen
 }
 
 // stampsRunOut says that half of the numbers of the store's position are used.
-func (h *Host) stampsRunOut() bool {
-	w := &h.vouching
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return w.number > h.Progress().stamp().Number+1<<(stampBits-1)
+func (ss *sessions) stampsRunOut() bool {
+	ss.mu.Lock()
+	defer ss.mu.Unlock()
+	return ss.number > ss.progress.now().stamp().Number+1<<(stampBits-1)
 }
 
-func (h *Host) nextStamp(t target, v *variable) wire.Stamp {
-	w := &h.vouching
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.number = max(w.number+1, h.Progress().stamp().Number)
-	s := wire.Stamp{Silo: uint64(nodeOf(h.cfg.Self)), Run: h.cfg.Incarnation, Number: w.number, View: t.at.view.Number}
+func (ss *sessions) nextStamp(t target, v *variable) wire.Stamp {
+	ss.mu.Lock()
+	defer ss.mu.Unlock()
+	ss.number = max(ss.number+1, ss.progress.now().stamp().Number)
+	s := wire.Stamp{Silo: uint64(nodeOf(ss.cfg.Self)), Run: ss.cfg.Incarnation, Number: ss.number, View: t.at.view.Number}
 	if !v.large.Load() { // some types hash all their elements
 		s.Hash = v.Hash() // under the lock, so that a later stamp has a later state
 	}
 	for _, m := range t.replicas() {
-		if m.ID == h.cfg.Self {
+		if m.ID == ss.cfg.Self {
 			continue
 		}
-		u := w.to[m.ID]
+		u := ss.to[m.ID]
 		if u == nil {
 			u = &unvouched{ids: map[wire.ID]struct{}{}}
-			w.to[m.ID] = u
+			ss.to[m.ID] = u
 		}
 		if u.ids[t.id] = struct{}{}; len(u.ids) > maxUnvouched {
-			u.ids, u.after = map[wire.ID]struct{}{}, w.number
+			u.ids, u.after = map[wire.ID]struct{}{}, ss.number
 		}
 		if !u.running {
 			u.running = true
-			h.begin(func() { h.vouchTo(m.ID, u) })
+			ss.replicator.begin(func() { ss.vouchTo(m.ID, u) })
 		}
 	}
 	return s
 }
 
 // vouchTo vouches to a silo, round by round, until nothing is left or the host closes.
-func (h *Host) vouchTo(silo view.SiloID, u *unvouched) {
-	w := &h.vouching
+func (ss *sessions) vouchTo(silo view.SiloID, u *unvouched) {
 	for pause, failed := vouchPause, 0; ; {
-		if !backoff.Sleep(h.life, pause) {
+		if !backoff.Sleep(ss.lifetime.ctx, pause) {
 			return
 		}
-		w.mu.Lock()
-		ids, r := u.ids, request{op: opVouch, incarnation: h.cfg.Incarnation, before: u.after, after: w.number}
+		ss.mu.Lock()
+		ids, r := u.ids, request{op: opVouch, incarnation: ss.cfg.Incarnation, before: u.after, after: ss.number}
 		u.ids, u.running = map[wire.ID]struct{}{}, len(ids) > 0
-		w.mu.Unlock()
+		ss.mu.Unlock()
 		if len(ids) == 0 {
 			return
 		}
 		began := time.Now()
-		err := h.vouch(silo, ids, r)
+		err := ss.vouch(silo, ids, r)
 		if err == nil {
 			pause, failed = max(vouchPause, 4*time.Since(began)), 0
 			continue
 		}
-		h.logger.Debug("variable: vouching for sessions", "to", string(silo), "error", err)
-		w.mu.Lock()
+		ss.cfg.Logger.Debug("variable: vouching for sessions", "to", string(silo), "error", err)
+		ss.mu.Lock()
 		if pause, failed = handOverPause, failed+1; failed < vouchTries && !answered(err) {
 			maps.Copy(u.ids, ids)
 		} else { // it may be no replica of one of them any more
 			u.after = max(u.after, r.after)
 		}
-		w.mu.Unlock()
+		ss.mu.Unlock()
 	}
 }
 
-func (h *Host) vouch(silo view.SiloID, ids map[wire.ID]struct{}, r request) error {
-	ctx, cancel := context.WithTimeout(h.life, spreadTime)
+func (ss *sessions) vouch(silo view.SiloID, ids map[wire.ID]struct{}, r request) error {
+	ctx, cancel := context.WithTimeout(ss.lifetime.ctx, spreadTime)
 	defer cancel()
 	keys := map[string][]string{}
 	for id := range ids {
@@ -150,25 +153,25 @@ func (h *Host) vouch(silo view.SiloID, ids map[wire.ID]struct{}, r request) erro
 	}
 	for kind, all := range keys {
 		for some := range slices.Chunk(all, askedAtOnce) {
-			if err := h.equalise(ctx, silo, kind, some); err != nil {
+			if err := ss.exchange.equalise(ctx, silo, kind, some); err != nil {
 				return err
 			}
 		}
 	}
-	_, err := h.remote.ask(ctx, silo, r.append(nil))
+	_, err := ss.remote.ask(ctx, silo, r.append(nil))
 	return err
 }
 
 // onVouch takes opVouch.
-func (w *vouching) onVouch(from view.SiloID, r request) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	all := w.by[nodeOf(from)]
+func (ss *sessions) onVouch(from view.SiloID, r request) {
+	ss.mu.Lock()
+	defer ss.mu.Unlock()
+	all := ss.by[nodeOf(from)]
 	if i := slices.IndexFunc(all, func(v vouched) bool { return v.run == r.incarnation && v.after == r.before }); i >= 0 {
 		all[i].upTo = max(all[i].upTo, r.after)
 		return
 	}
-	w.by[nodeOf(from)] = newest(all, vouched{r.incarnation, r.before, r.after}, maxVouched)
+	ss.by[nodeOf(from)] = newest(all, vouched{r.incarnation, r.before, r.after}, maxVouched)
 }
 
 // newest returns a copy of a list with one more element, and without the oldest beyond a limit.
@@ -176,19 +179,19 @@ func newest[E any](all []E, e E, limit int) []E {
 	return append(slices.Clone(all[max(0, len(all)+1-limit):]), e)
 }
 
-func (w *vouching) covers(s wire.Stamp) bool {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return slices.ContainsFunc(w.by[machine.NodeID(s.Silo)], func(v vouched) bool {
+func (ss *sessions) covers(s wire.Stamp) bool {
+	ss.mu.Lock()
+	defer ss.mu.Unlock()
+	return slices.ContainsFunc(ss.by[machine.NodeID(s.Silo)], func(v vouched) bool {
 		return v.run == s.Run && v.after < s.Number && s.Number <= v.upTo
 	})
 }
 
 // hasMet says that the run of a stamp has vouched to this one. So the two have run at the same time.
-func (w *vouching) hasMet(s wire.Stamp) bool {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return slices.ContainsFunc(w.by[machine.NodeID(s.Silo)], func(v vouched) bool { return v.run == s.Run })
+func (ss *sessions) hasMet(s wire.Stamp) bool {
+	ss.mu.Lock()
+	defer ss.mu.Unlock()
+	return slices.ContainsFunc(ss.by[machine.NodeID(s.Silo)], func(v vouched) bool { return v.run == s.Run })
 }
 
 // epoch is consecutive views with the same keepers.
@@ -206,22 +209,22 @@ func (t target) wasReplica(number uint64) bool {
 }
 
 // cover makes sure that the state here holds a stamped one.
-func (h *Host) cover(ctx context.Context, t target, s wire.Stamp) error {
-	if h.IsDeleted(t.id) { // that comes after all states
+func (ss *sessions) cover(ctx context.Context, t target, s wire.Stamp) error {
+	if ss.table.deleted.has(t.id) { // that comes after all states
 		return nil
 	}
-	if h.cfg.FirstView != nil && s.View < h.cfg.FirstView() {
+	if ss.cfg.FirstView != nil && s.View < ss.cfg.FirstView() {
 		return fmt.Errorf("variable %v: %w", t.id, wire.ErrSessionLost)
 	}
-	if s.Silo == uint64(nodeOf(h.cfg.Self)) {
-		return h.checkOwn(t, s)
+	if s.Silo == uint64(nodeOf(ss.cfg.Self)) {
+		return ss.progress.checkOwn(t, s)
 	}
-	if t.wasReplica(s.View) && h.vouching.covers(s) {
+	if t.wasReplica(s.View) && ss.covers(s) {
 		return nil
 	}
 	// A store that went back in time gives lost dots to other elements, and then equal hashes prove nothing.
-	equal := s.Hash != 0 && h.has(t.id, s.Hash)
-	if equal && (progressOf(s).Position < firstPosition || h.vouching.hasMet(s)) {
+	equal := s.Hash != 0 && ss.table.has(t.id, s.Hash)
+	if equal && (progressOf(s).Position < firstPosition || ss.hasMet(s)) {
 		return nil
 	}
 	if equal {
@@ -232,7 +235,7 @@ func (h *Host) cover(ctx context.Context, t target, s wire.Stamp) error {
 	err := wire.ErrBehind
 	for _, m := range t.at.view.Members {
 		if uint64(nodeOf(m.ID)) == s.Silo && m.Alive() {
-			_, err = h.consult(ctx, t, m.ID, wire.One, h.table.hash(t.id), s)
+			_, err = ss.exchange.consult(ctx, t, m.ID, wire.One, ss.table.hash(t.id), s)
 		}
 	}
 	if errors.Is(err, wire.ErrSessionLost) {
@@ -245,8 +248,8 @@ func (h *Host) cover(ctx context.Context, t target, s wire.Stamp) error {
 }
 
 // checkOwn refuses a stamp that this store has made before it went back in time.
-func (h *Host) checkOwn(t target, s wire.Stamp) error {
-	if h.lost(s) {
+func (pr *progress) checkOwn(t target, s wire.Stamp) error {
+	if pr.lost(s) {
 		return fmt.Errorf("variable %v: %w", t.id, wire.ErrSessionLost)
 	}
 	return nil

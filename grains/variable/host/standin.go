@@ -34,14 +34,14 @@ func (h *Host) standIn(ctx context.Context, t target, r request) (reply, error) 
 		// The client reads there next. If this fails, the write is handed over in the background.
 		ctx, cancel := context.WithTimeout(ctx, consultTime)
 		defer cancel()
-		_ = h.equalise(ctx, replicas[i].ID, r.kind, []string{r.key})
+		_ = h.exchange.equalise(ctx, replicas[i].ID, r.kind, []string{r.key})
 	}
 	return answer, err
 }
 
 // fetchFor fetches the state on which a write must be made, from the first replica that serves. A write that was made needs none.
 func (h *Host) fetchFor(ctx context.Context, t target, r request) error {
-	if made, err := storeOf(h).hasReceipt(&h.receipts, r.once); made && err == nil {
+	if made, err := h.writer.hasReceipt(r.once); made && err == nil {
 		return nil
 	}
 	var fresh *NotCounted
@@ -50,7 +50,7 @@ func (h *Host) fetchFor(ctx context.Context, t target, r request) error {
 			continue
 		}
 		ctx, cancel := context.WithTimeout(ctx, consultTime)
-		_, err := h.consult(ctx, t, m.ID, wire.Majority, h.table.hash(t.id))
+		_, err := h.exchange.consult(ctx, t, m.ID, wire.Majority, h.table.hash(t.id))
 		if cancel(); err == nil {
 			return nil
 		}

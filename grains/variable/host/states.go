@@ -28,8 +28,11 @@ const (
 	statesBusy = time.Second
 )
 
-// states are those encodings.
+// pagedReads answers reads from other nodes. It keeps the encoding of a large state until its readers have all pages.
 type states struct {
+	cfg   *Config
+	table *table
+
 	mu    sync.Mutex
 	all   map[stateVersion]*encoding
 	bytes int
@@ -107,9 +110,16 @@ func (s *states) expire(before time.Time) {
 	}
 }
 
+// tick drops the encodings whose readers have given up.
+func (s *states) tick() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.expire(time.Now().Add(-statesTime))
+}
+
 // read answers opRead.
-func (h *Host) read(k *wire.VariableKind, id wire.ID, r request) (reply, error) {
-	v := h.table.get(id)
+func (s *states) read(k *wire.VariableKind, id wire.ID, r request) (reply, error) {
+	v := s.table.get(id)
 	if l, ok := k.Lattice.(wire.AnsweringLattice); ok && len(r.question) > 0 {
 		var answer []byte
 		asked := func(o wire.Object) { answer, ok = l.Answer(o, r.question) }
@@ -119,7 +129,7 @@ func (h *Host) read(k *wire.VariableKind, id wire.ID, r request) (reply, error) 
 			asked(l.New())
 		}
 		if ok {
-			answer, err := bounded(id, answer, h.cfg.Limit)
+			answer, err := bounded(id, answer, s.cfg.Limit)
 			answer.answered = true
 			return answer, err
 		}
@@ -130,15 +140,15 @@ func (h *Host) read(k *wire.VariableKind, id wire.ID, r request) (reply, error) 
 	of := stateVersion{id, r.version}
 	var state []byte
 	if r.from > 0 {
-		state = h.states.get(of)
+		state = s.get(of)
 	}
-	limit := h.cfg.Limit - slack
+	limit := s.cfg.Limit - slack
 	if state == nil {
 		if state = v.State(); len(state) <= limit || !r.pages {
-			return bounded(id, state, h.cfg.Limit)
+			return bounded(id, state, s.cfg.Limit)
 		}
 		of.version = max(1, xxh3.Hash(state))
-		if err := h.states.keep(of, state); err != nil {
+		if err := s.keep(of, state); err != nil {
 			return reply{}, err
 		}
 	}
@@ -148,7 +158,7 @@ func (h *Host) read(k *wire.VariableKind, id wire.ID, r request) (reply, error) 
 	}
 	to := min(from+limit, len(state))
 	if to == len(state) {
-		h.states.done(of)
+		s.done(of)
 	}
 	return reply{body: state[from:to], version: of.version, more: to < len(state)}, nil
 }

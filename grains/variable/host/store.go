@@ -97,9 +97,11 @@ type store struct {
 	closed bool
 }
 
-// storeOf returns the store of a host. No field or method that Host leads to names the store or a type of pebble:
-// each package that uses a Host would compile pebble's generic code again.
-func storeOf(h *Host) *store { return h.store.(*store) }
+// storeRef is how the host and its parts hold the store. No field or method that Host leads to names the store or a type of
+// pebble: each package that uses a Host would compile pebble's generic code again.
+type storeRef struct{ store any }
+
+func storeOf(ref storeRef) *store { return ref.store.(*store) }
 
 // fail notes why nothing more becomes durable. The first reason counts.
 func (s *store) fail(err error) { s.files.Fail(err) }

@@ -93,7 +93,7 @@ func TestCompaction(t *testing.T) {
 	w := newWorld(t, 1, 1)
 	h := w.start(0)
 	count := func() (logs, bases int) {
-		require.NoError(t, storeOf(h).each(storeOf(h).db, func(_ wire.ID, what byte, _ uint64, _ []byte) error {
+		require.NoError(t, storeOf(h.store).each(storeOf(h.store).db, func(_ wire.ID, what byte, _ uint64, _ []byte) error {
 			switch what {
 			case partLog:
 				logs++

@@ -20,15 +20,25 @@ const (
 	pieceBytes = 256 << 10
 )
 
-// subscribers are the other silos' sources here; see interest.go.
+// subscribers serves the silos that pass changes of variables on to their devices. Each has one subscriber here, which collects
+// the novelties that it is interested in until it asks for them. The other end is Interests, in interest.go.
 type subscribers struct {
+	cfg      *Config
+	lifetime *lifetime
+	table    *table
+	progress *progress
+	position *position
+	watchers *watchers
+	placer   *placer
+	lister   *lister
+
 	mu  sync.Mutex
 	all map[uint64]*subscriber
 }
 
 type subscriber struct {
 	expiry *time.Timer
-	wake   chan struct{} // one: that there is something is enough
+	wake   signal // there is news
 
 	mu    sync.Mutex
 	of    map[wire.ID]uint64 // the serials of its interests
@@ -69,31 +79,30 @@ func eachNews(b []byte, each func(news)) error {
 }
 
 // subscribe begins a subscriber.
-func (h *Host) subscribe(id uint64) {
-	s := &subscriber{wake: make(chan struct{}, 1), of: map[wire.ID]uint64{}}
-	unwatch := h.Watch(func(wire.ID) bool { return true }, func(id wire.ID, novelty []byte) { s.tell(news{id: id, novelty: novelty}, h.cfg.Limit-slack) })
-	all := &h.subscribers
-	all.mu.Lock()
-	defer all.mu.Unlock()
+func (subs *subscribers) subscribe(id uint64) {
+	s := &subscriber{wake: newSignal(), of: map[wire.ID]uint64{}}
+	unwatch := subs.watchers.add(func(wire.ID) bool { return true }, func(id wire.ID, novelty []byte) { s.tell(news{id: id, novelty: novelty}, subs.cfg.Limit-slack) })
+	subs.mu.Lock()
+	defer subs.mu.Unlock()
 	s.expiry = time.AfterFunc(subscriberTime, func() {
-		all.mu.Lock()
-		delete(all.all, id)
-		all.mu.Unlock()
+		subs.mu.Lock()
+		delete(subs.all, id)
+		subs.mu.Unlock()
 		unwatch()
 	})
-	if all.all == nil {
-		all.all = map[uint64]*subscriber{}
+	if subs.all == nil {
+		subs.all = map[uint64]*subscriber{}
 	}
-	all.all[id] = s
+	subs.all[id] = s
 }
 
-func (h *Host) subscriber(id uint64) (*subscriber, error) {
-	h.subscribers.mu.Lock()
-	defer h.subscribers.mu.Unlock()
-	if s := h.subscribers.all[id]; s != nil {
+func (subs *subscribers) get(id uint64) (*subscriber, error) {
+	subs.mu.Lock()
+	defer subs.mu.Unlock()
+	if s := subs.all[id]; s != nil {
 		return s, nil
 	}
-	return nil, fmt.Errorf("silo %s has ended the subscription: %w", h.cfg.Self, wire.ErrNotExecuted)
+	return nil, fmt.Errorf("silo %s has ended the subscription: %w", subs.cfg.Self, wire.ErrNotExecuted)
 }
 
 // mayInform says why a silo gets nothing for its devices. Only living silos learn in time which families groups change. One that
@@ -130,10 +139,7 @@ func (s *subscriber) tell(n news, limit int) {
 // add queues news. The caller holds mu.
 func (s *subscriber) add(n news) {
 	s.news, s.bytes = append(s.news, n), s.bytes+n.size()
-	select {
-	case s.wake <- struct{}{}:
-	default:
-	}
+	s.wake.raise()
 }
 
 // take returns the oldest news, at least one if there is any.
@@ -148,12 +154,12 @@ func (s *subscriber) take(limit int) (b []byte) {
 }
 
 // serveNews answers opNews. The first request begins the subscriber, and later ones wait for its news.
-func (h *Host) serveNews(ctx context.Context, r request) (reply, error) {
+func (subs *subscribers) serveNews(ctx context.Context, r request) (reply, error) {
 	if !r.resumed {
-		h.subscribe(r.version)
+		subs.subscribe(r.version)
 		return reply{}, nil
 	}
-	s, err := h.subscriber(r.version)
+	s, err := subs.get(r.version)
 	if err != nil {
 		return reply{}, err
 	}
@@ -169,8 +175,8 @@ func (h *Host) serveNews(ctx context.Context, r request) (reply, error) {
 		}
 	})
 	for late := time.After(tailTime); err == nil; {
-		if b := s.take(h.cfg.Limit - slack); b != nil {
-			return h.withShown(ctx, reply{body: b})
+		if b := s.take(subs.cfg.Limit - slack); b != nil {
+			return subs.progress.withShown(ctx, reply{body: b})
 		}
 		select {
 		case <-s.wake:
@@ -178,7 +184,7 @@ func (h *Host) serveNews(ctx context.Context, r request) (reply, error) {
 			return reply{}, nil
 		case <-ctx.Done():
 			err = ctx.Err()
-		case <-h.ended:
+		case <-subs.lifetime.ended:
 			err = errClosed
 		}
 	}
@@ -187,8 +193,8 @@ func (h *Host) serveNews(ctx context.Context, r request) (reply, error) {
 
 // serveLacks answers opLacks. The interest begins before the state is read, so nothing is missed in between.
 // A reply with more stands for ErrLarge, or for errLags if at has the position that the replica lacks.
-func (h *Host) serveLacks(ctx context.Context, k *wire.VariableKind, r request) (answer reply, err error) {
-	s, err := h.subscriber(r.version)
+func (subs *subscribers) serveLacks(ctx context.Context, k *wire.VariableKind, r request) (answer reply, err error) {
+	s, err := subs.get(r.version)
 	if err != nil {
 		return reply{}, err
 	}
@@ -200,7 +206,7 @@ func (h *Host) serveLacks(ctx context.Context, k *wire.VariableKind, r request) 
 	if r.summarise {
 		c.Summary = &answer.summary
 	}
-	pieces, err := h.lacks(ctx, k, c)
+	pieces, err := subs.lacks(ctx, k, c)
 	switch err {
 	case ErrLarge:
 		return reply{more: true}, nil
@@ -210,39 +216,39 @@ func (h *Host) serveLacks(ctx context.Context, k *wire.VariableKind, r request) 
 	for _, p := range pieces {
 		answer.items = answer.items.with(item{delta: p})
 	}
-	if len(answer.items) > h.cfg.Limit-slack && !r.pages {
+	if len(answer.items) > subs.cfg.Limit-slack && !r.pages {
 		return reply{more: true}, nil
 	}
-	if _, tooLarge := bounded(id, answer.items, h.cfg.RepairLimit); tooLarge != nil {
+	if _, tooLarge := bounded(id, answer.items, subs.cfg.RepairLimit); tooLarge != nil {
 		return reply{}, tooLarge
 	}
 	if err != nil {
 		return reply{}, err
 	}
-	return h.withShown(ctx, answer)
+	return subs.progress.withShown(ctx, answer)
 }
 
 // lacks returns what a state lacks of the replica here.
-func (h *Host) lacks(ctx context.Context, k *wire.VariableKind, c Comparison) (pieces [][]byte, err error) {
+func (subs *subscribers) lacks(ctx context.Context, k *wire.VariableKind, c Comparison) (pieces [][]byte, err error) {
 	id := c.Variable
-	if err := h.serves(target{h.replicaBy(k, id), k, id}); err != nil {
+	if err := subs.placer.serves(target{subs.placer.replicaBy(k, id), k, id}); err != nil {
 		return nil, err
 	}
-	if !h.position.await(ctx, c.After) {
+	if !subs.position.await(ctx, c.After) {
 		return nil, errLags
 	}
-	if err := h.checkLives(id); err != nil {
+	if err := subs.table.checkLives(id); err != nil {
 		return nil, err
 	}
 	if !wire.NeedsChecksum(k.Lattice) {
 		c.Summary = nil
 	}
-	if c.Summary == nil && h.table.hash(id) == c.Hash {
-		return nil, h.table.err()
+	if c.Summary == nil && subs.table.hash(id) == c.Hash {
+		return nil, subs.table.err()
 	}
-	v := h.table.look(id)
+	v := subs.table.look(id)
 	if v == nil {
-		return nil, h.table.err()
+		return nil, subs.table.err()
 	}
 	if v.large.Load() && !c.Large {
 		return nil, ErrLarge

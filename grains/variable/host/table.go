@@ -25,6 +25,10 @@ type table struct {
 	deleted deletedTags
 }
 
+func newTable(fetch func(wire.ID, wire.Lattice) *variable) *table {
+	return &table{kinds: map[string]*family{}, active: line{bit: 1}, emptied: line{bit: 2}, written: line{bit: 4}, fetch: fetch}
+}
+
 // family is the variables of one kind.
 type family struct {
 	name    string
@@ -145,11 +149,13 @@ func (t *table) after(kind, key string) []*variable {
 }
 
 // Active returns how many variables of each kind are in memory.
-func (h *Host) Active() map[string]int {
-	h.table.mu.RLock()
-	defer h.table.mu.RUnlock()
+func (h *Host) Active() map[string]int { return h.table.loaded() }
+
+func (t *table) loaded() map[string]int {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
 	counts := map[string]int{}
-	for kind, f := range h.table.kinds {
+	for kind, f := range t.kinds {
 		if n := f.byKey.Len(); n > 0 {
 			counts[kind] = n
 		}

@@ -31,8 +31,12 @@ const (
 	smallTail = 4 << 10
 )
 
-// trails has a lock that is a leaf, except in keepUnlogged.
+// trails keeps the trail of each watched variable, and answers the watchers. Its lock is a leaf, except in unlogged.keep.
 type trails struct {
+	cfg      *Config
+	lifetime *lifetime
+	table    *table
+
 	mu    sync.Mutex
 	of    map[wire.ID]*trail
 	bytes int
@@ -136,33 +140,33 @@ func (ts *trails) after(id wire.ID, of, number uint64, limit int, small bool) (a
 }
 
 // serveTail answers opTail.
-func (h *Host) serveTail(ctx context.Context, id wire.ID, r request) (reply, error) {
-	defer h.trails.waiting.Add(-1)
-	if h.trails.waiting.Add(1) > maxWaiting || r.pages {
-		return h.tail(ctx, id, r, 0)
+func (ts *trails) serveTail(ctx context.Context, id wire.ID, r request) (reply, error) {
+	defer ts.waiting.Add(-1)
+	if ts.waiting.Add(1) > maxWaiting || r.pages {
+		return ts.tail(ctx, id, r, 0)
 	}
-	return h.tail(ctx, id, r, tailTime)
+	return ts.tail(ctx, id, r, tailTime)
 }
 
 // tail returns what follows a position, and waits for that long if nothing does.
-func (h *Host) tail(ctx context.Context, id wire.ID, r request, wait time.Duration) (reply, error) {
+func (ts *trails) tail(ctx context.Context, id wire.ID, r request, wait time.Duration) (reply, error) {
 	if err := CheckID(id); err != nil {
 		return reply{}, err
 	}
-	limit, small := h.cfg.Limit-slack, r.stranger && !r.pages
-	answer, novelties, grown := h.trails.after(id, r.version, r.from, limit, small)
-	if grown != nil && !h.IsDeleted(id) {
+	limit, small := ts.cfg.Limit-slack, r.stranger && !r.pages
+	answer, novelties, grown := ts.after(id, r.version, r.from, limit, small)
+	if grown != nil && !ts.table.deleted.has(id) {
 		select {
 		case <-grown:
-			answer, novelties, _ = h.trails.after(id, r.version, r.from, limit, small)
+			answer, novelties, _ = ts.after(id, r.version, r.from, limit, small)
 		case <-time.After(wait):
 		case <-ctx.Done():
-		case <-h.ended:
+		case <-ts.lifetime.ended:
 			return reply{}, errClosed
 		}
 	}
-	if err := h.checkLives(id); err != nil {
-		h.trails.end(id)
+	if err := ts.table.checkLives(id); err != nil {
+		ts.end(id)
 		return reply{}, err
 	}
 	for _, n := range novelties { // not under the lock, which all writers need

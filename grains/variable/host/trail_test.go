@@ -55,7 +55,7 @@ func TestAWatchDoesNotGoBackAtAnotherReplica(t *testing.T) {
 func TestASlowWatcherGetsSeveralChangesAsOne(t *testing.T) {
 	t.Parallel()
 	simulate(t, 1, func(t *testing.T, w *world) {
-		set, trails := bag.On(w.client()), &w.host(0).trails
+		set, trails := bag.On(w.client()), w.host(0).trails
 		next := pull(t, set.Watch(t.Context(), nil))
 		require.Zero(t, next())
 		require.NoError(t, set.Add(t.Context(), "a"))

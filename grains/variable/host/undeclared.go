@@ -28,19 +28,19 @@ func (h *Host) keepPiece(id wire.ID, piece []byte) error {
 	if err := CheckID(id); err != nil || len(piece) == 0 || h.IsDeleted(id) {
 		return err
 	}
-	return storeOf(h).reading(func() error {
-		b := storeOf(h).db.NewBatch()
+	return storeOf(h.store).reading(func() error {
+		b := storeOf(h.store).db.NewBatch()
 		_ = b.Set(logKey(id, PieceHash(piece)), piece, nil) // a batch in memory cannot fail
-		return storeOf(h).commit(b, pebble.NoSync)
+		return storeOf(h.store).commit(b, pebble.NoSync)
 	})
 }
 
 // syncPieces makes what keepPiece has stored durable.
 func (h *Host) syncPieces() error {
-	return storeOf(h).reading(func() error {
-		b := storeOf(h).db.NewBatch()
+	return storeOf(h.store).reading(func() error {
+		b := storeOf(h.store).db.NewBatch()
 		_ = b.LogData(nil, nil) // pebble does not sync an empty batch
-		return storeOf(h).commit(b, pebble.Sync)
+		return storeOf(h.store).commit(b, pebble.Sync)
 	})
 }
 
@@ -69,8 +69,8 @@ func (h *Host) Undeclared(each func(id wire.ID, piece []byte) error) error {
 }
 
 func (h *Host) pieces(prefix []byte, each func(id wire.ID, piece []byte) error) error {
-	return storeOf(h).reading(func() error {
-		return storeOf(h).under(storeOf(h).db, prefix, func(id wire.ID, what byte, _ uint64, value []byte) error {
+	return storeOf(h.store).reading(func() error {
+		return storeOf(h.store).under(storeOf(h.store).db, prefix, func(id wire.ID, what byte, _ uint64, value []byte) error {
 			if what == partOwn || len(value) == 0 {
 				return nil
 			}
@@ -82,8 +82,8 @@ func (h *Host) pieces(prefix []byte, each func(id wire.ID, piece []byte) error) 
 // UndeclaredKinds returns the kinds of the stored variables that this build does not declare. It costs a seek for each
 // stored kind.
 func (h *Host) UndeclaredKinds() (kinds []string, err error) {
-	err = storeOf(h).reading(func() error {
-		it, err := storeOf(h).db.NewIter(&pebble.IterOptions{LowerBound: variablesFrom, UpperBound: variablesTo})
+	err = storeOf(h.store).reading(func() error {
+		it, err := storeOf(h.store).db.NewIter(&pebble.IterOptions{LowerBound: variablesFrom, UpperBound: variablesTo})
 		if err != nil {
 			return err
 		}
@@ -98,7 +98,7 @@ func (h *Host) UndeclaredKinds() (kinds []string, err error) {
 			ok = it.SeekGE(kindEnd(id.Kind()))
 		}
 		if err := it.Close(); err != nil {
-			return &StoreError{Dir: storeOf(h).dir, What: "cannot read", Err: err}
+			return &StoreError{Dir: storeOf(h.store).dir, What: "cannot read", Err: err}
 		}
 		return nil
 	})

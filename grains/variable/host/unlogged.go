@@ -26,8 +26,19 @@ type unloggedDelta struct {
 	before   *unloggedDelta
 }
 
-// unlogged is the deltas of the ledger that are not in the store, and those that the machine has not heard of.
+// unlogged keeps the deltas of the ledger that are not in the store yet, and those that the machine has not heard of.
 type unlogged struct {
+	cfg       *Config
+	placing   *placingPointer
+	table     *table
+	queue     *queue
+	position  *position
+	watchers  *watchers
+	trails    *trails
+	displaced signal
+
+	lastKind lastKind // of the ledger's goroutine
+
 	mu        sync.Mutex
 	variables []*variable // that have some, unless they are being written
 	bytes     int
@@ -97,55 +108,54 @@ type lastKind struct {
 }
 
 // commonKind returns the kind of a variable if all silos keep it, and nil otherwise. It belongs to the ledger's goroutine.
-func (h *Host) commonKind(at *placing, id wire.ID) *wire.VariableKind {
-	last := &h.lastKind
+func (u *unlogged) commonKind(at *placing, id wire.ID) *wire.VariableKind {
+	last := &u.lastKind
 	if last.at != at || last.name != id.Kind() {
 		*last = lastKind{at: at, name: id.Kind()}
-		if k := h.cfg.Kinds[id.Kind()].Variable(); at.common(k) {
+		if k := u.cfg.Kinds[id.Kind()].Variable(); at.common(k) {
 			last.kind = k
 		}
 	}
 	return last.kind
 }
 
-// keepUnlogged gives the first deltas to their variables without joining them, and returns how many. It leaves to the
+// keep gives the first deltas to their variables without joining them, and returns how many. It leaves to the
 // queue what somebody watches or would have to wait for, and all that follows that.
-func (h *Host) keepUnlogged(at *placing, deltas []Delta) (n int) {
-	if !tuning.Get().JoinLate || h.position.joined.Load() < h.position.handed.Load() || h.watchers.any() || !h.queue.open() {
+func (u *unlogged) keep(at *placing, deltas []Delta) (n int) {
+	if !tuning.Get().JoinLate || u.position.joined.Load() < u.position.handed.Load() || u.watchers.any() || !u.queue.open() {
 		return 0
 	}
-	all := h.variablesOf(at, deltas)
+	all := u.variablesOf(at, deltas)
 	// Whoever begins to watch meanwhile reads the state afterwards, and finds these deltas in it.
-	u := &h.unlogged
-	h.watchers.mu.Lock()
-	defer h.watchers.mu.Unlock()
-	h.trails.mu.Lock()
-	defer h.trails.mu.Unlock()
+	u.watchers.mu.Lock()
+	defer u.watchers.mu.Unlock()
+	u.trails.mu.Lock()
+	defer u.trails.mu.Unlock()
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	for ; n < len(all) && len(h.watchers.all) == 0 && u.bytes < 2*tuning.Get().UnloggedBytes && !u.crowded(); n++ {
+	for ; n < len(all) && len(u.watchers.all) == 0 && u.bytes < 2*tuning.Get().UnloggedBytes && !u.crowded(); n++ {
 		d := &all[n]
-		if h.trails.of[d.variable.id] != nil || !d.variable.tryKeep(d) {
+		if u.trails.of[d.variable.id] != nil || !d.variable.tryKeep(d) {
 			break
 		}
 		u.add(d)
 	}
-	if h.placing.Load() != at {
-		h.handDisplaced() // the view came in between
+	if u.placing.Load() != at {
+		u.displaced.raise() // the view came in between
 	}
 	return n
 }
 
 // variablesOf finds the variables of the first deltas, up to one that may not stay unlogged.
-func (h *Host) variablesOf(at *placing, deltas []Delta) []unloggedDelta {
+func (u *unlogged) variablesOf(at *placing, deltas []Delta) []unloggedDelta {
 	if n := slices.IndexFunc(deltas, func(d Delta) bool {
-		return h.commonKind(at, d.Variable) == nil || len(d.Bytes) == 0 || CheckID(d.Variable) != nil
+		return u.commonKind(at, d.Variable) == nil || len(d.Bytes) == 0 || CheckID(d.Variable) != nil
 	}); n >= 0 {
 		deltas = deltas[:n]
 	}
 	all := make([]unloggedDelta, len(deltas))
 	for i, d := range deltas {
-		all[i] = unloggedDelta{variable: h.table.make(d.Variable, h.commonKind(at, d.Variable).Lattice), delta: d.Bytes}
+		all[i] = unloggedDelta{variable: u.table.make(d.Variable, u.commonKind(at, d.Variable).Lattice), delta: d.Bytes}
 	}
 	return all
 }
@@ -165,42 +175,31 @@ func (v *variable) tryKeep(d *unloggedDelta) bool {
 }
 
 // noteApplied keeps the deltas that all silos take from the ledger for the machine, which sends them to a silo that lags.
-func (h *Host) noteApplied(at *placing, pos uint64, deltas []Delta) {
-	u := &h.unlogged
+func (u *unlogged) noteApplied(at *placing, pos uint64, deltas []Delta) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	for _, d := range deltas {
-		if h.commonKind(at, d.Variable) != nil && len(d.Bytes) <= h.cfg.Limit-slack && CheckID(d.Variable) == nil {
+		if u.commonKind(at, d.Variable) != nil && len(d.Bytes) <= u.cfg.Limit-slack && CheckID(d.Variable) == nil {
 			u.applied = append(u.applied, replica.Delta{Pos: pos, Key: d.Variable, Bytes: d.Bytes})
 		}
 	}
 }
 
-// tendUnlogged tells the machine what was applied since the last tick. It has the deltas written if no more are coming, or
-// if they are old or many. The caller holds mu.
-func (h *Host) tendUnlogged() {
-	u := &h.unlogged
+// takeApplied returns what the ledger has applied and omitted since the last call. due says that the caller must have the
+// unlogged deltas written: no more are coming, or they are old or many.
+func (u *unlogged) takeApplied() (applied []replica.Delta, omitted map[string]uint64, due bool) {
 	u.mu.Lock()
-	applied, omitted := u.applied, u.omitted
+	defer u.mu.Unlock()
+	applied, omitted = u.applied, u.omitted
 	u.applied, u.omitted = make([]replica.Delta, 0, len(applied)+len(applied)/4), nil
-	due := !u.asked && u.bytes > 0 && (len(applied) == 0 || u.bytes >= tuning.Get().UnloggedBytes || time.Since(u.since) >= tuning.Get().UnloggedTime)
+	due = !u.asked && u.bytes > 0 && (len(applied) == 0 || u.bytes >= tuning.Get().UnloggedBytes || time.Since(u.since) >= tuning.Get().UnloggedTime)
 	u.asked = u.asked || due
-	u.mu.Unlock()
-	for kind, pos := range omitted {
-		h.step(replica.Omitted{Kind: kind, Pos: pos})
-	}
-	if len(applied) > 0 {
-		h.step(replica.Applied{Deltas: applied})
-	}
-	if due {
-		_ = h.queue.put(&entry{logs: true, replayed: true}, false) // when nothing is taken any more, the ledger has them
-	}
+	return applied, omitted, due
 }
 
-// withUnlogged puts all that is unlogged before a batch, if it is time for that. Otherwise the batch has only deltas of the
+// prependTo puts all that is unlogged before a batch, if it is time for that. Otherwise the batch has only deltas of the
 // ledger, and these stay unlogged too. It belongs to the goroutine that commits.
-func (h *Host) withUnlogged(batch []*entry, sync bool) []*entry {
-	u := &h.unlogged
+func (u *unlogged) prependTo(batch []*entry, sync bool) []*entry {
 	u.mu.Lock()
 	if sync && slices.ContainsFunc(batch, func(e *entry) bool { return e.variable != nil && !e.replayed && !e.bulk }) {
 		u.written = time.Now()
@@ -222,13 +221,13 @@ func (h *Host) withUnlogged(batch []*entry, sync bool) []*entry {
 	for _, v := range variables {
 		records, err := v.takeUnlogged()
 		if err != nil {
-			h.leftOut(v.id, err)
+			logLeftOut(u.cfg.Logger, v.id, err)
 		}
 		for _, delta := range records {
 			all = append(all, &entry{variable: v, delta: delta, merged: true})
 		}
 		if len(records) == 0 && v.empty() {
-			h.table.emptied.add(v)
+			u.table.emptied.add(v)
 		}
 	}
 	return append(all, batch...)

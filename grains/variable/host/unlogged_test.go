@@ -38,7 +38,7 @@ func (b *blocks) apply(id wire.ID, op []byte, hosts ...*Host) {
 }
 
 func logRecords(t *testing.T, h *Host, id wire.ID) (n int) {
-	require.NoError(t, storeOf(h).under(storeOf(h).db, part(id, partLog), func(wire.ID, byte, uint64, []byte) error { n++; return nil }))
+	require.NoError(t, storeOf(h.store).under(storeOf(h.store).db, part(id, partLog), func(wire.ID, byte, uint64, []byte) error { n++; return nil }))
 	return n
 }
 
@@ -85,7 +85,7 @@ func TestWhatIsUnloggedReachesTheDisk(t *testing.T) {
 		},
 		"before a session is told of it": func(t *testing.T, w *world) {
 			h := w.host(0)
-			_, err := h.stamp(t.Context(), target{h.placing.Load(), w.kinds[theBag.Kind()].Variable(), theBag}, demands{session: true})
+			_, err := h.sessions.stamp(t.Context(), target{h.placing.Load(), w.kinds[theBag.Kind()].Variable(), theBag}, demands{session: true})
 			require.NoError(t, err)
 			w.crash(0, 0)
 		},
@@ -106,10 +106,10 @@ func TestAVariableDoesNotRestWithUnloggedDeltas(t *testing.T) {
 	watchedOrNot(t, func(t *testing.T, w *world, h *Host, b *blocks) {
 		b.add(theBag, h)
 		synctest.Wait()
-		require.False(t, h.rest(h.table.get(theBag)))
+		require.False(t, h.replicator.rest(h.table.get(theBag)))
 		w.synced()
 		synctest.Wait()
-		require.True(t, h.rest(h.table.get(theBag)))
+		require.True(t, h.replicator.rest(h.table.get(theBag)))
 		b.add(theBag, h)
 		synctest.Wait()
 		require.True(t, inBag(t.Context(), t, w.on(0), "1") && inBag(t.Context(), t, w.on(0), "2"))

@@ -56,8 +56,12 @@ func (w *watchers) tell(changed []change) {
 // on while cancel returns. f must not change the novelty: it may be the variable's state. It is nil when the variable
 // is deleted, and none follows.
 func (h *Host) Watch(match func(wire.ID) bool, f func(id wire.ID, novelty []byte)) (cancel func()) {
+	return h.watchers.add(match, f)
+}
+
+// add is Host.Watch.
+func (w *watchers) add(match func(wire.ID) bool, f func(id wire.ID, novelty []byte)) (cancel func()) {
 	one := &watcher{match, f}
-	w := &h.watchers
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.all = append(slices.Clone(w.all), one)
@@ -88,37 +92,27 @@ func (h *Host) Snapshot(kind string, each func(id wire.ID, state []byte)) error 
 func (h *Host) snapshotStored(kind string, each func(id wire.ID, state []byte)) error {
 	l := h.cfg.Kinds[kind].Variable().Lattice
 	under := prefix(wire.NewID(kind, ""))
-	under = under[:len(under)-1]              // without the length of the key
-	if err := h.Durable(h.life); err != nil { // what blocks did may not be in the store yet
+	under = under[:len(under)-1]                      // without the length of the key
+	if err := h.Durable(h.lifetime.ctx); err != nil { // what blocks did may not be in the store yet
 		return err
 	}
-	return storeOf(h).reading(func() error {
-		at := storeOf(h).db.NewSnapshot()
+	return storeOf(h.store).reading(func() error {
+		at := storeOf(h.store).db.NewSnapshot()
 		defer at.Close()
-		if err := h.Durable(h.life); err != nil { // the store shows a batch before its fsync
+		if err := h.Durable(h.lifetime.ctx); err != nil { // the store shows a batch before its fsync
 			return err
 		}
-		return storeOf(h).variables(at, under, func(wire.ID) wire.Lattice { return l }, func(v *variable) error {
+		return storeOf(h.store).variables(at, under, func(wire.ID) wire.Lattice { return l }, func(v *variable) error {
 			each(v.id, v.State())
-			return h.life.Err()
+			return h.lifetime.ctx.Err()
 		})
 	})
 }
 
 // Names calls each with the name of every variable of the kind that is here, as Snapshot does. It reads no state.
 func (h *Host) Names(kind string, each func(wire.ID)) {
-	for i := range hashesOf.items(hashesOf.find(&h.table, request{kind: kind}, math.MaxInt)) {
+	for i := range hashesOf.items(hashesOf.find(h.table, request{kind: kind}, math.MaxInt)) {
 		each(wire.NewID(kind, i.key))
-	}
-}
-
-// listHere calls each with what a list shows of the variables of a kind that this silo keeps, in the order of their keys.
-func (h *Host) listHere(kind string, l list, each func(item)) {
-	if k := h.cfg.Kinds[kind].Variable(); k != nil {
-		l = h.own(l, k, kind, !l.hashes)
-		for i := range l.items(l.find(&h.table, request{kind: kind}, math.MaxInt)) {
-			each(i)
-		}
 	}
 }
 
@@ -126,14 +120,8 @@ func (h *Host) listHere(kind string, l list, each func(item)) {
 // nobody has written are left out.
 func (h *Host) Hashes(kind string) map[string]uint64 {
 	hashes := map[string]uint64{}
-	h.listHere(kind, hashesOf, func(i item) { hashes[i.key] = i.hash })
+	h.lister.listHere(kind, hashesOf, func(i item) { hashes[i.key] = i.hash })
 	return hashes
-}
-
-// keysHere returns the keys of the variables kept here that hold something, sorted.
-func (h *Host) keysHere(kind string) (keys []string) {
-	h.listHere(kind, keysOf, func(i item) { keys = append(keys, i.key) })
-	return keys
 }
 
 // Keys returns the keys of a family that hold something at any silo that is up, sorted. It asks each of
@@ -142,7 +130,7 @@ func (h *Host) Keys(ctx context.Context, family string) ([]string, error) {
 	if _, err := kindOf(h.cfg.Kinds, family); err != nil {
 		return nil, err
 	}
-	return h.remote.keys(ctx, family, h.cfg.Self, h.keysHere)
+	return h.remote.keys(ctx, family, h.cfg.Self, h.lister.keysHere)
 }
 
 // RemoteHashes returns what Hashes of another silo does.

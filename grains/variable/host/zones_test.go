@@ -51,7 +51,7 @@ func TestASiloThatZonesMakeAReplicaCatchesUp(t *testing.T) {
 			}
 		}
 		w.eventually("the zones are stored", func() bool {
-			stored, err := storeOf(w.host(5)).keepers()
+			stored, err := storeOf(w.host(5).store).keepers()
 			return err == nil && stored.SameKeepers(w.views.Current())
 		})
 	}
@@ -130,9 +130,9 @@ func TestADirectoryIsZonedUntilItHasHeardAllWithoutZones(t *testing.T) {
 	simulate(t, 4, func(t *testing.T, w *world) {
 		var zoned atomic.Bool
 		h := w.host(0)
-		h.mu.Lock()
+		h.replicator.mu.Lock()
 		h.cfg.Zoned = zoned.Store
-		h.mu.Unlock()
+		h.replicator.mu.Unlock()
 		after := func(change func()) bool {
 			change()
 			time.Sleep(time.Minute)

@@ -1,0 +1,178 @@
+package host
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/martinelli-go/martinelli/cluster/replica"
+	"github.com/martinelli-go/martinelli/cluster/view"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// placer takes the views of the membership, and makes the placement from them. It also decides whether this silo serves a
+// variable. It changes the placement under replicator.mu, so that the placement stays the same during a step of the machine.
+type placer struct {
+	cfg        *Config
+	lifetime   *lifetime
+	queue      *queue
+	replicator *replicator
+
+	placing *placingPointer
+	settled *view.Table // who kept variables when this silo had last caught up; under replicator.mu
+
+	displaced signal       // to the handover: there may be something to hand over
+	announce  signal       // to the announcer: there may be something to announce
+	arrived   signal       // to the catchUp: there may be something to fetch
+	wanted    chan wire.ID // to the catchUp: a variable that a caller waits for; capacity wants
+}
+
+// onView takes a new view, perhaps again.
+func (pl *placer) onView(v *view.Table) {
+	pl.replicator.mu.Lock()
+	defer pl.replicator.mu.Unlock()
+	if pl.lifetime.over() {
+		return
+	}
+	old := pl.placing.Load()
+	if old.view != nil && v.Number <= old.view.Number {
+		return
+	}
+	next := *old
+	next.view, next.theirs = v, maps.Clone(old.theirs)
+	for _, s := range v.Members {
+		if s.Incarnation > next.theirs[s.ID].incarnation {
+			delete(next.theirs, s.ID) // a new run tells anew
+		}
+	}
+	moved := old.view == nil || !old.view.SameKeepers(v)
+	if moved {
+		next.former, next.since = old.replaced(time.Now()), v.Number
+	}
+	if moved && old.view != nil {
+		next.epochs = newest(old.epochs, epoch{old.since, old.view}, maxEpochs)
+	}
+	next.arrivals = pl.arrive(old, v)
+	pl.settle(&next)
+	if moved {
+		pl.replicator.step(replica.Replaced{})
+		pl.displaced.raise()
+	}
+	if was, _ := memberOf(old.view, pl.cfg.Self); was.State != view.Active { // those that vote are replicas already
+		pl.displaced.raise()
+	}
+	for _, s := range v.Members {
+		if s.ID != pl.cfg.Self {
+			pl.replicator.onSilo(s)
+		}
+	}
+	pl.announce.raise()
+}
+
+// arrive returns the arrivals as of a newer view.
+func (pl *placer) arrive(old *placing, v *view.Table) []*arrival {
+	before := old.view
+	if before == nil || before.Number < pl.settled.Number {
+		before = pl.settled
+	}
+	arrivals := slices.Clone(old.arrivals)
+	if v.Number > before.Number && brings(before, v, pl.cfg.Self) {
+		arrivals = append(arrivals, &arrival{from: before, to: v, since: time.Now()})
+	}
+	return slices.DeleteFunc(arrivals, func(a *arrival) bool { return len(a.missing(v, pl.cfg.Self)) == 0 })
+}
+
+// settle takes what this silo has yet to hear, and stores who keeps variables when that is nothing. The caller holds
+// mu.
+func (pl *placer) settle(next *placing) {
+	before := pl.placing.Load()
+	if zoned := next.view.Spreads(); pl.cfg.Zoned != nil && next.view.Number >= pl.settled.Number && (zoned || len(next.arrivals) == 0) {
+		pl.cfg.Zoned(zoned) // from the first view with zones, until all is heard after the last
+	}
+	pl.placing.Store(next)
+	if len(next.arrivals) > 0 {
+		pl.arrived.raise()
+		return
+	}
+	same := len(before.arrivals) == 0 && next.view.SameKeepers(pl.settled)
+	if same || next.view.Number <= pl.settled.Number {
+		return
+	}
+	pl.settled = next.view
+	_ = pl.queue.put(&entry{settled: appendKeepers(nil, next.view)}, false) // or it is found again after a restart
+}
+
+// forgetHeard forgets the arrivals of which all was heard.
+func (pl *placer) forgetHeard() {
+	pl.replicator.mu.Lock()
+	defer pl.replicator.mu.Unlock()
+	next := *pl.placing.Load()
+	heard := func(a *arrival) bool { return len(a.missing(next.view, pl.cfg.Self)) == 0 }
+	if slices.ContainsFunc(next.arrivals, heard) {
+		next.arrivals = slices.DeleteFunc(slices.Clone(next.arrivals), heard)
+		pl.settle(&next)
+	}
+}
+
+// replicaBy says who holds what, for an operation on a variable. A new view can be read, here and elsewhere, before this
+// host has been told of it. So if the host's own view does not make this silo a replica, the newest one is taken.
+func (pl *placer) replicaBy(k *wire.VariableKind, id wire.ID) *placing {
+	at := pl.placing.Load()
+	if isReplica(at.view, k, id, pl.cfg.Self) {
+		return at
+	}
+	if v := pl.cfg.Views.Current(); v != nil && (at.view == nil || at.view.Number < v.Number) {
+		pl.onView(v)
+		at = pl.placing.Load()
+	}
+	return at
+}
+
+// serves says why this silo does not serve a variable; nil if it does.
+func (pl *placer) serves(t target) error {
+	if !isReplica(t.at.view, t.kind, t.id, pl.cfg.Self) {
+		return fmt.Errorf("variable %v: silo %s is no replica of it: %w", t.id, pl.cfg.Self, wire.ErrNotExecuted)
+	}
+	return pl.refusal(t.at, t.kind, t.id)
+}
+
+// refusal says why this silo, which is a replica, does not serve a variable; nil if it does. If it does not serve it
+// yet, it asks for that variable before all others.
+func (pl *placer) refusal(at *placing, k *wire.VariableKind, id wire.ID) error {
+	if pl.queue.parting.Load() { // a reader here would miss its own writes, which go elsewhere
+		return errParting
+	}
+	if pl.cfg.hooks.countAtOnce.On() || at.counts(k, id, math.MaxUint64) {
+		return nil
+	}
+	select {
+	case pl.wanted <- id:
+	default: // the caller tries again
+	}
+	return &NotCounted{id, pl.cfg.Self}
+}
+
+// nearest runs here if this silo is a replica that counts, and elsewhere if it is not or did not execute it. While
+// replicas refuse because they are new, it tries again.
+func (pl *placer) nearest(ctx context.Context, k *wire.VariableKind, id wire.ID, here func(*placing) error, elsewhere func() error) error {
+	return patiently(ctx, func() error {
+		at := pl.replicaBy(k, id)
+		var refused error
+		if isReplica(at.view, k, id, pl.cfg.Self) {
+			if refused = pl.refusal(at, k, id); refused == nil {
+				if refused = here(at); !notExecuted(refused) || errors.Is(refused, errSilent) || errors.Is(refused, wire.ErrSessionLost) {
+					return refused
+				}
+			}
+		}
+		err := elsewhere()
+		if refused != nil && notExecuted(err) {
+			err = fmt.Errorf("%w: %w", err, refused)
+		}
+		return err
+	})
+}

@@ -1,0 +1,82 @@
+package host
+
+import (
+	"context"
+
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// A caller on this silo reads the nearest replica, which may be this one. states.go has the reads from other nodes.
+
+// Read calls use with the variable's object if this silo is a replica, and with a copy of the nearest
+// replica's otherwise. use must not keep or change the object, nor call the host; the variable is locked
+// meanwhile. When no replica can be reached, a copy that this silo keeps because it follows the kind
+// serves, however old it is.
+func (h *Host) Read(ctx context.Context, id wire.ID, use func(wire.Object)) error {
+	_, err := h.ReadAt(ctx, id, 0, use)
+	return err
+}
+
+// ReadAt is Read for an atomic block, at a replica that shows what blocks did up to the position after of the ledger,
+// if one does in a moment. at is up to where it does.
+func (h *Host) ReadAt(ctx context.Context, id wire.ID, after uint64, use func(wire.Object)) (at uint64, err error) {
+	k, err := kindOf(h.cfg.Kinds, id.Kind())
+	if err != nil {
+		return 0, err
+	}
+	how := wire.ConsistencyOf(ctx)
+	d, err := demandsOf(how, id)
+	if err != nil {
+		return 0, err
+	}
+	err = h.placer.nearest(ctx, k, id, func(by *placing) error {
+		read := func() error {
+			h.position.await(ctx, max(after, h.remote.known.of(id)))
+			at = h.position.now()
+			stamps, err := h.readAs(ctx, target{by, k, id}, d, func() error { return h.readHere(k, id, use) })
+			d.served(id, stamps)
+			return err
+		}
+		if how.Tail == nil {
+			return read()
+		}
+		return advance(how.Tail, id, func(r request) (reply, error) { return h.trails.tail(ctx, id, r, tailTime) }, read)
+	}, func() (err error) {
+		at, err = h.remote.read(ctx, id, after, use, h.cfg.Self, h.followedStamp(how, id)...)
+		if err != nil && !d.any() && how.Tail == nil && h.placing.Load().follow(h.cfg.Self, id) && h.table.get(id) != nil {
+			return h.readHere(k, id, use)
+		}
+		return err
+	})
+	return at, err
+}
+
+// ReadCopy is Read of what this silo holds, replica or not. It shows all that watchers here were told.
+func (h *Host) ReadCopy(id wire.ID, use func(wire.Object)) error {
+	k, err := kindOf(h.cfg.Kinds, id.Kind())
+	if err != nil {
+		return err
+	}
+	return h.readHere(k, id, use)
+}
+
+func (h *Host) readHere(k *wire.VariableKind, id wire.ID, use func(wire.Object)) error {
+	switch v := h.table.get(id); {
+	case v != nil:
+		v.use(use)
+	case h.table.err() != nil:
+		return h.table.err()
+	default:
+		use(k.Lattice.New())
+	}
+	return nil
+}
+
+// followedStamp returns the stamp of the copy here, if a read must not be behind it. The replica that answers may not be the
+// one that brought the last change.
+func (h *Host) followedStamp(how wire.Consistency, id wire.ID) []wire.Stamp {
+	if !how.Followed || h.table.has(id, 0) {
+		return nil
+	}
+	return []wire.Stamp{{Silo: uint64(nodeOf(h.cfg.Self)), Hash: h.table.hash(id)}}
+}

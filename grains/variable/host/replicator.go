@@ -1,0 +1,369 @@
+package host
+
+import (
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/zeebo/xxh3"
+
+	"github.com/martinelli-go/martinelli/cluster/machine"
+	"github.com/martinelli-go/martinelli/cluster/replica"
+	"github.com/martinelli-go/martinelli/cluster/view"
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/txn/commit"
+)
+
+const (
+	// outbox is how many messages wait for a silo's transport; the machine repeats those that are dropped.
+	outbox = 256
+	// reportLimit bounds what is remembered of what was reported.
+	reportLimit = 1 << 12
+)
+
+// replicator drives the replica.Machine, which keeps the variables here equal to those of the other silos. It gives the machine
+// messages, durable writes and ticks, and carries out its effects: it sends messages, and queues what has arrived.
+type replicator struct {
+	cfg       *Config
+	lifetime  *lifetime
+	placing   *placingPointer
+	table     *table
+	queue     *queue
+	progress  *progress
+	notes     *notes
+	unlogged  *unlogged
+	exchange  *exchange
+	displaced signal
+
+	start  time.Time  // the zero of the machine's time
+	others sync.Mutex // held, before mu, while a message is taken: so a writer waits for one message, not for all
+
+	mu       sync.Mutex // the placer and the committer take it too
+	machine  *replica.Machine
+	effects  []replica.Effect
+	changed  []change // announced by the machine since the last batch
+	peers    map[machine.NodeID]*peer
+	reported map[report]bool
+}
+
+// init makes the machine, once the other parts are set.
+func (rep *replicator) init() {
+	cfg, delta := rep.cfg, rep.cfg.Limit-slack
+	rep.start, rep.peers, rep.reported = cfg.Views.Lull.Now(), map[machine.NodeID]*peer{}, map[report]bool{}
+	rep.machine = replica.New(replica.Config{
+		Self: nodeOf(cfg.Self), Incarnation: machine.Incarnation(cfg.Incarnation),
+		Empty: func(id wire.ID) replica.Object { return cfg.Kinds[id.Kind()].Variable().Lattice.New() },
+		Open:  rep.open, Shares: rep.shares, Fetching: rep.fetching,
+		MaxDelta: cfg.RepairLimit - slack, MaxDeltaTo: func(machine.NodeID) int { return cfg.maxWhole() },
+		MaxMessage: min(256<<10, delta), MaxPage: min(128<<10, delta),
+	})
+}
+
+// nodeOf is the name that machines have for a silo, the same on all.
+func nodeOf(s view.SiloID) machine.NodeID {
+	return machine.NodeID(max(1, xxh3.HashString(string(s))))
+}
+
+// peer is another silo that has been up.
+type peer struct {
+	silo        view.SiloID
+	incarnation uint64
+	up          bool
+	out         chan replica.Send // capacity outbox
+	lacks       []*variable       // what it is being brought in pieces, see bring.go
+
+	bringing wire.Failing
+}
+
+// report is what is told once.
+type report struct {
+	variable wire.ID
+	peer     machine.NodeID
+}
+
+// step drives the machine. The caller holds mu.
+func (rep *replicator) step(in replica.Input) {
+	rep.effects = rep.machine.Step(rep.age(), in, rep.effects[:0])
+	for _, e := range rep.effects {
+		switch e := e.(type) {
+		case replica.Send:
+			if p := rep.peers[e.To]; p != nil {
+				select {
+				case p.out <- e:
+				default:
+				}
+			}
+		case replica.Log:
+			rep.progress.noteReceived()
+			// When nothing is taken any more it is never acknowledged, and comes again in another run.
+			_ = rep.queue.put(&entry{variable: rep.table.get(e.Key), delta: e.Novelty, ticket: e.Ticket, bulk: true}, false)
+		case replica.Changed:
+			rep.changed = append(rep.changed, change{e.Key, e.Novelty})
+		case replica.Large:
+			if p, v := rep.peers[e.Peer], rep.table.get(e.Key); p != nil && v != nil {
+				rep.bring(p, v)
+			}
+		case replica.Failed:
+			rep.report(e)
+		}
+	}
+	clear(rep.effects)
+}
+
+// age is the machine's time.
+func (rep *replicator) age() time.Duration { return rep.cfg.Views.Lull.Now().Sub(rep.start) }
+
+// report logs what could not be done for a variable with a silo, once for each pair.
+func (rep *replicator) report(f replica.Failed) {
+	r := report{f.Key, f.Peer}
+	if rep.table.deleted.has(f.Key) || rep.reported[r] || len(rep.reported) >= reportLimit {
+		return
+	}
+	rep.reported[r] = true
+	silo := rep.cfg.Self
+	if p := rep.peers[f.Peer]; p != nil {
+		silo = p.silo
+	}
+	rep.cfg.Logger.Error("variable: not synchronised", "variable", f.Key.String(), "with", string(silo), "error", f.Err)
+}
+
+// open is how the machine meets a variable that another silo names. It runs in a step.
+func (rep *replicator) open(id wire.ID) (replica.Object, error) {
+	k, err := kindOf(rep.cfg.Kinds, id.Kind())
+	if err != nil {
+		return nil, err
+	}
+	if err := firstOf(CheckID(id), rep.table.checkLives(id)); err != nil {
+		return nil, err
+	}
+	v := rep.table.make(id, k.Lattice)
+	return v, rep.table.err()
+}
+
+// shares says whether this silo and another both keep a variable, at least one of them because the view
+// says so: those that only follow hear from those.
+func (rep *replicator) shares(id wire.ID, node machine.NodeID) bool {
+	p, k := rep.peers[node], rep.cfg.Kinds[id.Kind()].Variable()
+	if p == nil || k == nil || rep.table.deleted.has(id) {
+		return false
+	}
+	at := rep.placing.Load()
+	here, there := isReplica(at.view, k, id, rep.cfg.Self), isReplica(at.view, k, id, p.silo)
+	return here && there || here && at.follow(p.silo, id) || there && at.follow(rep.cfg.Self, id)
+}
+
+// fetching says whether what another silo has is about to come, because this silo listens to it for the first time. If
+// that fails, comparisons bring it as well as they can.
+func (rep *replicator) fetching(node machine.NodeID) bool {
+	p, at := rep.peers[node], rep.placing.Load()
+	return p != nil && slices.ContainsFunc(at.arrivals, func(a *arrival) bool {
+		_, asked := a.asked.Load(p.silo)
+		return !asked && slices.Contains(a.missing(at.view, rep.cfg.Self), p.silo)
+	})
+}
+
+// onSilo takes what a view says of another silo. The caller holds mu.
+func (rep *replicator) onSilo(s view.Member) {
+	node := nodeOf(s.ID)
+	p := rep.peers[node]
+	switch {
+	case p == nil && !s.Alive():
+		return
+	case p == nil && node == nodeOf(rep.cfg.Self), p != nil && p.silo != s.ID:
+		// One in 2^64 for each pair.
+		rep.cfg.Logger.Error("variable: two stores' ids have the same hash; they are not synchronised: drain one of them (siloctl drain), remove it, and add a new silo in its place", "store", string(s.ID))
+		return
+	case p == nil:
+		p = &peer{silo: s.ID, out: make(chan replica.Send, outbox)}
+		rep.peers[node] = p
+		rep.lifetime.running.Go(func() { rep.deliver(p) })
+	}
+	switch {
+	case s.Alive() && (!p.up || p.incarnation != s.Incarnation):
+		p.up, p.incarnation = true, s.Incarnation
+		rep.step(replica.PeerUp{ID: node, Incarnation: machine.Incarnation(s.Incarnation)})
+	case !s.Alive() && p.up:
+		// Nothing is kept for a silo that the view calls down: when it is back, the first pass finds what
+		// it missed, and meanwhile it costs no memory.
+		p.up = false
+		rep.step(replica.PeerRemoved{ID: node})
+	}
+}
+
+// deliver hands the messages for a silo to the transport, in their order.
+func (rep *replicator) deliver(p *peer) {
+	var told uint64     // the version of the Seen that the silo has had
+	var began time.Time // when it last got all of that
+	for {
+		select {
+		case <-rep.lifetime.ended:
+			return
+		case m := <-p.out:
+			// The machine repeats what does not arrive.
+			switch message := m.Message; {
+			case !rep.notes.isTrusted():
+			case m.Repair || len(message) > rep.cfg.Limit:
+				message, _ = rep.notes.withSeen(message, 0)
+				_ = rep.cfg.Repairs.Notify(p.silo, message)
+			default:
+				if time.Since(began) > retellTime {
+					told, began = 0, time.Now()
+				}
+				if message, told = rep.notes.withSeen(message, told); rep.cfg.Replicas.Notify(p.silo, message) != nil {
+					told = 0
+				}
+			}
+		}
+	}
+}
+
+// receive gives the machine a message of a peer.
+func (rep *replicator) receive(from view.SiloID, incarnation uint64, payload []byte) {
+	rep.others.Lock()
+	defer rep.others.Unlock()
+	rep.mu.Lock()
+	defer rep.mu.Unlock()
+	node := nodeOf(from)
+	if p := rep.peers[node]; p != nil && p.silo == from {
+		rep.step(replica.Received{From: node, Incarnation: machine.Incarnation(incarnation), Message: payload})
+	}
+}
+
+// share tells the machine of a batch that is durable and joined. It returns the novelties of which watchers have to be told.
+func (rep *replicator) share(batch []*entry) []change {
+	rep.mu.Lock()
+	now := rep.placing.Load()
+	for i, e := range batch {
+		if i%publishAtOnce == publishAtOnce-1 {
+			rep.mu.Unlock()
+			rep.mu.Lock()
+			now = rep.placing.Load()
+		}
+		if e.displaced || e.at != nil && e.at != now && !now.holds(rep.cfg.Kinds[e.variable.id.Kind()].Variable(), e.variable.id) {
+			rep.displaced.raise() // the view came in between
+		}
+		switch {
+		case e.ticket != 0:
+			if i+1 == len(batch) || batch[i+1].ticket == 0 {
+				rep.step(replica.Logged{Ticket: e.ticket})
+			}
+		case e.variable == nil:
+		case e.merged:
+			rep.machine.Add(e.variable.id, e.variable)
+		case len(e.novelty) > 0:
+			rep.machine.Add(e.variable.id, e.variable)
+			if e.bulk && e.variable.base+e.variable.log <= logMin {
+				rep.machine.Count(e.variable.id)
+			}
+			// What is larger, Apply brought, here as elsewhere. For what is replayed see noteApplied.
+			if len(e.novelty) <= rep.cfg.Limit-slack && !e.repaired && !e.replayed {
+				rep.step(replica.Local{Key: e.variable.id, Novelty: e.novelty, Spare: e.applied})
+			}
+			rep.changed = append(rep.changed, change{e.variable.id, e.novelty})
+		}
+	}
+	changed := rep.changed
+	rep.changed = nil
+	rep.mu.Unlock()
+	return changed
+}
+
+// tick tells the machine what the ledger has applied since the last tick, and then that time has passed.
+func (rep *replicator) tick() {
+	rep.mu.Lock()
+	defer rep.mu.Unlock()
+	applied, omitted, due := rep.unlogged.takeApplied()
+	for kind, pos := range omitted {
+		rep.step(replica.Omitted{Kind: kind, Pos: pos})
+	}
+	if len(applied) > 0 {
+		rep.step(replica.Applied{Deltas: applied})
+	}
+	if due {
+		_ = rep.queue.put(&entry{logs: true, replayed: true}, false) // if the queue is closed, the ledger still has the deltas
+	}
+	rep.step(replica.Tick{})
+}
+
+// addStored gives the machine a variable that Open has read. No other goroutine runs yet.
+func (rep *replicator) addStored(v *variable) { rep.machine.Add(v.id, v) }
+
+// rest puts a variable to rest, unless something of it is under way.
+func (rep *replicator) rest(v *variable) bool {
+	v.Hash()      // which may take long
+	rep.mu.Lock() // nobody else joins anything meanwhile
+	defer rep.mu.Unlock()
+	s := summary{v.Hash(), !v.empty()}
+	if !rep.machine.Rest(v.id) {
+		return false
+	}
+	if !rep.table.rest(v, s) {
+		rep.machine.Add(v.id, v)
+		return false
+	}
+	return true
+}
+
+// markDeleted takes a variable out of the machine, and notes its tag as deleted, with no step in between.
+func (rep *replicator) markDeleted(id wire.ID, tag commit.Tag) {
+	rep.mu.Lock()
+	defer rep.mu.Unlock()
+	rep.step(replica.Evicted{Key: id}) // first: the machine asks who has shared it
+	rep.table.deleted.add(tag)
+}
+
+// forgetDeleted takes variables out of the machine whose tags are noted already. The machine then compares all with its peers.
+func (rep *replicator) forgetDeleted(ids []wire.ID) {
+	rep.mu.Lock()
+	defer rep.mu.Unlock()
+	for _, id := range ids {
+		rep.step(replica.Evicted{Key: id})
+	}
+	rep.step(replica.Replaced{})
+}
+
+// count returns how many variables the machine knows.
+func (rep *replicator) count() int {
+	rep.mu.Lock()
+	defer rep.mu.Unlock()
+	return rep.machine.Len()
+}
+
+// eachTransfer calls f with the outcome of the transfers in pieces, once for each peer.
+func (rep *replicator) eachTransfer(f func(*wire.Failing)) {
+	rep.mu.Lock()
+	defer rep.mu.Unlock()
+	for _, p := range rep.peers {
+		f(&p.bringing)
+	}
+}
+
+// synced is Host.Synced.
+func (rep *replicator) synced() bool {
+	rep.mu.Lock()
+	defer rep.mu.Unlock()
+	at := rep.placing.Load()
+	return at.view != nil && len(at.arrivals) == 0 && rep.unlogged.idle() && rep.queue.idle() && rep.machine.Idle()
+}
+
+// lags is Host.Lags.
+func (rep *replicator) lags() map[view.SiloID]replica.Lag {
+	all := map[view.SiloID]replica.Lag{}
+	rep.mu.Lock()
+	defer rep.mu.Unlock()
+	for node, p := range rep.peers {
+		if p.up {
+			all[p.silo] = rep.machine.Lag(node, rep.age())
+		}
+	}
+	return all
+}
+
+// begin runs f on a goroutine that Close waits for, unless the host is closed.
+func (rep *replicator) begin(f func()) {
+	rep.mu.Lock()
+	defer rep.mu.Unlock()
+	if !rep.lifetime.over() {
+		rep.lifetime.running.Go(f)
+	}
+}

@@ -1,0 +1,118 @@
+package host
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// writer makes writes at this replica. It has an operation admitted, turns it into a delta with this store's dots, and queues
+// the delta. It makes a write with an id only once: see receipts.go.
+type writer struct {
+	cfg      *Config
+	store    storeRef
+	table    *table
+	queue    *queue
+	receipts *receipts
+	admitter *admitter
+}
+
+// mutate applies an operation on this silo, and returns its delta. once is its id, if it has one.
+func (w *writer) mutate(ctx context.Context, t target, op []byte, once string) ([]byte, error) {
+	if err := CheckID(t.id); err != nil {
+		return nil, err
+	}
+	if err := ctx.Err(); err != nil {
+		return nil, fmt.Errorf("variable %v: %w: %w", t.id, wire.ErrNotExecuted, err)
+	}
+	enqueue := w.enqueue
+	if once != "" {
+		enqueue = w.enqueueOnce
+	}
+	e, err := enqueue(w.table.make(t.id, t.kind.Lattice), op, t.at, once, w.admitter.admission(ctx, t, w.cfg.Actor))
+	if err != nil {
+		return nil, fmt.Errorf("variable %v: %w", t.id, err)
+	}
+	if e == nil || w.cfg.hooks.ackNow.On() {
+		return nil, nil
+	}
+	if err := w.queue.wait(ctx, e); err != nil {
+		return nil, fmt.Errorf("variable %v: %w", t.id, err)
+	}
+	return e.delta, nil
+}
+
+// enqueue turns an operation into a delta and queues it; nil if it changes nothing. The variable's lock
+// makes the order of what it keeps for itself that of the queue.
+func (w *writer) enqueue(v *variable, op []byte, at *placing, receipt string, a *admission) (*entry, error) {
+	v.lock()
+	defer v.mu.Unlock()
+	if v.rests.Load() { // since the caller got it
+		if w.table.deleted.has(v.id) {
+			return nil, wire.ErrDeleted
+		}
+		return w.enqueue(w.table.make(v.id, v.lattice), op, at, receipt, a)
+	}
+	if err := w.table.err(); err != nil {
+		return nil, err
+	}
+	own := v.own
+	prepared, err := w.admitter.prepare(v.object(), op, a)
+	if l, ok := v.lattice.(admittingLattice); ok && err == nil && !w.cfg.hooks.skipOwn.On() {
+		own, err = l.Skip(w.cfg.Actor, own, a.Last)
+	}
+	if err != nil {
+		return nil, err
+	}
+	delta, own, err := w.effect(v.lattice, own, prepared)
+	if err != nil {
+		return nil, err
+	}
+	if limit := w.cfg.Limit - slack; len(delta) > limit {
+		return nil, fmt.Errorf("%w: one change of it has %d bytes, the limit is %d: make it in several", wire.ErrTooLarge, len(delta), limit)
+	}
+	if changes, err := check(v.lattice, delta); err != nil || !changes {
+		return nil, err
+	}
+	e := &entry{variable: v, delta: delta, own: own, at: at, original: true, receipt: receipt, done: make(chan error, 1)}
+	e.displaced = !at.holds(w.cfg.Kinds[v.id.Kind()].Variable(), v.id) // a former replica lends rights, and takes repetitions
+	if bytes.Equal(own, v.own) {
+		e.own = nil
+	}
+	if err := w.queue.put(e, false); err != nil {
+		return nil, err
+	}
+	v.own = own
+	return e, nil
+}
+
+// effect makes the delta of an admitted write. The state that has admitted it lacks the writes that wait for the disk, and those
+// may have filled this replica's row.
+func (w *writer) effect(l wire.Lattice, own, op []byte) (delta, newOwn []byte, err error) {
+	exact, ok := l.(wire.ExactLattice)
+	if !ok {
+		return l.Effect(w.cfg.Actor, own, op)
+	}
+	if delta, newOwn, err = exact.EffectExactly(w.cfg.Actor, own, op, nil, nil); errors.Is(err, wire.ErrTooLarge) {
+		err = fmt.Errorf("%w: %w", err, wire.ErrNotExecuted) // so the next replica is tried
+	}
+	return delta, newOwn, err
+}
+
+// check makes sure, before a delta is stored, that it can be read again, and says whether there is
+// anything in it.
+func check(l wire.Lattice, delta []byte) (changes bool, err error) {
+	if len(delta) == 0 {
+		return false, nil
+	}
+	if l, ok := l.(interface {
+		Check(delta []byte) (bool, error)
+	}); ok {
+		return l.Check(delta)
+	}
+	novelty, err := l.New().Join(delta)
+	return len(novelty) > 0, err
+}
