@@ -35,7 +35,7 @@ type (
 	}
 )
 
-// ForSessions has replicas take the client's writes for those of users who are not trusted. Call it before the first use. It
+// ForSessions makes replicas treat the client's writes as those of strangers: users who are not trusted. Call it before the first use. It
 // returns c.
 func (c *Client) ForSessions() *Client {
 	c.stranger = true
@@ -45,7 +45,7 @@ func (c *Client) ForSessions() *Client {
 // strangerKey marks the context of such a write.
 type strangerKey struct{}
 
-// admission is that of one write to a variable.
+// admission is the check of one write, and the variable that it is for.
 type admission struct {
 	crdt.Admission
 	target
@@ -53,8 +53,8 @@ type admission struct {
 
 // admitter decides whether a write fits the state of a variable here.
 type admitter struct {
-	cfg     *Config
-	placing *placingPointer
+	cfg       *Config
+	placement *placementPointer
 
 	promises promises
 }
@@ -72,7 +72,7 @@ func (ad *admitter) isMember(actor crdt.Actor) bool {
 	if actor == ledger || actor == ad.cfg.Actor {
 		return true
 	}
-	v := ad.placing.Load().view
+	v := ad.placement.Load().view
 	is := func(m view.Member) bool { return (m.Alive() || m.Keeps()) && ad.cfg.ActorOf(m.ID) == actor }
 	return v != nil && ad.cfg.ActorOf != nil && slices.ContainsFunc(v.Members, is)
 }
@@ -219,15 +219,15 @@ func (h *Host) AdmitAfter(ctx context.Context, id wire.ID, now int64, inserted *
 		}
 		return 0, nil
 	}
-	at := h.placing.Load()
+	at := h.placement.Load()
 	if replica := at.view != nil && h.placer.serves(target{at, k, id}) == nil; !replica {
 		changes = h.admitter.dependent(k, now, changes)
 	}
 	if len(changes) == 0 {
 		return 0, nil
 	}
-	r := request{op: opAdmit, kind: id.Kind(), key: id.Key(), amount: uint64(now), applied: h.remote.known.of(id), body: *inserted}
-	here := func(at *placing) error {
+	r := request{op: opAdmit, kind: id.Kind(), key: id.Key(), amount: uint64(now), applied: h.remote.recent.of(id), body: *inserted}
+	here := func(at *placement) error {
 		answer, err := h.admitHere(ctx, target{at, k, id}, r.with(changes))
 		work, *inserted = work+int(answer.version), answer.body
 		return firstOf(err, answer.correct(changes))
@@ -280,12 +280,13 @@ func (r request) with(changes []*commit.Change) request {
 	return r
 }
 
-// admitHere answers opAdmit. It has an item for each change that is not admitted as it is: hash is its place from 1 on, key the
-// reason of a refusal, and delta the corrected operation. Version is the work. With more, only the first at changes were checked.
-// The bodies of request and answer are an Inserted.
+// admitHere answers opAdmit. The reply has an item for each change that is not admitted as it is: hash is the change's index
+// from 1 on, key the reason of a refusal, and delta the corrected operation. The reply's version is the work done. If more is
+// set, the changes from index at on were not checked. The bodies of request and reply are an Inserted.
 //
-// A request that is resumed has found no replica with all that it names. Then a dot that the ledger has made counts as lost, if
-// this replica lacks it although it has applied that part of the log. One that is not made yet may go to another's element.
+// A request with resumed has found no replica that has all that it names. Then a dot that the ledger has made counts as lost,
+// if this replica lacks it although it has applied that part of the log. A dot that is not made yet may still go to the
+// element of another writer.
 func (h *Host) admitHere(ctx context.Context, t target, r request) (reply, error) {
 	var minted uint64
 	if l, ok := t.kind.Lattice.(admittingLattice); ok && r.resumed && h.cfg.LedgerKeeps != nil {

@@ -15,15 +15,15 @@ import (
 
 // Align fetches what the replicas that are up have of a variable, and gives each what it lacks. It returns the hash of a state
 // that all of them have logged. So a later read shows that state or a newer one, at any of them and at replicas that come after
-// them. absent is a hash of the runs of the replicas that are down, or 0 if there are none. This silo must keep or follow the
+// them. absent is a hash of the incarnations of the replicas that are down, or 0 if there are none. This silo must keep or follow the
 // variable.
 func (h *Host) Align(ctx context.Context, id wire.ID) (hash, absent uint64, err error) {
 	k, err := kindOf(h.cfg.Kinds, id.Kind())
 	if err != nil {
 		return 0, 0, err
 	}
-	for pause := patienceStep; ; pause = backoff.Next(pause, patienceMost) {
-		t := target{h.placing.Load(), k, id}
+	for pause := firstRetryPause; ; pause = backoff.Next(pause, maxRetryPause) {
+		t := target{h.placement.Load(), k, id}
 		hash, err = h.exchange.alignReplicas(ctx, t)
 		if err == nil && h.cfg.Views.Current().Number > t.at.view.Number {
 			err = errNewerView
@@ -40,6 +40,7 @@ func (h *Host) Align(ctx context.Context, id wire.ID) (hash, absent uint64, err 
 // errNewerView says that there may be a new replica, which has copied the others before they were aligned.
 var errNewerView = errors.New("the membership has changed meanwhile")
 
+// absentOf hashes the replicas that are down. It is 0 if all are up.
 func absentOf(replicas []view.Member) (hash uint64) {
 	for _, m := range replicas {
 		if !m.Alive() {

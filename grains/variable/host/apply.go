@@ -21,7 +21,7 @@ func (h *Host) Apply(deltas []Delta) error { return h.ApplyAt(0, deltas) }
 // ApplyAt is Apply of what was done at a position of the ledger; see Applied. One goroutine calls it, in the order of the
 // log. It keeps the bytes of the deltas, but not the list.
 func (h *Host) ApplyAt(pos uint64, deltas []Delta) error {
-	at := h.placing.Load()
+	at := h.placement.Load()
 	if pos > 0 {
 		defer h.unlogged.noteApplied(at, pos, deltas) // after what is omitted
 		deltas = deltas[h.unlogged.keep(at, deltas):]
@@ -36,7 +36,7 @@ func (h *Host) ApplyAt(pos uint64, deltas []Delta) error {
 		if !holds && pos > 0 {
 			h.unlogged.omit(pos, d.Variable.Kind())
 		}
-		if !holds && !h.replays(at) && !at.held(k, d.Variable) {
+		if !holds && !h.replays(at) && !at.heldLately(k, d.Variable) {
 			continue
 		}
 		err := CheckID(d.Variable)
@@ -50,7 +50,7 @@ func (h *Host) ApplyAt(pos uint64, deltas []Delta) error {
 		}
 		if changes {
 			entries = append(entries, &entry{variable: h.table.make(d.Variable, k.Lattice), delta: d.Bytes, at: at, displaced: !holds,
-				applied: pos > 0, replayed: pos > 0 && at.common(k)})
+				fromLedger: pos > 0, noSync: pos > 0 && at.keptEverywhere(k)})
 		}
 	}
 	if len(entries) == 0 {
@@ -73,10 +73,10 @@ func logLeftOut(logger *slog.Logger, id wire.ID, err error) {
 	logger.Error("variable: what an atomic block did to it cannot be kept, and is left out on all silos", "variable", id.String(), "error", err)
 }
 
-// replays says whether the views do not have this run yet. They are then those of a log that is being replayed, and
-// say what this silo kept long ago. Whatever the ledger hands over meanwhile is kept: a power cut may have taken it
-// from all replicas. What turns out to belong elsewhere goes there by [Host.HandOver]'s rules.
-func (h *Host) replays(at *placing) bool {
+// replays says whether the views do not list this incarnation yet. They then come from a membership log that is being
+// replayed, and say what this silo kept long ago. Meanwhile all deltas of the ledger are kept, because a power cut may have
+// taken them from all replicas. Those that turn out to belong elsewhere are handed over.
+func (h *Host) replays(at *placement) bool {
 	own, _ := memberOf(at.view, h.cfg.Self)
 	return own.Incarnation < h.cfg.Incarnation && !h.cfg.hooks.trustOldViews.On()
 }

@@ -8,59 +8,59 @@ import (
 
 // assemble makes a host and connects its parts. It starts nothing. settled and seen are what the store had.
 //
-// A part uses only parts that are made before it. Two functions lead back to the host: fail and fetchResting.
+// A part uses only parts that are made before it. Two functions lead back to the host: fail and readUnloaded.
 func assemble(config Config, store storeRef, settled *view.Table, seen Seen) *Host {
 	h := &Host{
-		cfg: config, store: store, lifetime: newLifetime(), placing: &placingPointer{},
+		cfg: config, store: store, lifetime: newLifetime(), placement: &placementPointer{},
 		queue: newQueue(), position: &position{}, receipts: &receipts{}, watchers: &watchers{},
 	}
 	cfg, displaced := &h.cfg, newSignal()
-	h.placing.Store(&placing{self: cfg.Self})
+	h.placement.Store(&placement{self: cfg.Self})
 
 	// What is in memory, and how far the store has come.
-	h.table = newTable(h.fetchResting)
+	h.table = newTable(h.readUnloaded)
 	h.progress = &progress{cfg: cfg, queue: h.queue}
-	h.notes = &notes{
+	h.dependencies = &dependencies{
 		cfg: cfg, progress: h.progress, fail: h.fail,
 		trusted: make(chan struct{}), now: seen, versions: map[uint64]uint64{},
 	}
 	h.trails = &trails{cfg: cfg, lifetime: h.lifetime, table: h.table, of: map[wire.ID]*trail{}}
-	h.states = &states{cfg: cfg, table: h.table}
+	h.pagedReads = &pagedReads{cfg: cfg, table: h.table}
 	h.unlogged = &unlogged{
-		cfg: cfg, placing: h.placing, table: h.table, queue: h.queue, position: h.position,
+		cfg: cfg, placement: h.placement, table: h.table, queue: h.queue, position: h.position,
 		watchers: h.watchers, trails: h.trails, displaced: displaced,
 	}
 
 	// What keeps the replicas equal.
-	cfg.Requests, cfg.Repairs = noting{cfg.Requests, h.notes}, noting{cfg.Repairs, h.notes}
+	cfg.Requests, cfg.Repairs = seenTransport{cfg.Requests, h.dependencies}, seenTransport{cfg.Repairs, h.dependencies}
 	h.remote = NewClient(cfg.Views, cfg.Kinds, cfg.Requests, cfg.Limit)
-	bulk := NewClient(cfg.Views, cfg.Kinds, patient{cfg.Repairs}, cfg.RepairLimit)
-	h.exchange = &exchange{cfg: cfg, placing: h.placing, table: h.table, queue: h.queue, remote: h.remote, bulk: bulk}
+	bulk := NewClient(cfg.Views, cfg.Kinds, timeoutTransport{cfg.Repairs}, cfg.RepairLimit)
+	h.exchange = &exchange{cfg: cfg, placement: h.placement, table: h.table, queue: h.queue, remote: h.remote, bulk: bulk}
 	h.replicator = &replicator{
-		cfg: cfg, lifetime: h.lifetime, placing: h.placing, table: h.table, queue: h.queue, progress: h.progress,
-		notes: h.notes, unlogged: h.unlogged, exchange: h.exchange, displaced: displaced,
+		cfg: cfg, lifetime: h.lifetime, placement: h.placement, table: h.table, queue: h.queue, progress: h.progress,
+		dependencies: h.dependencies, unlogged: h.unlogged, exchange: h.exchange, displaced: displaced,
 	}
 	h.replicator.init()
-	h.auditor = &auditor{cfg: cfg, placing: h.placing, table: h.table, bulk: bulk, exchange: h.exchange}
+	h.auditor = &auditor{cfg: cfg, placement: h.placement, table: h.table, bulk: bulk, exchange: h.exchange}
 
 	// What follows the membership.
-	h.announcer = &announcer{cfg: cfg, placing: h.placing, remote: h.remote, due: newSignal()}
+	h.announcer = &announcer{cfg: cfg, placement: h.placement, remote: h.remote, due: newSignal()}
 	h.placer = &placer{
 		cfg: cfg, lifetime: h.lifetime, queue: h.queue, replicator: h.replicator, displaced: displaced, announce: h.announcer.due,
-		placing: h.placing, settled: settled, arrived: newSignal(), wanted: make(chan wire.ID, wants),
+		placement: h.placement, settled: settled, keepersChanged: newSignal(), wanted: make(chan wire.ID, maxWanted),
 	}
 	h.handover = &handover{
-		cfg: cfg, placing: h.placing, table: h.table, queue: h.queue, remote: h.remote, exchange: h.exchange, displaced: displaced,
+		cfg: cfg, placement: h.placement, table: h.table, queue: h.queue, remote: h.remote, exchange: h.exchange, displaced: displaced,
 	}
 	h.catchUp = &catchUp{
-		cfg: cfg, placing: h.placing, table: h.table, queue: h.queue, position: h.position, bulk: bulk,
+		cfg: cfg, placement: h.placement, table: h.table, queue: h.queue, position: h.position, bulk: bulk,
 		replicator: h.replicator, placer: h.placer,
 	}
 
 	// What writes the store.
-	h.unloader = &unloader{cfg: cfg, store: store, placing: h.placing, table: h.table, queue: h.queue, replicator: h.replicator}
+	h.unloader = &unloader{cfg: cfg, store: store, placement: h.placement, table: h.table, queue: h.queue, replicator: h.replicator}
 	h.committer = &committer{
-		cfg: cfg, store: store, table: h.table, queue: h.queue, progress: h.progress, notes: h.notes, position: h.position,
+		cfg: cfg, store: store, table: h.table, queue: h.queue, progress: h.progress, dependencies: h.dependencies, position: h.position,
 		receipts: h.receipts, unlogged: h.unlogged, watchers: h.watchers, trails: h.trails,
 		replicator: h.replicator, unloader: h.unloader, fail: h.fail, done: make(chan struct{}),
 	}
@@ -71,10 +71,10 @@ func assemble(config Config, store storeRef, settled *view.Table, seen Seen) *Ho
 		exchange: h.exchange, replicator: h.replicator, committer: h.committer,
 		to: map[view.SiloID]*unvouched{}, by: map[machine.NodeID][]vouched{},
 	}
-	h.admitter = &admitter{cfg: cfg, placing: h.placing}
+	h.admitter = &admitter{cfg: cfg, placement: h.placement}
 	h.writer = &writer{cfg: cfg, store: store, table: h.table, queue: h.queue, receipts: h.receipts, admitter: h.admitter}
 	h.lender = &lender{cfg: cfg, table: h.table, queue: h.queue, remote: h.remote, exchange: h.exchange, writer: h.writer}
-	h.lister = &lister{cfg: cfg, placing: h.placing, table: h.table, position: h.position, remote: h.remote, handover: h.handover}
+	h.lister = &lister{cfg: cfg, placement: h.placement, table: h.table, position: h.position, remote: h.remote, handover: h.handover}
 	h.subscribers = &subscribers{
 		cfg: cfg, lifetime: h.lifetime, table: h.table, progress: h.progress, position: h.position,
 		watchers: h.watchers, placer: h.placer, lister: h.lister,

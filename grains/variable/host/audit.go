@@ -32,11 +32,11 @@ type Summary struct{ Hash, Checksum uint64 }
 
 // auditor runs the audits of this silo, and answers those of others.
 type auditor struct {
-	cfg      *Config
-	placing  *placingPointer
-	table    *table
-	bulk     *Client
-	exchange *exchange
+	cfg       *Config
+	placement *placementPointer
+	table     *table
+	bulk      *Client
+	exchange  *exchange
 }
 
 // run runs the audits that are due, until ctx ends.
@@ -50,7 +50,7 @@ func (a *auditor) run(ctx context.Context) {
 	var due map[view.SiloID]bool // the members of the first view that are not audited yet
 	for len(kinds) > 0 && backoff.Sleep(ctx, auditEvery) {
 		a.cfg.Views.Lull.Await(ctx.Done())
-		v := a.placing.Load().view
+		v := a.placement.Load().view
 		if v == nil {
 			continue
 		}
@@ -92,7 +92,7 @@ func (a *auditor) auditAll(ctx context.Context, silo view.SiloID, kinds []string
 func (a *auditor) audit(ctx context.Context, silo view.SiloID, kind string) error {
 	k, l := a.cfg.Kinds[kind].Variable(), hashesOf
 	l.keeps = func(id wire.ID) bool {
-		at := a.placing.Load()
+		at := a.placement.Load()
 		return at.holds(k, id) && at.sharing(silo, k, id)
 	}
 	for r, more := (request{kind: kind}), true; more; r.resumed = true {
@@ -115,6 +115,7 @@ func (a *auditor) audit(ctx context.Context, silo view.SiloID, kind string) erro
 	return a.table.err()
 }
 
+// auditSome sends a silo the checksums of some variables, and audits those that differ there.
 func (a *auditor) auditSome(ctx context.Context, silo view.SiloID, kind string, some []item) error {
 	for i := range some {
 		some[i].digest = a.checksum(wire.NewID(kind, some[i].key))
@@ -124,7 +125,7 @@ func (a *auditor) auditSome(ctx context.Context, silo view.SiloID, kind string, 
 		return err
 	}
 	unreadable := answer.items.each(func(i item) {
-		if v := a.table.look(wire.NewID(kind, i.key)); v != nil && err == nil {
+		if v := a.table.peek(wire.NewID(kind, i.key)); v != nil && err == nil {
 			err = a.auditOne(ctx, silo, v)
 		}
 	})
@@ -132,14 +133,14 @@ func (a *auditor) auditSome(ctx context.Context, silo view.SiloID, kind string, 
 }
 
 func (a *auditor) checksum(id wire.ID) []byte {
-	v := a.table.look(id)
+	v := a.table.peek(id)
 	if v == nil {
 		return nil
 	}
 	return binary.LittleEndian.AppendUint64(nil, wire.Checksum(v.State()))
 }
 
-// auditOne finds out whether a variable differs by more than writes that are under way, and mends it then. It brings the
+// auditOne finds out whether a variable differs by more than writes that are under way, and repairs it then. It brings the
 // other silo up to a copy of the state, and the copy up to that silo.
 func (a *auditor) auditOne(ctx context.Context, silo view.SiloID, v *variable) error {
 	copied := v.lattice.New()
@@ -162,13 +163,13 @@ func (a *auditor) auditOne(ctx context.Context, silo view.SiloID, v *variable) e
 	if _, err := a.bulk.ask(ctx, silo, r.append(nil)); err != nil {
 		return err
 	}
-	return a.mend(ctx, v.id)
+	return a.sendState(ctx, v.id)
 }
 
-// mend sends the whole state of a variable to all silos that share it and are up.
-func (a *auditor) mend(ctx context.Context, id wire.ID) (err error) {
-	at, k := a.placing.Load(), a.cfg.Kinds[id.Kind()].Variable()
-	v := a.table.look(id)
+// sendState sends the whole state of a variable to all silos that share it and are up.
+func (a *auditor) sendState(ctx context.Context, id wire.ID) (err error) {
+	at, k := a.placement.Load(), a.cfg.Kinds[id.Kind()].Variable()
+	v := a.table.peek(id)
 	if v == nil || at.view == nil {
 		return a.table.err()
 	}
@@ -176,7 +177,7 @@ func (a *auditor) mend(ctx context.Context, id wire.ID) (err error) {
 		if m.ID == a.cfg.Self || !m.Alive() || !at.sharing(m.ID, k, id) {
 			continue
 		}
-		if failed := a.exchange.giveSince(ctx, m.ID, v, nil); !errors.Is(failed, errNeverTaken) {
+		if failed := a.exchange.giveSince(ctx, m.ID, v, nil); !errors.Is(failed, errPermanent) {
 			err = firstOf(err, failed)
 		}
 	}
@@ -184,7 +185,7 @@ func (a *auditor) mend(ctx context.Context, id wire.ID) (err error) {
 }
 
 // serve answers opAudit with the variables that have other bytes here, opAuditOne with what a digest lacks and the
-// summary of the same state, and opMend when it has mended.
+// summary of the same state, and opMend when it has sent its state to the others.
 func (a *auditor) serve(ctx context.Context, r request) (answer reply, err error) {
 	if r.op == opAudit && len(r.items) == 0 {
 		return reply{}, nil
@@ -199,12 +200,12 @@ func (a *auditor) serve(ctx context.Context, r request) (answer reply, err error
 	}
 	id := wire.NewID(r.kind, r.key)
 	if r.op == opMend {
-		return reply{}, a.mend(ctx, id)
+		return reply{}, a.sendState(ctx, id)
 	}
 	if r.op != opAuditOne {
 		return answer, nil
 	}
-	if v := a.table.look(id); v != nil {
+	if v := a.table.peek(id); v != nil {
 		v.use(func(o wire.Object) {
 			answer.body, err = o.Since(r.body)
 			answer.summary = summaryOf(o)

@@ -11,6 +11,8 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// A backup reads a snapshot of the store. A restore queues the states of a backup like deltas.
+
 // Capture is what a host had stored at one moment. It must be released before the host is closed.
 type Capture struct {
 	host *Host
@@ -84,5 +86,5 @@ func (h *Host) Load(id wire.ID, state []byte) error {
 	if !changes {
 		return nil
 	}
-	return h.queue.put(&entry{variable: h.table.make(id, k.Lattice), delta: state, repaired: true}, true)
+	return h.queue.put(&entry{variable: h.table.make(id, k.Lattice), delta: state, noRelay: true}, true)
 }

@@ -15,31 +15,31 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// How a new replica hears from those before it. It asks each silo for the hashes of all that it has, and then, many
-// variables at a time, for what it has more. What several silos have is fetched from one of them: each is asked in
-// another order, and not for what has become equal meanwhile.
+// A new replica catches up with the silos that kept variables before it (newcomer.go says why). It asks each for the hashes of
+// all that it has. Then it fetches the variables that differ, many with one request. A state that several silos have comes
+// from one of them: each is asked in another order, and not for variables that have become equal meanwhile.
 
 const (
-	// arrivalPause is the time between two rounds of asking those that have not answered.
-	arrivalPause = 50 * time.Millisecond
-	// listTime is for how long a silo that has not said what it has is asked again, before it is compared with, too.
+	// catchUpPause is the time between two rounds of asking those that have not answered.
+	catchUpPause = 50 * time.Millisecond
+	// listTime is how long a silo that has not listed its hashes is asked again, before the machine compares with it too.
 	listTime = 2 * time.Second
 	// comingPause is the time between two looks at what a silo brings in pieces.
 	comingPause = 200 * time.Millisecond
-	// askedAtOnce is how many variables a question is about. Whoever writes on either side waits while an answer is put together
-	// or taken in, so it is not more.
+	// askedAtOnce is how many variables one request is about. It is small because writers on both silos wait while the reply
+	// is made and taken in.
 	askedAtOnce = 256
 	// askedBytes and answerBytes are how much a question and its answer carry, but for a single variable.
 	askedBytes, answerBytes = 256 << 10, 1 << 20
-	// wants is how many variables that somebody waits for are asked for at once.
-	wants = 64
+	// maxWanted is how many variables that somebody waits for are asked for at once.
+	maxWanted = 64
 )
 
 // catchUp fetches the variables of which this silo has become a replica, and answers other silos that do so. It notes how far
 // it has come in the keeperChanges of the placement.
 type catchUp struct {
 	cfg        *Config
-	placing    *placingPointer
+	placement  *placementPointer
 	table      *table
 	queue      *queue
 	position   *position
@@ -48,10 +48,10 @@ type catchUp struct {
 	placer     *placer
 }
 
-// run asks those that have not been heard, until ctx ends.
+// run asks the silos from which something is left to fetch, until ctx ends.
 func (cu *catchUp) run(ctx context.Context) {
 	type question struct {
-		of   *arrival
+		of   *keeperChange
 		silo view.SiloID
 		id   wire.ID // zero for all
 	}
@@ -78,61 +78,61 @@ func (cu *catchUp) run(ctx context.Context) {
 	}
 	for {
 		var retry <-chan time.Time
-		if len(cu.placing.Load().arrivals) > 0 {
-			retry = time.After(arrivalPause)
+		if len(cu.placement.Load().keeperChanges) > 0 {
+			retry = time.After(catchUpPause)
 		}
 		select {
 		case <-ctx.Done():
 			return
 		case id := <-cu.placer.wanted:
-			once(question{id: id}, func() { cu.hearOf(ctx, id) })
-		case <-cu.placer.arrived:
+			once(question{id: id}, func() { cu.fetchOne(ctx, id) })
+		case <-cu.placer.keepersChanged:
 		case <-retry:
 		}
-		at := cu.placing.Load()
-		for _, a := range at.arrivals {
-			for _, silo := range a.missing(at.view, cu.cfg.Self) {
-				once(question{of: a, silo: silo}, func() { cu.listen(ctx, a, silo) })
+		at := cu.placement.Load()
+		for _, kc := range at.keeperChanges {
+			for _, silo := range kc.missing(at.view, cu.cfg.Self) {
+				once(question{of: kc, silo: silo}, func() { cu.catchUpWith(ctx, kc, silo) })
 			}
 		}
 	}
 }
 
-// listen hears a silo of all variables, as far as it can tell now.
-func (cu *catchUp) listen(ctx context.Context, a *arrival, silo view.SiloID) {
-	pause, err := cu.hear(ctx, a, silo)
+// catchUpWith fetches from a silo all that it can send now.
+func (cu *catchUp) catchUpWith(ctx context.Context, kc *keeperChange, silo view.SiloID) {
+	pause, err := cu.fetchFrom(ctx, kc, silo)
 	if err != nil {
 		cu.cfg.Logger.Debug("variable: asking a replica of before", "silo", string(silo), "error", err)
 	}
-	a.listened(silo)
-	cu.placer.forgetHeard()
+	kc.noteAsked(silo)
+	cu.placer.dropCaughtUp()
 	backoff.Sleep(ctx, pause)
 }
 
-// listened notes that a silo was asked. One that has not said what it has is asked again, for a while as if it were the
-// first time: it may not have the view yet.
-func (a *arrival) listened(silo view.SiloID) {
-	a.mu.Lock()
-	known := a.heard[silo]
+// noteAsked notes that a silo was asked. If it has not listed its hashes, that counts only after listTime: it may not have the
+// view yet.
+func (kc *keeperChange) noteAsked(silo view.SiloID) {
+	kc.mu.Lock()
+	known := kc.states[silo]
 	listed := known != nil && known.listed
-	a.mu.Unlock()
-	if listed || time.Since(a.since) >= listTime {
-		a.asked.Store(silo, nil)
+	kc.mu.Unlock()
+	if listed || time.Since(kc.since) >= listTime {
+		kc.asked.Store(silo, nil)
 	}
 }
 
-// hear asks a silo what it has, and fetches what it has more of the variables that this one became a replica of. It
+// fetchFrom has a silo list its hashes, unless it has done so. It then fetches the variables that are new here and differ. It
 // returns how long to wait before asking for what the silo has not sent.
-func (cu *catchUp) hear(ctx context.Context, a *arrival, silo view.SiloID) (pause time.Duration, err error) {
+func (cu *catchUp) fetchFrom(ctx context.Context, kc *keeperChange, silo view.SiloID) (pause time.Duration, err error) {
 	var lacks []lacking
-	a.mu.Lock()
-	known := a.heard[silo]
+	kc.mu.Lock()
+	known := kc.states[silo]
 	if known != nil && known.listed {
 		lacks = lackingOf(known.behind) // what is left of the first time
 	}
-	a.mu.Unlock()
+	kc.mu.Unlock()
 	if known == nil || !known.listed {
-		lacks, err = cu.compare(ctx, a, silo)
+		lacks, err = cu.compare(ctx, kc, silo)
 		if err == nil {
 			err = cu.queue.durable(ctx) // what is equal may be on its way to the disk
 		}
@@ -143,16 +143,16 @@ func (cu *catchUp) hear(ctx context.Context, a *arrival, silo view.SiloID) (paus
 		for _, one := range lacks {
 			behind[one.id] = one.hash
 		}
-		a.mu.Lock()
-		if known = a.heard[silo]; known != nil {
+		kc.mu.Lock()
+		if known = kc.states[silo]; known != nil {
 			for id := range known.early {
 				delete(behind, id)
 			}
 		}
-		a.set(silo, &hearing{listed: true, behind: behind})
-		a.mu.Unlock()
+		kc.set(silo, &fetchState{listed: true, behind: behind})
+		kc.mu.Unlock()
 	}
-	return cu.fetchAll(ctx, a, silo, lacks)
+	return cu.fetchAll(ctx, kc, silo, lacks)
 }
 
 // lacking is a variable of which another silo has more, and its hash there.
@@ -171,37 +171,37 @@ func lackingOf(behind map[wire.ID]uint64) []lacking {
 	return all
 }
 
-// runsOf cuts a list into runs of one kind, and shuffles them. Within a run keys keep their order, in which the store
-// takes them with the least work.
-func runsOf(lacks []lacking) (runs [][]lacking) {
+// chunksOf cuts a list into chunks of one kind, and shuffles them. Within a chunk the keys keep their order, in which the
+// store takes them with the least work.
+func chunksOf(lacks []lacking) (chunks [][]lacking) {
 	longest := max(askedAtOnce, len(lacks)/16)
 	for len(lacks) > 0 {
 		n := 1
 		for n < min(len(lacks), longest) && lacks[n].id.Kind() == lacks[0].id.Kind() {
 			n++
 		}
-		runs, lacks = append(runs, lacks[:n]), lacks[n:]
+		chunks, lacks = append(chunks, lacks[:n]), lacks[n:]
 	}
-	rand.Shuffle(len(runs), func(i, j int) { runs[i], runs[j] = runs[j], runs[i] })
-	return runs
+	rand.Shuffle(len(chunks), func(i, j int) { chunks[i], chunks[j] = chunks[j], chunks[i] })
+	return chunks
 }
 
-// set notes what was heard of a silo. The caller holds mu.
-func (a *arrival) set(silo view.SiloID, h *hearing) {
-	if a.heard == nil {
-		a.heard = map[view.SiloID]*hearing{}
+// set replaces the fetchState of a silo. The caller holds mu.
+func (kc *keeperChange) set(silo view.SiloID, h *fetchState) {
+	if kc.states == nil {
+		kc.states = map[view.SiloID]*fetchState{}
 	}
-	a.heard[silo] = h
+	kc.states[silo] = h
 }
 
-// note notes that a silo was heard of some variables.
-func (a *arrival) note(silo view.SiloID, ids []wire.ID) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	h := a.heard[silo]
+// noteFetched notes that what a silo has of some variables is durable here.
+func (kc *keeperChange) noteFetched(silo view.SiloID, ids []wire.ID) {
+	kc.mu.Lock()
+	defer kc.mu.Unlock()
+	h := kc.states[silo]
 	if h == nil {
-		h = &hearing{early: map[wire.ID]bool{}}
-		a.set(silo, h)
+		h = &fetchState{early: map[wire.ID]bool{}}
+		kc.set(silo, h)
 	}
 	for _, id := range ids {
 		if h.listed {
@@ -212,18 +212,18 @@ func (a *arrival) note(silo view.SiloID, ids []wire.ID) {
 	}
 }
 
-// compare returns the variables that this silo became a replica of and another silo has otherwise, kind by kind.
-func (cu *catchUp) compare(ctx context.Context, a *arrival, silo view.SiloID) (behind []lacking, _ error) {
+// compare returns the variables that are new here and have another hash at a silo, kind by kind.
+func (cu *catchUp) compare(ctx context.Context, kc *keeperChange, silo view.SiloID) (behind []lacking, _ error) {
 	applied := cu.position.upTo.Load() // before it was a replica, maybe
 	for kind := range cu.cfg.Kinds {
 		k := cu.cfg.Kinds[kind].Variable()
 		if k == nil || k.Lattice == nil {
 			continue
 		}
-		err := cu.bulk.pages(ctx, silo, request{op: opAll, kind: kind, before: a.from.Number, after: a.to.Number, applied: applied}, func(i item) {
+		err := cu.bulk.pages(ctx, silo, request{op: opAll, kind: kind, before: kc.from.Number, after: kc.to.Number, applied: applied}, func(i item) {
 			id := wire.NewID(kind, i.key)
-			if !cu.table.has(id, i.hash) && isReplica(a.to, k, id, cu.cfg.Self) && !isReplica(a.from, k, id, cu.cfg.Self) {
-				behind = doubling(behind, lacking{id, i.hash})
+			if !cu.table.has(id, i.hash) && isReplica(kc.to, k, id, cu.cfg.Self) && !isReplica(kc.from, k, id, cu.cfg.Self) {
+				behind = appendDoubling(behind, lacking{id, i.hash})
 			}
 		})
 		if err != nil && !(answered(err) && errors.Is(err, wire.ErrNoSuchKind)) { // then it has none of them
@@ -233,15 +233,15 @@ func (cu *catchUp) compare(ctx context.Context, a *arrival, silo view.SiloID) (b
 	return behind, nil
 }
 
-// fetchAll fetches what a silo that has said what it has is yet to be heard of.
-func (cu *catchUp) fetchAll(ctx context.Context, a *arrival, silo view.SiloID, lacks []lacking) (pause time.Duration, err error) {
+// fetchAll fetches variables from a silo. It asks for the next batch while the last one goes to the disk.
+func (cu *catchUp) fetchAll(ctx context.Context, kc *keeperChange, silo view.SiloID, lacks []lacking) (pause time.Duration, err error) {
 	before := func() error { return nil } // waits until the batch before is durable
-	for _, all := range runsOf(lacks) {
-		left := &batch{kind: all[0].id.Kind()}
+	for _, all := range chunksOf(lacks) {
+		left := &fetchBatch{kind: all[0].id.Kind()}
 		for len(all)+len(left.ids) > 0 {
 			for len(all) > 0 && len(left.ids) < askedAtOnce {
 				if one := all[0]; cu.table.has(one.id, one.hash) {
-					left.heard = append(left.heard, one.id)
+					left.fetched = append(left.fetched, one.id)
 				} else {
 					left.ids = append(left.ids, one.id)
 				}
@@ -253,22 +253,22 @@ func (cu *catchUp) fetchAll(ctx context.Context, a *arrival, silo view.SiloID, l
 				}
 			}
 			pause = max(pause, left.pause)
-			durable, err := cu.noteWhenDurable(ctx, a, silo, left.heard)
+			durable, err := cu.noteWhenDurable(ctx, kc, silo, left.fetched)
 			if err == nil {
 				err = before()
 			}
 			if err != nil {
 				return 0, err
 			}
-			before, left.heard = durable, nil
+			before, left.fetched = durable, nil
 		}
 	}
 	return pause, before()
 }
 
-// noteWhenDurable returns what waits until all that other replicas have brought by now is durable, and then notes that a
-// silo was heard of some variables.
-func (cu *catchUp) noteWhenDurable(ctx context.Context, a *arrival, silo view.SiloID, ids []wire.ID) (wait func() error, err error) {
+// noteWhenDurable returns a function that waits until all that other replicas have sent by now is durable, and then calls
+// noteFetched.
+func (cu *catchUp) noteWhenDurable(ctx context.Context, kc *keeperChange, silo view.SiloID, ids []wire.ID) (wait func() error, err error) {
 	e := &entry{done: make(chan error, 1), bulk: true}
 	if err := cu.queue.put(e, false); err != nil {
 		return nil, err
@@ -276,33 +276,33 @@ func (cu *catchUp) noteWhenDurable(ctx context.Context, a *arrival, silo view.Si
 	return func() error {
 		err := cu.queue.wait(ctx, e)
 		if err == nil {
-			a.note(silo, ids)
+			kc.noteFetched(silo, ids)
 		}
 		return err
 	}, nil
 }
 
-// batch is variables of one kind that a silo is asked for.
-type batch struct {
-	kind  string
-	ids   []wire.ID     // not answered yet
-	heard []wire.ID     // what was missing of them is queued
-	pause time.Duration // before the silo is asked again for the others, which it has not sent
+// fetchBatch is variables of one kind that a silo is asked for.
+type fetchBatch struct {
+	kind    string
+	ids     []wire.ID     // not answered yet
+	fetched []wire.ID     // what was missing of them is queued
+	pause   time.Duration // before the silo is asked again for the others, which it has not sent
 }
 
 // fetch asks a silo for what it has more of a batch's variables, and queues it. What one answer has no room for stays in
 // the batch.
-func (cu *catchUp) fetch(ctx context.Context, silo view.SiloID, b *batch) error {
+func (cu *catchUp) fetch(ctx context.Context, silo view.SiloID, b *fetchBatch) error {
 	return cu.ask(ctx, silo, b, request{resumed: true})
 }
 
-// ask is fetch with a request that says what the silo is to have reached.
-func (cu *catchUp) ask(ctx context.Context, silo view.SiloID, b *batch, r request) error {
+// ask is fetch with a request that may name the view and the position of the ledger that the silo must have reached.
+func (cu *catchUp) ask(ctx context.Context, silo view.SiloID, b *fetchBatch, r request) error {
 	r.op, r.kind, r.items = opSinceMany, b.kind, make([]item, 0, len(b.ids))
 	size := 0
 	for _, id := range b.ids {
 		i := item{key: id.Key()}
-		if v := cu.table.look(id); v != nil {
+		if v := cu.table.peek(id); v != nil {
 			i.digest = v.Digest()
 		}
 		if size += i.size(); size > askedBytes && len(r.items) > 0 {
@@ -321,7 +321,7 @@ func (cu *catchUp) ask(ctx context.Context, silo view.SiloID, b *batch, r reques
 	if n := len(items); n == 0 || n > len(r.items) {
 		return fmt.Errorf("silo %s: %w", silo, &wire.DecodeFailure{Err: fmt.Errorf("an answer about %d variables, of %d", n, len(r.items))})
 	}
-	b.heard = slices.Grow(b.heard, len(items))
+	b.fetched = slices.Grow(b.fetched, len(items))
 	for n, i := range items {
 		id := b.ids[n]
 		if i.coming {
@@ -331,7 +331,7 @@ func (cu *catchUp) ask(ctx context.Context, silo view.SiloID, b *batch, r reques
 		if err := cu.keep(silo, id, i.delta); err != nil {
 			return err
 		}
-		b.heard = append(b.heard, id)
+		b.fetched = append(b.fetched, id)
 	}
 	b.ids = b.ids[len(items):]
 	return nil
@@ -343,38 +343,38 @@ func (cu *catchUp) keep(from view.SiloID, id wire.ID, delta []byte) error {
 	if err != nil {
 		return err
 	}
-	e, err := fetched(k.Lattice, delta)
+	e, err := fetchedEntry(k.Lattice, delta)
 	if e == nil {
 		return err
 	}
 	e.variable = cu.table.make(id, k.Lattice)
-	e.repaired = isReplica(cu.placing.Load().view, k, id, from) // then it tells the others itself
+	e.noRelay = isReplica(cu.placement.Load().view, k, id, from) // then it tells the others itself
 	return cu.queue.put(e, true)
 }
 
-// hearOf hears those that were replicas of a variable before of that one alone, because somebody waits for it.
-func (cu *catchUp) hearOf(ctx context.Context, id wire.ID) {
-	at := cu.placing.Load()
+// fetchOne fetches one variable from its earlier replicas, because a caller waits for it.
+func (cu *catchUp) fetchOne(ctx context.Context, id wire.ID) {
+	at := cu.placement.Load()
 	k, err := kindOf(cu.cfg.Kinds, id.Kind())
 	if err != nil {
 		return
 	}
 	applied := cu.position.upTo.Load()
 	var all sync.WaitGroup
-	for _, a := range at.arrivals {
-		if isReplica(a.from, k, id, cu.cfg.Self) {
+	for _, kc := range at.keeperChanges {
+		if isReplica(kc.from, k, id, cu.cfg.Self) {
 			continue
 		}
-		for _, m := range a.from.Replicas(id, k.Replicas) {
-			if now, _ := memberOf(at.view, m.ID); a.hears(m.ID, id) || !now.Alive() {
+		for _, m := range kc.from.Replicas(id, k.Replicas) {
+			if now, _ := memberOf(at.view, m.ID); kc.hasFetched(m.ID, id) || !now.Alive() {
 				continue
 			}
 			all.Go(func() {
-				b := &batch{kind: id.Kind(), ids: []wire.ID{id}}
-				err := cu.ask(ctx, m.ID, b, request{before: a.from.Number, after: a.to.Number, applied: applied})
-				if err == nil && len(b.heard) > 0 {
+				b := &fetchBatch{kind: id.Kind(), ids: []wire.ID{id}}
+				err := cu.ask(ctx, m.ID, b, request{before: kc.from.Number, after: kc.to.Number, applied: applied})
+				if err == nil && len(b.fetched) > 0 {
 					var durable func() error
-					if durable, err = cu.noteWhenDurable(ctx, a, m.ID, b.heard); err == nil {
+					if durable, err = cu.noteWhenDurable(ctx, kc, m.ID, b.fetched); err == nil {
 						err = durable()
 					}
 				}
@@ -387,9 +387,10 @@ func (cu *catchUp) hearOf(ctx context.Context, id wire.ID) {
 	all.Wait()
 }
 
-// reached says why this silo cannot be heard yet by one that became a replica; nil if it can.
-func (cu *catchUp) reached(ctx context.Context, r request, counts func(*placing) bool) error {
-	if at := cu.placing.Load(); at.view == nil || at.view.Number < r.after || !counts(at) {
+// reached says why this silo cannot answer a new replica yet; nil if it can. caughtUp says whether this silo has itself caught
+// up with what came before the asker's change.
+func (cu *catchUp) reached(ctx context.Context, r request, caughtUp func(*placement) bool) error {
+	if at := cu.placement.Load(); at.view == nil || at.view.Number < r.after || !caughtUp(at) {
 		return fmt.Errorf("silo %s has not reached version %d of the membership yet: %w", cu.cfg.Self, r.after, wire.ErrNotExecuted)
 	}
 	if !cu.position.await(ctx, r.applied) { // the other has left out what blocks did up to there
@@ -398,11 +399,11 @@ func (cu *catchUp) reached(ctx context.Context, r request, counts func(*placing)
 	return cu.queue.durable(ctx) // what was taken before that view
 }
 
-// serveAll answers who became a replica with what is here of a kind, whether it is kept here now or not.
+// serveAll answers opAll with a page of the hashes of a kind, also of variables that this silo no longer keeps.
 func (cu *catchUp) serveAll(ctx context.Context, r request) (reply, error) {
 	if !r.resumed {
-		err := cu.reached(ctx, r, func(at *placing) bool {
-			return !slices.ContainsFunc(at.arrivals, func(a *arrival) bool { return a.from.Number < r.before })
+		err := cu.reached(ctx, r, func(at *placement) bool {
+			return !slices.ContainsFunc(at.keeperChanges, func(kc *keeperChange) bool { return kc.from.Number < r.before })
 		})
 		if err != nil {
 			return reply{}, err
@@ -411,12 +412,12 @@ func (cu *catchUp) serveAll(ctx context.Context, r request) (reply, error) {
 	return hashesOf.page(cu.table, r, cu.cfg.Limit), nil
 }
 
-// serveSinceMany answers with what this silo has more of variables than digests say, as far as a message takes it. One that
-// asks before it was told what is here says what this silo is to have reached.
+// serveSinceMany answers opSinceMany with what each digest lacks, as far as one message takes it. A request that comes before
+// opAll names what this silo must have reached.
 func (cu *catchUp) serveSinceMany(ctx context.Context, from view.SiloID, k *wire.VariableKind, r request) (reply, error) {
 	if !r.resumed {
-		err := cu.reached(ctx, r, func(at *placing) bool {
-			return !slices.ContainsFunc(r.items, func(i item) bool { return !at.counts(k, wire.NewID(r.kind, i.key), r.before) })
+		err := cu.reached(ctx, r, func(at *placement) bool {
+			return !slices.ContainsFunc(r.items, func(i item) bool { return !at.caughtUp(k, wire.NewID(r.kind, i.key), r.before) })
 		})
 		if err != nil {
 			return reply{}, err

@@ -60,7 +60,7 @@ func TestANewReplicaFetchesInBatches(t *testing.T) {
 	clear(w.asked)
 	w.mu.Unlock()
 	w.keep(0, 1, 2, 3)
-	w.eventually("all is heard", func() bool { return len(hosts[3].placing.Load().arrivals) == 0 })
+	w.eventually("all is heard", func() bool { return len(hosts[3].placement.Load().keeperChanges) == 0 })
 	w.silent(false)
 	w.synced()
 	w.equal(count.Name)
@@ -91,9 +91,9 @@ func TestAnOperationWaitsForItsVariableAlone(t *testing.T) {
 		require.NoError(t, hosts[0].Mutate(t.Context(), id, add("b")))
 		require.Equal(t, "a b", of(t, hosts[0], id))
 	}
-	require.Len(t, hosts[1].placing.Load().arrivals, 1)
+	require.Len(t, hosts[1].placement.Load().keeperChanges, 1)
 	w.refuse(nil)
-	w.eventually("all is heard", func() bool { return len(hosts[1].placing.Load().arrivals) == 0 })
+	w.eventually("all is heard", func() bool { return len(hosts[1].placement.Load().keeperChanges) == 0 })
 }
 
 // What thousands of variables bring from other replicas does not stand before a write.

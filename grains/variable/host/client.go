@@ -19,7 +19,7 @@ type Client struct {
 	kinds    map[string]wire.Kind
 	requests Transport
 	limit    int
-	known    known
+	recent   recentCommits
 	stranger bool // see ForSessions
 }
 
@@ -30,12 +30,12 @@ func NewClient(views *view.Holder, kinds map[string]wire.Kind, requests Transpor
 
 // Mutate applies an operation at the first replica that is up and takes it. See Host.Mutate.
 func (c *Client) Mutate(ctx context.Context, id wire.ID, op []byte) error {
-	return patiently(ctx, func() error { return c.mutate(ctx, id, op, "") })
+	return retryWhileNew(ctx, func() error { return c.mutate(ctx, id, op, "") })
 }
 
 // Prepare adds to an operation what it observes at a replica. See Host.Prepare.
 func (c *Client) Prepare(ctx context.Context, id wire.ID, op []byte, after uint64) (prepared []byte, at uint64, err error) {
-	err = patiently(ctx, func() (err error) {
+	err = retryWhileNew(ctx, func() (err error) {
 		prepared, at, err = c.prepare(ctx, id, op, "", after)
 		return err
 	})
@@ -50,7 +50,7 @@ func (c *Client) Read(ctx context.Context, id wire.ID, use func(wire.Object)) er
 
 // ReadAt is Read for an atomic block. See Host.ReadAt.
 func (c *Client) ReadAt(ctx context.Context, id wire.ID, after uint64, use func(wire.Object)) (at uint64, err error) {
-	err = patiently(ctx, func() (err error) {
+	err = retryWhileNew(ctx, func() (err error) {
 		at, err = c.read(ctx, id, after, use, "")
 		return err
 	})
@@ -80,13 +80,13 @@ func (c *Client) mutate(ctx context.Context, id wire.ID, op []byte, self view.Si
 	if err != nil {
 		return err
 	}
-	answer, err := c.atReplica(ctx, request{op: opMutate, kind: id.Kind(), key: id.Key(), body: op, applied: c.known.of(id), demands: d}, self, false)
+	answer, err := c.atReplica(ctx, request{op: opMutate, kind: id.Kind(), key: id.Key(), body: op, applied: c.recent.of(id), demands: d}, self, false)
 	d.served(id, answer.stamps)
 	return err
 }
 
 func (c *Client) prepare(ctx context.Context, id wire.ID, op []byte, self view.SiloID, after uint64) ([]byte, uint64, error) {
-	r, err := c.atReplica(ctx, request{op: opPrepare, kind: id.Kind(), key: id.Key(), body: op, applied: max(after, c.known.of(id))}, self, true)
+	r, err := c.atReplica(ctx, request{op: opPrepare, kind: id.Kind(), key: id.Key(), body: op, applied: max(after, c.recent.of(id))}, self, true)
 	return r.body, r.at, err
 }
 
@@ -233,7 +233,7 @@ func (c *Client) keys(ctx context.Context, family string, self view.SiloID, here
 		default:
 			asking.Go(func() {
 				var theirs []string
-				err := c.pages(ctx, s.ID, request{op: opKeys, kind: family}, func(i item) { theirs = doubling(theirs, i.key) })
+				err := c.pages(ctx, s.ID, request{op: opKeys, kind: family}, func(i item) { theirs = appendDoubling(theirs, i.key) })
 				mu.Lock()
 				defer mu.Unlock()
 				if err != nil {

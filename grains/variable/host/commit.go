@@ -12,14 +12,14 @@ import (
 )
 
 const (
-	// bulkBytes is how much of what other replicas had before goes into a batch beside little else: a writer waits for
-	// no more than that. See nextBulk.
+	// bulkBytes and leastBulkBytes bound the bulk entries of a batch that has few others. A writer waits for no more than
+	// that. See nextBulk.
 	bulkBytes, leastBulkBytes = 32 << 10, 1 << 10
-	// bulkTime is how long joining it may take, however fast the disk is.
+	// bulkTime is how long joining them may take, however fast the disk is.
 	bulkTime = 200 * time.Microsecond
 	// logMin is how long a variable's log may become whatever the size of its base.
 	logMin = 4 << 10
-	// publishAtOnce is how many entries are published before others may have the host's lock.
+	// publishAtOnce is how many entries are published before others may have replicator.mu.
 	publishAtOnce = 256
 )
 
@@ -27,20 +27,20 @@ const (
 // the variables, tells the replicator and the watchers, and answers the writers. Other goroutines call only requireSync and
 // allDurable.
 type committer struct {
-	cfg        *Config
-	store      storeRef
-	table      *table
-	queue      *queue
-	progress   *progress
-	notes      *notes
-	position   *position
-	receipts   *receipts
-	unlogged   *unlogged
-	watchers   *watchers
-	trails     *trails
-	replicator *replicator
-	unloader   *unloader
-	fail       func(error) // Host.fail
+	cfg          *Config
+	store        storeRef
+	table        *table
+	queue        *queue
+	progress     *progress
+	dependencies *dependencies
+	position     *position
+	receipts     *receipts
+	unlogged     *unlogged
+	watchers     *watchers
+	trails       *trails
+	replicator   *replicator
+	unloader     *unloader
+	fail         func(error) // Host.fail
 
 	unsynced atomic.Bool   // something was written, and waits for an fsync
 	done     chan struct{} // closed when run has returned
@@ -50,15 +50,15 @@ type committer struct {
 func (c *committer) run() {
 	defer close(c.done)
 	for bulk := bulkBytes; ; {
-		batch, rest := c.queue.take(bulk)
-		if len(batch) == 0 && !rest {
+		batch, unload := c.queue.take(bulk)
+		if len(batch) == 0 && !unload {
 			return
 		}
 		if len(batch) > 0 {
 			c.cfg.Views.Lull.Wrote()
 		}
 		began := time.Now()
-		sync := len(batch) == 0 || slices.ContainsFunc(batch, func(e *entry) bool { return !e.replayed })
+		sync := len(batch) == 0 || slices.ContainsFunc(batch, func(e *entry) bool { return !e.noSync })
 		batch = c.unlogged.prependTo(batch, sync)
 		c.skipDeleted(batch)
 		err := c.write(batch, sync)
@@ -81,7 +81,7 @@ func (c *committer) run() {
 		if len(batch) > 0 && batch[len(batch)-1].bulk {
 			bulk = nextBulk(bulk, writing, time.Since(began)-writing)
 		}
-		if rest && err == nil {
+		if unload && err == nil {
 			if err := c.unloader.unloadIdle(); err != nil {
 				c.fail(err)
 			}
@@ -130,8 +130,8 @@ func (c *committer) write(batch []*entry, mustSync bool) error {
 	own := map[*variable][]byte{}
 	for _, e := range batch {
 		v := e.variable
-		if e.settled != nil {
-			_ = b.Set(keepersKey, e.settled, nil)
+		if e.keepers != nil {
+			_ = b.Set(keepersKey, e.keepers, nil)
 		}
 		if e.receipt != "" {
 			writeReceipt(b, c.receipts, e.receipt)
@@ -139,11 +139,11 @@ func (c *committer) write(batch []*entry, mustSync bool) error {
 		if v == nil {
 			continue
 		}
-		if v.rests.Load() { // since the entry was made
+		if v.unloaded.Load() { // since the entry was made
 			v = c.table.make(v.id, v.lattice)
 			e.variable = v
 		}
-		if e.later {
+		if e.staysUnlogged {
 			continue
 		}
 		e.seq = v.next
@@ -166,14 +166,14 @@ func (c *committer) write(batch []*entry, mustSync bool) error {
 		if b.Empty() {
 			return firstOf(storeOf(c.store).err(), b.Close())
 		}
-		writeSeen(b, c.notes, false)
+		writeSeen(b, c.dependencies, false)
 		return storeOf(c.store).commit(b, pebble.NoSync)
 	}
 	if b.Empty() && !c.unsynced.Load() {
 		return firstOf(storeOf(c.store).err(), b.Close())
 	}
 	c.unsynced.Store(false)
-	durable := writeSeen(b, c.notes, slices.ContainsFunc(batch, func(e *entry) bool { return e.original }))
+	durable := writeSeen(b, c.dependencies, slices.ContainsFunc(batch, func(e *entry) bool { return e.original }))
 	err := storeOf(c.store).sync(c.progress, b)
 	if err == nil {
 		durable()
@@ -184,7 +184,7 @@ func (c *committer) write(batch []*entry, mustSync bool) error {
 // publish joins what is durable now, and tells the machine and watchers, in the order of the batch.
 func (c *committer) publish(batch []*entry) {
 	for _, e := range batch {
-		if e.variable == nil || e.ticket != 0 || e.merged {
+		if e.variable == nil || e.ticket != 0 || e.wasUnlogged {
 			continue
 		}
 		if e.novelty, e.err = e.join(); e.err != nil {
@@ -193,7 +193,7 @@ func (c *committer) publish(batch []*entry) {
 			e.err = fmt.Errorf("variable %v: a delta that was logged does not join: %w", e.variable.id, e.err)
 			c.cfg.Logger.Error("variable: delta refused", "variable", e.variable.id.String(), "error", e.err)
 		}
-		if e.later && e.err == nil {
+		if e.staysUnlogged && e.err == nil {
 			c.unlogged.addJoined(e.variable, e.delta)
 		}
 		if e.own != nil {
@@ -216,7 +216,7 @@ func (c *committer) compact(batch []*entry) error {
 	b, o := storeOf(c.store).db.NewBatch(), pebble.NoSync
 	for _, e := range batch {
 		v := e.variable
-		if e.err != nil && !e.later {
+		if e.err != nil && !e.staysUnlogged {
 			_ = b.Delete(logKey(v.id, e.seq), nil)
 			o = pebble.Sync
 		}
@@ -225,7 +225,7 @@ func (c *committer) compact(batch []*entry) error {
 		}
 		if v.touched = false; v.empty() {
 			c.table.emptied.add(v)
-		} else if e.alone.hash == 0 && v.base <= packedBytes && !v.large.Load() {
+		} else if e.packed.hash == 0 && v.base <= packedBytes && !v.large.Load() {
 			c.table.written.add(v)
 		}
 		if v.log <= v.base+logMin || v.closeGaps(c.cfg, c.queue) {
@@ -236,12 +236,12 @@ func (c *committer) compact(batch []*entry) error {
 	if b.Empty() {
 		return b.Close()
 	}
-	writeSeen(b, c.notes, false)
+	writeSeen(b, c.dependencies, false)
 	return storeOf(c.store).commit(b, o)
 }
 
-// rebase replaces the stored base and log by the state. That holds everything that the log says, since what is durable is joined.
-// It may hold more that arrived meanwhile and is queued; it holds no dot of this store that is not durable.
+// rebase replaces the stored base and log by the variable's state. The state has all that the log has, because what is durable
+// is joined. It may also have queued deltas of other replicas. It has no dot of this store that is not durable.
 func rebase(b *pebble.Batch, v *variable) {
 	state := v.State()
 	_ = b.Set(part(v.id, partBase), state, nil) // a batch in memory cannot fail

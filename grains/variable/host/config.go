@@ -27,8 +27,7 @@ type Transport interface {
 
 // Config is what a Host needs. Self, Incarnation, Actor, Views, Kinds, Requests and Replicas must be set.
 type Config struct {
-	// Self is this silo, and Incarnation this run of it: each run has a greater one, the one that views
-	// give it.
+	// Self is this silo. Incarnation is the number that views give it; it is greater after each start.
 	Self        view.SiloID
 	Incarnation uint64
 	// Actor mints the dots of this store. It lives and ends with the store's directory.
@@ -47,8 +46,8 @@ type Config struct {
 
 	// Dir is the directory of the store; "" keeps everything in memory.
 	Dir string
-	// FS is what the store is on; nil: the disk, or memory where Dir is "". Whoever keeps an FS in memory
-	// can open the same store again.
+	// FS is the file system of the store; nil: the disk, or memory where Dir is "". A caller that keeps an FS in memory can
+	// open the same store again.
 	FS vfs.FS
 	// Limit is the most bytes of one message; default 4 MiB. A single delta is a little smaller.
 	Limit int
@@ -71,13 +70,14 @@ type Config struct {
 	LedgerKeeps func(variable wire.ID) (own []byte, pos uint64)
 	// CatchUp returns a position of the ledger that includes all that was committed before the call. It may be nil.
 	CatchUp func(context.Context) (pos uint64, err error)
-	// Heir returns who gets the rights of an actor to bounded counters, the same for good. It is zero unless the actor is a
-	// store that is gone and takes nothing any more. Stores returns those of the cluster. Nil: no rights return.
+	// Heir returns the actor that gets another's rights to bounded counters. The answer never changes. It is zero unless the
+	// other is a store that is gone and takes nothing any more. Stores returns the ids of the cluster's stores. If Heir is
+	// nil, no rights are reclaimed.
 	Heir   func(ctx context.Context, of crdt.Actor) (crdt.Actor, error)
 	Stores func() []string
 	// FirstView returns the number of the view with which a restored cluster began, and else zero. It may be nil.
 	FirstView func() uint64
-	// Logger hears of what cannot be told to anybody else; default slog.Default.
+	// Logger gets the errors that no caller can be told; default slog.Default.
 	Logger *slog.Logger
 	// Fatal, if set, is called once, from any goroutine, when the store cannot be written any more. The
 	// host refuses everything from then on; the silo should stop.
@@ -99,23 +99,23 @@ type hooks struct {
 	skipOwn faults.Switch // do not store what this store keeps about a variable
 	ackNow  faults.Switch // answer writers before the disk has
 
-	countAtOnce   faults.Switch // a new replica serves before it has heard from those before it
+	countAtOnce   faults.Switch // a new replica serves before it has caught up
 	trustOldViews faults.Switch // what blocks did is left out by views of a log that is being replayed
 
 	ignoreDemands faults.Switch // levels, sessions and the ids of writes have no effect
 
-	restAtOnce   faults.Switch // variables are put to rest as soon as they hold nothing
-	forgetAtRest faults.Switch // what is at rest is gone
+	unloadAtOnce   faults.Switch // variables are unloaded as soon as they hold nothing
+	forgetUnloaded faults.Switch // an empty variable loses its state when it is unloaded
 }
 
-// both sends requests by one transport and notifications by another.
-type both struct{ requests, notifications Transport }
+// splitTransport sends requests by one transport and notifications by another.
+type splitTransport struct{ requests, notifications Transport }
 
-func (b both) Request(ctx context.Context, to view.SiloID, payload []byte) ([]byte, error) {
+func (b splitTransport) Request(ctx context.Context, to view.SiloID, payload []byte) ([]byte, error) {
 	return b.requests.Request(ctx, to, payload)
 }
 
-func (b both) Notify(to view.SiloID, payload []byte) error {
+func (b splitTransport) Notify(to view.SiloID, payload []byte) error {
 	return b.notifications.Notify(to, payload)
 }
 
@@ -134,7 +134,7 @@ func (c Config) withDefaults() (Config, error) {
 	}
 	c.Limit = limitOf(c.Limit)
 	if c.Repairs == nil {
-		c.Repairs = both{c.Requests, c.Replicas}
+		c.Repairs = splitTransport{c.Requests, c.Replicas}
 	}
 	c.RepairLimit = max(c.RepairLimit, c.Limit)
 	if c.FS == nil {

@@ -19,7 +19,7 @@ import (
 
 var deletedFrom, deletedTo = []byte{0, 'd'}, []byte{0, 'e'}
 
-// deletedTags has a lock that is a leaf.
+// deletedTags is the set of the tags of deleted variables. Its lock is a leaf.
 type deletedTags struct {
 	some atomic.Bool
 	mu   sync.RWMutex
@@ -132,14 +132,14 @@ func spanOf(id wire.ID) pebble.KeyRange {
 	return pebble.KeyRange{Start: prefix(id), End: part(id, 0xff)}
 }
 
-// remove forgets a deleted variable. Whoever still has it finds it at rest, and asks again.
+// remove forgets a deleted variable. A goroutine that still has it finds it unloaded, and asks the table again.
 func (t *table) remove(id wire.ID) {
 	var v *variable
 	t.mu.Lock()
 	if f := t.kinds[id.Kind()]; f != nil {
 		v = f.byKey.Get(id.Key())
-		if f.resting.drop(id.Key()); v != nil {
-			v.rests.Store(true)
+		if f.stubs.drop(id.Key()); v != nil {
+			v.unloaded.Store(true)
 			f.byKey.Delete(id.Key())
 			f.moves++
 			f.stale++
@@ -149,8 +149,8 @@ func (t *table) remove(id wire.ID) {
 	if v == nil {
 		return
 	}
-	for _, l := range []*line{&t.active, &t.emptied, &t.written} {
-		l.rested(1)
+	for _, l := range []*idleList{&t.active, &t.emptied, &t.written} {
+		l.noteUnloaded(1)
 	}
 	v.lock()
 	defer v.mu.Unlock()
@@ -160,7 +160,7 @@ func (t *table) remove(id wire.ID) {
 // skipDeleted empties the entries of deleted variables. They are acknowledged, as if they had come before the deletion.
 func (c *committer) skipDeleted(batch []*entry) {
 	for _, e := range batch {
-		if v := e.variable; v != nil && v.rests.Load() && c.table.deleted.has(v.id) {
+		if v := e.variable; v != nil && v.unloaded.Load() && c.table.deleted.has(v.id) {
 			e.variable, e.at, e.displaced = nil, nil, false
 		}
 	}
@@ -202,7 +202,7 @@ func (h *Host) Purge(ctx context.Context, ids []wire.ID, kind string) error {
 func (h *Host) rebaseAll(ctx context.Context, kind string) error {
 	var all []wire.ID
 	h.Names(kind, func(id wire.ID) { all = append(all, id) })
-	for some := range slices.Chunk(all, restBatch) {
+	for some := range slices.Chunk(all, unloadBatch) {
 		err := h.queue.betweenBatches(func() error {
 			b := storeOf(h.store).db.NewBatch()
 			for _, id := range some {

@@ -10,6 +10,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// A caller may demand more than the nearest replica gives: a level (level.go), a session token (session.go), or that a
+// repeated write is made once (receipts.go). writeAs and readAs do these steps in order, around the write or the read.
+
 // demands is what a read or a write requires beyond the nearest replica.
 type demands struct {
 	level   wire.Level
@@ -61,7 +64,7 @@ func demandsOf(c wire.Consistency, id wire.ID) (d demands, err error) {
 
 // target is a variable that this silo serves.
 type target struct {
-	at   *placing // by which it does
+	at   *placement // the placement by which it does
 	kind *wire.VariableKind
 	id   wire.ID
 }
@@ -77,7 +80,7 @@ func (h *Host) writeAs(ctx context.Context, t target, d demands, op []byte) ([]w
 		}
 		defer done()
 	}
-	equal, err := h.meet(ctx, t, d)
+	equal, err := h.satisfy(ctx, t, d)
 	if err != nil {
 		return nil, err
 	}
@@ -97,7 +100,7 @@ func (h *Host) writeAs(ctx context.Context, t target, d demands, op []byte) ([]w
 
 // readAs calls read when the state here is as it demands. It returns the stamp for its session.
 func (h *Host) readAs(ctx context.Context, t target, d demands, read func() error) ([]wire.Stamp, error) {
-	if _, err := h.meet(ctx, t, d); err != nil {
+	if _, err := h.satisfy(ctx, t, d); err != nil {
 		return nil, err
 	}
 	if err := read(); err != nil {
@@ -110,8 +113,8 @@ func (h *Host) readAs(ctx context.Context, t target, d demands, read func() erro
 // whole timeout, and leave the outcome of a write unknown.
 var errSilent = errors.New("other replicas do not answer")
 
-// meet brings the state here up to a session and a level. It returns the replicas whose states were equal to this one.
-func (h *Host) meet(ctx context.Context, t target, d demands) (equal []view.SiloID, err error) {
+// satisfy brings the state here up to a session and a level. It returns the replicas whose states were equal to this one.
+func (h *Host) satisfy(ctx context.Context, t target, d demands) (equal []view.SiloID, err error) {
 	if !d.any() && len(d.stamps) == 0 || h.cfg.hooks.ignoreDemands.On() {
 		return nil, nil
 	}

@@ -2,33 +2,131 @@
 // write and read them, and keeps them equal to the other replicas.
 // It is an engine, and not for applications: see docs/stability.md.
 //
+// # Terms
+//
+//   - A store is a silo's database of variables. Its actor mints the dots of the writes that the silo makes. For each
+//     variable it keeps an own record, such as its dot counter or its row of a counter.
+//   - A keeper is a silo that the membership places variables on. A view is one version of the membership.
+//   - The replicas of a variable are the keepers that the view ranks highest for it, up or down: the best of each zone,
+//     then the second best of each. A follower keeps a copy that no write waits for.
+//   - A novelty is the part of a delta that was new to a state.
+//   - To log a delta is to write it to the store. A variable is stored as a base state and a log of deltas.
+//   - The machine is the replica.Machine: the protocol, without I/O, that keeps replicas equal.
+//   - A stamp names a state that a replica has shown. Session tokens consist of stamps.
+//   - A stranger is a user who is not trusted, and whose writes are checked more strictly.
+//   - A position is an index in the ledger's log; in a [Progress], it is a count of fsyncs.
+//
 // # A write
 //
-// A write is made at a replica. Under the variable's lock the operation is prepared and turned into a
-// delta, together with what this store keeps for itself about the variable (its dot counter, its row of a
-// counter). Both go into one queue. A single goroutine takes all that waits there, writes it as one batch
-// and calls fsync once. Only then is the delta joined into the variable's object, given to the
-// synchronisation machine and to watchers, and the writer answered. So writes wait for the disk together,
-// the same variable's included, and no dot of this store is seen by anybody, not even by a reader here,
-// before the counter that minted it is durable. A dot that was shown and lost in a crash would be minted
-// again, and the second element that gets it vanishes everywhere.
+//  1. The operation goes to the nearest replica: this silo, or else the first that is up and serves the variable.
+//  2. The replica admits it: it compares the operation with its state. If it lacks what the writer has observed, it
+//     leaves the write to the next replica. It mints above those of its own dots that the state has seen.
+//  3. Under the variable's lock, the operation becomes a delta and a new own record. Both go into the queue.
+//  4. The committer writes all that waits as one batch, with one fsync.
+//  5. Only then does it join the delta, give the novelty to the machine and the watchers, and answer the writer.
+//  6. The machine sends the novelty to the other replicas. They join it at once, and queue it. When it is durable,
+//     they acknowledge it and tell their watchers. A replica that was away is repaired by comparing hashes, then digests.
 //
-// What arrives from others is joined at once and queued likewise; it is acknowledged and shown to
-// watchers when it is durable. What atomic blocks did is durable in the ledger already, and may be shown before
-// the next fsync here, or before it is written at all (unlogged.go).
+// A write of an atomic block is only admitted and prepared here. The ledger makes its delta, and gives it to
+// [Host.ApplyAt] on every silo.
 //
-// # Placement
+// # Parts
 //
-// A variable is at the silos that the view ranks highest for it, down or not, zone by zone. Besides, a silo may follow
-// a kind or a share of it (follow.go): it then keeps copies that no write waits for. A silo that ceases to be a
-// replica hands over what it has and the others have not (former.go). A new replica
-// counts, for what it was none of before, once it has heard from a quorum of the replicas before it, or from
-// all of them that are up (newcomer.go); until then it refuses, and others serve.
+// [Host] routes calls and requests. Each part owns some state, and names the parts that it uses in its fields. assemble.go
+// connects them, and a part uses only those that are made before it.
+//
+//	part          file            what it owns, or does
+//	table         table.go        the variables in memory, stubs of the others, the tags of deleted ones
+//	queue         queue.go        the entries that wait for the disk
+//	position      position.go     how much of the ledger the variables show
+//	receipts      receipts.go     the ids of recent writes, so that a repeated write is made once
+//	watchers      watch.go        the functions on this silo that are told of novelties
+//	progress      progress.go     the count of fsyncs of each incarnation
+//	dependencies  seen.go         on which states of the ledger and of other stores the variables depend
+//	trails        trail.go        the last novelties of variables that remote callers watch
+//	pagedReads    pagedread.go    the encodings of large states that are being read
+//	unlogged      unlogged.go     the deltas of the ledger that are not written yet
+//	exchange      exchange.go     compares and transfers single variables by requests, also for levels (level.go)
+//	replicator    replicator.go   the machine, the peers, and transfers in pieces (large.go)
+//	auditor       audit.go        compares checksums of whole states with each other silo, after a start
+//	announcer     follow.go       tells the others what this silo follows
+//	placer        placer.go       the placement: the view, the followers, and what is left to catch up with
+//	handover      handover.go     gives away the variables that this silo no longer keeps
+//	catchUp       catchup.go      fetches the variables that this silo has begun to keep
+//	unloader      unload.go       takes unused variables out of memory
+//	committer     commit.go       writes batches, and compacts the logs of variables
+//	sessions      session.go      the stamps that this silo has made, and those that others have vouched for
+//	admitter      admit.go        admits writes; the amounts that it has promised to strangers
+//	writer        writer.go       turns operations into queued deltas
+//	lender        rights.go       borrows, lends and reclaims (reclaim.go) rights to bounded counters
+//	lister        list.go         lists the keys and hashes of the variables that this silo keeps
+//	subscribers   subscriber.go   the novelties that other silos want for their devices
+//
+// No method of a part names a type of pebble: see storeRef. So the store's methods, and functions that take a batch, read
+// and write the records of progress and receipts.
+//
+// Two types use a host from outside. [Client] is for nodes that keep no variables. [Interests] gets the novelties of single
+// variables for a silo's devices.
+//
+// # Goroutines
+//
+// Callers and the transports call the host from any goroutine. Besides:
+//
+//   - The committer writes the batches. It alone changes the logs of declared variables, runs the unloader, removes
+//     deleted variables and calls watchers. Others have it do something by queue.betweenBatches.
+//   - One goroutine of the ledger calls ApplyAt, in the order of the log.
+//   - Host.ticks, the announcer, the handover, the catchUp and the auditor have one goroutine each.
+//   - Each peer has one that sends its messages. It has one more while it gets pieces, and one while stamps wait for it.
+//
+// Close lets the committer empty the queue, then ends the other goroutines (lifetime.go), and then closes the store.
 //
 // # Locks
 //
-// Host.mu guards the machine, variable.mu an object; the first is taken before the second, never after.
-// The ledger's goroutine takes the locks of watchers, trails and unlogged, in this order, and then only tries a variable's.
-// The queue's and the table's locks are leaves. Nobody holds any of them while waiting for an fsync or
-// the network. A variable at rest that a neighbour names is read under Host.mu.
+// Locks are taken from left to right:
+//
+//	sessions.mu or replicator.others, replicator.mu, variable.mu, table.mu
+//	family.sorting, table.mu
+//	watchers.mu, trails.mu, unlogged.mu
+//
+// The ledger's goroutine holds the last three together, and then only tries a variable's lock. unlogged.mu may also be taken
+// under replicator.mu. The locks of the queue, the receipts, the idle lists and the deleted tags are leaves. Nobody holds any
+// of these locks while waiting for an fsync or the network. An unloaded variable that a peer names is read from the store
+// under replicator.mu.
+//
+// # Why it is safe
+//
+// No dot is minted twice. Nobody sees a dot of this store, not even a reader here, before the own record that counts it is
+// durable. A dot that was shown and lost in a crash would be minted again, and the second element to get it would vanish
+// everywhere. For the same reason an empty variable keeps its state and its own record until it is deleted (unload.go).
+//
+// A change of the membership loses no write. A silo that ceases to be a replica hands over what the others lack
+// (handover.go). A new replica refuses a variable until it has fetched it from a quorum of the earlier replicas, or from all of
+// them that are up (newcomer.go). A keeper that changes its zone counts as such a change. Clients of earlier releases do not
+// know zones, so other silos pass their requests on (standin.go).
+//
+// A level holds because the nearest replica first fetches what enough others have, and after a write waits until enough have
+// logged its state (level.go). A session token holds because a replica serves it only with the stamped states (session.go).
+//
+// A directory that is an old copy is noticed. Its store would use the names of lost writes again, and other replicas would
+// drop the new ones. So each batch notes how far the ledger and each store had come, and messages between replicas carry the
+// same (seen.go). With Config.OnTrial, a host exchanges no variable until its silo has compared these notes. Stamps carry the
+// count of fsyncs, so a store can tell that it has lost a stamped state (progress.go). All of these name only durable states,
+// so a power cut passes the checks.
+//
+// # Deltas of the ledger
+//
+// The ledger keeps a delta until all silos have logged it. So if a variable is on all silos, a replica saves work
+// (unlogged.go, and package replica):
+//
+//   - It shows the deltas before it writes them, and merges those of each variable into one record. It writes them before the
+//     next fsync. That is at the latest before its next report to the ledger, once a second.
+//   - If nobody watches any variable of the silo, it puts off joining a delta until the variable is used or written. A block
+//     that adds one new element to a set is no use, unless more than 32 deltas wait.
+//   - It does not send the deltas to another replica, unless that has not got them from the ledger after 250 ms. It sends them
+//     at once if the other's build does not say how far it is.
+//
+// This has two costs. A write outside of blocks waits for the unwritten records. So for a minute after such a write, at most
+// 64 variables stay unwritten; the first write in a minute may wait 0.1 s where blocks change thousands of variables a second.
+// And after a crash the replica gets the rest from the ledger again, which requires a majority. Until then its reads may lack
+// the last second of blocks. Package tuning has the thresholds of unlogged.go.
 package host

@@ -14,10 +14,10 @@ import (
 // exchange compares single variables with another silo and transfers the difference, by requests. Its callers wait for the result.
 // The replicator does the same for all variables in the background, where nobody can wait for it.
 type exchange struct {
-	cfg     *Config
-	placing *placingPointer
-	table   *table
-	queue   *queue
+	cfg       *Config
+	placement *placementPointer
+	table     *table
+	queue     *queue
 
 	remote *Client
 	bulk   *Client // for what is large
@@ -54,10 +54,10 @@ func (x *exchange) take(ctx context.Context, from view.SiloID, k *wire.VariableK
 	if err != nil || !changes {
 		return err
 	}
-	at := x.placing.Load()
+	at := x.placement.Load()
 	sender, _ := memberOf(at.view, from)
 	e := &entry{variable: x.table.make(id, k.Lattice), delta: bytes.Clone(delta), done: make(chan error, 1), displaced: !at.holds(k, id),
-		repaired: len(delta) > relayBytes && sender.State == view.Active && isReplica(at.view, k, id, from)}
+		noRelay: len(delta) > relayBytes && sender.State == view.Active && isReplica(at.view, k, id, from)}
 	if err := x.queue.put(e, false); err != nil {
 		return err
 	}
@@ -75,7 +75,7 @@ func (x *exchange) equalise(ctx context.Context, silo view.SiloID, kind string, 
 		return err
 	}
 	unreadable := answer.items.each(func(i item) {
-		if v := x.table.look(wire.NewID(kind, i.key)); v != nil && err == nil {
+		if v := x.table.peek(wire.NewID(kind, i.key)); v != nil && err == nil {
 			err = x.give(ctx, silo, v)
 		}
 	})
@@ -102,7 +102,7 @@ func (x *exchange) give(ctx context.Context, to view.SiloID, v *variable) error 
 	r := request{op: opDigest, kind: v.id.Kind(), key: v.id.Key()}
 	digest, err := x.bulk.ask(ctx, to, r.append(nil))
 	if err != nil {
-		return never(err)
+		return markPermanent(err)
 	}
 	return x.giveSince(ctx, to, v, digest.body)
 }
@@ -111,38 +111,38 @@ func (x *exchange) give(ctx context.Context, to view.SiloID, v *variable) error 
 func (x *exchange) giveSince(ctx context.Context, to view.SiloID, v *variable, digest []byte) error {
 	pieces, err := v.Pieces(digest, x.cfg.Limit-slack)
 	if err != nil {
-		return fmt.Errorf("%w: its digest: %w", errNeverTaken, err)
+		return fmt.Errorf("%w: its digest: %w", errPermanent, err)
 	}
 	r := request{op: opTake, kind: v.id.Kind(), key: v.id.Key()}
 	for r.body = range pieces {
 		if limit := x.cfg.RepairLimit - slack; len(r.body) > limit { // one that cannot be divided
-			return fmt.Errorf("%w: %d bytes, the limit of a message is %d: %w", errNeverTaken, len(r.body), limit, wire.ErrTooLarge)
+			return fmt.Errorf("%w: %d bytes, the limit of a message is %d: %w", errPermanent, len(r.body), limit, wire.ErrTooLarge)
 		}
 		if _, err := x.bulk.ask(ctx, to, r.append(nil)); err != nil {
-			return never(err)
+			return markPermanent(err)
 		}
 	}
 	return nil
 }
 
-// errNeverTaken is wrapped by what will not be otherwise the next time.
-var errNeverTaken = errors.New("it cannot be")
+// errPermanent is wrapped by the failures of a transfer that another try would repeat.
+var errPermanent = errors.New("it cannot be")
 
-// never tells refusals that are for good from those by silos that have another view, or are not there.
-func never(err error) error {
+// markPermanent wraps a refusal in errPermanent, unless the other silo only has another view or has not answered.
+func markPermanent(err error) error {
 	if answered(err) && !errors.Is(err, wire.ErrNotExecuted) && !errors.Is(err, wire.ErrUnknown) {
-		return fmt.Errorf("%w: %w", errNeverTaken, err)
+		return fmt.Errorf("%w: %w", errPermanent, err)
 	}
 	return err
 }
 
-// patient bounds each request by itself, and not what is made of many: that takes as long as it takes.
-type patient struct{ Transport }
+// timeoutTransport bounds the time of each request. A transfer of many requests has no bound.
+type timeoutTransport struct{ Transport }
 
 // answerTime is longer than the largest message takes over a slow link.
 const answerTime = 2 * time.Minute
 
-func (p patient) Request(ctx context.Context, to view.SiloID, payload []byte) ([]byte, error) {
+func (p timeoutTransport) Request(ctx context.Context, to view.SiloID, payload []byte) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, answerTime)
 	defer cancel()
 	return p.Transport.Request(ctx, to, payload)

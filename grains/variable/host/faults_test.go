@@ -44,7 +44,7 @@ func seeds(t *testing.T, n int) (all []uint64) {
 
 func underFaults(t *testing.T, seed uint64) {
 	w := newWorld(t, 3, seed)
-	w.hooks.restAtOnce = faults.Switch(seed%2 == 0)
+	w.hooks.unloadAtOnce = faults.Switch(seed%2 == 0)
 	w.limit = 64 << 10
 	w.startAll()
 	rng := rand.New(rand.NewPCG(seed, 1))

@@ -18,6 +18,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// A silo may follow a kind, or a share of one: it then keeps copies of variables of which it is no replica, for its views and
+// processes. No write waits for these copies. The silo announces what it follows, and the replicas send it their novelties.
+
 // following is what a silo keeps beside the variables that it is a replica of. It is immutable.
 type following struct {
 	incarnation, version uint64
@@ -26,8 +29,8 @@ type following struct {
 	ever                 map[string]bool        // kinds of which this silo has had a share
 }
 
-// follow says whether a silo follows a variable.
-func (p *placing) follow(s view.SiloID, id wire.ID) bool {
+// isFollowing says whether a silo follows a variable.
+func (p *placement) isFollowing(s view.SiloID, id wire.ID) bool {
 	f := p.follows
 	if s != p.self {
 		f = p.theirs[s]
@@ -74,7 +77,7 @@ func followingOf(r request) following {
 	return f
 }
 
-// beyond adds the kinds of which f may follow something that g does not.
+// beyond adds to kinds those of which f may follow something that g does not.
 func (f following) beyond(g following, kinds map[string]bool) {
 	for kind := range f.kinds {
 		if !g.kinds[kind] {
@@ -111,7 +114,7 @@ func (whole *slotsRead) decode(b []byte) (slots view.SlotSet, _ error) {
 // Follow keeps all variables of a kind on this silo from now on, until the host is closed, whether the
 // view places them here or not. The copies count for no write; the first come with the next comparison.
 func (h *Host) Follow(kind string) error {
-	if _, err := kindOf(h.cfg.Kinds, kind); err != nil || h.placing.Load().follows.kinds[kind] {
+	if _, err := kindOf(h.cfg.Kinds, kind); err != nil || h.placement.Load().follows.kinds[kind] {
 		return err
 	}
 	h.placer.refollow(func(f following) { f.kinds[kind] = true })
@@ -120,7 +123,7 @@ func (h *Host) Follow(kind string) error {
 
 // FollowShare is Follow for a part of a family. It replaces the share that had this name.
 func (h *Host) FollowShare(name string, s view.Share) error {
-	old, empty := h.placing.Load().follows.shares[name], s.Slots == view.SlotSet{}
+	old, empty := h.placement.Load().follows.shares[name], s.Slots == view.SlotSet{}
 	if _, err := kindOf(h.cfg.Kinds, s.Kind); err != nil || old == nil && empty || old != nil && *old == s {
 		return err
 	}
@@ -135,7 +138,7 @@ func (h *Host) FollowShare(name string, s view.Share) error {
 // Gather logs what the other silos that are up have more of some variables of a kind. Watchers have been told of it when Gather
 // returns. Unheard is the number of these silos that did not answer.
 func (h *Host) Gather(ctx context.Context, kind string, match func(wire.ID) bool) (unheard int) {
-	k, v := h.cfg.Kinds[kind].Variable(), h.placing.Load().view
+	k, v := h.cfg.Kinds[kind].Variable(), h.placement.Load().view
 	if k == nil || v == nil {
 		return 0
 	}
@@ -176,14 +179,14 @@ func (x *exchange) gatherFrom(ctx context.Context, silo view.SiloID, k *wire.Var
 func (pl *placer) refollow(change func(following)) {
 	pl.replicator.mu.Lock()
 	defer pl.replicator.mu.Unlock()
-	next := *pl.placing.Load()
+	next := *pl.placement.Load()
 	old := next.follows
 	next.follows = following{version: old.version + 1, kinds: map[string]bool{}, shares: map[string]*view.Share{}, ever: map[string]bool{}}
 	maps.Copy(next.follows.ever, old.ever)
 	maps.Copy(next.follows.kinds, old.kinds)
 	maps.Copy(next.follows.shares, old.shares)
 	change(next.follows)
-	pl.placing.Store(&next)
+	pl.placement.Store(&next)
 	pl.compareFollowed(pl.cfg.Self, 0, old, next.follows)
 	pl.announce.raise()
 }
@@ -192,7 +195,7 @@ func (pl *placer) refollow(change func(following)) {
 func (pl *placer) onFollowing(from view.SiloID, f following) {
 	pl.replicator.mu.Lock()
 	defer pl.replicator.mu.Unlock()
-	next := *pl.placing.Load()
+	next := *pl.placement.Load()
 	known := next.theirs[from]
 	if f.incarnation < known.incarnation || f.incarnation == known.incarnation && f.version <= known.version {
 		return
@@ -201,18 +204,18 @@ func (pl *placer) onFollowing(from view.SiloID, f following) {
 		next.theirs = map[view.SiloID]following{}
 	}
 	next.theirs[from] = f
-	pl.placing.Store(&next)
+	pl.placement.Store(&next)
 	pl.compareFollowed(from, nodeOf(from), known, f)
 }
 
 // compareFollowed has the kinds compared of which a silo follows something else now: with one neighbour, or with all if that
-// is 0. The caller holds mu.
+// is 0. The caller holds replicator.mu.
 func (pl *placer) compareFollowed(silo view.SiloID, with machine.NodeID, old, now following) {
 	kinds := map[string]bool{}
 	old.beyond(now, kinds)
 	now.beyond(old, kinds)
 	for kind := range kinds {
-		if k, err := kindOf(pl.cfg.Kinds, kind); err == nil && !pl.placing.Load().everyone(silo, k, kind) {
+		if k, err := kindOf(pl.cfg.Kinds, kind); err == nil && !pl.placement.Load().keepsAll(silo, k, kind) {
 			pl.replicator.step(replica.Replaced{Peer: with, Kind: kind})
 		}
 	}
@@ -223,16 +226,16 @@ const announceWait = time.Second
 
 // announcer tells the other silos what this one follows.
 type announcer struct {
-	cfg     *Config
-	placing *placingPointer
-	remote  *Client
+	cfg       *Config
+	placement *placementPointer
+	remote    *Client
 
 	due     signal       // the view, or what is followed, has changed
 	failing wire.Failing // see Host.Examine
 }
 
-// run tells every silo that is up what this one follows, until it has answered; each run of
-// each silo, and again when that changes.
+// run tells each incarnation of every silo that is up what this one follows, until it has answered. It does so again when that
+// changes.
 func (an *announcer) run(ctx context.Context) {
 	type told struct {
 		incarnation uint64
@@ -252,7 +255,7 @@ func (an *announcer) run(ctx context.Context) {
 		case <-retry:
 		}
 		again = false
-		at := an.placing.Load()
+		at := an.placement.Load()
 		if at.view == nil || at.follows.version == 0 {
 			continue
 		}

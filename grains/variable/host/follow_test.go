@@ -53,7 +53,7 @@ func TestAnnouncedKindsOnlyGrow(t *testing.T) {
 		require.NoError(t, h.FollowShare("mine", half(count.Name, 0)))
 		require.NoError(t, h.FollowShare("mine", view.Share{Kind: count.Name}))
 		require.NoError(t, h.Follow(bags.Name))
-		require.ElementsMatch(t, []string{count.Name, bags.Name}, h.placing.Load().follows.request(1).kinds)
+		require.ElementsMatch(t, []string{count.Name, bags.Name}, h.placement.Load().follows.request(1).kinds)
 	})
 }
 

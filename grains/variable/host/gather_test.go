@@ -38,7 +38,7 @@ func TestKeysAreListedUntilTheyAreHandedOver(t *testing.T) {
 	w.partition(old)
 	require.NoError(t, hosts[old].Mutate(t.Context(), id, add("a")))
 	w.keep(0, 1, 2, 3, 4)
-	w.eventually("it has the view", func() bool { return len(hosts[old].placing.Load().view.Keepers()) == 5 })
+	w.eventually("it has the view", func() bool { return len(hosts[old].placement.Load().view.Keepers()) == 5 })
 	require.Equal(t, []string{id.Key()}, hosts[old].lister.keysHere(id.Kind()))
 
 	w.partition()

@@ -2,7 +2,7 @@ package host
 
 import "github.com/martinelli-go/martinelli/grains/wire"
 
-// Examine tells of what this silo fails to bring to others in the background.
+// Examine reports what this silo keeps failing to send to others in the background.
 func (h *Host) Examine(f *wire.Findings) {
 	const reach = "See whether the silos reach each other"
 	tell := func(failing *wire.Failing, what, next string) {

@@ -25,37 +25,37 @@ var (
 //
 // Host routes calls and requests to its parts, which own the state. doc.go says what each part is for.
 type Host struct {
-	cfg      Config
-	remote   *Client // to the other silos
-	store    storeRef
-	lifetime *lifetime
-	placing  *placingPointer
+	cfg       Config
+	remote    *Client // to the other silos
+	store     storeRef
+	lifetime  *lifetime
+	placement *placementPointer
 
-	table       *table
-	queue       *queue
-	progress    *progress
-	notes       *notes
-	position    *position
-	receipts    *receipts
-	unlogged    *unlogged
-	watchers    *watchers
-	trails      *trails
-	states      *states
-	exchange    *exchange
-	replicator  *replicator
-	placer      *placer
-	announcer   *announcer
-	handover    *handover
-	catchUp     *catchUp
-	auditor     *auditor
-	unloader    *unloader
-	committer   *committer
-	sessions    *sessions
-	admitter    *admitter
-	writer      *writer
-	lender      *lender
-	lister      *lister
-	subscribers *subscribers
+	table        *table
+	queue        *queue
+	progress     *progress
+	dependencies *dependencies
+	position     *position
+	receipts     *receipts
+	unlogged     *unlogged
+	watchers     *watchers
+	trails       *trails
+	pagedReads   *pagedReads
+	exchange     *exchange
+	replicator   *replicator
+	placer       *placer
+	announcer    *announcer
+	handover     *handover
+	catchUp      *catchUp
+	auditor      *auditor
+	unloader     *unloader
+	committer    *committer
+	sessions     *sessions
+	admitter     *admitter
+	writer       *writer
+	lender       *lender
+	lister       *lister
+	subscribers  *subscribers
 
 	unsubscribe func() // from the views
 	closing     sync.Once
@@ -89,7 +89,7 @@ func Open(ctx context.Context, cfg Config) (*Host, error) {
 		h.Trust()
 	}
 	if err = h.load(ctx); err == nil {
-		err = s.beginRun(h.progress, cfg.Incarnation)
+		err = s.beginIncarnation(h.progress, cfg.Incarnation)
 	}
 	if err != nil {
 		return nil, errors.Join(err, s.close())
@@ -125,7 +125,7 @@ func (h *Host) Halt(why error) {
 // Close writes what is queued, and stops. Writes that come later are refused with wire.ErrNotExecuted.
 func (h *Host) Close() error {
 	h.closing.Do(func() {
-		_ = h.queue.put(&entry{logs: true, replayed: true}, false) // it fails if nothing can be written
+		_ = h.queue.put(&entry{flush: true, noSync: true}, false) // it fails if nothing can be written
 		h.queue.close(errClosed)
 		<-h.committer.done
 		h.unsubscribe()
@@ -135,6 +135,7 @@ func (h *Host) Close() error {
 	return h.closeErr
 }
 
+// ticks does the periodic work of all parts, until ctx ends.
 func (h *Host) ticks(ctx context.Context) {
 	t := time.NewTicker(tick)
 	defer t.Stop()
@@ -146,7 +147,7 @@ func (h *Host) ticks(ctx context.Context) {
 		case <-t.C:
 			backoff.Align(t, tick)
 		}
-		h.states.tick()
+		h.pagedReads.tick()
 		if ran%time.Second == 0 {
 			h.unloader.checkMemory()
 			h.trails.expire(time.Now())
@@ -161,7 +162,7 @@ func (h *Host) ticks(ctx context.Context) {
 // Durable returns when everything that was handed over before is durable.
 func (h *Host) Durable(ctx context.Context) error { return h.queue.durable(ctx) }
 
-// Synced says whether this silo counts wherever it is a replica, and whether all variables that it shares with
+// Synced says whether this silo has caught up wherever it is a replica, and whether all variables that it shares with
 // silos that are up were found equal, and all that happened since was acknowledged by them and is durable here.
 // Deltas of the ledger may still wait for an fsync: Durable waits for those.
 func (h *Host) Synced() bool { return h.replicator.synced() }

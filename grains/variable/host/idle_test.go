@@ -41,7 +41,7 @@ func requireCounters(t *testing.T, h *Host, keys []string, want int64) {
 func TestIdleVariablesLeaveMemoryAndComeBack(t *testing.T) {
 	t.Parallel()
 	simulate(t, 1, func(t *testing.T, w *world) {
-		h, keys := w.host(0), fillCounters(t, w.on(0), 2*restBatch)
+		h, keys := w.host(0), fillCounters(t, w.on(0), 2*unloadBatch)
 		for second := range 25 {
 			if second < 10 {
 				require.Equal(t, len(keys), h.Active()[count.Name])

@@ -113,8 +113,8 @@ func (in *Interests) Lacks(ctx context.Context, c Comparison) (pieces [][]byte, 
 	if err = firstOf(err, CheckID(id), h.table.checkLives(id)); err != nil {
 		return nil, err
 	}
-	c.After = max(c.After, h.remote.known.of(id)) // the device may have begun that block
-	err = patiently(ctx, func() error {
+	c.After = max(c.After, h.remote.recent.of(id)) // the device may have begun that block
+	err = retryWhileNew(ctx, func() error {
 		err := fmt.Errorf("variable %v: none of its replicas is up: %w", id, wire.ErrNotExecuted)
 		for silo := range in.candidates(k, id) {
 			i := in.begin(id, silo)
@@ -218,7 +218,7 @@ func (in *Interests) ask(ctx context.Context, k *wire.VariableKind, i *interest,
 	if c.Summary != nil {
 		*c.Summary = answer.summary
 	}
-	in.heard(answer)
+	in.noteProgress(answer)
 	err = answer.items.each(func(i item) { pieces = append(pieces, i.delta) })
 	return pieces, err
 }
@@ -278,7 +278,7 @@ func (in *Interests) listen(s *source) {
 		in.mu.Unlock()
 		var answer reply
 		if answer, err = ask(request{resumed: true, body: ended}); err == nil {
-			in.heard(answer)
+			in.noteProgress(answer)
 			err = eachNews(answer.body, func(n news) {
 				switch {
 				case n.ofPrefix && n.id.IsZero():
@@ -313,7 +313,7 @@ func (in *Interests) watchReplicas() {
 		case <-t.C:
 			backoff.Align(t, time.Second)
 		}
-		if at := in.host.placing.Load(); at.since != since {
+		if at := in.host.placement.Load(); at.since != since {
 			since = at.since
 			in.miss()
 			in.lose(func(i *interest) bool {

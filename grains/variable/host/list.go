@@ -7,7 +7,7 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// list says what is shown of the variables of a kind.
+// list says which variables of a kind a listing shows, and what it shows of each: the key, or the key and the hash.
 type list struct {
 	show   func(*variable) (i item, shown bool)
 	hashes bool               // else only those that hold something are shown
@@ -26,19 +26,19 @@ var (
 
 // lister lists the keys and hashes of the variables that this silo keeps. The table may have others too, which are stale.
 type lister struct {
-	cfg      *Config
-	placing  *placingPointer
-	table    *table
-	position *position
-	remote   *Client
-	handover *handover
+	cfg       *Config
+	placement *placementPointer
+	table     *table
+	position  *position
+	remote    *Client
+	handover  *handover
 }
 
-// keeps says which variables of a kind this silo keeps now. What it kept while it followed the kind, in another run
-// perhaps, is not among them: nobody keeps that up to date. It is nil where the silo keeps all.
+// keeps returns a function that says which variables of a kind this silo keeps now; nil if it keeps all. Copies from a time
+// when it followed the kind are not among them: nobody keeps those up to date.
 func (ls *lister) keeps(k *wire.VariableKind, kind string) func(wire.ID) bool {
-	at := ls.placing.Load()
-	if at.everyone(ls.cfg.Self, k, kind) {
+	at := ls.placement.Load()
+	if at.keepsAll(ls.cfg.Self, k, kind) {
 		return nil
 	}
 	return func(id wire.ID) bool { return at.holds(k, id) }
@@ -70,9 +70,9 @@ func (ls *lister) keysHere(kind string) (keys []string) {
 	return keys
 }
 
-// find returns the variables of a kind that a page of the list may have: those that are awake, and what is shown of those
-// at rest. Of these there are no more than a message of that many bytes takes.
-func (l list) find(t *table, r request, limit int) (awake []*variable, rest []item) {
+// find returns the variables of a kind that a page of the list may have: those in memory, and the items of the unloaded ones.
+// It returns no more of these items than a message of limit bytes takes.
+func (l list) find(t *table, r request, limit int) (loaded []*variable, unloaded []item) {
 	all := func() []*variable {
 		if r.resumed {
 			return t.after(r.kind, r.key)
@@ -80,7 +80,7 @@ func (l list) find(t *table, r request, limit int) (awake []*variable, rest []it
 		return t.of(r.kind)
 	}
 	size := 0
-	awake = t.with(r.kind, r.key, func(key []byte, of resting) bool {
+	loaded = t.withStubs(r.kind, r.key, func(key []byte, of stub) bool {
 		if !l.hashes && !of.filled {
 			return true
 		}
@@ -91,17 +91,17 @@ func (l list) find(t *table, r request, limit int) (awake []*variable, rest []it
 		if r.resumed && i.key == r.key || l.keeps != nil && !l.keeps(wire.NewID(r.kind, i.key)) {
 			return true
 		}
-		rest = append(rest, i)
+		unloaded = append(unloaded, i)
 		size += i.size()
 		return size <= limit
 	}, all)
-	return awake, rest
+	return loaded, unloaded
 }
 
 // items is what is shown of what find returned, in the order of the keys.
-func (l list) items(awake []*variable, rest []item) iter.Seq[item] {
+func (l list) items(loaded []*variable, unloaded []item) iter.Seq[item] {
 	return func(yield func(item) bool) {
-		for _, v := range awake {
+		for _, v := range loaded {
 			if l.keeps != nil && !l.keeps(v.id) {
 				continue
 			}
@@ -109,8 +109,8 @@ func (l list) items(awake []*variable, rest []item) iter.Seq[item] {
 			if !shown {
 				continue
 			}
-			for ; len(rest) > 0 && rest[0].key <= i.key; rest = rest[1:] {
-				if rest[0].key < i.key && !yield(rest[0]) {
+			for ; len(unloaded) > 0 && unloaded[0].key <= i.key; unloaded = unloaded[1:] {
+				if unloaded[0].key < i.key && !yield(unloaded[0]) {
 					return
 				}
 			}
@@ -118,7 +118,7 @@ func (l list) items(awake []*variable, rest []item) iter.Seq[item] {
 				return
 			}
 		}
-		for _, i := range rest {
+		for _, i := range unloaded {
 			if !yield(i) {
 				return
 			}
@@ -128,24 +128,24 @@ func (l list) items(awake []*variable, rest []item) iter.Seq[item] {
 
 // page answers with as many variables of a kind as a message takes, after the last that the request has.
 func (l list) page(t *table, r request, limit int) reply {
-	awake, rest := l.find(t, r, limit)
+	loaded, unloaded := l.find(t, r, limit)
 	var answer reply
 	size := slack
-	for i := range l.items(awake, rest) {
+	for i := range l.items(loaded, unloaded) {
 		if size += i.size(); size > limit && len(answer.items) > 0 {
 			answer.more = true
 			break
 		}
 		if answer.items == nil { // the others will be about as large
-			answer.items = make(page, 0, min((len(awake)+len(rest))*i.size(), limit))
+			answer.items = make(page, 0, min((len(loaded)+len(unloaded))*i.size(), limit))
 		}
 		answer.items = answer.items.with(i)
 	}
 	return answer
 }
 
-// doubling is append for long lists. Append grows them by a quarter, and so allocates five times what they hold.
-func doubling[E any](all []E, e E) []E {
+// appendDoubling is append for long lists. Append grows them by a quarter, and so allocates five times what they hold.
+func appendDoubling[E any](all []E, e E) []E {
 	if len(all) == cap(all) {
 		all = append(make([]E, 0, max(16, 2*len(all))), all...)
 	}

@@ -11,10 +11,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// load reads the store into the table and the machine. If variables have rested before, all begin at rest: they may not fit
-// into memory.
+// load reads the store into the table and the machine. If this store has ever unloaded variables, all begin unloaded: they may
+// not fit into memory.
 func (h *Host) load(ctx context.Context) (err error) {
-	if storeOf(h.store).rests, err = storeOf(h.store).has(restsKey); err != nil {
+	if storeOf(h.store).hasUnloaded, err = storeOf(h.store).has(unloadedKey); err != nil {
 		return err
 	}
 	if err = storeOf(h.store).loadDeleted(&h.table.deleted); err != nil {
@@ -30,7 +30,7 @@ func (h *Host) load(ctx context.Context) (err error) {
 			return fmt.Errorf("variable host: loading %s: %w", h.cfg.Dir, ctx.Err())
 		}
 		shrinks := v.log > 0 && v.empty()
-		if h.replicator.addStored(v); storeOf(h.store).rests && !shrinks && h.replicator.rest(v) {
+		if h.replicator.addStored(v); storeOf(h.store).hasUnloaded && !shrinks && h.replicator.unload(v) {
 			return nil
 		}
 		if h.table.add(v); v.empty() {

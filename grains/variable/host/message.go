@@ -11,6 +11,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// Hosts and clients talk by requests and replies, each one message. All operations share the two types, so the meaning of a
+// field depends on the operation. format_gen.go has the encoders.
+
 // What a request asks for. Numbers are part of the protocol.
 const (
 	opMutate    = 1
@@ -19,9 +22,9 @@ const (
 	opKeys      = 4 // a page, of keys after request.key
 	opHashes    = 5 // likewise
 	opFollowing = 6
-	opDigest    = 7  // for who hands a variable over: see former.go
+	opDigest    = 7  // for a silo that hands a variable over: see handover.go
 	opTake      = 8  // likewise: what the digest lacks
-	opAll       = 9  // a page of hashes of all that is here, for who becomes a replica: see newcomer.go
+	opAll       = 9  // a page of hashes of all that is here, for a new replica: see newcomer.go
 	opSince     = 10 // likewise: what the digest lacks
 	opSinceMany = 11 // likewise, of many variables of a kind
 

@@ -13,24 +13,21 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// Replicas that are new. When a view changes who keeps variables so that this silo may keep some that it did not
-// keep before, it counts as their replica only after it has compared what it has with what a quorum of their
-// replicas of before have, or with all of those that the view has as up: it asks each silo that kept variables
-// for the hashes of all that it has, former replicas too, and for what is missing here (catchup.go). Until then
-// operations and reads of these variables are refused here, and served by others. Each variable counts as soon as it
-// was heard itself, and one that somebody wants is asked for at once.
+// A view may make this silo a replica of variables that it did not keep before. It must not serve one of them before it has
+// caught up: it has fetched the variable from a quorum of the earlier replicas, or from all of them that are up. Until then it
+// refuses reads and writes, and other replicas serve them. It serves each variable as soon as that one is fetched, and fetches
+// first those that callers wait for. catchup.go does the fetching.
 //
-// A silo answers once it has the view of the one that asks, so that it takes no more writes that this one will
-// not hear of; once it has applied as much of the ledger, of which the other left out what it did not keep; and once
-// it has caught up itself with what was before the change. Each waits for earlier changes only, so none waits for
-// another that waits for it.
+// An earlier replica answers only when three things hold. It has the asker's view, so it takes no more writes that the asker
+// would miss. It has applied as much of the ledger as the asker, which has left out the deltas of variables that it did not
+// keep. And it has itself caught up with earlier changes. Each silo waits only for earlier changes, so no two wait for each
+// other.
 //
-// What was settled last is stored: a silo that is started again knows what it has yet to hear of, and is not new
-// where it was not.
+// A silo stores the keepers with which it has last caught up. After a restart it therefore knows what is left to fetch.
 
-// patience is how long an operation waits while all replicas that are up are new, and patienceStep the first pause
-// between its tries; they double up to patienceMost.
-const patience, patienceStep, patienceMost = 5 * time.Second, 10 * time.Millisecond, 200 * time.Millisecond
+// newReplicaTime is how long an operation waits while all replicas that are up are new. The pauses between its tries double
+// from firstRetryPause to maxRetryPause.
+const newReplicaTime, firstRetryPause, maxRetryPause = 5 * time.Second, 10 * time.Millisecond, 200 * time.Millisecond
 
 // NotCounted says that a silo became a replica of a variable a moment ago and has not heard yet what the replicas
 // before it have. It did nothing: it is a wire.ErrNotExecuted. Another replica may serve, or this one soon.
@@ -48,30 +45,31 @@ func (e *NotCounted) Error() string {
 
 func (e *NotCounted) Unwrap() error { return wire.ErrNotExecuted }
 
-// arrival is a change of those that keep variables, by which this silo may have become a replica of some.
-type arrival struct {
+// keeperChange is a change of the silos that keep variables, by which this silo may have become a replica of some. It records
+// how far this silo has caught up with each earlier keeper.
+type keeperChange struct {
 	from  *view.Table // the last view before
 	to    *view.Table // the first view after
 	since time.Time
 
-	mu    sync.Mutex
-	heard map[view.SiloID]*hearing
+	mu     sync.Mutex
+	states map[view.SiloID]*fetchState
 
-	asked sync.Map // of view.SiloID: whose variables were fetched once, to the end or in vain: see fetching
+	asked sync.Map // of view.SiloID: the silos that were asked once, with or without success; see replicator.fetching
 }
 
-// hearing is what was heard of a silo so far.
-type hearing struct {
-	listed bool               // it has said what it has
-	behind map[wire.ID]uint64 // listed: of which variables it has more, with their hashes there
-	early  map[wire.ID]bool   // not listed: of which variables it was heard all the same
+// fetchState is what was fetched from one silo so far.
+type fetchState struct {
+	listed bool               // the silo has listed its hashes
+	behind map[wire.ID]uint64 // if listed: the variables that are left to fetch, with their hashes there
+	early  map[wire.ID]bool   // if not listed: the variables that were fetched singly
 }
 
-// hears says whether a silo was heard of a variable.
-func (a *arrival) hears(from view.SiloID, id wire.ID) bool {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	h := a.heard[from]
+// hasFetched says whether what a silo has of a variable is durable here.
+func (kc *keeperChange) hasFetched(from view.SiloID, id wire.ID) bool {
+	kc.mu.Lock()
+	defer kc.mu.Unlock()
+	h := kc.states[from]
 	if h == nil || !h.listed {
 		return h != nil && h.early[id]
 	}
@@ -79,63 +77,64 @@ func (a *arrival) hears(from view.SiloID, id wire.ID) bool {
 	return !behind
 }
 
-// all says whether a silo was heard of all variables.
-func (a *arrival) all(from view.SiloID) bool {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	h := a.heard[from]
+// hasFetchedAll is hasFetched for all variables.
+func (kc *keeperChange) hasFetchedAll(from view.SiloID) bool {
+	kc.mu.Lock()
+	defer kc.mu.Unlock()
+	h := kc.states[from]
 	return h != nil && h.listed && len(h.behind) == 0
 }
 
-// missing lists those that kept variables before, are up and were not heard of all.
-func (a *arrival) missing(now *view.Table, self view.SiloID) (silos []view.SiloID) {
-	for _, m := range a.from.Keepers() {
-		if m.ID != self && !a.all(m.ID) && up(now, m.ID) {
+// missing lists the earlier keepers that are up, and from which something is left to fetch.
+func (kc *keeperChange) missing(now *view.Table, self view.SiloID) (silos []view.SiloID) {
+	for _, m := range kc.from.Keepers() {
+		if m.ID != self && !kc.hasFetchedAll(m.ID) && up(now, m.ID) {
 			silos = append(silos, m.ID)
 		}
 	}
 	return silos
 }
 
-// counts says whether this silo, which is a replica, has heard from a quorum of the replicas that there were before
-// it became one, or from all of them that were or are up. Changes since the view number before are left out.
-func (p *placing) counts(k *wire.VariableKind, id wire.ID, before uint64) bool {
-	for _, a := range p.arrivals {
-		if a.from.Number >= before || isReplica(a.from, k, id, p.self) {
+// caughtUp says whether this silo, which is a replica, has fetched a variable from a quorum of the earlier replicas, or from
+// all of them that were or are up. It ignores the changes after the view whose number is before.
+func (p *placement) caughtUp(k *wire.VariableKind, id wire.ID, before uint64) bool {
+	for _, kc := range p.keeperChanges {
+		if kc.from.Number >= before || isReplica(kc.from, k, id, p.self) {
 			continue
 		}
-		heard, there := 0, 0
-		replicas := a.from.Replicas(id, k.Replicas)
+		fetched, there := 0, 0
+		replicas := kc.from.Replicas(id, k.Replicas)
 		for _, m := range replicas {
 			switch {
-			case a.hears(m.ID, id):
-				heard++
+			case kc.hasFetched(m.ID, id):
+				fetched++
 				there++
 			case up(p.view, m.ID):
 				there++
 			}
 		}
-		if heard < min(len(replicas)/2+1, there) {
+		if fetched < min(len(replicas)/2+1, there) {
 			return false
 		}
 	}
 	return true
 }
 
+// notExecuted says that a request surely had no effect.
 func notExecuted(err error) bool {
 	return errors.Is(err, wire.ErrNotExecuted) && !errors.Is(err, wire.ErrUnknown)
 }
 
-// patiently calls try again, for a while, as long as all that keeps it from being served is that replicas are new.
-func patiently(ctx context.Context, try func() error) error {
+// retryWhileNew calls try again, for a while, as long as all that keeps it from being served is that replicas are new.
+func retryWhileNew(ctx context.Context, try func() error) error {
 	var late <-chan time.Time
-	for pause := patienceStep; ; pause = backoff.Next(pause, patienceMost) {
+	for pause := firstRetryPause; ; pause = backoff.Next(pause, maxRetryPause) {
 		err := try()
 		if _, fresh := errors.AsType[*NotCounted](err); !fresh || !notExecuted(err) {
 			return err
 		}
 		if late == nil {
-			late = time.After(patience)
+			late = time.After(newReplicaTime)
 		}
 		select {
 		case <-time.After(pause):
@@ -147,10 +146,10 @@ func patiently(ctx context.Context, try func() error) error {
 	}
 }
 
-// brings says whether self may be a replica by a view of what it was none before: it kept nothing, or others that
-// did are gone, or in other zones. What it became a replica of it hears of even if it ceases to be one, for those that
-// come after it.
-func brings(before, v *view.Table, self view.SiloID) bool {
+// mayAddVariables says whether view v may make self a replica of more variables: self kept nothing before, or other keepers
+// are gone or in other zones. self then fetches these variables even if it ceases to be their replica, because later replicas
+// will ask it.
+func mayAddVariables(before, v *view.Table, self view.SiloID) bool {
 	keeps := func(t *view.Table, id view.SiloID) bool { m, ok := t.Member(id); return ok && m.Keeps() }
 	gone := func(m view.Member) bool { return !keeps(v, m.ID) || before.ZoneOf(m.ID) != v.ZoneOf(m.ID) }
 	return keeps(v, self) && (!keeps(before, self) || slices.ContainsFunc(before.Keepers(), gone))

@@ -179,7 +179,7 @@ func TestAnOperationWaitsForTheOnlyReplica(t *testing.T) {
 			require.Equal(t, "a", of(t, h, id))
 		}
 	}
-	require.Empty(t, hosts[1].placing.Load().arrivals)
+	require.Empty(t, hosts[1].placement.Load().keeperChanges)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
 	defer cancel()
 	w.partition(0)
@@ -204,7 +204,7 @@ func TestANewReplicaWaitsForAQuorumOfThoseThatAreThere(t *testing.T) {
 		require.NoError(t, h.Mutate(t.Context(), theBag, add(fmt.Sprint(i))))
 	}
 	w.eventually("one of three is heard", func() bool {
-		a := hosts[3].placing.Load().arrivals
+		a := hosts[3].placement.Load().keeperChanges
 		return len(a) == 1 && len(a[0].missing(w.views.Current(), hosts[3].cfg.Self)) == 2
 	})
 	refused(t, hosts[3], theBag)
@@ -227,16 +227,16 @@ func TestOneThatIsNewItselfIsNotHeard(t *testing.T) {
 	w.partition(0)
 	w.keep(0, 1)
 	w.keep(0, 1, 2)
-	first, second := hosts[1].placing.Load().arrivals, hosts[2].placing.Load().arrivals
+	first, second := hosts[1].placement.Load().keeperChanges, hosts[2].placement.Load().keeperChanges
 	require.Len(t, first, 1)
 	require.Len(t, second, 1)
-	ask := func(a *arrival) error {
+	ask := func(a *keeperChange) error {
 		_, err := hosts[1].catchUp.serveAll(t.Context(), request{kind: "test.Bag", before: a.from.Number, after: a.to.Number})
 		return err
 	}
 	require.ErrorIs(t, ask(second[0]), wire.ErrNotExecuted)
 	require.NoError(t, ask(first[0]))
-	require.ErrorIs(t, ask(&arrival{from: first[0].from, to: view.Frozen(w.views.Current().Number+1, nil)}), wire.ErrNotExecuted, "a view that it has not seen")
+	require.ErrorIs(t, ask(&keeperChange{from: first[0].from, to: view.Frozen(w.views.Current().Number+1, nil)}), wire.ErrNotExecuted, "a view that it has not seen")
 	refused(t, hosts[1], theBag)
 	refused(t, hosts[2], theBag)
 	w.partition()
@@ -270,7 +270,7 @@ func TestNewnessOutlivesARestart(t *testing.T) {
 	w.partition(2)
 	for i := range hosts {
 		h := w.start(i)
-		require.Empty(t, h.placing.Load().arrivals)
+		require.Empty(t, h.placement.Load().keeperChanges)
 		got, err := at(t, h, opRead, theBag, nil)
 		require.NoError(t, err, "it is not new")
 		require.Equal(t, "a", got)
@@ -302,7 +302,7 @@ func TestLargeVariablesMove(t *testing.T) {
 				w.partition(old)
 				w.keep(0, 1, 2, 3, 4)
 				w.die(old)
-				w.eventually("it counts without", func() bool { return len(hosts[4].placing.Load().arrivals) == 0 })
+				w.eventually("it counts without", func() bool { return len(hosts[4].placement.Load().keeperChanges) == 0 })
 				w.partition()
 			}
 			w.keep(0, 1, 2, 3, 4)

@@ -16,7 +16,7 @@ func TestASiloThatIsGoneLeavesVariablesOnAll(t *testing.T) {
 		for i, id := range []view.SiloID{"a", "b", "c", "d"} {
 			members[i].ID = id
 		}
-		return (&placing{view: &view.Table{Members: members}, self: "a"}).onAll(&wire.VariableKind{})
+		return (&placement{view: &view.Table{Members: members}, self: "a"}).onAll(&wire.VariableKind{})
 	}
 	require.True(t, onAllBeside(view.Member{State: view.Dead}))
 	require.False(t, onAllBeside(view.Member{State: view.Dead, Voter: true}))

@@ -19,7 +19,7 @@ const (
 	packedBytes = 1 << 10
 	// packAfter is how long a variable stays decoded after its last use, at least.
 	packAfter = 3 * time.Second
-	// packBatches bounds the work of one tick, in batches of a line.
+	// packBatches bounds the work of one tick, in batches of an idleList.
 	packBatches = 8
 )
 
@@ -29,9 +29,9 @@ type summary struct {
 	filled bool
 }
 
-// fetched returns the entry that logs a delta from another replica, without its variable; nil if the delta is empty.
+// fetchedEntry returns the entry that logs a delta from another replica, without its variable; nil if the delta is empty.
 // The error says that the delta does not decode.
-func fetched(l wire.Lattice, delta []byte) (*entry, error) {
+func fetchedEntry(l wire.Lattice, delta []byte) (*entry, error) {
 	if len(delta) == 0 {
 		return nil, nil
 	}
@@ -43,14 +43,14 @@ func fetched(l wire.Lattice, delta []byte) (*entry, error) {
 	e := &entry{delta: delta, bulk: true}
 	if len(state) <= packedBytes && bytes.Equal(state, delta) {
 		e.delta = state // delta is part of a large message
-		e.alone = summary{o.Hash(), !o.Empty()}
+		e.packed = summary{o.Hash(), !o.Empty()}
 	}
 	return e, nil
 }
 
 // join joins the entry's delta into its variable, and returns the novelty.
 func (e *entry) join() ([]byte, error) {
-	if e.alone.hash != 0 && e.variable.pack(e.delta, e.alone) {
+	if e.packed.hash != 0 && e.variable.pack(e.delta, e.packed) {
 		return e.delta, nil
 	}
 	return e.variable.Join(e.delta)
@@ -72,7 +72,7 @@ func (t *table) packIdle(after time.Duration) {
 	l := &t.written
 	for range packBatches {
 		for _, v := range l.take(after) {
-			if !v.rests.Load() && (v.used.Load()&l.bit != 0 || !v.repack()) {
+			if !v.unloaded.Load() && (v.used.Load()&l.bit != 0 || !v.repack()) {
 				l.add(v)
 			}
 		}

@@ -29,7 +29,7 @@ func TestAPackedVariableEqualsADecodedOne(t *testing.T) {
 				require.NoError(t, err)
 				e := &entry{delta: delta}
 				if fetch {
-					e, err = fetched(l, delta)
+					e, err = fetchedEntry(l, delta)
 					require.NoError(t, err)
 				}
 				e.variable = v
@@ -53,7 +53,7 @@ func TestAPackedVariableEqualsADecodedOne(t *testing.T) {
 
 func TestAFetchedDeltaMustDecode(t *testing.T) {
 	t.Parallel()
-	_, err := fetched(kinds()[count.Name].Variable().Lattice, []byte{0xff})
+	_, err := fetchedEntry(kinds()[count.Name].Variable().Lattice, []byte{0xff})
 	require.ErrorAs(t, err, new(*crdt.DecodeError))
 }
 
@@ -61,7 +61,7 @@ func TestFetchedVariablesRestRiseAndSurviveACrash(t *testing.T) {
 	t.Parallel()
 	faults.Need(t)
 	w := newWorld(t, 2, 1)
-	w.hooks.restAtOnce = true
+	w.hooks.unloadAtOnce = true
 	hosts := w.startAll()
 	w.keep(0)
 	const kind = "test.Bags"
@@ -95,12 +95,12 @@ func TestAnIdleVariableIsPackedAgain(t *testing.T) {
 	require.NoError(t, h.Mutate(t.Context(), large, add(strings.Repeat("x", packedBytes))))
 	packed := func(id wire.ID) bool {
 		h.table.packIdle(0)
-		v := h.table.look(id)
+		v := h.table.peek(id)
 		v.mu.Lock()
 		defer v.mu.Unlock()
 		return v.packed != nil && v.decoded == nil
 	}
-	v := h.table.look(small)
+	v := h.table.peek(small)
 	hash, state, digest := v.Hash(), v.State(), v.Digest()
 	require.True(t, packed(small))
 	require.False(t, packed(large))

@@ -10,78 +10,81 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// placing is what decides who holds what. It is immutable.
-type placing struct {
+// placement says which silos keep which variables, as far as this silo knows: by the view, and by what silos follow. It is
+// immutable. The placer makes a new one for each change.
+type placement struct {
 	self    view.SiloID
 	view    *view.Table // nil before the first
 	since   uint64      // the number of the first view with its keepers
 	epochs  []epoch     // before that, oldest first
-	follows following   // by this silo
+	follows following   // what this silo follows
 	theirs  map[view.SiloID]following
 
-	arrivals []*arrival // what this silo may be a new replica by: see newcomer.go
-	former   []former   // oldest first
+	keeperChanges []*keeperChange // with which this silo has yet to catch up: see newcomer.go
+	formerViews   []formerView    // oldest first
 }
 
-type placingPointer struct{ atomic.Pointer[placing] }
+// placementPointer has the present placement. Any goroutine loads it, and only the placer stores it.
+type placementPointer struct{ atomic.Pointer[placement] }
 
-// former is a view that another took the place of, by which variables were kept on others.
-type former struct {
+// formerView is a view that was replaced by one with other keepers.
+type formerView struct {
 	view *view.Table
 	end  time.Time
 }
 
-// formerTime is how much later than its views a silo may be with the ledger, whose log is another one.
-const formerTime = time.Minute
+// formerViewTime is how long a formerView counts. The ledger and the membership have separate logs, and a silo's ledger may
+// lag by that much.
+const formerViewTime = time.Minute
 
-// replaced returns the former views as of a newer one.
-func (p *placing) replaced(now time.Time) []former {
-	all := slices.Clone(p.former)
+// formerViewsAt returns the former views for a placement that replaces p now.
+func (p *placement) formerViewsAt(now time.Time) []formerView {
+	all := slices.Clone(p.formerViews)
 	if p.view != nil {
-		all = append(all, former{p.view, now})
+		all = append(all, formerView{p.view, now})
 	}
-	return slices.DeleteFunc(all, func(f former) bool { return now.Sub(f.end) > formerTime })
+	return slices.DeleteFunc(all, func(f formerView) bool { return now.Sub(f.end) > formerViewTime })
 }
 
-// held says whether this silo was a replica of a variable a moment ago. The replicas of now may have applied what a
-// block did to it before they were any, and left it out.
-func (p *placing) held(k *wire.VariableKind, id wire.ID) bool {
-	return slices.ContainsFunc(p.former, func(f former) bool {
-		return time.Since(f.end) <= formerTime && isReplica(f.view, k, id, p.self)
+// heldLately says whether this silo was a replica of a variable a moment ago. The present replicas may have passed a block's
+// delta for it before they became replicas, and left the delta out.
+func (p *placement) heldLately(k *wire.VariableKind, id wire.ID) bool {
+	return slices.ContainsFunc(p.formerViews, func(f formerView) bool {
+		return time.Since(f.end) <= formerViewTime && isReplica(f.view, k, id, p.self)
 	})
 }
 
 // holds says whether a variable is kept on this silo. Before the first view it may be.
-func (p *placing) holds(k *wire.VariableKind, id wire.ID) bool {
-	return p.view == nil || isReplica(p.view, k, id, p.self) || p.follow(p.self, id)
+func (p *placement) holds(k *wire.VariableKind, id wire.ID) bool {
+	return p.view == nil || isReplica(p.view, k, id, p.self) || p.isFollowing(p.self, id)
 }
 
 // sharing says whether another silo keeps a variable, or follows it.
-func (p *placing) sharing(silo view.SiloID, k *wire.VariableKind, id wire.ID) bool {
-	return isReplica(p.view, k, id, silo) || p.follow(silo, id)
+func (p *placement) sharing(silo view.SiloID, k *wire.VariableKind, id wire.ID) bool {
+	return isReplica(p.view, k, id, silo) || p.isFollowing(silo, id)
 }
 
-// takes says whether this silo logs what others bring of a variable: it keeps it, or is to hear of it by an arrival.
-func (p *placing) takes(k *wire.VariableKind, id wire.ID) bool {
-	return p.holds(k, id) || slices.ContainsFunc(p.arrivals, func(a *arrival) bool { return isReplica(a.to, k, id, p.self) })
+// takes says whether this silo logs what others send of a variable: it keeps the variable, or is catching up with it.
+func (p *placement) takes(k *wire.VariableKind, id wire.ID) bool {
+	return p.holds(k, id) || slices.ContainsFunc(p.keeperChanges, func(kc *keeperChange) bool { return isReplica(kc.to, k, id, p.self) })
 }
 
-// everyone says whether a silo is a replica of all variables of a kind, as all others are: then it shares no more when it
-// follows the kind.
-func (p *placing) everyone(silo view.SiloID, k *wire.VariableKind, kind string) bool {
+// keepsAll says whether a silo is a replica of all variables of a kind, as all other keepers are. Following the kind then
+// changes nothing for it.
+func (p *placement) keepsAll(silo view.SiloID, k *wire.VariableKind, kind string) bool {
 	m, _ := memberOf(p.view, silo)
 	return m.Keeps() && len(p.view.Replicas(wire.NewID(kind, ""), k.Replicas)) == len(p.view.Keepers())
 }
 
 // onAll says whether every silo is a replica of the variables of a kind. Any majority of the ledger then includes one.
-func (p *placing) onAll(k *wire.VariableKind) bool {
+func (p *placement) onAll(k *wire.VariableKind) bool {
 	replicas := cmp.Or(k.Replicas, view.DefaultReplicas)
 	own, known := memberOf(p.view, p.self)
 	return known && own.State == view.Active && (replicas < 0 || replicas >= p.silos())
 }
 
 // silos counts those that live or vote. The membership also remembers silos that were replaced long ago.
-func (p *placing) silos() (n int) {
+func (p *placement) silos() (n int) {
 	for i := range p.view.Members {
 		if m := &p.view.Members[i]; m.Alive() || m.Voter {
 			n++
@@ -90,8 +93,8 @@ func (p *placing) silos() (n int) {
 	return n
 }
 
-// common says whether this silo keeps all variables of a kind, as every other does.
-func (p *placing) common(k *wire.VariableKind) bool {
+// keptEverywhere says whether this silo keeps all variables of a kind, as every other does.
+func (p *placement) keptEverywhere(k *wire.VariableKind) bool {
 	return k != nil && k.Lattice != nil && p.onAll(k) && isReplica(p.view, k, wire.ID{}, p.self)
 }
 

@@ -22,13 +22,13 @@ type placer struct {
 	queue      *queue
 	replicator *replicator
 
-	placing *placingPointer
-	settled *view.Table // who kept variables when this silo had last caught up; under replicator.mu
+	placement *placementPointer
+	settled   *view.Table // who kept variables when this silo had last caught up; under replicator.mu
 
-	displaced signal       // to the handover: there may be something to hand over
-	announce  signal       // to the announcer: there may be something to announce
-	arrived   signal       // to the catchUp: there may be something to fetch
-	wanted    chan wire.ID // to the catchUp: a variable that a caller waits for; capacity wants
+	displaced      signal       // to the handover: there may be something to hand over
+	announce       signal       // to the announcer: there may be something to announce
+	keepersChanged signal       // to the catchUp: there may be something to fetch
+	wanted         chan wire.ID // to the catchUp: a variable that a caller waits for; capacity wants
 }
 
 // onView takes a new view, perhaps again.
@@ -38,7 +38,7 @@ func (pl *placer) onView(v *view.Table) {
 	if pl.lifetime.over() {
 		return
 	}
-	old := pl.placing.Load()
+	old := pl.placement.Load()
 	if old.view != nil && v.Number <= old.view.Number {
 		return
 	}
@@ -46,17 +46,17 @@ func (pl *placer) onView(v *view.Table) {
 	next.view, next.theirs = v, maps.Clone(old.theirs)
 	for _, s := range v.Members {
 		if s.Incarnation > next.theirs[s.ID].incarnation {
-			delete(next.theirs, s.ID) // a new run tells anew
+			delete(next.theirs, s.ID) // a new incarnation announces again what it follows
 		}
 	}
 	moved := old.view == nil || !old.view.SameKeepers(v)
 	if moved {
-		next.former, next.since = old.replaced(time.Now()), v.Number
+		next.formerViews, next.since = old.formerViewsAt(time.Now()), v.Number
 	}
 	if moved && old.view != nil {
 		next.epochs = newest(old.epochs, epoch{old.since, old.view}, maxEpochs)
 	}
-	next.arrivals = pl.arrive(old, v)
+	next.keeperChanges = pl.keeperChangesAt(old, v)
 	pl.settle(&next)
 	if moved {
 		pl.replicator.step(replica.Replaced{})
@@ -73,61 +73,60 @@ func (pl *placer) onView(v *view.Table) {
 	pl.announce.raise()
 }
 
-// arrive returns the arrivals as of a newer view.
-func (pl *placer) arrive(old *placing, v *view.Table) []*arrival {
+// keeperChangesAt returns the changes with which this silo has yet to catch up, as of a newer view.
+func (pl *placer) keeperChangesAt(old *placement, v *view.Table) []*keeperChange {
 	before := old.view
 	if before == nil || before.Number < pl.settled.Number {
 		before = pl.settled
 	}
-	arrivals := slices.Clone(old.arrivals)
-	if v.Number > before.Number && brings(before, v, pl.cfg.Self) {
-		arrivals = append(arrivals, &arrival{from: before, to: v, since: time.Now()})
+	changes := slices.Clone(old.keeperChanges)
+	if v.Number > before.Number && mayAddVariables(before, v, pl.cfg.Self) {
+		changes = append(changes, &keeperChange{from: before, to: v, since: time.Now()})
 	}
-	return slices.DeleteFunc(arrivals, func(a *arrival) bool { return len(a.missing(v, pl.cfg.Self)) == 0 })
+	return slices.DeleteFunc(changes, func(kc *keeperChange) bool { return len(kc.missing(v, pl.cfg.Self)) == 0 })
 }
 
-// settle takes what this silo has yet to hear, and stores who keeps variables when that is nothing. The caller holds
-// mu.
-func (pl *placer) settle(next *placing) {
-	before := pl.placing.Load()
-	if zoned := next.view.Spreads(); pl.cfg.Zoned != nil && next.view.Number >= pl.settled.Number && (zoned || len(next.arrivals) == 0) {
-		pl.cfg.Zoned(zoned) // from the first view with zones, until all is heard after the last
+// settle makes next the present placement. If nothing is left to fetch, it stores the keepers. The caller holds replicator.mu.
+func (pl *placer) settle(next *placement) {
+	before := pl.placement.Load()
+	if zoned := next.view.Spreads(); pl.cfg.Zoned != nil && next.view.Number >= pl.settled.Number && (zoned || len(next.keeperChanges) == 0) {
+		pl.cfg.Zoned(zoned) // from the first view with zones, until this silo has caught up after the last
 	}
-	pl.placing.Store(next)
-	if len(next.arrivals) > 0 {
-		pl.arrived.raise()
+	pl.placement.Store(next)
+	if len(next.keeperChanges) > 0 {
+		pl.keepersChanged.raise()
 		return
 	}
-	same := len(before.arrivals) == 0 && next.view.SameKeepers(pl.settled)
+	same := len(before.keeperChanges) == 0 && next.view.SameKeepers(pl.settled)
 	if same || next.view.Number <= pl.settled.Number {
 		return
 	}
 	pl.settled = next.view
-	_ = pl.queue.put(&entry{settled: appendKeepers(nil, next.view)}, false) // or it is found again after a restart
+	_ = pl.queue.put(&entry{keepers: appendKeepers(nil, next.view)}, false) // or it is found again after a restart
 }
 
-// forgetHeard forgets the arrivals of which all was heard.
-func (pl *placer) forgetHeard() {
+// dropCaughtUp forgets the changes with which this silo has caught up.
+func (pl *placer) dropCaughtUp() {
 	pl.replicator.mu.Lock()
 	defer pl.replicator.mu.Unlock()
-	next := *pl.placing.Load()
-	heard := func(a *arrival) bool { return len(a.missing(next.view, pl.cfg.Self)) == 0 }
-	if slices.ContainsFunc(next.arrivals, heard) {
-		next.arrivals = slices.DeleteFunc(slices.Clone(next.arrivals), heard)
+	next := *pl.placement.Load()
+	done := func(kc *keeperChange) bool { return len(kc.missing(next.view, pl.cfg.Self)) == 0 }
+	if slices.ContainsFunc(next.keeperChanges, done) {
+		next.keeperChanges = slices.DeleteFunc(slices.Clone(next.keeperChanges), done)
 		pl.settle(&next)
 	}
 }
 
-// replicaBy says who holds what, for an operation on a variable. A new view can be read, here and elsewhere, before this
+// replicaBy returns the placement for an operation on a variable. A new view can be read, here and elsewhere, before this
 // host has been told of it. So if the host's own view does not make this silo a replica, the newest one is taken.
-func (pl *placer) replicaBy(k *wire.VariableKind, id wire.ID) *placing {
-	at := pl.placing.Load()
+func (pl *placer) replicaBy(k *wire.VariableKind, id wire.ID) *placement {
+	at := pl.placement.Load()
 	if isReplica(at.view, k, id, pl.cfg.Self) {
 		return at
 	}
 	if v := pl.cfg.Views.Current(); v != nil && (at.view == nil || at.view.Number < v.Number) {
 		pl.onView(v)
-		at = pl.placing.Load()
+		at = pl.placement.Load()
 	}
 	return at
 }
@@ -142,11 +141,11 @@ func (pl *placer) serves(t target) error {
 
 // refusal says why this silo, which is a replica, does not serve a variable; nil if it does. If it does not serve it
 // yet, it asks for that variable before all others.
-func (pl *placer) refusal(at *placing, k *wire.VariableKind, id wire.ID) error {
-	if pl.queue.parting.Load() { // a reader here would miss its own writes, which go elsewhere
-		return errParting
+func (pl *placer) refusal(at *placement, k *wire.VariableKind, id wire.ID) error {
+	if pl.queue.handingOver.Load() { // a reader here would miss its own writes, which go elsewhere
+		return errHandingOver
 	}
-	if pl.cfg.hooks.countAtOnce.On() || at.counts(k, id, math.MaxUint64) {
+	if pl.cfg.hooks.countAtOnce.On() || at.caughtUp(k, id, math.MaxUint64) {
 		return nil
 	}
 	select {
@@ -156,10 +155,10 @@ func (pl *placer) refusal(at *placing, k *wire.VariableKind, id wire.ID) error {
 	return &NotCounted{id, pl.cfg.Self}
 }
 
-// nearest runs here if this silo is a replica that counts, and elsewhere if it is not or did not execute it. While
-// replicas refuse because they are new, it tries again.
-func (pl *placer) nearest(ctx context.Context, k *wire.VariableKind, id wire.ID, here func(*placing) error, elsewhere func() error) error {
-	return patiently(ctx, func() error {
+// nearest calls here if this silo is a replica that has caught up. It calls elsewhere if not, or if here did not execute the
+// operation. It tries again while replicas refuse because they are new.
+func (pl *placer) nearest(ctx context.Context, k *wire.VariableKind, id wire.ID, here func(*placement) error, elsewhere func() error) error {
+	return retryWhileNew(ctx, func() error {
 		at := pl.replicaBy(k, id)
 		var refused error
 		if isReplica(at.view, k, id, pl.cfg.Self) {

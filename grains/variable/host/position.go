@@ -11,20 +11,21 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// position is up to where in the ledger's log the variables here show what atomic blocks did to them.
+// position is up to where in the ledger's log the variables here show what atomic blocks did. A read or a write that must come
+// after a block waits for it.
 type position struct {
-	upTo   atomic.Uint64 // what was done up to here was handed over
-	handed atomic.Uint64 // the last entry that brought something
+	upTo   atomic.Uint64 // the ledger has given the host all deltas up to here
+	queued atomic.Uint64 // the last entry of the ledger whose deltas were queued
 	joined atomic.Uint64 // the last of those that is joined
 
 	waiting atomic.Int32
 	mu      sync.Mutex
-	moved   chan struct{} // closed, and replaced, when there is news for who waits
+	moved   chan struct{} // closed, and replaced, when the position may have moved
 }
 
 func (p *position) now() uint64 {
-	// In this order: what is handed over between the first two is not counted.
-	upTo, handed := p.upTo.Load(), p.handed.Load()
+	// In this order: what is queued between the first two is not counted.
+	upTo, handed := p.upTo.Load(), p.queued.Load()
 	if joined := p.joined.Load(); joined < handed {
 		return min(joined, upTo)
 	}
@@ -35,7 +36,7 @@ func (p *position) now() uint64 {
 func (p *position) noteApplied(pos uint64) { p.reach(&p.upTo, pos) }
 
 // noteQueued notes that deltas of the ledger's entry at pos are about to be queued.
-func (p *position) noteQueued(pos uint64) { p.handed.Store(pos) }
+func (p *position) noteQueued(pos uint64) { p.queued.Store(pos) }
 
 // noteJoined notes that the committer has joined them.
 func (p *position) noteJoined(pos uint64) { p.reach(&p.joined, pos) }
@@ -82,8 +83,8 @@ func (p *position) await(ctx context.Context, pos uint64) bool {
 	}
 }
 
-// lagTime is how long a replica may take to show what a block did that the caller knows to be committed. Longer than
-// a write of the disk takes, and so short that who is cut off from the log still reads and writes.
+// lagTime is how long a caller waits for a replica to show a block that it knows to be committed. It is longer than a write to
+// the disk takes. It is short, so that a silo that is cut off from the ledger still reads and writes.
 const lagTime = 500 * time.Millisecond
 
 // Applied notes that all that atomic blocks did to variables up to a position of the ledger was given to Apply.
@@ -97,10 +98,10 @@ func (h *Host) behind(ctx context.Context, id wire.ID, after uint64) error {
 	return fmt.Errorf("variable %v: silo %s has not applied yet what was committed before the atomic block: %w", id, h.cfg.Self, wire.ErrNotExecuted)
 }
 
-// known is which variables this node knows to have been changed by blocks, and at which position of the ledger, so
-// that who has committed a block reads what it did. The last keptKnown count, for knownTime: a replica that lacks
-// them then is cut off from the log, and goes on serving what it has.
-type known struct {
+// recentCommits is which variables this node's blocks have changed lately, and at which position of the ledger. So a caller
+// that has committed a block reads what it did. It keeps the last maxRecent, for recentTime: a replica that lacks them after
+// that is cut off from the ledger, and goes on serving what it has.
+type recentCommits struct {
 	any   atomic.Bool
 	mu    sync.Mutex
 	at    map[uint64]committed // by the hash of the name: two with one hash would only wait for each other's blocks
@@ -115,15 +116,15 @@ type committed struct {
 }
 
 const (
-	keptKnown = 4096
-	knownTime = 5 * time.Second
+	maxRecent  = 4096
+	recentTime = 5 * time.Second
 )
 
 var seed = maphash.MakeSeed()
 
 func hashOf(id wire.ID) uint64 { return maphash.Comparable(seed, id) }
 
-func (k *known) note(variable wire.ID, pos uint64) {
+func (k *recentCommits) note(variable wire.ID, pos uint64) {
 	id := hashOf(variable)
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -135,23 +136,23 @@ func (k *known) note(variable wire.ID, pos uint64) {
 	k.at[id] = committed{max(had.pos, pos), time.Since(k.began)}
 	switch {
 	case ok:
-	case len(k.ring) < keptKnown:
+	case len(k.ring) < maxRecent:
 		k.ring = append(k.ring, id)
 	default:
 		delete(k.at, k.ring[k.next])
 		k.ring[k.next] = id
-		k.next = (k.next + 1) % keptKnown
+		k.next = (k.next + 1) % maxRecent
 	}
 }
 
-func (k *known) of(id wire.ID) uint64 {
+func (k *recentCommits) of(id wire.ID) uint64 {
 	if !k.any.Load() {
 		return 0
 	}
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	c, ok := k.at[hashOf(id)]
-	if !ok || time.Since(k.began)-c.when > knownTime {
+	if !ok || time.Since(k.began)-c.when > recentTime {
 		return 0
 	}
 	return c.pos
@@ -159,7 +160,7 @@ func (k *known) of(id wire.ID) uint64 {
 
 // Committed notes that a block which was committed at a position of the ledger has changed a variable: from here on
 // this node reads and writes it at replicas that show that, where one does in a moment.
-func (c *Client) Committed(id wire.ID, pos uint64) { c.known.note(id, pos) }
+func (c *Client) Committed(id wire.ID, pos uint64) { c.recent.note(id, pos) }
 
 // Committed is as that of [Client].
 func (h *Host) Committed(id wire.ID, pos uint64) { h.remote.Committed(id, pos) }

@@ -113,7 +113,7 @@ func (in *Interests) KeysUnder(ctx context.Context, prefix wire.ID, most int, af
 	if err != nil {
 		return nil, err
 	}
-	v := in.host.placing.Load().view
+	v := in.host.placement.Load().view
 	if v == nil {
 		return nil, errNoMembership
 	}
@@ -176,7 +176,7 @@ func (h *Host) Written(ctx context.Context, prefix wire.ID, after uint64) (keys 
 	if err != nil {
 		return nil, err
 	}
-	v := h.placing.Load().view
+	v := h.placement.Load().view
 	if v == nil {
 		return nil, errNoMembership
 	}
@@ -270,7 +270,7 @@ func (ls *lister) keysUnder(k *wire.VariableKind, r request) (keys []string) {
 const maxUnsorted = 4096
 
 // under is find for an opPrefix. Its cost grows with the keys that have the prefix, and not with the family.
-func (l list) under(t *table, r request) (found []*variable, rest []item) {
+func (l list) under(t *table, r request) (found []*variable, unloaded []item) {
 	t.mu.RLock()
 	f := t.kinds[r.kind]
 	crowded := f != nil && len(f.fresh) > maxUnsorted
@@ -283,7 +283,7 @@ func (l list) under(t *table, r request) (found []*variable, rest []item) {
 	from := max(r.key, string(r.body))
 	inside := func(key string) bool { return key >= from && strings.HasPrefix(key, r.key) }
 
-	t.mu.RLock() // so that no variable goes to rest or rises in between
+	t.mu.RLock() // so that no variable is unloaded or loaded in between
 	defer t.mu.RUnlock()
 	sorted := f.sorted[sort.Search(len(f.sorted), func(i int) bool { return f.sorted[i].Key() >= from }):]
 	sorted = sorted[:sort.Search(len(sorted), func(i int) bool { return !inside(sorted[i].Key()) })]
@@ -293,12 +293,12 @@ func (l list) under(t *table, r request) (found []*variable, rest []item) {
 		}
 	}
 	slices.SortFunc(found, byKey)
-	f.resting.each(from, func(b, value []byte) bool {
+	f.stubs.each(from, func(b, value []byte) bool {
 		key := string(b)
-		if inside(key) && (l.hashes || decodeResting(value).filled) && (l.keeps == nil || l.keeps(wire.NewID(r.kind, key))) {
-			rest = append(rest, item{key: key})
+		if inside(key) && (l.hashes || decodeStub(value).filled) && (l.keeps == nil || l.keeps(wire.NewID(r.kind, key))) {
+			unloaded = append(unloaded, item{key: key})
 		}
-		return inside(key) && uint64(len(rest)) < r.amount
+		return inside(key) && uint64(len(unloaded)) < r.amount
 	})
-	return merged(awake(sorted), awake(found), byKey), rest
+	return merged(stillLoaded(sorted), stillLoaded(found), byKey), unloaded
 }

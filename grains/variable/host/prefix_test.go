@@ -33,7 +33,7 @@ func TestAPrefixIsListedWithoutTheRestOfItsFamily(t *testing.T) {
 		v := newVariable(wire.NewID("k", fmt.Sprintf("%d/%d", i%1000, i/1000)), nil)
 		v.filled = i/1000%4 != 3
 		if all.add(v); i/1000%3 == 0 {
-			all.rest(v, summary{1, v.filled})
+			all.unload(v, summary{1, v.filled})
 		}
 		if i == 7_999 {
 			all.of("k")

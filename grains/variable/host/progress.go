@@ -13,26 +13,29 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// A store goes back in time if its silo starts from a copy of the directory. Writes outside of blocks leave no trace in the ledger
-// then. So a store counts its fsyncs, in the batches themselves, and keeps the last count of each run. A run with a count names
-// one state of the store for good. Sessions and devices carry such names, and the store says whether it has lost them.
+// A store goes back in time if its silo starts from a copy of the directory. Writes outside of blocks leave no trace in the
+// ledger, so the ledger cannot tell. Therefore a store counts its fsyncs, in the batches themselves, and keeps the last count
+// of each incarnation. An incarnation with a count names one state of the store for good. Session tokens and devices carry
+// such names, and the store says whether it has lost them.
 
-// Progress names a state of a store.
+// Progress names a state of a store. Run is an incarnation, and Position the count of its fsyncs.
 type Progress struct{ Store, Run, Position uint64 }
 
 const (
 	// stampBits are the low bits of a stamp's number. The others are a position.
 	stampBits = 24
-	// firstPosition is that of a run that begins. The stamps of earlier releases have smaller numbers.
+	// firstPosition is that of a new incarnation. The stamps of earlier releases have smaller numbers.
 	firstPosition = 1 << 24
-	// keptRuns is how many runs a store remembers.
-	keptRuns = 1024
+	// keptIncarnations is how many incarnations a store remembers.
+	keptIncarnations = 1024
 )
 
-// A key between these has a run, and its value is that run's position.
-var runsFrom, runsTo = []byte{0, 'p'}, []byte{0, 'q'}
+// A key between these has an incarnation, and its value is the last position.
+var incarnationsFrom, incarnationsTo = []byte{0, 'p'}, []byte{0, 'q'}
 
-func runKey(run uint64) []byte { return binary.BigEndian.AppendUint64(slices.Clip(runsFrom), run) }
+func incarnationKey(incarnation uint64) []byte {
+	return binary.BigEndian.AppendUint64(slices.Clip(incarnationsFrom), incarnation)
+}
 
 // progress is how far each incarnation of this store has come. Only the goroutine that commits advances it.
 type progress struct {
@@ -40,17 +43,17 @@ type progress struct {
 	queue *queue
 
 	earlier  []Progress // oldest first
-	key      []byte     // of this run
+	key      []byte     // of this incarnation
 	position atomic.Uint64
 	received atomic.Int64 // novelties of other replicas that are shown, and wait for the disk
 }
 
-// beginRun reads the earlier runs into p, and adds one.
-func (s *store) beginRun(p *progress, run uint64) error {
-	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: runsFrom, UpperBound: runsTo})
+// beginIncarnation reads the earlier incarnations into p, and adds one.
+func (s *store) beginIncarnation(p *progress, incarnation uint64) error {
+	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: incarnationsFrom, UpperBound: incarnationsTo})
 	if err == nil {
 		for ok := it.First(); ok; ok = it.Next() {
-			if key, value := it.Key()[len(runsFrom):], it.Value(); len(key) == 8 && len(value) == 8 {
+			if key, value := it.Key()[len(incarnationsFrom):], it.Value(); len(key) == 8 && len(value) == 8 {
 				p.earlier = append(p.earlier, Progress{Run: binary.BigEndian.Uint64(key), Position: binary.BigEndian.Uint64(value)})
 			}
 		}
@@ -60,10 +63,10 @@ func (s *store) beginRun(p *progress, run uint64) error {
 		return &StoreError{Dir: s.dir, What: "cannot read how far it has come", Err: err}
 	}
 	b := s.db.NewBatch()
-	for ; len(p.earlier) > keptRuns; p.earlier = p.earlier[1:] {
-		_ = b.Delete(runKey(p.earlier[0].Run), nil)
+	for ; len(p.earlier) > keptIncarnations; p.earlier = p.earlier[1:] {
+		_ = b.Delete(incarnationKey(p.earlier[0].Run), nil)
 	}
-	p.key = runKey(run)
+	p.key = incarnationKey(incarnation)
 	p.position.Store(firstPosition - 1)
 	return s.sync(p, b)
 }
@@ -97,7 +100,7 @@ func (pr *progress) noteLogged() { pr.received.Add(-1) }
 // shown names all that this replica has shown so far, but for changes of the ledger. It waits until that is durable.
 func (pr *progress) shown(ctx context.Context) (_ Progress, err error) {
 	if pr.received.Load() > 0 {
-		e := &entry{done: make(chan error, 1), bulk: true, replayed: true}
+		e := &entry{done: make(chan error, 1), bulk: true, noSync: true}
 		if err = pr.queue.put(e, false); err == nil {
 			err = pr.queue.wait(ctx, e)
 		}
@@ -105,7 +108,7 @@ func (pr *progress) shown(ctx context.Context) (_ Progress, err error) {
 	return pr.now(), err
 }
 
-// withShown adds that to a reply which has a part of a state for devices.
+// withShown adds what shown returns to a reply that has a part of a state for devices.
 func (pr *progress) withShown(ctx context.Context, r reply) (reply, error) {
 	p, err := pr.shown(ctx)
 	r.stamps = []wire.Stamp{p.stamp()}
@@ -121,13 +124,13 @@ func progressOf(s wire.Stamp) Progress { return Progress{s.Silo, s.Run, s.Number
 // lost says whether a stamp is of this store, and of a state that it has lost.
 func (pr *progress) lost(s wire.Stamp) bool {
 	p, now, earlier := progressOf(s), pr.now(), pr.earlier
-	switch at := slices.IndexFunc(earlier, func(run Progress) bool { return run.Run == p.Run }); {
+	switch at := slices.IndexFunc(earlier, func(old Progress) bool { return old.Run == p.Run }); {
 	case p.Store != now.Store || p.Position < firstPosition || p.Run == now.Run:
 		return false
 	case at >= 0:
 		return p.Position > earlier[at].Position
 	}
-	return len(earlier) < keptRuns || p.Run > earlier[0].Run
+	return len(earlier) < keptIncarnations || p.Run > earlier[0].Run
 }
 
 // Lost asks a store whether it has gone back to before a state. One that was removed has not, and one of an earlier release
@@ -149,8 +152,8 @@ func (h *Host) Lost(ctx context.Context, p Progress) (bool, error) {
 	return false, nil
 }
 
-// heard notes how far a source had come when it made a reply.
-func (in *Interests) heard(r reply) {
+// noteProgress notes how far a source had come when it made a reply.
+func (in *Interests) noteProgress(r reply) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	for _, s := range r.stamps {

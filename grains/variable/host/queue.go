@@ -16,54 +16,55 @@ const (
 	queueBytes = 32 << 20
 )
 
-// queue is what waits for the disk, in two lines, each in its order. Each batch takes from both, so that what thousands
-// of variables bring from other replicas does not stand before the write of a client.
+// queue holds the entries that wait for the disk. Any goroutine adds to it, and the committer takes batches. It has two lists,
+// each in order: bulk for what other replicas send, and entries for the rest. Each batch takes from both, so that a client's
+// write does not wait behind thousands of fetched variables. Its lock is a leaf.
 type queue struct {
-	mu      sync.Mutex
-	changed sync.Cond
-	entries []*entry
-	bulk    []*entry
-	bytes   int   // of both
-	busy    bool  // a batch was taken and is not done
-	rest    bool  // there is something to put to rest
-	closed  error // why nothing more is taken
+	mu        sync.Mutex
+	changed   sync.Cond
+	entries   []*entry
+	bulk      []*entry
+	bytes     int   // of both
+	busy      bool  // a batch was taken and is not done
+	unloadDue bool  // some variables may be unloaded
+	closed    error // why nothing more is taken
 
-	parting atomic.Bool // writers are refused; set under mu
+	handingOver atomic.Bool // writers are refused; set under mu
 
 	halted context.Context // ends when nobody is to wait for the disk any more
 	halt   context.CancelCauseFunc
 }
 
-// entry is one thing that waits for the disk.
+// entry is one thing that waits for the disk: usually a delta of a variable.
 type entry struct {
-	variable  *variable // nil: nothing to write but settled, only to be told when all before in its line is durable
-	delta     []byte
-	alone     summary    // of delta as a state, if it may stay encoded: see packed.go
-	own       []byte     // nil: unchanged
-	receipt   string     // the id of the write; "": it has none
-	ticket    uint64     // the machine's, for what it has joined already; 0: to be joined when durable
-	repaired  bool       // others have it: it is not sent to them, and passes find where that is wrong
-	original  bool       // it is a write that begins here: no other replica or ledger has it
-	applied   bool       // it is from the ledger, which the other replicas apply, too
-	replayed  bool       // it needs no fsync of its own: see write
-	logs      bool       // what is unlogged is to be written with it
-	merged    bool       // it was unlogged: its variable shows it, and watchers were told
-	settled   []byte     // who kept variables when all was heard; nil: unchanged
-	at        *placing   // by which a writer found this silo to be a replica; nil: nobody asked
-	displaced bool       // another silo keeps it, which may lack this: it is handed over
-	done      chan error // told once; nil: nobody waits. Capacity 1.
-	pos       uint64     // of the ledger, of whose entry there this is the last; 0: of none
-	bulk      bool       // other replicas have it, and no writer waits for it: it stands in a line of its own
+	variable    *variable // nil: there is no delta, and done says when all earlier entries of its list are durable
+	delta       []byte
+	packed      summary    // of delta as a state, if it may stay encoded: see packed.go
+	own         []byte     // nil: unchanged
+	receipt     string     // the id of the write; "": it has none
+	ticket      uint64     // of a novelty that the machine has joined already; 0: it is joined when it is durable
+	noRelay     bool       // other replicas have it: it is not sent to them, and comparisons find where that is wrong
+	original    bool       // it is a write that begins here: no other replica or ledger has it
+	fromLedger  bool       // it is from the ledger, which the other replicas apply, too
+	noSync      bool       // it needs no fsync of its own: see committer.write
+	flush       bool       // what is unlogged is to be written with it
+	wasUnlogged bool       // it was unlogged: its variable shows it, and watchers were told
+	keepers     []byte     // the record for keepersKey; nil: unchanged
+	at          *placement // the placement by which this silo took it; nil: none was asked
+	displaced   bool       // another silo keeps it, which may lack this: it is handed over
+	done        chan error // told once; nil: nobody waits. Capacity 1.
+	pos         uint64     // on the last delta of an entry of the ledger: that entry's position; else 0
+	bulk        bool       // other replicas have it, and no writer waits for it: it goes into queue.bulk
 
 	then func() error // is called after its batch; an error fails the host
 
-	later   bool   // it stays unlogged
-	seq     uint64 // in the variable's log
-	novelty []byte
-	err     error
+	staysUnlogged bool   // it is joined, but not written yet: see unlogged.go
+	seq           uint64 // in the variable's log
+	novelty       []byte
+	err           error
 }
 
-func (e *entry) size() int { return len(e.delta) + len(e.own) + len(e.settled) + 64 }
+func (e *entry) size() int { return len(e.delta) + len(e.own) + len(e.keepers) + 64 }
 
 func newQueue() *queue {
 	q := &queue{}
@@ -72,8 +73,7 @@ func newQueue() *queue {
 	return q
 }
 
-// put adds an entry, or says why nothing is taken any more. Where it may wait it does so while the queue
-// is full.
+// put adds an entry, or says why the queue takes none any more. With wait, it waits while the queue is full.
 func (q *queue) put(e *entry, wait bool) error {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -83,61 +83,61 @@ func (q *queue) put(e *entry, wait bool) error {
 	if q.closed != nil {
 		return q.closed
 	}
-	if q.parting.Load() && e.original {
-		return errParting
+	if q.handingOver.Load() && e.original {
+		return errHandingOver
 	}
-	line := &q.entries
+	list := &q.entries
 	if e.bulk {
-		line = &q.bulk
+		list = &q.bulk
 	}
-	*line = append(*line, e)
+	*list = append(*list, e)
 	q.bytes += e.size()
 	q.changed.Broadcast()
 	return nil
 }
 
-// tell has the next batch say that there is something to put to rest. Nobody waits for that.
-func (q *queue) tell() {
+// requestUnload has the committer run the unloader after its next batch. It does not wait for that.
+func (q *queue) requestUnload() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.rest = q.closed == nil
+	q.unloadDue = q.closed == nil
 	q.changed.Broadcast()
 }
 
-// take waits for entries and returns those of the next batch, and whether there is something to put to rest; neither when
-// the queue is closed and empty. The batch that was taken before is done.
-func (q *queue) take(bulkLimit int) (all []*entry, rest bool) {
+// take waits for entries, and returns the next batch and whether the unloader is due. It returns neither when the queue is
+// closed and empty. Calling it says that the batch before is done.
+func (q *queue) take(bulkLimit int) (all []*entry, unload bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.busy = false
-	for len(q.entries)+len(q.bulk) == 0 && !q.rest && q.closed == nil {
+	for len(q.entries)+len(q.bulk) == 0 && !q.unloadDue && q.closed == nil {
 		q.changed.Wait()
 	}
-	rest, q.rest = q.rest, false
+	unload, q.unloadDue = q.unloadDue, false
 	batch, size := first(&q.entries, batchBytes)
 	bulk, more := first(&q.bulk, max(size, bulkLimit))
 	q.bytes -= size + more
 	q.busy = len(batch)+len(bulk) > 0
 	q.changed.Broadcast()
-	return append(batch, bulk...), rest
+	return append(batch, bulk...), unload
 }
 
-// first takes the first entries of a line, up to that many bytes.
-func first(line *[]*entry, limit int) (taken []*entry, size int) {
+// first takes the first entries of a list, up to that many bytes.
+func first(list *[]*entry, limit int) (taken []*entry, size int) {
 	n := 0
-	for n < len(*line) && size < limit {
-		size += (*line)[n].size()
+	for n < len(*list) && size < limit {
+		size += (*list)[n].size()
 		n++
 	}
-	taken, *line = (*line)[:n:n], (*line)[n:]
+	taken, *list = (*list)[:n:n], (*list)[n:]
 	return taken, size
 }
 
-// part refuses writers from now on. It still takes what the ledger and other replicas bring.
-func (q *queue) part() {
+// refuseWriters refuses writers from now on. It still takes what the ledger and other replicas bring.
+func (q *queue) refuseWriters() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.parting.Store(true)
+	q.handingOver.Store(true)
 }
 
 // close refuses what comes from now on.
@@ -166,13 +166,13 @@ func (q *queue) idle() bool {
 
 // durable returns when all entries that were queued before are durable.
 func (q *queue) durable(ctx context.Context) error {
-	lines := []*entry{{done: make(chan error, 1)}, {done: make(chan error, 1), bulk: true}}
-	for _, e := range lines {
+	markers := []*entry{{done: make(chan error, 1)}, {done: make(chan error, 1), bulk: true}}
+	for _, e := range markers {
 		if err := q.put(e, false); err != nil {
 			return err
 		}
 	}
-	return firstOf(q.wait(ctx, lines[0]), q.wait(ctx, lines[1]))
+	return firstOf(q.wait(ctx, markers[0]), q.wait(ctx, markers[1]))
 }
 
 // wait waits for an entry that is queued.
@@ -189,7 +189,7 @@ func (q *queue) wait(ctx context.Context, e *entry) error {
 
 // betweenBatches has the goroutine that commits call f, and waits for that.
 func (q *queue) betweenBatches(f func() error) error {
-	e := &entry{then: f, replayed: true, done: make(chan error, 1)}
+	e := &entry{then: f, noSync: true, done: make(chan error, 1)}
 	if err := q.put(e, false); err != nil {
 		return err
 	}

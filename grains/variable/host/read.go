@@ -6,7 +6,7 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// A caller on this silo reads the nearest replica, which may be this one. states.go has the reads from other nodes.
+// A caller on this silo reads the nearest replica, which may be this one. pagedread.go has the reads from other nodes.
 
 // Read calls use with the variable's object if this silo is a replica, and with a copy of the nearest
 // replica's otherwise. use must not keep or change the object, nor call the host; the variable is locked
@@ -29,9 +29,9 @@ func (h *Host) ReadAt(ctx context.Context, id wire.ID, after uint64, use func(wi
 	if err != nil {
 		return 0, err
 	}
-	err = h.placer.nearest(ctx, k, id, func(by *placing) error {
+	err = h.placer.nearest(ctx, k, id, func(by *placement) error {
 		read := func() error {
-			h.position.await(ctx, max(after, h.remote.known.of(id)))
+			h.position.await(ctx, max(after, h.remote.recent.of(id)))
 			at = h.position.now()
 			stamps, err := h.readAs(ctx, target{by, k, id}, d, func() error { return h.readHere(k, id, use) })
 			d.served(id, stamps)
@@ -43,7 +43,7 @@ func (h *Host) ReadAt(ctx context.Context, id wire.ID, after uint64, use func(wi
 		return advance(how.Tail, id, func(r request) (reply, error) { return h.trails.tail(ctx, id, r, tailTime) }, read)
 	}, func() (err error) {
 		at, err = h.remote.read(ctx, id, after, use, h.cfg.Self, h.followedStamp(how, id)...)
-		if err != nil && !d.any() && how.Tail == nil && h.placing.Load().follow(h.cfg.Self, id) && h.table.get(id) != nil {
+		if err != nil && !d.any() && how.Tail == nil && h.placement.Load().isFollowing(h.cfg.Self, id) && h.table.get(id) != nil {
 			return h.readHere(k, id, use)
 		}
 		return err

@@ -126,7 +126,8 @@ func (s *store) loadReceipts(r *receipts) error {
 // refusalOf names the receipt of a refusal. No id is as long.
 func refusalOf(id string) string { return id + strings.Repeat("!", maxReceipt+1) }
 
-// mutateOnce is borrowing for a write that may have an id, which the caller serves. Once a repetition was refused, all tries are.
+// mutateOnce is mutate for a write that may have an id. The caller has called receipts.serve for the id. Once a repetition was
+// refused for lack of rights, all tries are.
 func (ln *lender) mutateOnce(ctx context.Context, t target, op []byte, d demands) (delta []byte, err error) {
 	if len(d.once) > maxReceipt {
 		return nil, fmt.Errorf("variable %v: %w: the id of a write has more than %d bytes", t.id, wire.ErrTooLarge, maxReceipt)
@@ -139,7 +140,7 @@ func (ln *lender) mutateOnce(ctx context.Context, t target, op []byte, d demands
 	case err != nil:
 		return nil, err
 	case refused:
-		_, _, err = t.kind.Lattice.Effect(trier, nil, op) // who has no rights
+		_, _, err = t.kind.Lattice.Effect(trialActor, nil, op) // that actor has no rights
 		err = fmt.Errorf("variable %v: an earlier try was refused: %w", t.id, firstOf(err, &crdt.NoRights{}))
 	default:
 		delta, err = ln.mutate(ctx, t, op, d.once)
@@ -165,7 +166,7 @@ func (w *writer) logRefusal(ctx context.Context, id string) error {
 }
 
 // enqueueOnce is enqueue for a write whose id the caller serves. For one that was made before it queues an entry without a change.
-func (w *writer) enqueueOnce(v *variable, op []byte, at *placing, id string, a *admission) (*entry, error) {
+func (w *writer) enqueueOnce(v *variable, op []byte, at *placement, id string, a *admission) (*entry, error) {
 	made, err := w.hasReceipt(id)
 	if err != nil {
 		return nil, err

@@ -24,16 +24,16 @@ const (
 // replicator drives the replica.Machine, which keeps the variables here equal to those of the other silos. It gives the machine
 // messages, durable writes and ticks, and carries out its effects: it sends messages, and queues what has arrived.
 type replicator struct {
-	cfg       *Config
-	lifetime  *lifetime
-	placing   *placingPointer
-	table     *table
-	queue     *queue
-	progress  *progress
-	notes     *notes
-	unlogged  *unlogged
-	exchange  *exchange
-	displaced signal
+	cfg          *Config
+	lifetime     *lifetime
+	placement    *placementPointer
+	table        *table
+	queue        *queue
+	progress     *progress
+	dependencies *dependencies
+	unlogged     *unlogged
+	exchange     *exchange
+	displaced    signal
 
 	start  time.Time  // the zero of the machine's time
 	others sync.Mutex // held, before mu, while a message is taken: so a writer waits for one message, not for all
@@ -70,12 +70,12 @@ type peer struct {
 	incarnation uint64
 	up          bool
 	out         chan replica.Send // capacity outbox
-	lacks       []*variable       // what it is being brought in pieces, see bring.go
+	lacks       []*variable       // what is being sent to it in pieces, see large.go
 
-	bringing wire.Failing
+	failing wire.Failing // of those transfers
 }
 
-// report is what is told once.
+// report names a failure that is logged only once.
 type report struct {
 	variable wire.ID
 	peer     machine.NodeID
@@ -95,13 +95,13 @@ func (rep *replicator) step(in replica.Input) {
 			}
 		case replica.Log:
 			rep.progress.noteReceived()
-			// When nothing is taken any more it is never acknowledged, and comes again in another run.
+			// When nothing is taken any more it is never acknowledged, and comes again after a restart.
 			_ = rep.queue.put(&entry{variable: rep.table.get(e.Key), delta: e.Novelty, ticket: e.Ticket, bulk: true}, false)
 		case replica.Changed:
 			rep.changed = append(rep.changed, change{e.Key, e.Novelty})
 		case replica.Large:
 			if p, v := rep.peers[e.Peer], rep.table.get(e.Key); p != nil && v != nil {
-				rep.bring(p, v)
+				rep.sendInPieces(p, v)
 			}
 		case replica.Failed:
 			rep.report(e)
@@ -140,25 +140,25 @@ func (rep *replicator) open(id wire.ID) (replica.Object, error) {
 	return v, rep.table.err()
 }
 
-// shares says whether this silo and another both keep a variable, at least one of them because the view
-// says so: those that only follow hear from those.
+// shares says whether this silo and another both keep a variable, and at least one of them is its replica. Two followers do
+// not talk to each other.
 func (rep *replicator) shares(id wire.ID, node machine.NodeID) bool {
 	p, k := rep.peers[node], rep.cfg.Kinds[id.Kind()].Variable()
 	if p == nil || k == nil || rep.table.deleted.has(id) {
 		return false
 	}
-	at := rep.placing.Load()
+	at := rep.placement.Load()
 	here, there := isReplica(at.view, k, id, rep.cfg.Self), isReplica(at.view, k, id, p.silo)
-	return here && there || here && at.follow(p.silo, id) || there && at.follow(rep.cfg.Self, id)
+	return here && there || here && at.isFollowing(p.silo, id) || there && at.isFollowing(rep.cfg.Self, id)
 }
 
-// fetching says whether what another silo has is about to come, because this silo listens to it for the first time. If
-// that fails, comparisons bring it as well as they can.
+// fetching says whether this silo is catching up with another for the first time, so that the machine need not compare with
+// it. If catching up fails, the machine's comparisons bring what they can.
 func (rep *replicator) fetching(node machine.NodeID) bool {
-	p, at := rep.peers[node], rep.placing.Load()
-	return p != nil && slices.ContainsFunc(at.arrivals, func(a *arrival) bool {
-		_, asked := a.asked.Load(p.silo)
-		return !asked && slices.Contains(a.missing(at.view, rep.cfg.Self), p.silo)
+	p, at := rep.peers[node], rep.placement.Load()
+	return p != nil && slices.ContainsFunc(at.keeperChanges, func(kc *keeperChange) bool {
+		_, asked := kc.asked.Load(p.silo)
+		return !asked && slices.Contains(kc.missing(at.view, rep.cfg.Self), p.silo)
 	})
 }
 
@@ -201,15 +201,15 @@ func (rep *replicator) deliver(p *peer) {
 		case m := <-p.out:
 			// The machine repeats what does not arrive.
 			switch message := m.Message; {
-			case !rep.notes.isTrusted():
+			case !rep.dependencies.isTrusted():
 			case m.Repair || len(message) > rep.cfg.Limit:
-				message, _ = rep.notes.withSeen(message, 0)
+				message, _ = rep.dependencies.withSeen(message, 0)
 				_ = rep.cfg.Repairs.Notify(p.silo, message)
 			default:
 				if time.Since(began) > retellTime {
 					told, began = 0, time.Now()
 				}
-				if message, told = rep.notes.withSeen(message, told); rep.cfg.Replicas.Notify(p.silo, message) != nil {
+				if message, told = rep.dependencies.withSeen(message, told); rep.cfg.Replicas.Notify(p.silo, message) != nil {
 					told = 0
 				}
 			}
@@ -232,12 +232,12 @@ func (rep *replicator) receive(from view.SiloID, incarnation uint64, payload []b
 // share tells the machine of a batch that is durable and joined. It returns the novelties of which watchers have to be told.
 func (rep *replicator) share(batch []*entry) []change {
 	rep.mu.Lock()
-	now := rep.placing.Load()
+	now := rep.placement.Load()
 	for i, e := range batch {
 		if i%publishAtOnce == publishAtOnce-1 {
 			rep.mu.Unlock()
 			rep.mu.Lock()
-			now = rep.placing.Load()
+			now = rep.placement.Load()
 		}
 		if e.displaced || e.at != nil && e.at != now && !now.holds(rep.cfg.Kinds[e.variable.id.Kind()].Variable(), e.variable.id) {
 			rep.displaced.raise() // the view came in between
@@ -248,16 +248,16 @@ func (rep *replicator) share(batch []*entry) []change {
 				rep.step(replica.Logged{Ticket: e.ticket})
 			}
 		case e.variable == nil:
-		case e.merged:
+		case e.wasUnlogged:
 			rep.machine.Add(e.variable.id, e.variable)
 		case len(e.novelty) > 0:
 			rep.machine.Add(e.variable.id, e.variable)
 			if e.bulk && e.variable.base+e.variable.log <= logMin {
 				rep.machine.Count(e.variable.id)
 			}
-			// What is larger, Apply brought, here as elsewhere. For what is replayed see noteApplied.
-			if len(e.novelty) <= rep.cfg.Limit-slack && !e.repaired && !e.replayed {
-				rep.step(replica.Local{Key: e.variable.id, Novelty: e.novelty, Spare: e.applied})
+			// A larger novelty came from Apply, which the other replicas call too. For noSync, see unlogged.noteApplied.
+			if len(e.novelty) <= rep.cfg.Limit-slack && !e.noRelay && !e.noSync {
+				rep.step(replica.Local{Key: e.variable.id, Novelty: e.novelty, Spare: e.fromLedger})
 			}
 			rep.changed = append(rep.changed, change{e.variable.id, e.novelty})
 		}
@@ -280,7 +280,7 @@ func (rep *replicator) tick() {
 		rep.step(replica.Applied{Deltas: applied})
 	}
 	if due {
-		_ = rep.queue.put(&entry{logs: true, replayed: true}, false) // if the queue is closed, the ledger still has the deltas
+		_ = rep.queue.put(&entry{flush: true, noSync: true}, false) // if the queue is closed, the ledger still has the deltas
 	}
 	rep.step(replica.Tick{})
 }
@@ -288,8 +288,8 @@ func (rep *replicator) tick() {
 // addStored gives the machine a variable that Open has read. No other goroutine runs yet.
 func (rep *replicator) addStored(v *variable) { rep.machine.Add(v.id, v) }
 
-// rest puts a variable to rest, unless something of it is under way.
-func (rep *replicator) rest(v *variable) bool {
+// unload takes a variable out of the machine and out of memory. It is false if something of the variable is under way.
+func (rep *replicator) unload(v *variable) bool {
 	v.Hash()      // which may take long
 	rep.mu.Lock() // nobody else joins anything meanwhile
 	defer rep.mu.Unlock()
@@ -297,7 +297,7 @@ func (rep *replicator) rest(v *variable) bool {
 	if !rep.machine.Rest(v.id) {
 		return false
 	}
-	if !rep.table.rest(v, s) {
+	if !rep.table.unload(v, s) {
 		rep.machine.Add(v.id, v)
 		return false
 	}
@@ -334,7 +334,7 @@ func (rep *replicator) eachTransfer(f func(*wire.Failing)) {
 	rep.mu.Lock()
 	defer rep.mu.Unlock()
 	for _, p := range rep.peers {
-		f(&p.bringing)
+		f(&p.failing)
 	}
 }
 
@@ -342,8 +342,8 @@ func (rep *replicator) eachTransfer(f func(*wire.Failing)) {
 func (rep *replicator) synced() bool {
 	rep.mu.Lock()
 	defer rep.mu.Unlock()
-	at := rep.placing.Load()
-	return at.view != nil && len(at.arrivals) == 0 && rep.unlogged.idle() && rep.queue.idle() && rep.machine.Idle()
+	at := rep.placement.Load()
+	return at.view != nil && len(at.keeperChanges) == 0 && rep.unlogged.idle() && rep.queue.idle() && rep.machine.Idle()
 }
 
 // lags is Host.Lags.

@@ -20,8 +20,8 @@ import (
 // Request and reply both carry the state. So if a round changes nothing, nobody within reach has rights or is about to get any.
 
 const (
-	// borrowPatience bounds how long one write asks. Other writes may use or borrow what it was given.
-	borrowPatience = 3 * time.Second
+	// maxBorrowTime bounds how long one write asks. Other writes may use or borrow what it was given.
+	maxBorrowTime = 3 * time.Second
 	// borrowPause is the longest pause between rounds. Pauses are random, so that one of two rivals wins.
 	borrowPause = 200 * time.Millisecond
 	// borrowTime bounds a round.
@@ -41,14 +41,14 @@ type lender struct {
 	writer   *writer
 }
 
-// mutate is mutateHere, which borrows rights if it lacks some.
+// mutate is writer.mutate, and borrows rights if the write lacks some.
 func (ln *lender) mutate(ctx context.Context, t target, op []byte, once string) ([]byte, error) {
 	l, lends := t.kind.Lattice.(wire.LendingLattice)
 	if !lends {
 		return ln.writer.mutate(ctx, t, op, once)
 	}
 	var asked uint64 // the hash before the last round
-	var inherited bool
+	var reclaimed bool
 	var left error // why rights of stores that are gone have not returned
 	for began, pause := time.Now(), time.Duration(0); ; pause = max(backoff.Next(pause, borrowPause), time.Millisecond) {
 		delta, err := ln.writer.mutate(ctx, t, op, once)
@@ -61,9 +61,9 @@ func (ln *lender) mutate(ctx context.Context, t target, op []byte, once string) 
 			ln.refresh(ctx, t)
 			own, all = ln.rights(l, t.id)
 		}
-		stuck := own == lack.Have && ln.table.has(t.id, asked) || time.Since(began) > borrowPatience
-		if stuck && all >= lack.Want && !inherited {
-			if inherited, left = ln.inherit(ctx, t); inherited {
+		stuck := own == lack.Have && ln.table.has(t.id, asked) || time.Since(began) > maxBorrowTime
+		if stuck && all >= lack.Want && !reclaimed {
+			if reclaimed, left = ln.reclaim(ctx, t); reclaimed {
 				began, asked = time.Now(), 0
 				continue
 			}
@@ -82,7 +82,7 @@ func (ln *lender) mutate(ctx context.Context, t target, op []byte, once string) 
 type shortage struct {
 	lack  *crdt.NoRights
 	count uint64
-	left  error // see inherit
+	left  error // why rights of stores that are gone were not reclaimed
 }
 
 func (e *shortage) Error() string {
@@ -111,6 +111,7 @@ func (ln *lender) refresh(ctx context.Context, t target) {
 	all.Wait()
 }
 
+// rights returns this store's rights to a counter, and those of all actors together.
 func (ln *lender) rights(l wire.LendingLattice, id wire.ID) (own, all uint64) {
 	if v := ln.table.get(id); v != nil {
 		v.use(func(o wire.Object) { own, all = l.Rights(o, ln.cfg.Actor) })

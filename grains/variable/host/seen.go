@@ -45,7 +45,7 @@ func (w LastWrite) after(other LastWrite) bool {
 	return cmp.Or(cmp.Compare(w.Run, other.Run), cmp.Compare(w.Position, other.Position)) > 0
 }
 
-// passesOver says that w's run began without an earlier write of its store. So w may have that write's name.
+// passesOver says that w's incarnation began without an earlier write of its store. So w may have that write's name.
 func (w LastWrite) passesOver(earlier LastWrite) bool {
 	return earlier.Run < w.Run && earlier.after(LastWrite{Run: w.RunBefore, Position: w.PositionBefore})
 }
@@ -84,7 +84,7 @@ const (
 )
 
 // dependencies keeps the Seen of a host, and compares it with those of other silos. It does not change before the host is trusted.
-type notes struct {
+type dependencies struct {
 	cfg      *Config
 	progress *progress
 	fail     func(error) // Host.fail
@@ -112,52 +112,52 @@ func (s *store) seen() (all Seen, _ error) {
 }
 
 // take keeps a write unless a later one of its store is known. The caller holds mu.
-func (n *notes) take(w LastWrite) {
-	if !w.after(n.now.of(w.Store)) {
+func (d *dependencies) take(w LastWrite) {
+	if !w.after(d.now.of(w.Store)) {
 		return
 	}
-	n.now.Writes = append(slices.DeleteFunc(n.now.Writes, func(old LastWrite) bool { return old.Store == w.Store }), w)
-	n.version++
-	n.versions[w.Store] = n.version
+	d.now.Writes = append(slices.DeleteFunc(d.now.Writes, func(old LastWrite) bool { return old.Store == w.Store }), w)
+	d.version++
+	d.versions[w.Store] = d.version
 }
 
 // takeEntry is take for the ledger.
-func (n *notes) takeEntry(era, position uint64) {
-	if position > n.now.Position {
-		n.now.Era, n.now.Position = era, position
-		n.version++
+func (d *dependencies) takeEntry(era, position uint64) {
+	if position > d.now.Position {
+		d.now.Era, d.now.Position = era, position
+		d.version++
 	}
 }
 
 // Seen returns on what the variables here depend.
-func (h *Host) Seen() Seen { return h.notes.current() }
+func (h *Host) Seen() Seen { return h.dependencies.current() }
 
 // current returns a copy of the Seen.
-func (n *notes) current() Seen {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	s := n.now
+func (d *dependencies) current() Seen {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	s := d.now
 	s.Writes = slices.Clone(s.Writes)
 	return s
 }
 
 // Trust lets a host with Config.OnTrial exchange variables with other silos. Call it once.
-func (h *Host) Trust() { h.notes.trust() }
+func (h *Host) Trust() { h.dependencies.trust() }
 
 // trust ends the trial, and forgets the stores that the membership has forgotten.
-func (n *notes) trust() {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	n.now.Writes = slices.DeleteFunc(n.now.Writes, func(w LastWrite) bool { return !n.remembers(w.Store) })
-	close(n.trusted)
+func (d *dependencies) trust() {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.now.Writes = slices.DeleteFunc(d.now.Writes, func(w LastWrite) bool { return !d.remembers(w.Store) })
+	close(d.trusted)
 }
 
 // IsTrusted is false until a host with Config.OnTrial is told to Trust.
-func (h *Host) IsTrusted() bool { return h.notes.isTrusted() }
+func (h *Host) IsTrusted() bool { return h.dependencies.isTrusted() }
 
-func (n *notes) isTrusted() bool {
+func (d *dependencies) isTrusted() bool {
 	select {
-	case <-n.trusted:
+	case <-d.trusted:
 		return true
 	default:
 		return false
@@ -165,26 +165,26 @@ func (n *notes) isTrusted() bool {
 }
 
 // remembers says whether a store is this one, or the membership still lists it.
-func (n *notes) remembers(store uint64) bool {
-	v := n.cfg.Views.Current()
-	return v == nil || store == uint64(nodeOf(n.cfg.Self)) || slices.ContainsFunc(v.Members, func(m view.Member) bool { return uint64(nodeOf(m.ID)) == store })
+func (d *dependencies) remembers(store uint64) bool {
+	v := d.cfg.Views.Current()
+	return v == nil || store == uint64(nodeOf(d.cfg.Self)) || slices.ContainsFunc(v.Members, func(m view.Member) bool { return uint64(nodeOf(m.ID)) == store })
 }
 
 // SeeEntry notes an entry of the ledger, before its changes are given to ApplyAt.
-func (h *Host) SeeEntry(era, position uint64) { h.notes.seeEntry(era, position) }
+func (h *Host) SeeEntry(era, position uint64) { h.dependencies.seeEntry(era, position) }
 
-func (n *notes) seeEntry(era, position uint64) {
-	if n.isTrusted() {
-		n.mu.Lock()
-		defer n.mu.Unlock()
-		n.takeEntry(era, position)
+func (d *dependencies) seeEntry(era, position uint64) {
+	if d.isTrusted() {
+		d.mu.Lock()
+		defer d.mu.Unlock()
+		d.takeEntry(era, position)
 	}
 }
 
 // writeSeen adds the Seen to a batch, unless that is stored. writes says that the batch has writes of this store. Such a batch
 // must be synced next, and then durable must be called.
-func writeSeen(b *pebble.Batch, n *notes, writes bool) (durable func()) {
-	record, durable := n.record(writes)
+func writeSeen(b *pebble.Batch, d *dependencies, writes bool) (durable func()) {
+	record, durable := d.record(writes)
 	if record != nil {
 		_ = b.Set(seenKey, record, nil) // a batch in memory cannot fail
 	}
@@ -192,42 +192,42 @@ func writeSeen(b *pebble.Batch, n *notes, writes bool) (durable func()) {
 }
 
 // record encodes the Seen for writeSeen. The record is nil if the store has it already.
-func (n *notes) record(writes bool) (record []byte, durable func()) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
+func (d *dependencies) record(writes bool) (record []byte, durable func()) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
 	if !writes {
-		if n.stored != n.version {
-			n.stored = n.version
-			record = n.now.Append(nil)
+		if d.stored != d.version {
+			d.stored = d.version
+			record = d.now.Append(nil)
 		}
 		return record, func() {}
 	}
-	at := n.progress.now()
-	own := n.now.of(at.Store)
+	at := d.progress.now()
+	own := d.now.of(at.Store)
 	if own.Run != at.Run {
 		own.RunBefore, own.PositionBefore = own.Run, own.Position
 	}
 	own.Run, own.Position = at.Run, at.Position+1
-	next := n.now
+	next := d.now
 	next.Writes = append(slices.DeleteFunc(slices.Clone(next.Writes), func(w LastWrite) bool { return w.Store == at.Store }), own)
 	return next.Append(nil), func() {
-		n.mu.Lock()
-		defer n.mu.Unlock()
-		n.take(own)
+		d.mu.Lock()
+		defer d.mu.Unlock()
+		d.take(own)
 	}
 }
 
 // withSeen returns a message with what the Seen has gained after a version, and the present version. Version 0 stands for all.
-func (n *notes) withSeen(message []byte, after uint64) (_ []byte, version uint64) {
-	n.mu.Lock()
-	news := Seen{Era: n.now.Era, Position: n.now.Position}
-	for _, w := range n.now.Writes {
-		if after == 0 || n.versions[w.Store] > after {
+func (d *dependencies) withSeen(message []byte, after uint64) (_ []byte, version uint64) {
+	d.mu.Lock()
+	news := Seen{Era: d.now.Era, Position: d.now.Position}
+	for _, w := range d.now.Writes {
+		if after == 0 || d.versions[w.Store] > after {
 			news.Writes = append(news.Writes, w)
 		}
 	}
-	version = n.version
-	n.mu.Unlock()
+	version = d.version
+	d.mu.Unlock()
 	if after != 0 && after == version {
 		return message, version
 	}
@@ -238,8 +238,8 @@ func (n *notes) withSeen(message []byte, after uint64) (_ []byte, version uint64
 var errOnTrial = fmt.Errorf("the silo has yet to compare its directory with those of the others: %w", wire.ErrNotExecuted)
 
 // takeSeen takes the Seen of a message, and says whether it has one. After an error the rest of the message must not be taken.
-func (n *notes) takeSeen(from view.SiloID, message []byte) (told bool, _ error) {
-	if !n.isTrusted() {
+func (d *dependencies) takeSeen(from view.SiloID, message []byte) (told bool, _ error) {
+	if !d.isTrusted() {
 		return false, errOnTrial
 	}
 	var theirs Seen
@@ -253,44 +253,44 @@ func (n *notes) takeSeen(from view.SiloID, message []byte) (told bool, _ error) 
 	if !told {
 		return false, nil
 	}
-	n.mu.Lock()
-	older := n.now.Lacks(n.cfg.Self, theirs) || n.now.Repeats(n.cfg.Self, theirs)
-	misfits := older || n.now.Outdated(theirs)
+	d.mu.Lock()
+	older := d.now.Lacks(d.cfg.Self, theirs) || d.now.Repeats(d.cfg.Self, theirs)
+	misfits := older || d.now.Outdated(theirs)
 	if !misfits {
-		n.takeEntry(theirs.Era, theirs.Position)
+		d.takeEntry(theirs.Era, theirs.Position)
 		for _, w := range theirs.Writes {
-			if n.versions[w.Store] != 0 || n.remembers(w.Store) {
-				n.take(w)
+			if d.versions[w.Store] != 0 || d.remembers(w.Store) {
+				d.take(w)
 			}
 		}
 	}
-	n.mu.Unlock()
-	if misfits && n.cfg.Misfit != nil { // the silos did not reach each other when they started
-		n.fail(n.cfg.Misfit(from, older))
+	d.mu.Unlock()
+	if misfits && d.cfg.Misfit != nil { // the silos did not reach each other when they started
+		d.fail(d.cfg.Misfit(from, older))
 		return false, errFailed
 	}
 	return true, nil
 }
 
-// noting is a Transport whose requests and their replies have a Seen, if they can carry the changes of a replica.
-type noting struct {
+// seenTransport is a Transport whose requests and their replies have a Seen, if they can carry the changes of a replica.
+type seenTransport struct {
 	Transport
-	notes *notes
+	dependencies *dependencies
 }
 
-func (t noting) Request(ctx context.Context, to view.SiloID, payload []byte) ([]byte, error) {
+func (t seenTransport) Request(ctx context.Context, to view.SiloID, payload []byte) ([]byte, error) {
 	if isForCaller(payload) {
 		return t.Transport.Request(ctx, to, payload)
 	}
 	select {
-	case <-t.notes.trusted:
+	case <-t.dependencies.trusted:
 	case <-ctx.Done():
 		return nil, errOnTrial
 	}
-	payload, _ = t.notes.withSeen(payload, 0)
+	payload, _ = t.dependencies.withSeen(payload, 0)
 	reply, err := t.Transport.Request(ctx, to, payload)
 	if err == nil {
-		_, err = t.notes.takeSeen(to, reply)
+		_, err = t.dependencies.takeSeen(to, reply)
 	}
 	return reply, err
 }

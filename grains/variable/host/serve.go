@@ -9,11 +9,14 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// Other silos and clients reach a host through ServeRequest and ServeNotify. serve passes each request to the part that
+// answers it. The functions that take a payload let a silo look at a request before the host gets it.
+
 // ServeRequest answers a request of another silo's host or of a Client, whose from is "": the handler of
 // the transport Requests. What goes wrong is part of the answer, so that its identity travels; the error
 // is always nil.
 func (h *Host) ServeRequest(ctx context.Context, from view.SiloID, payload []byte) ([]byte, error) {
-	told, err := h.notes.takeSeen(from, payload)
+	told, err := h.dependencies.takeSeen(from, payload)
 	if err != nil && (err != errOnTrial || firstOp(payload) != opLost) { // that answer has no variable, and devices depend on it
 		return Refused(err), nil
 	}
@@ -33,7 +36,7 @@ func (h *Host) ServeRequest(ctx context.Context, from view.SiloID, payload []byt
 	}
 	b := answer.append(nil)
 	if told {
-		b, _ = h.notes.withSeen(b, 0)
+		b, _ = h.dependencies.withSeen(b, 0)
 	}
 	return b, nil
 }
@@ -130,12 +133,12 @@ func (h *Host) serve(ctx context.Context, from view.SiloID, r request) (reply, e
 		return h.replicator.since(from, id, r.body)
 	}
 	at := h.placer.replicaBy(k, id)
-	if (r.op == opDigest || r.op == opTake) && from != "" && (at.takes(k, id) || at.parts(from, k, id)) {
+	if (r.op == opDigest || r.op == opTake) && from != "" && (at.takes(k, id) || at.isLeavingReplica(from, k, id)) {
 		if r.op == opTake {
 			return reply{}, h.exchange.take(ctx, from, k, id, r.body)
 		}
 		var digest []byte
-		if v := h.table.look(id); v != nil {
+		if v := h.table.peek(id); v != nil {
 			digest = v.Digest()
 		}
 		return bounded(id, digest, h.cfg.RepairLimit)
@@ -156,7 +159,7 @@ func (h *Host) serve(ctx context.Context, from view.SiloID, r request) (reply, e
 	return reply{}, fmt.Errorf("request %d to a host of variables: %w: this silo's release does not know it", r.op, wire.ErrUnsupported)
 }
 
-// serveUser answers what the handles of variables ask.
+// serveUser answers a read or a write of an application, if this silo serves the variable.
 func (h *Host) serveUser(ctx context.Context, t target, r request) (reply, error) {
 	repeated := r.op == opMutate && r.again && r.once != "" && t.at.view != nil // no other silo has its receipt
 	if err := h.placer.serves(t); err != nil && !repeated {
@@ -191,7 +194,7 @@ func (h *Host) answerUser(ctx context.Context, t target, r request) (answer repl
 		h.position.await(ctx, r.applied)
 		position = h.position.now()
 		stamps, err = h.readAs(ctx, t, r.demands, func() (err error) {
-			answer, err = h.states.read(t.kind, t.id, r)
+			answer, err = h.pagedReads.read(t.kind, t.id, r)
 			return err
 		})
 	}
@@ -211,7 +214,7 @@ func bounded(id wire.ID, body []byte, limit int) (reply, error) {
 // ServeNotify takes a message of another silo's host: the handler of the transport Replicas. It does not
 // block for the disk or the network, and keeps payload.
 func (h *Host) ServeNotify(from view.SiloID, incarnation uint64, payload []byte) {
-	if _, err := h.notes.takeSeen(from, payload); err == nil {
+	if _, err := h.dependencies.takeSeen(from, payload); err == nil {
 		h.replicator.receive(from, incarnation, payload)
 	}
 }

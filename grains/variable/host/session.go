@@ -57,8 +57,8 @@ type unvouched struct {
 	running bool
 }
 
-// vouched is the stamps of a run whose states this silo holds, where it was a replica.
-type vouched struct{ run, after, upTo uint64 }
+// vouched is a range of stamps of one incarnation of another silo. This silo holds their states, where it was a replica.
+type vouched struct{ incarnation, after, upTo uint64 }
 
 // stamp returns the stamp of a variable's state, once that is durable. There is none without a session or a state.
 func (ss *sessions) stamp(ctx context.Context, t target, d demands) ([]wire.Stamp, error) {
@@ -167,7 +167,7 @@ func (ss *sessions) onVouch(from view.SiloID, r request) {
 	ss.mu.Lock()
 	defer ss.mu.Unlock()
 	all := ss.by[nodeOf(from)]
-	if i := slices.IndexFunc(all, func(v vouched) bool { return v.run == r.incarnation && v.after == r.before }); i >= 0 {
+	if i := slices.IndexFunc(all, func(v vouched) bool { return v.incarnation == r.incarnation && v.after == r.before }); i >= 0 {
 		all[i].upTo = max(all[i].upTo, r.after)
 		return
 	}
@@ -183,15 +183,15 @@ func (ss *sessions) covers(s wire.Stamp) bool {
 	ss.mu.Lock()
 	defer ss.mu.Unlock()
 	return slices.ContainsFunc(ss.by[machine.NodeID(s.Silo)], func(v vouched) bool {
-		return v.run == s.Run && v.after < s.Number && s.Number <= v.upTo
+		return v.incarnation == s.Run && v.after < s.Number && s.Number <= v.upTo
 	})
 }
 
-// hasMet says that the run of a stamp has vouched to this one. So the two have run at the same time.
+// hasMet says that the incarnation of a stamp has vouched to this one. So the two have run at the same time.
 func (ss *sessions) hasMet(s wire.Stamp) bool {
 	ss.mu.Lock()
 	defer ss.mu.Unlock()
-	return slices.ContainsFunc(ss.by[machine.NodeID(s.Silo)], func(v vouched) bool { return v.run == s.Run })
+	return slices.ContainsFunc(ss.by[machine.NodeID(s.Silo)], func(v vouched) bool { return v.incarnation == s.Run })
 }
 
 // epoch is consecutive views with the same keepers.

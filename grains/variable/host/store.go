@@ -19,14 +19,16 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// The layout: under metaKey the store's actor, and under keepersKey who kept variables when this silo last had heard
-// all of what it became a replica of; under runsFrom how far each run has come; under seenKey on what the variables depend; for each variable, under its prefix, its base (a state),
-// the log of deltas since, by sequence number, and its own record. Receipts follow the variables. Under deletedFrom are
-// the tags of deleted variables.
+// The layout of the store. Keys that begin with 0 are about the store itself: its actor (metaKey), the keepers with which it
+// has last caught up (keepersKey), how far each incarnation has come (incarnationsFrom), its Seen (seenKey), and the tags of
+// deleted variables (deletedFrom).
+//
+// The variables follow. Each has, under its prefix, a base (a state), a log of the deltas since then by sequence number, and
+// its own record, which has what this store keeps for itself. Receipts come last.
 var (
 	metaKey       = []byte{0, 'a'}
 	keepersKey    = []byte{0, 'k'}
-	restsKey      = []byte{0, 'r'} // a variable has rested: all builds of the cluster compare by kind
+	unloadedKey   = []byte{0, 'r'} // a variable was unloaded once: all builds of the cluster compare by kind
 	variablesFrom = []byte{1}
 	variablesTo   = []byte{2}
 	receiptsFrom  = variablesTo
@@ -86,12 +88,12 @@ const tableBytes = 512 << 10
 
 // store is the database. One goroutine writes; any may read.
 type store struct {
-	dir    string
-	db     *pebble.DB
-	files  *pebblefs.FS
-	logger *slog.Logger
-	broken atomic.Bool // pebble has met what it cannot go on after: it may hold its locks for ever
-	rests  bool        // it has restsKey
+	dir         string
+	db          *pebble.DB
+	files       *pebblefs.FS
+	logger      *slog.Logger
+	broken      atomic.Bool // pebble has met what it cannot go on after: it may hold its locks for ever
+	hasUnloaded bool        // it has restsKey
 
 	open   sync.RWMutex // readers hold it
 	closed bool

@@ -246,7 +246,7 @@ func (subs *subscribers) lacks(ctx context.Context, k *wire.VariableKind, c Comp
 	if c.Summary == nil && subs.table.hash(id) == c.Hash {
 		return nil, subs.table.err()
 	}
-	v := subs.table.look(id)
+	v := subs.table.peek(id)
 	if v == nil {
 		return nil, subs.table.err()
 	}

@@ -12,21 +12,21 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// table holds the variables by kind and key. Some may be at rest: see rest.go.
+// table holds the variables of this silo by kind and key. Of an unloaded variable it has only a stub: see stubs.go.
 type table struct {
 	mu    sync.RWMutex
 	kinds map[string]*family
 
-	active  line // all that are in memory
-	emptied line // those that held nothing when they were written last
-	written line // small ones that are decoded since they were written: see packed.go
-	fetch   func(wire.ID, wire.Lattice) *variable
-	unread  atomic.Pointer[error]
+	active  idleList                              // all that are in memory
+	emptied idleList                              // those that held nothing when they were written last
+	written idleList                              // small ones that are decoded since they were written: see packed.go
+	fetch   func(wire.ID, wire.Lattice) *variable // reads an unloaded variable from the store
+	unread  atomic.Pointer[error]                 // see err
 	deleted deletedTags
 }
 
 func newTable(fetch func(wire.ID, wire.Lattice) *variable) *table {
-	return &table{kinds: map[string]*family{}, active: line{bit: 1}, emptied: line{bit: 2}, written: line{bit: 4}, fetch: fetch}
+	return &table{kinds: map[string]*family{}, active: idleList{bit: 1}, emptied: idleList{bit: 2}, written: idleList{bit: 4}, fetch: fetch}
 }
 
 // family is the variables of one kind.
@@ -34,26 +34,27 @@ type family struct {
 	name    string
 	lattice wire.Lattice
 	byKey   keymap.Map[string, *variable]
-	resting shelf
+	stubs   compactMap
 	sorted  []*variable // of byKey, by key; replaced, never changed
 	fresh   []*variable // those that are not in sorted yet, in no order; only appended to, or replaced
 
-	moves   int        // how many went to rest or rose, ever,
+	moves   int        // how many were unloaded or loaded, ever,
 	moved   int        // and when sorted was made
-	stale   int        // how many in sorted and fresh are at rest, or more
-	sorting sync.Mutex // of who changes sorted; it comes before table.mu
+	stale   int        // how many in sorted and fresh are unloaded, or more
+	sorting sync.Mutex // held while sorted is replaced; it comes before table.mu
 }
 
-// get returns a variable for use, nil if there is none here. One that is at rest rises.
+// get returns a variable for use, nil if there is none here. It loads one that is unloaded.
 func (t *table) get(id wire.ID) *variable {
-	v := t.reach(id, true)
+	v := t.lookUp(id, true)
 	if v != nil && v.used.Load() != math.MaxUint32 {
 		v.used.Store(math.MaxUint32)
 	}
 	return v
 }
 
-// make is get that makes an empty variable if there is none yet. After err that is not in the table.
+// make is get, but makes an empty variable if there is none yet. Once err reports a failure, that variable stays outside the
+// table.
 func (t *table) make(id wire.ID, l wire.Lattice) *variable {
 	for {
 		if v := t.get(id); v != nil {
@@ -65,16 +66,16 @@ func (t *table) make(id wire.ID, l wire.Lattice) *variable {
 	}
 }
 
-// add adds a variable, unless the table has one of its name. A deleted one stays outside, as if it were at rest.
+// add adds a variable, unless the table has one of its name. A deleted one stays outside, as if it were unloaded.
 func (t *table) add(v *variable) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.deleted.has(v.id) {
-		v.rests.Store(true)
+		v.unloaded.Store(true)
 		return true
 	}
 	f := t.family(v.id.Kind(), v.lattice)
-	if f.byKey.Get(v.id.Key()) != nil || f.rests(v.id.Key()).hash != 0 {
+	if f.byKey.Get(v.id.Key()) != nil || f.stubOf(v.id.Key()).hash != 0 {
 		return false
 	}
 	v.id = wire.NewID(f.name, v.id.Key()) // all of a kind share the memory of its name
@@ -116,7 +117,7 @@ func (t *table) of(kind string) []*variable {
 		return sorted
 	}
 	if moved {
-		sorted, fresh = awake(sorted), awake(fresh)
+		sorted, fresh = stillLoaded(sorted), stillLoaded(fresh)
 	}
 	if len(fresh) > 0 {
 		sorted = merged(sorted, sortedByKey(fresh), byKey)
@@ -138,7 +139,7 @@ func (t *table) after(kind, key string) []*variable {
 		all = f.sorted
 	}
 	t.mu.RUnlock()
-	if all == nil { // the silo was started again since the first page, or something went to rest or rose
+	if all == nil { // the silo was started again since the first page, or something was unloaded or loaded
 		all = t.of(kind)
 	}
 	at, found := slices.BinarySearchFunc(all, key, func(v *variable, key string) int { return strings.Compare(v.id.Key(), key) })

@@ -26,10 +26,10 @@ type unloggedDelta struct {
 	before   *unloggedDelta
 }
 
-// unlogged keeps the deltas of the ledger that are not in the store yet, and those that the machine has not heard of.
+// unlogged keeps the deltas of the ledger that are not in the store yet, and those that the machine was not told of.
 type unlogged struct {
 	cfg       *Config
-	placing   *placingPointer
+	placement *placementPointer
 	table     *table
 	queue     *queue
 	position  *position
@@ -93,7 +93,7 @@ func (u *unlogged) logged() bool {
 	return len(u.variables) == 0
 }
 
-// idle is logged, if the machine has heard of all too.
+// idle is logged, if the machine was told of all too.
 func (u *unlogged) idle() bool {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -102,17 +102,17 @@ func (u *unlogged) idle() bool {
 
 // lastKind is the last answer of commonKind.
 type lastKind struct {
-	at   *placing
+	at   *placement
 	name string
 	kind *wire.VariableKind
 }
 
 // commonKind returns the kind of a variable if all silos keep it, and nil otherwise. It belongs to the ledger's goroutine.
-func (u *unlogged) commonKind(at *placing, id wire.ID) *wire.VariableKind {
+func (u *unlogged) commonKind(at *placement, id wire.ID) *wire.VariableKind {
 	last := &u.lastKind
 	if last.at != at || last.name != id.Kind() {
 		*last = lastKind{at: at, name: id.Kind()}
-		if k := u.cfg.Kinds[id.Kind()].Variable(); at.common(k) {
+		if k := u.cfg.Kinds[id.Kind()].Variable(); at.keptEverywhere(k) {
 			last.kind = k
 		}
 	}
@@ -121,12 +121,12 @@ func (u *unlogged) commonKind(at *placing, id wire.ID) *wire.VariableKind {
 
 // keep gives the first deltas to their variables without joining them, and returns how many. It leaves to the
 // queue what somebody watches or would have to wait for, and all that follows that.
-func (u *unlogged) keep(at *placing, deltas []Delta) (n int) {
-	if !tuning.Get().JoinLate || u.position.joined.Load() < u.position.handed.Load() || u.watchers.any() || !u.queue.open() {
+func (u *unlogged) keep(at *placement, deltas []Delta) (n int) {
+	if !tuning.Get().JoinLate || u.position.joined.Load() < u.position.queued.Load() || u.watchers.any() || !u.queue.open() {
 		return 0
 	}
 	all := u.variablesOf(at, deltas)
-	// Whoever begins to watch meanwhile reads the state afterwards, and finds these deltas in it.
+	// A watcher that begins meanwhile reads the state afterwards, and finds these deltas in it.
 	u.watchers.mu.Lock()
 	defer u.watchers.mu.Unlock()
 	u.trails.mu.Lock()
@@ -140,14 +140,14 @@ func (u *unlogged) keep(at *placing, deltas []Delta) (n int) {
 		}
 		u.add(d)
 	}
-	if u.placing.Load() != at {
+	if u.placement.Load() != at {
 		u.displaced.raise() // the view came in between
 	}
 	return n
 }
 
 // variablesOf finds the variables of the first deltas, up to one that may not stay unlogged.
-func (u *unlogged) variablesOf(at *placing, deltas []Delta) []unloggedDelta {
+func (u *unlogged) variablesOf(at *placement, deltas []Delta) []unloggedDelta {
 	if n := slices.IndexFunc(deltas, func(d Delta) bool {
 		return u.commonKind(at, d.Variable) == nil || len(d.Bytes) == 0 || CheckID(d.Variable) != nil
 	}); n >= 0 {
@@ -160,13 +160,13 @@ func (u *unlogged) variablesOf(at *placing, deltas []Delta) []unloggedDelta {
 	return all
 }
 
-// tryKeep puts a delta into the variable's list, unless the variable is in use or at rest.
+// tryKeep puts a delta into the variable's list, unless the variable is in use or unloaded.
 func (v *variable) tryKeep(d *unloggedDelta) bool {
 	if !v.mu.TryLock() {
 		return false
 	}
 	defer v.mu.Unlock()
-	if v.rests.Load() {
+	if v.unloaded.Load() {
 		return false
 	}
 	d.before, v.unlogged = v.unlogged, d
@@ -175,7 +175,7 @@ func (v *variable) tryKeep(d *unloggedDelta) bool {
 }
 
 // noteApplied keeps the deltas that all silos take from the ledger for the machine, which sends them to a silo that lags.
-func (u *unlogged) noteApplied(at *placing, pos uint64, deltas []Delta) {
+func (u *unlogged) noteApplied(at *placement, pos uint64, deltas []Delta) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	for _, d := range deltas {
@@ -201,13 +201,13 @@ func (u *unlogged) takeApplied() (applied []replica.Delta, omitted map[string]ui
 // ledger, and these stay unlogged too. It belongs to the goroutine that commits.
 func (u *unlogged) prependTo(batch []*entry, sync bool) []*entry {
 	u.mu.Lock()
-	if sync && slices.ContainsFunc(batch, func(e *entry) bool { return e.variable != nil && !e.replayed && !e.bulk }) {
+	if sync && slices.ContainsFunc(batch, func(e *entry) bool { return e.variable != nil && !e.noSync && !e.bulk }) {
 		u.written = time.Now()
 	}
-	if !sync && u.bytes < tuning.Get().UnloggedBytes && !u.crowded() && !slices.ContainsFunc(batch, func(e *entry) bool { return e.logs }) {
+	if !sync && u.bytes < tuning.Get().UnloggedBytes && !u.crowded() && !slices.ContainsFunc(batch, func(e *entry) bool { return e.flush }) {
 		u.mu.Unlock()
 		for _, e := range batch {
-			e.later = true
+			e.staysUnlogged = true
 		}
 		return batch
 	}
@@ -224,7 +224,7 @@ func (u *unlogged) prependTo(batch []*entry, sync bool) []*entry {
 			logLeftOut(u.cfg.Logger, v.id, err)
 		}
 		for _, delta := range records {
-			all = append(all, &entry{variable: v, delta: delta, merged: true})
+			all = append(all, &entry{variable: v, delta: delta, wasUnlogged: true})
 		}
 		if len(records) == 0 && v.empty() {
 			u.table.emptied.add(v)

@@ -85,7 +85,7 @@ func TestWhatIsUnloggedReachesTheDisk(t *testing.T) {
 		},
 		"before a session is told of it": func(t *testing.T, w *world) {
 			h := w.host(0)
-			_, err := h.sessions.stamp(t.Context(), target{h.placing.Load(), w.kinds[theBag.Kind()].Variable(), theBag}, demands{session: true})
+			_, err := h.sessions.stamp(t.Context(), target{h.placement.Load(), w.kinds[theBag.Kind()].Variable(), theBag}, demands{session: true})
 			require.NoError(t, err)
 			w.crash(0, 0)
 		},
@@ -106,10 +106,10 @@ func TestAVariableDoesNotRestWithUnloggedDeltas(t *testing.T) {
 	watchedOrNot(t, func(t *testing.T, w *world, h *Host, b *blocks) {
 		b.add(theBag, h)
 		synctest.Wait()
-		require.False(t, h.replicator.rest(h.table.get(theBag)))
+		require.False(t, h.replicator.unload(h.table.get(theBag)))
 		w.synced()
 		synctest.Wait()
-		require.True(t, h.replicator.rest(h.table.get(theBag)))
+		require.True(t, h.replicator.unload(h.table.get(theBag)))
 		b.add(theBag, h)
 		synctest.Wait()
 		require.True(t, inBag(t.Context(), t, w.on(0), "1") && inBag(t.Context(), t, w.on(0), "2"))

@@ -10,7 +10,8 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// variable is one variable on this silo. It is its object for the machine, under its own lock.
+// variable is one variable in the memory of this silo: its state, and where its records are in the store. It is the machine's
+// replica.Object. Its methods take its lock.
 type variable struct {
 	id      wire.ID
 	lattice wire.Lattice
@@ -25,10 +26,10 @@ type variable struct {
 	hashed   bool           // it has not changed since hash was made
 	filled   bool           // the object is known to hold something: a list of keys need not look at it
 
-	rests atomic.Bool   // another takes its place when it is needed; set under mu
-	large atomic.Bool   // more than largeBytes of it are stored
-	lined atomic.Uint32 // a bit for each line that it is in
-	used  atomic.Uint32 // likewise: it was used since it got there
+	unloaded atomic.Bool   // it has left the table, which makes another when needed; set under mu
+	large    atomic.Bool   // more than largeBytes of it are stored
+	listed   atomic.Uint32 // a bit for each idleList that it is in
+	used     atomic.Uint32 // likewise: it was used since it got there
 
 	// Of the goroutine that commits:
 	base        int    // bytes of the stored base
@@ -51,6 +52,7 @@ func newVariable(id wire.ID, l wire.Lattice) *variable {
 // Key implements keymap.Keyed.
 func (v *variable) Key() string { return v.id.Key() }
 
+// use calls f with the object, under the lock.
 func (v *variable) use(f func(wire.Object)) {
 	v.lock()
 	defer v.mu.Unlock()

@@ -11,6 +11,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// Code on this silo, such as the sources of a dataflow graph, observes variables in two ways. A watcher is called with each
+// novelty that becomes durable. Snapshot, Names, Hashes and Keys say what is there already.
+
 // change is a novelty that became durable here.
 type change struct {
 	id      wire.ID
@@ -22,6 +25,7 @@ type watcher struct {
 	f     func(id wire.ID, novelty []byte)
 }
 
+// watchers is the functions that Host.Watch has registered.
 type watchers struct {
 	mu  sync.Mutex
 	all []*watcher // replaced, never changed
@@ -75,9 +79,9 @@ func (w *watchers) add(match func(wire.ID) bool, f func(id wire.ID, novelty []by
 // Snapshot calls each with the state of every variable of the kind that is here. What a snapshot lacks, a
 // watcher that was registered before it hears; a watcher may hear what the snapshot had. each must not call the host.
 func (h *Host) Snapshot(kind string, each func(id wire.ID, state []byte)) error {
-	rests := false
-	all := h.table.with(kind, "", func([]byte, resting) bool { rests = true; return false }, func() []*variable { return h.table.of(kind) })
-	if rests {
+	unloaded := false
+	all := h.table.withStubs(kind, "", func([]byte, stub) bool { unloaded = true; return false }, func() []*variable { return h.table.of(kind) })
+	if unloaded {
 		return h.snapshotStored(kind, each)
 	}
 	for _, v := range all {

@@ -385,7 +385,7 @@ func (w *world) equal(kinds ...string) {
 			}
 			hashes, k := h.Hashes(kind), h.cfg.Kinds[kind].Variable()
 			for id := range hash {
-				if id.Kind() == kind && h.placing.Load().holds(k, id) {
+				if id.Kind() == kind && h.placement.Load().holds(k, id) {
 					require.Contains(w.t, hashes, id.Key(), "%v on node %d", id, i)
 				}
 			}

@@ -28,8 +28,8 @@ func (h *Host) Mutate(ctx context.Context, id wire.ID, op []byte) error {
 	if err != nil {
 		return err
 	}
-	here := func(at *placing) error {
-		h.position.await(ctx, h.remote.known.of(id))
+	here := func(at *placement) error {
+		h.position.await(ctx, h.remote.recent.of(id))
 		stamps, err := h.writeAs(ctx, target{at, k, id}, d, op)
 		if d.served(id, stamps); !notExecuted(err) {
 			d.reached(h.cfg.Self)
@@ -37,7 +37,7 @@ func (h *Host) Mutate(ctx context.Context, id wire.ID, op []byte) error {
 		return err
 	}
 	elsewhere := func() error { return h.remote.mutate(ctx, id, op, h.cfg.Self) }
-	switch at := h.placing.Load(); {
+	switch at := h.placement.Load(); {
 	case !d.again:
 		return h.placer.nearest(ctx, k, id, here, elsewhere)
 	case d.pinned() == h.cfg.Self && at.view != nil:
@@ -55,8 +55,8 @@ func (h *Host) Prepare(ctx context.Context, id wire.ID, op []byte, after uint64)
 		return nil, 0, err
 	}
 	err = h.placer.nearest(ctx, k, id,
-		func(*placing) (err error) {
-			prepared, at, err = h.prepareHere(ctx, k, id, op, max(after, h.remote.known.of(id)))
+		func(*placement) (err error) {
+			prepared, at, err = h.prepareHere(ctx, k, id, op, max(after, h.remote.recent.of(id)))
 			return err
 		},
 		func() (err error) { prepared, at, err = h.remote.prepare(ctx, id, op, h.cfg.Self, after); return err })
@@ -86,7 +86,7 @@ func (h *Host) prepareHere(ctx context.Context, k *wire.VariableKind, id wire.ID
 	if v != nil && v.isPlain(op) && h.table.err() == nil {
 		return bytes.Clone(op), at, nil
 	}
-	a := h.admitter.admission(ctx, target{h.placing.Load(), k, id}, ledger)
+	a := h.admitter.admission(ctx, target{h.placement.Load(), k, id}, ledger)
 	if v != nil {
 		v.use(func(o wire.Object) { prepared, err = h.admitter.prepare(o, op, a) })
 	} else {
@@ -104,7 +104,7 @@ func (h *Host) prepareHere(ctx context.Context, k *wire.VariableKind, id wire.ID
 // try makes the delta of a prepared operation, to find out what is wrong with it before its block is committed. What
 // rights the block has the ledger alone can tell.
 func try(l wire.Lattice, prepared []byte) error {
-	delta, _, err := l.Effect(trier, nil, prepared)
+	delta, _, err := l.Effect(trialActor, nil, prepared)
 	if errors.As(err, new(*crdt.NoRights)) {
 		return nil
 	}
@@ -115,5 +115,5 @@ func try(l wire.Lattice, prepared []byte) error {
 	return err
 }
 
-// trier is the actor of deltas that nobody gets to see.
-const trier crdt.Actor = 1<<63 - 1
+// trialActor is the actor of deltas that are made only to check an operation, and then dropped.
+const trialActor crdt.Actor = 1<<63 - 1

@@ -45,12 +45,12 @@ func (w *writer) mutate(ctx context.Context, t target, op []byte, once string) (
 	return e.delta, nil
 }
 
-// enqueue turns an operation into a delta and queues it; nil if it changes nothing. The variable's lock
-// makes the order of what it keeps for itself that of the queue.
-func (w *writer) enqueue(v *variable, op []byte, at *placing, receipt string, a *admission) (*entry, error) {
+// enqueue turns an operation into a delta and queues it. The entry is nil if the operation changes nothing. enqueue holds the
+// variable's lock throughout, so the own records are queued in the order in which they were made.
+func (w *writer) enqueue(v *variable, op []byte, at *placement, receipt string, a *admission) (*entry, error) {
 	v.lock()
 	defer v.mu.Unlock()
-	if v.rests.Load() { // since the caller got it
+	if v.unloaded.Load() { // since the caller got it
 		if w.table.deleted.has(v.id) {
 			return nil, wire.ErrDeleted
 		}

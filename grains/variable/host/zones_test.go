@@ -75,8 +75,8 @@ func TestClientsWithoutZonesAreServed(t *testing.T) {
 	w.tell(first, false)
 	w.eventually("all replicas serve, so all requests go to the same one", func() bool {
 		return !slices.ContainsFunc(w.views.Current().Living(), func(m view.Member) bool {
-			at := w.hostOf(m).placing.Load()
-			return at.view != w.views.Current() || len(at.arrivals) > 0
+			at := w.hostOf(m).placement.Load()
+			return at.view != w.views.Current() || len(at.keeperChanges) > 0
 		})
 	})
 	views := &view.Holder{}

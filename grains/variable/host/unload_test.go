@@ -23,7 +23,7 @@ func atRest(h *Host, kind string) (n int, all bool) {
 	if f == nil {
 		return 0, true
 	}
-	f.resting.each("", func(_, _ []byte) bool { n++; return true })
+	f.stubs.each("", func(_, _ []byte) bool { n++; return true })
 	return n, f.byKey.Len() == 0
 }
 
@@ -118,7 +118,7 @@ func TestWhatIsAtRestStaysRemoved(t *testing.T) {
 	faults.Need(t)
 	run := func(forget bool) string {
 		w := newWorld(t, 3, 1)
-		w.hooks.restAtOnce, w.hooks.forgetAtRest = true, faults.Switch(forget)
+		w.hooks.unloadAtOnce, w.hooks.forgetUnloaded = true, faults.Switch(forget)
 		hosts := w.startAll()
 		var id wire.ID
 		for i := 0; ; i++ { // one of nodes 0 and 2
@@ -155,7 +155,7 @@ func TestAWriteThatMeetsRest(t *testing.T) {
 	t.Parallel()
 	faults.Need(t)
 	w := newWorld(t, 1, 1)
-	w.hooks.restAtOnce = true
+	w.hooks.unloadAtOnce = true
 	h := w.startAll()[0]
 	id := wire.NewID("test.Bags", "k")
 	for i := range 50 {
@@ -164,7 +164,7 @@ func TestAWriteThatMeetsRest(t *testing.T) {
 		require.NoError(t, h.Mutate(t.Context(), id, remove("x")))
 		w.rested(id.Kind(), 1, 0)
 		if i%2 == 0 {
-			e, err := h.writer.enqueue(held, add("y"), h.placing.Load(), "", &admission{})
+			e, err := h.writer.enqueue(held, add("y"), h.placement.Load(), "", &admission{})
 			require.NoError(t, err)
 			require.NoError(t, h.queue.wait(t.Context(), e))
 		} else {

@@ -15,23 +15,23 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// Replicas that the view has given up. What one has acknowledged may be nowhere else: it was cut off, or the
-// view came before the novelty had left. Replicas do not listen to it any more, and it shares nothing; so it
-// hands over what it has more than one of the replicas of now has, once that is durable there, and that one
-// spreads it. All of this is driven by the side that has something to lose, whatever views the others have
-// seen, and by a new run of it too.
+// A view may take variables away from a silo. That silo may have the only copy of writes that it has acknowledged: it was cut
+// off, or the view came before the novelty had left. The machine no longer shares these variables. So the silo gives one of
+// the present replicas what that lacks, waits until it is durable there, and that replica spreads it.
+//
+// The silo that has something to lose drives all of this, whatever views the others have seen. It goes on after a restart.
 
 // handOverPause is the time between two tries to hand over what could not be.
 const handOverPause = time.Second
 
 // handover gives other replicas what only this silo may have.
 type handover struct {
-	cfg      *Config
-	placing  *placingPointer
-	table    *table
-	queue    *queue
-	remote   *Client
-	exchange *exchange
+	cfg       *Config
+	placement *placementPointer
+	table     *table
+	queue     *queue
+	remote    *Client
+	exchange  *exchange
 
 	displaced  signal                     // there may be something to hand over
 	handedOver atomic.Pointer[view.Table] // as of this view all was handed over; nil before the first
@@ -53,7 +53,7 @@ func (ho *handover) run(ctx context.Context) {
 		case <-ho.displaced:
 		case <-retry:
 		}
-		at := ho.placing.Load()
+		at := ho.placement.Load()
 		if own, ok := memberOf(at.view, ho.cfg.Self); !ok || own.State != view.Active && own.State != view.Leaving {
 			ho.failing.Note(nil)
 			continue // it is about to be a replica again, or is no silo of the cluster
@@ -67,32 +67,32 @@ func (ho *handover) run(ctx context.Context) {
 	}
 }
 
-var errParting = fmt.Errorf("the silo is handing its variables over: %w", wire.ErrNotExecuted)
+var errHandingOver = fmt.Errorf("the silo is handing its variables over: %w", wire.ErrNotExecuted)
 
-// HandOver has other replicas log what they lack of all that is here, for a run that ends: its directory may never be
-// seen again. Reads and writes go to other replicas from now on. It costs a comparison of hashes with each of them.
+// HandOver has other replicas log what they lack of all that is here. It is for a silo that stops, whose directory may never
+// be seen again. Reads and writes go to other replicas from now on. It costs a comparison of hashes with each of them.
 func (h *Host) HandOver(ctx context.Context) error { return h.handover.beforeStop(ctx) }
 
 // beforeStop is Host.HandOver.
 func (ho *handover) beforeStop(ctx context.Context) error {
-	if ho.placing.Load().view == nil {
+	if ho.placement.Load().view == nil {
 		return nil
 	}
-	ho.queue.part()
+	ho.queue.refuseWriters()
 	if err := ho.queue.durable(ctx); err != nil { // a write that waits for the disk is acknowledged next
 		return fmt.Errorf("variables were not handed over: %w", err)
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	patience := handOverPause
+	stagger := handOverPause
 	if deadline, ok := ctx.Deadline(); ok {
-		patience = time.Until(deadline) / 3
+		stagger = time.Until(deadline) / 3
 	}
 	var done atomic.Bool
 	var tries sync.WaitGroup
 	for choice := range receivers {
 		tries.Go(func() {
-			if backoff.Sleep(ctx, time.Duration(choice)*patience) && ho.untilDone(ctx, choice) {
+			if backoff.Sleep(ctx, time.Duration(choice)*stagger) && ho.untilDone(ctx, choice) {
 				done.Store(true)
 				cancel()
 			}
@@ -104,16 +104,16 @@ func (ho *handover) beforeStop(ctx context.Context) error {
 	return nil
 }
 
-// receivers is how many replicas of a variable HandOver tries. The first may be cut off, and a run that ends gets no new view.
+// receivers is how many replicas of a variable HandOver tries. The first may be cut off, and a silo that stops gets no new view.
 const receivers = 2
 
-// untilDone hands all variables to that choice among their replicas. It is false if ctx ends first.
+// untilDone hands each variable to one of its replicas: see receiver for choice. It is false if ctx ends first.
 func (ho *handover) untilDone(ctx context.Context, choice int) bool {
 	all := func(*wire.VariableKind, wire.ID) bool { return true }
 	var handed map[wire.ID]uint64
 	for {
 		var left error
-		if handed, left = ho.round(ctx, ho.placing.Load(), choice, handed, all); left == nil {
+		if handed, left = ho.round(ctx, ho.placement.Load(), choice, handed, all); left == nil {
 			return ctx.Err() == nil
 		}
 		if !backoff.Sleep(ctx, handOverPause) {
@@ -122,17 +122,17 @@ func (ho *handover) untilDone(ctx context.Context, choice int) bool {
 	}
 }
 
-// load is what goes to one silo, of one kind.
-type load struct {
+// destination is the silo to which some variables of one kind go.
+type destination struct {
 	to   view.SiloID
 	kind string
 }
 
-// round hands over those of which that was not done as they are now. It returns of which it was, and why
-// something is left, if anything is.
-func (ho *handover) round(ctx context.Context, at *placing, choice int, before map[wire.ID]uint64, which func(*wire.VariableKind, wire.ID) bool) (handed map[wire.ID]uint64, left error) {
+// round hands over the variables that which selects, except those whose hash is still that in before. It returns the hashes of
+// all that are handed over by now, and why some are left, if any are.
+func (ho *handover) round(ctx context.Context, at *placement, choice int, before map[wire.ID]uint64, which func(*wire.VariableKind, wire.ID) bool) (handed map[wire.ID]uint64, left error) {
 	handed = map[wire.ID]uint64{}
-	loads := map[load][]wire.ID{}
+	byDestination := map[destination][]wire.ID{}
 	for id := range ho.table.ids {
 		k := ho.cfg.Kinds[id.Kind()].Variable()
 		if !which(k, id) {
@@ -150,12 +150,12 @@ func (ho *handover) round(ctx context.Context, at *placing, choice int, before m
 				}
 				continue
 			}
-			l := load{to, id.Kind()}
-			loads[l] = append(loads[l], id)
+			dest := destination{to, id.Kind()}
+			byDestination[dest] = append(byDestination[dest], id)
 		}
 	}
-	for l, all := range loads {
-		theirs, err := ho.remote.RemoteHashes(ctx, l.to, l.kind)
+	for dest, all := range byDestination {
+		theirs, err := ho.remote.RemoteHashes(ctx, dest.to, dest.kind)
 		for _, id := range all {
 			if ctx.Err() != nil {
 				return handed, nil
@@ -165,18 +165,18 @@ func (ho *handover) round(ctx context.Context, at *placing, choice int, before m
 				continue
 			}
 			if err == nil && theirs[id.Key()] != hash {
-				v := ho.table.look(id)
+				v := ho.table.peek(id)
 				if err = ho.table.err(); err == nil && v != nil { // nil: it was deleted meanwhile
-					err = ho.exchange.give(ctx, l.to, v)
+					err = ho.exchange.give(ctx, dest.to, v)
 				}
 			}
-			if errors.Is(err, errNeverTaken) {
-				ho.cfg.Logger.Error("variable: what a former replica holds was not handed over", "variable", id.String(), "to", string(l.to), "error", err)
+			if errors.Is(err, errPermanent) {
+				ho.cfg.Logger.Error("variable: what a former replica holds was not handed over", "variable", id.String(), "to", string(dest.to), "error", err)
 				err = nil
 			}
 			if err != nil {
-				left = errors.Join(left, fmt.Errorf("%s to store %s: %w", id, l.to, err))
-				ho.cfg.Logger.Debug("variable: handing over", "kind", l.kind, "to", string(l.to), "error", err)
+				left = errors.Join(left, fmt.Errorf("%s to store %s: %w", id, dest.to, err))
+				ho.cfg.Logger.Debug("variable: handing over", "kind", dest.kind, "to", string(dest.to), "error", err)
 				break // it may not be there, or have another view
 			}
 			handed[id] = hash
@@ -185,12 +185,12 @@ func (ho *handover) round(ctx context.Context, at *placing, choice int, before m
 	return handed, left
 }
 
-// receiver is one of the replicas that are up. Choice 0 has been up for longest: it lacks the least. It is "" where none is up;
-// some says that there are others than this silo.
+// receiver chooses one of the replicas that are up. Choice 0 has been up for longest, so it lacks the least. to is "" if none
+// is up; some says that the variable has other replicas than this silo.
 //
-// A silo that has left stays a replica while it has a vote. If no other replica is up, it hands the variable to the silo that is
-// next in line. That one serves it once this store is removed, and hands it back if this silo returns.
-func receiver(at *placing, id wire.ID, replicas, choice int) (to view.SiloID, some bool) {
+// A silo that has left stays a replica while it has a vote. If no other replica is up, it hands the variable to the silo that
+// is next in line. That silo serves the variable once this store is removed, and hands it back if this silo returns.
+func receiver(at *placement, id wire.ID, replicas, choice int) (to view.SiloID, some bool) {
 	all := slices.DeleteFunc(at.view.Replicas(id, replicas), func(m view.Member) bool { return m.ID == at.self })
 	some = len(all) > 0
 	all = slices.DeleteFunc(all, func(m view.Member) bool { return !m.Alive() })
@@ -202,7 +202,7 @@ func receiver(at *placing, id wire.ID, replicas, choice int) (to view.SiloID, so
 }
 
 // nextInLine is the first silo that would be a replica without those that are down; "" unless this silo is a replica.
-func nextInLine(at *placing, id wire.ID, replicas int) view.SiloID {
+func nextInLine(at *placement, id wire.ID, replicas int) view.SiloID {
 	all := at.view.Replicas(id, wire.Everywhere)
 	i := slices.IndexFunc(all, func(m view.Member) bool { return m.ID != at.self && m.State == view.Active })
 	if i < 0 || !at.view.IsReplica(id, replicas, at.self) {
@@ -211,8 +211,8 @@ func nextInLine(at *placing, id wire.ID, replicas int) view.SiloID {
 	return all[i].ID
 }
 
-// parts says whether a silo is a replica that leaves or has left. What it hands over is taken: see receiver.
-func (p *placing) parts(silo view.SiloID, k *wire.VariableKind, id wire.ID) bool {
+// isLeavingReplica says whether a silo is a replica that leaves or has left. What it hands over is taken: see receiver.
+func (p *placement) isLeavingReplica(silo view.SiloID, k *wire.VariableKind, id wire.ID) bool {
 	m, ok := memberOf(p.view, silo)
 	return ok && m.State != view.Active && isReplica(p.view, k, id, silo)
 }

@@ -16,7 +16,7 @@ import (
 func TestShelf(t *testing.T) {
 	t.Parallel()
 	rng := rand.New(rand.NewPCG(1, 2))
-	var s shelf
+	var s compactMap
 	want := map[string]string{}
 	for i := range 20_000 {
 		name := fmt.Sprint(rng.IntN(1500))
@@ -61,7 +61,7 @@ func TestAShelfIsSmall(t *testing.T) {
 	}
 	const n = 100_000
 	before := heap()
-	var s shelf
+	var s compactMap
 	for i := range n {
 		s.put(fmt.Sprintf("%08d", i*7919%n), make([]byte, 30))
 	}

@@ -164,7 +164,7 @@ func TestALeavingSiloHandsOver(t *testing.T) {
 	var read string
 	require.NoError(t, hosts[leaves].Read(t.Context(), id, func(o wire.Object) { read = o.String() }))
 	require.Contains(t, read, "b", "and so do reads")
-	admitted := target{hosts[leaves].placing.Load(), hosts[leaves].cfg.Kinds[n.Kind()].Variable(), n}
+	admitted := target{hosts[leaves].placement.Load(), hosts[leaves].cfg.Kinds[n.Kind()].Variable(), n}
 	_, err := hosts[leaves].writer.mutate(t.Context(), admitted, plus(100), "")
 	require.ErrorIs(t, err, wire.ErrNotExecuted, "a write that was admitted just before")
 	op, err := crdt.DecodeSetOp(add("b"), text)

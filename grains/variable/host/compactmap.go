@@ -6,9 +6,9 @@ import (
 	"strings"
 )
 
-// shelf holds names with some bytes each, in the order of the names, and little more than these bytes: a map of as many
-// strings takes three times the memory. It is made for records of less than a hundred bytes.
-type shelf struct {
+// compactMap is a sorted map from names to a few bytes each. It takes little more memory than those bytes: a Go map would take
+// three times as much. It is made for records of less than a hundred bytes, and has no lock.
+type compactMap struct {
 	pages [][]byte // records, see appendRecord
 }
 
@@ -32,9 +32,9 @@ func record(page []byte) (name, value []byte, size int) {
 	return name, field(), size
 }
 
-// find returns the page where a name belongs, the place of its record there, and the value and size of that; the size is
-// 0 if there is none. A shelf without pages has none.
-func (s *shelf) find(name string) (page, at int, value []byte, size int) {
+// find returns the page where a name belongs, and the offset, value and size of its record there. The size is 0 if there is no
+// such record.
+func (s *compactMap) find(name string) (page, at int, value []byte, size int) {
 	page, found := slices.BinarySearchFunc(s.pages, name, func(p []byte, name string) int {
 		first, _, _ := record(p)
 		return strings.Compare(string(first), name)
@@ -58,14 +58,14 @@ func (s *shelf) find(name string) (page, at int, value []byte, size int) {
 	return page, at, nil, 0
 }
 
-// get returns what a name has; it is valid until the shelf is changed.
-func (s *shelf) get(name string) (value []byte, ok bool) {
+// get returns what a name has; it is valid until the map is changed.
+func (s *compactMap) get(name string) (value []byte, ok bool) {
 	_, _, value, size := s.find(name)
 	return value, size > 0
 }
 
 // put gives a name a value.
-func (s *shelf) put(name string, value []byte) {
+func (s *compactMap) put(name string, value []byte) {
 	page, at, _, size := s.find(name)
 	if len(s.pages) == 0 {
 		s.pages = append(s.pages, nil)
@@ -87,7 +87,7 @@ func (s *shelf) put(name string, value []byte) {
 }
 
 // drop removes a name.
-func (s *shelf) drop(name string) {
+func (s *compactMap) drop(name string) {
 	page, at, _, size := s.find(name)
 	if size == 0 {
 		return
@@ -99,7 +99,7 @@ func (s *shelf) drop(name string) {
 
 // each calls f with the names from one on, in their order, until it returns false. What it is given is valid during the
 // call.
-func (s *shelf) each(from string, f func(name, value []byte) bool) {
+func (s *compactMap) each(from string, f func(name, value []byte) bool) {
 	page, at, _, _ := s.find(from)
 	for ; page < len(s.pages); page, at = page+1, 0 {
 		for p := s.pages[page]; at < len(p); {

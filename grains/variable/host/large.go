@@ -11,10 +11,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// What another silo lacks of a variable travels whole while it is small. More than that is brought in pieces, each of
-// which is a delta that the other side logs before the next is sent. So neither side holds much more than the state
-// itself, and a transfer that was cut goes on where it was: the other side's digest says what it has. One silo is
-// brought one variable at a time.
+// What another silo lacks of a variable travels in one message while it is small. More than that is sent in pieces. Each piece
+// is a delta, which the receiver logs before the next is sent. So neither side holds much more than the state itself. An
+// interrupted transfer resumes, because the receiver's digest says what it has. A silo gets one variable at a time.
 
 // wholeState is the size up to which a delta travels in one message.
 const wholeState = 8 << 20
@@ -22,8 +21,8 @@ const wholeState = 8 << 20
 // maxWhole is how much of a variable goes to a silo in one message.
 func (c *Config) maxWhole() int { return min(c.RepairLimit-slack, wholeState) }
 
-// bring has a silo brought what it lacks of a variable. The caller holds mu.
-func (rep *replicator) bring(p *peer, v *variable) {
+// sendInPieces begins to send a silo what it lacks of a variable, in the background. The caller holds mu.
+func (rep *replicator) sendInPieces(p *peer, v *variable) {
 	if rep.lifetime.over() {
 		return
 	}
@@ -31,17 +30,17 @@ func (rep *replicator) bring(p *peer, v *variable) {
 		return
 	}
 	if p.lacks = append(p.lacks, v); len(p.lacks) == 1 {
-		rep.lifetime.running.Go(func() { rep.bringAll(p) })
+		rep.lifetime.running.Go(func() { rep.sendAllInPieces(p) })
 	}
 }
 
-// awaits says whether a silo is being brought a variable, or will be.
+// awaits says whether a variable is being sent to the peer in pieces, or will be.
 func (p *peer) awaits(v *variable) bool {
 	return slices.ContainsFunc(p.lacks, func(other *variable) bool { return other.id == v.id })
 }
 
-// bringAll brings a silo one variable after another, as long as it is up.
-func (rep *replicator) bringAll(p *peer) {
+// sendAllInPieces sends a silo one variable after another, as long as it is up.
+func (rep *replicator) sendAllInPieces(p *peer) {
 	next := func(done *variable, err error) *variable {
 		rep.mu.Lock()
 		defer rep.mu.Unlock()
@@ -59,12 +58,12 @@ func (rep *replicator) bringAll(p *peer) {
 		}
 		return p.lacks[0]
 	}
-	defer p.bringing.Note(nil)
+	defer p.failing.Note(nil)
 	for v := next(nil, nil); v != nil; {
 		err := rep.exchange.give(rep.lifetime.ctx, p.silo, v)
-		p.bringing.Note(err)
+		p.failing.Note(err)
 		switch {
-		case errors.Is(err, errNeverTaken):
+		case errors.Is(err, errPermanent):
 			rep.cfg.Logger.Error("variable: it is too large for a message, and its pieces were refused", "variable", v.id.String(), "by", string(p.silo), "error", err)
 		case err != nil:
 			rep.cfg.Logger.Debug("variable: bringing it in pieces", "variable", v.id.String(), "to", string(p.silo), "error", err)
@@ -81,7 +80,7 @@ func (rep *replicator) bringAll(p *peer) {
 // since answers with what this silo has more of a variable than a digest says. What is too large for that is brought
 // in pieces, also to silos whose build knows nothing of it: they ask again until it is there.
 func (rep *replicator) since(from view.SiloID, id wire.ID, digest []byte) (reply, error) {
-	v := rep.table.look(id)
+	v := rep.table.peek(id)
 	if v == nil {
 		return reply{}, nil
 	}
@@ -98,7 +97,7 @@ func (rep *replicator) since(from view.SiloID, id wire.ID, digest []byte) (reply
 			return bounded(id, delta, rep.cfg.RepairLimit)
 		}
 		rep.mu.Lock()
-		rep.bring(p, v)
+		rep.sendInPieces(p, v)
 		rep.mu.Unlock()
 	}
 	return reply{}, fmt.Errorf("variable %v: it is too large for a message and on its way in pieces: %w", id, wire.ErrNotExecuted)

@@ -121,8 +121,8 @@ func TestALargeStateIsReadInPages(t *testing.T) {
 	require.Len(t, c.answers, len(nearest.table.get(theBag).State())/(w.limit-slack)+1, "the other replica goes on with the same version")
 	for _, h := range hosts {
 		if h != nearest {
-			require.Empty(t, h.states.all)
-			require.Zero(t, h.states.bytes)
+			require.Empty(t, h.pagedReads.all)
+			require.Zero(t, h.pagedReads.bytes)
 		}
 	}
 }
@@ -139,9 +139,9 @@ func TestAReaderBeginsAnew(t *testing.T) {
 	c.ask = func(*request) {
 		if asked++; asked == 3 { // as if the reader had paused for long
 			require.NoError(t, h.Mutate(t.Context(), theBag, remove(all[0])))
-			h.states.mu.Lock()
-			h.states.expire(time.Now())
-			h.states.mu.Unlock()
+			h.pagedReads.mu.Lock()
+			h.pagedReads.expire(time.Now())
+			h.pagedReads.mu.Unlock()
 		}
 	}
 	require.Equal(t, all[1:], c.state())
@@ -152,13 +152,13 @@ func TestAReaderBeginsAnew(t *testing.T) {
 // What is kept for readers is bounded. Those who read go on.
 func TestEncodingsAreBounded(t *testing.T) {
 	t.Parallel()
-	var s states
+	var s pagedReads
 	a, b := stateVersion{theBag, 1}, stateVersion{theBag, 2}
-	large := make([]byte, statesBytes+1)
+	large := make([]byte, encodingsBytes+1)
 	require.NoError(t, s.keep(a, large), "one that is larger than the bound is read alone")
 	require.NoError(t, s.keep(a, large), "by several readers")
 	require.ErrorIs(t, s.keep(b, large[:1]), wire.ErrOverloaded)
-	s.all[a].used = time.Now().Add(-2 * statesBusy)
+	s.all[a].used = time.Now().Add(-2 * encodingBusyTime)
 	require.NoError(t, s.keep(b, large[:1]))
 	require.Equal(t, 1, s.bytes)
 	s.done(b)

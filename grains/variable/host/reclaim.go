@@ -12,52 +12,53 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// A store that is gone cannot give its rights away, so a replica that lacks them writes the gift in its name. The gift is all
-// that the store had left, to its one heir. Gifts are sums that join by their maximum. So several replicas may write the same
-// one, and it counts once. Each must know all that the store has taken and given, which any other store may have heard of alone.
+// A store that is gone cannot give its rights to a bounded counter away. So a replica that lacks rights writes the gift in
+// that store's name. The gift is all that the store had left, and goes to its one successor (Config.Heir). Gifts are sums that
+// join by their maximum, so several replicas may write the same one, and it counts once. Each of them must first know all that
+// the store has taken and given. Any other store may be the only one to know some of that, so all are asked.
 
-// inheritTime bounds the return of rights.
-const inheritTime = 2 * time.Second
+// reclaimTime bounds the return of rights.
+const reclaimTime = 2 * time.Second
 
-// inherit gives the rights of stores that are gone to their heirs, and says whether there were any. The error says why
+// reclaim gives the rights of stores that are gone to their successors, and says whether there were any. The error says why
 // none has returned.
-func (ln *lender) inherit(ctx context.Context, t target) (bool, error) {
+func (ln *lender) reclaim(ctx context.Context, t target) (bool, error) {
 	if ln.cfg.Heir == nil {
 		return false, nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, inheritTime)
+	ctx, cancel := context.WithTimeout(ctx, reclaimTime)
 	defer cancel()
 	c, err := ln.counter(t.id)
 	if err != nil {
 		return false, err
 	}
-	stores := ln.cfg.Stores() // first: one that is removed meanwhile is neither heard nor held back
-	heirs := map[crdt.Actor]crdt.Actor{}
+	stores := ln.cfg.Stores() // first: one that is removed meanwhile is neither asked nor held back
+	successors := map[crdt.Actor]crdt.Actor{}
 	for holder, rights := range c.All() {
-		for rights > 0 && heirs[holder] == 0 { // an heir may be gone, too
-			heir, err := ln.cfg.Heir(ctx, holder)
+		for rights > 0 && successors[holder] == 0 { // a successor may be gone, too
+			successor, err := ln.cfg.Heir(ctx, holder)
 			if err != nil { // a store that may still take may have borrowed from any other
 				return false, err
 			}
-			if heir == 0 {
+			if successor == 0 {
 				break
 			}
-			heirs[holder], holder = heir, heir
+			successors[holder], holder = successor, successor
 		}
 	}
-	if len(heirs) == 0 {
+	if len(successors) == 0 {
 		return false, nil
 	}
-	if err = ln.hearAll(ctx, t, stores); err == nil {
+	if err = ln.fetchFromAll(ctx, t, stores); err == nil {
 		c, err = ln.counter(t.id)
 	}
 	if err != nil {
 		return false, err
 	}
 	gifts := crdt.NewBoundedCounter()
-	for range heirs { // as often as the longest line of heirs may need
-		for gone, heir := range heirs {
-			gift, _ := c.Transfer(gone, heir, c.Rights(gone)) // it has that many
+	for range successors { // as often as the longest chain of successors may need
+		for gone, successor := range successors {
+			gift, _ := c.Transfer(gone, successor, c.Rights(gone)) // it has that many
 			gifts.Join(gift)
 		}
 	}
@@ -78,8 +79,8 @@ func (ln *lender) counter(id wire.ID) (*crdt.BoundedCounter, error) {
 	return crdt.DecodeBoundedCounter(v.State())
 }
 
-// hearAll fetches what any other store of the cluster has more of a variable.
-func (ln *lender) hearAll(ctx context.Context, t target, stores []string) error {
+// fetchFromAll fetches what any other store of the cluster has more of a variable.
+func (ln *lender) fetchFromAll(ctx context.Context, t target, stores []string) error {
 	var asks errgroup.Group
 	hash := ln.table.hash(t.id)
 	for _, store := range stores {

@@ -14,22 +14,22 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// Reads from elsewhere. Whoever wants to know one thing has the replica answer it (wire.Question). A state that is
-// larger than a message is sent in pages, which are cut from one encoding. The hash of that is the state's version: it
-// names the same bytes on all replicas. A reader that gets a page of another version than before has got the first
-// page of that one, and begins anew.
+// A reader on another node that wants to know one thing has the replica answer it (wire.Question). Otherwise it gets the
+// state. A state that is larger than a message is sent in pages, which are cut from one encoding, so a reader never sees half
+// of a write. The hash of the encoding is the state's version: it names the same bytes on all replicas. If a page has another
+// version than the one before, it is the first page of that version, and the reader begins anew.
 
 const (
-	// statesBytes bounds the encodings that are kept for readers who have not read all their pages.
-	statesBytes = 256 << 20
-	// statesTime is how long an encoding waits for a reader who has not asked for the next page.
-	statesTime = 10 * time.Second
-	// statesBusy is how long a reader who has not asked for the next page counts as reading when there is no room.
-	statesBusy = time.Second
+	// encodingsBytes bounds the encodings that are kept for readers who have not read all their pages.
+	encodingsBytes = 256 << 20
+	// encodingTime is how long an encoding waits for a reader who has not asked for the next page.
+	encodingTime = 10 * time.Second
+	// encodingBusyTime is how long a reader who has not asked for the next page counts as reading when there is no room.
+	encodingBusyTime = time.Second
 )
 
 // pagedReads answers reads from other nodes. It keeps the encoding of a large state until its readers have all pages.
-type states struct {
+type pagedReads struct {
 	cfg   *Config
 	table *table
 
@@ -50,7 +50,7 @@ type encoding struct {
 }
 
 // get returns the encoding of a version if it is kept.
-func (s *states) get(of stateVersion) []byte {
+func (s *pagedReads) get(of stateVersion) []byte {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if e := s.all[of]; e != nil {
@@ -62,15 +62,15 @@ func (s *states) get(of stateVersion) []byte {
 
 // keep keeps an encoding for one more reader. The error is a wire.ErrOverloaded: others read so much that there is no
 // room.
-func (s *states) keep(of stateVersion, b []byte) error {
+func (s *pagedReads) keep(of stateVersion, b []byte) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	e := s.all[of]
 	if e == nil {
-		if s.bytes+len(b) > statesBytes {
-			s.expire(time.Now().Add(-statesBusy))
+		if s.bytes+len(b) > encodingsBytes {
+			s.expire(time.Now().Add(-encodingBusyTime))
 		}
-		if s.bytes > 0 && s.bytes+len(b) > statesBytes {
+		if s.bytes > 0 && s.bytes+len(b) > encodingsBytes {
 			return fmt.Errorf("variable %v: its state has %d bytes, and others are being read: %w", of.id, len(b), wire.ErrOverloaded)
 		}
 		if s.all == nil {
@@ -86,7 +86,7 @@ func (s *states) keep(of stateVersion, b []byte) error {
 }
 
 // done notes that a reader has read the last page.
-func (s *states) done(of stateVersion) {
+func (s *pagedReads) done(of stateVersion) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if e := s.all[of]; e != nil {
@@ -96,13 +96,13 @@ func (s *states) done(of stateVersion) {
 	}
 }
 
-func (s *states) drop(of stateVersion) {
+func (s *pagedReads) drop(of stateVersion) {
 	s.bytes -= len(s.all[of].bytes)
 	delete(s.all, of)
 }
 
 // expire drops what was last used before a time. The caller holds mu.
-func (s *states) expire(before time.Time) {
+func (s *pagedReads) expire(before time.Time) {
 	for of, e := range s.all {
 		if e.used.Before(before) {
 			s.drop(of)
@@ -111,14 +111,14 @@ func (s *states) expire(before time.Time) {
 }
 
 // tick drops the encodings whose readers have given up.
-func (s *states) tick() {
+func (s *pagedReads) tick() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.expire(time.Now().Add(-statesTime))
+	s.expire(time.Now().Add(-encodingTime))
 }
 
 // read answers opRead.
-func (s *states) read(k *wire.VariableKind, id wire.ID, r request) (reply, error) {
+func (s *pagedReads) read(k *wire.VariableKind, id wire.ID, r request) (reply, error) {
 	v := s.table.get(id)
 	if l, ok := k.Lattice.(wire.AnsweringLattice); ok && len(r.question) > 0 {
 		var answer []byte
@@ -190,7 +190,7 @@ func (c *Client) readState(ctx context.Context, id wire.ID, after uint64, d dema
 	if err != nil {
 		return 0, err
 	}
-	r := request{op: opRead, kind: id.Kind(), key: id.Key(), applied: max(after, c.known.of(id)), pages: true, demands: d}
+	r := request{op: opRead, kind: id.Kind(), key: id.Key(), applied: max(after, c.recent.of(id)), pages: true, demands: d}
 	question := wire.QuestionOf(ctx)
 	if question != nil {
 		if r.question = question.Encode(); len(r.question) > c.limit-slack {
