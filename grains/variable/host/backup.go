@@ -11,6 +11,8 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// A backup reads a snapshot of the store. A restore queues the states of a backup like deltas.
+
 // Capture is what a host had stored at one moment. It must be released before the host is closed.
 type Capture struct {
 	host *Host
@@ -22,7 +24,7 @@ func (h *Host) Capture(ctx context.Context) (*Capture, error) {
 	if err := h.Durable(ctx); err != nil {
 		return nil, err
 	}
-	return &Capture{h, storeOf(h).db.NewSnapshot()}, nil
+	return &Capture{h, storeOf(h.store).db.NewSnapshot()}, nil
 }
 
 // Release gives the capture back.
@@ -42,7 +44,7 @@ func (c *Capture) Each(f func(id wire.ID, state []byte) error) error {
 		object = nil
 		return f(last, state)
 	}
-	err := storeOf(c.host).each(c.at.(*pebble.Snapshot), func(id wire.ID, what byte, _ uint64, value []byte) error {
+	err := storeOf(c.host.store).each(c.at.(*pebble.Snapshot), func(id wire.ID, what byte, _ uint64, value []byte) error {
 		if what == partOwn { // of the store, which a restored cluster does not have
 			return nil
 		}
@@ -84,5 +86,5 @@ func (h *Host) Load(id wire.ID, state []byte) error {
 	if !changes {
 		return nil
 	}
-	return h.queue.put(&entry{variable: h.table.make(id, k.Lattice), delta: state, repaired: true}, true)
+	return h.queue.put(&entry{variable: h.table.make(id, k.Lattice), delta: state, noRelay: true}, true)
 }

@@ -10,6 +10,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// A caller may demand more than the nearest replica gives: a level (level.go), a session token (session.go), or that a
+// repeated write is made once (receipts.go). writeAs and readAs do these steps in order, around the write or the read.
+
 // demands is what a read or a write requires beyond the nearest replica.
 type demands struct {
 	level   wire.Level
@@ -61,7 +64,7 @@ func demandsOf(c wire.Consistency, id wire.ID) (d demands, err error) {
 
 // target is a variable that this silo serves.
 type target struct {
-	at   *placing // by which it does
+	at   *placement // the placement by which it does
 	kind *wire.VariableKind
 	id   wire.ID
 }
@@ -77,17 +80,17 @@ func (h *Host) writeAs(ctx context.Context, t target, d demands, op []byte) ([]w
 		}
 		defer done()
 	}
-	equal, err := h.meet(ctx, t, d)
+	equal, err := h.satisfy(ctx, t, d)
 	if err != nil {
 		return nil, err
 	}
-	delta, err := h.borrowingAs(ctx, t, op, d)
+	delta, err := h.lender.mutateOnce(ctx, t, op, d)
 	if err != nil || !d.any() {
 		return nil, err
 	}
-	stamps, err := h.stamp(ctx, t, d)
+	stamps, err := h.sessions.stamp(ctx, t, d)
 	if err == nil {
-		err = h.spread(ctx, t, d.level, delta, equal)
+		err = h.exchange.spread(ctx, t, d.level, delta, equal)
 	}
 	if err != nil { // not wrapped: it may say that something was not executed
 		return nil, fmt.Errorf("variable %v: %w: silo %s has made the write, but %v", t.id, wire.ErrUnknown, h.cfg.Self, err)
@@ -97,21 +100,21 @@ func (h *Host) writeAs(ctx context.Context, t target, d demands, op []byte) ([]w
 
 // readAs calls read when the state here is as it demands. It returns the stamp for its session.
 func (h *Host) readAs(ctx context.Context, t target, d demands, read func() error) ([]wire.Stamp, error) {
-	if _, err := h.meet(ctx, t, d); err != nil {
+	if _, err := h.satisfy(ctx, t, d); err != nil {
 		return nil, err
 	}
 	if err := read(); err != nil {
 		return nil, err
 	}
-	return h.stamp(ctx, t, d)
+	return h.sessions.stamp(ctx, t, d)
 }
 
 // errSilent says that other replicas have not answered in time. The request is not passed on to them: that would take a
 // whole timeout, and leave the outcome of a write unknown.
 var errSilent = errors.New("other replicas do not answer")
 
-// meet brings the state here up to a session and a level. It returns the replicas whose states were equal to this one.
-func (h *Host) meet(ctx context.Context, t target, d demands) (equal []view.SiloID, err error) {
+// satisfy brings the state here up to a session and a level. It returns the replicas whose states were equal to this one.
+func (h *Host) satisfy(ctx context.Context, t target, d demands) (equal []view.SiloID, err error) {
 	if !d.any() && len(d.stamps) == 0 || h.cfg.hooks.ignoreDemands.On() {
 		return nil, nil
 	}
@@ -126,9 +129,9 @@ func (h *Host) meet(ctx context.Context, t target, d demands) (equal []view.Silo
 		}
 	}()
 	for _, s := range d.stamps {
-		if err := h.cover(ctx, t, s); err != nil {
+		if err := h.sessions.cover(ctx, t, s); err != nil {
 			return nil, err
 		}
 	}
-	return h.gather(ctx, t, d.level)
+	return h.exchange.gather(ctx, t, d.level)
 }

@@ -29,7 +29,7 @@ func TestAPackedVariableEqualsADecodedOne(t *testing.T) {
 				require.NoError(t, err)
 				e := &entry{delta: delta}
 				if fetch {
-					e, err = fetched(l, delta)
+					e, err = fetchedEntry(l, delta)
 					require.NoError(t, err)
 				}
 				e.variable = v
@@ -53,7 +53,7 @@ func TestAPackedVariableEqualsADecodedOne(t *testing.T) {
 
 func TestAFetchedDeltaMustDecode(t *testing.T) {
 	t.Parallel()
-	_, err := fetched(kinds()[count.Name].Variable().Lattice, []byte{0xff})
+	_, err := fetchedEntry(kinds()[count.Name].Variable().Lattice, []byte{0xff})
 	require.ErrorAs(t, err, new(*crdt.DecodeError))
 }
 
@@ -61,7 +61,7 @@ func TestFetchedVariablesRestRiseAndSurviveACrash(t *testing.T) {
 	t.Parallel()
 	faults.Need(t)
 	w := newWorld(t, 2, 1)
-	w.hooks.restAtOnce = true
+	w.hooks.unloadAtOnce = true
 	hosts := w.startAll()
 	w.keep(0)
 	const kind = "test.Bags"
@@ -75,7 +75,7 @@ func TestFetchedVariablesRestRiseAndSurviveACrash(t *testing.T) {
 	w.synced()
 	w.eventually("the emptied one rests", func() bool { n, _ := atRest(hosts[1], kind); return n == 1 })
 	require.Subset(t, slices.Collect(hosts[1].table.ids), []wire.ID{small, large, emptied})
-	require.Equal(t, []string{"large", "small"}, hosts[1].keysHere(kind))
+	require.Equal(t, []string{"large", "small"}, hosts[1].lister.keysHere(kind))
 	require.NoError(t, hosts[1].Mutate(t.Context(), emptied, add("c")))
 
 	w.close(0)
@@ -95,19 +95,19 @@ func TestAnIdleVariableIsPackedAgain(t *testing.T) {
 	require.NoError(t, h.Mutate(t.Context(), large, add(strings.Repeat("x", packedBytes))))
 	packed := func(id wire.ID) bool {
 		h.table.packIdle(0)
-		v := h.table.look(id)
+		v := h.table.peek(id)
 		v.mu.Lock()
 		defer v.mu.Unlock()
 		return v.packed != nil && v.decoded == nil
 	}
-	v := h.table.look(small)
+	v := h.table.peek(small)
 	hash, state, digest := v.Hash(), v.State(), v.Digest()
 	require.True(t, packed(small))
 	require.False(t, packed(large))
 
 	require.Equal(t, hash, v.Hash())
 	require.Equal(t, digest, v.Digest())
-	require.Equal(t, []string{"large", "small"}, h.keysHere("test.Bags"))
+	require.Equal(t, []string{"large", "small"}, h.lister.keysHere("test.Bags"))
 	pieces, err := v.Pieces(nil, pieceBytes)
 	require.NoError(t, err)
 	require.Equal(t, [][]byte{state}, slices.Collect(pieces))

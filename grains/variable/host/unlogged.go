@@ -26,8 +26,19 @@ type unloggedDelta struct {
 	before   *unloggedDelta
 }
 
-// unlogged is the deltas of the ledger that are not in the store, and those that the machine has not heard of.
+// unlogged keeps the deltas of the ledger that are not in the store yet, and those that the machine was not told of.
 type unlogged struct {
+	cfg       *Config
+	placement *placementPointer
+	table     *table
+	queue     *queue
+	position  *position
+	watchers  *watchers
+	trails    *trails
+	displaced signal
+
+	lastKind lastKind // of the ledger's goroutine
+
 	mu        sync.Mutex
 	variables []*variable // that have some, unless they are being written
 	bytes     int
@@ -82,7 +93,7 @@ func (u *unlogged) logged() bool {
 	return len(u.variables) == 0
 }
 
-// idle is logged, if the machine has heard of all too.
+// idle is logged, if the machine was told of all too.
 func (u *unlogged) idle() bool {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -91,72 +102,71 @@ func (u *unlogged) idle() bool {
 
 // lastKind is the last answer of commonKind.
 type lastKind struct {
-	at   *placing
+	at   *placement
 	name string
 	kind *wire.VariableKind
 }
 
 // commonKind returns the kind of a variable if all silos keep it, and nil otherwise. It belongs to the ledger's goroutine.
-func (h *Host) commonKind(at *placing, id wire.ID) *wire.VariableKind {
-	last := &h.lastKind
+func (u *unlogged) commonKind(at *placement, id wire.ID) *wire.VariableKind {
+	last := &u.lastKind
 	if last.at != at || last.name != id.Kind() {
 		*last = lastKind{at: at, name: id.Kind()}
-		if k := h.cfg.Kinds[id.Kind()].Variable(); at.common(k) {
+		if k := u.cfg.Kinds[id.Kind()].Variable(); at.keptEverywhere(k) {
 			last.kind = k
 		}
 	}
 	return last.kind
 }
 
-// keepUnlogged gives the first deltas to their variables without joining them, and returns how many. It leaves to the
+// keep gives the first deltas to their variables without joining them, and returns how many. It leaves to the
 // queue what somebody watches or would have to wait for, and all that follows that.
-func (h *Host) keepUnlogged(at *placing, deltas []Delta) (n int) {
-	if !tuning.Get().JoinLate || h.position.joined.Load() < h.position.handed.Load() || h.watchers.any() || !h.queue.open() {
+func (u *unlogged) keep(at *placement, deltas []Delta) (n int) {
+	if !tuning.Get().JoinLate || u.position.joined.Load() < u.position.queued.Load() || u.watchers.any() || !u.queue.open() {
 		return 0
 	}
-	all := h.variablesOf(at, deltas)
-	// Whoever begins to watch meanwhile reads the state afterwards, and finds these deltas in it.
-	u := &h.unlogged
-	h.watchers.mu.Lock()
-	defer h.watchers.mu.Unlock()
-	h.trails.mu.Lock()
-	defer h.trails.mu.Unlock()
+	all := u.variablesOf(at, deltas)
+	// A watcher that begins meanwhile reads the state afterwards, and finds these deltas in it.
+	u.watchers.mu.Lock()
+	defer u.watchers.mu.Unlock()
+	u.trails.mu.Lock()
+	defer u.trails.mu.Unlock()
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	for ; n < len(all) && len(h.watchers.all) == 0 && u.bytes < 2*tuning.Get().UnloggedBytes && !u.crowded(); n++ {
+	for ; n < len(all) && len(u.watchers.all) == 0 && u.bytes < 2*tuning.Get().UnloggedBytes && !u.crowded(); n++ {
 		d := &all[n]
-		if h.trails.of[d.variable.id] != nil || !d.variable.tryKeep(d) {
+		if u.trails.of[d.variable.id] != nil || !d.variable.tryKeep(d) {
 			break
 		}
 		u.add(d)
 	}
-	if h.placing.Load() != at {
-		h.handDisplaced() // the view came in between
+	if u.placement.Load() != at {
+		u.displaced.raise() // the view came in between
 	}
 	return n
 }
 
 // variablesOf finds the variables of the first deltas, up to one that may not stay unlogged.
-func (h *Host) variablesOf(at *placing, deltas []Delta) []unloggedDelta {
+func (u *unlogged) variablesOf(at *placement, deltas []Delta) []unloggedDelta {
 	if n := slices.IndexFunc(deltas, func(d Delta) bool {
-		return h.commonKind(at, d.Variable) == nil || len(d.Bytes) == 0 || CheckID(d.Variable) != nil
+		return u.commonKind(at, d.Variable) == nil || len(d.Bytes) == 0 || CheckID(d.Variable) != nil
 	}); n >= 0 {
 		deltas = deltas[:n]
 	}
 	all := make([]unloggedDelta, len(deltas))
 	for i, d := range deltas {
-		all[i] = unloggedDelta{variable: h.table.make(d.Variable, h.commonKind(at, d.Variable).Lattice), delta: d.Bytes}
+		all[i] = unloggedDelta{variable: u.table.make(d.Variable, u.commonKind(at, d.Variable).Lattice), delta: d.Bytes}
 	}
 	return all
 }
 
-// tryKeep puts a delta into the variable's list, unless the variable is in use or at rest.
+// tryKeep puts a delta into the variable's list, unless the variable is in use or unloaded.
 func (v *variable) tryKeep(d *unloggedDelta) bool {
 	if !v.mu.TryLock() {
 		return false
 	}
 	defer v.mu.Unlock()
-	if v.rests.Load() {
+	if v.unloaded.Load() {
 		return false
 	}
 	d.before, v.unlogged = v.unlogged, d
@@ -165,50 +175,39 @@ func (v *variable) tryKeep(d *unloggedDelta) bool {
 }
 
 // noteApplied keeps the deltas that all silos take from the ledger for the machine, which sends them to a silo that lags.
-func (h *Host) noteApplied(at *placing, pos uint64, deltas []Delta) {
-	u := &h.unlogged
+func (u *unlogged) noteApplied(at *placement, pos uint64, deltas []Delta) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	for _, d := range deltas {
-		if h.commonKind(at, d.Variable) != nil && len(d.Bytes) <= h.cfg.Limit-slack && CheckID(d.Variable) == nil {
+		if u.commonKind(at, d.Variable) != nil && len(d.Bytes) <= u.cfg.Limit-slack && CheckID(d.Variable) == nil {
 			u.applied = append(u.applied, replica.Delta{Pos: pos, Key: d.Variable, Bytes: d.Bytes})
 		}
 	}
 }
 
-// tendUnlogged tells the machine what was applied since the last tick. It has the deltas written if no more are coming, or
-// if they are old or many. The caller holds mu.
-func (h *Host) tendUnlogged() {
-	u := &h.unlogged
+// takeApplied returns what the ledger has applied and omitted since the last call. due says that the caller must have the
+// unlogged deltas written: no more are coming, or they are old or many.
+func (u *unlogged) takeApplied() (applied []replica.Delta, omitted map[string]uint64, due bool) {
 	u.mu.Lock()
-	applied, omitted := u.applied, u.omitted
+	defer u.mu.Unlock()
+	applied, omitted = u.applied, u.omitted
 	u.applied, u.omitted = make([]replica.Delta, 0, len(applied)+len(applied)/4), nil
-	due := !u.asked && u.bytes > 0 && (len(applied) == 0 || u.bytes >= tuning.Get().UnloggedBytes || time.Since(u.since) >= tuning.Get().UnloggedTime)
+	due = !u.asked && u.bytes > 0 && (len(applied) == 0 || u.bytes >= tuning.Get().UnloggedBytes || time.Since(u.since) >= tuning.Get().UnloggedTime)
 	u.asked = u.asked || due
-	u.mu.Unlock()
-	for kind, pos := range omitted {
-		h.step(replica.Omitted{Kind: kind, Pos: pos})
-	}
-	if len(applied) > 0 {
-		h.step(replica.Applied{Deltas: applied})
-	}
-	if due {
-		_ = h.queue.put(&entry{logs: true, replayed: true}, false) // when nothing is taken any more, the ledger has them
-	}
+	return applied, omitted, due
 }
 
-// withUnlogged puts all that is unlogged before a batch, if it is time for that. Otherwise the batch has only deltas of the
+// prependTo puts all that is unlogged before a batch, if it is time for that. Otherwise the batch has only deltas of the
 // ledger, and these stay unlogged too. It belongs to the goroutine that commits.
-func (h *Host) withUnlogged(batch []*entry, sync bool) []*entry {
-	u := &h.unlogged
+func (u *unlogged) prependTo(batch []*entry, sync bool) []*entry {
 	u.mu.Lock()
-	if sync && slices.ContainsFunc(batch, func(e *entry) bool { return e.variable != nil && !e.replayed && !e.bulk }) {
+	if sync && slices.ContainsFunc(batch, func(e *entry) bool { return e.variable != nil && !e.noSync && !e.bulk }) {
 		u.written = time.Now()
 	}
-	if !sync && u.bytes < tuning.Get().UnloggedBytes && !u.crowded() && !slices.ContainsFunc(batch, func(e *entry) bool { return e.logs }) {
+	if !sync && u.bytes < tuning.Get().UnloggedBytes && !u.crowded() && !slices.ContainsFunc(batch, func(e *entry) bool { return e.flush }) {
 		u.mu.Unlock()
 		for _, e := range batch {
-			e.later = true
+			e.staysUnlogged = true
 		}
 		return batch
 	}
@@ -222,13 +221,13 @@ func (h *Host) withUnlogged(batch []*entry, sync bool) []*entry {
 	for _, v := range variables {
 		records, err := v.takeUnlogged()
 		if err != nil {
-			h.leftOut(v.id, err)
+			logLeftOut(u.cfg.Logger, v.id, err)
 		}
 		for _, delta := range records {
-			all = append(all, &entry{variable: v, delta: delta, merged: true})
+			all = append(all, &entry{variable: v, delta: delta, wasUnlogged: true})
 		}
 		if len(records) == 0 && v.empty() {
-			h.table.emptied.add(v)
+			u.table.emptied.add(v)
 		}
 	}
 	return append(all, batch...)

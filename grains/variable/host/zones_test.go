@@ -51,7 +51,7 @@ func TestASiloThatZonesMakeAReplicaCatchesUp(t *testing.T) {
 			}
 		}
 		w.eventually("the zones are stored", func() bool {
-			stored, err := storeOf(w.host(5)).keepers()
+			stored, err := storeOf(w.host(5).store).keepers()
 			return err == nil && stored.SameKeepers(w.views.Current())
 		})
 	}
@@ -75,8 +75,8 @@ func TestClientsWithoutZonesAreServed(t *testing.T) {
 	w.tell(first, false)
 	w.eventually("all replicas serve, so all requests go to the same one", func() bool {
 		return !slices.ContainsFunc(w.views.Current().Living(), func(m view.Member) bool {
-			at := w.hostOf(m).placing.Load()
-			return at.view != w.views.Current() || len(at.arrivals) > 0
+			at := w.hostOf(m).placement.Load()
+			return at.view != w.views.Current() || len(at.keeperChanges) > 0
 		})
 	})
 	views := &view.Holder{}
@@ -130,9 +130,9 @@ func TestADirectoryIsZonedUntilItHasHeardAllWithoutZones(t *testing.T) {
 	simulate(t, 4, func(t *testing.T, w *world) {
 		var zoned atomic.Bool
 		h := w.host(0)
-		h.mu.Lock()
+		h.replicator.mu.Lock()
 		h.cfg.Zoned = zoned.Store
-		h.mu.Unlock()
+		h.replicator.mu.Unlock()
 		after := func(change func()) bool {
 			change()
 			time.Sleep(time.Minute)

@@ -1,0 +1,218 @@
+package host
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/martinelli-go/martinelli/actor/backoff"
+	"github.com/martinelli-go/martinelli/cluster/view"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// A view may take variables away from a silo. That silo may have the only copy of writes that it has acknowledged: it was cut
+// off, or the view came before the novelty had left. The machine no longer shares these variables. So the silo gives one of
+// the present replicas what that lacks, waits until it is durable there, and that replica spreads it.
+//
+// The silo that has something to lose drives all of this, whatever views the others have seen. It goes on after a restart.
+
+// handOverPause is the time between two tries to hand over what could not be.
+const handOverPause = time.Second
+
+// handover gives other replicas what only this silo may have.
+type handover struct {
+	cfg       *Config
+	placement *placementPointer
+	table     *table
+	queue     *queue
+	remote    *Client
+	exchange  *exchange
+
+	displaced  signal                     // there may be something to hand over
+	handedOver atomic.Pointer[view.Table] // as of this view all was handed over; nil before the first
+	failing    wire.Failing               // see Host.Examine
+}
+
+// run hands over what is kept here of variables that others keep now, after each view that may have
+// changed that, until ctx ends.
+func (ho *handover) run(ctx context.Context) {
+	handed := map[wire.ID]uint64{} // their hashes
+	for again := false; ; {
+		var retry <-chan time.Time
+		if again {
+			retry = time.After(handOverPause)
+		}
+		select {
+		case <-ctx.Done():
+			return
+		case <-ho.displaced:
+		case <-retry:
+		}
+		at := ho.placement.Load()
+		if own, ok := memberOf(at.view, ho.cfg.Self); !ok || own.State != view.Active && own.State != view.Leaving {
+			ho.failing.Note(nil)
+			continue // it is about to be a replica again, or is no silo of the cluster
+		}
+		var left error
+		handed, left = ho.round(ctx, at, 0, handed, func(k *wire.VariableKind, id wire.ID) bool { return !at.holds(k, id) })
+		ho.failing.Note(left)
+		if again = left != nil; !again {
+			ho.handedOver.Store(at.view)
+		}
+	}
+}
+
+var errHandingOver = fmt.Errorf("the silo is handing its variables over: %w", wire.ErrNotExecuted)
+
+// HandOver has other replicas log what they lack of all that is here. It is for a silo that stops, whose directory may never
+// be seen again. Reads and writes go to other replicas from now on. It costs a comparison of hashes with each of them.
+func (h *Host) HandOver(ctx context.Context) error { return h.handover.beforeStop(ctx) }
+
+// beforeStop is Host.HandOver.
+func (ho *handover) beforeStop(ctx context.Context) error {
+	if ho.placement.Load().view == nil {
+		return nil
+	}
+	ho.queue.refuseWriters()
+	if err := ho.queue.durable(ctx); err != nil { // a write that waits for the disk is acknowledged next
+		return fmt.Errorf("variables were not handed over: %w", err)
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	stagger := handOverPause
+	if deadline, ok := ctx.Deadline(); ok {
+		stagger = time.Until(deadline) / 3
+	}
+	var done atomic.Bool
+	var tries sync.WaitGroup
+	for choice := range receivers {
+		tries.Go(func() {
+			if backoff.Sleep(ctx, time.Duration(choice)*stagger) && ho.untilDone(ctx, choice) {
+				done.Store(true)
+				cancel()
+			}
+		})
+	}
+	if tries.Wait(); !done.Load() {
+		return fmt.Errorf("variables were not handed over: %w", context.Cause(ctx))
+	}
+	return nil
+}
+
+// receivers is how many replicas of a variable HandOver tries. The first may be cut off, and a silo that stops gets no new view.
+const receivers = 2
+
+// untilDone hands each variable to one of its replicas: see receiver for choice. It is false if ctx ends first.
+func (ho *handover) untilDone(ctx context.Context, choice int) bool {
+	all := func(*wire.VariableKind, wire.ID) bool { return true }
+	var handed map[wire.ID]uint64
+	for {
+		var left error
+		if handed, left = ho.round(ctx, ho.placement.Load(), choice, handed, all); left == nil {
+			return ctx.Err() == nil
+		}
+		if !backoff.Sleep(ctx, handOverPause) {
+			return false
+		}
+	}
+}
+
+// destination is the silo to which some variables of one kind go.
+type destination struct {
+	to   view.SiloID
+	kind string
+}
+
+// round hands over the variables that which selects, except those whose hash is still that in before. It returns the hashes of
+// all that are handed over by now, and why some are left, if any are.
+func (ho *handover) round(ctx context.Context, at *placement, choice int, before map[wire.ID]uint64, which func(*wire.VariableKind, wire.ID) bool) (handed map[wire.ID]uint64, left error) {
+	handed = map[wire.ID]uint64{}
+	byDestination := map[destination][]wire.ID{}
+	for id := range ho.table.ids {
+		k := ho.cfg.Kinds[id.Kind()].Variable()
+		if !which(k, id) {
+			continue
+		}
+		switch hash := ho.table.hash(id); {
+		case hash == 0:
+		case hash == before[id]:
+			handed[id] = hash
+		default:
+			to, some := receiver(at, id, k.Replicas, choice)
+			if to == "" {
+				if some && left == nil {
+					left = fmt.Errorf("no replica of %s is up", id)
+				}
+				continue
+			}
+			dest := destination{to, id.Kind()}
+			byDestination[dest] = append(byDestination[dest], id)
+		}
+	}
+	for dest, all := range byDestination {
+		theirs, err := ho.remote.RemoteHashes(ctx, dest.to, dest.kind)
+		for _, id := range all {
+			if ctx.Err() != nil {
+				return handed, nil
+			}
+			hash := ho.table.hash(id)
+			if handed[id] == hash { // it is listed twice
+				continue
+			}
+			if err == nil && theirs[id.Key()] != hash {
+				v := ho.table.peek(id)
+				if err = ho.table.err(); err == nil && v != nil { // nil: it was deleted meanwhile
+					err = ho.exchange.give(ctx, dest.to, v)
+				}
+			}
+			if errors.Is(err, errPermanent) {
+				ho.cfg.Logger.Error("variable: what a former replica holds was not handed over", "variable", id.String(), "to", string(dest.to), "error", err)
+				err = nil
+			}
+			if err != nil {
+				left = errors.Join(left, fmt.Errorf("%s to store %s: %w", id, dest.to, err))
+				ho.cfg.Logger.Debug("variable: handing over", "kind", dest.kind, "to", string(dest.to), "error", err)
+				break // it may not be there, or have another view
+			}
+			handed[id] = hash
+		}
+	}
+	return handed, left
+}
+
+// receiver chooses one of the replicas that are up. Choice 0 has been up for longest, so it lacks the least. to is "" if none
+// is up; some says that the variable has other replicas than this silo.
+//
+// A silo that has left stays a replica while it has a vote. If no other replica is up, it hands the variable to the silo that
+// is next in line. That silo serves the variable once this store is removed, and hands it back if this silo returns.
+func receiver(at *placement, id wire.ID, replicas, choice int) (to view.SiloID, some bool) {
+	all := slices.DeleteFunc(at.view.Replicas(id, replicas), func(m view.Member) bool { return m.ID == at.self })
+	some = len(all) > 0
+	all = slices.DeleteFunc(all, func(m view.Member) bool { return !m.Alive() })
+	if len(all) == 0 {
+		return nextInLine(at, id, replicas), some
+	}
+	slices.SortStableFunc(all, func(a, b view.Member) int { return cmp.Compare(a.Since, b.Since) })
+	return all[choice%len(all)].ID, true
+}
+
+// nextInLine is the first silo that would be a replica without those that are down; "" unless this silo is a replica.
+func nextInLine(at *placement, id wire.ID, replicas int) view.SiloID {
+	all := at.view.Replicas(id, wire.Everywhere)
+	i := slices.IndexFunc(all, func(m view.Member) bool { return m.ID != at.self && m.State == view.Active })
+	if i < 0 || !at.view.IsReplica(id, replicas, at.self) {
+		return ""
+	}
+	return all[i].ID
+}
+
+// isLeavingReplica says whether a silo is a replica that leaves or has left. What it hands over is taken: see receiver.
+func (p *placement) isLeavingReplica(silo view.SiloID, k *wire.VariableKind, id wire.ID) bool {
+	m, ok := memberOf(p.view, silo)
+	return ok && m.State != view.Active && isReplica(p.view, k, id, silo)
+}
