@@ -184,7 +184,7 @@
 // # Other languages
 //
 // With -ts FILE it also writes types and references in TypeScript, and with -openapi FILE an OpenAPI document. Both describe
-// what Silo.API serves of all packages that are named. -serve LIST limits them. docs/json.md has the form of each type.
+// what Silo.API serves of all packages that are named. -serve LIST limits them. docs/http.md has the form of each type.
 //
 // With -proto FILE it also writes FILE, a description of a package's interfaces that protoc takes: a service for
 // each interface, whose methods have requests, responses and streams of responses, and the messages that the

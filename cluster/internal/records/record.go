@@ -70,7 +70,7 @@ type recordJSON struct {
 	*plainRecord
 }
 
-// MarshalJSON keeps a key that is not UTF-8, as docs/json.md describes it for strings.
+// MarshalJSON keeps a key that is not UTF-8, as docs/http.md describes it for strings.
 func (r Record) MarshalJSON() ([]byte, error) {
 	return marshal(recordJSON{r.Kind, (*exactText)(&r.Key), (*plainRecord)(&r)})
 }

@@ -1,7 +1,7 @@
 // Package transcode turns JSON into the encoding of generated code, and back.
 // It is an engine, and not for applications: see docs/stability.md.
 //
-// It needs only the schema tables that grainc writes, and none of the application's types. docs/json.md has the JSON form of
+// It needs only the schema tables that grainc writes, and none of the application's types. docs/http.md has the JSON form of
 // each Go type.
 //
 // Pages link this package, so it uses neither reflection nor encoding/json. A Table and all its parts are only read, by any
