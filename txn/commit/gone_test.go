@@ -5,6 +5,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/martinelli-go/martinelli/crdt"
 )
 
 func (c *depot) rowKeys() (keys []string) {
@@ -55,6 +57,24 @@ func TestNoRowNamesADeletedVariable(t *testing.T) {
 	require.Len(t, c.devices.gone, 1)
 	c.Apply(c.Pos()+1, EncodeEntry(Erase{Grain: wordsID, Variable: true}))
 	require.Empty(t, c.rowKeys())
+}
+
+// Became holds only the read lock, so other readers run beside it.
+func TestBecameChangesNothing(t *testing.T) {
+	c := newDepot(t)
+	one := c.open(1).add("x")
+	c.hand(one)
+	var got []crdt.Run
+	became := func() error {
+		return c.Became(c.owner, wordsID, crdt.Run{Actor: one.Opening.Name, From: 1, To: 1}, func(r crdt.Run) { got = append(got, r) })
+	}
+	require.NoError(t, became())
+	c.away(func() { c.sweep(c.now) })
+	before := c.rowKeys()
+	require.ErrorIs(t, became(), ErrNameLost)
+	require.Equal(t, []crdt.Run{{Actor: Actor, From: 1, To: 1}}, got)
+	require.Equal(t, before, c.rowKeys())
+	require.Len(t, c.devices.gone, 1)
 }
 
 // blindStore fails at the first read of a row.

@@ -154,8 +154,8 @@ func (l *Ledger) Counted(owner Owner, s Sequence) bool {
 	if l.deletedAt(s.Variable) != 0 {
 		s.Variable = hiddenName(s.Variable)
 	}
-	r, has := l.devices.receipt(receiptKey{owner, s})
-	return has && !l.devices.gone.has(r.deviceKey())
+	_, has := l.devices.liveReceipt(receiptKey{owner, s})
+	return has
 }
 
 // receipt returns what the ledger remembers of a sequence.

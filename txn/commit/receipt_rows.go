@@ -58,6 +58,14 @@ func (d *devices) receipt(k receiptKey) (_ receiptRecord, ok bool) {
 	return receiptOf(row), ok
 }
 
+// liveReceipt finds no receipt of a device that is gone. It changes nothing, so readers of the ledger may call it.
+func (d *devices) liveReceipt(k receiptKey) (_ receiptRecord, ok bool) {
+	if r, has := d.receipt(k); has && !d.gone.has(r.deviceKey()) {
+		return r, true
+	}
+	return receiptRecord{}, false
+}
+
 func (d *devices) putReceipt(r receiptRecord, isNew bool) {
 	d.rows.PutRow(receiptRow+r.name(), string(putReceiptRecord(nil, &r)))
 	if isNew {
