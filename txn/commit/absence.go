@@ -28,6 +28,12 @@ func (f *floors) raise(k StateKey, pos uint64) {
 	f.byHash[floorOf(k)] = pos
 }
 
+// restore says that any state may have been deleted up to the position of a snapshot.
+func (f *floors) restore(pos uint64) { *f = floors{all: pos} }
+
+// of returns the last position at which a state may have been deleted.
+func (f *floors) of(k StateKey) uint64 { return max(f.all, f.byHash[floorOf(k)]) }
+
 // Absence says that no entry after Floor, up to Pos, has deleted one of some states.
 type Absence struct{ Floor, Pos uint64 }
 
@@ -35,10 +41,10 @@ type Absence struct{ Floor, Pos uint64 }
 func (l *Ledger) Absence(reads []Read) Absence {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
-	a := Absence{Pos: l.pos}
+	a := Absence{Pos: l.progress.pos}
 	for _, r := range reads {
 		if r.Version.IsZero() && !l.faults.noFloors.On() {
-			a.Floor = max(a.Floor, l.floors.all, l.floors.byHash[floorOf(r.Key)])
+			a.Floor = max(a.Floor, l.states.floors.of(r.Key))
 		}
 	}
 	return a

@@ -7,13 +7,13 @@ const SlotState = 0
 // Detach takes out of a capture what belongs to its cluster alone: the silos that deltas are kept for, the deltas, and
 // which silo has claimed which slot. What is left is the state that another cluster can begin with, whose variables hold
 // those deltas.
-func (s *Snapshot) Detach() { s.logged, s.owed, s.detached = nil, nil, true }
+func (s *Snapshot) Detach() { s.variables.logged, s.variables.owed, s.detached = nil, nil, true }
 
 // NextClient is the number that the next [Register] gets.
 func (l *Ledger) NextClient() uint64 {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
-	return l.nextClient
+	return l.outcomes.nextClient
 }
 
 // SkipClients leaves out n client numbers, which the cluster of a backup may have given out after it. It is for a ledger that
@@ -21,5 +21,5 @@ func (l *Ledger) NextClient() uint64 {
 func (l *Ledger) SkipClients(n uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.nextClient += n
+	l.outcomes.skip(n)
 }

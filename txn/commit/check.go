@@ -33,23 +33,24 @@ func (l *Ledger) Since(checks []Check, room int) Since {
 	if l.halt() != nil {
 		return Since{Changed: true, Missed: true}
 	}
-	return l.since(checks, room)
+	return l.variables.since(checks, room)
 }
 
-func (l *Ledger) since(checks []Check, room int) Since {
-	s, collect := Since{Pos: l.pos}, room > 0
-	missed := Since{Pos: l.pos, Changed: true, Missed: true}
+// since is [Ledger.Since] for a caller that holds the lock.
+func (v *variables) since(checks []Check, room int) Since {
+	s, collect := Since{Pos: v.progress.pos}, room > 0
+	missed := Since{Pos: v.progress.pos, Changed: true, Missed: true}
 	for _, c := range checks {
-		if c.At < l.deletedAt(c.Variable) {
+		if c.At < v.closedAt(c.Variable) {
 			return missed
 		}
-		if l.faults.skipChecks.On() || c.At >= l.pos && len(l.past.eras) == 0 {
+		if v.faults.skipChecks.On() || c.At >= v.progress.pos && len(v.past.eras) == 0 {
 			continue
 		}
-		if len(l.past.eras) == 0 || l.past.eras[0].after > c.At {
+		if len(v.past.eras) == 0 || v.past.eras[0].after > c.At {
 			return missed
 		}
-		for _, e := range l.past.eras {
+		for _, e := range v.past.eras {
 			of := e.since(c.Variable, c.At)
 			if of == nil {
 				continue

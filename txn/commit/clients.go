@@ -7,7 +7,7 @@ import (
 	"slices"
 )
 
-// clients are those that the ledger remembers. Most are gone without a goodbye, so each is packed into some ten bytes.
+// clients are those that the ledger remembers. Most have stopped without an [End], so each is packed into some ten bytes.
 // The zero value is ready for use.
 type clients struct {
 	pages map[uint64]clientPage // by number / pageClients; none is empty

@@ -103,16 +103,16 @@ func (l *Ledger) Cut(reads []Read, copies []Check, room int) (_ []Value, _ Since
 	l.mu.RLock()
 	defer l.mu.RUnlock()
 	for i, r := range reads {
-		if l.spans.holds[r.Key].writer != nil && !l.faults.cutPastPrepares.On() {
+		if l.decider.spans.holds[r.Key].writer != nil && !l.faults.cutPastPrepares.On() {
 			return nil, Since{}, false
 		}
-		s, _ := l.state(r.Key)
+		s, _ := l.states.get(r.Key)
 		values[i] = Value{s.version, s.value}
 	}
 	if l.halt() != nil {
 		return nil, Since{}, false
 	}
-	return values, l.since(copies, room), true
+	return values, l.variables.since(copies, room), true
 }
 
 // Replaced returns those of reads whose values have other versions, with these.

@@ -16,7 +16,7 @@ func (l *Ledger) Dependencies(entry []byte, missing []Attempt) (makes Attempt, _
 	l.mu.RLock()
 	defer l.mu.RUnlock()
 	if first.Number != tagDecision {
-		return l.spanDependencies(entry, missing)
+		return l.states.spanDependencies(entry, missing)
 	}
 	var attempt Attempt
 	var writes bool
@@ -29,7 +29,7 @@ func (l *Ledger) Dependencies(entry []byte, missing []Attempt) (makes Attempt, _
 		case 2:
 			var r Read
 			if takeRead(b, &r, decoding{borrow: true}) == nil {
-				missing = l.missing(missing, r)
+				missing = l.states.appendMissing(missing, r)
 			}
 		case 3:
 			writes = true
@@ -43,14 +43,14 @@ func (l *Ledger) Dependencies(entry []byte, missing []Attempt) (makes Attempt, _
 }
 
 // spanDependencies is Dependencies for the commands of blocks that span ledgers.
-func (l *Ledger) spanDependencies(entry []byte, missing []Attempt) (makes Attempt, _ []Attempt) {
+func (s *states) spanDependencies(entry []byte, missing []Attempt) (makes Attempt, _ []Attempt) {
 	commands, _ := DecodeEntry(entry)
 	if len(commands) == 0 {
 		return makes, missing
 	}
 	d := ShareOf(commands[0])
 	for _, r := range d.Reads {
-		missing = l.missing(missing, r)
+		missing = s.appendMissing(missing, r)
 	}
 	switch c := commands[0].(type) {
 	case Finish: // it makes the versions of a prepare
@@ -63,11 +63,12 @@ func (l *Ledger) spanDependencies(entry []byte, missing []Attempt) (makes Attemp
 	return makes, missing
 }
 
-func (l *Ledger) missing(missing []Attempt, r Read) []Attempt {
+// appendMissing appends the version of a read, if an attempt has made it and it is not current.
+func (s *states) appendMissing(missing []Attempt, r Read) []Attempt {
 	if r.Version.IsZero() {
 		return missing
 	}
-	if current, _ := l.state(r.Key); current.version != r.Version {
+	if current, _ := s.get(r.Key); current.version != r.Version {
 		missing = append(missing, r.Version)
 	}
 	return missing

@@ -30,29 +30,58 @@ const (
 // ErrRestored says that a ledger has other rows now. Call [Ledger.Derive] again.
 var ErrRestored = errors.New("the ledger was restored")
 
-// openDerived follows openLists.
-func (l *Ledger) openDerived() {
-	if l.lists.rows == nil {
+// derivedQueues has the rows of all Derived of a ledger, and queues writes for them. The zero value has none.
+type derivedQueues struct {
+	rows     Rows              // those of the lists
+	families map[string]string // by name; empty while the rows of that name are dropped
+}
+
+// open reads the names in the rows of the lists, which may be nil.
+func (q *derivedQueues) open(rows Rows) {
+	if rows == nil {
 		return
 	}
-	rows := l.lists.rows.CaptureRows()
-	defer rows.Release()
-	l.lists.derived = map[string]string{}
-	_ = rows.Scan(derivedNameRow, "", func(key, family string) bool { // after an error the ledger has halted
-		l.lists.derived[key[len(derivedNameRow):]] = family
+	now := rows.CaptureRows()
+	defer now.Release()
+	q.rows, q.families = rows, map[string]string{}
+	_ = now.Scan(derivedNameRow, "", func(key, family string) bool { // after an error the ledger has halted
+		q.families[key[len(derivedNameRow):]] = family
 		return true
 	})
 }
 
+// follow has the writes of a family queued under a name from now on.
+func (q *derivedQueues) follow(name, family string) {
+	q.families[name] = family
+	q.rows.PutRow(derivedNameRow+name, family)
+}
+
+// forget removes a name whose rows are gone.
+func (q *derivedQueues) forget(name string) {
+	delete(q.families, name)
+	q.rows.RemoveRow(derivedNameRow + name)
+}
+
+// change is [Derived.Change] for the rows under a prefix.
+func (q *derivedQueues) change(prefix string, rows map[string]string) {
+	for key, value := range rows {
+		if value == "" {
+			q.rows.RemoveRow(prefix + key)
+		} else {
+			q.rows.PutRow(prefix+key, value)
+		}
+	}
+}
+
 func queuedAt(pos uint64) string { return string(binary.BigEndian.AppendUint64(nil, pos)) }
 
-// queueDerived is called with each write that commits.
-func (l *Ledger) queueDerived(w Write) {
-	if len(l.lists.derived) == 0 {
+// queue is called with each write that commits.
+func (q *derivedQueues) queue(w Write, pos uint64) {
+	if len(q.families) == 0 {
 		return
 	}
 	written := familyOf(w.Key.Grain.Kind(), w.Key.State)
-	for name, family := range l.lists.derived {
+	for name, family := range q.families {
 		if family != written {
 			continue
 		}
@@ -60,7 +89,7 @@ func (l *Ledger) queueDerived(w Write) {
 		if !w.Delete {
 			value = "=" + string(w.Value)
 		}
-		l.lists.rows.PutRow(listKey(derivedRow, name)+queuedRow+queuedAt(l.pos)+w.Key.Grain.Key(), value)
+		q.rows.PutRow(listKey(derivedRow, name)+queuedRow+queuedAt(pos)+w.Key.Grain.Key(), value)
 	}
 }
 
@@ -68,14 +97,14 @@ func (l *Ledger) queueDerived(w Write) {
 func (l *Ledger) DerivedNames() []string {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
-	return slices.Collect(maps.Keys(l.lists.derived))
+	return slices.Collect(maps.Keys(l.states.derived.families))
 }
 
 // Derive returns the rows of a name. If it is new, there are none, and writes are queued from now on. The ledger must have a Lister.
 func (l *Ledger) Derive(ctx context.Context, name, kind string, state uint32) (*Derived, error) {
 	for family := familyOf(kind, state); ; {
 		l.mu.Lock()
-		if had, ok := l.lists.derived[name]; !ok || had == family {
+		if had, ok := l.states.derived.families[name]; !ok || had == family {
 			defer l.mu.Unlock()
 			return l.nameDerived(name, family), l.halt()
 		}
@@ -87,8 +116,7 @@ func (l *Ledger) Derive(ctx context.Context, name, kind string, state uint32) (*
 }
 
 func (l *Ledger) nameDerived(name, family string) *Derived {
-	l.lists.derived[name] = family
-	l.lists.rows.PutRow(derivedNameRow+name, family)
+	l.states.derived.follow(name, family)
 	return &Derived{l, l.generation, listKey(derivedRow, name)}
 }
 
@@ -119,8 +147,7 @@ func (l *Ledger) DropDerived(ctx context.Context, name string) error {
 	if err := d.check(); err != nil {
 		return err
 	}
-	delete(l.lists.derived, name)
-	l.lists.rows.RemoveRow(derivedNameRow + name)
+	l.states.derived.forget(name)
 	return nil
 }
 
@@ -139,14 +166,8 @@ func (d *Derived) Change(rows map[string]string) error {
 	if err := d.check(); err != nil {
 		return err
 	}
-	for key, value := range rows {
-		if value == "" {
-			l.lists.rows.RemoveRow(d.prefix + key)
-		} else {
-			l.lists.rows.PutRow(d.prefix+key, value)
-		}
-	}
-	return l.storeErr()
+	l.states.derived.change(d.prefix, rows)
+	return l.states.err()
 }
 
 // DerivedRows is a [Derived] at one moment.
@@ -162,7 +183,7 @@ func (d *Derived) Capture() (DerivedRows, error) {
 	if err := d.check(); err != nil {
 		return DerivedRows{}, err
 	}
-	return DerivedRows{d.ledger.lists.rows.CaptureRows(), d.prefix}, nil
+	return DerivedRows{d.ledger.states.derived.rows.CaptureRows(), d.prefix}, nil
 }
 
 // Scan implements CapturedRows.

@@ -2,59 +2,145 @@
 // machines without I/O, clocks or goroutines; hosts drive them over a log and a network.
 // It is an engine, and not for applications: see docs/stability.md.
 //
+// # Terms
+//
+//   - An [Attempt] is one try of a block. A version of a state is named after the attempt that has made it.
+//   - A [Decision] is the commit record of an attempt: what it has read, what it writes, and its operations on variables.
+//   - An entry of the log has one or more commands ([Command]). Its position grows with each entry. Its first byte is its
+//     format, which says which builds can apply it.
+//   - A client is a number under which a coordinator, a silo or a client process, names its blocks. An [Owner] stands for the
+//     principal that may use a client number, or that has a device.
+//   - The records of silos are those states that are not the application's: see [OfApplication].
+//   - A [Cut] is a snapshot read: the versions of some states at one moment.
+//   - The home of a block is its coordinating ledger. A share is the part of a decision that concerns one ledger.
+//   - An [Opening] is the time from one opening of a device's database to the next. It has a random name.
+//   - A page is a program for browsers, built with the tag martinelli_page. It uses the encodings here, but runs no ledger, and is
+//     built without the files that need SHA-256.
+//
 // # The way of a block
 //
-// A coordinator (a silo, or a client process) has a client number from the log ([Register]) and begins
-// a [Block] under its next [ID]. Its calls carry the attempt and the block's age ([Holder]). Each grain
-// activation that they reach admits them through its [Turnstile]: one turn at a time, one lock on its
-// transactional state, and an older block wounds a younger one that is in its way, so that blocks never
-// wait in a ring. What an activation reads it names by version ([Versions]); what it did it reports as a
-// [Record] with every answer. When the function of the block has returned, the coordinator makes one
-// [Decision] of the records and submits it to the log. At that moment, and not when the outcome is
-// known, the participants release their locks: successors read the tentative version, name it, and
-// fail with it.
+// A coordinator has a client number from the log ([Register]), and begins a [Block] under its next [ID]. Its calls carry the
+// attempt and the block's age ([Holder]). Each activation that they reach admits them through its [Turnstile]: one turn at a time,
+// and one lock on its transactional state. An older block wounds a younger one that is in its way, so blocks never wait in a
+// ring. An activation names what it reads by version ([Versions]), and reports what it did as a [Record] with every answer.
 //
-// A hot grain may release its lock sooner ([Turnstile.Pass]), and attempts that know their calls beforehand take their turns
-// in one order ([Lines]).
+// When the function of the block has returned, the coordinator makes one [Decision] of the records and submits it to the log.
+// The participants release their locks at that moment, before the outcome is known. Successors read the tentative version, name
+// it, and fail with it. A busy grain may release its lock sooner ([Turnstile.Pass]). Attempts that know their calls beforehand
+// take their turns in one order ([Lines]).
 //
-// The [Ledger] applies the log. It commits a decision if every version that it read is the current
-// one, and keeps the outcome, so that a retry, a duplicate or a question gets the same answer:
+// The [Ledger] applies the log. It commits a decision if every version that it read is the current one. It keeps the outcome, so
+// that a retry, a duplicate or a question gets the same answer:
 //
 //	entry := commit.EncodeEntry(decision)           // many decisions may share an entry
 //	results, err := commit.DecodeResults(ledger.Apply(pos, entry))
 //
-// # What it promises
+// A block that only reads has no entry: the leader checks its reads ([Ledger.Validate], [Ledger.Since]). If they are stale, the
+// leader keeps the values of one position ([Ledger.Cut]), and the next attempt reads those without locks.
 //
-// Committed blocks are strictly serializable, in the order of the log. That rests on two things: the
-// ledger's check by version name, which makes a stale activation, a lost lock or a crashed participant
-// harmless, and that a name stands for one value: an attempt is made by one coordinator, once (see
-// [Inquire] for taking a block over), and changes nothing after its submission. Locks are there so that
-// blocks seldom fail.
+// # What it promises, and why
+//
+// Committed blocks are strictly serializable, in the order of the log. That rests on two things. First, the ledger checks
+// versions by name, which makes a stale activation, a lost lock or a crashed participant harmless. Second, one name stands for one
+// value: one coordinator makes an attempt, once (see [Inquire] for taking a block over), and the attempt changes nothing after its
+// submission. Locks and lines only make blocks fail less often.
 //
 // A deleted state leaves no record, and has the zero version again. Reads in several ledgers mind that: see [Absence].
 //
-// At most one attempt of an ID commits. An attempt that was refused once stays refused. Whoever asks
-// for an unknown ID has its abort recorded before the answer. What was dropped is Forgotten, never
-// aborted.
+// At most one attempt of an ID commits. An attempt that was refused once stays refused. If somebody asks for an unknown ID, the
+// ledger records its abort before it answers. An outcome that was dropped is Forgotten, never aborted.
 //
-// A block's operations on variables observe what the blocks before it did, also where the replica that prepared them
-// lacked that: the ledger keeps it for a while. They become deltas when its entry is applied, under the ledger's own
-// actor, and stay in the ledger until all silos that it waits for have logged them: those that have reported
-// [Logged] once and have not [Left].
+// A block's operations on variables observe what the blocks before it did, even if the replica that prepared them lacked that:
+// the ledger keeps the recent deltas ([Config.Past]). If these do not go back far enough, the block runs again. The operations
+// become deltas when the entry is applied, under the ledger's own [Actor]. The ledger keeps a delta until all silos that it waits
+// for have logged it: those that have reported [Logged] once and have not [Left].
+//
+// All replicas come to the same results, the same [Ledger.Hash] and the same snapshot bytes, also those of the last release. So
+// the text of a refusal, the limits in [Config], and which outcomes and devices are forgotten when, are all part of the format.
+// A replica halts if its build cannot apply an entry, or if its [Store] fails ([Ledger.Halted]).
+//
+// # The parts of a ledger
+//
+// [Ledger] has the lock, gives each command to a part, and answers questions from the parts. Only the methods of a part change
+// its fields. These parts decide blocks:
+//
+//	decider    the rules for blocks; the prepares, unsettled commits and tallies of blocks that span ledgers (spans)
+//	outcomes   the clients, and what became of their blocks
+//	states     the committed states, in memory or in the Store; their lists, derived rows and positions of deletions
+//	variables  the ledger's own part of each variable; deltas that are new, owed to silos (outbox) or recent (past)
+//	progress   the position, the hash and the format, and why the replica has halted
+//	watchers   the functions and the Trail that hear of writes
+//
+// They know nothing of devices, quotas and erasure. These parts have those, and use the parts above:
+//
+//	handIns           the rules for the changes of devices
+//	devices           devices with their openings, receipts and tombstones
+//	groups            which variables the groups of devices have changed together
+//	usages            how much each owner's devices take
+//	taps              deltas that are collected for a reader of receipts
+//	eraser            the rules for Erase
+//	deletedVariables  which variables are deleted
+//
+// The first parts reach the others through two functions alone. variables.closedAt says from which position a variable takes no
+// operations, and variables.onDelta hears of each delta. A test keeps it so. The quotas of clients have no state: [Ledger.Surplus]
+// and [Ledger.Excess] read the outcomes, and return commands for a silo to append.
+//
+// # Goroutines and locks
+//
+// One goroutine calls [Ledger.Apply], [Ledger.Drain] and [Ledger.Restore]. Any goroutine may call the other methods. One
+// read-write lock guards all parts, and a method that holds it for reading changes no part. The only exception is the index of
+// recent deltas, which readers build on demand under era.mu. That lock, and those of [Rows] and the [Store], come after the
+// ledger's. No method holds the locks of two ledgers at once. The functions of [Config], watchers and feeds run under the lock, so
+// they must not use the ledger.
+//
+// A [Snapshot] captures the parts under the lock, and is written without it. A restore reads new parts without the lock, and then
+// replaces all at once. Watchers, taps and the feed stay.
+//
+// [Block], [Turnstile], [Versions] and [Lines] have no locks: their hosts guard them.
+//
+// # What is where on disk
+//
+// A ledger with a [Store] keeps the application's states there, and the records of silos in memory. The store also has ordered
+// [Rows]: the lists ([Lister]), the rows of indexes ([Derived]) and the receipts of devices. A write changes the state and its rows
+// together, so a [Ledger.Checkpoint] has all as of one moment. A [Ledger.Snapshot] has states and receipts in one stream, but no
+// lists: a restore makes those from the states. [AllStored] declares what backups, exports and erasures do with each record.
 //
 // # Several ledgers
 //
-// A cluster may divide the states of grains among ledgers 1 and up. Ledger 0 keeps all else. A [Router] makes them answer
-// as one would. A block within one ledger is one entry there. Of a block that spans several, each participant logs a
-// [Prepare] and holds what that reads and writes. Then the home logs the decision ([Conclude]), and the participants
-// [Finish]. They hear of no outcome that the home has not logged. [Recovery] does the rest for routers that have died.
+// A cluster may divide the states of grains among ledgers 1 and up. Ledger 0 keeps all else, and gives out the client numbers.
+// A [Router] makes them answer as one would. A block within one ledger is one entry there. Any other commits in two phases:
+//
+//  1. The home is ledger 0 if the block touches it, and otherwise the ledger of the first write. So ledger 0 holds no prepare.
+//  2. Each other ledger logs a [Prepare], and votes to commit if the reads of its share are committed and current. Until the prepare
+//     is finished, no other block writes what it has read, and loads and validations wait for what it writes.
+//  3. The home logs the commit ([Conclude]), or an [Abort] after a vote against. Participants hear only what the home has logged
+//     ([Finish]). These commands carry a [Sum] of the whole block, so an id that is used twice cannot commit a part of another block.
+//  4. The router may die. So the leader of a participant asks the home about each old prepare, and the home logs an abort if it has
+//     no commit. The home keeps a commit until all participants have finished it ([Settled]). [Recovery] does both.
+//
+// Reads in several ledgers are validated in two rounds ([Router.Validate]). A question about an outcome goes to all ledgers, because
+// each attempt may have another home ([Router.Inquire]). Each ledger counts the blocks that it shares with each other ledger, which
+// shows when ledgers start from copies of different ages ([Tally]).
 //
 // The router and the recovery are straight code that waits only in [Logs], so the simulator runs them as coroutines.
 //
 // # Changes of devices
 //
-// A device that is offline keeps its changes, and names each by its [Sequence] and a number. Any device of the same
-// principal may [HandIn] a change, any number of times. The ledger applies it once, under its own actor, and keeps a
-// [Receipt]: how many changes of the sequence it has applied, and what their dots have become. So no state on a silo
-// contains the name of a device. The changes of a [Group] are applied in one entry, or all are refused.
+// A device that is offline keeps its changes, and names each by its [Sequence] and a number. Any device of the same principal may
+// [HandIn] a change, any number of times. The ledger applies it once, under its own actor, and keeps a [Receipt]: how many changes
+// of the sequence it has counted, which it has refused, and what their dots have become. So no state on a silo contains the name of
+// a device.
+//
+// The ledger tries all changes of a [Group] before it applies any, and counts nothing of a group that arrives in part. It remembers
+// the latest groups of each variable ([Ties]).
+//
+// Once a day a hand-in looks at all devices, and forgets those that have changed nothing for [DeviceTime]. Later hand-ins replace
+// their receipts by a [Tombstone], which tells a device that returns which of its changes were counted.
+//
+// The ledger decides almost nothing about quotas. Silos read the [Usage] at their replica, and keep what is too much out of the log.
+//
+// # Erasure
+//
+// A block deletes states. [Erase] takes out what no block can: a variable with its deltas, the chosen slot of a grain, kept replies,
+// and the reasons of denials. A deleted variable stays deleted, and its receipts stay under a hash of its name.
 package commit

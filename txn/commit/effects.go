@@ -4,10 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
-	"maps"
-	"slices"
 
-	"github.com/martinelli-go/martinelli/crdt"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
@@ -22,41 +19,41 @@ type effects struct {
 	newOwn []byte
 }
 
-func (l *Ledger) effects(d Decision) (e effects, err error) {
+// effectsOf computes what the operations of a decision do. It changes no variable: see commit.
+func (v *variables) effectsOf(d Decision) (e effects, err error) {
 	if len(d.Ops) == 0 {
 		return e, nil
 	}
-	if l.config.Effect == nil {
+	if v.config.Effect == nil {
 		return e, errors.New("this ledger takes no operations on variables")
 	}
 	for _, o := range d.Ops {
-		if l.deletedAt(o.Variable) != 0 {
+		if v.closedAt(o.Variable) != 0 {
 			return e, wire.ErrMissed // the block runs again, and a replica refuses the write
 		}
 	}
 	if len(d.Ops) == 1 {
 		o := d.Ops[0]
-		own, _ := l.own.get(o.Variable)
-		e.one, e.delta = true, Delta{Pos: l.pos, Variable: o.Variable}
-		e.delta.Bytes, e.newOwn, err = l.effect(own, d.Late, missed{op: o})
+		e.one, e.delta = true, Delta{Pos: v.progress.pos, Variable: o.Variable}
+		e.delta.Bytes, e.newOwn, err = v.effect(v.ownOf(o.Variable), d.Late, operationPast{op: o})
 		return e, err
 	}
 	e.own = make(map[wire.ID][]byte, len(d.Ops))
-	made, all := &era{}, map[wire.ID]*before{}
+	made, all := &era{}, map[wire.ID]*ownBefore{}
 	for _, o := range d.Ops {
 		own, ok := e.own[o.Variable]
 		if !ok {
-			own, _ = l.own.get(o.Variable)
+			own = v.ownOf(o.Variable)
 		}
-		past := missed{op: o, made: made}
+		past := operationPast{op: o, made: made}
 		if d.Late {
 			if all[o.Variable] == nil {
-				all[o.Variable] = &before{own: map[uint64][]byte{}}
+				all[o.Variable] = &ownBefore{own: map[uint64][]byte{}}
 			}
 			past.before = all[o.Variable]
 			past.change = past.before.names.Next(o.Op)
 		}
-		delta, newOwn, err := l.effect(own, d.Late, past)
+		delta, newOwn, err := v.effect(own, d.Late, past)
 		if err != nil {
 			return effects{}, err
 		}
@@ -65,7 +62,7 @@ func (l *Ledger) effects(d Decision) (e effects, err error) {
 		}
 		e.own[o.Variable] = newOwn
 		if len(delta) > 0 {
-			e.deltas = append(e.deltas, Delta{Pos: l.pos, Variable: o.Variable, Bytes: delta})
+			e.deltas = append(e.deltas, Delta{Pos: v.progress.pos, Variable: o.Variable, Bytes: delta})
 			if d.Late {
 				made.add(e.deltas[len(e.deltas)-1])
 			}
@@ -74,26 +71,26 @@ func (l *Ledger) effects(d Decision) (e effects, err error) {
 	return e, nil
 }
 
-// effect lends the host's function the machine's own bytes and the past, but its own copy of the entry's, which it
-// may keep.
-func (l *Ledger) effect(own []byte, late bool, past missed) (delta, newOwn []byte, err error) {
-	variable, op := past.op.Variable, l.past.copies.of(past.op.Op)
+// effect calls the function of Config for one operation. That function only borrows own and the past. It gets a copy of the
+// operation, which it may keep.
+func (v *variables) effect(own []byte, late bool, past operationPast) (delta, newOwn []byte, err error) {
+	variable, op := past.op.Variable, v.copies.of(past.op.Op)
 	var lent wire.Past
-	if late && l.config.EffectAfter != nil {
-		past.ledger = l
-		l.past.lent, lent = past, &l.past.lent
+	if late && v.config.EffectAfter != nil {
+		past.eras, past.object, past.blind = v.past.eras, v.config.Object, v.faults.blindOps
+		v.lent, lent = past, &v.lent
 	}
-	exact, err := l.exactLattice(variable, op)
+	exact, err := v.exactLattice(variable, op)
 	switch {
 	case err != nil:
 	case exact != nil:
 		delta, newOwn, err = exact.EffectExactly(Actor, own, op, lent, nil)
 	case lent != nil:
-		delta, newOwn, err = l.config.EffectAfter(variable, own, op, lent)
+		delta, newOwn, err = v.config.EffectAfter(variable, own, op, lent)
 	default:
-		delta, newOwn, err = l.config.Effect(variable, own, op)
+		delta, newOwn, err = v.config.Effect(variable, own, op)
 	}
-	l.past.lent = missed{}
+	v.lent = operationPast{}
 	if err != nil {
 		return nil, nil, fmt.Errorf("an operation on %v: %w", variable, err)
 	}
@@ -114,31 +111,20 @@ func Exactly(entry []byte) []byte {
 	return entry
 }
 
-func (l *Ledger) exactLattice(variable wire.ID, op []byte) (wire.ExactLattice, error) {
-	if !l.exact || l.config.Exact == nil {
+// exactLattice returns nil unless [Config.Exact] applies to an operation.
+func (v *variables) exactLattice(variable wire.ID, op []byte) (wire.ExactLattice, error) {
+	if !v.progress.exact || v.config.Exact == nil {
 		return nil, nil
 	}
-	return l.config.Exact(variable, op)
+	return v.config.Exact(variable, op)
 }
 
-// effectAs is effect for a change of a device.
-func (l *Ledger) effectAs(variable wire.ID, own, op []byte, n *crdt.Naming) (delta, newOwn []byte, err error) {
-	exact, err := l.exactLattice(variable, op)
-	if err != nil {
-		return nil, nil, err
-	}
-	if exact != nil {
-		return exact.EffectExactly(Actor, own, op, nil, n)
-	}
-	return l.config.EffectAs(variable, own, op, n)
-}
-
-// copies makes small copies, many with one allocation. Whoever keeps one keeps its neighbours.
-type copies struct{ room []byte }
+// byteCopier makes small copies, many with one allocation. A copy that is kept also keeps its neighbours in memory.
+type byteCopier struct{ room []byte }
 
 const copiesAtOnce = 1 << 10 // bytes
 
-func (c *copies) of(b []byte) []byte {
+func (c *byteCopier) of(b []byte) []byte {
 	if len(b) == 0 || len(b) > copiesAtOnce/8 {
 		return bytes.Clone(b)
 	}
@@ -148,31 +134,4 @@ func (c *copies) of(b []byte) []byte {
 	n := copy(c.room, b)
 	b, c.room = c.room[:n:n], c.room[n:]
 	return b
-}
-
-func (l *Ledger) emit(e effects) {
-	if e.one {
-		l.putOwn(e.delta.Variable, e.newOwn)
-		if len(e.delta.Bytes) > 0 {
-			l.owe(e.delta)
-		}
-		return
-	}
-	if len(e.own) > 0 {
-		for _, v := range slices.SortedFunc(maps.Keys(e.own), compareID) {
-			l.putOwn(v, e.own[v])
-		}
-	}
-	for _, d := range e.deltas {
-		l.owe(d)
-	}
-}
-
-func (l *Ledger) owe(d Delta) {
-	l.fresh = append(l.fresh, d)
-	l.outbox.add(d)
-	l.past.add(d)
-	for _, t := range l.taps[d.Variable] {
-		t.add(d)
-	}
 }

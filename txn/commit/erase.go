@@ -28,3 +28,18 @@ const ReasonsFormat = formatV7
 const tagErase = 16
 
 func (Erase) tag() protowire.Number { return tagErase }
+
+// eraser applies [Erase]. It knows which parts of the ledger may have a name or a value of the application. Its methods are in
+// eraser.go, which pages are built without.
+type eraser struct {
+	records   ownRecords // have the chosen slots
+	taps      *taps
+	progress  *progress
+	outcomes  *outcomes
+	variables *variables
+	deleted   deletedVariables
+	devices   *devices
+}
+
+// deletedVariables knows which variables are deleted, and since when. Its methods are in deleted.go, which pages are built without.
+type deletedVariables struct{ records ownRecords }

@@ -59,7 +59,7 @@ func TestChangesOfADeletedVariableStayCounted(t *testing.T) {
 	c.hand(applied)
 	c.Apply(c.Pos()+1, EncodeEntry(Erase{Grain: wordsID, Variable: true}))
 	require.True(t, c.Counted(c.owner, applied.Sequence()))
-	c.away(func() { c.sweep(c.now) })
+	c.away(func() { c.handIns.sweep(c.now) })
 	left := c.Tombstone(c.owner, 1)
 	require.EqualValues(t, 1, left.Counts()(applied.Sequence()))
 }

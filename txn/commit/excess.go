@@ -9,24 +9,24 @@ const (
 	KeptForOwner = 128 << 20
 	// KeptForQuiet is how many bytes it may take for clients that are quiet, and for what became of their blocks.
 	KeptForQuiet = 8 << 20
-	// KeptQuiet bounds the number of those clients. One that is gone without a goodbye leaves some hundred bytes.
+	// KeptQuiet bounds the number of those clients. One that has stopped without an [End] leaves some hundred bytes.
 	KeptQuiet = 2048
 )
 
-// Excess returns what makes the ledger forget the quietest clients of principals that take too much, so that those of others
+// Excess returns commands that make the ledger forget the quietest clients of principals that take too much, so that those of others
 // need not give way. A principal's outcomes may take limit bytes. When three quarters of Config.Clients are taken, a principal
 // keeps a 64th of them. Zero is a replica of ledger 0, which knows the owners.
 func (l *Ledger) Excess(zero *Ledger, limit int) (forget []Command) {
 	l.mu.RLock()
-	crowd := l.clients.len() - l.config.Clients*3/4
+	tooMany := l.outcomes.clients.len() - l.config.Clients*3/4
 	if l.config.Number > 0 { // numbers end in ledger 0
-		crowd = 0
+		tooMany = 0
 	}
-	if crowd <= 0 && l.remembered <= limit {
+	if tooMany <= 0 && l.outcomes.bytes <= limit {
 		l.mu.RUnlock()
 		return nil
 	}
-	clients := l.clients.clone()
+	clients := l.outcomes.clients.clone()
 	l.mu.RUnlock()
 
 	var all []numbered
@@ -42,10 +42,10 @@ func (l *Ledger) Excess(zero *Ledger, limit int) (forget []Command) {
 	slices.SortFunc(all, byQuiet)
 	for _, c := range all {
 		switch {
-		case crowd > 0 && numbers[c.owner] > max(l.config.Clients/64, 1):
+		case tooMany > 0 && numbers[c.owner] > max(l.config.Clients/64, 1):
 			forget = append(forget, End{Client: c.n})
 			numbers[c.owner]--
-			crowd--
+			tooMany--
 		case c.records > 0 && bytes[c.owner] > limit:
 			forget = append(forget, Confirm{Client: c.n, UpTo: c.highest})
 		default:

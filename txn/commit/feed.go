@@ -14,7 +14,7 @@ type Fed struct {
 	Gap bool
 }
 
-// feed is what Feed was given, and what it has told.
+// feed has the arguments of [Ledger.Feed], and the value of the state that it has passed on last.
 type feed struct {
 	key    StateKey
 	tell   func(Fed)
@@ -35,17 +35,22 @@ func (l *Ledger) Feed(key StateKey, tell func(Fed)) (cancel func()) {
 	}
 }
 
+// tellFeed gives the deltas of an entry to the feed, if there is one.
 func (l *Ledger) tellFeed(deltas []Delta, gap bool) {
-	f := l.feed
-	if f == nil {
-		return
+	if f := l.feed; f != nil {
+		s, _ := l.states.memory.get(f.key)
+		f.send(Fed{Pos: l.progress.pos, Deltas: deltas, Group: l.groups.last, Gap: gap}, s.value)
 	}
-	s, _ := l.states.get(f.key)
-	rewritten := string(s.value) != f.record
+}
+
+// send completes fed with the value of the feed's state, and passes it on if it has anything new.
+func (f *feed) send(fed Fed, record []byte) {
+	rewritten := string(record) != f.record
 	if rewritten {
-		gap, f.record = gap || f.record == "", string(s.value)
+		fed.Gap, f.record = fed.Gap || f.record == "", string(record)
 	}
-	if f.record != "" && (len(deltas) > 0 || gap || rewritten) {
-		f.tell(Fed{Pos: l.pos, Deltas: slices.Clone(deltas), Group: l.lastGroup, Record: f.record, Gap: gap})
+	if f.record != "" && (len(fed.Deltas) > 0 || fed.Gap || rewritten) {
+		fed.Deltas, fed.Record = slices.Clone(fed.Deltas), f.record
+		f.tell(fed)
 	}
 }

@@ -2251,17 +2251,17 @@ func takeTombstone(b []byte, v *Tombstone) (err error) {
 	return err
 }
 
-// head appends the encoding to b.
-func (v *Snapshot) head(b []byte) []byte { return putHead(b, v) }
+// body appends the encoding to b.
+func (v head) body(b []byte) []byte { return putHead(b, &v) }
 
-func putHead(b []byte, v *Snapshot) []byte {
+func putHead(b []byte, v *head) []byte {
 	b = wire.AppendUint(b, 1, uint64(v.pos))
 	b = wire.AppendUint(b, 2, uint64(v.hash))
 	b = wire.AppendUint(b, 3, uint64(v.nextClient))
 	return b
 }
 
-func takeHead(b []byte, v *Snapshot) (err error) {
+func takeHead(b []byte, v *head) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)

@@ -7,12 +7,15 @@ import (
 	"slices"
 )
 
+// The ledger forgets a device that has changed nothing for DeviceTime, in two steps.
+//
 // Earlier releases forget all old devices in one entry, and the results of later entries depend on that. So a sweep does the same,
-// but in memory alone: the devices are gone, and their receipts count no more. Later hand-ins bury them, a few at a time.
+// but in memory alone: the devices are gone, and their receipts count no more. Later hand-ins purge them, a few at a time: they
+// replace the receipts by a tombstone.
 // No result, tombstone or stream of a snapshot shows how far that is.
 
-// buriedAtOnce is after how many bytes of receipts a hand-in buries no further device. That is about 256 receipts.
-const buriedAtOnce = 56 << 10
+// purgedAtOnce is after how many bytes of receipts a hand-in purges no further device. That is about 256 receipts.
+const purgedAtOnce = 56 << 10
 
 // goneDevices is sorted by key. It is never changed in place, because a snapshot may be reading it.
 type goneDevices []deviceRecord
@@ -30,25 +33,51 @@ func (g goneDevices) has(k deviceKey) bool {
 	return is
 }
 
-// burySome buries the first devices that are gone.
-func (l *Ledger) burySome() {
-	for room := int64(buriedAtOnce); room > 0 && len(l.devices.gone) > 0; {
-		first := l.devices.gone[0]
+// forgetOld moves the devices that have changed nothing for DeviceTime to those that are gone.
+func (d *devices) forgetOld(now int64) {
+	since := now - d.times.swept
+	if d.times.swept = now; max(since, -since) > jumpTime {
+		d.times.skipped += since
+		return
+	}
+	before := now - int64(DeviceTime)
+	var gone goneDevices
+	view[deviceKey, device]{d.all.base, d.all.over}.all(func(k deviceKey, one device) bool {
+		if !slices.ContainsFunc(one.openings, func(o opening) bool { return max(o.touched+d.times.skipped, o.born) > before }) {
+			gone = append(gone, deviceRecord{k, one, true})
+		}
+		return true
+	})
+	for _, r := range gone {
+		for _, o := range r.openings {
+			d.usage.charge(r.owner, -o.bytes, -o.denied)
+			d.times.horizon = max(d.times.horizon, o.born)
+		}
+		d.all.remove(r.deviceKey)
+		d.usage.add(r.owner, -1, -DeviceSize)
+	}
+	d.gone = append(gone, d.gone...)
+	slices.SortFunc(d.gone, func(a, b deviceRecord) int { return a.compare(b.deviceKey) })
+}
+
+// purgeSome purges the first devices that are gone.
+func (d *devices) purgeSome() {
+	for room := int64(purgedAtOnce); room > 0 && len(d.gone) > 0; {
+		first := d.gone[0]
 		for _, o := range first.openings {
 			room -= o.bytes
 		}
-		l.bury(first.deviceKey)
+		d.purge(first.deviceKey)
 	}
 }
 
-// bury replaces the receipts of a device by its tombstone, if it is gone.
-func (l *Ledger) bury(k deviceKey) (wasGone bool) {
-	d := &l.devices
+// purge replaces the receipts of a device by its tombstone, if it is gone.
+func (d *devices) purge(k deviceKey) (wasGone bool) {
 	at, is := d.gone.find(k)
 	if !is {
 		return false
 	}
-	l.putTombstone(k.stateKey(), l.tombstoneOf(k))
+	d.putTombstone(k.stateKey(), d.tombstoneOf(k))
 	for _, o := range d.gone[at].openings {
 		d.removeReceipts(k, o)
 	}
@@ -60,7 +89,7 @@ func (l *Ledger) bury(k deviceKey) (wasGone bool) {
 	return true
 }
 
-// withTombstones returns the states in memory as they are when all is buried.
+// withTombstones returns the states in memory as they are when all devices that are gone are purged.
 func (d *capturedDevices) withTombstones(states view[StateKey, state]) view[StateKey, state] {
 	if d.rows == nil || len(d.gone) == 0 {
 		return states

@@ -30,7 +30,7 @@ func TestNobodySeesHowManyDevicesAreBuried(t *testing.T) {
 		require.Equal(t, eager.Apply(eager.Pos()+1, entry), lazy.Apply(lazy.Pos()+1, entry))
 		require.Less(t, before-len(lazy.rowKeys()), 3*300)
 		for len(eager.devices.gone) > 0 {
-			eager.burySome()
+			eager.devices.purgeSome()
 		}
 		require.Equal(t, eager.written(), lazy.written())
 		require.Equal(t, eager.tombstone(n), lazy.tombstone(n))
@@ -53,7 +53,7 @@ func TestNobodySeesHowManyDevicesAreBuried(t *testing.T) {
 func TestNoRowNamesADeletedVariable(t *testing.T) {
 	c := newDepot(t)
 	c.hand(c.open(1).add("gone, and not buried"))
-	c.away(func() { c.sweep(c.now) })
+	c.away(func() { c.handIns.sweep(c.now) })
 	require.Len(t, c.devices.gone, 1)
 	c.Apply(c.Pos()+1, EncodeEntry(Erase{Grain: wordsID, Variable: true}))
 	require.Empty(t, c.rowKeys())
@@ -69,7 +69,7 @@ func TestBecameChangesNothing(t *testing.T) {
 		return c.Became(c.owner, wordsID, crdt.Run{Actor: one.Opening.Name, From: 1, To: 1}, func(r crdt.Run) { got = append(got, r) })
 	}
 	require.NoError(t, became())
-	c.away(func() { c.sweep(c.now) })
+	c.away(func() { c.handIns.sweep(c.now) })
 	before := c.rowKeys()
 	require.ErrorIs(t, became(), ErrNameLost)
 	require.Equal(t, []crdt.Run{{Actor: Actor, From: 1, To: 1}}, got)
@@ -94,8 +94,8 @@ func TestAnUnreadReceiptRepeatsNoChange(t *testing.T) {
 	c := newDepot(t)
 	one := c.open(1).add("x")
 	c.hand(one)
-	c.store = &blindStore{}
-	c.devices.rows = c.store
+	c.states.store = &blindStore{}
+	c.devices.rows = c.states.store
 	require.Nil(t, c.Apply(c.Pos()+1, EncodeEntry(HandIn{Owner: c.owner, Now: c.now, Changes: []Change{one}})))
-	require.Empty(t, c.fresh)
+	require.Empty(t, c.variables.fresh)
 }

@@ -50,7 +50,7 @@ func Whole(unit []Change) bool { return !unit[0].Grouped() || len(unit) == int(u
 //
 // A device hands in a part of a group if it has the receipts of the rest. If the ledger lacks that part, or a change before
 // the group, it counts nothing: another device may still bring all.
-func (h *handing) takeGroup(group []Change) {
+func (h *pendingHandIn) takeGroup(group []Change) {
 	next, forked := h.uncounted(group)
 	if forked || !Whole(group) {
 		for _, c := range next {
@@ -65,23 +65,33 @@ func (h *handing) takeGroup(group []Change) {
 	if len(next) == len(group) {
 		effects, refusal = h.try(group)
 	}
-	if h.ledger.halted != nil {
+	if h.progress.halted != nil {
 		return
 	}
-	h.tie(group, effects)
+	h.groups.add(h.Owner, changedBy(group, effects), h.progress.pos, h.devices.times.believed(h.Now))
 	for i, c := range next {
 		switch a := h.answerOf(c); {
 		case effects != nil:
 			h.count(c, a, effects[i])
-			h.ledger.lastGroup = h.ledger.pos
+			h.groups.noteApplied(h.progress.pos)
 		case a.Stop == 0:
 			h.count(c, a, refusal)
 		}
 	}
 }
 
+// changedBy returns the variables for which the effects of a group have deltas. effects is nil if the group is refused.
+func changedBy(group []Change, effects []effect) (changed []Tie) {
+	for i, e := range effects {
+		if id := group[i].Variable; len(e.delta) > 0 {
+			changed = append(changed, Tie{Variable: TagOf(id), Family: FamilyOf(id.Kind())})
+		}
+	}
+	return changed
+}
+
 // uncounted returns the changes of a group that the ledger lacks. forked says that one of them does not continue its sequence.
-func (h *handing) uncounted(group []Change) (next []*Change, forked bool) {
+func (h *pendingHandIn) uncounted(group []Change) (next []*Change, forked bool) {
 	ends := map[Sequence]Receipt{}
 	for i := range group {
 		c := &group[i]
@@ -101,7 +111,7 @@ func (h *handing) uncounted(group []Change) (next []*Change, forked bool) {
 }
 
 // try returns the effects of all changes of a group, or the first refusal. It leaves variables and receipts as they were.
-func (h *handing) try(group []Change) (effects []effect, refusal effect) {
+func (h *pendingHandIn) try(group []Change) (effects []effect, refusal effect) {
 	for i := range group {
 		if c := &group[i]; c.Refusal != 0 { // the others have no operations then
 			return nil, effect{cause: c.Refusal, reason: c.Reason}
@@ -112,7 +122,7 @@ func (h *handing) try(group []Change) (effects []effect, refusal effect) {
 		c := &group[i]
 		own, changed := owns[c.Variable]
 		if !changed {
-			own, _ = h.ledger.own.get(c.Variable)
+			own = h.variables.ownOf(c.Variable)
 		}
 		e := h.effectOf(c, own)
 		if e.cause != 0 {

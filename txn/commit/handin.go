@@ -5,170 +5,123 @@ import (
 	"cmp"
 	"errors"
 	"slices"
-	"time"
 
+	mutations "github.com/martinelli-go/martinelli/cluster/machine/faults"
 	"github.com/martinelli-go/martinelli/crdt"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// Actor is the replica id under which the ledger changes variables.
-const Actor crdt.Actor = 1
-
-const (
-	// keptOpenings is how many openings of a device are remembered although it has their answers: a copy of its store
-	// may lack them. maxOpenings is how many are remembered at all.
-	keptOpenings, maxOpenings = 8, 1024
-	// sharedTime is how long an opening is remembered to which changes of peers may refer.
-	sharedTime = int64(30 * 24 * time.Hour)
-	// DeviceTime is how long a device is remembered after its last change.
-	DeviceTime = 400 * 24 * time.Hour
-	// sweepTime is how often devices are looked at for that.
-	sweepTime = int64(24 * time.Hour)
-	// jumpTime is the longest step of time that is believed. A longer one may come from a silo with a wrong clock.
-	jumpTime = 30 * sweepTime
-	// maxDenied bounds, for one principal, the bytes of receipts that began with a refusal.
-	maxDenied = 1 << 20
-)
-
-// devices is what the ledger remembers of the changes that were handed in.
-type devices struct {
-	all    *table[deviceKey, device]
-	gone   goneDevices
-	rows   Rows // have the receipts
-	times  deviceTimes
-	denied map[Owner]int64 // see maxDenied; it follows from the receipts
-	usage  usages          // it follows from the devices and their receipts
+// handIns applies the changes that devices hand in. It decides whether each takes effect, has variables make the deltas, and
+// has devices keep the receipts. The state of one command is a pendingHandIn.
+type handIns struct {
+	config    *Config
+	faults    *deviceFaults
+	storeErr  func() error
+	progress  *progress
+	variables *variables
+	deleted   deletedVariables
+	usage     *usages
+	devices   *devices
+	groups    *groups
 }
 
-// deviceTimes are in nanoseconds since 1970.
-type deviceTimes struct {
-	latest  int64 // the bound of timestamps of the last change
-	swept   int64
-	horizon int64 // of devices that are not remembered
-	skipped int64 // the sum of the steps that were not believed
+// deviceFaults switch safety checks of hand-ins off, for the tests that prove that the checkers notice.
+type deviceFaults struct {
+	anyWriter   mutations.Switch // a device may edit a text under the names of another principal
+	takeOrphans mutations.Switch // an edit takes effect although what it builds on has failed
 }
 
-// believed returns a time without the steps that were not believed.
-func (t *deviceTimes) believed(now int64) int64 { return now - t.skipped }
-
-func newDevices(rows Rows) devices {
-	if rows == nil {
-		rows = newMemoryRows()
-	}
-	return devices{all: newTable[deviceKey, device](), rows: rows, denied: map[Owner]int64{}}
-}
-
-type deviceKey struct {
-	owner Owner
-	id    uint64
-}
-
-type receiptKey struct {
-	owner Owner
-	Sequence
-}
-
-// device is copied before it is changed: a snapshot may be reading it.
-type device struct {
-	// horizon is the last birth of the openings that are forgotten. One that is not known and was born later is new.
-	horizon  int64
-	openings []opening // by birth
-}
-
-type opening struct {
-	name          crdt.Actor
-	born, touched int64 // touched is without the skipped time
-	shared        bool
-	bytes, denied int64 // of its receipts: see chargeReceipt
-}
-
-func (d *device) find(name crdt.Actor) int {
-	return slices.IndexFunc(d.openings, func(o opening) bool { return o.name == name })
-}
-
-// handing is one hand-in while it is applied.
-type handing struct {
+// pendingHandIn is one hand-in while it is applied.
+type pendingHandIn struct {
 	HandIn
-	ledger   *Ledger
-	devices  map[uint64]*device // copies
-	answers  map[Sequence]*answering
-	order    []*answering
+	*handIns
+	copies   map[uint64]*device // of the devices that it names; they are stored at the end
+	answers  map[Sequence]*pendingAnswer
+	order    []*pendingAnswer
 	observed receiptRecord // the last that became has read
 	deltas   map[wire.ID][][]byte
 	changed  []wire.ID // in the order of their first deltas
 	failed   map[wire.ID]*failures
 }
 
-type answering struct {
+// pendingAnswer is what has become of one sequence so far.
+type pendingAnswer struct {
 	Answered
-	first *Change
+	first *Change // of the sequence in this hand-in
 }
 
-func (l *Ledger) handIn(c HandIn) Result {
-	if l.config.EffectAs == nil {
+func (s *handIns) apply(c HandIn) Result {
+	if s.config.EffectAs == nil {
 		return invalid("this ledger takes no changes of devices")
 	}
-	l.sweep(c.Now)
-	l.burySome()
-	hidden := c.Hide(func(v wire.ID) bool { return l.deletedAt(v) != 0 }) // its silo may have been behind
-	h := &handing{HandIn: c, ledger: l, devices: map[uint64]*device{}, answers: map[Sequence]*answering{}, deltas: map[wire.ID][][]byte{}}
+	s.sweep(c.Now)
+	s.devices.purgeSome()
+	hidden := c.Hide(func(v wire.ID) bool { return s.deleted.at(v) != 0 }) // its silo may have been behind
+	h := &pendingHandIn{HandIn: c, handIns: s, copies: map[uint64]*device{}, answers: map[Sequence]*pendingAnswer{}, deltas: map[wire.ID][][]byte{}}
 	for unit := range Units(c.Changes) {
 		if unit[0].Grouped() {
 			h.takeGroup(unit)
 		} else {
 			h.take(&unit[0])
 		}
-		if l.halt() != nil { // a receipt may have been missed
+		if s.progress.halted != nil || s.storeErr() != nil { // a receipt may have been missed
 			return Result{}
 		}
 		h.noteFailures(unit)
 	}
-	answer := Handed{Pos: l.pos, Deltas: h.joined()}
-	l.emit(effects{deltas: answer.Deltas})
-	for _, a := range h.order {
-		if a.Receipt.Count > a.Before {
-			l.devices.putReceipt(receiptRecord{receiptKey{c.Owner, a.Sequence}, a.first.Opening.Device, a.Receipt.compact()}, a.Before == 0)
-		}
-		a.Receipt = a.Receipt.since(a.first)
-		answer.Sequences = append(answer.Sequences, a.Answered)
-	}
-	for id, d := range h.devices { // in any order: each concerns its own receipts
-		if d.openings = slices.DeleteFunc(d.openings, func(o opening) bool { return o.bytes == 0 }); len(d.openings) == 0 {
-			continue
-		}
-		if id == c.Device {
-			answer.Newest = d.openings[len(d.openings)-1].born
-		}
-		l.meet(deviceKey{c.Owner, id}, d.horizon)
-		h.prune(id, d)
-		l.devices.put(deviceKey{c.Owner, id}, *d)
-	}
+	answer := h.finish()
 	hidden.Reveal(&answer)
 	return Result{Code: Done, Reply: answer.Append(nil), HasReply: true}
 }
 
-// Counted says whether the ledger remembers that it has applied or refused a change of a sequence.
-func (l *Ledger) Counted(owner Owner, s Sequence) bool {
-	l.mu.RLock()
-	defer l.mu.RUnlock()
-	if l.deletedAt(s.Variable) != 0 {
-		s.Variable = hiddenName(s.Variable)
+// sweep forgets old devices and old groups, once in sweepTime.
+func (s *handIns) sweep(now int64) {
+	if !s.devices.sweepIsDue(now) {
+		return
 	}
-	_, has := l.devices.liveReceipt(receiptKey{owner, s})
-	return has
+	owners := s.usage.owners() // before some lose their last device
+	s.devices.sweep(now)
+	for _, o := range owners { // the order makes no difference
+		s.groups.expire(o, s.devices.times.believed(now), s.usage.hasDevices(o))
+	}
 }
 
-// receipt returns what the ledger remembers of a sequence.
-func (h *handing) receipt(s Sequence) (_ receiptRecord, ok bool) {
+// finish publishes the deltas, and stores the receipts and the devices.
+func (h *pendingHandIn) finish() Handed {
+	answer := Handed{Pos: h.progress.pos, Deltas: h.joined()}
+	for _, d := range answer.Deltas {
+		h.variables.publish(d)
+	}
+	for _, a := range h.order {
+		if a.Receipt.Count > a.Before {
+			h.devices.putReceipt(receiptRecord{receiptKey{h.Owner, a.Sequence}, a.first.Opening.Device, a.Receipt.compact()}, a.Before == 0)
+		}
+		a.Receipt = a.Receipt.since(a.first)
+		answer.Sequences = append(answer.Sequences, a.Answered)
+	}
+	for id, d := range h.copies { // in any order: each concerns its own receipts
+		if d.openings = slices.DeleteFunc(d.openings, func(o opening) bool { return o.bytes == 0 }); len(d.openings) == 0 {
+			continue
+		}
+		if id == h.Device {
+			answer.Newest = d.openings[len(d.openings)-1].born
+		}
+		h.devices.update(&h.HandIn, id, d)
+	}
+	return answer
+}
+
+// receipt returns what the ledger remembers of a sequence. If that is of a device that is gone, it purges the device.
+func (h *pendingHandIn) receipt(s Sequence) (_ receiptRecord, ok bool) {
 	k := receiptKey{h.Owner, s}
-	if r, has := h.ledger.devices.receipt(k); has && !h.ledger.bury(r.deviceKey()) {
+	if r, has := h.devices.receipt(k); has && !h.devices.purge(r.deviceKey()) {
 		return r, true
 	}
 	return receiptRecord{receiptKey: k}, false
 }
 
 // take applies one change if it is the next of its sequence.
-func (h *handing) take(c *Change) {
+func (h *pendingHandIn) take(c *Change) {
 	switch a := h.answerOf(c); {
 	case a.Stop != 0, a.Receipt.has(c):
 	case !a.Receipt.precedes(c):
@@ -176,35 +129,31 @@ func (h *handing) take(c *Change) {
 	case c.Refusal != 0:
 		h.count(c, a, effect{cause: c.Refusal, reason: c.Reason})
 	default:
-		own, _ := h.ledger.own.get(c.Variable)
-		h.count(c, a, h.effectOf(c, own))
+		h.count(c, a, h.effectOf(c, h.variables.ownOf(c.Variable)))
 	}
 }
 
 // count applies the next change of a sequence, or notes its refusal.
-func (h *handing) count(c *Change, a *answering, e effect) {
+func (h *pendingHandIn) count(c *Change, a *pendingAnswer, e effect) {
 	r, cause, reason := &a.Receipt, e.cause, e.reason
-	if cause != 0 && r.Count == 0 && h.ledger.devices.denied[h.Owner] >= maxDenied {
+	if cause != 0 && r.Count == 0 && !h.usage.hasRoomForRefusal(h.Owner) {
 		a.Stop, a.Reason = cause, reason
 		return
 	}
 	if cause != 0 {
 		r.refuse(cause, reason)
 	} else {
-		h.apply(c, r, e)
+		h.takeEffect(c, r, e)
 	}
 	if r.Count == 0 {
 		d := h.device(c.Opening.Device)
-		h.ledger.devices.chargeReceipt(h.Owner, &d.openings[d.find(c.Opening.Name)], c.Variable, cause != 0)
+		h.devices.chargeReceipt(h.Owner, &d.openings[d.find(c.Opening.Name)], c.Variable, cause != 0)
 	}
 	r.advance(c)
 }
 
-// deniedSize is about what a receipt with a refusal takes.
-func deniedSize(v wire.ID) int { return len(v.Kind()) + len(v.Key()) + 2*MaxReason }
-
 // answerOf returns the answer for the sequence of a change, which begins as what is remembered.
-func (h *handing) answerOf(c *Change) *answering {
+func (h *pendingHandIn) answerOf(c *Change) *pendingAnswer {
 	a := h.answers[c.Sequence()]
 	if a != nil {
 		if a.first.Opening != c.Opening {
@@ -213,7 +162,7 @@ func (h *handing) answerOf(c *Change) *answering {
 		return a
 	}
 	known, has := h.receipt(c.Sequence())
-	a = &answering{Answered{Sequence: c.Sequence(), Receipt: known.receipt, Before: known.receipt.Count}, c}
+	a = &pendingAnswer{Answered{Sequence: c.Sequence(), Receipt: known.receipt, Before: known.receipt.Count}, c}
 	h.answers[c.Sequence()], h.order = a, append(h.order, a)
 	d := h.device(c.Opening.Device)
 	at := d.find(c.Opening.Name)
@@ -229,20 +178,16 @@ func (h *handing) answerOf(c *Change) *answering {
 		d.openings = slices.Insert(d.openings, at, opening{name: c.Opening.Name, born: c.Opening.Born})
 	}
 	o := &d.openings[at]
-	o.touched, o.shared = h.ledger.devices.times.believed(h.Now), o.shared || h.Shared
+	o.touched, o.shared = h.devices.times.believed(h.Now), o.shared || h.Shared
 	return a
 }
 
-func (h *handing) device(id uint64) *device {
-	if h.devices[id] == nil {
-		h.ledger.bury(deviceKey{h.Owner, id})
-		d, known := h.ledger.devices.all.get(deviceKey{h.Owner, id})
-		if d.openings = slices.Clone(d.openings); !known {
-			d.horizon = h.ledger.devices.times.horizon
-		}
-		h.devices[id] = &d
+// device returns this hand-in's copy of a device.
+func (h *pendingHandIn) device(id uint64) *device {
+	if h.copies[id] == nil {
+		h.copies[id] = h.devices.copyOf(deviceKey{h.Owner, id})
 	}
-	return h.devices[id]
+	return h.copies[id]
 }
 
 // effect is what a change does under the ledger's name, or why it does nothing.
@@ -254,15 +199,14 @@ type effect struct {
 }
 
 // effectOf computes an effect. own is what the ledger keeps of the variable.
-func (h *handing) effectOf(c *Change, own []byte) effect {
-	l := h.ledger
-	naming := &crdt.Naming{Latest: l.devices.times.next(h.Now), Became: func(run crdt.Run, each func(crdt.Run)) error {
+func (h *pendingHandIn) effectOf(c *Change, own []byte) effect {
+	naming := &crdt.Naming{Latest: h.devices.times.next(h.Now), Became: func(run crdt.Run, each func(crdt.Run)) error {
 		return h.became(c.Variable, run, each)
 	}}
-	delta, newOwn, err := l.effectAs(c.Variable, own, bytes.Clone(c.Op), naming)
+	delta, newOwn, err := h.effectAs(c.Variable, own, bytes.Clone(c.Op), naming)
 	found := naming.Found
 	switch {
-	case errors.As(err, &l.halted):
+	case h.progress.haltOn(err):
 		return effect{cause: CauseLater}
 	case errors.Is(err, ErrNameLost):
 		return effect{cause: CauseTooOld, reason: err.Error()}
@@ -270,9 +214,9 @@ func (h *handing) effectOf(c *Change, own []byte) effect {
 		return effect{cause: CauseInvalid, reason: err.Error()}
 	case found.Online != "":
 		return effect{cause: CauseInvalid, reason: found.Online}
-	case !found.OwnedBy(h.Owner, true) && !l.faults.anyWriter.On():
+	case !found.OwnedBy(h.Owner, true) && !h.faults.anyWriter.On():
 		return effect{cause: CauseInvalid, reason: crdt.ErrOtherWriter.Error()}
-	case h.orphaned(c.Variable, found.Sequences) && !l.faults.takeOrphans.On():
+	case h.orphaned(c.Variable, found.Sequences) && !h.faults.takeOrphans.On():
 		return effect{cause: CauseInvalid, reason: crdt.Orphaned}
 	case found.Last-found.First != c.Last-c.After:
 		return effect{cause: CauseInvalid, reason: "it has another number of dots than on its device"}
@@ -280,8 +224,21 @@ func (h *handing) effectOf(c *Change, own []byte) effect {
 	return effect{delta: delta, own: newOwn, fold: Fold{c.After, c.Last, found.First}}
 }
 
-func (h *handing) apply(c *Change, r *Receipt, e effect) {
-	h.ledger.putOwn(c.Variable, e.own)
+// effectAs calls the function of Config for a change of a device.
+func (s *handIns) effectAs(variable wire.ID, own, op []byte, n *crdt.Naming) (delta, newOwn []byte, err error) {
+	exact, err := s.variables.exactLattice(variable, op)
+	if err != nil {
+		return nil, nil, err
+	}
+	if exact != nil {
+		return exact.EffectExactly(Actor, own, op, nil, n)
+	}
+	return s.config.EffectAs(variable, own, op, n)
+}
+
+// takeEffect applies a change that is not refused. Its delta waits for the end of the hand-in.
+func (h *pendingHandIn) takeEffect(c *Change, r *Receipt, e effect) {
+	h.variables.putOwn(c.Variable, e.own)
 	r.fold(e.fold)
 	if len(e.delta) > 0 {
 		if h.deltas[c.Variable] == nil {
@@ -292,7 +249,7 @@ func (h *handing) apply(c *Change, r *Receipt, e effect) {
 }
 
 // became translates observed dots of a device. Those of an overlay are no part of any state here.
-func (h *handing) became(variable wire.ID, run crdt.Run, each func(crdt.Run)) error {
+func (h *pendingHandIn) became(variable wire.ID, run crdt.Run, each func(crdt.Run)) error {
 	if !run.Actor.IsOpening() {
 		return nil
 	}
@@ -307,72 +264,17 @@ func (h *handing) became(variable wire.ID, run crdt.Run, each func(crdt.Run)) er
 }
 
 // joined returns one delta for each variable.
-func (h *handing) joined() (deltas []Delta) {
+func (h *pendingHandIn) joined() (deltas []Delta) {
 	for _, v := range h.changed {
 		all := h.deltas[v]
 		if len(all) > 1 {
-			sum := h.ledger.config.Object(v)
+			sum := h.config.Object(v)
 			for _, d := range all {
 				_, _ = sum.Join(d) // the type has just encoded it
 			}
 			all[0] = sum.State()
 		}
-		deltas = append(deltas, Delta{Pos: h.ledger.pos, Variable: v, Bytes: all[0]})
+		deltas = append(deltas, Delta{Pos: h.progress.pos, Variable: v, Bytes: all[0]})
 	}
 	return deltas
-}
-
-// prune forgets the oldest openings of a device, if it has their answers.
-func (h *handing) prune(id uint64, d *device) {
-	for len(d.openings) > 0 && h.prunes(id, d.openings[0], len(d.openings)) {
-		o := d.openings[0]
-		h.ledger.devices.charge(h.Owner, -o.bytes, -o.denied)
-		h.ledger.devices.removeReceipts(deviceKey{h.Owner, id}, o)
-		d.horizon, d.openings = max(d.horizon, o.born), d.openings[1:]
-	}
-}
-
-// prunes says whether the oldest of so many openings of a device is forgotten.
-func (h *handing) prunes(id uint64, o opening, of int) bool {
-	needed := id != h.Device || o.born >= h.Open || o.shared && h.ledger.devices.times.believed(h.Now)-o.touched < sharedTime
-	return of > keptOpenings && (!needed || of > maxOpenings)
-}
-
-// sweep forgets the devices that have changed nothing for DeviceTime. They remain to be buried.
-func (d *devices) sweep(now int64) {
-	since := now - d.times.swept
-	if d.times.swept = now; max(since, -since) > jumpTime {
-		d.times.skipped += since
-		return
-	}
-	before := now - int64(DeviceTime)
-	var gone goneDevices
-	view[deviceKey, device]{d.all.base, d.all.over}.all(func(k deviceKey, one device) bool {
-		if !slices.ContainsFunc(one.openings, func(o opening) bool { return max(o.touched+d.times.skipped, o.born) > before }) {
-			gone = append(gone, deviceRecord{k, one, true})
-		}
-		return true
-	})
-	for _, r := range gone {
-		for _, o := range r.openings {
-			d.charge(r.owner, -o.bytes, -o.denied)
-			d.times.horizon = max(d.times.horizon, o.born)
-		}
-		d.all.remove(r.deviceKey)
-		d.usage.add(r.owner, -1, -DeviceSize)
-	}
-	d.gone = append(gone, d.gone...)
-	slices.SortFunc(d.gone, func(a, b deviceRecord) int { return a.compare(b.deviceKey) })
-}
-
-// next returns the greatest timestamp that the next change may have. It grows, so that bounded writes keep their order. It is
-// a little ahead, because a write must win over what it has observed, also from a silo whose clock is. It does not follow a
-// silo whose clock was far ahead.
-func (t *deviceTimes) next(now int64) int64 {
-	bound := now + int64(crdt.DefaultMaxDrift)
-	if t.latest >= bound && t.latest-bound < int64(time.Minute) {
-		bound = t.latest + 1
-	}
-	t.latest = bound
-	return bound
 }

@@ -20,7 +20,7 @@ type failures struct {
 }
 
 // noteFailures follows the taking of some changes.
-func (h *handing) noteFailures(changes []Change) {
+func (h *pendingHandIn) noteFailures(changes []Change) {
 	for i := range changes {
 		c := &changes[i]
 		if len(c.Op) == 0 || h.tookEffect(c) {
@@ -37,7 +37,7 @@ func (h *handing) noteFailures(changes []Change) {
 	}
 }
 
-func (h *handing) tookEffect(c *Change) bool {
+func (h *pendingHandIn) tookEffect(c *Change) bool {
 	a := h.answers[c.Sequence()]
 	if a == nil || a.Stop != 0 || !a.Receipt.has(c) {
 		return false
@@ -47,15 +47,15 @@ func (h *handing) tookEffect(c *Change) bool {
 }
 
 // orphaned says whether a change builds on one that has failed.
-func (h *handing) orphaned(variable wire.ID, found []crdt.Footprint) bool {
+func (h *pendingHandIn) orphaned(variable wire.ID, found []crdt.Footprint) bool {
 	f := h.failed[variable]
 	if f == nil || len(found) == 0 {
 		return false
 	}
 	for _, op := range f.unread {
 		var n crdt.Naming
-		own, _ := h.ledger.own.get(variable)
-		_, _, _ = h.ledger.config.EffectAs(variable, own, bytes.Clone(op), &n) // what it has found until an error counts too
+		own := h.variables.ownOf(variable)
+		_, _, _ = h.config.EffectAs(variable, own, bytes.Clone(op), &n) // what it has found until an error counts too
 		for _, s := range n.Found.Sequences {
 			f.inserted.Join(&s.Made)
 		}

@@ -101,12 +101,12 @@ func TestTheLedgersChecksOfEditsAreNeeded(t *testing.T) {
 	t.Parallel()
 	for _, off := range []mutations.Switch{false, true} {
 		d := newTyping(t)
-		d.pen, d.faults.anyWriter = crdt.NewPen("bob", 1, 0), off
+		d.pen, d.deviceFaults.anyWriter = crdt.NewPen("bob", 1, 0), off
 		d.hand(d.splice(bornAt(1), 0, 0, "x"))
 		require.Equal(t, off.On(), !d.state.IsEmpty(), "Ada writes with Bob's seed")
 
 		d = newTyping(t)
-		d.faults.takeOrphans = off
+		d.deviceFaults.takeOrphans = off
 		forked := d.splice(bornAt(1), 0, 0, "x")
 		forked.Number++
 		d.hand(forked, d.splice(bornAt(2), 1, 0, "y"))

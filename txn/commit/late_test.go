@@ -196,9 +196,9 @@ func TestThePastIsBounded(t *testing.T) {
 	}
 	require.Equal(t, Conflict, d.block(old).Code)
 	require.Equal(t, Committed, d.block(added).Code, "what observes nothing is never too old")
-	require.LessOrEqual(t, len(d.past.eras), eras)
+	require.LessOrEqual(t, len(d.Ledger.variables.past.eras), eras)
 	size := 0
-	for _, e := range d.past.eras {
+	for _, e := range d.Ledger.variables.past.eras {
 		size += e.bytes
 	}
 	require.Less(t, size, 20<<10)

@@ -33,7 +33,7 @@ func BenchmarkApply(b *testing.B) {
 func BenchmarkSnapshotCapture(b *testing.B) {
 	l := NewLedger(Config{})
 	for i := range 100_000 {
-		l.states.put(key(fmt.Sprint(i)), state{version: attempt(1, 1, 1)})
+		l.states.memory.put(key(fmt.Sprint(i)), state{version: attempt(1, 1, 1)})
 	}
 	for b.Loop() {
 		l.Snapshot().Release()

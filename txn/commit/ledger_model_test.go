@@ -303,10 +303,10 @@ func TestLedgerAgreesWithTheModel(t *testing.T) {
 		for i := range captured {
 			requireSnapshot(t, capturedAs[i], captured[i])
 		}
-		require.Nil(t, a.states.over)
+		require.Nil(t, a.states.memory.over)
 		require.Equal(t, snapshotBytes(t, a), snapshotBytes(t, b))
 		require.Equal(t, a.Hash(), b.Hash())
-		require.Len(t, a.states.base, len(m.states))
+		require.Len(t, a.states.memory.base, len(m.states))
 		for k, w := range m.states {
 			version, value, ok := a.Get(k)
 			require.True(t, ok)

@@ -246,8 +246,8 @@ func TestLedgerKeepsNoMoreThanItsBounds(t *testing.T) {
 		r.do(Confirm{Client: c, UpTo: 1<<64 - 1})
 		require.Equal(t, Forgotten, r.one(Decision{Attempt: attempt(c, 60, 1)}).Code)
 	}
-	require.Equal(t, 2, r.clients.len())
-	require.Empty(t, r.kept.base)
+	require.Equal(t, 2, r.outcomes.clients.len())
+	require.Empty(t, r.outcomes.kept.base)
 }
 
 func TestOperationsAreAllOrNothing(t *testing.T) {

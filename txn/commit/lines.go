@@ -15,8 +15,8 @@ import (
 // Safety does not depend on Lines. The zero value is ready. It is not safe for concurrent use. The places that a method
 // returns had been waiting and may go now; they are valid until the next call of any method.
 type Lines struct {
-	lines map[wire.ID][]*spot // the oldest first
-	plans map[Attempt][]spot
+	lines map[wire.ID][]*linePlace // the oldest first
+	plans map[Attempt][]linePlace
 	begun []Timestamp // the youngest that has gone, by a hash of the grain
 	out   []Place
 
@@ -35,11 +35,12 @@ type Place struct {
 	Grain   wire.ID
 }
 
-type spot struct {
+// linePlace is what Lines keeps for a [Place].
+type linePlace struct {
 	Step
-	by            Holder
-	waits, looked bool // looked: it was the first at the last Tick
-	left          bool
+	by              Holder
+	waits, wasFirst bool // wasFirst: it was the first at the last Tick
+	left            bool
 }
 
 // begunSlots is how many timestamps stand for all grains. Grains that share one refuse an attempt more often.
@@ -56,7 +57,7 @@ func (l *Lines) begunAt(grain wire.ID) *Timestamp {
 // gone at one of them, the attempt gets none, and must come again with a time after the one that is returned.
 func (l *Lines) Enter(by Holder, steps []Step) (ok bool, after int64, out []Place) {
 	if l.begun == nil {
-		l.lines, l.plans, l.begun = map[wire.ID][]*spot{}, map[Attempt][]spot{}, make([]Timestamp, begunSlots)
+		l.lines, l.plans, l.begun = map[wire.ID][]*linePlace{}, map[Attempt][]linePlace{}, make([]Timestamp, begunSlots)
 	}
 	l.Leave(by.Attempt)
 	ok = true
@@ -68,9 +69,9 @@ func (l *Lines) Enter(by Holder, steps []Step) (ok bool, after int64, out []Plac
 	if !ok {
 		return false, after, l.out
 	}
-	places := make([]spot, len(steps))
+	places := make([]linePlace, len(steps))
 	for i, s := range steps {
-		places[i] = spot{Step: s, by: by}
+		places[i] = linePlace{Step: s, by: by}
 		line := l.lines[s.Grain]
 		at := len(line)
 		for at > 0 && by.Timestamp.Older(line[at-1].by.Timestamp) {
@@ -82,7 +83,7 @@ func (l *Lines) Enter(by Holder, steps []Step) (ok bool, after int64, out []Plac
 	return true, 0, l.out
 }
 
-func (l *Lines) find(at Place) *spot {
+func (l *Lines) find(at Place) *linePlace {
 	places := l.plans[at.Attempt]
 	for i := range places {
 		if p := &places[i]; p.Grain == at.Grain && !p.left {
@@ -108,7 +109,7 @@ func (l *Lines) Go(at Place) bool {
 	return true
 }
 
-func (l *Lines) begin(p *spot) {
+func (l *Lines) begin(p *linePlace) {
 	if begun := l.begunAt(p.Grain); begun.Older(p.by.Timestamp) {
 		*begun = p.by.Timestamp
 	}
@@ -143,12 +144,12 @@ func (l *Lines) Leave(a Attempt) []Place {
 // be slow, or wait for a turn outside of blocks that waits for that other one.
 func (l *Lines) Tick() []Place {
 	l.out = l.out[:0]
-	var stuck []*spot
+	var stuck []*linePlace
 	for _, line := range l.lines {
-		if line[0].looked && slices.ContainsFunc(line, func(p *spot) bool { return p.waits }) {
+		if line[0].wasFirst && slices.ContainsFunc(line, func(p *linePlace) bool { return p.waits }) {
 			stuck = append(stuck, line[0])
 		}
-		line[0].looked = true
+		line[0].wasFirst = true
 	}
 	for _, p := range stuck {
 		l.remove(p)
@@ -159,7 +160,7 @@ func (l *Lines) Tick() []Place {
 // Len is how many attempts have not left.
 func (l *Lines) Len() int { return len(l.plans) }
 
-func (l *Lines) remove(p *spot) {
+func (l *Lines) remove(p *linePlace) {
 	if p.left {
 		return
 	}
@@ -182,7 +183,7 @@ func (l *Lines) remove(p *spot) {
 	}
 }
 
-func (l *Lines) wake(p *spot) {
+func (l *Lines) wake(p *linePlace) {
 	if p.waits {
 		p.waits = false
 		l.out = append(l.out, Place{p.by.Attempt, p.Grain})

@@ -54,82 +54,79 @@ func placeKey(order int64, key string) string {
 	return string(binary.BigEndian.AppendUint64(nil, uint64(order)^1<<63)) + key
 }
 
-// lists are those of one ledger. The zero value has none.
+// lists keeps the marks of all states in order, and the length of each list. The zero value is that of a ledger without a Lister.
 type lists struct {
+	of      func(StateKey) (marks func(value []byte) []Mark) // Lister.Of
 	rows    Rows
 	lengths map[string]map[string]int // by family and list; none is 0
-	derived map[string]string         // the family of each Derived, by name
 }
 
-// openLists takes over the lists of the store. If that cannot be read, the ledger has halted.
-func (l *Ledger) openLists() {
-	if l.config.Lister.Of == nil {
+// open takes over the lists of a store, which may be nil. If the store cannot be read, the ledger has halted.
+func (ls *lists) open(lister Lister, store Store) {
+	if lister.Of == nil {
 		return
 	}
-	l.lists = lists{rows: l.store, lengths: map[string]map[string]int{}}
-	if l.store == nil {
-		l.lists.rows = newMemoryRows()
+	*ls = lists{of: lister.Of, rows: store, lengths: map[string]map[string]int{}}
+	if store == nil {
+		ls.rows = newMemoryRows()
 		return
 	}
-	rows, current := l.store.CaptureRows(), false
+	rows, current := store.CaptureRows(), false
 	defer rows.Release()
 	_ = rows.Scan(versionRow, "", func(_, version string) bool {
-		current = version == l.config.Lister.Version
+		current = version == lister.Version
 		return false
 	})
 	if current {
-		_ = rows.Scan(lengthRow, "", l.lists.readLength)
+		_ = rows.Scan(lengthRow, "", ls.readLength)
 		return
 	}
 	_ = rows.Scan("", "", func(key, _ string) bool {
-		if !strings.HasPrefix(key, deviceRows) {
-			l.store.RemoveRow(key)
+		if !strings.HasPrefix(key, replicatedRows) {
+			store.RemoveRow(key)
 		}
 		return true
 	})
-	_ = l.Scan(Range{}, func(w Write) bool {
-		if marks := l.config.Lister.Of(w.Key); marks != nil && len(w.Value) > 0 {
-			l.lists.move(w.Key, nil, marks(w.Value))
+	ls.addAll(store)
+	store.PutRow(versionRow, lister.Version)
+}
+
+// addAll enters all states of a store into lists that are empty.
+func (ls *lists) addAll(store Store) {
+	all := store.Capture(Range{})
+	defer all.Release()
+	_ = all.Scan(func(k StateKey, v Value) bool {
+		if marks := ls.of(k); marks != nil && len(v.Bytes) > 0 {
+			ls.move(k, nil, marks(v.Bytes))
 		}
 		return true
 	})
-	l.store.PutRow(versionRow, l.config.Lister.Version)
+}
+
+// marksOf returns nil if no value of a state is in a list.
+func (ls *lists) marksOf(k StateKey) func(value []byte) []Mark {
+	if ls.rows == nil || !OfApplication(k.State) {
+		return nil
+	}
+	return ls.of(k)
 }
 
 func (ls *lists) readLength(key, value string) bool {
 	b := []byte(key[len(lengthRow):])
 	_, kind := protowire.ConsumeString(b)
 	list, _ := protowire.ConsumeString(b[kind+4:])
-	ls.of(string(b[:kind+4]))[list], _ = strconv.Atoi(value)
+	ls.lengthsOf(string(b[:kind+4]))[list], _ = strconv.Atoi(value)
 	return true
 }
 
-func (ls *lists) of(family string) map[string]int {
+func (ls *lists) lengthsOf(family string) map[string]int {
 	if ls.lengths[family] == nil {
 		ls.lengths[family] = map[string]int{}
 	}
 	return ls.lengths[family]
 }
 
-// relist is called before a state gets a value. An empty one is in no list.
-func (l *Ledger) relist(k StateKey, value []byte) {
-	if l.lists.rows == nil || !OfApplication(k.State) {
-		return
-	}
-	marks := l.config.Lister.Of(k)
-	if marks == nil {
-		return
-	}
-	var from, to []Mark
-	if old, _ := l.state(k); len(old.value) > 0 {
-		from = marks(old.value)
-	}
-	if len(value) > 0 {
-		to = marks(value)
-	}
-	l.lists.move(k, from, to)
-}
-
+// move replaces the marks of a state.
 func (ls *lists) move(k StateKey, from, to []Mark) {
 	family := familyOf(k.Grain.Kind(), k.State)
 	key := func(m Mark) string { return markRow + listKey(family, m.List) + placeKey(m.Order, k.Grain.Key()) }
@@ -152,7 +149,7 @@ func (ls *lists) move(k StateKey, from, to []Mark) {
 }
 
 func (ls *lists) count(family, list string, more int) {
-	lengths, key := ls.of(family), lengthRow+listKey(family, list)
+	lengths, key := ls.lengthsOf(family), lengthRow+listKey(family, list)
 	if lengths[list] += more; lengths[list] > 0 {
 		ls.rows.PutRow(key, strconv.Itoa(lengths[list]))
 		return

@@ -84,16 +84,16 @@ func (l *Ledger) List(q ListQuery) (page ListPage, _ error) {
 	}
 	var asked []string
 	l.mu.RLock()
-	for list, length := range l.lists.lengths[family] {
+	for list, length := range l.states.lists.lengths[family] {
 		if page.Lengths = append(page.Lengths, ListLength{list, int64(length)}); named[list] {
 			asked = append(asked, list)
 		}
 	}
 	if len(asked) == 0 || q.Size == 0 {
 		defer l.mu.RUnlock()
-		return page, l.storeErr()
+		return page, l.states.err()
 	}
-	rows := l.lists.rows.CaptureRows()
+	rows := l.states.lists.rows.CaptureRows()
 	l.mu.RUnlock()
 	defer rows.Release()
 	more := false

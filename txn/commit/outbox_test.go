@@ -48,7 +48,7 @@ func TestOutboxKeepsDeltasUntilAllHaveLoggedThem(t *testing.T) {
 	r.do(Logged{Silo: "b", Pos: at[4] - 1})
 	require.Equal(t, at[4], r.Outbox(0)[0].Pos)
 	r.do(Logged{Silo: "b", Pos: at[5]})
-	require.Empty(t, r.outbox.kept)
+	require.Empty(t, r.variables.outbox.kept)
 }
 
 func TestSilosThatDeltasAreKeptForComeAndGo(t *testing.T) {

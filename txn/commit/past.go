@@ -1,26 +1,27 @@
 package commit
 
 import (
+	"bytes"
+	"cmp"
 	"encoding/binary"
 	"iter"
 	"slices"
 	"sync"
 
+	mutations "github.com/martinelli-go/martinelli/cluster/machine/faults"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// past is what blocks did to variables lately. An operation was prepared at a replica that may have lacked some
-// of it, and observes it here when it takes effect: so blocks change variables in the order of the log.
+// past has the recent deltas of all variables. An operation was prepared at a replica that may have lacked some of them, and
+// observes them here when it takes effect. So blocks change variables in the order of the log.
 //
-// It is kept in eras, which end by what they hold and go as a whole, so that replicas that have applied the same
-// entries hold the same, and what an era says of a variable is joined once.
+// The deltas are kept in a few segments, which snapshots call eras. An era ends when it is full, and is dropped as a whole. So all
+// replicas keep the same deltas, and those of a variable in one era are joined only once.
 type past struct {
-	eras   []*era // oldest first; none until an operation that observes was applied
-	lent   missed // to the operation at hand
-	copies copies // of operations
+	eras []*era // oldest first; none before the first decision that is Late
 }
 
-// era is what was done after a position, up to that of the next era.
+// era has the deltas after a position, up to that of the next era.
 type era struct {
 	after uint64
 	last  uint64 // position of the newest
@@ -29,15 +30,15 @@ type era struct {
 
 	// Most operations never ask for the past. So the log is indexed only when somebody asks.
 	mu      sync.Mutex // readers of the ledger ask, too
-	indexed mark       // where the first delta stands that is not in index
+	indexed pageOffset // where the first delta stands that is not in index
 	index   map[wire.ID]*changes
 }
 
 // pages are encoded deltas in their order, and only appended to. The collector need not look into them.
 type pages [][]byte
 
-// mark is where a delta stands in pages.
-type mark struct{ page, offset int32 }
+// pageOffset is where a delta stands in pages.
+type pageOffset struct{ page, offset int32 }
 
 // A page is twice as large as the one before it, within these bounds, or as large as its one delta.
 const leastPage, mostPage = 256, 64 << 10
@@ -57,8 +58,8 @@ func (p pages) with(d Delta) pages {
 	return p
 }
 
-// read returns the parts of the delta at a mark, and the mark behind it.
-func (p pages) read(at mark) (pos uint64, kind, key, delta []byte, behind mark) {
+// read returns the parts of the delta at an offset, and the offset behind it.
+func (p pages) read(at pageOffset) (pos uint64, kind, key, delta []byte, behind pageOffset) {
 	b := p[at.page][at.offset:]
 	next := func() []byte {
 		size, n := binary.Uvarint(b)
@@ -70,22 +71,22 @@ func (p pages) read(at mark) (pos uint64, kind, key, delta []byte, behind mark) 
 	pos, n := binary.Uvarint(b)
 	b = b[n:]
 	kind, key, delta = next(), next(), next()
-	return pos, kind, key, delta, mark{at.page, int32(len(p[at.page]) - len(b))}
+	return pos, kind, key, delta, pageOffset{at.page, int32(len(p[at.page]) - len(b))}
 }
 
-// delta returns the delta at a mark, which is one of that variable.
-func (p pages) delta(at mark, variable wire.ID) Delta {
+// delta returns the delta at an offset, which is one of that variable.
+func (p pages) delta(at pageOffset, variable wire.ID) Delta {
 	pos, _, _, delta, _ := p.read(at)
 	return Delta{Pos: pos, Variable: variable, Bytes: delta}
 }
 
-// from yields the deltas from a mark on, and their marks.
-func (p pages) from(at mark) iter.Seq2[mark, Delta] {
-	return func(yield func(mark, Delta) bool) {
+// from yields the deltas from an offset on, and their offsets.
+func (p pages) from(at pageOffset) iter.Seq2[pageOffset, Delta] {
+	return func(yield func(pageOffset, Delta) bool) {
 		var name string // of the last kind
 		for int(at.page) < len(p) {
 			if int(at.offset) == len(p[at.page]) {
-				at = mark{page: at.page + 1}
+				at = pageOffset{page: at.page + 1}
 				continue
 			}
 			pos, kind, key, delta, behind := p.read(at)
@@ -100,9 +101,9 @@ func (p pages) from(at mark) iter.Seq2[mark, Delta] {
 	}
 }
 
-// changes are an era's of one variable.
+// changes are the deltas of one variable in one era.
 type changes struct {
-	at     []mark
+	at     []pageOffset
 	last   uint64 // position of the newest
 	joined int    // how many of them state holds
 	state  wire.Object
@@ -115,15 +116,15 @@ const (
 	changeCost = 160
 )
 
-// begin begins the record, if there is none, with what comes after a position.
+// begin has the deltas after a position kept, unless deltas are kept already.
 func (p *past) begin(after uint64) {
 	if len(p.eras) == 0 {
 		p.eras = []*era{{after: after}}
 	}
 }
 
-// turn ends the newest era if it is full, before what is done after a position, and lets the oldest go.
-func (p *past) turn(after uint64, limit int) {
+// rotate begins a new era after a position if the newest is full, and then drops the oldest. limit is Config.Past.
+func (p *past) rotate(after uint64, limit int) {
 	if len(p.eras) == 0 || p.eras[len(p.eras)-1].bytes < limit/eras {
 		return
 	}
@@ -169,7 +170,7 @@ func (e *era) of(variable wire.ID) *changes {
 		c.at, c.last = append(c.at, at), d.Pos
 	}
 	last := len(e.log) - 1
-	e.indexed = mark{int32(last), int32(len(e.log[last]))}
+	e.indexed = pageOffset{int32(last), int32(len(e.log[last]))}
 	return e.index[variable]
 }
 
@@ -197,51 +198,90 @@ func (e *era) join(c *changes, empty func() wire.Object) (wire.Object, error) {
 	return c.state, nil
 }
 
-// captured is the past as it was at one time, for a snapshot.
-type captured struct {
+// remove drops the deltas of a variable.
+func (p *past) remove(v wire.ID) {
+	for _, e := range p.eras {
+		e.remove(v)
+	}
+}
+
+// remove takes the deltas of a variable out. It copies their pages, because a snapshot may be reading them.
+func (e *era) remove(v wire.ID) {
+	if e.index != nil && e.of(v) == nil { // an index is whole afterwards
+		return
+	}
+	delete(e.index, v)
+	name := wire.AppendText(wire.AppendText(nil, v.Kind()), v.Key())
+	for i, page := range e.log {
+		if !bytes.Contains(page, name) {
+			continue
+		}
+		rest := pages{make([]byte, 0, len(page)+4*binary.MaxVarintLen64)} // with room, so it stays one page
+		for old, d := range (pages{page}).from(pageOffset{}) {
+			if d.Variable == v {
+				e.bytes -= d.cost()
+				continue
+			}
+			if c := e.index[d.Variable]; c != nil {
+				n, _ := slices.BinarySearchFunc(c.at, pageOffset{int32(i), old.offset}, pageOffset.compare)
+				c.at[n].offset = int32(len(rest[0]))
+			}
+			rest = rest.with(d)
+		}
+		if e.log[i] = rest[0]; e.index != nil && int(e.indexed.page) == i {
+			e.indexed.offset = int32(len(rest[0]))
+		}
+	}
+}
+
+func (m pageOffset) compare(o pageOffset) int { return int(cmp.Or(m.page-o.page, m.offset-o.offset)) }
+
+// capturedEra is an era as it was at one time, for a snapshot.
+type capturedEra struct {
 	after uint64
 	log   pages
 }
 
-func (p *past) capture() []captured {
-	var all []captured
+func (p *past) capture() []capturedEra {
+	var all []capturedEra
 	for _, e := range p.eras {
-		all = append(all, captured{e.after, slices.Clone(e.log)})
+		all = append(all, capturedEra{e.after, slices.Clone(e.log)})
 	}
 	return all
 }
 
-// missed is the past of one variable as an operation meets it. It implements [wire.Past].
-type missed struct {
-	ledger *Ledger
+// operationPast is the past of one variable as an operation meets it. It implements [wire.Past].
+type operationPast struct {
+	eras   []*era
+	object func(wire.ID) wire.Object // Config.Object
+	blind  mutations.Switch          // faults.blindOps
+
 	op     Operation
 	made   *era // by earlier operations of the same decision; it and before may be nil
-	before *before
+	before *ownBefore
 	change uint64
 }
 
-// before is what the ledger's actor kept for a variable before each of a decision's operations on it, by their names.
-type before struct {
+// ownBefore is what the ledger's actor kept for a variable before each of a decision's operations on it, by their names.
+type ownBefore struct {
 	names wire.ChangeNames
 	own   map[uint64][]byte
 }
 
-func (m missed) reaches() bool {
-	eras := m.ledger.past.eras
-	return len(eras) > 0 && eras[0].after <= m.op.At
-}
+// reaches says whether the eras go back to the position at which the operation was prepared.
+func (m operationPast) reaches() bool { return len(m.eras) > 0 && m.eras[0].after <= m.op.At }
 
 // States implements wire.Past. All that is kept of the variable is in them, whatever the operation had observed: a
 // replica that is new may not know what it lacks, and observing twice does no harm.
-func (m missed) States() (states []wire.Object, err error) {
-	if m.ledger.faults.blindOps.On() {
+func (m operationPast) States() (states []wire.Object, err error) {
+	if m.blind.On() {
 		return nil, nil
 	}
 	if !m.reaches() {
 		return nil, wire.ErrMissed
 	}
-	empty := func() wire.Object { return m.ledger.config.Object(m.op.Variable) }
-	for _, e := range m.ledger.past.eras {
+	empty := func() wire.Object { return m.object(m.op.Variable) }
+	for _, e := range m.eras {
 		if c := e.of(m.op.Variable); c != nil {
 			state, err := e.join(c, empty)
 			if err != nil {
@@ -261,10 +301,10 @@ func (m missed) States() (states []wire.Object, err error) {
 }
 
 // Change implements wire.Past.
-func (m missed) Change() uint64 { return m.change }
+func (m operationPast) Change() uint64 { return m.change }
 
 // Before implements wire.Past.
-func (m missed) Before(change uint64) (own []byte, made bool) {
+func (m operationPast) Before(change uint64) (own []byte, made bool) {
 	if m.before != nil {
 		own, made = m.before.own[change]
 	}
@@ -272,14 +312,14 @@ func (m missed) Before(change uint64) (own []byte, made bool) {
 }
 
 // Changed implements wire.Past.
-func (m missed) Changed() (bool, error) {
-	if m.ledger.faults.blindOps.On() {
+func (m operationPast) Changed() (bool, error) {
+	if m.blind.On() {
 		return false, nil
 	}
 	if !m.reaches() {
 		return false, wire.ErrMissed
 	}
-	for _, e := range m.ledger.past.eras {
+	for _, e := range m.eras {
 		if e.since(m.op.Variable, m.op.At) != nil {
 			return true, nil
 		}

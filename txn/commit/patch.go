@@ -133,15 +133,15 @@ func Patched(old, patch []byte) ([]byte, error) {
 	return value, nil
 }
 
-// expand replaces the patches among writes by values. The versions that they replace must be current. It also refuses
+// applyPatches replaces the patches among writes by values. The versions that they replace must be current. It also refuses
 // deletions that make no sense.
-func (l *Ledger) expand(writes []Write) (err error) {
+func (s *states) applyPatches(writes []Write) (err error) {
 	for i := range writes {
 		switch w := &writes[i]; {
 		case w.Delete && (w.Patch || len(w.Value) > 0 || !OfApplication(w.Key.State)):
 			return errDeletion
 		case w.Patch:
-			old, _ := l.state(w.Key)
+			old, _ := s.get(w.Key)
 			if w.Value, err = Patched(old.value, w.Value); err != nil {
 				return err
 			}

@@ -2,7 +2,6 @@ package commit
 
 import (
 	"encoding/binary"
-	"slices"
 
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
@@ -34,33 +33,4 @@ type Owned struct {
 	Receipt
 	// Shared says that other devices may still have its changes.
 	Shared bool
-}
-
-// Tapped is what the ledger has done to some variables up to a position.
-type Tapped struct {
-	Position uint64
-	// Variables lacks those whose deltas were too large, and all if the ledger was restored from a snapshot meanwhile.
-	Variables map[wire.ID]*Trace
-}
-
-// Trace is the deltas of a variable since a tap began, and all its receipts and ties at the end.
-type Trace struct {
-	Deltas   [][]byte
-	Receipts []Owned
-	Ties     Ties
-}
-
-// tap collects deltas while it has room.
-type tap struct {
-	traces map[wire.ID]*Trace
-	room   int
-}
-
-func (t *tap) add(d Delta) {
-	trace := t.traces[d.Variable]
-	if trace == nil || len(d.Bytes) > t.room {
-		delete(t.traces, d.Variable)
-		return
-	}
-	trace.Deltas, t.room = append(trace.Deltas, slices.Clone(d.Bytes)), t.room-len(d.Bytes)
 }

@@ -11,10 +11,9 @@ import (
 // A receipt is three rows, whose keys end with its name. They are no states, so no list, export or feed shows them. A row that
 // cannot be read counts as absent here, and the ledger has halted then.
 const (
-	deviceRows = "R"              // all of them begin with it
-	receiptRow = deviceRows + "r" // its value is the receiptRecord
-	openingRow = deviceRows + "o" // then owner, device and opening
-	tagRow     = deviceRows + "t" // then the tag of the variable
+	receiptRow = replicatedRows + "r" // its value is the receiptRecord
+	openingRow = replicatedRows + "o" // then owner, device and opening
+	tagRow     = replicatedRows + "t" // then the tag of the variable
 )
 
 // name sorts by variable, opening and owner, as snapshots do.

@@ -4,7 +4,6 @@ package commit
 
 import (
 	"crypto/sha256"
-	"slices"
 
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
@@ -42,7 +41,7 @@ func (l *Ledger) readUnlocked(read func(capturedDevices, CapturedRows)) {
 		return
 	}
 	d := l.devices.capture()
-	defer l.devices.all.release() // of this table, even if a snapshot replaces it
+	defer l.devices.release() // these devices, even if a restore replaces them
 	l.mu.Unlock()
 	defer l.mu.Lock()
 	defer rows.Release()
@@ -69,37 +68,25 @@ func (d capturedDevices) receiptsOf(rows CapturedRows, tag Tag) (all []Owned) {
 func (l *Ledger) Tap(variables []wire.ID, room int) (after uint64, end func() Tapped) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.taps == nil {
-		l.taps = map[wire.ID][]*tap{}
-	}
-	t, generation := &tap{map[wire.ID]*Trace{}, room}, l.generation
-	for _, id := range variables {
-		if t.traces[id] == nil {
-			t.traces[id], l.taps[id] = &Trace{}, append(l.taps[id], t)
-		}
-	}
-	return l.pos, func() Tapped {
+	t, generation := l.taps.open(variables, room), l.generation
+	return l.progress.pos, func() Tapped {
 		l.mu.Lock()
 		defer l.mu.Unlock()
-		for _, id := range variables {
-			if l.taps[id] = slices.DeleteFunc(l.taps[id], func(other *tap) bool { return other == t }); len(l.taps[id]) == 0 {
-				delete(l.taps, id)
-			}
-		}
+		l.taps.close(t, variables)
 		if l.generation != generation {
-			return Tapped{Position: l.pos}
+			return Tapped{Position: l.progress.pos}
 		}
 		for id, trace := range t.traces {
-			trace.Ties = l.ties(TagOf(id))
+			trace.Ties = l.groups.ties(TagOf(id))
 		}
-		pos := l.pos
+		pos := l.progress.pos
 		l.readUnlocked(func(d capturedDevices, rows CapturedRows) {
 			for id, trace := range t.traces {
 				trace.Receipts = d.receiptsOf(rows, TagOf(id))
 			}
 		})
-		if l.generation != generation || l.storeErr() != nil { // receipts may be missing
-			return Tapped{Position: l.pos}
+		if l.generation != generation || l.states.err() != nil { // receipts may be missing
+			return Tapped{Position: l.progress.pos}
 		}
 		return Tapped{pos, t.traces}
 	}

@@ -33,7 +33,7 @@ func (c *Recovery) Round(logs Logs) {
 func (c *Recovery) capture() capturedSpans {
 	c.Replica.mu.RLock()
 	defer c.Replica.mu.RUnlock()
-	return c.Replica.spans.capture()
+	return c.Replica.decider.spans.capture()
 }
 
 // Overdue begins a round, and returns the questions about the prepares that are overdue, by their homes.

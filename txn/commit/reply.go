@@ -34,7 +34,7 @@ func (r keptReply) bytes() []byte {
 }
 
 // answer returns the reply of an outcome, nil if it has none.
-func (k kept) answer() []byte {
+func (k keptOutcome) answer() []byte {
 	if !k.hasReply {
 		return nil
 	}

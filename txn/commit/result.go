@@ -64,6 +64,8 @@ type Result struct {
 	Counted bool `pb:"9"`
 }
 
+func invalid(reason string) Result { return Result{Code: Invalid, Reason: reason} }
+
 // The answer to an entry is the byte 1, and then this message.
 //
 //pb:message Results - 1=results,type=[]Result

@@ -19,6 +19,10 @@ type Rows interface {
 	CaptureRows() CapturedRows
 }
 
+// replicatedRows begins the keys of rows that are a part of the replicated state. A replica may drop all other rows, and make them
+// again from the states.
+const replicatedRows = "R"
+
 // CapturedRows is [Rows] at one moment.
 type CapturedRows interface {
 	// Scan calls each in order with the keys that begin with prefix, from prefix+from on, until that returns false.

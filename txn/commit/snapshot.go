@@ -7,13 +7,9 @@ import (
 	"fmt"
 	"io"
 	"iter"
-	"maps"
-	"slices"
 
 	"github.com/zeebo/xxh3"
 	"google.golang.org/protobuf/encoding/protowire"
-
-	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
 // ErrSnapshot is wrapped by every error of [Ledger.Restore] that is not the reader's own: the bytes are
@@ -26,20 +22,16 @@ type Snapshot struct {
 	ledger     *Ledger
 	generation uint64
 
-	pos, hash, nextClient uint64
-	clients               clients
-	kept                  view[ID, kept]
-	states                view[StateKey, state]
-	stored                Captured // nil without a store, and with files
-	files                 Checkpoint
-	own                   view[wire.ID, []byte]
-	logged                map[string]uint64
-	owed                  []Delta
-	past                  []captured
-	devices               capturedDevices
-	spans                 capturedSpans
-	format                byte
-	detached              bool // from its cluster, see Detach
+	at        Point
+	format    byte
+	outcomes  capturedOutcomes
+	states    view[StateKey, state]
+	stored    Captured // nil without a store, and with files
+	files     Checkpoint
+	variables capturedVariables
+	devices   capturedDevices
+	spans     capturedSpans
+	detached  bool // from its cluster, see Detach
 }
 
 // Snapshot captures the ledger as it is now. Applying goes on meanwhile, at the price of a second
@@ -49,8 +41,8 @@ func (l *Ledger) Snapshot() *Snapshot {
 	defer l.mu.Unlock()
 	s := l.capture()
 	s.devices.rows = l.devices.rows.CaptureRows()
-	if l.store != nil {
-		s.stored = l.store.Capture(Range{})
+	if l.states.store != nil {
+		s.stored = l.states.store.Capture(Range{})
 	}
 	return s
 }
@@ -61,7 +53,7 @@ func (l *Ledger) Checkpoint() *Snapshot {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	s := l.capture()
-	s.files = l.store.Checkpoint()
+	s.files = l.states.store.Checkpoint()
 	return s
 }
 
@@ -71,17 +63,12 @@ func (s *Snapshot) MoveFiles(dir string) error { return s.files.MoveTo(dir) }
 func (l *Ledger) capture() *Snapshot {
 	return &Snapshot{
 		ledger: l, generation: l.generation,
-		pos: l.pos, hash: l.hash, nextClient: l.nextClient,
-		clients: l.clients.clone(),
-		kept:    l.kept.capture(),
-		states:  l.states.capture(),
-		own:     l.own.capture(),
-		logged:  maps.Clone(l.outbox.logged),
-		owed:    slices.Clone(l.outbox.kept),
-		past:    l.past.capture(),
-		devices: l.devices.capture(),
-		spans:   l.spans.capture(),
-		format:  l.format,
+		at: l.progress.point(), format: l.progress.format,
+		outcomes:  l.outcomes.capture(),
+		states:    l.states.memory.capture(),
+		variables: l.variables.capture(),
+		devices:   l.devices.capture(),
+		spans:     l.decider.spans.capture(),
 	}
 }
 
@@ -106,10 +93,10 @@ func (s *Snapshot) Release() {
 	if l.generation != s.generation {
 		return
 	}
-	l.kept.release()
-	l.states.release()
-	l.own.release()
-	l.devices.all.release()
+	l.outcomes.release()
+	l.states.memory.release()
+	l.variables.release()
+	l.devices.release()
 }
 
 // A snapshot is its magic, such as "martinelli ledger 6\n", and then records in the order of their numbers. A record is like a field,
@@ -124,7 +111,7 @@ func (s *Snapshot) Release() {
 //pb:fields 5=own,type=[]Delta 6=logged,type=[]Logged 7=owed,type=[]Delta 9=eras,type=[]Era 10=past,type=[]Delta 12=times,type=Times
 //pb:fields 13=devices,type=[]DeviceRecord 14=receipts,type=[]ReceiptRecord 16=prepared,type=[]Prepare 17=decided,type=[]Conclude
 //pb:fields 18=end,type=bytes 19=tallies,type=[]Tally 20=tally_end,type=bytes
-//pb:message Head Snapshot append=*head 1=pos 2=hash 3=nextClient
+//pb:message Head head append=body 1=pos 2=hash 3=nextClient
 //pb:message Era era append=*body 1=after
 const (
 	snapshotMagic       = "martinelli ledger 2\n"
@@ -162,6 +149,9 @@ const (
 	maxRecord = 1 << 30 // bytes
 )
 
+// head is the first record.
+type head struct{ pos, hash, nextClient uint64 }
+
 //pb:options append=body decode=decodeClient 1=number 2=horizon 3=highest 4=touched 5=owner,omitzero,get=decodeOwner
 type clientRecord struct {
 	number uint64
@@ -174,7 +164,7 @@ type clientRecord struct {
 type keptRecord struct {
 	attempt Attempt // the one that committed, or the last that is aborted
 	bytes   []byte
-	kept
+	keptOutcome
 }
 
 //pb:options 1=Grain.Kind 2=Grain.Key 3=State,get=uint32Of 4=version,omitzero 5=value
@@ -198,32 +188,10 @@ func (s *Snapshot) Write(w io.Writer) error {
 		end = recPastEnd
 	}
 	e.raw([]byte(magics[s.format]))
-	e.record(recHead, s.head)
-	for n := range s.clients.numbers() {
-		c, _ := s.clients.get(n)
-		e.record(recClient, clientRecord{n, c}.body)
-	}
-	writeAll(&e, recKept, sortedByID(s.kept), func(b []byte, id ID, k kept) []byte {
-		return putKeptRecord(b, &keptRecord{Attempt{ID: id, N: k.n}, k.reply.bytes(), k})
-	})
+	e.record(recHead, head{s.at.Pos, s.at.Hash, s.outcomes.nextClient}.body)
+	s.outcomes.write(&e)
 	s.writeStates(&e)
-	writeAll(&e, recOwn, sortedByName(s.own.all, func(v wire.ID) wire.ID { return v }, compareID), func(b []byte, v wire.ID, own []byte) []byte {
-		return appendDelta(b, Delta{Variable: v, Bytes: own})
-	})
-	for _, silo := range slices.Sorted(maps.Keys(s.logged)) {
-		e.record(recLogged, Logged{Silo: silo, Pos: s.logged[silo]}.body)
-	}
-	for _, d := range s.owed {
-		e.record(recOwed, func(b []byte) []byte { return appendDelta(b, d) })
-	}
-	for _, p := range s.past {
-		e.record(recEra, (&era{after: p.after}).body)
-	}
-	for _, p := range s.past {
-		for _, d := range p.log.from(mark{}) {
-			e.record(recPast, func(b []byte) []byte { return appendDelta(b, d) })
-		}
-	}
+	s.variables.write(&e)
 	if s.format >= formatV4 {
 		s.devices.write(&e)
 		end = recEdgeEnd
@@ -237,10 +205,10 @@ func (s *Snapshot) Write(w io.Writer) error {
 	}
 	e.record(end, func(b []byte) []byte { return protowire.AppendFixed64(b, e.sum.Sum64()) })
 	if e.err != nil {
-		return fmt.Errorf("commit: write snapshot at %d: %w", s.pos, e.err)
+		return fmt.Errorf("commit: write snapshot at %d: %w", s.at.Pos, e.err)
 	}
 	if err := e.w.Flush(); err != nil {
-		return fmt.Errorf("commit: write snapshot at %d: %w", s.pos, err)
+		return fmt.Errorf("commit: write snapshot at %d: %w", s.at.Pos, err)
 	}
 	return nil
 }
@@ -284,14 +252,13 @@ func (s *Snapshot) eachState(each func(StateKey, state)) error {
 	})
 }
 
-func appendDelta(b []byte, d Delta) []byte { return putDelta(b, &d) }
-
 func writeAll[K, V any](e *recordWriter, tag uint64, all iter.Seq2[K, V], body func([]byte, K, V) []byte) {
 	for k, v := range all {
 		e.record(tag, func(b []byte) []byte { return body(b, k, v) })
 	}
 }
 
+// recordWriter writes the records of a snapshot, and hashes their bytes. After an error it writes nothing.
 type recordWriter struct {
 	w   *bufio.Writer
 	sum xxh3.Hasher

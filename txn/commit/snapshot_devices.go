@@ -19,6 +19,8 @@ func (d *devices) capture() capturedDevices {
 	return capturedDevices{all: d.all.capture(), gone: d.gone, times: d.times}
 }
 
+func (d *devices) release() { d.all.release() }
+
 //pb:message Times deviceTimes append=body 1=latest 2=swept 3=horizon 4=skipped
 //pb:message Opening opening 1=name 2=born 3=touched 4=shared 21=bytes 22=denied
 
@@ -64,6 +66,8 @@ func (d *capturedDevices) write(e *recordWriter) {
 	e.err = cmp.Or(e.err, err)
 }
 
+func (d *devices) readTimes(b []byte) error { return takeTimes(b, &d.times) }
+
 func (d *devices) readDevice(b []byte) error {
 	var r deviceRecord
 	err := takeDeviceRecord(b, &r)
@@ -73,7 +77,7 @@ func (d *devices) readDevice(b []byte) error {
 	}
 	d.put(r.deviceKey, r.device)
 	for _, o := range r.openings {
-		d.charge(r.owner, o.bytes, o.denied)
+		d.usage.charge(r.owner, o.bytes, o.denied)
 	}
 	return err
 }

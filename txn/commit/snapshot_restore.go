@@ -12,8 +12,6 @@ import (
 
 	"github.com/zeebo/xxh3"
 	"google.golang.org/protobuf/encoding/protowire"
-
-	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
 // Restore replaces all that the ledger holds by a snapshot; on an error it is as it was. All deltas
@@ -22,52 +20,54 @@ func (l *Ledger) Restore(r io.Reader) error { return l.RestoreWith(r, l.config.e
 
 // RestoreWith is [Ledger.Restore] with a store that has the files of a checkpoint. The ledger closes it, also after an error.
 func (l *Ledger) RestoreWith(r io.Reader, store Store) error {
-	n := newLedger(l.config, store)
-	defer n.Close()
-	if err := cmp.Or(n.read(r), n.storeErr()); err != nil {
+	next := l.newParts(store)
+	if err := cmp.Or(next.read(r), next.states.err()); err != nil {
+		next.states.close()
 		return fmt.Errorf("commit: restore: %w", err)
 	}
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.pos, l.hash, l.nextClient = n.pos, n.hash, n.nextClient
-	l.clients, l.kept, l.remembered, l.states, l.own, l.kinds = n.clients, n.kept, n.remembered, n.states, n.own, n.kinds
-	l.outbox, l.past, l.format, l.halted, l.fresh = n.outbox, n.past, n.format, nil, n.fresh
-	l.devices, l.lists, l.store, n.store = n.devices, n.lists, n.store, l.store
-	l.spans.replace(n.spans)
-	l.generation++
-	l.lastGroup, l.floors = l.pos, floors{all: l.pos}
-	l.tellFeed(nil, true)
-	l.tellWrites(nil)
-	l.beginTrail()
-	if l.watch != nil {
-		l.watch(wire.ID{})
-	}
+	l.replaceParts(next).states.close()
 	return nil
 }
 
-func (l *Ledger) read(r io.Reader) error {
+// replaceParts installs the parts that were read from a snapshot, and returns the old ones.
+func (l *Ledger) replaceParts(next parts) (old parts) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	old, l.parts = l.parts, next
+	l.generation++
+	l.decider.spans.inheritWaiters(&old.decider.spans)
+	l.states.floors.restore(l.progress.pos)
+	l.groups.noteApplied(l.progress.pos)
+	l.tellFeed(nil, true)
+	l.watchers.tellRestored(l.progress.point())
+	return old
+}
+
+// read fills empty parts from a snapshot. No ledger uses them yet, so it needs no lock.
+func (p *parts) read(r io.Reader) error {
 	d := recordReader{r: bufio.NewReaderSize(r, 64<<10)}
 	magic := make([]byte, len(snapshotMagic))
 	if err := d.full(magic); err != nil {
 		return err
 	}
-	end := uint64(recEnd)
+	end, format := uint64(recEnd), p.progress.format
 	switch string(magic) {
 	case snapshotMagic:
 	case snapshotMagicPast:
-		end, l.format = recPastEnd, formatV2
+		end, format = recPastEnd, formatV2
 	case snapshotMagicOwners:
-		end, l.format = recPastEnd, formatV3
+		end, format = recPastEnd, formatV3
 	case snapshotMagicEdge:
-		end, l.format = recEdgeEnd, formatV4
+		end, format = recEdgeEnd, formatV4
 	case snapshotMagicSpans:
-		end, l.format = recSpansEnd, formatV5
+		end, format = recSpansEnd, formatV5
 	case snapshotMagicTally:
-		end, l.format = recTallyEnd, formatV7
+		end, format = recTallyEnd, formatV7
 	default:
 		return fmt.Errorf("%w: it begins with %q", ErrSnapshot, magic)
 	}
-	l.outbox = newOutbox(nil) // founders may have left
+	p.progress.setFormat(format)
+	p.variables.forgetFounders()
 	for last, silo := uint64(0), ""; ; {
 		before := d.sum.Sum64()
 		tag, body, err := d.record()
@@ -85,9 +85,9 @@ func (l *Ledger) read(r io.Reader) error {
 			return nil
 		}
 		if tag == recLogged {
-			silo, err = l.readLogged(body, silo)
+			silo, err = p.variables.readLogged(body, silo)
 		} else {
-			err = l.readRecord(tag, body)
+			err = p.readRecord(tag, body)
 		}
 		if err != nil {
 			return fmt.Errorf("%w: record %d: %w", ErrSnapshot, tag, err)
@@ -100,7 +100,7 @@ func SnapshotRecords(r io.Reader) (*Ledger, error) {
 	l := NewLedger(Config{})
 	return l, eachStateRecord(r, func(s stateRecord) bool {
 		if !OfApplication(s.State) {
-			l.putState(s.StateKey, s.state)
+			l.states.put(s.StateKey, s.state)
 		}
 		return true
 	})
@@ -138,159 +138,53 @@ func eachStateRecord(r io.Reader, each func(stateRecord) bool) error {
 	}
 }
 
-func (l *Ledger) readRecord(tag uint64, b []byte) error {
+// readRecord gives a record to the part that reads it.
+func (p *parts) readRecord(tag uint64, b []byte) error {
 	switch tag {
 	case recHead:
-		head := Snapshot{nextClient: l.nextClient}
-		err := takeHead(b, &head)
-		l.pos, l.hash, l.nextClient = head.pos, head.hash, head.nextClient
+		h := head{nextClient: p.outcomes.nextClient}
+		err := takeHead(b, &h)
+		p.progress.restore(Point{h.pos, h.hash})
+		p.outcomes.restoreNextClient(h.nextClient)
 		return err
 	case recClient:
-		return l.readClient(b)
+		return p.outcomes.readClient(b)
 	case recKept:
-		return l.readKept(b)
+		return p.outcomes.readKept(b)
 	case recState:
-		return l.readState(b)
+		return p.states.readState(b)
 	case recOwn:
-		d, err := decodeDelta(b)
-		if err != nil {
-			return err
-		}
-		l.putOwn(d.Variable, d.Bytes)
-		return nil
+		return p.variables.readOwn(b)
 	case recOwed:
-		return l.readOwed(b)
+		return p.variables.readOwed(b)
 	case recEra:
-		return l.readEra(b)
+		return p.variables.past.readEra(b, p.progress.pos)
 	case recPast:
-		return l.readPast(b)
+		return p.variables.past.readDelta(b, p.progress.pos)
 	case recTimes:
-		return takeTimes(b, &l.devices.times)
+		return p.devices.readTimes(b)
 	case recDevice:
-		return l.devices.readDevice(b)
+		return p.devices.readDevice(b)
 	case recReceipt:
-		return l.devices.readReceipt(b)
+		return p.devices.readReceipt(b)
 	case recPrepared:
-		return l.readPrepared(b)
+		return p.decider.readPrepared(b)
 	case recDecided:
-		return l.readDecided(b)
+		return p.decider.readDecided(b)
 	case recTally:
-		return l.readTally(b)
+		return p.decider.spans.readTally(b)
 	}
 	return errMalformed
 }
 
-// readLogged reads a silo that is waited for, which comes after another by name, and returns its own.
-func (l *Ledger) readLogged(b []byte, after string) (silo string, err error) {
-	s, err := decodeLogged(b)
-	if err != nil {
-		return "", err
-	}
-	switch {
-	case s.Silo <= after, len(l.outbox.logged) >= maxSilos, s.Pos > 0 && s.Pos >= l.pos, !bytes.Equal(s.body(nil), b):
-		return "", fmt.Errorf("%w: silo %q", errMalformed, s.Silo)
-	}
-	l.outbox.enter(s.Silo, s.Pos)
-	return s.Silo, nil
-}
-
-// readOwed reads a delta that some silo waits for.
-func (l *Ledger) readOwed(b []byte) error {
-	d, err := decodeDelta(b)
-	if err != nil {
-		return err
-	}
-	kept := l.outbox.kept
-	switch {
-	case d.Pos <= l.outbox.floor, d.Pos > l.pos, len(kept) > 0 && kept[len(kept)-1].Pos > d.Pos, !bytes.Equal(appendDelta(nil, d), b):
-		return fmt.Errorf("%w: a delta of %v at %d", errMalformed, d.Variable, d.Pos)
-	}
-	l.outbox.add(d)
-	l.fresh = append(l.fresh, d)
-	return nil
-}
-
-func (l *Ledger) readEra(b []byte) error {
-	e := &era{}
-	err := takeEra(b, e)
-	if n := len(l.past.eras); err == nil && (n == eras || e.after >= l.pos || n > 0 && l.past.eras[n-1].after >= e.after) {
-		err = fmt.Errorf("%w: an era after %d", errMalformed, e.after)
-	}
-	l.past.eras = append(l.past.eras, e)
-	return err
-}
-
-// readPast reads a delta of the era whose positions have its own.
-func (l *Ledger) readPast(b []byte) error {
-	d, err := decodeDelta(b)
-	if err != nil {
-		return err
-	}
-	i := len(l.past.eras) - 1
-	for i >= 0 && l.past.eras[i].after >= d.Pos {
-		i--
-	}
-	if i < 0 || d.Pos > l.pos || i+1 < len(l.past.eras) && len(l.past.eras[i+1].log) > 0 {
-		return fmt.Errorf("%w: a past delta of %v at %d", errMalformed, d.Variable, d.Pos)
-	}
-	e := l.past.eras[i]
-	if e.last > d.Pos {
-		return fmt.Errorf("%w: a past delta of %v at %d", errMalformed, d.Variable, d.Pos)
-	}
-	e.add(d)
-	return nil
-}
-
-func (l *Ledger) readClient(b []byte) error {
-	r, err := decodeClient(b)
-	num, c := r.number, r.client
-	if err != nil {
-		return err
-	}
-	if num == 0 || num >= l.nextClient || l.format < formatV3 && c.owner != (Owner{}) || c.highest > maxSeq || c.highest < c.horizon || c.highest-c.horizon > uint64(l.config.Window) {
-		return fmt.Errorf("%w: client %d", errMalformed, num)
-	}
-	l.clients.put(num, c)
-	l.remembered += clientCost
-	return nil
-}
-
-func (l *Ledger) readKept(b []byte) error {
-	r, err := decodeKept(b)
-	if err != nil || r.part && l.format < formatV3 {
-		return cmp.Or(err, errMalformed)
-	}
-	a, k := r.attempt, r.kept
-	if k.hasReply {
-		k.reply = keepReply(r.bytes)
-	}
-	c, ok := l.clients.get(a.ID.Client)
-	if !ok || a.ID.Seq <= c.horizon || a.ID.Seq > c.highest {
-		return fmt.Errorf("%w: a result of %v", errMalformed, a.ID)
-	}
-	k.n = a.N
-	if _, twice := l.kept.get(a.ID); twice {
-		return fmt.Errorf("%w: two results of %v", errMalformed, a.ID)
-	}
-	if c.records == 0 {
-		c.lowest = a.ID.Seq // they come in order
-	}
-	c.lowest = min(c.lowest, a.ID.Seq)
-	c.records++
-	c.bytes += k.reply.len()
-	l.remembered += outcomeCost + k.reply.len()
-	l.clients.put(a.ID.Client, c)
-	l.kept.put(a.ID, k)
-	return nil
-}
-
-func (l *Ledger) readState(b []byte) error {
+func (s *states) readState(b []byte) error {
 	var r stateRecord
 	err := takeStateRecord(b, &r)
-	l.putState(r.StateKey, r.state)
+	s.put(r.StateKey, r.state)
 	return err
 }
 
+// recordReader reads the records of a snapshot, and hashes their bytes.
 type recordReader struct {
 	r   *bufio.Reader
 	sum xxh3.Hasher

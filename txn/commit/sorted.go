@@ -9,19 +9,21 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// This file sorts tables for snapshots, so that all replicas write the same bytes.
+
 type pair[K, V any] struct {
 	k K
 	v V
 }
 
 // sortedByID yields outcomes in the order of their ids.
-func sortedByID(v view[ID, kept]) iter.Seq2[ID, kept] {
-	return func(yield func(ID, kept) bool) {
-		all := make([]pair[ID, kept], 0, len(v.base)+len(v.over))
+func sortedByID(v view[ID, keptOutcome]) iter.Seq2[ID, keptOutcome] {
+	return func(yield func(ID, keptOutcome) bool) {
+		all := make([]pair[ID, keptOutcome], 0, len(v.base)+len(v.over))
 		for id, k := range v.all {
-			all = append(all, pair[ID, kept]{id, k})
+			all = append(all, pair[ID, keptOutcome]{id, k})
 		}
-		slices.SortFunc(all, func(a, b pair[ID, kept]) int { return a.k.Compare(b.k) })
+		slices.SortFunc(all, func(a, b pair[ID, keptOutcome]) int { return a.k.Compare(b.k) })
 		for _, p := range all {
 			if !yield(p.k, p.v) {
 				return
@@ -33,11 +35,11 @@ func sortedByID(v view[ID, kept]) iter.Seq2[ID, kept] {
 // sortedByName yields a table in the order of compare, which begins with the kind and the key of each name.
 func sortedByName[K, V any](table iter.Seq2[K, V], name func(K) wire.ID, compare func(a, b K) int) iter.Seq2[K, V] {
 	return func(yield func(K, V) bool) {
-		kinds := map[string]*pile[pair[K, V]]{}
+		kinds := map[string]*pagedList[pair[K, V]]{}
 		for k, v := range table {
 			of := kinds[name(k).Kind()]
 			if of == nil {
-				of = new(pile[pair[K, V]])
+				of = new(pagedList[pair[K, V]])
 				kinds[name(k).Kind()] = of
 			}
 			of.add(pair[K, V]{k, v})
@@ -54,19 +56,19 @@ func sortedByName[K, V any](table iter.Seq2[K, V], name func(K) wire.ID, compare
 	}
 }
 
-// pile is a list that grows without being copied. Appending to a slice allocates five times what it holds in the end.
-type pile[E any] struct {
-	pages []*[pilePage]E
+// pagedList is a list that grows without being copied. Appending to a slice allocates five times what it holds in the end.
+type pagedList[E any] struct {
+	pages []*[listPageSize]E
 	len   int
 }
 
-const pilePage = 256
+const listPageSize = 256
 
-func (p *pile[E]) at(i int) *E { return &p.pages[i/pilePage][i%pilePage] }
+func (p *pagedList[E]) at(i int) *E { return &p.pages[i/listPageSize][i%listPageSize] }
 
-func (p *pile[E]) add(e E) {
-	if p.len%pilePage == 0 {
-		p.pages = append(p.pages, new([pilePage]E))
+func (p *pagedList[E]) add(e E) {
+	if p.len%listPageSize == 0 {
+		p.pages = append(p.pages, new([listPageSize]E))
 	}
 	*p.at(p.len) = e
 	p.len++

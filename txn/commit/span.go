@@ -6,7 +6,8 @@ import (
 	"slices"
 )
 
-// spans is what a ledger knows of blocks that span several. The zero value is empty.
+// spans is what a ledger knows of blocks that span several ledgers: its votes as a participant, and its commits as the home.
+// The zero value is empty.
 type spans struct {
 	prepared map[Attempt]*prepared
 	holds    map[StateKey]hold
@@ -33,7 +34,7 @@ func commits(home map[Attempt]decided, a Attempt, sum Sum) bool {
 	return ok && d.sum == sum
 }
 
-// hold is who keeps a state as it is: one writer, or readers.
+// hold says which prepares keep a state from changing: one writer, or readers.
 type hold struct {
 	writer *prepared
 	reads  int // of all, the writer too
@@ -72,144 +73,17 @@ func (s *spans) decide(c Conclude) {
 	s.decided[c.Share.Attempt] = decided{c.Sum, c.Participants, c.Counted}
 }
 
-// obstacles says what prepares mean for a decision. It waits for one that it comes after: that holds a read of what it
-// writes, or that writes what it has read in a version which is not committed yet. If it has read the version that a prepare
-// replaces, it loses, unless it holds nothing in other ledgers: two blocks could wait for each other.
-func (l *Ledger) obstacles(d Decision, alone bool) (wait bool, lost []Read) {
-	if len(l.spans.holds) == 0 {
-		return false, nil
-	}
-	for _, r := range d.Reads {
-		if l.spans.holds[r.Key].writer == nil {
-			continue
-		}
-		if current, _ := l.state(r.Key); !alone && current.version == r.Version {
-			lost = append(lost, r)
-		}
-		wait = true
-	}
-	return wait || !(alone && l.faults.freeReads.On()) && slices.ContainsFunc(d.Writes, func(w Write) bool { return l.spans.holds[w.Key].reads > 0 }), lost
-}
+func (s *spans) settle(a Attempt) { delete(s.decided, a) }
 
-// applySpan applies the commands that only clusters with several ledgers have.
-func (l *Ledger) applySpan(c Command) Result {
-	switch c := c.(type) {
-	case Prepare:
-		return l.prepare(c)
-	case Conclude:
-		return l.conclude(c)
-	case Finish:
-		return l.finish(c)
-	case Abort:
-		return l.abort(c)
-	case Peek:
-		return l.peek(c)
-	case Settled:
-		delete(l.spans.decided, c.Attempt)
-		return Result{Code: Done}
-	}
-	return invalid("unknown command")
-}
-
-func (l *Ledger) prepare(c Prepare) Result {
-	d := c.Share
-	if l.config.Number == 0 || c.Home == l.config.Number {
-		return invalid("this ledger is no participant")
-	}
-	if p := l.spans.prepared[d.Attempt]; p != nil && p.Sum != c.Sum {
-		return invalid("another block is prepared under the name of this one")
-	} else if p == nil {
-		if r, ok := l.examine(d, false); !ok {
-			return r
-		}
-		l.spans.hold(Prepare{Share: Decision{Attempt: d.Attempt, Reads: d.Reads, Writes: l.values(d.Writes)}, Home: c.Home, Sum: c.Sum})
-		l.addStep(nil)
-		l.stageStep(StagePrepared, c.Sum)
-	}
-	return Result{Code: Done, Attempt: d.Attempt}
-}
-
-func (l *Ledger) conclude(c Conclude) Result {
-	a := c.Share.Attempt
-	if _, ok := l.spans.decided[a]; ok {
-		r := l.abort(Abort{Attempt: a, Sum: c.Sum})
-		r.Code = AlreadyCommitted
-		return r
-	}
-	r := l.decide(c.Share, false)
-	if r.Decided = r.Code == Committed; r.Decided && !l.faults.forgetDecisions.On() {
-		l.spans.decide(c)
-		l.stageStep(StageConcluded, c.Sum)
-		l.format = max(l.format, formatV5)
-		if r.Counted = c.Counted; c.Counted {
-			for _, participant := range c.Participants {
-				l.count(participant, 1, 0)
-			}
-		}
-	}
-	return r
-}
-
-func (l *Ledger) finish(c Finish) Result {
-	if p := l.spans.prepared[c.Attempt]; p != nil && p.Sum == c.Sum {
-		l.spans.release(p)
-		if c.Commit {
-			l.write(c.Attempt, p.Share.Writes)
-			l.stageStep(StageFinished, c.Sum)
-		}
-		if c.Commit && c.Counted {
-			l.count(p.Home, 0, 1)
-		}
-	}
-	// No Prepare of this name is taken from now on. A late one would hold states until it is recovered, and that of another
-	// block would give a version two values.
-	l.abort(Abort{Attempt: c.Attempt, Bare: true})
-	return Result{Code: Done}
-}
-
-func (l *Ledger) abort(c Abort) Result {
-	id := c.Attempt.ID
-	l.admit(id.Client)
-	r := l.peek(Peek{ID: id, Parts: c.Parts})
-	if _, ok := l.spans.decided[c.Attempt]; ok && r.Code != Committed {
-		r = Result{Code: Committed, Attempt: c.Attempt}
-	}
-	if c.Bare {
-		r.Reply, r.HasReply = nil, false
-	}
-	if r.Code != Done {
-		r.Decided = commits(l.spans.decided, c.Attempt, c.Sum)
-		r.Counted = r.Decided && l.spans.decided[c.Attempt].counted
-		return r
-	}
-	k, _ := l.kept.get(id)
-	n := max(k.n, c.Attempt.N)
-	if !l.faults.answerUnlogged.On() {
-		l.keep(id, kept{n: n})
-	}
-	return Result{Code: Aborted, Attempt: Attempt{ID: id, N: n}}
-}
-
-func (l *Ledger) peek(q Peek) Result {
-	if q.ID.Seq == 0 || q.ID.Seq > maxSeq {
-		return invalid("no such sequence")
-	}
-	c, known := l.clients.get(q.ID.Client)
-	if !known && !l.isNew(q.ID.Client) || q.ID.Seq <= c.horizon {
-		return Result{Code: Forgotten, Attempt: Attempt{ID: q.ID}}
-	}
-	if k, _ := l.kept.get(q.ID); k.committed || k.part && q.Parts {
-		return Result{Code: Committed, Attempt: Attempt{ID: q.ID, N: k.n}, Reply: k.answer(), HasReply: k.hasReply}
-	}
-	return Result{Code: Done, After: c.highest}
-}
+// forgetCommits drops the commits and the tallies, when no other ledger is left to ask for them.
+func (s *spans) forgetCommits() { s.decided, s.tallies = nil, nil }
 
 // Await returns when the prepares have finished that write one of the states now. Their home may have committed them: so call
 // it before [Ledger.Load]. The error is the cause of ctx.
 func (l *Ledger) Await(ctx context.Context, keys ...StateKey) error {
 	for _, k := range keys {
 		l.mu.RLock()
-		p := l.spans.holds[k].writer
+		p := l.decider.spans.holds[k].writer
 		l.mu.RUnlock()
 		if p == nil {
 			continue
@@ -227,7 +101,7 @@ func (l *Ledger) Await(ctx context.Context, keys ...StateKey) error {
 func (l *Ledger) AwaitState(ctx context.Context, state uint32) error {
 	var keys []StateKey
 	l.mu.RLock()
-	for k := range l.spans.holds {
+	for k := range l.decider.spans.holds {
 		if k.State == state {
 			keys = append(keys, k)
 		}
@@ -249,25 +123,26 @@ func (l *Ledger) AwaitReads(ctx context.Context, reads []Read) error {
 	return nil
 }
 
-// doubted adds to stale those of reads that a prepare writes.
-func (l *Ledger) doubted(stale, reads []Read) []Read {
-	if len(l.spans.holds) == 0 || l.faults.seePastPrepares.On() {
-		return stale
-	}
-	for _, r := range reads {
-		if current, _ := l.state(r.Key); l.spans.holds[r.Key].writer != nil && current.version == r.Version {
-			stale = append(stale, r)
+// AwaitPrepared returns when all that is prepared now has finished. The error is the cause of ctx.
+func (l *Ledger) AwaitPrepared(ctx context.Context) error {
+	l.mu.RLock()
+	all := slices.Collect(maps.Values(l.decider.spans.prepared))
+	l.mu.RUnlock()
+	for _, p := range all {
+		select {
+		case <-p.finished:
+		case <-ctx.Done():
+			return context.Cause(ctx)
 		}
 	}
-	slices.SortFunc(stale, func(a, b Read) int { return a.Key.Compare(b.Key) })
-	return stale
+	return nil
 }
 
 // Pending counts the prepares that wait for their outcome, and the commits that are not settled.
 func (l *Ledger) Pending() (prepares, decisions int) {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
-	return len(l.spans.prepared), len(l.spans.decided)
+	return len(l.decider.spans.prepared), len(l.decider.spans.decided)
 }
 
 // capturedSpans are spans as they were at one time.
@@ -298,35 +173,14 @@ func (s capturedSpans) write(e *recordWriter) {
 	}
 }
 
-func (l *Ledger) readPrepared(b []byte) error {
-	c, err := decodeSpanCommand(tagPrepare, b, formatV6)
-	if err != nil {
-		return err
-	}
-	p := c.(Prepare)
-	if wait, _ := l.obstacles(p.Share, true); wait || p.Share.check() != "" || l.spans.prepared[p.Share.Attempt] != nil {
-		return errMalformed
-	}
-	l.spans.hold(p)
-	return nil
-}
-
-func (l *Ledger) readDecided(b []byte) error {
-	c, err := decodeSpanCommand(tagConclude, b, max(l.format, formatV5))
-	if err == nil {
-		l.spans.decide(c.(Conclude))
-	}
-	return err
-}
-
-// replace takes over what a snapshot had. Who waits for a prepare that it has too goes on waiting.
-func (s *spans) replace(by spans) {
-	for a, p := range s.prepared {
-		if same := by.prepared[a]; same != nil {
+// inheritWaiters is called when s, which comes from a snapshot, replaces old. Callers of Await go on waiting for a prepare that
+// s has too. The others are woken.
+func (s *spans) inheritWaiters(old *spans) {
+	for a, p := range old.prepared {
+		if same := s.prepared[a]; same != nil {
 			same.finished = p.finished
 		} else {
 			close(p.finished)
 		}
 	}
-	*s = by
 }

@@ -397,7 +397,7 @@ func (w *spanWorld) backUp() (accounts []spanValue) {
 func (w *spanWorld) isIdle() bool {
 	return !slices.ContainsFunc(w.ledgers, func(l *Ledger) bool {
 		prepares, decisions := l.Pending()
-		return prepares+decisions+len(l.spans.holds) > 0
+		return prepares+decisions+len(l.decider.spans.holds) > 0
 	})
 }
 

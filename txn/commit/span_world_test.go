@@ -154,7 +154,7 @@ func (w *spanWorld) lead(t *task, r Request) Reply {
 		if w.skipValidation {
 			return Reply{}
 		}
-		if len(l.spans.holds) > 0 && t.chance(50) { // as AwaitReads may
+		if len(l.decider.spans.holds) > 0 && t.chance(50) { // as AwaitReads may
 			t.sleep(20 * time.Millisecond)
 		}
 		if r.Cut {

@@ -3,7 +3,6 @@ package commit
 import (
 	"errors"
 	"fmt"
-	"slices"
 )
 
 // These functions turn one ledger into several, and back. They are for ledgers that no log feeds yet. If a store fails
@@ -15,19 +14,10 @@ func (l *Ledger) Part(number int, of func(StateKey) int) *Ledger {
 	s := l.Snapshot()
 	defer s.Release()
 	part := NewLedger(Config{Number: number, Window: l.config.Window, Clients: l.config.Clients, KeptBytes: l.config.KeptBytes, NewStore: l.config.NewStore})
-	part.nextClient = s.nextClient
-	for n := range s.clients.numbers() {
-		c, _ := s.clients.get(n)
-		c.touched, c.owner = 0, Owner{}
-		part.clients.put(n, c)
-		part.remembered += c.cost()
-	}
-	for id, k := range s.kept.all {
-		part.kept.put(id, k)
-	}
+	part.outcomes.copyFrom(&s.outcomes)
 	_ = s.eachState(func(key StateKey, st state) {
 		if of(key) == number {
-			part.putState(key, st)
+			part.states.put(key, st)
 		}
 	})
 	return part
@@ -41,7 +31,7 @@ func (l *Ledger) Shed(of func(StateKey) int) {
 	defer l.mu.Unlock()
 	_ = s.eachState(func(key StateKey, _ state) {
 		if of(key) != 0 {
-			l.removeState(key)
+			l.states.remove(key)
 		}
 	})
 }
@@ -62,7 +52,7 @@ func (l *Ledger) Absorb(parts []*Ledger) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for i, s := range all[1:] {
-		if err := s.eachState(l.putState); err != nil {
+		if err := s.eachState(l.states.put); err != nil {
 			return err
 		}
 		for a, p := range s.spans.prepared {
@@ -70,38 +60,12 @@ func (l *Ledger) Absorb(parts []*Ledger) error {
 				return fmt.Errorf("commit: ledger %d has prepared %v for ledger %d, and there are %d", i+1, a, p.Home, len(parts))
 			}
 			if commits(all[p.Home].spans.decided, a, p.Sum) {
-				l.write(a, p.Share.Writes)
+				l.decider.write(a, p.Share.Writes)
 			}
 		}
-		l.absorbOutcomes(s)
+		l.outcomes.absorb(&s.outcomes)
 	}
-	l.spans.decided, l.spans.tallies, l.format = nil, nil, min(l.format, formatV4)
+	l.decider.spans.forgetCommits()
+	l.progress.setFormat(min(l.progress.format, formatV4))
 	return nil
-}
-
-// absorbOutcomes takes over what another ledger knows of blocks, and forgets what that has forgotten.
-func (l *Ledger) absorbOutcomes(s *Snapshot) {
-	for _, n := range slices.Collect(l.clients.numbers()) {
-		c, _ := l.clients.get(n)
-		if theirs, ok := s.clients.get(n); ok {
-			l.raise(n, &c, theirs.horizon)
-			l.clients.put(n, c)
-		} else if n < s.nextClient {
-			l.forget(n)
-		}
-	}
-	for id, theirs := range sortedByID(s.kept) {
-		if c, known := l.clients.get(id.Client); !known || id.Seq <= c.horizon {
-			continue
-		}
-		k, _ := l.kept.get(id)
-		part := k.part || theirs.part
-		if !k.committed && (theirs.committed || theirs.n > k.n) {
-			k = theirs
-		}
-		if k.part = part; part {
-			l.format = max(l.format, formatV3)
-		}
-		l.keep(id, k)
-	}
 }

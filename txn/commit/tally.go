@@ -39,19 +39,18 @@ func (t Tallies) with(other int) Tally {
 	return Tally{}
 }
 
-func (l *Ledger) count(other int, committed, finished uint64) {
-	if l.spans.tallies == nil {
-		l.spans.tallies = map[int]Tally{}
+func (s *spans) count(other int, committed, finished uint64) {
+	if s.tallies == nil {
+		s.tallies = map[int]Tally{}
 	}
-	t := l.spans.tallies[other]
-	l.spans.tallies[other] = Tally{Other: other, Committed: t.Committed + committed, Finished: t.Finished + finished}
-	l.format = formatV7
+	t := s.tallies[other]
+	s.tallies[other] = Tally{Other: other, Committed: t.Committed + committed, Finished: t.Finished + finished}
 }
 
-func (l *Ledger) readTally(b []byte) error {
+func (s *spans) readTally(b []byte) error {
 	t, err := decodeTally(b)
 	if err == nil {
-		l.count(t.Other, t.Committed, t.Finished)
+		s.count(t.Other, t.Committed, t.Finished)
 	}
 	return err
 }
@@ -63,8 +62,8 @@ func (l *Ledger) Tallies() (now Tallies) {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
 	all := map[int]Tally{}
-	maps.Copy(all, l.spans.tallies)
-	for _, d := range l.spans.decided {
+	maps.Copy(all, l.decider.spans.tallies)
+	for _, d := range l.decider.spans.decided {
 		for _, other := range d.participants {
 			if t := all[other]; d.counted {
 				t.Decided = append(t.Decided, d.sum.start())
@@ -72,7 +71,7 @@ func (l *Ledger) Tallies() (now Tallies) {
 			}
 		}
 	}
-	for _, p := range l.spans.prepared {
+	for _, p := range l.decider.spans.prepared {
 		t := all[p.Home]
 		t.Other, t.Prepared = p.Home, append(t.Prepared, p.Sum.start())
 		all[p.Home] = t

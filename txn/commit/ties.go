@@ -33,6 +33,16 @@ func (t *Ties) Last() uint64 {
 	return t.All[len(t.All)-1].Position
 }
 
+// groups remembers which variables the groups of devices have changed together, to answer with [Ties]. Most of its methods are in
+// ties_groups.go. Its records are called circles and seats in snapshots, and so are their types here.
+type groups struct {
+	records ownRecords
+	last    uint64 // see [Fed.Group]
+}
+
+// noteApplied says that a group has taken effect at a position, or may have.
+func (g *groups) noteApplied(pos uint64) { g.last = pos }
+
 // circle is the variables of a group, as the ledger stores them: once for all of them, and for all groups of the same.
 //
 //pb:options append=*body decode=decodeCircle

@@ -98,7 +98,7 @@ func TestTiesExpireUnlessTheirGroupIsRepeated(t *testing.T) {
 	require.Equal(t, Ties{All: []Tie{{TagOf(wordsAt(3)), FamilyOf(wordsID.Kind()), c.Pos()}}}, c.tiesOf(2))
 
 	pass(400, 2, 3)
-	require.Zero(t, c.circleQueue(OwnerOf("ada")), "her devices are forgotten")
+	require.Zero(t, c.groups.circleQueue(OwnerOf("ada")), "her devices are forgotten")
 	require.Len(t, c.tiesOf(2).All, 1)
 	pass(70, 4)
 	circles, queues := c.stored()

@@ -3,8 +3,6 @@ package commit
 import (
 	"encoding/binary"
 	"fmt"
-	"maps"
-	"slices"
 	"strings"
 
 	"github.com/zeebo/xxh3"
@@ -62,18 +60,18 @@ func (l *Ledger) Tombstone(owner Owner, id uint64) Tombstone {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
 	k := deviceKey{owner, id}
-	t := l.tombstoneOf(k)
+	t := l.devices.tombstoneOf(k)
 	if _, known := l.devices.all.get(k); !known {
 		t.Horizon = l.devices.times.horizon
 	}
-	t.Unsure = max(t.Unsure, l.unburied())
+	t.Unsure = max(t.Unsure, l.devices.unsureUpTo())
 	return t
 }
 
 // tombstonesKind is the kind of the states. Only silos write those of such kinds under wire.PlaceState.
 const tombstonesKind = "martinelli.devices"
 
-// sweptKey has, as its Horizon, the time of the last sweep that has left tombstones, and as its Unsure the result of unburied.
+// sweptKey has, as its Horizon, the time of the last sweep that has left tombstones, and as its Unsure the result of unsureUpTo.
 var sweptKey = StateKey{Grain: wire.NewID(tombstonesKind, ""), State: wire.PlaceState}
 
 // stateKey has, as its Horizon, that with which the ledger has begun to remember the device.
@@ -81,17 +79,16 @@ func (k deviceKey) stateKey() StateKey {
 	return StateKey{Grain: wire.NewID(tombstonesKind, fmt.Sprintf("%x%016x", k.owner[:], k.id)), State: wire.PlaceState}
 }
 
-func (l *Ledger) getTombstone(k StateKey) Tombstone {
-	s, _ := l.states.get(k)
-	t, _ := DecodeTombstone(s.value) // only putTombstone writes it
+func (d *devices) getTombstone(k StateKey) Tombstone {
+	t, _ := DecodeTombstone(d.records.get(k)) // only putTombstone writes it
 	return t
 }
 
-func (l *Ledger) putTombstone(k StateKey, t Tombstone) { l.states.put(k, state{value: t.Append(nil)}) }
+func (d *devices) putTombstone(k StateKey, t Tombstone) { d.records.put(k, t.Append(nil)) }
 
 // tombstoneOf adds what the ledger has of a device to what is stored.
-func (l *Ledger) tombstoneOf(k deviceKey) Tombstone {
-	t, d := l.getTombstone(k.stateKey()), &l.devices
+func (d *devices) tombstoneOf(k deviceKey) Tombstone {
+	t := d.getTombstone(k.stateKey())
 	if at, is := d.gone.find(k); is {
 		rows := d.rows.CaptureRows()
 		defer rows.Release()
@@ -101,7 +98,7 @@ func (l *Ledger) tombstoneOf(k deviceKey) Tombstone {
 	return t.with(known)
 }
 
-// with adds the horizon of a device. Only prune moves that while the device is remembered, and it keeps no counts.
+// with adds the horizon of a device. Only devices.update moves that while the device is remembered, and it keeps no counts.
 func (t Tombstone) with(d device) Tombstone {
 	if len(d.openings) >= keptOpenings && d.horizon > t.Horizon {
 		t.Unsure = max(t.Unsure, d.horizon)
@@ -110,12 +107,12 @@ func (t Tombstone) with(d device) Tombstone {
 	return t
 }
 
-// meet notes the horizon with which the ledger begins to remember a device.
-func (l *Ledger) meet(k deviceKey, horizon int64) {
-	if _, known := l.devices.all.get(k); !known && horizon != 0 {
-		t := l.getTombstone(k.stateKey())
+// noteFirstHorizon notes the horizon with which the ledger begins to remember a device.
+func (d *devices) noteFirstHorizon(k deviceKey, horizon int64) {
+	if _, known := d.all.get(k); !known && horizon != 0 {
+		t := d.getTombstone(k.stateKey())
 		t.Horizon = horizon
-		l.putTombstone(k.stateKey(), t)
+		d.putTombstone(k.stateKey(), t)
 	}
 }
 
@@ -133,24 +130,24 @@ func (t Tombstone) counting(d deviceRecord, rows CapturedRows) Tombstone {
 	return t
 }
 
-// unburied returns up to which birth an earlier release may have forgotten openings, in this replica or in one whose snapshot it
+// unsureUpTo returns up to which birth an earlier release may have forgotten openings, in this replica or in one whose snapshot it
 // has taken.
-func (l *Ledger) unburied() int64 {
-	if last := l.getTombstone(sweptKey); last.Horizon == l.devices.times.swept {
+func (d *devices) unsureUpTo() int64 {
+	if last := d.getTombstone(sweptKey); last.Horizon == d.times.swept {
 		return last.Unsure
 	}
-	return l.devices.times.horizon
+	return d.times.horizon
 }
 
-// sweep forgets devices, and notes that they get tombstones. It also gives up old ties.
-func (l *Ledger) sweep(now int64) {
-	times := &l.devices.times
-	if since := now - times.swept; max(since, -since) < sweepTime {
-		return
-	}
-	unburied, owners := l.unburied(), slices.Collect(maps.Keys(l.devices.usage.of))
-	defer l.untie(owners, now)
-	if l.devices.sweep(now); times.horizon != 0 {
-		l.putTombstone(sweptKey, Tombstone{Horizon: times.swept, Unsure: unburied})
+func (d *devices) sweepIsDue(now int64) bool {
+	since := now - d.times.swept
+	return max(since, -since) >= sweepTime
+}
+
+// sweep forgets old devices, and notes that they get tombstones.
+func (d *devices) sweep(now int64) {
+	unsure := d.unsureUpTo()
+	if d.forgetOld(now); d.times.horizon != 0 {
+		d.putTombstone(sweptKey, Tombstone{Horizon: d.times.swept, Unsure: unsure})
 	}
 }

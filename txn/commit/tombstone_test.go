@@ -30,7 +30,7 @@ func TestATombstoneHasTheCountsOfAForgottenDevice(t *testing.T) {
 	c := newDepot(t)
 	a := c.open(1)
 	c.hand(a.add("x"), a.add("y"))
-	require.Empty(t, c.states.base, "until a device is forgotten, snapshots are those of earlier releases")
+	require.Empty(t, c.states.memory.base, "until a device is forgotten, snapshots are those of earlier releases")
 	c.away(c.sweepNow)
 	for range keptOpenings { // the device is back, and none of its openings is pruned
 		c.hand(c.open(1).add("back"))
@@ -53,7 +53,7 @@ func TestATombstoneHasTheCountsOfAForgottenDevice(t *testing.T) {
 func TestALedgerKnowsWhereAnEarlierReleaseHasLeftNoTombstones(t *testing.T) {
 	c := newDepot(t)
 	byEarlierRelease := func() {
-		c.devices.sweep(c.now)
+		c.devices.forgetOld(c.now)
 		for _, r := range c.devices.gone {
 			c.devices.removeReceipts(r.deviceKey, r.openings[0])
 		}

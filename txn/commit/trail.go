@@ -1,11 +1,5 @@
 package commit
 
-import (
-	"context"
-	"maps"
-	"slices"
-)
-
 // Point names a state of a ledger. Ledgers with different pasts have different hashes.
 type Point struct{ Pos, Hash uint64 }
 
@@ -40,49 +34,36 @@ type Trail interface {
 func (l *Ledger) SetTrail(t Trail) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.trail = t
-	l.beginTrail()
+	l.watchers.setTrail(t, l.progress.point())
 }
 
-func (l *Ledger) beginTrail() {
-	if l.steps = nil; l.trail != nil {
-		l.trail.Begin(Point{l.pos, l.hash})
+// setTrail has a trail begin at a point. The trail may be nil.
+func (w *watchers) setTrail(t Trail, at Point) {
+	if w.trail, w.steps = t, nil; t != nil {
+		t.Begin(at)
 	}
 }
 
-func (l *Ledger) addStep(writes []Write) {
-	if l.trail != nil {
-		l.steps = append(l.steps, TrailStep{Writes: writes})
+// addStep notes what a command has written.
+func (w *watchers) addStep(writes []Write) {
+	if w.trail != nil {
+		w.steps = append(w.steps, TrailStep{Writes: writes})
 	}
 }
 
 // stageStep says that the last step is of a block that spans ledgers.
-func (l *Ledger) stageStep(stage Stage, sum Sum) {
-	if l.trail != nil {
-		last := &l.steps[len(l.steps)-1]
+func (w *watchers) stageStep(stage Stage, sum Sum) {
+	if w.trail != nil {
+		last := &w.steps[len(w.steps)-1]
 		last.Stage, last.Sum = stage, sum
 	}
 }
 
-func (l *Ledger) tellTrail() {
-	if l.trail != nil {
-		l.trail.Add(Point{l.pos, l.hash}, l.steps)
-		clear(l.steps)
-		l.steps = l.steps[:0]
+// tellTrail is called at the end of each entry.
+func (w *watchers) tellTrail(at Point) {
+	if w.trail != nil {
+		w.trail.Add(at, w.steps)
+		clear(w.steps)
+		w.steps = w.steps[:0]
 	}
-}
-
-// AwaitPrepared returns when all that is prepared now has finished. The error is the cause of ctx.
-func (l *Ledger) AwaitPrepared(ctx context.Context) error {
-	l.mu.RLock()
-	all := slices.Collect(maps.Values(l.spans.prepared))
-	l.mu.RUnlock()
-	for _, p := range all {
-		select {
-		case <-p.finished:
-		case <-ctx.Done():
-			return context.Cause(ctx)
-		}
-	}
-	return nil
 }

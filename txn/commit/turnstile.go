@@ -97,18 +97,18 @@ type Signal struct {
 // its retries, waits for no other block for long: they are wounded, or submitted, or done. A call that
 // only reads does not join those that share the turn while anybody waits who could have it when they left.
 type Turnstile struct {
-	turn    turn
-	readers []CallID // that share the turn, which is free for nobody else meanwhile
-	lock    Holder   // zero: free
-	inside  []lockWaiter
-	queue   []waiter
-	room    []waiter // what queue is a part of, from its beginning
-	ended   ended    // attempts that were released; their late calls are refused
-	passing *passing // nil until blocks have waited here
-	out     []Signal
-	closed  bool
-	cold    bool // calls of Share have the turn alone
-	lockHit bool // lock's attempt was wounded
+	turn        turn
+	readers     []CallID // that share the turn, which is free for nobody else meanwhile
+	lock        Holder   // zero: free
+	lockQueue   []lockWaiter
+	queue       []waiter
+	buffer      []waiter // the memory of queue, from its beginning
+	ended       ended    // attempts that were released; their late calls are refused
+	passing     *passing // nil until blocks have waited here
+	out         []Signal
+	closed      bool
+	cold        bool // calls of Share have the turn alone
+	lockWounded bool // lock's attempt was wounded
 
 	blindToTurns   mutations.Switch // a fault for tests: turns do not count as held
 	blindToReaders bool             // another: who shares the turn keeps nobody from it
@@ -116,12 +116,12 @@ type Turnstile struct {
 
 // turn is who runs: a call, and the calls of its own chain that came back to the grain.
 type turn struct {
-	call   CallID   // the first; 0 once it left
-	nested []CallID // those inside it
-	opener CallID   // which of them opened holder's block here; 0: it came with the call
-	holder Holder   // whose block the turn counts for; zero: plain, or submitted
-	hit    bool     // holder was wounded
-	shared bool     // call would share it, were the turnstile not cold
+	call    CallID   // the first; 0 once it left
+	nested  []CallID // those inside it
+	opener  CallID   // which of them opened holder's block here; 0: it came with the call
+	holder  Holder   // whose block the turn counts for; zero: plain, or submitted
+	wounded bool     // holder was wounded
+	shared  bool     // call would share it, were the turnstile not cold
 }
 
 func (t *turn) free() bool { return t.call == 0 && len(t.nested) == 0 }
@@ -149,18 +149,19 @@ func (t *turn) remove(c CallID) {
 		}
 	}
 	if t.opener == c || t.free() {
-		t.opener, t.holder, t.hit = 0, Holder{}, false
+		t.opener, t.holder, t.wounded = 0, Holder{}, false
 	}
 }
 
 // waiter waits for the turn: a new call, one that gave up its share, or a whole turn that was yielded.
 type waiter struct {
-	call   CallID
-	shared bool // it would share the turn
-	by     Holder
-	back   *turn // of a yielded one
+	call    CallID
+	shared  bool // it would share the turn
+	by      Holder
+	yielded *turn // the turn that it gets back, if it has yielded one
 }
 
+// lockWaiter has the turn, and waits for the lock.
 type lockWaiter struct {
 	call CallID
 	by   Holder
@@ -298,7 +299,7 @@ func (t *Turnstile) fits(by Holder) bool {
 func (t *Turnstile) OpenBlock(call CallID, by Holder) []Signal {
 	t.out = t.out[:0]
 	if t.turn.has(call) && t.turn.holder.IsPlain() {
-		t.turn.opener, t.turn.holder, t.turn.hit = call, by, false
+		t.turn.opener, t.turn.holder, t.turn.wounded = call, by, false
 	}
 	return t.woundForWaiters()
 }
@@ -306,7 +307,7 @@ func (t *Turnstile) OpenBlock(call CallID, by Holder) []Signal {
 // CloseBlock says that the block that call had opened is submitted or over: its turn is plain again.
 func (t *Turnstile) CloseBlock(call CallID) {
 	if t.turn.opener == call {
-		t.turn.opener, t.turn.holder, t.turn.hit = 0, Holder{}, false
+		t.turn.opener, t.turn.holder, t.turn.wounded = 0, Holder{}, false
 	}
 }
 
@@ -323,10 +324,10 @@ func (t *Turnstile) Yield(call CallID, next Holder) (granted bool, out []Signal)
 		return true, nil
 	}
 	t.supersede(next)
-	back := t.turn
-	back.opener, back.holder, back.hit = 0, Holder{}, false
+	yielded := t.turn
+	yielded.opener, yielded.holder, yielded.wounded = 0, Holder{}, false
 	t.turn = turn{}
-	return t.requeue(waiter{call: call, by: next, back: &back})
+	return t.requeue(waiter{call: call, by: next, yielded: &yielded})
 }
 
 // Resume is the second half of Yield, for a call that has left before an attempt of its block.
@@ -336,7 +337,7 @@ func (t *Turnstile) Resume(call CallID, next Holder) (granted bool, out []Signal
 		t.enter(call, Holder{})
 		return true, nil
 	}
-	return t.requeue(waiter{call: call, by: next, back: &turn{call: call}})
+	return t.requeue(waiter{call: call, by: next, yielded: &turn{call: call}})
 }
 
 // requeue lets who has just given up the turn wait for it again, behind the others.
@@ -363,10 +364,10 @@ func (t *Turnstile) Lock(call CallID, by Holder) (granted bool, out []Signal) {
 	case t.lock.Attempt == by.Attempt:
 		return true, nil
 	case t.lock.IsPlain():
-		t.lock, t.lockHit = by, t.turn.hit && t.turn.holder.Attempt == by.Attempt
+		t.lock, t.lockWounded = by, t.turn.wounded && t.turn.holder.Attempt == by.Attempt
 		return true, t.woundForWaiters()
 	}
-	t.inside = append(t.inside, lockWaiter{call: call, by: by})
+	t.lockQueue = append(t.lockQueue, lockWaiter{call: call, by: by})
 	return false, t.woundForWaiters()
 }
 
@@ -381,7 +382,7 @@ func (t *Turnstile) Leave(call CallID) []Signal {
 	if !had {
 		t.dropQueued(call)
 	}
-	t.dropInside(call)
+	t.dropLockWaiter(call)
 	return t.settle()
 }
 
@@ -391,7 +392,7 @@ func (t *Turnstile) Unlock(a Attempt) []Signal {
 	if t.lock.Attempt != a || t.turn.holder.Attempt == a {
 		return nil
 	}
-	t.lock, t.lockHit = Holder{}, false
+	t.lock, t.lockWounded = Holder{}, false
 	return t.settle()
 }
 
@@ -408,10 +409,10 @@ func (t *Turnstile) release(a Attempt) {
 	t.end(a)
 	t.passing.release(a)
 	if t.lock.Attempt == a {
-		t.lock, t.lockHit = Holder{}, false
+		t.lock, t.lockWounded = Holder{}, false
 	}
 	if t.turn.holder.Attempt == a {
-		t.turn.opener, t.turn.holder, t.turn.hit = 0, Holder{}, false
+		t.turn.opener, t.turn.holder, t.turn.wounded = 0, Holder{}, false
 	}
 	t.refuse(func(by Holder) bool { return by.Attempt.ID == a.ID && by.Attempt.N <= a.N })
 }
@@ -421,7 +422,7 @@ func (t *Turnstile) release(a Attempt) {
 func (t *Turnstile) Cancel(call CallID) []Signal {
 	t.out = t.out[:0]
 	t.dropQueued(call)
-	t.dropInside(call)
+	t.dropLockWaiter(call)
 	return t.settle()
 }
 
@@ -449,9 +450,9 @@ func (t *Turnstile) Outwait(by Holder) (younger bool, out []Signal) {
 		by.Need = NeedsLock
 	}
 	t.woundFor(by, true)
-	younger = t.lockHit || t.turn.hit
+	younger = t.lockWounded || t.turn.wounded
 	for i := range t.queue {
-		if w := &t.queue[i]; w.back != nil && !w.by.IsPlain() && !by.IsPlain() && by.before(w.by) {
+		if w := &t.queue[i]; w.yielded != nil && !w.by.IsPlain() && !by.IsPlain() && by.before(w.by) {
 			w.by, younger = Holder{}, true
 		}
 	}
@@ -475,10 +476,10 @@ func (t *Turnstile) Held() (by Holder, ok bool) { return t.lock, !t.lock.IsPlain
 // tell their coordinators again.
 func (t *Turnstile) Wounded() []Attempt {
 	var as []Attempt
-	if t.lockHit {
+	if t.lockWounded {
 		as = append(as, t.lock.Attempt)
 	}
-	if t.turn.hit && !(t.lockHit && t.turn.holder.Attempt == t.lock.Attempt) {
+	if t.turn.wounded && !(t.lockWounded && t.turn.holder.Attempt == t.lock.Attempt) {
 		as = append(as, t.turn.holder.Attempt)
 	}
 	return as
@@ -491,14 +492,14 @@ func (t *Turnstile) Idle() bool {
 
 // Blank says whether t is as good as a new one: nothing runs, waits or is held, nor is any attempt remembered.
 func (t *Turnstile) Blank() bool {
-	return t.Idle() && len(t.inside) == 0 && len(t.ended.attempts) == 0 && t.passing == nil && !t.closed
+	return t.Idle() && len(t.lockQueue) == 0 && len(t.ended.attempts) == 0 && t.passing == nil && !t.closed
 }
 
 // Running says whether any call has the turn.
 func (t *Turnstile) Running() bool { return !t.turn.free() || len(t.readers) > 0 }
 
 // Waiting is how many calls wait.
-func (t *Turnstile) Waiting() int { return len(t.queue) + len(t.inside) }
+func (t *Turnstile) Waiting() int { return len(t.queue) + len(t.lockQueue) }
 
 // Queued is how many of them wait for the turn.
 func (t *Turnstile) Queued() int { return len(t.queue) }

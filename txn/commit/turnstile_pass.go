@@ -17,7 +17,7 @@ import (
 // longestStreak bounds how many attempts in a row must have gone well.
 const longestStreak = 1 << 16
 
-// passing is what a turnstile knows about that.
+// passing is what a turnstile knows about early lock release.
 type passing struct {
 	passed   []Holder // and not released
 	returned Attempt  // whose call has returned last with the lock
@@ -29,7 +29,8 @@ type passing struct {
 
 func (p *passing) required() uint32 { return tuning.Get().PassStreak << p.extra }
 
-func (p *passing) spoil() {
+// endStreak follows a failure. It requires a longer streak if passing has not paid off, and a shorter one if it has.
+func (p *passing) endStreak() {
 	switch required := p.required(); {
 	case p.streak >= required+tuning.Get().WorthStreak && p.extra > 0:
 		p.extra--
@@ -52,7 +53,7 @@ func (t *Turnstile) Returned(a Attempt) (pass bool) {
 	}
 	p := t.passing
 	if p.returned == a {
-		p.spoil()
+		p.endStreak()
 		return false
 	}
 	p.returned = a
@@ -65,8 +66,8 @@ func (t *Turnstile) Returned(a Attempt) (pass bool) {
 // Failed notes that an attempt which was here is aborted. It comes before Release. A wound at this grain does not count:
 // passing prevents those.
 func (t *Turnstile) Failed(a Attempt) {
-	if t.passing != nil && !(t.lock.Attempt == a && t.lockHit) {
-		t.passing.spoil()
+	if t.passing != nil && !(t.lock.Attempt == a && t.lockWounded) {
+		t.passing.endStreak()
 	}
 }
 
@@ -74,7 +75,7 @@ func (t *Turnstile) Failed(a Attempt) {
 // or is wounded. After true the host makes the attempt's changes current, before another call runs.
 func (t *Turnstile) Pass(a Attempt) (ok bool, out []Signal) {
 	t.out = t.out[:0]
-	if t.lock.Attempt != a || t.turn.holder.Attempt == a || t.lockHit {
+	if t.lock.Attempt != a || t.turn.holder.Attempt == a || t.lockWounded {
 		return false, nil
 	}
 	if t.passing == nil {

@@ -2,14 +2,16 @@ package commit
 
 import "slices"
 
+// This file has the queues of a [Turnstile]: which waiting call goes next, and which holders the waiting calls wound.
+
 func (t *Turnstile) emit(s Signal) []Signal {
 	t.out = append(t.out, s)
 	return t.out
 }
 
-// settle hands on what has become free and wounds for who still waits.
+// settle grants what has become free, and wounds the holders that older blocks still wait for.
 func (t *Turnstile) settle() []Signal {
-	if t.lock.IsPlain() && len(t.inside) > 0 {
+	if t.lock.IsPlain() && len(t.lockQueue) > 0 {
 		t.grantLock()
 	}
 	t.admit()
@@ -17,17 +19,17 @@ func (t *Turnstile) settle() []Signal {
 }
 
 func (t *Turnstile) grantLock() {
-	by := t.inside[0].by
-	t.lock, t.lockHit = by, t.turn.hit && t.turn.holder.Attempt == by.Attempt
-	rest := t.inside[:0]
-	for _, w := range t.inside {
+	by := t.lockQueue[0].by
+	t.lock, t.lockWounded = by, t.turn.wounded && t.turn.holder.Attempt == by.Attempt
+	rest := t.lockQueue[:0]
+	for _, w := range t.lockQueue {
 		if w.by.Attempt == by.Attempt {
 			t.emit(Signal{Kind: Grant, Call: w.call})
 		} else {
 			rest = append(rest, w)
 		}
 	}
-	t.inside = rest
+	t.lockQueue = rest
 }
 
 // admit fills a free turn from the queue: the first slot that anyone can take decides between a plain
@@ -48,8 +50,8 @@ func (t *Turnstile) admit() {
 		switch {
 		case share:
 			t.readers = append(t.readers, w.call)
-		case w.back != nil:
-			t.turn = *w.back
+		case w.yielded != nil:
+			t.turn = *w.yielded
 		default:
 			t.turn = turn{nested: t.turn.nested[:0]}
 			t.enter(w.call, w.by)
@@ -59,7 +61,7 @@ func (t *Turnstile) admit() {
 	}
 }
 
-// pick is the place of who has the turn next, were it free; -1: nobody who waits can have it.
+// pick returns the index of the waiter that gets the turn next, or -1 if none can have it.
 func (t *Turnstile) pick() int {
 	pick := -1
 	for i := range t.queue {
@@ -83,26 +85,26 @@ func (t *Turnstile) pick() int {
 // push adds a waiter. Those that have left have made room at the beginning, which is used again.
 func (t *Turnstile) push(w waiter) {
 	if len(t.queue) == 0 {
-		t.queue = t.room[:0]
-	} else if len(t.queue) == cap(t.queue) && cap(t.room) >= 2*len(t.queue) {
-		n := copy(t.room[:cap(t.room)], t.queue)
+		t.queue = t.buffer[:0]
+	} else if len(t.queue) == cap(t.queue) && cap(t.buffer) >= 2*len(t.queue) {
+		n := copy(t.buffer[:cap(t.buffer)], t.queue)
 		clear(t.queue)
-		t.queue = t.room[:n]
+		t.queue = t.buffer[:n]
 	}
 	if len(t.queue) < cap(t.queue) {
 		t.queue = append(t.queue, w)
 		return
 	}
 	t.queue = append(t.queue, w)
-	t.room = t.queue[:0]
+	t.buffer = t.queue[:0]
 }
 
 // Shrink releases what an idle turnstile keeps for waiters, and says whether there was anything.
 func (t *Turnstile) Shrink() bool {
-	if cap(t.room)+cap(t.inside)+cap(t.out) == 0 || !t.Idle() || len(t.inside) > 0 {
+	if cap(t.buffer)+cap(t.lockQueue)+cap(t.out) == 0 || !t.Idle() || len(t.lockQueue) > 0 {
 		return false
 	}
-	t.queue, t.room, t.inside, t.out = nil, nil, nil, nil
+	t.queue, t.buffer, t.lockQueue, t.out = nil, nil, nil, nil
 	return true
 }
 
@@ -125,14 +127,14 @@ func (t *Turnstile) unqueue(pick int) {
 
 // woundForWaiters wounds a holder that an older block waits for, once.
 func (t *Turnstile) woundForWaiters() []Signal {
-	if (t.lock.IsPlain() || t.lockHit) && (t.turn.holder.IsPlain() || t.turn.hit) {
+	if (t.lock.IsPlain() || t.lockWounded) && (t.turn.holder.IsPlain() || t.turn.wounded) {
 		return t.out // nobody is left to wound, however long the queue is
 	}
 	for i := range t.queue {
 		t.woundFor(t.queue[i].by, true)
 	}
-	for i := range t.inside {
-		t.woundFor(t.inside[i].by, false)
+	for i := range t.lockQueue {
+		t.woundFor(t.lockQueue[i].by, false)
 	}
 	return t.out
 }
@@ -141,19 +143,19 @@ func (t *Turnstile) woundFor(by Holder, needsTurn bool) {
 	if by.IsPlain() || by.Need == AwaitsTurn {
 		return
 	}
-	hitLock := by.Need == NeedsLock && !t.lock.IsPlain() && by.before(t.lock)
-	hitTurn := needsTurn && !t.blindToTurns.On() && !t.turn.free() && !t.turn.holder.IsPlain() && by.before(t.turn.holder)
-	hitTurn = hitTurn && (t.turn.holder.Need == NeedsLock || t.fits(by)) // else it is not the reader that by waits for
+	woundsLock := by.Need == NeedsLock && !t.lock.IsPlain() && by.before(t.lock)
+	woundsTurn := needsTurn && !t.blindToTurns.On() && !t.turn.free() && !t.turn.holder.IsPlain() && by.before(t.turn.holder)
+	woundsTurn = woundsTurn && (t.turn.holder.Need == NeedsLock || t.fits(by)) // else it is not the reader that by waits for
 	same := t.lock.Attempt == t.turn.holder.Attempt
-	if hitLock && !t.lockHit {
-		t.lockHit = true
-		if !(same && t.turn.hit) {
+	if woundsLock && !t.lockWounded {
+		t.lockWounded = true
+		if !(same && t.turn.wounded) {
 			t.emit(Signal{Kind: Wound, Attempt: t.lock.Attempt})
 		}
 	}
-	if hitTurn && !t.turn.hit {
-		t.turn.hit = true
-		if !(same && t.lockHit) {
+	if woundsTurn && !t.turn.wounded {
+		t.turn.wounded = true
+		if !(same && t.lockWounded) {
 			t.emit(Signal{Kind: Wound, Attempt: t.turn.holder.Attempt})
 		}
 	}
@@ -172,27 +174,27 @@ func (t *Turnstile) refuse(match func(Holder) bool) {
 	}
 	clear(t.queue[len(rest):])
 	t.queue = rest
-	in := t.inside[:0]
-	for _, w := range t.inside {
+	in := t.lockQueue[:0]
+	for _, w := range t.lockQueue {
 		if match(w.by) {
 			t.emit(Signal{Kind: Refuse, Call: w.call})
 		} else {
 			in = append(in, w)
 		}
 	}
-	t.inside = in
+	t.lockQueue = in
 }
 
 // dropQueued forgets a call that waits for the turn; in a yielded one it is one of several.
 func (t *Turnstile) dropQueued(call CallID) {
 	rest := t.queue[:0]
 	for _, w := range t.queue {
-		if w.back == nil && w.call == call {
+		if w.yielded == nil && w.call == call {
 			continue
 		}
-		if w.back != nil && w.back.has(call) {
-			w.back.remove(call)
-			if w.back.free() {
+		if w.yielded != nil && w.yielded.has(call) {
+			w.yielded.remove(call)
+			if w.yielded.free() {
 				continue
 			}
 			if w.call == call { // the others still need the turn back
@@ -206,8 +208,8 @@ func (t *Turnstile) dropQueued(call CallID) {
 }
 
 // dropInside forgets a call that waits for the lock.
-func (t *Turnstile) dropInside(call CallID) {
-	t.inside = slices.DeleteFunc(t.inside, func(w lockWaiter) bool { return w.call == call })
+func (t *Turnstile) dropLockWaiter(call CallID) {
+	t.lockQueue = slices.DeleteFunc(t.lockQueue, func(w lockWaiter) bool { return w.call == call })
 }
 
 func (t *Turnstile) end(a Attempt) { t.ended.add(a) }

@@ -426,6 +426,6 @@ func TestAnIdleTurnstileShrinks(t *testing.T) {
 			s.Leave(call + 1)
 		}
 		require.True(t, s.Shrink())
-		require.Zero(t, cap(s.room))
+		require.Zero(t, cap(s.buffer))
 	}
 }

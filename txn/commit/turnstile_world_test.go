@@ -133,7 +133,7 @@ func (w *world) run() error {
 func (w *world) String() string {
 	var b strings.Builder
 	for i, g := range w.grains {
-		fmt.Fprintf(&b, "grain %d: turn of %d (%v) lock %v queue %d inside %d\n", i, g.turn.call, g.turn.holder.Attempt, g.lock.Attempt, len(g.queue), len(g.inside))
+		fmt.Fprintf(&b, "grain %d: turn of %d (%v) lock %v queue %d inside %d\n", i, g.turn.call, g.turn.holder.Attempt, g.lock.Attempt, len(g.queue), len(g.lockQueue))
 	}
 	for _, k := range w.workers {
 		fmt.Fprintf(&b, "%s %v done %v waits for %d wounded %v yielded %v at %d of %v: %+v\n", k.name, k.by.Attempt, k.done, k.waiting, k.wounded, k.yielded, k.next, k.visits, k.stack)

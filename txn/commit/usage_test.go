@@ -50,7 +50,7 @@ func TestACrowdPushesOutOnlyItsOwnNumbers(t *testing.T) {
 			r.do(c)
 		}
 	}
-	require.Equal(t, 192, r.clients.len())
+	require.Equal(t, 192, r.outcomes.clients.len())
 	for n := range uint64(14) {
 		require.Equal(t, Committed, r.one(Inquire{ID: ID{n + 1, 1}}).Code)
 	}

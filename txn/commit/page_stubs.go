@@ -6,11 +6,11 @@ import "github.com/martinelli-go/martinelli/grains/wire"
 
 // These do nothing in a page, which runs no ledger and links no SHA-256.
 
-func (*handing) tie([]Change, []effect)  {}
-func (*Ledger) untie([]Owner, int64)     {}
-func (*Ledger) erase(Erase) Result       { return Result{} }
-func (*Ledger) deletedAt(wire.ID) uint64 { return 0 }
-func hiddenName(wire.ID) wire.ID         { return wire.ID{} }
+func (*groups) add(Owner, []Tie, uint64, int64) {}
+func (*groups) expire(Owner, int64, bool)       {}
+func (*eraser) apply(Erase) Result              { return Result{} }
+func (deletedVariables) at(wire.ID) uint64      { return 0 }
+func hiddenName(wire.ID) wire.ID                { return wire.ID{} }
 
 // TagOf is for silos.
 func TagOf(wire.ID) Tag { return Tag{} }

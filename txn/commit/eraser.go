@@ -1,0 +1,45 @@
+//go:build !martinelli_page
+
+package commit
+
+import (
+	"crypto/sha256"
+	"encoding/hex"
+
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// HiddenPlace is the record of the slot that an erased grain had chosen. The choice cannot be forgotten: a silo whose replica is
+// behind would serve the grain in the old slot, while another serves it in a new one.
+func HiddenPlace(grain wire.ID) StateKey {
+	sum := sha256.Sum256(wire.AppendText(wire.AppendText(nil, grain.Kind()), grain.Key()))
+	return StateKey{Grain: wire.NewID("martinelli.places", hex.EncodeToString(sum[:16])), State: wire.PlaceState}
+}
+
+// apply has each part drop what the command names.
+func (e *eraser) apply(c Erase) Result {
+	if c.Variable {
+		e.deleteVariable(c.Grain)
+	}
+	e.records.move(StateKey{Grain: c.Grain, State: wire.PlaceState}, HiddenPlace(c.Grain))
+	if c.Replies {
+		e.outcomes.dropAllReplies()
+	}
+	if c.Reasons {
+		next := e.devices.dropReasons(c.From)
+		return Result{Code: Done, Reply: []byte(next), HasReply: next != ""}
+	}
+	return Result{Code: Done}
+}
+
+// deleteVariable takes the name and the deltas of a variable out of the ledger.
+func (e *eraser) deleteVariable(v wire.ID) {
+	e.variables.announceRemoval(v) // also a second time: a process may have missed it
+	if e.deleted.at(v) != 0 {
+		return
+	}
+	e.deleted.add(v, e.progress.pos)
+	e.variables.remove(v)
+	e.taps.remove(v)
+	e.devices.hideReceipts(v)
+}

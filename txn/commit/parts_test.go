@@ -1,0 +1,34 @@
+package commit
+
+import (
+	"reflect"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+// No field leads from the rules for blocks to devices, quotas, erasure, or the whole ledger.
+func TestTheRulesForBlocksKnowNoOtherPart(t *testing.T) {
+	t.Parallel()
+	reached := map[reflect.Type]bool{}
+	var follow func(reflect.Type)
+	follow = func(from reflect.Type) {
+		if reached[from] {
+			return
+		}
+		reached[from] = true
+		switch from.Kind() {
+		case reflect.Pointer, reflect.Slice, reflect.Array, reflect.Map:
+			follow(from.Elem())
+		case reflect.Struct:
+			for i := range from.NumField() {
+				follow(from.Field(i).Type)
+			}
+		}
+	}
+	follow(reflect.TypeFor[decider]())
+	require.True(t, reached[reflect.TypeFor[outbox]()])
+	for _, part := range []any{&Ledger{}, &parts{}, &handIns{}, &devices{}, &groups{}, &usages{}, &taps{}, &eraser{}, &deletedVariables{}} {
+		require.False(t, reached[reflect.TypeOf(part).Elem()], "%T", part)
+	}
+}

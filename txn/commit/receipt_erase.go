@@ -1,0 +1,77 @@
+//go:build !martinelli_page
+
+package commit
+
+import (
+	"slices"
+
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// This file has the methods of devices that take names and texts out of receipts, for an [Erase].
+
+// hideReceipts moves the receipts of a deleted variable under its hidden name. They cannot be dropped, because a device may still
+// ask whether a group was applied.
+func (d *devices) hideReceipts(v wire.ID) {
+	rows := d.rows.CaptureRows()
+	defer rows.Release()
+	eachReceipt(rows, TagOf(v).rows(), d.hideReceipt)
+}
+
+func (d *devices) hideReceipt(r receiptRecord) {
+	of, known := d.all.get(r.deviceKey())
+	if !known {
+		d.purge(r.deviceKey())
+		return
+	}
+	of.openings = slices.Clone(of.openings) // a snapshot may be reading them
+	defer d.all.put(r.deviceKey(), of)
+	o, refused := &of.openings[of.find(r.Opening)], r.receipt.beganRefused()
+	size, denied := ReceiptSize(r.Variable), int64(0)
+	if refused {
+		denied = int64(deniedSize(r.Variable))
+	}
+	o.bytes, o.denied = o.bytes-size, o.denied-denied
+	d.usage.charge(r.owner, -size, -denied)
+	d.removeReceipt(r)
+
+	r.Variable = hiddenName(r.Variable)
+	if other, taken := d.receipt(r.receiptKey); taken && !d.purge(other.deviceKey()) { // a device has made that name up
+		return
+	}
+	for i := range r.receipt.Refusals {
+		r.receipt.Refusals[i].Reason = wire.ErrDeleted.Error()
+	}
+	d.chargeReceipt(r.owner, o, r.Variable, refused)
+	d.putReceipt(r, true)
+}
+
+// receiptsAtOnce is how many receipts one Erase looks at. No block commits meanwhile.
+const receiptsAtOnce = 4096
+
+// dropReasons gives denials the plain reason, in the receipts from a name on. It returns where to go on, or "".
+func (d *devices) dropReasons(from string) (next string) {
+	for len(d.gone) > 0 { // replicas may differ in the receipts of these
+		d.purge(d.gone[0].deviceKey)
+	}
+	rows := d.rows.CaptureRows()
+	defer rows.Release()
+	plain, left := wire.ErrDenied.Error(), receiptsAtOnce
+	_ = rows.Scan(receiptRow, from, func(key, row string) bool { // a failure halts the ledger
+		if left--; left < 0 {
+			next = key[len(receiptRow):]
+			return false
+		}
+		r, changed := receiptOf(row), false
+		for i, refusal := range r.receipt.Refusals {
+			if refusal.Cause == CauseDenied && refusal.Reason != plain {
+				r.receipt.Refusals[i].Reason, changed = plain, true
+			}
+		}
+		if changed {
+			d.putReceipt(r, false)
+		}
+		return true
+	})
+	return next
+}

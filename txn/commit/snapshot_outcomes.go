@@ -1,0 +1,117 @@
+package commit
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+)
+
+// capturedOutcomes is what a snapshot has of clients, and of what became of their blocks.
+type capturedOutcomes struct {
+	nextClient uint64
+	clients    clients
+	kept       view[ID, keptOutcome]
+}
+
+func (o *outcomes) capture() capturedOutcomes {
+	return capturedOutcomes{o.nextClient, o.clients.clone(), o.kept.capture()}
+}
+
+func (o *outcomes) release() { o.kept.release() }
+
+func (s *capturedOutcomes) write(e *recordWriter) {
+	for n := range s.clients.numbers() {
+		c, _ := s.clients.get(n)
+		e.record(recClient, clientRecord{n, c}.body)
+	}
+	writeAll(e, recKept, sortedByID(s.kept), func(b []byte, id ID, k keptOutcome) []byte {
+		return putKeptRecord(b, &keptRecord{Attempt{ID: id, N: k.n}, k.reply.bytes(), k})
+	})
+}
+
+// restoreNextClient takes the number in the head of a snapshot.
+func (o *outcomes) restoreNextClient(n uint64) { o.nextClient = n }
+
+func (o *outcomes) readClient(b []byte) error {
+	r, err := decodeClient(b)
+	num, c := r.number, r.client
+	if err != nil {
+		return err
+	}
+	if num == 0 || num >= o.nextClient || o.progress.format < formatV3 && c.owner != (Owner{}) || c.highest > maxSeq || c.highest < c.horizon || c.highest-c.horizon > uint64(o.config.Window) {
+		return fmt.Errorf("%w: client %d", errMalformed, num)
+	}
+	o.clients.put(num, c)
+	o.bytes += clientCost
+	return nil
+}
+
+func (o *outcomes) readKept(b []byte) error {
+	r, err := decodeKept(b)
+	if err != nil || r.part && o.progress.format < formatV3 {
+		return cmp.Or(err, errMalformed)
+	}
+	a, k := r.attempt, r.keptOutcome
+	if k.hasReply {
+		k.reply = keepReply(r.bytes)
+	}
+	c, ok := o.clients.get(a.ID.Client)
+	if !ok || a.ID.Seq <= c.horizon || a.ID.Seq > c.highest {
+		return fmt.Errorf("%w: a result of %v", errMalformed, a.ID)
+	}
+	k.n = a.N
+	if _, twice := o.kept.get(a.ID); twice {
+		return fmt.Errorf("%w: two results of %v", errMalformed, a.ID)
+	}
+	if c.records == 0 {
+		c.lowest = a.ID.Seq // they come in order
+	}
+	c.lowest = min(c.lowest, a.ID.Seq)
+	c.records++
+	c.bytes += k.reply.len()
+	o.bytes += outcomeCost + k.reply.len()
+	o.clients.put(a.ID.Client, c)
+	o.kept.put(a.ID, k)
+	return nil
+}
+
+// copyFrom fills the empty outcomes of a new ledger with those of ledger 0, which alone keeps the owners.
+func (o *outcomes) copyFrom(s *capturedOutcomes) {
+	o.nextClient = s.nextClient
+	for n := range s.clients.numbers() {
+		c, _ := s.clients.get(n)
+		c.touched, c.owner = 0, Owner{}
+		o.clients.put(n, c)
+		o.bytes += c.cost()
+	}
+	for id, k := range s.kept.all {
+		o.kept.put(id, k)
+	}
+}
+
+// absorb takes over what another ledger knows of blocks, and forgets what that has forgotten.
+func (o *outcomes) absorb(s *capturedOutcomes) {
+	for _, n := range slices.Collect(o.clients.numbers()) {
+		c, _ := o.clients.get(n)
+		if theirs, ok := s.clients.get(n); ok {
+			o.forgetUpTo(n, &c, theirs.horizon)
+			o.clients.put(n, c)
+		} else if n < s.nextClient {
+			o.forget(n)
+		}
+	}
+	for id, theirs := range sortedByID(s.kept) {
+		if c, known := o.clients.get(id.Client); !known || id.Seq <= c.horizon {
+			continue
+		}
+		k, _ := o.kept.get(id)
+		part := k.part || theirs.part
+		if !k.committed && (theirs.committed || theirs.n > k.n) {
+			k = theirs
+		}
+		if k.part = part; part {
+			o.progress.raiseFormat(formatV3)
+		}
+		o.keep(id, k)
+	}
+}

@@ -1,0 +1,242 @@
+package commit
+
+import (
+	"iter"
+
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// states has the committed version and value of each state. Those of the application are in the store, if the ledger has one.
+// All others are in memory. With each change it updates what follows from the states.
+type states struct {
+	memory  *table[StateKey, state]
+	store   Store // may be nil
+	lists   lists
+	derived derivedQueues
+	floors  floors
+}
+
+type state struct {
+	version Attempt
+	value   []byte
+}
+
+func newStates(store Store, lister Lister) *states {
+	s := &states{memory: newTable[StateKey, state](), store: store}
+	s.lists.open(lister, store)
+	s.derived.open(s.lists.rows)
+	return s
+}
+
+// unreadable is the version of a state whose read has failed. No attempt has that name, so the state never counts as absent.
+var unreadable = Attempt{ID: ID{Seq: maxSeq + 1}, N: AllAttempts}
+
+func (s *states) isStored(k StateKey) bool { return s.store != nil && OfApplication(k.State) }
+
+// get reads a state, wherever it is kept. After a failure the ledger has halted.
+func (s *states) get(k StateKey) (_ state, ok bool) {
+	if !s.isStored(k) {
+		return s.memory.get(k)
+	}
+	v, ok, err := s.store.Get(k)
+	if err != nil {
+		return state{version: unreadable}, true
+	}
+	return state{v.Version, v.Bytes}, ok
+}
+
+// commit installs one write of an attempt that commits at a position. It keeps the value.
+func (s *states) commit(a Attempt, w Write, pos uint64) {
+	if w.Delete {
+		s.remove(w.Key)
+		s.floors.raise(w.Key, pos)
+	} else {
+		s.put(w.Key, state{version: a, value: w.Value})
+	}
+	s.derived.queue(w, pos)
+}
+
+func (s *states) put(k StateKey, to state) {
+	if s.updateLists(k, to.value); s.isStored(k) {
+		s.store.Put(k, Value{to.version, to.value})
+	} else {
+		s.memory.put(k, to)
+	}
+}
+
+func (s *states) remove(k StateKey) {
+	if s.updateLists(k, nil); s.isStored(k) {
+		s.store.Remove(k)
+	} else {
+		s.memory.remove(k)
+	}
+}
+
+// updateLists is called before a state gets a value. An empty value is in no list.
+func (s *states) updateLists(k StateKey, value []byte) {
+	marks := s.lists.marksOf(k)
+	if marks == nil {
+		return
+	}
+	var from, to []Mark
+	if old, _ := s.get(k); len(old.value) > 0 {
+		from = marks(old.value)
+	}
+	if len(value) > 0 {
+		to = marks(value)
+	}
+	s.lists.move(k, from, to)
+}
+
+// err is the first failure of the store.
+func (s *states) err() error {
+	if s.store == nil {
+		return nil
+	}
+	return s.store.Err()
+}
+
+// close needs no lock, because the field never changes.
+func (s *states) close() {
+	if s.store != nil {
+		s.store.Close()
+	}
+}
+
+// ownRecords are states that the ledger writes by itself, outside of any block. Their kinds begin with "martinelli.", and their
+// number is wire.PlaceState. So they are in memory and in no list, and snapshots of all releases carry them.
+type ownRecords struct{ memory *table[StateKey, state] }
+
+func (s *states) ownRecords() ownRecords { return ownRecords{s.memory} }
+
+// get returns nil if the record is absent.
+func (r ownRecords) get(k StateKey) []byte {
+	s, _ := r.memory.get(k)
+	return s.value
+}
+
+func (r ownRecords) has(k StateKey) bool {
+	_, ok := r.memory.get(k)
+	return ok
+}
+
+func (r ownRecords) put(k StateKey, value []byte) { r.memory.put(k, state{value: value}) }
+
+func (r ownRecords) remove(k StateKey) { r.memory.remove(k) }
+
+// move gives a record another key, if it exists. It keeps the version.
+func (r ownRecords) move(from, to StateKey) {
+	if s, ok := r.memory.get(from); ok {
+		r.memory.put(to, s)
+		r.memory.remove(from)
+	}
+}
+
+// Load returns a state's committed version and value, which are zero where it is absent. Nobody changes the value's
+// bytes. It tells what this replica has applied: a load that must be current first waits for a position that the leader
+// confirmed. The error is that of the ledger's store.
+func (l *Ledger) Load(k StateKey) (version Attempt, value []byte, err error) {
+	l.mu.RLock()
+	defer l.mu.RUnlock()
+	s, _ := l.states.get(k)
+	return s.version, s.value, l.states.err()
+}
+
+// Get is [Ledger.Load] for what cannot fail to be read: records of silos, and all states of a ledger without a store.
+func (l *Ledger) Get(k StateKey) (version Attempt, value []byte, ok bool) {
+	l.mu.RLock()
+	defer l.mu.RUnlock()
+	s, ok := l.states.get(k)
+	if s.version == unreadable {
+		panic(l.states.err())
+	}
+	return s.version, s.value, ok
+}
+
+// HasFiles says whether the ledger has a store whose states have outgrown memory.
+func (l *Ledger) HasFiles() bool {
+	l.mu.RLock()
+	defer l.mu.RUnlock()
+	return l.states.store != nil && l.states.store.HasFiles()
+}
+
+// Close closes the ledger's store, if it has one.
+func (l *Ledger) Close() {
+	l.mu.RLock()
+	s := l.states
+	l.mu.RUnlock()
+	s.close()
+}
+
+// Scan calls each with some states of the application, as of one moment, until that returns false. Entries are applied meanwhile.
+// After an error it may have left out any.
+func (l *Ledger) Scan(r Range, each func(Write) bool) error {
+	l.mu.RLock()
+	if l.states.store != nil {
+		stored := l.states.store.Capture(r)
+		l.mu.RUnlock()
+		defer stored.Release()
+		return stored.Scan(func(k StateKey, v Value) bool { return each(Write{Key: k, Value: v.Bytes}) })
+	}
+	l.mu.RUnlock()
+	all, whole, release := l.captureTable()
+	defer release()
+	if !whole { // a restore has just brought a store
+		return l.Scan(r, each)
+	}
+	some := only(all, func(k StateKey) bool { return OfApplication(k.State) && r.Has(k) })
+	if r.Sorted {
+		some = sortedStates(some)
+	}
+	some(func(k StateKey, s state) bool { return each(Write{Key: k, Value: s.value}) })
+	return nil
+}
+
+// Records calls each with the records of silos, as of one moment.
+func (l *Ledger) Records(each func(Write)) {
+	all, _, release := l.captureTable()
+	defer release()
+	for k, s := range only(all, func(k StateKey) bool { return !OfApplication(k.State) }) {
+		each(Write{Key: k, Value: s.value})
+	}
+}
+
+// States calls each with every state and record, as of one moment. If the ledger has halted afterwards, it may have left out any.
+func (l *Ledger) States(each func(Write)) {
+	s := l.Snapshot()
+	defer s.Release()
+	_ = s.eachState(func(k StateKey, st state) { each(Write{Key: k, Value: st.value}) })
+}
+
+// captureTable returns the states that are in no store. Whole says that there are no others.
+func (l *Ledger) captureTable() (_ view[StateKey, state], whole bool, release func()) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	table := l.states.memory
+	return table.capture(), l.states.store == nil, func() {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		table.release()
+	}
+}
+
+// Grains returns the grains of the application that have a state of that number, or some of them if the ledger has halted.
+func (l *Ledger) Grains(number uint32) (all []wire.ID) {
+	_ = l.Scan(Range{Reminders: number == wire.ReminderState}, func(w Write) bool {
+		if w.Key.State == number && len(w.Value) > 0 {
+			all = append(all, w.Key.Grain)
+		}
+		return true
+	})
+	return all
+}
+
+func only(v view[StateKey, state], has func(StateKey) bool) iter.Seq2[StateKey, state] {
+	return func(yield func(StateKey, state) bool) {
+		v.all(func(k StateKey, s state) bool { return !has(k) || yield(k, s) })
+	}
+}
+
+func sortedStates(all iter.Seq2[StateKey, state]) iter.Seq2[StateKey, state] {
+	return sortedByName(all, func(k StateKey) wire.ID { return k.Grain }, StateKey.Compare)
+}

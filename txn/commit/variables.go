@@ -1,0 +1,133 @@
+package commit
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/martinelli-go/martinelli/crdt"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// Actor is the replica id under which the ledger changes variables.
+const Actor crdt.Actor = 1
+
+// variables is what the ledger keeps of the variables that it changes. Their states are at their replicas. The ledger turns
+// operations into deltas under its own actor, and keeps the deltas until the replicas have them.
+type variables struct {
+	config   *Config
+	progress *progress
+	faults   *faults
+	// closedAt returns the position from which a variable takes no more operations, or 0. It must depend on the log alone.
+	closedAt func(wire.ID) uint64
+	// onDelta hears of each new delta. It must not change the replicated state.
+	onDelta func(Delta)
+
+	own    *table[wire.ID, []byte] // what the ledger's actor needs to make the next delta
+	kinds  map[string]bool         // of the variables that have been in own
+	fresh  []Delta                 // made and not yet drained
+	outbox outbox
+	past   past
+
+	// These save allocations while an operation is applied.
+	lent   operationPast
+	copies byteCopier
+}
+
+func newVariables(c *Config, p *progress, f *faults, closedAt func(wire.ID) uint64, onDelta func(Delta)) *variables {
+	return &variables{
+		config: c, progress: p, faults: f, closedAt: closedAt, onDelta: onDelta,
+		own: newTable[wire.ID, []byte](), kinds: map[string]bool{}, outbox: newOutbox(c.Silos, f),
+	}
+}
+
+// ownOf returns what the ledger's actor keeps of a variable. It is nil at first.
+func (v *variables) ownOf(id wire.ID) []byte {
+	own, _ := v.own.get(id)
+	return own
+}
+
+// putOwn replaces what the ledger's actor keeps of a variable.
+func (v *variables) putOwn(id wire.ID, own []byte) {
+	v.own.put(id, own)
+	v.kinds[id.Kind()] = true
+}
+
+// commit makes the effects of a decision take place.
+func (v *variables) commit(e effects) {
+	if e.one {
+		v.putOwn(e.delta.Variable, e.newOwn)
+		if len(e.delta.Bytes) > 0 {
+			v.publish(e.delta)
+		}
+		return
+	}
+	if len(e.own) > 0 {
+		for _, id := range slices.SortedFunc(maps.Keys(e.own), compareID) {
+			v.putOwn(id, e.own[id])
+		}
+	}
+	for _, d := range e.deltas {
+		v.publish(d)
+	}
+}
+
+// publish sends a new delta on its way to the replicas, and records it for later operations.
+func (v *variables) publish(d Delta) {
+	v.fresh = append(v.fresh, d)
+	v.outbox.add(d)
+	v.past.add(d)
+	v.onDelta(d)
+}
+
+// announceRemoval has [Ledger.Drain] tell that a variable is deleted.
+func (v *variables) announceRemoval(id wire.ID) {
+	v.fresh = append(v.fresh, Delta{Pos: v.progress.pos, Variable: id})
+}
+
+// remove drops all that is kept of a variable, except for deltas that are not drained yet.
+func (v *variables) remove(id wire.ID) {
+	v.own.remove(id)
+	v.outbox.remove(id)
+	v.past.remove(id)
+}
+
+// reusedDeltas is the longest list of deltas whose memory is used again.
+const reusedDeltas = 1 << 12
+
+// takeFresh returns the deltas that are not drained yet. They are valid until the next entry is applied.
+func (v *variables) takeFresh() []Delta {
+	fresh := v.fresh
+	v.fresh = nil
+	if cap(fresh) <= reusedDeltas {
+		v.fresh = fresh[:0]
+	}
+	return fresh
+}
+
+// Drain gives f every delta made since the last call, in log order, and after a [Ledger.Restore] all
+// that are still kept. Call it after each Apply, on the goroutine that applies: what is not drained
+// stays in memory. A delta may come again after a restart; joining it twice does no harm. One without bytes says that
+// its variable is deleted.
+func (l *Ledger) Drain(f func(Delta)) {
+	l.mu.Lock()
+	fresh := l.variables.takeFresh()
+	l.mu.Unlock()
+	for _, d := range fresh {
+		f(d)
+	}
+	clear(fresh)
+}
+
+// Changed says whether a block has ever changed a variable of a kind.
+func (l *Ledger) Changed(kind string) bool {
+	l.mu.RLock()
+	defer l.mu.RUnlock()
+	return l.variables.kinds[kind]
+}
+
+// Keeps returns what the ledger keeps to make the next delta of a variable, and its position. The bytes must not be changed.
+func (l *Ledger) Keeps(variable wire.ID) (own []byte, pos uint64) {
+	l.mu.RLock()
+	defer l.mu.RUnlock()
+	return l.variables.ownOf(variable), l.progress.pos
+}
