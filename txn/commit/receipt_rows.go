@@ -11,10 +11,9 @@ import (
 // A receipt is three rows, whose keys end with its name. They are no states, so no list, export or feed shows them. A row that
 // cannot be read counts as absent here, and the ledger has halted then.
 const (
-	deviceRows = "R"              // all of them begin with it
-	receiptRow = deviceRows + "r" // its value is the receiptRecord
-	openingRow = deviceRows + "o" // then owner, device and opening
-	tagRow     = deviceRows + "t" // then the tag of the variable
+	receiptRow = replicatedRows + "r" // its value is the receiptRecord
+	openingRow = replicatedRows + "o" // then owner, device and opening
+	tagRow     = replicatedRows + "t" // then the tag of the variable
 )
 
 // name sorts by variable, opening and owner, as snapshots do.
@@ -56,6 +55,14 @@ func receiptOf(row string) receiptRecord {
 func (d *devices) receipt(k receiptKey) (_ receiptRecord, ok bool) {
 	row, ok := d.rows.Row(receiptRow + k.name())
 	return receiptOf(row), ok
+}
+
+// liveReceipt finds no receipt of a device that is gone. It changes nothing, so readers of the ledger may call it.
+func (d *devices) liveReceipt(k receiptKey) (_ receiptRecord, ok bool) {
+	if r, has := d.receipt(k); has && !d.gone.has(r.deviceKey()) {
+		return r, true
+	}
+	return receiptRecord{}, false
 }
 
 func (d *devices) putReceipt(r receiptRecord, isNew bool) {
