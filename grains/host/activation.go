@@ -21,22 +21,22 @@ type activation struct {
 	host  *Host
 	kind  *wire.GrainKind
 	next  *activation // in its shard, whose lock guards it and place
-	place uint32      // in the shard's row
+	index uint32      // in the shard's row
 	slot  uint16      // of the grant under which it began
-	at    uint8       // its shard
+	shard uint8       // its shard
 	token uint64      // as well
 
 	mu sync.Mutex
 	*work
-	impl      any // nil before the first turn
-	cells     []*cell
-	parting   *parting      // nil until somebody asks for it
-	used      time.Duration // when a turn ended last, by the host's clock
-	keep      time.Duration // until when it is not collected, as well
-	phase     phase
-	moving    bool // it refuses calls only because the grain leaves this silo
-	outwaited bool // it ends for another reason, and a block has waited until younger ones here are gone
-	dropped   bool // it is not this silo's any more, and not told of its end
+	impl         any // nil before the first turn
+	cells        []*cell
+	signals      *endSignals   // nil until somebody asks for it
+	lastUsed     time.Duration // when a turn ended last, by the host's clock
+	keepUntil    time.Duration // until when it is not collected, as well
+	phase        phase
+	moving       bool // it refuses calls only because the grain leaves this silo
+	woundedAtEnd bool // it ends for another reason, and a block has waited until younger ones here are gone
+	dropped      bool // it is not this silo's any more, and not told of its end
 
 	tag uint32 // guarded by its shard; here it takes no room
 }
@@ -50,35 +50,35 @@ type work struct {
 	changed   chan struct{}    // closed at the next change of inside, or of a turn's waits; nil while nobody waits for one
 	yielded   int              // turns that were given up for a while
 	streams   *wire.Streams    // nil while there are none
-	deputy    *deputy          // nil unless it may know more of the reminders
+	secondary *secondary       // nil unless it may know more of the reminders
 	barred    []commit.ID      // the last blocks that must not use a deputy
 	youngest  commit.Timestamp // of the blocks that turns have opened or planned here
 }
 
 // spare is work that nobody has, as good as new.
-var spare = sync.Pool{New: func() any { return new(work) }}
+var workPool = sync.Pool{New: func() any { return new(work) }}
 
 // parting is how others wait for the end of an activation.
-type parting struct {
-	leaving chan struct{} // closed when it refuses calls
-	quiet   chan struct{} // closed when it has ended and no turn is left
-	gone    chan struct{} // closed when another activation may take its place
+type endSignals struct {
+	refusing chan struct{} // closed when it refuses calls
+	drained  chan struct{} // closed when it has ended and no turn is left
+	gone     chan struct{} // closed when another activation may take its place
 }
 
 // wake locks mu.
-func (a *activation) wake() {
+func (a *activation) lock() {
 	a.mu.Lock()
 	if a.work == nil {
-		a.work = spare.Get().(*work)
+		a.work = workPool.Get().(*work)
 	}
 }
 
 // rest unlocks mu.
-func (a *activation) rest() {
-	if w := a.work; len(w.turns) == 0 && w.turnstile.Blank() && len(w.waiting) == 0 && w.changed == nil && w.yielded == 0 && w.deputy == nil && (w.streams == nil || w.streams.Empty()) {
+func (a *activation) unlock() {
+	if w := a.work; len(w.turns) == 0 && w.turnstile.Blank() && len(w.waiting) == 0 && w.changed == nil && w.yielded == 0 && w.secondary == nil && (w.streams == nil || w.streams.Empty()) {
 		a.work, w.streams, w.barred, w.youngest = nil, nil, nil, commit.Timestamp{}
 		_ = w.turnstile.Warm() // another activation may have its first turn behind it
-		spare.Put(w)
+		workPool.Put(w)
 	} else if len(w.waiting) == 0 && w.turnstile.Shrink() { // a grain that blocks have visited keeps its work
 		w.waiting = nil
 	}
@@ -86,27 +86,27 @@ func (a *activation) rest() {
 }
 
 // part is how others wait for the end; mu is held.
-func (a *activation) part() *parting {
-	if a.parting == nil {
-		a.parting = &parting{leaving: make(chan struct{}), quiet: make(chan struct{}), gone: make(chan struct{})}
+func (a *activation) endSignals() *endSignals {
+	if a.signals == nil {
+		a.signals = &endSignals{refusing: make(chan struct{}), drained: make(chan struct{}), gone: make(chan struct{})}
 		if a.phase != serving {
-			close(a.parting.leaving)
+			close(a.signals.refusing)
 		}
 		if !a.phase.hasTurns() {
-			close(a.parting.quiet)
+			close(a.signals.drained)
 		}
 		if a.phase == gone {
-			close(a.parting.gone)
+			close(a.signals.gone)
 		}
 	}
-	return a.parting
+	return a.signals
 }
 
 // gone is closed when another activation may take the place of this one.
 func (a *activation) gone() <-chan struct{} {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	return a.part().gone
+	return a.endSignals().gone
 }
 
 // grant is what it began under.
@@ -118,7 +118,7 @@ func (a *activation) grant() view.Grant {
 type waiter struct {
 	granted bool
 	done    chan struct{}
-	back    bool // it is a turn that was given up and comes back, or a part of one: whatever happens, it gets what it waits for
+	returns bool // it is a turn that was given up and comes back, or a part of one: whatever happens, it gets what it waits for
 }
 
 // cell is one state field, and what is known of its version.
@@ -138,7 +138,7 @@ type cell struct {
 
 func newActivation(h *Host, at uint8, id wire.ID, kind *wire.GrainKind, grant view.Grant) *activation {
 	a := &activation{
-		host: h, kind: kind, slot: uint16(grant.Slot), at: at, token: grant.Token, used: h.now(),
+		host: h, kind: kind, slot: uint16(grant.Slot), shard: at, token: grant.Token, lastUsed: h.now(),
 	}
 	a.core = wire.NewCore(id, a)
 	h.Views.Lull.Nudge() // see Host.collect
@@ -149,25 +149,25 @@ func newActivation(h *Host, at uint8, id wire.ID, kind *wire.GrainKind, grant vi
 func (a *activation) id() wire.ID { return a.core.ID() }
 
 // running is a call to be admitted.
-type running struct {
-	from     *turn
-	chain    []link.Link
-	in       *link.Branch
-	by       view.Grant // of the grain that calls; zero: none does
-	root     wire.BlockID
-	after    uint32
-	passedOn bool // root is not this call, but one in whose course it is made
-	method   wire.Handler
-	name     string
-	traits   wire.Traits
-	what     runner
-	own      bool // the host's, for its own ends: of no interest to interceptors, and not bounded
-	bare     bool // it does without the grain, which is not activated for it
-	hurried  bool // it does not wait for a slow method: see deputy.go
-	deputed  bool // the deputy has it
-	size     int  // of the arguments, where they came encoded
-	local    bool // made in this process, by whose block the grain is to be noted
-	retry    bool // made before, under the id root: what became of it is asked first
+type request struct {
+	from         *turn
+	chain        []link.Link
+	in           *link.Branch
+	by           view.Grant // of the grain that calls; zero: none does
+	root         wire.BlockID
+	after        uint32
+	indirect     bool // root is not this call, but one in whose course it is made
+	method       wire.Handler
+	name         string
+	traits       wire.Traits
+	what         runner
+	internal     bool // the host's, for its own ends: of no interest to interceptors, and not bounded
+	withoutGrain bool // it does without the grain, which is not activated for it
+	mayDivert    bool // it does not wait for a slow method: see deputy.go
+	diverted     bool // the deputy has it
+	size         int  // of the arguments, where they came encoded
+	local        bool // made in this process, by whose block the grain is to be noted
+	retry        bool // made before, under the id root: what became of it is asked first
 	// answered is link.CallRequest.Answered.
 	answered uint64
 	reply    []byte // of a block that it had begun then, and that has committed
@@ -178,15 +178,15 @@ type running struct {
 }
 
 // inCourse notes the call from outside in whose course this one is made: what it does is a part of that.
-func (r *running) inCourse(of commit.Attempt) {
+func (r *request) inheritRoot(of commit.Attempt) {
 	if r.root.IsZero() && !of.IsZero() {
-		r.root, r.after, r.passedOn = wire.BlockID(of.ID), of.N, true
+		r.root, r.after, r.indirect = wire.BlockID(of.ID), of.N, true
 	}
 }
 
 // shares says whether the call may have the turn together with others. In a block it may not: there to have
 // the turn is a lock.
-func (r *running) shares() bool { return r.traits.ReadOnly && r.in == nil }
+func (r *request) shares() bool { return r.traits.ReadOnly && r.in == nil }
 
 // runner calls a method; a wire.Invocation is one.
 type runner interface {
@@ -197,27 +197,27 @@ type runner interface {
 type verdict uint8
 
 const (
-	notRun   verdict = iota // the method was not called, and will not be
-	ran                     // the method's own error, if any
-	unproven                // it may have run, and its reply must not be believed
-	earlier                 // it was made before, and is not run again: running has the reply, or the error says why not
+	notRun         verdict = iota // the method was not called, and will not be
+	ran                           // the method's own error, if any
+	outcomeUnknown                // it may have run, and its reply must not be believed
+	ranEarlier                    // it was made before, and is not run again: running has the reply, or the error says why not
 )
 
 // run admits a call, runs it and lets the next one in. Where it was not run the error is errEnded, errOccupied, a
 // *view.Refusal, a *view.StaleToken or a *wire.CallError.
-func (a *activation) run(ctx context.Context, r *running) (verdict, error) {
+func (a *activation) run(ctx context.Context, r *request) (verdict, error) {
 	t := &turn{
-		Context: ctx, activation: a, call: a.host.number(a.at),
+		Context: ctx, activation: a, call: a.host.number(a.shard),
 		from: r.from, chain: r.chain, in: r.in, root: r.root, after: r.after, method: r.method,
 	}
-	a.host.shards[a.at].tally.count(a, t.call)
+	a.host.shards[a.shard].counter.count(a, t.call)
 	a.host.slotCalls.count(a)
-	a.awaitRest(ctx, r)
+	a.awaitPause(ctx, r)
 	if r.traits.ReadOnly {
 		t.traits |= readOnly
 	}
-	if r.passedOn {
-		t.traits |= passedOn
+	if r.indirect {
+		t.traits |= indirect
 	}
 	if n := r.root.Seq - r.answered; r.answered > 0 && n <= math.MaxUint32 {
 		t.unanswered = uint32(n)
@@ -225,22 +225,22 @@ func (a *activation) run(ctx context.Context, r *running) (verdict, error) {
 	if r.traits.Reentrant {
 		t.traits |= reentrant
 	}
-	if _, ok := r.what.(*timer); ok || r.bare {
-		t.traits |= ticking
+	if _, ok := r.what.(*timer); ok || r.withoutGrain {
+		t.traits |= housekeeping
 	}
-	back, err := a.back(t, r)
+	back, err := a.findReentry(t, r)
 	if err != nil {
 		return notRun, err
 	}
-	if r.hurried = a.mayDepute(r, back); r.hurried && (a.occupied() || a.isAtDeputy(r)) {
-		return notRun, errOccupied
+	if r.mayDivert = a.mayUseSecondary(r, back); r.mayDivert && (a.hasSlowTurn() || a.hasUsedSecondary(r)) {
+		return notRun, errSlowTurn
 	}
 	if err := a.admit(r); err != nil {
 		return notRun, err
 	}
 	defer a.release(r)
 	inside := false
-	if a.joins(t, r) {
+	if a.joinsStream(t, r) {
 		defer t.finish()
 	} else {
 		if inside, err = a.enter(ctx, t, back, r); err != nil {
@@ -252,25 +252,25 @@ func (a *activation) run(ctx context.Context, r *running) (verdict, error) {
 }
 
 // perform runs a call that has the turn. Its results are those of run.
-func (a *activation) perform(t *turn, r *running, inside bool) (verdict, error) {
+func (a *activation) perform(t *turn, r *request, inside bool) (verdict, error) {
 	// Having the turn comes before this question: who seals the slot asks for the turns after its silo has
 	// published that, and so sees this one or has it refused here.
 	standing := a.host.Standing()
-	began, err := a.begin(standing, r.by, inside)
+	began, err := a.mayBegin(standing, r.by, inside)
 	if err != nil {
 		return notRun, err
 	}
 	var impl any
-	if !r.bare {
-		impl, err = a.ready(t, r.name, began)
+	if !r.withoutGrain {
+		impl, err = a.instance(t, r.name, began)
 	}
 	if err == nil {
 		if a.runsOneBlock(impl, r) {
-			t.done.set(isOneBlock)
+			t.marks.set(isOneBlock)
 		}
 		if r.background != nil {
 			err = a.runBackground(t, impl, r)
-		} else if len(a.host.Incoming) == 0 || r.own {
+		} else if len(a.host.Incoming) == 0 || r.internal {
 			err = a.guard(r.name, func() error { return r.what.Run(t, impl) })
 		} else {
 			err = a.guard(r.name, func() error { return a.intercepted(t, t, impl, *r) })
@@ -279,23 +279,23 @@ func (a *activation) perform(t *turn, r *running, inside bool) (verdict, error) 
 	if r.in != nil {
 		a.report(r.in)
 	}
-	if lost := a.reply(t, standing); lost != nil {
+	if lost := a.mayReply(t, standing); lost != nil {
 		if r.in != nil { // its block has no effect: another attempt finds the grain where it is now
 			err := &wire.CallError{To: a.id(), Method: r.name, Cause: wire.ErrAborted, Detail: lost.Error()}
 			r.in.Doom(err)
 			return ran, err
 		}
 		err := &wire.CallError{To: a.id(), Method: r.name, Cause: wire.ErrUnknown, Detail: lost.Error()}
-		if !r.passedOn {
+		if !r.indirect {
 			err.Call = r.root
 		}
-		return unproven, err
+		return outcomeUnknown, err
 	}
 	if r.in != nil && err == nil && r.in.Err() == nil {
-		t.done.set(isSound)
+		t.marks.set(succeeded)
 	}
 	if b := r.background; b != nil && err == nil && r.traits.Durable && !b.Keeper.IsZero() {
-		a.host.background.succeed(kept{b.Keeper, b.ID})
+		a.host.background.succeed(durableCall{b.Keeper, b.ID})
 	}
 	return ran, err
 }

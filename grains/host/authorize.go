@@ -15,7 +15,7 @@ import (
 type Client struct{ Addr, Principal string }
 
 // originate notes who has made a call. What clients say of that is not believed, nor that a grain calls or waits.
-func originate(req *link.CallRequest, client *Client) {
+func setOrigin(req *link.CallRequest, client *Client) {
 	switch {
 	case client != nil:
 		req.By, req.Chain, req.Within, req.Background = view.Grant{}, nil, commit.Attempt{}, nil
@@ -43,7 +43,7 @@ func (h *Host) authorize(ctx context.Context, req *link.CallRequest, kind wire.K
 		return nil, nil
 	}
 	// If the slot moves, the call goes on, although no turn begins: the turns that are left learn of who waits for them.
-	if _, refused := h.activate(req.To); refused != nil && !isMoving(refused) && !h.roams(req.To) {
+	if _, refused := h.grantFor(req.To); refused != nil && !isMoving(refused) && !h.isWorker(req.To) {
 		return nil, refused
 	}
 	if req.Origin == link.OriginUnsaid {
@@ -65,7 +65,7 @@ func (h *Host) authorize(ctx context.Context, req *link.CallRequest, kind wire.K
 
 // foreign refuses a call by which a client uses an id of another principal's, as its own or as that of its block; nil if
 // it does not. The silo asks to which the client has sent it, and no other.
-func (h *Host) foreign(ctx context.Context, req *link.CallRequest, client *Client) *link.CallReply {
+func (h *Host) refuseForeignID(ctx context.Context, req *link.CallRequest, client *Client) *link.CallReply {
 	if client == nil || h.MayUse == nil {
 		return nil
 	}

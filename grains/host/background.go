@@ -28,20 +28,20 @@ const (
 	// checkTime is how long a turn waits for the ledger to say whether its work is still wanted.
 	checkTime = 2 * time.Second
 	// remembered is how many durable calls a host remembers that have succeeded.
-	remembered = 4096
+	rememberedCalls = 4096
 	// tryBytes bounds the requests of the tries that other silos wait for. It is half of actor.Config.InFlightBytes.
 	tryBytes = 128 << 20
 )
 
 // background is what a host knows of such tries.
-type background struct {
+type backgroundTries struct {
 	mu      sync.Mutex
 	tries   map[uint64]int // that other silos wait for, by link.CallRequest.Try
 	methods map[methodOf]amount
 	total   amount
 	// A call whose reply was lost, or whose keeper has moved, comes again.
-	succeeded map[kept]struct{}
-	order     []kept // oldest first
+	succeeded map[durableCall]struct{}
+	order     []durableCall // oldest first
 }
 
 type methodOf struct {
@@ -53,13 +53,13 @@ type amount struct{ calls, bytes int }
 
 func (a amount) plus(calls, bytes int) amount { return amount{a.calls + calls, a.bytes + bytes} }
 
-type kept struct {
+type durableCall struct {
 	by wire.ID
 	id uint64
 }
 
 // enter takes room for a try of another silo. One method has at most as much as is free then.
-func (b *background) enter(req *link.CallRequest, size, room int) (leave func(), ok bool) {
+func (b *backgroundTries) enter(req *link.CallRequest, size, room int) (leave func(), ok bool) {
 	try, m := req.Try, methodOf{req.To.Kind(), req.Method}
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -81,20 +81,20 @@ func (b *background) enter(req *link.CallRequest, size, room int) (leave func(),
 	}, true
 }
 
-func (b *background) succeed(k kept) {
+func (b *backgroundTries) succeed(k durableCall) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.succeeded == nil {
-		b.succeeded = map[kept]struct{}{}
+		b.succeeded = map[durableCall]struct{}{}
 	}
 	b.succeeded[k] = struct{}{}
-	if b.order = append(b.order, k); len(b.order) > remembered {
+	if b.order = append(b.order, k); len(b.order) > rememberedCalls {
 		delete(b.succeeded, b.order[0])
 		b.order = b.order[1:]
 	}
 }
 
-func (b *background) hasSucceeded(k kept) bool {
+func (b *backgroundTries) hasSucceeded(k durableCall) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	_, ok := b.succeeded[k]
@@ -116,13 +116,13 @@ func (h *Host) ServeTry(_ context.Context, payload []byte) ([]byte, error) {
 
 // runBackground runs the method of a try under its timeout. It returns nil at once if the work was done or withdrawn while
 // the try waited for its turn.
-func (a *activation) runBackground(t *turn, impl any, r *running) error {
+func (a *activation) runBackground(t *turn, impl any, r *request) error {
 	b := r.background
 	if !b.Keeper.IsZero() {
-		if a.host.background.hasSucceeded(kept{b.Keeper, b.ID}) {
+		if a.host.background.hasSucceeded(durableCall{b.Keeper, b.ID}) {
 			return nil
 		}
-		switch wanted, err := a.wanted(t, impl, *b); {
+		switch wanted, err := a.isWanted(t, impl, *b); {
 		case err != nil:
 			return &wire.CallError{To: a.id(), Method: r.name, Cause: wire.ErrNotExecuted, Detail: "the ledger has not said whether it is still wanted: " + err.Error()}
 		case !wanted:
@@ -145,7 +145,7 @@ func (a *activation) runBackground(t *turn, impl any, r *running) error {
 			return err
 		}
 		err = fmt.Errorf("the method's %v are over: raise that with //grain:timeout: %w", b.Limit(), err)
-		if s, ok := r.what.(*served); ok {
+		if s, ok := r.what.(*encodedCall); ok {
 			return s.fail(err)
 		}
 		return err
@@ -156,17 +156,17 @@ var errTimeout = fmt.Errorf("the method's time is over: raise it with //grain:ti
 
 // wanted says whether the record of a try is still there. Without a deputy the grain's own reminders change only in its
 // turns, so the activation may know. If it says no, a block confirms that, because the change may yet be undone.
-func (a *activation) wanted(t *turn, impl any, b wire.Background) (bool, error) {
+func (a *activation) isWanted(t *turn, impl any, b wire.Background) (bool, error) {
 	var has, known bool
-	a.wake()
+	a.lock()
 	for _, c := range a.cells {
-		if c.key.State == wire.ReminderState && b.Keeper == a.id() && a.deputy == nil {
+		if c.key.State == wire.ReminderState && b.Keeper == a.id() && a.secondary == nil {
 			_, loaded := c.versions.Current()
 			known = loaded || c.versions.Tentative()
 			has = loaded && wire.Reminds(c.Cell, b.ID)
 		}
 	}
-	a.rest()
+	a.unlock()
 	if has || a.host.Work == nil {
 		return true, nil
 	}

@@ -39,12 +39,12 @@ func (h *Host) call(ctx context.Context, by *activation, to wire.ID, inv wire.In
 	if ctx.Err() != nil {
 		return wire.Ended(ctx, to, name)
 	}
-	done, _, err := h.here(ctx, by.asks(), to, inv, root, retry)
+	done, _, err := h.callHere(ctx, by.callerGrant(), to, inv, root, retry)
 	switch {
 	case !done:
-		err = h.elsewhere(ctx, by, to, inv, link.Calling{Root: root, Retry: retry})
+		err = h.callElsewhere(ctx, by, to, inv, link.Calling{Root: root, Retry: retry})
 	case err != nil && link.Unproven(err, to) && link.Repeats(ctx, inv):
-		err = h.elsewhere(ctx, by, to, inv, link.Calling{Root: root, Retry: retry, Unsure: true})
+		err = h.callElsewhere(ctx, by, to, inv, link.Calling{Root: root, Retry: retry, Unsure: true})
 	}
 	if stale, ok := err.(*link.Stale); ok && by != nil {
 		if t := turnOf(ctx); t != nil && t.activation == by {
@@ -55,35 +55,35 @@ func (h *Host) call(ctx context.Context, by *activation, to wire.ID, inv wire.In
 }
 
 // asks is the grant of the grain that calls, zero where none does.
-func (a *activation) asks() view.Grant {
-	if a == nil || a.anywhere() {
+func (a *activation) callerGrant() view.Grant {
+	if a == nil || a.isWorker() {
 		return view.Grant{}
 	}
 	return a.grant()
 }
 
 // elsewhere makes a call that could not be made here, or could not be made here yet.
-func (h *Host) elsewhere(ctx context.Context, by *activation, to wire.ID, inv wire.Invocation, c link.Calling) error {
-	c.In, c.By = link.BranchOf(wire.BlockOf(ctx)), by.asks()
+func (h *Host) callElsewhere(ctx context.Context, by *activation, to wire.ID, inv wire.Invocation, c link.Calling) error {
+	c.In, c.By = link.BranchOf(wire.BlockOf(ctx)), by.callerGrant()
 	c.In.Waits()
 	c.Chain = turnOf(ctx).links(c.In)
 	if c.Root.IsZero() {
-		c.Within = turnOf(ctx).course(c.In)
+		c.Within = turnOf(ctx).rootAttempt(c.In)
 	} else {
 		c.Answered = h.Blocks.Answered(c.Root.Client)
 	}
 	c.Here = func(root wire.BlockID, retry bool) (done bool, refused, err error) {
-		return h.here(ctx, c.By, to, inv, root, retry)
+		return h.callHere(ctx, c.By, to, inv, root, retry)
 	}
 	if by != nil {
-		c.May = func() error { return by.goOn(ctx) }
+		c.May = func() error { return by.mayContinue(ctx) }
 	}
 	return h.Router.Call(ctx, h.Self, to, inv, c)
 }
 
 // here makes a call here, if this silo holds the grain. Done is false where it was not executed and may be
 // made again, here or elsewhere; refused then says why.
-func (h *Host) here(ctx context.Context, by view.Grant, to wire.ID, inv wire.Invocation, root wire.BlockID, retry bool) (done bool, refused, err error) {
+func (h *Host) callHere(ctx context.Context, by view.Grant, to wire.ID, inv wire.Invocation, root wire.BlockID, retry bool) (done bool, refused, err error) {
 	name, traits := wire.Describe(inv)
 	kind, ok := h.Kinds[to.Kind()]
 	if !ok || kind.Grain() == nil {
@@ -93,7 +93,7 @@ func (h *Host) here(ctx context.Context, by view.Grant, to wire.ID, inv wire.Inv
 		}
 		return false, errNotHosted, nil
 	}
-	r := running{
+	r := request{
 		from: turnOf(ctx), in: link.BranchOf(wire.BlockOf(ctx)), root: root, retry: retry, local: true,
 		method: inv.Method(), name: name, traits: *traits, what: inv, by: by,
 	}
@@ -103,14 +103,14 @@ func (h *Host) here(ctx context.Context, by view.Grant, to wire.ID, inv wire.Inv
 	if r.in != nil {
 		r.in.Calls(ctx)
 	}
-	r.inCourse(r.from.course(r.in))
+	r.inheritRoot(r.from.rootAttempt(r.in))
 	var since waitingSince
 	for {
 		a, verdict, err := h.try(ctx, to, kind.Grain(), &r)
 		switch {
-		case verdict == earlier && err != nil:
+		case verdict == ranEarlier && err != nil:
 			return true, nil, &wire.CallError{To: to, Method: name, Cause: cause(err), Call: root, Detail: err.Error()}
-		case verdict == earlier:
+		case verdict == ranEarlier:
 			return true, nil, inv.DecodeResult(r.reply)
 		case verdict != notRun:
 			return true, nil, err
@@ -124,15 +124,15 @@ func (h *Host) here(ctx context.Context, by view.Grant, to wire.ID, inv wire.Inv
 		if err != errEnded {
 			return true, nil, err
 		}
-		by, ok := h.farewells.wait(r.from, a)
+		by, ok := h.endWaits.wait(r.from, a)
 		if !ok {
 			return true, nil, &wire.CallError{To: to, Method: name, Cause: wire.ErrCycle, Detail: "each grain's OnDeactivate waits for the other to end"}
 		}
 		h.awaitSuccessor(ctx, a)
-		h.farewells.over(by)
+		h.endWaits.over(by)
 		_, bounded := ctx.Deadline()
 		if ctx.Err() != nil || !bounded && since.tooLong() {
-			h.load.expired.Add(1)
+			h.limits.expired.Add(1)
 			return true, nil, &wire.CallError{To: to, Method: name, Cause: wire.ErrNotExecuted, Detail: err.Error(), Ended: wire.EndOf(ctx)}
 		}
 	}
@@ -141,12 +141,12 @@ func (h *Host) here(ctx context.Context, by view.Grant, to wire.ID, inv wire.Inv
 // try runs a call once, at the activation of its grain here, which it makes if there is none. Where the call was not
 // run, the error is a *view.Refusal or a *view.StaleToken, which say who holds what; a *wire.CallError; or errEnded:
 // another activation, here, will take the place of a.
-func (h *Host) try(ctx context.Context, to wire.ID, kind *wire.GrainKind, r *running) (a *activation, v verdict, err error) {
+func (h *Host) try(ctx context.Context, to wire.ID, kind *wire.GrainKind, r *request) (a *activation, v verdict, err error) {
 	if kind.Workers > 0 {
-		return h.employ(ctx, to, kind, r)
+		return h.tryWorker(ctx, to, kind, r)
 	}
-	if crowded := h.crowded(to, r); crowded != nil {
-		if _, refused := h.activate(to); refused != nil {
+	if crowded := h.checkRoom(to, r); crowded != nil {
+		if _, refused := h.grantFor(to); refused != nil {
 			return nil, notRun, refused // another silo may have room
 		}
 		return nil, notRun, crowded
@@ -156,10 +156,10 @@ func (h *Host) try(ctx context.Context, to wire.ID, kind *wire.GrainKind, r *run
 			return nil, notRun, refused
 		}
 	}
-	if a, err = h.reach(to, kind); err != nil {
+	if a, err = h.findOrCreate(to, kind); err != nil {
 		return nil, notRun, err
 	}
-	if over, v, err := h.before(ctx, to, r); over {
+	if over, v, err := h.prepareCall(ctx, to, r); over {
 		return a, v, err
 	}
 	if r.background != nil && r.background.Series != nil {
@@ -167,25 +167,25 @@ func (h *Host) try(ctx context.Context, to wire.ID, kind *wire.GrainKind, r *run
 	} else {
 		v, err = a.run(ctx, r)
 	}
-	for v == notRun && err == errOccupied {
-		v, err = a.depute(ctx, *r)
+	for v == notRun && err == errSlowTurn {
+		v, err = a.runAtSecondary(ctx, *r)
 	}
 	if v == notRun {
-		err = h.notRun(a, err)
+		err = h.afterNotRun(a, err)
 	}
 	return a, v, err
 }
 
 // before sees to what comes before a call runs at any activation. If it is over, it does not run.
-func (h *Host) before(ctx context.Context, to wire.ID, r *running) (over bool, v verdict, err error) {
-	if err := h.stops(to, r); err != nil {
+func (h *Host) prepareCall(ctx context.Context, to wire.ID, r *request) (over bool, v verdict, err error) {
+	if err := h.refuseIfStopping(to, r); err != nil {
 		return true, notRun, err
 	}
 	if r.retry {
 		reply, tried, done, err := h.Blocks.Resume(ctx, r.root, r.traits.Idempotent)
 		if done || err != nil {
 			r.reply = reply
-			return true, earlier, err
+			return true, ranEarlier, err
 		}
 		r.after, r.retry = tried, false
 	}
@@ -196,8 +196,8 @@ func (h *Host) before(ctx context.Context, to wire.ID, r *running) (over bool, v
 }
 
 // stops refuses what comes from outside while the host stops.
-func (h *Host) stops(to wire.ID, r *running) error {
-	if (r.from == nil || r.from.traits&leaving != 0) && h.draining.Load() && (!r.traits.OneWay || h.settled.Load()) {
+func (h *Host) refuseIfStopping(to wire.ID, r *request) error {
+	if (r.from == nil || r.from.traits&inOnDeactivate != 0) && h.draining.Load() && (!r.traits.OneWay || h.flushed.Load()) {
 		return &wire.CallError{To: to, Method: r.name, Cause: wire.ErrNotExecuted, Detail: "this silo is stopping"}
 	}
 	return nil
@@ -213,17 +213,17 @@ func (h *Host) holds(id wire.ID) bool {
 
 // notRun looks after a call that did not run: the error is to be passed on, errEnded where the activation has
 // ended and another will take its place here.
-func (h *Host) notRun(a *activation, err error) error {
-	if lost(err) {
+func (h *Host) afterNotRun(a *activation, err error) error {
+	if isGrantLost(err) {
 		// It is never served under this grant again; perhaps under another. One in a slot that is sealed is
 		// Seal's to end.
 		if t := h.newest(); !h.held(t, a) {
-			a.lost(t)
+			a.endLost(t)
 		}
 	} else if err != errEnded {
 		return err
 	}
-	if _, refused := h.activate(a.id()); refused != nil {
+	if _, refused := h.grantFor(a.id()); refused != nil {
 		return refused
 	}
 	return errEnded
@@ -277,28 +277,28 @@ func (h *Host) ServeClient(ctx context.Context, c Client, payload []byte) ([]byt
 
 // service is the memory that one call from elsewhere needs here. It is used again when the reply is encoded,
 // but for calls that nobody waits for, which may be on their way then.
-type service struct {
-	req    link.CallRequest
-	served served
-	reply  link.CallReply
+type callBuffers struct {
+	req   link.CallRequest
+	call  encodedCall
+	reply link.CallReply
 }
 
 // services are those that nobody has. None keeps more than maxScratch bytes of a result.
-var services = sync.Pool{New: func() any { return new(service) }}
+var callBufferPool = sync.Pool{New: func() any { return new(callBuffers) }}
 
 const maxScratch = 64 << 10
 
 // answer serves a call and encodes the reply. Client is who has sent it, nil for a silo.
 func (h *Host) answer(ctx context.Context, payload []byte, client *Client) ([]byte, error) {
-	s := services.Get().(*service)
+	s := callBufferPool.Get().(*callBuffers)
 	req := &s.req
 	if err := req.Decode(payload); err != nil {
 		return nil, fmt.Errorf("a call: %w", err)
 	}
-	if refusal := h.longKey(req, client); refusal != nil {
+	if refusal := h.refuseLongKey(req, client); refusal != nil {
 		return refusal.Append(nil), nil
 	}
-	originate(req, client)
+	setOrigin(req, client)
 	ctx = wire.WithValues(ctx, req.Values)
 	if req.Background != nil {
 		leave, ok := h.background.enter(req, len(payload), max(h.Calls/2, 1))
@@ -314,13 +314,13 @@ func (h *Host) answer(ctx context.Context, payload []byte, client *Client) ([]by
 	}
 	var reply *link.CallReply
 	var refused error
-	if reply = h.foreign(ctx, req, client); reply != nil {
+	if reply = h.refuseForeignID(ctx, req, client); reply != nil {
 	} else if req.OneWay && req.Block.IsPlain() {
-		reply, refused = h.take(ctx, s)
+		reply, refused = h.acceptOneWay(ctx, s)
 	} else {
 		reply, refused = h.serve(ctx, s, nil)
 		if len(h.Incoming) == 0 { // an interceptor could go on with the call when it is over
-			defer s.again()
+			defer s.recycle()
 		}
 	}
 	if refused != nil {
@@ -341,13 +341,13 @@ func (h *Host) answer(ctx context.Context, payload []byte, client *Client) ([]by
 }
 
 // again gives the memory back.
-func (s *service) again() {
-	scratch := s.served.scratch
+func (s *callBuffers) recycle() {
+	scratch := s.call.scratch
 	if cap(scratch) > maxScratch {
 		scratch = nil
 	}
-	*s = service{served: served{scratch: scratch[:0]}}
-	services.Put(s)
+	*s = callBuffers{call: encodedCall{scratch: scratch[:0]}}
+	callBufferPool.Put(s)
 }
 
 func (h *Host) forwards(refused error, req *link.CallRequest) (view.Member, bool) {
@@ -394,7 +394,7 @@ func refusal(err error) *link.CallReply {
 }
 
 // served is a call that came encoded.
-type served struct {
+type encodedCall struct {
 	method       wire.Handler
 	args, result []byte
 	scratch      []byte             // for the result
@@ -402,7 +402,7 @@ type served struct {
 }
 
 // Run implements runner. The error is a *failure.
-func (s *served) Run(ctx context.Context, impl any) (err error) {
+func (s *encodedCall) Run(ctx context.Context, impl any) (err error) {
 	s.result, err = s.method.Serve(ctx, impl, s.args, s.scratch[:0])
 	if cap(s.result) > cap(s.scratch) {
 		s.scratch = s.result
@@ -416,22 +416,22 @@ func (s *served) Run(ctx context.Context, impl any) (err error) {
 
 // fail is a method's error with its encoding, which is made while a panic is still the method's: its error may
 // have none of the methods that an error needs.
-func (s *served) fail(err error) error {
-	return &failure{err, wire.AppendMethodError(nil, err, s.method.ErrorTable())}
+func (s *encodedCall) fail(err error) error {
+	return &encodedError{err, wire.AppendMethodError(nil, err, s.method.ErrorTable())}
 }
 
 // failure is an error of a method that came encoded, as interceptors see it, and as it travels.
-type failure struct {
+type encodedError struct {
 	error
 	encoded []byte
 }
 
-func (f *failure) Unwrap() error { return f.error }
+func (f *encodedError) Unwrap() error { return f.error }
 
 // serve runs the call s.req; admitted, if not nil, is called when it has the turn, or waits for it. Refused is
 // not nil where it was not executed because of who holds what: a *view.Refusal or a *view.StaleToken. The reply
 // may be a part of s.
-func (h *Host) serve(ctx context.Context, s *service, admitted func()) (_ *link.CallReply, refused error) {
+func (h *Host) serve(ctx context.Context, s *callBuffers, admitted func()) (_ *link.CallReply, refused error) {
 	req := &s.req
 	refuse := func(s link.Status, detail string) *link.CallReply { return &link.CallReply{Status: s, Detail: detail} }
 	if h.draining.Load() {
@@ -442,8 +442,8 @@ func (h *Host) serve(ctx context.Context, s *service, admitted func()) (_ *link.
 		return refuse(link.StatusNoKind, "silo "+h.Addr+" was not given it: add the Grains() of its package to Config.Grains of every silo"), nil
 	}
 	method := kind.Grain().Method(req.Method)
-	if reply := h.stranger(req, kind.Grain(), method); reply != nil {
-		if _, refused := h.activate(req.To); refused != nil {
+	if reply := h.refuseOtherBuild(req, kind.Grain(), method); reply != nil {
+		if _, refused := h.grantFor(req.To); refused != nil {
 			return nil, refused // the silo that has the grain may be of another build
 		}
 		return reply, nil
@@ -464,9 +464,9 @@ func (h *Host) serve(ctx context.Context, s *service, admitted func()) (_ *link.
 	if reply, refused := h.authorize(ctx, req, kind, method, subject); reply != nil || refused != nil {
 		return reply, refused
 	}
-	served := &s.served
+	served := &s.call
 	served.method, served.args = method, req.Args
-	r := running{
+	r := request{
 		chain: req.Chain, root: req.Root, retry: req.Retry, method: method, name: info.Name, traits: info.Traits, what: served, by: req.By,
 		size: len(req.Args), admitted: admitted, answered: req.Answered, background: req.Background,
 	}
@@ -476,15 +476,15 @@ func (h *Host) serve(ctx context.Context, s *service, admitted func()) (_ *link.
 		r.in.Learn(req.Changes, req.Changed)
 		ctx = wire.WithBlock(ctx, r.in)
 	} else {
-		r.inCourse(req.Within)
+		r.inheritRoot(req.Within)
 	}
 	_, verdict, err := h.try(ctx, req.To, kind.Grain(), &r)
 	switch {
-	case verdict == earlier && errors.Is(err, wire.ErrReplyLost):
+	case verdict == ranEarlier && errors.Is(err, wire.ErrReplyLost):
 		return refuse(link.StatusReplyLost, ""), nil
-	case verdict == earlier && err != nil:
+	case verdict == ranEarlier && err != nil:
 		return refuse(link.StatusUnknown, err.Error()), nil
-	case verdict == earlier:
+	case verdict == ranEarlier:
 		return &link.CallReply{Status: link.StatusOK, Result: r.reply}, nil
 	case verdict == notRun:
 		switch err.(type) {
@@ -499,10 +499,10 @@ func (h *Host) serve(ctx context.Context, s *service, admitted func()) (_ *link.
 		call, _ = errors.AsType[*wire.CallError](err)
 	}
 	switch {
-	case verdict == unproven:
+	case verdict == outcomeUnknown:
 		reply = refuse(link.StatusUnknown, err.(*wire.CallError).Detail)
 	case served.bad != nil:
-		reply = h.unreadable(req, kind.Grain(), served.bad)
+		reply = h.refuseArguments(req, kind.Grain(), served.bad)
 	case err == nil:
 	case call != nil && call.Cause == wire.ErrCycle:
 		reply = refuse(link.StatusCycle, call.Detail)
@@ -512,7 +512,7 @@ func (h *Host) serve(ctx context.Context, s *service, admitted func()) (_ *link.
 		reply = refuse(link.StatusRefused, err.Error())
 	default: // one that has waited for as long as it may is not to be made again
 		reply = &link.CallReply{Status: link.StatusError}
-		if f, ok := err.(*failure); ok {
+		if f, ok := err.(*encodedError); ok {
 			reply.Error = f.encoded
 		} else {
 			reply.Error = wire.AppendError(nil, err, method.ErrorTable())

@@ -22,7 +22,7 @@ const chunk = 128
 const deactivators = 32
 
 // leaver is a grain that is told of its end.
-type leaver interface {
+type onDeactivator interface {
 	OnDeactivate(context.Context) error
 }
 
@@ -39,9 +39,9 @@ func (h *Host) eachPausing(longest time.Duration, f func(*activation) bool) {
 		// From the end, because what goes is replaced by the last.
 		for end := math.MaxInt; end > 0; {
 			s.mu.Lock()
-			end = min(end, len(s.row))
+			end = min(end, len(s.list))
 			begin := max(0, end-chunk)
-			n := copy(some[:], s.row[begin:end])
+			n := copy(some[:], s.list[begin:end])
 			s.mu.Unlock()
 			end = begin
 			for _, a := range some[:n] {
@@ -114,13 +114,13 @@ func (h *Host) collectIdle() {
 	now := h.now()
 	h.eachPausing(10*time.Millisecond, func(a *activation) bool { // nobody waits for it
 		if since := now - h.idleAfter(a.kind); a.unusedFor(now) >= now-since && h.retire(a, since, "idle") {
-			h.load.idle.Add(1)
+			h.limits.idle.Add(1)
 		}
 		return !h.draining.Load()
 	})
-	for a, n := range h.timers.noticed() {
+	for a, n := range h.timers.heldBack() {
 		if !h.draining.Load() && h.retire(a, n.since, n.why) {
-			h.load.idle.Add(1)
+			h.limits.idle.Add(1)
 		}
 	}
 }
@@ -131,10 +131,10 @@ func (h *Host) collectIdle() {
 func (h *Host) retire(a *activation, since time.Duration, why string) (retired bool) {
 	defer func() {
 		if !retired {
-			h.timers.giveNotice(a, notice{since, why})
+			h.timers.holdBack(a, retirement{since, why})
 		}
 	}()
-	if !a.isLeaver() {
+	if !a.hasOnDeactivate() {
 		if !a.endIfIdle(since) {
 			return false
 		}
@@ -168,7 +168,7 @@ func (h *Host) discard(a *activation, why string) {
 		h.logDeactivated(a, why)
 		a.endStreams()
 		h.forget(a)
-		a.vanish()
+		a.markGone()
 	}
 }
 
@@ -182,29 +182,29 @@ func (h *Host) logDeactivated(a *activation, why string) {
 func (a *activation) idleFor(now time.Duration) time.Duration {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if a.phase != serving || a.keep > now || a.work != nil && (a.yielded > 0 || !a.turnstile.Idle() || a.streaming()) {
+	if a.phase != serving || a.keepUntil > now || a.work != nil && (a.yielded > 0 || !a.turnstile.Idle() || a.streaming()) {
 		return -1
 	}
-	return now - a.used
+	return now - a.lastUsed
 }
 
 // unusedFor is idleFor, where ticks of timers do not count. What waits for its turn does not either, until it has it.
 func (a *activation) unusedFor(now time.Duration) time.Duration {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if a.phase != serving || a.keep > now || a.work != nil && (a.streaming() || slices.ContainsFunc(a.turns, (*turn).isUse)) {
+	if a.phase != serving || a.keepUntil > now || a.work != nil && (a.streaming() || slices.ContainsFunc(a.turns, (*turn).isUse)) {
 		return -1
 	}
-	return now - a.used
+	return now - a.lastUsed
 }
 
-func (t *turn) isUse() bool { return t.traits&ticking == 0 }
+func (t *turn) isUse() bool { return t.traits&housekeeping == 0 }
 
 // isLeaver says whether the grain is told of its end.
-func (a *activation) isLeaver() bool {
+func (a *activation) hasOnDeactivate() bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	_, told := a.impl.(leaver)
+	_, told := a.impl.(onDeactivator)
 	return told && !a.dropped
 }
 
@@ -212,12 +212,12 @@ func (a *activation) isLeaver() bool {
 // kept.
 func (a *activation) endIfIdle(since time.Duration) bool {
 	now := a.host.now()
-	a.wake()
-	defer a.rest()
-	if a.phase != serving || a.yielded > 0 || a.used > since || a.keep > now || !a.turnstile.Idle() || a.streaming() {
+	a.lock()
+	defer a.unlock()
+	if a.phase != serving || a.yielded > 0 || a.lastUsed > since || a.keepUntil > now || !a.turnstile.Idle() || a.streaming() {
 		return false
 	}
-	_ = a.end() // nobody waits
+	_ = a.refuseCalls() // nobody waits
 	return true
 }
 
@@ -235,28 +235,28 @@ func (a *activation) claim() bool {
 }
 
 // vanish says that another activation may take the place of this one.
-func (a *activation) vanish() {
+func (a *activation) markGone() {
 	a.mu.Lock()
 	a.phase.to(gone)
-	if a.parting != nil {
-		close(a.parting.gone)
+	if a.signals != nil {
+		close(a.signals.gone)
 	}
 	a.mu.Unlock()
 	a.host.timers.end(a)
 	a.host.rewritten.end(a)
-	a.host.observing.end(a)
+	a.host.observers.end(a)
 }
 
 // Deactivate implements wire.Activation: the activation ends when the turns that run have left.
 func (a *activation) Deactivate() {
-	a.wake()
+	a.lock()
 	again := a.phase != serving
-	wounds := a.end()
-	a.rest()
-	a.act(wounds)
+	wounds := a.refuseCalls()
+	a.unlock()
+	a.wound(wounds)
 	if !again {
-		a.host.load.requested.Add(1)
-		a.host.leave(a, "it asked for it")
+		a.host.limits.requested.Add(1)
+		a.host.stopInBackground(a, "it asked for it")
 	}
 }
 
@@ -265,8 +265,8 @@ func (a *activation) KeepAlive(d time.Duration) {
 	now := a.host.now()
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.keep = 0
+	a.keepUntil = 0
 	if d > 0 {
-		a.keep = now + min(d, math.MaxInt64-now)
+		a.keepUntil = now + min(d, math.MaxInt64-now)
 	}
 }

@@ -13,25 +13,25 @@ import (
 // Here is how an attempt reads without a lock; see commit.Cut. It reports versions like any other, and its coordinator judges them.
 
 var (
-	errChangesCut = fmt.Errorf("the atomic block changes a state after all, and requires its lock: %w", wire.ErrAborted)
-	errTwoMoments = fmt.Errorf("the atomic block has read another state of the grain at another moment: %w", wire.ErrAborted)
+	errWritesSnapshot = fmt.Errorf("the atomic block changes a state after all, and requires its lock: %w", wire.ErrAborted)
+	errTwoMoments     = fmt.Errorf("the atomic block has read another state of the grain at another moment: %w", wire.ErrAborted)
 )
 
 const (
 	// givenBytes bounds the values that a silo keeps for attempts. Beyond it each read asks the leader again.
-	givenBytes = 32 << 20
+	cacheBytes = 32 << 20
 	// givenCost is about what one takes beside its bytes.
-	givenCost = 160
+	cacheOverhead = 160
 )
 
 // lockless is what an attempt has read here without a lock.
-type lockless struct {
+type snapshotReads struct {
 	firsts commit.Firsts
-	given  map[commit.StateKey]commit.Loaded
+	cache  map[commit.StateKey]commit.Loaded
 }
 
 // holder is an attempt as turnstiles see it. Holding says that it keeps a turn while it waits.
-func holder(in *link.Branch, holding bool) commit.Holder {
+func holderOf(in *link.Branch, holding bool) commit.Holder {
 	by := in.Holder
 	switch {
 	case in.Mode&link.ModeCut == 0:
@@ -44,32 +44,32 @@ func holder(in *link.Branch, holding bool) commit.Holder {
 }
 
 // readCut is Touch for such an attempt. It returns a *wire.Given, and leaves the field to the block that has the lock.
-func (a *activation) readCut(ctx context.Context, t *turn, in *link.Branch, field wire.Cell, update bool) error {
+func (a *activation) readSnapshot(ctx context.Context, t *turn, in *link.Branch, field wire.Cell, update bool) error {
 	if update {
 		in.Refuse()
-		return a.doom(in, field, errChangesCut)
+		return a.doom(in, field, errWritesSnapshot)
 	}
-	attempt, p := in.Holder.Attempt, &a.host.presence
+	attempt, p := in.Holder.Attempt, &a.host.attempts
 	if err := p.join(attempt, in.Coordinator, a); err != nil {
 		return a.doom(in, field, err)
 	}
-	a.wake()
+	a.lock()
 	c := a.cell(field)
 	before, idle := a.idleVersion(c)
-	a.rest()
-	v, ok := p.given(attempt, c.key)
+	a.unlock()
+	v, ok := p.cached(attempt, c.key)
 	if !ok {
 		var newest []commit.Read
 		var err error
 		if v, newest, err = a.host.Blocks.LoadCut(ctx, attempt.ID, c.key); err != nil {
 			return fmt.Errorf("loading state %s of %s: %w", field.Name(), a.id(), err)
 		}
-		p.give(attempt, c.key, v)
+		p.cache(attempt, c.key, v)
 		if idle && len(newest) > 0 && newest[0].Version != before {
-			a.outdated(c, before)
+			a.forgetOutdated(c, before)
 		}
 	}
-	if err := a.goOn(ctx); err != nil {
+	if err := a.mayContinue(ctx); err != nil {
 		return err
 	}
 	if err := p.read(attempt, a, commit.Read{Key: c.key, Version: v.Version}); err != nil {
@@ -97,73 +97,73 @@ func (a *activation) idleVersion(c *cell) (_ commit.Attempt, ok bool) {
 }
 
 // outdated forgets a version that another activation has replaced. Else each reader would run twice until a writer comes.
-func (a *activation) outdated(c *cell, version commit.Attempt) {
-	a.wake()
-	defer a.rest()
+func (a *activation) forgetOutdated(c *cell, version commit.Attempt) {
+	a.lock()
+	defer a.unlock()
 	if still, idle := a.idleVersion(c); idle && still == version {
 		c.versions.Unknown()
 	}
 }
 
 // admit is [commit.Firsts.Admit] for all calls of an attempt.
-func (p *presence) admit(a commit.Attempt, key commit.StateKey, v commit.Loaded) bool {
+func (p *attemptTable) admit(a commit.Attempt, key commit.StateKey, v commit.Loaded) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	l := p.locklessOf(a)
+	l := p.snapshotReadsOf(a)
 	return l != nil && l.firsts.Admit(key, v)
 }
 
 // locklessOf returns nil if the attempt is over. p.mu is held.
-func (p *presence) locklessOf(a commit.Attempt) *lockless {
+func (p *attemptTable) snapshotReadsOf(a commit.Attempt) *snapshotReads {
 	t := p.attempts[a]
 	if t == nil {
 		return nil
 	}
-	if t.lockless == nil {
-		t.lockless = &lockless{given: map[commit.StateKey]commit.Loaded{}}
+	if t.snapshot == nil {
+		t.snapshot = &snapshotReads{cache: map[commit.StateKey]commit.Loaded{}}
 	}
-	return t.lockless
+	return t.snapshot
 }
 
 // given returns what an attempt has loaded of a state before, while it may be read.
-func (p *presence) given(a commit.Attempt, key commit.StateKey) (v commit.Loaded, ok bool) {
+func (p *attemptTable) cached(a commit.Attempt, key commit.StateKey) (v commit.Loaded, ok bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if l := p.locklessOf(a); l != nil {
-		v, ok = l.given[key]
+	if l := p.snapshotReadsOf(a); l != nil {
+		v, ok = l.cache[key]
 	}
 	return v, ok && time.Now().Before(v.Until)
 }
 
 // give keeps a value for the attempt's next read, if there is room.
-func (p *presence) give(a commit.Attempt, key commit.StateKey, v commit.Loaded) {
+func (p *attemptTable) cache(a commit.Attempt, key commit.StateKey, v commit.Loaded) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	l := p.locklessOf(a)
+	l := p.snapshotReadsOf(a)
 	if l == nil {
 		return
 	}
-	more := givenSize(v)
-	if old, ok := l.given[key]; ok {
-		more -= givenSize(old)
+	more := cachedSize(v)
+	if old, ok := l.cache[key]; ok {
+		more -= cachedSize(old)
 	}
-	if p.kept+more <= givenBytes {
-		l.given[key] = v
-		p.kept += more
+	if p.cachedBytes+more <= cacheBytes {
+		l.cache[key] = v
+		p.cachedBytes += more
 	}
 }
 
 // forget drops some of the values that are kept for an attempt. p.mu is held.
-func (p *presence) forget(t *attempt, which func(commit.Loaded) bool) {
-	if t.lockless == nil {
+func (p *attemptTable) evict(t *attempt, which func(commit.Loaded) bool) {
+	if t.snapshot == nil {
 		return
 	}
-	for key, v := range t.lockless.given {
+	for key, v := range t.snapshot.cache {
 		if which(v) {
-			delete(t.lockless.given, key)
-			p.kept -= givenSize(v)
+			delete(t.snapshot.cache, key)
+			p.cachedBytes -= cachedSize(v)
 		}
 	}
 }
 
-func givenSize(v commit.Loaded) int { return givenCost + len(v.Bytes) }
+func cachedSize(v commit.Loaded) int { return cacheOverhead + len(v.Bytes) }

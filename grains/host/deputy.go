@@ -25,136 +25,136 @@ const (
 )
 
 // errOccupied: the call was not run, and is for the deputy.
-var errOccupied = errors.New("a slow method has the turn")
+var errSlowTurn = errors.New("a slow method has the turn")
 
 // deputy is guarded by the lock of the activation that it stands in for.
-type deputy struct {
+type secondary struct {
 	*activation
 	calls int // under way
 }
 
 // mayDepute says whether a deputy may serve a call. A block cannot use both activations, and a plan knows only one.
-func (a *activation) mayDepute(r *running, b back) bool {
-	if !wire.IsAboutReminders(r.method) || r.deputed || r.admitted != nil || a.anywhere() || b != (back{}) {
+func (a *activation) mayUseSecondary(r *request, b reentry) bool {
+	if !wire.IsAboutReminders(r.method) || r.diverted || r.admitted != nil || a.isWorker() || b != (reentry{}) {
 		return false
 	}
 	if r.in == nil {
 		return true
 	}
 	attempt := r.in.Holder.Attempt
-	if r.in.Mode&link.ModePlanned != 0 || a.host.presence.reported(attempt, a) {
+	if r.in.Mode&link.ModePlanned != 0 || a.host.attempts.reported(attempt, a) {
 		return false
 	}
-	a.wake()
-	defer a.rest()
+	a.lock()
+	defer a.unlock()
 	return !slices.Contains(a.barred, attempt.ID)
 }
 
 // isAtDeputy says whether the block of a call has used the deputy.
-func (a *activation) isAtDeputy(r *running) bool {
+func (a *activation) hasUsedSecondary(r *request) bool {
 	if r.in == nil {
 		return false
 	}
-	a.wake()
-	d := a.deputy
-	a.rest()
-	return d != nil && a.host.presence.reported(r.in.Holder.Attempt, d.activation)
+	a.lock()
+	d := a.secondary
+	a.unlock()
+	return d != nil && a.host.attempts.reported(r.in.Holder.Attempt, d.activation)
 }
 
 // bar ends an attempt that has used the deputy and now needs the grain. The block's next attempts wait for the grain.
-func (a *activation) bar(t *turn, r *running) error {
-	a.wake()
+func (a *activation) barFromSecondary(t *turn, r *request) error {
+	a.lock()
 	a.barred = append(a.barred[max(len(a.barred)+1-mostBarred, 0):], t.in.Holder.Attempt.ID)
-	a.rest()
+	a.unlock()
 	return a.tooLate(t, r)
 }
 
 // occupied says whether a slow method has the turn, and no block is at the grain's own copy of the reminders.
-func (a *activation) occupied() bool {
-	a.wake()
-	defer a.rest()
-	return a.isOccupied()
+func (a *activation) hasSlowTurn() bool {
+	a.lock()
+	defer a.unlock()
+	return a.hasSlowTurnLocked()
 }
 
 // isOccupied is occupied while a.mu is held.
-func (a *activation) isOccupied() bool {
+func (a *activation) hasSlowTurnLocked() bool {
 	by, locked := a.turnstile.Held()
 	inUse := func(c *cell) bool {
 		return c.key.State == wire.ReminderState && (locked && c.owner == by.Attempt || c.versions.Tentative())
 	}
 	now := a.host.Now()
-	slow := func(t *turn) bool { return t.state&away == 0 && t.began != 0 && t.began.since(now) >= slowTurn }
+	slow := func(t *turn) bool { return t.state&givenUp == 0 && t.began != 0 && t.began.since(now) >= slowTurn }
 	return a.phase == serving && !slices.ContainsFunc(a.cells, inUse) && slices.ContainsFunc(a.turns, slow)
 }
 
 // untilOccupied returns a context that ends with errOccupied when a slow method has the turn.
-func (a *activation) untilOccupied(ctx context.Context) (context.Context, context.CancelCauseFunc) {
+func (a *activation) untilSlowTurn(ctx context.Context) (context.Context, context.CancelCauseFunc) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	go func() {
-		for !a.occupied() {
+		for !a.hasSlowTurn() {
 			if !backoff.Sleep(ctx, slowTurn/4) {
 				return
 			}
 		}
-		cancel(errOccupied)
+		cancel(errSlowTurn)
 	}()
 	return ctx, cancel
 }
 
 // depute has the deputy run a call, if that is still right. Its results are those of run. The activation does not end meanwhile.
-func (a *activation) depute(ctx context.Context, r running) (verdict, error) {
-	again := a.isAtDeputy(&r)
-	a.wake()
+func (a *activation) runAtSecondary(ctx context.Context, r request) (verdict, error) {
+	again := a.hasUsedSecondary(&r)
+	a.lock()
 	switch {
 	case a.phase != serving:
-		a.rest()
+		a.unlock()
 		return notRun, errEnded
-	case !again && !a.isOccupied():
-		a.rest()
+	case !again && !a.hasSlowTurnLocked():
+		a.unlock()
 		return a.run(ctx, &r)
-	case a.deputy == nil:
-		a.deputy = &deputy{activation: newActivation(a.host, a.at, a.id(), a.kind, a.grant())}
-		a.deputy.impl = a.deputy.core.NewGrain()
+	case a.secondary == nil:
+		a.secondary = &secondary{activation: newActivation(a.host, a.shard, a.id(), a.kind, a.grant())}
+		a.secondary.impl = a.secondary.core.NewGrain()
 	}
-	d := a.deputy
+	d := a.secondary
 	d.calls++
 	a.yielded++
-	a.rest()
+	a.unlock()
 	defer func() {
-		a.wake()
-		defer a.rest()
+		a.lock()
+		defer a.unlock()
 		d.calls--
 		a.yielded--
-		a.settle()
+		a.checkDrained()
 	}()
-	r.deputed = true
+	r.diverted = true
 	return d.run(ctx, &r)
 }
 
 // relieve takes the reminders back from the deputy, for a block that has just got to them. It waits for the deputy's blocks,
 // but not for long. a.mu is held before and after, not in between.
-func (a *activation) relieve(c *cell) {
-	for began := time.Now(); a.deputy != nil && time.Since(began) < slowTurn; {
-		if a.deputy.isIdle() {
-			a.deputy = nil
+func (a *activation) recallSecondary(c *cell) {
+	for began := time.Now(); a.secondary != nil && time.Since(began) < slowTurn; {
+		if a.secondary.isIdle() {
+			a.secondary = nil
 			break
 		}
-		a.rest()
+		a.unlock()
 		time.Sleep(time.Millisecond)
-		a.wake()
+		a.lock()
 	}
 	c.versions.Unknown()
 }
 
 // isIdle says whether all that the deputy has done is decided.
-func (d *deputy) isIdle() bool {
-	d.wake()
-	defer d.rest()
+func (d *secondary) isIdle() bool {
+	d.lock()
+	defer d.unlock()
 	return d.calls == 0 && d.turnstile.Idle() && !slices.ContainsFunc(d.cells, func(c *cell) bool { return c.versions.Tentative() })
 }
 
 // reported says whether an activation has told the attempt's block what it did for it.
-func (p *presence) reported(a commit.Attempt, at *activation) bool {
+func (p *attemptTable) reported(a commit.Attempt, at *activation) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	t := p.attempts[a]

@@ -20,7 +20,7 @@ func (h *Host) Erase(ctx context.Context, id wire.ID, erase func(states.Owner) e
 	defer h.erasing.Add(-1)
 	for {
 		var e erasure
-		err := h.bareTurn(ctx, id, "an operator", func(a *activation) runner {
+		err := h.runWithoutGrain(ctx, id, "an operator", func(a *activation) runner {
 			e = erasure{a: a, erase: erase}
 			return &e
 		})
@@ -51,20 +51,20 @@ type erasure struct {
 // Run implements runner.
 func (e *erasure) Run(context.Context, any) error {
 	a := e.a
-	a.wake()
+	a.lock()
 	if a.earlyTurns() > 0 {
-		a.rest()
+		a.unlock()
 		return errEarlyTurns
 	}
 	a.dropped = true
-	wounds := a.end()
-	a.rest()
-	a.act(wounds)
+	wounds := a.refuseCalls()
+	a.unlock()
+	a.wound(wounds)
 	a.revoke(errErased) // reentrant methods may wait to go on
-	defer a.host.leave(a, errErased.Error())
-	a.host.memories.take(a.host, a.id(), a.token)
+	defer a.host.stopInBackground(a, errErased.Error())
+	a.host.handovers.take(a.host, a.id(), a.token)
 	if e.err = e.erase(a.owner()); e.err == nil {
-		e.err = a.resume() // otherwise another silo may have loaded the grain meanwhile
+		e.err = a.checkGrant() // otherwise another silo may have loaded the grain meanwhile
 	}
 	e.ran = true
 	return nil

@@ -24,12 +24,12 @@ func (a *activation) WriteReminders(ctx context.Context, s wire.Saved, change fu
 			all, err = change(all)
 		}
 		// If the grain is still here, the next activation has not written what was read.
-		return wire.ReminderCodec.Append(nil, all), a.after(ctx, err)
+		return wire.ReminderCodec.Append(nil, all), a.afterWait(ctx, err)
 	})
 	if err != nil {
 		err = fmt.Errorf("the expiry of state %s of %s: %w", s.Name(), a.id(), err)
 	}
-	return a.after(ctx, err)
+	return a.afterWait(ctx, err)
 }
 
 // Restored implements wire.ReminderWriter.
@@ -75,8 +75,8 @@ func (h *Host) UnloadReminders(id wire.ID) {
 
 // unloadReminders saves the next block an attempt with an old copy of the reminders.
 func (a *activation) unloadReminders() {
-	a.wake()
-	defer a.rest()
+	a.lock()
+	defer a.unlock()
 	_, locked := a.turnstile.Held()
 	for _, c := range a.cells {
 		if c.key.State == wire.ReminderState && !locked && !c.versions.Tentative() {

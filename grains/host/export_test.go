@@ -53,17 +53,17 @@ func (h *Host) Break(t testing.TB, with Fault) {
 
 // Present is how many attempts of blocks are known here.
 func (h *Host) Present() int {
-	h.presence.mu.Lock()
-	defer h.presence.mu.Unlock()
-	return len(h.presence.attempts)
+	h.attempts.mu.Lock()
+	defer h.attempts.mu.Unlock()
+	return len(h.attempts.attempts)
 }
 
 // Waiting is how many calls wait at grains here.
 func (h *Host) Waiting() (n int) {
 	for _, a := range h.activations() {
-		a.wake()
+		a.lock()
 		n += len(a.waiting)
-		a.rest()
+		a.unlock()
 	}
 	return n
 }
@@ -71,9 +71,9 @@ func (h *Host) Waiting() (n int) {
 // Locked says whether the attempt of b has the lock of a grain here.
 func (h *Host) Locked(b wire.Block) (locked bool) {
 	for _, a := range h.activations() {
-		a.wake()
+		a.lock()
 		by, _ := a.turnstile.Held()
-		a.rest()
+		a.unlock()
 		locked = locked || by.Attempt == link.BranchOf(b).Holder.Attempt
 	}
 	return locked
@@ -82,9 +82,9 @@ func (h *Host) Locked(b wire.Block) (locked bool) {
 // Yielded is how many turns here were given up and wait to come back.
 func (h *Host) Yielded() (n int) {
 	for _, a := range h.activations() {
-		a.wake()
+		a.lock()
 		n += a.yielded
-		a.rest()
+		a.unlock()
 	}
 	return n
 }
@@ -109,9 +109,9 @@ func (h *Host) Ending() (n int) {
 
 // Kept is how many grains' memory is kept here, and how many bytes.
 func (h *Host) Kept() (grains, bytes int) {
-	h.memories.mu.Lock()
-	defer h.memories.mu.Unlock()
-	return len(h.memories.all), h.memories.bytes
+	h.handovers.mu.Lock()
+	defer h.handovers.mu.Unlock()
+	return len(h.handovers.all), h.handovers.bytes
 }
 
 // Handover is the memory of a grain on its way.
@@ -123,11 +123,11 @@ func Handover(id wire.ID, token uint64, memory []byte) []byte {
 func (h *Host) Forged(to wire.ID, method uint32, args []byte) []byte {
 	req := link.CallRequest{To: to, Method: method, Args: args}
 	for _, a := range h.activations() {
-		a.wake()
+		a.lock()
 		for _, t := range a.turns {
 			req.Chain = append(req.Chain, link.Link{Grain: a.id(), Call: t.call, InBlock: true})
 		}
-		a.rest()
+		a.unlock()
 	}
 	return req.Append(nil)
 }
@@ -157,11 +157,11 @@ func (h *Host) CollectIdle() {
 // read them fails.
 func (h *Host) Unsettle() {
 	for _, a := range h.activations() {
-		a.wake()
+		a.lock()
 		for _, c := range a.cells {
 			c.versions.Unknown()
 		}
-		a.rest()
+		a.unlock()
 	}
 }
 
@@ -182,14 +182,14 @@ var OnlyStates = onlyStates
 
 // Given is how many bytes are kept here for attempts that read without locks.
 func (h *Host) Given() int {
-	h.presence.mu.Lock()
-	defer h.presence.mu.Unlock()
-	return h.presence.kept
+	h.attempts.mu.Lock()
+	defer h.attempts.mu.Unlock()
+	return h.attempts.cachedBytes
 }
 
 // LeaveRoom lets all but room of those bytes be taken.
 func (h *Host) LeaveRoom(room int) {
-	h.presence.mu.Lock()
-	defer h.presence.mu.Unlock()
-	h.presence.kept = givenBytes - room
+	h.attempts.mu.Lock()
+	defer h.attempts.mu.Unlock()
+	h.attempts.cachedBytes = cacheBytes - room
 }

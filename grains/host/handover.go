@@ -25,7 +25,7 @@ func (a *activation) handOver(e ending) {
 		return
 	}
 	var memory []byte
-	err := a.hook(e.in, "HandOver", func() (err error) {
+	err := a.runHook(e.in, "HandOver", func() (err error) {
 		memory, err = from.HandOver(e.in)
 		return err
 	})
@@ -33,7 +33,7 @@ func (a *activation) handOver(e ending) {
 		return // it has nothing to say
 	}
 	if err == nil {
-		err = a.resume() // what it remembers may be old
+		err = a.checkGrant() // what it remembers may be old
 	}
 	if err == nil && len(memory) > h.Limit {
 		err = fmt.Errorf("%d bytes, of %d at most (Config.MaxMessage): %w", len(memory), h.Limit, wire.ErrTooLarge)
@@ -41,7 +41,7 @@ func (a *activation) handOver(e ending) {
 	m := handover{a.id(), a.grant(), memory}
 	m.grant.Token = e.token // a merge of pools may have raised it
 	if err == nil && e.to == h.Self {
-		err = h.memories.put(h, m)
+		err = h.handovers.put(h, m)
 	} else if err == nil {
 		_, err = h.HandOver(e.in, e.to, appendHandover(nil, m))
 	}
@@ -85,7 +85,7 @@ func (h *Host) ServeHandover(_ context.Context, payload []byte) ([]byte, error) 
 	if h.Slot(m.id) != m.grant.Slot {
 		return nil, fmt.Errorf("the memory of %s has the grant of another grain", m.id)
 	}
-	return nil, h.memories.put(h, m)
+	return nil, h.handovers.put(h, m)
 }
 
 // handoverKept is how long memory is kept for a grain that nobody calls.
@@ -96,14 +96,14 @@ const handoverKept = 30 * time.Second
 // Memory of token n may be used under the token that follows n for the slot, and under no other: in between
 // somebody else has served the grain. Which token follows is seen in the views; where some of them were
 // not seen, what cannot be proven is not used.
-type memories struct {
+type handovers struct {
 	mu    sync.Mutex
 	seen  uint64 // the newest view
-	all   map[wire.ID]*memory
+	all   map[wire.ID]*keptMemory
 	bytes int
 }
 
-type memory struct {
+type keptMemory struct {
 	slot  int
 	from  uint64 // the token of whom it was
 	under uint64 // the one that follows; 0: not seen yet
@@ -111,7 +111,7 @@ type memory struct {
 	timer *time.Timer // forgets it
 }
 
-func (s *memories) put(h *Host, m handover) error {
+func (s *handovers) put(h *Host, m handover) error {
 	t := h.newest()
 	s.observe(h, t)
 	s.mu.Lock()
@@ -129,7 +129,7 @@ func (s *memories) put(h *Host, m handover) error {
 	if s.bytes+len(m.memory) > h.HandoverRoom {
 		return fmt.Errorf("the memory of %s: %d bytes, and there is room for %d more", m.id, len(m.memory), h.HandoverRoom-s.bytes)
 	}
-	kept := &memory{slot: m.grant.Slot, from: m.grant.Token, b: m.memory}
+	kept := &keptMemory{slot: m.grant.Slot, from: m.grant.Token, b: m.memory}
 	kept.timer = time.AfterFunc(handoverKept, func() {
 		s.mu.Lock()
 		defer s.mu.Unlock()
@@ -143,7 +143,7 @@ func (s *memories) put(h *Host, m handover) error {
 }
 
 // observe takes a newer view.
-func (s *memories) observe(h *Host, t *view.Table) {
+func (s *handovers) observe(h *Host, t *view.Table) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if t.Number <= s.seen {
@@ -169,7 +169,7 @@ func (s *memories) observe(h *Host, t *view.Table) {
 
 // take returns what was handed over to a grain that is activated under a token. Whatever there was is gone
 // after that.
-func (s *memories) take(h *Host, id wire.ID, token uint64) ([]byte, bool) {
+func (s *handovers) take(h *Host, id wire.ID, token uint64) ([]byte, bool) {
 	s.observe(h, h.newest())
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -182,7 +182,7 @@ func (s *memories) take(h *Host, id wire.ID, token uint64) ([]byte, bool) {
 }
 
 // drop forgets one; s.mu is held.
-func (s *memories) drop(id wire.ID) {
+func (s *handovers) drop(id wire.ID) {
 	if m := s.all[id]; m != nil {
 		m.timer.Stop()
 		s.bytes -= len(m.b)
@@ -191,7 +191,7 @@ func (s *memories) drop(id wire.ID) {
 }
 
 // forget forgets all.
-func (s *memories) forget() {
+func (s *handovers) forget() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for id := range s.all {

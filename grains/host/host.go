@@ -166,33 +166,33 @@ type Config struct {
 
 // Host runs grains.
 type Host struct {
-	erasing atomic.Int32 // calls of Erase. Meanwhile no turn is given up early
-	stale   sync.Map     // by methodOf: see checkOneBlock
+	erasing      atomic.Int32 // calls of Erase. Meanwhile no turn is given up early
+	staleMethods sync.Map     // by methodOf: see checkOneBlock
 
 	Config
 	shards     [shards]shard
 	first      commit.CallID // before those of all turns here
 	seed       maphash.Seed  // of the table
 	slotCalls  slotCalls
-	resting    atomic.Pointer[rest]
+	paused     atomic.Pointer[pause]
 	snapshots  sync.Map // a *wire.Failing for each kind whose journals have failed to save one
 	epoch      uint64   // names what attempts do at activations here apart from all others
-	presence   presence
+	attempts   attemptTable
 	lines      lines
-	farewells  farewells
+	endWaits   endWaits
 	timers     timers
 	rewritten  rewritten
-	observing  observing
+	observers  observerTable
 	fence      fence
-	memories   memories
+	handovers  handovers
 	outbox     link.Outbox
 	streams    wire.StreamRoom
-	load       load
-	background background
-	heat       heat
+	limits     limits
+	background backgroundTries
+	hot        hotGrains
 	relieved   uint64 // the last collection of garbage after which grains went for memory; collect's
 	draining   atomic.Bool
-	settled    atomic.Bool // one-way calls are refused too
+	flushed    atomic.Bool // one-way calls are refused too
 	// deactivating has room for those that tell idle grains of their end at one time.
 	deactivating chan struct{}
 	idleDeadline sharedDeadline
@@ -204,7 +204,7 @@ type Host struct {
 	life       context.Context
 	end        context.CancelFunc
 	leaving    sync.WaitGroup // activations that end, and questions about attempts: life bounds them
-	sealing    sealing
+	sealing    sealGroup
 
 	faults faults
 }
@@ -277,26 +277,26 @@ func New(c Config) *Host {
 	h := &Host{Config: c, seed: maphash.MakeSeed(), epoch: rand.Uint64(), done: make(chan struct{}), deactivating: make(chan struct{}, deactivators)}
 	h.outbox.Limit, h.outbox.Logger, h.outbox.Deliver = c.Limit, c.Logger, h.deliverQueued
 	h.streams.Bytes = int64(c.CallBytes)
-	h.heat.since = time.Now()
+	h.hot.since = time.Now()
 	h.slotCalls = newSlotCalls(c)
 	h.first = commit.CallID(rand.Uint64N(1<<48) &^ (shards - 1)) // what names a turn here names none elsewhere
 	h.faults.serveAnything, h.faults.forgetReads = mutations.Ownership.Switch(), mutations.Reads.Switch()
 	h.faults.readTwice = mutations.Versions.Switch()
 	h.faults.loadTwice = h.faults.readTwice
 	h.life, h.end = context.WithCancel(context.Background())
-	h.presence.attempts = map[commit.Attempt]*attempt{}
+	h.attempts.attempts = map[commit.Attempt]*attempt{}
 	for i := range h.shards {
-		h.shards[i].all = map[uint32]uint32{}
+		h.shards[i].byTag = map[uint32]uint32{}
 	}
 	moved := make(chan struct{}, 1) // one: a second change before the first is seen to adds nothing
-	h.memories.all = map[wire.ID]*memory{}
+	h.handovers.all = map[wire.ID]*keptMemory{}
 	if t := c.Views.Current(); t != nil {
 		h.fence.apply(t)
-		h.memories.observe(h, t)
+		h.handovers.observe(h, t)
 	}
 	h.unwatch = c.Views.Subscribe(func(t *view.Table) {
 		h.fence.apply(t)
-		h.memories.observe(h, t)
+		h.handovers.observe(h, t)
 		select {
 		case moved <- struct{}{}:
 		default:
@@ -315,11 +315,11 @@ func (h *Host) Stop(ctx context.Context) error {
 	if h.draining.Swap(true) {
 		return nil
 	}
-	h.settle(ctx)
+	h.flushOneWay(ctx)
 	defer h.outbox.Close(ctx)
 	h.unwatch()
 	h.sealing.stop()
-	defer h.memories.forget()
+	defer h.handovers.forget()
 	close(h.done)
 	h.collecting.Wait()
 	defer context.AfterFunc(ctx, h.end)()
@@ -338,7 +338,7 @@ func (h *Host) Stop(ctx context.Context) error {
 		var stops sync.WaitGroup
 		for i, a := range all {
 			stop := func() { errs[i] = a.stop(ctx, ending{why: "the silo stops", moves: true}) }
-			if !a.isLeaver() && a.idleFor(h.now()) >= 0 { // there is nothing to wait for
+			if !a.hasOnDeactivate() && a.idleFor(h.now()) >= 0 { // there is nothing to wait for
 				stop()
 				continue
 			}
@@ -364,7 +364,7 @@ func (h *Host) Stop(ctx context.Context) error {
 }
 
 // leave stops an activation, on a goroutine that the host's Stop waits for.
-func (h *Host) leave(a *activation, why string) {
+func (h *Host) stopInBackground(a *activation, why string) {
 	if a.isStopping() {
 		return
 	}
@@ -388,7 +388,7 @@ func (h *Host) activations() []*activation {
 	for i := range h.shards {
 		s := &h.shards[i]
 		s.mu.Lock()
-		all = append(all, s.row...)
+		all = append(all, s.list...)
 		s.mu.Unlock()
 	}
 	return all
@@ -412,7 +412,7 @@ func (h *Host) Counts() map[string]int {
 
 // reach returns the activation of a grain, made if there is none and this silo may. The error is a
 // *view.Refusal. Whether a turn may start in it is another question.
-func (h *Host) reach(id wire.ID, kind *wire.GrainKind) (*activation, error) {
+func (h *Host) findOrCreate(id wire.ID, kind *wire.GrainKind) (*activation, error) {
 	s, hash := h.shard(id)
 	s.mu.Lock()
 	a := s.find(hash, id)
@@ -420,7 +420,7 @@ func (h *Host) reach(id wire.ID, kind *wire.GrainKind) (*activation, error) {
 	if a != nil {
 		return a, nil
 	}
-	grant, err := h.activate(id)
+	grant, err := h.grantFor(id)
 	if err == nil {
 		err = h.groupsUnknown(id, kind)
 	}
@@ -438,7 +438,7 @@ func (h *Host) reach(id wire.ID, kind *wire.GrainKind) (*activation, error) {
 
 // forget takes a out of the table, so that the next call makes another.
 func (h *Host) forget(a *activation) {
-	if a.anywhere() {
+	if a.isWorker() {
 		h.forgetWorker(a)
 		return
 	}
@@ -457,18 +457,18 @@ func (h *Host) watch(moved <-chan struct{}) {
 		case <-h.done:
 			return
 		case <-moved:
-			h.leaveWhatIsLost()
+			h.endLostActivations()
 		}
 	}
 }
 
 // leaveWhatIsLost ends the activations whose grant is not held any more. It compares tokens, not holders:
 // of views that come together only the last is seen, and a slot that was away for a while is back in it.
-func (h *Host) leaveWhatIsLost() {
+func (h *Host) endLostActivations() {
 	h.each(func(a *activation) bool {
 		// A view that is older than the activation knows nothing of it.
 		if table := h.newest(); !h.held(table, a) {
-			a.lost(table)
+			a.endLost(table)
 		}
 		return true
 	})
@@ -476,7 +476,7 @@ func (h *Host) leaveWhatIsLost() {
 
 // held says whether a view gives this silo the slot of an activation under its token, sealed or not.
 func (h *Host) held(t *view.Table, a *activation) bool {
-	if a.anywhere() {
+	if a.isWorker() {
 		return true
 	}
 	row, ok := t.OfSlot(a.id().Kind(), int(a.slot))

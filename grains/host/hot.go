@@ -27,14 +27,14 @@ type HotGrain struct {
 
 // tally finds the grains of a shard that get the most calls, by the algorithm Space-Saving (Metwally, Agrawal and El
 // Abbadi, 2005). It keeps each grain that has more than a quarter of the shard's calls.
-type tally struct {
+type callCounter struct {
 	sampling atomic.Bool
 	mu       sync.Mutex
 	calls    int // in this window, up to exactCalls
-	counts   [4]tallied
+	counts   [4]callCount
 }
 
-type tallied struct {
+type callCount struct {
 	id           wire.ID
 	count, taken uint64 // taken is the part of count that it took over from another grain
 }
@@ -46,7 +46,7 @@ func sampled(call commit.CallID) bool {
 }
 
 // count counts a call of a grain. It allocates nothing, and never waits: a call that meets another here is left out.
-func (t *tally) count(a *activation, call commit.CallID) {
+func (t *callCounter) count(a *activation, call commit.CallID) {
 	weight := uint64(1)
 	if t.sampling.Load() {
 		if weight <<= sampleBits; !sampled(call) {
@@ -59,7 +59,7 @@ func (t *tally) count(a *activation, call commit.CallID) {
 	}
 }
 
-func (t *tally) add(id wire.ID, weight uint64) {
+func (t *callCounter) add(id wire.ID, weight uint64) {
 	if t.calls < exactCalls {
 		t.calls++
 		t.sampling.Store(t.calls == exactCalls)
@@ -75,11 +75,11 @@ func (t *tally) add(id wire.ID, weight uint64) {
 			least = c
 		}
 	}
-	*least = tallied{id, least.count + weight, least.count}
+	*least = callCount{id, least.count + weight, least.count}
 }
 
 // heat is the result of the last window.
-type heat struct {
+type hotGrains struct {
 	mu    sync.Mutex // taken before those of tallies
 	since time.Time  // when the present window began
 	last  []HotGrain
@@ -88,21 +88,21 @@ type heat struct {
 // Hot returns the grains that got the most calls, the hottest first. It describes the time between two of its own
 // calls that are at least three seconds apart. Callers share the result, and must not change it.
 func (h *Host) Hot() []HotGrain {
-	h.heat.mu.Lock()
-	defer h.heat.mu.Unlock()
-	window := time.Since(h.heat.since)
+	h.hot.mu.Lock()
+	defer h.hot.mu.Unlock()
+	window := time.Since(h.hot.since)
 	if window < hotWindow {
-		return h.heat.last
+		return h.hot.last
 	}
 	var all []HotGrain
 	for i := range h.shards {
-		t := &h.shards[i].tally
+		t := &h.shards[i].counter
 		t.mu.Lock()
 		counts, least := t.counts, uint64(hotCalls)
 		if t.sampling.Swap(false) {
 			least = hotSamples << sampleBits
 		}
-		t.calls, t.counts = 0, [len(counts)]tallied{}
+		t.calls, t.counts = 0, [len(counts)]callCount{}
 		t.mu.Unlock()
 		for _, c := range counts {
 			if sure := c.count - c.taken; sure >= least {
@@ -111,7 +111,7 @@ func (h *Host) Hot() []HotGrain {
 		}
 	}
 	slices.SortStableFunc(all, func(a, b HotGrain) int { return cmp.Compare(b.Calls, a.Calls) })
-	h.heat.since, h.heat.last = time.Now(), all
+	h.hot.since, h.hot.last = time.Now(), all
 	return all
 }
 
@@ -120,7 +120,7 @@ func (h *Host) Len() (n int) {
 	for i := range h.shards {
 		s := &h.shards[i]
 		s.mu.Lock()
-		n += len(s.row)
+		n += len(s.list)
 		s.mu.Unlock()
 	}
 	return n

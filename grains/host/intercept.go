@@ -8,7 +8,7 @@ import (
 
 // intercepted runs a method with the incoming interceptors around it. It is for hosts that have any: the
 // closures are theirs to pay for.
-func (a *activation) intercepted(ctx context.Context, t *turn, impl any, r running) error {
+func (a *activation) intercepted(ctx context.Context, t *turn, impl any, r request) error {
 	c := wire.CallInfo{Grain: a.id(), Method: r.name, Interface: r.method.Info().Of.GoName(), Traits: r.traits, Incoming: true, InBlock: r.in != nil}
 	if t.from != nil {
 		c.Caller = t.from.activation.id()
@@ -17,7 +17,7 @@ func (a *activation) intercepted(ctx context.Context, t *turn, impl any, r runni
 	}
 	err := wire.Intercept(ctx, a.host.Incoming, c, func(ctx context.Context) error {
 		err := r.what.Run(ctx, impl)
-		if f, ok := err.(*failure); ok {
+		if f, ok := err.(*encodedError); ok {
 			return f.error
 		}
 		return err
@@ -25,7 +25,7 @@ func (a *activation) intercepted(ctx context.Context, t *turn, impl any, r runni
 	if err == nil {
 		return nil
 	}
-	if s, ok := r.what.(*served); ok {
+	if s, ok := r.what.(*encodedCall); ok {
 		return s.fail(err)
 	}
 	return wire.MethodError(err, r.method.ErrorTable()) // an interceptor's may be that of a call of its own

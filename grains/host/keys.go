@@ -19,7 +19,7 @@ func CheckKey(id wire.ID, most int) error {
 
 // longKey refuses the call of a client whose key is too long; nil if it is not. Silos may use any key, so they reach all that
 // is stored.
-func (h *Host) longKey(req *link.CallRequest, client *Client) *link.CallReply {
+func (h *Host) refuseLongKey(req *link.CallRequest, client *Client) *link.CallReply {
 	if client == nil {
 		return nil
 	}

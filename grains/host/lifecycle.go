@@ -18,7 +18,7 @@ import (
 
 // ready returns the implementation, made and activated in the first turn, for a turn that began then. The error is a
 // *wire.CallError: the method was not called.
-func (a *activation) ready(t *turn, method string, began time.Duration) (any, error) {
+func (a *activation) instance(t *turn, method string, began time.Duration) (any, error) {
 	a.mu.Lock()
 	t.began = stampOf(began)
 	impl := a.impl
@@ -27,30 +27,30 @@ func (a *activation) ready(t *turn, method string, began time.Duration) (any, er
 		return impl, nil
 	}
 	err := a.guard("activation", func() (err error) {
-		if impl, err = a.make(t); err != nil {
+		if impl, err = a.newInstance(t); err != nil {
 			return err
 		}
-		memory, ok := a.host.memories.take(a.host, a.id(), a.token)
+		memory, ok := a.host.handovers.take(a.host, a.id(), a.token)
 		to, takes := impl.(grains.HandsOver)
 		if !ok || !takes {
 			return nil
 		}
 		if err := a.guard("TakeOver", func() error {
-			return a.first(t, func(ctx context.Context) error { return to.TakeOver(ctx, memory) })
+			return a.runFirst(t, func(ctx context.Context) error { return to.TakeOver(ctx, memory) })
 		}); err != nil {
 			a.host.Logger.Warn("a grain did not take over the memory of its former activation, and starts without",
 				slog.String("grain", a.id().String()), slog.Any("error", err))
-			impl, err = a.make(t)
+			impl, err = a.newInstance(t)
 			return err
 		}
 		return nil
 	})
 	if err != nil {
-		a.wake()
-		wounds := a.end()
-		a.rest()
-		a.act(wounds)
-		a.host.leave(a, "its activation failed")
+		a.lock()
+		wounds := a.refuseCalls()
+		a.unlock()
+		a.wound(wounds)
+		a.host.stopInBackground(a, "its activation failed")
 		var failed error
 		if panicked := a.guard("activation", func() error {
 			failed = wire.NotActivated(a.id(), method, err, t.method.ErrorTable())
@@ -60,40 +60,40 @@ func (a *activation) ready(t *turn, method string, began time.Duration) (any, er
 		}
 		return nil, failed
 	}
-	a.wake()
+	a.lock()
 	a.impl = impl
 	_ = a.signal(a.turnstile.Warm()) // wounds nobody: who shares the turn is plain
-	a.rest()
+	a.unlock()
 	return impl, nil
 }
 
 // make makes an instance and activates it.
-func (a *activation) make(t *turn) (any, error) {
+func (a *activation) newInstance(t *turn) (any, error) {
 	grain := a.core.NewGrain()
 	impl := a.kind.New(grain)
 	saved := a.bind(grain)
 	if len(saved) > 0 {
-		if err := a.first(t, func(ctx context.Context) error { return a.loadSaved(ctx, saved) }); err != nil {
+		if err := a.runFirst(t, func(ctx context.Context) error { return a.loadSaved(ctx, saved) }); err != nil {
 			return nil, err
 		}
 	}
 	if on, ok := impl.(interface{ OnActivate(context.Context) error }); ok {
-		return impl, a.first(t, on.OnActivate)
+		return impl, a.runFirst(t, on.OnActivate)
 	}
 	return impl, nil
 }
 
 // first runs what comes before the method that t is for, in a turn that is lost when t is. A block that is begun
 // there must not take the call's id.
-func (a *activation) first(t *turn, f func(context.Context) error) error {
-	before := t.without()
-	a.wake()
+func (a *activation) runFirst(t *turn, f func(context.Context) error) error {
+	before := t.forActivation()
+	a.lock()
 	a.turns = append(a.turns, before)
-	a.rest()
+	a.unlock()
 	defer func() {
-		a.wake()
+		a.lock()
 		a.turns = slices.DeleteFunc(a.turns, func(o *turn) bool { return o == before })
-		a.rest()
+		a.unlock()
 	}()
 	if why := t.isLost(); why != nil {
 		_ = before.lose(why)
@@ -104,8 +104,8 @@ func (a *activation) first(t *turn, f func(context.Context) error) error {
 // bind takes over the grain's fields of transactional state, and returns those of durable state.
 func (a *activation) bind(grain *wire.Grain) []wire.Saved {
 	cells, saved := grain.Fields()
-	a.wake()
-	defer a.rest()
+	a.lock()
+	defer a.unlock()
 	a.cells = nil
 	for _, c := range cells {
 		a.cells = append(a.cells, &cell{Cell: c, key: commit.StateKey{Grain: a.id(), State: c.Number()}})
@@ -115,17 +115,17 @@ func (a *activation) bind(grain *wire.Grain) []wire.Saved {
 
 // end refuses all calls that wait and all that come; the turns that run, or were given up for a while, go
 // on. a.mu is held; the wounds are to be acted on without it.
-func (a *activation) end() (wounds []commit.Attempt) {
+func (a *activation) refuseCalls() (wounds []commit.Attempt) {
 	a.moving = false
 	if a.phase == serving {
 		a.phase.to(refusing)
-		if a.parting != nil {
-			close(a.parting.leaving)
+		if a.signals != nil {
+			close(a.signals.refusing)
 		}
 	}
 	if !a.host.faults.keepWaiters.On() {
 		for call, w := range a.waiting {
-			if !w.back {
+			if !w.returns {
 				delete(a.waiting, call)
 				// Nothing is granted by this: who waits is refused, who yielded waits for those that run.
 				wounds = append(wounds, a.signal(a.turnstile.Cancel(call))...)
@@ -133,12 +133,12 @@ func (a *activation) end() (wounds []commit.Attempt) {
 			}
 		}
 	}
-	a.settle()
+	a.checkDrained()
 	return wounds
 }
 
 // settle closes quiet when the last turn has left an activation that refuses calls; a.mu is held.
-func (a *activation) settle() {
+func (a *activation) checkDrained() {
 	if a.phase == serving || !a.phase.hasTurns() || a.yielded > 0 || a.turnstile.Running() {
 		return
 	}
@@ -147,8 +147,8 @@ func (a *activation) settle() {
 	} else {
 		a.phase.to(empty)
 	}
-	if a.parting != nil {
-		close(a.parting.quiet)
+	if a.signals != nil {
+		close(a.signals.drained)
 	}
 }
 
@@ -165,19 +165,19 @@ type ending struct {
 // grain is deactivated, and only then another activation may take its place. The error says that ctx ended
 // first, or is OnDeactivate's. One call stops it; others only wait.
 func (a *activation) stop(ctx context.Context, e ending) error {
-	a.wake()
+	a.lock()
 	moving := e.moves && (a.phase == serving || a.moving)
-	wounds := a.end()
+	wounds := a.refuseCalls()
 	a.moving = moving
 	first, streams := a.claim(), a.streams
 	var over <-chan struct{} // nil for an idle activation, of which millions may end
 	if !first {
-		over = a.part().gone
+		over = a.endSignals().gone
 	} else if a.phase.hasTurns() {
-		over = a.part().quiet
+		over = a.endSignals().drained
 	}
-	a.rest()
-	a.act(wounds)
+	a.unlock()
+	a.wound(wounds)
 	if streams != nil {
 		streams.Leave()
 	}
@@ -191,26 +191,26 @@ func (a *activation) stop(ctx context.Context, e ending) error {
 	if !first {
 		return nil
 	}
-	defer a.vanish()
+	defer a.markGone()
 	defer a.host.forget(a)
 	a.host.logDeactivated(a, e.why)
 	a.endStreams()
-	a.wake()
+	a.lock()
 	dropped := a.dropped
-	a.rest()
+	a.unlock()
 	if a.impl == nil || dropped {
 		return nil
 	}
 	if e.to != "" {
 		a.handOver(e)
 	}
-	off, ok := a.impl.(leaver)
+	off, ok := a.impl.(onDeactivator)
 	if !ok || a.isDropped() { // HandOver may still run
 		return nil
 	}
 	bounded, cancel := a.host.leaveWithin(ctx)
 	defer cancel()
-	return a.hook(bounded, "OnDeactivate", func() error { return a.last(bounded, off.OnDeactivate) })
+	return a.runHook(bounded, "OnDeactivate", func() error { return a.runLast(bounded, off.OnDeactivate) })
 }
 
 // sharedDeadline is the context of all idle grains that begin to leave within a moment. A timer for each of a million would
@@ -225,21 +225,21 @@ type sharedDeadline struct {
 // leaveWithin bounds ctx by about leaveTime.
 func (h *Host) leaveWithin(ctx context.Context) (context.Context, context.CancelFunc) {
 	if ctx != h.life {
-		return context.WithTimeout(ctx, leaveTime)
+		return context.WithTimeout(ctx, deactivateTime)
 	}
 	d := &h.idleDeadline
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if time.Since(d.made) > leaveTime/1000 {
+	if time.Since(d.made) > deactivateTime/1000 {
 		d.made = time.Now()
-		d.ctx, d.cancel = context.WithTimeout(ctx, leaveTime)
+		d.ctx, d.cancel = context.WithTimeout(ctx, deactivateTime)
 	}
 	return d.ctx, func() {}
 }
 
 // hook runs a method of a grain that leaves. If the method ignores the end of ctx, the activation is fenced and ends
 // without it.
-func (a *activation) hook(ctx context.Context, method string, f func() error) error {
+func (a *activation) runHook(ctx context.Context, method string, f func() error) error {
 	var err error
 	if wire.RunOrAbandon(ctx, func() { err = a.guard(method, f) }) {
 		return err
@@ -251,40 +251,40 @@ func (a *activation) hook(ctx context.Context, method string, f func() error) er
 
 // fence takes the effect from everything that the activation does from now on.
 func (a *activation) fence(why error) {
-	a.wake()
+	a.lock()
 	a.dropped = true
-	a.rest()
+	a.unlock()
 	a.revoke(why)
 }
 
 // leaveTime bounds OnDeactivate, as a call without a deadline is bounded.
-const leaveTime = link.DefaultTimeout
+const deactivateTime = link.DefaultTimeout
 
 // last runs what comes after the last turn, as a turn that the calls which it makes are found to come back to.
-func (a *activation) last(ctx context.Context, f func(context.Context) error) error {
-	t := &turn{Context: ctx, activation: a, call: a.host.number(a.at), traits: leaving, method: ownTurn, began: stampOf(a.host.Now())}
-	a.wake()
+func (a *activation) runLast(ctx context.Context, f func(context.Context) error) error {
+	t := &turn{Context: ctx, activation: a, call: a.host.number(a.shard), traits: inOnDeactivate, method: hostMethod, began: stampOf(a.host.Now())}
+	a.lock()
 	a.turns = append(a.turns, t)
-	a.rest()
+	a.unlock()
 	defer func() {
-		a.wake()
+		a.lock()
 		a.turns = slices.DeleteFunc(a.turns, func(o *turn) bool { return o == t })
-		a.rest()
+		a.unlock()
 		t.finish()
 	}()
 	return f(t)
 }
 
 // farewells is which activation each waits for whose OnDeactivate runs: for the end of another, which may wait too.
-type farewells struct {
+type endWaits struct {
 	mu    sync.Mutex
 	waits map[*activation]*activation
 }
 
 // wait notes that a call below t waits for the end of an activation. It is false where that waits for one whose end t is
 // a part of.
-func (f *farewells) wait(t *turn, ended *activation) (by *activation, ok bool) {
-	for t != nil && t.traits&leaving == 0 {
+func (f *endWaits) wait(t *turn, ended *activation) (by *activation, ok bool) {
+	for t != nil && t.traits&inOnDeactivate == 0 {
 		t = t.from
 	}
 	if t == nil {
@@ -305,7 +305,7 @@ func (f *farewells) wait(t *turn, ended *activation) (by *activation, ok bool) {
 }
 
 // over says that by waits no longer.
-func (f *farewells) over(by *activation) {
+func (f *endWaits) over(by *activation) {
 	if by != nil {
 		f.mu.Lock()
 		defer f.mu.Unlock()
@@ -315,21 +315,21 @@ func (f *farewells) over(by *activation) {
 
 // lost ends an activation whose grant is not held any more. Its grain is told nothing: what OnDeactivate would
 // save comes too late, because another activation may have begun.
-func (a *activation) lost(in *view.Table) {
+func (a *activation) endLost(in *view.Table) {
 	why := fmt.Errorf("in version %d of the membership its slot has another holder, or was acquired anew", in.Number)
 	a.fence(why)
 	if !a.host.retire(a, math.MaxInt64, why.Error()) { // it is not idle
-		a.host.leave(a, why.Error())
+		a.host.stopInBackground(a, why.Error())
 	}
 }
 
 // drop ends the activation at once and tells its grain nothing: it is not this silo's any more.
 func (a *activation) drop(why error) {
-	a.wake()
+	a.lock()
 	a.dropped = true
-	wounds := a.end()
-	a.rest()
-	a.act(wounds)
+	wounds := a.refuseCalls()
+	a.unlock()
+	a.wound(wounds)
 	a.revoke(why)
 	a.host.forget(a)
 	a.host.sealing.begin(func() { a.host.finish(a, ending{why: why.Error()}) })
@@ -342,7 +342,7 @@ func (a *activation) isDropped() bool {
 }
 
 func (a *activation) isStopping() bool {
-	a.wake()
-	defer a.rest()
+	a.lock()
+	defer a.unlock()
 	return a.phase.isClaimed()
 }

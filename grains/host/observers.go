@@ -12,13 +12,13 @@ import (
 )
 
 // observing is which activations have observers, with what ends each. Few have any, so it is not they that know.
-type observing struct {
+type observerTable struct {
 	count atomic.Int64
 	mu    sync.Mutex
 	all   map[*activation]map[wire.ObserverRef]func()
 }
 
-func (s *observing) add(a *activation, ref wire.ObserverRef, end func()) {
+func (s *observerTable) add(a *activation, ref wire.ObserverRef, end func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.all == nil {
@@ -32,7 +32,7 @@ func (s *observing) add(a *activation, ref wire.ObserverRef, end func()) {
 }
 
 // remove ends an observer, once.
-func (s *observing) remove(a *activation, ref wire.ObserverRef) {
+func (s *observerTable) remove(a *activation, ref wire.ObserverRef) {
 	s.mu.Lock()
 	end, ok := s.all[a][ref]
 	if ok {
@@ -48,7 +48,7 @@ func (s *observing) remove(a *activation, ref wire.ObserverRef) {
 }
 
 // end ends the observers of an activation that is gone.
-func (s *observing) end(a *activation) {
+func (s *observerTable) end(a *activation) {
 	if s.count.Load() == 0 {
 		return
 	}
@@ -66,7 +66,7 @@ func (a *activation) Observe(hear wire.Hear) (ref wire.ObserverRef, stop func(),
 		return ref, nil, fmt.Errorf("observing: %w", wire.ErrUnsupported)
 	}
 	ref, end, err := a.host.Observers.Observe(func(ctx context.Context, t wire.Told) error {
-		v, err := a.run(ctx, &running{method: observed, name: "an observer's method", what: heard{hear, t}, own: true})
+		v, err := a.run(ctx, &request{method: observerMethod, name: "an observer's method", what: observerCall{hear, t}, internal: true})
 		if err == errEnded && v == notRun {
 			return nil // it is about to be stopped
 		}
@@ -75,8 +75,8 @@ func (a *activation) Observe(hear wire.Hear) (ref wire.ObserverRef, stop func(),
 	if err != nil {
 		return ref, nil, err
 	}
-	a.host.observing.add(a, ref, end)
-	stop = func() { a.host.observing.remove(a, ref) }
+	a.host.observers.add(a, ref, end)
+	stop = func() { a.host.observers.remove(a, ref) }
 	if !a.isHere() { // it may have ended before the observer was there to be ended with it
 		stop()
 	}
@@ -84,22 +84,22 @@ func (a *activation) Observe(hear wire.Hear) (ref wire.ObserverRef, stop func(),
 }
 
 // observed stands for the methods of observers.
-var observed wire.Handler = &wire.Method[struct{}, struct{}]{Name: "Observe", Args: wire.EmptyCodec, Result: wire.EmptyCodec}
+var observerMethod wire.Handler = &wire.Method[struct{}, struct{}]{Name: "Observe", Args: wire.EmptyCodec, Result: wire.EmptyCodec}
 
 // heard is a call of an observer in a turn of its grain.
-type heard struct {
+type observerCall struct {
 	hear wire.Hear
 	told wire.Told
 }
 
-func (h heard) Run(ctx context.Context, _ any) error { return h.hear(ctx, h.told) }
+func (h observerCall) Run(ctx context.Context, _ any) error { return h.hear(ctx, h.told) }
 
 // Tell implements wire.ObserverHost: who has lost the grain tells nobody anything.
 func (a *activation) Tell(ctx context.Context, to wire.ObserverRef, t wire.Told) error {
 	if a.host.Observers == nil {
 		return wire.ErrUnsupported
 	}
-	if err := a.goOn(ctx); err != nil {
+	if err := a.mayContinue(ctx); err != nil {
 		return err
 	}
 	return a.host.Observers.Tell(ctx, to, t)

@@ -11,7 +11,7 @@ import (
 // An activation that observes and stops all its life keeps nothing of that, and no observer ends twice.
 func TestObserversOfAGrainAreForgottenWhenTheyStop(t *testing.T) {
 	t.Parallel()
-	var s observing
+	var s observerTable
 	var a activation
 	ended := map[uint64]int{}
 	for number := range uint64(3) {

@@ -14,8 +14,8 @@ import (
 
 // send begins a one-way call, which the grain of by makes if by is not nil.
 func (h *Host) send(ctx context.Context, by *activation, to wire.ID, inv wire.Invocation, traits *wire.Traits) error {
-	grant := by.asks()
-	if beside := traits.ReadOnly || traits.Reentrant || traits.Stream || h.roams(to); !beside && tuning.Get().TrayTime > 0 {
+	grant := by.callerGrant()
+	if beside := traits.ReadOnly || traits.Reentrant || traits.Stream || h.isWorker(to); !beside && tuning.Get().TrayTime > 0 {
 		return h.outbox.Queue(ctx, grant, to, inv)
 	}
 	return h.outbox.Send(ctx, to, inv, func(ctx context.Context) error { return h.deliver(ctx, grant, to, inv) })
@@ -24,7 +24,7 @@ func (h *Host) send(ctx context.Context, by *activation, to wire.ID, inv wire.In
 // deliverQueued is deliver for a call that has stood in a tray, perhaps beyond its deadline.
 func (h *Host) deliverQueued(ctx context.Context, by view.Grant, to wire.ID, inv wire.Invocation) error {
 	if ctx.Err() != nil {
-		h.load.expired.Add(1)
+		h.limits.expired.Add(1)
 		return wire.Ended(ctx, to, inv.Method().Info().Name)
 	}
 	return h.deliver(ctx, by, to, inv)
@@ -32,17 +32,17 @@ func (h *Host) deliverQueued(ctx context.Context, by view.Grant, to wire.ID, inv
 
 // deliver makes a call that no turn waits for, until it has run here, or another silo has taken it in.
 func (h *Host) deliver(ctx context.Context, by view.Grant, to wire.ID, inv wire.Invocation) error {
-	if done, _, err := h.here(ctx, by, to, inv, wire.BlockID{}, false); done {
+	if done, _, err := h.callHere(ctx, by, to, inv, wire.BlockID{}, false); done {
 		return err
 	}
 	here := func(wire.BlockID, bool) (done bool, refused, err error) {
-		return h.here(ctx, by, to, inv, wire.BlockID{}, false)
+		return h.callHere(ctx, by, to, inv, wire.BlockID{}, false)
 	}
 	return h.Router.Call(ctx, h.Self, to, inv, link.Calling{By: by, Here: here})
 }
 
 // take answers a one-way call as soon as it has the turn or waits for it, and goes on with it.
-func (h *Host) take(ctx context.Context, s *service) (*link.CallReply, error) {
+func (h *Host) acceptOneWay(ctx context.Context, s *callBuffers) (*link.CallReply, error) {
 	req := &s.req
 	type answer struct {
 		reply   *link.CallReply
@@ -74,7 +74,7 @@ func (h *Host) take(ctx context.Context, s *service) (*link.CallReply, error) {
 			first <- answer{reply, refused}
 			return link.ErrTold
 		}
-		return h.taken(ctx, req, reply, refused)
+		return h.finishOneWay(ctx, req, reply, refused)
 	})
 	if err != nil {
 		return &link.CallReply{Status: link.StatusOverloaded, Detail: err.Error()}, nil
@@ -90,7 +90,7 @@ func (h *Host) take(ctx context.Context, s *service) (*link.CallReply, error) {
 }
 
 // taken sees to a one-way call that was taken in, and has had its first try.
-func (h *Host) taken(ctx context.Context, req *link.CallRequest, reply *link.CallReply, refused error) error {
+func (h *Host) finishOneWay(ctx context.Context, req *link.CallRequest, reply *link.CallReply, refused error) error {
 	method := h.Kinds[req.To.Kind()].Grain().Method(req.Method)
 	if refused == nil {
 		switch reply.Status {
@@ -105,44 +105,44 @@ func (h *Host) taken(ctx context.Context, req *link.CallRequest, reply *link.Cal
 			return &wire.CallError{To: req.To, Method: method.Info().Name, Cause: wire.ErrNotExecuted, Detail: reply.Detail}
 		}
 	}
-	return h.deliver(ctx, req.By, req.To, &relayed{served{method: method, args: req.Args}})
+	return h.deliver(ctx, req.By, req.To, &relayedCall{encodedCall{method: method, args: req.Args}})
 }
 
 // relayed is a one-way call that came encoded, and is made again, perhaps at another silo.
-type relayed struct{ served }
+type relayedCall struct{ encodedCall }
 
-func (r *relayed) Method() wire.Handler { return r.method }
+func (r *relayedCall) Method() wire.Handler { return r.method }
 
-func (r *relayed) Traits() wire.Traits {
+func (r *relayedCall) Traits() wire.Traits {
 	t := r.method.Info().Traits
 	t.OneWay = true
 	return t
 }
 
-func (r *relayed) AppendArgs(b []byte) []byte { return append(b, r.args...) }
+func (r *relayedCall) AppendArgs(b []byte) []byte { return append(b, r.args...) }
 
-func (r *relayed) DecodeResult([]byte) error { return nil }
+func (r *relayedCall) DecodeResult([]byte) error { return nil }
 
-func (r *relayed) DecodeError(b []byte) error {
+func (r *relayedCall) DecodeError(b []byte) error {
 	return wire.DecodeError(b, r.method.ErrorTable())
 }
 
 // settle lets the one-way calls end that are on their way when the host stops, for half of its time.
-func (h *Host) settle(ctx context.Context) {
-	within := settleTime
+func (h *Host) flushOneWay(ctx context.Context) {
+	within := flushTime
 	if deadline, ok := ctx.Deadline(); ok {
 		within = time.Until(deadline) / 2
 	}
-	ctx, cancel := context.WithTimeoutCause(ctx, within, errSettled)
+	ctx, cancel := context.WithTimeoutCause(ctx, within, errNotFlushed)
 	defer cancel()
 	h.outbox.Wait(ctx)
-	h.settled.Store(true)
+	h.flushed.Store(true)
 }
 
 // settleTime is for how long Stop waits for one-way calls where its context has no deadline.
-const settleTime = 10 * time.Second
+const flushTime = 10 * time.Second
 
-var errSettled = errors.New("one-way calls are still on their way")
+var errNotFlushed = errors.New("one-way calls are still on their way")
 
 // OneWay is what became of the one-way calls of this silo.
 func (h *Host) OneWay() wire.OneWayCounts { return h.outbox.Counts() }

@@ -16,10 +16,10 @@ import (
 
 // Here is how an attempt gives up a grain's lock before it is submitted; see commit.Turnstile.Pass.
 
-var errPassed = fmt.Errorf("the atomic block has come back to a grain that it had passed on to others: %w", wire.ErrAborted)
+var errReleased = fmt.Errorf("the atomic block has come back to a grain that it had passed on to others: %w", wire.ErrAborted)
 
 // returned frees the lock after a call of a block, if the attempt can do without it. a.mu is held.
-func (a *activation) returned(t *turn) (wounds []commit.Attempt) {
+func (a *activation) callReturned(t *turn) (wounds []commit.Attempt) {
 	attempt, mode := t.in.Holder.Attempt, t.in.Mode
 	pass := a.turnstile.Returned(attempt)
 	if mode&link.ModePlanned != 0 {
@@ -28,15 +28,15 @@ func (a *activation) returned(t *turn) (wounds []commit.Attempt) {
 	switch drafted := a.drafted(); {
 	case !drafted && mode&link.ModeLight != 0:
 		return a.signal(a.turnstile.Unlock(attempt))
-	case !drafted || !pass || mode&link.ModePass == 0 || !t.done.has(isSound):
+	case !drafted || !pass || mode&link.ModePass == 0 || !t.marks.has(succeeded):
 		return nil
 	}
-	_, wounds = a.pass(t.in)
+	_, wounds = a.releaseEarly(t.in)
 	return wounds
 }
 
 // pass makes an attempt's drafts the current versions, and frees its lock, if the turnstile agrees. a.mu is held.
-func (a *activation) pass(in *link.Branch) (passed bool, wounds []commit.Attempt) {
+func (a *activation) releaseEarly(in *link.Branch) (passed bool, wounds []commit.Attempt) {
 	// Another goroutine of the attempt may use a state. After a deletion the next attempt would only wait for the outcome.
 	if slices.ContainsFunc(a.cells, func(c *cell) bool { return c.InUse() || c.deletes && c.dirty && c.owner == in.Holder.Attempt }) {
 		return false, nil
@@ -61,21 +61,21 @@ func (a *activation) pass(in *link.Branch) (passed bool, wounds []commit.Attempt
 // passOwn passes on the grain in whose turn a planned block was begun, if the block has changed it. The block's function goes
 // on without the turn: to take it back between calls, it would have to wait for blocks that wait for it. So the grain must
 // have no field that another turn could change under the function.
-func (a *activation) passOwn(t *turn, in *link.Branch) (passed bool) {
-	a.wake()
+func (a *activation) releaseOwnEarly(t *turn, in *link.Branch) (passed bool) {
+	a.lock()
 	var wounds []commit.Attempt
 	by, _ := a.turnstile.Held()
 	alone := len(a.inside) == 1 && t.state&nested == 0 && t.opened.Load() == in
 	if by == in.Holder && alone && a.drafted() && in.Err() == nil && (onlyStates(a.impl) || a.host.faults.passFields.On()) {
 		a.turnstile.CloseBlock(t.call)
-		if passed, wounds = a.pass(in); passed {
+		if passed, wounds = a.releaseEarly(in); passed {
 			a.host.lines.returned(commit.Place{Attempt: in.Holder.Attempt, Grain: a.id()})
 		} else {
 			wounds = a.signal(a.turnstile.OpenBlock(t.call, in.Holder))
 		}
 	}
-	a.rest()
-	a.act(wounds)
+	a.unlock()
+	a.wound(wounds)
 	return passed
 }
 

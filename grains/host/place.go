@@ -58,7 +58,7 @@ func (h *Host) place(ctx context.Context, id wire.ID, kind *wire.GrainKind) erro
 	if _, known := h.Directory.Find(id); known {
 		return nil
 	}
-	if _, err := h.activate(id); err != nil && !lost(err) { // no lease
+	if _, err := h.grantFor(id); err != nil && !isGrantLost(err) { // no lease
 		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, placeWithin)
@@ -131,7 +131,7 @@ func (h *Host) count() (n uint64) {
 	for i := range h.shards {
 		s := &h.shards[i]
 		s.mu.Lock()
-		n += uint64(len(s.row))
+		n += uint64(len(s.list))
 		s.mu.Unlock()
 	}
 	return n

@@ -110,7 +110,7 @@ func (h *Host) ServePlan(coordinator string, payload []byte) ([]byte, error) {
 
 func (h *Host) enterLines(coordinator string, r link.PlanRequest) link.PlanReply {
 	reply := h.lines.enter(r)
-	if !h.presence.plans(r.By.Attempt, coordinator) {
+	if !h.attempts.plans(r.By.Attempt, coordinator) {
 		h.lines.leave(r.By.Attempt)
 	}
 	return reply
@@ -126,7 +126,7 @@ type planner struct {
 
 // Planner implements Opener.
 func (t *turn) Planner(plan []wire.ID) Planner {
-	if t.method == nil || t.activation.anywhere() { // no call may run beside OnActivate, and workers have no state to wait for
+	if t.method == nil || t.activation.isWorker() { // no call may run beside OnActivate, and workers have no state to wait for
 		return nil
 	}
 	return &planner{turn: t, plan: plan}
@@ -140,7 +140,7 @@ func (p *planner) Away() {
 
 func (p *planner) giveUp() {
 	if !p.gave {
-		p.activation.disown(p.turn)
+		p.activation.unpin(p.turn)
 		p.gave = p.activation.giveUp(p.turn)
 	}
 }
@@ -153,7 +153,7 @@ func (p *planner) PassOwn(in *link.Branch, to wire.ID) {
 		return
 	}
 	defer p.mu.Unlock()
-	if !p.gave && p.activation.passOwn(p.turn, in) {
+	if !p.gave && p.activation.releaseOwnEarly(p.turn, in) {
 		p.giveUp()
 	}
 }
@@ -166,10 +166,10 @@ func (p *planner) Back(ctx context.Context, next commit.Holder) error {
 		a.comeBack(p.turn, next)
 	}
 	p.gave = false
-	if err := a.own(ctx, p.turn); err != nil {
+	if err := a.pin(ctx, p.turn); err != nil {
 		return err
 	}
-	return a.goOn(ctx)
+	return a.mayContinue(ctx)
 }
 
 func (p *planner) Await(ctx context.Context, a commit.Attempt) {
@@ -177,7 +177,7 @@ func (p *planner) Await(ctx context.Context, a commit.Attempt) {
 }
 
 // share is the steps of a plan that are at one silo.
-type share struct {
+type planPart struct {
 	at    view.Member
 	steps []commit.Step
 	reply link.PlanReply
@@ -185,18 +185,18 @@ type share struct {
 }
 
 func (p *planner) Enter(ctx context.Context, by commit.Holder) (told []commit.Participant, reply link.PlanReply, err error) {
-	p.activation.wake()
-	p.activation.opens(by) // it will wait for the older blocks in the line, so a move must let them in
-	p.activation.rest()
+	p.activation.lock()
+	p.activation.noteBlock(by) // it will wait for the older blocks in the line, so a move must let them in
+	p.activation.unlock()
 	h := p.activation.host
-	shares := h.shares(p.activation.id(), p.plan)
+	shares := h.splitPlan(p.activation.id(), p.plan)
 	if reply = h.enterLines(h.Addr, link.PlanRequest{By: by, Steps: shares[0].steps}); reply.Late || len(shares) == 1 {
 		return nil, reply, nil // the coordinator's silo hears of every end
 	}
 	others := shares[1:]
 	ctx, cancel := context.WithTimeout(ctx, tuning.Get().EnterTime)
 	defer cancel()
-	ask := func(s *share) {
+	ask := func(s *planPart) {
 		var b []byte
 		request := link.PlanRequest{By: by, Steps: s.steps}.Append(make([]byte, 0, 128))
 		if b, s.err = h.Router.Peers.With(link.ServicePlans).Request(ctx, s.at.ID, request); s.err == nil {
@@ -223,18 +223,18 @@ func (p *planner) Enter(ctx context.Context, by commit.Holder) (told []commit.Pa
 }
 
 // shares divides a plan among silos. The first is this one, with the grain that begins the block.
-func (h *Host) shares(own wire.ID, plan []wire.ID) []share {
+func (h *Host) splitPlan(own wire.ID, plan []wire.ID) []planPart {
 	table := h.newest()
-	shares := append(make([]share, 0, 3), share{steps: []commit.Step{{Grain: own, Calls: 1}}})
+	shares := append(make([]planPart, 0, 3), planPart{steps: []commit.Step{{Grain: own, Calls: 1}}})
 	shares[0].at.ID = h.Self
 	for _, grain := range plan {
 		at, ok := table.OwnerOfSlot(grain.Kind(), h.Slot(grain))
 		if !ok || grain == own {
 			continue
 		}
-		i := slices.IndexFunc(shares, func(s share) bool { return s.at.ID == at.ID })
+		i := slices.IndexFunc(shares, func(s planPart) bool { return s.at.ID == at.ID })
 		if i < 0 {
-			i, shares = len(shares), append(shares, share{at: at})
+			i, shares = len(shares), append(shares, planPart{at: at})
 		}
 		s := &shares[i]
 		if step := slices.IndexFunc(s.steps, func(s commit.Step) bool { return s.Grain == grain }); step >= 0 {

@@ -20,14 +20,14 @@ import (
 
 // presence is which attempts of blocks have been at which activations of this silo, and what they did
 // there, until their outcome is known.
-type presence struct {
+type attemptTable struct {
 	mu       sync.Mutex
 	attempts map[commit.Attempt]*attempt
 	// over has the addresses of the coordinators of the last attempts that were aborted: a call may arrive after the news
 	// of its attempt's end, and must not take what nobody would release.
-	over   link.Ended[string]
-	closed bool // the host has ended: no attempt is let in
-	kept   int  // what the attempts take of givenBytes
+	over        link.Ended[string]
+	closed      bool // the host has ended: no attempt is let in
+	cachedBytes int  // what the attempts take of givenBytes
 
 	spare []*attempt // cleared, and used again while they are in the processor's caches
 }
@@ -47,7 +47,7 @@ type attempt struct {
 	heard       time.Time // when it, or its coordinator, gave the last sign of life
 	missed      int       // so many questions since then were not answered
 
-	lockless *lockless // nil unless it has read without a lock
+	snapshot *snapshotReads // nil unless it has read without a lock
 }
 
 // visit is what one attempt did at one activation.
@@ -58,14 +58,14 @@ type visit struct {
 }
 
 // expect notes an attempt that may be wounded here though it has visited no grain.
-func (p *presence) expect(a commit.Attempt, coordinator string) {
+func (p *attemptTable) expect(a commit.Attempt, coordinator string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.get(a, coordinator)
 }
 
 // plans notes an attempt that has places in lines. It returns false if the attempt is over.
-func (p *presence) plans(a commit.Attempt, coordinator string) bool {
+func (p *attemptTable) plans(a commit.Attempt, coordinator string) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.isOver(a, coordinator) || p.closed {
@@ -75,12 +75,12 @@ func (p *presence) plans(a commit.Attempt, coordinator string) bool {
 	return true
 }
 
-func (p *presence) isOver(a commit.Attempt, coordinator string) bool {
+func (p *attemptTable) isOver(a commit.Attempt, coordinator string) bool {
 	by, over := p.over.Get(a)
 	return over && by == coordinator
 }
 
-func (p *presence) get(a commit.Attempt, coordinator string) *attempt {
+func (p *attemptTable) get(a commit.Attempt, coordinator string) *attempt {
 	at := p.attempts[a]
 	if at == nil {
 		if last := len(p.spare) - 1; last >= 0 {
@@ -95,7 +95,7 @@ func (p *presence) get(a commit.Attempt, coordinator string) *attempt {
 }
 
 // join notes that an attempt is about to run at an activation, or to wait for it; errOver: it must not.
-func (p *presence) join(a commit.Attempt, coordinator string, at *activation) error {
+func (p *attemptTable) join(a commit.Attempt, coordinator string, at *activation) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.isOver(a, coordinator) && !at.host.faults.admitLate.On() || p.closed {
@@ -113,7 +113,7 @@ func (p *presence) join(a commit.Attempt, coordinator string, at *activation) er
 
 // Over notes that the coordinator at that address has aborted an attempt.
 func (h *Host) Over(coordinator string, a commit.Attempt) {
-	p := &h.presence
+	p := &h.attempts
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if _, known := p.over.Get(a); !known {
@@ -121,17 +121,17 @@ func (h *Host) Over(coordinator string, a commit.Attempt) {
 	}
 }
 
-func (p *presence) age() {
+func (p *attemptTable) age() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.over.Age()
 	now := time.Now()
 	for _, t := range p.attempts {
-		p.forget(t, func(v commit.Loaded) bool { return !now.Before(v.Until) })
+		p.evict(t, func(v commit.Loaded) bool { return !now.Before(v.Until) })
 	}
 }
 
-func (p *presence) visit(t *attempt, at *activation) *visit {
+func (p *attemptTable) visit(t *attempt, at *activation) *visit {
 	for _, v := range t.visits {
 		if v.at == at {
 			return v
@@ -141,8 +141,8 @@ func (p *presence) visit(t *attempt, at *activation) *visit {
 	// that by the number.
 	number := at.host.epoch
 	if !at.host.faults.oneStay.On() {
-		number += uint64(at.host.number(at.at))
-		at.host.shards[at.at].visits.Add(1)
+		number += uint64(at.host.number(at.shard))
+		at.host.shards[at.shard].visits.Add(1)
 	}
 	v := &t.first
 	if len(t.visits) > 0 {
@@ -161,7 +161,7 @@ var (
 )
 
 // change changes the record of an attempt that is here; one that has ended meanwhile is left alone: errOver.
-func (p *presence) change(a commit.Attempt, at *activation, do func(*commit.Record) error) error {
+func (p *attemptTable) change(a commit.Attempt, at *activation, do func(*commit.Record) error) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	t := p.attempts[a]
@@ -174,7 +174,7 @@ func (p *presence) change(a commit.Attempt, at *activation, do func(*commit.Reco
 }
 
 // read notes which version of a state the attempt sees. It sees one: that is what the ledger validates.
-func (p *presence) read(a commit.Attempt, at *activation, r commit.Read) error {
+func (p *attemptTable) read(a commit.Attempt, at *activation, r commit.Read) error {
 	return p.change(a, at, func(rec *commit.Record) error {
 		for _, had := range rec.Reads {
 			switch {
@@ -190,7 +190,7 @@ func (p *presence) read(a commit.Attempt, at *activation, r commit.Read) error {
 	})
 }
 
-func (p *presence) wrote(a commit.Attempt, at *activation, w commit.Write) error {
+func (p *attemptTable) wrote(a commit.Attempt, at *activation, w commit.Write) error {
 	return p.change(a, at, func(rec *commit.Record) error {
 		writes := append([]commit.Write(nil), rec.Writes...) // records that were passed on are not changed
 		for i := range writes {
@@ -205,7 +205,7 @@ func (p *presence) wrote(a commit.Attempt, at *activation, w commit.Write) error
 	})
 }
 
-func (p *presence) operated(a commit.Attempt, at *activation, o commit.Operation) error {
+func (p *attemptTable) operated(a commit.Attempt, at *activation, o commit.Operation) error {
 	return p.change(a, at, func(rec *commit.Record) error {
 		rec.Ops = append(rec.Ops[:len(rec.Ops):len(rec.Ops)], o)
 		return nil
@@ -213,7 +213,7 @@ func (p *presence) operated(a commit.Attempt, at *activation, o commit.Operation
 }
 
 // record returns what the attempt did at the activation so far, for its block.
-func (p *presence) record(a commit.Attempt, at *activation) (commit.Record, bool) {
+func (p *attemptTable) record(a commit.Attempt, at *activation) (commit.Record, bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if t := p.attempts[a]; t != nil {
@@ -228,7 +228,7 @@ func (p *presence) record(a commit.Attempt, at *activation) (commit.Record, bool
 }
 
 // wounded notes that an attempt is to be stopped, and returns the address of its coordinator.
-func (p *presence) wounded(a commit.Attempt) (coordinator string, ok bool) {
+func (p *attemptTable) wounded(a commit.Attempt) (coordinator string, ok bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	t := p.attempts[a]
@@ -241,7 +241,7 @@ func (p *presence) wounded(a commit.Attempt) (coordinator string, ok bool) {
 
 // Coordinates says whether the coordinator of an attempt that is here is at addr.
 func (h *Host) Coordinates(addr string, a commit.Attempt) bool {
-	p := &h.presence
+	p := &h.attempts
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	t := p.attempts[a]
@@ -250,7 +250,7 @@ func (h *Host) Coordinates(addr string, a commit.Attempt) bool {
 
 // Tell takes a coordinator's notice about an attempt, as often as it comes.
 func (h *Host) Tell(n link.Notice) {
-	p := &h.presence
+	p := &h.attempts
 	p.mu.Lock()
 	t := p.attempts[n.Attempt]
 	if t == nil {
@@ -261,7 +261,7 @@ func (h *Host) Tell(n link.Notice) {
 	switch n.Kind {
 	case link.NoticeCommitted, link.NoticeAborted, link.NoticeLost:
 		delete(p.attempts, n.Attempt)
-		p.forget(t, func(commit.Loaded) bool { return true })
+		p.evict(t, func(commit.Loaded) bool { return true })
 		over = true
 	default:
 		t.heard, t.missed = time.Now(), 0
@@ -285,7 +285,7 @@ func (h *Host) Tell(n link.Notice) {
 	p.mu.Unlock()
 	forgo := false
 	for i := 0; i < len(visited) && applies; i++ {
-		forgo = visited[i].tell(n, reads) || forgo
+		forgo = visited[i].applyNotice(n, reads) || forgo
 	}
 	if leaves {
 		h.lines.leave(n.Attempt)
@@ -307,16 +307,16 @@ func (h *Host) ask() {
 		select {
 		case <-age.C:
 			backoff.Align(age, tuning.Get().OverFor)
-			h.presence.age()
+			h.attempts.age()
 			continue
 		case <-h.life.Done():
-			h.giveUp()
+			h.loseAll()
 			return
 		case <-tick.C:
 			backoff.Align(tick, h.AskAfter/2)
 		}
 		h.lines.tick()
-		silent, missed, wounded := h.presence.overdue(time.Now().Add(-h.AskAfter))
+		silent, missed, wounded := h.attempts.overdue(time.Now().Add(-h.AskAfter))
 		for a, coordinator := range wounded {
 			if !h.faults.forgetWounds.On() {
 				h.Blocks.Wound(coordinator, a)
@@ -333,8 +333,8 @@ func (h *Host) ask() {
 
 // giveUp ends all attempts that are here, when the host has ended: nobody will hear of them, and turns wait for what they
 // hold.
-func (h *Host) giveUp() {
-	p := &h.presence
+func (h *Host) loseAll() {
+	p := &h.attempts
 	p.mu.Lock()
 	p.closed = true
 	all := slices.Collect(maps.Keys(p.attempts))
@@ -347,7 +347,7 @@ func (h *Host) giveUp() {
 // overdue returns the attempts of which nothing was heard since that time and that are to be asked about, those whose
 // coordinators have not answered, and those that were wounded and are still here: the notice may have been lost. Each
 // comes with the address of its coordinator.
-func (p *presence) overdue(since time.Time) (silent, missed, wounded map[commit.Attempt]string) {
+func (p *attemptTable) overdue(since time.Time) (silent, missed, wounded map[commit.Attempt]string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	silent, missed, wounded = map[commit.Attempt]string{}, map[commit.Attempt]string{}, map[commit.Attempt]string{}
@@ -372,7 +372,7 @@ func (h *Host) askAbout(a commit.Attempt, coordinator string) {
 	ctx, cancel := context.WithTimeout(h.life, h.AskAfter)
 	defer cancel()
 	n, err := h.Blocks.Ask(ctx, coordinator, a)
-	h.presence.answered(a, err == nil)
+	h.attempts.answered(a, err == nil)
 	switch {
 	case h.faults.breakSilent.On():
 		h.Tell(link.Notice{Kind: link.NoticeLost, Attempt: a})
@@ -396,7 +396,7 @@ func (h *Host) isClient(addr string) bool {
 }
 
 // answered notes what became of a question.
-func (p *presence) answered(a commit.Attempt, ok bool) {
+func (p *attemptTable) answered(a commit.Attempt, ok bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if t := p.attempts[a]; t != nil {
@@ -413,7 +413,7 @@ func (p *presence) answered(a commit.Attempt, ok bool) {
 // The run of a silo is no more when the newest view has it as dead. Another run at its address answers for itself. Of
 // clients no view tells: one is gone when there was no sign of life for Silence, and two questions were not answered.
 func (h *Host) loseIfGone(a commit.Attempt, coordinator string) {
-	silent, missed := h.presence.silence(a)
+	silent, missed := h.attempts.silence(a)
 	gone := silent > h.Silence && missed > 1
 	if t := h.Views.Current(); t != nil {
 		if m, silo := t.At(coordinator); silo {
@@ -435,7 +435,7 @@ func (h *Host) lose(a commit.Attempt, coordinator string) {
 
 // silence is for how long nothing was heard of an attempt, nor of its coordinator, and how many questions were not
 // answered meanwhile.
-func (p *presence) silence(a commit.Attempt) (silent time.Duration, missed int) {
+func (p *attemptTable) silence(a commit.Attempt) (silent time.Duration, missed int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if t := p.attempts[a]; t != nil {

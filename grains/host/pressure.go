@@ -15,7 +15,7 @@ const (
 	// be reached if all of the heap were theirs. The collector needs the rest.
 	shortAbove, relievedAt = 0.75, 0.65
 	// restless grains, called a moment ago, stay whatever happens: they would be back at once.
-	restless = time.Second
+	minIdle = time.Second
 )
 
 // memoryLimit is what the process was given by GOMEMLIMIT or debug.SetMemoryLimit, 0: nothing.
@@ -68,7 +68,7 @@ func (h *Host) relieve(live, cycle uint64) {
 		h.each(func(a *activation) bool {
 			if ended < most && age(a.unusedFor(now)) >= least && h.retire(a, now, "memory is short") {
 				ended++
-				h.load.memory.Add(1)
+				h.limits.memory.Add(1)
 			}
 			return ended < most && !h.draining.Load()
 		})
@@ -84,7 +84,7 @@ type ages struct {
 
 // age is the class of an idle time; -1: it is none that counts.
 func age(idle time.Duration) int {
-	if idle < restless {
+	if idle < minIdle {
 		return -1
 	}
 	v := uint64(idle) >> 20 // about milliseconds

@@ -12,7 +12,7 @@ import (
 )
 
 // back says how a call that turns of its own grain wait for may run. The zero back is that of any other call.
-type back struct {
+type reentry struct {
 	// within is the turn that it runs inside of, 0 for none.
 	within commit.CallID
 	// of is a turn that waits for it without having the grain's turn: it is a part of that, and waits like
@@ -22,7 +22,7 @@ type back struct {
 
 // isPart says whether the turn that a call came back to is still under way, so that the call is a part of what
 // may finish where no turn starts any more; a.mu is held.
-func (a *activation) isPart(b back) bool {
+func (a *activation) isPart(b reentry) bool {
 	return b.within != 0 && a.turnstile.Has(b.within) || b.of != 0 && a.turnOf(b.of) != nil
 }
 
@@ -39,8 +39,8 @@ func (a *activation) turnOf(call commit.CallID) *turn {
 // back finds the turns of this grain that wait for the call. In one block it runs inside of the last of them.
 // Otherwise each must either have given the turn up for what it waits for, or read only, as the call does:
 // else the call would wait for ever.
-func (a *activation) back(t *turn, r *running) (b back, err error) {
-	if t.from == nil && len(t.chain) == 0 || a.host.faults.waitInCycles.On() || a.anywhere() {
+func (a *activation) findReentry(t *turn, r *request) (b reentry, err error) {
+	if t.from == nil && len(t.chain) == 0 || a.host.faults.waitInCycles.On() || a.isWorker() {
 		return b, nil // a worker has another activation for the call: see hire
 	}
 	blocked := false
@@ -48,17 +48,17 @@ func (a *activation) back(t *turn, r *running) (b back, err error) {
 		if l.Grain != a.id() {
 			continue
 		}
-		if l.InBlock && b == (back{}) && !blocked {
-			return back{within: l.Call}, nil
+		if l.InBlock && b == (reentry{}) && !blocked {
+			return reentry{within: l.Call}, nil
 		}
-		switch a.waits(l.Call, r) {
-		case gaveUp:
+		switch a.howWaits(l.Call, r) {
+		case waitsWithoutTurn:
 			b.of = l.Call
-		case reads:
+		case waitsReading:
 			if b.within == 0 {
 				b.within = l.Call
 			}
-		case holds:
+		case waitsWithTurn:
 			blocked = true
 		}
 	}
@@ -74,27 +74,27 @@ func (a *activation) back(t *turn, r *running) (b back, err error) {
 }
 
 // waiting is how a turn waits for a call that has come back.
-type waiting uint8
+type waitKind uint8
 
 const (
-	over   waiting = iota // it does not: it is not here any more
-	gaveUp                // without the turn
-	reads                 // with it, and neither changes anything
-	holds                 // with it
+	notWaiting       waitKind = iota // it does not: it is not here any more
+	waitsWithoutTurn                 // without the turn
+	waitsReading                     // with it, and neither changes anything
+	waitsWithTurn                    // with it
 )
 
-func (a *activation) waits(call commit.CallID, r *running) waiting {
-	a.wake()
-	defer a.rest()
+func (a *activation) howWaits(call commit.CallID, r *request) waitKind {
+	a.lock()
+	defer a.unlock()
 	switch t := a.turnOf(call); {
 	case t == nil:
-		return over
-	case t.state&away != 0:
-		return gaveUp
+		return notWaiting
+	case t.state&givenUp != 0:
+		return waitsWithoutTurn
 	case t.traits&readOnly != 0 && t.in == nil && r.shares():
-		return reads
+		return waitsReading
 	}
-	return holds
+	return waitsWithTurn
 }
 
 // waiters are the turns that wait for the call of t, which is made in block in; the innermost first.
@@ -119,7 +119,7 @@ func (t *turn) waiters(in *link.Branch) func(yield func(link.Link) bool) {
 
 // whileAway makes a call for which t gives the turn up, unless a block is open in it. The turn is back before
 // it returns.
-func (a *activation) whileAway(ctx context.Context, t *turn, call func() error) error {
+func (a *activation) withoutTurn(ctx context.Context, t *turn, call func() error) error {
 	if t.in == nil && wire.BlockOf(ctx) == nil && a.giveUp(t) {
 		defer a.comeBack(t, commit.Holder{})
 	}
@@ -129,30 +129,30 @@ func (a *activation) whileAway(ctx context.Context, t *turn, call func() error) 
 // giveUp gives the turn up for one more call of t; it does not where the turn must stay, nor inside of another one
 // that keeps it: nobody would be let in, and t would come back behind those who wait for that one.
 func (a *activation) giveUp(t *turn) bool {
-	a.wake()
-	for t.state&(away|left|closed|sharing|nested) == 0 && a.inside[len(a.inside)-1] != t.call {
+	a.lock()
+	for t.state&(givenUp|exited|pinned|sharing|nested) == 0 && a.inside[len(a.inside)-1] != t.call {
 		// A call that came back into the turn, and whose answer nobody waits for any more, still runs in it.
 		changed := a.change()
-		a.rest()
+		a.unlock()
 		<-changed
-		a.wake()
+		a.lock()
 	}
-	if t.state&(left|closed|nested) != 0 || t.out == math.MaxUint16 {
-		a.rest()
+	if t.state&(exited|pinned|nested) != 0 || t.callsOut == math.MaxUint16 {
+		a.unlock()
 		return false
 	}
-	t.out++
-	if t.state&away != 0 {
-		a.rest()
+	t.callsOut++
+	if t.state&givenUp != 0 {
+		a.unlock()
 		return true
 	}
-	t.state |= away
+	t.state |= givenUp
 	a.yielded++
 	a.inside = slices.DeleteFunc(a.inside, func(c commit.CallID) bool { return c == t.call })
-	a.tellChange()
+	a.notifyChange()
 	wounds := a.signal(a.turnstile.Leave(t.call))
-	a.rest()
-	a.act(wounds)
+	a.unlock()
+	a.wound(wounds)
 	return true
 }
 
@@ -160,62 +160,62 @@ func (a *activation) giveUp(t *turn) bool {
 // calls under way at a time it comes back when the last of them is over: until then some of t's code waits for a
 // call that may have to come back to the grain. By is the attempt that is about to begin in t, if any: it wounds younger ones.
 func (a *activation) comeBack(t *turn, by commit.Holder) {
-	a.wake()
-	defer a.rest()
-	t.out--
-	for t.state&away != 0 {
-		if t.out > 0 || t.state&coming != 0 {
+	a.lock()
+	defer a.unlock()
+	t.callsOut--
+	for t.state&givenUp != 0 {
+		if t.callsOut > 0 || t.state&returning != 0 {
 			changed := a.change()
-			a.rest()
+			a.unlock()
 			<-changed
-			a.wake()
+			a.lock()
 			continue
 		}
-		t.state |= coming
-		if !a.fetch(t, by) {
+		t.state |= returning
+		if !a.awaitReturn(t, by) {
 			return
 		}
-		t.state &^= coming
-		if t.out > 0 { // another call has begun meanwhile, on another goroutine
+		t.state &^= returning
+		if t.callsOut > 0 { // another call has begun meanwhile, on another goroutine
 			wounds := a.signal(a.turnstile.Leave(t.call))
-			a.tellChange()
-			a.rest()
-			a.act(wounds)
-			a.wake()
+			a.notifyChange()
+			a.unlock()
+			a.wound(wounds)
+			a.lock()
 			continue
 		}
-		a.isBack(t)
+		a.noteBack(t)
 	}
 }
 
 // isBack notes that t has the turn again; a.mu is held.
-func (a *activation) isBack(t *turn) {
-	t.state &^= away
+func (a *activation) noteBack(t *turn) {
+	t.state &^= givenUp
 	a.yielded--
 	a.inside = append(a.inside, t.call)
-	a.tellChange()
+	a.notifyChange()
 }
 
 // fetch waits for the turn for t, whose method runs, whatever happens meanwhile. It is false where the method
 // has returned. a.mu is held before and after, not in between.
-func (a *activation) fetch(t *turn, by commit.Holder) bool {
+func (a *activation) awaitReturn(t *turn, by commit.Holder) bool {
 	if a.host.faults.comeBackBeside.On() {
 		return true
 	}
 	granted, w, wounds := a.arriveAgain(t, by)
 	if w != nil {
-		w.back = true
+		w.returns = true
 	}
-	a.rest()
-	a.act(wounds)
+	a.unlock()
+	a.wound(wounds)
 	if !granted {
 		<-w.done
 	}
-	a.wake()
-	if t.state&left == 0 && !granted && !w.granted && !by.IsPlain() { // the attempt has ended meanwhile
-		return a.fetch(t, commit.Holder{})
+	a.lock()
+	if t.state&exited == 0 && !granted && !w.granted && !by.IsPlain() { // the attempt has ended meanwhile
+		return a.awaitReturn(t, commit.Holder{})
 	}
-	return t.state&left == 0
+	return t.state&exited == 0
 }
 
 // arriveAgain is arrive for a turn that was given up.
@@ -225,14 +225,14 @@ func (a *activation) arriveAgain(t *turn, by commit.Holder) (granted bool, w *wa
 	}
 	granted, out := a.turnstile.Resume(t.call, by)
 	if !granted {
-		w = a.wait(t.call)
+		w = a.addWaiter(t.call)
 	}
 	return granted, w, a.signal(out)
 }
 
 // abandon ends a turn that is over and was given up for calls that its method has not waited for; a.mu is held.
 func (a *activation) abandon(t *turn) {
-	t.state &^= away
+	t.state &^= givenUp
 	a.yielded--
 	if w := a.waiting[t.call]; w != nil {
 		delete(a.waiting, t.call)
@@ -243,23 +243,23 @@ func (a *activation) abandon(t *turn) {
 // own makes the turn t's own, and keeps it from being given up for calls: a block is about to be opened in it.
 // It comes back from the calls that are under way first. The error says that turns which wait for t have the
 // grain's turn too, or that t must not go on.
-func (a *activation) own(ctx context.Context, t *turn) error {
+func (a *activation) pin(ctx context.Context, t *turn) error {
 	a.takeBack(t)
-	a.wake()
-	for t.state&away != 0 {
+	a.lock()
+	for t.state&givenUp != 0 {
 		changed := a.change()
-		a.rest()
+		a.unlock()
 		<-changed
-		a.wake()
+		a.lock()
 	}
 	if t.state&sharing != 0 && t.state&nested != 0 {
-		a.rest()
+		a.unlock()
 		return &wire.CallError{To: a.id(), Method: t.method.Info().Name, Cause: wire.ErrCycle,
 			Detail: "an atomic block begins in a readonly method whose grain already waits for this call; begin it in the first method"}
 	}
-	t.state |= closed
+	t.state |= pinned
 	if t.state&sharing == 0 {
-		a.rest()
+		a.unlock()
 		return nil
 	}
 	t.state &^= sharing
@@ -268,31 +268,31 @@ func (a *activation) own(ctx context.Context, t *turn) error {
 	granted, out := a.turnstile.Alone(t.call)
 	var w *waiter
 	if !granted {
-		w = a.wait(t.call)
-		w.back = true
+		w = a.addWaiter(t.call)
+		w.returns = true
 	}
 	wounds := a.signal(out)
-	a.rest()
-	a.act(wounds)
+	a.unlock()
+	a.wound(wounds)
 	if !granted {
 		<-w.done
 	}
-	a.wake()
+	a.lock()
 	a.yielded--
 	a.inside = append(a.inside, t.call)
-	a.rest()
+	a.unlock()
 	if granted {
 		return nil
 	}
-	return a.goOn(ctx)
+	return a.mayContinue(ctx)
 }
 
 // disown says that the block is over; the turn stays t's own.
-func (a *activation) disown(t *turn) {
-	a.wake()
-	t.state &^= closed
-	a.tellChange()
-	a.rest()
+func (a *activation) unpin(t *turn) {
+	a.lock()
+	t.state &^= pinned
+	a.notifyChange()
+	a.unlock()
 }
 
 // Within says whether ctx is that of a turn here, or of one that a turn here waits for, and names the grain.
@@ -301,7 +301,7 @@ func (h *Host) Within(ctx context.Context) (grain wire.ID, ok bool) {
 		s, hash := h.shard(l.Grain)
 		s.mu.Lock()
 		at := []*activation{s.find(hash, l.Grain)}
-		if c := s.crews[l.Grain]; c != nil {
+		if c := s.pools[l.Grain]; c != nil {
 			at = slices.Clone(c.busy)
 		}
 		s.mu.Unlock()
@@ -309,9 +309,9 @@ func (h *Host) Within(ctx context.Context) (grain wire.ID, ok bool) {
 			if a == nil {
 				continue
 			}
-			a.wake()
+			a.lock()
 			ok = a.turnOf(l.Call) != nil
-			a.rest()
+			a.unlock()
 			if ok {
 				return l.Grain, true
 			}

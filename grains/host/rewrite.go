@@ -29,11 +29,11 @@ func (h *Host) Replace(ctx context.Context, id wire.ID, field states.Field, chan
 }
 
 func (h *Host) rewrite(ctx context.Context, id wire.ID, by string, r rewrite) error {
-	return h.bareTurn(ctx, id, by, func(a *activation) runner { r.a = a; return r })
+	return h.runWithoutGrain(ctx, id, by, func(a *activation) runner { r.a = a; return r })
 }
 
 // bareTurn takes a turn of a grain without activating it.
-func (h *Host) bareTurn(ctx context.Context, id wire.ID, by string, at func(*activation) runner) error {
+func (h *Host) runWithoutGrain(ctx context.Context, id wire.ID, by string, at func(*activation) runner) error {
 	kind := h.Kinds[id.Kind()].Grain()
 	if kind.ChoosesSlot() { // its state may be older than its directive
 		if err := h.Directory.Record(ctx, id, view.Slot(id)); err != nil {
@@ -41,16 +41,16 @@ func (h *Host) bareTurn(ctx context.Context, id wire.ID, by string, at func(*act
 		}
 	}
 	for {
-		a, err := h.reach(id, kind)
+		a, err := h.findOrCreate(id, kind)
 		if err != nil {
 			return err
 		}
-		v, err := a.run(ctx, &running{method: ownTurn, name: by, what: at(a), own: true, bare: true})
+		v, err := a.run(ctx, &request{method: hostMethod, name: by, what: at(a), internal: true, withoutGrain: true})
 		if v == notRun {
-			err = h.notRun(a, err)
+			err = h.afterNotRun(a, err)
 		}
 		if err != errEnded {
-			if a.endIfBare() {
+			if a.endIfUnused() {
 				h.discard(a, "only "+by+" has used it")
 			}
 			return err
@@ -62,13 +62,13 @@ func (h *Host) bareTurn(ctx context.Context, id wire.ID, by string, at func(*act
 }
 
 // endIfBare ends an activation whose grain was never activated, if nothing runs or waits there.
-func (a *activation) endIfBare() bool {
-	a.wake()
-	defer a.rest()
+func (a *activation) endIfUnused() bool {
+	a.lock()
+	defer a.unlock()
 	if a.phase != serving || a.impl != nil || len(a.turns) > 0 || !a.turnstile.Idle() {
 		return false
 	}
-	_ = a.end() // nobody waits
+	_ = a.refuseCalls() // nobody waits
 	return true
 }
 
@@ -83,9 +83,9 @@ type rewrite struct {
 // Run implements runner.
 func (r rewrite) Run(ctx context.Context, _ any) error {
 	a, owner := r.a, r.a.owner()
-	a.wake()
+	a.lock()
 	active := a.impl != nil || len(a.turns) > 1 // OnActivate may have given its turn up
-	a.rest()
+	a.unlock()
 	if active { // even a load may change the version
 		a.host.rewritten.add(a, r.field.Number, false)
 	}
@@ -97,7 +97,7 @@ func (r rewrite) Run(ctx context.Context, _ any) error {
 	if err != nil || value == nil {
 		return err
 	}
-	if err := a.goOn(ctx); err != nil {
+	if err := a.mayContinue(ctx); err != nil {
 		return err
 	}
 	if active && r.replaces { // also if the save fails, because it may have arrived

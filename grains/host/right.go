@@ -36,16 +36,16 @@ func (h *Host) newest() *view.Table {
 
 // activate says whether an activation of id may begin here, and under which grant; the error is a
 // *view.Refusal.
-func (h *Host) activate(id wire.ID) (view.Grant, error) {
+func (h *Host) grantFor(id wire.ID) (view.Grant, error) {
 	g, err := h.Standing().ActivateIn(h.clock(), id.Kind(), h.Slot(id))
-	if h.faults.activateAnything.On() && lost(err) {
+	if h.faults.activateAnything.On() && isGrantLost(err) {
 		return g, nil
 	}
 	return g, err
 }
 
 // lost says that an error is the refusal of a grant that is not held any more, or is on its way out.
-func lost(err error) bool {
+func isGrantLost(err error) bool {
 	r, ok := err.(*view.Refusal)
 	return ok && r.Reason != view.NoLease && r.Reason != view.Behind && r.Reason != view.Starting
 }
@@ -54,12 +54,12 @@ func lost(err error) bool {
 // no successor. At is when that was asked. A call inside of another turn of the grain is a part of that turn, which
 // may finish where no turn starts any more. Errors are errEnded, *view.Refusal and *view.StaleToken; nothing was
 // executed.
-func (a *activation) begin(standing *view.Standing, by view.Grant, inside bool) (at time.Duration, err error) {
+func (a *activation) mayBegin(standing *view.Standing, by view.Grant, inside bool) (at time.Duration, err error) {
 	h := a.host
 	if inside && a.isDropped() { // and with it what the call is a part of
 		return 0, errEnded
 	}
-	if a.anywhere() {
+	if a.isWorker() {
 		return h.clock(), h.admits(by)
 	}
 	if at = h.clock(); inside {
@@ -67,7 +67,7 @@ func (a *activation) begin(standing *view.Standing, by view.Grant, inside bool) 
 	} else {
 		err = standing.Begin(at, a.grant())
 	}
-	if err != nil && !(h.faults.serveAnything.On() && lost(err)) {
+	if err != nil && !(h.faults.serveAnything.On() && isGrantLost(err)) {
 		return at, err
 	}
 	return at, h.admits(by)
@@ -82,12 +82,12 @@ func (h *Host) admits(by view.Grant) error {
 }
 
 // resume says whether a turn of the activation may go on.
-func (a *activation) resume() error {
-	if a.anywhere() {
+func (a *activation) checkGrant() error {
+	if a.isWorker() {
 		return nil
 	}
 	err := a.host.Standing().Resume(a.host.clock(), a.grant())
-	if a.host.faults.serveAnything.On() && lost(err) {
+	if a.host.faults.serveAnything.On() && isGrantLost(err) {
 		return nil
 	}
 	return err
@@ -95,7 +95,7 @@ func (a *activation) resume() error {
 
 // goOn says whether something may be done, and whether what was waited for counts, for ctx through the
 // activation. Once it has refused a turn, it refuses it for good.
-func (a *activation) goOn(ctx context.Context) error {
+func (a *activation) mayContinue(ctx context.Context) error {
 	t := turnOf(ctx)
 	if t != nil {
 		if err := t.isLost(); err != nil {
@@ -106,10 +106,10 @@ func (a *activation) goOn(ctx context.Context) error {
 	if own {
 		a.checkOneBlock(ctx, t)
 	}
-	if !own && a.losing() { // on behalf of a turn that must not go on, or beside it
+	if !own && a.isLosing() { // on behalf of a turn that must not go on, or beside it
 		return fmt.Errorf("%s: it was lost, or a turn that has not ended yet has lost it: %w", a.id(), wire.ErrFenced)
 	}
-	err := a.resume()
+	err := a.checkGrant()
 	switch {
 	case err == nil:
 		return nil
@@ -121,9 +121,9 @@ func (a *activation) goOn(ctx context.Context) error {
 
 // losing says whether a turn that must not go on is not over yet, or the activation is not this silo's any more:
 // others may have heard of that before this one does.
-func (a *activation) losing() bool {
-	a.wake()
-	defer a.rest()
+func (a *activation) isLosing() bool {
+	a.lock()
+	defer a.unlock()
 	return a.dropped || slices.ContainsFunc(a.turns, func(t *turn) bool { return t.isLost() != nil })
 }
 
@@ -133,13 +133,13 @@ func fenced(id wire.ID, why error) error {
 }
 
 // reply says whether the reply of a turn may leave. Began is the standing under which the turn began.
-func (a *activation) reply(t *turn, began *view.Standing) error {
+func (a *activation) mayReply(t *turn, began *view.Standing) error {
 	if err := t.isLost(); err != nil {
 		return err
 	}
 	now := a.host.clock()
-	t.looked = max(now, 0) // a lease that is not looked at has no time
-	if a.anywhere() {
+	t.repliedAt = max(now, 0) // a lease that is not looked at has no time
+	if a.isWorker() {
 		return nil
 	}
 	standing := a.host.Standing()
@@ -147,7 +147,7 @@ func (a *activation) reply(t *turn, began *view.Standing) error {
 		return nil
 	}
 	err := standing.Reply(now, a.grant())
-	if err == nil || a.host.faults.serveAnything.On() && lost(err) {
+	if err == nil || a.host.faults.serveAnything.On() && isGrantLost(err) {
 		return nil
 	}
 	return t.lose(err)
@@ -155,7 +155,7 @@ func (a *activation) reply(t *turn, began *view.Standing) error {
 
 // isLost says why the turn must not go on, if that was found out.
 func (t *turn) isLost() error {
-	if own := t.own.Load(); own != nil && own.why.Load() != nil {
+	if own := t.ownContext.Load(); own != nil && own.why.Load() != nil {
 		return *own.why.Load()
 	}
 	return nil
@@ -191,9 +191,9 @@ func (t *turn) lose(why error) error {
 
 // revoke ends all turns of the activation as lose does.
 func (a *activation) revoke(why error) {
-	a.wake()
-	turns, deputy := slices.Clone(a.turns), a.deputy
-	a.rest()
+	a.lock()
+	turns, deputy := slices.Clone(a.turns), a.secondary
+	a.unlock()
 	if deputy != nil {
 		deputy.revoke(why)
 	}

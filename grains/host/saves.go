@@ -62,7 +62,7 @@ func (a *activation) loadSaved(ctx context.Context, all []wire.Saved) error {
 func (a *activation) loadRest(ctx context.Context, c wire.Continued) error {
 	for {
 		next := c.Next()
-		if r, ok := c.(wire.Rebuilt); ok && r.Unsaved(next == nil) && a.goOn(ctx) == nil {
+		if r, ok := c.(wire.Rebuilt); ok && r.Unsaved(next == nil) && a.mayContinue(ctx) == nil {
 			_ = a.store(ctx, r, false) // without it the next activation has more to load, which store reports
 		}
 		if next == nil {
@@ -76,10 +76,10 @@ func (a *activation) loadRest(ctx context.Context, c wire.Continued) error {
 
 // Look implements wire.Activation.
 func (a *activation) Look(ctx context.Context, s wire.Saved) error {
-	if err := a.goOn(ctx); err != nil {
+	if err := a.mayContinue(ctx); err != nil {
 		return err
 	}
-	return a.after(ctx, a.loadSaved(ctx, []wire.Saved{s}))
+	return a.afterWait(ctx, a.loadSaved(ctx, []wire.Saved{s}))
 }
 
 // Restore implements wire.Activation.
@@ -87,7 +87,7 @@ func (a *activation) Restore(ctx context.Context, s wire.Saved) error {
 	if err := a.maySave(ctx, s); err != nil {
 		return err
 	}
-	return a.after(ctx, a.loadSaved(ctx, []wire.Saved{s}))
+	return a.afterWait(ctx, a.loadSaved(ctx, []wire.Saved{s}))
 }
 
 // maySave says why ctx's turn must not change a field of durable state.
@@ -100,13 +100,13 @@ func (a *activation) maySave(ctx context.Context, s wire.Saved) error {
 	case wire.BlockOf(ctx) != nil, own && t.opened.Load() != nil:
 		err = wire.ErrSaveInBlock
 	default:
-		return a.goOn(ctx)
+		return a.mayContinue(ctx)
 	}
 	return fmt.Errorf("state %s of %s: %w", s.Name(), a.id(), err)
 }
 
 // saves is how often a save is tried whose predecessor was in doubt: that one may arrive meanwhile.
-const saves = 3
+const saveTries = 3
 
 // Save implements wire.Activation.
 func (a *activation) Save(ctx context.Context, s wire.Saved, clear bool) error {
@@ -152,7 +152,7 @@ func (a *activation) store(ctx context.Context, s wire.Saved, clear bool) (err e
 	switch {
 	case err == nil:
 		s.Is(version)
-		return a.after(ctx, nil)
+		return a.afterWait(ctx, nil)
 	case errors.Is(err, states.ErrFenced):
 		why := fmt.Errorf("%s: %w: %w", a.id(), err, wire.ErrFenced)
 		a.drop(why)
@@ -162,7 +162,7 @@ func (a *activation) store(ctx context.Context, s wire.Saved, clear bool) (err e
 	default:
 		s.Lost()
 	}
-	return a.after(ctx, fmt.Errorf("saving state %s of %s: %w", s.Name(), a.id(), err))
+	return a.afterWait(ctx, fmt.Errorf("saving state %s of %s: %w", s.Name(), a.id(), err))
 }
 
 func (a *activation) save(ctx context.Context, s wire.Saved, value []byte) (version string, err error) {
@@ -181,7 +181,7 @@ func (a *activation) save(ctx context.Context, s wire.Saved, value []byte) (vers
 			version = records[0].Version
 		}
 		saved, err := a.host.States.Save(ctx, a.owner(), fieldOf(s), states.Record{Version: version, Value: value})
-		if !s.Doubt() || tries == saves || !errors.Is(err, states.ErrChanged) {
+		if !s.Doubt() || tries == saveTries || !errors.Is(err, states.ErrChanged) {
 			return saved, err
 		}
 	}
@@ -189,8 +189,8 @@ func (a *activation) save(ctx context.Context, s wire.Saved, value []byte) (vers
 
 // Field implements wire.Activation.
 func (a *activation) Field(number uint32, made func() wire.Cell) wire.Cell {
-	a.wake()
-	defer a.rest()
+	a.lock()
+	defer a.unlock()
 	for _, c := range a.cells {
 		if c.key.State == number {
 			return c.Cell

@@ -10,13 +10,13 @@ import (
 )
 
 // sealing counts the goroutines of seals, until Stop.
-type sealing struct {
+type sealGroup struct {
 	mu      sync.Mutex
 	running sync.WaitGroup
 	over    bool
 }
 
-func (s *sealing) begin(f func()) {
+func (s *sealGroup) begin(f func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if !s.over {
@@ -25,7 +25,7 @@ func (s *sealing) begin(f func()) {
 }
 
 // stop lets no other seal begin; the activations of those that have begun end by Stop's doing.
-func (s *sealing) stop() {
+func (s *sealGroup) stop() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.over = true
@@ -67,11 +67,11 @@ func (h *Host) seal(rows []view.Row, drained func([]view.Row)) {
 	ends := 0
 	for _, a := range all {
 		i, ok := at[kindSlot{a.id().Kind(), int(a.slot)}]
-		if !ok || a.anywhere() {
+		if !ok || a.isWorker() {
 			continue
 		}
 		if h.faults.drainAtOnce.On() {
-			h.leave(a, "its slot moves to another silo")
+			h.stopInBackground(a, "its slot moves to another silo")
 			continue
 		}
 		left[i]++
@@ -116,7 +116,7 @@ func (h *Host) seal(rows []view.Row, drained func([]view.Row)) {
 	}
 }
 
-var errOverstayed = errors.New("its slot moves to another silo, which has waited for the turn to end for long enough")
+var errTurnTooLong = errors.New("its slot moves to another silo, which has waited for the turn to end for long enough")
 
 // finishOrDrop stops an activation, and drops it where its turns do not end in time: whatever they do from then
 // on has no effect, so that its slot may be given away, and the others that are sealed with it.
@@ -132,7 +132,7 @@ func (h *Host) finishOrDrop(a *activation, e ending) {
 	case <-finished:
 	case <-timer.C:
 		h.Logger.Warn("a turn keeps its grain from moving: it has no effect any more, and its caller is told that the outcome is unknown", "grain", a.id().String(), "after", h.FinishWithin)
-		a.drop(errOverstayed)
+		a.drop(errTurnTooLong)
 	}
 }
 

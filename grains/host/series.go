@@ -10,12 +10,12 @@ import (
 
 // runSeries is run for a try with a wire.Series. Each call has a turn of its own, so other calls, interceptors, timeouts and
 // fences treat it as if it had come alone. The results are those of the last call that has run.
-func (a *activation) runSeries(ctx context.Context, r running) (verdict, error) {
+func (a *activation) runSeries(ctx context.Context, r request) (verdict, error) {
 	series, began := r.background.Series, time.Now()
-	first, _ := r.what.(*served)
+	first, _ := r.what.(*encodedCall)
 	local, _ := r.what.(wire.Invocation)
 	if local != nil {
-		first = &served{method: r.method, args: local.AppendArgs(nil)}
+		first = &encodedCall{method: r.method, args: local.AppendArgs(nil)}
 		r.what = first
 	}
 	v, err := a.run(ctx, &r)
@@ -23,10 +23,10 @@ func (a *activation) runSeries(ctx context.Context, r running) (verdict, error) 
 		if v != ran || err != nil {
 			break
 		}
-		if taken, _ := wire.TakeBool[bool](first.result); !taken || !a.goesOnWithSeries(ctx, began) {
+		if taken, _ := wire.TakeBool[bool](first.result); !taken || !a.continuesSeries(ctx, began) {
 			break
 		}
-		next := &served{method: r.method, args: args}
+		next := &encodedCall{method: r.method, args: args}
 		r.what = next
 		series.Passed.Add(1) // before the call: a caller on this silo may give up on it
 		if v, err = a.run(ctx, &r); v == notRun {
@@ -37,7 +37,7 @@ func (a *activation) runSeries(ctx context.Context, r running) (verdict, error) 
 		first.result, first.bad = next.result, next.bad
 	}
 	if local != nil && v == ran {
-		if f, ok := err.(*failure); ok {
+		if f, ok := err.(*encodedError); ok {
 			err = wire.MethodError(f.error, r.method.ErrorTable())
 		} else if err == nil {
 			err = local.DecodeResult(first.result)
@@ -47,7 +47,7 @@ func (a *activation) runSeries(ctx context.Context, r running) (verdict, error) 
 }
 
 // goesOnWithSeries says whether the next call of a series may begin. Only the sender knows which of its events were deleted.
-func (a *activation) goesOnWithSeries(ctx context.Context, began time.Time) bool {
+func (a *activation) continuesSeries(ctx context.Context, began time.Time) bool {
 	if time.Since(began) >= tuning.Get().SeriesTime || ctx.Err() != nil || a.host.draining.Load() {
 		return false
 	}

@@ -11,7 +11,7 @@ import (
 
 func TestAShardFindsGrainsWhoseHashesCollide(t *testing.T) {
 	t.Parallel()
-	s, random := &shard{all: map[uint32]uint32{}}, rand.New(rand.NewPCG(1, 1))
+	s, random := &shard{byTag: map[uint32]uint32{}}, rand.New(rand.NewPCG(1, 1))
 	var want [40]*activation
 	for range 5000 {
 		i := random.IntN(len(want))

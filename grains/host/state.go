@@ -17,7 +17,7 @@ func (a *activation) branchIn(ctx context.Context, missing error) (*turn, *link.
 	t := turnOf(ctx)
 	in := link.BranchOf(wire.BlockOf(ctx))
 	switch {
-	case in != nil && t != nil && t.activation == a && t.traits&leaving == 0:
+	case in != nil && t != nil && t.activation == a && t.traits&inOnDeactivate == 0:
 		return t, in, nil
 	case t != nil && t.activation == a && t.opened.Load() != nil, in != nil:
 		return t, nil, wire.ErrOutsideBlock
@@ -37,34 +37,34 @@ func (a *activation) Touch(ctx context.Context, field wire.Cell, update bool) er
 	if err != nil {
 		return fmt.Errorf("state %s of %s: %w", field.Name(), a.id(), err)
 	}
-	if err := a.goOn(ctx); err != nil {
+	if err := a.mayContinue(ctx); err != nil {
 		return err
 	}
 	if in.Mode&link.ModeCut != 0 {
-		return a.readCut(ctx, t, in, field, update)
+		return a.readSnapshot(ctx, t, in, field, update)
 	}
-	if err := a.lock(ctx, t, in); err != nil {
+	if err := a.lockStates(ctx, t, in); err != nil {
 		return fmt.Errorf("state %s of %s: %w", field.Name(), a.id(), err)
 	}
-	a.wake()
+	a.lock()
 	c := a.cell(field)
 	if a.host.faults.loadTwice.On() && c.owner == in.Holder.Attempt && !c.dirty {
 		c.versions.Unknown()
 	}
-	if err := a.readable(ctx, c, in, update); err != nil {
-		a.rest()
+	if err := a.awaitReadable(ctx, c, in, update); err != nil {
+		a.unlock()
 		return a.doom(in, field, err)
 	}
 	if c.owner != in.Holder.Attempt { // a draft of an attempt that was given up
 		c.Discard()
 		c.owner, c.dirty, c.draft, c.inPlan = in.Holder.Attempt, false, nil, in.Mode&link.ModePlanned != 0
-		if a.deputy != nil && c.key.State == wire.ReminderState && !c.versions.Tentative() {
-			a.relieve(c)
+		if a.secondary != nil && c.key.State == wire.ReminderState && !c.versions.Tentative() {
+			a.recallSecondary(c)
 		}
 	}
 	version, known := c.versions.Current()
 	drafted := c.dirty
-	a.rest()
+	a.unlock()
 	if !known && drafted { // loading it again would lose the draft
 		return a.doom(in, field, errTwoVersions)
 	}
@@ -73,13 +73,13 @@ func (a *activation) Touch(ctx context.Context, field wire.Cell, update bool) er
 			return fmt.Errorf("loading state %s of %s: %w", field.Name(), a.id(), err)
 		}
 	}
-	if err := a.goOn(ctx); err != nil { // it may have waited for the lock, or the ledger
+	if err := a.mayContinue(ctx); err != nil { // it may have waited for the lock, or the ledger
 		return err
 	}
 	if version == in.Holder.Attempt { // a client has used an id again: one name must not stand for two values
 		return a.doom(in, field, errTwoVersions)
 	}
-	if err := a.host.presence.read(in.Holder.Attempt, a, commit.Read{Key: c.key, Version: version}); err != nil {
+	if err := a.host.attempts.read(in.Holder.Attempt, a, commit.Read{Key: c.key, Version: version}); err != nil {
 		return a.doom(in, field, err)
 	}
 	if !a.host.faults.forgetReads.On() {
@@ -99,29 +99,29 @@ func (a *activation) doom(in *link.Branch, field wire.Cell, why error) error {
 var errNoLock = fmt.Errorf("the attempt is over, or the activation ends: %w", wire.ErrAborted)
 
 // lock waits for the lock of the grain's state.
-func (a *activation) lock(ctx context.Context, t *turn, in *link.Branch) error {
-	if err := a.host.presence.join(in.Holder.Attempt, in.Coordinator, a); err != nil {
+func (a *activation) lockStates(ctx context.Context, t *turn, in *link.Branch) error {
+	if err := a.host.attempts.join(in.Holder.Attempt, in.Coordinator, a); err != nil {
 		return err
 	}
-	a.wake()
-	if a.outwaited { // an older block waits until the turns that are left have gone
-		a.rest()
+	a.lock()
+	if a.woundedAtEnd { // an older block waits until the turns that are left have gone
+		a.unlock()
 		in.Doom(errNoLock)
 		return errNoLock
 	}
 	if a.turnstile.Passed(in.Holder.Attempt) {
-		a.rest()
-		in.Doom(errPassed)
-		return errPassed
+		a.unlock()
+		in.Doom(errReleased)
+		return errReleased
 	}
 	granted, out := a.turnstile.Lock(t.call, in.Holder)
 	var w *waiter
 	if !granted {
-		w = a.wait(t.call)
+		w = a.addWaiter(t.call)
 	}
 	wounds := a.signal(out)
-	a.rest()
-	a.act(wounds)
+	a.unlock()
+	a.wound(wounds)
 	if !granted {
 		switch err := a.await(ctx, t.call, w, 0); err {
 		case nil:
@@ -151,10 +151,10 @@ func (a *activation) load(ctx context.Context, c *cell) (version commit.Attempt,
 	if err := c.Load(c.stored(version, value)); err != nil {
 		return version, fmt.Errorf("the stored state is not what this silo's version of the type can decode: %w", &wire.DecodeFailure{Err: err})
 	}
-	a.wake()
-	defer a.rest()
+	a.lock()
+	defer a.unlock()
 	c.versions.Loaded(version)
-	c.base = large(value)
+	c.base = patchBase(value)
 	return version, nil
 }
 
@@ -167,7 +167,7 @@ func (c *cell) stored(version commit.Attempt, value []byte) []byte {
 }
 
 // large returns an encoding if it is worth keeping for a patch.
-func large(value []byte) []byte {
+func patchBase(value []byte) []byte {
 	if len(value) < commit.PatchFrom || !tuning.Get().Patches {
 		return nil
 	}
@@ -183,12 +183,12 @@ func (a *activation) drafted() bool {
 // write returns the draft of a cell as it travels: as a patch, if that is much smaller.
 func (a *activation) write(c *cell, in *link.Branch) commit.Write {
 	w := commit.Write{Key: c.key, Value: c.AppendDraft(make([]byte, 0, 64))}
-	a.wake()
+	a.lock()
 	base := c.base
 	if c.owner == in.Holder.Attempt {
-		c.draft = large(w.Value)
+		c.draft = patchBase(w.Value)
 	}
-	a.rest()
+	a.unlock()
 	// A value must fit one message, or no other silo could load it.
 	if base != nil && in.Mode&link.ModeChecks != 0 && len(w.Value) <= a.host.Limit-patchSlack {
 		if patch, ok := commit.Diff(base, w.Value); ok {
@@ -218,7 +218,7 @@ func (a *activation) Change(ctx context.Context, d wire.Draft) error {
 	if err != nil {
 		return err
 	}
-	if err := a.goOn(ctx); err != nil {
+	if err := a.mayContinue(ctx); err != nil {
 		return err
 	}
 	_, deletes := d.(wire.Deletion)
@@ -226,7 +226,7 @@ func (a *activation) Change(ctx context.Context, d wire.Draft) error {
 		return fmt.Errorf("state %s of %s: %w", d.Name(), a.id(), errNoDeletes)
 	}
 	attempt := in.Holder.Attempt
-	a.wake()
+	a.lock()
 	c := a.cell(d)
 	by, _ := a.turnstile.Held()
 	holds := by.Attempt == attempt && c.owner == attempt
@@ -234,7 +234,7 @@ func (a *activation) Change(ctx context.Context, d wire.Draft) error {
 	if taken {
 		c.dirty, c.deletes, c.draft = true, deletes, nil
 	}
-	a.rest()
+	a.unlock()
 	switch {
 	case !holds:
 		return a.doom(in, d, errOver)
@@ -245,7 +245,7 @@ func (a *activation) Change(ctx context.Context, d wire.Draft) error {
 	if !deletes {
 		w = a.write(c, in)
 	}
-	if err := a.host.presence.wrote(attempt, a, w); err != nil {
+	if err := a.host.attempts.wrote(attempt, a, w); err != nil {
 		return a.doom(in, d, err)
 	}
 	a.reportOwn(t, in)
@@ -261,7 +261,7 @@ func (a *activation) reportOwn(t *turn, in *link.Branch) {
 
 // report hands what the activation has done for the attempt to the branch.
 func (a *activation) report(in *link.Branch) {
-	r, ok := a.host.presence.record(in.Holder.Attempt, a)
+	r, ok := a.host.attempts.record(in.Holder.Attempt, a)
 	if !ok {
 		in.Doom(fmt.Errorf("%s: %w", a.id(), errOver))
 		return
@@ -279,20 +279,20 @@ func (a *activation) Mutate(ctx context.Context, variable wire.ID, op []byte) er
 	if err != nil {
 		return fmt.Errorf("variable %s: %w", variable, err)
 	}
-	if err := a.goOn(ctx); err != nil {
+	if err := a.mayContinue(ctx); err != nil {
 		return err
 	}
 	if in == nil {
 		err := a.host.Engine.Mutate(ctx, variable, op)
-		return a.after(ctx, err)
+		return a.afterWait(ctx, err)
 	}
 	o, err := a.host.Prepare(ctx, variable, op)
-	if err := a.after(ctx, err); err != nil {
+	if err := a.afterWait(ctx, err); err != nil {
 		return err
 	}
-	err = a.host.presence.join(in.Holder.Attempt, in.Coordinator, a)
+	err = a.host.attempts.join(in.Holder.Attempt, in.Coordinator, a)
 	if err == nil {
-		err = a.host.presence.operated(in.Holder.Attempt, a, o)
+		err = a.host.attempts.operated(in.Holder.Attempt, a, o)
 	}
 	if err != nil {
 		in.Doom(fmt.Errorf("variable %s: %w", variable, err))
@@ -307,13 +307,13 @@ func (a *activation) DeleteVariable(ctx context.Context, variable wire.ID) error
 	if err := a.mayAct(ctx); err != nil {
 		return fmt.Errorf("variable %s: %w", variable, err)
 	}
-	return a.after(ctx, wire.DeleteVariable(ctx, a.host.Engine, variable))
+	return a.afterWait(ctx, wire.DeleteVariable(ctx, a.host.Engine, variable))
 }
 
 // KeysToDelete implements wire.VariableDeleter.
 func (a *activation) KeysToDelete(ctx context.Context, prefix wire.ID) ([]string, error) {
 	keys, err := wire.KeysToDelete(ctx, a.host.Engine, prefix)
-	return keys, a.after(ctx, err)
+	return keys, a.afterWait(ctx, err)
 }
 
 // Revoke implements wire.Revoker.
@@ -321,7 +321,7 @@ func (a *activation) Revoke(ctx context.Context, principal string) error {
 	if err := a.mayAct(ctx); err != nil {
 		return fmt.Errorf("revoke %q: %w", principal, err)
 	}
-	return a.after(ctx, wire.Revoke(ctx, a.host.Engine, principal))
+	return a.afterWait(ctx, wire.Revoke(ctx, a.host.Engine, principal))
 }
 
 // mayAct says why ctx's turn must not begin something that no block undoes.
@@ -329,12 +329,12 @@ func (a *activation) mayAct(ctx context.Context) error {
 	if _, _, err := a.branchIn(ctx, nil); err != nil {
 		return err
 	}
-	return a.goOn(ctx)
+	return a.mayContinue(ctx)
 }
 
 // after is what a wait inside of ctx's turn has come to: its own error, unless the turn must not go on.
-func (a *activation) after(ctx context.Context, err error) error {
-	if lost := a.goOn(ctx); lost != nil {
+func (a *activation) afterWait(ctx context.Context, err error) error {
+	if lost := a.mayContinue(ctx); lost != nil {
 		return lost
 	}
 	return err
@@ -342,25 +342,25 @@ func (a *activation) after(ctx context.Context, err error) error {
 
 // Read implements wire.Engine.
 func (a *activation) Read(ctx context.Context, variable wire.ID, use func(wire.Object)) error {
-	return a.after(ctx, a.host.Engine.Read(ctx, variable, use))
+	return a.afterWait(ctx, a.host.Engine.Read(ctx, variable, use))
 }
 
 // Keys implements wire.Engine.
 func (a *activation) Keys(ctx context.Context, family string) ([]string, error) {
 	keys, err := a.host.Engine.Keys(ctx, family)
-	return keys, a.after(ctx, err)
+	return keys, a.afterWait(ctx, err)
 }
 
 // Follow implements wire.Engine.
 func (a *activation) Follow(ctx context.Context, node string) (wire.Followed, error) {
 	f, err := a.host.Engine.Follow(ctx, node)
-	return f, a.after(ctx, err)
+	return f, a.afterWait(ctx, err)
 }
 
 // Outcome implements wire.Engine.
 func (a *activation) Outcome(ctx context.Context, id wire.BlockID) (wire.Outcome, error) {
 	o, err := a.host.Engine.Outcome(ctx, id)
-	return o, a.after(ctx, err)
+	return o, a.afterWait(ctx, err)
 }
 
 // Hosted implements wire.Engine.
@@ -377,7 +377,7 @@ func (a *activation) Call(ctx context.Context, to wire.ID, c wire.Invocation) er
 }
 
 func (a *activation) call(ctx context.Context, to wire.ID, c wire.Invocation, root wire.BlockID, retry bool) error {
-	if err := a.goOn(ctx); err != nil {
+	if err := a.mayContinue(ctx); err != nil {
 		return err
 	}
 	t := turnOf(ctx)
@@ -388,9 +388,9 @@ func (a *activation) call(ctx context.Context, to wire.ID, c wire.Invocation, ro
 		}
 	}
 	if own && t.traits&reentrant != 0 && !c.Traits().OneWay {
-		return a.after(ctx, a.whileAway(ctx, t, func() error { return a.host.call(ctx, a, to, c, root, retry) }))
+		return a.afterWait(ctx, a.withoutTurn(ctx, t, func() error { return a.host.call(ctx, a, to, c, root, retry) }))
 	}
-	return a.after(ctx, a.host.call(ctx, a, to, c, root, retry))
+	return a.afterWait(ctx, a.host.call(ctx, a, to, c, root, retry))
 }
 
 // Atomic begins a block in the grain's turn, or joins the one that ctx is inside of.
@@ -400,10 +400,10 @@ func (a *activation) Atomic(ctx context.Context, c wire.Closure) error {
 		return c.Run(ctx)
 	}
 	if t != nil && t.isOneBlock() {
-		t.done.set(hasBlock)
-		defer t.done.set(hadBlock)
+		t.marks.set(blockBegan)
+		defer t.marks.set(blockEnded)
 	}
-	if err := a.goOn(ctx); err != nil {
+	if err := a.mayContinue(ctx); err != nil {
 		return err
 	}
 	run := c.Run
@@ -411,28 +411,28 @@ func (a *activation) Atomic(ctx context.Context, c wire.Closure) error {
 		if err := run(ctx); err != nil {
 			return err
 		}
-		return a.goOn(ctx) // else what the function has waited for last would be submitted
+		return a.mayContinue(ctx) // else what the function has waited for last would be submitted
 	}
-	if t == nil || t.activation != a || t.traits&leaving != 0 {
+	if t == nil || t.activation != a || t.traits&inOnDeactivate != 0 {
 		// A goroutine that outlives the turn, another grain's Caller, or OnDeactivate: there is no turn to give up.
-		return a.after(ctx, a.host.Blocks.Atomic(ctx, c, nil))
+		return a.afterWait(ctx, a.host.Blocks.Atomic(ctx, c, nil))
 	}
 	if t.opened.Load() != nil {
 		return fmt.Errorf("%s: a second block in one turn at the same time: %w", a.id(), wire.ErrOutsideBlock)
 	}
-	if err := a.own(ctx, t); err != nil {
+	if err := a.pin(ctx, t); err != nil {
 		return err
 	}
-	defer a.disown(t)
-	return a.after(ctx, a.host.Blocks.Atomic(ctx, c, t))
+	defer a.unpin(t)
+	return a.afterWait(ctx, a.host.Blocks.Atomic(ctx, c, t))
 }
 
 // tell takes a coordinator's notice about an attempt that was here. It touches what a cell holds only to
 // install what was submitted, when the block's function has returned: at any other time a turn of the
 // attempt, or of the next that holds the lock, may be at it. Reads are the attempt's here. Forgo says that the attempt
 // had passed the lock on, and will not be submitted.
-func (a *activation) tell(n link.Notice, reads []commit.Read) (forgo bool) {
-	a.wake()
+func (a *activation) applyNotice(n link.Notice, reads []commit.Read) (forgo bool) {
+	a.lock()
 	by, held := a.turnstile.Held()
 	for _, c := range a.cells {
 		drafted := held && by.Attempt == n.Attempt && c.owner == n.Attempt && c.dirty
@@ -459,8 +459,8 @@ func (a *activation) tell(n link.Notice, reads []commit.Read) (forgo bool) {
 		a.turnstile.Failed(n.Attempt)
 	}
 	signals := a.signal(a.turnstile.Release(n.Attempt))
-	a.tellChange()
-	a.rest()
-	a.act(signals)
+	a.notifyChange()
+	a.unlock()
+	a.wound(signals)
 	return forgo
 }

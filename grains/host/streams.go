@@ -10,8 +10,8 @@ import (
 
 // Streams implements wire.StreamHost.
 func (a *activation) Streams() *wire.Streams {
-	a.wake()
-	defer a.rest()
+	a.lock()
+	defer a.unlock()
 	if a.streams == nil {
 		a.streams = wire.NewStreams(a.host.ReaderPause, a.endUnread)
 		a.streams.Room = &a.host.streams
@@ -28,9 +28,9 @@ func (h *Host) EndStreamsOf(principal string) {
 		return
 	}
 	for _, a := range h.activations() {
-		a.wake()
+		a.lock()
 		streams := a.streams
-		if a.rest(); streams != nil {
+		if a.unlock(); streams != nil {
 			streams.Revoke(principal)
 		}
 	}
@@ -38,25 +38,25 @@ func (h *Host) EndStreamsOf(principal string) {
 
 // endUnread ends the streams whose readers pause, in a turn. Where it gets none it is called again.
 func (a *activation) endUnread() {
-	_, _ = a.run(a.host.life, &running{method: ownTurn, name: "the end of an iterator", what: unread{a}, own: true})
+	_, _ = a.run(a.host.life, &request{method: hostMethod, name: "the end of an iterator", what: streamExpiry{a}, internal: true})
 }
 
 // ownTurn stands for a method where the host itself wants a turn.
-var ownTurn wire.Handler = &wire.Method[struct{}, struct{}]{Args: wire.EmptyCodec, Result: wire.EmptyCodec}
+var hostMethod wire.Handler = &wire.Method[struct{}, struct{}]{Args: wire.EmptyCodec, Result: wire.EmptyCodec}
 
-type unread struct{ a *activation }
+type streamExpiry struct{ a *activation }
 
-func (u unread) Run(ctx context.Context, _ any) error {
+func (u streamExpiry) Run(ctx context.Context, _ any) error {
 	u.a.Streams().Expire(ctx)
 	return nil
 }
 
 // endStreams ends all streams, after the last turn.
 func (a *activation) endStreams() {
-	a.wake()
+	a.lock()
 	streams := a.streams
 	a.streams = nil
-	a.rest()
+	a.unlock()
 	if streams != nil {
 		streams.Close()
 	}
@@ -75,20 +75,20 @@ func (a *activation) Aside(ctx context.Context, wait func() error) error {
 	if t == nil || t.activation != a {
 		return wait()
 	}
-	return a.after(ctx, a.whileAway(ctx, t, wait))
+	return a.afterWait(ctx, a.withoutTurn(ctx, t, wait))
 }
 
 // Await implements wire.Waiter.
 func (a *activation) Await(ctx context.Context, wait func(leaving <-chan struct{})) {
 	t := turnOf(ctx)
-	a.wake()
-	leaves, active := a.part().leaving, a.impl != nil
-	a.rest()
-	if t == nil || t.activation != a || !active || t.traits&leaving != 0 {
+	a.lock()
+	leaves, active := a.endSignals().refusing, a.impl != nil
+	a.unlock()
+	if t == nil || t.activation != a || !active || t.traits&inOnDeactivate != 0 {
 		wait(leaves)
 		return
 	}
-	_ = a.whileAway(ctx, t, func() error {
+	_ = a.withoutTurn(ctx, t, func() error {
 		wait(leaves)
 		return nil
 	})
@@ -98,15 +98,15 @@ func (a *activation) Await(ctx context.Context, wait func(leaving <-chan struct{
 // before: its outcome is asked for by that name, and only until the answer is there.
 func (a *activation) Keep(ctx context.Context, lost func(why error)) (release func()) {
 	t := turnOf(ctx)
-	a.wake()
-	for t.done.has(isRooted) && t.state&closed != 0 {
+	a.lock()
+	for t.marks.has(rootTaken) && t.state&pinned != 0 {
 		changed := a.change()
-		a.rest()
+		a.unlock()
 		<-changed
-		a.wake()
+		a.lock()
 	}
-	t.done.set(isRooted)
-	a.rest()
+	t.marks.set(rootTaken)
+	a.unlock()
 	t.kept.Add(1)
 	t.cancellable().lost.Store(&lost)
 	if why := t.isLost(); why != nil {
@@ -117,19 +117,19 @@ func (a *activation) Keep(ctx context.Context, lost func(why error)) (release fu
 
 // joins says whether a call of a stream needs no turn: its method is at work in one that it has, or what is asked for
 // is there.
-func (a *activation) joins(t *turn, r *running) bool {
+func (a *activation) joinsStream(t *turn, r *request) bool {
 	what, ok := r.what.(interface{ Joins(*wire.Streams) bool })
 	if !ok || !r.traits.Stream || r.in != nil {
 		return false
 	}
-	a.wake()
+	a.lock()
 	streams := a.streams
 	serves := a.phase == serving && a.impl != nil
-	a.rest()
+	a.unlock()
 	if streams == nil || !serves || !what.Joins(streams) {
 		return false
 	}
-	t.state |= closed // there is nothing to give up
+	t.state |= pinned // there is nothing to give up
 	if r.admitted != nil {
 		r.admitted()
 	}
@@ -137,7 +137,7 @@ func (a *activation) joins(t *turn, r *running) bool {
 }
 
 // Joins is asked by joins.
-func (s *served) Joins(streams *wire.Streams) bool {
+func (s *encodedCall) Joins(streams *wire.Streams) bool {
 	m, ok := s.method.(interface {
 		Joins(streams *wire.Streams, args []byte) bool
 	})

@@ -57,7 +57,7 @@ func (s *Survey) add(t Turn, most int) {
 // name is that of the turn's method; "" for what is of no interest to people.
 func (t *turn) name() string {
 	switch {
-	case t.traits&leaving != 0:
+	case t.traits&inOnDeactivate != 0:
 		return "OnDeactivate"
 	case t.method == nil:
 		return ""

@@ -17,7 +17,7 @@ import (
 var errGivesWay = fmt.Errorf("the atomic block gives way to blocks with a plan: %w", wire.ErrAborted)
 
 // readable waits until the attempt that has the lock may read a state, or update it. a.mu is held before and after.
-func (a *activation) readable(ctx context.Context, c *cell, in *link.Branch, update bool) error {
+func (a *activation) awaitReadable(ctx context.Context, c *cell, in *link.Branch, update bool) error {
 	attempt := in.Holder.Attempt
 	if c.dirty && c.owner == attempt {
 		return nil
@@ -54,9 +54,9 @@ func (a *activation) outwaitPlanned(ctx context.Context, c *cell, in *link.Branc
 		return true
 	}
 	wounds := a.signal(a.turnstile.WoundPassed(in.Holder))
-	a.rest()
-	a.act(wounds)
-	a.wake()
+	a.unlock()
+	a.wound(wounds)
+	a.lock()
 	patience := tuning.Get().GiveWayAfter
 	if in.Mode&link.ModePlanned == 0 { // else others may wait for the attempt itself
 		patience = backoff.Doubled(patience, int(min(in.Holder.Attempt.N-1, 8)), tuning.Get().OutcomeTime)
@@ -74,12 +74,12 @@ func (a *activation) waitWhile(ctx context.Context, limit time.Duration, holds f
 			return false
 		}
 		changed := a.change()
-		a.rest()
+		a.unlock()
 		select {
 		case <-changed:
 		case <-ctx.Done():
 		}
-		a.wake()
+		a.lock()
 	}
 	return true
 }

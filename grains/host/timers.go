@@ -20,47 +20,47 @@ type timers struct {
 	mu    sync.Mutex
 	all   map[*activation]map[*timer]struct{}
 
-	notices sync.Map // a notice for each *activation that is to leave when its ticks have ended
-	failing sync.Map // has each *timer whose last tick failed, with the time.Time of the first in a row
-	failed  sync.Map // counts the ticks that have failed: an *atomic.Int64 for each kind
+	retiring sync.Map // a notice for each *activation that is to leave when its ticks have ended
+	failing  sync.Map // has each *timer whose last tick failed, with the time.Time of the first in a row
+	failed   sync.Map // counts the ticks that have failed: an *atomic.Int64 for each kind
 }
 
 // notice says that no tick of an activation begins, unless somebody has used it since that time.
-type notice struct {
+type retirement struct {
 	since time.Duration
 	why   string
 }
 
 // giveNotice holds the timers of an activation back, if it has any.
-func (s *timers) giveNotice(a *activation, n notice) {
+func (s *timers) holdBack(a *activation, n retirement) {
 	s.mu.Lock()
 	_, has := s.all[a]
 	s.mu.Unlock()
 	if has {
-		s.notices.Store(a, n)
+		s.retiring.Store(a, n)
 	}
 }
 
 // noticeOf returns the notice of an activation, and drops one that is void.
-func (s *timers) noticeOf(a *activation) (_ notice, ok bool) {
-	v, ok := s.notices.Load(a)
+func (s *timers) retirementOf(a *activation) (_ retirement, ok bool) {
+	v, ok := s.retiring.Load(a)
 	if !ok {
-		return notice{}, false
+		return retirement{}, false
 	}
-	n, now := v.(notice), a.host.now()
+	n, now := v.(retirement), a.host.now()
 	if a.unusedFor(now) < now-n.since {
-		s.notices.CompareAndDelete(a, n)
-		return notice{}, false
+		s.retiring.CompareAndDelete(a, n)
+		return retirement{}, false
 	}
 	return n, true
 }
 
 // noticed yields the activations whose timers are held back.
-func (s *timers) noticed() iter.Seq2[*activation, notice] {
-	return func(yield func(*activation, notice) bool) {
-		s.notices.Range(func(key, _ any) bool {
+func (s *timers) heldBack() iter.Seq2[*activation, retirement] {
+	return func(yield func(*activation, retirement) bool) {
+		s.retiring.Range(func(key, _ any) bool {
 			a := key.(*activation)
-			n, ok := s.noticeOf(a)
+			n, ok := s.retirementOf(a)
 			return !ok || yield(a, n)
 		})
 	}
@@ -175,8 +175,8 @@ func (t *timer) tick() {
 		return
 	}
 	v, err := notRun, error(nil)
-	if _, leaves := t.at.host.timers.noticeOf(t.at); !leaves {
-		v, err = t.at.run(t.at.host.life, &running{method: t.method, name: t.Name, traits: t.Traits, what: t, own: true})
+	if _, leaves := t.at.host.timers.retirementOf(t.at); !leaves {
+		v, err = t.at.run(t.at.host.life, &request{method: t.method, name: t.Name, traits: t.Traits, what: t, internal: true})
 	}
 	if err == errEnded || t.at.host.life.Err() != nil {
 		t.stop()

@@ -28,31 +28,31 @@ type turn struct {
 	method     wire.Handler
 	opened     atomic.Pointer[link.Branch] // the block that is open in this turn
 
-	own     atomic.Pointer[cancellable]             // made when somebody asks for Done
-	attempt atomic.Pointer[context.CancelCauseFunc] // ends a context that is not below own; see Below
-	kept    atomic.Int32                            // by methods that go on in it when its call has been answered
-	done    marks
+	ownContext atomic.Pointer[cancellable]             // made when somebody asks for Done
+	attempt    atomic.Pointer[context.CancelCauseFunc] // ends a context that is not below own; see Below
+	kept       atomic.Int32                            // by methods that go on in it when its call has been answered
+	marks      marks
 
-	looked time.Duration // when the reply was let go, by the host's clock; 0: it was not
-	traits trait
-	state  state  // guarded by activation.mu
-	out    uint16 // calls for which it was given up and that are under way; guarded as well
-	began  stamp  // 0: not yet; guarded as well
+	repliedAt time.Duration // when the reply was let go, by the host's clock; 0: it was not
+	traits    trait
+	state     turnState // guarded by activation.mu
+	callsOut  uint16    // calls for which it was given up and that are under way; guarded as well
+	began     stamp     // 0: not yet; guarded as well
 }
 
 // marks are what has happened in a turn, and does not change back.
 type marks struct{ bits atomic.Uint32 }
 
 const (
-	isOver     uint32 = 1 << iota
-	isRooted          // a block has taken root
-	isSound           // the method has returned nil in a block, and the block is not known to fail
-	isOneBlock        // see runsOneBlock
-	isEarly           // it is given up by giveUpEarly. This mark alone changes back
-	hasBlock          // that block has begun
-	hadBlock          // and it has ended
-	doesMore          // see checkOneBlock
-	isWaiting         // its block has waited for the lane or for its commit, and has kept the turn
+	isOver       uint32 = 1 << iota
+	rootTaken           // a block has taken root
+	succeeded           // the method has returned nil in a block, and the block is not known to fail
+	isOneBlock          // see runsOneBlock
+	givenUpEarly        // it is given up by giveUpEarly. This mark alone changes back
+	blockBegan          // that block has begun
+	blockEnded          // and it has ended
+	exceedsBlock        // see checkOneBlock
+	isWaiting           // its block has waited for the lane or for its commit, and has kept the turn
 )
 
 func (m *marks) has(mark uint32) bool { return m.bits.Load()&mark != 0 }
@@ -69,22 +69,22 @@ type trait uint8
 const (
 	readOnly trait = 1 << iota
 	reentrant
-	leaving  // it is no method's but OnDeactivate's, and has not the grain's turn
-	ticking  // it is a timer's: the grain is not used by that
-	passedOn // root is the call that another turn serves
-	unasked  // it activates the grain, for whoever calls: it has no origin
+	inOnDeactivate // it is no method's but OnDeactivate's, and has not the grain's turn
+	housekeeping   // it is a timer's: the grain is not used by that
+	indirect       // root is the call that another turn serves
+	activating     // it activates the grain, for whoever calls: it has no origin
 )
 
 // state is how a turn has the turn of its grain.
-type state uint8
+type turnState uint8
 
 const (
-	sharing state = 1 << iota // together with others
-	nested                    // inside of one that waits for it
-	closed                    // it is not given up: a block is open in it, or about to be
-	away                      // it was given up for a call
-	coming                    // somebody waits until it is back
-	left                      // it is over
+	sharing   turnState = 1 << iota // together with others
+	nested                          // inside of one that waits for it
+	pinned                          // it is not given up: a block is open in it, or about to be
+	givenUp                         // it was given up for a call
+	returning                       // somebody waits until it is back
+	exited                          // it is over
 )
 
 // cancellable is a turn's own context, below its caller's.
@@ -99,16 +99,16 @@ var errTurnOver = errors.New("the turn is over")
 
 // cancellable returns the turn's own context. Most turns never ask for it, and do not pay for one.
 func (t *turn) cancellable() *cancellable {
-	if own := t.own.Load(); own != nil {
+	if own := t.ownContext.Load(); own != nil {
 		return own
 	}
 	own := &cancellable{}
 	own.Context, own.cancel = context.WithCancelCause(t.Context)
-	if !t.own.CompareAndSwap(nil, own) {
+	if !t.ownContext.CompareAndSwap(nil, own) {
 		own.cancel(nil)
-		return t.own.Load()
+		return t.ownContext.Load()
 	}
-	if t.done.has(isOver) {
+	if t.marks.has(isOver) {
 		own.cancel(errTurnOver)
 	}
 	return own
@@ -119,10 +119,10 @@ func (t *turn) Done() <-chan struct{} { return t.cancellable().Done() }
 
 // Err says whether Done is closed.
 func (t *turn) Err() error {
-	if own := t.own.Load(); own != nil {
+	if own := t.ownContext.Load(); own != nil {
 		return own.Err()
 	}
-	if t.done.has(isOver) {
+	if t.marks.has(isOver) {
 		return context.Canceled
 	}
 	return t.Context.Err()
@@ -130,8 +130,8 @@ func (t *turn) Err() error {
 
 // finish ends the turn's own context.
 func (t *turn) finish() {
-	t.done.set(isOver)
-	if own := t.own.Load(); own != nil {
+	t.marks.set(isOver)
+	if own := t.ownContext.Load(); own != nil {
 		own.cancel(errTurnOver)
 	}
 	t.stopAttempt(errTurnOver)
@@ -140,7 +140,7 @@ func (t *turn) finish() {
 // Below implements Opener. A context below the turn would require the turn's own, and each costs a map and a channel. So the
 // attempt's is below the caller's, and the turn ends it directly.
 func (t *turn) Below(ctx context.Context) (context.Context, context.CancelCauseFunc) {
-	if own, _ := ctx.(*turn); own != t || t.own.Load() != nil {
+	if own, _ := ctx.(*turn); own != t || t.ownContext.Load() != nil {
 		return context.WithCancelCause(ctx)
 	}
 	var above context.Context = uncancelled{t}
@@ -151,7 +151,7 @@ func (t *turn) Below(ctx context.Context) (context.Context, context.CancelCauseF
 	t.attempt.Store(&stop)
 	if err := t.isLost(); err != nil {
 		stop(err)
-	} else if t.done.has(isOver) {
+	} else if t.marks.has(isOver) {
 		stop(errTurnOver)
 	}
 	return inside, stop
@@ -184,7 +184,7 @@ type turnKey struct{}
 
 // Value finds the turn itself, and the grain whose turn it is.
 func (t *turn) Value(key any) any {
-	if own := t.own.Load(); own != nil {
+	if own := t.ownContext.Load(); own != nil {
 		return t.value(key, own) // context.Cause and contexts below look for the one that is cancelled
 	}
 	return t.value(key, t.Context)
@@ -201,16 +201,16 @@ func (t *turn) value(key any, above context.Context) any {
 	case wire.StreamKey, wire.ConsistencyKey:
 		return nil
 	case wire.OriginKey:
-		return t.came(above)
+		return t.callValues(above)
 	case wire.ValuesKey:
-		return t.came(above).Onward()
+		return t.callValues(above).Onward()
 	}
 	return above.Value(key)
 }
 
 // came returns the values of the call that t serves.
-func (t *turn) came(above context.Context) *wire.Values {
-	if t.traits&unasked != 0 {
+func (t *turn) callValues(above context.Context) *wire.Values {
+	if t.traits&activating != 0 {
 		return wire.ValuesOf(above).From(wire.Origin{})
 	}
 	return wire.ValuesOf(above)
@@ -268,7 +268,7 @@ func (t *turn) Root() Root {
 	if t.root.IsZero() || t.in != nil {
 		return Root{ReadOnly: t.traits&readOnly != 0}
 	}
-	r := Root{ID: t.root, Own: t.traits&passedOn == 0 && !t.done.set(isRooted), After: t.after, ReadOnly: t.traits&readOnly != 0}
+	r := Root{ID: t.root, Own: t.traits&indirect == 0 && !t.marks.set(rootTaken), After: t.after, ReadOnly: t.traits&readOnly != 0}
 	if t.unanswered > 0 {
 		r.Answered = t.root.Seq - uint64(t.unanswered)
 	}
@@ -276,7 +276,7 @@ func (t *turn) Root() Root {
 }
 
 // course is the call from outside in whose course one is that t makes; see [link.CallRequest.Within].
-func (t *turn) course(in *link.Branch) commit.Attempt {
+func (t *turn) rootAttempt(in *link.Branch) commit.Attempt {
 	if t == nil || t.in != nil || in != nil || t.root.IsZero() {
 		return commit.Attempt{}
 	}
@@ -295,43 +295,43 @@ func (t *turn) Open(b *link.Branch) {
 	}
 	late := mutations.Compiled && a.host.faults.expectLate != nil
 	if !late { // before it holds the turn: from then on it may be wounded, by a call on another goroutine
-		a.host.presence.expect(b.Holder.Attempt, b.Coordinator)
+		a.host.attempts.expect(b.Holder.Attempt, b.Coordinator)
 	}
-	a.wake()
-	a.opens(b.Holder)
-	signals := a.signal(a.turnstile.OpenBlock(t.call, holder(b, true)))
-	a.rest()
+	a.lock()
+	a.noteBlock(b.Holder)
+	signals := a.signal(a.turnstile.OpenBlock(t.call, holderOf(b, true)))
+	a.unlock()
 	if late {
 		a.host.faults.expectLate()
-		a.host.presence.expect(b.Holder.Attempt, b.Coordinator)
+		a.host.attempts.expect(b.Holder.Attempt, b.Coordinator)
 	}
-	a.act(signals)
+	a.wound(signals)
 }
 
 // without is the same turn for what is not the call that it serves.
-func (t *turn) without() *turn {
-	return &turn{Context: t, activation: t.activation, call: t.call, from: t.from, chain: t.chain, in: t.in, traits: unasked}
+func (t *turn) forActivation() *turn {
+	return &turn{Context: t, activation: t.activation, call: t.call, from: t.from, chain: t.chain, in: t.in, traits: activating}
 }
 
 // Close implements Opener.
 func (t *turn) Close(b *link.Branch) {
 	t.opened.CompareAndSwap(b, nil)
 	a := t.activation
-	a.wake()
+	a.lock()
 	a.turnstile.CloseBlock(t.call)
-	a.rest()
+	a.unlock()
 }
 
 // Yield implements Opener.
 func (t *turn) Yield(next commit.Holder) error {
 	t.opened.Store(nil)
-	if t.done.has(isEarly) {
-		if err := t.activation.own(t, t); err != nil {
+	if t.marks.has(givenUpEarly) {
+		if err := t.activation.pin(t, t); err != nil {
 			return err
 		}
 	}
 	if err := t.activation.yield(t.call, next); err != nil {
 		return err
 	}
-	return t.activation.goOn(t)
+	return t.activation.mayContinue(t)
 }

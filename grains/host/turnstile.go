@@ -15,41 +15,41 @@ import (
 
 // enter waits until the call has the turn, and says whether it is a part of another one, or may run like one. A call that
 // would wait where no turn may start is refused at once.
-func (a *activation) enter(ctx context.Context, t *turn, back back, r *running) (inside bool, err error) {
+func (a *activation) enter(ctx context.Context, t *turn, back reentry, r *request) (inside bool, err error) {
 	var by commit.Holder
 	if t.in != nil {
-		if a.host.presence.join(t.in.Holder.Attempt, t.in.Coordinator, a) != nil {
+		if a.host.attempts.join(t.in.Holder.Attempt, t.in.Coordinator, a) != nil {
 			return false, a.tooLate(t, r)
 		}
-		if !a.anywhere() { // which has nothing to lock
-			by = holder(t.in, t.from != nil || len(t.chain) > 0)
+		if !a.isWorker() { // which has nothing to lock
+			by = holderOf(t.in, t.from != nil || len(t.chain) > 0)
 		}
 		if t.in.Mode&link.ModePlanned != 0 && back.within == 0 {
 			a.host.lines.await(ctx, commit.Place{Attempt: t.in.Holder.Attempt, Grain: a.id()})
 		}
 	}
 	share := r.shares()
-	a.wake()
-	if a.deputy != nil {
-		if a.rest(); a.isAtDeputy(r) {
-			return false, a.bar(t, r)
+	a.lock()
+	if a.secondary != nil {
+		if a.unlock(); a.hasUsedSecondary(r) {
+			return false, a.barFromSecondary(t, r)
 		}
-		a.wake()
+		a.lock()
 	}
 	inside = a.isPart(back)
-	if !inside && a.phase == serving && t.in == nil && !r.own && a.fullOfEarlyTurns() {
-		a.rest()
+	if !inside && a.phase == serving && t.in == nil && !r.internal && a.fullOfEarlyTurns() {
+		a.unlock()
 		return false, a.tooMany(r)
 	}
 	if !inside && a.phase == serving && !a.turnstile.Passes(by, back.within, share) {
-		a.rest()
-		if _, err := a.begin(a.host.Standing(), r.by, false); err != nil {
+		a.unlock()
+		if _, err := a.mayBegin(a.host.Standing(), r.by, false); err != nil {
 			return false, err
 		}
-		a.wake()
+		a.lock()
 		inside = a.isPart(back)
-		if !inside && a.phase == serving && !r.own && a.full() && !a.turnstile.Passes(by, back.within, share) {
-			a.rest()
+		if !inside && a.phase == serving && !r.internal && a.isFull() && !a.turnstile.Passes(by, back.within, share) {
+			a.unlock()
 			return false, a.tooMany(r)
 		}
 	}
@@ -58,19 +58,19 @@ func (a *activation) enter(ctx context.Context, t *turn, back back, r *running) 
 		var wounds []commit.Attempt
 		if !a.host.faults.endInPeace.On() {
 			younger, out := a.turnstile.Outwait(by)
-			a.outwaited = a.outwaited || younger && !a.moving
+			a.woundedAtEnd = a.woundedAtEnd || younger && !a.moving
 			wounds = a.signal(out)
 		}
-		a.rest()
-		a.act(wounds)
+		a.unlock()
+		a.wound(wounds)
 		return false, errEnded
 	}
 	granted, w, wounds := a.arrive(t, by, back.within, share)
 	if granted {
 		a.turns = append(a.turns, t)
-		a.has(t, share, inside && back.within != 0)
+		a.noteTurn(t, share, inside && back.within != 0)
 	} else {
-		w.back = inside
+		w.returns = inside
 		if t.in != nil && a.hasWaitingTurn() {
 			t.in.Waits()
 		}
@@ -78,8 +78,8 @@ func (a *activation) enter(ctx context.Context, t *turn, back back, r *running) 
 			a.yielded++ // the activation does not end before the call has had its turn
 		}
 	}
-	a.rest()
-	a.act(wounds)
+	a.unlock()
+	a.wound(wounds)
 	if r.admitted != nil {
 		r.admitted()
 	}
@@ -93,34 +93,34 @@ func (a *activation) enter(ctx context.Context, t *turn, back back, r *running) 
 }
 
 // awaitTurn is the part of enter for a call that has to wait.
-func (a *activation) awaitTurn(ctx context.Context, t *turn, r *running, w *waiter, ahead, within bool) error {
+func (a *activation) awaitTurn(ctx context.Context, t *turn, r *request, w *waiter, ahead, within bool) error {
 	if ahead {
-		defer a.waited()
+		defer a.endWaitAhead()
 	}
-	if r.hurried {
+	if r.mayDivert {
 		var stop context.CancelCauseFunc
-		ctx, stop = a.untilOccupied(ctx)
+		ctx, stop = a.untilSlowTurn(ctx)
 		defer stop(nil)
 	}
-	a.host.load.waiting.Add(1)
-	err := a.await(link.KeepTray(ctx), t.call, w, patience)
-	a.host.load.waiting.Add(-1)
+	a.host.limits.waiting.Add(1)
+	err := a.await(link.KeepTray(ctx), t.call, w, maxWait)
+	a.host.limits.waiting.Add(-1)
 	if err == nil {
-		a.wake()
+		a.lock()
 		a.turns = append(a.turns, t)
-		a.has(t, r.shares(), within)
-		a.rest()
+		a.noteTurn(t, r.shares(), within)
+		a.unlock()
 		return nil
 	}
-	if err == context.Canceled && context.Cause(ctx) == errOccupied {
-		return errOccupied
+	if err == context.Canceled && context.Cause(ctx) == errSlowTurn {
+		return errSlowTurn
 	}
 	if err != errRefused {
-		a.host.load.expired.Add(1)
+		a.host.limits.expired.Add(1)
 		return &wire.CallError{To: a.id(), Method: r.name, Cause: wire.ErrNotExecuted, Detail: wire.NoTurn + err.Error(), Ended: wire.EndOf(ctx)}
 	}
-	a.wake()
-	defer a.rest()
+	a.lock()
+	defer a.unlock()
 	if a.phase != serving || t.in == nil {
 		return errEnded
 	}
@@ -135,22 +135,22 @@ func (a *activation) goesAhead(by commit.Holder) bool {
 }
 
 // opens notes the age of a block that a turn begins here, before the block waits for anything; a.mu is held.
-func (a *activation) opens(by commit.Holder) {
+func (a *activation) noteBlock(by commit.Holder) {
 	if a.youngest.Older(by.Timestamp) {
 		a.youngest = by.Timestamp
 	}
 }
 
 // waited says that a call that goes ahead waits no longer.
-func (a *activation) waited() {
-	a.wake()
-	defer a.rest()
+func (a *activation) endWaitAhead() {
+	a.lock()
+	defer a.unlock()
 	a.yielded--
-	a.settle()
+	a.checkDrained()
 }
 
 // tooLate refuses a call whose attempt is over, as was heard here before it: no other try of the call may run.
-func (a *activation) tooLate(t *turn, r *running) error {
+func (a *activation) tooLate(t *turn, r *request) error {
 	err := &wire.CallError{To: a.id(), Method: r.name, Cause: wire.ErrAborted, Detail: "the atomic block's attempt is over"}
 	t.in.Doom(err)
 	return err
@@ -171,13 +171,13 @@ func (a *activation) arrive(t *turn, by commit.Holder, within commit.CallID, sha
 		granted, out = a.turnstile.Arrive(t.call, by, within)
 	}
 	if !granted {
-		w = a.wait(t.call)
+		w = a.addWaiter(t.call)
 	}
 	return granted, w, a.signal(out)
 }
 
 // has notes that a call has the turn now; a.mu is held.
-func (a *activation) has(t *turn, share, within bool) {
+func (a *activation) noteTurn(t *turn, share, within bool) {
 	a.inside = append(a.inside, t.call)
 	if share {
 		t.state |= sharing
@@ -206,26 +206,26 @@ func without[T comparable](all []T, one T) []T {
 
 // exit ends a turn.
 func (a *activation) exit(t *turn) {
-	a.wake()
-	if t.traits&ticking == 0 {
-		if a.used = t.looked; a.used == 0 {
-			a.used = a.host.Now()
+	a.lock()
+	if t.traits&housekeeping == 0 {
+		if a.lastUsed = t.repliedAt; a.lastUsed == 0 {
+			a.lastUsed = a.host.Now()
 		}
-		a.used += a.host.Views.Lull.Skipped() // see Host.now
+		a.lastUsed += a.host.Views.Lull.Skipped() // see Host.now
 	}
 	a.turns, a.inside = without(a.turns, t), without(a.inside, t.call)
-	if t.state&away != 0 {
+	if t.state&givenUp != 0 {
 		a.abandon(t)
 	}
-	t.state |= left
-	a.tellChange()
+	t.state |= exited
+	a.notifyChange()
 	wounds := a.signal(a.turnstile.Leave(t.call))
 	if t.in != nil {
-		wounds = append(wounds, a.returned(t)...)
+		wounds = append(wounds, a.callReturned(t)...)
 	}
-	a.settle()
-	a.rest()
-	a.act(wounds)
+	a.checkDrained()
+	a.unlock()
+	a.wound(wounds)
 	t.finish()
 }
 
@@ -238,7 +238,7 @@ func (a *activation) change() <-chan struct{} {
 }
 
 // tellChange tells those who wait for one; a.mu is held.
-func (a *activation) tellChange() {
+func (a *activation) notifyChange() {
 	if a.changed != nil {
 		close(a.changed)
 		a.changed = nil
@@ -247,43 +247,43 @@ func (a *activation) tellChange() {
 
 // alone waits until the calls that came back to the grain inside of call have left: one whose answer
 // nobody waits for any more may still run, and no other turn may run beside it.
-func (a *activation) alone(call commit.CallID) {
-	a.wake()
+func (a *activation) awaitNested(call commit.CallID) {
+	a.lock()
 	for a.inside[len(a.inside)-1] != call {
 		changed := a.change()
-		a.rest()
+		a.unlock()
 		<-changed
-		a.wake()
+		a.lock()
 	}
-	a.rest()
+	a.unlock()
 }
 
 // yield gives the turn of call up, to those who wait, and returns when it has come back. It comes back
 // whatever happens meanwhile: the method that runs in it is not over. The error says that its block must not
 // be tried again.
 func (a *activation) yield(call commit.CallID, next commit.Holder) error {
-	a.alone(call)
-	a.wake()
+	a.awaitNested(call)
+	a.lock()
 	inside := a.inside
 	a.inside = nil
 	granted, out := a.turnstile.Yield(call, next)
 	var w *waiter
 	if !granted {
-		w = a.wait(call)
-		w.back = true
+		w = a.addWaiter(call)
+		w.returns = true
 		a.yielded++
 	}
 	wounds := a.signal(out)
-	a.rest()
-	a.act(wounds)
+	a.unlock()
+	a.wound(wounds)
 	if !granted {
 		<-w.done
 		if !w.granted {
 			a.regain(inside)
 		}
 	}
-	a.wake()
-	defer a.rest()
+	a.lock()
+	defer a.unlock()
 	a.inside = inside
 	if !granted {
 		a.yielded--
@@ -293,7 +293,7 @@ func (a *activation) yield(call commit.CallID, next commit.Holder) error {
 
 // mayRetry says why a block that was begun here must not be tried again; a.mu is held.
 func (a *activation) mayRetry() error {
-	if a.outwaited { // another try would let an older block wait again
+	if a.woundedAtEnd { // another try would let an older block wait again
 		return fmt.Errorf("%s ends: call anew: %w", a.id(), wire.ErrAborted)
 	}
 	return nil
@@ -301,28 +301,28 @@ func (a *activation) mayRetry() error {
 
 // regain gets a yielded turn back, as a plain one, after another coordinator has taken its block over.
 func (a *activation) regain(inside []commit.CallID) {
-	a.wake()
+	a.lock()
 	granted, out := a.turnstile.Arrive(inside[0], commit.Holder{}, 0)
 	var w *waiter
 	if !granted {
-		w = a.wait(inside[0])
-		w.back = true
+		w = a.addWaiter(inside[0])
+		w.returns = true
 	}
 	wounds := a.signal(out)
-	a.rest()
-	a.act(wounds)
+	a.unlock()
+	a.wound(wounds)
 	if w != nil {
 		<-w.done // nobody refuses a plain call that comes back
 	}
-	a.wake()
-	defer a.rest()
+	a.lock()
+	defer a.unlock()
 	for _, call := range inside[1:] {
 		a.turnstile.Arrive(call, commit.Holder{}, inside[0])
 	}
 }
 
 // wait notes a waiting call; a.mu is held.
-func (a *activation) wait(call commit.CallID) *waiter {
+func (a *activation) addWaiter(call commit.CallID) *waiter {
 	w := &waiter{done: make(chan struct{})}
 	if a.waiting == nil {
 		a.waiting = map[commit.CallID]*waiter{}
@@ -349,15 +349,15 @@ func (a *activation) await(ctx context.Context, call commit.CallID, w *waiter, p
 		err = errTooLong
 	}
 	if err != nil {
-		a.wake()
+		a.lock()
 		if a.waiting[call] == w {
 			delete(a.waiting, call)
 			wounds := a.signal(a.turnstile.Cancel(call))
-			a.rest()
-			a.act(wounds)
+			a.unlock()
+			a.wound(wounds)
 			return err
 		}
-		a.rest() // answered meanwhile
+		a.unlock() // answered meanwhile
 	}
 	if !w.granted {
 		return errRefused
@@ -383,9 +383,9 @@ func (a *activation) signal(signals []commit.Signal) (wounds []commit.Attempt) {
 }
 
 // act tells coordinators that older blocks need what their attempts hold; a.mu is not held.
-func (a *activation) act(wounds []commit.Attempt) {
+func (a *activation) wound(wounds []commit.Attempt) {
 	for _, v := range wounds {
-		if coordinator, ok := a.host.presence.wounded(v); ok {
+		if coordinator, ok := a.host.attempts.wounded(v); ok {
 			a.host.Blocks.Wound(coordinator, v)
 		}
 	}

@@ -9,7 +9,7 @@ import (
 
 // stranger answers a call that this silo's build cannot serve, because the caller's has another interface of the
 // kind; nil: it can. Of two builds with one fingerprint nothing more is asked.
-func (h *Host) stranger(req *link.CallRequest, kind *wire.GrainKind, method wire.Handler) *link.CallReply {
+func (h *Host) refuseOtherBuild(req *link.CallRequest, kind *wire.GrainKind, method wire.Handler) *link.CallReply {
 	var own wire.Interface
 	if kind.Of != nil {
 		own = *kind.Of
@@ -28,7 +28,7 @@ func (h *Host) stranger(req *link.CallRequest, kind *wire.GrainKind, method wire
 }
 
 // unreadable answers a call whose arguments this silo's build cannot decode.
-func (h *Host) unreadable(req *link.CallRequest, kind *wire.GrainKind, bad *wire.BadArguments) *link.CallReply {
+func (h *Host) refuseArguments(req *link.CallRequest, kind *wire.GrainKind, bad *wire.BadArguments) *link.CallReply {
 	var own wire.Interface
 	if kind.Of != nil {
 		own = *kind.Of

@@ -16,42 +16,42 @@ import (
 // asks for no right to run them. Calls get a free one, or wait for the first that is.
 
 // crew is the activations of one worker here. The lock of its shard guards it.
-type crew struct {
+type workerPool struct {
 	busy  []*activation // run a call each, or are about to
 	idle  []*activation // the last was used last: so those that are not needed leave memory
-	queue []*errand
+	queue []*workerWait
 }
 
 // errand is a call that waits for an activation.
-type errand struct {
+type workerWait struct {
 	ready chan struct{} // closed when at is set
 	at    *activation
 }
 
 // anywhere says whether the activation is a worker's: its silo needs no right to it.
-func (a *activation) anywhere() bool { return a.kind.Workers > 0 }
+func (a *activation) isWorker() bool { return a.kind.Workers > 0 }
 
 // roams says whether the grain may be served by each silo.
-func (h *Host) roams(id wire.ID) bool {
+func (h *Host) isWorker(id wire.ID) bool {
 	k := h.Kinds[id.Kind()].Grain()
 	return k != nil && k.Workers > 0
 }
 
 // employ is try for a worker. It never returns errEnded.
-func (h *Host) employ(ctx context.Context, to wire.ID, kind *wire.GrainKind, r *running) (a *activation, v verdict, err error) {
-	if crowded := h.crowded(to, r); crowded != nil {
+func (h *Host) tryWorker(ctx context.Context, to wire.ID, kind *wire.GrainKind, r *request) (a *activation, v verdict, err error) {
+	if crowded := h.checkRoom(to, r); crowded != nil {
 		return nil, notRun, crowded
 	}
 	for {
-		if over, v, err := h.before(ctx, to, r); over {
+		if over, v, err := h.prepareCall(ctx, to, r); over {
 			return nil, v, err
 		}
-		if a, err = h.hire(ctx, to, kind, r); err != nil {
+		if a, err = h.acquireWorker(ctx, to, kind, r); err != nil {
 			return nil, notRun, err
 		}
 		func() {
-			defer h.dismiss(a)
-			if v, err = notRun, h.stops(to, r); err == nil { // it may have waited
+			defer h.releaseWorker(a)
+			if v, err = notRun, h.refuseIfStopping(to, r); err == nil { // it may have waited
 				v, err = a.run(ctx, r)
 			}
 		}()
@@ -65,10 +65,10 @@ func (h *Host) employ(ctx context.Context, to wire.ID, kind *wire.GrainKind, r *
 }
 
 // hire returns an activation that nobody else calls until it is dismissed.
-func (h *Host) hire(ctx context.Context, to wire.ID, kind *wire.GrainKind, r *running) (*activation, error) {
+func (h *Host) acquireWorker(ctx context.Context, to wire.ID, kind *wire.GrainKind, r *request) (*activation, error) {
 	s, _ := h.shard(to)
 	s.mu.Lock()
-	c := s.crew(to)
+	c := s.pool(to)
 	if len(c.busy) >= kind.Workers && r.comesBack(to) {
 		busy := slices.Clone(c.busy)
 		s.mu.Unlock()
@@ -77,23 +77,23 @@ func (h *Host) hire(ctx context.Context, to wire.ID, kind *wire.GrainKind, r *ru
 				Detail: fmt.Sprintf("its %d activations on this silo are in use, and one of them waits for this call", kind.Workers)}
 		}
 		s.mu.Lock()
-		c = s.crew(to)
+		c = s.pool(to)
 	}
 	if len(c.busy) < kind.Workers {
 		defer s.mu.Unlock()
-		return h.assign(s, c, to, kind), nil
+		return h.assignWorker(s, c, to, kind), nil
 	}
 	desk := c.busy[0] // counts what waits, as it counts what runs
 	if len(c.queue) >= h.Queue && !h.faults.unbounded.On() {
 		s.mu.Unlock()
 		return nil, desk.tooMany(r)
 	}
-	e := &errand{ready: make(chan struct{})}
+	e := &workerWait{ready: make(chan struct{})}
 	c.queue = append(c.queue, e)
 	s.mu.Unlock()
 	err := desk.admit(r)
 	if err == nil {
-		err = h.queue(ctx, to, r, e)
+		err = h.awaitWorker(ctx, to, r, e)
 		desk.release(r)
 	}
 	if err == nil {
@@ -106,22 +106,22 @@ func (h *Host) hire(ctx context.Context, to wire.ID, kind *wire.GrainKind, r *ru
 	}
 	s.mu.Unlock()
 	if i < 0 { // it has got one meanwhile
-		h.dismiss(e.at)
+		h.releaseWorker(e.at)
 	}
 	return nil, err
 }
 
 // queue waits until there is an activation for e. A call whose context has no deadline has patience.
-func (h *Host) queue(ctx context.Context, to wire.ID, r *running, e *errand) error {
-	h.load.waiting.Add(1)
-	defer h.load.waiting.Add(-1)
+func (h *Host) awaitWorker(ctx context.Context, to wire.ID, r *request, e *workerWait) error {
+	h.limits.waiting.Add(1)
+	defer h.limits.waiting.Add(-1)
 	if r.admitted != nil {
 		r.admitted()
 		r.admitted = nil
 	}
 	var late <-chan time.Time
 	if _, bounded := ctx.Deadline(); !bounded {
-		t := time.NewTimer(patience)
+		t := time.NewTimer(maxWait)
 		defer t.Stop()
 		late = t.C
 	}
@@ -133,25 +133,25 @@ func (h *Host) queue(ctx context.Context, to wire.ID, r *running, e *errand) err
 		why = ctx.Err()
 	case <-late:
 	}
-	h.load.expired.Add(1)
+	h.limits.expired.Add(1)
 	return &wire.CallError{To: to, Method: r.name, Cause: wire.ErrNotExecuted, Detail: wire.NoTurn + why.Error(), Ended: wire.EndOf(ctx)}
 }
 
 // crew returns that of a grain; mu is held.
-func (s *shard) crew(of wire.ID) *crew {
-	c := s.crews[of]
+func (s *shard) pool(of wire.ID) *workerPool {
+	c := s.pools[of]
 	if c == nil {
-		if s.crews == nil {
-			s.crews = map[wire.ID]*crew{}
+		if s.pools == nil {
+			s.pools = map[wire.ID]*workerPool{}
 		}
-		c = &crew{}
-		s.crews[of] = c
+		c = &workerPool{}
+		s.pools[of] = c
 	}
 	return c
 }
 
 // assign takes an idle activation, or makes one; s.mu is held.
-func (h *Host) assign(s *shard, c *crew, of wire.ID, kind *wire.GrainKind) *activation {
+func (h *Host) assignWorker(s *shard, c *workerPool, of wire.ID, kind *wire.GrainKind) *activation {
 	var a *activation
 	if n := len(c.idle); n > 0 {
 		a = c.idle[n-1]
@@ -160,33 +160,33 @@ func (h *Host) assign(s *shard, c *crew, of wire.ID, kind *wire.GrainKind) *acti
 	} else {
 		_, hash := h.shard(of)
 		a = newActivation(h, shardOf(hash), of, kind, view.Grant{})
-		s.put(h.own(a), a)
+		s.put(h.workerHash(a), a)
 	}
 	c.busy = append(c.busy, a)
 	return a
 }
 
 // own is the hash by which the table has an activation of a worker: one of several with one name.
-func (h *Host) own(a *activation) uint64 { return maphash.Comparable(h.seed, a) }
+func (h *Host) workerHash(a *activation) uint64 { return maphash.Comparable(h.seed, a) }
 
 // dismiss gives an activation back, to the call that has waited the longest.
-func (h *Host) dismiss(a *activation) {
+func (h *Host) releaseWorker(a *activation) {
 	s, _ := h.shard(a.id())
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	c := s.crew(a.id())
+	c := s.pool(a.id())
 	c.busy = without(c.busy, a)
-	if int(a.place) < len(s.row) && s.row[a.place] == a { // it was not forgotten meanwhile
+	if int(a.index) < len(s.list) && s.list[a.index] == a { // it was not forgotten meanwhile
 		c.idle = append(c.idle, a)
 	}
 	if len(c.queue) > 0 {
 		e := c.queue[0]
 		c.queue[0] = nil
 		c.queue = c.queue[1:]
-		e.at = h.assign(s, c, a.id(), a.kind)
+		e.at = h.assignWorker(s, c, a.id(), a.kind)
 		close(e.ready)
 	}
-	s.disband(a.id(), c)
+	s.dropIfEmpty(a.id(), c)
 }
 
 // forgetWorker is forget for an activation of a worker.
@@ -194,23 +194,23 @@ func (h *Host) forgetWorker(a *activation) {
 	s, _ := h.shard(a.id())
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if hash := h.own(a); s.find(hash, a.id()) == a {
+	if hash := h.workerHash(a); s.find(hash, a.id()) == a {
 		s.remove(a)
 	}
-	c := s.crew(a.id())
+	c := s.pool(a.id())
 	c.idle = without(c.idle, a)
-	s.disband(a.id(), c)
+	s.dropIfEmpty(a.id(), c)
 }
 
 // disband forgets a crew without activations; mu is held.
-func (s *shard) disband(of wire.ID, c *crew) {
+func (s *shard) dropIfEmpty(of wire.ID, c *workerPool) {
 	if len(c.busy)+len(c.idle)+len(c.queue) == 0 {
-		delete(s.crews, of)
+		delete(s.pools, of)
 	}
 }
 
 // comesBack says whether a turn of a grain of that name, here or elsewhere, waits for the call.
-func (r *running) comesBack(to wire.ID) bool {
+func (r *request) comesBack(to wire.ID) bool {
 	for range r.awaiting(to) {
 		return true
 	}
@@ -218,12 +218,12 @@ func (r *running) comesBack(to wire.ID) bool {
 }
 
 // isAwaitedBy says whether one of the activations waits for the call.
-func (r *running) isAwaitedBy(all []*activation) bool {
+func (r *request) isAwaitedBy(all []*activation) bool {
 	for call := range r.awaiting(all[0].id()) {
 		for _, a := range all {
-			a.wake()
+			a.lock()
 			waits := a.turnOf(call) != nil
-			a.rest()
+			a.unlock()
 			if waits {
 				return true
 			}
@@ -233,7 +233,7 @@ func (r *running) isAwaitedBy(all []*activation) bool {
 }
 
 // awaiting are the turns of grains of that name that wait for the call.
-func (r *running) awaiting(of wire.ID) func(yield func(commit.CallID) bool) {
+func (r *request) awaiting(of wire.ID) func(yield func(commit.CallID) bool) {
 	return func(yield func(commit.CallID) bool) {
 		if r.from == nil && len(r.chain) == 0 {
 			return
@@ -250,7 +250,7 @@ func (r *running) awaiting(of wire.ID) func(yield func(commit.CallID) bool) {
 // participant names the activation among those that a block is at. What an atomic block did at one activation of a worker
 // does not take the place of what it did at another.
 func (a *activation) participant(number uint64) wire.ID {
-	if !a.anywhere() {
+	if !a.isWorker() {
 		return a.id()
 	}
 	return wire.NewID(a.id().Kind(), fmt.Sprintf("%s (worker %d)", a.id().Key(), number))
