@@ -11,10 +11,11 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// Client is who has sent a call from outside the silos, as its connection has shown.
+// Client is who has sent a call from outside the silos, as its connection has shown. This file checks what such a
+// caller may do.
 type Client struct{ Addr, Principal string }
 
-// originate notes who has made a call. What clients say of that is not believed, nor that a grain calls or waits.
+// setOrigin notes who has made a call. It overwrites what a client claims about that, and about grains that call or wait.
 func setOrigin(req *link.CallRequest, client *Client) {
 	switch {
 	case client != nil:
@@ -32,8 +33,8 @@ func setOrigin(req *link.CallRequest, client *Client) {
 	}
 }
 
-// authorize asks whether a client's call may run. The silo that has the grain asks: another one may be of a build that
-// does not know the method. Reply and refused are nil if the call may run here.
+// authorize asks Config.Authorize whether a client's call may run. Only the silo that has the grain asks, because
+// another may be of a build that does not know the method. Reply and refused are nil if the call may run here.
 func (h *Host) authorize(ctx context.Context, req *link.CallRequest, kind wire.Kind, called wire.Handler, method string) (reply *link.CallReply, refused error) {
 	if h.Authorize == nil || req.Origin == link.OriginSilo || h.faults.trustForwarded.On() && req.Forwarded {
 		return nil, nil
@@ -42,13 +43,13 @@ func (h *Host) authorize(ctx context.Context, req *link.CallRequest, kind wire.K
 	if req.Origin == link.OriginUnsaid && byGrain {
 		return nil, nil
 	}
-	// If the slot moves, the call goes on, although no turn begins: the turns that are left learn of who waits for them.
-	if _, refused := h.grantFor(req.To); refused != nil && !isMoving(refused) && !h.isWorker(req.To) {
+	// If the slot moves, the call goes on, although no turn will begin. So the remaining turns learn who waits for them.
+	if _, refused := h.ownership.grantFor(req.To); refused != nil && !isMoving(refused) && !h.isWorker(req.To) {
 		return nil, refused
 	}
 	if req.Origin == link.OriginUnsaid {
-		// A silo of the first release has sent it on, and does not say whose it is. Whoever made it shall come here.
-		return &link.CallReply{Status: link.StatusNotOwner, Number: h.newest().Number, Holder: h.Addr}, nil
+		// A silo of the first release has forwarded the call, and does not say whose it is. The caller shall come here directly.
+		return &link.CallReply{Status: link.StatusNotOwner, Number: h.ownership.newest().Number, Holder: h.Addr}, nil
 	}
 	asked := &wire.Asked{
 		Origin: req.Values.Origin(), Written: req.Values.Written(), InBlock: !req.Block.IsPlain(), Kind: kind, Method: called, Args: req.Args,
@@ -63,8 +64,8 @@ func (h *Host) authorize(ctx context.Context, req *link.CallRequest, kind wire.K
 	}
 }
 
-// foreign refuses a call by which a client uses an id of another principal's, as its own or as that of its block; nil if
-// it does not. The silo asks to which the client has sent it, and no other.
+// refuseForeignID refuses a client's call if its id, or that of its block, belongs to another principal. Otherwise it
+// returns nil. Only the silo that the client has sent the call to asks.
 func (h *Host) refuseForeignID(ctx context.Context, req *link.CallRequest, client *Client) *link.CallReply {
 	if client == nil || h.MayUse == nil {
 		return nil

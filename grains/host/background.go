@@ -13,8 +13,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// Here are the tries of ticks, durable calls and events: see wire.InBackground. They may take hours, so they have room of
-// their own. The silo that makes them bounds those that it runs itself.
+// Background work is the ticks of reminders, durable calls and events: see wire.InBackground. Each delivery is a try.
+// Tries may take hours, so those of other silos have room of their own, apart from the limits of calls. A silo bounds
+// its own tries where it makes them.
 
 // Work is what a host asks of the silo's background work.
 type Work interface {
@@ -27,19 +28,19 @@ type Work interface {
 const (
 	// checkTime is how long a turn waits for the ledger to say whether its work is still wanted.
 	checkTime = 2 * time.Second
-	// remembered is how many durable calls a host remembers that have succeeded.
+	// rememberedCalls is how many durable calls a host remembers that have succeeded.
 	rememberedCalls = 4096
 	// tryBytes bounds the requests of the tries that other silos wait for. It is half of actor.Config.InFlightBytes.
 	tryBytes = 128 << 20
 )
 
-// background is what a host knows of such tries.
+// backgroundTries has the tries that run here for other silos, and the last durable calls that have succeeded here.
 type backgroundTries struct {
 	mu      sync.Mutex
 	tries   map[uint64]int // that other silos wait for, by link.CallRequest.Try
 	methods map[methodOf]amount
 	total   amount
-	// A call whose reply was lost, or whose keeper has moved, comes again.
+	// A durable call comes again if its reply was lost, or the grain that keeps it has moved. It does not run again then.
 	succeeded map[durableCall]struct{}
 	order     []durableCall // oldest first
 }
@@ -53,12 +54,14 @@ type amount struct{ calls, bytes int }
 
 func (a amount) plus(calls, bytes int) amount { return amount{a.calls + calls, a.bytes + bytes} }
 
+// durableCall names a durable call by the grain that keeps it, and its id there.
 type durableCall struct {
 	by wire.ID
 	id uint64
 }
 
-// enter takes room for a try of another silo. One method has at most as much as is free then.
+// enter takes room for a try of another silo. One method gets at most as much as is still free, so that it leaves room
+// for others.
 func (b *backgroundTries) enter(req *link.CallRequest, size, room int) (leave func(), ok bool) {
 	try, m := req.Try, methodOf{req.To.Kind(), req.Method}
 	b.mu.Lock()
@@ -101,7 +104,8 @@ func (b *backgroundTries) hasSucceeded(k durableCall) bool {
 	return ok
 }
 
-// ServeTry is the handler of link.ServiceTries.
+// ServeTry tells another silo whether its try still runs here, so that it notices a lost reply. It is the handler of
+// link.ServiceTries.
 func (h *Host) ServeTry(_ context.Context, payload []byte) ([]byte, error) {
 	if len(payload) != 8 {
 		return nil, errors.New("the name of a try has 8 bytes")
@@ -154,19 +158,18 @@ func (a *activation) runBackground(t *turn, impl any, r *request) error {
 
 var errTimeout = fmt.Errorf("the method's time is over: raise it with //grain:timeout: %w", context.DeadlineExceeded)
 
-// wanted says whether the record of a try is still there. Without a deputy the grain's own reminders change only in its
-// turns, so the activation may know. If it says no, a block confirms that, because the change may yet be undone.
+// isWanted says whether the reminder of a try is still there. Without a secondary activation, a grain's own reminders
+// change only in its turns, so the activation may know. If it says no, a block confirms that, because the change may
+// yet be undone.
 func (a *activation) isWanted(t *turn, impl any, b wire.Background) (bool, error) {
 	var has, known bool
-	a.lock()
-	for _, c := range a.cells {
-		if c.key.State == wire.ReminderState && b.Keeper == a.id() && a.secondary == nil {
-			_, loaded := c.versions.Current()
-			known = loaded || c.versions.Tentative()
-			has = loaded && wire.Reminds(c.Cell, b.ID)
-		}
+	a.gate.lock()
+	if c := a.states.find(wire.ReminderState); c != nil && b.Keeper == a.id() && a.gate.secondary == nil {
+		_, loaded := c.versions.Current()
+		known = loaded || c.versions.Tentative()
+		has = loaded && wire.Reminds(c.Cell, b.ID)
 	}
-	a.unlock()
+	a.gate.unlock()
 	if has || a.host.Work == nil {
 		return true, nil
 	}
@@ -177,22 +180,4 @@ func (a *activation) isWanted(t *turn, impl any, b wire.Background) (bool, error
 	}
 	all, err := wire.RemindersOf(ctx, impl.(wire.Implementation))
 	return slices.ContainsFunc(all, func(r wire.Reminder) bool { return r.ID == b.ID }), err
-}
-
-// Finished implements wire.ReminderKeeper.
-func (a *activation) Finished(r wire.Reminder) bool {
-	return a.host.Work != nil && a.host.Work.Finished(a.id(), r.ID)
-}
-
-// Takes implements wire.ReminderKeeper. All reminders of a grain must fit one message, or no other silo could load them.
-func (a *activation) Takes(all wire.Reminders, r wire.Reminder) error {
-	return all.Admit(a, a.id(), r, a.host.Limit-2*patchSlack)
-}
-
-// IsActive says whether a grain is in memory here.
-func (h *Host) IsActive(id wire.ID) bool {
-	s, hash := h.shard(id)
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.find(hash, id) != nil
 }

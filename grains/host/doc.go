@@ -2,72 +2,160 @@
 // keeps their transactional state on behalf of atomic blocks.
 // It is an engine, and not for applications: see docs/stability.md.
 //
+// # Terms
+//
+//   - An activation is one grain in memory. A turn is one call at an activation. "The turn" is also the right to
+//     run there, which one call has at a time.
+//   - A grant (view.Grant) is a slot with its fencing token. The standing (view.Standing) says which grants this silo
+//     may serve now, and until when its lease lasts. To fence a turn or an activation is to take all further effects
+//     from it.
+//   - An attempt is one try of an atomic block. The node that runs the block's function is its coordinator. A branch
+//     (link.Branch) is the attempt as a context carries it.
+//   - An older block that needs what a younger one holds wounds it: the younger attempt is aborted, and tries again.
+//     To doom an attempt is to make sure that it does not commit.
+//   - The root of a call is the call from outside the grains that has led to it. A block takes its id from there, so
+//     that a repeated call is the same block.
+//   - A notice (link.Notice) is a coordinator's message that an attempt is submitted, committed or aborted.
+//
+// # Parts
+//
+// A [Host] has these parts. Each owns its state and its lock.
+//
+//	table            the activations, in 64 shards, and the pools of stateless workers
+//	ownership        the newest fencing token of each slot; asks the standing what may be served
+//	limits           the number and the bytes of the calls that wait or run
+//	attemptTable     what each attempt has read and written here; an attemptMonitor asks about silent ones
+//	lines            the order of planned blocks at each grain
+//	durableStates    loads and saves; the records that were rewritten under active grains
+//	handovers        the memory of grains that are moving here
+//	backgroundTries  the tries of background work that other silos wait for
+//	timers, observerTable, endWaits
+//	                 what so few activations have that they have no field for it
+//
+// An activation has two parts:
+//
+//	gate       who has the turn and the lock of the state, who waits, and the phase of the activation's end
+//	txnStates  the values, drafts and versions of the grain's transactional state
+//
+// A silo may hold a million idle activations, and every call passes here. So the parts of an activation are plain
+// fields, and a gate borrows what it needs for turns from a pool.
+//
 // # A call
 //
-// A call that arrives, from this process or from another silo, finds its activation in a sharded table by
-// identity, or makes it. The activation's turnstile (package commit) admits it: an idle one at once, on
-// the goroutine that brought it. A waiting call holds nothing but its goroutine.
+// A call from this process comes to [Host.Call], and one from another node to [Host.Serve]. A silo that does not hold
+// the grain's slot forwards the call once, or names the holder. Otherwise the call finds its activation in the table,
+// or makes it. The gate admits the call: at an idle grain at once. The first turn makes the grain's instance, loads its
+// durable state, and calls OnActivate. A waiting call holds nothing but its goroutine.
 //
-// # A right
+// A call is refused before it waits if Config.Queue others wait at its grain, or the silo has too many calls or bytes.
+// Calls that grains make have the silo's room once more, so that what has begun can end. A call without a deadline
+// waits for link.DefaultTimeout at most. Only a call that waits pays for that timer.
 //
-// An activation is begun under a view.Grant. Whether that holds is asked of the newest view.Standing when a
-// call has the turn, after everything that the turn waits for through its engine, and before the reply leaves
-// (right.go). A turn that is refused is lost for good: its context is cancelled, its blocks are doomed, its
-// engine does nothing for it, and its caller is told that the outcome is unknown, or, in a block, that the
-// attempt is aborted. The activation ends when another token is in the newest view, and stays where a lease
-// has merely run out.
+// # Turns that are shared or given up
 //
-// # A block's call
+// Calls that only read have the turn together, once the grain is activated. A block that begins in such a call first
+// takes the turn alone. A reentrant method gives its turn up for each call that it makes outside of blocks. So does any
+// method while it waits in grains.Receive, which ends when the activation does. The turn is back before the method's
+// code goes on, and the activation does not end without it.
 //
-// A context inside an atomic block carries a link.Branch. What the turn reads and writes of
-// transactional state, and its operations on variables, become the activation's record for that attempt,
-// and go back to the coordinator with the reply. The activation then holds the attempt's lock until the
-// coordinator's notice comes; an attempt that nothing is heard of is asked about.
+// Each call carries the chain of turns that wait for it. A call that comes back to the grain of such a turn is nested
+// in that turn if both belong to one block, or both only read. It waits like any other call if that turn is given up.
+// Otherwise it fails with wire.ErrCycle. It counts as a part of the waiting turn, so it may run where no new turn
+// starts any more. Chains that clients send are ignored.
 //
-// # Streams and one-way calls
+// # Atomic blocks
 //
-// The method of a stream runs on a goroutine of its own, in the turns of the calls that ask for elements. Where it is
-// at work when such a call is answered, it keeps the turn (Keep), which ends when it stands still in its yield. Until
-// then the stream's calls are answered without a turn (joins).
+// For a block, a grain's turn is a lock, and the grain's transactional state has one more. What a turn reads and writes
+// of that state, and its operations on variables, become the activation's record for the attempt. The record goes back
+// to the coordinator with the reply. The attempt keeps the lock of the state until the notice that it is submitted. Its
+// drafts then become the current versions, named after the attempt. The next block reads those, and fails if the
+// attempt does. If no notice comes, the host asks the coordinator.
 //
-// Open streams hang on the activation's work, so that it keeps that while there are any, and is not idle. One that
-// is not read is ended in a turn that the host makes for it; all are ended after the last turn, before
-// OnDeactivate. One-way calls are made by the host's link.Outbox, those that it was sent too: they are answered
-// when they have been admitted, and from then on this silo sees to them (oneway.go). Stop gives them half of its
-// time.
+// Four things make busy grains faster. None changes what the ledger validates.
 //
-// # Ends
+//   - A method that is one block gives its turn up while it waits for serial execution or for its commit (oneblock.go).
+//   - After 32 blocks in a row have called a grain once and have not failed, the grain releases its lock when a block's
+//     call returns (earlyrelease.go). It stops at the next failure, and then requires a longer streak. If such an
+//     attempt is aborted, the host tells the leader, which refuses its successors at once. After a failed version the
+//     next few are read only when they are decided. Otherwise blocks would carry a failure from grain to grain for ever
+//     (tentative.go).
+//   - Blocks with a plan stand in line at their grains (plan.go). An attempt outside of the lines waits for the
+//     outcomes of planned versions instead of reading them.
+//   - A block that only reads locks a grain only until its call returns. If its validation fails, it reads a snapshot
+//     without locks (snapshotread.go). A method gets several states of its grain only from one snapshot.
 //
-// An activation ends when its grain has moved, has been idle, or the silo stops: what waits is refused at
-// once, what runs goes on, and another activation takes its place only when the last turn has left and
-// OnDeactivate has returned. A turn that a block gave up between two tries always comes back before its
-// method goes on.
+// A state of commit.PatchFrom bytes or more travels as a patch of the version that was read.
 //
-// Idle ones go by a walk over the table that looks at a few at a time (collect.go), the longest idle first where
-// memory is short (pressure.go); one that a grain asks for itself ends like one that moves.
+// # Iterators
 //
-// # Turns that are shared, and turns that are given up
+// An iterator is made of ordinary calls. Each pull is a turn in which the method goes on for one batch, on a goroutine
+// of its own. If the method is still at work when the pull is answered, it keeps the turn until it stands still in its
+// yield. Until then the next pulls need no turn. An iterator that nobody reads is ended in a turn that the host takes
+// for that. All are ended after the activation's last turn, before OnDeactivate.
 //
-// Calls that only read have the turn together, from the first on that finds the grain activated. A block in one
-// makes the turn its own first. A turn of a reentrant method is given up for each call that it makes outside of
-// blocks, and is back before its code goes on, whatever happens meanwhile (reenter.go): it counts as yielded, so
-// that its activation does not end without it. So is any turn while its method waits with grains.Receive, which ends
-// when the activation does. What comes back to a turn, by the chain of calls that wait, is a
-// part of it: it may finish where no turn starts any more.
+// # One-way calls
 //
-// # Workers
+// A silo's one-way calls to one grain stand in a queue, and one goroutine makes them. If one of them waits on its
+// context, or the others have stood for the tuning value TrayTime, each gets a goroutine and waits at the grain. Until
+// then other calls overtake them, and they count only against the bound of the link.Outbox, not against Config.Queue
+// and Config.Calls. Calls of readonly and reentrant methods, of iterators and of stateless workers each get a goroutine
+// at once. [Host.Stop] gives one-way calls half of its time.
 //
-// A stateless worker has activations on each silo that calls it, several of one name. They are in the table by a hash of
-// their own, begin under no grant, and take no lock of a block. Its crew (workers.go) gives each call one that is free.
+// # Background work
 //
-// # Bounds
+// A grain's reminders and durable calls are one transactional state. If a method has had the turn for a second, a
+// secondary activation serves the calls that change this state (secondary.go). The timeout of a try begins with its
+// turn. In the turn, before the method, the host checks that the work is still wanted: by the activation's copy of the
+// state, or else by a read that the leader confirms. It remembers the last 4,096 durable calls that have succeeded, and
+// does not run them again.
 //
-// Who would wait behind Config.Queue others at a grain, or be one call or byte too many at the host, is refused
-// before it waits (load.go). A call without a deadline waits for link.DefaultTimeout at most; only who waits pays
-// for that.
+// Events of one key may come as a series in one call. Each gets a turn of its own, and none begins after the tuning
+// value SeriesTime. The reply has the outcome of the last that ran, and says how many have succeeded before it.
+//
+// # Placement
+//
+// A grain's slot is the hash of its id, or of one field of its key with //grain:group. With //grain:place local or
+// least-loaded, the first silo that sees a call records a slot in the ledger, and the first record wins (place.go). A
+// stateless worker has no slot, grant or lock. Each silo has several activations for each of its keys (workers.go).
+//
+// # The end of an activation
+//
+// An activation ends when its slot moves, it has been idle, its grain asks for it, or the silo stops. Waiting calls are
+// refused at once, and running turns go on. Another activation takes its place only when the last turn has left and
+// OnDeactivate has returned. If the silo has lost the slot, the turns are fenced, and OnDeactivate is not called.
+//
+// A slot is sealed before it moves ([Host.Seal]). No new turn begins there, with one exception: while turns are left,
+// the call of a block is let in if that is older than a block that was opened there, so that both can end. A turn that
+// takes longer than Config.FinishWithin is fenced. A slot that moves only because of load is paused first
+// ([Host.Rest]).
+//
+// Idle grains leave in small steps: the host looks at 128 at a time, and runs 32 OnDeactivate at a time. If more than
+// three quarters of the memory limit are in use, those that have been idle the longest go first.
+//
+// # Goroutines
+//
+// Any goroutine may call the methods of a Host. A grain's method runs on the goroutine that has brought the call. The
+// host has three goroutines of its own, which Stop ends: one ends the activations whose slots are lost, one collects
+// idle ones, and one runs the attemptMonitor. Seals, deactivations, questions about attempts and ticks of timers have
+// short-lived ones. [Host.Tell] runs on the goroutine that reads a connection, so it must not wait.
 //
 // # Locks
 //
-// The locks of the table's shards, of an activation and of presence are never held while another of them
-// is taken, nor while anything waits or calls out.
+// The locks of a shard, of a gate and of the attemptTable are not held together, nor while anything waits or a method
+// of a grain runs. A gate's lock comes after that of a planner. It comes before that of the lines, and before the gate
+// of its secondary activation. Wounds are sent after the gate is unlocked.
+//
+// # Why it is safe
+//
+// Only one activation of a grain has effects. An activation begins under a grant. The host asks the newest standing
+// about that grant when a call has the turn, after everything that the turn waits for through its activation, and
+// before the reply leaves (ownership.go). A turn that is refused once is lost for good: its context is cancelled, its
+// blocks are doomed, and its activation does nothing more for it. Its caller is told that the outcome is unknown or, in
+// a block, that the attempt is aborted. The activation ends if the slot has another token, and stays if the lease has
+// merely run out. Calls and saves carry the token, so other silos and providers refuse those of an activation that was
+// replaced.
+//
+// Blocks do not depend on that. The ledger commits an attempt only if each version that it has read is still current.
+// The host has to record every version that an attempt has seen, and to give no two values one name. So it dooms an
+// attempt that sees two versions of a state, or that comes back to a lock which it has released early.
 package host

@@ -13,8 +13,8 @@ import (
 
 var errErased = errors.New("an operator erases it")
 
-// Erase waits for a turn of a grain, and ends its activation without OnDeactivate, which might save. Then it calls erase. The
-// next activation begins after that. The error is a *view.Refusal if this silo does not serve the grain.
+// Erase waits for a turn of a grain, and ends its activation without OnDeactivate, which might save. Then it calls
+// erase. The next activation begins after that. The error is a *view.Refusal if this silo does not serve the grain.
 func (h *Host) Erase(ctx context.Context, id wire.ID, erase func(states.Owner) error) error {
 	h.erasing.Add(1)
 	defer h.erasing.Add(-1)
@@ -35,7 +35,8 @@ func (h *Host) Erase(ctx context.Context, id wire.ID, erase func(states.Owner) e
 	}
 }
 
-// errEarlyTurns: an erasure waits for these as for a call that has the turn. It waits without the turn, which they may need again.
+// errEarlyTurns says that calls are under way which have given their turn up early. Erase waits for them as for a call
+// that has the turn. It waits without the turn, because they may need it again.
 var errEarlyTurns = errors.New("atomic blocks of the grain are under way")
 
 const earlyTurnsPause = 10 * time.Millisecond
@@ -51,18 +52,15 @@ type erasure struct {
 // Run implements runner.
 func (e *erasure) Run(context.Context, any) error {
 	a := e.a
-	a.lock()
-	if a.earlyTurns() > 0 {
-		a.unlock()
+	a.gate.lock()
+	if a.gate.earlyTurns() > 0 {
+		a.gate.unlock()
 		return errEarlyTurns
 	}
-	a.dropped = true
-	wounds := a.refuseCalls()
-	a.unlock()
-	a.wound(wounds)
-	a.revoke(errErased) // reentrant methods may wait to go on
+	a.gate.unlockAndWound(a.gate.drop())
+	a.gate.revoke(errErased) // reentrant methods may wait to go on
 	defer a.host.stopInBackground(a, errErased.Error())
-	a.host.handovers.take(a.host, a.id(), a.token)
+	a.host.handovers.take(a.id(), a.token)
 	if e.err = e.erase(a.owner()); e.err == nil {
 		e.err = a.checkGrant() // otherwise another silo may have loaded the grain meanwhile
 	}

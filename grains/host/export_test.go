@@ -60,20 +60,20 @@ func (h *Host) Present() int {
 
 // Waiting is how many calls wait at grains here.
 func (h *Host) Waiting() (n int) {
-	for _, a := range h.activations() {
-		a.lock()
-		n += len(a.waiting)
-		a.unlock()
+	for _, a := range h.table.all() {
+		a.gate.lock()
+		n += len(a.gate.waiting)
+		a.gate.unlock()
 	}
 	return n
 }
 
 // Locked says whether the attempt of b has the lock of a grain here.
 func (h *Host) Locked(b wire.Block) (locked bool) {
-	for _, a := range h.activations() {
-		a.lock()
-		by, _ := a.turnstile.Held()
-		a.unlock()
+	for _, a := range h.table.all() {
+		a.gate.lock()
+		by, _ := a.gate.turnstile.Held()
+		a.gate.unlock()
 		locked = locked || by.Attempt == link.BranchOf(b).Holder.Attempt
 	}
 	return locked
@@ -81,10 +81,10 @@ func (h *Host) Locked(b wire.Block) (locked bool) {
 
 // Yielded is how many turns here were given up and wait to come back.
 func (h *Host) Yielded() (n int) {
-	for _, a := range h.activations() {
-		a.lock()
-		n += a.yielded
-		a.unlock()
+	for _, a := range h.table.all() {
+		a.gate.lock()
+		n += a.gate.yielded
+		a.gate.unlock()
 	}
 	return n
 }
@@ -99,8 +99,8 @@ func (h *Host) StreamBytes() int64 { return h.streams.Taken() }
 
 // Ending is how many activations here end, and still run a turn.
 func (h *Host) Ending() (n int) {
-	for _, a := range h.activations() {
-		if a.isStopping() {
+	for _, a := range h.table.all() {
+		if a.gate.isStopping() {
 			n++
 		}
 	}
@@ -122,12 +122,12 @@ func Handover(id wire.ID, token uint64, memory []byte) []byte {
 // Forged is a call in which every turn here of the grain is said to wait for it, in one block.
 func (h *Host) Forged(to wire.ID, method uint32, args []byte) []byte {
 	req := link.CallRequest{To: to, Method: method, Args: args}
-	for _, a := range h.activations() {
-		a.lock()
-		for _, t := range a.turns {
+	for _, a := range h.table.all() {
+		a.gate.lock()
+		for _, t := range a.gate.turns {
 			req.Chain = append(req.Chain, link.Link{Grain: a.id(), Call: t.call, InBlock: true})
 		}
-		a.unlock()
+		a.gate.unlock()
 	}
 	return req.Append(nil)
 }
@@ -138,7 +138,7 @@ func (h *Host) Relieve(live, cycle uint64) { h.relieve(live, cycle) }
 // Seen is how many different activations, whose keys begin so, are met on a walk through the table.
 func (h *Host) Seen(prefix string) int {
 	met := map[*activation]bool{}
-	h.each(func(a *activation) bool {
+	h.table.each(func(a *activation) bool {
 		if strings.HasPrefix(a.id().Key(), prefix) {
 			met[a] = true
 		}
@@ -156,12 +156,12 @@ func (h *Host) CollectIdle() {
 // Unsettle makes the host forget which version of its grains' states is current, as it does when a block that has
 // read them fails.
 func (h *Host) Unsettle() {
-	for _, a := range h.activations() {
-		a.lock()
-		for _, c := range a.cells {
+	for _, a := range h.table.all() {
+		a.gate.lock()
+		for c := a.states.first; c != nil; c = c.next {
 			c.versions.Unknown()
 		}
-		a.unlock()
+		a.gate.unlock()
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/martinelli-go/martinelli/cluster/view"
@@ -13,14 +14,14 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// Memory of grains that move. The old silo sends it, after the last turn and before the slot is released, to
-// the silo that the slot goes to. That keeps it until the grain's first activation there, which takes it.
-// None of this is needed for anything: memory that is lost, late, or in doubt is not taken over.
+// A grain that moves can take its memory along (grains.HandsOver). The old silo sends it to the next holder of the
+// slot, after the last turn and before the slot is released. That silo keeps it for the grain's first activation.
+// Nothing depends on this: memory that is lost, late or in doubt is not taken over.
 
 // handOver sends what the grain remembers to its next silo.
 func (a *activation) handOver(e ending) {
 	h := a.host
-	from, ok := a.impl.(grains.HandsOver)
+	from, ok := a.gate.impl.(grains.HandsOver)
 	if !ok || h.HandOver == nil || e.in.Err() != nil {
 		return
 	}
@@ -41,7 +42,7 @@ func (a *activation) handOver(e ending) {
 	m := handover{a.id(), a.grant(), memory}
 	m.grant.Token = e.token // a merge of pools may have raised it
 	if err == nil && e.to == h.Self {
-		err = h.handovers.put(h, m)
+		err = h.handovers.put(m)
 	} else if err == nil {
 		_, err = h.HandOver(e.in, e.to, appendHandover(nil, m))
 	}
@@ -72,8 +73,8 @@ func decodeHandover(b []byte) (m handover, err error) {
 	return m, err
 }
 
-// ServeHandover takes the memory of a grain that moves here. It is the handler of link.ServiceHandover; only
-// silos are to be let in. An error says why the memory was not kept, which its sender does nothing about.
+// ServeHandover takes the memory of a grain that moves here. It is the handler of link.ServiceHandover, which is for
+// silos alone. An error says why the memory was not kept. The sender only logs that.
 func (h *Host) ServeHandover(_ context.Context, payload []byte) ([]byte, error) {
 	m, err := decodeHandover(payload)
 	if err != nil {
@@ -85,49 +86,55 @@ func (h *Host) ServeHandover(_ context.Context, payload []byte) ([]byte, error) 
 	if h.Slot(m.id) != m.grant.Slot {
 		return nil, fmt.Errorf("the memory of %s has the grant of another grain", m.id)
 	}
-	return nil, h.handovers.put(h, m)
+	return nil, h.handovers.put(m)
 }
 
 // handoverKept is how long memory is kept for a grain that nobody calls.
 const handoverKept = 30 * time.Second
 
-// memories is what was handed over to grains that are not active yet.
+// handovers keeps the memory that was handed over to grains that are not active yet.
 //
-// Memory of token n may be used under the token that follows n for the slot, and under no other: in between
-// somebody else has served the grain. Which token follows is seen in the views; where some of them were
-// not seen, what cannot be proven is not used.
+// Memory of fencing token n may be used only under the slot's next token. Under a later one, another activation may
+// have served the grain in between. The memberships show which token is the next. If this silo has missed some and
+// cannot prove that, the memory is dropped.
 type handovers struct {
+	config    *Config
+	faults    *faults
+	ownership *ownership
+	draining  *atomic.Bool // the host stops
+
 	mu    sync.Mutex
-	seen  uint64 // the newest view
+	seen  uint64 // the number of the newest membership
 	all   map[wire.ID]*keptMemory
 	bytes int
 }
 
 type keptMemory struct {
 	slot  int
-	from  uint64 // the token of whom it was
-	under uint64 // the one that follows; 0: not seen yet
+	from  uint64 // the token of the activation that has handed it over
+	under uint64 // the slot's next token; 0: not seen yet
 	b     []byte
 	timer *time.Timer // forgets it
 }
 
-func (s *handovers) put(h *Host, m handover) error {
-	t := h.newest()
-	s.observe(h, t)
+// put keeps a grain's memory. The error says why it does not.
+func (s *handovers) put(m handover) error {
+	t := s.ownership.newest()
+	s.observe(t)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if row, ok := t.OfSlot(m.grant.Kind, m.grant.Slot); !ok || row.Token > m.grant.Token {
 		return fmt.Errorf("the memory of %s comes too late: its slot has been acquired since", m.id)
 	}
-	if h.draining.Load() {
-		return fmt.Errorf("the memory of %s: silo %s is stopping", m.id, h.Addr)
+	if s.draining.Load() {
+		return fmt.Errorf("the memory of %s: silo %s is stopping", m.id, s.config.Addr)
 	}
 	if had := s.all[m.id]; had != nil && had.from >= m.grant.Token {
 		return nil // it came twice
 	}
 	s.drop(m.id)
-	if s.bytes+len(m.memory) > h.HandoverRoom {
-		return fmt.Errorf("the memory of %s: %d bytes, and there is room for %d more", m.id, len(m.memory), h.HandoverRoom-s.bytes)
+	if s.bytes+len(m.memory) > s.config.HandoverRoom {
+		return fmt.Errorf("the memory of %s: %d bytes, and there is room for %d more", m.id, len(m.memory), s.config.HandoverRoom-s.bytes)
 	}
 	kept := &keptMemory{slot: m.grant.Slot, from: m.grant.Token, b: m.memory}
 	kept.timer = time.AfterFunc(handoverKept, func() {
@@ -142,8 +149,8 @@ func (s *handovers) put(h *Host, m handover) error {
 	return nil
 }
 
-// observe takes a newer view.
-func (s *handovers) observe(h *Host, t *view.Table) {
+// observe takes a membership. If that is newer, it drops the memory that can no longer be used.
+func (s *handovers) observe(t *view.Table) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if t.Number <= s.seen {
@@ -151,15 +158,15 @@ func (s *handovers) observe(h *Host, t *view.Table) {
 	}
 	next := s.seen + 1
 	s.seen = t.Number
-	if h.faults.applyOldMemory.On() {
+	if s.faults.applyOldMemory.On() {
 		return
 	}
 	for id, m := range s.all {
 		row, ok := t.OfSlot(id.Kind(), m.slot)
 		switch {
 		case ok && row.Token <= m.from: // it has not moved yet
-		case ok && row.Holder.ID == h.Self && row.Token == m.under:
-		case ok && row.Holder.ID == h.Self && m.under == 0 && (t.Number == next || row.Token == next):
+		case ok && row.Holder.ID == s.config.Self && row.Token == m.under:
+		case ok && row.Holder.ID == s.config.Self && m.under == 0 && (t.Number == next || row.Token == next):
 			m.under = row.Token
 		default:
 			s.drop(id)
@@ -169,8 +176,8 @@ func (s *handovers) observe(h *Host, t *view.Table) {
 
 // take returns what was handed over to a grain that is activated under a token. Whatever there was is gone
 // after that.
-func (s *handovers) take(h *Host, id wire.ID, token uint64) ([]byte, bool) {
-	s.observe(h, h.newest())
+func (s *handovers) take(id wire.ID, token uint64) ([]byte, bool) {
+	s.observe(s.ownership.newest())
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	m := s.all[id]
@@ -178,7 +185,7 @@ func (s *handovers) take(h *Host, id wire.ID, token uint64) ([]byte, bool) {
 		return nil, false
 	}
 	s.drop(id)
-	return m.b, m.under == token || h.faults.applyOldMemory.On()
+	return m.b, m.under == token || s.faults.applyOldMemory.On()
 }
 
 // drop forgets one; s.mu is held.

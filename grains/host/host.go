@@ -3,7 +3,6 @@ package host
 import (
 	"context"
 	"errors"
-	"hash/maphash"
 	"log/slog"
 	"math/rand/v2"
 	"sync"
@@ -19,14 +18,15 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// Coordinator is what a host asks of package txn/host, for its grains' blocks and about others'.
+// Coordinator is what a host asks of package txn/host: to run the blocks that its grains begin, and about the blocks
+// that call them.
 type Coordinator interface {
 	// Atomic runs a block that is begun in the turn of opener.
 	Atomic(ctx context.Context, c wire.Closure, opener Opener) error
-	// Resume tells the reply of a call that is retried, if that is done; else the call shall run, its
-	// block's attempts numbered after those. If anew, it runs too if only parts of it have committed.
+	// Resume returns the reply of a retried call, if its block has committed. Otherwise the call shall run, and number
+	// its attempts from after on. With anew it also runs if only parts of it have committed.
 	Resume(ctx context.Context, id wire.BlockID, anew bool) (reply []byte, after uint32, done bool, err error)
-	// Answered is up to which of this node's ids that begin with that number all calls are answered.
+	// Answered returns up to which sequence number this node's calls with that client number are all answered.
 	Answered(client uint64) uint64
 	// Load reads transactional state from the ledger, as of now or later.
 	Load(ctx context.Context, key commit.StateKey) (version commit.Attempt, value []byte, err error)
@@ -38,10 +38,10 @@ type Coordinator interface {
 	Deletes() bool
 	// Wound asks the coordinator at that address to stop an attempt.
 	Wound(coordinator string, a commit.Attempt)
-	// Forgo says that an attempt is aborted whose versions others may have read, and that no decision of it will come.
+	// Forgo says that an attempt is aborted whose versions others may have read, and that no commit record of it will come.
 	Forgo(a commit.Attempt)
-	// Ask asks the coordinator at that address how far an attempt is. An error says nothing about that, nor
-	// whether there is a coordinator.
+	// Ask asks the coordinator at that address how far an attempt is. An error says nothing about the attempt, nor
+	// about whether the coordinator is alive.
 	Ask(ctx context.Context, coordinator string, a commit.Attempt) (link.Notice, error)
 }
 
@@ -50,18 +50,18 @@ type Root struct {
 	// ReadOnly says that the turn's method has the directive readonly.
 	ReadOnly bool
 	ID       wire.BlockID // zero: there is none
-	// Own says that a block that begins now is the call's: it has the call's id. Only the first block is that which is
-	// begun in the turn that serves the call. Others are parts of the call.
+	// Own says that a block that begins now has the call's id. That holds only for the first block of the turn that
+	// serves the call. Other blocks are parts of the call.
 	Own bool
-	// After is which attempts of the call's block were made before it was retried.
+	// After is how many attempts the call's block had before the call was retried.
 	After uint32
-	// Answered is up to which of the ids that begin as ID does the caller has all answers.
+	// Answered is up to which sequence number the caller has all answers, among the ids with the client number of ID.
 	Answered uint64
 }
 
 // Opener is the turn that a block is begun in.
 type Opener interface {
-	// Root is the call from outside that the turn serves, or in whose course it is.
+	// Root is the call from outside that the turn serves, or that has led to it.
 	Root() Root
 	// Result is the codec of the turn's method.
 	Result() any
@@ -110,9 +110,9 @@ type Config struct {
 	Schedulable func(wire.Schedule) error
 	// Work may be set after New as well. Nil: all background work counts as wanted.
 	Work Work
-	// Observers has those of this silo, and calls others'. Nil: there are none.
+	// Observers has the observers of this silo, and calls those of other nodes. Nil: there are none.
 	Observers wire.ObserverHost
-	// Limit is the most that a reply may measure.
+	// Limit is the largest size of a reply, in bytes.
 	Limit int
 	// MaxKey bounds the keys that clients call, in bytes. Zero: no limit.
 	MaxKey int
@@ -128,11 +128,10 @@ type Config struct {
 	// Queue is how many calls may wait for their turn at one grain; one more is refused as overload.
 	// Default 1,024.
 	Queue int
-	// Calls is how many calls may wait or run here, and CallBytes how much the arguments of those that came
-	// from elsewhere may measure; calls that grains make may be as many, and as much, once more. Beyond that
-	// they are refused as overload, some of the number up to a quarter earlier, because processors count apart.
-	// Open streams have room for CallBytes more, of which each takes a full batch and its arguments. Defaults
-	// 16,384 and 128 MiB.
+	// Calls is how many calls may wait or run here. CallBytes bounds the arguments of those that came from other
+	// nodes. Calls that grains make have the same room once more. Beyond that, calls are refused as overload. That may
+	// begin at three quarters of Calls, because shards reserve room in batches. Open streams have another CallBytes,
+	// of which each takes a full batch and its arguments. Defaults 16,384 and 128 MiB.
 	Calls, CallBytes int
 	// HandOver sends the memory of a grain that moves to its next silo: a request to link.ServiceHandover
 	// there. Nil: grains move without.
@@ -143,12 +142,11 @@ type Config struct {
 	// FinishWithin is how long turns that run may go on in a slot that moves. Then their contexts are
 	// cancelled, and what they do has no effect. Default 30 seconds, the deadline of calls that have none.
 	FinishWithin time.Duration
-	// AskAfter is after which time without news an attempt that holds something here is asked about.
+	// AskAfter is how long an attempt may hold something here without news, before its coordinator is asked about it.
 	// Default 1 second.
 	AskAfter time.Duration
-	// Silence is after which time without a sign of life a client counts as gone. Its attempts, which hold what others
-	// wait for, are lost then, half of AskAfter later at the latest; a client that lives runs them again. Default 4
-	// seconds.
+	// Silence is how long a client may give no sign of life before it counts as gone. Its attempts then lose their
+	// locks, within half of AskAfter. A client that is alive runs them again. Default 4 seconds.
 	Silence time.Duration
 	// ReaderPause is for how long the reader of a stream may take before it asks for more. Default
 	// wire.DefaultPause.
@@ -156,53 +154,52 @@ type Config struct {
 	// Authorize is asked before a call runs here that a client has made, whoever sent it on. Its error is a
 	// wire.ErrDenied. Nil: each may run.
 	Authorize func(ctx context.Context, a wire.Access) error
-	// MayUse says why a client may not name ids that begin with that number: a wire.ErrDenied, or a
-	// wire.ErrNotExecuted where that is not known yet. Nil: each may name all.
+	// MayUse says why a client may not use ids with that client number: a wire.ErrDenied, or a wire.ErrNotExecuted if
+	// that is not known yet. Nil: each client may use all.
 	MayUse func(ctx context.Context, principal string, client uint64) error
 	// Incoming are around the methods that run here, Outgoing around the calls that grains make here.
 	Incoming, Outgoing []wire.Interceptor
 	Logger             *slog.Logger
 }
 
-// Host runs grains.
+// Host runs the grains of one silo. Its methods are the ways in: calls, notices of blocks, moves of slots, and
+// questions. Its parts own the state, and the package comment lists them.
 type Host struct {
 	erasing      atomic.Int32 // calls of Erase. Meanwhile no turn is given up early
 	staleMethods sync.Map     // by methodOf: see checkOneBlock
 
 	Config
-	shards     [shards]shard
-	first      commit.CallID // before those of all turns here
-	seed       maphash.Seed  // of the table
+	table      table
+	gates      gateShared
 	slotCalls  slotCalls
 	paused     atomic.Pointer[pause]
-	snapshots  sync.Map // a *wire.Failing for each kind whose journals have failed to save one
-	epoch      uint64   // names what attempts do at activations here apart from all others
 	attempts   attemptTable
 	lines      lines
 	endWaits   endWaits
 	timers     timers
-	rewritten  rewritten
+	durable    durableStates
 	observers  observerTable
-	fence      fence
+	ownership  ownership
 	handovers  handovers
 	outbox     link.Outbox
 	streams    wire.StreamRoom
-	limits     limits
 	background backgroundTries
+	counts     counts
+	limits     limits
 	hot        hotGrains
-	relieved   uint64 // the last collection of garbage after which grains went for memory; collect's
-	draining   atomic.Bool
+	relieved   uint64      // the last cycle of the garbage collector after which grains were ended for memory; only collect uses it
+	draining   atomic.Bool // Stop has begun: calls from outside are refused
 	flushed    atomic.Bool // one-way calls are refused too
-	// deactivating has room for those that tell idle grains of their end at one time.
+	// deactivating has an element for each idle grain whose OnDeactivate runs.
 	deactivating chan struct{}
 	idleDeadline sharedDeadline
 	unwatch      func()
 
-	done       chan struct{}  // closed when Stop begins
-	collecting sync.WaitGroup // until done
-	asking     sync.WaitGroup // until the end of life
-	life       context.Context
+	done       chan struct{}   // closed when Stop begins
+	collecting sync.WaitGroup  // collect and watch, until done
+	life       context.Context // ends when Stop has ended all activations, or is out of time
 	end        context.CancelFunc
+	monitoring sync.WaitGroup // the attemptMonitor, until the end of life
 	leaving    sync.WaitGroup // activations that end, and questions about attempts: life bounds them
 	sealing    sealGroup
 
@@ -274,29 +271,32 @@ func New(c Config) *Host {
 	if c.Logger == nil {
 		c.Logger = slog.Default()
 	}
-	h := &Host{Config: c, seed: maphash.MakeSeed(), epoch: rand.Uint64(), done: make(chan struct{}), deactivating: make(chan struct{}, deactivators)}
+	h := &Host{Config: c, done: make(chan struct{}), deactivating: make(chan struct{}, deactivators)}
+	h.table.init()
+	h.ownership = ownership{config: &h.Config, faults: &h.faults}
+	h.limits = limits{config: &h.Config, faults: &h.faults}
+	h.durable = durableStates{config: &h.Config}
+	h.attempts = attemptTable{
+		config: &h.Config, faults: &h.faults, table: &h.table, lines: &h.lines, epoch: rand.Uint64(), attempts: map[commit.Attempt]*attempt{},
+	}
+	h.gates = gateShared{wound: h.attempts.wound, faults: &h.faults}
+	h.handovers = handovers{config: &h.Config, faults: &h.faults, ownership: &h.ownership, draining: &h.draining, all: map[wire.ID]*keptMemory{}}
 	h.outbox.Limit, h.outbox.Logger, h.outbox.Deliver = c.Limit, c.Logger, h.deliverQueued
 	h.streams.Bytes = int64(c.CallBytes)
 	h.hot.since = time.Now()
 	h.slotCalls = newSlotCalls(c)
-	h.first = commit.CallID(rand.Uint64N(1<<48) &^ (shards - 1)) // what names a turn here names none elsewhere
 	h.faults.serveAnything, h.faults.forgetReads = mutations.Ownership.Switch(), mutations.Reads.Switch()
 	h.faults.readTwice = mutations.Versions.Switch()
 	h.faults.loadTwice = h.faults.readTwice
 	h.life, h.end = context.WithCancel(context.Background())
-	h.attempts.attempts = map[commit.Attempt]*attempt{}
-	for i := range h.shards {
-		h.shards[i].byTag = map[uint32]uint32{}
-	}
 	moved := make(chan struct{}, 1) // one: a second change before the first is seen to adds nothing
-	h.handovers.all = map[wire.ID]*keptMemory{}
 	if t := c.Views.Current(); t != nil {
-		h.fence.apply(t)
-		h.handovers.observe(h, t)
+		h.ownership.fence.apply(t)
+		h.handovers.observe(t)
 	}
 	h.unwatch = c.Views.Subscribe(func(t *view.Table) {
-		h.fence.apply(t)
-		h.handovers.observe(h, t)
+		h.ownership.fence.apply(t)
+		h.handovers.observe(t)
 		select {
 		case moved <- struct{}{}:
 		default:
@@ -305,12 +305,14 @@ func New(c Config) *Host {
 	h.collecting.Go(func() { h.watch(moved) })
 	every := h.collectEvery()
 	h.collecting.Go(func() { h.collect(every) })
-	h.asking.Go(h.ask)
+	monitor := &attemptMonitor{config: &h.Config, faults: &h.faults, attempts: &h.attempts, lines: &h.lines, life: h.life, questions: &h.leaving}
+	h.monitoring.Go(monitor.run)
 	return h
 }
 
-// Stop refuses new calls, waits for the one-way calls that are on their way and the turns that run until ctx ends, deactivates all grains, and ends
-// the host's goroutines. Turns that run may call other grains here until they have ended.
+// Stop refuses new calls, and waits until ctx ends for the one-way calls that are on their way and for the turns that
+// run. It deactivates all grains, and ends the host's goroutines. Turns that run may call other grains here until they
+// have ended.
 func (h *Host) Stop(ctx context.Context) error {
 	if h.draining.Swap(true) {
 		return nil
@@ -323,14 +325,14 @@ func (h *Host) Stop(ctx context.Context) error {
 	close(h.done)
 	h.collecting.Wait()
 	defer context.AfterFunc(ctx, h.end)()
-	// Attempts are asked about until no turn is left: one may wait for what an attempt holds that is over.
+	// The monitor runs until no turn is left: a turn may wait for a lock of an attempt that is over.
 	defer h.leaving.Wait()
-	defer h.asking.Wait()
+	defer h.monitoring.Wait()
 	defer h.sealing.running.Wait()
 	defer h.timers.endAll() // those of activations that have not ended in time
 	defer h.end()
 	for {
-		all := h.activations()
+		all := h.table.all()
 		if len(all) == 0 {
 			return nil
 		}
@@ -338,11 +340,11 @@ func (h *Host) Stop(ctx context.Context) error {
 		var stops sync.WaitGroup
 		for i, a := range all {
 			stop := func() { errs[i] = a.stop(ctx, ending{why: "the silo stops", moves: true}) }
-			if !a.hasOnDeactivate() && a.idleFor(h.now()) >= 0 { // there is nothing to wait for
+			if !a.gate.hasOnDeactivate() && a.gate.idleFor(h.now()) >= 0 { // there is nothing to wait for
 				stop()
 				continue
 			}
-			if a.idleFor(h.now()) < 0 { // it takes as long as its turns do
+			if a.gate.idleFor(h.now()) < 0 { // it takes as long as its turns do
 				stops.Go(stop)
 				continue
 			}
@@ -363,9 +365,9 @@ func (h *Host) Stop(ctx context.Context) error {
 	}
 }
 
-// leave stops an activation, on a goroutine that the host's Stop waits for.
+// stopInBackground stops an activation on a goroutine that Stop waits for.
 func (h *Host) stopInBackground(a *activation, why string) {
-	if a.isStopping() {
+	if a.gate.isStopping() {
 		return
 	}
 	h.leaving.Go(func() {
@@ -375,52 +377,17 @@ func (h *Host) stopInBackground(a *activation, why string) {
 	})
 }
 
-// shard is where the activation of a grain is found, and by which hash: one that nobody can foresee.
-func (h *Host) shard(id wire.ID) (*shard, uint64) {
-	hash := maphash.Comparable(h.seed, id)
-	return &h.shards[shardOf(hash)], hash
-}
-
-func shardOf(hash uint64) uint8 { return uint8(hash % shards) }
-
-func (h *Host) activations() []*activation {
-	var all []*activation
-	for i := range h.shards {
-		s := &h.shards[i]
-		s.mu.Lock()
-		all = append(all, s.list...)
-		s.mu.Unlock()
-	}
-	return all
-}
-
-// Activations is how many grains of the kind are active here. It costs a look at each.
-func (h *Host) Activations(kind string) (n int) {
-	return h.Counts()[kind]
-}
-
-// Counts is how many grains of each kind are active here. It costs a look at each; those that come and go
-// meanwhile may be missed, or counted twice.
-func (h *Host) Counts() map[string]int {
-	n := map[string]int{}
-	h.each(func(a *activation) bool {
-		n[a.id().Kind()]++
-		return true
-	})
-	return n
-}
-
-// reach returns the activation of a grain, made if there is none and this silo may. The error is a
-// *view.Refusal. Whether a turn may start in it is another question.
+// findOrCreate returns the activation of a grain. It makes one if there is none and this silo may. The error is a
+// *view.Refusal, or that of groupsUnknown. Whether a turn may start in the activation is asked later.
 func (h *Host) findOrCreate(id wire.ID, kind *wire.GrainKind) (*activation, error) {
-	s, hash := h.shard(id)
+	s, hash := h.table.locate(id)
 	s.mu.Lock()
 	a := s.find(hash, id)
 	s.mu.Unlock()
 	if a != nil {
 		return a, nil
 	}
-	grant, err := h.grantFor(id)
+	grant, err := h.ownership.grantFor(id)
 	if err == nil {
 		err = h.groupsUnknown(id, kind)
 	}
@@ -436,21 +403,7 @@ func (h *Host) findOrCreate(id wire.ID, kind *wire.GrainKind) (*activation, erro
 	return a, nil
 }
 
-// forget takes a out of the table, so that the next call makes another.
-func (h *Host) forget(a *activation) {
-	if a.isWorker() {
-		h.forgetWorker(a)
-		return
-	}
-	s, hash := h.shard(a.id())
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.find(hash, a.id()) == a {
-		s.remove(a)
-	}
-}
-
-// watch deactivates what has moved away.
+// watch ends the activations whose grains have moved away, after each change of the membership.
 func (h *Host) watch(moved <-chan struct{}) {
 	for {
 		select {
@@ -462,23 +415,15 @@ func (h *Host) watch(moved <-chan struct{}) {
 	}
 }
 
-// leaveWhatIsLost ends the activations whose grant is not held any more. It compares tokens, not holders:
-// of views that come together only the last is seen, and a slot that was away for a while is back in it.
+// endLostActivations ends the activations whose grant the silo does not hold any more. It compares tokens, not holders:
+// of memberships that arrive together only the last is seen, and a slot that was away for a while may be back in that
+// one.
 func (h *Host) endLostActivations() {
-	h.each(func(a *activation) bool {
-		// A view that is older than the activation knows nothing of it.
-		if table := h.newest(); !h.held(table, a) {
+	h.table.each(func(a *activation) bool {
+		// Ask anew for each: a membership that is older than the activation knows nothing of its grant.
+		if table := h.ownership.newest(); !h.ownership.held(table, a) {
 			a.endLost(table)
 		}
 		return true
 	})
-}
-
-// held says whether a view gives this silo the slot of an activation under its token, sealed or not.
-func (h *Host) held(t *view.Table, a *activation) bool {
-	if a.isWorker() {
-		return true
-	}
-	row, ok := t.OfSlot(a.id().Kind(), int(a.slot))
-	return ok && row.Holder.ID == h.Self && (row.Token == a.token || h.Standing().Finishes(a.grant()) || h.faults.compareHolders.On())
 }

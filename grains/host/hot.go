@@ -25,7 +25,7 @@ type HotGrain struct {
 	Calls float64 // a second; an estimate
 }
 
-// tally finds the grains of a shard that get the most calls, by the algorithm Space-Saving (Metwally, Agrawal and El
+// callCounter finds the grains of a shard that get the most calls, by the algorithm Space-Saving (Metwally, Agrawal and El
 // Abbadi, 2005). It keeps each grain that has more than a quarter of the shard's calls.
 type callCounter struct {
 	sampling atomic.Bool
@@ -39,7 +39,8 @@ type callCount struct {
 	count, taken uint64 // taken is the part of count that it took over from another grain
 }
 
-// sampled chooses calls by a hash of their numbers. With each eighth, grains that are called in turn would hide each other.
+// sampled chooses calls by a hash of their numbers. If it chose every eighth call, grains that are called in turn would
+// hide each other.
 func sampled(call commit.CallID) bool {
 	x := uint64(call) * 0x9e3779b97f4a7c15
 	return (x^x>>32)*0xbf58476d1ce4e5b9>>(64-sampleBits) == 0
@@ -78,9 +79,9 @@ func (t *callCounter) add(id wire.ID, weight uint64) {
 	*least = callCount{id, least.count + weight, least.count}
 }
 
-// heat is the result of the last window.
+// hotGrains is the result of the last window.
 type hotGrains struct {
-	mu    sync.Mutex // taken before those of tallies
+	mu    sync.Mutex // taken before those of the callCounters
 	since time.Time  // when the present window began
 	last  []HotGrain
 }
@@ -95,8 +96,8 @@ func (h *Host) Hot() []HotGrain {
 		return h.hot.last
 	}
 	var all []HotGrain
-	for i := range h.shards {
-		t := &h.shards[i].counter
+	for i := range h.table.shards {
+		t := &h.table.shards[i].counter
 		t.mu.Lock()
 		counts, least := t.counts, uint64(hotCalls)
 		if t.sampling.Swap(false) {
@@ -113,15 +114,4 @@ func (h *Host) Hot() []HotGrain {
 	slices.SortStableFunc(all, func(a, b HotGrain) int { return cmp.Compare(b.Calls, a.Calls) })
 	h.hot.since, h.hot.last = time.Now(), all
 	return all
-}
-
-// Len returns how many grains are in memory. It looks at none of them.
-func (h *Host) Len() (n int) {
-	for i := range h.shards {
-		s := &h.shards[i]
-		s.mu.Lock()
-		n += len(s.list)
-		s.mu.Unlock()
-	}
-	return n
 }

@@ -6,8 +6,8 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// intercepted runs a method with the incoming interceptors around it. It is for hosts that have any: the
-// closures are theirs to pay for.
+// intercepted runs a method with the incoming interceptors around it. It is apart from perform, so that a host without
+// interceptors does not allocate its closures.
 func (a *activation) intercepted(ctx context.Context, t *turn, impl any, r request) error {
 	c := wire.CallInfo{Grain: a.id(), Method: r.name, Interface: r.method.Info().Of.GoName(), Traits: r.traits, Incoming: true, InBlock: r.in != nil}
 	if t.from != nil {

@@ -17,8 +17,8 @@ func CheckKey(id wire.ID, most int) error {
 		id.Kind(), len(id.Key()), most, wire.ErrTooLarge, wire.ErrNotExecuted)
 }
 
-// longKey refuses the call of a client whose key is too long; nil if it is not. Silos may use any key, so they reach all that
-// is stored.
+// refuseLongKey refuses a client's call if its key is too long, and else returns nil. Silos may use any key, so that
+// they reach all that is stored.
 func (h *Host) refuseLongKey(req *link.CallRequest, client *Client) *link.CallReply {
 	if client == nil {
 		return nil

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"log/slog"
 	"math"
-	"slices"
 	"sync"
 	"time"
 
@@ -13,16 +12,15 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/grains/wire"
-	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// ready returns the implementation, made and activated in the first turn, for a turn that began then. The error is a
-// *wire.CallError: the method was not called.
+// This file has the beginning and the end of an activation: it makes the grain's instance in the first turn, and calls
+// OnActivate, TakeOver, HandOver and OnDeactivate. The gate keeps track of the phases in between.
+
+// instance returns the grain's instance for a turn that began then. The first turn makes and activates it. The error is a
+// *wire.CallError, and the method is not called.
 func (a *activation) instance(t *turn, method string, began time.Duration) (any, error) {
-	a.mu.Lock()
-	t.began = stampOf(began)
-	impl := a.impl
-	a.mu.Unlock()
+	impl := a.gate.begin(t, began)
 	if impl != nil {
 		return impl, nil
 	}
@@ -30,7 +28,7 @@ func (a *activation) instance(t *turn, method string, began time.Duration) (any,
 		if impl, err = a.newInstance(t); err != nil {
 			return err
 		}
-		memory, ok := a.host.handovers.take(a.host, a.id(), a.token)
+		memory, ok := a.host.handovers.take(a.id(), a.token)
 		to, takes := impl.(grains.HandsOver)
 		if !ok || !takes {
 			return nil
@@ -46,34 +44,31 @@ func (a *activation) instance(t *turn, method string, began time.Duration) (any,
 		return nil
 	})
 	if err != nil {
-		a.lock()
-		wounds := a.refuseCalls()
-		a.unlock()
-		a.wound(wounds)
+		a.gate.close()
 		a.host.stopInBackground(a, "its activation failed")
 		var failed error
 		if panicked := a.guard("activation", func() error {
 			failed = wire.NotActivated(a.id(), method, err, t.method.ErrorTable())
 			return nil
-		}); panicked != nil { // what OnActivate has returned is no error
+		}); panicked != nil { // a method of the error that OnActivate has returned has panicked
 			failed = wire.NotActivated(a.id(), method, panicked, nil)
 		}
 		return nil, failed
 	}
-	a.lock()
-	a.impl = impl
-	_ = a.signal(a.turnstile.Warm()) // wounds nobody: who shares the turn is plain
-	a.unlock()
+	a.gate.setInstance(impl)
 	return impl, nil
 }
 
-// make makes an instance and activates it.
+// newInstance makes an instance, loads its durable state, and calls OnActivate.
 func (a *activation) newInstance(t *turn) (any, error) {
 	grain := a.core.NewGrain()
 	impl := a.kind.New(grain)
-	saved := a.bind(grain)
+	cells, saved := grain.Fields()
+	a.gate.lock()
+	a.states.bind(a.id(), cells)
+	a.gate.unlock()
 	if len(saved) > 0 {
-		if err := a.runFirst(t, func(ctx context.Context) error { return a.loadSaved(ctx, saved) }); err != nil {
+		if err := a.runFirst(t, func(ctx context.Context) error { return a.host.durable.load(ctx, a, saved) }); err != nil {
 			return nil, err
 		}
 	}
@@ -83,104 +78,48 @@ func (a *activation) newInstance(t *turn) (any, error) {
 	return impl, nil
 }
 
-// first runs what comes before the method that t is for, in a turn that is lost when t is. A block that is begun
-// there must not take the call's id.
+// runFirst runs a step of the activation before the method that t is for. The step has a turn of its own, which is lost
+// when t is, because a block that begins in it must not take the call's id.
 func (a *activation) runFirst(t *turn, f func(context.Context) error) error {
 	before := t.forActivation()
-	a.lock()
-	a.turns = append(a.turns, before)
-	a.unlock()
-	defer func() {
-		a.lock()
-		a.turns = slices.DeleteFunc(a.turns, func(o *turn) bool { return o == before })
-		a.unlock()
-	}()
+	a.gate.addTurn(before)
+	defer a.gate.removeTurn(before)
 	if why := t.isLost(); why != nil {
 		_ = before.lose(why)
 	}
 	return f(before)
 }
 
-// bind takes over the grain's fields of transactional state, and returns those of durable state.
-func (a *activation) bind(grain *wire.Grain) []wire.Saved {
-	cells, saved := grain.Fields()
-	a.lock()
-	defer a.unlock()
-	a.cells = nil
-	for _, c := range cells {
-		a.cells = append(a.cells, &cell{Cell: c, key: commit.StateKey{Grain: a.id(), State: c.Number()}})
-	}
-	return saved
-}
-
-// end refuses all calls that wait and all that come; the turns that run, or were given up for a while, go
-// on. a.mu is held; the wounds are to be acted on without it.
-func (a *activation) refuseCalls() (wounds []commit.Attempt) {
-	a.moving = false
-	if a.phase == serving {
-		a.phase.to(refusing)
-		if a.signals != nil {
-			close(a.signals.refusing)
-		}
-	}
-	if !a.host.faults.keepWaiters.On() {
-		for call, w := range a.waiting {
-			if !w.returns {
-				delete(a.waiting, call)
-				// Nothing is granted by this: who waits is refused, who yielded waits for those that run.
-				wounds = append(wounds, a.signal(a.turnstile.Cancel(call))...)
-				close(w.done)
-			}
-		}
-	}
-	a.checkDrained()
-	return wounds
-}
-
-// settle closes quiet when the last turn has left an activation that refuses calls; a.mu is held.
-func (a *activation) checkDrained() {
-	if a.phase == serving || !a.phase.hasTurns() || a.yielded > 0 || a.turnstile.Running() {
-		return
-	}
-	if a.phase.isClaimed() {
-		a.phase.to(deactivating)
-	} else {
-		a.phase.to(empty)
-	}
-	if a.signals != nil {
-		close(a.signals.drained)
+// Deactivate implements wire.Activation: the activation ends when the turns that run have left.
+func (a *activation) Deactivate() {
+	if a.gate.close() {
+		a.host.counts.requested.Add(1)
+		a.host.stopInBackground(a, "it asked for it")
 	}
 }
 
-// ending is how an activation ends.
+// KeepAlive implements wire.Activation.
+func (a *activation) KeepAlive(d time.Duration) { a.gate.keepAlive(a.host.now(), d) }
+
+// ending is why and how an activation ends.
 type ending struct {
 	why   string
 	moves bool            // the grain leaves this silo, and nothing is wrong with its activation
-	to    view.SiloID     // takes over what the grain remembers; "": nobody
-	token uint64          // that the slot is sealed under
-	in    context.Context // bounds that
+	to    view.SiloID     // the silo that the grain hands its memory to; "" for none
+	token uint64          // the fencing token under which the slot is sealed
+	in    context.Context // bounds the handover
 }
 
-// stop ends the activation: what waits is refused, so that its callers go elsewhere; what runs ends; the
-// grain is deactivated, and only then another activation may take its place. The error says that ctx ended
-// first, or is OnDeactivate's. One call stops it; others only wait.
+// onDeactivator is a grain that is told of its end.
+type onDeactivator interface {
+	OnDeactivate(context.Context) error
+}
+
+// stop ends the activation. Waiting calls are refused, so that their callers go elsewhere. Running turns finish, and
+// the grain is deactivated. Only then may another activation take its place. The error says that ctx ended first, or is
+// OnDeactivate's. The first call does all that, and others only wait.
 func (a *activation) stop(ctx context.Context, e ending) error {
-	a.lock()
-	moving := e.moves && (a.phase == serving || a.moving)
-	wounds := a.refuseCalls()
-	a.moving = moving
-	first, streams := a.claim(), a.streams
-	var over <-chan struct{} // nil for an idle activation, of which millions may end
-	if !first {
-		over = a.endSignals().gone
-	} else if a.phase.hasTurns() {
-		over = a.endSignals().drained
-	}
-	a.unlock()
-	a.wound(wounds)
-	if streams != nil {
-		streams.Leave()
-	}
+	first, over := a.gate.beginStop(e.moves)
 	if over != nil {
 		select {
 		case <-over:
@@ -192,29 +131,37 @@ func (a *activation) stop(ctx context.Context, e ending) error {
 		return nil
 	}
 	defer a.markGone()
-	defer a.host.forget(a)
+	defer a.host.table.remove(a)
 	a.host.logDeactivated(a, e.why)
-	a.endStreams()
-	a.lock()
-	dropped := a.dropped
-	a.unlock()
-	if a.impl == nil || dropped {
+	a.gate.endStreams()
+	if a.gate.isDropped() || a.gate.impl == nil {
 		return nil
 	}
 	if e.to != "" {
 		a.handOver(e)
 	}
-	off, ok := a.impl.(onDeactivator)
-	if !ok || a.isDropped() { // HandOver may still run
+	off, ok := a.gate.impl.(onDeactivator)
+	if !ok || a.gate.isDropped() { // HandOver may still run
 		return nil
 	}
-	bounded, cancel := a.host.leaveWithin(ctx)
+	bounded, cancel := a.host.idleDeadline.bound(ctx, a.host.life)
 	defer cancel()
 	return a.runHook(bounded, "OnDeactivate", func() error { return a.runLast(bounded, off.OnDeactivate) })
 }
 
-// sharedDeadline is the context of all idle grains that begin to leave within a moment. A timer for each of a million would
-// make the garbage collector run, and delay calls.
+// markGone lets another activation take the place of this one, and ends what the host keeps for it.
+func (a *activation) markGone() {
+	a.gate.markGone()
+	a.host.timers.end(a)
+	a.host.durable.rewritten.end(a)
+	a.host.observers.end(a)
+}
+
+// deactivateTime bounds OnDeactivate, as a call without a deadline is bounded.
+const deactivateTime = link.DefaultTimeout
+
+// sharedDeadline is one context for all idle grains whose deactivation begins within a moment. A timer for each of a
+// million would make the garbage collector run, and delay calls.
 type sharedDeadline struct {
 	mu     sync.Mutex
 	ctx    context.Context
@@ -222,12 +169,11 @@ type sharedDeadline struct {
 	made   time.Time
 }
 
-// leaveWithin bounds ctx by about leaveTime.
-func (h *Host) leaveWithin(ctx context.Context) (context.Context, context.CancelFunc) {
-	if ctx != h.life {
+// bound bounds ctx by about deactivateTime. The result is shared if ctx is the host's life.
+func (d *sharedDeadline) bound(ctx, life context.Context) (context.Context, context.CancelFunc) {
+	if ctx != life {
 		return context.WithTimeout(ctx, deactivateTime)
 	}
-	d := &h.idleDeadline
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if time.Since(d.made) > deactivateTime/1000 {
@@ -237,7 +183,7 @@ func (h *Host) leaveWithin(ctx context.Context) (context.Context, context.Cancel
 	return d.ctx, func() {}
 }
 
-// hook runs a method of a grain that leaves. If the method ignores the end of ctx, the activation is fenced and ends
+// runHook runs HandOver or OnDeactivate. If the method ignores the end of ctx, the activation is fenced, and ends
 // without it.
 func (a *activation) runHook(ctx context.Context, method string, f func() error) error {
 	var err error
@@ -245,44 +191,48 @@ func (a *activation) runHook(ctx context.Context, method string, f func() error)
 		return err
 	}
 	why := fmt.Errorf("%s of %s ignores the end of its context and was abandoned: %w", method, a.id(), ctx.Err())
-	a.fence(why)
+	a.gate.fence(why)
 	return why
 }
 
-// fence takes the effect from everything that the activation does from now on.
-func (a *activation) fence(why error) {
-	a.lock()
-	a.dropped = true
-	a.unlock()
-	a.revoke(why)
-}
-
-// leaveTime bounds OnDeactivate, as a call without a deadline is bounded.
-const deactivateTime = link.DefaultTimeout
-
-// last runs what comes after the last turn, as a turn that the calls which it makes are found to come back to.
+// runLast runs OnDeactivate after the last turn. It is listed as a turn, so that a call of it that comes back to the
+// grain is noticed.
 func (a *activation) runLast(ctx context.Context, f func(context.Context) error) error {
-	t := &turn{Context: ctx, activation: a, call: a.host.number(a.shard), traits: inOnDeactivate, method: hostMethod, began: stampOf(a.host.Now())}
-	a.lock()
-	a.turns = append(a.turns, t)
-	a.unlock()
-	defer func() {
-		a.lock()
-		a.turns = slices.DeleteFunc(a.turns, func(o *turn) bool { return o == t })
-		a.unlock()
-		t.finish()
-	}()
+	t := &turn{Context: ctx, activation: a, call: a.host.table.number(a.shard), traits: inOnDeactivate, method: hostMethod, began: stampOf(a.host.Now())}
+	a.gate.addTurn(t)
+	defer t.finish()
+	defer a.gate.removeTurn(t)
 	return f(t)
 }
 
-// farewells is which activation each waits for whose OnDeactivate runs: for the end of another, which may wait too.
+// endLost ends an activation whose grant the silo does not hold any more. OnDeactivate is not called: what it would
+// save comes too late, because another activation may have begun.
+func (a *activation) endLost(in *view.Table) {
+	why := fmt.Errorf("in version %d of the membership its slot has another holder, or was acquired anew", in.Number)
+	a.gate.fence(why)
+	if !a.host.retire(a, math.MaxInt64, why.Error()) { // it is not idle
+		a.host.stopInBackground(a, why.Error())
+	}
+}
+
+// drop ends the activation at once and without OnDeactivate, because the silo has lost the grain.
+func (a *activation) drop(why error) {
+	a.gate.lock()
+	a.gate.unlockAndWound(a.gate.drop())
+	a.gate.revoke(why)
+	a.host.table.remove(a)
+	a.host.sealing.begin(func() { a.host.finish(a, ending{why: why.Error()}) })
+}
+
+// endWaits finds cycles among grains that are being deactivated. A call that OnDeactivate makes may wait for the end of
+// another activation, whose OnDeactivate may wait in turn. It maps each such activation to the one that it waits for.
 type endWaits struct {
 	mu    sync.Mutex
 	waits map[*activation]*activation
 }
 
-// wait notes that a call below t waits for the end of an activation. It is false where that waits for one whose end t is
-// a part of.
+// wait notes that a call of t waits for the end of an activation. By is the activation whose OnDeactivate has led to
+// the call, or nil. Ok is false if the wait would close a cycle.
 func (f *endWaits) wait(t *turn, ended *activation) (by *activation, ok bool) {
 	for t != nil && t.traits&inOnDeactivate == 0 {
 		t = t.from
@@ -311,38 +261,4 @@ func (f *endWaits) over(by *activation) {
 		defer f.mu.Unlock()
 		delete(f.waits, by)
 	}
-}
-
-// lost ends an activation whose grant is not held any more. Its grain is told nothing: what OnDeactivate would
-// save comes too late, because another activation may have begun.
-func (a *activation) endLost(in *view.Table) {
-	why := fmt.Errorf("in version %d of the membership its slot has another holder, or was acquired anew", in.Number)
-	a.fence(why)
-	if !a.host.retire(a, math.MaxInt64, why.Error()) { // it is not idle
-		a.host.stopInBackground(a, why.Error())
-	}
-}
-
-// drop ends the activation at once and tells its grain nothing: it is not this silo's any more.
-func (a *activation) drop(why error) {
-	a.lock()
-	a.dropped = true
-	wounds := a.refuseCalls()
-	a.unlock()
-	a.wound(wounds)
-	a.revoke(why)
-	a.host.forget(a)
-	a.host.sealing.begin(func() { a.host.finish(a, ending{why: why.Error()}) })
-}
-
-func (a *activation) isDropped() bool {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	return a.dropped
-}
-
-func (a *activation) isStopping() bool {
-	a.lock()
-	defer a.unlock()
-	return a.phase.isClaimed()
 }

@@ -11,7 +11,8 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// observing is which activations have observers, with what ends each. Few have any, so it is not they that know.
+// observerTable has the observers that grains have made here, each with the function that ends it. An observer is
+// called in turns of its grain, and ends with the activation. Few activations have any, so they have no field for them.
 type observerTable struct {
 	count atomic.Int64
 	mu    sync.Mutex
@@ -77,16 +78,16 @@ func (a *activation) Observe(hear wire.Hear) (ref wire.ObserverRef, stop func(),
 	}
 	a.host.observers.add(a, ref, end)
 	stop = func() { a.host.observers.remove(a, ref) }
-	if !a.isHere() { // it may have ended before the observer was there to be ended with it
+	if !a.gate.isHere() { // it may have ended before the observer was there to be ended with it
 		stop()
 	}
 	return ref, stop, nil
 }
 
-// observed stands for the methods of observers.
+// observerMethod stands for the methods of observers.
 var observerMethod wire.Handler = &wire.Method[struct{}, struct{}]{Name: "Observe", Args: wire.EmptyCodec, Result: wire.EmptyCodec}
 
-// heard is a call of an observer in a turn of its grain.
+// observerCall is the runner of a call of an observer.
 type observerCall struct {
 	hear wire.Hear
 	told wire.Told
@@ -94,7 +95,7 @@ type observerCall struct {
 
 func (h observerCall) Run(ctx context.Context, _ any) error { return h.hear(ctx, h.told) }
 
-// Tell implements wire.ObserverHost: who has lost the grain tells nobody anything.
+// Tell implements wire.ObserverHost. An activation whose silo has lost the grain calls no observer.
 func (a *activation) Tell(ctx context.Context, to wire.ObserverRef, t wire.Told) error {
 	if a.host.Observers == nil {
 		return wire.ErrUnsupported

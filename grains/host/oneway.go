@@ -12,7 +12,12 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// send begins a one-way call, which the grain of by makes if by is not nil.
+// Nobody waits for a one-way call. The host's link.Outbox bounds those that this silo makes, and runs them. A one-way
+// call from another node is answered when it has the turn or waits for it. From then on it is in the outbox too, and
+// this silo sees to it.
+
+// send begins a one-way call. By is the activation of the calling grain, or nil. Calls that cannot run beside each
+// other share a queue and a goroutine for each grain. Others get a goroutine each.
 func (h *Host) send(ctx context.Context, by *activation, to wire.ID, inv wire.Invocation, traits *wire.Traits) error {
 	grant := by.callerGrant()
 	if beside := traits.ReadOnly || traits.Reentrant || traits.Stream || h.isWorker(to); !beside && tuning.Get().TrayTime > 0 {
@@ -21,16 +26,16 @@ func (h *Host) send(ctx context.Context, by *activation, to wire.ID, inv wire.In
 	return h.outbox.Send(ctx, to, inv, func(ctx context.Context) error { return h.deliver(ctx, grant, to, inv) })
 }
 
-// deliverQueued is deliver for a call that has stood in a tray, perhaps beyond its deadline.
+// deliverQueued is deliver for a call that has waited in such a queue, perhaps beyond its deadline.
 func (h *Host) deliverQueued(ctx context.Context, by view.Grant, to wire.ID, inv wire.Invocation) error {
 	if ctx.Err() != nil {
-		h.limits.expired.Add(1)
+		h.counts.expired.Add(1)
 		return wire.Ended(ctx, to, inv.Method().Info().Name)
 	}
 	return h.deliver(ctx, by, to, inv)
 }
 
-// deliver makes a call that no turn waits for, until it has run here, or another silo has taken it in.
+// deliver makes a one-way call. It returns when the call has run here, or another silo has accepted it.
 func (h *Host) deliver(ctx context.Context, by view.Grant, to wire.ID, inv wire.Invocation) error {
 	if done, _, err := h.callHere(ctx, by, to, inv, wire.BlockID{}, false); done {
 		return err
@@ -41,7 +46,8 @@ func (h *Host) deliver(ctx context.Context, by view.Grant, to wire.ID, inv wire.
 	return h.Router.Call(ctx, h.Self, to, inv, link.Calling{By: by, Here: here})
 }
 
-// take answers a one-way call as soon as it has the turn or waits for it, and goes on with it.
+// acceptOneWay answers a one-way call from another node as soon as that has the turn or waits for it. The call goes on
+// in the outbox.
 func (h *Host) acceptOneWay(ctx context.Context, s *callBuffers) (*link.CallReply, error) {
 	req := &s.req
 	type answer struct {
@@ -89,7 +95,7 @@ func (h *Host) acceptOneWay(ctx context.Context, s *callBuffers) (*link.CallRepl
 	}
 }
 
-// taken sees to a one-way call that was taken in, and has had its first try.
+// finishOneWay takes the result of an accepted call's first try, and makes the call again if that has not run.
 func (h *Host) finishOneWay(ctx context.Context, req *link.CallRequest, reply *link.CallReply, refused error) error {
 	method := h.Kinds[req.To.Kind()].Grain().Method(req.Method)
 	if refused == nil {
@@ -108,7 +114,8 @@ func (h *Host) finishOneWay(ctx context.Context, req *link.CallRequest, reply *l
 	return h.deliver(ctx, req.By, req.To, &relayedCall{encodedCall{method: method, args: req.Args}})
 }
 
-// relayed is a one-way call that came encoded, and is made again, perhaps at another silo.
+// relayedCall is a one-way call that came encoded and is made again, perhaps at another silo. It implements
+// wire.Invocation.
 type relayedCall struct{ encodedCall }
 
 func (r *relayedCall) Method() wire.Handler { return r.method }
@@ -127,7 +134,7 @@ func (r *relayedCall) DecodeError(b []byte) error {
 	return wire.DecodeError(b, r.method.ErrorTable())
 }
 
-// settle lets the one-way calls end that are on their way when the host stops, for half of its time.
+// flushOneWay waits for the one-way calls that are on their way when the host stops, for half of ctx's time.
 func (h *Host) flushOneWay(ctx context.Context) {
 	within := flushTime
 	if deadline, ok := ctx.Deadline(); ok {
@@ -139,10 +146,10 @@ func (h *Host) flushOneWay(ctx context.Context) {
 	h.flushed.Store(true)
 }
 
-// settleTime is for how long Stop waits for one-way calls where its context has no deadline.
+// flushTime is how long Stop waits for one-way calls if its context has no deadline.
 const flushTime = 10 * time.Second
 
 var errNotFlushed = errors.New("one-way calls are still on their way")
 
-// OneWay is what became of the one-way calls of this silo.
+// OneWay counts what became of the one-way calls of this silo.
 func (h *Host) OneWay() wire.OneWayCounts { return h.outbox.Counts() }

@@ -2,8 +2,8 @@ package host
 
 import "slices"
 
-// phase is how far an activation has come. To the right its last turn leaves; downwards somebody comes who waits
-// for that, and then deactivates the grain:
+// phase is how far the end of an activation has come. A step to the right: its last turn leaves. A step down: a
+// goroutine claims the end, and will deactivate the grain when no turn is left.
 //
 //	serving ──► refusing ──► empty
 //	               │           │
@@ -13,13 +13,14 @@ type phase uint8
 
 const (
 	serving      phase = iota // calls are let in
-	refusing                  // none is; the turns that run go on
+	refusing                  // calls are refused; the turns that run go on
 	empty                     // no turn is left
 	stopping                  // turns are left, and somebody waits for them
-	deactivating              // no turn is left, and somebody sees to the rest
+	deactivating              // no turn is left, and somebody deactivates the grain
 	gone                      // it is not in the table any more, and another may take its place
 )
 
+// follow has the steps of the drawing.
 var follow = [...][]phase{
 	serving:      {refusing},
 	refusing:     {empty, stopping},
@@ -29,7 +30,7 @@ var follow = [...][]phase{
 	gone:         nil,
 }
 
-// to takes a step. One that is not in the drawing is not taken, and ends the tests of this package.
+// to takes a step. It ignores one that is not in the drawing, and tells misstep.
 func (p *phase) to(next phase) {
 	if !slices.Contains(follow[*p], next) {
 		misstep(*p, next)
@@ -38,11 +39,11 @@ func (p *phase) to(next phase) {
 	*p = next
 }
 
-// misstep hears of the steps that are not taken.
+// misstep does nothing. The tests of this package replace it by a panic.
 var misstep = func(from, to phase) {}
 
 // hasTurns says whether turns may be left.
 func (p phase) hasTurns() bool { return p == serving || p == refusing || p == stopping }
 
-// isClaimed says whether somebody sees to the end already.
+// isClaimed says whether a goroutine has claimed the end.
 func (p phase) isClaimed() bool { return p >= stopping }

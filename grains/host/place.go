@@ -26,21 +26,11 @@ type Directory interface {
 	Record(ctx context.Context, id wire.ID, slot int) error
 }
 
-// Slot returns the slot of a grain. Of one that chooses, it is that of the hash while no choice is known here.
-func (h *Host) Slot(id wire.ID) int {
-	k := h.Kinds[id.Kind()].Grain()
-	if k == nil {
-		return h.Standing().Table().Slot(id)
-	}
-	if k.ChoosesSlot() {
-		if slot, ok := h.Directory.Find(id); ok {
-			return slot
-		}
-	}
-	return view.SlotIn(id, k.Group)
-}
+// Slot returns the slot of a grain. For a kind that chooses slots, it is that of the hash until this silo knows the choice.
+func (h *Host) Slot(id wire.ID) int { return h.ownership.slot(id) }
 
-// groupsUnknown refuses to activate a grain in a group while a silo may look for its state in another ledger.
+// groupsUnknown refuses to activate a grain with //grain:group while a silo of an earlier release may look for its
+// state in another ledger.
 func (h *Host) groupsUnknown(id wire.ID, kind *wire.GrainKind) error {
 	if kind.Group == wire.Ungrouped || h.Format == nil || h.Format() >= view.GroupingFormat {
 		return nil
@@ -58,12 +48,12 @@ func (h *Host) place(ctx context.Context, id wire.ID, kind *wire.GrainKind) erro
 	if _, known := h.Directory.Find(id); known {
 		return nil
 	}
-	if _, err := h.grantFor(id); err != nil && !isGrantLost(err) { // no lease
+	if _, err := h.ownership.grantFor(id); err != nil && !isGrantLost(err) { // no lease
 		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, placeWithin)
 	defer cancel()
-	table, silo := h.newest(), h.Self
+	table, silo := h.ownership.newest(), h.Self
 	if kind.LeastLoadedOf > 0 {
 		silo = h.leastLoaded(ctx, table, id.Kind(), kind.LeastLoadedOf)
 	}
@@ -107,9 +97,10 @@ func (h *Host) leastLoaded(ctx context.Context, t *view.Table, kind string, n in
 	return silos[slices.Index(loads, slices.Min(loads))].ID
 }
 
+// loadOf returns how many activations a silo has.
 func (h *Host) loadOf(ctx context.Context, silo view.SiloID) uint64 {
 	if silo == h.Self {
-		return h.count()
+		return uint64(h.Len())
 	}
 	b, err := h.Router.Peers.With(link.ServiceLoad).Request(ctx, silo, nil)
 	if load, n := binary.Uvarint(b); err == nil && n > 0 {
@@ -123,16 +114,5 @@ func (h *Host) ServeLoad(context.Context, []byte) ([]byte, error) {
 	if h.draining.Load() {
 		return nil, errors.New("the silo is stopping")
 	}
-	return binary.AppendUvarint(nil, h.count()), nil
-}
-
-// count is how many activations there are, of all kinds.
-func (h *Host) count() (n uint64) {
-	for i := range h.shards {
-		s := &h.shards[i]
-		s.mu.Lock()
-		n += uint64(len(s.list))
-		s.mu.Unlock()
-	}
-	return n
+	return binary.AppendUvarint(nil, uint64(h.Len())), nil
 }

@@ -14,6 +14,11 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
+// A block with a plan names the grains that it will call. Before its function runs, its attempt gets a position in the
+// line of each, by its timestamp. Its calls wait until they are the first in their lines. So planned blocks reach all
+// grains in one order, and do not wound each other. [commit.Lines] has the rules. Plans only save aborts: the ledger
+// validates a planned block like any other.
+
 // Planner is a turn in which a block with a plan is begun.
 type Planner interface {
 	// Away gives the turn up, unless it is given up. Back returns when the turn has come back; an error ends the block. Next
@@ -22,21 +27,21 @@ type Planner interface {
 	Back(ctx context.Context, next commit.Holder) error
 	// PassOwn is Away, if the attempt can pass the turn's grain on to others. It comes before each call that the attempt makes.
 	PassOwn(in *link.Branch, to wire.ID)
-	// Enter asks for places at the turn's grain and at the planned ones. Whatever it returns, the grains that it names
+	// Enter asks for positions in the lines of the turn's grain and of the planned ones. Whatever it returns, the grains that it names
 	// must hear how the attempt ends.
 	Enter(ctx context.Context, by commit.Holder) ([]commit.Participant, link.PlanReply, error)
 	// Await returns when the attempt is the first at the turn's grain, or ctx has ended.
 	Await(ctx context.Context, a commit.Attempt)
 }
 
-// lines hosts commit.Lines. Its lock is taken after that of an activation.
+// lines is commit.Lines with a lock, and with the calls that wait. Its lock is taken after that of a gate.
 type lines struct {
 	mu      sync.Mutex
 	all     commit.Lines
 	waiting map[commit.Place]chan struct{}
 }
 
-// wake lets calls go; mu is held.
+// wake lets the calls go on that have become the first in their lines. mu is held.
 func (l *lines) wake(places []commit.Place) {
 	for _, p := range places {
 		close(l.waiting[p])
@@ -108,6 +113,7 @@ func (h *Host) ServePlan(coordinator string, payload []byte) ([]byte, error) {
 	return h.enterLines(coordinator, r).Append(nil), nil
 }
 
+// enterLines puts an attempt into the lines of its grains on this silo, unless it is over.
 func (h *Host) enterLines(coordinator string, r link.PlanRequest) link.PlanReply {
 	reply := h.lines.enter(r)
 	if !h.attempts.plans(r.By.Attempt, coordinator) {
@@ -140,8 +146,8 @@ func (p *planner) Away() {
 
 func (p *planner) giveUp() {
 	if !p.gave {
-		p.activation.unpin(p.turn)
-		p.gave = p.activation.giveUp(p.turn)
+		p.activation.gate.unpin(p.turn)
+		p.gave = p.activation.gate.giveUp(p.turn)
 	}
 }
 
@@ -163,7 +169,7 @@ func (p *planner) Back(ctx context.Context, next commit.Holder) error {
 	defer p.mu.Unlock()
 	a := p.activation
 	if p.gave {
-		a.comeBack(p.turn, next)
+		a.gate.comeBack(p.turn, next)
 	}
 	p.gave = false
 	if err := a.pin(ctx, p.turn); err != nil {
@@ -176,7 +182,7 @@ func (p *planner) Await(ctx context.Context, a commit.Attempt) {
 	p.activation.host.lines.await(ctx, commit.Place{Attempt: a, Grain: p.activation.id()})
 }
 
-// share is the steps of a plan that are at one silo.
+// planPart is the steps of a plan that are at one silo.
 type planPart struct {
 	at    view.Member
 	steps []commit.Step
@@ -185,9 +191,9 @@ type planPart struct {
 }
 
 func (p *planner) Enter(ctx context.Context, by commit.Holder) (told []commit.Participant, reply link.PlanReply, err error) {
-	p.activation.lock()
-	p.activation.noteBlock(by) // it will wait for the older blocks in the line, so a move must let them in
-	p.activation.unlock()
+	p.activation.gate.lock()
+	p.activation.gate.noteBlock(by) // it will wait for the older blocks in the line, so a move must let them in
+	p.activation.gate.unlock()
 	h := p.activation.host
 	shares := h.splitPlan(p.activation.id(), p.plan)
 	if reply = h.enterLines(h.Addr, link.PlanRequest{By: by, Steps: shares[0].steps}); reply.Late || len(shares) == 1 {
@@ -222,9 +228,9 @@ func (p *planner) Enter(ctx context.Context, by commit.Holder) (told []commit.Pa
 	return told, reply, err
 }
 
-// shares divides a plan among silos. The first is this one, with the grain that begins the block.
+// splitPlan divides a plan among silos. The first part is this silo's, and has the grain that begins the block.
 func (h *Host) splitPlan(own wire.ID, plan []wire.ID) []planPart {
-	table := h.newest()
+	table := h.ownership.newest()
 	shares := append(make([]planPart, 0, 3), planPart{steps: []commit.Step{{Grain: own, Calls: 1}}})
 	shares[0].at.ID = h.Self
 	for _, grain := range plan {

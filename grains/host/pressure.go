@@ -8,13 +8,14 @@ import (
 	"time"
 )
 
+// If memory is short, the host deactivates grains before their idle time is over. These constants say when, and how many.
 const (
-	// memoryEvery is how often it is asked whether memory is short.
+	// memoryEvery is how often the host asks whether memory is short.
 	memoryEvery = time.Second
-	// What is alive on the heap is kept below shortAbove of the limit: beyond it grains go, until relievedAt would
-	// be reached if all of the heap were theirs. The collector needs the rest.
+	// Memory is short when the live heap is above shortAbove of the limit. Then so many grains go that relievedAt would
+	// be reached if all of the heap were theirs. The garbage collector needs the rest.
 	shortAbove, relievedAt = 0.75, 0.65
-	// restless grains, called a moment ago, stay whatever happens: they would be back at once.
+	// Grains that were called less than minIdle ago always stay: they would be back at once.
 	minIdle = time.Second
 )
 
@@ -33,7 +34,8 @@ func liveHeap() (live, cycle uint64) {
 	return samples[0].Value.Uint64(), samples[1].Value.Uint64()
 }
 
-// MemoryShort says whether so much is alive on the heap that what is idle should leave it. The limit is as Config.MemoryLimit.
+// MemoryShort says whether so much is alive on the heap that what is idle should leave it. The limit is as
+// Config.MemoryLimit.
 func MemoryShort(limit int64) bool {
 	if limit == 0 {
 		limit = memoryLimit()
@@ -45,8 +47,8 @@ func MemoryShort(limit int64) bool {
 	return float64(live) > shortAbove*float64(limit)
 }
 
-// relieve deactivates the grains that have been idle the longest, as many as memory is short of, once for each
-// collection of garbage: only the next tells what that has brought.
+// relieve deactivates the grains that have been idle the longest, if memory is short. It does so once for each cycle of
+// the garbage collector, because only the next cycle shows how much that has freed.
 func (h *Host) relieve(live, cycle uint64) {
 	limit := float64(h.MemoryLimit)
 	if float64(live) <= shortAbove*limit || cycle == h.relieved {
@@ -55,8 +57,8 @@ func (h *Host) relieve(live, cycle uint64) {
 	h.relieved = cycle
 	var idle ages
 	now := h.now()
-	h.each(func(a *activation) bool {
-		idle.add(a.unusedFor(now))
+	h.table.each(func(a *activation) bool {
+		idle.add(a.gate.unusedFor(now))
 		return !h.draining.Load()
 	})
 	share := min(max(1-relievedAt*limit/float64(live), 1./16), 1./2)
@@ -65,10 +67,10 @@ func (h *Host) relieve(live, cycle uint64) {
 	ended := 0
 	// First those that are older for sure, then as many of about the same age as are missing.
 	for _, least := range []int{oldest + 1, oldest} {
-		h.each(func(a *activation) bool {
-			if ended < most && age(a.unusedFor(now)) >= least && h.retire(a, now, "memory is short") {
+		h.table.each(func(a *activation) bool {
+			if ended < most && age(a.gate.unusedFor(now)) >= least && h.retire(a, now, "memory is short") {
 				ended++
-				h.limits.memory.Add(1)
+				h.counts.memory.Add(1)
 			}
 			return ended < most && !h.draining.Load()
 		})
@@ -82,7 +84,7 @@ type ages struct {
 	all   int
 }
 
-// age is the class of an idle time; -1: it is none that counts.
+// age returns the class of an idle time, or -1 if it is too short to count.
 func age(idle time.Duration) int {
 	if idle < minIdle {
 		return -1

@@ -10,9 +10,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// Rewrite loads a record of a grain's durable state, and saves what change makes of its value, unless that is nil. Change is
-// not called where there is no value. Rewrite takes a turn of the grain, so it meets no save. It does not activate the grain,
-// and leaves nothing in memory. The error is a *view.Refusal if this silo does not serve the grain.
+// Rewrite loads a record of a grain's durable state, and saves what change makes of its value, unless that is nil.
+// Change is not called where there is no value. Rewrite takes a turn of the grain, so it meets no save. It does not
+// activate the grain, and leaves nothing in memory. The error is a *view.Refusal if this silo does not serve the grain.
 func (h *Host) Rewrite(ctx context.Context, id wire.ID, field states.Field, change func(value []byte) ([]byte, error)) error {
 	return h.rewrite(ctx, id, "the backfill", rewrite{field: field, change: func(value []byte, found bool) ([]byte, error) {
 		if !found {
@@ -22,8 +22,8 @@ func (h *Host) Rewrite(ctx context.Context, id wire.ID, field states.Field, chan
 	}})
 }
 
-// Replace is Rewrite for a change that means something else. It calls change where there is no value too. An active grain then
-// leaves memory, and cannot save the field any more.
+// Replace is Rewrite for a change that gives the value another meaning. It calls change also if there is no value. An
+// active grain then leaves memory, and cannot save the field any more.
 func (h *Host) Replace(ctx context.Context, id wire.ID, field states.Field, change func(value []byte, found bool) ([]byte, error)) error {
 	return h.rewrite(ctx, id, "an operator", rewrite{field: field, change: change, replaces: true})
 }
@@ -32,7 +32,7 @@ func (h *Host) rewrite(ctx context.Context, id wire.ID, by string, r rewrite) er
 	return h.runWithoutGrain(ctx, id, by, func(a *activation) runner { r.a = a; return r })
 }
 
-// bareTurn takes a turn of a grain without activating it.
+// runWithoutGrain takes a turn of a grain without activating it. By names who asks, for errors and the log.
 func (h *Host) runWithoutGrain(ctx context.Context, id wire.ID, by string, at func(*activation) runner) error {
 	kind := h.Kinds[id.Kind()].Grain()
 	if kind.ChoosesSlot() { // its state may be older than its directive
@@ -50,7 +50,7 @@ func (h *Host) runWithoutGrain(ctx context.Context, id wire.ID, by string, at fu
 			err = h.afterNotRun(a, err)
 		}
 		if err != errEnded {
-			if a.endIfUnused() {
+			if a.gate.endIfUnused() {
 				h.discard(a, "only "+by+" has used it")
 			}
 			return err
@@ -59,17 +59,6 @@ func (h *Host) runWithoutGrain(ctx context.Context, id wire.ID, by string, at fu
 			return context.Cause(ctx)
 		}
 	}
-}
-
-// endIfBare ends an activation whose grain was never activated, if nothing runs or waits there.
-func (a *activation) endIfUnused() bool {
-	a.lock()
-	defer a.unlock()
-	if a.phase != serving || a.impl != nil || len(a.turns) > 0 || !a.turnstile.Idle() {
-		return false
-	}
-	_ = a.refuseCalls() // nobody waits
-	return true
 }
 
 // rewrite is the turn of a Rewrite.
@@ -83,11 +72,11 @@ type rewrite struct {
 // Run implements runner.
 func (r rewrite) Run(ctx context.Context, _ any) error {
 	a, owner := r.a, r.a.owner()
-	a.lock()
-	active := a.impl != nil || len(a.turns) > 1 // OnActivate may have given its turn up
-	a.unlock()
+	a.gate.lock()
+	active := a.gate.impl != nil || len(a.gate.turns) > 1 // OnActivate may have given its turn up
+	a.gate.unlock()
 	if active { // even a load may change the version
-		a.host.rewritten.add(a, r.field.Number, false)
+		a.host.durable.rewritten.add(a, r.field.Number, false)
 	}
 	records, err := a.host.States.Load(ctx, owner, []states.Field{r.field})
 	if err != nil {
@@ -101,26 +90,26 @@ func (r rewrite) Run(ctx context.Context, _ any) error {
 		return err
 	}
 	if active && r.replaces { // also if the save fails, because it may have arrived
-		a.host.rewritten.add(a, r.field.Number, true)
+		a.host.durable.rewritten.add(a, r.field.Number, true)
 		defer a.Deactivate()
 	}
 	_, err = a.host.States.Save(ctx, owner, r.field, states.Record{Version: records[0].Version, Value: value})
 	return err
 }
 
-// rewritten are the records of active grains whose versions are no longer those that the grains know. Few activations have
-// one, so it is not they that keep them.
+// rewritten notes the records that Rewrite has touched under an active grain. The grain's next save then loads the
+// version anew, or fails if the value was replaced. Few activations have such a record, so they have no field for it.
 type rewritten struct {
 	count atomic.Int64 // of all
 	mu    sync.Mutex
-	all   map[*activation]map[uint32]bool // whether its value was replaced
+	all   map[stateOwner]map[uint32]bool // whether its value was replaced
 }
 
-func (s *rewritten) add(a *activation, record uint32, replaced bool) {
+func (s *rewritten) add(a stateOwner, record uint32, replaced bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.all == nil {
-		s.all = map[*activation]map[uint32]bool{}
+		s.all = map[stateOwner]map[uint32]bool{}
 	}
 	if s.all[a] == nil {
 		s.all[a] = map[uint32]bool{}
@@ -130,7 +119,7 @@ func (s *rewritten) add(a *activation, record uint32, replaced bool) {
 }
 
 // take says whether a record was rewritten. It forgets that, unless the value was replaced.
-func (s *rewritten) take(a *activation, record uint32) (was, replaced bool) {
+func (s *rewritten) take(a stateOwner, record uint32) (was, replaced bool) {
 	if s.count.Load() == 0 {
 		return false, false
 	}
@@ -146,7 +135,7 @@ func (s *rewritten) take(a *activation, record uint32) (was, replaced bool) {
 }
 
 // end forgets an activation that is gone.
-func (s *rewritten) end(a *activation) {
+func (s *rewritten) end(a stateOwner) {
 	if s.count.Load() > 0 {
 		s.mu.Lock()
 		defer s.mu.Unlock()
@@ -154,7 +143,7 @@ func (s *rewritten) end(a *activation) {
 	}
 }
 
-func (s *rewritten) forget(a *activation) {
+func (s *rewritten) forget(a stateOwner) {
 	if delete(s.all, a); len(s.all) == 0 {
 		s.all = nil // a map does not shrink
 	}

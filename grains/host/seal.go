@@ -9,7 +9,8 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/view"
 )
 
-// sealing counts the goroutines of seals, until Stop.
+// sealGroup has the goroutines of seals, until Stop. A silo seals a slot before it gives the slot away: no new turn
+// begins there, and the activations end.
 type sealGroup struct {
 	mu      sync.Mutex
 	running sync.WaitGroup
@@ -24,7 +25,7 @@ func (s *sealGroup) begin(f func()) {
 	}
 }
 
-// stop lets no other seal begin; the activations of those that have begun end by Stop's doing.
+// stop lets no other seal begin. Stop ends the activations of those that have begun.
 func (s *sealGroup) stop() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -34,19 +35,20 @@ func (s *sealGroup) stop() {
 const (
 	// drainedTogether is how long rows that are drained wait for others, to be reported with them.
 	drainedTogether = 10 * time.Millisecond
-	// handoverTime bounds what grains of one seal have, all together, to hand their memory over.
+	// handoverTime is how long the grains of one seal have, all together, to hand their memory over.
 	handoverTime = 5 * time.Second
 )
 
-// Seal ends the activations in these rows: what waits is refused and tried again by its callers, turns that
-// run go on to their end, or for Config.FinishWithin, after which they are lost, and each grain hands its
-// memory to the row's target and is deactivated. It returns
-// at once and calls drained, one call at a time on a goroutine of its own, with the rows in which none is
-// left, those without any at first; each row once, unless the host is stopped meanwhile. A row does not wait
-// for others.
+// Seal ends the activations in these rows of the slot table. Waiting calls are refused, and their callers try again.
+// Running turns go on to their end, or are lost after Config.FinishWithin. Each grain hands its memory to the row's
+// target, and is deactivated.
 //
-// The standing in which these rows are sealed must have been published before: a turn that begins after
-// that is refused, and one that began before is seen here.
+// Seal returns at once. It calls drained with the rows that have no activation left, beginning with those that had
+// none. These calls come one at a time, on another goroutine. Each row is reported once, unless the host stops
+// meanwhile, and does not wait for other rows to drain.
+//
+// The standing in which these rows are sealed must have been published before: a turn that begins after that is
+// refused, and one that began before is seen here.
 func (h *Host) Seal(rows []view.Row, drained func([]view.Row)) {
 	h.sealing.begin(func() { h.seal(rows, drained) })
 }
@@ -62,7 +64,7 @@ func (h *Host) seal(rows []view.Row, drained func([]view.Row)) {
 	in, cancel := context.WithTimeout(h.life, handoverTime)
 	defer cancel()
 	left := make([]int, len(rows)) // activations, by row
-	all := h.activations()
+	all := h.table.all()
 	ended := make(chan int, len(all)) // rows; with room for all, so that what ends waits for nobody
 	ends := 0
 	for _, a := range all {
@@ -118,8 +120,8 @@ func (h *Host) seal(rows []view.Row, drained func([]view.Row)) {
 
 var errTurnTooLong = errors.New("its slot moves to another silo, which has waited for the turn to end for long enough")
 
-// finishOrDrop stops an activation, and drops it where its turns do not end in time: whatever they do from then
-// on has no effect, so that its slot may be given away, and the others that are sealed with it.
+// finishOrDrop stops an activation, and drops it if its turns do not end in time. Whatever they do from then on has no
+// effect, so the slot may be given away.
 func (h *Host) finishOrDrop(a *activation, e ending) {
 	finished := make(chan struct{})
 	h.sealing.running.Go(func() { // until the end of the host's life, where the turn has no end
@@ -149,7 +151,7 @@ var errDropped = errors.New("this run of the silo was removed from the cluster")
 // contexts of their turns are cancelled, and their callers are told that the outcome is unknown. The silo
 // has published a standing without them before.
 func (h *Host) Drop() {
-	for _, a := range h.activations() {
+	for _, a := range h.table.all() {
 		a.drop(errDropped)
 	}
 }

@@ -8,8 +8,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// runSeries is run for a try with a wire.Series. Each call has a turn of its own, so other calls, interceptors, timeouts and
-// fences treat it as if it had come alone. The results are those of the last call that has run.
+// runSeries is run for a try with a wire.Series: several events of one key that travel in one call. Each event has a
+// turn of its own, so other calls, interceptors, timeouts and fences treat it as if it had come alone. The results are
+// those of the last event that has run.
 func (a *activation) runSeries(ctx context.Context, r request) (verdict, error) {
 	series, began := r.background.Series, time.Now()
 	first, _ := r.what.(*encodedCall)
@@ -46,7 +47,8 @@ func (a *activation) runSeries(ctx context.Context, r request) (verdict, error) 
 	return v, err
 }
 
-// goesOnWithSeries says whether the next call of a series may begin. Only the sender knows which of its events were deleted.
+// continuesSeries says whether the next event of a series may begin. Not after a deletion: only the sender knows which
+// events were deleted.
 func (a *activation) continuesSeries(ctx context.Context, began time.Time) bool {
 	if time.Since(began) >= tuning.Get().SeriesTime || ctx.Err() != nil || a.host.draining.Load() {
 		return false

@@ -6,33 +6,26 @@ import (
 	"sync/atomic"
 
 	"github.com/martinelli-go/martinelli/grains/wire"
-	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
 const shards = 64
 
-// shard is a part of the table of activations. It finds them by a hash of their names: a number takes less room
-// than a name, and the table grows without a look at the grains. Its map has no pointers, so the garbage collector
-// meets the grains in the order of the row, which is about that of their addresses.
+// shard is a part of the table of activations. It finds them by a tag, which is a part of the hash of their ids: a
+// number takes less room than an id, and the table grows without a look at the grains. Activations with the same tag
+// are linked by their field next. The map has no pointers, so the garbage collector meets the grains in the order of
+// the list, which is about that of their addresses.
 type shard struct {
 	mu    sync.Mutex
-	byTag map[uint32]uint32 // the place of the first of those with that tag
-	list  []*activation     // all, each at its place, so that a few can be looked at, and a few more later
-	// crews are those of stateless workers, nil while there are none.
-	pools map[wire.ID]*workerPool
+	byTag map[uint32]uint32       // the index of the first activation with that tag
+	list  []*activation           // all, each at its index, so that a walk can stop and go on later
+	pools map[wire.ID]*workerPool // of stateless workers; nil while there are none
 
-	// A call writes to nothing that calls of other shards write to: processors wait for each other there.
-	turns atomic.Uint64 // so many had numbers
-	room  atomic.Int64  // for calls: counted as Stats.Calls and not in use
-	// visits are those of blocks' attempts, which have numbers too.
-	visits  atomic.Uint64
+	// Each call writes to these. They are here so that it writes to no cache line that calls of other shards write to.
+	turns   atomic.Uint64 // how many numbers table.number has given out
+	room    atomic.Int64  // for calls: reserved from limits.calls, and not in use
+	visits  atomic.Uint64 // how many of those numbers were for visits of attempts, and not for turns
 	counter callCounter
 	_       [128]byte
-}
-
-// number returns a number that no other turn or activation here has.
-func (h *Host) number(at uint8) commit.CallID {
-	return h.first + commit.CallID(h.shards[at].turns.Add(1)*shards) + commit.CallID(at)
 }
 
 // tagOf is the part of a hash that a shard keeps.
@@ -40,8 +33,8 @@ func tagOf(hash uint64) uint32 { return uint32(hash >> 32) }
 
 // first returns the first activation with a tag, nil for none; mu is held.
 func (s *shard) first(tag uint32) *activation {
-	if place, ok := s.byTag[tag]; ok {
-		return s.list[place]
+	if index, ok := s.byTag[tag]; ok {
+		return s.list[index]
 	}
 	return nil
 }
@@ -88,7 +81,7 @@ func (s *shard) remove(a *activation) {
 	s.list[a.index].index = a.index
 	s.list[last] = nil
 	s.list = s.list[:last]
-	if cap(s.list) > 1024 && len(s.list) < cap(s.list)/4 { // as the map, it need not stay as large as it was
+	if cap(s.list) > 1024 && len(s.list) < cap(s.list)/4 { // give memory back
 		s.list = append(make([]*activation, 0, cap(s.list)/2), s.list...)
 	}
 }

@@ -7,7 +7,8 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// slotCalls counts the calls of each kind by slot. The map never changes. It is nil without Config.CountSlots.
+// slotCalls counts the calls of each kind by slot, so that the cluster can move slots by load. That takes 16 KiB for
+// each kind. The map never changes. It is nil without Config.CountSlots.
 type slotCalls map[*wire.GrainKind]*[view.Slots]atomic.Uint32
 
 func newSlotCalls(c Config) slotCalls {

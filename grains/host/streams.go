@@ -8,58 +8,71 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// A method that returns an iterator runs on a goroutine of its own, in the turns of the calls that ask for elements.
+// wire.Streams does that. This file has what it needs of the activation. The gate keeps the open iterators, so an
+// activation with one is not idle.
+
 // Streams implements wire.StreamHost.
 func (a *activation) Streams() *wire.Streams {
-	a.lock()
-	defer a.unlock()
-	if a.streams == nil {
-		a.streams = wire.NewStreams(a.host.ReaderPause, a.endUnread)
-		a.streams.Room = &a.host.streams
-	}
-	return a.streams
+	return a.gate.openStreams(func() *wire.Streams {
+		streams := wire.NewStreams(a.host.ReaderPause, a.endUnread)
+		streams.Room = &a.host.streams
+		return streams
+	})
 }
 
-// streaming says whether somebody reads a stream; a.mu is held.
-func (a *activation) streaming() bool { return a.streams != nil && a.streams.Open() > 0 }
+// openStreams returns the activation's streams, which it creates if there are none.
+func (g *gate) openStreams(create func() *wire.Streams) *wire.Streams {
+	g.lock()
+	defer g.unlock()
+	if g.streams == nil {
+		g.streams = create()
+	}
+	return g.streams
+}
+
+// streaming says whether somebody reads a stream. mu is held, and the gate has its work.
+func (g *gate) streaming() bool { return g.streams != nil && g.streams.Open() > 0 }
+
+// endStreams ends all streams, after the last turn.
+func (g *gate) endStreams() {
+	g.lock()
+	streams := g.streams
+	g.streams = nil
+	g.unlock()
+	if streams != nil {
+		streams.Close()
+	}
+}
 
 // EndStreamsOf ends the streams that a principal reads. Its client would go on with them in its next session.
 func (h *Host) EndStreamsOf(principal string) {
 	if !h.streams.IsRead(principal) {
 		return
 	}
-	for _, a := range h.activations() {
-		a.lock()
-		streams := a.streams
-		if a.unlock(); streams != nil {
+	for _, a := range h.table.all() {
+		a.gate.lock()
+		streams := a.gate.streams
+		if a.gate.unlock(); streams != nil {
 			streams.Revoke(principal)
 		}
 	}
 }
 
-// endUnread ends the streams whose readers pause, in a turn. Where it gets none it is called again.
+// endUnread takes a turn to end the streams whose readers have paused for too long. If it gets no turn, it is called again.
 func (a *activation) endUnread() {
 	_, _ = a.run(a.host.life, &request{method: hostMethod, name: "the end of an iterator", what: streamExpiry{a}, internal: true})
 }
 
-// ownTurn stands for a method where the host itself wants a turn.
+// hostMethod stands for a method where the host itself wants a turn.
 var hostMethod wire.Handler = &wire.Method[struct{}, struct{}]{Args: wire.EmptyCodec, Result: wire.EmptyCodec}
 
+// streamExpiry is the runner of endUnread.
 type streamExpiry struct{ a *activation }
 
 func (u streamExpiry) Run(ctx context.Context, _ any) error {
 	u.a.Streams().Expire(ctx)
 	return nil
-}
-
-// endStreams ends all streams, after the last turn.
-func (a *activation) endStreams() {
-	a.lock()
-	streams := a.streams
-	a.streams = nil
-	a.unlock()
-	if streams != nil {
-		streams.Close()
-	}
 }
 
 // Panicked implements wire.StreamHost.
@@ -69,44 +82,42 @@ func (a *activation) Panicked(method string, value any, stack []byte) error {
 	return &wire.CallError{To: a.id(), Method: method, Cause: wire.ErrPanic, Detail: fmt.Sprint(value)}
 }
 
-// Aside implements wire.StreamHost.
+// Aside implements wire.StreamHost: the turn is given up while wait runs.
 func (a *activation) Aside(ctx context.Context, wait func() error) error {
 	t := turnOf(ctx)
 	if t == nil || t.activation != a {
 		return wait()
 	}
-	return a.afterWait(ctx, a.withoutTurn(ctx, t, wait))
+	return a.afterWait(ctx, a.gate.withoutTurn(ctx, t, wait))
 }
 
-// Await implements wire.Waiter.
+// Await implements wire.Waiter: the turn is given up while wait runs, except in OnActivate and OnDeactivate.
 func (a *activation) Await(ctx context.Context, wait func(leaving <-chan struct{})) {
 	t := turnOf(ctx)
-	a.lock()
-	leaves, active := a.endSignals().refusing, a.impl != nil
-	a.unlock()
+	a.gate.lock()
+	leaves, active := a.gate.endSignals().refusing, a.gate.impl != nil
+	a.gate.unlock()
 	if t == nil || t.activation != a || !active || t.traits&inOnDeactivate != 0 {
 		wait(leaves)
 		return
 	}
-	_ = a.withoutTurn(ctx, t, func() error {
+	_ = a.gate.withoutTurn(ctx, t, func() error {
 		wait(leaves)
 		return nil
 	})
 }
 
-// Keep implements wire.StreamHost. A block that bears the name of the call that is about to be answered has to end
-// before: its outcome is asked for by that name, and only until the answer is there.
+// Keep implements wire.StreamHost: the method keeps its turn although the call is about to be answered. A block that
+// has the id of that call must end first, because its outcome is asked for by that id, and only until the answer is
+// there.
 func (a *activation) Keep(ctx context.Context, lost func(why error)) (release func()) {
 	t := turnOf(ctx)
-	a.lock()
+	a.gate.lock()
 	for t.marks.has(rootTaken) && t.state&pinned != 0 {
-		changed := a.change()
-		a.unlock()
-		<-changed
-		a.lock()
+		a.gate.awaitChange()
 	}
 	t.marks.set(rootTaken)
-	a.unlock()
+	a.gate.unlock()
 	t.kept.Add(1)
 	t.cancellable().lost.Store(&lost)
 	if why := t.isLost(); why != nil {
@@ -115,17 +126,17 @@ func (a *activation) Keep(ctx context.Context, lost func(why error)) (release fu
 	return func() { a.leave(t) }
 }
 
-// joins says whether a call of a stream needs no turn: its method is at work in one that it has, or what is asked for
-// is there.
+// joinsStream says whether a call of a stream needs no turn: the method is at work in a turn that it has kept, or the
+// elements are there.
 func (a *activation) joinsStream(t *turn, r *request) bool {
 	what, ok := r.what.(interface{ Joins(*wire.Streams) bool })
 	if !ok || !r.traits.Stream || r.in != nil {
 		return false
 	}
-	a.lock()
-	streams := a.streams
-	serves := a.phase == serving && a.impl != nil
-	a.unlock()
+	a.gate.lock()
+	streams := a.gate.streams
+	serves := a.gate.phase == serving && a.gate.impl != nil
+	a.gate.unlock()
 	if streams == nil || !serves || !what.Joins(streams) {
 		return false
 	}
@@ -136,7 +147,7 @@ func (a *activation) joinsStream(t *turn, r *request) bool {
 	return true
 }
 
-// Joins is asked by joins.
+// Joins is asked by joinsStream.
 func (s *encodedCall) Joins(streams *wire.Streams) bool {
 	m, ok := s.method.(interface {
 		Joins(streams *wire.Streams, args []byte) bool
@@ -144,7 +155,7 @@ func (s *encodedCall) Joins(streams *wire.Streams) bool {
 	return ok && m.Joins(streams, s.args)
 }
 
-// Yielded implements wire.StreamHost.
+// Yielded implements wire.StreamHost: a method must not yield an element while a block is open.
 func (a *activation) Yielded(ctx context.Context) error {
 	t := turnOf(ctx)
 	if t == nil || t.opened.Load() == nil {

@@ -23,19 +23,19 @@ type Turn struct {
 // counted twice.
 func (h *Host) Survey(turns int) Survey {
 	s := Survey{Kinds: map[string]int{}}
-	h.each(func(a *activation) bool {
+	h.table.each(func(a *activation) bool {
 		s.Kinds[a.id().Kind()]++
-		a.mu.Lock()
-		defer a.mu.Unlock()
-		if a.work == nil {
+		a.gate.mu.Lock()
+		defer a.gate.mu.Unlock()
+		if a.gate.work == nil {
 			return true
 		}
-		s.Queue = max(s.Queue, a.turnstile.Queued())
-		if len(a.turns) == 0 || turns <= 0 {
+		s.Queue = max(s.Queue, a.gate.turnstile.Queued())
+		if len(a.gate.turns) == 0 || turns <= 0 {
 			return true
 		}
 		now := h.Now()
-		for _, t := range a.turns {
+		for _, t := range a.gate.turns {
 			if name := t.name(); t.began != 0 && name != "" {
 				s.add(Turn{a.id().Kind(), a.id().Key(), name, t.began.since(now)}, turns)
 			}
@@ -65,8 +65,8 @@ func (t *turn) name() string {
 	return t.method.Info().Name
 }
 
-// stamp is a time in milliseconds that begins anew after 49 days. It fits into a turn without making that larger. It
-// measures turns of up to 24 days. It is odd, because 0 is none.
+// stamp is a time in milliseconds that wraps around after 49 days, so it measures turns of up to 24 days. It fits into
+// a turn without making that larger. It is always odd, so that 0 can stand for none.
 type stamp uint32
 
 func stampOf(at time.Duration) stamp { return stamp(uint32(at/time.Millisecond)) | 1 }
@@ -74,12 +74,4 @@ func stampOf(at time.Duration) stamp { return stamp(uint32(at/time.Millisecond))
 // since is how long ago that was.
 func (s stamp) since(now time.Duration) time.Duration {
 	return time.Duration(max(int32(stampOf(now)-s), 0)) * time.Millisecond
-}
-
-// Arrived is how many calls have reached grains here, those too that were refused or gave up.
-func (h *Host) Arrived() (n uint64) {
-	for i := range h.shards {
-		n += h.shards[i].turns.Load() - h.shards[i].visits.Load()
-	}
-	return n
 }

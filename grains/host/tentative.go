@@ -3,7 +3,6 @@ package host
 import (
 	"context"
 	"fmt"
-	"time"
 
 	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/cluster/link"
@@ -12,12 +11,15 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// Here is when an attempt waits for outcomes instead of reading a tentative version. Safety depends on none of it.
+// A version is tentative from the submission of its attempt until the outcome is known. Other attempts may read it, and
+// fail if it fails. This file has when they wait for the outcome instead. That only saves aborts: safety depends on
+// none of it.
 
 var errGivesWay = fmt.Errorf("the atomic block gives way to blocks with a plan: %w", wire.ErrAborted)
 
-// readable waits until the attempt that has the lock may read a state, or update it. a.mu is held before and after.
-func (a *activation) awaitReadable(ctx context.Context, c *cell, in *link.Branch, update bool) error {
+// awaitReadable waits until the attempt that has the lock may read the cell, or update it. The gate is locked before
+// and after.
+func (c *cell) awaitReadable(ctx context.Context, g *gate, lines *lines, in *link.Branch, update bool) error {
 	attempt := in.Holder.Attempt
 	if c.dirty && c.owner == attempt {
 		return nil
@@ -25,61 +27,40 @@ func (a *activation) awaitReadable(ctx context.Context, c *cell, in *link.Branch
 	if attempt.N > 1 { // the attempt before is aborted, and the notice may still be on its way
 		c.versions.Finished(commit.Attempt{ID: attempt.ID, N: attempt.N - 1}, false, false)
 	}
-	waited := update && a.turnstile.Passed(c.reader)
-	if waited { // nothing would keep this attempt's decision from overtaking the reader's, and all behind that would fail
-		a.waitWhile(ctx, tuning.Get().GiveWayAfter, func() bool { return a.turnstile.Passed(c.reader) })
+	waited := update && g.turnstile.Passed(c.reader)
+	if waited { // else this attempt could commit before the reader, which would fail, and all that depend on it too
+		g.waitWhile(ctx, tuning.Get().GiveWayAfter, func() bool { return g.turnstile.Passed(c.reader) })
 	}
-	if c.owner != attempt && c.versions.Undecided(c.planned) && !a.host.lines.has(commit.Place{Attempt: attempt, Grain: a.id()}) {
-		if !a.outwaitPlanned(ctx, c, in) {
+	if c.owner != attempt && c.versions.Undecided(c.planned) && !lines.has(commit.Place{Attempt: attempt, Grain: c.key.Grain}) {
+		if !c.outwaitPlanned(ctx, g, in) {
 			return errGivesWay
 		}
 	} else if !waited && !c.versions.Unsettled() {
 		return nil
 	}
-	if !a.waitWhile(ctx, tuning.Get().OutcomeTime, c.versions.Unsettled) && ctx.Err() == nil {
+	if !g.waitWhile(ctx, tuning.Get().OutcomeTime, c.versions.Unsettled) && ctx.Err() == nil {
 		c.versions.Trust()
 	}
-	if by, _ := a.turnstile.Held(); by.Attempt != attempt || ctx.Err() != nil {
+	if by, _ := g.turnstile.Held(); by.Attempt != attempt || ctx.Err() != nil {
 		return errOver
 	}
 	return nil
 }
 
-// outwaitPlanned waits until the versions of planned attempts are decided, and says whether they are. They may depend on an
-// attempt that has yet to call its other grains. If one outside their order read them and got there first, the two would
-// depend on each other.
-func (a *activation) outwaitPlanned(ctx context.Context, c *cell, in *link.Branch) bool {
+// outwaitPlanned waits until the versions of planned attempts are decided, and says whether they are. They may depend
+// on an attempt that has yet to call its other grains. If an attempt outside their order read them and reached those
+// grains first, the two would depend on each other.
+func (c *cell) outwaitPlanned(ctx context.Context, g *gate, in *link.Branch) bool {
 	undecided := func() bool { return c.versions.Undecided(c.planned) }
-	if a.waitWhile(ctx, tuning.Get().WoundAfter, undecided) {
+	if g.waitWhile(ctx, tuning.Get().WoundAfter, undecided) {
 		return true
 	}
-	wounds := a.signal(a.turnstile.WoundPassed(in.Holder))
-	a.unlock()
-	a.wound(wounds)
-	a.lock()
-	patience := tuning.Get().GiveWayAfter
+	wounds := g.signal(g.turnstile.WoundPassed(in.Holder))
+	g.unlockAndWound(wounds)
+	g.lock()
+	limit := tuning.Get().GiveWayAfter
 	if in.Mode&link.ModePlanned == 0 { // else others may wait for the attempt itself
-		patience = backoff.Doubled(patience, int(min(in.Holder.Attempt.N-1, 8)), tuning.Get().OutcomeTime)
+		limit = backoff.Doubled(limit, int(min(in.Holder.Attempt.N-1, 8)), tuning.Get().OutcomeTime)
 	}
-	return a.waitWhile(ctx, patience, undecided)
-}
-
-// waitWhile says whether a condition that notices change has ceased to hold in time. a.mu is held before and after.
-func (a *activation) waitWhile(ctx context.Context, limit time.Duration, holds func() bool) bool {
-	ctx, cancel := context.WithTimeout(ctx, limit)
-	defer cancel()
-	for holds() {
-		link.BranchOf(wire.BlockOf(ctx)).Waits()
-		if ctx.Err() != nil {
-			return false
-		}
-		changed := a.change()
-		a.unlock()
-		select {
-		case <-changed:
-		case <-ctx.Done():
-		}
-		a.lock()
-	}
-	return true
+	return g.waitWhile(ctx, limit, undecided)
 }

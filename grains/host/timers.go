@@ -14,24 +14,26 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// timers are those of all activations here. Few activations have one, so it is not they that keep them.
+// timers has the timers of all activations. A timer calls a function of its grain in turns, and ends with the
+// activation. Few activations have one, so they have no field for them.
 type timers struct {
 	count atomic.Int64
 	mu    sync.Mutex
 	all   map[*activation]map[*timer]struct{}
 
-	retiring sync.Map // a notice for each *activation that is to leave when its ticks have ended
+	retiring sync.Map // a retirement for each *activation that is to leave when its ticks have ended
 	failing  sync.Map // has each *timer whose last tick failed, with the time.Time of the first in a row
 	failed   sync.Map // counts the ticks that have failed: an *atomic.Int64 for each kind
 }
 
-// notice says that no tick of an activation begins, unless somebody has used it since that time.
+// retirement says that an idle activation is to end. None of its ticks begins, unless a call has used the grain after
+// since.
 type retirement struct {
 	since time.Duration
 	why   string
 }
 
-// giveNotice holds the timers of an activation back, if it has any.
+// holdBack holds the timers of an activation back, if it has any.
 func (s *timers) holdBack(a *activation, n retirement) {
 	s.mu.Lock()
 	_, has := s.all[a]
@@ -41,21 +43,21 @@ func (s *timers) holdBack(a *activation, n retirement) {
 	}
 }
 
-// noticeOf returns the notice of an activation, and drops one that is void.
+// retirementOf returns the retirement of an activation. It drops one that a later call has made void.
 func (s *timers) retirementOf(a *activation) (_ retirement, ok bool) {
 	v, ok := s.retiring.Load(a)
 	if !ok {
 		return retirement{}, false
 	}
 	n, now := v.(retirement), a.host.now()
-	if a.unusedFor(now) < now-n.since {
+	if a.gate.unusedFor(now) < now-n.since {
 		s.retiring.CompareAndDelete(a, n)
 		return retirement{}, false
 	}
 	return n, true
 }
 
-// noticed yields the activations whose timers are held back.
+// heldBack yields the activations whose timers are held back.
 func (s *timers) heldBack() iter.Seq2[*activation, retirement] {
 	return func(yield func(*activation, retirement) bool) {
 		s.retiring.Range(func(key, _ any) bool {
@@ -131,17 +133,10 @@ func (a *activation) Tick(ticking wire.Ticking) *wire.Timer {
 	t.mu.Lock()
 	t.next = time.AfterFunc(ticking.After, t.tick)
 	t.mu.Unlock()
-	if !a.isHere() { // it may have ended before the timer was there to be ended with it
+	if !a.gate.isHere() { // it may have ended before the timer was there to be ended with it
 		t.stop()
 	}
 	return wire.NewTimer(t.stop)
-}
-
-// isHere says whether the activation has not ended.
-func (a *activation) isHere() bool {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	return a.phase != gone
 }
 
 func (t *timer) stop() {
@@ -241,9 +236,10 @@ func (t *timer) note(err error) {
 	}
 }
 
-// Examine tells of journals without snapshots, and of the timers whose last tick failed. The one that has failed for longest stands for its kind.
+// Examine reports journals without snapshots, and timers whose last tick failed. The timer that has failed for longest
+// stands for its kind.
 func (h *Host) Examine(f *wire.Findings) {
-	h.examineSnapshots(f)
+	h.durable.examine(f)
 	type sum struct {
 		oldest *timer
 		since  time.Time

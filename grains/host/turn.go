@@ -3,6 +3,7 @@ package host
 import (
 	"context"
 	"errors"
+	"fmt"
 	"sync/atomic"
 	"time"
 
@@ -13,46 +14,46 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// turn is one call at one activation, from its admission to its return. It is the context that the method
-// runs under.
+// turn is one call at one activation, from its admission to its return. It is the context that the method runs under,
+// and the Opener of the blocks that the method begins. Each call allocates one, so its size counts.
 type turn struct {
 	context.Context
 	activation *activation
 	call       commit.CallID
-	from       *turn // the turn in this process that waits for this one
-	chain      []link.Link
+	from       *turn        // the turn in this process that waits for this one
+	chain      []link.Link  // the turns in other processes that do
 	in         *link.Branch // the block that the call is made in
-	root       wire.BlockID // the call from outside that it serves, or in whose course it is
+	root       wire.BlockID // the call from outside that it serves, or that has led to it
 	after      uint32       // attempts of root that were made before
 	unanswered uint32       // how many ids of the caller, up to root, may lack an answer; 0: not known
 	method     wire.Handler
 	opened     atomic.Pointer[link.Branch] // the block that is open in this turn
 
 	ownContext atomic.Pointer[cancellable]             // made when somebody asks for Done
-	attempt    atomic.Pointer[context.CancelCauseFunc] // ends a context that is not below own; see Below
+	attempt    atomic.Pointer[context.CancelCauseFunc] // ends a context that is not below ownContext; see Below
 	kept       atomic.Int32                            // by methods that go on in it when its call has been answered
 	marks      marks
 
-	repliedAt time.Duration // when the reply was let go, by the host's clock; 0: it was not
+	repliedAt time.Duration // when mayReply was asked, by the clock of leases; 0: it was not
 	traits    trait
-	state     turnState // guarded by activation.mu
+	state     turnState // guarded by the gate
 	callsOut  uint16    // calls for which it was given up and that are under way; guarded as well
 	began     stamp     // 0: not yet; guarded as well
 }
 
-// marks are what has happened in a turn, and does not change back.
+// marks note what has happened in a turn. Any goroutine may read them.
 type marks struct{ bits atomic.Uint32 }
 
 const (
 	isOver       uint32 = 1 << iota
-	rootTaken           // a block has taken root
+	rootTaken           // no further block gets the id of root
 	succeeded           // the method has returned nil in a block, and the block is not known to fail
 	isOneBlock          // see runsOneBlock
-	givenUpEarly        // it is given up by giveUpEarly. This mark alone changes back
+	givenUpEarly        // it is given up by giveUpEarly. Only this mark is ever cleared
 	blockBegan          // that block has begun
 	blockEnded          // and it has ended
 	exceedsBlock        // see checkOneBlock
-	isWaiting           // its block has waited for the lane or for its commit, and has kept the turn
+	isWaiting           // its block has waited for serial execution or for its commit, and has kept the turn
 )
 
 func (m *marks) has(mark uint32) bool { return m.bits.Load()&mark != 0 }
@@ -69,13 +70,13 @@ type trait uint8
 const (
 	readOnly trait = 1 << iota
 	reentrant
-	inOnDeactivate // it is no method's but OnDeactivate's, and has not the grain's turn
-	housekeeping   // it is a timer's: the grain is not used by that
+	inOnDeactivate // it runs OnDeactivate, and has not passed the turnstile
+	housekeeping   // it is a timer's, or runs without the grain: an idle grain stays idle
 	indirect       // root is the call that another turn serves
 	activating     // it activates the grain, for whoever calls: it has no origin
 )
 
-// state is how a turn has the turn of its grain.
+// turnState is how a turn has the turn of its grain.
 type turnState uint8
 
 const (
@@ -137,8 +138,8 @@ func (t *turn) finish() {
 	t.stopAttempt(errTurnOver)
 }
 
-// Below implements Opener. A context below the turn would require the turn's own, and each costs a map and a channel. So the
-// attempt's is below the caller's, and the turn ends it directly.
+// Below implements Opener. A context below the turn would require the turn's own, and each costs a map and a channel.
+// So the attempt's is below the caller's, and the turn ends it directly.
 func (t *turn) Below(ctx context.Context) (context.Context, context.CancelCauseFunc) {
 	if own, _ := ctx.(*turn); own != t || t.ownContext.Load() != nil {
 		return context.WithCancelCause(ctx)
@@ -163,7 +164,7 @@ func (t *turn) stopAttempt(why error) {
 	}
 }
 
-// uncancelled has the values of a turn, and ends with the turn's caller alone.
+// uncancelled has the values of a turn, but ends only when the context of the turn's caller does.
 type uncancelled struct{ *turn }
 
 func (u uncancelled) Done() <-chan struct{} { return u.Context.Done() }
@@ -208,7 +209,7 @@ func (t *turn) value(key any, above context.Context) any {
 	return above.Value(key)
 }
 
-// came returns the values of the call that t serves.
+// callValues returns the values of the call that t serves.
 func (t *turn) callValues(above context.Context) *wire.Values {
 	if t.traits&activating != 0 {
 		return wire.ValuesOf(above).From(wire.Origin{})
@@ -221,7 +222,7 @@ func turnOf(ctx context.Context) *turn {
 	return t
 }
 
-// block is the block whose calls may come back into this turn.
+// block returns the block whose calls may come back into this turn.
 func (t *turn) block() (id commit.ID, ok bool) {
 	b := t.opened.Load()
 	if b == nil {
@@ -233,7 +234,7 @@ func (t *turn) block() (id commit.ID, ok bool) {
 	return b.Holder.Attempt.ID, true
 }
 
-// links is the chain that a call made from t in block in takes along, t last.
+// links returns the chain of waiting turns for a call that t makes in the block in. The last link is t.
 func (t *turn) links(in *link.Branch) []link.Link {
 	if t == nil {
 		return nil
@@ -257,7 +258,7 @@ func (t *turn) isOf(in *link.Branch) bool {
 	return in != nil && t.in != nil && t.in.Holder.Attempt.ID == in.Holder.Attempt.ID
 }
 
-// link is t for a call that it waits for, made in block in.
+// link describes t to a call that it waits for, and that is made in the block in.
 func (t *turn) link(in *link.Branch) link.Link {
 	id, ok := t.block()
 	return link.Link{Grain: t.activation.id(), Call: t.call, InBlock: ok && in != nil && id == in.Holder.Attempt.ID}
@@ -275,7 +276,8 @@ func (t *turn) Root() Root {
 	return r
 }
 
-// course is the call from outside in whose course one is that t makes; see [link.CallRequest.Within].
+// rootAttempt returns the call from outside that leads to a call which t makes outside of blocks; see
+// [link.CallRequest.Within].
 func (t *turn) rootAttempt(in *link.Branch) commit.Attempt {
 	if t == nil || t.in != nil || in != nil || t.root.IsZero() {
 		return commit.Attempt{}
@@ -297,18 +299,16 @@ func (t *turn) Open(b *link.Branch) {
 	if !late { // before it holds the turn: from then on it may be wounded, by a call on another goroutine
 		a.host.attempts.expect(b.Holder.Attempt, b.Coordinator)
 	}
-	a.lock()
-	a.noteBlock(b.Holder)
-	signals := a.signal(a.turnstile.OpenBlock(t.call, holderOf(b, true)))
-	a.unlock()
+	wounds := a.gate.openBlock(t.call, b)
 	if late {
 		a.host.faults.expectLate()
 		a.host.attempts.expect(b.Holder.Attempt, b.Coordinator)
 	}
-	a.wound(signals)
+	a.gate.wound(wounds)
 }
 
-// without is the same turn for what is not the call that it serves.
+// forActivation returns a turn below t for activating the grain. It has the place of t at the gate, but not the id or
+// origin of its call.
 func (t *turn) forActivation() *turn {
 	return &turn{Context: t, activation: t.activation, call: t.call, from: t.from, chain: t.chain, in: t.in, traits: activating}
 }
@@ -316,10 +316,7 @@ func (t *turn) forActivation() *turn {
 // Close implements Opener.
 func (t *turn) Close(b *link.Branch) {
 	t.opened.CompareAndSwap(b, nil)
-	a := t.activation
-	a.lock()
-	a.turnstile.CloseBlock(t.call)
-	a.unlock()
+	t.activation.gate.closeBlock(t.call)
 }
 
 // Yield implements Opener.
@@ -330,8 +327,13 @@ func (t *turn) Yield(next commit.Holder) error {
 			return err
 		}
 	}
-	if err := t.activation.yield(t.call, next); err != nil {
-		return err
+	if !t.activation.gate.yield(t.call, next) {
+		return noRetry(t.activation.id())
 	}
 	return t.activation.mayContinue(t)
+}
+
+// noRetry ends a block that must not have another attempt: see gate.mayRetry.
+func noRetry(grain wire.ID) error {
+	return fmt.Errorf("%s ends: call anew: %w", grain, wire.ErrAborted)
 }

@@ -7,8 +7,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// stranger answers a call that this silo's build cannot serve, because the caller's has another interface of the
-// kind; nil: it can. Of two builds with one fingerprint nothing more is asked.
+// refuseOtherBuild answers a call that this silo's build cannot serve, because the caller was compiled with another
+// interface of the kind. It returns nil if the build can. Two builds understand each other if their interfaces have the
+// same lineage: then the numbers of methods and fields mean the same on both sides.
 func (h *Host) refuseOtherBuild(req *link.CallRequest, kind *wire.GrainKind, method wire.Handler) *link.CallReply {
 	var own wire.Interface
 	if kind.Of != nil {
@@ -27,7 +28,7 @@ func (h *Host) refuseOtherBuild(req *link.CallRequest, kind *wire.GrainKind, met
 	return nil
 }
 
-// unreadable answers a call whose arguments this silo's build cannot decode.
+// refuseArguments answers a call whose arguments this silo's build cannot decode.
 func (h *Host) refuseArguments(req *link.CallRequest, kind *wire.GrainKind, bad *wire.BadArguments) *link.CallReply {
 	var own wire.Interface
 	if kind.Of != nil {
@@ -36,7 +37,7 @@ func (h *Host) refuseArguments(req *link.CallRequest, kind *wire.GrainKind, bad 
 	return &link.CallReply{Status: link.StatusIncompatible, Detail: fmt.Sprintf("%s, which refuses the arguments: %v", h.versions(req, own), bad)}
 }
 
-// versions names both sides.
+// versions names the interfaces of both sides, for an error.
 func (h *Host) versions(req *link.CallRequest, own wire.Interface) string {
 	return fmt.Sprintf("the caller has %s of %s, silo %s has %s", req.Of, req.To.Kind(), h.Addr, own)
 }

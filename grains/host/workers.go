@@ -3,7 +3,6 @@ package host
 import (
 	"context"
 	"fmt"
-	"hash/maphash"
 	"slices"
 	"time"
 
@@ -12,34 +11,35 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// A stateless worker (wire.KindOptions.Workers) has no slot: each silo has activations of it, several of each key, and
-// asks for no right to run them. Calls get a free one, or wait for the first that is.
+// A stateless worker (wire.KindOptions.Workers) has no slot. Each silo runs it for its own callers, without a grant or
+// a lease, and has several activations for each key. A call gets a free activation, or waits for the first that becomes
+// free.
 
-// crew is the activations of one worker here. The lock of its shard guards it.
+// workerPool has the activations of one worker on this silo. The lock of its shard guards it.
 type workerPool struct {
 	busy  []*activation // run a call each, or are about to
-	idle  []*activation // the last was used last: so those that are not needed leave memory
+	idle  []*activation // a stack, so that those that are not needed stay idle, and leave memory
 	queue []*workerWait
 }
 
-// errand is a call that waits for an activation.
+// workerWait is a call that waits for an activation.
 type workerWait struct {
 	ready chan struct{} // closed when at is set
 	at    *activation
 }
 
-// anywhere says whether the activation is a worker's: its silo needs no right to it.
+// isWorker says whether the activation is that of a stateless worker.
 func (a *activation) isWorker() bool { return a.kind.Workers > 0 }
 
-// roams says whether the grain may be served by each silo.
+// isWorker says whether a grain is a stateless worker.
 func (h *Host) isWorker(id wire.ID) bool {
 	k := h.Kinds[id.Kind()].Grain()
 	return k != nil && k.Workers > 0
 }
 
-// employ is try for a worker. It never returns errEnded.
+// tryWorker is try for a worker. It never returns errEnded.
 func (h *Host) tryWorker(ctx context.Context, to wire.ID, kind *wire.GrainKind, r *request) (a *activation, v verdict, err error) {
-	if crowded := h.checkRoom(to, r); crowded != nil {
+	if crowded := h.limits.checkRoom(&h.table, to, r); crowded != nil {
 		return nil, notRun, crowded
 	}
 	for {
@@ -64,9 +64,9 @@ func (h *Host) tryWorker(ctx context.Context, to wire.ID, kind *wire.GrainKind, 
 	}
 }
 
-// hire returns an activation that nobody else calls until it is dismissed.
+// acquireWorker returns an activation that no other call uses until releaseWorker.
 func (h *Host) acquireWorker(ctx context.Context, to wire.ID, kind *wire.GrainKind, r *request) (*activation, error) {
-	s, _ := h.shard(to)
+	s, _ := h.table.locate(to)
 	s.mu.Lock()
 	c := s.pool(to)
 	if len(c.busy) >= kind.Workers && r.comesBack(to) {
@@ -83,18 +83,17 @@ func (h *Host) acquireWorker(ctx context.Context, to wire.ID, kind *wire.GrainKi
 		defer s.mu.Unlock()
 		return h.assignWorker(s, c, to, kind), nil
 	}
-	desk := c.busy[0] // counts what waits, as it counts what runs
 	if len(c.queue) >= h.Queue && !h.faults.unbounded.On() {
 		s.mu.Unlock()
-		return nil, desk.tooMany(r)
+		return nil, h.limits.refuseAtGrain(to, r)
 	}
 	e := &workerWait{ready: make(chan struct{})}
 	c.queue = append(c.queue, e)
 	s.mu.Unlock()
-	err := desk.admit(r)
+	err := h.limits.admit(s, to, r) // a call that waits counts like one that runs
 	if err == nil {
 		err = h.awaitWorker(ctx, to, r, e)
-		desk.release(r)
+		h.limits.release(s, r)
 	}
 	if err == nil {
 		return e.at, nil
@@ -111,10 +110,10 @@ func (h *Host) acquireWorker(ctx context.Context, to wire.ID, kind *wire.GrainKi
 	return nil, err
 }
 
-// queue waits until there is an activation for e. A call whose context has no deadline has patience.
+// awaitWorker waits until there is an activation for e. If ctx has no deadline, it waits for maxWait.
 func (h *Host) awaitWorker(ctx context.Context, to wire.ID, r *request, e *workerWait) error {
-	h.limits.waiting.Add(1)
-	defer h.limits.waiting.Add(-1)
+	h.counts.waiting.Add(1)
+	defer h.counts.waiting.Add(-1)
 	if r.admitted != nil {
 		r.admitted()
 		r.admitted = nil
@@ -133,11 +132,11 @@ func (h *Host) awaitWorker(ctx context.Context, to wire.ID, r *request, e *worke
 		why = ctx.Err()
 	case <-late:
 	}
-	h.limits.expired.Add(1)
+	h.counts.expired.Add(1)
 	return &wire.CallError{To: to, Method: r.name, Cause: wire.ErrNotExecuted, Detail: wire.NoTurn + why.Error(), Ended: wire.EndOf(ctx)}
 }
 
-// crew returns that of a grain; mu is held.
+// pool returns the pool of a worker, which it makes if there is none. mu is held.
 func (s *shard) pool(of wire.ID) *workerPool {
 	c := s.pools[of]
 	if c == nil {
@@ -150,7 +149,7 @@ func (s *shard) pool(of wire.ID) *workerPool {
 	return c
 }
 
-// assign takes an idle activation, or makes one; s.mu is held.
+// assignWorker takes an idle activation, or makes one. s.mu is held.
 func (h *Host) assignWorker(s *shard, c *workerPool, of wire.ID, kind *wire.GrainKind) *activation {
 	var a *activation
 	if n := len(c.idle); n > 0 {
@@ -158,25 +157,22 @@ func (h *Host) assignWorker(s *shard, c *workerPool, of wire.ID, kind *wire.Grai
 		c.idle[n-1] = nil
 		c.idle = c.idle[:n-1]
 	} else {
-		_, hash := h.shard(of)
+		_, hash := h.table.locate(of)
 		a = newActivation(h, shardOf(hash), of, kind, view.Grant{})
-		s.put(h.workerHash(a), a)
+		s.put(h.table.workerHash(a), a)
 	}
 	c.busy = append(c.busy, a)
 	return a
 }
 
-// own is the hash by which the table has an activation of a worker: one of several with one name.
-func (h *Host) workerHash(a *activation) uint64 { return maphash.Comparable(h.seed, a) }
-
-// dismiss gives an activation back, to the call that has waited the longest.
+// releaseWorker gives an activation back. The call that has waited the longest gets it.
 func (h *Host) releaseWorker(a *activation) {
-	s, _ := h.shard(a.id())
+	s, _ := h.table.locate(a.id())
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	c := s.pool(a.id())
 	c.busy = without(c.busy, a)
-	if int(a.index) < len(s.list) && s.list[a.index] == a { // it was not forgotten meanwhile
+	if int(a.index) < len(s.list) && s.list[a.index] == a { // it was not removed meanwhile
 		c.idle = append(c.idle, a)
 	}
 	if len(c.queue) > 0 {
@@ -189,20 +185,7 @@ func (h *Host) releaseWorker(a *activation) {
 	s.dropIfEmpty(a.id(), c)
 }
 
-// forgetWorker is forget for an activation of a worker.
-func (h *Host) forgetWorker(a *activation) {
-	s, _ := h.shard(a.id())
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if hash := h.workerHash(a); s.find(hash, a.id()) == a {
-		s.remove(a)
-	}
-	c := s.pool(a.id())
-	c.idle = without(c.idle, a)
-	s.dropIfEmpty(a.id(), c)
-}
-
-// disband forgets a crew without activations; mu is held.
+// dropIfEmpty forgets a pool without activations and calls. mu is held.
 func (s *shard) dropIfEmpty(of wire.ID, c *workerPool) {
 	if len(c.busy)+len(c.idle)+len(c.queue) == 0 {
 		delete(s.pools, of)
@@ -221,10 +204,7 @@ func (r *request) comesBack(to wire.ID) bool {
 func (r *request) isAwaitedBy(all []*activation) bool {
 	for call := range r.awaiting(all[0].id()) {
 		for _, a := range all {
-			a.lock()
-			waits := a.turnOf(call) != nil
-			a.unlock()
-			if waits {
+			if a.gate.hasTurn(call) {
 				return true
 			}
 		}
@@ -232,7 +212,7 @@ func (r *request) isAwaitedBy(all []*activation) bool {
 	return false
 }
 
-// awaiting are the turns of grains of that name that wait for the call.
+// awaiting yields the turns of grains with that id that wait for the call.
 func (r *request) awaiting(of wire.ID) func(yield func(commit.CallID) bool) {
 	return func(yield func(commit.CallID) bool) {
 		if r.from == nil && len(r.chain) == 0 {
@@ -247,8 +227,8 @@ func (r *request) awaiting(of wire.ID) func(yield func(commit.CallID) bool) {
 	}
 }
 
-// participant names the activation among those that a block is at. What an atomic block did at one activation of a worker
-// does not take the place of what it did at another.
+// participant names the activation in a block's record. Each activation of a worker has a name of its own, so that what
+// a block did at one does not replace what it did at another.
 func (a *activation) participant(number uint64) wire.ID {
 	if !a.isWorker() {
 		return a.id()

@@ -10,11 +10,13 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// Here a turn is given up while its block waits for the lane, or for its commit, where no program can notice that.
+// Some methods are one atomic block and nothing else, in a grain that has only transactional state. No program can notice
+// if other calls run while such a block waits for serial execution, or for its commit. So its turn is given up early,
+// and comes back only if the method needs it again. That changes nothing about what is locked or validated.
 
-// runsOneBlock says that nothing but a block runs in the turn of a call, and that the grain has nothing that locks do not guard.
-// Interceptors and background work go on when the method has returned. Nobody waits for a one-way call, so its sender can tell
-// its end only from the next turn.
+// runsOneBlock says whether nothing but one block runs in the turn of a call, and locks guard all that the grain has.
+// Interceptors and background work rule that out, because they go on when the method has returned. So does a one-way call:
+// nobody waits for it, so its sender can tell its end only from the next turn.
 func (a *activation) runsOneBlock(impl any, r *request) bool {
 	h := a.host
 	if r.in != nil || r.method == nil || r.background != nil || r.traits.OneWay || len(h.Incoming) > 0 || h.erasing.Load() > 0 {
@@ -30,8 +32,8 @@ func (a *activation) runsOneBlock(impl any, r *request) bool {
 
 func (t *turn) isOneBlock() bool { return t.marks.has(isOneBlock) && !t.marks.has(exceedsBlock) }
 
-// checkOneBlock comes before each use of a turn's context. If that is outside of the turn's one block, the method was changed after
-// grainc ran. It gets its turn back, and keeps it in all later calls.
+// checkOneBlock comes before each use of a turn's context. A use outside of the turn's one block shows that the method
+// was changed after grainc ran. The method then gets its turn back, and keeps it in all later calls.
 func (a *activation) checkOneBlock(ctx context.Context, t *turn) {
 	inBlock := t.marks.has(blockBegan) && !t.marks.has(blockEnded)
 	if !t.isOneBlock() || inBlock || wire.BlockOf(ctx) != nil {
@@ -43,7 +45,7 @@ func (a *activation) checkOneBlock(ctx context.Context, t *turn) {
 		a.host.Logger.Error("the generated code says that a method is one atomic block, and it does more: run go generate. Other calls may have run during its turn",
 			"kind", a.id().Kind(), "method", info.Name)
 	}
-	a.takeBack(t)
+	a.gate.takeBack(t)
 }
 
 // Queue implements Opener.
@@ -59,20 +61,20 @@ func (t *turn) Queue(ctx context.Context, next commit.Holder, wait func()) error
 		wait()
 		return a.mayContinue(ctx)
 	}
-	a.giveUpEarly(t)
+	a.gate.giveUpEarly(t)
 	wait()
-	if err := a.takeBackWithin(ctx, t); err != nil {
+	if err := a.gate.takeBackWithin(ctx, t); err != nil {
 		return err
 	}
 	if err := a.pin(ctx, t); err != nil {
 		return err
 	}
 	if retry {
-		a.lock()
-		err := a.mayRetry()
-		a.unlock()
-		if err != nil {
-			return err
+		a.gate.lock()
+		may := a.gate.mayRetry()
+		a.gate.unlock()
+		if !may {
+			return noRetry(a.id())
 		}
 	}
 	return a.mayContinue(ctx)
@@ -81,63 +83,63 @@ func (t *turn) Queue(ctx context.Context, next commit.Holder, wait func()) error
 // Submitted implements Opener.
 func (t *turn) Submitted(mayEnd bool) {
 	if mayEnd && t.isOneBlock() && tuning.Get().EarlyTurn || mutations.Is(mutations.Turn) && t.method != nil {
-		t.activation.giveUpEarly(t)
+		t.activation.gate.giveUpEarly(t)
 	} else {
 		t.marks.set(isWaiting)
 	}
 }
 
 // giveUpEarly gives a turn up until the method needs it again, which it may never do.
-func (a *activation) giveUpEarly(t *turn) {
+func (g *gate) giveUpEarly(t *turn) {
 	if t.marks.has(givenUpEarly) {
 		return
 	}
-	a.unpin(t)
-	if a.giveUp(t) {
+	g.unpin(t)
+	if g.giveUp(t) {
 		t.marks.set(givenUpEarly)
 	}
 }
 
 // takeBack returns when a turn that giveUpEarly has given up is back.
-func (a *activation) takeBack(t *turn) {
+func (g *gate) takeBack(t *turn) {
 	if t.marks.clear(givenUpEarly) {
-		a.comeBack(t, commit.Holder{})
+		g.comeBack(t, commit.Holder{})
 	}
 }
 
-// takeBackWithin is takeBack for a method that can return without its turn. It waits no longer than a call that has not begun.
-func (a *activation) takeBackWithin(ctx context.Context, t *turn) error {
+// takeBackWithin is takeBack for a method that can return without its turn. It waits no longer than a new call would.
+func (g *gate) takeBackWithin(ctx context.Context, t *turn) error {
 	if !t.marks.has(givenUpEarly) {
 		return nil
 	}
-	a.lock()
-	granted, w, wounds := a.arrive(t, commit.Holder{}, 0, false)
+	g.lock()
+	granted, w, wounds := g.arrive(t, commit.Holder{}, 0, false)
 	if !granted {
 		w.returns = true
 	}
-	a.unlock()
-	a.wound(wounds)
+	g.unlockAndWound(wounds)
 	if !granted {
-		if err := a.await(ctx, t.call, w, maxWait); err != nil {
+		if err := g.await(ctx, t.call, w, maxWait); err != nil {
 			return err
 		}
 	}
-	a.lock()
-	defer a.unlock()
+	g.lock()
+	defer g.unlock()
 	t.marks.clear(givenUpEarly)
 	t.callsOut--
-	a.noteBack(t)
+	g.noteBack(t)
 	return nil
 }
 
-// hasWaitingTurn says that the grain's turn is kept by a block that waits for the lane or for its commit; a.mu is held.
-func (a *activation) hasWaitingTurn() bool {
-	return slices.ContainsFunc(a.turns, func(t *turn) bool { return t.marks.has(isWaiting) && t.state&givenUp == 0 })
+// hasWaitingTurn says whether a block keeps the turn while it waits for serial execution or for its commit. The gate is
+// locked.
+func (g *gate) hasWaitingTurn() bool {
+	return slices.ContainsFunc(g.turns, func(t *turn) bool { return t.marks.has(isWaiting) && t.state&givenUp == 0 })
 }
 
-// earlyTurns counts the calls that are under way without the turn, which they would have kept otherwise; a.mu is held.
-func (a *activation) earlyTurns() (n int) {
-	for _, t := range a.turns {
+// earlyTurns counts the calls that are under way and have given their turn up early. The gate is locked.
+func (g *gate) earlyTurns() (n int) {
+	for _, t := range g.turns {
 		if t.marks.has(isOneBlock) && t.state&givenUp != 0 {
 			n++
 		}
@@ -145,8 +147,8 @@ func (a *activation) earlyTurns() (n int) {
 	return n
 }
 
-// fullOfEarlyTurns says that so many calls are under way that one more would have waited beyond Config.Queue; a.mu is held.
-func (a *activation) fullOfEarlyTurns() bool {
-	room := a.host.Queue - a.turnstile.Queued()
-	return len(a.turns) > max(room, 0) && a.earlyTurns() > max(room, 0) && !a.host.faults.unbounded.On()
+// fullOfEarlyTurns is isFull, where the calls that have given their turn up early count as waiting. The gate is locked.
+func (g *gate) fullOfEarlyTurns(limit int) bool {
+	room := limit - g.turnstile.Queued()
+	return len(g.turns) > max(room, 0) && g.earlyTurns() > max(room, 0) && !g.shared.faults.unbounded.On()
 }

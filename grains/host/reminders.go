@@ -10,6 +10,10 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
+// A grain's reminders and durable calls are one transactional state, wire.ReminderState. This file has what package
+// wire asks about them, and the writes that replace that state by compare-and-swap, outside of blocks. Those set the
+// reminders by which saved values expire.
+
 var _ wire.ReminderWriter = (*activation)(nil)
 
 // WriteReminders implements wire.ReminderWriter.
@@ -17,7 +21,7 @@ func (a *activation) WriteReminders(ctx context.Context, s wire.Saved, change fu
 	if err := a.maySave(ctx, s); err != nil {
 		return err
 	}
-	defer a.unloadReminders()
+	defer a.states.unloadReminders(&a.gate)
 	err := a.host.Blocks.Swap(ctx, commit.StateKey{Grain: a.id(), State: wire.ReminderState}, func(stored []byte) ([]byte, error) {
 		all, err := wire.ReminderCodec.Decode(stored)
 		if err == nil {
@@ -40,9 +44,27 @@ func (a *activation) Restored() time.Time {
 	return a.host.Restored(a.id().Kind())
 }
 
+// Finished implements wire.ReminderKeeper.
+func (a *activation) Finished(r wire.Reminder) bool {
+	return a.host.Work != nil && a.host.Work.Finished(a.id(), r.ID)
+}
+
+// Takes implements wire.ReminderKeeper. All reminders of a grain must fit one message, or no other silo could load them.
+func (a *activation) Takes(all wire.Reminders, r wire.Reminder) error {
+	return all.Admit(a, a.id(), r, a.host.Limit-2*patchSlack)
+}
+
+// Schedulable implements wire.Activation.
+func (a *activation) Schedulable(s wire.Schedule) error {
+	if a.host.Schedulable == nil {
+		return wire.ErrUnsupported
+	}
+	return a.host.Schedulable(s)
+}
+
 var errHasExpiry = errors.New("the value has its reminder")
 
-// SetExpiry gives a value the reminder that deletes it at a time. Without replace, one stays that fits that time.
+// SetExpiry gives a value the reminder that deletes it at a time. Without replace, a reminder that fits that time stays.
 func (h *Host) SetExpiry(ctx context.Context, id wire.ID, s wire.Store, end time.Time, replace bool) error {
 	defer h.UnloadReminders(id)
 	err := h.Blocks.Swap(ctx, commit.StateKey{Grain: id, State: wire.ReminderState}, func(stored []byte) ([]byte, error) {
@@ -64,23 +86,7 @@ func (h *Host) SetExpiry(ctx context.Context, id wire.ID, s wire.Store, end time
 
 // UnloadReminders has an active grain load its reminders anew, unless a block uses them.
 func (h *Host) UnloadReminders(id wire.ID) {
-	s, hash := h.shard(id)
-	s.mu.Lock()
-	a := s.find(hash, id)
-	s.mu.Unlock()
-	if a != nil {
-		a.unloadReminders()
-	}
-}
-
-// unloadReminders saves the next block an attempt with an old copy of the reminders.
-func (a *activation) unloadReminders() {
-	a.lock()
-	defer a.unlock()
-	_, locked := a.turnstile.Held()
-	for _, c := range a.cells {
-		if c.key.State == wire.ReminderState && !locked && !c.versions.Tentative() {
-			c.versions.Unknown()
-		}
+	if a := h.table.find(id); a != nil {
+		a.states.unloadReminders(&a.gate)
 	}
 }

@@ -10,7 +10,9 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// Here is how an attempt reads without a lock; see commit.Cut. It reports versions like any other, and its coordinator judges them.
+// Snapshot reads: a block that only reads, and has failed its validation, next reads its states as of one moment
+// ([commit.Cut]). It loads them from the ledger's leader, takes no lock, and waits for none. It reports the versions
+// like any other attempt, and its coordinator checks that all are those of the snapshot.
 
 var (
 	errWritesSnapshot = fmt.Errorf("the atomic block changes a state after all, and requires its lock: %w", wire.ErrAborted)
@@ -18,19 +20,19 @@ var (
 )
 
 const (
-	// givenBytes bounds the values that a silo keeps for attempts. Beyond it each read asks the leader again.
+	// cacheBytes bounds the values that a silo keeps for attempts. Beyond it each read asks the leader again.
 	cacheBytes = 32 << 20
-	// givenCost is about what one takes beside its bytes.
+	// cacheOverhead is about what a value takes beside its bytes.
 	cacheOverhead = 160
 )
 
-// lockless is what an attempt has read here without a lock.
+// snapshotReads is what an attempt has read here without a lock.
 type snapshotReads struct {
 	firsts commit.Firsts
 	cache  map[commit.StateKey]commit.Loaded
 }
 
-// holder is an attempt as turnstiles see it. Holding says that it keeps a turn while it waits.
+// holderOf returns an attempt as turnstiles see it. Holding says that it keeps a turn while it waits.
 func holderOf(in *link.Branch, holding bool) commit.Holder {
 	by := in.Holder
 	switch {
@@ -43,7 +45,8 @@ func holderOf(in *link.Branch, holding bool) commit.Holder {
 	return by
 }
 
-// readCut is Touch for such an attempt. It returns a *wire.Given, and leaves the field to the block that has the lock.
+// readSnapshot is Touch for a snapshot read. It returns the value in a *wire.Given, and leaves the field to the block
+// that has the lock.
 func (a *activation) readSnapshot(ctx context.Context, t *turn, in *link.Branch, field wire.Cell, update bool) error {
 	if update {
 		in.Refuse()
@@ -53,10 +56,10 @@ func (a *activation) readSnapshot(ctx context.Context, t *turn, in *link.Branch,
 	if err := p.join(attempt, in.Coordinator, a); err != nil {
 		return a.doom(in, field, err)
 	}
-	a.lock()
-	c := a.cell(field)
-	before, idle := a.idleVersion(c)
-	a.unlock()
+	a.gate.lock()
+	c := a.states.find(field.Number())
+	before, idle := c.idleVersion(&a.gate)
+	a.gate.unlock()
 	v, ok := p.cached(attempt, c.key)
 	if !ok {
 		var newest []commit.Read
@@ -66,7 +69,7 @@ func (a *activation) readSnapshot(ctx context.Context, t *turn, in *link.Branch,
 		}
 		p.cache(attempt, c.key, v)
 		if idle && len(newest) > 0 && newest[0].Version != before {
-			a.forgetOutdated(c, before)
+			c.forgetOutdated(&a.gate, before)
 		}
 	}
 	if err := a.mayContinue(ctx); err != nil {
@@ -78,7 +81,7 @@ func (a *activation) readSnapshot(ctx context.Context, t *turn, in *link.Branch,
 	if !a.host.faults.forgetReads.On() {
 		a.reportOwn(t, in)
 	}
-	// The read is recorded, so the next cut has the state. The branch is asked too, because a coordinator can make the silo
+	// The read is recorded, so the next snapshot has the state. The branch is asked too, because a coordinator can make the silo
 	// forget an attempt in the middle of a call.
 	if !p.admit(attempt, c.key, v) || !in.Admit(c.key, v) {
 		return a.doom(in, field, errTwoMoments)
@@ -89,18 +92,19 @@ func (a *activation) readSnapshot(ctx context.Context, t *turn, in *link.Branch,
 	return &wire.Given{Value: c.stored(v.Version, v.Bytes)}
 }
 
-// idleVersion is the current version of a state, if that is decided and no block is at it. a.mu is held.
-func (a *activation) idleVersion(c *cell) (_ commit.Attempt, ok bool) {
+// idleVersion returns the current version, if that is decided and no block has the lock. The gate is locked.
+func (c *cell) idleVersion(g *gate) (_ commit.Attempt, ok bool) {
 	version, known := c.versions.Current()
-	_, locked := a.turnstile.Held()
+	_, locked := g.turnstile.Held()
 	return version, known && !locked && !c.versions.Tentative()
 }
 
-// outdated forgets a version that another activation has replaced. Else each reader would run twice until a writer comes.
-func (a *activation) forgetOutdated(c *cell, version commit.Attempt) {
-	a.lock()
-	defer a.unlock()
-	if still, idle := a.idleVersion(c); idle && still == version {
+// forgetOutdated forgets a version that another activation has replaced. Else each reader would run twice until a
+// writer comes.
+func (c *cell) forgetOutdated(g *gate, version commit.Attempt) {
+	g.lock()
+	defer g.unlock()
+	if still, idle := c.idleVersion(g); idle && still == version {
 		c.versions.Unknown()
 	}
 }
@@ -113,7 +117,7 @@ func (p *attemptTable) admit(a commit.Attempt, key commit.StateKey, v commit.Loa
 	return l != nil && l.firsts.Admit(key, v)
 }
 
-// locklessOf returns nil if the attempt is over. p.mu is held.
+// snapshotReadsOf returns nil if the attempt is over. p.mu is held.
 func (p *attemptTable) snapshotReadsOf(a commit.Attempt) *snapshotReads {
 	t := p.attempts[a]
 	if t == nil {
@@ -125,7 +129,7 @@ func (p *attemptTable) snapshotReadsOf(a commit.Attempt) *snapshotReads {
 	return t.snapshot
 }
 
-// given returns what an attempt has loaded of a state before, while it may be read.
+// cached returns what an attempt has loaded of a state before, unless that has expired.
 func (p *attemptTable) cached(a commit.Attempt, key commit.StateKey) (v commit.Loaded, ok bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -135,7 +139,7 @@ func (p *attemptTable) cached(a commit.Attempt, key commit.StateKey) (v commit.L
 	return v, ok && time.Now().Before(v.Until)
 }
 
-// give keeps a value for the attempt's next read, if there is room.
+// cache keeps a value for the attempt's next read, if there is room.
 func (p *attemptTable) cache(a commit.Attempt, key commit.StateKey, v commit.Loaded) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -153,7 +157,7 @@ func (p *attemptTable) cache(a commit.Attempt, key commit.StateKey, v commit.Loa
 	}
 }
 
-// forget drops some of the values that are kept for an attempt. p.mu is held.
+// evict drops some of the values that are kept for an attempt. p.mu is held.
 func (p *attemptTable) evict(t *attempt, which func(commit.Loaded) bool) {
 	if t.snapshot == nil {
 		return

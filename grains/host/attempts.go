@@ -1,46 +1,48 @@
 package host
 
 import (
-	"context"
-	"errors"
 	"fmt"
-	"log/slog"
 	"maps"
 	"slices"
 	"sync"
-	"syscall"
 	"time"
 
-	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/cluster/link"
-	"github.com/martinelli-go/martinelli/cluster/machine/tuning"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// presence is which attempts of blocks have been at which activations of this silo, and what they did
-// there, until their outcome is known.
+// attemptTable knows the attempts of atomic blocks that have come to this silo, until their outcome is known. It
+// records what each has read and written at each activation, and takes the coordinator's notices to those activations.
+// Its lock is never held while another is taken.
 type attemptTable struct {
+	config *Config
+	faults *faults
+	table  *table // numbers the visits
+	lines  *lines
+	epoch  uint64 // sets the numbers of visits here apart from those of all other hosts
+
 	mu       sync.Mutex
 	attempts map[commit.Attempt]*attempt
-	// over has the addresses of the coordinators of the last attempts that were aborted: a call may arrive after the news
+	// over has the addresses of the coordinators of the last attempts that were aborted. A call may arrive after the news
 	// of its attempt's end, and must not take what nobody would release.
 	over        link.Ended[string]
 	closed      bool // the host has ended: no attempt is let in
-	cachedBytes int  // what the attempts take of givenBytes
+	cachedBytes int  // what snapshot reads take of cacheBytes
 
 	spare []*attempt // cleared, and used again while they are in the processor's caches
 }
 
-// maxSpareAttempts bounds presence.spare.
+// maxSpareAttempts bounds attemptTable.spare.
 const maxSpareAttempts = 256
 
+// attempt is what this silo knows of one attempt.
 type attempt struct {
 	coordinator string
 	visits      []*visit
 	first       visit // room for the first of them
 	room        [2]*visit
-	planned     bool // it may have places in lines
+	planned     bool // it may stand in lines
 	submitted   bool
 	wounded     bool      // an older block needs what it holds here
 	asked       bool      // a question about it is on its way to its coordinator
@@ -64,7 +66,7 @@ func (p *attemptTable) expect(a commit.Attempt, coordinator string) {
 	p.get(a, coordinator)
 }
 
-// plans notes an attempt that has places in lines. It returns false if the attempt is over.
+// plans notes an attempt that stands in lines. It returns false if the attempt is over.
 func (p *attemptTable) plans(a commit.Attempt, coordinator string) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -80,6 +82,7 @@ func (p *attemptTable) isOver(a commit.Attempt, coordinator string) bool {
 	return over && by == coordinator
 }
 
+// get returns the entry of an attempt, which it adds if there is none. p.mu is held.
 func (p *attemptTable) get(a commit.Attempt, coordinator string) *attempt {
 	at := p.attempts[a]
 	if at == nil {
@@ -94,17 +97,18 @@ func (p *attemptTable) get(a commit.Attempt, coordinator string) *attempt {
 	return at
 }
 
-// join notes that an attempt is about to run at an activation, or to wait for it; errOver: it must not.
+// join notes that an attempt is about to run at an activation, or to wait for it. It returns errOver if the attempt
+// must not.
 func (p *attemptTable) join(a commit.Attempt, coordinator string, at *activation) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.isOver(a, coordinator) && !at.host.faults.admitLate.On() || p.closed {
+	if p.isOver(a, coordinator) && !p.faults.admitLate.On() || p.closed {
 		return errOver
 	}
 	t := p.attempts[a]
 	if t == nil {
 		t = p.get(a, coordinator)
-	} else if coordinator != at.host.Addr {
+	} else if coordinator != p.config.Addr {
 		t.heard, t.missed = time.Now(), 0
 	}
 	p.visit(t, at)
@@ -112,8 +116,9 @@ func (p *attemptTable) join(a commit.Attempt, coordinator string, at *activation
 }
 
 // Over notes that the coordinator at that address has aborted an attempt.
-func (h *Host) Over(coordinator string, a commit.Attempt) {
-	p := &h.attempts
+func (h *Host) Over(coordinator string, a commit.Attempt) { h.attempts.noteOver(coordinator, a) }
+
+func (p *attemptTable) noteOver(coordinator string, a commit.Attempt) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if _, known := p.over.Get(a); !known {
@@ -121,6 +126,7 @@ func (h *Host) Over(coordinator string, a commit.Attempt) {
 	}
 }
 
+// age forgets old aborts, and the values of snapshot reads that have expired.
 func (p *attemptTable) age() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -131,24 +137,25 @@ func (p *attemptTable) age() {
 	}
 }
 
+// visit returns the attempt's visit of an activation, which it adds if there is none. p.mu is held.
 func (p *attemptTable) visit(t *attempt, at *activation) *visit {
 	for _, v := range t.visits {
 		if v.at == at {
 			return v
 		}
 	}
-	// Of an attempt that was taken for lost and comes back, what it did before is forgotten: its coordinator sees
-	// that by the number.
-	number := at.host.epoch
-	if !at.host.faults.oneStay.On() {
-		number += uint64(at.host.number(at.shard))
-		at.host.shards[at.shard].visits.Add(1)
+	// If an attempt was taken for lost and comes back, what it did here before is forgotten. Its coordinator sees that,
+	// because the visit has another number.
+	number := p.epoch
+	if !p.faults.oneStay.On() {
+		number += uint64(p.table.number(at.shard))
+		p.table.shards[at.shard].visits.Add(1)
 	}
 	v := &t.first
 	if len(t.visits) > 0 {
 		v = new(visit)
 	}
-	*v = visit{at: at, record: commit.Record{Participant: commit.Participant{Node: at.host.Addr, Grain: at.participant(number), Activation: number}}}
+	*v = visit{at: at, record: commit.Record{Participant: commit.Participant{Node: p.config.Addr, Grain: at.participant(number), Activation: number}}}
 	t.visits = append(t.visits, v)
 	return v
 }
@@ -160,7 +167,7 @@ var (
 	errTwoVersions = fmt.Errorf("the state has changed under the atomic block: %w", wire.ErrAborted)
 )
 
-// change changes the record of an attempt that is here; one that has ended meanwhile is left alone: errOver.
+// change changes the record of an attempt. It returns errOver if the attempt has ended meanwhile.
 func (p *attemptTable) change(a commit.Attempt, at *activation, do func(*commit.Record) error) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -173,13 +180,13 @@ func (p *attemptTable) change(a commit.Attempt, at *activation, do func(*commit.
 	return do(&v.record)
 }
 
-// read notes which version of a state the attempt sees. It sees one: that is what the ledger validates.
+// read notes which version of a state the attempt sees. It may see only one, because the ledger validates only one.
 func (p *attemptTable) read(a commit.Attempt, at *activation, r commit.Read) error {
 	return p.change(a, at, func(rec *commit.Record) error {
 		for _, had := range rec.Reads {
 			switch {
 			case had.Key != r.Key:
-			case had.Version == r.Version || at.host.faults.readTwice.On():
+			case had.Version == r.Version || p.faults.readTwice.On():
 				return nil
 			default:
 				return errTwoVersions
@@ -190,6 +197,7 @@ func (p *attemptTable) read(a commit.Attempt, at *activation, r commit.Read) err
 	})
 }
 
+// wrote notes the attempt's new value of a state.
 func (p *attemptTable) wrote(a commit.Attempt, at *activation, w commit.Write) error {
 	return p.change(a, at, func(rec *commit.Record) error {
 		writes := append([]commit.Write(nil), rec.Writes...) // records that were passed on are not changed
@@ -205,6 +213,7 @@ func (p *attemptTable) wrote(a commit.Attempt, at *activation, w commit.Write) e
 	})
 }
 
+// operated notes an operation of the attempt on a variable.
 func (p *attemptTable) operated(a commit.Attempt, at *activation, o commit.Operation) error {
 	return p.change(a, at, func(rec *commit.Record) error {
 		rec.Ops = append(rec.Ops[:len(rec.Ops):len(rec.Ops)], o)
@@ -227,30 +236,36 @@ func (p *attemptTable) record(a commit.Attempt, at *activation) (commit.Record, 
 	return commit.Record{}, false
 }
 
-// wounded notes that an attempt is to be stopped, and returns the address of its coordinator.
-func (p *attemptTable) wounded(a commit.Attempt) (coordinator string, ok bool) {
+// wound asks the coordinator of an attempt to stop it. The attemptMonitor repeats that while the attempt is here.
+func (p *attemptTable) wound(a commit.Attempt) {
 	p.mu.Lock()
-	defer p.mu.Unlock()
 	t := p.attempts[a]
 	if t == nil {
-		return "", false
+		p.mu.Unlock()
+		return
 	}
 	t.wounded = true
-	return t.coordinator, true
+	coordinator := t.coordinator
+	p.mu.Unlock()
+	p.config.Blocks.Wound(coordinator, a)
 }
 
 // Coordinates says whether the coordinator of an attempt that is here is at addr.
 func (h *Host) Coordinates(addr string, a commit.Attempt) bool {
-	p := &h.attempts
+	return h.attempts.coordinates(addr, a)
+}
+
+func (p *attemptTable) coordinates(addr string, a commit.Attempt) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	t := p.attempts[a]
 	return t != nil && t.coordinator == addr
 }
 
-// Tell takes a coordinator's notice about an attempt, as often as it comes.
-func (h *Host) Tell(n link.Notice) {
-	p := &h.attempts
+// Tell takes a coordinator's notice about an attempt. A notice may come more than once.
+func (h *Host) Tell(n link.Notice) { h.attempts.tell(n) }
+
+func (p *attemptTable) tell(n link.Notice) {
 	p.mu.Lock()
 	t := p.attempts[n.Attempt]
 	if t == nil {
@@ -285,62 +300,24 @@ func (h *Host) Tell(n link.Notice) {
 	p.mu.Unlock()
 	forgo := false
 	for i := 0; i < len(visited) && applies; i++ {
-		forgo = visited[i].applyNotice(n, reads) || forgo
+		forgo = visited[i].states.applyNotice(&visited[i].gate, n, reads) || forgo
 	}
 	if leaves {
-		h.lines.leave(n.Attempt)
+		p.lines.leave(n.Attempt)
 	}
 	if forgo {
-		h.Blocks.Forgo(n.Attempt)
+		p.config.Blocks.Forgo(n.Attempt)
 	}
 }
 
-// ask looks after attempts of which nothing is heard: a notice may have been lost, or the coordinator
-// may be gone. It never ends an attempt that its coordinator knows to run.
-func (h *Host) ask() {
-	tick := time.NewTicker(h.AskAfter / 2)
-	defer tick.Stop()
-	age := time.NewTicker(tuning.Get().OverFor)
-	defer age.Stop()
-	for {
-		h.Views.Lull.Await(h.life.Done())
-		select {
-		case <-age.C:
-			backoff.Align(age, tuning.Get().OverFor)
-			h.attempts.age()
-			continue
-		case <-h.life.Done():
-			h.loseAll()
-			return
-		case <-tick.C:
-			backoff.Align(tick, h.AskAfter/2)
-		}
-		h.lines.tick()
-		silent, missed, wounded := h.attempts.overdue(time.Now().Add(-h.AskAfter))
-		for a, coordinator := range wounded {
-			if !h.faults.forgetWounds.On() {
-				h.Blocks.Wound(coordinator, a)
-			}
-		}
-		for a, coordinator := range missed {
-			h.loseIfGone(a, coordinator)
-		}
-		for a, coordinator := range silent {
-			h.leaving.Go(func() { h.askAbout(a, coordinator) })
-		}
-	}
-}
-
-// giveUp ends all attempts that are here, when the host has ended: nobody will hear of them, and turns wait for what they
-// hold.
-func (h *Host) loseAll() {
-	p := &h.attempts
+// close ends all attempts when the host has ended. No notice of them will come any more, and turns wait for what they hold.
+func (p *attemptTable) close() {
 	p.mu.Lock()
 	p.closed = true
 	all := slices.Collect(maps.Keys(p.attempts))
 	p.mu.Unlock()
 	for _, a := range all {
-		h.Tell(link.Notice{Kind: link.NoticeLost, Attempt: a})
+		p.tell(link.Notice{Kind: link.NoticeLost, Attempt: a})
 	}
 }
 
@@ -366,36 +343,7 @@ func (p *attemptTable) overdue(since time.Time) (silent, missed, wounded map[com
 	return silent, missed, wounded
 }
 
-// askAbout asks an attempt's coordinator how far it is. Who does not answer may live: a connection is lost at any
-// time, and the attempt's function may be at work.
-func (h *Host) askAbout(a commit.Attempt, coordinator string) {
-	ctx, cancel := context.WithTimeout(h.life, h.AskAfter)
-	defer cancel()
-	n, err := h.Blocks.Ask(ctx, coordinator, a)
-	h.attempts.answered(a, err == nil)
-	switch {
-	case h.faults.breakSilent.On():
-		h.Tell(link.Notice{Kind: link.NoticeLost, Attempt: a})
-	case err == nil:
-		h.Tell(n)
-	case errors.Is(err, syscall.ECONNREFUSED) && h.isClient(coordinator): // its process has ended: no need to wait
-		h.lose(a, coordinator)
-	case h.life.Err() == nil:
-		h.loseIfGone(a, coordinator)
-	}
-}
-
-// isClient says whether the view knows no silo at an address.
-func (h *Host) isClient(addr string) bool {
-	t := h.Views.Current()
-	if t == nil {
-		return false
-	}
-	_, silo := t.At(addr)
-	return !silo
-}
-
-// answered notes what became of a question.
+// answered notes whether the coordinator has answered a question about an attempt.
 func (p *attemptTable) answered(a commit.Attempt, ok bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -407,33 +355,7 @@ func (p *attemptTable) answered(a commit.Attempt, ok bool) {
 	}
 }
 
-// loseIfGone gives up an attempt whose coordinator did not answer, if that is no more: it will submit nothing. What it
-// had submitted shows in the ledger.
-//
-// The run of a silo is no more when the newest view has it as dead. Another run at its address answers for itself. Of
-// clients no view tells: one is gone when there was no sign of life for Silence, and two questions were not answered.
-func (h *Host) loseIfGone(a commit.Attempt, coordinator string) {
-	silent, missed := h.attempts.silence(a)
-	gone := silent > h.Silence && missed > 1
-	if t := h.Views.Current(); t != nil {
-		if m, silo := t.At(coordinator); silo {
-			gone = !m.Alive()
-		}
-	}
-	if gone || h.faults.breakUnheard.On() {
-		h.lose(a, coordinator)
-	}
-}
-
-// lose frees what an attempt holds here, because its coordinator is gone.
-func (h *Host) lose(a commit.Attempt, coordinator string) {
-	if h.Coordinates(coordinator, a) {
-		h.Logger.Info("the locks of an atomic block are freed: the node that began it is gone", slog.String("node", coordinator))
-	}
-	h.Tell(link.Notice{Kind: link.NoticeLost, Attempt: a})
-}
-
-// silence is for how long nothing was heard of an attempt, nor of its coordinator, and how many questions were not
+// silence returns for how long nothing was heard of an attempt or its coordinator, and how many questions were not
 // answered meanwhile.
 func (p *attemptTable) silence(a commit.Attempt) (silent time.Duration, missed int) {
 	p.mu.Lock()

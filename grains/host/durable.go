@@ -1,0 +1,155 @@
+package host
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	states "github.com/martinelli-go/martinelli/grains/state"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// durableStates loads and saves the durable state of grains (grains.State and journals) through Config.States. Each
+// save names the version that it replaces, and the fencing token of the activation. So the provider refuses an
+// activation that was replaced.
+type durableStates struct {
+	config    *Config
+	rewritten rewritten
+	snapshots sync.Map // a *wire.Failing for each kind whose journals have failed to save a snapshot
+}
+
+// stateOwner is the activation whose state is loaded or saved.
+type stateOwner interface {
+	id() wire.ID
+	owner() states.Owner
+	mayContinue(ctx context.Context) error
+	afterWait(ctx context.Context, err error) error
+	// drop ends it if the provider knows a successor, and Deactivate if the stored value has changed.
+	drop(why error)
+	Deactivate()
+}
+
+func fieldOf(s wire.Saved) states.Field { return states.Field{Number: s.Number(), Name: s.Name()} }
+
+// load loads fields of durable state.
+func (d *durableStates) load(ctx context.Context, a stateOwner, all []wire.Saved) error {
+	if len(all) == 0 {
+		return nil
+	}
+	if d.config.States == nil {
+		return fmt.Errorf("%s has durable state, and this silo has no provider for it", a.id())
+	}
+	fields := make([]states.Field, len(all))
+	for i, s := range all {
+		fields[i] = fieldOf(s)
+	}
+	records, err := d.config.States.Load(ctx, a.owner(), fields)
+	if err == nil && len(records) != len(all) {
+		err = fmt.Errorf("the provider returned %d records of %d fields", len(records), len(all))
+	}
+	if err != nil {
+		return fmt.Errorf("loading the durable state of %s: %w", a.id(), err)
+	}
+	for i, s := range all {
+		if err := s.Load(records[i].Version, records[i].Value); err != nil {
+			return fmt.Errorf("the stored state of %s is not what this silo's version of the type can decode: %w", a.id(), &wire.DecodeFailure{Err: err})
+		}
+		if c, ok := s.(wire.Continued); ok {
+			if err := d.loadRest(ctx, a, c); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// loadRest loads the records of a field that follow its first.
+func (d *durableStates) loadRest(ctx context.Context, a stateOwner, c wire.Continued) error {
+	for {
+		next := c.Next()
+		if r, ok := c.(wire.Rebuilt); ok && r.Unsaved(next == nil) && a.mayContinue(ctx) == nil {
+			_ = d.store(ctx, a, r, false) // without it the next activation has more to load, which store reports
+		}
+		if next == nil {
+			return nil
+		}
+		if err := d.load(ctx, a, []wire.Saved{next}); err != nil {
+			return err
+		}
+	}
+}
+
+// store saves a field, or removes it if clear is set. It ends the activation if the provider shows that it is out of date.
+func (d *durableStates) store(ctx context.Context, a stateOwner, s wire.Saved, clear bool) (err error) {
+	if _, isSnapshot := s.(wire.Rebuilt); isSnapshot {
+		defer func() {
+			if errors.Is(err, wire.ErrTooLarge) {
+				failing, _ := d.snapshots.LoadOrStore(a.id().Kind(), new(wire.Failing))
+				failing.(*wire.Failing).NoteFor(err, showOversize)
+			}
+		}()
+	}
+	var value []byte
+	if !clear {
+		value = s.Append([]byte{})
+		if limit := d.config.Limit; limit > 0 && len(value) > limit {
+			return fmt.Errorf("saving state %s of %s: it has %d bytes, the limit is %d: %w", s.Name(), a.id(), len(value), limit, wire.ErrTooLarge)
+		}
+	}
+	version, err := d.save(ctx, a, s, value)
+	switch {
+	case err == nil:
+		s.Is(version)
+		return a.afterWait(ctx, nil)
+	case errors.Is(err, states.ErrFenced):
+		why := fmt.Errorf("%s: %w: %w", a.id(), err, wire.ErrFenced)
+		a.drop(why)
+		return why
+	case errors.Is(err, states.ErrChanged): // what is in memory is old: the next call begins with what is stored
+		a.Deactivate()
+	default:
+		s.Lost()
+	}
+	return a.afterWait(ctx, fmt.Errorf("saving state %s of %s: %w", s.Name(), a.id(), err))
+}
+
+// saveTries is how often a save is tried after one that was in doubt, which may still arrive meanwhile.
+const saveTries = 3
+
+// save writes a value. If the field's version is in doubt, it loads that first.
+func (d *durableStates) save(ctx context.Context, a stateOwner, s wire.Saved, value []byte) (version string, err error) {
+	if was, replaced := d.rewritten.take(a, s.Number()); replaced {
+		return "", states.ErrChanged
+	} else if was {
+		s.Lost()
+	}
+	version = s.Version()
+	for tries := 1; ; tries++ {
+		if s.Doubt() {
+			records, err := d.config.States.Load(ctx, a.owner(), []states.Field{fieldOf(s)})
+			if err != nil {
+				return "", err
+			}
+			version = records[0].Version
+		}
+		saved, err := d.config.States.Save(ctx, a.owner(), fieldOf(s), states.Record{Version: version, Value: value})
+		if !s.Doubt() || tries == saveTries || !errors.Is(err, states.ErrChanged) {
+			return saved, err
+		}
+	}
+}
+
+// showOversize is for how long a snapshot that is too large is reported as a trouble.
+const showOversize = time.Hour
+
+// examine reports the kinds whose journals fit no snapshot.
+func (d *durableStates) examine(f *wire.Findings) {
+	for kind, failing := range d.snapshots.Range {
+		failing.(*wire.Failing).Report(f, wire.Trouble{
+			Area: wire.AreaProvider, Name: kind.(string), What: "the state of a journal fits no snapshot, so each activation folds all events since the last",
+			Next: "Keep less in the state, or raise Config.MaxMessage and the limit of the provider",
+		})
+	}
+}

@@ -1,0 +1,116 @@
+package host
+
+import (
+	"fmt"
+	"reflect"
+	"strings"
+	"sync"
+
+	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/grains"
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/txn"
+	"github.com/martinelli-go/martinelli/txn/commit"
+)
+
+// Early lock release: at a busy grain, an attempt gives the lock up when its call returns, before it is submitted. Its
+// drafts become the current versions, and the next attempts build on them. It never gets the lock back, because a
+// version is named after its attempt, and one name must stand for one value. [commit.Turnstile.Pass] decides when that
+// is worth the risk.
+
+var errReleased = fmt.Errorf("the atomic block has come back to a grain that it had passed on to others: %w", wire.ErrAborted)
+
+// callReturned frees the lock after a block's call of the grain, if the attempt can do without it. The gate is locked.
+func (s *txnStates) callReturned(g *gate, lines *lines, grain wire.ID, t *turn) (wounds []commit.Attempt) {
+	attempt, mode := t.in.Holder.Attempt, t.in.Mode
+	pass := g.turnstile.Returned(attempt)
+	if mode&link.ModePlanned != 0 {
+		pass = t.state&nested == 0 && lines.returned(commit.Place{Attempt: attempt, Grain: grain})
+	}
+	switch drafted := s.drafted(g); {
+	case !drafted && mode&link.ModeLight != 0:
+		return g.signal(g.turnstile.Unlock(attempt))
+	case !drafted || !pass || mode&link.ModePass == 0 || !t.marks.has(succeeded):
+		return nil
+	}
+	_, wounds = s.releaseEarly(g, grain, t.in)
+	return wounds
+}
+
+// releaseEarly makes an attempt's drafts the current versions and frees its lock, if the turnstile agrees. The gate is
+// locked.
+func (s *txnStates) releaseEarly(g *gate, grain wire.ID, in *link.Branch) (passed bool, wounds []commit.Attempt) {
+	// Another goroutine of the attempt may use a state. After a deletion the next attempt would only wait for the outcome.
+	if s.any(func(c *cell) bool { return c.InUse() || c.deletes && c.dirty && c.owner == in.Holder.Attempt }) {
+		return false, nil
+	}
+	passed, out := g.turnstile.Pass(in.Holder.Attempt)
+	if !passed {
+		return false, nil
+	}
+	in.Passed(grain)
+	for c := s.first; c != nil; c = c.next {
+		switch {
+		case c.owner != in.Holder.Attempt:
+		case c.dirty:
+			c.install()
+		default:
+			c.reader = c.owner
+		}
+	}
+	return true, g.signal(out)
+}
+
+// releaseOwnEarly releases the lock of the grain in whose turn a planned block began, if the block has changed that
+// grain. The block's function goes on without the turn: to take it back between calls, it would have to wait for blocks
+// that wait for it. So the grain must have no field that another turn could change under the function.
+func (a *activation) releaseOwnEarly(t *turn, in *link.Branch) (passed bool) {
+	g := &a.gate
+	g.lock()
+	var wounds []commit.Attempt
+	by, _ := g.turnstile.Held()
+	alone := len(g.inside) == 1 && t.state&nested == 0 && t.opened.Load() == in
+	if by == in.Holder && alone && a.states.drafted(g) && in.Err() == nil && (onlyStates(g.impl) || a.host.faults.passFields.On()) {
+		g.turnstile.CloseBlock(t.call)
+		if passed, wounds = a.states.releaseEarly(g, a.id(), in); passed {
+			a.host.lines.returned(commit.Place{Attempt: in.Holder.Attempt, Grain: a.id()})
+		} else {
+			wounds = g.signal(g.turnstile.OpenBlock(t.call, in.Holder))
+		}
+	}
+	g.unlockAndWound(wounds)
+	return passed
+}
+
+// onlyStates says whether a grain has no other fields than grains.Implements and txn.State.
+func onlyStates(impl any) bool {
+	t := reflect.TypeOf(impl)
+	only, known := hasOnlyStates.Load(t)
+	if !known {
+		only = isOnlyStates(t)
+		hasOnlyStates.Store(t, only)
+	}
+	return only.(bool)
+}
+
+// hasOnlyStates caches the results of onlyStates by type.
+var hasOnlyStates sync.Map
+
+func isOnlyStates(t reflect.Type) bool {
+	if t.Kind() != reflect.Pointer || t.Elem().Kind() != reflect.Struct {
+		return false
+	}
+	for f := range t.Elem().Fields() {
+		if !sameGeneric[txn.State[int]](f.Type) && !sameGeneric[grains.Implements[int]](f.Type) {
+			return false
+		}
+	}
+	return true
+}
+
+// sameGeneric says whether t is an instance of the generic type that T is one of.
+func sameGeneric[T any](t reflect.Type) bool {
+	like := reflect.TypeFor[T]()
+	name, _, _ := strings.Cut(like.Name(), "[")
+	return t.PkgPath() == like.PkgPath() && strings.HasPrefix(t.Name(), name+"[")
+}

@@ -1,0 +1,179 @@
+package host
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// An activation is the wire.Engine of its grain: the grain's calls, blocks and uses of variables and views go through
+// these methods. They ask mayContinue before they begin anything, and again after each wait. So a grain that its silo
+// has lost has no effect.
+
+// Call implements wire.Engine. A grain's call is no call from outside, so it has no id of its own.
+func (a *activation) Call(ctx context.Context, to wire.ID, c wire.Invocation) error {
+	if len(a.host.Outgoing) > 0 {
+		return wire.MakeCall(ctx, a.host.Outgoing, a.id(), to, c, func(ctx context.Context) error {
+			return a.call(ctx, to, c, wire.BlockID{}, false)
+		})
+	}
+	return a.call(ctx, to, c, wire.BlockID{}, false)
+}
+
+// call is Call without interceptors.
+func (a *activation) call(ctx context.Context, to wire.ID, c wire.Invocation, root wire.BlockID, retry bool) error {
+	if err := a.mayContinue(ctx); err != nil {
+		return err
+	}
+	t := turnOf(ctx)
+	own := t != nil && t.activation == a
+	if own {
+		if in := t.opened.Load(); in != nil && in.PassOwn != nil && in == link.BranchOf(wire.BlockOf(ctx)) {
+			in.PassOwn(in, to)
+		}
+	}
+	if own && t.traits&reentrant != 0 && !c.Traits().OneWay {
+		return a.afterWait(ctx, a.gate.withoutTurn(ctx, t, func() error { return a.host.call(ctx, a, to, c, root, retry) }))
+	}
+	return a.afterWait(ctx, a.host.call(ctx, a, to, c, root, retry))
+}
+
+// Atomic implements wire.Engine. It begins a block in the grain's turn, or joins the block that ctx is in.
+func (a *activation) Atomic(ctx context.Context, c wire.Closure) error {
+	t := turnOf(ctx)
+	if wire.BlockOf(ctx) != nil {
+		return c.Run(ctx)
+	}
+	if t != nil && t.isOneBlock() {
+		t.marks.set(blockBegan)
+		defer t.marks.set(blockEnded)
+	}
+	if err := a.mayContinue(ctx); err != nil {
+		return err
+	}
+	run := c.Run
+	c.Run = func(ctx context.Context) error {
+		if err := run(ctx); err != nil {
+			return err
+		}
+		return a.mayContinue(ctx) // the silo may have lost the grain during the function's last wait
+	}
+	if t == nil || t.activation != a || t.traits&inOnDeactivate != 0 {
+		// A goroutine that outlives the turn, another grain's Caller, or OnDeactivate: there is no turn to give up.
+		return a.afterWait(ctx, a.host.Blocks.Atomic(ctx, c, nil))
+	}
+	if t.opened.Load() != nil {
+		return fmt.Errorf("%s: a second block in one turn at the same time: %w", a.id(), wire.ErrOutsideBlock)
+	}
+	if err := a.pin(ctx, t); err != nil {
+		return err
+	}
+	defer a.gate.unpin(t)
+	return a.afterWait(ctx, a.host.Blocks.Atomic(ctx, c, t))
+}
+
+// pin is [gate.pin] for a block that is about to be opened in t. The error says why it must not be.
+func (a *activation) pin(ctx context.Context, t *turn) error {
+	switch waited, ok := a.gate.pin(t); {
+	case !ok:
+		return &wire.CallError{To: a.id(), Method: t.method.Info().Name, Cause: wire.ErrCycle,
+			Detail: "an atomic block begins in a readonly method whose grain already waits for this call; begin it in the first method"}
+	case waited:
+		return a.mayContinue(ctx)
+	}
+	return nil
+}
+
+// Mutate implements wire.Engine. It records the operation in ctx's block, if there is one. It fails if a block is open
+// in the turn and ctx is not that block's.
+func (a *activation) Mutate(ctx context.Context, variable wire.ID, op []byte) error {
+	t, in, err := a.branchIn(ctx, nil)
+	if err != nil {
+		return fmt.Errorf("variable %s: %w", variable, err)
+	}
+	if err := a.mayContinue(ctx); err != nil {
+		return err
+	}
+	if in == nil {
+		err := a.host.Engine.Mutate(ctx, variable, op)
+		return a.afterWait(ctx, err)
+	}
+	o, err := a.host.Prepare(ctx, variable, op)
+	if err := a.afterWait(ctx, err); err != nil {
+		return err
+	}
+	err = a.host.attempts.join(in.Holder.Attempt, in.Coordinator, a)
+	if err == nil {
+		err = a.host.attempts.operated(in.Holder.Attempt, a, o)
+	}
+	if err != nil {
+		in.Doom(fmt.Errorf("variable %s: %w", variable, err))
+		return fmt.Errorf("variable %s: %w", variable, err)
+	}
+	a.reportOwn(t, in)
+	return nil
+}
+
+// MaxChange is for wire.MaxChangeOf.
+func (a *activation) MaxChange() int { return wire.MaxChangeOf(a.host.Engine) }
+
+// DeleteVariable implements wire.VariableDeleter.
+func (a *activation) DeleteVariable(ctx context.Context, variable wire.ID) error {
+	if err := a.mayAct(ctx); err != nil {
+		return fmt.Errorf("variable %s: %w", variable, err)
+	}
+	return a.afterWait(ctx, wire.DeleteVariable(ctx, a.host.Engine, variable))
+}
+
+// KeysToDelete implements wire.VariableDeleter.
+func (a *activation) KeysToDelete(ctx context.Context, prefix wire.ID) ([]string, error) {
+	keys, err := wire.KeysToDelete(ctx, a.host.Engine, prefix)
+	return keys, a.afterWait(ctx, err)
+}
+
+// Revoke implements wire.Revoker.
+func (a *activation) Revoke(ctx context.Context, principal string) error {
+	if err := a.mayAct(ctx); err != nil {
+		return fmt.Errorf("revoke %q: %w", principal, err)
+	}
+	return a.afterWait(ctx, wire.Revoke(ctx, a.host.Engine, principal))
+}
+
+// mayAct says why ctx's turn must not begin something that no block undoes.
+func (a *activation) mayAct(ctx context.Context) error {
+	if _, _, err := a.branchIn(ctx, nil); err != nil {
+		return err
+	}
+	return a.mayContinue(ctx)
+}
+
+// Read implements wire.Engine.
+func (a *activation) Read(ctx context.Context, variable wire.ID, use func(wire.Object)) error {
+	return a.afterWait(ctx, a.host.Engine.Read(ctx, variable, use))
+}
+
+// Keys implements wire.Engine.
+func (a *activation) Keys(ctx context.Context, family string) ([]string, error) {
+	keys, err := a.host.Engine.Keys(ctx, family)
+	return keys, a.afterWait(ctx, err)
+}
+
+// Follow implements wire.Engine.
+func (a *activation) Follow(ctx context.Context, node string) (wire.Followed, error) {
+	f, err := a.host.Engine.Follow(ctx, node)
+	return f, a.afterWait(ctx, err)
+}
+
+// Outcome implements wire.Engine.
+func (a *activation) Outcome(ctx context.Context, id wire.BlockID) (wire.Outcome, error) {
+	o, err := a.host.Engine.Outcome(ctx, id)
+	return o, a.afterWait(ctx, err)
+}
+
+// Hosted implements wire.Engine.
+func (a *activation) Hosted(name string) (wire.Kind, bool) { return a.host.Engine.Hosted(name) }
+
+// Events returns the silo's log of streams' events; see wire.EventsOf.
+func (a *activation) Events() wire.EventLog { return wire.EventsOf(a.host.Engine) }

@@ -1,0 +1,141 @@
+package host
+
+import (
+	"context"
+
+	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/txn/commit"
+)
+
+// This file takes a call into its turn, and out of it again. The activation's gate decides. These steps add what the host
+// knows: the call's block, the limits, and whether the silo still serves the grain.
+
+// enter waits until the call has the turn. Inside says that it may run where no new turn starts any more, as a part of
+// a turn that is under way may. A call that would wait where no turn may start is refused at once.
+func (a *activation) enter(ctx context.Context, t *turn, back reentry, r *request) (inside bool, err error) {
+	h, g := a.host, &a.gate
+	var by commit.Holder
+	if t.in != nil {
+		if h.attempts.join(t.in.Holder.Attempt, t.in.Coordinator, a) != nil {
+			return false, r.tooLate(a.id())
+		}
+		if !a.isWorker() { // a worker has nothing to lock
+			by = holderOf(t.in, t.from != nil || len(t.chain) > 0)
+		}
+		if t.in.Mode&link.ModePlanned != 0 && back.within == 0 {
+			h.lines.await(ctx, commit.Place{Attempt: t.in.Holder.Attempt, Grain: a.id()})
+		}
+	}
+	share := r.shares()
+	g.lock()
+	if g.secondary != nil {
+		if g.unlock(); a.hasUsedSecondary(r) {
+			g.barFromSecondary(t.in.Holder.Attempt.ID)
+			return false, r.tooLate(a.id())
+		}
+		g.lock()
+	}
+	inside = g.isPart(back)
+	if !inside && g.phase == serving && t.in == nil && !r.internal && g.fullOfEarlyTurns(h.Queue) {
+		g.unlock()
+		return false, h.limits.refuseAtGrain(a.id(), r)
+	}
+	if !inside && g.phase == serving && !g.turnstile.Passes(by, back.within, share) {
+		g.unlock()
+		if _, err := a.mayBegin(h.Standing(), r.by, false); err != nil {
+			return false, err
+		}
+		g.lock()
+		inside = g.isPart(back)
+		if !inside && g.phase == serving && !r.internal && g.isFull(h.Queue) && !g.turnstile.Passes(by, back.within, share) {
+			g.unlock()
+			return false, h.limits.refuseAtGrain(a.id(), r)
+		}
+	}
+	ahead := !inside && g.goesAhead(by)
+	if g.phase != serving && !inside && !ahead {
+		g.unlockAndWound(g.turnAway(by))
+		return false, errEnded
+	}
+	w, wounds := g.ask(t, by, back.within, share, inside, ahead)
+	g.unlockAndWound(wounds)
+	if r.admitted != nil {
+		r.admitted()
+	}
+	if w == nil {
+		return inside || ahead, nil
+	}
+	if err := a.awaitTurn(ctx, t, r, w, ahead, inside && back.within != 0); err != nil {
+		return false, err
+	}
+	return inside || ahead, nil
+}
+
+// awaitTurn is the part of enter for a call that has to wait.
+func (a *activation) awaitTurn(ctx context.Context, t *turn, r *request, w *waiter, ahead, within bool) error {
+	if ahead {
+		defer a.gate.endWaitAhead()
+	}
+	if r.mayDivert {
+		var stop context.CancelCauseFunc
+		ctx, stop = a.untilSlowTurn(ctx)
+		defer stop(nil)
+	}
+	a.host.counts.waiting.Add(1)
+	err := a.gate.await(link.KeepTray(ctx), t.call, w, maxWait)
+	a.host.counts.waiting.Add(-1)
+	if err == nil {
+		a.gate.lock()
+		a.gate.noteTurn(t, r.shares(), within)
+		a.gate.unlock()
+		return nil
+	}
+	if err == context.Canceled && context.Cause(ctx) == errSlowTurn {
+		return errSlowTurn
+	}
+	if err != errRefused {
+		a.host.counts.expired.Add(1)
+		return &wire.CallError{To: a.id(), Method: r.name, Cause: wire.ErrNotExecuted, Detail: wire.NoTurn + err.Error(), Ended: wire.EndOf(ctx)}
+	}
+	a.gate.lock()
+	defer a.gate.unlock()
+	if a.gate.phase != serving || t.in == nil {
+		return errEnded
+	}
+	return r.tooLate(a.id())
+}
+
+// tooLate refuses a call whose attempt is over here, and dooms the attempt: no other try of the call may run.
+func (r *request) tooLate(to wire.ID) error {
+	err := &wire.CallError{To: to, Method: r.name, Cause: wire.ErrAborted, Detail: "the atomic block's attempt is over"}
+	r.in.Doom(err)
+	return err
+}
+
+// leave ends a turn, unless the method of an iterator keeps it: see Keep.
+func (a *activation) leave(t *turn) {
+	if t.kept.Add(-1) < 0 {
+		a.exit(t)
+	}
+}
+
+// exit ends a turn.
+func (a *activation) exit(t *turn) {
+	g := &a.gate
+	g.lock()
+	if t.traits&housekeeping == 0 {
+		at := t.repliedAt
+		if at == 0 {
+			at = a.host.Now()
+		}
+		g.noteUse(at + a.host.Views.Lull.Skipped()) // see Host.now
+	}
+	wounds := g.leave(t)
+	if t.in != nil {
+		wounds = append(wounds, a.states.callReturned(g, &a.host.lines, a.id(), t)...)
+	}
+	g.checkDrained()
+	g.unlockAndWound(wounds)
+	t.finish()
+}

@@ -1,0 +1,208 @@
+package host
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"time"
+
+	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/txn/commit"
+)
+
+// gate decides which calls may run at one activation. It owns the turns, the calls that wait for a turn, and the phase
+// of the activation's end. [commit.Turnstile] has the rules. The gate adds the lock, and the goroutines that wait.
+//
+// This file has the lock and the waiting. gate_turns.go has how a call gets and leaves its turn, gate_giveup.go how a
+// turn is given up for a while, and gate_end.go how the activation ends.
+type gate struct {
+	mu     sync.Mutex // guards all other fields, and the activation's txnStates
+	*work             // nil while the activation is idle; lock sets it
+	shared *gateShared
+
+	impl      any           // the grain's instance; nil before the first turn
+	signals   *endSignals   // nil until somebody waits for the end
+	lastUsed  time.Duration // when the last turn ended, by Host.now
+	keepUntil time.Duration // until when the grain has asked to stay in memory, by Host.now
+
+	phase        phase
+	moving       bool // calls are refused only because the grain leaves this silo
+	woundedAtEnd bool // it ends for another reason, and an older block waits for the younger blocks here to leave
+	dropped      bool // the silo has lost the grain, so OnDeactivate is not called
+}
+
+// gateShared is what all gates of a host need from it.
+type gateShared struct {
+	// wound tells the coordinator of an attempt that an older block needs what the attempt holds.
+	wound  func(commit.Attempt)
+	faults *faults
+}
+
+// work is the part of a gate that an idle activation does without. A silo may hold a million idle ones, so
+// [gate.lock] takes it from a pool, and [gate.unlock] puts it back when nothing is left in it.
+type work struct {
+	turnstile commit.Turnstile
+	waiting   map[commit.CallID]*waiter
+	inside    []commit.CallID  // the calls that have the turn; a nested call follows the one that waits for it
+	turns     []*turn          // all that have begun and are not over, including those that are given up
+	changed   chan struct{}    // see gate.change; nil while nobody waits for it
+	yielded   int              // turns and calls that do not have the turn now, but keep the activation from ending
+	streams   *wire.Streams    // the open iterators; nil while there are none
+	secondary *secondary       // nil unless a secondary activation may have newer reminders
+	barred    []commit.ID      // the last blocks that must not use the secondary activation
+	youngest  commit.Timestamp // of the blocks that turns have opened or planned here
+}
+
+// workPool has empty work that no gate uses.
+var workPool = sync.Pool{New: func() any { return new(work) }}
+
+// waiter is a call that waits for the turn, or for the lock of the grain's transactional state.
+type waiter struct {
+	granted bool
+	done    chan struct{} // closed when the call is granted or refused
+	returns bool          // it is a turn that was given up, or a part of one: the activation's end does not refuse it
+}
+
+// lock locks mu, and makes sure that the gate has its work. Methods that only look at an idle gate lock mu directly.
+func (g *gate) lock() {
+	g.mu.Lock()
+	if g.work == nil {
+		g.work = workPool.Get().(*work)
+	}
+}
+
+// unlock ends what lock began.
+func (g *gate) unlock() {
+	if w := g.work; len(w.turns) == 0 && w.turnstile.Blank() && len(w.waiting) == 0 && w.changed == nil && w.yielded == 0 && w.secondary == nil && (w.streams == nil || w.streams.Empty()) {
+		g.work, w.streams, w.barred, w.youngest = nil, nil, nil, commit.Timestamp{}
+		_ = w.turnstile.Warm() // the next gate that takes it may be past its first turn
+		workPool.Put(w)
+	} else if len(w.waiting) == 0 && w.turnstile.Shrink() { // a grain that blocks have visited keeps its work
+		w.waiting = nil
+	}
+	g.mu.Unlock()
+}
+
+// unlockAndWound unlocks the gate, and then wounds the attempts that [gate.signal] has returned.
+func (g *gate) unlockAndWound(wounds []commit.Attempt) {
+	g.unlock()
+	g.wound(wounds)
+}
+
+// wound tells coordinators that older blocks need what their attempts hold. The gate is not locked.
+func (g *gate) wound(wounds []commit.Attempt) {
+	for _, attempt := range wounds {
+		g.shared.wound(attempt)
+	}
+}
+
+// signal wakes the calls that the turnstile has granted or refused. It returns the attempts to wound after unlocking.
+// The gate is locked.
+func (g *gate) signal(signals []commit.Signal) (wounds []commit.Attempt) {
+	for _, s := range signals {
+		switch s.Kind {
+		case commit.Wound:
+			wounds = append(wounds, s.Attempt)
+		case commit.Grant, commit.Refuse:
+			if w := g.waiting[s.Call]; w != nil {
+				delete(g.waiting, s.Call)
+				w.granted = s.Kind == commit.Grant
+				close(w.done)
+			}
+		}
+	}
+	return wounds
+}
+
+// addWaiter notes that a call waits. The gate is locked.
+func (g *gate) addWaiter(call commit.CallID) *waiter {
+	w := &waiter{done: make(chan struct{})}
+	if g.waiting == nil {
+		g.waiting = map[commit.CallID]*waiter{}
+	}
+	g.waiting[call] = w
+	return w
+}
+
+// await waits until a call is granted what it waits for. If ctx has no deadline and limit is not 0, it waits no longer
+// than limit. It returns errRefused, errTooLong or ctx's error, after which the call waits no longer.
+func (g *gate) await(ctx context.Context, call commit.CallID, w *waiter, limit time.Duration) error {
+	var late <-chan time.Time
+	if _, bounded := ctx.Deadline(); !bounded && limit > 0 {
+		t := time.NewTimer(limit)
+		defer t.Stop()
+		late = t.C
+	}
+	var err error
+	select {
+	case <-w.done:
+	case <-ctx.Done():
+		err = ctx.Err()
+	case <-late:
+		err = errTooLong
+	}
+	if err != nil {
+		g.lock()
+		if g.waiting[call] == w {
+			delete(g.waiting, call)
+			wounds := g.signal(g.turnstile.Cancel(call))
+			g.unlockAndWound(wounds)
+			return err
+		}
+		g.unlock() // answered meanwhile
+	}
+	if !w.granted {
+		return errRefused
+	}
+	return nil
+}
+
+// errRefused says that the turnstile has refused a waiting call.
+var errRefused = errors.New("refused")
+
+// change returns a channel that is closed at the next change of who has the turn, of what a turn waits for, or of an
+// attempt's outcome. The gate is locked.
+func (g *gate) change() <-chan struct{} {
+	if g.changed == nil {
+		g.changed = make(chan struct{})
+	}
+	return g.changed
+}
+
+// notifyChange closes the channel of change. The gate is locked.
+func (g *gate) notifyChange() {
+	if g.changed != nil {
+		close(g.changed)
+		g.changed = nil
+	}
+}
+
+// awaitChange waits for the next change. The gate is locked before and after, not in between.
+func (g *gate) awaitChange() {
+	changed := g.change()
+	g.unlock()
+	<-changed
+	g.lock()
+}
+
+// waitWhile waits while a condition holds, and looks at it after each change. It returns false if limit passes or ctx
+// ends first. The gate is locked before and after, not in between.
+func (g *gate) waitWhile(ctx context.Context, limit time.Duration, holds func() bool) bool {
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	for holds() {
+		link.BranchOf(wire.BlockOf(ctx)).Waits()
+		if ctx.Err() != nil {
+			return false
+		}
+		changed := g.change()
+		g.unlock()
+		select {
+		case <-changed:
+		case <-ctx.Done():
+		}
+		g.lock()
+	}
+	return true
+}

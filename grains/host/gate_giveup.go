@@ -1,0 +1,242 @@
+package host
+
+import (
+	"context"
+	"math"
+	"slices"
+
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/txn/commit"
+)
+
+// A method that has begun can give up the turn of its [gate] for a while, so that other calls run meanwhile. A reentrant
+// method does so during its calls, any method while it waits in grains.Receive, and a block between two attempts. The
+// turn always comes back before the method's code goes on, and the activation does not end without it.
+
+// withoutTurn gives the turn up while call runs, unless a block is open. The turn is back before it returns.
+func (g *gate) withoutTurn(ctx context.Context, t *turn, call func() error) error {
+	if t.in == nil && wire.BlockOf(ctx) == nil && g.giveUp(t) {
+		defer g.comeBack(t, commit.Holder{})
+	}
+	return call()
+}
+
+// giveUp gives the turn up for one more call that t makes. It returns false if the turn is pinned or over. It also returns
+// false if t is nested in a turn that is kept: nobody would be let in, and t would come back behind those who wait for that
+// turn.
+func (g *gate) giveUp(t *turn) bool {
+	g.lock()
+	for t.state&(givenUp|exited|pinned|sharing|nested) == 0 && g.inside[len(g.inside)-1] != t.call {
+		// A nested call still runs in the turn, although nobody waits for its answer any more.
+		g.awaitChange()
+	}
+	if t.state&(exited|pinned|nested) != 0 || t.callsOut == math.MaxUint16 {
+		g.unlock()
+		return false
+	}
+	t.callsOut++
+	if t.state&givenUp != 0 {
+		g.unlock()
+		return true
+	}
+	t.state |= givenUp
+	g.yielded++
+	g.inside = slices.DeleteFunc(g.inside, func(c commit.CallID) bool { return c == t.call })
+	g.notifyChange()
+	wounds := g.signal(g.turnstile.Leave(t.call))
+	g.unlockAndWound(wounds)
+	return true
+}
+
+// comeBack ends what giveUp began, and returns when t has the turn again. If several calls of t are under way, the turn
+// comes back after the last of them: until then one of them may have to call back into this grain. By is the attempt
+// that is about to begin in t, if any. It wounds younger ones.
+func (g *gate) comeBack(t *turn, by commit.Holder) {
+	g.lock()
+	defer g.unlock()
+	t.callsOut--
+	for t.state&givenUp != 0 {
+		if t.callsOut > 0 || t.state&returning != 0 {
+			g.awaitChange()
+			continue
+		}
+		t.state |= returning
+		if !g.awaitReturn(t, by) {
+			return
+		}
+		t.state &^= returning
+		if t.callsOut > 0 { // another call has begun meanwhile, on another goroutine
+			wounds := g.signal(g.turnstile.Leave(t.call))
+			g.notifyChange()
+			g.unlockAndWound(wounds)
+			g.lock()
+			continue
+		}
+		g.noteBack(t)
+	}
+}
+
+// noteBack notes that t has the turn again. The gate is locked.
+func (g *gate) noteBack(t *turn) {
+	t.state &^= givenUp
+	g.yielded--
+	g.inside = append(g.inside, t.call)
+	g.notifyChange()
+}
+
+// awaitReturn waits for the turn that t has given up, whatever happens meanwhile. It returns false if t's method has
+// returned. The gate is locked before and after, not in between.
+func (g *gate) awaitReturn(t *turn, by commit.Holder) bool {
+	if g.shared.faults.comeBackBeside.On() {
+		return true
+	}
+	granted, w, wounds := g.arriveAgain(t, by)
+	if w != nil {
+		w.returns = true
+	}
+	g.unlockAndWound(wounds)
+	if !granted {
+		<-w.done
+	}
+	g.lock()
+	if t.state&exited == 0 && !granted && !w.granted && !by.IsPlain() { // the attempt has ended meanwhile
+		return g.awaitReturn(t, commit.Holder{})
+	}
+	return t.state&exited == 0
+}
+
+// arriveAgain is arrive for a turn that was given up.
+func (g *gate) arriveAgain(t *turn, by commit.Holder) (granted bool, w *waiter, wounds []commit.Attempt) {
+	if by.IsPlain() {
+		return g.arrive(t, by, 0, t.state&sharing != 0)
+	}
+	granted, out := g.turnstile.Resume(t.call, by)
+	if !granted {
+		w = g.addWaiter(t.call)
+	}
+	return granted, w, g.signal(out)
+}
+
+// abandon ends a turn whose method has returned without waiting for the calls that the turn was given up for. The gate
+// is locked.
+func (g *gate) abandon(t *turn) {
+	t.state &^= givenUp
+	g.yielded--
+	if w := g.waiting[t.call]; w != nil {
+		delete(g.waiting, t.call)
+		close(w.done)
+	}
+}
+
+// pin gives t the turn alone, and keeps it from being given up, because a block is about to be opened. It first waits
+// for the calls of t that are under way. Waited says that t had shared the turn, and has waited for it. Ok is false if
+// t shares the turn with turns that wait for t.
+func (g *gate) pin(t *turn) (waited, ok bool) {
+	g.takeBack(t)
+	g.lock()
+	for t.state&givenUp != 0 {
+		g.awaitChange()
+	}
+	if t.state&sharing != 0 && t.state&nested != 0 {
+		g.unlock()
+		return false, false
+	}
+	t.state |= pinned
+	if t.state&sharing == 0 {
+		g.unlock()
+		return false, true
+	}
+	t.state &^= sharing
+	g.yielded++
+	g.inside = slices.DeleteFunc(g.inside, func(c commit.CallID) bool { return c == t.call })
+	granted, out := g.turnstile.Alone(t.call)
+	var w *waiter
+	if !granted {
+		w = g.addWaiter(t.call)
+		w.returns = true
+	}
+	wounds := g.signal(out)
+	g.unlockAndWound(wounds)
+	if !granted {
+		<-w.done
+	}
+	g.lock()
+	g.yielded--
+	g.inside = append(g.inside, t.call)
+	g.unlock()
+	return !granted, true
+}
+
+// unpin says that the block is over. The turn may be given up again, and is not shared.
+func (g *gate) unpin(t *turn) {
+	g.lock()
+	t.state &^= pinned
+	g.notifyChange()
+	g.unlock()
+}
+
+// awaitNested waits until the calls have left that are nested in a call. One whose answer nobody waits for any more may
+// still run, and no other turn may run beside it.
+func (g *gate) awaitNested(call commit.CallID) {
+	g.lock()
+	for g.inside[len(g.inside)-1] != call {
+		g.awaitChange()
+	}
+	g.unlock()
+}
+
+// yield gives a turn up between two attempts of its block, and returns when it has come back. It comes back whatever
+// happens meanwhile, because its method is not over. The result is that of mayRetry.
+func (g *gate) yield(call commit.CallID, next commit.Holder) (retry bool) {
+	g.awaitNested(call)
+	g.lock()
+	inside := g.inside
+	g.inside = nil
+	granted, out := g.turnstile.Yield(call, next)
+	var w *waiter
+	if !granted {
+		w = g.addWaiter(call)
+		w.returns = true
+		g.yielded++
+	}
+	wounds := g.signal(out)
+	g.unlockAndWound(wounds)
+	if !granted {
+		<-w.done
+		if !w.granted {
+			g.regain(inside)
+		}
+	}
+	g.lock()
+	defer g.unlock()
+	g.inside = inside
+	if !granted {
+		g.yielded--
+	}
+	return g.mayRetry()
+}
+
+// mayRetry says whether a block that was begun here may have another attempt. It may not if an older block waits for the
+// activation's end, because that block would have to wait again. The gate is locked.
+func (g *gate) mayRetry() bool { return !g.woundedAtEnd }
+
+// regain gets a yielded turn back as a call outside of blocks, after another coordinator has taken its block over.
+func (g *gate) regain(inside []commit.CallID) {
+	g.lock()
+	granted, out := g.turnstile.Arrive(inside[0], commit.Holder{}, 0)
+	var w *waiter
+	if !granted {
+		w = g.addWaiter(inside[0])
+		w.returns = true
+	}
+	wounds := g.signal(out)
+	g.unlockAndWound(wounds)
+	if w != nil {
+		<-w.done // nobody refuses a plain call that comes back
+	}
+	g.lock()
+	defer g.unlock()
+	for _, call := range inside[1:] {
+		g.turnstile.Arrive(call, commit.Holder{}, inside[0])
+	}
+}

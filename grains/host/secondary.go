@@ -1,0 +1,176 @@
+package host
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/martinelli-go/martinelli/actor/backoff"
+	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/txn/commit"
+)
+
+// A method may keep its grain's turn for hours. Others must still be able to store durable calls there, and to list and
+// clear reminders. So a secondary activation serves those requests meanwhile. It has nothing but the reminders, and is not
+// in the table. The ledger keeps the two activations apart, because it refuses a block that has read an old version. The
+// rest of this file only avoids such conflicts, which would cost the slow method its turn.
+
+const (
+	// slowTurn is how long a turn runs before a secondary activation steps in, and how long a block waits for that one to finish.
+	slowTurn = time.Second
+	// mostBarred bounds work.barred.
+	mostBarred = 64
+)
+
+// errSlowTurn says that a call was not run, and is for the secondary activation.
+var errSlowTurn = errors.New("a slow method has the turn")
+
+// secondary is such an activation. The gate of the grain's primary activation guards calls.
+type secondary struct {
+	*activation
+	calls int // under way
+}
+
+// mayUseSecondary says whether a secondary activation may serve a call. A block cannot use both activations, and a plan
+// knows only one.
+func (a *activation) mayUseSecondary(r *request, b reentry) bool {
+	if !wire.IsAboutReminders(r.method) || r.diverted || r.admitted != nil || a.isWorker() || b != (reentry{}) {
+		return false
+	}
+	if r.in == nil {
+		return true
+	}
+	attempt := r.in.Holder.Attempt
+	if r.in.Mode&link.ModePlanned != 0 || a.host.attempts.reported(attempt, a) {
+		return false
+	}
+	a.gate.lock()
+	defer a.gate.unlock()
+	return !slices.Contains(a.gate.barred, attempt.ID)
+}
+
+// hasUsedSecondary says whether the block of a call has used the secondary activation.
+func (a *activation) hasUsedSecondary(r *request) bool {
+	if r.in == nil {
+		return false
+	}
+	a.gate.lock()
+	d := a.gate.secondary
+	a.gate.unlock()
+	return d != nil && a.host.attempts.reported(r.in.Holder.Attempt, d.activation)
+}
+
+// barFromSecondary is for a block that has used the secondary activation, and now needs the grain itself. Its next
+// attempts wait for the grain.
+func (g *gate) barFromSecondary(block commit.ID) {
+	g.lock()
+	defer g.unlock()
+	g.barred = append(g.barred[max(len(g.barred)+1-mostBarred, 0):], block)
+}
+
+// hasSlowTurn says whether a slow method has the turn, and no block uses the grain's own copy of the reminders.
+func (a *activation) hasSlowTurn() bool {
+	a.gate.lock()
+	defer a.gate.unlock()
+	return a.hasSlowTurnLocked()
+}
+
+// hasSlowTurnLocked is hasSlowTurn while the gate is locked.
+func (a *activation) hasSlowTurnLocked() bool {
+	by, locked := a.gate.turnstile.Held()
+	inUse := func(c *cell) bool {
+		return c.key.State == wire.ReminderState && (locked && c.owner == by.Attempt || c.versions.Tentative())
+	}
+	now := a.host.Now()
+	slow := func(t *turn) bool { return t.state&givenUp == 0 && t.began != 0 && t.began.since(now) >= slowTurn }
+	return a.gate.phase == serving && !a.states.any(inUse) && slices.ContainsFunc(a.gate.turns, slow)
+}
+
+// untilSlowTurn returns a context that ends with errSlowTurn when a slow method has the turn.
+func (a *activation) untilSlowTurn(ctx context.Context) (context.Context, context.CancelCauseFunc) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	go func() {
+		for !a.hasSlowTurn() {
+			if !backoff.Sleep(ctx, slowTurn/4) {
+				return
+			}
+		}
+		cancel(errSlowTurn)
+	}()
+	return ctx, cancel
+}
+
+// runAtSecondary runs a call at the secondary activation, if that is still needed. Its results are those of run.
+func (a *activation) runAtSecondary(ctx context.Context, r request) (verdict, error) {
+	again := a.hasUsedSecondary(&r)
+	a.gate.lock()
+	switch {
+	case a.gate.phase != serving:
+		a.gate.unlock()
+		return notRun, errEnded
+	case !again && !a.hasSlowTurnLocked():
+		a.gate.unlock()
+		return a.run(ctx, &r)
+	}
+	s := a.gate.enterSecondary(a.newSecondary)
+	a.gate.unlock()
+	defer a.gate.leaveSecondary(s)
+	r.diverted = true
+	return s.run(ctx, &r)
+}
+
+func (a *activation) newSecondary() *secondary {
+	s := &secondary{activation: newActivation(a.host, a.shard, a.id(), a.kind, a.grant())}
+	s.gate.impl = s.core.NewGrain()
+	return s
+}
+
+// enterSecondary counts a call of the secondary activation, which it creates if there is none. The primary activation
+// does not end before leaveSecondary. The gate is locked.
+func (g *gate) enterSecondary(create func() *secondary) *secondary {
+	if g.secondary == nil {
+		g.secondary = create()
+	}
+	g.secondary.calls++
+	g.yielded++
+	return g.secondary
+}
+
+func (g *gate) leaveSecondary(s *secondary) {
+	g.lock()
+	defer g.unlock()
+	s.calls--
+	g.yielded--
+	g.checkDrained()
+}
+
+// recallSecondary ends the secondary activation, because a block has come to the grain's own copy of the reminders. It
+// waits for the secondary's blocks, but not for long. The gate is locked before and after, not in between.
+func (g *gate) recallSecondary() {
+	for began := time.Now(); g.secondary != nil && time.Since(began) < slowTurn; {
+		if g.secondary.isIdle() {
+			g.secondary = nil
+			break
+		}
+		g.unlock()
+		time.Sleep(time.Millisecond)
+		g.lock()
+	}
+}
+
+// isIdle says whether all that the secondary activation has done is decided.
+func (s *secondary) isIdle() bool {
+	s.gate.lock()
+	defer s.gate.unlock()
+	return s.calls == 0 && s.gate.turnstile.Idle() && !s.states.any(func(c *cell) bool { return c.versions.Tentative() })
+}
+
+// reported says whether an activation has told the attempt's block what it did for it.
+func (p *attemptTable) reported(a commit.Attempt, at *activation) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	t := p.attempts[a]
+	return t != nil && slices.ContainsFunc(t.visits, func(v *visit) bool { return v.at == at && v.reported })
+}

@@ -1,0 +1,284 @@
+package host
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+
+	"github.com/martinelli-go/martinelli/actor"
+	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/cluster/view"
+	"github.com/martinelli-go/martinelli/crdt/meter"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// This file serves the calls that arrive encoded from other nodes: it decodes and checks a request, runs it with
+// Host.try, and encodes the reply. If another silo has the grain, it forwards the call once, or names that silo.
+
+// Serve runs a call that came from another silo, or forwards it once to the silo that has the grain. It is the handler of
+// link.ServiceCalls. What a client sends is for ServeClient.
+func (h *Host) Serve(ctx context.Context, payload []byte) ([]byte, error) {
+	return h.answer(ctx, payload, nil)
+}
+
+// ServeClient is Serve for a client's call. It ignores any claim that a grain makes the call, or waits for it.
+func (h *Host) ServeClient(ctx context.Context, c Client, payload []byte) ([]byte, error) {
+	return h.answer(ctx, payload, &c)
+}
+
+// callBuffers is the memory that one call from another node needs here. It is used again when the reply is encoded.
+// That of a one-way call is not, because the call may still be under way then.
+type callBuffers struct {
+	req   link.CallRequest
+	call  encodedCall
+	reply link.CallReply
+}
+
+// callBufferPool has those that no call uses. None keeps more than maxScratch bytes of a result.
+var callBufferPool = sync.Pool{New: func() any { return new(callBuffers) }}
+
+const maxScratch = 64 << 10
+
+// answer serves a call and encodes the reply. Client is who has sent it, nil for a silo.
+func (h *Host) answer(ctx context.Context, payload []byte, client *Client) ([]byte, error) {
+	s := callBufferPool.Get().(*callBuffers)
+	req := &s.req
+	if err := req.Decode(payload); err != nil {
+		return nil, fmt.Errorf("a call: %w", err)
+	}
+	if refusal := h.refuseLongKey(req, client); refusal != nil {
+		return refusal.Append(nil), nil
+	}
+	setOrigin(req, client)
+	ctx = wire.WithValues(ctx, req.Values)
+	if req.Background != nil {
+		leave, ok := h.background.enter(req, len(payload), max(h.Calls/2, 1))
+		if !ok {
+			full := link.CallReply{Status: link.StatusOverloaded, Detail: "the background work of other silos has its share of Config.Calls, or of the bytes that the silo serves"}
+			return full.Append(nil), nil
+		}
+		defer leave()
+		ctx = wire.WithoutDeadline(ctx)
+		if len(req.Series) > 0 {
+			req.Background.Series = &wire.Series{Args: req.Series}
+		}
+	}
+	var reply *link.CallReply
+	var refused error
+	if reply = h.refuseForeignID(ctx, req, client); reply != nil {
+	} else if req.OneWay && req.Block.IsPlain() {
+		reply, refused = h.acceptOneWay(ctx, s)
+	} else {
+		reply, refused = h.serve(ctx, s, nil)
+		if len(h.Incoming) == 0 { // an interceptor could go on with the call when it is over
+			defer s.recycle()
+		}
+	}
+	if refused != nil {
+		if to, ok := h.forwards(refused, req); ok {
+			if b, ok := h.forward(ctx, to, req); ok {
+				return b, nil
+			}
+		}
+		reply = refusal(refused)
+	}
+	b := reply.Append(nil)
+	if len(b) > h.Limit {
+		reply.Status, reply.Result, reply.Error = link.StatusResultLost, nil, nil
+		reply.Detail = fmt.Sprintf("it ran, and its reply of %d bytes is over the limit of %d", len(b), h.Limit)
+		b = reply.Append(nil)
+	}
+	return b, nil
+}
+
+// recycle puts the buffers back into the pool.
+func (s *callBuffers) recycle() {
+	scratch := s.call.scratch
+	if cap(scratch) > maxScratch {
+		scratch = nil
+	}
+	*s = callBuffers{call: encodedCall{scratch: scratch[:0]}}
+	callBufferPool.Put(s)
+}
+
+// forwards returns the silo that a refused call is forwarded to, if any.
+func (h *Host) forwards(refused error, req *link.CallRequest) (view.Member, bool) {
+	if req.Background != nil { // its caller has to know whom to ask about it
+		return view.Member{}, false
+	}
+	return h.Standing().Forward(refused, req.Forwarded && !h.faults.forwardAgain.On())
+}
+
+// forward sends a call on to the silo that holds the grain. Ok is false if the call surely did not get there. Then the
+// caller is told where the grain is, and tries for itself.
+func (h *Host) forward(ctx context.Context, to view.Member, req *link.CallRequest) (reply []byte, ok bool) {
+	req.Forwarded = true
+	b, err := h.Router.Peers.Node.RequestPeer(ctx, actor.Peer{Addr: to.Addr, Silo: true}, h.Router.Peers.Service, req.Append(nil))
+	switch {
+	case err == nil:
+		return b, true
+	case link.Fate(err) == wire.ErrNotExecuted:
+		return nil, false
+	}
+	unknown := link.CallReply{Status: link.StatusUnknown, Detail: "sent on to silo " + to.Addr + ": " + err.Error()}
+	return unknown.Append(nil), true
+}
+
+// refusal is the reply to a call that this silo does not serve.
+func refusal(err error) *link.CallReply {
+	reply := &link.CallReply{Status: link.StatusRefused, Detail: err.Error()}
+	switch err := err.(type) {
+	case *view.StaleToken:
+		reply.Status = link.StatusStale
+	case *view.Refusal:
+		reply.Number = err.View
+		switch err.Reason {
+		case view.Elsewhere:
+			reply.Status, reply.Holder, reply.Detail = link.StatusNotOwner, err.Holder.Addr, ""
+		case view.NoLease:
+			reply.Status = link.StatusNoLease
+		case view.Starting, view.Unplaced: // it becomes ready without a newer view
+		default:
+			reply.Status = link.StatusMoving
+		}
+	}
+	return reply
+}
+
+// encodedCall is the runner of a call whose arguments came encoded.
+type encodedCall struct {
+	method       wire.Handler
+	args, result []byte
+	scratch      []byte             // for the result
+	bad          *wire.BadArguments // why the method was not called
+}
+
+// Run implements runner. The error is an *encodedError.
+func (s *encodedCall) Run(ctx context.Context, impl any) (err error) {
+	s.result, err = s.method.Serve(ctx, impl, s.args, s.scratch[:0])
+	if cap(s.result) > cap(s.scratch) {
+		s.scratch = s.result
+	}
+	if err == nil {
+		return nil
+	}
+	s.bad, _ = err.(*wire.BadArguments)
+	return s.fail(err)
+}
+
+// fail encodes a method's error. That happens within the turn, where a panic counts as the method's: the error's own
+// methods may panic.
+func (s *encodedCall) fail(err error) error {
+	return &encodedError{err, wire.AppendMethodError(nil, err, s.method.ErrorTable())}
+}
+
+// encodedError is the error of an encodedCall: as interceptors see it, and as it travels.
+type encodedError struct {
+	error
+	encoded []byte
+}
+
+func (f *encodedError) Unwrap() error { return f.error }
+
+// serve runs the call s.req. It calls admitted, unless that is nil, when the call has the turn or waits for it. Refused
+// is a *view.Refusal or a *view.StaleToken, and says that the call was not executed because a slot has another holder.
+// The reply may be a part of s.
+func (h *Host) serve(ctx context.Context, s *callBuffers, admitted func()) (_ *link.CallReply, refused error) {
+	req := &s.req
+	refuse := func(s link.Status, detail string) *link.CallReply { return &link.CallReply{Status: s, Detail: detail} }
+	if h.draining.Load() {
+		return refuse(link.StatusRefused, "the silo is stopping"), nil
+	}
+	kind, ok := h.Kinds[req.To.Kind()]
+	if !ok || kind.Grain() == nil {
+		return refuse(link.StatusNoKind, "silo "+h.Addr+" was not given it: add the Grains() of its package to Config.Grains of every silo"), nil
+	}
+	method := kind.Grain().Method(req.Method)
+	if reply := h.refuseOtherBuild(req, kind.Grain(), method); reply != nil {
+		if _, refused := h.ownership.grantFor(req.To); refused != nil {
+			return nil, refused // the silo that has the grain may be of another build
+		}
+		return reply, nil
+	}
+	info := method.Info()
+	if req.Origin == link.OriginClient {
+		if err := kind.Grain().Closed(info.Number, req.Args); err != nil {
+			return refuse(link.StatusDenied, err.Error()), nil
+		}
+		if err := wire.WeighCall(kind, info.Number, req.Args, meter.For(h.Limit)); err != nil {
+			return &link.CallReply{Status: link.StatusError, Error: wire.AppendError(nil, err, nil)}, nil
+		}
+	}
+	subject, err := kind.Grain().Subject(method, req.Args)
+	if err != nil {
+		return refuse(link.StatusNoMethod, err.Error()), nil
+	}
+	if reply, refused := h.authorize(ctx, req, kind, method, subject); reply != nil || refused != nil {
+		return reply, refused
+	}
+	served := &s.call
+	served.method, served.args = method, req.Args
+	r := request{
+		chain: req.Chain, root: req.Root, retry: req.Retry, method: method, name: info.Name, traits: info.Traits, what: served, by: req.By,
+		size: len(req.Args), admitted: admitted, answered: req.Answered, background: req.Background,
+	}
+	if !req.Block.IsPlain() {
+		r.in = link.NewBranch(req.Block, req.Coordinator)
+		r.in.After, r.in.Mode = req.After, req.Mode
+		r.in.Learn(req.Changes, req.Changed)
+		ctx = wire.WithBlock(ctx, r.in)
+	} else {
+		r.inheritRoot(req.Within)
+	}
+	_, verdict, err := h.try(ctx, req.To, kind.Grain(), &r)
+	switch {
+	case verdict == ranEarlier && errors.Is(err, wire.ErrReplyLost):
+		return refuse(link.StatusReplyLost, ""), nil
+	case verdict == ranEarlier && err != nil:
+		return refuse(link.StatusUnknown, err.Error()), nil
+	case verdict == ranEarlier:
+		return &link.CallReply{Status: link.StatusOK, Result: r.reply}, nil
+	case verdict == notRun:
+		switch err.(type) {
+		case *view.Refusal, *view.StaleToken:
+			return nil, err
+		}
+	}
+	reply := &s.reply
+	reply.Status, reply.Result, reply.Anywhere = link.StatusOK, served.result, kind.Grain().Workers > 0
+	var call *wire.CallError
+	if verdict == notRun { // a method's own error may wrap itself
+		call, _ = errors.AsType[*wire.CallError](err)
+	}
+	switch {
+	case verdict == outcomeUnknown:
+		reply = refuse(link.StatusUnknown, err.(*wire.CallError).Detail)
+	case served.bad != nil:
+		reply = h.refuseArguments(req, kind.Grain(), served.bad)
+	case err == nil:
+	case call != nil && call.Cause == wire.ErrCycle:
+		reply = refuse(link.StatusCycle, call.Detail)
+	case call != nil && call.Cause == wire.ErrOverloaded:
+		reply = refuse(link.StatusOverloaded, call.Detail)
+	case verdict == notRun && !errors.Is(err, wire.ErrAborted) && !errors.Is(err, context.DeadlineExceeded):
+		reply = refuse(link.StatusRefused, err.Error())
+	default: // also a call that has waited until its deadline, which is not to be made again
+		reply = &link.CallReply{Status: link.StatusError}
+		if f, ok := err.(*encodedError); ok {
+			reply.Error = f.encoded
+		} else {
+			reply.Error = wire.AppendError(nil, err, method.ErrorTable())
+		}
+	}
+	if b := r.background; b != nil && b.Series != nil {
+		reply.Passed = uint32(b.Series.Passed.Load())
+	}
+	if r.in != nil {
+		reply.Record, reply.Checks, reply.Refused = r.in.Records(), r.in.Checks(), r.in.Refused()
+		if err := r.in.Err(); err != nil {
+			reply.Doomed = wire.AppendError(nil, err, nil)
+		}
+	}
+	return reply, nil
+}

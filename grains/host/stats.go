@@ -1,0 +1,86 @@
+package host
+
+import (
+	"sync/atomic"
+
+	"github.com/martinelli-go/martinelli/grains"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// Stats is what a host has to do at the moment, and what it has refused and ended since it began.
+type Stats struct {
+	Activations int   // grains in memory
+	Calls       int64 // that run, or wait
+	Waiting     int64 // of them, that wait for their turn
+	Bytes       int64 // of the arguments of those that came from elsewhere
+	Refused     Refused
+	Collected   Collected
+}
+
+// Refused and Collected count by reason.
+type (
+	Refused   = grains.RefusedCalls
+	Collected = grains.CollectedGrains
+)
+
+// counts are the figures of Stats that no limit depends on.
+type counts struct {
+	waiting                 atomic.Int64
+	expired                 atomic.Uint64
+	idle, memory, requested atomic.Uint64
+}
+
+// Stats returns the present figures. It looks at each shard of the table, but at no activation.
+func (h *Host) Stats() Stats {
+	l, c := &h.limits, &h.counts
+	s := Stats{
+		Calls: l.calls.Load(), Waiting: c.waiting.Load(), Bytes: l.bytes.Load(),
+		Refused:   Refused{Grain: l.atGrain.Load(), Calls: l.atHost.Load(), Bytes: l.tooBig.Load(), Expired: c.expired.Load()},
+		Collected: Collected{Idle: c.idle.Load(), Memory: c.memory.Load(), Requested: c.requested.Load()},
+	}
+	for i := range h.table.shards {
+		s.Calls -= h.table.shards[i].room.Load()
+		h.table.shards[i].mu.Lock()
+		s.Activations += len(h.table.shards[i].list)
+		h.table.shards[i].mu.Unlock()
+	}
+	return s
+}
+
+// Len returns how many grains are in memory. It looks at none of them.
+func (h *Host) Len() (n int) {
+	for i := range h.table.shards {
+		s := &h.table.shards[i]
+		s.mu.Lock()
+		n += len(s.list)
+		s.mu.Unlock()
+	}
+	return n
+}
+
+// Activations returns how many grains of a kind are active here. It looks at each activation.
+func (h *Host) Activations(kind string) (n int) {
+	return h.Counts()[kind]
+}
+
+// Counts returns how many grains of each kind are active here. It looks at each activation. Those that come and go
+// meanwhile may be missed, or counted twice.
+func (h *Host) Counts() map[string]int {
+	n := map[string]int{}
+	h.table.each(func(a *activation) bool {
+		n[a.id().Kind()]++
+		return true
+	})
+	return n
+}
+
+// IsActive says whether a grain is in memory here.
+func (h *Host) IsActive(id wire.ID) bool { return h.table.find(id) != nil }
+
+// Arrived returns how many calls have reached grains here, including those that were refused or gave up.
+func (h *Host) Arrived() (n uint64) {
+	for i := range h.table.shards {
+		n += h.table.shards[i].turns.Load() - h.table.shards[i].visits.Load()
+	}
+	return n
+}

@@ -1,0 +1,127 @@
+package host
+
+import (
+	"hash/maphash"
+	"math"
+	"math/rand/v2"
+	"time"
+
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/txn/commit"
+)
+
+// table finds the activations of a host by the ids of their grains. It has shards with a lock each, so that calls of
+// different grains seldom meet. It also numbers the turns.
+type table struct {
+	shards [shards]shard
+	first  commit.CallID // lower than the numbers of all turns here
+	seed   maphash.Seed
+}
+
+func (t *table) init() {
+	t.seed = maphash.MakeSeed()
+	t.first = commit.CallID(rand.Uint64N(1<<48) &^ (shards - 1)) // so that the number of a turn here names none elsewhere
+	for i := range t.shards {
+		t.shards[i].byTag = map[uint32]uint32{}
+	}
+}
+
+// locate returns the shard of a grain, and its hash. Nobody can foresee the hash.
+func (t *table) locate(id wire.ID) (*shard, uint64) {
+	hash := maphash.Comparable(t.seed, id)
+	return &t.shards[shardOf(hash)], hash
+}
+
+func shardOf(hash uint64) uint8 { return uint8(hash % shards) }
+
+// workerHash is the hash under which the table has an activation of a stateless worker. Several of those have one id.
+func (t *table) workerHash(a *activation) uint64 { return maphash.Comparable(t.seed, a) }
+
+// find returns the activation of a grain, or nil.
+func (t *table) find(id wire.ID) *activation {
+	s, hash := t.locate(id)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.find(hash, id)
+}
+
+// remove takes an activation out, so that the next call makes another.
+func (t *table) remove(a *activation) {
+	if a.isWorker() {
+		t.removeWorker(a)
+		return
+	}
+	s, hash := t.locate(a.id())
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.find(hash, a.id()) == a {
+		s.remove(a)
+	}
+}
+
+// removeWorker is remove for an activation of a stateless worker.
+func (t *table) removeWorker(a *activation) {
+	s, _ := t.locate(a.id())
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if hash := t.workerHash(a); s.find(hash, a.id()) == a {
+		s.remove(a)
+	}
+	c := s.pool(a.id())
+	c.idle = without(c.idle, a)
+	s.dropIfEmpty(a.id(), c)
+}
+
+// number returns a number that no other turn or visit here has.
+func (t *table) number(shard uint8) commit.CallID {
+	return t.first + commit.CallID(t.shards[shard].turns.Add(1)*shards) + commit.CallID(shard)
+}
+
+// all returns a copy of the whole list.
+func (t *table) all() []*activation {
+	var all []*activation
+	for i := range t.shards {
+		s := &t.shards[i]
+		s.mu.Lock()
+		all = append(all, s.list...)
+		s.mu.Unlock()
+	}
+	return all
+}
+
+// chunk is how many activations each looks at in one step.
+const chunk = 128
+
+// each calls f until that returns false. It meets every activation that is in the table all the while, some of the
+// others, and some twice. There may be a million, so it copies one chunk at a time, and pauses in between. Nothing is
+// locked while f runs.
+func (t *table) each(f func(*activation) bool) { t.eachPausing(time.Millisecond, f) }
+
+// eachPausing is each, with the longest pause after a chunk.
+func (t *table) eachPausing(longest time.Duration, f func(*activation) bool) {
+	var some [chunk]*activation
+	looked, since := 0, time.Now()
+	for i := range t.shards {
+		s := &t.shards[i]
+		// From the end, because what goes is replaced by the last.
+		for end := math.MaxInt; end > 0; {
+			s.mu.Lock()
+			end = min(end, len(s.list))
+			begin := max(0, end-chunk)
+			n := copy(some[:], s.list[begin:end])
+			s.mu.Unlock()
+			end = begin
+			for _, a := range some[:n] {
+				if !f(a) {
+					return
+				}
+			}
+			if looked += n; looked >= chunk {
+				// While some goroutine can always run, Go polls its connections only every ten milliseconds.
+				// So the walk takes half of the time, and calls find a free processor.
+				time.Sleep(min(time.Since(since), longest))
+				looked, since = 0, time.Now()
+			}
+		}
+	}
+}

@@ -1,0 +1,215 @@
+package host
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/cluster/machine/tuning"
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/txn/commit"
+)
+
+// txnStates has the transactional state of one activation: a cell for each txn.State field of the grain, and one for
+// its reminders. The activation's gate guards it, and has the one lock that a block takes for all cells.
+//
+// The cells are a linked list, which costs an activation one word where a slice costs three. A grain has few.
+type txnStates struct{ first *cell }
+
+// cell is one field of transactional state, and what is known of its version. A block changes a draft of the value.
+// The draft becomes the current version when the block's attempt is submitted, and is tentative until that commits.
+type cell struct {
+	wire.Cell
+	next     *cell
+	key      commit.StateKey
+	versions commit.Versions
+	owner    commit.Attempt // the last that has touched the field
+	dirty    bool           // the field has a draft of owner's
+	deletes  bool           // that draft is a wire.Deletion
+	inPlan   bool           // owner follows a plan
+	planned  commit.Attempt // the last that has followed a plan, and has made a version
+	reader   commit.Attempt // the last that has released the lock early after it had only read this field
+	// The encodings of the current version and of the draft, if they are large enough for patches.
+	base, draft []byte
+}
+
+// bind replaces the cells by those of a new instance of the grain. The gate is locked.
+func (s *txnStates) bind(grain wire.ID, fields []wire.Cell) {
+	s.first = nil
+	for _, field := range fields {
+		s.add(commit.StateKey{Grain: grain, State: field.Number()}, field)
+	}
+}
+
+// add appends a cell. The gate is locked.
+func (s *txnStates) add(key commit.StateKey, field wire.Cell) *cell {
+	last := &s.first
+	for *last != nil {
+		last = &(*last).next
+	}
+	*last = &cell{Cell: field, key: key}
+	return *last
+}
+
+// find returns the cell of the field with that number, or nil. The gate is locked.
+func (s *txnStates) find(number uint32) *cell {
+	c := s.first
+	for c != nil && c.key.State != number {
+		c = c.next
+	}
+	return c
+}
+
+// any says whether a cell matches. The gate is locked.
+func (s *txnStates) any(match func(*cell) bool) bool {
+	for c := s.first; c != nil; c = c.next {
+		if match(c) {
+			return true
+		}
+	}
+	return false
+}
+
+// drafted says whether the attempt that has the lock has changed a state. The gate is locked.
+func (s *txnStates) drafted(g *gate) bool {
+	by, _ := g.turnstile.Held()
+	return s.any(func(c *cell) bool { return c.dirty && c.owner == by.Attempt })
+}
+
+// applyNotice takes a coordinator's notice about an attempt that was here. Reads are what the attempt has read on this
+// silo. Forgo says that the attempt had released the lock early, and will not be submitted.
+//
+// It touches the value of a cell only to install a draft that was submitted, when the block's function has returned. At
+// any other time a turn of this attempt, or of the next that holds the lock, may use the value.
+func (s *txnStates) applyNotice(g *gate, n link.Notice, reads []commit.Read) (forgo bool) {
+	g.lock()
+	by, held := g.turnstile.Held()
+	for c := s.first; c != nil; c = c.next {
+		drafted := held && by.Attempt == n.Attempt && c.owner == n.Attempt && c.dirty
+		switch n.Kind {
+		case link.NoticeSubmitted:
+			if drafted {
+				c.install()
+			}
+		case link.NoticeCommitted:
+			if drafted { // the notice of submission was lost
+				c.versions.Unknown()
+			}
+			c.versions.Finished(n.Attempt, true, false)
+		case link.NoticeAborted:
+			stale := slices.ContainsFunc(n.Stale, func(r commit.Read) bool { return r.Key == c.key }) &&
+				!slices.ContainsFunc(reads, func(r commit.Read) bool { return r.Key == c.key && !c.versions.Has(r.Version) })
+			c.versions.Finished(n.Attempt, false, stale)
+		case link.NoticeLost:
+			c.versions.Finished(n.Attempt, false, true)
+		}
+	}
+	forgo, wounds := g.endAttempt(n)
+	g.unlockAndWound(wounds)
+	return forgo
+}
+
+// unloadReminders has the next block load the reminders anew, unless a block uses them. That saves it an attempt with
+// an old copy.
+func (s *txnStates) unloadReminders(g *gate) {
+	g.lock()
+	defer g.unlock()
+	_, locked := g.turnstile.Held()
+	if c := s.find(wire.ReminderState); c != nil && !locked && !c.versions.Tentative() {
+		c.versions.Unknown()
+	}
+}
+
+// setOwner gives the cell to the attempt that has the lock, and discards the draft of an earlier one. It returns false
+// if the attempt has the cell already. The gate is locked.
+func (c *cell) setOwner(in *link.Branch) (changed bool) {
+	if c.owner == in.Holder.Attempt {
+		return false
+	}
+	c.Discard()
+	c.owner, c.dirty, c.draft, c.inPlan = in.Holder.Attempt, false, nil, in.Mode&link.ModePlanned != 0
+	return true
+}
+
+// load reads the state from the ledger. The caller's block has the lock of the state, so nobody else loads it.
+func (c *cell) load(ctx context.Context, g *gate, blocks Coordinator) (version commit.Attempt, err error) {
+	var value []byte
+	if !wire.ExpectsAbsent(ctx) {
+		if version, value, err = blocks.Load(ctx, c.key); err != nil {
+			return version, err
+		}
+	}
+	if err := c.Load(c.stored(version, value)); err != nil {
+		return version, fmt.Errorf("the stored state is not what this silo's version of the type can decode: %w", &wire.DecodeFailure{Err: err})
+	}
+	g.lock()
+	defer g.unlock()
+	c.versions.Loaded(version)
+	c.base = patchBase(value)
+	return version, nil
+}
+
+// stored tells a stored zero value, whose encoding is empty, from a value that was never stored. A migration may treat
+// the two differently.
+func (c *cell) stored(version commit.Attempt, value []byte) []byte {
+	if value == nil && !version.IsZero() && c.key.State < wire.ReminderState {
+		return []byte{}
+	}
+	return value
+}
+
+// patchBase returns an encoding if it is large enough to keep for a patch, and else nil.
+func patchBase(value []byte) []byte {
+	if len(value) < commit.PatchFrom || !tuning.Get().Patches {
+		return nil
+	}
+	return value
+}
+
+// takeDraft makes d the cell's draft. Holds says whether the attempt still has the lock and the cell. Taken is false
+// also if another update of the field is under way. The gate is locked.
+func (c *cell) takeDraft(g *gate, attempt commit.Attempt, d wire.Draft, deletes bool) (holds, taken bool) {
+	by, _ := g.turnstile.Held()
+	holds = by.Attempt == attempt && c.owner == attempt
+	if taken = holds && d.Take(); taken {
+		c.dirty, c.deletes, c.draft = true, deletes, nil
+	}
+	return holds, taken
+}
+
+// write encodes the draft for the ledger: as a patch, if that is much smaller. Limit is Config.Limit.
+func (c *cell) write(g *gate, in *link.Branch, limit int) commit.Write {
+	w := commit.Write{Key: c.key, Value: c.AppendDraft(make([]byte, 0, 64))}
+	g.lock()
+	base := c.base
+	if c.owner == in.Holder.Attempt {
+		c.draft = patchBase(w.Value)
+	}
+	g.unlock()
+	// A value must fit one message, or no other silo could load it.
+	if base != nil && in.Mode&link.ModeChecks != 0 && len(w.Value) <= limit-patchSlack {
+		if patch, ok := commit.Diff(base, w.Value); ok {
+			w.Value, w.Patch = patch, true
+		}
+	}
+	return w
+}
+
+// patchSlack is the most that the reply to a load has beside the value, in bytes.
+const patchSlack = 1 << 10
+
+// install makes the draft the current version, which is tentative. The gate is locked.
+func (c *cell) install() {
+	c.dirty = false
+	if c.versions.Submitted(c.owner) {
+		c.Install()
+		c.base, c.draft = c.draft, nil
+		if c.deletes {
+			c.versions.Deleted()
+		}
+	}
+	if c.inPlan {
+		c.planned = c.owner
+	}
+}
