@@ -53,27 +53,27 @@ func (h *Host) Break(t testing.TB, with Fault) {
 
 // Present is how many attempts of blocks are known here.
 func (h *Host) Present() int {
-	h.presence.mu.Lock()
-	defer h.presence.mu.Unlock()
-	return len(h.presence.attempts)
+	h.attempts.mu.Lock()
+	defer h.attempts.mu.Unlock()
+	return len(h.attempts.attempts)
 }
 
 // Waiting is how many calls wait at grains here.
 func (h *Host) Waiting() (n int) {
-	for _, a := range h.activations() {
-		a.wake()
-		n += len(a.waiting)
-		a.rest()
+	for _, a := range h.table.all() {
+		a.gate.lock()
+		n += len(a.gate.waiting)
+		a.gate.unlock()
 	}
 	return n
 }
 
 // Locked says whether the attempt of b has the lock of a grain here.
 func (h *Host) Locked(b wire.Block) (locked bool) {
-	for _, a := range h.activations() {
-		a.wake()
-		by, _ := a.turnstile.Held()
-		a.rest()
+	for _, a := range h.table.all() {
+		a.gate.lock()
+		by, _ := a.gate.turnstile.Held()
+		a.gate.unlock()
 		locked = locked || by.Attempt == link.BranchOf(b).Holder.Attempt
 	}
 	return locked
@@ -81,10 +81,10 @@ func (h *Host) Locked(b wire.Block) (locked bool) {
 
 // Yielded is how many turns here were given up and wait to come back.
 func (h *Host) Yielded() (n int) {
-	for _, a := range h.activations() {
-		a.wake()
-		n += a.yielded
-		a.rest()
+	for _, a := range h.table.all() {
+		a.gate.lock()
+		n += a.gate.yielded
+		a.gate.unlock()
 	}
 	return n
 }
@@ -99,8 +99,8 @@ func (h *Host) StreamBytes() int64 { return h.streams.Taken() }
 
 // Ending is how many activations here end, and still run a turn.
 func (h *Host) Ending() (n int) {
-	for _, a := range h.activations() {
-		if a.isStopping() {
+	for _, a := range h.table.all() {
+		if a.gate.isStopping() {
 			n++
 		}
 	}
@@ -109,9 +109,9 @@ func (h *Host) Ending() (n int) {
 
 // Kept is how many grains' memory is kept here, and how many bytes.
 func (h *Host) Kept() (grains, bytes int) {
-	h.memories.mu.Lock()
-	defer h.memories.mu.Unlock()
-	return len(h.memories.all), h.memories.bytes
+	h.handovers.mu.Lock()
+	defer h.handovers.mu.Unlock()
+	return len(h.handovers.all), h.handovers.bytes
 }
 
 // Handover is the memory of a grain on its way.
@@ -122,12 +122,12 @@ func Handover(id wire.ID, token uint64, memory []byte) []byte {
 // Forged is a call in which every turn here of the grain is said to wait for it, in one block.
 func (h *Host) Forged(to wire.ID, method uint32, args []byte) []byte {
 	req := link.CallRequest{To: to, Method: method, Args: args}
-	for _, a := range h.activations() {
-		a.wake()
-		for _, t := range a.turns {
+	for _, a := range h.table.all() {
+		a.gate.lock()
+		for _, t := range a.gate.turns {
 			req.Chain = append(req.Chain, link.Link{Grain: a.id(), Call: t.call, InBlock: true})
 		}
-		a.rest()
+		a.gate.unlock()
 	}
 	return req.Append(nil)
 }
@@ -138,7 +138,7 @@ func (h *Host) Relieve(live, cycle uint64) { h.relieve(live, cycle) }
 // Seen is how many different activations, whose keys begin so, are met on a walk through the table.
 func (h *Host) Seen(prefix string) int {
 	met := map[*activation]bool{}
-	h.each(func(a *activation) bool {
+	h.table.each(func(a *activation) bool {
 		if strings.HasPrefix(a.id().Key(), prefix) {
 			met[a] = true
 		}
@@ -156,12 +156,12 @@ func (h *Host) CollectIdle() {
 // Unsettle makes the host forget which version of its grains' states is current, as it does when a block that has
 // read them fails.
 func (h *Host) Unsettle() {
-	for _, a := range h.activations() {
-		a.wake()
-		for _, c := range a.cells {
+	for _, a := range h.table.all() {
+		a.gate.lock()
+		for c := a.states.first; c != nil; c = c.next {
 			c.versions.Unknown()
 		}
-		a.rest()
+		a.gate.unlock()
 	}
 }
 
@@ -182,14 +182,14 @@ var OnlyStates = onlyStates
 
 // Given is how many bytes are kept here for attempts that read without locks.
 func (h *Host) Given() int {
-	h.presence.mu.Lock()
-	defer h.presence.mu.Unlock()
-	return h.presence.kept
+	h.attempts.mu.Lock()
+	defer h.attempts.mu.Unlock()
+	return h.attempts.cachedBytes
 }
 
 // LeaveRoom lets all but room of those bytes be taken.
 func (h *Host) LeaveRoom(room int) {
-	h.presence.mu.Lock()
-	defer h.presence.mu.Unlock()
-	h.presence.kept = givenBytes - room
+	h.attempts.mu.Lock()
+	defer h.attempts.mu.Unlock()
+	h.attempts.cachedBytes = cacheBytes - room
 }

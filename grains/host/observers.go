@@ -11,14 +11,15 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// observing is which activations have observers, with what ends each. Few have any, so it is not they that know.
-type observing struct {
+// observerTable has the observers that grains have made here, each with the function that ends it. An observer is
+// called in turns of its grain, and ends with the activation. Few activations have any, so they have no field for them.
+type observerTable struct {
 	count atomic.Int64
 	mu    sync.Mutex
 	all   map[*activation]map[wire.ObserverRef]func()
 }
 
-func (s *observing) add(a *activation, ref wire.ObserverRef, end func()) {
+func (s *observerTable) add(a *activation, ref wire.ObserverRef, end func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.all == nil {
@@ -32,7 +33,7 @@ func (s *observing) add(a *activation, ref wire.ObserverRef, end func()) {
 }
 
 // remove ends an observer, once.
-func (s *observing) remove(a *activation, ref wire.ObserverRef) {
+func (s *observerTable) remove(a *activation, ref wire.ObserverRef) {
 	s.mu.Lock()
 	end, ok := s.all[a][ref]
 	if ok {
@@ -48,7 +49,7 @@ func (s *observing) remove(a *activation, ref wire.ObserverRef) {
 }
 
 // end ends the observers of an activation that is gone.
-func (s *observing) end(a *activation) {
+func (s *observerTable) end(a *activation) {
 	if s.count.Load() == 0 {
 		return
 	}
@@ -66,7 +67,7 @@ func (a *activation) Observe(hear wire.Hear) (ref wire.ObserverRef, stop func(),
 		return ref, nil, fmt.Errorf("observing: %w", wire.ErrUnsupported)
 	}
 	ref, end, err := a.host.Observers.Observe(func(ctx context.Context, t wire.Told) error {
-		v, err := a.run(ctx, &running{method: observed, name: "an observer's method", what: heard{hear, t}, own: true})
+		v, err := a.run(ctx, &request{method: observerMethod, name: "an observer's method", what: observerCall{hear, t}, internal: true})
 		if err == errEnded && v == notRun {
 			return nil // it is about to be stopped
 		}
@@ -75,31 +76,31 @@ func (a *activation) Observe(hear wire.Hear) (ref wire.ObserverRef, stop func(),
 	if err != nil {
 		return ref, nil, err
 	}
-	a.host.observing.add(a, ref, end)
-	stop = func() { a.host.observing.remove(a, ref) }
-	if !a.isHere() { // it may have ended before the observer was there to be ended with it
+	a.host.observers.add(a, ref, end)
+	stop = func() { a.host.observers.remove(a, ref) }
+	if !a.gate.isHere() { // it may have ended before the observer was there to be ended with it
 		stop()
 	}
 	return ref, stop, nil
 }
 
-// observed stands for the methods of observers.
-var observed wire.Handler = &wire.Method[struct{}, struct{}]{Name: "Observe", Args: wire.EmptyCodec, Result: wire.EmptyCodec}
+// observerMethod stands for the methods of observers.
+var observerMethod wire.Handler = &wire.Method[struct{}, struct{}]{Name: "Observe", Args: wire.EmptyCodec, Result: wire.EmptyCodec}
 
-// heard is a call of an observer in a turn of its grain.
-type heard struct {
+// observerCall is the runner of a call of an observer.
+type observerCall struct {
 	hear wire.Hear
 	told wire.Told
 }
 
-func (h heard) Run(ctx context.Context, _ any) error { return h.hear(ctx, h.told) }
+func (h observerCall) Run(ctx context.Context, _ any) error { return h.hear(ctx, h.told) }
 
-// Tell implements wire.ObserverHost: who has lost the grain tells nobody anything.
+// Tell implements wire.ObserverHost. An activation whose silo has lost the grain calls no observer.
 func (a *activation) Tell(ctx context.Context, to wire.ObserverRef, t wire.Told) error {
 	if a.host.Observers == nil {
 		return wire.ErrUnsupported
 	}
-	if err := a.goOn(ctx); err != nil {
+	if err := a.mayContinue(ctx); err != nil {
 		return err
 	}
 	return a.host.Observers.Tell(ctx, to, t)

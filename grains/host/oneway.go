@@ -12,37 +12,43 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// send begins a one-way call, which the grain of by makes if by is not nil.
+// Nobody waits for a one-way call. The host's link.Outbox bounds those that this silo makes, and runs them. A one-way
+// call from another node is answered when it has the turn or waits for it. From then on it is in the outbox too, and
+// this silo sees to it.
+
+// send begins a one-way call. By is the activation of the calling grain, or nil. Calls that cannot run beside each
+// other share a queue and a goroutine for each grain. Others get a goroutine each.
 func (h *Host) send(ctx context.Context, by *activation, to wire.ID, inv wire.Invocation, traits *wire.Traits) error {
-	grant := by.asks()
-	if beside := traits.ReadOnly || traits.Reentrant || traits.Stream || h.roams(to); !beside && tuning.Get().TrayTime > 0 {
+	grant := by.callerGrant()
+	if beside := traits.ReadOnly || traits.Reentrant || traits.Stream || h.isWorker(to); !beside && tuning.Get().TrayTime > 0 {
 		return h.outbox.Queue(ctx, grant, to, inv)
 	}
 	return h.outbox.Send(ctx, to, inv, func(ctx context.Context) error { return h.deliver(ctx, grant, to, inv) })
 }
 
-// deliverQueued is deliver for a call that has stood in a tray, perhaps beyond its deadline.
+// deliverQueued is deliver for a call that has waited in such a queue, perhaps beyond its deadline.
 func (h *Host) deliverQueued(ctx context.Context, by view.Grant, to wire.ID, inv wire.Invocation) error {
 	if ctx.Err() != nil {
-		h.load.expired.Add(1)
+		h.counts.expired.Add(1)
 		return wire.Ended(ctx, to, inv.Method().Info().Name)
 	}
 	return h.deliver(ctx, by, to, inv)
 }
 
-// deliver makes a call that no turn waits for, until it has run here, or another silo has taken it in.
+// deliver makes a one-way call. It returns when the call has run here, or another silo has accepted it.
 func (h *Host) deliver(ctx context.Context, by view.Grant, to wire.ID, inv wire.Invocation) error {
-	if done, _, err := h.here(ctx, by, to, inv, wire.BlockID{}, false); done {
+	if done, _, err := h.callHere(ctx, by, to, inv, wire.BlockID{}, false); done {
 		return err
 	}
 	here := func(wire.BlockID, bool) (done bool, refused, err error) {
-		return h.here(ctx, by, to, inv, wire.BlockID{}, false)
+		return h.callHere(ctx, by, to, inv, wire.BlockID{}, false)
 	}
 	return h.Router.Call(ctx, h.Self, to, inv, link.Calling{By: by, Here: here})
 }
 
-// take answers a one-way call as soon as it has the turn or waits for it, and goes on with it.
-func (h *Host) take(ctx context.Context, s *service) (*link.CallReply, error) {
+// acceptOneWay answers a one-way call from another node as soon as that has the turn or waits for it. The call goes on
+// in the outbox.
+func (h *Host) acceptOneWay(ctx context.Context, s *callBuffers) (*link.CallReply, error) {
 	req := &s.req
 	type answer struct {
 		reply   *link.CallReply
@@ -74,7 +80,7 @@ func (h *Host) take(ctx context.Context, s *service) (*link.CallReply, error) {
 			first <- answer{reply, refused}
 			return link.ErrTold
 		}
-		return h.taken(ctx, req, reply, refused)
+		return h.finishOneWay(ctx, req, reply, refused)
 	})
 	if err != nil {
 		return &link.CallReply{Status: link.StatusOverloaded, Detail: err.Error()}, nil
@@ -89,8 +95,8 @@ func (h *Host) take(ctx context.Context, s *service) (*link.CallReply, error) {
 	}
 }
 
-// taken sees to a one-way call that was taken in, and has had its first try.
-func (h *Host) taken(ctx context.Context, req *link.CallRequest, reply *link.CallReply, refused error) error {
+// finishOneWay takes the result of an accepted call's first try, and makes the call again if that has not run.
+func (h *Host) finishOneWay(ctx context.Context, req *link.CallRequest, reply *link.CallReply, refused error) error {
 	method := h.Kinds[req.To.Kind()].Grain().Method(req.Method)
 	if refused == nil {
 		switch reply.Status {
@@ -105,44 +111,45 @@ func (h *Host) taken(ctx context.Context, req *link.CallRequest, reply *link.Cal
 			return &wire.CallError{To: req.To, Method: method.Info().Name, Cause: wire.ErrNotExecuted, Detail: reply.Detail}
 		}
 	}
-	return h.deliver(ctx, req.By, req.To, &relayed{served{method: method, args: req.Args}})
+	return h.deliver(ctx, req.By, req.To, &relayedCall{encodedCall{method: method, args: req.Args}})
 }
 
-// relayed is a one-way call that came encoded, and is made again, perhaps at another silo.
-type relayed struct{ served }
+// relayedCall is a one-way call that came encoded and is made again, perhaps at another silo. It implements
+// wire.Invocation.
+type relayedCall struct{ encodedCall }
 
-func (r *relayed) Method() wire.Handler { return r.method }
+func (r *relayedCall) Method() wire.Handler { return r.method }
 
-func (r *relayed) Traits() wire.Traits {
+func (r *relayedCall) Traits() wire.Traits {
 	t := r.method.Info().Traits
 	t.OneWay = true
 	return t
 }
 
-func (r *relayed) AppendArgs(b []byte) []byte { return append(b, r.args...) }
+func (r *relayedCall) AppendArgs(b []byte) []byte { return append(b, r.args...) }
 
-func (r *relayed) DecodeResult([]byte) error { return nil }
+func (r *relayedCall) DecodeResult([]byte) error { return nil }
 
-func (r *relayed) DecodeError(b []byte) error {
+func (r *relayedCall) DecodeError(b []byte) error {
 	return wire.DecodeError(b, r.method.ErrorTable())
 }
 
-// settle lets the one-way calls end that are on their way when the host stops, for half of its time.
-func (h *Host) settle(ctx context.Context) {
-	within := settleTime
+// flushOneWay waits for the one-way calls that are on their way when the host stops, for half of ctx's time.
+func (h *Host) flushOneWay(ctx context.Context) {
+	within := flushTime
 	if deadline, ok := ctx.Deadline(); ok {
 		within = time.Until(deadline) / 2
 	}
-	ctx, cancel := context.WithTimeoutCause(ctx, within, errSettled)
+	ctx, cancel := context.WithTimeoutCause(ctx, within, errNotFlushed)
 	defer cancel()
 	h.outbox.Wait(ctx)
-	h.settled.Store(true)
+	h.flushed.Store(true)
 }
 
-// settleTime is for how long Stop waits for one-way calls where its context has no deadline.
-const settleTime = 10 * time.Second
+// flushTime is how long Stop waits for one-way calls if its context has no deadline.
+const flushTime = 10 * time.Second
 
-var errSettled = errors.New("one-way calls are still on their way")
+var errNotFlushed = errors.New("one-way calls are still on their way")
 
-// OneWay is what became of the one-way calls of this silo.
+// OneWay counts what became of the one-way calls of this silo.
 func (h *Host) OneWay() wire.OneWayCounts { return h.outbox.Counts() }

@@ -14,6 +14,11 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
+// A block with a plan names the grains that it will call. Before its function runs, its attempt gets a position in the
+// line of each, by its timestamp. Its calls wait until they are the first in their lines. So planned blocks reach all
+// grains in one order, and do not wound each other. [commit.Lines] has the rules. Plans only save aborts: the ledger
+// validates a planned block like any other.
+
 // Planner is a turn in which a block with a plan is begun.
 type Planner interface {
 	// Away gives the turn up, unless it is given up. Back returns when the turn has come back; an error ends the block. Next
@@ -22,21 +27,21 @@ type Planner interface {
 	Back(ctx context.Context, next commit.Holder) error
 	// PassOwn is Away, if the attempt can pass the turn's grain on to others. It comes before each call that the attempt makes.
 	PassOwn(in *link.Branch, to wire.ID)
-	// Enter asks for places at the turn's grain and at the planned ones. Whatever it returns, the grains that it names
+	// Enter asks for positions in the lines of the turn's grain and of the planned ones. Whatever it returns, the grains that it names
 	// must hear how the attempt ends.
 	Enter(ctx context.Context, by commit.Holder) ([]commit.Participant, link.PlanReply, error)
 	// Await returns when the attempt is the first at the turn's grain, or ctx has ended.
 	Await(ctx context.Context, a commit.Attempt)
 }
 
-// lines hosts commit.Lines. Its lock is taken after that of an activation.
+// lines is commit.Lines with a lock, and with the calls that wait. Its lock is taken after that of a gate.
 type lines struct {
 	mu      sync.Mutex
 	all     commit.Lines
 	waiting map[commit.Place]chan struct{}
 }
 
-// wake lets calls go; mu is held.
+// wake lets the calls go on that have become the first in their lines. mu is held.
 func (l *lines) wake(places []commit.Place) {
 	for _, p := range places {
 		close(l.waiting[p])
@@ -108,9 +113,10 @@ func (h *Host) ServePlan(coordinator string, payload []byte) ([]byte, error) {
 	return h.enterLines(coordinator, r).Append(nil), nil
 }
 
+// enterLines puts an attempt into the lines of its grains on this silo, unless it is over.
 func (h *Host) enterLines(coordinator string, r link.PlanRequest) link.PlanReply {
 	reply := h.lines.enter(r)
-	if !h.presence.plans(r.By.Attempt, coordinator) {
+	if !h.attempts.plans(r.By.Attempt, coordinator) {
 		h.lines.leave(r.By.Attempt)
 	}
 	return reply
@@ -126,7 +132,7 @@ type planner struct {
 
 // Planner implements Opener.
 func (t *turn) Planner(plan []wire.ID) Planner {
-	if t.method == nil || t.activation.anywhere() { // no call may run beside OnActivate, and workers have no state to wait for
+	if t.method == nil || t.activation.isWorker() { // no call may run beside OnActivate, and workers have no state to wait for
 		return nil
 	}
 	return &planner{turn: t, plan: plan}
@@ -140,8 +146,8 @@ func (p *planner) Away() {
 
 func (p *planner) giveUp() {
 	if !p.gave {
-		p.activation.disown(p.turn)
-		p.gave = p.activation.giveUp(p.turn)
+		p.activation.gate.unpin(p.turn)
+		p.gave = p.activation.gate.giveUp(p.turn)
 	}
 }
 
@@ -153,7 +159,7 @@ func (p *planner) PassOwn(in *link.Branch, to wire.ID) {
 		return
 	}
 	defer p.mu.Unlock()
-	if !p.gave && p.activation.passOwn(p.turn, in) {
+	if !p.gave && p.activation.releaseOwnEarly(p.turn, in) {
 		p.giveUp()
 	}
 }
@@ -163,21 +169,21 @@ func (p *planner) Back(ctx context.Context, next commit.Holder) error {
 	defer p.mu.Unlock()
 	a := p.activation
 	if p.gave {
-		a.comeBack(p.turn, next)
+		a.gate.comeBack(p.turn, next)
 	}
 	p.gave = false
-	if err := a.own(ctx, p.turn); err != nil {
+	if err := a.pin(ctx, p.turn); err != nil {
 		return err
 	}
-	return a.goOn(ctx)
+	return a.mayContinue(ctx)
 }
 
 func (p *planner) Await(ctx context.Context, a commit.Attempt) {
 	p.activation.host.lines.await(ctx, commit.Place{Attempt: a, Grain: p.activation.id()})
 }
 
-// share is the steps of a plan that are at one silo.
-type share struct {
+// planPart is the steps of a plan that are at one silo.
+type planPart struct {
 	at    view.Member
 	steps []commit.Step
 	reply link.PlanReply
@@ -185,18 +191,18 @@ type share struct {
 }
 
 func (p *planner) Enter(ctx context.Context, by commit.Holder) (told []commit.Participant, reply link.PlanReply, err error) {
-	p.activation.wake()
-	p.activation.opens(by) // it will wait for the older blocks in the line, so a move must let them in
-	p.activation.rest()
+	p.activation.gate.lock()
+	p.activation.gate.noteBlock(by) // it will wait for the older blocks in the line, so a move must let them in
+	p.activation.gate.unlock()
 	h := p.activation.host
-	shares := h.shares(p.activation.id(), p.plan)
+	shares := h.splitPlan(p.activation.id(), p.plan)
 	if reply = h.enterLines(h.Addr, link.PlanRequest{By: by, Steps: shares[0].steps}); reply.Late || len(shares) == 1 {
 		return nil, reply, nil // the coordinator's silo hears of every end
 	}
 	others := shares[1:]
 	ctx, cancel := context.WithTimeout(ctx, tuning.Get().EnterTime)
 	defer cancel()
-	ask := func(s *share) {
+	ask := func(s *planPart) {
 		var b []byte
 		request := link.PlanRequest{By: by, Steps: s.steps}.Append(make([]byte, 0, 128))
 		if b, s.err = h.Router.Peers.With(link.ServicePlans).Request(ctx, s.at.ID, request); s.err == nil {
@@ -222,19 +228,19 @@ func (p *planner) Enter(ctx context.Context, by commit.Holder) (told []commit.Pa
 	return told, reply, err
 }
 
-// shares divides a plan among silos. The first is this one, with the grain that begins the block.
-func (h *Host) shares(own wire.ID, plan []wire.ID) []share {
-	table := h.newest()
-	shares := append(make([]share, 0, 3), share{steps: []commit.Step{{Grain: own, Calls: 1}}})
+// splitPlan divides a plan among silos. The first part is this silo's, and has the grain that begins the block.
+func (h *Host) splitPlan(own wire.ID, plan []wire.ID) []planPart {
+	table := h.ownership.newest()
+	shares := append(make([]planPart, 0, 3), planPart{steps: []commit.Step{{Grain: own, Calls: 1}}})
 	shares[0].at.ID = h.Self
 	for _, grain := range plan {
 		at, ok := table.OwnerOfSlot(grain.Kind(), h.Slot(grain))
 		if !ok || grain == own {
 			continue
 		}
-		i := slices.IndexFunc(shares, func(s share) bool { return s.at.ID == at.ID })
+		i := slices.IndexFunc(shares, func(s planPart) bool { return s.at.ID == at.ID })
 		if i < 0 {
-			i, shares = len(shares), append(shares, share{at: at})
+			i, shares = len(shares), append(shares, planPart{at: at})
 		}
 		s := &shares[i]
 		if step := slices.IndexFunc(s.steps, func(s commit.Step) bool { return s.Grain == grain }); step >= 0 {

@@ -3,6 +3,7 @@ package host
 import (
 	"context"
 	"errors"
+	"fmt"
 	"sync/atomic"
 	"time"
 
@@ -13,46 +14,46 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// turn is one call at one activation, from its admission to its return. It is the context that the method
-// runs under.
+// turn is one call at one activation, from its admission to its return. It is the context that the method runs under,
+// and the Opener of the blocks that the method begins. Each call allocates one, so its size counts.
 type turn struct {
 	context.Context
 	activation *activation
 	call       commit.CallID
-	from       *turn // the turn in this process that waits for this one
-	chain      []link.Link
+	from       *turn        // the turn in this process that waits for this one
+	chain      []link.Link  // the turns in other processes that do
 	in         *link.Branch // the block that the call is made in
-	root       wire.BlockID // the call from outside that it serves, or in whose course it is
+	root       wire.BlockID // the call from outside that it serves, or that has led to it
 	after      uint32       // attempts of root that were made before
 	unanswered uint32       // how many ids of the caller, up to root, may lack an answer; 0: not known
 	method     wire.Handler
 	opened     atomic.Pointer[link.Branch] // the block that is open in this turn
 
-	own     atomic.Pointer[cancellable]             // made when somebody asks for Done
-	attempt atomic.Pointer[context.CancelCauseFunc] // ends a context that is not below own; see Below
-	kept    atomic.Int32                            // by methods that go on in it when its call has been answered
-	done    marks
+	ownContext atomic.Pointer[cancellable]             // made when somebody asks for Done
+	attempt    atomic.Pointer[context.CancelCauseFunc] // ends a context that is not below ownContext; see Below
+	kept       atomic.Int32                            // by methods that go on in it when its call has been answered
+	marks      marks
 
-	looked time.Duration // when the reply was let go, by the host's clock; 0: it was not
-	traits trait
-	state  state  // guarded by activation.mu
-	out    uint16 // calls for which it was given up and that are under way; guarded as well
-	began  stamp  // 0: not yet; guarded as well
+	repliedAt time.Duration // when mayReply was asked, by the clock of leases; 0: it was not
+	traits    trait
+	state     turnState // guarded by the gate
+	callsOut  uint16    // calls for which it was given up and that are under way; guarded as well
+	began     stamp     // 0: not yet; guarded as well
 }
 
-// marks are what has happened in a turn, and does not change back.
+// marks note what has happened in a turn. Any goroutine may read them.
 type marks struct{ bits atomic.Uint32 }
 
 const (
-	isOver     uint32 = 1 << iota
-	isRooted          // a block has taken root
-	isSound           // the method has returned nil in a block, and the block is not known to fail
-	isOneBlock        // see runsOneBlock
-	isEarly           // it is given up by giveUpEarly. This mark alone changes back
-	hasBlock          // that block has begun
-	hadBlock          // and it has ended
-	doesMore          // see checkOneBlock
-	isWaiting         // its block has waited for the lane or for its commit, and has kept the turn
+	isOver       uint32 = 1 << iota
+	rootTaken           // no further block gets the id of root
+	succeeded           // the method has returned nil in a block, and the block is not known to fail
+	isOneBlock          // see runsOneBlock
+	givenUpEarly        // it is given up by giveUpEarly. Only this mark is ever cleared
+	blockBegan          // that block has begun
+	blockEnded          // and it has ended
+	exceedsBlock        // see checkOneBlock
+	isWaiting           // its block has waited for serial execution or for its commit, and has kept the turn
 )
 
 func (m *marks) has(mark uint32) bool { return m.bits.Load()&mark != 0 }
@@ -69,22 +70,22 @@ type trait uint8
 const (
 	readOnly trait = 1 << iota
 	reentrant
-	leaving  // it is no method's but OnDeactivate's, and has not the grain's turn
-	ticking  // it is a timer's: the grain is not used by that
-	passedOn // root is the call that another turn serves
-	unasked  // it activates the grain, for whoever calls: it has no origin
+	inOnDeactivate // it runs OnDeactivate, and has not passed the turnstile
+	housekeeping   // it is a timer's, or runs without the grain: an idle grain stays idle
+	indirect       // root is the call that another turn serves
+	activating     // it activates the grain, for whoever calls: it has no origin
 )
 
-// state is how a turn has the turn of its grain.
-type state uint8
+// turnState is how a turn has the turn of its grain.
+type turnState uint8
 
 const (
-	sharing state = 1 << iota // together with others
-	nested                    // inside of one that waits for it
-	closed                    // it is not given up: a block is open in it, or about to be
-	away                      // it was given up for a call
-	coming                    // somebody waits until it is back
-	left                      // it is over
+	sharing   turnState = 1 << iota // together with others
+	nested                          // inside of one that waits for it
+	pinned                          // it is not given up: a block is open in it, or about to be
+	givenUp                         // it was given up for a call
+	returning                       // somebody waits until it is back
+	exited                          // it is over
 )
 
 // cancellable is a turn's own context, below its caller's.
@@ -99,16 +100,16 @@ var errTurnOver = errors.New("the turn is over")
 
 // cancellable returns the turn's own context. Most turns never ask for it, and do not pay for one.
 func (t *turn) cancellable() *cancellable {
-	if own := t.own.Load(); own != nil {
+	if own := t.ownContext.Load(); own != nil {
 		return own
 	}
 	own := &cancellable{}
 	own.Context, own.cancel = context.WithCancelCause(t.Context)
-	if !t.own.CompareAndSwap(nil, own) {
+	if !t.ownContext.CompareAndSwap(nil, own) {
 		own.cancel(nil)
-		return t.own.Load()
+		return t.ownContext.Load()
 	}
-	if t.done.has(isOver) {
+	if t.marks.has(isOver) {
 		own.cancel(errTurnOver)
 	}
 	return own
@@ -119,10 +120,10 @@ func (t *turn) Done() <-chan struct{} { return t.cancellable().Done() }
 
 // Err says whether Done is closed.
 func (t *turn) Err() error {
-	if own := t.own.Load(); own != nil {
+	if own := t.ownContext.Load(); own != nil {
 		return own.Err()
 	}
-	if t.done.has(isOver) {
+	if t.marks.has(isOver) {
 		return context.Canceled
 	}
 	return t.Context.Err()
@@ -130,17 +131,17 @@ func (t *turn) Err() error {
 
 // finish ends the turn's own context.
 func (t *turn) finish() {
-	t.done.set(isOver)
-	if own := t.own.Load(); own != nil {
+	t.marks.set(isOver)
+	if own := t.ownContext.Load(); own != nil {
 		own.cancel(errTurnOver)
 	}
 	t.stopAttempt(errTurnOver)
 }
 
-// Below implements Opener. A context below the turn would require the turn's own, and each costs a map and a channel. So the
-// attempt's is below the caller's, and the turn ends it directly.
+// Below implements Opener. A context below the turn would require the turn's own, and each costs a map and a channel.
+// So the attempt's is below the caller's, and the turn ends it directly.
 func (t *turn) Below(ctx context.Context) (context.Context, context.CancelCauseFunc) {
-	if own, _ := ctx.(*turn); own != t || t.own.Load() != nil {
+	if own, _ := ctx.(*turn); own != t || t.ownContext.Load() != nil {
 		return context.WithCancelCause(ctx)
 	}
 	var above context.Context = uncancelled{t}
@@ -151,7 +152,7 @@ func (t *turn) Below(ctx context.Context) (context.Context, context.CancelCauseF
 	t.attempt.Store(&stop)
 	if err := t.isLost(); err != nil {
 		stop(err)
-	} else if t.done.has(isOver) {
+	} else if t.marks.has(isOver) {
 		stop(errTurnOver)
 	}
 	return inside, stop
@@ -163,7 +164,7 @@ func (t *turn) stopAttempt(why error) {
 	}
 }
 
-// uncancelled has the values of a turn, and ends with the turn's caller alone.
+// uncancelled has the values of a turn, but ends only when the context of the turn's caller does.
 type uncancelled struct{ *turn }
 
 func (u uncancelled) Done() <-chan struct{} { return u.Context.Done() }
@@ -184,7 +185,7 @@ type turnKey struct{}
 
 // Value finds the turn itself, and the grain whose turn it is.
 func (t *turn) Value(key any) any {
-	if own := t.own.Load(); own != nil {
+	if own := t.ownContext.Load(); own != nil {
 		return t.value(key, own) // context.Cause and contexts below look for the one that is cancelled
 	}
 	return t.value(key, t.Context)
@@ -201,16 +202,16 @@ func (t *turn) value(key any, above context.Context) any {
 	case wire.StreamKey, wire.ConsistencyKey:
 		return nil
 	case wire.OriginKey:
-		return t.came(above)
+		return t.callValues(above)
 	case wire.ValuesKey:
-		return t.came(above).Onward()
+		return t.callValues(above).Onward()
 	}
 	return above.Value(key)
 }
 
-// came returns the values of the call that t serves.
-func (t *turn) came(above context.Context) *wire.Values {
-	if t.traits&unasked != 0 {
+// callValues returns the values of the call that t serves.
+func (t *turn) callValues(above context.Context) *wire.Values {
+	if t.traits&activating != 0 {
 		return wire.ValuesOf(above).From(wire.Origin{})
 	}
 	return wire.ValuesOf(above)
@@ -221,7 +222,7 @@ func turnOf(ctx context.Context) *turn {
 	return t
 }
 
-// block is the block whose calls may come back into this turn.
+// block returns the block whose calls may come back into this turn.
 func (t *turn) block() (id commit.ID, ok bool) {
 	b := t.opened.Load()
 	if b == nil {
@@ -233,7 +234,7 @@ func (t *turn) block() (id commit.ID, ok bool) {
 	return b.Holder.Attempt.ID, true
 }
 
-// links is the chain that a call made from t in block in takes along, t last.
+// links returns the chain of waiting turns for a call that t makes in the block in. The last link is t.
 func (t *turn) links(in *link.Branch) []link.Link {
 	if t == nil {
 		return nil
@@ -257,7 +258,7 @@ func (t *turn) isOf(in *link.Branch) bool {
 	return in != nil && t.in != nil && t.in.Holder.Attempt.ID == in.Holder.Attempt.ID
 }
 
-// link is t for a call that it waits for, made in block in.
+// link describes t to a call that it waits for, and that is made in the block in.
 func (t *turn) link(in *link.Branch) link.Link {
 	id, ok := t.block()
 	return link.Link{Grain: t.activation.id(), Call: t.call, InBlock: ok && in != nil && id == in.Holder.Attempt.ID}
@@ -268,15 +269,16 @@ func (t *turn) Root() Root {
 	if t.root.IsZero() || t.in != nil {
 		return Root{ReadOnly: t.traits&readOnly != 0}
 	}
-	r := Root{ID: t.root, Own: t.traits&passedOn == 0 && !t.done.set(isRooted), After: t.after, ReadOnly: t.traits&readOnly != 0}
+	r := Root{ID: t.root, Own: t.traits&indirect == 0 && !t.marks.set(rootTaken), After: t.after, ReadOnly: t.traits&readOnly != 0}
 	if t.unanswered > 0 {
 		r.Answered = t.root.Seq - uint64(t.unanswered)
 	}
 	return r
 }
 
-// course is the call from outside in whose course one is that t makes; see [link.CallRequest.Within].
-func (t *turn) course(in *link.Branch) commit.Attempt {
+// rootAttempt returns the call from outside that leads to a call which t makes outside of blocks; see
+// [link.CallRequest.Within].
+func (t *turn) rootAttempt(in *link.Branch) commit.Attempt {
 	if t == nil || t.in != nil || in != nil || t.root.IsZero() {
 		return commit.Attempt{}
 	}
@@ -295,43 +297,43 @@ func (t *turn) Open(b *link.Branch) {
 	}
 	late := mutations.Compiled && a.host.faults.expectLate != nil
 	if !late { // before it holds the turn: from then on it may be wounded, by a call on another goroutine
-		a.host.presence.expect(b.Holder.Attempt, b.Coordinator)
+		a.host.attempts.expect(b.Holder.Attempt, b.Coordinator)
 	}
-	a.wake()
-	a.opens(b.Holder)
-	signals := a.signal(a.turnstile.OpenBlock(t.call, holder(b, true)))
-	a.rest()
+	wounds := a.gate.openBlock(t.call, b)
 	if late {
 		a.host.faults.expectLate()
-		a.host.presence.expect(b.Holder.Attempt, b.Coordinator)
+		a.host.attempts.expect(b.Holder.Attempt, b.Coordinator)
 	}
-	a.act(signals)
+	a.gate.wound(wounds)
 }
 
-// without is the same turn for what is not the call that it serves.
-func (t *turn) without() *turn {
-	return &turn{Context: t, activation: t.activation, call: t.call, from: t.from, chain: t.chain, in: t.in, traits: unasked}
+// forActivation returns a turn below t for activating the grain. It has the place of t at the gate, but not the id or
+// origin of its call.
+func (t *turn) forActivation() *turn {
+	return &turn{Context: t, activation: t.activation, call: t.call, from: t.from, chain: t.chain, in: t.in, traits: activating}
 }
 
 // Close implements Opener.
 func (t *turn) Close(b *link.Branch) {
 	t.opened.CompareAndSwap(b, nil)
-	a := t.activation
-	a.wake()
-	a.turnstile.CloseBlock(t.call)
-	a.rest()
+	t.activation.gate.closeBlock(t.call)
 }
 
 // Yield implements Opener.
 func (t *turn) Yield(next commit.Holder) error {
 	t.opened.Store(nil)
-	if t.done.has(isEarly) {
-		if err := t.activation.own(t, t); err != nil {
+	if t.marks.has(givenUpEarly) {
+		if err := t.activation.pin(t, t); err != nil {
 			return err
 		}
 	}
-	if err := t.activation.yield(t.call, next); err != nil {
-		return err
+	if !t.activation.gate.yield(t.call, next) {
+		return noRetry(t.activation.id())
 	}
-	return t.activation.goOn(t)
+	return t.activation.mayContinue(t)
+}
+
+// noRetry ends a block that must not have another attempt: see gate.mayRetry.
+func noRetry(grain wire.ID) error {
+	return fmt.Errorf("%s ends: call anew: %w", grain, wire.ErrAborted)
 }

@@ -1,0 +1,367 @@
+package host
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/txn/commit"
+)
+
+// attemptTable knows the attempts of atomic blocks that have come to this silo, until their outcome is known. It
+// records what each has read and written at each activation, and takes the coordinator's notices to those activations.
+// Its lock is never held while another is taken.
+type attemptTable struct {
+	config *Config
+	faults *faults
+	table  *table // numbers the visits
+	lines  *lines
+	epoch  uint64 // sets the numbers of visits here apart from those of all other hosts
+
+	mu       sync.Mutex
+	attempts map[commit.Attempt]*attempt
+	// over has the addresses of the coordinators of the last attempts that were aborted. A call may arrive after the news
+	// of its attempt's end, and must not take what nobody would release.
+	over        link.Ended[string]
+	closed      bool // the host has ended: no attempt is let in
+	cachedBytes int  // what snapshot reads take of cacheBytes
+
+	spare []*attempt // cleared, and used again while they are in the processor's caches
+}
+
+// maxSpareAttempts bounds attemptTable.spare.
+const maxSpareAttempts = 256
+
+// attempt is what this silo knows of one attempt.
+type attempt struct {
+	coordinator string
+	visits      []*visit
+	first       visit // room for the first of them
+	room        [2]*visit
+	planned     bool // it may stand in lines
+	submitted   bool
+	wounded     bool      // an older block needs what it holds here
+	asked       bool      // a question about it is on its way to its coordinator
+	heard       time.Time // when it, or its coordinator, gave the last sign of life
+	missed      int       // so many questions since then were not answered
+
+	snapshot *snapshotReads // nil unless it has read without a lock
+}
+
+// visit is what one attempt did at one activation.
+type visit struct {
+	at       *activation
+	record   commit.Record
+	reported bool
+}
+
+// expect notes an attempt that may be wounded here though it has visited no grain.
+func (p *attemptTable) expect(a commit.Attempt, coordinator string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.get(a, coordinator)
+}
+
+// plans notes an attempt that stands in lines. It returns false if the attempt is over.
+func (p *attemptTable) plans(a commit.Attempt, coordinator string) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.isOver(a, coordinator) || p.closed {
+		return false
+	}
+	p.get(a, coordinator).planned = true
+	return true
+}
+
+func (p *attemptTable) isOver(a commit.Attempt, coordinator string) bool {
+	by, over := p.over.Get(a)
+	return over && by == coordinator
+}
+
+// get returns the entry of an attempt, which it adds if there is none. p.mu is held.
+func (p *attemptTable) get(a commit.Attempt, coordinator string) *attempt {
+	at := p.attempts[a]
+	if at == nil {
+		if last := len(p.spare) - 1; last >= 0 {
+			at, p.spare = p.spare[last], p.spare[:last]
+		} else {
+			at = new(attempt)
+		}
+		at.coordinator, at.heard, at.visits = coordinator, time.Now(), at.room[:0]
+		p.attempts[a] = at
+	}
+	return at
+}
+
+// join notes that an attempt is about to run at an activation, or to wait for it. It returns errOver if the attempt
+// must not.
+func (p *attemptTable) join(a commit.Attempt, coordinator string, at *activation) error {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.isOver(a, coordinator) && !p.faults.admitLate.On() || p.closed {
+		return errOver
+	}
+	t := p.attempts[a]
+	if t == nil {
+		t = p.get(a, coordinator)
+	} else if coordinator != p.config.Addr {
+		t.heard, t.missed = time.Now(), 0
+	}
+	p.visit(t, at)
+	return nil
+}
+
+// Over notes that the coordinator at that address has aborted an attempt.
+func (h *Host) Over(coordinator string, a commit.Attempt) { h.attempts.noteOver(coordinator, a) }
+
+func (p *attemptTable) noteOver(coordinator string, a commit.Attempt) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if _, known := p.over.Get(a); !known {
+		p.over.Put(a, coordinator)
+	}
+}
+
+// age forgets old aborts, and the values of snapshot reads that have expired.
+func (p *attemptTable) age() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.over.Age()
+	now := time.Now()
+	for _, t := range p.attempts {
+		p.evict(t, func(v commit.Loaded) bool { return !now.Before(v.Until) })
+	}
+}
+
+// visit returns the attempt's visit of an activation, which it adds if there is none. p.mu is held.
+func (p *attemptTable) visit(t *attempt, at *activation) *visit {
+	for _, v := range t.visits {
+		if v.at == at {
+			return v
+		}
+	}
+	// If an attempt was taken for lost and comes back, what it did here before is forgotten. Its coordinator sees that,
+	// because the visit has another number.
+	number := p.epoch
+	if !p.faults.oneStay.On() {
+		number += uint64(p.table.number(at.shard))
+		p.table.shards[at.shard].visits.Add(1)
+	}
+	v := &t.first
+	if len(t.visits) > 0 {
+		v = new(visit)
+	}
+	*v = visit{at: at, record: commit.Record{Participant: commit.Participant{Node: p.config.Addr, Grain: at.participant(number), Activation: number}}}
+	t.visits = append(t.visits, v)
+	return v
+}
+
+var (
+	// errOver: what an attempt does here counts no more, and what it did here before may be lost.
+	errOver = fmt.Errorf("the atomic block's attempt is over here: %w", wire.ErrAborted)
+	// errTwoVersions: the attempt has seen another version of the state, and may have computed something from it.
+	errTwoVersions = fmt.Errorf("the state has changed under the atomic block: %w", wire.ErrAborted)
+)
+
+// change changes the record of an attempt. It returns errOver if the attempt has ended meanwhile.
+func (p *attemptTable) change(a commit.Attempt, at *activation, do func(*commit.Record) error) error {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	t := p.attempts[a]
+	if t == nil {
+		return errOver
+	}
+	v := p.visit(t, at)
+	v.record.Revision++
+	return do(&v.record)
+}
+
+// read notes which version of a state the attempt sees. It may see only one, because the ledger validates only one.
+func (p *attemptTable) read(a commit.Attempt, at *activation, r commit.Read) error {
+	return p.change(a, at, func(rec *commit.Record) error {
+		for _, had := range rec.Reads {
+			switch {
+			case had.Key != r.Key:
+			case had.Version == r.Version || p.faults.readTwice.On():
+				return nil
+			default:
+				return errTwoVersions
+			}
+		}
+		rec.Reads = append(rec.Reads[:len(rec.Reads):len(rec.Reads)], r)
+		return nil
+	})
+}
+
+// wrote notes the attempt's new value of a state.
+func (p *attemptTable) wrote(a commit.Attempt, at *activation, w commit.Write) error {
+	return p.change(a, at, func(rec *commit.Record) error {
+		writes := append([]commit.Write(nil), rec.Writes...) // records that were passed on are not changed
+		for i := range writes {
+			if writes[i].Key == w.Key {
+				writes[i] = w
+				rec.Writes = writes
+				return nil
+			}
+		}
+		rec.Writes = append(writes, w)
+		return nil
+	})
+}
+
+// operated notes an operation of the attempt on a variable.
+func (p *attemptTable) operated(a commit.Attempt, at *activation, o commit.Operation) error {
+	return p.change(a, at, func(rec *commit.Record) error {
+		rec.Ops = append(rec.Ops[:len(rec.Ops):len(rec.Ops)], o)
+		return nil
+	})
+}
+
+// record returns what the attempt did at the activation so far, for its block.
+func (p *attemptTable) record(a commit.Attempt, at *activation) (commit.Record, bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if t := p.attempts[a]; t != nil {
+		for _, v := range t.visits {
+			if v.at == at {
+				v.reported = true
+				return v.record, true
+			}
+		}
+	}
+	return commit.Record{}, false
+}
+
+// wound asks the coordinator of an attempt to stop it. The attemptMonitor repeats that while the attempt is here.
+func (p *attemptTable) wound(a commit.Attempt) {
+	p.mu.Lock()
+	t := p.attempts[a]
+	if t == nil {
+		p.mu.Unlock()
+		return
+	}
+	t.wounded = true
+	coordinator := t.coordinator
+	p.mu.Unlock()
+	p.config.Blocks.Wound(coordinator, a)
+}
+
+// Coordinates says whether the coordinator of an attempt that is here is at addr.
+func (h *Host) Coordinates(addr string, a commit.Attempt) bool {
+	return h.attempts.coordinates(addr, a)
+}
+
+func (p *attemptTable) coordinates(addr string, a commit.Attempt) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	t := p.attempts[a]
+	return t != nil && t.coordinator == addr
+}
+
+// Tell takes a coordinator's notice about an attempt. A notice may come more than once.
+func (h *Host) Tell(n link.Notice) { h.attempts.tell(n) }
+
+func (p *attemptTable) tell(n link.Notice) {
+	p.mu.Lock()
+	t := p.attempts[n.Attempt]
+	if t == nil {
+		p.mu.Unlock()
+		return
+	}
+	applies, over := true, false
+	switch n.Kind {
+	case link.NoticeCommitted, link.NoticeAborted, link.NoticeLost:
+		delete(p.attempts, n.Attempt)
+		p.evict(t, func(commit.Loaded) bool { return true })
+		over = true
+	default:
+		t.heard, t.missed = time.Now(), 0
+		applies = n.Kind == link.NoticeSubmitted && !t.submitted
+		t.submitted = t.submitted || applies
+	}
+	leaves := t.planned && (applies || n.Kind == link.NoticeUnplanned)
+	t.planned = t.planned && !leaves
+	visited := make([]*activation, 0, 8)
+	var reads []commit.Read
+	for _, v := range t.visits {
+		visited = append(visited, v.at)
+		if len(n.Stale) > 0 {
+			reads = append(reads, v.record.Reads...)
+		}
+	}
+	if over && len(p.spare) < maxSpareAttempts { // nobody uses an attempt without p.mu
+		*t = attempt{}
+		p.spare = append(p.spare, t)
+	}
+	p.mu.Unlock()
+	forgo := false
+	for i := 0; i < len(visited) && applies; i++ {
+		forgo = visited[i].states.applyNotice(&visited[i].gate, n, reads) || forgo
+	}
+	if leaves {
+		p.lines.leave(n.Attempt)
+	}
+	if forgo {
+		p.config.Blocks.Forgo(n.Attempt)
+	}
+}
+
+// close ends all attempts when the host has ended. No notice of them will come any more, and turns wait for what they hold.
+func (p *attemptTable) close() {
+	p.mu.Lock()
+	p.closed = true
+	all := slices.Collect(maps.Keys(p.attempts))
+	p.mu.Unlock()
+	for _, a := range all {
+		p.tell(link.Notice{Kind: link.NoticeLost, Attempt: a})
+	}
+}
+
+// overdue returns the attempts of which nothing was heard since that time and that are to be asked about, those whose
+// coordinators have not answered, and those that were wounded and are still here: the notice may have been lost. Each
+// comes with the address of its coordinator.
+func (p *attemptTable) overdue(since time.Time) (silent, missed, wounded map[commit.Attempt]string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	silent, missed, wounded = map[commit.Attempt]string{}, map[commit.Attempt]string{}, map[commit.Attempt]string{}
+	for a, t := range p.attempts {
+		if t.wounded {
+			wounded[a] = t.coordinator
+		}
+		if t.missed > 0 {
+			missed[a] = t.coordinator
+		}
+		if t.heard.Before(since) && !t.asked {
+			t.asked = true
+			silent[a] = t.coordinator
+		}
+	}
+	return silent, missed, wounded
+}
+
+// answered notes whether the coordinator has answered a question about an attempt.
+func (p *attemptTable) answered(a commit.Attempt, ok bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if t := p.attempts[a]; t != nil {
+		t.asked = false
+		if !ok {
+			t.missed++
+		}
+	}
+}
+
+// silence returns for how long nothing was heard of an attempt or its coordinator, and how many questions were not
+// answered meanwhile.
+func (p *attemptTable) silence(a commit.Attempt) (silent time.Duration, missed int) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if t := p.attempts[a]; t != nil {
+		return time.Since(t.heard), t.missed
+	}
+	return 0, 0
+}
