@@ -16,7 +16,7 @@ import (
 const module = "github.com/martinelli-go/martinelli/"
 
 // house lists the packages from the ground floor up: a package may import those before it in the list,
-// and no others of the module. docs/internals.md says what each is for.
+// and no others of the module. The comment of each says what it is for.
 var house = []struct {
 	path string
 	not  []string // packages before it that it must not reach, directly or otherwise
@@ -358,7 +358,7 @@ func TestImportsPointDown(t *testing.T) {
 	}
 	for path := range packages {
 		if !strings.Contains(path, "testdata") {
-			require.Contains(t, stands, path, "a package that the table of this test does not name: give it its place there and in docs/internals.md")
+			require.Contains(t, stands, path, "a package that the table of this test does not name: add it there")
 		}
 	}
 	for i, p := range house {

@@ -86,6 +86,21 @@ func manual(t *testing.T) []page {
 	return pages
 }
 
+// allPages is the manual with the other pages, whose code is not run.
+func allPages(t *testing.T) []page {
+	t.Helper()
+	pages := manual(t)
+	for _, path := range []string{
+		"CHANGELOG.md", "CONTRIBUTING.md", "samples/wine/README.md",
+		"integration/README.md", "integration/bench/README.md", "integration/experiments/README.md", "cluster/web/README.md",
+	} {
+		text, err := os.ReadFile("../../" + path)
+		require.NoError(t, err)
+		pages = append(pages, page{path: path, text: string(text)})
+	}
+	return pages
+}
+
 // imports are the packages that code of the manual uses without saying so.
 var imports = func() map[string]string {
 	all := map[string]string{"rand": "math/rand/v2"}
@@ -247,13 +262,7 @@ func TestFormOfTheManual(t *testing.T) {
 		}
 		return all
 	}
-	pages := manual(t)
-	for _, path := range []string{"CHANGELOG.md", "CONTRIBUTING.md", "samples/wine/README.md"} {
-		text, err := os.ReadFile("../../" + path)
-		require.NoError(t, err)
-		pages = append(pages, page{path: path, text: string(text)})
-	}
-	for _, p := range pages {
+	for _, p := range allPages(t) {
 		bound := 400
 		if p.path == "README.md" {
 			bound = 150
@@ -277,6 +286,25 @@ func TestFormOfTheManual(t *testing.T) {
 			}
 		}
 	}
+}
+
+// The manual stays short enough to be read.
+func TestSizeOfTheManual(t *testing.T) {
+	t.Parallel()
+	pages, words, terms := 0, 0, 0
+	for _, p := range manual(t) {
+		if p.path == "README.md" {
+			continue
+		}
+		pages, words = pages+1, words+len(strings.Fields(p.text))
+		if p.path == "docs/glossary.md" {
+			terms = strings.Count(p.text, "**") / 2
+		}
+	}
+	require.LessOrEqual(t, pages, 36)
+	require.LessOrEqual(t, words, 75_000)
+	require.NotZero(t, terms)
+	require.LessOrEqual(t, terms, 45)
 }
 
 // asFile returns a file that stands for a directory, if path is one.
@@ -311,7 +339,7 @@ func TestNamedTestsExist(t *testing.T) {
 		}
 		return err
 	}))
-	for _, p := range manual(t) {
+	for _, p := range allPages(t) {
 		for _, found := range regexp.MustCompile("`(Test\\w+)`").FindAllStringSubmatch(p.text, -1) {
 			require.True(t, there[found[1]], "%s names %s", p.path, found[1])
 		}

@@ -1,5 +1,4 @@
 import type { Json } from "./codec.js";
-import type { Splice } from "./sequences.js";
 
 /** A request as the WebSocket carries it. Over HTTP its fields become the path, the query and the body. */
 export interface Request {
@@ -21,6 +20,9 @@ export interface Request {
   /** Chooses the route of a read over HTTP. It is never sent. */
   isView?: boolean;
 }
+
+/** Replaces `remove` UTF-16 units or elements, from `at` on. */
+export type Splice<V> = { at: number; remove: number; insert: V };
 
 /** One message of a subscription. */
 export interface Update {

@@ -1,9 +1,9 @@
 // Texts and lists as plain variables. Editors use "@martinelli/client/editing", so that other pages do not carry a replica.
 import { array, type Codec, type Json, string } from "./codec.js";
+import type { Splice } from "./protocol.js";
 import { readOnly, remembering, type VariableRef } from "./variables.js";
 
-/** Replaces `remove` UTF-16 units or elements, from `at` on. */
-export type Splice<V> = { at: number; remove: number; insert: V };
+export type { Splice };
 
 /** Changes a text at the positions that it has when the write arrives. Open the text if others edit it too. */
 export interface TextWriter {

@@ -1,8 +1,7 @@
 import type { Json } from "./codec.js";
 import type { MartinelliError } from "./errors.js";
-import type { Change, Target } from "./protocol.js";
+import type { Change, Splice, Target } from "./protocol.js";
 import type { CallOptions, Policy } from "./retry.js";
-import type { Splice } from "./sequences.js";
 
 export type { Change, Target };
 
