@@ -81,6 +81,17 @@
 // Synchronization of State-based CRDTs" (Enes, Almeida, Baquero, Leitão, ICDE 2019), the latter for novelty
 // as the join of the irreducible parts that a state lacks.
 //
+// # Reasons
+//
+// [Lattice] has no mutators and no codecs. What a change means is the type's business. Codecs depend on the types of
+// elements, so they stand beside the type, in a [Codec].
+//
+// The parts of a composition keep a causal context each. One context for the whole would change the encoding, which silos
+// of the last release read, and would lose data in programs that use a [Minter] for each part.
+//
+// An edit of a text or a list is a delta, whose characters its writer names. Names that a replica translates would break
+// runs, swap siblings and invalidate cursors. An editor can also build on an edit that has no answer yet.
+//
 // # Known wrong turns
 //
 // Each mistake was seen in a released system. The tests named here fail if this package makes it. Tests whose names

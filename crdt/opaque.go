@@ -21,6 +21,9 @@ import (
 //
 // A digest contains the opaque parts. A build that has the field answers with one summary, which replaces them. The summary
 // has the hash of the field, so both builds have the same hash from then on.
+//
+// Silos list the fields of such structs in the membership, and the ledger takes a change of one only when all silos have
+// it.
 
 const (
 	// opaqueField is the number under which states and digests have their opaque parts.

@@ -8,11 +8,12 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// Origin says who has begun a request. Only silos set it. Its fields:
+// Origin says who has begun a request. Only silos set it, and clients at their port that may commit atomic blocks. Its
+// fields:
 //
 //	Principal string // of the client or device; "" if it has none
 //	Client    bool   // a client or a device has begun it, and not a silo
-//	Session   bool   // that one is connected through Silo.Edges, and not at the silos' own port
+//	Session   bool   // that one is connected through Silo.Edges or Silo.API, and not at the silos' own port
 //	Direct    bool   // it has made this call itself: no grain stands between
 type Origin = wire.Origin
 
@@ -22,6 +23,9 @@ type Origin = wire.Origin
 // Calls that a grain makes with that context keep the origin, without Direct. A durable call has the origin that it was
 // stored with, a saga's step that of Start, and an event that of Publish. Reminders, timers, OnActivate and a silo's own code
 // have the zero Origin. So has all that has passed through a grain on a silo of a release without OriginOf.
+//
+// A dead letter keeps the origin of its durable call. A process has the zero Origin, and so has a reminder that a client has
+// set.
 func OriginOf(ctx context.Context) Origin { return wire.OriginOf(ctx) }
 
 type hookCaller = wire.AtCaller

@@ -31,6 +31,8 @@ type Folded[S, E any] interface{ Fold(event E) S }
 // The silo loads the state before the grain's first turn, from a snapshot and the events after it. It is kept where
 // [State] is, by the same rules. E and S must be types that grainc can encode. Embed [Unknown] in structs of both: they
 // are kept for long. If Fold or S changes, each grain folds its events again when it is next activated.
+// It then saves a new snapshot. A long journal saves one every 64 segments, so a call that times out loses little of
+// that work.
 type Journal[S Folded[S, E], E any] struct {
 	//lint:ignore U1000 staticcheck does not see that a generic alias is used by being embedded
 	journal[S, E]

@@ -135,4 +135,21 @@
 // # Sagas
 //
 // Work that calls other systems or takes days does not fit a block. Declare a [Saga] for it.
+//
+// # How sagas run
+//
+// A run is a grain of the kind saga:NAME. Its one [State] holds position, data and signals (saga_record.go). Each block
+// that changes when the run has something to do also sets the run's reminder. The reminder's method makes steps until the
+// run rests (saga_drive.go). The reminder stays until that method has returned nil, so after a death the next holder of
+// the slot calls it again.
+//
+// A Step runs in the block that advances the position. A Call runs outside of the turn, and its compensation is recorded
+// before its first try. So a call that was begun is always compensated, also after a final error: a silo may die between
+// a try and its record, and no try is known to be the first. Each block first checks that the run is still where the turn
+// saw it. Start expects a new id, so its first attempt loads nothing. If the run exists, the ledger refuses that attempt.
+//
+// The ledgers keep ordered lists of runs (saga_stored.go). Finished runs are listed by their end, with their status.
+// Unfinished ones are listed by their start, in one list for each class. A class is what decides whether a run is stuck:
+// its version, its call, its compensations, and whether five tries have failed. List merges the classes of a selection,
+// from all ledgers.
 package txn

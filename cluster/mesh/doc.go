@@ -86,4 +86,15 @@
 //
 // The simulator of the state machine checks each variable against the history of writes, under loss, partitions,
 // crashes, old copies, and changing links and interests. The command make test-mesh runs 1,500 histories.
+//
+// # Reasons
+//
+// A mesh synchronises by batches over one spanning tree. Lasp's scenario at 1,024 nodes has 188.6 million deliveries, and
+// 1 GB leaves 5.3 bytes for each. A broadcast for each change takes more. The price is up to a period of delay at each
+// hop.
+//
+// It routes by interest over that tree, and makes no overlay group for each interest, because prefixes overlap and each
+// such group costs six links. The price is that nodes between others forward.
+//
+// It does not use package replica, which numbers and acknowledges each delta, and must know who shares a variable.
 package mesh

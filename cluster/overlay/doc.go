@@ -17,6 +17,9 @@
 // carry announcements of ids, which are repeated until they are acknowledged. A node that lacks an announced
 // broadcast grafts: it asks for the payload, and makes that link its eager one.
 //
+// In one shared tree a path could be twice the depth, and concurrent senders would prune it apart. The price of
+// separate trees is memory for each active sender on each node.
+//
 // Unlike in the paper, links begin lazy. The first broadcast of a sender is announced at once and grafted
 // hop by hop. That takes three delays for each hop, but sends no payload twice.
 //

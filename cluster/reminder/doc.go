@@ -8,6 +8,63 @@
 //
 // When a grain has no reminder and no call left, the ledger drops their record.
 //
+// # A try
+//
+// The reminders and durable calls of a grain are one transactional state. The silo that holds the grain has a queue for
+// each method. Others change that state by a call. If a method has had the turn for a second, a second activation with
+// this state alone serves that call, and the ledger refuses the block of whichever has an old version.
+//
+// In the turn, before the method, the host checks that the work is still wanted: by the activation's own copy of the
+// state, or else by a read that the leader confirms (kept.go). A silo remembers the last 4,096 durable calls that have
+// succeeded there, and does not run them again. Finished work leaves the state with the grain's next change of it.
+// Otherwise a sweep removes it: by a call, or by compare-and-swap if the grain is not in memory or does not answer within
+// five seconds. Work that is out of tries is first written as a dead letter, and then swept.
+//
+// # Lists
+//
+// The ledger keeps three ordered lists for each method:
+//
+//   - Single ticks, by the second in which they are due. Each silo reads up to a minute ahead, and loads those of its
+//     slots. It pauses while 16,384 of them wait for their first call. A change of the membership makes it read that
+//     minute again, and all that is overdue (horizon.go).
+//   - Durable calls, by the second in which they were stored, or to which they were postponed. They are read the same
+//     way, but not ahead. While the silo pauses, new calls stay in the ledger too. A postponed call goes back there for
+//     five minutes at most, with one write for each grain (postpone.go).
+//   - Reminders that recur, by period and phase, or by the hash of the crontab. They are read in rounds.
+//
+// # Rounds
+//
+// Only the first tick of a recurring reminder writes a state. About twice a minute, a round goes through its list, loads
+// the ticks of the next minute, and jumps over the other phases and crontabs (round.go). Rounds get shorter and more
+// frequent if over 16,384 ticks fall within one. After a start or a change of the membership, the first round reads the
+// whole list. It compares each row with the progress of its slot, and loads only what is overdue. A progress has:
+//
+//   - A time. All ticks up to then were delivered.
+//   - Claims. A late round has delivered the ticks before a position in its list. Earlier releases skip claims, and
+//     repeat those ticks.
+//   - For both, when the writer last caught up with the leader. They hold only for reminders that were set 10 seconds
+//     before that, so a replica may lag for any time.
+//   - Exceptions: reminders of which the rest is not true.
+//
+// A reminder leaves memory when it needs no exception, and its next tick is more than a minute away.
+//
+// A block may commit after the progress has passed the first ticks of its reminder. So it stores the reminder as
+// unconfirmed, and only an exception speaks for such a reminder. After the first tick the holder confirms it, in one
+// write for up to 256 grains (confirm.go). A block runs again if it is just then setting a reminder, making a durable
+// call or publishing at that grain. Rounds pause while confirmations fall behind.
+//
+// Earlier releases cannot confirm, so this begins when all silos are upgraded. Until then, only the holder knows which
+// reminders are new (newcomers.go). A move of the grain then drops the ticks before a commit that is over 10 seconds
+// late.
+//
+// # Several ledgers
+//
+// Each replica remembers whose reminders it has written, for about 10,000 writes. Every silo follows these keys at each
+// leader, and loads the reminders of its own slots, many with one request (remote.go). It merges the lists of all
+// ledgers, and reads them again if it has missed keys, or a ledger has not answered. A reminder may be committed in its
+// block's coordinating ledger, and only prepared in its own. So a silo waits for such prepares before it notes that it
+// knows all reminders up to a time.
+//
 // # Calls under way
 //
 // A slow method takes no room from the plain calls of other grains. These bounds hold for each method on each silo, and

@@ -186,6 +186,36 @@
 // With -ts FILE it also writes types and references in TypeScript, and with -openapi FILE an OpenAPI document. Both describe
 // what Silo.API serves of all packages that are named. -serve LIST limits them. docs/http.md has the form of each type.
 //
+// Name several packages to get one file for all. If two declare the same name, the second gets its package before it: ShopUser.
+// With -serve, a saga or a stream is described whole. With -check, grainc fails if one of these files is stale. The TypeScript
+// has your doc comments.
+//
+// The OpenAPI document has an operation for each method, variable, view, stream and saga, but not the WebSocket or calls by
+// GET. Its version is a hash of its content, and Silo.API does not serve it. All fields of a struct are required, because
+// answers have them all. OpenAPI 3.1 cannot describe single server-sent events, so iterators and streams have the schema of an
+// event's data in x-data-schema. "npx openapi-typescript openapi.json -o paths.ts" makes a client from it. "make test-web"
+// validates the document, makes each of its operations against a silo, and runs the clients in
+// integration/internal/web/clients.
+//
+// A package that uses the name GrainSchema itself gets grainSchema. Rename yours before you use that package offline, or serve
+// its interfaces from another package.
+//
+// In JSON, a field or a parameter has its Go name in lower camel case: HTTPPort is httpPort. The lock file keeps these names,
+// so that clients survive a change in Go:
+//
+//   - If you rename a field, an error or an observer with //grain:was, rename a parameter, or remove a tag, the name stays. To
+//     change that of a parameter or an error, edit the note "json" in the lock file.
+//   - If you rename a method with //grain:was, both names work.
+//   - If you add or change a tag, the name changes. grainc warns, and fails with -strict.
+//   - If parameters change positions, their names go with them, also after a rename. grainc warns, because arrays, gRPC and
+//     other builds pass arguments by position.
+//   - If you rename two parameters of one type at once, the names stay in their positions. grainc warns, because it cannot tell
+//     that from a swap.
+//   - If you migrate an event, a signal or a saga's data, each silo speaks the version of its own build, and converts as Go
+//     code does.
+//   - If you add a field, old clients leave it zero, and old silos refuse it. A field whose name is taken gets a number: name2.
+//   - If you remove a field, requests that still have it are refused.
+//
 // With -proto FILE it also writes FILE, a description of a package's interfaces that protoc takes: a service for
 // each interface, whose methods have requests, responses and streams of responses, and the messages that the
 // encoders read and write, with the same numbers. Numbers that are retired are reserved.

@@ -10,6 +10,9 @@ import (
 // Go compiles generic code again in each package that instantiates it. So operators are not generic: they hold each element
 // boxed, as an interface value. This file has the few generic functions that box and unbox. They are not inlined, because the
 // compiler would copy their closures into each caller.
+//
+// Variables hold their elements encoded, but operators do not. A sorted group would decode an element for each
+// comparison, and the key of a join has no codec.
 
 // item is a boxed element with its weight.
 type item = Weighted[any]

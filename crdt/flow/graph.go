@@ -32,6 +32,9 @@ func Bind[E comparable](n Node[E], c crdt.Codec[E], fingerprint uint64) Bound {
 
 // WithCode returns b with a second fingerprint, which does not depend on what things are called in the source. It is meant
 // for generated code.
+//
+// The first fingerprint hashes the source as it is written. It remains for silos and devices whose generated code has no
+// other.
 func (b Bound) WithCode(code uint64) Bound {
 	b.code = code
 	return b

@@ -5,6 +5,10 @@
 //
 // A decoder says what it is about to allocate, and for which bytes. If these are a part of such a copy, that counts. So the
 // count reaches through nested codecs, and through generated code of any age. While no trial runs, it costs one atomic load.
+//
+// The gateway, the grain's silo and a device make such trials. A trial finds its decoders by the address of their bytes
+// because a crdt.Codec has no context. The price is a second decoding of what strangers send in lists and maps. A new
+// decoder of lists or maps must call [Grow] or [Entry].
 package meter
 
 import (

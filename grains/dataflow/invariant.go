@@ -44,6 +44,8 @@ func CrossingOf(ctx context.Context) Crossing {
 //
 // A variable also crosses again after a time below its threshold, unless that time was too short to be noticed. A
 // variable that was never written does not cross, even at a threshold of 0. Counting goes on while actions wait.
+//
+// A crossing is saved under the fencing token of its slot, as a grain saves its state.
 func Invariant[K comparable, H variable.Growing, L Limit[K]](name string, of variable.Family[K, H], threshold L, action func(ctx context.Context, c grains.Caller, k K) error) Rule {
 	r := ForEach(name, of, func(ctx context.Context, t *Turn, k K) error {
 		amount, err := of.At(t, k).Amount(ctx)

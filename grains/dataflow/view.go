@@ -26,6 +26,8 @@ type BuildError = wire.BuildError
 // ErrReset is the error of reading a view in a session (variable.WithSession) after a source of the view, or an operator with
 // several inputs, has started again or on another silo. The view may then lack changes that the session has seen. The error comes
 // once: the next read goes on from there.
+//
+// The read does not wait instead, because what the old operator showed may be on a silo that never returns.
 var ErrReset = wire.ErrReset
 
 // Frontier says which updates of its source a view contains.

@@ -30,6 +30,9 @@ type Provider interface {
 }
 
 // Lister is a [Provider] that can tell what it keeps. Silos need that to finish a migration or a [Move].
+//
+// At a provider that is no Lister, a migration converts a value only when it is saved, and never converts the older events of a
+// journal. The build must then keep the migration.
 type Lister interface {
 	Provider
 	// List yields each field of a kind's grains that has a value from before the call until its end. It may yield others

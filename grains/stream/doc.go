@@ -59,4 +59,18 @@
 // Clients get grains.ErrTooLarge with its position.
 //
 // A reader takes 256 KiB ahead, or a few events if they are larger.
+//
+// # Delivery
+//
+// A part's events pass through a window, in which each key has a queue. A queue that fails or is slow leaves the
+// window, keeps 64 KiB in memory, and reads the rest again by its key. The ledger has two records for each part. One is
+// the position before which all is delivered, which earlier releases read too. The other has the keys that are behind
+// and the counts of tries, while there are any.
+//
+// Events that wait behind the first of their key travel with it, as a series of up to 64 more events and 32 KiB. No
+// event waits for a series to fill. The grain's silo begins no further event of a series after 10 ms
+// (tuning.Values.SeriesTime). Its reply has the outcome of the last one that ran, and says how many have succeeded
+// before it. The sender keeps the rest, and next sends about twice as many as were taken. Events go one by one if the
+// method has //grain:tries 1, if they were in a series that has failed, or if events of the key were deleted within the
+// last minute. A deletion has that effect on one in 256 other keys too.
 package stream

@@ -51,6 +51,9 @@ const orDeleted = "or they went with a deletion that was too large to be noted"
 // grain, until it succeeds. Events ends with its error.
 //
 // A stream does not remember the keys of expired events. So f is called too if all of them were of other keys.
+//
+// Without OnExpired, a reader that begins at an expired position gets no error, because the last event of a quiet key
+// is often that old.
 func (t Topic[E]) OnExpired(f func(ctx context.Context, upTo Position) error) Topic[E] {
 	t.expired = &f
 	return t

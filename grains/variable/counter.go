@@ -9,7 +9,8 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// CounterHandle is a handle on a counter that goes up and down.
+// CounterHandle is a handle on a counter that goes up and down. It has no Await, because its value can fall. That of a
+// [GCounter] cannot.
 type CounterHandle struct {
 	//lint:ignore U1000 staticcheck does not see that a generic alias is used by being embedded
 	of[int64]

@@ -61,6 +61,10 @@
 // After a crash, a replica may lack the last second of atomic blocks, until a majority of the silos is up and it has
 // caught up.
 //
+// A family makes the codec of its keys once, when it is declared, so no call has to examine the type. Keys of type
+// string, int64 and [16]byte need no reflection. Structs and named types are read by reflection, which costs an
+// allocation or two.
+//
 // # Memory
 //
 // A state is as large as its contents, and some bytes for each replica that has changed it. Each variable takes about

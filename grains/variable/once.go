@@ -28,6 +28,9 @@ import (
 // taken, and no earlier try will take anything.
 //
 // A Once does not outlive its process.
+//
+// No other replica takes a repetition. It cannot know that the first has not counted it, and correcting a double count
+// later would undo thresholds.
 type Once struct {
 	write    wire.Once
 	variable wire.ID

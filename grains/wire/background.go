@@ -67,6 +67,9 @@ func (b Background) Limit() time.Duration {
 func (b Background) Longest() time.Duration { return time.Minute + b.Limit() + Grace }
 
 // BackgroundCall is the invocation of such a try. Its context has no deadline.
+//
+// The host starts the method's timeout with the turn. The default timeout is no deadline of the context: the calls that
+// the method makes would inherit it, and two grains that wait for each other would wait for a day instead of 30 seconds.
 type BackgroundCall struct {
 	Invocation
 	Background

@@ -3,6 +3,9 @@ package wire
 import "context"
 
 // Origin says who has begun a request; see grains.Origin.
+//
+// It is field 2 of a request's values. Earlier releases drop that field, so they pass on no false origin. The silo that
+// takes a client's call overwrites it, also in the arguments of a durable call.
 type Origin struct {
 	Principal               string
 	Client, Session, Direct bool

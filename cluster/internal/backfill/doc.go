@@ -7,7 +7,13 @@
 //
 // A txn.State is replaced in the ledger, on the condition that its version is still the one that was converted. An
 // activation that has it in memory finds that out like any other conflict, and runs its block again. A grains.State and
-// the segments of a journal are replaced in a turn of their grain, which does not activate it.
+// the segments of a journal are replaced in a turn of their grain, which does not activate it. No grains.State is
+// written behind its grain, because the grain's next Save would fail with ErrChanged.
+//
+// A silo lists the old values from its replica of a ledger, or from the provider. With several ledgers, each leader
+// lists the txn.State of its own ledger, and sends the holders their saved states in pages. One entry replaces up to
+// 256 values. The record names the round in which the backfill began, and the start of an older build begins a new
+// round.
 //
 // # When it runs
 //

@@ -10,6 +10,7 @@ import (
 )
 
 // failure is a value that could not be converted. Its key and error may be personal data, so only the silo's memory has them.
+// In the ledger they would be in every snapshot and backup.
 type failure struct {
 	slot       int
 	key, error string

@@ -5,6 +5,9 @@
 // them. If that run passes too, the protocol has found another way, and the search takes a message from that way in
 // addition. It tries all sets of one message, then those of two, and so on.
 //
+// The search runs each hypothesis, and uses no solver, because an omission changes which messages follow. It learns
+// lineage from the simulator's history, so protocols need no change.
+//
 // # Lineage
 //
 // A scenario names its good outcomes with [Run.Reached]: "this node now has x". The lineage of an outcome is:

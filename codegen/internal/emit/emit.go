@@ -1,4 +1,12 @@
 // Package emit writes the generated file of a package.
+//
+// The encoders are plain statements on wire.Reader and the functions of wire/append.go. An encoding is made in a reused
+// buffer, so that only the result is allocated. Package roundtrip sends random values through the code generated for
+// random interfaces.
+//
+// GrainSchema has what the lock file has, as a table for silos. It is a function that Shared does not call, so the linker
+// leaves it out of pages in Go. Grains calls it, and so does the worker of a TypeScript page. A file with //go:build !js
+// would take Grains away from programs that use it in a browser.
 package emit
 
 import (

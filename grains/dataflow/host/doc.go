@@ -35,6 +35,16 @@
 // what each run read. A change of a variable queues the key; changes of views are gathered in rounds, and
 // what a round's runs share is made once in it.
 //
+// # Reasons
+//
+// Each operator has a mailbox of protoactor-go: five operators took 1.0 to 1.2 ms with mailboxes, and 1.3 ms without.
+// Variables share one mailbox for each sending silo. To start an actor costs as much as a silo spends on a whole write,
+// and one message and one fsync serve many variables.
+//
+// Members do not announce their operators, so the membership does not limit how many there are (place.go).
+//
+// The source of an index reads the writes that its silo's replica of the ledger applies (index.go).
+//
 // # Locks
 //
 // In the order in which they may be taken: link.mu or Copies.mu, station.mu or follower.switching, follower.mu;

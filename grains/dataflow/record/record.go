@@ -5,6 +5,10 @@
 // A record is a set of entries. An entry is a mark, the run that made it, a variable, and an element that was written there. It
 // is a set, and not one value, so that the records of two silos that ran the process one after the other are merged, whichever
 // arrives first. It names runs, so that a run removes what it has seen there and never what another is just adding.
+//
+// A process records what it writes before it writes it, because record and output are two variables, which may arrive in
+// either order after a failure. The price is an entry for each element. Assign drops an entry when it has taken the
+// element back, and no replica has it.
 package record
 
 import (

@@ -10,6 +10,12 @@
 //
 // PgBouncer may pool the transactions. If that loses prepared statements, the provider goes on without them. PgBouncer
 // refuses a search_path in the URL, so set that with ALTER ROLE.
+//
+// If a stricter isolation fails a transaction, the provider repeats it at READ COMMITTED, and keeps that level. The pool
+// replaces its connections by itself.
+//
+// Keys may have any length that the silos take. Above 2,000 bytes, each load and save of a field takes one more round
+// trip. A key that does not fit PostgreSQL's index, about 2,700 bytes after compression, is stored under its hash.
 package postgres
 
 import (
@@ -78,6 +84,9 @@ SELECT key, field, NULL::bytea FROM martinelli_state WHERE kind = $1 AND (key, f
 // New returns a provider that uses a pool's database. If its role may create tables, it makes those of [Schema] that are not
 // there. It fails if they are missing or the role may not use them, and if a new table would hide one that was granted
 // to the role. The provider is a [state.Fencer] and a [state.Pinger].
+//
+// The table martinelli_state and its sequence go into the first schema of the search_path. If the new table hides one
+// that this role may not write, New logs a warning.
 func New(ctx context.Context, pool *pgxpool.Pool) (state.Provider, error) {
 	const mine = 0x6d617274696e // several silos may start at once
 	var usable *bool

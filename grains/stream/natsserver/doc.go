@@ -7,6 +7,8 @@
 //
 // A program that does not import this package does not compile the server.
 //
+// A connection to the server that has closed for good is opened again.
+//
 // # Backups
 //
 // A backup of the cluster has the events and the states. The silo that copies the states needs free disk space of their

@@ -21,6 +21,8 @@ import (
 //
 // All servers of JetStream vote for its leader, without which nobody can begin to read. So a zone must have less than half
 // of them. Its other silos are spares: their servers run without JetStream.
+//
+// Copies move one at a time. If half of the servers or more are removed, the rest lower their quorum to their own number.
 
 // crowdedFor is how long a zone has too many servers before one becomes a spare. NATS does not take that one back for five minutes,
 // and an operator who takes silos away one by one may need it soon. Tests shorten it.

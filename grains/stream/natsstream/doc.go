@@ -40,4 +40,16 @@
 // Silos note the end of each stream every five seconds. If all of them are down while NATS loses less than that, they
 // notice it only for methods with //grain:subscribe, which note their newest event. The events of those seconds that
 // NATS still has may then come again, with new positions.
+//
+// # Connections and repetitions
+//
+// A connection to NATS that has closed for good is opened again.
+//
+// A silo that repeats an event looks for it in the stream once NATS may have forgotten its name. If NATS remembered
+// names for as long as any outage, it would keep every name in memory.
+//
+// # Size
+//
+// Streams have no bound in bytes by default. NATS reserves the bound on the disk for each stream, and an upgrade must
+// not expire events.
 package natsstream

@@ -20,6 +20,10 @@ import (
 // A stream goes back in time when it is restored, or when its server loses what it had acknowledged. It then gives old
 // sequences to new events, and grains would drop those. A stream cannot skip far ahead and keep its events. So positions skip:
 // the ledger notes how far each stream has come, and from which sequences on its positions are shifted.
+//
+// The note is a sequence with its time. A reader compares it with the server before it begins. If the stream lacks that
+// sequence, or has a later event there, the positions of all events that were stored since are shifted. A restored
+// cluster shifts them too.
 
 const (
 	// noteEvery is how often a silo notes how far its streams have come.
@@ -262,6 +266,9 @@ func (l *log) reconcile(ctx context.Context, stream string, had ...reached) (c c
 
 // fence keeps silos of earlier releases from a stream. They take positions for sequences, and would skip all events after a
 // shift. The mark is in the stream, so it holds if all silos go back to such a release.
+//
+// The mark is another spelling of the stream's subject transform, which the release 2d1121a refuses. So it needs no new
+// format.
 func (l *log) fence(ctx context.Context, stream string, config jetstream.StreamConfig) error {
 	as := *config.SubjectTransform
 	if as.Destination = l.destination(stream, true); as == *config.SubjectTransform {
