@@ -29,6 +29,17 @@ var ErrBackupBase = backup.ErrBase
 var errOldBuild = errors.New("its build cannot tell whether a backup is consistent")
 
 // Backup describes a backup: see [Operator.Backup].
+//
+//	Format   int             // the version of its layout
+//	Cluster  string          // the id of the cluster that it was taken of
+//	Taken    time.Time
+//	Position uint64          // of the ledger: the backup has every atomic block up to it, and none after it
+//	Silos    []string        // the addresses of the silos that took part
+//	Missing  []string        // the silos that were dead; it lacks what they alone had of variables
+//	Files    map[string]File // the Size and SHA256 of each file by name, as a restore makes it
+//	Streams  File            // likewise of the file with events; zero if there is none
+//	Base     Base            // zero unless it is incremental: the base's Dir and SHA256, and Chain, how many bases it needs
+//	Changes  map[string]File // what the directory of an incremental backup itself has of each file
 type Backup = backup.Manifest
 
 // BackupOptions are the options of [Operator.Backup].

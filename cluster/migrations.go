@@ -13,6 +13,16 @@ import (
 )
 
 // Migration says how far the stored values of one kind are converted to a new version, or moved to another provider.
+//
+//	Kind      string
+//	Part      string             // the name of a state or a signal, "data" for a saga, or "event" for a stream; "" for a move
+//	Version   uint32             // what the values are converted to; 0 for a move, or with a Part for the copies of an index
+//	Phase     MigrationPhase     // MigrationWaiting or one of the constants beside it
+//	Percent   int                // the share of the slots that are finished
+//	Converted int64              // the records that the backfill has converted or moved, without those that grains have saved
+//	Failed    int                // the records that failed at their last try
+//	Failures  []MigrationFailure // the Key and Error of ten of those at most; only for administrators
+//	Detail    string             // what the migration waits for, or what to do next
 type Migration = link.Migration
 
 // The phases of a [Migration].

@@ -25,8 +25,12 @@ import (
 // grains.ErrNotExecuted too.
 var ErrOffline = session.ErrOffline
 
-// SessionRefused is the error of a client by WebSocket that a silo does not admit. It says why. It is a grains.ErrDenied too
-// if the application does not know who asks.
+// SessionRefused is the error of a client by WebSocket that a silo does not admit. It is a grains.ErrDenied too if the
+// login or the origin is refused.
+//
+//	Reason uint8  // 1: the login is refused; 2: the silo is full; 3: it starts or stops; 4: no common version of the protocol;
+//	              // 5: the page's origin is not allowed; 6: the handler is set up wrongly
+//	Detail string // what the silo says
 type SessionRefused = session.Refused
 
 var errByWebSocket = fmt.Errorf("a client by WebSocket reaches only one silo. Connect to the silos' own addresses for this: %w", wire.ErrUnsupported)

@@ -24,6 +24,9 @@ import (
 //
 // The subjects are martinelli.silos.NAME.who, for questions, and martinelli.silos.NAME.here, for announcements.
 // Whoever can publish on them can send clients and silos to any address: restrict that by the server's permissions.
+//
+// Clients ask instead of reading a bucket, because a bucket would have to be replicated, and would remember dead silos. The
+// price is a wait of up to a second for the first answer, and of 150 ms after the last.
 type NATS struct {
 	// Servers are the URLs of one or more servers of one NATS cluster: nats://user:password@host:port, or tls:// in
 	// place of nats:// for an encrypted connection.

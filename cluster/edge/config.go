@@ -69,7 +69,10 @@ type Config struct {
 // Logger has the methods Debug, Info, Warn and Error of a *slog.Logger.
 type Logger = remote.Logger
 
-// ICEServer is a STUN or TURN server. Its fields are URLs, Username and Credential.
+// ICEServer is a STUN or TURN server, as RTCPeerConnection takes it.
+//
+//	URLs                 []string // such as "stun:stun.example:3478" or "turns:turn.example"
+//	Username, Credential string   // the login at a TURN server. Default: none
 type ICEServer = peer.ICEServer
 
 func (c Config) withDefaults() Config {

@@ -31,8 +31,12 @@
 // it larger, and so does each further element type. Keep what only silos use in files with the build constraint !js. The tests
 // run in Chromium on Linux; only those of the TypeScript client also run in Firefox.
 //
-// One tab can have a database open, and another gets [ErrInUse]. If the browser closes the connection to IndexedDB, as Safari
-// does, the node connects again. A browser may delete the database when space is short, with the pending changes;
+// One tab can have a database open, and another gets [ErrInUse]. To pass the reads of a second tab to the first would make
+// each of them asynchronous. Reads of the TypeScript client are asynchronous anyway, so its tabs share one node.
+//
+// If the browser closes the connection to IndexedDB, as Safari does, the node connects again.
+//
+// A browser may delete the database when space is short, with the pending changes;
 // navigator.storage.persist() asks it not to. Writes then fail until the node is opened again. Safari deletes all that a site
 // has stored, its service worker's files too, after seven days without use.
 //
@@ -128,6 +132,9 @@
 // closed. A step forward by more than Config.Keep hides its copies until the next contact. A step back shows them for longer,
 // and the node's writes may lose.
 //
+// The clocks of a device and its peer may both be ahead. The peer then hands in the device's write of a register or a map
+// only when the date of that write has come. If the date is more than an hour ahead, the write is refused with [ErrLost].
+//
 // # Copies of a database
 //
 // A database that is copied or restored while it is closed is safe. A running process that is cloned, as with a virtual
@@ -150,4 +157,22 @@
 //
 // A node has up to 16 connections to devices of its principal, and 16 to friends. One friend gets four of those. Browsers stay
 // connected until a page is reloaded.
+//
+// # When changes are handed in
+//
+// A device hands in a single write at once. It gathers writes that follow each other closely:
+//
+//   - Natively, writes in a loop are handed in after a quarter of a second at most.
+//   - In a browser, writes without a pause are handed in when the loop ends, and after a quarter of a second at most. The
+//     silos' answer to such a batch then delays two writes, by some milliseconds each.
+//   - In a browser, five or more writes that are less than 50 ms apart, as in a drag, are handed in right after a write,
+//     every 250 to 300 ms, and 50 ms after the last one. In a hidden tab, whose timers are slowed, that last hand-in may
+//     be later.
+//
+// A page has one thread, so each hand-in and its answer delay some writes. Fewer hand-ins delay fewer writes, each for
+// longer: half a second gave a higher p99. A long queue goes in batches. The device stores the answer to each, and
+// Pending shrinks with it.
+//
+// Among three or more peers, each device soon gets each change once, along a tree. If a link breaks unnoticed, a change
+// takes up to 750 ms longer at each hop, and more in a hidden tab.
 package edge

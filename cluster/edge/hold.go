@@ -158,6 +158,8 @@ type Undeclared = device.Undeclared
 
 // Undeclared returns what an earlier build has left in the store, and what peers pass on, of variables that are not among
 // Config.Grains. The copies are kept as they are, for a build that declares them again. The changes are handed in.
+//
+// Flush does not wait for the changes that peers have passed on, if the silos cannot take them yet.
 func (n *Node) Undeclared() []Undeclared {
 	n.mu.Lock()
 	defer n.mu.Unlock()

@@ -13,7 +13,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/session"
 )
 
-// Friends is what friends.Enable returns.
+// Friends is what friends.Enable returns. It has no exported fields: friends.Config has the settings.
 type Friends = circle.Option
 
 // maxQueuedForFriend bounds the bytes that wait for a friend, who may ask again and again and never read.

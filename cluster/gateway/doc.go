@@ -93,4 +93,47 @@
 //
 // Whoever has the reference to an observer can call it. A reference has 64 random bits, and errors show only three digits of
 // them. A silo dials the address in a reference only if it belongs to a member, or to a client that is connected to some silo.
+//
+// # Devices
+//
+// The silo keeps no copy of what devices hold. One replica of each variable answers the device's digest, and then passes
+// on the new part of every delta. A device that lags by 256 KiB is told to compare again.
+//
+// For a range, the device's silo asks each silo once for the keys with the prefix. Keys are sorted there, so the cost
+// grows with the range and not with the family. From then on, each replica sends the name of a key that changes. The silo
+// passes it on if the device may read the key and does not hold it. The device then fetches it like any variable.
+//
+// Other devices must show a group of changes whole. A cluster without groups takes none of these steps:
+//
+//  1. Before the first group changes a family, all silos note that family in the ledger. A silo that was removed may miss
+//     the note, so replicas send it nothing for its devices until it has joined again.
+//  2. From that note on, a silo sends its devices the ledger's deltas itself, entry by entry. So each message ends at a
+//     position of the ledger, never within a group.
+//  3. What a replica sends of such a family waits until the silo's ledger has caught up with the leader's.
+//
+// # Hooks
+//
+// A slow hook holds up few other variables. While AuthorizeRead is slow for one variable, the silo asks about the next
+// after 100 ms. If Authorize keeps running out of time for one variable, it delays the changes of the others once in a
+// session. Recheck stops sending first, and asks the hook at the device's next fetch, because a slow hook must not
+// prolong a right.
+//
+// A hook that refuses only the empty Method is asked after a principal's first try, and not before it. The reason is that
+// programs call getters in blocks without declaring them readonly. Before such a getter runs, the silo cannot tell it from
+// a method that checks a guess and writes only when the guess is wrong. Rules, and hooks that look at InBlock, refuse
+// before the call.
+//
+// The silo of a session renames its events, not the silo of the stream. The session's silo repeats calls when a grain
+// moves, and the name must stay the same whichever build has the grain.
+//
+// # Room for answers
+//
+// All that a session receives passes its session.Meter, which counts it in the account of its principal (share.go,
+// package quota).
+//
+// A handler reserves room in its session before it fetches an answer. Nobody knows the size of a call's result, so the
+// gateway reserves that of the method's last results, if these were above 16 KiB (room.go). With MaxMessage for each,
+// only 16 calls of a session could run at a time, and calls that wait for each other would hang. The principal's share
+// bounds the first burst of large results: a result beyond it becomes ErrUnknown. When no room is left, one request at a time
+// may still go on. Decoders count a list before they make room for it.
 package gateway

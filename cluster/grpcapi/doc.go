@@ -9,7 +9,8 @@
 // SetUnencryptedHTTP2 of its Protocols. [New] fails if a file describes another version of an interface than the generated
 // code. Two packages with the same name need a handler each.
 //
-// Reflection needs no login, and neither does grpc.health.v1.Health/Check, which says SERVING while the silo serves.
+// Reflection needs no login, and shows all methods of the files. Nor does grpc.health.v1.Health/Check need one. It says SERVING
+// while the silo serves.
 //
 // # Calls
 //
@@ -23,7 +24,8 @@
 // deadline, or after APIConfig.Timeout.
 //
 // An error of the API has a google.rpc.ErrorInfo. Its reason is the error's name, such as shop.TooPoor. Its metadata has the
-// fate, and where they apply id, field, and data in JSON. A google.rpc.RetryInfo says that sending the call again is safe.
+// fate, and where they apply id, field, data in JSON, and reason: the sentence of the rule that has refused the call. A
+// google.rpc.RetryInfo says that sending the call again is safe.
 //
 // # Limits
 //

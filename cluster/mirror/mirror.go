@@ -5,7 +5,7 @@
 // A copy that meets a silo first compares a hash of the whole. If that differs, set reconciliation finds the elements that
 // differ, at a cost in bytes that does not depend on the size of the view; see package exchange. If much differs, the copy
 // fetches a snapshot. Then the silo sends each change. Every step is checked against the hash of the whole before readers see it,
-// and readers never see a part of one.
+// and readers never see a part of one. The reconciliation uses an invertible Bloom table, which grows until it decodes.
 //
 // Locks, in the order in which they may be taken: Copies.mu, contents.mu.
 package mirror

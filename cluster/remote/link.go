@@ -15,7 +15,8 @@ import (
 // ErrOffline is session.ErrOffline.
 var ErrOffline = session.ErrOffline
 
-// Refused is session.Refused.
+// Refused is the error of a session that a silo does not admit. Its field Reason is a session.Reason, and Detail is what
+// the silo says.
 type Refused = session.Refused
 
 var (

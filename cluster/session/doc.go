@@ -6,7 +6,8 @@
 // a [Session] with [New], registers its handlers and starts it. Nothing of a session is resumed by the next one.
 //
 // Every message has a [Class]. Messages of one class arrive in the order in which they were queued. Large messages go in
-// chunks, so a message of a higher class overtakes them.
+// chunks, so a message of a higher class overtakes them. The classes are control, calls, changes and bulk. A frame has at
+// most 16 KiB. A state or a list of keys is one message, of at most 256 MiB.
 //
 // An idle session has one goroutine and one timer, and keeps no buffer.
 package session

@@ -11,9 +11,9 @@ import (
 //	Serve           []string      // kinds ("shop.User", "favorites", "saga:buy") or methods ("shop.User.Purchase"); * is any text
 //	Origins         []string      // other origins whose pages may call, with the user's cookies: "https://*.shop.example"
 //	Query           []string      // query parameters that who or your middleware reads; other unknown ones are refused
-//	Prefix          string        // as in EdgeConfig; give both the same
-//	RefuseAnonymous bool          // likewise
-//	Reserved        []string      // likewise
+//	Prefix          string        // is put before each principal ("user:"). Give EdgeConfig the same, as for the next two
+//	RefuseAnonymous bool          // refuses the empty principal
+//	Reserved        []string      // principals that no caller may have
 //	Every           time.Duration // how often the login of a socket or an event stream is checked again. Default 5 minutes
 //	MaxSockets      int           // bounds the WebSockets. Default 10,000
 //	MaxBody         int           // bounds the JSON of a request, in bytes. Default: Config.MaxMessage

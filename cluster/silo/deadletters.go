@@ -11,11 +11,36 @@ import (
 )
 
 type (
-	// DeadLetter is an event, a durable call or a tick that silos have given up. See [cluster.DeadLetter] for its fields.
+	// DeadLetter is an event, a durable call or a tick that silos have given up.
+	//
+	//	ID                string
+	//	Source            string    // "event", "call" or "tick"
+	//	Kind, Key, Method string    // the grain, and its method that has failed
+	//	Stream            string    // of an event
+	//	Position          uint64    // of an event
+	//	Due               time.Time // when the event was published, the call was made or the tick was due
+	//	GivenUp           time.Time
+	//	Tries             int
+	//	Error             string    // of the last try, shortened
+	//	Retrying          bool      // another try was ordered, and has not ended
+	//	Size              int       // the length of the encoded arguments
+	//	Args              []byte    // those arguments, if the query names an ID
 	DeadLetter = cluster.DeadLetter
-	// DeadLetterQuery selects dead letters. See [cluster.DeadLetterQuery] for its fields.
+	// DeadLetterQuery selects dead letters. A field that is empty selects all.
+	//
+	//	ID     string // one letter
+	//	Source string // "event", "call" or "tick"
+	//	Kind   string // of the grain, with or without its package
+	//	Key    string // of the grain
+	//	Method string // "Charge" or "billing.Account.Charge"
+	//	After  string // the Next of the page before
+	//	Limit  int    // bounds the page. Default 100, and 1,000 at most
 	DeadLetterQuery = cluster.DeadLetterQuery
-	// DeadLetterPage is a part of the letters that a query selects. See [cluster.DeadLetterPage] for its fields.
+	// DeadLetterPage is a part of the letters that a query selects.
+	//
+	//	Letters []DeadLetter
+	//	Total   int    // of all pages
+	//	Next    string // the After of the next page; empty on the last
 	DeadLetterPage = cluster.DeadLetterPage
 )
 

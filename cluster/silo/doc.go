@@ -111,6 +111,10 @@
 // and a new replica of a variable serves once it has heard from the earlier ones. A new cluster takes some seconds to
 // spread its ledgers.
 //
+// While variables are placed by zones, store.json shows format 6, so that earlier releases refuse the directory. A format
+// in the membership would not do, because it would not count while one silo names no zone. The mark goes when the silo has
+// caught up without zones, unless the cluster has format 6 by then.
+//
 // # Several ledgers
 //
 // A grain is in the ledger 1 + slot mod Config.Ledgers. Ledger 0 is on all silos. It has the changes of variables by

@@ -33,7 +33,8 @@ type EdgeConfig = gateway.Config
 // middleware has put there.
 //
 // A refused login loses its ticket for peers. If who cannot find out whether a login is valid, have its error wrap
-// grains.ErrNotExecuted. The session ends then too, but the node tries again soon, and keeps its peers.
+// grains.ErrNotExecuted. The session ends then too, but the node tries again soon, and keeps its peers. A timeout of who
+// is no refusal either.
 //
 // Set Config.Rules, or both hooks. Otherwise, without Config.Authorize every device may change every variable and call every grain. Without
 // Config.AuthorizeRead every device may read everything, whatever Authorize says. Edges logs a warning if one is missing.
@@ -77,18 +78,20 @@ func (s *server) edgeHost() *gateway.Host {
 	return r.edges.Host()
 }
 
-// Quota bounds what the devices and the clients by WebSocket of one principal take of a silo. The zero value works.
+// Quota bounds what the sessions of one principal take of a silo. The zero value works. A field that is zero gives the
+// principal the share below, beyond which it may borrow. A positive number is a strict limit, and a negative one turns the
+// limit off.
 //
-//	Sessions     int   // its sessions
-//	Calls, Bytes int   // its requests that wait or run, and their size
-//	Memory       int   // the bytes of its messages that arrive, are served, or wait to be read
-//	Rate         int   // its requests and hand-ins in a second
-//	Readers      int   // its observers, its watches of variables, and the views that it follows
-//	Held         int   // the variables that its devices hold
-//	Entries      int   // how often in a minute it gets a number for its ids, or asks for an outcome
-//	Devices      int   // its devices that the ledger remembers, in the whole cluster
-//	Stored       int   // the bytes that the ledger keeps for those
-//	Written      int64 // the bytes of its changes of variables and of its events in a day
+//	Sessions     int   // its sessions. Share: 64
+//	Calls, Bytes int   // its requests that wait or run, and their size. Shares: by default 1,024 and 8 MiB
+//	Memory       int   // the bytes of its messages that arrive, are served, or wait to be read. Share: 64 MiB
+//	Rate         int   // its requests and hand-ins in a second. Default: no limit, but a busy silo slows it down
+//	Readers      int   // its observers, its watches of variables, its ranges, and the views that it follows. Share: 1,024
+//	Held         int   // the variables that its devices hold. Share: 65,536
+//	Entries      int   // how often in a minute it gets a number for its ids, or asks for an outcome. Share: 12,000
+//	Devices      int   // its devices that the ledger remembers, in the whole cluster. Share: 1,024
+//	Stored       int   // the bytes that the ledger keeps for those, and for its idempotency keys. Share: 32 MiB
+//	Written      int64 // the bytes of its changes of variables and of its events in a day. Share: 256 MiB
 //
-// "go doc gateway.Quota" has the default of each field, and how much a principal may borrow.
+// "go doc gateway.Quota" says how much a principal may borrow.
 type Quota = gateway.Quota

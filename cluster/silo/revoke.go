@@ -21,6 +21,12 @@ import (
 //
 // Revoke returns when all silos have done that. It waits until ctx ends, or for 30 seconds if ctx has no end. After an error
 // some may not have, and it can be repeated. A grain calls [grains.Revoke].
+//
+// It also ends the principal's observers and iterators, and its grants for friends. It takes a few round trips, and rules
+// then see all that was committed. If a silo does not answer, Revoke waits until that silo counts as dead.
+//
+// Call it for a lost device. To refuse the login is not enough, because at the start of a session the silo does not know
+// whose login it refuses.
 func (s *Silo) Revoke(ctx context.Context, principal string) error {
 	srv := serverOf(s)
 	srv.warnOfPrefix(principal)
@@ -53,6 +59,9 @@ func (s *server) warnOfPrefix(principal string) {
 // It waits and fails as [Silo.Revoke] does.
 //
 // With Config.Friends it also ends all grants for the variable, which requires a majority. Devices get new ones at their next contact.
+//
+// It covers the views over that variable too. It does not stop the page of a view that is being read, and does not affect
+// clients at the silos' port. Of an edge.Range it stops only the variable that it names: call Revoke for the whole range.
 func (s *Silo) Recheck(ctx context.Context, variable grains.ID) error {
 	srv := serverOf(s)
 	return srv.withdrawing(ctx, fmt.Sprintf("recheck %v", variable), func(ctx context.Context, r *run) error {

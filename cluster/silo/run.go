@@ -34,6 +34,10 @@ import (
 // run is one run of a silo, under one incarnation: from when it asks to be a member until it has left, was
 // removed, or stops. It makes its parts, each from those before it, and decides the order in which they start and stop. The
 // parts are the packages under internal, and do not know the run.
+//
+// run.go, run_open.go and run_serve.go have the order of the start, and stop.go that of the stop. Each part imports only
+// those before it in integration/house_test.go. In the messages of the parts, and in most of their comments, Config is
+// silo.Config. New work goes into a part: a test keeps this type at 25 fields and 60 methods or fewer.
 type run struct {
 	silo   *server
 	config Config // the silo's, with a disk that is watched and hooks that ask the rules

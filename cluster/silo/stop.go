@@ -133,6 +133,9 @@ func sentMore(before, now map[string]uint64) bool {
 	return false
 }
 
+// A silo that has left forwards no calls, and tells callers which silos hold their grains. It goes on for lingerTime, and
+// then for up to clientsTime until each client answers and has stopped sending. That takes at most half of the time that
+// Stop has left. A second signal cuts it short.
 const (
 	// lingerTime is longer than a client that runs goes without asking for the view.
 	lingerTime = 800 * time.Millisecond

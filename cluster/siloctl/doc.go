@@ -59,6 +59,12 @@
 // say why); 2 if the command line is wrong; and 3 if no silo answered. Background work that fails is a warning, and
 // changes the exit code only with status --strict.
 //
+// The command status does not connect as a client: a client needs a majority, and the command must explain a cluster that
+// has none. The command sagas calls grains, so it is a client.
+//
+// The commands sagas and dead-letters, and those for stored values, require a majority. Just after a start, the command
+// grains may show no active grains: when a silo joins, the grains whose slots move to it end until their next call.
+//
 // # CSV
 //
 // A table comes back from a spreadsheet as it was. Export puts an apostrophe before these, and import takes it off:

@@ -2,7 +2,7 @@
 //
 //	sqlfeed --silos 10.0.0.1:7000,10.0.0.2:7000 --postgres postgres://feeder@db/reports
 //
-// docs/data.md describes the tables, and what happens after failures.
+// docs/data.md describes the tables, and what happens after failures. Name several silos: one of them must be up.
 //
 // # Tables and views
 //

@@ -1,4 +1,3 @@
-// Package wasm builds a program for browsers so that it compresses well. The command wasmc is its front.
 package wasm
 
 import (

@@ -32,7 +32,7 @@ func readsOf(k wire.Kind) ([]action, error) {
 	return []action{reads}, nil
 }
 
-// List allows listing the keys of a family of variables.
+// List allows listing the keys of a family of variables, and holding each range of it.
 func List[K comparable, H any](f variable.Family[K, H], who Who[Single]) Rule {
 	return keyed[Single, any]("List", f.Name, always(lists), who)
 }

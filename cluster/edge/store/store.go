@@ -1,6 +1,3 @@
-// Package store keeps the records of an edge node: in a bbolt file natively, in IndexedDB in browsers, or in memory.
-//
-// A node loads all records when it starts, and from then on only writes. So a [Store] has no lookup.
 package store
 
 import (

@@ -26,7 +26,14 @@ type Config struct {
 	Friends *edge.Friends
 }
 
-// Schema is what a generated GrainSchema points to.
+// Schema is what a generated GrainSchema points to. Only grainc fills it.
+//
+//	Package    string                // the import path
+//	Kinds      []KindSchema          // the package's kinds
+//	Interfaces []InterfaceSchema     // its interfaces of grains and observers
+//	Errors     []FieldSchema         // its errors that keep their identity
+//	Imports    []*Schema             // the packages whose interfaces it implements or names
+//	Types      map[string]TypeSchema // the types that these name
 type Schema = wire.Schema
 
 // Type is a type of variables that a worker can read and write as JSON.

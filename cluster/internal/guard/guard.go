@@ -1,4 +1,3 @@
-// Package guard asks a silo's rules and hooks about what clients and devices want, and is the place that they read at.
 package guard
 
 import (

@@ -1,8 +1,3 @@
-// Package quota counts what each principal takes of a silo, and says what is too much. It has no clock and no goroutine.
-//
-// A limit that was set is strict. Without one, a principal has a share, and borrows beyond that from a spare that all
-// principals have in common. So a principal that is alone has plenty, and one that takes all it can leaves the others their
-// shares.
 package quota
 
 import (

@@ -1,6 +1,3 @@
-// Package peering holds what silos and edge nodes exchange so that the devices of one principal can connect to each
-// other: a [Ticket] to trust each other by, and [Signal]s to find each other. It builds for the browser.
-// It is an engine, and not for applications: see docs/stability.md.
 package peering
 
 import (

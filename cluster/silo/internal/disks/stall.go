@@ -19,6 +19,13 @@ import (
 // to notice by itself. Nothing can interrupt the operation that waits, and any lock may be held by somebody who waits for it.
 // So the silo cuts itself off, as if it had been killed, and leaves the closing of its files to a goroutine that nobody waits
 // for. The directory stays locked until that has ended: no late write meets another run.
+//
+//
+// The silo looks at its disk 30 times within Config.DiskTimeout. It counts looks, not time, so a pause does not count.
+//
+// Operations run on their callers' goroutines. To abandon one would need a goroutine and a copy of its bytes each time,
+// and it could still write later. A leader does not step down before the timeout, because it would also do so on disks
+// that are only slow.
 
 const (
 	// looksPerTimeout is how often a silo looks at its disks within Config.DiskTimeout.

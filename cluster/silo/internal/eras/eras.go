@@ -1,5 +1,3 @@
-// Package eras tells whether a cluster has gone back in time. Eras keeps the record of that in ledger 0. Past judges the
-// marks of clients and devices by it. Trial keeps a directory out whose variables are of another time than the cluster.
 package eras
 
 import (

@@ -30,6 +30,9 @@ type TrialConfig struct {
 
 // Trial decides whether the variables of a directory that has run before fit the cluster. Of two silos that do not fit each other,
 // one that serves goes on. If both start, the one that has lost its own writes gives way, unless it has written since.
+//
+// If the two did not reach each other at their start, the first to get the proof in a message ends. Messages between
+// replicas carry such proofs too, because changes also arrive by way of third silos.
 type Trial struct {
 	TrialConfig
 	mu      sync.Mutex // held while the variables come to be trusted

@@ -1,4 +1,3 @@
-// Package health collects the troubles and figures of background work, and logs troubles that last.
 package health
 
 import (

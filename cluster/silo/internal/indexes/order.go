@@ -1,5 +1,3 @@
-// Package indexes keeps the pages of each flow.StoreBy beside a silo's replicas of the ledgers, and reads them from all ledgers.
-// It also copies the indexed states of providers into the ledgers. docs/queries.md says how that works.
 package indexes
 
 import (

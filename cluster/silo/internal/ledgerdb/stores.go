@@ -1,8 +1,3 @@
-// Package ledgerdb keeps the states of ledgers in pebble, below a bounded cache.
-//
-// A database here is a working copy. It has no log of its own, and no start opens it again. What is durable is the ledger's
-// Raft log and its snapshots, which hold checkpoints. A start links the files of a checkpoint into a new database. So no crash can
-// leave the states at another position than the log believes.
 package ledgerdb
 
 import (

@@ -36,6 +36,10 @@ import (
 // A silo that is cut off goes on taking, and does not learn that it was removed. Nothing that others see at its address proves
 // that it has ended. So its rights are held back, unless its last run has handed its writes over, an operator says that it does
 // not run, or it is of the cluster before a restore. While one store is held, all are: it may have borrowed from them unseen.
+//
+// A replica that lacks rights writes a transfer in the name of the store that is gone: all that this store had left goes to
+// the silo that ledger 0 names. Transfers join by their maximum, so the transfer counts once. Ledger 0 also lists the
+// stores that are held back, because the membership forgets them.
 
 // Config is what [Rights] depends on.
 type Config struct {

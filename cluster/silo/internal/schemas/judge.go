@@ -1,5 +1,3 @@
-// Package schemas keeps a build from data that it would misread. The Judge has the silo's copy of the cluster's schemas. The
-// Exchange asks other silos for theirs. The Record enters the build in ledger 0.
 package schemas
 
 import (

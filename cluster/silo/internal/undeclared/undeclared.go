@@ -1,4 +1,3 @@
-// Package undeclared keeps the data of variables that no build declares any more.
 package undeclared
 
 import (

@@ -31,7 +31,26 @@ function ended(): MartinelliError {
   return new MartinelliError({ code: "Closed", message: "The provider has ended, and saves nothing. Create a new one", fate: "not-run" });
 }
 
-/** Keeps a document of Yjs equal to a variable. */
+/**
+ * Keeps a document of Yjs equal to a variable.
+ *
+ * The provider ends with `destroy`, with the end of the document or the client, with another user's login, at another
+ * cluster, and after a refusal to read. `flush` fails from then on.
+ *
+ * A refused edit stays in the document, and is written again with the next edit or `flush`. What the silos have lost is
+ * written again too.
+ *
+ * Each write adds one element to the variable. At 32 elements, a writer replaces the small ones by one, in a single write.
+ * So writers that merge at the same time lose nothing. When the small elements have half the size of the largest, all are
+ * merged, and deleted content leaves the variable. Yjs keeps some bytes for each deleted range.
+ *
+ * One transaction may have about 750 KB. So may what a document has and its variable lacks, at the start or after a loss.
+ * Beyond that, saving fails with `TooLarge` until enough is deleted, also from the history of undo.
+ *
+ * An element above a quarter of `maxBytes`, 175 KB by default, is not merged again, nor are the earlier elements of its
+ * writers. What is deleted from these stays. For larger documents raise the silos' MaxMessage, and set `maxBytes` to two
+ * thirds of it.
+ */
 export class YjsProvider {
   readonly doc: Y.Doc;
   readonly awareness: Awareness;
@@ -75,7 +94,10 @@ export class YjsProvider {
     doc.on("destroy", this.destroy);
   }
 
-  /** Returns who shows a state of `awareness`, as the silos say. */
+  /**
+   * Returns who shows a state of `awareness`, as the silos say. Members choose their client ids. An id stays with the first
+   * user who alone claims it, and other claims show under substitute ids.
+   */
   principalOf(clientID: number): string | undefined {
     return this.#bridge?.peers.get(clientID)?.principal;
   }

@@ -1,0 +1,28 @@
+// Package ledgerdb keeps the states of ledgers in pebble, below a bounded cache.
+//
+// A database here is a working copy. It has no log of its own, and no start opens it again. What is durable is the ledger's
+// Raft log and its snapshots, which hold checkpoints. A start links the files of a checkpoint into a new database. So no crash can
+// leave the states at another position than the log believes.
+//
+// # How states are kept
+//
+// A ledger gives the application's states to its database, a commit.Store, and keeps the records of silos in memory.
+// Simulators and silos without a disk have no database.
+//
+//   - A read or a write goes to the newest of three generations in memory. When that is full, a goroutine gives its
+//     changes to pebble, and the oldest is dropped. Writes wait while two are full. A ledger that never fills one makes
+//     no file.
+//   - A snapshot is due after [Stores.LogLimit] bytes of log, or later if its state.bin is larger. It seals the newest
+//     generation, and takes a checkpoint of pebble right after that one. The rows of lists go through the same
+//     generations, so a checkpoint has states and lists as of one moment.
+//   - A start deletes DataDir/states, links the files of the newest snapshot there, and applies the log after it.
+//   - Until the cluster has format 6, a snapshot is flat: one sequence of all states, which a start reads into pebble.
+//     The first entry after that brings a checkpoint.
+//   - After a failed read, the state gets a version that no block can have read. The ledger halts, and the silo ends.
+//   - A scan merges the unwritten changes with a snapshot of pebble, and jumps over other kinds. It copies nothing under
+//     the ledger's lock: writes hand it the entries that they replace, until it has its copy. Backups are written that
+//     way.
+//
+// Keys are ordered by kind and key, not by slot. Backups, lists, indexes and migrations read by kind, and a slot that
+// moves takes no state along.
+package ledgerdb
