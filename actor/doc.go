@@ -31,12 +31,29 @@
 // they are cut into chunks that take turns, and are paced; their order is not
 // kept.
 //
+// Control carries founding, joining, membership, probes, requests to a leader, questions about blocks, and the orders of
+// administrators. Calls carries the calls of grains, entries of the logs, and operations and reads of variables.
+// Dissemination carries changes between replicas and between operators. Bulk carries their states.
+//
+// A client uses Calls with the silos that it calls. It uses Control with the one that it asks for the membership, and with
+// those in which its blocks take part. It uses the other two with the silos whose views it follows. A connection between a
+// client and a silo ends after 30 seconds without use. Connections between silos stay, because their loss tells at once
+// that a silo has died. Requests use the caller's connection, and replies the one that the other side has opened.
+//
+// On Bulk, up to four transfers take turns in chunks of 64 KiB, so that a small one does not wait for a large one. The
+// receiver reserves room for a whole transfer, or refuses it. All transfers of a node together are paced, because they
+// use the processors that calls need.
+//
 // # Who is at the other end
 //
 // Connections begin with a handshake, inside TLS where [Config] has it: silos
 // show that they are by their certificate, by the cluster's secret, or, with
 // neither, by saying so. Handlers learn it from [Peer]. A refused node gets a
 // [*Foreign] or a [*LimitReached]; both are [ErrNotExecuted] to requests.
+//
+// Connections that have not finished the handshake have a limit of their own, and one host gets half of it. So they keep
+// no silo out. At that limit, further connections wait up to 5 seconds. When a node returns as a new process, everything
+// that came over the connections of the old one is cancelled.
 //
 // # Transports
 //
@@ -48,6 +65,12 @@
 // gone. Notifications go through actors of protoactor-go, one for each sender
 // and service, but see [Node.HandleNotifyAtOnce]. For tests [Network] joins nodes of one process and can cut, drop,
 // delay and kill.
+//
+// One goroutine writes to a connection, so batches grow under load. One reads, and never waits for anything else.
+// Handlers run on reused goroutines. While requests wait, one more goroutine is ready to continue as soon as a handler
+// blocks. What waits for a connection is bounded in bytes, with twice the room for replies. Beyond that, requests are
+// refused with a typed error. A node that does not read its replies loses its connection. A request over TCP costs its
+// caller one allocation.
 //
 // # Reasons
 //

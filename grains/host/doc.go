@@ -74,6 +74,8 @@
 // Four things make busy grains faster. None changes what the ledger validates.
 //
 //   - A method that is one block gives its turn up while it waits for serial execution or for its commit (oneblock.go).
+//     A block that changes variables keeps the turn until the commit. The next turn could read them outside a block,
+//     and would miss the change.
 //   - After 32 blocks in a row have called a grain once and have not failed, the grain releases its lock when a block's
 //     call returns (earlyrelease.go). It stops at the next failure, and then requires a longer streak. If such an
 //     attempt is aborted, the host tells the leader, which refuses its successors at once. After a failed version the
@@ -116,7 +118,10 @@
 //
 // A grain's slot is the hash of its id, or of one field of its key with //grain:group. With //grain:place local or
 // least-loaded, the first silo that sees a call records a slot in the ledger, and the first record wins (place.go). A
-// stateless worker has no slot, grant or lock. Each silo has several activations for each of its keys (workers.go).
+// record that never changes is right on every replica, and the slot's lease and fencing token guard the grain. A new
+// choice at each activation would need a lease for each grain.
+//
+// A stateless worker has no slot, grant or lock. Each silo has several activations for each of its keys (workers.go).
 //
 // # The end of an activation
 //

@@ -15,8 +15,11 @@ import (
 
 // Early lock release: at a busy grain, an attempt gives the lock up when its call returns, before it is submitted. Its
 // drafts become the current versions, and the next attempts build on them. It never gets the lock back, because a
-// version is named after its attempt, and one name must stand for one value. [commit.Turnstile.Pass] decides when that
+// version is named after its attempt, and one name must stand for one value. [commit.Turnstile.Returned] says when that
 // is worth the risk.
+//
+// The leader holds the commit records of successors only for the tuning value OrderTime, 200 ms. So if a block goes on
+// for longer than that after such a call, it or its successors may have to run again.
 
 var errReleased = fmt.Errorf("the atomic block has come back to a grain that it had passed on to others: %w", wire.ErrAborted)
 

@@ -51,9 +51,10 @@
 // ledger records its abort before it answers. An outcome that was dropped is Forgotten, never aborted.
 //
 // A block's operations on variables observe what the blocks before it did, even if the replica that prepared them lacked that:
-// the ledger keeps the recent deltas ([Config.Past]). If these do not go back far enough, the block runs again. The operations
-// become deltas when the entry is applied, under the ledger's own [Actor]. The ledger keeps a delta until all silos that it waits
-// for have logged it: those that have reported [Logged] once and have not [Left].
+// the ledger keeps the recent deltas ([Config.Past]). The block runs again if these do not go back far enough, or if the type
+// cannot tell what the operation would have been. The operations become deltas when the entry is applied, under the ledger's own
+// [Actor]. The ledger keeps a delta until all silos that it waits for have logged it: those that have reported [Logged] once and
+// have not [Left].
 //
 // All replicas come to the same results, the same [Ledger.Hash] and the same snapshot bytes, also those of the last release. So
 // the text of a refusal, the limits in [Config], and which outcomes and devices are forgotten when, are all part of the format.
@@ -122,6 +123,8 @@
 // each attempt may have another home ([Router.Inquire]). Each ledger counts the blocks that it shares with each other ledger, which
 // shows when ledgers start from copies of different ages ([Tally]).
 //
+// Ledger 0 also ends the client numbers. Every 10 seconds the other ledgers compare their clients with it.
+//
 // The router and the recovery are straight code that waits only in [Logs], so the simulator runs them as coroutines.
 //
 // # Changes of devices
@@ -132,7 +135,8 @@
 // a device.
 //
 // The ledger tries all changes of a [Group] before it applies any, and counts nothing of a group that arrives in part. It remembers
-// the latest groups of each variable ([Ties]).
+// the latest groups of each variable ([Ties]). A device's changes have one order, and no change passes a group in it. That gives the
+// causal order of SwiftCloud's transactions without a vector of dependencies.
 //
 // Once a day a hand-in looks at all devices, and forgets those that have changed nothing for [DeviceTime]. Later hand-ins replace
 // their receipts by a [Tombstone], which tells a device that returns which of its changes were counted.
@@ -143,4 +147,19 @@
 //
 // A block deletes states. [Erase] takes out what no block can: a variable with its deltas, the chosen slot of a grain, kept replies,
 // and the reasons of denials. A deleted variable stays deleted, and its receipts stay under a hash of its name.
+//
+// # Reasons
+//
+//   - A replica remembers deletions by their positions, in memory, and not by versions. So nothing is stored or divided among
+//     ledgers, and a deletion does not fail the commit record of a block that concerns another state.
+//   - Patches of states are made by code of our own. Every replica applies them for ever, so their format must not change with a
+//     library. That code also bounds the size of the result.
+//   - A commit record that meets a prepare is answered as held, and sent again. It does not wait in the log, so each entry has its
+//     result when it is applied.
+//   - No record says which ledger is the home of a block. Such a record in ledger 0 would cost every block an entry on every silo.
+//   - Ledgers compare counts of shared blocks, not positions. A ledger that went back in time reaches the old position again with
+//     other entries, but a difference of counts stays.
+//   - The ledger keeps the counts of a forgotten device for good, up to 256 KiB. A device cannot tell that it is a copy, so only the
+//     ledger knows which changes were never applied. The counts must fit into a message. Beyond that size the ledger drops them, and
+//     notes that it does not know.
 package commit

@@ -101,7 +101,8 @@ func (v *variables) effect(own []byte, late bool, past operationPast) (delta, ne
 // earlier formats the amount counts in part, as it does in the releases that wrote them.
 const ExactFormat = formatV6
 
-// Exactly returns an entry with ExactFormat at least. It leaves the given bytes as they are.
+// Exactly returns an entry with ExactFormat at least. It leaves the given bytes as they are. The leader of ledger 0 raises
+// each proposal that way once the cluster has that format, because the replica that has admitted an amount may lag.
 func Exactly(entry []byte) []byte {
 	if len(entry) == 0 || entry[0] == 0 || entry[0] >= ExactFormat {
 		return entry

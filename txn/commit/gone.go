@@ -11,7 +11,7 @@ import (
 //
 // Earlier releases forget all old devices in one entry, and the results of later entries depend on that. So a sweep does the same,
 // but in memory alone: the devices are gone, and their receipts count no more. Later hand-ins purge them, a few at a time: they
-// replace the receipts by a tombstone.
+// replace the receipts by a tombstone. A hand-in purges whole devices, and always those that it names.
 // No result, tombstone or stream of a snapshot shows how far that is.
 
 // purgedAtOnce is after how many bytes of receipts a hand-in purges no further device. That is about 256 receipts.

@@ -54,7 +54,8 @@ func placeKey(order int64, key string) string {
 	return string(binary.BigEndian.AppendUint64(nil, uint64(order)^1<<63)) + key
 }
 
-// lists keeps the marks of all states in order, and the length of each list. The zero value is that of a ledger without a Lister.
+// lists keeps the marks of all states in order, and the length of each list. With each write it derives the state's marks from the
+// old and the new bytes, and changes the rows that differ. The zero value is that of a ledger without a Lister.
 type lists struct {
 	of      func(StateKey) (marks func(value []byte) []Mark) // Lister.Of
 	rows    Rows

@@ -10,6 +10,9 @@ import (
 
 // A receipt is three rows, whose keys end with its name. They are no states, so no list, export or feed shows them. A row that
 // cannot be read counts as absent here, and the ledger has halted then.
+//
+// A checkpoint has these rows in its files. The stream of a snapshot, and a backup, have the receipts as the records that earlier
+// releases wrote. Devices and their openings stay in memory.
 const (
 	receiptRow = replicatedRows + "r" // its value is the receiptRecord
 	openingRow = replicatedRows + "o" // then owner, device and opening

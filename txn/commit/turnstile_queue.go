@@ -207,7 +207,7 @@ func (t *Turnstile) dropQueued(call CallID) {
 	t.queue = rest
 }
 
-// dropInside forgets a call that waits for the lock.
+// dropLockWaiter forgets a call that waits for the lock.
 func (t *Turnstile) dropLockWaiter(call CallID) {
 	t.lockQueue = slices.DeleteFunc(t.lockQueue, func(w lockWaiter) bool { return w.call == call })
 }

@@ -6,7 +6,8 @@
 //
 //   - A store is a silo's database of variables. Its actor mints the dots of the writes that the silo makes. For each
 //     variable it keeps an own record, such as its dot counter or its row of a counter.
-//   - A keeper is a silo that the membership places variables on. A view is one version of the membership.
+//   - A keeper is a silo that the membership places variables on: one that serves or still votes. A dead voter counts because
+//     it may come back with its data. A view is one version of the membership.
 //   - The replicas of a variable are the keepers that the view ranks highest for it, up or down: the best of each zone,
 //     then the second best of each. A follower keeps a copy that no write waits for.
 //   - A novelty is the part of a delta that was new to a state.
@@ -112,6 +113,9 @@
 // same (seen.go). With Config.OnTrial, a host exchanges no variable until its silo has compared these notes. Stamps carry the
 // count of fsyncs, so a store can tell that it has lost a stamped state (progress.go). All of these name only durable states,
 // so a power cut passes the checks.
+//
+// A replica that has lost fields of elements is noticed. Hashes and digests of sets cover only dots, because silos of earlier
+// releases compare those hashes. So a separate audit compares the bytes (audit.go).
 //
 // # Deltas of the ledger
 //

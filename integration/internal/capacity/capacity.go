@@ -1,5 +1,11 @@
 // Package capacity counts how the entries of several ledgers spread over silos. It runs the real router, ledgers and choice
 // of replicas, without a network or a disk. So its figures are exact, and say nothing of time.
+//
+// docs/ledgers.md has the main results. Here are two more, as the entries that the busiest of 3, 6 and 12 silos applies for each
+// block, with 12 ledgers:
+//
+//   - With 3 replicas, and all blocks within one of 1,000 tenants: 1.01, 0.53 and 0.28.
+//   - With 5 replicas, and all blocks within a ledger: 1.01, 0.86 and 0.44.
 package capacity
 
 import (
