@@ -16,6 +16,7 @@ import (
 // Two builds of a program may have different fields in the type of an element, key or value. A state keeps the bytes that the
 // writer made whenever this build would encode the value otherwise. Encodings, hashes and digests use those bytes. Readers
 // get the value as this build decodes it. While every value encodes back to the same bytes, nothing is kept.
+// Operations take effect on those bytes too, so the ledgers of all builds make the same delta.
 
 // written is the bytes of a value that this build does not encode back. It is never changed.
 type written struct {

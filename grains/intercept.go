@@ -18,6 +18,8 @@ import (
 //	Caller   ID     // the grain whose turn makes the call, or zero; for an incoming call, as the caller states it
 //	InBlock  bool   // the call is made in an atomic block
 //
+// Interface is the name of the Go interface, if //grain:kind gives its grains another.
+//
 // Traits has the fields ReadOnly, Reentrant, OneWay, Idempotent and Stream, all bool, and prints as "readonly,
 // reentrant".
 type CallInfo = wire.CallInfo

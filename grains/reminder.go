@@ -20,12 +20,16 @@ type (
 	//
 	// returns the same schedule for a method that is called again when it fails: up to that many times for each tick. The
 	// pause is between the first two calls, and doubles from then on. After the last the tick becomes a dead letter.
+	//
+	// Those functions set its fields Cron, Period, At or In, and Retry sets Tries and Pause.
 	Schedule = wire.Schedule
 	// Reminder is one of [Reminders]. Its fields for you are
 	//
 	//	Name     string // of the method
 	//	Schedule Schedule
 	//	Set      time.Time // when it was set
+	//
+	// Method, ID, Post, Args, Values and To are for the silos.
 	Reminder = wire.Reminder
 )
 

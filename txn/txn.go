@@ -9,9 +9,11 @@ import (
 )
 
 type (
-	// ID names an atomic block, for as long as its outcome is kept.
+	// ID names an atomic block, for as long as its outcome is kept. Its fields Client and Seq are numbers without a
+	// meaning for applications.
 	ID = wire.BlockID
-	// InDoubt is the error of a block that was submitted and whose outcome did not come in time.
+	// InDoubt is the error of a block that was submitted and whose outcome did not come in time. Pass its field ID to
+	// [Outcome].
 	InDoubt = wire.InDoubt
 	// Result is what became of a block.
 	Result = wire.Outcome

@@ -15,7 +15,8 @@ import (
 )
 
 // The record of a move has the deltas of the old variable that were carried over. Their join is a state that only grows, so a
-// replica that lags takes nothing back, and a change that was carried over is never news again.
+// replica that lags takes nothing back, and a change that was carried over is never news again. A list of the carried
+// elements would not do: it cannot tell a removal from a replica that lags.
 //
 // A step adds one delta, in an atomic block that also makes its writes. Writes with fixed times follow the block instead, and are
 // repeated until a second block has noted them. Each block replaces the head of the record, and fails if that is not the one

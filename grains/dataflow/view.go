@@ -30,7 +30,8 @@ type BuildError = wire.BuildError
 // The read does not wait instead, because what the old operator showed may be on a silo that never returns.
 var ErrReset = wire.ErrReset
 
-// Frontier says which updates of its source a view contains.
+// Frontier says which updates of its source a view contains. Its field Ingress names the instance that has numbered the updates,
+// and Number is the last of them.
 type Frontier = wire.Frontier
 
 // View is the output of an operator. Its methods may be called from any goroutine. The first call on a node waits until

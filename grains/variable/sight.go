@@ -12,7 +12,9 @@ import (
 )
 
 // A build shows elements that differ only in fields that it lacks as one. Its Remove and Contains must mean all of them, also
-// at a replica of another build. So they carry the caller's mask, which lists the fields that it knows.
+// at a replica of another build. So they carry the caller's mask, which lists the fields that it knows. The element's
+// bytes alone would not tell. A Remove of {tax} by a build that lacks the second field must remove {tax 31}. The same bytes from
+// a build that has the field must not.
 //
 // A mask is a message with the numbers of those fields. A nested struct has its own mask as the value. Any other field has a
 // number that grows with the width of its integers. The field maskField says that the struct keeps its other fields too.
