@@ -10,12 +10,13 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// The store keeps its last changes after the ledger has counted them, up to Config.MaxAcknowledged, in case the cluster goes back
-// in time. They stay encoded until then.
-
-// acknowledged is those changes, oldest first.
+// acknowledged keeps the last changes of this store after the ledger has counted them, up to Config.MaxAcknowledged. If the cluster
+// goes back in time, HandBack gives them to it again. They stay encoded until then.
 type acknowledged struct {
-	batches []batch
+	*env
+	logs *changeLogs
+
+	batches []batch // oldest first
 	bytes   int
 	last    uint64 // the greatest number of a batch
 }
@@ -27,18 +28,18 @@ type batch struct {
 	value    []byte
 }
 
-// void takes the place of an operation that is to have no effect. No type can decode it, so every ledger counts a refusal, and
+// void stands in for an operation that is to have no effect. No type can decode it, so every ledger counts a refusal, and
 // the sequence goes on.
 var void = []byte{0xff}
 
-// Void says whether a change only keeps the place of one that cannot be handed back. A silo refuses it with ErrLost, which copies
+// Void says whether a change only stands in for one that cannot be handed back. A silo refuses it with ErrLost, which copies
 // of the store then hear.
 func Void(c *commit.Change) bool { return bytes.Equal(c.Op, void) }
 
 // MakeVoid gives a change the operation that has no effect.
 func MakeVoid(c *commit.Change) { c.Op = void }
 
-// voided returns a change that only keeps the place of another.
+// voided returns an empty change with the name of another. It keeps the numbers of their sequence consecutive.
 func voided(c commit.Change) commit.Change {
 	c.Op, c.Group, c.Refusal, c.Reason = void, commit.Group{}, 0, ""
 	return c
@@ -46,9 +47,9 @@ func voided(c commit.Change) commit.Change {
 
 func (e *entry) void() bool { return Void(&e.Change) }
 
-// acknowledge keeps the entries of a variable that have left its log. receipts say which dots they have become.
-func (m *Machine) acknowledge(v *variable, left []*entry, receipts []Receipt) {
-	if m.config.MaxAcknowledged <= 0 {
+// keep keeps the entries of a variable that have left its log. receipts say which dots they have become.
+func (a *acknowledged) keep(v *variable, left []*entry, receipts []Receipt) {
+	if a.config.MaxAcknowledged <= 0 {
 		return
 	}
 	var changes []commit.Change
@@ -70,21 +71,21 @@ func (m *Machine) acknowledge(v *variable, left []*entry, receipts []Receipt) {
 	if changes == nil {
 		return
 	}
-	m.kept.last++
-	b := batch{m.kept.last, v.id, putStoredBatch(nil, &storedBatch{changes, dots, m.Now(), ahead, ranks})}
-	m.store(placeKey(acknowledgedPrefix, b.number), b.value)
-	m.kept.add(b)
-	m.trimAcknowledged(m.config.MaxAcknowledged)
+	a.last++
+	b := batch{a.last, v.id, putStoredBatch(nil, &storedBatch{changes, dots, a.clock.now(), ahead, ranks})}
+	a.out.store(numberedKey(acknowledgedPrefix, b.number), b.value)
+	a.add(b)
+	a.trim(a.config.MaxAcknowledged)
 }
 
 // predate has the batches that were acknowledged after a time count as acknowledged then.
-func (m *Machine) predate(at int64) {
-	for i := range m.kept.batches {
-		b := &m.kept.batches[i]
+func (a *acknowledged) predate(at int64) {
+	for i := range a.batches {
+		b := &a.batches[i]
 		if all, _ := decodeBatch(b.value); all[0].answeredAt > at { // it was checked when it was loaded
 			value := wire.AppendInt(slices.Clip(b.value), 3, at) // the last field of a number counts
-			m.kept.bytes, b.value = m.kept.bytes+len(value)-len(b.value), value
-			m.store(placeKey(acknowledgedPrefix, b.number), value)
+			a.bytes, b.value = a.bytes+len(value)-len(b.value), value
+			a.out.store(numberedKey(acknowledgedPrefix, b.number), value)
 		}
 	}
 }
@@ -101,38 +102,38 @@ func (a *acknowledged) add(b batch) {
 	a.batches, a.bytes, a.last = append(a.batches, b), a.bytes+len(b.value)+recordCost, b.number
 }
 
-// trimAcknowledged deletes the oldest batches, until the rest takes no more than some bytes. It says whether it has deleted any.
-func (m *Machine) trimAcknowledged(limit int) (some bool) {
-	for a := &m.kept; a.bytes > max(limit, 0); some = true {
-		m.forgetBatch(a.batches[0])
+// trim deletes the oldest batches, until the rest takes no more than some bytes. It says whether it has deleted any.
+func (a *acknowledged) trim(limit int) (some bool) {
+	for ; a.bytes > max(limit, 0); some = true {
+		a.forgetBatch(a.batches[0])
 		a.batches[0], a.batches = batch{}, a.batches[1:]
 	}
 	return some
 }
 
-// forgetAcknowledged deletes the batches of a variable.
-func (m *Machine) forgetAcknowledged(id wire.ID) {
-	m.kept.batches = slices.DeleteFunc(m.kept.batches, func(b batch) bool {
+// forget deletes the batches of a variable.
+func (a *acknowledged) forget(id wire.ID) {
+	a.batches = slices.DeleteFunc(a.batches, func(b batch) bool {
 		if b.variable == id {
-			m.forgetBatch(b)
+			a.forgetBatch(b)
 		}
 		return b.variable == id
 	})
 }
 
-func (m *Machine) forgetBatch(b batch) {
-	m.kept.bytes -= len(b.value) + recordCost
-	m.store(placeKey(acknowledgedPrefix, b.number), nil)
+func (a *acknowledged) forgetBatch(b batch) {
+	a.bytes -= len(b.value) + recordCost
+	a.out.store(numberedKey(acknowledgedPrefix, b.number), nil)
 }
 
-func (m *Machine) loadBatch(key string, value []byte) error {
+func (a *acknowledged) load(key string, value []byte) error {
 	all, err := decodeBatch(value)
 	if err == nil && (len(key) != 9 || len(all) == 0) {
 		err = errKey
 	}
 	if err == nil {
-		m.kept.add(batch{binary.BigEndian.Uint64([]byte(key[1:])), all[0].Variable, value})
-		m.last = max(m.last, all[len(all)-1].rank)
+		a.add(batch{binary.BigEndian.Uint64([]byte(key[1:])), all[0].Variable, value})
+		a.logs.notePosition(all[len(all)-1].rank)
 	}
 	return err
 }

@@ -9,80 +9,94 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
+// ageing lets a device hand in changes after a very long absence. Its fields hold for one session.
+//
 // The ledger forgets a device after commit.DeviceTime. It then takes no change of an opening that is as old, because it may have
-// applied it. So the first old change of a session goes alone, as a probe, and asks for the tombstone of its device. The changes
-// that the ledger has never counted get new names. These follow from the old names and the tombstone alone, so all copies of a
-// store give the same, and the ledger counts each change once.
+// applied it. So the first old change of a session goes alone, as a probe, and asks for the tombstone of its device: the counts of the
+// receipts that the ledger has forgotten. The changes that the ledger has never counted get new names. These follow from the old names
+// and the tombstone alone, so all copies of a store give the same, and the ledger counts each change once.
+type ageing struct {
+	*env
+	openings *openings
+	logs     *changeLogs
+
+	horizons    map[uint64]int64  // by device: no change that was born up to then can get a new name
+	renewing    bool              // hand-ins wait for renew
+	tombstone   *commit.Tombstone // until renew has taken it
+	tombstoneOf uint64            // its device
+}
 
 // oldTime is the age from which the ledger may have forgotten an opening, with a margin for wrong clocks. It is also how much
 // later a renewed opening is born. Copies of a store must agree on that, so it never changes.
 const oldTime = int64(commit.DeviceTime / 2)
 
-// ageing is a part of a link.
-type ageing struct {
-	probing  bool             // the hand-in that is under way is a probe
-	horizons map[uint64]int64 // by device: no change that was born up to then can get a new name
-	renewing bool             // hand-ins wait for renew
-	// tombstone is that of the device buried, until renew has taken it.
-	tombstone *commit.Tombstone
-	buried    uint64
+func (ag *ageing) reset() {
+	clear(ag.horizons)
+	ag.renewing, ag.tombstone, ag.tombstoneOf = false, nil, 0
+}
+
+// noteAbsence notes which changes are from before a long absence, if a session that begins now ends one.
+func (ag *ageing) noteAbsence(now int64) {
+	if ag.meta.contact != 0 && ag.meta.contact < now-oldTime {
+		ag.meta.away = ag.logs.last
+	}
 }
 
 // old says whether a change of this store is old enough to be forgotten.
-func (l *link) old(e *entry) bool { return e.own && e.Opening.Born < l.awake-oldTime }
+func (ag *ageing) old(e *entry) bool { return e.own && e.Opening.Born < ag.silo.awake-oldTime }
 
-// doubts says whether a change is to go as a probe.
-func (l *link) doubts(e *entry) bool {
-	_, probed := l.horizons[e.Opening.Device]
-	return l.old(e) && !probed
+// needsProbe says whether a change is to go as a probe.
+func (ag *ageing) needsProbe(e *entry) bool {
+	_, probed := ag.horizons[e.Opening.Device]
+	return ag.old(e) && !probed
 }
 
 // mayRenew says whether a change that the ledger has forgotten may still get a new name. It waits for a probe then.
-func (l *link) mayRenew(e *entry) bool {
-	if !l.old(e) || e.Opening.Born <= l.horizons[e.Opening.Device] {
+func (ag *ageing) mayRenew(e *entry) bool {
+	if !ag.old(e) || e.Opening.Born <= ag.horizons[e.Opening.Device] {
 		return false
 	}
-	delete(l.horizons, e.Opening.Device)
+	delete(ag.horizons, e.Opening.Device)
 	return true
 }
 
 // outdated says whether the ledger may have forgotten a change of this store, or what it has observed. That goes for all changes
 // from before a long absence: an opening that was born while the clock was ahead looks young.
-func (m *Machine) outdated(e *entry) bool { return m.silo.old(e) || e.own && e.place <= m.meta.away }
+func (ag *ageing) outdated(e *entry) bool { return ag.old(e) || e.own && e.position <= ag.meta.away }
 
-// prepareOld lets changes do without what the ledger may have forgotten.
-func (m *Machine) prepareOld() {
-	if m.opening.Born < m.silo.awake-oldTime {
-		m.reopen(false)
+// prepareOld begins a session. If the ledger may have forgotten a change, it has renew called before the first hand-in.
+func (ag *ageing) prepareOld() {
+	if ag.openings.current.Born < ag.silo.awake-oldTime {
+		ag.openings.reopen(false)
 	}
-	for _, v := range m.variables {
-		if slices.ContainsFunc(v.log, m.outdated) {
-			m.silo.renewing = true
+	for _, v := range ag.vars.byID {
+		if slices.ContainsFunc(v.log, ag.outdated) {
+			ag.renewing = true
 			return
 		}
 	}
-	if m.meta.away != 0 { // places are given again after a restart
-		m.meta.away = 0
-		m.storeMeta()
+	if ag.meta.away != 0 { // positions are given again after a restart
+		ag.meta.away = 0
+		ag.meta.store()
 	}
 }
 
-// prepareNew does that for a change that is made in a session. It may have observed an old one that is answered, and still shown
-// under its old name.
-func (m *Machine) prepareNew(v *variable) {
-	if l := m.silo; l != nil && v != nil && len(v.log) > 0 && v.log[0].done && m.outdated(v.log[0]) {
-		l.renewing = true
+// prepareNew is prepareOld for a change that is made in a session. That may have observed an old change which is answered, and still
+// shown under its old name.
+func (ag *ageing) prepareNew(v *variable) {
+	if ag.silo.online() && v != nil && len(v.log) > 0 && v.log[0].done && ag.outdated(v.log[0]) {
+		ag.renewing = true
 	}
 }
 
-// probed takes the answer to a probe. Silos of earlier releases send no tombstone.
-func (l *link) probed(a *commit.Answered, t *commit.Tombstone) {
+// probed takes the answer to a probe for a device. Silos of earlier releases send no tombstone.
+func (ag *ageing) probed(device uint64, a *commit.Answered, t *commit.Tombstone) {
 	switch {
 	case a == nil || a.Stop == commit.CauseLater:
 	case t == nil:
-		l.horizons[l.device] = math.MaxInt64
+		ag.horizons[device] = math.MaxInt64
 	default:
-		l.renewing, l.tombstone, l.buried = true, t, l.device
+		ag.renewing, ag.tombstone, ag.tombstoneOf = true, t, device
 	}
 }
 
@@ -96,29 +110,28 @@ type renewal struct {
 
 // renew has changes refer to applied ones by the ledger's names. Those that the ledger has forgotten and never counted begin new
 // sequences. No draft may wait, because its record cannot be changed.
-func (m *Machine) renew() {
-	l := m.silo
-	r := &renewal{device: l.buried}
-	if l.tombstone != nil {
-		r.Tombstone, r.count = *l.tombstone, l.tombstone.Counts()
+func (ag *ageing) renew() {
+	r := &renewal{device: ag.tombstoneOf}
+	if ag.tombstone != nil {
+		r.Tombstone, r.count = *ag.tombstone, ag.tombstone.Counts()
 	}
-	if m.config.faults.uncounted.On() {
+	if ag.config.faults.uncounted.On() {
 		r.count = func(commit.Sequence) uint64 { return 0 }
 	}
-	for _, v := range m.sorted() {
-		if m.renewLog(v, r) {
+	for _, v := range ag.vars.sorted() {
+		if ag.renewLog(v, r) {
 			v.rebuild()
-			m.changed(v)
+			ag.out.changed(v)
 		}
 	}
-	if l.tombstone != nil && !r.renamed { // otherwise the next probe makes the ledger remember the device, so that its horizon stays
-		l.horizons[r.device] = r.Horizon
+	if ag.tombstone != nil && !r.renamed { // otherwise the next probe makes the ledger remember the device, so that its horizon stays
+		ag.horizons[r.device] = r.Horizon
 	}
-	l.renewing, l.tombstone = false, nil
+	ag.renewing, ag.tombstone = false, nil
 }
 
-// renewLog keeps the Sum of each change, so a receipt for it is recognised whatever names its operation has.
-func (m *Machine) renewLog(v *variable, r *renewal) (changed bool) {
+// renewLog is renew for one variable. It keeps the Sum of each change, so a receipt for it is recognised whatever names its operation has.
+func (ag *ageing) renewLog(v *variable, r *renewal) (changed bool) {
 	moves := namesBy(v.receipts, v.answered)
 	firsts := map[crdt.Actor]commit.Change{}
 	waiting := map[crdt.Actor]bool{} // the names under which changes will arrive
@@ -129,8 +142,9 @@ func (m *Machine) renewLog(v *variable, r *renewal) (changed bool) {
 			r.rename(&e.Change, firsts, moves)
 		}
 		if waiting[e.Opening.Name] = !e.done; e.Opening != before.Opening || !bytes.Equal(e.Op, before.Op) {
-			m.bytes += len(e.Op) - len(before.Op)
-			m.out.Records, changed = append(m.out.Records, e.record()), true
+			ag.logs.addBytes(len(e.Op) - len(before.Op))
+			ag.out.write(e.record())
+			changed = true
 		}
 	}
 	return changed

@@ -17,9 +17,9 @@ func TestALongAbsenceCountsBeyondTheFirstSession(t *testing.T) {
 		w.reliable = true
 		w.do(phone, action{id: 0, how: 1})
 		phone.skew = int64(commit.DeviceTime)
-		phone.reopen(false)
+		phone.openings.reopen(false)
 		w.do(phone, action{id: 1})
-		for len(phone.variable(w.id).log) > 1 {
+		for len(phone.vars.get(w.id).log) > 1 {
 			if w.applied.has(0) {
 				phone.session.up = nil // the removal is lost
 			}

@@ -23,17 +23,17 @@ type audit struct {
 }
 
 // siloWant is what a fetch asks a silo for.
-func (m *Machine) siloWant(v *variable) Want {
+func (fs *fetcher) siloWant(v *variable) Want {
 	if v.audit.differs {
-		return v.want(m.withStaged(v, nil))
+		return v.want(fs.vars.withStaged(v, nil))
 	}
-	w := v.want(m.withStaged(v, v.base))
+	w := v.want(fs.vars.withStaged(v, v.base))
 	w.Summarise = w.Hash != 0 && v.audit.answers < maxAudits && wire.NeedsChecksum(v.lattice)
 	return w
 }
 
 // compare compares the base with the last summary, after it has taken what the silo has sent.
-func (m *Machine) compare(v *variable) {
+func (fs *fetcher) compare(v *variable) {
 	theirs := v.audit.theirs
 	if v.audit.theirs = (Summary{}); theirs.Checksum == 0 || v.base == nil {
 		return
@@ -43,6 +43,6 @@ func (m *Machine) compare(v *variable) {
 	}
 	if v.audit.answers = maxAudits; wire.Checksum(v.base.State()) != theirs.Checksum {
 		v.audit.differs, v.stale = true, true
-		m.wantFetch(v)
+		fs.enqueue(v)
 	}
 }

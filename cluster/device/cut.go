@@ -6,11 +6,22 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// A group that the silos have applied comes back as deltas of single variables. To show it whole, a device keeps its bases at one
-// cut of the ledger: they have all groups up to there, with all that the ledger has applied before, and nothing of a later group.
+// cuts decides when the bases may move, so that the application sees each group whole.
+//
+// A group that the silos have applied comes back as deltas of single variables. So a device keeps its bases at one position of the
+// ledger, their cut: they have all groups up to there, with all that the ledger has applied before, and nothing of a later group.
 //
 // While the silo is at a later cut, what it sends of grouped kinds stays staged. The bases move there in one step, and so in one
-// write, when all of them can. Bases of other kinds may go ahead, because no group is in them. For peers see cut_peers.go.
+// write, when all of them can. Bases of other kinds may go ahead, because no group is in them. For peers see peers_cut.go.
+type cuts struct {
+	*env
+	logs   *changeLogs
+	ranges *ranges
+
+	// These hold for one session. The cut of the bases is meta.cut.
+	ofSilo  uint64    // the position of the silo's last Cut
+	laggard *variable // the last that has kept the bases from moving there
+}
 
 // Cut says that all which a silo or a peer has sent so far is of one position of the ledger, as far as groups are concerned. That
 // leaves out what the silo has called stale, has only named, or has not finished sending.
@@ -40,121 +51,107 @@ func (k Kinds) With(kind string) Kinds {
 	return k + Kinds("\x00"+kind+"\x00")
 }
 
-func (m *Machine) noteGrouped(kinds Kinds) {
-	if len(kinds) > len(m.meta.grouped) {
-		m.meta.grouped = kinds
-		m.storeMeta()
-		m.tellKeys() // more of them matter now
+func (c *cuts) reset() { c.ofSilo, c.laggard = 0, nil }
+
+func (c *cuts) startOver() { c.meta.cut, c.meta.reach, c.meta.grouped = 0, 0, "" }
+
+func (c *cuts) noteSilo(position uint64) { c.ofSilo = position }
+
+// noteBases stores the cut of the bases.
+func (c *cuts) noteBases(position uint64) {
+	c.meta.cut = position
+	c.meta.store()
+	c.out.wake()
+}
+
+// noteGrouped stores the kinds that groups change, and says whether they are more than before.
+func (c *cuts) noteGrouped(kinds Kinds) bool {
+	if len(kinds) <= len(c.meta.grouped) {
+		return false
 	}
+	c.meta.grouped = kinds
+	c.meta.store()
+	return true
 }
 
 // lastGroup returns the position after which no base has a group. A first copy must have come as far.
-func (m *Machine) lastGroup() uint64 { return max(m.meta.cut, m.meta.reach) }
+func (c *cuts) lastGroup() uint64 { return max(c.meta.cut, c.meta.reach) }
 
-func (m *Machine) noteReach(group uint64) {
-	if group > m.lastGroup() {
-		m.meta.reach = group
-		m.storeMeta()
+// noteReach stores that friends have brought a base the group at a position.
+func (c *cuts) noteReach(group uint64) {
+	if group > c.lastGroup() {
+		c.meta.reach = group
+		c.meta.store()
 	}
 }
 
 // behind says that the silo is at a later cut than the bases.
-func (m *Machine) behind() bool { return m.silo != nil && m.silo.cut > m.meta.cut }
+func (c *cuts) behind() bool { return c.silo.online() && c.ofSilo > c.meta.cut }
 
-// served says that there is a silo, and that nothing is known to keep the bases from following it.
-func (m *Machine) served() bool { return m.silo != nil && m.silo.stalled == "" && len(m.waiting) == 0 }
-
-// unsettled says that a silo has sent something of a variable which it does not show yet.
-func (v *variable) unsettled() bool {
-	return len(v.early)+len(v.staged) > 0 || !v.complete && !isEmpty(v)
+// holdsBack says that what the silo has sent of a variable may have a part of a group whose rest the other bases lack.
+func (c *cuts) holdsBack(v *variable) bool {
+	return (!c.silo.online() || c.behind()) && c.meta.grouped.Has(v.id) && v.unsettled() && !c.config.faults.noCuts.On()
 }
 
-func isEmpty(v *variable) bool { return v.base == nil || v.base.Hash() == 0 }
-
-// awaitsCut says that what the silo has sent of a variable may have a part of a group whose rest the other bases lack.
-func (m *Machine) awaitsCut(v *variable) bool {
-	return (m.silo == nil || m.behind()) && m.meta.grouped.Has(v.id) && v.unsettled() && !m.config.faults.noCuts.On()
-}
-
-// inCut says whether the application could miss a change in a variable: it can read that, or the keys of a range which has it.
-func (m *Machine) inCut(v *variable) bool {
-	return v.complete || v.newKey && m.inRange(v.id) && !m.config.faults.lateKeys.On()
-}
-
-// regain holds a key of a range again that the silo has news of. The device has just released it, because it was empty.
-func (m *Machine) regain(id wire.ID) {
-	if v := m.variables[id]; m.behind() && (v == nil || !v.asked && !v.barred) && m.covering(id) != nil {
-		_ = m.Borrow(id) // without room, the silo names it again
-	}
+// includes says whether the application could miss a change in a variable: it can read that, or the keys of a range which has it.
+func (c *cuts) includes(v *variable) bool {
+	return v.complete || v.newKey && c.ranges.includes(v.id) && !c.config.faults.lateKeys.On()
 }
 
 // lags says whether a variable keeps the bases from moving to the silo's cut. One that the silo will not send does not.
-func (m *Machine) lags(v *variable) bool {
+func (c *cuts) lags(v *variable) bool {
 	switch {
-	case !m.inCut(v):
+	case !c.includes(v):
 		return false
-	case !m.current(v):
-		return !v.dormant && !m.Lacking(v.id)
-	case m.awaitsStatement(v):
-		return m.friends.lags(v)
+	case !c.silo.follows(v):
+		return !v.awaitsRight && !c.vars.lacking(v.id)
+	case c.friends.holdsBase(v):
+		return c.friends.bases.lags(v)
 	}
 	return v.unsettled() && v.inDoubt(true)
 }
 
-// lags is that for the keys of a prefix.
+// lags says whether the keys of a prefix keep the bases from moving to the silo's cut.
 func (p *prefix) lags() bool {
 	return p.confirmed != 0 && (!p.current || p.problem != nil && !p.lacking())
 }
 
-// followCut moves all bases to the silo's cut, if they can.
-func (m *Machine) followCut() {
-	l := m.silo
-	if !m.behind() || l.laggard != nil && m.lags(l.laggard) {
-		return
+// canFollow says that the silo is at a later cut, and that all bases can move there.
+func (c *cuts) canFollow() bool {
+	if !c.behind() || c.laggard != nil && c.lags(c.laggard) {
+		return false
 	}
-	for _, p := range m.prefixes {
+	for _, p := range c.ranges.all {
 		if p.lags() {
-			return
+			return false
 		}
 	}
-	for _, v := range m.variables {
-		if m.lags(v) {
-			l.laggard = v
-			return
+	for _, v := range c.vars.byID {
+		if c.lags(v) {
+			c.laggard = v
+			return false
 		}
 	}
-	m.moveTo(l.cut)
-}
-
-// moveTo notes that the bases are at a later cut when this step ends, and settles what has waited for that.
-func (m *Machine) moveTo(cut uint64) {
-	m.meta.cut, m.out.Moved = cut, true
-	m.storeMeta()
-	if m.friends != nil {
-		m.friends.moved()
-	}
-	for _, v := range m.those((*variable).unsettled) {
-		m.settle(v)
-	}
+	return true
 }
 
 // whyBehind says why the bases cannot follow the silo for now; "" if they are about to.
-func (m *Machine) whyBehind() string {
-	if !m.behind() {
+func (c *cuts) whyBehind() string {
+	if !c.behind() {
 		return ""
 	}
-	for _, p := range m.prefixes {
+	for _, p := range c.ranges.all {
 		if p.current && p.lags() {
 			return "the keys of " + p.id.Kind() + ": " + wire.WithoutFate(p.problem.Error())
 		}
 	}
-	return m.whyWaiting()
+	return c.logs.whyWaiting()
 }
 
 // whyMissing says why the silo does not serve a variable now, or why that cannot be shown; "" if nothing is known to be wrong.
-func (m *Machine) whyMissing(v *variable) string {
-	if v.waits == "" && v.arrived && m.awaitsCut(v) {
-		if why := m.whyBehind(); why != "" {
+func (c *cuts) whyMissing(v *variable) string {
+	if v.waits == "" && v.arrived && c.holdsBack(v) {
+		if why := c.whyBehind(); why != "" {
 			return "a group of changes keeps it behind " + why
 		}
 	}

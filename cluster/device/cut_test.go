@@ -72,7 +72,7 @@ func TestStatementsInSeveralMessagesAreTakenTogether(t *testing.T) {
 	s.rest()
 	for i, id := range slices.Backward(forAll) {
 		require.Zero(t, filled(s.bob.Machine, forAll...))
-		s.tellBob(friend.Message{Stated: []friend.Stated{s.mallory.f.commons[id].stated}, More: i > 0})
+		s.tellBob(friend.Message{Stated: []friend.Stated{s.mallory.f.shared.byID[id].stated}, More: i > 0})
 	}
 	require.Equal(t, 2, filled(s.bob.Machine, forAll...))
 }
@@ -85,8 +85,8 @@ func TestAStatementThatWaitsKeepsNothingOfItsMessage(t *testing.T) {
 	s.rest()
 	s.tellBob(friend.Message{})
 	for i, id := range slices.Backward(forAll) {
-		sent := (&friend.Message{Stated: []friend.Stated{s.mallory.f.commons[id].stated}, More: i > 0}).Append(nil)
-		require.NoError(t, s.bob.f.Receive(s.bob.f.links[0].id, must(friend.DecodeMessage(sent))))
+		sent := (&friend.Message{Stated: []friend.Stated{s.mallory.f.shared.byID[id].stated}, More: i > 0}).Append(nil)
+		require.NoError(t, s.bob.f.Receive(s.bob.f.links.all[0].id, must(friend.DecodeMessage(sent))))
 		clear(sent)
 	}
 	require.Equal(t, 2, filled(s.bob.Machine, forAll...))

@@ -36,19 +36,18 @@ func (v *variable) isAhead(e *entry, at int64) (bool, error) {
 }
 
 // noteAhead stores that a change may be ahead when it first leaves, for a silo or a peer. Its answer may come much later, or never.
-// vouched is that of the peer.
-func (m *Machine) noteAhead(e *entry, vouched int64) {
-	v := m.variables[e.Variable]
+// vouched is peer.vouches, or 0 for a silo.
+func (c *clock) noteAhead(v *variable, e *entry, vouched int64) {
 	if !e.own || e.timely || e.ahead || v.lattice == nil {
 		return
 	}
 	date, err := v.dateOf(e)
-	now := m.Now()
+	now := c.now()
 	switch {
-	case err != nil || movesBack(date, now-max(0, m.clock.unsure-vouched)): // the clock may have jumped
+	case err != nil || movesBack(date, now-max(0, c.unsure-vouched)): // the clock may have jumped
 		e.ahead, e.notBefore = true, 0
-		m.out.Records = append(m.out.Records, e.record())
-	case movesBack(date, now-m.clock.unsure):
+		c.out.write(e.record())
+	case movesBack(date, now-c.unsure):
 		e.notBefore = date
 	default:
 		e.timely, e.notBefore = true, 0
@@ -56,22 +55,36 @@ func (m *Machine) noteAhead(e *entry, vouched int64) {
 }
 
 // earlyBy returns how long a peer's change must still wait for its date; 0 if it may be handed in.
-func (m *Machine) earlyBy(e *entry) int64 {
-	if e.own || e.notBefore == 0 || m.config.faults.earlyDates.On() {
+func (c *clock) earlyBy(e *entry) int64 {
+	if e.own || e.notBefore == 0 || c.config.faults.earlyDates.On() {
 		return 0
 	}
-	return max(0, e.notBefore-int64(crdt.DefaultMaxDrift)-m.Now())
+	return max(0, e.notBefore-int64(crdt.DefaultMaxDrift)-c.now())
+}
+
+// mayHaveBeenAhead says that the ledger may have moved a timestamp of a change back. Now the change would get a later one, and
+// win over the writes that have replaced it.
+func (c *clock) mayHaveBeenAhead(v *variable, e *entry) bool {
+	if e.ahead || e.answeredAt == 0 && !c.config.Peers {
+		return e.ahead
+	}
+	at := c.now() // a peer may have handed it in by now, even if no answer has come
+	if e.answeredAt != 0 {
+		at = min(at, e.answeredAt)
+	}
+	ahead, err := v.isAhead(e, at)
+	return ahead || err != nil
 }
 
 // awaitsDate postpones the variable of a change that is early, or of an early change of its group, and says whether it has.
-func (m *Machine) awaitsDate(first *entry) bool {
-	unit := []*entry{first}
+func (hi *handIns) awaitsDate(first *entry) bool {
+	together := []*entry{first}
 	if first.Grouped() {
-		unit = m.groups[first.Group.ID]
+		together = hi.groups.byID[first.Group.ID]
 	}
-	for _, e := range unit {
-		if by := m.earlyBy(e); by > 0 && by <= longestWait {
-			m.postpone(m.variables[e.Variable], whyEarly)
+	for _, e := range together {
+		if by := hi.clock.earlyBy(e); by > 0 && by <= longestWait {
+			hi.postpone(hi.vars.byID[e.Variable], whyEarly)
 			return true
 		}
 	}
@@ -110,31 +123,17 @@ func (m *Machine) doubtDates(contact int64) {
 		e.ahead = ahead || err != nil
 		return e.ahead
 	}
-	for _, v := range m.sorted() {
+	for _, v := range m.vars.sorted() {
 		for _, e := range v.log {
 			if e.exposed && doubts(v, e) {
-				m.out.Records = append(m.out.Records, e.record())
+				m.out.write(e.record())
 			}
 		}
-		for _, e := range v.back {
+		for _, e := range v.handBacks {
 			if doubts(v, e) {
-				m.store(placeKey(returningPrefix, e.place), e.encode(m.owner()))
+				m.out.store(numberedKey(handBackPrefix, e.position), e.encode(m.meta.owner()))
 			}
 		}
 	}
-	m.predate(contact)
-}
-
-// mayHaveBeenAhead says that the ledger may have moved a timestamp of a change back. Now the change would get a later one, and
-// win over the writes that have replaced it.
-func (m *Machine) mayHaveBeenAhead(v *variable, e *entry) bool {
-	if e.ahead || e.answeredAt == 0 && !m.config.Peers {
-		return e.ahead
-	}
-	at := m.Now() // a peer may have handed it in by now, even if no answer has come
-	if e.answeredAt != 0 {
-		at = min(at, e.answeredAt)
-	}
-	ahead, err := v.isAhead(e, at)
-	return ahead || err != nil
+	m.kept.predate(contact)
 }

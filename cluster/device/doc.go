@@ -3,32 +3,100 @@
 // simulator drives it in tests.
 // It is an engine, and not for applications: see docs/stability.md.
 //
-// # Bases and logs
+// The host calls a [Machine] and its [Friends] from any goroutine, but under one lock of its own. The package has no locks. After
+// each call the host takes the [Effects]: records to write, and messages to send.
 //
-// For each variable a [Machine] keeps a base, which is the state as silos have it, and a log of changes that the base
-// lacks. It shows the base joined with the effects of the log. Changes go up, and states come down: no silo joins a
-// state of a device. A change is named by its sequence and its number; see package commit.
+// # Terms
+//
+//   - The store is the device's database. records.go lists its records.
+//   - The base of a variable is its state as the silos have it. Its log is the changes that the base lacks, in causal order. The
+//     device shows the base joined with the effects of the log.
+//   - A novelty is the part of a delta that was new to a state.
+//   - An opening ([commit.Opening]) is a random name for the changes of a device, new each time the store is opened. A sequence is
+//     the changes of one opening to one variable. They are numbered.
+//   - A receipt is what the ledger keeps of a sequence: how many changes it has counted, which of them it has refused, and which of
+//     its own dots their dots have become.
+//   - A draft is a change that waits for the store. An entry is a change with all that the device knows of it. Its position orders
+//     it in the store, and its turn orders it among the entries of all logs.
+//   - A change is exposed when the ledger may have applied it without this device's knowledge: it was sent, it was loaded, or it
+//     came from a peer.
+//   - A delta of the silo is staged until the device knows which changes of the log it contains. Then the variable settles: the
+//     delta joins the base, and those changes leave the log.
+//   - The cut ([Cut]) is the position of the ledger up to which all bases have all groups.
+//   - A mark ([Mark]) names a state of the cluster that the device has seen.
+//   - A hand-back is a change that waits to be given again to a cluster that has lost it.
+//
+// # A change
+//
+//  1. [Machine.Make] numbers it. When the host has stored it, it joins its log and shows.
+//  2. The device hands it in. The silo checks rules, hooks and quotas, and makes the hand-in one entry of the ledger.
+//  3. The ledger applies it under its own identity, unless the receipt counts it already. So a device, a copy of its store and its
+//     peers may all hand in the same change. No silo joins a state of a device.
+//  4. The answer has the receipt and the deltas, and the variable settles.
+//
+// An operation may have observed an earlier change under the name of that change's opening. [crdt.Naming] translates such names by the
+// receipts.
+//
+// A silo keeps no copy of what devices hold. A device sends a digest of each base, and a replica answers with what the base lacks. The
+// replica then passes every novelty on, or tells a device that lags to compare again.
+//
+// # Parts
+//
+// Each part of a Machine has fields that only its own methods change. A part calls only parts that are listed before it, except that
+// bases has peerInput read an inbox. The first five are in env, which all others embed.
+//
+//	outbox         outbox.go        the effects of this step
+//	metaRecord     records.go       the record of the device as a whole; each of its fields belongs to one part
+//	clock          clock.go         the corrected time, and the ticks; for timestamps of writes see dates.go
+//	variableTable  table.go         the variables, and their records
+//	session        session.go       whether there is a silo, and whether it answers
+//	openings       opening.go       the current opening, and the ends of its sequences
+//	groupOrder     group_order.go   the groups in the logs
+//	queue          queue.go         the order of hand-ins, and the parked variables
+//	changeLogs     logs.go          drafts, positions, turns, and the counts of what waits
+//	refusals       refused.go       refused changes
+//	acknowledged   acknowledged.go  changes that are kept after their answer
+//	ageing         age.go           new names for changes that the ledger has forgotten
+//	fetcher        fetch.go         fetches that wait or are under way
+//	ranges         prefix.go        the prefixes that are held
+//	cuts           cut.go           the silo's cut, and whether the bases can follow it
+//	display        display.go       what each variable shows
+//	leftoverList   leftover.go      what the store had when it started over
+//	history        past.go          cluster, principal and marks
+//	peerSet        peers.go         the peers, and what they are sent
+//	bases          bases.go         staging and settling
+//	holds          hold.go          which variables are held
+//	peerInput      peers_input.go   what peers have sent
+//	handBack       handback.go      hand-backs
+//	handIns        handin.go        the hand-in that is under way, and the pace
+//
+// The parts pass each other records of the types variable, entry and peer, and several parts change those. Machine itself makes
+// changes (change.go, group.go), and passes each input to the parts that it concerns (machine.go, silo.go).
+//
+// # Why it is safe
 //
 //   - A change is shown and sent only when it is stored.
 //   - A change leaves the log in the same write that adds it to the base. So it shows once.
-//   - A change is exposed when the ledger may have applied it without this device's knowledge: it was sent, it was
-//     loaded, or it came from a peer. What a silo sends of a variable with exposed changes may contain them. It is
-//     staged until their receipts have come, or until an answer shows that the ledger lacks them (settlePart).
-//   - What a fetch has staged is stored, so the next run fetches only the rest (pieces.go).
-//   - An answer is stored when it comes, so no later opening hands that change in again.
+//   - What a silo sends of a variable with exposed changes may contain them. It is staged until their receipts have come, or until
+//     an answer shows that the ledger lacks them (bases.settlePart).
+//   - What a fetch has staged is stored, so after a restart the device fetches only the rest (pieces.go).
+//   - An answer is stored when it comes, so the device does not hand that change in again after a restart.
 //   - A change gets another name only if the ledger has not applied it under the first, and never will (age.go).
-//   - A log is in causal order.
-//   - A change that waits holds up only later changes of its own variable, unless a group follows it (group_order.go).
-//   - The changes of a group are stored, shown, sent and taken back together (group.go).
+//   - A change that waits holds up only later changes of its own variable, unless a group follows it (queue.go, group_order.go).
+//   - The changes of a group are stored, shown, sent and taken back together (group.go). The ledger counts nothing of a group that
+//     arrives in part. All changes of a device have one order, in which a group is a barrier. That gives causal order without a
+//     vector of dependencies.
 //   - The bases have all of an applied group, or none of it (cut.go).
 //   - A change that is refused stays until the application dismisses it, or makes it again.
 //   - Nothing is exchanged with a cluster that lacks what the device has seen (past.go), until the device has started over.
 //
+// The type faults switches such checks off, so that tests can prove that the simulator notices.
+//
 // # Peers
 //
-// Peers exchange bases with their receipts, and then logs. While a silo answers, a device keeps its changes from its
-// peers, and lets theirs wait for the hand-in that is under way. Otherwise there could always be an exposed change, and
-// the base would never move.
+// Peers are devices of the same principal. They exchange bases with their receipts, and then logs: a log alone could remove an element
+// whose addition arrives later. While a silo answers, a device keeps its changes from its peers, and lets theirs wait for the hand-in
+// that is under way. Otherwise there could always be an exposed change, and the base would never move.
 //
 // Changes travel along trees, one for each opening (trees.go). Bases go over every link, because a change must not arrive
 // before the base that its maker saw.
@@ -36,5 +104,35 @@
 // A base may contain a change whose receipt neither peer has. If one of them still has that change in its log, a counter
 // shows it twice until the next hand-in. What silos store stays right.
 //
-// Devices of other principals are not trusted like peers: see [Friends].
+// # Friends
+//
+// Friends are devices of other principals, and are not trusted: see [Friends]. Package friend has their messages and checks.
+//
+//   - A grant is a silo's signed permission to read or write a scope, which is a variable or a prefix.
+//   - A statement is a state of a variable with its receipts, signed by a silo. A base is accounted while its statement counts all
+//     changes that it contains.
+//   - A unit is one change or one group, which its author signs as a whole. Its needs are the waiting changes that it depends on.
+//   - An alias stands for an opening among friends, and a tag stands for a variable.
+//   - The layer of a variable is the changes of friends that its statement does not count yet.
+//   - A sweep drops the units that are over, and makes the layers anew.
+//
+// The parts of Friends follow the same rules as those of a Machine. They share records of the types sharedVariable, unit and friendLink.
+//
+//	agenda      friends.go            what the next step has to do
+//	identity    friends_identity.go   key, certificate, grants and revocations
+//	linkSet     friends_link.go       the connections
+//	sharedSet   friends_shared.go     the shared variables
+//	unitIndex   friends_unit.go       the units that wait, and their indexes
+//	statements  friends_statement.go  which statements are outdated
+//	removals    friends_removal.go    removals that may have missed a friend's addition
+//	carrier     friends_carrier.go    the room that the units of friends take
+//	exchange    friends_exchange.go   messages to friends, and the time that each friend has spent
+//	backlogs    friends_peers.go      messages of peers that wait for a statement
+//	requests    friends_silo.go       requests to the silo
+//
+// # In a browser
+//
+// A page downloads this package as WebAssembly, so code that it does not use must stay unlinked. A Machine reaches Friends only
+// through friendHooks, which NewFriends sets. The constants [PeersLinked] and siloLinked guard the code for peers and for silos.
+// Do not reach any such code through an interface or a function value that is always set.
 package device

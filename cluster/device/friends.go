@@ -1,13 +1,12 @@
 package device
 
 import (
-	"bytes"
 	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
 	"slices"
-	"sort"
+	"time"
 
 	"github.com/martinelli-go/martinelli/cluster/internal/friend"
 	"github.com/martinelli-go/martinelli/cluster/internal/grant"
@@ -25,7 +24,7 @@ type FriendsConfig struct {
 	faults friend.Faults
 }
 
-// Friends is the part of a Machine that exchanges shared variables with devices of other principals, and trusts none of them.
+// Friends exchanges the shared variables of a Machine with devices of other principals, and trusts none of them.
 //
 //   - A friend's change is in no log. It is shown in a layer over its variable, under an alias. So it keeps no base from moving,
 //     and cannot be taken for a change of this device.
@@ -35,36 +34,20 @@ type FriendsConfig struct {
 //
 // Call Start after that of the machine. After each other method of either, call the machine's Take, and then this one's.
 type Friends struct {
-	m      *Machine
-	config FriendsConfig
+	m *Machine
 
-	identity    friend.Identity
-	credentials *grant.Credentials // nil without a certificate
-	judge       friend.Judge
-	grants      []grant.Grant // its own, and as they were signed
-	signed      [][]byte
-	damaged     error // why the identity cannot be read
-	certificate grant.Certificate
-	refusals    map[grant.Scope]error
-	owner       commit.Owner
-	aliases     map[crdt.Actor]crdt.Actor // of this principal's openings, and back
-
-	commons  map[wire.ID]*common
-	tagged   map[commit.Tag]*common
-	removing []wire.ID // see reviewLater
-	// restOfSet is the function of that name. The simulator wraps it, as it wraps all encodings.
-	restOfSet func(base wire.Object, ended []byte, onlyRemoves bool) (op []byte, more bool)
-	shelf
-
-	links      []*friendLink
-	spentUntil map[string]int64 // by principal; see Pause
-	backlogs   map[*peer]*backlog
-	readAt     uint64 // the progress at which those were last read
-	desk       desk
-	ticks      int // of the machine, at the last step
-
-	started bool
-	out     FriendEffects
+	// A part uses only the parts that are listed before it, and parts of the machine.
+	agenda     agenda
+	identity   identity
+	links      linkSet
+	shared     sharedSet
+	units      unitIndex
+	statements statements
+	removals   removals
+	carrier    carrier
+	exchange   exchange
+	backlogs   backlogs
+	requests   requests
 }
 
 // FriendEffects are what the host of Friends has to do.
@@ -82,191 +65,130 @@ type FriendSend struct {
 	Message friend.Message
 }
 
-// The keys of its records go on with one of these after friendsPrefix. The messages are those of package friend.
+// The keys of the records of Friends go on with one of these after friendsPrefix. The messages are those of package friend.
 const (
 	identityKey    = "fi" // Identity
-	carriedPrefix  = 'p'  // and a place: Carried
-	removalPrefix  = 'r'  // and a place: a storedBatch of this package
+	carriedPrefix  = 'p'  // and a position: Carried
+	removalPrefix  = 'r'  // and a position: a storedBatch of this package
 	statementsFrom = "fs" // and a name: Stated
 )
 
 // NewFriends gives friends to a machine that has loaded nothing.
 func NewFriends(m *Machine, c FriendsConfig) *Friends {
-	f := &Friends{
-		m: m, config: c, refusals: map[grant.Scope]error{}, aliases: map[crdt.Actor]crdt.Actor{},
-		commons: map[wire.ID]*common{}, tagged: map[commit.Tag]*common{}, shelf: newShelf(),
-		spentUntil: map[string]int64{}, backlogs: map[*peer]*backlog{}, restOfSet: restOfSet,
+	f := &Friends{m: m}
+	f.identity = identity{
+		env: &m.env, agenda: &f.agenda,
+		scheme: c.Scheme, faults: c.faults, refusals: map[grant.Scope]error{}, aliases: map[crdt.Actor]crdt.Actor{},
 	}
-	m.friends = f
+	f.links = linkSet{env: &m.env}
+	f.shared = sharedSet{
+		env: &m.env, openings: &m.openings, logs: &m.logs, ranges: &m.ranges, display: &m.display, agenda: &f.agenda,
+		identity: &f.identity, byID: map[wire.ID]*sharedVariable{}, byTag: map[commit.Tag]*sharedVariable{},
+	}
+	f.units = unitIndex{
+		env: &m.env, logs: &m.logs, agenda: &f.agenda, identity: &f.identity, shared: &f.shared,
+		declined: map[sequenceID]decline{}, bySequence: map[sequenceID][]member{}, byEntry: map[*entry]*unit{},
+		insertions: map[textWriter][]insertion{},
+	}
+	f.statements = statements{
+		env: &m.env, openings: &m.openings, groups: &m.groups, logs: &m.logs, fetcher: &m.fetcher, ranges: &m.ranges,
+		cuts: &m.cuts, display: &m.display, history: &m.history, bases: &m.bases, agenda: &f.agenda, identity: &f.identity,
+		links: &f.links, shared: &f.shared, units: &f.units,
+		unfit: map[wire.ID]*sharedVariable{},
+	}
+	f.removals = removals{
+		env: &m.env, openings: &m.openings, logs: &m.logs, agenda: &f.agenda, shared: &f.shared,
+		logRest: m.logRest, restOfSet: restOfSet,
+	}
+	f.carrier = carrier{
+		env: &m.env, openings: &m.openings, groups: &m.groups, logs: &m.logs, refused: &m.refused, display: &m.display,
+		peers: &m.peers, bases: &m.bases, holds: &m.holds, agenda: &f.agenda, identity: &f.identity, links: &f.links,
+		shared: &f.shared, units: &f.units, statements: &f.statements, removals: &f.removals,
+		maxBytes: c.MaxBytes, bytes: map[commit.Owner]int{}, amounts: map[commit.Owner]uint64{},
+	}
+	f.exchange = exchange{
+		env: &m.env, ranges: &m.ranges, cuts: &m.cuts, display: &m.display, bases: &m.bases, holds: &m.holds, agenda: &f.agenda,
+		identity: &f.identity, links: &f.links, shared: &f.shared, units: &f.units, statements: &f.statements,
+		carrier: &f.carrier, spentUntil: map[string]int64{},
+	}
+	f.backlogs = backlogs{
+		env: &m.env, peers: &m.peers, peerInput: &m.peerInput, agenda: &f.agenda, identity: &f.identity, links: &f.links,
+		shared: &f.shared, carrier: &f.carrier, exchange: &f.exchange,
+		byPeer: map[*peer]*backlog{},
+	}
+	f.requests = requests{
+		env: &m.env, handIns: &m.handIns, agenda: &f.agenda, identity: &f.identity, shared: &f.shared, units: &f.units,
+		statements: &f.statements, carrier: &f.carrier, exchange: &f.exchange,
+	}
+	m.friends = &friendHooks{
+		life: f, peers: &f.backlogs, bases: &f.statements, shared: &f.shared, logs: &f.carrier, handIns: &f.requests, removals: &f.removals,
+	}
 	return f
 }
 
-func (f *Friends) load(key string, value []byte) (err error) {
+func (f *Friends) load(key string, value []byte) error {
 	switch {
 	case key == identityKey:
-		if f.identity, err = friend.DecodeIdentity(value); err == nil && len(f.identity.Seed) != grant.KeySize {
-			return errors.New("the device's key has the wrong size")
-		}
-		return err
+		return f.identity.load(value)
 	case len(key) == 10 && key[1] == carriedPrefix:
-		return f.loadParcel(binary.BigEndian.Uint64([]byte(key[2:])), value)
+		return f.units.load(binary.BigEndian.Uint64([]byte(key[2:])), value)
 	case len(key) == 10 && key[1] == removalPrefix:
-		return f.loadRemoval(binary.BigEndian.Uint64([]byte(key[2:])), value)
+		return f.removals.load(binary.BigEndian.Uint64([]byte(key[2:])), value)
 	case len(key) > 2 && key[:2] == statementsFrom:
-		return f.loadStatement(value)
+		return f.shared.loadStatement(value)
 	}
 	return nil
 }
 
 // Start puts together what was loaded.
 func (f *Friends) Start() {
-	f.started = true
-	f.identify()
-	if len(f.identity.Seed) == 0 || f.identity.Owner != f.m.owner() { // an earlier release may have started over
+	f.identity.identify()
+	if len(f.identity.stored.Seed) == 0 || f.identity.stored.Owner != f.m.meta.owner() { // an earlier release may have started over
 		f.startedOver()
 	}
-	f.believe()
-	for _, c := range f.sorted() {
-		if v := f.m.variables[c.id]; v == nil || !v.complete || len(c.stated.State) > 0 && !v.baseState().Covers(c.stated.State) {
-			f.dropStatement(c)
+	f.identity.decode()
+	for _, c := range f.shared.sorted() {
+		if v := f.m.vars.byID[c.id]; v == nil || !v.complete || len(c.stated.State) > 0 && !v.baseState().Covers(c.stated.State) {
+			f.shared.dropStatement(c)
 		}
 	}
-	var entries []*entry
-	for _, v := range f.m.variables {
-		entries = append(entries, v.log...)
-	}
-	sort.Slice(entries, func(i, j int) bool { return entries[i].turn < entries[j].turn })
-	for _, e := range entries {
-		f.logged(f.m.variables[e.Variable], e)
-	}
-	sort.SliceStable(f.parcels, func(i, j int) bool { return f.parcels[i].place < f.parcels[j].place })
-	for i, p := range f.parcels {
-		p.order = uint64(i + 1)
-	}
-	f.orders = uint64(len(f.parcels))
-	f.sift()
-}
-
-// identify notes whose device this is.
-func (f *Friends) identify() {
-	if owner := friend.OwnerOf(f.config.Scheme, f.m.meta.principal); owner != f.owner {
-		f.owner, f.unsifted = owner, true
-		clear(f.aliases)
-	}
+	f.carrier.start()
 }
 
 // startedOver keeps only which scopes are to be shared. The changes of friends are still with their authors.
 func (f *Friends) startedOver() {
-	var seed []byte
-	for len(seed) < grant.KeySize {
-		seed = binary.BigEndian.AppendUint64(seed, f.m.config.Random())
+	f.identity.newKey()
+	for _, c := range f.shared.sorted() {
+		f.shared.dropStatement(c)
+		f.shared.dropRemovals(c)
 	}
-	f.identity = friend.Identity{Seed: seed, Shares: f.identity.Shares}
-	for _, c := range f.sorted() {
-		f.dropStatement(c)
-		f.dropRemovals(c)
-	}
-	f.giveUp(func(*parcel) bool { return true })
+	f.units.giveUp(func(*unit) bool { return true })
 	f.Forget()
 }
 
 // Forget drops the certificate and the grants, because a silo has refused the login.
 func (f *Friends) Forget() {
-	f.identity.Certificate = nil
-	for i := range f.identity.Shares {
-		f.identity.Shares[i].Grant = nil
-	}
-	f.identityChanged()
-}
-
-// believe reads the identity. If a part is damaged, the device has no credentials: it could not tell who is revoked.
-func (f *Friends) believe() {
-	id := &f.identity
-	if f.judge.Scheme == nil || !bytes.Equal(f.judge.Authority, id.Authority) {
-		f.judge = friend.Judge{Scheme: f.config.Scheme, Faults: f.config.faults, Authority: id.Authority}
-	}
-	f.credentials, f.grants, f.signed = nil, nil, nil
-	if f.damaged = f.readIdentity(); f.damaged != nil {
-		f.judge.Bulletin, f.grants, f.signed = grant.Bulletin{}, nil, nil
-	} else if len(id.Certificate) > 0 {
-		f.credentials = &grant.Credentials{
-			Signer: grant.NewSigner(f.config.Scheme, id.Seed), Authority: id.Authority, Certificate: id.Certificate, Bulletin: f.judge.Bulletin,
-		}
-	}
-}
-
-func (f *Friends) readIdentity() (err error) {
-	id := &f.identity
-	if f.judge.Bulletin, err = grant.DecodeBulletin(grant.Body(id.Bulletin)); err != nil {
-		return err
-	}
-	if f.certificate, err = grant.DecodeCertificate(grant.Body(id.Certificate)); err != nil || len(id.Certificate) == 0 {
-		return err
-	}
-	if f.judge.Bulletin.Serial == 0 {
-		return errors.New("the list of revocations is missing")
-	}
-	for _, s := range id.Shares {
-		if len(s.Grant) == 0 {
-			continue
-		}
-		g, err := grant.DecodeGrant(grant.Body(s.Grant))
-		if err != nil {
-			return err
-		}
-		f.grants, f.signed = append(f.grants, g), append(f.signed, s.Grant)
-	}
-	return nil
-}
-
-// identityChanged stores the identity, draws the conclusions, and tells all who are connected.
-func (f *Friends) identityChanged() {
-	f.m.store(identityKey, f.identity.Append(nil))
-	f.believe()
-	f.giveUp(func(p *parcel) bool { return !p.counted && f.judge.Revoked(p.Author) })
-	f.unsign()
-	f.endLinks()
-	for _, l := range f.links {
-		f.readHello(l)
-		f.greet(l)
-		f.answerHello(l)
-	}
-	f.m.out.Moved = true
-}
-
-// Credentials returns what the device proves itself with; nil if it has no certificate, or must not meet anybody.
-func (f *Friends) Credentials() *grant.Credentials {
-	if f.m.meta.ahead { // friends may have started over, and must not get what the cluster has lost
-		return nil
-	}
-	return f.credentials
-}
-
-func (f *Friends) share(s grant.Scope) int {
-	return slices.IndexFunc(f.identity.Shares, func(one friend.Share) bool { return one.Scope == s })
+	f.identity.dropSigned()
+	f.exchange.identityChanged()
 }
 
 // Share has the device exchange what it holds of a scope, from when a silo has granted that.
 func (f *Friends) Share(s grant.Scope) error {
-	if f.share(s) >= 0 {
+	if f.identity.shareOf(s) >= 0 {
 		return nil
 	}
-	if len(f.identity.Shares) == friend.MaxScopes {
-		return fmt.Errorf("%w: a device may share %d variables and prefixes. Share a prefix in place of its keys", wire.ErrTooLarge, friend.MaxScopes)
+	err := f.identity.addShare(s)
+	if err == nil {
+		f.requests.wantGrant(s)
 	}
-	delete(f.refusals, s)
-	f.identity.Shares = append(f.identity.Shares, friend.Share{Scope: s})
-	f.m.store(identityKey, f.identity.Append(nil))
-	f.desk.scopes = append(f.desk.scopes, s)
-	return nil
+	return err
 }
 
-// Unshare ends that. The changes of friends that the device has are still shown and handed in.
+// Unshare ends Share. The changes of friends that the device has are still shown and handed in.
 func (f *Friends) Unshare(s grant.Scope) {
-	if i := f.share(s); i >= 0 {
-		f.identity.Shares = slices.Delete(f.identity.Shares, i, i+1)
-		f.identityChanged()
-		f.unsifted = true
+	if i := f.identity.shareOf(s); i >= 0 {
+		f.identity.removeShare(i)
+		f.exchange.identityChanged()
 	}
 }
 
@@ -275,84 +197,156 @@ var ErrNoFriends = fmt.Errorf("the silo serves no friends. Set silo.Config.Frien
 
 // Shares says whether the device could exchange a scope if it lost its silo now. With an error, waiting does not help.
 func (f *Friends) Shares(s grant.Scope) (bool, error) {
-	if f.share(s) < 0 {
-		if err := f.refusals[s]; err != nil {
+	if f.identity.shareOf(s) < 0 {
+		if err := f.identity.refusals[s]; err != nil {
 			return false, err
 		}
 		return false, errors.New("it was unshared meanwhile")
 	}
-	ready := slices.ContainsFunc(f.grants, func(g grant.Grant) bool { return g.Scope == s && f.m.Now() < g.Until })
-	for id, v := range f.m.variables {
+	ready := slices.ContainsFunc(f.identity.grants, func(g grant.Grant) bool { return g.Scope == s && f.m.clock.now() < g.Until })
+	for id, v := range f.m.vars.byID {
 		if !ready || !s.Covers(id) || !v.complete {
 			continue
 		}
-		c := f.common(id)
+		c := f.shared.get(id)
 		if c.unfit != "" && !s.Prefix {
 			return false, errors.New(c.unfit)
 		}
-		ready = c.unfit != "" || c.statement != nil && !c.loose || (f.m.silo == nil || v.dormant) && isEmpty(v)
+		ready = c.unfit != "" || c.statement != nil && !c.unaccounted || (!f.m.silo.online() || v.awaitsRight) && isEmpty(v)
 	}
-	if !ready && f.desk.closed != nil {
-		return false, f.desk.closed
+	if !ready && f.statements.closed != nil {
+		return false, f.statements.closed
 	}
 	return ready, nil
 }
 
 // Why says why something that is shared is not exchanged, or not handed in; "" if nothing is known to be wrong.
 func (f *Friends) Why() string {
-	if f.damaged != nil {
-		return fmt.Sprintf("the device meets no friends until it has reached a silo, because its grants or revocations are damaged: %v", f.damaged)
+	if f.identity.damaged != nil {
+		return fmt.Sprintf("the device meets no friends until it has reached a silo, because its grants or revocations are damaged: %v", f.identity.damaged)
 	}
-	if f.desk.closed != nil && len(f.identity.Shares) > 0 {
-		return f.desk.closed.Error()
+	if f.statements.closed != nil && len(f.identity.stored.Shares) > 0 {
+		return f.statements.closed.Error()
 	}
-	var first *common
-	for _, c := range f.desk.unfit {
-		if c.unfit != "" && f.commons[c.id] == c && (first == nil || compareIDs(c.id, first.id) < 0) {
+	var first *sharedVariable
+	for _, c := range f.statements.unfit {
+		if c.unfit != "" && f.shared.byID[c.id] == c && (first == nil || compareIDs(c.id, first.id) < 0) {
 			first = c
 		}
 	}
 	if first != nil {
 		return fmt.Sprintf("variable %.300v is not shared: %s", first.id, first.unfit)
 	}
-	return cmp.Or(f.desk.why, f.whyIgnored(), f.whyTorn())
+	return cmp.Or(f.requests.why, f.backlogs.whyIgnored(), f.exchange.whyHeldBack())
 }
 
 // Take returns what is to be done since it was called last.
 func (f *Friends) Take() FriendEffects {
-	out := f.out
-	f.out = FriendEffects{}
-	return out
+	sends, ended := f.exchange.take()
+	return FriendEffects{Sends: sends, Asks: f.requests.take(), Ended: ended}
+}
+
+// Receive takes a message. After an error the connection is to be ended.
+func (f *Friends) Receive(from PeerID, message friend.Message) error {
+	l := f.links.find(from)
+	if l == nil {
+		return nil
+	}
+	l.spent += f.exchange.costOf(&message)
+	if l.waiting = l.waiting && !message.Next; message.More {
+		f.exchange.send(l, friend.Message{Next: true})
+	}
+	if message.Hello != nil {
+		f.exchange.takeHello(l, message.Hello)
+	}
+	if message.Inventory != nil {
+		f.exchange.takeInventory(l, message.Inventory.Haves)
+	}
+	if f.identity.proof() == nil {
+		return nil
+	}
+	for _, stated := range message.Stated {
+		// It may wait for its series, and must not keep a message in memory that a friend has padded.
+		stated = friend.Stated{Statement: slices.Clone(stated.Statement), State: slices.Clone(stated.State)}
+		s, err := f.identity.judge.Statement(stated)
+		if err != nil {
+			return l.blame("statement", err)
+		}
+		f.exchange.collect(l, &pendingStatement{Stated: stated, statement: s})
+	}
+	if isOffer := message.Hello == nil && message.Inventory == nil && !message.Next; isOffer {
+		if l.inSeries = message.More && len(message.Parcels) == 0; !l.inSeries {
+			f.endSeries(l)
+		}
+	}
+	f.carrier.sweepIfDue()
+	for _, signed := range message.Parcels {
+		if err := f.exchange.takeUnit(l, signed); err != nil {
+			return l.blame("change", err)
+		}
+	}
+	return nil
+}
+
+// endSeries takes what it can of a series that has ended. The friend pays for what is left, because each of its messages has that
+// looked at again.
+func (f *Friends) endSeries(l *friendLink) {
+	if f.exchange.takeSeries(l); len(l.series) == 0 {
+		return
+	}
+	l.spent += time.Duration(l.checked) * reviewCostEach
+	for _, next := range l.series {
+		l.spent += time.Duration(len(next.State)) * byteCost
+	}
+	if l.peer { // its bases may have the rest
+		f.backlogs.readAll()
+		f.m.peerInput.retryArrivals()
+	}
 }
 
 func (f *Friends) step() {
-	if !f.started {
+	if !f.carrier.started {
 		return
 	}
-	if f.desk.link != f.m.silo {
-		f.changeDesk()
+	if f.statements.session != f.m.silo.number {
+		f.requests.changeSession()
 	}
-	if len(f.backlogs) > 0 && (f.ticks != f.m.ticks || f.readAt != f.progress) {
-		f.readAt = f.progress
-		f.readBacklogs()
+	f.backlogs.step()
+	if f.agenda.ticks != f.m.clock.ticks {
+		f.agenda.tick(f.m.clock.ticks)
+		f.exchange.tick()
+		f.requests.tick()
+		if len(f.units.byEntry) > f.m.logs.pending { // some have left their logs
+			f.agenda.sweepLater()
+		}
 	}
-	if f.ticks != f.m.ticks {
-		f.ticks = f.m.ticks
-		f.tickLinks()
-		f.tickDesk()
-		f.unsifted = f.unsifted || len(f.wrapping) > f.m.pending // some have left their logs
+	if f.carrier.bytes[f.identity.owner] > 0 {
+		f.units.giveUp(f.carrier.refusedHere)
 	}
-	if f.bytes[f.owner] > 0 {
-		f.giveUp(f.refusedHere)
-	}
-	if f.unsifted {
-		f.sift()
-	}
-	f.reviewRemovals()
-	f.ask()
-	for _, l := range f.links {
-		f.offer(l)
+	f.carrier.sweepIfDue()
+	f.removals.review()
+	f.requests.send()
+	for _, l := range f.links.all {
+		f.exchange.offer(l)
 	}
 }
 
-func (f *Friends) idle() bool { return len(f.links) == 0 && f.desk.idle(len(f.parcels)) }
+func (f *Friends) idle() bool {
+	nothingToAsk := len(f.units.all)+len(f.statements.outdated) == 0 && f.requests.idle()
+	return len(f.links.all) == 0 && (f.statements.session == 0 || nothingToAsk)
+}
+
+// agenda is what the next step of Friends has to do. Any part may add to it.
+type agenda struct {
+	ticks    int    // of the machine, at the last step
+	progress uint64 // counts the events after which a change or a message may fit that did not before
+	sweep    bool   // carrier.sweep is due
+	handIn   bool   // there may be changes of friends to hand in
+}
+
+func (a *agenda) tick(ticks int) { a.ticks = ticks }
+func (a *agenda) progressed()    { a.progress++ }
+func (a *agenda) sweepLater()    { a.sweep = true }
+func (a *agenda) swept()         { a.sweep = false }
+func (a *agenda) handInLater()   { a.handIn = true }
+func (a *agenda) handedInAll()   { a.handIn = false }

@@ -23,10 +23,12 @@ func (s scene) sweeping(of crdt.Actor, needs ...friend.Need) friend.Message {
 		op.Observed = append(op.Observed, crdt.Dot{Actor: of, Counter: n + 1})
 	}
 	c := commit.Change{Opening: s.newOpening(), Variable: forAll[0], Number: 1, Op: trace(0, crdt.AppendSetOp(nil, op, ints))}
-	return friend.Message{Parcels: s.byMallory(s.mallory.f.identity.Certificate, s.mallory.f.signed, c, needs...)}
+	return friend.Message{Parcels: s.byMallory(s.mallory.f.identity.stored.Certificate, s.mallory.f.identity.signed, c, needs...)}
 }
 
-func (g *guest) ownAlias() crdt.Actor { return g.f.alias(g.f.owner, g.opening.Name) }
+func (g *guest) ownAlias() crdt.Actor {
+	return g.f.identity.alias(g.f.identity.owner, g.openings.current.Name)
+}
 
 func TestAFriendCannotHideWhatIsAddedLater(t *testing.T) {
 	t.Parallel()
@@ -180,14 +182,14 @@ func TestAFloodIsReadSlowly(t *testing.T) {
 	s.now += int64(burst + time.Second)
 	s.part(s.mallory, s.bob)
 	require.Zero(t, send(s.mallory))
-	require.Len(t, s.bob.f.spentUntil, 1)
+	require.Len(t, s.bob.f.exchange.spentUntil, 1)
 }
 
 func TestADeviceWithDamagedRevocationsMeetsNobody(t *testing.T) {
 	t.Parallel()
 	for _, bulletin := range [][]byte{{1}, bytes.Repeat([]byte{0xff}, 100)} {
 		s := newScene("set", partyPlan{})
-		identity := s.bob.f.identity
+		identity := s.bob.f.identity.stored
 		identity.Bulletin = bulletin
 		s.bob.disk[identityKey] = identity.Append(nil)
 		s.crash(s.bob)

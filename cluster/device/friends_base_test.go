@@ -14,11 +14,11 @@ func TestABaseMovesWithoutStatements(t *testing.T) {
 	s := newScene("set", partyPlan{})
 	s.connect(s.bob)
 	s.drain()
-	s.bob.f.desk.asks[forStatements] = &Ask{} // it is never answered
+	s.bob.f.requests.asks[forStatements] = &Ask{} // it is never answered
 	s.connect(s.alice)
 	s.do(s.alice, forAll[0], adding(1))
 	require.Equal(t, "[]", s.read(s.bob).elements)
-	for range lapseTicks + 1 {
+	for range statementTicks + 1 {
 		s.tick(s.bob)
 	}
 	require.Equal(t, "[1]", s.read(s.bob).elements)
@@ -37,7 +37,7 @@ func TestAnIncrementShowsOnceWhileNoStatementComes(t *testing.T) {
 	one := friend.Message{Parcels: s.signed(s.newOpening(), forAll[0], action{})}
 	s.connect(s.bob)
 	s.drain()
-	s.bob.f.desk.asks[forStatements], s.bob.f.desk.asks[withParcels] = &Ask{}, &Ask{} // they are never answered
+	s.bob.f.requests.asks[forStatements], s.bob.f.requests.asks[withUnits] = &Ask{}, &Ask{} // they are never answered
 	s.tellBob(one)
 	s.notarise("mallory", friend.Request{Parcels: one.Parcels})
 	for range patienceTicks + 2 {
@@ -73,10 +73,10 @@ func TestAPeersUnsignedCopyBringsNoElementBack(t *testing.T) {
 	s.disconnect(twin)
 	s.meet(s.alice, twin)
 	s.do(twin, forNobody, adding(2))
-	s.wait(s.alice, lapseTicks+1)
+	s.wait(s.alice, statementTicks+1)
 	require.Equal(t, "[]", s.read(s.alice).elements)
 	require.Contains(t, s.alice.f.Why(), "Call Share there too")
-	require.Len(t, s.alice.variables[forNobody].log, 1, "other variables go on")
+	require.Len(t, s.alice.vars.byID[forNobody].log, 1, "other variables go on")
 
 	s.meet(s.alice, s.bob)
 	s.drain()

@@ -8,50 +8,53 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// A statement is of one variable, so it may have a part of a group. That of a silo therefore waits for the step in which all bases
-// move (cut.go). For those of friends see friends_row.go.
+// A statement is of one variable, so it may have a part of a group. A statement of the silo therefore waits for the step in which all
+// bases move (cut.go). For the statements that friends send, see friends_series.go.
 
-// coming is a statement that is checked, and not taken yet.
-type coming struct {
+// pendingStatement is a statement that is checked, and not taken yet.
+type pendingStatement struct {
 	friend.Stated
 	statement *friend.Statement
 	joined    wire.Copyable // see latestState
-	torn      bool          // it waits in a row for the rest of a group
+	heldBack  bool          // it waits on its link for the rest of a group
 }
 
 // isNews says whether a statement has something that a state lacks.
-func (c *coming) isNews(to wire.Copyable) bool { return len(c.State) > 0 && !to.Covers(c.State) }
+func (c *pendingStatement) isNews(to wire.Copyable) bool {
+	return len(c.State) > 0 && !to.Covers(c.State)
+}
 
 // latest returns what c will know when it has taken the statement that waits. c may be nil.
-func (c *common) latest() *common {
+func (c *sharedVariable) latest() *sharedVariable {
 	if c == nil || c.next == nil || c.statement != nil && c.statement.Version().After(c.next.statement.Version()) {
 		return c
 	}
-	return &common{id: c.id, stated: c.next.Stated, statement: c.next.statement}
+	return &sharedVariable{id: c.id, stated: c.next.Stated, statement: c.next.statement}
 }
 
 // takeOfSilo takes a statement of the silo, or lets it wait. It says false if the statement has overtaken the silo's cut.
-func (f *Friends) takeOfSilo(v *variable, next *coming) bool {
-	m, c := f.m, f.common(v.id)
-	mayTear := m.meta.grouped.Has(v.id) && !v.dormant && !m.config.faults.noCuts.On() && (!v.complete || next.isNews(v.baseState()))
+func (st *statements) takeOfSilo(v *variable, next *pendingStatement) bool {
+	c := st.shared.get(v.id)
+	mayTear := st.meta.grouped.Has(v.id) && !v.awaitsRight && !st.config.faults.noCuts.On() && (!v.complete || next.isNews(v.baseState()))
 	switch {
-	case mayTear && (!m.current(v) || next.isNews(m.joinStaged(v, v.base))):
+	case mayTear && (!st.silo.follows(v) || next.isNews(st.vars.joinStaged(v, v.base))):
 		return false
-	case mayTear && m.behind():
-		if c.next = next; f.desk.waitsSince == 0 {
-			f.desk.waitsSince = f.ticks + 1
+	case mayTear && st.cuts.behind():
+		if c.next = next; st.waitsSince == 0 {
+			st.waitsSince = st.agenda.ticks + 1
 		}
 	default:
 		c.next = nil
-		f.takeStatement(v, Silo, next.Stated, next.statement)
+		st.take(v, Silo, next.Stated, next.statement)
 	}
 	return true
 }
 
-// lags is false if a statement has all that the silo has sent. Its receipts say which changes that contains.
-func (f *Friends) lags(v *variable) bool {
-	c := f.commons[v.id]
-	if c.lapsed {
+// lags says whether a variable keeps the bases from moving to the silo's cut. It does not if a statement has all that the silo has
+// sent: the receipts of the statement say which changes that contains.
+func (st *statements) lags(v *variable) bool {
+	c := st.shared.byID[v.id]
+	if c.timedOut {
 		return v.inDoubt(true)
 	}
 	if !v.complete && c.next == nil {
@@ -62,7 +65,7 @@ func (f *Friends) lags(v *variable) bool {
 }
 
 // latestState returns the base with the statement that waits.
-func (c *common) latestState(v *variable) wire.Copyable {
+func (c *sharedVariable) latestState(v *variable) wire.Copyable {
 	if c.next == nil || len(c.next.State) == 0 {
 		return v.baseState()
 	}
@@ -73,56 +76,57 @@ func (c *common) latestState(v *variable) wire.Copyable {
 	return c.next.joined
 }
 
-func (f *Friends) moved() {
-	if f.m.behind() || f.desk.link != f.m.silo {
+// moved takes the statements that have waited, when the bases have reached the silo's cut.
+func (st *statements) moved() {
+	if st.cuts.behind() || st.session != st.silo.number {
 		return
 	}
-	f.desk.waitsSince = 0
-	for _, c := range f.sorted() {
-		if v, next := f.m.variables[c.id], c.next; next != nil {
+	st.waitsSince = 0
+	for _, c := range st.shared.sorted() {
+		if v, next := st.vars.byID[c.id], c.next; next != nil {
 			c.next, v.arrived = nil, v.arrived && !c.outdated && !c.asking // a busy variable may never settle
-			f.takeStatement(v, Silo, next.Stated, next.statement)
-			f.m.settle(v)
+			st.take(v, Silo, next.Stated, next.statement)
+			st.bases.settle(v)
 		}
 	}
 }
 
 // hurryCut lets bases move without statements, if news keeps coming faster than those.
-func (f *Friends) hurryCut(waiting []*common) {
-	if d := &f.desk; d.waitsSince != 0 && f.ticks-d.waitsSince > lapseTicks && f.m.served() {
+func (st *statements) hurryCut(waiting []*sharedVariable) {
+	if st.waitsSince != 0 && st.agenda.ticks-st.waitsSince > statementTicks && st.silo.serves() {
 		for _, c := range waiting {
-			f.lapse(c)
+			st.stopWaiting(c)
 		}
 	}
 }
 
 // namesCome says that the statement which waits has all changes of friends that a change of a log has observed.
-func (f *Friends) namesCome(c *common, one member) bool {
+func (us *unitIndex) namesCome(c *sharedVariable, one member) bool {
 	lacks := func(in insertion) bool {
-		return in.by.parcel.ofFriend() && in.by.Number > c.latest().receipt(in.by.strand.alias).Count
+		return in.by.unit.ofFriend() && in.by.Number > c.latest().receipt(in.by.sequence.alias).Count
 	}
-	if c.next == nil || slices.ContainsFunc(f.foundations(one), lacks) {
+	if c.next == nil || slices.ContainsFunc(us.foundations(one), lacks) {
 		return false
 	}
-	return !slices.ContainsFunc(f.m.variables[c.id].observed(one.Op, false), func(run crdt.Run) bool {
-		return slices.ContainsFunc(f.strands[strand{one.strand.variable, run.Actor}], func(of member) bool {
-			return of.parcel.ofFriend() && of.After < run.To && of.Number > c.latest().receipt(run.Actor).Count
+	return !slices.ContainsFunc(us.vars.byID[c.id].observed(one.Op, false), func(run crdt.Run) bool {
+		return slices.ContainsFunc(us.bySequence[sequenceID{one.sequence.variable, run.Actor}], func(of member) bool {
+			return of.unit.ofFriend() && of.After < run.To && of.Number > c.latest().receipt(run.Actor).Count
 		})
 	})
 }
 
-// keepWhole stores a group of the logs with its signature, while statements have only a part of it. The next run could not sign
-// the rest, and carries it like a friend's.
-func (f *Friends) keepWhole(p *parcel, waits bool) {
-	partly := waits && slices.ContainsFunc(p.members, func(one member) bool { return one.entry.left })
-	if p.kept && !partly {
-		f.m.store(p.key(), nil)
+// keepWhole stores a group of the logs with its signature, while statements have only a part of it. After a restart the device could
+// not sign the rest, and carries the group like a friend's. waits says that a change of the unit is still in a log.
+func (ca *carrier) keepWhole(u *unit, waits bool) {
+	partly := waits && slices.ContainsFunc(u.members, func(one member) bool { return one.entry.left })
+	if u.kept && !partly {
+		ca.out.store(u.key(), nil)
 	}
-	if p.kept || !partly || slices.ContainsFunc(p.members, func(one member) bool { return !f.m.Asked(one.Variable) }) {
+	if u.kept || !partly || slices.ContainsFunc(u.members, func(one member) bool { return !ca.vars.asked(one.Variable) }) {
 		return
 	}
-	if f.sign(p, f.m.Now()); p.Signed != nil {
-		p.kept = true
-		f.storeParcel(p)
+	if ca.sign(u, ca.clock.now()); u.Signed != nil {
+		u.kept = true
+		ca.units.store(u)
 	}
 }

@@ -68,12 +68,12 @@ func (p *party) newOpening() commit.Opening {
 // byMallory signs a change with her key.
 func (p *party) byMallory(certificate []byte, grants [][]byte, c commit.Change, needs ...friend.Need) [][]byte {
 	body := friend.Parcel{Certificate: certificate, Grants: grants, Changes: []commit.Change{c}, Bases: []grant.Point{{}}, Needs: needs}
-	return [][]byte{p.mallory.f.credentials.Seal(grant.OfParcel, body.Append(nil))}
+	return [][]byte{p.mallory.f.identity.credentials.Seal(grant.OfParcel, body.Append(nil))}
 }
 
 // papers returns a certificate and a grant of any time, which mostly go together. One of them may be Mallory's own work.
 func (p *party) papers() (c issued[grant.Certificate], g issued[grant.Grant], real bool) {
-	own := p.mallory.f.credentials
+	own := p.mallory.f.identity.credentials
 	principal := pick(p.r, []string{"mallory", "mallory", "alice"})
 	for c = pick(p.r, p.certificates); c.says.Principal != principal; {
 		c = pick(p.r, p.certificates)
@@ -120,7 +120,7 @@ func (p *party) forgeStatement() []friend.Stated {
 	if p.r.IntN(2) == 0 {
 		s, sum := must(friend.DecodeStatement(grant.Body(signed))), modelScheme{}.Hash(state)
 		s.Hash = sum[:]
-		signed = p.mallory.f.credentials.Seal(grant.OfStatement, s.Append(nil))
+		signed = p.mallory.f.identity.credentials.Seal(grant.OfStatement, s.Append(nil))
 	}
 	return []friend.Stated{{Statement: signed, State: state}}
 }
@@ -129,7 +129,7 @@ func (p *party) forgeHello() *friend.Hello {
 	c, g, _ := p.papers()
 	h := &friend.Hello{Certificate: c.signed, Grants: [][]byte{g.signed}, Bulletin: pick(p.r, p.bulletins)}
 	if p.r.IntN(4) == 0 {
-		h.Bulletin = p.mallory.f.credentials.Seal(grant.OfBulletin, grant.Bulletin{Serial: p.now}.Append(nil))
+		h.Bulletin = p.mallory.f.identity.credentials.Seal(grant.OfBulletin, grant.Bulletin{Serial: p.now}.Append(nil))
 	}
 	return h
 }
@@ -146,7 +146,7 @@ func (p *party) lawful(o commit.Opening, id wire.ID) [][]byte {
 	}
 	p.note(e, id)
 	p.say("mallory signs %+v in %v", e.action, id)
-	return p.byMallory(p.mallory.f.identity.Certificate, p.mallory.f.signed, c)
+	return p.byMallory(p.mallory.f.identity.stored.Certificate, p.mallory.f.identity.signed, c)
 }
 
 // overreach signs a change that removes or replaces what the ledger has yet to add.
@@ -170,26 +170,26 @@ func (p *party) overreach() [][]byte {
 	if (&variable{lattice: p.lattice}).observed(c.Op, true) == nil {
 		return nil
 	}
-	return p.byMallory(p.mallory.f.identity.Certificate, p.mallory.f.signed, c, unmet)
+	return p.byMallory(p.mallory.f.identity.stored.Certificate, p.mallory.f.identity.signed, c, unmet)
 }
 
 // squat uses the name of another's opening.
 func (p *party) squat(victim *guest) [][]byte {
-	if victim == p.mallory || slices.Contains(p.squatted, victim.opening) {
+	if victim == p.mallory || slices.Contains(p.squatted, victim.openings.current) {
 		return nil
 	}
-	p.squatted = append(p.squatted, victim.opening)
-	return p.lawful(victim.opening, forAll[0])
+	p.squatted = append(p.squatted, victim.openings.current)
+	return p.lawful(victim.openings.current, forAll[0])
 }
 
 // equivocate signs a second change under the number of one that her device has made.
 func (p *party) equivocate() [][]byte {
-	v := p.mallory.variables[forAll[0]]
+	v := p.mallory.vars.byID[forAll[0]]
 	if v == nil || len(v.log) == 0 || v.log[0].Number != 1 || p.r.IntN(2) == 0 {
 		return nil
 	}
 	p.twoFaced, p.shaken = true, true
-	for _, e := range slices.Concat(v.log, p.mallory.Machine.drafts) {
+	for _, e := range slices.Concat(v.log, p.mallory.logs.drafts) {
 		if id, _ := untrace(e.Op); e.Sequence() == v.log[0].Sequence() && e.After < forkedDots {
 			p.forked |= id
 		}

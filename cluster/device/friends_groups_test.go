@@ -15,7 +15,7 @@ func (p *party) changeGroup(g *guest) {
 	}
 	for _, id := range things {
 		op, e := p.operation(g, id)
-		if op != nil && must(g.add(group, g.variables[id], op)) != nil {
+		if op != nil && must(g.add(group, g.vars.byID[id], op)) != nil {
 			p.say("%s makes %+v in %v in a group, having seen %b", g.name, e.action, id, e.saw)
 			p.note(e, id)
 			made.members |= 1 << e.id
@@ -53,7 +53,7 @@ func (p *party) freshStatements(of ...wire.ID) (all []friend.Stated) {
 
 // seemsEmpty says that the keys of a range leave out a variable of which the device has no copy.
 func (g *guest) seemsEmpty(id wire.ID) bool {
-	if !Under(id, forAllKeys) || g.unreadable(g.variables[id]) == nil {
+	if !Under(id, forAllKeys) || g.display.unreadable(g.vars.byID[id]) == nil {
 		return false
 	}
 	_, _, err := g.Keys(forAllKeys, false)

@@ -6,11 +6,18 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-func (f *Friends) layer(v *variable) {
-	for _, one := range f.common(v.id).layer {
-		v.join(f.effect(v, one))
+// The changes of friends are shown in a layer over the base and the log of their variable.
+//
+// One dot can have three names: that of its opening on the devices of its author, that of the opening's alias among friends, and the
+// ledger's once the change is applied. A removal must hit the dot under whichever name it is shown. So what an operation has observed
+// is given all its names.
+
+// layer joins the changes of friends into what a variable shows.
+func (ss *sharedSet) layer(v *variable) {
+	for _, one := range ss.get(v.id).layer {
+		v.join(ss.effect(v, one))
 	}
-	for _, r := range f.common(v.id).removals { // a friend may have brought the addition back
+	for _, r := range ss.get(v.id).removals { // a friend may have brought the addition back
 		v.join(v.ended(&r.Change, func(run crdt.Run, each func(crdt.Run)) {
 			if isAlias(run) {
 				each(run)
@@ -19,13 +26,14 @@ func (f *Friends) layer(v *variable) {
 	}
 }
 
-func (f *Friends) otherName(v *variable, run crdt.Run, each func(crdt.Run)) {
+// otherName calls each with the other names of dots that a change in a log has observed, if they have any.
+func (ss *sharedSet) otherName(v *variable, run crdt.Run, each func(crdt.Run)) {
 	if run.Actor.IsOpening() {
-		run.Actor = f.alias(f.owner, run.Actor)
-		stated := f.commons[v.id].receipt(run.Actor) // the variable has receipts only for what has been in its log
+		run.Actor = ss.identity.alias(ss.identity.owner, run.Actor)
+		stated := ss.byID[v.id].receipt(run.Actor) // the variable has receipts only for what has been in its log
 		_ = stated.Became(run, commit.Actor, each)
 	} else {
-		run.Actor = f.aliases[run.Actor]
+		run.Actor = ss.identity.aliases[run.Actor]
 	}
 	if run.Actor != 0 {
 		each(run)
@@ -33,21 +41,21 @@ func (f *Friends) otherName(v *variable, run crdt.Run, each func(crdt.Run)) {
 }
 
 // shownOtherwise says that the base or the log has a change of the layer too.
-func (f *Friends) shownOtherwise(v *variable, one member) bool {
-	p := one.parcel
-	return f.inBase(one) || p.owner == f.owner && f.m.has(v, *one.Change)
+func (ss *sharedSet) shownOtherwise(v *variable, one member) bool {
+	u := one.unit
+	return ss.inBase(one) || u.owner == ss.identity.owner && ss.openings.has(v, *one.Change)
 }
 
 // effect returns the delta that shows the next change of a layer. One that this build cannot apply shows nothing.
-func (f *Friends) effect(v *variable, one member) []byte {
-	if f.shownOtherwise(v, one) {
+func (ss *sharedSet) effect(v *variable, one member) []byte {
+	if ss.shownOtherwise(v, one) {
 		return nil
 	}
-	alias := one.strand.alias
+	alias := one.sequence.alias
 	naming := &crdt.Naming{
 		After: one.After, Writer: commit.Actor,
 		Became: func(run crdt.Run, each func(crdt.Run)) error {
-			f.namesOf(v, one, run, each)
+			ss.namesOf(v, one, run, each)
 			return nil
 		},
 	}
@@ -60,15 +68,15 @@ func (f *Friends) effect(v *variable, one member) []byte {
 }
 
 // namesOf calls each with all names that the device has for dots which a friend's change has observed.
-func (f *Friends) namesOf(v *variable, one member, run crdt.Run, each func(crdt.Run)) {
+func (ss *sharedSet) namesOf(v *variable, one member, run crdt.Run, each func(crdt.Run)) {
 	if run.Actor.IsOpening() { // the ledger knows those of the author's principal
-		run.Actor = f.alias(one.parcel.owner, run.Actor)
-	} else if seen := one.couldSee(run.Actor); !f.judge.Passes(friend.ParcelReach, run.To <= seen) {
+		run.Actor = ss.identity.alias(one.unit.owner, run.Actor)
+	} else if seen := one.couldSee(run.Actor); !ss.identity.judge.Passes(friend.ParcelReach, run.To <= seen) {
 		run.To = seen
 	}
-	stated := f.commons[v.id].receipt(run.Actor)
+	stated := ss.byID[v.id].receipt(run.Actor)
 	_ = stated.Became(run, commit.Actor, each) // the rest still waits
-	name := f.aliases[run.Actor]
+	name := ss.identity.aliases[run.Actor]
 	if r := find(v.receipts, name); r != nil {
 		_ = r.Became(run, commit.Actor, each)
 	}
@@ -82,8 +90,8 @@ func (f *Friends) namesOf(v *variable, one member, run crdt.Run, each func(crdt.
 
 // couldSee returns the last dot of an alias that a friend's change can have observed.
 func (one member) couldSee(alias crdt.Actor) uint64 {
-	if alias == one.strand.alias {
+	if alias == one.sequence.alias {
 		return one.After
 	}
-	return friend.Seen(one.parcel.Needs, one.strand.variable, alias)
+	return friend.Seen(one.unit.Needs, one.sequence.variable, alias)
 }

@@ -146,7 +146,7 @@ func (p *party) trusts(g *guest) bool { return g != p.mallory || !p.twoFaced }
 
 // knowsItsBase checks that a device shows the changes of friends only over the state of its statement.
 func (p *party) knowsItsBase(g *guest, v *variable) {
-	c, base := g.f.commons[v.id], v.baseState().(*tracedState).ids
+	c, base := g.f.shared.byID[v.id], v.baseState().(*tracedState).ids
 	var stated ids
 	if c != nil {
 		stated, _ = untrace(c.stated.State)
@@ -155,22 +155,22 @@ func (p *party) knowsItsBase(g *guest, v *variable) {
 		return
 	}
 	cause := p.lapsed || p.shaken && (p.plan.twin && g.principal == "alice" || p.banned && g == p.mallory) // its grant has ended
-	p.require(cause && v.ofFriends == 0 && !g.f.accounted(v), "%s has the base %b of %v, and a statement of %b", g.name, base, v.id, stated)
+	p.require(cause && v.ofFriends == 0 && !g.f.shared.accounted(v), "%s has the base %b of %v, and a statement of %b", g.name, base, v.id, stated)
 }
 
 // awaitsPeersReceipt says that a variable which friends do not get has a change both in its base and in its log, because a peer has
 // handed that in. TestHistories judges such states.
 func (p *party) awaitsPeersReceipt(g *guest, v *variable) bool {
-	return p.plan.twin && g.principal == "alice" && !g.f.accounted(v) && loggedIDs(v)&v.baseState().(*tracedState).ids != 0
+	return p.plan.twin && g.principal == "alice" && !g.f.shared.accounted(v) && loggedIDs(v)&v.baseState().(*tracedState).ids != 0
 }
 
 // look holds what a device shows of some variables against the oracle.
 func (p *party) look(g *guest, changed []wire.ID) {
-	if has := g.f.judge.Bulletin.Serial; has != g.knows {
+	if has := g.f.identity.judge.Bulletin.Serial; has != g.knows {
 		p.require(false, "%s has the bulletin %d, and was shown %d", g.name, has, g.knows)
 	}
-	for _, c := range g.f.commons {
-		p.lapsed = p.lapsed || c.lapsed
+	for _, c := range g.f.shared.byID {
+		p.lapsed = p.lapsed || c.timedOut
 	}
 	if !p.trusts(g) {
 		p.noteGivenUp(g, changed)
@@ -217,14 +217,14 @@ func (p *party) in(id wire.ID) (all ids) {
 
 // withWaiting adds the ids of changes that wait, and have no effect any more: others have removed what they remove.
 func (g *guest) withWaiting(id wire.ID, shown wire.Object) *tracedState {
-	state, v := *shown.(*tracedState), g.variables[id]
+	state, v := *shown.(*tracedState), g.vars.byID[id]
 	for _, e := range v.log {
 		if id, _ := untrace(e.Op); !e.hidden {
 			state.ids |= id
 		}
 	}
 	for i := range v.ofFriends {
-		if one := g.f.commons[id].layer[i]; !g.f.shownOtherwise(v, one) {
+		if one := g.f.shared.byID[id].layer[i]; !g.f.shared.shownOtherwise(v, one) {
 			id, _ := untrace(one.Op)
 			state.ids |= id
 		}
@@ -243,7 +243,7 @@ func (p *party) lookAt(g *guest, id wire.ID) {
 		s = &sight{}
 		g.sights[id] = s
 	}
-	state, v := g.withWaiting(id, object), g.variables[id]
+	state, v := g.withWaiting(id, object), g.vars.byID[id]
 	base := v.baseState().(*tracedState).ids
 	p.require(state.ids&forgery == 0, "%s shows a forgery", g.name)
 	p.require(base&^p.applied == 0 && s.base&^base == 0, "%s had the base %b, and has %b", g.name, s.base, base)
@@ -259,7 +259,7 @@ func (p *party) lookAt(g *guest, id wire.ID) {
 	}
 	p.knowsItsBase(g, v)
 	for i := range v.ofFriends {
-		change, _ := untrace(g.f.commons[id].layer[i].Op)
+		change, _ := untrace(g.f.shared.byID[id].layer[i].Op)
 		if change != 0 { // its parcel does not name a change that its author has given up, and that waits here
 			p.orphaned |= p.events[bits.TrailingZeros32(uint32(change))].saw & p.givenUp & state.ids &^ base
 		}

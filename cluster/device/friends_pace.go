@@ -21,29 +21,32 @@ const (
 	longestPause = 10 * time.Second
 )
 
-func (f *Friends) costOf(m *friend.Message) time.Duration {
+func (x *exchange) costOf(m *friend.Message) time.Duration {
 	cost := messageCost + time.Duration(len(m.Stated))*signatureCost
 	if m.Hello != nil || m.Inventory != nil {
-		cost += reviewCost + time.Duration(len(f.parcels)+len(f.commons))*reviewCostEach
+		cost += reviewCost + time.Duration(len(x.units.all)+len(x.shared.byID))*reviewCostEach
 	}
 	return cost
 }
 
 // Pause returns how long the host waits before it reads on from a connection. It calls that after each message, with its size.
-func (f *Friends) Pause(id PeerID, size int) time.Duration {
-	l := f.link(id)
+func (f *Friends) Pause(id PeerID, size int) time.Duration { return f.exchange.pause(id, size) }
+
+// pause is [Friends.Pause].
+func (x *exchange) pause(id PeerID, size int) time.Duration {
+	l := x.links.find(id)
 	if l == nil || l.peer {
 		return 0
 	}
-	now := f.m.Now()
-	owed := max(0, time.Duration(f.spentUntil[l.who.Principal]-now))
+	now := x.clock.now()
+	owed := max(0, time.Duration(x.spentUntil[l.who.Principal]-now))
 	owed = min(owed+l.spent+time.Duration(size)*byteCost, burst+longestPause)
-	l.spent, f.spentUntil[l.who.Principal] = 0, now+int64(owed)
+	l.spent, x.spentUntil[l.who.Principal] = 0, now+int64(owed)
 	return max(0, owed-burst)
 }
 
 // forgive forgets the principals that owe nothing. The others cannot get rid of their debt by connecting again.
-func (f *Friends) forgive() {
-	now := f.m.Now()
-	maps.DeleteFunc(f.spentUntil, func(_ string, until int64) bool { return until <= now })
+func (x *exchange) forgive() {
+	now := x.clock.now()
+	maps.DeleteFunc(x.spentUntil, func(_ string, until int64) bool { return until <= now })
 }

@@ -9,8 +9,24 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/internal/friend"
 )
 
+// backlogs keeps the messages of a peer from the machine while they wait for a statement.
+//
 // A peer's base does not say which changes of friends it contains. So a shared variable does not move by it. A peer that shares the
 // variable sends the statement too, and its other messages wait for that, as they would on a slow link.
+type backlogs struct {
+	*env
+	peers     *peerSet
+	peerInput *peerInput
+	agenda    *agenda
+	identity  *identity
+	links     *linkSet
+	shared    *sharedSet
+	carrier   *carrier
+	exchange  *exchange
+
+	byPeer map[*peer]*backlog
+	readAt uint64 // agenda.progress when they were last read
+}
 
 // backlog is the messages of a peer that wait, in order.
 type backlog struct {
@@ -22,108 +38,120 @@ type backlog struct {
 
 var errSigned = errors.New("a copy of the peer lacked a silo's signature, which has come now: it is to connect again")
 
-func (f *Friends) fromPeer(p *peer, message Message) error {
-	b := f.backlogs[p]
+// fromPeer appends a message to the peer's backlog, and reads it unless others wait before it.
+func (bs *backlogs) fromPeer(p *peer, message Message) error {
+	b := bs.byPeer[p]
 	if b == nil {
 		b = &backlog{}
-		f.backlogs[p] = b
+		bs.byPeer[p] = b
 	}
-	if b.ignored != nil && f.takesBase(b.ignored) {
+	if b.ignored != nil && bs.takesBase(b.ignored) {
 		return errSigned
 	}
 	if b.messages = append(b.messages, message); len(b.messages) == 1 {
-		b.since = f.m.ticks
-		f.readBacklog(p, b)
+		b.since = bs.clock.ticks
+		bs.read(p, b)
 	}
 	return b.err
 }
 
-// readBacklogs follows a statement or a tick.
-func (f *Friends) readBacklogs() {
-	maps.DeleteFunc(f.backlogs, func(p *peer, _ *backlog) bool { return f.m.meta.ahead || !slices.Contains(f.m.peers, p) })
-	for _, p := range f.m.peers {
-		if b := f.backlogs[p]; b != nil {
-			f.readBacklog(p, b)
+// step reads the backlogs after a tick, or after progress.
+func (bs *backlogs) step() {
+	if len(bs.byPeer) > 0 && (bs.agenda.ticks != bs.clock.ticks || bs.readAt != bs.agenda.progress) {
+		bs.readAt = bs.agenda.progress
+		bs.readAll()
+	}
+}
+
+// readAll drops the backlogs of peers that have left, and reads the others.
+func (bs *backlogs) readAll() {
+	maps.DeleteFunc(bs.byPeer, func(p *peer, _ *backlog) bool { return bs.meta.ahead || !slices.Contains(bs.peers.all, p) })
+	for _, p := range bs.peers.all {
+		if b := bs.byPeer[p]; b != nil {
+			bs.read(p, b)
 		}
 	}
 }
 
-func (f *Friends) readBacklog(p *peer, b *backlog) {
+// read gives the machine the messages of a peer, up to the first that has to wait.
+func (bs *backlogs) read(p *peer, b *backlog) {
 	for len(b.messages) > 0 && b.err == nil {
 		message := b.messages[0]
-		if s := message.Share; s != nil && !p.heavy[s.Variable] && !f.takesBase(s) && f.statementOf(p, s) == nil {
-			if f.m.ticks-b.since <= lapseTicks {
+		if s := message.Share; s != nil && !p.ignored[s.Variable] && !bs.takesBase(s) && bs.statementOf(p, s) == nil {
+			if bs.clock.ticks-b.since <= statementTicks {
 				return
 			}
-			p.heavy[s.Variable], b.ignored, f.m.out.Moved = true, s, true // its later changes rest on that base
+			p.ignored[s.Variable], b.ignored = true, s // its later changes rest on that base
+			bs.out.wake()
 		} else if b.ignored == nil {
-			b.since = f.m.ticks
+			b.since = bs.clock.ticks
 		}
 		b.messages[0], b.messages = Message{}, b.messages[1:]
-		b.err = f.m.fromPeer(p, message)
+		b.err = bs.peerInput.receive(p, message)
 	}
 }
 
-// statementOf returns the statement in a peer's row that has all of a share; nil if there is none. It may wait for a variable that
+// statementOf returns the statement in a peer's series that has all of a share; nil if there is none. It may wait for a variable that
 // is not shared, and that comes in the same batch.
-func (f *Friends) statementOf(p *peer, s *Share) *coming {
-	l := f.link(p.id)
-	if l == nil || l.row[s.Variable] == nil {
+func (bs *backlogs) statementOf(p *peer, s *Share) *pendingStatement {
+	l := bs.links.find(p.id)
+	if l == nil || l.series[s.Variable] == nil {
 		return nil
 	}
-	v, next := f.m.variables[s.Variable], l.row[s.Variable]
+	v, next := bs.vars.byID[s.Variable], l.series[s.Variable]
 	if slices.ContainsFunc(s.Deltas, func(d []byte) bool { return len(d) > 0 && !v.covers(next.State, d) }) {
 		return nil
 	}
 	return next
 }
 
-func (f *Friends) unstated(p *peer, a arrival) bool { return a.based(p) && !f.takesBase(a.share) }
+// unstated says that a peer's base waits for its statement.
+func (bs *backlogs) unstated(p *peer, a arrival) bool { return a.based(p) && !bs.takesBase(a.share) }
 
-func (f *Friends) moveWith(p *peer) bool {
-	var all []*coming
-	l := f.link(p.id)
+// moveWith takes the statements that fit a peer's cut, and says true, unless a base would still wait then.
+func (bs *backlogs) moveWith(p *peer) bool {
+	var all []*pendingStatement
+	l := bs.links.find(p.id)
 	if l != nil {
-		all = f.fitting(l, max(f.m.meta.cut, p.arrivals.cut.Position))
+		all = bs.exchange.fitting(l, max(bs.meta.cut, p.arrivals.cut.Position))
 	}
 	for _, a := range p.arrivals.line {
-		if f.unstated(p, a) && !slices.Contains(all, f.statementOf(p, a.share)) {
+		if bs.unstated(p, a) && !slices.Contains(all, bs.statementOf(p, a.share)) {
 			return false
 		}
 	}
-	if !f.m.covers(p) { // the row may have named new keys
+	if !bs.peerInput.covers(p) { // the series may have named new keys
 		return false
 	}
-	if f.takeAll(l, all); f.unsifted {
-		f.sift()
-	}
+	bs.exchange.takeAll(l, all)
+	bs.carrier.sweepIfDue()
 	return true
 }
 
-// takesBase says that the device would still know what its base contains, or need not know.
-func (f *Friends) takesBase(s *Share) bool {
-	v := f.m.variables[s.Variable]
-	if len(s.Deltas) == 0 && s.Confirmed == 0 || f.judge.Passes(friend.PeerBase, !f.signedOnly(v)) {
+// takesBase says that the device may take the base in a share: it would still know what its own base contains, or need not know.
+func (bs *backlogs) takesBase(s *Share) bool {
+	v := bs.vars.byID[s.Variable]
+	if len(s.Deltas) == 0 && s.Confirmed == 0 || bs.identity.judge.Passes(friend.PeerBase, !bs.signedOnly(v)) {
 		return true
 	}
 	if weighShare(v.lattice, s) != nil { // the machine ignores it
 		return true
 	}
-	return f.accounted(v) && !slices.ContainsFunc(s.Deltas, func(d []byte) bool { return len(d) > 0 && !v.baseState().Covers(d) })
+	return bs.shared.accounted(v) && !slices.ContainsFunc(s.Deltas, func(d []byte) bool { return len(d) > 0 && !v.baseState().Covers(d) })
 }
 
 // signedOnly says that a variable, which may be nil, shows the changes of friends, or is ready to.
-func (f *Friends) signedOnly(v *variable) bool {
+func (bs *backlogs) signedOnly(v *variable) bool {
 	if v == nil || !v.asked {
 		return false
 	}
-	return v.ofFriends > 0 || f.granted(v.id, f.m.Now()) && (f.accounted(v) || !v.complete)
+	return v.ofFriends > 0 || bs.identity.granted(v.id, bs.clock.now()) && (bs.shared.accounted(v) || !v.complete)
 }
 
 // whyIgnored says which variable a peer sends in vain; "" if there is none.
-func (f *Friends) whyIgnored() string {
-	for _, p := range f.m.peers {
-		if b := f.backlogs[p]; b != nil && b.ignored != nil && !f.takesBase(b.ignored) {
+func (bs *backlogs) whyIgnored() string {
+	for _, p := range bs.peers.all {
+		if b := bs.byPeer[p]; b != nil && b.ignored != nil && !bs.takesBase(b.ignored) {
 			return fmt.Sprintf("another device of this user has a newer copy of %.300v, without a silo's signature. Call Share there too", b.ignored.Variable)
 		}
 	}

@@ -54,10 +54,10 @@ func TestOnlyTheStatementNamesWhatAPeersChangeRemoves(t *testing.T) {
 	s.connect(s.alice)
 	s.drain()
 	s.disconnect(s.alice)
-	for s.meet(twin, s.alice); len(s.alice.variables[forAll[0]].log) == 0; {
+	for s.meet(twin, s.alice); len(s.alice.vars.byID[forAll[0]].log) == 0; {
 		require.True(t, s.happen())
 	}
-	require.Empty(t, s.alice.variables[forAll[0]].receipts)
+	require.Empty(t, s.alice.vars.byID[forAll[0]].receipts)
 	require.Equal(t, "[]", s.read(s.alice).elements)
 }
 
@@ -73,7 +73,7 @@ func TestAFriendDoesNotBringARefusedGroupBack(t *testing.T) {
 	s.meet(s.alice, s.bob)
 	s.drain()
 	admitted := func() bool {
-		return s.alice.f.admits(&friendLink{}, must(s.alice.f.open(friend.Carried{Signed: s.parcels[0]})), s.now)
+		return s.alice.f.exchange.admits(&friendLink{}, must(s.alice.f.units.open(friend.Carried{Signed: s.parcels[0]})), s.now)
 	}
 	require.True(t, admitted())
 	s.connect(s.alice)
@@ -88,7 +88,7 @@ func TestAPeerDoesNotBringBackAGroupThatAStatementRefuses(t *testing.T) {
 	twin.drafts = s.addToAll(twin.Machine, forAll[0], forNobody)
 	s.sync(twin)
 	refused := commit.HandIn{Shared: true}
-	for _, e := range twin.Machine.logged(0) {
+	for _, e := range twin.logs.since(0) {
 		c := e.Change
 		c.Op, c.Refusal = nil, commit.CauseDenied
 		refused.Changes = append(refused.Changes, c)
@@ -100,7 +100,7 @@ func TestAPeerDoesNotBringBackAGroupThatAStatementRefuses(t *testing.T) {
 	s.meet(twin, s.alice)
 	twin.f.Part(s.met) // or the statement could tell it first
 	s.drain()
-	require.Len(t, s.alice.variables[forNobody].log, 1)
+	require.Len(t, s.alice.vars.byID[forNobody].log, 1)
 	require.Zero(t, filled(s.alice.Machine, forNobody))
 }
 
@@ -135,8 +135,8 @@ func TestAGroupWaitsForAChangeOfAnUnknownKey(t *testing.T) {
 		s.do(s.bob, forAll[1], adding(1))
 		s.bob.drafts = s.addToAll(s.bob.Machine, forTwo)
 		s.sync(s.bob)
-		group := s.bob.f.parcels[1]
-		s.bob.f.sign(group, s.now)
+		group := s.bob.f.units.all[1]
+		s.bob.f.carrier.sign(group, s.now)
 		s.deliver(s.meet(s.mallory, s.alice), friend.Message{Parcels: [][]byte{group.Signed}})
 		require.Zero(t, s.alice.Count())
 		s.meet(s.alice, s.bob)
@@ -208,6 +208,6 @@ func TestARemovalReachesAnAdditionThatComesLate(t *testing.T) {
 		require.Equal(t, want, s.atSilo(forAll[0]))
 		s.sync(s.bob)
 		s.crash(s.bob)
-		require.Empty(t, s.bob.f.commons[forAll[0]].removals)
+		require.Empty(t, s.bob.f.shared.byID[forAll[0]].removals)
 	}
 }

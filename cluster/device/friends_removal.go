@@ -9,29 +9,44 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
+// removals completes the removals of this store that have missed an addition of a friend.
+//
 // The ledger removes only what it has, or a friend could remove additions in advance. So a change misses an addition that the device
 // has given up, and whose author hands it in later. The device keeps such a change, and goes on following its variable. When a
 // statement has the addition, it hands in the rest of the change: see friends_rest.go.
+type removals struct {
+	*env
+	openings *openings
+	logs     *changeLogs
+	agenda   *agenda
+	shared   *sharedSet
+
+	due []wire.ID // the variables whose removals the next step reviews
+	// logRest is the method of Machine, and restOfSet the function of that name. The simulator wraps the latter, as it wraps all encodings.
+	logRest   func(v *variable, op []byte)
+	restOfSet func(base wire.Object, ended []byte, onlyRemoves bool) (op []byte, more bool)
+}
 
 // removal is an applied change of this store that removes or replaces dots of friends.
 type removal struct {
 	commit.Change
-	place  uint64
-	stored bool
-	rest   []byte // the last operation that this run has made for it
-	denied bool   // the silos have refused that, and the application is told
+	position uint64
+	stored   bool
+	rest     []byte // the last operation that was made for it since the start
+	denied   bool   // the silos have refused that, and the application is told
 }
 
-func (r *removal) key() string { return string(friendsPrefix) + placeKey(removalPrefix, r.place) }
+func (r *removal) key() string { return string(friendsPrefix) + numberedKey(removalPrefix, r.position) }
 
-func (f *Friends) loadRemoval(place uint64, value []byte) error {
+func (rs *removals) load(position uint64, value []byte) error {
 	var s storedBatch
 	if err := takeStoredBatch(value, &s); err != nil {
 		return err
 	}
 	for _, change := range s.changes {
-		c := f.common(change.Variable)
-		c.removals, f.m.last = append(c.removals, &removal{Change: change, place: place, stored: true}), max(f.m.last, place)
+		c := rs.shared.get(change.Variable)
+		c.removals = append(c.removals, &removal{Change: change, position: position, stored: true})
+		rs.logs.notePosition(position)
 	}
 	return nil
 }
@@ -43,76 +58,81 @@ func (v *variable) mayMiss(e *entry) bool {
 	return e.own && e.Refusal == 0 && slices.ContainsFunc(v.observed(e.Op, false), isAlias)
 }
 
-func (f *Friends) owesRemoval(v *variable) bool {
-	c := f.commons[v.id]
+// owesRemoval says that a change of this store may miss, or has missed, a friend's addition that it removes.
+func (ss *sharedSet) owesRemoval(v *variable) bool {
+	c := ss.byID[v.id]
 	return c != nil && v.asked && (len(c.removals) > 0 || slices.ContainsFunc(v.log, v.mayMiss))
 }
 
-func (f *Friends) unlogged(v *variable, e *entry) {
-	c := f.commons[v.id]
+// keepRemoval stores or deletes the record of a removal.
+func (ss *sharedSet) keepRemoval(r *removal, keep bool) {
+	if keep && !r.stored {
+		ss.out.store(r.key(), putStoredBatch(nil, &storedBatch{changes: []commit.Change{r.Change}}))
+	} else if !keep && r.stored {
+		ss.out.store(r.key(), nil)
+	}
+	r.stored = keep
+}
+
+func (ss *sharedSet) dropRemovals(c *sharedVariable) {
+	for _, r := range c.removals {
+		ss.keepRemoval(r, false)
+	}
+	c.removals = nil
+}
+
+// unlogged keeps an entry that has left its log, if it may have missed an addition.
+func (rs *removals) unlogged(v *variable, e *entry) {
+	c := rs.shared.byID[v.id]
 	if c == nil {
 		return
 	}
 	for _, r := range c.removals {
 		if e.Refusal != 0 && r.rest != nil && bytes.Equal(e.Op, r.rest) {
-			r.denied, f.unsifted = true, true
+			r.denied = true
+			rs.agenda.sweepLater()
 		}
 	}
 	if v.mayMiss(e) {
-		c.removals, f.unsifted = append(c.removals, &removal{Change: e.Change, place: e.place}), true
+		c.removals = append(c.removals, &removal{Change: e.Change, position: e.position})
+		rs.agenda.sweepLater()
 	}
 }
 
-// reviewRemovals follows a sift. It finishes the removals whose additions have come, and stores those that still wait for some.
-func (f *Friends) reviewRemovals() {
-	due, turns := f.removing, f.m.turns
-	f.removing = nil
+// reviewLater has the removals of a variable looked at in the next step.
+func (rs *removals) reviewLater(id wire.ID) {
+	if !slices.Contains(rs.due, id) {
+		rs.due = append(rs.due, id)
+	}
+}
+
+// review follows a sweep. It finishes the removals whose additions have come, and stores those that still wait for some.
+func (rs *removals) review() {
+	due, turns := rs.due, rs.logs.turns
+	rs.due = nil
 	for _, id := range due {
-		c, v := f.commons[id], f.m.variables[id]
+		c, v := rs.shared.byID[id], rs.vars.byID[id]
 		if c == nil || v == nil {
 			continue
 		}
 		c.removals = slices.DeleteFunc(c.removals, func(r *removal) bool {
-			over := r.denied || f.finish(c, v, r) || f.m.Now()-r.Opening.Born > int64(commit.DeviceTime)
-			f.keepRemoval(r, !over)
+			over := r.denied || rs.finish(c, v, r) || rs.clock.now()-r.Opening.Born > int64(commit.DeviceTime)
+			rs.shared.keepRemoval(r, !over)
 			return over
 		})
 	}
-	if f.m.turns != turns { // a full disk may take later changes and not these, which must leave no gap in a sequence
-		f.m.reopen(false)
-	}
-}
-
-func (f *Friends) keepRemoval(r *removal, keep bool) {
-	if keep && !r.stored {
-		f.m.store(r.key(), putStoredBatch(nil, &storedBatch{changes: []commit.Change{r.Change}}))
-	} else if !keep && r.stored {
-		f.m.store(r.key(), nil)
-	}
-	r.stored = keep
-}
-
-func (f *Friends) dropRemovals(c *common) {
-	for _, r := range c.removals {
-		f.keepRemoval(r, false)
-	}
-	c.removals = nil
-}
-
-// reviewLater has the removals of a variable looked at in the next step.
-func (f *Friends) reviewLater(id wire.ID) {
-	if !slices.Contains(f.removing, id) {
-		f.removing = append(f.removing, id)
+	if rs.logs.turns != turns { // a full disk may take later changes and not these, which must leave no gap in a sequence
+		rs.openings.reopen(false)
 	}
 }
 
 // finish makes the rest of a removal if the base has something that it has missed. It says whether the device needs it no more.
-func (f *Friends) finish(c *common, v *variable, r *removal) bool {
+func (rs *removals) finish(c *sharedVariable, v *variable, r *removal) bool {
 	if r.rest != nil && v.logs(r.rest) {
 		return false
 	}
 	if op := c.translated(v, v.baseState, r.Op); !bytes.Equal(op, r.Op) { // statements have those names only for a while
-		f.keepRemoval(r, false)
+		rs.shared.keepRemoval(r, false)
 		r.Op = op
 	}
 	allCame := !slices.ContainsFunc(v.observed(r.Op, false), func(run crdt.Run) bool {
@@ -128,38 +148,39 @@ func (f *Friends) finish(c *common, v *variable, r *removal) bool {
 	}
 	if v.byValue(r.Op) { // the operations of other types have the form of deltas
 		var more bool
-		if rest, more = f.restOfSet(v.baseState(), rest, r.Last == r.After); rest == nil {
+		if rest, more = rs.restOfSet(v.baseState(), rest, r.Last == r.After); rest == nil {
 			return allCame && !more
 		}
 	}
 	switch {
 	case bytes.Equal(rest, r.rest), v.logs(rest):
 		r.rest = rest
-	case len(f.m.drafts) > 0 || f.m.returning > 0: // those come first in their sequences
-		f.reviewLater(v.id)
+	case len(rs.logs.drafts) > 0 || rs.logs.handingBack > 0: // those come first in their sequences
+		rs.reviewLater(v.id)
 	default:
 		r.rest = rest
-		f.logRest(v, rest)
+		rs.logRest(v, rest)
 	}
 	return false
 }
 
+// logs says that the log has an operation.
 func (v *variable) logs(op []byte) bool {
 	return slices.ContainsFunc(v.log, func(e *entry) bool { return bytes.Equal(e.Op, op) })
 }
 
-func (f *Friends) logRest(v *variable, op []byte) {
-	m := f.m
-	m.renewOpening()
-	after := m.dots(v.id)
+// logRest makes the rest of a removal a change of this store, without waiting for the disk.
+func (m *Machine) logRest(v *variable, op []byte) {
+	m.openings.reopenIfOld()
+	after := m.openings.dots(v.id)
 	naming := &crdt.Naming{After: after}
-	_, _, err := v.lattice.EffectAs(m.opening.Name, nil, op, naming)
+	_, _, err := v.lattice.EffectAs(m.openings.current.Name, nil, op, naming)
 	found := naming.Found
 	if err != nil || found.Rows || found.Stamps { // a type whose Join returns more than is new would count that twice
 		return
 	}
 	e := &entry{Change: commit.Change{Variable: v.id, After: after, Last: after + found.Last - found.First, Op: op}, own: true, timely: true}
-	m.enlist(e)
-	m.out.Records = append(m.out.Records, e.record())
+	m.addDraft(e)
+	m.out.write(e.record())
 	m.Stored(1) // it need not be durable: after a crash, the device makes it again
 }

@@ -30,7 +30,7 @@ func TestAWriteReplacesAChangeThatComesLate(t *testing.T) {
 		s.rest()
 		require.Equal(t, c.want, s.atSilo(forAll[0]), c.subject)
 		require.Equal(t, c.sum, s.read(s.bob).sum, c.subject)
-		require.Empty(t, s.bob.f.commons[forAll[0]].removals, c.subject)
+		require.Empty(t, s.bob.f.shared.byID[forAll[0]].removals, c.subject)
 	}
 }
 
@@ -41,11 +41,11 @@ func TestAnAdditionIsFinishedOnlyWhenItsElementIsRemoved(t *testing.T) {
 	s.rest()
 	s.disconnect(s.mallory)
 	s.do(s.mallory, forAll[0], removing(1))
-	turns := s.bob.turns
+	turns := s.bob.logs.turns
 	s.connect(s.alice)
 	s.rest()
 	require.Equal(t, "[1]", s.atSilo(forAll[0]))
-	require.Equal(t, turns, s.bob.turns, "a rule would see a removal that nobody has asked for")
+	require.Equal(t, turns, s.bob.logs.turns, "a rule would see a removal that nobody has asked for")
 	s.connect(s.mallory)
 	s.rest()
 	require.Equal(t, "[]", s.atSilo(forAll[0]))

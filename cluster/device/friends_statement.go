@@ -2,8 +2,9 @@ package device
 
 import (
 	"bytes"
+	"errors"
 	"slices"
-	"sort"
+	"time"
 
 	"github.com/martinelli-go/martinelli/cluster/internal/friend"
 	"github.com/martinelli-go/martinelli/cluster/internal/grant"
@@ -12,339 +13,359 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// common is what Friends knows of a shared variable.
-type common struct {
-	id        wire.ID
-	tag       commit.Tag
-	loose     bool // the base may contain changes that the statement does not count
-	stated    friend.Stated
-	statement *friend.Statement // nil if it has none
-	layer     []member          // the changes of friends that the statement does not count, in order
-	carried   bool              // a friend's parcel has a change of it, perhaps a counted one
-	tied      bool              // a change in its log has observed one of the layer
+// statements keeps the statement of each shared variable up to date. A statement is a state of a variable with the receipts of all
+// changes that it contains, signed by a silo.
+//
+// When the silo sends news of a shared variable, the news stays staged, and the device asks for a statement. The base moves when that
+// has come, or when it has waited for too long. All fields hold for one session.
+type statements struct {
+	*env
+	openings *openings
+	groups   *groupOrder
+	logs     *changeLogs
+	fetcher  *fetcher
+	ranges   *ranges
+	cuts     *cuts
+	display  *display
+	history  *history
+	bases    *bases
+	agenda   *agenda
+	identity *identity
+	links    *linkSet
+	shared   *sharedSet
+	units    *unitIndex
 
-	outdated bool   // the silo has sent something since a statement was last asked for
-	asking   bool   // that has no answer yet
-	since    int    // the tick from which it has waited for one
-	retry    int    // the tick before which it is not asked for again
-	lapsed   bool   // it has waited for too long, so its base moves without
-	doubts   int    // how many are to come before the device knows whether the silos have what it has given up
-	unfit    string // why the silo gives none
-
-	removals []*removal // that may have missed an addition
-	next     *coming    // waits for the silo's cut
+	session    uint64                      // session.number at the last step
+	closed     error                       // why the silo serves no friends
+	outdated   []*sharedVariable           // to be asked for; some may be up to date, or forgotten
+	unfit      map[wire.ID]*sharedVariable // of which the silo gives none
+	waitsSince int                         // the tick from which statements have waited for the cut; 0 if none does
 }
 
-func (f *Friends) common(id wire.ID) *common {
-	c := f.commons[id]
-	if c == nil {
-		c = &common{id: id, tag: f.tagOf(id)}
-		f.commons[id], f.tagged[c.tag] = c, c
-	}
-	return c
-}
-
-func (f *Friends) tagOf(id wire.ID) commit.Tag {
-	if c := f.commons[id]; c != nil {
-		return c.tag
-	}
-	return friend.TagOf(f.config.Scheme, id)
-}
-
-func (f *Friends) sorted() []*common {
-	all := make([]*common, 0, len(f.commons))
-	for _, c := range f.commons {
-		all = append(all, c)
-	}
-	sort.Slice(all, func(i, j int) bool { return compareIDs(all[i].id, all[j].id) < 0 })
-	return all
-}
-
-// receipt returns that of an alias in the statement; an empty one if there is none. c may be nil.
-func (c *common) receipt(alias crdt.Actor) commit.Receipt {
-	if c != nil && c.statement != nil {
-		all := c.statement.Receipts
-		if i := sort.Search(len(all), func(i int) bool { return all[i].Alias >= alias }); i < len(all) && all[i].Alias == alias {
-			return all[i].Receipt
+// changeSession follows the beginning or the end of a session.
+func (st *statements) changeSession() {
+	st.session, st.closed, st.outdated, st.waitsSince = st.silo.number, nil, nil, 0
+	clear(st.unfit)
+	for _, c := range st.shared.byID {
+		if c.next != nil {
+			c.next, c.doubts = nil, max(c.doubts, 1)
 		}
 	}
-	return commit.Receipt{}
+	st.agenda.progressed()
+	if !st.silo.online() {
+		return
+	}
+	st.identity.identify()
+	for _, c := range st.shared.byID {
+		c.outdated, c.asking, c.retry = false, false, 0
+	}
+	for _, v := range st.vars.sorted() {
+		if !st.shared.follows(v) {
+			continue
+		}
+		c := st.shared.get(v.id)
+		staged := len(v.early)+len(v.staged)+len(v.answered)+len(v.log)+v.ofFriends > 0
+		if staged || c.statement == nil || st.clock.now()-c.statement.At > int64(24*time.Hour) || !bytes.Equal(c.stated.State, v.baseState().State()) {
+			st.doubt(v.id)
+		}
+	}
 }
 
-// lineage returns that of the statement. c may be nil.
-func (c *common) lineage() grant.Lineage {
-	if c == nil || c.statement == nil {
-		return nil
+// close lets all bases move without statements, because the silo serves no friends.
+func (st *statements) close(why error) {
+	if st.closed, st.outdated = why, nil; errors.Is(why, wire.ErrUnsupported) {
+		st.closed = ErrNoFriends
 	}
-	return c.statement.Lineage
+	for _, c := range st.shared.sorted() {
+		st.stopWaiting(c)
+	}
 }
 
-// follows says whether the device keeps a statement of a variable, which may be nil.
-func (f *Friends) follows(v *variable) bool {
-	if v == nil || !v.asked {
-		return false
+// heard outdates the variables of which a message of the silo has news.
+func (st *statements) heard(message Message) {
+	for _, d := range message.Deltas {
+		st.outdate(d.Variable)
 	}
-	if c := f.commons[v.id]; c != nil && (c.carried || (c.doubts > 0 || c.next != nil) && len(v.log) > 0) { // it may no longer be shared
-		return true
+	if h := message.Handed; h != nil {
+		st.agenda.handInLater()
+		for _, a := range h.Sequences {
+			if a.Stop != commit.CauseLater {
+				st.outdate(a.Variable)
+			}
+		}
 	}
-	if f.commons[v.id] != nil && slices.ContainsFunc(f.m.drafts, func(e *entry) bool { return e.Variable == v.id }) {
-		return true // a change that waits for the store may need the names in the statement
+	if message.Fetched != nil {
+		for _, v := range st.fetcher.running[message.Fetched.Number] {
+			if st.shared.byID[v.id].lineage() == nil {
+				st.outdate(v.id)
+			}
+		}
 	}
-	return slices.ContainsFunc(f.identity.Shares, func(s friend.Share) bool { return s.Scope.Covers(v.id) }) || f.owesRemoval(v)
 }
 
-// accounted says that the device knows which changes the base of a variable contains.
-func (f *Friends) accounted(v *variable) bool {
-	c := f.commons[v.id]
-	return c.lineage() != nil && !c.loose || isEmpty(v)
+// outdate has a statement of a variable asked for, if it is shared.
+func (st *statements) outdate(id wire.ID) {
+	if st.session == 0 || st.closed != nil {
+		return
+	}
+	if !st.shared.follows(st.vars.byID[id]) {
+		if st.shared.byID[id] != nil { // or the cut would wait for a statement that nobody asks for
+			st.agenda.sweepLater()
+		}
+		return
+	}
+	c := st.shared.get(id)
+	if !c.outdated && !c.asking {
+		c.since = st.agenda.ticks
+	}
+	if !c.outdated {
+		c.outdated, st.outdated = true, append(st.outdated, c)
+	}
+}
+
+// doubt is outdate for a variable whose log may have observed a friend's change that the device has given up. Its author may have
+// handed that in, so such a change waits for the statement.
+func (st *statements) doubt(id wire.ID) {
+	st.outdate(id)
+	if c := st.shared.byID[id]; c != nil {
+		if c.doubts = 1; c.asking {
+			c.doubts++
+		}
+	}
+}
+
+// outdateTied asks for the statements without which no friend would take one of the silo. A group may have brought no news to their
+// variables.
+func (st *statements) outdateTied(s *friend.Statement) {
+	for _, tie := range s.Ties.All {
+		if c := st.shared.byTag[tie.Variable]; c.lineage() != nil && !c.asking && c.latest().lineage().Head().Position < tie.Position {
+			st.outdate(c.id)
+		}
+	}
+}
+
+// holdsBase says that what the silo has sent of a variable waits for a statement.
+func (st *statements) holdsBase(v *variable) bool {
+	c := st.shared.byID[v.id]
+	return c != nil && (c.next != nil || (c.outdated || c.asking) && !c.timedOut)
+}
+
+// expects says that a statement of a variable is likely to come.
+func (st *statements) expects(c *sharedVariable) bool {
+	return (c.outdated || c.asking) && c.unfit == "" && st.closed == nil
+}
+
+// tick ends the waits that have taken too long. asking is the request for statements that is under way, or nil.
+func (st *statements) tick(asking *Ask) {
+	waiting := st.outdated
+	if asking != nil {
+		waiting = slices.Concat(waiting, asking.variables)
+	}
+	for _, c := range waiting {
+		if v := st.vars.byID[c.id]; v != nil && !st.silo.follows(v) {
+			c.since = st.agenda.ticks // it waits for its fetch
+		} else if waited := st.agenda.ticks - c.since; waited > patienceTicks || waited > statementTicks && len(c.layer) == 0 {
+			st.stopWaiting(c)
+		}
+	}
+	st.hurryCut(waiting)
+}
+
+// stopWaiting lets a base move without statements, until one comes.
+func (st *statements) stopWaiting(c *sharedVariable) {
+	if v := st.vars.byID[c.id]; !c.timedOut && st.shared.byID[c.id] == c && v != nil {
+		c.timedOut = true
+		st.bases.settle(v)
+	}
 }
 
 // baseMoved gives up the changes of friends if the base has moved without a statement: it may contain them now. The device takes
 // none until the next statement.
-func (f *Friends) baseMoved(v *variable, delta []byte) {
-	c := f.commons[v.id]
+func (st *statements) baseMoved(v *variable, delta []byte) {
+	c := st.shared.byID[v.id]
 	if c == nil || bytes.Equal(delta, c.stated.State) {
 		return
 	}
-	if !c.loose && f.judge.Passes(friend.LooseBase, c.statement != nil && v.covers(c.stated.State, delta)) {
+	if !c.unaccounted && st.identity.judge.Passes(friend.LooseBase, c.statement != nil && v.covers(c.stated.State, delta)) {
 		return
 	}
 	for _, one := range c.layer {
-		one.parcel.gone, f.unsifted = true, true
+		one.unit.gone = true
+		st.agenda.sweepLater()
 	}
-	if !c.loose {
-		c.loose = true
-		f.storeStatement(c)
+	if !c.unaccounted {
+		c.unaccounted = true
+		st.shared.storeStatement(c)
 	}
-	f.outdate(v.id)
+	st.outdate(v.id)
 }
 
-// storeStatement stores none for a loose base, so that the next run does not rely on it.
-func (f *Friends) storeStatement(c *common) {
-	if !c.loose {
-		f.m.store(statementKey(c.id), c.stated.Append(nil))
-	} else if c.statement != nil {
-		f.m.store(statementKey(c.id), nil)
+func (st *statements) baseDropped(v *variable) {
+	if c := st.shared.byID[v.id]; c != nil {
+		st.shared.forget(c)
+		st.links.askAgain()
 	}
+	st.vars.setOfFriends(v, 0)
 }
 
-// within says whether a state has all of the base.
-func (v *variable) within(state []byte) bool { return v.covers(state, v.baseState().State()) }
-
-func (v *variable) covers(state, delta []byte) bool {
-	whole := v.empty()
-	_, err := whole.Join(state)
-	return err == nil && whole.Covers(delta)
-}
-
-// isNew says that the device has not heard of a variable, and holds a prefix of it.
-func (f *Friends) isNew(id wire.ID) bool {
-	v := f.m.variables[id]
-	return (v == nil || !v.asked && !v.barred) && f.m.covering(id) != nil && f.m.lattice(id) != nil
-}
-
-// granted says whether the device shares a variable, and still may.
-func (f *Friends) granted(id wire.ID, now int64) bool {
-	return f.judge.Allows(f.grants, id, false, now) >= 0
-}
-
-func (f *Friends) fate(c *commit.Change) (counted, refused bool) {
-	common := f.commons[c.Variable]
-	if common == nil {
-		return false, false
+// ask returns the next request for statements; nil if none is due.
+func (st *statements) ask() *Ask {
+	if len(st.outdated) == 0 {
+		return nil
 	}
-	r := common.receipt(f.alias(f.owner, c.Opening.Name))
-	_, refused = r.Refused(c.Number)
-	return c.Number <= r.Count, refused
-}
-
-func statementKey(id wire.ID) string { return statementsFrom + headerKey(id)[1:] }
-
-func (f *Friends) loadStatement(value []byte) error {
-	stated, err := friend.DecodeStated(value)
-	if err != nil {
-		return err
+	a, size := &Ask{fetches: st.fetcher.last}, 0
+	st.outdated = slices.DeleteFunc(st.outdated, func(c *sharedVariable) bool {
+		v := st.vars.byID[c.id]
+		if st.shared.byID[c.id] != c || v == nil {
+			return true
+		}
+		// The right to read a new variable may come with a friend's change, or never.
+		fetched := st.silo.follows(v) || v.awaitsRight && len(c.layer) > 0 && c.layer[0].unit.counted
+		if len(a.variables) == friend.MaxBatch || size > friend.MaxState || !fetched || st.agenda.ticks < c.retry {
+			return false
+		}
+		state := st.vars.joinStaged(v, v.base).State()
+		sum := st.identity.scheme.Hash(state)
+		a.Request.Wants = append(a.Request.Wants, friend.Want{Variable: c.id, Hash: sum[:]})
+		a.variables, a.states, size = append(a.variables, c), append(a.states, state), size+len(state)
+		c.outdated, c.asking = false, true
+		return true
+	})
+	if len(a.variables) == 0 {
+		return nil
 	}
-	s, err := friend.DecodeStatement(grant.Body(stated.Statement))
-	if err == nil {
-		c := f.common(s.Variable)
-		c.stated, c.statement = stated, s
-	}
-	return err
-}
-
-// dropStatement drops the layer too, of which nobody can tell any more what the base contains.
-func (f *Friends) dropStatement(c *common) {
-	for _, one := range c.layer {
-		one.parcel.gone = true
-	}
-	if c.statement != nil {
-		f.m.store(statementKey(c.id), nil)
-	}
-	c.stated, c.statement, f.unsifted = friend.Stated{}, nil, true
-}
-
-// forget drops all that Friends knows of a variable.
-func (f *Friends) forget(c *common) {
-	f.dropStatement(c)
-	f.dropRemovals(c)
-	delete(f.commons, c.id)
-	delete(f.tagged, c.tag)
-}
-
-func (f *Friends) baseDropped(v *variable) {
-	if c := f.commons[v.id]; c != nil {
-		f.forget(c)
-		for _, l := range f.links {
-			l.missed = true
+	for _, u := range st.units.all {
+		if u.counted {
+			a.units = append(a.units, u)
 		}
 	}
-	f.m.ofFriends, v.ofFriends = f.m.ofFriends-v.ofFriends, 0
+	return a
 }
 
-// takeStatement joins a state into the base, and takes the changes that it contains out of the log. Those of friends leave in the
-// next sift, which comes before anything is stored or shown.
-func (f *Friends) takeStatement(v *variable, from PeerID, stated friend.Stated, s *friend.Statement) {
-	m, c := f.m, f.common(v.id)
+// answered takes the answer to such a request.
+func (st *statements) answered(a *Ask, results []friend.Result) {
+	for i, c := range a.variables {
+		v, result := st.vars.byID[c.id], results[i]
+		if st.shared.byID[c.id] != c {
+			continue
+		}
+		if s, err := friend.DecodeStatement(grant.Body(result.Signed)); err == nil && s.Variable == c.id {
+			if bytes.Equal(s.Hash, a.Request.Wants[i].Hash) {
+				result.State = a.states[i]
+			}
+			st.outdateTied(s)
+			if !st.takeOfSilo(v, &pendingStatement{Stated: friend.Stated{Statement: result.Signed, State: result.State}, statement: s}) {
+				result, c.retry = friend.Result{Outcome: friend.Again}, st.agenda.ticks+1
+			} else if st.stated(c, a); v.awaitsRight {
+				st.ranges.askForNew()
+			}
+		}
+		switch result.Outcome {
+		case friend.Done:
+		case friend.Never:
+			c.unfit, c.timedOut, c.retry, st.unfit[c.id] = result.Reason, true, st.agenda.ticks+patienceTicks, c
+			st.shared.dropStatement(c)
+		case friend.Later:
+			c.retry = st.agenda.ticks + retryTicks
+			fallthrough
+		default:
+			st.outdate(c.id)
+		}
+		if c.asking = false; c.outdated && c.next == nil && len(result.Signed) > 0 && a.fetches == st.fetcher.last && st.silo.follows(v) {
+			v.arrived = false // the statement has all that the fetch has brought, and a busy variable may never settle
+		}
+		st.bases.settle(v)
+	}
+}
+
+// stated notes that the silo has answered with a statement. If that lacks a change which was counted before, no later one has it.
+func (st *statements) stated(c *sharedVariable, a *Ask) {
+	c.since, c.timedOut, c.unfit, c.doubts = st.agenda.ticks, false, "", max(0, c.doubts-1)
+	delete(st.unfit, c.id)
+	for _, one := range c.layer {
+		if one.unit.counted && one.Number > c.latest().receipt(one.sequence.alias).Count && slices.Contains(a.units, one.unit) {
+			st.units.decline(one.unit, true)
+		}
+	}
+}
+
+// take joins the state of a statement into the base, and takes the changes that it contains out of the log. Those of friends leave in
+// the next sweep, which comes before anything is stored or shown.
+func (st *statements) take(v *variable, from PeerID, stated friend.Stated, s *friend.Statement) {
+	c := st.shared.get(v.id)
 	past, err := DecodePast(s.Past)
 	if err != nil { // without its marks, nobody would notice if the cluster lost that state
 		return
 	}
-	m.takeMarks(from, &past)
-	if c.statement == nil || c.loose || m.unreadable(v) != nil { // its changes may have been passed over
-		for _, l := range f.links {
-			l.looked = 0
-		}
+	st.history.takeMarks(from, &past)
+	if c.statement == nil || c.unaccounted || st.display.unreadable(v) != nil { // its changes may have been passed over
+		st.links.offerUnits()
 	}
 	overtaken := from == Silo && c.statement != nil && c.statement.Version().After(s.Version()) && c.lineage().Has(s.Head())
-	c.loose = c.loose && c.outdated && !v.within(stated.State) // a silo states all that the base had when it was asked
+	c.unaccounted = c.unaccounted && c.outdated && !v.within(stated.State) // a silo states all that the base had when it was asked
 	if !overtaken {
 		own := *s // so it shares no memory with a message
 		own.Hash, own.Past = slices.Clone(s.Hash), nil
 		c.stated, c.statement = friend.Stated{Statement: slices.Clone(stated.Statement), State: slices.Clone(stated.State)}, &own
 	}
-	f.storeStatement(c)
-	for _, l := range f.links {
-		l.owes(v.id)
-	}
-	if at := min(s.At, m.Now()); at > v.confirmed {
-		if m.unreadable(v) != nil {
-			m.changed(v)
+	st.shared.storeStatement(c)
+	st.links.offerStatement(v.id)
+	if at := min(s.At, st.clock.now()); at > v.confirmed {
+		if st.display.unreadable(v) != nil {
+			st.out.changed(v)
 		}
-		m.confirmOne(v, at)
+		st.vars.confirm(v, at)
 	}
 	var receipts []Receipt
 	for _, e := range v.log {
-		if r := c.receipt(f.alias(f.owner, e.Opening.Name)); r.Count > 0 && find(receipts, e.Opening.Name) == nil {
+		if r := c.receipt(st.identity.alias(st.identity.owner, e.Opening.Name)); r.Count > 0 && find(receipts, e.Opening.Name) == nil {
 			receipts = append(receipts, Receipt{Opening: e.Opening.Name, Receipt: r})
 		}
 	}
 	for _, e := range v.log {
 		if r := find(receipts, e.Opening.Name); r != nil {
-			f.conclude(v, e, &r.Receipt)
+			st.conclude(v, e, &r.Receipt)
 		}
 	}
-	m.absorb(v, nil, [][]byte{stated.State}, receipts, true, func(e *entry) bool {
+	st.bases.absorb(v, nil, [][]byte{stated.State}, receipts, true, func(e *entry) bool {
 		r := find(receipts, e.Opening.Name)
 		return e.done && (e.Refusal != 0 || r != nil && e.Number <= r.Count)
 	})
 	for _, e := range v.log {
-		f.translate(v, e)
-		if e.found.Observed && slices.ContainsFunc(v.observed(e.Op, false), func(r crdt.Run) bool { return f.onlyStated(v, r) }) {
+		st.translate(v, e)
+		if e.found.Observed && slices.ContainsFunc(v.observed(e.Op, false), func(r crdt.Run) bool { return st.shared.onlyStated(v, r) }) {
 			v.rebuild()
-			m.changed(v)
+			st.out.changed(v)
 		}
 	}
-	f.unsifted, f.progress, m.out.Moved = true, f.progress+1, true
-}
-
-// onlyStated says that the statement has names for dots of this principal which the receipts of the variable lack.
-func (f *Friends) onlyStated(v *variable, run crdt.Run) bool {
-	if !run.Actor.IsOpening() {
-		return false
-	}
-	stated, own := f.commons[v.id].receipt(f.alias(f.owner, run.Actor)), find(v.receipts, run.Actor)
-	return run.From <= stated.Dots && (own == nil || own.Dots < stated.Dots)
+	st.agenda.sweepLater()
+	st.agenda.progressed()
+	st.out.wake()
 }
 
 // conclude notes what a statement says of an entry. One that was refused is only hidden: the silo's answer has the reason.
-func (f *Friends) conclude(v *variable, e *entry, r *commit.Receipt) {
+func (st *statements) conclude(v *variable, e *entry, r *commit.Receipt) {
 	switch _, refused := r.Refused(e.Number); {
 	case e.done || refused && e.hidden:
 	case !refused:
-		f.m.conclude(e, r)
+		st.openings.conclude(e, r)
 	case e.Grouped():
-		f.m.hideGroup(e.Group.ID)
+		st.groups.hide(e.Group.ID)
 	default:
 		e.hidden = true
-		f.m.out.Records = append(f.m.out.Records, e.record())
+		st.out.write(e.record())
 		v.rebuild()
-		f.m.changed(v)
+		st.out.changed(v)
 	}
-}
-
-// observed returns the dots that an operation has observed; only those of devices, unless all is set.
-func (v *variable) observed(op []byte, all bool) (runs []crdt.Run) {
-	_, _ = v.renamed(op, func(r crdt.Run, _ func(crdt.Run)) { // the ledger refuses what cannot be decoded
-		if all || r.Actor.OnDevice() {
-			runs = append(runs, r)
-		}
-	})
-	return runs
 }
 
 // translate gives a change of the log the names of the statement. It keeps the Sum.
-func (f *Friends) translate(v *variable, e *entry) {
-	op := f.commons[v.id].translated(v, v.baseState, e.Op)
+func (st *statements) translate(v *variable, e *entry) {
+	op := st.shared.byID[v.id].translated(v, v.baseState, e.Op)
 	if bytes.Equal(op, e.Op) {
 		return
 	}
-	if e.applied {
-		f.m.appliedBytes += len(op) - len(e.Op)
-	}
-	f.m.bytes, e.Op = f.m.bytes+len(op)-len(e.Op), op
-	f.m.out.Records = append(f.m.out.Records, e.record())
+	st.logs.setOperation(e, op)
 	v.rebuild()
-	f.m.changed(v)
-}
-
-// forSilo also uses the statement that waits for the cut, which may wait for this very change. The log must not have those names
-// yet: friends take no change that has observed more than the signed state.
-func (f *Friends) forSilo(v *variable, op []byte) []byte {
-	c := f.commons[v.id]
-	if c == nil || c.next == nil {
-		return op
-	}
-	return c.latest().translated(v, func() wire.Copyable { return c.latestState(v) }, op)
-}
-
-// translated has an operation observe the dots of friends under the names that the ledger has given them too. c may be nil.
-//
-// A friend may have signed two changes under one number, and the ledger may have taken the other. Its dots then belong to other
-// elements, and silos would refuse an operation that removes those. So where the base can tell, only the right ones are kept.
-func (c *common) translated(v *variable, base func() wire.Copyable, op []byte) []byte {
-	counted := func(r crdt.Run) bool { return !r.Actor.IsOpening() && r.From <= c.receipt(r.Actor).Dots }
-	if c.lineage() == nil || !slices.ContainsFunc(v.observed(op, false), counted) {
-		return op
-	}
-	right := []crdt.Run{{Actor: commit.Actor, From: 1, To: 1 << 62}}
-	if v.byValue(op) {
-		again, _ := base().Prepare(0, op) // byValue has just prepared it
-		right = v.observed(again, true)
-	}
-	renamed, err := v.renamed(op, func(run crdt.Run, each func(crdt.Run)) {
-		r := c.receipt(run.Actor)
-		_ = r.Became(run, commit.Actor, func(became crdt.Run) {
-			for _, within := range right {
-				if from, to := max(became.From, within.From), min(became.To, within.To); within.Actor == became.Actor && from <= to {
-					each(crdt.Run{Actor: became.Actor, From: from, To: to})
-				}
-			}
-		})
-		each(run) // the ledger ignores an alias, and some types cannot decode an operation that has observed nothing
-	})
-	if err != nil { // the ledger refuses what cannot be decoded
-		return op
-	}
-	return renamed
+	st.out.changed(v)
 }

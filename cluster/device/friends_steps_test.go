@@ -14,7 +14,7 @@ func (p *party) operation(g *guest, id wire.ID) ([]byte, event) {
 		p.act(g)
 	}
 	object, err := g.Read(id)
-	if err != nil || !p.mayWrite(g.principal, id) || !p.trusts(g) || p.awaitsPeersReceipt(g, g.variables[id]) {
+	if err != nil || !p.mayWrite(g.principal, id) || !p.trusts(g) || p.awaitsPeersReceipt(g, g.vars.byID[id]) {
 		return nil, event{}
 	}
 	op, e := p.propose(g.withWaiting(id, object))
@@ -125,7 +125,7 @@ func (p *party) step() {
 		p.cheat(g, p.r.IntN(waysToCheat))
 	case n == 99 && p.plan.stormy:
 		p.say("%s hears nothing for a while", g.name)
-		for range lapseTicks + 2 {
+		for range statementTicks + 2 {
 			p.tick(g)
 		}
 	default:
@@ -195,12 +195,12 @@ func (p *party) finish() {
 }
 
 func (p *party) isAtRest(g *guest, final ids) {
-	p.require(g.Count() == 0 && g.bytes == 0 && g.f.total == 0 && len(g.f.parcels) == 0, "%s still has %d changes", g.name, g.Count())
+	p.require(g.Count() == 0 && g.logs.bytes == 0 && g.f.carrier.total == 0 && len(g.f.units.all) == 0, "%s still has %d changes", g.name, g.Count())
 	refused := refusedIDs(&simDevice{Machine: g.Machine})
 	p.require(refused == g.made&p.denied && g.made&^refused&^final == 0, "%s has made %b, of which %b are refused and %b applied", g.name, g.made, refused, g.made&final)
 	for _, id := range partyThings {
 		p.require(!p.mayRead(g.principal, id) || g.shows(id) == p.states[id].ids, "%s ends with %b of %v, not %b", g.name, g.shows(id), id, p.states[id].ids)
-		if v := g.variables[id]; v != nil {
+		if v := g.vars.byID[id]; v != nil {
 			p.require(v.baseState().Hash() == p.states[id].Hash(), "%s has another state of %v than the silo", g.name, id)
 		}
 	}

@@ -53,7 +53,7 @@ func (s scene) atSilo(id wire.ID) string { return s.subject.read(s.states[id].in
 
 func (s scene) signed(o commit.Opening, id wire.ID, a action, needs ...friend.Need) [][]byte {
 	c, _ := s.firstChange(o, id, s.op(a))
-	return s.byMallory(s.mallory.f.identity.Certificate, s.mallory.f.signed, c, needs...)
+	return s.byMallory(s.mallory.f.identity.stored.Certificate, s.mallory.f.identity.signed, c, needs...)
 }
 
 func (s scene) tellBob(m friend.Message) { s.deliver(s.meet(s.mallory, s.bob), m) }
@@ -198,5 +198,5 @@ func TestSharesAreBounded(t *testing.T) {
 		err = errors.Join(err, f.Share(grant.Scope{Variable: wire.NewID("v", fmt.Sprint(i))}))
 	}
 	require.ErrorIs(t, err, wire.ErrTooLarge)
-	require.Len(t, f.identity.Shares, friend.MaxScopes)
+	require.Len(t, f.identity.stored.Shares, friend.MaxScopes)
 }

@@ -33,9 +33,9 @@ func TestAFriendTypesOnlyInItsOwnName(t *testing.T) {
 	for i, op := range [][]byte{typedAs("mallory"), typedAs("alice"), typedAs(""), trace(0, ahead.Append(nil))} {
 		for _, off := range []mutations.Switch{false, true} {
 			s := textScene()
-			s.bob.f.judge.Faults[friend.ParcelAdmission] = off
+			s.bob.f.identity.judge.Faults[friend.ParcelAdmission] = off
 			c, _ := s.firstChange(s.newOpening(), forAll[0], op)
-			s.tellBob(friend.Message{Parcels: s.byMallory(s.mallory.f.identity.Certificate, s.mallory.f.signed, c)})
+			s.tellBob(friend.Message{Parcels: s.byMallory(s.mallory.f.identity.stored.Certificate, s.mallory.f.identity.signed, c)})
 			require.Equal(t, i == 0 || off.On(), s.bob.Count() == 1, i)
 		}
 	}
@@ -49,7 +49,7 @@ func TestASecretPenGoesToNoFriend(t *testing.T) {
 		s.alice.drafts = []Record{must(s.alice.Make(forAll[0], typedAs(principal)))}
 		s.act(s.alice)
 		s.drain()
-		require.Equal(t, principal == "", s.alice.f.parcels[0].Signed == nil)
+		require.Equal(t, principal == "", s.alice.f.units.all[0].Signed == nil)
 	}
 }
 
@@ -66,7 +66,7 @@ func TestAnEditWaitsForAFriendsChangeThatHasComeBack(t *testing.T) {
 			s.drain()
 		}
 		s.part(s.alice, s.bob)
-		s.bob.f.giveUp(func(*parcel) bool { return true })
+		s.bob.f.units.giveUp(func(*unit) bool { return true })
 		s.act(s.bob)
 		require.Equal(t, 1, s.bob.Count())
 		s.meet(s.alice, s.bob)

@@ -182,13 +182,13 @@ func (p *party) open(g *guest) {
 		Now:   func() int64 { return p.now }, Random: p.r.Uint64, Keep: 1 << 62, MaxPending: 1 << 20, Peers: true,
 	})
 	g.f = NewFriends(g.Machine, FriendsConfig{Scheme: modelScheme{}, MaxBytes: p.plan.maxBytes, faults: p.plan.devices})
-	g.f.restOfSet = restOfTracedSet
+	g.f.removals.restOfSet = restOfTracedSet
 	for _, key := range slices.Sorted(maps.Keys(g.disk)) {
 		ok(g.Load(key, g.disk[key]))
 	}
 	g.Start()
 	g.f.Start()
-	g.knows, g.sights = g.f.judge.Bulletin.Serial, map[wire.ID]*sight{}
+	g.knows, g.sights = g.f.identity.judge.Bulletin.Serial, map[wire.ID]*sight{}
 	p.act(g)
 	p.look(g, partyThings)
 }
@@ -386,7 +386,7 @@ func (p *party) tick(g *guest) {
 }
 
 func (g *guest) hasBacklog() bool {
-	return slices.ContainsFunc(g.peers, func(p *peer) bool { return g.f.backlogs[p] != nil && len(g.f.backlogs[p].messages) > 0 })
+	return slices.ContainsFunc(g.peers.all, func(p *peer) bool { return g.f.backlogs.byPeer[p] != nil && len(g.f.backlogs.byPeer[p].messages) > 0 })
 }
 
 // rest lets time pass until nothing happens any more.

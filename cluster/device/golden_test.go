@@ -33,20 +33,20 @@ func TestGoldenBytes(t *testing.T) {
 	decodetest.Golden(t, "Message/device", message, DecodeOfDevice)
 
 	m := New(Config{MaxAcknowledged: 1 << 20, Now: func() int64 { return 77 }})
-	last := func() []byte { return m.out.Records[len(m.out.Records)-1].Value }
+	last := func() []byte { return m.out.effects.Records[len(m.out.effects.Records)-1].Value }
 	decodetest.Golden(t, "StoredBatch", func(ahead bool) []byte {
-		m.acknowledge(&variable{}, []*entry{{Change: c, own: true, ahead: ahead}}, nil)
+		m.kept.keep(&variable{}, []*entry{{Change: c, own: true, ahead: ahead}}, nil)
 		return last()
 	}, decodeBatch)
 	decodetest.Golden(t, "Share+LeftoverEnd", func(id wire.ID, principal string) []byte {
-		m.keepLeftover(&Share{Variable: id, Deltas: [][]byte{{1}}}, principal)
+		m.leftovers.keep(&Share{Variable: id, Deltas: [][]byte{{1}}}, principal)
 		return last()
-	}, func(b []byte, to *Machine) error { return to.loadLeftover(placeKey(leftoverPrefix, 1), b) })
+	}, func(b []byte, to *leftoverList) error { return to.load(numberedKey(leftoverPrefix, 1), b) })
 	decodetest.Golden(t, "Prefix", putPrefix, takePrefix)
-	decodetest.Golden(t, "Meta", func(v meta) []byte { m.meta = v; m.storeMeta(); return last() }, (*Machine).loadMeta)
+	decodetest.Golden(t, "Meta", func(v meta) []byte { m.meta.meta = v; m.meta.store(); return last() }, (*metaRecord).load)
 	decodetest.Golden(t, "Header", func(v *variable) []byte {
 		v.receipts, v.answered = receipts, receipts[:1]
-		m.storeHeader(v)
+		m.vars.storeHeader(v)
 		return last()
 	}, (*variable).loadHeader)
 	decodetest.Golden(t, "StoredChange", func(e *entry, owner string) []byte {
@@ -56,9 +56,9 @@ func TestGoldenBytes(t *testing.T) {
 		return e.encode(owner)
 	}, func(b []byte) (string, []*entry, error) {
 		to := New(Config{})
-		err := to.loadChange(placeKey(returningPrefix, 1), b)
-		for _, v := range to.variables {
-			return to.returnsTo, v.back, err
+		err := to.loadChange(numberedKey(handBackPrefix, 1), b)
+		for _, v := range to.vars.byID {
+			return to.handBack.loadedOwner, v.handBacks, err
 		}
 		return "", nil, err
 	})

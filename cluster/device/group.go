@@ -2,16 +2,15 @@ package device
 
 import (
 	"fmt"
-	"slices"
 
 	"github.com/martinelli-go/martinelli/crdt"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// The changes of a group are ordinary changes of their sequences, whose places and turns follow each other. They enter their
-// logs in one step. They leave one by one, as their bases move. That does not show if they were applied. If they were refused, the
-// first that leaves hides the others.
+// A group is changes of several variables that take effect together or not at all. They are ordinary changes of their sequences, whose
+// positions and turns follow each other. They enter their logs in one step. They leave one by one, as their bases move, which the
+// application cannot see if they were applied. If they were refused, the first that leaves hides the others.
 
 // MaxGroup bounds the changes of a group.
 const MaxGroup = 256
@@ -25,7 +24,7 @@ type Group struct {
 	of      map[wire.ID]*trial
 }
 
-// trial is a variable as a group sees it.
+// trial is a variable as it would be with the changes of a group.
 type trial struct {
 	entries []*entry
 	state   wire.Copyable // nil until the group uses the variable again
@@ -39,18 +38,18 @@ func (m *Machine) NewGroup() *Group {
 	return &Group{name: crdt.FirstOpening | crdt.Actor(m.config.Random()>>2), device: m.meta.device, of: map[wire.ID]*trial{}}
 }
 
-// viewIn returns what the device shows, with the changes of a group.
-func (m *Machine) viewIn(g *Group, v *variable) wire.Copyable {
+// view returns what the device shows of a variable, with the changes of the group.
+func (g *Group) view(d *display, v *variable) wire.Copyable {
 	t := g.of[v.id]
 	if t == nil {
-		return m.view(v)
+		return d.view(v)
 	}
 	if t.state == nil || v.complete && !t.based {
-		*t = trial{entries: t.entries, state: m.view(v).Clone(), based: v.complete}
+		*t = trial{entries: t.entries, state: d.view(v).Clone(), based: v.complete}
 	}
 	for ; t.joined < len(t.entries); t.joined++ {
 		var delta []byte
-		if delta, t.own = m.effect(v, t.entries[t.joined], t.own, false); len(delta) > 0 {
+		if delta, t.own = d.effect(v, t.entries[t.joined], t.own, false); len(delta) > 0 {
 			_, _ = t.state.Join(delta) // the variable's own type has just encoded it
 		}
 	}
@@ -59,27 +58,27 @@ func (m *Machine) viewIn(g *Group, v *variable) wire.Copyable {
 
 // ReadIn is Read with the changes of a group.
 func (m *Machine) ReadIn(g *Group, id wire.ID) (wire.Object, error) {
-	v := m.variables[id]
-	if err := m.unreadable(v); err != nil {
+	v := m.vars.byID[id]
+	if err := m.display.unreadable(v); err != nil {
 		return nil, err
 	}
-	return m.viewIn(g, v), nil
+	return g.view(&m.display, v), nil
 }
 
 // Add prepares a change in a group. The errors are those of Make.
 func (m *Machine) Add(g *Group, id wire.ID, op []byte) error {
-	if err := m.roomForRefusals(); err != nil {
+	if err := m.refused.checkRoom(); err != nil {
 		return err
 	}
-	v, err := m.known(id)
+	v, err := m.vars.declared(id)
 	if err == nil {
 		_, err = m.add(g, v, op)
-		m.tidy(v)
+		m.vars.forgetIfUnused(v)
 	}
 	return err
 }
 
-// add returns nil if the operation changes nothing.
+// add adds an operation to a group, and returns its entry; nil if it changes nothing.
 func (m *Machine) add(g *Group, v *variable, op []byte) (*entry, error) {
 	t, after := g.of[v.id], uint64(0)
 	if t == nil {
@@ -87,7 +86,7 @@ func (m *Machine) add(g *Group, v *variable, op []byte) (*entry, error) {
 	} else {
 		after = t.entries[len(t.entries)-1].Last
 	}
-	e, err := m.prepare(v, m.viewIn(g, v), op, g.name, after)
+	e, err := m.prepare(v, g.view(&m.display, v), op, g.name, after)
 	if e == nil {
 		return nil, err
 	}
@@ -117,12 +116,12 @@ func (m *Machine) MakeGroup(g *Group) (records []Record, err error) {
 	case g.device != m.meta.device: // what it has observed may mean something else now
 		return nil, fmt.Errorf("the device has started over while the group was made. Make it again: %w", wire.ErrNotExecuted)
 	}
-	m.renewOpening()
+	m.openings.reopenIfOld()
 	bytes := 0
 	for _, e := range g.entries {
-		v := &variable{lattice: m.lattice(e.Variable)}
-		moves, dots := names{}, m.dots(e.Variable)
-		moves.add(g.name, m.opening.Name, commit.Fold{Last: e.After, To: dots})
+		v := &variable{lattice: m.vars.lattice(e.Variable)}
+		moves, dots := names{}, m.openings.dots(e.Variable)
+		moves.add(g.name, m.openings.current.Name, commit.Fold{Last: e.After, To: dots})
 		if e.After > 0 {
 			if e.Op, err = v.renamed(e.Op, moves.of); err != nil {
 				return nil, err
@@ -134,11 +133,11 @@ func (m *Machine) MakeGroup(g *Group) (records []Record, err error) {
 	if err := m.fitsGroup(len(g.entries), bytes); err != nil {
 		return nil, err
 	}
-	if err := m.roomFor(bytes); err != nil {
+	if err := m.logs.roomFor(bytes); err != nil {
 		return nil, err
 	}
 	for _, e := range g.entries {
-		m.enlist(e)
+		m.addDraft(e)
 		records = append(records, e.record())
 	}
 	return append(records, groupRecord(uint64(g.name))), nil
@@ -147,40 +146,7 @@ func (m *Machine) MakeGroup(g *Group) (records []Record, err error) {
 // groupRecord keeps builds from opening the store that would hand the changes of a group in one by one. They take it for a Meta
 // of a later format.
 func groupRecord(id uint64) Record {
-	return Record{placeKey(metaPrefix, id), wire.AppendUint(nil, 1, uint64(2))}
-}
-
-// noteOrder follows the logging of an entry.
-func (m *Machine) noteOrder(e *entry) {
-	if e.Grouped() {
-		m.groups[e.Group.ID], m.lastGrouped = append(m.groups[e.Group.ID], e), e.turn
-	}
-	if e.Grouped() || len(m.ordered) > 0 {
-		m.ordered = append(m.ordered, e)
-	}
-}
-
-// leaveGroup follows the end of an entry of a group.
-func (m *Machine) leaveGroup(e *entry) {
-	id := e.Group.ID
-	if m.groups[id] = slices.DeleteFunc(m.groups[id], func(other *entry) bool { return other == e }); len(m.groups[id]) == 0 {
-		delete(m.groups, id)
-		m.store(groupRecord(id).Key, nil)
-	} else if e.Refusal != 0 {
-		m.hideGroup(id)
-	}
-}
-
-// hideGroup takes back what the logs have of a group. The changes stay there until the ledger has counted them.
-func (m *Machine) hideGroup(id uint64) {
-	for _, e := range m.groups[id] {
-		if v := m.variables[e.Variable]; !e.hidden && !m.config.faults.showsRest.On() {
-			e.hidden = true
-			m.out.Records = append(m.out.Records, e.record())
-			v.rebuild()
-			m.changed(v)
-		}
-	}
+	return Record{numberedKey(metaPrefix, id), wire.AppendUint(nil, 1, uint64(2))}
 }
 
 // remakeGroup is Remake of all refused changes of a group.
@@ -203,7 +169,7 @@ func (m *Machine) remakeGroup(of commit.Group) ([]Record, error) {
 	records, err := m.MakeGroup(g)
 	if len(records) == 0 {
 		if err == nil {
-			m.dismissGroup(of)
+			m.refused.dismissGroup(of)
 		}
 		return nil, err
 	}
@@ -218,11 +184,11 @@ func (m *Machine) remakeGroup(of commit.Group) ([]Record, error) {
 
 // addAgain adds a refused change to a group. moves has the dots of the group's earlier changes of that variable.
 func (m *Machine) addAgain(g *Group, r *refusal, moves names) error {
-	v, err := m.known(r.Variable)
+	v, err := m.vars.declared(r.Variable)
 	if err != nil {
 		return err
 	}
-	defer m.tidy(v)
+	defer m.vars.forgetIfUnused(v)
 	op, err := m.operationOf(v, r, moves)
 	if err != nil {
 		return err
@@ -233,19 +199,4 @@ func (m *Machine) addAgain(g *Group, r *refusal, moves names) error {
 		moves.add(r.Opening.Name, g.name, commit.Fold{After: r.After, Last: r.Last, To: e.After})
 	}
 	return err
-}
-
-// ofGroup returns the refusals of a group by their index; nil for one that is missing.
-func (r *refusals) ofGroup(g commit.Group) []*refusal {
-	all := make([]*refusal, min(g.Size, MaxGroup))
-	for _, one := range r.all {
-		if one.Group.ID == g.ID && int(one.Group.Index) < len(all) {
-			all[one.Group.Index] = one
-		}
-	}
-	return all
-}
-
-func (m *Machine) dismissGroup(g commit.Group) {
-	m.Dismiss(func(r Refused) bool { return r.Group.ID == g.ID })
 }

@@ -74,11 +74,11 @@ func (w *world) shows(d *simDevice) (shown, readable ids) {
 		}
 		switch {
 		case err != nil && d.Asked(id) && unlisted != nil:
-		case err != nil && d.Asked(id) && d.inRange(id): // its key is missing. Changes that wait have no base to show on
-			readable |= w.in[id] &^ w.moot &^ loggedIDs(d.variables[id])
-		case d.inRange(id):
+		case err != nil && d.Asked(id) && d.ranges.includes(id): // its key is missing. Changes that wait have no base to show on
+			readable |= w.in[id] &^ w.moot &^ loggedIDs(d.vars.byID[id])
+		case d.ranges.includes(id):
 			readable |= w.in[id] &^ w.moot
-		case err == nil && d.variables[id].unborn(): // the silos have refused it so far
+		case err == nil && d.vars.byID[id].onlyLocal(): // the silos have refused it so far
 			readable |= w.in[id] &^ w.everApplied
 		case err == nil:
 			readable |= w.in[id]
@@ -120,7 +120,7 @@ func (w *world) changeSome(d *simDevice) {
 		id := w.key(pick(w.r, simKeys))
 		d.Presume(id)
 		object, err := d.ReadIn(g, id)
-		if err != nil || size > 0 && id.Key() == "single" || !w.canTell(d.variables[id], object.(*tracedState)) {
+		if err != nil || size > 0 && id.Key() == "single" || !w.canTell(d.vars.byID[id], object.(*tracedState)) {
 			continue
 		}
 		op, e := w.propose(object.(*tracedState))
@@ -259,7 +259,7 @@ func (w *world) finishGroups() {
 	w.checkGroups()
 	var refused ids
 	for _, d := range w.devices {
-		w.require(d.Count()+d.bytes+len(d.groups)+len(d.ordered) == 0, "%s still has %d changes of %d bytes", d.name, d.Count(), d.bytes)
+		w.require(d.Count()+d.logs.bytes+len(d.groups.byID)+len(d.groups.ordered) == 0, "%s still has %d changes of %d bytes", d.name, d.Count(), d.logs.bytes)
 		for key := range d.disk {
 			w.require(key[0] != metaPrefix || len(key) == 1, "%s still keeps earlier builds out", d.name)
 		}

@@ -118,7 +118,7 @@ func TestAGroupDoesNotOutliveStartOver(t *testing.T) {
 // Earlier releases give every record that begins with the prefix to loadMeta.
 func TestAGroupKeepsEarlierReleasesFromTheStore(t *testing.T) {
 	t.Parallel()
-	require.ErrorAs(t, New(Config{}).loadMeta(groupRecord(1).Value), new(*NewerStore))
+	require.ErrorAs(t, New(Config{}).meta.load(groupRecord(1).Value), new(*NewerStore))
 }
 
 func TestAPrefixKeepsWhatHoldsSomething(t *testing.T) {
@@ -139,7 +139,7 @@ func TestAPrefixKeepsWhatHoldsSomething(t *testing.T) {
 	w.rest()
 	w.restart(d)
 	require.Equal(t, []wire.ID{w.id}, d.Held(""))
-	require.Empty(t, d.prefixes)
+	require.Empty(t, d.ranges.all)
 }
 
 func TestLimitsOfPrefixes(t *testing.T) {
@@ -150,15 +150,15 @@ func TestLimitsOfPrefixes(t *testing.T) {
 		ok(d.HoldPrefix(w.key(fmt.Sprint(i, "/")), false))
 	}
 	require.ErrorIs(t, d.HoldPrefix(w.key("more"), false), wire.ErrTooLarge)
-	for _, p := range slices.Clone(d.prefixes[1:]) {
+	for _, p := range slices.Clone(d.ranges.all[1:]) {
 		d.ReleasePrefix(p.id)
 	}
 
-	l := &Listed{Prefix: w.key("0/"), Number: d.prefixes[0].number, Ends: true}
+	l := &Listed{Prefix: w.key("0/"), Number: d.ranges.all[0].number, Ends: true}
 	for i := range MaxHeld {
 		l.Keys = append(l.Keys, fmt.Sprint("0/", i))
 	}
-	d.listed(l, true)
+	d.ranges.listed(l, true, d.holds.borrow)
 	_, _, err := d.Keys(l.Prefix, false)
 	require.ErrorIs(t, err, wire.ErrTooLarge, "a part of the keys is not shown as all")
 }

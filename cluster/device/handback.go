@@ -8,70 +8,89 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
+// handBack gives the changes of this store to a cluster that has gone back in time, and lacks them.
+//
 // A backup has the receipts of its time. So changes are handed back under their old names, and the ledger counts each once,
 // whichever copies of the store hand it back. But the ledger gives the dots that it has lost to other elements, so no operation
-// may name those. The changes therefore wait in the back of their variable, and hold up its log, until:
+// may name those. The changes therefore wait as the hand-backs of their variable, and hold up its log, until:
 //
 //  1. inquiries have shown how far the ledger has counted each sequence,
 //  2. the base has arrived, if the variable is held, and
 //  3. review has moved those that the ledger lacks to the front of the log, under names that mean the same there.
+type handBack struct {
+	*env
+	openings  *openings
+	groups    *groupOrder
+	queue     *queue
+	logs      *changeLogs
+	refused   *refusals
+	kept      *acknowledged
+	leftovers *leftoverList
+	history   *history
+	peers     *peerSet
+	bases     *bases
+
+	loadedOwner string // of the hand-backs that were loaded; see metaRecord.owner
+	hasGroups   bool   // a hand-back is a change of a group
+}
 
 // earlier stands for the cluster of a refusal that is not the store's any more.
 const earlier = "earlier"
 
-// owner says whose the changes in the backs are. An earlier release does not know them, and may start over for another user.
-func (m *Machine) owner() string { return m.meta.cluster + " " + m.meta.principal }
-
-// putBack appends an entry to the back of a variable. One that is done was acknowledged.
-func (m *Machine) putBack(v *variable, e *entry) {
-	if len(v.back) == 0 {
-		v.parked, m.parked = true, append(m.parked, v)
-		m.returning++
-	}
-	m.turns++
-	m.pending++
-	m.returnsGroups = m.returnsGroups || e.Grouped()
-	e.turn, v.back = m.turns, append(v.back, e)
+// add appends an entry to the hand-backs of a variable.
+func (hb *handBack) add(v *variable, e *entry) {
+	hb.hasGroups = hb.hasGroups || e.Grouped()
+	hb.logs.addHandBack(v, e)
 }
 
-// takeBack empties the back of a variable, and returns what it had.
-func (m *Machine) takeBack(v *variable) []*entry {
-	back := v.back
-	if v.back, m.pending = nil, m.pending-len(back); len(back) > 0 {
-		m.returning--
-	}
-	for _, e := range back {
-		m.store(placeKey(returningPrefix, e.place), nil)
-	}
-	return back
+func (hb *handBack) load(e *entry, owner string) {
+	hb.loadedOwner = owner
+	hb.add(hb.vars.get(e.Variable), e)
 }
 
-// abandonBacks gives up changes that were to be handed back to a cluster, or as a principal, that the store has left.
-func (m *Machine) abandonBacks() {
-	_, principal, _ := strings.Cut(m.returnsTo, " ")
-	for _, v := range m.parked {
-		waiting := &variable{id: v.id, back: v.back}
-		v.back = nil
-		for _, e := range waiting.back { // the earlier release may have used their places
-			m.store(placeKey(returningPrefix, e.place), nil)
-			m.last++
-			e.place = m.last
+// begin counts and stores the hand-backs that giveUp has left.
+func (hb *handBack) begin() {
+	for _, v := range hb.vars.sorted() {
+		all := v.handBacks
+		v.handBacks = nil
+		for _, e := range all {
+			e.rank, e.position = max(1, e.order()), hb.logs.nextPosition()
+			hb.add(v, e)
+			hb.out.store(numberedKey(handBackPrefix, e.position), e.encode(hb.meta.owner()))
 		}
-		m.keepLeftover(m.giveUp(waiting, nil, false), principal)
 	}
-	m.dateRefusals(earlier)
 }
 
-// inquire offers inquiries until take has enough, and reviews the variables that are ready for that.
-func (m *Machine) inquire(take func(*entry) bool) {
-	together, ready := m.returnsGroups || len(m.groups) > 0, 0
-	for i := 0; m.returning > 0 && i < len(m.parked); i++ {
-		v := m.parked[i]
-		if len(v.back) == 0 || v.paused || v.asked && !m.current(v) {
+func (hb *handBack) startOver() { hb.hasGroups = false }
+
+// abandonForeign gives up the loaded hand-backs if they are for a cluster, or of a principal, that the store has left.
+func (hb *handBack) abandonForeign() {
+	if hb.logs.handingBack == 0 || hb.loadedOwner == hb.meta.owner() {
+		return
+	}
+	_, principal, _ := strings.Cut(hb.loadedOwner, " ")
+	for _, v := range hb.queue.parked {
+		waiting := &variable{id: v.id, handBacks: v.handBacks}
+		v.handBacks = nil
+		for _, e := range waiting.handBacks { // the earlier release may have used their positions
+			hb.out.store(numberedKey(handBackPrefix, e.position), nil)
+			e.position = hb.logs.nextPosition()
+		}
+		hb.leftovers.keep(hb.giveUp(waiting, nil, false), principal)
+	}
+	hb.refused.noteCluster(earlier)
+}
+
+// inquire offers inquiries until take says false, and reviews the variables that are ready for that.
+func (hb *handBack) inquire(take func(*entry) bool) {
+	together, ready := hb.hasGroups || len(hb.groups.byID) > 0, 0
+	for i := 0; hb.logs.handingBack > 0 && i < len(hb.queue.parked); i++ {
+		v := hb.queue.parked[i]
+		if len(v.handBacks) == 0 || v.paused || v.asked && !hb.silo.follows(v) {
 			continue
 		}
 		var last crdt.Actor
-		for _, e := range v.back {
+		for _, e := range v.handBacks {
 			if name := e.Opening.Name; name != last && v.inquiries[name] == nil {
 				if last = name; !take(e.inquiry()) {
 					return
@@ -79,16 +98,16 @@ func (m *Machine) inquire(take func(*entry) bool) {
 			}
 		}
 		switch {
-		case last != 0 || len(m.drafts) > 0: // the place of a draft cannot be changed
+		case last != 0 || len(hb.logs.drafts) > 0: // the position of a draft cannot be changed
 		case together:
 			ready++
 		default:
-			m.review(v)
-			m.settle(v)
+			hb.review(v)
+			hb.bases.settle(v)
 		}
 	}
-	if ready > 0 && ready == m.returning {
-		m.reviewAll()
+	if ready > 0 && ready == hb.logs.handingBack {
+		hb.reviewAll()
 	}
 }
 
@@ -97,7 +116,7 @@ func (m *Machine) inquire(take func(*entry) bool) {
 func (e *entry) inquiry() *entry {
 	c := voided(e.Change)
 	c.Previous = ^c.Previous
-	return &entry{Change: c, place: e.place, inquires: true}
+	return &entry{Change: c, position: e.position, inquires: true}
 }
 
 // inquired takes the answer to an inquiry.
@@ -110,77 +129,71 @@ func (v *variable) inquired(e *entry, a *commit.Answered) {
 	v.stale = v.asked // the base must have what the receipt counts
 }
 
-// review decides about each change in the back of a variable.
-func (m *Machine) review(v *variable) {
-	back := m.takeBack(v)
-	translate, next := m.translation(v, back), map[crdt.Actor]uint64{}
+// review decides about each hand-back of a variable: the ledger has it, it joins the log, or it is lost.
+func (hb *handBack) review(v *variable) {
+	handBacks := hb.logs.takeHandBacks(v)
+	translate, next := hb.translation(v, handBacks), map[crdt.Actor]uint64{}
 	var log, counted []*entry
-	for _, e := range back {
+	for _, e := range handBacks {
 		name, acknowledged := e.Opening.Name, e.done
 		a := v.inquiries[name]
-		m.last++
-		e.rank, e.place, e.done, e.exposed = e.order(), m.last, false, true
+		e.rank, e.position, e.done, e.exposed = e.order(), hb.logs.nextPosition(), false, true
 		switch forgotten := a.Stop == commit.CauseForgotten; {
 		case forgotten && acknowledged: // the ledger forgets a young opening only when its device has all answers
 		case e.Number <= a.Before:
-			m.conclude(e, &a.Receipt)
-			m.refuse(e, earlier)
+			hb.openings.conclude(e, &a.Receipt)
+			hb.refused.refuse(e, earlier)
 			counted = append(counted, e)
 		case !forgotten && e.Number != max(a.Before, next[name])+1: // the store has not kept all that the ledger lacks
-			m.lose(e)
+			hb.refused.lose(e)
 		default:
-			if op, ok := translate(e); ok && !m.mayHaveBeenAhead(v, e) {
+			if op, ok := translate(e); ok && !hb.clock.mayHaveBeenAhead(v, e) {
 				e.Op = op
 			} else {
-				m.giveUpLost(e)
+				hb.giveUpLost(e)
 			}
 			next[name], log = e.Number, append(log, e)
-			m.countLogged(v)
-			m.bytes += e.Size()
+			hb.logs.count(v)
+			hb.logs.addBytes(e.Size())
 		}
 	}
-	m.acknowledge(v, counted, slices.Concat(v.answered, v.receipts))
-	v.log, v.inquiries, m.silo.retry = append(log, v.log...), nil, true
+	hb.kept.keep(v, counted, slices.Concat(v.answered, v.receipts))
+	v.log, v.inquiries = append(log, v.log...), nil
+	hb.queue.retryParked()
 	for _, e := range v.log {
-		m.storeAnew(e)
+		hb.logs.storeAnew(e)
 	}
 	v.rebuild()
-	m.changed(v)
+	hb.out.changed(v)
 }
 
-// storeAnew gives an entry of a log the last place.
-func (m *Machine) storeAnew(e *entry) {
-	m.store(placeKey(changePrefix, e.place), nil)
-	m.last++
-	e.rank, e.place = e.order(), m.last
-	m.out.Records = append(m.out.Records, e.record())
+// reviewAll is review of all variables at once. A group is handed back whole and in its old order, or it is lost.
+func (hb *handBack) reviewAll() {
+	reviewed := slices.DeleteFunc(slices.Clone(hb.queue.parked), func(v *variable) bool { return len(v.handBacks) == 0 })
+	for _, v := range reviewed {
+		hb.review(v)
+	}
+	hb.hasGroups = false
+	hb.logs.restoreOrder(hb.giveUpLost)
+	hb.peers.offerAgain()
+	hb.queue.requeue()
+	for _, v := range reviewed {
+		hb.bases.settle(v)
+	}
 }
 
-// giveUpLost is lose for an entry that keeps its place in its sequence.
-func (m *Machine) giveUpLost(e *entry) {
-	m.lose(e)
+// giveUpLost tells the application that a change is lost. An empty change keeps the numbers of its sequence consecutive.
+func (hb *handBack) giveUpLost(e *entry) {
+	hb.refused.lose(e)
 	e.Change, e.own = voided(e.Change), false
 }
 
-// lose tells the application of a change that the ledger lacks, and that cannot be handed back.
-func (m *Machine) lose(e *entry) {
-	lost := *e
-	lost.Refusal, lost.Reason = commit.CauseInvalid, ErrLost.Error()
-	m.refuse(&lost, earlier)
-}
-
-// strange says whether the dots of an actor may mean other elements than before the store has started over. A restored cluster
-// has new replicas, and one that went back has the same.
-func (m *Machine) strange(a crdt.Actor, otherCluster bool) bool {
-	return !m.config.faults.sameDots.On() && (otherCluster && a == commit.Actor || m.meta.wentBack && !a.OnDevice())
-}
-
 // translation returns a function that makes an operation observe the same in this ledger; false if it cannot. The dots of the
-// store's own changes get back the names of their openings. Any other may be lost, unless the base has it for an element that the
-// operation names. An addition does without those, and a removal cannot.
-func (m *Machine) translation(v *variable, back []*entry) func(*entry) ([]byte, bool) {
+// store's own changes get back the names of their openings. The ledger may have lost any other dot, unless the base has that dot for
+// an element that the operation names. An addition does without such dots, and a removal cannot.
+func (hb *handBack) translation(v *variable, handBacks []*entry) func(*entry) ([]byte, bool) {
 	own, shared := names{}, uint64(0) // both ledgers have the dots up to shared
-	for _, e := range back {
+	for _, e := range handBacks {
 		switch last := e.became + e.Last - e.After - 1; {
 		case e.became == 0:
 		case v.inquiries[e.Opening.Name].Stop == commit.CauseForgotten:
@@ -192,7 +205,7 @@ func (m *Machine) translation(v *variable, back []*entry) func(*entry) ([]byte, 
 	if v.lattice == nil {
 		return func(*entry) ([]byte, bool) { return nil, false }
 	}
-	base := m.joinStaged(v, v.base)
+	base := hb.vars.joinStaged(v, v.base)
 	return func(e *entry) ([]byte, bool) {
 		var live []crdt.Run
 		op, missing := e.Op, false
@@ -204,7 +217,7 @@ func (m *Machine) translation(v *variable, back []*entry) func(*entry) ([]byte, 
 		}
 		renamed, err := v.renamed(op, func(observed crdt.Run, each func(crdt.Run)) {
 			own.of(observed, func(r crdt.Run) {
-				if !m.strange(r.Actor, true) {
+				if !hb.history.mayDiffer(r.Actor, true) {
 					each(r)
 					return
 				}

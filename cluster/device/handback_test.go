@@ -274,7 +274,7 @@ func TestAWriteFromTheFutureIsNotHandedBackIfAPeerHandedItIn(t *testing.T) {
 			exchange := func() {
 				w.devices = all
 				w.meet(phone, laptop)
-				for range 2 * lazyTicks {
+				for range 2 * holdBackTicks {
 					for due := w.due(); len(due) > 0; due = w.due() {
 						due[0]()
 					}
@@ -335,14 +335,14 @@ func TestAWriteThatIsStillInTheFutureIsNotHandedBack(t *testing.T) {
 	}
 	w.do(phone, action{id: 0})
 	w.meet(phone, laptop)
-	for range 2 * lazyTicks {
+	for range 2 * holdBackTicks {
 		for due := w.due(); len(due) > 0; due = w.due() {
 			due[0]()
 		}
 		w.tickAll()
 	}
 	w.part(phone, laptop)
-	laptop.variables[w.id].log[0].notBefore = 0 // an earlier release does not wait for the date
+	laptop.vars.byID[w.id].log[0].notBefore = 0 // an earlier release does not wait for the date
 	w.devices = all[1:]
 	w.rest()
 	require.Equal(t, winner(0, true), w.atSilo().winners)
@@ -382,7 +382,7 @@ func TestAWriteThatAPeerHasConfirmedWaitsForItsDate(t *testing.T) {
 		}
 		exchange := func(a, b *simDevice) {
 			w.meet(a, b)
-			for range 2 * lazyTicks {
+			for range 2 * holdBackTicks {
 				for due := w.due(); len(due) > 0; due = w.due() {
 					due[0]()
 				}
@@ -482,13 +482,13 @@ func TestAWriteThatWentToAPeerDuringAnOutageIsHandedBack(t *testing.T) {
 	}
 	w.do(phone, action{id: 0})
 	w.meet(phone, laptop)
-	for range 2 * lazyTicks {
+	for range 2 * holdBackTicks {
 		for due := w.due(); len(due) > 0; due = w.due() {
 			due[0]()
 		}
 		w.tickAll()
 	}
-	require.Len(t, laptop.variables[w.id].log, 1)
+	require.Len(t, laptop.vars.byID[w.id].log, 1)
 	restore(false)
 	w.rest()
 	require.Equal(t, winner(0, true), w.atSilo().winners)
@@ -508,7 +508,7 @@ func (l undatable) EffectAs(a crdt.Actor, own, op []byte, n *crdt.Naming) ([]byt
 func TestAChangeWhoseDateCannotBeCheckedIsNotHandedBack(t *testing.T) {
 	t.Parallel()
 	w, d, restore := afterBackup(&plain()[6], nil, []action{{id: 0}})
-	v := d.variables[w.id]
+	v := d.vars.byID[w.id]
 	v.lattice = undatable{v.lattice}
 	restore(false)
 	w.rest()
@@ -625,7 +625,7 @@ func TestChangesAreHandedBackOnlyForTheirPrincipal(t *testing.T) {
 func TestAFullDiskGivesUpAcknowledgedChanges(t *testing.T) {
 	t.Parallel()
 	_, d, _ := afterBackup(&plain()[3], nil, []action{{id: 0}, {id: 1}, {id: 2}})
-	require.False(t, d.makePlace())
+	require.False(t, d.holds.shedForRoom())
 	for d.Shed() {
 	}
 	batch, rest, _ := MakeRoom(d.Take().Records)

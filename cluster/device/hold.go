@@ -2,59 +2,80 @@ package device
 
 import (
 	"fmt"
-	"slices"
-	"sort"
-	"time"
 
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// Hold has the device hold a variable until Release, or until a silo refuses it.
-func (m *Machine) Hold(id wire.ID) error { return m.ask(id, byHold) }
+// holds decides which variables the device holds: it keeps a base of each, and follows its changes. The application holds a variable
+// by Hold, by reading it, or by holding a prefix of its key.
+type holds struct {
+	*env
+	logs      *changeLogs
+	kept      *acknowledged
+	fetcher   *fetcher
+	ranges    *ranges
+	cuts      *cuts
+	display   *display
+	leftovers *leftoverList
+	peers     *peerSet
+	bases     *bases
 
-// Borrow is Hold for a variable that is only read. The device releases it when it needs the room; see Use.
-func (m *Machine) Borrow(id wire.ID) error { return m.ask(id, byRead) }
-
-func (m *Machine) ask(id wire.ID, why reason) error {
-	v, err := m.known(id)
-	switch {
-	case err != nil:
-		return err
-	case v.asked && why == byHold && v.reason != byHold:
-		v.reason = byHold
-		m.storeHeader(v)
-		return nil
-	case v.asked:
-		return nil
-	case m.holdsTheMost() && !m.makePlace():
-		m.tidy(v)
-		return fmt.Errorf("%w: a device may hold %d variables. Release some", wire.ErrTooLarge, MaxHeld)
-	case v.reason != byHold: // that outlasts a refusal of the silos
-		v.reason = why
-	}
-	m.uses++
-	m.asks++
-	v.asked, v.used, v.denied, v.broken = true, m.uses, "", nil
-	v.newKey = m.inRange(id)
-	m.storeHeader(v)
-	m.Refresh(id)
-	if l := m.silo; why == byRead && l != nil && len(l.wanted) > 0 { // somebody waits for it, and not for the copies that are compared
-		last := len(l.wanted) - 1
-		l.wanted[0], l.wanted[last] = l.wanted[last], l.wanted[0]
-	}
-	m.askPeers(v)
-	return nil
+	uses uint64 // counts the uses of variables
+	asks uint64 // counts the variables that were asked for
 }
 
 // MaxHeld bounds the variables that a device holds.
 const MaxHeld = 1 << 14
 
-func (m *Machine) holdsTheMost() bool {
-	if len(m.variables) < MaxHeld {
+// Hold has the device hold a variable until Release, or until a silo refuses it.
+func (m *Machine) Hold(id wire.ID) error { return m.holds.ask(id, byHold) }
+
+// Borrow is Hold for a variable that is only read. The device releases it when it needs the room; see Use.
+func (m *Machine) Borrow(id wire.ID) error { return m.holds.borrow(id) }
+
+// borrow is [Machine.Borrow].
+func (h *holds) borrow(id wire.ID) error { return h.ask(id, byRead) }
+
+// ask has the device hold a variable, and asks the silo and the peers for it.
+func (h *holds) ask(id wire.ID, why reason) error {
+	v, err := h.vars.declared(id)
+	switch {
+	case err != nil:
+		return err
+	case v.asked && why == byHold && v.reason != byHold:
+		v.reason = byHold
+		h.vars.storeHeader(v)
+		return nil
+	case v.asked:
+		return nil
+	case !h.findRoom():
+		h.vars.forgetIfUnused(v)
+		return fmt.Errorf("%w: a device may hold %d variables. Release some", wire.ErrTooLarge, MaxHeld)
+	case v.reason != byHold: // that outlasts a refusal of the silos
+		v.reason = why
+	}
+	h.uses++
+	h.asks++
+	v.asked, v.used, v.denied, v.broken = true, h.uses, "", nil
+	v.newKey = h.ranges.includes(id)
+	h.vars.storeHeader(v)
+	h.fetcher.refresh(id)
+	if why == byRead { // somebody waits for it, and not for the copies that are compared
+		h.fetcher.preferLast()
+	}
+	h.peers.askAll(v)
+	return nil
+}
+
+// findRoom says whether the device can hold one more variable. It releases others if it has to.
+func (h *holds) findRoom() bool { return !h.holdsTheMost() || h.shedForRoom() }
+
+func (h *holds) holdsTheMost() bool {
+	if len(h.vars.byID) < MaxHeld {
 		return false
 	}
 	held := 0
-	for _, v := range m.variables {
+	for _, v := range h.vars.byID {
 		if v.asked {
 			held++
 		}
@@ -62,171 +83,73 @@ func (m *Machine) holdsTheMost() bool {
 	return held >= MaxHeld
 }
 
-func (m *Machine) askPeers(v *variable) {
-	for _, p := range m.peers {
-		m.want(p, []*variable{v})
-	}
-}
-
-// Refresh has a variable that is held compared with a replica.
-func (m *Machine) Refresh(id wire.ID) {
-	if v := m.variables[id]; v != nil && v.asked {
-		v.stale = true
-		m.wantFetch(v)
-	}
-}
-
 // Release deletes the base of a variable. Its changes still wait to be handed in. One that is pinned stays, as if it were only read.
-func (m *Machine) Release(id wire.ID) {
-	if v := m.variables[id]; v != nil && m.pinned(v) {
+func (m *Machine) Release(id wire.ID) { m.holds.release(id) }
+
+// release is [Machine.Release].
+func (h *holds) release(id wire.ID) {
+	if v := h.vars.byID[id]; v != nil && h.pinned(v) {
 		v.reason = byRead
-		m.storeHeader(v)
+		h.vars.storeHeader(v)
 	} else if v != nil {
 		v.reason = unknownReason
-		m.discard(v)
-		m.release(v, "")
+		h.vars.deleteUnread(v)
+		h.drop(v, "")
 	}
 }
 
-func (m *Machine) release(v *variable, denied string) {
+// drop ends the hold of a variable. denied is why a silo has refused it; "" if the device has released it.
+func (h *holds) drop(v *variable, denied string) {
 	if v.complete && denied != "" {
-		m.forgetAcknowledged(v.id) // they are a part of the copy that is revoked
+		h.kept.forget(v.id) // they are a part of the copy that is revoked
 	}
 	if denied != "" && denied != ErrDropped.Error() {
-		m.Discard(func(l *Leftover) bool { return l.Variable == v.id })
+		h.leftovers.discard(func(l *Leftover) bool { return l.Variable == v.id })
 	}
 	if v.asked {
-		m.dropBase(v)
+		h.bases.drop(v)
 		v.asked, v.stale, v.fetch = false, false, 0
-		m.store(headerKey(v.id), nil)
-		if m.silo != nil {
-			m.send(Silo, Message{Release: []wire.ID{v.id}})
+		h.out.store(headerKey(v.id), nil)
+		if h.silo.online() {
+			h.out.send(Silo, Message{Release: []wire.ID{v.id}})
 		}
-		for _, p := range m.peers {
-			delete(p.asked, v.id)
-			m.send(p.id, Message{Release: []wire.ID{v.id}})
-		}
+		h.peers.release(v.id)
 	}
-	v.denied, m.out.Moved = denied, true
-	m.bar(v, denied != "")
-	m.settle(v)
+	v.denied = denied
+	h.out.wake()
+	h.vars.bar(v, denied != "")
+	h.bases.settle(v)
 }
 
-// bar notes whether a silo has refused a variable. The store keeps that, or a peer would bring it back after a restart.
-func (m *Machine) bar(v *variable, barred bool) {
-	if v.barred == barred {
-		return
+// pinned says whether a variable has to stay for a removal to be finished, or because a range would show it as empty.
+func (h *holds) pinned(v *variable) bool {
+	if h.friends != nil && h.friends.shared.owesRemoval(v) {
+		return true
 	}
-	var value []byte
-	if v.barred = barred; barred {
-		value = []byte{}
-	}
-	m.store(string(barredPrefix)+headerKey(v.id)[1:], value)
+	return v.asked && h.ranges.covering(v.id) != nil && (!v.complete || len(v.log)+v.ofFriends > 0 || !vacant(v.baseState()))
 }
 
-// dropBase forgets all that silos and peers have said of a variable.
-func (m *Machine) dropBase(v *variable) {
-	if m.friends != nil {
-		m.friends.baseDropped(v)
+// regain holds a key of a range again, because the silo has news of it. The device has just released that key, when it was empty.
+func (h *holds) regain(id wire.ID) {
+	if v := h.vars.byID[id]; h.cuts.behind() && (v == nil || !v.asked && !v.barred) && h.ranges.covering(id) != nil {
+		_ = h.borrow(id) // without room, the silo names it again
 	}
-	m.deleteBase(v)
-	m.dropPieces(v)
-	v.base, v.receipts, v.overlay, v.answered = nil, nil, nil, nil
-	if v.complete {
-		m.changed(v)
-	}
-	v.complete, v.created, v.newKey, v.arrived, v.sure, v.confirmed = false, false, false, false, false, 0
-	for i := range v.inbox {
-		v.inbox[i].based = false
-	}
-	for _, p := range m.peers {
-		if w := p.wants[v.id]; w != nil && w.served {
-			*w = want{number: w.number} // the next base may be older
-		}
-	}
-	v.rebuild()
 }
 
-// Read returns what the device shows of a variable. It is valid until the next call of the machine. The error is an
-// ErrNotHeld, a wire.ErrDenied if a silo has refused the variable, ErrDropped, or wire.ErrDeleted.
-func (m *Machine) Read(id wire.ID) (wire.Object, error) {
-	v := m.variables[id]
-	if err := m.unreadable(v); err != nil {
-		return nil, err
+// logChange appends an entry to the log of a variable, and shows it. A new key of a range is held from its first change on.
+func (h *holds) logChange(v *variable, e *entry) {
+	h.display.showNext(v, e)
+	h.logs.add(v, e)
+	h.holdIfInRange(v)
+	if h.friends != nil {
+		h.friends.logs.logged(v, e)
 	}
-	return m.view(v), nil
+	h.out.changed(v)
 }
 
-func (m *Machine) unreadable(v *variable) error {
-	switch {
-	case v == nil:
-		return ErrNotHeld
-	case v.denied == ErrDropped.Error():
-		return ErrDropped
-	case v.denied == wire.ErrDeleted.Error():
-		return wire.ErrDeleted
-	case v.denied != "":
-		return because(v.denied, wire.ErrDenied)
-	case v.broken != nil:
-		return fmt.Errorf("what was sent of it is of another type than this build's: %w", &wire.DecodeFailure{Err: v.broken})
-	case !v.complete && m.whyMissing(v) != "":
-		return because(m.whyMissing(v), ErrNotHeld)
-	case !v.complete:
-		return ErrNotHeld
-	case !m.current(v) && m.tooOld(v.confirmed) && !v.unborn(): // that has nothing which a silo could confirm
-		return fmt.Errorf("no silo has confirmed it for %v: %w", time.Duration(m.Now()-v.confirmed).Round(time.Second), ErrNotHeld)
+// holdIfInRange holds a variable that has got a change, if the device holds a prefix of it.
+func (h *holds) holdIfInRange(v *variable) {
+	if !v.asked && !v.barred && h.ranges.covering(v.id) != nil && !h.presume(v.id) {
+		_ = h.borrow(v.id) // without room, the silo names it again
 	}
-	return nil
 }
-
-// tooOld says whether what a silo has confirmed at some time must not be shown any more.
-func (m *Machine) tooOld(confirmed int64) bool { return m.Now()-confirmed > int64(m.config.Keep) }
-
-// current says whether a silo sends the changes of a variable.
-func (m *Machine) current(v *variable) bool {
-	return m.silo != nil && v.asked && !v.stale && v.fetch == 0
-}
-
-// Current says whether the base of a variable has been compared with a replica in this session, and follows it.
-func (m *Machine) Current(id wire.ID) bool {
-	v := m.variables[id]
-	return v != nil && (m.current(v) && !v.arrived || v.dormant)
-}
-
-// Postponed says whether the silo could not serve a variable when it was asked last.
-func (m *Machine) Postponed(id wire.ID) bool {
-	return m.variables[id] != nil && m.whyMissing(m.variables[id]) != ""
-}
-
-// Held returns the variables that can be read, sorted: of one kind, or of all if that is "".
-func (m *Machine) Held(kind string) (ids []wire.ID) {
-	for id, v := range m.variables {
-		if (kind == "" || id.Kind() == kind) && m.unreadable(v) == nil {
-			ids = append(ids, id)
-		}
-	}
-	sort.Slice(ids, func(i, j int) bool { return compareIDs(ids[i], ids[j]) < 0 }) // smaller in a browser than slices.SortFunc
-	return ids
-}
-
-// Pull advances a watcher. It returns a state if that replaces what the watcher knows; see Read.
-func (m *Machine) Pull(id wire.ID, at *wire.Tail) (wire.Object, error) {
-	state, err := m.Read(id)
-	if err != nil {
-		return nil, err
-	}
-	v := m.variables[id]
-	if v.trail == nil {
-		v.trail = &trail{id: m.config.Random() | 1}
-	}
-	t := v.trail
-	next := wire.Tail{Trail: t.id, Number: t.first + uint64(len(t.novelties))}
-	if next.Reset = at.Trail != t.id || at.Number < t.first || at.Number > next.Number; !next.Reset {
-		next.Novelties, state = slices.Clone(t.novelties[at.Number-t.first:]), nil
-	}
-	*at = next
-	return state, nil
-}
-
-// Asked says whether the device is to hold a variable.
-func (m *Machine) Asked(id wire.ID) bool { return m.variables[id] != nil && m.variables[id].asked }

@@ -21,11 +21,20 @@ type Leftover struct {
 	value     []byte // a Share: the base, the changes that it lacks, and More if the silos may lack some whatever they say of the marks
 }
 
-// leftover begins the leftover of a variable with its base, and says whether that has the acknowledged changes. A base that is
+// leftoverList keeps the leftovers for the application, until it discards them or they are too old.
+type leftoverList struct {
+	*env
+	display *display
+
+	leftovers    []*Leftover // oldest first
+	lastLeftover uint64      // the greatest number
+}
+
+// begin begins the leftover of a variable with its base, and says whether that has the acknowledged changes. A base that is
 // too old to be shown is left out.
-func (m *Machine) leftover(v *variable) (s *Share, based bool) {
+func (ls *leftoverList) begin(v *variable) (s *Share, based bool) {
 	s = &Share{Variable: v.id}
-	if !v.complete && !v.kept || m.tooOld(v.confirmed) {
+	if !v.complete && !v.kept || ls.clock.tooOld(v.confirmed) {
 		return s, false
 	}
 	if s.Deltas, s.Confirmed = v.unread, v.confirmed; v.complete && v.base != nil && v.base.Hash() != 0 {
@@ -34,31 +43,32 @@ func (m *Machine) leftover(v *variable) (s *Share, based bool) {
 	return s, true
 }
 
-func (m *Machine) keepLeftover(s *Share, principal string) {
+// keep stores a leftover of a principal, unless it is empty.
+func (ls *leftoverList) keep(s *Share, principal string) {
 	if len(s.Deltas)+len(s.Changes) == 0 {
 		return
 	}
-	m.lastLeftover++
-	since := max(m.Now(), m.meta.contact)
+	ls.lastLeftover++
+	since := max(ls.clock.now(), ls.meta.contact)
 	if len(s.Deltas) == 0 {
 		s.Confirmed = since
 	}
 	value := putLeftoverEnd(putShare(nil, s), &Leftover{Since: since, principal: principal})
-	m.leftovers = append(m.leftovers, &Leftover{s.Variable, since, m.lastLeftover, principal, s.Confirmed, value})
-	m.store(placeKey(leftoverPrefix, m.lastLeftover), value)
+	ls.leftovers = append(ls.leftovers, &Leftover{s.Variable, since, ls.lastLeftover, principal, s.Confirmed, value})
+	ls.out.store(numberedKey(leftoverPrefix, ls.lastLeftover), value)
 }
 
 // A stored leftover has these fields after those of a Share.
 //
 //pb:message LeftoverEnd Leftover 16=Since,zigzag 17=principal
-func (m *Machine) loadLeftover(key string, value []byte) error {
+func (ls *leftoverList) load(key string, value []byte) error {
 	s, err := decodeShare(value)
 	if err != nil || len(key) != 9 {
 		return cmp.Or(err, errKey)
 	}
-	m.lastLeftover = binary.BigEndian.Uint64([]byte(key[1:]))
-	l := &Leftover{Variable: s.Variable, number: m.lastLeftover, confirmed: s.Confirmed, value: value}
-	m.leftovers = append(m.leftovers, l)
+	ls.lastLeftover = binary.BigEndian.Uint64([]byte(key[1:]))
+	l := &Leftover{Variable: s.Variable, number: ls.lastLeftover, confirmed: s.Confirmed, value: value}
+	ls.leftovers = append(ls.leftovers, l)
 	return takeLeftoverEnd(value, l)
 }
 
@@ -67,9 +77,9 @@ func (l *Leftover) share() Share {
 	return s
 }
 
-// Leftovers returns those that may be shown, oldest first.
+// Leftovers returns the leftovers that may be shown, oldest first.
 func (m *Machine) Leftovers() (all []*Leftover) {
-	for _, l := range m.leftovers {
+	for _, l := range m.leftovers.leftovers {
 		if m.Shows(l) {
 			all = append(all, l)
 		}
@@ -78,12 +88,15 @@ func (m *Machine) Leftovers() (all []*Leftover) {
 }
 
 // Shows says that a leftover is neither discarded nor older than Keep.
-func (m *Machine) Shows(l *Leftover) bool { return l.value != nil && !m.tooOld(l.confirmed) }
+func (m *Machine) Shows(l *Leftover) bool { return l.value != nil && !m.clock.tooOld(l.confirmed) }
 
 // Show returns the state of a leftover; nil if this build cannot read it.
-func (m *Machine) Show(l *Leftover) wire.Object {
+func (m *Machine) Show(l *Leftover) wire.Object { return m.leftovers.state(l) }
+
+// state is [Machine.Show].
+func (ls *leftoverList) state(l *Leftover) wire.Object {
 	s := l.share()
-	v := &variable{id: l.Variable, lattice: m.lattice(l.Variable), receipts: s.Receipts}
+	v := &variable{id: l.Variable, lattice: ls.vars.lattice(l.Variable), receipts: s.Receipts}
 	if v.lattice == nil {
 		return nil
 	}
@@ -95,38 +108,45 @@ func (m *Machine) Show(l *Leftover) wire.Object {
 	for _, c := range s.Changes {
 		v.log = append(v.log, &entry{Change: c})
 	}
-	return m.view(v)
+	return ls.display.view(v)
 }
 
-// Discard deletes the leftovers of which gone says so.
-func (m *Machine) Discard(gone func(*Leftover) bool) {
-	m.leftovers = slices.DeleteFunc(m.leftovers, func(l *Leftover) bool {
+// Discard deletes the leftovers for which gone says true.
+func (m *Machine) Discard(gone func(*Leftover) bool) { m.leftovers.discard(gone) }
+
+// discard is [Machine.Discard].
+func (ls *leftoverList) discard(gone func(*Leftover) bool) {
+	ls.leftovers = slices.DeleteFunc(ls.leftovers, func(l *Leftover) bool {
 		if !gone(l) {
 			return false
 		}
-		m.store(placeKey(leftoverPrefix, l.number), nil)
-		l.value, m.out.Moved = nil, true
+		ls.out.store(numberedKey(leftoverPrefix, l.number), nil)
+		l.value = nil
+		ls.out.wake()
 		return true
 	})
 }
 
 // discardOthers deletes the leftovers of all principals but one.
-func (m *Machine) discardOthers(principal string) {
-	m.Discard(func(l *Leftover) bool { return l.principal != principal })
+func (ls *leftoverList) discardOthers(principal string) {
+	ls.discard(func(l *Leftover) bool { return l.principal != principal })
 }
 
+// beginSpare notes that the next leftovers are those of one StartOver.
+func (ls *leftoverList) beginSpare() { ls.meta.spareFrom = ls.lastLeftover + 1 }
+
 // discardSpare deletes the leftovers of the last StartOver, because the cluster has lost nothing.
-func (m *Machine) discardSpare() {
-	m.Discard(func(l *Leftover) bool { return l.number >= m.meta.spareFrom && !l.share().More })
+func (ls *leftoverList) discardSpare() {
+	ls.discard(func(l *Leftover) bool { return l.number >= ls.meta.spareFrom && !l.share().More })
 }
 
 // discardEqual deletes the leftovers of a variable that are no different from its base.
-func (m *Machine) discardEqual(v *variable) {
-	m.Discard(func(l *Leftover) bool {
+func (ls *leftoverList) discardEqual(v *variable) {
+	ls.discard(func(l *Leftover) bool {
 		if l.Variable != v.id || v.base == nil {
 			return false
 		}
-		state := m.Show(l)
+		state := ls.state(l)
 		return state != nil && bytes.Equal(state.State(), v.base.State())
 	})
 }

@@ -44,14 +44,14 @@ func TestLeftoversAreNotForAnotherPrincipal(t *testing.T) {
 		"under an earlier release": func(w *world, d *simDevice, other Welcome) {
 			d.StartOver()
 			d.meta.cluster, d.meta.principal = other.Cluster, other.Principal
-			d.storeMeta()
+			d.meta.store()
 			w.reopen(d)
 		},
 	} {
 		w, d, _ := away()
 		w.do(d, action{id: 2})
 		become(w, d, Welcome{Cluster: w.cluster, Principal: "another", Now: w.now}) // without a verdict
-		require.Empty(t, d.leftovers, name)
+		require.Empty(t, d.leftovers.leftovers, name)
 		require.EqualValues(t, 0b100, refusedIDs(d), name)
 	}
 }
@@ -82,7 +82,7 @@ func TestARevocationDeletesLeftovers(t *testing.T) {
 		restore(false)
 		d.StartOver()
 		w.connect(d)
-		denied := &Fetched{Number: d.fetches, Problems: []Problem{{Variable: w.id, Denied: true, Reason: reason}}}
+		denied := &Fetched{Number: d.fetcher.last, Problems: []Problem{{Variable: w.id, Denied: true, Reason: reason}}}
 		require.NoError(t, d.Receive(Silo, Message{Fetched: denied}))
 		require.Equal(t, want, leftoverIDs(d), reason)
 	}

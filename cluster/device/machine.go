@@ -2,9 +2,6 @@ package device
 
 import (
 	"cmp"
-	"fmt"
-	"sort"
-	"strings"
 	"time"
 
 	mutations "github.com/martinelli-go/martinelli/cluster/machine/faults"
@@ -78,277 +75,184 @@ type PeerID uint64
 // Silo is the PeerID of the silo.
 const Silo PeerID = 0
 
-// Record is one entry of the store. A nil Value deletes it.
-type Record struct {
-	Key   string
-	Value []byte
-}
-
-// Send is a message to be sent.
-type Send struct {
-	To      PeerID
-	Message Message
-}
-
-// Effects are what the host of a Machine has to do.
-type Effects struct {
-	// Records are to be written together, after all earlier ones. They need not be durable, and may be tried again.
-	Records []Record
-	Sends   []Send
-	// Changed are the variables that show something else now, or are held or not held anew.
-	Changed []wire.ID
-	// Moved says that something has happened that a caller may be waiting for.
-	Moved bool
-}
-
-// Machine is one opening of a device. It is not safe for concurrent use. Give it the stored records by Load, then call
-// Start. After each other method, Take returns what is to be done.
+// Machine is a device, from the moment at which its store is opened. It is not safe for concurrent use. Give it the stored records by
+// Load, then call Start. After each other method, Take returns what is to be done.
 type Machine struct {
-	config  Config
-	meta    meta
-	opening commit.Opening
-	made    map[commit.Sequence]*sequence
-	forked  map[commit.Sequence]bool // those of them that the ledger takes no more of
-	last    uint64                   // the greatest place in the store that a change has had
-	clock   clock
+	env
 
-	variables    map[wire.ID]*variable
-	drafts       []*entry // wait for the store
-	queue        []*entry // in the order of their turns; some may be done or parked
-	turns        uint64
-	pending      int // entries in logs and backs
-	applied      int // those of them that only wait for their base
-	bytes        int // of entries in logs, and of drafts
-	appliedBytes int
-	refused      refusals
-	uses         uint64 // counts the uses of variables
-
-	groups      map[uint64][]*entry // those of each group that are in logs
-	ordered     []*entry            // all from the first group on that has no answer; see barrier
-	lastGrouped uint64              // the turn of the last entry of a group
-	prefixes    []*prefix
-
-	parked  []*variable        // see waiting.go
-	waiting map[wire.ID]string // the waits of those variables that have one
-	// How many variables are of kinds that this build lacks, and how many entries their logs have.
-	undeclared, unshown int
-
-	silo    *link // nil while there is no session
-	peers   []*peer
-	trees   *tree.Forest[crdt.Actor, PeerID]
-	fetches uint64 // the number of the last one
-	ticks   int
-
-	// See past.go.
-	marked, presented uint64    // counts the changes of the marks; its value at the last hello
-	startedOver       bool      // since the last hello
-	mismatch          *Mismatch // of the last silo
-	metAs             string    // the principal that it has named
-
-	kept          acknowledged
-	returning     int    // variables whose backs are not empty
-	returnsTo     string // the owner of the backs that were loaded
-	returnsGroups bool   // a back has a change of a group
-	leftovers     []*Leftover
-	lastLeftover  uint64
-
-	friends   friendly // nil without NewFriends
-	ofFriends int      // the sum of that of the variables
-	asks      uint64   // counts the variables that were asked for
-
-	givesWay bool // see GiveWay
-
-	out Effects
+	// A part uses only the parts that are listed before it. The one exception is bases.readInbox.
+	openings  openings
+	groups    groupOrder
+	queue     queue
+	logs      changeLogs
+	refused   refusals
+	kept      acknowledged
+	ageing    ageing
+	fetcher   fetcher
+	ranges    ranges
+	cuts      cuts
+	display   display
+	leftovers leftoverList
+	history   history
+	peers     peerSet
+	bases     bases
+	holds     holds
+	peerInput peerInput
+	handBack  handBack
+	handIns   handIns
 }
 
-// sequence is how far the changes of this machine to one variable have come.
-type sequence struct {
-	number, dots uint64
-	sum          uint32
+// env is what all parts of a Machine use. It has no pointer to the Machine, or to the parts that embed it.
+type env struct {
+	config  Config
+	out     outbox
+	meta    metaRecord
+	clock   clock
+	vars    variableTable
+	silo    session
+	friends *friendHooks // nil without NewFriends
 }
 
 // New returns a machine that has loaded nothing.
 func New(c Config) *Machine {
-	return &Machine{
-		config: c, meta: meta{maxMessage: 1 << 20}, variables: map[wire.ID]*variable{}, waiting: map[wire.ID]string{},
-		made: map[commit.Sequence]*sequence{}, forked: map[commit.Sequence]bool{}, trees: tree.NewForest[crdt.Actor, PeerID](maxRoots),
-		refused: refusals{all: map[uint64]*refusal{}, remade: map[wire.ID]names{}}, groups: map[uint64][]*entry{},
+	m := &Machine{}
+	m.config = c
+	m.meta = metaRecord{out: &m.out, meta: meta{maxMessage: 1 << 20}}
+	m.clock = clock{config: &m.config, out: &m.out, meta: &m.meta}
+	m.vars = variableTable{config: &m.config, out: &m.out, byID: map[wire.ID]*variable{}, waiting: map[wire.ID]string{}}
+	m.silo = session{out: &m.out, clock: &m.clock, vars: &m.vars}
+	m.openings = openings{env: &m.env, made: map[commit.Sequence]*sequenceEnd{}, forked: map[commit.Sequence]bool{}}
+	m.groups = groupOrder{env: &m.env, byID: map[uint64][]*entry{}}
+	m.queue = queue{env: &m.env, groups: &m.groups}
+	m.logs = changeLogs{env: &m.env, groups: &m.groups, queue: &m.queue}
+	m.refused = refusals{env: &m.env, all: map[uint64]*refusal{}, remade: map[wire.ID]names{}}
+	m.kept = acknowledged{env: &m.env, logs: &m.logs}
+	m.ageing = ageing{env: &m.env, openings: &m.openings, logs: &m.logs, horizons: map[uint64]int64{}}
+	m.fetcher = fetcher{env: &m.env, running: map[uint64][]*variable{}}
+	m.ranges = ranges{env: &m.env, fetcher: &m.fetcher}
+	m.cuts = cuts{env: &m.env, logs: &m.logs, ranges: &m.ranges}
+	m.display = display{env: &m.env, cuts: &m.cuts}
+	m.leftovers = leftoverList{env: &m.env, display: &m.display}
+	m.history = history{env: &m.env, leftovers: &m.leftovers}
+	m.peers = peerSet{
+		env: &m.env, openings: &m.openings, groups: &m.groups, logs: &m.logs, fetcher: &m.fetcher, ranges: &m.ranges,
+		display: &m.display, history: &m.history, trees: tree.NewForest[crdt.Actor, PeerID](maxRoots),
 	}
+	m.bases = bases{
+		env: &m.env, openings: &m.openings, logs: &m.logs, refused: &m.refused, kept: &m.kept, fetcher: &m.fetcher,
+		cuts: &m.cuts, display: &m.display, leftovers: &m.leftovers, peers: &m.peers,
+	}
+	m.holds = holds{
+		env: &m.env, logs: &m.logs, kept: &m.kept, fetcher: &m.fetcher, ranges: &m.ranges, cuts: &m.cuts, display: &m.display,
+		leftovers: &m.leftovers, peers: &m.peers, bases: &m.bases,
+	}
+	m.peerInput = peerInput{
+		env: &m.env, openings: &m.openings, groups: &m.groups, logs: &m.logs, fetcher: &m.fetcher, ranges: &m.ranges,
+		cuts: &m.cuts, history: &m.history, peers: &m.peers, bases: &m.bases, holds: &m.holds,
+	}
+	m.handBack = handBack{
+		env: &m.env, openings: &m.openings, groups: &m.groups, queue: &m.queue, logs: &m.logs, refused: &m.refused,
+		kept: &m.kept, leftovers: &m.leftovers, history: &m.history, peers: &m.peers, bases: &m.bases,
+	}
+	m.handIns = handIns{
+		env: &m.env, openings: &m.openings, groups: &m.groups, queue: &m.queue, logs: &m.logs, refused: &m.refused,
+		ageing: &m.ageing, fetcher: &m.fetcher, history: &m.history, bases: &m.bases, peerInput: &m.peerInput,
+		handBack: &m.handBack,
+	}
+	if PeersLinked {
+		m.bases.readInbox = m.peerInput.readInbox
+	}
+	return m
 }
 
-// Start begins a new opening.
+// Start ends the loading, and begins a new opening.
 func (m *Machine) Start() {
-	m.startClock()
-	m.uses += storedUses // so the first use of each variable is stored
-	for _, e := range m.queue {
-		if e.own {
-			m.meta.born = max(m.meta.born, e.Opening.Born)
-		}
-	}
-	if m.returning > 0 && m.returnsTo != m.owner() {
-		m.abandonBacks()
-	}
+	m.clock.start()
+	m.holds.start()
+	m.openings.noteLoaded(m.queue.entries)
+	m.handBack.abandonForeign()
 	if m.meta.cluster != "" {
-		m.discardOthers(m.meta.principal) // an earlier release may have connected as another
+		m.leftovers.discardOthers(m.meta.principal) // an earlier release may have connected as another
 	}
 	if !m.meta.whole {
-		m.trimAcknowledged(0)
-		m.doubtPrefixes()
+		m.kept.trim(0)
+		m.ranges.doubtAll()
 	}
-	m.trimAcknowledged(m.config.MaxAcknowledged)
-	m.reopen(m.meta.device == 0)
-	for _, v := range m.sorted() {
+	m.kept.trim(m.config.MaxAcknowledged)
+	m.openings.reopen(m.meta.device == 0)
+	for _, v := range m.vars.sorted() {
 		if !v.resumes { // an earlier release has written the header since, perhaps for another cluster
-			m.dropPieces(v)
+			m.vars.dropPieces(v)
 		}
 		v.audit.differs = v.audit.differs && !v.pieces.none()
-		m.settle(v) // one that is not held may have answered changes
+		m.bases.settle(v) // one that is not held may have answered changes
 	}
-}
-
-// maxOpenings is half of the openings that the ledger remembers of one device, however many it needs.
-const maxOpenings = 512
-
-// reopen begins a new opening. A store that has turned out to be a copy goes on as another device, so that the
-// openings of the two do not push each other out of the ledger. So does one that is opened very often while changes wait.
-func (m *Machine) reopen(asAnother bool) {
-	if m.meta.openings++; asAnother || m.meta.openings > maxOpenings {
-		m.meta.device, m.meta.born, m.meta.openings = m.config.Random()|1, 0, 1
-	}
-	m.meta.born = max(m.Now(), m.meta.born+1)
-	m.opening = commit.Opening{Name: crdt.FirstOpening | crdt.Actor(m.config.Random()>>2), Device: m.meta.device, Born: m.meta.born}
-	if m.config.faults.sameOpening.On() {
-		m.opening.Name = crdt.FirstOpening | crdt.Actor(m.meta.device>>2)
-	}
-	m.storeMeta()
 }
 
 // Take returns what is to be done since it was called last.
 func (m *Machine) Take() Effects {
-	m.followCut()
+	m.bases.followCut()
 	if m.friends != nil {
-		m.friends.step()
+		m.friends.life.step()
 	}
-	m.handIn()
-	m.fetch()
-	m.checkClock()
-	m.offerAfterRest()
-	m.endBatches()
-	out := m.out
-	m.out = Effects{}
-	return out
-}
-
-func (m *Machine) send(to PeerID, message Message) {
-	if message.Share != nil || message.Group != nil || message.Cut != nil {
-		message.Past = m.marksFor(to)
+	m.handIns.send()
+	m.fetcher.send()
+	if m.silo.online() {
+		m.clock.askIfDue()
 	}
-	m.out.Sends = append(m.out.Sends, Send{to, message})
-}
-
-func (m *Machine) changed(v *variable) {
-	m.out.Changed, m.out.Moved = append(m.out.Changed, v.id), true
-}
-
-// maxName bounds the kind and the key of a variable together, as silos do.
-const maxName = 4 << 10
-
-// known returns a variable of a kind that this build has.
-func (m *Machine) known(id wire.ID) (*variable, error) {
-	if n := len(id.Kind()) + len(id.Key()); n > maxName {
-		return nil, fmt.Errorf("%w: its name has %d bytes, and the limit is %d", wire.ErrTooLarge, n, maxName)
-	}
-	if m.lattice(id) == nil {
-		return nil, errNoKind{}
-	}
-	return m.variable(id), nil
-}
-
-func (m *Machine) lattice(id wire.ID) wire.NamingLattice {
-	k := m.config.Kinds[id.Kind()].Variable()
-	if k == nil {
-		return nil
-	}
-	l, _ := k.Lattice.(wire.NamingLattice)
-	return l
-}
-
-func (m *Machine) variable(id wire.ID) *variable {
-	v := m.variables[id]
-	if v == nil {
-		v = &variable{id: id, lattice: m.lattice(id)}
-		if m.variables[id] = v; v.lattice == nil {
-			m.undeclared++
-		}
-	}
-	return v
-}
-
-// tidy forgets a variable of which nothing is kept.
-func (m *Machine) tidy(v *variable) {
-	if v.asked || v.kept || len(v.log)+len(v.back) > 0 || m.variables[v.id] != v {
-		return
-	}
-	if m.setWaits(v, ""); v.barred || v.denied != "" || len(v.inbox) > 0 || v.overlay != nil {
-		return
-	}
-	if delete(m.variables, v.id); v.lattice == nil {
-		m.undeclared--
-	}
-}
-
-// sorted returns all variables, in an order that depends on their names alone.
-func (m *Machine) sorted() []*variable { return m.those(func(*variable) bool { return true }) }
-
-// those is sorted for some variables.
-func (m *Machine) those(wanted func(*variable) bool) (all []*variable) {
-	for _, v := range m.variables {
-		if wanted(v) {
-			all = append(all, v)
-		}
-	}
-	sort.Slice(all, func(i, j int) bool { return compareIDs(all[i].id, all[j].id) < 0 })
-	return all
-}
-
-func compareIDs(a, b wire.ID) int {
-	return cmp.Or(strings.Compare(a.Kind(), b.Kind()), strings.Compare(a.Key(), b.Key()))
+	m.peers.offerAfterRest()
+	m.peers.endBatches()
+	return m.out.take()
 }
 
 // Idle says that nothing waits for a tick. Until that changes, the host may call Tick once in IdleTickTime.
 func (m *Machine) Idle() bool {
-	if len(m.peers)+len(m.queue)+m.pending+len(m.drafts) > 0 || m.behind() || m.friends != nil && !m.friends.idle() {
+	if len(m.peers.all)+len(m.queue.entries)+m.logs.pending+len(m.logs.drafts) > 0 || m.cuts.behind() || m.friends != nil && !m.friends.life.idle() {
 		return false
 	}
-	l := m.silo
-	return l == nil || l.handing == nil && len(l.later) == 0 && l.pace.used == 0 && l.pace.turns == m.turns
+	return !m.silo.online() || m.handIns.idle()
 }
 
 // Tick tells the machine that TickTime has passed.
 func (m *Machine) Tick() {
-	m.ticks++
-	m.tendTrees()
-	m.retryArrivals()
-	l := m.silo
-	if l == nil {
+	m.clock.tick()
+	m.peers.tendTrees()
+	m.peerInput.retryArrivals()
+	if !m.silo.online() {
 		return
 	}
-	m.stayAwake()
-	l.pace.tick(m.turns)
-	if l.handing != nil && m.ticks-l.sent > stallTicks {
-		m.stall("the silo has not answered yet")
+	m.silo.stayAwake()
+	m.handIns.tick()
+	if m.clock.ticks%retryTicks == 0 || m.Idle() {
+		m.ranges.followWithRoom(m.holds.findRoom)
 	}
-	if m.ticks%retryTicks == 0 {
-		for _, v := range l.later {
-			v.paused = false
-			m.wantFetch(v)
-			if nothingToTry := v.unanswered() == nil && len(v.back) == 0 && !v.stale && v.fetch == 0; nothingToTry {
-				m.setWaits(v, "") // a peer has brought the receipts
-			}
-		}
-		l.later, l.retry = nil, len(m.parked) > 0
+}
+
+// Receive takes a message of the silo or of a peer. After an error the connection is to be ended.
+func (m *Machine) Receive(from PeerID, message Message) error {
+	if from == Silo && m.silo.online() {
+		m.fromSilo(message)
 	}
-	if m.ticks%retryTicks == 0 || m.Idle() {
-		m.followWithRoom()
+	if !PeersLinked {
+		return nil
 	}
+	p := m.peers.find(from)
+	if p == nil {
+		return nil
+	}
+	if m.meta.ahead { // the peer may have started over, and must not get what the cluster has lost
+		return &Mismatch{What: "cluster", Stored: m.meta.cluster, Found: m.meta.cluster, Earlier: true}
+	}
+	if m.friends != nil {
+		return m.friends.peers.fromPeer(p, message)
+	}
+	return m.peerInput.receive(p, message)
+}
+
+// Why says why the silo does not take a change, or why news of the silo or of a peer is not shown; "" if nothing is wrong.
+func (m *Machine) Why() string {
+	if !m.silo.online() && m.peerInput.anyAhead() {
+		return whyAhead
+	}
+	return cmp.Or(m.logs.whyWaiting(), m.cuts.whyBehind())
 }

@@ -38,7 +38,7 @@ func TestAMachineThatWasClonedWhileItRan(t *testing.T) {
 		t.Run(fmt.Sprint("the original makes ", original), func(t *testing.T) {
 			w, add := calmWorld(t)
 			a, clone := w.devices[0], w.devices[1]
-			clone.opening, clone.meta = a.opening, a.meta
+			clone.openings.current, clone.meta.meta = a.openings.current, a.meta.meta
 			for range original {
 				add(a)
 			}
@@ -55,7 +55,7 @@ func TestAMachineThatWasClonedWhileItRan(t *testing.T) {
 			w.rest()
 			require.Len(t, clone.Refused(), 2)
 			require.Equal(t, commit.CauseForked, clone.Refused()[0].Refusal)
-			require.NotEqual(t, a.opening.Device, clone.opening.Device)
+			require.NotEqual(t, a.openings.current.Device, clone.openings.current.Device)
 			after := add(clone)
 			w.rest()
 			require.EqualValues(t, 1<<original-1|1<<after, w.applied)
@@ -103,10 +103,10 @@ func TestAWriteCostsWhatItChanges(t *testing.T) {
 		}
 		w := newWorld(2, &s, mutation{})
 		d, copies := w.devices[0], 0
-		v := d.variables[w.id]
+		v := d.vars.byID[w.id]
 		v.base = countedState{v.baseState().(*tracedState), &copies}
 		for i := range maxActions {
-			op := s.operation(d.apart(v).(*tracedState).inner, action{i, i % 3, i % 2, i})
+			op := s.operation(d.display.cached(v).(*tracedState).inner, action{i, i % 3, i % 2, i})
 			if op == nil {
 				continue
 			}

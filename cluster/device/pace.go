@@ -1,7 +1,13 @@
 package device
 
-// A hand-in costs the device and the silos much more than a change. So a device that writes in a loop gathers its changes, for a
-// tick at most. One that writes now and then hands in at once.
+// pace says when a hand-in may go. A hand-in costs the device and the silos much more than a change. So a device that writes in a
+// loop gathers its changes, for a tick at most. One that writes now and then hands in at once.
+type pace struct {
+	used     int    // hand-ins in this tick
+	turns    uint64 // changeLogs.turns when the tick began
+	hurried  uint64 // somebody waits for the changes up to this turn
+	givesWay bool   // see [Machine.GiveWay]
+}
 
 const (
 	// promptHandIns is how many hand-ins of one tick go at once.
@@ -12,29 +18,24 @@ const (
 	enoughChanges = 32
 )
 
-// pace is a part of a link.
-type pace struct {
-	used    int    // hand-ins in this tick
-	turns   uint64 // of the machine, when the tick began
-	hurried uint64 // somebody waits for the changes up to this turn
-}
-
 // Hurry has all changes so far handed in without a pause. It returns a position after them, for Waits.
-func (m *Machine) Hurry() (mark uint64) {
-	if m.silo != nil {
-		m.silo.pace.hurried = m.turns
-	}
-	return m.turns
-}
+func (m *Machine) Hurry() (mark uint64) { return m.handIns.hurry() }
 
 // GiveWay holds back hand-ins, or lets them go on. Changes that were made before a session began, or before a call of Hurry,
 // are not held back.
-func (m *Machine) GiveWay(on bool) { m.givesWay = on }
+func (m *Machine) GiveWay(on bool) { m.handIns.giveWay(on) }
 
-// mayHandIn says whether the changes from a turn on may be handed in now.
-func (m *Machine) mayHandIn(first uint64) bool {
-	p := &m.silo.pace
-	return p.allows(first, m.turns) && (!m.givesWay || first <= p.hurried)
+func (hi *handIns) hurry() (mark uint64) {
+	hi.pace.hurried = hi.logs.turns
+	return hi.pace.hurried
+}
+
+func (hi *handIns) giveWay(on bool) { hi.pace.givesWay = on }
+
+// due says whether the changes from a turn on may be handed in now.
+func (hi *handIns) due(first uint64) bool {
+	p := &hi.pace
+	return p.allows(first, hi.logs.turns) && (!p.givesWay || first <= p.hurried)
 }
 
 // allows says whether the changes from a turn on may be handed in now. last is the turn of the last of them.

@@ -85,7 +85,7 @@ func TestAMachineIsIdleWhenNothingWaitsForATick(t *testing.T) {
 	d.Tick()
 	require.True(t, d.Idle())
 
-	d.postpone(d.variables[w.id], "")
+	d.handIns.postpone(d.vars.byID[w.id], "")
 	require.False(t, d.Idle(), "a variable is to be tried again")
 	for range retryTicks {
 		d.Tick()

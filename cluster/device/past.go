@@ -1,18 +1,34 @@
 package device
 
 import (
+	"cmp"
 	"errors"
 	"slices"
+
+	"github.com/martinelli-go/martinelli/crdt"
+	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
+// history knows whose store this is, and what it has seen of its cluster. It keeps the device from a silo that lacks any of that.
+//
 // A cluster that is started from a copy of its directories keeps its id, and gives the dots that it has lost to other elements.
 // So all that a silo sends has a mark, and so has all that a peer sends. The device keeps the marks, and a silo judges them before
 // it exchanges anything with the device.
+type history struct {
+	*env
+	leftovers *leftoverList
+
+	marked      uint64    // counts the changes of meta.marks
+	presented   uint64    // that count at the last hello
+	startedOver bool      // since the last hello
+	mismatch    *Mismatch // of the last silo
+	metAs       string    // the principal that it has named
+}
 
 // Mark names one state of a cluster's ledger for good. A new era begins whenever the cluster may have gone back in time.
 //
 // Writes outside of blocks do not pass the ledger. So a mark with a Store names a state of that silo's variables, and its Era is
-// a run of the silo.
+// an incarnation of the silo.
 type Mark struct {
 	Era      uint64 `pb:"1"`
 	Position uint64 `pb:"2"`
@@ -100,9 +116,12 @@ func (p *Past) Confirm() {
 }
 
 // Past returns what the device says in its hello: a Past that is never empty. The answer is in the next Welcome.
-func (m *Machine) Past() string {
-	m.presented, m.startedOver = m.marked, false
-	past := Past{Marks: m.meta.marks, Cluster: m.meta.cluster + m.meta.former}
+func (m *Machine) Past() string { return m.history.present() }
+
+// present is [Machine.Past].
+func (h *history) present() string {
+	h.presented, h.startedOver = h.marked, false
+	past := Past{Marks: h.meta.marks, Cluster: h.meta.cluster + h.meta.former}
 	if len(past.Marks) == 0 {
 		past.Marks = []Mark{{}}
 	}
@@ -112,90 +131,106 @@ func (m *Machine) Past() string {
 var errStartedOver = errors.New("the device has started over while it connected")
 
 // admit says why a silo is not the store's. Otherwise it takes the silo's verdict, and returns the silo's era.
-func (m *Machine) admit(w Welcome, past Past) (era uint64, err error) {
-	if m.startedOver && w.Past != "" {
+func (h *history) admit(w Welcome, past Past) (era uint64, err error) {
+	if h.startedOver && w.Past != "" {
 		return 0, errStartedOver
 	}
-	wentBack := past.Verdict == WentBack || past.Verdict == 0 && m.meta.ahead && w.Cluster == m.meta.cluster
-	first := m.meta.cluster == ""
-	ahead := !first && (wentBack || m.meta.ahead && past.Verdict != Same)
-	if wentBack && !m.meta.wentBack || ahead != m.meta.ahead {
-		m.meta.wentBack, m.meta.ahead = m.meta.wentBack || wentBack, ahead
-		m.storeMeta()
+	wentBack := past.Verdict == WentBack || past.Verdict == 0 && h.meta.ahead && w.Cluster == h.meta.cluster
+	first := h.meta.cluster == ""
+	ahead := !first && (wentBack || h.meta.ahead && past.Verdict != Same)
+	if wentBack && !h.meta.wentBack || ahead != h.meta.ahead {
+		h.meta.wentBack, h.meta.ahead = h.meta.wentBack || wentBack, ahead
+		h.meta.store()
 	}
-	switch m.mismatch, m.metAs = nil, w.Principal; {
+	switch h.mismatch, h.metAs = nil, w.Principal; {
 	case first:
-		if past.Verdict == Same && len(m.meta.marks) > 0 {
-			m.discardSpare()
+		if past.Verdict == Same && len(h.meta.marks) > 0 {
+			h.leftovers.discardSpare()
 		}
-	case wentBack || w.Cluster != m.meta.cluster:
-		m.mismatch = &Mismatch{What: "cluster", Stored: m.meta.cluster, Found: w.Cluster, Earlier: wentBack || past.Verdict == Restored}
-	case w.Principal != m.meta.principal:
-		m.mismatch = &Mismatch{What: "principal", Stored: m.meta.principal, Found: w.Principal}
+	case wentBack || w.Cluster != h.meta.cluster:
+		h.mismatch = &Mismatch{What: "cluster", Stored: h.meta.cluster, Found: w.Cluster, Earlier: wentBack || past.Verdict == Restored}
+	case w.Principal != h.meta.principal:
+		h.mismatch = &Mismatch{What: "principal", Stored: h.meta.principal, Found: w.Principal}
 	}
 	switch {
-	case m.mismatch != nil:
-		return 0, m.mismatch
+	case h.mismatch != nil:
+		return 0, h.mismatch
 	case first:
-		m.meta.marks, m.meta.former = nil, ""
-	case past.Verdict == Same && m.presented == m.marked:
-		own := Past{Marks: m.meta.marks}
+		h.meta.marks, h.meta.former = nil, ""
+	case past.Verdict == Same && h.presented == h.marked:
+		own := Past{Marks: h.meta.marks}
 		own.Confirm()
-		m.meta.marks, m.meta.former = own.Marks, ""
+		h.meta.marks, h.meta.former = own.Marks, ""
 	case past.Verdict == Same:
-		m.askVerdict() // a peer has brought more since the hello
+		h.askVerdict() // a peer has brought more since the hello
 	}
 	for _, mark := range past.Marks {
-		m.note(mark)
+		h.note(mark)
 		era = mark.Era
 	}
 	return era, nil
 }
 
+// join takes the cluster, the principal and the limit of a silo that was admitted.
+func (h *history) join(w Welcome) {
+	h.meta.cluster, h.meta.principal, h.meta.maxMessage = w.Cluster, w.Principal, w.MaxMessage
+}
+
+// startOver ends the mismatch, because the store has given up all that it had seen.
+func (h *history) startOver() {
+	h.meta.ahead, h.meta.pos, h.mismatch, h.startedOver = false, 0, nil, true
+}
+
+// leaveCluster lets the store join any cluster, as any principal. The next silo still judges the marks.
+func (h *history) leaveCluster() {
+	h.meta.former, h.meta.cluster, h.meta.principal = cmp.Or(h.meta.cluster, h.meta.former), "", ""
+}
+
+// enterCluster gives the store to a cluster of which it has seen nothing.
+func (h *history) enterCluster(cluster string) { h.meta.cluster, h.meta.marks = cluster, nil }
+
+// notePosition notes a position of the ledger that the answer to a hand-in has named. The caller stores it.
+func (h *history) notePosition(position uint64) { h.meta.pos = max(h.meta.pos, position) }
+
 // askVerdict has the silo judge the marks before it takes another message. It ends the session unless all is well.
-func (m *Machine) askVerdict() {
-	m.send(Silo, Message{Past: &Past{Marks: slices.Clone(m.meta.marks), Cluster: m.meta.cluster}})
+func (h *history) askVerdict() {
+	h.out.send(Silo, Message{Past: &Past{Marks: slices.Clone(h.meta.marks), Cluster: h.meta.cluster}})
 }
 
 // note keeps a mark, and says whether it is news. It is stored in the same write as what it has come with, or earlier.
-func (m *Machine) note(mark Mark) bool {
-	own := Past{Marks: m.meta.marks}
-	if m.config.faults.noMarks.On() || !own.Note(mark) {
+func (h *history) note(mark Mark) bool {
+	own := Past{Marks: h.meta.marks}
+	if h.config.faults.noMarks.On() || !own.Note(mark) {
 		return false
 	}
-	m.meta.marks = own.Marks
-	m.marked++
-	m.storeMeta()
+	h.meta.marks = own.Marks
+	h.marked++
+	h.meta.store()
 	return true
 }
 
-// takeMarks takes those of a message.
-func (m *Machine) takeMarks(from PeerID, p *Past) {
+// takeMarks takes the marks of a message. It has the silo judge those of a peer that are of another era.
+func (h *history) takeMarks(from PeerID, p *Past) {
 	if p == nil {
 		return
 	}
-	l, doubt := m.silo, false
-	ofOtherEra := func(mark Mark) bool { return mark.ofLedger() && mark.Era != l.era }
+	doubt := false
+	ofOtherEra := func(mark Mark) bool { return mark.ofLedger() && mark.Era != h.silo.era }
 	for _, mark := range p.Marks {
 		if from == Silo && mark.Era == 0 {
-			mark.Era = l.era
+			mark.Era = h.silo.era
 		}
-		if m.note(mark) && from != Silo && l != nil {
+		if h.note(mark) && from != Silo && h.silo.online() {
 			doubt = doubt || ofOtherEra(mark) || !mark.ofLedger() && slices.ContainsFunc(p.Marks, ofOtherEra)
 		}
 	}
 	if doubt {
-		m.askVerdict()
+		h.askVerdict()
 	}
 }
 
-// marksFor returns the marks that a peer has not been sent; nil for none.
-func (m *Machine) marksFor(id PeerID) *Past {
-	for _, p := range m.peers {
-		if p.id == id && p.marked != m.marked {
-			p.marked = m.marked
-			return &Past{Marks: slices.Clone(m.meta.marks)}
-		}
-	}
-	return nil
+// mayDiffer says whether the dots of an actor may mean other elements than before the store has started over. A restored cluster
+// has new replicas, and one that went back has the same.
+func (h *history) mayDiffer(a crdt.Actor, otherCluster bool) bool {
+	return !h.config.faults.sameDots.On() && (otherCluster && a == commit.Actor || h.meta.wentBack && !a.OnDevice())
 }

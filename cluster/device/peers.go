@@ -1,37 +1,56 @@
 package device
 
 import (
-	"errors"
-	"fmt"
 	"slices"
 
+	"github.com/martinelli-go/martinelli/cluster/overlay/tree"
 	"github.com/martinelli-go/martinelli/crdt"
-	"github.com/martinelli-go/martinelli/crdt/meter"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// peer is one connection to another device of the same principal.
+// peerSet has the connections to peers, and sends each peer what it lacks: first the bases that it asks for, then the changes of the
+// logs. For what peers send, see peerInput.
+type peerSet struct {
+	*env
+	openings *openings
+	groups   *groupOrder
+	logs     *changeLogs
+	fetcher  *fetcher
+	ranges   *ranges
+	display  *display
+	history  *history
+
+	all   []*peer
+	trees *tree.Forest[crdt.Actor, PeerID] // see trees.go
+}
+
+// peer is one connection to another device of the same principal. peerSet and peerInput share it.
 type peer struct {
-	id      PeerID
-	greeted bool
-	wants   map[wire.ID]*want          // what it holds
-	has     map[commit.Sequence]uint64 // changes that it needs no more
-	looked  map[wire.ID]uint64         // the turn up to which a log was offered to it
-	asked   map[wire.ID]*asked         // what it was asked for
-	crowded bool                       // a change of it has found no room
-	marked  uint64                     // that of the machine, when the peer was last sent the marks
-	heavy   map[wire.ID]bool           // of which it has sent what takes too much memory
-	vouches int64                      // for how much of clock.unsure: its own clock has counted that time too
-	partial *Share                     // whose rest is to come
+	id PeerID
+
+	// What it has said of itself.
+	greeted  bool
+	can      Abilities
+	vouches  int64                      // for how much of clock.unsure: its own clock has counted that time too
+	wants    map[wire.ID]*want          // the variables that it holds
+	prefixes []wire.ID                  // the prefixes that it holds
+	released map[wire.ID]bool           // variables of this device that it has given up, and is not told of while they are empty
+	has      map[commit.Sequence]uint64 // changes that it needs no more
+
+	// What it was sent.
+	asked  map[wire.ID]*asked // what it was asked for
+	looked map[wire.ID]uint64 // the turn up to which a log was offered to it
+	passed uint64             // the turn up to which all logs were offered to it, because of groups
+	rest   uint64             // the group at which offers have stopped, because a part of it has left the logs
+	marked uint64             // history.marked when it was last sent the marks
 	branch
 
-	can      Abilities
-	passed   uint64           // the turn up to which all logs were offered to it, because of groups
-	prefixes []wire.ID        // that it holds
-	rest     uint64           // the group at which offers have stopped, because a part of it has left the logs
-	released map[wire.ID]bool // variables of this device that it has given up, and is not told of while they are empty
+	// What it has sent.
+	partial  *Share // whose rest is to come
 	arrivals arrivals
+	noRoom   bool             // one of its changes has found no room
+	ignored  map[wire.ID]bool // variables that are ignored, because it has sent something of them that the device could not take
 }
 
 // want is a variable that a peer has asked for.
@@ -43,29 +62,26 @@ type want struct {
 
 // asked is a variable that a peer was asked for.
 type asked struct {
-	number  uint64
-	served  bool
-	spurned bool // its copy was of another cut. It is asked again when the device has one
+	number   uint64
+	served   bool
+	rejected bool // its copy was of another cut. It is asked again when the device has one
 }
-
-// shared is a Share that has arrived whole.
-type shared struct {
-	*Share
-	from  *peer
-	based bool // with its deltas, the base has all that the peer's had
-}
-
-// maxPeerWants bounds the variables that a peer may ask for.
-const maxPeerWants = 1 << 16
 
 // Meet begins a connection to a peer, whose id is new and not Silo.
-func (m *Machine) Meet(id PeerID) {
-	p := &peer{id: id, marked: m.marked - 1, wants: map[wire.ID]*want{}, has: map[commit.Sequence]uint64{}, looked: map[wire.ID]uint64{}, asked: map[wire.ID]*asked{}}
-	p.pruned, p.weighed, p.heavy = map[crdt.Actor]bool{}, map[wire.ID]uint64{}, map[wire.ID]bool{}
-	p.released = map[wire.ID]bool{}
-	m.peers, m.out.Moved = append(m.peers, p), true
-	all := m.sorted()
-	m.want(p, slices.Clone(all))
+func (m *Machine) Meet(id PeerID) { m.peers.meet(id) }
+
+// meet is [Machine.Meet].
+func (ps *peerSet) meet(id PeerID) {
+	p := &peer{
+		id: id, marked: ps.history.marked - 1,
+		wants: map[wire.ID]*want{}, released: map[wire.ID]bool{}, has: map[commit.Sequence]uint64{},
+		asked: map[wire.ID]*asked{}, looked: map[wire.ID]uint64{}, ignored: map[wire.ID]bool{},
+		branch: branch{pruned: map[crdt.Actor]bool{}, weighed: map[wire.ID]uint64{}},
+	}
+	ps.all = append(ps.all, p)
+	ps.out.wake()
+	all := ps.vars.sorted()
+	ps.ask(p, slices.Clone(all))
 	var counts []Count
 	for _, v := range all {
 		at := map[crdt.Actor]int{}
@@ -76,130 +92,96 @@ func (m *Machine) Meet(id PeerID) {
 			counts[at[e.Opening.Name]].Number = e.Number
 		}
 	}
-	m.sendCounts(p, counts)
-	greeting := Message{Greeted: true, Now: m.Now(), Can: Can}
-	for _, held := range m.prefixes {
+	ps.sendCounts(p, counts)
+	greeting := Message{Greeted: true, Now: ps.clock.now(), Can: Can}
+	for _, held := range ps.ranges.all {
 		greeting.Follows = append(greeting.Follows, Follow{held.id, 1})
 	}
-	if m.config.Trees {
-		greeting.Opening = m.opening.Name
+	if ps.config.Trees {
+		greeting.Opening = ps.openings.current.Name
 	}
-	m.send(id, greeting)
+	ps.send(p, greeting)
 }
 
 // Part ends a connection to a peer.
-func (m *Machine) Part(id PeerID) {
+func (m *Machine) Part(id PeerID) { m.peers.part(id) }
+
+// part is [Machine.Part].
+func (ps *peerSet) part(id PeerID) {
 	if !PeersLinked {
 		return
 	}
-	m.peers, m.out.Moved = slices.DeleteFunc(m.peers, func(p *peer) bool {
+	ps.all = slices.DeleteFunc(ps.all, func(p *peer) bool {
 		if p.id == id {
 			p.opening = 0 // what it has sent may still be in an inbox
 		}
 		return p.id == id
-	}), true
-	m.trees.Forget(id)
-	m.graftAll()
+	})
+	ps.out.wake()
+	ps.trees.Forget(id)
+	ps.graftAll()
 }
 
 // Peers returns how many peers are connected.
-func (m *Machine) Peers() int { return len(m.peers) }
+func (m *Machine) Peers() int { return len(m.peers.all) }
 
-// want asks a peer for those of some variables that the device is to hold.
-func (m *Machine) want(p *peer, all []*variable) {
+// find returns nil if the connection has ended.
+func (ps *peerSet) find(id PeerID) *peer {
+	if i := slices.IndexFunc(ps.all, func(p *peer) bool { return p.id == id }); i >= 0 {
+		return ps.all[i]
+	}
+	return nil
+}
+
+// send sends a message. One that has data also gets the marks, unless the peer has them.
+func (ps *peerSet) send(p *peer, message Message) {
+	if hasData := message.Share != nil || message.Group != nil || message.Cut != nil; hasData && p.marked != ps.history.marked {
+		p.marked, message.Past = ps.history.marked, &Past{Marks: slices.Clone(ps.meta.marks)}
+	}
+	ps.out.send(p.id, message)
+}
+
+// forgetClocks forgets what the clocks of the peers have confirmed, because a silo has set that of the device.
+func (ps *peerSet) forgetClocks() {
+	for _, p := range ps.all {
+		p.vouches = 0
+	}
+}
+
+// ask asks a peer for those of some variables that the device is to hold.
+func (ps *peerSet) ask(p *peer, all []*variable) {
 	all = slices.DeleteFunc(all, func(v *variable) bool { return !v.asked || v.barred })
 	for part := range slices.Chunk(all, MaxWants) {
-		m.fetches++
-		f := &Fetch{Number: m.fetches}
+		f := &Fetch{Number: ps.fetcher.nextNumber()}
 		for _, v := range part {
 			f.Wants, p.asked[v.id] = append(f.Wants, v.want(v.base)), &asked{number: f.Number}
 		}
-		m.send(p.id, Message{Fetch: f})
+		ps.send(p, Message{Fetch: f})
 	}
 }
 
-// Receive takes a message of the silo or of a peer. After an error the connection is to be ended.
-func (m *Machine) Receive(from PeerID, message Message) error {
-	if from == Silo && m.silo != nil {
-		m.fromSilo(message)
+// askAll asks all peers for a variable.
+func (ps *peerSet) askAll(v *variable) {
+	for _, p := range ps.all {
+		ps.ask(p, []*variable{v})
 	}
-	if !PeersLinked {
-		return nil
-	}
-	i := slices.IndexFunc(m.peers, func(p *peer) bool { return p.id == from })
-	if i < 0 {
-		return nil
-	}
-	if m.meta.ahead { // the peer may have started over, and must not get what the cluster has lost
-		return &Mismatch{What: "cluster", Stored: m.meta.cluster, Found: m.meta.cluster, Earlier: true}
-	}
-	if m.friends != nil {
-		return m.friends.fromPeer(m.peers[i], message)
-	}
-	return m.fromPeer(m.peers[i], message)
 }
 
-func (m *Machine) fromPeer(p *peer, message Message) error {
-	m.takeMarks(p.id, message.Past)
-	for _, id := range message.Release {
-		if delete(p.wants, id); p.asked[id] != nil {
-			p.asked[id].served, p.released[id] = false, true
-		}
+// release tells all peers that the device no longer holds a variable.
+func (ps *peerSet) release(id wire.ID) {
+	for _, p := range ps.all {
+		delete(p.asked, id)
+		ps.send(p, Message{Release: []wire.ID{id}})
 	}
-	for _, c := range message.Counts {
-		p.has[c.Sequence] = max(p.has[c.Sequence], c.Number)
-	}
-	m.takeTrees(p, message)
-	if f := message.Fetch; f != nil {
-		for _, w := range f.Wants {
-			delete(p.released, w.Variable)
-			p.wants[w.Variable] = &want{number: f.Number, digest: w.Digest}
-			if v := m.variables[w.Variable]; v != nil {
-				m.serve(p, v)
-			}
-		}
-	}
-	if len(p.wants) > maxPeerWants {
-		return fmt.Errorf("a peer asks for more than %d variables", maxPeerWants)
-	}
-	for _, f := range message.Follows {
-		m.takeFollow(p, f)
-	}
-	if message.Listed != nil {
-		m.listed(message.Listed, false)
-	}
-	if message.Greeted {
-		now := m.Now()
-		p.greeted, p.can, p.vouches = true, message.Can, max(0, min(message.Now, now)-(now-m.clock.unsure))
-		all := m.sorted()
-		for _, v := range all { // first, because a group follows all bases
-			m.serve(p, v)
-		}
-		for _, v := range all {
-			m.offer(p, v)
-		}
-	}
-	if message.Cut != nil {
-		m.takeCut(p, message.Cut)
-	}
-	switch {
-	case message.Share == nil && message.Group == nil:
-		return nil
-	case p.crowded && m.bytes < m.config.MaxPending/8:
-		return errRoom
-	case message.Share != nil:
-		return m.takeShare(p, message.Share, message.InBatch)
-	}
-	return m.hearGroup(p, message.Group, message.InBatch)
 }
 
 // serve sends a peer what it lacks of a base, once both are ready for that.
-func (m *Machine) serve(p *peer, v *variable) {
+func (ps *peerSet) serve(p *peer, v *variable) {
 	if !PeersLinked {
 		return
 	}
 	w := p.wants[v.id]
-	if w == nil || w.served || !p.greeted || m.unreadable(v) != nil || m.config.faults.noPeerBases.On() {
+	if w == nil || w.served || !p.greeted || ps.display.unreadable(v) != nil || ps.config.faults.noPeerBases.On() {
 		return
 	}
 	pieces, err := v.baseState().Pieces(w.digest, batchBytes)
@@ -208,71 +190,95 @@ func (m *Machine) serve(p *peer, v *variable) {
 		return
 	}
 	for piece := range pieces {
-		m.send(p.id, Message{Share: &Share{Variable: v.id, Deltas: [][]byte{piece}, More: true}})
+		ps.send(p, Message{Share: &Share{Variable: v.id, Deltas: [][]byte{piece}, More: true}})
 	}
 	w.served, w.digest = true, nil
-	m.send(p.id, Message{Share: &Share{Variable: v.id, Answers: w.number, Confirmed: v.confirmed, Receipts: slices.Clone(v.receipts)}})
+	ps.send(p, Message{Share: &Share{Variable: v.id, Answers: w.number, Confirmed: v.confirmed, Receipts: slices.Clone(v.receipts)}})
+}
+
+// serveAll is serve for all peers.
+func (ps *peerSet) serveAll(v *variable) {
+	for _, p := range ps.all {
+		ps.serve(p, v)
+	}
+}
+
+// baseDropped has the next base of a variable served anew, because it may be older than the last.
+func (ps *peerSet) baseDropped(id wire.ID) {
+	for _, p := range ps.all {
+		if w := p.wants[id]; w != nil && w.served {
+			*w = want{number: w.number}
+		}
+	}
 }
 
 // shareBase tells peers of what a base has got. Those that do not hold it hear which changes need no hand-in any more.
-func (m *Machine) shareBase(v *variable, from *peer, novelty []byte, news []Receipt, taken []*entry) {
+func (ps *peerSet) shareBase(v *variable, from *peer, novelty []byte, news []Receipt, taken []*entry) {
 	if !PeersLinked {
 		return
 	}
-	for _, p := range m.peers {
-		if a := p.asked[v.id]; a != nil && a.spurned && v.complete {
-			m.want(p, []*variable{v})
+	for _, p := range ps.all {
+		if a := p.asked[v.id]; a != nil && a.rejected && v.complete {
+			ps.ask(p, []*variable{v})
 		}
-		m.tellKey(p, v)
+		ps.tellKey(p, v)
 		switch w := p.wants[v.id]; {
 		case w != nil && !w.served:
-			m.serve(p, v)
+			ps.serve(p, v)
 		case w != nil && len(novelty) > batchBytes && p != from:
-			m.shareLarge(p, v, novelty, news)
+			ps.shareLarge(p, v, novelty, news)
 		case w != nil && len(novelty)+len(news) > 0 && p != from:
-			m.send(p.id, Message{Share: &Share{Variable: v.id, Deltas: [][]byte{novelty}, Confirmed: v.confirmed, Receipts: news}})
+			ps.send(p, Message{Share: &Share{Variable: v.id, Deltas: [][]byte{novelty}, Confirmed: v.confirmed, Receipts: news}})
 		case w == nil && len(taken) > 0 && len(news) > 0 && p.greeted && p != from:
-			m.send(p.id, Message{Share: &Share{Variable: v.id, Receipts: news}})
+			ps.send(p, Message{Share: &Share{Variable: v.id, Receipts: news}})
 		}
 	}
 }
 
-func (m *Machine) shareLarge(p *peer, v *variable, novelty []byte, news []Receipt) {
+// shareLarge sends a novelty in several messages.
+func (ps *peerSet) shareLarge(p *peer, v *variable, novelty []byte, news []Receipt) {
 	state := v.lattice.New()
 	_, _ = state.Join(novelty)                 // the base has just returned it
 	pieces, _ := state.Pieces(nil, batchBytes) // only a digest can be wrong
 	for piece := range pieces {
-		m.send(p.id, Message{Share: &Share{Variable: v.id, Deltas: [][]byte{piece}, More: true}})
+		ps.send(p, Message{Share: &Share{Variable: v.id, Deltas: [][]byte{piece}, More: true}})
 	}
-	m.send(p.id, Message{Share: &Share{Variable: v.id, Confirmed: v.confirmed, Receipts: news}})
+	ps.send(p, Message{Share: &Share{Variable: v.id, Confirmed: v.confirmed, Receipts: news}})
 }
 
-// turnToPeers exchanges the changes of a variable with peers, because the silo does not answer for them.
-func (m *Machine) turnToPeers(v *variable) {
-	m.readInbox(v)
-	m.shareLog(v)
+// siloWillAnswer says whether the silo is about to answer for the changes of a variable. Peers then exchange none of them.
+func (ps *peerSet) siloWillAnswer(v *variable) bool {
+	return ps.silo.online() && ps.silo.stalled == "" && v.waits == "" && !ps.groups.holdsUp(v)
 }
 
-func (m *Machine) shareLog(v *variable) {
+// shareLog is offer for all peers.
+func (ps *peerSet) shareLog(v *variable) {
 	if !PeersLinked {
 		return
 	}
-	for _, p := range m.peers {
-		m.offer(p, v)
+	for _, p := range ps.all {
+		ps.offer(p, v)
 	}
 }
 
 // offer sends a peer the changes of a variable that it lacks.
-func (m *Machine) offer(p *peer, v *variable) {
-	if !p.greeted || m.calm(v) || len(v.log) == 0 || len(v.back) > 0 || m.tied(v) || !m.offerGroups(p) {
+func (ps *peerSet) offer(p *peer, v *variable) {
+	if !p.greeted || ps.siloWillAnswer(v) || len(v.log) == 0 || len(v.handBacks) > 0 || ps.friends.logNeedsFriend(v) || !ps.offerGroups(p) {
 		return
 	}
-	m.sendChanges(p, m.offered(p, v))
+	ps.sendChanges(p, ps.offered(p, v))
+}
+
+// offerAgain has all logs offered from their beginnings, because their entries have got other turns.
+func (ps *peerSet) offerAgain() {
+	for _, p := range ps.all {
+		clear(p.looked)
+	}
 }
 
 // expose returns a change as a peer gets it.
-func (m *Machine) expose(p *peer, e *entry) commit.Change {
-	m.noteAhead(e, p.vouches)
+func (ps *peerSet) expose(p *peer, e *entry) commit.Change {
+	ps.clock.noteAhead(ps.vars.byID[e.Variable], e, p.vouches)
 	p.has[e.Sequence()], e.exposed = max(p.has[e.Sequence()], e.Number), true
 	c := e.Change
 	c.Refusal, c.Reason = 0, ""
@@ -280,182 +286,120 @@ func (m *Machine) expose(p *peer, e *entry) commit.Change {
 }
 
 // sendChanges sends those of some entries of one variable that a peer lacks.
-func (m *Machine) sendChanges(p *peer, entries []*entry) {
+func (ps *peerSet) sendChanges(p *peer, entries []*entry) {
 	var changes []commit.Change
 	var sent []*entry
 	size := 0
 	for i, e := range entries {
 		if p.lacks(e) {
-			c := m.expose(p, e)
+			c := ps.expose(p, e)
 			changes, sent, size = append(changes, c), append(sent, e), size+c.Size()
 		}
 		if len(changes) > 0 && (size > batchBytes || i == len(entries)-1) {
-			m.send(p.id, Message{Share: &Share{Variable: e.Variable, Changes: changes, Dates: datesOf(sent)}})
+			ps.send(p, Message{Share: &Share{Variable: e.Variable, Changes: changes, Dates: datesOf(sent)}})
 			changes, sent, size = nil, nil, 0
 		}
 	}
 }
 
-var errElsewhere = errors.New("a peer has sent a change that belongs elsewhere")
-
-var errTorn = errors.New("a peer has begun to send another variable in the middle of one")
-
-var errRoom = errors.New("changes of the peer found no room here, and do now: it is to connect again")
-
-// takeShare puts a Share together, and in line.
-func (m *Machine) takeShare(p *peer, s *Share, inBatch bool) error {
-	if first := p.partial; first != nil {
-		if first.Variable != s.Variable {
-			return errTorn
+// offerGroups sends a peer the groups that it lacks, each after all changes before it. It says whether later changes may follow.
+func (ps *peerSet) offerGroups(p *peer) bool {
+	if len(ps.groups.byID) == 0 || p.passed >= ps.groups.lastTurn {
+		return true
+	}
+	if p.can&CanGroup == 0 || ps.logs.handingBack > 0 || ps.friends.carries(ps.groups.lastTurn) { // the peer may lack the changes of friends
+		return false
+	}
+	for all := ps.logs.since(p.passed); len(all) > 0 && all[0].turn <= ps.groups.lastTurn; {
+		n := 1
+		for n < len(all) && all[n].travelsWith(all[n-1]) {
+			n++
 		}
-		s.Deltas, p.partial = append(first.Deltas, s.Deltas...), nil
-	}
-	if s.More {
-		p.partial = s
-		return nil
-	}
-	bytes := 0
-	for _, delta := range s.Deltas {
-		bytes += len(delta)
-	}
-	for _, c := range s.Changes {
-		bytes += c.Size()
-		if c.Variable != s.Variable || c.Refusal != 0 || c.Reason != "" || c.Group != (commit.Group{}) {
-			return errElsewhere
+		switch run := all[:n]; {
+		case !run[0].Grouped() && !ps.config.faults.loneGroups.On():
+			ps.sendChanges(p, run)
+		case run[0].Grouped() && slices.ContainsFunc(run, p.lacks):
+			if isRest(run) { // the peer gets it with the bases
+				p.rest = run[0].Group.ID
+				return false
+			}
+			g := &Grouped{Refused: run[0].hidden}
+			for _, e := range run {
+				g.Changes = append(g.Changes, ps.expose(p, e))
+			}
+			g.Dates = datesOf(run)
+			ps.send(p, Message{Group: g})
 		}
-		p.has[c.Sequence()] = max(p.has[c.Sequence()], c.Number)
+		all = all[n:]
 	}
-	a := p.asked[s.Variable]
-	if a != nil && s.Answers == a.number {
-		a.served = true
-	}
-	if len(s.Variable.Kind())+len(s.Variable.Key()) > maxName {
-		return nil
-	}
-	if p.heavy[s.Variable] || weighShare(m.lattice(s.Variable), s) != nil {
-		p.heavy[s.Variable] = true // what follows may depend on it; the silo brings all
-		return nil
-	}
-	if a != nil && (!a.served || s.Confirmed == 0) {
-		a = nil
-	}
-	return m.arrive(p, arrival{share: s, asked: a, bytes: bytes}, inBatch)
+	p.passed = ps.groups.lastTurn
+	return true
 }
 
-// weighShare says why what a peer has sent takes too much memory. Its scale is wide, because a piece has many changes.
-func weighShare(l wire.Lattice, s *Share) error {
-	scale := meter.Scale{Spare: 256 * batchBytes}
-	for _, delta := range s.Deltas {
-		if err := wire.WeighDelta(l, delta, scale); err != nil {
-			return err
-		}
-	}
-	for _, c := range s.Changes {
-		if err := wire.WeighOperation(l, c.Op, scale); err != nil {
-			return err
-		}
-	}
-	return nil
+// travelsWith says whether an entry can be in one message with the one before it.
+func (e *entry) travelsWith(before *entry) bool {
+	return e.Group.Follows(before.Group) || !e.Grouped() && !before.Grouped() && e.Variable == before.Variable
 }
 
-// readInbox takes what peers have sent.
-func (m *Machine) readInbox(v *variable) {
+// offerAfterRest goes on with the offers that have stopped at the rest of a group, when that has left too.
+func (ps *peerSet) offerAfterRest() {
+	for _, p := range ps.all {
+		if PeersLinked && p.rest != 0 && ps.groups.byID[p.rest] == nil {
+			p.rest = 0
+			for _, v := range ps.vars.sorted() {
+				ps.offer(p, v)
+			}
+		}
+	}
+}
+
+// sendFollow tells all peers that the device holds a prefix, or no longer does.
+func (ps *peerSet) sendFollow(f Follow) {
+	for _, p := range ps.all {
+		ps.send(p, Message{Follows: []Follow{f}})
+	}
+}
+
+// takeFollow notes which keys a peer wants to hear of, and names those that the device has.
+func (ps *peerSet) takeFollow(p *peer, f Follow) {
+	others := p.prefixes[:0] // smaller in a browser than slices.DeleteFunc
+	for _, id := range p.prefixes {
+		if id != f.Prefix {
+			others = append(others, id)
+		}
+	}
+	p.prefixes = others
+	if f.Number == 0 || len(p.prefixes) >= MaxPrefixes {
+		return
+	}
+	p.prefixes = append(p.prefixes, f.Prefix)
+	for _, v := range ps.vars.matching(func(v *variable) bool { return Under(v.id, f.Prefix) }) {
+		ps.tellKey(p, v)
+	}
+}
+
+func (ps *peerSet) tellKeys() {
 	if !PeersLinked {
 		return
 	}
-	inbox := v.inbox
-	v.inbox = nil
-	for _, s := range inbox {
-		if s.based || !v.asked {
-			m.absorbShared(v, s)
-		}
-		dates := datesByIndex(s.Dates)
-		for i, c := range s.Changes {
-			m.adopt(v, s.from, c, dates[i])
+	for _, p := range ps.all {
+		for _, v := range ps.vars.sorted() {
+			ps.tellKey(p, v)
 		}
 	}
-	if len(inbox) > 0 && (v.arrived || len(v.early)+len(v.staged)+len(v.answered) > 0) {
-		m.settle(v) // a peer's receipt may have answered the change that these were waiting for
-	}
 }
 
-func (m *Machine) absorbShared(v *variable, s shared) {
-	if s.based && s.Confirmed > v.confirmed {
-		m.confirmOne(v, s.Confirmed)
-		m.changed(v)
-	}
-	if !v.asked { // no base has these changes, so they can wait for a silo's answer
-		s.Receipts = slices.DeleteFunc(slices.Clone(s.Receipts), func(r Receipt) bool { return slices.ContainsFunc(v.log, r.leavesOpen) })
-	}
-	m.absorb(v, s.from, s.Deltas, s.Receipts, s.based, func(e *entry) bool {
-		r := find(s.Receipts, e.Opening.Name)
-		if r == nil || e.Number > r.Count {
-			return false
-		}
-		if r.leavesOpen(e) {
-			e.Refusal = commit.CauseForgotten
-		}
-		m.conclude(e, &r.Receipt)
-		return true
-	})
-	if v.dormant && !v.unborn() { // the peer has handed its first change in
-		m.wantFetch(v)
-	}
+// matters says whether a peer must not take a key of a range for new. One that reads as empty may have the removals of a group.
+func (ps *peerSet) matters(p *peer, v *variable) bool {
+	return !vacant(v.baseState()) || !isEmpty(v) && ps.meta.grouped.Has(v.id) && !p.released[v.id]
 }
 
-// leavesOpen says whether a peer's receipt counts a change of this store, but may not know that it was refused.
-func (r Receipt) leavesOpen(e *entry) bool {
-	return e.own && !e.done && e.Opening.Name == r.Opening && e.Number <= r.Untold
-}
-
-// fate says what the receipts of a base, or those of its statement, know of a change of this principal. One that they count
-// without telling its answer passes for refused.
-func (m *Machine) fate(v *variable, c *commit.Change) (counted, refused bool) {
-	if m.friends != nil {
-		counted, refused = m.friends.fate(c)
-	}
-	if r := find(v.receipts, c.Opening.Name); r != nil && c.Number <= r.Count {
-		_, listed := r.Refused(c.Number)
-		return true, refused || listed || c.Number <= r.Untold
-	}
-	return counted, refused
-}
-
-// has says whether the device has a change, or has had it.
-func (m *Machine) has(v *variable, c commit.Change) bool {
-	if counted, _ := m.fate(v, &c); counted || m.made[c.Sequence()] != nil || c.Opening.Name == m.opening.Name {
-		return true
-	}
-	if slices.ContainsFunc(v.back, func(e *entry) bool { return e.Opening.Name == c.Opening.Name }) {
-		return true
-	}
-	for _, e := range slices.Backward(v.log) {
-		if e.Opening.Name == c.Opening.Name {
-			return c.Number <= e.Number
+// tellKey names a variable to a peer that holds one of its prefixes, and has not asked for it.
+func (ps *peerSet) tellKey(p *peer, v *variable) {
+	for _, prefix := range p.prefixes {
+		if Under(v.id, prefix) && p.wants[v.id] == nil && ps.display.unreadable(v) == nil && ps.matters(p, v) {
+			ps.send(p, Message{Listed: &Listed{Prefix: prefix, Keys: []string{v.id.Key()}}})
+			return
 		}
 	}
-	return false
-}
-
-// adopt adds a peer's change to the log, unless the device has it. One that finds no room stays with the peer.
-func (m *Machine) adopt(v *variable, p *peer, c commit.Change, notBefore int64) {
-	duplicate := m.has(v, c)
-	if m.arrived(p, c.Opening.Name, duplicate); !duplicate && m.hasRoom(p, c.Size()) {
-		m.logShared(v, p, c, notBefore)
-	}
-}
-
-// hasRoom says whether changes of a peer fit. After one that does not, none does: it may depend on that one.
-func (m *Machine) hasRoom(p *peer, bytes int) bool {
-	p.crowded = p.crowded || m.bytes+bytes > m.config.MaxPending/2
-	return !p.crowded
-}
-
-func (m *Machine) logShared(v *variable, p *peer, c commit.Change, notBefore int64) {
-	m.last++
-	e := &entry{Change: c, place: m.last, exposed: true, due: m.ticks + lazyTicks, notBefore: notBefore}
-	m.bytes += e.Size()
-	m.out.Records = append(m.out.Records, e.record())
-	m.show(v, e)
-	m.announce(p, e)
 }

@@ -7,64 +7,64 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// A difference may be larger than one run can fetch. So the pieces of a fetch that are staged are stored too, apart from the base,
-// and the next fetch asks only for what the base lacks with them. They are a cache: any of them may be lost.
+// A device may stop before a large fetch has ended. So the staged deltas of a fetch, its pieces, are stored too, apart from the base.
+// The next fetch asks only for what the base lacks with them. They are a cache: any of them may be lost.
 
 func pieceKey(id wire.ID, number uint64) string {
 	return string(piecePrefix) + deltaKey(id, number)[1:]
 }
 
 // storePiece stores a delta that is staged. All are stored anew as one when the later ones outweigh the first, as with a base.
-func (m *Machine) storePiece(v *variable, piece []byte) {
+func (t *variableTable) storePiece(v *variable, piece []byte) {
 	s := &v.pieces
 	first := s.none()
 	if s.rest += len(piece) + recordCost; s.rest > s.whole+leastRest {
-		m.deletePieces(v)
+		t.deletePieces(v)
 		piece, _ = v.sum(slices.Concat(v.early, v.staged)) // settle reports what cannot be read
 		s.whole = len(piece)
 	}
-	m.store(pieceKey(v.id, s.next), piece)
+	t.out.store(pieceKey(v.id, s.next), piece)
 	if s.next++; first {
-		m.storeHeader(v)
+		t.storeHeader(v)
 	}
 }
 
-func (m *Machine) deletePieces(v *variable) {
+func (t *variableTable) deletePieces(v *variable) {
 	s := &v.pieces
 	for ; s.first < s.next; s.first++ {
-		m.store(pieceKey(v.id, s.first), nil)
+		t.out.store(pieceKey(v.id, s.first), nil)
 	}
 	s.whole, s.rest = 0, 0
 }
 
-func (m *Machine) loadPiece(key string, value []byte) error {
+func (t *variableTable) loadPiece(key string, value []byte) error {
 	id, numbered, _ := VariableOf(key)
 	if !numbered || len(key) != len(pieceKey(id, 0)) {
 		return errKey
 	}
-	v := m.variable(id)
+	v := t.get(id)
 	v.staged = append(v.staged, value)
 	v.pieces.loaded(binary.BigEndian.Uint64([]byte(key[len(key)-8:])), value)
 	return nil
 }
 
 // dropPieces has all that is staged fetched again.
-func (m *Machine) dropPieces(v *variable) {
+func (t *variableTable) dropPieces(v *variable) {
 	v.early, v.staged = nil, nil
-	m.deletePieces(v)
+	t.deletePieces(v)
 }
 
 // withStaged returns a state, which may be nil, joined with what is staged, if there are pieces among that. It does not
 // change the state.
-func (m *Machine) withStaged(v *variable, state wire.Copyable) wire.Copyable {
+func (t *variableTable) withStaged(v *variable, state wire.Copyable) wire.Copyable {
 	if v.pieces.none() {
 		return state
 	}
-	return m.joinStaged(v, state)
+	return t.joinStaged(v, state)
 }
 
 // joinStaged returns a copy of a state, which may be nil, joined with what is staged.
-func (m *Machine) joinStaged(v *variable, state wire.Copyable) wire.Copyable {
+func (t *variableTable) joinStaged(v *variable, state wire.Copyable) wire.Copyable {
 	sum := v.empty()
 	if state != nil {
 		sum = state.Clone()
@@ -74,8 +74,8 @@ func (m *Machine) joinStaged(v *variable, state wire.Copyable) wire.Copyable {
 			continue
 		}
 		if _, err := sum.Join(delta); err != nil { // a build with another type has stored it
-			m.dropPieces(v)
-			return m.joinStaged(v, state)
+			t.dropPieces(v)
+			return t.joinStaged(v, state)
 		}
 	}
 	return sum

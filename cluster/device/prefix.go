@@ -9,8 +9,17 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// A prefix is a wire.ID whose key is the beginning of others. Silos and peers only name the keys that have it. The device then
-// holds each like a variable that it has read, so fetches, rights and quotas are those of single variables.
+// ranges has the prefixes that the device holds. A prefix is a wire.ID whose key is the beginning of other keys, and its range is the
+// variables with those keys.
+//
+// Silos and peers only name the keys. The device then holds each like a variable that it has read, so fetches, rights and quotas are
+// those of single variables.
+type ranges struct {
+	*env
+	fetcher *fetcher
+
+	all []*prefix
+}
 
 const (
 	// MaxPrefixes bounds the prefixes that a device holds, and MaxPrefix the bytes of each.
@@ -26,11 +35,11 @@ type prefix struct {
 	confirmed int64 `pb:"3,zigzag"`
 	created   bool  `pb:"4"` // no silo has listed it yet
 
-	number  uint64 // of its Follow
-	current bool   // the silo has answered that
-	problem error  // why the silo has not listed it
-	crowded error  // why a key of the list that is coming is not held
-	cramped bool   // the device had no room for some key since its Follow
+	number     uint64 // of its Follow
+	current    bool   // the silo has answered that
+	problem    error  // why the silo has not listed it
+	whyNoRoom  error  // why a key of the list that is coming is not held
+	lackedRoom bool   // the device had no room for some key since its Follow
 }
 
 // Under says whether a variable has a prefix.
@@ -38,174 +47,32 @@ func Under(id, prefix wire.ID) bool {
 	return id.Kind() == prefix.Kind() && strings.HasPrefix(id.Key(), prefix.Key())
 }
 
-func (m *Machine) prefix(id wire.ID) *prefix {
-	for _, p := range m.prefixes {
-		if p.id == id {
-			return p
-		}
-	}
-	return nil
-}
-
-// covering returns the prefix of a variable that was confirmed last; nil if it has none.
-func (m *Machine) covering(id wire.ID) (best *prefix) {
-	for _, p := range m.prefixes {
-		if Under(id, p.id) && (best == nil || p.confirmed > best.confirmed) {
-			best = p
-		}
-	}
-	return best
-}
-
-// inRange says whether the device has asked for all keys of some prefix of a variable.
-func (m *Machine) inRange(id wire.ID) bool {
-	p := m.covering(id)
-	return p != nil && p.confirmed != 0
-}
-
-// pinned says whether a variable has to stay for a removal to be finished, or because a range would show it as empty.
-func (m *Machine) pinned(v *variable) bool {
-	if m.friends != nil && m.friends.owesRemoval(v) {
-		return true
-	}
-	return v.asked && m.covering(v.id) != nil && (!v.complete || len(v.log)+v.ofFriends > 0 || !vacant(v.baseState()))
-}
-
-func prefixKey(id wire.ID) string { return string(rangePrefix) + headerKey(id)[1:] }
-
-func (m *Machine) storePrefix(p *prefix) {
-	m.store(prefixKey(p.id), putPrefix(nil, p))
-	m.out.Moved = true
-}
-
-func (m *Machine) loadPrefix(value []byte) error {
-	p := &prefix{}
-	m.prefixes = append(m.prefixes, p)
-	return takePrefix(value, p)
-}
-
-// doubtPrefixes notes that the device may lack keys of each.
-func (m *Machine) doubtPrefixes() {
-	for _, p := range m.prefixes {
-		*p = prefix{id: p.id}
-		m.storePrefix(p)
-	}
-}
-
 // HoldPrefix has the device hold all variables with a prefix that it may read, until ReleasePrefix. isNew says that there are none
 // yet, so that no silo has to list them first.
 func (m *Machine) HoldPrefix(id wire.ID, isNew bool) error {
-	p := m.prefix(id)
-	switch {
-	case m.lattice(id) == nil:
-		return errNoKind{}
-	case p == nil && (len(m.prefixes) >= MaxPrefixes || len(id.Key()) > MaxPrefix):
-		return fmt.Errorf("%w: a device may hold %d prefixes of %d bytes", wire.ErrTooLarge, MaxPrefixes, MaxPrefix)
-	case p == nil:
-		p = &prefix{id: id}
-		m.prefixes = append(m.prefixes, p)
-		m.follow(p)
-		m.tellPeers(Follow{id, 1})
-	case p.problem != nil:
-		m.follow(p)
+	added, err := m.ranges.hold(id, isNew)
+	if err != nil {
+		return err
 	}
-	if isNew && p.confirmed == 0 {
-		p.confirmed, p.created, p.problem = m.Now(), true, nil
+	if added {
+		m.peers.sendFollow(Follow{id, 1})
 	}
-	m.storePrefix(p)
-	for _, v := range m.those(func(v *variable) bool { return len(v.log) > 0 && Under(v.id, id) }) {
-		m.appear(v)
+	for _, v := range m.vars.matching(func(v *variable) bool { return len(v.log) > 0 && Under(v.id, id) }) {
+		m.holds.holdIfInRange(v)
 	}
 	return nil
 }
 
 // ReleasePrefix ends HoldPrefix. It releases the variables that neither Hold nor another prefix keeps.
 func (m *Machine) ReleasePrefix(id wire.ID) {
-	i := slices.Index(m.prefixes, m.prefix(id))
-	if i < 0 {
+	if !m.ranges.release(id) {
 		return
 	}
-	m.prefixes, m.out.Moved = slices.Delete(m.prefixes, i, i+1), true
-	m.store(prefixKey(id), nil)
-	if m.tellPeers(Follow{Prefix: id}); m.silo != nil {
-		m.send(Silo, Message{Follows: []Follow{{Prefix: id}}})
+	if m.peers.sendFollow(Follow{Prefix: id}); m.silo.online() {
+		m.out.send(Silo, Message{Follows: []Follow{{Prefix: id}}})
 	}
-	for _, v := range m.those(func(v *variable) bool { return v.reason == byRead && Under(v.id, id) }) {
-		m.Release(v.id)
-	}
-}
-
-func (m *Machine) tellPeers(f Follow) {
-	for _, p := range m.peers {
-		m.send(p.id, Message{Follows: []Follow{f}})
-	}
-}
-
-// follow asks the silo for the keys of a prefix.
-func (m *Machine) follow(p *prefix) {
-	switch {
-	case m.silo == nil:
-	case m.lattice(p.id) == nil:
-		p.current = true
-	case m.silo.can&CanFollow == 0:
-		p.current, p.problem = true, because("the silo lists no prefixes. Upgrade it", wire.ErrUnsupported)
-	default:
-		m.fetches++
-		p.number, p.current, p.problem, p.crowded, p.cramped = m.fetches, false, nil, nil, false
-		m.send(Silo, Message{Follows: []Follow{{p.id, p.number}}})
-	}
-}
-
-// followWithRoom asks again for the prefixes whose keys did not fit, if one more fits now.
-func (m *Machine) followWithRoom() {
-	for _, p := range m.prefixes {
-		if p.cramped && p.current && (!m.holdsTheMost() || m.makePlace()) {
-			m.follow(p)
-		}
-	}
-}
-
-// listed takes keys that a silo or a peer has named.
-func (m *Machine) listed(l *Listed, bySilo bool) {
-	p := m.prefix(l.Prefix)
-	if p == nil || bySilo && l.Number != p.number {
-		return
-	}
-	if bySilo && l.Again {
-		m.follow(p)
-	}
-	for i := 0; i < len(l.Keys) && p.crowded == nil; i++ {
-		id := wire.NewID(p.id.Kind(), l.Keys[i])
-		switch v := m.variables[id]; {
-		case v != nil && v.created && bySilo: // the right to read it has come
-			m.silo.answeredAt = m.fetches
-			m.wantFetch(v)
-		case Under(id, p.id) && (bySilo || v == nil || !v.barred):
-			p.crowded = m.Borrow(id)
-		}
-	}
-	ends := bySilo && l.Ends
-	switch {
-	case p.crowded != nil:
-		p.confirmed, p.problem, p.cramped = 0, p.crowded, true
-	case !ends:
-		return
-	case l.Denied && p.created: // the right may come with a change that waits here
-		if p.number <= m.silo.answeredAt { // a hand-in has overtaken the list
-			m.follow(p)
-			return
-		}
-	case l.Denied:
-		p.confirmed, p.problem = 0, because(l.Reason, wire.ErrDenied)
-	case l.TooMany:
-		p.confirmed, p.problem = 0, because("too many keys have the prefix. Use a longer one", wire.ErrTooLarge)
-	case l.Reason != "":
-		p.problem = because(l.Reason, ErrNotHeld)
-	default:
-		p.confirmed, p.created, p.problem = m.Now(), false, nil
-	}
-	if m.storePrefix(p); ends {
-		p.current, p.crowded = true, nil
+	for _, v := range m.vars.matching(func(v *variable) bool { return v.reason == byRead && Under(v.id, id) }) {
+		m.holds.release(v.id)
 	}
 }
 
@@ -213,20 +80,20 @@ func (m *Machine) listed(l *Listed, bySilo bool) {
 // error is an ErrNotHeld, a wire.ErrDenied, a wire.ErrTooLarge or a wire.ErrUnsupported. With all, it is an error too if a key
 // that was named has no copy. That always holds for a key which may have a part of a group that is shown.
 func (m *Machine) Keys(id wire.ID, all bool) (keys []string, coming bool, err error) {
-	p := m.prefix(id)
+	p := m.ranges.find(id)
 	switch {
 	case p == nil:
 		return nil, false, ErrNotHeld
-	case !m.knowsKeys(p) && p.problem != nil:
+	case !m.ranges.knowsKeys(p) && p.problem != nil:
 		return nil, false, p.problem
-	case !m.knowsKeys(p):
-		return nil, m.silo != nil, ErrNotHeld
+	case !m.ranges.knowsKeys(p):
+		return nil, m.silo.online(), ErrNotHeld
 	}
-	for _, v := range m.those(func(v *variable) bool { return v.asked && Under(v.id, id) }) {
-		if missing := m.unreadable(v); missing == nil && !m.view(v).Empty() {
+	for _, v := range m.vars.matching(func(v *variable) bool { return v.asked && Under(v.id, id) }) {
+		if missing := m.display.unreadable(v); missing == nil && !m.display.view(v).Empty() {
 			keys = append(keys, v.id.Key())
 		} else if missing != nil && (all || m.mayHidePart(v)) {
-			err, coming = missing, coming || m.silo != nil && m.whyMissing(v) == "" && v.broken == nil
+			err, coming = missing, coming || m.silo.online() && m.cuts.whyMissing(v) == "" && v.broken == nil
 		}
 	}
 	return keys, coming, err
@@ -237,15 +104,10 @@ func (m *Machine) mayHidePart(v *variable) bool {
 	return m.meta.grouped != "" && !v.newKey || slices.ContainsFunc(v.log, func(e *entry) bool { return e.Grouped() && !e.hidden })
 }
 
-func (m *Machine) knowsKeys(p *prefix) bool {
-	follows := m.silo != nil && p.current && p.problem == nil
-	return p.confirmed != 0 && (follows || !m.tooOld(p.confirmed))
-}
-
 // Listing says whether the silo has yet to answer for a prefix, and returns the variables that prefixes have brought. lacking is
 // a prefix whose family the silo's build does not declare, or zero.
 func (m *Machine) Listing() (waits bool, ids []wire.ID, lacking wire.ID) {
-	for _, p := range m.prefixes {
+	for _, p := range m.ranges.all {
 		switch passing := errors.Is(p.problem, ErrNotHeld); {
 		case passing && p.lacking():
 			lacking = p.id
@@ -253,57 +115,167 @@ func (m *Machine) Listing() (waits bool, ids []wire.ID, lacking wire.ID) {
 			return true, nil, lacking
 		}
 	}
-	for _, v := range m.those(m.pinned) {
+	for _, v := range m.vars.matching(m.holds.pinned) {
 		ids = append(ids, v.id)
 	}
 	return false, ids, lacking
 }
 
-// lacking says that its problem is a family which the silo's build does not declare.
-func (p *prefix) lacking() bool {
-	return strings.Contains(p.problem.Error(), wire.ErrNoSuchKind.Error())
-}
-
-// takeFollow notes which keys a peer wants to hear of, and names those that the device has.
-func (m *Machine) takeFollow(p *peer, f Follow) {
-	others := p.prefixes[:0] // smaller in a browser than slices.DeleteFunc
-	for _, id := range p.prefixes {
-		if id != f.Prefix {
-			others = append(others, id)
+// find returns nil unless the device holds the prefix.
+func (rs *ranges) find(id wire.ID) *prefix {
+	for _, p := range rs.all {
+		if p.id == id {
+			return p
 		}
 	}
-	p.prefixes = others
-	if f.Number == 0 || len(p.prefixes) >= MaxPrefixes {
-		return
+	return nil
+}
+
+// covering returns the prefix of a variable that was confirmed last; nil if it has none.
+func (rs *ranges) covering(id wire.ID) (best *prefix) {
+	for _, p := range rs.all {
+		if Under(id, p.id) && (best == nil || p.confirmed > best.confirmed) {
+			best = p
+		}
 	}
-	p.prefixes = append(p.prefixes, f.Prefix)
-	for _, v := range m.those(func(v *variable) bool { return Under(v.id, f.Prefix) }) {
-		m.tellKey(p, v)
+	return best
+}
+
+// includes says whether the device has asked for all keys of some prefix of a variable.
+func (rs *ranges) includes(id wire.ID) bool {
+	p := rs.covering(id)
+	return p != nil && p.confirmed != 0
+}
+
+// knowsKeys says whether the device may rely on having all keys of a prefix.
+func (rs *ranges) knowsKeys(p *prefix) bool {
+	follows := rs.silo.online() && p.current && p.problem == nil
+	return p.confirmed != 0 && (follows || !rs.clock.tooOld(p.confirmed))
+}
+
+// hold holds a prefix, and says whether it did not before. isNew is that of [Machine.HoldPrefix].
+func (rs *ranges) hold(id wire.ID, isNew bool) (added bool, err error) {
+	p := rs.find(id)
+	switch {
+	case rs.vars.lattice(id) == nil:
+		return false, errNoKind{}
+	case p == nil && (len(rs.all) >= MaxPrefixes || len(id.Key()) > MaxPrefix):
+		return false, fmt.Errorf("%w: a device may hold %d prefixes of %d bytes", wire.ErrTooLarge, MaxPrefixes, MaxPrefix)
+	case p == nil:
+		p, added = &prefix{id: id}, true
+		rs.all = append(rs.all, p)
+		rs.follow(p)
+	case p.problem != nil:
+		rs.follow(p)
+	}
+	if isNew && p.confirmed == 0 {
+		p.confirmed, p.created, p.problem = rs.clock.now(), true, nil
+	}
+	rs.store(p)
+	return added, nil
+}
+
+// release deletes a prefix, and says whether the device has held it.
+func (rs *ranges) release(id wire.ID) bool {
+	i := slices.Index(rs.all, rs.find(id))
+	if i < 0 {
+		return false
+	}
+	rs.all = slices.Delete(rs.all, i, i+1)
+	rs.out.store(prefixKey(id), nil)
+	rs.out.wake()
+	return true
+}
+
+func prefixKey(id wire.ID) string { return string(rangePrefix) + headerKey(id)[1:] }
+
+func (rs *ranges) store(p *prefix) {
+	rs.out.store(prefixKey(p.id), putPrefix(nil, p))
+	rs.out.wake()
+}
+
+func (rs *ranges) load(value []byte) error {
+	p := &prefix{}
+	rs.all = append(rs.all, p)
+	return takePrefix(value, p)
+}
+
+// doubtAll notes that the device may lack keys of each prefix.
+func (rs *ranges) doubtAll() {
+	for _, p := range rs.all {
+		*p = prefix{id: p.id}
+		rs.store(p)
 	}
 }
 
-func (m *Machine) tellKeys() {
-	if !PeersLinked {
-		return
+// follow asks the silo for the keys of a prefix.
+func (rs *ranges) follow(p *prefix) {
+	switch {
+	case !rs.silo.online():
+	case rs.vars.lattice(p.id) == nil:
+		p.current = true
+	case rs.silo.can&CanFollow == 0:
+		p.current, p.problem = true, because("the silo lists no prefixes. Upgrade it", wire.ErrUnsupported)
+	default:
+		p.number, p.current, p.problem, p.whyNoRoom, p.lackedRoom = rs.fetcher.nextNumber(), false, nil, nil, false
+		rs.out.send(Silo, Message{Follows: []Follow{{p.id, p.number}}})
 	}
-	for _, p := range m.peers {
-		for _, v := range m.sorted() {
-			m.tellKey(p, v)
+}
+
+// followWithRoom asks again for the prefixes whose keys did not fit, if findRoom says that one more fits now.
+func (rs *ranges) followWithRoom(findRoom func() bool) {
+	for _, p := range rs.all {
+		if p.lackedRoom && p.current && findRoom() {
+			rs.follow(p)
 		}
 	}
 }
 
-// matters says whether a peer must not take a key of a range for new. One that reads as empty may have the removals of a group.
-func (m *Machine) matters(p *peer, v *variable) bool {
-	return !vacant(v.baseState()) || !isEmpty(v) && m.meta.grouped.Has(v.id) && !p.released[v.id]
-}
-
-// tellKey names a variable to a peer that holds one of its prefixes, and has not asked for it.
-func (m *Machine) tellKey(p *peer, v *variable) {
-	for _, prefix := range p.prefixes {
-		if Under(v.id, prefix) && p.wants[v.id] == nil && m.unreadable(v) == nil && m.matters(p, v) {
-			m.send(p.id, Message{Listed: &Listed{Prefix: prefix, Keys: []string{v.id.Key()}}})
+// listed takes keys that a silo or a peer has named. It has borrow hold each.
+func (rs *ranges) listed(l *Listed, bySilo bool, borrow func(wire.ID) error) {
+	p := rs.find(l.Prefix)
+	if p == nil || bySilo && l.Number != p.number {
+		return
+	}
+	if bySilo && l.Again {
+		rs.follow(p)
+	}
+	for i := 0; i < len(l.Keys) && p.whyNoRoom == nil; i++ {
+		id := wire.NewID(p.id.Kind(), l.Keys[i])
+		switch v := rs.vars.byID[id]; {
+		case v != nil && v.created && bySilo: // the right to read it has come
+			rs.fetcher.noteRight()
+			rs.fetcher.enqueue(v)
+		case Under(id, p.id) && (bySilo || v == nil || !v.barred):
+			p.whyNoRoom = borrow(id)
+		}
+	}
+	ends := bySilo && l.Ends
+	switch {
+	case p.whyNoRoom != nil:
+		p.confirmed, p.problem, p.lackedRoom = 0, p.whyNoRoom, true
+	case !ends:
+		return
+	case l.Denied && p.created: // the right may come with a change that waits here
+		if p.number <= rs.fetcher.answeredAt { // a hand-in has overtaken the list
+			rs.follow(p)
 			return
 		}
+	case l.Denied:
+		p.confirmed, p.problem = 0, because(l.Reason, wire.ErrDenied)
+	case l.TooMany:
+		p.confirmed, p.problem = 0, because("too many keys have the prefix. Use a longer one", wire.ErrTooLarge)
+	case l.Reason != "":
+		p.problem = because(l.Reason, ErrNotHeld)
+	default:
+		p.confirmed, p.created, p.problem = rs.clock.now(), false, nil
 	}
+	if rs.store(p); ends {
+		p.current, p.whyNoRoom = true, nil
+	}
+}
+
+// lacking says that the problem of a prefix is a family which the silo's build does not declare.
+func (p *prefix) lacking() bool {
+	return strings.Contains(p.problem.Error(), wire.ErrNoSuchKind.Error())
 }

@@ -23,7 +23,7 @@ func alone(s *subject) (*world, *simDevice) {
 
 // do has a device make and store a change, if the action is one. The oracle does not know it.
 func (w *world) do(d *simDevice, a action) {
-	op := w.subject.operation(d.view(d.variable(w.id)).(*tracedState).inner, a)
+	op := w.subject.operation(d.display.view(d.vars.get(w.id)).(*tracedState).inner, a)
 	if op == nil {
 		return
 	}
@@ -78,7 +78,7 @@ func TestALongLogShrinksWithEachAnswer(t *testing.T) {
 	t.Parallel()
 	w, d := alone(&plain()[3])
 	w.doSome(d, 0, 20)
-	want, v := w.shown(d), d.variables[w.id]
+	want, v := w.shown(d), d.vars.byID[w.id]
 	w.small(d)
 	w.until(func() bool { return d.Count() == 10 })
 	require.Len(t, v.log, 10)
@@ -98,7 +98,7 @@ func TestAnswersOutlastARestart(t *testing.T) {
 	}
 	w.do(d, action{id: 6})
 	want := w.shown(d)
-	for w.denied = 1 << 2; slices.ContainsFunc(d.variables[w.id].log, func(e *entry) bool { return !e.done }); w.restart(d) {
+	for w.denied = 1 << 2; slices.ContainsFunc(d.vars.byID[w.id].log, func(e *entry) bool { return !e.done }); w.restart(d) {
 		w.small(d)
 		d.session.up = d.session.up[:1]
 		w.until(func() bool { return d.answered != d.settled })
@@ -110,7 +110,7 @@ func TestAnswersOutlastARestart(t *testing.T) {
 	w.rest()
 	require.Equal(t, "[1 3 4 5]", w.shown(d).elements)
 	require.EqualValues(t, 1<<2, refusedIDs(d))
-	require.Zero(t, d.bytes)
+	require.Zero(t, d.logs.bytes)
 }
 
 // A hand-in of an earlier session reaches the ledger late, and its delta overtakes the answer to a smaller one.
@@ -121,7 +121,7 @@ func TestWhatComesDuringAHandInStaysStaged(t *testing.T) {
 		w, d := alone(&plain()[3])
 		d.config.faults.lateDeltas = mutations.Switch(broken)
 		w.doSome(d, 0, 10)
-		want, v := w.shown(d), d.variables[w.id]
+		want, v := w.shown(d), d.vars.byID[w.id]
 		late := commit.HandIn{Owner: commit.OwnerOf("p"), Now: w.now}
 		for _, e := range v.log {
 			late.Changes = append(late.Changes, e.Change)
@@ -170,8 +170,8 @@ func TestChangesThatWereNeverSentOutlastTheLedgersMemory(t *testing.T) {
 			w.small(d)
 			w.until(func() bool {
 				d.GiveWay(d.Count() <= waiting-3)
-				d.silo.pace.hurried = 0
-				return d.silo.handing == nil && d.Count() <= waiting-3
+				d.handIns.pace.hurried = 0
+				return d.handIns.handing == nil && d.Count() <= waiting-3
 			})
 		}
 		w.age()
@@ -218,9 +218,9 @@ func TestOldChangesThatArePostponedAreAcceptedLater(t *testing.T) {
 	d.session.handing = nil
 	ok(d.Receive(Silo, Message{Handed: &commit.Handed{Sequences: []commit.Answered{later}}}))
 	for range 12 {
-		d.reopen(false)
-		other := commit.Change{Opening: d.opening, Variable: wire.NewID(w.id.Kind(), "other"), Number: 1, Refusal: commit.CauseDenied}
-		w.apply(commit.EncodeEntry(commit.HandIn{Owner: commit.OwnerOf("p"), Now: w.now, Device: d.opening.Device, Open: d.meta.open, Changes: []commit.Change{other}}))
+		d.openings.reopen(false)
+		other := commit.Change{Opening: d.openings.current, Variable: wire.NewID(w.id.Kind(), "other"), Number: 1, Refusal: commit.CauseDenied}
+		w.apply(commit.EncodeEntry(commit.HandIn{Owner: commit.OwnerOf("p"), Now: w.now, Device: d.openings.current.Device, Open: d.meta.open, Changes: []commit.Change{other}}))
 	}
 	w.rest()
 	require.Empty(t, d.Refused())
@@ -287,7 +287,7 @@ func TestAnyNumberOfOfflineStarts(t *testing.T) {
 		if start%500 == 0 {
 			w.restart(d)
 		} else {
-			d.reopen(false)
+			d.openings.reopen(false)
 		}
 		w.do(d, action{id: maxActions, x: 2, y: 2, how: 1})
 	}
@@ -397,7 +397,7 @@ func TestAFetchGoesOnInTheNextRun(t *testing.T) {
 				d.disk[headerKey(w.id)] = wire.AppendInt(wire.AppendBool(nil, 1, true), 2, w.now)
 			}
 			w.restart(d)
-			require.Equal(t, runs > 0 && !(earlierRelease && runs == 3), len(d.variables[w.id].staged) > 0)
+			require.Equal(t, runs > 0 && !(earlierRelease && runs == 3), len(d.vars.byID[w.id].staged) > 0)
 			require.Equal(t, "[]", w.shown(d).elements)
 			w.small(d)
 			w.hear(d.session)

@@ -13,24 +13,24 @@ import (
 
 // The keys of the store begin with one of these. Numbers in keys have 8 bytes, the most significant first.
 //
-//	a place        a change in a back: StoredChange
+//	a position     a hand-back: StoredChange
 //	b name         a variable that is barred: empty
-//	c place        a change: StoredChange
-//	d place        a refused change that was made again: StoredChange with that and the new one, without their operations
+//	c position     a change: StoredChange
+//	d position     a refused change that was made again: StoredChange with that and the new one, without their operations
 //	f …            see friends.go
 //	k number       changes that were acknowledged: StoredBatch
 //	l number       a leftover: Share and LeftoverEnd
 //	m              Meta
 //	m id           a group that has changes in logs: a Meta of format 2
 //	p name         a prefix that is held: Prefix
-//	r place        a change that was refused: StoredChange
+//	r position     a change that was refused: StoredChange
 //	s name number  a piece of a fetch that the base of the variable lacks
 //	v name         a variable that is asked for: Header
 //	v name number  a delta of its base
 //
 // A name is the kind and the key, each after its length as a varint. The messages are in format_gen.proto.
 const (
-	returningPrefix    = 'a'
+	handBackPrefix     = 'a'
 	barredPrefix       = 'b'
 	changePrefix       = 'c'
 	remadePrefix       = 'd'
@@ -47,7 +47,14 @@ const (
 // Format is the form of the store that this build writes.
 const Format = 1
 
-// meta is what the store remembers of the device and its silos.
+// meta is what the store remembers of the device and its silos. Each field is changed by one part:
+//
+//	openings      open, device, born, openings
+//	clock         offset, contact
+//	history       cluster, principal, maxMessage, pos, marks, former, wentBack, ahead
+//	cuts          cut, reach, grouped
+//	leftoverList  spareFrom
+//	ageing        away
 //
 //pb:options 1=format,write=-,read=checkFormat,type=uint64
 type meta struct {
@@ -74,7 +81,33 @@ type meta struct {
 	cut       uint64 `pb:"19"` // of the bases; see cut.go
 	reach     uint64 `pb:"21"` // see Cut.Reach
 	grouped   Kinds  `pb:"20"`
-	away      uint64 `pb:"22"` // the last place when a long absence ended
+	away      uint64 `pb:"22"` // the last position when a long absence ended
+}
+
+// metaRecord loads and stores the meta.
+type metaRecord struct {
+	meta
+	out *outbox
+}
+
+func (r *metaRecord) store() {
+	stored := r.meta
+	stored.whole = true
+	r.out.store(string(metaPrefix), putMeta(wire.AppendUint(nil, 1, uint64(Format)), &stored))
+}
+
+func (r *metaRecord) load(value []byte) error { return takeMeta(value, &r.meta) }
+
+// owner names the cluster and the principal. Hand-backs and the identity among friends are stored with it: an earlier release does not
+// know those records, and may start over for another user.
+func (r *metaRecord) owner() string { return r.cluster + " " + r.principal }
+
+func checkFormat(_ *meta, f wire.Field) error {
+	format, err := f.Uint()
+	if format > Format {
+		return &NewerStore{format}
+	}
+	return err
 }
 
 // storedBase is which records a base has.
@@ -88,28 +121,18 @@ type storedBase struct {
 // A base is written anew when its deltas take more than it did. Each counts recordCost beside its bytes.
 const leastRest, recordCost = 4 << 10, 64
 
-func (m *Machine) store(key string, value []byte) {
-	m.out.Records = append(m.out.Records, Record{key, value})
+func numberedKey(prefix byte, position uint64) string {
+	return string(binary.BigEndian.AppendUint64([]byte{prefix}, position))
 }
 
-func (m *Machine) storeMeta() {
-	stored := m.meta
-	stored.whole = true
-	m.store(string(metaPrefix), putMeta(wire.AppendUint(nil, 1, uint64(Format)), &stored))
-}
-
-func placeKey(prefix byte, place uint64) string {
-	return string(binary.BigEndian.AppendUint64([]byte{prefix}, place))
-}
-
-func (e *entry) record() Record { return Record{placeKey(changePrefix, e.place), e.encode("")} }
+func (e *entry) record() Record { return Record{numberedKey(changePrefix, e.position), e.encode("")} }
 
 // storedChange is an entry or a refusal in the store.
 type storedChange struct {
 	changes    []commit.Change `pb:"1,put=commit.AppendChanges,add=addChange,type=commit.Change"`
 	own        bool            `pb:"2"`
 	done       bool            `pb:"3"`
-	cluster    string          `pb:"4"` // in a back, the owner
+	cluster    string          `pb:"4"` // of a hand-back, the owner
 	became     uint64          `pb:"6"`
 	answeredAt int64           `pb:"7,zigzag"`
 	ahead      bool            `pb:"8"`
@@ -127,10 +150,6 @@ func (e *entry) encode(owner string) []byte {
 	return putStoredChange(nil, &storedChange{[]commit.Change{c}, e.own, e.done, owner, e.became, e.answeredAt, e.ahead, e.Group, e.hidden, e.rank, e.notBefore})
 }
 
-func (m *Machine) storeRefusal(r *refusal) {
-	m.store(placeKey(refusedPrefix, r.Place), (&entry{Change: r.Change, own: true}).encode(r.cluster))
-}
-
 func headerKey(id wire.ID) string {
 	return string(protowire.AppendString(protowire.AppendString([]byte{variablePrefix}, id.Kind()), id.Key()))
 }
@@ -141,9 +160,9 @@ func deltaKey(id wire.ID, number uint64) string {
 
 //pb:message Header variable 1=complete 2=confirmed,zigzag 3=receipts 4=answered 5=reason 6=used
 //pb:fields 7=resumes,write=.appendHasPieces,name=has_pieces 8=audit.differs 9=created 10=newKey
-func (m *Machine) storeHeader(v *variable) {
+func (t *variableTable) storeHeader(v *variable) {
 	v.stored.confirmed, v.stored.used = v.confirmed, v.used
-	m.store(headerKey(v.id), putHeader([]byte{}, v))
+	t.out.store(headerKey(v.id), putHeader([]byte{}, v))
 }
 
 func (v *variable) appendHasPieces(b []byte, n protowire.Number) []byte {
@@ -151,10 +170,10 @@ func (v *variable) appendHasPieces(b []byte, n protowire.Number) []byte {
 }
 
 // storeBase stores a novelty of the base. That costs its size, averaged over many.
-func (m *Machine) storeBase(v *variable, novelty []byte) {
+func (t *variableTable) storeBase(v *variable, novelty []byte) {
 	s := &v.stored
 	if s.rest += len(novelty) + recordCost; s.rest > s.whole+leastRest {
-		m.deleteBase(v)
+		t.deleteBase(v)
 		novelty = v.base.State()
 		s.whole = len(novelty)
 	}
@@ -167,7 +186,7 @@ func (m *Machine) storeBase(v *variable, novelty []byte) {
 		if i != spacers {
 			value = append([]byte{}, v.empty().State()...)
 		}
-		m.store(deltaKey(v.id, s.next), value)
+		t.out.store(deltaKey(v.id, s.next), value)
 		s.next++
 	}
 }
@@ -176,10 +195,10 @@ func (m *Machine) storeBase(v *variable, novelty []byte) {
 // between that many empty deltas on each side. Otherwise each write of a header would copy it.
 const largeRecord, leafRecords = 64 << 10, 4
 
-func (m *Machine) deleteBase(v *variable) {
+func (t *variableTable) deleteBase(v *variable) {
 	s := &v.stored
 	for ; s.first < s.next; s.first++ {
-		m.store(deltaKey(v.id, s.first), nil)
+		t.out.store(deltaKey(v.id, s.first), nil)
 	}
 	s.whole, s.rest = 0, 0
 }
@@ -198,25 +217,25 @@ func (m *Machine) Load(key string, value []byte) (err error) {
 	}
 	switch key[0] {
 	case barredPrefix:
-		if id, _, ok := VariableOf(string(variablePrefix) + key[1:]); ok && m.lattice(id) != nil {
-			m.variable(id).barred = true
+		if id, _, ok := VariableOf(string(variablePrefix) + key[1:]); ok && m.vars.lattice(id) != nil {
+			m.vars.get(id).barred = true
 		}
-	case returningPrefix, changePrefix, refusedPrefix, remadePrefix:
+	case handBackPrefix, changePrefix, refusedPrefix, remadePrefix:
 		err = m.loadChange(key, value)
 	case acknowledgedPrefix:
-		err = m.loadBatch(key, value)
+		err = m.kept.load(key, value)
 	case friendsPrefix:
 		err = m.loadOfFriends(key, value)
 	case leftoverPrefix:
-		err = m.loadLeftover(key, value)
+		err = m.leftovers.load(key, value)
 	case metaPrefix:
 		if len(key) == 1 {
-			err = m.loadMeta(value)
+			err = m.meta.load(value)
 		}
 	case rangePrefix:
-		err = m.loadPrefix(value)
+		err = m.ranges.load(value)
 	case piecePrefix:
-		err = m.loadPiece(key, value)
+		err = m.vars.loadPiece(key, value)
 	case variablePrefix:
 		err = m.loadVariable([]byte(key[1:]), value)
 	}
@@ -239,36 +258,19 @@ func (m *Machine) loadChange(key string, value []byte) error {
 		return errKey
 	}
 	one[0].Group = s.group
-	place := binary.BigEndian.Uint64([]byte(key[1:]))
-	switch m.last = max(m.last, place); key[0] {
-	case returningPrefix:
-		m.returnsTo = s.cluster
-		m.putBack(m.variable(one[0].Variable), &entry{Change: one[0], place: place, rank: s.rank, own: s.own, done: s.done, ahead: s.ahead, became: s.became, answeredAt: s.answeredAt, notBefore: s.notBefore})
+	position := binary.BigEndian.Uint64([]byte(key[1:]))
+	m.logs.notePosition(position)
+	switch key[0] {
+	case handBackPrefix:
+		m.handBack.load(&entry{Change: one[0], position: position, rank: s.rank, own: s.own, done: s.done, ahead: s.ahead, became: s.became, answeredAt: s.answeredAt, notBefore: s.notBefore}, s.cluster)
 	case refusedPrefix:
-		m.refused.add(&refusal{Refused: Refused{place, one[0]}, cluster: s.cluster})
+		m.refused.add(&refusal{Refused: Refused{position, one[0]}, cluster: s.cluster})
 	case remadePrefix:
-		m.refused.noteRemade(place, one[0], one[len(one)-1])
+		m.refused.noteRemade(position, one[0], one[len(one)-1])
 	default:
-		e := &entry{Change: one[0], place: place, rank: s.rank, own: s.own, exposed: true, hidden: s.hidden, done: s.done, ahead: s.ahead, notBefore: s.notBefore}
-		v := m.variable(e.Variable)
-		flushed := v.after(v.flushed) == len(v.log)
-		m.log(v, e)
-		if m.countApplied(e); e.applied && flushed {
-			v.flushed = e.turn
-		}
-		m.bytes += e.Size() - len(e.Reason)
+		m.logs.load(&entry{Change: one[0], position: position, rank: s.rank, own: s.own, exposed: true, hidden: s.hidden, done: s.done, ahead: s.ahead, notBefore: s.notBefore})
 	}
 	return nil
-}
-
-func (m *Machine) loadMeta(value []byte) error { return takeMeta(value, &m.meta) }
-
-func checkFormat(_ *meta, f wire.Field) error {
-	format, err := f.Uint()
-	if format > Format {
-		return &NewerStore{format}
-	}
-	return err
 }
 
 // loadVariable takes the header of a variable, or a delta of its base. A base that is not of its type is deleted: silos have it.
@@ -279,20 +281,20 @@ func (m *Machine) loadVariable(name, value []byte) error {
 		return errKey
 	}
 	id, number := wire.NewID(kind, key), name[n+k:]
-	v := m.variable(id)
+	v := m.vars.get(id)
 	if v.lattice == nil {
 		v.keep(number, value)
 		return nil
 	}
 	if len(number) == 0 {
 		err := v.loadHeader(value)
-		m.uses = max(m.uses, v.used)
+		m.holds.noteLoaded(v)
 		return err
 	}
 	v.stored.loaded(binary.BigEndian.Uint64(number), value)
 	if _, err := v.baseState().Join(value); err != nil {
-		m.dropBase(v)
-		m.storeHeader(v)
+		m.bases.drop(v)
+		m.vars.storeHeader(v)
 	}
 	return nil
 }

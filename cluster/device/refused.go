@@ -1,6 +1,7 @@
 package device
 
 import (
+	"fmt"
 	"slices"
 	"sort"
 
@@ -15,132 +16,193 @@ type Refused struct {
 	commit.Change
 }
 
-// Is says whether two are the same. A place may be used again after a restart, and by another store.
+// Is says whether two are the same. A Place may be used again after a restart, and by another store.
 func (r Refused) Is(other Refused) bool {
 	return r.Place == other.Place && r.Sequence() == other.Sequence() && r.Number == other.Number
 }
 
-// refusals are the changes that wait for the application. None is dropped.
+// refusals keeps the refused changes of this store until the application dismisses them, or makes them again. None is dropped.
 type refusals struct {
-	all   map[uint64]*refusal
+	*env
+
+	all   map[uint64]*refusal // by position
 	bytes int
-	// remade has the dots of those that were made again, for others that have observed them. places are those of its records.
-	remade map[wire.ID]names
-	places []uint64
+	// remade has the new dots of the changes that were made again, for other refused changes that have observed the old ones.
+	// positions are those of its records.
+	remade    map[wire.ID]names
+	positions []uint64
 }
 
 type refusal struct {
 	Refused
 	cluster  string // in which it was made, if the store has started over since
-	remaking bool   // a draft takes its place
+	remaking bool   // a draft replaces it
 }
 
-func (r *refusals) add(one *refusal) {
-	r.all[one.Place] = one
-	r.bytes += one.Size()
+func (rs *refusals) add(one *refusal) {
+	rs.all[one.Place] = one
+	rs.bytes += one.Size()
 }
 
-// noteRemade notes that a change has taken the place of a refused one.
-func (r *refusals) noteRemade(place uint64, old, again commit.Change) {
-	if r.remade[old.Variable] == nil {
-		r.remade[old.Variable] = names{}
+// refuse tells the application of an entry that has left its log, if this store has made it and it was refused.
+// cluster is that of the refusal.
+func (rs *refusals) refuse(e *entry, cluster string) {
+	if e.Refusal != 0 && e.own {
+		r := &refusal{Refused: Refused{e.position, e.Change}, cluster: cluster}
+		rs.add(r)
+		rs.store(r)
 	}
-	r.remade[old.Variable].add(old.Opening.Name, again.Opening.Name, commit.Fold{After: old.After, Last: old.Last, To: again.After})
-	r.places = append(r.places, place)
 }
 
-func (r *refusals) sorted() []*refusal {
-	all := make([]*refusal, 0, len(r.all))
-	for _, one := range r.all {
+// lose tells the application of a change that the ledger lacks, and that cannot be handed back.
+func (rs *refusals) lose(e *entry) {
+	lost := *e
+	lost.Refusal, lost.Reason = commit.CauseInvalid, ErrLost.Error()
+	rs.refuse(&lost, earlier)
+}
+
+func (rs *refusals) store(r *refusal) {
+	rs.out.store(numberedKey(refusedPrefix, r.Place), (&entry{Change: r.Change, own: true}).encode(r.cluster))
+}
+
+// noteCluster notes in which cluster the refused changes were made, unless they know that already.
+func (rs *refusals) noteCluster(cluster string) {
+	for _, r := range rs.sorted() {
+		if r.cluster == "" {
+			r.cluster = cluster
+			rs.store(r)
+		}
+	}
+}
+
+// checkRoom says why no further change may be made.
+func (rs *refusals) checkRoom() error {
+	if rs.bytes/2 > rs.config.MaxPending {
+		return fmt.Errorf("%w: they take %d bytes, more than twice Config.MaxPending", ErrUndismissed, rs.bytes)
+	}
+	return nil
+}
+
+// noteRemade notes that a change has replaced a refused one.
+func (rs *refusals) noteRemade(position uint64, old, again commit.Change) {
+	if rs.remade[old.Variable] == nil {
+		rs.remade[old.Variable] = names{}
+	}
+	rs.remade[old.Variable].add(old.Opening.Name, again.Opening.Name, commit.Fold{After: old.After, Last: old.Last, To: again.After})
+	rs.positions = append(rs.positions, position)
+}
+
+func (rs *refusals) sorted() []*refusal {
+	all := make([]*refusal, 0, len(rs.all))
+	for _, one := range rs.all {
 		all = append(all, one)
 	}
 	sort.Slice(all, func(i, j int) bool { return all[i].Place < all[j].Place })
 	return all
 }
 
-// Refused returns them, oldest first. The caller must not change them.
+// ofGroup returns the refusals of a group by their index; nil for one that is missing.
+func (rs *refusals) ofGroup(g commit.Group) []*refusal {
+	all := make([]*refusal, min(g.Size, MaxGroup))
+	for _, one := range rs.all {
+		if one.Group.ID == g.ID && int(one.Group.Index) < len(all) {
+			all[one.Group.Index] = one
+		}
+	}
+	return all
+}
+
+// Refused returns the refused changes, oldest first. The caller must not change them.
 func (m *Machine) Refused() (all []Refused) {
 	for _, r := range m.refused.sorted() {
-		if m.groups[r.Group.ID] == nil { // the changes of a group come together
+		if m.groups.byID[r.Group.ID] == nil { // the changes of a group come together
 			all = append(all, r.Refused)
 		}
 	}
 	return all
 }
 
-// CountRefused returns how many they are.
+// CountRefused returns how many changes Refused would return.
 func (m *Machine) CountRefused() int {
-	if len(m.groups) > 0 {
+	if len(m.groups.byID) > 0 {
 		return len(m.Refused())
 	}
 	return len(m.refused.all)
 }
 
-// Dismiss forgets those of which gone says so.
-func (m *Machine) Dismiss(gone func(Refused) bool) {
-	var places []uint64
-	for place, r := range m.refused.all {
+// Dismiss forgets the refused changes for which gone says true.
+func (m *Machine) Dismiss(gone func(Refused) bool) { m.refused.dismissAll(gone) }
+
+// dismissAll is [Machine.Dismiss].
+func (rs *refusals) dismissAll(gone func(Refused) bool) {
+	var positions []uint64
+	for position, r := range rs.all {
 		if gone(r.Refused) {
-			places = append(places, place)
+			positions = append(positions, position)
 		}
 	}
-	sort.Slice(places, func(i, j int) bool { return places[i] < places[j] }) // smaller in a browser than slices.Sort
-	for _, place := range places {
-		m.dismiss(place)
+	sort.Slice(positions, func(i, j int) bool { return positions[i] < positions[j] }) // smaller in a browser than slices.Sort
+	for _, position := range positions {
+		rs.dismiss(position)
 	}
 }
 
-func (m *Machine) dismiss(place uint64) {
-	all := &m.refused
-	if r := all.all[place]; r != nil {
-		all.bytes -= r.Size()
-		delete(all.all, place)
+func (rs *refusals) dismissGroup(g commit.Group) {
+	rs.dismissAll(func(r Refused) bool { return r.Group.ID == g.ID })
+}
+
+func (rs *refusals) dismiss(position uint64) {
+	if r := rs.all[position]; r != nil {
+		rs.bytes -= r.Size()
+		delete(rs.all, position)
 	}
-	m.store(placeKey(refusedPrefix, place), nil)
-	if m.out.Moved = true; len(all.all) > 0 {
+	rs.out.store(numberedKey(refusedPrefix, position), nil)
+	rs.out.wake()
+	if len(rs.all) > 0 {
 		return
 	}
-	for _, place := range all.places {
-		m.store(placeKey(remadePrefix, place), nil)
+	for _, position := range rs.positions {
+		rs.out.store(numberedKey(remadePrefix, position), nil)
 	}
-	all.places = nil
-	clear(all.remade)
+	rs.positions = nil
+	clear(rs.remade)
 }
 
 // Undelivered returns the state that a refused change makes of an empty one; nil if this build cannot tell.
 func (m *Machine) Undelivered(r Refused) wire.Object {
-	v := &variable{id: r.Variable, lattice: m.lattice(r.Variable)}
+	v := &variable{id: r.Variable, lattice: m.vars.lattice(r.Variable)}
 	if v.lattice == nil {
 		return nil
 	}
 	v.log = []*entry{{Change: r.Change}}
-	return m.apart(v)
+	return m.display.cached(v)
 }
 
 // Removes says whether a refused change depends on what its maker has seen, as a removal does.
 func (m *Machine) Removes(r Refused) bool {
-	l := m.lattice(r.Variable)
+	l := m.vars.lattice(r.Variable)
 	return l != nil && !l.Blind(r.Op)
 }
 
-// Remake is Make of a refused change, or of its whole group. The host writes all records together, and they count as one for Stored and NotStored. They
-// replace the refusal by the new change. There are none if it changes nothing now, and the refusal is gone then too.
+// Remake is Make of a refused change, or of its whole group. The host writes all records together, and they count as one for Stored
+// and NotStored. They replace the refusal by the new change. There are none if the change has no effect now, and the refusal is gone
+// then too.
 //
 // Errors: those of Make, ErrDismissed, ErrPartOfGroup and ErrOtherCluster.
 func (m *Machine) Remake(refused Refused) ([]Record, error) {
-	place := refused.Place
-	r := m.refused.all[place]
+	position := refused.Place
+	r := m.refused.all[position]
 	if r == nil || r.remaking || !r.Is(refused) {
 		return nil, ErrDismissed
 	}
 	if r.Grouped() {
 		return m.remakeGroup(r.Group)
 	}
-	v, err := m.known(r.Variable)
+	v, err := m.vars.declared(r.Variable)
 	if err != nil {
 		return nil, err
 	}
-	defer m.tidy(v)
+	defer m.vars.forgetIfUnused(v)
 	op, err := m.operationOf(v, r, nil)
 	if err != nil {
 		return nil, err
@@ -148,7 +210,7 @@ func (m *Machine) Remake(refused Refused) ([]Record, error) {
 	e, err := m.draft(v, op)
 	if e == nil {
 		if err == nil {
-			m.dismiss(place)
+			m.refused.dismiss(position)
 		}
 		return nil, err
 	}
@@ -157,17 +219,17 @@ func (m *Machine) Remake(refused Refused) ([]Record, error) {
 
 // deletions are the records that end a refusal. A full disk may still have its change.
 func (r *refusal) deletions() []Record {
-	return []Record{{Key: placeKey(refusedPrefix, r.Place)}, {Key: placeKey(changePrefix, r.Place)}}
+	return []Record{{Key: numberedKey(refusedPrefix, r.Place)}, {Key: numberedKey(changePrefix, r.Place)}}
 }
 
-// replace has a draft take the place of a refusal. It returns the record of their dots, if they have any.
+// replace has a draft replace a refusal. It returns the record of their dots, if they have any.
 func (e *entry) replace(r *refusal) []Record {
 	if r.remaking, e.remakes = true, r; r.Last == r.After {
 		return nil
 	}
 	both := []commit.Change{r.Change, e.Change}
 	both[0].Op, both[0].Reason, both[1].Op = nil, "", nil
-	return []Record{{placeKey(remadePrefix, r.Place), commit.AppendChanges(nil, 1, both)}}
+	return []Record{{numberedKey(remadePrefix, r.Place), commit.AppendChanges(nil, 1, both)}}
 }
 
 // operationOf returns the operation of a refused change, which observes the same as before under the names that it has now.
@@ -176,7 +238,7 @@ func (m *Machine) operationOf(v *variable, r *refusal, ofGroup names) ([]byte, e
 	var applied names
 	strange := false // the ledger of a restored cluster gives the same dots to other elements
 	op, err := v.renamed(r.Op, func(observed crdt.Run, each func(crdt.Run)) {
-		if strange = strange || r.cluster != "" && m.strange(observed.Actor, r.cluster != m.meta.cluster); applied == nil {
+		if strange = strange || r.cluster != "" && m.history.mayDiffer(observed.Actor, r.cluster != m.meta.cluster); applied == nil {
 			applied = namesBy(v.receipts)
 		}
 		m.refused.remade[v.id].of(observed, func(run crdt.Run) {
@@ -192,13 +254,13 @@ func (m *Machine) operationOf(v *variable, r *refusal, ofGroup names) ([]byte, e
 	return nil, ErrOtherCluster
 }
 
-// remade follows the storing of a change that takes the place of a refused one.
-func (m *Machine) remade(e *entry) {
+// replaced follows the storing of a change that replaces a refused one.
+func (rs *refusals) replaced(e *entry) {
 	r := e.remakes
 	if e.remakes = nil; r.Last > r.After {
-		m.refused.noteRemade(r.Place, r.Change, e.Change)
+		rs.noteRemade(r.Place, r.Change, e.Change)
 	}
-	if m.dismiss(r.Place); e.Grouped() && e.Group.Index == e.Group.Size-1 {
-		m.dismissGroup(r.Group)
+	if rs.dismiss(r.Place); e.Grouped() && e.Group.Index == e.Group.Size-1 {
+		rs.dismissGroup(r.Group)
 	}
 }

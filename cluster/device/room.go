@@ -8,8 +8,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// When the disk is full, the host writes first what frees room. This file says which records that is.
+
 // vital are the prefixes of the records that no silo could replace.
-var vital = []byte{returningPrefix, changePrefix, remadePrefix, leftoverPrefix, metaPrefix, refusedPrefix}
+var vital = []byte{handBackPrefix, changePrefix, remadePrefix, leftoverPrefix, metaPrefix, refusedPrefix}
 
 // MakeRoom splits records that do not fit into the store, at most one of each key. The batch deletes what they delete, and
 // stores no base; it is nil if no change and no variable is deleted. The rest still has to be written later, as one.
@@ -58,8 +60,8 @@ func MakeRoom(records []Record) (batch, rest []Record, incomplete []wire.ID) {
 // StoreHeaders has the true headers of variables written with the rest of MakeRoom.
 func (m *Machine) StoreHeaders(ids []wire.ID) {
 	for _, id := range ids {
-		if m.Asked(id) {
-			m.storeHeader(m.variables[id])
+		if m.vars.asked(id) {
+			m.vars.storeHeader(m.vars.byID[id])
 		}
 	}
 }

@@ -80,11 +80,11 @@ func (w *world) proposeAs(state *tracedState, ideal wire.Object) ([]byte, event)
 }
 
 func (w *world) change(d *simDevice) {
-	v := d.variable(w.id)
+	v := d.vars.get(w.id)
 	if !d.blind && !v.complete {
 		return // it has started over
 	}
-	state := d.view(v).(*tracedState)
+	state := d.display.view(v).(*tracedState)
 	if !w.canTell(v, state) {
 		return
 	}
@@ -192,7 +192,7 @@ func (w *world) check() {
 			w.require(err != nil, "%s shows what it does not hold", d.name)
 			continue
 		}
-		state, v := must(object, err).(*tracedState), d.variables[w.id]
+		state, v := must(object, err).(*tracedState), d.vars.byID[w.id]
 		var logged ids
 		lost := w.denied
 		if w.aged {
@@ -278,7 +278,7 @@ func (w *world) finish() {
 	w.require(w.wrong(final, true) == "", "a replica %s", w.wrong(final, true))
 	var refused ids
 	for _, d := range w.devices {
-		w.require(d.Count() == 0 && d.bytes == 0, "%s still has %d changes of %d bytes", d.name, d.Count(), d.bytes)
+		w.require(d.Count() == 0 && d.logs.bytes == 0, "%s still has %d changes of %d bytes", d.name, d.Count(), d.logs.bytes)
 		w.require(abs(d.Now()-w.now) < 2*sameJump, "the clock of %s stays off", d.name)
 		for _, r := range d.Refused() {
 			id, _ := untrace(r.Op)
@@ -416,7 +416,7 @@ func TestARefusedWriteOfAPeerLeavesWithItsReceipt(t *testing.T) {
 		w.sync(a)
 	}
 	w.denied = 1 << 0
-	late := a.variables[w.id].log[0].Change
+	late := a.vars.byID[w.id].log[0].Change
 	w.rest()
 	require.Equal(t, "[1]", shows())
 
@@ -425,8 +425,8 @@ func TestARefusedWriteOfAPeerLeavesWithItsReceipt(t *testing.T) {
 	require.NoError(t, b.Receive(w.met, Message{Share: &Share{Variable: w.id, Changes: []commit.Change{late}}}))
 	w.part(a, b)
 	require.Equal(t, "[0 1]", shows())
-	v := b.variables[w.id]
-	require.True(t, w.showsRefused(v, b.view(v).(*tracedState)))
+	v := b.vars.byID[w.id]
+	require.True(t, w.showsRefused(v, b.display.view(v).(*tracedState)))
 	require.False(t, w.showsRefused(v, &tracedState{0b11, w.ideal(1 << 0).(wire.Copyable)}), "the oracle excuses nothing else")
 	w.rest()
 	require.Equal(t, "[1]", shows())

@@ -7,13 +7,15 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// Changes travel among peers along one tree for each opening. A log must stay in causal order, so a lazy link cannot leave a
-// change out on trust. Instead the receiver announces, by a Count, what it has got from elsewhere. The sender holds a change
-// back until then, and grafts the link by itself if no Count comes.
+// Changes travel among peers along one tree for each opening; see package tree. A link of the tree is eager: it passes a change on
+// at once. A peer that gets a change twice prunes one link from the tree.
+//
+// A log must stay in causal order, so a pruned link cannot just leave a change out. Instead the receiver announces, by a Count, what
+// it has got from elsewhere. The sender holds a change back until then. If no Count comes, it grafts the link back into the tree.
 
 const (
-	// lazyTicks is how long a change is held back on a lazy link. A Count takes up to one tick.
-	lazyTicks = 3
+	// holdBackTicks is how long a change is held back on a pruned link. A Count takes up to one tick.
+	holdBackTicks = 3
 	// maxRoots is the number of openings whose trees are kept, at least.
 	maxRoots = 256
 )
@@ -30,24 +32,24 @@ type branch struct {
 }
 
 // urgent says whether a change that a peer lacks is to be sent now, with all that it lacks before it.
-func (m *Machine) urgent(p *peer, e *entry) bool {
+func (ps *peerSet) urgent(p *peer, e *entry) bool {
 	if e.due == 0 {
 		return true
 	}
-	t := m.trees.Of(e.Opening.Name)
-	if m.ticks >= e.due && !t.Eager(p.id) {
+	t := ps.trees.Of(e.Opening.Name)
+	if ps.clock.ticks >= e.due && !t.Eager(p.id) {
 		t.Graft(p.id)
 	}
 	return t.Eager(p.id)
 }
 
 // offered returns the part of a log that is offered to a peer now. The rest waits for a Count or a Tick.
-func (m *Machine) offered(p *peer, v *variable) []*entry {
+func (ps *peerSet) offered(p *peer, v *variable) []*entry {
 	first := v.after(p.looked[v.id])
 	weighed, waits := p.weighed[v.id]
 	end := first
 	for i := max(first, v.after(weighed)); i < len(v.log); i++ {
-		if e := v.log[i]; p.lacks(e) && m.urgent(p, e) {
+		if e := v.log[i]; p.lacks(e) && ps.urgent(p, e) {
 			end = i + 1
 		}
 	}
@@ -62,8 +64,8 @@ func (m *Machine) offered(p *peer, v *variable) []*entry {
 	if end > first {
 		p.looked[v.id] = v.log[end-1].turn
 	}
-	if m.config.faults.overtaking.On() {
-		return slices.DeleteFunc(slices.Clone(v.log[first:end]), func(e *entry) bool { return !m.urgent(p, e) })
+	if ps.config.faults.overtaking.On() {
+		return slices.DeleteFunc(slices.Clone(v.log[first:end]), func(e *entry) bool { return !ps.urgent(p, e) })
 	}
 	return v.log[first:end]
 }
@@ -71,8 +73,8 @@ func (m *Machine) offered(p *peer, v *variable) []*entry {
 func (p *peer) lacks(e *entry) bool { return e.Number > p.has[e.Sequence()] }
 
 // arrived notes a change that a peer has sent. A duplicate prunes the link, unless the peer is the parent or the maker.
-func (m *Machine) arrived(p *peer, root crdt.Actor, duplicate bool) {
-	switch t := m.trees.Of(root); {
+func (ps *peerSet) arrived(p *peer, root crdt.Actor, duplicate bool) {
+	switch t := ps.trees.Of(root); {
 	case p.opening == 0:
 	case p.opening == root:
 		t.Adopt(p.id)
@@ -82,8 +84,8 @@ func (m *Machine) arrived(p *peer, root crdt.Actor, duplicate bool) {
 }
 
 // announce tells the peers that hold such changes back that this one is in the log.
-func (m *Machine) announce(from *peer, e *entry) {
-	for _, p := range m.peers {
+func (ps *peerSet) announce(from *peer, e *entry) {
+	for _, p := range ps.all {
 		if p == from || !p.pruned[e.Opening.Name] {
 			continue
 		}
@@ -95,63 +97,63 @@ func (m *Machine) announce(from *peer, e *entry) {
 }
 
 // tendTrees is the part of a Tick that concerns peers.
-func (m *Machine) tendTrees() {
+func (ps *peerSet) tendTrees() {
 	if !PeersLinked {
 		return
 	}
-	for _, p := range m.peers {
+	for _, p := range ps.all {
 		if len(p.prunes) > 0 {
-			m.send(p.id, Message{Prunes: p.prunes})
+			ps.send(p, Message{Prunes: p.prunes})
 		}
-		m.sendCounts(p, p.counts)
+		ps.sendCounts(p, p.counts)
 		p.prunes, p.counts = nil, nil
-		m.offerWaiting(p)
+		ps.offerWaiting(p)
 	}
 }
 
-func (m *Machine) sendCounts(p *peer, counts []Count) {
+func (ps *peerSet) sendCounts(p *peer, counts []Count) {
 	for part := range slices.Chunk(counts, MaxWants) {
-		m.send(p.id, Message{Counts: part})
+		ps.send(p, Message{Counts: part})
 	}
 }
 
 // offerWaiting looks again at what is held back from a peer.
-func (m *Machine) offerWaiting(p *peer) {
+func (ps *peerSet) offerWaiting(p *peer) {
 	waiting := p.waiting
 	p.waiting = nil
 	clear(p.weighed)
 	for _, id := range waiting {
-		if v := m.variables[id]; v != nil {
-			m.offer(p, v)
+		if v := ps.vars.byID[id]; v != nil {
+			ps.offer(p, v)
 		}
 	}
 }
 
 // graftAll has all peers send at once again, because one that may have been a parent has left. They would by themselves, but
 // hidden tabs tick seldom.
-func (m *Machine) graftAll() {
-	for _, p := range m.peers {
+func (ps *peerSet) graftAll() {
+	for _, p := range ps.all {
 		if len(p.pruned) > 0 {
 			clear(p.pruned)
 			p.prunes = nil
-			m.send(p.id, Message{Graft: true})
+			ps.send(p, Message{Graft: true})
 		}
 	}
 }
 
 // takeTrees takes what a message says of trees.
-func (m *Machine) takeTrees(p *peer, message Message) {
-	if message.Greeted && m.config.Trees {
+func (ps *peerSet) takeTrees(p *peer, message Message) {
+	if message.Greeted && ps.config.Trees {
 		p.opening = message.Opening
 	}
 	if p.opening == 0 {
 		return
 	}
 	for _, root := range message.Prunes {
-		m.trees.Of(root).Prune(p.id)
+		ps.trees.Of(root).Prune(p.id)
 	}
 	if message.Graft {
-		m.trees.Forget(p.id)
-		m.offerWaiting(p)
+		ps.trees.Forget(p.id)
+		ps.offerWaiting(p)
 	}
 }

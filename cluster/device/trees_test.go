@@ -102,19 +102,19 @@ func (w mesh) counts() (all []int) {
 func TestAChangeReachesEachPeerOnce(t *testing.T) {
 	w := newMesh(t, mutation{})
 	require.Greater(t, w.write(1, w.devices[0]), 4, "the first floods")
-	w.write(2*lazyTicks, w.devices[0])
-	require.Equal(t, 4, w.write(2*lazyTicks, w.devices[0]))
+	w.write(2*holdBackTicks, w.devices[0])
+	require.Equal(t, 4, w.write(2*holdBackTicks, w.devices[0]))
 	for range 2 {
-		w.write(2*lazyTicks, w.devices...)
+		w.write(2*holdBackTicks, w.devices...)
 	}
-	require.Equal(t, 5*4, w.write(2*lazyTicks, w.devices...))
+	require.Equal(t, 5*4, w.write(2*holdBackTicks, w.devices...))
 	require.Equal(t, slices.Repeat([]int{18}, 5), w.counts())
 	w.finish()
 }
 
 func TestPeersOfAnOlderBuildAreSentAllAtOnce(t *testing.T) {
 	w := newMesh(t, mutation{noTrees: true})
-	first := w.write(2*lazyTicks, w.devices[0])
+	first := w.write(2*holdBackTicks, w.devices[0])
 	require.Greater(t, first, 4)
 	require.Equal(t, first, w.write(0, w.devices[0]))
 }
@@ -126,9 +126,9 @@ func TestTreesAreMended(t *testing.T) {
 			w := newMesh(t, mutation{})
 			a, e := w.devices[0], w.devices[4]
 			for range 2 {
-				w.write(2*lazyTicks, a)
+				w.write(2*holdBackTicks, a)
 			}
-			ticks := lazyTicks
+			ticks := holdBackTicks
 			if noticed {
 				w.part(a, e)
 				w.act(e)
@@ -138,7 +138,7 @@ func TestTreesAreMended(t *testing.T) {
 			w.write(ticks, a)
 			require.Equal(t, slices.Repeat([]int{3}, 5), w.counts())
 			for range 2 {
-				w.write(2*lazyTicks, a)
+				w.write(2*holdBackTicks, a)
 			}
 			require.Equal(t, 4, w.write(0, a))
 			require.Equal(t, slices.Repeat([]int{6}, 5), w.counts())

@@ -6,6 +6,8 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// A store may have variables of kinds that this build lacks. Their changes are handed in, and their bases stay in the store unread.
+
 // Undeclared is what the store has of a variable that this build does not declare.
 type Undeclared struct {
 	Variable wire.ID
@@ -16,12 +18,12 @@ type Undeclared struct {
 // ID returns Variable.
 func (u Undeclared) ID() wire.ID { return u.Variable }
 
-// Undeclared returns all of them, sorted.
+// Undeclared returns the variables that this build does not declare, sorted.
 func (m *Machine) Undeclared() (all []Undeclared) {
-	if m.undeclared == 0 {
+	if m.vars.undeclared == 0 {
 		return nil
 	}
-	for _, v := range m.sorted() {
+	for _, v := range m.vars.sorted() {
 		if v.lattice == nil {
 			all = append(all, Undeclared{v.id, v.stored.whole, len(v.log)})
 		}
@@ -29,8 +31,8 @@ func (m *Machine) Undeclared() (all []Undeclared) {
 	return all
 }
 
-// CountUndeclared returns how many they are.
-func (m *Machine) CountUndeclared() int { return m.undeclared }
+// CountUndeclared returns how many variables Undeclared would return.
+func (m *Machine) CountUndeclared() int { return m.vars.undeclared }
 
 // keep notes a record of a base that this build cannot read. It stays in the store for a build that can.
 func (v *variable) keep(number, value []byte) {
@@ -48,18 +50,18 @@ func (v *variable) keep(number, value []byte) {
 	s.next, s.whole = binary.BigEndian.Uint64(number)+1, s.whole+len(value)
 }
 
-// outdate marks such a base as incomplete, because a change that it lacks has left the store.
-func (m *Machine) outdate(v *variable) {
+// outdateUnread marks a base that this build cannot read as incomplete, because a change that it lacks has left the store.
+func (t *variableTable) outdateUnread(v *variable) {
 	if v.kept {
-		m.store(headerKey(v.id), []byte{})
+		t.out.store(headerKey(v.id), []byte{})
 	}
 }
 
-// discard deletes such a base.
-func (m *Machine) discard(v *variable) {
+// deleteUnread deletes a base that this build cannot read.
+func (t *variableTable) deleteUnread(v *variable) {
 	if v.kept {
 		v.kept, v.unread = false, nil
-		m.deleteBase(v)
-		m.store(headerKey(v.id), nil)
+		t.deleteBase(v)
+		t.out.store(headerKey(v.id), nil)
 	}
 }

@@ -25,9 +25,9 @@ func TestAPartOfAReceiptHidesNoRefusal(t *testing.T) {
 		first := add(d)
 		add(d)
 		w.denied = 1 << first
-		v := d.variables[w.id]
+		v := d.vars.byID[w.id]
 		part := Receipt{v.log[1].Opening.Name, commit.Receipt{Count: 2, Sum: v.log[1].Sum}, 1}
-		d.absorbShared(v, shared{Share: &Share{Variable: w.id, Receipts: []Receipt{part}}, based: !blind})
+		d.peerInput.absorbShared(v, peerShare{Share: &Share{Variable: w.id, Receipts: []Receipt{part}}, based: !blind})
 		return w, d
 	}
 	t.Run("a device without a copy asks a silo", func(t *testing.T) {
@@ -77,7 +77,7 @@ func TestAReceiptWithAGapKeepsTheRefusalsInIt(t *testing.T) {
 func TestAnUntoldChangeDoesNotShowTheRestOfItsGroup(t *testing.T) {
 	v := &variable{receipts: []Receipt{{Opening: 7, Receipt: commit.Receipt{Count: 3}, Untold: 2}}}
 	for number, want := range map[uint64]bool{2: true, 3: false} {
-		counted, refused := New(Config{}).fate(v, &commit.Change{Opening: commit.Opening{Name: 7}, Number: number})
+		counted, refused := New(Config{}).openings.fate(v, &commit.Change{Opening: commit.Opening{Name: 7}, Number: number})
 		require.True(t, counted)
 		require.Equal(t, want, refused)
 	}

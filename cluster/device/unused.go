@@ -7,6 +7,8 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// A device releases the variables that were only read when it needs the room, the least used first.
+
 // reason is why a device holds a variable. The numbers are stored.
 type reason uint8
 
@@ -23,38 +25,49 @@ const (
 	storedUses = MaxHeld / 4
 )
 
+// noteLoaded counts the uses that the header of a variable has.
+func (h *holds) noteLoaded(v *variable) { h.uses = max(h.uses, v.used) }
+
+// start has the first use of each variable stored.
+func (h *holds) start() { h.uses += storedUses }
+
 // Use notes that the application uses a variable. It says whether there is something to Take.
-func (m *Machine) Use(id wire.ID) bool {
-	v := m.variables[id]
-	if v == nil || !v.asked || v.reason == byHold || v.used == m.uses {
+func (m *Machine) Use(id wire.ID) bool { return m.holds.use(id) }
+
+// use is [Machine.Use].
+func (h *holds) use(id wire.ID) bool {
+	v := h.vars.byID[id]
+	if v == nil || !v.asked || v.reason == byHold || v.used == h.uses {
 		return false
 	}
-	m.uses++
-	if v.used = m.uses; v.used-v.stored.used < storedUses {
+	h.uses++
+	if v.used = h.uses; v.used-v.stored.used < storedUses {
 		return false
 	}
-	m.storeHeader(v)
+	h.vars.storeHeader(v)
 	return true
 }
 
 // Shed releases some variables that were only read, the least used first, or else the older half of the acknowledged changes.
 // It says whether there were any.
-func (m *Machine) Shed() bool { return m.shed(m.unused(byRead)) || m.trimAcknowledged(m.kept.bytes/2) }
+func (m *Machine) Shed() bool {
+	return m.holds.shed(m.holds.unused(byRead)) || m.kept.trim(m.kept.bytes/2)
+}
 
-// makePlace releases variables so that one more can be held. It says whether there were any.
-func (m *Machine) makePlace() bool {
-	return m.shed(m.unused(byRead)) || m.shed(m.unused(unknownReason))
+// shedForRoom releases variables so that one more can be held. It says whether there were any.
+func (h *holds) shedForRoom() bool {
+	return h.shed(h.unused(byRead)) || h.shed(h.unused(unknownReason))
 }
 
 // unused returns the variables that are held for a reason, and that nothing needs now.
-func (m *Machine) unused(why reason) (all []*variable) {
+func (h *holds) unused(why reason) (all []*variable) {
 	drafted := map[wire.ID]bool{}
-	for _, e := range m.drafts {
+	for _, e := range h.logs.drafts {
 		drafted[e.Variable] = true
 	}
-	for id, v := range m.variables {
-		changes := drafted[id] || len(v.log)+len(v.back)+v.ofFriends > 0 || v.overlay != nil
-		if v.asked && v.reason == why && !changes && !m.pinned(v) && (m.config.InUse == nil || !m.config.InUse(id)) {
+	for id, v := range h.vars.byID {
+		changes := drafted[id] || len(v.log)+len(v.handBacks)+v.ofFriends > 0 || v.overlay != nil
+		if v.asked && v.reason == why && !changes && !h.pinned(v) && (h.config.InUse == nil || !h.config.InUse(id)) {
 			all = append(all, v)
 		}
 	}
@@ -62,12 +75,12 @@ func (m *Machine) unused(why reason) (all []*variable) {
 }
 
 // shed releases the eighth of some variables that was used least lately.
-func (m *Machine) shed(all []*variable) bool {
+func (h *holds) shed(all []*variable) bool {
 	sort.Slice(all, func(i, j int) bool {
 		return cmp.Or(cmp.Compare(all[i].used, all[j].used), compareIDs(all[i].id, all[j].id)) < 0
 	})
 	for _, v := range all[:min((len(all)+7)/8, maxShed)] {
-		m.Release(v.id)
+		h.release(v.id)
 	}
 	return len(all) > 0
 }

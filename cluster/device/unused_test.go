@@ -65,7 +65,7 @@ func TestCopiesOfAnEarlierReleaseGoOnlyIfAReadWouldFail(t *testing.T) {
 	for key := range 4 * maxShed {
 		require.NoError(t, m.Borrow(numberedID(MaxHeld+key)))
 	}
-	require.Len(t, m.unused(unknownReason), MaxHeld-1-maxShed)
+	require.Len(t, m.holds.unused(unknownReason), MaxHeld-1-maxShed)
 }
 
 func TestAVariableIsNotReleasedForItsOwnChange(t *testing.T) {
@@ -92,7 +92,7 @@ func TestARangeIsAskedForAgainWhenThereIsRoom(t *testing.T) {
 		for _, s := range m.Take().Sends {
 			for _, f := range s.Message.Follows {
 				asked++
-				m.listed(&Listed{Prefix: board, Number: f.Number, Keys: []string{"b/1"}, Ends: true}, true)
+				m.ranges.listed(&Listed{Prefix: board, Number: f.Number, Keys: []string{"b/1"}, Ends: true}, true, m.holds.borrow)
 			}
 		}
 		_, _, err = m.Keys(board, false)

@@ -56,7 +56,7 @@ func TestChangesThatWaitHoldUpNoOthers(t *testing.T) {
 		tick()
 		tick()
 		require.Equal(t, waiting, m.Count())
-		require.LessOrEqual(t, len(m.queue), 1, "what was applied has left memory")
+		require.LessOrEqual(t, len(m.queue.entries), 1, "what was applied has left memory")
 	}
 	require.Equal(t, "variable new/0: not yet", m.Why())
 
@@ -66,6 +66,6 @@ func TestChangesThatWaitHoldUpNoOthers(t *testing.T) {
 	}
 	require.Zero(t, m.Count())
 	require.Empty(t, m.Why())
-	require.Empty(t, m.parked)
-	require.Empty(t, m.variables)
+	require.Empty(t, m.queue.parked)
+	require.Empty(t, m.vars.byID)
 }

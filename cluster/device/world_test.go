@@ -153,7 +153,7 @@ func (w *world) due() (all []func()) {
 				all = append(all, func() {
 					m := must(DecodeMessage(shift(&s.down[lane])))
 					w.say("%s hears the silo: %d deltas, handed %v, fetched %v", s.device.name, len(m.Deltas), m.Handed != nil, m.Fetched != nil)
-					handing := s.device.silo.handing
+					handing := s.device.handIns.handing
 					ok(s.device.Receive(Silo, m))
 					for _, e := range handing {
 						if id, _ := untrace(e.Op); e.done {

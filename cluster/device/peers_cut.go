@@ -42,41 +42,34 @@ type arrival struct {
 }
 
 // endBatches makes one batch of what each peer is sent in this step, if that has a base.
-func (m *Machine) endBatches() {
-	if !PeersLinked || m.meta.grouped == "" {
+func (ps *peerSet) endBatches() {
+	if !PeersLinked || ps.meta.grouped == "" {
 		return
 	}
-	for _, p := range m.peers {
-		begun := false
-		for i := range m.out.Sends {
-			if s := &m.out.Sends[i]; s.To == p.id {
-				begun = begun || s.Message.Share != nil && len(s.Message.Share.Changes) == 0
-				s.Message.InBatch = begun
-			}
-		}
-		if !begun {
+	for _, p := range ps.all {
+		if !ps.out.batch(p.id) {
 			continue
 		}
-		cut := &Cut{Position: m.meta.cut, Grouped: m.meta.grouped, Reach: m.meta.reach}
+		cut := &Cut{Position: ps.meta.cut, Grouped: ps.meta.grouped, Reach: ps.meta.reach}
 		for _, id := range p.prefixes {
-			if m.hasServed(p, id) {
+			if ps.hasServed(p, id) {
 				cut.Ranges = append(cut.Ranges, prefixKey(id))
 			}
 		}
-		m.send(p.id, Message{Cut: cut})
+		ps.send(p, Message{Cut: cut})
 	}
 }
 
 // hasServed says that a peer was sent all variables with a prefix that matter.
-func (m *Machine) hasServed(p *peer, prefix wire.ID) bool {
-	if !m.inRange(prefix) {
+func (ps *peerSet) hasServed(p *peer, prefix wire.ID) bool {
+	if !ps.ranges.includes(prefix) {
 		return false
 	}
-	for id, v := range m.variables {
+	for id, v := range ps.vars.byID {
 		if !v.asked || !Under(id, prefix) {
 			continue
 		}
-		if w := p.wants[id]; !v.complete || (w == nil || !w.served) && m.matters(p, v) {
+		if w := p.wants[id]; !v.complete || (w == nil || !w.served) && ps.matters(p, v) {
 			return false
 		}
 	}
@@ -84,7 +77,7 @@ func (m *Machine) hasServed(p *peer, prefix wire.ID) bool {
 }
 
 // arrive puts a share or a group in line.
-func (m *Machine) arrive(p *peer, a arrival, inBatch bool) error {
+func (pi *peerInput) arrive(p *peer, a arrival, inBatch bool) error {
 	in := &p.arrivals
 	a.cut = unknownCut
 	in.line, in.bytes = append(in.line, a), in.bytes+a.bytes
@@ -94,72 +87,73 @@ func (m *Machine) arrive(p *peer, a arrival, inBatch bool) error {
 	case inBatch || in.open > 0:
 		in.open++
 	case len(in.line) == 1:
-		m.takeArrivals(p)
+		pi.takeArrivals(p)
 	}
 	return nil
 }
 
 // takeCut ends a batch.
-func (m *Machine) takeCut(p *peer, cut *Cut) {
+func (pi *peerInput) takeCut(p *peer, cut *Cut) {
 	in := &p.arrivals
 	for ; in.open > 0; in.open-- {
 		a := &in.line[len(in.line)-in.open]
 		a.cut, a.reach = cut.Position, cut.Reach
 	}
-	in.cut, m.out.Moved = *cut, true
-	m.noteGrouped(cut.Grouped)
-	m.takeArrivals(p)
+	in.cut = *cut
+	pi.out.wake()
+	pi.bases.noteGrouped(cut.Grouped)
+	pi.takeArrivals(p)
 }
 
 // retryArrivals looks again at what waits of all peers.
-func (m *Machine) retryArrivals() {
+func (pi *peerInput) retryArrivals() {
 	if !PeersLinked {
 		return
 	}
-	for _, p := range m.peers {
-		m.takeArrivals(p)
+	for _, p := range pi.peers.all {
+		pi.takeArrivals(p)
 	}
 }
 
 // takeArrivals takes what a peer has sent, up to the first base that could show a part of a group. A device that is served leaves
 // later cuts to its silo.
-func (m *Machine) takeArrivals(p *peer) {
+func (pi *peerInput) takeArrivals(p *peer) {
 	in := &p.arrivals
-	moves := in.open == 0 && !m.served() && m.leads(p) && m.covers(p) && (m.friends == nil || m.friends.moveWith(p))
-	for len(in.line) > in.open && (moves || !m.ahead(p, in.line[0])) {
+	moves := in.open == 0 && !pi.silo.serves() && pi.leads(p) && pi.covers(p) && (pi.friends == nil || pi.friends.peers.moveWith(p))
+	for len(in.line) > in.open && (moves || !pi.ahead(p, in.line[0])) {
 		a := in.line[0]
 		in.line[0], in.line, in.bytes = arrival{}, in.line[1:], in.bytes-a.bytes
 		if a.group != nil {
-			m.takeGroup(p, a.group, a.bytes)
+			pi.takeGroup(p, a.group, a.bytes)
 			continue
 		}
-		v := m.variable(a.share.Variable)
-		if a.based(p) && m.meta.grouped.Has(v.id) && !v.complete && !(m.inTime(p, a, moves) && m.mayBegin(v)) && !m.config.faults.oldCopies.On() {
-			a.asked.spurned = true
+		v := pi.vars.get(a.share.Variable)
+		if a.based(p) && pi.meta.grouped.Has(v.id) && !v.complete && !(pi.inTime(p, a, moves) && pi.groups.mayBegin(v)) && !pi.config.faults.oldCopies.On() {
+			a.asked.rejected = true
 		}
-		v.inbox = append(v.inbox, shared{a.share, p, a.based(p)})
-		if !m.calm(v) || len(v.log) == 0 || !v.complete { // otherwise the silo is about to answer for it
-			m.turnToPeers(v)
+		v.inbox = append(v.inbox, peerShare{a.share, p, a.based(p)})
+		if !pi.peers.siloWillAnswer(v) || len(v.log) == 0 || !v.complete { // otherwise the silo is about to answer for it
+			pi.turnToPeers(v)
 		}
-		m.tidy(v)
+		pi.vars.forgetIfUnused(v)
 	}
 	if !moves {
 		return
 	}
-	for _, v := range m.those(func(v *variable) bool { return len(v.inbox) > 0 || !v.complete }) {
-		if m.turnToPeers(v); !v.complete {
-			m.Refresh(v.id) // what the silo has sent may be of an earlier cut
+	for _, v := range pi.vars.matching(func(v *variable) bool { return len(v.inbox) > 0 || !v.complete }) {
+		if pi.turnToPeers(v); !v.complete {
+			pi.fetcher.refresh(v.id) // what the silo has sent may be of an earlier cut
 		}
 	}
-	m.noteReach(in.cut.Reach)
-	m.moveTo(max(m.meta.cut, in.cut.Position))
+	pi.cuts.noteReach(in.cut.Reach)
+	pi.bases.moveTo(max(pi.meta.cut, in.cut.Position))
 }
 
 // leads says that something of a peer waits, and that the peer has groups which the device lacks.
-func (m *Machine) leads(p *peer) bool {
+func (pi *peerInput) leads(p *peer) bool {
 	in := &p.arrivals
 	for _, a := range in.line {
-		if in.cut.Position > m.meta.cut || a.reach > m.meta.cut && m.ahead(p, a) {
+		if in.cut.Position > pi.meta.cut || a.reach > pi.meta.cut && pi.ahead(p, a) {
 			return true
 		}
 	}
@@ -167,13 +161,13 @@ func (m *Machine) leads(p *peer) bool {
 }
 
 // inTime says that a first copy lacks no group that the other bases have. moves says that all which the peer has sent is taken.
-func (m *Machine) inTime(p *peer, a arrival, moves bool) bool {
-	v, least := m.variables[a.share.Variable], m.lastGroup()
-	if m.inCut(v) { // friends have brought no group with it
-		least = m.meta.cut
+func (pi *peerInput) inTime(p *peer, a arrival, moves bool) bool {
+	v, least := pi.vars.byID[a.share.Variable], pi.cuts.lastGroup()
+	if pi.cuts.includes(v) { // friends have brought no group with it
+		least = pi.meta.cut
 	}
 	if moves {
-		return m.inCut(v) || p.arrivals.cut.Position >= least
+		return pi.cuts.includes(v) || p.arrivals.cut.Position >= least
 	}
 	return a.cut != unknownCut && (a.cut >= least || v.staysEmpty(a.share))
 }
@@ -192,19 +186,19 @@ func (v *variable) staysEmpty(s *Share) bool {
 
 // based says that the base has all that the peer's had, if it takes the deltas of an arrival.
 func (a arrival) based(p *peer) bool {
-	return a.asked != nil && a.asked == p.asked[a.share.Variable] && !a.asked.spurned
+	return a.asked != nil && a.asked == p.asked[a.share.Variable] && !a.asked.rejected
 }
 
 // ahead says whether an arrival may have a part of a group that the device lacks.
-func (m *Machine) ahead(p *peer, a arrival) bool {
-	if m.friends != nil && m.friends.unstated(p, a) {
+func (pi *peerInput) ahead(p *peer, a arrival) bool {
+	if pi.friends != nil && pi.friends.peers.unstated(p, a) {
 		return true
 	}
-	if max(a.cut, a.reach) <= m.meta.cut || !a.based(p) || !m.meta.grouped.Has(a.share.Variable) {
+	if max(a.cut, a.reach) <= pi.meta.cut || !a.based(p) || !pi.meta.grouped.Has(a.share.Variable) {
 		return false
 	}
-	v := m.variables[a.share.Variable]
-	if !v.complete && a.cut == unknownCut { // it will be spurned
+	v := pi.vars.byID[a.share.Variable]
+	if !v.complete && a.cut == unknownCut { // it will be rejected
 		return false
 	}
 	for _, delta := range a.share.Deltas {
@@ -215,49 +209,35 @@ func (m *Machine) ahead(p *peer, a arrival) bool {
 	return false
 }
 
-// mayBegin says whether a peer's base may become the first copy of a variable. Pieces of a silo's may have later groups. And a
-// group in the logs may be later, whose change of this variable has left with its answer.
-func (m *Machine) mayBegin(v *variable) bool {
-	for _, rest := range m.groups {
-		if isRest(rest) {
-			return false
-		}
-	}
-	return isEmpty(v)
-}
-
-// isRest says that some entries show a group whose other changes have left their logs.
-func isRest(group []*entry) bool { return len(group) < int(group[0].Group.Size) && !group[0].hidden }
-
 // covers says whether a peer has sent all that the device holds of grouped kinds.
-func (m *Machine) covers(p *peer) bool {
-	if m.config.faults.narrowPeers.On() {
+func (pi *peerInput) covers(p *peer) bool {
+	if pi.config.faults.narrowPeers.On() {
 		return true
 	}
-	for _, held := range m.prefixes {
-		if held.confirmed != 0 && m.meta.grouped.Has(held.id) && !slices.Contains(p.arrivals.cut.Ranges, prefixKey(held.id)) {
+	for _, held := range pi.ranges.all {
+		if held.confirmed != 0 && pi.meta.grouped.Has(held.id) && !slices.Contains(p.arrivals.cut.Ranges, prefixKey(held.id)) {
 			return false
 		}
 	}
-	for id, v := range m.variables {
-		if !m.meta.grouped.Has(id) || !m.inCut(v) {
+	for id, v := range pi.vars.byID {
+		if !pi.meta.grouped.Has(id) || !pi.cuts.includes(v) {
 			continue
 		}
 		switch a := p.asked[id]; {
-		case p.heavy[id], a != nil && a.spurned:
+		case p.ignored[id], a != nil && a.rejected:
 			return false
 		case a != nil && a.served:
-			if !v.complete && !m.mayBegin(v) {
+			if !v.complete && !pi.groups.mayBegin(v) {
 				return false
 			}
-		case !m.inRange(id) || !vacant(v.baseState()): // or it is empty on both
+		case !pi.ranges.includes(id) || !vacant(v.baseState()): // or it is empty on both
 			return false
 		}
 	}
 	return true
 }
 
-// peerAhead says that something of a peer waits.
-func (m *Machine) peerAhead() bool {
-	return PeersLinked && slices.ContainsFunc(m.peers, func(p *peer) bool { return len(p.arrivals.line) > p.arrivals.open })
+// anyAhead says that some peer's arrivals wait for groups that the device lacks.
+func (pi *peerInput) anyAhead() bool {
+	return PeersLinked && slices.ContainsFunc(pi.peers.all, func(p *peer) bool { return len(p.arrivals.line) > p.arrivals.open })
 }

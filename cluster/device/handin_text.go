@@ -19,9 +19,14 @@ type inserted struct {
 	ids crdt.Context
 }
 
+// sequencing is implemented by the types of package variable.
+type sequencing interface {
+	Sequences(op []byte) crdt.Findings
+}
+
 // footprints returns what a change does to texts and lists.
-func (m *Machine) footprints(c *commit.Change) []crdt.Footprint {
-	if l, ok := m.lattice(c.Variable).(sequencing); ok {
+func (t *variableTable) footprints(c *commit.Change) []crdt.Footprint {
+	if l, ok := t.lattice(c.Variable).(sequencing); ok {
 		return l.Sequences(c.Op).Sequences
 	}
 	return nil
@@ -38,19 +43,19 @@ func (all *inserting) add(by commit.Sequence, found []crdt.Footprint) {
 }
 
 // buildsOnOthers says whether a change, or another of its group, builds on what another opening inserts in a hand-in.
-func (m *Machine) buildsOnOthers(e *entry, all inserting) bool {
-	unit := []*entry{e}
+func (hi *handIns) buildsOnOthers(e *entry, all inserting) bool {
+	together := []*entry{e}
 	if e.Grouped() {
-		unit = m.groups[e.Group.ID]
+		together = hi.groups.byID[e.Group.ID]
 	}
-	for _, member := range unit {
+	for _, member := range together {
 		var found []crdt.Footprint
 		for i := range all {
 			if by := all[i].by; by.Variable != member.Variable || by == member.Sequence() {
 				continue
 			}
 			if found == nil {
-				found = m.footprints(&member.Change)
+				found = hi.vars.footprints(&member.Change)
 			}
 			if slices.ContainsFunc(found, func(f crdt.Footprint) bool { return f.BuildsOn(&all[i].ids) }) {
 				return true

@@ -123,5 +123,5 @@ func TestAPeerPassesOnAGroupThatIsSharedInPart(t *testing.T) {
 		require.NotEqual(t, 1, filled(s.alice.Machine, forAll[0], forNobody))
 	}
 	require.Equal(t, 2, filled(s.alice.Machine, forAll[0], forNobody))
-	require.True(t, s.alice.f.accounted(s.alice.variables[forAll[0]]))
+	require.True(t, s.alice.f.shared.accounted(s.alice.vars.byID[forAll[0]]))
 }

@@ -1,0 +1,211 @@
+package device
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/martinelli-go/martinelli/txn/commit"
+)
+
+// bases moves the bases of the variables forward, and takes the changes that they then contain out of the logs.
+//
+// What the silo sends may contain a change that is still in a log, which would then show twice. So it is staged first. To settle a
+// variable is to join the staged deltas into its base, as soon as the device knows which changes they contain.
+type bases struct {
+	*env
+	openings  *openings
+	logs      *changeLogs
+	refused   *refusals
+	kept      *acknowledged
+	fetcher   *fetcher
+	cuts      *cuts
+	display   *display
+	leftovers *leftoverList
+	peers     *peerSet
+
+	// readInbox takes what peers have sent of a variable while it could not settle. It is nil unless PeersLinked.
+	readInbox func(*variable)
+}
+
+// maxStaged is how many deltas are staged before they are joined into one.
+const maxStaged = 256
+
+// stage keeps a delta of the silo until it may be shown. A base that has not arrived shows nothing, and takes it at once: a
+// transfer that is cut off continues.
+func (b *bases) stage(v *variable, delta []byte) {
+	if !v.complete && !v.arrived {
+		b.join(v, delta)
+		v.rebuild()
+		return
+	}
+	v.staged = v.fewer(append(v.staged, delta))
+}
+
+// fewer joins staged deltas into one, if they are many.
+func (v *variable) fewer(deltas [][]byte) [][]byte {
+	if len(deltas) <= maxStaged || v.fetch != 0 {
+		return deltas
+	}
+	sum, err := v.sum(deltas)
+	v.broken = cmp.Or(err, v.broken)
+	return [][]byte{sum}
+}
+
+// unsettled says that a silo has sent something of a variable which it does not show yet.
+func (v *variable) unsettled() bool {
+	return len(v.early)+len(v.staged) > 0 || !v.complete && !isEmpty(v)
+}
+
+// settle moves what the silo has sent into the base, and takes the changes out of the log that the ledger has answered. It
+// does nothing while the staged deltas may contain a change that has no answer.
+func (b *bases) settle(v *variable) {
+	defer b.vars.forgetIfUnused(v)
+	if v.asked && !b.config.faults.noStaging.On() && (v.stale || v.fetch != 0 || !v.complete && !v.arrived || v.inDoubt(true)) {
+		return
+	}
+	if b.friends.holdsBase(v) || b.cuts.holdsBack(v) {
+		return
+	}
+	v.early, v.staged = append(v.early, v.staged...), nil
+	b.settleEarly(v)
+	if PeersLinked {
+		b.readInbox(v)
+	}
+}
+
+// settlePart is settle in the middle of a long log, after a hand-in in which the ledger has counted a change of this store for
+// the first time. Copies and peers hand the changes of a store in in their order. So the ledger had none of the later ones
+// then, and neither has what the silo had sent before.
+func (b *bases) settlePart(v *variable) {
+	if !v.sure || !b.silo.follows(v) || v.inDoubt(false) || b.friends.holdsBase(v) || b.cuts.holdsBack(v) {
+		return
+	}
+	if b.config.faults.lateDeltas.On() {
+		v.early, v.staged = append(v.early, v.staged...), nil
+	}
+	b.settleEarly(v)
+}
+
+// settleEarly settles the deltas in variable.early.
+func (b *bases) settleEarly(v *variable) {
+	deltas, receipts, whole := v.early, v.answered, v.arrived
+	v.early, v.answered, v.arrived, v.sure = nil, nil, false, false
+	b.vars.deletePieces(v)
+	b.absorb(v, nil, deltas, receipts, whole, func(e *entry) bool { return e.done })
+	if b.fetcher.compare(v); whole {
+		b.leftovers.discardEqual(v)
+	}
+}
+
+// absorb joins deltas and their receipts into the base, and takes the entries out of the log that these contain. It makes one
+// write of that. whole says that the base is complete then. from is the peer that has sent them, or nil.
+func (b *bases) absorb(v *variable, from *peer, deltas [][]byte, receipts []Receipt, whole bool, contained func(*entry) bool) {
+	var novelty []byte
+	news := receipts
+	if v.asked {
+		novelty, news = b.join(v, deltas...), nil
+		for _, r := range receipts {
+			if merge(&v.receipts, r) {
+				news = append(news, *find(v.receipts, r.Opening))
+			}
+		}
+	}
+	var taken []*entry
+	v.log = slices.DeleteFunc(v.log, func(e *entry) bool {
+		if !e.done && b.openings.forked[e.Sequence()] {
+			e.Refusal = commit.CauseForked
+		} else if !contained(e) {
+			return false
+		}
+		taken = append(taken, e)
+		if b.logs.remove(v, e); b.friends != nil {
+			b.friends.removals.unlogged(v, e)
+		}
+		b.refused.refuse(e, "")
+		return true
+	})
+	if v.asked {
+		receipts = v.receipts
+	}
+	b.kept.keep(v, taken, receipts)
+	if !slices.ContainsFunc(v.log, func(e *entry) bool { return e.own }) { // those may have observed any
+		v.receipts = v.receipts[max(0, len(v.receipts)-maxReceipts):]
+	}
+	completed := whole && v.asked && !v.complete
+	if len(novelty)+len(news)+len(taken) == 0 && !completed {
+		return
+	}
+	if v.complete = v.complete || completed; completed || v.asked && len(news) > 0 {
+		b.vars.storeHeader(v)
+	}
+	if v.complete {
+		b.display.advance(v, novelty, taken, len(news) > 0)
+	} else {
+		v.rebuild()
+	}
+	b.out.changed(v)
+	b.peers.shareBase(v, from, novelty, news, taken)
+}
+
+// join joins deltas into the base, stores what was new, and returns that.
+func (b *bases) join(v *variable, deltas ...[]byte) []byte {
+	sum, err := v.sum(deltas)
+	var novelty []byte
+	if len(sum) > 0 {
+		novelty, err = v.baseState().Join(sum)
+	}
+	if err != nil {
+		v.broken = err
+		b.out.changed(v)
+	}
+	if len(novelty) > 0 {
+		if b.vars.storeBase(v, novelty); b.friends != nil {
+			b.friends.bases.baseMoved(v, sum)
+		}
+	}
+	return novelty
+}
+
+// drop forgets all that silos and peers have said of a variable.
+func (b *bases) drop(v *variable) {
+	if b.friends != nil {
+		b.friends.bases.baseDropped(v)
+	}
+	b.vars.deleteBase(v)
+	b.vars.dropPieces(v)
+	v.base, v.receipts, v.overlay, v.answered = nil, nil, nil, nil
+	if v.complete {
+		b.out.changed(v)
+	}
+	v.complete, v.created, v.newKey, v.arrived, v.sure, v.confirmed = false, false, false, false, false, 0
+	for i := range v.inbox {
+		v.inbox[i].based = false
+	}
+	b.peers.baseDropped(v.id)
+	v.rebuild()
+}
+
+// followCut moves all bases to the silo's cut, if they can.
+func (b *bases) followCut() {
+	if b.cuts.canFollow() {
+		b.moveTo(b.cuts.ofSilo)
+	}
+}
+
+// moveTo notes that the bases are at a later cut when this step ends, and settles what has waited for that.
+func (b *bases) moveTo(cut uint64) {
+	b.cuts.noteBases(cut)
+	if b.friends != nil {
+		b.friends.bases.moved()
+	}
+	for _, v := range b.vars.matching((*variable).unsettled) {
+		b.settle(v)
+	}
+}
+
+// noteGrouped takes the kinds that groups change, as a silo or a peer has named them.
+func (b *bases) noteGrouped(kinds Kinds) {
+	if b.cuts.noteGrouped(kinds) {
+		b.peers.tellKeys() // more of them matter now
+	}
+}

@@ -1,0 +1,277 @@
+package device
+
+import (
+	"fmt"
+	"slices"
+	"sort"
+	"time"
+
+	"github.com/martinelli-go/martinelli/crdt"
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/txn/commit"
+)
+
+// display decides whether the application may read a variable, and computes what it sees: the base, joined with the effects of the
+// log, of the changes of friends, and of the overlay. It caches that in variable.shown, and keeps the cache up to date by deltas.
+type display struct {
+	*env
+	cuts *cuts
+}
+
+// Read returns what the device shows of a variable. It is valid until the next call of the machine. The error is an
+// ErrNotHeld, a wire.ErrDenied if a silo has refused the variable, ErrDropped, or wire.ErrDeleted.
+func (m *Machine) Read(id wire.ID) (wire.Object, error) {
+	v := m.vars.byID[id]
+	if err := m.display.unreadable(v); err != nil {
+		return nil, err
+	}
+	return m.display.view(v), nil
+}
+
+// Held returns the variables that can be read, sorted: of one kind, or of all if that is "".
+func (m *Machine) Held(kind string) (ids []wire.ID) {
+	for id, v := range m.vars.byID {
+		if (kind == "" || id.Kind() == kind) && m.display.unreadable(v) == nil {
+			ids = append(ids, id)
+		}
+	}
+	sort.Slice(ids, func(i, j int) bool { return compareIDs(ids[i], ids[j]) < 0 }) // smaller in a browser than slices.SortFunc
+	return ids
+}
+
+// Pull advances a watcher. It returns a state if that replaces what the watcher knows; see Read.
+func (m *Machine) Pull(id wire.ID, at *wire.Tail) (wire.Object, error) {
+	state, err := m.Read(id)
+	if err != nil {
+		return nil, err
+	}
+	v := m.vars.byID[id]
+	if v.trail == nil {
+		v.trail = &trail{id: m.config.Random() | 1}
+	}
+	t := v.trail
+	next := wire.Tail{Trail: t.id, Number: t.first + uint64(len(t.novelties))}
+	if next.Reset = at.Trail != t.id || at.Number < t.first || at.Number > next.Number; !next.Reset {
+		next.Novelties, state = slices.Clone(t.novelties[at.Number-t.first:]), nil
+	}
+	*at = next
+	return state, nil
+}
+
+// Overlay applies an operation in a layer over a variable, which is not stored and never leaves the device.
+func (m *Machine) Overlay(id wire.ID, op []byte) error {
+	return m.display.addToOverlay(m.vars.byID[id], op)
+}
+
+// DropOverlay takes the layer of Overlay away.
+func (m *Machine) DropOverlay(id wire.ID) {
+	if v := m.vars.byID[id]; v != nil && v.overlay != nil {
+		v.overlay = nil
+		v.rebuild()
+		m.out.changed(v)
+	}
+}
+
+// overlay is what processes have written on this device.
+type overlay struct {
+	actor crdt.Actor
+	own   []byte
+	state wire.Object
+}
+
+// addToOverlay is [Machine.Overlay].
+func (d *display) addToOverlay(v *variable, op []byte) error {
+	if err := d.unreadable(v); err != nil {
+		return err
+	}
+	o := v.overlay
+	if o == nil {
+		o = &overlay{actor: crdt.FirstOverlay | crdt.Actor(d.config.Random()>>3), state: v.lattice.New()}
+	}
+	_, delta, own, err := v.try(d.view(v), d.clock.now(), op, o.actor, o.own, &crdt.Naming{})
+	if err != nil || len(delta) == 0 {
+		return err
+	}
+	if _, err := o.state.Join(delta); err != nil {
+		return err
+	}
+	d.cached(v)
+	o.own, v.overlay = own, o
+	if novelty := v.join(delta); len(novelty) > 0 {
+		v.trail.add(novelty)
+		d.out.changed(v)
+	}
+	return nil
+}
+
+// unreadable returns the error of [Machine.Read]. v may be nil.
+func (d *display) unreadable(v *variable) error {
+	switch {
+	case v == nil:
+		return ErrNotHeld
+	case v.denied == ErrDropped.Error():
+		return ErrDropped
+	case v.denied == wire.ErrDeleted.Error():
+		return wire.ErrDeleted
+	case v.denied != "":
+		return because(v.denied, wire.ErrDenied)
+	case v.broken != nil:
+		return fmt.Errorf("what was sent of it is of another type than this build's: %w", &wire.DecodeFailure{Err: v.broken})
+	case !v.complete && d.cuts.whyMissing(v) != "":
+		return because(d.cuts.whyMissing(v), ErrNotHeld)
+	case !v.complete:
+		return ErrNotHeld
+	case !d.silo.follows(v) && d.clock.tooOld(v.confirmed) && !v.onlyLocal(): // that has nothing which a silo could confirm
+		return fmt.Errorf("no silo has confirmed it for %v: %w", time.Duration(d.clock.now()-v.confirmed).Round(time.Second), ErrNotHeld)
+	}
+	return nil
+}
+
+// view returns what the device shows.
+func (d *display) view(v *variable) wire.Copyable {
+	if v.shown == nil && len(v.log)+v.ofFriends == 0 && v.overlay == nil {
+		return v.baseState()
+	}
+	return d.cached(v)
+}
+
+// cached returns what the device shows, in another object than the base.
+func (d *display) cached(v *variable) wire.Copyable {
+	if v.shown != nil {
+		return v.shown
+	}
+	v.shown, v.rows = v.baseState().Clone(), map[crdt.Actor][]byte{}
+	shownAs := namesBefore(v.answered)
+	for _, e := range v.log {
+		both := *e
+		if e.own && len(shownAs) > 0 {
+			both.Op = v.observingAlso(e.Op, shownAs)
+		}
+		v.join(d.nextEffect(v, &both))
+		e.found = both.found
+	}
+	if v.ofFriends > 0 {
+		d.friends.shared.layer(v)
+	}
+	if v.overlay != nil {
+		v.join(v.overlay.state.State())
+	}
+	return v.shown
+}
+
+// showNext shows an entry that is about to be appended to the log.
+func (d *display) showNext(v *variable, e *entry) {
+	if v.lattice != nil && (v.shown != nil || v.trail != nil) {
+		d.cached(v)
+		v.trail.add(v.join(d.nextEffect(v, e)))
+	}
+}
+
+// join joins a delta into what is shown, and returns the part of it that was new.
+func (v *variable) join(delta []byte) []byte {
+	if len(delta) == 0 {
+		return nil
+	}
+	novelty, _ := v.shown.Join(delta) // the variable's own type has just encoded it
+	return novelty
+}
+
+// nextEffect returns the delta of the entry that follows those that are shown.
+func (d *display) nextEffect(v *variable, e *entry) []byte {
+	delta, own := d.effect(v, e, v.rows[e.Opening.Name], false)
+	v.rows[e.Opening.Name] = own
+	return delta
+}
+
+// effect returns the delta that shows an entry, or with withdraw the delta that takes it back. own is the row of its opening. An
+// entry that this build cannot apply shows nothing, and the ledger decides about it. Writes name the ledger as their writer already,
+// so that they are equal to those that the ledger will make.
+func (d *display) effect(v *variable, e *entry, own []byte, withdraw bool) (delta, newOwn []byte) {
+	if e.hidden {
+		return nil, own
+	}
+	naming := &crdt.Naming{After: e.After, Writer: commit.Actor, Withdraw: withdraw, Became: func(r crdt.Run, each func(crdt.Run)) error {
+		each(r)
+		if d.friends != nil {
+			d.friends.shared.otherName(v, r, each)
+		}
+		if receipt := find(v.receipts, r.Actor); receipt != nil && !d.config.faults.untranslated.On() {
+			_ = receipt.Became(r, commit.Actor, each) // the rest is still in the log
+		}
+		return nil
+	}}
+	delta, newOwn, err := v.lattice.EffectAs(e.Opening.Name, own, e.Op, naming)
+	if e.found = naming.Found; err != nil || e.found.Online != "" {
+		return nil, own
+	}
+	return delta, newOwn
+}
+
+// rebuild has what is shown made anew, when something has to leave it that no delta can take back.
+func (v *variable) rebuild() { v.shown, v.rows, v.trail = nil, nil, nil }
+
+// advance updates what is shown after the base has got a novelty, and has taken over some entries of the log. renamed says that the
+// base has new receipts. The cost is that of the change, unless an entry was refused, has added to a counter, or has got another
+// timestamp: then all is computed anew.
+func (d *display) advance(v *variable, novelty []byte, taken []*entry, renamed bool) {
+	if v.ofFriends > 0 { // they may have observed what has other names now
+		v.rebuild()
+		return
+	}
+	if v.shown == nil {
+		if len(taken)+len(v.log) > 0 || v.overlay != nil {
+			v.rebuild()
+		}
+		v.trail.add(novelty)
+		return
+	}
+	deltas := [][]byte{novelty}
+	for _, e := range taken {
+		withdrawn, _ := d.effect(v, e, nil, true)
+		dots := e.Last > e.After || e.found.Observed
+		if e.Refusal != 0 || e.found.Rows || dots && e.found.Stamps || !dots && len(withdrawn) > 0 && !v.baseState().Covers(withdrawn) {
+			v.rebuild()
+			return
+		}
+		deltas = append(deltas, withdrawn)
+	}
+	for _, e := range v.log {
+		if !renamed {
+			break
+		}
+		if !e.found.Observed {
+			continue
+		}
+		if e.found.Rows {
+			v.rebuild()
+			return
+		}
+		again, _ := d.effect(v, e, nil, false)
+		deltas = append(deltas, again)
+	}
+	// As one delta, so that no watcher sees an element leave under one name and come back under another.
+	sum, _ := v.sum(deltas)
+	v.trail.add(v.join(sum))
+}
+
+// trail is the last novelties of what a variable shows, for its watchers.
+type trail struct {
+	id, first uint64
+	novelties [][]byte
+	bytes     int
+}
+
+// trailBytes bounds a trail. A watcher that is further behind reads the state.
+const trailBytes = 256 << 10
+
+func (t *trail) add(novelty []byte) {
+	if t == nil || len(novelty) == 0 {
+		return
+	}
+	t.novelties = append(t.novelties, novelty)
+	for t.bytes += len(novelty); t.bytes > trailBytes; t.first++ {
+		t.bytes -= len(t.novelties[0])
+		t.novelties[0] = nil
+		t.novelties = t.novelties[1:]
+	}
+}

@@ -1,0 +1,87 @@
+package device
+
+import "github.com/martinelli-go/martinelli/grains/wire"
+
+// fetcher asks the silo for the variables that are stale. It sends a digest of each base. The silo answers with what the base lacks,
+// and sends the changes of the variable from then on.
+type fetcher struct {
+	*env
+
+	last uint64 // the number of the last Fetch or Follow, to a silo or a peer
+
+	// These hold for one session.
+	wanted        []*variable            // wait to be fetched
+	running       map[uint64][]*variable // by the number of their fetch
+	awaitingRight []*variable            // wait for the right that a hand-in may bring; see create.go
+	answeredAt    uint64                 // the last number when such a right may last have come
+}
+
+func (fs *fetcher) reset() {
+	clear(fs.running)
+	fs.wanted, fs.awaitingRight, fs.answeredAt = nil, nil, 0
+}
+
+func (fs *fetcher) nextNumber() uint64 {
+	fs.last++
+	return fs.last
+}
+
+// Refresh has a variable that is held compared with a replica.
+func (m *Machine) Refresh(id wire.ID) { m.fetcher.refresh(id) }
+
+// refresh is [Machine.Refresh].
+func (fs *fetcher) refresh(id wire.ID) {
+	if v := fs.vars.byID[id]; v != nil && v.asked {
+		v.stale = true
+		fs.enqueue(v)
+	}
+}
+
+// enqueue has a variable fetched, if it is stale and need not wait.
+func (fs *fetcher) enqueue(v *variable) {
+	if fs.silo.online() && v.stale && !v.queued && !v.paused && v.fetch == 0 {
+		v.queued, fs.wanted = true, append(fs.wanted, v)
+	}
+}
+
+// preferLast moves the variable that was enqueued last to the front.
+func (fs *fetcher) preferLast() {
+	if last := len(fs.wanted) - 1; last > 0 {
+		fs.wanted[0], fs.wanted[last] = fs.wanted[last], fs.wanted[0]
+	}
+}
+
+// send sends the fetches that are due.
+func (fs *fetcher) send() {
+	for len(fs.wanted) > 0 && len(fs.running) < MaxFetches {
+		f := &Fetch{Number: fs.nextNumber(), After: max(fs.meta.pos, fs.meta.cut)}
+		for size := 0; len(fs.wanted) > 0 && len(f.Wants) < MaxWants && size < batchBytes; fs.wanted = fs.wanted[1:] {
+			v := fs.wanted[0]
+			if v.queued = false; !v.stale {
+				continue
+			}
+			v.stale, v.sure, v.fetch = false, false, f.Number
+			v.created, v.awaitsRight = v.onlyLocal(), false
+			f.Wants, fs.running[f.Number] = append(f.Wants, fs.siloWant(v)), append(fs.running[f.Number], v)
+			size += len(f.Wants[len(f.Wants)-1].Digest)
+		}
+		if len(f.Wants) > 0 {
+			fs.out.send(Silo, Message{Fetch: f})
+		}
+	}
+}
+
+// finish returns the variables of a fetch that has ended.
+func (fs *fetcher) finish(number uint64) []*variable {
+	all := fs.running[number]
+	delete(fs.running, number)
+	return all
+}
+
+// want asks for what a state lacks, which may be nil.
+func (v *variable) want(state wire.Copyable) Want {
+	if state == nil || state.Hash() == 0 {
+		return Want{Variable: v.id}
+	}
+	return Want{Variable: v.id, Hash: state.Hash(), Digest: state.FineDigest()}
+}

@@ -1,0 +1,288 @@
+package device
+
+import (
+	"slices"
+
+	"github.com/martinelli-go/martinelli/cluster/internal/friend"
+	"github.com/martinelli-go/martinelli/cluster/internal/grant"
+	"github.com/martinelli-go/martinelli/txn/commit"
+)
+
+// carrier carries the changes of friends until a statement counts them: it accepts them, shows them, and bounds the room that they take.
+// It also signs the changes of the logs for friends.
+//
+// No unit is taken out singly. After anything that may have ended one, a sweep checks all units, and lays the layers anew.
+type carrier struct {
+	*env
+	openings   *openings
+	groups     *groupOrder
+	logs       *changeLogs
+	refused    *refusals
+	display    *display
+	peers      *peerSet
+	bases      *bases
+	holds      *holds
+	agenda     *agenda
+	identity   *identity
+	links      *linkSet
+	shared     *sharedSet
+	units      *unitIndex
+	statements *statements
+	removals   *removals
+
+	maxBytes int
+	started  bool
+
+	// Each sweep counts these anew.
+	bytes   map[commit.Owner]int    // the cost of the units of each author
+	total   int                     // their sum
+	amounts map[commit.Owner]uint64 // see maxAmounts
+}
+
+// What the change of a friend costs beside its bytes. It costs more in a variable that no silo has stated, which takes one of MaxHeld.
+const changeCost, unstatedCost = 256, 4 << 10
+
+// start puts the loaded units and the entries of the logs into one order.
+func (ca *carrier) start() {
+	ca.started = true
+	for _, e := range ca.logs.since(0) {
+		ca.logged(ca.vars.byID[e.Variable], e)
+	}
+	ca.units.sortLoaded()
+	ca.sweep()
+}
+
+// logged makes a unit of an entry that has joined a log.
+func (ca *carrier) logged(v *variable, e *entry) {
+	if !ca.started {
+		return
+	}
+	one := ca.units.addEntry(e)
+	ca.statements.translate(v, e) // a statement may have come while it was being stored
+	if v.ofFriends == 0 {
+		return
+	}
+	c := ca.shared.get(v.id)
+	if c.logNeedsFriend = c.logNeedsFriend || ca.units.observesFriend(one); !e.own && ca.bytes[ca.identity.owner] > 0 {
+		v.rebuild() // the layer may have shown it
+	}
+}
+
+// carries says that a friend's unit waits which came before a turn.
+func (ca *carrier) carries(mark uint64) bool {
+	return ca.vars.ofFriends > 0 && slices.ContainsFunc(ca.units.all, func(u *unit) bool { return u.ofFriend() && u.turn <= mark })
+}
+
+// sign signs a unit in the logs, unless friends must not get it.
+func (ca *carrier) sign(u *unit, now int64) {
+	body := friend.Parcel{Certificate: ca.identity.stored.Certificate}
+	var used []int
+	for _, one := range u.members {
+		at := ca.identity.judge.Allows(ca.identity.grants, one.Variable, true, now)
+		if at < 0 || one.Refusal != 0 || one.entry.hidden || len(ca.vars.byID[one.Variable].handBacks) > 0 || !ca.units.ownedBy(one, ca.identity.owner) {
+			return
+		}
+		if !slices.Contains(used, at) {
+			used, body.Grants = append(used, at), append(body.Grants, ca.identity.signed[at])
+		}
+		body.Changes, body.Bases = append(body.Changes, *one.Change), append(body.Bases, ca.shared.byID[one.Variable].lineage().Head())
+	}
+	body.Needs, body.Past = ca.units.needs(u), (&Past{Marks: ca.meta.marks}).Append(nil)
+	ca.units.locate(&body)
+	b := body.Append(nil)
+	if !friend.IsUnit(body.Changes) || len(body.Needs) > friend.MaxNeeds || len(b)+grant.SignatureSize > friend.MaxParcel {
+		return
+	}
+	u.Signed, u.beyond, u.sized = ca.identity.credentials.Seal(grant.OfParcel, b), ca.shared.excesses(u, body.Needs), true
+	for _, one := range u.members {
+		if one.entry.exposed = true; !one.entry.left {
+			ca.clock.noteAhead(ca.vars.byID[one.Variable], one.entry, 0)
+		}
+	}
+}
+
+// signAnew sends a unit of the logs again if friends have to drop it, with those that follow it.
+func (ca *carrier) signAnew(u *unit) {
+	if len(u.beyond) == 0 || !ca.shared.overreaches(u) {
+		return
+	}
+	u.Signed, u.beyond = nil, nil
+	ca.links.resendUnits()
+}
+
+// cost returns how much of FriendsConfig.MaxBytes a friend's unit takes.
+func (ca *carrier) cost(u *unit) int {
+	cost := len(u.Signed)
+	for _, one := range u.members {
+		if cost += changeCost; one.Number == 1 && ca.shared.byID[one.Variable].lineage() == nil {
+			cost += unstatedCost
+		}
+	}
+	return cost
+}
+
+// wants says whether the device can show a friend's unit now, and has room for it.
+func (ca *carrier) wants(u *unit, now int64) bool {
+	for i, one := range u.members {
+		v := ca.vars.byID[one.Variable]
+		shown := ca.shared.isNew(one.Variable) || ca.display.unreadable(v) == nil && ca.shared.accounted(v)
+		based := ca.identity.judge.Passes(friend.ParcelNeeds, ca.shared.byID[one.Variable].lineage().Has(u.Bases[i]))
+		if !shown || !based || !ca.identity.granted(one.Variable, now) || ca.units.declined[one.sequence].number == one.Number {
+			return false
+		}
+	}
+	cost := ca.cost(u)
+	return ca.total+cost <= ca.maxBytes && ca.bytes[u.owner]+cost <= ca.maxBytes/4 && ca.units.continues(u) && ca.units.met(u)
+}
+
+// accept shows and stores a friend's unit that has passed all checks.
+func (ca *carrier) accept(u *unit) {
+	for _, one := range u.members {
+		if ca.shared.isNew(one.Variable) {
+			ca.holds.presume(one.Variable)
+		}
+		if ca.display.unreadable(ca.vars.byID[one.Variable]) != nil { // the device holds as many as it may
+			return
+		}
+	}
+	u.position, u.turn = ca.logs.nextPosition(), ca.logs.nextTurn()
+	ca.units.add(u)
+	ca.units.store(u)
+	ca.lay(u, func(v *variable, one member) {
+		if len(ca.shared.byID[v.id].removals) > 0 {
+			v.rebuild()
+		} else if v.shown != nil || v.trail != nil {
+			ca.display.cached(v)
+			v.trail.add(v.join(ca.shared.effect(v, one)))
+		}
+		ca.vars.setOfFriends(v, v.ofFriends+1)
+		ca.out.changed(v)
+	})
+	ca.agenda.progressed()
+	ca.agenda.handInLater()
+}
+
+// lay adds the changes of a friend's unit that no statement counts to their layers. It calls before with each.
+func (ca *carrier) lay(u *unit, before func(*variable, member)) {
+	for _, one := range u.members {
+		c := ca.shared.get(one.Variable)
+		if c.carried = true; !ca.shared.inBase(one) {
+			before(ca.vars.byID[c.id], one)
+			c.layer = append(c.layer, one)
+			ca.units.index(one)
+		}
+	}
+	cost := ca.cost(u)
+	ca.bytes[u.owner], ca.total = ca.bytes[u.owner]+cost, ca.total+cost
+	if u.Amount > 0 {
+		ca.amounts[u.owner] += u.Amount
+	}
+}
+
+// stays says whether the device goes on carrying a friend's unit.
+func (ca *carrier) stays(u *unit) bool {
+	waits := false
+	for _, one := range u.members {
+		if v := ca.vars.byID[one.Variable]; v == nil || !v.complete {
+			return false
+		}
+		waits = waits || !ca.shared.inBase(one)
+	}
+	return waits && !u.gone && ca.units.continues(u) && (u.counted || ca.units.met(u)) && !ca.shared.overreaches(u)
+}
+
+// sweepIfDue sweeps if anything has asked for that.
+func (ca *carrier) sweepIfDue() {
+	if ca.agenda.sweep {
+		ca.sweep()
+	}
+}
+
+// sweep takes out the units that are over, and makes the layers and the indexes of the rest anew.
+func (ca *carrier) sweep() {
+	ca.units.clearIndexes()
+	clear(ca.bytes)
+	clear(ca.amounts)
+	ca.total = 0
+	ca.identity.trimAliases()
+	for _, c := range ca.shared.byID {
+		c.layer, c.carried = nil, false
+	}
+	ca.units.remove(func(u *unit) bool { return !u.ofFriend() && !ca.reindex(u) })
+	before := len(ca.units.all)
+	ca.units.remove(func(u *unit) bool {
+		switch {
+		case !u.ofFriend():
+		case ca.stays(u):
+			ca.lay(u, func(*variable, member) {})
+		default:
+			ca.discard(u)
+			return true
+		}
+		return false
+	})
+	for _, c := range ca.shared.sorted() {
+		ca.updateLayer(c)
+	}
+	ca.agenda.swept()
+	ca.agenda.handInLater()
+	if len(ca.units.all) == before {
+		return
+	}
+	ca.units.unsign()
+	ca.agenda.progressed()
+	if len(ca.peers.all) > 0 { // changes may have been kept from them
+		for _, v := range ca.vars.matching(func(v *variable) bool { return len(v.log) > 0 }) {
+			ca.peers.shareLog(v)
+		}
+	}
+}
+
+// discard deletes a friend's unit that does not stay.
+func (ca *carrier) discard(u *unit) {
+	ca.out.store(u.key(), nil)
+	for _, one := range u.members {
+		if ca.shared.inBase(one) {
+			continue
+		}
+		if c := ca.shared.byID[one.Variable]; c != nil && (c.logNeedsFriend || len(ca.logs.drafts) > 0) {
+			ca.statements.doubt(c.id)
+		}
+		ca.links.askAgain() // its author may sign it anew, without the need that was given up
+	}
+}
+
+// reindex indexes the changes of a unit that are still in their logs, and says whether there are any.
+func (ca *carrier) reindex(u *unit) (waits bool) {
+	for i := range u.members {
+		if one := &u.members[i]; !one.entry.left {
+			one.sequence, waits = ca.shared.sequenceOf(ca.identity.owner, one.Change), true
+			ca.units.index(*one)
+		}
+	}
+	ca.signAnew(u)
+	ca.keepWhole(u, waits)
+	return waits
+}
+
+// updateLayer brings a variable in line with its layer, which a sweep may have made thinner.
+func (ca *carrier) updateLayer(c *sharedVariable) {
+	v := ca.vars.byID[c.id]
+	if v == nil {
+		ca.shared.forget(c)
+		return
+	}
+	if n := len(c.layer); n != v.ofFriends {
+		ca.vars.setOfFriends(v, n)
+		v.rebuild()
+		ca.out.changed(v)
+	}
+	if len(c.removals) > 0 {
+		ca.removals.reviewLater(c.id)
+	}
+	c.logNeedsFriend = v.ofFriends > 0 && slices.ContainsFunc(v.log, func(e *entry) bool { return ca.units.observesFriend(ca.units.memberOf(e)) })
+	if !ca.shared.follows(v) {
+		ca.shared.forget(c)
+		ca.bases.settle(v)
+	}
+}

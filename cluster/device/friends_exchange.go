@@ -1,0 +1,270 @@
+package device
+
+import (
+	"bytes"
+	"errors"
+	"slices"
+	"sort"
+	"time"
+
+	"github.com/martinelli-go/martinelli/cluster/internal/friend"
+	"github.com/martinelli-go/martinelli/cluster/internal/grant"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// exchange speaks the protocol of friends on each link. Both sides send a hello with their grants, and answer a hello with an
+// inventory of what they have. Each side then offers the statements and the units that the other lacks and may read.
+type exchange struct {
+	*env
+	ranges     *ranges
+	cuts       *cuts
+	display    *display
+	bases      *bases
+	holds      *holds
+	agenda     *agenda
+	identity   *identity
+	links      *linkSet
+	shared     *sharedSet
+	units      *unitIndex
+	statements *statements
+	carrier    *carrier
+
+	spentUntil map[string]int64 // by principal; see [Friends.Pause]
+	sends      []FriendSend     // for [Friends.Take]
+	ended      []PeerID         // likewise
+}
+
+// unitsAtOnce bounds the signatures that one message makes a device check.
+const signaturesAtOnce = 64
+
+func (x *exchange) take() (sends []FriendSend, ended []PeerID) {
+	sends, ended, x.sends, x.ended = x.sends, x.ended, nil, nil
+	return sends, ended
+}
+
+// Meet begins a connection, whose id is new and not Silo. who is what the other side has proved; nil for a peer. That has the
+// id which the machine has for it.
+func (f *Friends) Meet(id PeerID, who *grant.Certificate) { f.exchange.meet(id, who) }
+
+// meet is [Friends.Meet].
+func (x *exchange) meet(id PeerID, who *grant.Certificate) {
+	l := &friendLink{id: id, peer: who == nil}
+	if who != nil {
+		l.who = *who
+	}
+	x.links.add(l)
+	x.forgive()
+	x.greet(l)
+}
+
+// identityChanged stores the identity, draws the conclusions, and tells all who are connected.
+func (x *exchange) identityChanged() {
+	x.identity.store()
+	x.identity.decode()
+	x.units.giveUp(func(u *unit) bool { return !u.counted && x.identity.judge.Revoked(u.Author) })
+	x.units.unsign()
+	x.endLinks()
+	for _, l := range x.links.all {
+		x.readHello(l)
+		x.greet(l)
+		x.answerHello(l)
+	}
+	x.out.wake()
+}
+
+// endLinks ends the connections that would not be made now.
+func (x *exchange) endLinks() {
+	now := x.clock.now()
+	for _, l := range slices.Clone(x.links.all) {
+		if !l.peer && (x.identity.proof() == nil || x.identity.judge.Admits(l.who, now) != nil) {
+			x.ended = append(x.ended, l.id)
+			x.links.remove(l.id)
+		}
+	}
+}
+
+// tick ends the links that have expired, and looks again at what the others have sent too early.
+func (x *exchange) tick() {
+	x.endLinks()
+	for _, l := range x.links.all {
+		if l.checked == 0 || x.agenda.ticks%retryTicks == 0 {
+			x.takeSeries(l)
+		}
+		caughtUp := l.missed && l.told != x.news() && x.agenda.ticks%retryTicks == 0
+		if caughtUp || l.due != 0 && x.agenda.ticks >= l.due {
+			x.sendInventory(l)
+		}
+	}
+}
+
+// news changes when the device may be able to use more: it has got something, or holds something else.
+func (x *exchange) news() uint64 { return x.agenda.progress + x.holds.asks }
+
+func (x *exchange) send(l *friendLink, m friend.Message) {
+	x.sends = append(x.sends, FriendSend{l.id, m})
+}
+
+func (x *exchange) greet(l *friendLink) {
+	if x.identity.proof() != nil {
+		l.shown = x.identity.grantsFor(l.grants)
+		x.send(l, friend.Message{Hello: &friend.Hello{Certificate: x.identity.stored.Certificate, Grants: l.shown, Bulletin: x.identity.stored.Bulletin}})
+	}
+}
+
+func (x *exchange) takeHello(l *friendLink, h *friend.Hello) {
+	l.hello = h
+	learnt := x.identity.learn(h.Bulletin)
+	if x.readHello(l); learnt {
+		x.identityChanged()
+		return
+	}
+	if !slices.EqualFunc(l.shown, x.identity.grantsFor(l.grants), bytes.Equal) {
+		x.greet(l)
+	}
+	x.answerHello(l)
+}
+
+// readHello finds out what the other side may read.
+func (x *exchange) readHello(l *friendLink) {
+	if l.grants = nil; l.hello == nil || x.identity.proof() == nil {
+		return
+	}
+	who, err := x.identity.judge.Certificate(l.hello.Certificate)
+	same := who.Principal == l.who.Principal && bytes.Equal(who.Key, l.who.Key)
+	if l.peer {
+		same = who.Principal == x.meta.principal
+	}
+	if err == nil && x.identity.judge.Passes(friend.HelloKey, same) {
+		l.who, l.grants = who, x.identity.judge.Grants(who.Principal, l.hello.Grants)
+		friend.Unveil(l.grants, x.identity.stored.Shares)
+	}
+}
+
+func (x *exchange) answerHello(l *friendLink) {
+	if l.hello != nil && x.identity.proof() != nil {
+		x.sendInventory(l)
+	}
+}
+
+// mayHave says whether the other side may hear of a variable.
+func (x *exchange) mayHave(l *friendLink, id wire.ID, now int64) bool {
+	v := x.vars.byID[id]
+	return x.identity.judge.Passes(friend.ReadGrant, x.identity.judge.Allows(l.grants, id, false, now) >= 0) &&
+		x.identity.granted(id, now) && x.display.unreadable(v) == nil && x.shared.accounted(v)
+}
+
+// sendInventory sends the inventory. What has no room in it comes again, which does no harm.
+func (x *exchange) sendInventory(l *friendLink) {
+	var haves []friend.Have
+	now, size := x.clock.now(), 0
+	add := func(h friend.Have) {
+		if len(haves) < friend.MaxHaves && size < friend.MaxState && x.mayHave(l, h.Variable, now) {
+			haves, size = append(haves, h), size+nameBytes(h.Variable)
+		}
+	}
+	for _, c := range x.shared.sorted() {
+		if c.statement != nil {
+			add(friend.Have{Variable: c.id, Version: c.statement.Version()})
+		}
+	}
+	for _, u := range x.units.all {
+		for _, one := range u.members {
+			if all := x.units.bySequence[one.sequence]; len(all) > 0 && all[len(all)-1].Change == one.Change {
+				add(friend.Have{Variable: one.Variable, Alias: one.sequence.alias, Number: one.Number})
+			}
+		}
+	}
+	l.missed, l.told, l.due = false, x.news(), 0
+	x.send(l, friend.Message{Inventory: &friend.Inventory{Haves: haves}})
+}
+
+func (x *exchange) takeInventory(l *friendLink, haves []friend.Have) {
+	l.statements, l.numbers, l.owed, l.looked = map[wire.ID]friend.Version{}, map[sequenceID]uint64{}, nil, 0
+	for _, h := range haves {
+		if h.Alias == 0 {
+			l.statements[h.Variable] = h.Version
+		} else {
+			l.numbers[sequenceID{x.shared.tagOf(h.Variable), h.Alias}] = h.Number
+		}
+	}
+	for _, c := range x.shared.sorted() {
+		l.owed = append(l.owed, c.id)
+	}
+}
+
+// takeUnit takes a friend's unit, if the device can use it now. An error means that it is malformed or forged.
+func (x *exchange) takeUnit(l *friendLink, signed []byte) error {
+	now := x.clock.now()
+	u, err := x.units.open(friend.Carried{Signed: slices.Clone(signed)})
+	if err != nil {
+		return err
+	}
+	if l.has(u); x.units.hasAll(u) {
+		return nil
+	}
+	l.spent += time.Duration(len(u.Locators)*len(x.identity.stored.Shares)) * reviewCostEach
+	if !x.carrier.wants(u, now) {
+		l.missed = true
+		return nil
+	}
+	switch err := x.identity.judge.Parcel(u.Opened, u.Signed, now); {
+	case err == nil && x.admits(l, u, now):
+		x.carrier.accept(u)
+	case errors.Is(err, grant.ErrForged): // an honest friend may pass on what has ended, but not that
+		return err
+	default:
+		l.spent += signatureCost
+	}
+	return nil
+}
+
+// offer sends one message with what the other side lacks: statements first, because units rest on them.
+func (x *exchange) offer(l *friendLink) {
+	if l.numbers == nil || l.waiting || len(l.owed) == 0 && l.looked == x.units.orders && !l.sentMore || x.identity.proof() == nil {
+		return
+	}
+	var message friend.Message
+	now, size := x.clock.now(), 0
+	room := func() bool {
+		message.More = size >= friend.BatchBytes || len(message.Stated)+len(message.Parcels) >= signaturesAtOnce
+		return !message.More
+	}
+	for ; len(l.owed) > 0 && room(); l.owed = l.owed[1:] {
+		c := x.shared.byID[l.owed[0]]
+		if c.lineage() != nil && c.statement.Version().After(l.statements[c.id]) && x.mayHave(l, c.id, now) {
+			l.statements[c.id] = c.statement.Version()
+			message.Stated, size = append(message.Stated, c.stated), size+len(c.stated.Statement)+len(c.stated.State)
+		}
+	}
+	next := sort.Search(len(x.units.all), func(i int) bool { return x.units.all[i].order > l.looked })
+	for ; next < len(x.units.all) && room(); next++ {
+		u := x.units.all[next]
+		if l.looked = u.order; x.isFor(l, u, now) {
+			l.has(u)
+			message.Parcels, size = append(message.Parcels, u.Signed), size+len(u.Signed)
+		}
+	}
+	if l.waiting = message.More; !message.More {
+		l.looked = x.units.orders
+	}
+	promised := l.sentMore
+	if l.sentMore = message.More; size > 0 || promised {
+		l.spent = min(l.spent+time.Duration(size)*byteCost, burst/10) // a friend that only listens piles up no debt
+		x.send(l, message)
+	}
+}
+
+// isFor says whether the other side lacks a unit, and may read all of it. The unit is signed then.
+func (x *exchange) isFor(l *friendLink, u *unit, now int64) bool {
+	lacks := false
+	for _, one := range u.members {
+		if !x.mayHave(l, one.Variable, now) {
+			return false
+		}
+		lacks = lacks || one.Number > l.numbers[one.sequence]
+	}
+	if lacks && u.Signed == nil {
+		x.carrier.sign(u, now)
+	}
+	return lacks && u.Signed != nil
+}

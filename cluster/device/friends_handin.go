@@ -1,0 +1,125 @@
+package device
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/martinelli-go/martinelli/cluster/internal/friend"
+	"github.com/martinelli-go/martinelli/txn/commit"
+)
+
+// A device hands in the signed changes of friends too, because their authors may stay offline. A change of its own logs that depends on
+// one of those waits until the silos have that.
+
+// askToApply returns a request with the oldest units of friends; nil if none is due.
+func (rq *requests) askToApply() *Ask {
+	if !rq.agenda.handIn || rq.vars.ofFriends == 0 {
+		return nil
+	}
+	a, size := &Ask{}, 0
+	going := map[*unit]bool{}
+	for _, u := range rq.units.all {
+		if len(a.units) == friend.MaxBatch || size >= friend.BatchBytes {
+			break
+		}
+		if u.ofFriend() && !u.counted && rq.agenda.ticks >= rq.putOff[u.owner] && !rq.units.overtakes(u, going) {
+			a.units, a.Request.Parcels = append(a.units, u), append(a.Request.Parcels, u.Signed)
+			going[u], size = true, size+len(u.Signed)
+		}
+	}
+	if len(a.units) == 0 {
+		rq.agenda.handedInAll()
+		return nil
+	}
+	return a
+}
+
+// takeVerdicts takes the answer to such a request.
+func (rq *requests) takeVerdicts(a *Ask, results []friend.Result) {
+	var late []commit.Owner
+	for i, u := range a.units {
+		switch result := results[i]; result.Outcome {
+		case friend.Done:
+			u.counted = true
+			for _, one := range u.members {
+				rq.statements.outdate(one.Variable)
+			}
+		case friend.Never:
+			rq.units.decline(u, true)
+		case friend.Later:
+			if !slices.Contains(late, u.owner) {
+				late, rq.why = append(late, u.owner), fmt.Sprintf("a change of %q waits: %s", u.Author.Principal, result.Reason)
+			}
+		}
+	}
+	rq.carrier.sweepIfDue()
+	for _, owner := range late {
+		rq.postpone(owner, rq.agenda.ticks-a.tick+retryTicks)
+	}
+	if !slices.ContainsFunc(rq.units.all, func(u *unit) bool { return u.ofFriend() && !u.counted && !u.gone }) {
+		rq.why = ""
+		clear(rq.putOff)
+	}
+}
+
+func (rq *requests) whyWaiting() string { return rq.why }
+
+// postpone counts some ticks against all changes of an author that wait. So many of them hold nothing up for longer than one does.
+func (rq *requests) postpone(owner commit.Owner, ticks int) {
+	rq.putOff[owner] = rq.agenda.ticks + retryTicks
+	var oldest *unit
+	for _, u := range rq.units.all {
+		if !u.ofFriend() || u.owner != owner || u.counted {
+			continue
+		}
+		if u.Waited += ticks; oldest == nil {
+			oldest = u
+			rq.units.store(u) // the device may never run for that long at a time
+		}
+		if oldest.Waited >= patienceTicks {
+			rq.units.decline(u, false)
+		}
+	}
+}
+
+// holdsUp says that an entry must not be handed in before a friend's change.
+func (rq *requests) holdsUp(e *entry) bool {
+	u := rq.units.byEntry[e]
+	if u == nil {
+		return false
+	}
+	waits := slices.ContainsFunc(u.members, rq.awaitsNames) || slices.ContainsFunc(u.members, rq.units.awaitsReturned)
+	for i := 0; e.Grouped() && rq.vars.ofFriends > 0 && !waits && rq.units.all[i] != u; i++ {
+		waits = rq.units.all[i].ofFriend() && !rq.units.all[i].counted
+	}
+	if _, known := rq.blocked[e]; waits && !known {
+		rq.blocked[e] = rq.agenda.ticks
+	}
+	return waits
+}
+
+// awaitsNames says whether a change of a log has observed dots of a friend, whose names in the ledger are yet to come.
+func (rq *requests) awaitsNames(one member) bool {
+	v, c := rq.vars.byID[one.Variable], rq.shared.byID[one.Variable]
+	switch {
+	case one.entry.left || c == nil:
+		return false
+	case c.doubts > 0 && rq.statements.expects(c) && !v.awaitsRight && slices.ContainsFunc(v.observed(one.Op, false), isAlias):
+		return true
+	}
+	return c.logNeedsFriend && rq.units.observesFriend(one) && !rq.units.namesCome(c, one)
+}
+
+// parkBlocked parks the variables whose changes have been held up for stallTicks, so that they no longer hold up other variables.
+func (rq *requests) parkBlocked() {
+	if len(rq.blocked) == 0 {
+		return
+	}
+	maps.DeleteFunc(rq.blocked, func(e *entry, _ int) bool { return e.done || !rq.holdsUp(e) })
+	for _, u := range rq.units.all {
+		if since, is := rq.blocked[u.members[0].entry]; is && rq.agenda.ticks-since >= stallTicks {
+			rq.handIns.postpone(rq.vars.byID[u.members[0].Variable], "it follows a friend's change, which the silos do not have yet")
+		}
+	}
+}

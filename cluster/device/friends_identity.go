@@ -1,0 +1,242 @@
+package device
+
+import (
+	"bytes"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/martinelli-go/martinelli/cluster/internal/friend"
+	"github.com/martinelli-go/martinelli/cluster/internal/grant"
+	"github.com/martinelli-go/martinelli/crdt"
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/txn/commit"
+)
+
+// identity is who the device is among friends, and what it may exchange with them. It has the device's key, and what a silo has signed
+// for the device: a certificate, a grant for each shared scope, and the bulletin, which lists revocations.
+type identity struct {
+	*env
+	agenda *agenda
+
+	scheme grant.Scheme
+	faults friend.Faults
+	stored friend.Identity
+
+	// decode derives these from stored.
+	judge       friend.Judge       // checks what friends send
+	credentials *grant.Credentials // nil without a certificate
+	certificate grant.Certificate
+	grants      []grant.Grant
+	signed      [][]byte // the grants as they were signed
+	damaged     error    // why stored cannot be read
+
+	refusals map[grant.Scope]error     // why a silo has refused to grant a scope
+	owner    commit.Owner              // this principal
+	aliases  map[crdt.Actor]crdt.Actor // a cache: the alias of each opening of this principal, and the opening of each alias
+}
+
+// maxAliases bounds identity.aliases between two sweeps.
+const maxAliases = 4096
+
+func (me *identity) load(value []byte) (err error) {
+	if me.stored, err = friend.DecodeIdentity(value); err == nil && len(me.stored.Seed) != grant.KeySize {
+		return errors.New("the device's key has the wrong size")
+	}
+	return err
+}
+
+func (me *identity) store() { me.out.store(identityKey, me.stored.Append(nil)) }
+
+// identify notes whose device this is.
+func (me *identity) identify() {
+	if owner := friend.OwnerOf(me.scheme, me.meta.principal); owner != me.owner {
+		me.owner = owner
+		me.agenda.sweepLater()
+		clear(me.aliases)
+	}
+}
+
+// newKey gives the device a new key. It keeps only which scopes are to be shared.
+func (me *identity) newKey() {
+	var seed []byte
+	for len(seed) < grant.KeySize {
+		seed = binary.BigEndian.AppendUint64(seed, me.config.Random())
+	}
+	me.stored = friend.Identity{Seed: seed, Shares: me.stored.Shares}
+}
+
+// dropSigned drops the certificate and the grants.
+func (me *identity) dropSigned() {
+	me.stored.Certificate = nil
+	for i := range me.stored.Shares {
+		me.stored.Shares[i].Grant = nil
+	}
+}
+
+// decode reads what is stored. If a part is damaged, the device has no credentials: it could not tell who is revoked.
+func (me *identity) decode() {
+	id := &me.stored
+	if me.judge.Scheme == nil || !bytes.Equal(me.judge.Authority, id.Authority) {
+		me.judge = friend.Judge{Scheme: me.scheme, Faults: me.faults, Authority: id.Authority}
+	}
+	me.credentials, me.grants, me.signed = nil, nil, nil
+	if me.damaged = me.decodeSigned(); me.damaged != nil {
+		me.judge.Bulletin, me.grants, me.signed = grant.Bulletin{}, nil, nil
+	} else if len(id.Certificate) > 0 {
+		me.credentials = &grant.Credentials{
+			Signer: grant.NewSigner(me.scheme, id.Seed), Authority: id.Authority, Certificate: id.Certificate, Bulletin: me.judge.Bulletin,
+		}
+	}
+}
+
+func (me *identity) decodeSigned() (err error) {
+	id := &me.stored
+	if me.judge.Bulletin, err = grant.DecodeBulletin(grant.Body(id.Bulletin)); err != nil {
+		return err
+	}
+	if me.certificate, err = grant.DecodeCertificate(grant.Body(id.Certificate)); err != nil || len(id.Certificate) == 0 {
+		return err
+	}
+	if me.judge.Bulletin.Serial == 0 {
+		return errors.New("the list of revocations is missing")
+	}
+	for _, s := range id.Shares {
+		if len(s.Grant) == 0 {
+			continue
+		}
+		g, err := grant.DecodeGrant(grant.Body(s.Grant))
+		if err != nil {
+			return err
+		}
+		me.grants, me.signed = append(me.grants, g), append(me.signed, s.Grant)
+	}
+	return nil
+}
+
+// Credentials returns what the device proves itself with; nil if it has no certificate, or must not meet anybody.
+func (f *Friends) Credentials() *grant.Credentials { return f.identity.proof() }
+
+// proof is [Friends.Credentials].
+func (me *identity) proof() *grant.Credentials {
+	if me.meta.ahead { // friends may have started over, and must not get what the cluster has lost
+		return nil
+	}
+	return me.credentials
+}
+
+// shareOf returns the index of a scope in stored.Shares; -1 if it is not shared.
+func (me *identity) shareOf(s grant.Scope) int {
+	return slices.IndexFunc(me.stored.Shares, func(one friend.Share) bool { return one.Scope == s })
+}
+
+// addShare stores that a scope is to be shared.
+func (me *identity) addShare(s grant.Scope) error {
+	if len(me.stored.Shares) == friend.MaxScopes {
+		return fmt.Errorf("%w: a device may share %d variables and prefixes. Share a prefix in place of its keys", wire.ErrTooLarge, friend.MaxScopes)
+	}
+	delete(me.refusals, s)
+	me.stored.Shares = append(me.stored.Shares, friend.Share{Scope: s})
+	me.store()
+	return nil
+}
+
+// The next six methods change only what is in memory. The caller then calls exchange.identityChanged, which stores it.
+
+func (me *identity) removeShare(at int) {
+	me.stored.Shares = slices.Delete(me.stored.Shares, at, at+1)
+	me.agenda.sweepLater()
+}
+
+// refuseShare removes a share that the silo will never grant.
+func (me *identity) refuseShare(at int, reason string) {
+	me.refusals[me.stored.Shares[at].Scope] = fmt.Errorf("%s: %w", reason, wire.ErrDenied)
+	me.removeShare(at)
+}
+
+func (me *identity) setGrant(at int, result friend.Result) {
+	me.stored.Shares[at].Grant, me.stored.Shares[at].Veil = result.Signed, result.Veil
+}
+
+func (me *identity) setCertificate(signed []byte) { me.stored.Certificate = signed }
+
+// setAuthority takes the cluster's key and the bulletin from an answer of the silo.
+func (me *identity) setAuthority(a *friend.Answer, bulletin grant.Bulletin) {
+	if !bytes.Equal(me.stored.Authority, a.Authority) || !me.judge.Bulletin.Follows(bulletin) { // a friend may have brought a later one
+		me.stored.Bulletin = a.Bulletin
+	}
+	me.stored.Owner, me.stored.Authority = me.meta.owner(), a.Authority
+}
+
+// learn takes a friend's bulletin, and says whether it is genuine and later than the device's.
+func (me *identity) learn(signed []byte) bool {
+	if me.proof() == nil || !me.judge.Learn(signed) {
+		return false
+	}
+	me.stored.Bulletin = slices.Clone(signed)
+	return true
+}
+
+// granted says whether the device shares a variable, and still may.
+func (me *identity) granted(id wire.ID, now int64) bool {
+	return me.judge.Allows(me.grants, id, false, now) >= 0
+}
+
+// alias returns the name under which friends know an opening of an owner.
+func (me *identity) alias(owner commit.Owner, opening crdt.Actor) crdt.Actor {
+	if owner != me.owner {
+		return friend.Alias(me.scheme, owner, opening)
+	}
+	alias := me.aliases[opening]
+	if alias == 0 {
+		alias = friend.Alias(me.scheme, owner, opening)
+		me.aliases[opening], me.aliases[alias] = alias, opening
+	}
+	return alias
+}
+
+func (me *identity) trimAliases() {
+	if len(me.aliases) > maxAliases {
+		clear(me.aliases)
+	}
+}
+
+// grantsFor returns the device's grants for a hello. Each hides the name of its scope, unless the other side has shown a grant for a
+// wider range.
+func (me *identity) grantsFor(theirs []grant.Grant) (all [][]byte) {
+	now := me.clock.now()
+	ranges := slices.DeleteFunc(slices.Clone(theirs), func(g grant.Grant) bool { return !g.Scope.Prefix })
+	for _, s := range me.stored.Shares {
+		switch at := me.judge.Allows(ranges, s.Scope.Variable, false, now); {
+		case len(s.Grant) == 0:
+		case me.judge.Passes(friend.HelloNames, at >= 0 && ranges[at].Scope != s.Scope):
+			all = append(all, s.Grant)
+		default:
+			all = append(all, s.Veil.Grant)
+		}
+	}
+	return all
+}
+
+// locator returns the locator of the narrowest share with a variable; nil if there is none.
+func (me *identity) locator(id wire.ID) (longest []byte) {
+	for _, s := range me.stored.Shares {
+		if s.Scope.Covers(id) && len(s.Veil.Locator) > len(longest) {
+			longest = s.Veil.Locator
+		}
+	}
+	return longest
+}
+
+// rangeTest returns a function that says whether a locator of a unit overlaps with a range that the device shares. It looks at
+// each once, because that takes a hash for each range.
+func (me *identity) rangeTest(u *unit) func(locator uint64) bool {
+	known := map[uint64]bool{0: false}
+	return func(n uint64) bool {
+		if _, is := known[n]; !is && n <= uint64(len(u.Locators)) {
+			known[n] = slices.ContainsFunc(me.stored.Shares, func(s friend.Share) bool { return s.Overlaps(me.scheme, u.Locators[n-1]) })
+		}
+		return known[n]
+	}
+}

@@ -1,0 +1,213 @@
+package device
+
+import (
+	"fmt"
+	"slices"
+	"sort"
+
+	"github.com/martinelli-go/martinelli/cluster/internal/friend"
+	"github.com/martinelli-go/martinelli/cluster/internal/grant"
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/txn/commit"
+)
+
+// A friend sends its statements as a series, in one message or several, and may leave any out. So the device could get a part of a
+// group. Against that, each statement has the ties of its variable, under the silo's signature. A commit.Tie names another variable
+// and the position of the last group that has changed both.
+//
+// The device takes, in one step, the most statements that leave no copy of a tied variable behind. The others wait on their link. They
+// hold up nothing that a silo or another friend sends.
+
+// collect keeps a friend's statement until its series has ended.
+func (x *exchange) collect(l *friendLink, next *pendingStatement) {
+	id := next.statement.Variable
+	wanted := x.vars.asked(id) || x.shared.isNew(id) && len(next.State) > 0
+	if !wanted || !x.identity.granted(id, x.clock.now()) || l.series[id] == nil && len(l.series) == MaxHeld {
+		l.missed = true
+		return
+	}
+	if l.series == nil {
+		l.series = map[wire.ID]*pendingStatement{}
+	}
+	l.series[id] = next
+}
+
+// takeSeries takes the statements of a friend that need not wait.
+func (x *exchange) takeSeries(l *friendLink) { x.takeAll(l, x.fitting(l, x.meta.cut)) }
+
+func (x *exchange) takeAll(l *friendLink, all []*pendingStatement) {
+	for _, next := range all {
+		s := next.statement
+		if x.shared.movesBase(next) {
+			x.bases.noteGrouped(Kinds(s.Grouped))
+			x.cuts.noteReach(s.Ties.Last())
+		}
+		x.statements.take(x.vars.byID[s.Variable], l.id, next.Stated, s)
+		l.pass(s)
+	}
+}
+
+// pass takes a statement out of the series, and notes that the other side has it.
+func (l *friendLink) pass(s *friend.Statement) {
+	if delete(l.series, s.Variable); l.statements != nil {
+		l.statements[s.Variable] = s.Version()
+	}
+}
+
+// movesBase says that a statement would change what the device can read.
+func (ss *sharedSet) movesBase(next *pendingStatement) bool {
+	v := ss.vars.byID[next.statement.Variable]
+	return ss.display.unreadable(v) != nil || next.isNews(v.baseState())
+}
+
+// usable returns the statements of a series that the device could take, were it not for their ties. It drops those that it cannot use.
+// A device that is served leaves news of grouped kinds to its silo, which has the variables that the friend lacks too.
+func (x *exchange) usable(l *friendLink) (all []*pendingStatement) {
+	for id, next := range l.series {
+		grouped := x.meta.grouped.Has(id) || next.statement.Ties.Last() > 0
+		if next.heldBack = false; !x.shared.supersedes(next.statement) {
+			l.pass(next.statement)
+		} else if !grouped || !x.silo.serves() || !x.shared.movesBase(next) {
+			all = append(all, next)
+		}
+	}
+	sort.Slice(all, func(i, j int) bool { return compareIDs(all[i].statement.Variable, all[j].statement.Variable) < 0 })
+	for _, next := range all { // before any is judged, because one may take the place of another
+		if id := next.statement.Variable; x.shared.isNew(id) && len(next.State) > 0 { // anybody can get statements of keys that were never written
+			x.holds.presume(id)
+		}
+	}
+	return slices.DeleteFunc(all, func(next *pendingStatement) bool {
+		if x.mayTake(next) {
+			return false
+		}
+		delete(l.series, next.statement.Variable)
+		l.missed = true
+		return true
+	})
+}
+
+// supersedes says that a statement is later than the device's, in the same history.
+func (ss *sharedSet) supersedes(s *friend.Statement) bool {
+	c := ss.byID[s.Variable]
+	newer := c.lineage() == nil || s.Version().After(c.statement.Version())
+	sameHistory := grant.Lineage(s.Lineage).Has(c.lineage().Head()) && grant.Lineage(s.Lineage).Agrees(ss.identity.judge.Bulletin.Lineage)
+	return ss.identity.judge.Passes(friend.StatementOrder, newer && sameHistory)
+}
+
+func (x *exchange) mayTake(next *pendingStatement) bool {
+	v := x.vars.byID[next.statement.Variable]
+	if v == nil || !v.asked || v.barred || !x.identity.granted(v.id, x.clock.now()) {
+		return false
+	}
+	tooEarly := !x.cuts.includes(v) && x.meta.grouped.Has(v.id) && next.statement.Head().Position < x.cuts.lastGroup() // for a first copy
+	return !tooEarly && (x.shared.accounted(v) || v.within(next.State))
+}
+
+// fitting returns the statements of a series that show no part of a group, if all bases are at a cut or beyond.
+func (x *exchange) fitting(l *friendLink, cut uint64) []*pendingStatement {
+	if l.inSeries || len(l.series) == 0 || x.identity.proof() == nil {
+		return nil
+	}
+	all := x.usable(l)
+	t := tieCheck{
+		env: x.env, ranges: x.ranges, cuts: x.cuts, shared: x.shared,
+		cut: cut, series: map[wire.ID]*pendingStatement{}, dependents: map[*pendingStatement][]*pendingStatement{},
+	}
+	for _, next := range all {
+		t.series[next.statement.Variable] = next
+	}
+	for _, next := range all {
+		if !x.identity.judge.Passes(friend.StatementTies, t.fits(next)) {
+			t.holdBack(next)
+		}
+	}
+	l.checked = len(t.byTag) + t.ties
+	return slices.DeleteFunc(all, func(next *pendingStatement) bool { return next.heldBack })
+}
+
+// tieCheck compares the ties of some statements with the device's copies.
+type tieCheck struct {
+	*env
+	ranges *ranges
+	cuts   *cuts
+	shared *sharedSet
+
+	cut        uint64
+	series     map[wire.ID]*pendingStatement
+	dependents map[*pendingStatement][]*pendingStatement // the statements that fit only together with one
+	byTag      map[commit.Tag]*variable                  // nil until a tie needs it
+	ties       int                                       // how many were looked at
+}
+
+// holdBack has a statement wait, with all that depend on it.
+func (t *tieCheck) holdBack(next *pendingStatement) {
+	if next.heldBack {
+		return
+	}
+	next.heldBack = true
+	for _, other := range t.dependents[next] {
+		t.holdBack(other)
+	}
+}
+
+// position returns the position of the ledger up to which a base has all groups.
+func (t *tieCheck) position(id wire.ID) uint64 {
+	return max(t.cut, t.shared.byID[id].lineage().Head().Position)
+}
+
+// fits says that a statement shows no part of a group.
+func (t *tieCheck) fits(next *pendingStatement) bool {
+	ties, has := &next.statement.Ties, t.position(next.statement.Variable)
+	if ties.Last() <= has || !t.shared.movesBase(next) {
+		return true
+	}
+	t.ties += len(ties.All)
+	return ties.Forgotten <= has && !slices.ContainsFunc(ties.All, func(tie commit.Tie) bool { return tie.Position > has && !t.holds(next, tie) })
+}
+
+// holds says that the application will not miss a group in the variable of a tie. What a silo is sending may be older than that
+// group, so it counts as a copy.
+func (t *tieCheck) holds(next *pendingStatement, tie commit.Tie) bool {
+	v := t.variable(tie.Variable)
+	if v == nil || !v.asked && !v.barred { // it may be a new key of a range: a tag does not tell
+		return !slices.ContainsFunc(t.ranges.all, func(p *prefix) bool {
+			return (p.confirmed != 0 || t.silo.online()) && commit.FamilyOf(p.id.Kind()) == tie.Family
+		})
+	}
+	if !v.asked || t.position(v.id) >= tie.Position {
+		return true
+	}
+	other := t.series[v.id]
+	if other == nil {
+		return !t.cuts.includes(v) && !t.silo.online()
+	}
+	t.dependents[other] = append(t.dependents[other], next)
+	return !other.heldBack && other.statement.Head().Position >= tie.Position && grant.Lineage(other.statement.Lineage).Agrees(next.statement.Lineage)
+}
+
+func (t *tieCheck) variable(tag commit.Tag) *variable {
+	if t.byTag == nil {
+		t.byTag = make(map[commit.Tag]*variable, len(t.vars.byID))
+		for id, v := range t.vars.byID {
+			t.byTag[t.shared.tagOf(id)] = v
+		}
+	}
+	return t.byTag[tag]
+}
+
+// whyHeldBack says which statement waits for its ties; "" if none does.
+func (x *exchange) whyHeldBack() string {
+	for _, l := range x.links.all {
+		var first *wire.ID
+		for id, next := range l.series {
+			if next.heldBack && (first == nil || compareIDs(id, *first) < 0) {
+				first = &id
+			}
+		}
+		if first != nil {
+			return fmt.Sprintf("a device of %q has a newer copy of %.300v, and has not sent all that groups may have changed with it. Go online, or share all variables of those groups", l.who.Principal, *first)
+		}
+	}
+	return ""
+}

@@ -1,0 +1,356 @@
+package device
+
+import (
+	"cmp"
+	"slices"
+	"sort"
+
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/txn/commit"
+)
+
+// handIns sends the changes that wait to the silo, and takes the answers. One hand-in is under way at a time. All fields but
+// pace.givesWay hold for one session.
+type handIns struct {
+	*env
+	openings  *openings
+	groups    *groupOrder
+	queue     *queue
+	logs      *changeLogs
+	refused   *refusals
+	ageing    *ageing
+	fetcher   *fetcher
+	history   *history
+	bases     *bases
+	peerInput *peerInput
+	handBack  *handBack
+
+	handing []*entry // the hand-in that is under way
+	sent    int      // the tick at which it was sent, or has failed
+	failed  bool     // the next hand-in waits for the next tick
+	device  uint64   // in whose name it was sent
+	probing bool     // it asks for a tombstone; see age.go
+
+	pace       pace
+	window     window
+	fromParked bool        // the last hand-in was of parked changes
+	later      []*variable // postponed, and tried again within retryTicks
+}
+
+// leastWindow is the size of the first hand-ins of a session.
+const leastWindow = 32 << 10
+
+const errOldSilo = "the silo takes no groups of changes. Upgrade it"
+
+// window is how large hand-ins are. A hand-in is sent again if the device stops before the answer. So it is an eighth of what its
+// session has carried, unless answers come at once.
+type window struct{ size, last, carried int }
+
+func (w *window) answered(atOnce bool) {
+	w.carried += w.last
+	if w.size = w.carried / 8; atOnce {
+		w.size = max(w.size, 2*w.last)
+	}
+}
+
+func (hi *handIns) reset() {
+	hi.handing, hi.sent, hi.failed, hi.device, hi.probing = nil, 0, false, 0, false
+	hi.window, hi.fromParked, hi.later = window{}, false, nil
+	hi.pace = pace{turns: hi.logs.turns, hurried: hi.logs.turns, givesWay: hi.pace.givesWay}
+}
+
+// idle says that nothing waits for a tick.
+func (hi *handIns) idle() bool {
+	return hi.handing == nil && len(hi.later) == 0 && hi.pace.used == 0 && hi.pace.turns == hi.logs.turns
+}
+
+// tick notices a hand-in that takes too long, and has the postponed variables tried again.
+func (hi *handIns) tick() {
+	hi.pace.tick(hi.logs.turns)
+	if hi.handing != nil && hi.clock.ticks-hi.sent > stallTicks {
+		hi.stall("the silo has not answered yet")
+	}
+	if hi.clock.ticks%retryTicks != 0 {
+		return
+	}
+	for _, v := range hi.later {
+		v.paused = false
+		hi.fetcher.enqueue(v)
+		if nothingToTry := v.unanswered() == nil && len(v.handBacks) == 0 && !v.stale && v.fetch == 0; nothingToTry {
+			hi.vars.setWaits(v, "") // a peer has brought the receipts
+		}
+	}
+	hi.later = nil
+	hi.queue.retryParked()
+}
+
+// send sends the oldest changes that have no answer, unless a hand-in is under way.
+func (hi *handIns) send() {
+	hi.queue.trim()
+	hi.groups.barrier() // it lets go of what has an answer
+	if hi.logs.pending+len(hi.logs.drafts) == 0 {
+		hi.openings.noteNothingWaits()
+	}
+	if !hi.silo.online() || hi.handing != nil || hi.failed && hi.sent == hi.clock.ticks || hi.ageing.renewing && len(hi.logs.drafts) > 0 {
+		return
+	}
+	if hi.ageing.renewing {
+		hi.ageing.renew()
+	}
+	if hi.gather(); hi.handing == nil {
+		return
+	}
+	h := &commit.HandIn{Device: hi.openings.current.Device, Open: min(hi.meta.open, hi.openings.current.Born), Shared: hi.config.Peers}
+	h.Changes = make([]commit.Change, len(hi.handing))
+	for i, e := range hi.handing {
+		v := hi.vars.byID[e.Variable]
+		if h.Changes[i] = e.Change; e.own && v.lattice == nil {
+			h.Changes[i].Refusal = commit.CauseWithdrawn // it is not to wait for a silo that declares the variable
+		}
+		if hi.friends != nil {
+			h.Changes[i].Op = hi.friends.shared.forSilo(v, e.Op)
+		}
+		if hi.clock.earlyBy(e) > longestWait {
+			MakeVoid(&h.Changes[i])
+		}
+		if v.sure = hi.silo.follows(v); v.sure {
+			v.early, v.staged = v.fewer(append(v.early, v.staged...)), nil
+		}
+	}
+	needs := func(oldest []*entry) { // a peer may have brought back changes of a copy
+		if i := slices.IndexFunc(oldest, func(e *entry) bool { return e.Opening.Device == h.Device }); i >= 0 {
+			h.Open = min(h.Open, oldest[i].Opening.Born)
+		}
+	}
+	needs(hi.queue.entries)
+	needs(hi.logs.drafts)
+	for _, v := range hi.queue.parked {
+		needs(v.log)
+	}
+	if of := hi.handing[0].Opening.Device; hi.probing && of != h.Device {
+		h.Device, h.Open = of, 0 // the answer has the tombstone of that one
+	}
+	hi.sent, hi.failed, hi.device = hi.clock.ticks, false, h.Device
+	hi.pace.used++
+	hi.out.send(Silo, Message{HandIn: h, AskTombstone: hi.probing})
+}
+
+// gather chooses the changes of the next hand-in. It alternates between the queue and the parked variables.
+func (hi *handIns) gather() {
+	hi.window.last, hi.probing = 0, false
+	limit := min(max(hi.window.size, leastWindow), batchBytes, hi.meta.maxMessage)
+	var inserts inserting
+	take := func(e *entry) bool {
+		switch n := len(hi.handing); {
+		case n > 0 && e.Group.Follows(hi.handing[n-1].Group):
+		case hi.friends.holdsUp(e), hi.awaitsDate(e):
+			return false
+		case n == 0:
+			hi.probing = hi.ageing.needsProbe(e)
+		case hi.buildsOnOthers(e, inserts) && !hi.config.faults.hastyEdits.On():
+			return false
+		default:
+			if changes, bytes := hi.groups.sizeWith(e); n+changes > MaxChanges || hi.window.last+bytes > limit || hi.probing || hi.ageing.needsProbe(e) {
+				return false
+			}
+		}
+		inserts.add(e.Sequence(), hi.vars.footprints(&e.Change))
+		hi.clock.noteAhead(hi.vars.byID[e.Variable], e, 0)
+		e.exposed = true
+		hi.handing, hi.window.last = append(hi.handing, e), hi.window.last+e.Size()
+		return true
+	}
+	if hi.handBack.inquire(take); hi.handing != nil {
+		return
+	}
+	for range 2 {
+		if hi.fromParked = !hi.fromParked; hi.fromParked {
+			hi.queue.offerParked(hi.due, take)
+		} else {
+			hi.queue.offerQueued(hi.due, take)
+		}
+		if hi.handing != nil {
+			return
+		}
+	}
+	hi.offerFromBarrier(take)
+}
+
+// offerFromBarrier offers the first group and what follows it, in their order. The silo stops at the first that has to wait.
+func (hi *handIns) offerFromBarrier(take func(*entry) bool) {
+	if hi.groups.barrier() == noBarrier || hi.waitsBefore(hi.groups.ordered[0]) || !hi.due(hi.groups.ordered[0].turn) {
+		return
+	}
+	first, paused, waited := hi.groups.ordered[0], false, false
+	for _, e := range slices.Clone(hi.groups.byID[first.Group.ID]) {
+		if v := hi.vars.byID[e.Variable]; !e.done {
+			if !v.paused && hi.silo.can&CanGroup == 0 {
+				hi.postpone(v, errOldSilo)
+			}
+			paused, waited = paused || v.paused, waited || v.waits != ""
+		}
+	}
+	if paused {
+		return
+	}
+	for _, e := range hi.groups.ordered {
+		if e.done {
+			continue
+		}
+		enough := waited && e.Group.ID != first.Group.ID             // one group tells whether the silo takes them now
+		passed := !e.Grouped() && hi.vars.byID[e.Variable].carried() // its log may begin before the barrier
+		if enough || passed || !take(e) {
+			return
+		}
+	}
+}
+
+// waitsBefore says whether a change that the maker of a group may have seen has no answer.
+func (hi *handIns) waitsBefore(first *entry) bool {
+	if hi.logs.handingBack > 0 || len(hi.queue.entries) > 0 && hi.queue.entries[0].turn < first.turn {
+		return true
+	}
+	return !hi.config.faults.hastyGroups.On() && slices.ContainsFunc(hi.queue.parked, func(v *variable) bool {
+		log, unseen := v.unanswered(), first.own && v.carried()
+		return log != nil && log[0].turn < first.turn && !unseen
+	})
+}
+
+// postpone has a variable tried again later.
+func (hi *handIns) postpone(v *variable, why string) {
+	if hi.vars.setWaits(v, cmp.Or(why, "the silo cannot serve it now")); !v.paused {
+		v.paused, hi.later = true, append(hi.later, v)
+	}
+	hi.queue.park(v)
+	hi.peerInput.turnToPeers(v)
+}
+
+// fail ends a hand-in that has no answer.
+func (hi *handIns) fail(why string) {
+	hi.handing, hi.sent, hi.failed = nil, hi.clock.ticks, true
+	hi.stall(why)
+}
+
+// stall notes that hand-ins are not answered, and turns to the peers.
+func (hi *handIns) stall(why string) {
+	if !hi.silo.stall(why) {
+		return
+	}
+	hi.out.wake()
+	for _, v := range hi.vars.sorted() {
+		hi.peerInput.turnToPeers(v)
+	}
+}
+
+// handed takes the answer to the hand-in.
+func (hi *handIns) handed(h *commit.Handed, t *commit.Tombstone) {
+	answers := map[commit.Sequence]*commit.Answered{}
+	for i, a := range h.Sequences {
+		answers[a.Sequence] = &h.Sequences[i]
+	}
+	handing := hi.handing
+	hi.handing = nil
+	hi.silo.resume()
+	hi.history.notePosition(h.Pos)
+	hi.window.answered(hi.clock.ticks-hi.sent <= 1)
+	if hi.probing && handing != nil {
+		hi.ageing.probed(hi.device, answers[handing[0].Sequence()], t)
+	}
+	var touched []*entry // the first of each variable
+	seen := map[wire.ID]*variable{}
+	counted := map[*variable]bool{} // the ledger has counted a change of this store for the first time
+	for _, e := range handing {
+		a, v := answers[e.Sequence()], hi.vars.byID[e.Variable]
+		if v == nil { // a peer had its receipt first
+			continue
+		}
+		if seen[v.id] == nil {
+			seen[v.id], touched = v, append(touched, e)
+			hi.vars.setWaits(v, "")
+		}
+		switch {
+		case a == nil && len(answers) > 0: // the hand-in had no room or time for it, and it keeps its place
+		case a == nil:
+			hi.postpone(v, "")
+		case a.Stop == commit.CauseLater:
+			hi.postpone(v, a.Reason)
+		case e.inquires:
+			v.inquired(e, a)
+		case a.Stop == commit.CauseForgotten && hi.ageing.mayRenew(e):
+		default:
+			hi.answer(v, e, a)
+			counted[v] = counted[v] || e.own && a.Before < e.Number && e.Number <= a.Receipt.Count
+		}
+	}
+	for _, d := range h.Deltas {
+		switch v := hi.vars.byID[d.Variable]; {
+		case v == nil || !v.asked:
+		case len(d.Bytes) == 0:
+			v.stale = true
+		case v.sure:
+			v.early = append(v.early, d.Bytes)
+		default:
+			hi.bases.stage(v, d.Bytes)
+		}
+	}
+	if hi.device == hi.openings.current.Device && h.Newest > hi.openings.current.Born {
+		hi.openings.reopen(true)
+	}
+	hi.meta.store()
+	sort.Slice(touched, func(i, j int) bool { return touched[i].position < touched[j].position })
+	for _, e := range touched {
+		v := seen[e.Variable]
+		hi.fetcher.enqueue(v)
+		if hi.bases.settle(v); counted[v] {
+			hi.bases.settlePart(v)
+		}
+		if v.asked && len(v.answered) > 0 {
+			hi.vars.storeHeader(v)
+		}
+	}
+	for _, e := range handing {
+		hi.logs.storeAnswer(e)
+	}
+}
+
+// answer notes what became of one change.
+func (hi *handIns) answer(v *variable, e *entry, a *commit.Answered) {
+	if !e.done {
+		hi.openings.conclude(e, &a.Receipt)
+	}
+	hi.explainGap(e, a)
+	if a.Stop != 0 && (e.Number > a.Receipt.Count || e.Number <= a.Before) {
+		e.done, e.Refusal, e.Reason = true, a.Stop, a.Reason                               // it is not known where two sequences of one name have parted
+		if a.Stop != commit.CauseForgotten || e.Opening.Name == hi.openings.current.Name { // the rest of an old one may get new names
+			hi.openings.endSequence(e)
+		}
+		if a.Stop == commit.CauseDenied || a.Stop == commit.CauseInvalid {
+			hi.logs.refuseRest(v, e)
+		}
+	}
+	merge(&v.answered, Receipt{e.Opening.Name, a.Receipt, e.Number - 1})
+	if v.asked && (e.Number <= a.Before || a.Stop != 0) {
+		v.stale = true // what was applied before is not among the deltas
+	}
+}
+
+// explainGap corrects the answer to a change whose group is refused already. After a refusal that it has not counted, the ledger
+// finds a gap in the group, and answers as it does to a clone.
+func (hi *handIns) explainGap(e *entry, a *commit.Answered) {
+	if a.Stop != commit.CauseForked || !e.Grouped() || e.Number <= a.Receipt.Count {
+		return
+	}
+	explain := func(other *commit.Change) {
+		if other.Refusal == commit.CauseDenied || other.Refusal == commit.CauseInvalid {
+			a.Stop, a.Reason = other.Refusal, other.Reason
+		}
+	}
+	for _, other := range hi.groups.byID[e.Group.ID] {
+		explain(&other.Change)
+	}
+	for _, other := range hi.refused.ofGroup(e.Group) { // those that have left their logs
+		if other != nil {
+			explain(&other.Change)
+		}
+	}
+}

@@ -1,0 +1,160 @@
+package device
+
+import (
+	"slices"
+	"time"
+
+	"github.com/martinelli-go/martinelli/crdt"
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/txn/commit"
+)
+
+// openings names the changes of this device. An opening is a random name, new at each start. A change is numbered within its
+// sequence, which is its opening and its variable. So two copies of a store never give one name to two changes.
+type openings struct {
+	*env
+
+	current commit.Opening
+	made    map[commit.Sequence]*sequenceEnd // the sequences that were begun since the start
+	forked  map[commit.Sequence]bool         // those of them that the ledger takes no more of
+}
+
+// sequenceEnd describes the last change of a sequence.
+type sequenceEnd struct {
+	number, dots uint64
+	sum          uint32
+}
+
+// openingTime is how long one opening makes changes. The ledger forgets one that is silent for commit.DeviceTime.
+const openingTime = 30 * 24 * time.Hour
+
+// maxOpenings is half of the openings that the ledger remembers of one device, however many it needs.
+const maxOpenings = 512
+
+// noteLoaded makes the next opening younger than those of the changes that this store has made.
+func (o *openings) noteLoaded(all []*entry) {
+	for _, e := range all {
+		if e.own {
+			o.meta.born = max(o.meta.born, e.Opening.Born)
+		}
+	}
+}
+
+// reopen begins a new opening; with asAnother, under a new device id. A store that has turned out to be a copy needs that, so that
+// the openings of the two do not push each other out of the ledger. So does a store that is opened very often while changes wait.
+func (o *openings) reopen(asAnother bool) {
+	if o.meta.openings++; asAnother || o.meta.openings > maxOpenings {
+		o.meta.device, o.meta.born, o.meta.openings = o.config.Random()|1, 0, 1
+	}
+	o.meta.born = max(o.clock.now(), o.meta.born+1)
+	o.current = commit.Opening{Name: crdt.FirstOpening | crdt.Actor(o.config.Random()>>2), Device: o.meta.device, Born: o.meta.born}
+	if o.config.faults.sameOpening.On() {
+		o.current.Name = crdt.FirstOpening | crdt.Actor(o.meta.device>>2)
+	}
+	o.meta.store()
+}
+
+// reopenIfOld begins a new opening after openingTime.
+func (o *openings) reopenIfOld() {
+	if o.clock.now()-o.current.Born > int64(openingTime) {
+		o.reopen(false)
+	}
+}
+
+// noteNothingWaits notes that the ledger need not remember any earlier opening of this device.
+func (o *openings) noteNothingWaits() {
+	if o.meta.open != o.current.Born {
+		o.meta.open, o.meta.openings = o.current.Born, 1
+		o.meta.store()
+	}
+}
+
+// dots returns the last dot that this opening has used in a variable.
+func (o *openings) dots(id wire.ID) uint64 {
+	if s := o.made[commit.Sequence{Opening: o.current.Name, Variable: id}]; s != nil {
+		return s.dots
+	}
+	return 0
+}
+
+// number makes an entry the next change of its sequence in the current opening.
+func (o *openings) number(e *entry) {
+	e.Opening = o.current
+	s := o.made[e.Sequence()]
+	if s == nil {
+		s = &sequenceEnd{}
+	}
+	e.Number, e.Previous = s.number+1, s.sum
+	e.Seal()
+	s.number, s.dots, s.sum = e.Number, e.Last, e.Sum
+	o.made[e.Sequence()] = s
+}
+
+// abandon forgets the sequences that some drafts have begun, and begins a new opening.
+func (o *openings) abandon(drafts []*entry) {
+	for _, e := range drafts {
+		if e.Number == 1 {
+			delete(o.made, e.Sequence())
+		}
+	}
+	o.reopen(false)
+}
+
+func (o *openings) startOver() {
+	clear(o.made)
+	clear(o.forked)
+}
+
+// conclude notes what a receipt says of an entry.
+func (o *openings) conclude(e *entry, r *commit.Receipt) {
+	if e.Number > r.Count {
+		return
+	}
+	e.done = true
+	s := o.made[e.Sequence()]
+	if o.forked[e.Sequence()] || s != nil && r.Count > s.number || e.Number == r.Count && e.Sum != r.Sum {
+		e.Refusal = commit.CauseForked
+		o.endSequence(e)
+	} else if why, refused := r.Refused(e.Number); refused {
+		e.Refusal, e.Reason = why.Cause, why.Reason
+	}
+}
+
+// endSequence ends the sequence of an entry, because the ledger takes no more of it.
+func (o *openings) endSequence(e *entry) {
+	if o.made[e.Sequence()] != nil {
+		o.forked[e.Sequence()] = true
+	}
+	if e.Opening.Name == o.current.Name {
+		o.reopen(true)
+	}
+}
+
+// fate says what the receipts of a base, or those of its statement, know of a change of this principal. A change that they count
+// without telling its answer passes for refused.
+func (o *openings) fate(v *variable, c *commit.Change) (counted, refused bool) {
+	if o.friends != nil {
+		counted, refused = o.friends.shared.fate(c)
+	}
+	if r := find(v.receipts, c.Opening.Name); r != nil && c.Number <= r.Count {
+		_, listed := r.Refused(c.Number)
+		return true, refused || listed || c.Number <= r.Untold
+	}
+	return counted, refused
+}
+
+// has says whether the device has a change, or has had it.
+func (o *openings) has(v *variable, c commit.Change) bool {
+	if counted, _ := o.fate(v, &c); counted || o.made[c.Sequence()] != nil || c.Opening.Name == o.current.Name {
+		return true
+	}
+	if slices.ContainsFunc(v.handBacks, func(e *entry) bool { return e.Opening.Name == c.Opening.Name }) {
+		return true
+	}
+	for _, e := range slices.Backward(v.log) {
+		if e.Opening.Name == c.Opening.Name {
+			return c.Number <= e.Number
+		}
+	}
+	return false
+}

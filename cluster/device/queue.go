@@ -1,0 +1,121 @@
+package device
+
+import (
+	"slices"
+	"sort"
+)
+
+// queue is the order in which the changes of all logs are handed in.
+//
+// A variable that the silo has postponed is parked: its changes leave the queue, and are handed in from its log, in hand-ins of
+// their own. So however many of them wait, other changes need not skip over them, and do not stay in memory behind them.
+type queue struct {
+	*env
+	groups *groupOrder
+
+	entries []*entry // in the order of their turns; some may be done or parked
+	parked  []*variable
+	retry   bool // a parked variable may have changes to be tried
+}
+
+// add follows the logging of an entry.
+func (q *queue) add(v *variable, e *entry) {
+	if !v.parked {
+		q.entries = append(q.entries, e)
+	} else if !v.paused {
+		q.retry = true
+	}
+}
+
+// queued says whether an entry of the queue is still to be handed in from there.
+func (q *queue) queued(e *entry) bool { return !e.done && !q.vars.byID[e.Variable].parked }
+
+// trim drops the oldest entries while they are done or parked.
+func (q *queue) trim() {
+	for len(q.entries) > 0 && !q.queued(q.entries[0]) {
+		q.entries[0], q.entries = nil, q.entries[1:]
+	}
+}
+
+func (q *queue) park(v *variable) {
+	if !v.parked {
+		v.parked, q.parked = true, append(q.parked, v)
+	}
+}
+
+// retryParked has the next hand-in look at the parked variables.
+func (q *queue) retryParked() { q.retry = len(q.parked) > 0 }
+
+// unpark lets the variables use the queue again that have nothing left to try.
+func (q *queue) unpark() {
+	q.parked = slices.DeleteFunc(q.parked, func(v *variable) bool {
+		v.parked = v.paused || len(v.handBacks) > 0 || v.unanswered() != nil
+		return !v.parked
+	})
+}
+
+// requeue puts the parked changes back among the others, in their order. A new session needs that: a hook may allow a change because
+// of an earlier one, and the silo remembers only the changes that it has postponed in the same session.
+func (q *queue) requeue() {
+	if len(q.parked) == 0 {
+		return
+	}
+	q.parked, q.entries = slices.DeleteFunc(q.parked, func(v *variable) bool {
+		v.parked = len(v.handBacks) > 0
+		return !v.parked
+	}), nil
+	for _, v := range q.vars.byID {
+		if !v.parked {
+			q.entries = append(q.entries, v.unanswered()...)
+		}
+	}
+	sort.Slice(q.entries, func(i, j int) bool { return q.entries[i].turn < q.entries[j].turn })
+}
+
+func (q *queue) startOver() { q.entries, q.parked = nil, nil }
+
+// offerQueued offers the oldest changes that are not parked, until take says false. due says whether the changes from a turn on may
+// be handed in now.
+func (q *queue) offerQueued(due func(turn uint64) bool, take func(*entry) bool) {
+	if len(q.entries) == 0 || !due(q.entries[0].turn) {
+		return
+	}
+	barrier := q.groups.barrier()
+	for _, e := range q.entries {
+		if e.turn >= barrier || q.queued(e) && !take(e) {
+			return
+		}
+	}
+}
+
+// offerParked is offerQueued for the parked changes that are to be tried again. No variable is always first.
+func (q *queue) offerParked(due func(turn uint64) bool, take func(*entry) bool) {
+	if !q.retry {
+		return
+	}
+	q.unpark()
+	q.retry = false
+	barrier := q.groups.barrier()
+	for i, v := range q.parked {
+		if v.paused || len(v.handBacks) > 0 {
+			continue
+		}
+		q.retry = true
+		log := v.unanswered()
+		if !due(log[0].turn) {
+			continue
+		}
+		if v.waits != "" && v.lattice != nil { // one tells whether the silo takes them now
+			log = log[:1]
+		}
+		for _, e := range log {
+			if e.turn >= barrier {
+				break
+			}
+			if !e.done && !take(e) {
+				q.parked = slices.Concat(q.parked[i+1:], q.parked[:i+1])
+				return
+			}
+		}
+	}
+}
