@@ -60,7 +60,7 @@ test-quick:
 # The rules are named by their files, because the other tests of their package need whole clusters.
 .PHONY: test-inside
 test-inside: ## run the tests with the build tag inside, and check the rules for imports and comments
-	$(GO) test -vet=off -count=1 integration/house_test.go integration/docs_test.go integration/makefile_test.go
+	$(GO) test -vet=off -count=1 integration/house_test.go integration/docs_test.go integration/makefile_test.go integration/methods_test.go integration/circles_test.go
 	$(GO) test -vet=off -tags= ./cluster/machine/faults
 	$(call inside,$(GO) test -vet=off)
 

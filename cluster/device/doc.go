@@ -92,6 +92,18 @@
 //
 // The type faults switches such checks off, so that tests can prove that the simulator notices.
 //
+// # Reasons
+//
+//   - A device numbers its changes for each variable. So a variable that the silos do not take yet holds up no other.
+//   - No change passes a group. The group must follow all that its author saw, and a rule may allow a later change only
+//     because of the group. The price: behind a group, one variable that waits holds up all.
+//   - A device moves all its copies from one position of the ledger to the next, because it must show a group whole. To
+//     note for each variable which others its groups have changed would hold up less, but would grow with the data.
+//   - Only the application makes a refused change again, because a refusal must stay true.
+//   - Only its author gives up a change of an unknown variable. A device cannot tell whether a peer's build is older or
+//     newer than its own. The silo refuses such a change if no silo has the variable, and either all silos once had it, or the
+//     author has dropped it. The ledger counts that refusal like any other, so copies and peers learn of it.
+//
 // # Peers
 //
 // Peers are devices of the same principal. They exchange bases with their receipts, and then logs: a log alone could remove an element
