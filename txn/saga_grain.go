@@ -232,7 +232,7 @@ func (g *sagaGrain) start(ctx context.Context, r *sagaRecord, data []byte, now t
 	}
 	*r = sagaRecord{
 		Phase: Running, Nonce: fmt.Sprintf("%016x%016x", rand.Uint64(), rand.Uint64()), Version: p.present.version, Plan: p.present.hash,
-		Data: data, Values: wire.ValuesOf(ctx), Started: now, Keep: p.keep,
+		Data: data, Values: wire.ValuesOf(ctx).WithClaims(nil), Started: now, Keep: p.keep,
 	}
 	if longest := withCallKey(context.Background(), r.Values, string(make([]byte, maxCallKey))); longest.Err() != nil {
 		return fmt.Errorf("%w: no room for the key of a step: %w", ErrRunLimit, context.Cause(longest))

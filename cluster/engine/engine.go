@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 
 	"github.com/martinelli-go/martinelli/cluster/internal/calling"
+	"github.com/martinelli-go/martinelli/cluster/internal/logins"
 	"github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
@@ -181,7 +182,9 @@ func (e *Engine) Hosted(name string) (wire.Kind, bool) {
 // still runs on the node goes on using the engine itself; Open puts another engine behind it.
 type Door struct {
 	// Node is what is closed, for the error: "silo 10.0.0.1:7000".
-	Node   string
+	Node string
+	// Logins has those of a silo. Package login finds it here, so that a silo needs no exported method for that.
+	Logins logins.Registry
 	engine atomic.Pointer[Engine]
 	closed atomic.Bool
 	// Barrier refuses everything but calls, which the router of a client refuses.

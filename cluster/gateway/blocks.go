@@ -56,7 +56,7 @@ func (c *client) atomic(ctx context.Context, r *protocol.Request) protocol.Reply
 	err = c.silo.Blocks.AtomicFor(ctx, blocks.Guest{
 		ID: r.ID, Answered: r.Answered, ReadOnly: r.Op.Reads(), Committed: c.committed, Younger: c.debts.of(principal),
 		Run:   func(ctx context.Context) error { return c.run(ctx, r.ID, w) },
-		Check: func(ctx context.Context, d commit.Decision) error { return c.silo.MayDecide(ctx, principal, d) },
+		Check: c.mayDecide,
 	})
 	if errors.Is(err, errFailed) {
 		return protocol.Reply{Status: protocol.Failed}

@@ -126,7 +126,7 @@ func (c *client) mayChange(ctx context.Context, a *attempt, ops []commit.Operati
 			err = c.mayOperate(ctx, r.Ops[had.ops], ops)
 		}
 		if err == nil && !had.state && len(r.Writes) > 0 {
-			had.state, err = true, c.silo.MayDecide(ctx, c.guest.Principal, commit.Decision{Writes: r.Writes})
+			had.state, err = true, c.mayDecide(ctx, commit.Decision{Writes: r.Writes})
 		}
 		if err != nil {
 			return err

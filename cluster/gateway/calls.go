@@ -14,7 +14,7 @@ import (
 func (c *client) call(ctx context.Context, r *protocol.Request) protocol.Reply {
 	how := link.Calling{
 		In:  link.BranchOf(wire.BlockOf(ctx)),
-		For: &link.Relay{Principal: c.guest.Principal, Written: c.guest.written.all(), Serve: c.silo.ServeCall},
+		For: &link.Relay{Principal: c.guest.Principal, Claims: c.guest.claims.Load(), Written: c.guest.written.all(), Serve: c.silo.ServeCall},
 	}
 	if v := c.guest.visitor; v != nil {
 		how.For.Serve = v.serveInTime

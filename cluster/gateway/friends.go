@@ -12,6 +12,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/device"
 	"github.com/martinelli-go/martinelli/cluster/internal/friend"
 	"github.com/martinelli-go/martinelli/cluster/internal/grant"
+	"github.com/martinelli-go/martinelli/cluster/internal/logins"
 	"github.com/martinelli-go/martinelli/cluster/session"
 	"github.com/martinelli-go/martinelli/grains/dataflow/record"
 	variables "github.com/martinelli-go/martinelli/grains/variable/host"
@@ -50,6 +51,7 @@ type FriendsConfig struct {
 	Ledger  *commit.Ledger
 	Logger  *slog.Logger
 	Tally   *friend.Tally
+	Logins  *logins.Registry
 	// Office catches up, and returns the cluster's key and its bulletin.
 	Office func(context.Context) (grant.Signer, grant.Bulletin, error)
 	// CatchUp waits until Ledger is as the leader's is now, and Applied until it has a position.

@@ -81,7 +81,7 @@ var (
 	errPutOff   = errors.New("the silos cannot take changes of its author now")
 )
 
-// Apply makes the hand-in that the author's device would make, under the author's rights and quotas.
+// Apply makes the hand-in that the author's device would make, under the author's rights, claims and quotas.
 func (o *office) Apply(author string, changes []commit.Change) (stopped map[commit.Sequence]error, err error) {
 	carrier, s := o.guest, stops{}
 	g := &Guest{Principal: author, Session: carrier.Session, Authorize: carrier.Authorize, rechecked: carrier.rechecked}
@@ -93,6 +93,12 @@ func (o *office) Apply(author string, changes []commit.Change) (stopped map[comm
 		}
 		defer g.share.close()
 	}
+	claims, err := o.claimsOfAuthor(author)
+	if err != nil {
+		o.config.Logger.Debug("a change that a friend has handed in waits for its author", "error", err)
+		return s.all(changes, errPutOff), nil
+	}
+	g.claims.Store(claims)
 	defer func() {
 		if p := recover(); p != nil { // or a friend could make all requests of the carrier fail
 			o.config.Logger.Error("a hook or a type has panicked on a change that a friend has handed in", "author", author, "panic", fmt.Sprint(p))

@@ -25,6 +25,8 @@ type Guest struct {
 	Authorize     func(context.Context, wire.Access) error
 	AuthorizeRead func(context.Context, wire.Reading) error
 
+	claims atomic.Pointer[wire.Claims] // nil if its login has none
+
 	noBlocks  bool          // as in Config
 	blockTime time.Duration // likewise
 	refused   atomic.Bool   // the session has ended because the application has refused its login

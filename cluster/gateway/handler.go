@@ -163,7 +163,7 @@ func (h *Handler) admit(ctx context.Context, c session.Conn, r *http.Request, v 
 	l.request.Body, l.request.GetBody = http.NoBody, nil
 	host := h.host()
 	revocations := host.revocationCount()
-	principal, why := l.ask(ctx, hello.Token)
+	principal, claims, why := l.ask(ctx, hello.Token)
 	if errors.Is(ctx.Err(), context.Canceled) { // It has given way. That is no reason to log in again.
 		return nil, errors.Join(ctx.Err(), c.Close())
 	}
@@ -173,7 +173,7 @@ func (h *Handler) admit(ctx context.Context, c session.Conn, r *http.Request, v 
 	if host == nil {
 		return refuse(errUnavailable)
 	}
-	a := arrival{principal: principal, config: h.config, seen: hello.Seen, revocations: revocations}
+	a := arrival{principal: principal, claims: claims, config: h.config, seen: hello.Seen, revocations: revocations}
 	if v != nil {
 		a.seats = &h.seats
 	}
@@ -207,10 +207,11 @@ type login struct {
 	handler *Handler
 	request *http.Request
 	byToken bool
+	shared  bool // the guest serves other requests too, each with a login of its own
 }
 
 // ask asks the application.
-func (l *login) ask(ctx context.Context, token string) (principal string, why *session.Refused) {
+func (l *login) ask(ctx context.Context, token string) (principal string, claims *wire.Claims, why *session.Refused) {
 	r := l.request.Clone(ctx)
 	if token != "" {
 		r.Header.Set("Authorization", "Bearer "+token)
@@ -219,26 +220,28 @@ func (l *login) ask(ctx context.Context, token string) (principal string, why *s
 }
 
 // identify asks the application who makes a request.
-func (h *Handler) identify(r *http.Request) (principal string, why *session.Refused) {
+func (h *Handler) identify(r *http.Request) (principal string, claims *wire.Claims, why *session.Refused) {
 	defer func() {
 		if v := recover(); v != nil {
 			h.logger.Error("the function who of "+h.name+" panicked", "panic", v, "stack", string(debug.Stack()))
 			why = &session.Refused{Reason: session.Misconfigured, Detail: "the function who of " + h.name + " panicked"}
 		}
 	}()
-	principal, err := h.who(r)
+	principal, claims, err := h.askWho(r)
 	switch config := &h.config; {
+	case err == errPrefix:
+		return "", nil, &session.Refused{Reason: session.Misconfigured, Detail: err.Error()}
 	case err != nil && (r.Context().Err() != nil || unanswered(err)):
-		return "", &session.Refused{Reason: session.Unavailable, Detail: "the login could not be checked: " + h.shown(wire.WithoutFate(err.Error()))}
+		return "", nil, &session.Refused{Reason: session.Unavailable, Detail: "the login could not be checked: " + h.shown(wire.WithoutFate(err.Error()))}
 	case err != nil:
 	case principal == "" && (config.RefuseAnonymous || config.Prefix != ""):
 		err = errors.New("the login names nobody")
 	case slices.Contains(config.Reserved, config.Prefix+principal):
 		err = errors.New("the name of the login is reserved")
 	default:
-		return config.Prefix + principal, nil
+		return config.Prefix + principal, claims, nil
 	}
-	return "", &session.Refused{Reason: session.Denied, Detail: h.shown(err.Error())}
+	return "", nil, &session.Refused{Reason: session.Denied, Detail: h.shown(err.Error())}
 }
 
 // shown returns what a caller may see of the text of an error.
@@ -286,16 +289,17 @@ func (l *login) confirm(g *Guest) error {
 			return &session.Refused{Reason: session.Denied, Detail: "the token is too long"}
 		}
 	}
-	return l.still(ctx, g.Principal, string(token))
+	return l.still(ctx, g, string(token))
 }
 
-// still says why the login is no longer that of a principal.
-func (l *login) still(ctx context.Context, was, token string) error {
-	switch principal, why := l.ask(ctx, token); {
+// still says why the login is no longer that of a guest. Otherwise the guest has its present claims.
+func (l *login) still(ctx context.Context, g *Guest, token string) error {
+	principal, claims, why := l.ask(ctx, token)
+	switch {
 	case why != nil:
 		return why
-	case principal != was:
+	case principal != g.Principal:
 		return &session.Refused{Reason: session.Denied, Detail: "the login is now that of another principal"}
 	}
-	return nil
+	return g.renew(claims, l.shared)
 }

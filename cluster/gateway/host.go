@@ -59,6 +59,7 @@ func (h *Host) Serve(ctx context.Context, c session.Conn, principal string, ever
 // arrival is a node whose login is checked.
 type arrival struct {
 	principal   string
+	claims      *wire.Claims
 	config      Config
 	seen        string // of its hello
 	revocations uint64 // how many there were before the check
@@ -87,6 +88,7 @@ func (h *Host) serve(ctx context.Context, c session.Conn, a arrival) (_ *Guest, 
 	}()
 	g := &Guest{Principal: principal, Session: s, share: share, Every: every, Authorize: h.Authorize, AuthorizeRead: h.AuthorizeRead}
 	g.noBlocks, g.blockTime, g.errors = a.config.NoBlocks, a.config.BlockTime, h.Errors
+	g.claims.Store(a.claims)
 	if full := a.seats.take(g); full != nil { // After its quota, so that what is refused or paced takes no seat.
 		session.Refuse(ctx, c, full)
 		return nil, full

@@ -20,10 +20,13 @@ type Reception struct {
 	handler *Handler
 
 	mu     sync.Mutex
-	visits map[string]*visit
+	visits map[visitKey]*visit
 }
 
-// visit is the visitor that all plain requests of a principal share.
+// visitKey tells visits apart. A principal may have tokens with different claims, and each request is judged by its own.
+type visitKey struct{ principal, claims string }
+
+// visit is the visitor that all plain requests of a principal with the same claims share.
 type visit struct {
 	ready   chan struct{} // closed when one of the next two is set
 	visitor *Visitor
@@ -40,7 +43,7 @@ func NewReception(who func(*http.Request) (string, error), host func() *Host, lo
 		config.Every = defaultEvery
 	}
 	h := newHandler("Silo.API", who, host, logger, config)
-	return &Reception{handler: h, visits: map[string]*visit{}}, h.broken
+	return &Reception{handler: h, visits: map[visitKey]*visit{}}, h.broken
 }
 
 // Allows says whether the page that makes a request may.
@@ -54,15 +57,16 @@ func (d *Reception) Visit(r *http.Request) (_ *Visitor, done func(), _ error) {
 	host := d.handler.host()
 	a := arrival{config: d.handler.config, revocations: host.revocationCount()}
 	var why *session.Refused
-	if a.principal, why = d.handler.identify(r); why != nil {
+	if a.principal, a.claims, why = d.handler.identify(r); why != nil {
 		return nil, nil, why
 	}
 	if host == nil {
 		return nil, nil, errUnavailable
 	}
-	v, first := d.join(a.principal)
+	key := visitKey{a.principal, claimsKey(a.claims)}
+	v, first := d.join(key)
 	if first {
-		d.open(v, host, a)
+		d.open(key, v, host, a)
 	}
 	if <-v.ready; v.err != nil {
 		return nil, nil, v.err
@@ -85,12 +89,12 @@ func (h *Host) revokedSince(a arrival) bool {
 	return h.revoked.last[a.principal] > a.revocations
 }
 
-func (d *Reception) join(principal string) (v *visit, first bool) {
+func (d *Reception) join(key visitKey) (v *visit, first bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if v = d.visits[principal]; v == nil || v.isOver() {
+	if v = d.visits[key]; v == nil || v.isOver() {
 		v, first = &visit{ready: make(chan struct{}), err: errUnavailable}, true
-		d.visits[principal] = v
+		d.visits[key] = v
 	}
 	v.users++
 	return v, first
@@ -105,22 +109,22 @@ func (v *visit) isOver() bool {
 	}
 }
 
-func (d *Reception) open(v *visit, host *Host, a arrival) {
+func (d *Reception) open(key visitKey, v *visit, host *Host, a arrival) {
 	defer func() { // Config.QuotaOf may panic.
 		close(v.ready)
-		go d.expire(a.principal, v)
+		go d.expire(key, v)
 	}()
 	v.visitor, v.err = host.visit(context.Background(), a)
 }
 
 // expire forgets a visit when it is over or idle.
-func (d *Reception) expire(principal string, v *visit) {
+func (d *Reception) expire(key visitKey, v *visit) {
 	for over := false; !over; {
 		over = v.err != nil || !backoff.Sleep(v.visitor.Context(), visitTime)
 		d.mu.Lock()
 		over, v.used = over || v.users == 0 && !v.used, false
-		if over && d.visits[principal] == v {
-			delete(d.visits, principal)
+		if over && d.visits[key] == v {
+			delete(d.visits, key)
 		}
 		d.mu.Unlock()
 	}
@@ -144,7 +148,7 @@ func (d *Reception) Greet(r *http.Request, hello func(context.Context) (token st
 	host := h.host()
 	a := arrival{config: h.config, revocations: host.revocationCount(), seats: &h.seats}
 	var why *session.Refused
-	if a.principal, why = (&login{handler: h, request: r}).ask(ctx, token); why != nil {
+	if a.principal, a.claims, why = (&login{handler: h, request: r}).ask(ctx, token); why != nil {
 		return nil, why
 	}
 	if host == nil {
@@ -154,11 +158,11 @@ func (d *Reception) Greet(r *http.Request, hello func(context.Context) (token st
 }
 
 // Stay returns the context of a request that lasts. It ends with the request and the visitor, and when the login is no
-// longer valid. Token asks the client for its present one; it may be nil.
+// longer valid. Token asks the client for its present one; it is nil for a plain request.
 func (d *Reception) Stay(r *http.Request, v *Visitor, token func(context.Context) (string, error)) (context.Context, context.CancelFunc) {
 	ctx, end := context.WithCancelCause(v.Context()) // So Revoke has ended it when it returns.
 	unlink := context.AfterFunc(r.Context(), func() { end(nil) })
-	l := &login{handler: d.handler, request: r.Clone(r.Context())}
+	l := &login{handler: d.handler, request: r.Clone(r.Context()), shared: token == nil}
 	confirm := func() (err error) {
 		asking, cancel := context.WithTimeout(l.request.Context(), greetingTime)
 		defer cancel()
@@ -168,7 +172,7 @@ func (d *Reception) Stay(r *http.Request, v *Visitor, token func(context.Context
 				return err
 			}
 		}
-		return l.still(asking, v.guest.Principal, present)
+		return l.still(asking, v.guest, present)
 	}
 	go func() {
 		defer unlink()

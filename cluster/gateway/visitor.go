@@ -45,6 +45,7 @@ func (h *Host) visit(ctx context.Context, a arrival) (*Visitor, error) {
 	v.guest = &Guest{
 		Principal: a.principal, Session: s, Every: a.config.Every, Authorize: h.Authorize, AuthorizeRead: h.AuthorizeRead, share: share, visitor: v,
 	}
+	v.guest.claims.Store(a.claims)
 	for _, p := range h.Parts {
 		switch p := p.(type) {
 		case *Clients:

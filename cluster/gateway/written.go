@@ -59,7 +59,7 @@ func (g *Guest) asking(ctx context.Context, about wire.ID) context.Context {
 		ctx = wire.Asking(ctx, a)
 	}
 	a.Origin = wire.Origin{Principal: g.Principal, Client: true, Session: true, Direct: true}
-	a.Written, a.InBlock = g.written.all(), wire.BlockOf(ctx) != nil
+	a.Claims, a.Written, a.InBlock = g.claims.Load(), g.written.all(), wire.BlockOf(ctx) != nil
 	if g.wasRechecked(about) {
 		a.Written = allVariables
 	}

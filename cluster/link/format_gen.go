@@ -1112,6 +1112,10 @@ func putCallRequest(b []byte, v *CallRequest) []byte {
 	for i := range v.Series {
 		b = protowire.AppendBytes(append(b, 0xe2, 0x01), v.Series[i])
 	}
+	if v.Claims != nil {
+		b = append(b, 0xea, 0x01, 0)
+		b = wire.Sealed(putClaims(b, v.Claims), len(b))
+	}
 	return b
 }
 
@@ -1320,6 +1324,17 @@ func takeCallRequest(b []byte, v *CallRequest) (err error) {
 				return bad
 			}
 			v.Series = append(v.Series, []byte(raw))
+		case 29:
+			if v.Claims != nil {
+				return f.Errorf("it comes twice")
+			}
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			var x wire.Claims
+			err = takeClaims(raw, &x)
+			v.Claims = new(x)
 		}
 	}
 	return err
@@ -3418,6 +3433,49 @@ func takeGrant(b []byte, v *view.Grant) (err error) {
 	}
 	if err == nil {
 		err = checkGrant(v)
+	}
+	return err
+}
+
+func putClaims(b []byte, v *wire.Claims) []byte {
+	b = wire.AppendString(b, 1, string(v.Name))
+	b = wire.AppendString(b, 2, string(v.Email))
+	for i := range v.Roles {
+		b = protowire.AppendString(append(b, 0x1a), string(v.Roles[i]))
+	}
+	return b
+}
+
+func takeClaims(b []byte, v *wire.Claims) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		if err != nil {
+			return err
+		}
+		switch f.Number {
+		case 1:
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			v.Name = string(raw)
+		case 2:
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			v.Email = string(raw)
+		case 3:
+			if len(v.Roles) >= wire.MaxRoles {
+				return f.Errorf("more than %d roles", wire.MaxRoles)
+			}
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			v.Roles = append(v.Roles, string(raw))
+		}
 	}
 	return err
 }

@@ -46,6 +46,8 @@ type CallRequest struct {
 	Principal string `pb:"22"`
 	// Values are the request's, nil for none.
 	Values *wire.Values `pb:"15,once,put=.Append,get=wire.DecodeValues,type=wire.Values"`
+	// Claims are those of the origin in Values, nil for none. Only silos are believed.
+	Claims *wire.Claims `pb:"29,once"`
 	// OneWay says that the caller wants to know that the call was taken in, and no more.
 	OneWay bool `pb:"17"`
 	// Of is the interface as the caller knows it, but for its Kind; zero where that is not known.
@@ -56,6 +58,8 @@ type CallRequest struct {
 	// Series is the Args of that try's wire.Series.
 	Series [][]byte `pb:"28,limit=256"`
 }
+
+//pb:message Claims wire.Claims 1=Name 2=Email 3=Roles,limit=wire.MaxRoles
 
 // Origin is what made a call that a silo sends on.
 type Origin uint8

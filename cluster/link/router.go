@@ -75,6 +75,7 @@ type Calling struct {
 // the silo that runs it asks whether the client may.
 type Relay struct {
 	Principal string
+	Claims    *wire.Claims
 	// Written is what the client's session has changed lately.
 	Written wire.Written
 	// Serve is this silo's handler of calls from silos.
@@ -201,8 +202,9 @@ func encode(ctx context.Context, to wire.ID, inv wire.Invocation, c *Calling) []
 		req.Block, req.Coordinator, req.After, req.Mode = c.In.Holder, c.In.Coordinator, c.In.After, c.In.passedMode(ctx)
 		req.Changes, req.Changed = c.In.passed()
 	}
+	req.Claims = req.Values.Claims()
 	if c.For != nil {
-		req.Forwarded, req.Origin, req.Principal = true, OriginClient, c.For.Principal
+		req.Forwarded, req.Origin, req.Principal, req.Claims = true, OriginClient, c.For.Principal, c.For.Claims
 		req.Values = req.Values.FromSession(wire.Origin{Principal: c.For.Principal, Client: true, Session: true, Direct: true}, c.For.Written)
 	}
 	if b, ok := inv.(*wire.BackgroundCall); ok {

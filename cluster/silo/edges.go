@@ -63,8 +63,7 @@ func (s *server) warnUnguarded(handler, guest string) {
 // EdgePipe returns a connection in memory that the silo serves as [Silo.Edges] would, for a principal that it does not check.
 // It is for tests and simulations: return it from edge.Config.Dial. The caller closes it.
 func (s *Silo) EdgePipe(principal string) session.Conn {
-	srv := serverOf(s)
-	return gateway.NewHandler(func(*http.Request) (string, error) { return principal, nil }, srv.edgeHost, srv.log).Pipe()
+	return s.EdgePipeWith(func(*http.Request) (string, error) { return principal, nil })
 }
 
 // edgeHost returns the host of the present run; nil while the silo takes no sessions. Older silos would not know whose

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"net/http"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -13,6 +14,8 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/edge"
 	"github.com/martinelli-go/martinelli/cluster/edge/store"
 	"github.com/martinelli-go/martinelli/cluster/session"
+	"github.com/martinelli-go/martinelli/cluster/silo"
+	"github.com/martinelli-go/martinelli/grains"
 )
 
 // Device is an edge node whose store and connection are in memory. It has a real session with one silo, and goes to another
@@ -153,8 +156,18 @@ func (d *Device) dial(_ context.Context, url string) (session.Conn, error) {
 	case m.reachable == nil:
 		return nil, errSiloDown
 	}
-	d.conn, d.to = &lossy{Conn: m.reachable.EdgePipe(d.principal), deaf: &d.deaf}, m
+	d.conn, d.to = &lossy{Conn: m.reachable.EdgePipeWith(d.who()), deaf: &d.deaf}, m
 	return d.conn, nil
+}
+
+// who returns the login of the device.
+func (d *Device) who() func(*http.Request) (string, error) {
+	if d.cluster.claims == nil {
+		return func(*http.Request) (string, error) { return d.principal, nil }
+	}
+	return silo.WithClaims(func(*http.Request) (string, grains.Claims, error) {
+		return d.principal, d.cluster.claims(d.principal), nil
+	})
 }
 
 // cut ends the connection. The caller holds cluster.mu.

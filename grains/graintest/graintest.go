@@ -43,6 +43,7 @@ type Cluster struct {
 	silos   []*member
 	logger  *slog.Logger
 	kinds   []grains.Kind
+	claims  func(principal string) grains.Claims // may be nil
 
 	mu       sync.Mutex // guards devices, their connections, member.reachable and operator
 	devices  []*Device
@@ -87,6 +88,8 @@ type Config struct {
 	// Seed decides the lag of each hop. [Explore] sets it to the seed that it tries. It does not decide where
 	// replicas and operators are placed.
 	Seed uint64
+	// ClaimsOf returns the claims of a [Device], as for silo.WithClaims. It is asked at each connection. Default: none.
+	ClaimsOf func(principal string) grains.Claims
 	// The other fields are those of the same names in silo.Config, for every silo, with the same defaults. MaxMessage
 	// is also the client's. The client has no certificate, so its Principal is empty. A [Device] has one.
 	MaxMessage, Queue, Calls, CallBytes int
@@ -112,7 +115,7 @@ func StartWith(t testing.TB, config Config) *Cluster {
 	silos, kinds := max(config.Silos, 1), config.Grains
 	out := &output{of: t}
 	t.Cleanup(out.end) // runs after stop
-	c := &Cluster{t: t, kinds: kinds, network: silo.NewNetwork(), logger: slog.New(slog.NewTextHandler(out, &slog.HandlerOptions{Level: slog.LevelWarn}))}
+	c := &Cluster{t: t, kinds: kinds, claims: config.ClaimsOf, network: silo.NewNetwork(), logger: slog.New(slog.NewTextHandler(out, &slog.HandlerOptions{Level: slog.LevelWarn}))}
 	require.True(t, config.Lag >= 0 && config.Lag <= mostLag, "Lag is %v, and must be between 0 and %v: use Delay for a slower link", config.Lag, mostLag)
 	if config.Lag > 0 {
 		c.network.Lag(config.Lag, config.Seed)

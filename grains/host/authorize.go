@@ -20,7 +20,7 @@ func setOrigin(req *link.CallRequest, client *Client) {
 	switch {
 	case client != nil:
 		req.By, req.Chain, req.Within, req.Background = view.Grant{}, nil, commit.Attempt{}, nil
-		req.Origin, req.Principal = link.OriginClient, client.Principal
+		req.Origin, req.Principal, req.Claims = link.OriginClient, client.Principal, nil
 		req.Values = req.Values.From(wire.Origin{Principal: client.Principal, Client: true, Direct: true})
 		if !req.Block.IsPlain() {
 			req.Coordinator, req.Block.Timestamp = client.Addr, req.Block.Bounded(time.Now())
@@ -31,6 +31,7 @@ func setOrigin(req *link.CallRequest, client *Client) {
 		// A silo of an earlier release does not say how the client is connected. A session is trusted less.
 		req.Values = req.Values.From(wire.Origin{Principal: req.Principal, Client: true, Session: true, Direct: true})
 	}
+	req.Values = req.Values.WithClaims(req.Claims)
 }
 
 // authorize asks Config.Authorize whether a client's call may run. Only the silo that has the grain asks, because
@@ -53,6 +54,7 @@ func (h *Host) authorize(ctx context.Context, req *link.CallRequest, kind wire.K
 	}
 	asked := &wire.Asked{
 		Origin: req.Values.Origin(), Written: req.Values.Written(), InBlock: !req.Block.IsPlain(), Kind: kind, Method: called, Args: req.Args,
+		Claims: req.Claims,
 	}
 	switch err := h.Authorize(wire.Asking(ctx, asked), wire.Access{Principal: req.Principal, Grain: req.To, Method: method}); {
 	case err == nil:

@@ -20,6 +20,8 @@ type Request[K comparable] struct {
 	Session bool
 	// InBlock says that it is a part of an atomic block.
 	InBlock bool
+
+	claims *wire.Claims
 }
 
 // Single is the type of the key of what has none: a single variable or stream, or a whole view.
@@ -95,7 +97,7 @@ func always(a ...action) func(wire.Kind) ([]action, error) {
 
 func request[K comparable](ctx context.Context, key K) Request[K] {
 	a := wire.AskedOf(ctx)
-	return Request[K]{wire.NewCaller(a.Place), a.Origin.Principal, key, a.Origin.Session, a.InBlock}
+	return Request[K]{wire.NewCaller(a.Place), a.Origin.Principal, key, a.Origin.Session, a.InBlock, a.Claims}
 }
 
 // keyed returns a rule about a kind whose keys are texts.

@@ -13,6 +13,7 @@ import (
 type Asked struct {
 	context.Context
 	Origin  Origin
+	Claims  *Claims
 	InBlock bool
 	// Judged says that rules have allowed each part of the block that is about to commit.
 	Judged  bool
@@ -77,7 +78,7 @@ func (a *Asked) Value(key any) any {
 	case askedKey:
 		return a
 	case OriginKey:
-		return &Values{origin: a.Origin}
+		return &Values{origin: a.Origin, claims: a.Claims}
 	case ValuesKey:
 		return ValuesOf(a.Context).Onward()
 	}

@@ -78,6 +78,8 @@ type GrainKind struct {
 	Of *Interface
 	// Delivery brings the grains the events of streams, nil where they are subscribed to none.
 	Delivery *Delivery
+	// Lookup is the kind whose states name these grains, nil if an erasure need not know of one.
+	Lookup *Lookup
 
 	blockMethods []uint32
 

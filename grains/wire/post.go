@@ -105,7 +105,7 @@ func Post[A any](ctx context.Context, r Ref, m *Method[A, struct{}], args A) err
 	if err := roomForKey(ctx, r.id, m.Name); err != nil {
 		return err
 	}
-	c := reminderChange{Reminder: Reminder{Method: m.Number, Name: m.Name, Post: true, Args: b, Values: ValuesOf(ctx)}}
+	c := reminderChange{Reminder: Reminder{Method: m.Number, Name: m.Name, Post: true, Args: b, Values: ValuesOf(ctx).WithClaims(nil)}}
 	if own, ok := r.at().(Activation); ok && ctx.Value(WaiterKey{}) == any(own) && TurnOf(ctx) != r.id && hosts(own, r.id) {
 		c.To = r.id
 		if _, err := changeReminders(ctx, TurnOf(ctx), own, c); !errors.Is(err, ErrReadOnly) && !errors.Is(err, ErrUnsupported) {

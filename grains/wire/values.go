@@ -20,6 +20,8 @@ type Values struct {
 	origin  Origin  `pb:"2,if=v.origin.Client"`
 	written Written `pb:"3,cast"`
 	onward  *Values // set if origin is Direct
+	// No encoding of Values has the claims, so nothing stores them, and no client sends them. Calls carry them in a field of their own.
+	claims *Claims
 }
 
 //pb:options decode=decodeValue 1=name 2=text
@@ -105,7 +107,7 @@ func WithValue(ctx context.Context, name, text string) context.Context {
 		cancel(&ValuesError{name, len(next.all), next.size})
 		return ctx
 	}
-	return context.WithValue(ctx, ValuesKey{}, next.From(had.Origin()))
+	return context.WithValue(ctx, ValuesKey{}, next.From(had.Origin()).WithClaims(had.Claims()))
 }
 
 // ValueOf returns the value of that name.

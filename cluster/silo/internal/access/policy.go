@@ -51,6 +51,9 @@ func (s *Policy) Denied(ctx context.Context, from actor.Peer, a wire.Access, mor
 // rules have allowed each call and each write of that when it was made.
 func asking(ctx context.Context, from actor.Peer, a *wire.Asked) context.Context {
 	a.Origin = wire.Origin{Principal: from.Principal, Client: true, Session: from.Addr == "", Direct: true}
+	if a.Origin.Session {
+		a.Claims = wire.ClaimsOf(ctx)
+	}
 	return wire.Asking(ctx, a)
 }
 

@@ -12,6 +12,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/internal/conceal"
 	"github.com/martinelli-go/martinelli/cluster/internal/friend"
 	"github.com/martinelli-go/martinelli/cluster/internal/idempotency"
+	"github.com/martinelli-go/martinelli/cluster/internal/logins"
 	"github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/access"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/disks"
@@ -40,6 +41,7 @@ type Config struct {
 	Policy     *access.Policy
 	Hosts      *hosts.Hosts
 	Past       *eras.Past
+	Logins     *logins.Registry
 	Simulated  bool // the network is in memory
 
 	// As in silo.Config.
@@ -131,8 +133,11 @@ func (s *Edges) Sessions() int {
 	return 0
 }
 
-// Examine reports the idempotency keys, and the work for friends.
+// Examine reports the idempotency keys, the logins, and the work for friends.
 func (s *Edges) Examine(f *wire.Findings) {
+	for _, source := range s.Logins.Sources() {
+		source.Examine(f)
+	}
 	if s.Friends != nil {
 		s.tally.Examine(f)
 	}

@@ -25,7 +25,7 @@ func (s *Edges) friends() *gateway.FriendsConfig {
 	}
 	return &gateway.FriendsConfig{
 		Friends: *s.Friends, Cluster: s.Self.Store.Cluster(), Ledger: s.Ledger, Logger: s.Self.Log, Tally: &s.tally,
-		Office: s.office, CatchUp: s.Past.CatchUp, Applied: s.Group.WaitApplied, Lineage: s.lineage,
+		Office: s.office, CatchUp: s.Past.CatchUp, Applied: s.Group.WaitApplied, Lineage: s.lineage, Logins: s.Logins,
 	}
 }
 

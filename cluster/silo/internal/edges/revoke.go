@@ -62,6 +62,9 @@ func (s *Edges) ServeRevoke(ctx context.Context, b []byte) ([]byte, error) {
 	}
 	if err == nil && r.Order == OrderEndSessions { // Its session may be with another silo.
 		s.Hosts.Grains.EndStreamsOf(r.About.Key())
+		for _, source := range s.Logins.Sources() {
+			source.Forget(r.About.Key())
+		}
 	}
 	host := s.Present()
 	if err != nil || host == nil {

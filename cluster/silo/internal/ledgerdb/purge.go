@@ -13,28 +13,37 @@ import (
 )
 
 // Purge removes what was deleted of some grains from the files of all stores. Later checkpoints have nothing of it either.
-func (s *Stores) Purge(ctx context.Context, grains []wire.ID) error {
+// It does the same for all deleted states of some kinds, whose other grains live on.
+func (s *Stores) Purge(ctx context.Context, grains []wire.ID, kinds ...string) error {
 	s.mu.Lock()
 	open := slices.Collect(maps.Keys(s.open))
 	s.mu.Unlock()
-	spans := []pebble.KeyRange{{Start: []byte{0}, End: []byte{reminderTable}}} // a table before these may name a grain anywhere
+	mixed := []pebble.KeyRange{{Start: []byte{0}, End: []byte{reminderTable}}} // a table before these may name a grain anywhere
+	for _, kind := range kinds {
+		mixed = append(mixed, spanOf(appendText([]byte{stateTable}, kind)))
+	}
+	var gone []pebble.KeyRange
 	for _, id := range grains {
 		for _, table := range []byte{reminderTable, stateTable} {
-			start := appendGrain(nil, table, id.Kind(), id.Key())
-			end := bytes.Clone(start)
-			end[len(end)-1]++
-			spans = append(spans, pebble.KeyRange{Start: start, End: end})
+			gone = append(gone, spanOf(appendGrain(nil, table, id.Kind(), id.Key())))
 		}
 	}
 	for _, one := range open {
-		if err := one.purge(ctx, spans); err != nil {
+		if err := one.purge(ctx, mixed, gone); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (s *store) purge(ctx context.Context, spans []pebble.KeyRange) error {
+// spanOf returns all keys with a prefix that ends with a text.
+func spanOf(prefix []byte) pebble.KeyRange {
+	end := bytes.Clone(prefix)
+	end[len(end)-1]++
+	return pebble.KeyRange{Start: prefix, End: end}
+}
+
+func (s *store) purge(ctx context.Context, mixed, gone []pebble.KeyRange) error {
 	if !s.HasFiles() {
 		return nil
 	}
@@ -48,7 +57,7 @@ func (s *store) purge(ctx context.Context, spans []pebble.KeyRange) error {
 	if s.writeAll(); s.Err() != nil {
 		return s.Err()
 	}
-	return pebblefs.Purge{DB: s.db.Load(), On: s.on, Dir: s.dir, Err: s.Err, Mixed: spans[:1], Gone: spans[1:]}.Run(ctx)
+	return pebblefs.Purge{DB: s.db.Load(), On: s.on, Dir: s.dir, Err: s.Err, Mixed: mixed, Gone: gone}.Run(ctx)
 }
 
 // writeAll returns when pebble has all changes that were made before.

@@ -49,7 +49,7 @@ type Stores struct {
 // member is a *store. No field or method of Stores names that type, because each package that uses Stores would compile
 // the generic code of pebble and btreemap again.
 type member interface {
-	purge(ctx context.Context, spans []pebble.KeyRange) error
+	purge(ctx context.Context, mixed, gone []pebble.KeyRange) error
 	end()
 }
 

@@ -104,6 +104,9 @@ func (e *erasing) delete(ctx context.Context, id wire.ID, onlyCheck bool) error 
 	if onlyCheck {
 		return e.checkSettled(ctx, k, id, numbers)
 	}
+	if err := e.unlink(ctx, id); err != nil {
+		return err
+	}
 	if len(outside) > 0 {
 		e.Remains = append(e.Remains, fmt.Sprintf("the states of %s are deleted at their provider, whose own files and logs may still have them: clean those with its tools", id.Kind()))
 	}

@@ -77,7 +77,7 @@ func (e *erasing) purge(ctx context.Context) error {
 	if err := e.Hosts.Pages.Settle(ctx); err != nil {
 		return err
 	}
-	if err := e.Shelf.Stores.Purge(ctx, e.grains); err != nil {
+	if err := e.Shelf.Stores.Purge(ctx, e.grains, e.lookups()...); err != nil {
 		return err
 	}
 	for _, r := range all {

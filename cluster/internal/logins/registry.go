@@ -1,0 +1,42 @@
+package logins
+
+import (
+	"context"
+	"sync"
+
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// Source is a login.Login, as its silo sees it. The methods are called from any goroutine.
+type Source interface {
+	// LastClaims returns the claims that were last verified for a principal by any source. They are nil if no source makes
+	// such principals. It is an error if they are erased, or too old to count.
+	LastClaims(ctx context.Context, principal string) (*wire.Claims, error)
+	// Forget drops what the source has in memory about a principal.
+	Forget(principal string)
+	// Examine is called every few seconds while the silo serves. It must not wait.
+	Examine(*wire.Findings)
+}
+
+// Registry has the sources of a silo, one for each issuer. The zero value has none, and so has nil.
+type Registry struct {
+	mu      sync.Mutex
+	sources []Source
+}
+
+// Add adds a source for good.
+func (r *Registry) Add(s Source) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.sources = append(r.sources, s)
+}
+
+// Sources returns all that were added. The caller does not change the slice.
+func (r *Registry) Sources() []Source {
+	if r == nil {
+		return nil
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.sources
+}

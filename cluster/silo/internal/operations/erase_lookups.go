@@ -1,0 +1,31 @@
+package operations
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// unlink deletes the states of other grains that name a grain, if its kind has a wire.Lookup.
+func (e *erasing) unlink(ctx context.Context, id wire.ID) error {
+	lookup := e.Hosts.Kinds[id.Kind()].Grain().Lookup
+	if lookup == nil {
+		return nil
+	}
+	if err := lookup.Unlink(ctx, wire.NewCaller(&e.Hosts.Engine), id.Key()); err != nil {
+		return fmt.Errorf("deleting what %s has of it: %w", lookup.Kind, err)
+	}
+	return nil
+}
+
+// lookups returns the kinds in which unlink has deleted states. Their keys are not known any more, so a purge takes each whole.
+func (e *erasing) lookups() (kinds []string) {
+	for _, id := range e.grains {
+		if k := e.Hosts.Kinds[id.Kind()].Grain(); k != nil && k.Lookup != nil && !slices.Contains(kinds, k.Lookup.Kind) {
+			kinds = append(kinds, k.Lookup.Kind)
+		}
+	}
+	return kinds
+}
