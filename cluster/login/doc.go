@@ -1,0 +1,29 @@
+// Package login lets users sign in with an OpenID Connect provider. Add [Grains] to the Config of each silo, call [New], and give
+// [Login.Who] to Silo.API and Silo.Edges. Mount the [Login] at /login/, where signIn of @martinelli/client/login finds it.
+//
+// Who accepts a bearer token that the provider has signed for the audience. Rules and grains get its name, e-mail address and
+// roles as grains.Claims. Package logintest has a provider for tests and development.
+//
+// # Principals
+//
+// A principal is "user:" and 26 random characters. The first login of a person makes it, and the ledger keeps it under a hash
+// of issuer and subject. So another issuer, even with another spelling of its address, gives everybody a new principal.
+//
+// A silo remembers a principal for a minute, and then asks a grain again. If that fails, it goes on with what it remembers. So
+// a silo without a majority admits those who have used it in the last day. The ledger is written at the first login, when a
+// newer token has other claims, and else once an hour.
+//
+// # Erasure
+//
+// The grain login.User, whose key is the principal, has the last verified claims. "siloctl erase login.User PRINCIPAL" erases
+// them, and the record that leads to the principal, and ends its sessions. The next login of that person makes a new principal.
+// So first close the account at the provider, or let the person sign out.
+//
+// # Keys
+//
+// A silo fetches the provider's keys every five minutes, so a withdrawn key counts for that long. A token with an unknown key id
+// makes it fetch them at once, but only once in five seconds. While the provider is down, the known keys go on working, and
+// siloctl status reports the trouble "login".
+//
+// A token is refused only if it is known to be bad. Otherwise the error wraps grains.ErrNotExecuted, and clients try again.
+package login

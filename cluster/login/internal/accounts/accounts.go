@@ -1,0 +1,198 @@
+// Package accounts has the grains of package login. A Subject leads from a person at a provider to a principal. A User has what
+// is stored about that principal, and leads back. Both are in the ledger, whatever Config.States says, so backups have them.
+package accounts
+
+import (
+	"context"
+	"crypto/rand"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/martinelli-go/martinelli/grains"
+	"github.com/martinelli-go/martinelli/txn"
+)
+
+//go:generate go tool grainc .
+
+// The names of the kinds.
+const (
+	SubjectKind = "login.Subject"
+	UserKind    = "login.User"
+)
+
+// A principal is the prefix, and so many random characters of base 32.
+const prefix, randomLength = "user:", 26
+
+// IsPrincipal says whether a name has the form of those that SignIn makes.
+func IsPrincipal(name string) bool {
+	random, ok := strings.CutPrefix(name, prefix)
+	return ok && len(random) == randomLength && strings.Trim(random, "abcdefghijklmnopqrstuvwxyz234567") == ""
+}
+
+// renewEvery is how old Record.Verified gets while the user keeps logging in. A newer time costs a write to the ledger.
+const renewEvery = time.Hour
+
+// Token is what a verified token has said.
+type Token struct {
+	Name, Email string
+	Roles       []string
+	// Issued is the provider's time, in seconds since 1970. It orders the tokens of one person.
+	Issued int64
+}
+
+// Record is what is stored about a principal. It is zero for one that is erased, or was never given out.
+type Record struct {
+	// Subject is the key of the grain that leads here.
+	Subject string
+	// Last is the newest token that has changed anything, and Verified when a silo saw it.
+	Last     Token
+	Verified time.Time
+}
+
+// Subject is a person at a provider. Its key is a hash of issuer and subject.
+//
+//grain:kind login.Subject
+type Subject interface {
+	grains.Keyed[string]
+	// Find returns the principal, or "" if there is none or the token has news. Unlike SignIn, it costs no entry of the ledger.
+	//
+	//grain:readonly
+	Find(ctx context.Context, t Token) (string, error)
+	// SignIn returns the principal, and makes one if there is none. It notes the token at that User.
+	//
+	//grain:idempotent
+	SignIn(ctx context.Context, t Token) (string, error)
+	// Forget deletes the principal, unless the person has another by now.
+	//
+	//grain:idempotent
+	Forget(ctx context.Context, principal string) error
+}
+
+type subject struct {
+	grains.Implements[Subject]
+	principal txn.State[string]
+}
+
+func (s *subject) Find(ctx context.Context, t Token) (string, error) {
+	if err := onlySilos(ctx); err != nil {
+		return "", err
+	}
+	return txn.AtomicValue(ctx, s, func(ctx context.Context) (string, error) {
+		principal, err := s.principal.Read(ctx)
+		if err != nil || principal == "" {
+			return "", err
+		}
+		if r, err := GetUser(s, principal).Record(ctx); err != nil || r.isOutdatedBy(t) {
+			return "", err
+		}
+		return principal, nil
+	})
+}
+
+func (s *subject) SignIn(ctx context.Context, t Token) (string, error) {
+	if err := onlySilos(ctx); err != nil {
+		return "", err
+	}
+	return txn.AtomicValue(ctx, s, func(ctx context.Context) (string, error) {
+		principal, err := s.principal.Read(ctx)
+		if err == nil && principal == "" {
+			principal = prefix + strings.ToLower(rand.Text()[:randomLength])
+			err = s.principal.Update(ctx, func(p *string) error { *p = principal; return nil })
+		}
+		if err != nil {
+			return "", err
+		}
+		return principal, GetUser(s, principal).Note(ctx, s.Key(), t)
+	})
+}
+
+func (s *subject) Forget(ctx context.Context, principal string) error {
+	if err := onlySilos(ctx); err != nil {
+		return err
+	}
+	return txn.Atomic(ctx, s, func(ctx context.Context) error {
+		if present, err := s.principal.Read(ctx); err != nil || present != principal {
+			return err
+		}
+		return s.principal.Delete(ctx)
+	})
+}
+
+// User is a principal, which is its key.
+//
+//grain:kind login.User
+type User interface {
+	grains.Keyed[string]
+	// Note stores a token if it has news. Call it in the atomic block of the Subject.
+	Note(ctx context.Context, subject string, t Token) error
+	// Record returns what is stored.
+	//
+	//grain:readonly
+	Record(ctx context.Context) (Record, error)
+}
+
+type user struct {
+	grains.Implements[User]
+	record txn.State[Record]
+}
+
+func (u *user) Note(ctx context.Context, subject string, t Token) error {
+	if err := onlySilos(ctx); err != nil {
+		return err
+	}
+	if r, err := u.record.Read(ctx); err != nil || !r.isOutdatedBy(t) {
+		return err
+	}
+	return u.record.Update(ctx, func(r *Record) error {
+		*r = Record{Subject: subject, Last: t, Verified: time.Now()}
+		return nil
+	})
+}
+
+// isOutdatedBy says whether a token is worth a write. An older one never is: it may have a role that was taken away, and two
+// tokens that come in turns would cost a write each.
+func (r Record) isOutdatedBy(t Token) bool {
+	if t.Issued < r.Last.Issued {
+		return false
+	}
+	differs := t.Name != r.Last.Name || t.Email != r.Last.Email || !slices.Equal(t.Roles, r.Last.Roles)
+	return differs && t.Issued > r.Last.Issued || time.Since(r.Verified) >= renewEvery
+}
+
+func (u *user) Record(ctx context.Context) (Record, error) {
+	if err := onlySilos(ctx); err != nil {
+		return Record{}, err
+	}
+	return txn.AtomicValue(ctx, u, u.record.Read)
+}
+
+// onlySilos refuses clients, whatever rules allow. One that could call SignIn would choose its own claims.
+func onlySilos(ctx context.Context) error {
+	if grains.OriginOf(ctx).Client {
+		return fmt.Errorf("only silos call the grains of package login: %w", grains.ErrDenied)
+	}
+	return nil
+}
+
+// Principal returns that of the Subject with a key. It writes only if the token has news.
+func Principal(ctx context.Context, c grains.Caller, key string, t Token) (string, error) {
+	s := GetSubject(c, key)
+	if principal, err := s.Find(ctx, t); principal != "" || err != nil {
+		return principal, err
+	}
+	return s.SignIn(ctx, t)
+}
+
+// Unlink ends the way from a person to a principal, in the ledger and in the memory of all silos. It can be repeated.
+func Unlink(ctx context.Context, c grains.Caller, principal string) error {
+	r, err := GetUser(c, principal).Record(ctx)
+	if err == nil && r.Subject != "" {
+		err = GetSubject(c, r.Subject).Forget(ctx, principal)
+	}
+	if err != nil {
+		return err
+	}
+	return grains.Revoke(ctx, c, principal) // also without a record: a silo may have missed an earlier erasure
+}

@@ -1,0 +1,117 @@
+package login
+
+import (
+	"context"
+	"crypto/sha256"
+	"fmt"
+	"maps"
+	"sync"
+	"time"
+
+	"github.com/martinelli-go/martinelli/cluster/login/internal/accounts"
+	"github.com/martinelli-go/martinelli/grains"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+const (
+	// askEvery is for how long a silo uses a principal without asking its grain.
+	askEvery = time.Minute
+	// askTime bounds that question, and askAgainTime one that the silo can do without.
+	askTime, askAgainTime = 8 * time.Second, time.Second
+	// rememberTime is for how long a principal is kept in case the grain does not answer.
+	rememberTime = 24 * time.Hour
+	// maxRemembered bounds them. Each takes about 250 bytes.
+	maxRemembered = 100_000
+)
+
+var errNoPrincipal = fmt.Errorf("the silo cannot look up the principal: %w", grains.ErrNotExecuted)
+
+// keyOf returns the key of a person's accounts.Subject. It is a hash, because logs and errors name the keys of grains.
+func keyOf(issuer, subject string) string {
+	return fmt.Sprintf("%x", sha256.Sum256(wire.AppendText(wire.AppendText(nil, issuer), subject)))
+}
+
+// principals finds the principals of persons, and remembers them.
+type principals struct {
+	silo    grains.Caller
+	failing wire.Failing
+
+	mu        sync.Mutex
+	known     map[string]remembered // by keyOf
+	forgotten uint64                // counts the calls of forget
+	swept     time.Time
+}
+
+type remembered struct {
+	principal string
+	issued    int64     // of the newest token that the grain was asked about
+	asked     time.Time // last, with or without an answer
+}
+
+func newPrincipals(silo grains.Caller) *principals {
+	return &principals{silo: silo, known: map[string]remembered{}}
+}
+
+// of returns the principal of a person. The grain hears of each newer token, because that may have other claims.
+func (p *principals) of(ctx context.Context, key string, t accounts.Token) (string, error) {
+	p.mu.Lock()
+	had, known := p.known[key]
+	forgotten := p.forgotten
+	p.mu.Unlock()
+	if known && t.Issued <= had.issued && time.Since(had.asked) < askEvery {
+		return had.principal, nil
+	}
+	within := askTime
+	if known {
+		within = askAgainTime
+	}
+	asking, cancel := context.WithTimeout(ctx, within)
+	defer cancel()
+	principal, err := accounts.Principal(asking, p.silo, key, t)
+	if ctx.Err() != nil { // The client has left, which says nothing about the cluster.
+		return "", errNoPrincipal
+	}
+	p.failing.NoteFor(err, 2*askEvery)
+
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if err != nil {
+		if had, known = p.known[key]; !known {
+			return "", errNoPrincipal
+		}
+		principal = had.principal
+	}
+	if p.forgotten == forgotten { // Otherwise the answer may be older than an erasure.
+		p.remember(key, remembered{principal, max(t.Issued, had.issued), time.Now()})
+	}
+	return principal, nil
+}
+
+// remember makes room by dropping any other. The caller holds mu.
+func (p *principals) remember(key string, r remembered) {
+	if _, known := p.known[key]; !known && len(p.known) >= maxRemembered {
+		for other := range p.known {
+			delete(p.known, other)
+			break
+		}
+	}
+	p.known[key] = r
+}
+
+// forget drops a principal, which may have been erased.
+func (p *principals) forget(principal string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.forgotten++
+	maps.DeleteFunc(p.known, func(_ string, r remembered) bool { return r.principal == principal })
+}
+
+// sweepIfDue drops those that have not been used for long. It looks once an hour.
+func (p *principals) sweepIfDue() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if now := time.Now(); now.Sub(p.swept) >= time.Hour {
+		p.swept = now
+		maps.DeleteFunc(p.known, func(_ string, r remembered) bool { return now.Sub(r.asked) > rememberTime })
+	}
+}

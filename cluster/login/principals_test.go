@@ -1,0 +1,159 @@
+package login
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/martinelli-go/martinelli/cluster"
+	"github.com/martinelli-go/martinelli/cluster/login/internal/accounts"
+	"github.com/martinelli-go/martinelli/cluster/login/logintest"
+	"github.com/martinelli-go/martinelli/grains"
+	"github.com/martinelli-go/martinelli/grains/graintest"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+func (s *site) erase(principal string) {
+	data := must(s.Operator().Data(s.Context()))
+	require.True(s, must(data.Erase(s.Context(), []cluster.EraseKey{{Kind: "login.User", Key: principal}}, cluster.EraseOptions{})).Erased)
+}
+
+func (s *site) record(principal string) accounts.Record {
+	return must(accounts.GetUser(s.Silo(0), principal).Record(s.Context()))
+}
+
+func TestAPersonHasOnePrincipal(t *testing.T) {
+	simulate(t, graintest.Config{Silos: 3, Ledgers: 2}, func(s *site) {
+		token, found := s.token(ada), make([]string, 3)
+		var first sync.WaitGroup
+		for i := range found {
+			first.Go(func() { found[i] = s.principal(i, token) })
+		}
+		first.Wait()
+		require.True(s, accounts.IsPrincipal(found[0]), found[0])
+		require.Equal(s, []string{found[0], found[0], found[0]}, found)
+		require.Equal(s, found[0], s.principal(1, s.token(logintest.User{Name: "Countess", Subject: "Ada"})))
+		require.NotEqual(s, found[0], s.principal(1, s.token(logintest.User{Name: "Ada", Subject: "another"})))
+
+		const elsewhere = "https://other.example"
+		other := must(logintest.New(logintest.Config{Issuer: elsewhere}))
+		s.logins[0] = must(New(s.Silo(0), Config{Issuer: elsewhere, Audience: audience, Client: other.Client()}))
+		require.NotEqual(s, found[0], s.principal(0, other.Token(audience, ada)))
+	})
+}
+
+func TestLoginsRarelyCallAGrainOrWrite(t *testing.T) {
+	var calls atomic.Int64
+	count := func(ctx context.Context, c grains.CallInfo, next func(context.Context) error) error {
+		if c.Method == "Find" {
+			calls.Add(1)
+		}
+		return next(ctx)
+	}
+	simulate(t, graintest.Config{Incoming: []grains.Interceptor{count}}, func(s *site) {
+		older, newer := s.token(logintest.User{Name: "Ada"}), s.token(ada)
+		principal := s.principal(0, newer)
+		first := s.record(principal)
+		for range 100 {
+			s.principal(0, older)
+			s.principal(0, newer)
+		}
+		require.EqualValues(s, 1, calls.Load())
+
+		time.Sleep(10 * time.Second) // The silo has written what follows its start.
+		before := s.position()
+		for range 20 {
+			s.principal(0, s.token(ada))
+		}
+		require.Equal(s, before, s.position(), "entries of the ledger for 20 tokens with the same claims")
+		require.Equal(s, first, s.record(principal))
+
+		s.Advance(time.Hour)
+		s.principal(0, s.token(ada))
+		require.Greater(s, s.record(principal).Verified, first.Verified)
+		s.Advance(rememberTime + 2*time.Hour)
+		s.logins[0].principals.mu.Lock()
+		defer s.logins[0].principals.mu.Unlock()
+		require.Empty(s, s.logins[0].principals.known)
+	})
+}
+
+func TestAnErasedPersonReturnsAsANewPrincipal(t *testing.T) {
+	simulate(t, graintest.Config{Silos: 3}, func(s *site) {
+		token, others := s.token(ada), s.token(bob)
+		erased, kept := s.principal(0, token), s.principal(0, others)
+		s.principal(1, token)
+		ws, _ := s.socket(s.apis[2], token)
+		ended := make(chan string, 1)
+		go func() { ended <- ws.next() }()
+		s.erase(erased)
+		require.Contains(s, <-ended, "revoked")
+		require.Zero(s, s.record(erased))
+		_, err := source{s.logins[0]}.LastClaims(s.Context(), erased)
+		require.Error(s, err, "a friend hands in nothing for it")
+
+		again := s.principal(0, token)
+		require.NotEqual(s, erased, again)
+		s.erase(erased) // A repetition spares the new one.
+		require.NoError(s, accounts.GetSubject(s.Silo(0), keyOf(issuer, "Ada")).Forget(s.Context(), erased))
+		for i := range 3 {
+			require.Equal(s, []string{again, kept}, []string{s.principal(i, token), s.principal(i, others)})
+		}
+		time.Sleep(askEvery)
+		require.Equal(s, again, s.principal(0, token))
+	})
+}
+
+func TestAnAnswerFromBeforeAnErasureIsNotRemembered(t *testing.T) {
+	slow := func(ctx context.Context, c grains.CallInfo, next func(context.Context) error) error {
+		err := next(ctx)
+		if c.Method == "Find" {
+			time.Sleep(time.Second / 2)
+		}
+		return err
+	}
+	simulate(t, graintest.Config{Outgoing: []grains.Interceptor{slow}}, func(s *site) {
+		erased, token := s.principal(0, s.token(ada)), s.token(ada)
+		var unlinking sync.WaitGroup
+		unlinking.Go(func() {
+			time.Sleep(time.Second / 4)
+			if err := accounts.Unlink(s.Context(), s.Silo(0), erased); err != nil {
+				s.Error(err)
+			}
+		})
+		require.Equal(s, erased, s.principal(0, token))
+		unlinking.Wait()
+		require.NotEqual(s, erased, s.principal(0, token))
+	})
+}
+
+func TestWithoutAMajorityRecentUsersLogIn(t *testing.T) {
+	simulate(t, graintest.Config{Silos: 3}, func(s *site) {
+		principal := s.principal(0, s.token(ada))
+		s.Partition(0)
+		time.Sleep(askEvery)
+		require.Equal(s, principal, s.principal(0, s.token(ada)))
+		status, _ := s.ask(s.logins[0], s.token(bob), "GET", "/login/user", "")
+		require.Equal(s, http.StatusServiceUnavailable, status)
+		var f wire.Findings
+		source{s.logins[0]}.Examine(&f)
+		require.Equal(s, "principals cannot be looked up", f.Troubles[0].What)
+		s.Heal()
+		s.Settle()
+	})
+}
+
+func TestTheMemoryForPrincipalsIsBounded(t *testing.T) {
+	t.Parallel()
+	p := newPrincipals(nil)
+	for i := range maxRemembered + 10 {
+		p.remember(fmt.Sprint(i), remembered{})
+	}
+	require.Len(t, p.known, maxRemembered)
+}

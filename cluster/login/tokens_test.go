@@ -1,0 +1,224 @@
+package login
+
+import (
+	"encoding/base64"
+	"fmt"
+	"net/http"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/coreos/go-oidc/v3/oidc"
+	"github.com/go-jose/go-jose/v4"
+	"github.com/stretchr/testify/require"
+
+	"github.com/martinelli-go/martinelli/cluster/login/internal/desks"
+	"github.com/martinelli-go/martinelli/cluster/login/logintest"
+	"github.com/martinelli-go/martinelli/cluster/session"
+	"github.com/martinelli-go/martinelli/cluster/silo"
+	"github.com/martinelli-go/martinelli/grains"
+	"github.com/martinelli-go/martinelli/grains/graintest"
+)
+
+func encoded(text string) string { return base64.RawURLEncoding.EncodeToString([]byte(text)) }
+
+// verdicts returns what each endpoint says of a token: "in", "refused" or "later".
+func (s *site) verdicts(token string) map[string]string {
+	byStatus := func(status int, _ string) string {
+		return map[int]string{http.StatusOK: "in", http.StatusUnauthorized: "refused", http.StatusServiceUnavailable: "later"}[status]
+	}
+	all := map[string]string{
+		"request":      byStatus(s.caller(s.apis[0], token)),
+		"page":         byStatus(s.ask(s.logins[0], token, "GET", "/login/user", "")),
+		"event stream": byStatus(s.ask(s.apis[0], token, "GET", "/variables/tally/a", "", "Accept", "text/event-stream")),
+	}
+	ws, answer := s.socket(s.apis[0], token)
+	for word, verdict := range map[string]string{`"welcome"`: "in", `"Unauthenticated"`: "refused", `"Unavailable"`: "later"} {
+		if strings.Contains(answer, word) {
+			all["socket"] = verdict
+		}
+	}
+	conn := s.Silo(0).EdgePipeWith(s.logins[0].Who)
+	_, err := session.Greet(s.Context(), conn, session.Hello{Token: token})
+	if all["session"] = "in"; err != nil {
+		all["session"] = map[session.Reason]string{session.Denied: "refused", session.Unavailable: "later"}[err.(*session.Refused).Reason]
+	}
+	_, _ = conn.Close(), ws.CloseNow()
+	return all
+}
+
+func everywhere(verdict string) map[string]string {
+	return map[string]string{"request": verdict, "page": verdict, "event stream": verdict, "socket": verdict, "session": verdict}
+}
+
+// badTokens are refused without a question to the provider.
+func (s *site) badTokens() map[string]string {
+	parts, other := strings.Split(s.token(ada), "."), strings.Split(s.token(bob), ".")
+	payload := must(base64.RawURLEncoding.DecodeString(parts[1]))
+	shared := must(jose.NewSigner(jose.SigningKey{Algorithm: jose.HS256, Key: make([]byte, 32)}, nil))
+	return map[string]string{
+		"none":                "",
+		"no JWT":              "letmein",
+		"expired":             s.token(logintest.User{Name: "Ada", Expires: time.Now()}),
+		"unsigned":            encoded(`{"alg":"none"}`) + "." + parts[1] + ".",
+		"signature cut off":   parts[0] + "." + parts[1] + ".",
+		"signature of others": parts[0] + "." + parts[1] + "." + other[2],
+		"shared secret":       must(must(shared.Sign(payload)).CompactSerialize()),
+		"another issuer":      must(logintest.New(logintest.Config{Issuer: "https://other.example"})).Token(audience, ada),
+		"another audience":    s.provider.Token("bank", ada),
+		"no subject":          s.token(logintest.User{}),
+		"too many claims":     s.token(logintest.User{Name: strings.Repeat("a", 4097)}),
+	}
+}
+
+func TestBadTokensAreRefusedAtEveryEndpoint(t *testing.T) {
+	simulate(t, graintest.Config{}, func(s *site) {
+		require.Equal(s, everywhere("in"), s.verdicts(s.token(ada)))
+		require.Equal(s, http.StatusUnauthorized, s.status(s.token(logintest.User{Subject: strings.Repeat("a", maxToken)})), "too long")
+		for _, down := range []bool{false, true} {
+			s.down.Store(down)
+			for name, token := range s.badTokens() {
+				require.Equal(s, everywhere("refused"), s.verdicts(token), "%s, provider down: %v", name, down)
+			}
+		}
+	})
+}
+
+func TestAProviderThatIsDownRefusesNobody(t *testing.T) {
+	simulate(t, graintest.Config{}, func(s *site) {
+		const trouble = `martinelli_trouble_seconds{area="silo",name="login"`
+		s.provider.Rotate() // The silo may have fetched the first key.
+		s.down.Store(true)
+		token := s.token(ada)
+		require.Equal(s, everywhere("later"), s.verdicts(token))
+		time.Sleep(refreshEvery)
+		require.Contains(s, s.metrics(0), trouble)
+
+		s.down.Store(false)
+		time.Sleep(3 * fetchPause)
+		require.NotContains(s, s.metrics(0), trouble, "without a request")
+		require.Equal(s, everywhere("in"), s.verdicts(token))
+
+		s.hangs.Store(true)
+		time.Sleep(refreshEvery + 3*fetchTime)
+		require.Contains(s, s.metrics(0), trouble)
+		require.Equal(s, everywhere("in"), s.verdicts(s.token(bob)), "the known key goes on")
+		s.provider.Rotate()
+		require.Equal(s, everywhere("later"), s.verdicts(s.token(bob)))
+	})
+}
+
+func TestKeysRotateWithoutARestart(t *testing.T) {
+	simulate(t, graintest.Config{}, func(s *site) {
+		first := s.token(ada)
+		require.Equal(s, http.StatusOK, s.status(first))
+		time.Sleep(fetchPause)
+		s.provider.Rotate()
+		second := s.token(ada)
+		require.Equal(s, everywhere("in"), s.verdicts(second))
+		require.Equal(s, http.StatusUnauthorized, s.status(first))
+
+		s.provider.Rotate() // and no token tells the silo
+		time.Sleep(refreshEvery + 2*fetchPause)
+		require.Equal(s, http.StatusUnauthorized, s.status(second))
+	})
+}
+
+func TestUnknownKeysCauseFewFetches(t *testing.T) {
+	simulate(t, graintest.Config{}, func(s *site) {
+		require.Equal(s, http.StatusOK, s.status(s.token(ada)))
+		stranger, before := must(logintest.New(logintest.Config{Issuer: issuer})), s.fetches.Load()
+		for range 20 {
+			var requests sync.WaitGroup
+			for range 10 {
+				stranger.Rotate()
+				token := stranger.Token(audience, ada)
+				requests.Go(func() {
+					if status := s.status(token); status != http.StatusUnauthorized && status != http.StatusServiceUnavailable {
+						s.Errorf("status %d", status)
+					}
+				})
+			}
+			requests.Wait()
+			time.Sleep(time.Second)
+		}
+		require.LessOrEqual(s, s.fetches.Load()-before, int64(5))
+
+		time.Sleep(fetchPause)
+		require.Equal(s, http.StatusUnauthorized, s.status(stranger.Token(audience, ada)))
+		s.provider.Rotate()
+		good := s.token(ada)
+		require.Equal(s, http.StatusServiceUnavailable, s.status(good), "the stranger has had the fetch")
+		time.Sleep(fetchPause)
+		require.Equal(s, http.StatusOK, s.status(good))
+	})
+}
+
+func TestWhichClaimsOfATokenCount(t *testing.T) {
+	t.Parallel()
+	anything := &oidc.Config{SkipClientIDCheck: true, SkipExpiryCheck: true, SkipIssuerCheck: true, InsecureSkipSignatureCheck: true}
+	many := func(n int) string {
+		var roles []string
+		for i := range n {
+			roles = append(roles, fmt.Sprintf(`"%d"`, i))
+		}
+		return `{"roles":[` + strings.Join(roles, ",") + `]}`
+	}
+	read := func(claim, payload string) (*grains.Claims, error) {
+		return claimsOf(must(oidc.NewVerifier("", nil, anything).Verify(t.Context(), encoded(`{"alg":"none"}`)+"."+encoded(payload)+".")), claim)
+	}
+	for _, c := range []struct {
+		claim, payload string
+		want           grains.Claims
+	}{
+		{"roles", `{"name":"Ada","preferred_username":"a","roles":null}`, grains.Claims{Name: "Ada"}},
+		{"roles", `{"name":1,"preferred_username":"a"}`, grains.Claims{Name: "a"}},
+		{"roles", `{"email":"a@b","email_verified":true}`, grains.Claims{Email: "a@b"}},
+		{"roles", `{"email":"a@b","email_verified":"true"}`, grains.Claims{Email: "a@b"}},
+		{"roles", `{"email":"a@b"}`, grains.Claims{}},
+		{"roles", `{"email":"a@b","email_verified":"false"}`, grains.Claims{}},
+		{"roles", `{"email":"a@b","email_verified":false,"Email_Verified":true,"Roles":["admin"]}`, grains.Claims{}},
+		{"roles", `{"roles":["b","a","b"]}`, grains.Claims{Roles: []string{"a", "b"}}},
+		{"roles", `{"roles":"a b"}`, grains.Claims{Roles: []string{"a b"}}},
+		{"realm.roles", `{"realm":{"roles":["a"]},"roles":["b"]}`, grains.Claims{Roles: []string{"a"}}},
+		{"realm.roles", `{"realm":null}`, grains.Claims{}},
+		{"https://shop.example/roles", `{"https://shop.example/roles":["a"]}`, grains.Claims{Roles: []string{"a"}}},
+	} {
+		require.Equal(t, &c.want, must(read(c.claim, c.payload)), c.payload)
+	}
+	require.Len(t, must(read("roles", many(256))).Roles, 256)
+	require.Len(t, must(read("roles", `{"name":"`+strings.Repeat("a", 4096)+`"}`)).Name, 4096)
+	for payload, why := range map[string]string{many(257): "257 roles", `{"roles":{"a":1}}`: "no list of texts", `{"roles":[1]}`: "no list of texts"} {
+		_, err := read("roles", payload)
+		require.ErrorContains(t, err, why)
+	}
+}
+
+func TestWrongSettingsSayWhatToDo(t *testing.T) {
+	simulate(t, graintest.Config{}, func(s *site) {
+		for c, advice := range map[Config]string{
+			{Audience: audience}: "https", {Issuer: "http://login.example", Audience: audience}: "https", {Issuer: issuer}: "audience",
+		} {
+			_, err := New(s.Silo(0), c)
+			require.ErrorContains(s, err, advice)
+		}
+		_, err := New(graintest.Start(s.T, 1, desks.Grains()).Silo(0), Config{Issuer: issuer, Audience: audience})
+		require.ErrorContains(s, err, "Add login.Grains()")
+
+		token := s.token(bob)
+		for prefix, want := range map[string]string{"": s.principal(0, token), "user:": s.principal(0, token), "member:": "Set Prefix"} {
+			api := s.Silo(0).API(s.logins[0].Who, silo.APIConfig{Serve: []string{"*"}, Prefix: prefix})
+			_, body := s.ask(api, token, "POST", "/grains/desks.Desk/front/Caller", "{}")
+			require.Regexp(s, `[" ]`+want, body)
+		}
+	})
+}
+
+func TestKeysAreFetchedOnlyByHTTPS(t *testing.T) {
+	t.Parallel()
+	_, err := fetchKeys(t.Context(), Config{Issuer: issuer, Client: serving(func(w http.ResponseWriter, _ *http.Request) {
+		_, _ = fmt.Fprintf(w, `{"issuer":%q,"jwks_uri":"http://login.example/keys"}`, issuer)
+	})})
+	require.ErrorContains(t, err, "no address with https")
+}

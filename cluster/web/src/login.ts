@@ -1,0 +1,273 @@
+import { ErrorResponse, OidcClient, type SigninResponse, type UserProfile } from "oidc-client-ts";
+
+/** Who has signed in. The fields are as at the start of the page. */
+export interface User {
+  /** What rules and grains call the user. Give it to `offline({ user })`. */
+  readonly principal: string;
+  readonly name: string;
+  /** It is empty unless the provider has verified it. */
+  readonly email: string;
+  readonly roles: readonly string[];
+  /** Returns a valid token, for the option `token` of a client. It rejects while it cannot renew one, and clients then try again. */
+  readonly token: () => Promise<string>;
+  /** Signs out in all tabs, and leaves the page. The user's offline data stays, unless you `erase` it first. */
+  readonly signOut: () => Promise<void>;
+}
+
+export interface SignInOptions {
+  /** Where the server has mounted its `login.Login`. Default "/login/". */
+  url?: string;
+  /** Where the provider sends the browser back to. That page must call `signIn`. Default: "/" at the page's origin. */
+  redirectUri?: string;
+}
+
+type Identity = Pick<User, "principal" | "name" | "email" | "roles">;
+
+interface Tokens {
+  id: string;
+  refresh: string | undefined;
+  scope: string;
+  profile: UserProfile;
+  /** When to renew, by this machine's clock, which may be wrong. */
+  renewAt: number;
+}
+
+/** What all tabs share. It is one item of the storage, so that no tab gets the tokens of one user with the name of another. */
+interface Stored {
+  tokens?: Tokens;
+  /** It is missing until a silo has answered for the tokens. */
+  identity?: Identity;
+  signedOut?: boolean;
+}
+
+/** How long a request may take, and how long the start waits for one before it goes on as the last user. In milliseconds. */
+const requestTime = 8_000;
+const startTime = 2_000;
+/** The least time between two questions for the principal. */
+const checkPause = 5_000;
+
+/** The provider or the silos want the user to sign in again. */
+class Refused extends Error {}
+
+/**
+ * Returns the user. If there is none, it sends the browser to the provider and never resolves; the page then loads again. Call it once,
+ * before the page shows anything. Without a network it returns the last user.
+ *
+ * If the principal changes, here or in another tab, the page is hidden and loads again.
+ */
+export function signIn(options: SignInOptions = {}): Promise<User> {
+  return new Login(options).start();
+}
+
+class Login {
+  readonly #url: URL;
+  readonly #redirectUri: string;
+  readonly #key: string;
+  /** Whose data the page shows. */
+  #shown: string | undefined;
+  #checked = 0;
+  #nextCheck: ReturnType<typeof setTimeout> | undefined;
+
+  constructor({ url = "/login/", redirectUri = "/" }: SignInOptions) {
+    this.#url = new URL(url.replace(/\/?$/, "/"), location.href);
+    this.#redirectUri = new URL(redirectUri, location.href).href;
+    this.#key = `martinelli-login ${this.#url.href}`;
+  }
+
+  async start(): Promise<User> {
+    if (!isSecureContext) throw new Error("Signing in requires HTTPS. Open the page by https, or at localhost");
+    const isNew = await this.#finishRedirect();
+    try {
+      const checking = this.#check();
+      const canStart = this.#read().identity !== undefined;
+      await (canStart ? Promise.race([checking.catch(throwIfRefused), sleep(startTime)]) : checking);
+    } catch (error) {
+      // If the silos refuse a token that is new, another redirect would only bring the same.
+      if (error instanceof Refused && !isNew) return this.#redirect();
+      throw error;
+    }
+    const { identity } = this.#read();
+    if (!identity) return this.start(); // Another tab has signed in or out meanwhile.
+    this.#shown = identity.principal;
+    // The second is for a page that the back button has brought from the browser's cache.
+    for (const event of ["storage", "pageshow"]) addEventListener(event, () => this.#leaveIfChanged());
+    return { ...identity, token: () => this.#token(), signOut: () => this.#signOut() };
+  }
+
+  async #token(): Promise<string> {
+    try {
+      const { id } = await this.#validTokens();
+      if (this.#leaveIfChanged()) return await never();
+      this.#checkSoon();
+      return id;
+    } catch (error) {
+      if (this.#leaveIfChanged()) return never();
+      if (error instanceof Refused) return this.#redirect();
+      throw error;
+    }
+  }
+
+  /** A client asks for a token when it connects again, as it does after an erasure. So that is the time to ask for the principal. */
+  #checkSoon(): void {
+    const check = () => {
+      this.#nextCheck = undefined;
+      this.#check().catch(() => undefined); // Clients show what is wrong, and ask for a token again.
+    };
+    this.#nextCheck ??= setTimeout(check, this.#checked + checkPause - Date.now());
+  }
+
+  /** Asks a silo whose the token is. A refusal may come from a key that is withdrawn, so a token that is not new is renewed once. */
+  async #check(): Promise<void> {
+    this.#checked = Date.now();
+    let tokens = await this.#validTokens();
+    let response = await this.#get("user", tokens.id);
+    if (response.status === 401) {
+      const refusal = new Refused(`The silos refuse the login: ${await response.text()}`);
+      tokens = await this.#validTokens(tokens.id).catch((error: unknown) => Promise.reject(error instanceof Refused ? refusal : error));
+      response = await this.#get("user", tokens.id);
+      if (response.status === 401) throw refusal;
+    }
+    const identity = await jsonOf<Identity>(response);
+    const stored = this.#read();
+    if (stored.tokens?.profile.sub === tokens.profile.sub) this.#write({ ...stored, identity });
+  }
+
+  /** Renews the tokens if they are about to expire, or if the silos have refused them. One tab at a time does that. */
+  async #validTokens(refused?: string): Promise<Tokens> {
+    return navigator.locks.request(this.#key, async () => {
+      const { tokens } = this.#read();
+      if (!tokens) throw new Refused("Nobody has signed in");
+      if (Date.now() < tokens.renewAt && tokens.id !== refused) return tokens;
+      const renewed = await this.#renew(tokens);
+      const stored = this.#read();
+      if (stored.tokens?.id !== tokens.id) throw new Error("Another tab has signed in or out. Try again");
+      this.#write({ ...stored, tokens: renewed });
+      return renewed;
+    });
+  }
+
+  async #renew({ id, refresh, scope, profile }: Tokens): Promise<Tokens> {
+    const provider = await this.#provider();
+    if (!refresh) throw new Refused("The token has expired");
+    const state = { refresh_token: refresh, id_token: id, session_state: null, scope, profile };
+    const response = await provider.useRefreshToken({ state, timeoutInSeconds: requestTime / 1000 }).catch((error: unknown) => {
+      const isFinal = error instanceof ErrorResponse && !["server_error", "temporarily_unavailable"].includes(error.error ?? "");
+      throw isFinal ? new Refused(`The provider has ended the login: ${error.message}`) : error;
+    });
+    if (response.id_token === id) throw new Refused("The provider renews no ID tokens");
+    return { ...tokensOf(response), refresh: response.refresh_token ?? refresh };
+  }
+
+  /** It fails if the provider is down, so the browser is not sent to a page that would not load. */
+  async #provider(): Promise<OidcClient> {
+    const { issuer, client, scope } = await jsonOf<{ issuer: string; client: string; scope: string }>(await this.#get("config"));
+    const provider = new OidcClient({
+      authority: issuer,
+      client_id: client,
+      scope,
+      redirect_uri: this.#redirectUri,
+      post_logout_redirect_uri: this.#redirectUri,
+      filterProtocolClaims: false,
+      requestTimeoutInSeconds: requestTime / 1000,
+    });
+    await provider.metadataService.getMetadata();
+    return provider;
+  }
+
+  async #redirect(): Promise<never> {
+    // After a sign-out the provider may still know the last user, and would not ask.
+    const prompt = this.#read().signedOut ? { prompt: "login" } : {};
+    const { url } = await (await this.#provider()).createSigninRequest({ state: location.href, nonce: crypto.randomUUID(), ...prompt });
+    hide();
+    addEventListener("pageshow", ({ persisted }) => persisted && location.reload());
+    location.assign(url);
+    return never();
+  }
+
+  /** Takes the provider's answer from the page's address, and says whether there was one. */
+  async #finishRedirect(): Promise<boolean> {
+    const answer = new URL(location.href);
+    const has = (name: string) => answer.searchParams.has(name);
+    if (!has("state") || !(has("code") || has("error"))) return false;
+    const provider = await this.#provider();
+    const asked = await provider.readSigninResponseState(answer.href).catch(() => undefined);
+    if (!asked) return false; // This browser has not asked for it, or has used it.
+    history.replaceState(null, "", String(asked.state.data));
+    const tokens = tokensOf(await provider.processSigninResponse(answer.href));
+    const last = this.#read();
+    const isSame = last.tokens?.profile.sub === tokens.profile.sub && last.tokens.profile.iss === tokens.profile.iss;
+    this.#write(isSame ? { ...last, tokens } : { tokens });
+    return true;
+  }
+
+  async #signOut(): Promise<void> {
+    const { tokens } = this.#read();
+    this.#shown = undefined;
+    hide();
+    this.#write({ signedOut: true });
+    try {
+      const provider = await this.#provider();
+      if (tokens?.refresh) await provider.revokeToken(tokens.refresh, "refresh_token").catch(() => undefined); // Not all can.
+      const { url } = await provider.createSignoutRequest(tokens ? { id_token_hint: tokens.id } : {});
+      addEventListener("pageshow", ({ persisted }) => persisted && location.reload());
+      location.assign(url);
+    } catch {
+      location.reload(); // The provider is down, or has no page for signing out.
+    }
+  }
+
+  /** Says whether the page belongs to a user who is gone. It loads again then. */
+  #leaveIfChanged(): boolean {
+    if (this.#shown === undefined || this.#shown === this.#read().identity?.principal) return false;
+    hide();
+    location.reload();
+    return true;
+  }
+
+  #get(path: string, token?: string): Promise<Response> {
+    const headers = token ? { Authorization: `Bearer ${token}` } : {};
+    return fetch(new URL(path, this.#url), { headers, signal: AbortSignal.timeout(requestTime) });
+  }
+
+  #read(): Stored {
+    try {
+      return (JSON.parse(localStorage.getItem(this.#key) ?? "{}") as Stored | null) ?? {};
+    } catch {
+      return {};
+    }
+  }
+
+  #write(stored: Stored): void {
+    localStorage.setItem(this.#key, JSON.stringify(stored));
+    this.#leaveIfChanged();
+  }
+}
+
+function tokensOf({ id_token: id, refresh_token: refresh, scope = "openid", profile }: SigninResponse): Tokens {
+  if (!id) throw new Error('The provider has sent no ID token. Put "openid" into the Scope of login.Config');
+  const life = 1000 * (profile.exp - profile.iat);
+  return { id, refresh, scope, profile, renewAt: Date.now() + life - Math.min(life / 2, 60_000) };
+}
+
+async function jsonOf<T>(response: Response): Promise<T> {
+  if (response.ok && response.headers.get("Content-Type") === "application/json") return (await response.json()) as T;
+  const next = response.status >= 500 ? "Try again" : "Mount the server's login.Login there";
+  throw new Error(`${response.url} has answered with status ${response.status}, and no login. ${next}`);
+}
+
+function throwIfRefused(error: unknown): void {
+  if (error instanceof Refused) throw error;
+}
+
+/** A page stays visible until the next has loaded. */
+function hide(): void {
+  document.documentElement.style.display = "none";
+}
+
+function sleep(milliseconds: number): Promise<void> {
+  return new Promise((resolve) => setTimeout(resolve, milliseconds));
+}
+
+function never(): Promise<never> {
+  return new Promise(() => undefined);
+}
