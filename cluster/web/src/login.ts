@@ -1,5 +1,7 @@
 import { ErrorResponse, OidcClient, type SigninResponse, type UserProfile } from "oidc-client-ts";
 
+import { SharedRecord } from "./shared-record.js";
+
 /** Who has signed in. The fields are as at the start of the page. */
 export interface User {
   /** What rules and grains call the user. Give it to `offline({ user })`. */
@@ -32,12 +34,12 @@ interface Tokens {
   renewAt: number;
 }
 
-/** What all tabs share. It is one item of the storage, so that no tab gets the tokens of one user with the name of another. */
+/** What all tabs share. It is one record, so that no tab gets the tokens of one user with the name of another. */
 interface Stored {
-  tokens?: Tokens;
+  tokens: Tokens;
   /** It is missing until a silo has answered for the tokens. */
-  identity?: Identity;
-  signedOut?: boolean;
+  identity: Identity;
+  signedOut: boolean;
 }
 
 /** How long a request may take, and how long the start waits for one before it goes on as the last user. In milliseconds. */
@@ -62,9 +64,12 @@ export function signIn(options: SignInOptions = {}): Promise<User> {
 class Login {
   readonly #url: URL;
   readonly #redirectUri: string;
+  /** It names the record, and the lock under which a tab renews the tokens. */
   readonly #key: string;
+  readonly #stored: SharedRecord<Stored>;
   /** Whose data the page shows. */
   #shown: string | undefined;
+  #isLeaving = false;
   #checked = 0;
   #nextCheck: ReturnType<typeof setTimeout> | undefined;
 
@@ -72,37 +77,34 @@ class Login {
     this.#url = new URL(url.replace(/\/?$/, "/"), location.href);
     this.#redirectUri = new URL(redirectUri, location.href).href;
     this.#key = `martinelli-login ${this.#url.href}`;
+    this.#stored = new SharedRecord(this.#key, () => void this.#read());
   }
 
   async start(): Promise<User> {
     if (!isSecureContext) throw new Error("Signing in requires HTTPS. Open the page by https, or at localhost");
     const isNew = await this.#finishRedirect();
+    const last = (await this.#read()).identity;
     try {
-      const checking = this.#check();
-      const canStart = this.#read().identity !== undefined;
-      await (canStart ? Promise.race([checking.catch(throwIfRefused), sleep(startTime)]) : checking);
+      await (last ? Promise.race([this.#check().catch(throwIfRefused), sleep(startTime)]) : this.#check());
     } catch (error) {
       // If the silos refuse a token that is new, another redirect would only bring the same.
       if (error instanceof Refused && !isNew) return this.#redirect();
       throw error;
     }
-    const { identity } = this.#read();
+    const { identity } = await this.#read();
     if (!identity) return this.start(); // Another tab has signed in or out meanwhile.
     this.#shown = identity.principal;
-    // The second is for a page that the back button has brought from the browser's cache.
-    for (const event of ["storage", "pageshow"]) addEventListener(event, () => this.#leaveIfChanged());
+    addEventListener("pageshow", () => void this.#read()); // The back button may bring the page from the browser's cache.
     return { ...identity, token: () => this.#token(), signOut: () => this.#signOut() };
   }
 
   async #token(): Promise<string> {
     try {
       const { id } = await this.#validTokens();
-      if (this.#leaveIfChanged()) return await never();
       this.#checkSoon();
       return id;
     } catch (error) {
-      if (this.#leaveIfChanged()) return never();
-      if (error instanceof Refused) return this.#redirect();
+      if (error instanceof Refused && !this.#isLeaving) return this.#redirect();
       throw error;
     }
   }
@@ -128,20 +130,18 @@ class Login {
       if (response.status === 401) throw refusal;
     }
     const identity = await jsonOf<Identity>(response);
-    const stored = this.#read();
-    if (stored.tokens?.profile.sub === tokens.profile.sub) this.#write({ ...stored, identity });
+    await this.#update((stored) => (isSamePerson(stored.tokens, tokens) ? { ...stored, identity } : stored));
   }
 
   /** Renews the tokens if they are about to expire, or if the silos have refused them. One tab at a time does that. */
   async #validTokens(refused?: string): Promise<Tokens> {
     return navigator.locks.request(this.#key, async () => {
-      const { tokens } = this.#read();
-      if (!tokens) throw new Refused("Nobody has signed in");
+      const { tokens } = await this.#read();
+      if (!tokens || this.#isLeaving) throw new Refused("The user has signed out");
       if (Date.now() < tokens.renewAt && tokens.id !== refused) return tokens;
       const renewed = await this.#renew(tokens);
-      const stored = this.#read();
-      if (stored.tokens?.id !== tokens.id) throw new Error("Another tab has signed in or out. Try again");
-      this.#write({ ...stored, tokens: renewed });
+      const now = await this.#update((stored) => (stored.tokens?.id === tokens.id ? { ...stored, tokens: renewed } : stored));
+      if (now.tokens !== renewed) throw new Error("Another tab has signed in or out. Try again");
       return renewed;
     });
   }
@@ -176,12 +176,11 @@ class Login {
 
   async #redirect(): Promise<never> {
     // After a sign-out the provider may still know the last user, and would not ask.
-    const prompt = this.#read().signedOut ? { prompt: "login" } : {};
+    const prompt = (await this.#read()).signedOut ? { prompt: "login" } : {};
     const { url } = await (await this.#provider()).createSigninRequest({ state: location.href, nonce: crypto.randomUUID(), ...prompt });
-    hide();
-    addEventListener("pageshow", ({ persisted }) => persisted && location.reload());
+    reloadOnReturn();
     location.assign(url);
-    return never();
+    return new Promise(() => undefined);
   }
 
   /** Takes the provider's answer from the page's address, and says whether there was one. */
@@ -194,53 +193,58 @@ class Login {
     if (!asked) return false; // This browser has not asked for it, or has used it.
     history.replaceState(null, "", String(asked.state.data));
     const tokens = tokensOf(await provider.processSigninResponse(answer.href));
-    const last = this.#read();
-    const isSame = last.tokens?.profile.sub === tokens.profile.sub && last.tokens.profile.iss === tokens.profile.iss;
-    this.#write(isSame ? { ...last, tokens } : { tokens });
+    await this.#update((last) => (isSamePerson(last.tokens, tokens) ? { ...last, tokens } : { tokens }));
     return true;
   }
 
   async #signOut(): Promise<void> {
-    const { tokens } = this.#read();
-    this.#shown = undefined;
-    hide();
-    this.#write({ signedOut: true });
+    this.#leave();
+    const tokens = await navigator.locks.request(this.#key, async () => {
+      const last = await this.#read();
+      await this.#update(() => ({ signedOut: true }));
+      return last.tokens;
+    });
     try {
       const provider = await this.#provider();
       if (tokens?.refresh) await provider.revokeToken(tokens.refresh, "refresh_token").catch(() => undefined); // Not all can.
-      const { url } = await provider.createSignoutRequest(tokens ? { id_token_hint: tokens.id } : {});
-      addEventListener("pageshow", ({ persisted }) => persisted && location.reload());
-      location.assign(url);
+      location.assign((await provider.createSignoutRequest(tokens ? { id_token_hint: tokens.id } : {})).url);
     } catch {
       location.reload(); // The provider is down, or has no page for signing out.
     }
   }
 
-  /** Says whether the page belongs to a user who is gone. It loads again then. */
-  #leaveIfChanged(): boolean {
-    if (this.#shown === undefined || this.#shown === this.#read().identity?.principal) return false;
-    hide();
-    location.reload();
-    return true;
+  /** Hides the page, which would stay visible until the next has loaded. It gets no more tokens. */
+  #leave(): void {
+    this.#isLeaving = true;
+    document.documentElement.style.display = "none";
+    reloadOnReturn();
+  }
+
+  /** Loads the page again if it shows another principal than the record has. */
+  #follow(stored: Partial<Stored>): Partial<Stored> {
+    if (this.#shown !== undefined && this.#shown !== stored.identity?.principal && !this.#isLeaving) {
+      this.#leave();
+      void navigator.locks.request(this.#key, () => location.reload()); // A renewal under way would lose its refresh token.
+    }
+    return stored;
+  }
+
+  async #read(): Promise<Partial<Stored>> {
+    return this.#follow(await this.#stored.read());
+  }
+
+  async #update(change: (stored: Partial<Stored>) => Partial<Stored>): Promise<Partial<Stored>> {
+    return this.#follow(await this.#stored.update(change));
   }
 
   #get(path: string, token?: string): Promise<Response> {
     const headers = token ? { Authorization: `Bearer ${token}` } : {};
     return fetch(new URL(path, this.#url), { headers, signal: AbortSignal.timeout(requestTime) });
   }
+}
 
-  #read(): Stored {
-    try {
-      return (JSON.parse(localStorage.getItem(this.#key) ?? "{}") as Stored | null) ?? {};
-    } catch {
-      return {};
-    }
-  }
-
-  #write(stored: Stored): void {
-    localStorage.setItem(this.#key, JSON.stringify(stored));
-    this.#leaveIfChanged();
-  }
+function isSamePerson(a: Tokens | undefined, b: Tokens): boolean {
+  return a?.profile.sub === b.profile.sub && a.profile.iss === b.profile.iss;
 }
 
 function tokensOf({ id_token: id, refresh_token: refresh, scope = "openid", profile }: SigninResponse): Tokens {
@@ -259,15 +263,11 @@ function throwIfRefused(error: unknown): void {
   if (error instanceof Refused) throw error;
 }
 
-/** A page stays visible until the next has loaded. */
-function hide(): void {
-  document.documentElement.style.display = "none";
+/** The back button may bring a page from the browser's cache as it was left. */
+function reloadOnReturn(): void {
+  addEventListener("pageshow", ({ persisted }) => persisted && location.reload());
 }
 
 function sleep(milliseconds: number): Promise<void> {
   return new Promise((resolve) => setTimeout(resolve, milliseconds));
-}
-
-function never(): Promise<never> {
-  return new Promise(() => undefined);
 }

@@ -21,7 +21,7 @@ function find(...names: string[]): string {
 }
 
 /** Both browsers stay on this machine. Firefox sends all that is not for it to a proxy at `port`, which refuses. */
-function startBrowser(port: number): Promise<Browser> {
+export function startBrowser(port: number): Promise<Browser> {
   if (isFirefox) {
     const proxy = {
       type: 1,

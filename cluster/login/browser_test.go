@@ -1,0 +1,63 @@
+package login
+
+import (
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"os/exec"
+	"slices"
+	"sync/atomic"
+	"testing"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/martinelli-go/martinelli/cluster"
+	"github.com/martinelli-go/martinelli/cluster/login/internal/desks"
+	"github.com/martinelli-go/martinelli/cluster/login/logintest"
+	"github.com/martinelli-go/martinelli/cluster/silo"
+	"github.com/martinelli-go/martinelli/grains/graintest"
+)
+
+// The steps are in cluster/web/test/login. They give their orders at /test/.
+func TestSignInWithChromium(t *testing.T) {
+	if os.Getenv("MARTINELLI_BROWSER") == "" {
+		t.Skip("set MARTINELLI_BROWSER=1, after make web-tools")
+	}
+	c, mux := graintest.Start(t, 1, slices.Concat(desks.Grains(), Grains())), http.NewServeMux()
+	server := httptest.NewServer(mux)
+	defer server.Close()
+	provider, data := must(logintest.New(logintest.Config{Issuer: server.URL + "/dev"})), must(c.Operator().Data(t.Context()))
+
+	var present atomic.Pointer[Login]
+	var refuses atomic.Bool
+	mux.HandleFunc("POST /test/login", func(_ http.ResponseWriter, r *http.Request) {
+		present.Store(must(New(c.Silo(0), Config{Issuer: r.FormValue("issuer"), Audience: r.FormValue("audience")})))
+	})
+	mux.HandleFunc("POST /test/erase", func(_ http.ResponseWriter, r *http.Request) {
+		_, err := data.Erase(r.Context(), []cluster.EraseKey{{Kind: "login.User", Key: r.FormValue("principal")}}, cluster.EraseOptions{})
+		assert.NoError(t, err)
+	})
+	mux.HandleFunc("POST /test/rotate", func(http.ResponseWriter, *http.Request) { provider.Rotate() })
+	mux.HandleFunc("POST /test/refuse", func(http.ResponseWriter, *http.Request) { refuses.Store(true) })
+
+	mux.HandleFunc("/login/", func(w http.ResponseWriter, r *http.Request) {
+		if refuses.Load() && r.URL.Path == "/login/user" {
+			http.Error(w, "not you", http.StatusUnauthorized)
+			return
+		}
+		present.Load().ServeHTTP(w, r)
+	})
+	who := func(r *http.Request) (string, error) { return present.Load().Who(r) }
+	mux.Handle("/api/", http.StripPrefix("/api", c.Silo(0).API(who, silo.APIConfig{Serve: []string{"desks.Desk"}})))
+	mux.Handle("/dev/", provider)
+	mux.Handle("/page.js", http.FileServer(http.Dir("../web/build/login")))
+	mux.HandleFunc("/", func(w http.ResponseWriter, _ *http.Request) {
+		_, _ = io.WriteString(w, `<!doctype html><body><script type="module" src="/page.js"></script>`)
+	})
+
+	steps := exec.CommandContext(t.Context(), "npm", "run", "--silent", "test:login")
+	steps.Dir, steps.Env, steps.Stdout, steps.Stderr = "../web", append(os.Environ(), "SITE="+server.URL), t.Output(), t.Output()
+	require.NoError(t, steps.Run())
+}

@@ -1,0 +1,138 @@
+// TestSignInWithChromium of package cluster/login starts this, and serves the site.
+import assert from "node:assert/strict";
+import { after, test } from "node:test";
+
+import type { Page } from "puppeteer-core";
+
+import { becomes, startBrowser } from "../browser/world.js";
+import { eventually } from "../cluster.js";
+import { startProvider } from "./provider.js";
+
+const site = process.env.SITE ?? "";
+const provider = await startProvider(site);
+const browser = await startBrowser(0);
+after(async () => {
+  await browser.close();
+  provider.stop();
+});
+
+async function order(what: string, query: Record<string, string> = {}): Promise<void> {
+  assert.equal((await fetch(`${site}/test/${what}?${new URLSearchParams(query).toString()}`, { method: "POST" })).status, 200);
+}
+
+async function submit(tab: Page, fields: Record<string, string> = {}): Promise<void> {
+  await tab.bringToFront();
+  for (const [name, text] of Object.entries(fields)) await tab.locator(`input[name=${name}]`).fill(text);
+  await Promise.all([tab.waitForNavigation(), tab.locator("button[type=submit]").click()]);
+}
+
+async function signInAs(tab: Page, login: string): Promise<void> {
+  await submit(tab, { login, password: "any" });
+  await submit(tab); // the consent
+  await shows(tab, login);
+}
+
+function shows(tab: Page, text: string): Promise<void> {
+  return becomes(tab, () => document.body.textContent, text);
+}
+
+async function principalOf(tab: Page): Promise<string> {
+  const principal = await tab.evaluate(() => window.signedIn?.principal);
+  assert(principal);
+  return principal;
+}
+
+const tokenOf = (tab: Page) => tab.evaluate(() => window.signedIn?.token());
+const callerOf = (tab: Page) => tab.evaluate(() => window.askGrain());
+
+test("with oidc-provider", async (t) => {
+  await order("login", { issuer: provider.issuer, audience: "shop" });
+  const context = await browser.createBrowserContext();
+  const [tab, other] = [await context.newPage(), await context.newPage()];
+  let ada = "";
+
+  await t.test("a user signs in, and is back at the same address", async () => {
+    await tab.goto(`${site}/lists?open=1#top`);
+    await signInAs(tab, "ada");
+    assert.equal(tab.url(), `${site}/lists?open=1#top`);
+    ada = await principalOf(tab);
+    assert.equal(await callerOf(tab), `${ada} ada ada@example.org [admin]`);
+    await other.goto(`${site}/?state=unasked&code=forged`);
+    await shows(other, "ada");
+  });
+
+  await t.test("tokens are renewed", async () => {
+    // The provider ends the login if two tabs use one refresh token.
+    const seen = new Set();
+    await eventually(async () => {
+      for (const token of await Promise.all([tab, other].map(tokenOf))) seen.add(token);
+      assert(seen.size > 2);
+    });
+    assert.equal(await callerOf(other), `${ada} ada ada@example.org [admin]`);
+  });
+
+  await t.test("while the provider is down, the page starts as the last user and stays", async () => {
+    provider.isDown = true;
+    await eventually(() => assert.rejects(tokenOf(tab), /fetch/));
+    await tab.reload();
+    await shows(tab, "ada");
+    provider.isDown = false;
+    assert.equal(await callerOf(tab), `${ada} ada ada@example.org [admin]`);
+  });
+
+  await t.test("so it does while the silos hang", async () => {
+    await tab.setRequestInterception(true);
+    tab.on("request", (request) => void (request.url().includes("/login/") || request.continue()));
+    await tab.reload();
+    await shows(tab, "ada");
+    tab.removeAllListeners("request");
+    await tab.setRequestInterception(false);
+  });
+
+  await t.test("after an erasure, all tabs load again as the new principal", async () => {
+    await order("erase", { principal: ada });
+    await tokenOf(tab); // as a client does whose session has ended
+    for (const each of [tab, other]) await eventually(async () => assert.notEqual(await principalOf(each), ada));
+    assert.equal(await principalOf(tab), await principalOf(other));
+  });
+
+  await t.test("after a sign-out, no tab shows the last user", async () => {
+    await tab.bringToFront();
+    await Promise.all([tab.waitForNavigation(), tab.evaluate(() => void window.signedIn?.signOut())]);
+    await other.waitForSelector("input[name=login]");
+    await submit(tab); // the provider asks whether to sign out
+    await signInAs(tab, "bob");
+    assert.equal(await callerOf(tab), `${await principalOf(tab)} bob  []`);
+  });
+});
+
+test("with logintest", async (t) => {
+  await order("login", { issuer: `${site}/dev`, audience: "shop" });
+  const tab = await (await browser.createBrowserContext()).newPage();
+
+  await t.test("any name signs in, and another after a sign-out", async () => {
+    await tab.goto(site);
+    await submit(tab, { name: "<b>Ada", roles: "sales, admin" });
+    await shows(tab, "<b>Ada");
+    assert.equal(await callerOf(tab), `${await principalOf(tab)} <b>Ada  [admin sales]`);
+    await tab.evaluate(() => void window.signedIn?.signOut());
+    await submit(tab, { name: "Bob" });
+    await shows(tab, "Bob");
+  });
+
+  await t.test("a token of a withdrawn key is renewed", async () => {
+    const first = await tokenOf(tab);
+    await order("rotate");
+    await order("login", { issuer: `${site}/dev`, audience: "shop" }); // It has no keys yet.
+    await tab.reload();
+    await shows(tab, "Bob");
+    await eventually(async () => assert.notEqual(await tokenOf(tab), first));
+  });
+
+  await t.test("silos that refuse a new token cause an error, and no endless redirects", async () => {
+    await order("refuse");
+    await tab.reload();
+    await submit(tab, { name: "Bob" });
+    await shows(tab, "Error: The silos refuse the login: not you\n");
+  });
+});

@@ -1,0 +1,38 @@
+import { once } from "node:events";
+import { createServer } from "node:http";
+import type { AddressInfo } from "node:net";
+
+import Provider from "oidc-provider";
+
+/** Starts oidc-provider on loopback, for the client "shop" at a site. Its tokens last four seconds. Only Ada's address is verified. */
+export async function startProvider(site: string) {
+  const server = createServer().listen(0, "127.0.0.1");
+  await once(server, "listening");
+  const issuer = `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
+  const provider = new Provider(issuer, {
+    clients: [
+      {
+        client_id: "shop",
+        token_endpoint_auth_method: "none",
+        grant_types: ["authorization_code", "refresh_token"],
+        redirect_uris: [`${site}/`],
+        post_logout_redirect_uris: [`${site}/`],
+      },
+    ],
+    claims: { profile: ["name", "roles"], email: ["email", "email_verified"] },
+    conformIdTokenClaims: false,
+    clientBasedCORS: () => true,
+    issueRefreshToken: () => true,
+    features: { revocation: { enabled: true } },
+    ttl: { IdToken: 4 },
+    findAccount: (_, sub) => {
+      const isAda = sub === "ada";
+      const claims = () => ({ sub, name: sub, email: `${sub}@example.org`, email_verified: isAda, roles: isAda ? ["admin"] : [] });
+      return { accountId: sub, claims };
+    },
+  });
+  const state = { issuer, isDown: false, stop: () => server.close().closeAllConnections() };
+  const handle = provider.callback();
+  server.on("request", (request, response) => void (state.isDown ? response.destroy() : handle(request, response)));
+  return state;
+}
