@@ -17,6 +17,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster"
 	"github.com/martinelli-go/martinelli/cluster/edge"
 	"github.com/martinelli-go/martinelli/cluster/edge/friends"
+	"github.com/martinelli-go/martinelli/cluster/login"
 	"github.com/martinelli-go/martinelli/cluster/session"
 	"github.com/martinelli-go/martinelli/cluster/session/peering"
 	"github.com/martinelli-go/martinelli/grains"
@@ -38,7 +39,7 @@ const (
 )
 
 func (b build) grains() []grains.Kind {
-	return slices.Concat(shop.Grains(), []func() []grains.Kind{v1.Grains, v2.Grains, wrong.Grains}[b]())
+	return slices.Concat(shop.Grains(), login.Grains(), []func() []grains.Kind{v1.Grains, v2.Grains, wrong.Grains}[b]())
 }
 
 func (b build) shared() []grains.Kind {
@@ -62,6 +63,7 @@ type world interface {
 	store(name string, c *edge.Config) error
 	// dial connects a principal to a silo that is up.
 	dial(ctx context.Context, principal string) (session.Conn, error)
+	SignIn(ctx context.Context, person string) (principal string, err error)
 	// Revoke calls that method of a silo that is up.
 	Revoke(ctx context.Context, principal string) error
 	Post(ctx context.Context, path, key, body string) (status int, answer string, err error)

@@ -60,6 +60,7 @@ func TestShortForm(t *testing.T) {
 type simulation struct {
 	*graintest.Cluster
 	stores sync.Map
+	signIn func(ctx context.Context, person string) (string, error)
 }
 
 func simulate(t *testing.T, b build, c graintest.Config) (*simulation, *application) {
@@ -71,6 +72,7 @@ func simulate(t *testing.T, b build, c graintest.Config) (*simulation, *applicat
 		c.Labels = append(c.Labels, shop.Labels)
 	}
 	s := &simulation{Cluster: graintest.StartWith(t, c)}
+	s.signIn = signInAt(s.Silo(0))
 	a := newApplication(s)
 	a.build = b
 	t.Cleanup(func() { require.NoError(t, a.closePhone()) })

@@ -86,6 +86,7 @@ func (s settings) serve() error {
 		Silence: 4 * time.Second, Lease: 5 * time.Second, // the machine may be busy
 	}, silo.HTTP{Monitor: s.Monitor, Addr: s.Web, Routes: func(running *silo.Silo, paths *http.ServeMux) {
 		paths.Handle("/edge", running.Edges(func(r *http.Request) (string, error) { return r.URL.Query().Get("principal"), nil }))
+		paths.Handle("POST /sign-in", signInHandler(running))
 		paths.Handle("/api/", http.StripPrefix("/api", api(running)))
 		paths.HandleFunc("POST /revoke", func(w http.ResponseWriter, r *http.Request) {
 			if err := running.Revoke(r.Context(), r.URL.Query().Get("principal")); err != nil {

@@ -61,6 +61,8 @@ type Site interface {
 	OnDevice(ctx context.Context, name string, online bool, f func(*edge.Node) error) error
 	// Ticket returns what tells a principal's present ticket for peers from all its others.
 	Ticket(ctx context.Context, principal string) (string, error)
+	// SignIn returns the principal that package login has for a person.
+	SignIn(ctx context.Context, person string) (principal string, err error)
 	// Revoke calls that method of a silo.
 	Revoke(ctx context.Context, principal string) error
 	// Post sends JSON to Silo.API, with an idempotency key.
