@@ -103,11 +103,11 @@ func (a *answer) result(ctx context.Context) ([]byte, error) {
 
 // problem is an error of the API.
 type problem struct {
-	Status                        int
-	Name, Detail, Fate, ID, Field string
-	Data                          json.RawMessage
-	Retry                         bool
-	RetryAfter                    int
+	Status                                int
+	Name, Detail, Fate, ID, Field, Reason string
+	Data                                  json.RawMessage
+	Retry                                 bool
+	RetryAfter                            int
 }
 
 func errorOf(status int, body []byte) error {
