@@ -71,7 +71,7 @@ class Login {
   #shown: string | undefined;
   #isLeaving = false;
   #checked = 0;
-  #nextCheck: ReturnType<typeof setTimeout> | undefined;
+  #willCheck = false;
 
   constructor({ url = "/login/", redirectUri = "/" }: SignInOptions) {
     this.#url = new URL(url.replace(/\/?$/, "/"), location.href);
@@ -111,11 +111,13 @@ class Login {
 
   /** A client asks for a token when it connects again, as it does after an erasure. So that is the time to ask for the principal. */
   #checkSoon(): void {
+    if (this.#willCheck) return;
+    this.#willCheck = true;
     const check = () => {
-      this.#nextCheck = undefined;
+      this.#willCheck = false;
       this.#check().catch(() => undefined); // Clients show what is wrong, and ask for a token again.
     };
-    this.#nextCheck ??= setTimeout(check, this.#checked + checkPause - Date.now());
+    setTimeout(check, this.#checked + checkPause - Date.now());
   }
 
   /** Asks a silo whose the token is. A refusal may come from a key that is withdrawn, so a token that is not new is renewed once. */
@@ -125,7 +127,9 @@ class Login {
     let response = await this.#get("user", tokens.id);
     if (response.status === 401) {
       const refusal = new Refused(`The silos refuse the login: ${await response.text()}`);
-      tokens = await this.#validTokens(tokens.id).catch((error: unknown) => Promise.reject(error instanceof Refused ? refusal : error));
+      tokens = await this.#validTokens(tokens.id).catch((error: unknown) => {
+        throw error instanceof Refused ? refusal : error;
+      });
       response = await this.#get("user", tokens.id);
       if (response.status === 401) throw refusal;
     }
@@ -150,6 +154,7 @@ class Login {
     const provider = await this.#provider();
     if (!refresh) throw new Refused("The token has expired");
     const state = { refresh_token: refresh, id_token: id, session_state: null, scope, profile };
+    // eslint-disable-next-line @typescript-eslint/no-unsafe-class-instance-assignment -- The library exports only the type of that class.
     const response = await provider.useRefreshToken({ state, timeoutInSeconds: requestTime / 1000 }).catch((error: unknown) => {
       const isFinal = error instanceof ErrorResponse && !["server_error", "temporarily_unavailable"].includes(error.error ?? "");
       throw isFinal ? new Refused(`The provider has ended the login: ${error.message}`) : error;

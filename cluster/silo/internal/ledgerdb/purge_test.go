@@ -2,7 +2,9 @@ package ledgerdb
 
 import (
 	"bytes"
+	"context"
 	"math"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -83,4 +85,27 @@ func TestAPurgeWaitsForReadersAndRunsBesideWrites(t *testing.T) {
 			require.Equal(t, valueOf(n), v)
 		}
 	})
+}
+
+// purged is a store that notes what it is to purge.
+type purged struct {
+	member
+	mixed []pebble.KeyRange
+}
+
+func (p *purged) purge(_ context.Context, mixed, _ []pebble.KeyRange) error {
+	p.mixed = mixed
+	return nil
+}
+
+// A search of files would show nothing here, because any purge rewrites all of a small database.
+func TestAPurgeOfAKindCoversAllItsKeys(t *testing.T) {
+	t.Parallel()
+	one := new(purged)
+	stores := &Stores{open: map[member]struct{}{one: {}}}
+	require.NoError(t, stores.Purge(t.Context(), nil, "kind"))
+	for id, want := range map[wire.ID]bool{wire.NewID("kind", ""): true, wire.NewID("kind", "\xff"): true, wire.NewID("kinder", "a"): false} {
+		key := appendKey(nil, commit.StateKey{Grain: id, State: 1})
+		require.Equal(t, want, slices.ContainsFunc(one.mixed, func(r pebble.KeyRange) bool { return r.Contains(bytes.Compare, pebble.InternalKey{UserKey: key}) }), id)
+	}
 }
