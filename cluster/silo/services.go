@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/martinelli-go/martinelli/actor/backoff"
+	"github.com/martinelli-go/martinelli/cluster/internal/findings"
 	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
@@ -49,8 +50,9 @@ type services struct {
 	life context.Context
 	end  context.CancelFunc
 	left map[string]chan struct{} // by name, closed when it is over
-	// failing has one for each of Config.Services.
-	failing []wire.Failing
+	// failing and findings have one for each of Config.Services.
+	failing  []wire.Failing
+	findings []findings.Source
 }
 
 // serviceKey is the key by which contexts of services yield their silo.
@@ -73,7 +75,7 @@ func (s *server) startServices() {
 		v.left[one.Name] = over
 		go func() {
 			defer close(over)
-			s.keepRunning(v.life, one, &v.failing[i])
+			s.keepRunning(v.findings[i].In(v.life), one, &v.failing[i])
 		}()
 	}
 }
@@ -110,6 +112,7 @@ func (s *server) examineServices(f *wire.Findings) {
 		s.services.failing[i].Report(f, wire.Trouble{
 			Area: wire.AreaService, Name: one.Name, What: "it fails again and again", Next: "Mend its function Run, or what the cause names",
 		})
+		s.services.findings[i].Examine(f)
 	}
 }
 

@@ -17,6 +17,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/engine"
 	"github.com/martinelli-go/martinelli/cluster/internal/api"
 	"github.com/martinelli-go/martinelli/cluster/internal/builds"
+	"github.com/martinelli-go/martinelli/cluster/internal/findings"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/address"
 	"github.com/martinelli-go/martinelli/cluster/view"
 	dataflow "github.com/martinelli-go/martinelli/grains/dataflow/host"
@@ -139,6 +140,7 @@ func startServer(ctx context.Context, c Config) (_ *server, err error) {
 	}
 	s.Silo = &Silo{caller: wire.NewCaller(&s.door), held: s}
 	s.services.failing = make([]wire.Failing, len(c.Services))
+	s.services.findings = make([]findings.Source, len(c.Services))
 	s.copies = dataflow.NewCopies(s.gone)
 	s.door.Node = "silo " + c.Advertise
 	s.life, s.end = context.WithCancel(context.Background())
