@@ -1,0 +1,150 @@
+// Package app is the whole main function of a server. [Main] runs a silo with its page, its API, a login and scheduled backups,
+// and takes the settings from the environment. docs/server.md puts such a program on a machine.
+//
+// The program has these commands:
+//
+//	app              serves until SIGINT or SIGTERM
+//	app backup       has the running server backed up into BACKUPS, and prints the new directory
+//	app verify DIR   reads a whole backup
+//	app restore DIR  makes DATA from a backup, if it is missing or empty
+//	app help         lists the settings
+//
+// It serves these paths at the address HTTP:
+//
+//	/api/    silo.Silo.API, if Config.Serve names something
+//	/edge    silo.Silo.Edges, with OIDC_ISSUER. Devices cannot begin atomic blocks
+//	/login/  what the page asks of package login, with OIDC_ISSUER
+//	/        Config.Page
+//
+// With OIDC_ISSUER, callers sign in there. A program without a page may set API_TOKEN instead. Callers then send that as
+// "Authorization: Bearer …", and have the principal "token:api".
+//
+// For other choices, write a main on silo.Serve: see docs/deploy.md.
+package app
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"log/slog"
+	"net/http"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/martinelli-go/martinelli/cluster/app/internal/backups"
+	"github.com/martinelli-go/martinelli/cluster/silo"
+)
+
+// Config is what an application consists of. Only Silo.Grains is required.
+type Config struct {
+	// Silo has the grains and the rules. A page, an API and a login require rules. A variable of the environment that is set
+	// replaces its field.
+	Silo silo.Config
+	// Serve names what the API serves, as silo.APIConfig.Serve does. Default: there is no API.
+	Serve []string
+	// Page is what vite build has written, with index.html at its root. It requires OIDC_ISSUER, and must not change while the
+	// server runs. Default: there is no page.
+	//
+	// Browsers keep the files in assets/ for good, and ask for all others each time. A file with a twin NAME.br is sent
+	// compressed. Names that begin with a dot are not served, except .well-known. The page's own routes get index.html.
+	Page fs.FS
+	// Routes adds handlers of your own, when the silo serves. No rule guards them or the calls that they make. Who checks the
+	// login of a request, and returns the principal as rules see it. Without a login it refuses everybody. Default: none.
+	Routes func(s *silo.Silo, mux *http.ServeMux, who func(*http.Request) (principal string, err error))
+}
+
+// Main runs the command that os.Args names, and ends the process. The exit code is 0 after success or an orderly stop, 2 for an
+// unknown command, 3 if the stored data forbids this build (*silo.WrongBuild), and else 1.
+func Main(c Config) {
+	err := run(context.Background(), c, os.Args[1:], os.Getenv, os.Stdout)
+	if err != nil {
+		fmt.Fprintln(os.Stderr, err)
+	}
+	os.Exit(exitCode(err))
+}
+
+var errUsage = errors.New("there is no such command")
+
+func exitCode(err error) int {
+	switch {
+	case err == nil:
+		return 0
+	case errors.Is(err, errUsage):
+		return 2
+	case errors.As(err, new(*silo.WrongBuild)):
+		return 3
+	}
+	return 1
+}
+
+func run(ctx context.Context, c Config, args []string, getenv func(string) string, out io.Writer) error {
+	var command func(*settings) error
+	switch {
+	case len(args) == 0:
+		command = func(s *settings) error { return s.serve(ctx) }
+	case len(args) == 1 && args[0] == "backup":
+		command = func(s *settings) error { return s.backUp(ctx, out) }
+	case len(args) == 2 && args[0] == "restore":
+		command = func(s *settings) error { return s.restore(args[1], out) }
+	case len(args) == 2 && args[0] == "verify":
+		return verify(args[1], out)
+	case slices.Contains([]string{"help", "-h", "-help", "--help"}, args[0]):
+		_, err := fmt.Fprintln(out, usage())
+		return err
+	default:
+		return fmt.Errorf("%w: %q\n\n%s", errUsage, strings.Join(args, " "), usage())
+	}
+	s, err := readSettings(c, getenv)
+	if err != nil {
+		return err
+	}
+	return command(s)
+}
+
+func usage() string {
+	text := fmt.Sprintf(`Usage:
+  %[1]s              serve
+  %[1]s backup       back up the running server into BACKUPS
+  %[1]s verify DIR   read a whole backup
+  %[1]s restore DIR  make DATA from a backup
+
+Settings, from the environment:`, filepath.Base(os.Args[0]))
+	for _, v := range variables {
+		text += fmt.Sprintf("\n  %s=%s\n      %s", v.name, v.example, v.about)
+	}
+	return text
+}
+
+// serve is the command without a name.
+func (s *settings) serve(ctx context.Context) error {
+	site, err := s.newSite()
+	if err != nil {
+		return err
+	}
+	if s.keepsSecret() {
+		if err := s.makeSecret(); err != nil {
+			return wrong("DATA", "%w", err)
+		}
+	}
+	c, log := s.Silo, cmp.Or(s.Silo.Logger, slog.Default())
+	c.Grains = slices.Concat(c.Grains, site.grains())
+	if s.backups != "" {
+		c = withSchedule(c, &backups.Schedule{Directory: s.directory(), Every: s.backupEvery, Keep: s.backupKeep, Operate: s.operate, Log: log})
+	}
+	ctx, stop := context.WithCancel(ctx)
+	defer stop()
+	var unmounted error
+	err = silo.Serve(ctx, c, silo.HTTP{Monitor: s.monitor, Addr: s.http, Routes: func(running *silo.Silo, mux *http.ServeMux) {
+		if unmounted = site.mount(running, mux); unmounted != nil {
+			stop()
+			return
+		}
+		log.Info("the application serves", "http", s.http, "monitor", s.monitor, "data", c.DataDir, "backups", cmp.Or(s.backups, "none: BACKUPS is not set"))
+	}})
+	return errors.Join(unmounted, blame(err))
+}

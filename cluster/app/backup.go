@@ -1,0 +1,100 @@
+package app
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"log/slog"
+	"maps"
+	"os"
+	"os/signal"
+	"slices"
+	"syscall"
+	"time"
+
+	"github.com/martinelli-go/martinelli/cluster"
+	"github.com/martinelli-go/martinelli/cluster/app/internal/backups"
+	"github.com/martinelli-go/martinelli/cluster/internal/findings"
+	"github.com/martinelli-go/martinelli/cluster/silo"
+	"github.com/martinelli-go/martinelli/grains"
+)
+
+// operate connects to the silo of these settings, as siloctl would.
+func (s *settings) operate(ctx context.Context) (backups.Operator, error) {
+	c := s.Silo
+	return cluster.Operate(ctx, cluster.Config{
+		Silos: cmp.Or(c.Advertise, c.Listen), TLS: c.TLS, TrustNetwork: c.TrustNetwork, MaxMessage: c.MaxMessage, HeapFloor: -1,
+		Logger: slog.New(slog.DiscardHandler),
+	}, c.Secret)
+}
+
+func (s *settings) directory() backups.Directory {
+	return backups.Directory{Path: s.backups, Space: backups.DiskSpace}
+}
+
+// withSchedule returns the Config of a silo that follows a schedule.
+func withSchedule(c silo.Config, schedule *backups.Schedule) silo.Config {
+	labels := map[string]string{backups.Label: schedule.Every.String()}
+	maps.Copy(labels, c.Labels)
+	c.Labels = labels
+	c.Services = append(slices.Clip(c.Services), silo.Service{Name: backups.Label, Run: func(ctx context.Context, own grains.Caller) error {
+		findings.Report(ctx, schedule.Examine)
+		schedule.Run(ctx, own.(*silo.Silo).Addr())
+		return nil
+	}})
+	return c
+}
+
+// backUp is the command backup.
+func (s *settings) backUp(ctx context.Context, out io.Writer) error {
+	if s.backups == "" {
+		return wrong("BACKUPS", "it is not set, and says where the backup goes")
+	}
+	if s.keepsSecret() {
+		if err := s.readSecret(); err != nil {
+			return wrong("DATA", "%w. Run the command with the settings and the account of the server", err)
+		}
+	}
+	ctx, release := signal.NotifyContext(ctx, os.Interrupt, syscall.SIGTERM) // so that it removes what it has written
+	defer release()
+	operator, err := s.operate(ctx)
+	if err != nil {
+		return err
+	}
+	defer operator.Close()
+	path, err := s.directory().TakeManual(ctx, operator)
+	if err != nil {
+		return err
+	}
+	_, err = fmt.Fprintln(out, path)
+	return err
+}
+
+// verify is the command verify.
+func verify(dir string, out io.Writer) error {
+	b, err := cluster.VerifyBackup(dir)
+	if err != nil {
+		return err
+	}
+	_, err = fmt.Fprintf(out, "%s is whole: %s\n", dir, describe(b))
+	return err
+}
+
+// restore is the command restore.
+func (s *settings) restore(dir string, out io.Writer) error {
+	data := s.Silo.DataDir
+	if there, _ := os.ReadDir(data); len(there) > 0 { // RestoreBackup refuses it too, with advice for siloctl.
+		return fmt.Errorf("%s is not empty, and a restore overwrites nothing. Stop the server, move that directory away, and restore again", data)
+	}
+	b, err := cluster.RestoreBackup(dir, data)
+	if err != nil {
+		return err
+	}
+	_, err = fmt.Fprintf(out, "%s has %s. Start the server: it founds a new cluster, which other silos join with empty directories\n", data, describe(b))
+	return err
+}
+
+func describe(b *cluster.Backup) string {
+	return fmt.Sprintf("a backup of cluster %s, taken %s", b.Cluster, b.Taken.Format(time.RFC3339))
+}

@@ -1,0 +1,205 @@
+// Package backups takes the backups of package app: by a schedule, or when a person asks. All are full backups, in one directory:
+//
+//	scheduled-20260102T030000Z  by the schedule, which deletes it in time
+//	manual-20260102T141500Z     by a person, who deletes it
+//	.unfinished                 one that is being written or deleted. After a crash, the next backup removes it
+//	.lock                       held by the process that uses .unfinished
+//
+// A backup gets its name when it has been read back, and loses its name before its files go. So each name is a whole backup, and
+// the directory is the only state of the schedule.
+package backups
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/martinelli-go/martinelli/cluster"
+	"github.com/martinelli-go/martinelli/cluster/backup"
+	"github.com/martinelli-go/martinelli/cluster/disk"
+	"github.com/martinelli-go/martinelli/cluster/internal/osfile"
+)
+
+// Operator is what backups need of a *cluster.Operator.
+type Operator interface {
+	Inspect(context.Context, cluster.Inspection) (*cluster.Report, error)
+	Backup(ctx context.Context, dir string, options cluster.BackupOptions) (*cluster.Backup, error)
+	Close() error
+}
+
+// Directory holds backups.
+type Directory struct {
+	Path string
+	// Space tells the bytes of the disk at a path. It is DiskSpace, except in tests.
+	Space func(path string) (free, total uint64, err error)
+}
+
+// DiskSpace asks the operating system.
+func DiskSpace(path string) (free, total uint64, err error) {
+	usage, err := disk.OS.GetDiskUsage(path)
+	return usage.AvailBytes, usage.TotalBytes, err
+}
+
+const (
+	scheduled, manual = "scheduled", "manual"
+	unfinished        = ".unfinished"
+)
+
+var (
+	errBusy = errors.New("another backup is being taken")
+	errFull = errors.New("the disk is nearly full")
+)
+
+func nameOf(kind string, taken time.Time) string {
+	return kind + taken.UTC().Format("-20060102T150405Z")
+}
+
+// TakeManual takes a backup that the schedule neither counts nor deletes, and returns its path.
+func (d Directory) TakeManual(ctx context.Context, from Operator) (path string, err error) {
+	err = d.locked(func() error {
+		b, err := d.take(ctx, from, manual)
+		path = b.path
+		return err
+	})
+	return path, err
+}
+
+// locked runs work while it alone may use the name for what is unfinished. That name is free before and afterwards.
+func (d Directory) locked(work func() error) error {
+	if err := os.MkdirAll(d.Path, 0o700); err != nil {
+		return err
+	}
+	lock, err := osfile.Lock(filepath.Join(d.Path, ".lock"))
+	if errors.Is(err, osfile.ErrLocked) {
+		return fmt.Errorf("%w into %s: wait until it has ended", errBusy, d.Path)
+	}
+	if err != nil {
+		return err
+	}
+	if err = os.RemoveAll(d.unfinished()); err == nil {
+		err = work()
+	}
+	return errors.Join(err, os.RemoveAll(d.unfinished()), lock.Close())
+}
+
+func (d Directory) unfinished() string { return filepath.Join(d.Path, unfinished) }
+
+// stored is a backup that has its name.
+type stored struct {
+	path  string
+	taken time.Time
+}
+
+// take writes a backup, reads it back, and names it. The directory is locked.
+func (d Directory) take(ctx context.Context, from Operator, kind string) (stored, error) {
+	if err := d.checkSpace(); err != nil {
+		return stored{}, err
+	}
+	ctx, abort := context.WithCancelCause(ctx)
+	defer abort(nil)
+	_, err := from.Backup(ctx, d.unfinished(), cluster.BackupOptions{Progress: func(int64) {
+		if err := d.checkSpace(); err != nil {
+			abort(err)
+		}
+	}})
+	if ctx.Err() != nil {
+		return stored{}, context.Cause(ctx)
+	}
+	if err != nil {
+		return stored{}, err
+	}
+	m, err := cluster.VerifyBackup(d.unfinished())
+	if err != nil {
+		return stored{}, err
+	}
+	b := stored{filepath.Join(d.Path, nameOf(kind, m.Taken)), m.Taken}
+	if err := os.Rename(d.unfinished(), b.path); err != nil {
+		return stored{}, err
+	}
+	return b, osfile.SyncDir(d.Path)
+}
+
+// checkSpace keeps a backup from filling a disk that the silo may share. Below this much room, a silo stops taking the changes
+// of devices.
+func (d Directory) checkSpace() error {
+	free, total, err := d.Space(d.Path)
+	if err != nil {
+		return nil // Some network file systems cannot tell. A write fails there when they are full.
+	}
+	if reserve := min(total/10, 8<<30); free < reserve {
+		return fmt.Errorf("%w: %s has %d MB free, and a backup leaves %d MB", errFull, d.Path, free/1e6, reserve/1e6)
+	}
+	return nil
+}
+
+// list returns the backups that the schedule has taken of one cluster up to a time, the newest first. Those of other clusters
+// are left out: a silo that has started on an empty disk must not delete the backups of the lost one.
+func (d Directory) list(clusterID string, until time.Time) ([]stored, error) {
+	entries, err := os.ReadDir(d.Path)
+	if err != nil && !errors.Is(err, os.ErrNotExist) {
+		return nil, err
+	}
+	var all []stored
+	for _, entry := range slices.Backward(entries) {
+		path := filepath.Join(d.Path, entry.Name())
+		m, err := backup.Read(path)
+		if err != nil || !entry.IsDir() || entry.Name() != nameOf(scheduled, m.Taken) {
+			continue
+		}
+		if m.Cluster == clusterID && !m.Taken.After(until) {
+			all = append(all, stored{path, m.Taken})
+		}
+	}
+	return all, nil
+}
+
+// prune keeps so many scheduled backups, of which newest is the first, and deletes older ones. The directory is locked.
+func (d Directory) prune(clusterID string, newest stored, keep int) error {
+	all, err := d.list(clusterID, newest.taken)
+	if err != nil || len(all) <= keep {
+		return err
+	}
+	bases, err := d.bases()
+	if err != nil {
+		return err
+	}
+	var failed error
+	for _, old := range all[keep:] {
+		info, err := os.Stat(old.path)
+		if err == nil && !slices.ContainsFunc(bases, func(base os.FileInfo) bool { return os.SameFile(base, info) }) {
+			err = d.remove(old.path)
+		}
+		failed = errors.Join(failed, err)
+	}
+	return failed
+}
+
+func (d Directory) remove(path string) error {
+	if err := os.Rename(path, d.unfinished()); err != nil {
+		return err
+	}
+	if err := osfile.SyncDir(d.Path); err != nil {
+		return err
+	}
+	return os.RemoveAll(d.unfinished())
+}
+
+// bases returns the directories that incremental backups in this one name as their bases. People take those, with siloctl.
+func (d Directory) bases() ([]os.FileInfo, error) {
+	entries, err := os.ReadDir(d.Path)
+	var all []os.FileInfo
+	for _, entry := range entries {
+		m, err := backup.Read(filepath.Join(d.Path, entry.Name()))
+		if err != nil || !m.Incremental() {
+			continue
+		}
+		if base, err := os.Stat(filepath.Join(d.Path, entry.Name(), filepath.FromSlash(m.Base.Dir))); err == nil {
+			all = append(all, base)
+		}
+	}
+	return all, err
+}

@@ -1,0 +1,156 @@
+package backups
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"sync"
+	"syscall"
+	"time"
+
+	"github.com/martinelli-go/martinelli/actor/backoff"
+	"github.com/martinelli-go/martinelli/cluster"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// Label marks the silos that have a schedule. It is also the name of their service, and of its troubles.
+const Label = "backups"
+
+const (
+	// lookEvery is how often a schedule looks at the cluster, the directory and the clock. Each may change while it waits.
+	lookEvery = time.Minute
+	// firstPause and lastPause are the times between the tries of a backup that fails.
+	firstPause, lastPause = 2 * time.Second, 10 * time.Minute
+)
+
+// Schedule takes a backup whenever the newest one is older than Every.
+type Schedule struct {
+	Directory
+	Every   time.Duration
+	Keep    int
+	Operate func(context.Context) (Operator, error)
+	Log     *slog.Logger
+
+	taking, pruning wire.Failing
+
+	mu        sync.Mutex
+	last, due time.Time // both zero while another silo backs up; last is zero while there is no backup
+}
+
+// Run follows the schedule on the silo at addr, until ctx ends.
+func (s *Schedule) Run(ctx context.Context, addr string) {
+	s.expect(time.Time{})
+	for pause := firstPause; ; {
+		wait, err := s.look(ctx, addr)
+		switch {
+		case ctx.Err() != nil:
+			return
+		case errors.Is(err, errBusy):
+			wait = firstPause
+		case err != nil:
+			s.Log.Error("a backup has failed, and is tried again after a pause", "error", err, "pause", pause)
+			s.taking.Note(err)
+			wait, pause = pause, backoff.Next(pause, lastPause)
+		default:
+			s.taking.Note(nil)
+			wait, pause = min(wait, lookEvery), firstPause
+		}
+		if !backoff.Sleep(ctx, wait) {
+			return
+		}
+	}
+}
+
+// look takes a backup if that is due and this silo's job, and says how long nothing is due then.
+func (s *Schedule) look(ctx context.Context, addr string) (time.Duration, error) {
+	operator, err := s.Operate(ctx)
+	if err != nil {
+		return 0, err
+	}
+	defer operator.Close()
+	report, err := operator.Inspect(ctx, cluster.Inspection{})
+	if err != nil {
+		return 0, err
+	}
+	if anotherBacksUp(report, addr) {
+		s.rest()
+		return lookEvery, nil
+	}
+	all, err := s.list(report.Cluster, time.Now()) // A later one is from a clock that was ahead, and would hold the schedule up.
+	if err != nil {
+		return 0, err
+	}
+	var newest stored
+	if len(all) > 0 {
+		newest = all[0]
+	}
+	if wait := s.expect(newest.taken); wait > 0 {
+		return wait, nil
+	}
+	err = s.locked(func() error {
+		if newest, err = s.take(ctx, operator, scheduled); err != nil {
+			return err
+		}
+		s.Log.Info("a backup was taken and verified", "directory", newest.path)
+		s.pruning.Note(s.prune(report.Cluster, newest, s.Keep))
+		return nil
+	})
+	return s.expect(newest.taken), err
+}
+
+// anotherBacksUp chooses one silo, because two backups at a time end each other. It is the first by address of those that have
+// a schedule. A silo that is down keeps the job until it is removed, so that a restart does not scatter the backups.
+func anotherBacksUp(r *cluster.Report, addr string) bool {
+	return slices.ContainsFunc(r.Silos, func(other cluster.SiloReport) bool {
+		_, hasSchedule := other.Labels[Label]
+		return hasSchedule && other.Addr < addr && other.Log != cluster.LogNone
+	})
+}
+
+// expect notes the time of the newest backup, or zero, and returns how long it is until the next is due.
+func (s *Schedule) expect(last time.Time) time.Duration {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	switch now := time.Now(); {
+	case !last.IsZero():
+		s.due = last.Add(s.Every)
+	case s.due.IsZero() || s.due.After(now):
+		s.due = now
+	}
+	s.last = last
+	return time.Until(s.due)
+}
+
+// rest notes that nothing is expected of this silo.
+func (s *Schedule) rest() {
+	s.pruning.Note(nil)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.last, s.due = time.Time{}, time.Time{}
+}
+
+// Examine reports the troubles of the schedule, and the age of its newest backup. It waits for no disk.
+func (s *Schedule) Examine(f *wire.Findings) {
+	trouble := func(what, next string) wire.Trouble {
+		return wire.Trouble{Area: wire.AreaService, Name: Label, What: what, Next: next}
+	}
+	if err := s.taking.Err(); errors.Is(err, errFull) || errors.Is(err, syscall.ENOSPC) {
+		s.taking.Report(f, trouble("the disk has no room for a backup", "Free some space in BACKUPS, or enlarge its disk"))
+	} else {
+		s.taking.Report(f, trouble("the last backup has failed", "Bring all silos up, and see that this one may write to BACKUPS. Its log has the cause"))
+	}
+	s.pruning.Report(f, trouble("old backups cannot be deleted", "See that the silo owns all that is in BACKUPS. It tries again after the next backup"))
+
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !s.due.IsZero() && time.Since(s.due) > s.Every/2 {
+		overdue := trouble("a backup is overdue", "See whether the disk of BACKUPS answers. If backups take so long, raise BACKUP_EVERY")
+		overdue.Cause = fmt.Sprintf("it was due at %s", s.due.UTC().Format(time.RFC3339))
+		f.Trouble(overdue)
+	}
+	if !s.last.IsZero() {
+		f.Figure("martinelli_backup_age_seconds", "The age of the newest scheduled backup, on the silo that takes them.", time.Since(s.last).Seconds())
+	}
+}

@@ -1,0 +1,38 @@
+package app
+
+import (
+	"crypto/rand"
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"github.com/martinelli-go/martinelli/cluster/disk"
+)
+
+// keepsSecret says whether the silo's secret is in its data directory. Without one, each account of the machine would be an
+// administrator. Only a single silo comes here: readSettings refuses a Join without certificates or a secret.
+func (s *settings) keepsSecret() bool { return s.Silo.Secret == "" && s.Silo.TLS.IsZero() }
+
+func (s *settings) secretFile() string { return filepath.Join(s.Silo.DataDir, "secret") }
+
+// readSecret takes the secret from its file.
+func (s *settings) readSecret() error {
+	text, err := os.ReadFile(s.secretFile())
+	s.Silo.Secret = strings.TrimRight(string(text), "\r\n") // as siloctl does
+	return err
+}
+
+// makeSecret is readSecret for a server, which writes the file if there is none. Nothing stored depends on the secret, so
+// one that a power cut has taken is made again.
+func (s *settings) makeSecret() error {
+	if err := s.readSecret(); s.Silo.Secret != "" || err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	if err := disk.MakeDir(disk.OS, s.Silo.DataDir); err != nil {
+		return err
+	}
+	s.Silo.Secret = rand.Text()
+	return os.WriteFile(s.secretFile(), []byte(s.Silo.Secret+"\n"), 0o600)
+}

@@ -1,0 +1,180 @@
+package app
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"net"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/martinelli-go/martinelli/actor"
+	"github.com/martinelli-go/martinelli/cluster/login"
+	"github.com/martinelli-go/martinelli/cluster/silo"
+)
+
+// variables are those of the environment that Main reads. Field is the one of silo.Config that a variable sets.
+var variables = []struct{ name, example, field, about string }{
+	{"HTTP", "127.0.0.1:8080", "", "the address of the page and the API; this is the default"},
+	{"MONITOR", "127.0.0.1:9090", "", "that of probes, metrics and the live page; this is the default"},
+	{"DATA", "/var/lib/app/data", "DataDir", "the data directory; default ./data"},
+	{"OIDC_ISSUER", "https://login.example.com", "", "the OpenID provider at which users sign in"},
+	{"OIDC_AUDIENCE", "my-client-id", "", "the application's client id there"},
+	{"OIDC_ROLES_CLAIM", "realm_access.roles", "", "the claim that has a user's roles; default roles"},
+	{"OIDC_SCOPE", `"openid profile email"`, "", "what the page asks the provider for; default: these and offline_access"},
+	{"API_TOKEN", "$(openssl rand -hex 24)", "", "what callers of the API show if there is no OIDC_ISSUER"},
+	{"BACKUPS", "/var/backups/app", "", "the directory of backups; default: none are taken"},
+	{"BACKUP_EVERY", "24h", "", "the time between two backups; this is the default"},
+	{"BACKUP_KEEP", "7", "", "how many are kept; this is the default"},
+	{"LIVE_VALUES", "true", "", "shows stored values on the live page"},
+	{"LISTEN", "10.0.0.1:7000", "Listen", "where silos and siloctl reach this silo; default 127.0.0.1:7000"},
+	{"JOIN", "10.0.0.1:7000,10.0.0.2:7000,10.0.0.3:7000", "Join", "where the silos of a cluster are"},
+	{"EXPECT", "3", "Expect", "how many silos found the cluster, if JOIN is no list"},
+	{"ZONE", "eu-west-1a", "Zone", "the zone of this silo"},
+	{"CERTS", "/etc/app-certs", "TLS", "a directory with the silo's tls.crt, tls.key and ca.crt"},
+	{"MARTINELLI_SECRET", "$(openssl rand -hex 24)", "", "the cluster's secret; a single silo keeps one in DATA/secret"},
+}
+
+// wrong returns the error about a variable, with an example of it.
+func wrong(name, format string, args ...any) error {
+	err := fmt.Errorf(format, args...)
+	for _, v := range variables {
+		if v.name == name {
+			err = fmt.Errorf("%s: %w. For example: %s=%s", name, err, name, v.example)
+		}
+	}
+	return err
+}
+
+// blame names the variable that has caused an error of silo.Serve, if one has.
+func blame(err error) error {
+	if field, is := errors.AsType[*silo.ConfigError](err); is {
+		for _, v := range variables {
+			if v.field == field.Field {
+				return wrong(v.name, "%w", err)
+			}
+		}
+	}
+	switch {
+	case err == nil:
+		return nil
+	case errors.As(err, new(*actor.PortInUse)):
+		return wrong("LISTEN", "%w", err)
+	case strings.HasPrefix(err.Error(), "silo: HTTP.Addr:"):
+		return wrong("HTTP", "%w", err)
+	case strings.HasPrefix(err.Error(), "silo: HTTP.Monitor:"):
+		return wrong("MONITOR", "%w", err)
+	}
+	return err
+}
+
+// settings are a Config with what the environment says.
+type settings struct {
+	Config
+	http, monitor string
+	login         login.Config
+	token         string
+	backups       string
+	backupEvery   time.Duration
+	backupKeep    int
+}
+
+// environment reads variables, and collects what is wrong with them. An empty one counts as unset.
+type environment struct {
+	get  func(string) string
+	errs []error
+}
+
+func (e *environment) check(ok bool, name, format string, args ...any) {
+	if !ok {
+		e.errs = append(e.errs, wrong(name, format, args...))
+	}
+}
+
+func (e *environment) address(name, otherwise string) string {
+	addr := cmp.Or(e.get(name), otherwise)
+	_, port, _ := net.SplitHostPort(addr)
+	_, err := strconv.ParseUint(port, 10, 16)
+	e.check(err == nil, name, "%q is not a host:port", addr)
+	return addr
+}
+
+func (e *environment) count(name string, otherwise int) int {
+	text := e.get(name)
+	if text == "" {
+		return otherwise
+	}
+	n, err := strconv.Atoi(text)
+	e.check(err == nil && n >= 1, name, "%q is not a number of 1 or more", text)
+	return n
+}
+
+func (e *environment) period(name, otherwise string) time.Duration {
+	text := cmp.Or(e.get(name), otherwise)
+	d, err := time.ParseDuration(text)
+	e.check(err == nil && d >= time.Second, name, "%q is not a time of a second or more, with the unit h, m or s", text)
+	return d
+}
+
+func (e *environment) flag(name string) bool {
+	text := cmp.Or(e.get(name), "false")
+	on, err := strconv.ParseBool(text)
+	e.check(err == nil, name, "%q is neither true nor false", text)
+	return on
+}
+
+// readSettings reports all variables that are wrong at once. It changes nothing on disk.
+func readSettings(c Config, getenv func(string) string) (*settings, error) {
+	e := &environment{get: getenv}
+	c.Silo = e.silo(c.Silo)
+	s := &settings{
+		Config: c, http: e.address("HTTP", "127.0.0.1:8080"), monitor: e.address("MONITOR", "127.0.0.1:9090"),
+		login:   login.Config{Issuer: getenv("OIDC_ISSUER"), Audience: getenv("OIDC_AUDIENCE"), RolesClaim: getenv("OIDC_ROLES_CLAIM"), Scope: getenv("OIDC_SCOPE")},
+		token:   getenv("API_TOKEN"),
+		backups: getenv("BACKUPS"), backupEvery: e.period("BACKUP_EVERY", "24h"), backupKeep: e.count("BACKUP_KEEP", 7),
+	}
+	if s.backups == "" {
+		e.check(getenv("BACKUP_EVERY")+getenv("BACKUP_KEEP") == "", "BACKUPS", "it is not set, so BACKUP_EVERY and BACKUP_KEEP would do nothing")
+	} else {
+		e.check(!within(s.backups, c.Silo.DataDir), "BACKUPS", "%q is inside of DATA, and would be lost with it", s.backups)
+	}
+	return s, errors.Join(e.errs...)
+}
+
+// silo puts the variables that are set into a silo's Config, and defaults where that has nothing.
+func (e *environment) silo(c silo.Config) silo.Config {
+	c.DataDir = cmp.Or(e.get("DATA"), c.DataDir, "data")
+	c.Listen = e.address("LISTEN", cmp.Or(c.Listen, "127.0.0.1:7000"))
+	c.Join, c.Expect, c.Zone = cmp.Or(e.get("JOIN"), c.Join), e.count("EXPECT", c.Expect), cmp.Or(e.get("ZONE"), c.Zone)
+	c.Secret = cmp.Or(e.get("MARTINELLI_SECRET"), c.Secret)
+	c.Rejoin = c.Rejoin || c.Join != ""
+	if dir := e.get("CERTS"); dir != "" {
+		c.TLS.Cert, c.TLS.Key, c.TLS.CA = filepath.Join(dir, "tls.crt"), filepath.Join(dir, "tls.key"), filepath.Join(dir, "ca.crt")
+		if c.Operators == nil {
+			c.Operators = []string{"ops", "silo"}
+		}
+	}
+	if !c.Live.Operators {
+		c.Live.Loopback = true
+	}
+	if e.flag("LIVE_VALUES") {
+		c.Live.Keys, c.Live.Values = true, true
+	}
+	if host, _, err := net.SplitHostPort(c.Listen); err == nil && c.Advertise == "" {
+		e.check(host != "" && !net.ParseIP(host).IsUnspecified(), "LISTEN", "%q stands for all addresses of this machine. Name the one that other silos reach", c.Listen)
+	}
+	if c.TLS.IsZero() {
+		e.check(c.Join == "" || c.Secret != "", "CERTS", "the silos of JOIN must prove who they are. Set it on all, or MARTINELLI_SECRET if they are on one machine")
+	}
+	return c
+}
+
+// within says whether a path is a directory, or below it.
+func within(path, dir string) bool {
+	path, _ = filepath.Abs(path) // Without a working directory nothing can be opened either.
+	dir, _ = filepath.Abs(dir)
+	relative, err := filepath.Rel(dir, path)
+	return err == nil && filepath.IsLocal(relative)
+}

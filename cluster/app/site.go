@@ -1,0 +1,98 @@
+package app
+
+import (
+	"crypto/sha256"
+	"crypto/subtle"
+	"errors"
+	"fmt"
+	"net/http"
+
+	"github.com/martinelli-go/martinelli/cluster/app/internal/page"
+	"github.com/martinelli-go/martinelli/cluster/login"
+	"github.com/martinelli-go/martinelli/cluster/silo"
+	"github.com/martinelli-go/martinelli/grains"
+)
+
+const (
+	// tokenPrincipal is that of all who show API_TOKEN.
+	tokenPrincipal = "token:api"
+	shortestToken  = 16
+)
+
+type whoFunc = func(*http.Request) (string, error)
+
+// site is what a server answers at the address HTTP.
+type site struct {
+	*settings
+	page http.Handler // nil without one
+}
+
+// newSite refuses to serve callers whom nothing would check.
+func (s *settings) newSite() (*site, error) {
+	hasPage, hasAPI, hasLogin := s.Page != nil, len(s.Serve) > 0, s.login.Issuer != ""
+	switch {
+	case (hasPage || hasAPI || hasLogin) && len(s.Silo.Rules) == 0:
+		return nil, errors.New("app: Config.Silo.Rules is empty, so each caller of the page or the API could do everything. Add rules, such as rules.CallAll(GetAccount, rules.Owner)")
+	case hasPage && !hasLogin:
+		return nil, wrong("OIDC_ISSUER", "it is not set, and the users of the page must sign in. Register the page at an OpenID provider, and set this to the provider's address and OIDC_AUDIENCE to the client id")
+	case hasLogin && s.login.Audience == "":
+		return nil, wrong("OIDC_AUDIENCE", "it is not set, and OIDC_ISSUER requires it. Set it to the application's client id at that provider")
+	case hasLogin && s.token != "":
+		return nil, wrong("API_TOKEN", "it would do nothing, because callers sign in at OIDC_ISSUER. Unset one of the two")
+	case hasAPI && !hasLogin && s.token == "":
+		return nil, wrong("API_TOKEN", "it is not set, and the callers of the API must show who they are. Set it, or OIDC_ISSUER and OIDC_AUDIENCE")
+	case s.token != "" && len(s.token) < shortestToken:
+		return nil, wrong("API_TOKEN", "it could be guessed. Use %d characters or more", shortestToken)
+	case !hasPage:
+		return &site{settings: s}, nil
+	}
+	files, err := page.New(s.Page)
+	if err != nil {
+		return nil, fmt.Errorf("app: Config.Page: %w", err)
+	}
+	return &site{s, files}, nil
+}
+
+// grains are those that the site needs beside the application's.
+func (s *site) grains() []grains.Kind {
+	if s.login.Issuer == "" {
+		return nil
+	}
+	return login.Grains()
+}
+
+// mount adds all handlers.
+func (s *site) mount(running *silo.Silo, mux *http.ServeMux) error {
+	who, prefix := bearerOf(s.token), ""
+	if s.login.Issuer != "" {
+		l, err := login.New(running, s.login)
+		if err != nil {
+			return wrong("OIDC_ISSUER", "%w", err)
+		}
+		who, prefix = l.Who, "user:"
+		mux.Handle("/login/", l)
+		mux.Handle("/edge", running.Edges(who, silo.EdgeConfig{Prefix: prefix, NoBlocks: true}))
+	}
+	if len(s.Serve) > 0 {
+		mux.Handle("/api/", http.StripPrefix("/api", running.API(who, silo.APIConfig{Prefix: prefix, Serve: s.Serve})))
+	}
+	if s.page != nil {
+		mux.Handle("/", s.page)
+	}
+	if s.Routes != nil {
+		s.Routes(running, mux, who)
+	}
+	return nil
+}
+
+// bearerOf admits the requests that show a token, and none if that is empty.
+func bearerOf(token string) whoFunc {
+	want := sha256.Sum256([]byte("Bearer " + token)) // Hashes have one length, so the time tells nothing of the token's.
+	return func(r *http.Request) (string, error) {
+		shown := sha256.Sum256([]byte(r.Header.Get("Authorization")))
+		if token == "" || subtle.ConstantTimeCompare(shown[:], want[:]) != 1 {
+			return "", errors.New(`send the server's API_TOKEN, as "Authorization: Bearer …"`)
+		}
+		return tokenPrincipal, nil
+	}
+}
