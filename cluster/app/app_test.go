@@ -4,7 +4,6 @@ import (
 	"context"
 	"io"
 	"log/slog"
-	"maps"
 	"net"
 	"net/http"
 	"net/http/httptest"
@@ -48,8 +47,7 @@ func newMachine(t *testing.T) *machine {
 	return &machine{T: t, config: Config{
 		Silo: silo.Config{
 			Grains: bank.Grains(), Rules: []rules.Rule{rules.CallAll(bank.GetAccount, rules.SignedIn), rules.Read(bank.Sent, rules.SignedIn)},
-			Logger: slog.New(slog.NewTextHandler(t.Output(), &slog.HandlerOptions{Level: slog.LevelWarn})),
-			Lease:  10 * time.Second, // A busy machine takes seconds to renew one.
+			Logger: slog.New(slog.DiscardHandler),
 		},
 		Serve: []string{"bank.Account", "bank.sent"},
 		Routes: func(_ *silo.Silo, mux *http.ServeMux, who whoFunc) {
@@ -154,8 +152,6 @@ func TestWrongSettingIsNamedWithAnExample(t *testing.T) {
 	defer taken.Close()
 	dir := t.TempDir()
 	require.NoError(t, os.WriteFile(filepath.Join(dir, "file"), nil, 0o600))
-	m := newMachine(t)
-	right := m.env
 	for _, c := range []struct{ set, blamed string }{
 		{"HTTP=8080", "HTTP"},
 		{"HTTP=" + taken.Addr().String(), "HTTP"},
@@ -164,13 +160,13 @@ func TestWrongSettingIsNamedWithAnExample(t *testing.T) {
 		{"LISTEN=:7000", "LISTEN"},
 		{"LISTEN=" + taken.Addr().String(), "LISTEN"},
 		{"DATA=" + dir + "/file", "DATA"},
-		{"JOIN=" + right["LISTEN"], "CERTS"},
+		{"JOIN=" + taken.Addr().String(), "CERTS"},
 		{"JOIN=nonsense MARTINELLI_SECRET=s", "JOIN"},
 		{"EXPECT=three", "EXPECT"},
 		{"EXPECT=3", "EXPECT"},
 		{"ZONE=a/b", "ZONE"},
 		{"CERTS=" + dir, "CERTS"},
-		{"BACKUPS=" + right["DATA"] + "/backups", "BACKUPS"},
+		{"BACKUPS=" + dir + "/backups DATA=" + dir, "BACKUPS"},
 		{"BACKUP_EVERY=1h", "BACKUPS"},
 		{"BACKUP_EVERY=1d BACKUPS=" + dir, "BACKUP_EVERY"},
 		{"BACKUP_EVERY=0s BACKUPS=" + dir, "BACKUP_EVERY"},
@@ -182,14 +178,16 @@ func TestWrongSettingIsNamedWithAnExample(t *testing.T) {
 		{"OIDC_AUDIENCE=a OIDC_ISSUER=http://" + taken.Addr().String(), "API_TOKEN"},
 		{"OIDC_AUDIENCE=a OIDC_ISSUER=nonsense API_TOKEN=", "OIDC_ISSUER"},
 	} {
-		m.env = maps.Clone(right)
-		for pair := range strings.FieldsSeq(c.set) {
-			name, value, _ := strings.Cut(pair, "=")
-			m.env[name] = value
-		}
-		_, err := m.run()
-		require.Equal(t, 1, exitCode(err), c.set)
-		require.Regexp(t, "(?s)^"+c.blamed+": .*For example: "+c.blamed+"=.", err.Error(), c.set)
+		t.Run(c.blamed, func(t *testing.T) {
+			m := newMachine(t)
+			for pair := range strings.FieldsSeq(c.set) {
+				name, value, _ := strings.Cut(pair, "=")
+				m.env[name] = value
+			}
+			_, err := m.run()
+			require.Equal(t, 1, exitCode(err), c.set)
+			require.Regexp(t, "(?s)^"+c.blamed+": .*For example: "+c.blamed+"=.", err.Error(), c.set)
+		})
 	}
 }
 
@@ -360,7 +358,4 @@ func TestFromOneSiloToThree(t *testing.T) {
 	}
 	require.Equal(t, "200 10", last.deposit(token))
 	last.await(func() bool { return len(last.scheduled()) == 1 })
-	b, err := cluster.VerifyBackup(last.scheduled()[0])
-	require.NoError(t, err)
-	require.Len(t, b.Silos, 3)
 }

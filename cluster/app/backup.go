@@ -9,6 +9,7 @@ import (
 	"maps"
 	"os"
 	"os/signal"
+	"path/filepath"
 	"slices"
 	"syscall"
 	"time"
@@ -16,6 +17,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster"
 	"github.com/martinelli-go/martinelli/cluster/app/internal/backups"
 	"github.com/martinelli-go/martinelli/cluster/internal/findings"
+	"github.com/martinelli-go/martinelli/cluster/internal/osfile"
 	"github.com/martinelli-go/martinelli/cluster/silo"
 	"github.com/martinelli-go/martinelli/grains"
 )
@@ -88,6 +90,9 @@ func (s *settings) restore(dir string, out io.Writer) error {
 		return fmt.Errorf("%s is not empty, and a restore overwrites nothing. Stop the server, move that directory away, and restore again", data)
 	}
 	b, err := cluster.RestoreBackup(dir, data)
+	if err == nil {
+		err = osfile.SyncDir(filepath.Join(data, ".."))
+	}
 	if err != nil {
 		return err
 	}

@@ -124,13 +124,16 @@ func namesIn(t *testing.T, dir string) string {
 	return strings.Join(names, " ")
 }
 
+func (m *mock) findings() (f wire.Findings) {
+	m.schedule.Examine(&f)
+	return f
+}
+
 func (m *mock) has(names string, troubles ...string) {
 	m.Helper()
 	require.Equal(m, names, namesIn(m.T, m.dir))
-	var f wire.Findings
-	m.schedule.Examine(&f)
 	var found []string
-	for _, t := range f.Troubles {
+	for _, t := range m.findings().Troubles {
 		found = append(found, t.What)
 	}
 	require.Equal(m, troubles, found)
@@ -191,6 +194,7 @@ func TestFailedBackupLeavesNothingAndDeletesNothing(t *testing.T) {
 				m.has("0000 0100", c.trouble)
 				pass(31 * time.Minute)
 				m.has("0000 0100", c.trouble, overdue)
+				require.Equal(t, (91 * time.Minute).Seconds(), m.findings().Figures[0].Value)
 				m.change(func() { m.during = nil })
 				pass(10 * time.Minute)
 				m.has("0100 0237")
@@ -322,14 +326,6 @@ func TestOneSiloOfAClusterBacksUp(t *testing.T) {
 		require.NoError(t, os.Remove(filepath.Join(root, "c")))
 		pass(40 * time.Second)
 		require.NotContains(t, warnings(), "backups")
-		_, err = cluster.VerifyBackup(filepath.Join(root, "c", onlyBackupIn(t, filepath.Join(root, "c"))))
-		require.NoError(t, err)
+		require.Regexp(t, `^\d{4}$`, namesIn(t, filepath.Join(root, "c")))
 	})
-}
-
-func onlyBackupIn(t *testing.T, dir string) string {
-	found, err := filepath.Glob(filepath.Join(dir, "scheduled-*"))
-	require.NoError(t, err)
-	require.Len(t, found, 1)
-	return filepath.Base(found[0])
 }

@@ -82,22 +82,24 @@ func (s *Schedule) look(ctx context.Context, addr string) (time.Duration, error)
 	if err != nil {
 		return 0, err
 	}
-	var newest stored
+	var last time.Time
 	if len(all) > 0 {
-		newest = all[0]
+		last = all[0].taken
 	}
-	if wait := s.expect(newest.taken); wait > 0 {
+	if wait := s.expect(last); wait > 0 {
 		return wait, nil
 	}
 	err = s.locked(func() error {
-		if newest, err = s.take(ctx, operator, scheduled); err != nil {
+		newest, err := s.take(ctx, operator, scheduled)
+		if err != nil {
 			return err
 		}
+		last = newest.taken
 		s.Log.Info("a backup was taken and verified", "directory", newest.path)
 		s.pruning.Note(s.prune(report.Cluster, newest, s.Keep))
 		return nil
 	})
-	return s.expect(newest.taken), err
+	return s.expect(last), err
 }
 
 // anotherBacksUp chooses one silo, because two backups at a time end each other. It is the first by address of those that have
