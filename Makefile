@@ -40,7 +40,7 @@ QUICK := ./grains/stream/natsserver ./grains/stream/natsstream ./cluster/silo ./
 	./txn ./grains/graintest ./integration/internal/permissions ./grains/telemetry ./grains/wire ./grains/presence ./grains/stream \
 	./grains/state ./grains/state/local ./grains/state/natskv ./cluster/discovery ./cluster/edge ./cluster/edge/store ./cluster/edge/worker ./cluster/edge/qr ./codegen/wasm \
 	./cluster/overlay ./cluster/overlay/host ./cluster/mesh ./cluster/overlay/deltasync ./cluster/machine ./cluster/machine/sim ./cluster/machine/omit \
-	./cluster/overlay/overlaytest ./cluster/mesh/meshtest ./grains/rules ./cluster/edge/friends
+	./cluster/overlay/overlaytest ./cluster/mesh/meshtest ./grains/rules ./grains/statetest ./cluster/edge/friends
 
 .PHONY: test
 test: test-quick ## before each commit: test the packages for applications, and the rules for imports and comments

@@ -11,6 +11,7 @@ import (
 	"net/http"
 	"os"
 	signals "os/signal"
+	"sync"
 	"sync/atomic"
 	"syscall"
 	"time"
@@ -143,7 +144,12 @@ func (f *front) listen(field, addr string, h http.Handler, secure *tls.Config) (
 	if err != nil {
 		return nil, fmt.Errorf("silo: %s: %w", field, err)
 	}
+	// Close of the server closes the listener only after Serve has taken it. Serve asks for the base context then.
+	taken := make(chan struct{})
+	began := sync.OnceFunc(func() { close(taken) })
+	server.BaseContext = func(net.Listener) context.Context { began(); return context.Background() }
 	go func() {
+		defer began()
 		defer l.Close()
 		serve := server.Serve
 		if secure != nil {
@@ -153,6 +159,7 @@ func (f *front) listen(field, addr string, h http.Handler, secure *tls.Config) (
 			f.broken(fmt.Errorf("silo: %s: %w", field, err))
 		}
 	}()
+	<-taken
 	return server, nil
 }
 
