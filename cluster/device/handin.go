@@ -110,7 +110,7 @@ func (hi *handIns) send() {
 		if hi.friends != nil {
 			h.Changes[i].Op = hi.friends.shared.forSilo(v, e.Op)
 		}
-		if hi.clock.earlyBy(e) > longestWait {
+		if hi.clock.earlyBy(e) > longestWait/2 { // awaitsDate has let it pass, so it was beyond longestWait a moment ago
 			MakeVoid(&h.Changes[i])
 		}
 		if v.sure = hi.silo.follows(v); v.sure {

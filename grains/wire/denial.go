@@ -44,7 +44,7 @@ func (d receivedDenial) DenialReason() string { return string(d) }
 
 // DenialReason returns the sentence with which a rule or a hook has refused a request; "" for other errors.
 func DenialReason(err error) string {
-	if !errors.Is(err, ErrDenied) {
+	if !errors.Is(err, ErrDenied) || errors.Is(err, ErrNotExecuted) { // a rule that could not read has not refused
 		return ""
 	}
 	if d, ok := errors.AsType[reasoned](err); ok {

@@ -57,10 +57,10 @@ func (f *Filter) error(encoded []byte, counts bool) []byte {
 	if call, ok := errors.AsType[*wire.CallError](err); ok && errors.Is(call.Cause, wire.ErrPanic) {
 		h.panic = call.Detail
 	}
-	const errorText, errorCall, callDetail, callCause = 1, 6, 4, 5
+	const errorText, errorCall, errorReason, callDetail, callCause = 1, 6, 8, 4, 5
 	var ofError, ofCall fields
 	depth := 0
-	ofError = fields{errorText: asBytes(h.text), errorCall: func(b []byte) []byte { return ofCall.in(b) }}
+	ofError = fields{errorText: asBytes(h.text), errorReason: asBytes(h.text), errorCall: func(b []byte) []byte { return ofCall.in(b) }}
 	ofCall = fields{callDetail: asBytes(h.text), callCause: func(b []byte) []byte {
 		const deepest = 8 // more than any reader decodes
 		if depth++; depth > deepest {
