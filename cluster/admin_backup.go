@@ -35,8 +35,10 @@ type Backup = backup.Manifest
 type BackupOptions struct {
 	// Partial takes a backup although silos that keep variables are dead. It lacks what they alone have: writes that
 	// reached no other replica, and variables with one replica. If the silos' own NATS servers do not serve, it lacks all that
-	// they keep, and Backup.HasStreams is false.
+	// they keep, and Backup.HasStreams is false. It also leaves out stored files whose bytes are missing or damaged.
 	Partial bool
+	// WithoutFiles leaves out the bytes of all files of package grains/files. A restored cluster lists them, and cannot read them.
+	WithoutFiles bool
 	// Progress, if set, is called now and then with the bytes that have come so far.
 	Progress func(bytes int64)
 	// Base, if set, is the directory of an earlier backup of this cluster, which may be incremental itself. The new backup then
@@ -61,7 +63,7 @@ const backupTries = 8
 // Backup writes a consistent copy of what the cluster holds into a new directory: the state of all grains that is
 // changed in atomic blocks, and all variables, at one position of the ledger. Every block up to it is there whole,
 // and none after it; variables also contain what was written to them outside of blocks until that moment. The
-// membership is not part of it. The events and states in the silos' own NATS servers are. Blocks wait for some milliseconds until all silos are at one position. Their data is
+// membership is not part of it. The events and states in the silos' own NATS servers are, and so are the files of package grains/files. Blocks wait for some milliseconds until all silos are at one position. Their data is
 // then fetched while the cluster goes on. It needs memory for the largest variable.
 //
 // Several ledgers (silo.Config.Ledgers) are captured at one moment, and one silo merges them on its disk. The backup can be
@@ -109,6 +111,9 @@ func (o *Operator) Backup(ctx context.Context, dir string, options BackupOptions
 		return nil, err
 	}
 	m := Backup{Cluster: b.cluster, Taken: b.taken, Position: b.position, Silos: b.addrs, Missing: b.missing}
+	if m.Stored, err = b.files(ctx, w); err != nil {
+		return nil, err
+	}
 	if err := w.Finish(m); err != nil {
 		return nil, err
 	}
@@ -146,6 +151,7 @@ type backingUp struct {
 	prepared   bool   // the silos were asked for their events
 	archiver   string // the silo that has prepared them, if any
 	unprepared error  // why no silo could
+	filesAt    string // the silo that sends the bytes of stored files, if there are any
 
 	mu    sync.Mutex
 	bytes int64
@@ -295,8 +301,12 @@ func (b *backingUp) captureHeld(ctx context.Context) error {
 		b.position = max(b.position, r.Position)
 	}
 	leaders, err := b.leaders(held)
+	if err != nil {
+		return err
+	}
+	captured, err := b.all(ctx, link.BackupRequest{Op: link.BackupCapture, Position: b.position, Leaders: leaders, KnowsFiles: true})
 	if err == nil {
-		_, err = b.all(ctx, link.BackupRequest{Op: link.BackupCapture, Position: b.position, Leaders: leaders})
+		b.chooseForFiles(captured)
 	}
 	return err
 }

@@ -19,7 +19,7 @@ import (
 // ErrNotErased says that the keys are deleted, and that some files may still have their bytes. [Erasure.Remains] says which.
 var ErrNotErased = errors.New("the keys are deleted, but not erased everywhere")
 
-// EraseKey names a grain, a variable of a family, the run of a saga, or the events of a key of a stream.
+// EraseKey names a grain, a variable of a family, the run of a saga, a file, or the events of a key of a stream.
 type EraseKey struct {
 	Kind string // as [Catalog.Kind] takes it
 	Key  string
@@ -64,6 +64,7 @@ type Erasure struct {
 //   - A variable, with the records that processes over its family keep for its key, and what any process has recorded of
 //     its assignments to it. Devices keep the key, so that no peer brings the variable back.
 //   - The record of a finished run.
+//   - A file, with the bytes of the files that it has replaced and of broken uploads.
 //   - The events of a key of a stream, and their dead letters.
 //   - All kept replies of atomic blocks, and all reasons why changes of devices were denied. The ledger does not know
 //     whose data those have.

@@ -6,6 +6,7 @@
 //	ledger       what grains keep in atomic blocks, as a snapshot of the ledger
 //	variables    records of variables, see AppendRecord
 //	streams      what the silos' own log of events keeps, in its own form, if there is one
+//	files/       the bytes of the files of package grains/files, if the cluster has any
 //
 // An incremental backup has ledger.changes and so on instead, which make those files from the ones of its base.
 package backup
@@ -32,10 +33,10 @@ import (
 )
 
 // Format is the newest form of backups that this build writes and reads.
-const Format = 2
+const Format = 3
 
-// formatFull is that of a backup without a base, which earlier releases read too.
-const formatFull = 1
+// A backup without stored files has one of these formats, which earlier releases read too.
+const formatFull, formatIncremental = 1, 2
 
 // The files of a backup.
 const (
@@ -61,6 +62,8 @@ type Manifest struct {
 	// Base is zero, unless the backup is incremental. Changes is then what its own directory has of each file, by name.
 	Base    Base            `json:"base,omitzero"`
 	Changes map[string]File `json:"changes,omitempty"`
+	// Stored describes the files of package grains/files. It is nil if the cluster has never had one.
+	Stored *Stored `json:"stored,omitempty"`
 }
 
 // Incremental says whether the backup has only what has changed since its Base.
@@ -151,35 +154,57 @@ func (w *Writer) Write(name string, fill func(io.Writer) error) (err error) {
 }
 
 func (w *Writer) store(name string, fill func(io.Writer) error) (File, error) {
-	f, err := os.OpenFile(filepath.Join(w.dir, name), os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
+	sum := &summed{hash: sha256.New()}
+	err := w.create(name, func(to io.Writer) error {
+		b := bufio.NewWriterSize(io.MultiWriter(to, sum), 1<<20)
+		if err := fill(b); err != nil {
+			return err
+		}
+		return b.Flush()
+	})
 	if err != nil {
 		return File{}, err
-	}
-	sum := &summed{hash: sha256.New()}
-	b := bufio.NewWriterSize(io.MultiWriter(f, sum), 1<<20)
-	err = fill(b)
-	if err == nil {
-		err = b.Flush()
-	}
-	if err == nil {
-		err = f.Sync()
-	}
-	if err := errors.Join(err, f.Close()); err != nil {
-		return File{}, fmt.Errorf("write %s: %w", f.Name(), err)
 	}
 	return sum.file(), nil
 }
 
-// Finish writes the manifest, with which the backup is whole.
-func (w *Writer) Finish(m Manifest) error {
+// create writes a new file, durably.
+func (w *Writer) create(name string, fill func(io.Writer) error) error {
+	f, err := os.OpenFile(filepath.Join(w.dir, name), os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
+	if err != nil {
+		return err
+	}
+	if err = fill(f); err == nil {
+		err = f.Sync()
+	}
+	if err := errors.Join(err, f.Close()); err != nil {
+		return fmt.Errorf("write %s: %w", f.Name(), err)
+	}
+	return nil
+}
+
+// describe completes a manifest with what was written so far.
+func (w *Writer) describe(m Manifest) (Manifest, error) {
 	m.Format, m.Files, m.Streams = formatFull, maps.Clone(w.files), w.files[Streams]
 	delete(m.Files, Streams)
 	if m.Base, m.Changes = (Base{}), nil; w.base != nil {
 		base, err := w.base.baseOf(w.dir)
 		if err != nil {
-			return err
+			return m, err
 		}
-		m.Format, m.Base, m.Changes = Format, base, w.changes
+		m.Format, m.Base, m.Changes = formatIncremental, base, w.changes
+	}
+	if m.Stored != nil {
+		m.Format = Format
+	}
+	return m, nil
+}
+
+// Finish writes the manifest, with which the backup is whole.
+func (w *Writer) Finish(m Manifest) error {
+	m, err := w.describe(m)
+	if err != nil {
+		return err
 	}
 	b, err := json.MarshalIndent(m, "", "  ")
 	if err != nil {
@@ -257,6 +282,9 @@ func Prepare(dir, dataDir string) (*Manifest, error) {
 	c, err := resolve(dir)
 	if err == nil {
 		err = c.each(w.Write)
+	}
+	if err == nil {
+		err = w.copyFiles(c)
 	}
 	if err == nil {
 		err = w.Finish(*c.Manifest)

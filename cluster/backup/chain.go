@@ -43,6 +43,9 @@ func Open(dir string) (*Chain, error) {
 	if err == nil {
 		err = c.each(func(_ string, fill func(io.Writer) error) error { return fill(io.Discard) })
 	}
+	if err == nil {
+		err = c.checkFiles()
+	}
 	if err != nil {
 		return nil, err
 	}

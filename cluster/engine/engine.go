@@ -11,6 +11,7 @@ import (
 
 	"github.com/martinelli-go/martinelli/cluster/internal/calling"
 	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/grains/files/seam"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
 	"github.com/martinelli-go/martinelli/txn/host"
@@ -54,6 +55,8 @@ type Engine struct {
 	Deleter wire.VariableDeleter
 	// Revoker ends sessions, nil on clients.
 	Revoker wire.Revoker
+	// Files serves the stores of files, nil on clients and without stores.
+	Files seam.Host
 	// MaxMessage is that of the node's Config.
 	MaxMessage int
 }

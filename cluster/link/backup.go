@@ -24,6 +24,10 @@ type BackupRequest struct {
 	// It is the name of the part's file. Builds that know no outlines send everything.
 	Outlined string `pb:"7"`
 	Wanted   []byte `pb:"8"`
+	// KnowsFiles, of BackupCapture, says that the operator will ask for the bytes of stored files.
+	KnowsFiles bool `pb:"9"`
+	// File, of BackupFile, is the name of such bytes.
+	File string `pb:"10"`
 }
 
 // BackupOp is what a BackupRequest asks for.
@@ -37,6 +41,7 @@ const (
 	BackupPull                        // the next bytes of a part
 	BackupEnd                         // give everything back
 	BackupPrepare                     // before the hold, at one silo: get the events of streams ready. Asked again until End
+	BackupFile                        // as BackupPull, for the bytes of a stored file. Missing bytes come as none
 )
 
 // BackupPart is a part of what a silo has captured.
@@ -70,6 +75,9 @@ type BackupReply struct {
 	Archives bool `pb:"9"`
 	// Outline, of a BackupPull that is Outlined, describes the bytes that come next.
 	Outline []byte `pb:"10"`
+	// Of BackupCapture: the cluster has stored files, and the silo's build has a store.
+	Files  bool `pb:"11"`
+	Stores bool `pb:"12"`
 }
 
 // DecodeBackupReply decodes a reply; its Data is part of b. The reply is never nil.

@@ -178,6 +178,8 @@ func putBackupRequest(b []byte, v *BackupRequest) []byte {
 	b = wire.AppendUint(b, 5, uint64(v.Seq))
 	b = wire.AppendString(b, 7, string(v.Outlined))
 	b = wire.AppendBytes(b, 8, v.Wanted)
+	b = wire.AppendBool(b, 9, v.KnowsFiles)
+	b = wire.AppendString(b, 10, string(v.File))
 	return b
 }
 
@@ -240,6 +242,18 @@ func takeBackupRequest(b []byte, v *BackupRequest) (err error) {
 				return bad
 			}
 			v.Wanted = []byte(raw)
+		case 9:
+			raw, bad := f.Bool()
+			if bad != nil {
+				return bad
+			}
+			v.KnowsFiles = bool(raw)
+		case 10:
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			v.File = string(raw)
 		}
 	}
 	return err
@@ -259,6 +273,8 @@ func putBackupReply(b []byte, v *BackupReply) []byte {
 	b = wire.AppendBool(b, 9, v.Archives)
 	b = wire.AppendBool(b, 6, v.Stayed)
 	b = wire.AppendBytes(b, 10, v.Outline)
+	b = wire.AppendBool(b, 11, v.Files)
+	b = wire.AppendBool(b, 12, v.Stores)
 	return b
 }
 
@@ -326,6 +342,18 @@ func takeBackupReply(b []byte, v *BackupReply) (err error) {
 				return bad
 			}
 			v.Outline = []byte(raw)
+		case 11:
+			raw, bad := f.Bool()
+			if bad != nil {
+				return bad
+			}
+			v.Files = bool(raw)
+		case 12:
+			raw, bad := f.Bool()
+			if bad != nil {
+				return bad
+			}
+			v.Stores = bool(raw)
 		}
 	}
 	return err

@@ -8,7 +8,7 @@ import (
 
 // APIConfig says what the handler of [Silo.API] serves, and to whom. Only Serve is required.
 //
-//	Serve           []string      // kinds ("shop.User", "favorites", "saga:buy") or methods ("shop.User.Purchase"); * is any text
+//	Serve           []string      // kinds ("shop.User", "favorites", "saga:buy"), stores of files ("photos") or methods ("shop.User.Purchase"); * is any text
 //	Origins         []string      // other origins whose pages may call, with the user's cookies: "https://*.shop.example"
 //	Query           []string      // query parameters that who or your middleware reads; other unknown ones are refused
 //	Prefix          string        // as in EdgeConfig; give both the same
@@ -37,6 +37,6 @@ func (s *Silo) API(who func(*http.Request) (principal string, err error), config
 	srv.warnUnguarded("api", "caller")
 	srv.prefixes.Store(config.Prefix, nil)
 	return api.New(who, config, api.Silo{
-		Kinds: srv.config.Grains, MaxMessage: srv.config.MaxMessage, Host: srv.edgeHost, Logger: srv.log, Metrics: &srv.api,
+		Kinds: srv.config.Grains, MaxMessage: srv.config.MaxMessage, Host: srv.edgeHost, Logger: srv.log, Metrics: &srv.api, Engine: &srv.door,
 	})
 }

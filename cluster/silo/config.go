@@ -21,6 +21,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/sparse"
 	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/grains"
+	"github.com/martinelli-go/martinelli/grains/files/seam"
 	"github.com/martinelli-go/martinelli/grains/rules"
 	states "github.com/martinelli-go/martinelli/grains/state"
 	blocks "github.com/martinelli-go/martinelli/txn/host"
@@ -142,6 +143,10 @@ type Config struct {
 	// Streams is where the events of streams are kept: see package grains/stream. It must be the same on all silos. Default:
 	// memory, which requires a silo in memory; others with streams refuse to start without it.
 	Streams grains.EventProvider
+
+	// Files is the files.Provider that keeps the bytes of files: see package grains/files. It must be the same on all silos.
+	// Default: the DataDir or memory, which requires that a silo with stores stays alone.
+	Files seam.Provider
 
 	// Incoming interceptors run around every call that this silo serves, and Outgoing ones around every call that its
 	// grains or its own code make. The first of a list is the outermost. Default: none, which costs nothing.
@@ -432,6 +437,7 @@ type moreMemory struct {
 	ledgersMu sync.Mutex
 	// schemas is the copy of the cluster's.
 	schemas []byte
+	files   memoryOfFiles
 }
 
 // NewMemory returns an empty disk.

@@ -14,6 +14,7 @@ type Network struct {
 	Messages *actor.Network
 	log      *consensus.Network
 	events   memoryOfEvents
+	files    memoryOfFiles
 	lull     lull.Lull
 	lag      time.Duration // see Lag
 	seed     uint64

@@ -13,6 +13,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/internal/builds"
 	"github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/cluster/reminder"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/files"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/versions"
 	"github.com/martinelli-go/martinelli/cluster/view"
 	dataflow "github.com/martinelli-go/martinelli/grains/dataflow/host"
@@ -57,6 +58,9 @@ func (s *run) asMember() view.Member {
 	}
 	m.Versions = append(m.Versions, ledgersOf(s.self.Store).Versions()...)
 	m.Versions = append(m.Versions, reminder.CronVersion, link.GuestsVersion)
+	if files.StoreIn(s.silo.kinds) != nil {
+		m.Versions = append(m.Versions, files.Version)
+	}
 	if s.config.BalanceEvery > 0 {
 		m.Versions = append(m.Versions, view.BalanceVersion())
 	}

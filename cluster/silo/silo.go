@@ -123,7 +123,7 @@ func startServer(ctx context.Context, c Config) (_ *server, err error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := cmp.Or(c.checkStreams(kinds), c.checkIndexes(kinds)); err != nil {
+	if err := cmp.Or(c.checkStreams(kinds), c.checkIndexes(kinds), c.checkFiles(kinds, source)); err != nil {
 		return nil, err
 	}
 	book, err := c.rulesOf(kinds)

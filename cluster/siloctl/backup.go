@@ -12,7 +12,7 @@ import (
 
 const backupHelp = `A backup holds the transactional state of all grains, all variables, what grains save in a grains.State (unless
 Config.States keeps it elsewhere), reminders, and durable calls that wait, as they are at one moment. So it does
-with the events and states in the silos' own NATS servers. Each atomic block is in it whole or not at all. It does
+with stored files, and with the events and states in the silos' own NATS servers. Each atomic block is in it whole or not at all. It does
 not hold what other servers keep, what grains keep only in memory, nor which silos there are.
 The cluster goes on meanwhile; atomic blocks wait for some milliseconds. All silos must be up, unless --partial is
 given. DIR holds all data of the cluster: protect it like the silos' data directories.
@@ -74,6 +74,16 @@ func described(b *cluster.Backup) string {
 			size += f.Size
 		}
 		text += fmt.Sprintf("; stored as %s of changes to its base %s", sizeText(size), b.Base.Dir)
+	}
+	switch s := b.Stored; {
+	case s == nil:
+	case s.LeftOut:
+		text += "; without the bytes of files"
+	default:
+		text += fmt.Sprintf("; and %s of %s, of which %s are in no base", counted(int(s.Count), "file"), sizeText(s.Bytes), sizeText(s.New))
+		if len(s.Lost) > 0 {
+			text += fmt.Sprintf("; without %s whose bytes were lost", counted(len(s.Lost), "file"))
+		}
 	}
 	for _, addr := range b.Missing {
 		text += fmt.Sprintf("; without what the dead silo %s alone had", addr)

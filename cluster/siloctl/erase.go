@@ -19,6 +19,7 @@ silo replaces the logs, snapshots and tables that had them. Give all keys of a p
 what calls them first. The silos log the order with your name, and without the keys.
 
 It also deletes variables of families. Their keys can never be used again, so check the spelling.
+With a store of files and a key it deletes that file, and all bytes that the key has had.
 With a stream and a key it deletes the events of that key. Name them before the grains that receive them.
 
 It refuses a grain with durable calls that wait or are dead letters, because they may be owed to others.

@@ -180,7 +180,7 @@ func (r *dataRun) takeBackup(ctx context.Context, dir string) (*cluster.Data, er
 		_, _, err = r.selection(d.Catalog) // a wrong name is found before the long part
 	}
 	if err == nil {
-		_, err = r.operator.Backup(ctx, dir, cluster.BackupOptions{Progress: func(bytes int64) { r.tell("%s are fetched", sizeText(bytes)) }})
+		_, err = r.operator.Backup(ctx, dir, cluster.BackupOptions{WithoutFiles: true, Progress: func(bytes int64) { r.tell("%s are fetched", sizeText(bytes)) }})
 	}
 	return d, err
 }

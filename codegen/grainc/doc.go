@@ -30,6 +30,7 @@
 //     deltas of T need no identity.
 //   - Package-level variables of type variable.Var, variable.Family, flow.Node and dataflow.Rule.
 //   - Package-level rooms: presence.Of and presence.By. Their value is a struct that does not contain itself.
+//   - Package-level stores of files: files.Of and files.By.
 //   - Package-level sagas and signals: txn.Saga and txn.Signal. The lock file keeps the steps of each version.
 //   - Exported errors of a package with grain interfaces or sagas: variables Err… of type error, and structs that
 //     are errors, by value or by pointer.
@@ -178,7 +179,7 @@
 //	//grain:migrate      a function from a stored type's earlier version to its next; //grain:migrate back above
 //	                     the opposite has each value written in both
 //	//grain:dropped variable taps  anywhere: the stored data of this field, state, method, subscription, kind,
-//	                     variable, stream, process, saga, signal or version is no longer needed
+//	                     variable, stream, process, saga, signal, store of files or version is no longer needed
 //	//crdt:lattice       a struct of lattices
 //
 // # Other languages

@@ -30,6 +30,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/silo"
 	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/grains"
+	"github.com/martinelli-go/martinelli/grains/files/seam"
 	"github.com/martinelli-go/martinelli/grains/rules"
 	"github.com/martinelli-go/martinelli/grains/state"
 )
@@ -100,6 +101,7 @@ type Config struct {
 	Friends                             *silo.Friends
 	Streams                             grains.EventProvider
 	States                              state.Provider
+	Files                               seam.Provider
 	Services                            []silo.Service
 	Quota                               silo.Quota
 	QuotaOf                             func(principal string) silo.Quota
@@ -153,7 +155,7 @@ func (c *Cluster) configure(i int, config Config) {
 		IdleAfter: config.IdleAfter, ReaderPause: config.ReaderPause, Authorize: config.Authorize, Streams: config.Streams,
 		AuthorizeRead: config.AuthorizeRead, AuthorizeEvents: config.AuthorizeEvents, AuthorizeRanges: config.AuthorizeRanges,
 		Rules: config.Rules, Friends: config.Friends,
-		States: config.States, Services: config.Services,
+		States: config.States, Files: config.Files, Services: config.Services,
 		Ledgers: config.Ledgers, LedgerReplicas: config.LedgerReplicas, Forget: config.Forget,
 		Quota: config.Quota, QuotaOf: config.QuotaOf, BalanceEvery: config.BalanceEvery,
 	}

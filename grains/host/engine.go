@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/grains/files/seam"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
@@ -174,6 +175,9 @@ func (a *activation) Outcome(ctx context.Context, id wire.BlockID) (wire.Outcome
 
 // Hosted implements wire.Engine.
 func (a *activation) Hosted(name string) (wire.Kind, bool) { return a.host.Engine.Hosted(name) }
+
+// FileHost implements seam.Hosting.
+func (a *activation) FileHost() (seam.Host, error) { return seam.HostOf(a.host.Engine) }
 
 // Events returns the silo's log of streams' events; see wire.EventsOf.
 func (a *activation) Events() wire.EventLog { return wire.EventsOf(a.host.Engine) }

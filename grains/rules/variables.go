@@ -12,7 +12,7 @@ import (
 )
 
 // Read allows reading, watching and holding a variable. For a stream it allows reading events. For a saga it allows Status,
-// Data and Wait of a run. For a room of package presence it allows seeing the others.
+// Data and Wait of a run. For a room of package presence it allows seeing the others, and for a store of package files downloading.
 func Read[K comparable, T any](v Declared[K, T], who Who[K]) Rule {
 	name, _, _ := v.Declaration()
 	return keyed[K, any]("Read", name, readsOf, who)
@@ -37,14 +37,14 @@ func List[K comparable, H any](f variable.Family[K, H], who Who[Single]) Rule {
 	return keyed[Single, any]("List", f.Name, always(lists), who)
 }
 
-// Write allows every change of a variable, of any type.
+// Write allows every change of a variable, of any type. For a store of package files it allows uploading, replacing and deleting.
 func Write[K comparable, H any](v Declared[K, H], who Who[K]) Rule {
 	name, _, _ := v.Declaration()
 	return keyed[K, any]("Write", name, writesOf, who)
 }
 
 func writesOf(k wire.Kind) ([]action, error) {
-	if k.Variable() == nil {
+	if k.Variable() == nil && k.Files() == nil {
 		return nil, errors.New("that is no variable. Use Publish for a stream, and Start for a saga")
 	}
 	return []action{writes}, nil

@@ -14,7 +14,7 @@ import (
 	"github.com/martinelli-go/martinelli/crdt/flow"
 )
 
-// Kind is anything that is hosted: a grain, a variable or a family of them, an operator, a process.
+// Kind is anything that is hosted: a grain, a variable or a family of them, an operator, a process, a store of files.
 // Exactly one of its parts is set.
 type Kind struct {
 	name     string
@@ -23,6 +23,7 @@ type Kind struct {
 	node     *NodeKind
 	process  *ProcessKind
 	events   *EventKind // beside grain
+	files    any        // see Files
 
 	pkg string // import path of the package that implements a grain
 

@@ -12,6 +12,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/cluster/machine/tuning"
 	"github.com/martinelli-go/martinelli/cluster/view"
+	"github.com/martinelli-go/martinelli/grains/files/seam"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
@@ -38,7 +39,7 @@ func (c *Coordinator) routerOf(reads []commit.Read) (commit.Router, error) {
 	router := c.routerBy(t)
 	for _, r := range reads {
 		kind := r.Key.Grain.Kind()
-		if _, own := c.Kinds[kind]; !own && c.Kinds != nil && !t.Knows(kind) && router.LedgerOf(r.Key) != 0 {
+		if _, own := c.Kinds[kind]; !own && c.Kinds != nil && !t.Knows(kind) && !seam.IsKind(kind) && router.LedgerOf(r.Key) != 0 {
 			return router, fmt.Errorf("silo %s knows no silo that hosts %.100s: %w", c.Addr, kind, wire.ErrNotExecuted)
 		}
 	}

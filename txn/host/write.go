@@ -36,6 +36,15 @@ func (c *Coordinator) Write(ctx context.Context, reads []commit.Read, writes []c
 	return version, err
 }
 
+// Confirm is Write without writes. It returns ErrStale unless all records that were read are current.
+func (c *Coordinator) Confirm(ctx context.Context, reads []commit.Read) error {
+	reply, err := c.do(ctx, &link.LeaderRequest{Op: link.OpValidate, Reads: reads})
+	if err == nil && len(reply.Stale) > 0 {
+		return ErrStale
+	}
+	return err
+}
+
 // Swap implements host.Coordinator.
 func (c *Coordinator) Swap(ctx context.Context, key commit.StateKey, change func(stored []byte) ([]byte, error)) error {
 	ctx, cancel := link.Bounded(ctx)

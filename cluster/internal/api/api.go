@@ -21,8 +21,8 @@ import (
 
 // Config says what a handler serves, and to whom. Only Serve is required.
 type Config struct {
-	// Serve names the kinds that are served, such as "shop.User", "favorites" or "saga:buy". A "*" stands for any text. Or
-	// it names one method, as hooks do: "shop.User.Purchase", "saga:buy.Start", "sales.Events". All else is not found.
+	// Serve names the kinds that are served, such as "shop.User", "favorites", "saga:buy" or a store of files. A "*" stands for
+	// any text. Or it names one method, as hooks do: "shop.User.Purchase", "saga:buy.Start", "sales.Events". All else is not found.
 	Serve []string
 	// Origins are the origins whose pages may call, besides the handler's own: "https://shop.example" or
 	// "https://*.example". Such a page acts with the user's cookies, so list only origins that you trust.
@@ -52,6 +52,7 @@ type Silo struct {
 	Kinds      []wire.Kind
 	MaxMessage int
 	Host       func() *gateway.Host // nil while the silo does not serve
+	Engine     wire.Engine          // the silo's own, for files
 	Logger     *slog.Logger
 	Metrics    *Metrics
 }
@@ -106,7 +107,7 @@ func (h *handler) configure() error {
 		return errors.New("APIConfig.Serve is empty. List the kinds that the handler serves")
 	}
 	for _, pattern := range h.Serve {
-		if !h.serve(pattern) {
+		if stores := h.serveStores(pattern); !h.serve(pattern) && !stores {
 			return fmt.Errorf("%q in APIConfig.Serve names nothing that can be served. %s", pattern, h.advice(pattern))
 		}
 	}

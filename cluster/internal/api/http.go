@@ -56,10 +56,13 @@ func shareWithOrigin(w http.ResponseWriter, r *http.Request) (answered bool) {
 	header.Set("Access-Control-Allow-Origin", origin)
 	header.Set("Access-Control-Allow-Credentials", "true")
 	if r.Method != http.MethodOptions {
-		header.Set("Access-Control-Expose-Headers", "Retry-After, Idempotent-Replayed")
+		header.Set("Access-Control-Expose-Headers", "Retry-After, Idempotent-Replayed, ETag, Content-Range, Content-Disposition")
 		return false
 	}
 	header.Set("Access-Control-Allow-Methods", getAndPost)
+	if _, isFile := fileOf(r); isFile {
+		header.Set("Access-Control-Allow-Methods", fileMethods)
+	}
 	header.Set("Access-Control-Allow-Headers", r.Header.Get("Access-Control-Request-Headers"))
 	header.Set("Access-Control-Max-Age", "7200")
 	w.WriteHeader(http.StatusNoContent)
@@ -88,6 +91,9 @@ func (h *handler) respond(w http.ResponseWriter, r *http.Request, to *route) err
 	c, ctx := h.caller(v), r.Context()
 	if inner != nil && inner.Refusal != nil {
 		return inner.Refusal
+	}
+	if rest, isFile := fileOf(r); isFile {
+		return c.file(w, r, rest, to)
 	}
 	if err := c.route(r, to); err != nil {
 		return err

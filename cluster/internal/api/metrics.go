@@ -28,7 +28,7 @@ type ending struct {
 func (m *Metrics) count(r *front.Request, p *front.Problem) {
 	e := ending{"other", 200}
 	switch r.Op { // A client must not choose a label.
-	case "call", "read", "watch", "keys", "write", "publish", "events", "saga", "outcome", "observe", "hello":
+	case "call", "read", "watch", "keys", "write", "publish", "events", "saga", "outcome", "observe", "hello", "upload", "download", "remove":
 		e.op = r.Op
 	}
 	if p != nil {

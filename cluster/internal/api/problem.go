@@ -8,6 +8,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/internal/front"
 	"github.com/martinelli-go/martinelli/cluster/internal/idempotency"
 	"github.com/martinelli-go/martinelli/cluster/session"
+	"github.com/martinelli-go/martinelli/grains/files/seam"
 	"github.com/martinelli-go/martinelli/grains/stream"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/grains/wire/transcode"
@@ -34,6 +35,11 @@ var refusals = []struct {
 	{txn.ErrTooLate, front.Class{Name: "TooLate", Status: http.StatusConflict}},
 	{txn.ErrNoSignal, front.NotFound},
 	{txn.ErrRunLimit, front.BadRequest},
+	{seam.ErrNotFound, front.Class{Name: "NoFile", Status: http.StatusNotFound}},
+	{seam.ErrTooLarge, front.TooLarge},
+	{seam.ErrQuota, front.Class{Name: "FileQuota", Status: http.StatusRequestEntityTooLarge}},
+	{seam.ErrChanged, front.Class{Name: "FileChanged", Status: http.StatusPreconditionFailed}},
+	{seam.ErrDamaged, front.Class{Name: "FileDamaged", Status: http.StatusInternalServerError}},
 }
 
 // explain is front.Explain at a silo.

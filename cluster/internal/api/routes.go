@@ -33,7 +33,7 @@ const (
 	usualPage = "50"
 )
 
-var errNoRoute = front.Refuse(front.NotFound, "there is no such route. Paths begin with /grains, /variables, /views, /streams or /sagas. "+
+var errNoRoute = front.Refuse(front.NotFound, "there is no such route. Paths begin with /grains, /variables, /views, /streams, /sagas or /files. "+
 	"If the handler is mounted below a prefix, use http.StripPrefix")
 
 // noRoute says what is wrong with a path that begins with root.

@@ -69,7 +69,11 @@ export interface HttpClient {
   publish<E>(ref: StreamRef<E>, event: NoInfer<E>, options?: CallOptions): Promise<void>;
   /** Settles the fate of an error that has an `id`. */
   outcome(id: string, options?: Omit<CallOptions, "idempotencyKey">): Promise<Outcome>;
+  readonly [settingsKey]?: HttpOptions;
 }
+
+/** The key of a client's settings, for the other entries of this package. */
+export const settingsKey = Symbol();
 
 function encoded<T>(encode: () => T): T {
   try {
@@ -121,6 +125,8 @@ export function callsOver(settings: HttpOptions, socket?: Link, store?: Store): 
   }
 
   return {
+    [settingsKey]: settings,
+
     grain<I>({ kind, target }: GrainRef<I>, options?: CallOptions) {
       return Object.fromEntries(Object.entries<Method>(kind.methods()).map(([name, method]) => [name, bind(target, method, options)])) as I;
     },

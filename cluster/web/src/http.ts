@@ -69,7 +69,7 @@ function parse(text: string): unknown {
   }
 }
 
-async function errorOf(response: Response): Promise<MartinelliError> {
+export async function errorOf(response: Response): Promise<MartinelliError> {
   const { status, headers } = response;
   const text = await response.text();
   if (headers.get("Content-Type")?.startsWith("application/problem+json")) {

@@ -90,7 +90,16 @@ export function presence<V>(name: string, value: Codec<V>): PresenceRef<V> {
   return { target: { name }, value };
 }
 
-/** One variable, stream or group of a view for each key. */
+/** Names a file. The entry `@martinelli/client/files` uploads, downloads and removes it. */
+export interface FileRef {
+  readonly target: { kind: "file"; name: string; key?: string };
+}
+
+export function file(name: string): FileRef {
+  return { target: { kind: "file", name } };
+}
+
+/** One variable, stream, file or group of a view for each key. */
 export interface Family<K, R> {
   (key: K): R;
   readonly keys: Codec<K>;

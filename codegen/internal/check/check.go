@@ -169,7 +169,7 @@ func (c *checker) readInits() {
 // blank refuses declarations that generated code could not name.
 func (c *checker) blank(name *ast.Ident, value ast.Expr) {
 	t := c.p.Info.TypeOf(value)
-	if t != nil && (load.IsShared(t) || load.IsRule(t)) {
+	if t != nil && (load.IsShared(t) || load.IsRule(t) || load.IsFileStore(t)) {
 		c.report(name.Pos(), "a variable, node or process that is assigned to _ cannot be hosted: give it a name")
 	}
 }

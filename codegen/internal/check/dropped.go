@@ -15,7 +15,7 @@ import (
 // This file refuses changes that leave stored data without a declaration, unless the package says //grain:dropped.
 
 // droppable are the words that may follow //grain:dropped.
-var droppable = []string{"field", "state", "method", "subscription", "kind", "variable", "stream", "process", "saga", "signal", "version"}
+var droppable = []string{"field", "state", "method", "subscription", "kind", "variable", "stream", "process", "saga", "signal", "files", "version"}
 
 // drops reads the //grain:dropped comments, wherever they stand.
 func (c *checker) drops() {
@@ -73,6 +73,7 @@ var orphaned = map[string]string{
 	"subscription": "its position in the stream would be lost",
 	"variable":     "its stored values would not be read",
 	"stream":       "its stored events would not be read",
+	"files":        "its files would not be read",
 	"process":      "its record of what it has written and done would be lost",
 	"saga":         "its runs would not go on",
 	"signal":       "runs that have it or wait for it would not go on",
@@ -83,7 +84,7 @@ func (n *numberer) orphans() {
 	for _, s := range n.f.Unused("view ") {
 		n.f.Remove(s) // nothing of a view is stored but copies
 	}
-	for _, what := range []string{"variable", "stream", "process", "saga", "signal"} {
+	for _, what := range []string{"variable", "stream", "process", "saga", "signal", "files"} {
 		unused := n.f.Unused(what + " ")
 		for _, title := range n.f.Titles(what + " ") {
 			switch s := n.f.Peek(title); {

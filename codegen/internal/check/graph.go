@@ -25,7 +25,7 @@ func (c *checker) variables() {
 	names := map[string]string{}
 	for _, v := range vars {
 		t := v.Type()
-		if !load.IsShared(t) && !load.IsRule(t) && !load.IsSignal(t) || c.isGenerated(v.Pos()) {
+		if !load.IsShared(t) && !load.IsRule(t) && !load.IsSignal(t) && !load.IsFileStore(t) || c.isGenerated(v.Pos()) {
 			continue
 		}
 		call := c.declaration(v)
@@ -42,6 +42,8 @@ func (c *checker) variables() {
 			called = c.node(v, call)
 		case load.IsSaga(t), load.IsSignal(t):
 			called = c.saga(v, call)
+		case load.IsFileStore(t):
+			called = c.fileStore(v, call)
 		case load.IsRoom(t):
 			called = c.room(v, call)
 		case load.IsStream(t):
@@ -79,7 +81,7 @@ func (c *checker) declaration(v *types.Var) *ast.CallExpr {
 	case *ast.CallExpr:
 		if f := callee(c.p.Info, x); f != nil && f.Pkg() != nil {
 			switch f.Pkg().Path() {
-			case variablePath, flowPath, dataflowPath, streamPath, presencePath, txnPath:
+			case variablePath, flowPath, dataflowPath, streamPath, presencePath, filesPath, txnPath:
 				return x
 			}
 		}
@@ -88,7 +90,7 @@ func (c *checker) declaration(v *types.Var) *ast.CallExpr {
 		c.report(init.Pos(), "%s must be declared by a direct call of package txn, so that its name can be read", v.Name())
 		return nil
 	}
-	c.report(init.Pos(), "%s must be declared by a direct call of package variable, flow, dataflow, stream or presence, so that its name and functions can be read", v.Name())
+	c.report(init.Pos(), "%s must be declared by a direct call of package variable, flow, dataflow, stream, presence or files, so that its name and functions can be read", v.Name())
 	return nil
 }
 

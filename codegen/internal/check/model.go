@@ -27,6 +27,7 @@ type Model struct {
 	Variables  []*Variable
 	Streams    []*Stream
 	Rooms      []*Room
+	FileStores []*FileStore
 	Nodes      []*Node
 	Rules      []*Rule
 	Sagas      []*Saga
@@ -46,7 +47,8 @@ func (m *Model) Empty() bool {
 
 // Lists says whether the package has the functions Grains and Shared.
 func (m *Model) Lists() bool {
-	return len(m.Impls) > 0 || len(m.Variables) > 0 || len(m.Streams) > 0 || len(m.Rooms) > 0 || len(m.Nodes) > 0 || len(m.Rules) > 0 || len(m.Sagas) > 0
+	return len(m.Impls) > 0 || len(m.Variables) > 0 || len(m.Streams) > 0 || len(m.Rooms) > 0 || len(m.Nodes) > 0 || len(m.Rules) > 0 || len(m.Sagas) > 0 ||
+		len(m.FileStores) > 0
 }
 
 // Described says whether the package has the function GrainSchema.

@@ -44,6 +44,7 @@ func (m *Model) Number(f *lock.File, previous string) []load.Problem {
 	}
 	n.shared()
 	n.rooms()
+	n.fileStores()
 	n.sagas()
 	n.errors()
 	n.orphans()

@@ -58,28 +58,30 @@ func (n *numberer) rooms() {
 
 // room describes the grain of package presence as an interface with the application's value in it.
 func (d describer) room(r *Room) {
-	fields := func(namesAndTypes ...string) (all []wire.FieldSchema) {
-		for i := 0; i < len(namesAndTypes); i += 2 {
-			all = append(all, wire.FieldSchema{Number: uint32(len(all) + 1), Name: namesAndTypes[i], Type: namesAndTypes[i+1]})
-		}
-		return all
-	}
 	listOf := func(element string) string {
 		d.table.Types["[]"+element] = wire.TypeSchema{Class: "slice", Of: []string{element}}
 		return "[]" + element
 	}
 	value := d.typ(r.Value)
 	peer, news := "presence.Peer["+value+"]", "presence.News["+value+"]"
-	d.table.Types[peer] = wire.TypeSchema{Class: "struct", Fields: fields("ID", "string", "Principal", "string", "Value", value)}
-	d.table.Types[news] = wire.TypeSchema{Class: "struct", Fields: fields("Version", "uint64", "Whole", "bool", "Peers", listOf(peer), "Gone", listOf("string"))}
+	d.table.Types[peer] = wire.TypeSchema{Class: "struct", Fields: fieldsOf("ID", "string", "Principal", "string", "Value", value)}
+	d.table.Types[news] = wire.TypeSchema{Class: "struct", Fields: fieldsOf("Version", "uint64", "Whole", "bool", "Peers", listOf(peer), "Gone", listOf("string"))}
 	traits := wire.Traits{ReadOnly: true}
 	s := wire.InterfaceSchema{Name: r.Called, Is: wire.IsGrain, Ref: r.Name, KeyFields: keyFields(r.Key), Methods: []wire.MethodSchema{
-		{Number: 1, Name: "Show", Traits: traits, Args: fields("member", "string", "number", "uint64", "value", value)},
-		{Number: 2, Name: "Hide", Traits: traits, Args: fields("member", "string", "number", "uint64")},
-		{Number: 3, Name: "Watch", Traits: traits, Args: fields("member", "string", "after", "uint64"), Result: news},
+		{Number: 1, Name: "Show", Traits: traits, Args: fieldsOf("member", "string", "number", "uint64", "value", value)},
+		{Number: 2, Name: "Hide", Traits: traits, Args: fieldsOf("member", "string", "number", "uint64")},
+		{Number: 3, Name: "Watch", Traits: traits, Args: fieldsOf("member", "string", "after", "uint64"), Result: news},
 	}}
 	if r.Key != nil {
 		s.Key = keyForm(r.Key)
 	}
 	d.table.Interfaces = append(d.table.Interfaces, s)
+}
+
+// fieldsOf numbers fields from 1.
+func fieldsOf(namesAndTypes ...string) (all []wire.FieldSchema) {
+	for i := 0; i < len(namesAndTypes); i += 2 {
+		all = append(all, wire.FieldSchema{Number: uint32(len(all) + 1), Name: namesAndTypes[i], Type: namesAndTypes[i+1]})
+	}
+	return all
 }

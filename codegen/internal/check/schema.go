@@ -47,6 +47,9 @@ func (m *Model) Schema(f *lock.File) *wire.Schema {
 	for _, r := range m.Rooms {
 		d.room(r)
 	}
+	for _, f := range m.FileStores {
+		d.fileStore(f)
+	}
 	for _, e := range m.Errors {
 		d.table.Errors = append(d.table.Errors, wire.FieldSchema{Number: e.Number, Name: e.JSON, Type: d.typ(e.Type)})
 	}

@@ -69,6 +69,7 @@ func (m *Model) without(fails func(constraint.Expr) bool) *Model {
 	v.Variables = drop(m.Variables, func(x *Variable) bool { return lacks(x.Pos) })
 	v.Streams = drop(m.Streams, func(s *Stream) bool { return lacks(s.History.names(s.Pos)...) })
 	v.Rooms = drop(m.Rooms, func(r *Room) bool { return lacks(r.Pos) })
+	v.FileStores = drop(m.FileStores, func(f *FileStore) bool { return lacks(f.Pos) })
 	v.Nodes = drop(m.Nodes, func(n *Node) bool { return lacks(n.names()...) })
 	v.Rules = drop(m.Rules, func(r *Rule) bool { return lacks(r.Pos) })
 	v.Sagas = drop(m.Sagas, func(s *Saga) bool { return lacks(s.History.names(s.Pos)...) })

@@ -74,6 +74,7 @@ func (f filter) apply(m check.Model) *check.Model {
 	m.Nodes = keep(m.Nodes, func(n *check.Node) bool { return f.serves(n.Called) })
 	m.Streams = keep(m.Streams, func(s *check.Stream) bool { return f.serves(s.Called, "*") })
 	m.Rooms = keep(m.Rooms, func(r *check.Room) bool { return f.serves(r.Called, "*") })
+	m.FileStores = keep(m.FileStores, func(s *check.FileStore) bool { return f.serves(s.Called) || f.serves("files:"+s.Called) })
 	m.Sagas = keep(m.Sagas, func(s *check.Saga) bool { return f.serves("saga:"+s.Called, "*") })
 	// A struct and the pointer to it are one error.
 	m.Errors = slices.CompactFunc(slices.Clone(m.Errors), func(a, b *check.ErrorDef) bool { return a.JSON == b.JSON })

@@ -109,6 +109,9 @@ func (d *document) add(m *check.Model) {
 	for _, s := range m.Sagas {
 		d.resource(m.Prefix, s.Name, docs[s.Pos], "/sagas/"+url.PathEscape(s.Called)).with("id", "The id of the run.").orInQuery().saga(s, m.Signals)
 	}
+	for _, f := range m.FileStores {
+		d.fileStore(m.Prefix, f)
+	}
 }
 
 func (d *document) call(m *check.Method) operation {
@@ -217,6 +220,8 @@ type operation struct {
 	params               []object
 	body, result, events object
 	later                bool // the answer comes before the work is done
+	// content and responses, by media type and by status, are for what is no JSON.
+	content, responses object
 }
 
 func (r resource) get(path, name string, o operation) { r.route("get", path, name, o) }
@@ -249,8 +254,14 @@ func (r resource) route(verb, path, name string, o operation) {
 	if params := slices.Concat(r.params, o.params); len(params) > 0 {
 		written["parameters"] = params
 	}
+	if o.responses != nil {
+		o.responses["default"], written["responses"] = component("responses", "Problem"), o.responses
+	}
 	if o.body != nil {
-		written["requestBody"] = object{"required": true, "content": object{"application/json": object{"schema": o.body}}}
+		o.content = object{"application/json": object{"schema": o.body}}
+	}
+	if o.content != nil {
+		written["requestBody"] = object{"required": true, "content": o.content}
 	}
 	if path = r.path + path; r.Paths[path] == nil {
 		r.Paths[path] = object{}

@@ -115,6 +115,9 @@ func (s *script) data(m *check.Model) {
 	for _, r := range m.Rooms {
 		export(r.Pos, r.Name, r.Key, call("presence", quote(r.Called), s.form(r.Value).codec))
 	}
+	for _, f := range m.FileStores {
+		export(f.Pos, f.Name, f.Key, call("file", quote(f.Called)))
+	}
 	for _, saga := range m.Sagas {
 		var signals []string
 		for _, signal := range m.Signals {

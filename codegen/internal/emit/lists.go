@@ -20,7 +20,7 @@ func (e *emitter) lists() {
 	e.declare("Grains")
 	e.p("// Grains returns everything in this package that a silo hosts.")
 	e.p("func Grains(%s) []%s.Kind {", strings.Join(params, ", "), e.grains())
-	if len(e.m.Impls) == 0 && len(e.m.Rules) == 0 {
+	if len(e.m.Impls) == 0 && len(e.m.Rules) == 0 && len(e.m.FileStores) == 0 {
 		e.p("return %s.WithSchema(%s(), Shared())\n}\n", e.wire(), e.m.SchemaFunc())
 	} else {
 		e.p("return %s.WithSchema(%s(), append(Shared(),", e.wire(), e.m.SchemaFunc())
@@ -29,6 +29,9 @@ func (e *emitter) lists() {
 		}
 		for _, r := range e.m.Rules {
 			e.p("%s.Kind(),", r.Name)
+		}
+		for _, f := range e.m.FileStores {
+			e.p("%s.Kind(),", f.Name)
 		}
 		e.p("))\n}\n")
 	}

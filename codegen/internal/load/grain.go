@@ -151,6 +151,12 @@ func IsRoom(t types.Type) bool {
 	return p == Module+"/grains/presence" && (n == "Room" || n == "Family")
 }
 
+// IsFileStore says whether a package-level variable of that type is a store of package files.
+func IsFileStore(t types.Type) bool {
+	_, ok := Is(t, Module+"/grains/files", "Store")
+	return ok
+}
+
 // IsRule says whether a package-level variable of that type is a process.
 func IsRule(t types.Type) bool {
 	_, ok := Is(t, dataflowPath, "Rule")
@@ -162,7 +168,7 @@ func HasLists(pkg *types.Package) bool {
 	for _, name := range pkg.Scope().Names() {
 		switch o := pkg.Scope().Lookup(name).(type) {
 		case *types.Var:
-			if IsShared(o.Type()) || IsRule(o.Type()) {
+			if IsShared(o.Type()) || IsRule(o.Type()) || IsFileStore(o.Type()) {
 				return true
 			}
 		case *types.TypeName:

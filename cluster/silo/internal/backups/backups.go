@@ -11,6 +11,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/backup"
 	"github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/access"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/files"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/identity"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/ledgers"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/lifetime"
@@ -29,6 +30,7 @@ type Config struct {
 	Variables *variables.Host
 	Operators access.Operators
 	Events    wire.EventLog // of streams; nil if there are none
+	Files     *files.Files
 }
 
 // Backups answers the steps of a backup.
@@ -77,7 +79,10 @@ func (s *Backups) backUp(ctx context.Context, r *link.BackupRequest) (*link.Back
 		reply.Position = max(pos, s.Shelf.FSM.Drained())
 		return reply, nil
 	case link.BackupCapture:
-		return reply, s.captureAt(ctx, r.Backup, r.Position, r.Leaders)
+		if err := s.captureAt(ctx, r.Backup, r.Position, r.Leaders); err != nil {
+			return nil, err
+		}
+		return reply, s.describeFiles(r, reply)
 	case link.BackupGoOn:
 		upTo, held := s.Shelf.FSM.Gate.Open(r.Backup)
 		if err := s.releaseLedgers(ctx, r.Backup); err != nil {
@@ -94,6 +99,8 @@ func (s *Backups) backUp(ctx context.Context, r *link.BackupRequest) (*link.Back
 		}
 		pulled, err := p.answer(r)
 		return &pulled, err
+	case link.BackupFile:
+		return s.pullFile(r)
 	case link.BackupEnd:
 		s.Shelf.FSM.Gate.Open(r.Backup)
 		s.endCut(r.Backup)
@@ -120,7 +127,7 @@ func (s *Backups) captureAt(ctx context.Context, id, pos uint64, leaders []strin
 		ledger.Release()
 		return err
 	}
-	c := &captured{id: id, pos: pos, release: func() error { ledger.Release(); return stored.Release() }}
+	c := &captured{id: id, pos: pos, files: map[string]*part{}, release: func() error { ledger.Release(); return stored.Release() }}
 	if held, _ := s.Shelf.FSM.Gate.Holds(id); !held || s.Shelf.Ledger.Pos() != pos {
 		return errors.Join(errLate, c.release())
 	}

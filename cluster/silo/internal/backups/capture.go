@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
+	"slices"
 	"sync"
 	"time"
 
@@ -32,8 +34,9 @@ type captured struct {
 	release func() error
 	idle    *time.Timer
 	parts   map[link.BackupPart]*part
-	writes  sync.WaitGroup  // of the parts
-	life    context.Context // ends when the capture is dropped
+	files   map[string]*part // that are being pulled, by name
+	writes  sync.WaitGroup   // of the parts
+	life    context.Context  // ends when the capture is dropped
 	cancel  func()
 }
 
@@ -85,7 +88,7 @@ func (b *captures) drop() error {
 // drop gives the capture back, once nobody writes of it.
 func (c *captured) drop() error {
 	c.cancel()
-	for _, p := range c.parts {
+	for _, p := range slices.AppendSeq(slices.Collect(maps.Values(c.parts)), maps.Values(c.files)) {
 		p.from.CloseWithError(errors.New("the backup is over"))
 	}
 	c.writes.Wait()

@@ -28,6 +28,7 @@ type AdmissionConfig struct {
 	Membership *membership.Membership
 	Council    *consensus.Group // the log of the membership
 	Group      *consensus.Group // the log of ledger 0
+	OwnFiles   bool             // this silo has files that no other could reach
 
 	// As in silo.Config.
 	Rejoin bool
@@ -46,6 +47,9 @@ func NewAdmission(c AdmissionConfig) *Admission {
 }
 
 var errFounding = actor.Refuse("the cluster is still being founded")
+
+// ownFiles is why a silo stays alone. The silo that asks recognises the text, and gives up.
+const ownFiles = "the cluster's only silo keeps its files to itself. Restore a backup with Config.Files set, and join that cluster"
 
 // Admitting returns the handler of link.ServiceAdmit. Admission returns nil until the logs are open.
 func Admitting(admission func() *Admission) actor.Handler {
@@ -73,6 +77,9 @@ func (s *Admission) serve(ctx context.Context, from actor.Peer, payload []byte) 
 	group := s.admits[payload[0]]
 	if s.Restore.Active() {
 		return nil, errFounding
+	}
+	if s.OwnFiles && a.ID != string(s.Self.ID) {
+		return nil, actor.Refuse(ownFiles)
 	}
 	if a.Format < view.Oldest {
 		err := &view.TooOld{Addr: from.Addr}

@@ -3,6 +3,7 @@
 package founding
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -279,11 +280,16 @@ func (s *Joiner) join(ctx context.Context, give context.CancelCauseFunc, store *
 		return "", s.Invalid("Advertise", err.Error())
 	}
 	request := s.asker(give)
+	var refusal error // that will last
 	apply := func(ctx context.Context, seed string, a consensus.Application) (consensus.Admission, error) {
 		a.Format = view.Format
 		b, err := consensus.EncodeApplication(a)
 		if err == nil {
 			b, err = request(ctx, seed, link.ServiceAdmit, append([]byte{group}, b...))
+		}
+		if err != nil && strings.Contains(err.Error(), ownFiles) {
+			refusal = s.Invalid("Files", ownFiles)
+			give(refusal)
 		}
 		if err != nil {
 			return consensus.Admission{}, err
@@ -311,7 +317,7 @@ func (s *Joiner) join(ctx context.Context, give context.CancelCauseFunc, store *
 			var cluster string
 			cluster, err = consensus.Join(bounded, store, own, seeds, apply)
 			cancel()
-			if err == nil || !errors.As(err, new(*consensus.NotJoined)) {
+			if err = cmp.Or(refusal, err); err == nil || !errors.As(err, new(*consensus.NotJoined)) {
 				return cluster, err
 			}
 		}

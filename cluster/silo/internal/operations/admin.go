@@ -15,6 +15,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/access"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/address"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/feeds"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/files"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/hosts"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/identity"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/ledgers"
@@ -36,6 +37,7 @@ type Config struct {
 	Hosts      *hosts.Hosts
 	Events     wire.EventLog // of streams; nil if there are none
 	Rights     *rights.Rights
+	Files      *files.Files
 	HasStreams bool            // Config.Streams is set
 	Drain      func()          // has the silo leave
 	SetAside   func() []string // lists the directories that Config.Rejoin has left

@@ -13,6 +13,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/ledgers"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/sparse"
+	"github.com/martinelli-go/martinelli/grains/files/seam"
 	grainhost "github.com/martinelli-go/martinelli/grains/host"
 	"github.com/martinelli-go/martinelli/grains/state"
 	"github.com/martinelli-go/martinelli/grains/wire"
@@ -78,6 +79,9 @@ func (s *Admin) erase(ctx context.Context, from actor.Peer, order records.Erase)
 func (e *erasing) delete(ctx context.Context, id wire.ID, onlyCheck bool) error {
 	if e.Hosts.Kinds[id.Kind()].Variable() != nil {
 		return e.deleteVariable(ctx, id, onlyCheck)
+	}
+	if seam.IsRecord(id, seam.State) {
+		return e.deleteFile(ctx, id, onlyCheck)
 	}
 	k, err := e.kindOf(ctx, id)
 	if err != nil || e.Hosts.Kinds[id.Kind()].Grain().Workers > 0 {

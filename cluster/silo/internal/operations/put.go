@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -13,6 +14,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/internal/records"
 	"github.com/martinelli-go/martinelli/cluster/internal/schema"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/sparse"
+	"github.com/martinelli-go/martinelli/grains/files/seam"
 	grainhost "github.com/martinelli-go/martinelli/grains/host"
 	"github.com/martinelli-go/martinelli/grains/state"
 	"github.com/martinelli-go/martinelli/grains/wire"
@@ -65,6 +67,9 @@ func (s *Admin) putAll(ctx context.Context, from actor.Peer, order records.Put) 
 }
 
 func (s *Admin) targetOf(kind string) *target {
+	if strings.HasPrefix(kind, seam.Prefix) {
+		return &target{err: refusal{fmt.Errorf("%.100s has the records of files, which must fit their bytes: upload the file instead", kind)}}
+	}
 	own, err := s.hosts(kind)
 	if err != nil {
 		return &target{err: err}

@@ -1,0 +1,184 @@
+package backup
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+
+	"github.com/zeebo/xxh3"
+	"golang.org/x/sync/errgroup"
+
+	"github.com/martinelli-go/martinelli/grains/files/seam"
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/txn/commit"
+)
+
+// The ledger of a backup has the record of each stored file, with the name, the size and the hash of its bytes. Those are in
+// filesDir under that name, in the first backup of the chain that has the record.
+const filesDir = "files"
+
+// filesAtOnce is how many files are copied or checked at a time.
+const filesAtOnce = 8
+
+// ErrLostFile says that the cluster has a file whose bytes are missing or damaged.
+var ErrLostFile = errors.New("the bytes of a file are missing or damaged")
+
+// Stored describes the files of package grains/files in a backup.
+type Stored struct {
+	// Count and Bytes are of all that a restore brings back. New is how many of those bytes are in no base.
+	Count int64 `json:"count"`
+	Bytes int64 `json:"bytes"`
+	New   int64 `json:"new"`
+	// Lost are the sorted names of the bytes that a partial backup did not find.
+	Lost []string `json:"lost,omitempty"`
+	// LeftOut says that the backup has the records of the files, and none of their bytes.
+	LeftOut bool `json:"leftOut,omitempty"`
+}
+
+// eachRecord calls f with the records of the files that a backup has, several at a time. It stops after an error.
+func (c *Chain) eachRecord(f func(wire.ID, seam.Record) error) error {
+	if c.Stored == nil || c.Stored.LeftOut {
+		return nil
+	}
+	ledger, err := c.File(Ledger)
+	if err != nil {
+		return err
+	}
+	defer ledger.Close()
+	all, failed := errgroup.WithContext(context.Background())
+	all.SetLimit(filesAtOnce)
+	err = commit.SnapshotStates(ledger, func(w commit.Write) bool {
+		if seam.IsRecord(w.Key.Grain, w.Key.State) && len(w.Value) > 0 {
+			r, err := seam.DecodeRecord(w.Value)
+			all.Go(func() error {
+				_, isLost := slices.BinarySearch(c.Stored.Lost, r.Name)
+				if err = cmp.Or(err, seam.CheckName(r.Name)); err != nil || isLost {
+					return err
+				}
+				return f(w.Key.Grain, r)
+			})
+		}
+		return failed.Err() == nil
+	})
+	return cmp.Or(all.Wait(), err)
+}
+
+// holder returns the backup of a chain that has the bytes of a name, nil if none has. The chain may be nil.
+func (c *Chain) holder(name string) *Chain {
+	for ; c != nil; c = c.base {
+		if _, err := os.Lstat(c.pathOf(name)); !errors.Is(err, fs.ErrNotExist) {
+			break
+		}
+	}
+	return c
+}
+
+func (c *Chain) pathOf(name string) string { return filepath.Join(c.dir, filesDir, name) }
+
+// copyChecked has the bytes of a record written, and returns ErrLostFile if they are others.
+func copyChecked(r seam.Record, to io.Writer, fill func(io.Writer) error) error {
+	hash := xxh3.New()
+	if err := fill(io.MultiWriter(hash, to)); err != nil {
+		return err
+	}
+	if fmt.Sprintf("%x", hash.Sum128().Bytes()) != r.Sum {
+		return ErrLostFile
+	}
+	return nil
+}
+
+// readFile copies the bytes of a record from the chain, and checks them.
+func (c *Chain) readFile(r seam.Record, to io.Writer) error {
+	holder, name := c.holder(r.Name), filesDir+"/"+r.Name
+	if holder == nil {
+		return &Damaged{c.dir, name, "it is missing here and in all bases"}
+	}
+	f, err := os.Open(holder.pathOf(r.Name))
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	if err = copyChecked(r, to, func(to io.Writer) error { _, err := io.Copy(to, f); return err }); err != ErrLostFile {
+		return err
+	}
+	if err = (&Damaged{holder.dir, name, "it has other bytes than were stored"}); holder != c {
+		err = fmt.Errorf("%s is an incremental backup, and %w: %w", c.dir, ErrBase, err)
+	}
+	return err
+}
+
+func (c *Chain) checkFiles() error {
+	return c.eachRecord(func(_ wire.ID, r seam.Record) error { return c.readFile(r, io.Discard) })
+}
+
+// fillFiles makes the directory of files, and calls f with each record of a chain.
+func (w *Writer) fillFiles(of *Chain, f func(wire.ID, seam.Record) error) error {
+	dir := filepath.Join(w.dir, filesDir)
+	if err := os.Mkdir(dir, 0o700); err != nil {
+		return err
+	}
+	if err := of.eachRecord(f); err != nil {
+		return err
+	}
+	return syncDir(dir)
+}
+
+// copyFiles copies all files of a chain.
+func (w *Writer) copyFiles(from *Chain) error {
+	if from.Stored == nil {
+		return nil
+	}
+	return w.fillFiles(from, func(_ wire.ID, r seam.Record) error {
+		return w.create(filepath.Join(filesDir, r.Name), func(to io.Writer) error { return from.readFile(r, to) })
+	})
+}
+
+// WriteFiles stores the bytes of each file that the backup's ledger has and no base has. It comes after the ledger is written.
+// Fetch is called from several goroutines, and returns ErrLostFile if it finds no bytes. A partial backup goes on after that.
+func (w *Writer) WriteFiles(partial bool, fetch func(name string, to io.Writer) error) (*Stored, error) {
+	m, err := w.describe(Manifest{Stored: &Stored{}})
+	if err != nil {
+		return nil, err
+	}
+	var mu sync.Mutex
+	var all Stored
+	err = w.fillFiles(&Chain{Manifest: &m, dir: w.dir, base: w.base}, func(id wire.ID, r seam.Record) (err error) {
+		name, isNew := filepath.Join(filesDir, r.Name), w.base.holder(r.Name) == nil
+		if isNew {
+			err = w.create(name, func(to io.Writer) error {
+				return copyChecked(r, to, func(to io.Writer) error { return fetch(r.Name, to) })
+			})
+		}
+		mu.Lock()
+		defer mu.Unlock()
+		switch {
+		case errors.Is(err, ErrLostFile) && partial:
+			all.Lost = append(all.Lost, r.Name)
+			return os.Remove(filepath.Join(w.dir, name))
+		case errors.Is(err, ErrLostFile):
+			return fmt.Errorf("%w: key %.100q of %s", ErrLostFile, id.Key(), id.Kind())
+		case isNew:
+			all.New += int64(r.Size)
+		}
+		all.Count, all.Bytes = all.Count+1, all.Bytes+int64(r.Size)
+		return err
+	})
+	slices.Sort(all.Lost)
+	return &all, err
+}
+
+// EachFile calls f with the record and the path of each file of a backup that Prepare has made, from several goroutines.
+func EachFile(dir string, f func(r seam.Record, path string) error) error {
+	c, err := resolve(dir)
+	if err != nil {
+		return err
+	}
+	return c.eachRecord(func(_ wire.ID, r seam.Record) error { return f(r, c.pathOf(r.Name)) })
+}

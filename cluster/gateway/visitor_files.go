@@ -1,0 +1,26 @@
+package gateway
+
+import (
+	"context"
+
+	"github.com/martinelli-go/martinelli/cluster/remote/protocol"
+	"github.com/martinelli-go/martinelli/cluster/session"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// BeginFile counts a request about a file against the quotas, and then is MayUseFile.
+func (v *Visitor) BeginFile(ctx context.Context, file wire.ID, writes bool) error {
+	r := &protocol.Request{To: file, Method: wire.MethodInfo{Traits: wire.Traits{ReadOnly: !writes}}}
+	return v.ask(ctx, session.ServiceCalls, r, func(ctx context.Context, _ *protocol.Request) protocol.Reply {
+		return protocol.Reply{Error: v.MayUseFile(ctx, file, writes)}
+	}).Error
+}
+
+// MayUseFile says why the rules and hooks do not let the visitor read or write a file. They see it as a variable.
+func (v *Visitor) MayUseFile(ctx context.Context, file wire.ID, writes bool) (err error) {
+	defer v.survive(session.ServiceCalls, &err)
+	if writes {
+		return v.guest.MayWrite(ctx, file)
+	}
+	return v.guest.MayRead(ctx, wire.Reading{Variable: file})
+}

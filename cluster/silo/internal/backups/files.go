@@ -1,0 +1,71 @@
+package backups
+
+import (
+	"context"
+	"errors"
+	"io"
+	"io/fs"
+
+	"github.com/martinelli-go/martinelli/cluster/link"
+)
+
+// Capturing says whether this silo has a capture. The bytes of files stay meanwhile, because it may have their records.
+func (s *Backups) Capturing() bool {
+	s.captures.mu.Lock()
+	defer s.captures.mu.Unlock()
+	return s.captures.now != nil
+}
+
+// describeFiles completes the answer to link.BackupCapture.
+func (s *Backups) describeFiles(r *link.BackupRequest, reply *link.BackupReply) error {
+	if reply.Files, reply.Stores = s.Files.Storage.IsUsed(), s.Files.Host != nil; reply.Files && !r.KnowsFiles {
+		return errors.New("the cluster has stored files, which this backup would lack: take it with a siloctl of the silos' build")
+	}
+	return nil
+}
+
+// pullFile answers link.BackupFile.
+func (s *Backups) pullFile(r *link.BackupRequest) (*link.BackupReply, error) {
+	p := s.captures.file(r, func(ctx context.Context, to io.Writer) error {
+		content, err := s.Files.Storage.Get(ctx, r.File, 0)
+		if err != nil {
+			return err
+		}
+		defer content.Close()
+		_, err = io.Copy(to, content)
+		return err
+	})
+	if p == nil {
+		return nil, errors.New("this silo has nothing for that backup any more")
+	}
+	reply, err := p.answer(r)
+	if errors.Is(err, fs.ErrNotExist) {
+		reply, err = link.BackupReply{Status: link.AdminOK, End: true}, nil // No bytes have the wrong hash, unless the file is empty.
+	}
+	if err != nil || reply.End {
+		s.captures.endFile(r)
+	}
+	return &reply, err
+}
+
+// file returns the part with the bytes of a file, nil if the capture is gone. The first pull makes it.
+func (b *captures) file(r *link.BackupRequest, write func(context.Context, io.Writer) error) *part {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	c := b.now
+	if c == nil || c.id != r.Backup || !c.stayed {
+		return nil
+	}
+	if c.idle.Reset(BackupIdle); c.files[r.File] == nil && r.Seq == 1 {
+		c.files[r.File] = c.slowly(func(to io.Writer) error { return write(c.life, to) })
+	}
+	return c.files[r.File]
+}
+
+func (b *captures) endFile(r *link.BackupRequest) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.now != nil && b.now.id == r.Backup {
+		delete(b.now.files, r.File)
+	}
+}

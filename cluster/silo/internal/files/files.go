@@ -1,0 +1,161 @@
+// Package files connects the stores of package grains/files with an incarnation: with its ledgers, with the other silos, and
+// with the place of the bytes. It also serves the bytes to backups and restores, for which the build needs no store.
+package files
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/martinelli-go/martinelli/actor"
+	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/health"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/identity"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/lifetime"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/versions"
+	"github.com/martinelli-go/martinelli/cluster/view"
+	"github.com/martinelli-go/martinelli/grains/files/seam"
+	"github.com/martinelli-go/martinelli/grains/wire"
+	blocks "github.com/martinelli-go/martinelli/txn/host"
+)
+
+// Version is shown by the silos that have a store.
+var Version = view.Pair{Name: "files", Value: "1"}
+
+const (
+	sweepEvery = time.Minute
+	// askTime is how long another silo may take to say which names it uses.
+	askTime = 5 * time.Second
+)
+
+// Config is what [Files] depends on.
+type Config struct {
+	Self     *identity.Self
+	Life     *lifetime.Life
+	Health   *health.Health
+	Kinds    map[string]wire.Kind
+	Ledger   blocks.Directory
+	Provider seam.Provider
+}
+
+// Files are those of one incarnation.
+type Files struct {
+	Config
+	// Host is nil if the build has no store.
+	Host seam.Host
+	// Storage has the bytes of this cluster.
+	Storage *Storage
+	// BackingUp says whether this silo has captured a backup. Set it before Serve is called.
+	BackingUp func() bool
+}
+
+// StoreIn returns one of the stores among some kinds, nil if there is none.
+func StoreIn(kinds map[string]wire.Kind) *seam.Store {
+	for _, k := range kinds {
+		if store := seam.StoreOf(k); store != nil {
+			return store
+		}
+	}
+	return nil
+}
+
+// New returns the Files of an incarnation. It starts nothing.
+func New(c Config) *Files {
+	s := &Files{Config: c, Storage: &Storage{provider: c.Provider, cluster: c.Self.Store.Cluster(), ledger: c.Ledger}}
+	if store := StoreIn(c.Kinds); store != nil {
+		s.Host = store.NewHost(seam.Silo{
+			Life: c.Life.Context(), Kinds: c.Kinds, Provider: s.Storage, Change: s.change, Scan: s.scan, InUse: s.inUse,
+		})
+	}
+	return s
+}
+
+// Check returns an [*Elsewhere] if the provider is not that of the cluster's files. One that does not answer passes: the rest of
+// the application must not depend on it.
+func (s *Files) Check(ctx context.Context) error {
+	if s.Host == nil {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, askTime)
+	defer cancel()
+	if elsewhere, is := errors.AsType[*Elsewhere](s.Storage.ping(ctx)); is {
+		return elsewhere
+	}
+	return nil
+}
+
+// Start begins to remove bytes that no file has, and to watch the provider.
+func (s *Files) Start() {
+	if s.Host == nil {
+		return
+	}
+	s.Health.Watch(s.Host.Examine)
+	s.Health.Poll(health.ExamineEvery, wire.Trouble{
+		Area: wire.AreaProvider, Name: "files", What: "the storage of files does not answer, so nothing is uploaded or downloaded",
+		Next: "See whether the servers or the disk of Config.Files work, and whether this silo reaches them",
+	}, func(ctx context.Context, _ *wire.Findings) error { return s.Storage.ping(ctx) })
+	sweeping := s.Health.Chore("files", "the bytes of deleted files cannot be removed", "See whether all silos answer, and may delete at Config.Files")
+	sweep := func() {
+		var err error
+		if all := s.hosting(); len(all) > 0 && all[0].ID == s.Self.ID {
+			err = s.Host.Sweep(s.Life.Context())
+		}
+		sweeping.NoteFor(err, 3*sweepEvery)
+	}
+	for _, loop := range []func(){s.Host.Tidy, func() { s.Life.Repeat(sweepEvery, sweep) }} {
+		s.Life.Go(func() { wire.RunOrAbandon(s.Life.Context(), loop) }) // A provider may hang.
+	}
+}
+
+// hosting returns the living silos that have a store.
+func (s *Files) hosting() []view.Member {
+	living := slices.Clone(s.Self.Views.Current().Living())
+	return slices.DeleteFunc(living, func(m view.Member) bool { return versions.Setting(m, Version.Name) == "" })
+}
+
+// inUse is that of a seam.Silo.
+func (s *Files) inUse(ctx context.Context, names []string) ([]string, error) {
+	ctx, cancel := context.WithTimeout(ctx, askTime)
+	defer cancel()
+	var mu sync.Mutex
+	var asking errgroup.Group
+	used := s.usedHere(names)
+	for _, m := range s.hosting() {
+		if m.ID == s.Self.ID {
+			continue
+		}
+		asking.Go(func() error {
+			answer, err := s.Self.Node.RequestPeer(ctx, actor.Peer{Addr: m.Addr, Silo: true}, link.ServiceFiles, []byte(strings.Join(names, " ")))
+			if err != nil {
+				return fmt.Errorf("silo %s does not say which files it reads: %w", m.Addr, err)
+			}
+			mu.Lock()
+			defer mu.Unlock()
+			used = append(used, strings.Fields(string(answer))...)
+			return nil
+		})
+	}
+	err := asking.Wait()
+	return used, err
+}
+
+func (s *Files) usedHere(names []string) []string {
+	switch {
+	case s.BackingUp():
+		return slices.Clone(names)
+	case s.Host == nil:
+		return nil
+	}
+	return s.Host.InUse(names)
+}
+
+// Serve is the handler of link.ServiceFiles.
+func (s *Files) Serve(_ context.Context, names []byte) ([]byte, error) {
+	return []byte(strings.Join(s.usedHere(strings.Fields(string(names))), " ")), nil
+}

@@ -1,0 +1,104 @@
+package files
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"time"
+
+	"github.com/martinelli-go/martinelli/actor/backoff"
+	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/cluster/view"
+	"github.com/martinelli-go/martinelli/grains/files/seam"
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/txn/commit"
+	blocks "github.com/martinelli-go/martinelli/txn/host"
+)
+
+// The pause after a conflict is random, up to a bound that doubles. The uploads of one owner all change its account.
+const firstPause, lastPause = time.Millisecond, 250 * time.Millisecond
+
+// change is that of a seam.Silo.
+func (s *Files) change(caller context.Context, f func(seam.Values) error) error {
+	// The block is none of the caller's turn or call, so it gets none of their values.
+	ctx, cancel := context.WithTimeout(s.Life.Context(), link.DefaultTimeout)
+	defer cancel()
+	defer context.AfterFunc(caller, cancel)()
+	for pause := firstPause; ; pause = backoff.Next(pause, lastPause) {
+		t := &try{ctx: ctx, blocks: s.Ledger.Blocks, read: map[wire.ID]link.Stored{}, set: map[wire.ID][]byte{}}
+		refusal := f(t)
+		err := t.end(refusal == nil)
+		switch {
+		case err == nil:
+			return refusal
+		case errors.As(err, new(*wire.InDoubt)):
+			return err
+		case !errors.Is(err, blocks.ErrStale) || !backoff.Sleep(ctx, rand.N(pause)):
+			return cmp.Or(context.Cause(caller), fmt.Errorf("the records of files: %s. Try again: %w", wire.WithoutFate(err.Error()), wire.ErrNotExecuted))
+		}
+	}
+}
+
+// try implements seam.Values.
+type try struct {
+	ctx    context.Context
+	blocks *blocks.Coordinator
+	read   map[wire.ID]link.Stored
+	set    map[wire.ID][]byte
+	err    error // of a load
+}
+
+func (t *try) Get(id wire.ID) ([]byte, error) {
+	if value, isSet := t.set[id]; isSet {
+		return value, nil
+	}
+	stored, isRead := t.read[id]
+	if !isRead && t.err == nil {
+		stored.Key = commit.StateKey{Grain: id, State: seam.State}
+		stored.Version, stored.Value, t.err = t.blocks.Load(t.ctx, stored.Key)
+		t.read[id] = stored
+	}
+	return stored.Value, t.err
+}
+
+func (t *try) Set(id wire.ID, value []byte) { t.set[id] = value }
+
+// end validates the reads. If write is set, it commits the changes with them.
+func (t *try) end(write bool) error {
+	if t.err != nil {
+		return t.err
+	}
+	var reads []commit.Read
+	var writes []commit.Write
+	for id, stored := range t.read {
+		reads = append(reads, commit.Read{Key: stored.Key, Version: stored.Version})
+		if value, isSet := t.set[id]; write && isSet && !bytes.Equal(value, stored.Value) {
+			writes = append(writes, t.blocks.Replacing(stored.Key, value))
+		}
+	}
+	if len(writes) > 0 {
+		_, err := t.blocks.Write(t.ctx, reads, writes)
+		return err
+	}
+	return t.blocks.Confirm(t.ctx, reads)
+}
+
+// scan is that of a seam.Silo.
+func (s *Files) scan(ctx context.Context, kind string, each func(key string, value []byte)) error {
+	if s.Ledger.Blocks.Leader.Ledgers.Count > 0 {
+		all := view.SlotsWhere(func(int) bool { return true })
+		return s.Ledger.Blocks.ScanSaved(ctx, kind, seam.State, all, func(k commit.StateKey, value []byte) { each(k.Grain.Key(), value) })
+	}
+	ctx, cancel := link.Bounded(ctx)
+	defer cancel()
+	if err := s.Ledger.CatchUp(ctx); err != nil {
+		return err
+	}
+	return s.Ledger.Ledger.Scan(commit.OfKind(kind), func(w commit.Write) bool {
+		each(w.Key.Grain.Key(), w.Value)
+		return true
+	})
+}

@@ -1,0 +1,148 @@
+package files
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"strings"
+	"sync/atomic"
+
+	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/grains/files/seam"
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/txn/commit"
+	blocks "github.com/martinelli-go/martinelli/txn/host"
+)
+
+// markerKey is the record with the whole name of the cluster's marker: a small object that is stored before the first file. A
+// provider without it is not the one that has the files. A restored cluster inherits the record, and replaces it.
+var markerKey = commit.StateKey{Grain: wire.NewID("martinelli.files", "marker"), State: wire.PlaceState}
+
+const markerText = "Silos recognise the place of their cluster's files by this marker.\n"
+
+// Elsewhere says that a provider is not the one that has the cluster's files.
+type Elsewhere struct{ Marker string }
+
+func (e *Elsewhere) Error() string {
+	return fmt.Sprintf("this silo's storage lacks the marker %s, so the cluster's files are elsewhere, or lost. Give all silos the storage that has them. "+
+		"To move them, take a backup and restore it with the new setting. To go on without them, store any text under that name", e.Marker)
+}
+
+// Unwrap returns fs.ErrNotExist: no file is there.
+func (e *Elsewhere) Unwrap() error { return fs.ErrNotExist }
+
+// Storage is the part of a provider that belongs to one cluster. It is a seam.Provider.
+type Storage struct {
+	provider seam.Provider
+	cluster  string
+	ledger   blocks.Directory
+	marked   atomic.Bool // the marker was found
+}
+
+// marker is empty until the cluster stores its first file.
+func (s *Storage) marker() string {
+	_, value, _ := s.ledger.Ledger.Get(markerKey)
+	return string(value)
+}
+
+// IsUsed says whether the cluster has ever stored a file.
+func (s *Storage) IsUsed() bool { return s.marker() != "" }
+
+func (s *Storage) newName() string {
+	var random [16]byte
+	_, _ = rand.Read(random[:]) // It cannot fail.
+	return s.cluster + "/" + seam.NewName(random)
+}
+
+// mark gives the cluster a marker, unless it has one.
+func (s *Storage) mark(ctx context.Context) error {
+	isOwn := func(marker string) bool { return strings.HasPrefix(marker, s.cluster+"/") }
+	if isOwn(s.marker()) {
+		return nil
+	}
+	ctx, cancel := link.Bounded(ctx)
+	defer cancel()
+	name := s.newName()
+	if err := s.provider.Put(ctx, name, strings.NewReader(markerText), int64(len(markerText))); err != nil {
+		return err
+	}
+	err := s.ledger.Change(ctx, []commit.StateKey{markerKey}, func(values [][]byte) error {
+		if !isOwn(string(values[0])) {
+			values[0] = []byte(name)
+		}
+		return nil
+	})
+	if err == nil && s.marker() != name { // Another upload was first.
+		err = s.provider.Delete(ctx, name)
+	}
+	return err
+}
+
+// ping reads the marker. Without one, it only sees whether the provider answers.
+func (s *Storage) ping(ctx context.Context) error {
+	if s.IsUsed() {
+		if err := s.mark(ctx); err != nil {
+			return err
+		}
+	}
+	marker := s.marker()
+	content, err := s.provider.Get(ctx, cmp.Or(marker, s.newName()), 0)
+	switch {
+	case err == nil:
+		s.marked.Store(true)
+		return content.Close()
+	case !errors.Is(err, fs.ErrNotExist):
+		return err
+	case marker != "":
+		return &Elsewhere{marker}
+	}
+	return nil
+}
+
+// locate returns the provider's name for some bytes.
+func (s *Storage) locate(ctx context.Context, name string) (string, error) {
+	err := seam.CheckName(name)
+	if err == nil && !s.marked.Load() {
+		err = s.ping(ctx)
+	}
+	return s.cluster + "/" + name, err
+}
+
+// Put implements seam.Provider.
+func (s *Storage) Put(ctx context.Context, name string, content io.Reader, size int64) error {
+	if err := s.mark(ctx); err != nil {
+		return err
+	}
+	name, err := s.locate(ctx, name)
+	if err != nil {
+		return err
+	}
+	return s.provider.Put(ctx, name, content, size)
+}
+
+// Get implements seam.Provider.
+func (s *Storage) Get(ctx context.Context, name string, offset int64) (io.ReadCloser, error) {
+	name, err := s.locate(ctx, name)
+	if err != nil {
+		return nil, err
+	}
+	return s.provider.Get(ctx, name, offset)
+}
+
+// Delete implements seam.Provider.
+func (s *Storage) Delete(ctx context.Context, name string) error {
+	name, err := s.locate(ctx, name)
+	if err != nil {
+		return err
+	}
+	return s.provider.Delete(ctx, name)
+}
+
+// KeepsDeleted implements seam.Provider.
+func (s *Storage) KeepsDeleted(ctx context.Context) (bool, error) {
+	return s.provider.KeepsDeleted(ctx)
+}

@@ -1,0 +1,58 @@
+"use client";
+
+import { useEffect, useState } from "react";
+
+import { useClient, useStable } from "../context.js";
+import { isTransient, type MartinelliError, typed } from "../errors.js";
+import { backoff, sleep } from "../retry.js";
+import { download, type FileRef } from "./index.js";
+
+/** The address of a file's bytes. Both fields are undefined while they load. */
+export interface FileUrl {
+  readonly url?: string;
+  /** Its code is "NoFile" if the key has none. */
+  readonly error?: MartinelliError;
+}
+
+const loading: FileUrl = {};
+
+/**
+ * Downloads a file with the client's login, and returns an address for `<img src>` or `<a href>`.
+ * It tries again while the silos cannot be reached. The address ends with the component, and when the user may have changed.
+ *
+ * Files are not live: it downloads again when `version` changes. Pass the tag of the upload, if a key gets other files.
+ */
+export function useFileUrl(ref: FileRef | null, version?: string | number): FileUrl {
+  const client = useClient();
+  const stable = useStable(ref);
+  const [result, setResult] = useState<{ of: FileRef; shown: FileUrl }>();
+  useEffect(() => {
+    if (!stable) return;
+    const ended = new AbortController();
+    const { signal } = ended;
+    let url: string | undefined;
+    const load = async () => {
+      for (let failures = 0; !signal.aborted; failures++) {
+        try {
+          const blob = await download(client, stable, { signal });
+          signal.throwIfAborted();
+          url = URL.createObjectURL(blob);
+          return setResult({ of: stable, shown: { url } });
+        } catch (thrown) {
+          if (signal.aborted) return;
+          const error = typed(thrown);
+          setResult({ of: stable, shown: { error } });
+          if (!isTransient(error)) return;
+          await sleep(backoff(failures, error), signal);
+        }
+      }
+    };
+    void load();
+    return () => {
+      ended.abort();
+      if (url) URL.revokeObjectURL(url);
+      setResult(undefined);
+    };
+  }, [client, stable, version]);
+  return result && result.of === stable ? result.shown : loading;
+}

@@ -1,0 +1,100 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+
+import { parseHTML } from "linkedom";
+import { flushSync } from "react-dom";
+import { createRoot } from "react-dom/client";
+
+import { download, type Progress, remove, upload } from "../src/files/index.js";
+import { useFileUrl } from "../src/files/react.js";
+import { createHttpClient } from "../src/index.js";
+import { MartinelliProvider } from "../src/react.js";
+import { by, file, string } from "../src/schema.js";
+import { problem, scripted, settle } from "./scripted.js";
+
+const { window, document } = parseHTML("<html><body></body></html>");
+Object.assign(globalThis, { window });
+
+const Photos = by(string, file("photos"));
+const photo = new Blob(["bytes"], { type: "image/png" });
+const stored = () => Response.json({ size: 5, type: "image/png", time: "2026-01-02T03:04:05Z", tag: "t1" }, { status: 201 });
+const refused = (status: number, name: string, more?: object) =>
+  Response.json(problem(name, "not-run", { status, ...more }), { status, headers: { "Content-Type": "application/problem+json" } });
+
+/** Returns a fetch that gives these answers, and notes the requests. */
+function answering(...answers: (Response | Error)[]) {
+  const sent: string[] = [];
+  const fetch = (url: string, { method = "", headers }: RequestInit) => {
+    sent.push([method, url, ...[...new Headers(headers)].map((header) => header.join("="))].join(" "));
+    const answer = answers.shift() ?? assert.fail("a request too many");
+    return answer instanceof Error ? Promise.reject(answer) : Promise.resolve(answer);
+  };
+  return { sent, fetch };
+}
+
+test("files go to the routes of their keys, with the login and their conditions", async () => {
+  const { sent, fetch } = answering(stored(), new Response(photo), new Response(null, { status: 204 }));
+  const client = createHttpClient({ url: "http://127.0.0.1/api", token: () => "ada", fetch });
+  const progress: Progress[] = [];
+  const info = await upload(client, Photos("a/b?"), photo, { if: "none", onProgress: (p) => progress.push(p) });
+  assert.deepEqual(info, { size: 5, type: "image/png", time: new Date("2026-01-02T03:04:05Z"), tag: "t1" });
+  assert.deepEqual(progress, [{ sent: 5, total: 5 }]);
+  assert.equal(await (await download(client, Photos(".."))).text(), "bytes");
+  await remove(client, Photos("k"), { if: info.tag });
+  assert.deepEqual(sent, [
+    "PUT http://127.0.0.1/api/files/photos/a%2Fb%3F authorization=Bearer ada content-type=image/png if-none-match=*",
+    "GET http://127.0.0.1/api/files/photos/-?key=.. authorization=Bearer ada",
+    'DELETE http://127.0.0.1/api/files/photos/k authorization=Bearer ada if-match="t1"',
+  ]);
+});
+
+test("a failure says whether the file may be stored, and the next request goes to another silo", async () => {
+  const { sent, fetch } = answering(refused(413, "FileQuota"), new Response("<html>"), new Error("lost"), new Response("<html>"));
+  const client = createHttpClient({ url: ["http://127.0.0.1:1", "http://127.0.0.1:2"], fetch });
+  await assert.rejects(upload(client, Photos("k"), photo), { code: "FileQuota", fate: "not-run" });
+  await assert.rejects(upload(client, Photos("k"), photo), { code: "BadResponse", fate: "unknown" });
+  await assert.rejects(upload(client, Photos("k"), photo), { code: "Disconnected", fate: "unknown" });
+  await assert.rejects(remove(client, Photos("k")), { code: "BadResponse", fate: "unknown" });
+  await assert.rejects(upload(client, Photos("k"), photo, { signal: AbortSignal.abort() }), { code: "Cancelled", fate: "not-run" });
+  assert.deepEqual(
+    sent.map((request) => /:(\d)\//.exec(request)?.[1]),
+    ["1", "1", "2", "1"],
+  );
+});
+
+test("the hook tries again, follows its version, and shows nothing of the last user", async (t) => {
+  const { fetch } = answering(refused(503, "Unavailable", { retry: true }), new Response(photo), new Response(photo));
+  const { client, pass } = scripted(t, { fetch });
+  const revoked = t.mock.method(URL, "revokeObjectURL");
+  function Picture({ version }: { version: number }) {
+    const { url, error } = useFileUrl(Photos("k"), version);
+    return url ?? error?.code ?? "loading";
+  }
+  const element = document.createElement("div");
+  const root = createRoot(element);
+  t.after(() => root.unmount());
+  const shows = async (version: number) => {
+    flushSync(() =>
+      root.render(
+        <MartinelliProvider client={client}>
+          <Picture version={version} />
+        </MartinelliProvider>,
+      ),
+    );
+    for (let turn = 0; turn < 10; turn++) await settle();
+    return element.textContent;
+  };
+
+  assert.equal(await shows(1), "Unavailable");
+  await pass(250);
+  const first = await shows(1);
+  const second = await shows(2);
+  assert.match(`${first} ${second}`, /^blob:\S+ blob:\S+$/);
+  assert.notEqual(first, second);
+  client.reconnect();
+  assert.equal(await shows(2), "loading");
+  assert.deepEqual(
+    revoked.mock.calls.map((call) => call.arguments[0]),
+    [first, second],
+  );
+});

@@ -1,0 +1,58 @@
+package check
+
+import (
+	"go/ast"
+	"go/token"
+	"go/types"
+
+	"github.com/martinelli-go/martinelli/codegen/internal/load"
+	"github.com/martinelli-go/martinelli/grains/files/seam"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+const filesPath = load.Module + "/grains/files"
+
+// FileStore is a package-level files.Store.
+type FileStore struct {
+	Name   string // of the Go variable
+	Called string
+	Pos    token.Pos
+	Key    types.Type
+}
+
+// fileStore reads files.Of("name", limits), or files.By[K] of that. It returns the declared name.
+func (c *checker) fileStore(v *types.Var, call *ast.CallExpr) string {
+	key := types.Unalias(v.Type()).(*types.Named).TypeArgs().At(0)
+	c.keyType(v.Pos(), "the key of "+v.Name(), key)
+	if len(call.Args) == 1 {
+		inner, ok := ast.Unparen(call.Args[0]).(*ast.CallExpr)
+		if !ok {
+			c.report(call.Args[0].Pos(), "%s must be declared in one go, files.By[K](files.Of(\"name\", limits)), so that its name can be read", v.Name())
+			return ""
+		}
+		call = inner
+	}
+	called := c.declaredName(v, call)
+	if called != "" && !isStreamName(called) {
+		c.report(call.Args[0].Pos(), "the name of %s is %q: the name of a store has up to 64 letters, digits, hyphens and underscores, as in \"photos\"", v.Name(), called)
+	}
+	c.m.FileStores = append(c.m.FileStores, &FileStore{Name: v.Name(), Called: called, Pos: v.Pos(), Key: key})
+	return called
+}
+
+// fileStores locks their keys.
+func (n *numberer) fileStores() {
+	for _, f := range n.m.FileStores {
+		s := n.f.Section("files " + f.Called)
+		n.key(f.Pos, s, f.Key, "declare a store with another name")
+		n.take(s, "", []numbered{{pos: f.Pos, name: "file", shape: "bytes"}})
+	}
+}
+
+// fileStore describes a store as a grain whose one state is a seam.Record. So the tools for stored values show the records.
+func (d describer) fileStore(f *FileStore) {
+	const record = "files.Record"
+	d.table.Types[record] = wire.TypeSchema{Class: "struct", Fields: fieldsOf(
+		"Name", "string", "Size", "uint64", "Sum", "string", "Type", "string", "Owner", "string", "Time", "time", "Counted", "bool")}
+	d.kind(seam.Prefix+f.Called, wire.IsGrain, f.Key, wire.PartSchema{Is: wire.IsTxnState, Number: seam.State, Name: "file", Types: []string{record}})
+}

@@ -1,0 +1,32 @@
+package client
+
+import (
+	"net/url"
+
+	"github.com/martinelli-go/martinelli/codegen/internal/check"
+)
+
+// fileStore adds the routes of a store of files.
+func (d *document) fileStore(pkg string, f *check.FileStore) {
+	r := d.resource(pkg, f.Name, d.app.docs[f.Pos], "/files/"+url.PathEscape(f.Called)).keyed(f.Key)
+	header := func(name, doc string) object {
+		return object{"name": name, "in": "header", "schema": typed("string"), "description": doc}
+	}
+	conditions := []object{header("If-Match", "The ETag that the file must have."), header("If-None-Match", "An ETag that the file must not have, or * for any.")}
+	bytes := object{"*/*": object{"schema": object{"type": "string", "format": "binary"}}}
+	stored := object{"application/json": object{"schema": record(
+		object{"size": typed("integer"), "type": typed("string"), "time": moment(), "tag": typed("string")}, "size", "type", "time", "tag")}}
+
+	r.route("put", "", "Upload", operation{
+		doc: "Stores the body as the file of the key, with its Content-Type.", params: conditions, content: bytes,
+		responses: object{"200": object{"description": "Replaced", "content": stored}, "201": object{"description": "Created", "content": stored}},
+	})
+	r.route("get", "", "Download", operation{
+		params: append([]object{header("Range", "One range, such as bytes=0-1023.")}, conditions...),
+		responses: object{
+			"200": object{"description": "The file", "content": bytes}, "206": object{"description": "The range", "content": bytes},
+			"304": object{"description": "Not modified"},
+		},
+	})
+	r.route("delete", "", "Remove", operation{params: conditions})
+}

@@ -1,0 +1,25 @@
+// Package files keeps files by key, such as photos and attachments. docs/files.md is the manual.
+//
+//	var Photos = files.Of("photos", files.Limits{Size: 10 << 20, Quota: 1 << 30})
+//
+//	info, err := Photos.At(s, "alice/portrait").Put(ctx, content, files.Options{Type: "image/png", Owner: "alice"})
+//	r, err := Photos.At(s, "alice/portrait").Open(ctx)
+//
+// The ledger has a small record for each file. The bytes are in the DataDir of a single silo, or at the [Provider] of
+// silo.Config.Files. They are streamed, and never held in memory as a whole.
+//
+// Silos and their grains use this package. Other programs and pages use Silo.API, which serves a store at /files/NAME/KEY.
+//
+// # Permissions
+//
+// rules.Read allows downloading a file, and rules.Write uploading, replacing and deleting it. Hooks see a file as a variable of
+// the kind "files:NAME". An upload is asked about twice: before its first byte, and after its last.
+//
+// # Rare cases
+//
+//   - A slow transfer keeps the login with which it began. Revoke ends it, and Recheck does not.
+//   - An upload of unknown size reserves Limits.Size of the quota while it runs, or all that is left.
+//   - A request for several ranges gets the whole file.
+//   - A read of a whole file checks its hash, and fails before the last bytes if that is wrong. A read of a range cannot.
+//   - A dropped store keeps its files, also in backups. To erase one of them, a silo must have some store.
+package files

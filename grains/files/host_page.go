@@ -1,0 +1,8 @@
+//go:build js
+
+package files
+
+import "github.com/martinelli-go/martinelli/grains/files/seam"
+
+// No silo runs in a browser.
+func newHost() func(seam.Silo) seam.Host { return nil }

@@ -1,0 +1,117 @@
+package host
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"time"
+
+	"github.com/zeebo/xxh3"
+
+	"github.com/martinelli-go/martinelli/grains/files/seam"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// reader reads the bytes of one record. It asks the provider only when it is read.
+type reader struct {
+	*Host
+	ctx    context.Context
+	cancel context.CancelFunc
+	done   func() // ends the use of the name
+	id     wire.ID
+	record seam.Record
+
+	offset int64
+	body   io.ReadCloser // at offset, or nil
+	hash   *xxh3.Hasher  // of all before offset; nil after a jump
+	err    error         // of all further reads
+}
+
+// Open implements seam.Host.
+func (h *Host) Open(ctx context.Context, id wire.ID) (io.ReadSeekCloser, seam.Info, error) {
+	done := func() {}
+	record, err := h.find(ctx, id, func(r seam.Record) {
+		done()
+		done = h.use(r.Name)
+	})
+	if err != nil {
+		done()
+		return nil, seam.Info{}, err
+	}
+	r := &reader{Host: h, done: done, id: id, record: record}
+	r.ctx, r.cancel = h.during(ctx)
+	context.AfterFunc(r.ctx, done)
+	return r, infoOf(record), nil
+}
+
+func (r *reader) Read(p []byte) (int, error) {
+	left := int64(r.record.Size) - r.offset
+	if r.err = cmp.Or(r.err, context.Cause(r.ctx)); r.err != nil {
+		return 0, r.err
+	} else if left <= 0 {
+		return 0, io.EOF
+	}
+	n, err := r.read(p[:min(int64(len(p)), left)])
+	if r.hash != nil {
+		_, _ = r.hash.Write(p[:n]) // It cannot fail.
+	}
+	switch isLast := int64(n) == left; {
+	case isLast && r.hash != nil && sumOf(r.hash) != r.record.Sum, !isLast && err == io.EOF, errors.Is(err, fs.ErrNotExist):
+		r.damaged.Store(&damage{r.id, time.Now()})
+		r.err = fmt.Errorf("%s: %w. Upload it again", shown(r.id), seam.ErrDamaged)
+	case !isLast && err != nil:
+		r.err = r.failed(r.ctx, err)
+	default:
+		r.offset += int64(n)
+		r.downloaded.Add(int64(n))
+		return n, nil
+	}
+	return 0, r.err
+}
+
+func (r *reader) read(p []byte) (int, error) {
+	if r.body == nil {
+		body, err := r.silo.Provider.Get(r.ctx, r.record.Name, r.offset)
+		if err != nil {
+			return 0, err
+		}
+		if r.body = body; r.offset == 0 {
+			r.hash = xxh3.New()
+		}
+	}
+	return r.body.Read(p)
+}
+
+func (r *reader) Seek(offset int64, whence int) (int64, error) {
+	switch whence {
+	case io.SeekCurrent:
+		offset += r.offset
+	case io.SeekEnd:
+		offset += int64(r.record.Size)
+	}
+	if offset < 0 {
+		return 0, fmt.Errorf("%s: the offset %d is before its start", shown(r.id), offset)
+	}
+	if offset != r.offset {
+		r.closeBody()
+		r.offset = offset
+	}
+	return offset, nil
+}
+
+func (r *reader) closeBody() {
+	if r.body != nil {
+		_ = r.body.Close() // It was only read.
+	}
+	r.body, r.hash = nil, nil
+}
+
+func (r *reader) Close() error {
+	r.closeBody()
+	r.cancel()
+	r.done()
+	return nil
+}

@@ -1,0 +1,190 @@
+package host
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/martinelli-go/martinelli/grains/files/seam"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+const (
+	// maxKey bounds the text of a key, in bytes.
+	maxKey = 1 << 10
+	// troubleTime is how long a failed transfer counts as a trouble.
+	troubleTime = 5 * time.Minute
+)
+
+// Host implements seam.Host.
+type Host struct {
+	silo seam.Silo
+	// released has names for Tidy. When it is full, further ones are left to the sweep.
+	released chan string
+
+	mu   sync.Mutex
+	uses map[string]int // by name
+
+	failing              wire.Failing
+	damaged              atomic.Pointer[damage]
+	uploaded, downloaded atomic.Int64 // bytes
+}
+
+// damage is the last file whose bytes were missing or wrong.
+type damage struct {
+	id    wire.ID
+	found time.Time
+}
+
+// New returns a Host. It starts nothing.
+func New(s seam.Silo) seam.Host {
+	return &Host{silo: s, released: make(chan string, 4096), uses: map[string]int{}}
+}
+
+// storeOf returns the store of a file, unless the file cannot be used under ctx.
+func (h *Host) storeOf(ctx context.Context, id wire.ID) (*seam.Store, error) {
+	store := seam.StoreOf(h.silo.Kinds[id.Kind()])
+	switch {
+	case store == nil:
+		return nil, fmt.Errorf("%s: %w. Run go generate, and add the Grains() of its package to Config.Grains", id.Kind(), wire.ErrNoSuchKind)
+	case wire.BlockOf(ctx) != nil:
+		return nil, fmt.Errorf("a file is no part of an atomic block. Use it before or after the block, or in a durable method: %w", wire.ErrUnsupported)
+	case id.Key() == "" || len(id.Key()) > maxKey:
+		return nil, &wire.Invalid{What: "the key of a file", Value: fmt.Sprintf("%d bytes long", len(id.Key())), Reason: "it has 1 to 1,024 bytes", Example: "portrait"}
+	}
+	if err := store.CheckKey(id.Key()); err != nil {
+		return nil, &wire.Invalid{What: "the key of a file", Value: "wrong", Reason: err.Error(), Example: "a key of the store's type"}
+	}
+	return store, nil
+}
+
+// use keeps the bytes of a name until done is called. That may be called more than once.
+func (h *Host) use(name string) (done func()) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.uses[name]++
+	return sync.OnceFunc(func() {
+		h.mu.Lock()
+		defer h.mu.Unlock()
+		if h.uses[name]--; h.uses[name] == 0 {
+			delete(h.uses, name)
+		}
+	})
+}
+
+// InUse implements seam.Host.
+func (h *Host) InUse(names []string) (used []string) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for _, name := range names {
+		if h.uses[name] > 0 {
+			used = append(used, name)
+		}
+	}
+	return used
+}
+
+// during returns a context that also ends with the silo's incarnation. Other silos no longer ask that about its names.
+func (h *Host) during(ctx context.Context) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	unlink := context.AfterFunc(h.silo.Life, func() { cancel(errStopped) })
+	return ctx, func() {
+		unlink()
+		cancel(nil)
+	}
+}
+
+var errStopped = fmt.Errorf("the silo stops, or joins its cluster again. Try again: %w", wire.ErrNotExecuted)
+
+// failed explains an error of the provider.
+func (h *Host) failed(ctx context.Context, err error) error {
+	if ctx.Err() != nil {
+		return context.Cause(ctx)
+	}
+	h.failing.NoteFor(err, troubleTime)
+	return fmt.Errorf("%w: %w", seam.ErrStorage, err)
+}
+
+// Stat implements seam.Host.
+func (h *Host) Stat(ctx context.Context, id wire.ID) (seam.Info, error) {
+	r, err := h.find(ctx, id, func(seam.Record) {})
+	return infoOf(r), err
+}
+
+// find returns the present record of a file. It calls seen with each record before the ledger confirms that one.
+func (h *Host) find(ctx context.Context, id wire.ID, seen func(seam.Record)) (r seam.Record, err error) {
+	if _, err := h.storeOf(ctx, id); err != nil {
+		return r, err
+	}
+	err = h.change(ctx, func(v *values) error {
+		if r = v.record(id); r.Name == "" {
+			return fmt.Errorf("%s: %w", shown(id), seam.ErrNotFound)
+		}
+		seen(r)
+		return nil
+	})
+	return r, err
+}
+
+// Delete implements seam.Host.
+func (h *Host) Delete(ctx context.Context, id wire.ID, allows seam.Condition) error {
+	if _, err := h.storeOf(ctx, id); err != nil {
+		return err
+	}
+	name, err := h.delete(ctx, id, allows)
+	if err == nil {
+		h.tidyLater(name)
+	}
+	return err
+}
+
+// delete returns the name that the file had, if any.
+func (h *Host) delete(ctx context.Context, id wire.ID, allows seam.Condition) (name string, err error) {
+	err = h.change(ctx, func(v *values) error {
+		old, err := v.replaceable(id, allows)
+		if name = old.Name; err == nil && name != "" {
+			v.release(id, old)
+			v.Set(id, nil)
+		}
+		return err
+	})
+	return name, err
+}
+
+// Used implements seam.Host.
+func (h *Host) Used(ctx context.Context, kind, owner string) (used int64, err error) {
+	err = h.change(ctx, func(v *values) error {
+		used = v.used(accountOf(kind, owner))
+		return nil
+	})
+	return used, err
+}
+
+// Examine implements seam.Host.
+func (h *Host) Examine(f *wire.Findings) {
+	h.failing.Report(f, wire.Trouble{
+		Area: wire.AreaProvider, Name: "files", What: "uploads or downloads have failed at the storage of files",
+		Next: "See whether its disk has room, and whether this silo may read and write there",
+	})
+	if d := h.damaged.Load(); d != nil && time.Since(d.found) < troubleTime {
+		f.Trouble(wire.Trouble{
+			Area: wire.AreaProvider, Name: "files", What: "the bytes of a file are missing or damaged", Cause: shown(d.id),
+			Next: "Upload the file again, delete it, or copy its bytes from a backup",
+		})
+	}
+	const name, help = "martinelli_file_bytes_total", "Bytes of files that this silo has received and sent."
+	f.Figure(name, help, float64(h.uploaded.Load()), "direction", "up")
+	f.Figure(name, help, float64(h.downloaded.Load()), "direction", "down")
+}
+
+func infoOf(r seam.Record) seam.Info {
+	return seam.Info{Size: int64(r.Size), Type: r.Type, Owner: r.Owner, Time: r.Time, Tag: r.Name}
+}
+
+// shown names a file in an error.
+func shown(id wire.ID) string {
+	return fmt.Sprintf("file %.100q of %s", id.Key(), strings.TrimPrefix(id.Kind(), seam.Prefix))
+}

@@ -1,0 +1,102 @@
+package host
+
+import (
+	"cmp"
+	"io"
+	"maps"
+	"mime"
+	"net/http"
+	"strings"
+	"time"
+
+	"github.com/martinelli-go/martinelli/grains/files/seam"
+)
+
+// dispositions has the media types that no browser runs as a page, a script or a style. All others are sent as plain bytes. A
+// header would not be enough: a page can make a blob: address of a download, which has its type and the page's origin.
+var dispositions = map[string]string{
+	"image/png": "inline", "image/jpeg": "inline", "image/gif": "inline", "image/webp": "inline", "image/avif": "inline",
+
+	"audio/mpeg": "attachment", "audio/mp4": "attachment", "audio/ogg": "attachment", "audio/wav": "attachment", "audio/webm": "attachment",
+	"video/mp4": "attachment", "video/ogg": "attachment", "video/webm": "attachment", "video/quicktime": "attachment",
+	"application/pdf": "attachment", "application/json": "attachment", "application/zip": "attachment",
+	"text/plain": "attachment", "text/csv": "attachment", "image/heic": "attachment",
+}
+
+// sentAtOnce is the most bytes of one write.
+const sentAtOnce = 256 << 10
+
+func (h *Host) serveGet(w http.ResponseWriter, r *http.Request, q seam.Request) error {
+	content, info, err := h.Open(r.Context(), q.ID)
+	if err != nil {
+		return err
+	}
+	defer content.Close()
+	if strings.Contains(r.Header.Get("Range"), ",") { // Each range would cost a request to the provider.
+		r = r.Clone(r.Context())
+		r.Header.Del("Range")
+	}
+	to := &response{Request: q, to: w, header: headerOf(q.ID.Key(), info), buffer: make([]byte, min(info.Size+1, sentAtOnce))}
+	http.ServeContent(to, r, "", info.Time, content)
+	if to.failure != nil && !to.begun {
+		return to.failure
+	}
+	to.begin() // After a failure the body is shorter than its Content-Length, which tells the client.
+	return nil
+}
+
+func headerOf(key string, info seam.Info) http.Header {
+	base, parameters, _ := mime.ParseMediaType(info.Type) // An unreadable type is an unknown one.
+	sent := plainBytes
+	if dispositions[base] != "" {
+		// A browser splits the header at a comma, and takes the last type.
+		maps.DeleteFunc(parameters, func(_, value string) bool { return strings.Contains(value, ",") })
+		sent = mime.FormatMediaType(base, parameters)
+	}
+	filename := map[string]string{"filename": key[strings.LastIndexByte(key, '/')+1:]}
+	return http.Header{
+		"Content-Type":            {sent},
+		"Content-Disposition":     {mime.FormatMediaType(cmp.Or(dispositions[base], "attachment"), filename)},
+		"Content-Security-Policy": {"default-src 'none'; sandbox"},
+		"X-Content-Type-Options":  {"nosniff"},
+		"Cache-Control":           {"private, no-cache"}, // The rules are asked before each use of a copy.
+		"Etag":                    {etagOf(info.Tag)},
+	}
+}
+
+// response holds back status and header until the first bytes were read. So a failure of the provider has its own status.
+type response struct {
+	seam.Request
+	to     http.ResponseWriter
+	header http.Header
+	buffer []byte
+
+	status  int
+	begun   bool
+	failure error
+}
+
+func (r *response) Header() http.Header { return r.header }
+
+func (r *response) WriteHeader(status int) { r.status = status }
+
+func (r *response) begin() {
+	if !r.begun {
+		r.begun = true
+		maps.Copy(r.to.Header(), r.header)
+		r.to.WriteHeader(r.status)
+	}
+}
+
+func (r *response) Write(p []byte) (int, error) {
+	r.begin()
+	r.Pace(len(p))
+	_ = http.NewResponseController(r.to).SetWriteDeadline(time.Now().Add(stallTime)) // A server without deadlines has its own limits.
+	return r.to.Write(p)
+}
+
+// ReadFrom is how http.ServeContent sends the content. That drops the error.
+func (r *response) ReadFrom(content io.Reader) (n int64, _ error) {
+	n, r.failure = io.CopyBuffer(struct{ io.Writer }{r}, content, r.buffer)
+	return n, r.failure
+}

@@ -1,0 +1,230 @@
+package host
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"io"
+	"mime"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/zeebo/xxh3"
+
+	"github.com/martinelli-go/martinelli/grains/files/seam"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+const (
+	// maxType bounds a media type, in bytes.
+	maxType = 255
+	// plainBytes is the media type of a file that names none.
+	plainBytes = "application/octet-stream"
+	// undoTime is how long an upload that has failed tries to remove its bytes. Then it leaves them to the sweep.
+	undoTime = 10 * time.Second
+)
+
+// upload is one call of Put.
+type upload struct {
+	*Host
+	seam.Upload
+	id      wire.ID
+	store   *seam.Store
+	name    string
+	account string // empty unless it is Counted
+}
+
+// Put implements seam.Host.
+func (h *Host) Put(ctx context.Context, id wire.ID, content io.Reader, u seam.Upload) (seam.Info, error) {
+	info, _, err := h.put(ctx, id, content, u)
+	return info, err
+}
+
+func (h *Host) put(ctx context.Context, id wire.ID, content io.Reader, described seam.Upload) (_ seam.Info, replaced bool, _ error) {
+	u, err := h.newUpload(ctx, id, described)
+	if err != nil {
+		return seam.Info{}, false, err
+	}
+	ctx, cancel := h.during(ctx)
+	defer cancel()
+	defer h.use(u.name)()
+	room, err := u.reserve(ctx)
+	if errors.Is(err, wire.ErrUnknown) { // at most a note was stored
+		err = fmt.Errorf("%s: the upload could not begin: %s: %w", shown(id), wire.WithoutFate(err.Error()), wire.ErrNotExecuted)
+	}
+	if err != nil {
+		return seam.Info{}, false, err
+	}
+	r, err := u.write(ctx, content, room)
+	var old string
+	if err == nil {
+		old, err = u.commit(context.WithoutCancel(ctx), r) // a caller that leaves now causes no doubt
+	}
+	if err != nil {
+		undoing, cancel := context.WithTimeout(h.silo.Life, undoTime)
+		defer cancel()
+		_ = h.removeUpload(undoing, u.name, !errors.Is(err, seam.ErrStorage)) // the sweep tries again, and reports
+		return seam.Info{}, false, err
+	}
+	h.tidyLater(old)
+	return infoOf(r), old != "", nil
+}
+
+func (h *Host) newUpload(ctx context.Context, id wire.ID, described seam.Upload) (_ *upload, err error) {
+	var random [16]byte
+	_, _ = rand.Read(random[:]) // It cannot fail.
+	u := &upload{Host: h, Upload: described, id: id, name: seam.NewName(random)}
+	if u.store, err = h.storeOf(ctx, id); err != nil {
+		return nil, err
+	}
+	if u.Size > u.store.Size {
+		return nil, u.tooLarge()
+	}
+	if u.Counted {
+		u.account = accountOf(id.Kind(), u.Owner)
+	}
+	u.Type, err = normalType(cmp.Or(u.Type, plainBytes))
+	return u, err
+}
+
+// normalType returns a media type in one spelling, which is safe in a header.
+func normalType(given string) (string, error) {
+	base, parameters, err := mime.ParseMediaType(given)
+	if normal := mime.FormatMediaType(base, parameters); err == nil && strings.Contains(base, "/") && normal != "" && len(normal) <= maxType {
+		return normal, nil
+	}
+	return "", &wire.Invalid{What: "the type of a file", Value: fmt.Sprintf("%.60q", given), Reason: "it is no media type of up to 255 bytes", Example: "image/png"}
+}
+
+func (u *upload) tooLarge() error {
+	return fmt.Errorf("%s: %w. Send at most %d bytes", shown(u.id), seam.ErrTooLarge, u.store.Size)
+}
+
+func (u *upload) overQuota() error {
+	return fmt.Errorf("%s: %w of %d bytes. Delete some first", shown(u.id), seam.ErrQuota, u.store.Quota)
+}
+
+// reserve commits the note of the upload, and returns how many bytes the file may have.
+//
+// The file that is replaced does not count against the upload. The quota still holds whichever uploads commit: the last of them
+// to begin has counted all others in full.
+func (u *upload) reserve(ctx context.Context) (room int64, err error) {
+	err = u.change(ctx, func(v *values) error {
+		old, err := v.replaceable(u.id, u.Allows)
+		if err != nil {
+			return err
+		}
+		if room = u.Size; room < 0 {
+			room = u.store.Size
+		}
+		if u.Counted && u.store.Quota >= 0 {
+			left := u.store.Quota - v.used(u.account)
+			if old.Counted && old.Owner == u.Owner {
+				left += chargeOf(int64(old.Size))
+			}
+			if chargeOf(u.Size) > left {
+				return u.overQuota()
+			}
+			room = min(room, left)
+		}
+		v.charge(u.account, chargeOf(room))
+		v.setNote(u.name, seam.Note{File: fileOf(u.id), Account: u.account, Reserved: uint64(chargeOf(room))})
+		return nil
+	})
+	return room, err
+}
+
+// write stores the bytes, and returns their record.
+func (u *upload) write(ctx context.Context, content io.Reader, room int64) (seam.Record, error) {
+	m := &measured{upload: u, ctx: ctx, content: content, room: room, hash: xxh3.New()}
+	failure := u.silo.Provider.Put(ctx, u.name, m, u.Size)
+	if failure == nil { // With a known size the provider need not read to the end.
+		if unread, _ := io.Copy(io.Discard, m); unread > 0 {
+			failure = errors.New("the provider has not read the whole file")
+		}
+	}
+	if err := m.close(); err != nil {
+		return seam.Record{}, err
+	}
+	if failure != nil {
+		return seam.Record{}, u.failed(ctx, failure)
+	}
+	return seam.Record{
+		Name: u.name, Size: uint64(m.size), Sum: sumOf(m.hash), Type: u.Type, Owner: u.Owner, Time: time.Now().UTC(), Counted: u.Counted,
+	}, nil
+}
+
+func sumOf(h *xxh3.Hasher) string { return fmt.Sprintf("%x", h.Sum128().Bytes()) }
+
+// commit replaces the note by the record. It returns the name that the key had before, if any.
+func (u *upload) commit(ctx context.Context, r seam.Record) (replaced string, err error) {
+	err = u.change(ctx, func(v *values) error {
+		n := v.note(u.name)
+		if n.File == "" || !n.Abandoned.IsZero() {
+			return fmt.Errorf("%s: another silo has taken the upload for dead. Try again: %w", shown(u.id), wire.ErrNotExecuted)
+		}
+		old, err := v.replaceable(u.id, u.Allows)
+		if err != nil {
+			return err
+		}
+		v.setNote(u.name, seam.Note{})
+		v.charge(u.account, chargeOf(int64(r.Size))-int64(n.Reserved))
+		if replaced = old.Name; replaced != "" {
+			v.release(u.id, old)
+		}
+		v.Set(u.id, r.Append(nil))
+		return nil
+	})
+	return replaced, err
+}
+
+// measured counts and hashes the content of an upload, and fails beyond its room.
+type measured struct {
+	*upload
+	ctx     context.Context
+	content io.Reader
+	room    int64
+
+	lock sync.Mutex // The HTTP client of a provider may still read when Put has returned.
+	hash *xxh3.Hasher
+	size int64
+	err  error
+}
+
+func (m *measured) Read(p []byte) (int, error) {
+	m.lock.Lock()
+	defer m.lock.Unlock()
+	if m.err = cmp.Or(m.err, context.Cause(m.ctx)); m.err != nil {
+		return 0, m.err
+	}
+	n, err := m.content.Read(p)
+	m.size += int64(n)
+	m.uploaded.Add(int64(n))
+	switch {
+	case m.Size >= 0 && (m.size > m.Size || err == io.EOF && m.size < m.Size):
+		m.err = &wire.Invalid{What: "the size of a file", Value: fmt.Sprint(m.Size), Reason: "its content has another", Example: "the exact size or none"}
+	case m.size > m.store.Size:
+		m.err = m.tooLarge()
+	case m.size > m.room:
+		m.err = m.overQuota()
+	default:
+		_, _ = m.hash.Write(p[:n]) // It cannot fail.
+		m.err = err
+		return n, err
+	}
+	return 0, m.err
+}
+
+// close refuses further reads. It returns why the content has failed, if it has.
+func (m *measured) close() error {
+	m.lock.Lock()
+	defer m.lock.Unlock()
+	err := m.err
+	if m.err = io.ErrClosedPipe; err == io.EOF {
+		return nil
+	}
+	return err
+}

@@ -1,0 +1,104 @@
+package host
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"encoding/binary"
+	"fmt"
+
+	"github.com/martinelli-go/martinelli/grains/files/seam"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// leastCharge is what a small file counts as. So a quota also bounds the number of records.
+const leastCharge = 4 << 10
+
+func chargeOf(size int64) int64 { return max(size, leastCharge) }
+
+func hashOf(kind, text string) string {
+	sum := sha256.Sum256([]byte(kind + "/" + text))
+	return fmt.Sprintf("%x", sum[:16])
+}
+
+// accountOf returns the key of an owner's account in a store.
+func accountOf(kind, owner string) string { return hashOf(kind, owner) }
+
+// fileOf returns the File of a note.
+func fileOf(id wire.ID) string { return hashOf(id.Kind(), id.Key()) }
+
+// values decodes the values of one try of a change. After an error all of them read as absent, and the try fails.
+type values struct {
+	seam.Values
+	err error
+}
+
+func (h *Host) change(ctx context.Context, f func(*values) error) error {
+	return h.silo.Change(ctx, func(stored seam.Values) error {
+		v := &values{Values: stored}
+		err := f(v)
+		return cmp.Or(v.err, err)
+	})
+}
+
+func (v *values) get(id wire.ID) (value []byte) {
+	if v.err == nil {
+		value, v.err = v.Get(id)
+	}
+	return value
+}
+
+// record returns one without a Name if there is no file.
+func (v *values) record(id wire.ID) seam.Record {
+	r, err := seam.DecodeRecord(v.get(id))
+	v.err = cmp.Or(v.err, err)
+	return r
+}
+
+// replaceable is record, with an error unless the condition holds.
+func (v *values) replaceable(id wire.ID, allows seam.Condition) (seam.Record, error) {
+	r := v.record(id)
+	if allows != nil && !allows(r.Name) {
+		return r, fmt.Errorf("%s: %w. Look at it again", shown(id), seam.ErrChanged)
+	}
+	return r, nil
+}
+
+// note returns one without a File if there is none.
+func (v *values) note(name string) seam.Note {
+	n, err := seam.DecodeNote(v.get(wire.NewID(seam.NotesKind, name)))
+	v.err = cmp.Or(v.err, err)
+	return n
+}
+
+// setNote deletes the note if n is zero.
+func (v *values) setNote(name string, n seam.Note) {
+	id := wire.NewID(seam.NotesKind, name)
+	v.get(id)
+	v.Set(id, n.Append(nil))
+}
+
+func (v *values) used(account string) int64 {
+	used, _ := binary.Varint(v.get(wire.NewID(seam.AccountsKind, account)))
+	return used
+}
+
+// charge adds bytes to an account. The empty key is that of files without a quota.
+func (v *values) charge(account string, bytes int64) {
+	if account == "" || bytes == 0 {
+		return
+	}
+	var value []byte
+	if used := v.used(account) + bytes; used > 0 {
+		value = binary.AppendVarint(nil, used)
+	}
+	v.Set(wire.NewID(seam.AccountsKind, account), value)
+}
+
+// release gives the bytes of a record a note, and their room back to the owner. The caller replaces the record.
+func (v *values) release(id wire.ID, r seam.Record) {
+	v.setNote(r.Name, seam.Note{File: fileOf(id), Released: true})
+	if r.Counted {
+		v.charge(accountOf(id.Kind(), r.Owner), -chargeOf(int64(r.Size)))
+	}
+}
