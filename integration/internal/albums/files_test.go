@@ -253,6 +253,10 @@ func TestAFailingStorageIsATrouble(t *testing.T) {
 		require.Empty(t, s.troubles())
 		require.Empty(t, holding(t, b.dir, "deleted bytes"))
 
+		b.hangsUp.Store(true)
+		requirePhoto(t, c, "k", "a portrait")
+		b.hangsUp.Store(false)
+
 		path := holding(t, b.dir, "a portrait")[0]
 		for _, damage := range []func() error{
 			func() error { return os.WriteFile(path, []byte("a portraiT"), 0o600) },

@@ -14,6 +14,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/iotest"
 	"testing/synctest"
 	"time"
 
@@ -34,6 +35,7 @@ type bucket struct {
 	files.Provider
 	dir            string
 	down, versions atomic.Bool
+	hangsUp        atomic.Bool // after each four bytes
 	// getting is called before each Get, and stored after each Put.
 	getting, stored atomic.Pointer[func(name string)]
 }
@@ -63,7 +65,14 @@ func (b *bucket) Get(ctx context.Context, name string, offset int64) (io.ReadClo
 	if b.down.Load() {
 		return nil, errDown
 	}
-	return b.Provider.Get(ctx, name, offset)
+	content, err := b.Provider.Get(ctx, name, offset)
+	if err != nil || !b.hangsUp.Load() {
+		return content, err
+	}
+	return struct {
+		io.Reader
+		io.Closer
+	}{io.MultiReader(io.LimitReader(content, 4), iotest.ErrReader(errDown)), content}, nil
 }
 
 func (b *bucket) Delete(ctx context.Context, name string) error {

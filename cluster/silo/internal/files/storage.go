@@ -94,6 +94,7 @@ func (s *Storage) ping(ctx context.Context) error {
 	switch {
 	case err == nil:
 		s.marked.Store(true)
+		_, _ = io.Copy(io.Discard, content) // So its connection serves the next request.
 		return content.Close()
 	case !errors.Is(err, fs.ErrNotExist):
 		return err

@@ -72,15 +72,21 @@ func (r *reader) Read(p []byte) (int, error) {
 	return 0, r.err
 }
 
+// read asks the provider again if a body fails that has brought bytes before. A server closes the connection of a slow reader.
 func (r *reader) read(p []byte) (int, error) {
-	if r.body == nil {
-		body, err := r.silo.Provider.Get(r.ctx, r.record.Name, r.offset)
-		if err != nil {
-			return 0, err
+	if r.body != nil {
+		n, err := r.body.Read(p)
+		if err == nil || err == io.EOF {
+			return n, err
 		}
-		if r.body = body; r.offset == 0 {
-			r.hash = xxh3.New()
-		}
+		r.closeBody()
+	}
+	body, err := r.silo.Provider.Get(r.ctx, r.record.Name, r.offset)
+	if err != nil {
+		return 0, err
+	}
+	if r.body = body; r.offset == 0 {
+		r.hash = xxh3.New()
 	}
 	return r.body.Read(p)
 }
@@ -97,7 +103,7 @@ func (r *reader) Seek(offset int64, whence int) (int64, error) {
 	}
 	if offset != r.offset {
 		r.closeBody()
-		r.offset = offset
+		r.offset, r.hash = offset, nil
 	}
 	return offset, nil
 }
@@ -106,7 +112,7 @@ func (r *reader) closeBody() {
 	if r.body != nil {
 		_ = r.body.Close() // It was only read.
 	}
-	r.body, r.hash = nil, nil
+	r.body = nil
 }
 
 func (r *reader) Close() error {

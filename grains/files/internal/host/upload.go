@@ -210,6 +210,8 @@ func (m *measured) Read(p []byte) (int, error) {
 		m.err = m.tooLarge()
 	case m.size > m.room:
 		m.err = m.overQuota()
+	case err != nil && err != io.EOF: // A provider may take a bare io.ErrUnexpectedEOF for the end.
+		m.err = fmt.Errorf("reading %s: %w", shown(m.id), err)
 	default:
 		_, _ = m.hash.Write(p[:n]) // It cannot fail.
 		m.err = err

@@ -1,0 +1,139 @@
+// Package s3 keeps the bytes of package grains/files in a bucket of S3, or of a server with the same API. It is a module of its
+// own, so other programs do not get its client.
+//
+// The bucket must exist, and should be private and without versions. The keys must allow these actions:
+//
+//	s3:GetObject, s3:PutObject, s3:DeleteObject, s3:AbortMultipartUpload   on its objects
+//	s3:ListBucket, s3:ListBucketMultipartUploads, s3:GetBucketVersioning   on the bucket
+//
+// Without s3:ListBucket, S3 answers a request for an absent object as if it were denied. An upload holds up to 8 MiB of memory.
+// Several clusters can share a bucket: the names of a cluster's objects begin with its id.
+package s3
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"net/http"
+	"net/url"
+	"path"
+	"strings"
+
+	"github.com/minio/minio-go/v7"
+	"github.com/minio/minio-go/v7/pkg/credentials"
+	"github.com/minio/minio-go/v7/pkg/s3utils"
+)
+
+// Config says which bucket has the files.
+type Config struct {
+	// Endpoint is the address of the server, such as "https://s3.eu-west-1.amazonaws.com". Required.
+	Endpoint string
+	// Bucket is required.
+	Bucket string
+	// Prefix is a folder in the bucket. Default: none.
+	Prefix string
+	// Region is that of the bucket. Default: the server is asked, which requires s3:GetBucketLocation.
+	Region string
+	// AccessKey and SecretKey are required, unless Credentials is set. Nothing is taken from the environment.
+	AccessKey, SecretKey string
+	// Credentials replaces the keys, for example by those of a role: credentials.NewIAM("").
+	Credentials *credentials.Credentials
+	// Transport replaces that of minio-go, for example to trust a CA of your own.
+	Transport http.RoundTripper
+}
+
+const (
+	// partSize times the 10,000 parts of S3 is more than the largest file.
+	partSize = 8 << 20
+	// tries is how often a request is made. With more, an outage would show late.
+	tries = 3
+)
+
+// Bucket is a files.Provider, for silo.Config.Files.
+type Bucket struct {
+	client       minio.Core
+	name, prefix string
+}
+
+// New checks a Config. It makes no request, so a silo starts while the server is down. siloctl status then shows that.
+func New(c Config) (*Bucket, error) {
+	at, err := url.Parse(c.Endpoint)
+	if err != nil || at.Scheme != "https" && at.Scheme != "http" || at.Host == "" || at.User != nil || strings.Trim(at.Path, "/") != "" {
+		return nil, errors.New("s3: Config.Endpoint is no address of a server. Give one without a path, such as https://s3.eu-west-1.amazonaws.com")
+	}
+	if err := s3utils.CheckValidBucketName(c.Bucket); err != nil {
+		return nil, fmt.Errorf("s3: Config.Bucket: %w", err)
+	}
+	if c.Credentials == nil && (c.AccessKey == "" || c.SecretKey == "") {
+		return nil, errors.New("s3: Config has no keys. Set AccessKey and SecretKey, or Credentials")
+	}
+	client, err := minio.NewCore(at.Host, &minio.Options{
+		Creds: cmp.Or(c.Credentials, credentials.NewStaticV4(c.AccessKey, c.SecretKey, "")), Secure: at.Scheme == "https",
+		Region: c.Region, Transport: c.Transport, MaxRetries: tries,
+	})
+	if err != nil {
+		return nil, fmt.Errorf("s3: %w", err)
+	}
+	return &Bucket{*client, c.Bucket, strings.Trim(c.Prefix, "/")}, nil
+}
+
+func (b *Bucket) objectOf(name string) string { return path.Join(b.prefix, name) }
+
+func (b *Bucket) failed(what string, err error) error {
+	if err == nil {
+		return nil
+	}
+	if minio.ToErrorResponse(err).Code == minio.NoSuchKey {
+		err = fs.ErrNotExist
+	}
+	return fmt.Errorf("s3: %s in bucket %s: %w", what, b.name, err)
+}
+
+// Put implements files.Provider.
+func (b *Bucket) Put(ctx context.Context, name string, content io.Reader, size int64) error {
+	if size >= 0 && size <= partSize { // From memory a request can be repeated, and no slow client lets it time out.
+		whole := make([]byte, size)
+		if _, err := io.ReadFull(content, whole); err != nil {
+			return err
+		}
+		content = bytes.NewReader(whole)
+	}
+	_, err := b.client.Client.PutObject(ctx, b.name, b.objectOf(name), content, size, minio.PutObjectOptions{PartSize: partSize})
+	return b.failed("storing "+name, err)
+}
+
+// Get implements files.Provider.
+func (b *Bucket) Get(ctx context.Context, name string, offset int64) (io.ReadCloser, error) {
+	var options minio.GetObjectOptions
+	if offset > 0 {
+		options.Set("Range", fmt.Sprintf("bytes=%d-", offset))
+	}
+	content, _, _, err := b.client.GetObject(ctx, b.name, b.objectOf(name), options)
+	return content, b.failed("reading "+name, err)
+}
+
+// Delete implements files.Provider.
+func (b *Bucket) Delete(ctx context.Context, name string) error {
+	// The parts go first: an upload that completes meanwhile leaves an object.
+	if err := b.client.RemoveIncompleteUpload(ctx, b.name, b.objectOf(name)); err != nil {
+		return b.failed("aborting the upload of "+name, err)
+	}
+	err := b.failed("deleting "+name, b.client.RemoveObject(ctx, b.name, b.objectOf(name), minio.RemoveObjectOptions{}))
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	return err
+}
+
+// KeepsDeleted implements files.Provider. A bucket whose versioning is suspended still has its earlier versions.
+func (b *Bucket) KeepsDeleted(ctx context.Context) (bool, error) {
+	versioning, err := b.client.GetBucketVersioning(ctx, b.name)
+	if minio.ToErrorResponse(err).Code == minio.NotImplemented { // The server has no versions.
+		return false, nil
+	}
+	return versioning.Status != "", b.failed("asking about versions", err)
+}
