@@ -68,7 +68,7 @@ func (p *processes) newDir(what string) string {
 
 // add adds a silo with an empty directory, and does not start it.
 func (p *processes) add(b build) (*member, error) {
-	m := &member{settings: settings{Build: b, Dir: p.newDir("silo"), Ledgers: p.ledgers}}
+	m := &member{settings: settings{Build: b, Dir: p.newDir("silo"), Files: filepath.Join(p.dir, "files"), Ledgers: p.ledgers}}
 	p.members = append(p.members, m)
 	return m, p.place(m)
 }

@@ -19,7 +19,8 @@ func (t *trial) erase(ctx context.Context) error {
 	return inOrder(
 		func() error {
 			return t.expect(ctx, "storing a person", func(ctx context.Context, c grains.Caller) error {
-				return errors.Join(shop.GetCubby(c, erasedKey).Fill(ctx, 1), shop.Sales.At(c, erasedKey).Publish(ctx, shop.Sale{Round: 1}))
+				return errors.Join(shop.GetCubby(c, erasedKey).Fill(ctx, 1), shop.GetScanner(c, erasedKey).Scan(ctx, 1),
+					shop.Sales.At(c, erasedKey).Publish(ctx, shop.Sale{Round: 1}))
 			})
 		},
 		func() error { return t.expect(ctx, "a feed must have the person", t.fed) },
@@ -43,7 +44,7 @@ func (t *trial) erasePerson(ctx context.Context) error {
 		return err
 	}
 	var keys []cluster.EraseKey
-	for _, kind := range []string{"stream:sales", "shop.Report", followed} {
+	for _, kind := range []string{"stream:sales", "shop.Report", "scans", followed} {
 		keys = append(keys, cluster.EraseKey{Kind: kind, Key: erasedKey})
 	}
 	done, err := data.Erase(ctx, keys, cluster.EraseOptions{})
@@ -56,11 +57,12 @@ func (t *trial) erasePerson(ctx context.Context) error {
 // isErased publishes an event of round 0, which must be the first.
 func isErased(ctx context.Context, c grains.Caller) error {
 	rounds, err := shop.GetCubby(c, erasedKey).Rounds(ctx)
-	if err = errors.Join(err, shop.Sales.At(c, erasedKey).Publish(ctx, shop.Sale{})); err != nil {
+	scanned, errScanned := shop.GetScanner(c, erasedKey).Rounds(ctx)
+	if err = errors.Join(err, errScanned, shop.Sales.At(c, erasedKey).Publish(ctx, shop.Sale{})); err != nil {
 		return err
 	}
 	first, err := shop.FirstSale(ctx, c, erasedKey)
-	if rounds = append(rounds, first...); slices.Max(rounds) != 0 {
+	if rounds = slices.Concat(rounds, scanned, first); slices.Max(rounds) != 0 {
 		return final{fmt.Errorf("it shows %v", rounds)}
 	}
 	return err

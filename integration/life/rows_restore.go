@@ -78,6 +78,9 @@ func (t *trial) backUp(ctx context.Context, base string) (dir string, _ error) {
 	if err != nil {
 		return "", err
 	}
+	if manifest.Stored == nil || manifest.Stored.Count == 0 {
+		return "", errors.New("the backup has no stored file")
+	}
 	manifest.Files[backup.Streams] = manifest.Streams
 	for _, name := range backupFiles {
 		if manifest.Files[name].Size == 0 {

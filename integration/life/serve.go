@@ -26,9 +26,9 @@ const secret = "the secret of the silos of command life"
 
 // settings are those of a silo's process.
 type settings struct {
-	Build                               build
-	Addr, Monitor, Web, Dir, Join, Zone string
-	Ledgers                             int
+	Build                                      build
+	Addr, Monitor, Web, Dir, Join, Zone, Files string
+	Ledgers                                    int
 }
 
 // states is the Config.States of a build.
@@ -80,7 +80,7 @@ func (s settings) serve() error {
 	events := natsserver.New(natsserver.Config{})
 	return silo.Serve(ctx, silo.Config{
 		Grains: s.Build.grains(), Listen: s.Addr, Join: s.Join, DataDir: s.Dir, Ledgers: s.Ledgers, Zone: s.Zone, Labels: shop.Labels,
-		Streams: events, States: s.Build.states(events.States()), Secret: secret,
+		Streams: events, States: s.Build.states(events.States()), Files: silo.FilesIn(s.Files), Secret: secret,
 		Authorize: shop.Authorize, Rules: shop.Rules(), QuotaOf: quotaOf, Friends: &silo.Friends{}, BalanceEvery: time.Second,
 		Live: silo.Live{Loopback: true}, Logger: slog.New(slog.NewTextHandler(os.Stderr, nil)),
 		Silence: 4 * time.Second, Lease: 5 * time.Second, // the machine may be busy

@@ -30,6 +30,7 @@ var (
 	_ Report   = reportRef{}
 	_ Auditor  = auditorRef{}
 	_ Voucher  = voucherRef{}
+	_ Scanner  = scannerRef{}
 	_ Shredder = shredderRef{}
 	_ Usher    = usherRef{}
 	_ Worker   = workerRef{}
@@ -51,6 +52,7 @@ var (
 	_ Report   = (*report)(nil)
 	_ Auditor  = (*auditor)(nil)
 	_ Voucher  = (*voucher)(nil)
+	_ Scanner  = (*scanner)(nil)
 	_ Shredder = (*shredder)(nil)
 	_ Usher    = (*usher)(nil)
 	_ Worker   = (*worker)(nil)
@@ -693,6 +695,61 @@ var methodVoucherRounds = wire.Method[struct{}, []int64]{
 // VoucherMethods is for the generated code of packages that implement Voucher.
 func VoucherMethods() []wire.Handler {
 	return []wire.Handler{&methodVoucherIssue, &methodVoucherRounds}
+}
+
+// GetScanner returns the Scanner of that key; it makes no call.
+func GetScanner(c grains.Caller, key string) Scanner {
+	return scannerRef{wire.NewRef(c, "shop.Scanner", key)}
+}
+
+type scannerRef struct{ wire.Ref }
+
+var interfaceScanner = wire.Interface{Kind: "shop.Scanner", Fingerprint: 0xa7aae5dc78cd60f1, Lineage: 0xa7aae5dc78cd60f1}
+
+var refScanner = wire.RefType[Scanner]{
+	Kind: "shop.Scanner",
+	Make: func(r wire.Ref) Scanner { return scannerRef{r} },
+}
+
+// ParseScanner is the opposite of what a reference prints as: "shop.Scanner/" and the text of the key.
+// It makes no call. The error is a *wire.RefError, which says what is wrong with the text.
+func ParseScanner(c grains.Caller, text string) (Scanner, error) { return refScanner.Parse(c, text) }
+
+// ScannerRefType is for the generated code of packages that pass references to Scanner on.
+func ScannerRefType() *wire.RefType[Scanner] { return &refScanner }
+
+func (r scannerRef) Scan(ctx context.Context, a1 int64) error {
+	_, err := wire.Call(ctx, r.Ref, &methodScannerScan, a1)
+	return err
+}
+
+func (r scannerRef) Rounds(ctx context.Context) ([]int64, error) {
+	return wire.Call(ctx, r.Ref, &methodScannerRounds, struct{}{})
+}
+
+var methodScannerScan = wire.Method[int64, struct{}]{
+	Number: 1, Name: "Scan", Of: &interfaceScanner,
+	Traits: wire.Traits{Idempotent: true},
+	Args:   codecInt64, Result: wire.EmptyCodec,
+	Errors: errorTable,
+	Do: func(ctx context.Context, impl any, args int64) (struct{}, error) {
+		return struct{}{}, impl.(Scanner).Scan(ctx, args)
+	},
+}
+
+var methodScannerRounds = wire.Method[struct{}, []int64]{
+	Number: 2, Name: "Rounds", Of: &interfaceScanner,
+	Traits: wire.Traits{ReadOnly: true},
+	Args:   wire.EmptyCodec, Result: codecSliceOfInt64,
+	Errors: errorTable,
+	Do: func(ctx context.Context, impl any, _ struct{}) ([]int64, error) {
+		return impl.(Scanner).Rounds(ctx)
+	},
+}
+
+// ScannerMethods is for the generated code of packages that implement Scanner.
+func ScannerMethods() []wire.Handler {
+	return []wire.Handler{&methodScannerScan, &methodScannerRounds}
 }
 
 // GetShredder returns the Shredder of that key; it makes no call.
@@ -1762,6 +1819,11 @@ func (g *voucher) Key() string {
 }
 
 // Key is the key of the grain.
+func (g *scanner) Key() string {
+	return g.GrainID().Key()
+}
+
+// Key is the key of the grain.
 func (g *shredder) Key() string {
 	return g.GrainID().Key()
 }
@@ -2041,6 +2103,10 @@ func Grains() []grains.Kind {
 			wire.ExpireField(&impl.saved, 1000000000 /* 1s */)
 			return impl
 		}, &methodVoucherIssue, &methodVoucherRounds),
+		wire.NewKind("shop.Scanner", wire.KindOptions{}, func(at *wire.Grain) *scanner {
+			impl := new(scanner)
+			return impl
+		}, &methodScannerScan, &methodScannerRounds),
 		wire.NewKind("shop.Shredder", wire.KindOptions{}, func(at *wire.Grain) *shredder {
 			impl := new(shredder)
 			return impl
@@ -2109,6 +2175,7 @@ func Grains() []grains.Kind {
 		tasting.Kind(),
 		onDue.Kind(),
 		onClosing.Kind(),
+		Scans.Kind(),
 	))
 }
 
@@ -2246,6 +2313,10 @@ func GrainSchema() *wire.Schema {
 				{Is: "method", Number: 1, Name: "Issue"},
 				{Is: "method", Number: 2, Name: "Rounds"},
 			}},
+			{Name: "shop.Scanner", Is: "grain", Key: "string", Parts: []wire.PartSchema{
+				{Is: "method", Number: 1, Name: "Scan"},
+				{Is: "method", Number: 2, Name: "Rounds"},
+			}},
 			{Name: "shop.Shredder", Is: "grain", Key: "string", Parts: []wire.PartSchema{{Is: "method", Number: 1, Name: "Shred"}}},
 			{Name: "shop.Usher", Is: "grain", Key: "string", Parts: []wire.PartSchema{
 				{Is: "method", Number: 1, Name: "Caller"},
@@ -2381,6 +2452,7 @@ func GrainSchema() *wire.Schema {
 				{Is: "data", Types: []string{"Purchase"}},
 				{Is: "signal", Name: "approved", Types: []string{"bool"}},
 			}},
+			{Name: "files:scans", Is: "grain", Key: "string", Parts: []wire.PartSchema{{Is: "txn.State", Number: 1, Name: "file", Types: []string{"files.Record"}}}},
 		},
 		Interfaces: []wire.InterfaceSchema{
 			{Name: "shop.Account", Is: "grain", Ref: "Account", Key: "string", Methods: []wire.MethodSchema{
@@ -2421,6 +2493,10 @@ func GrainSchema() *wire.Schema {
 			{Name: "shop.Voucher", Is: "grain", Ref: "Voucher", Key: "string", Methods: []wire.MethodSchema{
 				{Number: 1, Name: "Issue", Args: []wire.FieldSchema{{Number: 1, Name: "round", Type: "int64"}}},
 				{Number: 2, Name: "Rounds", Result: "[]int64"},
+			}},
+			{Name: "shop.Scanner", Is: "grain", Ref: "Scanner", Key: "string", Methods: []wire.MethodSchema{
+				{Number: 1, Name: "Scan", Traits: wire.Traits{Idempotent: true}, Args: []wire.FieldSchema{{Number: 1, Name: "round", Type: "int64"}}},
+				{Number: 2, Name: "Rounds", Traits: wire.Traits{ReadOnly: true}, Result: "[]int64"},
 			}},
 			{Name: "shop.Shredder", Is: "grain", Ref: "Shredder", Key: "string", Methods: []wire.MethodSchema{{Number: 1, Name: "Shred"}}},
 			{Name: "shop.Usher", Is: "grain", Ref: "Usher", Key: "string", Methods: []wire.MethodSchema{
@@ -2591,32 +2667,41 @@ func GrainSchema() *wire.Schema {
 			"crdt.Of[crdt.Graph[int64]]":                  {Class: "Of", Of: []string{"crdt.Graph[int64]"}},
 			"crdt.Of[crdt.IVar[int64]]":                   {Class: "Of", Of: []string{"crdt.IVar[int64]"}},
 			"crdt.Of[crdt.LexCounter]":                    {Class: "Of", Of: []string{"crdt.LexCounter"}},
-			"crdt.Of[crdt.LexPair[crdt.MaxRegister[int64],crdt.GSet[int64]]]":   {Class: "Of", Of: []string{"crdt.LexPair[crdt.MaxRegister[int64],crdt.GSet[int64]]"}},
-			"crdt.Of[crdt.MaxRegister[int64]]":                                  {Class: "Of", Of: []string{"crdt.MaxRegister[int64]"}},
-			"crdt.Of[crdt.MinRegister[int64]]":                                  {Class: "Of", Of: []string{"crdt.MinRegister[int64]"}},
-			"crdt.Of[crdt.Pair[crdt.Set[int64],crdt.GSet[int64]]]":              {Class: "Of", Of: []string{"crdt.Pair[crdt.Set[int64],crdt.GSet[int64]]"}},
-			"crdt.Of[crdt.PartialOrder[int64]]":                                 {Class: "Of", Of: []string{"crdt.PartialOrder[int64]"}},
-			"crdt.Of[crdt.ResetCounter]":                                        {Class: "Of", Of: []string{"crdt.ResetCounter"}},
-			"crdt.Of[crdt.TwoPhaseGraph[int64]]":                                {Class: "Of", Of: []string{"crdt.TwoPhaseGraph[int64]"}},
-			"crdt.Of[crdt.TwoPhaseSet[int64]]":                                  {Class: "Of", Of: []string{"crdt.TwoPhaseSet[int64]"}},
-			"crdt.Pair[crdt.Set[int64],crdt.GSet[int64]]":                       {Class: "Pair", Of: []string{"crdt.Set[int64]", "crdt.GSet[int64]"}},
-			"crdt.PartialOrder[int64]":                                          {Class: "PartialOrder", Of: []string{"int64"}},
-			"crdt.RWSet[int64]":                                                 {Class: "RWSet", Of: []string{"int64"}},
-			"crdt.Register[int64]":                                              {Class: "Register", Of: []string{"int64"}},
-			"crdt.Register[string]":                                             {Class: "Register", Of: []string{"string"}},
-			"crdt.Register[uint64]":                                             {Class: "Register", Of: []string{"uint64"}},
-			"crdt.ResetCounter":                                                 {Class: "ResetCounter"},
-			"crdt.SetStore[int64]":                                              {Class: "SetStore", Of: []string{"int64"}},
-			"crdt.Set[entry[string,int64]]":                                     {Class: "Set", Of: []string{"entry[string,int64]"}},
-			"crdt.Set[int64]":                                                   {Class: "Set", Of: []string{"int64"}},
-			"crdt.Set[string]":                                                  {Class: "Set", Of: []string{"string"}},
-			"crdt.Text":                                                         {Class: "Text"},
-			"crdt.TwoPhaseGraph[int64]":                                         {Class: "TwoPhaseGraph", Of: []string{"int64"}},
-			"crdt.TwoPhaseSet[int64]":                                           {Class: "TwoPhaseSet", Of: []string{"int64"}},
-			"entry[string,CubbyHeldRow]":                                        {Class: "entry", Of: []string{"string", "CubbyHeldRow"}},
-			"entry[string,OrderBookedRow]":                                      {Class: "entry", Of: []string{"string", "OrderBookedRow"}},
-			"entry[string,OrderSavedRow]":                                       {Class: "entry", Of: []string{"string", "OrderSavedRow"}},
-			"entry[string,int64]":                                               {Class: "entry", Of: []string{"string", "int64"}},
+			"crdt.Of[crdt.LexPair[crdt.MaxRegister[int64],crdt.GSet[int64]]]": {Class: "Of", Of: []string{"crdt.LexPair[crdt.MaxRegister[int64],crdt.GSet[int64]]"}},
+			"crdt.Of[crdt.MaxRegister[int64]]":                                {Class: "Of", Of: []string{"crdt.MaxRegister[int64]"}},
+			"crdt.Of[crdt.MinRegister[int64]]":                                {Class: "Of", Of: []string{"crdt.MinRegister[int64]"}},
+			"crdt.Of[crdt.Pair[crdt.Set[int64],crdt.GSet[int64]]]":            {Class: "Of", Of: []string{"crdt.Pair[crdt.Set[int64],crdt.GSet[int64]]"}},
+			"crdt.Of[crdt.PartialOrder[int64]]":                               {Class: "Of", Of: []string{"crdt.PartialOrder[int64]"}},
+			"crdt.Of[crdt.ResetCounter]":                                      {Class: "Of", Of: []string{"crdt.ResetCounter"}},
+			"crdt.Of[crdt.TwoPhaseGraph[int64]]":                              {Class: "Of", Of: []string{"crdt.TwoPhaseGraph[int64]"}},
+			"crdt.Of[crdt.TwoPhaseSet[int64]]":                                {Class: "Of", Of: []string{"crdt.TwoPhaseSet[int64]"}},
+			"crdt.Pair[crdt.Set[int64],crdt.GSet[int64]]":                     {Class: "Pair", Of: []string{"crdt.Set[int64]", "crdt.GSet[int64]"}},
+			"crdt.PartialOrder[int64]":                                        {Class: "PartialOrder", Of: []string{"int64"}},
+			"crdt.RWSet[int64]":                                               {Class: "RWSet", Of: []string{"int64"}},
+			"crdt.Register[int64]":                                            {Class: "Register", Of: []string{"int64"}},
+			"crdt.Register[string]":                                           {Class: "Register", Of: []string{"string"}},
+			"crdt.Register[uint64]":                                           {Class: "Register", Of: []string{"uint64"}},
+			"crdt.ResetCounter":                                               {Class: "ResetCounter"},
+			"crdt.SetStore[int64]":                                            {Class: "SetStore", Of: []string{"int64"}},
+			"crdt.Set[entry[string,int64]]":                                   {Class: "Set", Of: []string{"entry[string,int64]"}},
+			"crdt.Set[int64]":                                                 {Class: "Set", Of: []string{"int64"}},
+			"crdt.Set[string]":                                                {Class: "Set", Of: []string{"string"}},
+			"crdt.Text":                                                       {Class: "Text"},
+			"crdt.TwoPhaseGraph[int64]":                                       {Class: "TwoPhaseGraph", Of: []string{"int64"}},
+			"crdt.TwoPhaseSet[int64]":                                         {Class: "TwoPhaseSet", Of: []string{"int64"}},
+			"entry[string,CubbyHeldRow]":                                      {Class: "entry", Of: []string{"string", "CubbyHeldRow"}},
+			"entry[string,OrderBookedRow]":                                    {Class: "entry", Of: []string{"string", "OrderBookedRow"}},
+			"entry[string,OrderSavedRow]":                                     {Class: "entry", Of: []string{"string", "OrderSavedRow"}},
+			"entry[string,int64]":                                             {Class: "entry", Of: []string{"string", "int64"}},
+			"files.Record": {Class: "struct", Fields: []wire.FieldSchema{
+				{Number: 1, Name: "Name", Type: "string"},
+				{Number: 2, Name: "Size", Type: "uint64"},
+				{Number: 3, Name: "Sum", Type: "string"},
+				{Number: 4, Name: "Type", Type: "string"},
+				{Number: 5, Name: "Owner", Type: "string"},
+				{Number: 6, Name: "Time", Type: "time"},
+				{Number: 7, Name: "Counted", Type: "bool"},
+			}},
 			"github.com/martinelli-go/martinelli/grains.Observers[ListenerRef]": {Class: "struct", Fields: []wire.FieldSchema{{Number: 1, Name: "All", Type: "[]github.com/martinelli-go/martinelli/grains.Subscription[ListenerRef]"}}},
 			"github.com/martinelli-go/martinelli/grains.Subscription[ListenerRef]": {Class: "struct", Fields: []wire.FieldSchema{
 				{Number: 1, Name: "Ref", Type: "ListenerRef"},
