@@ -5,6 +5,7 @@ import (
 	"errors"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/martinelli-go/martinelli/grains"
@@ -29,6 +30,7 @@ type BoardExport struct {
 	Role     Role            // empty if the user has left
 	Cards    map[string]Card // those that are assigned to the user
 	Comments []Comment
+	Files    []string // the keys of the user's uploads
 }
 
 // Account is a user. Its key is the user's name.
@@ -80,12 +82,19 @@ func (a *account) Export(ctx context.Context) (Export, error) {
 		role, _, errRole := Roles.At(a, id).Get(ctx, a.Key())
 		cards, errCards := readCards(ctx, a, id)
 		comments, errComments := Comments.At(a, id).All(ctx)
-		if err := errors.Join(errRole, errCards, errComments); err != nil {
+		attached, errAttached := entries(ctx, Attachments.At(a, id))
+		if err := errors.Join(errRole, errCards, errComments, errAttached); err != nil {
 			return Export{}, err
 		}
 		maps.DeleteFunc(cards, func(_ string, c Card) bool { return c.Assignee != a.Key() })
 		own := slices.DeleteFunc(slices.Collect(comments), func(c Comment) bool { return c.Author != a.Key() })
-		all.Boards = append(all.Boards, BoardExport{ID: id, Name: boards[id].Name, Role: role, Cards: cards, Comments: own})
+		board := BoardExport{ID: id, Name: boards[id].Name, Role: role, Cards: cards, Comments: own}
+		for _, key := range slices.Sorted(maps.Keys(attached)) {
+			if strings.HasPrefix(key, a.Key()+"/") {
+				board.Files = append(board.Files, id+"/"+key)
+			}
+		}
+		all.Boards = append(all.Boards, board)
 	}
 	return all, nil
 }
@@ -163,12 +172,18 @@ func removeTraces(ctx context.Context, c grains.Caller, id, user string) error {
 	if err := Assignees.At(c, id).Remove(ctx, slices.Collect(maps.Keys(cards))...); err != nil {
 		return err
 	}
+	if err := detach(ctx, c, id, user+"/"); err != nil {
+		return err
+	}
 	return Comments.At(c, id).RemoveFunc(ctx, func(c Comment) bool { return c.Author == user })
 }
 
 func deleteBoard(ctx context.Context, c grains.Caller, id string) error {
+	if err := detach(ctx, c, id, ""); err != nil {
+		return err
+	}
 	return errors.Join(
-		Descriptions.DeletePrefix(ctx, c, id+"/"), Candidates.Delete(ctx, c, id),
+		Descriptions.DeletePrefix(ctx, c, id+"/"), Candidates.Delete(ctx, c, id), Attachments.Delete(ctx, c, id),
 		Layout.Delete(ctx, c, id), Titles.Delete(ctx, c, id), Assignees.Delete(ctx, c, id), Due.Delete(ctx, c, id),
 		Columns.Delete(ctx, c, id), Done.Delete(ctx, c, id), Comments.Delete(ctx, c, id), Roles.Delete(ctx, c, id), Plans.Delete(ctx, c, id),
 		rearm(ctx, c, id), // the alarm forgets whom it has told

@@ -33,7 +33,7 @@ func GetAccount(c grains.Caller, key string) Account {
 
 type accountRef struct{ wire.Ref }
 
-var interfaceAccount = wire.Interface{Kind: "board.Account", Fingerprint: 0x3ec6aafd6ba86e4c, Lineage: 0x146472765ec4f9ea}
+var interfaceAccount = wire.Interface{Kind: "board.Account", Fingerprint: 0x37d6278c1fd3d70d, Lineage: 0x146472765ec4f9ea}
 
 var refAccount = wire.RefType[Account]{
 	Kind: "board.Account",
@@ -629,6 +629,7 @@ func Grains(payments Payments) []grains.Kind {
 		onDone.Kind(),
 		onLayout.Kind(),
 		onRole.Kind(),
+		Uploads.Kind(),
 	))
 }
 
@@ -636,6 +637,7 @@ func Grains(payments Payments) []grains.Kind {
 func Shared() []grains.Kind {
 	return slices.Concat(
 		[]grains.Kind{
+			variable.MapKindBy(Attachments, codecString, codecAttachment).WithCode(0x84bd7625e5ebf89b),
 			variable.MovableListKindBy(Layout, codecItem).WithCode(0x337ad6d67ac31008),
 			variable.MovableListKindBy(Columns, codecString).WithCode(0x59776569088fa23c),
 			variable.MapKindBy(Titles, codecString, codecString).WithCode(0x1d0d92ffa039d862),
@@ -697,6 +699,7 @@ func GrainSchema() *wire.Schema {
 				{Is: "method", Number: 5, Name: "Forget"},
 				{Is: "method", Number: 6, Name: "ChangePlan"},
 			}},
+			{Name: "attachments", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Map[string,Attachment]"}}}},
 			{Name: "layout", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.MovableList[Item]"}}}},
 			{Name: "columns", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.MovableList[string]"}}}},
 			{Name: "titles", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Map[string,string]"}}}},
@@ -725,6 +728,7 @@ func GrainSchema() *wire.Schema {
 			{Name: "on-role", Is: "process"},
 			{Name: "saga:erasure", Is: "saga", Key: "string", Parts: []wire.PartSchema{{Is: "data", Types: []string{"Leaver"}}}},
 			{Name: "saga:purchase", Is: "saga", Key: "string", Parts: []wire.PartSchema{{Is: "data", Types: []string{"Order"}}}},
+			{Name: "files:uploads", Is: "grain", Key: "string", Parts: []wire.PartSchema{{Is: "txn.State", Number: 1, Name: "file", Types: []string{"files.Record"}}}},
 		},
 		Interfaces: []wire.InterfaceSchema{
 			{Name: "board.Account", Is: "grain", Ref: "Account", Key: "string", Methods: []wire.MethodSchema{
@@ -813,12 +817,19 @@ func GrainSchema() *wire.Schema {
 		Types: map[string]wire.TypeSchema{
 			"()": {Class: "arguments"},
 			"(github.com/martinelli-go/martinelli/grains/wire.Tick)": {Class: "arguments", Of: []string{"github.com/martinelli-go/martinelli/grains/wire.Tick"}},
+			"Attachment": {Class: "struct", Fields: []wire.FieldSchema{
+				{Number: 1, Name: "Card", Type: "string"},
+				{Number: 2, Name: "Name", Type: "string"},
+				{Number: 3, Name: "Type", Type: "string"},
+				{Number: 4, Name: "Tag", Type: "string"},
+			}},
 			"BoardExport": {Class: "struct", Fields: []wire.FieldSchema{
 				{Number: 1, Name: "ID", Type: "string"},
 				{Number: 2, Name: "Name", Type: "string"},
 				{Number: 3, Name: "Role", Type: "string"},
 				{Number: 4, Name: "Cards", Type: "map[string]Card"},
 				{Number: 5, Name: "Comments", Type: "[]Comment"},
+				{Number: 6, Name: "Files", Type: "[]string"},
 			}},
 			"Card": {Class: "struct", Fields: []wire.FieldSchema{
 				{Number: 1, Name: "Title", Type: "string"},
@@ -890,6 +901,7 @@ func GrainSchema() *wire.Schema {
 			"[]presence.Peer[Visit]":      {Class: "slice", Of: []string{"presence.Peer[Visit]"}},
 			"[]string":                    {Class: "slice", Of: []string{"string"}},
 			"crdt.List[Comment]":          {Class: "List", Of: []string{"Comment"}},
+			"crdt.Map[string,Attachment]": {Class: "Map", Of: []string{"string", "Attachment"}},
 			"crdt.Map[string,Membership]": {Class: "Map", Of: []string{"string", "Membership"}},
 			"crdt.Map[string,int64]":      {Class: "Map", Of: []string{"string", "int64"}},
 			"crdt.Map[string,string]":     {Class: "Map", Of: []string{"string", "string"}},
@@ -907,6 +919,15 @@ func GrainSchema() *wire.Schema {
 			"entry[string,Task]":                 {Class: "entry", Of: []string{"string", "Task"}},
 			"entry[string,entry[string,string]]": {Class: "entry", Of: []string{"string", "entry[string,string]"}},
 			"entry[string,string]":               {Class: "entry", Of: []string{"string", "string"}},
+			"files.Record": {Class: "struct", Fields: []wire.FieldSchema{
+				{Number: 1, Name: "Name", Type: "string"},
+				{Number: 2, Name: "Size", Type: "uint64"},
+				{Number: 3, Name: "Sum", Type: "string"},
+				{Number: 4, Name: "Type", Type: "string"},
+				{Number: 5, Name: "Owner", Type: "string"},
+				{Number: 6, Name: "Time", Type: "time"},
+				{Number: 7, Name: "Counted", Type: "bool"},
+			}},
 			"github.com/martinelli-go/martinelli/grains/wire.Tick": {Class: "struct", Fields: []wire.FieldSchema{
 				{Number: 1, Name: "Due", Type: "time"},
 				{Number: 2, Name: "Missed", Type: "int64"},
@@ -1167,6 +1188,54 @@ func readTeam(b []byte, v *Team) error {
 func cloneTeam(v Team) Team {
 	v.Roles = wire.CloneMap(v.Roles, nil)
 	return v
+}
+
+func _(v *Attachment) {
+	type runGoGenerate Attachment
+	_ = runGoGenerate{v.Card, v.Name, v.Type, v.Tag}
+} // fails if there is a new field
+
+func appendAttachment(b []byte, v *Attachment) []byte {
+	if len(v.Card) > 0 {
+		b = wire.AppendText(append(b, 0x0a), v.Card)
+	}
+	if len(v.Name) > 0 {
+		b = wire.AppendText(append(b, 0x12), v.Name)
+	}
+	if len(v.Type) > 0 {
+		b = wire.AppendText(append(b, 0x1a), v.Type)
+	}
+	if len(v.Tag) > 0 {
+		b = wire.AppendText(append(b, 0x22), v.Tag)
+	}
+	return b
+}
+
+var fieldsOfAttachment = wire.Fields{
+	{0x0a, "Attachment.Card"},
+	{0x12, "Attachment.Name"},
+	{0x1a, "Attachment.Type"},
+	{0x22, "Attachment.Tag"},
+}
+
+func readAttachment(b []byte, v *Attachment) error {
+	r := wire.NewReader(b, fieldsOfAttachment)
+	for {
+		switch r.Next() {
+		case 0:
+			return r.Err()
+		case 0x0a: // Attachment.Card
+			v.Card = r.Text()
+		case 0x12: // Attachment.Name
+			v.Name = r.Text()
+		case 0x1a: // Attachment.Type
+			v.Type = r.Text()
+		case 0x22: // Attachment.Tag
+			v.Tag = r.Text()
+		default:
+			r.Skip()
+		}
+	}
 }
 
 func _(v *Item) { type runGoGenerate Item; _ = runGoGenerate{v.ID, v.Column} } // fails if there is a new field
@@ -1510,7 +1579,7 @@ func readOrder(b []byte, v *Order) error {
 
 func _(v *BoardExport) {
 	type runGoGenerate BoardExport
-	_ = runGoGenerate{v.ID, v.Name, v.Role, v.Cards, v.Comments}
+	_ = runGoGenerate{v.ID, v.Name, v.Role, v.Cards, v.Comments, v.Files}
 } // fails if there is a new field
 
 func appendBoardExport(b []byte, v *BoardExport) []byte {
@@ -1527,6 +1596,9 @@ func appendBoardExport(b []byte, v *BoardExport) []byte {
 	for i := range v.Comments {
 		b = wire.Sealed(appendComment(append(b, 0x2a, 0), &v.Comments[i]), len(b)+2)
 	}
+	for _, x := range v.Files {
+		b = wire.AppendText(append(b, 0x32), x)
+	}
 	return b
 }
 
@@ -1536,6 +1608,7 @@ var fieldsOfBoardExport = wire.Fields{
 	{0x1a, "BoardExport.Role"},
 	{0x22, "BoardExport.Cards"},
 	{0x2a, "BoardExport.Comments"},
+	{0x32, "BoardExport.Files"},
 }
 
 func readBoardExport(b []byte, v *BoardExport) error {
@@ -1555,6 +1628,8 @@ func readBoardExport(b []byte, v *BoardExport) error {
 		case 0x2a: // BoardExport.Comments
 			v.Comments = wire.More(&r, v.Comments)
 			r.Fail(readComment(r.Message(), &v.Comments[len(v.Comments)-1]))
+		case 0x32: // BoardExport.Files
+			v.Files = append(wire.Room(&r, v.Files), r.Text())
 		default:
 			r.Skip()
 		}
@@ -1564,6 +1639,7 @@ func readBoardExport(b []byte, v *BoardExport) error {
 func cloneBoardExport(v BoardExport) BoardExport {
 	v.Cards = wire.CloneMap(v.Cards, nil)
 	v.Comments = wire.CloneSlice(v.Comments, nil)
+	v.Files = wire.CloneSlice(v.Files, nil)
 	return v
 }
 
@@ -1771,6 +1847,22 @@ func decodeLeaver(b []byte) (v Leaver, err error) {
 	return v, nil
 }
 
+func encodeAttachment(b []byte, v Attachment) []byte {
+	if b != nil {
+		return appendAttachment(b, &v)
+	}
+	s := wire.NewScratch()
+	return s.Copy(appendAttachment(s.Bytes(), &v))
+}
+
+func decodeAttachment(b []byte) (v Attachment, err error) {
+	if err := readAttachment(b, &v); err != nil {
+		var none Attachment // a value that was decoded in part is not given away
+		return none, err
+	}
+	return v, nil
+}
+
 func encodeItem(b []byte, v Item) []byte {
 	if b != nil {
 		return appendItem(b, &v)
@@ -1884,6 +1976,7 @@ func decodeTeamV1(b []byte) (v TeamV1, err error) {
 }
 
 var (
+	codecAttachment                                                                                                       = wire.Codec[Attachment]{Append: encodeAttachment, Decode: decodeAttachment}
 	codecBool                                                                                                             = wire.BoolCodec[bool]()
 	codecCaret                                                                                                            = wire.Codec[Caret]{Append: encodeCaret, Decode: decodeCaret}
 	codecComment                                                                                                          = wire.Codec[Comment]{Append: encodeComment, Decode: decodeComment}

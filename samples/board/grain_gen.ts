@@ -41,6 +41,8 @@ export interface BoardExport {
   /** those that are assigned to the user */
   cards: Record<string, Card>;
   comments: Comment[];
+  /** the keys of the user's uploads */
+  files: string[];
 }
 const $BoardExport: $.Codec<BoardExport> = /* @__PURE__ */ $.struct<BoardExport>(() => ({
   id: $.string,
@@ -48,6 +50,7 @@ const $BoardExport: $.Codec<BoardExport> = /* @__PURE__ */ $.struct<BoardExport>
   role: $.string,
   cards: $.record($Card),
   comments: $.array($Comment),
+  files: $.array($.string),
 }));
 
 /** Notice tells a user that a card is due. */
@@ -77,6 +80,21 @@ const $Export: $.Codec<Export> = /* @__PURE__ */ $.struct<Export>(() => ({
   boards: $.array($BoardExport),
   notices: $.array($Notice),
   offers: $.record($.string),
+}));
+
+/** Attachment describes a file on a card. */
+export interface Attachment {
+  card: string;
+  name: string;
+  type: string;
+  /** of the upload; empty until that has ended */
+  tag: string;
+}
+const $Attachment: $.Codec<Attachment> = /* @__PURE__ */ $.struct<Attachment>(() => ({
+  card: $.string,
+  name: $.string,
+  type: $.string,
+  tag: $.string,
 }));
 
 /** Item is a card, or the end of a column. */
@@ -223,6 +241,9 @@ export const Board: $.Grain<string, Board> = /* @__PURE__ */ $.grain("board.Boar
   changePlan: { name: "ChangePlan", params: { from: $.string, to: $.string } },
 }));
 
+/** Attachments lists those of a board under "author/id". A page adds one before it uploads, so an erasure finds all files. */
+export const Attachments = /* @__PURE__ */ (() => $.by($.string, $.mapVariable("attachments", $.string, $Attachment)))();
+
 /** Layout has the cards of each column, and then that column. It is one list, so a card that two people move stays one card. */
 export const Layout = /* @__PURE__ */ (() => $.by($.string, $.movableList("layout", $Item)))();
 
@@ -295,6 +316,9 @@ export const Visits = /* @__PURE__ */ (() => $.by($.string, $.presence("visits",
 
 /** Carets shows who types where. Its key is that of the description. */
 export const Carets = /* @__PURE__ */ (() => $.by($.string, $.presence("carets", $Caret)))();
+
+/** Uploads has their files, under "board/author/id". */
+export const Uploads = /* @__PURE__ */ (() => $.by($.string, $.file("uploads")))();
 
 /** Erasure removes a user from all boards, whichever silos die meanwhile. The id of a run is the user's name. */
 export const Erasure = /* @__PURE__ */ (() => $.saga("erasure", $Leaver, {}))();

@@ -16,7 +16,7 @@ type request = rules.Request[string]
 // Rules says what users may do. The silos deny all else.
 func Rules() []rules.Rule {
 	member, editor, owner := has(Viewer, Editor, Owner), has(Editor, Owner), has(Owner)
-	return []rules.Rule{
+	return append(attachmentRules(member, editor, owner),
 		rules.Read(Layout, member), rules.Write(Layout, editor),
 		rules.Read(Titles, member), rules.Put(Titles, editor, validTitle), rules.Delete(Titles, editor),
 		rules.Read(Columns, member), rules.Write(Columns, editor),
@@ -43,7 +43,7 @@ func Rules() []rules.Rule {
 		rules.Read(Boards, rules.Owner), rules.Read(Offers, rules.Owner),
 		rules.Read(Inbox, rules.Owner), rules.Remove(Inbox, rules.Owner),
 		rules.Group(OpenCards, rules.Owner),
-	}
+	)
 }
 
 // MayEdit says whether a user may change what has this key, and fails for a stranger. It is for silo.Friends.Grant.

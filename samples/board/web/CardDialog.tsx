@@ -10,6 +10,7 @@ import { useEffect, useRef } from "react";
 
 import { Carets, Descriptions } from "../grain_gen.js";
 import type { OpenBoard } from "./board.js";
+import { CardFiles } from "./CardFiles.js";
 import { Avatar, Cross, Dialog, Field, formatTime, hueOf, Prompt, report, TitleField } from "./parts.js";
 import { go, me } from "./session.js";
 
@@ -39,6 +40,8 @@ export function CardDialog({ board, card, column }: Props) {
       <Properties board={board} card={card} column={column} />
       <h3>Description</h3>
       <Description text={text} path={path} canEdit={board.canEdit} />
+      <h3>Attachments</h3>
+      <CardFiles board={board} card={card} />
       <h3>Comments</h3>
       <ol className="comments rows">
         {board.commentsOn(card).map(({ id, value }) => (

@@ -3,13 +3,13 @@ import { useList } from "@martinelli/client/editing/react";
 import { keysOf } from "@martinelli/client/offline";
 import { useLive, useOffline, useVariable } from "@martinelli/client/react";
 
-import { Assignees, Columns, Comments, Descriptions, Done, Due, type Item, Layout, Roles, Titles } from "../grain_gen.js";
+import { Assignees, Attachments, Columns, Comments, Descriptions, Done, Due, type Item, Layout, Roles, Titles } from "../grain_gen.js";
 import { report, secondsOf } from "./parts.js";
 import { me } from "./session.js";
 
 /** All that members edit on a board. */
 export function partsOf(id: string) {
-  return [Layout(id), Columns(id), Titles(id), Assignees(id), Due(id), Done(id), Comments(id), keysOf(Descriptions, `${id}/`)];
+  return [Layout(id), Columns(id), Titles(id), Assignees(id), Due(id), Done(id), Comments(id), Attachments(id), keysOf(Descriptions, `${id}/`)];
 }
 
 export interface Column {

@@ -236,6 +236,21 @@ func (p *person) types(text string) {
 	p.does(func(ctx context.Context) error { return p.page.Type(ctx, ":focus", text) })
 }
 
+// attachesPicture chooses a file for the open card. It is 40 pixels wide.
+func (p *person) attachesPicture(name string) {
+	p.t.Helper()
+	p.finds("[type=file]")
+	p.awaits(`(() => {
+		new OffscreenCanvas(40, 30).getContext("2d").canvas.convertToBlob().then(picture => {
+			const chosen = new DataTransfer(), input = document.querySelector("[type=file]");
+			chosen.items.add(new File([picture], %q, { type: picture.type }));
+			input.files = chosen.files;
+			input.dispatchEvent(new Event("change", { bubbles: true }));
+		});
+		return true;
+	})()`, name)
+}
+
 // writes in the description, after the key Home or End.
 func (p *person) writes(key, text string) {
 	p.t.Helper()

@@ -19,7 +19,7 @@ func who(r *http.Request) (string, error) {
 func newSite(s *silo.Silo, dir string) http.Handler {
 	api := s.API(who, silo.APIConfig{Serve: []string{
 		"board.Account", "board.Board", "saga:purchase", "boards", "roles", "offers", "candidates", "plans", "inbox", "open-cards",
-		"layout", "columns", "titles", "assignees", "due", "done", "comments", "descriptions", "visits", "carets",
+		"layout", "columns", "titles", "assignees", "due", "done", "comments", "descriptions", "visits", "carets", "attachments", "uploads",
 	}})
 	files := http.FileServer(http.Dir(dir))
 	mux := http.NewServeMux()

@@ -1,0 +1,69 @@
+package board
+
+import (
+	"context"
+	"errors"
+	"strings"
+
+	"github.com/martinelli-go/martinelli/crdt/flow"
+	"github.com/martinelli-go/martinelli/grains"
+	"github.com/martinelli-go/martinelli/grains/files"
+	"github.com/martinelli-go/martinelli/grains/rules"
+	"github.com/martinelli-go/martinelli/grains/variable"
+)
+
+// Attachment describes a file on a card.
+type Attachment struct {
+	Card, Name, Type string
+	Tag              string // of the upload; empty until that has ended
+}
+
+var (
+	// Attachments lists those of a board under "author/id". A page adds one before it uploads, so an erasure finds all files.
+	Attachments = variable.By[string](variable.Map[string, Attachment]("attachments"))
+	// Uploads has their files, under "board/author/id".
+	Uploads = files.Of("uploads", files.Limits{Size: 10 << 20, Quota: 200 << 20})
+)
+
+func attachmentRules(member, editor, owner rules.Who[string]) []rules.Rule {
+	return []rules.Rule{
+		rules.Read(Attachments, member), rules.Put(Attachments, editor, validAttachment),
+		rules.Delete(Attachments, editor, ownAttachment), rules.Delete(Attachments, owner),
+		rules.Read(Uploads, under(member)), rules.Write(Uploads, ownUpload(under(editor))), rules.Write(Uploads, under(owner)),
+	}
+}
+
+func ownAttachment(_ context.Context, r request, key string) (bool, error) {
+	id, isOwn := strings.CutPrefix(key, r.Principal+"/")
+	return isOwn && CheckName(id) == nil, nil
+}
+
+func validAttachment(ctx context.Context, r request, e flow.Entry[string, Attachment]) (bool, error) {
+	if a := e.Value; !fits(a.Name, 255) || len(a.Type) > 255 || len(a.Tag) > 64 || CheckName(a.Card) != nil {
+		return false, errors.New("an attachment is on a card, and its name has 1 to 255 characters")
+	}
+	return ownAttachment(ctx, r, e.Key)
+}
+
+// ownUpload is who for the keys that have the principal as their author.
+func ownUpload(who rules.Who[string]) rules.Who[string] {
+	return func(ctx context.Context, r request) (bool, error) {
+		if !strings.HasPrefix(r.Key, boardOf(r.Key)+"/"+r.Principal+"/") {
+			return false, nil
+		}
+		return who(ctx, r)
+	}
+}
+
+// detach deletes the attachments of a board whose keys have a prefix. The file goes first, so that a repetition finds the rest.
+func detach(ctx context.Context, c grains.Caller, id, prefix string) error {
+	all, err := entries(variable.WithLevel(ctx, variable.All), Attachments.At(c, id))
+	for key := range all {
+		if err == nil && strings.HasPrefix(key, prefix) {
+			if err = Uploads.At(c, id+"/"+key).Delete(ctx); err == nil {
+				err = Attachments.At(c, id).Remove(ctx, key)
+			}
+		}
+	}
+	return err
+}
