@@ -1,5 +1,5 @@
 // Package child launches the processes of benchmarks and tests: the program itself in another role, the silos of a
-// cluster, and tools that run to their end.
+// cluster, and tools that run to their end. A [Process] is the parent's view of a child, and a [Parent] the child's view.
 package child
 
 import (
@@ -43,11 +43,7 @@ type Process struct {
 
 // Spawn starts a child and returns when it has printed a line. The first arguments name its role.
 func Spawn(ctx context.Context, args ...string) (*Process, error) {
-	exe, err := os.Executable()
-	if err != nil {
-		return nil, err
-	}
-	return SpawnProgram(ctx, exe, args...)
+	return SpawnCommand(ctx, nil, args...)
 }
 
 // SpawnProgram is [Spawn] for another program, such as an older build.
@@ -56,11 +52,42 @@ func SpawnProgram(ctx context.Context, exe string, args ...string) (*Process, er
 }
 
 // SpawnCommand is [SpawnProgram] for a command of several words, which are no part of the role.
-func SpawnCommand(ctx context.Context, command []string, args ...string) (_ *Process, err error) {
+func SpawnCommand(ctx context.Context, command []string, args ...string) (*Process, error) {
+	c, err := Start(Options{Command: command}, args...)
+	if err != nil {
+		return nil, err
+	}
+	if c.Ready, err = c.Hear(ctx, StartWithin); err != nil {
+		c.Kill()
+		return nil, fmt.Errorf("before it served: %w", err)
+	}
+	return c, nil
+}
+
+// Options say how a child starts.
+type Options struct {
+	Command []string // default: this program
+	Log     *os.File // takes its standard error in place of [Process.Log]
+	// Take gets each line that the child prints, from one goroutine. [Process.Hear] gets those that it does not take.
+	Take func(line []byte) bool
+}
+
+// Start starts a child, and does not wait for it to serve.
+func Start(o Options, args ...string) (_ *Process, err error) {
+	if o.Command == nil {
+		exe, err := os.Executable()
+		if err != nil {
+			return nil, err
+		}
+		o.Command = []string{exe}
+	}
 	role := strings.Join(args[:min(2, len(args))], " ")
 	c := &Process{role: role, log: &tail{}, lines: make(chan string, 16), exited: make(chan struct{})} // more lines than any role prints
-	c.cmd = exec.Command(command[0], slices.Concat(command[1:], args)...)
+	c.cmd = exec.Command(o.Command[0], slices.Concat(o.Command[1:], args)...)
 	c.cmd.Stderr = c.log
+	if o.Log != nil {
+		c.cmd.Stderr = o.Log
+	}
 	if c.stdin, err = c.cmd.StdinPipe(); err != nil {
 		return nil, err
 	}
@@ -75,16 +102,14 @@ func SpawnCommand(ctx context.Context, command []string, args ...string) (_ *Pro
 		lines := bufio.NewScanner(stdout)
 		lines.Buffer(nil, longestLine)
 		for lines.Scan() {
-			c.lines <- lines.Text()
+			if o.Take == nil || !o.Take(lines.Bytes()) {
+				c.lines <- lines.Text()
+			}
 		}
 		_, _ = io.Copy(io.Discard, stdout) // its end is that of the process
 		c.err = c.cmd.Wait()
 		close(c.exited)
 	}()
-	if c.Ready, err = c.Hear(ctx, StartWithin); err != nil {
-		c.Kill()
-		return nil, fmt.Errorf("before it served: %w", err)
-	}
 	return c, nil
 }
 
@@ -159,6 +184,15 @@ func (c *Process) Kill() {
 	c.stdin.Close()
 }
 
+// Signal sends the child a signal.
+func (c *Process) Signal(sig os.Signal) error { return c.cmd.Process.Signal(sig) }
+
+// Pid is the child's number in the system.
+func (c *Process) Pid() int { return c.cmd.Process.Pid }
+
+// Err is how the child has ended: nil for status 0. Call it only when [Process.Exited] is closed.
+func (c *Process) Err() error { return c.err }
+
 // Exited is closed when the child has ended.
 func (c *Process) Exited() <-chan struct{} { return c.exited }
 
@@ -167,7 +201,7 @@ func (c *Process) Log() string { return c.log.last(keptSize) }
 
 // CPU is the processor time that the child has used. Not every system tells.
 func (c *Process) CPU() (time.Duration, bool) {
-	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", c.cmd.Process.Pid))
+	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", c.Pid()))
 	if err != nil {
 		return 0, false
 	}
@@ -184,7 +218,7 @@ func (c *Process) CPU() (time.Duration, bool) {
 
 // Switches is how often the system has taken a thread of the child off a processor. Not every system tells.
 func (c *Process) Switches() (n int64, ok bool) {
-	threads, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/status", c.cmd.Process.Pid)) // the pattern is valid
+	threads, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/status", c.Pid())) // the pattern is valid
 	for _, thread := range threads {
 		b, _ := os.ReadFile(thread)                  // it may have ended
 		for line := range strings.Lines(string(b)) { // "voluntary_ctxt_switches: 12", and the same with "non", see proc(5)
@@ -200,7 +234,7 @@ func (c *Process) Switches() (n int64, ok bool) {
 // Memory is what the child has of the machine's memory now, and the most that it had, in MiB. Not every
 // system tells: then both are 0.
 func (c *Process) Memory() (now, most float64) {
-	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", c.cmd.Process.Pid))
+	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", c.Pid()))
 	if err != nil {
 		return 0, 0
 	}

@@ -21,7 +21,7 @@ func SpawnSilos(n int, spawn func(i int, addr, join string) (*Process, error)) (
 		return nil, "", err
 	}
 	s, join := make(Silos, n), strings.Join(addrs, ",")
-	if err := s.atOnce(func(i int) (err error) {
+	if err := Together(len(s), func(i int) (err error) {
 		s[i], err = spawn(i, addrs[i], join)
 		return err
 	}); err != nil {
@@ -33,7 +33,7 @@ func SpawnSilos(n int, spawn func(i int, addr, join string) (*Process, error)) (
 
 // Stop stops all silos at once: the last ones would have no majority to wait for.
 func (s Silos) Stop() error {
-	return s.atOnce(func(i int) error { return s[i].Stop() })
+	return Together(len(s), func(i int) error { return s[i].Stop() })
 }
 
 // Kill ends silos whose data nobody needs.
@@ -45,10 +45,11 @@ func (s Silos) Kill() {
 	}
 }
 
-func (s Silos) atOnce(do func(i int) error) error {
-	errs := make([]error, len(s))
+// Together calls do for 0 to n-1 at once, and returns all errors.
+func Together(n int, do func(i int) error) error {
+	errs := make([]error, n)
 	var all sync.WaitGroup
-	for i := range s {
+	for i := range n {
 		all.Go(func() { errs[i] = do(i) })
 	}
 	all.Wait()

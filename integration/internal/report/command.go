@@ -45,10 +45,10 @@ func (c *Command) Run(ctx context.Context, args []string, stdout, stderr io.Writ
 	short := flags.Bool("short", false, "a few seconds: to see that it works; its figures mean little")
 	asJSON := flags.Bool("json", false, "print the rows as JSON instead of tables")
 	if all := c.Parts; len(all) > 0 {
-		flags.Func("only", "the parts to measure, separated by commas: "+strings.Join(all, ", "), func(names string) error {
+		flags.Func("only", "the `parts` to measure, separated by commas: "+strings.Join(all, ", "), func(names string) error {
 			c.Parts = strings.Split(names, ",")
 			if i := slices.IndexFunc(c.Parts, func(name string) bool { return !slices.Contains(all, name) }); i >= 0 {
-				return fmt.Errorf("there is no part %q", c.Parts[i])
+				return fmt.Errorf("there is no part %q. Choose from %s", c.Parts[i], strings.Join(all, ", "))
 			}
 			return nil
 		})
@@ -66,6 +66,11 @@ func (c *Command) Run(ctx context.Context, args []string, stdout, stderr io.Writ
 		flags.Usage()
 		return ExitUsage
 	}
+	return c.Report(ctx, *short, *asJSON, stdout, stderr)
+}
+
+// Report is [Command.Run] for a program that has read its flags itself.
+func (c *Command) Report(ctx context.Context, short, asJSON bool, stdout, stderr io.Writer) int {
 	root, err := ModuleRoot()
 	if err != nil {
 		fmt.Fprintf(stderr, "%s: %v\n", c.Name, err)
@@ -76,11 +81,11 @@ func (c *Command) Run(ctx context.Context, args []string, stdout, stderr io.Writ
 		fmt.Fprintf(stderr, "%s: %v\n", c.Name, err)
 		return ExitFailed
 	}
-	r := c.Measure(ctx, *short, results, stderr)
+	r := c.Measure(ctx, short, results, stderr)
 	if err := r.Write(filepath.Join(results, c.Results)); err != nil {
 		r.Failures = append(r.Failures, err)
 	}
-	if *asJSON {
+	if asJSON {
 		r.PrintJSON(stdout)
 	} else {
 		r.Print(stdout)

@@ -2,8 +2,14 @@ package report
 
 import (
 	"context"
+	"errors"
+	"os"
 	"runtime"
+	"runtime/debug"
+	"runtime/pprof"
 	"time"
+
+	"github.com/martinelli-go/martinelli/integration/internal/stats"
 )
 
 // Cost is what one operation costs, on average over those that were timed as a whole.
@@ -75,11 +81,7 @@ type Costs []Cost
 
 // Median of a figure over the rounds.
 func (all Costs) Median(figure func(Cost) float64) float64 {
-	values := make([]float64, len(all))
-	for i, c := range all {
-		values[i] = figure(c)
-	}
-	return Median(values)
+	return stats.Median(stats.Of(all, figure))
 }
 
 // Ratio is the median of the rounds' ratios, 0 where the figure is not known.
@@ -124,4 +126,20 @@ func heap() uint64 {
 	runtime.GC() // what the first one only marked as free, in finalizers and pools
 	runtime.ReadMemStats(&m)
 	return m.HeapAlloc
+}
+
+// ProfileHeap writes a heap profile, and then returns all garbage to the system, the profiler's too. It returns the bytes
+// that live on the heap.
+func ProfileHeap(file string) (int64, error) {
+	f, err := os.Create(file)
+	if err != nil {
+		return 0, err
+	}
+	runtime.GC()
+	runtime.GC() // the second empties pools
+	err = errors.Join(pprof.Lookup("heap").WriteTo(f, 0), f.Close())
+	debug.FreeOSMemory()
+	var m runtime.MemStats
+	runtime.ReadMemStats(&m)
+	return int64(m.HeapAlloc), err
 }

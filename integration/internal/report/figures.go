@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"math"
 	"slices"
+
+	"github.com/martinelli-go/martinelli/integration/internal/stats"
 )
 
 // Number prints a figure with three digits, and at least all before the point.
@@ -38,6 +40,5 @@ func Percent(share float64) string { return fmt.Sprintf("%.0f %%", 100*share) }
 // Median sorts values, of which there is at least one, and returns the one in the middle.
 func Median(values []float64) float64 {
 	slices.Sort(values)
-	n := len(values)
-	return (values[(n-1)/2] + values[n/2]) / 2
+	return stats.Median(values)
 }

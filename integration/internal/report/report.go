@@ -1,6 +1,6 @@
 // Package report is how the measurements of this module show what they have found: tables of figures, then
-// a table of bars, on a terminal, and the bars as JSON for machines. A command is a Command, whose Measure
-// fills a Report.
+// a table of bars, on a terminal, and the bars as JSON for machines. A [Command] reads the flags and prints
+// a [Report]. A [Benchmark] is a command with parts, and a [Program] has several benchmarks.
 package report
 
 import (
@@ -62,6 +62,18 @@ func (r *Report) AtMost(name string, value, most float64) {
 // AtLeast adds a bar that is met by values from least on, before they are rounded.
 func (r *Report) AtLeast(name string, value, least float64) {
 	r.Require(name, value, fmt.Sprintf(">= %v", least), value >= least)
+}
+
+// Exactly adds a bar that only one value meets.
+func (r *Report) Exactly(name string, value, want int) {
+	r.Require(name, float64(value), fmt.Sprint("= ", want), value == want)
+}
+
+// Section adds a table without rows.
+func (r *Report) Section(title string, columns Row, notes ...string) *Section {
+	s := &Section{Title: title, Columns: columns, Notes: notes}
+	r.Sections = append(r.Sections, s)
+	return s
 }
 
 // significant rounds to three digits, or to none after the point; what is no number becomes 0.
