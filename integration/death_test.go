@@ -4,10 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"math/rand/v2"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -21,6 +19,7 @@ import (
 	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/grains/graintest"
 	"github.com/martinelli-go/martinelli/integration/bank"
+	"github.com/martinelli-go/martinelli/integration/internal/rig"
 	"github.com/martinelli-go/martinelli/txn"
 )
 
@@ -174,26 +173,11 @@ func TestTransfersOutliveASilo(t *testing.T) {
 func TestClientsConnectWithoutAMajority(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		ctx, network, quiet := t.Context(), silo.NewNetwork(), slog.New(slog.DiscardHandler)
-		addrs := []string{"a:1", "b:1", "c:1"}
-		silos := make([]*silo.Silo, len(addrs))
-		var all sync.WaitGroup
-		for i, addr := range addrs {
-			all.Go(func() {
-				var err error
-				silos[i], err = silo.Start(ctx, silo.Config{Grains: bank.Grains(), Advertise: addr, Join: strings.Join(addrs, ","), Network: network, Logger: quiet})
-				require.NoError(t, err)
-			})
-		}
-		all.Wait()
-		dead, cancel := context.WithCancel(ctx)
-		cancel()
-		for i, addr := range addrs[1:] {
-			network.Kill(addr)
-			_ = silos[i+1].Stop(dead)
-		}
+		ctx, silos := t.Context(), rig.New(silo.Config{Grains: bank.Grains()}, "a:1", "b:1", "c:1")
+		require.NoError(t, silos.Start(ctx))
+		silos.Kill(1, 2)
 		began := time.Now()
-		c, err := cluster.Connect(ctx, cluster.Config{Silos: "a:1", Listen: "client:1", Grains: bank.Shared(), Network: network.Messages, Logger: quiet})
+		c, err := cluster.Connect(ctx, cluster.Config{Silos: "a:1", Listen: "client:1", Grains: bank.Shared(), Network: silos.Network.Messages, Logger: rig.Quiet})
 		require.NoError(t, err)
 		require.Less(t, time.Since(began), 10*time.Second)
 		require.NoError(t, bank.Sent.At(c, "alone").Add(ctx, 3))
@@ -203,6 +187,6 @@ func TestClientsConnectWithoutAMajority(t *testing.T) {
 		_, err = bank.GetAccount(c, "alone").Deposit(ctx, 1)
 		require.ErrorIs(t, err, grains.ErrNotExecuted)
 		require.NoError(t, c.Close())
-		_ = silos[0].Stop(dead)
+		silos.Kill(0)
 	})
 }

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -19,6 +18,7 @@ import (
 	"github.com/martinelli-go/martinelli/grains"
 	variables "github.com/martinelli-go/martinelli/grains/variable/host"
 	"github.com/martinelli-go/martinelli/integration/bank"
+	"github.com/martinelli-go/martinelli/integration/internal/rig"
 )
 
 // powered is a cluster whose silos lose their power at the same moment.
@@ -33,20 +33,9 @@ type powered struct {
 
 func (p *powered) start(ctx context.Context) {
 	p.t.Helper()
-	p.silos = make([]*silo.Silo, len(p.addrs))
-	var starts sync.WaitGroup
-	for i, addr := range p.addrs {
-		starts.Go(func() {
-			var err error
-			p.silos[i], err = silo.Start(ctx, silo.Config{
-				Grains: p.kinds, Network: p.net, Advertise: addr, Join: strings.Join(p.addrs, ","),
-				Disk: p.disk, DataDir: fmt.Sprint("silo-", i), Logger: slog.New(slog.DiscardHandler),
-			})
-			assert.NoError(p.t, err)
-		})
-	}
-	starts.Wait()
-	require.False(p.t, p.t.Failed())
+	c := rig.New(silo.Config{Grains: p.kinds, Network: p.net, Disk: p.disk, DataDir: "."}, p.addrs...)
+	p.silos = c.Silos
+	require.NoError(p.t, c.Start(ctx))
 }
 
 func (p *powered) stop() {

@@ -109,18 +109,10 @@ func (r *run) outside(ctx context.Context, place int) (*outsider, error) {
 		return nil, fmt.Errorf("start client %d: %w", place, err)
 	}
 	r.outsiders = append(r.outsiders, o)
-	limit := time.NewTimer(startWithin)
-	defer limit.Stop()
-	select {
-	case <-o.proc.serving:
-		return o, nil
-	case <-o.proc.exited:
-		return nil, fmt.Errorf("client %d ended before it was connected: %w (its log is %s)", place, o.proc.err, log)
-	case <-limit.C:
-		return nil, fmt.Errorf("client %d was not connected within %v", place, startWithin)
-	case <-ctx.Done():
-		return nil, context.Cause(ctx)
+	if _, err := o.proc.Hear(ctx, startWithin); err != nil {
+		return nil, fmt.Errorf("client %d is not connected (its log is %s): %w", place, log, err)
 	}
+	return o, nil
 }
 
 func (o *outsider) hear(line []byte) {
@@ -151,7 +143,7 @@ func (o *outsider) call(op *operation, within time.Duration) error {
 	o.waiting[number] = waits
 	line, err := json.Marshal(question{number, op, within})
 	if err == nil {
-		_, err = fmt.Fprintf(o.proc.stdin, "%s\n", line) // under the lock: lines are whole
+		err = o.proc.Tell(string(line)) // under the lock: lines are whole
 	}
 	o.mu.Unlock()
 	if err != nil {
@@ -170,8 +162,8 @@ func (o *outsider) call(op *operation, within time.Duration) error {
 			return errors.New(a.Error)
 		}
 		return nil
-	case <-o.proc.exited:
-		return fmt.Errorf("client %d: %w: %w", o.place, errSilent, o.proc.err)
+	case <-o.proc.Exited():
+		return fmt.Errorf("client %d: %w: %s", o.place, errSilent, o.proc.status())
 	case <-limit.C:
 		return fmt.Errorf("client %d: %w", o.place, errSilent)
 	}
@@ -189,16 +181,5 @@ func (o *outsider) reaches(r *run, silos ...int) {
 		} else {
 			r.fabric.shut(o.place, s)
 		}
-	}
-}
-
-// close ends the process.
-func (o *outsider) close() {
-	o.proc.stdin.Close()
-	select {
-	case <-o.proc.exited:
-	case <-time.After(stacksWithin):
-		_ = o.proc.cmd.Process.Kill() // it holds nothing
-		<-o.proc.exited
 	}
 }

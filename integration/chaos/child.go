@@ -1,11 +1,10 @@
 package main
 
 import (
-	"bufio"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -16,6 +15,7 @@ import (
 	"time"
 
 	"github.com/martinelli-go/martinelli/integration/chaos/internal/register"
+	"github.com/martinelli-go/martinelli/integration/internal/child"
 )
 
 const (
@@ -49,13 +49,9 @@ type member struct {
 
 // process is one run.
 type process struct {
-	cmd     *exec.Cmd
-	stdin   io.WriteCloser
-	serving chan struct{} // closed when it serves
-	stops   chan struct{} // one for each time that it says to stop in the middle of a turn; one: nobody asks twice
-	needs   chan bool     // its answer about a zone
-	exited  chan struct{} // closed when err is set
-	err     error
+	*child.Process
+	stops chan struct{} // one for each time that it says to stop in the middle of a turn; one: nobody asks twice
+	needs chan bool     // its answer about a zone
 }
 
 // misbehaved is the error of a silo that ended without having been told to, or did not although it was.
@@ -71,7 +67,7 @@ func (e *misbehaved) Error() string {
 }
 
 func (s *member) ended(p *process) error {
-	return &misbehaved{s.number, "ended by itself: " + p.err.Error(), s.tail(), s.damaged.Load() != nil}
+	return &misbehaved{s.number, "ended by itself: " + p.status(), s.tail(), s.damaged.Load() != nil}
 }
 
 func (s *member) current() *process {
@@ -80,33 +76,17 @@ func (s *member) current() *process {
 	return s.proc
 }
 
-// spawn starts this program again in another role, whose errors go to the end of a file. hear, which may be
-// nil, is given each line that it says beyond what every role does, from one goroutine.
+// spawn starts this program again in another role, whose errors go to the end of a file. hear is given each line that
+// it says beyond what every role does, from one goroutine.
 func spawn(log string, hear func(line []byte), args ...string) (*process, error) {
-	exe, err := os.Executable()
-	if err != nil {
-		return nil, err
-	}
 	file, err := os.OpenFile(log, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	if err != nil {
 		return nil, err
 	}
 	defer file.Close()
-	p := &process{serving: make(chan struct{}), stops: make(chan struct{}, 1), needs: make(chan bool, 1), exited: make(chan struct{})}
-	p.cmd = exec.Command(exe, args...)
-	p.cmd.Stderr = file
-	if p.stdin, err = p.cmd.StdinPipe(); err != nil {
-		return nil, err
-	}
-	stdout, err := p.cmd.StdoutPipe()
-	if err != nil {
-		return nil, err
-	}
-	if err := p.cmd.Start(); err != nil {
-		return nil, err
-	}
-	go p.watch(stdout, hear)
-	return p, nil
+	p := &process{stops: make(chan struct{}, 1), needs: make(chan bool, 1)}
+	p.Process, err = child.Start(child.Options{Log: file, Take: func(line []byte) bool { return p.take(line, hear) }}, args...)
+	return p, err
 }
 
 // start starts a run, and returns when it serves.
@@ -122,47 +102,35 @@ func (s *member) start(ctx context.Context) error {
 	s.mu.Lock()
 	s.proc = p
 	s.mu.Unlock()
-	limit := time.NewTimer(startWithin)
-	defer limit.Stop()
-	select {
-	case <-p.serving:
-		return nil
-	case <-p.exited:
-		return fmt.Errorf("silo %d ended before it served: %w\n%s", s.number, p.err, s.tail())
-	case <-limit.C:
-		return fmt.Errorf("silo %d did not serve within %v\n%s", s.number, startWithin, s.tail())
-	case <-ctx.Done():
-		return context.Cause(ctx)
+	if _, err := p.Hear(ctx, startWithin); err != nil {
+		return fmt.Errorf("silo %d does not serve: %w%s", s.number, err, s.tail())
 	}
+	return nil
 }
 
-// watch hears what the process says, until its end.
-func (p *process) watch(stdout io.Reader, hear func(line []byte)) {
-	for lines := bufio.NewScanner(stdout); lines.Scan(); {
-		switch lines.Text() {
-		case saysServing:
-			close(p.serving)
-		case saysStopping:
-			select {
-			case p.stops <- struct{}{}:
-			default:
-			}
-		case saysNeeds, saysSpares:
-			select {
-			case p.needs <- lines.Text() == saysNeeds:
-			default:
-			}
+// take deals with a line of the process. It leaves only the line by which the process says that it serves.
+func (p *process) take(line []byte, hear func(line []byte)) bool {
+	switch string(line) {
+	case saysServing:
+		return false
+	case saysStopping:
+		select {
+		case p.stops <- struct{}{}:
 		default:
-			if hear != nil {
-				hear(lines.Bytes())
-			}
 		}
+	case saysNeeds, saysSpares:
+		select {
+		case p.needs <- string(line) == saysNeeds:
+		default:
+		}
+	default:
+		hear(line)
 	}
-	if p.err = p.cmd.Wait(); p.err == nil {
-		p.err = errors.New("status 0")
-	}
-	close(p.exited)
+	return true
 }
+
+// status says how the process has ended.
+func (p *process) status() string { return cmp.Or(p.Err(), errors.New("status 0")).Error() }
 
 // journal is the file of a run.
 func (s *member) journal(run int) string {
@@ -192,7 +160,7 @@ func (s *member) take() (*process, error) {
 	}
 	s.proc = nil
 	select {
-	case <-p.exited:
+	case <-p.Exited():
 		return nil, s.ended(p)
 	default:
 		return p, nil
@@ -205,33 +173,12 @@ func (s *member) kill() error {
 	if err != nil {
 		return err
 	}
-	if err := p.cmd.Process.Kill(); err != nil && !errors.Is(err, os.ErrProcessDone) {
-		return fmt.Errorf("kill silo %d: %w", s.number, err)
-	}
-	<-p.exited
-	p.stdin.Close()
+	p.Kill()
 	return nil
 }
 
 // crash ends the run, if there is one, and however that is. It says whether there was one.
-func (s *member) crash() bool {
-	s.mu.Lock()
-	p := s.proc
-	s.proc = nil
-	s.mu.Unlock()
-	if p == nil {
-		return false
-	}
-	select {
-	case <-p.exited:
-		return false
-	default:
-	}
-	_ = p.cmd.Process.Kill() // it has ended meanwhile, or does now
-	<-p.exited
-	p.stdin.Close()
-	return true
-}
+func (s *member) crash() bool { return s.kill() == nil }
 
 // excused says whether the silo may end by itself: something was changed in what it has stored.
 func (s *member) excused() bool { return s.damaged.Load() != nil }
@@ -242,26 +189,24 @@ func (s *member) stop() error {
 	if err != nil {
 		return err
 	}
-	if err := p.cmd.Process.Signal(syscall.SIGTERM); err != nil {
-		p.stdin.Close() // which says the same, where there are no signals
+	if p.Signal(syscall.SIGTERM) != nil {
+		_ = p.Stop() // which says the same, where there are no signals. Its error is looked at below
 	}
-	defer p.stdin.Close()
 	limit := time.NewTimer(stopWithin)
 	defer limit.Stop()
 	select {
-	case <-p.exited:
-		if exit := (*exec.ExitError)(nil); errors.As(p.err, &exit) {
+	case <-p.Exited():
+		if exit := (*exec.ExitError)(nil); errors.As(p.Err(), &exit) {
 			return s.ended(p)
 		}
 		return nil
 	case <-limit.C:
 		// What its goroutines do goes into its log. Whether it is still there to be told does not matter.
-		_ = p.cmd.Process.Signal(syscall.SIGQUIT)
+		_ = p.Signal(syscall.SIGQUIT)
 		select {
-		case <-p.exited:
+		case <-p.Exited():
 		case <-time.After(stacksWithin):
-			_ = p.cmd.Process.Kill()
-			<-p.exited
+			p.Kill()
 		}
 		return &misbehaved{s.number, fmt.Sprintf("did not stop within %v and was killed", stopWithin), s.tail(), false}
 	}
@@ -273,7 +218,7 @@ func (s *member) signal(sig syscall.Signal) error {
 	if p == nil {
 		return fmt.Errorf("silo %d does not run", s.number)
 	}
-	if err := p.cmd.Process.Signal(sig); err != nil {
+	if err := p.Signal(sig); err != nil {
 		return fmt.Errorf("signal %v to silo %d: %w", sig, s.number, err)
 	}
 	return nil
@@ -286,7 +231,7 @@ func (s *member) stopInTurn(kind register.Kind) error {
 	if p == nil {
 		return fmt.Errorf("silo %d does not run", s.number)
 	}
-	if _, err := io.WriteString(p.stdin, tellStop+string(kind)+"\n"); err != nil {
+	if err := p.Tell(tellStop + string(kind)); err != nil {
 		return fmt.Errorf("silo %d: %w", s.number, err)
 	}
 	limit := time.NewTimer(2 * turnWithin)
@@ -294,7 +239,7 @@ func (s *member) stopInTurn(kind register.Kind) error {
 	select {
 	case <-p.stops:
 		return nil
-	case <-p.exited:
+	case <-p.Exited():
 		return fmt.Errorf("silo %d has ended", s.number)
 	case <-limit.C:
 		return errNoTurn
@@ -310,7 +255,7 @@ func (s *member) alive() error {
 		return nil
 	}
 	select {
-	case <-p.exited:
+	case <-p.Exited():
 		return s.ended(p)
 	default:
 		return nil

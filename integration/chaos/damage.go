@@ -62,7 +62,7 @@ func (r *run) damage(ctx context.Context, s *member, random uint64, down time.Du
 	r.revive(ctx, s)
 	if p := s.current(); p != nil {
 		select {
-		case <-p.exited:
+		case <-p.Exited():
 			r.revive(ctx, s)
 		case <-time.After(refusedWithin):
 		case <-ctx.Done():

@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"fmt"
-	"io"
 	"slices"
 	"strings"
 	"time"
@@ -11,6 +10,7 @@ import (
 	files "github.com/martinelli-go/martinelli/cluster/disk"
 	"github.com/martinelli-go/martinelli/integration/chaos/internal/register"
 	"github.com/martinelli-go/martinelli/integration/internal/report"
+	"github.com/martinelli-go/martinelli/integration/internal/stats"
 )
 
 // The method for stalled disks.
@@ -64,14 +64,14 @@ func (r *run) stallDisk(ctx context.Context, s *member, f fault) error {
 		return fmt.Errorf("silo %d does not run", s.number)
 	}
 	began := time.Now()
-	if _, err := io.WriteString(p.stdin, fmt.Sprintf("%s%d %s\n", tellStall, f.Hang.Ops, f.Hang.Below)); err != nil {
+	if err := p.Tell(fmt.Sprintf("%s%d %s", tellStall, f.Hang.Ops, f.Hang.Below)); err != nil {
 		return fmt.Errorf("silo %d: %w", s.number, err)
 	}
 	hold(ctx, diskTimeout) // to look for its grains meanwhile would only add load
 	_, took := r.load.recovery(at, s.number, began, diskTimeout+recoveryWithin)
 	r.say("%s: calls succeed %v after the disk of silo %d stalled", r.name, took.Round(time.Millisecond), s.number)
 	select {
-	case <-p.exited:
+	case <-p.Exited():
 	case <-time.After(stopWithin):
 	case <-ctx.Done():
 	}
@@ -99,7 +99,7 @@ func requireRecovery(r *report.Report, name string, after func(*result) []time.D
 	}
 	slices.Sort(killed)
 	slices.Sort(recovered)
-	usual, longest := quantile(killed, 0.5), quantile(recovered, 1)
+	usual, longest := stats.NearestRank(killed, 0.5), stats.NearestRank(recovered, 1)
 	limit := 2*usual + diskTimeout
 	r.Require(name+": calls succeed again within, s", longest.Seconds(), fmt.Sprintf("<= %.1f", limit.Seconds()), len(killed) > 0 && len(recovered) > 0 && longest <= limit)
 	r.Figure(name+": after a killed silo they do within, p50, s", usual.Seconds())

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/martinelli-go/martinelli/integration/internal/report"
+	"github.com/martinelli-go/martinelli/integration/internal/stats"
 )
 
 const (
@@ -93,7 +94,7 @@ func (t *takeovers) sum(r *report.Report) {
 // requireTakeover adds the bar, and how the times spread.
 func requireTakeover(r *report.Report, name string, took []time.Duration) {
 	slices.Sort(took)
-	within := quantile(took, takeoverShare)
+	within := stats.NearestRank(took, takeoverShare)
 	r.Require(name+": 99 % of its grains answer elsewhere within, s", within.Seconds(), fmt.Sprintf("<= %.0f", takeoverAtMost.Seconds()),
 		len(took) > 0 && within <= takeoverAtMost)
 	all := spreadOf(took)

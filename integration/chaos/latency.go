@@ -1,9 +1,10 @@
 package main
 
 import (
-	"cmp"
 	"slices"
 	"time"
+
+	"github.com/martinelli-go/martinelli/integration/internal/stats"
 )
 
 // within are the operations of the load that were under way at any time between two moments, by
@@ -53,6 +54,5 @@ type spread struct {
 }
 
 func spreadOf(all []time.Duration) spread {
-	s := slices.SortedFunc(slices.Values(all), cmp.Compare[time.Duration])
-	return spread{len(s), quantile(s, 0.5), quantile(s, 0.9), quantile(s, 0.99), quantile(s, 1)}
+	return spread{len(all), stats.NearestRank(all, 0.5), stats.NearestRank(all, 0.9), stats.NearestRank(all, 0.99), stats.NearestRank(all, 1)}
 }

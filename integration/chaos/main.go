@@ -81,7 +81,6 @@ import (
 	"net"
 	"os"
 	"os/signal"
-	"path/filepath"
 	"runtime"
 	"slices"
 	"strings"
@@ -152,33 +151,12 @@ func execute(ctx context.Context, args []string, stdin io.Reader, stdout, stderr
 			return report.ExitUsage
 		}
 	}
-	root, err := report.ModuleRoot()
-	if err != nil {
-		fmt.Fprintln(stderr, "chaos:", err)
-		return report.ExitFailed
-	}
-	results := filepath.Join(root, "integration", "results")
-	if err := os.MkdirAll(results, 0o755); err != nil {
-		fmt.Fprintln(stderr, "chaos:", err)
-		return report.ExitFailed
-	}
 	net.DefaultResolver = resolver(0)
-	r := measure(ctx, o, results, stderr)
-	if err := r.Write(filepath.Join(results, o.resultsFile())); err != nil {
-		r.Failures = append(r.Failures, err)
+	c := report.Command{Name: "chaos", Results: o.resultsFile()}
+	c.Measure = func(ctx context.Context, _ bool, results string, stderr io.Writer) *report.Report {
+		return measure(ctx, o, results, stderr)
 	}
-	if o.json {
-		r.PrintJSON(stdout)
-	} else {
-		r.Print(stdout)
-	}
-	for _, err := range r.Failures {
-		fmt.Fprintln(stderr, "chaos:", err)
-	}
-	if len(r.Failures) > 0 {
-		return report.ExitFailed
-	}
-	return report.ExitMeasured
+	return c.Report(ctx, o.short, o.json, stdout, stderr)
 }
 
 // measure runs what was asked for.

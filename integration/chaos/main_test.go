@@ -14,6 +14,7 @@ import (
 
 	"github.com/martinelli-go/martinelli/integration/chaos/internal/register"
 	"github.com/martinelli-go/martinelli/integration/internal/report"
+	"github.com/martinelli-go/martinelli/integration/internal/stats"
 )
 
 func TestFlagsThatCannotBe(t *testing.T) {
@@ -114,13 +115,13 @@ func TestNothingIsShownByNothing(t *testing.T) {
 func TestQuantiles(t *testing.T) {
 	t.Parallel()
 	var all []time.Duration
-	require.Zero(t, quantile(all, 0.99))
+	require.Zero(t, stats.NearestRank(all, 0.99))
 	for i := range 200 {
 		all = append(all, time.Duration(i+1))
 	}
-	require.EqualValues(t, 198, quantile(all, 0.99))
-	require.EqualValues(t, 200, quantile(all, 1))
-	require.EqualValues(t, 100, quantile(all, 0.5))
+	require.EqualValues(t, 198, stats.NearestRank(all, 0.99))
+	require.EqualValues(t, 200, stats.NearestRank(all, 1))
+	require.EqualValues(t, 100, stats.NearestRank(all, 0.5))
 }
 
 func TestHistoriesAreWritten(t *testing.T) {

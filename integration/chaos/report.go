@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"fmt"
 	"math"
 	"slices"
@@ -10,6 +9,7 @@ import (
 	"time"
 
 	"github.com/martinelli-go/martinelli/integration/internal/report"
+	"github.com/martinelli-go/martinelli/integration/internal/stats"
 )
 
 // What is required of a minute; shorter and longer runs are held against their part of it.
@@ -98,10 +98,10 @@ func seedsOf(o *options, results []*result) *report.Section {
 		for _, n := range res.Faults {
 			faults += n
 		}
-		took := slices.SortedFunc(slices.Values(slices.Concat(res.Takeover["silo"], res.Takeover["leader"])), cmp.Compare[time.Duration])
+		took := slices.Concat(res.Takeover["silo"], res.Takeover["leader"])
 		s.Rows = append(s.Rows, report.Row{
 			res.Seed, res.Operations, res.Checked, res.Outcomes[refused], res.Outcomes[unknown], faults, res.Walked,
-			report.Number(res.Goodput.Quiet), report.Number(res.Goodput.Worst), quantile(took, takeoverShare).Round(time.Millisecond),
+			report.Number(res.Goodput.Quiet), report.Number(res.Goodput.Worst), stats.NearestRank(took, takeoverShare).Round(time.Millisecond),
 			res.Slowest.Round(time.Millisecond), res.Stalled.Round(time.Millisecond), len(res.Violations),
 		})
 		for _, m := range res.Missed {
@@ -229,12 +229,4 @@ func sumTakeover(r *report.Report, o *options, results []*result) {
 			requireTakeover(r, "killed "+who+", among other faults", took)
 		}
 	}
-}
-
-// quantile is what a share of the sorted durations does not exceed.
-func quantile(sorted []time.Duration, share float64) time.Duration {
-	if len(sorted) == 0 {
-		return 0
-	}
-	return sorted[max(0, min(int(math.Ceil(share*float64(len(sorted))))-1, len(sorted)-1))]
 }

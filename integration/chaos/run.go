@@ -279,7 +279,7 @@ func freePorts(n int) (ports [][]int, err error) {
 // close ends everything that start and the script have started. The errors are those of silos.
 func (r *run) close() (errs []error) {
 	for _, o := range r.outsiders {
-		o.close()
+		_ = o.proc.Stop() // a client holds nothing
 	}
 	if r.load != nil {
 		r.load.close()

@@ -66,7 +66,7 @@ func TestSilosAreKilledPausedAndStarted(t *testing.T) {
 			return false
 		}
 	}, 10*time.Second, time.Millisecond)
-	stat := fmt.Sprintf("/proc/%d/stat", paused.current().cmd.Process.Pid)
+	stat := fmt.Sprintf("/proc/%d/stat", paused.current().Pid())
 	require.Eventually(t, func() bool {
 		b, err := os.ReadFile(stat)
 		return err == nil && strings.Contains(string(b), ") T ") // proc(5)

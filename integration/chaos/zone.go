@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"net/http"
 	"net/http/httptest"
 	"slices"
@@ -81,7 +80,7 @@ func (s *member) needsZone(ctx context.Context, zone string) bool {
 	if p == nil {
 		return true
 	}
-	if _, err := io.WriteString(p.stdin, tellZone+zone+"\n"); err != nil {
+	if err := p.Tell(tellZone + zone); err != nil {
 		return true
 	}
 	select {

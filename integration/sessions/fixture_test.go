@@ -9,7 +9,6 @@ import (
 	"net/http/httptest"
 	"slices"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -25,6 +24,7 @@ import (
 	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/integration/bank"
+	"github.com/martinelli-go/martinelli/integration/internal/rig"
 )
 
 const patience, tick = 30 * time.Second, 5 * time.Millisecond
@@ -66,34 +66,21 @@ func start(t *testing.T, n int, config silo.Config) *fixture {
 func startOn(t *testing.T, network *silo.Network, n int, config silo.Config) *fixture {
 	ctx, cancel := context.WithTimeout(t.Context(), 2*patience)
 	t.Cleanup(cancel)
-	f := &fixture{t: t, ctx: ctx, network: network, silos: make([]*silo.Silo, n)}
-	var addrs []string
-	for i := range n {
-		addrs = append(addrs, fmt.Sprintf("silo-%d:7000", i))
-	}
-	config.Network, config.Join, config.Logger = network, strings.Join(addrs, ","), quiet
+	f := &fixture{t: t, ctx: ctx, network: network}
+	config.Network, config.Logger = network, quiet
 	config.Grains = slices.Concat(bank.Grains(), Grains(func(ctx context.Context, method string) {
 		if probe := f.probe.Load(); probe != nil {
 			(*probe)(ctx, method)
 		}
 	}))
-	var started sync.WaitGroup
-	for i := range n {
-		config := config
-		config.Advertise, config.Memory = addrs[i], silo.NewMemory()
-		started.Go(func() {
-			var err error
-			f.silos[i], err = silo.Start(ctx, config)
-			assert.NoError(t, err)
-		})
-	}
-	started.Wait()
+	all, err := rig.Start(ctx, n, config)
+	require.NoError(t, err)
+	f.silos = all.Silos
 	for _, s := range f.silos {
-		require.NotNil(t, s)
 		t.Cleanup(func() { _ = s.Stop(t.Context()) }) // That has ended: nobody waits for grains to move.
 		f.urls = append(f.urls, f.serve(s.Edges(byToken)))
 	}
-	c, err := cluster.Connect(ctx, cluster.Config{Silos: config.Join, Network: config.Network.Messages, Logger: quiet})
+	c, err := cluster.Connect(ctx, cluster.Config{Silos: all.Configs[0].Join, Network: config.Network.Messages, Logger: quiet})
 	require.NoError(t, err)
 	defer c.Close()
 	require.Eventually(t, func() bool { return len(c.View().Living()) == n && c.View().Settled() }, patience, tick)

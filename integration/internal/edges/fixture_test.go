@@ -21,6 +21,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/session"
 	"github.com/martinelli-go/martinelli/cluster/silo"
 	"github.com/martinelli-go/martinelli/grains/variable"
+	"github.com/martinelli-go/martinelli/integration/internal/rig"
 )
 
 const patience, tick = 30 * time.Second, 5 * time.Millisecond
@@ -60,28 +61,14 @@ func start(t *testing.T, n int, config silo.Config, edges ...silo.EdgeConfig) *f
 func startSilos(t *testing.T, n int, config silo.Config) *fixture {
 	ctx, cancel := context.WithTimeout(t.Context(), 3*patience)
 	t.Cleanup(cancel)
-	f := &fixture{t: t, ctx: ctx, network: silo.NewNetwork(), silos: make([]*silo.Silo, n)}
-	var addrs []string
-	for i := range n {
-		addrs = append(addrs, address(i))
-	}
-	config.Network, config.Join, config.Logger = f.network, strings.Join(addrs, ","), quiet
+	config.Logger = quiet
 	if config.Grains == nil {
 		config.Grains = Grains()
 	}
-	var started sync.WaitGroup
-	for i := range n {
-		config := config
-		config.Advertise, config.Memory = addrs[i], silo.NewMemory()
-		started.Go(func() {
-			var err error
-			f.silos[i], err = silo.Start(ctx, config)
-			assert.NoError(t, err)
-		})
-	}
-	started.Wait()
+	c, err := rig.Start(ctx, n, config)
+	require.NoError(t, err)
+	f := &fixture{t: t, ctx: ctx, network: c.Network, silos: c.Silos}
 	for _, s := range f.silos {
-		require.NotNil(t, s)
 		t.Cleanup(func() { _ = s.Stop(t.Context()) }) // that has ended: nobody waits for grains to move
 	}
 	return f

@@ -5,19 +5,17 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
-	"strings"
-	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
-	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/martinelli-go/martinelli/cluster"
 	"github.com/martinelli-go/martinelli/cluster/edge"
 	"github.com/martinelli-go/martinelli/cluster/session"
 	"github.com/martinelli-go/martinelli/cluster/silo"
+	"github.com/martinelli-go/martinelli/integration/internal/rig"
 )
 
 // site is silos on real disks, which are stopped and started from other directories. Devices reach the last silo.
@@ -40,24 +38,12 @@ func (s *site) dir(name string, i int) string {
 }
 
 func (s *site) run(name string, silos int) {
-	var addrs []string
-	for i := range silos {
-		addrs = append(addrs, address(i))
+	c := rig.New(silo.Config{Grains: Grains(), Friends: &silo.Friends{}}, rig.Addrs(silos, "silo-%d:7000")...)
+	for i := range c.Configs {
+		c.Configs[i].DataDir, c.Configs[i].Memory = s.dir(name, i), nil
 	}
-	s.network, s.silos = silo.NewNetwork(), make([]*silo.Silo, silos)
-	var started sync.WaitGroup
-	for i := range silos {
-		started.Go(func() {
-			var err error
-			s.silos[i], err = silo.Start(s.ctx, silo.Config{
-				Grains: Grains(), DataDir: s.dir(name, i), Network: s.network, Advertise: addrs[i], Join: strings.Join(addrs, ","), Logger: quiet,
-				Friends: &silo.Friends{},
-			})
-			assert.NoError(s.t, err)
-		})
-	}
-	started.Wait()
-	require.NotContains(s.t, s.silos, (*silo.Silo)(nil))
+	s.network, s.silos = c.Network, c.Silos
+	require.NoError(s.t, c.Start(s.ctx))
 	s.serving.Store(s.silos[silos-1])
 }
 

@@ -5,12 +5,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"os"
 	"path/filepath"
 	"slices"
 	"strconv"
-	"strings"
 	"sync"
 	"time"
 
@@ -23,6 +21,8 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/silo"
 	"github.com/martinelli-go/martinelli/grains/state"
 	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/integration/internal/child"
+	"github.com/martinelli-go/martinelli/integration/internal/rig"
 	"github.com/martinelli-go/martinelli/txn"
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
@@ -30,11 +30,10 @@ import (
 // Cluster is three silos in this process, on a network in memory. One goroutine changes it, and any may call Silo.
 type Cluster struct {
 	*cluster.Operator
-	network *silo.Network
-	configs [3]silo.Config
+	rig *rig.Cluster
 
 	mu    sync.Mutex
-	silos [3]*silo.Silo
+	silos [3]*silo.Silo // as callers see them
 }
 
 // patience bounds each step of a cluster.
@@ -42,25 +41,10 @@ const patience = 2 * time.Minute
 
 // Start starts a cluster. Base has what all silos share. If it has a DataDir, theirs are below that.
 func Start(ctx context.Context, base silo.Config, b Build) (*Cluster, error) {
-	c := &Cluster{network: silo.NewNetwork()}
-	addrs := []string{"silo-0:7000", "silo-1:7010", "silo-2:7020"}
-	if base.Logger == nil {
-		base.Logger = slog.New(slog.DiscardHandler)
-	}
-	base.Network, base.Join = c.network, strings.Join(addrs, ",")
-	var starts errgroup.Group
-	for i := range c.configs {
-		c.configs[i] = base
-		if c.configs[i].Advertise = addrs[i]; base.DataDir == "" {
-			c.configs[i].Memory = silo.NewMemory()
-		} else {
-			c.configs[i].DataDir = filepath.Join(base.DataDir, strconv.Itoa(i))
-		}
-		starts.Go(func() error { return c.Replace(ctx, i, b, base.States) })
-	}
-	err := starts.Wait()
-	if err == nil {
-		c.Operator, err = cluster.Operate(ctx, cluster.Config{Silos: base.Join, Network: c.network.Messages, Logger: base.Logger}, "")
+	c := &Cluster{rig: rig.New(base, "silo-0:7000", "silo-1:7010", "silo-2:7020")}
+	err := child.Together(len(c.silos), func(i int) error { return c.Replace(ctx, i, b, base.States) })
+	if config := c.rig.Configs[0]; err == nil {
+		c.Operator, err = cluster.Operate(ctx, cluster.Config{Silos: config.Join, Network: config.Network.Messages, Logger: config.Logger}, "")
 	}
 	if err != nil {
 		c.Stop()
@@ -79,38 +63,30 @@ func (c *Cluster) Silo(i int) *silo.Silo {
 	return c.silos[i%len(c.silos)]
 }
 
-func (c *Cluster) swap(i int, s *silo.Silo) *silo.Silo {
+func (c *Cluster) show(i int, s *silo.Silo) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	s, c.silos[i] = c.silos[i], s
-	return s
+	c.silos[i] = s
 }
 
 // Replace stops the i-th silo if it is up, and starts it with its data, a build and a provider.
 func (c *Cluster) Replace(ctx context.Context, i int, b Build, states state.Provider) error {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
-	if s := c.swap(i, nil); s != nil {
-		if err := s.Stop(ctx); err != nil {
-			return err
-		}
+	c.show(i, nil)
+	if err := c.rig.Stop(ctx, i); err != nil {
+		return err
 	}
-	config := c.configs[i]
-	config.Grains, config.States = b.Kinds(), states
-	s, err := silo.Start(ctx, config)
-	c.swap(i, s)
+	c.rig.Configs[i].Grains, c.rig.Configs[i].States = b.Kinds(), states
+	err := c.rig.Start(ctx, i)
+	c.show(i, c.rig.Silos[i])
 	return err
 }
 
 // Kill ends the i-th silo as SIGKILL would.
-func (c *Cluster) Kill(i int) { c.kill(c.swap(i, nil)) }
-
-func (c *Cluster) kill(s *silo.Silo) {
-	c.network.Kill(s.Addr())
-	dead, cancel := context.WithCancel(context.Background())
-	cancel()
-	_ = s.Stop(dead) // it reaches nobody
-	c.network.Resume(s.Addr())
+func (c *Cluster) Kill(i int) {
+	c.show(i, nil)
+	c.rig.Kill(i)
 }
 
 // Stop kills all silos. Silo still returns them, and their calls fail.
@@ -118,11 +94,7 @@ func (c *Cluster) Stop() {
 	if c.Operator != nil {
 		_ = c.Close()
 	}
-	for _, s := range c.silos {
-		if s != nil {
-			c.kill(s)
-		}
-	}
+	c.rig.Kill()
 }
 
 // Await asks for the migrations until each of them is as wanted, or ctx ends. It returns the last answer.

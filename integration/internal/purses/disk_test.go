@@ -24,7 +24,7 @@ func TestStatesLargerThanTheCache(t *testing.T) {
 				c.fill(purses, Transactional, Durable, Journal)
 				time.Sleep(5 * time.Second)
 				for i := range 3 {
-					tables, err := filepath.Glob(filepath.Join(dir, fmt.Sprint(i), map[int]string{0: "log", 3: "ledger-1"}[ledgers], "snapshots/*/files/*.sst"))
+					tables, err := filepath.Glob(filepath.Join(c.rig.Configs[i].DataDir, map[int]string{0: "log", 3: "ledger-1"}[ledgers], "snapshots/*/files/*.sst"))
 					require.NoError(t, err)
 					require.NotEmpty(t, tables)
 					c.Kill(i)
@@ -36,7 +36,7 @@ func TestStatesLargerThanTheCache(t *testing.T) {
 
 				_, err := c.Backup(t.Context(), filepath.Join(dir, "backup"), cluster.BackupOptions{})
 				require.NoError(t, err)
-				alone := c.configs[0]
+				alone := c.rig.Configs[0]
 				alone.Network, alone.Join, alone.DataDir = silo.NewNetwork(), "", filepath.Join(dir, "restored")
 				alone.Grains, alone.Ledgers = third.Kinds(), 3-ledgers
 				_, err = cluster.RestoreBackup(filepath.Join(dir, "backup"), alone.DataDir)

@@ -4,10 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"math/rand/v2"
 	"strconv"
-	"strings"
 	"sync/atomic"
 	"time"
 
@@ -18,6 +16,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/silo"
 	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/grains"
+	"github.com/martinelli-go/martinelli/integration/internal/rig"
 	"github.com/martinelli-go/martinelli/integration/internal/shop"
 )
 
@@ -29,16 +28,15 @@ const (
 
 // fleet is real silos in one process, on a network in memory.
 type fleet struct {
-	network *silo.Network
-	silos   [Silos]*silo.Silo
-	turns   [Silos]atomic.Int64 // by an interceptor, and so apart from what the silos count
-	client  *cluster.Client
+	*rig.Cluster
+	turns  [Silos]atomic.Int64 // by an interceptor, and so apart from what the silos count
+	client *cluster.Client
 }
 
 // Run makes calls of a load at real silos, in batches. After is by the turns that each silo has run in the last fifth of them.
 // Before is what the first placement would have made of the same calls. No call may fail.
 func Run(ctx context.Context, l Load, calls int) (r Result, err error) {
-	f := &fleet{network: silo.NewNetwork()}
+	f := &fleet{Cluster: rig.New(silo.Config{Grains: shop.Grains(), BalanceEvery: Every}, rig.Addrs(Silos, "silo-%d:1")...)}
 	defer func() { err = errors.Join(err, f.stop()) }()
 	if err := f.start(ctx); err != nil {
 		return r, err
@@ -96,29 +94,16 @@ func (f *fleet) call(ctx context.Context, byGrain sums, made []atomic.Int64, cal
 func (f *fleet) start(ctx context.Context) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
-	var addrs []string
-	for i := range Silos {
-		addrs = append(addrs, fmt.Sprintf("silo-%d:1", i))
-	}
-	join, quiet := strings.Join(addrs, ","), slog.New(slog.DiscardHandler)
-	var starts errgroup.Group
-	for i, addr := range addrs {
-		count := func(ctx context.Context, _ grains.CallInfo, next func(context.Context) error) error {
+	for i := range f.Configs {
+		f.Configs[i].Incoming = []grains.Interceptor{func(ctx context.Context, _ grains.CallInfo, next func(context.Context) error) error {
 			f.turns[i].Add(1)
 			return next(ctx)
-		}
-		starts.Go(func() (err error) {
-			f.silos[i], err = silo.Start(ctx, silo.Config{
-				Grains: shop.Grains(), Network: f.network, Advertise: addr, Join: join, Logger: quiet,
-				BalanceEvery: Every, Incoming: []grains.Interceptor{count},
-			})
-			return err
-		})
+		}}
 	}
-	if err := starts.Wait(); err != nil {
+	if err := f.Start(ctx); err != nil {
 		return err
 	}
-	if f.client, err = f.network.Connect(ctx, cluster.Config{Silos: join, Grains: shop.Shared(), Logger: quiet}); err != nil {
+	if f.client, err = f.Connect(ctx, cluster.Config{Grains: shop.Shared()}); err != nil {
 		return err
 	}
 	for t := f.client.View(); len(t.Living()) < Silos || !t.MayBalance(); t = f.client.View() {
@@ -133,13 +118,6 @@ func (f *fleet) stop() (err error) {
 	if f.client != nil {
 		err = f.client.Close()
 	}
-	dead, cancel := context.WithCancel(context.Background())
-	cancel()
-	for _, s := range f.silos {
-		if s != nil {
-			f.network.Kill(s.Addr())
-			_ = s.Stop(dead) // it has nobody to hand over to
-		}
-	}
+	f.Kill()
 	return err
 }
