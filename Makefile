@@ -424,7 +424,7 @@ soak-clients: ## measure what silos keep of 1,000 clients that come and go, half
 
 .PHONY: bench-channels
 bench-channels: ## measure small calls during 64 MiB transfers, on channels and on shared connections (some minutes, 2 GB)
-	$(GO) run ./integration/bench/channels $(ARGS)
+	$(GO) run ./integration/bench channels $(ARGS)
 
 .PHONY: bench-crdt
 bench-crdt: ## compare an add-wins set of 10³ to 10⁷ elements with a bare map and a naive join, against its bars (some minutes, 5 GB)
@@ -436,19 +436,19 @@ bench-flow: ## compare operators of 10³ to 10⁶ elements with a bare map and a
 
 .PHONY: bench-flow-cluster
 bench-flow-cluster: ## measure five operators on three silos, a million idle variables and a query over a million grains (eight minutes, 6 GB)
-	$(GO) run ./integration/bench/flowcluster $(ARGS)
+	$(GO) run ./integration/bench flow-cluster $(ARGS)
 
 .PHONY: bench-grains
 bench-grains: ## measure reminders, streams and saves, against their bars (five minutes)
-	PATH="$$PATH:$$(.ci/postgres)" $(GO) run ./integration/bench/grains $(ARGS)
+	PATH="$$PATH:$$(.ci/postgres)" $(GO) run ./integration/bench grains $(ARGS)
 
 .PHONY: bench-sync
 bench-sync: ## count what replicas send each other, beside five published algorithms (one minute; requires ../shared/data/overlays.json)
-	$(GO) run ./integration/bench/sync $(ARGS)
+	$(GO) run ./integration/bench sync $(ARGS)
 
 .PHONY: bench-scale
 bench-scale: ## measure overlays and synchronisation at up to 10,000 nodes, against their bars (15 minutes, 7 GB; ARGS="--only lasp": one part)
-	$(GO) run ./integration/bench/scale $(ARGS)
+	$(GO) run ./integration/bench scale $(ARGS)
 
 .PHONY: experiments
 experiments: ## run scenarios on many nodes, and draw them (ARGS=-h lists the flags)
@@ -470,36 +470,36 @@ counts: ## record the exact counts of the standard experiments, which make test-
 .PHONY: bench-edge
 bench-edge: ## measure devices, natively and in Chromium, and what they cost a silo, against their bars (ten minutes, 4 GB)
 	@.ci/chromium
-	$(GO) run ./integration/bench/edge $(ARGS)
+	$(GO) run ./integration/bench edge $(ARGS)
 
 .PHONY: bench-change
-bench-change: ## measure sets beside the last release, and a backfill of a million states, against their bars (some minutes, 4 GB)
-	$(GO) run ./integration/bench/change $(ARGS)
+bench-change: ## measure a backfill of a million states, against its bars (some minutes, 4 GB)
+	$(GO) run ./integration/bench change $(ARGS)
 
 .PHONY: bench-compile
 bench-compile: ## measure compile times, and variables and operators at run time, beside 811117a, against their bars (three minutes after the first build; requires ../shared/trials)
-	$(GO) run ./integration/bench/compile $(ARGS)
+	$(GO) run ./integration/bench compile $(ARGS)
 
 .PHONY: bench-fair
-bench-fair: ## measure 20 users beside a principal who floods the silos, and what rules cost, against their bars (five minutes, 3 GB)
-	$(GO) run ./integration/bench/fair $(ARGS)
+bench-fair: ## measure 20 users beside a principal who floods the silos, against their bars (five minutes, 3 GB)
+	$(GO) run ./integration/bench fair $(ARGS)
 
 .PHONY: bench-web
 bench-web: web-tools ## measure JSON calls, purchases by HTTP while silos are killed, and the TypeScript client, against their bars (some minutes)
 	@.ci/chromium
-	$(GO) run ./integration/bench/web $(ARGS)
+	$(GO) run ./integration/bench web $(ARGS)
 
 .PHONY: bench-text
-bench-text: integration/bench/text/peers/node_modules/.installed ## measure texts beside Yjs and Loro, and on devices and silos, against their bars (12 minutes; requires ../shared/data/traces)
-	$(GO) run ./integration/bench/text $(ARGS)
+bench-text: integration/bench/internal/text/peers/node_modules/.installed ## measure texts beside Yjs and Loro, and on devices and silos, against their bars (12 minutes; requires ../shared/data/traces)
+	$(GO) run ./integration/bench text $(ARGS)
 
 .PHONY: bench-work
-bench-work: ## measure what simulated months cost a test, and how far a key that fails slows a stream, against their bars (some minutes)
-	$(GO) run ./integration/bench/work $(ARGS)
+bench-work: ## measure how far a key that fails slows a stream, against its bars (some minutes)
+	$(GO) run ./integration/bench work $(ARGS)
 
 .PHONY: bench-growth
 bench-growth: ## measure what operations cost with 10⁴, 10⁵ and 10⁶ keys, against their bars (some ten minutes, 8 GB)
-	$(GO) run ./integration/bench/growth $(ARGS)
+	$(GO) run ./integration/bench growth $(ARGS)
 
 # Minimising is kept short: which code an input reaches depends on the order of maps here and there, and by
 # default Go spends a minute on each input whose coverage it cannot reproduce, in which it tries no other.

@@ -10,7 +10,7 @@ import (
 
 // The tests in cluster/web/test/browser build such a worker, and run it.
 func TestAWorkerHasOnlyTheTypesOfItsApplication(t *testing.T) {
-	const things = "github.com/martinelli-go/martinelli/integration/bench/edge/internal/things"
+	const things = "github.com/martinelli-go/martinelli/integration/bench/internal/edge/things"
 	app, err := findApplication(t.Context(), []string{"errors", things}, nil)
 	require.NoError(t, err)
 	require.Equal(t, []string{things}, app.Packages)

@@ -4,11 +4,16 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"io"
+	"maps"
+	"slices"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/martinelli-go/martinelli/integration/internal/child"
 	"github.com/martinelli-go/martinelli/integration/internal/report"
 )
 
@@ -20,19 +25,32 @@ func TestArguments(t *testing.T) {
 		says string
 	}{
 		"help":            {[]string{"--help"}, report.ExitMeasured, "usage: go run ./integration/bench"},
-		"help for calls":  {[]string{callsCommand, "--help"}, report.ExitMeasured, "usage: go run ./integration/bench calls"},
+		"help for calls":  {[]string{"calls", "--help"}, report.ExitMeasured, "usage: go run ./integration/bench calls"},
 		"an unknown flag": {[]string{"--fast"}, report.ExitUsage, "flag provided but not defined: -fast"},
 		"an argument":     {[]string{"fast"}, report.ExitUsage, `unexpected argument "fast"`},
-		"an unknown role": {[]string{serveCommand, "coffee"}, report.ExitFailed, `no role "coffee"`},
+		"an unknown role": {[]string{child.Serve, "coffee"}, report.ExitFailed, `no role "coffee"`},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			var stdout, stderr bytes.Buffer
-			require.Equal(t, c.code, run(t.Context(), c.args, new(bytes.Buffer), &stdout, &stderr))
+			require.Equal(t, c.code, program.Run(t.Context(), c.args, new(bytes.Buffer), &stdout, &stderr))
 			require.Contains(t, stderr.String(), c.says)
 			require.Empty(t, stdout.String())
 		})
 	}
+}
+
+func TestEachBenchmarkHasItsOwnNames(t *testing.T) {
+	t.Parallel()
+	var names []string
+	for _, b := range program {
+		names = slices.AppendSeq(append(names, b.Name, b.Results), maps.Keys(b.Roles))
+		var stderr bytes.Buffer
+		require.Equal(t, report.ExitMeasured, program.Run(t.Context(), append(strings.Fields(b.Name)[1:], "--help"), nil, io.Discard, &stderr))
+		require.Contains(t, stderr.String(), "usage: go run ./integration/"+b.Name+" [flags]")
+	}
+	slices.Sort(names)
+	require.IsIncreasing(t, names)
 }
 
 func TestTurnCountsCalls(t *testing.T) {

@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"errors"
-	"io"
 	"math/rand/v2"
 	"sync"
 	"sync/atomic"
@@ -11,6 +10,7 @@ import (
 
 	"github.com/martinelli-go/martinelli/cluster/silo"
 	"github.com/martinelli-go/martinelli/integration/internal/report"
+	"github.com/martinelli-go/martinelli/integration/internal/rig"
 	"github.com/martinelli-go/martinelli/integration/internal/shop"
 	"github.com/martinelli-go/martinelli/txn"
 )
@@ -22,14 +22,14 @@ const (
 
 // contention has blocks read two of four lists and append to one, on one silo in memory, and looks for times in which
 // none of them commits.
-func (b *bench) contention(ctx context.Context, r *report.Report) (err error) {
-	s, err := silo.Start(ctx, silo.Config{Grains: shop.Grains(), Logger: quiet(io.Discard)})
+func (b *bench) contention(ctx context.Context) (err error) {
+	s, err := silo.Start(ctx, silo.Config{Grains: shop.Grains(), Logger: rig.Quiet})
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, s.Stop(context.WithoutCancel(ctx))) }()
 	lasts := time.Duration(b.plan.purchaseRounds) * b.plan.purchase
-	b.progress("contention: %d callers for %v", appenders, lasts)
+	b.Say("contention: %d callers for %v", appenders, lasts)
 	began := time.Now()
 	var mu sync.Mutex
 	last, pause, committed := began, time.Duration(0), 0
@@ -64,8 +64,8 @@ func (b *bench) contention(ctx context.Context, r *report.Report) (err error) {
 		})
 	}
 	all.Wait()
-	r.Figure("blocks/s of 16 callers that append to 4 lists", float64(committed)/time.Since(began).Seconds())
-	r.Beside(report.Inserts(6), "the same: longest time without a commit", float64(pause), 8.7)
-	r.AtMost("the same: blocks that failed", float64(failed.Load()), 0)
+	b.Figure("blocks/s of 16 callers that append to 4 lists", float64(committed)/time.Since(began).Seconds())
+	b.Beside(report.Inserts(6), "the same: longest time without a commit", float64(pause), 8.7)
+	b.AtMost("the same: blocks that failed", float64(failed.Load()), 0)
 	return ctx.Err()
 }

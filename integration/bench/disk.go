@@ -4,13 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"slices"
 	"strconv"
-	"strings"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -20,6 +18,8 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/integration/internal/child"
 	"github.com/martinelli-go/martinelli/integration/internal/report"
+	"github.com/martinelli-go/martinelli/integration/internal/rig"
+	"github.com/martinelli-go/martinelli/integration/internal/stats"
 	"github.com/martinelli-go/martinelli/txn"
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
@@ -34,7 +34,6 @@ import (
 // release, which hold no others. Then all wallets take turns with as many in PostgreSQL, which gets statements as in txn-peers.
 // A ratio is the median of the rounds' ratios. The system's cache holds the files.
 const (
-	diskCommand    = "disk"
 	diskWallets    = 10_000_000
 	diskStateBytes = 200
 	diskCap        = 768e6 / (1 << 20) // MiB
@@ -43,29 +42,15 @@ const (
 	diskTurn       = 2 * time.Second
 )
 
-func runDisk(ctx context.Context, args []string, stdout, stderr io.Writer) int {
-	command := report.Command{
-		Name: "bench " + diskCommand, Results: "disk.json",
-		About: "Measures three silos with ten million states and a million sleeping sagas. It takes over 15 minutes, and 20 GB of disk.",
-		Measure: func(ctx context.Context, short bool, results string, stderr io.Writer) *report.Report {
-			b, most := &bench{results: results, stderr: stderr}, diskWallets
-			if short {
-				most /= 50
-			}
-			r := &report.Report{Environment: b.environment()}
-			if err := b.disk(ctx, r, most); err != nil {
-				r.Failures = append(r.Failures, err)
-			}
-			return r
-		},
-	}
-	return command.Run(ctx, args, stdout, stderr)
+var diskBenchmark = report.Benchmark{
+	Name: "bench disk", Results: "disk.json",
+	About: "Measures three silos with ten million states and a million sleeping sagas; over 15 minutes, 20 GB of disk.",
+	Parts: func(r *report.Run) []report.Part { return []report.Part{{Measure: newBench(r).disk}} },
 }
 
 // grown is a store that gets more and more wallets.
 type grown struct {
 	*store
-	addrs   []string
 	wallets int
 	runs    int     // of a saga
 	peak    float64 // MiB that any silo has had resident
@@ -74,21 +59,19 @@ type grown struct {
 // chores is what the work of an operator takes at one size, in seconds.
 type chores struct{ restart, backup, export, join float64 }
 
-func (b *bench) disk(ctx context.Context, r *report.Report, most int) error {
+func (b *bench) disk(ctx context.Context) error {
+	most := report.Plan(b.Run, diskWallets, diskWallets/50)
 	if err := errors.Join(b.buildRelease(ctx), os.Setenv("GOMEMLIMIT", "576000000")); err != nil {
 		return err
 	}
-	open, err := openStore(ctx, b.results)
+	open, err := openStore(ctx, b.Results)
 	if err != nil {
 		return err
 	}
 	defer open.discard()
 	g := &grown{store: open, wallets: wallets}
-	for _, s := range g.silos {
-		g.addrs = append(g.addrs, s.Ready)
-	}
 	s := &report.Section{Title: "three silos with many states; times in seconds", Columns: report.Row{"states", "sleeping sagas", "restart", "backup", "export", "join", "most resident so far, MiB"}}
-	r.Sections = append(r.Sections, s)
+	b.Sections = append(b.Sections, s)
 	var all []chores
 	for _, size := range []int{most / 100, most / 10, most} {
 		for g.wallets < size {
@@ -100,7 +83,7 @@ func (b *bench) disk(ctx context.Context, r *report.Report, most int) error {
 			if err := g.startRuns(ctx, g.wallets/10); err != nil {
 				return fmt.Errorf("starting sagas: %w", err)
 			}
-			b.progress("%d wallets, %d sleeping sagas", g.wallets, g.runs)
+			b.Say("%d wallets, %d sleeping sagas", g.wallets, g.runs)
 		}
 		c, err := g.chores(ctx)
 		if err != nil {
@@ -108,23 +91,23 @@ func (b *bench) disk(ctx context.Context, r *report.Report, most int) error {
 		}
 		all = append(all, c)
 		s.Rows = append(s.Rows, report.Row{size, g.runs, report.Number(c.restart), report.Number(c.backup), report.Number(c.export), report.Number(c.join), report.Number(g.peak)})
-		b.progress("restart %.2f s, backup %.1f s, export %.1f s, join %.1f s, most resident %.0f MiB", c.restart, c.backup, c.export, c.join, g.peak)
+		b.Say("restart %.2f s, backup %.1f s, export %.1f s, join %.1f s, most resident %.0f MiB", c.restart, c.backup, c.export, c.join, g.peak)
 		if size == most/10 {
-			if err := g.deletions(ctx, r); err != nil {
+			if err := g.deletions(ctx, &b.Report); err != nil {
 				return fmt.Errorf("deleting wallets: %w", err)
 			}
 		}
 	}
-	r.AtMost("restart: 100 times the states", all[2].restart/all[0].restart, 2)
-	r.AtMost("backup: 10 times the states", all[2].backup/all[1].backup, 13)
-	r.AtMost("export: 10 times the states", all[2].export/all[1].export, 13)
-	r.AtMost("join: 10 times the states", all[2].join/all[1].join, 13)
-	err = b.coldPurchases(ctx, r, g)
+	b.AtMost("restart: 100 times the states", all[2].restart/all[0].restart, 2)
+	b.AtMost("backup: 10 times the states", all[2].backup/all[1].backup, 13)
+	b.AtMost("export: 10 times the states", all[2].export/all[1].export, 13)
+	b.AtMost("join: 10 times the states", all[2].join/all[1].join, 13)
+	err = b.coldPurchases(ctx, g)
 	if err == nil {
-		err = b.besidePostgres(ctx, r, g)
+		err = b.besidePostgres(ctx, g)
 	}
-	g.notePeak(g.silos...)
-	r.AtMost("most resident memory of a silo ÷ 768 MB", g.peak/diskCap, 1)
+	g.notePeak(g.Silos...)
+	b.AtMost("most resident memory of a silo ÷ 768 MB", g.peak/diskCap, 1)
 	return err
 }
 
@@ -158,7 +141,7 @@ func (g *grown) write(ctx context.Context, from, to int, deleted []commit.Attemp
 				_, _ = random.Read(padding)
 				r.Reads, r.Writes = append(r.Reads, commit.Read{Key: key}), append(r.Writes, commit.Write{Key: key, Value: wire.AppendString(purse, paddingField, string(padding))})
 			}
-			r.Participant = commit.Participant{Node: g.addrs[0], Grain: r.Reads[0].Key.Grain, Activation: 1}
+			r.Participant = commit.Participant{Node: g.Addr(0), Grain: r.Reads[0].Key.Grain, Activation: 1}
 			return txn.Atomic(ctx, g.client, func(ctx context.Context) error {
 				branch := link.BranchOf(wire.BlockOf(ctx))
 				branch.Merge(r)
@@ -176,34 +159,26 @@ func seconds(f func() error) (float64, error) {
 	return time.Since(began).Seconds(), err
 }
 
-func (g *grown) spawn(ctx context.Context, addr, dir string) (s *child.Process, took float64, err error) {
-	took, err = seconds(func() (err error) {
-		s, err = child.Spawn(ctx, serveCommand, roleSilo, addr, strings.Join(g.addrs, ","), filepath.Join(g.dir, dir), "")
-		return err
-	})
-	return s, took, err
-}
-
 func (g *grown) chores(ctx context.Context) (c chores, _ error) {
 	var starts []float64
-	for i, s := range g.silos {
+	for i, s := range g.Silos {
 		g.notePeak(s)
 		if err := s.Stop(); err != nil {
 			return c, err
 		}
-		next, took, err := g.spawn(ctx, g.addrs[i], fmt.Sprintf("silo-%d", i+1))
+		took, err := seconds(func() error { return g.Restart(ctx, i) })
 		if err != nil {
 			return c, err
 		}
-		g.silos[i], starts = next, append(starts, took)
+		starts = append(starts, took)
 	}
-	c.restart = report.Median(starts)
-	operator, err := cluster.Operate(ctx, cluster.Config{Silos: strings.Join(g.addrs, ","), Logger: quiet(io.Discard)}, "")
+	c.restart = stats.Median(starts)
+	operator, err := cluster.Operate(ctx, cluster.Config{Silos: g.Join, Logger: rig.Quiet}, "")
 	if err != nil {
 		return c, err
 	}
 	defer operator.Close()
-	backup := filepath.Join(g.dir, "backup")
+	backup := filepath.Join(g.Dir, "backup")
 	defer os.RemoveAll(backup)
 	if c.backup, err = seconds(func() error { _, err := operator.Backup(ctx, backup, cluster.BackupOptions{}); return err }); err != nil {
 		return c, err
@@ -238,12 +213,14 @@ func (g *grown) join(ctx context.Context, operator *cluster.Operator) (float64, 
 	if err != nil {
 		return 0, err
 	}
-	defer os.RemoveAll(filepath.Join(g.dir, "fourth"))
-	fourth, took, err := g.spawn(ctx, addrs[0], "fourth")
+	dir, began := filepath.Join(g.Dir, "fourth"), time.Now()
+	defer os.RemoveAll(dir)
+	fourth, err := plainSilo(ctx, addrs[0], g.Join, dir)
 	if err != nil {
 		return 0, err
 	}
-	g.notePeak(append(slices.Clone(g.silos), fourth)...)
+	took := time.Since(began).Seconds()
+	g.notePeak(append(slices.Clone(g.Silos), fourth)...)
 	if err := fourth.Stop(); err != nil {
 		return 0, err
 	}

@@ -8,7 +8,6 @@ import (
 	"path/filepath"
 	"runtime"
 	"slices"
-	"strconv"
 	"time"
 
 	"github.com/martinelli-go/martinelli/integration/internal/report"
@@ -61,14 +60,14 @@ func (g *grown) inUse(ctx context.Context) (mean footprint, _ error) {
 		if round < useRounds-counted {
 			continue
 		}
-		for _, s := range g.silos {
+		for _, s := range g.Silos {
 			var heap float64
 			if err := s.AskJSON(ctx, "heap", &heap, time.Minute); err != nil {
 				return mean, err
 			}
 			mean.heap += heap / counted
 		}
-		disk, err := bytesUnder(g.dir)
+		disk, err := bytesUnder(g.Dir)
 		if mean.disk += float64(disk) / counted; err != nil {
 			return mean, err
 		}
@@ -76,14 +75,12 @@ func (g *grown) inUse(ctx context.Context) (mean footprint, _ error) {
 	return mean, nil
 }
 
-// tellHeap answers each line with the bytes that are alive on the heap.
-func tellHeap(ctx context.Context, p parent) {
-	for _, err := p.hear(ctx); err == nil; _, err = p.hear(ctx) {
-		var m runtime.MemStats
-		runtime.GC()
-		runtime.ReadMemStats(&m)
-		p.tell(strconv.FormatUint(m.HeapAlloc, 10))
-	}
+// liveHeap answers any request with the bytes that are alive on the heap.
+func liveHeap(context.Context, string) (uint64, error) {
+	var m runtime.MemStats
+	runtime.GC()
+	runtime.ReadMemStats(&m)
+	return m.HeapAlloc, nil
 }
 
 func bytesUnder(dir string) (sum int64, _ error) {

@@ -7,7 +7,6 @@ import (
 	"math/rand/v2"
 	"time"
 
-	"github.com/martinelli-go/martinelli/integration/internal/child"
 	"github.com/martinelli-go/martinelli/integration/internal/report"
 	"github.com/martinelli-go/martinelli/integration/internal/shop"
 )
@@ -20,10 +19,8 @@ func (s *store) buyAmong(ctx context.Context, wallets int) (trade, error) {
 	})
 }
 
-func (b *bench) coldPurchases(ctx context.Context, r *report.Report, g *grown) error {
-	released, err := openStoreOf(ctx, b.results, func(ctx context.Context, args ...string) (*child.Process, error) {
-		return child.SpawnProgram(ctx, b.releaseProgram(), args...)
-	})
+func (b *bench) coldPurchases(ctx context.Context, g *grown) error {
+	released, err := openStoreOf(ctx, b.Results, silos, b.releasedSilo())
 	if err != nil {
 		return err
 	}
@@ -33,9 +30,9 @@ func (b *bench) coldPurchases(ctx context.Context, r *report.Report, g *grown) e
 		at    *store
 		among int
 		all   trades
-	}{{name: "hot, " + tuningsRelease, at: released, among: wallets}, {name: "hot", at: g.store, among: wallets}, {name: "uniform", at: g.store, among: g.wallets}}
+	}{{name: "hot, " + lastRelease, at: released, among: wallets}, {name: "hot", at: g.store, among: wallets}, {name: "uniform", at: g.store, among: g.wallets}}
 	for round := range 1 + diskRounds { // the first warms up
-		b.progress("purchases, round %d of %d", round, diskRounds)
+		b.Say("purchases, round %d of %d", round, diskRounds)
 		for i := range sides {
 			side := &sides[(round+i)%len(sides)]
 			t, err := side.at.buyAmong(ctx, side.among)
@@ -48,30 +45,26 @@ func (b *bench) coldPurchases(ctx context.Context, r *report.Report, g *grown) e
 		}
 	}
 	s := &report.Section{Title: "purchases", Columns: tradeColumns("wallets", "purchases/s")}
-	r.Sections = append(r.Sections, s)
+	b.Sections = append(b.Sections, s)
 	for _, side := range sides {
 		s.Rows = append(s.Rows, side.all.row(side.name))
 	}
 	over := func(i int) (string, float64) {
-		var ratios []float64
-		for round := range diskRounds {
-			ratios = append(ratios, sides[i+1].all[round].perSecond()/sides[i].all[round].perSecond())
-		}
-		return fmt.Sprintf("purchases: %s ÷ %s", sides[i+1].name, sides[i].name), report.Median(ratios)
+		return fmt.Sprintf("purchases: %s ÷ %s", sides[i+1].name, sides[i].name), faster(sides[i+1].all, sides[i].all)
 	}
 	name, hot := over(0)
-	r.AtLeast(name, hot, leastOfRelease)
-	r.Figure(over(1))
+	b.AtLeast(name, hot, leastOfRelease)
+	b.Figure(over(1))
 	return nil
 }
 
-func (b *bench) besidePostgres(ctx context.Context, r *report.Report, g *grown) (err error) {
+func (b *bench) besidePostgres(ctx context.Context, g *grown) (err error) {
 	postgres, stop, err := b.startPeer(ctx, "postgres")
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, stop()) }()
-	b.progress("PostgreSQL gets %d wallets", g.wallets)
+	b.Say("PostgreSQL gets %d wallets", g.wallets)
 	if _, err := postgres.Ask(ctx, fmt.Sprintf(`{"Wallets": %d}`, g.wallets), 15*time.Minute); err != nil {
 		return err
 	}
@@ -83,7 +76,7 @@ func (b *bench) besidePostgres(ctx context.Context, r *report.Report, g *grown) 
 	if err != nil {
 		return err
 	}
-	r.Sections = append(r.Sections, s)
-	r.AtLeast("purchases: uniform ÷ PostgreSQL, statements", ratio(all[0].samples(), all[1].samples(), sample.perSecond), 1)
+	b.Sections = append(b.Sections, s)
+	b.AtLeast("purchases: uniform ÷ PostgreSQL, statements", ratio(all[0].samples(), all[1].samples(), sample.perSecond), 1)
 	return nil
 }

@@ -3,15 +3,14 @@ package main
 import (
 	"context"
 	"fmt"
-	"io"
 	"strconv"
-	"strings"
 	"time"
 
 	"golang.org/x/sync/errgroup"
 
 	"github.com/martinelli-go/martinelli/cluster"
 	"github.com/martinelli-go/martinelli/grains"
+	"github.com/martinelli-go/martinelli/integration/internal/rig"
 	"github.com/martinelli-go/martinelli/txn"
 )
 
@@ -22,7 +21,7 @@ func endTrial(context.Context, grains.Caller, *string) error { return nil }
 
 // startRuns starts runs until there are so many, and checks that the list has all.
 func (g *grown) startRuns(ctx context.Context, to int) error {
-	client, err := cluster.Connect(ctx, cluster.Config{Silos: strings.Join(g.addrs, ","), Grains: Grains(), Logger: quiet(io.Discard)})
+	client, err := cluster.Connect(ctx, cluster.Config{Silos: g.Join, Grains: Grains(), Logger: rig.Quiet})
 	if err != nil {
 		return err
 	}

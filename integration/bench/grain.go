@@ -4,15 +4,15 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
-	"slices"
-	"strings"
+	"log/slog"
+	"strconv"
 
 	"github.com/martinelli-go/martinelli/cluster"
 	"github.com/martinelli-go/martinelli/cluster/machine/tuning"
 	"github.com/martinelli-go/martinelli/cluster/silo"
 	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/integration/internal/child"
+	"github.com/martinelli-go/martinelli/integration/internal/rig"
 	"github.com/martinelli-go/martinelli/integration/internal/shop"
 )
 
@@ -26,7 +26,7 @@ const (
 
 // newGrainLocalRivals starts one silo and returns two ways to call its grains.
 func newGrainLocalRivals(ctx context.Context, callers int) (fromSilo, fromGrain *rival, err error) {
-	s, err := silo.Start(ctx, silo.Config{Grains: shop.Grains(), Logger: quiet(io.Discard)})
+	s, err := silo.Start(ctx, silo.Config{Grains: shop.Grains(), Logger: rig.Quiet})
 	if err != nil {
 		return nil, nil, err
 	}
@@ -58,41 +58,40 @@ func newGrainLocalRivals(ctx context.Context, callers int) (fromSilo, fromGrain 
 	return fromSilo, fromGrain, nil
 }
 
-// serveSilo is one silo; args are Listen, Join, DataDir, and the directory of certificates, "" for none. Advertise may
-// follow Listen after a space.
-func serveSilo(ctx context.Context, p parent, args []string, kinds []grains.Kind) error {
-	var ledgers int
-	if len(args) == 6 {
-		_, err := fmt.Sscan(args[4], &ledgers)
-		if err := errors.Join(err, tuning.Set(args[5])); err != nil {
-			return err
+// plainSilo launches a silo without TLS and tunings.
+var plainSilo = rig.Role(roleSilo, "")
+
+// tunedSilo launches a silo that begins with a choice of tunings, and takes others: see store.tune.
+func tunedSilo(role string, ledgers int, choice string) rig.Launch {
+	return rig.Role(role, "", strconv.Itoa(ledgers), choice)
+}
+
+// serveSilo is a silo with some packages of grains. Its fourth argument is the directory of certificates, "" for none.
+// Ledgers and tunings may follow.
+func serveSilo(packages ...func() []grains.Kind) child.Role {
+	return func(ctx context.Context, p *child.Parent) error {
+		tuned := len(p.Args) == 6
+		if !tuned && len(p.Args) != 4 {
+			return errors.New("the role takes Listen, Join, DataDir, the directory of certificates, and perhaps Ledgers and tunings")
 		}
-		go func() { // each line is another choice; a wrong one gets no answer
-			for choice, err := p.hear(ctx); err == nil && tuning.Set(choice) == nil; choice, err = p.hear(ctx) {
-				p.tell("tuned")
+		c := silo.Config{TLS: certificates(p.Args[3]).files(siloCert), Logger: p.Logger(slog.LevelError)}
+		if tuned {
+			_, err := fmt.Sscan(p.Args[4], &c.Ledgers)
+			if err := errors.Join(err, tuning.Set(p.Args[5])); err != nil {
+				return err
 			}
-		}()
-	} else if len(args) != 4 {
-		return errors.New("the role takes Listen, Join, DataDir, the directory of certificates, and perhaps Ledgers and tunings")
-	} else {
-		go tellHeap(ctx, p)
+		}
+		for _, kinds := range append(packages, Grains) {
+			c.Grains = append(c.Grains, kinds()...)
+		}
+		return rig.Serve(ctx, p, c, func(ctx context.Context, s *silo.Silo) error {
+			p.Tell(s.Addr())
+			if tuned {
+				return child.Answer(ctx, p, func(_ context.Context, choice string) (bool, error) { return true, tuning.Set(choice) })
+			}
+			return child.Answer(ctx, p, liveHeap)
+		})
 	}
-	listen, advertise, _ := strings.Cut(args[0], " ")
-	s, err := silo.Start(ctx, silo.Config{
-		Grains: slices.Concat(kinds, Grains()), Listen: listen, Join: args[1], DataDir: args[2], TLS: certificates(args[3]).files(siloCert), Logger: p.log,
-		Ledgers: ledgers, Advertise: advertise,
-	})
-	if err != nil {
-		return err
-	}
-	p.tell(s.Addr())
-	select {
-	case <-ctx.Done():
-	case err = <-s.Failed():
-	}
-	bounded, cancel := context.WithTimeout(context.WithoutCancel(ctx), child.StopWithin/2)
-	defer cancel()
-	return errors.Join(err, s.Stop(bounded))
 }
 
 // remoteSilo is a silo in another process, and a client of it.
@@ -103,11 +102,7 @@ type remoteSilo struct {
 
 // newRemoteSilo starts both, with TLS where certs is not "".
 func newRemoteSilo(ctx context.Context, certs certificates) (*remoteSilo, error) {
-	addrs, err := child.SiloAddrs(1)
-	if err != nil {
-		return nil, err
-	}
-	server, err := child.Spawn(ctx, serveCommand, roleSilo, addrs[0], addrs[0], "", string(certs))
+	server, err := rig.Alone(ctx, rig.Role(roleSilo, string(certs)))
 	if err != nil {
 		return nil, err
 	}
@@ -121,7 +116,7 @@ func newRemoteSilo(ctx context.Context, certs certificates) (*remoteSilo, error)
 func connect(ctx context.Context, addr string, certs certificates) (*cluster.Client, error) {
 	ctx, cancel := context.WithTimeout(ctx, child.StartWithin)
 	defer cancel()
-	return cluster.Connect(ctx, cluster.Config{Silos: addr, Grains: shop.Shared(), TLS: certs.files(clientCert), Logger: quiet(io.Discard)})
+	return cluster.Connect(ctx, cluster.Config{Silos: addr, Grains: shop.Shared(), TLS: certs.files(clientCert), Logger: rig.Quiet})
 }
 
 func (r *remoteSilo) stop() error { return errors.Join(r.client.Close(), r.server.Stop()) }

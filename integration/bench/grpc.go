@@ -48,15 +48,15 @@ var echoService = grpc.ServiceDesc{
 	}},
 }
 
-// serveGRPC serves; args is the directory of certificates, or nothing.
-func serveGRPC(ctx context.Context, p parent, args []string) error {
+// serveGRPC serves; its argument is the directory of certificates, or nothing.
+func serveGRPC(ctx context.Context, p *child.Parent) error {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		return err
 	}
 	var options []grpc.ServerOption
-	if len(args) > 0 {
-		c, err := certificates(args[0]).config(siloCert)
+	if len(p.Args) > 0 {
+		c, err := certificates(p.Args[0]).config(siloCert)
 		if err != nil {
 			return err
 		}
@@ -68,7 +68,7 @@ func serveGRPC(ctx context.Context, p parent, args []string) error {
 		<-ctx.Done()
 		s.Stop()
 	}()
-	p.tell(l.Addr().String())
+	p.Tell(l.Addr().String())
 	if err := s.Serve(l); !errors.Is(err, grpc.ErrServerStopped) {
 		return err
 	}
@@ -85,7 +85,7 @@ func newGRPCRival(ctx context.Context, payload []byte, certs certificates) (*riv
 		}
 		name, creds, args = "unary gRPC, TLS", credentials.NewTLS(c), []string{string(certs)}
 	}
-	server, err := child.Spawn(ctx, append([]string{serveCommand, roleGRPC}, args...)...)
+	server, err := child.SpawnRole(ctx, roleGRPC, args...)
 	if err != nil {
 		return nil, err
 	}

@@ -4,9 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"runtime"
-	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"time"
 
@@ -14,7 +15,9 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/silo"
 	"github.com/martinelli-go/martinelli/integration/internal/child"
 	"github.com/martinelli-go/martinelli/integration/internal/report"
+	"github.com/martinelli-go/martinelli/integration/internal/rig"
 	"github.com/martinelli-go/martinelli/integration/internal/shop"
+	"github.com/martinelli-go/martinelli/integration/internal/stats"
 )
 
 // Many idle grains: what one costs in memory, how long its activation takes, and what others notice while all
@@ -28,38 +31,29 @@ const (
 	idlePause   = 2 * time.Millisecond
 )
 
-// serveIdle is that process; args are Listen, the number of grains, and after how many milliseconds without
-// calls they are collected. When it serves it waits for a line, activates them, prints bytes of heap a
-// grain and nanoseconds an activation, says "collecting" when the first has been deactivated, and
-// "collected" when all have been.
-func serveIdle(ctx context.Context, p parent, args []string) error {
-	if len(args) != 3 {
-		return errors.New("the role takes Listen, the number of grains and milliseconds")
-	}
-	n, err := strconv.Atoi(args[1])
-	if err != nil {
+// serveIdle is that process. Its last two arguments are the number of grains, and after how many milliseconds without
+// calls they are collected.
+func serveIdle(ctx context.Context, p *child.Parent) error {
+	var n, after int
+	if _, err := fmt.Sscan(strings.Join(p.Args[3:], " "), &n, &after); err != nil {
 		return err
 	}
-	after, err := strconv.Atoi(args[2])
-	if err != nil {
-		return err
-	}
-	s, err := silo.Start(ctx, silo.Config{
-		Grains: shop.Grains(), Listen: args[0], Join: args[0], IdleAfter: time.Duration(after) * time.Millisecond, Logger: p.log,
-	})
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, s.Stop(context.WithoutCancel(ctx))) }()
-	p.tell(s.Addr())
-	if _, err := p.hear(ctx); err != nil {
+	c := silo.Config{Grains: shop.Grains(), IdleAfter: time.Duration(after) * time.Millisecond, Logger: p.Logger(slog.LevelError)}
+	return rig.Serve(ctx, p, c, func(ctx context.Context, s *silo.Silo) error { return tellIdle(ctx, p, s, n) })
+}
+
+// tellIdle waits for a line, activates n grains, and prints bytes of heap a grain and nanoseconds an activation. It says
+// "collecting" when the first has been deactivated, and "collected" when all have been.
+func tellIdle(ctx context.Context, p *child.Parent, s *silo.Silo, n int) error {
+	p.Tell(s.Addr())
+	if _, err := p.Hear(ctx); err != nil {
 		return nil // it is to end
 	}
 	took, bytes, err := activate(ctx, s, n)
 	if err != nil {
 		return err
 	}
-	p.tell(fmt.Sprintf("%f %f", bytes, float64(took)/float64(n)))
+	p.Tell(fmt.Sprintf("%f %f", bytes, float64(took)/float64(n)))
 	for _, step := range []struct {
 		ended int
 		says  string
@@ -69,9 +63,8 @@ func serveIdle(ctx context.Context, p parent, args []string) error {
 				return nil
 			}
 		}
-		p.tell(step.says)
+		p.Tell(step.says)
 	}
-	<-ctx.Done()
 	return nil
 }
 
@@ -96,11 +89,11 @@ func activate(ctx context.Context, s *silo.Silo, n int) (took time.Duration, byt
 }
 
 // idle measures it from another process.
-func (b *bench) idle(ctx context.Context, r *report.Report, c callsPlan) error {
+func (b *bench) idle(ctx context.Context) error {
 	var bytes, nanos, tails, quiet, spans []float64
-	for round := range c.rounds {
-		b.progress("idle, %d grains, round %d of %d", c.idle, round+1, c.rounds)
-		one, err := measureIdle(ctx, c.idle)
+	for round := range b.plan.rounds {
+		b.Say("idle, %d grains, round %d of %d", b.plan.idle, round+1, b.plan.rounds)
+		one, err := measureIdle(ctx, b.plan.idle)
 		if err != nil {
 			return err
 		}
@@ -108,11 +101,11 @@ func (b *bench) idle(ctx context.Context, r *report.Report, c callsPlan) error {
 		quiet = append(quiet, float64(one.before.quantile(0.999))/1e6)
 		tails, spans = append(tails, float64(one.calls.quantile(0.999))/1e6), append(spans, one.calls.took.Seconds())
 	}
-	r.AtMost(fmt.Sprintf("%d idle grains: bytes of heap each", c.idle), report.Median(bytes), 800)
-	r.Beside(report.Inserts(2), fmt.Sprintf("%d idle grains: an activation", c.idle), report.Median(nanos), 1.7)
-	r.Beside(report.RoundTrip(100), fmt.Sprintf("%d idle grains: p99.9 of other calls while all are collected", c.idle), report.Median(tails)*1e6, 430)
-	r.Figure(fmt.Sprintf("%d idle grains: p99.9 of the same calls before, ms", c.idle), report.Median(quiet))
-	r.Figure(fmt.Sprintf("%d idle grains: seconds that collecting them takes", c.idle), report.Median(spans))
+	b.AtMost(fmt.Sprintf("%d idle grains: bytes of heap each", b.plan.idle), stats.Median(bytes), 800)
+	b.Beside(report.Inserts(2), fmt.Sprintf("%d idle grains: an activation", b.plan.idle), stats.Median(nanos), 1.7)
+	b.Beside(report.RoundTrip(100), fmt.Sprintf("%d idle grains: p99.9 of other calls while all are collected", b.plan.idle), stats.Median(tails)*1e6, 430)
+	b.Figure(fmt.Sprintf("%d idle grains: p99.9 of the same calls before, ms", b.plan.idle), stats.Median(quiet))
+	b.Figure(fmt.Sprintf("%d idle grains: seconds that collecting them takes", b.plan.idle), stats.Median(spans))
 	return nil
 }
 
@@ -123,11 +116,7 @@ type idleFigures struct {
 }
 
 func measureIdle(ctx context.Context, n int) (figures idleFigures, err error) {
-	addrs, err := child.SiloAddrs(1)
-	if err != nil {
-		return figures, err
-	}
-	server, err := child.Spawn(ctx, serveCommand, roleIdle, addrs[0], strconv.Itoa(n), strconv.Itoa(3000+n/200)) // none before all are active
+	server, err := rig.Alone(ctx, rig.Role(roleIdle, strconv.Itoa(n), strconv.Itoa(3000+n/200))) // none before all are active
 	if err != nil {
 		return figures, err
 	}
@@ -137,10 +126,7 @@ func measureIdle(ctx context.Context, n int) (figures idleFigures, err error) {
 		return figures, err
 	}
 	defer func() { err = errors.Join(err, client.Close()) }()
-	if err := server.Tell("go"); err != nil {
-		return figures, err
-	}
-	line, err := server.Hear(ctx, time.Minute)
+	line, err := server.Ask(ctx, "go", time.Minute)
 	if err != nil {
 		return figures, err
 	}
@@ -196,8 +182,6 @@ func measureIdle(ctx context.Context, n int) (figures idleFigures, err error) {
 			figures.calls.latencies = append(figures.calls.latencies, c.took)
 		}
 	}
-	slices.Sort(figures.before.latencies)
-	slices.Sort(figures.calls.latencies)
 	if len(figures.calls.latencies) == 0 {
 		errs = append(errs, errors.New("no call was made while grains were collected"))
 	}

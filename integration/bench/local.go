@@ -15,7 +15,7 @@ var localCallers = []int{1, 64}
 
 // local holds calls within one process, which add a number and get the sum, against protoactor-go's
 // RequestFuture, with one caller and with many.
-func (b *bench) local(ctx context.Context, r *report.Report) (err error) {
+func (b *bench) local(ctx context.Context) (err error) {
 	most := localCallers[len(localCallers)-1]
 	mutex, future := newMutexRival(most), newProtoLocalRival(most)
 	rivals := []*rival{mutex, future}
@@ -38,7 +38,7 @@ func (b *bench) local(ctx context.Context, r *report.Report) (err error) {
 			"Allocations are the whole process's. With several callers, time a call is elapsed time by calls.",
 		},
 	}
-	r.Sections = append(r.Sections, s)
+	b.Sections = append(b.Sections, s)
 	for _, callers := range localCallers {
 		all, err := b.rounds(ctx, "local", rivals, b.plan.localRounds, callers, localBatch, b.plan.local)
 		if err != nil {
@@ -52,10 +52,10 @@ func (b *bench) local(ctx context.Context, r *report.Report) (err error) {
 		}
 		for i, ours := range rivals[3:] {
 			title := func(rest string) string { return fmt.Sprintf("local %s, callers %d: %s", ours.name, callers, rest) }
-			r.AtMost(title("time / RequestFuture's"), ratio(all[i+3], all[1], callTime), 0.25)
-			r.AtMost(title("allocations a call"), all[i+3].median(allocs), 3)
-			r.Figure(title("time / cluster.Request's"), ratio(all[i+3], all[2], callTime))
-			r.Figure(title("time / mutex-guarded call's"), ratio(all[i+3], all[0], callTime))
+			b.AtMost(title("time / RequestFuture's"), ratio(all[i+3], all[1], callTime), 0.25)
+			b.AtMost(title("allocations a call"), all[i+3].median(allocs), 3)
+			b.Figure(title("time / cluster.Request's"), ratio(all[i+3], all[2], callTime))
+			b.Figure(title("time / mutex-guarded call's"), ratio(all[i+3], all[0], callTime))
 		}
 	}
 	return nil

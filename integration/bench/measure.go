@@ -10,7 +10,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/martinelli-go/martinelli/integration/internal/report"
+	"github.com/martinelli-go/martinelli/integration/internal/stats"
 )
 
 // rival is one way of making a call. Each caller has a target of its own, where the rival has targets,
@@ -27,19 +27,13 @@ type sample struct {
 	calls     int
 	took      time.Duration
 	allocs    float64         // a call, in this process
-	latencies []time.Duration // of single calls, sorted; none where calls are too short to be timed singly
+	latencies []time.Duration // of single calls; none where calls are too short to be timed singly
 }
 
 // perSecond is all callers' calls.
 func (s sample) perSecond() float64 { return float64(s.calls) / s.took.Seconds() }
 
-// quantile is the latency that a share of the calls does not exceed.
-func (s sample) quantile(share float64) time.Duration {
-	if len(s.latencies) == 0 {
-		return 0
-	}
-	return s.latencies[min(int(share*float64(len(s.latencies))), len(s.latencies)-1)]
-}
+func (s sample) quantile(share float64) time.Duration { return stats.Quantile(s.latencies, share) }
 
 // grace is how long the calls that are under way when a turn ends may take.
 const grace = 10 * time.Second
@@ -103,36 +97,25 @@ type samples []sample
 
 // median of a figure over the rounds.
 func (all samples) median(figure func(sample) float64) float64 {
-	values := make([]float64, len(all))
-	for i, s := range all {
-		values[i] = figure(s)
-	}
-	return report.Median(values)
+	return stats.Median(stats.Of(all, figure))
 }
 
 // spread is how far a figure's rounds lie apart, as a share of their median.
 func (all samples) spread(figure func(sample) float64) float64 {
-	least, most := figure(all[0]), figure(all[0])
-	for _, s := range all[1:] {
-		least, most = min(least, figure(s)), max(most, figure(s))
-	}
-	return (most - least) / all.median(figure)
+	values := stats.Of(all, figure)
+	return (slices.Max(values) - slices.Min(values)) / stats.Median(values)
 }
 
 // ratio is the median of the rounds' ratios.
 func ratio(all, others samples, figure func(sample) float64) float64 {
-	values := make([]float64, len(all))
-	for i := range all {
-		values[i] = figure(all[i]) / figure(others[i])
-	}
-	return report.Median(values)
+	return stats.Ratio(stats.Of(all, figure), stats.Of(others, figure))
 }
 
 // rounds lets rivals take turns, and returns each one's samples. Who begins changes with the round.
 func (b *bench) rounds(ctx context.Context, title string, rivals []*rival, rounds, callers, batch int, d time.Duration) ([]samples, error) {
 	all := make([]samples, len(rivals))
 	for round := range rounds {
-		b.progress("%s, callers: %d, round %d of %d", title, callers, round+1, rounds)
+		b.Say("%s, callers: %d, round %d of %d", title, callers, round+1, rounds)
 		for i := range rivals {
 			i = (i + round) % len(rivals)
 			if err := context.Cause(ctx); err != nil {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"os"
 
 	"github.com/asynkron/protoactor-go/actor"
@@ -13,6 +12,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/silo"
 	"github.com/martinelli-go/martinelli/integration/bench/internal/pokes"
 	"github.com/martinelli-go/martinelli/integration/internal/report"
+	"github.com/martinelli-go/martinelli/integration/internal/rig"
 )
 
 // fullBurst keeps the calls of all senders below the 10,000 that may be on their way.
@@ -44,13 +44,13 @@ func (l bursts) rival(name string, send func(ctx context.Context, sender, target
 }
 
 // oneWay holds local one-way calls against calls that wait, and against protoactor-go's Send.
-func (b *bench) oneWay(ctx context.Context, r *report.Report) (err error) {
-	at, err := silo.Start(ctx, silo.Config{Grains: pokes.Grains(), Logger: quiet(io.Discard)})
+func (b *bench) oneWay(ctx context.Context) (err error) {
+	at, err := silo.Start(ctx, silo.Config{Grains: pokes.Grains(), Logger: rig.Quiet})
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, at.Stop(context.WithoutCancel(ctx))) }()
-	system := newSystem(quiet(io.Discard))
+	system := newSystem(rig.Quiet)
 	defer system.Shutdown()
 	props := actor.PropsFromFunc(func(c actor.Context) {
 		if sender, ok := c.Message().(int); ok {
@@ -69,7 +69,7 @@ func (b *bench) oneWay(ctx context.Context, r *report.Report) (err error) {
 			"One at a time, it waits after each. That time includes the wake of the sender, and has no bar.",
 		},
 	}
-	r.Sections = append(r.Sections, s)
+	b.Sections = append(b.Sections, s)
 	for _, l := range []bursts{
 		{"1 sender, 1 grain", 1, 1, fullBurst}, {"64 senders, 64 grains", pokes.Senders, 1, fullBurst},
 		{"1 sender, 128 grains", 1, fullBurst, fullBurst}, {"one at a time", 1, 1, 1},
@@ -91,14 +91,14 @@ func (b *bench) oneWay(ctx context.Context, r *report.Report) (err error) {
 		}
 		title := "one-way, " + l.name + ": "
 		if name, times := title+"time / that of a call that waits", ratio(all[0], all[1], callTime); l.size > 1 {
-			r.AtMost(name, times, 1.5)
+			b.AtMost(name, times, 1.5)
 		} else {
-			r.Figure(name, times)
+			b.Figure(name, times)
 		}
-		r.Figure(title+"time / Send's (goal: 3)", ratio(all[0], all[2], callTime))
-		r.AtLeast(title+"gain of TrayTime", ratio(all[3], all[0], callTime), 1.05)
+		b.Figure(title+"time / Send's (goal: 3)", ratio(all[0], all[2], callTime))
+		b.AtLeast(title+"gain of TrayTime", ratio(all[3], all[0], callTime), 1.05)
 		if l.size == 1 {
-			if err := b.deepStacks(ctx, r, rivals[0]); err != nil {
+			if err := b.deepStacks(ctx, rivals[0]); err != nil {
 				return err
 			}
 		}
@@ -107,10 +107,10 @@ func (b *bench) oneWay(ctx context.Context, r *report.Report) (err error) {
 }
 
 // deepStacks measures that tuning with calls that each begin a goroutine. It requires the build tag faults.
-func (b *bench) deepStacks(ctx context.Context, r *report.Report, lone *rival) error {
+func (b *bench) deepStacks(ctx context.Context, lone *rival) error {
 	usual := os.Getenv(tuning.Variable)
 	if tuning.Set(usual+" DeepStacks=true") != nil {
-		r.Figure("gain of DeepStacks, skipped: it requires GOFLAGS=-tags=faults", 0)
+		b.Figure("gain of DeepStacks, skipped: it requires GOFLAGS=-tags=faults", 0)
 		return nil
 	}
 	with := func(setting string) *rival {
@@ -120,7 +120,7 @@ func (b *bench) deepStacks(ctx context.Context, r *report.Report, lone *rival) e
 	}
 	all, err := b.rounds(ctx, "one-way", []*rival{with("DeepStacks=true"), with("DeepStacks=false")}, b.plan.localRounds, 1, fullBurst, b.plan.local)
 	if err == nil {
-		r.AtLeast("one-way, one at a time: gain of DeepStacks", ratio(all[1], all[0], callTime), leastGain)
+		b.AtLeast("one-way, one at a time: gain of DeepStacks", ratio(all[1], all[0], callTime), leastGain)
 	}
 	return errors.Join(err, tuning.Set(usual))
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -12,6 +11,7 @@ import (
 	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/integration/internal/report"
 	"github.com/martinelli-go/martinelli/integration/internal/shop"
+	"github.com/martinelli-go/martinelli/integration/internal/stats"
 )
 
 // Overload: more calls than grains have turns for. Turns wait 1 ms and use no processor, so that what runs
@@ -29,7 +29,7 @@ const (
 )
 
 // overload measures what a silo does then.
-func (b *bench) overload(ctx context.Context, r *report.Report, c callsPlan) (err error) {
+func (b *bench) overload(ctx context.Context) (err error) {
 	at, err := newRemoteSilo(ctx, "")
 	if err != nil {
 		return err
@@ -43,12 +43,12 @@ func (b *bench) overload(ctx context.Context, r *report.Report, c callsPlan) (er
 		Title:   fmt.Sprintf("overload: %d grains whose turns wait 1 ms, %d × what they can do is asked of them", sleepers, overloadTimes),
 		Columns: report.Row{"round", "best, calls/s", "offered", "done", "refused", "p99 of refusals", "p50 of what was done", "silo's memory before", "and most"},
 	}
-	r.Sections = append(r.Sections, s)
+	b.Sections = append(b.Sections, s)
 	var kept, refusals, memory []float64
 	var first, last float64
 	var untyped int64
-	for round := range c.rounds {
-		b.progress("overload, round %d of %d", round+1, c.rounds)
+	for round := range b.plan.rounds {
+		b.Say("overload, round %d of %d", round+1, b.plan.rounds)
 		best, err := bestThroughput(ctx, targets)
 		if err != nil {
 			return err
@@ -76,11 +76,11 @@ func (b *bench) overload(ctx context.Context, r *report.Report, c callsPlan) (er
 			return errors.New("nothing was refused: it was no overload")
 		}
 	}
-	r.AtLeast("overload: throughput / best throughput", report.Median(kept), 0.7)
-	r.Beside(report.RoundTrip(100), "overload: p99 until a call is refused", report.Median(refusals), 870)
-	r.AtMost("overload: calls that failed in another way than by a typed refusal", float64(untyped), 0)
-	r.AtMost("overload: the silo's peak memory, last round / first round", last/first, 1.25)
-	r.AtMost("overload: the silo's peak memory, MiB", report.Median(memory), 512)
+	b.AtLeast("overload: throughput / best throughput", stats.Median(kept), 0.7)
+	b.Beside(report.RoundTrip(100), "overload: p99 until a call is refused", stats.Median(refusals), 870)
+	b.AtMost("overload: calls that failed in another way than by a typed refusal", float64(untyped), 0)
+	b.AtMost("overload: the silo's peak memory, last round / first round", last/first, 1.25)
+	b.AtMost("overload: the silo's peak memory, MiB", stats.Median(memory), 512)
 	return nil
 }
 
@@ -156,7 +156,5 @@ func offer(ctx context.Context, targets []shop.Sleeper, perSecond float64) (*off
 		return nil, err
 	}
 	o.offered, o.perSecond = float64(made)/overloadFor.Seconds(), float64(inTime)/overloadFor.Seconds()
-	slices.Sort(o.done.latencies)
-	slices.Sort(o.refused.latencies)
 	return o, nil
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"path/filepath"
 	"time"
@@ -16,53 +15,31 @@ import (
 // peerClients is as many as PostgreSQL has connections, unless a turn says otherwise.
 const peerClients = 32
 
-func runPeers(ctx context.Context, args []string, stdout, stderr io.Writer) int {
-	command := report.Command{
-		Name: "bench " + peersCommand, Results: peersCommand + ".json", Parts: []string{"equal", "curve", "network", "others"},
-		About: "Measures purchases on three silo processes, on PostgreSQL and on etcd, in turns; five minutes.",
-	}
-	command.Measure = func(ctx context.Context, short bool, results string, stderr io.Writer) *report.Report {
-		b := &bench{results: results, stderr: stderr}
-		r := &report.Report{Environment: b.environment()}
+var peersBenchmark = report.Benchmark{
+	Name: "bench txn-peers", Results: "txn-peers.json",
+	About: "Measures purchases on three silo processes, on PostgreSQL and on etcd, in turns; five minutes.",
+	Parts: func(r *report.Run) []report.Part {
+		b := newBench(r)
 		plan := func(rounds int, turn time.Duration) txnPlan {
-			if short {
-				return shortTxn
-			}
-			return txnPlan{rounds: rounds, turn: turn}
+			return report.Plan(r, txnPlan{rounds: rounds, turn: turn}, shortTxn)
 		}
-		for _, part := range command.Parts {
-			var err error
-			switch part {
-			case "equal":
-				err = b.onStore(ctx, r, txnPart{part, (*bench).equalLoad}, plan(7, 2*time.Second))
-			case "curve":
-				err = b.onStore(ctx, r, txnPart{part, (*bench).loadCurve}, plan(3, time.Second))
-			case "network":
-				err = b.realNetwork(ctx, r, plan(3, 2*time.Second))
-			case "others":
-				err = b.onStore(ctx, r, txnPart{part, (*bench).peers}, plan(3, 4*time.Second))
-			}
-			if err != nil {
-				r.Failures = append(r.Failures, fmt.Errorf("%s: not measured: %w", part, err))
-			}
+		return []report.Part{
+			b.onStore("equal", b.equalLoad, plan(7, 2*time.Second)),
+			b.onStore("curve", b.loadCurve, plan(3, time.Second)),
+			{Name: "network", Measure: func(ctx context.Context) error { return b.realNetwork(ctx, plan(3, 2*time.Second)) }},
+			b.onStore("others", b.peers, plan(3, 4*time.Second)),
 		}
-		return r
-	}
-	return command.Run(ctx, args, stdout, stderr)
+	},
 }
 
 // startPeer has the program in the directory peers run another system, on the disk of the silos.
 func (b *bench) startPeer(ctx context.Context, name string, args ...string) (_ *child.Process, stop func() error, _ error) {
-	root, err := report.ModuleRoot()
-	if err != nil {
+	b.Say("building the program for %s", name)
+	program := filepath.Join(b.Root, "bin", "peers")
+	if err := child.Build(ctx, filepath.Join(b.Root, "integration", "bench", "peers"), ".", program); err != nil {
 		return nil, nil, err
 	}
-	b.progress("building the program for %s", name)
-	program := filepath.Join(root, "bin", "peers")
-	if err := child.Build(ctx, filepath.Join(root, "integration", "bench", "peers"), ".", program); err != nil {
-		return nil, nil, err
-	}
-	dir, err := os.MkdirTemp(b.results, name+"-")
+	dir, err := os.MkdirTemp(b.Results, name+"-")
 	if err != nil {
 		return nil, nil, err
 	}
@@ -74,7 +51,7 @@ func (b *bench) startPeer(ctx context.Context, name string, args ...string) (_ *
 }
 
 // peers lets silos, PostgreSQL and etcd take turns.
-func (b *bench) peers(ctx context.Context, r *report.Report, s *store, p txnPlan) (err error) {
+func (b *bench) peers(ctx context.Context, s *store, p txnPlan) (err error) {
 	others := map[string]*child.Process{}
 	for _, name := range []string{"postgres", "etcd"} {
 		peer, stop, failed := b.startPeer(ctx, name)
@@ -102,9 +79,9 @@ func (b *bench) peers(ctx context.Context, r *report.Report, s *store, p txnPlan
 		if err != nil {
 			return err
 		}
-		r.Sections = append(r.Sections, section)
+		b.Sections = append(b.Sections, section)
 		for i, l := range loads[1:] {
-			r.Figure(fmt.Sprintf("items: %d, silos ÷ %s", among, l.name), ratio(all[0].samples(), all[i+1].samples(), sample.perSecond))
+			b.Figure(fmt.Sprintf("items: %d, silos ÷ %s", among, l.name), ratio(all[0].samples(), all[i+1].samples(), sample.perSecond))
 		}
 	}
 	return nil

@@ -19,7 +19,7 @@ var curveClients = []int{1, 4, 16, peerClients, 64, 128, 256, 512}
 const curveFile = "purchases.svg"
 
 // atEqualLoads lets silos and PostgreSQL's function take turns at each number of clients, after a turn that warms each up.
-func (b *bench) atEqualLoads(ctx context.Context, r *report.Report, s *store, p txnPlan, clients ...int) (ours, theirs []samples, err error) {
+func (b *bench) atEqualLoads(ctx context.Context, s *store, p txnPlan, clients ...int) (ours, theirs []samples, err error) {
 	postgres, stop, err := b.startPeer(ctx, "postgres")
 	if err != nil {
 		return nil, nil, err
@@ -47,27 +47,27 @@ func (b *bench) atEqualLoads(ctx context.Context, r *report.Report, s *store, p 
 	if err != nil {
 		return nil, nil, err
 	}
-	r.Sections = append(r.Sections, section)
+	b.Sections = append(b.Sections, section)
 	for i := range clients {
 		ours, theirs = append(ours, all[2*i].samples()), append(theirs, all[2*i+1].samples())
 	}
 	return ours, theirs, nil
 }
 
-func (b *bench) equalLoad(ctx context.Context, r *report.Report, s *store, p txnPlan) error {
-	ours, theirs, err := b.atEqualLoads(ctx, r, s, p, peerClients)
+func (b *bench) equalLoad(ctx context.Context, s *store, p txnPlan) error {
+	ours, theirs, err := b.atEqualLoads(ctx, s, p, peerClients)
 	if err != nil {
 		return err
 	}
 	name := fmt.Sprintf("%d clients each, silos ÷ PostgreSQL: ", peerClients)
-	r.Figure(name+"rate", ratio(ours[0], theirs[0], sample.perSecond))
-	r.Figure(name+"p99", ratio(ours[0], theirs[0], p99))
+	b.Figure(name+"rate", ratio(ours[0], theirs[0], sample.perSecond))
+	b.Figure(name+"p99", ratio(ours[0], theirs[0], p99))
 	return nil
 }
 
 // loadCurve plots throughput against p99. Its figures take the best point of the silos whose p99 is no higher than PostgreSQL's.
-func (b *bench) loadCurve(ctx context.Context, r *report.Report, s *store, p txnPlan) error {
-	ours, theirs, err := b.atEqualLoads(ctx, r, s, p, curveClients...)
+func (b *bench) loadCurve(ctx context.Context, s *store, p txnPlan) error {
+	ours, theirs, err := b.atEqualLoads(ctx, s, p, curveClients...)
 	if err != nil {
 		return err
 	}
@@ -79,7 +79,7 @@ func (b *bench) loadCurve(ctx context.Context, r *report.Report, s *store, p txn
 				best = max(best, at.X)
 			}
 		}
-		r.Figure(fmt.Sprintf("rate of silos ÷ PostgreSQL, within its p99 at %d clients (goal: 2)", curveClients[i]), best/its.X)
+		b.Figure(fmt.Sprintf("rate of silos ÷ PostgreSQL, within its p99 at %d clients (goal: 2)", curveClients[i]), best/its.X)
 	}
 	svg, err := chart.Chart{
 		Title: "Purchases, by the number of clients", X: "purchases a second", Y: "p99 in milliseconds", Log: true,
@@ -88,8 +88,8 @@ func (b *bench) loadCurve(ctx context.Context, r *report.Report, s *store, p txn
 	if err != nil {
 		return err
 	}
-	file := filepath.Join(b.results, curveFile)
-	b.progress("the plot goes to %s", file)
+	file := filepath.Join(b.Results, curveFile)
+	b.Say("the plot goes to %s", file)
 	return os.WriteFile(file, svg, 0o644)
 }
 

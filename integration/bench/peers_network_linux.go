@@ -19,7 +19,7 @@ import (
 const injected = time.Millisecond
 
 // realNetwork compares purchases where messages and syncs take time. PostgreSQL counts with its best number of connections.
-func (b *bench) realNetwork(ctx context.Context, r *report.Report, p txnPlan) (err error) {
+func (b *bench) realNetwork(ctx context.Context, p txnPlan) (err error) {
 	ours, theirs := delay.New(injected), delay.New(injected)
 	defer ours.Close()
 	defer theirs.Close()
@@ -57,23 +57,22 @@ func (b *bench) realNetwork(ctx context.Context, r *report.Report, p txnPlan) (e
 		return err
 	}
 	section.Notes = append(section.Notes, "Delayed for silos: "+ours.String(), "Delayed for PostgreSQL: "+theirs.String())
-	r.Sections = append(r.Sections, section)
+	b.Sections = append(b.Sections, section)
 	for _, l := range lone {
 		if took := l.samples().median(p50); took < float64(3*injected) {
 			return fmt.Errorf("a lone purchase took %s, less than a round trip and a sync: the delays have no effect", report.Nanos(took))
 		}
 	}
 	over := func(i int) float64 { return ratio(all[0].samples(), all[i].samples(), sample.perSecond) }
-	r.AtLeast(fmt.Sprintf("real network, %d clients, silos ÷ PostgreSQL: rate (goal: 2)", manyClients), min(over(1), over(2), over(3)), 1)
-	r.Figure("real network, 1 client, silos ÷ PostgreSQL: p50", ratio(lone[0].samples(), lone[1].samples(), p50))
+	b.AtLeast(fmt.Sprintf("real network, %d clients, silos ÷ PostgreSQL: rate (goal: 2)", manyClients), min(over(1), over(2), over(3)), 1)
+	b.Figure("real network, 1 client, silos ÷ PostgreSQL: p50", ratio(lone[0].samples(), lone[1].samples(), p50))
 	return nil
 }
 
 // distantStore starts silos that advertise the ports of relays.
 func (b *bench) distantStore(ctx context.Context, d *delay.Injector) (*store, error) {
-	return openStoreOf(ctx, b.results, func(ctx context.Context, args ...string) (silo *child.Process, err error) {
-		const listen = 2 // of args
-		advertised := int(netip.MustParseAddrPort(args[listen]).Port())
+	return openStoreOf(ctx, b.Results, silos, func(ctx context.Context, addr, join, dir string) (silo *child.Process, err error) {
+		advertised := int(netip.MustParseAddrPort(addr).Port())
 		port, _, err := porttest.Reserve(2)
 		if err != nil {
 			return nil, err
@@ -81,9 +80,9 @@ func (b *bench) distantStore(ctx context.Context, d *delay.Injector) (*store, er
 		if err := errors.Join(d.Relay(advertised, port), d.Relay(advertised+1, port+1)); err != nil {
 			return nil, err
 		}
-		args[listen] = net.JoinHostPort("127.0.0.1", strconv.Itoa(port)) + " " + args[listen]
+		listen := net.JoinHostPort("127.0.0.1", strconv.Itoa(port))
 		err = d.Syncs(func() (err error) {
-			silo, err = child.Spawn(ctx, args...)
+			silo, err = plainSilo(ctx, listen+" "+addr, join, dir)
 			return err
 		})
 		return silo, err

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"math/rand/v2"
 	"slices"
 	"time"
@@ -16,45 +15,25 @@ import (
 	"github.com/martinelli-go/martinelli/integration/internal/shop"
 )
 
-const placementCommand = "placement"
-
 // placement is one run that compares equals: one silo with one PostgreSQL, and three with PostgreSQL and two standbys.
 type placement struct {
 	*bench
 	txnPlan
-	report                          *report.Report
 	spread, placed, alone, released *store
 }
 
-func runPlacement(ctx context.Context, args []string, stdout, stderr io.Writer) int {
-	command := report.Command{
-		Name: "bench " + placementCommand, Results: placementCommand + ".json", Parts: []string{"purchases", "transfers", "outage"},
-		About: "Measures grains that are placed with the ledger, and the lane, beside spread grains, PostgreSQL and " + tuningsRelease + "; four minutes. It requires -tags faults.",
-	}
-	command.Measure = func(ctx context.Context, short bool, results string, stderr io.Writer) *report.Report {
-		p := &placement{bench: &bench{results: results, stderr: stderr}, txnPlan: txnPlan{rounds: 7, turn: 1500 * time.Millisecond, accounts: fullTxn.accounts}}
-		if short {
-			p.txnPlan = txnPlan{rounds: 1, turn: p.turn, accounts: p.accounts}
+var placementBenchmark = report.Benchmark{
+	Name: "bench placement", Results: "placement.json",
+	About: "Measures grains with the ledger beside spread grains, PostgreSQL and " + lastRelease + "; four minutes. It requires -tags faults.",
+	Parts: func(r *report.Run) []report.Part {
+		p := &placement{bench: newBench(r), txnPlan: txnPlan{rounds: report.Plan(r, 7, 1), turn: 1500 * time.Millisecond, accounts: fullTxn.accounts}}
+		return []report.Part{
+			{Measure: p.open},
+			{Name: "purchases", Measure: p.purchases},
+			{Name: "transfers", Measure: p.transfers},
+			{Name: "outage", Measure: p.outages},
 		}
-		p.report = &report.Report{Environment: p.environment()}
-		defer func() {
-			for _, s := range []*store{p.spread, p.placed, p.alone, p.released} {
-				s.discard()
-			}
-		}()
-		if err := p.open(ctx); err != nil {
-			p.report.Failures = append(p.report.Failures, err)
-			return p.report
-		}
-		parts := map[string]func(context.Context) error{"purchases": p.purchases, "transfers": p.transfers, "outage": p.outages}
-		for _, part := range command.Parts {
-			if err := parts[part](ctx); err != nil {
-				p.report.Failures = append(p.report.Failures, fmt.Errorf("%s: not measured: %w", part, err))
-			}
-		}
-		return p.report
-	}
-	return command.Run(ctx, args, stdout, stderr)
+	},
 }
 
 func (p *placement) open(ctx context.Context) (err error) {
@@ -64,24 +43,22 @@ func (p *placement) open(ctx context.Context) (err error) {
 	if err := p.buildRelease(ctx); err != nil {
 		return err
 	}
-	as := func(role string) func(context.Context, ...string) (*child.Process, error) {
-		return func(ctx context.Context, args ...string) (*child.Process, error) {
-			return child.Spawn(ctx, slices.Concat([]string{serveCommand, role}, args[2:], []string{"0", ""})...)
+	p.Cleanup(func() {
+		for _, s := range []*store{p.spread, p.placed, p.alone, p.released} {
+			s.discard()
 		}
-	}
-	p.progress("four clusters start")
-	if p.spread, err = openStoreOn(ctx, p.results, silos, as(roleSilo)); err != nil {
-		return err
-	}
-	if p.placed, err = openStoreOn(ctx, p.results, silos, as(rolePlaced)); err != nil {
-		return err
-	}
-	if p.alone, err = openStoreOn(ctx, p.results, 1, as(roleSilo)); err != nil {
-		return err
-	}
-	p.released, err = openStoreOf(ctx, p.results, func(ctx context.Context, args ...string) (*child.Process, error) {
-		return child.SpawnProgram(ctx, p.releaseProgram(), args...)
 	})
+	p.Say("four clusters start")
+	if p.spread, err = openStoreOf(ctx, p.Results, silos, tunedSilo(roleSilo, 0, "")); err != nil {
+		return err
+	}
+	if p.placed, err = openStoreOf(ctx, p.Results, silos, tunedSilo(rolePlaced, 0, "")); err != nil {
+		return err
+	}
+	if p.alone, err = openStoreOf(ctx, p.Results, 1, tunedSilo(roleSilo, 0, "")); err != nil {
+		return err
+	}
+	p.released, err = openStoreOf(ctx, p.Results, silos, p.releasedSilo())
 	return err
 }
 
@@ -93,7 +70,7 @@ func (p *placement) compare(ctx context.Context, title, rate string, loads []loa
 	section := &report.Section{Title: title, Columns: tradeColumns("", rate), Notes: []string{"All processes share this machine's cores and disk."}}
 	all, err := p.inTurns(ctx, section, p.txnPlan.rounds, loads)
 	if err == nil {
-		p.report.Sections = append(p.report.Sections, section)
+		p.Sections = append(p.Sections, section)
 	}
 	return all, err
 }
@@ -115,18 +92,18 @@ func (p *placement) purchases(ctx context.Context) (err error) {
 		p.alone.buying("one silo", peerClients, items, p.turn), peers[0], peers[1],
 		p.placed.buying("three silos, with the ledger", peerClients, items, p.turn),
 		p.spread.buying("three silos, spread", peerClients, items, p.turn),
-		p.released.buying("three silos of "+tuningsRelease, peerClients, items, p.turn),
+		p.released.buying("three silos of "+lastRelease, peerClients, items, p.turn),
 	})
 	if err != nil {
 		return err
 	}
 	alone, postgres, standbys, placed, spread, released := all[0], all[1], all[2], all[3], all[4], all[5]
-	p.report.AtLeast("purchases, with the ledger ÷ spread (goal: 2.5)", faster(placed, spread), 1.4)
-	p.report.AtLeast("purchases, with the ledger ÷ PostgreSQL with two standbys (goal: 3)", faster(placed, standbys), 1.25)
-	p.report.AtMost("the same, p99", ratio(placed.samples(), standbys.samples(), p99), 1)
-	p.report.AtLeast("purchases, one silo ÷ one PostgreSQL (goal: 4)", faster(alone, postgres), 1.5)
-	p.report.AtLeast("purchases, spread ÷ "+tuningsRelease+" (goal: 1)", faster(spread, released), leastOfRelease)
-	p.report.Figure("purchases, three spread silos ÷ one PostgreSQL", faster(spread, postgres))
+	p.AtLeast("purchases, with the ledger ÷ spread (goal: 2.5)", faster(placed, spread), 1.4)
+	p.AtLeast("purchases, with the ledger ÷ PostgreSQL with two standbys (goal: 3)", faster(placed, standbys), 1.25)
+	p.AtMost("the same, p99", ratio(placed.samples(), standbys.samples(), p99), 1)
+	p.AtLeast("purchases, one silo ÷ one PostgreSQL (goal: 4)", faster(alone, postgres), 1.5)
+	p.AtLeast("purchases, spread ÷ "+lastRelease+" (goal: 1)", faster(spread, released), leastOfRelease)
+	p.Figure("purchases, three spread silos ÷ one PostgreSQL", faster(spread, postgres))
 	return nil
 }
 
@@ -134,8 +111,8 @@ func (p *placement) purchases(ctx context.Context) (err error) {
 func (p *placement) transferring(s *store, name string, skew float64, choice string) load {
 	z := newZipf(p.accounts, skew)
 	return load{name, func(ctx context.Context) (trade, error) {
-		for i := 0; i < len(s.silos) && s != p.released; i++ {
-			if _, err := s.silos[i].Ask(ctx, choice, child.StartWithin); err != nil {
+		if s != p.released {
+			if err := s.tune(ctx, choice); err != nil {
 				return trade{}, err
 			}
 		}
@@ -161,7 +138,7 @@ func (p *placement) transfers(ctx context.Context) error {
 			p.transferring(stores[i], name+", uniform", 0, ""), p.transferring(stores[i], name+", Zipf 1.5", skew, ""))
 	}
 	loads = append(loads, p.transferring(p.spread, "spread, Zipf 1.5", skew, ""),
-		p.transferring(p.spread, "spread, uniform", 0, ""), p.transferring(p.released, tuningsRelease+", uniform", 0, ""))
+		p.transferring(p.spread, "spread, uniform", 0, ""), p.transferring(p.released, lastRelease+", uniform", 0, ""))
 	all, err := p.compare(ctx, fmt.Sprintf("transfers without a plan, among %d accounts by %d clients", p.accounts, bankClients), "transfers/s", loads)
 	for i := 0; i < len(stores) && err == nil; i++ {
 		err = stores[i].checkAccounts(ctx, p.accounts)
@@ -171,11 +148,11 @@ func (p *placement) transfers(ctx context.Context) error {
 	}
 	for i, name := range local {
 		without, with, skewed := all[3*i], all[3*i+1], all[3*i+2]
-		p.report.AtLeast(name+": Zipf 1.5 ÷ the faster uniform (goal: 0.95)", min(faster(skewed, without), faster(skewed, with)), 0.5)
-		p.report.AtMost(name+": Zipf 1.5, tries", 1+skewed.median(trade.aborts), 1.1)
+		p.AtLeast(name+": Zipf 1.5 ÷ the faster uniform (goal: 0.95)", min(faster(skewed, without), faster(skewed, with)), 0.5)
+		p.AtMost(name+": Zipf 1.5, tries", 1+skewed.median(trade.aborts), 1.1)
 	}
-	p.report.Figure("spread: Zipf 1.5 ÷ uniform", faster(all[6], all[7]))
-	p.report.AtLeast("uniform transfers, spread ÷ "+tuningsRelease+" (goal: 1)", faster(all[7], all[8]), leastOfRelease)
+	p.Figure("spread: Zipf 1.5 ÷ uniform", faster(all[6], all[7]))
+	p.AtLeast("uniform transfers, spread ÷ "+lastRelease+" (goal: 1)", faster(all[7], all[8]), leastOfRelease)
 	return nil
 }
 
@@ -189,24 +166,24 @@ func (p *placement) outages(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	p.report.Figure("outage when the leader's silo is killed, spread, s", spread.Seconds())
-	p.report.AtMost("the same, with the ledger ÷ spread (goal: 1)", float64(placed)/float64(spread), 1.5)
+	p.Figure("outage when the leader's silo is killed, spread, s", spread.Seconds())
+	p.AtMost("the same, with the ledger ÷ spread (goal: 1)", float64(placed)/float64(spread), 1.5)
 	return nil
 }
 
 // outage kills the silo that leads the ledger, and returns the longest time that a client then needs for a purchase, with its retries.
 func (p *placement) outage(ctx context.Context, s *store) (time.Duration, error) {
 	const during = 8 * time.Second
-	p.progress("the leader's silo is killed")
+	p.Say("the leader's silo is killed")
 	status, err := s.client.Inspect(ctx, cluster.Inspection{})
 	if err != nil {
 		return 0, err
 	}
-	leader := slices.IndexFunc(s.silos, func(silo *child.Process) bool { return silo.Ready == status.LedgerLeader })
+	leader := slices.IndexFunc(s.Silos, func(silo *child.Process) bool { return silo.Ready == status.LedgerLeader })
 	if leader < 0 {
 		return 0, errors.New("no silo leads the ledger")
 	}
-	defer time.AfterFunc(time.Second, s.silos[leader].Kill).Stop()
+	defer time.AfterFunc(time.Second, s.Silos[leader].Kill).Stop()
 	t, err := s.load(ctx, peerClients, during, func(ctx context.Context, r *rand.Rand) (int64, error) {
 		wallet, item := shop.GetWallet(s.client, shop.WalletID(r.IntN(wallets))), shop.ItemID(r.IntN(items))
 		for {

@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"fmt"
-	"io"
 	"log/slog"
 	"time"
 
@@ -12,6 +11,7 @@ import (
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"github.com/martinelli-go/martinelli/integration/internal/child"
+	"github.com/martinelli-go/martinelli/integration/internal/rig"
 )
 
 // protoactor-go's actors: RequestFuture to one in the same process, and to one in another.
@@ -47,7 +47,7 @@ func (c *protoCounter) Receive(ctx actor.Context) {
 var protoCounterProps = actor.PropsFromProducer(func() actor.Actor { return &protoCounter{} })
 
 func newProtoLocalRival(callers int) *rival {
-	system := newSystem(quiet(io.Discard))
+	system := newSystem(rig.Quiet)
 	targets := make([]*actor.PID, callers)
 	for i := range targets {
 		targets[i] = system.Root.Spawn(protoCounterProps)
@@ -78,25 +78,25 @@ func startRemote(log *slog.Logger) (*actor.ActorSystem, *remote.Remote) {
 	return system, r
 }
 
-func serveRemote(ctx context.Context, p parent) error {
-	system, r := startRemote(p.log)
+func serveRemote(ctx context.Context, p *child.Parent) error {
+	system, r := startRemote(p.Logger(slog.LevelError))
 	defer r.Shutdown(false)
 	for i := range mostCallers {
 		if _, err := system.Root.SpawnNamed(protoCounterProps, targetName(i)); err != nil {
 			return err
 		}
 	}
-	p.tell(system.Address())
+	p.Tell(system.Address())
 	<-ctx.Done()
 	return nil
 }
 
 func newProtoRemoteRival(ctx context.Context, payload []byte) (*rival, error) {
-	server, err := child.Spawn(ctx, serveCommand, roleRemote)
+	server, err := child.SpawnRole(ctx, roleRemote)
 	if err != nil {
 		return nil, err
 	}
-	system, r := startRemote(quiet(io.Discard))
+	system, r := startRemote(rig.Quiet)
 	targets := make([]*actor.PID, mostCallers)
 	for i := range targets {
 		targets[i] = actor.NewPID(server.Ready, targetName(i))

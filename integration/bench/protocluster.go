@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"log/slog"
 
 	"github.com/asynkron/protoactor-go/cluster"
@@ -14,6 +13,7 @@ import (
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"github.com/martinelli-go/martinelli/integration/internal/child"
+	"github.com/martinelli-go/martinelli/integration/internal/rig"
 )
 
 // protoactor-go's virtual actors: cluster.Request to one on the same node, and to one on the other of two.
@@ -67,7 +67,7 @@ func newProtoKind() *cluster.Kind { return cluster.NewKind(protoKind, protoCount
 
 func newProtoClusterLocalRival() (*rival, error) {
 	alone := fixedMembers{func(*cluster.Member) ([]*cluster.Member, error) { return nil, nil }}
-	c, err := startMember(quiet(io.Discard), alone, newProtoKind())
+	c, err := startMember(rig.Quiet, alone, newProtoKind())
 	if err != nil {
 		return nil, err
 	}
@@ -90,14 +90,14 @@ func newProtoClusterLocalRival() (*rival, error) {
 	}, nil
 }
 
-func serveCluster(ctx context.Context, p parent) error {
-	c, err := startMember(p.log, fixedMembers{func(self *cluster.Member) ([]*cluster.Member, error) {
+func serveCluster(ctx context.Context, p *child.Parent) error {
+	c, err := startMember(p.Logger(slog.LevelError), fixedMembers{func(self *cluster.Member) ([]*cluster.Member, error) {
 		line, err := json.Marshal(self)
 		if err != nil {
 			return nil, err
 		}
-		p.tell(string(line))
-		answer, err := p.hear(ctx)
+		p.Tell(string(line))
+		answer, err := p.Hear(ctx)
 		if err != nil {
 			return nil, err
 		}
@@ -115,11 +115,11 @@ func serveCluster(ctx context.Context, p parent) error {
 // newProtoClusterRemoteRival starts two members, of which the other process's alone hosts the kind: every
 // call crosses. (It knows clients that are no members too, whose shutdown panics.)
 func newProtoClusterRemoteRival(ctx context.Context, payload []byte) (*rival, error) {
-	server, err := child.Spawn(ctx, serveCommand, roleCluster)
+	server, err := child.SpawnRole(ctx, roleCluster)
 	if err != nil {
 		return nil, err
 	}
-	c, err := startMember(quiet(io.Discard), fixedMembers{func(self *cluster.Member) ([]*cluster.Member, error) {
+	c, err := startMember(rig.Quiet, fixedMembers{func(self *cluster.Member) ([]*cluster.Member, error) {
 		line, err := json.Marshal(self)
 		if err != nil {
 			return nil, err

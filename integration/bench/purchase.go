@@ -4,16 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"math/rand/v2"
-	"os"
-	"path/filepath"
-	"sync/atomic"
 	"time"
 
 	"github.com/martinelli-go/martinelli/cluster"
 	"github.com/martinelli-go/martinelli/integration/internal/child"
 	"github.com/martinelli-go/martinelli/integration/internal/report"
+	"github.com/martinelli-go/martinelli/integration/internal/rig"
 	"github.com/martinelli-go/martinelli/integration/internal/shop"
 )
 
@@ -29,77 +26,58 @@ var purchaseClients = []int{1, 64}
 
 // store is a running cluster with the shop in it.
 type store struct {
-	dir    string
-	silos  child.Silos
+	*rig.Processes
 	client *cluster.Client
 	bought int64 // purchases that are known to have committed, since it was opened
 }
 
 // openStore starts three silos with directories of their own, connects, and fills wallets and shelves.
 func openStore(ctx context.Context, results string) (*store, error) {
-	return openStoreOf(ctx, results, child.Spawn)
+	return openStoreOf(ctx, results, silos, plainSilo)
 }
 
-// openStoreOf is openStore with another way to start a silo.
-func openStoreOf(ctx context.Context, results string, spawn func(context.Context, ...string) (*child.Process, error)) (*store, error) {
-	return openStoreOn(ctx, results, silos, spawn)
-}
-
-// openStoreOn is openStoreOf with another number of silos.
-func openStoreOn(ctx context.Context, results string, silos int, spawn func(context.Context, ...string) (*child.Process, error)) (_ *store, err error) {
+// openStoreOf is openStore with other silos.
+func openStoreOf(ctx context.Context, results string, n int, launch rig.Launch) (_ *store, err error) {
 	s := &store{}
-	defer func() {
-		if err != nil {
-			err = errors.Join(err, s.close())
-		}
-	}()
 	// Beside the results, not in the system's directory for temporary files: that may be memory.
-	if s.dir, err = os.MkdirTemp(results, "data-"); err != nil {
+	if s.Processes, err = rig.Spawn(ctx, n, results, launch); err != nil {
 		return nil, err
 	}
-	var join string
-	s.silos, join, err = child.SpawnSilos(silos, func(i int, addr, join string) (*child.Process, error) {
-		return spawn(ctx, serveCommand, roleSilo, addr, join, filepath.Join(s.dir, fmt.Sprintf("silo-%d", i+1)), "")
-	})
-	if err != nil {
-		return nil, err
+	if s.client, err = connect(ctx, s.Join, ""); err != nil {
+		return nil, errors.Join(err, s.Close())
 	}
 	bounded, cancel := context.WithTimeout(ctx, child.StartWithin)
 	defer cancel()
-	s.client, err = cluster.Connect(bounded, cluster.Config{Silos: join, Grains: shop.Shared(), Logger: quiet(io.Discard)})
-	if err != nil {
-		return nil, err
-	}
 	err = split(wallets, func(i int) error {
 		return shop.GetWallet(s.client, shop.WalletID(i)).Deposit(bounded, deposit)
 	})
-	return s, errors.Join(err, split(items, func(i int) error {
+	err = errors.Join(err, split(items, func(i int) error {
 		return shop.GetItem(s.client, shop.ItemID(i)).Put(bounded, deposit, price)
 	}))
+	if err != nil {
+		return nil, errors.Join(err, s.close())
+	}
+	return s, nil
 }
 
-func (s *store) close() error {
-	var errs []error
-	if s.client != nil {
-		errs = append(errs, s.client.Close())
+func (s *store) close() error { return errors.Join(s.client.Close(), s.Close()) }
+
+// discard is a quick close. S may be nil.
+func (s *store) discard() {
+	if s != nil {
+		_ = s.client.Close() // nothing of this cluster counts any more
+		s.Discard()
 	}
-	errs = append(errs, s.silos.Stop())
-	if s.dir != "" {
-		errs = append(errs, os.RemoveAll(s.dir))
-	}
-	return errors.Join(errs...)
 }
 
-// cpu is the processor time of all silos.
-func (s *store) cpu() (sum time.Duration, known bool) {
-	for _, c := range s.silos {
-		t, ok := c.CPU()
-		if !ok {
-			return 0, false
+// tune gives another choice of tunings to silos that tunedSilo has launched.
+func (s *store) tune(ctx context.Context, choice string) error {
+	for _, p := range s.Silos {
+		if err := p.AskJSON(ctx, choice, new(bool), child.StartWithin); err != nil {
+			return err
 		}
-		sum += t
 	}
-	return sum, true
+	return nil
 }
 
 // trade lets clients buy from the first so many items for a while, and checks the books.
@@ -123,24 +101,13 @@ func (s *store) trade(ctx context.Context, clients, among int, d time.Duration) 
 
 // split runs f(0) to f(n-1) in 64 goroutines.
 func split(n int, f func(i int) error) error {
-	var next atomic.Int64
-	return each(min(64, n), func(int) error {
-		for {
-			i := int(next.Add(1)) - 1
-			if i >= n {
-				return nil
-			}
-			if err := f(i); err != nil {
-				return err
-			}
-		}
-	})
+	return rig.Each(context.Background(), n, 64, func(_ context.Context, i int) error { return f(i) })
 }
 
 // purchases measures what an atomic block over two grains and a variable costs.
-func (b *bench) purchases(ctx context.Context, r *report.Report) (err error) {
-	b.progress("purchase: three silos start")
-	open, err := openStore(ctx, b.results)
+func (b *bench) purchases(ctx context.Context) (err error) {
+	b.Say("purchase: three silos start")
+	open, err := openStore(ctx, b.Results)
 	if err != nil {
 		return err
 	}
@@ -159,10 +126,10 @@ func (b *bench) purchases(ctx context.Context, r *report.Report) (err error) {
 	for _, clients := range purchaseClients {
 		var all trades
 		for round := range b.plan.purchaseRounds {
-			b.progress("purchase, clients: %d, round %d of %d", clients, round+1, b.plan.purchaseRounds)
+			b.Say("purchase, clients: %d, round %d of %d", clients, round+1, b.plan.purchaseRounds)
 			t, err := open.trade(ctx, clients, items, b.plan.purchase)
 			if errors.As(err, new(*notConserved)) {
-				r.Require(conservation, 0, report.None, false)
+				b.Require(conservation, 0, report.None, false)
 			}
 			if err != nil {
 				return err
@@ -171,9 +138,9 @@ func (b *bench) purchases(ctx context.Context, r *report.Report) (err error) {
 		}
 		figures(found, s, clients, all)
 	}
-	r.Bars = append(r.Bars, found.Bars...)
-	r.Require(conservation, 1, report.None, true)
-	r.Sections = append(r.Sections, s)
+	b.Bars = append(b.Bars, found.Bars...)
+	b.Require(conservation, 1, report.None, true)
+	b.Sections = append(b.Sections, s)
 	return nil
 }
 

@@ -13,9 +13,7 @@ import (
 
 // TestMain lets the test's program be the child of its own tests.
 func TestMain(m *testing.M) {
-	if len(os.Args) > 1 && os.Args[1] == serveCommand {
-		main()
-	}
+	roles.Play()
 	os.Exit(m.Run())
 }
 
@@ -25,11 +23,10 @@ func TestPurchasesAreConserved(t *testing.T) {
 		t.Skip("starts three processes")
 	}
 	t.Parallel()
-	b := &bench{plan: plan{purchaseRounds: 1, purchase: 200 * time.Millisecond}, results: t.TempDir(), stderr: io.Discard}
-	r := &report.Report{}
-	require.NoError(t, b.purchases(t.Context(), r))
-	require.Contains(t, r.Bars, report.Bar{Bar: conservation, Value: 1, Required: report.None, OK: true})
-	left, err := os.ReadDir(b.results)
+	b := &bench{&report.Run{Results: t.TempDir(), Progress: io.Discard}, plan{purchaseRounds: 1, purchase: 200 * time.Millisecond}}
+	require.NoError(t, b.purchases(t.Context()))
+	require.Contains(t, b.Bars, report.Bar{Bar: conservation, Value: 1, Required: report.None, OK: true})
+	left, err := os.ReadDir(b.Results)
 	require.NoError(t, err)
 	require.Empty(t, left, "the silos' directories are removed")
 }

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 
 	"github.com/martinelli-go/martinelli/integration/internal/report"
 )
@@ -23,23 +22,18 @@ var errShortEcho = errors.New("the answer is not what was sent")
 func targetName(caller int) string { return fmt.Sprintf("counter-%d", caller) }
 
 // remote measures calls between two processes, remoteTLS the same over TLS, with gRPC alone beside it.
-func (b *bench) remote(ctx context.Context, r *report.Report) error { return b.between(ctx, r, "") }
+func (b *bench) remote(ctx context.Context) error { return b.between(ctx, "") }
 
-func (b *bench) remoteTLS(ctx context.Context, r *report.Report) (err error) {
-	dir, err := os.MkdirTemp("", "bench-certificates-")
+func (b *bench) remoteTLS(ctx context.Context) error {
+	certs, err := newCertificates(b.Dir)
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
-	certs, err := newCertificates(dir)
-	if err != nil {
-		return err
-	}
-	return b.between(ctx, r, certs)
+	return b.between(ctx, certs)
 }
 
 // between holds calls between two processes against unary gRPC and, without TLS, against cluster.Request.
-func (b *bench) between(ctx context.Context, r *report.Report, certs certificates) (err error) {
+func (b *bench) between(ctx context.Context, certs certificates) (err error) {
 	payload := bytes.Repeat([]byte{'x'}, payloadSize)
 	starts := []func() (*rival, error){
 		func() (*rival, error) { return newGRPCRival(ctx, payload, certs) },
@@ -71,7 +65,7 @@ func (b *bench) between(ctx context.Context, r *report.Report, certs certificate
 			"protoactor-go's requests have a timeout of 5 s, the others' a context with a deadline. Allocations are the caller's process's.",
 		},
 	}
-	r.Sections = append(r.Sections, s)
+	b.Sections = append(b.Sections, s)
 	for _, callers := range remoteCallers {
 		all, err := b.rounds(ctx, name, rivals, b.plan.remoteRounds, callers, 1, b.plan.remote)
 		if err != nil {
@@ -86,15 +80,15 @@ func (b *bench) between(ctx context.Context, r *report.Report, certs certificate
 		unary, ours := all[0], all[1]
 		title := func(rest string) string { return fmt.Sprintf("%s, callers %d: %s", name, callers, rest) }
 		if callers == 1 {
-			r.AtMost(title("p50 / unary gRPC's"), ratio(ours, unary, p50), 1.1)
+			b.AtMost(title("p50 / unary gRPC's"), ratio(ours, unary, p50), 1.1)
 			continue
 		}
-		r.AtLeast(title("calls/s / unary gRPC's"), ratio(ours, unary, sample.perSecond), 2.5)
+		b.AtLeast(title("calls/s / unary gRPC's"), ratio(ours, unary, sample.perSecond), 2.5)
 		if certs == "" {
-			r.AtLeast(title("calls/s / cluster.Request's"), ratio(ours, all[2], sample.perSecond), 2)
-			r.Figure(title("calls/s / remote RequestFuture's"), ratio(ours, all[3], sample.perSecond))
+			b.AtLeast(title("calls/s / cluster.Request's"), ratio(ours, all[2], sample.perSecond), 2)
+			b.Figure(title("calls/s / remote RequestFuture's"), ratio(ours, all[3], sample.perSecond))
 		}
-		r.Figure(title("allocations a call, at the caller"), ours.median(allocs))
+		b.Figure(title("allocations a call, at the caller"), ours.median(allocs))
 	}
 	return nil
 }

@@ -4,23 +4,21 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
-	"math"
 	"math/rand/v2"
 	"time"
 
 	"github.com/martinelli-go/martinelli/actor/backoff"
-	"github.com/martinelli-go/martinelli/integration/internal/child"
 	"github.com/martinelli-go/martinelli/integration/internal/report"
+	"github.com/martinelli-go/martinelli/integration/internal/rig"
+	"github.com/martinelli-go/martinelli/integration/internal/stats"
 )
 
 // A turn starts three silo processes, counts their context switches while nobody calls them, and then kills one. A pair is
-// a turn of this build and one of tuningsRelease. Each side goes first in every other pair.
+// a turn of this build and one of lastRelease. Each side goes first in every other pair.
 //
 // An outage depends on chance: on the age of the lease, and on the timers of an election. So it counts as longer only if
 // the ratio is more than two standard errors above 1.
 const (
-	restCommand    = "idle"
 	restAfter      = 3 * time.Second // since the last call, before the count begins
 	restTime       = 5 * time.Second
 	mostOfSwitches = 0.4
@@ -32,86 +30,71 @@ type rested struct {
 	outage        float64 // in nanoseconds
 }
 
-func runRest(ctx context.Context, args []string, stdout, stderr io.Writer) int {
-	command := report.Command{
-		Name: "bench " + restCommand, Results: "idle.json",
-		About: "Measures three idle silos, and the outage when one is killed, beside " + tuningsRelease + "; five minutes. It requires Linux.",
-		Measure: func(ctx context.Context, short bool, results string, stderr io.Writer) *report.Report {
-			b := &bench{results: results, stderr: stderr}
-			r, pairs := &report.Report{Environment: b.environment()}, 9
-			if short {
-				pairs = 3
-			}
-			if err := b.rest(ctx, r, pairs); err != nil {
-				r.Failures = append(r.Failures, err)
-			}
-			return r
-		},
-	}
-	return command.Run(ctx, args, stdout, stderr)
+var restBenchmark = report.Benchmark{
+	Name: "bench idle", Results: "idle.json",
+	About: "Measures three idle silos, and the outage when one is killed, beside " + lastRelease + "; five minutes. It requires Linux.",
+	Parts: func(r *report.Run) []report.Part { return []report.Part{{Measure: newBench(r).rest}} },
 }
 
-func (b *bench) rest(ctx context.Context, r *report.Report, pairs int) error {
+func (b *bench) rest(ctx context.Context) error {
 	if err := b.buildRelease(ctx); err != nil {
 		return err
 	}
 	sides := [2]struct {
 		name                   string
-		spawn                  func(context.Context, ...string) (*child.Process, error)
+		launch                 rig.Launch
 		switches, cpu, outages []float64
 	}{
-		{name: "this build", spawn: child.Spawn},
-		{name: tuningsRelease, spawn: func(ctx context.Context, args ...string) (*child.Process, error) {
-			return child.SpawnProgram(ctx, b.releaseProgram(), args...)
-		}},
+		{name: "this build", launch: plainSilo},
+		{name: lastRelease, launch: b.releasedSilo()},
 	}
 	own, earlier := &sides[0], &sides[1]
 	victims := []victim{leadsMembership, leadsLedger, leadsNothing}
-	var longer trial
-	for pair := range pairs {
+	var longer []float64
+	for pair := range report.Plan(b.Run, 9, 3) {
 		for _, i := range []int{pair % 2, 1 - pair%2} {
 			side := &sides[i]
-			s, err := openStoreOf(ctx, b.results, side.spawn)
+			s, err := openStoreOf(ctx, b.Results, silos, side.launch)
 			if err != nil {
 				return fmt.Errorf("%s: %w", side.name, err)
 			}
-			got, err := (&restarts{store: s}).rest(ctx, victims[pair%len(victims)])
+			got, err := s.rest(ctx, victims[pair%len(victims)])
 			if s.discard(); err != nil {
 				return fmt.Errorf("%s: %w", side.name, err)
 			}
-			b.progress("%s: %.0f context switches a second, an outage of %s", side.name, got.switches, report.Nanos(got.outage))
+			b.Say("%s: %.0f context switches a second, an outage of %s", side.name, got.switches, report.Nanos(got.outage))
 			side.switches, side.cpu, side.outages = append(side.switches, got.switches), append(side.cpu, got.cpu), append(side.outages, got.outage)
 		}
-		longer.logs = append(longer.logs, math.Log(own.outages[pair]/earlier.outages[pair]))
+		longer = append(longer, own.outages[pair]/earlier.outages[pair])
 	}
 	s := &report.Section{
 		Title: "three idle silo processes", Columns: report.Row{"", "context switches a second", "of a core", "outage"},
 		Notes: []string{"An outage lasts from SIGKILL until a block has committed at each of 64 grains. The victims take turns: the leader of each log, and a follower."},
 	}
-	r.Sections = append(r.Sections, s)
+	b.Sections = append(b.Sections, s)
 	for _, side := range sides {
-		s.Rows = append(s.Rows, report.Row{side.name, report.Number(report.Median(side.switches)), report.Percent(report.Median(side.cpu)), report.Nanos(report.Median(side.outages))})
+		s.Rows = append(s.Rows, report.Row{side.name, report.Number(stats.Median(side.switches)), report.Percent(stats.Median(side.cpu)), report.Nanos(stats.Median(side.outages))})
 	}
-	r.AtMost("context switches of three idle silos ÷ "+tuningsRelease, report.Median(own.switches)/report.Median(earlier.switches), mostOfSwitches)
-	r.Figure("outage ÷ "+tuningsRelease, longer.gain(0))
-	r.AtMost("the same, less two standard errors", longer.gain(-2), 1)
+	b.AtMost("context switches of three idle silos ÷ "+lastRelease, stats.Median(own.switches)/stats.Median(earlier.switches), mostOfSwitches)
+	b.Figure("outage ÷ "+lastRelease, stats.GeometricMean(longer, 0))
+	b.AtMost("the same, less two standard errors", stats.GeometricMean(longer, -2), 1)
 	return nil
 }
 
 // rest makes one turn. The cluster is of no use afterwards.
-func (c *restarts) rest(ctx context.Context, is victim) (got rested, err error) {
-	i, err := c.choose(ctx, is)
+func (s *store) rest(ctx context.Context, is victim) (got rested, err error) {
+	i, err := s.choose(ctx, is)
 	if err != nil {
 		return got, err
 	}
 	backoff.Sleep(ctx, restAfter)
-	before, err := c.spent()
+	before, err := s.spent()
 	if err != nil {
 		return got, err
 	}
 	began := time.Now()
 	backoff.Sleep(ctx, restTime)
-	after, err := c.spent()
+	after, err := s.spent()
 	if err != nil {
 		return got, err
 	}
@@ -120,15 +103,15 @@ func (c *restarts) rest(ctx context.Context, is victim) (got rested, err error) 
 
 	backoff.Sleep(ctx, rand.N(time.Second)) // else each lease has the same age at the kill
 	began = time.Now()
-	c.silos[i].Kill()
-	err = c.depositInAll(ctx)
+	s.Silos[i].Kill()
+	err = s.depositInAll(ctx)
 	got.outage = float64(time.Since(began))
 	return got, err
 }
 
 // spent sums the context switches and the processor time of the silos, since their start.
-func (c *restarts) spent() (sum rested, _ error) {
-	for _, p := range c.silos {
+func (s *store) spent() (sum rested, _ error) {
+	for _, p := range s.Silos {
 		switches, counted := p.Switches()
 		cpu, timed := p.CPU()
 		if !counted || !timed {

@@ -23,14 +23,14 @@ import (
 // machine the lease may run out first, so there are further tries.
 func TestARestartedSiloReplacesItsKilledRun(t *testing.T) {
 	ctx := t.Context()
-	c, err := openRestarts(ctx, t.TempDir())
+	c, err := openStore(ctx, t.TempDir())
 	require.NoError(t, err)
 	defer c.close()
 	log, err := os.Create(filepath.Join(t.TempDir(), "log"))
 	require.NoError(t, err)
 	defer log.Close()
 	witness, err := silo.Start(ctx, silo.Config{
-		Grains: append(shop.Grains(), Grains()...), Listen: porttest.Addr(t), Join: c.silos[0].Ready, DataDir: t.TempDir(),
+		Grains: append(shop.Grains(), Grains()...), Listen: porttest.Addr(t), Join: c.Silos[0].Ready, DataDir: t.TempDir(),
 		Logger: slog.New(slog.NewTextHandler(log, nil)),
 	})
 	require.NoError(t, err)
@@ -56,8 +56,8 @@ func TestARestartedSiloReplacesItsKilledRun(t *testing.T) {
 	for try := 0; try < silos || !strings.Contains(string(said), "has crashed and restarts"); try++ {
 		require.Less(t, try, 3*silos, "%s", said)
 		require.NoError(t, c.depositInAll(ctx))
-		c.silos[try%silos].Kill()
-		require.NoError(t, c.start(ctx, try%silos))
+		c.Silos[try%silos].Kill()
+		require.NoError(t, c.Restart(ctx, try%silos))
 		said, err = os.ReadFile(log.Name())
 		require.NoError(t, err)
 	}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"math/rand/v2"
 	"slices"
 	"strconv"
@@ -12,9 +11,9 @@ import (
 	"time"
 
 	"github.com/martinelli-go/martinelli/cluster"
-	"github.com/martinelli-go/martinelli/integration/internal/child"
 	"github.com/martinelli-go/martinelli/integration/internal/errands"
 	"github.com/martinelli-go/martinelli/integration/internal/report"
+	"github.com/martinelli-go/martinelli/integration/internal/rig"
 	"github.com/martinelli-go/martinelli/integration/internal/shop"
 	"github.com/martinelli-go/martinelli/txn"
 )
@@ -22,9 +21,8 @@ import (
 // A client starts a saga of three steps, and waits for its result. A lone block is a purchase at one client. The bars hold for
 // both sagas of package errands. Each side of a comparison of rates counts with its better number of clients.
 const (
-	sagasCommand = "sagas"
-	roleErrands  = "errands" // a silo that hosts that package too
-	sagaSteps    = 3
+	roleErrands = "errands" // a silo that hosts that package too
+	sagaSteps   = 3
 )
 
 var (
@@ -33,33 +31,18 @@ var (
 	sagaWays    = []string{"counting", "paying"}
 )
 
-func runSagas(ctx context.Context, args []string, stdout, stderr io.Writer) int {
-	command := report.Command{
-		Name: "bench " + sagasCommand, Results: "sagas.json", Parts: []string{"lone", "following", "rate"},
-		About: "Measures sagas on three silo processes and on DBOS, and how soon silos follow a commit; two minutes.",
-	}
-	parts := map[string]func(*sagaBench, context.Context, *report.Report) error{
-		"lone": (*sagaBench).lone, "following": (*sagaBench).following, "rate": (*sagaBench).rate,
-	}
-	command.Measure = func(ctx context.Context, short bool, results string, stderr io.Writer) *report.Report {
-		b := &sagaBench{bench: &bench{results: results, stderr: stderr}, size: fullSagas}
-		if short {
-			b.size = shortTxn
+var sagasBenchmark = report.Benchmark{
+	Name: "bench sagas", Results: "sagas.json",
+	About: "Measures sagas on three silo processes and on DBOS, and how soon silos follow a commit; two minutes.",
+	Parts: func(r *report.Run) []report.Part {
+		b := &sagaBench{bench: newBench(r), size: report.Plan(r, fullSagas, shortTxn)}
+		return []report.Part{
+			{Measure: b.open},
+			{Name: "lone", Measure: b.lone},
+			{Name: "following", Measure: b.following},
+			{Name: "rate", Measure: b.rate},
 		}
-		r := &report.Report{Environment: b.environment()}
-		err := b.open(ctx)
-		defer b.store.discard()
-		for _, name := range command.Parts {
-			if err == nil {
-				err = parts[name](b, ctx, r)
-			}
-		}
-		if err != nil {
-			r.Failures = append(r.Failures, err)
-		}
-		return r
-	}
-	return command.Run(ctx, args, stdout, stderr)
+	},
 }
 
 type sagaBench struct {
@@ -71,16 +54,12 @@ type sagaBench struct {
 
 // open starts the silos, and gives the store a client that knows the sagas.
 func (b *sagaBench) open(ctx context.Context) (err error) {
-	b.store, err = openStoreOf(ctx, b.results, func(ctx context.Context, args ...string) (*child.Process, error) {
-		args[1] = roleErrands
-		return child.Spawn(ctx, args...)
-	})
-	if err != nil {
-		b.store = nil // it is closed
+	if b.store, err = openStoreOf(ctx, b.Results, silos, rig.Role(roleErrands, "")); err != nil {
 		return err
 	}
+	b.Cleanup(b.store.discard)
 	client, err := cluster.Connect(ctx, cluster.Config{
-		Silos: b.store.silos[0].Ready, Grains: slices.Concat(shop.Shared(), errands.Shared()), Logger: quiet(io.Discard),
+		Silos: b.store.Silos[0].Ready, Grains: slices.Concat(shop.Shared(), errands.Shared()), Logger: rig.Quiet,
 	})
 	if err != nil {
 		return err
@@ -134,28 +113,28 @@ func (b *sagaBench) checkAccounts(ctx context.Context) error {
 }
 
 // inBlocks lets loads take turns with a lone block, and bounds their median latencies by so many of those.
-func (b *sagaBench) inBlocks(ctx context.Context, r *report.Report, title string, most float64, loads []load) error {
+func (b *sagaBench) inBlocks(ctx context.Context, title string, most float64, loads []load) error {
 	section := &report.Section{Title: title, Columns: tradeColumns("", "a second"), Notes: []string{blockNote}}
 	all, err := b.inTurns(ctx, section, b.size.rounds, append([]load{b.store.buying("a lone block", 1, items, b.size.turn/4)}, loads...))
 	if err != nil {
 		return err
 	}
-	r.Sections = append(r.Sections, section)
+	b.Sections = append(b.Sections, section)
 	for i, l := range loads {
-		r.AtMost(l.name+": p50 ÷ a lone block's", ratio(all[i+1].samples(), all[0].samples(), p50), most)
+		b.AtMost(l.name+": p50 ÷ a lone block's", ratio(all[i+1].samples(), all[0].samples(), p50), most)
 	}
 	return nil
 }
 
-func (b *sagaBench) lone(ctx context.Context, r *report.Report) error {
+func (b *sagaBench) lone(ctx context.Context) error {
 	var loads []load
 	for _, way := range sagaWays {
 		loads = append(loads, b.running(way, 1, b.size.turn/4))
 	}
-	return b.inBlocks(ctx, r, "a lone saga of three steps", 8, loads)
+	return b.inBlocks(ctx, "a lone saga of three steps", 8, loads)
 }
 
-func (b *sagaBench) rate(ctx context.Context, r *report.Report) (err error) {
+func (b *sagaBench) rate(ctx context.Context) (err error) {
 	peer, stop, err := b.startPeer(ctx, "dbos")
 	if err != nil {
 		return err
@@ -165,7 +144,7 @@ func (b *sagaBench) rate(ctx context.Context, r *report.Report) (err error) {
 		Title: "sagas of three steps beside DBOS", Columns: tradeColumns("", "sagas/s"),
 		Notes: []string{"Silos: " + blockNote, "DBOS: its clients are in its process, and share 32 connections. Read committed. One server has synced."},
 	}
-	r.Sections = append(r.Sections, section)
+	b.Sections = append(b.Sections, section)
 	for _, way := range sagaWays {
 		var loads []load
 		for _, clients := range sagaClients {
@@ -182,7 +161,7 @@ func (b *sagaBench) rate(ctx context.Context, r *report.Report) (err error) {
 				best[i%2] = t
 			}
 		}
-		r.AtLeast(way+": sagas/s ÷ those of DBOS", ratio(best[0].samples(), best[1].samples(), sample.perSecond), 3)
+		b.AtLeast(way+": sagas/s ÷ those of DBOS", ratio(best[0].samples(), best[1].samples(), sample.perSecond), 3)
 	}
 	return nil
 }

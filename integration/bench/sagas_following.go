@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/martinelli-go/martinelli/integration/internal/errands"
-	"github.com/martinelli-go/martinelli/integration/internal/report"
 )
 
 // The time runs from the answer to a block until a grain has told the client that it sees the effect. So it includes a call.
@@ -18,12 +17,12 @@ const (
 	followingPause = 2 * time.Millisecond // before each block, so that it is alone
 )
 
-func (b *sagaBench) following(ctx context.Context, r *report.Report) error {
+func (b *sagaBench) following(ctx context.Context) error {
 	var loads []load
 	for _, way := range []errands.Way{errands.ByQuery, errands.ByCall, errands.ByVariable} {
 		loads = append(loads, load{string(way) + " after a commit", func(ctx context.Context) (trade, error) { return b.worstPair(ctx, way) }})
 	}
-	return b.inBlocks(ctx, r, "what follows a commit, at the worst pair of grains", 3, loads)
+	return b.inBlocks(ctx, "what follows a commit, at the worst pair of grains", 3, loads)
 }
 
 func (b *sagaBench) worstPair(ctx context.Context, way errands.Way) (trade, error) {
@@ -37,7 +36,6 @@ func (b *sagaBench) worstPair(ctx context.Context, way errands.Way) (trade, erro
 		}
 		s := &pairs[i%followingPairs]
 		s.calls, s.took, s.latencies = s.calls+1, s.took+lag, append(s.latencies, lag)
-		slices.Sort(s.latencies)
 	}
 	worst := slices.MaxFunc(pairs, func(a, b sample) int { return cmp.Compare(p50(a), p50(b)) })
 	return trade{sample: worst, commits: followingTimes, tries: followingTimes}, nil

@@ -49,7 +49,7 @@ func (z zipf) draw(r *rand.Rand, n int) (ids []shop.AccountID) {
 	return ids
 }
 
-func (b *bench) smallBank(ctx context.Context, r *report.Report, s *store, p txnPlan) error {
+func (b *bench) smallBank(ctx context.Context, s *store, p txnPlan) error {
 	err := split(p.accounts, func(i int) error { return shop.GetAccount(s.client, shop.AccountID(i)).Credit(ctx, deposit) })
 	if err != nil {
 		return err
@@ -82,14 +82,14 @@ func (b *bench) smallBank(ctx context.Context, r *report.Report, s *store, p txn
 	if err != nil {
 		return err
 	}
-	r.Sections = append(r.Sections, section)
+	b.Sections = append(b.Sections, section)
 	plain, planned := all[:len(skews)], all[len(skews):]
 	of := func(skewed []trades, uniform trades) float64 {
 		return ratio(skewed[len(skewed)-1].samples(), uniform.samples(), sample.perSecond)
 	}
-	r.AtLeast("SmallBank, Zipf 1.5 with a plan ÷ the faster uniform", min(of(planned, plain[0]), of(planned, planned[0])), 0.5)
-	r.Figure("SmallBank, Zipf 1.5 ÷ uniform, both with a plan", of(planned, planned[0]))
-	r.Figure("SmallBank, Zipf 1.5 ÷ uniform, both without", of(plain, plain[0]))
+	b.AtLeast("SmallBank, Zipf 1.5 with a plan ÷ the faster uniform", min(of(planned, plain[0]), of(planned, planned[0])), 0.5)
+	b.Figure("SmallBank, Zipf 1.5 ÷ uniform, both with a plan", of(planned, planned[0]))
+	b.Figure("SmallBank, Zipf 1.5 ÷ uniform, both without", of(plain, plain[0]))
 	return nil
 }
 

@@ -11,6 +11,7 @@ import (
 	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/integration/internal/child"
 	"github.com/martinelli-go/martinelli/integration/internal/report"
+	"github.com/martinelli-go/martinelli/integration/internal/stats"
 	"github.com/martinelli-go/martinelli/txn"
 )
 
@@ -39,11 +40,7 @@ func (all trades) samples() (s samples) {
 }
 
 func (all trades) median(figure func(trade) float64) float64 {
-	values := make([]float64, len(all))
-	for i, t := range all {
-		values[i] = figure(t)
-	}
-	return report.Median(values)
+	return stats.Median(stats.Of(all, figure))
 }
 
 func (all trades) perSecond() float64 { return all.samples().median(sample.perSecond) }
@@ -118,9 +115,9 @@ func (s *store) load(ctx context.Context, clients int, d time.Duration, do block
 		}
 		return nil
 	}}
-	before, known := s.cpu()
+	before, known := s.CPU()
 	t.sample, err = r.turn(ctx, clients, 1, d)
-	after, still := s.cpu()
+	after, still := s.CPU()
 	if err != nil {
 		return t, err
 	}

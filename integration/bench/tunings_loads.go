@@ -19,7 +19,7 @@ type mechanism struct {
 	placed bool          // its silos place the shop with the ledger
 }
 
-// release stands among the mechanisms for all of this build: off is the silos of tuningsRelease.
+// release stands among the mechanisms for all of this build: off is the silos of lastRelease.
 const release = "release"
 
 func mechanisms() []mechanism {

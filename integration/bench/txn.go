@@ -4,19 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"math/rand/v2"
 	"time"
 
 	"github.com/martinelli-go/martinelli/integration/internal/capacity"
 	"github.com/martinelli-go/martinelli/integration/internal/report"
 	"github.com/martinelli-go/martinelli/integration/internal/shop"
-)
-
-// As the first argument, these measure atomic blocks: against their bars, and beside other systems.
-const (
-	txnCommand   = "txn"
-	peersCommand = "txn-peers"
 )
 
 // manyClients keep three silos busy.
@@ -34,44 +27,28 @@ var (
 	shortTxn = txnPlan{rounds: 1, turn: 500 * time.Millisecond, accounts: 500}
 )
 
-// txnPart is one section, on a cluster of its own.
-type txnPart struct {
-	name    string
-	measure func(*bench, context.Context, *report.Report, *store, txnPlan) error
+var txnBenchmark = report.Benchmark{
+	Name: "bench txn", Results: "txn.json",
+	About: "Measures purchases, reads and SmallBank on three silo processes, against their bars; three minutes.",
+	Parts: func(r *report.Run) []report.Part {
+		b, p := newBench(r), report.Plan(r, fullTxn, shortTxn)
+		return []report.Part{
+			b.onStore("purchases", b.purchaseBars, p),
+			b.onStore("SmallBank", b.smallBank, p),
+			{Name: "capacity", Measure: func(context.Context) error { return capacity.Bars(&r.Report, r.Short, r.Progress) }},
+		}
+	},
 }
 
-func runTxn(ctx context.Context, args []string, stdout, stderr io.Writer) int {
-	about := "Measures purchases, reads and SmallBank on three silo processes, against their bars; three minutes."
-	parts := []txnPart{{"purchases", (*bench).purchaseBars}, {"SmallBank", (*bench).smallBank}}
-	command := report.Command{
-		Name: "bench " + txnCommand, About: about, Results: txnCommand + ".json",
-		Measure: func(ctx context.Context, short bool, results string, stderr io.Writer) *report.Report {
-			b, p := &bench{results: results, stderr: stderr}, fullTxn
-			if short {
-				p = shortTxn
-			}
-			r := &report.Report{Environment: b.environment()}
-			for _, part := range parts {
-				if err := b.onStore(ctx, r, part, p); err != nil {
-					r.Failures = append(r.Failures, fmt.Errorf("%s: not measured: %w", part.name, err))
-				}
-			}
-			if err := capacity.Bars(r, short, stderr); err != nil {
-				r.Failures = append(r.Failures, fmt.Errorf("capacity: not measured: %w", err))
-			}
-			return r
-		},
-	}
-	return command.Run(ctx, args, stdout, stderr)
-}
-
-func (b *bench) onStore(ctx context.Context, r *report.Report, part txnPart, p txnPlan) error {
-	b.progress("%s: three silos start", part.name)
-	s, err := openStore(ctx, b.results)
-	if err != nil {
-		return err
-	}
-	return errors.Join(part.measure(b, ctx, r, s, p), s.close())
+// onStore is a part with a cluster of its own.
+func (b *bench) onStore(name string, measure func(context.Context, *store, txnPlan) error, p txnPlan) report.Part {
+	return report.Part{Name: name, Measure: func(ctx context.Context) error {
+		s, err := openStore(ctx, b.Results)
+		if err != nil {
+			return err
+		}
+		return errors.Join(measure(ctx, s, p), s.close())
+	}}
 }
 
 // load is one way to keep a system busy for a turn.
@@ -85,7 +62,7 @@ func (b *bench) inTurns(ctx context.Context, s *report.Section, rounds int, load
 	all := make([]trades, len(loads))
 	for round := range rounds {
 		for i, l := range loads {
-			b.progress("%s, round %d of %d", l.name, round+1, rounds)
+			b.Say("%s, round %d of %d", l.name, round+1, rounds)
 			t, err := l.turn(ctx)
 			if err != nil {
 				return nil, fmt.Errorf("%s: %w", l.name, err)
@@ -105,7 +82,7 @@ func (s *store) buying(name string, clients, among int, d time.Duration) load {
 
 const blockNote = "Strict serializable. A majority of three replicas has synced before the answer, all on this machine's disk."
 
-func (b *bench) purchaseBars(ctx context.Context, r *report.Report, s *store, p txnPlan) error {
+func (b *bench) purchaseBars(ctx context.Context, s *store, p txnPlan) error {
 	section := &report.Section{
 		Title:   fmt.Sprintf("purchases: debit one of %d wallets, take an item, insert an order", wallets),
 		Columns: tradeColumns("", "blocks/s"),
@@ -134,13 +111,13 @@ func (b *bench) purchaseBars(ctx context.Context, r *report.Report, s *store, p 
 	if err != nil {
 		return err
 	}
-	r.Sections = append(r.Sections, section)
+	b.Sections = append(b.Sections, section)
 	// A bare save is one call that stores one value as durably. A purchase stores three. On one item it may be half as fast.
 	loneSave, saves := all[5].samples(), all[6].samples()
-	r.AtLeast(fmt.Sprintf("purchases over %d items ÷ bare saves", items), ratio(all[1].samples(), saves, sample.perSecond), 0.33)
-	r.AtLeast("purchases of one hot item ÷ bare saves", ratio(all[2].samples(), saves, sample.perSecond), 0.17)
-	r.AtMost("p50 at one client: a purchase ÷ a bare save", ratio(all[0].samples(), loneSave, p50), 3)
-	r.Figure("silos' CPU a purchase, ms", all[1].median(trade.cost)/1e6)
-	r.Figure("blocks that only read, a second", all[4].perSecond())
+	b.AtLeast(fmt.Sprintf("purchases over %d items ÷ bare saves", items), ratio(all[1].samples(), saves, sample.perSecond), 0.33)
+	b.AtLeast("purchases of one hot item ÷ bare saves", ratio(all[2].samples(), saves, sample.perSecond), 0.17)
+	b.AtMost("p50 at one client: a purchase ÷ a bare save", ratio(all[0].samples(), loneSave, p50), 3)
+	b.Figure("silos' CPU a purchase, ms", all[1].median(trade.cost)/1e6)
+	b.Figure("blocks that only read, a second", all[4].perSecond())
 	return nil
 }

@@ -4,49 +4,50 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"slices"
 	"time"
 
 	"github.com/martinelli-go/martinelli/cluster/silo"
 	"github.com/martinelli-go/martinelli/integration/internal/report"
+	"github.com/martinelli-go/martinelli/integration/internal/rig"
 	"github.com/martinelli-go/martinelli/integration/internal/shop"
+	"github.com/martinelli-go/martinelli/integration/internal/stats"
 	"github.com/martinelli-go/martinelli/integration/internal/uneven"
 )
 
 // unevenSimulated holds the worst of many seeds against the bars of moves by load.
-func (b *bench) unevenSimulated(ctx context.Context, r *report.Report) error {
+func (b *bench) unevenSimulated(ctx context.Context) error {
 	seeds := 20
-	if b.plan == shortPlan {
+	if b.Short {
 		seeds = 1
 	}
 	method := fmt.Sprintf("%d rounds of %d calls, with lost and doubled messages.", uneven.Rounds, uneven.RoundCalls)
-	return b.unevenLoads(r, "simulated", method, uneven.Loads, seeds, func(l uneven.Load, seed uint64) (uneven.Result, error) {
+	return b.unevenLoads("simulated", method, uneven.Loads, seeds, func(l uneven.Load, seed uint64) (uneven.Result, error) {
 		return uneven.Simulate(l, seed), ctx.Err()
 	})
 }
 
 // uneven holds the counted turns of real silos against them, and measures what counting costs.
-func (b *bench) uneven(ctx context.Context, r *report.Report) error {
+func (b *bench) uneven(ctx context.Context) error {
 	calls, loads := 800_000, uneven.Loads
-	if b.plan == shortPlan {
+	if b.Short {
 		calls, loads = 300_000, loads[1:2]
 	}
 	method := fmt.Sprintf("One process, a network in memory, BalanceEvery %v. %d calls, of which the last fifth is counted.", uneven.Every, calls)
-	err := b.unevenLoads(r, "real", method, loads, 1, func(l uneven.Load, _ uint64) (uneven.Result, error) { return uneven.Run(ctx, l, calls) })
-	return errors.Join(err, b.counting(ctx, r))
+	err := b.unevenLoads("real", method, loads, 1, func(l uneven.Load, _ uint64) (uneven.Result, error) { return uneven.Run(ctx, l, calls) })
+	return errors.Join(err, b.counting(ctx))
 }
 
-func (b *bench) unevenLoads(r *report.Report, how, method string, loads []uneven.Load, runs int, run func(uneven.Load, uint64) (uneven.Result, error)) error {
+func (b *bench) unevenLoads(how, method string, loads []uneven.Load, runs int, run func(uneven.Load, uint64) (uneven.Result, error)) error {
 	s := &report.Section{
 		Title:   fmt.Sprintf("uneven load on %d %s silos: calls of the busiest / a lower bound for the best placement", uneven.Silos, how),
 		Columns: report.Row{"", "runs", "before, median", "before, worst", "after, median", "after, worst", "most slots moved"},
 		Notes:   []string{method, "Before is the placement without BalanceEvery. The goal is 1.05."},
 	}
-	r.Sections = append(r.Sections, s)
+	b.Sections = append(b.Sections, s)
 	for _, l := range loads {
 		title := fmt.Sprintf("uneven, %s, %s", how, l.Name)
-		b.progress("%s", title)
+		b.Say("%s", title)
 		var before, after []float64
 		var moved, hotMoved int
 		for seed := range uint64(runs) {
@@ -58,26 +59,26 @@ func (b *bench) unevenLoads(r *report.Report, how, method string, loads []uneven
 			moved, hotMoved = max(moved, one.Moved), max(hotMoved, one.HotMoved)
 		}
 		s.Rows = append(s.Rows, report.Row{
-			l.Name, runs, report.Number(report.Median(before)), report.Number(slices.Max(before)),
-			report.Number(report.Median(after)), report.Number(slices.Max(after)), moved,
+			l.Name, runs, report.Number(stats.Median(before)), report.Number(slices.Max(before)),
+			report.Number(stats.Median(after)), report.Number(slices.Max(after)), moved,
 		})
-		r.AtMost(title+": busiest / best possible", slices.Max(after), 1.2)
+		b.AtMost(title+": busiest / best possible", slices.Max(after), 1.2)
 		if l.Still {
-			r.AtMost(title+": slots moved", float64(moved), 0)
+			b.AtMost(title+": slots moved", float64(moved), 0)
 		}
 		if l.Hot {
-			r.AtMost(title+": moves of the hottest grain", float64(hotMoved), 0)
+			b.AtMost(title+": moves of the hottest grain", float64(hotMoved), 0)
 		}
 	}
 	return nil
 }
 
 // counting compares local calls at a silo that counts them by slot with those at one that does not.
-func (b *bench) counting(ctx context.Context, r *report.Report) (err error) {
+func (b *bench) counting(ctx context.Context) (err error) {
 	var rivals []*rival
 	defer func() { err = errors.Join(err, stopAll(rivals)) }()
 	for _, every := range []time.Duration{0, uneven.Every} {
-		s, err := silo.Start(ctx, silo.Config{Grains: shop.Grains(), Logger: quiet(io.Discard), BalanceEvery: every})
+		s, err := silo.Start(ctx, silo.Config{Grains: shop.Grains(), Logger: rig.Quiet, BalanceEvery: every})
 		if err != nil {
 			return err
 		}
@@ -94,7 +95,7 @@ func (b *bench) counting(ctx context.Context, r *report.Report) (err error) {
 		if err != nil {
 			return err
 		}
-		r.AtMost(fmt.Sprintf("local call with BalanceEvery, callers %d: time / that without", callers), ratio(all[1], all[0], callTime), 1.05)
+		b.AtMost(fmt.Sprintf("local call with BalanceEvery, callers %d: time / that without", callers), ratio(all[1], all[0], callTime), 1.05)
 	}
 	return nil
 }

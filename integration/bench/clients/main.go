@@ -8,57 +8,26 @@
 // of these moments are left in integration/results, so that what was kept can be found: go tool pprof -diff_base.
 // They require GODEBUG=memprofilerate=4096. The profiler is off otherwise, because its own tables grow for as long as it runs.
 //
-// It exits 0 when it could measure, even if a bar is missed, and says so; 1 when it could not; 2 for flags that it does
-// not know. The bars are written to integration/results/soak-clients.json too.
+// It is a program of its own, because it compares the memory of idle processes. All that is linked counts in that memory, so a
+// larger program would hide growth.
 package main
 
 import (
 	"context"
-	"fmt"
-	"io"
-	"os"
-	"os/signal"
-	"syscall"
 	"time"
 
 	"github.com/martinelli-go/martinelli/integration/internal/report"
 )
 
-func main() {
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	code := run(ctx, os.Args[1:], os.Stdin, os.Stdout, os.Stderr)
-	stop()
-	os.Exit(code)
-}
+func main() { program.Main() }
 
-// run is main with its surroundings passed in.
-func run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.Writer) int {
-	if len(args) > 0 && args[0] == serveCommand {
-		if err := serve(ctx, args[1:], stdin, stdout, stderr); err != nil {
-			fmt.Fprintln(stderr, "bench/clients", args[1:], err)
-			return report.ExitFailed
-		}
-		return report.ExitMeasured
-	}
-	return command.Run(ctx, args, stdout, stderr)
-}
-
-var command = report.Command{
-	Name:    "bench/clients",
-	About:   "Measures what silos keep of 1,000 clients that come and go, half of them killed; 13 minutes, 4 GB.",
-	Results: "soak-clients.json",
-	Measure: func(ctx context.Context, short bool, results string, stderr io.Writer) *report.Report {
-		p := fullPlan
-		if short {
-			p = shortPlan
-		}
-		r := &report.Report{Environment: report.Machine()}
-		if err := p.measure(ctx, r, results, stderr); err != nil {
-			r.Failures = append(r.Failures, fmt.Errorf("not measured: %w", err))
-		}
-		return r
+var program = report.Program{{
+	Name: "bench/clients", Results: "soak-clients.json", Roles: roles,
+	About: "Measures what silos keep of 1,000 clients that come and go, half of them killed; 13 minutes, 4 GB.",
+	Parts: func(r *report.Run) []report.Part {
+		return []report.Part{{Measure: func(ctx context.Context) error { return report.Plan(r, fullPlan, shortPlan).measure(ctx, r) }}}
 	},
-}
+}}
 
 // plan is how many clients there are, and for how long.
 type plan struct {

@@ -6,9 +6,7 @@ import (
 	"fmt"
 	"io"
 	"math/rand/v2"
-	"os"
 	"path/filepath"
-	"strings"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -16,29 +14,18 @@ import (
 	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/integration/internal/child"
 	"github.com/martinelli-go/martinelli/integration/internal/report"
+	"github.com/martinelli-go/martinelli/integration/internal/rig"
 )
 
 // memory is what a silo uses, in MiB.
 type memory struct{ process, heap float64 }
 
-// fleet is the silos that are measured.
-type fleet struct {
-	addrs   []string
-	silos   child.Silos
-	results string
-}
-
-func (p plan) measure(ctx context.Context, r *report.Report, results string, stderr io.Writer) (err error) {
-	dir, err := os.MkdirTemp(results, "data-") // not in the system's directory for temporary files: that may be memory
+func (p plan) measure(ctx context.Context, r *report.Run) (err error) {
+	c, err := rig.Spawn(ctx, silos, r.Results, rig.Role(roleSilo)) // not in the system's directory for temporary files: that may be memory
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
-	c := fleet{results: results}
-	defer func() { err = errors.Join(err, c.silos.Stop()) }()
-	if err := c.start(ctx, dir); err != nil {
-		return err
-	}
+	defer func() { err = errors.Join(err, c.Close()) }()
 
 	var looks [2][]memory
 	var all tally
@@ -46,14 +33,14 @@ func (p plan) measure(ctx context.Context, r *report.Report, results string, std
 		name string
 		last time.Duration
 	}{{"before", p.warm}, {"after", p.load}} {
-		fmt.Fprintf(stderr, "%d clients at a time come and go for %v\n", p.processes*p.clients, phase.last)
-		if all, err = p.visit(ctx, c.addrs, phase.last, stderr); err != nil {
+		r.Say("%d clients at a time come and go for %v", p.processes*p.clients, phase.last)
+		if all, err = p.visit(ctx, c.Join, phase.last, r.Progress); err != nil {
 			return err
 		}
-		if err := wait(ctx, p.settle); err != nil {
+		if err := backoff.Wait(ctx, p.settle); err != nil {
 			return err
 		}
-		if looks[i], err = c.look(ctx, phase.name); err != nil {
+		if looks[i], err = look(ctx, c.Silos, r.Results, phase.name); err != nil {
 			return err
 		}
 	}
@@ -77,31 +64,15 @@ func (p plan) measure(ctx context.Context, r *report.Report, results string, std
 	return nil
 }
 
-func wait(ctx context.Context, d time.Duration) error {
-	backoff.Sleep(ctx, d)
-	return context.Cause(ctx)
-}
-
-func (c *fleet) start(ctx context.Context, dir string) error {
-	all, join, err := child.SpawnSilos(silos, func(i int, addr, join string) (*child.Process, error) {
-		return child.Spawn(ctx, serveCommand, roleSilo, addr, join, filepath.Join(dir, fmt.Sprint("silo-", i+1)))
-	})
-	c.silos, c.addrs = all, strings.Split(join, ",")
-	return err
-}
-
 // look has the silos collect their garbage, leave heap profiles, and say what they use.
-func (c *fleet) look(ctx context.Context, when string) (found []memory, err error) {
-	for i, s := range c.silos {
-		profile := filepath.Join(c.results, fmt.Sprintf("soak-clients-silo-%d-%s.prof", i+1, when))
-		line, err := s.Ask(ctx, profile, child.StartWithin)
-		if err != nil {
+func look(ctx context.Context, all child.Silos, results, when string) (found []memory, err error) {
+	for i, s := range all {
+		profile := filepath.Join(results, fmt.Sprintf("soak-clients-silo-%d-%s.prof", i+1, when))
+		var bytes float64
+		if err := s.AskJSON(ctx, profile, &bytes, child.StartWithin); err != nil {
 			return nil, err
 		}
-		var m memory
-		if _, err := fmt.Sscan(line, &m.heap); err != nil {
-			return nil, fmt.Errorf("silo %d says %q: %w", i+1, line, err)
-		}
+		m := memory{heap: bytes / (1 << 20)}
 		if m.process, _ = s.Memory(); m.process == 0 { // this system does not tell
 			m.process = m.heap
 		}
@@ -118,17 +89,17 @@ func (t *tally) add(o tally) {
 }
 
 // visit has processes with clients come and go. Every second one is killed.
-func (p plan) visit(ctx context.Context, addrs []string, last time.Duration, stderr io.Writer) (sum tally, err error) {
+func (p plan) visit(ctx context.Context, join string, last time.Duration, stderr io.Writer) (sum tally, err error) {
 	until := time.Now().Add(last)
 	each := make([]tally, p.processes)
 	all, ctx := errgroup.WithContext(ctx)
 	for i := range each {
 		all.Go(func() error {
-			if err := wait(ctx, rand.N(2*p.stay)); err != nil { // not all at once
+			if err := backoff.Wait(ctx, rand.N(2*p.stay)); err != nil { // not all at once
 				return err
 			}
 			for n := i; time.Now().Before(until); n++ {
-				t, err := p.one(ctx, addrs, until, n%2 == 0, stderr)
+				t, err := p.one(ctx, join, until, n%2 == 0, stderr)
 				if err != nil {
 					return err
 				}
@@ -145,15 +116,15 @@ func (p plan) visit(ctx context.Context, addrs []string, last time.Duration, std
 }
 
 // one runs one process with clients.
-func (p plan) one(ctx context.Context, addrs []string, until time.Time, kill bool, stderr io.Writer) (t tally, err error) {
-	c, err := child.Spawn(ctx, serveCommand, roleClients, strings.Join(addrs, ","), fmt.Sprint(p.clients))
+func (p plan) one(ctx context.Context, join string, until time.Time, kill bool, stderr io.Writer) (t tally, err error) {
+	c, err := child.SpawnRole(ctx, roleClients, join, fmt.Sprint(p.clients))
 	if err != nil {
 		t.late = p.clients
 		fmt.Fprintln(stderr, err)
 		return t, context.Cause(ctx)
 	}
 	t.came = p.clients
-	err = wait(ctx, min(p.stay+rand.N(2*p.stay), time.Until(until)))
+	err = backoff.Wait(ctx, min(p.stay+rand.N(2*p.stay), time.Until(until)))
 	if kill || err != nil {
 		c.Kill()
 		t.killed = p.clients

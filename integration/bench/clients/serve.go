@@ -1,132 +1,64 @@
 package main
 
 import (
-	"bufio"
 	"context"
-	"errors"
 	"fmt"
-	"io"
 	"log/slog"
 	"math/rand/v2"
 	"os"
 	"runtime"
-	"runtime/debug"
-	"runtime/pprof"
 	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
 	"github.com/martinelli-go/martinelli/cluster"
 	"github.com/martinelli-go/martinelli/cluster/silo"
 	"github.com/martinelli-go/martinelli/integration/bank"
 	"github.com/martinelli-go/martinelli/integration/internal/child"
+	"github.com/martinelli-go/martinelli/integration/internal/report"
+	"github.com/martinelli-go/martinelli/integration/internal/rig"
 	"github.com/martinelli-go/martinelli/txn"
 )
 
-// serveCommand, as the first argument, makes the program a child of another; it is not for people. A role follows.
-const (
-	serveCommand = "serve"
-	roleSilo     = "silo"
-	roleClients  = "clients"
-)
+const roleSilo, roleClients = "silo", "clients"
+
+var roles = child.Roles{roleSilo: serveSilo, roleClients: serveClients}
 
 // accounts is how many grains and variables there are. The clients use all of them before the first look.
 const accounts = 200
 
 func account(i int) bank.AccountID { return bank.AccountID(strconv.Itoa(i)) }
 
-func serve(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.Writer) error {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	lines := make(chan string) // not buffered: who wants a line waits for it
-	go func() {
-		defer cancel()
-		for in := bufio.NewScanner(stdin); in.Scan(); {
-			select {
-			case lines <- in.Text():
-			case <-ctx.Done():
-				return
-			}
-		}
-	}()
-	log := slog.New(slog.NewTextHandler(stderr, &slog.HandlerOptions{Level: slog.LevelError}))
-	switch {
-	case len(args) == 4 && args[0] == roleSilo:
-		return serveSilo(ctx, silo.Config{Listen: args[1], Join: args[2], DataDir: args[3], Logger: log}, lines, stdout)
-	case len(args) == 3 && args[0] == roleClients:
-		n, err := strconv.Atoi(args[2])
-		if err != nil {
-			return err
-		}
-		return serveClients(ctx, cluster.Config{Silos: args[1], Logger: log}, n, lines, stdout)
-	}
-	return fmt.Errorf("no role %q", args)
-}
-
-// serveSilo runs a silo. To each line, the name of a file for a heap profile, it answers with the MiB that live on the heap.
-func serveSilo(ctx context.Context, c silo.Config, lines <-chan string, stdout io.Writer) error {
+// serveSilo runs a silo. Each request names the file for a heap profile, and is answered with the bytes that live on the heap.
+func serveSilo(ctx context.Context, p *child.Parent) error {
 	if !strings.Contains(os.Getenv("GODEBUG"), "memprofilerate") {
 		runtime.MemProfileRate = 0
 	}
-	c.Grains, c.HeapFloor = bank.Grains(), -1 // which would count as heap
-	s, err := silo.Start(ctx, c)
-	if err != nil {
-		return err
-	}
-	fmt.Fprintln(stdout, s.Addr())
-	for err == nil {
-		select {
-		case file := <-lines:
-			var heap float64
-			if heap, err = profile(file); err == nil {
-				fmt.Fprintln(stdout, heap)
-			}
-			continue
-		case <-ctx.Done():
-		case err = <-s.Failed():
-		}
-		break
-	}
-	bounded, cancel := context.WithTimeout(context.WithoutCancel(ctx), child.StopWithin/2)
-	defer cancel()
-	return errors.Join(err, s.Stop(bounded))
-}
-
-// profile writes a heap profile and then returns all garbage to the system, the profiler's too.
-func profile(file string) (heap float64, err error) {
-	f, err := os.Create(file)
-	if err != nil {
-		return 0, err
-	}
-	runtime.GC()
-	runtime.GC() // the second empties pools
-	err = errors.Join(pprof.Lookup("heap").WriteTo(f, 0), f.Close())
-	debug.FreeOSMemory()
-	var m runtime.MemStats
-	runtime.ReadMemStats(&m)
-	return float64(m.HeapAlloc) / (1 << 20), err
+	c := silo.Config{Grains: bank.Grains(), Logger: p.Logger(slog.LevelError), HeapFloor: -1} // a floor would count as heap
+	return rig.Serve(ctx, p, c, func(ctx context.Context, s *silo.Silo) error {
+		p.Tell(s.Addr())
+		return child.Answer(ctx, p, func(_ context.Context, file string) (int64, error) { return report.ProfileHeap(file) })
+	})
 }
 
 // serveClients runs clients until it is told to leave. Then it says how many calls they have made, how many failed,
-// and the last error.
-func serveClients(ctx context.Context, c cluster.Config, n int, lines <-chan string, stdout io.Writer) error {
-	c.Grains, c.HeapFloor = bank.Shared(), -1
-	clients := make([]*cluster.Client, n)
-	connecting, start := errgroup.WithContext(ctx)
-	for i := range clients {
-		connecting.Go(func() (err error) {
-			clients[i], err = cluster.Connect(start, c)
-			return err
-		})
-	}
-	if err := connecting.Wait(); err != nil {
+// and the last error. Its arguments are the silos and the number of clients.
+func serveClients(ctx context.Context, p *child.Parent) error {
+	n, err := strconv.Atoi(p.Args[1])
+	if err != nil {
 		return err
 	}
-	fmt.Fprintln(stdout, "connected")
+	c := cluster.Config{Silos: p.Args[0], Grains: bank.Shared(), Logger: p.Logger(slog.LevelError), HeapFloor: -1}
+	clients := make([]*cluster.Client, n)
+	if err := rig.Each(ctx, n, n, func(ctx context.Context, i int) (err error) {
+		clients[i], err = cluster.Connect(ctx, c)
+		return err
+	}); err != nil {
+		return err
+	}
+	p.Tell("connected")
 
 	var calls, failed atomic.Int64
 	var last atomic.Value // the text of an error
@@ -151,18 +83,11 @@ func serveClients(ctx context.Context, c cluster.Config, n int, lines <-chan str
 			}
 		})
 	}
-	select {
-	case <-lines:
-	case <-ctx.Done():
-	}
+	_, _ = p.Hear(ctx) // they leave if the parent has gone, too
 	close(leave)
 	all.Wait()
-	var closing errgroup.Group
-	for _, client := range clients {
-		closing.Go(client.Close)
-	}
-	err := closing.Wait()
-	fmt.Fprintf(stdout, "%d %d %q\n", calls.Load(), failed.Load(), last.Load())
+	err = child.Together(n, func(i int) error { return clients[i].Close() })
+	p.Tell(fmt.Sprintf("%d %d %q", calls.Load(), failed.Load(), last.Load()))
 	return err
 }
 

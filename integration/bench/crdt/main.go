@@ -14,8 +14,7 @@
 //	join    ten new elements of another replica joined into n, beside ten inserts into a map[K]uint64 of n,
 //	        and beside the join of a naive set's full states
 //
-// It exits 0 when it could measure, even if a bar is missed, and says so plainly; 1 when it could not; 2
-// for flags that it does not know. The bars are written to integration/results/crdt.json too.
+// It is a program of its own, because collections of garbage are in its times. Those would also scan what silos link.
 package main
 
 import (
@@ -23,31 +22,19 @@ import (
 	"encoding/hex"
 	"fmt"
 	"io"
-	"os"
-	"os/signal"
-	"syscall"
+	"slices"
 	"time"
 
 	"github.com/martinelli-go/martinelli/integration/internal/report"
 )
 
-func main() {
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	code := command.Run(ctx, os.Args[1:], os.Stdout, os.Stderr)
-	stop()
-	os.Exit(code)
-}
+func main() { report.Program{command}.Main() }
 
-var command = report.Command{
-	Name:    "bench/crdt",
-	About:   "Measures the add-wins set beside a bare map and a naive join; some minutes, 5 GB.",
-	Results: "crdt.json",
-	Measure: func(ctx context.Context, short bool, _ string, stderr io.Writer) *report.Report {
-		p := fullPlan
-		if short {
-			p = shortPlan
-		}
-		return measure(ctx, p, stderr)
+var command = report.Benchmark{
+	Name: "bench/crdt", Results: "crdt.json",
+	About: "Measures the add-wins set beside a bare map and a naive join; some minutes, 5 GB.",
+	Parts: func(r *report.Run) []report.Part {
+		return []report.Part{{Measure: func(ctx context.Context) error { return measure(ctx, r, report.Plan(r, fullPlan, shortPlan)) }}}
 	},
 }
 
@@ -82,20 +69,15 @@ var (
 	}
 )
 
-// measure measures each kind of elements, and returns what it has found up to an interrupt.
-func measure(ctx context.Context, p plan, stderr io.Writer) *report.Report {
-	r := &report.Report{Environment: report.Machine()}
-	err := measureKind(ctx, r, p, stderr, "uint64", number)
-	if err == nil {
-		err = measureKind(ctx, r, p, stderr, "string", text)
+// measure measures each kind of elements.
+func measure(ctx context.Context, r *report.Run, p plan) error {
+	if err := measureKind(ctx, r, p, "uint64", number); err != nil {
+		return err
 	}
-	if err != nil {
-		r.Failures = append(r.Failures, fmt.Errorf("not measured: %w", err))
-	}
-	return r
+	return measureKind(ctx, r, p, "string", text)
 }
 
-func measureKind[K comparable](ctx context.Context, r *report.Report, p plan, stderr io.Writer, kind string, key func(uint64) K) error {
+func measureKind[K comparable](ctx context.Context, r *report.Run, p plan, kind string, key func(uint64) K) error {
 	adds, joins := addSection(kind), joinSection(kind)
 	r.Sections = append(r.Sections, adds, joins)
 	var memory []float64
@@ -105,7 +87,7 @@ func measureKind[K comparable](ctx context.Context, r *report.Report, p plan, st
 		for i := range keys {
 			keys[i] = key(uint64(i))
 		}
-		done := progress(stderr, "%s: add %d elements", kind, n)
+		done := progress(r.Progress, "%s: add %d elements", kind, n)
 		a, err := measureAdd(ctx, keys[:n], p.rounds(n), max(1, p.adds/n))
 		if err != nil {
 			return err
@@ -117,7 +99,7 @@ func measureKind[K comparable](ctx context.Context, r *report.Report, p plan, st
 			r.AtMost(fmt.Sprintf("%s: add and its delta / insert into a bare map, %d elements", kind, n), a.ratio(report.Time), 2.5)
 			r.AtMost(fmt.Sprintf("%s: memory beyond map[K]struct{}, bytes an element, %d elements", kind, n), a.more(), 48)
 		}
-		done = progress(stderr, "%s: join ten into %d elements", kind, n)
+		done = progress(r.Progress, "%s: join ten into %d elements", kind, n)
 		j, err := measureJoin(ctx, keys[:n], keys[n:], p.rounds(n), p.joins)
 		if err != nil {
 			return err
@@ -127,7 +109,7 @@ func measureKind[K comparable](ctx context.Context, r *report.Report, p plan, st
 		done("%s, %s of ten map inserts", report.Nanos(j.set.Median(report.Time)), report.Number(j.ratio()))
 	}
 	least, most := p.sizes[0], p.sizes[len(p.sizes)-1]
-	r.AtMost(fmt.Sprintf("%s: memory beyond map[K]struct{}, bytes an element, the most at any size", kind), maximum(memory), 48)
+	r.AtMost(fmt.Sprintf("%s: memory beyond map[K]struct{}, bytes an element, the most at any size", kind), slices.Max(memory), 48)
 	small, large := &joined[0], &joined[len(joined)-1]
 	r.Require(fmt.Sprintf("%s: counted work of joining ten, %d elements / %d", kind, most, least), large.steps/small.steps, "= 1", large.steps == small.steps)
 	// The bar is that a join costs no more of a larger set, but for the caches, which are the map's as much: the
@@ -145,14 +127,6 @@ func progress(w io.Writer, format string, args ...any) (done func(format string,
 	return func(format string, args ...any) {
 		fmt.Fprintf(w, format+" (%.1f s)\n", append(args, time.Since(started).Seconds())...)
 	}
-}
-
-func maximum(values []float64) float64 {
-	most := values[0]
-	for _, v := range values[1:] {
-		most = max(most, v)
-	}
-	return most
 }
 
 // number is the i-th element of the kind uint64; all differ.

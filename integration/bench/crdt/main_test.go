@@ -22,8 +22,8 @@ func TestHelp(t *testing.T) {
 func TestEveryBarIsMeasured(t *testing.T) {
 	t.Parallel()
 	tiny := plan{sizes: []int{1000, 2600}, bar: 2600, rounds: func(int) int { return 1 }, adds: 2600, joins: 20}
-	r := measure(t.Context(), tiny, io.Discard)
-	require.Empty(t, r.Failures)
+	r := &report.Run{Progress: io.Discard}
+	require.NoError(t, measure(t.Context(), r, tiny))
 	require.Len(t, r.Sections, 4)
 	for _, s := range r.Sections {
 		require.Len(t, s.Rows, 2)

@@ -8,38 +8,23 @@
 // operator to operator. Rivals take turns, so that whatever else happens on the machine happens to all of
 // them; every figure is the median of the rounds, every ratio the median of the rounds' ratios.
 //
-// It exits 0 when it could measure, even if a bar is missed, and says so plainly; 1 when it could not; 2
-// for flags that it does not know. The bars are written to integration/results/flow.json too.
+// It is a program of its own, because collections of garbage are in its times. Those would also scan what silos link.
 package main
 
 import (
 	"context"
 	"fmt"
-	"io"
-	"os"
-	"os/signal"
-	"syscall"
 
 	"github.com/martinelli-go/martinelli/integration/internal/report"
 )
 
-func main() {
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	code := command.Run(ctx, os.Args[1:], os.Stdout, os.Stderr)
-	stop()
-	os.Exit(code)
-}
+func main() { report.Program{command}.Main() }
 
-var command = report.Command{
-	Name:    "bench/flow",
-	About:   "Measures operators beside a bare map and a recomputation from scratch; some minutes.",
-	Results: "flow.json",
-	Measure: func(ctx context.Context, short bool, _ string, stderr io.Writer) *report.Report {
-		p := fullPlan
-		if short {
-			p = shortPlan
-		}
-		return measure(ctx, p, stderr)
+var command = report.Benchmark{
+	Name: "bench/flow", Results: "flow.json",
+	About: "Measures operators beside a bare map and a recomputation from scratch; some minutes.",
+	Parts: func(r *report.Run) []report.Part {
+		return []report.Part{{Measure: func(ctx context.Context) error { return measure(ctx, r, report.Plan(r, fullPlan, shortPlan)) }}}
 	},
 }
 
@@ -55,23 +40,15 @@ var (
 	shortPlan = plan{[]int{1e3, 1e4}, 5, 2e3}
 )
 
-// measure measures the chain and each operator, and returns what it has found up to an interrupt.
-func measure(ctx context.Context, p plan, stderr io.Writer) *report.Report {
-	r := &report.Report{Environment: report.Machine()}
-	if err := measureAll(ctx, r, p, stderr); err != nil {
-		r.Failures = append(r.Failures, fmt.Errorf("not measured: %w", err))
-	}
-	return r
-}
-
-func measureAll(ctx context.Context, r *report.Report, p plan, stderr io.Writer) error {
+// measure measures the chain and each operator.
+func measure(ctx context.Context, r *report.Run, p plan) error {
 	found := map[string][]*result{} // by name, then by size
 	for _, make := range subjects {
 		s := section(make(p.sizes[0]).name)
 		r.Sections = append(r.Sections, s)
 		for _, n := range p.sizes {
 			subject := make(n)
-			fmt.Fprintf(stderr, "%s, %d elements\n", subject.name, n)
+			r.Say("%s, %d elements", subject.name, n)
 			res, err := subject.measure(ctx, p)
 			if err != nil {
 				return fmt.Errorf("%s, %d elements: %w", subject.name, n, err)

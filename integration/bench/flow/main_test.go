@@ -21,8 +21,8 @@ func TestHelp(t *testing.T) {
 
 func TestEveryBarIsMeasured(t *testing.T) {
 	t.Parallel()
-	r := measure(t.Context(), plan{[]int{1e3, 3e3}, 1, 2 * batch}, io.Discard)
-	require.Empty(t, r.Failures)
+	r := &report.Run{Progress: io.Discard}
+	require.NoError(t, measure(t.Context(), r, plan{[]int{1e3, 3e3}, 1, 2 * batch}))
 	require.Len(t, r.Sections, len(subjects))
 	for _, s := range r.Sections {
 		require.Len(t, s.Rows, 2)

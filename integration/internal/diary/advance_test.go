@@ -64,7 +64,6 @@ func ticks(from time.Time, period time.Duration, n int) (all []Entry) {
 	return all
 }
 
-// integration/bench/work measures this test.
 func TestTrialOfThirtyDays(t *testing.T) {
 	simulate(t, three, func(t *testing.T, c *graintest.Cluster) {
 		first, start := inspect(t, c), time.Now()

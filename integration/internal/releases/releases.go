@@ -107,7 +107,9 @@ func raceFlags() []string {
 	return nil
 }
 
-// Build returns the path of a release's theatre command.
+// Build returns the path of a release's theatre command. It is built once for all checkouts, into the folder martinelli of the
+// user's cache, or into this checkout's folder bin if the user has no cache. A caller with the race detector gets a build that
+// has it too.
 func Build(ctx context.Context, commit string) (string, error) {
 	root, err := Root()
 	if err != nil {
@@ -117,17 +119,7 @@ func Build(ctx context.Context, commit string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	return BuildOnce(ctx, commit, "theatre", program, func(string) (string, error) { return Program(rolling) + "/cmd", nil })
-}
-
-// BuildOnce returns the path of a command at a commit. Add puts its source, whose hash is program, into the commit's
-// checkout, and returns its folder there. It is built once for all checkouts, into the folder martinelli of the user's cache,
-// or into this checkout's folder bin if the user has no cache. A caller with the race detector gets a build that has it too.
-func BuildOnce(ctx context.Context, commit, name string, program [sha256.Size]byte, add func(checkout string) (string, error)) (string, error) {
-	root, err := Root()
-	if err != nil {
-		return "", err
-	}
+	const name = "theatre"
 	folder := filepath.Join(root, "bin")
 	if cache, err := os.UserCacheDir(); err == nil {
 		folder = filepath.Join(cache, "martinelli")
@@ -143,12 +135,8 @@ func BuildOnce(ctx context.Context, commit, name string, program [sha256.Size]by
 	if err != nil {
 		return "", err
 	}
-	var pkg string
 	if err = Checkout(ctx, commit, rolling, source); err == nil {
-		pkg, err = add(source)
-	}
-	if err == nil {
-		err = child.Build(ctx, source, "./"+pkg, name, raceFlags()...)
+		err = child.Build(ctx, source, "./"+Program(rolling)+"/cmd", name, raceFlags()...)
 	}
 	if err == nil {
 		err = os.Rename(filepath.Join(source, name), exe) // whole at once, for who builds at the same time

@@ -47,7 +47,7 @@ func (h *house) join() string { return strings.Join(h.addrs[:silos], ",") }
 
 // start starts some silos together, and returns when they serve.
 func (h *house) start(ctx context.Context, command []string, some ...int) error {
-	return together(len(some), func(n int) (err error) {
+	return child.Together(len(some), func(n int) (err error) {
 		i := some[n]
 		h.running[i], err = child.SpawnCommand(ctx, command, "silo", h.addrs[i], h.join(), filepath.Join(h.dir, fmt.Sprint("silo-", i)))
 		return err

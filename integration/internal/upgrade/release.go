@@ -5,14 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
-	"path/filepath"
 	"regexp"
 	"strconv"
 	"strings"
 	"time"
 
 	"github.com/martinelli-go/martinelli/integration/internal/child"
+	"github.com/martinelli-go/martinelli/integration/internal/rig"
 )
 
 // ReleasePlan is how silos of a release are replaced by this build.
@@ -45,37 +44,21 @@ type Step struct {
 // starved client can lose the calls that are on their way to that silo. The clients are replaced after each stop, which
 // tells those calls from all others.
 func RunRelease(ctx context.Context, p ReleasePlan, says io.Writer) (err error) {
-	dir, err := os.MkdirTemp("", "upgrade")
+	running, err := rig.Spawn(ctx, silos, "", rig.Program(p.Release, "silo"))
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
-	addrs, err := child.SiloAddrs(silos)
-	if err != nil {
-		return err
-	}
-	join := strings.Join(addrs, ",")
+	defer running.Discard()
+	join := running.Join
 	spawn := func(program []string, args ...string) (*child.Process, error) {
 		return child.SpawnCommand(ctx, program, args...)
 	}
-	start := func(i int, program []string) (*child.Process, error) {
-		return spawn(program, "silo", addrs[i], join, filepath.Join(dir, fmt.Sprintf("silo-%d", i+1)))
-	}
-	running := make([]*child.Process, silos)
 	var clients []*child.Process
 	defer func() {
-		for _, c := range append(clients, running...) {
-			if c != nil {
-				err = errors.Join(err, c.Stop())
-			}
+		for _, c := range append(clients, running.Silos...) {
+			err = errors.Join(err, c.Stop())
 		}
 	}()
-	if err := together(silos, func(i int) (err error) {
-		running[i], err = start(i, p.Release)
-		return err
-	}); err != nil {
-		return err
-	}
 	if _, err := finish(spawn(p.Release, "found", join)); err != nil {
 		return err
 	}
@@ -117,12 +100,10 @@ func RunRelease(ctx context.Context, p ReleasePlan, says io.Writer) (err error) 
 		} else if step.OldCode {
 			program, name = p.OldCode, "this build with old generated code"
 		}
-		s := running[step.Silo]
-		running[step.Silo] = nil
-		if err := s.Stop(); err != nil {
+		if err := running.Silos[step.Silo].Stop(); err != nil {
 			return fmt.Errorf("silo %d, to be replaced by %s: %w", step.Silo+1, name, err)
 		}
-		cut := addrs[step.Silo]
+		cut := running.Addr(step.Silo)
 		if replaced[step.Silo] {
 			cut = ""
 		}
@@ -134,7 +115,7 @@ func RunRelease(ctx context.Context, p ReleasePlan, says io.Writer) (err error) 
 			return err
 		}
 		began := time.Now()
-		if running[step.Silo], err = start(step.Silo, program); err != nil {
+		if err := running.RestartAs(ctx, step.Silo, rig.Program(program, "silo")); err != nil {
 			return fmt.Errorf("silo %d, of %s: %w", step.Silo+1, name, err)
 		}
 		fmt.Fprintf(says, "silo %d is of %s, and serves after %v\n", step.Silo+1, name, time.Since(began).Round(time.Millisecond))
@@ -146,7 +127,7 @@ func RunRelease(ctx context.Context, p ReleasePlan, says io.Writer) (err error) 
 		return err
 	}
 	if p.OlderFormat {
-		if err := tooLate(running, func(program []string) (*child.Process, error) { return start(0, program) }, p); err != nil {
+		if err := tooLate(ctx, running, p); err != nil {
 			return err
 		}
 	}
@@ -191,20 +172,18 @@ func onlyCutOff(log, addr string) bool {
 
 // tooLate starts the first silo with the release again, after all are of this build. The release would pass over what it
 // does not know, and so it must refuse the directory.
-func tooLate(running []*child.Process, start func(program []string) (*child.Process, error), p ReleasePlan) (err error) {
-	s := running[0]
-	running[0] = nil
-	if err := s.Stop(); err != nil {
+func tooLate(ctx context.Context, running *rig.Processes, p ReleasePlan) error {
+	if err := running.Silos[0].Stop(); err != nil {
 		return err
 	}
-	if s, err = start(p.Release); err == nil {
-		return errors.Join(errors.New("the release opens a directory that has entries which it does not know"), s.Stop())
+	err := running.RestartAs(ctx, 0, rig.Program(p.Release, "silo"))
+	if err == nil {
+		return errors.New("the release opens a directory that has entries which it does not know")
 	}
 	if said := err.Error(); !strings.Contains(said, "store.json") && !strings.Contains(said, "was used by a newer build") {
 		return fmt.Errorf("the release refuses a directory with newer entries, but not for its format: %w", err)
 	}
-	running[0], err = start(p.This)
-	return err
+	return running.RestartAs(ctx, 0, rig.Program(p.This, "silo"))
 }
 
 // finish waits for the end of a process that ends by itself.
@@ -223,10 +202,7 @@ func callMore(ctx context.Context, clients []*child.Process, more int64) error {
 	defer look.Stop()
 	for _, c := range clients {
 		for first := int64(-1); ; {
-			if err := c.Tell("calls?"); err != nil {
-				return err
-			}
-			line, err := c.Hear(ctx, child.StartWithin)
+			line, err := c.Ask(ctx, "calls?", child.StartWithin)
 			if err != nil {
 				return err
 			}

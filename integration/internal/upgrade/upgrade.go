@@ -9,15 +9,14 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
-	"os"
-	"path/filepath"
-	"strings"
 	"time"
 
 	"github.com/martinelli-go/martinelli/cluster"
+	"github.com/martinelli-go/martinelli/cluster/silo"
 	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/integration/internal/child"
 	"github.com/martinelli-go/martinelli/integration/internal/report"
+	"github.com/martinelli-go/martinelli/integration/internal/rig"
 	v1 "github.com/martinelli-go/martinelli/integration/internal/upgrade/v1"
 	v2 "github.com/martinelli-go/martinelli/integration/internal/upgrade/v2"
 )
@@ -60,22 +59,18 @@ func (f *Figures) Report(r *report.Report) {
 	r.Figure("rolling upgrade: it took, s", f.Took.Seconds())
 }
 
-// ServeCommand, as the first argument, is for [Serve].
-const ServeCommand = "upgrade-silo"
+// Roles has the role of the silos. A program that calls [Run] must play it.
+var Roles = child.Roles{siloRole: serve}
 
-// Serve is one run of one silo, until stdin ends. A program that calls Run must call it when it is started with
-// ServeCommand as its first argument, with the arguments after that.
-func Serve(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.Writer) error {
-	if len(args) != 4 {
-		return fmt.Errorf("%s takes build, address, addresses and directory, not %q", ServeCommand, args)
-	}
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	go func() { // ends with stdin, hence with the process at the latest
-		defer cancel()
-		_, _ = io.Copy(io.Discard, stdin)
-	}()
-	return serve(ctx, args, stdout, slog.New(slog.NewTextHandler(stderr, &slog.HandlerOptions{Level: slog.LevelWarn})))
+const siloRole = "upgrade-silo"
+
+// serve runs a silo. Its last argument names its build.
+func serve(ctx context.Context, p *child.Parent) error {
+	config := silo.Config{Grains: kinds(p.Args[3]), Logger: p.Logger(slog.LevelWarn)}
+	return rig.Serve(ctx, p, config, func(context.Context, *silo.Silo) error {
+		p.Tell("serving")
+		return nil
+	})
 }
 
 // kinds are those of a build.
@@ -94,39 +89,22 @@ const (
 // Run runs an upgrade, of processes with directories, and returns when its silos have ended. The error says
 // that it could not be done; what calls and tabs had to say is in the figures. Says are lines about where it is.
 func Run(ctx context.Context, p Plan, says io.Writer) (_ *Figures, err error) {
-	dir, err := os.MkdirTemp("", "upgrade")
+	running, err := rig.Spawn(ctx, silos, "", rig.Role(siloRole, oldBuild))
 	if err != nil {
 		return nil, err
 	}
-	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
-	addrs, err := child.SiloAddrs(silos)
-	if err != nil {
-		return nil, err
-	}
-	join := strings.Join(addrs, ",")
-	start := func(i int, build string) (*child.Process, error) {
-		return child.Spawn(ctx, ServeCommand, build, addrs[i], join, filepath.Join(dir, fmt.Sprintf("silo-%d", i+1)))
-	}
-	running := make([]*child.Process, silos)
+	defer running.Discard()
 	defer func() {
-		for i, s := range running {
-			if s != nil && err != nil {
+		for i, s := range running.Silos {
+			if err != nil {
 				fmt.Fprintf(says, "silo %d has logged:\n%s", i+1, s.Log())
 			}
-			if s != nil {
-				err = errors.Join(err, s.Stop())
-			}
+			err = errors.Join(err, s.Stop())
 		}
 	}()
-	if err := together(silos, func(i int) (err error) {
-		running[i], err = start(i, oldBuild)
-		return err
-	}); err != nil {
-		return nil, err
-	}
 	var clients [2]*cluster.Client
 	for i := range clients {
-		c, err := cluster.Connect(ctx, cluster.Config{Silos: join, Logger: slog.New(slog.DiscardHandler)})
+		c, err := cluster.Connect(ctx, cluster.Config{Silos: running.Join, Logger: rig.Quiet})
 		if err != nil {
 			return nil, err
 		}
@@ -139,13 +117,11 @@ func Run(ctx context.Context, p Plan, says io.Writer) (_ *Figures, err error) {
 		return nil, err
 	}
 	began := time.Now()
-	for i := range running {
-		s := running[i]
-		running[i] = nil
+	for i, s := range running.Silos {
 		if err := s.Stop(); err != nil {
 			return nil, err
 		}
-		if running[i], err = start(i, newBuild); err != nil {
+		if err := running.RestartAs(ctx, i, rig.Role(siloRole, newBuild)); err != nil {
 			return nil, err
 		}
 		fmt.Fprintf(says, "silo %d is of the new build: %d calls so far\n", i+1, l.calls.Load())

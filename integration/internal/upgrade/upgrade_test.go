@@ -2,7 +2,6 @@ package upgrade
 
 import (
 	"context"
-	"fmt"
 	"log/slog"
 	"os"
 	"testing"
@@ -18,13 +17,7 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	if len(os.Args) > 1 && os.Args[1] == ServeCommand {
-		if err := Serve(context.Background(), os.Args[2:], os.Stdin, os.Stdout, os.Stderr); err != nil {
-			fmt.Fprintln(os.Stderr, err)
-			os.Exit(1)
-		}
-		os.Exit(0)
-	}
+	Roles.Play()
 	if len(os.Args) > 1 && os.Args[1] == theatreCommand {
 		os.Exit(theatre.Main(os.Args[2:], os.Stdin, os.Stdout, os.Stderr))
 	}

@@ -1,4 +1,4 @@
-// Prints the figures that integration/bench/web reports.
+// Prints the figures that make bench-web reports.
 import { paintsBeforeTheNode, threeTabs } from "./bars.js";
 import { World } from "./world.js";
 

@@ -1,6 +1,6 @@
 //go:build js
 
-// Command page is the program that bench/edge weighs, and runs in Chromium. It uses everything that a device can do, so
+// Command page is the program that bench edge weighs, and runs in Chromium. It uses everything that a device can do, so
 // that the linker drops none of it.
 //
 // Its first argument names the user. With a second one, it times that many writes offline, and as many online.
@@ -15,7 +15,7 @@ import (
 
 	"github.com/martinelli-go/martinelli/cluster/edge"
 	"github.com/martinelli-go/martinelli/grains/dataflow"
-	"github.com/martinelli-go/martinelli/integration/bench/edge/internal/things"
+	"github.com/martinelli-go/martinelli/integration/bench/internal/edge/things"
 	"github.com/martinelli-go/martinelli/txn"
 )
 

@@ -10,7 +10,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/martinelli-go/martinelli/integration/bench/edge/internal/things"
+	"github.com/martinelli-go/martinelli/integration/bench/internal/edge/things"
 )
 
 // frame is the pause of a page that writes once for each picture.

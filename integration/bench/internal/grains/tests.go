@@ -1,0 +1,106 @@
+package grains
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/martinelli-go/martinelli/integration/internal/child"
+	"github.com/martinelli-go/martinelli/integration/internal/report"
+	"github.com/martinelli-go/martinelli/integration/internal/stats"
+)
+
+// goTest runs tests in a directory of the repository. It returns the numbers that they report by testing.T.Attr, and as
+// "elapsed" the seconds that they took without the build. Simulated time and other modules are only to be had this way.
+func (r run) goTest(ctx context.Context, dir string, args ...string) (map[string]float64, error) {
+	ran, failed := child.Run(ctx, filepath.Join(r.Root, dir), "go", append([]string{"test", "-json", "-count=1", "-vet=off", "."}, args...)...)
+	figures := map[string]float64{}
+	var said strings.Builder
+	for line := range strings.Lines(ran.Output) {
+		var e struct {
+			Action, Test, Key, Value, Output string
+			Elapsed                          float64
+		}
+		if json.Unmarshal([]byte(line), &e) != nil {
+			e.Output = line
+		}
+		said.WriteString(e.Output)
+		switch {
+		case e.Action == "attr":
+			var err error
+			if figures[e.Key], err = strconv.ParseFloat(e.Value, 64); err != nil {
+				return nil, err
+			}
+		case e.Action == "skip":
+			failed = fmt.Errorf("%s was skipped", e.Test)
+		case e.Action == "pass" && e.Test == "":
+			figures["elapsed"] = e.Elapsed
+		}
+	}
+	if failed != nil {
+		return nil, fmt.Errorf("tests of %s: %w\n%s", dir, failed, &said)
+	}
+	return figures, nil
+}
+
+// roundTrip returns the seconds in which a value goes to another goroutine and back.
+func roundTrip() float64 {
+	const n = 500_000
+	there, back := make(chan int), make(chan int)
+	defer close(there)
+	go func() {
+		for v := range there {
+			back <- v
+		}
+	}()
+	began := time.Now()
+	for i := range n {
+		there <- i
+		<-back
+	}
+	return time.Since(began).Seconds() / n
+}
+
+// tests measures what an application's tests take. They wait for no disk, network or clock, so their unit is a bare round trip
+// over channels.
+func (r run) tests(ctx context.Context) error {
+	start, err := r.goTest(ctx, "grains/graintest", "-run", "^TestStartOfThreeSilos$")
+	if err != nil {
+		return err
+	}
+	r.Figure("three silos start under synctest, ms of real time", 1000*start["seconds"])
+	r.AtMost("that start ÷ 1,000 round trips over channels", start["seconds"]/(1e3*roundTrip()), 40)
+	var took, bare []float64
+	for range r.rounds {
+		bank, err := r.goTest(ctx, "samples/bank", "-seeds", "10")
+		if err != nil {
+			return err
+		}
+		took, bare = append(took, bank["elapsed"]), append(bare, 1e6*roundTrip())
+	}
+	ratio := stats.Ratio(took, bare)
+	r.Figure("the bank's tests with ten fault schedules, s", stats.Median(took))
+	r.AtMost("those tests ÷ a million round trips over channels", ratio, 20)
+	r.Say("tests: measured")
+	return nil
+}
+
+// postgres measures saves in PostgreSQL, whose client is in a module of its own.
+func (r run) postgres(ctx context.Context) error {
+	f, err := r.goTest(ctx, "grains/state/postgres", "-run", "^TestSavesBesideUpdates$", "-rounds", strconv.Itoa(r.rounds), "-round", r.round.String())
+	if err != nil {
+		return err
+	}
+	const name = "in PostgreSQL, beside an UPDATE"
+	r.Sections = append(r.Sections, &report.Section{
+		Title: "saves in PostgreSQL", Columns: saveColumns,
+		Rows: []report.Row{{name, report.Number(f["saves"]), seconds(f["saves-p99"]), report.Number(f["bare"]), seconds(f["bare-p99"])}},
+	})
+	r.AtLeast("saves "+name, f["ratio"], 0.7)
+	r.Say("saves %s: measured", name)
+	return nil
+}
