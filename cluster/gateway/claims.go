@@ -19,7 +19,13 @@ var errPrefix = errors.New(`the principals of package login begin with "user:" a
 // askWho calls the function who. The principal lacks Config.Prefix. Claims are nil unless who has given some to that principal.
 func (h *Handler) askWho(r *http.Request) (principal string, _ *wire.Claims, err error) {
 	ctx, note := logins.Expect(r.Context())
-	if principal, err = h.who(r.WithContext(ctx)); err != nil || principal != note.Principal {
+	principal, err = h.who(r.WithContext(ctx))
+	if note.Claims != nil {
+		if host := h.host(); host != nil {
+			host.Logins.NoteClaims()
+		}
+	}
+	if err != nil || principal != note.Principal {
 		return principal, nil, err
 	}
 	if note.Whole {
@@ -65,9 +71,9 @@ func (c *client) mayDecide(ctx context.Context, d commit.Decision) error {
 	return c.silo.MayDecide(wire.Asking(ctx, &wire.Asked{Claims: c.guest.claims.Load()}), c.guest.Principal, d)
 }
 
-var errNoClaims = errors.New("nothing stores the claims of silo.WithClaims")
+var errNoClaims = errors.New("logins have claims, and none are stored for the author")
 
-// claimsOfAuthor returns the claims by which a change is judged that a friend hands in. They are nil where logins have no claims.
+// claimsOfAuthor returns the claims by which a change is judged that a friend hands in. They are nil where no login has any.
 // After an error the change waits: without claims, a rule could allow what it refuses to the author.
 func (o *office) claimsOfAuthor(author string) (claims *wire.Claims, err error) {
 	if sources := o.config.Logins.Sources(); len(sources) > 0 {
@@ -75,7 +81,7 @@ func (o *office) claimsOfAuthor(author string) (claims *wire.Claims, err error) 
 		defer cancel()
 		claims, err = sources[0].LastClaims(ctx, author)
 	}
-	if err == nil && claims == nil && o.guest.claims.Load() != nil {
+	if err == nil && claims == nil && o.config.Logins.GivesClaims() {
 		return nil, errNoClaims
 	}
 	return claims, err

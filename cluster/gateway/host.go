@@ -11,6 +11,7 @@ import (
 
 	"github.com/martinelli-go/martinelli/cluster/internal/conceal"
 	"github.com/martinelli-go/martinelli/cluster/internal/idempotency"
+	"github.com/martinelli-go/martinelli/cluster/internal/logins"
 	"github.com/martinelli-go/martinelli/cluster/session"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
@@ -31,6 +32,8 @@ type Host struct {
 	Keys *idempotency.Store
 	// Errors hides what no session may see of an error. Default: nothing is hidden.
 	Errors *conceal.Filter
+	// Logins is told that a login has claims. It may be nil.
+	Logins *logins.Registry
 	// Logger defaults to slog.Default().
 	Logger *slog.Logger
 

@@ -15,7 +15,8 @@ import (
 // Your own function may call the result, with the request that it was given. The claims count if it returns the same principal.
 //
 // If the periodic check of a session finds other claims, the session gets them. One that has lost a role ends, and its client
-// connects again. Silos do not store these claims, so a change that a friend hands in waits for its author.
+// connects again. Silos do not store these claims, so a change that a friend hands in waits for its author. A silo knows that
+// only after the first such login since it started. So with Config.Friends, give claims to all logins, if only empty ones.
 func WithClaims(who func(*http.Request) (principal string, c grains.Claims, err error)) func(*http.Request) (principal string, err error) {
 	if who == nil {
 		return nil // which the handlers report

@@ -3,6 +3,7 @@ package logins
 import (
 	"context"
 	"sync"
+	"sync/atomic"
 
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
@@ -22,6 +23,7 @@ type Source interface {
 type Registry struct {
 	mu      sync.Mutex
 	sources []Source
+	given   atomic.Bool
 }
 
 // Add adds a source for good.
@@ -40,3 +42,13 @@ func (r *Registry) Sources() []Source {
 	defer r.mu.Unlock()
 	return r.sources
 }
+
+// NoteClaims notes for good that a function who has given claims.
+func (r *Registry) NoteClaims() {
+	if r != nil {
+		r.given.Store(true)
+	}
+}
+
+// GivesClaims says whether some logins of the silo have claims. Without a source, the silo knows that only after the first.
+func (r *Registry) GivesClaims() bool { return r != nil && r.given.Load() || len(r.Sources()) > 0 }

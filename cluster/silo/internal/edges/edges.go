@@ -79,8 +79,8 @@ func (s *Edges) Host() *gateway.Host {
 		s.host = &gateway.Host{
 			Errors: filter, Cluster: s.Self.Store.Cluster(), MaxMessage: s.MaxMessage, Logger: s.Self.Log,
 			Authorize: s.Authorize, AuthorizeRead: s.AuthorizeRead, Parts: s.edgeParts(),
-			Quotas: s.newQuotas(),
-			Keys:   idempotency.New(blocks.Directory{Blocks: s.Hosts.Blocks, Ledger: s.Ledger, Applied: s.Group.WaitApplied, Self: s.Self.Run()}, s.Self.Views),
+			Quotas: s.newQuotas(), Logins: s.Logins,
+			Keys: idempotency.New(blocks.Directory{Blocks: s.Hosts.Blocks, Ledger: s.Ledger, Applied: s.Group.WaitApplied, Self: s.Self.Run()}, s.Self.Views),
 		}
 	}
 	return s.host
