@@ -20,15 +20,21 @@ func (e *erasing) survey(ctx context.Context) error {
 	if err := e.Hosts.Leaders.CatchUpWithMembers(ctx); err != nil {
 		return err
 	}
-	e.Store, e.Stamp, e.Stores = string(e.Self.ID), e.stamp(), map[string]string{}
+	e.Store, e.Stamp, e.Stores = string(e.Self.ID), e.stamp(), e.stores()
+	return nil
+}
+
+// stores returns the address of each store's silo, by the store's id.
+func (e *erasing) stores() map[string]string {
+	all := map[string]string{}
 	views, ledger := e.Shelf.Members()
 	for _, m := range slices.Concat(ledger.List, views.List) {
-		e.Stores[m.ID], _ = address.OfSilo(m.Addr) // checked when it joined
+		all[m.ID], _ = address.OfSilo(m.Addr) // checked when it joined
 		if known, ok := e.Self.Views.Current().Member(view.SiloID(m.ID)); ok {
-			e.Stores[m.ID] = known.Addr
+			all[m.ID] = known.Addr
 		}
 	}
-	return nil
+	return all
 }
 
 func (e *erasing) stamp() string { return fmt.Sprint(e.Self.Run(), " ", e.Shelf.Arrivals()) }

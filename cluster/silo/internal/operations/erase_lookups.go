@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
@@ -16,6 +17,13 @@ func (e *erasing) unlink(ctx context.Context, id wire.ID) error {
 	}
 	if err := lookup.Unlink(ctx, wire.NewCaller(&e.Hosts.Engine), id.Key()); err != nil {
 		return fmt.Errorf("deleting what %s has of it: %w", lookup.Kind, err)
+	}
+	// Only a silo that hosts the kind knows of its lookup. The others purge without it, and report nothing.
+	for store, addr := range e.stores() {
+		if m, ok := e.Self.Views.Current().Member(view.SiloID(store)); !ok || !m.Hosts(id.Kind()) {
+			e.Remains = append(e.Remains, fmt.Sprintf("silo %s does not host %s, so its files may keep what %s had of the key: give it a build with that kind, and erase again",
+				addr, id.Kind(), lookup.Kind))
+		}
 	}
 	return nil
 }
