@@ -6,8 +6,6 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/coreos/go-oidc/v3/oidc"
-
 	"github.com/martinelli-go/martinelli/cluster/internal/logins"
 	"github.com/martinelli-go/martinelli/grains"
 )
@@ -19,6 +17,13 @@ type object map[string]json.RawMessage
 func (o object) text(name string) (text string) {
 	_ = json.Unmarshal(o[name], &text)
 	return text
+}
+
+// seconds returns a member that is a time, or 0.
+func (o object) seconds(name string) int64 {
+	var seconds float64
+	_ = json.Unmarshal(o[name], &seconds)
+	return int64(seconds)
 }
 
 // at returns a member, or nil. A name that the object lacks is a path with dots: some providers name claims by URLs.
@@ -35,11 +40,7 @@ func (o object) at(path string) json.RawMessage {
 }
 
 // claimsOf returns what rules and grains learn of a verified token.
-func claimsOf(token *oidc.IDToken, rolesClaim string) (*grains.Claims, error) {
-	var all object
-	if err := token.Claims(&all); err != nil {
-		return nil, fmt.Errorf("the claims of the token cannot be read: %w", err)
-	}
+func claimsOf(all object, rolesClaim string) (*grains.Claims, error) {
 	c := grains.Claims{Name: cmp.Or(all.text("name"), all.text("preferred_username"))}
 	if string(all["email_verified"]) == "true" || all.text("email_verified") == "true" { // Some providers send a text.
 		c.Email = all.text("email")

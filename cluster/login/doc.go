@@ -1,8 +1,8 @@
 // Package login lets users sign in with an OpenID Connect provider. Add [Grains] to the Config of each silo, call [New], and give
 // [Login.Who] to Silo.API and Silo.Edges. Mount the [Login] at /login/, where signIn of @martinelli/client/login finds it.
 //
-// Who accepts a bearer token that the provider has signed for the audience. Rules and grains get its name, e-mail address and
-// roles as grains.Claims. Package logintest has a provider for tests and development.
+// Who accepts a bearer token that the provider has signed for the audience, unless its azp names another client. Rules and grains
+// get its name, e-mail address and roles as grains.Claims. Package logintest has a provider for tests and development.
 //
 // # Principals
 //
@@ -16,13 +16,16 @@
 // # Erasure
 //
 // The grain login.User, whose key is the principal, has the last verified claims. "siloctl erase login.User PRINCIPAL" erases
-// them, and the record that leads to the principal, and ends its sessions. The next login of that person makes a new principal.
-// So first close the account at the provider, or let the person sign out.
+// them, and the record that leads to the principal, and ends its sessions. For 30 days the ledger keeps the time of the erasure
+// under the hash. Meanwhile only a token whose auth_time is later, by the clocks of provider and silo, makes a new principal.
+//
+// Pages ask the provider for auth_time. In a token without that claim iat counts, so a renewal passes for a new login. With such a
+// provider, first close the account there.
 //
 // # Keys
 //
-// A silo fetches the provider's keys every five minutes, so a withdrawn key counts for that long. A token with an unknown key id
-// makes it fetch them at once, but only once in five seconds. While the provider is down, the known keys go on working, and
+// A silo fetches the provider's keys every five minutes, so a withdrawn key counts for that long. A token that no known key has
+// signed makes it fetch them at once, but only once in five seconds. While the provider is down, the known keys go on working, and
 // siloctl status reports the trouble "login".
 //
 // A token is refused only if it is known to be bad. Otherwise the error wraps grains.ErrNotExecuted, and clients try again.

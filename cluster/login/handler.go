@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"path"
 
+	"github.com/martinelli-go/martinelli/cluster/login/internal/accounts"
 	"github.com/martinelli-go/martinelli/grains"
 )
 
@@ -14,8 +15,9 @@ import (
 //	GET /login/config  {"issuer", "client", "scope"}
 //	GET /login/user    {"principal", "name", "email", "roles"} of the bearer token
 //
-// The status of the second is 401 for a bad token, and 503 if the silo cannot tell. Pages of any origin may ask, because no cookie
-// counts here.
+// The status of the second is 401 for a bad token, and 503 if the silo cannot tell. After an erasure a renewed token would not
+// help, so WWW-Authenticate then has the error insufficient_user_authentication of RFC 9470. Pages of any origin may ask, because
+// no cookie counts here.
 func (l *Login) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	header := w.Header()
 	header.Set("Cache-Control", "no-store")
@@ -42,6 +44,10 @@ func (l *Login) serveUser(w http.ResponseWriter, r *http.Request) {
 	case errors.Is(err, grains.ErrNotExecuted):
 		w.Header().Set("Retry-After", "1")
 		http.Error(w, err.Error(), http.StatusServiceUnavailable)
+	case errors.Is(err, accounts.ErrErased):
+		w.Header().Set("WWW-Authenticate", `Bearer error="insufficient_user_authentication"`)
+		w.Header().Set("Access-Control-Expose-Headers", "WWW-Authenticate")
+		http.Error(w, err.Error(), http.StatusUnauthorized)
 	case err != nil:
 		w.Header().Set("WWW-Authenticate", "Bearer")
 		http.Error(w, err.Error(), http.StatusUnauthorized)

@@ -24,7 +24,8 @@ type Config struct {
 	// Issuer is the provider's address, exactly as its tokens spell it: "https://login.shop.example". It begins with https://,
 	// unless it is on this machine.
 	Issuer string
-	// Audience is the id of your client at the provider. Pages sign in as that client, and send its ID tokens.
+	// Audience is the id of your client at the provider. Pages sign in as that client, and send its ID tokens. A token that
+	// another client has got for this audience is refused.
 	Audience string
 	// RolesClaim names the claim that has the roles, as a list of texts or as one. Dots lead into objects, as in
 	// "realm_access.roles". Users must not be able to set that claim. Default "roles".
@@ -132,11 +133,19 @@ func (l *Login) identify(r *http.Request) (principal string, _ *grains.Claims, _
 	if token.Subject == "" {
 		return "", nil, errors.New("the token has no subject. Send the ID token of a user")
 	}
-	claims, err := claimsOf(token, l.config.RolesClaim)
+	var all object
+	if err := token.Claims(&all); err != nil {
+		return "", nil, fmt.Errorf("the claims of the token cannot be read: %w", err)
+	}
+	if party := all.text("azp"); all["azp"] != nil && party != l.config.Audience {
+		return "", nil, fmt.Errorf("the provider has given the token to the client %.100q. Sign in as the client %q", party, l.config.Audience)
+	}
+	claims, err := claimsOf(all, l.config.RolesClaim)
 	if err != nil {
 		return "", nil, err
 	}
 	verified := accounts.Token{Name: claims.Name, Email: claims.Email, Roles: claims.Roles, Issued: max(token.IssuedAt.Unix(), 0)}
+	verified.SignedIn = cmp.Or(all.seconds("auth_time"), verified.Issued)
 	principal, err = l.principals.of(r.Context(), keyOf(l.config.Issuer, token.Subject), verified)
 	return principal, claims, err
 }

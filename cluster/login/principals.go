@@ -3,6 +3,7 @@ package login
 import (
 	"context"
 	"crypto/sha256"
+	"errors"
 	"fmt"
 	"maps"
 	"sync"
@@ -70,6 +71,12 @@ func (p *principals) of(ctx context.Context, key string, t accounts.Token) (stri
 	principal, err := accounts.Principal(asking, p.silo, key, t)
 	if ctx.Err() != nil { // The client has left, which says nothing about the cluster.
 		return "", errNoPrincipal
+	}
+	if errors.Is(err, accounts.ErrErased) {
+		if known { // This silo has missed the erasure.
+			p.forget(had.principal)
+		}
+		return "", accounts.ErrErased
 	}
 	p.failing.NoteFor(err, 2*askEvery)
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"net/http"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -13,6 +14,7 @@ import (
 
 	"github.com/martinelli-go/martinelli/cluster"
 	"github.com/martinelli-go/martinelli/cluster/login/internal/accounts"
+	"github.com/martinelli-go/martinelli/cluster/login/internal/desks"
 	"github.com/martinelli-go/martinelli/cluster/login/logintest"
 	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/grains/graintest"
@@ -98,6 +100,7 @@ func TestAnErasedPersonReturnsAsANewPrincipal(t *testing.T) {
 		_, err := source{s.logins[0]}.LastClaims(s.Context(), erased)
 		require.Error(s, err, "a friend hands in nothing for it")
 
+		token = s.token(ada)
 		again := s.principal(0, token)
 		require.NotEqual(s, erased, again)
 		s.erase(erased) // A repetition spares the new one.
@@ -107,6 +110,52 @@ func TestAnErasedPersonReturnsAsANewPrincipal(t *testing.T) {
 		}
 		time.Sleep(askEvery)
 		require.Equal(s, again, s.principal(0, token))
+	})
+}
+
+func TestALoginFromBeforeAnErasureStoresNothing(t *testing.T) {
+	simulate(t, graintest.Config{Silos: 3}, func(s *site) {
+		const kept = 30 * 24 * time.Hour
+		early := logintest.User{Name: "Ada", SignedIn: time.Now()}
+		token, subject := s.token(ada), accounts.GetSubject(s.Silo(0), keyOf(issuer, "Ada"))
+		s.erase(s.principal(0, token))
+		require.Equal(s, everywhere("refused"), s.verdicts(token))
+		before := s.position()
+		require.Equal(s, everywhere("refused"), s.verdicts(s.token(early)), "a renewed token")
+		require.Equal(s, before, s.position())
+		_, err := subject.SignIn(s.Context(), accounts.Token{SignedIn: early.SignedIn.Unix()})
+		require.ErrorIs(s, err, accounts.ErrErased, "an erasure between Find and SignIn")
+		require.NoError(s, s.logins[0].principals.failing.Err())
+
+		s.Advance(kept - time.Hour)
+		require.Equal(s, http.StatusUnauthorized, s.status(s.token(early)))
+		s.Advance(2 * time.Hour)
+		require.Equal(s, http.StatusOK, s.status(s.token(early)), "the time of the erasure is deleted")
+	})
+}
+
+func TestASiloThatHasMissedAnErasureForgetsThePrincipal(t *testing.T) {
+	simulate(t, graintest.Config{}, func(s *site) {
+		token := s.token(ada)
+		require.NoError(s, accounts.GetSubject(s.Silo(0), keyOf(issuer, "Ada")).Forget(s.Context(), s.principal(0, token)))
+		time.Sleep(askEvery)
+		require.Equal(s, http.StatusUnauthorized, s.status(token))
+		require.Empty(s, s.logins[0].principals.known, "it would count while the grain does not answer")
+	})
+}
+
+func TestAnErasureNamesASiloWithoutTheGrainsOfLogins(t *testing.T) {
+	simulate(t, graintest.Config{Silos: 3}, func(s *site) {
+		principal := s.principal(0, s.token(ada))
+		s.Upgrade(2, desks.Grains())
+		for range 2 {
+			done, err := must(s.Operator().Data(s.Context())).Erase(s.Context(), []cluster.EraseKey{{Kind: "login.User", Key: principal}}, cluster.EraseOptions{})
+			require.ErrorIs(s, err, cluster.ErrNotErased)
+			require.Len(s, done.Remains, 1)
+			require.Regexp(s, s.Silo(2).Addr()+" does not host login.User.*login.Subject", done.Remains[0])
+		}
+		s.Upgrade(2, slices.Concat(desks.Grains(), Grains()))
+		s.erase(principal)
 	})
 }
 
@@ -129,7 +178,7 @@ func TestAnAnswerFromBeforeAnErasureIsNotRemembered(t *testing.T) {
 		})
 		require.Equal(s, erased, s.principal(0, token))
 		unlinking.Wait()
-		require.NotEqual(s, erased, s.principal(0, token))
+		require.Equal(s, http.StatusUnauthorized, s.status(token))
 	})
 }
 

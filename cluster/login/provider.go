@@ -17,7 +17,7 @@ import (
 const (
 	// refreshEvery is how often the keys are fetched.
 	refreshEvery = 5 * time.Minute
-	// fetchPause is the least time between two fetches for unknown key ids, and between two tries while the provider is down.
+	// fetchPause is the least time between two fetches for unknown keys, and between two tries while the provider is down.
 	fetchPause = 5 * time.Second
 	// fetchTime bounds a fetch. A session has ten seconds for its whole login.
 	fetchTime = 5 * time.Second
@@ -54,31 +54,33 @@ func (p *provider) verify(ctx context.Context, text string) (*oidc.IDToken, erro
 		return nil, badToken(err)
 	}
 	id := signed.Signatures[0].Header.KeyID
-	verifier := (*p.keys.Load())[id]
-	if verifier == nil {
-		// No key would make such a token good, so it causes no fetch, and is refused also while the provider is down.
-		unsigned := &oidc.Config{ClientID: p.config.Audience, SupportedSigningAlgs: algorithmNames(), InsecureSkipSignatureCheck: true}
-		if _, err := oidc.NewVerifier(p.config.Issuer, nil, unsigned).Verify(ctx, text); err != nil {
-			return nil, badToken(err)
-		}
-		if verifier, err = p.demand(ctx, id); err != nil {
-			return nil, err
-		}
+	if token, err := p.withKnownKeys(ctx, id, text); err == nil {
+		return token, nil
 	}
-	token, err := verifier.Verify(ctx, text)
-	if err != nil {
+	// No key would make such a token good, so it causes no fetch, and is refused also while the provider is down.
+	unsigned := &oidc.Config{ClientID: p.config.Audience, SupportedSigningAlgs: algorithmNames(), InsecureSkipSignatureCheck: true}
+	if _, err := oidc.NewVerifier(p.config.Issuer, nil, unsigned).Verify(ctx, text); err != nil {
 		return nil, badToken(err)
 	}
-	return token, nil
+	return p.withNewKeys(ctx, id, text)
+}
+
+func (p *provider) withKnownKeys(ctx context.Context, id, text string) (*oidc.IDToken, error) {
+	verifier := (*p.keys.Load())[id]
+	if verifier == nil {
+		return nil, fmt.Errorf("the provider has no key %.100q", id)
+	}
+	return verifier.Verify(ctx, text)
 }
 
 func badToken(why error) error {
 	return fmt.Errorf("the token is not valid (%.300s). Sign in again", why.Error())
 }
 
-// demand returns the verifier of a key that was not known. Only a fetch that began after the token came can show that the
-// provider lacks the key. Otherwise strangers could have good tokens refused, by using up the fetches just before a rotation.
-func (p *provider) demand(ctx context.Context, id string) (*oidc.IDTokenVerifier, error) {
+// withNewKeys verifies a token that no known key has signed. A new key may have the id of an old one, or none. Only a fetch that
+// began after the token came can show that the provider lacks the key. Otherwise strangers could have good tokens refused, by
+// using up the fetches just before a rotation.
+func (p *provider) withNewKeys(ctx context.Context, id, text string) (*oidc.IDToken, error) {
 	p.mu.Lock()
 	own := p.fetching == nil && time.Since(p.demanded) >= fetchPause
 	if own {
@@ -94,15 +96,16 @@ func (p *provider) demand(ctx context.Context, id string) (*oidc.IDTokenVerifier
 			return nil, errProviderDown
 		}
 	}
-	switch verifier := (*p.keys.Load())[id]; {
-	case verifier != nil:
-		return verifier, nil
+	token, err := p.withKnownKeys(ctx, id, text)
+	switch {
+	case err == nil:
+		return token, nil
 	case p.failing.Err() != nil:
 		return nil, errProviderDown
 	case !own:
 		return nil, errKeyUnknown
 	}
-	return nil, badToken(fmt.Errorf("the provider has no key %.100q", id))
+	return nil, badToken(err)
 }
 
 // refreshIfDue begins the periodic fetch, and does not wait for it.

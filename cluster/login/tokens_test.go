@@ -1,15 +1,17 @@
 package login
 
 import (
+	"crypto/ed25519"
 	"encoding/base64"
+	"encoding/json"
 	"fmt"
 	"net/http"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
-	"github.com/coreos/go-oidc/v3/oidc"
 	"github.com/go-jose/go-jose/v4"
 	"github.com/stretchr/testify/require"
 
@@ -54,21 +56,19 @@ func everywhere(verdict string) map[string]string {
 
 // badTokens are refused without a question to the provider.
 func (s *site) badTokens() map[string]string {
-	parts, other := strings.Split(s.token(ada), "."), strings.Split(s.token(bob), ".")
+	parts := strings.Split(s.token(ada), ".")
 	payload := must(base64.RawURLEncoding.DecodeString(parts[1]))
 	shared := must(jose.NewSigner(jose.SigningKey{Algorithm: jose.HS256, Key: make([]byte, 32)}, nil))
 	return map[string]string{
-		"none":                "",
-		"no JWT":              "letmein",
-		"expired":             s.token(logintest.User{Name: "Ada", Expires: time.Now()}),
-		"unsigned":            encoded(`{"alg":"none"}`) + "." + parts[1] + ".",
-		"signature cut off":   parts[0] + "." + parts[1] + ".",
-		"signature of others": parts[0] + "." + parts[1] + "." + other[2],
-		"shared secret":       must(must(shared.Sign(payload)).CompactSerialize()),
-		"another issuer":      must(logintest.New(logintest.Config{Issuer: "https://other.example"})).Token(audience, ada),
-		"another audience":    s.provider.Token("bank", ada),
-		"no subject":          s.token(logintest.User{}),
-		"too many claims":     s.token(logintest.User{Name: strings.Repeat("a", 4097)}),
+		"none":             "",
+		"no JWT":           "letmein",
+		"expired":          s.token(logintest.User{Name: "Ada", Expires: time.Now()}),
+		"unsigned":         encoded(`{"alg":"none"}`) + "." + parts[1] + ".",
+		"shared secret":    must(must(shared.Sign(payload)).CompactSerialize()),
+		"another issuer":   must(logintest.New(logintest.Config{Issuer: "https://other.example"})).Token(audience, ada),
+		"another audience": s.provider.Token("bank", ada),
+		"no subject":       s.token(logintest.User{}),
+		"too many claims":  s.token(logintest.User{Name: strings.Repeat("a", 4097)}),
 	}
 }
 
@@ -81,6 +81,69 @@ func TestBadTokensAreRefusedAtEveryEndpoint(t *testing.T) {
 			for name, token := range s.badTokens() {
 				require.Equal(s, everywhere("refused"), s.verdicts(token), "%s, provider down: %v", name, down)
 			}
+		}
+	})
+}
+
+func TestAWrongSignatureIsRefusedAfterAFetch(t *testing.T) {
+	simulate(t, graintest.Config{}, func(s *site) {
+		parts, other := strings.Split(s.token(ada), "."), strings.Split(s.token(bob), ".")
+		for _, signature := range []string{"", other[2]} {
+			time.Sleep(2 * fetchPause)
+			token, before := parts[0]+"."+parts[1]+"."+signature, s.fetches.Load()
+			require.Equal(s, http.StatusUnauthorized, s.status(token))
+			require.Equal(s, everywhere("later"), s.verdicts(token), "the key may be newer than that fetch")
+			require.Equal(s, before+1, s.fetches.Load())
+		}
+	})
+}
+
+// plainProvider gives all its keys one id, and signs any claims.
+type plainProvider struct {
+	id  string
+	key atomic.Pointer[ed25519.PrivateKey]
+}
+
+// usePlainProvider makes it the provider of the first silo's API.
+func (s *site) usePlainProvider(keyID string) *plainProvider {
+	p := &plainProvider{id: keyID}
+	p.rotate()
+	l := must(New(s.Silo(0), Config{Issuer: issuer, Audience: audience, Client: serving(func(w http.ResponseWriter, _ *http.Request) {
+		answer(w, map[string]any{"issuer": issuer, "jwks_uri": issuer, "keys": []jose.JSONWebKey{{Key: p.key.Load().Public(), KeyID: p.id}}})
+	})}))
+	s.apis[0] = s.Silo(0).API(l.Who, silo.APIConfig{Serve: []string{"*"}})
+	return p
+}
+
+func (p *plainProvider) rotate() {
+	_, key, _ := ed25519.GenerateKey(nil) // The system's random source does not fail.
+	p.key.Store(&key)
+}
+
+// token returns one for Ada. More begins with a comma.
+func (p *plainProvider) token(more string) string {
+	signer := must(jose.NewSigner(jose.SigningKey{Algorithm: jose.EdDSA, Key: jose.JSONWebKey{Key: *p.key.Load(), KeyID: p.id}}, nil))
+	claims := fmt.Appendf(nil, `{"iss":%q,"aud":[%q,"bank"],"sub":"Ada","exp":%d%s}`, issuer, audience, time.Now().Unix()+3600, more)
+	return must(must(signer.Sign(claims)).CompactSerialize())
+}
+
+func TestATokenOfAnotherClientIsRefused(t *testing.T) {
+	simulate(t, graintest.Config{}, func(s *site) {
+		p := s.usePlainProvider("key")
+		for more, want := range map[string]int{``: 200, `,"azp":"shop"`: 200, `,"azp":"bank"`: 401, `,"azp":["bank"]`: 401} {
+			require.Equal(s, want, s.status(p.token(more)), more)
+		}
+	})
+}
+
+func TestAKeyRotatesUnderItsOldID(t *testing.T) {
+	simulate(t, graintest.Config{}, func(s *site) {
+		for _, id := range []string{"key", ""} {
+			p := s.usePlainProvider(id)
+			require.Equal(s, http.StatusOK, s.status(p.token("")))
+			time.Sleep(fetchPause)
+			p.rotate()
+			require.Equal(s, http.StatusOK, s.status(p.token("")))
 		}
 	})
 }
@@ -157,7 +220,6 @@ func TestUnknownKeysCauseFewFetches(t *testing.T) {
 
 func TestWhichClaimsOfATokenCount(t *testing.T) {
 	t.Parallel()
-	anything := &oidc.Config{SkipClientIDCheck: true, SkipExpiryCheck: true, SkipIssuerCheck: true, InsecureSkipSignatureCheck: true}
 	many := func(n int) string {
 		var roles []string
 		for i := range n {
@@ -166,7 +228,9 @@ func TestWhichClaimsOfATokenCount(t *testing.T) {
 		return `{"roles":[` + strings.Join(roles, ",") + `]}`
 	}
 	read := func(claim, payload string) (*grains.Claims, error) {
-		return claimsOf(must(oidc.NewVerifier("", nil, anything).Verify(t.Context(), encoded(`{"alg":"none"}`)+"."+encoded(payload)+".")), claim)
+		var all object
+		require.NoError(t, json.Unmarshal([]byte(payload), &all))
+		return claimsOf(all, claim)
 	}
 	for _, c := range []struct {
 		claim, payload string

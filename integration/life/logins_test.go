@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"crypto/sha256"
 	"fmt"
 	"testing"
 	"testing/synctest"
@@ -33,9 +32,8 @@ func TestNoFileHasAnErasedLogin(t *testing.T) {
 		for i := range 60 { // The states leave the cache for tables.
 			principalOf(fmt.Sprint("somebody ", i))
 		}
-		subject := fmt.Sprintf("%x", sha256.Sum256([]byte("\x15https://login.example\x0c"+ada.name)))
-		personal := []string{ada.name, erased, subject}
-		require.Len(t, c.search("data", personal...), 3)
+		personal := []string{ada.name, erased}
+		require.Len(t, c.search("data", personal...), 2)
 
 		// The second erasure no longer finds the key of the subject in the ledger.
 		keys := []cluster.EraseKey{{Kind: "login.User", Key: erased}}

@@ -83,7 +83,8 @@ func (p *Provider) authorize(w http.ResponseWriter, r *http.Request) {
 	result := back.Query()
 	result.Set("state", query.Get("state"))
 	result.Set("code", p.seal(grant{
-		Type: "authorization_code", Client: query.Get("client_id"), User: User{Name: name, Email: r.PostFormValue("email"), Roles: roles},
+		Type: "authorization_code", Client: query.Get("client_id"),
+		User:      User{Name: name, Email: r.PostFormValue("email"), Roles: roles, SignedIn: time.Now()},
 		Challenge: query.Get("code_challenge"), Nonce: query.Get("nonce"), Until: time.Now().Add(codeTime),
 	}))
 	back.RawQuery = result.Encode()

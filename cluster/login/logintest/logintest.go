@@ -65,6 +65,8 @@ type User struct {
 	Roles []string
 	// Expires is when the token does. Default: after Config.TokenTime.
 	Expires time.Time
+	// SignedIn is the claim auth_time, which a renewal keeps. Default: the token has none.
+	SignedIn time.Time
 }
 
 // Token returns an ID token for the client whose id is audience.
@@ -78,6 +80,9 @@ func (p *Provider) token(audience string, u User, nonce string) string {
 	}
 	if u.Email != "" {
 		claims["email"], claims["email_verified"] = u.Email, !u.Unverified
+	}
+	if !u.SignedIn.IsZero() {
+		claims["auth_time"] = u.SignedIn.Unix()
 	}
 	if nonce != "" {
 		claims["nonce"] = nonce

@@ -5,6 +5,7 @@ package accounts
 import (
 	"context"
 	"crypto/rand"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -34,12 +35,17 @@ func IsPrincipal(name string) bool {
 // renewEvery is how old Record.Verified gets while the user keeps logging in. A newer time costs a write to the ledger.
 const renewEvery = time.Hour
 
+// ErrErased refuses a token of a login that the person has made before the erasure of the principal.
+var ErrErased = errors.New("the user has been erased since this login. Sign in again at the provider")
+
 // Token is what a verified token has said.
 type Token struct {
 	Name, Email string
 	Roles       []string
 	// Issued is the provider's time, in seconds since 1970. It orders the tokens of one person.
 	Issued int64
+	// SignedIn is when the person has signed in, by the same clock. It is Issued if the provider does not say.
+	SignedIn int64
 }
 
 // Record is what is stored about a principal. It is zero for one that is erased, or was never given out.
@@ -60,11 +66,12 @@ type Subject interface {
 	//
 	//grain:readonly
 	Find(ctx context.Context, t Token) (string, error)
-	// SignIn returns the principal, and makes one if there is none. It notes the token at that User.
+	// SignIn returns the principal, and makes one if there is none. It notes the token at that User. Both methods may return
+	// ErrErased.
 	//
 	//grain:idempotent
 	SignIn(ctx context.Context, t Token) (string, error)
-	// Forget deletes the principal, unless the person has another by now.
+	// Forget deletes the principal, unless the person has another by now. It notes the time.
 	//
 	//grain:idempotent
 	Forget(ctx context.Context, principal string) error
@@ -73,6 +80,22 @@ type Subject interface {
 type subject struct {
 	grains.Implements[Subject]
 	principal txn.State[string]
+	// erased is when the last principal was deleted, in seconds since 1970. Without it, a client that still has a token would
+	// store the person again at once.
+	erased txn.State[int64] //grain:expire 720h
+}
+
+// principalFor returns "" if there is none, and the token may make one.
+func (s *subject) principalFor(ctx context.Context, t Token) (string, error) {
+	principal, err := s.principal.Read(ctx)
+	if err != nil || principal != "" {
+		return principal, err
+	}
+	erased, err := s.erased.Read(ctx)
+	if err == nil && erased != 0 && t.SignedIn <= erased {
+		err = ErrErased
+	}
+	return "", err
 }
 
 func (s *subject) Find(ctx context.Context, t Token) (string, error) {
@@ -80,7 +103,7 @@ func (s *subject) Find(ctx context.Context, t Token) (string, error) {
 		return "", err
 	}
 	return txn.AtomicValue(ctx, s, func(ctx context.Context) (string, error) {
-		principal, err := s.principal.Read(ctx)
+		principal, err := s.principalFor(ctx, t)
 		if err != nil || principal == "" {
 			return "", err
 		}
@@ -96,7 +119,7 @@ func (s *subject) SignIn(ctx context.Context, t Token) (string, error) {
 		return "", err
 	}
 	return txn.AtomicValue(ctx, s, func(ctx context.Context) (string, error) {
-		principal, err := s.principal.Read(ctx)
+		principal, err := s.principalFor(ctx, t)
 		if err == nil && principal == "" {
 			principal = prefix + strings.ToLower(rand.Text()[:randomLength])
 			err = s.principal.Update(ctx, func(p *string) error { *p = principal; return nil })
@@ -114,6 +137,9 @@ func (s *subject) Forget(ctx context.Context, principal string) error {
 	}
 	return txn.Atomic(ctx, s, func(ctx context.Context) error {
 		if present, err := s.principal.Read(ctx); err != nil || present != principal {
+			return err
+		}
+		if err := s.erased.Update(ctx, func(at *int64) error { *at = time.Now().Unix(); return nil }); err != nil {
 			return err
 		}
 		return s.principal.Delete(ctx)

@@ -25,7 +25,7 @@ func GetSubject(c grains.Caller, key string) Subject {
 
 type subjectRef struct{ wire.Ref }
 
-var interfaceSubject = wire.Interface{Kind: "login.Subject", Name: "accounts.Subject", Fingerprint: 0xae0f87d71aa5295b, Lineage: 0xae0f87d71aa5295b}
+var interfaceSubject = wire.Interface{Kind: "login.Subject", Name: "accounts.Subject", Fingerprint: 0x72362b309da48524, Lineage: 0xae0f87d71aa5295b}
 
 var refSubject = wire.RefType[Subject]{
 	Kind: "login.Subject",
@@ -56,6 +56,7 @@ var methodSubjectFind = wire.Method[Token, string]{
 	Number: 1, Name: "Find", Of: &interfaceSubject,
 	Traits: wire.Traits{ReadOnly: true},
 	Args:   codecToken, Result: codecString,
+	Errors: errorTable,
 	Do: func(ctx context.Context, impl any, args Token) (string, error) {
 		return impl.(Subject).Find(ctx, args)
 	},
@@ -65,6 +66,7 @@ var methodSubjectSignIn = wire.Method[Token, string]{
 	Number: 2, Name: "SignIn", Of: &interfaceSubject,
 	Traits: wire.Traits{Idempotent: true},
 	Args:   codecToken, Result: codecString,
+	Errors: errorTable,
 	Do: func(ctx context.Context, impl any, args Token) (string, error) {
 		return impl.(Subject).SignIn(ctx, args)
 	},
@@ -74,6 +76,7 @@ var methodSubjectForget = wire.Method[string, struct{}]{
 	Number: 3, Name: "Forget", Of: &interfaceSubject,
 	Traits: wire.Traits{Idempotent: true},
 	Args:   codecString, Result: wire.EmptyCodec,
+	Errors: errorTable,
 	Do: func(ctx context.Context, impl any, args string) (struct{}, error) {
 		return struct{}{}, impl.(Subject).Forget(ctx, args)
 	},
@@ -91,7 +94,7 @@ func GetUser(c grains.Caller, key string) User {
 
 type userRef struct{ wire.Ref }
 
-var interfaceUser = wire.Interface{Kind: "login.User", Name: "accounts.User", Fingerprint: 0xcb15f50c1ba6e92a, Lineage: 0xcb15f50c1ba6e92a}
+var interfaceUser = wire.Interface{Kind: "login.User", Name: "accounts.User", Fingerprint: 0xefc09778b42014c9, Lineage: 0xcb15f50c1ba6e92a}
 
 var refUser = wire.RefType[User]{
 	Kind: "login.User",
@@ -172,6 +175,7 @@ func decodeArgsUserNote(b []byte) (v argsUserNote, err error) {
 var methodUserNote = wire.Method[argsUserNote, struct{}]{
 	Number: 1, Name: "Note", Of: &interfaceUser,
 	Args: wire.Codec[argsUserNote]{Append: encodeArgsUserNote, Decode: decodeArgsUserNote, Clone: cloneArgsUserNote}, Result: wire.EmptyCodec,
+	Errors: errorTable,
 	Do: func(ctx context.Context, impl any, args argsUserNote) (struct{}, error) {
 		return struct{}{}, impl.(User).Note(ctx, args.A1, args.A2)
 	},
@@ -181,6 +185,7 @@ var methodUserRecord = wire.Method[struct{}, Record]{
 	Number: 2, Name: "Record", Of: &interfaceUser,
 	Traits: wire.Traits{ReadOnly: true},
 	Args:   wire.EmptyCodec, Result: codecRecord,
+	Errors: errorTable,
 	Do: func(ctx context.Context, impl any, _ struct{}) (Record, error) {
 		return impl.(User).Record(ctx)
 	},
@@ -207,6 +212,8 @@ func Grains() []grains.Kind {
 		wire.NewKind("login.Subject", wire.KindOptions{}, func(at *wire.Grain) *subject {
 			impl := new(subject)
 			wire.Bind(at, 1, "principal", &impl.principal, codecString)
+			wire.Bind(at, 2, "erased", &impl.erased, codecInt64)
+			wire.ExpireSlot(&impl.erased, 2592000000000000 /* 720h0m0s */)
 			return impl
 		}, &methodSubjectFind, &methodSubjectSignIn, &methodSubjectForget),
 		wire.NewKind("login.User", wire.KindOptions{}, func(at *wire.Grain) *user {
@@ -229,6 +236,7 @@ func GrainSchema() *wire.Schema {
 		Kinds: []wire.KindSchema{
 			{Name: "login.Subject", Is: "grain", Key: "string", Parts: []wire.PartSchema{
 				{Is: "txn.State", Number: 1, Name: "principal", Types: []string{"string"}},
+				{Is: "txn.State", Number: 2, Name: "erased", Types: []string{"int64"}},
 				{Is: "method", Number: 1, Name: "Find"},
 				{Is: "method", Number: 2, Name: "SignIn"},
 				{Is: "method", Number: 3, Name: "Forget"},
@@ -253,6 +261,7 @@ func GrainSchema() *wire.Schema {
 				{Number: 2, Name: "Record", Traits: wire.Traits{ReadOnly: true}, Result: "Record"},
 			}},
 		},
+		Errors: []wire.FieldSchema{{Number: 1, Name: "accounts.ErrErased"}},
 		Types: map[string]wire.TypeSchema{
 			"Record": {Class: "struct", Fields: []wire.FieldSchema{
 				{Number: 1, Name: "Subject", Type: "string"},
@@ -264,13 +273,21 @@ func GrainSchema() *wire.Schema {
 				{Number: 2, Name: "Email", Type: "string"},
 				{Number: 3, Name: "Roles", Type: "[]string"},
 				{Number: 4, Name: "Issued", Type: "int64"},
+				{Number: 5, Name: "SignedIn", Type: "int64"},
 			}},
 			"[]string": {Class: "slice", Of: []string{"string"}},
 		},
 	}
 }
 
-func _(v *Token) { type runGoGenerate Token; _ = runGoGenerate{v.Name, v.Email, v.Roles, v.Issued} } // fails if there is a new field
+var errorTable = &wire.ErrorTable{Package: "github.com/martinelli-go/martinelli/cluster/login/internal/accounts", Errors: []wire.ErrorEntry{
+	wire.Sentinel(1, ErrErased),
+}}
+
+func _(v *Token) {
+	type runGoGenerate Token
+	_ = runGoGenerate{v.Name, v.Email, v.Roles, v.Issued, v.SignedIn}
+} // fails if there is a new field
 
 func appendToken(b []byte, v *Token) []byte {
 	if len(v.Name) > 0 {
@@ -285,6 +302,9 @@ func appendToken(b []byte, v *Token) []byte {
 	if v.Issued != 0 {
 		b = wire.AppendVarint(append(b, 0x20), wire.ZigZag(v.Issued))
 	}
+	if v.SignedIn != 0 {
+		b = wire.AppendVarint(append(b, 0x28), wire.ZigZag(v.SignedIn))
+	}
 	return b
 }
 
@@ -293,6 +313,7 @@ var fieldsOfToken = wire.Fields{
 	{0x12, "Token.Email"},
 	{0x1a, "Token.Roles"},
 	{0x20, "Token.Issued"},
+	{0x28, "Token.SignedIn"},
 }
 
 func readToken(b []byte, v *Token) error {
@@ -309,6 +330,8 @@ func readToken(b []byte, v *Token) error {
 			v.Roles = append(wire.Room(&r, v.Roles), r.Text())
 		case 0x20: // Token.Issued
 			v.Issued = wire.ReadInt[int64](&r)
+		case 0x28: // Token.SignedIn
+			v.SignedIn = wire.ReadInt[int64](&r)
 		default:
 			r.Skip()
 		}
@@ -395,6 +418,7 @@ func decodeRecord(b []byte) (v Record, err error) {
 }
 
 var (
+	codecInt64  = wire.IntCodec[int64]()
 	codecRecord = wire.Codec[Record]{Append: encodeRecord, Decode: decodeRecord, Clone: cloneRecord}
 	codecString = wire.StringCodec[string]()
 	codecToken  = wire.Codec[Token]{Append: encodeToken, Decode: decodeToken, Clone: cloneToken}
