@@ -29,6 +29,7 @@ import (
 	"github.com/martinelli-go/martinelli/integration/bench/internal/compile"
 	"github.com/martinelli-go/martinelli/integration/bench/internal/edge"
 	"github.com/martinelli-go/martinelli/integration/bench/internal/fair"
+	"github.com/martinelli-go/martinelli/integration/bench/internal/files"
 	"github.com/martinelli-go/martinelli/integration/bench/internal/flowcluster"
 	"github.com/martinelli-go/martinelli/integration/bench/internal/grains"
 	"github.com/martinelli-go/martinelli/integration/bench/internal/growth"
@@ -61,6 +62,7 @@ var program = report.Program{
 	compile.Benchmark,
 	edge.Benchmark,
 	fair.Benchmark,
+	files.Benchmark,
 	flowcluster.Benchmark,
 	grains.Benchmark,
 	grains.Work,

@@ -21,16 +21,17 @@ const module = "github.com/martinelli-go/martinelli/"
 var promised = map[string][]string{
 	".": {
 		"crdt", "crdt/crdttest", "crdt/flow", "txn",
-		"grains", "grains/variable", "grains/dataflow", "grains/rules", "grains/presence", "grains/graintest", "grains/telemetry",
+		"grains", "grains/variable", "grains/dataflow", "grains/rules", "grains/presence", "grains/graintest", "grains/telemetry", "grains/files",
 		"grains/state", "grains/state/local", "grains/state/natskv", "grains/statetest",
 		"grains/stream", "grains/stream/natsserver", "grains/stream/natsstream",
 		"cluster", "cluster/silo", "cluster/discovery", "cluster/edge", "cluster/edge/store",
 		"cluster/edge/friends", "cluster/edge/qr", "cluster/edge/worker", "cluster/mesh", "cluster/mesh/meshtest",
 		"cluster/machine", "cluster/machine/omit", "cluster/machine/sim",
 		"cluster/overlay", "cluster/overlay/deltasync", "cluster/overlay/host", "cluster/overlay/overlaytest",
-		"codegen/wasm",
+		"cluster/app", "cluster/login", "cluster/login/logintest", "codegen/wasm",
 	},
 	"cluster/grpcapi":       {"cluster/grpcapi"},
+	"grains/files/s3":       {"grains/files/s3"},
 	"grains/state/postgres": {"grains/state/postgres"},
 }
 

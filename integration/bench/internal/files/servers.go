@@ -1,7 +1,6 @@
-package main
+package files
 
 import (
-	"bufio"
 	"context"
 	"errors"
 	"fmt"
@@ -19,35 +18,35 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/silo"
 	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/grains/files"
+	"github.com/martinelli-go/martinelli/integration/internal/child"
 )
 
 // server serves an address until its process ends. It calls ready when it answers.
 type server func(addr, dir string, ready func()) error
 
-var servers = map[string]server{"silo": serveSilo, "plain": servePlain}
-
-// serve runs a server until its input ends. It answers each line with how many bytes its heap has grown at most.
-func serve(s server, addr, dir string) int {
-	debug.SetGCPercent(100)
-	var grown atomic.Int64
-	go func() {
-		err := s(addr, dir, func() {
+// role runs a server until its input ends. It answers each line with how many bytes its heap has grown at most.
+func role(s server) child.Role {
+	return func(ctx context.Context, p *child.Parent) error {
+		debug.SetGCPercent(100)
+		ctx, fail := context.WithCancelCause(ctx)
+		defer fail(nil)
+		var grown atomic.Int64
+		watchHeap := func() {
 			runtime.GC()
 			before := heap()
-			go func() {
-				fmt.Println("ready")
-				for range time.Tick(5 * time.Millisecond) {
-					grown.Store(max(grown.Load(), heap()-before))
-				}
-			}()
-		})
-		fmt.Fprintln(os.Stderr, err)
-		os.Exit(1)
-	}()
-	for lines := bufio.NewScanner(os.Stdin); lines.Scan(); {
-		fmt.Println(grown.Load())
+			p.Tell("ready")
+			for range time.Tick(5 * time.Millisecond) {
+				grown.Store(max(grown.Load(), heap()-before))
+			}
+		}
+		go func() { fail(s(p.Args[0], p.Args[1], func() { go watchHeap() })) }()
+		for {
+			if _, err := p.Hear(ctx); err != nil {
+				return context.Cause(ctx)
+			}
+			p.Tell(fmt.Sprint(grown.Load()))
+		}
 	}
-	return 0
 }
 
 func heap() int64 {

@@ -1,72 +1,41 @@
-// Command files measures a large file on its way through Silo.API, beside a plain handler of net/http that writes and syncs it.
-// It ends with a table of bars.
-//
-//	go run ./integration/bench/files [--short] [--json] [--dir DIR]
+// Package files measures a large file on its way through Silo.API, beside a plain handler of net/http that writes and syncs it.
 //
 // Each server is a process of its own, and the two take turns. The silo runs under silo.Serve with its defaults. Each ratio is the
 // median of the rounds' ratios. The heap is the greatest of samples 5 ms apart, with its garbage, under Go's default GOGC.
-package main
+package files
 
 import (
 	"bytes"
 	"context"
 	"errors"
-	"flag"
 	"fmt"
 	"io"
 	"math/rand/v2"
 	"net/http"
 	"os"
-	"os/signal"
 	"strconv"
-	"syscall"
 	"time"
 
 	"github.com/zeebo/xxh3"
 
 	"github.com/martinelli-go/martinelli/integration/internal/child"
 	"github.com/martinelli-go/martinelli/integration/internal/report"
+	"github.com/martinelli-go/martinelli/integration/internal/stats"
 )
 
-var parent string
-
-var command = report.Command{
-	Name:    "bench/files",
-	About:   "Measures a file of 1 GB up and down, beside a plain handler; a minute or two, 3 GB of disk.",
-	Results: "files.json",
-	Flags: func(f *flag.FlagSet) {
-		f.StringVar(&parent, "dir", "", "the `directory` for the files, on a real disk (default: that of the results)")
+// Benchmark is bench files.
+var Benchmark = report.Benchmark{
+	Name: "bench files", Results: "files.json", Roles: child.Roles{"files-silo": role(serveSilo), "files-plain": role(servePlain)},
+	About: "Measures a file of 1 GB up and down, beside a plain handler; a minute or two, 3 GB of disk.",
+	Parts: func(r *report.Run) []report.Part {
+		m := report.Plan(r, measurement{size: 1e9, rounds: 5}, measurement{size: 20e6, rounds: 1})
+		return []report.Part{{Measure: func(ctx context.Context) error { return m.run(ctx, r) }}}
 	},
-	Measure: func(ctx context.Context, short bool, results string, stderr io.Writer) *report.Report {
-		m := measurement{size: 1e9, rounds: 5, progress: stderr}
-		if short {
-			m.size, m.rounds = 20e6, 1
-		}
-		if parent == "" {
-			parent = results
-		}
-		r := &report.Report{Environment: report.Machine()}
-		if err := m.run(ctx, r); err != nil {
-			r.Failures = append(r.Failures, err)
-		}
-		return r
-	},
-}
-
-func main() {
-	if len(os.Args) == 4 && servers[os.Args[1]] != nil {
-		os.Exit(serve(servers[os.Args[1]], os.Args[2], os.Args[3]))
-	}
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	code := command.Run(ctx, os.Args[1:], os.Stdout, os.Stderr)
-	stop()
-	os.Exit(code)
 }
 
 type measurement struct {
-	size     int64
-	rounds   int
-	progress io.Writer
+	size   int64
+	rounds int
 }
 
 // rival is a server, with the seconds of each round.
@@ -76,11 +45,11 @@ type rival struct {
 	up, down  []float64
 }
 
-func (m measurement) run(ctx context.Context, r *report.Report) (err error) {
-	if err := os.MkdirAll(parent, 0o755); err != nil {
+func (m measurement) run(ctx context.Context, r *report.Run) (err error) {
+	if err := os.MkdirAll(r.Results, 0o755); err != nil {
 		return err
 	}
-	dir, err := os.MkdirTemp(parent, "files-")
+	dir, err := os.MkdirTemp(r.Results, "files-")
 	if err != nil {
 		return err
 	}
@@ -92,7 +61,7 @@ func (m measurement) run(ctx context.Context, r *report.Report) (err error) {
 	silo, plain := &rival{name: "silo"}, &rival{name: "plain"}
 	rivals := []*rival{silo, plain}
 	for i, s := range rivals {
-		if s.process, err = child.Spawn(ctx, s.name, addrs[i], dir); err != nil {
+		if s.process, err = child.SpawnRole(ctx, "files-"+s.name, addrs[i], dir); err != nil {
 			return err
 		}
 		defer s.process.Kill()
@@ -100,7 +69,7 @@ func (m measurement) run(ctx context.Context, r *report.Report) (err error) {
 	}
 	changed := 0
 	for round := range m.rounds {
-		fmt.Fprintf(m.progress, "round %d of %d\n", round+1, m.rounds)
+		r.Say("round %d of %d", round+1, m.rounds)
 		for i := range rivals {
 			same, err := m.upAndDown(ctx, rivals[(round+i)%2], byte(round))
 			if err != nil {
@@ -124,7 +93,7 @@ func (m measurement) run(ctx context.Context, r *report.Report) (err error) {
 	return nil
 }
 
-func (m measurement) show(r *report.Report, silo, plain *rival) {
+func (m measurement) show(r *report.Run, silo, plain *rival) {
 	var up, both []float64
 	for i := range m.rounds {
 		up, both = append(up, plain.up[i]/silo.up[i]), append(both, (plain.up[i]+plain.down[i])/(silo.up[i]+silo.down[i]))
@@ -134,13 +103,13 @@ func (m measurement) show(r *report.Report, silo, plain *rival) {
 		Columns: report.Row{"server", "up, MB/s", "down, MB/s"},
 		Notes:   []string{"plain: io.Copy into a file and one sync; http.ServeFile"},
 	}
-	rate := func(seconds []float64) string { return report.Number(float64(m.size) / 1e6 / report.Median(seconds)) }
+	rate := func(seconds []float64) string { return report.Number(float64(m.size) / 1e6 / stats.Median(seconds)) }
 	for _, one := range []*rival{silo, plain} {
 		s.Rows = append(s.Rows, report.Row{one.name, rate(one.up), rate(one.down)})
 	}
 	r.Sections = append(r.Sections, s)
-	r.AtLeast("rate up ÷ that of the plain handler", report.Median(up), 0.7)
-	r.AtLeast("rate up and down ÷ that of the plain handler", report.Median(both), 0.7)
+	r.AtLeast("rate up ÷ that of the plain handler", stats.Median(up), 0.7)
+	r.AtLeast("rate up and down ÷ that of the plain handler", stats.Median(both), 0.7)
 }
 
 // upAndDown makes one round with a server, and says whether the file has come back unchanged.
