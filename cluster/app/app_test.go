@@ -24,6 +24,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/login/logintest"
 	"github.com/martinelli-go/martinelli/cluster/silo"
 	"github.com/martinelli-go/martinelli/grains"
+	"github.com/martinelli-go/martinelli/grains/files"
 	"github.com/martinelli-go/martinelli/grains/rules"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/integration/bank"
@@ -191,6 +192,17 @@ func TestWrongSettingIsNamedWithAnExample(t *testing.T) {
 	}
 }
 
+func TestACommandOrTheExampleIsNoSecret(t *testing.T) {
+	t.Parallel()
+	for _, name := range []string{"API_TOKEN", "MARTINELLI_SECRET"} {
+		for _, text := range []string{"$(openssl rand -hex 24)", "$(cat /etc/app-secret)", randomText} {
+			_, err := readSettings(Config{}, (&machine{env: map[string]string{name: text}}).getenv)
+			require.ErrorContains(t, err, name+": it is a command or the example", text)
+		}
+	}
+	require.NotContains(t, usage(), "$(")
+}
+
 func TestUnguardedServerDoesNotStart(t *testing.T) {
 	t.Parallel()
 	login := func(m *machine) {
@@ -244,6 +256,24 @@ func TestServiceWithOnlyRoutes(t *testing.T) {
 
 	_, err := bearerOf("")(&http.Request{Header: http.Header{"Authorization": {"Bearer "}}}) // HTTP/1.1 would trim the space.
 	require.Error(t, err)
+}
+
+func TestReadinessIsServedBesideAnyRoutes(t *testing.T) {
+	t.Parallel()
+	m := newMachine(t)
+	m.config.Serve, m.config.Routes = nil, func(_ *silo.Silo, mux *http.ServeMux, _ whoFunc) {
+		for _, pattern := range []string{"/", "GET /", "GET /readyz", "GET /{tenant}/readyz"} {
+			mux.Handle(pattern, http.NotFoundHandler())
+		}
+	}
+	m.start()
+	require.Equal(t, "200", m.ask("/.martinelli/readyz", "", ""))
+	require.Regexp(t, "^404", m.ask("/.martinelli/metrics", "", ""))
+
+	w := httptest.NewRecorder()
+	statusOf(new(silo.Monitor)).ServeHTTP(w, httptest.NewRequest("GET", "/readyz", nil))
+	require.Equal(t, http.StatusServiceUnavailable, w.Code)
+	require.Empty(t, w.Body.String())
 }
 
 func TestPageWithALogin(t *testing.T) {
@@ -329,8 +359,39 @@ func TestFromOneServerToARestore(t *testing.T) {
 	require.NoError(t, os.Rename(data, data+".old"))
 	_, err = m.run("restore", taken)
 	require.NoError(t, err)
+	// Of three silos, the restored one starts first, and needs no other.
+	m.env["JOIN"], m.env["MARTINELLI_SECRET"] = m.env["LISTEN"]+","+porttest.Addr(t)+","+porttest.Addr(t), token
 	m.start()
 	require.Equal(t, "200 10", m.deposit(token))
+}
+
+func TestAScheduledBackupRestoresAStoredFile(t *testing.T) {
+	t.Parallel()
+	m, photos, running := newMachine(t), files.Of("photos", files.Limits{}), make(chan *silo.Silo, 3)
+	m.config.Silo.Grains = append(bank.Grains(), photos.Kind())
+	m.config.Routes = func(s *silo.Silo, _ *http.ServeMux, _ whoFunc) { running <- s }
+	content := strings.Repeat("a portrait ", 100_000)
+	m.start()
+	_, err := photos.At(<-running, "ada").Put(t.Context(), strings.NewReader(content), files.Options{Owner: "ada"})
+	require.NoError(t, err)
+	m.stop()
+
+	m.env["BACKUPS"] = t.TempDir()
+	m.start()
+	<-running
+	m.await(func() bool { return len(m.scheduled()) == 1 })
+	m.stop()
+
+	require.NoError(t, os.RemoveAll(m.env["DATA"]))
+	_, err = m.run("restore", m.scheduled()[0])
+	require.NoError(t, err)
+	m.start()
+	file, err := photos.At(<-running, "ada").Open(t.Context())
+	require.NoError(t, err)
+	defer file.Close()
+	restored, err := io.ReadAll(file)
+	require.NoError(t, err)
+	require.True(t, content == string(restored), "the file has other bytes")
 }
 
 func TestFromOneSiloToThree(t *testing.T) {

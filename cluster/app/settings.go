@@ -15,6 +15,9 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/silo"
 )
 
+// randomText is the example of a secret. It is no command, because a file of variables runs none.
+const randomText = "(paste what openssl rand -hex 24 prints)"
+
 // variables are those of the environment that Main reads. Field is the one of silo.Config that a variable sets.
 var variables = []struct{ name, example, field, about string }{
 	{"HTTP", "127.0.0.1:8080", "", "the address of the page and the API; this is the default"},
@@ -24,7 +27,7 @@ var variables = []struct{ name, example, field, about string }{
 	{"OIDC_AUDIENCE", "my-client-id", "", "the application's client id there"},
 	{"OIDC_ROLES_CLAIM", "realm_access.roles", "", "the claim that has a user's roles; default roles"},
 	{"OIDC_SCOPE", `"openid profile email"`, "", "what the page asks the provider for; default: these and offline_access"},
-	{"API_TOKEN", "$(openssl rand -hex 24)", "", "what callers of the API show if there is no OIDC_ISSUER"},
+	{"API_TOKEN", randomText, "", "what callers of the API show if there is no OIDC_ISSUER"},
 	{"BACKUPS", "/var/backups/app", "", "the directory of backups; default: none are taken"},
 	{"BACKUP_EVERY", "24h", "", "the time between two backups; this is the default"},
 	{"BACKUP_KEEP", "7", "", "how many are kept; this is the default"},
@@ -34,7 +37,7 @@ var variables = []struct{ name, example, field, about string }{
 	{"EXPECT", "3", "Expect", "how many silos found the cluster, if JOIN is no list"},
 	{"ZONE", "eu-west-1a", "Zone", "the zone of this silo"},
 	{"CERTS", "/etc/app-certs", "TLS", "a directory with the silo's tls.crt, tls.key and ca.crt"},
-	{"MARTINELLI_SECRET", "$(openssl rand -hex 24)", "", "the cluster's secret; a single silo keeps one in DATA/secret"},
+	{"MARTINELLI_SECRET", randomText, "", "the cluster's secret; a single silo keeps one in DATA/secret"},
 }
 
 // wrong returns the error about a variable, with an example of it.
@@ -125,6 +128,13 @@ func (e *environment) flag(name string) bool {
 	return on
 }
 
+// secret refuses the example, and a command that no shell has run. Anybody could guess those.
+func (e *environment) secret(name string) string {
+	text := e.get(name)
+	e.check(!strings.Contains(text, "openssl") && !strings.HasPrefix(text, "$("), name, "it is a command or the example, and no secret. Run the command yourself")
+	return text
+}
+
 // readSettings reports all variables that are wrong at once. It changes nothing on disk.
 func readSettings(c Config, getenv func(string) string) (*settings, error) {
 	e := &environment{get: getenv}
@@ -132,7 +142,7 @@ func readSettings(c Config, getenv func(string) string) (*settings, error) {
 	s := &settings{
 		Config: c, http: e.address("HTTP", "127.0.0.1:8080"), monitor: e.address("MONITOR", "127.0.0.1:9090"),
 		login:   login.Config{Issuer: getenv("OIDC_ISSUER"), Audience: getenv("OIDC_AUDIENCE"), RolesClaim: getenv("OIDC_ROLES_CLAIM"), Scope: getenv("OIDC_SCOPE")},
-		token:   getenv("API_TOKEN"),
+		token:   e.secret("API_TOKEN"),
 		backups: getenv("BACKUPS"), backupEvery: e.period("BACKUP_EVERY", "24h"), backupKeep: e.count("BACKUP_KEEP", 7),
 	}
 	if s.backups == "" {
@@ -148,7 +158,7 @@ func (e *environment) silo(c silo.Config) silo.Config {
 	c.DataDir = cmp.Or(e.get("DATA"), c.DataDir, "data")
 	c.Listen = e.address("LISTEN", cmp.Or(c.Listen, "127.0.0.1:7000"))
 	c.Join, c.Expect, c.Zone = cmp.Or(e.get("JOIN"), c.Join), e.count("EXPECT", c.Expect), cmp.Or(e.get("ZONE"), c.Zone)
-	c.Secret = cmp.Or(e.get("MARTINELLI_SECRET"), c.Secret)
+	c.Secret = cmp.Or(e.secret("MARTINELLI_SECRET"), c.Secret)
 	c.Rejoin = c.Rejoin || c.Join != ""
 	if dir := e.get("CERTS"); dir != "" {
 		c.TLS.Cert, c.TLS.Key, c.TLS.CA = filepath.Join(dir, "tls.crt"), filepath.Join(dir, "tls.key"), filepath.Join(dir, "ca.crt")

@@ -17,6 +17,8 @@ const (
 	// tokenPrincipal is that of all who show API_TOKEN.
 	tokenPrincipal = "token:api"
 	shortestToken  = 16
+	// ownPaths is the prefix of what no application or page would name.
+	ownPaths = "/.martinelli"
 )
 
 type whoFunc = func(*http.Request) (string, error)
@@ -63,6 +65,7 @@ func (s *site) grains() []grains.Kind {
 
 // mount adds all handlers.
 func (s *site) mount(running *silo.Silo, mux *http.ServeMux) error {
+	mux.Handle("GET "+ownPaths+"/readyz", http.StripPrefix(ownPaths, statusOf(running.Handler())))
 	who, prefix := bearerOf(s.token), ""
 	if s.login.Issuer != "" {
 		l, err := login.New(running, s.login)
@@ -84,6 +87,15 @@ func (s *site) mount(running *silo.Silo, mux *http.ServeMux) error {
 	}
 	return nil
 }
+
+// statusOf drops the bodies of a handler's answers. Those of a monitor name silos, and are not for the internet.
+func statusOf(h http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { h.ServeHTTP(withoutBody{w}, r) })
+}
+
+type withoutBody struct{ http.ResponseWriter }
+
+func (withoutBody) Write(b []byte) (int, error) { return len(b), nil }
 
 // bearerOf admits the requests that show a token, and none if that is empty.
 func bearerOf(token string) whoFunc {
