@@ -21,6 +21,8 @@ export interface SignInOptions {
   url?: string;
   /** Where the provider sends the browser back to. That page must call `signIn`. Default: "/" at the page's origin. */
   redirectUri?: string;
+  /** Sends the ID token as `id_token_hint` when signing out. That puts a valid token into an address, so set it only if you must. */
+  signOutWithToken?: boolean;
 }
 
 type Identity = Pick<User, "principal" | "name" | "email" | "roles">;
@@ -47,9 +49,29 @@ const requestTime = 8_000;
 const startTime = 2_000;
 /** The least time between two questions for the principal. */
 const checkPause = 5_000;
+/** The `max_age` of a login, in seconds. It makes the provider send `auth_time`, by which silos know a login from before an erasure. */
+const longestLogin = 10 * 365 * 24 * 3600;
+
+/** The provider's errors that end a login: those of RFC 6749, section 5.2, and those that ask for the user. All others may pass. */
+const finalErrors = [
+  "invalid_request",
+  "invalid_client",
+  "invalid_grant",
+  "unauthorized_client",
+  "unsupported_grant_type",
+  "invalid_scope",
+  "access_denied",
+  "login_required",
+  "interaction_required",
+  "consent_required",
+  "account_selection_required",
+];
 
 /** The provider or the silos want the user to sign in again. */
 class Refused extends Error {}
+
+/** The user has been erased since the login. Only one for which the provider has asked the user counts now. */
+class Erased extends Refused {}
 
 /**
  * Returns the user. If there is none, it sends the browser to the provider and never resolves; the page then loads again. Call it once,
@@ -64,6 +86,7 @@ export function signIn(options: SignInOptions = {}): Promise<User> {
 class Login {
   readonly #url: URL;
   readonly #redirectUri: string;
+  readonly #signOutWithToken: boolean;
   /** It names the record, and the lock under which a tab renews the tokens. */
   readonly #key: string;
   readonly #stored: SharedRecord<Stored>;
@@ -73,22 +96,24 @@ class Login {
   #checked = 0;
   #willCheck = false;
 
-  constructor({ url = "/login/", redirectUri = "/" }: SignInOptions) {
+  constructor({ url = "/login/", redirectUri = "/", signOutWithToken = false }: SignInOptions) {
     this.#url = new URL(url.replace(/\/?$/, "/"), location.href);
     this.#redirectUri = new URL(redirectUri, location.href).href;
+    this.#signOutWithToken = signOutWithToken;
     this.#key = `martinelli-login ${this.#url.href}`;
     this.#stored = new SharedRecord(this.#key, () => void this.#read());
   }
 
   async start(): Promise<User> {
     if (!isSecureContext) throw new Error("Signing in requires HTTPS. Open the page by https, or at localhost");
+    const wasAsked = (await this.#read()).signedOut;
     const isNew = await this.#finishRedirect();
     const last = (await this.#read()).identity;
     try {
       await (last ? Promise.race([this.#check().catch(throwIfRefused), sleep(startTime)]) : this.#check());
     } catch (error) {
-      // If the silos refuse a token that is new, another redirect would only bring the same.
-      if (error instanceof Refused && !isNew) return this.#redirect();
+      // If the silos refuse a token that is new, another redirect would only bring the same, unless the user was not asked.
+      if (error instanceof Refused && (!isNew || (error instanceof Erased && !wasAsked))) return this.#redirect();
       throw error;
     }
     const { identity } = await this.#read();
@@ -124,17 +149,25 @@ class Login {
   async #check(): Promise<void> {
     this.#checked = Date.now();
     let tokens = await this.#validTokens();
-    let response = await this.#get("user", tokens.id);
+    let response = await this.#user(tokens);
     if (response.status === 401) {
       const refusal = new Refused(`The silos refuse the login: ${await response.text()}`);
       tokens = await this.#validTokens(tokens.id).catch((error: unknown) => {
         throw error instanceof Refused ? refusal : error;
       });
-      response = await this.#get("user", tokens.id);
+      response = await this.#user(tokens);
       if (response.status === 401) throw refusal;
     }
     const identity = await jsonOf<Identity>(response);
     await this.#update((stored) => (isSamePerson(stored.tokens, tokens) ? { ...stored, identity } : stored));
+  }
+
+  /** After an erasure it signs out in all tabs, so that none renews the tokens. */
+  async #user({ id }: Tokens): Promise<Response> {
+    const response = await this.#get("user", id);
+    if (!response.headers.get("WWW-Authenticate")?.includes("insufficient_user_authentication")) return response;
+    await this.#update((stored) => (stored.tokens?.id === id ? { signedOut: true } : stored));
+    throw new Erased(`The silos refuse the login: ${await response.text()}`);
   }
 
   /** Renews the tokens if they are about to expire, or if the silos have refused them. One tab at a time does that. */
@@ -156,7 +189,7 @@ class Login {
     const state = { refresh_token: refresh, id_token: id, session_state: null, scope, profile };
     // eslint-disable-next-line @typescript-eslint/no-unsafe-class-instance-assignment -- The library exports only the type of that class.
     const response = await provider.useRefreshToken({ state, timeoutInSeconds: requestTime / 1000 }).catch((error: unknown) => {
-      const isFinal = error instanceof ErrorResponse && !["server_error", "temporarily_unavailable"].includes(error.error ?? "");
+      const isFinal = error instanceof ErrorResponse && finalErrors.includes(error.error ?? "");
       throw isFinal ? new Refused(`The provider has ended the login: ${error.message}`) : error;
     });
     if (response.id_token === id) throw new Refused("The provider renews no ID tokens");
@@ -172,6 +205,7 @@ class Login {
       scope,
       redirect_uri: this.#redirectUri,
       post_logout_redirect_uri: this.#redirectUri,
+      max_age: longestLogin,
       filterProtocolClaims: false,
       requestTimeoutInSeconds: requestTime / 1000,
     });
@@ -212,7 +246,8 @@ class Login {
     try {
       const provider = await this.#provider();
       if (tokens?.refresh) await provider.revokeToken(tokens.refresh, "refresh_token").catch(() => undefined); // Not all can.
-      location.assign((await provider.createSignoutRequest(tokens ? { id_token_hint: tokens.id } : {})).url);
+      const hint = tokens && this.#signOutWithToken ? { id_token_hint: tokens.id } : {};
+      location.assign((await provider.createSignoutRequest({ client_id: provider.settings.client_id, ...hint })).url);
     } catch {
       location.reload(); // The provider is down, or has no page for signing out.
     }

@@ -89,20 +89,52 @@ test("with oidc-provider", async (t) => {
     await tab.setRequestInterception(false);
   });
 
-  await t.test("after an erasure, all tabs load again as the new principal", async () => {
+  await t.test("only a final error of the provider ends the login", async () => {
+    for (const error of ["unknown_error", "too_many_requests"]) {
+      provider.renewalError = error;
+      await eventually(() => assert.rejects(tokenOf(tab), new RegExp(error)));
+    }
+    provider.renewalError = "invalid_grant";
+    await Promise.all([tab.waitForNavigation(), tab.evaluate(() => void window.signedIn?.token())]);
+    await shows(tab, "ada");
+    assert.equal(provider.renewalError, "");
+  });
+
+  await t.test("after an erasure, no tab returns until the user has signed in again", async () => {
+    const away = await (await browser.createBrowserContext()).newPage(); // It keeps only its session at the provider.
+    await away.goto(site);
+    await signInAs(away, "ada");
+    await (await away.createCDPSession()).send("Storage.clearDataForOrigin", { origin: site, storageTypes: "indexeddb" });
+
     await order("erase", { principal: ada });
+    const erased = Date.now();
+    await eventually(() => assert(Date.now() > erased + 2000)); // A token is due for renewal, and times are whole seconds.
     await tokenOf(tab); // as a client does whose session has ended
-    for (const each of [tab, other]) await eventually(async () => assert.notEqual(await principalOf(each), ada));
+    await away.reload();
+    for (const each of [tab, other, away]) await each.waitForSelector("input[name=login]");
+    await submit(tab, { login: "ada", password: "any" });
+    await shows(tab, "ada");
+    assert.notEqual(await principalOf(tab), ada);
+    await other.goto(site);
+    await shows(other, "ada");
     assert.equal(await principalOf(tab), await principalOf(other));
   });
 
   await t.test("after a sign-out, no tab shows the last user", async () => {
     await tab.bringToFront();
     await Promise.all([tab.waitForNavigation(), tab.evaluate(() => void window.signedIn?.signOut())]);
+    assert.deepEqual([...new URL(tab.url()).searchParams.keys()], ["client_id", "post_logout_redirect_uri"]);
     await other.waitForSelector("input[name=login]");
     await submit(tab); // the provider asks whether to sign out
     await signInAs(tab, "bob");
     assert.equal(await callerOf(tab), `${await principalOf(tab)} bob  []`);
+  });
+
+  await t.test("a sign-out has the token if the page asks for that", async () => {
+    await tab.goto(`${site}/other#hint`);
+    await shows(tab, "bob");
+    await Promise.all([tab.waitForNavigation(), tab.evaluate(() => void window.signedIn?.signOut())]);
+    assert(new URL(tab.url()).searchParams.has("id_token_hint"));
   });
 });
 

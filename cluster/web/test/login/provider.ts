@@ -31,8 +31,18 @@ export async function startProvider(site: string) {
       return { accountId: sub, claims };
     },
   });
-  const state = { issuer, isDown: false, stop: () => server.close().closeAllConnections() };
+  const state = { issuer, isDown: false, renewalError: "", stop: () => server.close().closeAllConnections() };
   const handle = provider.callback();
-  server.on("request", (request, response) => void (state.isDown ? response.destroy() : handle(request, response)));
+  server.on("request", (request, response) => {
+    if (request.url?.startsWith("/auth")) state.renewalError = ""; // The next request for tokens has a code.
+    if (state.isDown) {
+      response.destroy();
+    } else if (state.renewalError && request.url === "/token") {
+      response.writeHead(400, { "Content-Type": "application/json", "Access-Control-Allow-Origin": "*" });
+      response.end(JSON.stringify({ error: state.renewalError }));
+    } else {
+      void handle(request, response);
+    }
+  });
   return state;
 }
