@@ -8,7 +8,6 @@ import (
 	"slices"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -18,7 +17,6 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/login/internal/accounts"
 	"github.com/martinelli-go/martinelli/cluster/login/internal/desks"
 	"github.com/martinelli-go/martinelli/cluster/login/logintest"
-	"github.com/martinelli-go/martinelli/cluster/session"
 	"github.com/martinelli-go/martinelli/cluster/silo"
 	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/grains/graintest"
@@ -260,36 +258,24 @@ func TestWithoutStoredClaimsAChangeWaitsForItsAuthor(t *testing.T) {
 }
 
 func TestAChangeWaitsAlsoIfItsCarrierHasNoClaims(t *testing.T) {
-	for name, giveClaims := range map[string]func(*testing.T, *silo.Silo){
-		"package login": func(t *testing.T, s *silo.Silo) {
-			must(New(s, Config{Issuer: issuer, Audience: audience, Client: must(logintest.New(logintest.Config{Issuer: issuer})).Client()}))
-		},
-		"WithClaims": func(t *testing.T, s *silo.Silo) {
-			conn := s.EdgePipeWith(silo.WithClaims(func(*http.Request) (string, grains.Claims, error) { return "ada", grains.Claims{}, nil }))
-			must(session.Greet(t.Context(), conn, session.Hello{}))
-			require.NoError(t, conn.Close())
-		},
-	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			synctest.Test(t, func(t *testing.T) {
-				c := graintest.StartWith(t, graintest.Config{Grains: slices.Concat(desks.Grains(), Grains()), Friends: &silo.Friends{}})
-				ctx, config := t.Context(), edge.Config{Friends: friends.Enable(friends.Config{})}
-				author, carrier := c.DeviceWith("ada", config), c.DeviceWith("bob", config)
-				for _, d := range []*graintest.Device{author, carrier} {
-					require.NoError(t, d.Share(ctx, desks.Tally.At(d, "picnic")))
-				}
-				author.Disconnect()
-				defer must(author.Pipe(carrier.Node))()
-				carry := func(amount uint64) uint64 {
-					require.NoError(t, desks.Tally.At(author, "picnic").Add(ctx, amount))
-					time.Sleep(5 * time.Second)
-					return must(desks.Tally.At(c.Silo(0), "picnic").Value(ctx))
-				}
-				require.EqualValues(t, 1, carry(1), "no login has claims")
-				giveClaims(t, c.Silo(0))
-				require.EqualValues(t, 1, carry(10))
-			})
-		})
-	}
+	simulate(t, graintest.Config{Friends: &silo.Friends{}}, func(s *site) {
+		ctx, config := s.Context(), edge.Config{Friends: friends.Enable(friends.Config{})}
+		author, carrier := s.DeviceWith("ada", config), s.DeviceWith("bob", config)
+		for _, d := range []*graintest.Device{author, carrier} {
+			require.NoError(s, d.Share(ctx, desks.Tally.At(d, "picnic")))
+		}
+		author.Disconnect()
+		defer must(author.Pipe(carrier.Node))()
+		carry := func(amount uint64) uint64 {
+			require.NoError(s, desks.Tally.At(author, "picnic").Add(ctx, amount))
+			time.Sleep(5 * time.Second)
+			return s.total()
+		}
+		require.EqualValues(s, 1, carry(1), "no login has had claims")
+
+		who := silo.WithClaims(func(*http.Request) (string, grains.Claims, error) { return "ada", grains.Claims{Name: "Ada"}, nil })
+		status, _ := s.caller(s.Silo(0).API(who, silo.APIConfig{Serve: []string{"*"}}), "")
+		require.Equal(s, http.StatusOK, status)
+		require.EqualValues(s, 1, carry(10))
+	})
 }

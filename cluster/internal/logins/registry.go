@@ -50,5 +50,5 @@ func (r *Registry) NoteClaims() {
 	}
 }
 
-// GivesClaims says whether some logins of the silo have claims. Without a source, the silo knows that only after the first.
-func (r *Registry) GivesClaims() bool { return r != nil && r.given.Load() || len(r.Sources()) > 0 }
+// GivesClaims says whether one has since the silo started. A source alone does not count, because no endpoint may be using it.
+func (r *Registry) GivesClaims() bool { return r != nil && r.given.Load() }
