@@ -556,7 +556,12 @@ var _ = variable.Counter("e")
 var F variable.Var[*variable.CounterHandle]
 var G = make()
 func make() variable.Var[*variable.CounterHandle] { return A }`,
-		[]string{"A and B both have the name \"a\": names are unique in a cluster", "the name of C must be a constant", "D has an empty name", "assigned to _ cannot be hosted: give it a name", "F is not declared by a call of its own", "G must be declared by a direct call of package variable, flow, dataflow, stream or presence"}},
+		[]string{"A and B both have the name \"a\": names are unique in a cluster", "the name of C must be a constant", "D has an empty name", "assigned to _ cannot be hosted: give it a name", "F is not declared by a call of its own", "G must be declared by a direct call of package variable, flow, dataflow, stream, presence or files"}},
+	{"stores", `import "github.com/martinelli-go/martinelli/grains/files"
+var A = files.Of("a/b", files.Limits{})
+var B = files.By[bool](files.Of("b", files.Limits{}))
+var C = files.By[int64](A)`,
+		[]string{"the name of a store has up to 64 letters", "the key of B (bool) is no key", "C must be declared in one go"}},
 	{"rooms", `import "github.com/martinelli-go/martinelli/grains/presence"
 type Tree struct{ Below []Tree }
 var A = presence.Of[string]("a")

@@ -13,8 +13,10 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/martinelli-go/martinelli/actor"
 	"github.com/martinelli-go/martinelli/cluster"
 	"github.com/martinelli-go/martinelli/cluster/backup"
+	"github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/cluster/silo"
 	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/grains/files"
@@ -130,6 +132,26 @@ func TestOnlyAPartialBackupLacksAFile(t *testing.T) {
 		requirePhoto(t, restored, "kept", "kept bytes")
 		_, err = read(t, Photos.At(restored, "lost"))
 		require.ErrorIs(t, err, files.ErrDamaged)
+	})
+}
+
+func TestAnEarlierSiloctlTakesNoBackupWithoutTheFiles(t *testing.T) {
+	simulated(t, func(t *testing.T) {
+		s := start(t, 1, silo.Config{})
+		put(t, s.silos[0], "k", "bytes")
+		old, err := actor.Start(actor.Config{Network: s.configs[0].Network.Messages, Addr: "old:1", Logger: s.configs[0].Logger})
+		require.NoError(t, err)
+		defer old.Stop(t.Context())
+		ask := func(r link.BackupRequest) *link.BackupReply {
+			answer, err := old.Request(t.Context(), "a:7000", link.ServiceBackup, r.Append(nil))
+			require.NoError(t, err)
+			reply, err := link.DecodeBackupReply(answer)
+			require.NoError(t, err)
+			return reply
+		}
+		held := ask(link.BackupRequest{Op: link.BackupHold, Backup: 1})
+		require.Contains(t, ask(link.BackupRequest{Op: link.BackupCapture, Backup: 1, Position: held.Position}).Detail, "a siloctl of the silos' build")
+		ask(link.BackupRequest{Op: link.BackupEnd, Backup: 1})
 	})
 }
 

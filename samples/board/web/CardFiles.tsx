@@ -19,7 +19,9 @@ export function CardFiles({ board, card }: { board: OpenBoard; card: string }) {
     await write.set(key, attachment);
     setProgress(0);
     try {
-      const { tag } = await upload(client, Uploads(`${board.id}/${key}`), file, { onProgress: (p) => setProgress(p.sent / (p.total || 1)) });
+      const { tag } = await upload(client, Uploads(`${board.id}/${key}`), file, {
+        onProgress: (p) => setProgress(p.sent / (p.total || 1)),
+      });
       await write.set(key, { ...attachment, tag });
     } finally {
       setProgress(undefined);

@@ -9,7 +9,17 @@ import { me } from "./session.js";
 
 /** All that members edit on a board. */
 export function partsOf(id: string) {
-  return [Layout(id), Columns(id), Titles(id), Assignees(id), Due(id), Done(id), Comments(id), Attachments(id), keysOf(Descriptions, `${id}/`)];
+  return [
+    Layout(id),
+    Columns(id),
+    Titles(id),
+    Assignees(id),
+    Due(id),
+    Done(id),
+    Comments(id),
+    Attachments(id),
+    keysOf(Descriptions, `${id}/`),
+  ];
 }
 
 export interface Column {

@@ -37,9 +37,10 @@ export function useFileUrl(ref: FileRef | null, version?: string | number): File
           const blob = await download(client, stable, { signal });
           signal.throwIfAborted();
           url = URL.createObjectURL(blob);
-          return setResult({ of: stable, shown: { url } });
+          setResult({ of: stable, shown: { url } });
+          return;
         } catch (thrown) {
-          if (signal.aborted) return;
+          if (ended.signal.aborted) return;
           const error = typed(thrown);
           setResult({ of: stable, shown: { error } });
           if (!isTransient(error)) return;

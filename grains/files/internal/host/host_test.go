@@ -1,0 +1,141 @@
+package host
+
+import (
+	"bytes"
+	"context"
+	"io"
+	"io/fs"
+	"maps"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/martinelli-go/martinelli/grains/files/seam"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// world is a ledger and a provider, for one goroutine. Its silos never hear that a name is in use, as if they were cut off.
+// The tests in integration/internal/albums have real silos.
+type world struct {
+	values ledger
+	bytes  map[string][]byte
+	// stored is called after each Put, and committed after each change, whose error it gives.
+	stored    func()
+	committed func() error
+}
+
+type ledger map[wire.ID][]byte
+
+func (l ledger) Get(id wire.ID) ([]byte, error) { return l[id], nil }
+
+func (l ledger) Set(id wire.ID, value []byte) {
+	if l[id] = value; len(value) == 0 {
+		delete(l, id)
+	}
+}
+
+func (w *world) Put(_ context.Context, name string, content io.Reader, _ int64) (err error) {
+	w.bytes[name], err = io.ReadAll(content)
+	w.stored()
+	return err
+}
+
+func (w *world) Get(_ context.Context, name string, offset int64) (io.ReadCloser, error) {
+	if w.bytes[name] == nil {
+		return nil, fs.ErrNotExist
+	}
+	return io.NopCloser(bytes.NewReader(w.bytes[name][offset:])), nil
+}
+
+func (w *world) Delete(_ context.Context, name string) error {
+	delete(w.bytes, name)
+	return nil
+}
+
+func (*world) KeepsDeleted(context.Context) (bool, error) { return false, nil }
+
+var photo = wire.NewID("files:photos", "k")
+
+func newWorld(t *testing.T) (*world, seam.Host) {
+	w := &world{values: ledger{}, bytes: map[string][]byte{}, stored: func() {}, committed: func() error { return nil }}
+	store := &seam.Store{Size: 100, Quota: 1 << 20, CheckKey: func(string) error { return nil }}
+	return w, New(seam.Silo{
+		Life: t.Context(), Provider: w, Kinds: map[string]wire.Kind{photo.Kind(): wire.NewFilesKind(photo.Kind(), store)},
+		Change: func(_ context.Context, f func(seam.Values) error) error {
+			draft := maps.Clone(w.values)
+			if err := f(draft); err != nil {
+				return err
+			}
+			w.values = draft
+			return w.committed()
+		},
+		Scan: func(_ context.Context, kind string, each func(string, []byte)) error {
+			for id, value := range w.values {
+				if id.Kind() == kind {
+					each(id.Key(), value)
+				}
+			}
+			return nil
+		},
+		InUse: func(context.Context, []string) ([]string, error) { return nil, nil },
+	})
+}
+
+func put(t *testing.T, h seam.Host) error {
+	_, err := h.Put(t.Context(), photo, strings.NewReader("bytes"), seam.Upload{Size: -1, Owner: "ada", Counted: true})
+	return err
+}
+
+func TestNoRecordNamesBytesThatASweepHasTaken(t *testing.T) {
+	for _, pause := range []time.Duration{0, 2 * lateTime} { // the note is abandoned, or gone
+		synctest.Test(t, func(t *testing.T) {
+			w, h := newWorld(t)
+			w.stored = func() {
+				require.NoError(t, h.Sweep(t.Context()))
+				time.Sleep(pause)
+				require.NoError(t, h.Sweep(t.Context()))
+			}
+			require.ErrorIs(t, put(t, h), wire.ErrNotExecuted)
+			require.Empty(t, w.values)
+			require.Empty(t, w.bytes)
+		})
+	}
+}
+
+func TestAnUploadInDoubtKeepsItsBytesIfItHasCommitted(t *testing.T) {
+	w, h := newWorld(t)
+	w.stored = func() {
+		w.committed = func() error {
+			w.committed = func() error { return nil }
+			return &wire.InDoubt{}
+		}
+	}
+	require.ErrorIs(t, put(t, h), wire.ErrUnknown)
+	require.NoError(t, h.Sweep(t.Context()))
+	r, _, err := h.Open(t.Context(), photo)
+	require.NoError(t, err)
+	content, err := io.ReadAll(r)
+	require.NoError(t, err)
+	require.Equal(t, "bytes", string(content))
+
+	require.NoError(t, h.Delete(t.Context(), photo, nil))
+	require.NoError(t, h.Sweep(t.Context()))
+	require.Empty(t, w.values, "no record, note or account stays")
+	require.Empty(t, w.bytes)
+}
+
+func TestAReservationInDoubtIsGivenBack(t *testing.T) {
+	w, h := newWorld(t)
+	w.committed = func() error { return &wire.InDoubt{} }
+	err := put(t, h)
+	require.ErrorIs(t, err, wire.ErrNotExecuted)
+	require.NotErrorIs(t, err, wire.ErrUnknown)
+	w.committed = func() error { return nil }
+	require.NoError(t, h.Sweep(t.Context()))
+	used, err := h.Used(t.Context(), photo.Kind(), "ada")
+	require.NoError(t, err)
+	require.Zero(t, used)
+}
