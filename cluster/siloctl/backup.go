@@ -12,8 +12,9 @@ import (
 
 const backupHelp = `A backup holds the transactional state of all grains, all variables, what grains save in a grains.State (unless
 Config.States keeps it elsewhere), reminders, and durable calls that wait, as they are at one moment. So it does
-with stored files, and with the events and states in the silos' own NATS servers. Each atomic block is in it whole or not at all. It does
+with the events and states in the silos' own NATS servers. Each atomic block is in it whole or not at all. It does
 not hold what other servers keep, what grains keep only in memory, nor which silos there are.
+It does hold the files of all stores, also those in a bucket.
 The cluster goes on meanwhile; atomic blocks wait for some milliseconds. All silos must be up, unless --partial is
 given. DIR holds all data of the cluster: protect it like the silos' data directories.
 
