@@ -9,6 +9,9 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/link"
 )
 
+// errNoFiles is the Cause of a [*Refused] if the ledger has records of files, and no silo offers their bytes.
+var errNoFiles = errors.New("the cluster has stored files, which the silos' release cannot back up")
+
 // chooseForFiles notes the silo that sends the bytes of files, if the cluster has any. One whose build has a store is preferred:
 // only that is sure to have the provider.
 func (b *backingUp) chooseForFiles(captured []*link.BackupReply) {
@@ -22,11 +25,16 @@ func (b *backingUp) chooseForFiles(captured []*link.BackupReply) {
 
 // files writes the bytes of the files of package grains/files. It returns nil if the cluster has never had one.
 func (b *backingUp) files(ctx context.Context, w *backup.Writer) (*backup.Stored, error) {
+	if b.filesAt == "" { // After a rollback the ledger may still have files.
+		if has, err := w.HasFiles(); err != nil || !has {
+			return nil, err
+		}
+	}
 	switch {
-	case b.filesAt == "":
-		return nil, nil
 	case b.options.WithoutFiles:
 		return &backup.Stored{LeftOut: true}, nil
+	case b.filesAt == "":
+		return nil, b.refused(b.addrs[0], errNoFiles, "upgrade the silos again, or set BackupOptions.WithoutFiles")
 	}
 	stored, err := w.WriteFiles(b.options.Partial, func(name string, to io.Writer) error {
 		_, err := io.Copy(to, &pull{b: b, ctx: ctx, addr: b.filesAt, request: link.BackupRequest{Op: link.BackupFile, File: name}})

@@ -3,9 +3,11 @@
 package cluster
 
 import (
+	"bytes"
 	"context"
 	"log/slog"
 	"path/filepath"
+	"slices"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -14,8 +16,12 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/martinelli-go/martinelli/actor"
+	"github.com/martinelli-go/martinelli/cluster/backup"
 	"github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/cluster/view"
+	"github.com/martinelli-go/martinelli/grains/files/seam"
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
 func TestAStepOfABackupNamesWhyItFailed(t *testing.T) {
@@ -99,27 +105,56 @@ func TestABackupRequiresThatAllHaveStayed(t *testing.T) {
 	}
 }
 
-// Silos of earlier releases know no outlines.
+// earlierSilo returns the Operator of a silo that knows neither outlines nor files. Its ledger has one state.
+func earlierSilo(t *testing.T, kind string, value []byte) *Operator {
+	ledger, key := commit.NewLedger(commit.Config{}), commit.StateKey{Grain: wire.NewID(kind, "k"), State: seam.State}
+	ledger.Apply(1, commit.EncodeEntry(commit.Register{}, commit.Decision{
+		Attempt: commit.Attempt{ID: commit.ID{Client: ledger.NextClient(), Seq: 1}, N: 1},
+		Reads:   []commit.Read{{Key: key}}, Writes: []commit.Write{{Key: key, Value: value}},
+	}))
+	var snapshot bytes.Buffer
+	require.NoError(t, ledger.Snapshot().Write(&snapshot))
+	chunks := slices.Collect(slices.Chunk(snapshot.Bytes(), 1000))
+
+	network := &actor.Network{}
+	n := nodeOn(t, network, "a")
+	n.Handle(link.ServiceReport, func(context.Context, actor.Peer, []byte) ([]byte, error) {
+		members := []link.ReportMember{{ID: "a", Addr: "a", State: "active", Log: link.Voter}}
+		return (&link.Report{Silo: "a", Cluster: "ours", View: 3, Leads: true, Members: members}).Append(nil), nil
+	})
+	n.Handle(link.ServiceBackup, func(_ context.Context, _ actor.Peer, b []byte) ([]byte, error) {
+		r, err := link.DecodeBackupRequest(b)
+		if err != nil {
+			return nil, err
+		}
+		reply := link.BackupReply{Status: link.AdminOK, Stayed: true, End: int(r.Seq) == len(chunks)}
+		if r.Part == link.BackupLedger && r.Seq > 0 {
+			reply.Data = chunks[r.Seq-1]
+		}
+		return reply.Append(nil), nil
+	})
+	return &Operator{nodeOn(t, network, "operator"), []string{"a"}}
+}
+
+func TestABackupAfterARollbackLacksNoFile(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		o := earlierSilo(t, "files:photos", (&seam.Record{Name: seam.NewName([16]byte{1})}).Append(nil))
+		base := t.TempDir()
+		without, err := o.Backup(t.Context(), base, BackupOptions{WithoutFiles: true})
+		require.NoError(t, err)
+		require.Equal(t, &backup.Stored{LeftOut: true}, without.Stored)
+		for _, options := range []BackupOptions{{}, {Partial: true}, {Base: base}} {
+			_, err := o.Backup(t.Context(), t.TempDir(), options)
+			require.ErrorIs(t, err, errNoFiles)
+		}
+	})
+}
+
 func TestAnIncrementalBackupOfASiloThatSendsEverything(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		network := &actor.Network{}
-		n, o := nodeOn(t, network, "a"), &Operator{nodeOn(t, network, "operator"), []string{"a"}}
-		n.Handle(link.ServiceReport, func(context.Context, actor.Peer, []byte) ([]byte, error) {
-			members := []link.ReportMember{{ID: "a", Addr: "a", State: "active", Log: link.Voter}}
-			return (&link.Report{Silo: "a", Cluster: "ours", View: 3, Leads: true, Members: members}).Append(nil), nil
-		})
-		n.Handle(link.ServiceBackup, func(_ context.Context, _ actor.Peer, b []byte) ([]byte, error) {
-			r, err := link.DecodeBackupRequest(b)
-			if err != nil {
-				return nil, err
-			}
-			reply := link.BackupReply{Status: link.AdminOK, Stayed: true, End: r.Seq == 3}
-			if r.Part == link.BackupLedger {
-				reply.Data = make([]byte, 1000)
-			}
-			return reply.Append(nil), nil
-		})
+		o := earlierSilo(t, "bank.Account", make([]byte, 2500))
 		base, dir := t.TempDir(), t.TempDir()
 		full, err := o.Backup(t.Context(), base, BackupOptions{})
 		require.NoError(t, err)

@@ -140,16 +140,35 @@ func (w *Writer) copyFiles(from *Chain) error {
 	})
 }
 
+// written returns what was written so far, as a backup with files.
+func (w *Writer) written() (*Chain, error) {
+	m, err := w.describe(Manifest{Stored: &Stored{}})
+	return &Chain{Manifest: &m, dir: w.dir, base: w.base}, err
+}
+
+// HasFiles says whether the backup's ledger has the record of a file. It comes after the ledger is written.
+func (w *Writer) HasFiles() (bool, error) {
+	c, err := w.written()
+	if err != nil {
+		return false, err
+	}
+	found := errors.New("a record")
+	if err = c.eachRecord(func(wire.ID, seam.Record) error { return found }); errors.Is(err, found) {
+		return true, nil
+	}
+	return false, err
+}
+
 // WriteFiles stores the bytes of each file that the backup's ledger has and no base has. It comes after the ledger is written.
 // Fetch is called from several goroutines, and returns ErrLostFile if it finds no bytes. A partial backup goes on after that.
 func (w *Writer) WriteFiles(partial bool, fetch func(name string, to io.Writer) error) (*Stored, error) {
-	m, err := w.describe(Manifest{Stored: &Stored{}})
+	c, err := w.written()
 	if err != nil {
 		return nil, err
 	}
 	var mu sync.Mutex
 	var all Stored
-	err = w.fillFiles(&Chain{Manifest: &m, dir: w.dir, base: w.base}, func(id wire.ID, r seam.Record) (err error) {
+	err = w.fillFiles(c, func(id wire.ID, r seam.Record) (err error) {
 		name, isNew := filepath.Join(filesDir, r.Name), w.base.holder(r.Name) == nil
 		if isNew {
 			err = w.create(name, func(to io.Writer) error {
