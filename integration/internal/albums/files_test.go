@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"path/filepath"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -270,6 +271,34 @@ func TestAFailingStorageIsATrouble(t *testing.T) {
 		}
 		time.Sleep(15 * time.Second)
 		require.Contains(t, s.troubles(), `missing or damaged: file "k" of photos`)
+	})
+}
+
+func TestAMountThatHasGoneTakesAndErasesNothing(t *testing.T) {
+	simulated(t, func(t *testing.T) {
+		b, away, ctx := newBucket(t), filepath.Join(t.TempDir(), "away"), t.Context()
+		s := start(t, 1, silo.Config{Files: b})
+		c := s.silos[0]
+		upload := func() error {
+			_, err := Photos.At(c, "new").Put(ctx, strings.NewReader("new bytes"), files.Options{})
+			return err
+		}
+		erase := func() error {
+			_, err := s.data().Erase(ctx, []cluster.EraseKey{{Kind: "photos", Key: "k"}}, cluster.EraseOptions{})
+			return err
+		}
+		for name, use := range map[string]func() error{"upload": upload, "erasure": erase} {
+			put(t, c, "k", "a portrait")
+			require.NoError(t, errors.Join(os.Rename(b.dir, away), os.Mkdir(b.dir, 0o700)))
+			require.ErrorContains(t, use(), "files are elsewhere", name)
+			require.NoError(t, errors.Join(os.Remove(b.dir), os.Rename(away, b.dir)), "the mount point is still empty")
+		}
+		require.NoError(t, errors.Join(upload(), erase()))
+		require.Empty(t, holding(t, b.dir, "a portrait"))
+
+		require.NoError(t, os.Remove(holding(t, b.dir, "by this marker")[0]))
+		time.Sleep(swept)
+		require.ErrorContains(t, upload(), "files are elsewhere", "a folder without the marker")
 	})
 }
 

@@ -20,7 +20,8 @@ const (
 	spareShare, mostSpare = 20, 1 << 30
 )
 
-// Directory is a seam.Provider. Each name is the path of a file below Path.
+// Directory is a seam.Provider. Each name is the path of a file below Path. Put and Delete fail without the folder of that
+// file: its mount may have gone.
 type Directory struct {
 	FS   disk.FS
 	Path string
@@ -30,12 +31,21 @@ type Directory struct {
 
 func (d *Directory) pathOf(name string) string { return d.FS.PathJoin(d.Path, name) }
 
+type makesFolder struct{}
+
+// makingFolder lets a Directory make the cluster's folder. A context also reaches one that another provider wraps.
+func makingFolder(ctx context.Context) context.Context {
+	return context.WithValue(ctx, makesFolder{}, true)
+}
+
 // create has a file made, and returns when its name is durable.
-func (d *Directory) create(name string, write func(path string) error) error {
+func (d *Directory) create(ctx context.Context, name string, write func(path string) error) (err error) {
 	path := d.pathOf(name)
-	d.making.Lock()
-	err := disk.MakeDir(d.FS, d.FS.PathDir(path))
-	d.making.Unlock()
+	if ctx.Value(makesFolder{}) != nil {
+		d.making.Lock()
+		err = disk.MakeDir(d.FS, d.FS.PathDir(path))
+		d.making.Unlock()
+	}
 	if err == nil {
 		err = write(path)
 	}
@@ -46,8 +56,8 @@ func (d *Directory) create(name string, write func(path string) error) error {
 }
 
 // Put implements seam.Provider.
-func (d *Directory) Put(_ context.Context, name string, content io.Reader, _ int64) error {
-	return d.create(name, func(path string) error {
+func (d *Directory) Put(ctx context.Context, name string, content io.Reader, _ int64) error {
+	return d.create(ctx, name, func(path string) error {
 		f, err := d.FS.Create(path, disk.Category)
 		if err != nil {
 			return err
@@ -76,11 +86,14 @@ func (d *Directory) fill(f disk.File, content io.Reader) error {
 }
 
 // link makes a durable file of the same disk that of a name, without a copy.
-func (d *Directory) link(from, name string) error {
+func (d *Directory) link(ctx context.Context, from, name string) error {
 	if !disk.IsOS(d.FS) {
 		return errors.ErrUnsupported
 	}
-	return d.create(name, func(path string) error { return d.FS.Link(from, path) })
+	return d.create(ctx, name, func(path string) error {
+		_ = d.FS.Remove(path) // An earlier try may have made it. If it stays, Link fails.
+		return d.FS.Link(from, path)
+	})
 }
 
 // Get implements seam.Provider.
@@ -101,9 +114,6 @@ func (d *Directory) Delete(_ context.Context, name string) error {
 	err := d.FS.Remove(path)
 	if err == nil || errors.Is(err, fs.ErrNotExist) { // An earlier try may have ended before its sync.
 		err = disk.SyncDir(d.FS, d.FS.PathDir(path))
-	}
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil
 	}
 	return err
 }

@@ -24,13 +24,13 @@ func (s *shrinking) GetDiskUsage(string) (vfs.DiskUsage, error) {
 
 func TestFilesLeaveRoomOnTheirDisk(t *testing.T) {
 	d := &Directory{FS: &shrinking{vfs.NewMem(), 70 << 20}, Path: "/files"}
-	require.NoError(t, d.Put(t.Context(), "c/small", strings.NewReader("bytes"), -1))
+	require.NoError(t, d.Put(makingFolder(t.Context()), "c/small", strings.NewReader("bytes"), -1))
 	require.ErrorContains(t, d.Put(t.Context(), "c/large", bytes.NewReader(make([]byte, 9<<20)), -1), "Make room")
 }
 
 func TestAForgedRecordNamesNoOtherFile(t *testing.T) {
 	d := &Directory{FS: vfs.NewMem(), Path: "/files"}
-	require.NoError(t, d.Put(t.Context(), "other/file", strings.NewReader("bytes"), -1))
+	require.NoError(t, d.Put(makingFolder(t.Context()), "other/file", strings.NewReader("bytes"), -1))
 	s := &Storage{provider: d, cluster: "own"}
 	s.marked.Store(true)
 	_, err := s.Get(t.Context(), "../other/file", 0)

@@ -12,12 +12,13 @@ import (
 
 // Restore gives the cluster its own copy of the files of the backup in a directory. It can be repeated.
 func (s *Storage) Restore(ctx context.Context, dir string) error {
+	ctx = makingFolder(ctx)
 	err := backup.EachFile(dir, func(r seam.Record, path string) error {
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
 		name := s.cluster + "/" + r.Name
-		if d, is := s.provider.(*Directory); is && d.Delete(ctx, name) == nil && d.link(path, name) == nil {
+		if d, is := s.provider.(*Directory); is && d.link(ctx, path, name) == nil {
 			return nil
 		}
 		f, err := os.Open(path)

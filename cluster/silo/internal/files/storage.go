@@ -40,7 +40,7 @@ type Storage struct {
 	provider seam.Provider
 	cluster  string
 	ledger   blocks.Directory
-	marked   atomic.Bool // the marker was found
+	marked   atomic.Bool // the last ping that was answered has found the marker
 }
 
 // marker is empty until the cluster stores its first file.
@@ -67,7 +67,7 @@ func (s *Storage) mark(ctx context.Context) error {
 	ctx, cancel := link.Bounded(ctx)
 	defer cancel()
 	name := s.newName()
-	if err := s.provider.Put(ctx, name, strings.NewReader(markerText), int64(len(markerText))); err != nil {
+	if err := s.provider.Put(makingFolder(ctx), name, strings.NewReader(markerText), int64(len(markerText))); err != nil {
 		return err
 	}
 	err := s.ledger.Change(ctx, []commit.StateKey{markerKey}, func(values [][]byte) error {
@@ -99,48 +99,49 @@ func (s *Storage) ping(ctx context.Context) error {
 	case !errors.Is(err, fs.ErrNotExist):
 		return err
 	case marker != "":
+		s.marked.Store(false)
 		return &Elsewhere{marker}
 	}
 	return nil
 }
 
-// locate returns the provider's name for some bytes.
-func (s *Storage) locate(ctx context.Context, name string) (string, error) {
-	err := seam.CheckName(name)
-	if err == nil && !s.marked.Load() {
-		err = s.ping(ctx)
+// at calls use with the provider's name for some bytes. It returns an [*Elsewhere] if the provider lacks the marker.
+func (s *Storage) at(ctx context.Context, name string, use func(name string) error) error {
+	if err := seam.CheckName(name); err != nil {
+		return err
 	}
-	return s.cluster + "/" + name, err
+	if !s.marked.Load() {
+		if err := s.mark(ctx); err != nil {
+			return err
+		}
+		if err := s.ping(ctx); err != nil {
+			return err
+		}
+	}
+	err := use(s.cluster + "/" + name)
+	if errors.Is(err, fs.ErrNotExist) { // The whole storage may have gone since the last ping.
+		return cmp.Or(s.ping(ctx), err)
+	}
+	return err
 }
 
 // Put implements seam.Provider.
 func (s *Storage) Put(ctx context.Context, name string, content io.Reader, size int64) error {
-	if err := s.mark(ctx); err != nil {
-		return err
-	}
-	name, err := s.locate(ctx, name)
-	if err != nil {
-		return err
-	}
-	return s.provider.Put(ctx, name, content, size)
+	return s.at(ctx, name, func(name string) error { return s.provider.Put(ctx, name, content, size) })
 }
 
 // Get implements seam.Provider.
-func (s *Storage) Get(ctx context.Context, name string, offset int64) (io.ReadCloser, error) {
-	name, err := s.locate(ctx, name)
-	if err != nil {
-		return nil, err
-	}
-	return s.provider.Get(ctx, name, offset)
+func (s *Storage) Get(ctx context.Context, name string, offset int64) (content io.ReadCloser, err error) {
+	err = s.at(ctx, name, func(name string) (err error) {
+		content, err = s.provider.Get(ctx, name, offset)
+		return err
+	})
+	return content, err
 }
 
 // Delete implements seam.Provider.
 func (s *Storage) Delete(ctx context.Context, name string) error {
-	name, err := s.locate(ctx, name)
-	if err != nil {
-		return err
-	}
-	return s.provider.Delete(ctx, name)
+	return s.at(ctx, name, func(name string) error { return s.provider.Delete(ctx, name) })
 }
 
 // KeepsDeleted implements seam.Provider.
