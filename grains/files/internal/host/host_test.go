@@ -2,6 +2,7 @@ package host
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"io"
 	"io/fs"
@@ -37,10 +38,10 @@ func (l ledger) Set(id wire.ID, value []byte) {
 	}
 }
 
-func (w *world) Put(_ context.Context, name string, content io.Reader, _ int64) (err error) {
+func (w *world) Put(ctx context.Context, name string, content io.Reader, _ int64) (err error) {
 	w.bytes[name], err = io.ReadAll(content)
 	w.stored()
-	return err
+	return cmp.Or(err, ctx.Err())
 }
 
 func (w *world) Get(_ context.Context, name string, offset int64) (io.ReadCloser, error) {
@@ -138,4 +139,19 @@ func TestAReservationInDoubtIsGivenBack(t *testing.T) {
 	used, err := h.Used(t.Context(), photo.Kind(), "ada")
 	require.NoError(t, err)
 	require.Zero(t, used)
+}
+
+func TestBytesThatComeAfterACancellationGo(t *testing.T) {
+	w, h := newWorld(t)
+	ctx, cancel := context.WithCancel(t.Context())
+	var late map[string][]byte
+	w.stored = func() {
+		late = maps.Clone(w.bytes)
+		cancel()
+	}
+	_, err := h.Put(ctx, photo, strings.NewReader("bytes"), seam.Upload{Size: 5})
+	require.ErrorIs(t, err, context.Canceled)
+	w.bytes = late
+	require.NoError(t, h.Sweep(t.Context()))
+	require.Empty(t, w.bytes)
 }

@@ -66,7 +66,8 @@ func (h *Host) put(ctx context.Context, id wire.ID, content io.Reader, described
 	if err != nil {
 		undoing, cancel := context.WithTimeout(h.silo.Life, undoTime)
 		defer cancel()
-		_ = h.removeUpload(undoing, u.name, !errors.Is(err, seam.ErrStorage)) // the sweep tries again, and reports
+		settled := ctx.Err() == nil && !errors.Is(err, seam.ErrStorage)
+		_ = h.removeUpload(undoing, u.name, settled) // the sweep tries again, and reports
 		return seam.Info{}, false, err
 	}
 	h.tidyLater(old)
