@@ -3,6 +3,7 @@ package silo
 import (
 	"context"
 	"fmt"
+	"path/filepath"
 	"sync"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -22,6 +23,9 @@ import (
 //go:noinline
 func FilesIn(dir string) seam.Provider { return &files.Directory{FS: disk.OS, Path: dir} }
 
+// filesDir is the folder of a DataDir that has the bytes of files, unless Config.Files is set.
+const filesDir = "files"
+
 // memoryOfFiles keeps the files of silos without a DataDir.
 type memoryOfFiles struct {
 	once sync.Once
@@ -36,6 +40,17 @@ func (m *memoryOfFiles) provider() seam.Provider {
 // filesAreOwn says whether the silo has stores whose bytes no other silo can reach.
 func (c Config) filesAreOwn(kinds map[string]wire.Kind) bool {
 	return c.Files == nil && (c.DataDir != "" || c.Network == nil) && files.StoreIn(kinds) != nil
+}
+
+// keepsFiles is filesAreOwn, or says that an earlier build has stored files in the DataDir.
+func (s *run) keepsFiles() bool {
+	c := s.config
+	if c.Files == nil && c.DataDir != "" {
+		if _, err := c.on().Stat(filepath.Join(c.DataDir, filesDir, s.self.Store.Cluster())); err == nil {
+			return true
+		}
+	}
+	return c.filesAreOwn(s.silo.kinds)
 }
 
 func unsharedFiles(others string) error {
@@ -63,7 +78,7 @@ func (s *run) fileProvider() seam.Provider {
 	case c.Files != nil:
 		return c.Files
 	case c.DataDir != "":
-		return &files.Directory{FS: c.on(), Path: c.dataDir().Below("files")}
+		return &files.Directory{FS: c.on(), Path: c.dataDir().Below(filesDir)}
 	case c.Network != nil:
 		return c.Network.files.provider()
 	default:

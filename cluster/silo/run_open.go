@@ -277,7 +277,7 @@ func (s *run) openGroups(ctx context.Context, config consensus.Config, cluster s
 	s.membership.CountFormat(group)
 	s.admission.Store(founding.NewAdmission(founding.AdmissionConfig{
 		Self: s.self, Restore: s.restore, Joiner: s.joiner, Membership: s.membership, Council: council, Group: group,
-		Rejoin: s.config.Rejoin, OwnFiles: s.config.filesAreOwn(s.silo.kinds),
+		Rejoin: s.config.Rejoin, OwnFiles: s.keepsFiles,
 	}))
 	s.shelf, err = ledgers.Open(ctx, ledgers.Config{
 		Self: s.self, Life: s.life, Dir: s.config.dataDir(), Layout: ledgersOf(s.self.Store), Council: council, Group: group,

@@ -135,6 +135,26 @@ func TestOnlyAPartialBackupLacksAFile(t *testing.T) {
 	})
 }
 
+func TestABuildWithoutTheStoreProtectsItsFiles(t *testing.T) {
+	simulated(t, func(t *testing.T) {
+		s := start(t, 1, silo.Config{})
+		put(t, s.silos[0], "k", "a portrait")
+		s.kill(0)
+		s.configs[0].Grains = slices.DeleteFunc(Grains(), func(k grains.Kind) bool { return k.Files() != nil })
+		require.NoError(t, s.start())
+		second := s.configs[0]
+		second.Advertise, second.DataDir = "b:7000", t.TempDir()
+		_, err := silo.Start(t.Context(), second)
+		require.ErrorContains(t, err, "keeps its files to itself")
+
+		s.kill(0)
+		s.configs[0].Files = newBucket(t)
+		require.NoError(t, s.start())
+		_, err = s.operator.Backup(t.Context(), t.TempDir(), cluster.BackupOptions{Partial: true})
+		require.ErrorContains(t, err, "files are elsewhere")
+	})
+}
+
 func TestAnEarlierSiloctlTakesNoBackupWithoutTheFiles(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		s := start(t, 1, silo.Config{})

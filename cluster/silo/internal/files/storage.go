@@ -32,9 +32,6 @@ func (e *Elsewhere) Error() string {
 		"To move them, take a backup and restore it with the new setting. To go on without them, store any text under that name", e.Marker)
 }
 
-// Unwrap returns fs.ErrNotExist: no file is there.
-func (e *Elsewhere) Unwrap() error { return fs.ErrNotExist }
-
 // Storage is the part of a provider that belongs to one cluster. It is a seam.Provider.
 type Storage struct {
 	provider seam.Provider

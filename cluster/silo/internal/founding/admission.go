@@ -28,7 +28,7 @@ type AdmissionConfig struct {
 	Membership *membership.Membership
 	Council    *consensus.Group // the log of the membership
 	Group      *consensus.Group // the log of ledger 0
-	OwnFiles   bool             // this silo has files that no other could reach
+	OwnFiles   func() bool      // whether this silo has files that no other could reach
 
 	// As in silo.Config.
 	Rejoin bool
@@ -78,7 +78,7 @@ func (s *Admission) serve(ctx context.Context, from actor.Peer, payload []byte) 
 	if s.Restore.Active() {
 		return nil, errFounding
 	}
-	if s.OwnFiles && a.ID != string(s.Self.ID) {
+	if a.ID != string(s.Self.ID) && s.OwnFiles() {
 		return nil, actor.Refuse(ownFiles)
 	}
 	if a.Format < view.Oldest {
