@@ -1,10 +1,11 @@
 // Package host serves the stores of package files on a silo.
 //
-// The ledger has three sorts of values for them:
+// The ledger has four sorts of values for them:
 //
-//	record   of each file, under its store and key. It has the random name of the bytes
-//	note     of each name that has bytes, or may get some, and that no record has
-//	account  of each owner in each store: the bytes of its files and reservations, as a varint
+//	record    of each file, under its store and key. It has the random name of the bytes
+//	note      of each name that has bytes, or may get some, and that no record has
+//	account   of each owner in each store: the bytes of its records and notes, as a varint
+//	checksum  of the names of each file's notes, stored like an account. It tells an erasure whether a scan has found them all
 //
 // An upload commits a note together with its reservation, and then writes the bytes. Then one block replaces the note by the
 // record, and gives the bytes of the old record a note. So all bytes always have a record or a note, also after a crash.

@@ -26,6 +26,8 @@ type world struct {
 	// stored is called after each Put, and committed after each change, whose error it gives.
 	stored    func()
 	committed func() error
+	// unfinished is until when scans show nothing, as if the blocks were only prepared.
+	unfinished time.Time
 }
 
 type ledger map[wire.ID][]byte
@@ -75,7 +77,7 @@ func newWorld(t *testing.T) (*world, seam.Host) {
 		},
 		Scan: func(_ context.Context, kind string, each func(string, []byte)) error {
 			for id, value := range w.values {
-				if id.Kind() == kind {
+				if id.Kind() == kind && !time.Now().Before(w.unfinished) {
 					each(id.Key(), value)
 				}
 			}
@@ -154,4 +156,22 @@ func TestBytesThatComeAfterACancellationGo(t *testing.T) {
 	w.bytes = late
 	require.NoError(t, h.Sweep(t.Context()))
 	require.Empty(t, w.bytes)
+}
+
+func TestAnErasureWaitsForNotesThatNoScanShowsYet(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w, h := newWorld(t)
+		require.NoError(t, put(t, h))
+		require.NoError(t, put(t, h))
+		w.unfinished = time.Now().Add(time.Hour)
+		for range 2 { // The second finds no record.
+			_, err := h.Erase(t.Context(), photo)
+			require.ErrorContains(t, err, "do not yet show")
+		}
+		w.unfinished = time.Now().Add(time.Second)
+		_, err := h.Erase(t.Context(), photo)
+		require.NoError(t, err)
+		require.Empty(t, w.bytes)
+		require.Empty(t, w.values)
+	})
 }

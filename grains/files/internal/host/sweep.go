@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/grains/files/seam"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
@@ -23,6 +24,8 @@ const (
 	// lateTime is how long the bytes of an abandoned upload are removed again and again. The provider may finish a request after
 	// its sender has died or given up.
 	lateTime = time.Hour
+	// The pause between the scans of an erasure doubles within these bounds.
+	firstPause, lastPause = 10 * time.Millisecond, 2 * time.Second
 )
 
 // tidyLater has the bytes of a released name removed soon. The name may be empty.
@@ -67,11 +70,8 @@ func (h *Host) Erase(ctx context.Context, id wire.ID) (existed bool, _ error) {
 	if err != nil {
 		return false, err
 	}
-	file := fileOf(id)
-	notes, err := h.notes(ctx, func(n seam.Note) bool { return n.File == file })
-	if existed = name != ""; existed { // With several ledgers the scan may lack it.
-		notes[name] = seam.Note{Released: true}
-	}
+	existed = name != ""
+	notes, err := h.notesOf(ctx, fileOf(id))
 	if err != nil {
 		return existed, err
 	}
@@ -80,6 +80,27 @@ func (h *Host) Erase(ctx context.Context, id wire.ID) (existed bool, _ error) {
 		err = errors.New("a backup, a download or an upload still uses its bytes. Wait for that, or end it with Revoke")
 	}
 	return existed, err
+}
+
+// notesOf returns all notes of a file. With several ledgers a scan lacks those of a block that has committed and is not finished.
+// So it scans until the notes have the file's checksum.
+func (h *Host) notesOf(ctx context.Context, file string) (map[string]seam.Note, error) {
+	for pause := firstPause; ; pause *= 2 {
+		var missing int64
+		if err := h.change(ctx, func(v *values) error { missing = v.used(file); return nil }); err != nil {
+			return nil, err
+		}
+		notes, err := h.notes(ctx, func(n seam.Note) bool { return n.File == file })
+		for name := range notes {
+			missing -= termOf(name)
+		}
+		if err != nil || missing == 0 {
+			return notes, err
+		}
+		if pause > lastPause || !backoff.Sleep(ctx, pause) {
+			return nil, errors.New("the ledgers do not yet show all bytes that its key has had. Try again")
+		}
+	}
 }
 
 // notes returns those that are wanted, by name.

@@ -7,6 +7,8 @@ import (
 	"encoding/binary"
 	"fmt"
 
+	"github.com/zeebo/xxh3"
+
 	"github.com/martinelli-go/martinelli/grains/files/seam"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
@@ -24,8 +26,11 @@ func hashOf(kind, text string) string {
 // accountOf returns the key of an owner's account in a store.
 func accountOf(kind, owner string) string { return hashOf(kind, owner) }
 
-// fileOf returns the File of a note.
-func fileOf(id wire.ID) string { return hashOf(id.Kind(), id.Key()) }
+// fileOf returns the File of a note. That is also the key of the file's checksum, which no owner's account has.
+func fileOf(id wire.ID) string { return hashOf("notes of "+id.Kind(), id.Key()) }
+
+// termOf returns what the note of a name adds to the checksum of its file.
+func termOf(name string) int64 { return 1 + int64(xxh3.HashString(name)>>32) }
 
 // values decodes the values of one try of a change. After an error all of them read as absent, and the try fails.
 type values struct {
@@ -73,9 +78,10 @@ func (v *values) note(name string) seam.Note {
 
 // setNote deletes the note if n is zero.
 func (v *values) setNote(name string, n seam.Note) {
-	id := wire.NewID(seam.NotesKind, name)
-	v.get(id)
-	v.Set(id, n.Append(nil))
+	old := v.note(name)
+	v.charge(old.File, -termOf(name))
+	v.charge(n.File, termOf(name))
+	v.Set(wire.NewID(seam.NotesKind, name), n.Append(nil))
 }
 
 func (v *values) used(account string) int64 {
@@ -83,7 +89,7 @@ func (v *values) used(account string) int64 {
 	return used
 }
 
-// charge adds bytes to an account. The empty key is that of files without a quota.
+// charge adds to an account or a checksum. The empty key is that of files without a quota.
 func (v *values) charge(account string, bytes int64) {
 	if account == "" || bytes == 0 {
 		return
