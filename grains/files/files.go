@@ -56,7 +56,7 @@ func (s Store[K]) At(c grains.Caller, key K) File {
 	return File{wire.Of(c), wire.NewID(seam.Prefix+s.name, wire.MustKeyCodec[K]().Text(key))}
 }
 
-// Used returns how many bytes an owner has taken of its quota, with its uploads that are under way.
+// Used returns how many bytes an owner has taken of its quota, with uploads under way and deleted bytes that stay.
 func (s Store[K]) Used(ctx context.Context, c grains.Caller, owner string) (int64, error) {
 	h, err := seam.HostOf(wire.Of(c))
 	if err != nil {

@@ -44,7 +44,7 @@ type Note struct {
 	File string `pb:"1"`
 	// Released says that a Record has named the bytes. Otherwise they are those of an upload.
 	Released bool `pb:"2"`
-	// Reserved is how many bytes the upload has taken from the quota with the key Account.
+	// Reserved is how much of the quota with the key Account the bytes take, until they are removed.
 	Account  string `pb:"3"`
 	Reserved uint64 `pb:"4"`
 	// Abandoned is when the upload was given up. It can no longer commit.

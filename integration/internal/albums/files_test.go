@@ -155,6 +155,38 @@ func TestConcurrentUploadsDoNotPassTheQuota(t *testing.T) {
 	}
 }
 
+func TestBytesCountUntilTheyAreRemoved(t *testing.T) {
+	simulated(t, func(t *testing.T) {
+		b, ctx, mebibyte := newBucket(t), t.Context(), string(noise(1<<20))
+		s := start(t, 1, silo.Config{Files: b})
+		c := s.silos[0]
+		upload := func(key string) error {
+			_, err := Photos.At(c, key).Put(ctx, strings.NewReader(mebibyte), files.Options{Owner: "ada"})
+			return err
+		}
+		require.NoError(t, errors.Join(upload("1"), upload("2"), upload("3")))
+		b.delay.Store(int64(time.Second))
+		require.NoError(t, errors.Join(Photos.At(c, "1").Delete(ctx), upload("4"), upload("4"), upload("4")), "the room is there at once")
+		b.delay.Store(0)
+
+		r, err := Photos.At(c, "2").Open(ctx)
+		require.NoError(t, err)
+		require.NoError(t, Photos.At(c, "2").Delete(ctx))
+		require.ErrorIs(t, upload("5"), files.ErrQuota)
+		require.NoError(t, r.Close())
+		time.Sleep(swept)
+		require.EqualValues(t, 2<<20, used(t, c, "ada"))
+
+		end := begin(t, Photos.At(c, "5"), "leftover", files.Options{Owner: "ada"})
+		b.down.Store(true)
+		require.ErrorIs(t, end(mebibyte), files.ErrTooLarge)
+		require.EqualValues(t, 3<<20, used(t, c, "ada"), "the bytes of the refused upload are still there")
+		b.down.Store(false)
+		time.Sleep(swept)
+		require.NoError(t, upload("5"))
+	})
+}
+
 func TestBytesGoWhenNobodyUsesThem(t *testing.T) {
 	for _, ledgers := range []int{0, 2} {
 		t.Run(fmt.Sprint(ledgers, " ledgers"), func(t *testing.T) {

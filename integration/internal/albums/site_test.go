@@ -35,7 +35,8 @@ type bucket struct {
 	files.Provider
 	dir            string
 	down, versions atomic.Bool
-	hangsUp        atomic.Bool // after each four bytes
+	hangsUp        atomic.Bool  // after each four bytes
+	delay          atomic.Int64 // of each Delete, in nanoseconds
 	// getting is called before each Get, and stored after each Put.
 	getting, stored atomic.Pointer[func(name string)]
 }
@@ -76,6 +77,7 @@ func (b *bucket) Get(ctx context.Context, name string, offset int64) (io.ReadClo
 }
 
 func (b *bucket) Delete(ctx context.Context, name string) error {
+	time.Sleep(time.Duration(b.delay.Load()))
 	if b.down.Load() {
 		return errDown
 	}

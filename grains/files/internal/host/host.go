@@ -22,8 +22,8 @@ const (
 // Host implements seam.Host.
 type Host struct {
 	silo seam.Silo
-	// released has names for Tidy. When it is full, further ones are left to the sweep.
-	released chan string
+	// released has the work of Tidy. When it is full, further names are left to the sweep.
+	released chan removal
 
 	mu   sync.Mutex
 	uses map[string]int // by name
@@ -41,7 +41,7 @@ type damage struct {
 
 // New returns a Host. It starts nothing.
 func New(s seam.Silo) seam.Host {
-	return &Host{silo: s, released: make(chan string, 4096), uses: map[string]int{}}
+	return &Host{silo: s, released: make(chan removal, 4096), uses: map[string]int{}}
 }
 
 // storeOf returns the store of a file, unless the file cannot be used under ctx.
@@ -134,24 +134,23 @@ func (h *Host) Delete(ctx context.Context, id wire.ID, allows seam.Condition) er
 	if _, err := h.storeOf(ctx, id); err != nil {
 		return err
 	}
-	name, err := h.delete(ctx, id, allows)
+	old, err := h.delete(ctx, id, allows)
 	if err == nil {
-		h.tidyLater(name)
+		h.tidy(ctx, old)
 	}
 	return err
 }
 
-// delete returns the name that the file had, if any.
-func (h *Host) delete(ctx context.Context, id wire.ID, allows seam.Condition) (name string, err error) {
-	err = h.change(ctx, func(v *values) error {
-		old, err := v.replaceable(id, allows)
-		if name = old.Name; err == nil && name != "" {
+// delete returns the record that the file had, if any.
+func (h *Host) delete(ctx context.Context, id wire.ID, allows seam.Condition) (old seam.Record, err error) {
+	err = h.change(ctx, func(v *values) (err error) {
+		if old, err = v.replaceable(id, allows); err == nil && old.Name != "" {
 			v.release(id, old)
 			v.Set(id, nil)
 		}
 		return err
 	})
-	return name, err
+	return old, err
 }
 
 // Used implements seam.Host.

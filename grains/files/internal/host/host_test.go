@@ -109,25 +109,27 @@ func TestNoRecordNamesBytesThatASweepHasTaken(t *testing.T) {
 }
 
 func TestAnUploadInDoubtKeepsItsBytesIfItHasCommitted(t *testing.T) {
-	w, h := newWorld(t)
-	w.stored = func() {
-		w.committed = func() error {
-			w.committed = func() error { return nil }
-			return &wire.InDoubt{}
+	synctest.Test(t, func(t *testing.T) {
+		w, h := newWorld(t)
+		w.stored = func() {
+			w.committed = func() error {
+				w.committed = func() error { return nil }
+				return &wire.InDoubt{}
+			}
 		}
-	}
-	require.ErrorIs(t, put(t, h), wire.ErrUnknown)
-	require.NoError(t, h.Sweep(t.Context()))
-	r, _, err := h.Open(t.Context(), photo)
-	require.NoError(t, err)
-	content, err := io.ReadAll(r)
-	require.NoError(t, err)
-	require.Equal(t, "bytes", string(content))
+		require.ErrorIs(t, put(t, h), wire.ErrUnknown)
+		require.NoError(t, h.Sweep(t.Context()))
+		r, _, err := h.Open(t.Context(), photo)
+		require.NoError(t, err)
+		content, err := io.ReadAll(r)
+		require.NoError(t, err)
+		require.Equal(t, "bytes", string(content))
 
-	require.NoError(t, h.Delete(t.Context(), photo, nil))
-	require.NoError(t, h.Sweep(t.Context()))
-	require.Empty(t, w.values, "no record, note or account stays")
-	require.Empty(t, w.bytes)
+		require.NoError(t, h.Delete(t.Context(), photo, nil))
+		require.NoError(t, h.Sweep(t.Context()))
+		require.Empty(t, w.values, "no record, note or account stays")
+		require.Empty(t, w.bytes)
+	})
 }
 
 func TestAReservationInDoubtIsGivenBack(t *testing.T) {

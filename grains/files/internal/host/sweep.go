@@ -21,6 +21,8 @@ const (
 	askedAtOnce, removedAtOnce = 256, 8
 	// removeTime bounds the removal of one name.
 	removeTime = 30 * time.Second
+	// refundTime is how long a deletion or a replacement waits for the old bytes to go.
+	refundTime = 2 * time.Second
 	// lateTime is how long the bytes of an abandoned upload are removed again and again. The provider may finish a request after
 	// its sender has died or given up.
 	lateTime = time.Hour
@@ -28,13 +30,25 @@ const (
 	firstPause, lastPause = 10 * time.Millisecond, 2 * time.Second
 )
 
-// tidyLater has the bytes of a released name removed soon. The name may be empty.
-func (h *Host) tidyLater(name string) {
-	if name == "" {
+// removal asks Tidy to remove the bytes of a released name.
+type removal struct {
+	name  string
+	tried func()
+}
+
+// tidy has the bytes of a released record removed soon, if there is one. If they count towards a quota, it waits a little for
+// that: the owner's next upload may need their room.
+func (h *Host) tidy(ctx context.Context, r seam.Record) {
+	if r.Name == "" {
 		return
 	}
+	ctx, tried := context.WithTimeout(ctx, refundTime)
+	defer tried()
 	select {
-	case h.released <- name:
+	case h.released <- removal{r.Name, tried}:
+		if r.Counted {
+			<-ctx.Done()
+		}
 	default:
 	}
 }
@@ -43,12 +57,18 @@ func (h *Host) tidyLater(name string) {
 func (h *Host) Tidy() {
 	for {
 		select {
-		case name := <-h.released:
-			notes := map[string]seam.Note{name: {Released: true}}
+		case first := <-h.released:
+			all, notes := []removal{first}, map[string]seam.Note{}
 			for range len(h.released) {
-				notes[<-h.released] = seam.Note{Released: true}
+				all = append(all, <-h.released)
+			}
+			for _, r := range all {
+				notes[r.name] = seam.Note{Released: true}
 			}
 			_, _ = h.remove(h.silo.Life, notes) // The sweep tries again, and reports.
+			for _, r := range all {
+				r.tried()
+			}
 		case <-h.silo.Life.Done():
 			return
 		}
@@ -66,11 +86,11 @@ func (h *Host) Sweep(ctx context.Context) error {
 
 // Erase implements seam.Host.
 func (h *Host) Erase(ctx context.Context, id wire.ID) (existed bool, _ error) {
-	name, err := h.delete(ctx, id, nil)
+	old, err := h.delete(ctx, id, nil)
 	if err != nil {
 		return false, err
 	}
-	existed = name != ""
+	existed = old.Name != ""
 	notes, err := h.notesOf(ctx, fileOf(id))
 	if err != nil {
 		return existed, err
@@ -147,8 +167,7 @@ func (h *Host) removeUpload(ctx context.Context, name string, settled bool) erro
 	var n seam.Note
 	err := h.change(ctx, func(v *values) error {
 		if n = v.note(name); n.File != "" && !n.Released && n.Abandoned.IsZero() {
-			v.charge(n.Account, -int64(n.Reserved))
-			n = seam.Note{File: n.File, Abandoned: time.Now()}
+			n.Abandoned = time.Now()
 			v.setNote(name, n)
 		}
 		return nil
@@ -159,15 +178,17 @@ func (h *Host) removeUpload(ctx context.Context, name string, settled bool) erro
 	return h.removeBytes(ctx, name, settled || time.Since(n.Abandoned).Abs() > lateTime)
 }
 
+// removeBytes gives their room back to the owner when they have gone.
 func (h *Host) removeBytes(ctx context.Context, name string, andNote bool) error {
 	if err := h.silo.Provider.Delete(ctx, name); err != nil {
 		return fmt.Errorf("%w: %w", seam.ErrStorage, err)
 	}
-	if !andNote {
-		return nil
-	}
 	return h.change(ctx, func(v *values) error {
-		v.setNote(name, seam.Note{})
+		n := v.note(name)
+		if n.Account, n.Reserved = "", 0; andNote {
+			n = seam.Note{}
+		}
+		v.setNote(name, n)
 		return nil
 	})
 }

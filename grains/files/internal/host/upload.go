@@ -59,7 +59,7 @@ func (h *Host) put(ctx context.Context, id wire.ID, content io.Reader, described
 		return seam.Info{}, false, err
 	}
 	r, err := u.write(ctx, content, room)
-	var old string
+	var old seam.Record
 	if err == nil {
 		old, err = u.commit(context.WithoutCancel(ctx), r) // a caller that leaves now causes no doubt
 	}
@@ -70,8 +70,8 @@ func (h *Host) put(ctx context.Context, id wire.ID, content io.Reader, described
 		_ = h.removeUpload(undoing, u.name, settled) // the sweep tries again, and reports
 		return seam.Info{}, false, err
 	}
-	h.tidyLater(old)
-	return infoOf(r), old != "", nil
+	h.tidy(ctx, old)
+	return infoOf(r), old.Name != "", nil
 }
 
 func (h *Host) newUpload(ctx context.Context, id wire.ID, described seam.Upload) (_ *upload, err error) {
@@ -105,7 +105,7 @@ func (u *upload) tooLarge() error {
 }
 
 func (u *upload) overQuota() error {
-	return fmt.Errorf("%s: %w of %d bytes. Delete some first", shown(u.id), seam.ErrQuota, u.store.Quota)
+	return fmt.Errorf("%s: %w of %d bytes. Delete some first. A deleted file counts while a download or a backup reads it", shown(u.id), seam.ErrQuota, u.store.Quota)
 }
 
 // reserve commits the note of the upload, and returns how many bytes the file may have.
@@ -131,7 +131,6 @@ func (u *upload) reserve(ctx context.Context) (room int64, err error) {
 			}
 			room = min(room, left)
 		}
-		v.charge(u.account, chargeOf(room))
 		v.setNote(u.name, seam.Note{File: fileOf(u.id), Account: u.account, Reserved: uint64(chargeOf(room))})
 		return nil
 	})
@@ -160,8 +159,8 @@ func (u *upload) write(ctx context.Context, content io.Reader, room int64) (seam
 
 func sumOf(h *xxh3.Hasher) string { return fmt.Sprintf("%x", h.Sum128().Bytes()) }
 
-// commit replaces the note by the record. It returns the name that the key had before, if any.
-func (u *upload) commit(ctx context.Context, r seam.Record) (replaced string, err error) {
+// commit replaces the note by the record. It returns the record that the key had before, if any.
+func (u *upload) commit(ctx context.Context, r seam.Record) (replaced seam.Record, err error) {
 	err = u.change(ctx, func(v *values) error {
 		n := v.note(u.name)
 		if n.File == "" || !n.Abandoned.IsZero() {
@@ -172,8 +171,8 @@ func (u *upload) commit(ctx context.Context, r seam.Record) (replaced string, er
 			return err
 		}
 		v.setNote(u.name, seam.Note{})
-		v.charge(u.account, chargeOf(int64(r.Size))-int64(n.Reserved))
-		if replaced = old.Name; replaced != "" {
+		v.charge(u.account, chargeOf(int64(r.Size)))
+		if replaced = old; old.Name != "" {
 			v.release(u.id, old)
 		}
 		v.Set(u.id, r.Append(nil))

@@ -76,11 +76,13 @@ func (v *values) note(name string) seam.Note {
 	return n
 }
 
-// setNote deletes the note if n is zero.
+// setNote deletes the note if n is zero. It adjusts the checksum and the account.
 func (v *values) setNote(name string, n seam.Note) {
 	old := v.note(name)
 	v.charge(old.File, -termOf(name))
 	v.charge(n.File, termOf(name))
+	v.charge(old.Account, -int64(old.Reserved))
+	v.charge(n.Account, int64(n.Reserved))
 	v.Set(wire.NewID(seam.NotesKind, name), n.Append(nil))
 }
 
@@ -101,10 +103,12 @@ func (v *values) charge(account string, bytes int64) {
 	v.Set(wire.NewID(seam.AccountsKind, account), value)
 }
 
-// release gives the bytes of a record a note, and their room back to the owner. The caller replaces the record.
+// release gives the bytes of a record a note, which takes over their charge. The caller replaces the record.
 func (v *values) release(id wire.ID, r seam.Record) {
-	v.setNote(r.Name, seam.Note{File: fileOf(id), Released: true})
+	n := seam.Note{File: fileOf(id), Released: true}
 	if r.Counted {
-		v.charge(accountOf(id.Kind(), r.Owner), -chargeOf(int64(r.Size)))
+		n.Account, n.Reserved = accountOf(id.Kind(), r.Owner), uint64(chargeOf(int64(r.Size)))
 	}
+	v.charge(n.Account, -int64(n.Reserved))
+	v.setNote(r.Name, n)
 }
