@@ -57,7 +57,7 @@ func (s *run) open(views *view.Holder) (err error) {
 		}
 	}
 	s.life.Opened(func(context.Context) error { s.stores.Close(); return nil })
-	if err := s.stores.Clear(); err != nil {
+	if err := cmp.Or(s.stores.Clear(), s.restore.RemoveRest()); err != nil {
 		return fmt.Errorf("silo: Config.DataDir: %w", consensus.DiskError(c.DataDir, err))
 	}
 	if err = c.settleLedgers(store, s.restore.Pending()); err != nil {

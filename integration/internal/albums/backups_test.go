@@ -79,6 +79,18 @@ func TestAChainOfBackupsHasEachFileOnce(t *testing.T) {
 	})
 }
 
+func TestAStartRemovesTheRestOfARestore(t *testing.T) {
+	simulated(t, func(t *testing.T) {
+		s := start(t, 1, silo.Config{})
+		s.kill(0)
+		pending := backup.Pending(s.configs[0].DataDir)
+		require.NoError(t, os.MkdirAll(filepath.Join(pending, "files"), 0o700))
+		require.NoError(t, os.WriteFile(filepath.Join(pending, "files", "copy"), []byte("a portrait"), 0o600))
+		require.NoError(t, s.start())
+		require.NoDirExists(t, pending)
+	})
+}
+
 func TestARestoredClusterHasItsOwnCopy(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		b, dir := newBucket(t), t.TempDir()

@@ -78,6 +78,14 @@ func (s *Restore) Pending() bool {
 	return !errors.Is(err, fs.ErrNotExist)
 }
 
+// RemoveRest removes what a crash during Finish has left of the backup. No erasure would find that.
+func (s *Restore) RemoveRest() error {
+	if s.Dir.Path == "" || s.Pending() {
+		return nil
+	}
+	return s.Dir.FS.RemoveAll(backup.Pending(s.Dir.Path))
+}
+
 // Ledger reads the silos' own records in the backup that is to be restored.
 func (s *Restore) Ledger() (*commit.Ledger, error) {
 	dir := backup.Pending(s.Dir.Path)
