@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
@@ -53,7 +54,8 @@ func (p private) Lock(name string) (io.Closer, error) {
 }
 
 // Protect takes a directory of the machine, and all below it, from other accounts: earlier releases let them read.
-func Protect(dir string) error {
+// It does not look into the folders of dir that are named, which may be large. Their own mode protects their contents.
+func Protect(dir string, unvisited ...string) error {
 	root, err := filepath.EvalSymlinks(dir)
 	if err != nil {
 		return err
@@ -63,12 +65,15 @@ func Protect(dir string) error {
 			return err
 		}
 		info, err := entry.Info()
-		if errors.Is(err, fs.ErrNotExist) || err == nil && info.Mode().Perm()&others == 0 {
+		if errors.Is(err, fs.ErrNotExist) {
 			return nil
 		}
-		if err != nil {
-			return err
+		if err == nil && info.Mode().Perm()&others != 0 {
+			err = os.Chmod(path, info.Mode().Perm()&^others)
 		}
-		return os.Chmod(path, info.Mode().Perm()&^others)
+		if err == nil && entry.IsDir() && filepath.Dir(path) == root && slices.Contains(unvisited, entry.Name()) {
+			return fs.SkipDir
+		}
+		return err
 	})
 }

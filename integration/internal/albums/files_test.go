@@ -347,6 +347,22 @@ func TestAStoredFileSurvivesAPowerCut(t *testing.T) {
 	})
 }
 
+func TestAStartVisitsNoStoredFile(t *testing.T) {
+	simulated(t, func(t *testing.T) {
+		s := start(t, 1, silo.Config{})
+		put(t, s.silos[0], "k", "a portrait")
+		s.kill(0)
+		folder := filepath.Join(s.configs[0].DataDir, "files")
+		file := holding(t, folder, "a portrait")[0]
+		require.NoError(t, errors.Join(os.Chmod(folder, 0o755), os.Chmod(file, 0o644), s.start()))
+		for path, want := range map[string]os.FileMode{folder: 0o700, file: 0o644} {
+			info, err := os.Stat(path)
+			require.NoError(t, err)
+			require.Equal(t, want, info.Mode().Perm(), path)
+		}
+	})
+}
+
 func TestSilosThatWouldNotFindTheFilesAreRefused(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		refused := func(err error, why string) {
