@@ -90,7 +90,7 @@ func (a *account) Export(ctx context.Context) (Export, error) {
 		own := slices.DeleteFunc(slices.Collect(comments), func(c Comment) bool { return c.Author != a.Key() })
 		board := BoardExport{ID: id, Name: boards[id].Name, Role: role, Cards: cards, Comments: own}
 		for _, key := range slices.Sorted(maps.Keys(attached)) {
-			if strings.HasPrefix(key, a.Key()+"/") {
+			if strings.HasPrefix(key, a.Key()+"/") && attached[key] != (Attachment{}) {
 				board.Files = append(board.Files, id+"/"+key)
 			}
 		}
@@ -172,14 +172,14 @@ func removeTraces(ctx context.Context, c grains.Caller, id, user string) error {
 	if err := Assignees.At(c, id).Remove(ctx, slices.Collect(maps.Keys(cards))...); err != nil {
 		return err
 	}
-	if err := detach(ctx, c, id, user+"/"); err != nil {
+	if err := eraseAttachments(ctx, c, id, user+"/"); err != nil {
 		return err
 	}
 	return Comments.At(c, id).RemoveFunc(ctx, func(c Comment) bool { return c.Author == user })
 }
 
 func deleteBoard(ctx context.Context, c grains.Caller, id string) error {
-	if err := detach(ctx, c, id, ""); err != nil {
+	if err := eraseAttachments(ctx, c, id, ""); err != nil {
 		return err
 	}
 	return errors.Join(

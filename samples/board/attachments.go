@@ -12,14 +12,15 @@ import (
 	"github.com/martinelli-go/martinelli/grains/variable"
 )
 
-// Attachment describes a file on a card.
+// Attachment describes a file on a card. It is zero after Detach.
 type Attachment struct {
 	Card, Name, Type string
 	Tag              string // of the upload; empty until that has ended
 }
 
 var (
-	// Attachments lists those of a board under "author/id". A page adds one before it uploads, so an erasure finds all files.
+	// Attachments lists those of a board under "author/id". An upload requires its entry, and only an erasure removes entries.
+	// So an erasure finds all files.
 	Attachments = variable.By[string](variable.Map[string, Attachment]("attachments"))
 	// Uploads has their files, under "board/author/id".
 	Uploads = files.Of("uploads", files.Limits{Size: 10 << 20, Quota: 200 << 20})
@@ -28,8 +29,8 @@ var (
 func attachmentRules(member, editor, owner rules.Who[string]) []rules.Rule {
 	return []rules.Rule{
 		rules.Read(Attachments, member), rules.Put(Attachments, editor, validAttachment),
-		rules.Delete(Attachments, editor, ownAttachment), rules.Delete(Attachments, owner),
-		rules.Read(Uploads, under(member)), rules.Write(Uploads, ownUpload(under(editor))), rules.Write(Uploads, under(owner)),
+		rules.CallWith(GetBoard, Board.Detach, editor, ownAttachment), rules.Call(GetBoard, Board.Detach, owner),
+		rules.Read(Uploads, under(member)), rules.Write(Uploads, ownUpload(under(editor))),
 	}
 }
 
@@ -45,18 +46,32 @@ func validAttachment(ctx context.Context, r request, e flow.Entry[string, Attach
 	return ownAttachment(ctx, r, e.Key)
 }
 
-// ownUpload is who for the keys that have the principal as their author.
+// ownUpload is who for the keys that have an entry, and the principal as their author.
 func ownUpload(who rules.Who[string]) rules.Who[string] {
 	return func(ctx context.Context, r request) (bool, error) {
-		if !strings.HasPrefix(r.Key, boardOf(r.Key)+"/"+r.Principal+"/") {
-			return false, nil
+		id, key, _ := strings.Cut(r.Key, "/")
+		if allowed, err := who(ctx, r); !allowed || err != nil || !strings.HasPrefix(key, r.Principal+"/") {
+			return false, err
 		}
-		return who(ctx, r)
+		entry, _, err := Attachments.At(r, id).Get(ctx, key)
+		return entry != Attachment{}, err
 	}
 }
 
-// detach deletes the attachments of a board whose keys have a prefix. The file goes first, so that a repetition finds the rest.
-func detach(ctx context.Context, c grains.Caller, id, prefix string) error {
+// Detach leaves an empty entry, because an upload may be about to commit.
+func (b *board) Detach(ctx context.Context, key string) error {
+	all := Attachments.At(b, b.Key())
+	if _, isListed, err := all.Get(variable.WithLevel(ctx, variable.Majority), key); err != nil || !isListed {
+		return err
+	}
+	if err := Uploads.At(b, b.Key()+"/"+key).Delete(ctx); err != nil {
+		return err
+	}
+	return all.Set(ctx, key, Attachment{})
+}
+
+// eraseAttachments deletes those of a board whose keys have a prefix. The file goes first, so that a repetition finds the rest.
+func eraseAttachments(ctx context.Context, c grains.Caller, id, prefix string) error {
 	all, err := entries(variable.WithLevel(ctx, variable.All), Attachments.At(c, id))
 	for key := range all {
 		if err == nil && strings.HasPrefix(key, prefix) {

@@ -296,7 +296,7 @@ func GetBoard(c grains.Caller, key string) Board {
 
 type boardRef struct{ wire.Ref }
 
-var interfaceBoard = wire.Interface{Kind: "board.Board", Fingerprint: 0xda3b35c830ee6d2c, Lineage: 0xd08ecb8fa3952549}
+var interfaceBoard = wire.Interface{Kind: "board.Board", Fingerprint: 0x527f0c27214a7c0e, Lineage: 0xd08ecb8fa3952549}
 
 var refBoard = wire.RefType[Board]{
 	Kind: "board.Board",
@@ -346,6 +346,11 @@ func (r boardRef) Forget(ctx context.Context, a1 string) (bool, error) {
 
 func (r boardRef) ChangePlan(ctx context.Context, a1 Plan, a2 Plan) error {
 	_, err := wire.Call(ctx, r.Ref, &methodBoardChangePlan, argsBoardChangePlan{a1, a2})
+	return err
+}
+
+func (r boardRef) Detach(ctx context.Context, a1 string) error {
+	_, err := wire.Call(ctx, r.Ref, &methodBoardDetach, a1)
 	return err
 }
 
@@ -577,9 +582,18 @@ var methodBoardChangePlan = wire.Method[argsBoardChangePlan, struct{}]{
 	},
 }
 
+var methodBoardDetach = wire.Method[string, struct{}]{
+	Number: 10, Name: "Detach", Of: &interfaceBoard,
+	Args: codecString, Result: wire.EmptyCodec,
+	Errors: errorTable,
+	Do: func(ctx context.Context, impl any, args string) (struct{}, error) {
+		return struct{}{}, impl.(Board).Detach(ctx, args)
+	},
+}
+
 // BoardMethods is for the generated code of packages that implement Board.
 func BoardMethods() []wire.Handler {
-	return []wire.Handler{&methodBoardFound, &methodBoardOffer, &methodBoardAccept, &methodBoardWithdraw, &methodBoardSetRole, &methodBoardRemove, &methodBoardForget, &methodBoardChangePlan}
+	return []wire.Handler{&methodBoardFound, &methodBoardOffer, &methodBoardAccept, &methodBoardWithdraw, &methodBoardSetRole, &methodBoardRemove, &methodBoardForget, &methodBoardChangePlan, &methodBoardDetach}
 }
 
 // Key is the key of the grain.
@@ -623,7 +637,7 @@ func Grains(payments Payments) []grains.Kind {
 			impl := new(board)
 			wire.Bind(at, 1, "team", &impl.team, migratedCodec1)
 			return impl
-		}, &methodBoardFound, &methodBoardOffer, &methodBoardAccept, &methodBoardWithdraw, &methodBoardSetRole, &methodBoardRemove, &methodBoardForget, &methodBoardChangePlan),
+		}, &methodBoardFound, &methodBoardOffer, &methodBoardAccept, &methodBoardWithdraw, &methodBoardSetRole, &methodBoardRemove, &methodBoardForget, &methodBoardChangePlan, &methodBoardDetach),
 		onDue.Kind(),
 		onAssignee.Kind(),
 		onDone.Kind(),
@@ -698,6 +712,7 @@ func GrainSchema() *wire.Schema {
 				{Is: "method", Number: 4, Name: "Remove"},
 				{Is: "method", Number: 5, Name: "Forget"},
 				{Is: "method", Number: 6, Name: "ChangePlan"},
+				{Is: "method", Number: 10, Name: "Detach"},
 			}},
 			{Name: "attachments", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Map[string,Attachment]"}}}},
 			{Name: "layout", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.MovableList[Item]"}}}},
@@ -767,6 +782,7 @@ func GrainSchema() *wire.Schema {
 					{Number: 1, Name: "from", Type: "string"},
 					{Number: 2, Name: "to", Type: "string"},
 				}},
+				{Number: 10, Name: "Detach", Args: []wire.FieldSchema{{Number: 1, Name: "key", Type: "string"}}},
 			}},
 			{Name: "visits", Is: "grain", Ref: "Visits", Key: "string", Methods: []wire.MethodSchema{
 				{Number: 1, Name: "Show", Traits: wire.Traits{ReadOnly: true}, Args: []wire.FieldSchema{

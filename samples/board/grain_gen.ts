@@ -82,7 +82,7 @@ const $Export: $.Codec<Export> = /* @__PURE__ */ $.struct<Export>(() => ({
   offers: $.record($.string),
 }));
 
-/** Attachment describes a file on a card. */
+/** Attachment describes a file on a card. It is zero after Detach. */
 export interface Attachment {
   card: string;
   name: string;
@@ -229,6 +229,8 @@ export interface Board {
   forget(user: string): Promise<boolean>;
   /** ChangePlan is for the steps of a purchase. It fails with ErrBought unless the board has the plan from. */
   changePlan(from: string, to: string): Promise<void>;
+  /** Detach deletes the file of an entry of Attachments. */
+  detach(key: string): Promise<void>;
 }
 export const Board: $.Grain<string, Board> = /* @__PURE__ */ $.grain("board.Board", $.string, () => ({
   found: { name: "Found", params: { name: $.string } },
@@ -239,9 +241,13 @@ export const Board: $.Grain<string, Board> = /* @__PURE__ */ $.grain("board.Boar
   remove: { name: "Remove", params: { user: $.string } },
   forget: { name: "Forget", params: { user: $.string }, result: $.boolean },
   changePlan: { name: "ChangePlan", params: { from: $.string, to: $.string } },
+  detach: { name: "Detach", params: { key: $.string } },
 }));
 
-/** Attachments lists those of a board under "author/id". A page adds one before it uploads, so an erasure finds all files. */
+/**
+ * Attachments lists those of a board under "author/id". An upload requires its entry, and only an erasure removes entries.
+ * So an erasure finds all files.
+ */
 export const Attachments = /* @__PURE__ */ (() => $.by($.string, $.mapVariable("attachments", $.string, $Attachment)))();
 
 /** Layout has the cards of each column, and then that column. It is one list, so a card that two people move stays one card. */

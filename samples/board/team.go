@@ -106,6 +106,8 @@ type Board interface {
 	Forget(ctx context.Context, user string) (closed bool, err error)
 	// ChangePlan is for the steps of a purchase. It fails with ErrBought unless the board has the plan from.
 	ChangePlan(ctx context.Context, from, to Plan) error
+	// Detach deletes the file of an entry of Attachments.
+	Detach(ctx context.Context, key string) error
 }
 
 type board struct {

@@ -1,15 +1,17 @@
-import { remove, upload } from "@martinelli/client/files";
+import { upload } from "@martinelli/client/files";
 import { useFileUrl } from "@martinelli/client/files/react";
-import { useClient, useVariable } from "@martinelli/client/react";
+import { useClient, useGrain, useOffline, useVariable } from "@martinelli/client/react";
 import { useState } from "react";
 
-import { type Attachment, Attachments, Uploads } from "../grain_gen.js";
+import { type Attachment, Attachments, Board, Uploads } from "../grain_gen.js";
 import type { OpenBoard } from "./board.js";
 import { Avatar, Cross, report } from "./parts.js";
 import { me } from "./session.js";
 
 export function CardFiles({ board, card }: { board: OpenBoard; card: string }) {
   const client = useClient();
+  const store = useOffline();
+  const grain = useGrain(Board(board.id));
   const [all, write] = useVariable(Attachments(board.id));
   const [progress, setProgress] = useState<number>();
 
@@ -19,6 +21,7 @@ export function CardFiles({ board, card }: { board: OpenBoard; card: string }) {
     await write.set(key, attachment);
     setProgress(0);
     try {
+      await store.flush(); // The silos take no file without its entry.
       const { tag } = await upload(client, Uploads(`${board.id}/${key}`), file, {
         onProgress: (p) => setProgress(p.sent / (p.total || 1)),
       });
@@ -29,8 +32,8 @@ export function CardFiles({ board, card }: { board: OpenBoard; card: string }) {
   }
 
   async function detach(key: string) {
-    await remove(client, Uploads(`${board.id}/${key}`));
-    await write.remove(key);
+    await store.flush();
+    await grain.detach(key);
   }
 
   return (
