@@ -40,6 +40,7 @@ var errOldBuild = errors.New("its build cannot tell whether a backup is consiste
 //	Streams  File            // likewise of the file with events; zero if there is none
 //	Base     Base            // zero unless it is incremental: the base's Dir and SHA256, and Chain, how many bases it needs
 //	Changes  map[string]File // what the directory of an incremental backup itself has of each file
+//	Stored   *Stored         // describes the files of package grains/files; nil if the cluster has never had one
 type Backup = backup.Manifest
 
 // BackupOptions are the options of [Operator.Backup].

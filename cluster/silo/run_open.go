@@ -51,13 +51,13 @@ func (s *run) open(views *view.Holder) (err error) {
 			return fmt.Errorf("silo: Config.DataDir: %w", err)
 		}
 		if c.Disk == nil {
-			if err := disk.Protect(c.DataDir); err != nil {
+			if err := disk.Protect(c.DataDir, filesDir); err != nil {
 				s.silo.log.Warn("other accounts of this machine may be able to read the data directory", "directory", c.DataDir, "error", err)
 			}
 		}
 	}
 	s.life.Opened(func(context.Context) error { s.stores.Close(); return nil })
-	if err := s.stores.Clear(); err != nil {
+	if err := cmp.Or(s.stores.Clear(), s.restore.RemoveRest()); err != nil {
 		return fmt.Errorf("silo: Config.DataDir: %w", consensus.DiskError(c.DataDir, err))
 	}
 	if err = c.settleLedgers(store, s.restore.Pending()); err != nil {
@@ -277,7 +277,7 @@ func (s *run) openGroups(ctx context.Context, config consensus.Config, cluster s
 	s.membership.CountFormat(group)
 	s.admission.Store(founding.NewAdmission(founding.AdmissionConfig{
 		Self: s.self, Restore: s.restore, Joiner: s.joiner, Membership: s.membership, Council: council, Group: group,
-		Rejoin: s.config.Rejoin, OwnFiles: s.config.filesAreOwn(s.silo.kinds),
+		Rejoin: s.config.Rejoin, OwnFiles: s.keepsFiles,
 	}))
 	s.shelf, err = ledgers.Open(ctx, ledgers.Config{
 		Self: s.self, Life: s.life, Dir: s.config.dataDir(), Layout: ledgersOf(s.self.Store), Council: council, Group: group,

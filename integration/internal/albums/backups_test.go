@@ -79,6 +79,18 @@ func TestAChainOfBackupsHasEachFileOnce(t *testing.T) {
 	})
 }
 
+func TestAStartRemovesTheRestOfARestore(t *testing.T) {
+	simulated(t, func(t *testing.T) {
+		s := start(t, 1, silo.Config{})
+		s.kill(0)
+		pending := backup.Pending(s.configs[0].DataDir)
+		require.NoError(t, os.MkdirAll(filepath.Join(pending, "files"), 0o700))
+		require.NoError(t, os.WriteFile(filepath.Join(pending, "files", "copy"), []byte("a portrait"), 0o600))
+		require.NoError(t, s.start())
+		require.NoDirExists(t, pending)
+	})
+}
+
 func TestARestoredClusterHasItsOwnCopy(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		b, dir := newBucket(t), t.TempDir()
@@ -132,6 +144,26 @@ func TestOnlyAPartialBackupLacksAFile(t *testing.T) {
 		requirePhoto(t, restored, "kept", "kept bytes")
 		_, err = read(t, Photos.At(restored, "lost"))
 		require.ErrorIs(t, err, files.ErrDamaged)
+	})
+}
+
+func TestABuildWithoutTheStoreProtectsItsFiles(t *testing.T) {
+	simulated(t, func(t *testing.T) {
+		s := start(t, 1, silo.Config{})
+		put(t, s.silos[0], "k", "a portrait")
+		s.kill(0)
+		s.configs[0].Grains = slices.DeleteFunc(Grains(), func(k grains.Kind) bool { return k.Files() != nil })
+		require.NoError(t, s.start())
+		second := s.configs[0]
+		second.Advertise, second.DataDir = "b:7000", t.TempDir()
+		_, err := silo.Start(t.Context(), second)
+		require.ErrorContains(t, err, "keeps its files to itself")
+
+		s.kill(0)
+		s.configs[0].Files = newBucket(t)
+		require.NoError(t, s.start())
+		_, err = s.operator.Backup(t.Context(), t.TempDir(), cluster.BackupOptions{Partial: true})
+		require.ErrorContains(t, err, "files are elsewhere")
 	})
 }
 

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"path/filepath"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -154,6 +155,38 @@ func TestConcurrentUploadsDoNotPassTheQuota(t *testing.T) {
 	}
 }
 
+func TestBytesCountUntilTheyAreRemoved(t *testing.T) {
+	simulated(t, func(t *testing.T) {
+		b, ctx, mebibyte := newBucket(t), t.Context(), string(noise(1<<20))
+		s := start(t, 1, silo.Config{Files: b})
+		c := s.silos[0]
+		upload := func(key string) error {
+			_, err := Photos.At(c, key).Put(ctx, strings.NewReader(mebibyte), files.Options{Owner: "ada"})
+			return err
+		}
+		require.NoError(t, errors.Join(upload("1"), upload("2"), upload("3")))
+		b.delay.Store(int64(time.Second))
+		require.NoError(t, errors.Join(Photos.At(c, "1").Delete(ctx), upload("4"), upload("4"), upload("4")), "the room is there at once")
+		b.delay.Store(0)
+
+		r, err := Photos.At(c, "2").Open(ctx)
+		require.NoError(t, err)
+		require.NoError(t, Photos.At(c, "2").Delete(ctx))
+		require.ErrorIs(t, upload("5"), files.ErrQuota)
+		require.NoError(t, r.Close())
+		time.Sleep(swept)
+		require.EqualValues(t, 2<<20, used(t, c, "ada"))
+
+		end := begin(t, Photos.At(c, "5"), "leftover", files.Options{Owner: "ada"})
+		b.down.Store(true)
+		require.ErrorIs(t, end(mebibyte), files.ErrTooLarge)
+		require.EqualValues(t, 3<<20, used(t, c, "ada"), "the bytes of the refused upload are still there")
+		b.down.Store(false)
+		time.Sleep(swept)
+		require.NoError(t, upload("5"))
+	})
+}
+
 func TestBytesGoWhenNobodyUsesThem(t *testing.T) {
 	for _, ledgers := range []int{0, 2} {
 		t.Run(fmt.Sprint(ledgers, " ledgers"), func(t *testing.T) {
@@ -273,6 +306,34 @@ func TestAFailingStorageIsATrouble(t *testing.T) {
 	})
 }
 
+func TestAMountThatHasGoneTakesAndErasesNothing(t *testing.T) {
+	simulated(t, func(t *testing.T) {
+		b, away, ctx := newBucket(t), filepath.Join(t.TempDir(), "away"), t.Context()
+		s := start(t, 1, silo.Config{Files: b})
+		c := s.silos[0]
+		upload := func() error {
+			_, err := Photos.At(c, "new").Put(ctx, strings.NewReader("new bytes"), files.Options{})
+			return err
+		}
+		erase := func() error {
+			_, err := s.data().Erase(ctx, []cluster.EraseKey{{Kind: "photos", Key: "k"}}, cluster.EraseOptions{})
+			return err
+		}
+		for name, use := range map[string]func() error{"upload": upload, "erasure": erase} {
+			put(t, c, "k", "a portrait")
+			require.NoError(t, errors.Join(os.Rename(b.dir, away), os.Mkdir(b.dir, 0o700)))
+			require.ErrorContains(t, use(), "files are elsewhere", name)
+			require.NoError(t, errors.Join(os.Remove(b.dir), os.Rename(away, b.dir)), "the mount point is still empty")
+		}
+		require.NoError(t, errors.Join(upload(), erase()))
+		require.Empty(t, holding(t, b.dir, "a portrait"))
+
+		require.NoError(t, os.Remove(holding(t, b.dir, "by this marker")[0]))
+		time.Sleep(swept)
+		require.ErrorContains(t, upload(), "files are elsewhere", "a folder without the marker")
+	})
+}
+
 func TestAStoredFileSurvivesAPowerCut(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		s := prepare(t, 1, silo.Config{Disk: silo.NewDisk()})
@@ -283,6 +344,22 @@ func TestAStoredFileSurvivesAPowerCut(t *testing.T) {
 		s.kill(0)
 		require.NoError(t, s.start())
 		requirePhoto(t, s.silos[0], "k", "a portrait")
+	})
+}
+
+func TestAStartVisitsNoStoredFile(t *testing.T) {
+	simulated(t, func(t *testing.T) {
+		s := start(t, 1, silo.Config{})
+		put(t, s.silos[0], "k", "a portrait")
+		s.kill(0)
+		folder := filepath.Join(s.configs[0].DataDir, "files")
+		file := holding(t, folder, "a portrait")[0]
+		require.NoError(t, errors.Join(os.Chmod(folder, 0o755), os.Chmod(file, 0o644), s.start()))
+		for path, want := range map[string]os.FileMode{folder: 0o700, file: 0o644} {
+			info, err := os.Stat(path)
+			require.NoError(t, err)
+			require.Equal(t, want, info.Mode().Perm(), path)
+		}
 	})
 }
 

@@ -2,6 +2,7 @@ package host
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"io"
 	"io/fs"
@@ -25,6 +26,8 @@ type world struct {
 	// stored is called after each Put, and committed after each change, whose error it gives.
 	stored    func()
 	committed func() error
+	// unfinished is until when scans show nothing, as if the blocks were only prepared.
+	unfinished time.Time
 }
 
 type ledger map[wire.ID][]byte
@@ -37,10 +40,10 @@ func (l ledger) Set(id wire.ID, value []byte) {
 	}
 }
 
-func (w *world) Put(_ context.Context, name string, content io.Reader, _ int64) (err error) {
+func (w *world) Put(ctx context.Context, name string, content io.Reader, _ int64) (err error) {
 	w.bytes[name], err = io.ReadAll(content)
 	w.stored()
-	return err
+	return cmp.Or(err, ctx.Err())
 }
 
 func (w *world) Get(_ context.Context, name string, offset int64) (io.ReadCloser, error) {
@@ -74,7 +77,7 @@ func newWorld(t *testing.T) (*world, seam.Host) {
 		},
 		Scan: func(_ context.Context, kind string, each func(string, []byte)) error {
 			for id, value := range w.values {
-				if id.Kind() == kind {
+				if id.Kind() == kind && !time.Now().Before(w.unfinished) {
 					each(id.Key(), value)
 				}
 			}
@@ -106,25 +109,27 @@ func TestNoRecordNamesBytesThatASweepHasTaken(t *testing.T) {
 }
 
 func TestAnUploadInDoubtKeepsItsBytesIfItHasCommitted(t *testing.T) {
-	w, h := newWorld(t)
-	w.stored = func() {
-		w.committed = func() error {
-			w.committed = func() error { return nil }
-			return &wire.InDoubt{}
+	synctest.Test(t, func(t *testing.T) {
+		w, h := newWorld(t)
+		w.stored = func() {
+			w.committed = func() error {
+				w.committed = func() error { return nil }
+				return &wire.InDoubt{}
+			}
 		}
-	}
-	require.ErrorIs(t, put(t, h), wire.ErrUnknown)
-	require.NoError(t, h.Sweep(t.Context()))
-	r, _, err := h.Open(t.Context(), photo)
-	require.NoError(t, err)
-	content, err := io.ReadAll(r)
-	require.NoError(t, err)
-	require.Equal(t, "bytes", string(content))
+		require.ErrorIs(t, put(t, h), wire.ErrUnknown)
+		require.NoError(t, h.Sweep(t.Context()))
+		r, _, err := h.Open(t.Context(), photo)
+		require.NoError(t, err)
+		content, err := io.ReadAll(r)
+		require.NoError(t, err)
+		require.Equal(t, "bytes", string(content))
 
-	require.NoError(t, h.Delete(t.Context(), photo, nil))
-	require.NoError(t, h.Sweep(t.Context()))
-	require.Empty(t, w.values, "no record, note or account stays")
-	require.Empty(t, w.bytes)
+		require.NoError(t, h.Delete(t.Context(), photo, nil))
+		require.NoError(t, h.Sweep(t.Context()))
+		require.Empty(t, w.values, "no record, note or account stays")
+		require.Empty(t, w.bytes)
+	})
 }
 
 func TestAReservationInDoubtIsGivenBack(t *testing.T) {
@@ -138,4 +143,37 @@ func TestAReservationInDoubtIsGivenBack(t *testing.T) {
 	used, err := h.Used(t.Context(), photo.Kind(), "ada")
 	require.NoError(t, err)
 	require.Zero(t, used)
+}
+
+func TestBytesThatComeAfterACancellationGo(t *testing.T) {
+	w, h := newWorld(t)
+	ctx, cancel := context.WithCancel(t.Context())
+	var late map[string][]byte
+	w.stored = func() {
+		late = maps.Clone(w.bytes)
+		cancel()
+	}
+	_, err := h.Put(ctx, photo, strings.NewReader("bytes"), seam.Upload{Size: 5})
+	require.ErrorIs(t, err, context.Canceled)
+	w.bytes = late
+	require.NoError(t, h.Sweep(t.Context()))
+	require.Empty(t, w.bytes)
+}
+
+func TestAnErasureWaitsForNotesThatNoScanShowsYet(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w, h := newWorld(t)
+		require.NoError(t, put(t, h))
+		require.NoError(t, put(t, h))
+		w.unfinished = time.Now().Add(time.Hour)
+		for range 2 { // The second finds no record.
+			_, err := h.Erase(t.Context(), photo)
+			require.ErrorContains(t, err, "do not yet show")
+		}
+		w.unfinished = time.Now().Add(time.Second)
+		_, err := h.Erase(t.Context(), photo)
+		require.NoError(t, err)
+		require.Empty(t, w.bytes)
+		require.Empty(t, w.values)
+	})
 }
