@@ -4,7 +4,7 @@ GO ?= go
 
 .PHONY: help
 help: ## list these targets
-	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  %-18s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  %-18s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
 .PHONY: run
 run: ## run a wine shop on three silos on this machine, one of which is killed and restarted (under 90 s; ARGS=-h lists its flags)
@@ -23,7 +23,7 @@ demo-edge: ## run the wine shop in headless browsers, for one customer and for f
 # Debug information costs an eighth of the compiler's time, and half of the linker's.
 # Fewer collections of garbage save a quarter of the time.
 # Without cgo no C is compiled, and no second linker runs. The race detector turns it on again.
-CHECKS := run demo-% test test-% lint lint-% cover race race-% check-% part-%
+CHECKS := run demo-% test test-% lint lint-% cover race race-% check-% part-% release
 $(CHECKS): export GOFLAGS := $(shell $(GO) env GOFLAGS) -tags=faults -gcflags=all=-dwarf=false -ldflags=-w
 $(CHECKS): export GOGC ?= 400
 $(CHECKS): export CGO_ENABLED ?= 0
@@ -35,12 +35,13 @@ LONG := ./integration/docs ./integration/life ./integration/internal/upgrade ./i
 	./integration/pairs ./integration/sessions ./integration ./samples/wine/cmd/wine ./codegen/grainc
 TESTED = $(patsubst $(shell $(GO) list -m)/%,./%,$(shell $(GO) list -e -tags faults -f '{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}}{{end}}' ./...))
 
-# The tests of the packages for applications, which docs/stability.md lists. Those of grains/rules are in permissions.
+# The tests of the packages for applications, which docs/stability.md lists. Those of grains/rules are in permissions, most of grains/files in albums.
 QUICK := ./grains/stream/natsserver ./grains/stream/natsstream ./cluster/silo ./crdt ./crdt/crdttest ./crdt/flow ./cluster ./grains ./grains/variable ./grains/dataflow \
 	./txn ./grains/graintest ./integration/internal/permissions ./grains/telemetry ./grains/wire ./grains/presence ./grains/stream \
 	./grains/state ./grains/state/local ./grains/state/natskv ./cluster/discovery ./cluster/edge ./cluster/edge/store ./cluster/edge/worker ./cluster/edge/qr ./codegen/wasm \
 	./cluster/overlay ./cluster/overlay/host ./cluster/mesh ./cluster/overlay/deltasync ./cluster/machine ./cluster/machine/sim ./cluster/machine/omit \
-	./cluster/overlay/overlaytest ./cluster/mesh/meshtest ./grains/rules ./cluster/edge/friends
+	./cluster/overlay/overlaytest ./cluster/mesh/meshtest ./grains/rules ./cluster/edge/friends \
+	./cluster/app ./cluster/login ./cluster/login/logintest ./grains/files ./integration/internal/albums ./codegen/martinelli
 
 .PHONY: test
 test: test-quick ## before each commit: test the packages for applications, and the rules for imports and comments
@@ -101,6 +102,16 @@ test-postgres: ## test package grains/state/postgres with a server of its own, w
 test-sqlfeed: ## test the command sqlfeed with a server of PostgreSQL, as test-postgres has one
 	cd cluster/sqlfeed && PATH="$$(../../.ci/postgres):$$PATH" $(GO) test -vet=off ./...
 
+# A module of its own, too.
+.PHONY: test-s3
+test-s3: ## test package grains/files/s3 with SeaweedFS, which micromamba installs if it is missing
+	weed=$$(.ci/conda weed seaweedfs) && cd grains/files/s3 && PATH="$$weed:$$PATH" MARTINELLI_S3=1 $(GO) test -vet=off -count=1 ./...
+
+.PHONY: test-caddy
+test-caddy: ## test a server behind Caddy with the template's Caddyfile; apt-get installs Caddy if it is missing
+	@.ci/caddy
+	MARTINELLI_CADDY=1 $(GO) test -vet=off -count=1 -run Caddy ./cluster/app
+
 # The environment is cut down because Go's loader for Node.js refuses more than 12 kB of it.
 .PHONY: test-wasm
 test-wasm: ## run the tests of crdt/... in WebAssembly, under Node.js, which apt-get installs if it is missing
@@ -112,13 +123,16 @@ test-wasm-builds: ## run the tests that build programs for WebAssembly, which ma
 	@.ci/node
 	$(GO) test -vet=off -count=1 -timeout 20m -p 1 -run '$(WASM_BUILDS)' ./integration/sessions ./codegen/grainc ./codegen/wasm ./codegen/wasmc ./integration/docs
 
+TEMPLATE := codegen/martinelli/template
 NPM_BIN := cluster/web/node_modules/.bin
-TYPESCRIPT := cluster/web/src cluster/web/test samples/chat/web/*.tsx samples/board/web/*.ts samples/board/web/*.tsx
+TYPESCRIPT := cluster/web/src cluster/web/test samples/chat/web/*.tsx samples/board/web/*.ts samples/board/web/*.tsx \
+	$(filter-out %/grain_gen.ts,$(wildcard $(TEMPLATE)/web/*.ts $(TEMPLATE)/web/*.tsx))
 
 .PHONY: web-tools
 web-tools: cluster/web/node_modules/.installed ## install the tools of the npm package in cluster/web
 	@ln -sfn ../../../cluster/web/node_modules samples/chat/web/node_modules
 	@ln -sfn ../../../cluster/web/node_modules samples/board/web/node_modules
+	@ln -sfn ../../../../cluster/web/node_modules $(TEMPLATE)/web/node_modules
 
 # The directory itself does not say that npm has finished: an interrupted install leaves it too.
 %/node_modules/.installed: %/package-lock.json
@@ -150,6 +164,16 @@ test-offline: web-tools ## build a Vite application with the offline node, and t
 .PHONY: test-firefox
 test-firefox: ## run test-offline in Firefox, which apt-get installs if it is missing
 	TEST_BROWSER=firefox $(MAKE) test-offline
+
+.PHONY: test-login
+test-login: web-tools ## test signIn in Chromium, with oidc-provider from npm and with the login of martinelli dev
+	@.ci/chromium
+	MARTINELLI_BROWSER=1 $(GO) test -vet=off -count=1 -run Chromium ./cluster/login
+
+.PHONY: test-first-hour
+test-first-hour: web-tools ## run martinelli new, dev and build outside the checkout, up to a restore (RUN=Archives or RUN=GitURL: from one of them)
+	@.ci/chromium
+	MARTINELLI_FIRST_HOUR=1 $(GO) test -vet=off -count=1 -timeout 40m -run '$(RUN)' ./integration/firsthour
 
 .PHONY: chat-page
 chat-page: web-tools ## build the React page of samples/chat
@@ -281,6 +305,7 @@ lint: ## check formatting, vet, staticcheck, and that generated code is fresh
 	$(GO) run ./codegen/internal/formatc -check
 	$(GO) tool grainc -check ./samples/... ./integration/...
 	cd integration/internal/web && $(GO) tool grainc -check -ts grain_gen.ts -proto web.proto
+	cd $(TEMPLATE) && $(GO) tool grainc -check -ts web/grain_gen.ts -openapi ../service/openapi.json ./...
 
 # These have files for browsers only.
 PAGES := ./cluster/edge/... ./cluster/session ./grains/wire ./crdt/internal/order ./samples/wine/cmd/page ./samples/wine/cmd/codes ./integration/bench/edge/page
@@ -289,8 +314,13 @@ PAGES := ./cluster/edge/... ./cluster/session ./grains/wire ./crdt/internal/orde
 lint-cross: ## build what applications import for browsers, and check the files for browsers and Windows
 	GOOS=js GOARCH=wasm $(GO) build ./crdt/... ./grains ./grains/wire ./grains/variable ./grains/dataflow ./txn
 	GOOS=js GOARCH=wasm $(GO) vet $(PAGES)
-	GOOS=windows $(GO) vet ./cluster/internal/osfile
+	GOOS=windows $(GO) vet ./cluster/internal/osfile ./codegen/martinelli/internal/process
 	@check=$$($(GO) tool -n staticcheck) && GOOS=js GOARCH=wasm "$$check" -tags faults -tests=false $(PAGES) ./samples/wine/internal/shopper
+
+# Its client of S3 is large, so make lint leaves it out.
+.PHONY: lint-s3
+lint-s3: ## check the module grains/files/s3
+	@$(call lint-in,grains/files/s3)
 
 .PHONY: lint-apart
 lint-apart: ## check the two modules that import nothing of Martinelli, but Kubernetes and other frameworks
@@ -299,7 +329,7 @@ lint-apart: ## check the two modules that import nothing of Martinelli, but Kube
 # The parts of make check-release. Each compiles something that the gate does not: for WebAssembly, with the race detector,
 # without the tag faults, an earlier release, or large dependencies of its own. The gate, .ci/run, adds one of them, which may take 15 minutes on two cores.
 # A long part has slices. SLICE is any number, and chooses one. The other parts ignore it.
-PARTS := race-silo race-hosts wasm wasm-builds cross browser demo offline board plain modules releases
+PARTS := race-silo race-hosts wasm wasm-builds cross browser demo offline board plain modules releases first-hour server
 
 .PHONY: check-release
 check-release: ## run all that the gate .ci/run leaves out (PART=wasm: one of those that make parts lists; SLICE=2: a slice of a long one)
@@ -325,6 +355,7 @@ part-board: test-board
 part-plain:
 	export GOFLAGS="$$GOFLAGS -tags="; mkdir -p bin && $(GO) build -o bin/wine-plain ./samples/wine/cmd/wine && bin/wine-plain
 part-modules: test-deploy lint-apart
+part-server: test-login test-caddy test-s3 lint-s3
 
 # With the variable, tests check out earlier releases and build them.
 EARLIER := MARTINELLI_RELEASES=1 $(GO) test -vet=off -count=1 -timeout 30m -p 1
@@ -334,6 +365,13 @@ part-releases:
 	$(if $(filter 1,$(half)),,$(EARLIER) -skip $(BEFORE_LAST) ./integration/internal/upgrade)
 	$(if $(filter 0,$(half)),,$(EARLIER) -run $(BEFORE_LAST) ./integration/internal/upgrade)
 	$(if $(filter 0,$(half)),,$(MAKE) --no-print-directory test-compat RELEASES=)
+part-first-hour:
+	$(MAKE) --no-print-directory test-first-hour RUN=$(if $(half),$(if $(filter 0,$(half)),Archives,GitURL))
+
+.PHONY: release
+release: web-tools ## check and build what a tag would publish, into bin/release (VERSION=v0.2.0; default: that of the npm package)
+	rm -rf bin/release
+	$(GO) run ./integration/release -version '$(VERSION)' -o bin/release
 
 .PHONY: test-random
 test-random: web-tools ## run grainc on 100 random interfaces (make test-all: on 24); each run makes others
@@ -364,7 +402,7 @@ test-protoc: ## check that protoc accepts the output of grainc -proto; apt-get i
 .PHONY: generate
 generate: ## write all generated code anew
 	$(GO) run ./codegen/internal/formatc
-	$(GO) generate -run grainc ./samples/... ./integration/... ./codegen/grainc/testdata/ok/...
+	$(GO) generate -run grainc ./samples/... ./integration/... ./codegen/grainc/testdata/ok/... ./codegen/martinelli/...
 
 .PHONY: bench
 bench: ## compare calls and purchases with the alternatives, side by side in one run (some minutes)
@@ -479,6 +517,14 @@ bench-change: ## measure sets beside the last release, and a backfill of a milli
 .PHONY: bench-compile
 bench-compile: ## measure compile times, and variables and operators at run time, beside 811117a, against their bars (three minutes after the first build; requires ../shared/trials)
 	$(GO) run ./integration/bench/compile $(ARGS)
+
+.PHONY: bench-dev
+bench-dev: ## measure martinelli dev from a saved method to its new answer, beside go generate and go build (two minutes after the first build; needs Node.js)
+	$(GO) run ./integration/bench/dev $(ARGS)
+
+.PHONY: bench-files
+bench-files: ## measure a file of 1 GB up and down, beside a plain handler, against its bars (two minutes, 3 GB of disk)
+	$(GO) run ./integration/bench/files $(ARGS)
 
 .PHONY: bench-fair
 bench-fair: ## measure 20 users beside a principal who floods the silos, and what rules cost, against their bars (five minutes, 3 GB)

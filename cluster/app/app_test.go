@@ -248,6 +248,16 @@ func TestServiceWithOnlyRoutes(t *testing.T) {
 	require.Error(t, err)
 }
 
+func TestPageElsewhereNeedsNoFiles(t *testing.T) {
+	t.Parallel()
+	m := newMachine(t)
+	m.config.Page = fstest.MapFS{}
+	m.env["OIDC_ISSUER"], m.env["OIDC_AUDIENCE"], m.env["API_TOKEN"], m.env["PAGE_ELSEWHERE"] = "http://"+m.env["HTTP"], "shop", "", "true"
+	m.start()
+	require.Regexp(t, "^421", m.ask("/main.tsx", "", ""))
+	require.Regexp(t, "^200", m.ask("/login/config", "", ""))
+}
+
 func TestPageWithALogin(t *testing.T) {
 	t.Parallel()
 	m := newMachine(t)

@@ -29,6 +29,7 @@ var variables = []struct{ name, example, field, about string }{
 	{"BACKUP_EVERY", "24h", "", "the time between two backups; this is the default"},
 	{"BACKUP_KEEP", "7", "", "how many are kept; this is the default"},
 	{"LIVE_VALUES", "true", "", "shows stored values on the live page"},
+	{"PAGE_ELSEWHERE", "true", "", "answers 421 in place of the page; martinelli dev then asks Vite"},
 	{"LISTEN", "10.0.0.1:7000", "Listen", "where silos and siloctl reach this silo; default 127.0.0.1:7000"},
 	{"JOIN", "10.0.0.1:7000,10.0.0.2:7000,10.0.0.3:7000", "Join", "where the silos of a cluster are"},
 	{"EXPECT", "3", "Expect", "how many silos found the cluster, if JOIN is no list"},
@@ -79,6 +80,7 @@ type settings struct {
 	backups       string
 	backupEvery   time.Duration
 	backupKeep    int
+	pageElsewhere bool
 }
 
 // environment reads variables, and collects what is wrong with them. An empty one counts as unset.
@@ -134,6 +136,7 @@ func readSettings(c Config, getenv func(string) string) (*settings, error) {
 		login:   login.Config{Issuer: getenv("OIDC_ISSUER"), Audience: getenv("OIDC_AUDIENCE"), RolesClaim: getenv("OIDC_ROLES_CLAIM"), Scope: getenv("OIDC_SCOPE")},
 		token:   getenv("API_TOKEN"),
 		backups: getenv("BACKUPS"), backupEvery: e.period("BACKUP_EVERY", "24h"), backupKeep: e.count("BACKUP_KEEP", 7),
+		pageElsewhere: e.flag("PAGE_ELSEWHERE"),
 	}
 	if s.backups == "" {
 		e.check(getenv("BACKUP_EVERY")+getenv("BACKUP_KEEP") == "", "BACKUPS", "it is not set, so BACKUP_EVERY and BACKUP_KEEP would do nothing")

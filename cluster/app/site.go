@@ -45,6 +45,10 @@ func (s *settings) newSite() (*site, error) {
 		return nil, wrong("API_TOKEN", "it could be guessed. Use %d characters or more", shortestToken)
 	case !hasPage:
 		return &site{settings: s}, nil
+	case s.pageElsewhere:
+		return &site{s, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			http.Error(w, "this server has PAGE_ELSEWHERE, so it does not serve the page", http.StatusMisdirectedRequest)
+		})}, nil
 	}
 	files, err := page.New(s.Page)
 	if err != nil {

@@ -173,6 +173,9 @@ func (r *result) add(program *load.Program, p *load.Package, dir string) error {
 		r.changes = append(r.changes, relative(dir, name)+": "+line)
 	}
 	if !r.report(dir, problems) {
+		if !numbers.IsNew() { // martinelli dev looks for this line
+			r.changes = append(r.changes, relative(dir, name)+": refuses this change")
+		}
 		return nil
 	}
 	files, problems, err := code(m, numbers)

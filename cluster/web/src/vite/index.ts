@@ -5,7 +5,9 @@ import path from "node:path";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 
-import { normalizePath, type Plugin, type ResolvedConfig } from "vite";
+import { normalizePath, type Plugin, type ResolvedConfig, type ViteDevServer } from "vite";
+
+import { Follower } from "./dev.js";
 
 /** Where the node comes from. Paths are relative to Vite's root. */
 export type NodeSource =
@@ -32,6 +34,8 @@ const serviceWorkerFile = "martinelli-sw.js";
 /** The service worker keeps the files of the public directory up to this size. */
 const largestPublicFile = 2 << 20;
 
+const ownDirectory = normalizePath(fileURLToPath(new URL("..", import.meta.url)));
+
 /** Returns the path of a module of this package, whether that runs from its sources or compiled. */
 function sibling(name: string): string {
   const own = fileURLToPath(import.meta.url);
@@ -39,10 +43,10 @@ function sibling(name: string): string {
 }
 
 /** Returns the directory that has the node. */
-async function compile(source: PluginOptions, config: ResolvedConfig): Promise<string> {
+async function compile(source: PluginOptions, config: ResolvedConfig, slot = 0): Promise<string> {
   if ("prebuilt" in source) return path.resolve(config.root, source.prebuilt);
   const packages = [source.go].flat().map((dir) => path.resolve(config.root, dir));
-  const out = path.join(config.cacheDir, "martinelli", config.command);
+  const out = path.join(config.cacheDir, "martinelli", `${config.command}-${slot}`);
   const quality = config.command === "serve" ? 0 : (source.quality ?? 11);
   config.logger.info("building the offline node...");
   try {
@@ -78,16 +82,37 @@ async function listFiles(out: string, names: string[]): Promise<void> {
   await writeFile(file, `const martinelliBuild = ${JSON.stringify(build)};\n${await readFile(file, "utf8")}`);
 }
 
+/** Follows the builds of `martinelli dev`, which describes them in a file. Vite's overlay shows their problems, as text. */
+function followDev(file: string, options: PluginOptions, server: ViteDevServer): Follower {
+  const follower = new Follower((slot) => compile(options, server.config, slot), {
+    reload() {
+      server.moduleGraph.invalidateAll();
+      server.ws.send({ type: "full-reload" });
+    },
+    show(message) {
+      // Without a page, Vite would keep the error for the next one, even if it is mended by then.
+      if (server.ws.clients.size > 0) server.ws.send({ type: "error", err: { message, stack: "" } });
+    },
+    log: (line) => console.log(`martinelli: ${line}`),
+  });
+  server.ws.on("connection", () => follower.showProblem());
+  server.httpServer?.once("close", follower.follow(file));
+  return follower;
+}
+
 /** Builds the offline node with the application, and a service worker that keeps both in the browser. */
 export function martinelli(options: PluginOptions): Plugin {
   const filesModule = sibling("../offline/files");
   let config: ResolvedConfig;
   let compiled: Promise<string> | undefined;
+  let follower: Follower | undefined;
   const installs = () => config.command === "build" && !config.build.ssr && options.serviceWorker !== false;
   return {
     name: "martinelli",
     // A bundled dependency would lose its worker, and this plugin would not see its modules.
     config: () => ({ optimizeDeps: { exclude: ["@martinelli/client"] }, ssr: { noExternal: ["@martinelli/client"] } }),
+    // "use client" in the hooks is for frameworks that render on a server.
+    onLog: (_, { code, id }) => (code === "MODULE_LEVEL_DIRECTIVE" && id?.startsWith(ownDirectory) ? false : undefined),
     configResolved(resolved) {
       config = resolved;
       if (installs() && URL.canParse(config.base)) {
@@ -95,7 +120,8 @@ export function martinelli(options: PluginOptions): Plugin {
       }
     },
     configureServer(server) {
-      if (!("go" in options)) return;
+      if (process.env.MARTINELLI_DEV) follower = followDev(process.env.MARTINELLI_DEV, options, server);
+      if (follower || !("go" in options)) return;
       server.watcher.add([options.go].flat().map((dir) => path.resolve(config.root, dir)));
       server.watcher.on("change", (file) => {
         if (!file.endsWith(".go")) return;
@@ -106,6 +132,8 @@ export function martinelli(options: PluginOptions): Plugin {
         server.ws.send({ type: "full-reload" });
       });
     },
+    // New types would not fit the server that still runs.
+    handleHotUpdate: ({ file }) => (follower && path.basename(file) === "grain_gen.ts" ? [] : undefined),
     buildStart() {
       if (config.command === "build") compiled = undefined;
       if (installs()) this.emitFile({ type: "chunk", id: sibling("service-worker"), fileName: serviceWorkerFile });
@@ -113,7 +141,7 @@ export function martinelli(options: PluginOptions): Plugin {
     async load(id, { ssr } = {}) {
       if (id.replace(/\?.*/, "") !== filesModule) return null;
       if (ssr) return `export const built = { wasm: "", loader: "" };`; // A server runs no node.
-      const dir = await (compiled ??= compile(options, config));
+      const dir = await (follower?.node() ?? (compiled ??= compile(options, config)));
       const urlOf = (name: string) => JSON.stringify(`${normalizePath(path.join(dir, name))}?url`);
       const relay = options.friends ? `import { relay } from ${JSON.stringify(sibling("../friends/relay"))};` : "const relay = undefined;";
       const head = `import loader from ${urlOf("wasm_exec.js")}; ${relay}`;

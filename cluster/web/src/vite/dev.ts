@@ -1,0 +1,89 @@
+// Under `martinelli dev`, that command watches the Go files. It tells this plugin of each build by a file.
+
+import { readFileSync, watch } from "node:fs";
+import path from "node:path";
+
+/** As codegen/martinelli writes it. */
+export interface Status {
+  /** Counts the builds that have started. */
+  build: number;
+  /** Changes when the node must be built again. */
+  shared: string;
+  /** Why the latest change does not run, or "". */
+  problem: string;
+}
+
+/** The pages that are open, and the terminal. */
+export interface Viewers {
+  reload(): void;
+  show(problem: string): void;
+  log(line: string): void;
+}
+
+/** Keeps the node and the pages in step with the server. */
+export class Follower {
+  readonly #compile: (slot: number) => Promise<string>;
+  readonly #viewers: Viewers;
+  #status: Status = { build: 0, shared: "", problem: "" };
+  /** The last good node. */
+  #node: { shared: string; slot: number; dir: string } | undefined;
+  #nodeProblem = "";
+  /** One compilation at a time. */
+  #work = Promise.resolve();
+  #hasNode: (() => void) | undefined;
+  readonly #firstNode = new Promise<void>((resolve) => (this.#hasNode = resolve));
+
+  /** `compile` returns the directory of a node. It has two slots, so that a failure leaves the last good node as it is. */
+  constructor(compile: (slot: number) => Promise<string>, viewers: Viewers) {
+    this.#compile = compile;
+    this.#viewers = viewers;
+  }
+
+  /** Follows the file until the result is called. */
+  follow(file: string): () => void {
+    const read = () => void this.update(JSON.parse(readFileSync(file, "utf8")) as Status);
+    const watcher = watch(path.dirname(file), (_, name) => name === path.basename(file) && read());
+    read();
+    return () => watcher.close();
+  }
+
+  /** Resolves when the pages know of that status. */
+  update(status: Status): Promise<void> {
+    const last = this.#status;
+    this.#status = status;
+    if (status.build !== last.build) this.#work = this.#work.then(() => this.#reload());
+    else if (status.problem !== last.problem) this.showProblem();
+    return this.#work;
+  }
+
+  /** Shows the problem, if there is one. A page that has loaded needs it again. */
+  showProblem(): void {
+    const problem = this.#status.problem || this.#nodeProblem;
+    if (problem) this.#viewers.show(problem);
+  }
+
+  /** Returns the directory of the node that fits the server. */
+  async node(): Promise<string> {
+    await this.#firstNode;
+    await this.#work;
+    return this.#node?.dir ?? "";
+  }
+
+  async #reload(): Promise<void> {
+    const { shared } = this.#status;
+    this.#nodeProblem = "";
+    if (shared !== this.#node?.shared) {
+      const slot = this.#node?.slot === 0 ? 1 : 0;
+      this.#viewers.log("building the offline node. The page waits for it");
+      try {
+        this.#node = { shared, slot, dir: await this.#compile(slot) };
+        this.#hasNode?.();
+        this.#viewers.log("the offline node is ready");
+      } catch (error) {
+        this.#nodeProblem = (error as Error).message;
+        this.#viewers.log(this.#nodeProblem);
+      }
+    }
+    this.#viewers.reload();
+  }
+}

@@ -1,0 +1,101 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+)
+
+// clientSources is what the client is compiled from, in cluster/web.
+var clientSources = []string{"package.json", "tsconfig.json", "tsconfig.build.json", "README.md", "src"}
+
+// ownArchive matches a dependency on a client that this command has compiled.
+var ownArchive = regexp.MustCompile(`^file:(martinelli-[0-9a-f]{12}\.tgz)$`)
+
+func needNode() error {
+	for _, program := range []string{"node", "npm"} {
+		if _, err := exec.LookPath(program); err != nil {
+			return fmt.Errorf("there is no %s. For the page, install Node.js 20.19 or later. martinelli new --no-web needs none", program)
+		}
+	}
+	return nil
+}
+
+// installPage installs the packages of the page, with the client that belongs to the Go module.
+func (p project) installPage(ctx context.Context) error {
+	if err := needNode(); err != nil {
+		return err
+	}
+	if err := p.npmInstall(ctx); err != nil {
+		return err
+	}
+	dependency, err := p.clientDependency()
+	if err != nil {
+		return err
+	}
+	old := ownArchive.FindStringSubmatch(dependency)
+	if dependency != "" && old == nil {
+		return nil
+	}
+	// Unlike "go list -m", this downloads the module.
+	dir, err := p.ask(ctx, "list", "-find", "-f", "{{.Module.Dir}}", framework+"/grains")
+	if err != nil || dir == "" { // a vendored module lacks the client, so the archive stays
+		return err
+	}
+	sources, err := readFiles(os.DirFS(filepath.Join(dir, "cluster", "web")), clientSources...)
+	if err != nil {
+		return err
+	}
+	archive := fmt.Sprintf("martinelli-%x.tgz", sources.hash()[:6])
+	if dependency == "file:"+archive {
+		return nil
+	}
+	fmt.Fprintln(p.out, "compiling @martinelli/client...")
+	if err := p.packClient(ctx, sources, archive); err != nil {
+		return err
+	}
+	if err := p.npmInstall(ctx, "./"+archive); err != nil || old == nil {
+		return err
+	}
+	return os.Remove(p.path("web", old[1]))
+}
+
+func (p project) npmInstall(ctx context.Context, packages ...string) error {
+	return p.run(ctx, "web", "npm", append([]string{"install", "--include=dev", "--no-audit", "--no-fund", "--loglevel=warn"}, packages...)...)
+}
+
+// clientDependency returns where package.json takes the client from, or "".
+func (p project) clientDependency() (string, error) {
+	text, err := os.ReadFile(p.path("web", "package.json"))
+	if err != nil {
+		return "", err
+	}
+	var manifest struct{ Dependencies map[string]string }
+	err = json.Unmarshal(text, &manifest)
+	return manifest.Dependencies["@martinelli/client"], err
+}
+
+// packClient compiles the client with the page's own TypeScript. That checks no types, so it needs none of the optional packages.
+func (p project) packClient(ctx context.Context, sources files, archive string) error {
+	const scratch = "web/.client" // below the page's node_modules
+	if err := errors.Join(os.RemoveAll(p.path(scratch)), sources.write(p.path(scratch))); err != nil {
+		return err
+	}
+	defer os.RemoveAll(p.path(scratch))
+	if err := p.run(ctx, scratch, "node", "../node_modules/typescript/bin/tsc", "-p", "tsconfig.build.json", "--noCheck"); err != nil {
+		return err
+	}
+	pack := p.command(ctx, scratch, "npm", "pack", "--ignore-scripts", "--loglevel=warn")
+	pack.Stdout = nil
+	name, err := pack.Output()
+	if err != nil {
+		return fmt.Errorf("npm pack: %w", err)
+	}
+	return os.Rename(p.path(scratch, strings.TrimSpace(string(name))), p.path("web", archive))
+}

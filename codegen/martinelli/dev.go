@@ -1,0 +1,236 @@
+package main
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/martinelli-go/martinelli/codegen/martinelli/internal/process"
+)
+
+const (
+	// devDir has all that dev stores.
+	devDir    = ".martinelli"
+	dataDir   = devDir + "/data"
+	builtPage = "web/dist"
+)
+
+// devCommand runs an application, and builds it again at each change.
+type devCommand struct {
+	addr  string
+	fresh bool
+}
+
+// session is one dev, from its start to its end. All its methods run on one goroutine.
+type session struct {
+	project
+	group  *process.Group
+	front  *front
+	vite   *vite // nil without a page
+	env    []string
+	server *server // the last good build; nil while none runs
+	// generated is the module as the latest go generate has left it.
+	generated inputs
+	// refusal is why stored data forbids the latest change, if it does.
+	refusal  *refusal
+	terminal *terminal
+	greeted  bool
+}
+
+func (c *devCommand) run(ctx context.Context, out io.Writer) error {
+	p, err := findProject(&lockedWriter{to: out})
+	if err != nil {
+		return err
+	}
+	lock, err := p.lock()
+	if err != nil {
+		return err
+	}
+	defer lock.Close()
+	s := &session{project: p, terminal: openTerminal()}
+	if s.front, err = openFront(c.addr, p); err != nil {
+		return err
+	}
+	defer s.front.close()
+	if s.group, err = process.NewGroup(); err != nil {
+		return err
+	}
+	defer s.group.Close()
+	defer s.stopServer()
+	if err := s.serve(ctx, c.fresh); ctx.Err() == nil {
+		return err
+	}
+	return nil
+}
+
+// lock keeps a second dev away from the data and the builds.
+func (p project) lock() (io.Closer, error) {
+	if err := os.MkdirAll(p.path(devDir), 0o700); err != nil {
+		return nil, err
+	}
+	f, err := os.Create(p.path(devDir, "lock"))
+	if err != nil {
+		return nil, err
+	}
+	if err := process.Lock(f); err != nil {
+		return nil, errors.Join(fmt.Errorf("another martinelli dev runs in %s (%w). Stop that one first", p.dir, err), f.Close())
+	}
+	return f, nil
+}
+
+func (s *session) serve(ctx context.Context, fresh bool) error {
+	s.env = s.front.serverSettings(s.path(dataDir))
+	if s.hasPage() {
+		if err := s.startVite(ctx); err != nil {
+			return err
+		}
+	}
+	w, err := watch(s.dir)
+	if err != nil {
+		return err
+	}
+	defer w.close()
+	s.say("building. The first time, this takes some minutes")
+	if fresh {
+		s.refusal, _ = errors.AsType[*refusal](s.generate(ctx))
+		err = s.startFresh(ctx)
+	} else {
+		err = s.rebuild(ctx)
+	}
+	for err == nil {
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case err = <-w.failed:
+		case <-s.vite.ended():
+			return errors.New("the page's server, Vite, has ended. Mend what it has printed, and start again")
+		case <-s.server.ended():
+			problem := s.server.failure("has ended")
+			s.stopServer()
+			err = s.report(problem)
+		case <-w.sources:
+			s.say("building")
+			err = s.rebuild(ctx)
+		case <-w.locks:
+			if !bytes.Equal(s.read().locks.hash(), s.generated.locks.hash()) { // otherwise grainc has written them
+				err = s.rebuild(ctx)
+			}
+		case line := <-s.terminal.lines:
+			if line == "fresh" && s.refusal != nil {
+				err = s.startFresh(ctx)
+			}
+		}
+	}
+	return err
+}
+
+// rebuild builds and restarts the server, or reports why it cannot. An error ends the session.
+func (s *session) rebuild(ctx context.Context) error {
+	began := time.Now()
+	problem := s.update(ctx)
+	s.refusal, _ = errors.AsType[*refusal](problem)
+	switch {
+	case ctx.Err() != nil:
+		return ctx.Err()
+	case problem != nil:
+		return s.report(problem)
+	}
+	if err := s.vite.showBuild(s.generated.shared.hash()); err != nil {
+		return err
+	}
+	s.say("ready after %.1f s", time.Since(began).Seconds())
+	if !s.greeted {
+		s.greeted = true
+		s.greet()
+	}
+	return nil
+}
+
+// update replaces the server by a build of the present files.
+func (s *session) update(ctx context.Context) error {
+	if err := s.generate(ctx); err != nil {
+		return err
+	}
+	program := s.spareProgram()
+	if _, err := s.runGo(ctx, "build", "-o", program, "."); err != nil {
+		return err
+	}
+	return s.replaceServer(ctx, program)
+}
+
+func (s *session) generate(ctx context.Context) error {
+	said, err := s.runGo(ctx, "generate", "./...")
+	s.generated = s.read()
+	if err != nil {
+		return refusalOfLocks(err)
+	}
+	fmt.Fprint(s.out, said)
+	return nil
+}
+
+func (s *session) read() inputs { return readInputs(s.dir, func(string) {}) }
+
+// runGo returns what a go command prints: as the error, if it fails.
+func (s *session) runGo(ctx context.Context, args ...string) (string, error) {
+	var said bytes.Buffer
+	cmd := s.command(ctx, ".", "go", args...)
+	cmd.Stdout, cmd.Stderr = &said, &said
+	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) }
+	p, err := s.group.Start(cmd)
+	if err != nil {
+		return "", err
+	}
+	if !p.State().Success() {
+		return "", fmt.Errorf("go %s has failed:\n%s", args[0], strings.TrimSpace(said.String()))
+	}
+	return said.String(), nil
+}
+
+// report shows a problem in the terminal and in the page.
+func (s *session) report(problem error) error {
+	text := problem.Error() + "\n\n"
+	if s.refusal != nil {
+		text += s.refusal.advice(s.terminal.ask()) + "\n\n"
+	}
+	if s.server != nil {
+		text += "The last good build goes on."
+	} else {
+		text += "No server runs. The next change of a Go file starts one."
+	}
+	err := s.vite.showProblem(text)
+	s.say("%s", text)
+	return err
+}
+
+func (s *session) greet() {
+	fmt.Fprintln(s.out)
+	if s.vite != nil {
+		fmt.Fprintf(s.out, "  page       %s/  (sign in with any name)\n", s.front.url)
+	} else {
+		fmt.Fprintf(s.out, "  API        %s/api/\n", s.front.url)
+		fmt.Fprintf(s.out, "  a token    %s%s?name=ada\n", s.front.url, tokenPath)
+	}
+	fmt.Fprintf(s.out, "  live page  %s%s  (the cluster, and its stored values)\n\n", s.front.url, livePath)
+}
+
+func (s *session) say(format string, args ...any) {
+	fmt.Fprintf(s.out, "martinelli: "+format+"\n", args...)
+}
+
+// lockedWriter lets several programs print.
+type lockedWriter struct {
+	mu sync.Mutex
+	to io.Writer
+}
+
+func (w *lockedWriter) Write(text []byte) (int, error) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.to.Write(text)
+}

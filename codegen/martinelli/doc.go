@@ -1,0 +1,49 @@
+// Command martinelli makes an application, runs it while you edit it, and builds it for a server. "go tool martinelli help" lists
+// the flags.
+//
+// # new
+//
+// new copies a template into an empty directory: a shared list that works offline, with a login and photos. The new module
+// uses Martinelli from where the command came. From a clone, its go.mod gets a replace line:
+//
+//	go run ./codegen/martinelli new ../shop
+//
+// From a published version, it requires that version:
+//
+//	go run github.com/martinelli-go/martinelli/codegen/martinelli@latest new shop
+//
+// From a git URL, tell git and Go where the module is. Every machine that builds the application needs both settings:
+//
+//	git config --global url."$MARTINELLI_URL".insteadOf https://github.com/martinelli-go/martinelli
+//	go env -w GOPRIVATE=github.com/martinelli-go
+//	go run github.com/martinelli-go/martinelli/codegen/martinelli@main new shop
+//
+// # What dev and build expect
+//
+// The root of the module is a package main that calls app.Main. Its page, if it has one, is a Vite project in web, which builds
+// into web/dist, and has the plugin of @martinelli/client/vite. Both commands run go generate and go build with your GOFLAGS.
+//
+// The page gets @martinelli/client as web/martinelli-HASH.tgz, which the commands compile from the Go module. So the client always
+// fits the server: after an upgrade by go get, the next dev or build replaces that file. Commit it. If package.json names another
+// source for the client, the commands leave it alone.
+//
+// # dev
+//
+// dev serves on one loopback address: the server, the page, and under /_dev/ the live page and a login that takes any name.
+// That login runs in dev, so a built program lacks it. At another address the same names are new users.
+// Everything that dev stores is in the directory .martinelli.
+//
+// It builds when a Go file, an embedded file, go.mod or go.sum changes. Tests and generated files do not count, nor do other
+// modules. It then restarts the server with its data, while requests wait, and reloads the page. If the build fails, or its server
+// does not start, the last good build goes on, and the error shows in the terminal and in the page.
+//
+// The offline node is built again if generated code, a package-level variable beside it, or go.mod has changed. Generated code
+// has a hash of the functions of views, so it changes with those, but not with the body of a grain's method. The page of dev has
+// no service worker: it works offline while it is open, but does not load offline.
+//
+// A fresh start moves the data directory, and each grain_gen.lock that refuses your change, into .martinelli/old-TIME. A new lock
+// file may give fields other numbers. So if a deployed server has data, restore the old file and write a migration.
+//
+// The server gets your environment, but dev sets or clears the variables that could connect it with a deployed one: HTTP, MONITOR,
+// DATA, LISTEN, JOIN, EXPECT, ZONE, CERTS, BACKUPS and those of the login.
+package main

@@ -1,0 +1,45 @@
+package process
+
+import (
+	"os"
+	"os/exec"
+	"syscall"
+	"unsafe"
+
+	"golang.org/x/sys/windows"
+)
+
+const stopSignal = syscall.SIGKILL // Windows has no other
+
+// Group holds programs, and all that they start. They are killed when this program ends.
+//
+// It is a job that this program belongs to. Children inherit it, and the system closes it however this program ends.
+type Group struct{}
+
+// NewGroup returns an empty group.
+func NewGroup() (*Group, error) {
+	job, err := windows.CreateJobObject(nil, nil)
+	if err != nil {
+		return nil, err
+	}
+	var limits windows.JOBOBJECT_EXTENDED_LIMIT_INFORMATION
+	limits.BasicLimitInformation.LimitFlags = windows.JOB_OBJECT_LIMIT_KILL_ON_JOB_CLOSE
+	_, err = windows.SetInformationJobObject(job, windows.JobObjectExtendedLimitInformation, uintptr(unsafe.Pointer(&limits)), uint32(unsafe.Sizeof(limits)))
+	if err != nil {
+		return nil, err
+	}
+	return &Group{}, windows.AssignProcessToJobObject(job, windows.CurrentProcess())
+}
+
+func (*Group) add(cmd *exec.Cmd) {
+	cmd.SysProcAttr = &syscall.SysProcAttr{CreationFlags: windows.CREATE_NEW_PROCESS_GROUP}
+}
+
+// Close leaves the group to the end of this program, which closing the job would kill too.
+func (*Group) Close() {}
+
+// Lock locks a file until it is closed, or this program ends. It fails if another program has the lock.
+func Lock(f *os.File) error {
+	const flags = windows.LOCKFILE_EXCLUSIVE_LOCK | windows.LOCKFILE_FAIL_IMMEDIATELY
+	return windows.LockFileEx(windows.Handle(f.Fd()), flags, 0, 1, 0, new(windows.Overlapped))
+}

@@ -1,0 +1,28 @@
+package main
+
+import (
+	"fmt"
+	"net/http"
+
+	"github.com/martinelli-go/martinelli/cluster/login/logintest"
+)
+
+const audience = "dev"
+
+// mountLogin serves a provider that takes any name, and its tokens for curl.
+func mountLogin(mux *http.ServeMux, url string, p project) error {
+	provider, err := logintest.New(logintest.Config{Issuer: url + issuerPath, KeyFile: p.path(devDir, "login-key.json")})
+	if err != nil {
+		return err
+	}
+	mux.Handle(issuerPath+"/", provider)
+	mux.HandleFunc("GET "+tokenPath, func(w http.ResponseWriter, r *http.Request) {
+		user := logintest.User{Name: r.FormValue("name"), Roles: r.Form["role"]}
+		if user.Name == "" {
+			http.Error(w, "add a name, and perhaps roles: ?name=ada&role=admin", http.StatusBadRequest)
+			return
+		}
+		fmt.Fprint(w, provider.Token(audience, user))
+	})
+	return nil
+}

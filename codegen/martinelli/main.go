@@ -1,0 +1,107 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"io"
+	"os"
+	"os/signal"
+	"syscall"
+
+	"github.com/martinelli-go/martinelli/codegen/martinelli/internal/process"
+)
+
+const usage = `usage: martinelli new [flags] DIRECTORY   make an application
+       go tool martinelli dev [flags]     run it, and build it again at each change
+       go tool martinelli build [flags]   make one program, with the page in it
+
+flags of new:
+  --module PATH     the path of the Go module (default: example.com/ and the directory's name)
+  --no-web          make a service in Go alone, which needs no Node.js
+
+flags of dev:
+  --http ADDRESS    a loopback address to serve at (default: 127.0.0.1:8080)
+  --fresh           begin without data. The old data, and lock files that refuse your change, are moved aside
+
+flags of build:
+  -o FILE           where the program goes (default: bin/ and the module's name)
+  --target OS/ARCH  build for another system, such as linux/arm64 (default: GOOS and GOARCH)
+
+Exit codes: 0 success, 1 errors, 2 wrong command line.
+`
+
+func main() {
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	process.WhenGoEnds(stop)
+	code := run(ctx, os.Args[1:], os.Stdout, os.Stderr)
+	stop()
+	os.Exit(code)
+}
+
+// run is the command. It returns the exit code.
+func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
+	c, err := parse(args)
+	switch {
+	case errors.Is(err, flag.ErrHelp):
+		fmt.Fprint(stdout, usage)
+		return 0
+	case err != nil:
+		fmt.Fprintf(stderr, "martinelli: %v\n\n%s", err, usage)
+		return 2
+	}
+	if err := c.run(ctx, stdout); err != nil {
+		fmt.Fprintln(stderr, "martinelli:", err)
+		return 1
+	}
+	return 0
+}
+
+type subcommand interface {
+	run(ctx context.Context, out io.Writer) error
+}
+
+func parse(args []string) (subcommand, error) {
+	if len(args) == 0 {
+		return nil, errors.New("name a command")
+	}
+	flags := flag.NewFlagSet(args[0], flag.ContinueOnError)
+	flags.SetOutput(io.Discard)
+	switch args[0] {
+	case "new":
+		c := new(newCommand)
+		flags.StringVar(&c.module, "module", "", "")
+		flags.BoolVar(&c.noWeb, "no-web", false, "")
+		if err := flags.Parse(args[1:]); err != nil {
+			return nil, err
+		}
+		if c.dir = flags.Arg(0); c.dir == "" {
+			return nil, errors.New("name the directory of the new application")
+		}
+		return c, onlyFlags(flags, flags.Args()[1:])
+	case "dev":
+		c := new(devCommand)
+		flags.StringVar(&c.addr, "http", "127.0.0.1:8080", "")
+		flags.BoolVar(&c.fresh, "fresh", false, "")
+		return c, onlyFlags(flags, args[1:])
+	case "build":
+		c := new(buildCommand)
+		flags.StringVar(&c.file, "o", "", "")
+		flags.Func("target", "", c.setTarget)
+		return c, onlyFlags(flags, args[1:])
+	case "help", "-h", "-help", "--help":
+		return nil, flag.ErrHelp
+	}
+	return nil, fmt.Errorf("there is no command %q", args[0])
+}
+
+func onlyFlags(flags *flag.FlagSet, args []string) error {
+	if err := flags.Parse(args); err != nil {
+		return err
+	}
+	if flags.NArg() > 0 {
+		return fmt.Errorf("%s does not expect %q", flags.Name(), flags.Arg(0))
+	}
+	return nil
+}

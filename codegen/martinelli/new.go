@@ -1,0 +1,166 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"embed"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path"
+	"path/filepath"
+	"regexp"
+	"runtime"
+	"runtime/debug"
+	"strings"
+
+	"golang.org/x/mod/modfile"
+	"golang.org/x/mod/module"
+)
+
+// templates has the application, and what a service without a page has in place of its files.
+//
+//go:embed all:template service
+var templates embed.FS
+
+const templatePath = framework + "/codegen/martinelli/template"
+
+// The unit for systemd calls the application "app", so that tests can use it as it is.
+const unitFile = "deploy/app.service"
+
+var unitsName = regexp.MustCompile(`\bapp\b`)
+
+// validName fits a program, a module, a user of Linux, a unit of systemd and an image of Docker.
+var validName = regexp.MustCompile(`^[a-z](-?[a-z0-9])*$`)
+
+const longestName = 32
+
+// newCommand makes an application.
+type newCommand struct {
+	dir, module string
+	noWeb       bool
+}
+
+func (c *newCommand) run(ctx context.Context, out io.Writer) error {
+	dir, err := filepath.Abs(c.dir)
+	if err != nil {
+		return err
+	}
+	p := project{dir: dir, name: filepath.Base(dir), out: out}
+	c.module = cmp.Or(c.module, "example.com/"+p.name)
+	if err := c.check(p); err != nil {
+		return err
+	}
+	all, err := c.files(p.name)
+	if err != nil {
+		return err
+	}
+	from, err := ownOrigin(ctx)
+	if err != nil {
+		return err
+	}
+	if err := os.MkdirAll(dir, 0o755); err != nil {
+		return err
+	}
+	all["go.mod"] = c.goMod(from, dir)
+	if err := all.write(dir); err != nil {
+		return err
+	}
+	fmt.Fprintln(out, "installing packages...")
+	err = p.run(ctx, ".", "go", "mod", "tidy")
+	if err == nil && !c.noWeb {
+		err = p.installPage(ctx)
+	}
+	if err != nil {
+		return fmt.Errorf("%w. The files are in %s: mend the cause, and run go mod tidy and go tool martinelli dev there", err, c.dir)
+	}
+	fmt.Fprintf(out, "\n%s is ready, and its README.md says how to change it. Go to %s, and run:\n\n  go tool martinelli dev\n", p.name, c.dir)
+	return nil
+}
+
+func (c *newCommand) check(p project) error {
+	if !validName.MatchString(p.name) || len(p.name) > longestName {
+		return fmt.Errorf("%q cannot name an application. Begin with a letter, and use up to %d small letters, digits and single hyphens", p.name, longestName)
+	}
+	if err := module.CheckImportPath(c.module); err != nil {
+		return fmt.Errorf("%w. Choose another name, or set --module", err)
+	}
+	if _, _, ok := module.SplitPathVersion(c.module); !ok || strings.Contains(c.module+"/", "/vendor/") || c.module == framework {
+		return fmt.Errorf("the module path %q is reserved. Choose another name, or set --module", c.module)
+	}
+	switch entries, err := os.ReadDir(p.dir); {
+	case len(entries) > 0:
+		return fmt.Errorf("%s is not empty. Name a new directory", c.dir)
+	case err != nil && !errors.Is(err, fs.ErrNotExist):
+		return fmt.Errorf("%w. Name a new directory", err)
+	case c.noWeb:
+		return nil
+	}
+	return needNode()
+}
+
+// files returns those of the new application, but go.mod.
+func (c *newCommand) files(name string) (files, error) {
+	embedded, err := readFiles(templates, "template", "service")
+	if err != nil {
+		return nil, err
+	}
+	all := files{}
+	for source, text := range embedded {
+		folder, file, _ := strings.Cut(source, "/")
+		isForPage := strings.HasPrefix(file, "web/") || embedded[path.Join("service", file)] != nil
+		if folder == "service" && !c.noWeb || folder == "template" && isForPage && c.noWeb {
+			continue
+		}
+		all[file] = []byte(strings.NewReplacer(templatePath, c.module, "APP_NAME", name).Replace(string(text)))
+	}
+	all[unitFile] = unitsName.ReplaceAllLiteral(all[unitFile], []byte(name))
+	return all, nil
+}
+
+func (c *newCommand) goMod(from origin, dir string) []byte {
+	text := fmt.Appendf(nil, "module %s\n\ngo 1.26.0\n\nrequire %s %s\n\n", c.module, framework, cmp.Or(from.version, "v0.0.0"))
+	if from.clone != "" {
+		text = fmt.Appendf(text, "replace %s => %s\n\n", framework, modfile.AutoQuote(seenFrom(dir, from.clone)))
+	}
+	tools := []string{"cluster/siloctl", "codegen/grainc", "codegen/martinelli"}
+	if !c.noWeb {
+		text = append(text, "// Some npm packages contain Go files.\nignore node_modules\n\n"...)
+		tools = append(tools, "codegen/wasmc")
+	}
+	text = append(text, "tool (\n"...)
+	for _, tool := range tools {
+		text = fmt.Appendf(text, "\t%s/%s\n", framework, tool)
+	}
+	return append(text, ")\n"...)
+}
+
+// seenFrom returns a relative path for a clone beside dir, so that the two can move together.
+func seenFrom(dir, clone string) string {
+	beside := "../" + filepath.Base(clone)
+	there, _ := os.Stat(filepath.Join(dir, beside))
+	wanted, _ := os.Stat(clone)
+	if os.SameFile(there, wanted) {
+		return beside
+	}
+	return filepath.ToSlash(clone)
+}
+
+// origin is where this command came from: a version that the go command has downloaded, or the directory of a clone.
+type origin struct{ version, clone string }
+
+func ownOrigin(ctx context.Context) (origin, error) {
+	if info, ok := debug.ReadBuildInfo(); ok && info.Main.Sum != "" && info.Main.Replace == nil {
+		return origin{version: info.Main.Version}, nil
+	}
+	if _, source, _, _ := runtime.Caller(0); filepath.IsAbs(source) && exists(source) { // not so with -trimpath
+		return origin{clone: filepath.Join(source, "..", "..", "..")}, nil
+	}
+	clone, err := project{dir: ".", out: io.Discard}.ask(ctx, "list", "-m", "-f", "{{.Dir}}", framework)
+	if err != nil || clone == "" {
+		return origin{}, errors.New("the clone that this command was built from is not here. Run go run ./codegen/martinelli in that clone")
+	}
+	return origin{clone: clone}, nil
+}

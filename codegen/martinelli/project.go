@@ -1,0 +1,100 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"go/build"
+	"io"
+	"io/fs"
+	"os"
+	"os/exec"
+	"path"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"golang.org/x/mod/modfile"
+	"golang.org/x/mod/module"
+)
+
+// framework is the path of Martinelli's module.
+const framework = "github.com/martinelli-go/martinelli"
+
+// project is an application on the disk.
+type project struct {
+	dir  string // absolute
+	name string
+	out  io.Writer // gets what the tools print
+}
+
+// findProject returns the application that the working directory is in.
+func findProject(out io.Writer) (project, error) {
+	const advice = "Run this in a directory that martinelli new has made"
+	dir, err := os.Getwd()
+	if err != nil {
+		return project{}, err
+	}
+	for !exists(filepath.Join(dir, "go.mod")) {
+		if dir == filepath.Dir(dir) {
+			return project{}, errors.New("there is no go.mod here or above. " + advice)
+		}
+		dir = filepath.Dir(dir)
+	}
+	text, err := os.ReadFile(filepath.Join(dir, "go.mod"))
+	if err != nil {
+		return project{}, err
+	}
+	// Files that do not parse are for the compiler to report.
+	if root, _ := build.ImportDir(dir, 0); !root.IsCommand() && len(root.InvalidGoFiles) == 0 {
+		return project{}, fmt.Errorf("%s has no package main. %s", dir, advice)
+	}
+	unversioned, _, _ := module.SplitPathVersion(modfile.ModulePath(text))
+	return project{dir: dir, name: path.Base(unversioned), out: out}, nil
+}
+
+func (p project) path(names ...string) string { return filepath.Join(p.dir, filepath.Join(names...)) }
+
+func (p project) hasPage() bool { return exists(p.path("web", "package.json")) }
+
+// command returns a command that runs in a directory of the project. What it compiles is for this machine.
+func (p project) command(ctx context.Context, dir, name string, args ...string) *exec.Cmd {
+	cmd := exec.CommandContext(ctx, name, args...)
+	cmd.Dir, cmd.Stdout, cmd.Stderr = p.path(dir), p.out, p.out
+	cmd.Env = slices.DeleteFunc(cmd.Environ(), func(setting string) bool {
+		return strings.HasPrefix(setting, "GOOS=") || strings.HasPrefix(setting, "GOARCH=")
+	})
+	return cmd
+}
+
+// run runs a command to its end.
+func (p project) run(ctx context.Context, dir, name string, args ...string) error {
+	if err := p.command(ctx, dir, name, args...).Run(); err != nil {
+		return fmt.Errorf("%s %s: %w", name, strings.Join(args, " "), err)
+	}
+	return nil
+}
+
+// ask returns what a go command prints.
+func (p project) ask(ctx context.Context, args ...string) (string, error) {
+	cmd := p.command(ctx, ".", "go", args...)
+	cmd.Stdout = nil
+	answer, err := cmd.Output()
+	if err != nil {
+		return "", fmt.Errorf("go %s: %w", strings.Join(args, " "), err)
+	}
+	return strings.TrimSpace(string(answer)), nil
+}
+
+func exists(file string) bool {
+	_, err := os.Stat(file)
+	return !errors.Is(err, fs.ErrNotExist)
+}
+
+// executable adds what the name of a program ends with on a system.
+func executable(name, goos string) string {
+	if goos == "windows" {
+		return name + ".exe"
+	}
+	return name
+}

@@ -1,0 +1,26 @@
+package list
+
+import (
+	"testing"
+	"testing/synctest"
+
+	"github.com/martinelli-go/martinelli/grains/graintest"
+	"github.com/stretchr/testify/require"
+)
+
+func TestAnItemFromOfflineIsSwept(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx := t.Context()
+		ada := graintest.StartWith(t, graintest.Config{Grains: Grains(), Rules: Rules()}).Device("ada")
+		ada.Disconnect()
+		require.NoError(t, Items.On(ada).Set(ctx, "1-ada", Item{Text: "milk"}))
+		require.NoError(t, Items.On(ada).Set(ctx, "2-bob", Item{Text: "not hers"}))
+		require.NoError(t, Done.On(ada).Add(ctx, "1-ada"))
+		ada.Connect()
+		require.NoError(t, ada.Flush(ctx))
+		require.Equal(t, 1, ada.Status().Refused)
+		report, err := GetJanitor(ada.Online(), "main").Sweep(ctx)
+		require.NoError(t, err)
+		require.Contains(t, report, ": 1")
+	})
+}

@@ -1,0 +1,26 @@
+// Command APP_NAME is the server, with the page in it. README.md says how to run it.
+package main
+
+import (
+	"embed"
+	"io/fs"
+
+	"github.com/martinelli-go/martinelli/cluster/app"
+	"github.com/martinelli-go/martinelli/cluster/silo"
+
+	"github.com/martinelli-go/martinelli/codegen/martinelli/template/list"
+)
+
+//go:generate go tool grainc -ts web/grain_gen.ts ./...
+
+//go:embed all:web/dist
+var built embed.FS
+
+func main() {
+	page, _ := fs.Sub(built, "web/dist") // only a malformed path fails
+	app.Main(app.Config{
+		Silo:  silo.Config{Grains: list.Grains(), Rules: list.Rules()},
+		Serve: []string{"items", "done", "photos", "list.Janitor"},
+		Page:  page,
+	})
+}

@@ -1,0 +1,86 @@
+package main
+
+import (
+	"context"
+	"encoding/hex"
+	"encoding/json"
+	"fmt"
+	"net"
+	"os"
+
+	"github.com/martinelli-go/martinelli/codegen/martinelli/internal/process"
+)
+
+// vite is Vite's development server. Its plugin martinelli() follows a file with the status: see cluster/web/src/vite/dev.ts.
+// A nil *vite stands for an application without a page.
+type vite struct {
+	*process.Process
+	file   string
+	status status
+}
+
+type status struct {
+	// Build counts the builds that have started.
+	Build int `json:"build"`
+	// Shared changes when the offline node must be built again.
+	Shared string `json:"shared"`
+	// Problem is why the latest change does not run, or "".
+	Problem string `json:"problem"`
+}
+
+func (s *session) startVite(ctx context.Context) (err error) {
+	if err := s.installPage(ctx); err != nil {
+		return err
+	}
+	v := &vite{file: s.path(devDir, "status.json")}
+	if err := v.write(); err != nil {
+		return err
+	}
+	host, port, _ := net.SplitHostPort(s.front.vite)
+	// At the level "info" Vite would print its own address, at which nothing but the page works.
+	cmd := s.command(ctx, "web", "node", "node_modules/vite/bin/vite.js", "--host", host, "--port", port, "--strictPort", "--logLevel", "warn")
+	cmd.Env = append(cmd.Env, "MARTINELLI_DEV="+v.file)
+	if v.Process, err = s.group.Start(cmd); err != nil {
+		return err
+	}
+	if err := awaitAnswer(ctx, v.Process, "http://"+s.front.vite+"/@vite/client"); err != nil {
+		return fmt.Errorf("the page's server, Vite, %w. Mend what it has printed, and start again", err)
+	}
+	s.vite = v
+	return nil
+}
+
+func (v *vite) ended() <-chan struct{} {
+	if v == nil {
+		return nil
+	}
+	return v.Ended()
+}
+
+func (v *vite) showBuild(shared []byte) error {
+	if v == nil {
+		return nil
+	}
+	v.status = status{Build: v.status.Build + 1, Shared: hex.EncodeToString(shared)}
+	return v.write()
+}
+
+func (v *vite) showProblem(text string) error {
+	if v == nil {
+		return nil
+	}
+	v.status.Problem = text
+	return v.write()
+}
+
+// write replaces the file, so that the plugin never reads a part.
+func (v *vite) write() error {
+	text, err := json.Marshal(v.status)
+	if err != nil {
+		return err
+	}
+	if err := os.WriteFile(v.file+".new", text, 0o600); err != nil {
+		return err
+	}
+	return os.Rename(v.file+".new", v.file)
+}

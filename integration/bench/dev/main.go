@@ -1,0 +1,101 @@
+// Command dev measures how long martinelli dev takes from a saved method to its new answer.
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/signal"
+	"path/filepath"
+	"regexp"
+	"time"
+
+	"github.com/martinelli-go/martinelli/integration/internal/child"
+	"github.com/martinelli-go/martinelli/integration/internal/report"
+)
+
+func main() {
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
+	c := report.Command{
+		Name: "bench/dev", Results: "dev.json",
+		About: "It changes a method of the template under martinelli dev, and in a copy that go generate and go build make. It takes two minutes once both are built.",
+		Measure: func(ctx context.Context, short bool, _ string, stderr io.Writer) *report.Report {
+			r := &report.Report{Environment: report.Machine()}
+			if err := measure(ctx, r, short, stderr); err != nil {
+				r.Failures = append(r.Failures, err)
+			}
+			return r
+		},
+	}
+	code := c.Run(ctx, os.Args[1:], os.Stdout, os.Stderr)
+	stop()
+	os.Exit(code)
+}
+
+func measure(ctx context.Context, r *report.Report, short bool, stderr io.Writer) error {
+	root, err := report.ModuleRoot()
+	if err != nil {
+		return err
+	}
+	work, err := os.MkdirTemp("", "bench-dev")
+	if err != nil {
+		return err
+	}
+	defer os.RemoveAll(work)
+	bare, watched := filepath.Join(work, "bare"), filepath.Join(work, "watched")
+	for _, dir := range []string{bare, watched} {
+		if _, err := child.Run(ctx, root, "go", "run", "./codegen/martinelli", "new", dir); err != nil {
+			return err
+		}
+	}
+	d, err := startDev(ctx, watched, stderr)
+	if err != nil {
+		return err
+	}
+	defer d.stop()
+	rounds := 9
+	if short {
+		rounds = 1
+	}
+	var byHand, byDev []float64
+	for range 1 + rounds {
+		hand, handErr := timeEdit(bare, func(string) error { return build(ctx, bare) })
+		dev, devErr := timeEdit(watched, func(answer string) error { return d.await(ctx, answer) })
+		if err := errors.Join(handErr, devErr); err != nil {
+			return err
+		}
+		byHand, byDev = append(byHand, hand), append(byDev, dev)
+	}
+	hand, dev := report.Median(byHand[1:]), report.Median(byDev[1:]) // the first round fills the caches
+	r.Figure("go generate and go build of a changed method, s", hand)
+	r.Figure("dev, from saving it to its new answer, s", dev)
+	r.AtMost("dev less one second, over go generate and go build", (dev-1)/hand, 1.3)
+	return nil
+}
+
+var sweepsAnswer = regexp.MustCompile(`Swept [\w ]+:`)
+
+// timeEdit gives the method an answer that no build has had, and returns the seconds until then has returned.
+func timeEdit(dir string, then func(answer string) error) (float64, error) {
+	file, answer := filepath.Join(dir, "list", "list.go"), fmt.Sprintf("Swept %d:", time.Now().UnixNano())
+	text, err := os.ReadFile(file)
+	if err != nil {
+		return 0, err
+	}
+	began := time.Now()
+	if err := os.WriteFile(file, sweepsAnswer.ReplaceAll(text, []byte(answer)), 0o644); err != nil {
+		return 0, err
+	}
+	err = then(answer)
+	return time.Since(began).Seconds(), err
+}
+
+func build(ctx context.Context, dir string) error {
+	if _, err := child.Run(ctx, dir, "go", "generate", "./..."); err != nil {
+		return err
+	}
+	_, err := child.Run(ctx, dir, "go", "build", "-o", "bin/", ".")
+	return err
+}
