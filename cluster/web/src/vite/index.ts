@@ -29,6 +29,9 @@ export type PluginOptions = NodeSource & {
   friends?: boolean;
 };
 
+/** It names the node. It is no file of this package, because the development server lets browsers keep those for good. */
+const nodeModule = "virtual:martinelli-node";
+
 const serviceWorkerFile = "martinelli-sw.js";
 
 /** The service worker keeps the files of the public directory up to this size. */
@@ -138,8 +141,10 @@ export function martinelli(options: PluginOptions): Plugin {
       if (config.command === "build") compiled = undefined;
       if (installs()) this.emitFile({ type: "chunk", id: sibling("service-worker"), fileName: serviceWorkerFile });
     },
+    resolveId: (id) => (id === nodeModule ? `\0${nodeModule}` : null),
     async load(id, { ssr } = {}) {
-      if (id.replace(/\?.*/, "") !== filesModule) return null;
+      if (id.replace(/\?.*/, "") === filesModule) return `export { built } from "${nodeModule}";`;
+      if (id !== `\0${nodeModule}`) return null;
       if (ssr) return `export const built = { wasm: "", loader: "" };`; // A server runs no node.
       const dir = await (follower?.node() ?? (compiled ??= compile(options, config)));
       const urlOf = (name: string) => JSON.stringify(`${normalizePath(path.join(dir, name))}?url`);

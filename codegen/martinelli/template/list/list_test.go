@@ -11,7 +11,8 @@ import (
 func TestAnItemFromOfflineIsSwept(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx := t.Context()
-		ada := graintest.StartWith(t, graintest.Config{Grains: Grains(), Rules: Rules()}).Device("ada")
+		cluster := graintest.StartWith(t, graintest.Config{Grains: Grains(), Rules: Rules()})
+		ada := cluster.Device("ada")
 		ada.Disconnect()
 		require.NoError(t, Items.On(ada).Set(ctx, "1-ada", Item{Text: "milk"}))
 		require.NoError(t, Items.On(ada).Set(ctx, "2-bob", Item{Text: "not hers"}))
@@ -19,7 +20,7 @@ func TestAnItemFromOfflineIsSwept(t *testing.T) {
 		ada.Connect()
 		require.NoError(t, ada.Flush(ctx))
 		require.Equal(t, 1, ada.Status().Refused)
-		report, err := GetJanitor(ada.Online(), "main").Sweep(ctx)
+		report, err := GetJanitor(cluster.Silo(0), "main").Sweep(ctx)
 		require.NoError(t, err)
 		require.Contains(t, report, ": 1")
 	})
