@@ -40,7 +40,7 @@ QUICK := ./grains/stream/natsserver ./grains/stream/natsstream ./cluster/silo ./
 	./txn ./grains/graintest ./integration/internal/permissions ./grains/telemetry ./grains/wire ./grains/presence ./grains/stream \
 	./grains/state ./grains/state/local ./grains/state/natskv ./cluster/discovery ./cluster/edge ./cluster/edge/store ./cluster/edge/worker ./cluster/edge/qr ./codegen/wasm \
 	./cluster/overlay ./cluster/overlay/host ./cluster/mesh ./cluster/overlay/deltasync ./cluster/machine ./cluster/machine/sim ./cluster/machine/omit \
-	./cluster/overlay/overlaytest ./cluster/mesh/meshtest ./grains/rules ./cluster/edge/friends \
+	./cluster/overlay/overlaytest ./cluster/mesh/meshtest ./grains/rules ./grains/statetest ./cluster/edge/friends \
 	./cluster/app ./cluster/login ./cluster/login/logintest ./grains/files ./integration/internal/albums ./codegen/martinelli
 
 .PHONY: test
@@ -61,7 +61,7 @@ test-quick:
 # The rules are named by their files, because the other tests of their package need whole clusters.
 .PHONY: test-inside
 test-inside: ## run the tests with the build tag inside, and check the rules for imports and comments
-	$(GO) test -vet=off -count=1 integration/house_test.go integration/docs_test.go integration/makefile_test.go
+	$(GO) test -vet=off -count=1 integration/house_test.go integration/docs_test.go integration/makefile_test.go integration/methods_test.go integration/circles_test.go
 	$(GO) test -vet=off -tags= ./cluster/machine/faults
 	$(call inside,$(GO) test -vet=off)
 

@@ -26,9 +26,9 @@ const secret = "the secret of the silos of command life"
 
 // settings are those of a silo's process.
 type settings struct {
-	Build                               build
-	Addr, Monitor, Web, Dir, Join, Zone string
-	Ledgers                             int
+	Build                                      build
+	Addr, Monitor, Web, Dir, Join, Zone, Files string
+	Ledgers                                    int
 }
 
 // states is the Config.States of a build.
@@ -80,12 +80,13 @@ func (s settings) serve() error {
 	events := natsserver.New(natsserver.Config{})
 	return silo.Serve(ctx, silo.Config{
 		Grains: s.Build.grains(), Listen: s.Addr, Join: s.Join, DataDir: s.Dir, Ledgers: s.Ledgers, Zone: s.Zone, Labels: shop.Labels,
-		Streams: events, States: s.Build.states(events.States()), Secret: secret,
+		Streams: events, States: s.Build.states(events.States()), Files: silo.FilesIn(s.Files), Secret: secret,
 		Authorize: shop.Authorize, Rules: shop.Rules(), QuotaOf: quotaOf, Friends: &silo.Friends{}, BalanceEvery: time.Second,
 		Live: silo.Live{Loopback: true}, Logger: slog.New(slog.NewTextHandler(os.Stderr, nil)),
 		Silence: 4 * time.Second, Lease: 5 * time.Second, // the machine may be busy
 	}, silo.HTTP{Monitor: s.Monitor, Addr: s.Web, Routes: func(running *silo.Silo, paths *http.ServeMux) {
 		paths.Handle("/edge", running.Edges(func(r *http.Request) (string, error) { return r.URL.Query().Get("principal"), nil }))
+		paths.Handle("POST /sign-in", signInHandler(running))
 		paths.Handle("/api/", http.StripPrefix("/api", api(running)))
 		paths.HandleFunc("POST /revoke", func(w http.ResponseWriter, r *http.Request) {
 			if err := running.Revoke(r.Context(), r.URL.Query().Get("principal")); err != nil {
