@@ -519,8 +519,8 @@ bench-compile: ## measure compile times, and variables and operators at run time
 	$(GO) run ./integration/bench compile $(ARGS)
 
 .PHONY: bench-dev
-bench-dev: ## measure martinelli dev from a saved method to its new answer, beside go generate and go build (two minutes after the first build; needs Node.js)
-	$(GO) run ./integration/bench/dev $(ARGS)
+bench-dev: ## measure martinelli dev from a saved method to its new answer, beside go generate and go build (three minutes after the first build; needs Node.js)
+	$(GO) run ./integration/bench dev $(ARGS)
 
 .PHONY: bench-files
 bench-files: ## measure a file of 1 GB up and down, beside a plain handler, against its bars (two minutes, 3 GB of disk)

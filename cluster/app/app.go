@@ -37,6 +37,7 @@ import (
 	"strings"
 
 	"github.com/martinelli-go/martinelli/cluster/app/internal/backups"
+	"github.com/martinelli-go/martinelli/cluster/internal/osfile"
 	"github.com/martinelli-go/martinelli/cluster/silo"
 )
 
@@ -61,6 +62,10 @@ type Config struct {
 // Main runs the command that os.Args names, and ends the process. The exit code is 0 after success or an orderly stop, 2 for an
 // unknown command, 3 if the stored data forbids this build (*silo.WrongBuild), and else 1.
 func Main(c Config) {
+	if c.Silo.Join == "" && os.Getenv("JOIN") == "" {
+		// A silo that is alone cannot leave its cluster. Without proof that this process has ended, the next waits for its lease.
+		osfile.KeepHolds()
+	}
 	err := run(context.Background(), c, os.Args[1:], os.Getenv, os.Stdout)
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)

@@ -37,6 +37,8 @@
 // modules. It then restarts the server with its data, while requests wait, and reloads the page. If the build fails, or its server
 // does not start, the last good build goes on, and the error shows in the terminal and in the page.
 //
+// Outside of Linux a restart takes three seconds longer, because the silo waits for the lease of the last one.
+//
 // The offline node is built again if generated code, a package-level variable beside it, or go.mod has changed. Generated code
 // has a hash of the functions of views, so it changes with those, but not with the body of a grain's method. The page of dev has
 // no service worker: it works offline while it is open, but does not load offline.

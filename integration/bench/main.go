@@ -27,6 +27,7 @@ import (
 	"github.com/martinelli-go/martinelli/integration/bench/internal/change"
 	"github.com/martinelli-go/martinelli/integration/bench/internal/channels"
 	"github.com/martinelli-go/martinelli/integration/bench/internal/compile"
+	"github.com/martinelli-go/martinelli/integration/bench/internal/dev"
 	"github.com/martinelli-go/martinelli/integration/bench/internal/edge"
 	"github.com/martinelli-go/martinelli/integration/bench/internal/fair"
 	"github.com/martinelli-go/martinelli/integration/bench/internal/flowcluster"
@@ -59,6 +60,7 @@ var program = report.Program{
 	change.Benchmark,
 	channels.Benchmark,
 	compile.Benchmark,
+	dev.Benchmark,
 	edge.Benchmark,
 	fair.Benchmark,
 	flowcluster.Benchmark,

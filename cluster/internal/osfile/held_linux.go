@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"sync/atomic"
 
 	"golang.org/x/sys/unix"
 )
@@ -17,6 +18,11 @@ import (
 
 const heldPrefix = "/dev/shm/martinelli-"
 
+var keepsHolds atomic.Bool
+
+// KeepHolds makes this process hold each name until it ends, even if it is released.
+func KeepHolds() { keepsHolds.Store(true) }
+
 // Hold holds a name until release is called, once, or until the process ends. Nobody may have held the name before.
 func Hold(name string) (release func(), err error) {
 	path := heldPrefix + name
@@ -25,6 +31,9 @@ func Hold(name string) (release func(), err error) {
 		return nil, &fs.PathError{Op: "create", Path: path, Err: err}
 	}
 	release = func() {
+		if keepsHolds.Load() {
+			return
+		}
 		_ = unix.Unlink(path)
 		if unix.Ftruncate(fd, 0) == nil { // or else the lock stays: somebody may have opened the file already
 			_ = unix.Close(fd)

@@ -40,6 +40,24 @@ func TestOnlyAKilledHolderHasDied(t *testing.T) {
 	require.NoFileExists(t, heldPrefix+name)
 }
 
+func TestAHolderThatKeepsItsHoldsDiesWithThem(t *testing.T) {
+	const variable = "OSFILE_TEST_KEEPS"
+	if name := os.Getenv(variable); name != "" { // the child
+		KeepHolds()
+		release, err := Hold(name)
+		require.NoError(t, err)
+		release()
+		require.False(t, DiedHolding(name), "it lives")
+		return
+	}
+	name := rand.Text()
+	holder := exec.CommandContext(t.Context(), os.Args[0], "-test.run", t.Name())
+	holder.Env = append(os.Environ(), variable+"="+name)
+	said, err := holder.CombinedOutput()
+	require.NoError(t, err, "%s", said)
+	require.True(t, DiedHolding(name))
+}
+
 func TestNothingProvesALivingHolderDead(t *testing.T) {
 	name := rand.Text()
 	path := heldPrefix + name

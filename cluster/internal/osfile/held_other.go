@@ -2,6 +2,9 @@
 
 package osfile
 
+// KeepHolds does nothing outside of Linux.
+func KeepHolds() {}
+
 // Hold does nothing outside of Linux.
 func Hold(string) (release func(), err error) { return func() {}, nil }
 

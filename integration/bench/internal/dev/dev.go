@@ -1,40 +1,30 @@
-// Command dev measures how long martinelli dev takes from a saved method to its new answer.
-package main
+// Package dev measures how long martinelli dev takes from a saved method to its new answer.
+package dev
 
 import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"os"
-	"os/signal"
 	"path/filepath"
 	"regexp"
 	"time"
 
 	"github.com/martinelli-go/martinelli/integration/internal/child"
 	"github.com/martinelli-go/martinelli/integration/internal/report"
+	"github.com/martinelli-go/martinelli/integration/internal/stats"
 )
 
-func main() {
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
-	c := report.Command{
-		Name: "bench/dev", Results: "dev.json",
-		About: "It changes a method of the template under martinelli dev, and in a copy that go generate and go build make. It takes two minutes once both are built.",
-		Measure: func(ctx context.Context, short bool, _ string, stderr io.Writer) *report.Report {
-			r := &report.Report{Environment: report.Machine()}
-			if err := measure(ctx, r, short, stderr); err != nil {
-				r.Failures = append(r.Failures, err)
-			}
-			return r
-		},
-	}
-	code := c.Run(ctx, os.Args[1:], os.Stdout, os.Stderr)
-	stop()
-	os.Exit(code)
+// Benchmark changes a method of the template in turns: under martinelli dev, and in a copy that go generate and go build make.
+var Benchmark = report.Benchmark{
+	Name: "bench dev", Results: "dev.json",
+	About: "Measures martinelli dev from a saved method to its new answer, beside go generate and go build; three minutes after the first build.",
+	Parts: func(r *report.Run) []report.Part {
+		return []report.Part{{Measure: func(ctx context.Context) error { return measure(ctx, r) }}}
+	},
 }
 
-func measure(ctx context.Context, r *report.Report, short bool, stderr io.Writer) error {
+func measure(ctx context.Context, r *report.Run) error {
 	root, err := report.ModuleRoot()
 	if err != nil {
 		return err
@@ -50,17 +40,13 @@ func measure(ctx context.Context, r *report.Report, short bool, stderr io.Writer
 			return err
 		}
 	}
-	d, err := startDev(ctx, watched, stderr)
+	d, err := startDev(ctx, watched, r.Progress)
 	if err != nil {
 		return err
 	}
 	defer d.stop()
-	rounds := 9
-	if short {
-		rounds = 1
-	}
 	var byHand, byDev []float64
-	for range 1 + rounds {
+	for range 1 + report.Plan(r, 9, 2) {
 		hand, handErr := timeEdit(bare, func(string) error { return build(ctx, bare) })
 		dev, devErr := timeEdit(watched, func(answer string) error { return d.await(ctx, answer) })
 		if err := errors.Join(handErr, devErr); err != nil {
@@ -68,7 +54,7 @@ func measure(ctx context.Context, r *report.Report, short bool, stderr io.Writer
 		}
 		byHand, byDev = append(byHand, hand), append(byDev, dev)
 	}
-	hand, dev := report.Median(byHand[1:]), report.Median(byDev[1:]) // the first round fills the caches
+	hand, dev := stats.Median(byHand[1:]), stats.Median(byDev[1:]) // the first round fills the caches
 	r.Figure("go generate and go build of a changed method, s", hand)
 	r.Figure("dev, from saving it to its new answer, s", dev)
 	r.AtMost("dev less one second, over go generate and go build", (dev-1)/hand, 1.3)
