@@ -77,7 +77,7 @@ func develop(s *shell) {
 	t.Log("a method changes")
 	ada.reloadedBy(func() {
 		s.edit("list/list.go", "Swept so far", "Gone by now")
-		dev.says("ready after")
+		require.NotContains(t, dev.says("ready after"), "offline node")
 	})
 	ada.clicks("li:last-child [type=checkbox]")
 	bob.waits(`document.querySelector(":checked")`)
