@@ -524,7 +524,7 @@ bench-dev: ## measure martinelli dev from a saved method to its new answer, besi
 
 .PHONY: bench-files
 bench-files: ## measure a file of 1 GB up and down, beside a plain handler, against its bars (two minutes, 3 GB of disk)
-	$(GO) run ./integration/bench/files $(ARGS)
+	$(GO) run ./integration/bench files $(ARGS)
 
 .PHONY: bench-fair
 bench-fair: ## measure 20 users beside a principal who floods the silos, against their bars (five minutes, 3 GB)

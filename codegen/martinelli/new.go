@@ -49,6 +49,9 @@ func (c *newCommand) run(ctx context.Context, out io.Writer) error {
 		return err
 	}
 	p := project{dir: dir, name: filepath.Base(dir), out: out}
+	if unversioned, _, ok := module.SplitPathVersion(c.module); ok && module.CheckImportPath(c.module) == nil {
+		p.name = path.Base(unversioned) // as dev and build name the program
+	}
 	c.module = cmp.Or(c.module, "example.com/"+p.name)
 	if err := c.check(p); err != nil {
 		return err
@@ -116,7 +119,9 @@ func (c *newCommand) files(name string) (files, error) {
 		}
 		all[file] = []byte(strings.NewReplacer(templatePath, c.module, "APP_NAME", name).Replace(string(text)))
 	}
-	all[unitFile] = unitsName.ReplaceAllLiteral(all[unitFile], []byte(name))
+	unit := unitsName.ReplaceAllLiteral(all[unitFile], []byte(name))
+	delete(all, unitFile)
+	all["deploy/"+name+".service"] = unit
 	return all, nil
 }
 

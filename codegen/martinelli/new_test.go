@@ -37,7 +37,7 @@ func TestTheFilesBelongToTheNewModule(t *testing.T) {
 		require.NoError(t, err)
 		require.Subset(t, slices.Collect(maps.Keys(all)), strings.Fields(".gitignore .dockerignore Dockerfile README.md deploy/Caddyfile list/grain_gen.lock"))
 		require.Contains(t, string(all["main.go"]), `"example.com/shop/list"`)
-		require.Contains(t, string(all[unitFile]), "ExecStart=/usr/local/bin/shop\n")
+		require.Contains(t, string(all["deploy/shop.service"]), "ExecStart=/usr/local/bin/shop\n")
 		require.Equal(t, noWeb, all["web/dist/.gitkeep"] == nil)
 		require.Equal(t, noWeb, !bytes.Contains(all["Dockerfile"], []byte("node")))
 		for name, text := range all {
@@ -80,6 +80,7 @@ func TestWhatIsRefusedChangesNothing(t *testing.T) {
 		"new @con":                        "Choose another name",
 		"new @vendor":                     "is reserved",
 		"new @shop --module a;b":          "set --module",
+		"new @shop --module a.b/My_Shop":  `"My_Shop" cannot name an application`,
 		"new @shop other":                 `does not expect "other"`,
 		"new":                             "name the directory",
 		"build --target linux":            "like linux/arm64",

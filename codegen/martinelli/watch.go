@@ -156,7 +156,7 @@ func (in inputs) addGo(module fs.FS, name string, hasGrains bool) {
 		return
 	}
 	for _, d := range file.Decls { // generated code lacks the options of variables
-		if d, ok := d.(*ast.GenDecl); ok && d.Tok == token.VAR {
+		if d, ok := d.(*ast.GenDecl); ok && (d.Tok == token.VAR || d.Tok == token.CONST) {
 			in.shared[name] = append(in.shared[name], text[d.Pos()-file.FileStart:d.End()-file.FileStart]...)
 		}
 	}

@@ -27,6 +27,7 @@ func TestWhatAnEditChanges(t *testing.T) {
 		{file: "list/list.go", text: list + "func (g *grain) Other() {}", sources: true},
 		{file: "list/list.go", text: string(bytes.Replace([]byte(list), []byte("return 1"), []byte("return 2"), 1)), sources: true},
 		{file: "list/list.go", text: string(bytes.Replace([]byte(list), []byte("Set(1)"), []byte("Set(2)"), 1)), sources: true, shared: true},
+		{file: "list/list.go", text: list + "const top = 3", sources: true, shared: true},
 		{file: "list/grain_gen.go", text: generated + "var x int", shared: true},
 		{file: "go.mod", text: "module shop2\n", sources: true, shared: true},
 		{file: "go.sum", text: "x", sources: true},

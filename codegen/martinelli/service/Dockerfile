@@ -1,5 +1,5 @@
 # docker build -t APP_NAME .
-# If go.mod takes Martinelli from a clone, add: --build-context martinelli=../martinelli
+# Until Martinelli is published, add a clone of it: --build-context martinelli=../martinelli
 FROM scratch AS martinelli
 
 FROM golang:1.26 AS build
