@@ -256,3 +256,26 @@ func TestWithoutStoredClaimsAChangeWaitsForItsAuthor(t *testing.T) {
 		require.EqualValues(s, 1, s.total())
 	})
 }
+
+func TestAChangeWaitsAlsoIfItsCarrierHasNoClaims(t *testing.T) {
+	simulate(t, graintest.Config{Friends: &silo.Friends{}}, func(s *site) {
+		ctx, config := s.Context(), edge.Config{Friends: friends.Enable(friends.Config{})}
+		author, carrier := s.DeviceWith("ada", config), s.DeviceWith("bob", config)
+		for _, d := range []*graintest.Device{author, carrier} {
+			require.NoError(s, d.Share(ctx, desks.Tally.At(d, "picnic")))
+		}
+		author.Disconnect()
+		defer must(author.Pipe(carrier.Node))()
+		carry := func(amount uint64) uint64 {
+			require.NoError(s, desks.Tally.At(author, "picnic").Add(ctx, amount))
+			time.Sleep(5 * time.Second)
+			return s.total()
+		}
+		require.EqualValues(s, 1, carry(1), "no login has had claims")
+
+		who := silo.WithClaims(func(*http.Request) (string, grains.Claims, error) { return "ada", grains.Claims{Name: "Ada"}, nil })
+		status, _ := s.caller(s.Silo(0).API(who, silo.APIConfig{Serve: []string{"*"}}), "")
+		require.Equal(s, http.StatusOK, status)
+		require.EqualValues(s, 1, carry(10))
+	})
+}

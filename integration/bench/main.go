@@ -30,6 +30,7 @@ import (
 	"github.com/martinelli-go/martinelli/integration/bench/internal/dev"
 	"github.com/martinelli-go/martinelli/integration/bench/internal/edge"
 	"github.com/martinelli-go/martinelli/integration/bench/internal/fair"
+	"github.com/martinelli-go/martinelli/integration/bench/internal/files"
 	"github.com/martinelli-go/martinelli/integration/bench/internal/flowcluster"
 	"github.com/martinelli-go/martinelli/integration/bench/internal/grains"
 	"github.com/martinelli-go/martinelli/integration/bench/internal/growth"
@@ -63,6 +64,7 @@ var program = report.Program{
 	dev.Benchmark,
 	edge.Benchmark,
 	fair.Benchmark,
+	files.Benchmark,
 	flowcluster.Benchmark,
 	grains.Benchmark,
 	grains.Work,
