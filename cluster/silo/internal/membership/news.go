@@ -69,6 +69,9 @@ func (s *News) tellOfMembers(before, now *view.Table) {
 		if !known && before != nil {
 			if last, ok := before.Member(m.ID); ok && last.Alive() && m.Outlived(last.Run) {
 				says = "has crashed and restarts: its grains do not wait for its lease"
+				if len(before.Living()) == 1 { // a silo that is alone stays a member when it stops in order, too
+					says = "restarts: its last process has ended, so its grains do not wait for its lease"
+				}
 			}
 		}
 		switch {
