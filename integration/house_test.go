@@ -188,7 +188,7 @@ var house = []struct {
 	{path: "codegen/wasmc"},
 	{path: "codegen/martinelli/internal/process"},
 	{path: "codegen/martinelli"},
-	{path: "codegen/martinelli/template/list"},
+	{path: "codegen/martinelli/template/list", wasm: true},
 	{path: "codegen/martinelli/template"},
 	{path: "codegen/martinelli/service"},
 	{path: "codegen/internal/formatc"},
