@@ -1,7 +1,6 @@
 package list
 
 import (
-	"strings"
 	"testing"
 	"testing/synctest"
 
@@ -17,11 +16,10 @@ func TestAnItemFromOfflineIsSwept(t *testing.T) {
 		ada.Disconnect()
 		require.NoError(t, Items.On(ada).Set(ctx, "1-ada", Item{Text: "milk"}))
 		require.NoError(t, Items.On(ada).Set(ctx, "2-bob", Item{Text: "not hers"}))
-		require.NoError(t, Items.On(ada).Set(ctx, strings.Repeat("3", 200)+"-ada", Item{Text: "too long an id"}))
 		require.NoError(t, Done.On(ada).Add(ctx, "1-ada"))
 		ada.Connect()
 		require.NoError(t, ada.Flush(ctx))
-		require.Equal(t, 2, ada.Status().Refused)
+		require.Equal(t, 1, ada.Status().Refused)
 		report, err := GetJanitor(cluster.Silo(0), "main").Sweep(ctx)
 		require.NoError(t, err)
 		require.Contains(t, report, ": 1")

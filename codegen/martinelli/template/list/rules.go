@@ -19,9 +19,7 @@ func Rules() []rules.Rule {
 }
 
 // member says who shares the list: everybody who has signed in.
-func member[K comparable](ctx context.Context, r rules.Request[K]) (bool, error) {
-	return rules.SignedIn(ctx, r)
-}
+func member[K comparable](ctx context.Context, r rules.Request[K]) (bool, error) { return rules.SignedIn(ctx, r) }
 
 // The id of an item ends with the principal of its author: the id that the login has given that user.
 func owns(principal, id string) bool { return strings.HasSuffix(id, "-"+principal) && len(id) <= 200 }
@@ -35,6 +33,4 @@ func ownPhoto(ctx context.Context, r rules.Request[string]) (bool, error) {
 	return isMember && owns(r.Principal, r.Key), err
 }
 
-func validID(_ context.Context, _ rules.Request[rules.Single], id string) (bool, error) {
-	return id != "" && len(id) <= 200, nil
-}
+func validID(_ context.Context, _ rules.Request[rules.Single], id string) (bool, error) { return id != "" && len(id) <= 200, nil }

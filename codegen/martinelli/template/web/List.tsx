@@ -17,7 +17,7 @@ export function List({ user }: { user: User }) {
   // The server judges a change later. If a rule refuses it, it is taken back.
   const refused = useLive(Refusals)?.map((refusal) => (
     <button key={refusal.id} onClick={() => void offline.dismiss(refusal)}>
-      Not saved: {refusal.error.message}
+      Not saved: {refusal.error.reason ?? refusal.error.message}
     </button>
   ));
 
