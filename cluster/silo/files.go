@@ -88,11 +88,11 @@ func (s *run) fileProvider() seam.Provider {
 
 // hostFiles follows the start of the hosts.
 func (s *run) hostFiles() {
-	s.stored = files.New(files.Config{
+	s.hosts.Files = files.New(files.Config{
 		Self: s.self, Life: s.life, Health: s.health, Kinds: s.silo.kinds, Provider: s.fileProvider(),
 		Ledger: blocks.Directory{Blocks: s.hosts.Blocks, Ledger: s.shelf.Ledger, Applied: s.shelf.Group.WaitApplied},
 	})
-	s.hosts.Engine.Files = s.stored.Host
+	s.hosts.Engine.Files = s.hosts.Files.Host
 }
 
 // openFiles restores the files of a backup, and refuses a silo that would not find the cluster's. The logs are replayed.
@@ -101,14 +101,14 @@ func (s *run) openFiles(ctx context.Context) error {
 		return unsharedFiles(fmt.Sprintf("the cluster has %d silos", len(stores.List)))
 	}
 	if s.restore.Active() {
-		if err := s.stored.Storage.Restore(ctx, backup.Pending(s.config.DataDir)); err != nil {
+		if err := s.hosts.Files.Storage.Restore(ctx, backup.Pending(s.config.DataDir)); err != nil {
 			return err
 		}
 	}
 	if s.silo.hasServed { // A trouble says it, and the rest of the application goes on.
 		return nil
 	}
-	if err := s.stored.Check(ctx); err != nil {
+	if err := s.hosts.Files.Check(ctx); err != nil {
 		return &ConfigError{"Files", err.Error()}
 	}
 	return nil

@@ -12,7 +12,6 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/disks"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/edges"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/eras"
-	"github.com/martinelli-go/martinelli/cluster/silo/internal/files"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/founding"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/health"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/hosts"
@@ -66,7 +65,6 @@ type run struct {
 
 	// From host on.
 	hosts    *hosts.Hosts
-	stored   *files.Files
 	keeper   *ledgers.Keeper
 	record   *schemas.Record
 	past     *eras.Past

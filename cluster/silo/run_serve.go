@@ -88,7 +88,7 @@ func (s *run) host(context.Context) (err error) {
 		Feeds: feeds.New(feeds.Config{Self: s.self, Life: s.life, Shelf: s.shelf, Blocks: s.hosts.Blocks}),
 		Self:  s.self, Membership: s.membership, Shelf: s.shelf, Operators: s.config.operators(), Letters: s.hosts.Letters,
 		Backfill: s.hosts.Backfill, Events: s.hosts.Events, Rights: s.rights, HasStreams: s.config.Streams != nil,
-		Hosts: s.hosts, Files: s.stored, Drain: s.silo.order, SetAside: s.config.setAside, Lease: s.config.Lease,
+		Hosts: s.hosts, Files: s.hosts.Files, Drain: s.silo.order, SetAside: s.config.setAside, Lease: s.config.Lease,
 	}))
 	balancer := balance.Start(balance.Config{
 		Self: s.self, Life: s.life, Membership: s.membership, Council: s.shelf.Council, Grains: s.hosts.Grains, Every: s.config.BalanceEvery,
@@ -108,11 +108,11 @@ func (s *run) host(context.Context) (err error) {
 func (s *run) handle() {
 	backup := backups.New(backups.Config{
 		Self: s.self, Life: s.life, Lattices: s.lattices, Shelf: s.shelf, Variables: s.variables, Operators: s.config.operators(),
-		Events: s.hosts.Events, Files: s.stored,
+		Events: s.hosts.Events, Files: s.hosts.Files,
 	})
 	s.life.Opened(backup.Close)
-	s.stored.BackingUp = backup.Capturing
-	s.self.HandleForSilos(link.ServiceFiles, s.stored.Serve)
+	s.hosts.Files.BackingUp = backup.Capturing
+	s.self.HandleForSilos(link.ServiceFiles, s.hosts.Files.Serve)
 	s.self.Node.Handle(link.ServiceDeadLetters, s.admin.Load().ServeLetters)
 	s.self.Node.Handle(link.ServiceMigrations, s.admin.Load().ServeMigrations)
 	s.self.Node.Handle(link.ServiceRecords, s.admin.Load().ServeRecords)
@@ -215,7 +215,7 @@ func (s *run) serve(ctx context.Context) error {
 	s.life.Go(s.hosts.FinishDeletions)
 	s.hosts.StartIndexes()
 	s.hosts.StartBackfill()
-	s.stored.Start()
+	s.hosts.Files.Start()
 	s.watchHealth()
 	s.hosts.PollStores()
 	s.joiner.Announce()

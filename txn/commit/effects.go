@@ -77,7 +77,7 @@ func (v *variables) effect(own []byte, late bool, past operationPast) (delta, ne
 	variable, op := past.op.Variable, v.copies.of(past.op.Op)
 	var lent wire.Past
 	if late && v.config.EffectAfter != nil {
-		past.eras, past.object, past.blind = v.past.eras, v.config.Object, v.faults.blindOps
+		past.eras, past.object, past.blindOps = v.past.eras, v.config.Object, v.faults.blindOps
 		v.lent, lent = past, &v.lent
 	}
 	exact, err := v.exactLattice(variable, op)

@@ -252,9 +252,9 @@ func (p *past) capture() []capturedEra {
 
 // operationPast is the past of one variable as an operation meets it. It implements [wire.Past].
 type operationPast struct {
-	eras   []*era
-	object func(wire.ID) wire.Object // Config.Object
-	blind  mutations.Switch          // faults.blindOps
+	eras     []*era
+	object   func(wire.ID) wire.Object // Config.Object
+	blindOps mutations.Switch          // that of the faults
 
 	op     Operation
 	made   *era // by earlier operations of the same decision; it and before may be nil
@@ -274,7 +274,7 @@ func (m operationPast) reaches() bool { return len(m.eras) > 0 && m.eras[0].afte
 // States implements wire.Past. All that is kept of the variable is in them, whatever the operation had observed: a
 // replica that is new may not know what it lacks, and observing twice does no harm.
 func (m operationPast) States() (states []wire.Object, err error) {
-	if m.blind.On() {
+	if m.blindOps.On() {
 		return nil, nil
 	}
 	if !m.reaches() {
@@ -313,7 +313,7 @@ func (m operationPast) Before(change uint64) (own []byte, made bool) {
 
 // Changed implements wire.Past.
 func (m operationPast) Changed() (bool, error) {
-	if m.blind.On() {
+	if m.blindOps.On() {
 		return false, nil
 	}
 	if !m.reaches() {

@@ -240,7 +240,7 @@ func TestARepetitionGetsItsAnswerAfterItsRightIsGone(t *testing.T) {
 	require.Empty(t, all("first"))
 	require.NoError(t, vault.Expelled.On(h.silo).Add(t.Context(), "ada"))
 	require.Empty(t, all("first"))
-	require.Equal(t, 6, strings.Count(all("second"), "no rule allows it"))
+	require.Equal(t, 6, strings.Count(all("second"), "no rule allows it: not authorized"))
 }
 
 func TestEarlyRefusalsCountAsRequests(t *testing.T) {

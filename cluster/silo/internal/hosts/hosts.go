@@ -13,6 +13,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/cluster/reminder"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/access"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/files"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/health"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/identity"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/indexes"
@@ -68,6 +69,7 @@ type Hosts struct {
 	Reminders *reminder.Service
 	Backfill  *backfill.Service
 	Deletions *streams.Deletions
+	Files     *files.Files // the silo sets it after Open
 
 	indexed *indexes.Copies
 	settler *settler
