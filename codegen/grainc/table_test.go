@@ -38,6 +38,7 @@ var rows = map[string][]string{
 	"a constructor that":           {"constructor", "constructorvariadic"},
 	"parameters of constructors":   {"constructorparams"},
 	"a variable, node or rule":     {"names", "families"},
+	"a store of files whose":       {"stores"},
 	"a room whose value":           {"rooms"},
 	"flow.All that is not":         {"misplacedall"},
 	"a sum, count, average":        {"merged"},

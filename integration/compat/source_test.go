@@ -43,7 +43,8 @@ func eachFile(dir string, wanted func(file string) bool, visit func(folder strin
 
 // ofFramework says that a file is no sample and belongs to no test.
 func ofFramework(file string) bool {
-	return !strings.HasPrefix(file, "samples/") && !strings.HasPrefix(file, "integration/") && !strings.Contains(file, "/testdata/")
+	isSample := strings.HasPrefix(file, "samples/") || strings.HasPrefix(file, "codegen/martinelli/template/")
+	return !isSample && !strings.HasPrefix(file, "integration/") && !strings.Contains(file, "/testdata/")
 }
 
 func importable(folder string) bool { return !strings.Contains(folder+"/", "/internal/") }

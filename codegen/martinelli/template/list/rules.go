@@ -8,7 +8,7 @@ import (
 	"github.com/martinelli-go/martinelli/grains/rules"
 )
 
-// Rules says what users may do. The server denies all else.
+// Rules says what members may do, and everybody who signs in is one. The server denies all else.
 func Rules() []rules.Rule {
 	return []rules.Rule{
 		rules.Read(Items, member), rules.Put(Items, member, ownItem),
@@ -18,19 +18,21 @@ func Rules() []rules.Rule {
 	}
 }
 
-// member says who shares the list: everybody who has signed in.
-func member[K comparable](ctx context.Context, r rules.Request[K]) (bool, error) { return rules.SignedIn(ctx, r) }
+func member[K comparable](ctx context.Context, r rules.Request[K]) (bool, error) {
+	return rules.SignedIn(ctx, r)
+}
 
 // The id of an item ends with the principal of its author: the id that the login has given that user.
-func owns(principal, id string) bool { return strings.HasSuffix(id, "-"+principal) && len(id) <= 200 }
-
 func ownItem(_ context.Context, r rules.Request[rules.Single], item flow.Entry[string, Item]) (bool, error) {
-	return owns(r.Principal, item.Key) && item.Value.Author == r.Claims().Name && len(item.Value.Text) <= 1000, nil
+	isOwn := strings.HasSuffix(item.Key, "-"+r.Principal) && item.Value.Author == r.Claims().Name
+	return isOwn && len(item.Key) <= 200 && len(item.Value.Text) <= 1000, nil
 }
 
 func ownPhoto(ctx context.Context, r rules.Request[string]) (bool, error) {
 	isMember, err := member(ctx, r)
-	return isMember && owns(r.Principal, r.Key), err
+	return isMember && strings.HasSuffix(r.Key, "-"+r.Principal), err
 }
 
-func validID(_ context.Context, _ rules.Request[rules.Single], id string) (bool, error) { return id != "" && len(id) <= 200, nil }
+func validID(_ context.Context, _ rules.Request[rules.Single], id string) (bool, error) {
+	return id != "" && len(id) <= 200, nil
+}

@@ -1,4 +1,2 @@
 import { martinelli } from "@martinelli/client/vite";
-import { defineConfig } from "vite";
-
-export default defineConfig({ plugins: [martinelli({ go: "../list" })] });
+export default { plugins: [martinelli({ go: "../list" })] };
