@@ -314,7 +314,7 @@
 //	a variable, node or rule that is blank, without  a direct call with a constant name
 //	  a name, named twice, or not declared directly
 //	a store of files whose key is no key, or whose   a key and a name as for a stream; declare
-//	    name is too long or has other characters     it in one expression
+//	  name is not allowed, or not declared directly  it in one expression
 //	a room whose value is no struct or contains      a struct of plain data; a name as for a
 //	  itself, or with a name that is not allowed     stream
 //	flow.All that is not at the input of a count,    write it there
