@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"maps"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -28,6 +29,7 @@ type world struct {
 	committed func() error
 	// unfinished is until when scans show nothing, as if the blocks were only prepared.
 	unfinished time.Time
+	deleting   sync.Mutex // the host deletes several objects at once
 }
 
 type ledger map[wire.ID][]byte
@@ -54,6 +56,8 @@ func (w *world) Get(_ context.Context, name string, offset int64) (io.ReadCloser
 }
 
 func (w *world) Delete(_ context.Context, name string) error {
+	w.deleting.Lock()
+	defer w.deleting.Unlock()
 	delete(w.bytes, name)
 	return nil
 }
