@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"fmt"
 	"io"
 	"io/fs"
 	"maps"
@@ -180,4 +181,17 @@ func TestAnErasureWaitsForNotesThatNoScanShowsYet(t *testing.T) {
 		require.Empty(t, w.bytes)
 		require.Empty(t, w.values)
 	})
+}
+
+// An empty file passes every check of its content, so only the reservation can refuse it.
+func TestEmptyFilesFillTheQuota(t *testing.T) {
+	_, h := newWorld(t)
+	putEmpty := func(key int64) error {
+		_, err := h.Put(t.Context(), wire.NewID(photo.Kind(), fmt.Sprint(key)), strings.NewReader(""), seam.Upload{Owner: "ada", Counted: true})
+		return err
+	}
+	for key := range 1 << 20 / chargeOf(0) {
+		require.NoError(t, putEmpty(key))
+	}
+	require.ErrorIs(t, putEmpty(-1), seam.ErrQuota)
 }
