@@ -42,6 +42,10 @@ func (c *comparison) copyTrips(ctx context.Context) (dirs [2]string, _ error) {
 		if _, err := child.Run(ctx, dirs[i], "go", "mod", "edit", "-replace", "github.com/martinelli-go/martinelli="+root); err != nil {
 			return dirs, err
 		}
+		// A checkout may require later versions of libraries than the application lists.
+		if _, err := child.Run(ctx, dirs[i], "go", "mod", "tidy"); err != nil {
+			return dirs, err
+		}
 	}
 	return dirs, nil
 }
