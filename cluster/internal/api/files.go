@@ -74,7 +74,12 @@ func (c *caller) file(w http.ResponseWriter, r *http.Request, rest string, to *r
 	}
 	ctx, cancel := context.WithCancelCause(r.Context())
 	defer cancel(nil)
-	defer context.AfterFunc(c.visitor.Context(), func() { cancel(parting(c.visitor.Context())) })()
+	endWithVisitor := func() {
+		if visit := c.visitor.Context(); visit.Err() != nil {
+			cancel(parting(visit))
+		}
+	}
+	defer context.AfterFunc(c.visitor.Context(), endWithVisitor)()
 	id := wire.NewID(to.Name, to.Key)
 	ask := func(may func(context.Context, wire.ID, bool) error) error {
 		ctx, cancel := context.WithTimeout(ctx, c.Timeout)
@@ -96,7 +101,10 @@ func (c *caller) file(w http.ResponseWriter, r *http.Request, rest string, to *r
 	err = host.(fileServer).ServeFile(w, r.WithContext(ctx), seam.Request{
 		ID: id, Principal: c.visitor.Identity().Principal,
 		Allowed: func() error { return ask(c.visitor.MayUseFile) },
-		Pace:    func(bytes int) { c.visitor.Pace(ctx, bytes/fileWork) },
+		Pace: func(bytes int) {
+			endWithVisitor() // The goroutine of AfterFunc may run long after Revoke has returned.
+			c.visitor.Pace(ctx, bytes/fileWork)
+		},
 	})
 	switch {
 	case errors.Is(err, seam.ErrStorage): // Its text has paths and names of the provider.
