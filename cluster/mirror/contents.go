@@ -24,6 +24,10 @@ type contents struct {
 	watchers follow.Watchers
 }
 
+func newContents(kind *wire.NodeKind, at wire.Frontier) *contents {
+	return &contents{elements: kind.Materialize(), frontier: at, watchers: follow.Watchers{Of: kind}}
+}
+
 // Use implements wire.Followed.
 func (c *contents) Use(use func(materialized any)) {
 	c.mu.RLock()

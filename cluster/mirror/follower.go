@@ -275,7 +275,7 @@ func (f *follower) replace(batches [][]byte, last *exchange.Message) error {
 		changed, err = v.contents.change(last.Frontier, false, func(m wire.Materialized) (any, any, error) { return m.Replace(batches) })
 	} else {
 		// Replace would sort a difference that nobody is told.
-		first := &contents{elements: v.kind.Materialize(), frontier: last.Frontier}
+		first := newContents(v.kind, last.Frontier)
 		for i := 0; i < len(batches) && err == nil; i++ {
 			_, _, err = first.elements.Apply(batches[i])
 		}

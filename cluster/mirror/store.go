@@ -218,7 +218,7 @@ func (l *loading) record(number uint64, b []byte) bool {
 		v.contents, l.part = nil, nil
 	}
 	if flags&flagFirst != 0 {
-		l.part, l.size, l.partKey = &contents{elements: v.kind.Materialize()}, 0, len(l.keys)
+		l.part, l.size, l.partKey = newContents(v.kind, wire.Frontier{}), 0, len(l.keys)
 	}
 	to := cmp.Or(l.part, v.contents)
 	if to == nil {

@@ -138,7 +138,8 @@
 //
 // Migrations can follow each other, one for each version. The old and the new type must differ in more than their Go
 // names. If a migration panics, loading that value fails. While it has a way back, each value takes about twice the
-// bytes. Events that are a string or a []byte are stored as they are, and cannot be migrated.
+// bytes. Events that are a string or a []byte are stored as they are, and cannot be migrated. The values of a variable
+// are never rewritten, so its migrations and their ways back stay for good.
 //
 // # Directives
 //
@@ -285,9 +286,10 @@
 //	a struct without a name                          declare a type
 //	a type of another package that is not exported   export it, or one of your own
 //	a float, pointer, interface, channel, slice or   an integer, the value, a struct, a string,
-//	  time.Time in an element of a set or graph, in  nanoseconds
-//	  the value of a register, or in the key of a
-//	  map
+//	  time.Time in an element of a set, or in the    nanoseconds; a Map with such values
+//	  key of a map or a view
+//	an error or a protobuf message in a variable's   a string, a struct
+//	  value or a view
 //	a key that is no string, int64, [16]byte, type   one of these
 //	  made of one, or struct of them
 //	keys of two types in one interface               one
@@ -330,6 +332,8 @@
 //	arguments of a durable method in another order   keep the order
 //	another kind for grains that store anything      //grain:kind
 //	something stored that is no longer declared      //grain:was, or //grain:dropped
+//	a migration of a variable without a way back,    //grain:migrate back; keep it
+//	  or one that is gone
 //	a migration that would never run                 //grain:was above the old type
 //	an old name that is not locked, that something   the right one, or none; a third name in between
 //	  has still, that two say they had, or that

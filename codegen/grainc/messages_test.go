@@ -18,10 +18,11 @@ var prose = map[string]string{
 	"%s cannot be encoded": "a type that the compiler refuses too",
 	"versions of %s %d":    "the title of a section",
 	`(?m)^func Get(\w+)\(.*\n\treturn .*\.NewRef\(c, "([^"]+)",`: "a pattern",
-	"const %s.%s = %s":      "part of what is hashed",
-	"\nnames %d %s.%s":      "part of what is hashed",
-	"\nmethod %d %s %v":     "part of what is hashed",
-	"(delta L) (novelty L)": "part of a signature", "(o L) bool": "part of a signature", "(digest []byte) (L, error)": "part of a signature",
+	"not satisfy comparable":                                     "part of an error of the type-checker",
+	"const %s.%s = %s":                                           "part of what is hashed",
+	"\nnames %d %s.%s":                                           "part of what is hashed",
+	"\nmethod %d %s %v":                                          "part of what is hashed",
+	"(delta L) (novelty L)":                                      "part of a signature", "(o L) bool": "part of a signature", "(digest []byte) (L, error)": "part of a signature",
 	"%s is a variable of a kind that grainc does not know (%s): declare it by a function of package variable, and run the grainc of the module's version": "a module newer than grainc",
 }
 

@@ -89,7 +89,7 @@ var V = variable.Register[X]("v")`,
 			"argument b of X.F: a reference to a grain is of a declared interface without type parameters, and interface{grains.Keyed[string]} is none: declare it under a name of its own",
 			"the state s of a holds a reference to a grain (X), which is for whom it was given to, and for calls alone: keep its key (string), and call GetX with that",
 			"error E holds a reference to a grain (X)",
-			"the value of V (X) contains a reference to a grain, which is for whom it was given to: use its key (string)",
+			"the value of V holds a reference to a grain (X)",
 		}},
 	{"streams", `import "iter"
 type X interface {
@@ -542,10 +542,10 @@ import "github.com/martinelli-go/martinelli/grains/variable"
 type P struct { At time.Time }
 var A = variable.Set[float64]("a")
 var B = variable.By[string](variable.Set[P]("b"))
-var C = variable.Register[*int]("c")
+var C = variable.Set[*int]("c")
 var D = variable.Set[any]("d")
 var E = variable.By[bool](variable.Counter("e"))`,
-		[]string{"an element of A (float64) contains a float64", "an element of B (P) contains a time.Time, whose == compares location and clock reading (At): keep t.Unix(), or t.UnixMicro(), which hold for the zero time too", "the value of C (*int) contains a pointer, which compares by address: use the value", "an element of D (any) contains an interface", "the key of E (bool) is no key: a key is a string"}},
+		[]string{"an element of A (float64) contains a float64", "an element of B (P) contains a time.Time, whose == compares location and clock reading (At): keep t.Unix(), or t.UnixMicro(), which hold for the zero time too", "an element of C (*int) contains a pointer, which compares by address: use the value", "an element of D (any) contains an interface", "the key of E (bool) is no key: a key is a string"}},
 	{"names", `import "github.com/martinelli-go/martinelli/grains/variable"
 var name = "x"
 var A = variable.Counter("a")
@@ -584,8 +584,24 @@ var F = flow.Filter("f", B, T(7).less)`,
 	{"floatnode", `import "github.com/martinelli-go/martinelli/grains/variable"
 import "github.com/martinelli-go/martinelli/crdt/flow"
 var A = variable.Set[int]("a")
-var B = flow.Map("b", flow.From(A), func(n int) flow.Pair[int, float64] { return flow.Pair[int, float64]{A: n} })`,
-		[]string{"an element of B (flow.Pair[int, float64]) contains a float64"}},
+var B = flow.Map("b", flow.From(A), func(n int) flow.Entry[float64, int] { return flow.Entry[float64, int]{Value: n} })
+var C = flow.Map("c", flow.From(A), func(n int) flow.Entry[int, []float64] { return flow.Entry[int, []float64]{Key: n} })`,
+		[]string{"a key of B (float64) contains a float64"}},
+	{"records", `import "time"
+import "github.com/martinelli-go/martinelli/grains/variable"
+import "github.com/martinelli-go/martinelli/grains/rules"
+import "github.com/martinelli-go/martinelli/crdt/flow"
+type Expense struct { Title string; Day time.Time; Among []string }
+var A = variable.Set[Expense]("a")
+var B = variable.By[string](variable.RWSet[Expense]("b"))
+var C = variable.Map[string, Expense]("c")
+var D = variable.List[[]error]("d")
+var E = flow.Distinct("e", flow.From(A))
+var _ = rules.Add(B, rules.SignedIn)`,
+		[]string{
+			"an element of A (Expense) contains a time.Time, whose == compares location and clock reading (Day)",
+			"an element of A (Expense) contains a []string, which cannot be compared (Among)", "an element of D ([]error) holds an error or a protobuf message",
+		}},
 	{"elsewhere", `type hidden interface { grains.Keyed[string]; F(ctx context.Context) error }
 type Open = hidden
 type secret struct { A int }
@@ -625,7 +641,7 @@ var F = variable.Set[S]("f")`,
 			"B must be declared in one go, variable.By[K](variable.Set[E](\"name\")), so that its name can be read",
 			"a key of C (float64) contains a float64", "a key of D (float64) contains a float64",
 			"an element of E (chan int) contains a channel: use a value",
-			"an element of F (S) contains a []string, which cannot be compared (A): use a string, an array or a struct of such", "S does not satisfy comparable",
+			"an element of F (S) contains a []string, which cannot be compared (A): use a string, an array or a struct of such",
 		}},
 	{"latticegone", `import "github.com/martinelli-go/martinelli/crdt"
 //crdt:lattice

@@ -101,6 +101,20 @@ func parse(string) float64 { return 0 }`, []string{
 		"alike would never run: int and Cents are stored alike", "idle would never run: no state, journal, stream, saga or signal was stored as V1",
 		"parse migrates the events of stream s from or to a text or bytes",
 	}},
+	{"migratedvalues", importVariable + `var A = variable.Register[string]("a")
+var B = variable.List[bool]("b")
+var C = variable.Map[int32, []string]("c")
+var D = variable.Map[int32, bool]("d")
+//grain:dropped version 1 of b
+//grain:migrate
+func named(int) string { return "" }
+//grain:migrate
+func split(uint) []string { return nil }
+//grain:migrate back
+func count([]string) uint { return 0 }`, []string{
+		"named migrates the values of variable a, which old silos and devices must go on reading", "a variable's values are never rewritten, so those of version 1 of b",
+		"variable c: its value had an integer of 64 bits, which now has 32", "is now Map[int,bool], so what was sent or stored before could not be read: keep the type, or write a //grain:migrate",
+	}},
 	{"migrationwithoutlock", grainX + `//grain:migrate
 func one(int) string { return "" }`, []string{"warning: one would never run, since there is no grain_gen.lock"}},
 	{"constraints", `var _ = 0`, []string{"more than four different build constraints"}},
@@ -120,7 +134,9 @@ var otherFiles = map[string]map[string]string{
 	"widened":      locked("variable a\n\t1 value Of[GMap[int,MaxRegister[int]]] // bits 32 32\nvariable b\n\t1 value Of[GMap[int,MaxRegister[int]]] // bits 32 32\n"),
 	"resubscribed": locked("subscriptions x.X\n\t1 On s // was First\n"),
 	"migrations":   locked("state x.X\n\t1 p int\n\t2 q bool\n\t3 r bool\nversions of state x.X 2\n\t1 version1 uint\nversions of state x.X 3\n\t2 version2 uint\nstream s\n\t1 event string\n"),
-	"constraints":  {"y1.go": tagged("a"), "y2.go": tagged("b"), "y3.go": tagged("c"), "y4.go": tagged("d"), "y5.go": tagged("e")},
+	"migratedvalues": locked("variable a\n\t1 value Register[int]\nvariable b\n\t1 value List[bool]\nversions of variable b 1\n\t1 version1 uint\n" +
+		"variable c\n\t1 value Map[int,uint]\nvariable d\n\t1 value Map[int,string] // bits 32\n"),
+	"constraints": {"y1.go": tagged("a"), "y2.go": tagged("b"), "y3.go": tagged("c"), "y4.go": tagged("d"), "y5.go": tagged("e")},
 }
 
 func locked(text string) map[string]string {
@@ -161,6 +177,31 @@ func TestVersionsOfAState(t *testing.T) {
 	generates(second, "wire.Migrated(3, wire.Since(2, codecString), codecPhase, phase, nil)")
 	generates(first+second, both)
 	generates("type Phase struct{ Name string }\n//grain:dropped version 1 of Account.open\n//grain:dropped version 2 of Account.open\n", "wire.Since(3, codecPhase)")
+}
+
+// The values of a map go through three versions. The width of its key is no part of theirs, and views are of the migration's code.
+func TestVersionsOfAVariable(t *testing.T) {
+	t.Parallel()
+	e := evolve(t)
+	e.change("package bank\n", "package bank\n"+importVariable)
+	e.src += "var Fees = variable.Map[int16, int32](`fees`)\n"
+	e.ok()
+	e.change("Map[int16, int32]", "Map[int16, []int8]")
+	e.src += "//grain:migrate\nfunc listed(int32) []int8 { return nil }\n//grain:migrate back\nfunc summed([]int8) int32 { return 0 }\n"
+	lock := e.ok()
+	require.Contains(t, lock, "1 value Map[int,[]int] // bits 16 8\n")
+	require.Contains(t, lock, "versions of variable fees 1\n\t1 version1 int // bits 32\n")
+	require.Equal(t, lock, e.ok())
+
+	e.change("Map[int16, []int8]", "Map[int16, float64]")
+	e.src += "//grain:migrate\nfunc rated([]int8) float64 { return 1 }\n//grain:migrate back\nfunc unrated(float64) []int8 { return nil }\n"
+	e.ok()
+	code := read(t, e.dir, "grain_gen.go")
+	require.Contains(t, code, "variable.MapKind(Fees, codecInt16, wire.WithoutNaN(wire.Converted(migratedCodec1)))")
+	require.Contains(t, code, `Types: []string{"crdt.Map[int16,int32]", "crdt.Map[int16,[]int8]", "crdt.Map[int16,float64]"}, Back: 2}`)
+	e.change("return 1 }\n//grain:migrate back", "return 2 }\n//grain:migrate back")
+	e.ok()
+	require.NotEqual(t, code, read(t, e.dir, "grain_gen.go"))
 }
 
 // A lock file of format 1 keeps its numbers. What it has of things that were gone before needs no directive, and what goes now does.

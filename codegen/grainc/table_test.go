@@ -21,6 +21,7 @@ var rows = map[string][]string{
 	"a struct without a name":      {"anonymous"},
 	"a type of another package":    {"hiddenelsewhere", "elsewhere"},
 	"a float, pointer":             {"floatkey", "elements", "floatnode", "families"},
+	"an error or a protobuf":       {"records"},
 	"a key that is no":             {"badkey", "elements"},
 	"keys of two types":            {"twokeys"},
 	"a generic grain interface":    {"generic", "genericimpl", "instance"},
@@ -79,6 +80,7 @@ var rows = map[string][]string{
 	"an integer with fewer bits":   nil, // TestTableOfChanges
 	"something stored that is no":  nil, // TestTableOfChanges
 	"arguments of a durable":       nil, // TestEveryMessageHasACase
+	"a migration of a variable":    nil, // TestEveryMessageHasACase
 	"a migration that would never": nil, // TestEveryMessageHasACase
 
 	"another kind for grains that store anything": nil, // TestTableOfChanges

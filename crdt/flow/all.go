@@ -52,8 +52,12 @@ func allOf(in *Spec) *Spec {
 			}
 		})
 		s.Inputs[0], s.param = in, "all"
-		return buildDuo(func() pairing {
-			return &tally{fold: fold(), from: s.ports, paths: paths, held: make([]weights, len(paths))}
+		return buildDuo(func(inputs []codec) pairing {
+			t := &tally{fold: fold(), from: s.ports, paths: paths}
+			for _, c := range inputs {
+				t.held = append(t.held, weights{codec: c})
+			}
+			return t
 		})
 	}
 	return &marked
@@ -64,7 +68,11 @@ func buildTotal(s *Spec, fold func() *groupFold) builder {
 	if in := s.Inputs[0]; in != nil && in.all != nil {
 		return in.all(s, fold)
 	}
-	return buildStage(func(_, _ codec) core { return fold() })
+	return buildStage(func(in, _ codec) core {
+		f := fold()
+		f.seen.codec = in
+		return f
+	})
 }
 
 // sequence is a handle on a list or a text.

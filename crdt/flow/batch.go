@@ -209,7 +209,7 @@ func decodeInput(items []item, b []byte, c codec) ([]item, error) {
 	if err != nil {
 		return nil, err
 	}
-	if i, ok := itself(in); !ok {
+	if i, ok := itself(in, c); !ok {
 		at := 0
 		for range i {
 			_, _, at, _ = readItem(b, at)

@@ -34,10 +34,10 @@ type duo struct {
 	room   room
 }
 
-// buildDuo returns the builder of an operator with several types of input.
-func buildDuo(fresh func() pairing) builder {
+// buildDuo returns the builder of an operator with several types of input. fresh gets the codecs of the inputs.
+func buildDuo(fresh func(inputs []codec) pairing) builder {
 	return func(inputs []codec, output codec) engine {
-		return &duo{in: inputs, out: output, fresh: fresh, core: fresh()}
+		return &duo{in: inputs, out: output, fresh: func() pairing { return fresh(inputs) }, core: fresh(inputs)}
 	}
 }
 

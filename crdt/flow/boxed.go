@@ -28,10 +28,11 @@ func as[E any](boxed any) E {
 
 //go:noinline
 func boxedCodec[E any](c crdt.Codec[E]) codec {
-	return codec{
+	boxed := codec{
 		Append: func(b []byte, e any) []byte { return c.Append(b, as[E](e)) },
 		Decode: func(b []byte) (any, error) { return c.Decode(b) },
 	}
+	return boxedFor(boxed, reflect.TypeFor[E](), c.Clone != nil)
 }
 
 //go:noinline
@@ -39,16 +40,9 @@ func boxedFunc[A, B any](f func(A) B) func(any) any {
 	return func(a any) any { return f(as[A](a)) }
 }
 
-// boxedOrder returns 0 for equal elements, whatever cmp says of them.
-//
 //go:noinline
-func boxedOrder[E comparable](cmp func(a, b E) int) func(a, b any) int {
-	return func(a, b any) int {
-		if x, y := as[E](a), as[E](b); x != y {
-			return cmp(x, y)
-		}
-		return 0
-	}
+func boxedOrder[E any](cmp func(a, b E) int) func(a, b any) int {
+	return func(a, b any) int { return cmp(as[E](a), as[E](b)) }
 }
 
 // halves makes and splits boxed elements that have two parts: entries or pairs.

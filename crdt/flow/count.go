@@ -7,7 +7,7 @@ package flow
 // A count is a distributive aggregate with an inverse, in the terms of "Data Cube" (Gray et al., Data Mining and
 // Knowledge Discovery 1, 1997), so the operator adds and subtracts. When a count changes, the old entry dies and the
 // new one is born, as in "DBSP" (Budiu et al., VLDB 2023).
-func CountBy[K, E comparable](name string, in Node[E], by func(E) K) Node[Entry[K, int64]] {
+func CountBy[K comparable, E any](name string, in Node[E], by func(E) K) Node[Entry[K, int64]] {
 	s := declare("count-by", name, in.spec)
 	s.refuse(by == nil, "its function is nil")
 	return node[Entry[K, int64]](s, buildCount(s, boxedFunc(by), entries[K, int64]()))

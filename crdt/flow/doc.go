@@ -12,9 +12,12 @@
 //
 // Declaring a node has no effect and never panics. Compile reports everything that is wrong with a graph, with the
 // places of the declarations. Functions given to operators must be pure: they return the same result for the same
-// arguments on every machine, and have no effect. Two elements must be equal by == exactly if their codec gives the
-// same bytes. An element that does not equal itself, such as a NaN, is refused as input, and if a function returns
-// one, the operator panics.
+// arguments on every machine, have no effect, and do not change the slices and maps of their arguments.
+//
+// Two elements are equal if their codec gives the same bytes. They may have slices, maps, pointers, times and floats.
+// Operators hold such elements encoded, which costs an encoding for each access. Keys of groups and joins must be equal
+// by == exactly if their bytes are. A NaN is refused as input, and if a function returns one, the operator panics. In an
+// element with slices or maps that is up to the codec, and generated ones refuse it.
 //
 // # Operators
 //

@@ -10,7 +10,7 @@ import (
 // FoldBy groups the elements of in by the key that by returns, and joins of(e) over each group with join. The output
 // has one entry for every group that is not empty, so no neutral element is needed. An element counts once, whatever
 // its weight. by, of and join must be pure. join must be associative and commutative, and must not change its
-// arguments. The values, like all elements, are comparable. An element that enters or leaves costs O(log g) joins in
+// arguments. The values are comparable. An element that enters or leaves costs O(log g) joins in
 // a group of g, expected.
 //
 // The elements of a group form a tree, and each node holds the join of everything below it, so join needs no
@@ -26,7 +26,7 @@ import (
 // (Tangwongsan, Hirzel, Schneider, Wu, VLDB 2015). That the hashes of a set decide its tree comes from "Incremental
 // Computation via Function Caching" (Pugh and Teitelbaum, POPL 1989). The tree is the binary trie without nodes of
 // one child of "PATRICIA" (Morrison, JACM 15, 1968).
-func FoldBy[K, E, V comparable](name string, in Node[E], by func(E) K, of func(E) V, join func(a, b V) V) Node[Entry[K, V]] {
+func FoldBy[K comparable, E any, V comparable](name string, in Node[E], by func(E) K, of func(E) V, join func(a, b V) V) Node[Entry[K, V]] {
 	s := declare("fold-by", name, in.spec)
 	s.refuse(by == nil || of == nil || join == nil, "one of its functions is nil")
 	joinBoxed := func(a, b any) any { return join(as[V](a), as[V](b)) }
@@ -35,9 +35,12 @@ func FoldBy[K, E, V comparable](name string, in Node[E], by func(E) K, of func(E
 
 //go:noinline
 func buildFold(by, of func(any) any, join func(a, b any) any, entry halves) builder {
-	return buildStage(func(in, _ codec) core {
+	return buildStage(func(in, out codec) core {
 		fresh := func() group { return &folded{of: of, join: join, codec: in} }
-		return &groupFold{op: "FoldBy", by: by, fresh: fresh, entry: entry, indexed: true, groups: make(map[any]group)}
+		return &groupFold{
+			op: "FoldBy", by: by, fresh: fresh, entry: entry, indexed: true, records: holdsRecords(out),
+			seen: weights{codec: in}, groups: make(map[any]group),
+		}
 	})
 }
 
@@ -149,7 +152,7 @@ func (f *folded) unchain(at *knot, e any, steps *int64) (*knot, bool) {
 	switch {
 	case at == nil:
 		return nil, false
-	case at.elem == e:
+	case keyOf(f.codec, at.elem) == keyOf(f.codec, e):
 		return at.next, true
 	}
 	next, found := f.unchain(at.next, e, steps)

@@ -26,7 +26,7 @@ type Bound struct {
 
 // Bind gives the node n the codec of its elements, and the fingerprint of its functions and of everything that they
 // call. For a source, this is the fingerprint of its element type. Bind is meant for generated code.
-func Bind[E comparable](n Node[E], c crdt.Codec[E], fingerprint uint64) Bound {
+func Bind[E any](n Node[E], c crdt.Codec[E], fingerprint uint64) Bound {
 	return Bound{n.spec, c, new(boxedCodec(c)), c.Append != nil && c.Decode != nil, fingerprint, 0}
 }
 

@@ -18,6 +18,7 @@ type groupFold struct {
 	fresh   func() group
 	entry   halves
 	indexed bool // groups hold each of their elements
+	records bool // the entries are records, so only the encoding of a batch tells whether a value has changed
 
 	seen   weights // distinct
 	groups map[any]group
@@ -117,7 +118,7 @@ func (f *groupFold) replaced(out []item, touched []touchedGroup, steps *int64) [
 		} else if v = old.group.value(); !old.was {
 			f.groups[old.key] = old.group
 		}
-		if is == old.was && v == old.value {
+		if is == old.was && !f.records && v == old.value {
 			continue
 		}
 		if old.was {

@@ -14,7 +14,7 @@ import (
 // and changes nothing. The operator holds both inputs by key, but not the pairs. It is the bilinear operator of
 // "DBSP" (Budiu et al., VLDB 2023, section 4) with a distinct before each input: the change of a ⋈ b is Δa ⋈ b + a ⋈
 // Δb + Δa ⋈ Δb, and here one input changes at a time.
-func Join[K, A, B comparable](name string, a Node[A], ka func(A) K, b Node[B], kb func(B) K) Node[Pair[A, B]] {
+func Join[K comparable, A, B any](name string, a Node[A], ka func(A) K, b Node[B], kb func(B) K) Node[Pair[A, B]] {
 	s := declare("join", name, a.spec, b.spec)
 	s.refuse(ka == nil || kb == nil, "one of its functions is nil")
 	return node[Pair[A, B]](s, buildJoin("Join", boxedFunc(ka), boxedFunc(kb), pairs[A, B]()))
@@ -24,7 +24,7 @@ func Join[K, A, B comparable](name string, a Node[A], ka func(A) K, b Node[B], k
 // exactly while both of its parts are in the inputs. An element that enters or leaves costs O(size of the other
 // input), which is the number of pairs that it makes or ends. The operator holds both inputs, but not the pairs.
 // Product is Join on a key that all elements share, with the same source.
-func Product[A, B comparable](name string, a Node[A], b Node[B]) Node[Pair[A, B]] {
+func Product[A, B any](name string, a Node[A], b Node[B]) Node[Pair[A, B]] {
 	s := declare("product", name, a.spec, b.spec)
 	return node[Pair[A, B]](s, buildJoin("Product", sharedKey, sharedKey, pairs[A, B]()))
 }
@@ -33,7 +33,9 @@ func sharedKey(any) any { return nil }
 
 //go:noinline
 func buildJoin(op string, ka, kb func(any) any, pair halves) builder {
-	return buildDuo(func() pairing { return &join{sides: [2]*side{newSide(op, ka), newSide(op, kb)}, pair: pair} })
+	return buildDuo(func(in []codec) pairing {
+		return &join{sides: [2]*side{newSide(op, ka, in[0]), newSide(op, kb, in[1])}, pair: pair}
+	})
 }
 
 type join struct {
@@ -80,7 +82,7 @@ func (j *join) quiet(on bool) { j.held = on }
 func (j *join) has(pair any) bool {
 	a, b := j.pair.split(pair)
 	left, right := j.sides[0], j.sides[1]
-	return left.held[a].weight > 0 && right.held[b].weight > 0 && left.by(a) == right.by(b)
+	return left.weight(a) > 0 && right.weight(b) > 0 && left.by(a) == right.by(b)
 }
 
 func (j *join) kept(port int) iter.Seq[item] { return j.sides[port].all() }
@@ -108,7 +110,8 @@ func (j *join) entries() int { return j.sides[0].entries() + j.sides[1].entries(
 type side struct {
 	op     string // for messages
 	by     func(any) any
-	held   map[any]seat
+	codec  codec
+	held   map[any]seat  // by keyOf
 	groups map[any][]any // present elements, in no order; none is empty
 	n      int           // present elements
 
@@ -121,20 +124,23 @@ type seat struct {
 	at     int
 }
 
-func newSide(op string, by func(any) any) *side {
-	return &side{op: op, by: by, held: make(map[any]seat), groups: make(map[any][]any)}
+func newSide(op string, by func(any) any, c codec) *side {
+	return &side{op: op, by: by, codec: c, held: make(map[any]seat), groups: make(map[any][]any)}
 }
 
 // admit is weights.admit.
 func (s *side) admit(in []item) error {
-	return admit(&s.changed, in, func(e any) int64 { return s.held[e].weight })
+	return admit(&s.changed, in, s.codec, s.weight)
 }
+
+func (s *side) weight(e any) int64 { return s.held[keyOf(s.codec, e)].weight }
 
 // cross takes a change of weight and returns +1 and the key when the element enters the collection, -1
 // and the key when it leaves, else 0.
 func (s *side) cross(it item, steps *int64) (k any, d int) {
 	*steps++
-	was := s.held[it.Elem]
+	e := keyOf(s.codec, it.Elem)
+	was := s.held[e]
 	is := seat{was.weight + it.Weight, was.at}
 	switch {
 	case was.weight <= 0 && is.weight > 0:
@@ -147,28 +153,28 @@ func (s *side) cross(it item, steps *int64) (k any, d int) {
 	case was.weight > 0 && is.weight <= 0:
 		*steps += 2
 		k, d = s.by(it.Elem), -1
-		s.vacate(k, it.Elem, was.at)
+		s.vacate(k, e, was.at)
 		is.at = 0
 		s.n--
 	}
 	if is.weight == 0 {
-		delete(s.held, it.Elem)
+		delete(s.held, e)
 	} else {
-		s.held[it.Elem] = is
+		s.held[e] = is
 	}
 	return k, d
 }
 
-// vacate takes e out of its group; the last of the group takes its place.
+// vacate takes the element whose keyOf is e out of its group; the last of the group takes its place.
 func (s *side) vacate(k any, e any, at int) {
 	g := s.groups[k]
-	if at >= len(g) || g[at] != e {
+	if at >= len(g) || keyOf(s.codec, g[at]) != e {
 		panic(notPure(s.op))
 	}
 	last := len(g) - 1
 	if at != last {
-		moved := g[last]
-		g[at] = moved
+		g[at] = g[last]
+		moved := keyOf(s.codec, g[at])
 		s.held[moved] = seat{s.held[moved].weight, at}
 	}
 	g[last] = nil
@@ -185,7 +191,7 @@ func (s *side) vacate(k any, e any, at int) {
 func (s *side) all() iter.Seq[item] {
 	return func(yield func(item) bool) {
 		for e, at := range s.held {
-			if !yield(item{e, at.weight}) {
+			if !yield(item{elementOf(s.codec, e), at.weight}) {
 				return
 			}
 		}

@@ -1,6 +1,9 @@
 package flow
 
-import "fmt"
+import (
+	"fmt"
+	"reflect"
+)
 
 // maxHeld bounds the weight of an element that is held. It is half of what an item of a batch may carry, so
 // the difference between any two states of an operator is a batch, and a state is one, too.
@@ -26,32 +29,33 @@ type changes int64
 
 // admit says whether the weights of in, in which elements may repeat, can be added to those that weight
 // tells. While all that ever changed is in range it costs an addition for each item, and else a search.
-func admit(sofar *changes, in []item, weight func(any) int64) error {
+func admit(sofar *changes, in []item, c codec, weight func(any) int64) error {
 	total := *sofar
 	for i := range in {
 		if total += changes(max(in[i].Weight, -in[i].Weight)); total > maxHeld {
-			return admitExactly(in, weight)
+			return admitExactly(in, c, weight)
 		}
 	}
 	*sofar = total
 	return nil
 }
 
-func admitExactly(in []item, weight func(any) int64) error {
+func admitExactly(in []item, c codec, weight func(any) int64) error {
 	const far = 1 << 62
 	sums := make(map[any]int64, len(in))
 	for _, it := range in {
-		sum, ok := sums[it.Elem]
+		key := keyOf(c, it.Elem)
+		sum, ok := sums[key]
 		if !ok {
 			sum = weight(it.Elem)
 		}
 		if sum += it.Weight; sum > far || sum < -far {
 			return &WeightError{fmt.Sprint(it.Elem), sum}
 		}
-		sums[it.Elem] = sum
+		sums[key] = sum
 	}
 	for _, it := range in {
-		if sum := sums[it.Elem]; sum > maxHeld || sum < -maxHeld {
+		if sum := sums[keyOf(c, it.Elem)]; sum > maxHeld || sum < -maxHeld {
 			return &WeightError{fmt.Sprint(it.Elem), sum}
 		}
 	}
@@ -60,13 +64,34 @@ func admitExactly(in []item, weight func(any) int64) error {
 
 // itself says whether each element equals itself, and else which is the first that does not, which no index
 // finds again: a NaN, or what holds one.
-func itself(items []item) (at int, ok bool) {
+func itself(items []item, c codec) (at int, ok bool) {
 	for i := range items {
-		if e, same := items[i].Elem, items[i].Elem; e != same {
+		e, same := items[i].Elem, items[i].Elem
+		if holdsRecords(c) && e != nil && !reflect.TypeOf(e).Comparable() {
+			continue
+		}
+		if e != same {
 			return i, false
 		}
 	}
 	return 0, true
+}
+
+// readable panics if a function has made an element that readers would refuse. Generated codecs refuse a record with a NaN.
+func readable(made []item, c codec) {
+	if _, ok := itself(made, c); !ok {
+		panic(notItself("the operator"))
+	}
+	if !holdsRecords(c) {
+		return
+	}
+	var b []byte
+	for _, it := range made {
+		b = c.Append(b[:0], it.Elem)
+		if _, err := c.Decode(b); err != nil {
+			panic(fmt.Errorf("flow: a function made an element that cannot be read: %w", err))
+		}
+	}
 }
 
 // notItself is what operators panic with when a function makes what does not equal itself.

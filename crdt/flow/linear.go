@@ -8,7 +8,7 @@ import "iter"
 //
 // Map is projection with the counts of derivations of "Maintaining Views Incrementally" (Gupta, Mumick,
 // Subrahmanian, SIGMOD 1993), and a linear operator of "DBSP" (Budiu et al., VLDB 2023, section 4).
-func Map[A, B comparable](name string, in Node[A], f func(A) B) Node[B] {
+func Map[A, B any](name string, in Node[A], f func(A) B) Node[B] {
 	s := declare("map", name, in.spec)
 	s.refuse(f == nil, "its function is nil")
 	return node[B](s, buildMap(s, boxedFunc(f)))
@@ -18,7 +18,7 @@ func Map[A, B comparable](name string, in Node[A], f func(A) B) Node[B] {
 // has the sum of the weights of all elements that yield it, counted each time that they do, and stays while one of
 // them does. f must be pure, and the sequence that it returns must be finite and the same each time. A change costs
 // O(what f yields). FlatMap is a linear operator of "DBSP", as Map is.
-func FlatMap[A, B comparable](name string, in Node[A], f func(A) iter.Seq[B]) Node[B] {
+func FlatMap[A, B any](name string, in Node[A], f func(A) iter.Seq[B]) Node[B] {
 	s := declare("flat-map", name, in.spec)
 	s.refuse(f == nil, "its function is nil")
 	return node[B](s, buildFlat(s, func(a any, each func(any)) {
@@ -30,7 +30,7 @@ func FlatMap[A, B comparable](name string, in Node[A], f func(A) iter.Seq[B]) No
 
 // Filter returns the collection of the elements of in for which keep returns true. keep must be pure. A change costs
 // O(1). Filter is selection, a linear operator of "DBSP" (Budiu et al., VLDB 2023, section 4).
-func Filter[E comparable](name string, in Node[E], keep func(E) bool) Node[E] {
+func Filter[E any](name string, in Node[E], keep func(E) bool) Node[E] {
 	s := declare("filter", name, in.spec)
 	s.refuse(keep == nil, "its function is nil")
 	s.keep = func(e any) bool { return keep(as[E](e)) }
@@ -40,7 +40,7 @@ func Filter[E comparable](name string, in Node[E], keep func(E) bool) Node[E] {
 // Union returns the collection of the elements that are in any of ins. An element has the sum of its weights there,
 // so it stays while one input holds it. A change costs O(1). Union is the sum of Z-sets in "DBSP" (Budiu et al.,
 // VLDB 2023, section 4), without the distinct that follows it there.
-func Union[E comparable](name string, ins ...Node[E]) Node[E] {
+func Union[E any](name string, ins ...Node[E]) Node[E] {
 	specs := make([]*Spec, len(ins))
 	for i, in := range ins {
 		specs[i] = in.spec
@@ -52,7 +52,7 @@ func Union[E comparable](name string, ins ...Node[E]) Node[E] {
 }
 
 func buildLinear(f func(any) (any, bool)) builder {
-	return buildStage(func(_, _ codec) core { return &linear{f: f} })
+	return buildStage(func(_, out codec) core { return &linear{f: f, view: weights{codec: out}} })
 }
 
 //go:noinline
@@ -74,7 +74,7 @@ func buildFilter(s *Spec, keep func(any) bool) builder {
 //go:noinline
 func buildFlat(s *Spec, f path) builder {
 	s.yields = f
-	return buildStage(func(_, _ codec) core { return &flat{f: f} })
+	return buildStage(func(_, out codec) core { return &flat{linear{view: weights{codec: out}}, f} })
 }
 
 func unchanged(e any, each func(any)) { each(e) }

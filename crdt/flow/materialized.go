@@ -9,11 +9,11 @@ import (
 
 // Materialized is a reader's copy of a node's collection, kept up to date from snapshots and changes. The zero value
 // is not usable. It is not safe for concurrent use.
-type Materialized[E comparable] struct{ boxed materialized }
+type Materialized[E any] struct{ boxed materialized }
 
 // NewMaterialized returns an empty collection of a node whose elements have codec c.
-func NewMaterialized[E comparable](c crdt.Codec[E]) *Materialized[E] {
-	return &Materialized[E]{materialized{codec: boxedCodec(c)}}
+func NewMaterialized[E any](c crdt.Codec[E]) *Materialized[E] {
+	return &Materialized[E]{materialized{weights{codec: boxedCodec(c)}}}
 }
 
 // Apply applies a change. It returns the elements that entered the collection and those that left it, each in the
@@ -34,8 +34,8 @@ func (m *Materialized[E]) Reset(snapshots [][]byte) (born, died []E, err error) 
 // All yields the elements, in no order; see Sorted. Do not change the collection meanwhile.
 func (m *Materialized[E]) All() iter.Seq[E] {
 	return func(yield func(E) bool) {
-		for e, w := range m.boxed.view.of {
-			if w > 0 && !yield(as[E](e)) {
+		for key, w := range m.boxed.view.of {
+			if w > 0 && !yield(as[E](elementOf(m.boxed.view.codec, key))) {
 				return
 			}
 		}
@@ -55,10 +55,10 @@ func (m *Materialized[E]) Sorted() []E {
 func (m *Materialized[E]) Len() int { return m.boxed.view.positive }
 
 // Contains says whether e is in the collection.
-func (m *Materialized[E]) Contains(e E) bool { return m.boxed.view.of[e] > 0 }
+func (m *Materialized[E]) Contains(e E) bool { return m.boxed.view.weight(e) > 0 }
 
 // Weight returns the number of supports of e, or 0 if e is not in the collection.
-func (m *Materialized[E]) Weight(e E) int64 { return max(0, m.boxed.view.of[e]) }
+func (m *Materialized[E]) Weight(e E) int64 { return max(0, m.boxed.view.weight(e)) }
 
 // unboxed returns nil for no elements.
 func unboxed[E any](boxed []any) []E {
@@ -73,13 +73,10 @@ func unboxed[E any](boxed []any) []E {
 }
 
 // materialized is a Materialized of boxed elements.
-type materialized struct {
-	codec codec
-	view  weights
-}
+type materialized struct{ view weights }
 
 func (m *materialized) apply(batch []byte) (born, died []any, err error) {
-	items, err := decodeInput(nil, batch, m.codec)
+	items, err := decodeInput(nil, batch, m.view.codec)
 	if err == nil {
 		err = m.view.admit(items)
 	}
@@ -98,9 +95,9 @@ func (m *materialized) apply(batch []byte) (born, died []any, err error) {
 }
 
 func (m *materialized) reset(snapshots [][]byte) (born, died []any, err error) {
-	var next weights
+	next := weights{codec: m.view.codec}
 	for i, batch := range snapshots {
-		items, err := decodeInput(nil, batch, m.codec)
+		items, err := decodeInput(nil, batch, m.view.codec)
 		if err == nil {
 			err = next.admit(items)
 		}
@@ -119,11 +116,11 @@ func (m *materialized) reset(snapshots [][]byte) (born, died []any, err error) {
 // missing returns the elements of a that are not in b, in the order of their encodings.
 func (m *materialized) missing(a, b weights) []any {
 	var only []any
-	for e, w := range a.of {
-		if w > 0 && b.of[e] <= 0 {
-			only = append(only, e)
+	for key, w := range a.of {
+		if w > 0 && b.of[key] <= 0 {
+			only = append(only, elementOf(a.codec, key))
 		}
 	}
-	sortByBytes(only, m.codec)
+	sortByBytes(only, m.view.codec)
 	return only
 }

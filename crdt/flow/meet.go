@@ -6,13 +6,13 @@ import "iter"
 // joins do not need it, because they count an element once. Use it if you read weights, or to stop changes of weight
 // from travelling on. A change costs O(1). Distinct is the incremental distinct of "DBSP" (Budiu et al., VLDB 2023,
 // section 4), which passes on only the crossings of zero.
-func Distinct[E comparable](name string, in Node[E]) Node[E] {
+func Distinct[E any](name string, in Node[E]) Node[E] {
 	s := declare("distinct", name, in.spec)
 	return node[E](s, buildDistinct)
 }
 
 func buildDistinct(inputs []codec, output codec) engine {
-	return buildStage(func(_, _ codec) core { return &distinct{} })(inputs, output)
+	return buildStage(func(in, _ codec) core { return &distinct{weights{codec: in}} })(inputs, output)
 }
 
 type distinct struct{ seen weights }
@@ -35,8 +35,8 @@ func (d *distinct) kept() iter.Seq[item] { return d.seen.all() }
 
 func (d *distinct) all() iter.Seq[item] {
 	return func(yield func(item) bool) {
-		for e, w := range d.seen.of {
-			if w > 0 && !yield(item{e, 1}) {
+		for it := range d.seen.all() {
+			if it.Weight > 0 && !yield(item{it.Elem, 1}) {
 				return
 			}
 		}
@@ -51,7 +51,7 @@ func (d *distinct) entries() int { return len(d.seen.of) }
 // again. A change costs O(1). In "DBSP" (Budiu et al., VLDB 2023, section 4) this is a join on the whole element.
 // Here, as in DifferenceNonMonotone, the operator holds both inputs with their weights and passes on only crossings
 // of zero, which needs no pairs.
-func Intersection[E comparable](name string, a, b Node[E]) Node[E] {
+func Intersection[E any](name string, a, b Node[E]) Node[E] {
 	s := declare("intersection", name, a.spec, b.spec)
 	return node[E](s, buildIntersection)
 }
@@ -68,17 +68,17 @@ func Intersection[E comparable](name string, a, b Node[E]) Node[E] {
 //
 // The view always matches the changes of a and b that have arrived, in whatever order they came. Once both inputs
 // are at rest, it is their difference.
-func DifferenceNonMonotone[E comparable](name string, a, b Node[E]) Node[E] {
+func DifferenceNonMonotone[E any](name string, a, b Node[E]) Node[E] {
 	s := declare("difference-non-monotone", name, a.spec, b.spec)
 	return node[E](s, buildDifference)
 }
 
 func buildIntersection(inputs []codec, output codec) engine {
-	return buildDuo(func() pairing { return &meet{inSecond: true} })(inputs, output)
+	return buildDuo(func([]codec) pairing { return newMeet(true, output) })(inputs, output)
 }
 
 func buildDifference(inputs []codec, output codec) engine {
-	return buildDuo(func() pairing { return &meet{inSecond: false} })(inputs, output)
+	return buildDuo(func([]codec) pairing { return newMeet(false, output) })(inputs, output)
 }
 
 // meet holds two inputs. Its output is the elements of the first that are in the second, or else those that are not.
@@ -86,6 +86,10 @@ type meet struct {
 	inSecond bool
 	sides    [2]weights
 	both     int // elements that are present on both sides
+}
+
+func newMeet(inSecond bool, c codec) *meet {
+	return &meet{inSecond: inSecond, sides: [2]weights{{codec: c}, {codec: c}}}
 }
 
 func (m *meet) apply(port int, in []item, steps *int64) (out []item, err error) {
@@ -100,7 +104,7 @@ func (m *meet) apply(port int, in []item, steps *int64) (out []item, err error) 
 			continue
 		}
 		*steps++
-		there := other.of[it.Elem] > 0
+		there := other.weight(it.Elem) > 0
 		if there {
 			m.both += d
 		}
@@ -116,14 +120,16 @@ func (m *meet) apply(port int, in []item, steps *int64) (out []item, err error) 
 
 func (m *meet) quiet(bool) {} // its output is no larger than its inputs
 
-func (m *meet) has(e any) bool { return m.sides[0].of[e] > 0 && (m.sides[1].of[e] > 0) == m.inSecond }
+func (m *meet) has(e any) bool {
+	return m.sides[0].weight(e) > 0 && (m.sides[1].weight(e) > 0) == m.inSecond
+}
 
 func (m *meet) kept(port int) iter.Seq[item] { return m.sides[port].all() }
 
 func (m *meet) all() iter.Seq[item] {
 	return func(yield func(item) bool) {
-		for e := range m.sides[0].of {
-			if m.has(e) && !yield(item{e, 1}) {
+		for it := range m.sides[0].all() {
+			if m.has(it.Elem) && !yield(item{it.Elem, 1}) {
 				return
 			}
 		}

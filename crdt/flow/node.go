@@ -99,7 +99,7 @@ type keyed[K, H any] interface{ family() (string, K, H) }
 // are one source. If the variable's handle is not a Collection, the program does not compile. A Feed turns births
 // and deaths of the variable's dots into changes of weight, after the causal stores of "Delta State Replicated Data
 // Types" (Almeida, Shoker, Baquero, 2018), which define what a join makes live and dead.
-func From[H Collection[E], E comparable](v source[H]) Node[E] {
+func From[H Collection[E], E any](v source[H]) Node[E] {
 	var name string
 	var h H
 	if v != nil {
@@ -114,7 +114,7 @@ func From[H Collection[E], E comparable](v source[H]) Node[E] {
 
 // Each returns the collection of what the variables of the family f hold, each element under its variable's key. Its
 // name is the family's. Several nodes from one family are one source. Its feed works as in From.
-func Each[K comparable, H Collection[E], E comparable](f keyed[K, H]) Node[Entry[K, E]] {
+func Each[K comparable, H Collection[E], E any](f keyed[K, H]) Node[Entry[K, E]] {
 	var name string
 	var h H
 	if f != nil {
@@ -129,7 +129,7 @@ func Each[K comparable, H Collection[E], E comparable](f keyed[K, H]) Node[Entry
 
 // Input declares a source that is not a variable. A test, or a program without a cluster, gives it batches: its own,
 // or those of a Feed for a type of package crdt (NewFeed).
-func Input[E comparable](name string) Node[E] {
+func Input[E any](name string) Node[E] {
 	s := declare("input", name)
 	return node[E](s, buildSource)
 }

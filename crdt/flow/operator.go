@@ -192,9 +192,7 @@ func (s *stage) apply(port int, batch []byte) ([]byte, error) {
 	}
 	s.broken = true
 	out, err := s.core.apply(in, &s.done.Steps)
-	if _, ok := itself(out); !ok {
-		panic(notItself("the operator"))
-	}
+	readable(out, s.out)
 	s.broken = false
 	if err != nil {
 		return nil, err
@@ -226,7 +224,9 @@ func (s *stage) replace(inputs [][][]byte) ([]byte, error) {
 		for i, batch := range batches {
 			in, err := decodeInput(nil, batch, s.in[port])
 			if err == nil {
-				_, err = next.apply(in, &done.Steps)
+				var out []item
+				out, err = next.apply(in, &done.Steps)
+				readable(out, s.out)
 			}
 			if err != nil {
 				return nil, fmt.Errorf("port %d, batch %d: %w", port, i, err)
@@ -237,9 +237,6 @@ func (s *stage) replace(inputs [][][]byte) ([]byte, error) {
 	diff := make([]item, 0, next.entries())
 	for it := range next.all() {
 		diff = append(diff, it)
-	}
-	if _, ok := itself(diff); !ok {
-		panic(notItself("the operator"))
 	}
 	for it := range s.core.all() {
 		diff = append(diff, item{it.Elem, -it.Weight})
@@ -256,9 +253,7 @@ func (s *stage) trial() trial {
 		in, _ := decodeInput(nil, batch, s.in[port])
 		try(in, each, func(in []item) {
 			out, _ := core.apply(in, &steps)
-			if _, ok := itself(out); !ok {
-				panic(notItself("the operator"))
-			}
+			readable(out, s.out)
 		})
 	}
 }

@@ -15,7 +15,7 @@ const OpOrderBy = "order-by"
 //
 // In a cluster, an OrderBy starts with its silo, without waiting for a reader. If it moves to another silo, it is built
 // again.
-func OrderBy[K, E comparable](name string, in Node[E], by func(E) K, cmp func(a, b E) int) Node[Entry[K, E]] {
+func OrderBy[K comparable, E any](name string, in Node[E], by func(E) K, cmp func(a, b E) int) Node[Entry[K, E]] {
 	s := declare(OpOrderBy, name, in.spec)
 	s.refuse(by == nil || cmp == nil, "one of its functions is nil")
 	return node[Entry[K, E]](s, buildTop("OrderBy", boxedFunc(by), math.MaxInt, boxedOrder(cmp), entries[K, E]()))

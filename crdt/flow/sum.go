@@ -20,7 +20,7 @@ type Integer interface {
 // The sum is exact, and kept in 128 bits. While it is out of N's range, the entry shows the nearest end of that
 // range. If that may happen, convert to a wider type in of. SumBy is a distributive aggregate with an inverse, as
 // CountBy is, whose source it shares.
-func SumBy[K, E comparable, N Integer](name string, in Node[E], by func(E) K, of func(E) N) Node[Entry[K, N]] {
+func SumBy[K comparable, E any, N Integer](name string, in Node[E], by func(E) K, of func(E) N) Node[Entry[K, N]] {
 	s := declare("sum-by", name, in.spec)
 	s.refuse(by == nil || of == nil, "one of its functions is nil")
 	return node[Entry[K, N]](s, buildSum(s, "SumBy", boxedFunc(by), widened(of), total[N], entries[K, N]()))
@@ -53,7 +53,7 @@ func (a Average) Float64() float64 {
 // The mean is an exact fraction, so it does not depend on the order of arrival. A sum out of the range of int64
 // shows as with SumBy. AverageBy is an algebraic aggregate, made of a sum and a count ("Data Cube", Gray et al.,
 // 1997).
-func AverageBy[K, E comparable, N Integer](name string, in Node[E], by func(E) K, of func(E) N) Node[Entry[K, Average]] {
+func AverageBy[K comparable, E any, N Integer](name string, in Node[E], by func(E) K, of func(E) N) Node[Entry[K, Average]] {
 	s := declare("average-by", name, in.spec)
 	s.refuse(by == nil || of == nil, "one of its functions is nil")
 	return node[Entry[K, Average]](s, buildSum(s, "AverageBy", boxedFunc(by), widened(of), mean, entries[K, Average]()))

@@ -16,7 +16,7 @@ import (
 // the pairs of each group. Recommendations from item to item begin with such counts ("Amazon.com Recommendations",
 // Linden, Smith, York, IEEE Internet Computing 7, 2003). Join and count are those of "DBSP" (Budiu et al., VLDB
 // 2023), with the distinct before them.
-func CountTogether[G, I, E comparable](name string, in Node[E], group func(E) G, item func(E) I, cmp func(a, b I) int) Node[Entry[Pair[I, I], int64]] {
+func CountTogether[G, I comparable, E any](name string, in Node[E], group func(E) G, item func(E) I, cmp func(a, b I) int) Node[Entry[Pair[I, I], int64]] {
 	s := declare("count-together", name, in.spec)
 	s.refuse(group == nil || item == nil || cmp == nil, "one of its functions is nil")
 	entry := func(a, b any, n int64) any { return Entry[Pair[I, I], int64]{Pair[I, I]{as[I](a), as[I](b)}, n} }
@@ -25,9 +25,9 @@ func CountTogether[G, I, E comparable](name string, in Node[E], group func(E) G,
 
 //go:noinline
 func buildTogether(group, item func(any) any, cmp func(a, b any) int, entry func(a, b any, n int64) any) builder {
-	return buildStage(func(_, out codec) core {
+	return buildStage(func(in, out codec) core {
 		return &together{
-			group: group, item: item, cmp: cmp, entry: entry, codec: out,
+			group: group, item: item, cmp: cmp, entry: entry, codec: out, seen: weights{codec: in},
 			numbers: make(map[any]uint32), groups: make(map[any][]member), counts: make(map[uint64]int64),
 		}
 	})

@@ -14,7 +14,7 @@ import (
 // Such an aggregate has no inverse ("Data Cube", Gray et al., 1997, on deletes and holistic functions), so the
 // operator holds the whole group. It uses two AVL trees ("An algorithm for the organization of information",
 // Adelson-Velsky and Landis, 1962): one for the n greatest, and one for the rest, whose greatest is next.
-func TopBy[K, E comparable](name string, in Node[E], by func(E) K, n int, cmp func(a, b E) int) Node[Entry[K, E]] {
+func TopBy[K comparable, E any](name string, in Node[E], by func(E) K, n int, cmp func(a, b E) int) Node[Entry[K, E]] {
 	s := declare("top-by", name, in.spec)
 	s.param = fmt.Sprintf("n=%d", n)
 	s.refuse(by == nil || cmp == nil, "one of its functions is nil")
@@ -26,7 +26,7 @@ func TopBy[K, E comparable](name string, in Node[E], by func(E) K, n int, cmp fu
 // If several are greatest, it keeps the one with the least encoding. An element counts once, whatever its weight. by
 // and cmp must be pure, and cmp must be a weak order. A change costs O(log g) in a group of g. MaxBy is TopBy with n
 // = 1, and has the same source.
-func MaxBy[K, E comparable](name string, in Node[E], by func(E) K, cmp func(a, b E) int) Node[Entry[K, E]] {
+func MaxBy[K comparable, E any](name string, in Node[E], by func(E) K, cmp func(a, b E) int) Node[Entry[K, E]] {
 	s := declare("max-by", name, in.spec)
 	s.refuse(by == nil || cmp == nil, "one of its functions is nil")
 	return node[Entry[K, E]](s, buildTop("MaxBy", boxedFunc(by), 1, boxedOrder(cmp), entries[K, E]()))
@@ -34,7 +34,7 @@ func MaxBy[K, E comparable](name string, in Node[E], by func(E) K, cmp func(a, b
 
 // MinBy groups the elements of in by the key that by returns, and keeps the least element of each group by cmp. If
 // several are least, it keeps the one with the least encoding. Otherwise it is as MaxBy.
-func MinBy[K, E comparable](name string, in Node[E], by func(E) K, cmp func(a, b E) int) Node[Entry[K, E]] {
+func MinBy[K comparable, E any](name string, in Node[E], by func(E) K, cmp func(a, b E) int) Node[Entry[K, E]] {
 	s := declare("min-by", name, in.spec)
 	s.refuse(by == nil || cmp == nil, "one of its functions is nil")
 	return node[Entry[K, E]](s, buildTop("MinBy", boxedFunc(by), 1, reversed(boxedOrder(cmp)), entries[K, E]()))
@@ -48,7 +48,7 @@ func reversed(cmp func(a, b any) int) func(a, b any) int {
 //go:noinline
 func buildTop(op string, by func(any) any, n int, cmp func(a, b any) int, entry halves) builder {
 	return buildStage(func(in, _ codec) core {
-		return &topBy{op: op, by: by, n: n, cmp: cmp, entry: entry, codec: in, groups: make(map[any]*ranked)}
+		return &topBy{op: op, by: by, n: n, cmp: cmp, entry: entry, codec: in, seen: weights{codec: in}, groups: make(map[any]*ranked)}
 	})
 }
 
@@ -71,7 +71,10 @@ type ranked struct{ top, rest tree }
 
 // order is total: cmp, then the lesser encoding is the greater element.
 func (t *topBy) order(a, b any) int {
-	if c := t.cmp(a, b); c != 0 || a == b {
+	if !holdsRecords(t.codec) && a == b { // whatever cmp says
+		return 0
+	}
+	if c := t.cmp(a, b); c != 0 {
 		return c
 	}
 	t.a = t.codec.Append(t.a[:0], a)

@@ -9,8 +9,9 @@ import (
 
 // weights is a collection: the weight of every element whose weight is not zero.
 type weights struct {
-	of       map[any]int64
-	positive int // elements that are in the collection
+	codec    codec
+	of       map[any]int64 // by keyOf
+	positive int           // elements that are in the collection
 	changed  changes
 
 	everySupport faults.Switch // in tests: cross tells of every change, as if there were no distinct
@@ -18,27 +19,30 @@ type weights struct {
 
 // admit is whether changes of weight may be made; after an error, a *WeightError, they must not be.
 func (s *weights) admit(in []item) error {
-	return admit(&s.changed, in, func(e any) int64 { return s.of[e] })
+	return admit(&s.changed, in, s.codec, s.weight)
 }
+
+func (s *weights) weight(e any) int64 { return s.of[keyOf(s.codec, e)] }
 
 // add changes the weight of e and returns what it was and what it is.
 func (s *weights) add(e any, change int64) (was, is int64) {
 	if s.of == nil {
 		s.of = make(map[any]int64)
 	}
+	key := keyOf(s.codec, e)
 	if held := len(s.of); change > 0 {
-		if s.of[e] += change; len(s.of) > held { // as a rule e is new, and then it is hashed only once
+		if s.of[key] += change; len(s.of) > held { // as a rule e is new, and then it is hashed only once
 			s.positive++
 			return 0, change
 		}
-		was = s.of[e] - change
+		was = s.of[key] - change
 	} else {
-		was = s.of[e]
+		was = s.of[key]
 	}
 	if is = was + change; is == 0 {
-		delete(s.of, e)
+		delete(s.of, key)
 	} else {
-		s.of[e] = is
+		s.of[key] = is
 	}
 	switch {
 	case was <= 0 && is > 0:
@@ -68,8 +72,8 @@ func (s *weights) cross(e any, change int64) int {
 // all yields every element of weight other than zero, in no order.
 func (s *weights) all() iter.Seq[item] {
 	return func(yield func(item) bool) {
-		for e, w := range s.of {
-			if !yield(item{e, w}) {
+		for key, w := range s.of {
+			if !yield(item{elementOf(s.codec, key), w}) {
 				return
 			}
 		}

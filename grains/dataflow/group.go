@@ -16,14 +16,14 @@ import (
 //
 // A device, and a client with a session, follow only the group, so they need only the permission for that. A device stores its
 // copy, and reads it offline. Silos, and clients at their port, follow the whole view for All and Watch.
-type Group[K, E comparable] struct {
+type Group[K comparable, E any] struct {
 	engine wire.Engine
 	spec   *flow.Spec
 	key    K
 }
 
 // In returns the group of a key for use at p. It makes no call.
-func In[K, E comparable](p variable.Place, n flow.Node[flow.Entry[K, E]], key K) *Group[K, E] {
+func In[K comparable, E any](p variable.Place, n flow.Node[flow.Entry[K, E]], key K) *Group[K, E] {
 	return &Group[K, E]{wire.Of(p), n.Spec(), key}
 }
 
@@ -84,7 +84,7 @@ func (g *Group[K, E]) Watch(ctx context.Context) iter.Seq2[Change[E], error] {
 
 // GroupOf returns the key of the group of n that Config.AuthorizeRead is asked about. Give it the hook's context. It returns
 // false if the whole view is read, or something else.
-func GroupOf[K, E comparable](ctx context.Context, n flow.Node[flow.Entry[K, E]]) (key K, ok bool) {
+func GroupOf[K comparable, E any](ctx context.Context, n flow.Node[flow.Entry[K, E]]) (key K, ok bool) {
 	a := wire.AskedOf(ctx)
 	if a == nil || a.Group == nil || a.View != n.Spec().Name {
 		return key, false

@@ -38,7 +38,7 @@ import (
 // Set, RWSet, Map, Register, Counter or GCounter. A set gains an element when the first old element converts to it, and
 // loses it with the last. A map or a register is written with the time of the old write, and a register is never
 // cleared. The move fails if it would shrink a GCounter. After a restart, a move goes on from its copy.
-func Move[F variable.MoveSource[A], T variable.MoveTarget[B], A, B comparable](name string, from variable.Var[F], to variable.Var[T], convert func(A) B) Rule {
+func Move[F variable.MoveSource[A], T variable.MoveTarget[B], A, B any](name string, from variable.Var[F], to variable.Var[T], convert func(A) B) Rule {
 	m := &move{from: from.Name, to: to.Name, carrier: func(p variable.Place, _ string) (*variable.Carrier, error) {
 		return variable.NewCarrier(p, from.On(p), to.On(p), convert)
 	}}
@@ -51,7 +51,7 @@ func Move[F variable.MoveSource[A], T variable.MoveTarget[B], A, B comparable](n
 // variable.
 //
 //	var move = dataflow.MoveEach("euros-to-cents", Euros, Cents, func(user string, n int64) int64 { return 100 * n })
-func MoveEach[K comparable, F variable.MoveSource[A], T variable.MoveTarget[B], A, B comparable](name string, from variable.Family[K, F], to variable.Family[K, T], convert func(K, A) B) Rule {
+func MoveEach[K comparable, F variable.MoveSource[A], T variable.MoveTarget[B], A, B any](name string, from variable.Family[K, F], to variable.Family[K, T], convert func(K, A) B) Rule {
 	m := &move{from: from.Name, to: to.Name, family: true, carrier: func(p variable.Place, key string) (*variable.Carrier, error) {
 		k, err := from.ParseKey(key)
 		if err != nil {

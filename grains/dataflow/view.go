@@ -38,7 +38,7 @@ type Frontier = wire.Frontier
 // the node has a copy of the output, or until ctx ends. After that, reads are local. Each node with a copy is one more
 // reader for the operator. Methods fail if ctx ends, if this node was not given the operator (grains.ErrNoSuchKind), if no
 // silo has this build of it (*[BuildError]), or if a function of the operator has panicked (*[OperatorError]).
-type View[E comparable] struct {
+type View[E any] struct {
 	engine wire.Engine
 	name   string
 	whole  bool // reads fail while variables of its sources are out of reach
@@ -58,7 +58,7 @@ type wholeCopy interface {
 }
 
 // On returns the view of n for use at p. It makes no call.
-func On[E comparable](p variable.Place, n flow.Node[E]) *View[E] {
+func On[E any](p variable.Place, n flow.Node[E]) *View[E] {
 	_, whole := wire.Of(p).(wholeReader)
 	return &View[E]{wire.Of(p), n.Spec().Name, whole}
 }
@@ -129,9 +129,13 @@ func (v *View[E]) Watch(ctx context.Context) iter.Seq2[Change[E], error] {
 			defer done()
 		}
 		f, err := v.engine.Follow(ctx, v.name)
+		kind, _ := v.engine.Hosted(v.name)
 		stopped := false
 		if err == nil {
 			err = f.Watch(ctx, func(born, died any, reset bool) bool {
+				if node := kind.Node(); node != nil { // all watchers get the same elements
+					born, died = node.Copy(born), node.Copy(died)
+				}
 				c := Change[E]{Reset: reset}
 				c.Born, _ = born.([]E)
 				c.Died, _ = died.([]E)

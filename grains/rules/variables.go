@@ -118,7 +118,7 @@ type Register[V any] interface {
 }
 
 // Assign allows setting a register.
-func Assign[K, V comparable, H Register[V]](v Declared[K, H], who Who[K], which ...Which[K, V]) Rule {
+func Assign[K comparable, V any, H Register[V]](v Declared[K, H], who Who[K], which ...Which[K, V]) Rule {
 	return partial("Assign", v, gives, who, which, func(ctx context.Context) (set, none []V, err error) {
 		value, err := variable.Assigned[V](ctx)
 		return []V{value}, nil, err
@@ -128,12 +128,12 @@ func Assign[K, V comparable, H Register[V]](v Declared[K, H], who Who[K], which 
 // Put allows setting entries of a variable.Map, whether or not their keys have a value.
 //
 // Which sees each new entry, and not the one that it replaces. So put the owner of an entry into its key.
-func Put[K, M, V comparable](v Declared[K, *variable.MapHandle[M, V]], who Who[K], which ...Which[K, flow.Entry[M, V]]) Rule {
+func Put[K, M comparable, V any](v Declared[K, *variable.MapHandle[M, V]], who Who[K], which ...Which[K, flow.Entry[M, V]]) Rule {
 	return partial("Put", v, gives, who, which, variable.Entries[M, V])
 }
 
 // Delete allows removing keys from a variable.Map.
-func Delete[K, M, V comparable](v Declared[K, *variable.MapHandle[M, V]], who Who[K], which ...Which[K, M]) Rule {
+func Delete[K, M comparable, V any](v Declared[K, *variable.MapHandle[M, V]], who Who[K], which ...Which[K, M]) Rule {
 	return partial("Delete", v, takes, who, which, variable.Entries[M, V])
 }
 
@@ -143,16 +143,16 @@ type Sequence[E any] interface {
 }
 
 // Insert allows inserting into a text or a list. Moving an element requires Cut too. Neither holds in a client's atomic block.
-func Insert[K, E comparable, H Sequence[E]](v Declared[K, H], who Who[K], which ...Which[K, E]) Rule {
+func Insert[K comparable, E any, H Sequence[E]](v Declared[K, H], who Who[K], which ...Which[K, E]) Rule {
 	return partial("Insert", v, gives, who, which, edits[E])
 }
 
 // Cut allows removing from a text or a list.
-func Cut[K, E comparable, H Sequence[E]](v Declared[K, H], who Who[K], which ...Which[K, E]) Rule {
+func Cut[K comparable, E any, H Sequence[E]](v Declared[K, H], who Who[K], which ...Which[K, E]) Rule {
 	return partial("Cut", v, takes, who, which, edits[E])
 }
 
-func edits[E comparable](ctx context.Context) (given, taken []any, err error) {
+func edits[E any](ctx context.Context) (given, taken []any, err error) {
 	// Until a block commits, its writer could use the same ids elsewhere, and so move what others have attached to them.
 	if wire.AskedOf(ctx).InBlock {
 		return nil, nil, errors.New("an edit in an atomic block requires rules.Write. Use a group, or a grain's method")
@@ -174,7 +174,7 @@ func Follow[E any](view flow.Node[E], who Who[Single]) Rule {
 }
 
 // Group allows reading and holding one group of a view, and its pages: see dataflow.In. The request's key is the group's.
-func Group[K, E comparable](view flow.Node[flow.Entry[K, E]], who Who[K]) Rule {
+func Group[K comparable, E any](view flow.Node[flow.Entry[K, E]], who Who[K]) Rule {
 	return newRule[K, any]("Group", view.Spec().Name, always(groups), who, nil, func(ctx context.Context, _ string) (K, bool) {
 		return dataflow.GroupOf(ctx, view)
 	})

@@ -22,6 +22,10 @@ func (o *object[L, O]) Admit(op []byte, a *crdt.Admission) (prepared []byte, err
 				prepared, err = nil, errPanics
 			}
 		}()
+		if err := refuseNaN(o.of.values, op); err != nil {
+			a.Refuse(crdt.Hopeless, "%v", err)
+			return op, nil
+		}
 	}
 	if set, ok := any(o.value).(dotted); ok && o.Plain(op) {
 		a.Mints(set.Context())

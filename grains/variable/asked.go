@@ -180,11 +180,14 @@ func decoded(codec wire.Codec[encoding], written []string) (all []encoding, err 
 }
 
 // Entries returns what the write of a [Map] sets and removes. Give it the context of Config.Authorize.
-func Entries[K, V comparable](ctx context.Context) (set []flow.Entry[K, V], removed []K, err error) {
+func Entries[K comparable, V any](ctx context.Context) (set []flow.Entry[K, V], removed []K, err error) {
 	a, some := asked(ctx)
 	l, codec, ok := engineAs[mapEngine, entryCodec[K, V]](some)
 	if !ok {
 		return nil, nil, notAsked("Entries", "such a map", reflect.TypeFor[K](), reflect.TypeFor[V]())
+	}
+	if err := judgeable(a); err != nil {
+		return nil, nil, err
 	}
 	entries, keys, err := l.asked(ctx, a)
 	for _, e := range entries {
@@ -194,8 +197,11 @@ func Entries[K, V comparable](ctx context.Context) (set []flow.Entry[K, V], remo
 }
 
 // Assigned returns the value that the write of a [Register] or an [MVRegister] sets. Give it the context of Config.Authorize.
-func Assigned[V comparable](ctx context.Context) (value V, err error) {
+func Assigned[V any](ctx context.Context) (value V, err error) {
 	a, l := asked(ctx)
+	if err := judgeable(a); err != nil {
+		return value, err
+	}
 	if register, codec, ok := engineAs[registerEngine, wire.Codec[V]](l); ok {
 		v, err := register.asked(a)
 		return decodeOptional(codec, optional{v, err == nil}), err

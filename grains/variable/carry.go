@@ -14,8 +14,8 @@ import (
 type MoveSource[E any] interface {
 	ID() wire.ID
 	// trace joins a delta into a copy of the variable. It tells by how much the weight of each element changes, and the time of
-	// that write if the type has times.
-	trace(into wire.Object, delta []byte, tell func(e E, weight int, at int64)) error
+	// that write if the type has times. Key stands for the element in a Go map.
+	trace(into wire.Object, delta []byte, tell func(e E, key any, weight int, at int64)) error
 }
 
 // Carrier turns changes of one variable into writes to another. It is for package dataflow, and not safe for concurrent use.
@@ -41,37 +41,41 @@ func (c *Carrier) Take(delta []byte, step int64) (write func(context.Context) er
 }
 
 // NewCarrier returns a carrier whose copy is empty.
-func NewCarrier[A, B comparable](p Place, from MoveSource[A], to MoveTarget[B], convert func(A) B) (*Carrier, error) {
+func NewCarrier[A, B any](p Place, from MoveSource[A], to MoveTarget[B], convert func(A) B) (*Carrier, error) {
 	l, err := hostedLattice(at(p, from.ID()))
 	if err != nil {
 		return nil, err
 	}
-	target, weights := to.target().receiver, map[A]int{}
+	target, err := to.target()
+	if err != nil {
+		return nil, err
+	}
+	weights := map[any]int{} // by the keys that trace tells
 	c := &Carrier{Copy: l.New().(wire.Copyable), Timed: target.timed()}
 	c.join = func(delta []byte, step int64, write bool) (func(context.Context) error, error) {
-		var touched []A
-		before := map[A]carried{}
-		err := from.trace(c.Copy, delta, func(a A, weight int, at int64) {
-			if !has(before, a) {
+		var touched []any
+		before := map[any]carried{}
+		err := from.trace(c.Copy, delta, func(a A, key any, weight int, at int64) {
+			if !has(before, key) {
 				if at <= 0 {
 					at = step
 				}
-				touched, before[a] = append(touched, a), carried{change: -min(weights[a], 1), at: at}
+				touched, before[key] = append(touched, key), carried{value: a, change: -min(weights[key], 1), at: at}
 			}
-			weights[a] += weight
+			weights[key] += weight
 		})
 		if err != nil {
 			return nil, err
 		}
 		changes := make([]carried, 0, len(touched))
-		for _, a := range touched {
-			one := before[a]
-			if weights[a] > 0 {
+		for _, key := range touched {
+			one := before[key]
+			if weights[key] > 0 {
 				one.change++
-			} else if delete(weights, a); one.change == 0 {
+			} else if delete(weights, key); one.change == 0 {
 				continue
 			}
-			one.value = convert(a)
+			one.value = convert(one.value.(A))
 			changes = append(changes, one)
 		}
 		return target.take(changes, write), nil
@@ -104,12 +108,12 @@ func joinInto[L any](h base, into wire.Object, delta []byte, join func(state, de
 }
 
 // traceEncoded is trace of a variable that holds encodings.
-func traceEncoded[E any](h base, l engine, elem wire.Codec[E], into wire.Object, delta []byte, tell func(E, int, int64)) error {
-	return l.trace(h, into, delta, func(e encoding, weight int, at int64) { tell(decode(elem, e), weight, at) })
+func traceEncoded[E any](h base, l engine, elem wire.Codec[E], into wire.Object, delta []byte, tell func(E, any, int, int64)) error {
+	return l.trace(h, into, delta, func(e encoding, weight int, at int64) { tell(decode(elem, e), e, weight, at) })
 }
 
 // traceNamed is traceEncoded of a set or a register.
-func traceNamed[E any](h base, name string, into wire.Object, delta []byte, tell func(E, int, int64)) error {
+func traceNamed[E any](h base, name string, into wire.Object, delta []byte, tell func(E, any, int, int64)) error {
 	l, elem, err := engineOf[engine, wire.Codec[E]](h, name)
 	if err != nil {
 		return err
@@ -117,24 +121,24 @@ func traceNamed[E any](h base, name string, into wire.Object, delta []byte, tell
 	return traceEncoded(h, l, elem, into, delta, tell)
 }
 
-func (s *SetHandle[E]) trace(into wire.Object, delta []byte, tell func(E, int, int64)) error {
+func (s *SetHandle[E]) trace(into wire.Object, delta []byte, tell func(E, any, int, int64)) error {
 	return traceNamed(s.base, "Set", into, delta, tell)
 }
 
-func (h *RWSetHandle[E]) trace(into wire.Object, delta []byte, tell func(E, int, int64)) error {
+func (h *RWSetHandle[E]) trace(into wire.Object, delta []byte, tell func(E, any, int, int64)) error {
 	return traceNamed(h.base, "RWSet", into, delta, tell)
 }
 
-func (h *GSetHandle[E]) trace(into wire.Object, delta []byte, tell func(E, int, int64)) error {
-	return joinInto(h.base, into, delta, func(set, d *crdt.GSet[E]) { set.JoinTrace(d, func(e E) { tell(e, +1, 0) }) })
+func (h *GSetHandle[E]) trace(into wire.Object, delta []byte, tell func(E, any, int, int64)) error {
+	return joinInto(h.base, into, delta, func(set, d *crdt.GSet[E]) { set.JoinTrace(d, func(e E) { tell(e, e, +1, 0) }) })
 }
 
-func (h *ORMapHandle[K, S]) trace(into wire.Object, delta []byte, tell func(K, int, int64)) error {
+func (h *ORMapHandle[K, S]) trace(into wire.Object, delta []byte, tell func(K, any, int, int64)) error {
 	return joinInto(h.base, into, delta, func(m, d *crdt.ORMap[K, S]) {
 		touched := map[K]bool{}
 		weigh := func(k K, weight int) {
 			if _, held := m.Get(k); held {
-				tell(k, weight, 0)
+				tell(k, k, weight, 0)
 			}
 		}
 		m.JoinTrace(d, func(k K) { // before it changes
@@ -149,7 +153,7 @@ func (h *ORMapHandle[K, S]) trace(into wire.Object, delta []byte, tell func(K, i
 	})
 }
 
-func (h *MapHandle[K, V]) trace(into wire.Object, delta []byte, tell func(flow.Entry[K, V], int, int64)) error {
+func (h *MapHandle[K, V]) trace(into wire.Object, delta []byte, tell func(flow.Entry[K, V], any, int, int64)) error {
 	l, codec, err := h.open()
 	if err != nil {
 		return err
@@ -158,7 +162,7 @@ func (h *MapHandle[K, V]) trace(into wire.Object, delta []byte, tell func(flow.E
 }
 
 // traceValue is trace of a type that shows one value, once it is not empty.
-func traceValue[L crdt.Lattice[L], V any](h base, into wire.Object, delta []byte, tell func(V, int, int64), of func(L) (V, int64)) error {
+func traceValue[L crdt.Lattice[L], V any](h base, into wire.Object, delta []byte, tell func(V, any, int, int64), of func(L) (V, int64)) error {
 	return joinInto(h, into, delta, func(state, d L) {
 		old, _ := of(state)
 		first := state.IsEmpty()
@@ -167,20 +171,20 @@ func traceValue[L crdt.Lattice[L], V any](h base, into wire.Object, delta []byte
 		}
 		v, at := of(state)
 		if !first {
-			tell(old, -1, at)
+			tell(old, old, -1, at)
 		}
-		tell(v, +1, at)
+		tell(v, v, +1, at)
 	})
 }
 
-func (h *RegisterHandle[V]) trace(into wire.Object, delta []byte, tell func(V, int, int64)) error {
+func (h *RegisterHandle[V]) trace(into wire.Object, delta []byte, tell func(V, any, int, int64)) error {
 	return traceNamed(h.base, "Register", into, delta, tell)
 }
 
-func (h *CounterHandle) trace(into wire.Object, delta []byte, tell func(int64, int, int64)) error {
+func (h *CounterHandle) trace(into wire.Object, delta []byte, tell func(int64, any, int, int64)) error {
 	return traceValue(h.base, into, delta, tell, func(c *crdt.Counter) (int64, int64) { return c.Value(), 0 })
 }
 
-func (h *GCounterHandle) trace(into wire.Object, delta []byte, tell func(uint64, int, int64)) error {
+func (h *GCounterHandle) trace(into wire.Object, delta []byte, tell func(uint64, any, int, int64)) error {
 	return traceValue(h.base, into, delta, tell, func(c *crdt.GCounter) (uint64, int64) { return c.Value(), 0 })
 }

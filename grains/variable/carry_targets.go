@@ -12,10 +12,10 @@ import (
 
 // MoveTarget is the handle of a variable that dataflow.Move can write: a Set, RWSet, Map, Register, Counter or GCounter. E is
 // its element, as in graphs.
-type MoveTarget[E any] interface{ target() target[E] }
+type MoveTarget[E any] interface{ target() (target[E], error) }
 
 // target is a receiver whose values are of type E.
-type target[E any] struct{ receiver receiver }
+type target[E any] struct{ receiver }
 
 // receiver knows what a move has written to a variable. It holds values as any, so that it is compiled once.
 type receiver interface {
@@ -30,8 +30,8 @@ type setReceiver struct {
 	change func(ctx context.Context, add, remove []any) error
 }
 
-func (s *SetHandle[E]) target() target[E]   { return setTarget[E](s.base, "Set") }
-func (h *RWSetHandle[E]) target() target[E] { return setTarget[E](h.base, "RWSet") }
+func (s *SetHandle[E]) target() (target[E], error)   { return setTarget[E](s.base, "Set"), nil }
+func (h *RWSetHandle[E]) target() (target[E], error) { return setTarget[E](h.base, "RWSet"), nil }
 
 func setTarget[E any](h base, name string) target[E] {
 	return target[E]{&setReceiver{map[any]int{}, func(ctx context.Context, add, remove []any) error {
@@ -72,17 +72,17 @@ func (r *setReceiver) take(changes []carried, _ bool) func(context.Context) erro
 // sumReceiver adds what has come, and subtracts what has gone.
 type sumReceiver[N int64 | uint64] func(ctx context.Context, come, gone N) error
 
-func (h *CounterHandle) target() target[int64] {
-	return target[int64]{sumReceiver[int64](func(ctx context.Context, come, gone int64) error { return h.Add(ctx, come-gone) })}
+func (h *CounterHandle) target() (target[int64], error) {
+	return target[int64]{sumReceiver[int64](func(ctx context.Context, come, gone int64) error { return h.Add(ctx, come-gone) })}, nil
 }
 
-func (h *GCounterHandle) target() target[uint64] {
+func (h *GCounterHandle) target() (target[uint64], error) {
 	return target[uint64]{sumReceiver[uint64](func(ctx context.Context, come, gone uint64) error {
 		if gone > come {
 			return fmt.Errorf("variable %s only grows, and what is moved to it has shrunk by %d: move it to a Counter", h.id, gone-come)
 		}
 		return h.Add(ctx, come-gone)
-	})}
+	})}, nil
 }
 
 func (sumReceiver[N]) timed() bool { return false }
@@ -106,7 +106,7 @@ func (r sumReceiver[N]) take(changes []carried, _ bool) func(context.Context) er
 
 // timedWrite is a write of a register, or of a key of a map, at a given time.
 type timedWrite struct {
-	key, value any
+	key, value encoding
 	removes    bool
 	at         int64
 }
@@ -114,60 +114,57 @@ type timedWrite struct {
 // timedReceiver writes registers with the times of the source's writes. So the later write wins, whether the move or the
 // application has made it, and whichever arrives first.
 type timedReceiver struct {
-	split func(element any) (key, value any)
+	split func(element any) (key, value encoding)
 	write func(context.Context, []timedWrite) error
-	keys  map[any]*candidates
+	keys  map[encoding]*candidates
 }
 
 // candidates is the values that elements of the source convert to under one key. Mostly there is one.
 type candidates struct {
-	counts map[any]int
-	value  any   // the one that was written
-	at     int64 // of that write
+	counts map[encoding]int
+	value  encoding // the one that was written
+	at     int64    // of that write
 }
 
-func (h *RegisterHandle[V]) target() target[V] {
+func (h *RegisterHandle[V]) target() (target[V], error) {
+	l, codec, err := h.open()
+	split := func(e any) (_, v encoding) { return "", encode(codec, e.(V)) }
 	write := func(ctx context.Context, all []timedWrite) error {
 		if all[0].removes { // a register keeps its last value
 			return nil
 		}
-		v, _ := all[0].value.(V)
-		return h.setAt(ctx, v, -all[0].at)
+		return l.set(ctx, h.base, all[0].value, -all[0].at)
 	}
-	return target[V]{&timedReceiver{withoutKey, write, map[any]*candidates{}}}
+	return target[V]{&timedReceiver{split, write, map[encoding]*candidates{}}}, err
 }
 
-func withoutKey(value any) (_, _ any) { return nil, value }
-
-func (h *MapHandle[K, V]) target() target[flow.Entry[K, V]] {
-	split := func(e any) (k, v any) { return e.(flow.Entry[K, V]).Key, e.(flow.Entry[K, V]).Value }
+func (h *MapHandle[K, V]) target() (target[flow.Entry[K, V]], error) {
+	l, codec, err := h.open()
+	split := func(e any) (k, v encoding) {
+		entry := e.(flow.Entry[K, V])
+		return encode(codec.key, entry.Key), encode(codec.value, entry.Value)
+	}
 	write := func(ctx context.Context, all []timedWrite) error {
-		l, codec, err := h.open()
-		if err != nil {
-			return err
-		}
 		writes := make([]mapWrite, len(all))
 		for i, w := range all {
-			k, _ := w.key.(K)
-			v, _ := w.value.(V)
-			writes[i] = mapWrite{encode(codec.key, k), encode(codec.value, v), w.removes, -w.at}
+			writes[i] = mapWrite{w.key, w.value, w.removes, -w.at}
 		}
 		return l.write(ctx, h.base, writes...)
 	}
-	return target[flow.Entry[K, V]]{&timedReceiver{split, write, map[any]*candidates{}}}
+	return target[flow.Entry[K, V]]{&timedReceiver{split, write, map[encoding]*candidates{}}}, err
 }
 
 func (*timedReceiver) timed() bool { return true }
 
 func (r *timedReceiver) take(changes []carried, write bool) func(context.Context) error {
 	var all []timedWrite
-	places := map[any]int{} // in all
+	places := map[encoding]int{} // in all
 	slices.SortStableFunc(changes, func(a, b carried) int { return a.change - b.change })
 	for _, one := range changes {
 		k, v := r.split(one.value)
 		c := r.keys[k]
 		if c == nil {
-			c = &candidates{counts: map[any]int{}}
+			c = &candidates{counts: map[encoding]int{}}
 			r.keys[k] = c
 		}
 		if !c.take(v, one.change, one.at) {
@@ -190,7 +187,7 @@ func (r *timedReceiver) take(changes []carried, write bool) func(context.Context
 }
 
 // take says whether a change calls for a write.
-func (c *candidates) take(v any, change int, at int64) bool {
+func (c *candidates) take(v encoding, change int, at int64) bool {
 	c.counts[v] += change
 	switch {
 	case c.counts[v] <= 0:

@@ -36,7 +36,20 @@
 // inside a block shows what the block has written. Blocks can write a variable once the builds of all silos have it;
 // until then they get a [*NotEverywhere].
 //
-// Elements of sets, and keys, are comparable values that grainc can encode.
+// Elements of sets, and keys, are strings, integers, booleans, and arrays or structs of them.
+//
+// # Values
+//
+// The value of a [Map], a [Register] or an [MVRegister], and the element of a list, may also have slices, maps, pointers,
+// times and floats. It is stored encoded, so each read returns a copy. An empty slice or map comes back as nil, and a time in
+// UTC, without its monotonic reading. 0 and -0 are different values. A write with a NaN is refused.
+//
+// Such a value can be migrated: see docs/changing.md. A replica keeps the writer's bytes, and converts them in memory. So a
+// migration runs on every node that loads the value, and must be pure and quick. If it or its way back panics, that build does
+// not show the value. Nothing is lost, and siloctl get names the panic.
+//
+// A writer stores each value in its own version and all earlier ones, and a build reads the latest that it has. A rule judges
+// only that version. So a silo puts off a value of a later version if a rule or a hook looks at the write.
 //
 // # Costs and errors
 //

@@ -221,7 +221,7 @@ func (d *drafter[L]) send(ctx context.Context, h base, delta L) error {
 	if err := d.check(ctx, h, delta); err != nil {
 		return err
 	}
-	return h.engine.Mutate(ctx, h.id, d.of.ops.Append(nil, delta))
+	return h.mutate(ctx, d.of.values, d.of.ops.Append(nil, delta))
 }
 
 // check refuses here, with an error that keeps its type, what no replica could do.

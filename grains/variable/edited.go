@@ -32,11 +32,14 @@ type Edits[E any] struct {
 //     or ranges of ids if those are more. Each change of a device then takes an entry of the ledger.
 //
 // A client's atomic block requires rules.Write.
-func Edited[E comparable](ctx context.Context) (e Edits[E], err error) {
+func Edited[E any](ctx context.Context) (e Edits[E], err error) {
 	a, l := asked(ctx)
 	d, ok := draftEngineAs(l, nil)
 	if !ok {
 		return e, notAsked("Edited", "such a text or list", reflect.TypeFor[E]())
+	}
+	if err := judgeable(a); err != nil {
+		return e, err
 	}
 	switch empty := d.empty().(type) {
 	case *crdt.Text:

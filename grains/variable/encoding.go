@@ -34,7 +34,10 @@ type elementType struct {
 	// written leaves the writer's bytes as they are; see [crdt.EncodedCodec].
 	written wire.Codec[string]
 	// value decodes to the type itself.
-	value  func([]byte) (any, error)
+	value func([]byte) (any, error)
+	of    reflect.Type
+	// recode appends this build's encoding of what any build has written.
+	recode func(to, b []byte) ([]byte, error)
 	zero   func() encoding // of the zero value
 	scalar bool            // the type has no fields
 	mask   func() string   // see sight.go
@@ -54,6 +57,7 @@ func elementTypeOf[E any](codec wire.Codec[E]) *elementType {
 	t := newElementType(reflect.TypeFor[E](), recode, func(b []byte) (any, error) { return codec.Decode(b) })
 	t.written = crdt.EncodedCodec(codec)
 	t.zero = func() encoding {
+		defer ignorePanic() // of a migration's way back. No bytes are the zero of the first version
 		var zero E
 		return encode(codec, zero)
 	}
@@ -78,10 +82,12 @@ func newElementType(of reflect.Type, recode func(to, b []byte) ([]byte, error), 
 	return &elementType{
 		codec:  wire.Codec[encoding]{Append: appendEncoding, Decode: counted},
 		listed: wire.Codec[encoding]{Append: appendEncoding, Decode: decode},
-		value:  value, scalar: isScalar(of),
+		value:  value, of: of, recode: recode, scalar: isScalar(of),
 		mask: sync.OnceValue(func() string { return string(probe(value, nil)) }),
 	}
 }
+
+func ignorePanic() { _ = recover() }
 
 func appendEncoding(b []byte, e encoding) []byte { return append(b, e...) }
 

@@ -9,6 +9,7 @@ import (
 // fed is a lattice that graphs read, with what makes its feeds.
 type fed struct {
 	lattice wire.Lattice
+	values  *wire.VariableValues
 	single  func() flow.Feed
 	// family takes a function that checks the text of a key.
 	family func(check func(key string) error) flow.Feed
@@ -23,6 +24,11 @@ func feeding[L crdt.Lattice[L], E comparable](l wire.Lattice, elements flow.Elem
 	}
 }
 
+func (f fed) with(values *wire.VariableValues) fed {
+	f.values = values
+	return f
+}
+
 // keyTexts is keyCodec for keys that stay texts. A key has only one text.
 //
 //go:noinline
@@ -33,9 +39,9 @@ func keyTexts(check func(string) error) wire.Codec[string] {
 // source is the kind of a variable that graphs read. elem encodes the elements as the feed does.
 //
 //go:noinline
-func source[H flow.Collection[E], E comparable](v Var[H], elem wire.Codec[E], of fed) wire.Kind {
+func source[H flow.Collection[E], E any](v Var[H], elem wire.Codec[E], of fed) wire.Kind {
 	return wire.NewVariable(v.Name, wire.VariableKind{
-		Lattice: of.lattice, Replicas: v.options.replicas,
+		Lattice: of.lattice, Values: of.values, Replicas: v.options.replicas,
 		Source: wire.BindNode(flow.From[H, E](v), elem, 0), NewFeed: of.single,
 	})
 }
@@ -43,10 +49,10 @@ func source[H flow.Collection[E], E comparable](v Var[H], elem wire.Codec[E], of
 // sourceBy is the kind of a family of them.
 //
 //go:noinline
-func sourceBy[K comparable, H flow.Collection[E], E comparable](f Family[K, H], elem wire.Codec[E], of fed) wire.Kind {
+func sourceBy[K comparable, H flow.Collection[E], E any](f Family[K, H], elem wire.Codec[E], of fed) wire.Kind {
 	keys, check := keyCodec(f.keys.KeyCodec)
 	return wire.NewVariable(f.Name, wire.VariableKind{
-		Lattice: of.lattice, Replicas: f.options.replicas, Family: true, Parts: f.options.parts, Problem: f.keys.problem,
+		Lattice: of.lattice, Values: of.values, Replicas: f.options.replicas, Family: true, Parts: f.options.parts, Problem: f.keys.problem,
 		Source: wire.BindNode(flow.Each[K, H, E](f), flow.EntryCodec(keys, elem), 0), NewFeed: of.familyWith(check),
 	})
 }

@@ -3,7 +3,6 @@ package variable
 import (
 	"context"
 	"iter"
-	"reflect"
 	"slices"
 
 	"github.com/martinelli-go/martinelli/crdt"
@@ -89,22 +88,36 @@ func (h *DWFlagHandle) On(ctx context.Context) (on bool, err error) {
 
 // MVRegisterHandle is a handle on a multi-value register: values that were written at the same time are all kept,
 // until a write that has seen them replaces them.
-type MVRegisterHandle[V comparable] struct{ Handle[*crdt.MVRegister[V]] }
+type MVRegisterHandle[V any] struct{ Handle[*crdt.MVRegister[V]] }
 
 // MVRegister declares a multi-value register.
-func MVRegister[V comparable](name string, options ...Option) Var[*MVRegisterHandle[V]] {
+func MVRegister[V any](name string, options ...Option) Var[*MVRegisterHandle[V]] {
 	return declare(name, options, func(h Handle[*crdt.MVRegister[V]]) *MVRegisterHandle[V] { return &MVRegisterHandle[V]{h} })
 }
 
 // MVRegisterKind returns the kind of a multi-value register, for generated code.
-func MVRegisterKind[V comparable](v Var[*MVRegisterHandle[V]], value wire.Codec[V]) wire.Kind {
-	return kindOf(v, newDrafts(crdt.MVRegisterCodec(value)).withDots(!isScalar(reflect.TypeFor[V]())))
+func MVRegisterKind[V any](v Var[*MVRegisterHandle[V]], value wire.Codec[V]) wire.Kind {
+	l := newMVRegister(value)
+	return withValues(kindOf(v, l), l.values)
 }
 
 // MVRegisterKindBy returns the kind of a family of multi-value registers, for
 // generated code.
-func MVRegisterKindBy[K, V comparable](f Family[K, *MVRegisterHandle[V]], value wire.Codec[V]) wire.Kind {
-	return kindBy(f, newDrafts(crdt.MVRegisterCodec(value)).withDots(!isScalar(reflect.TypeFor[V]())))
+func MVRegisterKindBy[K comparable, V any](f Family[K, *MVRegisterHandle[V]], value wire.Codec[V]) wire.Kind {
+	l := newMVRegister(value)
+	return withValues(kindBy(f, l), l.values)
+}
+
+func newMVRegister[V any](value wire.Codec[V]) *drafts[*crdt.MVRegister[V]] {
+	t := elementTypeOf(value)
+	l := newDrafts(crdt.MVRegisterCodec(value)).withDots(!t.scalar)
+	l.values = mvRegisterValues(t)
+	return l
+}
+
+func withValues(k wire.Kind, values *wire.VariableValues) wire.Kind {
+	k.Variable().Values = values
+	return k
 }
 
 // Set writes v in place of the values that the nearest replica holds.

@@ -33,6 +33,8 @@ type typed[L crdt.Lattice[L], O any] struct {
 	arguments any
 	// mask is that of the elements or keys that are asked with; nil for none. See sight.go.
 	mask func() string
+	// values is nil unless the type is a map, a register or a list.
+	values *wire.VariableValues
 	// dotsOnly says that the hash of a state leaves out elements that may have fields.
 	dotsOnly bool
 	// sequences says that the type may contain texts or lists.

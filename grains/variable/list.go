@@ -15,49 +15,49 @@ import (
 // ListHandle is a handle on a list that several writers edit at once. It may hold equal elements.
 //
 // Positions are those of the nearest replica at that moment. An edit outside the list fails with a *crdt.BadEdit.
-type ListHandle[E comparable] struct {
+type ListHandle[E any] struct {
 	listHandle[*crdt.List[E], E]
 	flow.Of[E]
 }
 
 // MovableListHandle is a [ListHandle] whose elements can be moved. One that is moved twice at the same time ends in one of the two
 // places. A removal wins over a move.
-type MovableListHandle[E comparable] struct {
+type MovableListHandle[E any] struct {
 	listHandle[*crdt.MovableList[E], E]
 	flow.Of[E]
 }
 
 // List declares a list.
-func List[E comparable](name string, options ...Option) Var[*ListHandle[E]] {
+func List[E any](name string, options ...Option) Var[*ListHandle[E]] {
 	return declare(name, options, func(h Handle[*crdt.List[E]]) *ListHandle[E] {
 		return &ListHandle[E]{listHandle: listHandle[*crdt.List[E], E]{h}}
 	})
 }
 
 // MovableList declares a list whose elements can be moved.
-func MovableList[E comparable](name string, options ...Option) Var[*MovableListHandle[E]] {
+func MovableList[E any](name string, options ...Option) Var[*MovableListHandle[E]] {
 	return declare(name, options, func(h Handle[*crdt.MovableList[E]]) *MovableListHandle[E] {
 		return &MovableListHandle[E]{listHandle: listHandle[*crdt.MovableList[E], E]{h}}
 	})
 }
 
 // ListKind returns the kind of a list, for generated code.
-func ListKind[E comparable](v Var[*ListHandle[E]], elem wire.Codec[E]) wire.Kind {
+func ListKind[E any](v Var[*ListHandle[E]], elem wire.Codec[E]) wire.Kind {
 	return source(v, elem, newList(elem, elementTypeOf(elem), typedList(elem)))
 }
 
 // ListKindBy returns the kind of a family of lists, for generated code.
-func ListKindBy[K, E comparable](f Family[K, *ListHandle[E]], elem wire.Codec[E]) wire.Kind {
+func ListKindBy[K comparable, E any](f Family[K, *ListHandle[E]], elem wire.Codec[E]) wire.Kind {
 	return sourceBy(f, elem, newList(elem, elementTypeOf(elem), typedList(elem)))
 }
 
 // MovableListKind returns the kind of a movable list, for generated code.
-func MovableListKind[E comparable](v Var[*MovableListHandle[E]], elem wire.Codec[E]) wire.Kind {
+func MovableListKind[E any](v Var[*MovableListHandle[E]], elem wire.Codec[E]) wire.Kind {
 	return source(v, elem, newMovableList(elem, elementTypeOf(elem), typedMovableList(elem)))
 }
 
 // MovableListKindBy returns the kind of a family of movable lists, for generated code.
-func MovableListKindBy[K, E comparable](f Family[K, *MovableListHandle[E]], elem wire.Codec[E]) wire.Kind {
+func MovableListKindBy[K comparable, E any](f Family[K, *MovableListHandle[E]], elem wire.Codec[E]) wire.Kind {
 	return sourceBy(f, elem, newMovableList(elem, elementTypeOf(elem), typedMovableList(elem)))
 }
 

@@ -16,7 +16,8 @@ import (
 func newList(codec any, elem *elementType, toTyped func(crdt.AnyList) any) fed {
 	held := func(l crdt.AnyList) *crdt.List[encoding] { return crdt.ListAs(l, elem.listed) }
 	l := &listDrafter[*crdt.List[encoding]]{typedCodec: codec, elem: elem, build: crdt.ListOf[encoding]}
-	return feeding(l.lattice(crdt.ListCodec(elem.listed), toTyped, held), flow.ListElements(elem.listed))
+	values := elem.values(func(op []byte, values wire.Codec[string]) { _, _ = crdt.ListCodec(values).Decode(op) })
+	return feeding(l.lattice(crdt.ListCodec(elem.listed), values, toTyped, held), flow.ListElements(elem.listed)).with(values)
 }
 
 // newMovableList is newList for a list whose elements can be moved.
@@ -27,7 +28,8 @@ func newMovableList(codec any, elem *elementType, toTyped func(crdt.AnyList) any
 		return (*crdt.MovableList[encoding])(crdt.ListAs(l, elem.listed))
 	}
 	l := &listDrafter[*crdt.MovableList[encoding]]{typedCodec: codec, elem: elem, build: crdt.MovableListOf[encoding]}
-	return feeding(l.lattice(crdt.MovableListCodec(elem.listed), toTyped, held), flow.MovableListElements(elem.listed))
+	values := elem.values(func(op []byte, values wire.Codec[string]) { _, _ = crdt.MovableListCodec(values).Decode(op) })
+	return feeding(l.lattice(crdt.MovableListCodec(elem.listed), values, toTyped, held), flow.MovableListElements(elem.listed)).with(values)
 }
 
 // listDrafter is the engine of a list of either kind.
@@ -39,8 +41,9 @@ type listDrafter[L anyList[L, encoding]] struct {
 }
 
 // lattice answers no question about positions: the replica's build may show other elements than the asker's.
-func (d *listDrafter[L]) lattice(states wire.Codec[L], toTyped func(crdt.AnyList) any, held func(crdt.AnyList) L) *drafts[L] {
+func (d *listDrafter[L]) lattice(states wire.Codec[L], values *wire.VariableValues, toTyped func(crdt.AnyList) any, held func(crdt.AnyList) L) *drafts[L] {
 	l := newSequence(states)
+	l.values = values
 	d.of, d.toHeld = l, func(typed any) L { return held(typed.(crdt.AnyList)) }
 	l.drafting, l.toTyped = d, func(state L) any { return toTyped(state) }
 	l.answers = func(list L, q question, _ [][]byte, _ string) ([]byte, error) {

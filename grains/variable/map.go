@@ -10,24 +10,24 @@ import (
 
 // MapHandle is a handle on a map of last-writer-wins registers. Concurrent writes are resolved for each key
 // separately.
-type MapHandle[K, V comparable] struct {
+type MapHandle[K comparable, V any] struct {
 	//lint:ignore U1000 staticcheck does not see that a generic alias is used by being embedded
 	of[flow.Entry[K, V]]
 	base
 }
 
 // Map declares a map of last-writer-wins registers. As a source of graphs it is the collection of its entries.
-func Map[K, V comparable](name string, options ...Option) Var[*MapHandle[K, V]] {
+func Map[K comparable, V any](name string, options ...Option) Var[*MapHandle[K, V]] {
 	return newVar(name, options, func(p Place, id wire.ID) *MapHandle[K, V] { return &MapHandle[K, V]{base: at(p, id)} })
 }
 
 // MapKind returns the kind of a map, for generated code.
-func MapKind[K, V comparable](v Var[*MapHandle[K, V]], key wire.Codec[K], value wire.Codec[V]) wire.Kind {
+func MapKind[K comparable, V any](v Var[*MapHandle[K, V]], key wire.Codec[K], value wire.Codec[V]) wire.Kind {
 	return source(v, flow.EntryCodec(key, value), newMap(entryCodec[K, V]{key, value}, elementTypeOf(key), elementTypeOf(value)))
 }
 
 // MapKindBy returns the kind of a family of maps, for generated code.
-func MapKindBy[F, K, V comparable](f Family[F, *MapHandle[K, V]], key wire.Codec[K], value wire.Codec[V]) wire.Kind {
+func MapKindBy[F, K comparable, V any](f Family[F, *MapHandle[K, V]], key wire.Codec[K], value wire.Codec[V]) wire.Kind {
 	return sourceBy(f, flow.EntryCodec(key, value), newMap(entryCodec[K, V]{key, value}, elementTypeOf(key), elementTypeOf(value)))
 }
 

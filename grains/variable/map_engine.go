@@ -31,7 +31,8 @@ type (
 //
 //go:noinline
 func newMap(codecs any, keys, values *elementType) fed {
-	return feeding(newMapLattice(codecs, keys, values), flow.RegisterMapElements(keys.codec, values.codec))
+	l := newMapLattice(codecs, keys, values)
+	return feeding(l, flow.RegisterMapElements(keys.codec, values.codec)).with(l.values)
 }
 
 func newMapLattice(codecs any, sees, valueType *elementType) *mapLattice {
@@ -47,6 +48,7 @@ func newMapLattice(codecs any, sees, valueType *elementType) *mapLattice {
 			return fmt.Sprintf("RegisterMap(%d, %d removed)%s", m.Len(), m.Size()-m.Len(), printed(entriesOf(m), printEntry))
 		},
 		states: crdt.RegisterMapCodec(key, value), ops: ops,
+		values:  valueType.values(func(op []byte, values wire.Codec[string]) { _, _ = crdt.DecodeRegisterMapOp(op, verbatim, values) }),
 		answers: mapAnswers(sees, value), mask: sees.mask,
 		shows: func(m *encodedMap) bool { return m.Len() > 0 },
 		operations: &operator[*encodedMap, *crdt.RegisterMap[string, string], mapOp]{
@@ -146,7 +148,7 @@ func (l *mapLattice) write(ctx context.Context, h base, all ...mapWrite) error {
 			op.Remove = append(op.Remove, mapRemove{Key: mark, Timestamp: op.Remove[0].Timestamp})
 		}
 	}
-	return h.engine.Mutate(ctx, h.id, l.ops.Append(nil, op))
+	return h.mutate(ctx, l.values, l.ops.Append(nil, op))
 }
 
 func (l *mapLattice) get(ctx context.Context, h base, key encoding) (optional, error) {

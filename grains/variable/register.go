@@ -10,24 +10,24 @@ import (
 
 // RegisterHandle is a handle on a last-writer-wins register: of concurrent writes, the one with the later timestamp
 // wins on every replica.
-type RegisterHandle[V comparable] struct {
+type RegisterHandle[V any] struct {
 	//lint:ignore U1000 staticcheck does not see that a generic alias is used by being embedded
 	of[V]
 	base
 }
 
 // Register declares a last-writer-wins register.
-func Register[V comparable](name string, options ...Option) Var[*RegisterHandle[V]] {
+func Register[V any](name string, options ...Option) Var[*RegisterHandle[V]] {
 	return newVar(name, options, func(p Place, id wire.ID) *RegisterHandle[V] { return &RegisterHandle[V]{base: at(p, id)} })
 }
 
 // RegisterKind returns the kind of a register, for generated code.
-func RegisterKind[V comparable](v Var[*RegisterHandle[V]], value wire.Codec[V]) wire.Kind {
+func RegisterKind[V any](v Var[*RegisterHandle[V]], value wire.Codec[V]) wire.Kind {
 	return source(v, value, newRegister(value, elementTypeOf(value)))
 }
 
 // RegisterKindBy returns the kind of a family of registers, for generated code.
-func RegisterKindBy[K, V comparable](f Family[K, *RegisterHandle[V]], value wire.Codec[V]) wire.Kind {
+func RegisterKindBy[K comparable, V any](f Family[K, *RegisterHandle[V]], value wire.Codec[V]) wire.Kind {
 	return sourceBy(f, value, newRegister(value, elementTypeOf(value)))
 }
 
@@ -63,14 +63,12 @@ func (h *RegisterHandle[V]) open() (registerEngine, wire.Codec[V], error) {
 
 // Set writes v, with a timestamp that is later than that of what the nearest replica holds, whatever that
 // replica's clock says.
-func (h *RegisterHandle[V]) Set(ctx context.Context, v V) error { return h.setAt(ctx, v, 0) }
-
-func (h *RegisterHandle[V]) setAt(ctx context.Context, v V, at int64) error {
+func (h *RegisterHandle[V]) Set(ctx context.Context, v V) error {
 	l, value, err := h.open()
 	if err != nil {
 		return err
 	}
-	return l.set(ctx, h.base, encode(value, v), at)
+	return l.set(ctx, h.base, encode(value, v), 0)
 }
 
 // Value is what was written last, as far as the nearest replica knows; set is false if nothing was.

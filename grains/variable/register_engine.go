@@ -21,7 +21,8 @@ type registerLattice struct {
 //
 //go:noinline
 func newRegister(codec any, values *elementType) fed {
-	return feeding(newRegisterLattice(codec, values), flow.RegisterElements(values.codec))
+	l := newRegisterLattice(codec, values)
+	return feeding(l, flow.RegisterElements(values.codec)).with(l.values)
 }
 
 func newRegisterLattice(codec any, values *elementType) *registerLattice {
@@ -42,7 +43,8 @@ func newRegisterLattice(codec any, values *elementType) *registerLattice {
 			return r.String()
 		},
 		states: crdt.RegisterCodec(values.codec), ops: registerOps(values.codec),
-		shows: func(r *encodedRegister) bool { return !r.IsEmpty() },
+		values: values.values(func(op []byte, values wire.Codec[string]) { _, _ = crdt.DecodeRegisterOp(op, values) }),
+		shows:  func(r *encodedRegister) bool { return !r.IsEmpty() },
 		operations: &operator[*encodedRegister, *crdt.Register[string], operation]{
 			ops: registerOps(values.written), deltas: crdt.RegisterCodec(verbatim), effect: signed(operation.EffectAs),
 			admit: func(op operation, r *encodedRegister, a *crdt.Admission) {
@@ -80,7 +82,7 @@ func prepareRegister(r *crdt.Register[string], op crdt.RegisterOp[string], now i
 }
 
 func (l *registerLattice) set(ctx context.Context, h base, v encoding, at int64) error {
-	return h.engine.Mutate(ctx, h.id, l.ops.Append(nil, crdt.RegisterOp[encoding]{Value: v, Timestamp: at}))
+	return h.mutate(ctx, l.values, l.ops.Append(nil, crdt.RegisterOp[encoding]{Value: v, Timestamp: at}))
 }
 
 func valueOf(r *encodedRegister) (o optional) {
@@ -117,5 +119,6 @@ func (l *registerLattice) watch(ctx context.Context, h base, at *Cursor) iter.Se
 }
 
 func (l *registerLattice) trace(h base, into wire.Object, delta []byte, tell func(encoding, int, int64)) error {
-	return traceValue(h, into, delta, tell, func(r *encodedRegister) (encoding, int64) { return valueOf(r).value, r.Timestamp() })
+	keyless := func(e encoding, _ any, weight int, at int64) { tell(e, weight, at) }
+	return traceValue(h, into, delta, keyless, func(r *encodedRegister) (encoding, int64) { return valueOf(r).value, r.Timestamp() })
 }

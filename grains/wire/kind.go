@@ -258,6 +258,8 @@ type VariableKind struct {
 	// the lattice has no elements.
 	Source  *NodeKind
 	NewFeed func() flow.Feed
+	// Values is nil unless the variable is a map, a register or a list.
+	Values *VariableValues
 	// Problem is what is wrong with the declaration, for the node that is given the kind to refuse.
 	Problem error
 }
@@ -278,6 +280,22 @@ type NodeKind struct {
 
 	codec  any // a Codec of its elements
 	encode func(elements any, yield func([]byte) bool)
+	typed  func(boxed []any) any
+}
+
+// Copy returns a slice that a Materialized of k has returned, with elements that share nothing mutable with those.
+func (k *NodeKind) Copy(elements any) any {
+	codec := k.Bound.Boxed()
+	if codec.Clone == nil {
+		return elements
+	}
+	var copies []any
+	k.encode(elements, func(b []byte) bool {
+		e, _ := codec.Decode(b) // it has been decoded before
+		copies = append(copies, e)
+		return true
+	})
+	return k.typed(copies)
 }
 
 // Encode yields the encoding of each element of a slice that a Materialized of k has returned. An encoding is valid until
@@ -300,14 +318,14 @@ type Materialized interface {
 
 // NewNode returns the kind of an operator: n, with the codec of its elements and the fingerprint of the
 // functions in it.
-func NewNode[E comparable](n flow.Node[E], codec Codec[E], fingerprint uint64) Kind {
+func NewNode[E any](n flow.Node[E], codec Codec[E], fingerprint uint64) Kind {
 	return Kind{name: n.Spec().Name, node: BindNode(n, codec, fingerprint)}
 }
 
 // BindNode returns what is needed to host n.
 //
 //go:noinline
-func BindNode[E comparable](n flow.Node[E], codec Codec[E], fingerprint uint64) *NodeKind {
+func BindNode[E any](n flow.Node[E], codec Codec[E], fingerprint uint64) *NodeKind {
 	encode := func(elements any, yield func([]byte) bool) {
 		var b []byte
 		all, _ := elements.([]E)
@@ -334,7 +352,7 @@ func typedSlice[E any](boxed []any) any {
 
 //go:noinline
 func newNodeKind(bound flow.Bound, codec any, encode func(any, func([]byte) bool), typed func([]any) any) *NodeKind {
-	return &NodeKind{Bound: bound, codec: codec, encode: encode, Materialize: func() Materialized {
+	return &NodeKind{Bound: bound, codec: codec, encode: encode, typed: typed, Materialize: func() Materialized {
 		return &materialized{flow.NewMaterialized(bound.Boxed()), typed}
 	}}
 }

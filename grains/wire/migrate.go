@@ -68,6 +68,12 @@ func versioned[T any](version uint32, present Codec[T], older func([]byte) (T, e
 	}
 }
 
+// Layered returns an encoding of a type in a version from 2 on, as [Converted] reads it. Earlier builds would read zero, so it
+// must be encoded again before it is stored.
+func Layered(version uint32, encoding []byte) []byte {
+	return appendLayer(nil, 0, version, EncodedCodec(nil), encoding)
+}
+
 // VersionOf returns the newest version in which a value is stored.
 func VersionOf(stored []byte) uint32 {
 	l, _ := newestLayer(stored, 1<<32-1)

@@ -16,6 +16,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -133,10 +134,23 @@ func TestNothingOfTheAPIIsGone(t *testing.T) {
 	for list, lines := range listed {
 		gone := slices.DeleteFunc(lines, func(line string) bool {
 			_, found := slices.BinarySearch(now, line)
-			return found || slices.Contains(broken, line)
+			return found || slices.Contains(broken, line) || isWidened(line, now)
 		})
 		require.Empty(t, gone, "these lines of %s are no longer true: programs that were written against that release do not compile any more, or not as they did. Offer what they need beside what is new", list)
 	}
+}
+
+// isWidened says whether a line is there with any in place of some comparable. All type arguments of before still fit.
+func isWidened(line string, now []string) bool {
+	wider := regexp.MustCompile("^" + strings.ReplaceAll(regexp.QuoteMeta(line), " comparable", " (comparable|any)") + "$")
+	return slices.ContainsFunc(now, wider.MatchString)
+}
+
+func TestOnlyAWiderConstraintKeepsThePromise(t *testing.T) {
+	t.Parallel()
+	const narrow, wide = "func p.F [K comparable, V comparable] func(V)", "func p.F [K comparable, V any] func(V)"
+	require.True(t, isWidened(narrow, []string{wide}))
+	require.False(t, isWidened(wide, []string{narrow}))
 }
 
 func TestTheAPIListSaysWhatIsComparable(t *testing.T) {

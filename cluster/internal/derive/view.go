@@ -34,7 +34,7 @@ type view struct {
 }
 
 func newView(h *Host, kind *wire.NodeKind, p *plan) *view {
-	return &view{host: h, kind: kind, plan: p, copy: kind.Materialize()}
+	return &view{host: h, kind: kind, plan: p, copy: kind.Materialize(), watchers: follow.Watchers{Of: kind}}
 }
 
 // Use implements wire.Followed.

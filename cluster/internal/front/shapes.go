@@ -198,7 +198,7 @@ func (w *write) mapOp() (op crdt.RegisterMapOp[string, string]) {
 		for i, set := range op.Set {
 			_, anew := slices.BinarySearch(deleted, set.Key)
 			if old, has := before.Get(set.Key); has && !anew {
-				op.Set[i].Value = inherit(w.types[1], set.Value, old)
+				op.Set[i].Value = succeed(w.types[1], set.Value, old)
 			}
 		}
 	}
@@ -264,7 +264,7 @@ func (w *write) registerValue() string {
 	value := w.encode(0, "set", w.assigned())
 	if before, ok := replaced(w, w.types[0], crdt.RegisterCodec(verbatim)); ok {
 		old, _ := before.Get()
-		value = inherit(w.types[0], value, old)
+		value = succeed(w.types[0], value, old)
 	}
 	return value
 }

@@ -79,8 +79,22 @@ func (v *variable) succeeding(value string, replaced iter.Seq[string]) string {
 	if len(old) == 0 || !v.keepsUnknown() {
 		return value
 	}
-	chosen := slices.IndexFunc(old, func(o string) bool { return inherit(v.types[0], o, "") == value })
-	return inherit(v.types[0], value, old[max(chosen, 0)])
+	chosen := slices.IndexFunc(old, func(o string) bool { return succeed(v.types[0], o, "") == value })
+	return succeed(v.types[0], value, old[max(chosen, 0)])
+}
+
+// succeed is inherit for stored values, which may have several versions. A value that cannot be read passes nothing on.
+func succeed(t *transcode.Type, value, old string) string {
+	own, err := t.Present([]byte(value))
+	if err != nil {
+		return value
+	}
+	before, _ := t.Present([]byte(old))
+	stored, err := t.Stored([]byte(inherit(t, string(own), string(before))))
+	if err != nil {
+		return value
+	}
+	return string(stored)
 }
 
 // keyCodec reads keys or elements without the fields of other builds. Of keys that are then equal, a map shows the last.

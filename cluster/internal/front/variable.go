@@ -28,7 +28,8 @@ func (d *Data) variable(r *Request) (*variable, error) {
 	if shape == nil || hosted.Variable() == nil {
 		return nil, Refuse(Unsupported, "this node cannot show variable %s. Ask a silo", k.Name)
 	}
-	return &variable{d, wire.NewID(k.Name, r.Key), shape, hosted.Variable().Lattice, k.Value.Of}, CheckKey(k, r.Key)
+	types := k.Value.Through(hosted.Variable().Values).Of
+	return &variable{d, wire.NewID(k.Name, r.Key), shape, hosted.Variable().Lattice, types}, CheckKey(k, r.Key)
 }
 
 func (v *variable) target() wire.ID { return v.id }

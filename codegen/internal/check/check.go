@@ -29,11 +29,14 @@ type checker struct {
 	problems []load.Problem
 	inits    map[types.Object]ast.Expr // of package-level variables
 	structs  map[*types.Named]*LatticeStruct
+	// faulty are the fields that isPlain has reported. incomparable says that the type-checker refuses one of those types too.
+	faulty       map[*types.Var]bool
+	incomparable bool
 }
 
 // Check makes the model of a target. If there are problems the model is not to be used.
 func Check(program *load.Program, p *load.Package) (*Model, []load.Problem) {
-	c := &checker{program: program, p: p, inits: map[types.Object]ast.Expr{}, structs: map[*types.Named]*LatticeStruct{}}
+	c := &checker{program: program, p: p, inits: map[types.Object]ast.Expr{}, structs: map[*types.Named]*LatticeStruct{}, faulty: map[*types.Var]bool{}}
 	if p.Types == nil {
 		return &Model{Package: p, Fset: program.Fset}, p.Problems
 	}
@@ -75,7 +78,9 @@ func Check(program *load.Program, p *load.Package) (*Model, []load.Problem) {
 	c.notes.unused(c)
 	if !c.m.Empty() || len(c.problems) > 0 {
 		for _, e := range p.TypeErrors {
-			c.problems = append(c.problems, c.explained(e))
+			if !c.isReported(e) {
+				c.problems = append(c.problems, c.explained(e))
+			}
 		}
 	}
 	c.sort()
@@ -325,19 +330,6 @@ func (c *checker) refuse(pos token.Pos, what string, r *refusal) {
 		what += ", in " + r.path
 	}
 	c.report(pos, "%s: %s", what, r.text)
-}
-
-// element is typeOf for elements of sets and graphs and keys of maps.
-func (c *checker) element(pos token.Pos, what string, t types.Type) *Type {
-	if reason, fix := notAnElement(t, nil); reason != "" {
-		c.report(pos, "%s (%s) %s: %s", what, c.show(t), reason, fix)
-		return nil
-	}
-	k, r := c.m.Types.Element(t)
-	if r != nil {
-		c.refuse(pos, what, r)
-	}
-	return k
 }
 
 // keyType checks the key of a grain or family.

@@ -171,12 +171,12 @@ func (c *checker) variable(v *types.Var, call *ast.CallExpr) string {
 		m.Codecs = []*Type{c.element(v.Pos(), "an element of "+v.Name(), of[0])}
 	case "RegisterHandle":
 		m.Func = "RegisterKind"
-		m.Codecs = []*Type{c.element(v.Pos(), "the value of "+v.Name(), of[0])}
+		m.Codecs = []*Type{c.value(v.Pos(), "the value of "+v.Name(), of[0])}
 	case "CounterHandle":
 		m.Func = "CounterKind"
 	case "MapHandle":
 		m.Func = "MapKind"
-		m.Codecs = []*Type{c.element(v.Pos(), "a key of "+v.Name(), of[0]), c.element(v.Pos(), "a value of "+v.Name(), of[1])}
+		m.Codecs = []*Type{c.element(v.Pos(), "a key of "+v.Name(), of[0]), c.value(v.Pos(), "a value of "+v.Name(), of[1])}
 	case "Handle":
 		m.Func = "OfKind"
 		m.Lattices = c.lattices(c.lattice(v.Pos(), "the type of "+v.Name(), of[0]))
@@ -184,8 +184,11 @@ func (c *checker) variable(v *types.Var, call *ast.CallExpr) string {
 		m.Func = strings.TrimSuffix(handle.Obj().Name(), "Handle") + "Kind"
 	case "MVRegisterHandle":
 		m.Func = "MVRegisterKind"
-		m.Codecs = []*Type{c.element(v.Pos(), "the value of "+v.Name(), of[0])}
-	case "GSetHandle", "RWSetHandle", "ListHandle", "MovableListHandle":
+		m.Codecs = []*Type{c.value(v.Pos(), "the value of "+v.Name(), of[0])}
+	case "ListHandle", "MovableListHandle":
+		m.Func = strings.TrimSuffix(handle.Obj().Name(), "Handle") + "Kind"
+		m.Codecs = []*Type{c.value(v.Pos(), "an element of "+v.Name(), of[0])}
+	case "GSetHandle", "RWSetHandle":
 		m.Func = strings.TrimSuffix(handle.Obj().Name(), "Handle") + "Kind"
 		m.Codecs = []*Type{c.element(v.Pos(), "an element of "+v.Name(), of[0])}
 	case "ORMapHandle":
@@ -245,7 +248,7 @@ func (c *checker) node(v *types.Var, call *ast.CallExpr) string {
 	}
 	args, _ := load.Is(v.Type(), flowPath, "Node")
 	n := &Node{Name: v.Name(), Pos: v.Pos(), Called: c.declaredName(v, call), Paged: f.Name() == "OrderBy" || f.Name() == "StoreBy"}
-	n.Elem = c.element(v.Pos(), "an element of "+v.Name(), args[0])
+	n.Elem = c.viewElement(v.Pos(), v.Name(), args[0])
 	for _, arg := range call.Args[min(1, len(call.Args)):] {
 		c.nodeArg(v, n, c.unmarked(f.Name(), arg))
 	}

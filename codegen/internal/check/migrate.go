@@ -95,6 +95,8 @@ type versioned struct {
 	// before and after stand around the type in the locked shape. What stands after it is derived, and may change.
 	before, after string
 	called        string // in //grain:dropped version
+	bitsBefore    int    // how many integers stand before the type
+	forGood       bool   // old values are never rewritten, so no version can be dropped
 }
 
 func (v *versioned) shape(ts *Types, t *Type) string { return v.before + ts.Shape(t) + v.after }
@@ -120,9 +122,10 @@ func (n *numberer) migrate(s *lock.Section, one numbered) {
 		kept := &lock.Entry{Number: count + uint32(k) + 1, Shape: n.m.Types.Shape(step.From)}
 		kept.Name = fmt.Sprint("version", kept.Number)
 		if kept.SetBits(bitsOf(step.From)); k == 0 {
-			kept.Bits, oldest = e.Bits, step.From
-			e.Shape = one.shape
-			e.SetBits(one.bits)
+			locked := e.Widths(v.bitsBefore + len(bitsOf(step.From)))
+			kept.SetBits(locked[v.bitsBefore:])
+			e.SetBits(slices.Concat(locked[:v.bitsBefore], one.bits[v.bitsBefore:]))
+			e.Shape, oldest = one.shape, step.From
 		}
 		earlier.Entries = append(earlier.Entries, kept)
 	}
@@ -147,7 +150,9 @@ func (n *numberer) migrate(s *lock.Section, one numbered) {
 		n.takeOne(earlier, v.called+": ", numbered{pos: step.Func.Pos(), name: fmt.Sprint("version", version), shape: n.m.Types.Shape(step.From), bits: bitsOf(step.From)})
 	}
 	for _, gone := range earlier.Missing() {
-		if name := fmt.Sprintf("version %d of %s", gone.Number, v.called); !n.isDropped(name) {
+		if name := fmt.Sprintf("version %d of %s", gone.Number, v.called); v.forGood {
+			n.report(one.pos, "the migration from %s is gone, and a variable's values are never rewritten, so those of %s could not be read: keep the function and its type%s", gone.Shape, name, orMove)
+		} else if !n.isDropped(name) {
 			n.report(one.pos, "the migration from %s is gone, so values of %s could not be read: keep the function and its type until no such value is left (siloctl migrations says when), then write //grain:dropped %[2]s", gone.Shape, name)
 		}
 	}
@@ -205,7 +210,7 @@ func (n *numberer) idleMigrations() {
 			if m.From.Class == Struct && m.To.Class == Struct && m.From.Was == "" {
 				hint = fmt.Sprintf("; if %s is what was called %s, write //grain:was %[2]s directly above it", from, to)
 			}
-			n.report(m.Func.Pos(), "%s would never run: no state, journal, stream, saga or signal was stored as %s and has the type %s now%s. A migration converts such a value as a whole; a variable is moved with dataflow.Move", m.Func.Name(), from, to, hint)
+			n.report(m.Func.Pos(), "%s would never run: no state, journal, stream, saga or signal was stored as %s and has the type %s now, nor the value of a map, a register or a list%s. A migration converts such a value as a whole; any other variable is moved with dataflow.Move", m.Func.Name(), from, to, hint)
 		}
 	}
 }

@@ -153,6 +153,15 @@ type Variable struct {
 	Codecs []*Type
 	// Lattices are what comes after the codecs: those of lattices.
 	Lattices []*Lattice
+	History  History // of Values
+}
+
+// Values returns the type of the values of a map, a register or a list, which is the last of Codecs. It is nil for other classes.
+func (v *Variable) Values() *Type {
+	if !slices.Contains([]string{"Map", "Register", "MVRegister", "List", "MovableList"}, v.Class()) {
+		return nil
+	}
+	return v.Codecs[len(v.Codecs)-1]
 }
 
 // Node is a package-level flow.Node.

@@ -19,7 +19,7 @@ func (m *Model) Schema(f *lock.File) *wire.Schema {
 		d.grain(i)
 	}
 	for _, v := range m.Variables {
-		d.kind(v.Called, wire.IsVariable, v.Key, wire.PartSchema{Is: wire.IsValue, Types: []string{d.lattice(v.Value())}})
+		d.kind(v.Called, wire.IsVariable, v.Key, d.variable(v))
 	}
 	for _, s := range m.Streams {
 		d.kind(s.Called, wire.IsStream, s.Key, d.versions(wire.PartSchema{Is: wire.IsEvent}, s.Elem, s.History))
@@ -161,6 +161,18 @@ func (d describer) grain(i *Impl) {
 		}
 	}
 	d.kind(i.Hosted, wire.IsGrain, i.Key, parts...)
+}
+
+// variable describes the value of a variable: its whole type, in each version.
+func (d describer) variable(v *Variable) wire.PartSchema {
+	p := wire.PartSchema{Is: wire.IsValue, Back: v.History.Back()}
+	for _, step := range v.History.Steps {
+		earlier := v.Value()
+		earlier.Args[len(earlier.Args)-1] = step.From
+		p.Types = append(p.Types, d.lattice(earlier))
+	}
+	p.Types = append(p.Types, d.lattice(v.Value()))
+	return p
 }
 
 // versions gives a part the types of all its versions.

@@ -106,6 +106,12 @@ func (c *checker) code(name string) uint64 {
 	}
 	v := c.p.Types.Scope().Lookup(name).(*types.Var)
 	n.typ(v.Type())
+	if at := slices.IndexFunc(c.m.Variables, func(v *Variable) bool { return v.Name == name }); at >= 0 {
+		for _, step := range c.m.Variables[at].History.Steps {
+			n.object(step.Func)
+			n.object(step.Back)
+		}
+	}
 	if call, ok := ast.Unparen(c.inits[v]).(*ast.CallExpr); ok && isNode(v.Type()) {
 		for _, arg := range call.Args {
 			if _, function := c.p.Info.TypeOf(arg).Underlying().(*types.Signature); function {

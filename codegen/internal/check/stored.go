@@ -35,6 +35,9 @@ func (m *Model) migratedTypes() (all []*Type) {
 	for _, s := range m.Signals {
 		all = append(all, s.Value)
 	}
+	for _, v := range m.Variables {
+		all = append(all, v.Values())
+	}
 	for _, one := range m.Migrations {
 		all = append(all, one.From)
 	}
@@ -233,13 +236,7 @@ func (n *numberer) subscriptions(i *Impl) {
 // shared locks variables, streams, views and processes.
 func (n *numberer) shared() {
 	for _, v := range n.m.Variables {
-		s, value := n.f.Section("variable "+v.Called), v.Value()
-		n.key(v.Pos, s, v.Key, "declare a variable with another name beside it")
-		n.take(s, "variable "+v.Called+": its ", []numbered{{
-			pos: v.Pos, name: "value", shape: n.m.Types.LatticeShape(value, nil), bits: bitsOf(value.types()...), ordered: value.ordered(),
-			fix: "keep the type", ways: orMove,
-			garbled: n.m.Types.LatticeShape(value, n.words),
-		}})
+		n.variable(v)
 	}
 	for _, stream := range n.m.Streams {
 		s := n.f.Section("stream " + stream.Called)
@@ -255,6 +252,30 @@ func (n *numberer) shared() {
 	}
 	for _, r := range n.m.Rules {
 		n.f.Section("process " + r.Called).Bare = true
+	}
+}
+
+// variable locks a variable. Its values may be migrated.
+func (n *numberer) variable(v *Variable) {
+	s, value := n.f.Section("variable "+v.Called), v.Value()
+	n.key(v.Pos, s, v.Key, "declare a variable with another name beside it")
+	one := numbered{
+		pos: v.Pos, name: "value", shape: n.m.Types.LatticeShape(value, nil), bits: bitsOf(value.types()...), ordered: value.ordered(),
+		fix: "keep the type", ways: orMove,
+		garbled: n.m.Types.LatticeShape(value, n.words),
+	}
+	if t := v.Values(); t != nil {
+		before := strings.TrimSuffix(one.shape, n.m.Types.Shape(t)+"]")
+		one.versioned = &versioned{t: t, history: &v.History, before: before, after: "]", called: v.Called, bitsBefore: len(one.bits) - len(bitsOf(t)), forGood: true}
+		if locked := s.Entry(one.name); locked != nil && strings.HasPrefix(locked.Shape, before) {
+			one.ways = orMigrate + orMove
+		}
+	}
+	n.take(s, "variable "+v.Called+": its ", []numbered{one})
+	for _, step := range v.History.Steps {
+		if step.Back == nil {
+			n.report(step.Func.Pos(), "%s migrates the values of variable %s, which old silos and devices must go on reading: write a //grain:migrate back function from %s to %s", step.Func.Name(), v.Called, n.m.Types.show(step.To.Go), n.m.Types.show(step.From.Go))
+		}
 	}
 }
 

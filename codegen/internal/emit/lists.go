@@ -63,6 +63,9 @@ func (e *emitter) shared(before, after string) {
 		for _, c := range v.Codecs {
 			args = append(args, e.codec(c))
 		}
+		if t := v.Values(); t != nil {
+			args[len(args)-1] = e.valueCodec(t, v.History)
+		}
 		for _, l := range v.Lattices {
 			args = append(args, e.latticeCodec(l))
 		}
@@ -77,7 +80,7 @@ func (e *emitter) shared(before, after string) {
 			e.indexKind(n)
 			continue
 		}
-		e.p("%s.NewNode(%s, %s, %#016x).WithCode(%#016x),", e.wire(), n.Name, e.codec(n.Elem), n.Fingerprint, e.m.Code(n.Name))
+		e.p("%s.NewNode(%s, %s, %#016x).WithCode(%#016x),", e.wire(), n.Name, e.valueCodec(n.Elem, check.History{}), n.Fingerprint, e.m.Code(n.Name))
 	}
 	e.p("}%s", after)
 }

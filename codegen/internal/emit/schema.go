@@ -137,6 +137,18 @@ func (e *emitter) storedCodec(t *check.Type, h check.History) string {
 	return e.declare(migratedName(at))
 }
 
+// valueCodec is storedCodec for the values of a variable, and the elements of a view.
+func (e *emitter) valueCodec(t *check.Type, h check.History) string {
+	codec := e.storedCodec(t, h)
+	if len(h.Steps) > 0 {
+		codec = e.wire() + ".Converted(" + codec + ")"
+	}
+	if t.HasFloats() {
+		codec = e.wire() + ".WithoutNaN(" + codec + ")"
+	}
+	return codec
+}
+
 func migratedName(at int) string { return fmt.Sprint("migratedCodec", at+1) }
 
 // migratedCodecs writes the variables of storedCodec.

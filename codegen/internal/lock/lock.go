@@ -323,6 +323,13 @@ func (e *Entry) Narrowed(bits []int) (was, now int, narrows bool) {
 	return 0, 0, false
 }
 
+// Widths returns the locked widths of the first n integers.
+func (e *Entry) Widths(n int) []int {
+	all := slices.Repeat([]int{64}, n)
+	copy(all, e.Bits)
+	return all
+}
+
 // SetBits locks the widths of the integers.
 func (e *Entry) SetBits(bits []int) {
 	if e.Bits = bits; !slices.ContainsFunc(bits, func(n int) bool { return n != 64 }) {

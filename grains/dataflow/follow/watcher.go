@@ -19,6 +19,9 @@ type Tapped interface {
 // Watchers are the readers that watch one copy. The zero value has none. The copy's owner calls Add and Tell under the lock of
 // the copy. No method blocks or calls anybody.
 type Watchers struct {
+	// Of tells elements apart. It may be nil if == does.
+	Of *wire.NodeKind
+
 	mu  sync.Mutex
 	all map[*Watcher]struct{}
 }
@@ -130,7 +133,7 @@ func (w *Watcher) put(c Change) {
 	case w.net != nil:
 		w.net.add(c)
 	case len(w.queue) >= maxQueue:
-		w.net = &net{of: map[any]int{}}
+		w.net = &net{kind: w.of.Of, of: map[any]netted{}}
 		for _, old := range w.queue {
 			w.net.add(old)
 		}
@@ -164,9 +167,15 @@ func (w *Watcher) Take() []Change {
 
 // net is the sum of changes: +1 for each element that came, -1 for each that left.
 type net struct {
-	of    map[any]int
+	kind  *wire.NodeKind
+	of    map[any]netted // by the key of the element
 	slice reflect.Type
 	reset bool
+}
+
+type netted struct {
+	element any
+	sum     int
 }
 
 func (n *net) add(c Change) {
@@ -183,19 +192,25 @@ func (n *net) sum(elements any, by int) {
 	n.slice = v.Type()
 	for i := range v.Len() {
 		e := v.Index(i).Interface()
-		if n.of[e] += by; n.of[e] == 0 {
-			delete(n.of, e)
+		key := e
+		if n.kind != nil {
+			key = n.kind.Bound.Key(e)
+		}
+		if sum := n.of[key].sum + by; sum == 0 {
+			delete(n.of, key)
+		} else {
+			n.of[key] = netted{e, sum}
 		}
 	}
 }
 
 func (n *net) change() Change {
 	born, died := reflect.MakeSlice(n.slice, 0, 0), reflect.MakeSlice(n.slice, 0, 0)
-	for e, by := range n.of {
-		if by > 0 {
-			born = reflect.Append(born, reflect.ValueOf(e))
+	for _, one := range n.of {
+		if one.sum > 0 {
+			born = reflect.Append(born, reflect.ValueOf(one.element))
 		} else {
-			died = reflect.Append(died, reflect.ValueOf(e))
+			died = reflect.Append(died, reflect.ValueOf(one.element))
 		}
 	}
 	return Change{born.Interface(), died.Interface(), n.reset && died.Len() > 0}

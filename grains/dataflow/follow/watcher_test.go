@@ -4,6 +4,9 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/martinelli-go/martinelli/crdt/flow"
+	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
 func TestSlowWatcherIsBounded(t *testing.T) {
@@ -22,4 +25,15 @@ func TestSlowWatcherIsBounded(t *testing.T) {
 	w.Stop()
 	all.Tell([]int{6}, nil, false)
 	require.Empty(t, w.Take())
+}
+
+func TestSlowWatcherOfSlices(t *testing.T) {
+	t.Parallel()
+	all := Watchers{Of: wire.BindNode(flow.Input[[]byte]("n"), wire.BytesCodec[[]byte](), 0)}
+	w := all.Add()
+	for i := range 2 * maxQueue {
+		all.Tell([][]byte{{byte(i%2 + 1)}}, [][]byte{{byte(2 - i%2)}}, false)
+	}
+	all.Tell([][]byte{{7}}, nil, false)
+	require.Equal(t, []Change{{[][]byte{{7}}, [][]byte{}, false}}, w.Take())
 }

@@ -40,7 +40,7 @@ type follower struct {
 func newCopy(node string, kind *wire.NodeKind, stopped <-chan struct{}, end, changed func()) *follower {
 	return &follower{
 		node: node, ready: make(chan struct{}), stopped: stopped, denied: make(chan struct{}), end: end, changed: changed,
-		news: make(chan struct{}), copy: kind.Materialize(),
+		news: make(chan struct{}), copy: kind.Materialize(), watchers: follow.Watchers{Of: kind},
 	}
 }
 

@@ -52,8 +52,12 @@ func (t *Type) FromJSON(dst, json []byte, o Options) ([]byte, error) {
 	case t.bare:
 		text, err := wire.TakeString[string](encoded)
 		return append(dst, text...), err
-	case t.version > 1:
-		return t.layer().Append(dst, bytes.Clone(encoded)), nil
+	case t.version > 1 || t.recode != nil:
+		stored, err := t.Stored(encoded)
+		if err != nil {
+			return dst, e.wrap(err).in(o.Path)
+		}
+		return append(dst, stored...), nil
 	}
 	return e.out, nil
 }

@@ -34,13 +34,10 @@ func (t *Type) ToJSONChecked(encoded []byte) (json []byte, leftOut bool, err err
 
 // stored decodes a value as a kind stores it.
 func (d *decoder) stored(t *Type, encoded []byte) (err error) {
-	switch {
-	case t.bare:
+	if t.bare {
 		encoded = wire.PutBytes(nil, encoded)
-	case t.version > 1:
-		if encoded, err = t.layer().Decode(encoded); err != nil {
-			return damaged(err.Error())
-		}
+	} else if encoded, err = t.Present(encoded); err != nil {
+		return err
 	}
 	d.joinable = len(encoded) + 64<<10
 	if err := d.alone(t, encoded); err != nil {

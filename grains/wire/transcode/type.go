@@ -58,6 +58,7 @@ type Type struct {
 	// version and bare say how a kind stores the value: in the layer of a migration, or as its bytes without a message.
 	version uint32
 	bare    bool
+	recode  func([]byte) ([]byte, error) // see Through
 	// ambiguous says that the value names an element or a key of a variable, and that JSON leaves out a part of it.
 	ambiguous bool
 }
@@ -221,10 +222,16 @@ func (r resolver) typ(name string) *Type {
 	return t
 }
 
-// HidesFields says whether JSON leaves out a part of a value. It is for comparable types, which cannot contain themselves.
-func (t *Type) HidesFields() bool {
-	hides := func(f Field) bool { return f.Name == Hidden || f.Type.HidesFields() }
-	return slices.ContainsFunc(t.Fields, hides) || slices.ContainsFunc(t.Of, (*Type).HidesFields)
+// HidesFields says whether JSON leaves out a part of a value.
+func (t *Type) HidesFields() bool { return t.hidesFields(map[*Type]bool{}) }
+
+func (t *Type) hidesFields(seen map[*Type]bool) bool {
+	if t == nil || seen[t] {
+		return false
+	}
+	seen[t] = true
+	hides := func(part *Type) bool { return part.hidesFields(seen) }
+	return slices.ContainsFunc(t.Of, hides) || slices.ContainsFunc(t.Fields, func(f Field) bool { return f.Name == Hidden || hides(f.Type) })
 }
 
 func (r resolver) basic(t *Type) {
@@ -276,13 +283,8 @@ func (r resolver) referred(name string) *Kind {
 func (r resolver) part(p wire.PartSchema) *Type {
 	t := *r.typ(p.Types[len(p.Types)-1])
 	t.version, t.bare = p.Version(), p.Is == wire.IsEvent && (t.Class == String || t.Class == Bytes)
+	if t.Class == Lattice && t.version > 1 { // each value has layers of its own
+		return t.withValues(func(value *Type) { value.version = t.version })
+	}
 	return &t
-}
-
-// layer returns the codec that puts an encoding into the layer of the type's version.
-func (t *Type) layer() wire.Codec[[]byte] {
-	return wire.Since(t.version, wire.Codec[[]byte]{
-		Append: func(b, v []byte) []byte { return append(b, v...) },
-		Decode: func(b []byte) ([]byte, error) { return b, nil },
-	})
 }

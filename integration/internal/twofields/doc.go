@@ -1,2 +1,2 @@
-// Package twofields tests variables whose elements have other fields in two builds that run side by side.
+// Package twofields tests variables whose elements have other fields, or another type, in two builds that run side by side.
 package twofields

@@ -4,6 +4,7 @@ package after
 
 import (
 	"github.com/martinelli-go/martinelli/crdt"
+	"github.com/martinelli-go/martinelli/crdt/flow"
 	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/grains/variable"
 	"github.com/martinelli-go/martinelli/grains/wire"
@@ -93,6 +94,18 @@ func Shared() []grains.Kind {
 		variable.OfKindBy(Cards, crdt.CodecOf(DecodeCard)).WithCode(0x26d9e35ceb3f0542),
 		variable.MapKind(Labels, codecString, codecLabel).WithCode(0xf59655d1be08f1de),
 		variable.SetKind(LabelSet, codecLabel).WithCode(0xbf112c03dd5999ed),
+		variable.MapKindBy(Expenses, codecString, wire.WithoutNaN(wire.Converted(migratedCodec1))).WithCode(0x5353e1df42c837d8),
+		variable.RegisterKind(Draft, wire.WithoutNaN(wire.Converted(migratedCodec1))).WithCode(0xee48a5bc53783810),
+		variable.MVRegisterKind(Proposals, wire.WithoutNaN(wire.Converted(migratedCodec1))).WithCode(0x2d9d9e18e43983e0),
+		variable.ListKind(History, wire.WithoutNaN(wire.Converted(migratedCodec1))).WithCode(0xe624cb9936cd506c),
+		variable.MovableListKind(Agenda, wire.WithoutNaN(wire.Converted(migratedCodec1))).WithCode(0x49115c940a4e86e9),
+		variable.MapKind(Archive, codecString, wire.WithoutNaN(codecExpense)).WithCode(0x1326a435f03acd88),
+		wire.NewNode(Rows, wire.WithoutNaN(codecRow), 0x9e33e1467cf49d78).WithCode(0x4e61dc750c733f5c),
+		wire.NewNode(ByDay, wire.WithoutNaN(codecElementFlowEntryOfStringAndRow), 0xdc1812189ad2742e).WithCode(0x3046d1ca88b26988),
+		wire.NewNode(shares, codecElementFlowEntryOfMemberAndInt64, 0xe96aa7d3f935551f).WithCode(0xcb1ce551c862ed88),
+		wire.NewNode(Owed, codecElementFlowEntryOfMemberAndInt64, 0x04f38edf0ffab51a).WithCode(0xc3031401f4fee738),
+		wire.NewNode(Ratios, wire.WithoutNaN(codecSliceOfFloat64), 0x88bdd7b44633dbd9).WithCode(0xda0cb6f7bad03277),
+		wire.NewNode(Drafts, wire.WithoutNaN(codecExpense), 0xa4e71bbe7e6c7d7b).WithCode(0xace303cd21c905c1),
 	}
 }
 
@@ -111,6 +124,18 @@ func GrainSchema() *wire.Schema {
 			{Name: "cards", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Of[*Card]"}}}},
 			{Name: "labels", Is: "variable", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Map[string,Label]"}}}},
 			{Name: "labelset", Is: "variable", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Set[Label]"}}}},
+			{Name: "expenses", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Map[string,ExpenseV1]", "crdt.Map[string,Expense]"}, Back: 1}}},
+			{Name: "draft", Is: "variable", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Register[ExpenseV1]", "crdt.Register[Expense]"}, Back: 1}}},
+			{Name: "proposals", Is: "variable", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.MVRegister[ExpenseV1]", "crdt.MVRegister[Expense]"}, Back: 1}}},
+			{Name: "history", Is: "variable", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.List[ExpenseV1]", "crdt.List[Expense]"}, Back: 1}}},
+			{Name: "agenda", Is: "variable", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.MovableList[ExpenseV1]", "crdt.MovableList[Expense]"}, Back: 1}}},
+			{Name: "archive", Is: "variable", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Map[string,Expense]"}}}},
+			{Name: "rows", Is: "view", Parts: []wire.PartSchema{{Is: "value", Types: []string{"Row"}}}},
+			{Name: "by-day", Is: "view", Paged: true, Parts: []wire.PartSchema{{Is: "value", Types: []string{"entry[string,Row]"}}}},
+			{Name: "shares", Is: "view", Parts: []wire.PartSchema{{Is: "value", Types: []string{"entry[Member,int64]"}}}},
+			{Name: "owed", Is: "view", Parts: []wire.PartSchema{{Is: "value", Types: []string{"entry[Member,int64]"}}}},
+			{Name: "ratios", Is: "view", Parts: []wire.PartSchema{{Is: "value", Types: []string{"[]float64"}}}},
+			{Name: "drafts", Is: "view", Parts: []wire.PartSchema{{Is: "value", Types: []string{"Expense"}}}},
 		},
 		Types: map[string]wire.TypeSchema{
 			"*Card": {Class: "lattice", Fields: []wire.FieldSchema{
@@ -118,13 +143,37 @@ func GrainSchema() *wire.Schema {
 				{Number: 3, Name: "Visits", Type: "crdt.Counter"},
 				{Number: 4, Name: "Tags", Type: "crdt.Set[string]"},
 			}},
+			"*Expense": {Class: "pointer", Of: []string{"Expense"}},
+			"Expense": {Class: "struct", Fields: []wire.FieldSchema{
+				{Number: 1, Name: "Payer", Type: "string"},
+				{Number: 2, Name: "Cents", Type: "int64"},
+				{Number: 3, Name: "Participants", Type: "[]string"},
+				{Number: 4, Name: "Day", Type: "time"},
+				{Number: 5, Name: "Rate", Type: "float64"},
+				{Number: 6, Name: "Tips", Type: "map[string]int64"},
+				{Number: 7, Name: "Refund", Type: "*Expense"},
+			}},
+			"ExpenseV1": {Class: "struct", Fields: []wire.FieldSchema{
+				{Number: 1, Name: "Payer", Type: "string"},
+				{Number: 2, Name: "Cents", Type: "int64"},
+				{Number: 3, Name: "Among", Type: "string"},
+			}},
 			"Label": {Class: "struct", Fields: []wire.FieldSchema{
 				{Number: 1, Name: "Text", Type: "string"},
 				{Number: 2, Name: "Colour", Type: "string"},
 			}},
+			"Member": {Class: "struct", Fields: []wire.FieldSchema{
+				{Number: 1, Name: "Trip", Type: "string"},
+				{Number: 2, Name: "User", Type: "string"},
+			}},
 			"Place": {Class: "struct", Fields: []wire.FieldSchema{
 				{Number: 1, Name: "City", Type: "string"},
 				{Number: 2, Name: "Zip", Type: "string"},
+			}},
+			"Row": {Class: "struct", Fields: []wire.FieldSchema{
+				{Number: 1, Name: "Trip", Type: "string"},
+				{Number: 2, Name: "ID", Type: "string"},
+				{Number: 3, Name: "Expense", Type: "Expense"},
 			}},
 			"Task": {Class: "struct", Fields: []wire.FieldSchema{
 				{Number: 1, Name: "Title", Type: "string"},
@@ -132,19 +181,34 @@ func GrainSchema() *wire.Schema {
 				{Number: 4, Name: "At", Type: "Place"},
 				{Number: 5, Name: "Due", Type: "int64"},
 			}},
+			"[]float64":                            {Class: "slice", Of: []string{"float64"}},
+			"[]string":                             {Class: "slice", Of: []string{"string"}},
 			"crdt.Counter":                         {Class: "Counter"},
 			"crdt.GSet[Task]":                      {Class: "GSet", Of: []string{"Task"}},
+			"crdt.List[ExpenseV1]":                 {Class: "List", Of: []string{"ExpenseV1"}},
+			"crdt.List[Expense]":                   {Class: "List", Of: []string{"Expense"}},
+			"crdt.MVRegister[ExpenseV1]":           {Class: "MVRegister", Of: []string{"ExpenseV1"}},
+			"crdt.MVRegister[Expense]":             {Class: "MVRegister", Of: []string{"Expense"}},
 			"crdt.MVRegister[Task]":                {Class: "MVRegister", Of: []string{"Task"}},
 			"crdt.Map[Task,Task]":                  {Class: "Map", Of: []string{"Task", "Task"}},
+			"crdt.Map[string,ExpenseV1]":           {Class: "Map", Of: []string{"string", "ExpenseV1"}},
+			"crdt.Map[string,Expense]":             {Class: "Map", Of: []string{"string", "Expense"}},
 			"crdt.Map[string,Label]":               {Class: "Map", Of: []string{"string", "Label"}},
+			"crdt.MovableList[ExpenseV1]":          {Class: "MovableList", Of: []string{"ExpenseV1"}},
+			"crdt.MovableList[Expense]":            {Class: "MovableList", Of: []string{"Expense"}},
 			"crdt.ORMap[Task,crdt.SetStore[Task]]": {Class: "ORMap", Of: []string{"Task", "crdt.SetStore[Task]"}},
 			"crdt.Of[*Card]":                       {Class: "Of", Of: []string{"*Card"}},
 			"crdt.RWSet[Task]":                     {Class: "RWSet", Of: []string{"Task"}},
+			"crdt.Register[ExpenseV1]":             {Class: "Register", Of: []string{"ExpenseV1"}},
+			"crdt.Register[Expense]":               {Class: "Register", Of: []string{"Expense"}},
 			"crdt.Register[Task]":                  {Class: "Register", Of: []string{"Task"}},
 			"crdt.SetStore[Task]":                  {Class: "SetStore", Of: []string{"Task"}},
 			"crdt.Set[Label]":                      {Class: "Set", Of: []string{"Label"}},
 			"crdt.Set[Task]":                       {Class: "Set", Of: []string{"Task"}},
 			"crdt.Set[string]":                     {Class: "Set", Of: []string{"string"}},
+			"entry[Member,int64]":                  {Class: "entry", Of: []string{"Member", "int64"}},
+			"entry[string,Row]":                    {Class: "entry", Of: []string{"string", "Row"}},
+			"map[string]int64":                     {Class: "map", Of: []string{"string", "int64"}},
 		},
 	}
 }
@@ -226,6 +290,231 @@ func readLabel(b []byte, v *Label) error {
 	}
 }
 
+func _(v *Expense) {
+	type runGoGenerate Expense
+	_ = runGoGenerate{v.Unknown, v.Payer, v.Cents, v.Participants, v.Day, v.Rate, v.Tips, v.Refund}
+} // fails if there is a new field
+
+func appendExpense(b []byte, v *Expense, depth int) []byte {
+	wire.Nest(depth, "after.Expense")
+	if len(v.Payer) > 0 {
+		b = wire.AppendText(append(b, 0x0a), v.Payer)
+	}
+	if v.Cents != 0 {
+		b = wire.AppendVarint(append(b, 0x10), wire.ZigZag(v.Cents))
+	}
+	for _, x := range v.Participants {
+		b = wire.AppendText(append(b, 0x1a), x)
+	}
+	if !v.Day.IsZero() {
+		b = wire.AppendMoment(append(b, 0x22), v.Day)
+	}
+	if x := wire.Bits64(v.Rate); x != 0 {
+		b = wire.Append64(append(b, 0x29), x)
+	}
+	b = wire.AppendMap(b, 6, v.Tips, wire.PutString[string], wire.PutInt[int64])
+	if v.Refund != nil {
+		b = wire.Sealed(appendExpense(append(b, 0x3a, 0), v.Refund, depth+1), len(b)+2)
+	}
+	b = v.Unknown.Append(b)
+	return b
+}
+
+var fieldsOfExpense = wire.Fields{
+	{0x0a, "Expense.Payer"},
+	{0x10, "Expense.Cents"},
+	{0x1a, "Expense.Participants"},
+	{0x22, "Expense.Day"},
+	{0x29, "Expense.Rate"},
+	{0x32, "Expense.Tips"},
+	{0x3a, "Expense.Refund"},
+}
+
+func readExpense(b []byte, v *Expense, depth int) error {
+	if err := wire.Deeper(depth); err != nil {
+		return err
+	}
+	r := wire.NewReader(b, fieldsOfExpense)
+	for {
+		switch r.Next() {
+		case 0:
+			return r.Err()
+		case 0x0a: // Expense.Payer
+			v.Payer = r.Text()
+		case 0x10: // Expense.Cents
+			v.Cents = wire.ReadInt[int64](&r)
+		case 0x1a: // Expense.Participants
+			v.Participants = append(wire.Room(&r, v.Participants), r.Text())
+		case 0x22: // Expense.Day
+			v.Day = r.TimePart(v.Day)
+		case 0x29: // Expense.Rate
+			v.Rate = r.Float64()
+		case 0x32: // Expense.Tips
+			v.Tips = wire.ReadMap(&r, v.Tips, wire.TakeString[string], wire.TakeInt[int64])
+		case 0x3a: // Expense.Refund
+			if v.Refund == nil {
+				v.Refund = new(Expense)
+			}
+			r.Fail(readExpense(r.Message(), v.Refund, depth+1))
+		default:
+			v.Unknown.Keep(&r)
+		}
+	}
+}
+
+func cloneExpense(v Expense, depth int) Expense {
+	wire.Nest(depth, "after.Expense")
+	v.Participants = wire.CloneSlice(v.Participants, nil)
+	v.Tips = wire.CloneMap(v.Tips, nil)
+	v.Refund = clonePointerToExpense(v.Refund, depth)
+	return v
+}
+
+func _(v *ExpenseV1) { type runGoGenerate ExpenseV1; _ = runGoGenerate{v.Payer, v.Cents, v.Among} } // fails if there is a new field
+
+func appendExpenseV1(b []byte, v *ExpenseV1) []byte {
+	if len(v.Payer) > 0 {
+		b = wire.AppendText(append(b, 0x0a), v.Payer)
+	}
+	if v.Cents != 0 {
+		b = wire.AppendVarint(append(b, 0x10), wire.ZigZag(v.Cents))
+	}
+	if len(v.Among) > 0 {
+		b = wire.AppendText(append(b, 0x1a), v.Among)
+	}
+	return b
+}
+
+var fieldsOfExpenseV1 = wire.Fields{
+	{0x0a, "ExpenseV1.Payer"},
+	{0x10, "ExpenseV1.Cents"},
+	{0x1a, "ExpenseV1.Among"},
+}
+
+func readExpenseV1(b []byte, v *ExpenseV1) error {
+	r := wire.NewReader(b, fieldsOfExpenseV1)
+	for {
+		switch r.Next() {
+		case 0:
+			return r.Err()
+		case 0x0a: // ExpenseV1.Payer
+			v.Payer = r.Text()
+		case 0x10: // ExpenseV1.Cents
+			v.Cents = wire.ReadInt[int64](&r)
+		case 0x1a: // ExpenseV1.Among
+			v.Among = r.Text()
+		default:
+			r.Skip()
+		}
+	}
+}
+
+func _(v *Row) { type runGoGenerate Row; _ = runGoGenerate{v.Trip, v.ID, v.Expense} } // fails if there is a new field
+
+func appendRow(b []byte, v *Row) []byte {
+	if len(v.Trip) > 0 {
+		b = wire.AppendText(append(b, 0x0a), v.Trip)
+	}
+	if len(v.ID) > 0 {
+		b = wire.AppendText(append(b, 0x12), v.ID)
+	}
+	b = wire.SealedUnlessEmpty(appendExpense(append(b, 0x1a, 0), &v.Expense, 0), len(b), 2)
+	return b
+}
+
+var fieldsOfRow = wire.Fields{
+	{0x0a, "Row.Trip"},
+	{0x12, "Row.ID"},
+	{0x1a, "Row.Expense"},
+}
+
+func readRow(b []byte, v *Row) error {
+	r := wire.NewReader(b, fieldsOfRow)
+	for {
+		switch r.Next() {
+		case 0:
+			return r.Err()
+		case 0x0a: // Row.Trip
+			v.Trip = r.Text()
+		case 0x12: // Row.ID
+			v.ID = r.Text()
+		case 0x1a: // Row.Expense
+			r.Fail(readExpense(r.Message(), &v.Expense, 0))
+		default:
+			r.Skip()
+		}
+	}
+}
+
+func cloneRow(v Row) Row {
+	v.Expense = cloneExpense(v.Expense, 0)
+	return v
+}
+
+func _(v *Member) { type runGoGenerate Member; _ = runGoGenerate{v.Trip, v.User} } // fails if there is a new field
+
+func appendMember(b []byte, v *Member) []byte {
+	if len(v.Trip) > 0 {
+		b = wire.AppendText(append(b, 0x0a), v.Trip)
+	}
+	if len(v.User) > 0 {
+		b = wire.AppendText(append(b, 0x12), v.User)
+	}
+	return b
+}
+
+var fieldsOfMember = wire.Fields{
+	{0x0a, "Member.Trip"},
+	{0x12, "Member.User"},
+}
+
+func readMember(b []byte, v *Member) error {
+	r := wire.NewReader(b, fieldsOfMember)
+	for {
+		switch r.Next() {
+		case 0:
+			return r.Err()
+		case 0x0a: // Member.Trip
+			v.Trip = r.Text()
+		case 0x12: // Member.User
+			v.User = r.Text()
+		default:
+			r.Skip()
+		}
+	}
+}
+
+func appendSliceOfFloat64(b []byte, v []float64) []byte {
+	if len(v) > 0 {
+		b = wire.Sealed(wire.PackFloat64s(append(b, 0x0a, 0), v), len(b)+2)
+	}
+	return b
+}
+
+var fieldsOfSliceOfFloat64 = wire.Fields{
+	{0x0a, "SliceOfFloat64"},
+}
+
+func readSliceOfFloat64(b []byte, v *[]float64) error {
+	r := wire.NewReader(b, fieldsOfSliceOfFloat64)
+	for {
+		switch r.Next() {
+		case 0:
+			return r.Err()
+		case 0x0a: // SliceOfFloat64
+			*v = wire.ReadFloat64s(&r, *v)
+		case 0x09: // SliceOfFloat64, not packed
+			*v = append(*v, r.Float64())
+		default:
+			r.Skip()
+		}
+	}
+}
+
+func cloneSliceOfFloat64(v []float64) []float64 {
+	return wire.CloneSlice(v, nil)
+}
+
 func _(v *Place) { type runGoGenerate Place; _ = runGoGenerate{v.City, v.Zip} } // fails if there is a new field
 
 func appendPlace(b []byte, v *Place) []byte {
@@ -257,6 +546,43 @@ func readPlace(b []byte, v *Place) error {
 			r.Skip()
 		}
 	}
+}
+
+func appendPointerToExpense(b []byte, v *Expense, depth int) []byte {
+	wire.Nest(depth, "*after.Expense")
+	if v != nil {
+		b = wire.Sealed(appendExpense(append(b, 0x0a, 0), v, depth+1), len(b)+2)
+	}
+	return b
+}
+
+var fieldsOfPointerToExpense = wire.Fields{
+	{0x0a, "PointerToExpense"},
+}
+
+func readPointerToExpense(b []byte, v **Expense, depth int) error {
+	if err := wire.Deeper(depth); err != nil {
+		return err
+	}
+	r := wire.NewReader(b, fieldsOfPointerToExpense)
+	for {
+		switch r.Next() {
+		case 0:
+			return r.Err()
+		case 0x0a: // PointerToExpense
+			if *v == nil {
+				*v = new(Expense)
+			}
+			r.Fail(readExpense(r.Message(), *v, depth+1))
+		default:
+			r.Skip()
+		}
+	}
+}
+
+func clonePointerToExpense(v *Expense, depth int) *Expense {
+	wire.Nest(depth, "*after.Expense")
+	return wire.ClonePointer(v, func(v Expense) Expense { return cloneExpense(v, depth+1) })
 }
 
 func encodeTask(b []byte, v Task) []byte {
@@ -291,8 +617,98 @@ func decodeLabel(b []byte) (v Label, err error) {
 	return v, nil
 }
 
+func encodeExpense(b []byte, v Expense) []byte {
+	if b != nil {
+		return appendExpense(b, &v, 0)
+	}
+	s := wire.NewScratch()
+	return s.Copy(appendExpense(s.Bytes(), &v, 0))
+}
+
+func decodeExpense(b []byte) (v Expense, err error) {
+	if err := readExpense(b, &v, 0); err != nil {
+		var none Expense // a value that was decoded in part is not given away
+		return none, err
+	}
+	return v, nil
+}
+
+func encodeRow(b []byte, v Row) []byte {
+	if b != nil {
+		return appendRow(b, &v)
+	}
+	s := wire.NewScratch()
+	return s.Copy(appendRow(s.Bytes(), &v))
+}
+
+func decodeRow(b []byte) (v Row, err error) {
+	if err := readRow(b, &v); err != nil {
+		var none Row // a value that was decoded in part is not given away
+		return none, err
+	}
+	return v, nil
+}
+
+func encodeMember(b []byte, v Member) []byte {
+	if b != nil {
+		return appendMember(b, &v)
+	}
+	s := wire.NewScratch()
+	return s.Copy(appendMember(s.Bytes(), &v))
+}
+
+func decodeMember(b []byte) (v Member, err error) {
+	if err := readMember(b, &v); err != nil {
+		var none Member // a value that was decoded in part is not given away
+		return none, err
+	}
+	return v, nil
+}
+
+func encodeSliceOfFloat64(b []byte, v []float64) []byte {
+	if b != nil {
+		return appendSliceOfFloat64(b, v)
+	}
+	s := wire.NewScratch()
+	return s.Copy(appendSliceOfFloat64(s.Bytes(), v))
+}
+
+func decodeSliceOfFloat64(b []byte) (v []float64, err error) {
+	if err := readSliceOfFloat64(b, &v); err != nil {
+		var none []float64 // a value that was decoded in part is not given away
+		return none, err
+	}
+	return v, nil
+}
+
+func encodeExpenseV1(b []byte, v ExpenseV1) []byte {
+	if b != nil {
+		return appendExpenseV1(b, &v)
+	}
+	s := wire.NewScratch()
+	return s.Copy(appendExpenseV1(s.Bytes(), &v))
+}
+
+func decodeExpenseV1(b []byte) (v ExpenseV1, err error) {
+	if err := readExpenseV1(b, &v); err != nil {
+		var none ExpenseV1 // a value that was decoded in part is not given away
+		return none, err
+	}
+	return v, nil
+}
+
 var (
-	codecLabel  = wire.Codec[Label]{Append: encodeLabel, Decode: decodeLabel}
-	codecString = wire.StringCodec[string]()
-	codecTask   = wire.Codec[Task]{Append: encodeTask, Decode: decodeTask}
+	codecElementFlowEntryOfMemberAndInt64 = flow.EntryCodec(codecMember, codecInt64)
+	codecElementFlowEntryOfStringAndRow   = flow.EntryCodec(codecString, codecRow)
+	codecExpense                          = wire.Codec[Expense]{Append: encodeExpense, Decode: decodeExpense, Clone: func(v Expense) Expense { return cloneExpense(v, 0) }}
+	codecExpenseV1                        = wire.Codec[ExpenseV1]{Append: encodeExpenseV1, Decode: decodeExpenseV1}
+	codecInt64                            = wire.IntCodec[int64]()
+	codecLabel                            = wire.Codec[Label]{Append: encodeLabel, Decode: decodeLabel}
+	codecMember                           = wire.Codec[Member]{Append: encodeMember, Decode: decodeMember}
+	codecRow                              = wire.Codec[Row]{Append: encodeRow, Decode: decodeRow, Clone: cloneRow}
+	codecSliceOfFloat64                   = wire.Codec[[]float64]{Append: encodeSliceOfFloat64, Decode: decodeSliceOfFloat64, Clone: cloneSliceOfFloat64}
+	codecString                           = wire.StringCodec[string]()
+	codecTask                             = wire.Codec[Task]{Append: encodeTask, Decode: decodeTask}
 )
+
+var migratedCodec1 = wire.Migrated(2, codecExpenseV1, codecExpense, splitAmong, joinAmong)

@@ -91,6 +91,11 @@ func Shared() []grains.Kind {
 		variable.OfKindBy(Cards, crdt.CodecOf(DecodeCard)).WithCode(0x512407f1b0038ac5),
 		variable.MapKind(Labels, codecString, codecLabel).WithCode(0x3c57ec67f3faa5f4),
 		variable.SetKind(LabelSet, codecLabel).WithCode(0xdf665b8c28914d79),
+		variable.MapKindBy(Expenses, codecString, codecExpense).WithCode(0x66b9aebda9bf2661),
+		variable.RegisterKind(Draft, codecExpense).WithCode(0x9958b42a8cac8f4c),
+		variable.MVRegisterKind(Proposals, codecExpense).WithCode(0x5c1a491a86c3c88a),
+		variable.ListKind(History, codecExpense).WithCode(0xc5ae4f619e2a1b80),
+		variable.MovableListKind(Agenda, codecExpense).WithCode(0x3db2593d7a8e6e20),
 	}
 }
 
@@ -109,9 +114,19 @@ func GrainSchema() *wire.Schema {
 			{Name: "cards", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Of[*Card]"}}}},
 			{Name: "labels", Is: "variable", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Map[string,Label]"}}}},
 			{Name: "labelset", Is: "variable", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Set[Label]"}}}},
+			{Name: "expenses", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Map[string,Expense]"}}}},
+			{Name: "draft", Is: "variable", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Register[Expense]"}}}},
+			{Name: "proposals", Is: "variable", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.MVRegister[Expense]"}}}},
+			{Name: "history", Is: "variable", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.List[Expense]"}}}},
+			{Name: "agenda", Is: "variable", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.MovableList[Expense]"}}}},
 		},
 		Types: map[string]wire.TypeSchema{
 			"*Card": {Class: "lattice", Fields: []wire.FieldSchema{{Number: 2, Name: "Tasks", Type: "crdt.Set[Task]"}}},
+			"Expense": {Class: "struct", Fields: []wire.FieldSchema{
+				{Number: 1, Name: "Payer", Type: "string"},
+				{Number: 2, Name: "Cents", Type: "int64"},
+				{Number: 3, Name: "Among", Type: "string"},
+			}},
 			"Label": {Class: "struct", Fields: []wire.FieldSchema{{Number: 1, Name: "Text", Type: "string"}}},
 			"Place": {Class: "struct", Fields: []wire.FieldSchema{{Number: 1, Name: "City", Type: "string"}}},
 			"Task": {Class: "struct", Fields: []wire.FieldSchema{
@@ -121,12 +136,17 @@ func GrainSchema() *wire.Schema {
 				{Number: 4, Name: "At", Type: "Place"},
 			}},
 			"crdt.GSet[Task]":                      {Class: "GSet", Of: []string{"Task"}},
+			"crdt.List[Expense]":                   {Class: "List", Of: []string{"Expense"}},
+			"crdt.MVRegister[Expense]":             {Class: "MVRegister", Of: []string{"Expense"}},
 			"crdt.MVRegister[Task]":                {Class: "MVRegister", Of: []string{"Task"}},
 			"crdt.Map[Task,Task]":                  {Class: "Map", Of: []string{"Task", "Task"}},
+			"crdt.Map[string,Expense]":             {Class: "Map", Of: []string{"string", "Expense"}},
 			"crdt.Map[string,Label]":               {Class: "Map", Of: []string{"string", "Label"}},
+			"crdt.MovableList[Expense]":            {Class: "MovableList", Of: []string{"Expense"}},
 			"crdt.ORMap[Task,crdt.SetStore[Task]]": {Class: "ORMap", Of: []string{"Task", "crdt.SetStore[Task]"}},
 			"crdt.Of[*Card]":                       {Class: "Of", Of: []string{"*Card"}},
 			"crdt.RWSet[Task]":                     {Class: "RWSet", Of: []string{"Task"}},
+			"crdt.Register[Expense]":               {Class: "Register", Of: []string{"Expense"}},
 			"crdt.Register[Task]":                  {Class: "Register", Of: []string{"Task"}},
 			"crdt.SetStore[Task]":                  {Class: "SetStore", Of: []string{"Task"}},
 			"crdt.Set[Label]":                      {Class: "Set", Of: []string{"Label"}},
@@ -206,6 +226,45 @@ func readLabel(b []byte, v *Label) error {
 	}
 }
 
+func _(v *Expense) { type runGoGenerate Expense; _ = runGoGenerate{v.Payer, v.Cents, v.Among} } // fails if there is a new field
+
+func appendExpense(b []byte, v *Expense) []byte {
+	if len(v.Payer) > 0 {
+		b = wire.AppendText(append(b, 0x0a), v.Payer)
+	}
+	if v.Cents != 0 {
+		b = wire.AppendVarint(append(b, 0x10), wire.ZigZag(v.Cents))
+	}
+	if len(v.Among) > 0 {
+		b = wire.AppendText(append(b, 0x1a), v.Among)
+	}
+	return b
+}
+
+var fieldsOfExpense = wire.Fields{
+	{0x0a, "Expense.Payer"},
+	{0x10, "Expense.Cents"},
+	{0x1a, "Expense.Among"},
+}
+
+func readExpense(b []byte, v *Expense) error {
+	r := wire.NewReader(b, fieldsOfExpense)
+	for {
+		switch r.Next() {
+		case 0:
+			return r.Err()
+		case 0x0a: // Expense.Payer
+			v.Payer = r.Text()
+		case 0x10: // Expense.Cents
+			v.Cents = wire.ReadInt[int64](&r)
+		case 0x1a: // Expense.Among
+			v.Among = r.Text()
+		default:
+			r.Skip()
+		}
+	}
+}
+
 func _(v *Place) { type runGoGenerate Place; _ = runGoGenerate{v.City} } // fails if there is a new field
 
 func appendPlace(b []byte, v *Place) []byte {
@@ -265,8 +324,25 @@ func decodeLabel(b []byte) (v Label, err error) {
 	return v, nil
 }
 
+func encodeExpense(b []byte, v Expense) []byte {
+	if b != nil {
+		return appendExpense(b, &v)
+	}
+	s := wire.NewScratch()
+	return s.Copy(appendExpense(s.Bytes(), &v))
+}
+
+func decodeExpense(b []byte) (v Expense, err error) {
+	if err := readExpense(b, &v); err != nil {
+		var none Expense // a value that was decoded in part is not given away
+		return none, err
+	}
+	return v, nil
+}
+
 var (
-	codecLabel  = wire.Codec[Label]{Append: encodeLabel, Decode: decodeLabel}
-	codecString = wire.StringCodec[string]()
-	codecTask   = wire.Codec[Task]{Append: encodeTask, Decode: decodeTask}
+	codecExpense = wire.Codec[Expense]{Append: encodeExpense, Decode: decodeExpense}
+	codecLabel   = wire.Codec[Label]{Append: encodeLabel, Decode: decodeLabel}
+	codecString  = wire.StringCodec[string]()
+	codecTask    = wire.Codec[Task]{Append: encodeTask, Decode: decodeTask}
 )

@@ -2226,6 +2226,7 @@ func Shared() []grains.Kind {
 			variable.RegisterKindBy(Scrap, codecInt64).WithCode(0xd954c58742238b8b),
 			variable.MVRegisterKindBy(Votes, codecInt64).WithCode(0x81e78751fdbfa079),
 			variable.MapKindBy(Prices, codecInt64, codecInt64).WithCode(0xe9e428f7dfbb4030),
+			variable.MapKindBy(Stays, codecString, codecSliceOfTimeTime).WithCode(0x69edfdf2aad7e1e5),
 			variable.ORMapKindBy(Shelves, codecInt64, crdt.SetStoreCodec(codecInt64)).WithCode(0x0582236de1fd5495),
 			variable.EWFlagKindBy(Open).WithCode(0x2a2e7b97a0a9f056),
 			variable.DWFlagKindBy(Armed).WithCode(0x9a1e4d2a493abd90),
@@ -2419,6 +2420,7 @@ func GrainSchema() *wire.Schema {
 			{Name: "scrap", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Register[int64]"}}}},
 			{Name: "votes", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.MVRegister[int64]"}}}},
 			{Name: "prices", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Map[int64,int64]"}}}},
+			{Name: "stays", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Map[string,[]time]"}}}},
 			{Name: "shelves", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.ORMap[int64,crdt.SetStore[int64]]"}}}},
 			{Name: "open", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.EWFlag"}}}},
 			{Name: "armed", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.DWFlag"}}}},
@@ -2641,6 +2643,7 @@ func GrainSchema() *wire.Schema {
 			"[]int64":                            {Class: "slice", Of: []string{"int64"}},
 			"[]presence.Peer[Shopper]":           {Class: "slice", Of: []string{"presence.Peer[Shopper]"}},
 			"[]string":                           {Class: "slice", Of: []string{"string"}},
+			"[]time":                             {Class: "slice", Of: []string{"time"}},
 			"crdt.BoundedCounter":                {Class: "BoundedCounter"},
 			"crdt.Counter":                       {Class: "Counter"},
 			"crdt.DWFlag":                        {Class: "DWFlag"},
@@ -2656,6 +2659,7 @@ func GrainSchema() *wire.Schema {
 			"crdt.List[int64]":                            {Class: "List", Of: []string{"int64"}},
 			"crdt.MVRegister[int64]":                      {Class: "MVRegister", Of: []string{"int64"}},
 			"crdt.Map[int64,int64]":                       {Class: "Map", Of: []string{"int64", "int64"}},
+			"crdt.Map[string,[]time]":                     {Class: "Map", Of: []string{"string", "[]time"}},
 			"crdt.MaxRegister[int64]":                     {Class: "MaxRegister", Of: []string{"int64"}},
 			"crdt.MinRegister[int64]":                     {Class: "MinRegister", Of: []string{"int64"}},
 			"crdt.MovableList[int64]":                     {Class: "MovableList", Of: []string{"int64"}},
@@ -3123,6 +3127,36 @@ func readGrainsObserversOfListenerRef(b []byte, v *grains.Observers[ListenerRef]
 func cloneGrainsObserversOfListenerRef(v grains.Observers[ListenerRef]) grains.Observers[ListenerRef] {
 	v.All = wire.CloneSlice(v.All, nil)
 	return v
+}
+
+func appendSliceOfTimeTime(b []byte, v []time.Time) []byte {
+	for i := range v {
+		b = wire.Sealed(wire.PutTime(append(b, 0x0a, 0), v[i]), len(b)+2)
+	}
+	return b
+}
+
+var fieldsOfSliceOfTimeTime = wire.Fields{
+	{0x0a, "SliceOfTimeTime"},
+}
+
+func readSliceOfTimeTime(b []byte, v *[]time.Time) error {
+	r := wire.NewReader(b, fieldsOfSliceOfTimeTime)
+	for {
+		switch r.Next() {
+		case 0:
+			return r.Err()
+		case 0x0a: // SliceOfTimeTime
+			*v = wire.More(&r, *v)
+			(*v)[len(*v)-1] = wire.ReadMessage(&r, wire.TakeTime)
+		default:
+			r.Skip()
+		}
+	}
+}
+
+func cloneSliceOfTimeTime(v []time.Time) []time.Time {
+	return wire.CloneSlice(v, nil)
 }
 
 func _(v *Sale) { type runGoGenerate Sale; _ = runGoGenerate{v.Round, v.Padding} } // fails if there is a new field
@@ -3788,6 +3822,22 @@ func decodePurchase(b []byte) (v Purchase, err error) {
 	return v, nil
 }
 
+func encodeSliceOfTimeTime(b []byte, v []time.Time) []byte {
+	if b != nil {
+		return appendSliceOfTimeTime(b, v)
+	}
+	s := wire.NewScratch()
+	return s.Copy(appendSliceOfTimeTime(s.Bytes(), v))
+}
+
+func decodeSliceOfTimeTime(b []byte) (v []time.Time, err error) {
+	if err := readSliceOfTimeTime(b, &v); err != nil {
+		var none []time.Time // a value that was decoded in part is not given away
+		return none, err
+	}
+	return v, nil
+}
+
 var (
 	codecBool                                      = wire.BoolCodec[bool]()
 	codecChore                                     = wire.Codec[Chore]{Append: encodeChore, Decode: decodeChore}
@@ -3813,6 +3863,7 @@ var (
 	codecSliceOfInt64                              = wire.Codec[[]int64]{Append: encodeSliceOfInt64, Decode: decodeSliceOfInt64, Clone: cloneSliceOfInt64}
 	codecSliceOfLine                               = wire.Codec[[]Line]{Append: encodeSliceOfLine, Decode: decodeSliceOfLine, Clone: cloneSliceOfLine}
 	codecSliceOfString                             = wire.Codec[[]string]{Append: encodeSliceOfString, Decode: decodeSliceOfString, Clone: cloneSliceOfString}
+	codecSliceOfTimeTime                           = wire.Codec[[]time.Time]{Append: encodeSliceOfTimeTime, Decode: decodeSliceOfTimeTime, Clone: cloneSliceOfTimeTime}
 	codecString                                    = wire.StringCodec[string]()
 	codecTally                                     = wire.Codec[Tally]{Append: encodeTally, Decode: decodeTally}
 	codecTimeTime                                  = wire.TimeCodec()

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
+	"time"
 
 	"github.com/martinelli-go/martinelli/crdt"
 	"github.com/martinelli-go/martinelli/grains/variable"
@@ -24,6 +25,7 @@ var (
 	Scrap   = variable.By[string](variable.Register[int64]("scrap", variable.Replicas(1)))
 	Votes   = variable.By[string](variable.MVRegister[int64]("votes"))
 	Prices  = variable.By[string](variable.Map[int64, int64]("prices"))
+	Stays   = variable.By[string](variable.Map[string, []time.Time]("stays"))
 	Shelves = variable.By[string](variable.ORMap[int64, *crdt.SetStore[int64]]("shelves"))
 	Open    = variable.By[string](variable.EWFlag("open"))
 	Armed   = variable.By[string](variable.DWFlag("armed"))
@@ -163,6 +165,22 @@ func variables() []probe.Feature {
 				values = append(values, v)
 			}
 			return probe.Sorted(slices.Values(values), nil)
+		},
+	}, probe.Feature{
+		Name: "Map of slices", Want: probe.Each,
+		Write: func(ctx context.Context, u probe.Use) error {
+			var days []time.Time
+			for _, round := range u.Rounds {
+				days = append(days, time.Unix(round, 0))
+			}
+			return Stays.At(u, u.Key).Set(ctx, "days", days)
+		},
+		Read: func(ctx context.Context, u probe.Use) (rounds []int64, _ error) {
+			days, _, err := Stays.At(u, u.Key).Get(ctx, "days")
+			for _, day := range days {
+				rounds = append(rounds, day.Unix())
+			}
+			return rounds, err
 		},
 	}, probe.Feature{
 		Name: "ORMap", Want: marked,

@@ -1,0 +1,65 @@
+package transcode
+
+import (
+	"slices"
+
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// A variable keeps each value in the version that its writer had. Only the application's codec can convert it, and only that
+// refuses a NaN. This file lets a type call that codec.
+
+// Through returns the type of a variable whose values pass through the application's codec, in both directions. The type of the
+// values is the last of its Of. Values may be nil.
+func (t *Type) Through(values *wire.VariableValues) *Type {
+	if values == nil || !values.Floats && t.version <= 1 {
+		return t
+	}
+	return t.withValues(func(value *Type) { value.recode = values.Recode })
+}
+
+// withValues returns a copy of a variable's type, in which that of the values is changed.
+func (t *Type) withValues(change func(*Type)) *Type {
+	variable, value := *t, *t.Of[len(t.Of)-1]
+	change(&value)
+	variable.Of = append(slices.Clone(t.Of[:len(t.Of)-1]), &value)
+	return &variable
+}
+
+// Present returns the plain encoding of a stored value, which has the type's fields. A value of an earlier version gives an
+// error, unless the type comes from [Type.Through].
+func (t *Type) Present(stored []byte) (plain []byte, err error) {
+	if t.recode != nil {
+		if stored, err = t.recode(stored); err != nil {
+			return nil, &Error{Reason: "cannot decode: " + err.Error(), Cause: err}
+		}
+	}
+	if t.version <= 1 {
+		return stored, nil
+	}
+	if plain, err = t.layer().Decode(stored); err != nil {
+		return nil, damaged(err.Error())
+	}
+	return plain, nil
+}
+
+// Stored reverses Present.
+func (t *Type) Stored(plain []byte) ([]byte, error) {
+	switch {
+	case t.recode != nil && t.version > 1:
+		return t.recode(wire.Layered(t.version, plain))
+	case t.recode != nil:
+		return t.recode(plain)
+	case t.version > 1:
+		return t.layer().Append(nil, plain), nil
+	}
+	return plain, nil
+}
+
+// layer returns the codec that puts an encoding into the layer of the type's version.
+func (t *Type) layer() wire.Codec[[]byte] {
+	return wire.Since(t.version, wire.Codec[[]byte]{
+		Append: func(b, v []byte) []byte { return append(b, v...) },
+		Decode: func(b []byte) ([]byte, error) { return b, nil },
+	})
+}

@@ -1,0 +1,100 @@
+package wire
+
+import (
+	"errors"
+	"fmt"
+	"math"
+	"reflect"
+)
+
+// This file is about the values of maps, registers and lists, which may have floats and migrations. Their codecs refuse a value
+// with a *PathError. A replica keeps and passes on such a value without showing it, so all builds accept the same operations.
+
+// VariableValues gives hosts the values of a map, a register or a list, without their type.
+type VariableValues struct {
+	// Recode returns a stored value as this build would write it: migrated, and with its way back.
+	Recode func(stored []byte) ([]byte, error)
+	// Of returns the values that an operation writes, as far as it can be decoded.
+	Of func(op []byte) []string
+	// Floats says that a value could have a NaN.
+	Floats bool
+}
+
+// Converted returns the codec of a variable's values, of which migrated is the codec with all migrations and their ways back.
+// Encoding a value that it has decoded does not panic.
+func Converted[T any](migrated Codec[T]) Codec[T] {
+	c := migrated
+	c.Decode = func(b []byte) (v T, err error) {
+		err = converting(b, func() error {
+			decoded, err := migrated.Decode(b)
+			if err == nil {
+				migrated.Append(nil, decoded)
+				v = decoded
+			}
+			return err
+		})
+		return v, err
+	}
+	return c
+}
+
+func converting(stored []byte, convert func() error) (err error) {
+	defer func() {
+		if p := recover(); p != nil {
+			err = fmt.Errorf("the way back of a migration panicked: %v", p)
+		}
+		err = At("value", err)
+	}()
+	if len(stored) > 0 && stored[0] == noWayBack { // earlier builds would refuse the whole state
+		return errors.New("it has no way back")
+	}
+	return convert()
+}
+
+// ErrNaN is the error of a value or an element of a view that has a NaN.
+var ErrNaN = errors.New("a variable or a view cannot hold a NaN: use a number, or a pointer that may be nil")
+
+// WithoutNaN returns a codec that does not decode a value with a NaN.
+func WithoutNaN[T any](codec Codec[T]) Codec[T] {
+	c := codec
+	c.Decode = func(b []byte) (none T, err error) {
+		v, err := codec.Decode(b)
+		if err == nil {
+			err = At("value", findNaN(reflect.ValueOf(&v).Elem()))
+		}
+		if err != nil {
+			return none, err
+		}
+		return v, nil
+	}
+	return c
+}
+
+func findNaN(v reflect.Value) (err error) {
+	if !v.IsValid() || !v.CanInterface() { // nil, or the inside of a time
+		return nil
+	}
+	switch v.Kind() {
+	case reflect.Float32, reflect.Float64:
+		if math.IsNaN(v.Float()) {
+			return ErrNaN
+		}
+	case reflect.Pointer:
+		return findNaN(v.Elem())
+	case reflect.Slice, reflect.Array:
+		for i := 0; i < v.Len() && err == nil && v.Type().Elem().Kind() != reflect.Uint8; i++ {
+			err = findNaN(v.Index(i))
+		}
+	case reflect.Map:
+		for entries := v.MapRange(); err == nil && entries.Next(); {
+			err = findNaN(entries.Value())
+		}
+	case reflect.Struct:
+		for i := range v.NumField() {
+			if err := findNaN(v.Field(i)); err != nil {
+				return At(v.Type().Field(i).Name, err)
+			}
+		}
+	}
+	return err
+}
