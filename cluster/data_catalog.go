@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"context"
 	"fmt"
 	"iter"
 	"slices"
@@ -13,11 +14,11 @@ type (
 	// Record is one stored value, with these fields. docs/data.md describes them, and their JSON.
 	//
 	//	Kind, Key string          // whose it is; the key as text
-	//	Is        string          // "txn.State", "grains.State", "grains.Journal", "reminder", "durable call", "variable", "run" or "unknown"
+	//	Is        string          // "txn.State", "grains.State", "grains.Journal", "reminder", "durable call", "variable", "view", "run" or "unknown"
 	//	State     string          // the name of the field, or of the method
 	//	Event     uint64          // of a journal, from 1
 	//	Version   uint32          // of the type; 0 in a record that is put: the present one
-	//	Tag       string          // names the stored value of a state
+	//	Tag       string          // names the stored value of a state, a set, a map or a register
 	//	Value     json.RawMessage
 	//	Problem   string          // why there is no Value, or what that leaves out
 	//	Encoded   []byte          // the stored bytes then
@@ -74,7 +75,8 @@ func (c Catalog) Kind(name string) (StoredKind, error) {
 	return storedKind(k), nil
 }
 
-// State returns a state of a kind, by a name that it has or had. The name may be empty if the kind has only one.
+// State returns a state of a kind, by a name that it has or had. The name may be empty if the kind has only one. A set, a
+// map or a register has one without a name, whose Is is "variable".
 func (c Catalog) State(kind, name string) (StoredState, error) {
 	k, err := c.kinds.Find(kind)
 	if err != nil {
@@ -96,8 +98,15 @@ func storedKind(k *records.Kind) StoredKind {
 }
 
 func storedState(p *records.Part) StoredState {
-	return StoredState{p.Name, string(p.Is), p.Version(), p.Columns(), p.Number}
+	s := StoredState{p.Name, string(p.Is), p.Version(), p.Columns(), p.Number}
+	if p.Is == wire.IsValue {
+		s.Is = records.IsVariable
+	}
+	return s
 }
+
+// IsView says whether the silos have a view of exactly that name. [Data.Get] shows it.
+func (c Catalog) IsView(name string) bool { return c.kinds.IsView(name) }
 
 // Checked is a record that can be put. It has the whole names of its kind and its state.
 type Checked struct {
@@ -108,8 +117,8 @@ type Checked struct {
 
 // Check says why a record cannot be put. It asks no silo, so it knows nothing of the silos' limits.
 func (c Catalog) Check(r Record) (Checked, error) {
-	if r.Is != "" && r.Is != string(wire.IsTxnState) && r.Is != string(wire.IsState) {
-		return Checked{}, fmt.Errorf("the record is a %.50s, and only a txn.State or a grains.State can be put", r.Is)
+	if r.Is != "" && r.Is != string(wire.IsTxnState) && r.Is != string(wire.IsState) && r.Is != records.IsVariable {
+		return Checked{}, fmt.Errorf("the record is a %.50s, and only a txn.State, a grains.State or a variable can be put", r.Is)
 	}
 	k, err := c.kinds.Find(r.Kind)
 	if err != nil {
@@ -144,6 +153,17 @@ func OpenBackup(dir string) (*BackupData, error) {
 
 // Records yields those of some kinds, by their whole names, or else of all. Grains and runs come first, by kind and key. Memory
 // does not grow with their number. An error is the last thing that it yields.
+//
+// A variable that has a value of an earlier version comes whole in that version, with a Problem: see [Data.Converted].
 func (b *BackupData) Records(kinds ...string) iter.Seq2[Record, error] {
-	return b.files.Records(func(kind string) bool { return len(kinds) == 0 || slices.Contains(kinds, kind) })
+	return b.files.Records(amongKinds(kinds))
+}
+
+// Converted is [BackupData.Records] for a fresh backup of this cluster. The silos convert the migrated values of variables.
+func (d *Data) Converted(ctx context.Context, b *BackupData, kinds ...string) iter.Seq2[Record, error] {
+	return b.files.Converted(ctx, d.ask, amongKinds(kinds))
+}
+
+func amongKinds(kinds []string) func(string) bool {
+	return func(kind string) bool { return len(kinds) == 0 || slices.Contains(kinds, kind) }
 }

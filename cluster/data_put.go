@@ -55,6 +55,12 @@ type PutResult struct {
 // A value that has null for a number, a text or a struct replaces nothing. The silo migrates a value of an older version.
 // A block that has read the old txn.State runs again, and an activation that has the old grains.State can no longer save
 // it. The silo's log has the grain, both tags, and the caller's address.
+//
+// Put also corrects a set, a map or a register, whose whole value it takes as [Data.Get] shows it. An empty one has the tag
+// [Absent]. The silo compares the tag at a majority of the replicas, and then writes the difference there, as one ordinary write.
+// Both are not atomic: a write in between, or one that waits on a device, is merged with it as the variable's type says. A value
+// that is replaced loses the fields of other builds, unless it embeds grains.Unknown. The tag of the result is empty if the
+// variable could not be read again.
 func (d *Data) Put(ctx context.Context, r Record, o PutOptions) (PutResult, error) {
 	if r.Tag == "" {
 		return PutResult{}, errors.New("cluster: put: the record has no tag: get the state first")

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -29,10 +30,10 @@ type dataCommand struct {
 
 var dataCommands = []dataCommand{
 	{"list", "[KIND]", "list the kinds that store something, or the keys of one", listHelp, 0, 1, orderTimeout, listFlags, list},
-	{"get", "KIND [KEY]", "show what a grain, a variable or a run has stored", getHelp, 1, 2, orderTimeout, stateFlag, get},
-	{"put", "KIND KEY JSON", "replace a state, if it is still the one that was read", putHelp, 3, 3, orderTimeout, putFlags, put},
+	{"get", "KIND [KEY]", "show what a grain, a variable or a run has stored, or a view", getHelp, 1, 2, orderTimeout, stateFlag, get},
+	{"put", "KIND [KEY] JSON", "replace a state, a set, a map or a register, if it is still the one that was read", putHelp, 2, 3, orderTimeout, putFlags, put},
 	{"export", "FILE", "write the stored values of one moment as JSON Lines or CSV", exportHelp, 1, 1, backupTimeout, exportFlags, export},
-	{"import", "FILE", "store the states in a file of JSON Lines or CSV", importHelp, 1, 1, backupTimeout, importFlags, importFile},
+	{"import", "FILE", "store the states, sets, maps and registers in a file of JSON Lines or CSV", importHelp, 1, 1, backupTimeout, importFlags, importFile},
 	{"erase", "KIND KEY…", "delete grains, runs and variables, and remove their bytes from all silos", eraseHelp, 2, math.MaxInt, backupTimeout, eraseFlags, erase},
 }
 
@@ -42,12 +43,16 @@ const (
 	getHelp = `Prints the states, events, reminders and durable calls of a grain as JSON, or a variable, or the run of a saga.
 The fields of a struct key are joined by commas. A single variable has no key. The exit code is 1 if nothing is stored,
 or if the variable was deleted.
+
+A view goes by its exact name, which siloctl flow shows. With KEY you get the rows of that key: JSON, unless it is a string.
 `
 	putHelp = `Read the state with siloctl get, and give its tag to --if. JSON is the whole new value, or - for standard input.
 Write -- before a value that begins with a minus. The silo logs the order with your name.
 
 A txn.State changes as by an atomic block. A grains.State changes between two calls of its grain. That grain then
 leaves memory, and loses what it has not saved. No rule of the application checks the value.
+
+Of a set, a map or a register, the silo writes only the difference. That is an ordinary write, which reaches devices.
 `
 )
 
@@ -233,7 +238,10 @@ func get(ctx context.Context, r *dataRun) error {
 	if err != nil {
 		return err
 	}
-	k, err := d.Kind(r.words[0])
+	k := cluster.StoredKind{Name: r.words[0]}
+	if !d.IsView(k.Name) {
+		k, err = d.Kind(k.Name)
+	}
 	if err == nil && len(r.words) == 1 && k.Key != "" {
 		err = misuse(fmt.Sprintf("give a key too: siloctl list %s shows them", k.Name))
 	}
@@ -280,8 +288,10 @@ func printRecords(to io.Writer, all []cluster.Record) {
 		if fmt.Fprintln(to, printable(title)); r.Value != nil {
 			fmt.Fprintf(to, "  %s\n", escapedJSON(string(r.Value)))
 		}
-		if r.Problem != "" {
+		if r.Encoded != nil {
 			fmt.Fprintf(to, "  %s. --json has its bytes\n", printable(r.Problem))
+		} else if r.Problem != "" {
+			fmt.Fprintf(to, "  %s\n", printable(r.Problem))
 		}
 	}
 }
@@ -314,13 +324,22 @@ func put(ctx context.Context, r *dataRun) error {
 	if r.tag == "" {
 		return misuse("put needs --if with the tag that siloctl get has shown, or --if " + cluster.Absent + " for a new state")
 	}
-	record := cluster.Record{Kind: r.words[0], Key: r.words[1], Value: []byte(r.words[2]), Tag: r.tag, Version: uint32(r.version)}
+	record := cluster.Record{Kind: r.words[0], Value: []byte(r.words[len(r.words)-1]), Tag: r.tag, Version: uint32(r.version)}
 	d, err := r.open(ctx)
-	if err == nil && r.words[2] == "-" {
+	if err == nil && string(record.Value) == "-" {
 		record.Value, err = readText(r.stdin)
 	}
 	if err != nil {
 		return err
+	}
+	k, err := d.Kind(record.Kind)
+	switch {
+	case err != nil:
+		return err
+	case len(r.words) == 3:
+		record.Key = r.words[1]
+	case k.Key != "":
+		return misuse(fmt.Sprintf("put takes KIND KEY JSON, because %s has keys", k.Name))
 	}
 	state, err := d.State(record.Kind, r.state)
 	if err != nil {
@@ -338,7 +357,7 @@ func put(ctx context.Context, r *dataRun) error {
 	if r.json {
 		return printJSON(r.stdout, result)
 	}
-	_, err = fmt.Fprintf(r.stdout, "%s: %s, tag %s\n", printable(state.Name), result.Outcome, result.Tag)
+	_, err = fmt.Fprintf(r.stdout, "%s: %s, tag %s\n", printable(cmp.Or(state.Name, k.Name)), result.Outcome, result.Tag)
 	return err
 }
 

@@ -22,6 +22,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/silo"
 	"github.com/martinelli-go/martinelli/grains/state"
 	"github.com/martinelli-go/martinelli/integration/bank"
+	"github.com/martinelli-go/martinelli/samples/adcounter"
 	sample "github.com/martinelli-go/martinelli/samples/bank"
 )
 
@@ -82,6 +83,54 @@ func TestListGetAndPut(t *testing.T) {
 		require.Contains(t, siloctl(exitUnhealthy, "get", "Acount", "ada"), "siloctl list shows all")
 		require.Contains(t, siloctl(exitUsage, "put", "Account", "ada", "4"), "--if")
 		require.Contains(t, siloctl(exitUsage, "get", "Account"), "give a key")
+	})
+}
+
+func TestVariablesAreCorrectedAndViewsShown(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		s, siloctl := siloWith(t, silo.Config{Grains: adcounter.Grains(), Network: silo.NewNetwork()})
+		tagOf := func(words ...string) string {
+			return regexp.MustCompile(`^variable, tag (\w+)\n`).FindStringSubmatch(siloctl(exitHealthy, append([]string{"get"}, words...)...))[1]
+		}
+		require.Contains(t, siloctl(exitHealthy, "put", "ads", `[{"key":"a","value":"Rioja"},{"key":"b","value":"Cava"}]`, "--if", tagOf("ads")), "ads: created")
+		siloctl(exitHealthy, "put", "contracts", `[{"ad":"a"},{"ad":"b"}]`, "--if", "none")
+		siloctl(exitHealthy, "put", "ordered", "a", "7", "--if", "none")
+		require.Contains(t, siloctl(exitHealthy, "put", "contracts", `[{"ad":"b","bounded":true}]`, "--if", tagOf("contracts")), "contracts: replaced")
+		time.Sleep(time.Second)
+		require.Equal(t, "view\n  "+`[{"contract":{"ad":"b","bounded":true},"banner":"Cava"}]`+"\n", siloctl(exitHealthy, "get", "offers"))
+
+		for want, words := range map[string][]string{
+			"has changed since it was read": {"put", "ads", "[]", "--if", "none"},
+			"is there twice":                {"put", "ads", `[{"key":"a","value":""},{"key":"a","value":""}]`, "--if", "none"},
+			"an entry of a map is":          {"put", "ads", `[{"key":"a"}]`, "--if", "none"},
+			"expected an array":             {"put", "contracts", "null", "--if", tagOf("contracts")},
+			"exactly one value":             {"put", "ordered", "a", "null", "--if", tagOf("ordered", "a")},
+			"is no set, map or register":    {"put", "counted", "a", "1", "--if", "none"},
+			"is a view":                     {"put", "offers", "[]", "--if", "none"},
+			"has no groups":                 {"get", "offers", "a"},
+		} {
+			require.Contains(t, siloctl(exitUnhealthy, words...), want)
+		}
+		require.Contains(t, siloctl(exitUsage, "put", "ordered", "7", "--if", "none"), "has keys")
+
+		lines, sheet := filepath.Join(t.TempDir(), "all.jsonl"), filepath.Join(t.TempDir(), "ordered.csv")
+		siloctl(exitHealthy, "export", lines, "--kind", "ads", "--kind", "contracts", "--kind", "ordered")
+		siloctl(exitHealthy, "export", sheet, "--kind", "ordered")
+		for name, pair := range map[string][2]string{lines: {`{"key":"a","value":"Rioja"},`, ""}, sheet: {",7,", ",8,"}} {
+			b, err := os.ReadFile(name)
+			require.NoError(t, err)
+			require.NoError(t, os.WriteFile(name, []byte(strings.Replace(string(b), pair[0], pair[1], 1)), 0o600))
+		}
+		require.Contains(t, siloctl(exitHealthy, "import", sheet, "--kind", "ordered"), "1 replaced")
+		require.Contains(t, siloctl(exitUnhealthy, "import", lines), "1 replaced, 1 unchanged, 1 kept")
+		_, held, err := adcounter.Ads.On(s).Get(t.Context(), "a")
+		require.NoError(t, err)
+		require.False(t, held)
+		require.Contains(t, siloctl(exitHealthy, "get", "ordered", "a"), "\n  8\n")
+
+		require.NoError(t, adcounter.Ordered.Delete(t.Context(), s, "a"))
+		require.Contains(t, siloctl(exitUnhealthy, "put", "ordered", "a", "1", "--if", "none"), "the variable was deleted")
 	})
 }
 

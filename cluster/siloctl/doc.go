@@ -37,10 +37,10 @@
 // Six show and change stored values as JSON, without the application's binary. They are for operators:
 //
 //	siloctl list [KIND]          the kinds that store something, or the keys of one
-//	siloctl get KIND KEY         what a grain, a variable or a run has stored
-//	siloctl put KIND KEY JSON    replaces a state, if it still has the tag that --if names
+//	siloctl get KIND KEY         what a grain, a variable or a run has stored, or a view
+//	siloctl put KIND KEY JSON    replaces a state, a set, a map or a register, if it still has the tag that --if names
 //	siloctl export FILE          writes JSON Lines or CSV, from the cluster or from a backup
-//	siloctl import FILE          stores the states in such a file
+//	siloctl import FILE          stores those of such a file
 //	siloctl erase KIND KEY…      deletes grains, runs and variables, and removes their bytes from all silos
 //
 // One is about sagas, and acts as a client of the cluster:

@@ -96,7 +96,7 @@ func (r *dataRun) reportExport(to io.Writer, done exported, err error) error {
 		fmt.Fprintf(r.stderr, "siloctl: the saved states and journals of %s were read later, each at its own moment\n", printable(strings.Join(done.Later, ", ")))
 	}
 	if done.Encoded > 0 {
-		fmt.Fprintf(r.stderr, "siloctl: warning: %d of them have no JSON, or JSON that leaves out stored fields. In JSON Lines, each has its bytes, and says why under \"problem\"\n", done.Encoded)
+		fmt.Fprintf(r.stderr, "siloctl: warning: %d of them have no JSON, or JSON that leaves out stored fields. In JSON Lines, each says why under \"problem\"\n", done.Encoded)
 	}
 	if err == nil && len(done.Missing) > 0 {
 		err = fmt.Errorf("the saved states and journals of %s are missing, because Config.States keeps them outside of the ledger. "+
@@ -117,6 +117,8 @@ func (r *dataRun) selection(c cluster.Catalog) (kinds []string, t files.Table, e
 	if r.state != "" || r.format == "csv" {
 		if t.Kind = k.Name; r.state != "" || k.Is == "grain" {
 			t.State, err = c.State(k.Name, r.state)
+		} else {
+			t.State, _ = c.State(k.Name, "") // zero for what cannot be imported
 		}
 	}
 	return kinds, t, err
@@ -153,6 +155,9 @@ func (r *dataRun) exportTo(ctx context.Context, to io.Writer, scratch string) (d
 		return len(kinds) > 0 && !slices.Contains(kinds, kind) || t.State.Is == "txn.State"
 	})
 	all := b.Records(kinds...)
+	if r.backup == "" {
+		all = live.Converted(ctx, b, kinds...)
+	}
 	if r.providers {
 		all = done.withProviders(ctx, all, live)
 	}

@@ -19,7 +19,7 @@ import (
 )
 
 const importHelp = `FILE has JSON Lines as siloctl export writes them, or CSV for one state of one --kind. The command checks the whole
-file first, and names the line of an error. Then it stores each txn.State and grains.State by itself, as put does:
+file first, and names the line of an error. Then it stores each state, set, map and register by itself, as put does:
 
   not stored, and no tag in the line   it is created
   not stored, but a tag in the line    it is kept so: it was cleared, or this is another cluster. --create makes it
@@ -48,7 +48,7 @@ func importFlags(f *flag.FlagSet, o *dataOptions) {
 	f.BoolVar(&o.rule.Overwrite, "overwrite", false, "make or replace states whatever their tags are")
 	dropFlag(f, o)
 	f.BoolVar(&o.check, "check", false, "only check the file")
-	f.BoolVar(&o.skipOthers, "skip-others", false, "leave out events, reminders, durable calls, variables and runs, which cannot be imported")
+	f.BoolVar(&o.skipOthers, "skip-others", false, "leave out events, reminders, durable calls, runs and other variables than sets, maps and registers, which cannot be imported")
 	f.IntVar(&o.fromLine, "from-line", 1, "leave out the lines before this `number`")
 	f.StringVar(&o.progressFile, "progress", "", "the `file` that notes which lines were sent, until the import is done (default FILE.progress)")
 	f.StringVar(&o.encoding, "encoding", "", "the `name` of the file's encoding, if that is neither UTF-8 nor UTF-16: windows-1252")
@@ -221,7 +221,7 @@ func (in *importing) each(ctx context.Context, f func(files.Row) error) error {
 	from := "" // the kind in the file, if --kind replaces it
 	in.done.Skipped = 0
 	for row, err := range rows {
-		isState := row.Is == "" || row.Is == "txn.State" || row.Is == "grains.State"
+		isState := row.Is == "" || row.Is == "txn.State" || row.Is == "grains.State" || row.Is == "variable" && in.takesVariable(row.Kind)
 		switch err = cmp.Or(err, context.Cause(ctx)); {
 		case err != nil:
 			return err
@@ -231,7 +231,7 @@ func (in *importing) each(ctx context.Context, f func(files.Row) error) error {
 			in.done.Skipped++
 			continue
 		case !isState:
-			return &files.LineError{Line: row.Line, Err: fmt.Errorf("it has a record of the sort %.50q, and only states can be imported: give --skip-others", row.Is)}
+			return &files.LineError{Line: row.Line, Err: fmt.Errorf("it has a record of the sort %.50q, and only states, sets, maps and registers can be imported: give --skip-others", row.Is)}
 		}
 		if from = cmp.Or(from, row.Kind); in.kind != "" && row.Kind != from {
 			return &files.LineError{Line: row.Line, Err: fmt.Errorf("--kind is for a file of one kind, and this has %.100q and %.100q", from, row.Kind)}
@@ -244,6 +244,12 @@ func (in *importing) each(ctx context.Context, f func(files.Row) error) error {
 		}
 	}
 	return nil
+}
+
+// takesVariable says whether the variable that a line is for can be put.
+func (in *importing) takesVariable(kind string) bool {
+	state, err := in.to.State(cmp.Or(in.kind, kind), "")
+	return err == nil && state.Is == "variable"
 }
 
 // move gives a record the kind of --kind. The tags and versions of another kind mean nothing there.

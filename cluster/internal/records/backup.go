@@ -2,6 +2,7 @@ package records
 
 import (
 	"bufio"
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -54,6 +55,16 @@ func OpenBackup(dir string) (_ *Backup, err error) {
 
 // Records yields those of the kinds that are wanted: of grains and sagas by kind and key, and then the variables.
 func (b *Backup) Records(wanted func(kind string) bool) iter.Seq2[Record, error] {
+	return b.records(wanted, func(id wire.ID, states [][]byte) ([]Record, error) { return b.Catalog.ShowVariable(id, states...), nil })
+}
+
+// Converted is Records, but has silos convert the values of variables.
+func (b *Backup) Converted(ctx context.Context, ask Ask, wanted func(kind string) bool) iter.Seq2[Record, error] {
+	reader := Reader{Catalog: b.Catalog, Ask: ask}
+	return b.records(wanted, func(id wire.ID, states [][]byte) ([]Record, error) { return reader.ShowVariable(ctx, id, states...) })
+}
+
+func (b *Backup) records(wanted func(kind string) bool, show func(wire.ID, [][]byte) ([]Record, error)) iter.Seq2[Record, error] {
 	return func(yield func(Record, error) bool) {
 		more := true
 		each := func(all []Record) bool {
@@ -64,7 +75,14 @@ func (b *Backup) Records(wanted func(kind string) bool) iter.Seq2[Record, error]
 		}
 		err := b.states(func(w commit.Write) bool { return !wanted(w.Key.Grain.Kind()) || each(b.Catalog.Show(w.Key, w.Value)) })
 		if err == nil && more {
-			err = b.variables(wanted, func(id wire.ID, states [][]byte) bool { return each(b.Catalog.ShowVariable(id, states...)) })
+			err = b.variables(wanted, func(id wire.ID, states [][]byte) bool {
+				all, err := show(id, states)
+				if err != nil {
+					yield(Record{}, err)
+					more = false
+				}
+				return each(all)
+			})
 		}
 		if err != nil && more {
 			yield(Record{}, err)

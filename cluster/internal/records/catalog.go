@@ -22,6 +22,7 @@ type Kind struct {
 	// Parts are those of all schemas that have run, so also those that the application has dropped.
 	Parts []*Part
 
+	running bool   // a silo has it
 	shownBy string // changes whenever the JSON of a stored value may
 }
 
@@ -47,7 +48,7 @@ func NewCatalog(known builds.Known) *Catalog {
 		if all := append(gone, running...); len(all) > 0 {
 			c.kinds[name] = NewKind(all...)
 			described, _ := marshal(all) // they were read from JSON
-			c.kinds[name].shownBy = TagOf(described)
+			c.kinds[name].shownBy, c.kinds[name].running = TagOf(described), len(running) > 0
 		}
 	}
 	return c
@@ -159,15 +160,24 @@ func (c *Catalog) Find(name string) (*Kind, error) {
 	return nil, fmt.Errorf("%q may be %s: give the whole name", name, strings.Join(names, " or "))
 }
 
+// IsView says whether a silo has a view of exactly that name.
+func (c *Catalog) IsView(name string) bool {
+	k := c.kinds[name]
+	return k != nil && k.running && k.Schema.Is == wire.IsView
+}
+
 // unknown returns the error for a name that Find does not know.
 func (c *Catalog) unknown(name string) error {
+	if c.IsView(name) {
+		return noSuchKind(fmt.Sprintf("%s is a view, which stores nothing: siloctl get shows it, and its variables can be changed", name))
+	}
 	for _, full := range slices.Sorted(maps.Keys(c.kinds)) {
 		if c.kinds[full].Schema.Is == wire.IsStream && strings.EqualFold(full, strings.TrimPrefix(name, StreamPrefix)) {
 			return noSuchKind(fmt.Sprintf("%s is a stream, and its events are not shown here. Read them with Topic.Events, see those that have failed with "+
 				"siloctl dead-letters, or delete them with siloctl erase %s%[1]s KEY", full, StreamPrefix))
 		}
 	}
-	return noSuchKind(fmt.Sprintf("no grain, variable or saga is called %.100q. siloctl list shows all whose generated code has a schema", name))
+	return noSuchKind(fmt.Sprintf("no grain, variable or saga is called %.100q. siloctl list shows all whose generated code has a schema, and siloctl flow the views", name))
 }
 
 // noSuchKind is a wire.ErrNoSuchKind with its own text.
@@ -190,8 +200,14 @@ func (k *Kind) States() []*Part {
 }
 
 // State returns a state of the present schema, by a name that it has or had, in any case. A kind with one state beside its
-// journals needs no name.
+// journals needs no name. Of a set, a map or a register it returns the value, which has none.
 func (k *Kind) State(name string) (*Part, error) {
+	if k.Schema.Is == wire.IsVariable && name == "" {
+		if p := k.part(isValue); p != nil && p.isCorrectable() {
+			return p, nil
+		}
+		return nil, fmt.Errorf("variable %s is no set, map or register, and only those can be put: change it with a method or a client", k.Schema.Name)
+	}
 	present := slices.DeleteFunc(k.States(), func(p *Part) bool { _, has := k.Schema.Part(p.PartSchema); return !has })
 	if states := slices.DeleteFunc(slices.Clone(present), func(p *Part) bool { return p.Is == wire.IsJournal }); name == "" && len(states) == 1 {
 		return states[0], nil

@@ -7,6 +7,10 @@
 // JSON. A silo that hosts the kind encodes it by its own schema, and passes it through the application's codec. So it
 // refuses a field that its build lacks, and writes the version that its build writes.
 //
+// Views, and variables with values of an earlier version, need the application's code. A silo makes their JSON (hosted.go).
+// A variable that is put is compared with a read at a majority. The silo writes the difference through package front, as it
+// does for a client of the API. So what others write to other elements and keys, also offline, is not touched.
+//
 // # Erasing
 //
 // The administrator's process drives the steps (cluster/data_erase.go), and silos make them

@@ -15,6 +15,7 @@ type Request struct {
 	List *List `json:"list,omitempty"`
 	Load *Load `json:"load,omitempty"`
 	Put  *Put  `json:"put,omitempty"`
+	Show *Show `json:"show,omitempty"`
 
 	Erase *Erase       `json:"erase,omitempty"`
 	Feed  *FeedRequest `json:"feed,omitempty"`
@@ -46,7 +47,17 @@ type Load struct {
 	Durable bool     `json:"durable,omitempty"`
 }
 
-// Put asks for states to be replaced, each by itself.
+// Show asks for JSON that needs the application's code: a view, or a variable with values that must be converted.
+type Show struct {
+	Kind string `json:"kind"`
+	// Key is that of the rows of a view; none for all.
+	Key []byte `json:"key,omitempty"`
+	// States are those of a variable. Only a silo whose values have this Version answers.
+	States  [][]byte `json:"states,omitempty"`
+	Version uint32   `json:"version"`
+}
+
+// Put asks for states or variables to be replaced, each by itself.
 type Put struct {
 	Rule
 	Records []Record `json:"records"`
@@ -70,6 +81,10 @@ type Reply struct {
 	Values [][]byte `json:"values,omitempty"`
 	Puts   []Done   `json:"puts,omitempty"`
 	Erased *Erased  `json:"erased,omitempty"`
+
+	// Shown is the JSON of a Show, and Problem says what that leaves out.
+	Shown   []byte `json:"shown,omitempty"`
+	Problem string `json:"problem,omitempty"`
 
 	// Deleted says that the variable of a Load is.
 	Deleted bool `json:"deleted,omitempty"`

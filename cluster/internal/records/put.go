@@ -15,9 +15,11 @@ const mostJSON = 64 << 20
 // Encoded is a record as it would be stored.
 type Encoded struct {
 	Part  *Part
-	Value []byte
+	Value []byte // nil for a variable
 	// Lacks names the parts that the JSON has left out, which are zero in Value; "" if it has all.
 	Lacks string
+
+	version uint32 // of the JSON
 }
 
 // Encode says why a record cannot be stored, or returns it as it would be.
@@ -41,6 +43,11 @@ func (k *Kind) Encode(r Record) (e Encoded, err error) {
 		return e, err
 	}
 	t := p.types[version]
+	if e.version = version; isValue(p) {
+		given, err := readContents(t, t, r.Value)
+		e.Lacks = given.lacks
+		return e, err
+	}
 	if e.Value, err = t.FromJSON([]byte{}, r.Value, transcode.Options{MaxSize: mostJSON, MaxDepth: 4000}); err == nil {
 		e.Lacks = lacks(t, r.Value)
 	}
@@ -75,21 +82,33 @@ var errDrops = errors.New("the stored value has fields that this silo's schema l
 
 // Judge says what becomes of a value that was made from that of a tag. found says that a value is stored.
 func (r Rule) Judge(e Encoded, read string, stored []byte, found bool) (Outcome, error) {
-	named := found && read == TagOf(stored) || !found && (read == Absent || read == "")
+	now := Absent
+	if found {
+		now = TagOf(stored)
+	}
+	outcome, err := r.judge(e, read, now, found && e.Part.same(stored, e.Value))
+	if outcome == Replaced && !r.DropUnknown {
+		if _, leftOut, _ := e.Part.checkedJSON(stored); leftOut { // one that cannot be read may be repaired
+			return "", errDrops
+		}
+	}
+	return outcome, err
+}
+
+// judge is Judge for what has the tag now. same says that this is the record's value.
+func (r Rule) judge(e Encoded, read, now string, same bool) (Outcome, error) {
+	named := read == now || now == Absent && read == ""
 	switch {
-	case found && (named || !r.Strict) && e.Part.same(stored, e.Value):
+	case same && (named || !r.Strict):
 		return Unchanged, nil
 	case read == Doubted:
 		return Kept, nil
-	case !found && (named || r.Create || r.Overwrite):
+	case now == Absent && (named || r.Create || r.Overwrite):
 		return Created, nil
 	case !named && !r.Overwrite:
 		return Kept, nil
 	case e.Lacks != "":
 		return "", fmt.Errorf("the JSON lacks %s, which would become zero: give all of it to replace a value", e.Lacks)
-	}
-	if _, leftOut, _ := e.Part.checkedJSON(stored); leftOut && !r.DropUnknown { // one that cannot be read may be repaired
-		return "", errDrops
 	}
 	return Replaced, nil
 }

@@ -63,6 +63,11 @@ const segmentsAtOnce = 16
 // Get yields what is stored under a key. An error is the last thing that it yields.
 func (d Reader) Get(ctx context.Context, kind, key string) iter.Seq2[Record, error] {
 	return func(yield func(Record, error) bool) {
+		if d.Catalog.IsView(kind) {
+			reply, err := d.show(ctx, Show{Kind: kind, Key: []byte(key), Version: 1})
+			yield(Record{Kind: kind, Key: key, Is: IsView, Value: reply.Shown}, err)
+			return
+		}
 		k, err := d.Catalog.Find(kind)
 		if err == nil {
 			err = k.CheckKey(key)
@@ -85,6 +90,14 @@ func (d Reader) Get(ctx context.Context, kind, key string) iter.Seq2[Record, err
 			}
 		}
 	}
+}
+
+func (d Reader) show(ctx context.Context, s Show) (Reply, error) {
+	reply, err := d.Ask(ctx, "get", s.Kind, "", Request{Show: &s})
+	if err == nil && reply.Shown == nil {
+		err = fmt.Errorf("a silo of an earlier release cannot show %s: finish the upgrade", s.Kind)
+	}
+	return reply, err
 }
 
 // getting is one Get.
@@ -119,16 +132,17 @@ func (g *getting) load(ctx context.Context, l Load) bool {
 	if err == nil && reply.Deleted {
 		err = fmt.Errorf("%.300v: %w", g.id, wire.ErrDeleted)
 	}
+	var all []Record
+	if err == nil && l.Variable && len(reply.Values) > 0 {
+		all, err = g.ShowVariable(ctx, g.id, reply.Values...)
+	}
 	if err != nil {
 		g.yield(Record{}, err)
 		g.ended = true
 		return false
 	}
-	var all []Record
 	for i, value := range reply.Values {
-		if l.Variable {
-			all = g.Catalog.ShowVariable(g.id, value)
-		} else if value != nil && i < len(l.Numbers) {
+		if value != nil && i < len(l.Numbers) {
 			all = append(all, g.Catalog.Show(commit.StateKey{Grain: g.id, State: l.Numbers[i]}, value)...)
 		}
 	}

@@ -14,8 +14,8 @@ import (
 type Record struct {
 	Kind string `json:"kind"`
 	Key  string `json:"key"` // as text
-	// Is is "txn.State", "grains.State", "grains.Journal", "reminder", "durable call", "variable" or "run". It is "unknown" if
-	// no schema describes the value.
+	// Is is "txn.State", "grains.State", "grains.Journal", "reminder", "durable call", "variable", "view" or "run". It is "unknown"
+	// if no schema describes the value.
 	Is string `json:"is,omitempty"`
 	// State is the name of the field. Of a reminder or a durable call, it is that of the method.
 	State string `json:"state,omitempty"`
@@ -23,7 +23,7 @@ type Record struct {
 	Event uint64 `json:"event,omitempty"`
 	// Version is that of the value's type. Each migration adds one. In a record that is put, 0 is the present version.
 	Version uint32 `json:"version,omitempty"`
-	// Tag names the stored value of a state. It changes when the value does, and may change when a map is saved again.
+	// Tag names the stored value of a state, a set, a map or a register. It changes when the value does, and may change when a map is saved again.
 	Tag   string          `json:"tag,omitempty"`
 	Value json.RawMessage `json:"value,omitempty"`
 	// Problem says why there is no Value, or what that leaves out. Encoded then has the stored bytes.
@@ -33,7 +33,7 @@ type Record struct {
 
 // What a record is, if it is no state or journal.
 const (
-	IsReminder, IsCall, IsVariable, IsRun, IsUnknown = "reminder", "durable call", "variable", "run", "unknown"
+	IsReminder, IsCall, IsVariable, IsView, IsRun, IsUnknown = "reminder", "durable call", "variable", "view", "run", "unknown"
 )
 
 // Absent is the tag of a state that is not stored.

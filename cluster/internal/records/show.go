@@ -7,7 +7,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/martinelli-go/martinelli/cluster/internal/front"
 	"github.com/martinelli-go/martinelli/cluster/internal/schema"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn"
@@ -257,22 +256,4 @@ func (k *Kind) showSignal(run *runJSON, signal []byte) error {
 		run.Signals[name], err = k.part(func(p *Part) bool { return p.Is == wire.IsSignal && p.Name == name }).toJSON(value)
 	}
 	return err
-}
-
-// ShowVariable returns a variable of which replicas have some states.
-func (c *Catalog) ShowVariable(id wire.ID, states ...[]byte) []Record {
-	r := Record{Kind: id.Kind(), Key: id.Key(), Is: IsVariable}
-	p := c.partOf(id.Kind(), func(p *Part) bool { return p.Is == wire.IsValue })
-	shown, err := []byte(nil), errNoSchema
-	if p != nil {
-		shown, err = front.Show(p.types[p.Version()], states...)
-	}
-	if err == nil {
-		return []Record{r.with(shown, nil, nil)}
-	}
-	all := make([]Record, len(states)) // only their own type can join them
-	for i, state := range states {
-		all[i] = r.with(nil, err, state)
-	}
-	return all
 }

@@ -38,8 +38,9 @@ type putting struct {
 // target is a kind as this silo's own build has it.
 type target struct {
 	*records.Kind
-	stores []wire.Store
-	err    error // why this silo takes no record of it
+	stores   []wire.Store
+	variable *records.Hosted // in place of the others
+	err      error           // why this silo takes no record of it
 }
 
 func (s *Admin) putAll(ctx context.Context, from actor.Peer, order records.Put) ([]records.Done, error) {
@@ -70,13 +71,16 @@ func (s *Admin) targetOf(kind string) *target {
 	if strings.HasPrefix(kind, seam.Prefix) {
 		return &target{err: refusal{fmt.Errorf("%.100s has the records of files, which must fit their bytes: upload the file instead", kind)}}
 	}
+	if h := records.HostedAt(&s.Hosts.Engine, kind); h != nil {
+		return &target{variable: h}
+	}
 	own, err := s.hosts(kind)
 	if err != nil {
 		return &target{err: err}
 	}
 	described, ok := schema.Of(s.Hosts.Kinds[kind])
 	if !own || !ok || described.Is != wire.IsGrain {
-		return &target{err: refusal{fmt.Errorf("no silo hosts grains of the kind %.100s with a schema: start one", kind)}}
+		return &target{err: refusal{fmt.Errorf("no silo hosts grains of the kind %.100s with a schema, and this one has no such variable: start one, or finish the upgrade", kind)}}
 	}
 	return &target{Kind: records.NewKind(described), stores: s.Hosts.Kinds[kind].Grain().Stores()}
 }
@@ -84,6 +88,9 @@ func (s *Admin) targetOf(kind string) *target {
 func (p putting) put(ctx context.Context, to *target, r records.Record) (done records.Done, err error) {
 	if to.err != nil {
 		return done, to.err
+	}
+	if to.variable != nil {
+		return p.putVariable(ctx, to.variable, r)
 	}
 	id := wire.NewID(r.Kind, r.Key)
 	e, err := p.encode(ctx, to, id, r)

@@ -79,6 +79,8 @@ func (s *Admin) answerRecords(ctx context.Context, from actor.Peer, r records.Re
 	case r.Load != nil:
 		reply.Values, err = s.load(ctx, *r.Load)
 		reply.LedgerOnly = r.Load.Durable && s.lacksProvider(r.Load.Kind)
+	case r.Show != nil:
+		return s.show(ctx, *r.Show)
 	case r.Put != nil:
 		reply.Puts, err = s.putAll(ctx, from, *r.Put)
 	case r.Erase != nil:
@@ -258,8 +260,7 @@ func (s *Admin) listProviders(ctx context.Context, p *page) error {
 }
 
 func (s *Admin) loadVariable(ctx context.Context, id wire.ID) (reply records.Reply, err error) {
-	sure := wire.WithConsistency(ctx, func(c *wire.Consistency) { c.Level = wire.Majority })
-	if err = s.Hosts.Engine.Read(sure, id, func(o wire.Object) { reply.Values = [][]byte{o.State()} }); err == nil {
+	if err = s.Hosts.Engine.Read(atMajority(ctx), id, func(o wire.Object) { reply.Values = [][]byte{o.State()} }); err == nil {
 		err = s.Hosts.Leaders.CatchUp(ctx) // the replicas may have heard of a deletion first
 	}
 	reply.Deleted = s.Shelf.Ledger.IsDeleted(id)

@@ -22,7 +22,7 @@ import (
 // Table describes a CSV file. It has one state of one kind, or else the variables or the runs of a kind.
 type Table struct {
 	Kind string
-	// State is zero for variables and runs, whose value is one column.
+	// State has no name for variables and runs, whose value is one column. It is zero if they have no tags.
 	State cluster.StoredState
 }
 
@@ -82,7 +82,7 @@ func NewTableWriter(to io.Writer, t Table) (Writer, error) {
 	for _, c := range t.columns() {
 		header = append(header, textCell(nameOf(c)))
 	}
-	if t.State.Name != "" && !t.isJournal() {
+	if t.State.Is != "" && !t.isJournal() {
 		header = append(header, tagColumn)
 	}
 	return w, w.writeRow(header)
@@ -97,6 +97,8 @@ func (w tableWriter) Write(r cluster.Record) error {
 	switch {
 	case r.Value == nil:
 		return fmt.Errorf("%s/%.100s has no JSON form: %s. JSON Lines would have its bytes", r.Kind, r.Key, r.Problem)
+	case w.State.Name == "" && r.Problem != "":
+		return fmt.Errorf("%s/%.100s: %s. JSON Lines can say so", r.Kind, r.Key, r.Problem)
 	case w.State.Name != "" && r.Version != w.State.Version:
 		return fmt.Errorf("%s/%.100s is stored in version %d, and the columns are those of version %d: export JSON Lines, or wait for siloctl migrations", r.Kind, r.Key, r.Version, w.State.Version)
 	}

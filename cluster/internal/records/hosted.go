@@ -1,0 +1,147 @@
+package records
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"maps"
+
+	"github.com/martinelli-go/martinelli/cluster/internal/front"
+	"github.com/martinelli-go/martinelli/cluster/internal/schema"
+	"github.com/martinelli-go/martinelli/grains/dataflow"
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/grains/wire/transcode"
+)
+
+// Hosted is a variable or a view as the build of a silo has it. It does for administrators what needs the application's code.
+type Hosted struct {
+	*Kind
+	data   front.Data
+	values *wire.VariableValues // nil unless it is a map, a register or a list
+}
+
+// HostedAt returns nil unless the engine has a variable or a view of that name, with a schema.
+func HostedAt(e wire.Engine, name string) *Hosted {
+	kind, _ := e.Hosted(name)
+	s, described := schema.Of(kind)
+	if !described || s.Is != wire.IsVariable && s.Is != wire.IsView {
+		return nil
+	}
+	table := transcode.New(&wire.Schema{Kinds: []wire.KindSchema{s.KindSchema}, Types: unhidden(s.Types)})
+	h := &Hosted{Kind: NewKind(s), data: front.Data{Engine: e, Table: table, Shapes: front.AllShapes(), MaxSize: mostJSON}}
+	if v := kind.Variable(); v != nil {
+		h.values = v.Values
+	}
+	return h
+}
+
+// Version is that of the variable's values.
+func (h *Hosted) Version() uint32 { return h.part(isValue).Version() }
+
+func (h *Hosted) typeOf(version uint32) *transcode.Type { return h.part(isValue).types[version] }
+
+// Convert returns the join of some states of the variable as JSON. The problem is not "" if that leaves out a value.
+func (h *Hosted) Convert(states ...[]byte) (shown []byte, problem string, err error) {
+	t := h.typeOf(h.Version())
+	if h.values != nil {
+		noting := *h.values
+		noting.Recode = func(stored []byte) ([]byte, error) {
+			converted, err := h.values.Recode(stored)
+			if err != nil {
+				problem = fmt.Sprintf("the JSON leaves out what this build cannot read: %.300v", err)
+			}
+			return converted, err
+		}
+		t = t.Through(&noting)
+	}
+	shown, err = front.Show(t, states...)
+	return shown, problem, err
+}
+
+// Correction is what becomes of a variable that is put.
+type Correction struct {
+	Outcome Outcome
+	Tag     string // of the variable before
+	body    []byte // of the write; nil for none
+}
+
+// Writes says whether the variable is to be changed.
+func (c Correction) Writes() bool { return c.body != nil }
+
+// Judge compares a record with the state of its variable.
+func (h *Hosted) Judge(rule Rule, r Record, state []byte) (c Correction, err error) {
+	e, err := h.Encode(r)
+	if err != nil {
+		return c, err
+	}
+	shown, _, err := h.Convert(state)
+	if err != nil {
+		return c, err
+	}
+	own := h.typeOf(h.Version()).Through(h.values)
+	before, err := readContents(own, own, shown)
+	if err != nil {
+		return c, err
+	}
+	after, err := readContents(h.typeOf(e.version).Through(h.values), own, r.Value)
+	if err != nil {
+		return c, err
+	}
+	c.Tag = variableTag(shown)
+	if c.Outcome, err = rule.judge(e, r.Tag, c.Tag, maps.Equal(before.of, after.of)); c.Outcome == Created || c.Outcome == Replaced {
+		c.body, err = before.difference(own.Lattice, after)
+	}
+	return c, err
+}
+
+// Correct makes the write of a correction, as a client of the API would.
+func (h *Hosted) Correct(ctx context.Context, key string, c Correction) error {
+	return h.data.Write(ctx, &front.Request{Name: h.Schema.Name, Key: key, Body: c.body})
+}
+
+// Tag returns that of a state of the variable.
+func (h *Hosted) Tag(state []byte) (string, error) {
+	shown, _, err := h.Convert(state)
+	return variableTag(shown), err
+}
+
+// Rows returns the view as JSON, or the rows of one key if that is not "". A key that is no string is JSON.
+func (h *Hosted) Rows(ctx context.Context, key string) ([]byte, error) {
+	r, t := &front.Request{Name: h.Schema.Name}, h.typeOf(1)
+	if key == "" {
+		return h.data.Read(ctx, r)
+	}
+	if r.Group = []byte(key); t.Class == transcode.Entry && t.Of[0].Class == transcode.String {
+		r.Group = transcode.AppendText(nil, key)
+	}
+	if h.Schema.Paged {
+		return h.pages(ctx, r)
+	}
+	return h.data.Read(ctx, r)
+}
+
+// pages returns the rows of an ordered view in their order.
+func (h *Hosted) pages(ctx context.Context, r *front.Request) ([]byte, error) {
+	var rows [][]byte
+	r.Size = dataflow.MaxPage
+	for size := 0; size <= mostJSON; {
+		var page struct {
+			Items []json.RawMessage
+			Next  string
+		}
+		b, err := h.data.Read(ctx, r)
+		if err == nil {
+			err = json.Unmarshal(b, &page)
+		}
+		if err != nil {
+			return nil, err
+		}
+		for _, row := range page.Items {
+			rows, size = append(rows, row), size+len(row)
+		}
+		if r.After = page.Next; r.After == "" {
+			return array(rows), nil
+		}
+	}
+	return nil, fmt.Errorf("the rows have over %d MiB of JSON, so read them in pages with a client: %w", mostJSON>>20, wire.ErrTooLarge)
+}

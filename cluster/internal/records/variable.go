@@ -1,0 +1,192 @@
+package records
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/martinelli-go/martinelli/cluster/internal/front"
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/grains/wire/transcode"
+)
+
+// This file shows variables, and reads the JSON that is put in their place.
+
+// ShowVariable returns a variable of which replicas have some states. Only a silo can convert migrated values. So all values are
+// shown in the latest version that each of them has.
+func (c *Catalog) ShowVariable(id wire.ID, states ...[]byte) []Record {
+	r := Record{Kind: id.Kind(), Key: id.Key(), Is: IsVariable}
+	p := c.partOf(id.Kind(), isValue)
+	shown, version, err := p.showVariable(states)
+	if err == nil {
+		if r = p.withVariable(r, shown, version); version < p.Version() {
+			r.Problem = fmt.Sprintf("only a silo converts values, so all are shown in version %d: export from a cluster that has the variable", version)
+		}
+		return []Record{r}
+	}
+	all := make([]Record, len(states)) // only their own type can join them
+	for i, state := range states {
+		all[i] = r.with(nil, err, state)
+	}
+	return all
+}
+
+// ShowVariable is that of the catalog, but has a silo convert the values if they need it.
+func (d Reader) ShowVariable(ctx context.Context, id wire.ID, states ...[]byte) ([]Record, error) {
+	all, p := d.Catalog.ShowVariable(id, states...), d.Catalog.partOf(id.Kind(), isValue)
+	if len(all) == 0 || all[0].Value == nil || all[0].Problem == "" || !d.Catalog.kinds[id.Kind()].running {
+		return all, nil
+	}
+	reply, err := d.show(ctx, Show{Kind: id.Kind(), Version: p.Version(), States: states})
+	all[0] = p.withVariable(all[0], reply.Shown, p.Version())
+	all[0].Problem = reply.Problem
+	return all, err
+}
+
+func isValue(p *Part) bool { return p.Is == wire.IsValue }
+
+func (p *Part) showVariable(states [][]byte) (shown []byte, version uint32, err error) {
+	if p == nil {
+		return nil, 0, errNoSchema
+	}
+	oldest := p.Version()
+	noting := &wire.VariableValues{Recode: func(stored []byte) ([]byte, error) {
+		oldest = min(oldest, wire.VersionOf(stored))
+		return stored, nil
+	}}
+	for version != oldest {
+		version = oldest
+		shown, err = front.Show(p.types[version].Through(noting), states...)
+	}
+	return shown, version, err
+}
+
+func (p *Part) withVariable(r Record, shown []byte, version uint32) Record {
+	if r.Value = shown; p.isCorrectable() {
+		r.Tag = variableTag(shown)
+	}
+	if r.Tag != "" || p.Version() > 1 {
+		r.Version = version
+	}
+	return r
+}
+
+// variableTag is made of the JSON, because replicas that show the same may have other states.
+func variableTag(shown []byte) string {
+	if string(shown) == "[]" || string(shown) == "null" {
+		return Absent
+	}
+	return TagOf(shown)
+}
+
+// isCorrectable says whether the part is a variable that can be put.
+func (p *Part) isCorrectable() bool {
+	return isValue(p) && slices.Contains([]string{"Set", "RWSet", "GSet", "Map", "Register", "MVRegister"}, p.types[p.Version()].Lattice)
+}
+
+// contents is a set, a map or a register as JSON, in the form that silos write. An element of a set, or a value of a
+// multi-value register, is a key without a value. A register has its value under "".
+type contents struct {
+	of    map[string]string
+	lacks string // as in Encoded
+}
+
+// readContents reads the JSON of a variable of the type given, and returns it as that of the type own.
+func readContents(given, own *transcode.Type, json []byte) (c contents, err error) {
+	c.of = map[string]string{}
+	rewrite := func(of int, path string, json []byte) (string, error) {
+		encoded, err := given.Of[of].FromJSON(nil, json, transcode.Options{Path: path, MaxSize: mostJSON, MaxDepth: 4000})
+		if err != nil {
+			return "", err
+		}
+		c.lacks = cmp.Or(c.lacks, lacks(given.Of[of], json))
+		shown, err := own.Of[of].ToJSON(nil, encoded)
+		return string(shown), err
+	}
+	if given.Lattice == "Register" {
+		if string(bytes.TrimSpace(json)) != "null" || given.Of[0].Nullable() {
+			c.of[""], err = rewrite(0, "value", json)
+		}
+		return c, err
+	}
+	n := 0
+	err = transcode.Elements(json, func(element []byte) (err error) {
+		path, value := fmt.Sprintf("value[%d]", n), ""
+		if n++; given.Lattice == "Map" {
+			var ofValue []byte
+			if element, ofValue, err = splitEntry(path, element); err != nil {
+				return err
+			}
+			if value, err = rewrite(1, path+".value", ofValue); err != nil {
+				return err
+			}
+			path += ".key"
+		}
+		key, err := rewrite(0, path, element)
+		if _, twice := c.of[key]; twice && given.Lattice == "Map" {
+			return fmt.Errorf("%s: %.100s is there twice", path, key)
+		}
+		c.of[key] = value
+		return err
+	})
+	return c, err
+}
+
+func splitEntry(path string, json []byte) (key, value []byte, err error) {
+	members := 0
+	err = transcode.Members(json, func(name string, member []byte) error {
+		if members++; name == "key" {
+			key = member
+		} else if name == "value" {
+			value = member
+		}
+		return nil
+	})
+	if err != nil || members != 2 || key == nil || value == nil {
+		return nil, nil, fmt.Errorf(`%s: an entry of a map is {"key": …, "value": …}`, path)
+	}
+	return key, value, nil
+}
+
+// difference returns the body of a write of package front that turns the contents into others. It touches nothing that stays.
+func (c contents) difference(lattice string, to contents) ([]byte, error) {
+	var come, gone [][]byte
+	for _, key := range slices.Sorted(maps.Keys(to.of)) {
+		switch value, held := c.of[key]; {
+		case held && value == to.of[key]:
+		case lattice == "Map":
+			come = append(come, front.Object{}.Raw("key", []byte(key)).Raw("value", []byte(to.of[key])).End())
+		default:
+			come = append(come, []byte(key))
+		}
+	}
+	for _, key := range slices.Sorted(maps.Keys(c.of)) {
+		if _, stays := to.of[key]; !stays {
+			gone = append(gone, []byte(key))
+		}
+	}
+	switch lattice {
+	case "Map":
+		return front.Object{}.Raw("put", array(come)).Raw("delete", array(gone)).End(), nil
+	case "Set", "RWSet":
+		return front.Object{}.Raw("add", array(come)).Raw("remove", array(gone)).End(), nil
+	case "GSet":
+		if len(gone) > 0 {
+			return nil, fmt.Errorf("the set only grows, and the JSON lacks its element %.100s", gone[0])
+		}
+		return front.Object{}.Raw("add", array(come)).End(), nil
+	}
+	if len(to.of) != 1 {
+		return nil, errors.New("a write of a register leaves exactly one value: give one")
+	}
+	key := slices.Collect(maps.Keys(to.of))[0]
+	return front.Object{}.Raw("set", []byte(cmp.Or(key, to.of[key]))).End(), nil
+}
+
+func array(elements [][]byte) []byte {
+	return slices.Concat([]byte("["), bytes.Join(elements, []byte(",")), []byte("]"))
+}

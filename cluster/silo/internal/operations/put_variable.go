@@ -1,0 +1,77 @@
+package operations
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/martinelli-go/martinelli/cluster/internal/front"
+	"github.com/martinelli-go/martinelli/cluster/internal/records"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/sparse"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// This file shows and corrects variables and views with the code of this silo's build.
+
+func (s *Admin) show(ctx context.Context, r records.Show) (reply records.Reply, err error) {
+	switch h := records.HostedAt(&s.Hosts.Engine, r.Kind); {
+	case h == nil || h.Version() != r.Version:
+		return reply, fmt.Errorf("its build lacks %.100s, or has another version", r.Kind)
+	case h.Schema.Is == wire.IsView:
+		reply.Shown, err = h.Rows(ctx, string(r.Key))
+	default:
+		reply.Shown, reply.Problem, err = h.Convert(r.States...)
+	}
+	if err != nil && !front.Explain(err).Retry {
+		err = refusal{err}
+	}
+	return reply, err
+}
+
+// putVariable writes the difference between a variable and a record. The order is in the log before it can take effect.
+func (p putting) putVariable(ctx context.Context, h *records.Hosted, r records.Record) (done records.Done, err error) {
+	id := wire.NewID(r.Kind, r.Key)
+	if err := h.CheckKey(r.Key); err != nil {
+		return done, refusal{err}
+	}
+	before, err := p.stateOf(ctx, id)
+	if err != nil {
+		return done, err
+	}
+	c, err := h.Judge(p.Rule, r, before)
+	if err != nil {
+		return done, refusal{err}
+	}
+	if done.Outcome, done.Tag = c.Outcome, c.Tag; !c.Writes() {
+		return done, nil
+	}
+	p.Self.Log.InfoContext(sparse.Always(ctx), "an operator puts a variable", "variable", id.String(), "was", c.Tag, "from", p.from.Addr, "principal", p.from.Principal)
+	if err := h.Correct(atMajority(ctx), r.Key, c); err != nil {
+		if problem := front.Explain(err); problem.Fate == front.NotRun && !problem.Retry {
+			err = refusal{err}
+		}
+		return done, err
+	}
+	after, err := p.stateOf(ctx, id)
+	if err == nil {
+		done.Tag, err = h.Tag(after)
+	}
+	if err != nil { // the write is made, so no error may say that it is not
+		done.Tag = ""
+	}
+	return done, nil
+}
+
+func (s *Admin) stateOf(ctx context.Context, id wire.ID) ([]byte, error) {
+	reply, err := s.loadVariable(ctx, id)
+	if reply.Deleted {
+		return nil, refusal{fmt.Errorf("%.300v: %w", id, wire.ErrDeleted)}
+	}
+	if err != nil {
+		return nil, err
+	}
+	return reply.Values[0], nil
+}
+
+func atMajority(ctx context.Context) context.Context {
+	return wire.WithConsistency(ctx, func(c *wire.Consistency) { c.Level = wire.Majority })
+}
