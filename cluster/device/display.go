@@ -16,6 +16,11 @@ import (
 type display struct {
 	*env
 	cuts *cuts
+
+	// See Ages.
+	ages   uint64
+	agedAt int64 // when ages has grown last
+	oldest int64 // no variable that was pulled since then was confirmed earlier
 }
 
 // Read returns what the device shows of a variable. It is valid until the next call of the machine. The error is an
@@ -46,6 +51,9 @@ func (m *Machine) Pull(id wire.ID, at *wire.Tail) (wire.Object, error) {
 		return nil, err
 	}
 	v := m.vars.byID[id]
+	if !m.silo.follows(v) && !v.onlyLocal() {
+		m.display.oldest = min(m.display.oldest, v.confirmed)
+	}
 	if v.trail == nil {
 		v.trail = &trail{id: m.config.Random() | 1}
 	}
@@ -56,6 +64,17 @@ func (m *Machine) Pull(id wire.ID, at *wire.Tail) (wire.Object, error) {
 	}
 	*at = next
 	return state, nil
+}
+
+// Ages returns a number that grows when a variable that was pulled may have become older than Config.Keep, and when the clock has gone
+// back. Effects.Changed reports neither. So a watcher of many variables pulls them all again then.
+func (m *Machine) Ages() uint64 {
+	d := &m.display
+	if now := m.clock.now(); now < d.agedAt || m.clock.tooOld(d.oldest) {
+		d.ages++
+		d.agedAt, d.oldest = now, now
+	}
+	return d.ages
 }
 
 // Overlay applies an operation in a layer over a variable, which is not stored and never leaves the device.

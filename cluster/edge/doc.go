@@ -65,7 +65,7 @@
 // is one that wraps grains.ErrNotExecuted: the silo asks again later.
 //
 // A view that the node computes itself has no stored copy. Hold and Release of that view do nothing, so keep its sources held.
-// A process runs for the keys that the node holds.
+// A process runs for the keys that the node holds. At [Node.Local], the node computes views over families too.
 //
 // # Pending changes
 //

@@ -233,13 +233,21 @@ func (e *engine) Keys(ctx context.Context, family string) ([]string, error) {
 
 // Follow implements wire.Engine.
 func (e *engine) Follow(ctx context.Context, node string) (wire.Followed, error) {
+	if err := e.beforeView(node); err != nil {
+		return nil, err
+	}
+	return e.derived.Load().Follow(ctx, node)
+}
+
+// beforeView begins each read of a view.
+func (e *engine) beforeView(node string) error {
 	if e.life.Err() != nil {
-		return nil, fmt.Errorf("view %s: %w", node, ErrClosed)
+		return fmt.Errorf("view %s: %w", node, ErrClosed)
 	}
 	if time.Duration(e.offset.Load()).Abs() > time.Minute { // the clock may have been set right, and nothing ticks offline
 		(*Node)(e).step(func(m *device.Machine) { m.Now() })
 	}
-	return e.derived.Load().Follow(ctx, node)
+	return nil
 }
 
 // Hosted implements wire.Engine.
@@ -300,6 +308,12 @@ func (l *local) Still(use func(derive.Puller)) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	use((*locked)(l))
+}
+
+func (l *local) Ages() uint64 {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.machine.Ages()
 }
 
 // locked is a node whose lock is held.

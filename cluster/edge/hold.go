@@ -21,7 +21,8 @@ type Holdable interface{ ID() grains.ID }
 // makes room by releasing those that were only read.
 //
 // The error is an ErrNotHeld if a copy is missing and the node is offline; it is fetched at the next contact. It is a
-// grains.ErrDenied if the silo's rules or hooks refuse it, and ErrDropped if the silos no longer declare a variable.
+// grains.ErrDenied if the silo's rules or hooks refuse it, and ErrDropped if the silos no longer declare a variable. A view
+// of [Node.Local] cannot be held: hold its variables.
 func (n *Node) Hold(ctx context.Context, all ...Holdable) error {
 	var first error
 	n.step(func(m *device.Machine) {
@@ -40,6 +41,8 @@ func (n *Node) Hold(ctx context.Context, all ...Holdable) error {
 		switch id := h.ID(); {
 		case ranges:
 			err = r.hold(ctx, n, false)
+		case isLocal(h):
+			err = errHoldsLocal(h)
 		case n.isView(id):
 			_, err = (*engine)(n).Follow(ctx, id.Kind())
 		case !errors.Is(first, ErrOffline):
@@ -142,11 +145,14 @@ func (n *Node) isView(id wire.ID) bool {
 // that the silos lack stays too, like one that was only read.
 func (n *Node) Release(all ...Holdable) {
 	for _, h := range all {
-		if r, ranges := h.(keyRange); ranges {
+		r, ranges := h.(keyRange)
+		switch id := h.ID(); {
+		case ranges:
 			r.release(n)
-		} else if id := h.ID(); n.isView(id) {
+		case isLocal(h): // it has no copy, and that of the silos' view has the same name
+		case n.isView(id):
 			n.copies.Release(id.Kind())
-		} else {
+		default:
 			n.step(func(m *device.Machine) { m.Release(id) })
 		}
 	}

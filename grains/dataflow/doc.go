@@ -17,6 +17,8 @@
 // If all sources of a view are on every silo (variable.Everywhere), a reader that is cut off from the operators has a silo
 // on its own side compute the view. [In] reads sorted pages from an operator, without a copy.
 //
+// At the place that edge.Node.Local returns, a device computes views and pages itself, from the variables that it holds.
+//
 // # Processes
 //
 // A process is a function that reads variables and views, and writes variables. It runs on one silo at a time, and

@@ -38,6 +38,9 @@ func (g *Group[K, E]) ID() wire.ID {
 	return wire.NewID(wire.GroupName(g.spec.Name, key), "")
 }
 
+// Local is [View.Local] for the group.
+func (g *Group[K, E]) Local() bool { return isLocal(g.engine) }
+
 // view returns a view that has the group, and perhaps others, and the context to read it in.
 func (g *Group[K, E]) view(ctx context.Context) (context.Context, *View[flow.Entry[K, E]]) {
 	_, whole := g.engine.(wholeReader)
@@ -73,7 +76,7 @@ func (g *Group[K, E]) Watch(ctx context.Context) iter.Seq2[Change[E], error] {
 		ctx, view := g.view(ctx)
 		first := true
 		for whole, err := range view.Watch(ctx) {
-			c := Change[E]{g.own(whole.Born), g.own(whole.Died), whole.Reset}
+			c := Change[E]{g.own(whole.Born), g.own(whole.Died), whole.Reset, whole.Local}
 			if (first || err != nil || c.Reset || len(c.Born)+len(c.Died) > 0) && !yield(c, err) {
 				return
 			}

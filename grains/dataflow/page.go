@@ -20,6 +20,8 @@ type Page[E any] struct {
 	Total int
 	// Next continues after the last item; it is "" on the last page. It is a text for a URL, and contains that item.
 	Next string
+	// Local says that a device has computed the page: see [View.Local].
+	Local bool
 }
 
 // Page returns up to size items of a flow.OrderBy or flow.StoreBy, fewer if they would not fit into a message. after is "" for the first page,
@@ -49,7 +51,7 @@ func (g *Group[K, E]) Page(ctx context.Context, after string, size int) (page Pa
 	if _, err := g.engine.Follow(wire.WithQuery(ctx, q), name); err != nil {
 		return page, err
 	}
-	page = Page[E]{Items: make([]E, len(q.Entries)), Total: q.Total}
+	page = Page[E]{Items: make([]E, len(q.Entries)), Total: q.Total, Local: g.Local()}
 	for i, b := range q.Entries {
 		e, err := codec.Decode(b)
 		if err != nil {

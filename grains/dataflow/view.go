@@ -47,6 +47,14 @@ type View[E comparable] struct {
 // wholeReader is the engine of a process on a silo. What it writes must not take out of reach for empty.
 type wholeReader interface{ ReadsWhole() }
 
+// localReader is the engine of a device that computes all views from the variables that it holds.
+type localReader interface{ ComputesLocally() }
+
+func isLocal(e wire.Engine) bool {
+	_, local := e.(localReader)
+	return local
+}
+
 // barrable is the engine of a client, whose cluster another may replace.
 type barrable interface {
 	UntilBarred(ctx context.Context) (_ context.Context, done func())
@@ -65,6 +73,10 @@ func On[E comparable](p variable.Place, n flow.Node[E]) *View[E] {
 
 // ID names the view, for a device that holds it.
 func (v *View[E]) ID() wire.ID { return wire.NewID(v.name, "") }
+
+// Local says whether the view was made at the place that edge.Node.Local returns. Then the device computes all its results, from
+// the variables that it holds.
+func (v *View[E]) Local() bool { return isLocal(v.engine) }
 
 // All returns the elements, in no particular order.
 func (v *View[E]) All(ctx context.Context) (iter.Seq[E], error) {
@@ -113,6 +125,8 @@ type Change[E any] struct {
 	// Reset says that the operator has started again, from its variables, since the last change. Then Died may contain
 	// elements that nobody removed, because the operator has not seen them yet. A later change has them in Born.
 	Reset bool
+	// Local says that a device has computed the change: see [View.Local].
+	Local bool
 }
 
 // Watch yields the whole view as the first change, and then each further change. When ctx ends, the sequence ends with
@@ -132,7 +146,7 @@ func (v *View[E]) Watch(ctx context.Context) iter.Seq2[Change[E], error] {
 		stopped := false
 		if err == nil {
 			err = f.Watch(ctx, func(born, died any, reset bool) bool {
-				c := Change[E]{Reset: reset}
+				c := Change[E]{Reset: reset, Local: v.Local()}
 				c.Born, _ = born.([]E)
 				c.Died, _ = died.([]E)
 				stopped = !yield(c, nil)

@@ -142,7 +142,17 @@ func (s *service) read(ctx context.Context, r *front.Request) ([]byte, error) {
 		all, err := keys.Keys(ctx)
 		return texts(all), err
 	}
-	return s.data.Read(ctx, r)
+	value, err := s.data.Read(ctx, r)
+	if err == nil && s.isLocal(r) { // So a tab can tell it from the answer of a silo, or of a worker that does not know the flag.
+		value = front.Object{}.Raw("local", []byte("true")).Raw("value", value).End()
+	}
+	return value, err
+}
+
+// isLocal says whether a request is for a view that the node computes from what it holds.
+func (s *service) isLocal(r *front.Request) bool {
+	k := s.data.Table.Kind(r.Name)
+	return r.Local && k != nil && k.Is == wire.IsView
 }
 
 // rangeOf returns the keys that a request names, or nil.
@@ -180,8 +190,8 @@ func (s *service) follow(ctx context.Context, r *front.Request, changed func()) 
 	if err != nil {
 		return err
 	}
-	if s.data.Table.Kind(r.Name).Is == wire.IsView {
-		return s.followView(ctx, id.Kind(), changed)
+	if k := s.data.Table.Kind(r.Name); k.Is == wire.IsView {
+		return s.data.FollowView(ctx, k, r, changed)
 	}
 	ctx = wire.WithConsistency(ctx, func(c *wire.Consistency) { c.Tail = new(wire.Tail) })
 	for {
@@ -190,17 +200,6 @@ func (s *service) follow(ctx context.Context, r *front.Request, changed func()) 
 		}
 		changed()
 	}
-}
-
-func (s *service) followView(ctx context.Context, name string, changed func()) error {
-	view, err := s.engine.Follow(ctx, name)
-	if err != nil {
-		return err
-	}
-	return view.Watch(ctx, func(_, _ any, _ bool) bool {
-		changed()
-		return true
-	})
 }
 
 func (s *service) overtake(ctx context.Context, r *front.Request) error {
@@ -236,6 +235,9 @@ func (s *service) holdables(array []byte) (all []edge.Holdable, err error) {
 		if keys := s.rangeOf(r); keys != nil {
 			all = append(all, keys)
 			return nil
+		}
+		if s.isLocal(r) {
+			return front.Wrong("local", "view %s is computed from what the node holds. Hold its variables instead", r.Name)
 		}
 		id, err := s.data.Target(r)
 		all = append(all, holdable(id))

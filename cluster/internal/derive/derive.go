@@ -6,6 +6,9 @@
 // have no goroutine: whoever reads or watches one brings it up to date. Nodes of a mesh compute their views here too, also those
 // of families: see [NewViews].
 //
+// A reader may ask for a local view instead: see [Host.FollowLocal]. That is computed from whichever variables the node holds, also
+// of families. It shares nothing with the view of the same name that other readers get.
+//
 // # Processes
 //
 // One goroutine runs all processes. While the node is settled, the silos' own run counts. A run here is then dry: its reads make
@@ -14,8 +17,8 @@
 //
 // # Locks
 //
-// In the order in which they may be taken: view.mu or scheduler.writing, the node's own lock, Host.mu or scheduler.mu. Nobody calls
-// the node under the last two.
+// In the order in which they may be taken: view.mu, localView.mu or scheduler.writing, the node's own lock, Host.mu or scheduler.mu.
+// Nobody calls the node under the last two.
 package derive
 
 import (
@@ -57,7 +60,10 @@ type Families interface {
 type Node interface {
 	Sources
 	// Still calls use with sources that do not change meanwhile. So a view has all of a group of changes, or none.
+	// The node calls Host.VariableChanged under the lock that Still takes.
 	Still(use func(Puller))
+	// Ages returns another number whenever time alone may have changed what is held. Host.VariableChanged is not told of that.
+	Ages() uint64
 	// Read reads a variable, and holds it if the node is online. Offline, one that is not held gives Config.NotHeld.
 	Read(ctx context.Context, id wire.ID, use func(wire.Object)) error
 	// Keys asks a silo for the keys of a family. Offline it fails with Config.NotHeld or session.ErrOffline.
@@ -96,6 +102,9 @@ type Host struct {
 	mu       sync.Mutex
 	views    map[string]*view    // that have been read; nil for one that only silos can compute
 	bySource map[wire.ID][]*view // each list only grows
+
+	locals    map[string]*localView      // that have been read
+	listeners map[string][]func(wire.ID) // of the local views, by the kind of a source; called under mu
 }
 
 // New returns a host, and starts the processes for the keys that the node holds.
@@ -107,6 +116,7 @@ func New(c Config) (*Host, error) {
 		c.Failed = func(string, string, error) {}
 	}
 	h := &Host{config: c, sources: c.Node, views: map[string]*view{}, bySource: map[wire.ID][]*view{}}
+	h.locals, h.listeners = map[string]*localView{}, map[string][]func(wire.ID){}
 	h.scheduler = newScheduler(h)
 	if len(h.scheduler.processes) > 0 && c.Kinds[record.Name].Variable() == nil {
 		return nil, fmt.Errorf("derive: processes need %s: %w: add record.Kind() to Config.Kinds", record.Name, wire.ErrNoSuchKind)
@@ -186,6 +196,9 @@ func (h *Host) Needs(id wire.ID) bool {
 // VariableChanged says that a variable has changed, has become held or is gone. It is quick, and does not call the node.
 func (h *Host) VariableChanged(id wire.ID) {
 	h.mu.Lock()
+	for _, changed := range h.listeners[id.Kind()] {
+		changed(id)
+	}
 	views := h.bySource[wire.NewID(id.Kind(), "")]
 	for _, v := range views {
 		if v.changed != nil {

@@ -38,6 +38,13 @@ func planOf(kinds map[string]wire.Kind, node string, families bool) *plan {
 	return p
 }
 
+func (p *plan) named(err error) error {
+	if err == nil {
+		return nil
+	}
+	return fmt.Errorf("view %s: %w", p.node.Name, err)
+}
+
 // network computes one view from the node's variables.
 type network struct {
 	plan    *plan

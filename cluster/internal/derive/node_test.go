@@ -33,16 +33,18 @@ type node struct {
 	kinds map[string]wire.Kind
 	host  *derive.Host
 
-	mu        sync.Mutex
-	variables map[wire.ID]*kept
-	denied    map[wire.ID]bool
-	online    bool
-	waiting   bool // a change waits
-	actors    crdt.Actor
-	followed  map[string]*followed
-	pulled    int // bytes
-	failures  []error
-	afterPull func() // changes the node once, as soon as the lock of a pull is free
+	mu         sync.Mutex
+	variables  map[wire.ID]*kept
+	denied     map[wire.ID]bool
+	online     bool
+	waiting    bool // a change waits
+	actors     crdt.Actor
+	followed   map[string]*followed
+	pulled     int // bytes
+	pulls      int
+	failures   []error
+	beforePull func() // changes the node once, just before a pull gets the lock
+	afterPull  func() // changes the node once, as soon as the lock of a pull is free
 }
 
 // kept is one variable.
@@ -220,6 +222,10 @@ func (n *node) Pull(id wire.ID, at *wire.Tail) (state []byte, held bool) {
 func (n *node) Still(use func(derive.Puller)) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
+	if n.beforePull != nil {
+		n.beforePull()
+		n.beforePull = nil
+	}
 	if use(stillNode{n}); n.afterPull != nil {
 		n.afterPull()
 		n.afterPull = nil
@@ -229,6 +235,7 @@ func (n *node) Still(use func(derive.Puller)) {
 type stillNode struct{ *node }
 
 func (n stillNode) Pull(id wire.ID, at *wire.Tail) (state []byte, held bool) {
+	n.pulls++
 	k := n.kept(id)
 	if !k.held {
 		return nil, false
@@ -242,6 +249,8 @@ func (n stillNode) Pull(id wire.ID, at *wire.Tail) (state []byte, held bool) {
 	n.pulled += len(state) + len(slices.Concat(at.Novelties...))
 	return state, true
 }
+
+func (n *node) Ages() uint64 { return 0 }
 
 func (n *node) Settled() (settled bool) {
 	n.locked(func() { settled = n.online && !n.waiting })

@@ -139,11 +139,11 @@ func (v *view) compute() (computed bool, err error) {
 	batches, held, err := v.pull(changed)
 	if !held || err != nil {
 		v.setNetwork(nil)
-		return held, v.named(err)
+		return held, v.plan.named(err)
 	}
 	change, whole, err := v.network.run(batches)
 	if err != nil || len(change) == 0 && !whole {
-		return true, v.named(err)
+		return true, v.plan.named(err)
 	}
 	if err := v.show(change, whole, false); err != nil {
 		v.setNetwork(nil)
@@ -192,14 +192,7 @@ func (v *view) show(batch []byte, whole, reset bool) (err error) {
 		born, died, err = v.copy.Apply(batch)
 	}
 	v.watchers.Tell(born, died, whole || reset)
-	return v.named(err)
-}
-
-func (v *view) named(err error) error {
-	if err == nil {
-		return nil
-	}
-	return fmt.Errorf("view %s: %w", v.plan.node.Name, err)
+	return v.plan.named(err)
 }
 
 // page answers a query if the view is computed here.
@@ -209,5 +202,5 @@ func (v *view) page(q *wire.Query) (answered bool, err error) {
 	if computed, err := v.compute(); !computed || err != nil {
 		return computed, err
 	}
-	return true, v.named(v.network.page(q))
+	return true, v.plan.named(v.network.page(q))
 }

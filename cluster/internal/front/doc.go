@@ -19,7 +19,8 @@
 // counts for ten minutes here. These are the values of op, with their fields:
 //
 //   - call: name, key, method, body, once. With window, an iterator sends only so many updates, until more.
-//   - read, watch: name, and key or group. A page has size and after. An editor has a method: see below.
+//   - read, watch: name, and key or group. A page has size and after. An editor has a method: see below. With
+//     "local":true, a browser's worker computes a view from what it holds. A silo answers as without it.
 //   - write, publish: name, key, body, once.
 //   - keys: name.
 //   - events: name, key, after.

@@ -16,6 +16,8 @@ type Request struct {
 	// Body and Group are JSON, or nil.
 	Body, Group           []byte
 	Size, Window, Version int64
+	// Local asks a device to compute a view from what it holds. Silos ignore it.
+	Local bool
 	// Admitted says that a rule has been asked who may, before the body was read.
 	Admitted bool
 }
@@ -64,6 +66,10 @@ func (r *Request) set(name string, value []byte) (err error) {
 		r.Body = value
 	case "group":
 		r.Group = value
+	case "local":
+		if r.Local = string(value) == "true"; !r.Local && string(value) != "false" {
+			return Wrong(name, "give true or false")
+		}
 	default:
 		return Wrong(name, "a message has no such field")
 	}

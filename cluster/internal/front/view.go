@@ -28,7 +28,17 @@ type view struct {
 	first []byte // an entry of the group, with the zero value; nil for a whole view
 }
 
+// edgeNode is the engine of a device.
+type edgeNode interface {
+	// LocalEngine returns an engine that computes views from the variables that the node holds.
+	LocalEngine() wire.Engine
+}
+
 func (d *Data) view(k *transcode.Kind, r *Request) (*view, error) {
+	if node, ok := d.Engine.(edgeNode); ok && r.Local {
+		d = new(*d)
+		d.Engine, d.Follow = node.LocalEngine(), nil
+	}
 	v := &view{Data: d, kind: k}
 	if r.Group == nil {
 		return v, nil
@@ -145,6 +155,18 @@ func (v *view) each(ctx context.Context, changed func(Change) error) error {
 		return failed == nil
 	})
 	return cmp.Or(failed, err)
+}
+
+// FollowView calls changed when the view or the group of a request can be read, and after each change of it. It ends with an error.
+func (d *Data) FollowView(ctx context.Context, k *transcode.Kind, r *Request, changed func()) error {
+	v, err := d.view(k, r)
+	if err != nil {
+		return err
+	}
+	return v.each(ctx, func(Change) error {
+		changed()
+		return nil
+	})
 }
 
 func (v *view) watch(ctx context.Context, emit Emit) error {

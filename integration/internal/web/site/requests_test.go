@@ -170,6 +170,11 @@ func TestViewsAndPages(t *testing.T) {
 			GET /views/open/page => 404 NotFound not-run`)
 		u.as("bob").does(`GET /views/by-owner/page?group=bob&after=` + page.Next + ` => 400 BadRequest not-run after`)
 
+		u.socket("alice").does(`> {"id":1,"op":"read","name":"by-owner","group":"alice","local":true}
+			{"id":1,"result":[` + a + `,` + b + `]}
+			> {"id":2,"op":"read","name":"by-owner","group":"bob","local":true}
+			2 Denied not-run`)
+
 		group, live := u.listen(`GET /views/by-owner?group=alice`), u.listen(`GET /views/by-owner/page?group=alice`)
 		group.gets(`{"value":[` + a + `,` + b + `]}`)
 		live.gets(`{"value":{"items":[` + a + `,` + b + `],"total":2,"next":""}}`)

@@ -1,0 +1,53 @@
+package edge
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/martinelli-go/martinelli/grains/variable"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// Local returns the node as a place that computes every view itself, over the variables that the node holds, with their pending
+// changes. Such a view is live, works offline, and shows a write as soon as that has returned.
+//
+//	balances, err := dataflow.In(n.Local(), Balances, trip).All(ctx)
+//
+// A variable that the node does not hold counts as empty, and is not fetched. So hold all that the rows are computed from. Once
+// nothing is pending, these rows equal those of the silos. The variables that were only read count too, while the node keeps them.
+// One that is released, refused or older than Config.Keep leaves the view.
+//
+// No rule is asked about the view, because the node may read all that goes into it. A view over an index of grains fails with
+// txn.ErrUnsupported. Variables are read and written at this place as at the node.
+//
+// The first read of a view computes it, and the node keeps its operators in memory until Close. From then on a change costs what it
+// costs the operators, however many variables are held.
+func (n *Node) Local() variable.Place { return wire.NewPlace((*engine)(n).LocalEngine()) }
+
+// LocalEngine is for package front.
+func (e *engine) LocalEngine() wire.Engine { return localEngine{e} }
+
+// localEngine is the engine of Node.Local.
+type localEngine struct{ *engine }
+
+// ComputesLocally is for package dataflow.
+func (localEngine) ComputesLocally() {}
+
+// Follow implements wire.Engine.
+func (e localEngine) Follow(ctx context.Context, node string) (wire.Followed, error) {
+	if err := e.beforeView(node); err != nil {
+		return nil, err
+	}
+	return e.derived.Load().FollowLocal(ctx, node)
+}
+
+// isLocal says whether a handle is a view of Node.Local.
+func isLocal(h Holdable) bool {
+	view, ok := h.(interface{ Local() bool })
+	return ok && view.Local()
+}
+
+func errHoldsLocal(h Holdable) error {
+	view, _ := wire.SplitGroup(h.ID().Kind())
+	return fmt.Errorf("view %s is computed from what the node holds. Hold its variables instead: %w", view, wire.ErrUnsupported)
+}
