@@ -2,6 +2,7 @@ export { createHttpClient, type HttpClient, type Outcome, type SagaRun, type Sag
 export { type Client, type ClientOptions, createClient } from "./client.js";
 export { type Fate, MartinelliError } from "./errors.js";
 export type { HttpOptions } from "./http.js";
+export { local, type LocalOptions, type LocalQueryRef, type Origin } from "./local.js";
 export type { CallOptions } from "./retry.js";
 export type { Family, GrainRef, ObserverRef, SagaRef, StreamRef } from "./schema.js";
 export type { Connection } from "./socket.js";

@@ -73,6 +73,8 @@ export interface Target {
   page?: { limit: number; after?: string | undefined };
   /** Asks the offline node for the deltas of a text or a list. */
   deltas?: boolean;
+  /** Asks the offline node to compute a view from what it holds. Silos are not told. */
+  local?: boolean;
 }
 
 export function requestFor(op: "read" | "watch" | "write", { kind, name, key, page }: Target): Request {

@@ -5,6 +5,7 @@ import { type DependencyList, useCallback, useEffect, useMemo, useRef, useState,
 import type { Client } from "./client.js";
 import { audienceOf, useClient, useLogin, useSame, useStable } from "./context.js";
 import type { MartinelliError } from "./errors.js";
+import { local, type LocalOptions, type Origin } from "./local.js";
 import { enter, type Peer, type Presence, type PresenceRef } from "./presence.js";
 import type { CallOptions } from "./retry.js";
 import type { GrainRef, Observer, StreamRef } from "./schema.js";
@@ -19,6 +20,8 @@ export { useOffline, useOfflineStatus } from "./offline/react.js";
 export interface LiveResult<T> {
   readonly value?: T | undefined;
   readonly error?: MartinelliError;
+  /** Says whether the device has computed the value. Only the value of a local view has it. */
+  readonly local?: boolean;
 }
 
 const loading: LiveResult<never> = {};
@@ -26,8 +29,8 @@ const connecting: Connection = { status: "connecting" };
 const largestPage = 10_000;
 
 /** Holds the last result of a subscription for React. */
-function resultStore<T>(first: T | undefined, begin: (report: (result: LiveResult<T>) => void) => (() => void) | null) {
-  let result: LiveResult<T> = first === undefined ? loading : { value: first };
+function resultStore<T>(first: LiveResult<T>, begin: (report: (result: LiveResult<T>) => void) => (() => void) | null) {
+  let result = first;
   return {
     get: () => result,
     subscribe: (changed: () => void) => {
@@ -41,6 +44,11 @@ function resultStore<T>(first: T | undefined, begin: (report: (result: LiveResul
   };
 }
 
+function resultOf<T>(ref: LiveRef<T>, value: T | undefined): LiveResult<T> {
+  if (value === undefined) return loading;
+  return ref.target.local ? { value, local: (value as Origin).local } : { value };
+}
+
 function valueOf<T>({ value, error }: LiveResult<T>): T | undefined {
   if (error) throw error;
   return value;
@@ -48,7 +56,7 @@ function valueOf<T>({ value, error }: LiveResult<T>): T | undefined {
 
 /** Watches a reference. After an error it tries again with the next connection, which may be that of a new login. */
 function keepWatching<T>(client: Client, ref: LiveRef<T>, report: (result: LiveResult<T>) => void): () => void {
-  const watch = () => client.watch(ref, (value) => report({ value }), failed);
+  const watch = () => client.watch(ref, (value) => report(resultOf(ref, value)), failed);
   let stop = watch();
 
   function failed(error: MartinelliError): void {
@@ -63,11 +71,15 @@ function keepWatching<T>(client: Client, ref: LiveRef<T>, report: (result: LiveR
 }
 
 /** Like {@link useLive}, but returns the error. */
-export function useLiveResult<T>(ref: LiveRef<T> | null): LiveResult<T> {
+export function useLiveResult<T>(ref: LiveRef<T> | null, options?: LocalOptions): LiveResult<T> {
   const client = useClient();
-  const stable = useStable(ref);
+  const stable = useStable(ref && options?.local ? local(ref as LiveRef<T & object>) : ref);
   const store = useMemo(
-    () => resultStore<T>(stable ? client.peek(stable) : undefined, (report) => stable && keepWatching(client, stable, report)),
+    () =>
+      resultStore<T>(
+        stable ? resultOf<T>(stable, client.peek(stable)) : loading,
+        (report) => stable && keepWatching(client, stable, report),
+      ),
     [client, stable],
   );
   return useSyncExternalStore(store.subscribe, store.get, () => loading);
@@ -77,8 +89,8 @@ export function useLiveResult<T>(ref: LiveRef<T> | null): LiveResult<T> {
  * Returns the value of a variable, a view or a page, and renders again when it changes.
  * It is undefined while it loads, and for a null reference. An error goes to the nearest error boundary.
  */
-export function useLive<T>(ref: LiveRef<T> | null): T | undefined {
-  return valueOf(useLiveResult(ref));
+export function useLive<T>(ref: LiveRef<T> | null, options?: LocalOptions): T | undefined {
+  return valueOf(useLiveResult(ref, options));
 }
 
 /** Returns the value of a variable, and the methods that change it. A write shows at once, and is taken back if it fails. */
@@ -103,25 +115,34 @@ export interface Pages<R> {
   readonly isLoading: boolean;
   readonly hasMore: boolean;
   readonly loadMore: () => void;
+  /** Says whether the device has computed the rows. */
+  readonly local: boolean;
 }
 
 /**
  * Returns the first rows of a query, live. `loadMore` adds `size` rows, up to 10,000 in all.
  * They are watched as one page, so a row that moves never shows twice or goes missing.
  */
-export function usePages<R>(query: QueryRef<R> | null, size = 50): Pages<R> {
+export function usePages<R>(query: QueryRef<R> | null, size = 50, options?: LocalOptions): Pages<R> {
   const client = useClient();
-  const stable = useStable(query);
+  const stable = useStable<QueryRef<R> | null>(query && options?.local ? local(query) : query);
   const [grown, setGrown] = useState<{ client: object; query: object | null; limit: number; before: Page<R> }>();
   const current = grown?.client === client && grown.query === stable ? grown : undefined;
   const limit = current?.limit ?? size;
   const page = useLive(stable?.page({ limit }) ?? null);
-  const shown = page ?? current?.before;
+  const shown: (Page<R> & Partial<Origin>) | undefined = page ?? current?.before;
   const hasMore = shown?.next !== undefined && limit < largestPage;
   const loadMore = useCallback(() => {
     if (page && hasMore) setGrown({ client, query: stable, limit: Math.min(limit + size, largestPage), before: page });
   }, [client, stable, page, hasMore, limit, size]);
-  return { items: shown?.items ?? none, total: shown?.total, isLoading: query !== null && !page, hasMore, loadMore };
+  return {
+    items: shown?.items ?? none,
+    total: shown?.total,
+    isLoading: query !== null && !page,
+    hasMore,
+    loadMore,
+    local: shown?.local ?? false,
+  };
 }
 
 const none: readonly never[] = [];
@@ -135,7 +156,7 @@ export function useEvents<E>(
   const stable = useStable(ref);
   const store = useMemo(() => {
     let events: readonly StreamEvent<E>[] = none;
-    return resultStore<typeof events>(undefined, (report) => {
+    return resultStore<typeof events>(loading, (report) => {
       const append = (event: StreamEvent<E>) => {
         events = [...events, event].slice(-Math.max(keep, 1));
         report({ value: events });

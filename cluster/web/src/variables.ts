@@ -66,7 +66,7 @@ export interface PageOptions {
 export interface QueryRef<R> {
   readonly target: Target;
   page(options?: PageOptions): LiveRef<Page<R>>;
-  /** All rows of the group, in no fixed order. The offline node can hold this, but no page. */
+  /** All rows of the group, in no fixed order. The offline node can hold this. It has pages only of a `local` query. */
   all(): LiveRef<readonly R[]>;
 }
 

@@ -23,8 +23,9 @@ const retryTime = 1000;
 /** For how many milliseconds a node without a database waits for a silo that answers, and takes no change. The tabs then report a loss. */
 const rescueTime = 20_000;
 
-function named({ kind, name, key }: Target): Record<string, Json> {
-  return key === undefined ? { name } : { name, [kind === "variable" ? "key" : "group"]: key };
+function named({ kind, name, key, page, local }: Target): Record<string, Json> {
+  const fields = key === undefined ? { name } : { name, [kind === "variable" ? "key" : "group"]: key };
+  return local ? { ...fields, local, size: page?.limit ?? null, after: page?.after ?? null } : fields;
 }
 
 /**
@@ -244,13 +245,13 @@ export class Host {
     this.#due.clear();
     const values = new Map<string, { ids: string[]; json: string }>();
     for (const [task, target] of due) {
-      const [id, method] = target.deltas ? [task.id, "deltas"] : [idOf(target)];
-      const read = () => this.#node({ op: "read", ...named(target), method, after: task.after }, AbortSignal.timeout(turnTime));
+      const [id, deltas] = target.deltas ? [task.id, { method: "deltas", after: task.after }] : [idOf(target)];
+      const read = () => this.#node({ op: "read", ...named(target), ...deltas }, AbortSignal.timeout(turnTime));
       try {
         const value = values.get(id) ?? { ids: [], json: await read() };
         value.ids.push(task.id);
         values.set(id, value);
-        if (method) task.after = /"at":"(.*?)"/.exec(value.json)?.[1];
+        if (deltas) task.after = /"at":"(.*?)"/.exec(value.json)?.[1];
       } catch (error) {
         const problem = problemOf(error);
         if (!passing.has(problem.name)) this.#end(task, { problem });

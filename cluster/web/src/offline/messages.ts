@@ -84,6 +84,6 @@ export const cleared = "Cleared";
 /** Begins the names of what only the node has, such as its refusals. */
 export const ownPrefix = "offline:";
 
-export function idOf({ name, key }: Target): string {
-  return JSON.stringify([name, key ?? ""]);
+export function idOf({ name, key, page, local }: Target): string {
+  return JSON.stringify(local ? [name, key ?? null, page ?? null] : [name, key ?? ""]);
 }

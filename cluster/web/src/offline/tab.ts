@@ -1,5 +1,6 @@
 import type { Json } from "../codec.js";
 import { fromProblem, MartinelliError, notify } from "../errors.js";
+import { computedOf } from "../local.js";
 import type { Target } from "../protocol.js";
 import { type CallOptions, sleep } from "../retry.js";
 import { type Change, counts, type Source, type Store } from "../store.js";
@@ -24,6 +25,11 @@ function closedError(): MartinelliError {
 function staleError(): MartinelliError {
   const message = "The offline copy lacks what this change removes, or is older than what was shown. Repeat it when the node is online";
   return new MartinelliError({ code: "NotHeld", message, fate: "not-run" });
+}
+
+/** The node has pages only of what it computes itself. */
+function needsSilo({ kind, local }: Target): boolean {
+  return kind === "query" && !local;
 }
 
 /** The offline store as one tab sees it. It does no I/O but through its line and the thin store. */
@@ -69,7 +75,7 @@ export class Tab implements OfflineStore {
     const { target } = source;
     const isOwn = target.name.startsWith(ownPrefix);
     if (isOwn) return this.#ask({ op: "read", target }, options);
-    if (target.kind === "query" || this.#failure) return this.#thin.read(source, options);
+    if (needsSilo(target) || this.#failure) return this.#thin.read(source, options);
     if (!this.#node || this.#topics.get(idOf(target))?.isAhead) {
       return bounded(this.#limits(options), (onValue, onError) => {
         const stop = this.#watch(source, { onValue, onError, onMissing: onError });
@@ -78,6 +84,10 @@ export class Tab implements OfflineStore {
           return "not-run";
         };
       });
+    }
+    if (target.local) {
+      const answer = await this.#ask({ op: "read", target }, options);
+      return computedOf(answer) === undefined ? this.#thin.read(source, options) : answer; // A node of an earlier release.
     }
     return this.#ask({ op: "read", target }, options).catch((error: unknown) => {
       if (error instanceof MartinelliError && error.code === "Unsupported") return this.#thin.read(source, options);
@@ -90,7 +100,7 @@ export class Tab implements OfflineStore {
       onError(closedError());
       return () => undefined;
     }
-    return source.target.kind === "query" ? this.#thin.watch(source, onValue, onError) : this.#watch(source, { onValue, onError });
+    return needsSilo(source.target) ? this.#thin.watch(source, onValue, onError) : this.#watch(source, { onValue, onError });
   }
 
   write(source: Source, change: Change, options?: CallOptions): Promise<void> {
@@ -238,7 +248,8 @@ export class Tab implements OfflineStore {
     });
     this.#topics.set(id, topic);
     const stop = topic.add(watcher);
-    if (!this.#node || this.#failure) topic.watchThin();
+    // A local view waits for the node: the silos' rows lack the changes that wait, and have what the device does not hold.
+    if (this.#failure || (!this.#node && !source.target.local)) topic.watchThin();
     return stop;
   }
 

@@ -1,6 +1,7 @@
 import { Pacer } from "../bursts.js";
 import type { Json } from "../codec.js";
 import { type MartinelliError, typed } from "../errors.js";
+import { computedOf } from "../local.js";
 import type { Layer } from "../optimistic.js";
 import type { Change, Source, Store } from "../store.js";
 import { same } from "../thin.js";
@@ -33,6 +34,7 @@ export interface Surroundings {
  *
  * The node's copy may be older than what the thin store has shown. So a variable keeps the thin store's last value, with the
  * writes of all tabs on top, until the node has overtaken the silos. A view stays with the thin store until both show the same.
+ * A local view need never be the same, so it changes over at once.
  */
 export class Topic {
   readonly #source: Source;
@@ -63,7 +65,7 @@ export class Topic {
     const before = this.#shown;
     this.#watchers.add(watcher);
     this.#pacer.flush();
-    if (before !== undefined && before === this.#shown) watcher.onValue(before);
+    if (before !== undefined && before === this.#shown) watcher.onValue(this.#answer(before));
     return () => this.#watchers.delete(watcher) && this.tidy();
   }
 
@@ -113,7 +115,12 @@ export class Topic {
     if (whole === undefined || same(whole, this.#shown)) return;
     this.#shown = whole;
     // A watcher may write. Those after it then get the newest value.
-    for (const watcher of this.#watchers) watcher.onValue(this.#shown);
+    for (const watcher of this.#watchers) watcher.onValue(this.#answer(this.#shown));
+  }
+
+  /** Marks a value that the node has computed, as the node does. */
+  #answer(value: Json): Json {
+    return this.#source.target.local && !this.isAhead ? { local: true, value } : value;
   }
 
   /** Ends a topic without watchers. One that is ahead first changes over, or a later read might go back. */
@@ -150,11 +157,12 @@ export class Topic {
     this.#stopNode ??= this.#tab.requests.begin(ask, {
       value: (json) => {
         ask.overtake = false; // The next host finds this value in the store.
-        if (!this.#tab.inDoubt()) this.#guarded(() => this.#fromNode(JSON.parse(json) as Json));
+        if (this.#tab.inDoubt()) return;
+        this.#guarded(() => (ask.target.local ? this.#fromLocal(JSON.parse(json) as Json) : this.#fromNode(JSON.parse(json) as Json)));
       },
       missing: (error) => this.failReaders(error),
       end: (error) => {
-        this.#isThinOnly = error?.code === "Unsupported" && !ask.target.name.startsWith(ownPrefix);
+        this.#isThinOnly = error?.code === "Unsupported" && !ask.target.local && !ask.target.name.startsWith(ownPrefix);
         if (this.#isThinOnly && this.#watchers.size > 0) this.watchThin();
         else this.end(error);
       },
@@ -176,7 +184,21 @@ export class Topic {
     this.tidy();
   }
 
+  #fromLocal(answer: Json): void {
+    const whole = computedOf(answer);
+    // A node of an earlier release has ignored the option. The request stays open for the next host.
+    this.#isThinOnly = whole === undefined;
+    if (whole === undefined) {
+      this.watchThin();
+      return;
+    }
+    this.#leaveThin();
+    this.#take(whole, false);
+    this.tidy();
+  }
+
   #take(whole: Json, isThin: boolean): void {
+    if (this.#source.target.local && isThin !== this.isAhead) this.#shown = undefined; // Watchers learn who computes it now.
     this.isAhead = isThin;
     this.#value.replace(whole);
     this.#stored = [];
