@@ -581,12 +581,20 @@ type T int
 func (t T) less(n int) bool { return n < int(t) }
 var F = flow.Filter("f", B, T(7).less)`,
 		[]string{"a function of B uses the variable least: functions of a graph are pure", "a function of C (in bigger) uses the variable least", "this input of D is a node without a variable, so it could not be hosted: declare a package-level variable for it", "a function of D is neither a function literal nor a declared function", "a function of F is a method of a value, which it captures"}},
-	{"floatnode", `import "github.com/martinelli-go/martinelli/grains/variable"
+	{"floatnode", `import "time"
+import "github.com/martinelli-go/martinelli/grains/variable"
 import "github.com/martinelli-go/martinelli/crdt/flow"
 var A = variable.Set[int]("a")
 var B = flow.Map("b", flow.From(A), func(n int) flow.Entry[float64, int] { return flow.Entry[float64, int]{Value: n} })
-var C = flow.Map("c", flow.From(A), func(n int) flow.Entry[int, []float64] { return flow.Entry[int, []float64]{Key: n} })`,
-		[]string{"a key of B (float64) contains a float64"}},
+var C = flow.Map("c", flow.From(A), func(n int) flow.Entry[int, []float64] { return flow.Entry[int, []float64]{Key: n} })
+type Expense struct { Trip *string; Day time.Time }
+var D = flow.Map("d", flow.From(A), func(int) Expense { return Expense{} })
+func trip(e Expense) *string { return e.Trip }
+func day(e Expense) time.Time { return e.Day }
+var E = flow.Join("e", D, trip, D, trip)
+var F = flow.Join("f", D, day, D, day)
+var G = flow.CountTogether("g", D, func(e Expense) [1]Expense { return [1]Expense{e} }, func(Expense) int { return 0 }, func(a, b int) int { return a - b })`,
+		[]string{"a key of B (float64) contains a float64", "a key of E (*string) contains a pointer", "a key of G ([1]Expense) contains a pointer"}},
 	{"records", `import "time"
 import "github.com/martinelli-go/martinelli/grains/variable"
 import "github.com/martinelli-go/martinelli/grains/rules"

@@ -1,6 +1,7 @@
 package check
 
 import (
+	"go/ast"
 	"go/token"
 	"go/types"
 	"strings"
@@ -64,6 +65,33 @@ func (c *checker) viewElement(pos token.Pos, view string, t types.Type) *Type {
 		return nil
 	}
 	return c.value(pos, "an element of "+view, t)
+}
+
+// innerKey checks the type of a key that is in no element of a view: that of a Join, or the group of CountTogether.
+func (c *checker) innerKey(view, operator string, call *ast.CallExpr) {
+	if operator != "Join" && operator != "CountTogether" || len(call.Args) < 3 {
+		return
+	}
+	if f, ok := c.p.Info.TypeOf(call.Args[2]).(*types.Signature); ok && f.Results().Len() == 1 && c.hasPointer(f.Results().At(0).Type()) {
+		c.report(call.Args[2].Pos(), "a key of %s (%s) contains a pointer, which compares by address: use the value that it points to", view, c.show(f.Results().At(0).Type()))
+	}
+}
+
+// hasPointer does not look at the hidden fields of other packages. Those of a time.Time or a netip.Addr compare well.
+func (c *checker) hasPointer(t types.Type) bool {
+	switch t := t.Underlying().(type) {
+	case *types.Pointer:
+		return true
+	case *types.Array:
+		return c.hasPointer(t.Elem())
+	case *types.Struct:
+		for f := range t.Fields() {
+			if (f.Exported() || f.Pkg() == c.p.Types) && c.hasPointer(f.Type()) {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 func (c *checker) encoded(pos token.Pos, what string, t types.Type) *Type {

@@ -252,6 +252,7 @@ func (c *checker) node(v *types.Var, call *ast.CallExpr) string {
 	for _, arg := range call.Args[min(1, len(call.Args)):] {
 		c.nodeArg(v, n, c.unmarked(f.Name(), arg))
 	}
+	c.innerKey(v.Name(), f.Name(), call)
 	c.merged(v, f.Name(), call)
 	c.m.Nodes = append(c.m.Nodes, n)
 	return n.Called
