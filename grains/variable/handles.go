@@ -109,6 +109,7 @@ func MVRegisterKindBy[K comparable, V any](f Family[K, *MVRegisterHandle[V]], va
 }
 
 func newMVRegister[V any](value wire.Codec[V]) *drafts[*crdt.MVRegister[V]] {
+	value = valueCodec(value)
 	t := elementTypeOf(value)
 	l := newDrafts(crdt.MVRegisterCodec(value)).withDots(!t.scalar)
 	l.values = mvRegisterValues(t)

@@ -1,6 +1,7 @@
 package variable
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -11,6 +12,34 @@ import (
 )
 
 // The values of maps, registers and lists may have floats and migrations. This file checks the values of a write for both.
+
+// valueCodec returns the codec by which a variable reads and writes its values. In a type without migrations, a grains.Unknown
+// would keep the later versions of a value and write them again, where no rule of this build can judge them. So they are cut off.
+//
+//go:noinline
+func valueCodec[V any](codec wire.Codec[V]) wire.Codec[V] {
+	if !keepsVersions(reflect.TypeFor[V](), func() []byte { return codec.Append(nil, *new(V)) }) {
+		return codec
+	}
+	c := codec
+	c.Decode = func(b []byte) (V, error) { return codec.Decode(wire.UpTo(b, 1)) }
+	c.Append = func(b []byte, v V) []byte {
+		longer := codec.Append(b, v)
+		return longer[:len(b)+len(wire.UpTo(longer[len(b):], 1))]
+	}
+	return c
+}
+
+// keepsVersions says whether a type has a grains.Unknown and no migration. zero encodes its zero value.
+func keepsVersions(t reflect.Type, zero func() []byte) bool {
+	defer ignorePanic() // of a migration's way back
+	for i := 0; t.Kind() == reflect.Struct && i < t.NumField(); i++ {
+		if t.Field(i).Type == reflect.TypeFor[wire.Unknown]() {
+			return wire.VersionOf(zero()) == 1
+		}
+	}
+	return false
+}
 
 // values returns the type as that of a variable's values. decode reads an operation, and its values by the given codec.
 func (t *elementType) values(decode func(op []byte, values wire.Codec[string])) *wire.VariableValues {
@@ -74,10 +103,12 @@ func (h base) mutate(ctx context.Context, values *wire.VariableValues, op []byte
 	return h.engine.Mutate(ctx, h.id, op)
 }
 
-var errLaterVersion = fmt.Errorf("the change has a value of a later version than this build can judge. Upgrade the silos: %w", wire.ErrNotExecuted)
+var (
+	errLaterVersion   = fmt.Errorf("the change has a value of a later version than this build can judge. Upgrade the silos: %w", wire.ErrNotExecuted)
+	errVersionsDiffer = errors.New("the versions of a value disagree. Its writer must have the same //grain:migrate back function as the silos")
+)
 
-// judgeable puts off a write with a value of a later version. A rule would see only its way back, so the writer could put
-// anything into the version that later builds show. a may be nil.
+// judgeable returns an error unless each value of a write means to all builds what a rule of this build sees. a may be nil.
 func judgeable(a *wire.Asked) error {
 	if a == nil {
 		return nil
@@ -87,10 +118,42 @@ func judgeable(a *wire.Asked) error {
 	if schema == nil || len(schema.Parts) == 0 || k.Variable() == nil || k.Variable().Values == nil {
 		return nil
 	}
-	for _, v := range k.Variable().Values.Of(a.Op) {
-		if wire.VersionOf([]byte(v)) > schema.Parts[0].Version() {
-			return errLaterVersion
+	values := k.Variable().Values
+	for _, v := range values.Of(a.Op) {
+		if err := checkVersions(values, []byte(v), schema.Parts[0].Version()); err != nil {
+			return err
 		}
 	}
 	return nil
+}
+
+// checkVersions is judgeable for one value, in a build whose version is own. A rule sees only the newest version that the build
+// has. So a later version is put off, and each earlier one must mean what the way back makes of the value that the rule sees.
+func checkVersions(values *wire.VariableValues, stored []byte, own uint32) error {
+	version := wire.VersionOf(stored)
+	if version > own {
+		return errLaterVersion
+	}
+	if own == 1 {
+		return nil
+	}
+	judged, err := values.Recode(stored)
+	if err != nil && version < own { // a refusal would lose an edit that a mended migration can read
+		return fmt.Errorf("the change has a value that this build cannot migrate (%.200v). Mend the silos' migration: %w", err, wire.ErrNotExecuted)
+	}
+	for n := uint32(1); err == nil && n < version; n++ { // the caller meets any other error when it decodes the value
+		if !meanTheSame(values, wire.UpTo(stored, n), wire.UpTo(judged, n)) {
+			return errVersionsDiffer
+		}
+	}
+	return nil
+}
+
+func meanTheSame(values *wire.VariableValues, a, b []byte) bool {
+	if bytes.Equal(a, b) {
+		return true
+	}
+	a, errA := values.Recode(a)
+	b, errB := values.Recode(b)
+	return errA == nil && errB == nil && bytes.Equal(a, b)
 }

@@ -3,6 +3,7 @@ package wire
 import (
 	"strconv"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 )
@@ -72,6 +73,20 @@ func TestAMigrationThatPanicsIsAnError(t *testing.T) {
 	broken := Migrated(2, euros, StringCodec[string](), func(int64) string { panic("no rate") }, nil)
 	_, err := broken.Decode(euros.Append(nil, 5))
 	require.ErrorContains(t, err, "from version 1 to 2 panicked: no rate")
+}
+
+func TestConvertedValuesAreTheSameInAllZones(t *testing.T) {
+	t.Parallel()
+	rome, dates := time.FixedZone("Rome", 7200), StringCodec[string]()
+	times := Codec[time.Time]{Append: PutTime, Decode: TakeTime}
+	up := func(date string) time.Time {
+		day, _ := time.ParseInLocation(time.DateOnly, date, rome)
+		return day
+	}
+	days := Converted(Migrated(2, dates, times, up, func(day time.Time) string { return day.Format(time.DateOnly) }))
+	night := time.Date(2026, 5, 2, 0, 0, 0, 0, rome)
+	require.Equal(t, days.Append(nil, night.UTC()), days.Append(nil, night))
+	require.Equal(t, night.UTC(), decoded(t, days, dates.Append(nil, "2026-05-02")))
 }
 
 func FuzzMigrated(f *testing.F) {

@@ -1,6 +1,7 @@
 package wire
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"math"
@@ -22,16 +23,30 @@ type VariableValues struct {
 
 // Converted returns the codec of a variable's values, of which migrated is the codec with all migrations and their ways back.
 // Encoding a value that it has decoded does not panic.
+//
+// Readers and the way back get a value as it is stored: its times are in UTC, for example. So all nodes make the same bytes of it.
 func Converted[T any](migrated Codec[T]) Codec[T] {
 	c := migrated
+	c.Append = func(b []byte, v T) []byte {
+		if stored, err := migrated.Decode(migrated.Append(nil, v)); err == nil {
+			v = stored
+		}
+		return migrated.Append(b, v)
+	}
 	c.Decode = func(b []byte) (v T, err error) {
 		err = converting(b, func() error {
 			decoded, err := migrated.Decode(b)
-			if err == nil {
-				migrated.Append(nil, decoded)
-				v = decoded
+			if err != nil {
+				return err
 			}
-			return err
+			if again := migrated.Append(nil, decoded); !bytes.Equal(again, b) { // a migration may have made the value
+				if decoded, err = migrated.Decode(again); err != nil {
+					return err
+				}
+				migrated.Append(nil, decoded)
+			}
+			v = decoded
+			return nil
 		})
 		return v, err
 	}
@@ -54,18 +69,24 @@ func converting(stored []byte, convert func() error) (err error) {
 // ErrNaN is the error of a value or an element of a view that has a NaN.
 var ErrNaN = errors.New("a variable or a view cannot hold a NaN: use a number, or a pointer that may be nil")
 
-// WithoutNaN returns a codec that does not decode a value with a NaN.
+var errMigratedNaN = errors.New("a migration has made a NaN, which a variable cannot hold: mend that function")
+
+// WithoutNaN returns a codec that does not decode a value with a NaN. The error is an [ErrNaN], unless the value's writer had
+// another version, and so is not at fault.
 func WithoutNaN[T any](codec Codec[T]) Codec[T] {
 	c := codec
 	c.Decode = func(b []byte) (none T, err error) {
 		v, err := codec.Decode(b)
-		if err == nil {
-			err = At("value", findNaN(reflect.ValueOf(&v).Elem()))
-		}
 		if err != nil {
 			return none, err
 		}
-		return v, nil
+		if err = findNaN(reflect.ValueOf(&v).Elem()); err == nil {
+			return v, nil
+		}
+		if VersionOf(b) != VersionOf(codec.Append(nil, v)) {
+			err = errMigratedNaN
+		}
+		return none, At("value", err)
 	}
 	return c
 }

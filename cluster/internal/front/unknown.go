@@ -79,17 +79,20 @@ func (v *variable) succeeding(value string, replaced iter.Seq[string]) string {
 	if len(old) == 0 || !v.keepsUnknown() {
 		return value
 	}
-	chosen := slices.IndexFunc(old, func(o string) bool { return succeed(v.types[0], o, "") == value })
+	shown := v.element(value)
+	chosen := slices.IndexFunc(old, func(o string) bool { return v.element(o) == shown })
 	return succeed(v.types[0], value, old[max(chosen, 0)])
 }
 
-// succeed is inherit for stored values, which may have several versions. A value that cannot be read passes nothing on.
+// succeed is inherit for stored values, which may have several versions. Neither a later version nor a value that cannot be read
+// passes anything on.
 func succeed(t *transcode.Type, value, old string) string {
 	own, err := t.Present([]byte(value))
 	if err != nil {
 		return value
 	}
 	before, _ := t.Present([]byte(old))
+	before = wire.UpTo(before, 1)
 	stored, err := t.Stored([]byte(inherit(t, string(own), string(before))))
 	if err != nil {
 		return value
@@ -108,7 +111,11 @@ func (v *variable) keyCodec() crdt.Codec[string] {
 	}
 }
 
+// hasFields says whether inherit looks into a type. Elements of slices and maps have no fixed place to inherit from.
 func hasFields(t *transcode.Type) bool {
+	if t.Class == transcode.Pointer {
+		return t.Of[0].Class == transcode.Struct
+	}
 	return t.Class == transcode.Struct || t.Class == transcode.Array && hasFields(t.Of[0])
 }
 
@@ -118,7 +125,7 @@ func inherit(t *transcode.Type, value, old string) string {
 		return value
 	}
 	declared := t.Fields
-	if t.Class == transcode.Array {
+	if t.Class != transcode.Struct {
 		declared = []transcode.Field{{Number: 1, Type: t}}
 	}
 	var out []byte
@@ -130,7 +137,11 @@ func inherit(t *transcode.Type, value, old string) string {
 		case f.Type.Class == transcode.Struct:
 			out = wire.AppendString(out, number, inherit(f.Type, ours.content(0), theirs.content(0)))
 		case hasFields(f.Type):
-			for i := range f.Type.Len {
+			count := f.Type.Len
+			if f.Type.Class == transcode.Pointer {
+				count = min(1, len(ours))
+			}
+			for i := range count {
 				out = protowire.AppendTag(out, number, protowire.BytesType)
 				out = protowire.AppendString(out, inherit(f.Type.Of[0], ours.content(i), theirs.content(i)))
 			}
