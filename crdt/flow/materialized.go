@@ -3,6 +3,7 @@ package flow
 import (
 	"fmt"
 	"iter"
+	"strings"
 
 	"github.com/martinelli-go/martinelli/crdt"
 )
@@ -32,9 +33,16 @@ func (m *Materialized[E]) Reset(snapshots [][]byte) (born, died []E, err error) 
 }
 
 // All yields the elements, in no order; see Sorted. Do not change the collection meanwhile.
-func (m *Materialized[E]) All() iter.Seq[E] {
+func (m *Materialized[E]) All() iter.Seq[E] { return m.Narrowed("") }
+
+// Narrowed is All, but may leave out elements whose encodings do not begin with prefix. That saves decoding them. It is meant
+// for hosts.
+func (m *Materialized[E]) Narrowed(prefix string) iter.Seq[E] {
 	return func(yield func(E) bool) {
 		for key, w := range m.boxed.view.of {
+			if holdsRecords(m.boxed.view.codec) && !strings.HasPrefix(key.(string), prefix) {
+				continue
+			}
 			if w > 0 && !yield(as[E](elementOf(m.boxed.view.codec, key))) {
 				return
 			}

@@ -59,9 +59,11 @@ func (g *Group[K, E]) own(entries []flow.Entry[K, E]) (values []E) {
 // All returns the values of the group, in no particular order. It waits and fails as [View.All] does.
 func (g *Group[K, E]) All(ctx context.Context) (iter.Seq[E], error) {
 	var all []E
+	_, key := wire.SplitGroup(g.ID().Kind())
+	prefix := protowire.AppendBytes(protowire.AppendTag(nil, 1, protowire.BytesType), key) // of each entry with that key
 	ctx, view := g.view(ctx)
 	err := view.use(ctx, func(m viewCopy) {
-		for boxed := range m.All() {
+		for boxed := range m.Narrowed(string(prefix)) {
 			if e := boxed.(flow.Entry[K, E]); e.Key == g.key {
 				all = append(all, e.Value)
 			}

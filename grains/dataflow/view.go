@@ -171,6 +171,7 @@ type viewCopy interface {
 	Len() int
 	Contains(element any) bool
 	All() iter.Seq[any]
+	Narrowed(prefix string) iter.Seq[any]
 }
 
 func (v *View[E]) use(ctx context.Context, use func(viewCopy)) error {

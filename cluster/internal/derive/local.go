@@ -53,7 +53,7 @@ func (h *Host) localViewOf(node string) (*localView, error) {
 	if p == nil {
 		return nil, whyNotLocal(h.config.Kinds, node)
 	}
-	v := &localView{host: h, kind: kind, plan: p, all: kind.Materialize(), changed: map[wire.ID]struct{}{}}
+	v := &localView{host: h, kind: kind, plan: p, all: kind.Materialize(), changed: map[wire.ID]struct{}{}, watchers: follow.Watchers{Of: kind}}
 	h.locals[node] = v
 	for _, source := range p.sources {
 		h.listeners[source.Kind()] = append(h.listeners[source.Kind()], v.variableChanged)
