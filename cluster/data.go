@@ -81,8 +81,8 @@ func (d *Data) Keys(ctx context.Context, q KeyQuery) (KeyPage, error) {
 // grain. An error is the last thing that it yields. That of a deleted variable is a variable.ErrDeleted.
 //
 // Of a view, it yields one record with all elements, or with the rows of the key if that is not "". A key that is no string is
-// JSON. The rows of a key of a flow.OrderBy or StoreBy are in order. For any other read, the silo follows the whole view from
-// then on, as it does when its own code reads the view.
+// JSON. The rows of a key of a flow.OrderBy or StoreBy are in order. For any other read, the silo copies the whole view, and drops
+// the copy afterwards. [Catalog.IsView] says how a view is named.
 //
 // A state that is not migrated yet comes in its old version; after a rollback, in the version that the running build
 // reads. The values of a variable are converted. Of a kind that no silo declares, Get and [Data.Keys] show what the ledger has. Its variables are only in a

@@ -21,7 +21,7 @@ type (
 	//	Tag       string          // names the stored value of a state, a set, a map or a register
 	//	Value     json.RawMessage
 	//	Problem   string          // why there is no Value, or what that leaves out
-	//	Encoded   []byte          // the stored bytes then
+	//	Encoded   []byte          // the stored bytes then, unless the record is a variable with a Value
 	//
 	// A Tag is a hash of the stored bytes. So a value that has changed and changed back has its old tag, and the tag of a
 	// value with a map may change when it is saved again. The arguments of a durable call are named by their positions, from
@@ -105,8 +105,12 @@ func storedState(p *records.Part) StoredState {
 	return s
 }
 
-// IsView says whether the silos have a view of exactly that name. [Data.Get] shows it.
-func (c Catalog) IsView(name string) bool { return c.kinds.IsView(name) }
+// IsView says whether [Data.Get] shows a view under that name. A view goes by its exact name. Put "view:" before one that
+// [Catalog.Kind] takes too.
+func (c Catalog) IsView(name string) bool {
+	_, ok := c.kinds.View(name)
+	return ok
+}
 
 // Checked is a record that can be put. It has the whole names of its kind and its state.
 type Checked struct {
@@ -115,7 +119,8 @@ type Checked struct {
 	Lacks string
 }
 
-// Check says why a record cannot be put. It asks no silo, so it knows nothing of the silos' limits.
+// Check says why a record cannot be put. It asks no silo, so it knows nothing of the silos' limits. It refuses a variable
+// with a Problem, whose Value lacks something.
 func (c Catalog) Check(r Record) (Checked, error) {
 	if r.Is != "" && r.Is != string(wire.IsTxnState) && r.Is != string(wire.IsState) && r.Is != records.IsVariable {
 		return Checked{}, fmt.Errorf("the record is a %.50s, and only a txn.State, a grains.State or a variable can be put", r.Is)

@@ -58,9 +58,9 @@ type PutResult struct {
 //
 // Put also corrects a set, a map or a register, whose whole value it takes as [Data.Get] shows it. An empty one has the tag
 // [Absent]. The silo compares the tag at a majority of the replicas, and then writes the difference there, as one ordinary write.
-// Both are not atomic: a write in between, or one that waits on a device, is merged with it as the variable's type says. A value
-// that is replaced loses the fields of other builds, unless it embeds grains.Unknown. The tag of the result is empty if the
-// variable could not be read again.
+// Both are not atomic: a write in between, or one that waits on a device, is merged with it as the variable's type says. A variable
+// with a value that the silo cannot read, or with fields of other builds, takes DropUnknown. Only values that are replaced lose
+// anything then, and a grains.Unknown keeps its fields. The tag of the result is empty if the variable could not be read again.
 func (d *Data) Put(ctx context.Context, r Record, o PutOptions) (PutResult, error) {
 	if r.Tag == "" {
 		return PutResult{}, errors.New("cluster: put: the record has no tag: get the state first")
@@ -84,7 +84,7 @@ type PutOptions struct {
 	Create bool
 	// Overwrite makes or replaces a state whatever its tag is.
 	Overwrite bool
-	// DropUnknown replaces a value that has fields which the silo's schema lacks. Those are lost.
+	// DropUnknown replaces a value that has fields which the silo's schema lacks. Those are lost. See [Data.Put] for variables.
 	DropUnknown bool
 }
 
@@ -102,7 +102,8 @@ func (e *RecordError) Error() string { return fmt.Sprintf("cluster: record %d: %
 func (e *RecordError) Unwrap() error { return e.Err }
 
 // Import is Put for many records, each by itself. A record without a tag makes a state that is not stored. A state that has the
-// record's value is [Unchanged], whatever the tag. One that has another than the tag names is [Kept], which is no error.
+// record's value is [Unchanged], whatever the tag. One that has another than the tag names is [Kept], which is no error. So is
+// a register that the record would empty, and a GSet that it would shrink.
 //
 // No record is stored twice, whatever the options are. If a silo fails while it has a record, Import only compares that with the
 // state: it is Unchanged or [InDoubt]. Import goes on with the others. Unless something else fails, the error is then a

@@ -45,6 +45,7 @@ The fields of a struct key are joined by commas. A single variable has no key. T
 or if the variable was deleted.
 
 A view goes by its exact name, which siloctl flow shows. With KEY you get the rows of that key: JSON, unless it is a string.
+Write view:NAME if a grain, a variable or a saga answers to that name too.
 `
 	putHelp = `Read the state with siloctl get, and give its tag to --if. JSON is the whole new value, or - for standard input.
 Write -- before a value that begins with a minus. The silo logs the order with your name.
@@ -310,7 +311,7 @@ func escapedJSON(json string) string {
 }
 
 func dropFlag(f *flag.FlagSet, o *dataOptions) {
-	f.BoolVar(&o.rule.DropUnknown, "drop-unknown", false, "replace a value although it has fields that the silo's schema lacks, which are then lost")
+	f.BoolVar(&o.rule.DropUnknown, "drop-unknown", false, "replace a value although it has fields that the silo's schema lacks, or is one of a variable that the silo cannot read. That is then lost")
 }
 
 func putFlags(f *flag.FlagSet, o *dataOptions) {

@@ -123,11 +123,17 @@ func TestVariablesAreCorrectedAndViewsShown(t *testing.T) {
 			require.NoError(t, os.WriteFile(name, []byte(strings.Replace(string(b), pair[0], pair[1], 1)), 0o600))
 		}
 		require.Contains(t, siloctl(exitHealthy, "import", sheet, "--kind", "ordered"), "1 replaced")
-		require.Contains(t, siloctl(exitUnhealthy, "import", lines), "1 replaced, 1 unchanged, 1 kept")
+		require.Contains(t, siloctl(exitUnhealthy, "import", lines, "--overwrite"), "with --variables")
+		require.Contains(t, siloctl(exitHealthy, "import", lines, "--skip-others", "--overwrite"), "0 replaced, 0 unchanged, 0 kept; 3 other records skipped")
+		require.Contains(t, siloctl(exitUnhealthy, "import", lines, "--variables"), "1 replaced, 1 unchanged, 1 kept")
 		_, held, err := adcounter.Ads.On(s).Get(t.Context(), "a")
 		require.NoError(t, err)
 		require.False(t, held)
 		require.Contains(t, siloctl(exitHealthy, "get", "ordered", "a"), "\n  8\n")
+
+		unset := `{"kind":"ordered","key":"a","value":null}` + "\n" + `{"kind":"ordered","key":"b","value":1}`
+		require.NoError(t, os.WriteFile(lines, []byte(unset), 0o600))
+		require.Regexp(t, `(?s)line 1 is kept.*no write empties a register.*1 created`, siloctl(exitUnhealthy, "import", lines, "--overwrite"))
 
 		require.NoError(t, adcounter.Ordered.Delete(t.Context(), s, "a"))
 		require.Contains(t, siloctl(exitUnhealthy, "put", "ordered", "a", "1", "--if", "none"), "the variable was deleted")

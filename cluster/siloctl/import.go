@@ -19,13 +19,15 @@ import (
 )
 
 const importHelp = `FILE has JSON Lines as siloctl export writes them, or CSV for one state of one --kind. The command checks the whole
-file first, and names the line of an error. Then it stores each state, set, map and register by itself, as put does:
+file first, and names the line of an error. Then it stores each txn.State and grains.State by itself, as put does:
 
   not stored, and no tag in the line   it is created
   not stored, but a tag in the line    it is kept so: it was cleared, or this is another cluster. --create makes it
   stored with the file's value         it is unchanged
   stored with the line's tag           it is replaced
   stored with any other value          it is kept. --overwrite replaces it
+
+The sets, maps and registers of an export take --variables. Replacing one removes all that its line lacks, on devices too.
 
 If a silo fails, the lines that it had are not stored again. Those whose values are not there are named as in doubt.
 The exit code is 1 if a state was kept or is in doubt.
@@ -39,6 +41,7 @@ type importOptions struct {
 	spelling          files.Spelling
 	fromLine          int
 	check, skipOthers bool
+	variables         bool
 }
 
 func importFlags(f *flag.FlagSet, o *dataOptions) {
@@ -48,7 +51,8 @@ func importFlags(f *flag.FlagSet, o *dataOptions) {
 	f.BoolVar(&o.rule.Overwrite, "overwrite", false, "make or replace states whatever their tags are")
 	dropFlag(f, o)
 	f.BoolVar(&o.check, "check", false, "only check the file")
-	f.BoolVar(&o.skipOthers, "skip-others", false, "leave out events, reminders, durable calls, runs and other variables than sets, maps and registers, which cannot be imported")
+	f.BoolVar(&o.skipOthers, "skip-others", false, "leave out events, reminders, durable calls, runs, and the variables that --variables does not take")
+	f.BoolVar(&o.variables, "variables", false, "also store the sets, maps and registers of an export")
 	f.IntVar(&o.fromLine, "from-line", 1, "leave out the lines before this `number`")
 	f.StringVar(&o.progressFile, "progress", "", "the `file` that notes which lines were sent, until the import is done (default FILE.progress)")
 	f.StringVar(&o.encoding, "encoding", "", "the `name` of the file's encoding, if that is neither UTF-8 nor UTF-16: windows-1252")
@@ -185,6 +189,8 @@ func (in *importing) noteKept(row files.Row, result cluster.PutResult, earlier l
 	why := "has another value than the line's tag names; --overwrite replaces it"
 	if earlier == lineDone {
 		why = "has changed since an earlier run has stored the line"
+	} else if in.rule.Overwrite || result.Tag == row.Tag {
+		why = "cannot get the line's value: no write empties a register or shrinks a GSet. Remove the line"
 	} else if result.Tag == cluster.Absent {
 		why = "is not stored, although the line has a tag; --create makes it"
 	}
@@ -231,7 +237,7 @@ func (in *importing) each(ctx context.Context, f func(files.Row) error) error {
 			in.done.Skipped++
 			continue
 		case !isState:
-			return &files.LineError{Line: row.Line, Err: fmt.Errorf("it has a record of the sort %.50q, and only states, sets, maps and registers can be imported: give --skip-others", row.Is)}
+			return &files.LineError{Line: row.Line, Err: fmt.Errorf("it has a record of the sort %.50q, and only states can be imported, and with --variables sets, maps and registers: give --skip-others", row.Is)}
 		}
 		if from = cmp.Or(from, row.Kind); in.kind != "" && row.Kind != from {
 			return &files.LineError{Line: row.Line, Err: fmt.Errorf("--kind is for a file of one kind, and this has %.100q and %.100q", from, row.Kind)}
@@ -246,10 +252,10 @@ func (in *importing) each(ctx context.Context, f func(files.Row) error) error {
 	return nil
 }
 
-// takesVariable says whether the variable that a line is for can be put.
+// takesVariable says whether the variable that a line is for is to be put.
 func (in *importing) takesVariable(kind string) bool {
 	state, err := in.to.State(cmp.Or(in.kind, kind), "")
-	return err == nil && state.Is == "variable"
+	return in.variables && err == nil && state.Is == "variable"
 }
 
 // move gives a record the kind of --kind. The tags and versions of another kind mean nothing there.

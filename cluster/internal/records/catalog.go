@@ -1,6 +1,7 @@
 package records
 
 import (
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -160,15 +161,21 @@ func (c *Catalog) Find(name string) (*Kind, error) {
 	return nil, fmt.Errorf("%q may be %s: give the whole name", name, strings.Join(names, " or "))
 }
 
-// IsView says whether a silo has a view of exactly that name.
-func (c *Catalog) IsView(name string) bool {
+// View returns the view that a name stands for: its exact name, perhaps after "view:". What Find knows by that name comes first.
+func (c *Catalog) View(name string) (view string, ok bool) {
+	_, err := c.Find(name)
+	view = strings.TrimPrefix(name, "view:")
+	return view, errors.Is(err, wire.ErrNoSuchKind) && c.hasView(view)
+}
+
+func (c *Catalog) hasView(name string) bool {
 	k := c.kinds[name]
 	return k != nil && k.running && k.Schema.Is == wire.IsView
 }
 
 // unknown returns the error for a name that Find does not know.
 func (c *Catalog) unknown(name string) error {
-	if c.IsView(name) {
+	if c.hasView(name) {
 		return noSuchKind(fmt.Sprintf("%s is a view, which stores nothing: siloctl get shows it, and its variables can be changed", name))
 	}
 	for _, full := range slices.Sorted(maps.Keys(c.kinds)) {

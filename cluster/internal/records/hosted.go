@@ -1,10 +1,13 @@
 package records
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"maps"
+	"slices"
 
 	"github.com/martinelli-go/martinelli/cluster/internal/front"
 	"github.com/martinelli-go/martinelli/cluster/internal/schema"
@@ -29,6 +32,7 @@ func HostedAt(e wire.Engine, name string) *Hosted {
 	}
 	table := transcode.New(&wire.Schema{Kinds: []wire.KindSchema{s.KindSchema}, Types: unhidden(s.Types)})
 	h := &Hosted{Kind: NewKind(s), data: front.Data{Engine: e, Table: table, Shapes: front.AllShapes(), MaxSize: mostJSON}}
+	h.data.Follow = h.readOnce
 	if v := kind.Variable(); v != nil {
 		h.values = v.Values
 	}
@@ -88,10 +92,35 @@ func (h *Hosted) Judge(rule Rule, r Record, state []byte) (c Correction, err err
 		return c, err
 	}
 	c.Tag = variableTag(shown)
-	if c.Outcome, err = rule.judge(e, r.Tag, c.Tag, maps.Equal(before.of, after.of)); c.Outcome == Created || c.Outcome == Replaced {
-		c.body, err = before.difference(own.Lattice, after)
+	if c.Outcome, err = rule.judge(e, r.Tag, c.Tag, maps.Equal(before.of, after.of)); c.Outcome != Created && c.Outcome != Replaced {
+		return c, err
+	}
+	if c.body, err = before.difference(own.Lattice, after); err != nil && !rule.Strict { // no check of the file could foresee it
+		return Correction{Outcome: Kept, Tag: c.Tag}, nil
+	}
+	if err == nil && !rule.DropUnknown && h.hidesSomething(state) {
+		err = errors.New("the variable has a value that this silo's build cannot read, or has no fields for, and the write could lose that. " +
+			"Wait until all silos have the newest build, with a migration that works, or give --drop-unknown")
 	}
 	return c, err
+}
+
+// hidesSomething says whether the JSON of a state leaves out a value, or a field of one. A later version does not count.
+func (h *Hosted) hidesSomething(state []byte) (hides bool) {
+	if h.values == nil {
+		return false
+	}
+	noting := &wire.VariableValues{Floats: true, Recode: func(stored []byte) ([]byte, error) { // Floats has each value pass through
+		stored = wire.UpTo(stored, h.Version())
+		recoded, err := h.values.Recode(stored)
+		if hides = hides || err != nil; !hides {
+			of := h.typeOf(wire.VersionOf(stored)).Of
+			_, hides, _ = of[len(of)-1].ToJSONChecked(stored)
+		}
+		return recoded, err
+	}}
+	_, _ = front.Show(h.typeOf(h.Version()).Through(noting), state) // Judge has shown it before
+	return hides
 }
 
 // Correct makes the write of a correction, as a client of the API would.
@@ -105,8 +134,10 @@ func (h *Hosted) Tag(state []byte) (string, error) {
 	return variableTag(shown), err
 }
 
-// Rows returns the view as JSON, or the rows of one key if that is not "". A key that is no string is JSON.
-func (h *Hosted) Rows(ctx context.Context, key string) ([]byte, error) {
+// Rows returns the view as JSON, or the rows of one key if that is not "". A key that is no string is JSON. The build is the view's.
+func (h *Hosted) Rows(ctx context.Context, build wire.Build, key string) ([]byte, error) {
+	ctx, drop := context.WithCancel(wire.WithBuild(ctx, build)) // the silo keeps the copy for a named build only until ctx ends
+	defer drop()
 	r, t := &front.Request{Name: h.Schema.Name}, h.typeOf(1)
 	if key == "" {
 		return h.data.Read(ctx, r)
@@ -118,6 +149,21 @@ func (h *Hosted) Rows(ctx context.Context, key string) ([]byte, error) {
 		return h.pages(ctx, r)
 	}
 	return h.data.Read(ctx, r)
+}
+
+// readOnce is the front.Data.Follow of Rows. It tells only the whole view or group, from a copy whose elements are encodings.
+func (h *Hosted) readOnce(ctx context.Context, name string, changed func(front.Change) bool) error {
+	view, key := wire.SplitGroup(name)
+	followed, err := h.data.Engine.Follow(ctx, view)
+	if err != nil {
+		return err
+	}
+	return followed.Watch(ctx, func(born, _ any, _ bool) bool {
+		all, _ := born.([]string)
+		all = slices.DeleteFunc(all, func(e string) bool { return key != nil && !bytes.Equal(wire.KeyOfEntry([]byte(e)), key) })
+		changed(front.Change{Born: all, Whole: true})
+		return false
+	})
 }
 
 // pages returns the rows of an ordered view in their order.

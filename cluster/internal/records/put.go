@@ -44,7 +44,13 @@ func (k *Kind) Encode(r Record) (e Encoded, err error) {
 	}
 	t := p.types[version]
 	if e.version = version; isValue(p) {
+		if r.Problem != "" {
+			return e, fmt.Errorf(`the record is incomplete, so storing it could lose data. To store it all the same, remove its "problem": %.400s`, r.Problem)
+		}
 		given, err := readContents(t, t, r.Value)
+		if err == nil && t.Lattice == "MVRegister" && len(given.of) > 1 {
+			err = errOneValue
+		}
 		e.Lacks = given.lacks
 		return e, err
 	}

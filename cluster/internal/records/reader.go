@@ -63,9 +63,9 @@ const segmentsAtOnce = 16
 // Get yields what is stored under a key. An error is the last thing that it yields.
 func (d Reader) Get(ctx context.Context, kind, key string) iter.Seq2[Record, error] {
 	return func(yield func(Record, error) bool) {
-		if d.Catalog.IsView(kind) {
-			reply, err := d.show(ctx, Show{Kind: kind, Key: []byte(key), Version: 1})
-			yield(Record{Kind: kind, Key: key, Is: IsView, Value: reply.Shown}, err)
+		if view, ok := d.Catalog.View(kind); ok {
+			reply, err := d.show(ctx, Show{Kind: view, Key: []byte(key), Version: 1})
+			yield(Record{Kind: view, Key: key, Is: IsView, Value: reply.Shown}, err)
 			return
 		}
 		k, err := d.Catalog.Find(kind)

@@ -26,7 +26,8 @@ type Record struct {
 	// Tag names the stored value of a state, a set, a map or a register. It changes when the value does, and may change when a map is saved again.
 	Tag   string          `json:"tag,omitempty"`
 	Value json.RawMessage `json:"value,omitempty"`
-	// Problem says why there is no Value, or what that leaves out. Encoded then has the stored bytes.
+	// Problem says why there is no Value, or what that leaves out. Encoded then has the stored bytes, unless the record is a variable
+	// with a Value.
 	Problem string `json:"problem,omitempty"`
 	Encoded []byte `json:"encoded,omitempty"`
 }

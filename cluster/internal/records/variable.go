@@ -24,7 +24,7 @@ func (c *Catalog) ShowVariable(id wire.ID, states ...[]byte) []Record {
 	shown, version, err := p.showVariable(states)
 	if err == nil {
 		if r = p.withVariable(r, shown, version); version < p.Version() {
-			r.Problem = fmt.Sprintf("only a silo converts values, so all are shown in version %d: export from a cluster that has the variable", version)
+			r.Problem = fmt.Sprintf("only a silo converts values, so all are shown in version %d: export from a cluster that has the variable, or has restored the backup", version)
 		}
 		return []Record{r}
 	}
@@ -152,6 +152,8 @@ func splitEntry(path string, json []byte) (key, value []byte, err error) {
 	return key, value, nil
 }
 
+var errOneValue = errors.New("a write of a register leaves exactly one value: give one")
+
 // difference returns the body of a write of package front that turns the contents into others. It touches nothing that stays.
 func (c contents) difference(lattice string, to contents) ([]byte, error) {
 	var come, gone [][]byte
@@ -181,7 +183,7 @@ func (c contents) difference(lattice string, to contents) ([]byte, error) {
 		return front.Object{}.Raw("add", array(come)).End(), nil
 	}
 	if len(to.of) != 1 {
-		return nil, errors.New("a write of a register leaves exactly one value: give one")
+		return nil, errOneValue
 	}
 	key := slices.Collect(maps.Keys(to.of))[0]
 	return front.Object{}.Raw("set", []byte(cmp.Or(key, to.of[key]))).End(), nil

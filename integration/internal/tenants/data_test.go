@@ -267,7 +267,7 @@ func TestWhatCannotBePutIsRefused(t *testing.T) {
 			"expected":                   {Kind: "Shop", Value: []byte("true")},
 			"has no state":               {Kind: "Member", State: "nick", Value: []byte("{}")},
 			"is a journal":               {Kind: "Member", State: "visits", Value: []byte("{}")},
-			"has no txn.State":           {Kind: "likes", Value: []byte("[]")},
+			"is no set, map or register": {Kind: "best", Value: []byte("7")},
 			"no decimal number":          {Kind: "Note", Key: "007", Value: []byte("{}")},
 			"takes versions 1 to 2":      {Kind: "Note", Key: "7", Version: 3, Value: []byte("{}")},
 			"Config.MaxKey":              {Kind: "Shop", Key: long(101), Value: []byte("1")},

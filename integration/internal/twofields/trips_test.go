@@ -341,6 +341,11 @@ func TestAdministratorsSeeAndCorrectMigratedValues(t *testing.T) {
 		}
 
 		proposals := cluster.Record{Kind: "proposals", Version: 1, Value: []byte(`[{"payer":"ada","cents":1,"among":"a b"}]`)}
+		_, err = d.Check(old)
+		require.ErrorContains(t, err, "the record is incomplete")
+		old.Problem = ""
+		_, err = d.Check(cluster.Record{Kind: "proposals", Value: []byte("[" + taxiJSON + "," + dinnerJSON + "]")})
+		require.ErrorContains(t, err, "exactly one value")
 		results := must(d.Import(ctx, []cluster.Record{old, proposals}, cluster.PutOptions{Overwrite: true}))
 		require.Equal(t, []cluster.PutOutcome{cluster.Unchanged, cluster.Replaced}, []cluster.PutOutcome{results[0].Outcome, results[1].Outcome})
 		require.Equal(t, []after.Expense{{Payer: "ada", Cents: 1, Participants: []string{"a", "b"}}}, must(after.Proposals.On(c.Silo(1)).Values(sure)))

@@ -7,6 +7,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/internal/front"
 	"github.com/martinelli-go/martinelli/cluster/internal/records"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/sparse"
+	"github.com/martinelli-go/martinelli/grains/dataflow/follow"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
@@ -17,7 +18,7 @@ func (s *Admin) show(ctx context.Context, r records.Show) (reply records.Reply, 
 	case h == nil || h.Version() != r.Version:
 		return reply, fmt.Errorf("its build lacks %.100s, or has another version", r.Kind)
 	case h.Schema.Is == wire.IsView:
-		reply.Shown, err = h.Rows(ctx, string(r.Key))
+		reply.Shown, err = h.Rows(ctx, follow.BuildOf(s.Hosts.Kinds, r.Kind), string(r.Key))
 	default:
 		reply.Shown, reply.Problem, err = h.Convert(r.States...)
 	}

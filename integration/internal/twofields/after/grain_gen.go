@@ -94,11 +94,11 @@ func Shared() []grains.Kind {
 		variable.OfKindBy(Cards, crdt.CodecOf(DecodeCard)).WithCode(0x26d9e35ceb3f0542),
 		variable.MapKind(Labels, codecString, codecLabel).WithCode(0xf59655d1be08f1de),
 		variable.SetKind(LabelSet, codecLabel).WithCode(0xbf112c03dd5999ed),
-		variable.MapKindBy(Expenses, codecString, wire.WithoutNaN(wire.Converted(migratedCodec1))).WithCode(0x5353e1df42c837d8),
-		variable.RegisterKind(Draft, wire.WithoutNaN(wire.Converted(migratedCodec1))).WithCode(0xee48a5bc53783810),
-		variable.MVRegisterKind(Proposals, wire.WithoutNaN(wire.Converted(migratedCodec1))).WithCode(0x2d9d9e18e43983e0),
-		variable.ListKind(History, wire.WithoutNaN(wire.Converted(migratedCodec1))).WithCode(0xe624cb9936cd506c),
-		variable.MovableListKind(Agenda, wire.WithoutNaN(wire.Converted(migratedCodec1))).WithCode(0x49115c940a4e86e9),
+		variable.MapKindBy(Expenses, codecString, wire.WithoutNaN(wire.Converted(migratedCodec1))).WithCode(0x936c29e600c656b1),
+		variable.RegisterKind(Draft, wire.WithoutNaN(wire.Converted(migratedCodec1))).WithCode(0x521269eeef46bc25),
+		variable.MVRegisterKind(Proposals, wire.WithoutNaN(wire.Converted(migratedCodec1))).WithCode(0x23f4e6b939b818c3),
+		variable.ListKind(History, wire.WithoutNaN(wire.Converted(migratedCodec1))).WithCode(0x2d156a17a3d656a4),
+		variable.MovableListKind(Agenda, wire.WithoutNaN(wire.Converted(migratedCodec1))).WithCode(0xd87c9400092fbcb1),
 		variable.MapKind(Archive, codecString, wire.WithoutNaN(codecExpense)).WithCode(0x1326a435f03acd88),
 		wire.NewNode(Rows, wire.WithoutNaN(codecRow), 0x9e33e1467cf49d78).WithCode(0x4e61dc750c733f5c),
 		wire.NewNode(ByDay, wire.WithoutNaN(codecElementFlowEntryOfStringAndRow), 0xdc1812189ad2742e).WithCode(0x3046d1ca88b26988),
@@ -106,6 +106,7 @@ func Shared() []grains.Kind {
 		wire.NewNode(Owed, codecElementFlowEntryOfMemberAndInt64, 0x04f38edf0ffab51a).WithCode(0xc3031401f4fee738),
 		wire.NewNode(Ratios, wire.WithoutNaN(codecSliceOfFloat64), 0x88bdd7b44633dbd9).WithCode(0xda0cb6f7bad03277),
 		wire.NewNode(Drafts, wire.WithoutNaN(codecExpense), 0xa4e71bbe7e6c7d7b).WithCode(0xace303cd21c905c1),
+		wire.NewNode(Namesake, codecString, 0x7b5898b115c42fdd).WithCode(0xbbfcc061d5921bb8),
 	}
 }
 
@@ -136,6 +137,7 @@ func GrainSchema() *wire.Schema {
 			{Name: "owed", Is: "view", Parts: []wire.PartSchema{{Is: "value", Types: []string{"entry[Member,int64]"}}}},
 			{Name: "ratios", Is: "view", Parts: []wire.PartSchema{{Is: "value", Types: []string{"[]float64"}}}},
 			{Name: "drafts", Is: "view", Parts: []wire.PartSchema{{Is: "value", Types: []string{"Expense"}}}},
+			{Name: "Draft", Is: "view", Parts: []wire.PartSchema{{Is: "value", Types: []string{"string"}}}},
 		},
 		Types: map[string]wire.TypeSchema{
 			"*Card": {Class: "lattice", Fields: []wire.FieldSchema{

@@ -3,6 +3,7 @@ package after
 import (
 	"cmp"
 	"iter"
+	"math"
 	"strings"
 	"time"
 
@@ -36,6 +37,9 @@ type Expense struct {
 func splitAmong(old ExpenseV1) Expense {
 	if old.Among == "?" {
 		panic("unknown participants")
+	}
+	if old.Among == "nobody" {
+		return Expense{Rate: math.NaN()}
 	}
 	return Expense{Payer: old.Payer, Cents: old.Cents, Participants: strings.Fields(old.Among)}
 }
@@ -79,6 +83,8 @@ var (
 	// Ratios has a NaN if the draft's rate is 0.
 	Ratios = flow.Map("ratios", flow.From(Draft), func(e Expense) []float64 { return []float64{0 / e.Rate} })
 	Drafts = flow.Distinct("drafts", flow.From(Draft))
+	// Namesake has a name that siloctl also takes for the variable Draft.
+	Namesake = flow.Map("Draft", flow.From(Draft), func(e Expense) string { return e.Payer })
 )
 
 func sharesOf(r Row) iter.Seq[share] {

@@ -91,11 +91,11 @@ func Shared() []grains.Kind {
 		variable.OfKindBy(Cards, crdt.CodecOf(DecodeCard)).WithCode(0x512407f1b0038ac5),
 		variable.MapKind(Labels, codecString, codecLabel).WithCode(0x3c57ec67f3faa5f4),
 		variable.SetKind(LabelSet, codecLabel).WithCode(0xdf665b8c28914d79),
-		variable.MapKindBy(Expenses, codecString, codecExpense).WithCode(0x66b9aebda9bf2661),
-		variable.RegisterKind(Draft, codecExpense).WithCode(0x9958b42a8cac8f4c),
-		variable.MVRegisterKind(Proposals, codecExpense).WithCode(0x5c1a491a86c3c88a),
-		variable.ListKind(History, codecExpense).WithCode(0xc5ae4f619e2a1b80),
-		variable.MovableListKind(Agenda, codecExpense).WithCode(0x3db2593d7a8e6e20),
+		variable.MapKindBy(Expenses, codecString, codecExpense).WithCode(0x3ed8b8a62e8725a8),
+		variable.RegisterKind(Draft, codecExpense).WithCode(0x5612b45135f8f54a),
+		variable.MVRegisterKind(Proposals, codecExpense).WithCode(0x1769df2bb5c7569d),
+		variable.ListKind(History, codecExpense).WithCode(0x65647e9c87cc229f),
+		variable.MovableListKind(Agenda, codecExpense).WithCode(0x8dcc8908a1065221),
 	}
 }
 
@@ -226,7 +226,10 @@ func readLabel(b []byte, v *Label) error {
 	}
 }
 
-func _(v *Expense) { type runGoGenerate Expense; _ = runGoGenerate{v.Payer, v.Cents, v.Among} } // fails if there is a new field
+func _(v *Expense) {
+	type runGoGenerate Expense
+	_ = runGoGenerate{v.Unknown, v.Payer, v.Cents, v.Among}
+} // fails if there is a new field
 
 func appendExpense(b []byte, v *Expense) []byte {
 	if len(v.Payer) > 0 {
@@ -238,6 +241,7 @@ func appendExpense(b []byte, v *Expense) []byte {
 	if len(v.Among) > 0 {
 		b = wire.AppendText(append(b, 0x1a), v.Among)
 	}
+	b = v.Unknown.Append(b)
 	return b
 }
 
@@ -260,7 +264,7 @@ func readExpense(b []byte, v *Expense) error {
 		case 0x1a: // Expense.Among
 			v.Among = r.Text()
 		default:
-			r.Skip()
+			v.Unknown.Keep(&r)
 		}
 	}
 }

@@ -1,9 +1,13 @@
 package before
 
-import "github.com/martinelli-go/martinelli/grains/variable"
+import (
+	"github.com/martinelli-go/martinelli/grains"
+	"github.com/martinelli-go/martinelli/grains/variable"
+)
 
 // Expense has its participants in a string, with spaces between them.
 type Expense struct {
+	grains.Unknown
 	Payer string
 	Cents int64
 	Among string
