@@ -36,7 +36,7 @@ LONG := ./integration/docs ./integration/life ./integration/internal/upgrade ./i
 TESTED = $(patsubst $(shell $(GO) list -m)/%,./%,$(shell $(GO) list -e -tags faults -f '{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}}{{end}}' ./...))
 
 # The tests of the packages for applications, which docs/stability.md lists. Those of grains/rules are in permissions, most of grains/files in albums.
-QUICK := ./grains/stream/natsserver ./grains/stream/natsstream ./cluster/silo ./crdt ./crdt/crdttest ./crdt/flow ./cluster ./grains ./grains/variable ./grains/dataflow \
+QUICK := ./grains/stream/natsserver ./grains/stream/natsstream ./cluster/silo ./crdt ./crdt/crdttest ./crdt/flow ./cluster ./grains ./grains/variable ./grains/dataflow ./grains/query \
 	./txn ./grains/graintest ./integration/internal/permissions ./grains/telemetry ./grains/wire ./grains/presence ./grains/stream \
 	./grains/state ./grains/state/local ./grains/state/natskv ./cluster/discovery ./cluster/edge ./cluster/edge/store ./cluster/edge/worker ./cluster/edge/qr ./codegen/wasm \
 	./cluster/overlay ./cluster/overlay/host ./cluster/mesh ./cluster/overlay/deltasync ./cluster/machine ./cluster/machine/sim ./cluster/machine/omit \
@@ -94,8 +94,9 @@ test-grpc: ## test package cluster/grpcapi, also with grpcurl, which micromamba 
 
 # A module of its own, too.
 .PHONY: test-postgres
-test-postgres: ## test package grains/state/postgres with a server of its own, which micromamba installs if it is missing
+test-postgres: ## test package grains/state/postgres, and queries, with a server of their own, which micromamba installs if it is missing
 	cd grains/state/postgres && PATH="$$(../../../.ci/postgres):$$PATH" $(GO) test -vet=off ./...
+	PATH="$$(.ci/postgres):$$PATH" $(GO) test -vet=off -run PostgreSQL ./integration/internal/queries
 
 # A module of its own, too.
 .PHONY: test-sqlfeed

@@ -50,6 +50,8 @@ var house = []struct {
 	{path: "grains/dataflow/record", wasm: true},
 	{path: "grains/dataflow", wasm: true},
 	{path: "grains/dataflow/follow", wasm: true},
+	{path: "grains/query/eval", wasm: true},
+	{path: "grains/query", wasm: true},
 	{path: "grains/rules", wasm: true},
 	// Machines: no I/O, no clock, no goroutine.
 	{path: "cluster/machine", wasm: true},
@@ -245,6 +247,7 @@ var house = []struct {
 	{path: "integration/internal/edges"},
 	{path: "integration/internal/permissions"},
 	{path: "integration/internal/doors"},
+	{path: "integration/internal/queries"},
 	{path: "integration/internal/web", wasm: true},
 	{path: "integration/internal/web/site"},
 	{path: "integration/internal/web/server"},

@@ -21,7 +21,7 @@ const module = "github.com/martinelli-go/martinelli/"
 var promised = map[string][]string{
 	".": {
 		"crdt", "crdt/crdttest", "crdt/flow", "txn",
-		"grains", "grains/variable", "grains/dataflow", "grains/rules", "grains/presence", "grains/graintest", "grains/telemetry", "grains/files",
+		"grains", "grains/variable", "grains/dataflow", "grains/query", "grains/rules", "grains/presence", "grains/graintest", "grains/telemetry", "grains/files",
 		"grains/state", "grains/state/local", "grains/state/natskv", "grains/statetest",
 		"grains/stream", "grains/stream/natsserver", "grains/stream/natsstream",
 		"cluster", "cluster/silo", "cluster/discovery", "cluster/edge", "cluster/edge/store",

@@ -110,7 +110,7 @@ var imports = func() map[string]string {
 		go.opentelemetry.io/otel/metric go.opentelemetry.io/otel/trace`) {
 		all[path[strings.LastIndex(path, "/")+1:]] = path
 	}
-	for _, path := range strings.Fields(`crdt crdt/crdttest crdt/flow grains grains/stream grains/stream/natsstream grains/stream/natsserver grains/variable grains/dataflow grains/rules grains/graintest
+	for _, path := range strings.Fields(`crdt crdt/crdttest crdt/flow grains grains/stream grains/stream/natsstream grains/stream/natsserver grains/variable grains/dataflow grains/query grains/rules grains/graintest
 		grains/presence grains/files cluster/login cluster/login/logintest cluster/app grains/telemetry txn cluster cluster/edge cluster/edge/friends cluster/silo cluster/discovery
 		cluster/mesh cluster/mesh/meshtest cluster/machine/sim cluster/overlay/overlaytest`) {
 		all[path[strings.LastIndex(path, "/")+1:]] = own + path

@@ -5,6 +5,7 @@ package adcounter
 import (
 	"github.com/martinelli-go/martinelli/crdt/flow"
 	"github.com/martinelli-go/martinelli/grains"
+	"github.com/martinelli-go/martinelli/grains/query"
 	"github.com/martinelli-go/martinelli/grains/variable"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
@@ -26,6 +27,7 @@ func Shared() []grains.Kind {
 		variable.RegisterKindBy(Ordered, codecUint64).WithCode(0x27d650bd8af4943c),
 		variable.GCounterKindBy(Counted).WithCode(0xf34f7a9be08a5325),
 		variable.BoundedCounterKindBy(Budget).WithCode(0xe27e8df293d766b3),
+		variable.RegisterKind(Selection, codecQueryQueryOfOffer).WithCode(0x015948566ff8aee2),
 		wire.NewNode(pairs, codecElementFlowPairOfFlowEntryOfAdIDAndStringAndContract, 0x93a32c4de3710c23).WithCode(0x3b29f067498e402d),
 		wire.NewNode(matches, codecElementFlowPairOfFlowEntryOfAdIDAndStringAndContract, 0xa3299ed303d88b75).WithCode(0xad2dbcdcadc2c8dd),
 		wire.NewNode(Offers, codecOffer, 0x87bf1b7403444827).WithCode(0xf2673a3a6a961681),
@@ -42,6 +44,7 @@ func GrainSchema() *wire.Schema {
 			{Name: "ordered", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Register[uint64]"}}}},
 			{Name: "counted", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.GCounter"}}}},
 			{Name: "budget", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.BoundedCounter"}}}},
+			{Name: "selection", Is: "variable", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Register[string]"}}}},
 			{Name: "pairs", Is: "view", Parts: []wire.PartSchema{{Is: "value", Types: []string{"pair[entry[string,string],Contract]"}}}},
 			{Name: "matches", Is: "view", Parts: []wire.PartSchema{{Is: "value", Types: []string{"pair[entry[string,string],Contract]"}}}},
 			{Name: "offers", Is: "view", Parts: []wire.PartSchema{{Is: "value", Types: []string{"Offer"}}}},
@@ -59,6 +62,7 @@ func GrainSchema() *wire.Schema {
 			"crdt.BoundedCounter":                 {Class: "BoundedCounter"},
 			"crdt.GCounter":                       {Class: "GCounter"},
 			"crdt.Map[string,string]":             {Class: "Map", Of: []string{"string", "string"}},
+			"crdt.Register[string]":               {Class: "Register", Of: []string{"string"}},
 			"crdt.Register[uint64]":               {Class: "Register", Of: []string{"uint64"}},
 			"crdt.Set[Contract]":                  {Class: "Set", Of: []string{"Contract"}},
 			"entry[string,string]":                {Class: "entry", Of: []string{"string", "string"}},
@@ -169,6 +173,7 @@ var (
 	codecElementFlowEntryOfAdIDAndString                      = flow.EntryCodec(codecAdID, codecString)
 	codecElementFlowPairOfFlowEntryOfAdIDAndStringAndContract = flow.PairCodec(codecElementFlowEntryOfAdIDAndString, codecContract)
 	codecOffer                                                = wire.Codec[Offer]{Append: encodeOffer, Decode: decodeOffer}
+	codecQueryQueryOfOffer                                    = wire.StringCodec[query.Query[Offer]]()
 	codecString                                               = wire.StringCodec[string]()
 	codecUint64                                               = wire.UintCodec[uint64]()
 )

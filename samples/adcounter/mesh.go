@@ -1,26 +1,44 @@
 package adcounter
 
 import (
-	"cmp"
 	"context"
-	"slices"
 
-	"github.com/martinelli-go/martinelli/grains/dataflow"
+	"github.com/martinelli-go/martinelli/grains/query"
 	"github.com/martinelli-go/martinelli/grains/variable"
 )
 
-// Show is all of a phone on a mesh: it returns a page with the offers, and counts one impression of each. The node must have
-// [Grains], so that it withdraws advertisements by itself. A mesh has no bounded contracts.
+// Selection says which offers the phones on a mesh show, and in which order. Until it is written, they show the first 50.
+var Selection = variable.Register[query.Query[Offer]]("selection")
+
+// The fields by which a server selects offers.
+var (
+	Ad     = query.FieldOf(func(o *Offer) *AdID { return &o.Contract.Ad })
+	Banner = query.FieldOf(func(o *Offer) *string { return &o.Banner })
+)
+
+// Select changes what all phones show, without a new build: the query spreads like any other write.
+func Select(ctx context.Context, server variable.Place, q query.Query[Offer]) error {
+	if err := query.View(server, Offers).Check(q); err != nil {
+		return err
+	}
+	return Selection.On(server).Set(ctx, q)
+}
+
+// Show is all of a phone on a mesh: it returns a page with the selected offers, and counts one impression of each. The node must
+// have [Grains], so that it withdraws advertisements by itself. A mesh has no bounded contracts.
 func Show(ctx context.Context, node variable.Place) ([]Offer, error) {
-	all, err := dataflow.On(node, Offers).All(ctx)
+	selection, _, err := Selection.On(node).Value(ctx)
 	if err != nil {
 		return nil, err
 	}
-	page := slices.SortedFunc(all, func(a, b Offer) int { return cmp.Compare(a.Contract.Ad, b.Contract.Ad) })
-	for i, o := range page {
+	page, err := query.View(node, Offers).Page(ctx, selection)
+	if err != nil {
+		return nil, err
+	}
+	for i, o := range page.Items {
 		if err := Counted.At(node, o.Contract.Ad).Add(ctx, 1); err != nil {
-			return page[:i], err
+			return page.Items[:i], err
 		}
 	}
-	return page, nil
+	return page.Items, nil
 }

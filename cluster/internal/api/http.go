@@ -104,6 +104,7 @@ func (h *handler) respond(w http.ResponseWriter, r *http.Request, to *route) err
 			return err
 		}
 		defer release()
+		to.posts = to.Op != "read" && to.Op != "watch" // A query has a body, and changes nothing.
 	}
 	if inner != nil && !inner.Deadline.IsZero() && !to.iterates {
 		var cancel context.CancelFunc

@@ -33,7 +33,7 @@ const (
 	usualPage = "50"
 )
 
-var errNoRoute = front.Refuse(front.NotFound, "there is no such route. Paths begin with /grains, /variables, /views, /streams, /sagas or /files. "+
+var errNoRoute = front.Refuse(front.NotFound, "there is no such route. Paths begin with /grains, /variables, /views, /queries, /streams, /sagas or /files. "+
 	"If the handler is mounted below a prefix, use http.StripPrefix")
 
 // noRoute says what is wrong with a path that begins with root.
@@ -45,6 +45,7 @@ func noRoute(root string) error {
 		"streams":   "{name}/{key}" + slash,
 		"sagas":     "{name}/{id}, which /data, /result, /signals/{signal}, /cancel, /resume or /abandon may follow" + slash,
 		"views":     "{name}?group=… or /views/{name}/page?group=…",
+		"queries":   "{variable}/{key} or /queries/{view}?group=…" + slash,
 		"outcomes":  "{id}",
 	}[root]
 	if !known {
@@ -61,6 +62,8 @@ func (c *caller) checkQuery(root string, to *route) error {
 		known = []string{"group", "size", "after"}
 	case root == "views":
 		known = []string{"group"}
+	case root == "queries":
+		known = []string{"key", "group", "q"}
 	case to.Op == "call":
 		known = []string{"key", "args"}
 	case to.Op == "events":
@@ -109,6 +112,8 @@ func (c *caller) route(r *http.Request, to *route) (err error) {
 		err = c.routeVariable(to, keyed)
 	case root == "views" && (len(rest) == 0 || len(rest) == 1 && rest[0] == "page"):
 		err = c.routeView(to, len(rest) == 1)
+	case root == "queries" && len(rest) <= 1:
+		err = c.routeQuery(to, keyed)
 	case root == "streams" && len(rest) <= 1:
 		to.After = cmp.Or(r.Header.Get("Last-Event-Id"), to.query.Get("after"))
 		err = c.routeStream(to, keyed)
@@ -173,17 +178,38 @@ func (c *caller) routeView(to *route, paged bool) error {
 	if err != nil {
 		return err
 	}
+	to.readGroup(k)
+	if paged {
+		if to.Size, err = strconv.ParseInt(cmp.Or(to.query.Get("size"), usualPage), 10, 64); err != nil || to.Size == 0 {
+			return front.Wrong("size", "give a positive number")
+		}
+	}
+	return nil
+}
+
+func (to *route) readGroup(k *transcode.Kind) {
 	if group := to.query.Get("group"); to.query.Has("group") {
 		isText := k.Value.Class == transcode.Entry && k.Value.Of[0].Class == transcode.String
 		if to.Group = []byte(group); isText || !json.Valid(to.Group) {
 			to.Group = transcode.AppendText(nil, group)
 		}
 	}
-	if paged {
-		if to.Size, err = strconv.ParseInt(cmp.Or(to.query.Get("size"), usualPage), 10, 64); err != nil || to.Size == 0 {
-			return front.Wrong("size", "give a positive number")
-		}
+}
+
+func (c *caller) routeQuery(to *route, keyed bool) error {
+	to.Op, to.Method, to.Body = "read", front.QueryMethod, []byte(to.query.Get("q"))
+	k, err := c.data.Kind(to.Name, wire.IsVariable, wire.IsView)
+	switch {
+	case err != nil:
+		return err
+	case to.posts && len(to.Body) > 0:
+		return front.Wrong("q", "a POST has its query in the body")
+	case k.Key != "" && !keyed:
+		return front.Wrong("key", "variable %s has keys. Add one to the path", k.Name)
+	case k.Is == wire.IsView && keyed:
+		return front.Wrong("key", "the key of a view is the parameter group. Move it there")
 	}
+	to.readGroup(k)
 	return nil
 }
 

@@ -129,7 +129,8 @@ func signal(c chan<- struct{}) {
 func (c *Conn) begin(r *Request, size int) (err error) {
 	data := c.config.Data
 	var v *variable
-	if k := data.Table.Kind(r.Name); r.Op == "write" || r.Op == "watch" && r.Method != deltasMethod && k != nil && k.Is == wire.IsVariable {
+	watchesValue := r.Op == "watch" && r.Method != deltasMethod && r.Method != QueryMethod
+	if k := data.Table.Kind(r.Name); r.Op == "write" || watchesValue && k != nil && k.Is == wire.IsVariable {
 		if v, err = data.variable(r); err != nil {
 			return err
 		}

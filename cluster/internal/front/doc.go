@@ -19,7 +19,8 @@
 // counts for ten minutes here. These are the values of op, with their fields:
 //
 //   - call: name, key, method, body, once. With window, an iterator sends only so many updates, until more.
-//   - read, watch: name, and key or group. A page has size and after. An editor has a method: see below.
+//   - read, watch: name, and key or group. A page has size and after. An editor has a method: see below. A query
+//     has the method query, and its JSON form as body. Each of its updates is a whole page, and has no ack.
 //   - write, publish: name, key, body, once.
 //   - keys: name.
 //   - events: name, key, after.

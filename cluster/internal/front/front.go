@@ -23,6 +23,8 @@ type Data struct {
 	Follow func(ctx context.Context, name string, changed func(Change) bool) error
 	// Hold counts memory until release, or refuses it.
 	Hold func(bytes int) (release func(), err error)
+	// Pace counts the work of a query, as bytes that cost as much to send. It waits if others need the silo.
+	Pace func(ctx context.Context, bytes int)
 	// Admit is asked before the body of a write is decoded. It counts what that takes, until release.
 	Admit func(context.Context, *Request) (release func(), err error)
 	// Sealer hides the next of a page whose rows have fields that JSON leaves out. A device has none: it holds the rows.
@@ -72,7 +74,7 @@ func CheckKey(k *transcode.Kind, key string) error {
 	return nil
 }
 
-// source is a variable, a view, a group or a page.
+// source is a variable, a view, a group, a page or a query.
 type source interface {
 	target() wire.ID
 	read(context.Context) ([]byte, error)
@@ -86,6 +88,8 @@ func (d *Data) source(r *Request) (source, error) {
 		return nil, err
 	case r.Method == deltasMethod:
 		return d.deltas(r)
+	case r.Method == QueryMethod:
+		return d.query(k, r)
 	case k.Is == wire.IsVariable:
 		return d.variable(r)
 	case r.Size != 0:
@@ -114,7 +118,7 @@ func (d *Data) Target(r *Request) (wire.ID, error) {
 	return s.target(), nil
 }
 
-// Read returns the value of a variable, a view, a group or a page.
+// Read returns the value of a variable, a view, a group, a page or a query.
 func (d *Data) Read(ctx context.Context, r *Request) ([]byte, error) {
 	s, err := d.source(r)
 	if err != nil {

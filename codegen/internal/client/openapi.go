@@ -93,10 +93,14 @@ func (d *document) add(m *check.Model) {
 		}
 	}
 	for _, v := range m.Variables {
-		d.resource(m.Prefix, v.Name, docs[v.Pos], "/variables/"+url.PathEscape(v.Called)).variable(v)
+		r := d.resource(m.Prefix, v.Name, docs[v.Pos], "/variables/"+url.PathEscape(v.Called))
+		r.variable(v)
+		r.variableQuery(v)
 	}
 	for _, n := range m.Nodes {
-		d.resource(m.Prefix, n.Name, docs[n.Pos], "/views/"+url.PathEscape(n.Called)).view(n)
+		r := d.resource(m.Prefix, n.Name, docs[n.Pos], "/views/"+url.PathEscape(n.Called))
+		r.view(n)
+		r.viewQuery(n)
 	}
 	for _, s := range m.Streams {
 		r := d.resource(m.Prefix, s.Name, docs[s.Pos], "/streams/"+url.PathEscape(s.Called)).keyed(s.Key)
@@ -181,24 +185,29 @@ func (r resource) variable(v *check.Variable) {
 	}
 }
 
+const groupDoc = "The key of one group in JSON. A string goes without quotes."
+
 func (r resource) view(n *check.Node) {
 	read := operation{doc: watchable, result: array(r.schema(n.Elem))}
 	if n.Elem.Class != check.Entry {
 		r.get("", "Read", read)
 		return
 	}
-	const group = "The key of one group in JSON. A string goes without quotes."
 	rows := array(r.schema(n.Elem.Elem))
-	read.params, read.result = []object{query("group", typed("string"), group+" With it the result has only the values.")}, anyOf(read.result, rows)
+	read.params, read.result = []object{query("group", typed("string"), groupDoc+" With it the result has only the values.")}, anyOf(read.result, rows)
 	r.get("", "Read", read)
 	if n.Paged {
 		params := []object{
-			query("group", typed("string"), group), query("size", typed("integer"), "The most rows."), query("after", typed("string"), "The `next` of the page before."),
+			query("group", typed("string"), groupDoc), query("size", typed("integer"), "The most rows."), query("after", typed("string"), "The `next` of the page before."),
 		}
 		params[0]["required"] = true
-		page := object{"items": rows, "total": typed("integer"), "next": described(typed("string"), "It is empty on the last page.")}
-		r.get("/page", "Page", operation{doc: watchable, params: params, result: record(page, "items", "total", "next")})
+		r.get("/page", "Page", operation{doc: watchable, params: params, result: pageOf(rows)})
 	}
+}
+
+func pageOf(rows object) object {
+	page := object{"items": rows, "total": typed("integer"), "next": described(typed("string"), "It is empty on the last page.")}
+	return record(page, "items", "total", "next")
 }
 
 func (r resource) saga(s *check.Saga, signals []*check.Signal) {

@@ -5,6 +5,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/martinelli-go/martinelli/crdt/flow"
 	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/grains/presence"
 	"github.com/martinelli-go/martinelli/grains/stream"
@@ -16,6 +17,9 @@ import (
 
 // Items has a list for each key.
 var Items = variable.By[string](variable.Set[string]("items"))
+
+// Lists has the items of all lists, by the key of their list.
+var Lists = flow.Map("lists", flow.Each(Items), func(e flow.Entry[string, string]) flow.Entry[string, string] { return e })
 
 // Sales has the amounts that each shop has sold.
 var Sales = stream.By[string](stream.Of[int64]("sales"))

@@ -6,6 +6,7 @@ import (
 	"context"
 	"slices"
 
+	"github.com/martinelli-go/martinelli/crdt/flow"
 	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/grains/stream"
 	"github.com/martinelli-go/martinelli/grains/variable"
@@ -303,6 +304,7 @@ func Shared() []grains.Kind {
 			variable.SetKindBy(Items, codecString).WithCode(0x69cb33084ac1b36b),
 			stream.KindBy(Sales, codecInt64),
 			Queue.Kind(codecOrder),
+			wire.NewNode(Lists, codecElementFlowEntryOfStringAndString, 0x36038f7e310c7f8c).WithCode(0x96d0f0b4af880099),
 		},
 		txn.SagaKinds(Buy, codecOrder, nil),
 	)
@@ -327,6 +329,7 @@ func GrainSchema() *wire.Schema {
 			{Name: "doors.Bell", Is: "grain", Key: "string", Parts: []wire.PartSchema{{Is: "method", Number: 1, Name: "Ring"}}},
 			{Name: "items", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Set[string]"}}}},
 			{Name: "sales", Is: "stream", Key: "string", Parts: []wire.PartSchema{{Is: "event", Types: []string{"int64"}}}},
+			{Name: "lists", Is: "view", Parts: []wire.PartSchema{{Is: "value", Types: []string{"entry[string,string]"}}}},
 			{Name: "saga:buy", Is: "saga", Key: "string", Parts: []wire.PartSchema{{Is: "data", Types: []string{"Order"}}}},
 		},
 		Interfaces: []wire.InterfaceSchema{
@@ -370,6 +373,7 @@ func GrainSchema() *wire.Schema {
 			"[]presence.Peer[Order]": {Class: "slice", Of: []string{"presence.Peer[Order]"}},
 			"[]string":               {Class: "slice", Of: []string{"string"}},
 			"crdt.Set[string]":       {Class: "Set", Of: []string{"string"}},
+			"entry[string,string]":   {Class: "entry", Of: []string{"string", "string"}},
 			"github.com/martinelli-go/martinelli/grains/wire.ObserverRef": {Class: "struct", Fields: []wire.FieldSchema{
 				{Number: 1, Name: "Node", Type: "string"},
 				{Number: 2, Name: "Run", Type: "uint64"},
@@ -523,9 +527,10 @@ func decodeOrder(b []byte) (v Order, err error) {
 }
 
 var (
-	codecBool   = wire.BoolCodec[bool]()
-	codecEarRef = wire.Codec[EarRef]{Append: encodeEarRef, Decode: decodeEarRef}
-	codecInt64  = wire.IntCodec[int64]()
-	codecOrder  = wire.Codec[Order]{Append: encodeOrder, Decode: decodeOrder}
-	codecString = wire.StringCodec[string]()
+	codecBool                              = wire.BoolCodec[bool]()
+	codecEarRef                            = wire.Codec[EarRef]{Append: encodeEarRef, Decode: decodeEarRef}
+	codecElementFlowEntryOfStringAndString = flow.EntryCodec(codecString, codecString)
+	codecInt64                             = wire.IntCodec[int64]()
+	codecOrder                             = wire.Codec[Order]{Append: encodeOrder, Decode: decodeOrder}
+	codecString                            = wire.StringCodec[string]()
 )

@@ -49,6 +49,7 @@ func (b bench) parts() []report.Part {
 		{Name: "idle", Measure: b.idleVariables},
 		{Name: "operators", Measure: b.operators},
 		{Name: "queries", Measure: b.queries},
+		{Name: "live-query", Measure: b.liveQueries},
 		{Name: "ads", Measure: b.advertisements},
 	}
 }

@@ -1,0 +1,195 @@
+package front
+
+import (
+	"context"
+
+	"github.com/martinelli-go/martinelli/grains/query/eval"
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/grains/wire/transcode"
+)
+
+// This file answers queries. It reads their sources as a read or a watch does, so the same rules are asked at the same times.
+
+// QueryMethod is the method of a read or a watch whose body is a query.
+const QueryMethod = "query"
+
+// decodedBytes is about how many bytes of memory a byte of a delta takes while it becomes rows.
+const decodedBytes = 4
+
+// query is what the queries of variables and of views have in common.
+type query struct {
+	data     *Data
+	compiled *eval.Query
+	result   *eval.Result
+	stale    bool   // the page may differ from the last one that was emitted
+	emitted  digest // of that page
+}
+
+func (d *Data) query(k *transcode.Kind, r *Request) (source, error) {
+	if r.Size != 0 || r.After != "" {
+		return nil, Wrong("body", "a query has its size and its after in the body. Move them there")
+	}
+	if k.Is == wire.IsView {
+		v, err := d.view(k, r)
+		if err != nil {
+			return nil, err
+		}
+		compiled, err := eval.Compile(k, r.Group != nil, r.Body)
+		return &viewQuery{query{data: d, compiled: compiled}, v}, err
+	}
+	if r.Group != nil {
+		return nil, Wrong("group", "%s is no view. Leave the group out", k.Name)
+	}
+	v, err := d.variable(r)
+	if err != nil {
+		return nil, err
+	}
+	compiled, err := eval.Compile(k, false, r.Body)
+	return &variableQuery{query{data: d, compiled: compiled}, v}, err
+}
+
+// reset begins again with an empty source.
+func (q *query) reset() { q.result, q.stale = q.compiled.NewJSONResult(), true }
+
+// apply takes a change of the source. Its work counts first, so a principal that has had its share waits before it causes more.
+func (q *query) apply(ctx context.Context, change []eval.Row) error {
+	if q.data.Pace != nil {
+		q.data.Pace(ctx, q.compiled.Work(change))
+	}
+	if err := ctx.Err(); err != nil {
+		return err
+	}
+	concerns, err := q.result.Apply(change)
+	q.stale = q.stale || concerns
+	return err
+}
+
+// emit sends the page if it has changed. A change of a field that JSON leaves out sends nothing.
+func (q *query) emit(emit Emit) error {
+	if !q.stale {
+		return nil
+	}
+	json, err := q.result.JSON()
+	now := digestOf(string(json))
+	if q.stale = false; err != nil || now == q.emitted {
+		return err
+	}
+	q.emitted = now
+	return emit(now.whole(json))
+}
+
+// variableQuery is a query of a set or a map.
+type variableQuery struct {
+	query
+	of *variable
+}
+
+func (q *variableQuery) target() wire.ID { return q.of.id }
+
+// rowShape lets a follower keep the result of a query in place of the JSON of a variable.
+type rowShape struct {
+	Shape
+	ctx   context.Context
+	query *query
+}
+
+func (s rowShape) open(v *variable, c *contents) joiner {
+	hosted, _ := v.Engine.Hosted(v.id.Kind())
+	feed, q := eval.NewFeed(hosted.Variable(), v.id.Key()), s.query
+	q.reset()
+	return func(delta []byte) error {
+		release, err := v.hold(decodedBytes * min(len(delta), eval.MaxSourceBytes))
+		if err != nil {
+			return err
+		}
+		defer release()
+		change, err := feed.Join(delta)
+		if err == nil {
+			err = q.apply(s.ctx, change)
+		}
+		c.bytes = q.result.SourceBytes() + q.result.Bytes()
+		return err
+	}
+}
+
+func (q *variableQuery) follow(ctx context.Context) *follower {
+	v := *q.of
+	v.shape = rowShape{v.shape, ctx, &q.query}
+	return v.follow(ctx)
+}
+
+func (q *variableQuery) read(ctx context.Context) ([]byte, error) {
+	f := q.follow(ctx)
+	defer f.close()
+	state, err := q.of.state(ctx)
+	if err := f.take(news{state: state, err: err}); err != nil {
+		return nil, err
+	}
+	return q.result.JSON()
+}
+
+func (q *variableQuery) watch(ctx context.Context, emit Emit) error {
+	f := q.follow(ctx)
+	defer f.close()
+	err := f.refresh()
+	for err == nil {
+		if err = q.emit(emit); err == nil {
+			err = f.take(<-f.next())
+		}
+	}
+	return err
+}
+
+// viewQuery is a query of a view, or of the rows of one of its keys.
+type viewQuery struct {
+	query
+	of *view
+}
+
+func (q *viewQuery) target() wire.ID { return q.of.target() }
+
+// follow calls changed after each change of the view, until there is an error or changed returns false.
+func (q *viewQuery) follow(ctx context.Context, changed func() (more bool, err error)) error {
+	memory := newContents()
+	defer func() { memory.release() }()
+	var failed error
+	err := q.of.follow(ctx, func(c Change) (more bool) {
+		if c.Whole {
+			q.reset()
+		}
+		if failed = q.apply(ctx, q.appendRows(q.appendRows(nil, c.Died, -1), c.Born, +1)); failed != nil {
+			return false
+		}
+		memory.bytes = q.result.Bytes()
+		if failed = memory.charge(q.data); failed == nil {
+			more, failed = changed()
+		}
+		return more && failed == nil
+	})
+	if failed != nil {
+		return failed
+	}
+	return err
+}
+
+func (q *viewQuery) appendRows(rows []eval.Row, elements []string, weight int64) []eval.Row {
+	for _, e := range elements {
+		if q.of.first != nil {
+			e = eval.ValueOfEntry([]byte(e))
+		}
+		rows = append(rows, eval.Row{Elem: e, Weight: weight})
+	}
+	return rows
+}
+
+func (q *viewQuery) read(ctx context.Context) (json []byte, err error) {
+	err = q.follow(ctx, func() (more bool, err error) {
+		json, err = q.result.JSON()
+		return false, err
+	})
+	return json, err
+}
+
+func (q *viewQuery) watch(ctx context.Context, emit Emit) error {
+	return q.follow(ctx, func() (bool, error) { return true, q.emit(emit) })
+}

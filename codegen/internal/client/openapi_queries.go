@@ -1,0 +1,36 @@
+package client
+
+import (
+	"net/url"
+
+	"github.com/martinelli-go/martinelli/codegen/internal/check"
+)
+
+// This file describes the routes of queries. It has only their POST, whose body generated clients can give a type.
+
+func (r resource) variableQuery(v *check.Variable) {
+	l := writable(v)
+	if l == nil {
+		return
+	}
+	switch l.Class() {
+	case "Set", "RWSet", "GSet", "Map":
+		rows, _ := r.latticeSchemas(l)
+		r.path = "/queries/" + url.PathEscape(v.Called)
+		r.keyed(v.Key).queryOf(rows)
+	}
+}
+
+func (r resource) viewQuery(n *check.Node) {
+	r.path = "/queries/" + url.PathEscape(n.Called)
+	rows := array(r.schema(n.Elem))
+	if n.Elem.Class != check.Entry {
+		r.queryOf(rows)
+		return
+	}
+	r.queryOf(anyOf(rows, array(r.schema(n.Elem.Elem))), query("group", typed("string"), groupDoc+" With it the rows are the values."))
+}
+
+func (r resource) queryOf(rows object, params ...object) {
+	r.route("post", "", "Query", operation{doc: watchable, params: params, body: component("schemas", "RowQuery"), result: pageOf(rows)})
+}

@@ -1,0 +1,31 @@
+// Package query filters, orders and pages a set, a map or a view, by a query that is written at run time. Sums and joins are
+// for declared views: see package flow.
+//
+// A [Field] names a field of the rows, and makes conditions and orders. A [Query] has those. A [Source] answers it once with
+// Page, or after each change with Watch:
+//
+//	var cents = query.FieldOf(func(e *Expense) *int64 { return &e.Cents })
+//
+//	page, err := query.At(c, Expenses, "rome").Page(ctx, query.Where(cents.Ge(1000)).OrderBy(cents.Desc()))
+//
+// A query runs at the place that asks, over what a read of the source gives there. So it needs the right to read the source, a
+// device shows its waiting changes, and a client fetches the whole source. Callers of Silo.API let the silo do the work.
+//
+// The place must know the schema of the source. A package's Grains has it, and Shared does not: see [WithSchema].
+//
+// # A query is data
+//
+// A [Query] is a string with its JSON form, which docs/queries.md describes. So a variable or an argument can carry it. A node
+// whose build lacks one of its fields or operators returns [ErrInvalid], and never ignores that part. A field that was renamed
+// with //grain:was is still found.
+//
+// # Comparisons
+//
+// Strings compare by their bytes, and false is less than true. NaN equals itself, and is greater than all numbers. Structs and
+// arrays compare field by field. Slices and maps do not compare: see [Contains] and [HasKey].
+//
+// A field behind a nil pointer is null. Null equals only null, is neither less nor greater than anything, and comes first in an
+// ascending order. [Not] matches exactly the rows that its condition does not.
+//
+// A query cannot use a field with the tag json:"-", and ignores such fields inside a struct that it compares.
+package query

@@ -1,0 +1,30 @@
+// Package eval answers queries that are written at run time: it filters, orders and pages encoded rows.
+// It is an engine, and not for applications: see docs/stability.md.
+//
+// Package query runs it for Go code, and package front for JSON. It knows a row's fields only from the schema table, so it is
+// compiled once. Pages link it, so it uses neither reflection nor encoding/json. docs/queries.md has the JSON form.
+//
+// # How it works
+//
+// [Compile] checks a query against the type of the rows. A [Result] then takes each change of the source as rows with weights.
+// It keeps the rows that match, in their order. So a change costs O(log n), and a page O(size).
+//
+// All comparisons are those of sort keys: bytes whose order is that of the values. A value in a query is encoded like a field,
+// and so gets its key from the same code. A row's key consists of the keys of the fields in the order, and then of what breaks
+// ties. A cursor is the key of the last row.
+//
+// A key never has a field that JSON leaves out. So neither the order nor a cursor tells anything about such a field.
+//
+// # Words
+//
+// A word is a run of letters, digits and marks. Its characters are decomposed (NFKD) and their case is folded. The accents of
+// Latin, Greek and Cyrillic, and the vowel points of Hebrew and Arabic, are dropped. Some Latin letters without a decomposition
+// are spelled out, such as ø and æ. Decomposition covers the characters below U+3100, Hangul syllables, the Latin ligatures,
+// and the full-width and half-width forms.
+//
+// Chinese, Japanese, Thai, Lao, Khmer and Burmese have no spaces. There each letter begins a word, so a search finds any part of
+// a text.
+//
+// The tables of x/text are too large for a page. So folds.txt has the few that are needed, and
+// "go test -run TestFolds -rewrite" writes that file from x/text.
+package eval

@@ -1,0 +1,41 @@
+package eval
+
+import (
+	"github.com/martinelli-go/martinelli/crdt"
+	"github.com/martinelli-go/martinelli/crdt/flow"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// Feed turns the state and the deltas of a set or a map into rows. They are the elements that a graph would get, so they are
+// as this build sees them. A Feed keeps a copy of the variable.
+type Feed struct {
+	feed   flow.Feed
+	key    string
+	family bool
+}
+
+// NewFeed returns the feed of the variable that has a key. The kind must be one that [Compile] accepts.
+func NewFeed(k *wire.VariableKind, key string) Feed { return Feed{k.NewFeed(), key, k.Family} }
+
+// Join returns the change that a delta or a state brings.
+func (f Feed) Join(delta []byte) ([]Row, error) {
+	if err := checkSourceBytes(int64(len(delta))); err != nil {
+		return nil, err
+	}
+	batch, err := f.feed.Join(f.key, delta)
+	if err != nil {
+		return nil, err
+	}
+	return flow.DecodeBatch(batch, crdt.Codec[string]{Decode: func(element []byte) (string, error) {
+		if f.family {
+			return ValueOfEntry(element), nil
+		}
+		return string(element), nil
+	}})
+}
+
+// ValueOfEntry returns the row in an encoded element of a family, or of a view with keys.
+func ValueOfEntry(entry []byte) string {
+	_, row := lastField(entry, 2)
+	return string(row)
+}

@@ -1,0 +1,121 @@
+package eval
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/martinelli-go/martinelli/grains/wire/transcode"
+)
+
+// path leads from a row to one of its fields, through structs and pointers.
+type path struct {
+	steps    []*transcode.Field
+	typ      *transcode.Type // of the field, without pointers
+	nullable bool            // there is a pointer on the way
+}
+
+// parsePath reads the names of fields, joined by dots. Here and below, at says where the JSON stands in the query.
+func parsePath(at string, json []byte, row *transcode.Type) (*path, error) {
+	if json == nil {
+		return nil, wrong(at, `it is missing. Name a field, or give "" for the whole row`)
+	}
+	text, err := transcode.Text(json)
+	if err != nil {
+		return nil, wrong(at, "%v", err)
+	}
+	p := new(path)
+	if p.arrive(row); text == "" {
+		return p, nil
+	}
+	for name := range strings.SplitSeq(text, ".") {
+		f := fieldNamed(p.typ, name)
+		if f == nil {
+			return nil, wrong(at, "%s has no field %.100q in this build, or JSON leaves it out. %s", p.typ.Name, name, fieldNames(p.typ))
+		}
+		p.steps = append(p.steps, f)
+		p.arrive(f.Type)
+	}
+	return p, nil
+}
+
+func (p *path) arrive(t *transcode.Type) {
+	for p.typ = t; p.typ.Class == transcode.Pointer; {
+		p.typ, p.nullable = p.typ.Of[0], true
+	}
+}
+
+func hasFields(t *transcode.Type) bool {
+	return t.Class == transcode.Struct || t.Class == transcode.Entry
+}
+
+// fieldNamed returns a field that JSON shows, or nil. Package query writes names in Go, so an exact one comes before a
+// name in JSON that only resembles it.
+func fieldNamed(t *transcode.Type, name string) *transcode.Field {
+	at := t.FieldIndex(name)
+	if at < 0 || t.Fields[at].Name != name {
+		for i, f := range t.Fields {
+			if name != "" && f.GoName() == name {
+				at = i
+			}
+		}
+	}
+	if at < 0 || !hasFields(t) || t.Fields[at].Name == transcode.Hidden {
+		return nil
+	}
+	return &t.Fields[at]
+}
+
+func fieldNames(t *transcode.Type) string {
+	var names []string
+	for _, f := range t.Fields {
+		if hasFields(t) && f.Name != transcode.Hidden {
+			names = append(names, f.Name)
+		}
+	}
+	if names == nil {
+		return "End the path before it"
+	}
+	return "Use one of: " + strings.Join(names, ", ")
+}
+
+// in returns the field of a row, or null if a pointer on the way is nil.
+func (p *path) in(row value) value {
+	v := row.target()
+	for _, f := range p.steps {
+		if v.typ == nil {
+			break
+		}
+		v = v.field(f).target()
+	}
+	return v
+}
+
+// maxNesting bounds the depth of a type that is compared. A type that contains itself has no bound.
+const maxNesting = 8
+
+// checkOrdered refuses a type whose values have no order that a user would expect.
+func checkOrdered(at string, t *transcode.Type) error {
+	if !isOrdered(t, maxNesting) {
+		return wrong(at, `values of %s cannot be compared or ordered. Name a field inside, or use "contains" for a slice or a map`, t.Name)
+	}
+	return nil
+}
+
+func isOrdered(t *transcode.Type, depth int) bool {
+	switch t.Class {
+	case transcode.Slice, transcode.Map, transcode.Proto, transcode.ErrorValue, transcode.Observer:
+		return false
+	case transcode.Pointer, transcode.Array:
+		return depth > 0 && isOrdered(t.Of[0], depth-1)
+	}
+	for _, f := range t.Fields {
+		if f.Name != transcode.Hidden && (depth == 0 || !isOrdered(f.Type, depth-1)) {
+			return false
+		}
+	}
+	return true
+}
+
+func wrong(at, format string, args ...any) error {
+	return &transcode.Error{Field: at, Reason: fmt.Sprintf(format, args...)}
+}

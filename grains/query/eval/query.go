@@ -1,0 +1,195 @@
+package eval
+
+import (
+	"encoding/base64"
+	"encoding/binary"
+	"fmt"
+	"hash/fnv"
+	"strings"
+
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/grains/wire/transcode"
+)
+
+// The limits of a query.
+const (
+	// MaxBytes bounds the JSON of its conditions, and that of its order.
+	MaxBytes = 64 << 10
+	// MaxConditions counts and, or and not too, and each field of a search. So it also bounds the depth.
+	MaxConditions = 64
+	MaxValues     = 1000
+	MaxWords      = 16
+	MaxOrder      = 8
+	// MaxSize bounds the rows of a page, and UsualSize is the default.
+	MaxSize, UsualSize = 10_000, 50
+)
+
+// Query is a query that fits the rows of a source. One goroutine at a time may use it and its results.
+type Query struct {
+	filter filter
+	where  condition
+	order  []sorting // ends with what breaks ties
+	// byKey says that the key of a map breaks ties. Otherwise the whole row does.
+	byKey bool
+	size  int
+	after cursor
+	// signature is a hash of how sort keys are made. A cursor has it too.
+	signature uint32
+}
+
+// sorting is one field of an order.
+type sorting struct {
+	*path
+	descending bool
+}
+
+// cursor is the end of a page. The zero value is before all rows.
+type cursor struct {
+	key  string
+	rows uint32 // how many rows with that key come before it
+}
+
+// Compile checks the JSON of a query against a set, a map or a view. Grouped says that the rows are those of one key of the
+// view. The error is a *transcode.Error, which matches wire.ErrTooLarge beyond a limit.
+func Compile(k *transcode.Kind, grouped bool, json []byte) (*Query, error) {
+	q := &Query{where: func(value) bool { return true }, size: UsualSize}
+	if err := q.setRows(k, grouped); err != nil {
+		return nil, err
+	}
+	if len(json) == 0 || string(json) == null {
+		json = []byte("{}")
+	}
+	given, err := members("query", json, []string{"where", "order", "size", "after"})
+	if err != nil {
+		return nil, err
+	}
+	parts := []struct {
+		name string
+		set  func(json []byte) error
+	}{{"where", q.setWhere}, {"order", q.setOrder}, {"size", q.setSize}}
+	for _, part := range parts {
+		switch json := given[part.name]; {
+		case len(json) > MaxBytes:
+			return nil, tooLarge(part.name, "this part of a query", MaxBytes, "bytes")
+		case json != nil && string(json) != null:
+			if err := part.set(json); err != nil {
+				return nil, err
+			}
+		}
+	}
+	q.finishOrder()
+	return q, q.setAfter(given["after"])
+}
+
+func (q *Query) setRows(k *transcode.Kind, grouped bool) error {
+	switch t := k.Value; {
+	case k.Is == wire.IsView && !grouped:
+		q.filter.row = t
+	case k.Is == wire.IsView && t.Class == transcode.Entry:
+		q.filter.row = t.Of[1]
+	case t.Lattice == "Set" || t.Lattice == "RWSet" || t.Lattice == "GSet":
+		q.filter.row = t.Of[0]
+	case t.Lattice == "Map":
+		halves := []transcode.Field{{Number: 1, Name: "key", Type: t.Of[0]}, {Number: 2, Name: "value", Type: t.Of[1]}}
+		q.filter.row = &transcode.Type{Name: "an entry of " + k.Name, Class: transcode.Entry, Of: t.Of, Fields: halves}
+		q.byKey = !t.Of[0].HidesFields()
+	default:
+		return wrong("name", "a query reads a set, a map or a view. Declare a view of %s, and query that", k.Name)
+	}
+	return nil
+}
+
+func (q *Query) setWhere(json []byte) (err error) {
+	q.where, err = q.filter.condition("where", json)
+	return err
+}
+
+func (q *Query) setOrder(json []byte) error {
+	return elements("order", json, func(at string, json []byte) error {
+		if len(q.order) == MaxOrder {
+			return tooLarge(at, "an order", MaxOrder, "fields")
+		}
+		given, err := members(at, json, []string{"field", "descending"})
+		if err != nil {
+			return err
+		}
+		p, err := parsePath(at+".field", given["field"], q.filter.row)
+		if err != nil {
+			return err
+		}
+		descending := string(given["descending"])
+		if descending != "" && descending != null && descending != "true" && descending != "false" {
+			return wrong(at+".descending", "give true or false")
+		}
+		q.order = append(q.order, sorting{p, descending == "true"})
+		return checkOrdered(at+".field", p.typ)
+	})
+}
+
+func (q *Query) setSize(json []byte) error {
+	size, err := transcode.Integer(json)
+	if err != nil || size < 1 || size > MaxSize {
+		return wrong("size", "ask for 1 to %d rows", MaxSize)
+	}
+	q.size = int(size)
+	return nil
+}
+
+// finishOrder adds what breaks ties, and computes the signature.
+func (q *Query) finishOrder() {
+	ties := &path{typ: q.filter.row}
+	if q.byKey {
+		key := &q.filter.row.Fields[0]
+		ties = &path{steps: []*transcode.Field{key}, typ: key.Type}
+	}
+	q.order = append(q.order, sorting{path: ties})
+	var text []byte
+	for _, s := range q.order {
+		for _, f := range s.steps {
+			text = fmt.Appendf(text, "%d.", f.Number)
+		}
+		text, _ = s.typ.ToJSON(fmt.Appendf(text, "%t %d ", s.descending, s.typ.Class), nil) // The zero value shows the fields.
+	}
+	hash := fnv.New32a()
+	_, _ = hash.Write(text) // It cannot fail.
+	q.signature = hash.Sum32()
+}
+
+// appendKey appends the sort key of a row.
+func (q *Query) appendKey(key []byte, row value) []byte {
+	for _, s := range q.order {
+		begin := len(key)
+		key = s.in(row).appendNullable(key)
+		for i := begin; s.descending && i < len(key); i++ {
+			key[i] = ^key[i]
+		}
+	}
+	return key
+}
+
+// A cursor's text is nextPrefix and Base64 of the signature, the count of rows, and the key.
+const nextPrefix, nextHeader = "q", 8
+
+func (q *Query) next(c cursor) string {
+	header := binary.BigEndian.AppendUint32(binary.BigEndian.AppendUint32(nil, q.signature), c.rows)
+	return nextPrefix + base64.RawURLEncoding.EncodeToString(append(header, c.key...))
+}
+
+func (q *Query) setAfter(json []byte) error {
+	if json == nil || string(json) == null || string(json) == `""` {
+		return nil
+	}
+	text, _ := transcode.Text(json) // Anything else has no prefix either.
+	text, hasPrefix := strings.CutPrefix(text, nextPrefix)
+	b, err := base64.RawURLEncoding.DecodeString(text)
+	if !hasPrefix || err != nil || len(b) < nextHeader || binary.BigEndian.Uint32(b) != q.signature {
+		return wrong("after", "this is not the next of a page with this order and these fields. Start again with the first page")
+	}
+	q.after = cursor{string(b[nextHeader:]), binary.BigEndian.Uint32(b[4:])}
+	return nil
+}
+
+func tooLarge(at, what string, most int, unit string) error {
+	reason := fmt.Sprintf("%s has at most %d %s. Declare a view that does the work, and query the rows of one of its keys", what, most, unit)
+	return &transcode.Error{Field: at, Reason: reason, Cause: wire.ErrTooLarge}
+}

@@ -1,0 +1,164 @@
+package eval
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/martinelli-go/martinelli/crdt/flow"
+	"github.com/martinelli-go/martinelli/grains/wire/transcode"
+)
+
+// The limits of a source, and of the encoded rows of a page.
+const (
+	MaxRows        = 200_000
+	MaxSourceBytes = 64 << 20
+	maxPageBytes   = 1 << 20
+)
+
+// Row is an encoded row. Its weight is positive if the row enters the source, and negative if it leaves.
+type Row = flow.Weighted[string]
+
+// Result is the answer to a query, which follows the changes of its source.
+type Result struct {
+	query   *Query
+	merges  bool
+	matches sorted
+
+	sourceRows, sourceBytes int64
+	matchBytes              int
+}
+
+// NewResult returns the result over an empty source.
+func (q *Query) NewResult() *Result { return &Result{query: q} }
+
+// NewJSONResult is NewResult for a reader of JSON. Rows that differ only in what JSON leaves out count as one, as in a read.
+func (q *Query) NewJSONResult() *Result { return &Result{query: q, merges: !q.byKey} }
+
+// Apply takes a change of the source, and says whether it concerns a row that matches. If the source has become too large, it
+// looks at no row. The error is then a wire.ErrTooLarge, and the result is of no further use.
+func (r *Result) Apply(change []Row) (concerns bool, err error) {
+	for _, row := range change {
+		r.sourceRows += row.Weight
+		r.sourceBytes += row.Weight * int64(len(row.Elem))
+	}
+	if r.sourceRows > MaxRows {
+		return false, tooLarge("", "the source of a query", MaxRows, "rows")
+	}
+	if err := checkSourceBytes(r.sourceBytes); err != nil {
+		return false, err
+	}
+	var encoded, key []byte
+	for _, row := range change {
+		encoded = append(encoded[:0], row.Elem...)
+		if v := alone(r.query.filter.row, encoded); r.query.where(v) {
+			key, concerns = r.query.appendKey(key[:0], v), true
+			r.weigh(string(key), row)
+		}
+	}
+	return concerns, nil
+}
+
+func checkSourceBytes(n int64) error {
+	if n > MaxSourceBytes {
+		return tooLarge("", "the source of a query", MaxSourceBytes, "bytes")
+	}
+	return nil
+}
+
+// These are about what a row takes in memory besides its bytes: in the copy of a variable, and as a match.
+const rowOverhead, matchOverhead = 128, 96
+
+func (r *Result) weigh(key string, row Row) {
+	m := &match{key: key, tie: row.Elem, row: row.Elem, weight: row.Weight}
+	if r.merges {
+		m.tie = ""
+	}
+	at, found := r.matches.search(m)
+	switch {
+	case found == nil && m.weight > 0:
+		r.matches.insert(at, m)
+		r.matchBytes += matchOverhead + len(m.key) + len(m.row)
+	case found == nil:
+	case found.weight+m.weight > 0:
+		found.weight += m.weight
+	default:
+		r.matches.remove(at)
+		r.matchBytes -= matchOverhead + len(found.key) + len(found.row)
+	}
+}
+
+// Bytes returns about how much memory the result and its query take.
+func (r *Result) Bytes() int { return r.matchBytes + r.query.filter.bytes + len(r.query.after.key) }
+
+// SourceBytes returns about how much memory a copy of the source takes.
+func (r *Result) SourceBytes() int { return int(r.sourceBytes + rowOverhead*r.sourceRows) }
+
+// Work returns about what Apply and the next page cost, as the number of bytes that cost as much to send.
+func (q *Query) Work(change []Row) (work int) {
+	for _, row := range change {
+		work += rowOverhead + len(row.Elem)*(len(q.order)+q.filter.conditions)
+	}
+	return work + rowOverhead*q.size
+}
+
+// Page is a part of a result.
+type Page struct {
+	Rows  []string
+	Total int    // of all pages
+	Next  string // "" on the last page
+}
+
+// Equal says whether a reader could not tell two pages apart.
+func (p Page) Equal(other Page) bool {
+	return p.Total == other.Total && p.Next == other.Next && slices.Equal(p.Rows, other.Rows)
+}
+
+// Page returns the page that the query asks for.
+func (r *Result) Page() Page {
+	page, after := Page{Total: r.matches.len}, r.query.after
+	start, _ := r.matches.search(&match{key: after.key})
+	var last cursor
+	bytes := 0
+	for m := range r.matches.from(start) {
+		if len(page.Rows) == r.query.size || len(page.Rows) > 0 && bytes+len(m.row) > maxPageBytes {
+			page.Next = r.query.next(last)
+			break
+		}
+		if m.key != last.key {
+			last = cursor{key: m.key}
+		}
+		if last.rows++; m.key != after.key || last.rows > after.rows {
+			page.Rows, bytes = append(page.Rows, m.row), bytes+len(m.row)
+		}
+	}
+	return page
+}
+
+// JSON returns that page as an object with items, total and next.
+func (r *Result) JSON() (json []byte, err error) {
+	page := r.Page()
+	json = append(json, `{"items":[`...)
+	for i, row := range page.Rows {
+		if i > 0 {
+			json = append(json, ',')
+		}
+		if json, err = r.query.filter.row.ToJSON(json, []byte(row)); err != nil {
+			return nil, fmt.Errorf("a row of the query: %v", err) // The request is not at fault.
+		}
+	}
+	json = transcode.AppendInteger(append(json, `],"total":`...), int64(page.Total))
+	return append(transcode.AppendText(append(json, `,"next":`...), page.Next), '}'), nil
+}
+
+// Answer returns the JSON of a query's page over rows that are at hand, for tools. See [Compile] for the other arguments.
+func Answer(k *transcode.Kind, grouped bool, query []byte, rows []Row) ([]byte, error) {
+	q, err := Compile(k, grouped, query)
+	if err != nil {
+		return nil, err
+	}
+	r := q.NewJSONResult()
+	if _, err := r.Apply(rows); err != nil {
+		return nil, err
+	}
+	return r.JSON()
+}

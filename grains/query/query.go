@@ -1,0 +1,90 @@
+package query
+
+import (
+	"strconv"
+	"strings"
+
+	"github.com/martinelli-go/martinelli/grains/wire/transcode"
+)
+
+// Query says which rows of type E are wanted, in which order, and which page of them. It is the text of its JSON form. The zero
+// Query asks for the first 50 of all rows. Its methods return a changed copy, and a [Source] reports what is wrong with it.
+type Query[E any] string
+
+// Where returns the query for the rows that meet all conditions.
+func Where[E any](all ...Condition[E]) Query[E] {
+	if len(all) == 1 {
+		return Query[E](with("", "where", all[0].text()))
+	}
+	return Query[E](with("", "where", And(all...).json))
+}
+
+// OrderBy replaces the order. Later fields decide between rows that are equal in earlier ones. Last comes the key of a map, or
+// else the whole row.
+func (q Query[E]) OrderBy(fields ...Order[E]) Query[E] {
+	texts := make([]string, len(fields))
+	for i, f := range fields {
+		texts[i] = f.json
+	}
+	return Query[E](with(string(q), "order", array(texts)))
+}
+
+// Size sets the most rows of a page, from 1 to 10,000. A page has fewer if they would take more than 1 MiB.
+func (q Query[E]) Size(rows int) Query[E] {
+	return Query[E](with(string(q), "size", strconv.Itoa(rows)))
+}
+
+// After asks for the page behind the one with that Next, or for the first with "". The order must be that of the earlier page.
+func (q Query[E]) After(next string) Query[E] {
+	return Query[E](with(string(q), "after", quoted(next)))
+}
+
+// with sets a member of a query. A text that is no JSON object stays as it is, so that a source refuses it.
+func with(query, name, json string) string {
+	var members []string
+	err := transcode.Members([]byte(query), func(other string, value []byte) error {
+		if other != name {
+			members = append(members, member(other, string(value)))
+		}
+		return nil
+	})
+	if err != nil && query != "" {
+		return query
+	}
+	return object(append(members, member(name, json))...)
+}
+
+// Order is a field and a direction: see [Field.Asc] and [Field.Desc].
+type Order[E any] struct{ json string }
+
+// Condition says whether a row of type E matches. All rows meet the zero Condition.
+type Condition[E any] struct{ json string }
+
+func (c Condition[E]) text() string {
+	if c.json == "" {
+		return `{"and":[]}`
+	}
+	return c.json
+}
+
+// And matches the rows that meet all conditions.
+func And[E any](all ...Condition[E]) Condition[E] { return joined("and", all) }
+
+// Or matches the rows that meet at least one of the conditions.
+func Or[E any](some ...Condition[E]) Condition[E] { return joined("or", some) }
+
+// Not matches the rows that do not meet the condition.
+func Not[E any](c Condition[E]) Condition[E] { return Condition[E]{object(member("not", c.text()))} }
+
+func joined[E any](operator string, conditions []Condition[E]) Condition[E] {
+	texts := make([]string, len(conditions))
+	for i, c := range conditions {
+		texts[i] = c.text()
+	}
+	return Condition[E]{object(member(operator, array(texts)))}
+}
+
+func quoted(text string) string       { return string(transcode.AppendText(nil, text)) }
+func member(name, json string) string { return quoted(name) + ":" + json }
+func object(members ...string) string { return "{" + strings.Join(members, ",") + "}" }
+func array(elements []string) string  { return "[" + strings.Join(elements, ",") + "]" }

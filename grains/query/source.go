@@ -1,0 +1,194 @@
+package query
+
+import (
+	"context"
+	"iter"
+
+	"github.com/martinelli-go/martinelli/crdt/flow"
+	"github.com/martinelli-go/martinelli/grains"
+	"github.com/martinelli-go/martinelli/grains/dataflow"
+	"github.com/martinelli-go/martinelli/grains/query/eval"
+	"github.com/martinelli-go/martinelli/grains/variable"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// Source is a set, a map or a view at a place, whose rows have type E. The rows of a map are its entries. Its methods may be
+// called from any goroutine.
+//
+// Their errors are those of reading the source, [ErrInvalid], and grains.ErrTooLarge for a query or a source beyond the limits
+// of docs/queries.md.
+type Source[E any] struct {
+	origin
+	codec func(wire.Kind) (wire.Codec[E], bool)
+	all   func(context.Context) (iter.Seq[E], error) // nil for a variable
+	watch func(ctx context.Context, changed func(added, removed []E, err error) bool)
+}
+
+// Collection is the handle of a set or a map.
+type Collection[E any] interface {
+	ID() grains.ID
+	Watch(context.Context, *variable.Cursor) iter.Seq2[variable.Change[E], error]
+}
+
+// On returns a set or a map at p as a source. Like the other sources, it makes no call.
+func On[H Collection[E], E any](p variable.Place, v variable.Var[H]) *Source[E] {
+	return ofVariable(p, Collection[E](v.On(p)), wire.NodeCodec[E])
+}
+
+// At returns the set or the map that a family has for a key.
+func At[K comparable, H Collection[E], E any](p variable.Place, f variable.Family[K, H], key K) *Source[E] {
+	return ofVariable(p, Collection[E](f.At(p, key)), codecUnder[K, E](key))
+}
+
+// View returns a whole view.
+func View[E comparable](p variable.Place, n flow.Node[E]) *Source[E] {
+	return ofView(origin{engine: wire.Of(p), id: wire.NewID(n.Spec().Name, "")}, dataflow.On(p, n), wire.NodeCodec[E])
+}
+
+// In returns the rows of one key of a view. It requires only the right to read those.
+func In[K, E comparable](p variable.Place, n flow.Node[flow.Entry[K, E]], key K) *Source[E] {
+	o := origin{engine: wire.Of(p), id: wire.NewID(n.Spec().Name, ""), grouped: true}
+	return ofView(o, dataflow.In(p, n, key), codecUnder[K, E](key))
+}
+
+func ofVariable[E any](p variable.Place, h Collection[E], codec func(wire.Kind) (wire.Codec[E], bool)) *Source[E] {
+	watch := func(ctx context.Context, changed func(added, removed []E, err error) bool) {
+		h.Watch(ctx, nil)(func(c variable.Change[E], err error) bool { return changed(c.Added, c.Removed, err) })
+	}
+	return &Source[E]{origin: origin{engine: wire.Of(p), id: h.ID()}, codec: codec, watch: watch}
+}
+
+// viewHandle is a dataflow.View or a dataflow.Group.
+type viewHandle[E any] interface {
+	All(context.Context) (iter.Seq[E], error)
+	Watch(context.Context) iter.Seq2[dataflow.Change[E], error]
+}
+
+func ofView[E any](o origin, h viewHandle[E], codec func(wire.Kind) (wire.Codec[E], bool)) *Source[E] {
+	watch := func(ctx context.Context, changed func(added, removed []E, err error) bool) {
+		h.Watch(ctx)(func(c dataflow.Change[E], err error) bool { return changed(c.Born, c.Died, err) })
+	}
+	return &Source[E]{origin: o, codec: codec, all: h.All, watch: watch}
+}
+
+// codecUnder finds the codec of the rows under a key. A kind has only that of whole entries.
+func codecUnder[K, E any](key K) func(wire.Kind) (wire.Codec[E], bool) {
+	return func(k wire.Kind) (wire.Codec[E], bool) {
+		entries, ok := wire.NodeCodec[flow.Entry[K, E]](k)
+		if !ok {
+			return wire.Codec[E]{}, false
+		}
+		encodedKey := wire.KeyOfEntry(entries.Append(nil, flow.Entry[K, E]{Key: key}))
+		return wire.Codec[E]{
+			Append: func(b []byte, row E) []byte {
+				return append(b, eval.ValueOfEntry(entries.Append(nil, flow.Entry[K, E]{Key: key, Value: row}))...)
+			},
+			Decode: func(row []byte) (E, error) {
+				e, err := entries.Decode(entryOf(encodedKey, row))
+				return e.Value, err
+			},
+		}, true
+	}
+}
+
+// Page is a part of the rows that match a query.
+type Page[E any] struct {
+	Items []E
+	// Total is how many rows match, on all pages.
+	Total int
+	// Next is for [Query.After], and "" on the last page. It is a text for a URL. It has the last row's fields that decide the
+	// order, unencrypted.
+	Next string
+}
+
+// Check says whether a query fits the source in this build, and reads nothing. Call it before you store a query for others.
+func (s *Source[E]) Check(q Query[E]) error {
+	_, _, err := s.open(q)
+	return err
+}
+
+// Page answers a query. It reads the whole source, and works wherever that does. A row that keeps its position is on exactly
+// one page, whatever else changes meanwhile.
+func (s *Source[E]) Page(ctx context.Context, q Query[E]) (Page[E], error) {
+	result, codec, err := s.open(q)
+	if err != nil {
+		return Page[E]{}, err
+	}
+	rows, err := s.rows(ctx, codec)
+	if err == nil {
+		_, err = result.Apply(rows)
+	}
+	if err != nil {
+		return Page[E]{}, s.named(err)
+	}
+	return decodePage(codec, result.Page())
+}
+
+// Watch yields the page of a query, and yields it again whenever it has changed. After the first page, a change costs
+// O(log n) and the page. The sequence ends with an error, as a Watch of the source does. Atomic blocks and processes cannot watch.
+func (s *Source[E]) Watch(ctx context.Context, q Query[E]) iter.Seq2[Page[E], error] {
+	return func(yield func(Page[E], error) bool) {
+		result, codec, err := s.open(q)
+		if err != nil {
+			yield(Page[E]{}, err)
+			return
+		}
+		w := watcher{result: result}
+		s.watch(ctx, func(added, removed []E, err error) bool {
+			changed := false
+			if err == nil {
+				changed, err = w.take(appendRows(appendRows(nil, codec, removed, -1), codec, added, +1))
+			}
+			var page Page[E]
+			if changed {
+				page, err = decodePage(codec, w.shown)
+			}
+			if err != nil {
+				yield(Page[E]{}, s.named(err))
+				return false
+			}
+			return !changed || yield(page, nil)
+		})
+	}
+}
+
+func (s *Source[E]) open(q Query[E]) (*eval.Result, wire.Codec[E], error) {
+	kind, _ := s.engine.Hosted(s.id.Kind())
+	codec, hosted := s.codec(kind)
+	if !hosted {
+		return nil, codec, s.named(errNotHosted)
+	}
+	result, err := s.compile(kind, string(q))
+	return result, codec, err
+}
+
+func (s *Source[E]) rows(ctx context.Context, codec wire.Codec[E]) (rows []eval.Row, err error) {
+	if s.all == nil {
+		return s.variableRows(ctx)
+	}
+	all, err := s.all(ctx)
+	if err != nil {
+		return nil, err
+	}
+	for e := range all {
+		rows = append(rows, eval.Row{Elem: string(codec.Append(nil, e)), Weight: 1})
+	}
+	return rows, nil
+}
+
+func appendRows[E any](rows []eval.Row, codec wire.Codec[E], elements []E, weight int64) []eval.Row {
+	for _, e := range elements {
+		rows = append(rows, eval.Row{Elem: string(codec.Append(nil, e)), Weight: weight})
+	}
+	return rows
+}
+
+func decodePage[E any](codec wire.Codec[E], encoded eval.Page) (page Page[E], err error) {
+	page = Page[E]{Items: make([]E, len(encoded.Rows)), Total: encoded.Total, Next: encoded.Next}
+	for i, row := range encoded.Rows {
+		if page.Items[i], err = codec.Decode([]byte(row)); err != nil {
+			return Page[E]{}, err
+		}
+	}
+	return page, nil
+}

@@ -1,0 +1,139 @@
+package queries
+
+import (
+	"context"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/martinelli-go/martinelli/cluster/edge"
+	"github.com/martinelli-go/martinelli/cluster/silo"
+	"github.com/martinelli-go/martinelli/crdt/flow"
+	"github.com/martinelli-go/martinelli/grains/graintest"
+	"github.com/martinelli-go/martinelli/grains/query"
+	"github.com/martinelli-go/martinelli/grains/query/eval"
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/grains/wire/transcode"
+)
+
+type entry = flow.Entry[string, Item]
+
+// must is the value of a call that has to succeed.
+func must[T any](v T, err error) T {
+	if err != nil {
+		panic(err)
+	}
+	return v
+}
+
+// settle lets replicas, views and watches follow the writes. A silo combines the changes of a view for 200 ms.
+func settle() {
+	time.Sleep(250 * time.Millisecond)
+	synctest.Wait()
+}
+
+func device(c *graintest.Cluster) *graintest.Device {
+	return c.DeviceWith("ann", edge.Config{Grains: query.WithSchema(GrainSchema(), Shared())})
+}
+
+// watched is what a watch in Go has yielded.
+type watched[E any] struct {
+	mu    sync.Mutex
+	pages []query.Page[E]
+	err   error
+}
+
+func watch[E any](ctx context.Context, s *query.Source[E], q query.Query[E]) *watched[E] {
+	w := new(watched[E])
+	go s.Watch(ctx, q)(func(page query.Page[E], err error) bool {
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		w.pages, w.err = append(w.pages, page), err
+		return true
+	})
+	return w
+}
+
+func (w *watched[E]) last(t *testing.T) query.Page[E] {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	require.NoError(t, w.err)
+	require.NotEmpty(t, w.pages)
+	return w.pages[len(w.pages)-1]
+}
+
+// api is the handler of a silo.
+type api struct{ http.Handler }
+
+func ann(*http.Request) (string, error) { return "ann", nil }
+
+func apiOf(c *graintest.Cluster, i int) api {
+	return api{c.Silo(i).API(ann, silo.APIConfig{Serve: []string{"*"}})}
+}
+
+func (a api) ask(method, path, body string) (status int, answer string) {
+	w := httptest.NewRecorder()
+	a.ServeHTTP(w, httptest.NewRequest(method, path, strings.NewReader(body)))
+	return w.Code, strings.TrimSpace(w.Body.String())
+}
+
+func (a api) ok(t *testing.T, method, path, body string) string {
+	status, answer := a.ask(method, path, body)
+	require.Equal(t, http.StatusOK, status, answer)
+	return answer
+}
+
+// events is a ResponseWriter that keeps the data of server-sent events.
+type events struct {
+	*httptest.ResponseRecorder
+	mu   sync.Mutex
+	data []string
+}
+
+func (a api) watch(ctx context.Context, path, body string) *events {
+	r, e := httptest.NewRequestWithContext(ctx, "POST", path, strings.NewReader(body)), &events{ResponseRecorder: httptest.NewRecorder()}
+	r.Header.Set("Accept", "text/event-stream")
+	go a.ServeHTTP(e, r)
+	return e
+}
+
+func (e *events) Write(b []byte) (int, error) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if _, data, isEvent := strings.Cut(string(b), "data: "); isEvent {
+		e.data = append(e.data, strings.TrimSpace(data))
+	}
+	return len(b), nil
+}
+
+func (e *events) all() []string {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return e.data
+}
+
+func (e *events) last() string {
+	all := append([]string{"no event"}, e.all()...)
+	return all[len(all)-1]
+}
+
+var viewOfRecords = &transcode.Kind{Is: wire.IsView, Value: transcode.New(GrainSchema()).Kind("records").Value}
+
+func rowOf(r Record) eval.Row { return eval.Row{Elem: string(codecRecord.Append(nil, r)), Weight: 1} }
+
+func pageOfRecords(q query.Query[Record], rows ...eval.Row) query.Page[Record] {
+	result := must(eval.Compile(viewOfRecords, false, []byte(q))).NewResult()
+	must(result.Apply(rows))
+	encoded := result.Page()
+	page := query.Page[Record]{Total: encoded.Total, Next: encoded.Next}
+	for _, row := range encoded.Rows {
+		page.Items = append(page.Items, must(codecRecord.Decode([]byte(row))))
+	}
+	return page
+}
