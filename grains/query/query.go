@@ -48,7 +48,7 @@ func with(query, name, json string) string {
 		}
 		return nil
 	})
-	if err != nil && query != "" {
+	if err != nil && query != "" && query != "null" {
 		return query
 	}
 	return object(append(members, member(name, json))...)

@@ -154,10 +154,7 @@ func (q *viewQuery) follow(ctx context.Context, changed func() (more bool, err e
 	defer func() { memory.release() }()
 	var failed error
 	err := q.of.follow(ctx, func(c Change) (more bool) {
-		if c.Whole {
-			q.reset()
-		}
-		if failed = q.apply(ctx, q.appendRows(q.appendRows(nil, c.Died, -1), c.Born, +1)); failed != nil {
+		if failed = q.take(ctx, c); failed != nil {
 			return false
 		}
 		memory.bytes = q.result.Bytes()
@@ -170,6 +167,26 @@ func (q *viewQuery) follow(ctx context.Context, changed func() (more bool, err e
 		return failed
 	}
 	return err
+}
+
+// take applies a change. It refuses too many rows before it copies any, and counts the copies while they wait for their turn.
+func (q *viewQuery) take(ctx context.Context, c Change) error {
+	if err := eval.CheckSource(int64(len(c.Born)), 0); err != nil {
+		return err
+	}
+	bytes := 0
+	for _, e := range c.Born {
+		bytes += elementBytes + len(e)
+	}
+	release, err := q.data.hold(min(bytes, eval.MaxSourceBytes))
+	if err != nil {
+		return err
+	}
+	defer release()
+	if c.Whole {
+		q.reset()
+	}
+	return q.apply(ctx, q.appendRows(q.appendRows(nil, c.Died, -1), c.Born, +1))
 }
 
 func (q *viewQuery) appendRows(rows []eval.Row, elements []string, weight int64) []eval.Row {

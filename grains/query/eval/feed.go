@@ -19,7 +19,7 @@ func NewFeed(k *wire.VariableKind, key string) Feed { return Feed{k.NewFeed(), k
 
 // Join returns the change that a delta or a state brings.
 func (f Feed) Join(delta []byte) ([]Row, error) {
-	if err := checkSourceBytes(int64(len(delta))); err != nil {
+	if err := CheckSource(0, int64(len(delta))); err != nil {
 		return nil, err
 	}
 	batch, err := f.feed.Join(f.key, delta)

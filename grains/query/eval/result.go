@@ -41,10 +41,7 @@ func (r *Result) Apply(change []Row) (concerns bool, err error) {
 		r.sourceRows += row.Weight
 		r.sourceBytes += row.Weight * int64(len(row.Elem))
 	}
-	if r.sourceRows > MaxRows {
-		return false, tooLarge("", "the source of a query", MaxRows, "rows")
-	}
-	if err := checkSourceBytes(r.sourceBytes); err != nil {
+	if err := CheckSource(r.sourceRows, r.sourceBytes); err != nil {
 		return false, err
 	}
 	var encoded, key []byte
@@ -58,8 +55,12 @@ func (r *Result) Apply(change []Row) (concerns bool, err error) {
 	return concerns, nil
 }
 
-func checkSourceBytes(n int64) error {
-	if n > MaxSourceBytes {
+// CheckSource refuses a source that has too many rows or bytes.
+func CheckSource(rows, bytes int64) error {
+	switch {
+	case rows > MaxRows:
+		return tooLarge("", "the source of a query", MaxRows, "rows")
+	case bytes > MaxSourceBytes:
 		return tooLarge("", "the source of a query", MaxSourceBytes, "bytes")
 	}
 	return nil

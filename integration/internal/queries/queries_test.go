@@ -58,6 +58,7 @@ func TestFieldsOfRecords(t *testing.T) {
 		require.Equal(t, []Record{full}, pageOfRecords(query.Where(c), rowOf(full), rowOf(Record{})).Items, c)
 	}
 	require.Equal(t, 1, pageOfRecords(query.Where(query.Condition[Record]{}), rowOf(full)).Total)
+	require.EqualValues(t, `{"size":1}`, query.Query[Record]("null").Size(1))
 	require.PanicsWithValue(t, "query.FieldOf: the function must return the address of a field of its queries.Item, such as &row.Title", func() {
 		query.FieldOf(func(*Item) *string { return new("") })
 	})
