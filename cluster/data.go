@@ -91,6 +91,13 @@ func (d *Data) Get(ctx context.Context, kind, key string) iter.Seq2[Record, erro
 	return d.reader().Get(ctx, kind, key)
 }
 
+// Query answers a query of a set, a map or a view, which are named as for [Data.Get]. The query and its page have the JSON form of
+// docs/queries.md, and the limits of that page hold. Fields with json:"-" can be used, and are shown. A value that the silo cannot
+// migrate is left out: Get says why.
+func (d *Data) Query(ctx context.Context, kind, key, query string) (json.RawMessage, error) {
+	return d.reader().Query(ctx, kind, key, query)
+}
+
 // ErrNoProvider is an error of [Data.All].
 var ErrNoProvider = errors.New("no silo hosts the kind with its saved states and their schema")
 

@@ -30,7 +30,7 @@ type dataCommand struct {
 
 var dataCommands = []dataCommand{
 	{"list", "[KIND]", "list the kinds that store something, or the keys of one", listHelp, 0, 1, orderTimeout, listFlags, list},
-	{"get", "KIND [KEY]", "show what a grain, a variable or a run has stored, or a view", getHelp, 1, 2, orderTimeout, stateFlag, get},
+	{"get", "KIND [KEY]", "show what a grain, a variable or a run has stored, or a view", getHelp, 1, 2, orderTimeout, getFlags, get},
 	{"put", "KIND [KEY] JSON", "replace a state, a set, a map or a register, if it is still the one that was read", putHelp, 2, 3, orderTimeout, putFlags, put},
 	{"export", "FILE", "write the stored values of one moment as JSON Lines or CSV", exportHelp, 1, 1, backupTimeout, exportFlags, export},
 	{"import", "FILE", "store the states, sets, maps and registers in a file of JSON Lines or CSV", importHelp, 1, 1, backupTimeout, importFlags, importFile},
@@ -46,6 +46,9 @@ or if the variable was deleted.
 
 A view goes by its exact name, which siloctl flow shows. With KEY you get the rows of that key: JSON, unless it is a string.
 Write view:NAME if a grain, a variable or a saga answers to that name too.
+
+--query filters, orders and pages a set, a map or a view, such as '{"where": {"field": "value.cents", "ge": 1000}, "size": 20}'.
+It prints the items, their total, and next. Give next as the member "after" for the following page. docs/queries.md has the form.
 `
 	putHelp = `Read the state with siloctl get, and give its tag to --if. JSON is the whole new value, or - for standard input.
 Write -- before a value that begins with a minus. The silo logs the order with your name.
@@ -63,6 +66,7 @@ type dataOptions struct {
 	keys       cluster.KeyQuery
 	kinds      []string
 	state, tag string
+	query      string
 	version    uint
 	rule       cluster.PutOptions
 	dropCalls  bool
@@ -234,7 +238,15 @@ func stateFlag(f *flag.FlagSet, o *dataOptions) {
 	f.StringVar(&o.state, "state", "", "the `name` of one field of the grain")
 }
 
+func getFlags(f *flag.FlagSet, o *dataOptions) {
+	stateFlag(f, o)
+	f.StringVar(&o.query, "query", "", "show the page that this `JSON` selects from a set, a map or a view")
+}
+
 func get(ctx context.Context, r *dataRun) error {
+	if r.query != "" && r.state != "" {
+		return misuse("--state is for a grain, and --query for a set, a map or a view: give one of them")
+	}
 	d, err := r.open(ctx)
 	if err != nil {
 		return err
@@ -254,6 +266,9 @@ func get(ctx context.Context, r *dataRun) error {
 		return err
 	}
 	key, all := append(r.words, "")[1], []cluster.Record{}
+	if r.query != "" {
+		return r.printPage(ctx, d, k.Name, key)
+	}
 	for record, err := range d.Get(ctx, k.Name, key) {
 		if err != nil {
 			return err
@@ -270,6 +285,19 @@ func get(ctx context.Context, r *dataRun) error {
 	if err == nil && len(all) == 0 {
 		err = fmt.Errorf("%s has stored nothing under the key %q", k.Name, key)
 	}
+	return err
+}
+
+// printPage prints the answer to --query.
+func (r *dataRun) printPage(ctx context.Context, d *cluster.Data, kind, key string) error {
+	page, err := d.Query(ctx, kind, key, r.query)
+	if err != nil {
+		return err
+	}
+	if r.json {
+		return printJSON(r.stdout, page)
+	}
+	_, err = fmt.Fprintln(r.stdout, escapedJSON(string(page)))
 	return err
 }
 

@@ -86,6 +86,29 @@ func TestListGetAndPut(t *testing.T) {
 	})
 }
 
+func TestGetTakesAQuery(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		_, siloctl := siloWith(t, silo.Config{Grains: append(adcounter.Grains(), bank.Grains()...), Network: silo.NewNetwork()})
+		siloctl(exitHealthy, "put", "ads", `[{"key":"a","value":"Rioja"},{"key":"b","value":"Cava"}]`, "--if", "none")
+		siloctl(exitHealthy, "put", "contracts", `[{"ad":"a"},{"ad":"b"}]`, "--if", "none")
+		time.Sleep(time.Second)
+		require.Equal(t, `{"items":[{"contract":{"ad":"b","bounded":false},"banner":"Cava"}],"total":1,"next":""}`+"\n",
+			siloctl(exitHealthy, "get", "offers", "--query", `{"where":{"field":"banner","words":"ca"}}`))
+
+		const byValue = `{"order":[{"field":"value"}],"size":1`
+		first := regexp.MustCompile(`(?s)"Cava".*"total": 2.*"next": "(.+)"`).FindStringSubmatch(siloctl(exitHealthy, "get", "ads", "--json", "--query", byValue+"}"))
+		require.NotNil(t, first)
+		require.Equal(t, `{"items":[{"key":"a","value":"Rioja"}],"total":2,"next":""}`+"\n",
+			siloctl(exitHealthy, "get", "ads", "--query", byValue+`,"after":"`+first[1]+`"}`))
+
+		require.Contains(t, siloctl(exitUnhealthy, "get", "ads", "--query", `{"order":[{"field":"colour"}]}`), "order[0].field")
+		require.Contains(t, siloctl(exitUnhealthy, "get", "counted", "a", "--query", "{}"), "a set, a map or a view")
+		require.Contains(t, siloctl(exitUnhealthy, "get", "Account", "ada", "--query", "{}"), "a set, a map or a view")
+		require.Contains(t, siloctl(exitUsage, "get", "Account", "ada", "--query", "{}", "--state", "balance"), "give one of them")
+	})
+}
+
 func TestVariablesAreCorrectedAndViewsShown(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

@@ -47,7 +47,8 @@
 //	func (u *user) Key() K                     the typed key of an implementation
 //	func Grains(mail Mailer) []grains.Kind     all that a silo hosts: Shared, grains, processes
 //	func Shared() []grains.Kind                variables, operators and sagas, for clients
-//	func GrainSchema() *wire.Schema            the table of what is stored and sent; Grains calls it
+//	func GrainSchema() *wire.Schema            the table of what is stored and sent; Grains calls it,
+//	                                           and so does Shared if the package imports grains/query
 //	func XMethods() []wire.Handler             for implementations in other packages
 //	func XRefType() *wire.RefType[X]           for packages that pass references to X on
 //	func NewS() *S                             an empty struct of lattices, whose fields are not nil

@@ -79,3 +79,30 @@ func TestAPackageMayHaveItsOwnGrainSchema(t *testing.T) {
 	require.Contains(t, read(t, dir, "grain_gen.go"), "func grainSchema()")
 	require.NotContains(t, read(t, dir, "grain_gen.go"), "GrainSchema")
 }
+
+const queried = `package shop
+
+import (
+	"github.com/martinelli-go/martinelli/crdt"
+	_ "github.com/martinelli-go/martinelli/grains/query"
+	"github.com/martinelli-go/martinelli/grains/variable"
+)
+
+var (
+	Tags = variable.Set[string]("tags")
+	Own  = variable.Of[*crdt.Set[string]]("own")
+)
+`
+
+func TestWhatCanBeQueried(t *testing.T) {
+	t.Parallel()
+	dir, _ := scratch(t)
+	write(t, queried, dir, "shop.go")
+	code, _, errs := command(t, dir, "-serve", "tags,own", "-openapi", "api.json")
+	require.Zero(t, code, errs)
+	require.Contains(t, read(t, dir, "grain_gen.go"), "func Shared() []grains.Kind {\n\treturn wire.WithSchema(GrainSchema(), ")
+	api := read(t, dir, "api.json")
+	require.Contains(t, api, `"/queries/tags"`)
+	require.Contains(t, api, `"/variables/own"`)
+	require.NotContains(t, api, `"/queries/own"`)
+}

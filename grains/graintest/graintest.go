@@ -74,7 +74,8 @@ func Start(t testing.TB, silos int, kinds []grains.Kind) *Cluster {
 type Config struct {
 	// Silos is the number of silos. Default 1.
 	Silos int
-	// Grains is what every silo hosts, and what the client knows.
+	// Grains is what every silo hosts, and what the client and the devices know. Like a Shared, these have the schema for
+	// queries only of packages that import grains/query.
 	Grains []grains.Kind
 	// Labels are those of each silo, in order; silos beyond its length have none. See silo.Config.Labels.
 	Labels []map[string]string
@@ -114,7 +115,7 @@ type Config struct {
 func StartWith(t testing.TB, config Config) *Cluster {
 	t.Helper()
 	heapFloor()
-	silos, kinds := max(config.Silos, 1), config.Grains
+	silos, kinds := max(config.Silos, 1), asShared(config.Grains)
 	out := &output{of: t}
 	t.Cleanup(out.end) // runs after stop
 	c := &Cluster{t: t, kinds: kinds, claims: config.ClaimsOf, network: silo.NewNetwork(), logger: slog.New(slog.NewTextHandler(out, &slog.HandlerOptions{Level: slog.LevelWarn}))}

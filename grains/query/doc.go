@@ -11,7 +11,9 @@
 // A query runs at the place that asks, over what a read of the source gives there. So it needs the right to read the source, a
 // device shows its waiting changes, and a client fetches the whole source. Callers of Silo.API let the silo do the work.
 //
-// The place must know the schema of the source. A package's Grains has it, and Shared does not: see [WithSchema].
+// The place must know the schema of the source. A package's Grains always has it. Shared has it only if that package imports
+// this one, so that pages without queries stay small. So declare the fields in the package of their source, or import this
+// package there with a blank name. Without the schema, a query fails with txn.ErrUnsupported, also in package graintest.
 //
 // # A query is data
 //
@@ -27,5 +29,6 @@
 // A field behind a nil pointer is null. Null equals only null, is neither less nor greater than anything, and comes first in an
 // ascending order. [Not] matches exactly the rows that its condition does not.
 //
-// A query cannot use a field with the tag json:"-", and ignores such fields inside a struct that it compares.
+// A query cannot use a field with the tag json:"-", and ignores such fields inside a struct that it compares. But it
+// cannot compare a whole element of a set, or a whole key of a map, that has one: name the other fields instead.
 package query

@@ -59,13 +59,20 @@ func HasKey[E any, M ~map[K]V, K comparable, V any](f Field[E, M], key K) Condit
 	return Field[E, K](f).compare("contains", key)
 }
 
+// AnyField is a [Field] of any type in rows of type E.
+type AnyField[E any] interface{ pathIn(*E) string }
+
+func (f Field[E, T]) pathIn(*E) string { return f.path }
+
 // Words matches the rows in which each word of the search begins a word of one of the fields, whatever their case and accents.
 // So "cafe ro" finds "Café in Rome". In scripts without spaces, such as Chinese, Japanese and Thai, each letter begins a word.
 // All rows match a search without words.
-func Words[E any, T ~string | ~*string | ~[]string](search string, field Field[E, T], more ...Field[E, T]) Condition[E] {
-	paths := []string{field.path}
+//
+// Each field is a string, a pointer to one, or a slice of strings. A source refuses any other with [ErrInvalid].
+func Words[E any](search string, field AnyField[E], more ...AnyField[E]) Condition[E] {
+	paths := []string{field.pathIn(nil)}
 	for _, f := range more {
-		paths = append(paths, f.path)
+		paths = append(paths, f.pathIn(nil))
 	}
 	return Condition[E]{condition(array(paths), "words", quoted(search))}
 }

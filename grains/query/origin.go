@@ -7,7 +7,6 @@ import (
 
 	"google.golang.org/protobuf/encoding/protowire"
 
-	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/grains/query/eval"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/grains/wire/transcode"
@@ -21,27 +20,10 @@ var ErrInvalid = errors.New("the query does not fit its source")
 
 var (
 	errNotHosted = fmt.Errorf("%w: add its package to this node's Config.Grains", wire.ErrNoSuchKind)
-	errNoSchema  = fmt.Errorf("%w: this node lacks the schema. Run go generate, and put query.WithSchema(GrainSchema(), Shared()) of the package into Config.Grains",
+	errNoSchema  = fmt.Errorf("%w: this node lacks its schema. Import package query in the package that declares it, and run go generate",
 		wire.ErrUnsupported)
+	errNoView = fmt.Errorf("%w: this is a variable and no view. Use query.On or query.At", ErrInvalid)
 )
-
-// Schema is what a generated GrainSchema points to. Only grainc fills it.
-//
-//	Package    string                // the import path
-//	Kinds      []KindSchema          // the package's kinds
-//	Interfaces []InterfaceSchema     // its interfaces of grains and observers
-//	Errors     []FieldSchema         // its errors that keep their identity
-//	Imports    []*Schema             // the packages whose interfaces it implements or names
-//	Types      map[string]TypeSchema // the types that these name
-type Schema = wire.Schema
-
-// WithSchema lets a client or a device query the variables and views of a package. Shared leaves the schema out, so that pages
-// without queries stay small.
-//
-//	edge.Config{Grains: query.WithSchema(shop.GrainSchema(), shop.Shared())}
-func WithSchema(schema *Schema, shared []grains.Kind) []grains.Kind {
-	return wire.WithSchema(schema, shared)
-}
 
 // origin is where the rows of a source come from.
 type origin struct {
@@ -92,7 +74,7 @@ type watcher struct {
 
 // take applies a change of the source, and says whether there is a new page to show.
 func (w *watcher) take(change []eval.Row) (changed bool, err error) {
-	concerns, err := w.result.Apply(change)
+	concerns, err := w.result.Apply(change, nil)
 	if err != nil || w.begun && !concerns {
 		return false, err
 	}

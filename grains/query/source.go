@@ -22,6 +22,7 @@ type Source[E any] struct {
 	codec func(wire.Kind) (wire.Codec[E], bool)
 	all   func(context.Context) (iter.Seq[E], error) // nil for a variable
 	watch func(ctx context.Context, changed func(added, removed []E, err error) bool)
+	local bool
 }
 
 // Collection is the handle of a set or a map.
@@ -40,13 +41,13 @@ func At[K comparable, H Collection[E], E any](p variable.Place, f variable.Famil
 	return ofVariable(p, Collection[E](f.At(p, key)), codecUnder[K, E](key))
 }
 
-// View returns a whole view.
-func View[E comparable](p variable.Place, n flow.Node[E]) *Source[E] {
+// View returns a whole view. At the place that edge.Node.Local returns, the device computes it.
+func View[E any](p variable.Place, n flow.Node[E]) *Source[E] {
 	return ofView(origin{engine: wire.Of(p), id: wire.NewID(n.Spec().Name, "")}, dataflow.On(p, n), wire.NodeCodec[E])
 }
 
 // In returns the rows of one key of a view. It requires only the right to read those.
-func In[K, E comparable](p variable.Place, n flow.Node[flow.Entry[K, E]], key K) *Source[E] {
+func In[K comparable, E any](p variable.Place, n flow.Node[flow.Entry[K, E]], key K) *Source[E] {
 	o := origin{engine: wire.Of(p), id: wire.NewID(n.Spec().Name, ""), grouped: true}
 	return ofView(o, dataflow.In(p, n, key), codecUnder[K, E](key))
 }
@@ -62,13 +63,14 @@ func ofVariable[E any](p variable.Place, h Collection[E], codec func(wire.Kind) 
 type viewHandle[E any] interface {
 	All(context.Context) (iter.Seq[E], error)
 	Watch(context.Context) iter.Seq2[dataflow.Change[E], error]
+	Local() bool
 }
 
 func ofView[E any](o origin, h viewHandle[E], codec func(wire.Kind) (wire.Codec[E], bool)) *Source[E] {
 	watch := func(ctx context.Context, changed func(added, removed []E, err error) bool) {
 		h.Watch(ctx)(func(c dataflow.Change[E], err error) bool { return changed(c.Born, c.Died, err) })
 	}
-	return &Source[E]{origin: o, codec: codec, all: h.All, watch: watch}
+	return &Source[E]{origin: o, codec: codec, all: h.All, watch: watch, local: h.Local()}
 }
 
 // codecUnder finds the codec of the rows under a key. A kind has only that of whole entries.
@@ -99,6 +101,8 @@ type Page[E any] struct {
 	// Next is for [Query.After], and "" on the last page. It is a text for a URL. It has the last row's fields that decide the
 	// order, unencrypted.
 	Next string
+	// Local says that the source is a view which a device has computed: see dataflow.View.Local.
+	Local bool
 }
 
 // Check says whether a query fits the source in this build, and reads nothing. Call it before you store a query for others.
@@ -116,12 +120,12 @@ func (s *Source[E]) Page(ctx context.Context, q Query[E]) (Page[E], error) {
 	}
 	rows, err := s.rows(ctx, codec)
 	if err == nil {
-		_, err = result.Apply(rows)
+		_, err = result.Apply(rows, nil)
 	}
 	if err != nil {
 		return Page[E]{}, s.named(err)
 	}
-	return decodePage(codec, result.Page())
+	return s.decodePage(codec, result.Page())
 }
 
 // Watch yields the page of a query, and yields it again whenever it has changed. After the first page, a change costs
@@ -141,7 +145,7 @@ func (s *Source[E]) Watch(ctx context.Context, q Query[E]) iter.Seq2[Page[E], er
 			}
 			var page Page[E]
 			if changed {
-				page, err = decodePage(codec, w.shown)
+				page, err = s.decodePage(codec, w.shown)
 			}
 			if err != nil {
 				yield(Page[E]{}, s.named(err))
@@ -157,6 +161,9 @@ func (s *Source[E]) open(q Query[E]) (*eval.Result, wire.Codec[E], error) {
 	codec, hosted := s.codec(kind)
 	if !hosted {
 		return nil, codec, s.named(errNotHosted)
+	}
+	if s.all != nil && kind.Variable() != nil { // flow.From or flow.Each, whose elements need not be the rows of the schema
+		return nil, codec, s.named(errNoView)
 	}
 	result, err := s.compile(kind, string(q))
 	return result, codec, err
@@ -183,8 +190,8 @@ func appendRows[E any](rows []eval.Row, codec wire.Codec[E], elements []E, weigh
 	return rows
 }
 
-func decodePage[E any](codec wire.Codec[E], encoded eval.Page) (page Page[E], err error) {
-	page = Page[E]{Items: make([]E, len(encoded.Rows)), Total: encoded.Total, Next: encoded.Next}
+func (s *Source[E]) decodePage(codec wire.Codec[E], encoded eval.Page) (page Page[E], err error) {
+	page = Page[E]{Items: make([]E, len(encoded.Rows)), Total: encoded.Total, Next: encoded.Next, Local: s.local}
 	for i, row := range encoded.Rows {
 		if page.Items[i], err = codec.Decode([]byte(row)); err != nil {
 			return Page[E]{}, err

@@ -21,7 +21,7 @@ func Grains() []grains.Kind {
 
 // Shared returns its variables and operators: what clients need of it.
 func Shared() []grains.Kind {
-	return []grains.Kind{
+	return wire.WithSchema(GrainSchema(), []grains.Kind{
 		variable.MapKind(Ads, codecAdID, codecString).WithCode(0xc24a9e16c26b7760),
 		variable.SetKind(Contracts, codecContract).WithCode(0xb79098b956d0fa43),
 		variable.RegisterKindBy(Ordered, codecUint64).WithCode(0x27d650bd8af4943c),
@@ -31,13 +31,14 @@ func Shared() []grains.Kind {
 		wire.NewNode(pairs, codecElementFlowPairOfFlowEntryOfAdIDAndStringAndContract, 0x93a32c4de3710c23).WithCode(0x3b29f067498e402d),
 		wire.NewNode(matches, codecElementFlowPairOfFlowEntryOfAdIDAndStringAndContract, 0xa3299ed303d88b75).WithCode(0xad2dbcdcadc2c8dd),
 		wire.NewNode(Offers, codecOffer, 0x87bf1b7403444827).WithCode(0xf2673a3a6a961681),
-	}
+	})
 }
 
-// GrainSchema describes what the package stores and sends. Shared does not call it, so pages do not link it.
+// GrainSchema describes what the package stores and sends. Shared calls it, because the package imports grains/query.
 func GrainSchema() *wire.Schema {
 	return &wire.Schema{
 		Package: "github.com/martinelli-go/martinelli/samples/adcounter",
+		Imports: []*wire.Schema{{Package: "github.com/martinelli-go/martinelli/grains/query"}},
 		Kinds: []wire.KindSchema{
 			{Name: "ads", Is: "variable", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Map[string,string]"}}}},
 			{Name: "contracts", Is: "variable", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Set[Contract]"}}}},

@@ -16,6 +16,17 @@ const QueryMethod = "query"
 // decodedBytes is about how many bytes of memory a byte of a delta takes while it becomes rows.
 const decodedBytes = 4
 
+// lightQuery is the size up to which compiling a query costs no more than any request.
+const lightQuery = 1 << 10
+
+// paceCompiling counts the work of compiling a request's query, if it has one. That comes before any rule is asked, and each level
+// of its conditions scans all that lies below.
+func (d *Data) paceCompiling(ctx context.Context, r *Request) {
+	if d.Pace != nil && r.Method == QueryMethod && len(r.Body) > lightQuery {
+		d.Pace(ctx, eval.MaxConditions*min(len(r.Body), eval.MaxBytes))
+	}
+}
+
 // query is what the queries of variables and of views have in common.
 type query struct {
 	data     *Data
@@ -52,6 +63,7 @@ func (d *Data) query(k *transcode.Kind, r *Request) (source, error) {
 func (q *query) reset() { q.result, q.stale = q.compiled.NewJSONResult(), true }
 
 // apply takes a change of the source. Its work counts first, so a principal that has had its share waits before it causes more.
+// What the result grows by counts as memory meanwhile. Afterwards the caller charges the whole result.
 func (q *query) apply(ctx context.Context, change []eval.Row) error {
 	if q.data.Pace != nil {
 		q.data.Pace(ctx, q.compiled.Work(change))
@@ -59,7 +71,12 @@ func (q *query) apply(ctx context.Context, change []eval.Row) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
-	concerns, err := q.result.Apply(change)
+	growth := contents{release: func() {}}
+	defer func() { growth.release() }()
+	concerns, err := q.result.Apply(change, func(grown int) error {
+		growth.bytes = grown
+		return growth.charge(q.data)
+	})
 	q.stale = q.stale || concerns
 	return err
 }
@@ -98,7 +115,10 @@ func (s rowShape) open(v *variable, c *contents) joiner {
 	feed, q := eval.NewFeed(hosted.Variable(), v.id.Key()), s.query
 	q.reset()
 	return func(delta []byte) error {
-		release, err := v.hold(decodedBytes * min(len(delta), eval.MaxSourceBytes))
+		if err := eval.CheckSource(0, int64(len(delta))); err != nil { // first, because a lack of memory invites a retry
+			return err
+		}
+		release, err := v.hold(decodedBytes * len(delta))
 		if err != nil {
 			return err
 		}
@@ -169,16 +189,16 @@ func (q *viewQuery) follow(ctx context.Context, changed func() (more bool, err e
 	return err
 }
 
-// take applies a change. It refuses too many rows before it copies any, and counts the copies while they wait for their turn.
+// take applies a change. It refuses too large a source before it copies a row, and counts the copies while they wait for their turn.
 func (q *viewQuery) take(ctx context.Context, c Change) error {
-	if err := eval.CheckSource(int64(len(c.Born)), 0); err != nil {
-		return err
-	}
 	bytes := 0
 	for _, e := range c.Born {
-		bytes += elementBytes + len(e)
+		bytes += len(e) - len(q.of.first) // The key of a group is no part of a row.
 	}
-	release, err := q.data.hold(min(bytes, eval.MaxSourceBytes))
+	if err := eval.CheckSource(int64(len(c.Born)), int64(bytes)); err != nil {
+		return err
+	}
+	release, err := q.data.hold(bytes + elementBytes*len(c.Born))
 	if err != nil {
 		return err
 	}

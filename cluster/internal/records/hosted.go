@@ -134,18 +134,27 @@ func (h *Hosted) Tag(state []byte) (string, error) {
 	return variableTag(shown), err
 }
 
+// Query returns the page of a query of the variable.
+func (h *Hosted) Query(ctx context.Context, key string, query []byte) ([]byte, error) {
+	return h.data.Read(ctx, &front.Request{Name: h.Schema.Name, Key: key, Method: front.QueryMethod, Body: query})
+}
+
 // Rows returns the view as JSON, or the rows of one key if that is not "". A key that is no string is JSON. The build is the view's.
-func (h *Hosted) Rows(ctx context.Context, build wire.Build, key string) ([]byte, error) {
+// With a query, it returns the page of that.
+func (h *Hosted) Rows(ctx context.Context, build wire.Build, key string, query []byte) ([]byte, error) {
 	ctx, drop := context.WithCancel(wire.WithBuild(ctx, build)) // the silo keeps the copy for a named build only until ctx ends
 	defer drop()
 	r, t := &front.Request{Name: h.Schema.Name}, h.typeOf(1)
+	if query != nil {
+		r.Method, r.Body = front.QueryMethod, query
+	}
 	if key == "" {
 		return h.data.Read(ctx, r)
 	}
 	if r.Group = []byte(key); t.Class == transcode.Entry && t.Of[0].Class == transcode.String {
 		r.Group = transcode.AppendText(nil, key)
 	}
-	if h.Schema.Paged {
+	if h.Schema.Paged && query == nil {
 		return h.pages(ctx, r)
 	}
 	return h.data.Read(ctx, r)

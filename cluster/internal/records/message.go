@@ -47,11 +47,13 @@ type Load struct {
 	Durable bool     `json:"durable,omitempty"`
 }
 
-// Show asks for JSON that needs the application's code: a view, or a variable with values that must be converted.
+// Show asks for JSON that needs the application's code: a view, a query, or a variable with values that must be converted.
 type Show struct {
 	Kind string `json:"kind"`
-	// Key is that of the rows of a view; none for all.
+	// Key is that of the rows of a view; none for all. With a Query, it may be that of a variable.
 	Key []byte `json:"key,omitempty"`
+	// Query is the JSON of a query, whose page is then shown. The silo reads the source itself.
+	Query []byte `json:"query,omitempty"`
 	// States are those of a variable. Only a silo whose values have this Version answers.
 	States  [][]byte `json:"states,omitempty"`
 	Version uint32   `json:"version"`

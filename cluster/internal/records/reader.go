@@ -1,6 +1,7 @@
 package records
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"iter"
@@ -90,6 +91,25 @@ func (d Reader) Get(ctx context.Context, kind, key string) iter.Seq2[Record, err
 			}
 		}
 	}
+}
+
+// Query returns the page of a query of a set, a map or a view.
+func (d Reader) Query(ctx context.Context, kind, key, query string) ([]byte, error) {
+	view, isView := d.Catalog.View(kind)
+	s := Show{Kind: view, Key: []byte(key), Query: []byte(cmp.Or(query, "{}")), Version: 1}
+	if !isView {
+		k, err := d.Catalog.Find(kind)
+		if err != nil {
+			return nil, err
+		}
+		value := k.part(isValue)
+		if k.Schema.Is != wire.IsVariable || value == nil {
+			return nil, fmt.Errorf("a query reads a set, a map or a view. Declare a view of %s, and query that", k.Schema.Name)
+		}
+		s.Kind, s.Version = k.Schema.Name, value.Version()
+	}
+	reply, err := d.show(ctx, s)
+	return reply.Shown, err
 }
 
 func (d Reader) show(ctx context.Context, s Show) (Reply, error) {

@@ -90,6 +90,12 @@ func (m *Model) SchemaFunc() string {
 	return load.SchemaFunc
 }
 
+// Queried says whether Shared has the schema, which a query at run time needs. Only a package that imports grains/query pays for it.
+func (m *Model) Queried() bool {
+	isQuery := func(p *types.Package) bool { return p.Path() == load.QueryPath }
+	return len(m.Variables)+len(m.Nodes) > 0 && slices.ContainsFunc(m.Package.Types.Imports(), isQuery)
+}
+
 type describer struct {
 	m     *Model
 	f     *lock.File

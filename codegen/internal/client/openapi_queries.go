@@ -13,7 +13,7 @@ func (r resource) variableQuery(v *check.Variable) {
 	if l == nil {
 		return
 	}
-	switch l.Class() {
+	switch v.Class() { // not that of l: a query cannot read a variable.Of
 	case "Set", "RWSet", "GSet", "Map":
 		rows, _ := r.latticeSchemas(l)
 		r.path = "/queries/" + url.PathEscape(v.Called)

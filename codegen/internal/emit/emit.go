@@ -6,7 +6,8 @@
 //
 // GrainSchema has what the lock file has, as a table for silos. It is a function that Shared does not call, so the linker
 // leaves it out of pages in Go. Grains calls it, and so does the worker of a TypeScript page. A file with //go:build !js
-// would take Grains away from programs that use it in a browser.
+// would take Grains away from programs that use it in a browser. The exception is a package that imports grains/query: its
+// Shared has the table, because a query reads fields by it.
 package emit
 
 import (

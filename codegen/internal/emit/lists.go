@@ -39,16 +39,20 @@ func (e *emitter) lists() {
 	e.p("// Shared returns its variables and operators: what clients need of it.")
 	e.p("func Shared() []%s.Kind {", e.grains())
 	others := len(e.m.Variables) > 0 || len(e.m.Nodes) > 0 || len(e.m.Streams) > 0 || len(e.m.Rooms) > 0
+	before, after := "return ", ""
+	if e.m.Queried() {
+		before, after = fmt.Sprintf("return %s.WithSchema(%s(), ", e.wire(), e.m.SchemaFunc()), ")"
+	}
 	switch {
 	case len(e.m.Sagas) > 0:
-		e.p("return %s.Concat(", e.use("slices", "slices"))
+		e.p("%s%s.Concat(", before, e.use("slices", "slices"))
 		if others {
 			e.shared("", ",")
 		}
 		e.sagas()
-		e.p(")")
+		e.p(")%s", after)
 	case others:
-		e.shared("return ", "")
+		e.shared(before, after)
 	default:
 		e.p("return nil")
 	}

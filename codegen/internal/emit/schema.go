@@ -14,11 +14,18 @@ import (
 // schema writes the function that returns the package's schema table.
 func (e *emitter) schema(s *wire.Schema) {
 	w := e.wire()
-	e.p("// %s describes what the package stores and sends. Shared does not call it, so pages do not link it.", e.declare(e.m.SchemaFunc()))
+	use := "Shared does not call it, so pages do not link it."
+	if e.m.Queried() {
+		use = "Shared calls it, because the package imports grains/query."
+	}
+	e.p("// %s describes what the package stores and sends. %s", e.declare(e.m.SchemaFunc()), use)
 	e.p("func %s() *%s.Schema {\nreturn &%[2]s.Schema{\nPackage: %q,", e.m.SchemaFunc(), w, s.Package)
 	var imports []string
 	for _, p := range e.m.Imports() {
 		imports = append(imports, e.use(p.Path(), p.Name())+"."+load.SchemaFunc+"()")
+	}
+	if e.m.Queried() { // Package graintest learns from this what Shared has.
+		imports = append(imports, fmt.Sprintf("{Package: %q}", load.QueryPath))
 	}
 	errors := slices.DeleteFunc(slices.Clone(s.Errors), func(f wire.FieldSchema) bool { // those of other build constraints
 		return !slices.ContainsFunc(e.m.Errors, func(d *check.ErrorDef) bool { return d.Number == f.Number })

@@ -33,6 +33,8 @@ const (
 	SchemaFunc = "GrainSchema"
 	// Module is the path of the module that generated code is written against.
 	Module = "github.com/martinelli-go/martinelli"
+	// QueryPath is that of the package of queries at run time.
+	QueryPath = Module + "/grains/query"
 
 	grainsPath   = Module + "/grains"
 	variablePath = Module + "/grains/variable"

@@ -44,7 +44,7 @@ func pageOf(t *testing.T, k *transcode.Kind, query string, rows ...Row) Page {
 	q, err := Compile(k, false, []byte(query))
 	require.NoError(t, err)
 	r := q.NewResult()
-	_, err = r.Apply(rows)
+	_, err = r.Apply(rows, nil)
 	require.NoError(t, err)
 	return r.Page()
 }
@@ -113,9 +113,9 @@ func TestLimitsOfASource(t *testing.T) {
 		q, err := Compile(usual, false, []byte(`{"where":{"or":[]}}`))
 		require.NoError(t, err)
 		r := q.NewResult()
-		_, err = r.Apply(full)
+		_, err = r.Apply(full, nil)
 		require.NoError(t, err)
-		_, err = r.Apply([]Row{row("b", "")})
+		_, err = r.Apply([]Row{row("b", "")}, nil)
 		require.ErrorIs(t, err, wire.ErrTooLarge)
 		require.ErrorContains(t, err, "Declare a view")
 	}
@@ -142,11 +142,18 @@ func TestHiddenFieldsShowNowhere(t *testing.T) {
 	}
 	require.Empty(t, next)
 
-	answer, err := Answer(usual, false, []byte(`{"size":2}`), rows)
-	require.NoError(t, err)
-	other, err := Answer(usual, false, []byte(`{"size":2}`), []Row{row("a", ""), row("a\x00", "x"), row("b", "y")})
-	require.NoError(t, err)
-	require.Equal(t, string(other), string(answer))
+	inJSON := func(rows ...Row) []byte {
+		q, err := Compile(usual, false, []byte(`{"size":2}`))
+		require.NoError(t, err)
+		r := q.NewJSONResult()
+		_, err = r.Apply(rows, nil)
+		require.NoError(t, err)
+		answer, err := r.JSON()
+		require.NoError(t, err)
+		return answer
+	}
+	answer := inJSON(rows...)
+	require.Equal(t, string(inJSON(row("a", ""), row("a\x00", "x"), row("b", "y"))), string(answer))
 	var page struct{ Total int }
 	require.NoError(t, json.Unmarshal(answer, &page))
 	require.Equal(t, 3, page.Total)
@@ -173,7 +180,7 @@ func TestAResultFollowsItsSource(t *testing.T) {
 	require.NoError(t, err)
 	result, r, weights := q.NewResult(), rand.New(rand.NewPCG(1, 2)), map[string]int64{}
 	apply := func(change Row) {
-		_, err := result.Apply([]Row{change})
+		_, err := result.Apply([]Row{change}, nil)
 		require.NoError(t, err)
 		if weights[change.Elem] += change.Weight; weights[change.Elem] == 0 {
 			delete(weights, change.Elem)

@@ -29,6 +29,7 @@ type Query struct {
 	filter filter
 	where  condition
 	order  []sorting // ends with what breaks ties
+	isMap  bool
 	// byKey says that the key of a map breaks ties. Otherwise the whole row does.
 	byKey bool
 	size  int
@@ -92,7 +93,7 @@ func (q *Query) setRows(k *transcode.Kind, grouped bool) error {
 	case t.Lattice == "Map":
 		halves := []transcode.Field{{Number: 1, Name: "key", Type: t.Of[0]}, {Number: 2, Name: "value", Type: t.Of[1]}}
 		q.filter.row = &transcode.Type{Name: "an entry of " + k.Name, Class: transcode.Entry, Of: t.Of, Fields: halves}
-		q.byKey = !t.Of[0].HidesFields()
+		q.isMap, q.byKey = true, !t.Of[0].HidesFields()
 	default:
 		return wrong("name", "a query reads a set, a map or a view. Declare a view of %s, and query that", k.Name)
 	}

@@ -34,9 +34,15 @@ func (q *Query) NewResult() *Result { return &Result{query: q} }
 // NewJSONResult is NewResult for a reader of JSON. Rows that differ only in what JSON leaves out count as one, as in a read.
 func (q *Query) NewJSONResult() *Result { return &Result{query: q, merges: !q.byKey} }
 
+// reserveEvery is by how many bytes a result grows before Apply asks for more.
+const reserveEvery = 1 << 20
+
 // Apply takes a change of the source, and says whether it concerns a row that matches. If the source has become too large, it
-// looks at no row. The error is then a wire.ErrTooLarge, and the result is of no further use.
-func (r *Result) Apply(change []Row) (concerns bool, err error) {
+// looks at no row, and the error is a wire.ErrTooLarge. After any error, the result is of no further use.
+//
+// Sort keys can be many times as large as their rows. So Apply tells reserve now and then by how many bytes the result has grown
+// in this call, and stops at its error. Reserve may be nil.
+func (r *Result) Apply(change []Row, reserve func(grown int) error) (concerns bool, err error) {
 	for _, row := range change {
 		r.sourceRows += row.Weight
 		r.sourceBytes += row.Weight * int64(len(row.Elem))
@@ -45,11 +51,18 @@ func (r *Result) Apply(change []Row) (concerns bool, err error) {
 		return false, err
 	}
 	var encoded, key []byte
+	before, reserved := r.matchBytes, 0
 	for _, row := range change {
 		encoded = append(encoded[:0], row.Elem...)
 		if v := alone(r.query.filter.row, encoded); r.query.where(v) {
 			key, concerns = r.query.appendKey(key[:0], v), true
 			r.weigh(string(key), row)
+		}
+		if grown := r.matchBytes - before; reserve != nil && grown >= reserved+reserveEvery {
+			if err := reserve(grown); err != nil {
+				return false, err
+			}
+			reserved = grown
 		}
 	}
 	return concerns, nil
@@ -143,7 +156,7 @@ func (r *Result) JSON() (json []byte, err error) {
 		if i > 0 {
 			json = append(json, ',')
 		}
-		if json, err = r.query.filter.row.ToJSON(json, []byte(row)); err != nil {
+		if json, err = r.query.appendJSON(json, []byte(row)); err != nil {
 			return nil, fmt.Errorf("a row of the query: %v", err) // The request is not at fault.
 		}
 	}
@@ -151,15 +164,19 @@ func (r *Result) JSON() (json []byte, err error) {
 	return append(transcode.AppendText(append(json, `,"next":`...), page.Next), '}'), nil
 }
 
-// Answer returns the JSON of a query's page over rows that are at hand, for tools. See [Compile] for the other arguments.
-func Answer(k *transcode.Kind, grouped bool, query []byte, rows []Row) ([]byte, error) {
-	q, err := Compile(k, grouped, query)
+// appendJSON appends that of a row. The value of a map may have the layers of a migration, which ToJSON removes only from the
+// outermost type.
+func (q *Query) appendJSON(json, row []byte) ([]byte, error) {
+	t := q.filter.row
+	if !q.isMap {
+		return t.ToJSON(json, row)
+	}
+	_, key := lastField(row, 1)
+	json, err := t.Of[0].ToJSON(append(json, `{"key":`...), key)
 	if err != nil {
 		return nil, err
 	}
-	r := q.NewJSONResult()
-	if _, err := r.Apply(rows); err != nil {
-		return nil, err
-	}
-	return r.JSON()
+	_, value := lastField(row, 2)
+	json, err = t.Of[1].ToJSON(append(json, `,"value":`...), value)
+	return append(json, '}'), err
 }

@@ -49,7 +49,7 @@ func lastField(message []byte, number uint32) (bits uint64, content []byte) {
 
 // alone returns a value that fills a message.
 func alone(t *transcode.Type, message []byte) value {
-	message = t.Unlayered(message)
+	message, _ = t.Present(message)
 	if t.Class == transcode.Struct || t.Class == transcode.Entry || t.Class == transcode.Reference {
 		return value{typ: t, bytes: message}
 	}

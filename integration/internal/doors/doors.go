@@ -8,6 +8,7 @@ import (
 	"github.com/martinelli-go/martinelli/crdt/flow"
 	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/grains/presence"
+	_ "github.com/martinelli-go/martinelli/grains/query" // so that devices can query
 	"github.com/martinelli-go/martinelli/grains/stream"
 	"github.com/martinelli-go/martinelli/grains/variable"
 	"github.com/martinelli-go/martinelli/txn"

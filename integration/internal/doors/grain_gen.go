@@ -299,7 +299,7 @@ func Grains() []grains.Kind {
 
 // Shared returns its variables and operators: what clients need of it.
 func Shared() []grains.Kind {
-	return slices.Concat(
+	return wire.WithSchema(GrainSchema(), slices.Concat(
 		[]grains.Kind{
 			variable.SetKindBy(Items, codecString).WithCode(0x69cb33084ac1b36b),
 			stream.KindBy(Sales, codecInt64),
@@ -307,13 +307,14 @@ func Shared() []grains.Kind {
 			wire.NewNode(Lists, codecElementFlowEntryOfStringAndString, 0x36038f7e310c7f8c).WithCode(0x96d0f0b4af880099),
 		},
 		txn.SagaKinds(Buy, codecOrder, nil),
-	)
+	))
 }
 
-// GrainSchema describes what the package stores and sends. Shared does not call it, so pages do not link it.
+// GrainSchema describes what the package stores and sends. Shared calls it, because the package imports grains/query.
 func GrainSchema() *wire.Schema {
 	return &wire.Schema{
 		Package: "github.com/martinelli-go/martinelli/integration/internal/doors",
+		Imports: []*wire.Schema{{Package: "github.com/martinelli-go/martinelli/grains/query"}},
 		Kinds: []wire.KindSchema{
 			{Name: "doors.Till", Is: "grain", Key: "string", Parts: []wire.PartSchema{
 				{Is: "method", Number: 1, Name: "Total"},

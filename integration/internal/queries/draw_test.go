@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/martinelli-go/martinelli/crdt/flow"
 	"github.com/martinelli-go/martinelli/grains/query"
 )
 
@@ -21,7 +22,7 @@ var (
 	cents  = []int64{math.MinInt64, -1<<53 - 1, -256, -1, 0, 1, 127, 128, 1<<53 + 1, math.MaxInt64}
 	counts = []uint64{0, 1, 255, 256, 1 << 63, math.MaxUint64}
 	floors = []int8{-128, -1, 0, 1, 127}
-	rates  = []float64{math.Inf(-1), -1e300, -0.1, math.Copysign(0, -1), 0, 1e-300, 0.1, 2, math.Inf(1), math.NaN()}
+	rates  = []float64{math.Inf(-1), -1e300, -0.1, math.Copysign(0, -1), 0, 1e-300, 0.1, 2, math.Inf(1)}
 	times  = []time.Time{{}, time.Unix(-1, 999_999_000), time.Unix(0, 0), time.Unix(0, 1000), time.Unix(1e9, 0).In(time.FixedZone("", 3600))}
 	dues   = []*int32{nil, new(int32(-1)), new(int32(0)), new(int32(5))}
 	places = []Place{{}, {"a", 1}, {"a", -1}, {"ab", 0}}
@@ -47,9 +48,14 @@ func sql(v any) string {
 	return fmt.Sprint(v)
 }
 
-const createTable = `CREATE TEMPORARY TABLE items (id text PRIMARY KEY, title text, cents bigint, count numeric, done bool, city text, floor int,
+const createTable = `SET TIME ZONE 'UTC';
+CREATE TEMPORARY TABLE items (id text PRIMARY KEY, title text, cents bigint, count numeric, done bool, city text, floor int, secret text,
 	at timestamptz, rate float8, tags text[], due int);
 `
+
+// wholeRow is a row of that table as the JSON of a Record.
+const wholeRow = `jsonb_build_object('item', jsonb_build_object('id', id, 'name', title, 'cents', cents, 'count', count, 'done', done,
+	'place', jsonb_build_object('city', city, 'floor', floor), 'secret', secret), 'at', at, 'rate', rate, 'tags', tags, 'due', due)`
 
 // change sets a row, or removes it.
 type change struct {
@@ -73,8 +79,9 @@ func (c change) sql() string {
 	for _, tag := range c.Tags {
 		tags = append(tags, sql(tag))
 	}
-	return statement + fmt.Sprintf("INSERT INTO items VALUES (%s, %s, %d, %d, %t, %s, %d, %s, %s, ARRAY[%s]::text[], %s);\n",
-		sql(i.ID), sql(i.Title), i.Cents, i.Count, i.Done, sql(i.Place.City), i.Place.Floor, sql(c.At), sql(c.Rate), strings.Join(tags, ","), sql(c.Due))
+	return statement + fmt.Sprintf("INSERT INTO items VALUES (%s, %s, %d, %d, %t, %s, %d, %s, %s, %s, ARRAY[%s]::text[], %s);\n",
+		sql(i.ID), sql(i.Title), i.Cents, i.Count, i.Done, sql(i.Place.City), i.Place.Floor, sql(i.Secret),
+		sql(c.At), sql(c.Rate), strings.Join(tags, ","), sql(c.Due))
 }
 
 // column is a field of rows of type E.
@@ -105,32 +112,37 @@ func columnOf[E, T any](name string, pick func(*E) *T, values ...T) column[E] {
 	}}
 }
 
-func itemColumns[E any](id func(*E) *string, item func(*E) *Item) []column[E] {
+var itemColumns = []column[Item]{
+	columnOf("id", func(i *Item) *string { return &i.ID }, ids...),
+	columnOf("title", func(i *Item) *string { return &i.Title }, texts...),
+	columnOf("cents", func(i *Item) *int64 { return &i.Cents }, cents...),
+	columnOf("count", func(i *Item) *uint64 { return &i.Count }, counts...),
+	columnOf("done", func(i *Item) *bool { return &i.Done }, true, false),
+	columnOf("city", func(i *Item) *string { return &i.Place.City }, texts[:4]...),
+	columnOf("floor", func(i *Item) *int8 { return &i.Place.Floor }, floors...),
+	columnOf("(city, floor)", func(i *Item) *Place { return &i.Place }, places...),
+}
+
+func recordColumns[E any](id func(*E) *string, record func(*E) *Record) []column[E] {
+	tags := query.FieldOf(func(e *E) *[]string { return &record(e).Tags })
 	return []column[E]{
 		columnOf("id", id, ids...),
-		columnOf("title", func(e *E) *string { return &item(e).Title }, texts...),
-		columnOf("cents", func(e *E) *int64 { return &item(e).Cents }, cents...),
-		columnOf("count", func(e *E) *uint64 { return &item(e).Count }, counts...),
-		columnOf("done", func(e *E) *bool { return &item(e).Done }, true, false),
-		columnOf("city", func(e *E) *string { return &item(e).Place.City }, texts[:4]...),
-		columnOf("floor", func(e *E) *int8 { return &item(e).Place.Floor }, floors...),
-		columnOf("(city, floor)", func(e *E) *Place { return &item(e).Place }, places...),
+		columnOf("title", func(e *E) *string { return &record(e).Item.Title }, texts...),
+		columnOf("at", func(e *E) *time.Time { return &record(e).At }, times...),
+		columnOf("rate", func(e *E) *float64 { return &record(e).Rate }, append(rates, math.NaN())...), // Only a query can have a NaN.
+		columnOf("due", func(e *E) **int32 { return &record(e).Due }, dues...),
+		{condition: func(r *rand.Rand) (query.Condition[E], string) {
+			tag := one(r, texts[:4]...)
+			return query.Contains(tags, tag), sql(tag) + " = ANY(tags)"
+		}},
 	}
 }
 
+type recordEntry = flow.Entry[string, Record]
+
 var (
-	setColumns    = itemColumns(func(i *Item) *string { return &i.ID }, func(i *Item) *Item { return i })
-	mapColumns    = itemColumns(func(e *entry) *string { return &e.Key }, func(e *entry) *Item { return &e.Value })
-	recordColumns = []column[Record]{
-		columnOf("title", func(r *Record) *string { return &r.Item.Title }, texts...),
-		columnOf("at", func(r *Record) *time.Time { return &r.At }, times...),
-		columnOf("rate", func(r *Record) *float64 { return &r.Rate }, rates...),
-		columnOf("due", func(r *Record) **int32 { return &r.Due }, dues...),
-		{condition: func(r *rand.Rand) (query.Condition[Record], string) {
-			tag := one(r, texts[:4]...)
-			return query.Contains(query.FieldOf(func(r *Record) *[]string { return &r.Tags }), tag), sql(tag) + " = ANY(tags)"
-		}},
-	}
+	viewColumns = recordColumns(func(r *Record) *string { return &r.Item.ID }, func(r *Record) *Record { return r })
+	mapColumns  = recordColumns(func(e *recordEntry) *string { return &e.Key }, func(e *recordEntry) *Record { return &e.Value })
 )
 
 func drawCondition[E any](r *rand.Rand, columns []column[E], depth int) (query.Condition[E], string) {
@@ -149,7 +161,7 @@ func drawCondition[E any](r *rand.Rand, columns []column[E], depth int) (query.C
 	return query.Not(a), "NOT (" + inSQL + ")"
 }
 
-// drawQuery returns the query of a seed, and a statement that prints the ids of all its rows on one line.
+// drawQuery returns the query of a seed, and a statement that prints all its rows on one line.
 func drawQuery[E any](seed int, columns []column[E]) (q query.Query[E], statement string) {
 	r := rand.New(rand.NewPCG(uint64(seed), 1))
 	condition, where := drawCondition(r, columns, 3)
@@ -164,7 +176,7 @@ func drawQuery[E any](seed int, columns []column[E]) (q query.Query[E], statemen
 			order, orderBy = append(order, c.desc), orderBy+c.name+" DESC NULLS LAST, "
 		}
 	}
-	statement = "SELECT string_agg(id, ' ' ORDER BY " + orderBy + "id) FROM items WHERE " + where + ";\n"
+	statement = "SELECT coalesce(jsonb_agg(" + wholeRow + " ORDER BY " + orderBy + "id), '[]') FROM items WHERE " + where + ";\n"
 	return query.Where(condition).OrderBy(order...).Size(sizeOf(seed)), statement
 }
 

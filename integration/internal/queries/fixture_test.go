@@ -17,9 +17,6 @@ import (
 	"github.com/martinelli-go/martinelli/crdt/flow"
 	"github.com/martinelli-go/martinelli/grains/graintest"
 	"github.com/martinelli-go/martinelli/grains/query"
-	"github.com/martinelli-go/martinelli/grains/query/eval"
-	"github.com/martinelli-go/martinelli/grains/wire"
-	"github.com/martinelli-go/martinelli/grains/wire/transcode"
 )
 
 type entry = flow.Entry[string, Item]
@@ -39,7 +36,7 @@ func settle() {
 }
 
 func device(c *graintest.Cluster) *graintest.Device {
-	return c.DeviceWith("ann", edge.Config{Grains: query.WithSchema(GrainSchema(), Shared())})
+	return c.DeviceWith("ann", edge.Config{Grains: Shared()})
 }
 
 // watched is what a watch in Go has yielded.
@@ -121,19 +118,4 @@ func (e *events) all() []string {
 func (e *events) last() string {
 	all := append([]string{"no event"}, e.all()...)
 	return all[len(all)-1]
-}
-
-var viewOfRecords = &transcode.Kind{Is: wire.IsView, Value: transcode.New(GrainSchema()).Kind("records").Value}
-
-func rowOf(r Record) eval.Row { return eval.Row{Elem: string(codecRecord.Append(nil, r)), Weight: 1} }
-
-func pageOfRecords(q query.Query[Record], rows ...eval.Row) query.Page[Record] {
-	result := must(eval.Compile(viewOfRecords, false, []byte(q))).NewResult()
-	must(result.Apply(rows))
-	encoded := result.Page()
-	page := query.Page[Record]{Total: encoded.Total, Next: encoded.Next}
-	for _, row := range encoded.Rows {
-		page.Items = append(page.Items, must(codecRecord.Decode([]byte(row))))
-	}
-	return page
 }

@@ -3,46 +3,106 @@
 package queries
 
 import (
+	"context"
+
 	"github.com/martinelli-go/martinelli/crdt/flow"
 	"github.com/martinelli-go/martinelli/grains"
-	"github.com/martinelli-go/martinelli/grains/stream"
+	"github.com/martinelli-go/martinelli/grains/query"
 	"github.com/martinelli-go/martinelli/grains/variable"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
 const _ = wire.GeneratedCodeAndModuleDisagree_RunGoGenerate_4
 
+var (
+	_ Clerk = clerkRef{}
+	_ Clerk = (*clerk)(nil)
+)
+
+// GetClerk returns the Clerk of that key; it makes no call.
+func GetClerk(c grains.Caller, key string) Clerk {
+	return clerkRef{wire.NewRef(c, "queries.Clerk", key)}
+}
+
+type clerkRef struct{ wire.Ref }
+
+var interfaceClerk = wire.Interface{Kind: "queries.Clerk", Fingerprint: 0x6f998bb06e140b85, Lineage: 0x6f998bb06e140b85}
+
+var refClerk = wire.RefType[Clerk]{
+	Kind: "queries.Clerk",
+	Make: func(r wire.Ref) Clerk { return clerkRef{r} },
+}
+
+// ParseClerk is the opposite of what a reference prints as: "queries.Clerk/" and the text of the key.
+// It makes no call. The error is a *wire.RefError, which says what is wrong with the text.
+func ParseClerk(c grains.Caller, text string) (Clerk, error) { return refClerk.Parse(c, text) }
+
+// ClerkRefType is for the generated code of packages that pass references to Clerk on.
+func ClerkRefType() *wire.RefType[Clerk] { return &refClerk }
+
+func (r clerkRef) Find(ctx context.Context, a1 query.Query[Item]) ([]string, error) {
+	return wire.Call(ctx, r.Ref, &methodClerkFind, a1)
+}
+
+var methodClerkFind = wire.Method[query.Query[Item], []string]{
+	Number: 1, Name: "Find", Of: &interfaceClerk,
+	Args: codecQueryQueryOfItem, Result: codecSliceOfString,
+	Do: func(ctx context.Context, impl any, args query.Query[Item]) ([]string, error) {
+		return impl.(Clerk).Find(ctx, args)
+	},
+}
+
+// ClerkMethods is for the generated code of packages that implement Clerk.
+func ClerkMethods() []wire.Handler {
+	return []wire.Handler{&methodClerkFind}
+}
+
+// Key is the key of the grain.
+func (g *clerk) Key() string {
+	return g.GrainID().Key()
+}
+
 // Grains returns everything in this package that a silo hosts.
 func Grains() []grains.Kind {
-	return wire.WithSchema(GrainSchema(), Shared())
+	return wire.WithSchema(GrainSchema(), append(Shared(),
+		wire.NewKind("queries.Clerk", wire.KindOptions{}, func(at *wire.Grain) *clerk {
+			impl := new(clerk)
+			return impl
+		}, &methodClerkFind),
+	))
 }
 
 // Shared returns its variables and operators: what clients need of it.
 func Shared() []grains.Kind {
-	return []grains.Kind{
+	return wire.WithSchema(GrainSchema(), []grains.Kind{
+		variable.MapKindBy(Records, codecString, wire.WithoutNaN(codecRecord)).WithCode(0x4f17886a90937caf),
 		variable.MapKindBy(ByID, codecString, codecItem).WithCode(0x108bd781a00c56b3),
 		variable.SetKindBy(Items, codecItem).WithCode(0x25062226a113946a),
 		variable.GSetKind(Numbers, codecInt64).WithCode(0x69fcd9570f4f0bf2),
 		variable.RWSetKind(Tags, codecString).WithCode(0x06893b17f12684f4),
 		variable.CounterKind(Visits).WithCode(0x7c56debcd67ed5b9),
-		stream.Kind(Records, codecRecord),
+		wire.NewNode(Filed, wire.WithoutNaN(codecElementFlowEntryOfStringAndRecord), 0x80d023db5f1472af).WithCode(0x9393d01918f98306),
 		wire.NewNode(Listed, codecElementFlowEntryOfStringAndItem, 0x1b29e6ef199f32b3).WithCode(0x1311a38ebcc07517),
-	}
+	})
 }
 
-// GrainSchema describes what the package stores and sends. Shared does not call it, so pages do not link it.
+// GrainSchema describes what the package stores and sends. Shared calls it, because the package imports grains/query.
 func GrainSchema() *wire.Schema {
 	return &wire.Schema{
 		Package: "github.com/martinelli-go/martinelli/integration/internal/queries",
+		Imports: []*wire.Schema{{Package: "github.com/martinelli-go/martinelli/grains/query"}},
 		Kinds: []wire.KindSchema{
+			{Name: "queries.Clerk", Is: "grain", Key: "string", Parts: []wire.PartSchema{{Is: "method", Number: 1, Name: "Find"}}},
+			{Name: "records", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Map[string,Record]"}}}},
 			{Name: "by-id", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Map[string,Item]"}}}},
 			{Name: "items", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Set[Item]"}}}},
 			{Name: "numbers", Is: "variable", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.GSet[int64]"}}}},
 			{Name: "tags", Is: "variable", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.RWSet[string]"}}}},
 			{Name: "visits", Is: "variable", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Counter"}}}},
-			{Name: "records", Is: "stream", Parts: []wire.PartSchema{{Is: "event", Types: []string{"Record"}}}},
+			{Name: "filed", Is: "view", Parts: []wire.PartSchema{{Is: "value", Types: []string{"entry[string,Record]"}}}},
 			{Name: "listed", Is: "view", Parts: []wire.PartSchema{{Is: "value", Types: []string{"entry[string,Item]"}}}},
 		},
+		Interfaces: []wire.InterfaceSchema{{Name: "queries.Clerk", Is: "grain", Ref: "Clerk", Key: "string", Methods: []wire.MethodSchema{{Number: 1, Name: "Find", Result: "[]string", Args: []wire.FieldSchema{{Number: 1, Name: "q", Type: "string"}}}}}},
 		Types: map[string]wire.TypeSchema{
 			"*Place": {Class: "pointer", Of: []string{"Place"}},
 			"*int32": {Class: "pointer", Of: []string{"int32"}},
@@ -70,20 +130,158 @@ func GrainSchema() *wire.Schema {
 				{Number: 8, Name: "Stops", Type: "[]Place"},
 				{Number: 9, Name: "Scores", Type: "map[string]int64"},
 				{Number: 10, Name: "Hash", Type: "[2]byte"},
+				{Number: 11, Name: "Users", Type: "[]string"},
 			}},
-			"[2]byte":               {Class: "bytes", Len: 2},
-			"[]Place":               {Class: "slice", Of: []string{"Place"}},
-			"[]float32":             {Class: "slice", Of: []string{"float32"}},
-			"[]string":              {Class: "slice", Of: []string{"string"}},
-			"crdt.Counter":          {Class: "Counter"},
-			"crdt.GSet[int64]":      {Class: "GSet", Of: []string{"int64"}},
-			"crdt.Map[string,Item]": {Class: "Map", Of: []string{"string", "Item"}},
-			"crdt.RWSet[string]":    {Class: "RWSet", Of: []string{"string"}},
-			"crdt.Set[Item]":        {Class: "Set", Of: []string{"Item"}},
-			"entry[string,Item]":    {Class: "entry", Of: []string{"string", "Item"}},
-			"map[string]int64":      {Class: "map", Of: []string{"string", "int64"}},
+			"[2]byte":                 {Class: "bytes", Len: 2},
+			"[]Place":                 {Class: "slice", Of: []string{"Place"}},
+			"[]float32":               {Class: "slice", Of: []string{"float32"}},
+			"[]string":                {Class: "slice", Of: []string{"string"}},
+			"crdt.Counter":            {Class: "Counter"},
+			"crdt.GSet[int64]":        {Class: "GSet", Of: []string{"int64"}},
+			"crdt.Map[string,Item]":   {Class: "Map", Of: []string{"string", "Item"}},
+			"crdt.Map[string,Record]": {Class: "Map", Of: []string{"string", "Record"}},
+			"crdt.RWSet[string]":      {Class: "RWSet", Of: []string{"string"}},
+			"crdt.Set[Item]":          {Class: "Set", Of: []string{"Item"}},
+			"entry[string,Item]":      {Class: "entry", Of: []string{"string", "Item"}},
+			"entry[string,Record]":    {Class: "entry", Of: []string{"string", "Record"}},
+			"map[string]int64":        {Class: "map", Of: []string{"string", "int64"}},
 		},
 	}
+}
+
+func appendSliceOfString(b []byte, v []string) []byte {
+	for _, x := range v {
+		b = wire.AppendText(append(b, 0x0a), x)
+	}
+	return b
+}
+
+var fieldsOfSliceOfString = wire.Fields{
+	{0x0a, "SliceOfString"},
+}
+
+func readSliceOfString(b []byte, v *[]string) error {
+	r := wire.NewReader(b, fieldsOfSliceOfString)
+	for {
+		switch r.Next() {
+		case 0:
+			return r.Err()
+		case 0x0a: // SliceOfString
+			*v = append(wire.Room(&r, *v), r.Text())
+		default:
+			r.Skip()
+		}
+	}
+}
+
+func cloneSliceOfString(v []string) []string {
+	return wire.CloneSlice(v, nil)
+}
+
+func _(v *Record) {
+	type runGoGenerate Record
+	_ = runGoGenerate{v.Item, v.At, v.Rate, v.Tags, v.Due, v.Home, v.Sizes, v.Stops, v.Scores, v.Hash, v.Users}
+} // fails if there is a new field
+
+func appendRecord(b []byte, v *Record) []byte {
+	b = wire.SealedUnlessEmpty(appendItem(append(b, 0x0a, 0), &v.Item), len(b), 2)
+	if !v.At.IsZero() {
+		b = wire.AppendMoment(append(b, 0x12), v.At)
+	}
+	if x := wire.Bits64(v.Rate); x != 0 {
+		b = wire.Append64(append(b, 0x19), x)
+	}
+	for _, x := range v.Tags {
+		b = wire.AppendText(append(b, 0x22), x)
+	}
+	if v.Due != nil {
+		b = wire.Sealed(wire.PutInt[int32](append(b, 0x2a, 0), (*v.Due)), len(b)+2)
+	}
+	if v.Home != nil {
+		b = wire.Sealed(appendPlace(append(b, 0x32, 0), v.Home), len(b)+2)
+	}
+	if len(v.Sizes) > 0 {
+		b = wire.Sealed(wire.PackFloat32s(append(b, 0x3a, 0), v.Sizes), len(b)+2)
+	}
+	for i := range v.Stops {
+		b = wire.Sealed(appendPlace(append(b, 0x42, 0), &v.Stops[i]), len(b)+2)
+	}
+	b = wire.AppendMap(b, 9, v.Scores, wire.PutString[string], wire.PutInt[int64])
+	if v.Hash != ([2]byte{}) {
+		b = wire.AppendText(append(b, 0x52), v.Hash[:])
+	}
+	for _, x := range v.Users {
+		b = wire.AppendText(append(b, 0x5a), x)
+	}
+	return b
+}
+
+var fieldsOfRecord = wire.Fields{
+	{0x0a, "Record.Item"},
+	{0x12, "Record.At"},
+	{0x19, "Record.Rate"},
+	{0x22, "Record.Tags"},
+	{0x2a, "Record.Due"},
+	{0x32, "Record.Home"},
+	{0x3a, "Record.Sizes"},
+	{0x42, "Record.Stops"},
+	{0x4a, "Record.Scores"},
+	{0x52, "Record.Hash"},
+	{0x5a, "Record.Users"},
+}
+
+func readRecord(b []byte, v *Record) error {
+	r := wire.NewReader(b, fieldsOfRecord)
+	for {
+		switch r.Next() {
+		case 0:
+			return r.Err()
+		case 0x0a: // Record.Item
+			r.Fail(readItem(r.Message(), &v.Item))
+		case 0x12: // Record.At
+			v.At = r.TimePart(v.At)
+		case 0x19: // Record.Rate
+			v.Rate = r.Float64()
+		case 0x22: // Record.Tags
+			v.Tags = append(wire.Room(&r, v.Tags), r.Text())
+		case 0x2a: // Record.Due
+			if v.Due == nil {
+				v.Due = new(int32)
+			}
+			*v.Due = wire.ReadPart(&r, *v.Due, wire.TakeInt[int32])
+		case 0x32: // Record.Home
+			if v.Home == nil {
+				v.Home = new(Place)
+			}
+			r.Fail(readPlace(r.Message(), v.Home))
+		case 0x3a: // Record.Sizes
+			v.Sizes = wire.ReadFloat32s(&r, v.Sizes)
+		case 0x3d: // Record.Sizes, not packed
+			v.Sizes = append(v.Sizes, r.Float32())
+		case 0x42: // Record.Stops
+			v.Stops = wire.More(&r, v.Stops)
+			r.Fail(readPlace(r.Message(), &v.Stops[len(v.Stops)-1]))
+		case 0x4a: // Record.Scores
+			v.Scores = wire.ReadMap(&r, v.Scores, wire.TakeString[string], wire.TakeInt[int64])
+		case 0x52: // Record.Hash
+			r.ByteArray(v.Hash[:])
+		case 0x5a: // Record.Users
+			v.Users = append(wire.Room(&r, v.Users), User(r.Text()))
+		default:
+			r.Skip()
+		}
+	}
+}
+
+func cloneRecord(v Record) Record {
+	v.Tags = wire.CloneSlice(v.Tags, nil)
+	v.Due = wire.ClonePointer(v.Due, nil)
+	v.Home = wire.ClonePointer(v.Home, nil)
+	v.Sizes = wire.CloneSlice(v.Sizes, nil)
+	v.Stops = wire.CloneSlice(v.Stops, nil)
+	v.Scores = wire.CloneMap(v.Scores, nil)
+	v.Users = wire.CloneSlice(v.Users, nil)
+	return v
 }
 
 func _(v *Item) {
@@ -150,105 +348,6 @@ func readItem(b []byte, v *Item) error {
 	}
 }
 
-func _(v *Record) {
-	type runGoGenerate Record
-	_ = runGoGenerate{v.Item, v.At, v.Rate, v.Tags, v.Due, v.Home, v.Sizes, v.Stops, v.Scores, v.Hash}
-} // fails if there is a new field
-
-func appendRecord(b []byte, v *Record) []byte {
-	b = wire.SealedUnlessEmpty(appendItem(append(b, 0x0a, 0), &v.Item), len(b), 2)
-	if !v.At.IsZero() {
-		b = wire.AppendMoment(append(b, 0x12), v.At)
-	}
-	if x := wire.Bits64(v.Rate); x != 0 {
-		b = wire.Append64(append(b, 0x19), x)
-	}
-	for _, x := range v.Tags {
-		b = wire.AppendText(append(b, 0x22), x)
-	}
-	if v.Due != nil {
-		b = wire.Sealed(wire.PutInt[int32](append(b, 0x2a, 0), (*v.Due)), len(b)+2)
-	}
-	if v.Home != nil {
-		b = wire.Sealed(appendPlace(append(b, 0x32, 0), v.Home), len(b)+2)
-	}
-	if len(v.Sizes) > 0 {
-		b = wire.Sealed(wire.PackFloat32s(append(b, 0x3a, 0), v.Sizes), len(b)+2)
-	}
-	for i := range v.Stops {
-		b = wire.Sealed(appendPlace(append(b, 0x42, 0), &v.Stops[i]), len(b)+2)
-	}
-	b = wire.AppendMap(b, 9, v.Scores, wire.PutString[string], wire.PutInt[int64])
-	if v.Hash != ([2]byte{}) {
-		b = wire.AppendText(append(b, 0x52), v.Hash[:])
-	}
-	return b
-}
-
-var fieldsOfRecord = wire.Fields{
-	{0x0a, "Record.Item"},
-	{0x12, "Record.At"},
-	{0x19, "Record.Rate"},
-	{0x22, "Record.Tags"},
-	{0x2a, "Record.Due"},
-	{0x32, "Record.Home"},
-	{0x3a, "Record.Sizes"},
-	{0x42, "Record.Stops"},
-	{0x4a, "Record.Scores"},
-	{0x52, "Record.Hash"},
-}
-
-func readRecord(b []byte, v *Record) error {
-	r := wire.NewReader(b, fieldsOfRecord)
-	for {
-		switch r.Next() {
-		case 0:
-			return r.Err()
-		case 0x0a: // Record.Item
-			r.Fail(readItem(r.Message(), &v.Item))
-		case 0x12: // Record.At
-			v.At = r.TimePart(v.At)
-		case 0x19: // Record.Rate
-			v.Rate = r.Float64()
-		case 0x22: // Record.Tags
-			v.Tags = append(wire.Room(&r, v.Tags), r.Text())
-		case 0x2a: // Record.Due
-			if v.Due == nil {
-				v.Due = new(int32)
-			}
-			*v.Due = wire.ReadPart(&r, *v.Due, wire.TakeInt[int32])
-		case 0x32: // Record.Home
-			if v.Home == nil {
-				v.Home = new(Place)
-			}
-			r.Fail(readPlace(r.Message(), v.Home))
-		case 0x3a: // Record.Sizes
-			v.Sizes = wire.ReadFloat32s(&r, v.Sizes)
-		case 0x3d: // Record.Sizes, not packed
-			v.Sizes = append(v.Sizes, r.Float32())
-		case 0x42: // Record.Stops
-			v.Stops = wire.More(&r, v.Stops)
-			r.Fail(readPlace(r.Message(), &v.Stops[len(v.Stops)-1]))
-		case 0x4a: // Record.Scores
-			v.Scores = wire.ReadMap(&r, v.Scores, wire.TakeString[string], wire.TakeInt[int64])
-		case 0x52: // Record.Hash
-			r.ByteArray(v.Hash[:])
-		default:
-			r.Skip()
-		}
-	}
-}
-
-func cloneRecord(v Record) Record {
-	v.Tags = wire.CloneSlice(v.Tags, nil)
-	v.Due = wire.ClonePointer(v.Due, nil)
-	v.Home = wire.ClonePointer(v.Home, nil)
-	v.Sizes = wire.CloneSlice(v.Sizes, nil)
-	v.Stops = wire.CloneSlice(v.Stops, nil)
-	v.Scores = wire.CloneMap(v.Scores, nil)
-	return v
-}
-
 func _(v *Place) { type runGoGenerate Place; _ = runGoGenerate{v.City, v.Floor} } // fails if there is a new field
 
 func appendPlace(b []byte, v *Place) []byte {
@@ -280,6 +379,22 @@ func readPlace(b []byte, v *Place) error {
 			r.Skip()
 		}
 	}
+}
+
+func encodeSliceOfString(b []byte, v []string) []byte {
+	if b != nil {
+		return appendSliceOfString(b, v)
+	}
+	s := wire.NewScratch()
+	return s.Copy(appendSliceOfString(s.Bytes(), v))
+}
+
+func decodeSliceOfString(b []byte) (v []string, err error) {
+	if err := readSliceOfString(b, &v); err != nil {
+		var none []string // a value that was decoded in part is not given away
+		return none, err
+	}
+	return v, nil
 }
 
 func encodeItem(b []byte, v Item) []byte {
@@ -315,9 +430,12 @@ func decodeRecord(b []byte) (v Record, err error) {
 }
 
 var (
-	codecElementFlowEntryOfStringAndItem = flow.EntryCodec(codecString, codecItem)
-	codecInt64                           = wire.IntCodec[int64]()
-	codecItem                            = wire.Codec[Item]{Append: encodeItem, Decode: decodeItem}
-	codecRecord                          = wire.Codec[Record]{Append: encodeRecord, Decode: decodeRecord, Clone: cloneRecord}
-	codecString                          = wire.StringCodec[string]()
+	codecElementFlowEntryOfStringAndItem   = flow.EntryCodec(codecString, codecItem)
+	codecElementFlowEntryOfStringAndRecord = flow.EntryCodec(codecString, codecRecord)
+	codecInt64                             = wire.IntCodec[int64]()
+	codecItem                              = wire.Codec[Item]{Append: encodeItem, Decode: decodeItem}
+	codecQueryQueryOfItem                  = wire.StringCodec[query.Query[Item]]()
+	codecRecord                            = wire.Codec[Record]{Append: encodeRecord, Decode: decodeRecord, Clone: cloneRecord}
+	codecSliceOfString                     = wire.Codec[[]string]{Append: encodeSliceOfString, Decode: decodeSliceOfString, Clone: cloneSliceOfString}
+	codecString                            = wire.StringCodec[string]()
 )

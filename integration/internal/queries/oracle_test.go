@@ -8,15 +8,16 @@ import (
 	"flag"
 	"fmt"
 	"math/rand/v2"
+	"strconv"
 	"strings"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/martinelli-go/martinelli/grains/graintest"
 	"github.com/martinelli-go/martinelli/grains/query"
-	"github.com/martinelli-go/martinelli/grains/query/eval"
 	"github.com/martinelli-go/martinelli/grains/variable"
 )
 
@@ -32,8 +33,8 @@ func history(seed int) (all []change) {
 	return all
 }
 
-// answers returns the ids that PostgreSQL finds, for each seed and after each later change.
-func answers[E any](t *testing.T, columns []column[E]) [][][]string {
+// answers returns the rows that PostgreSQL finds, for each seed and after each later change.
+func answers[E any](t *testing.T, columns []column[E]) [][][]Record {
 	var script strings.Builder
 	script.WriteString(createTable)
 	for seed := range *seeds {
@@ -45,10 +46,11 @@ func answers[E any](t *testing.T, columns []column[E]) [][][]string {
 			}
 		}
 	}
-	lines, all, paged := askPostgres(t, script.String()), make([][][]string, *seeds), 0
+	lines, all, paged := askPostgres(t, script.String()), make([][][]Record, *seeds), 0
 	require.Len(t, lines, *seeds*later)
 	for i, line := range lines {
-		seed, found := i/later, strings.Fields(line)
+		seed, found := i/later, []Record{}
+		require.NoError(t, json.Unmarshal([]byte(line), &found), line)
 		if all[seed] = append(all[seed], found); len(found) > sizeOf(seed) {
 			paged++
 		}
@@ -71,81 +73,122 @@ func (w writer) write(t *testing.T, at variable.Place, c change) {
 		removed = append(removed, old)
 	}
 	if delete(w.items, id); c.removes {
-		require.NoError(t, ByID.At(at, w.key).Remove(ctx, id))
+		require.NoError(t, Records.At(at, w.key).Remove(ctx, id))
 	} else {
 		w.items[id], added = c.Item, append(added, c.Item)
-		require.NoError(t, ByID.At(at, w.key).Set(ctx, id, c.Item))
+		require.NoError(t, Records.At(at, w.key).Set(ctx, id, c.Record))
 	}
 	require.NoError(t, Items.At(at, w.key).Change(ctx, added, removed))
 }
 
-// checker requires that a reader has the rows with these ids.
-type checker func(want []string, about string)
+// shape is one type of rows: how its queries are drawn, and what PostgreSQL answers to them.
+type shape[E any] struct {
+	columns []column[E]
+	answers [][][]Record
+	rowOf   func(Record) E
+}
+
+// rows returns the answer after a change. JSON has no secrets.
+func (s shape[E]) rows(seed, step int, inJSON bool) []E {
+	all := []E{}
+	for _, r := range s.answers[seed][step] {
+		if inJSON {
+			r.Item.Secret = ""
+		}
+		all = append(all, s.rowOf(r))
+	}
+	return all
+}
+
+// checker requires that a reader has the rows that PostgreSQL has after a change.
+type checker func(step int, about string)
 
 // checkPages compares all pages of a query.
-func checkPages[E any](t *testing.T, want []string, about string, size int, id func(E) string, read func(after string) query.Page[E]) {
+func checkPages[E any](t *testing.T, want []E, about string, size int, read func(after string) query.Page[E]) {
 	for rest, after := want, ""; ; rest = rest[size:] {
 		page := read(after)
-		checkPage(t, page, rest, len(want), about, size, id)
+		checkPage(t, page, rest, len(want), about, size)
 		if after = page.Next; after == "" {
 			return
 		}
 	}
 }
 
-func checkPage[E any](t *testing.T, page query.Page[E], rest []string, total int, about string, size int, id func(E) string) {
-	got := []string{}
-	for _, e := range page.Items {
-		got = append(got, id(e))
-	}
-	require.Equal(t, rest[:min(size, len(rest))], got, about)
+func checkPage[E any](t *testing.T, page query.Page[E], rest []E, total int, about string, size int) {
+	require.Equal(t, rest[:min(size, len(rest))], page.Items, about)
 	require.Equal(t, total, page.Total, about)
 	require.Equal(t, len(rest) > size, page.Next != "", about)
 }
 
 // inGo checks a watch of the first page, and reads of all pages.
-func inGo[E any](ctx context.Context, t *testing.T, seed int, s *query.Source[E], columns []column[E], id func(E) string) checker {
-	q, _ := drawQuery(seed, columns)
-	live := watch(ctx, s, q)
-	return func(want []string, about string) {
+func (s shape[E]) inGo(ctx context.Context, t *testing.T, seed int, source *query.Source[E]) checker {
+	q, _ := drawQuery(seed, s.columns)
+	live := watch(ctx, source, q)
+	return func(step int, about string) {
+		want := s.rows(seed, step, false)
 		about += " " + string(q)
-		checkPage(t, live.last(t), want, len(want), "live: "+about, sizeOf(seed), id)
-		checkPages(t, want, about, sizeOf(seed), id, func(after string) query.Page[E] { return must(s.Page(ctx, q.After(after))) })
+		checkPage(t, live.last(t), want, len(want), "live: "+about, sizeOf(seed))
+		checkPages(t, want, about, sizeOf(seed), func(after string) query.Page[E] { return must(source.Page(ctx, q.After(after))) })
 	}
 }
 
 // byHTTP is inGo for JSON.
-func byHTTP[E any](ctx context.Context, t *testing.T, seed int, a api, path string, columns []column[E], id func(E) string) checker {
-	q, _ := drawQuery(seed, columns)
+func (s shape[E]) byHTTP(ctx context.Context, t *testing.T, seed int, a api, path string) checker {
+	q, _ := drawQuery(seed, s.columns)
 	live := a.watch(ctx, path, string(q))
-	return func(want []string, about string) {
+	return func(step int, about string) {
+		want := s.rows(seed, step, true)
 		about += " " + path + " " + string(q)
-		var update struct{ Value query.Page[lenient[E]] }
+		var update struct{ Value query.Page[E] }
 		require.NoError(t, json.Unmarshal([]byte(live.last()), &update), about)
-		idOf := func(row lenient[E]) string { return id(row.row) }
-		checkPage(t, update.Value, want, len(want), "live: "+about, sizeOf(seed), idOf)
-		checkPages(t, want, about, sizeOf(seed), idOf, func(after string) (page query.Page[lenient[E]]) {
+		checkPage(t, update.Value, want, len(want), "live: "+about, sizeOf(seed))
+		checkPages(t, want, about, sizeOf(seed), func(after string) (page query.Page[E]) {
 			require.NoError(t, json.Unmarshal([]byte(a.ok(t, "POST", path, string(q.After(after)))), &page))
 			return page
 		})
 	}
 }
 
-// lenient decodes the fields of a row that encoding/json can. It cannot read a large integer from a string.
-type lenient[E any] struct{ row E }
-
-func (l *lenient[E]) UnmarshalJSON(b []byte) error {
-	_ = json.Unmarshal(b, &l.row)
+// UnmarshalJSON reads what a silo or PostgreSQL has written. A large integer may be a string.
+func (i *Item) UnmarshalJSON(b []byte) error {
+	type plain Item
+	shown := struct {
+		*plain
+		Cents, Count json.Number
+		Secret       string
+	}{plain: (*plain)(i)}
+	if err := json.Unmarshal(b, &shown); err != nil {
+		return err
+	}
+	i.Cents, i.Count, i.Secret = must(shown.Cents.Int64()), must(strconv.ParseUint(string(shown.Count), 10, 64)), shown.Secret
 	return nil
+}
+
+// UnmarshalJSON reads the fields that the table has. An infinite float is a string.
+func (r *Record) UnmarshalJSON(b []byte) error {
+	var shown struct {
+		Item Item
+		At   time.Time
+		Rate json.RawMessage
+		Tags []string
+		Due  *int32
+	}
+	if err := json.Unmarshal(b, &shown); err != nil {
+		return err
+	}
+	rate, err := strconv.ParseFloat(strings.Trim(string(shown.Rate), `"`), 64)
+	*r = Record{Item: shown.Item, At: shown.At.UTC(), Rate: rate, Tags: append([]string(nil), shown.Tags...), Due: shown.Due}
+	return err
 }
 
 func TestResultsEqualThoseOfPostgreSQL(t *testing.T) {
 	t.Parallel()
-	want := answers(t, setColumns)
+	items := shape[Item]{itemColumns, answers(t, itemColumns), func(r Record) Item { return r.Item }}
+	records := shape[Record]{viewColumns, answers(t, viewColumns), func(r Record) Record { return r }}
+	entries := shape[recordEntry]{mapColumns, records.answers, func(r Record) recordEntry { return recordEntry{Key: r.Item.ID, Value: r} }}
 	synctest.Test(t, func(t *testing.T) {
 		c := graintest.Start(t, 3, Grains())
 		silo, a, d := c.Silo(0), apiOf(c, 1), device(c)
-		ofItem, ofEntry := func(i Item) string { return i.ID }, func(e entry) string { return e.Value.ID }
 		for seed := range *seeds {
 			ctx, cancel := context.WithCancel(t.Context())
 			online, offline := writer{fmt.Sprint("silo", seed), map[string]Item{}}, writer{fmt.Sprint("device", seed), map[string]Item{}}
@@ -155,21 +198,22 @@ func TestResultsEqualThoseOfPostgreSQL(t *testing.T) {
 				offline.write(t, silo, change)
 			}
 			settle()
-			require.NoError(t, d.Hold(ctx, ByID.At(d, offline.key), Items.At(d, offline.key)))
+			require.NoError(t, d.Hold(ctx, Records.At(d, offline.key), Items.At(d, offline.key)))
 			d.Disconnect()
 			checkers := []checker{
-				inGo(ctx, t, seed, query.At(silo, ByID, online.key), mapColumns, ofEntry),
-				inGo(ctx, t, seed, query.In(silo, Listed, online.key), setColumns, ofItem),
-				byHTTP(ctx, t, seed, a, "/queries/by-id/"+online.key, mapColumns, ofEntry),
-				byHTTP(ctx, t, seed, a, "/queries/items/"+online.key, setColumns, ofItem),
-				byHTTP(ctx, t, seed, a, "/queries/listed?group="+online.key, setColumns, ofItem),
-				inGo(ctx, t, seed, query.At(d, ByID, offline.key), mapColumns, ofEntry),
-				inGo(ctx, t, seed, query.At(d, Items, offline.key), setColumns, ofItem),
+				entries.inGo(ctx, t, seed, query.At(silo, Records, online.key)),
+				records.inGo(ctx, t, seed, query.In(silo, Filed, online.key)),
+				entries.byHTTP(ctx, t, seed, a, "/queries/records/"+online.key),
+				records.byHTTP(ctx, t, seed, a, "/queries/filed?group="+online.key),
+				items.byHTTP(ctx, t, seed, a, "/queries/items/"+online.key),
+				entries.inGo(ctx, t, seed, query.At(d, Records, offline.key)),
+				records.inGo(ctx, t, seed, query.In(d.Local(), Filed, offline.key)),
+				items.inGo(ctx, t, seed, query.At(d, Items, offline.key)),
 			}
 			checkAll := func(step int) {
 				settle()
 				for i, check := range checkers {
-					check(want[seed][step], fmt.Sprintf("seed %d, change %d, reader %d:", seed, step, i))
+					check(step, fmt.Sprintf("seed %d, change %d, reader %d:", seed, step, i))
 				}
 			}
 			for step, change := range changes[earlier:] {
@@ -182,7 +226,7 @@ func TestResultsEqualThoseOfPostgreSQL(t *testing.T) {
 			require.NoError(t, d.Flush(ctx))
 			checkAll(later - 1)
 			cancel()
-			d.Release(ByID.At(d, offline.key), Items.At(d, offline.key))
+			d.Release(Records.At(d, offline.key), Items.At(d, offline.key))
 			for id := range online.items { // The view stays small.
 				online.write(t, silo, change{Record{Item: Item{ID: id}}, true})
 			}
@@ -191,29 +235,4 @@ func TestResultsEqualThoseOfPostgreSQL(t *testing.T) {
 			}
 		}
 	})
-}
-
-// This test gives the engine its rows, because they have times, floats, pointers and slices.
-func TestRecordsCompareAsInPostgreSQL(t *testing.T) {
-	t.Parallel()
-	want := answers(t, recordColumns)
-	for seed := range *seeds {
-		q, _ := drawQuery(seed, recordColumns)
-		records := map[string]Record{}
-		for i, c := range history(seed) {
-			if records[c.Item.ID] = c.Record; c.removes {
-				delete(records, c.Item.ID)
-			}
-			if i >= earlier {
-				about, id := fmt.Sprintf("seed %d, change %d: %s", seed, i, q), func(r Record) string { return r.Item.ID }
-				checkPages(t, want[seed][i-earlier], about, sizeOf(seed), id, func(after string) query.Page[Record] {
-					var rows []eval.Row
-					for _, r := range records {
-						rows = append(rows, rowOf(r))
-					}
-					return pageOfRecords(q.After(after), rows...)
-				})
-			}
-		}
-	}
 }

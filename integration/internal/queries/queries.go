@@ -2,10 +2,12 @@
 package queries
 
 import (
+	"context"
 	"time"
 
 	"github.com/martinelli-go/martinelli/crdt/flow"
-	"github.com/martinelli-go/martinelli/grains/stream"
+	"github.com/martinelli-go/martinelli/grains"
+	"github.com/martinelli-go/martinelli/grains/query"
 	"github.com/martinelli-go/martinelli/grains/variable"
 )
 
@@ -40,10 +42,19 @@ type Record struct {
 	Stops  []Place
 	Scores map[string]int64
 	Hash   [2]byte
+	Users  []User
 }
 
-// Records gives Record a codec and a schema.
-var Records = stream.Of[Record]("records")
+// User is a named string.
+type User string
+
+// The same records as a map and as a view.
+var (
+	Records = variable.By[string](variable.Map[string, Record]("records"))
+	Filed   = flow.Map("filed", flow.Each(Records), func(e flow.Entry[string, flow.Entry[string, Record]]) flow.Entry[string, Record] {
+		return flow.Entry[string, Record]{Key: e.Key, Value: e.Value.Value}
+	})
+)
 
 // The same items as each kind of source.
 var (
@@ -58,3 +69,20 @@ var (
 	Tags    = variable.RWSet[string]("tags")
 	Visits  = variable.Counter("visits")
 )
+
+// Clerk answers queries of the items that have its key.
+type Clerk interface {
+	grains.Keyed[string]
+	// Find returns the titles on a page.
+	Find(ctx context.Context, q query.Query[Item]) ([]string, error)
+}
+
+type clerk struct{ grains.Implements[Clerk] }
+
+func (c *clerk) Find(ctx context.Context, q query.Query[Item]) (titles []string, _ error) {
+	page, err := query.At(c, Items, c.Key()).Page(ctx, q)
+	for _, item := range page.Items {
+		titles = append(titles, item.Title)
+	}
+	return titles, err
+}

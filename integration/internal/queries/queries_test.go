@@ -17,6 +17,7 @@ import (
 
 	"github.com/martinelli-go/martinelli/cluster/edge"
 	"github.com/martinelli-go/martinelli/cluster/silo"
+	"github.com/martinelli-go/martinelli/crdt/flow"
 	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/grains/graintest"
 	"github.com/martinelli-go/martinelli/grains/query"
@@ -41,23 +42,33 @@ func simulated(t *testing.T, config graintest.Config, test func(*testing.T, *gra
 
 func TestFieldsOfRecords(t *testing.T) {
 	full := Record{
-		Tags: []string{"Öl", "tea"}, Home: &Place{"Rome", 0}, Sizes: []float32{0.1, 2}, Stops: []Place{{}, {"Oslo", 2}},
-		Scores: map[string]int64{"ann": 0}, Hash: [2]byte{0, 1},
+		Item: Item{Title: "Café"}, Tags: []string{"Öl", "tea"}, Home: &Place{"Rome", 0}, Sizes: []float32{0.1, 2}, Stops: []Place{{}, {"Oslo", 2}},
+		Scores: map[string]int64{"ann": 0}, Hash: [2]byte{0, 1}, Users: []User{"ann"},
 	}
-	home := query.FieldOf(func(r *Record) **Place { return &r.Home })
-	for _, c := range []query.Condition[Record]{
+	home, users := query.FieldOf(func(r *Record) **Place { return &r.Home }), query.FieldOf(func(r *Record) *[]User { return &r.Users })
+	conditions := []query.Condition[Record]{
 		query.Words("te ol", query.FieldOf(func(r *Record) *[]string { return &r.Tags })),
 		query.Words("ro", query.FieldOf(func(r *Record) *string { return &r.Home.City })),
+		query.Words("an", users), query.Words("cafe ann", query.FieldOf(func(r *Record) *string { return &r.Item.Title }), users),
 		query.FieldOf(func(r *Record) *int8 { return &r.Home.Floor }).Le(0),
 		home.Ne(nil), home.Eq(&Place{"Rome", 0}),
 		query.Contains(query.FieldOf(func(r *Record) *[]float32 { return &r.Sizes }), 0.1),
 		query.Contains(query.FieldOf(func(r *Record) *[]Place { return &r.Stops }), Place{}),
 		query.HasKey(query.FieldOf(func(r *Record) *map[string]int64 { return &r.Scores }), "ann"),
 		query.FieldOf(func(r *Record) *[2]byte { return &r.Hash }).Gt([2]byte{}),
-	} {
-		require.Equal(t, []Record{full}, pageOfRecords(query.Where(c), rowOf(full), rowOf(Record{})).Items, c)
 	}
-	require.Equal(t, 1, pageOfRecords(query.Where(query.Condition[Record]{}), rowOf(full)).Total)
+	simulated(t, graintest.Config{}, func(t *testing.T, c *graintest.Cluster) {
+		ctx, records := t.Context(), query.In(c, Filed, "trip")
+		require.NoError(t, Records.At(c, "trip").Set(ctx, "full", full))
+		require.NoError(t, Records.At(c, "trip").Set(ctx, "empty", Record{}))
+		settle()
+		for _, condition := range conditions {
+			require.Equal(t, []Record{full}, must(records.Page(ctx, query.Where(condition))).Items, condition)
+		}
+		require.Equal(t, 2, must(records.Page(ctx, query.Where(query.Condition[Record]{}))).Total)
+		require.Equal(t, 2, must(query.View(c, Filed).Page(ctx, "")).Total)
+		require.ErrorIs(t, records.Check(query.Where(query.Words("ro", home))), query.ErrInvalid)
+	})
 	require.EqualValues(t, `{"size":1}`, query.Query[Record]("null").Size(1))
 	require.PanicsWithValue(t, "query.FieldOf: the function must return the address of a field of its queries.Item, such as &row.Title", func() {
 		query.FieldOf(func(*Item) *string { return new("") })
@@ -90,6 +101,34 @@ func TestEachPlaceAndSource(t *testing.T) {
 	})
 }
 
+func TestAQueryInsideAGrain(t *testing.T) {
+	simulated(t, graintest.Config{}, func(t *testing.T, c *graintest.Cluster) {
+		ctx, cents := t.Context(), query.FieldOf(func(i *Item) *int64 { return &i.Cents })
+		require.NoError(t, Items.At(c, "trip").Add(ctx, Item{Title: "tea", Cents: 3}, Item{Title: "taxi", Cents: 20}, Item{Title: "map", Cents: 1}))
+		settle()
+		require.Equal(t, []string{"taxi", "tea"}, must(GetClerk(c, "trip").Find(ctx, query.Where(cents.Gt(1)).OrderBy(cents.Desc()))))
+		_, err := GetClerk(c, "trip").Find(ctx, `{"order":[{"field":"colour"}]}`)
+		require.ErrorContains(t, err, `no field "colour"`)
+	})
+}
+
+func TestADeviceQueriesAViewThatItComputes(t *testing.T) {
+	simulated(t, graintest.Config{}, func(t *testing.T, c *graintest.Cluster) {
+		ctx, d, mine := t.Context(), device(c), Record{Tags: []string{"mine"}}
+		require.NoError(t, d.Hold(ctx, Records.At(d, "trip")))
+		require.False(t, must(query.In(d, Filed, "trip").Page(ctx, "")).Local)
+		d.Disconnect()
+		records := query.In(d.Local(), Filed, "trip")
+		live := watch(ctx, records, "")
+		settle()
+		require.NoError(t, Records.At(d, "trip").Set(ctx, "1", mine))
+		settle()
+		want := query.Page[Record]{Items: []Record{mine}, Total: 1, Local: true}
+		require.Equal(t, want, must(records.Page(ctx, "")))
+		require.Equal(t, want, live.last(t))
+	})
+}
+
 func TestErrorsInGo(t *testing.T) {
 	simulated(t, graintest.Config{}, func(t *testing.T, c *graintest.Cluster) {
 		ctx, items := t.Context(), query.At(c, ByID, "trip")
@@ -101,7 +140,7 @@ func TestErrorsInGo(t *testing.T) {
 			require.ErrorIs(t, items.Check(q), query.ErrInvalid, q)
 		}
 		require.ErrorIs(t, items.Check(query.Where(title.In(make([]string, eval.MaxValues+1)...))), grains.ErrTooLarge)
-		require.ErrorContains(t, query.On(c.DeviceWith("ann", edge.Config{Grains: Shared()}), Tags).Check(""), "query.WithSchema")
+		require.ErrorContains(t, query.View(c, flow.Each(Items)).Check(""), "Use query.On or query.At")
 		require.ErrorIs(t, query.At(c.DeviceWith("ann", edge.Config{Grains: []grains.Kind{}}), ByID, "").Check(""), grains.ErrNoSuchKind)
 	})
 }

@@ -18,7 +18,9 @@ func (s *Admin) show(ctx context.Context, r records.Show) (reply records.Reply, 
 	case h == nil || h.Version() != r.Version:
 		return reply, fmt.Errorf("its build lacks %.100s, or has another version", r.Kind)
 	case h.Schema.Is == wire.IsView:
-		reply.Shown, err = h.Rows(ctx, follow.BuildOf(s.Hosts.Kinds, r.Kind), string(r.Key))
+		reply.Shown, err = h.Rows(ctx, follow.BuildOf(s.Hosts.Kinds, r.Kind), string(r.Key), r.Query)
+	case r.Query != nil:
+		reply.Shown, err = h.Query(atMajority(ctx), string(r.Key), r.Query)
 	default:
 		reply.Shown, reply.Problem, err = h.Convert(r.States...)
 	}

@@ -2181,7 +2181,7 @@ func Grains() []grains.Kind {
 
 // Shared returns its variables and operators: what clients need of it.
 func Shared() []grains.Kind {
-	return slices.Concat(
+	return wire.WithSchema(GrainSchema(), slices.Concat(
 		[]grains.Kind{
 			variable.CounterKindBy(Movements).WithCode(0x83044882ff353315),
 			variable.BoundedCounterKindBy(Stock).WithCode(0xa269dea64b6ef030),
@@ -2253,13 +2253,14 @@ func Shared() []grains.Kind {
 		},
 		txn.SagaKinds(Tidy, codecChore, errorTable, Approved.Codec(codecBool)),
 		txn.SagaKinds(Buy, codecPurchase, errorTable, Approved.Codec(codecBool)),
-	)
+	))
 }
 
-// GrainSchema describes what the package stores and sends. Shared does not call it, so pages do not link it.
+// GrainSchema describes what the package stores and sends. Shared calls it, because the package imports grains/query.
 func GrainSchema() *wire.Schema {
 	return &wire.Schema{
 		Package: "github.com/martinelli-go/martinelli/integration/life/internal/shop",
+		Imports: []*wire.Schema{{Package: "github.com/martinelli-go/martinelli/grains/query"}},
 		Kinds: []wire.KindSchema{
 			{Name: "shop.Account", Is: "grain", Key: "string", Parts: []wire.PartSchema{
 				{Is: "txn.State", Number: 1, Name: "rounds", Types: []string{"[]int64"}},

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/martinelli-go/martinelli/crdt"
+	"github.com/martinelli-go/martinelli/crdt/flow"
+	"github.com/martinelli-go/martinelli/grains/query"
 	"github.com/martinelli-go/martinelli/grains/variable"
 	"github.com/martinelli-go/martinelli/integration/life/internal/probe"
 )
@@ -81,6 +83,22 @@ func spend(ctx context.Context, u probe.Use) error {
 }
 
 type shelf = crdt.SetStore[int64]
+
+var price = query.FieldOf(func(e *flow.Entry[int64, int64]) *int64 { return &e.Value })
+
+// positivePrices reads them in pages of two.
+func positivePrices(ctx context.Context, u probe.Use) (all []int64, _ error) {
+	for q := query.Where(price.Gt(0)).OrderBy(price.Asc()).Size(2); ; {
+		page, err := query.At(u, Prices, u.Key).Page(probe.Sure(ctx), q)
+		for _, e := range page.Items {
+			all = append(all, e.Value)
+		}
+		if page.Next == "" {
+			return all, err
+		}
+		q = q.After(page.Next)
+	}
+}
 
 func variables() []probe.Feature {
 	return append(surely(probe.Feature{
@@ -204,6 +222,8 @@ func variables() []probe.Feature {
 		Read: func(ctx context.Context, u probe.Use) ([]int64, error) {
 			return probe.One(Seats.At(u, u.Key).Count(ctx))
 		},
+	}, probe.Feature{
+		Name: "query of a Map", Of: "Map", Want: probe.Each, Read: positivePrices,
 	}, probe.Feature{
 		Name: "keys of a family", Of: "Set", Want: probe.Yes, Lags: true,
 		Read: func(ctx context.Context, u probe.Use) ([]int64, error) {
