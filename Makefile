@@ -157,7 +157,7 @@ test-web: web-tools ## test the npm package under Node.js, against silos of whic
 	cd cluster/web && npm test
 
 .PHONY: test-offline
-test-offline: web-tools ## build a Vite application with the offline node, and test it with several tabs in Chromium
+test-offline: web-tools ## build two Vite applications with the offline node, and test them with several tabs in Chromium
 	@.ci/$${TEST_BROWSER:-chromium}
 	$(GO) build -o bin/web-server ./integration/internal/web/server
 	cd cluster/web && npm run test:browser
@@ -306,6 +306,7 @@ lint: ## check formatting, vet, staticcheck, and that generated code is fresh
 	$(GO) run ./codegen/internal/formatc -check
 	$(GO) tool grainc -check ./samples/... ./integration/...
 	cd integration/internal/web && $(GO) tool grainc -check -ts grain_gen.ts -proto web.proto
+	cd integration/internal/trips && $(GO) tool grainc -check -ts grain_gen.ts
 	cd $(TEMPLATE) && $(GO) tool grainc -check -ts web/grain_gen.ts -openapi ../service/openapi.json ./...
 
 # These have files for browsers only.

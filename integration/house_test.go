@@ -248,6 +248,7 @@ var house = []struct {
 	{path: "integration/internal/permissions"},
 	{path: "integration/internal/doors"},
 	{path: "integration/internal/queries"},
+	{path: "integration/internal/trips", wasm: true},
 	{path: "integration/internal/web", wasm: true},
 	{path: "integration/internal/web/site"},
 	{path: "integration/internal/web/server"},

@@ -44,7 +44,7 @@ func TestLocalViewsAsJSON(t *testing.T) {
 		ask(t, s, `{"op":"create","body":[{"name":"offline:keys:favorites","key":""}]}`)
 		var changes atomic.Int64
 		go func(s *service) {
-			_, _ = s.serve(t.Context(), []byte(`{"op":"follow","name":"likes","group":"7","local":true}`), func() { changes.Add(1) })
+			_, _ = s.serve(t.Context(), []byte(`{"op":"follow","name":"likes","group":"7","local":true}`), func([]byte) { changes.Add(1) })
 		}(s)
 		synctest.Wait()
 		like("ann", "7")

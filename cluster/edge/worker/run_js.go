@@ -61,7 +61,7 @@ func (p *program) begin(args []js.Value) {
 	go answer(done, func() ([]byte, error) {
 		defer delete(p.cancels, id)
 		defer cancel()
-		return s.serve(ctx, []byte(request), func() { changed.Invoke() })
+		return s.serve(ctx, []byte(request), func(value []byte) { changed.Invoke(string(value)) })
 	})
 }
 

@@ -59,7 +59,8 @@ func newService(app Config, node *edge.Node, kept *receipts, user string) *servi
 }
 
 // serve answers a request. In a write, Once names the tab, and ID is the write's number.
-func (s *service) serve(ctx context.Context, message []byte, changed func()) ([]byte, error) {
+// The operation follow calls changed. Only a query passes a value: the page reads anything else when it wants it.
+func (s *service) serve(ctx context.Context, message []byte, changed func(value []byte)) ([]byte, error) {
 	r, err := s.parse(message)
 	if err != nil {
 		return nil, err
@@ -70,7 +71,10 @@ func (s *service) serve(ctx context.Context, message []byte, changed func()) ([]
 	case "tabs":
 		return texts(s.receipts.tabs()), nil
 	case "follow":
-		err = s.follow(ctx, r, changed)
+		if r.Method == front.QueryMethod {
+			return nil, s.followQuery(ctx, r, changed)
+		}
+		err = s.follow(ctx, r, func() { changed(nil) })
 	case "overtake":
 		err = s.overtake(ctx, r)
 	case "write":
@@ -143,14 +147,23 @@ func (s *service) read(ctx context.Context, r *front.Request) ([]byte, error) {
 		return texts(all), err
 	}
 	value, err := s.data.Read(ctx, r)
-	if err == nil && s.isLocal(r) { // So a tab can tell it from the answer of a silo, or of a worker that does not know the flag.
-		value = front.Object{}.Raw("local", []byte("true")).Raw("value", value).End()
+	if err != nil {
+		return nil, err
 	}
-	return value, err
+	return s.marked(r, value), nil
 }
 
-// isLocal says whether a request is for a view that the node computes from what it holds.
-func (s *service) isLocal(r *front.Request) bool {
+// marked wraps the answer to a request with the flag local. So a tab can tell it from the answer of a silo, or of a worker that
+// does not know the flag.
+func (s *service) marked(r *front.Request, value []byte) []byte {
+	if s.isLocalView(r) || r.Local && r.Method == front.QueryMethod {
+		return front.Object{}.Raw("local", []byte("true")).Raw("value", value).End()
+	}
+	return value
+}
+
+// isLocalView says whether a request is for a view that the node computes from what it holds.
+func (s *service) isLocalView(r *front.Request) bool {
 	k := s.data.Table.Kind(r.Name)
 	return r.Local && k != nil && k.Is == wire.IsView
 }
@@ -202,6 +215,19 @@ func (s *service) follow(ctx context.Context, r *front.Request, changed func()) 
 	}
 }
 
+// followQuery passes on what read would return, at first and whenever that changes. The query keeps its rows meanwhile, so a change
+// does not cost a read of the whole source. It ends with an error.
+func (s *service) followQuery(ctx context.Context, r *front.Request, changed func(value []byte)) error {
+	return s.data.Watch(ctx, r, func(update front.Update) error {
+		return transcode.Members(update.JSON, func(name string, page []byte) error {
+			if name == "value" {
+				changed(s.marked(r, page))
+			}
+			return nil
+		})
+	})
+}
+
 func (s *service) overtake(ctx context.Context, r *front.Request) error {
 	id, err := s.data.Target(r)
 	if err != nil {
@@ -236,7 +262,7 @@ func (s *service) holdables(array []byte) (all []edge.Holdable, err error) {
 			all = append(all, keys)
 			return nil
 		}
-		if s.isLocal(r) {
+		if s.isLocalView(r) {
 			return front.Wrong("local", "view %s is computed from what the node holds. Hold its variables instead", r.Name)
 		}
 		id, err := s.data.Target(r)

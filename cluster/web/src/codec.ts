@@ -159,6 +159,18 @@ export function struct<T>(declare: () => { [N in keyof T]: Codec<T[N]> }): Codec
   });
 }
 
+/** Encodes what can be compared without its codec: the type of such a value in JavaScript says enough. */
+export function encodeUntyped(value: unknown): Json {
+  if (typeof value === "bigint") return bigint.encode(value);
+  if (typeof value === "number") return float.encode(value);
+  if (value instanceof Date) return time.encode(value);
+  if (value instanceof Uint8Array) return bytes.encode(value);
+  if (Array.isArray(value)) return value.map(encodeUntyped);
+  if (value === undefined) throw new TypeError("A value is undefined. Give one, or leave its condition out");
+  if (typeof value !== "object" || value === null) return value as Json;
+  return { ...mapValues(value as Struct, encodeUntyped), ...(value as Struct)[newer] };
+}
+
 /** An object that has any of some fields, as a write has. */
 export function someOf<T>(fields: { [N in keyof T]: Codec<T[N]> }): Codec<Partial<T>> {
   const codecOf = (name: string): Codec<unknown> => {

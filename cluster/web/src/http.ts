@@ -1,6 +1,6 @@
 import type { Json } from "./codec.js";
 import { badResponse, disconnected, fromProblem, MartinelliError, type Problem } from "./errors.js";
-import type { Link, Request, Update } from "./protocol.js";
+import { type Link, queryMethod, type Request, type Update } from "./protocol.js";
 import { either } from "./retry.js";
 
 /** Settings that both clients have. */
@@ -44,10 +44,11 @@ function route(request: Request): { method: string; path: string } {
   // URLs lose these segments, so such a key goes into the query.
   const isLostInPath = key === "" || key === "." || key === "..";
   const roots: Partial<Record<Request["op"], string>> = { call: "grains", publish: "streams", saga: "sagas", outcome: "outcomes" };
-  const segments = [roots[op] ?? (request.isView ? "views" : "variables"), name, isLostInPath ? "-" : key];
+  const isQuery = op === "read" && method === queryMethod;
+  const segments = [roots[op] ?? (isQuery ? "queries" : request.isView ? "views" : "variables"), name, isLostInPath ? "-" : key];
   if (size) segments.push("page");
   else if (request.signal) segments.push("signals", request.signal);
-  else if (!["", "start", "status"].includes(method)) segments.push(method);
+  else if (!isQuery && !["", "start", "status"].includes(method)) segments.push(method);
 
   const query = new URLSearchParams();
   for (const [field, value] of Object.entries({ key: isLostInPath ? key : undefined, group, size, after })) {
@@ -57,7 +58,7 @@ function route(request: Request): { method: string; path: string } {
     .filter((segment) => segment !== undefined)
     .map(encodeURIComponent)
     .join("/");
-  const reads = op === "read" || op === "keys" || ["status", "data", "result"].includes(method);
+  const reads = (op === "read" && !isQuery) || op === "keys" || ["status", "data", "result"].includes(method);
   return { method: reads ? "GET" : "POST", path: `/${path}?${query.toString()}`.replace(/\?$/, "") };
 }
 

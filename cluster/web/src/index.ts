@@ -2,9 +2,10 @@ export { createHttpClient, type HttpClient, type Outcome, type SagaRun, type Sag
 export { type Client, type ClientOptions, createClient } from "./client.js";
 export { type Fate, MartinelliError } from "./errors.js";
 export type { HttpOptions } from "./http.js";
-export { local, type LocalOptions, type LocalQueryRef, type Origin } from "./local.js";
+export { local, type LocalOptions, type LocalPagedRef, type LocalQueryRef, type Origin } from "./local.js";
+export { type Condition, from, type OrderField, type Query } from "./query.js";
 export type { CallOptions } from "./retry.js";
 export type { Family, GrainRef, ObserverRef, SagaRef, StreamRef } from "./schema.js";
 export type { Connection } from "./socket.js";
 export type { ObserveOptions, StreamEvent, SubscribeOptions } from "./subscriptions.js";
-export type { LiveRef, Page, PageOptions, QueryRef, VariableRef } from "./variables.js";
+export type { LiveRef, Page, PagedRef, PageOptions, QueryRef, Rows, VariableRef } from "./variables.js";

@@ -1,5 +1,5 @@
 import type { Json } from "./codec.js";
-import type { LiveRef, Page, QueryRef } from "./variables.js";
+import type { LiveRef, Page, PagedRef, PageOptions, QueryRef } from "./variables.js";
 
 /** Says who has computed the rows of a view or a page. */
 export interface Origin {
@@ -12,9 +12,14 @@ export interface LocalOptions {
   local?: boolean | undefined;
 }
 
+/** A {@link PagedRef} whose pages say who has computed them. */
+export interface LocalPagedRef<R> extends PagedRef<R> {
+  page(options?: PageOptions): LiveRef<Page<R> & Origin>;
+}
+
 /** A {@link QueryRef} whose results say who has computed them. */
 export interface LocalQueryRef<R> extends QueryRef<R> {
-  page(...options: Parameters<QueryRef<R>["page"]>): LiveRef<Page<R> & Origin>;
+  page(options?: PageOptions): LiveRef<Page<R> & Origin>;
   all(): LiveRef<readonly R[] & Origin>;
 }
 
@@ -24,20 +29,26 @@ export function computedOf(answer: Json): Json | undefined {
   return local === true ? value : undefined;
 }
 
+/** Makes a decoder take the answers of the offline node and of the silos, and tell them apart. */
+export function withOrigin<T extends object>(decode: (whole: Json) => T): (answer: Json) => T & Origin {
+  return (answer) => {
+    const computed = computedOf(answer);
+    return Object.assign(decode(computed ?? answer), { local: computed !== undefined });
+  };
+}
+
 /**
  * Names a view, a query or a page as the device computes it: from the variables that it holds, with the changes that wait.
  * What the device does not hold counts as empty. A client without an offline node asks the silos as usual.
  */
 export function local<R>(ref: QueryRef<R>): LocalQueryRef<R>;
+export function local<R>(ref: PagedRef<R>): LocalPagedRef<R>;
 export function local<T extends object>(ref: LiveRef<T>): LiveRef<T & Origin>;
-export function local(ref: QueryRef<unknown> | LiveRef<object>): QueryRef<unknown> | LiveRef<object> {
+export function local(ref: QueryRef<unknown> | PagedRef<unknown> | LiveRef<object>): typeof ref {
   if (ref.target.local) return ref;
   if (ref.target.kind === "variable") throw new TypeError(`${ref.target.name} is a variable. Only views have the option local`);
   const target = { ...ref.target, local: true };
-  if ("page" in ref) return { target, page: (options) => local(ref.page(options)), all: () => local(ref.all()) };
-  const decode = (answer: Json) => {
-    const computed = computedOf(answer);
-    return Object.assign(ref.decode(computed ?? answer), { local: computed !== undefined });
-  };
-  return { ...ref, target, decode };
+  if (!("page" in ref)) return { ...ref, target, decode: withOrigin(ref.decode) };
+  const page = (options?: PageOptions) => local(ref.page(options));
+  return "all" in ref ? { target, page, all: () => local(ref.all()) } : { target, page };
 }

@@ -71,15 +71,26 @@ export interface Target {
   /** The text of a variable's key, or the group of a view. */
   key?: Json;
   page?: { limit: number; after?: string | undefined };
+  /** The JSON of a query at run time. It has its own size and after. */
+  query?: Json | undefined;
   /** Asks the offline node for the deltas of a text or a list. */
   deltas?: boolean;
-  /** Asks the offline node to compute a view from what it holds. Silos are not told. */
+  /** Asks the offline node to compute a view or a query from what it holds. Silos are not told. */
   local?: boolean;
 }
 
-export function requestFor(op: "read" | "watch" | "write", { kind, name, key, page }: Target): Request {
-  if (kind === "variable") return { op, name, key: key as string | undefined };
-  return { op, name, group: key, size: page?.limit, after: page?.after, isView: true };
+/** The method of a read or a watch whose body is a query. */
+export const queryMethod = "query";
+
+/** Names what a query at run time reads. Any other target stays as it is. */
+export function sourceOf(target: Target): Target {
+  return target.query ? { ...target, query: undefined, local: target.kind !== "variable" && target.local === true } : target;
+}
+
+export function requestFor(op: "read" | "watch" | "write", { kind, name, key, page, query }: Target): Request {
+  const request = query ? { op, name, method: queryMethod, body: query } : { op, name };
+  if (kind === "variable") return { ...request, key: key as string | undefined };
+  return { ...request, group: key, size: page?.limit, after: page?.after, isView: true };
 }
 
 /** Whom a connection speaks for, and to which cluster. */

@@ -7,11 +7,12 @@ import { audienceOf, useClient, useLogin, useSame, useStable } from "./context.j
 import type { MartinelliError } from "./errors.js";
 import { local, type LocalOptions, type Origin } from "./local.js";
 import { enter, type Peer, type Presence, type PresenceRef } from "./presence.js";
+import { sourceOf } from "./protocol.js";
 import type { CallOptions } from "./retry.js";
 import type { GrainRef, Observer, StreamRef } from "./schema.js";
 import type { Connection } from "./socket.js";
 import type { ObserveOptions, StreamEvent, SubscribeOptions } from "./subscriptions.js";
-import type { LiveRef, Page, QueryRef, VariableRef } from "./variables.js";
+import type { LiveRef, Page, PagedRef, VariableRef } from "./variables.js";
 
 export { MartinelliProvider, useClient, useLogin } from "./context.js";
 export { useOffline, useOfflineStatus } from "./offline/react.js";
@@ -20,7 +21,7 @@ export { useOffline, useOfflineStatus } from "./offline/react.js";
 export interface LiveResult<T> {
   readonly value?: T | undefined;
   readonly error?: MartinelliError;
-  /** Says whether the device has computed the value. Only the value of a local view has it. */
+  /** Says whether the device has computed the value. Only a local view and a query of a variable have it. */
   readonly local?: boolean;
 }
 
@@ -107,6 +108,17 @@ export function useGrain<I>(ref: GrainRef<I>, { signal, timeout, idempotencyKey 
   return useMemo(() => client.grain(stable, { signal, timeout, idempotencyKey }), [client, stable, signal, timeout, idempotencyKey]);
 }
 
+/** Returns the page, or the last one while it loads. Rows of another source, client or login never show. */
+function useLastPage<P>(query: PagedRef<unknown> | null, page: P | undefined): P | undefined {
+  const client = useClient();
+  const source = useStable(query && { target: sourceOf(query.target) });
+  const last = useRef<{ client: object; source: object | null; page: P }>(undefined);
+  useEffect(() => {
+    if (page) last.current = { client, source, page };
+  });
+  return page ?? (last.current?.client === client && last.current.source === source ? last.current.page : undefined);
+}
+
 /** The first rows of a query. */
 export interface Pages<R> {
   readonly items: readonly R[];
@@ -122,18 +134,19 @@ export interface Pages<R> {
 /**
  * Returns the first rows of a query, live. `loadMore` adds `size` rows, up to 10,000 in all.
  * They are watched as one page, so a row that moves never shows twice or goes missing.
+ *
+ * When the conditions or the order of a query change, the last rows stay until the new ones arrive, and `isLoading` is true.
  */
-export function usePages<R>(query: QueryRef<R> | null, size = 50, options?: LocalOptions): Pages<R> {
+export function usePages<R>(query: PagedRef<R> | null, size = 50, options?: LocalOptions): Pages<R> {
   const client = useClient();
-  const stable = useStable<QueryRef<R> | null>(query && options?.local ? local(query) : query);
-  const [grown, setGrown] = useState<{ client: object; query: object | null; limit: number; before: Page<R> }>();
-  const current = grown?.client === client && grown.query === stable ? grown : undefined;
-  const limit = current?.limit ?? size;
+  const stable = useStable<PagedRef<R> | null>(query && options?.local ? local(query) : query);
+  const [grown, setGrown] = useState<{ client: object; query: object | null; limit: number }>();
+  const limit = grown?.client === client && grown.query === stable ? grown.limit : size;
   const page = useLive(stable?.page({ limit }) ?? null);
-  const shown: (Page<R> & Partial<Origin>) | undefined = page ?? current?.before;
+  const shown = useLastPage<Page<R> & Partial<Origin>>(stable, page);
   const hasMore = shown?.next !== undefined && limit < largestPage;
   const loadMore = useCallback(() => {
-    if (page && hasMore) setGrown({ client, query: stable, limit: Math.min(limit + size, largestPage), before: page });
+    if (page && hasMore) setGrown({ client, query: stable, limit: Math.min(limit + size, largestPage) });
   }, [client, stable, page, hasMore, limit, size]);
   return {
     items: shown?.items ?? none,

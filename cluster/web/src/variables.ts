@@ -7,6 +7,11 @@ export interface LiveRef<T> extends Source {
   readonly decode: (whole: Json) => T;
 }
 
+/** What a query at run time can read: a set, a map or a view. `R` is one of its rows. */
+export interface Rows<R> extends Source {
+  readonly row: (json: Json) => R;
+}
+
 /** Sends a change. It takes a function, so that a value that cannot be encoded rejects the promise. */
 export type Write = (change: () => Change) => Promise<void>;
 
@@ -50,7 +55,7 @@ export interface ComposedWriter<C> {
 /** Some rows of a query, in its order. */
 export interface Page<R> {
   readonly items: readonly R[];
-  /** How many rows the group has. */
+  /** How many rows the query has, on all its pages. */
   readonly total: number;
   /** The `after` of the next page. The last page has none. */
   readonly next: string | undefined;
@@ -62,10 +67,14 @@ export interface PageOptions {
   after?: string | undefined;
 }
 
-/** Names one group of an ordered view. */
-export interface QueryRef<R> {
+/** Names rows that have an order. */
+export interface PagedRef<R> {
   readonly target: Target;
   page(options?: PageOptions): LiveRef<Page<R>>;
+}
+
+/** Names one group of an ordered view. */
+export interface QueryRef<R> extends PagedRef<R> {
   /** All rows of the group, in no fixed order. The offline node can hold this. It has pages only of a `local` query. */
   all(): LiveRef<readonly R[]>;
 }
@@ -80,10 +89,11 @@ export function remembering<T>(codec: Codec<T>): (json: Json) => T {
   };
 }
 
-function collection<E>(kind: Target["kind"], name: string, element: Codec<E>): LiveRef<readonly E[]> {
+function collection<E>(kind: Target["kind"], name: string, element: Codec<E>): LiveRef<readonly E[]> & Rows<E> {
   const decode = remembering(element);
   return {
     target: { kind, name },
+    row: decode,
     identify: (json) => JSON.stringify(element.encode(decode(json))),
     decode: (whole) => (whole as Json[]).map(decode),
   };
@@ -107,7 +117,7 @@ export function readOnly<T>(name: string, value: Codec<T>): LiveRef<T> {
   return { target: { kind: "variable", name }, decode: (whole) => value.decode(whole) };
 }
 
-export function set<E>(name: string, element: Codec<E>): VariableRef<readonly E[], SetWriter<E>> {
+export function set<E>(name: string, element: Codec<E>): VariableRef<readonly E[], SetWriter<E>> & Rows<E> {
   return {
     ...collection("variable", name, element),
     writer: (write) => ({
@@ -117,13 +127,18 @@ export function set<E>(name: string, element: Codec<E>): VariableRef<readonly E[
   };
 }
 
-export const growingSet: <E>(name: string, element: Codec<E>) => VariableRef<readonly E[], GrowingSetWriter<E>> = set;
+export const growingSet: <E>(name: string, element: Codec<E>) => VariableRef<readonly E[], GrowingSetWriter<E>> & Rows<E> = set;
 
-export function mapVariable<K, V>(name: string, keys: Codec<K>, values: Codec<V>): VariableRef<ReadonlyMap<K, V>, MapWriter<K, V>> {
+export function mapVariable<K, V>(
+  name: string,
+  keys: Codec<K>,
+  values: Codec<V>,
+): VariableRef<ReadonlyMap<K, V>, MapWriter<K, V>> & Rows<{ key: K; value: V }> {
   const decodeKey = remembering(keys);
   const decodeValue = remembering(values);
   return {
     target: { kind: "variable", name },
+    row: (entry) => ({ key: decodeKey((entry as Entry).key), value: decodeValue((entry as Entry).value) }),
     identify: (entry) => JSON.stringify(keys.encode(decodeKey((entry as Entry).key))),
     decode: (whole) => new Map((whole as Entry[]).map(({ key, value }) => [decodeKey(key), decodeValue(value)])),
     writer: (write) => ({
@@ -168,23 +183,30 @@ export function composed<T, C>(name: string, value: Codec<T>, changes: Codec<C>)
   return { ...readOnly(name, value), writer: (write) => ({ change: (parts) => write(() => ({ parts: changes.encode(parts) })) }) };
 }
 
-export function view<R>(name: string, row: Codec<R>): LiveRef<readonly R[]> {
+export function view<R>(name: string, row: Codec<R>): LiveRef<readonly R[]> & Rows<R> {
   return collection("view", name, row);
 }
 
-export function query<R>(name: string, row: Codec<R>): QueryRef<R> {
-  const decode = (whole: Json): Page<R> => {
-    const { items, total, next } = whole as { items: Json[]; total: number; next: string };
-    return { items: items.map((item) => row.decode(item)), total, next: next || undefined };
-  };
+export function pageOf<R>(whole: Json, row: (json: Json) => R): Page<R> {
+  const { items, total, next } = whole as { items: Json[]; total: number; next: string };
+  return { items: items.map(row), total, next: next || undefined };
+}
+
+export function checkLimit(limit: number): void {
+  if (!Number.isInteger(limit) || limit < 1) throw new RangeError(`The limit of a page is an integer from 1 on, not ${limit}`);
+}
+
+export function query<R>(name: string, row: Codec<R>): QueryRef<R> & Rows<R> {
   const rows = view(name, row);
+  const decode = (whole: Json) => pageOf(whole, rows.row);
   return {
     target: { kind: "query", name },
+    row: rows.row,
     all() {
       return { ...rows, target: { ...this.target, kind: "view" } };
     },
     page({ limit = 50, after } = {}) {
-      if (!Number.isInteger(limit) || limit < 1) throw new RangeError(`The limit of a page is an integer from 1 on, not ${limit}`);
+      checkLimit(limit);
       return { target: { ...this.target, page: { limit, after } }, decode };
     },
   };

@@ -27,9 +27,9 @@ async function reserve(): Promise<string> {
 }
 
 /** Starts three silos that found a cluster together. */
-export async function startCluster(): Promise<[Silo, Silo, Silo]> {
+export async function startCluster(...flags: string[]): Promise<[Silo, Silo, Silo]> {
   const all = await Promise.all([reserve(), reserve(), reserve()]);
-  const start = (address: string) => startSilo("-listen", address, "-join", all.join());
+  const start = (address: string) => startSilo("-listen", address, "-join", all.join(), ...flags);
   return Promise.all([start(all[0]), start(all[1]), start(all[2])]);
 }
 

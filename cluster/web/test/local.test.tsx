@@ -8,14 +8,14 @@ import { createRoot } from "react-dom/client";
 
 import type { Json } from "../src/codec.js";
 import { MartinelliError } from "../src/errors.js";
-import { type Client, local } from "../src/index.js";
+import { type Client, from, local } from "../src/index.js";
 import { Host } from "../src/offline/host.js";
 import type { Line, LineListener } from "../src/offline/line.js";
 import type { EdgeNode } from "../src/offline/program.js";
 import { Tab } from "../src/offline/tab.js";
 import { MartinelliProvider, useLiveResult, usePages } from "../src/react.js";
 import { onAbort } from "../src/retry.js";
-import { ByOwner, Items, Open } from "./app.js";
+import { ByOwner, Cards as AllCards, Items, Open } from "./app.js";
 import { scripted } from "./scripted.js";
 
 const { window, document } = parseHTML("<html><body></body></html>");
@@ -27,15 +27,24 @@ const card = (title: string) => ({ owner: "ada", title, open: true });
 function device(t: TestContext, knowsLocal = true) {
   const cards = ["a", "b", "c"].map(card);
   const followers = new Set<() => void>();
-  const node: EdgeNode = async ({ op, name, size, after, local }, signal, follower) => {
+  const held: Json[] = [];
+  const node: EdgeNode = async ({ op, name, size, after, local, method, body }, signal, follower) => {
     if (op === "tabs") return "[]";
+    if (op === "hold") held.push(...(body as Json[]));
+    if (method === "query" && knowsLocal) {
+      assert.ok(follower, "the host has read a live query again");
+      const tell = () => follower(JSON.stringify({ local: true, value: { items: cards.slice(-1), total: cards.length, next: "" } }));
+      followers.add(tell);
+      tell();
+      await new Promise<void>((end) => onAbort(signal, end));
+    }
     if (name === "indexed") throw new MartinelliError({ code: "Unsupported", message: "an index of grains", fate: "not-run" });
     if (follower) {
       followers.add(follower);
       follower();
       await new Promise<void>((end) => onAbort(signal, end));
     }
-    if (name !== "open" && name !== "by-owner") return JSON.stringify({ pending: 0, refused: 0 });
+    if (name !== "open" && name !== "by-owner" && name !== "cards") return JSON.stringify({ pending: 0, refused: 0 });
     if (!local || !knowsLocal) return JSON.stringify([card("copy")]);
     const [from, end] = [Number(after ?? 0), Number(after ?? 0) + Number(size)];
     const page = { items: cards.slice(from, end), total: cards.length, next: end < cards.length ? String(end) : "" };
@@ -47,6 +56,7 @@ function device(t: TestContext, knowsLocal = true) {
   const world = scripted(t, { offline: (thin) => new Tab(thin, line) });
   return {
     ...world,
+    held,
     async load() {
       host = new Host(
         node,
@@ -164,6 +174,29 @@ test("what a node of an earlier release answers is not taken for local", async (
   await silo.say({ id: (await silo.take("read")).id, result: [card("x")] });
   assert.deepEqual(seen, ["x false"]);
   assert.equal((await read).local, false);
+});
+
+test("a query of a variable waits for the node, which hands over each page", async (t) => {
+  const { client, silo, pass, held, ...node } = device(t);
+  const totals: number[] = [];
+  client.watch(from(AllCards).page(), ({ total }) => totals.push(total), assert.ifError);
+  await pass(500);
+  await node.load();
+  await node.add("d");
+  assert.deepEqual([totals, silo.wires], [[3, 4], []]);
+  await client.offline.hold(from(AllCards).orderBy("title"));
+  assert.deepEqual(held, [{ name: "cards" }]);
+});
+
+test("the silos answer a query that a node of an earlier release does not know", async (t) => {
+  const { client, silo, ...node } = device(t, false);
+  await node.load();
+  const totals: number[] = [];
+  client.watch(from(AllCards).page(), ({ total }) => totals.push(total), assert.ifError);
+  await node.pass(500);
+  await silo.welcome();
+  await silo.say({ id: (await silo.take("watch")).id, update: { value: { items: [], total: 7, next: "" } } });
+  assert.deepEqual(totals, [7]);
 });
 
 test("a view that the device cannot compute is refused, and so is a variable", async (t) => {

@@ -3,7 +3,7 @@ import { after, test, type TestContext } from "node:test";
 
 import WebSocket from "ws";
 
-import { type Client, type ClientOptions, createClient, createHttpClient, type LiveRef } from "../src/node.js";
+import { type Client, type ClientOptions, createClient, createHttpClient, from, type LiveRef } from "../src/node.js";
 import * as app from "./app.js";
 import { eventually, startCluster, startSilo } from "./cluster.js";
 import { beforeKill, testTogether } from "./together.js";
@@ -29,6 +29,34 @@ const upTo = (last: number) => Array.from({ length: last }, (_, i) => i + 1);
 
 for (const by of ["http", "socket"]) {
   const open = (t: TestContext) => (by === "http" ? createHttpClient({ url: first.url, token: by }) : connect(t, { token: by }));
+
+  test(`${by}: queries filter, order and page sets, maps and views`, async (t) => {
+    const client = open(t);
+    for (const key of [`query by ${by}`, by === "http" ? ".." : "."]) {
+      const prices = client.variable(app.Prices(key));
+      await Promise.all([prices.set("Thé vert", 2n ** 60n), prices.set("thermos", 7n), prices.set("theatre", 1n), prices.set("milk", 9n)]);
+      const query = from(app.Prices(key)).where({ field: "key", words: "the" }, { field: "value", gt: 1n }).orderBy("value", "desc");
+      const { items, total, next } = await client.get(query.page({ limit: 1 }));
+      assert.deepEqual([items, total], [[{ key: "Thé vert", value: 2n ** 60n }], 2]);
+      const last = await client.get(from(app.Prices(key), query.text).page({ after: next }));
+      assert.deepEqual([last.items, last.next], [[{ key: "thermos", value: 7n }], undefined]);
+    }
+
+    const cards = ["a", "b", "c"].map((title) => ({ owner: by, title: `query ${title}`, open: true }));
+    await client.variable(app.Cards).add(...cards);
+    for (const source of [app.Cards, app.Open, app.ByOwner(by)]) {
+      const query = from(source)
+        .where({ field: "owner", eq: by }, { field: "title", in: ["query a", "query c"] })
+        .orderBy("title", "desc");
+      await eventually(async () => assert.deepEqual((await client.get(query.page())).items, [cards[2], cards[0]]));
+    }
+    await client.variable(app.Cards).remove(...cards);
+    await eventually(async () => assert.equal((await client.get(from(app.ByOwner(by)).page())).total, 0));
+    await assert.rejects(client.get(from(app.Cards, '{"where":{"field":"gone","eq":1}}').page()), {
+      code: "BadRequest",
+      field: "where.field",
+    });
+  });
 
   test(`${by}: calls carry values, keys and the principal`, async (t) => {
     const client = open(t);

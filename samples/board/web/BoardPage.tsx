@@ -7,12 +7,14 @@ import { CardDialog } from "./CardDialog.js";
 import { Columns } from "./Columns.js";
 import { MembersDialog } from "./MembersDialog.js";
 import { Avatar } from "./parts.js";
+import { SearchBar, useSearch } from "./Search.js";
 import { me } from "./session.js";
 import { OfflineBadge } from "./Sync.js";
 
 export function BoardPage({ id, name, card }: { id: string; name: string; card: string }) {
   const board = useBoard(id);
   const plan = useLive(Plans(id)) ?? "free";
+  const search = useSearch(id);
   const [showsMembers, setShowsMembers] = useState(false);
   const [others, show] = usePresence(Visits(id));
   useEffect(() => show({ card }), [show, card]);
@@ -20,6 +22,7 @@ export function BoardPage({ id, name, card }: { id: string; name: string; card: 
 
   const namesOf = (peers: typeof others) => [...new Set(peers.map((peer) => peer.principal))].filter((user) => user !== me).sort();
   const column = board.columns.find(({ cards }) => cards.includes(card));
+  const found = { ...board, columns: board.columns.map((all) => ({ ...all, cards: all.cards.filter(search.finds) })) };
   return (
     <>
       <header>
@@ -39,7 +42,8 @@ export function BoardPage({ id, name, card }: { id: string; name: string; card: 
           Members · {board.roles.size}
         </button>
       </header>
-      <Columns board={board} visitorsOf={(open) => namesOf(others.filter(({ value }) => value.card === open))} />
+      <SearchBar board={board} search={search} />
+      <Columns board={found} visitorsOf={(open) => namesOf(others.filter(({ value }) => value.card === open))} />
       <footer id="keys">
         <kbd>Arrows</kbd> choose a card. <kbd>Enter</kbd> opens it.{" "}
         {board.canEdit && (

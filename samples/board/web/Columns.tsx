@@ -30,7 +30,7 @@ export function Columns({ board, visitorsOf }: { board: OpenBoard; visitorsOf: (
                 readOnly={!board.canEdit}
                 onSave={(title) => board.rename(id, title)}
               />
-              {cards.length === 0 && board.canEdit && board.columns.length > 1 ? (
+              {board.isEmpty(id) && board.canEdit && board.columns.length > 1 ? (
                 <Cross label="Delete the column" onClick={() => void board.remove(id).catch(report)} />
               ) : (
                 <small>{cards.length}</small>

@@ -80,12 +80,14 @@ export function useBoard(id: string) {
       group.variable(Titles(id)).set(item, title);
     });
 
+  const columns = columnsOf(items, order.value);
   return {
     id,
     roles,
     isOwner,
     canEdit: isOwner || roles.get(me) === "editor",
-    columns: columnsOf(items, order.value),
+    columns,
+    isEmpty: (column: string) => !columns.find((other) => other.id === column)?.cards.length,
     titleOf: (item: string) => titles.get(item) ?? "",
     assigneeOf: (card: string) => [...roles.keys()].find((user) => user === assignees.get(card)),
     dueOf: (card: string) => due.get(card),

@@ -1,5 +1,5 @@
 import type { Json } from "../codec.js";
-import type { Target } from "../protocol.js";
+import { queryMethod, type Target } from "../protocol.js";
 import { either, sleep } from "../retry.js";
 import { type Ask, cleared, type FromHost, idOf, type NodeStatus, ownPrefix, type ToHost } from "./messages.js";
 import { type EdgeNode, problemOf } from "./program.js";
@@ -10,6 +10,8 @@ interface Task {
   life: AbortController;
   /** How far a watch of deltas has come. */
   after?: string | undefined;
+  /** The newest page of a query. The node hands it over, because a read would go through the whole source again. */
+  page?: string | undefined;
 }
 
 /** The codes after which a watch waits for a silo. */
@@ -23,8 +25,9 @@ const retryTime = 1000;
 /** For how many milliseconds a node without a database waits for a silo that answers, and takes no change. The tabs then report a loss. */
 const rescueTime = 20_000;
 
-function named({ kind, name, key, page, local }: Target): Record<string, Json> {
-  const fields = key === undefined ? { name } : { name, [kind === "variable" ? "key" : "group"]: key };
+function named({ kind, name, key, page, local, query }: Target): Record<string, Json> {
+  const source = key === undefined ? { name } : { name, [kind === "variable" ? "key" : "group"]: key };
+  const fields = query ? { ...source, method: queryMethod, body: query } : source;
   return local ? { ...fields, local, size: page?.limit ?? null, after: page?.after ?? null } : fields;
 }
 
@@ -173,8 +176,9 @@ export class Host {
 
   async #watch(task: Task, target: Target, overtake: boolean): Promise<void> {
     const { signal } = task.life;
-    const changed = () => {
+    const changed = (page?: string) => {
       if (signal.aborted) return;
+      task.page = page;
       this.#watches.set(task, target);
       this.#due.set(task, target);
       void this.#publish();
@@ -245,6 +249,10 @@ export class Host {
     this.#due.clear();
     const values = new Map<string, { ids: string[]; json: string }>();
     for (const [task, target] of due) {
+      if (task.page) {
+        values.set(task.id, { ids: [task.id], json: task.page });
+        continue;
+      }
       const [id, deltas] = target.deltas ? [task.id, { method: "deltas", after: task.after }] : [idOf(target)];
       const read = () => this.#node({ op: "read", ...named(target), ...deltas }, AbortSignal.timeout(turnTime));
       try {

@@ -84,6 +84,7 @@ export const cleared = "Cleared";
 /** Begins the names of what only the node has, such as its refusals. */
 export const ownPrefix = "offline:";
 
-export function idOf({ name, key, page, local }: Target): string {
+export function idOf({ name, key, page, local, query }: Target): string {
+  if (query) return JSON.stringify([name, key ?? null, local === true, query]);
   return JSON.stringify(local ? [name, key ?? null, page ?? null] : [name, key ?? ""]);
 }

@@ -4,8 +4,12 @@ import { fromProblem, MartinelliError, type Problem } from "../errors.js";
 import { onAbort } from "../retry.js";
 import type { Settings } from "./messages.js";
 
-/** An open edge node. It answers a request with JSON. `changed` hears the changes that the request follows. */
-export type EdgeNode = (request: Record<string, Json | undefined>, signal?: AbortSignal, changed?: () => void) => Promise<string>;
+/** An open edge node. It answers a request with JSON. `changed` hears the changes that the request follows, and gets the pages of a query. */
+export type EdgeNode = (
+  request: Record<string, Json | undefined>,
+  signal?: AbortSignal,
+  changed?: (json?: string) => void,
+) => Promise<string>;
 
 /** Passes on a token, or why there is none. */
 export type TokenSource = (answer: (token: string, failure: string) => void) => void;
@@ -16,7 +20,7 @@ type Done = (json: string, problem: string) => void;
 interface Exports {
   version: number;
   open(settings: Settings, token: TokenSource, done: Done): void;
-  begin(id: number, request: string, done: Done, changed?: () => void): void;
+  begin(id: number, request: string, done: Done, changed?: (json?: string) => void): void;
   cancel(id: number): void;
 }
 

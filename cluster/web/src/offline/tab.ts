@@ -1,7 +1,7 @@
 import type { Json } from "../codec.js";
 import { fromProblem, MartinelliError, notify } from "../errors.js";
 import { computedOf } from "../local.js";
-import type { Target } from "../protocol.js";
+import { sourceOf, type Target } from "../protocol.js";
 import { type CallOptions, sleep } from "../retry.js";
 import { type Change, counts, type Source, type Store } from "../store.js";
 import type { VariableRef } from "../variables.js";
@@ -30,6 +30,11 @@ function staleError(): MartinelliError {
 /** The node has pages only of what it computes itself. */
 function needsSilo({ kind, local }: Target): boolean {
   return kind === "query" && !local;
+}
+
+/** To hold a query is to hold its source. */
+function targetsOf(refs: Source[]): Target[] {
+  return refs.map(({ target }) => sourceOf(target));
 }
 
 /** The offline store as one tab sees it. It does no I/O but through its line and the thin store. */
@@ -129,15 +134,15 @@ export class Tab implements OfflineStore {
   }
 
   hold(...refs: Source[]): Promise<void> {
-    return this.#command({ op: "hold", targets: refs.map(({ target }) => target) });
+    return this.#command({ op: "hold", targets: targetsOf(refs) });
   }
 
   create(...refs: Source[]): Promise<void> {
-    return this.#command({ op: "create", targets: refs.map(({ target }) => target) });
+    return this.#command({ op: "create", targets: targetsOf(refs) });
   }
 
   release(...refs: Source[]): Promise<void> {
-    return this.#command({ op: "release", targets: refs.map(({ target }) => target) });
+    return this.#command({ op: "release", targets: targetsOf(refs) });
   }
 
   flush(options?: CallOptions): Promise<void> {

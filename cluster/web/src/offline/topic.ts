@@ -34,7 +34,7 @@ export interface Surroundings {
  *
  * The node's copy may be older than what the thin store has shown. So a variable keeps the thin store's last value, with the
  * writes of all tabs on top, until the node has overtaken the silos. A view stays with the thin store until both show the same.
- * A local view need never be the same, so it changes over at once.
+ * A local view need never be the same, so it changes over at once. A query is a view in this, and that of a variable is a local one.
  */
 export class Topic {
   readonly #source: Source;
@@ -149,7 +149,7 @@ export class Topic {
   }
 
   get isVariable(): boolean {
-    return this.#source.target.kind === "variable";
+    return this.#source.target.kind === "variable" && !this.#source.target.query;
   }
 
   #watchNode(): void {

@@ -29,7 +29,7 @@ export class Value {
 
   constructor(source: Source) {
     this.#isCollection = source.identify !== undefined;
-    this.#isPage = source.target.page !== undefined;
+    this.#isPage = source.target.page !== undefined || source.target.query !== undefined;
     this.#value = new OptimisticValue(source);
   }
 

@@ -80,12 +80,20 @@ export class World {
   /** What pages have thrown. */
   readonly errors: unknown[] = [];
 
+  readonly #page: string;
+
+  /** `page` is the directory of a build. */
+  constructor(page = "build/page") {
+    this.#page = page;
+  }
+
   get #port(): number {
     return (this.#server.address() as AddressInfo).port;
   }
 
-  async start(): Promise<void> {
-    this.#silos.push(...(await startCluster()));
+  /** The flags are those of the silos. */
+  async start(...flags: string[]): Promise<void> {
+    this.#silos.push(...(await startCluster(...flags)));
     this.#server.on("upgrade", (request, socket) => this.#relay(request, socket)).listen(0, "127.0.0.1");
     await once(this.#server, "listening");
     this.#browser = await startBrowser(this.#port);
@@ -174,7 +182,7 @@ export class World {
     }
     const path = new URL(url, "http://127.0.0.1").pathname.replace(/^\/$/, "/index.html");
     if (path.endsWith(".wasm")) await this.#download;
-    const file = await readFile(`build/page${path}`).catch(() => undefined);
+    const file = await readFile(this.#page + path).catch(() => undefined);
     // Only the service worker may keep it.
     response.writeHead(file ? 200 : 404, { "Content-Type": types[extname(path)] ?? "text/plain", "Cache-Control": "no-store" }).end(file);
   }

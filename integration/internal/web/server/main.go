@@ -1,4 +1,4 @@
-// Command server runs a silo with the application of package web. It prints its URL, and then the address that others join.
+// Command server runs a silo with the application of package web or trips. It prints its URL, and then the address that others join.
 package main
 
 import (
@@ -13,6 +13,7 @@ import (
 
 	"github.com/martinelli-go/martinelli/cluster/silo"
 	"github.com/martinelli-go/martinelli/grains/stream"
+	"github.com/martinelli-go/martinelli/integration/internal/trips"
 	"github.com/martinelli-go/martinelli/integration/internal/web"
 	"github.com/martinelli-go/martinelli/integration/internal/web/site"
 )
@@ -23,10 +24,14 @@ func main() {
 	addr := flag.String("http", "127.0.0.1:0", "the address of the HTTP server")
 	static := flag.String("static", "", "a directory of files to serve")
 	stdin := flag.Bool("stdin", false, "end when the standard input closes")
+	isTrips := flag.Bool("trips", false, "run the application of package trips")
 	flag.StringVar(&config.DataDir, "data", "", "the data directory")
 	flag.StringVar(&config.Listen, "listen", "", "the address of the silo, if it is not alone")
 	flag.StringVar(&config.Join, "join", "", "the addresses of other silos")
 	flag.Parse()
+	if *isTrips {
+		config.Grains, config.Rules = trips.Grains(), trips.Rules()
+	}
 	if *stdin {
 		go func() {
 			_, _ = io.Copy(io.Discard, os.Stdin) // An error is an end too.

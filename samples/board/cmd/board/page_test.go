@@ -187,6 +187,7 @@ func editOffline(ada, bob *person) {
 	bob.sees(next+" .title", tent)
 	bob.notices("#sync", "changes wait")
 	bob.shoots("board-offline")
+	searchOffline(bob)
 	bob.chooses("#mine")
 	bob.sees(".tasks strong", wine)
 	bob.chooses(".tasks a")
@@ -206,6 +207,25 @@ func editOffline(ada, bob *person) {
 	ada.closesDialog()
 	ada.chooses(card(posters))
 	ada.sees(".cm-line", "Forty", "in colour")
+}
+
+// searchOffline finds a card that no silo has yet. The wine is assigned to Bob.
+func searchOffline(bob *person) {
+	bob.replaces("[name=search]", "PÓST pr")
+	bob.sees(".card .title", posters)
+	bob.sees(next + " .cross") // its card is only hidden
+	bob.fills(ideas+" [name=card]", "Price the postcards\n")
+	bob.sees(".card .title", posters, "Price the postcards")
+	bob.chooses(card("Price the postcards"))
+	bob.confirms("dialog .danger")
+	bob.replaces("[name=search]", "a")
+	bob.sees(".card .title", band, tent)
+	bob.selects("[name=filter]", "b")
+	bob.sees(".card .title")
+	bob.replaces("[name=search]", "the")
+	bob.sees(".card .title", wine)
+	bob.chooses("#show-all")
+	bob.sees(".card .title", wine, band, posters, tent)
 }
 
 // The browsers connect over the loopback interface, without a STUN or TURN server.

@@ -1,0 +1,119 @@
+// Queries at run time. A condition is the JSON that silos and devices evaluate, with the values of the generated types in it.
+import { encodeUntyped, type Json } from "./codec.js";
+import { MartinelliError } from "./errors.js";
+import { withOrigin } from "./local.js";
+import type { Target } from "./protocol.js";
+import { checkLimit, type Page, pageOf, type PagedRef, type Rows } from "./variables.js";
+
+type Scalar = string | number | bigint | boolean | Date | Uint8Array;
+
+/** Slices and maps. They have no order, and a path ends at them. */
+type Collection<T> = T extends readonly unknown[] | ReadonlyMap<unknown, unknown> ? T : string extends keyof T ? T : never;
+
+/** Counts the levels of structs that the compiler still follows. A struct may contain itself. */
+type Levels = [1, 1, 1, 1, 1, 1];
+
+/** Each field of `T`, and `T` itself, as its path and its type. `Null` is null behind a pointer. */
+type Field<T, Path extends string = "", Null = never, Left = Levels> =
+  { path: Path; type: T | Null } | InnerField<NonNullable<T>, Path extends "" ? "" : `${Path}.`, Null | Extract<T, null>, Left>;
+
+type InnerField<T, Prefix extends string, Null, Left> = [T] extends [Scalar | Collection<T>]
+  ? never
+  : Left extends [1, ...infer Rest]
+    ? { [N in keyof T & string]: Field<T[N], `${Prefix}${N}`, Null, Rest> }[keyof T & string]
+    : never;
+
+/** Has `false` if values of `T` cannot be compared. */
+type IsOrdered<T, Left = Levels> = T extends Scalar | null
+  ? true
+  : T extends Collection<T>
+    ? false
+    : Left extends [1, ...infer Rest]
+      ? { [N in keyof T]-?: IsOrdered<T[N], Rest> }[keyof T]
+      : false;
+
+type Comparison<T, V = NonNullable<T>> = { eq: T } | { ne: T } | { in: readonly T[] } | { lt: V } | { le: V } | { gt: V } | { ge: V };
+
+type Containment<T> = T extends readonly (infer E)[] | ReadonlyMap<infer E, unknown>
+  ? false extends IsOrdered<E>
+    ? never
+    : { contains: E }
+  : string extends keyof T
+    ? { contains: string }
+    : never;
+
+type Test<F> = F extends { path: infer Path; type: infer T }
+  ? { field: Path } & (false extends IsOrdered<T> ? Containment<NonNullable<T>> : Comparison<T>)
+  : never;
+
+type PathOfText<F> = F extends { path: infer Path; type: string | readonly string[] | null } ? Path : never;
+
+type PathOfOrder<F> = F extends { path: infer Path; type: infer T } ? (false extends IsOrdered<T> ? never : Path) : never;
+
+/** A field by which rows of the type `R` can be ordered: names joined by dots, or "" for the whole row. */
+export type OrderField<R> = PathOfOrder<Field<R>>;
+
+/** Says which rows of the type `R` match. It has one operator. `words` matches if each of its words begins a word of the fields. */
+export type Condition<R> =
+  | Test<Field<R>>
+  | { field: PathOfText<Field<R>> | readonly PathOfText<Field<R>>[]; words: string }
+  | { and: readonly Condition<R>[] }
+  | { or: readonly Condition<R>[] }
+  | { not: Condition<R> };
+
+/** A filter and an order over some rows. Its methods return new queries. Read or watch its `page`, or give it to `usePages`. */
+export interface Query<R> extends PagedRef<R> {
+  /** Keeps the rows that meet all conditions, and the earlier ones. It skips what is falsy, as in `user && { field: "owner", eq: user }`. */
+  where(...conditions: (Condition<R> | false | "" | null | undefined)[]): Query<R>;
+  /** Orders the rows that the earlier fields leave equal. */
+  orderBy(field: OrderField<R>, direction?: "asc" | "desc"): Query<R>;
+  /** The query without its source, as a Go `query.Query` has it. A variable can store it, and {@link from} runs it. */
+  readonly text: string;
+}
+
+/** The JSON of a query. A stored one may have members of a later release, which only the silos and the node can judge. */
+type Body = { where?: Json; order?: Json[] | null; size?: number | null; after?: string | null };
+
+function parse(text: string): Body {
+  const body = text ? (JSON.parse(text) as Json) : null;
+  if (typeof body !== "object" || Array.isArray(body)) throw new TypeError("A stored query is a JSON object. Store the text of a query");
+  return body ?? {};
+}
+
+function decodePage<R>(source: Rows<R>, answer: Json): Page<R> {
+  // A release without queries ignores the method of the request, and answers with all rows.
+  if (Array.isArray(answer)) {
+    const message = "The silo or the offline node is of a release without queries. Upgrade all silos, and reload all tabs";
+    throw new MartinelliError({ code: "Unsupported", message, fate: "not-run" });
+  }
+  return pageOf(answer, source.row);
+}
+
+function queryOf<R>(source: Rows<R>, body: Body): Query<R> {
+  // The rows of a variable include the changes that wait in the offline node. So the node must compute them, as it does a local view.
+  const isVariable = source.target.kind === "variable";
+  const target: Target = { ...source.target, ...(isVariable ? { local: true } : { kind: "view" }), query: body };
+  const decode = (answer: Json) => decodePage(source, answer);
+  return {
+    target,
+    text: JSON.stringify(body),
+    where(...conditions) {
+      const [first, ...others] = [body.where, ...conditions].filter(Boolean).map(encodeUntyped);
+      return queryOf(source, first ? { ...body, where: others.length > 0 ? { and: [first, ...others] } : first } : body);
+    },
+    orderBy: (field, direction) =>
+      queryOf(source, { ...body, order: [...(body.order ?? []), { field: field as string, descending: direction === "desc" }] }),
+    page({ limit = body.size ?? 50, after = body.after ?? "" } = {}) {
+      checkLimit(limit);
+      return { target: { ...target, query: { ...body, size: limit, after } }, decode: isVariable ? withOrigin(decode) : decode };
+    },
+  };
+}
+
+/**
+ * Begins a query of a set, a map, a view, or the rows of one key of a view. The rows of a map are `{ key, value }`.
+ * With `stored`, which is the `text` of a query, it begins with the conditions and the order of that.
+ */
+export function from<R>(source: Rows<R>, stored?: string | null): Query<R> {
+  return queryOf(source, parse(stored ?? ""));
+}
