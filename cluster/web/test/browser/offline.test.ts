@@ -7,7 +7,7 @@ import type { Page } from "puppeteer-core";
 import { Doc } from "yjs";
 
 import { YjsProvider } from "../../src/yjs/index.js";
-import { Awareness, Cards, Columns, Drafts, Items, Likes, Notes, Prices, Texts, Title } from "../app.js";
+import { Awareness, Banned, Cards, Columns, Drafts, Items, Likes, Notes, Prices, Texts, Title } from "../app.js";
 import { eventually, startSilo } from "../cluster.js";
 import { neverWentBack, paintsBeforeTheNode, threeTabs } from "./bars.js";
 import { becomes, isFirefox, shows, World } from "./world.js";
@@ -37,6 +37,43 @@ test("the page paints before its node, and never shows the node's older copy", a
   world.cut(/^\/api/);
   await shows(tab, "online, 0 pending, 12 likes, 0 items");
   await neverWentBack(tab, 12);
+});
+
+test("a query waits for a copy of its source, includes waiting changes, and ends with the right to read", async () => {
+  const silos = world.elsewhere("quin");
+  await silos.variable(Notes("quin")).add("tea", "milk");
+  world.cut(/^\/edge/);
+  const tab = await world.open("/?user=quin");
+  await becomes(tab, () => app.client.offline.status.state, "offline");
+  const code = await tab.evaluate(() => {
+    const page = app.from(app.web.Notes("quin")).where({ field: "", words: "t" }).page();
+    const show = (text: string) => (document.title = text);
+    app.client.watch(
+      page,
+      ({ items }) => show(items.join()),
+      (error) => show(error.code),
+    );
+    return app.codeOf(app.client.get(page));
+  });
+  assert.equal(code, "NotHeld");
+  world.mend();
+  await becomes(tab, () => document.title, "tea");
+
+  world.cut();
+  await becomes(tab, () => app.client.offline.status.state, "offline");
+  const page = await tab.evaluate(async () => {
+    await app.client.variable(app.web.Notes("quin")).add("tofu");
+    return app.client.get(app.from(app.web.Notes("quin")).orderBy("", "desc").page({ limit: 1 }));
+  });
+  assert.deepEqual([page.items, page.total], [["tofu"], 3]);
+  await becomes(tab, () => document.title, "tea,tofu");
+
+  world.mend();
+  await tab.evaluate(() => app.client.offline.flush());
+  await silos.variable(Banned).add("quin");
+  world.cut(); // The silos ask the rules again for the next connection.
+  world.mend();
+  await becomes(tab, () => document.title, "Denied");
 });
 
 test("a removal of what only the socket has shown is made, or fails", async () => {

@@ -49,7 +49,7 @@ test("an expense that is made offline shows in the list, the search and the bala
   await lists(tab, { ...withDinner, found: withDinner.list, sync: ["offline, 1 waiting"] });
 
   await tab.reload();
-  await lists(tab, { ...withDinner, found: withDinner.list, sync: ["offline, 1 waiting"] });
+  await lists(tab, { ...withDinner, found: withDinner.list, debtors: ["ann"], sync: ["offline, 1 waiting"] });
   await tab.type("[name=search]", "CAFE tras");
   const found = ["Café dinner 10000"];
   await lists(tab, { found });
@@ -77,6 +77,19 @@ test("an expense that is made offline shows in the list, the search and the bala
   await tab.close();
   await bob.variable(Expenses("rome")).remove("hotel");
   await lists(second, { found: saved, balances: ["ann 3500", "bob -3500"] });
+});
+
+test("an expense that the silos refuse leaves the list, the search and the balances", async () => {
+  await world.elsewhere("cy").grain(Trip("oslo")).create(["di"]);
+  await eventually(() => world.elsewhere("di").get(Expenses("oslo")));
+  const tab = await world.open("/?user=cy&trip=oslo");
+  await tab.waitForSelector("#held");
+  world.cut();
+  await lists(tab, { sync: ["offline, 0 waiting"] });
+  await add(tab, { title: "Refund", place: "Oslo", cents: "-200" });
+  await lists(tab, { list: ["Refund -200"], found: ["Refund -200"], balances: ["cy -100", "di 100"] });
+  world.mend();
+  await lists(tab, { list: [], found: [], balances: [], sync: ["online, 0 waiting"] });
 });
 
 test("a stranger cannot query a trip", async () => {

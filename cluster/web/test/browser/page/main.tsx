@@ -1,5 +1,5 @@
 // The application of the tests in browsers. The query names the user, and may name another login, build or maxPending.
-import { createClient } from "@martinelli/client";
+import { createClient, from } from "@martinelli/client";
 import { erase, keysOf, offline, Pending, Refusals } from "@martinelli/client/offline";
 import { MartinelliProvider, useLive, useOfflineStatus } from "@martinelli/client/react";
 import { createRoot } from "react-dom/client";
@@ -36,7 +36,7 @@ const client = createClient({ url: "/api", token: query.get("login") ?? user, ti
 const root = createRoot(document.getElementById("root") as HTMLElement);
 
 const exposed = {
-  ...{ web, client, user, erase, keysOf, Pending, Refusals },
+  ...{ web, client, from, user, erase, keysOf, Pending, Refusals },
   /** All values of the counter that this tab has shown. */
   likes: [] as number[],
   writes: [] as Promise<void>[],

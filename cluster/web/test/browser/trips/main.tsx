@@ -18,10 +18,12 @@ import {
 
 const address = new URLSearchParams(location.search);
 const [me, trip] = [address.get("user") ?? "", address.get("trip") ?? ""];
-const client = createClient({ url: "/api", token: me, offline: address.has("thin") ? undefined : offline({ user: me }) });
+const isThin = address.has("thin");
+const client = createClient({ url: "/api", token: me, offline: isThin ? undefined : offline({ user: me }) });
 
 // The balances need all their variables. The hold fails only offline, before the first visit has ended.
-client.offline?.hold(Members(trip), Expenses(trip), Payments(trip), SavedSearch(trip)).then(() => (document.body.id = "held"), reportError);
+const held = [Members(trip), Expenses(trip), Payments(trip), SavedSearch(trip)];
+if (!isThin) client.offline.hold(...held).then(() => (document.body.id = "held"), reportError);
 
 const lineOf = ({ title, cents }: Expense) => `${title} ${String(cents)}`;
 
@@ -97,7 +99,7 @@ function Sync() {
 
 createRoot(document.getElementById("root") as HTMLElement).render(
   <MartinelliProvider client={client}>
-    {client.offline && <Sync />}
+    {!isThin && <Sync />}
     <NewExpense />
     <Totals />
     <Search />
