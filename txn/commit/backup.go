@@ -6,8 +6,11 @@ const SlotState = 0
 
 // Detach takes out of a capture what belongs to its cluster alone: the silos that deltas are kept for, the deltas, and
 // which silo has claimed which slot. What is left is the state that another cluster can begin with, whose variables hold
-// those deltas.
-func (s *Snapshot) Detach() { s.variables.logged, s.variables.owed, s.detached = nil, nil, true }
+// those deltas. A region loses its origin, and serves no global variable until a [SetRegion] begins another.
+func (s *Snapshot) Detach() {
+	s.variables.logged, s.variables.owed, s.detached = nil, nil, true
+	s.region.Founded = false
+}
 
 // NextClient is the number that the next [Register] gets.
 func (l *Ledger) NextClient() uint64 {

@@ -11,21 +11,24 @@ import (
 )
 
 // Command is one thing that an entry asks of the ledger: [Register], [Decision], [Inquire], [Confirm],
-// [End], [Logged], [Left], [HandIn] or [Erase]; with several ledgers also [Prepare] and its kin.
+// [End], [Logged], [Left], [HandIn] or [Erase]; with several ledgers also [Prepare] and its kin, and with
+// regions [SetRegion] and its kin.
 type Command interface {
 	tag() protowire.Number
 	body(b []byte) []byte
 }
 
-// An entry of a ledger's log is one byte, its format from 1 to 6, and then this message. The commands are applied in the order of
+// An entry of a ledger's log is one byte, its format from 1 to 7, and then this message. The commands are applied in the order of
 // their bytes. Format 2 adds late decisions, 3 owners and calls, 4 hand-ins, and 5 checks, patches and the commands from 10 on.
 // Format 6 adds groups of changes, deletions and erasures. It also refuses an amount that a counter cannot hold.
+// Format 7 adds the commands from 17 on.
 // An entry with a field that its format lacks is Invalid.
 //
 //pb:message Entry - 1=register,type=[]Register 2=decision,type=[]Decision 3=inquire,type=[]Inquire 4=confirm,type=[]Confirm
 //pb:fields 5=end,type=[]End 6=logged,type=[]Logged 7=left,type=[]Left 8=handIn,type=[]HandIn 10=prepare,type=[]Prepare
 //pb:fields 11=conclude,type=[]Conclude 12=finish,type=[]Finish 13=abort,type=[]Abort 14=peek,type=[]Peek 15=settled,type=[]Settled
-//pb:fields 16=erase,type=[]Erase
+//pb:fields 16=erase,type=[]Erase 17=setRegion,type=[]SetRegion 18=setOther,type=[]SetOther 19=imports,type=[]Import 20=tidy,type=[]Tidy
+//pb:fields 21=purge,type=[]Purge
 
 // Register asks for a new client number. Answered Done, with the number. Asking twice wastes a number
 // and does no other harm.
@@ -90,7 +93,7 @@ const (
 	formatV4 = 4 // devices hand in changes
 	formatV5 = 5 // decisions have checks and patches, and span ledgers
 	formatV6 = 6 // changes of devices have groups, and writes may delete
-	formatV7 = 7 // ledgers count the blocks that span them, and an erasure drops reasons
+	formatV7 = 7 // ledgers count the blocks that span them, an erasure drops reasons, and regions are linked
 
 	newestFormat = formatV7
 
@@ -169,6 +172,9 @@ func formatOf(c Command) byte {
 		}
 	case Decision:
 		return c.format()
+	}
+	if isForRegions(c.tag()) { // by its number, so that a page does not link these types
+		return RegionFormat
 	}
 	return formatV1
 }
@@ -275,6 +281,9 @@ func decodeCommand(n protowire.Number, b []byte, format byte) (Command, error) {
 		if format >= formatV5 {
 			return decodeSpanCommand(n, b, format)
 		}
+	}
+	if isForRegions(n) && format >= RegionFormat {
+		return decodeRegionCommand(n, b)
 	}
 	return nil, fmt.Errorf("%w: unknown command %d", errMalformed, n)
 }

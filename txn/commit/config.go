@@ -21,6 +21,9 @@ type Config struct {
 	// Exact returns the lattice whose effects, under [Actor], replace those three in entries of [ExactFormat]. If it is nil or
 	// returns no lattice, those three apply. Its errors count as those of Effect.
 	Exact func(variable wire.ID, op []byte) (wire.ExactLattice, error)
+	// Global says whether this build declares the variables of a kind as global. The ledger refuses their operations until a
+	// [SetRegion] has named the kind. From then on only Exact applies them, under the region's actor. It may be nil.
+	Global func(kind string) bool
 	// Object returns an empty state of a variable that EffectAfter or EffectAs knows.
 	Object func(variable wire.ID) wire.Object
 	// Past is about how many bytes are kept of what blocks did to variables lately, for operations that were prepared

@@ -12,7 +12,7 @@ import (
 // decider has the rules for atomic blocks: it validates reads, decides blocks, and applies those that commit. It also
 // owns the state of blocks that span ledgers, whose rules are in decider_span.go.
 //
-// It knows only the parts below. All others reach it through variables.closedAt and variables.onDelta.
+// It knows only the parts below. All others reach it through the variableHooks.
 type decider struct {
 	number    int // Config.Number
 	faults    *faults

@@ -36,10 +36,10 @@ func (d deletedVariables) at(variable wire.ID) uint64 {
 func (d deletedVariables) inFamily(kind string) bool { return d.records.has(deletedFamily(kind)) }
 
 // add records that a variable is deleted at a position.
-func (d deletedVariables) add(variable wire.ID, pos uint64) {
+func (d deletedVariables) add(kind string, variable Tag, pos uint64) {
 	at := binary.AppendUvarint(nil, pos)
-	d.records.put(deletedFamily(variable.Kind()), at)
-	d.records.put(TagOf(variable).stateKey(deletedKind), at)
+	d.records.put(deletedFamily(kind), at)
+	d.records.put(variable.stateKey(deletedKind), at)
 }
 
 // IsDeleted says whether a variable is deleted.
@@ -59,12 +59,21 @@ func (l *Ledger) HasDeleted(family string) bool {
 // Deleted returns the tags of all deleted variables. [Ledger.Drain] does not tell those of a snapshot.
 func (l *Ledger) Deleted() (all []Tag) {
 	l.Records(func(w Write) {
-		if w.Key.Grain.Kind() != deletedKind {
-			return
-		}
-		if b, _ := hex.DecodeString(w.Key.Grain.Key()); len(b) == len(Tag{}) {
-			all = append(all, Tag(b))
+		if tag, ok := UnnamedTag(w.Key.Grain); ok {
+			all = append(all, tag)
 		}
 	})
 	return all
+}
+
+// UnnamedTag reads the name under which [Ledger.Drain] tells of a deletion if the ledger knows only the variable's tag. That is so
+// if another region has deleted a variable that has never had a delta here.
+func UnnamedTag(name wire.ID) (_ Tag, ok bool) {
+	if name.Kind() != deletedKind {
+		return Tag{}, false
+	}
+	if b, _ := hex.DecodeString(name.Key()); len(b) == len(Tag{}) {
+		return Tag(b), true
+	}
+	return Tag{}, false
 }

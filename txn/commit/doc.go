@@ -72,7 +72,7 @@
 //	progress   the position, the hash and the format, and why the replica has halted
 //	watchers   the functions and the Trail that hear of writes
 //
-// They know nothing of devices, quotas and erasure. These parts have those, and use the parts above:
+// They know nothing of devices, quotas, erasure and regions. These parts have those, and use the parts above:
 //
 //	handIns           the rules for the changes of devices
 //	devices           devices with their openings, receipts and tombstones
@@ -81,10 +81,12 @@
 //	taps              deltas that are collected for a reader of receipts
 //	eraser            the rules for Erase
 //	deletedVariables  which variables are deleted
+//	regions           which variables are global, the other regions, and the log that they read
 //
-// The first parts reach the others through two functions alone. variables.closedAt says from which position a variable takes no
-// operations, and variables.onDelta hears of each delta. A test keeps it so. The quotas of clients have no state: [Ledger.Surplus]
-// and [Ledger.Excess] read the outcomes, and return commands for a silo to append.
+// The first parts reach the others through four functions alone, the variableHooks. They say from which position a variable takes
+// no operations and under which actor it is changed, and they hear of each delta and of the global deltas of each block. A test keeps
+// it so. The quotas of clients have no state: [Ledger.Surplus] and [Ledger.Excess] read the outcomes, and return commands for a silo
+// to append.
 //
 // # Goroutines and locks
 //
@@ -102,9 +104,10 @@
 // # What is where on disk
 //
 // A ledger with a [Store] keeps the application's states there, and the records of silos in memory. The store also has ordered
-// [Rows]: the lists ([Lister]), the rows of indexes ([Derived]) and the receipts of devices. A write changes the state and its rows
-// together, so a [Ledger.Checkpoint] has all as of one moment. A [Ledger.Snapshot] has states and receipts in one stream, but no
-// lists: a restore makes those from the states. [AllStored] declares what backups, exports and erasures do with each record.
+// [Rows]: the lists ([Lister]), the rows of indexes ([Derived]), the receipts of devices and the log of a region. A write changes
+// the state and its rows together, so a [Ledger.Checkpoint] has all as of one moment. A [Ledger.Snapshot] has states, receipts and
+// that log in one stream, but no lists: a restore makes those from the states. [AllStored] declares what backups, exports and
+// erasures do with each record.
 //
 // # Several ledgers
 //
@@ -148,8 +151,46 @@
 // A block deletes states. [Erase] takes out what no block can: a variable with its deltas, the chosen slot of a grain, kept replies,
 // and the reasons of denials. A deleted variable stays deleted, and its receipts stay under a hash of its name.
 //
+// # Regions
+//
+// Linked clusters share their global variables with transactional causal consistency, as in Cure (Akkoorath et al., ICDCS 2016).
+// Each cluster is a [Region], and its ledger 0 orders all that happens to global variables there. The link that carries entries
+// between regions is in cluster/internal/region.
+//
+// An [Origin] is a region from its founding, or from a restore, to its next restore. It is also the actor of the region's dots. A
+// backup has no origin, so no restored ledger can mint a dot twice. What one block does to global variables is one [GlobalEntry],
+// with the next number of its origin. A [Vector] says how many entries of each origin a ledger has applied.
+//
+// The ledger logs each entry that it applies, its own and foreign ones. That order is causal. [Ledger.Export] gives another region
+// what that lacks, in this order, so the writes of a dead region are passed on. The [Import] names all that the sender has left
+// out, and the receiver takes it only if it has that. It applies each entry within one of its own, and publishes the deltas as
+// those of a block. So checks of variables, and later operations, see no difference. An Import also says what its sender has. The log
+// drops what all regions have, and its oldest entries when it is over its bound.
+//
+// A region that lacks a dropped entry gets states, in pieces ([Piece]):
+//
+//  1. The sender notes its vector, and reads each variable at some later time. So the states include that vector, and parts of
+//     later entries.
+//  2. It then sends the changes of all later entries, and its vector at their end ([Ledger.ExportRest]). The join of all pieces is
+//     exactly the states at that vector.
+//  3. The receiver stores the pieces, and goes on serving. When it has all, it joins one for each [Tidy], and then takes the vector.
+//     Only in this step do global reads and writes wait ([Region.Serves]). The step needs no other region, so no two wait for each other.
+//
+// A deletion travels as the variable's tag. It takes the key and the deltas out of the log at once, and stands in place of each such
+// delta from then on. So it wins over concurrent writes, and no region shows a block with that delta missing. The price is that a
+// region may show a deletion before entries that came before it. [Purge] has all regions replace their files, and confirm that.
+//
+// A ledger that starts from copies of directories gives its numbers out again, but in a new era ([HistoryKey]). Each ledger keeps
+// the last eras of each origin, and compares them at every contact. The link stops if they differ, or if another region has more of
+// this region's entries than it has itself.
+//
 // # Reasons
 //
+//   - The ledger, and not the build, says which variables are global ([SetRegion]). So all replicas refuse a foreign entry alike,
+//     whatever their builds are, and none halts.
+//   - Pieces of states do not show before all are there. Otherwise a sender that dies midway would leave parts of blocks for good.
+//   - Eras name the past of an origin, and not a chain of hashes. A short list of eras can judge any number, also one that has left
+//     the log.
 //   - A replica remembers deletions by their positions, in memory, and not by versions. So nothing is stored or divided among
 //     ledgers, and a deletion does not fail the commit record of a block that concerns another state.
 //   - Patches of states are made by code of our own. Every replica applies them for ever, so their format must not change with a

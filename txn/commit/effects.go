@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/martinelli-go/martinelli/crdt"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
@@ -12,6 +13,7 @@ import (
 type effects struct {
 	own    map[wire.ID][]byte
 	deltas []Delta
+	global []GlobalChange // those deltas, or that delta, which other regions get
 
 	// Most decisions have one operation. Then these stand in place of the others.
 	one    bool
@@ -36,6 +38,9 @@ func (v *variables) effectsOf(d Decision) (e effects, err error) {
 		o := d.Ops[0]
 		e.one, e.delta = true, Delta{Pos: v.progress.pos, Variable: o.Variable}
 		e.delta.Bytes, e.newOwn, err = v.effect(v.ownOf(o.Variable), d.Late, operationPast{op: o})
+		if err == nil {
+			e.global, err = v.globalOf(e.delta)
+		}
 		return e, err
 	}
 	e.own = make(map[wire.ID][]byte, len(d.Ops))
@@ -68,7 +73,21 @@ func (v *variables) effectsOf(d Decision) (e effects, err error) {
 			}
 		}
 	}
-	return e, nil
+	e.global, err = v.globalOf(e.deltas...)
+	return e, err
+}
+
+// globalOf returns the deltas of global variables among those of a block. It refuses more than other regions can take at once.
+func (v *variables) globalOf(deltas ...Delta) (global []GlobalChange, _ error) {
+	for _, d := range deltas {
+		if actor, _ := v.actorOf(d.Variable); actor != Actor && len(d.Bytes) > 0 {
+			global = append(global, GlobalChange{Variable: d.Variable, Delta: d.Bytes})
+		}
+	}
+	if size := sizeOfChanges(global); size > MaxGlobalBytes {
+		return nil, fmt.Errorf("the changes of global variables have %d bytes, and those of one block may have %d. Split the block: %w", size, MaxGlobalBytes, wire.ErrTooLarge)
+	}
+	return global, nil
 }
 
 // effect calls the function of Config for one operation. That function only borrows own and the past. It gets a copy of the
@@ -80,11 +99,17 @@ func (v *variables) effect(own []byte, late bool, past operationPast) (delta, ne
 		past.eras, past.object, past.blindOps = v.past.eras, v.config.Object, v.faults.blindOps
 		v.lent, lent = past, &v.lent
 	}
-	exact, err := v.exactLattice(variable, op)
+	var exact wire.ExactLattice
+	actor, err := v.actorOf(variable)
+	if err == nil {
+		exact, err = v.exactLattice(variable, op, actor)
+	}
 	switch {
 	case err != nil:
 	case exact != nil:
-		delta, newOwn, err = exact.EffectExactly(Actor, own, op, lent, nil)
+		delta, newOwn, err = exact.EffectExactly(actor, own, op, lent, nil)
+	case actor != Actor:
+		err = errors.New("its type cannot be global")
 	case lent != nil:
 		delta, newOwn, err = v.config.EffectAfter(variable, own, op, lent)
 	default:
@@ -113,8 +138,8 @@ func Exactly(entry []byte) []byte {
 }
 
 // exactLattice returns nil unless [Config.Exact] applies to an operation.
-func (v *variables) exactLattice(variable wire.ID, op []byte) (wire.ExactLattice, error) {
-	if !v.progress.exact || v.config.Exact == nil {
+func (v *variables) exactLattice(variable wire.ID, op []byte, actor crdt.Actor) (wire.ExactLattice, error) {
+	if !v.progress.exact && actor == Actor || v.config.Exact == nil {
 		return nil, nil
 	}
 	return v.config.Exact(variable, op)

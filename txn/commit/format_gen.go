@@ -1242,6 +1242,863 @@ func takeAnswered(b []byte, v *Answered) (err error) {
 	return err
 }
 
+func putRegionID(b []byte, v *RegionID) []byte {
+	b = wire.AppendString(b, 1, string(v.Name))
+	b = wire.AppendString(b, 2, string(v.Founder))
+	b = wire.AppendString(b, 3, string(v.Cluster))
+	b = wire.AppendUint(b, 4, uint64(v.Since))
+	return b
+}
+
+func takeRegionID(b []byte, v *RegionID) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		err = vetField(&f, err)
+		if err != nil {
+			return err
+		}
+		switch f.Number {
+		case 1:
+			_, raw := f.Raw()
+			if len(raw) > MaxRegionName {
+				return f.Errorf("%d bytes, of %d at most", len(raw), MaxRegionName)
+			}
+			v.Name = string(raw)
+		case 2:
+			_, raw := f.Raw()
+			if len(raw) > MaxRegionName {
+				return f.Errorf("%d bytes, of %d at most", len(raw), MaxRegionName)
+			}
+			v.Founder = string(raw)
+		case 3:
+			_, raw := f.Raw()
+			if len(raw) > MaxRegionName {
+				return f.Errorf("%d bytes, of %d at most", len(raw), MaxRegionName)
+			}
+			v.Cluster = string(raw)
+		case 4:
+			raw, _ := f.Raw()
+			v.Since = int64(raw)
+		default:
+			err = unknownField(f)
+		}
+	}
+	return err
+}
+
+func putLinkedRegion(b []byte, v *LinkedRegion) []byte {
+	b = append(b, 0x0a, 0)
+	b = wire.Sealed(putRegionID(b, &v.ID), len(b))
+	b = wire.AppendBool(b, 2, v.Removed)
+	for i := range v.Has {
+		b = append(b, 0x1a, 0)
+		b = wire.Sealed(putSerial(b, &v.Has[i]), len(b))
+	}
+	for i := range v.Purged {
+		b = append(b, 0x22, 0)
+		b = wire.Sealed(putSerial(b, &v.Purged[i]), len(b))
+	}
+	return b
+}
+
+func takeLinkedRegion(b []byte, v *LinkedRegion) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		err = vetField(&f, err)
+		if err != nil {
+			return err
+		}
+		switch f.Number {
+		case 1:
+			_, raw := f.Raw()
+			var x RegionID
+			err = takeRegionID(raw, &x)
+			v.ID = x
+		case 2:
+			raw, _ := f.Raw()
+			v.Removed = raw != 0
+		case 3:
+			_, raw := f.Raw()
+			var x Serial
+			err = takeSerial(raw, &x)
+			v.Has = append(v.Has, x)
+		case 4:
+			_, raw := f.Raw()
+			var x Serial
+			err = takeSerial(raw, &x)
+			v.Purged = append(v.Purged, x)
+		default:
+			err = unknownField(f)
+		}
+	}
+	return err
+}
+
+// body appends the encoding to b.
+func (v *Region) body(b []byte) []byte { return putRegion(b, v) }
+
+// decodeRegion decodes the message Region. Bytes alias b, unless their field is copied.
+func decodeRegion(b []byte) (none Region, _ error) {
+	var v Region
+	if err := takeRegion(b, &v); err != nil {
+		return none, err
+	}
+	return v, nil
+}
+
+func putRegion(b []byte, v *Region) []byte {
+	b = append(b, 0x0a, 0)
+	b = wire.Sealed(putRegionID(b, &v.ID), len(b))
+	b = wire.AppendBool(b, 2, v.Founded)
+	for i := range v.Families {
+		b = protowire.AppendString(append(b, 0x1a), string(v.Families[i]))
+	}
+	for i := range v.Others {
+		b = append(b, 0x22, 0)
+		b = wire.Sealed(putLinkedRegion(b, &v.Others[i]), len(b))
+	}
+	for i := range v.Origins {
+		b = append(b, 0x2a, 0)
+		b = wire.Sealed(putOrigin(b, &v.Origins[i]), len(b))
+	}
+	for i := range v.Purged {
+		b = append(b, 0x32, 0)
+		b = wire.Sealed(putSerial(b, &v.Purged[i]), len(b))
+	}
+	b = wire.AppendUint(b, 7, uint64(v.LogBytes))
+	b = wire.AppendUint(b, 8, uint64(v.LogLimit))
+	b = wire.AppendUint(b, 9, uint64(v.logged))
+	b = append(b, 0x52, 0)
+	b = wire.Sealed(putStaged(b, &v.Stage), len(b))
+	return b
+}
+
+func takeRegion(b []byte, v *Region) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		err = vetField(&f, err)
+		if err != nil {
+			return err
+		}
+		switch f.Number {
+		case 1:
+			_, raw := f.Raw()
+			var x RegionID
+			err = takeRegionID(raw, &x)
+			v.ID = x
+		case 2:
+			raw, _ := f.Raw()
+			v.Founded = raw != 0
+		case 3:
+			_, raw := f.Raw()
+			v.Families = append(v.Families, string(raw))
+		case 4:
+			_, raw := f.Raw()
+			var x LinkedRegion
+			err = takeLinkedRegion(raw, &x)
+			v.Others = append(v.Others, x)
+		case 5:
+			_, raw := f.Raw()
+			var x Origin
+			err = takeOrigin(raw, &x)
+			v.Origins = append(v.Origins, x)
+		case 6:
+			_, raw := f.Raw()
+			var x Serial
+			err = takeSerial(raw, &x)
+			v.Purged = append(v.Purged, x)
+		case 7:
+			raw, _ := f.Raw()
+			v.LogBytes = uint64(raw)
+		case 8:
+			raw, _ := f.Raw()
+			v.LogLimit = uint64(raw)
+		case 9:
+			raw, _ := f.Raw()
+			v.logged = uint64(raw)
+		case 10:
+			_, raw := f.Raw()
+			var x Staged
+			err = takeStaged(raw, &x)
+			v.Stage = x
+		default:
+			err = unknownField(f)
+		}
+	}
+	return err
+}
+
+// body appends the encoding to b.
+func (v SetRegion) body(b []byte) []byte { return putSetRegion(b, &v) }
+
+// decodeSetRegion decodes the message SetRegion. Bytes alias b, unless their field is copied.
+func decodeSetRegion(b []byte) (none SetRegion, _ error) {
+	var v SetRegion
+	if err := takeSetRegion(b, &v); err != nil {
+		return none, err
+	}
+	return v, nil
+}
+
+func putSetRegion(b []byte, v *SetRegion) []byte {
+	b = wire.AppendString(b, 1, string(v.Name))
+	b = wire.AppendString(b, 2, string(v.Cluster))
+	b = wire.AppendUint(b, 3, uint64(v.Now))
+	b = wire.AppendUint(b, 4, uint64(v.LogLimit))
+	for i := range v.Families {
+		b = protowire.AppendString(append(b, 0x2a), string(v.Families[i]))
+	}
+	for i := range v.Others {
+		b = protowire.AppendString(append(b, 0x32), string(v.Others[i]))
+	}
+	return b
+}
+
+func takeSetRegion(b []byte, v *SetRegion) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		err = vetField(&f, err)
+		if err != nil {
+			return err
+		}
+		switch f.Number {
+		case 1:
+			_, raw := f.Raw()
+			if len(raw) > MaxRegionName {
+				return f.Errorf("%d bytes, of %d at most", len(raw), MaxRegionName)
+			}
+			v.Name = string(raw)
+		case 2:
+			_, raw := f.Raw()
+			if len(raw) > MaxRegionName {
+				return f.Errorf("%d bytes, of %d at most", len(raw), MaxRegionName)
+			}
+			v.Cluster = string(raw)
+		case 3:
+			raw, _ := f.Raw()
+			v.Now = int64(raw)
+		case 4:
+			raw, _ := f.Raw()
+			v.LogLimit = uint64(raw)
+		case 5:
+			v.Families = meter.Grow(b, v.Families, 1)
+			_, raw := f.Raw()
+			v.Families = append(v.Families, string(raw))
+		case 6:
+			v.Others = meter.Grow(b, v.Others, 1)
+			_, raw := f.Raw()
+			v.Others = append(v.Others, string(raw))
+		default:
+			err = unknownField(f)
+		}
+	}
+	return err
+}
+
+// body appends the encoding to b.
+func (v SetOther) body(b []byte) []byte { return putSetOther(b, &v) }
+
+// decodeSetOther decodes the message SetOther. Bytes alias b, unless their field is copied.
+func decodeSetOther(b []byte) (none SetOther, _ error) {
+	var v SetOther
+	if err := takeSetOther(b, &v); err != nil {
+		return none, err
+	}
+	return v, nil
+}
+
+func putSetOther(b []byte, v *SetOther) []byte {
+	b = wire.AppendString(b, 1, string(v.Name))
+	b = wire.AppendBool(b, 2, v.Removed)
+	return b
+}
+
+func takeSetOther(b []byte, v *SetOther) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		err = vetField(&f, err)
+		if err != nil {
+			return err
+		}
+		switch f.Number {
+		case 1:
+			_, raw := f.Raw()
+			if len(raw) > MaxRegionName {
+				return f.Errorf("%d bytes, of %d at most", len(raw), MaxRegionName)
+			}
+			v.Name = string(raw)
+		case 2:
+			raw, _ := f.Raw()
+			v.Removed = raw != 0
+		default:
+			err = unknownField(f)
+		}
+	}
+	return err
+}
+
+// Append appends the encoding to b.
+func (v Import) Append(b []byte) []byte { return putImport(b, &v) }
+
+// DecodeImport decodes the message Import. Bytes alias b, unless their field is copied.
+func DecodeImport(b []byte) (none Import, _ error) {
+	var v Import
+	if err := takeImport(b, &v); err != nil {
+		return none, err
+	}
+	return v, nil
+}
+
+func putImport(b []byte, v *Import) []byte {
+	b = append(b, 0x0a, 0)
+	b = wire.Sealed(putRegionID(b, &v.From), len(b))
+	for i := range v.Has {
+		b = append(b, 0x12, 0)
+		b = wire.Sealed(putSerial(b, &v.Has[i]), len(b))
+	}
+	for i := range v.Purged {
+		b = append(b, 0x1a, 0)
+		b = wire.Sealed(putSerial(b, &v.Purged[i]), len(b))
+	}
+	for i := range v.After {
+		b = append(b, 0x22, 0)
+		b = wire.Sealed(putSerial(b, &v.After[i]), len(b))
+	}
+	for i := range v.Entries {
+		b = append(b, 0x2a, 0)
+		b = wire.Sealed(putGlobalEntry(b, &v.Entries[i]), len(b))
+	}
+	if v.Piece != nil {
+		b = append(b, 0x32, 0)
+		b = wire.Sealed(putPiece(b, v.Piece), len(b))
+	}
+	return b
+}
+
+func takeImport(b []byte, v *Import) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		err = vetField(&f, err)
+		if err != nil {
+			return err
+		}
+		switch f.Number {
+		case 1:
+			_, raw := f.Raw()
+			var x RegionID
+			err = takeRegionID(raw, &x)
+			v.From = x
+		case 2:
+			if len(v.Has) >= MaxOrigins {
+				return f.Errorf("more than %d has", MaxOrigins)
+			}
+			v.Has = meter.Grow(b, v.Has, 1)
+			_, raw := f.Raw()
+			var x Serial
+			err = takeSerial(raw, &x)
+			v.Has = append(v.Has, x)
+		case 3:
+			if len(v.Purged) >= MaxOrigins {
+				return f.Errorf("more than %d purged", MaxOrigins)
+			}
+			v.Purged = meter.Grow(b, v.Purged, 1)
+			_, raw := f.Raw()
+			var x Serial
+			err = takeSerial(raw, &x)
+			v.Purged = append(v.Purged, x)
+		case 4:
+			if len(v.After) >= MaxOrigins {
+				return f.Errorf("more than %d after", MaxOrigins)
+			}
+			v.After = meter.Grow(b, v.After, 1)
+			_, raw := f.Raw()
+			var x Serial
+			err = takeSerial(raw, &x)
+			v.After = append(v.After, x)
+		case 5:
+			v.Entries = meter.Grow(b, v.Entries, 1)
+			_, raw := f.Raw()
+			var x GlobalEntry
+			err = takeGlobalEntry(raw, &x)
+			v.Entries = append(v.Entries, x)
+		case 6:
+			if v.Piece != nil {
+				return f.Errorf("it comes twice")
+			}
+			_, raw := f.Raw()
+			var x Piece
+			err = takePiece(raw, &x)
+			v.Piece = new(x)
+		default:
+			err = unknownField(f)
+		}
+	}
+	return err
+}
+
+func putGlobalEntry(b []byte, v *GlobalEntry) []byte {
+	b = wire.AppendUint(b, 1, uint64(v.Serial.Origin))
+	b = wire.AppendUint(b, 2, uint64(v.Serial.Number))
+	b = wire.AppendUint(b, 3, uint64(v.Serial.Era))
+	for i := range v.Changes {
+		b = append(b, 0x22, 0)
+		b = wire.Sealed(putGlobalChange(b, &v.Changes[i]), len(b))
+	}
+	b = wire.AppendBool(b, 5, v.Erases)
+	return b
+}
+
+func takeGlobalEntry(b []byte, v *GlobalEntry) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		err = vetField(&f, err)
+		if err != nil {
+			return err
+		}
+		switch f.Number {
+		case 1:
+			raw, _ := f.Raw()
+			v.Serial.Origin = crdt.Actor(raw)
+		case 2:
+			raw, _ := f.Raw()
+			v.Serial.Number = uint64(raw)
+		case 3:
+			raw, _ := f.Raw()
+			v.Serial.Era = uint64(raw)
+		case 4:
+			v.Changes = meter.Grow(b, v.Changes, 1)
+			_, raw := f.Raw()
+			var x GlobalChange
+			err = takeGlobalChange(raw, &x)
+			v.Changes = append(v.Changes, x)
+		case 5:
+			raw, _ := f.Raw()
+			v.Erases = raw != 0
+		default:
+			err = unknownField(f)
+		}
+	}
+	return err
+}
+
+// body appends the encoding to b.
+func (v GlobalChange) body(b []byte) []byte { return putGlobalChange(b, &v) }
+
+// decodeGlobalChange decodes the message GlobalChange. Bytes alias b, unless their field is copied.
+func decodeGlobalChange(b []byte) (none GlobalChange, _ error) {
+	var v GlobalChange
+	if err := takeGlobalChange(b, &v); err != nil {
+		return none, err
+	}
+	return v, nil
+}
+
+func putGlobalChange(b []byte, v *GlobalChange) []byte {
+	b = wire.AppendString(b, 1, string(v.Variable.Kind()))
+	b = wire.AppendString(b, 2, string(v.Variable.Key()))
+	b = wire.AppendBytes(b, 3, v.Delta)
+	if v.Deletes != (Tag{}) {
+		b = protowire.AppendBytes(append(b, 0x22), v.Deletes[:])
+	}
+	return b
+}
+
+func takeGlobalChange(b []byte, v *GlobalChange) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		err = vetField(&f, err)
+		if err != nil {
+			return err
+		}
+		switch f.Number {
+		case 1:
+			_, raw := f.Raw()
+			v.Variable = wire.NewID(string(raw), v.Variable.Key())
+		case 2:
+			_, raw := f.Raw()
+			v.Variable = wire.NewID(v.Variable.Kind(), string(raw))
+		case 3:
+			_, raw := f.Raw()
+			v.Delta = []byte(raw)
+		case 4:
+			var x Tag
+			x, err = DecodeTag(f)
+			v.Deletes = x
+		default:
+			err = unknownField(f)
+		}
+	}
+	return err
+}
+
+func putPiece(b []byte, v *Piece) []byte {
+	b = wire.AppendUint(b, 1, uint64(v.Stream))
+	b = wire.AppendUint(b, 2, uint64(v.Number))
+	b = append(b, 0x1a, 0)
+	b = wire.Sealed(putTransfer(b, &v.Transfer), len(b))
+	for i := range v.Changes {
+		b = append(b, 0x22, 0)
+		b = wire.Sealed(putGlobalChange(b, &v.Changes[i]), len(b))
+	}
+	b = wire.AppendBool(b, 5, v.Last)
+	for i := range v.Origins {
+		b = append(b, 0x32, 0)
+		b = wire.Sealed(putOrigin(b, &v.Origins[i]), len(b))
+	}
+	return b
+}
+
+func takePiece(b []byte, v *Piece) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		err = vetField(&f, err)
+		if err != nil {
+			return err
+		}
+		switch f.Number {
+		case 1:
+			raw, _ := f.Raw()
+			v.Stream = uint64(raw)
+		case 2:
+			raw, _ := f.Raw()
+			v.Number = uint64(raw)
+		case 3:
+			_, raw := f.Raw()
+			var x Transfer
+			err = takeTransfer(raw, &x)
+			v.Transfer = x
+		case 4:
+			v.Changes = meter.Grow(b, v.Changes, 1)
+			_, raw := f.Raw()
+			var x GlobalChange
+			err = takeGlobalChange(raw, &x)
+			v.Changes = append(v.Changes, x)
+		case 5:
+			raw, _ := f.Raw()
+			v.Last = raw != 0
+		case 6:
+			if len(v.Origins) >= MaxOrigins {
+				return f.Errorf("more than %d origins", MaxOrigins)
+			}
+			v.Origins = meter.Grow(b, v.Origins, 1)
+			_, raw := f.Raw()
+			var x Origin
+			err = takeOrigin(raw, &x)
+			v.Origins = append(v.Origins, x)
+		default:
+			err = unknownField(f)
+		}
+	}
+	return err
+}
+
+func putTransfer(b []byte, v *Transfer) []byte {
+	b = wire.AppendUint(b, 1, uint64(v.Era))
+	for i := range v.Start {
+		b = append(b, 0x12, 0)
+		b = wire.Sealed(putSerial(b, &v.Start[i]), len(b))
+	}
+	if v.Done != (Tag{}) {
+		b = protowire.AppendBytes(append(b, 0x1a), v.Done[:])
+	}
+	return b
+}
+
+func takeTransfer(b []byte, v *Transfer) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		err = vetField(&f, err)
+		if err != nil {
+			return err
+		}
+		switch f.Number {
+		case 1:
+			raw, _ := f.Raw()
+			v.Era = uint64(raw)
+		case 2:
+			if len(v.Start) >= MaxOrigins {
+				return f.Errorf("more than %d start", MaxOrigins)
+			}
+			v.Start = meter.Grow(b, v.Start, 1)
+			_, raw := f.Raw()
+			var x Serial
+			err = takeSerial(raw, &x)
+			v.Start = append(v.Start, x)
+		case 3:
+			var x Tag
+			x, err = DecodeTag(f)
+			v.Done = x
+		default:
+			err = unknownField(f)
+		}
+	}
+	return err
+}
+
+// body appends the encoding to b.
+func (v Purge) body(b []byte) []byte { return putPurge(b, &v) }
+
+// decodePurge decodes the message Purge. Bytes alias b, unless their field is copied.
+func decodePurge(b []byte) (none Purge, _ error) {
+	var v Purge
+	if err := takePurge(b, &v); err != nil {
+		return none, err
+	}
+	return v, nil
+}
+
+func putPurge(b []byte, v *Purge) []byte {
+	b = wire.AppendBool(b, 1, v.Ask)
+	for i := range v.Done {
+		b = append(b, 0x12, 0)
+		b = wire.Sealed(putSerial(b, &v.Done[i]), len(b))
+	}
+	return b
+}
+
+func takePurge(b []byte, v *Purge) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		err = vetField(&f, err)
+		if err != nil {
+			return err
+		}
+		switch f.Number {
+		case 1:
+			raw, _ := f.Raw()
+			v.Ask = raw != 0
+		case 2:
+			if len(v.Done) >= MaxOrigins {
+				return f.Errorf("more than %d done", MaxOrigins)
+			}
+			v.Done = meter.Grow(b, v.Done, 1)
+			_, raw := f.Raw()
+			var x Serial
+			err = takeSerial(raw, &x)
+			v.Done = append(v.Done, x)
+		default:
+			err = unknownField(f)
+		}
+	}
+	return err
+}
+
+// body appends the encoding to b.
+func (v *loggedEntry) body(b []byte) []byte { return putLoggedEntry(b, v) }
+
+// decodeLoggedEntry decodes the message LoggedEntry. Bytes alias b, unless their field is copied.
+func decodeLoggedEntry(b []byte) (none loggedEntry, _ error) {
+	var v loggedEntry
+	if err := takeLoggedEntry(b, &v); err != nil {
+		return none, err
+	}
+	return v, nil
+}
+
+func putLoggedEntry(b []byte, v *loggedEntry) []byte {
+	b = wire.AppendUint(b, 1, uint64(v.order))
+	b = wire.AppendUint(b, 2, uint64(v.era))
+	b = wire.AppendUint(b, 3, uint64(v.size))
+	b = wire.AppendBool(b, 4, v.erases)
+	for i := range v.changes {
+		b = append(b, 0x2a, 0)
+		b = wire.Sealed(putLoggedChange(b, &v.changes[i]), len(b))
+	}
+	return b
+}
+
+func takeLoggedEntry(b []byte, v *loggedEntry) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		err = vetField(&f, err)
+		if err != nil {
+			return err
+		}
+		switch f.Number {
+		case 1:
+			raw, _ := f.Raw()
+			v.order = uint64(raw)
+		case 2:
+			raw, _ := f.Raw()
+			v.era = uint64(raw)
+		case 3:
+			raw, _ := f.Raw()
+			v.size = int(raw)
+		case 4:
+			raw, _ := f.Raw()
+			v.erases = raw != 0
+		case 5:
+			_, raw := f.Raw()
+			var x loggedChange
+			err = takeLoggedChange(raw, &x)
+			v.changes = append(v.changes, x)
+		default:
+			err = unknownField(f)
+		}
+	}
+	return err
+}
+
+func putLoggedChange(b []byte, v *loggedChange) []byte {
+	b = wire.AppendString(b, 1, string(v.kind))
+	if v.tag != (Tag{}) {
+		b = protowire.AppendBytes(append(b, 0x12), v.tag[:])
+	}
+	b = wire.AppendBool(b, 3, v.deletes)
+	return b
+}
+
+func takeLoggedChange(b []byte, v *loggedChange) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		err = vetField(&f, err)
+		if err != nil {
+			return err
+		}
+		switch f.Number {
+		case 1:
+			_, raw := f.Raw()
+			v.kind = string(raw)
+		case 2:
+			var x Tag
+			x, err = DecodeTag(f)
+			v.tag = x
+		case 3:
+			raw, _ := f.Raw()
+			v.deletes = raw != 0
+		default:
+			err = unknownField(f)
+		}
+	}
+	return err
+}
+
+// body appends the encoding to b.
+func (v globalName) body(b []byte) []byte { return putGlobalName(b, &v) }
+
+// decodeGlobalName decodes the message GlobalName. Bytes alias b, unless their field is copied.
+func decodeGlobalName(b []byte) (none globalName, _ error) {
+	var v globalName
+	if err := takeGlobalName(b, &v); err != nil {
+		return none, err
+	}
+	return v, nil
+}
+
+func putGlobalName(b []byte, v *globalName) []byte {
+	b = wire.AppendString(b, 1, string(v.variable.Kind()))
+	b = wire.AppendString(b, 2, string(v.variable.Key()))
+	if v.deleted != (Serial{}) {
+		b = append(b, 0x1a, 0)
+		b = wire.Sealed(putSerial(b, &v.deleted), len(b))
+	}
+	return b
+}
+
+func takeGlobalName(b []byte, v *globalName) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		err = vetField(&f, err)
+		if err != nil {
+			return err
+		}
+		switch f.Number {
+		case 1:
+			_, raw := f.Raw()
+			v.variable = wire.NewID(string(raw), v.variable.Key())
+		case 2:
+			_, raw := f.Raw()
+			v.variable = wire.NewID(v.variable.Kind(), string(raw))
+		case 3:
+			_, raw := f.Raw()
+			var x Serial
+			err = takeSerial(raw, &x)
+			v.deleted = x
+		default:
+			err = unknownField(f)
+		}
+	}
+	return err
+}
+
+func putStaged(b []byte, v *Staged) []byte {
+	b = wire.AppendString(b, 1, string(v.Sender))
+	b = append(b, 0x12, 0)
+	b = wire.Sealed(putTransfer(b, &v.Transfer), len(b))
+	b = wire.AppendBool(b, 3, v.Whole)
+	b = wire.AppendUint(b, 4, uint64(v.stream))
+	b = wire.AppendUint(b, 5, uint64(v.next))
+	for i := range v.origins {
+		b = append(b, 0x32, 0)
+		b = wire.Sealed(putOrigin(b, &v.origins[i]), len(b))
+	}
+	b = wire.AppendUint(b, 7, uint64(v.removed))
+	b = wire.AppendUint(b, 8, uint64(v.stale))
+	b = wire.AppendUint(b, 9, uint64(v.last))
+	return b
+}
+
+func takeStaged(b []byte, v *Staged) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		err = vetField(&f, err)
+		if err != nil {
+			return err
+		}
+		switch f.Number {
+		case 1:
+			_, raw := f.Raw()
+			v.Sender = string(raw)
+		case 2:
+			_, raw := f.Raw()
+			var x Transfer
+			err = takeTransfer(raw, &x)
+			v.Transfer = x
+		case 3:
+			raw, _ := f.Raw()
+			v.Whole = raw != 0
+		case 4:
+			raw, _ := f.Raw()
+			v.stream = uint64(raw)
+		case 5:
+			raw, _ := f.Raw()
+			v.next = uint64(raw)
+		case 6:
+			_, raw := f.Raw()
+			var x Origin
+			err = takeOrigin(raw, &x)
+			v.origins = append(v.origins, x)
+		case 7:
+			raw, _ := f.Raw()
+			v.removed = uint64(raw)
+		case 8:
+			raw, _ := f.Raw()
+			v.stale = uint64(raw)
+		case 9:
+			raw, _ := f.Raw()
+			v.last = uint64(raw)
+		default:
+			err = unknownField(f)
+		}
+	}
+	return err
+}
+
 func putResult(b []byte, v *Result) []byte {
 	b = wire.AppendUint(b, 1, uint64(v.Code))
 	if v.Attempt != (Attempt{}) {
@@ -1571,6 +2428,46 @@ func takeReceiptRecord(b []byte, v *receiptRecord) (err error) {
 			var x Receipt
 			err = takeReceipt(raw, &x)
 			v.receipt = x
+		default:
+			err = unknownField(f)
+		}
+	}
+	return err
+}
+
+// body appends the encoding to b.
+func (v regionRow) body(b []byte) []byte { return putRegionRow(b, &v) }
+
+// decodeRegionRow decodes the message RegionRow. Bytes alias b, unless their field is copied.
+func decodeRegionRow(b []byte) (none regionRow, _ error) {
+	var v regionRow
+	if err := takeRegionRow(b, &v); err != nil {
+		return none, err
+	}
+	return v, nil
+}
+
+func putRegionRow(b []byte, v *regionRow) []byte {
+	b = wire.AppendBytes(b, 1, v.key)
+	b = wire.AppendBytes(b, 2, v.value)
+	return b
+}
+
+func takeRegionRow(b []byte, v *regionRow) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		err = vetField(&f, err)
+		if err != nil {
+			return err
+		}
+		switch f.Number {
+		case 1:
+			_, raw := f.Raw()
+			v.key = []byte(raw)
+		case 2:
+			_, raw := f.Raw()
+			v.value = []byte(raw)
 		default:
 			err = unknownField(f)
 		}
@@ -2246,6 +3143,115 @@ func takeTombstone(b []byte, v *Tombstone) (err error) {
 		case 3:
 			_, raw := f.Raw()
 			v.counts = []byte(raw)
+		}
+	}
+	return err
+}
+
+func putSerial(b []byte, v *Serial) []byte {
+	b = wire.AppendUint(b, 1, uint64(v.Origin))
+	b = wire.AppendUint(b, 2, uint64(v.Number))
+	b = wire.AppendUint(b, 3, uint64(v.Era))
+	return b
+}
+
+func takeSerial(b []byte, v *Serial) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		err = vetField(&f, err)
+		if err != nil {
+			return err
+		}
+		switch f.Number {
+		case 1:
+			raw, _ := f.Raw()
+			v.Origin = crdt.Actor(raw)
+		case 2:
+			raw, _ := f.Raw()
+			v.Number = uint64(raw)
+		case 3:
+			raw, _ := f.Raw()
+			v.Era = uint64(raw)
+		default:
+			err = unknownField(f)
+		}
+	}
+	return err
+}
+
+func putOrigin(b []byte, v *Origin) []byte {
+	b = wire.AppendUint(b, 1, uint64(v.ID))
+	b = wire.AppendUint(b, 2, uint64(v.Number))
+	b = wire.AppendUint(b, 3, uint64(v.Trimmed))
+	b = wire.AppendUint(b, 4, uint64(v.Erasure))
+	for i := range v.Eras {
+		b = append(b, 0x2a, 0)
+		b = wire.Sealed(putOriginEra(b, &v.Eras[i]), len(b))
+	}
+	return b
+}
+
+func takeOrigin(b []byte, v *Origin) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		err = vetField(&f, err)
+		if err != nil {
+			return err
+		}
+		switch f.Number {
+		case 1:
+			raw, _ := f.Raw()
+			v.ID = crdt.Actor(raw)
+		case 2:
+			raw, _ := f.Raw()
+			v.Number = uint64(raw)
+		case 3:
+			raw, _ := f.Raw()
+			v.Trimmed = uint64(raw)
+		case 4:
+			raw, _ := f.Raw()
+			v.Erasure = uint64(raw)
+		case 5:
+			if len(v.Eras) >= maxOriginEras {
+				return f.Errorf("more than %d eras", maxOriginEras)
+			}
+			v.Eras = meter.Grow(b, v.Eras, 1)
+			_, raw := f.Raw()
+			var x OriginEra
+			err = takeOriginEra(raw, &x)
+			v.Eras = append(v.Eras, x)
+		default:
+			err = unknownField(f)
+		}
+	}
+	return err
+}
+
+func putOriginEra(b []byte, v *OriginEra) []byte {
+	b = wire.AppendUint(b, 1, uint64(v.ID))
+	b = wire.AppendUint(b, 2, uint64(v.After))
+	return b
+}
+
+func takeOriginEra(b []byte, v *OriginEra) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		err = vetField(&f, err)
+		if err != nil {
+			return err
+		}
+		switch f.Number {
+		case 1:
+			raw, _ := f.Raw()
+			v.ID = uint64(raw)
+		case 2:
+			raw, _ := f.Raw()
+			v.After = uint64(raw)
+		default:
+			err = unknownField(f)
 		}
 	}
 	return err

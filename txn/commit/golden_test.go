@@ -51,6 +51,11 @@ func TestGoldenBytes(t *testing.T) {
 	decodetest.Golden(t, "Entry/counted", func() []byte {
 		return EncodeEntry(Conclude{Decision{Attempt: attempt(1, 5, 1)}, []int{1}, Sum{2}, true}, Finish{attempt(1, 5, 1), true, Sum{2}, true})[1:]
 	}, func(b []byte) ([]Command, error) { return DecodeEntry(append([]byte{formatV7}, b...)) })
+	decodetest.Golden(t, "Entry/regions", func(a SetRegion, b SetOther, c Import, d Purge) []byte { return EncodeEntry(a, b, c, d, Tidy{})[1:] },
+		func(b []byte) ([]Command, error) { return DecodeEntry(append([]byte{formatV7}, b...)) })
+	decodetest.Golden(t, "Region", (*Region).body, decodeRegion)
+	decodetest.Golden(t, "LoggedEntry", (*loggedEntry).body, decodeLoggedEntry)
+	decodetest.Golden(t, "GlobalName", globalName.body, decodeGlobalName)
 	decodetest.Golden(t, "Tallies", Tallies.Append, DecodeTallies)
 	decodetest.Golden(t, "HandIn/group", func(g Group) []byte {
 		c := Change{Opening: Opening{Name: crdt.FirstOpening, Born: 1}, Variable: wire.NewID("k", "v"), Number: 1, Group: g}
@@ -127,4 +132,9 @@ func TestGoldenBytesOfASnapshot(t *testing.T) {
 	golden("Snapshot", snapshotMagicSpans)
 	c.Apply(c.Pos()+1, EncodeEntry(Conclude{Decision{Attempt: attempt(1, 6, 1)}, []int{2}, Sum{3}, true}))
 	golden("Snapshot/tallies", snapshotMagicTally)
+	c.Apply(c.Pos()+1, EncodeEntry(SetRegion{Name: "eu", Cluster: "c", Families: []string{"g"}, Others: []string{"us", "asia"}}, Import{
+		From:    RegionID{"us", "d", "d", 1},
+		Entries: []GlobalEntry{{Serial: Serial{9, 1, 2}, Changes: []GlobalChange{{Variable: wire.NewID("g", "k"), Delta: []byte("delta")}}}},
+	}))
+	golden("Snapshot/region", snapshotMagicRegion)
 }

@@ -200,6 +200,9 @@ type effect struct {
 
 // effectOf computes an effect. own is what the ledger keeps of the variable.
 func (h *pendingHandIn) effectOf(c *Change, own []byte) effect {
+	if actor, _ := h.variables.actorOf(c.Variable); actor != Actor { // a device expects its dots to become those of Actor
+		return effect{cause: CauseInvalid, reason: "the variable is global, so a device can only read it. Write it through a grain"}
+	}
 	naming := &crdt.Naming{Latest: h.devices.times.next(h.Now), Became: func(run crdt.Run, each func(crdt.Run)) error {
 		return h.became(c.Variable, run, each)
 	}}
@@ -226,7 +229,7 @@ func (h *pendingHandIn) effectOf(c *Change, own []byte) effect {
 
 // effectAs calls the function of Config for a change of a device.
 func (s *handIns) effectAs(variable wire.ID, own, op []byte, n *crdt.Naming) (delta, newOwn []byte, err error) {
-	exact, err := s.variables.exactLattice(variable, op)
+	exact, err := s.variables.exactLattice(variable, op, Actor)
 	if err != nil {
 		return nil, nil, err
 	}

@@ -24,6 +24,8 @@ type Ledger struct {
 	scratch      scratch
 	faults       faults
 	deviceFaults deviceFaults
+
+	regionWatchers []*func()
 }
 
 // parts has the replicated state. Each part owns its fields, and knows only the parts that newParts gives it. None takes a lock.
@@ -42,6 +44,7 @@ type parts struct {
 
 	deleted deletedVariables
 	eraser  *eraser
+	regions *regions
 }
 
 // NewLedger returns an empty ledger.
@@ -59,7 +62,10 @@ func (l *Ledger) newParts(store Store) (p parts) {
 	records := p.states.ownRecords()
 	p.deleted = deletedVariables{records}
 	p.outcomes = newOutcomes(&l.config, p.progress, &l.faults)
-	p.variables = newVariables(&l.config, p.progress, &l.faults, p.deleted.at, l.taps.add)
+	p.regions = new(regions)
+	p.variables = newVariables(&l.config, p.progress, &l.faults, variableHooks{
+		closedAt: p.regions.closedAt, actorOf: p.regions.actorOf, onDelta: l.taps.add, onGlobal: p.regions.logBlock,
+	})
 	p.decider = &decider{
 		number: l.config.Number, faults: &l.faults, watchers: &l.watchers,
 		progress: p.progress, outcomes: p.outcomes, states: p.states, variables: p.variables,
@@ -74,6 +80,10 @@ func (l *Ledger) newParts(store Store) (p parts) {
 	p.eraser = &eraser{
 		records: records, taps: &l.taps,
 		progress: p.progress, outcomes: p.outcomes, variables: p.variables, deleted: p.deleted, devices: p.devices,
+	}
+	*p.regions = regions{
+		rows: p.devices.rows, config: &l.config, records: records,
+		progress: p.progress, variables: p.variables, deleted: p.deleted, eraser: p.eraser,
 	}
 	return p
 }
@@ -120,6 +130,9 @@ func (l *Ledger) Apply(pos uint64, entry []byte) (result []byte) {
 	l.progress.chain(entry, result, l.variables.fresh[made:])
 	l.tellFeed(l.variables.fresh[made:], false)
 	l.watchers.tellTrail(l.progress.point())
+	if l.regions.changed {
+		l.tellRegion()
+	}
 	return result
 }
 
@@ -174,7 +187,9 @@ func (l *Ledger) applyCommand(c Command) Result {
 	case HandIn:
 		return l.handIns.apply(c)
 	case Erase:
-		return l.eraser.apply(c)
+		return l.regions.erase(c)
+	case SetRegion, SetOther, Import, Tidy, Purge:
+		return l.regions.apply(c)
 	}
 	return invalid("unknown command")
 }

@@ -9,6 +9,8 @@ import "github.com/martinelli-go/martinelli/grains/wire"
 func (*groups) add(Owner, []Tie, uint64, int64) {}
 func (*groups) expire(Owner, int64, bool)       {}
 func (*eraser) apply(Erase) Result              { return Result{} }
+func (*eraser) deleteVariable(wire.ID)          {}
+func (*eraser) deleteUnnamed(string, Tag)       {}
 func (deletedVariables) at(wire.ID) uint64      { return 0 }
 func hiddenName(wire.ID) wire.ID                { return wire.ID{} }
 

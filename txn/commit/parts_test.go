@@ -7,7 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// No field leads from the rules for blocks to devices, quotas, erasure, or the whole ledger.
+// No field leads from the rules for blocks to devices, quotas, erasure, regions, or the whole ledger.
 func TestTheRulesForBlocksKnowNoOtherPart(t *testing.T) {
 	t.Parallel()
 	reached := map[reflect.Type]bool{}
@@ -28,7 +28,7 @@ func TestTheRulesForBlocksKnowNoOtherPart(t *testing.T) {
 	}
 	follow(reflect.TypeFor[decider]())
 	require.True(t, reached[reflect.TypeFor[outbox]()])
-	for _, part := range []any{&Ledger{}, &parts{}, &handIns{}, &devices{}, &groups{}, &usages{}, &taps{}, &eraser{}, &deletedVariables{}} {
+	for _, part := range []any{&Ledger{}, &parts{}, &handIns{}, &devices{}, &groups{}, &usages{}, &taps{}, &eraser{}, &deletedVariables{}, &regions{}, &Region{}} {
 		require.False(t, reached[reflect.TypeOf(part).Elem()], "%T", part)
 	}
 }

@@ -12,10 +12,10 @@ import (
 
 // hideReceipts moves the receipts of a deleted variable under its hidden name. They cannot be dropped, because a device may still
 // ask whether a group was applied.
-func (d *devices) hideReceipts(v wire.ID) {
+func (d *devices) hideReceipts(variable Tag) {
 	rows := d.rows.CaptureRows()
 	defer rows.Release()
-	eachReceipt(rows, TagOf(v).rows(), d.hideReceipt)
+	eachReceipt(rows, variable.rows(), d.hideReceipt)
 }
 
 func (d *devices) hideReceipt(r receiptRecord) {

@@ -31,6 +31,7 @@ type Snapshot struct {
 	variables capturedVariables
 	devices   capturedDevices
 	spans     capturedSpans
+	region    Region
 	detached  bool // from its cluster, see Detach
 }
 
@@ -47,8 +48,8 @@ func (l *Ledger) Snapshot() *Snapshot {
 	return s
 }
 
-// Checkpoint is [Ledger.Snapshot] for a ledger that has a store. The result writes no receipt and no state of the application,
-// because its files have them. [Ledger.RestoreWith] takes both.
+// Checkpoint is [Ledger.Snapshot] for a ledger that has a store. The result writes no receipt, no state of the application and
+// no log of a region, because its files have them. [Ledger.RestoreWith] takes both.
 func (l *Ledger) Checkpoint() *Snapshot {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -69,6 +70,7 @@ func (l *Ledger) capture() *Snapshot {
 		variables: l.variables.capture(),
 		devices:   l.devices.capture(),
 		spans:     l.decider.spans.capture(),
+		region:    l.regions.clone(),
 	}
 }
 
@@ -105,12 +107,13 @@ func (s *Snapshot) Release() {
 //
 // From the first entry of format 2 on, the magic is another one, and the ledger's past stands before the end. From the
 // first of format 3 on, it is another one again, and clients have owners. Format 4 adds devices, format 5 spans, and format 7 tallies. Builds that know no
-// such entries are never given such a snapshot.
+// such entries are never given such a snapshot. The ledger of a region has a magic of its own within format 7, and ends with record 23.
 //
 //pb:message Snapshot - 1=head,type=Head 2=clients,type=[]ClientRecord 3=kept,type=[]KeptRecord 4=states,type=[]StateRecord
 //pb:fields 5=own,type=[]Delta 6=logged,type=[]Logged 7=owed,type=[]Delta 9=eras,type=[]Era 10=past,type=[]Delta 12=times,type=Times
 //pb:fields 13=devices,type=[]DeviceRecord 14=receipts,type=[]ReceiptRecord 16=prepared,type=[]Prepare 17=decided,type=[]Conclude
-//pb:fields 18=end,type=bytes 19=tallies,type=[]Tally 20=tally_end,type=bytes
+//pb:fields 18=end,type=bytes 19=tallies,type=[]Tally 20=tally_end,type=bytes 21=region,type=Region
+//pb:fields 22=regionRows,type=[]RegionRow 23=region_end,type=bytes
 //pb:message Head head append=body 1=pos 2=hash 3=nextClient
 //pb:message Era era append=*body 1=after
 const (
@@ -120,6 +123,7 @@ const (
 	snapshotMagicEdge   = "martinelli ledger 5\n"
 	snapshotMagicSpans  = "martinelli ledger 6\n"
 	snapshotMagicTally  = "martinelli ledger 7\n"
+	snapshotMagicRegion = "martinelli ledger 8\n"
 
 	recHead   = 1
 	recClient = 2
@@ -145,6 +149,10 @@ const (
 	// Of format 7:
 	recTally    = 19
 	recTallyEnd = 20 // in place of recSpansEnd
+	// Of a region:
+	recRegion    = 21
+	recRegionRow = 22
+	recRegionEnd = 23 // in place of recTallyEnd
 
 	maxRecord = 1 << 30 // bytes
 )
@@ -187,7 +195,11 @@ func (s *Snapshot) Write(w io.Writer) error {
 	if s.format >= formatV2 {
 		end = recPastEnd
 	}
-	e.raw([]byte(magics[s.format]))
+	magic := magics[s.format]
+	if s.region.exists() {
+		magic = snapshotMagicRegion
+	}
+	e.raw([]byte(magic))
 	e.record(recHead, head{s.at.Pos, s.at.Hash, s.outcomes.nextClient}.body)
 	s.outcomes.write(&e)
 	s.writeStates(&e)
@@ -202,6 +214,10 @@ func (s *Snapshot) Write(w io.Writer) error {
 	}
 	if s.format >= formatV7 {
 		end = recTallyEnd
+	}
+	if s.region.exists() {
+		s.region.write(&e, s.devices.rows)
+		end = recRegionEnd
 	}
 	e.record(end, func(b []byte) []byte { return protowire.AppendFixed64(b, e.sum.Sum64()) })
 	if e.err != nil {

@@ -40,6 +40,7 @@ func (l *Ledger) replaceParts(next parts) (old parts) {
 	l.groups.noteApplied(l.progress.pos)
 	l.tellFeed(nil, true)
 	l.watchers.tellRestored(l.progress.point())
+	l.tellRegion()
 	return old
 }
 
@@ -63,6 +64,8 @@ func (p *parts) read(r io.Reader) error {
 		end, format = recSpansEnd, formatV5
 	case snapshotMagicTally:
 		end, format = recTallyEnd, formatV7
+	case snapshotMagicRegion:
+		end, format = recRegionEnd, RegionFormat
 	default:
 		return fmt.Errorf("%w: it begins with %q", ErrSnapshot, magic)
 	}
@@ -117,7 +120,7 @@ func eachStateRecord(r io.Reader, each func(stateRecord) bool) error {
 	if err := d.full(magic); err != nil {
 		return err
 	}
-	if !slices.Contains(slices.Collect(maps.Values(magics)), string(magic)) {
+	if !slices.Contains(slices.Collect(maps.Values(magics)), string(magic)) && string(magic) != snapshotMagicRegion {
 		return fmt.Errorf("%w: it begins with %q", ErrSnapshot, magic)
 	}
 	for {
@@ -173,6 +176,10 @@ func (p *parts) readRecord(tag uint64, b []byte) error {
 		return p.decider.readDecided(b)
 	case recTally:
 		return p.decider.spans.readTally(b)
+	case recRegion:
+		return p.regions.readRegion(b)
+	case recRegionRow:
+		return p.regions.readRow(b)
 	}
 	return errMalformed
 }

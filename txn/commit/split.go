@@ -66,6 +66,8 @@ func (l *Ledger) Absorb(parts []*Ledger) error {
 		l.outcomes.absorb(&s.outcomes)
 	}
 	l.decider.spans.forgetCommits()
-	l.progress.setFormat(min(l.progress.format, formatV4))
+	if !l.regions.exists() {
+		l.progress.setFormat(min(l.progress.format, formatV4))
+	}
 	return nil
 }

@@ -86,6 +86,8 @@ var AllStored = []Stored{
 	{Name: "changes that silos have yet to store", Records: []int{recLogged, recOwed}, Erasure: WithKey}, // the variables of a backup have them
 	{Name: "prepared blocks", Records: []int{recPrepared}, Erasure: WithKey},                             // a backup finishes them
 	{Name: "decisions and tallies of several ledgers", Records: []int{recDecided, recTally}, Erasure: Impersonal},
+	{Name: "regions and their vectors", Records: []int{recRegion}, Backup: true, Erasure: Impersonal},
+	{Name: "names and logged changes of global variables", Records: []int{recRegionRow}, Backup: true, Erasure: WithKey},
 }
 
 // StoredAs returns the declaration of a state. An application may have a package with the name martinelli, so a kind with

@@ -20,8 +20,8 @@ import (
 // A new kind of record needs a name or a number. The test looks for both in the source of the engines.
 func TestEverythingStoredIsDeclared(t *testing.T) {
 	t.Parallel()
-	for record := recHead; record < recTallyEnd; record++ {
-		isEnd := slices.Contains([]int{recEnd, recPastEnd, recEdgeEnd, recSpansEnd}, record)
+	for record := recHead; record < recRegionEnd; record++ {
+		isEnd := slices.Contains([]int{recEnd, recPastEnd, recEdgeEnd, recSpansEnd, recTallyEnd}, record)
 		isDeclared := slices.ContainsFunc(AllStored, func(s Stored) bool { return slices.Contains(s.Records, record) })
 		require.True(t, isDeclared || isEnd || record == recState, "record %d of snapshots", record)
 	}

@@ -8,7 +8,7 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// Actor is the replica id under which the ledger changes variables.
+// Actor is the replica id under which the ledger changes variables that are not global.
 const Actor crdt.Actor = 1
 
 // variables is what the ledger keeps of the variables that it changes. Their states are at their replicas. The ledger turns
@@ -17,10 +17,7 @@ type variables struct {
 	config   *Config
 	progress *progress
 	faults   *faults
-	// closedAt returns the position from which a variable takes no more operations, or 0. It must depend on the log alone.
-	closedAt func(wire.ID) uint64
-	// onDelta hears of each new delta. It must not change the replicated state.
-	onDelta func(Delta)
+	variableHooks
 
 	own    *table[wire.ID, []byte] // what the ledger's actor needs to make the next delta
 	kinds  map[string]bool         // of the variables that have been in own
@@ -33,9 +30,21 @@ type variables struct {
 	copies byteCopier
 }
 
-func newVariables(c *Config, p *progress, f *faults, closedAt func(wire.ID) uint64, onDelta func(Delta)) *variables {
+// variableHooks are all that the parts for blocks know of the other parts.
+type variableHooks struct {
+	// closedAt returns the position from which a variable takes no operations, or 0. It must depend on the log alone.
+	closedAt func(wire.ID) uint64
+	// actorOf returns the actor under which the ledger changes a variable. That is Actor unless the variable is global.
+	actorOf func(wire.ID) (crdt.Actor, error)
+	// onDelta hears of each new delta. It must not change the replicated state.
+	onDelta func(Delta)
+	// onGlobal hears of all deltas that one block has made of global variables, if there are any.
+	onGlobal func([]GlobalChange)
+}
+
+func newVariables(c *Config, p *progress, f *faults, hooks variableHooks) *variables {
 	return &variables{
-		config: c, progress: p, faults: f, closedAt: closedAt, onDelta: onDelta,
+		config: c, progress: p, faults: f, variableHooks: hooks,
 		own: newTable[wire.ID, []byte](), kinds: map[string]bool{}, outbox: newOutbox(c.Silos, f),
 	}
 }
@@ -52,8 +61,26 @@ func (v *variables) putOwn(id wire.ID, own []byte) {
 	v.kinds[id.Kind()] = true
 }
 
+// ownedOf returns the variables of some kinds for which the ledger's actor keeps something, sorted. It looks at all.
+func (v *variables) ownedOf(kinds func(string) bool) (ids []wire.ID) {
+	defer v.own.release()
+	for id := range v.own.capture().all {
+		if kinds(id.Kind()) {
+			ids = append(ids, id)
+		}
+	}
+	slices.SortFunc(ids, compareID)
+	return ids
+}
+
+// forgetOwn is for a variable that gets another actor.
+func (v *variables) forgetOwn(id wire.ID) { v.own.remove(id) }
+
 // commit makes the effects of a decision take place.
 func (v *variables) commit(e effects) {
+	if len(e.global) > 0 {
+		v.onGlobal(e.global)
+	}
 	if e.one {
 		v.putOwn(e.delta.Variable, e.newOwn)
 		if len(e.delta.Bytes) > 0 {
@@ -107,7 +134,7 @@ func (v *variables) takeFresh() []Delta {
 // Drain gives f every delta made since the last call, in log order, and after a [Ledger.Restore] all
 // that are still kept. Call it after each Apply, on the goroutine that applies: what is not drained
 // stays in memory. A delta may come again after a restart; joining it twice does no harm. One without bytes says that
-// its variable is deleted.
+// its variable is deleted: see also [UnnamedTag].
 func (l *Ledger) Drain(f func(Delta)) {
 	l.mu.Lock()
 	fresh := l.variables.takeFresh()

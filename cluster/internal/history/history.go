@@ -12,12 +12,11 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
 // Key is where ledger 0 keeps the History.
-var Key = commit.StateKey{Grain: wire.NewID("martinelli.history", ""), State: wire.PlaceState}
+var Key = commit.HistoryKey
 
 // History is the past of a ledger. The zero History is that of a cluster which only earlier releases have led.
 type History struct {

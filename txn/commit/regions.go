@@ -1,0 +1,342 @@
+package commit
+
+import (
+	"bytes"
+	"fmt"
+	"math"
+	"slices"
+
+	"github.com/zeebo/xxh3"
+
+	"github.com/martinelli-go/martinelli/crdt"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// HistoryKey is the record of the eras of ledger 0. Its value changes whenever the ledger may have gone back in time.
+var HistoryKey = StateKey{Grain: wire.NewID("martinelli.history", ""), State: wire.PlaceState}
+
+// regions is the part of ledger 0 for global variables. It logs what blocks do to them, and applies what other regions have logged.
+// Its other methods are in regions_log.go, regions_stage.go and regions_export.go.
+type regions struct {
+	Region
+	rows    Rows
+	changed bool // by the entry that is being applied
+
+	config    *Config
+	records   ownRecords
+	progress  *progress
+	variables *variables
+	deleted   deletedVariables
+	eraser    *eraser
+}
+
+// era names the present era of the ledger.
+func (r *regions) era() uint64 { return max(1, xxh3.Hash(r.records.get(HistoryKey))) }
+
+// closedAt is variables.closedAt.
+func (r *regions) closedAt(variable wire.ID) uint64 {
+	if r.IsGlobal(variable.Kind()) && !r.Serves() {
+		return math.MaxUint64
+	}
+	return r.deleted.at(variable)
+}
+
+// actorOf is variables.actorOf.
+func (r *regions) actorOf(variable wire.ID) (crdt.Actor, error) {
+	switch kind := variable.Kind(); {
+	case r.IsGlobal(kind):
+		return r.ID.Origin(), nil
+	case r.config.Global != nil && r.config.Global(kind):
+		return 0, fmt.Errorf("it is global, and the cluster takes its writes only when the builds of all silos have it. Finish the upgrade: %w", wire.ErrUnsupported)
+	}
+	return Actor, nil
+}
+
+// logBlock is variables.onGlobal.
+func (r *regions) logBlock(changes []GlobalChange) { r.logOwn(GlobalEntry{Changes: changes}) }
+
+// logOwn makes the next entry of this region, and returns its serial.
+func (r *regions) logOwn(e GlobalEntry) Serial {
+	own := r.origin(r.ID.Origin())
+	e.Serial = Serial{own.ID, own.Number + 1, r.era()}
+	r.log(own, e)
+	r.trim()
+	return e.Serial
+}
+
+// apply applies a command for regions.
+func (r *regions) apply(c Command) Result {
+	r.changed = true
+	if c, ok := c.(SetRegion); ok {
+		return r.set(c)
+	}
+	if !r.Founded {
+		return invalid("the cluster is no region")
+	}
+	defer r.trim()
+	switch c := c.(type) {
+	case SetOther:
+		return r.setOther(c)
+	case Import:
+		return r.take(c).result()
+	case Tidy:
+		return r.tidyStage().result()
+	case Purge:
+		if !r.Has().Covers(c.Done) {
+			return invalid("an erasure that was not applied cannot have been carried out")
+		}
+		r.Purged = r.Purged.With(c.Done...)
+		if c.Ask {
+			r.logOwn(GlobalEntry{Erases: true})
+		}
+	}
+	return Result{Code: Done}
+}
+
+func (r *regions) set(c SetRegion) Result {
+	if reason := r.checkSettings(c); reason != "" {
+		return invalid(reason)
+	}
+	if c.Cluster != r.ID.Cluster {
+		r.found(c)
+	}
+	if c.Name != "" {
+		r.ID.Name = c.Name
+	}
+	if c.LogLimit != 0 {
+		r.LogLimit = c.LogLimit
+	}
+	r.Families = slices.Compact(slices.Sorted(slices.Values(slices.Concat(r.Families, c.Families))))
+	for _, name := range c.Others {
+		if r.Other(name) == nil {
+			r.Others = append(r.Others, LinkedRegion{ID: RegionID{Name: name}})
+		}
+	}
+	return Result{Code: Done}
+}
+
+// checkSettings says why a SetRegion is refused, or returns "".
+func (r *regions) checkSettings(c SetRegion) string {
+	founds, others := c.Cluster != r.ID.Cluster, len(r.Others)
+	for _, name := range c.Others {
+		if name == "" || name == c.Name || c.Name == "" || len(name) > MaxRegionName {
+			return fmt.Sprintf("each linked region needs a name of its own, of at most %d bytes", MaxRegionName)
+		}
+		if r.Other(name) == nil {
+			others++
+		}
+	}
+	switch {
+	case c.Cluster == "" || r.config.Number != 0:
+		return "only ledger 0 of a cluster with an id can be a region"
+	case c.Name != "" && r.ID.Name != "" && c.Name != r.ID.Name:
+		return fmt.Sprintf("the cluster is region %q, and cannot become region %q. Keep the name, or found a new cluster", r.ID.Name, c.Name)
+	case (founds || !r.Founded) && r.origin(RegionID{Cluster: c.Cluster}.Origin()) != nil:
+		return "a restored region needs a new cluster id"
+	case founds && len(r.Origins) >= MaxOrigins:
+		return tooManyOrigins().Text
+	case others > MaxOthers:
+		return fmt.Sprintf("a region can know %d others, with those that are removed. Use the name of a removed one", MaxOthers)
+	}
+	added := slices.DeleteFunc(slices.Clone(c.Families), r.IsGlobal)
+	if len(added) == 0 {
+		return ""
+	}
+	if used := r.variables.ownedOf(func(kind string) bool { return slices.Contains(added, kind) }); len(used) > 0 {
+		return fmt.Sprintf("variable %q has data of this cluster alone, and cannot become global. Declare a new variable", used[0].Kind())
+	}
+	return ""
+}
+
+func tooManyOrigins() *LinkError {
+	return LinkInvalid.Errorf("the regions have been founded or restored %d times, which is the limit. Export the data into new regions", MaxOrigins)
+}
+
+// found begins a new origin. What the last one has kept to make its deltas is of no use to the new actor.
+func (r *regions) found(c SetRegion) {
+	if r.ID.Founder == "" {
+		r.ID.Founder, r.LogLimit = c.Cluster, defaultLogLimit
+	}
+	r.ID.Cluster, r.ID.Since, r.Founded = c.Cluster, max(c.Now, r.ID.Since+1), true
+	r.Origins = append(r.Origins, Origin{ID: r.ID.Origin()})
+	for _, variable := range r.variables.ownedOf(r.IsGlobal) {
+		r.variables.forgetOwn(variable)
+	}
+	r.progress.raiseFormat(RegionFormat)
+}
+
+func (r *regions) setOther(c SetOther) Result {
+	other := r.Other(c.Name)
+	if other == nil {
+		return invalid(fmt.Sprintf("region %q does not know a region %q", r.ID.Name, c.Name))
+	}
+	if other.Removed != c.Removed {
+		*other = LinkedRegion{ID: RegionID{Name: c.Name}, Removed: c.Removed}
+	}
+	if c.Removed && r.Stage.Sender == c.Name && !r.Stage.Whole {
+		r.Stage.discard()
+	}
+	return Result{Code: Done}
+}
+
+// take applies an Import.
+func (r *regions) take(c Import) *LinkError {
+	if err := r.admit(c.From); err != nil {
+		return err
+	}
+	if err := r.checkPast(slices.Concat(c.Has, c.After)); err != nil {
+		return err
+	}
+	*r.Other(c.From.Name) = LinkedRegion{ID: c.From, Has: c.Has, Purged: c.Purged}
+	if c.Piece != nil {
+		return r.stage(c.From.Name, c.After, c.Piece)
+	}
+	if !r.Has().Covers(c.After) {
+		return lostMessage()
+	}
+	for _, e := range c.Entries {
+		if err := r.takeEntry(e); err != nil {
+			return err
+		}
+	}
+	r.discardNeedlessStage()
+	return nil
+}
+
+func lostMessage() *LinkError {
+	return LinkGap.Errorf("a message from the other region was lost, and is asked for again")
+}
+
+// checkPast returns an error if a vector of another region proves that some region has gone back in time. Only a ledger that
+// applies an entry knows that its own count is current.
+func (r *regions) checkPast(v Vector) *LinkError {
+	own := r.origin(r.ID.Origin())
+	if slices.ContainsFunc(v, func(s Serial) bool { return s.Origin == own.ID && s.Number > own.Number }) {
+		return r.wentBack(own.ID)
+	}
+	return r.Contradicts(v)
+}
+
+// takeEntry applies an entry of another origin, unless the ledger has it.
+func (r *regions) takeEntry(e GlobalEntry) *LinkError {
+	if err := r.checkPast(Vector{e.Serial}); err != nil {
+		return err
+	}
+	o, err := r.addOrigin(e.Origin)
+	switch {
+	case err != nil || e.Number <= o.Number:
+		return err
+	case e.Number > o.Number+1:
+		return lostMessage()
+	}
+	if e.Changes, err = r.checkChanges(e.Changes); err != nil {
+		return err
+	}
+	r.log(o, e)
+	r.join(e.Changes)
+	return nil
+}
+
+// addOrigin returns an origin, which may be new. The result is valid until the next call.
+func (r *regions) addOrigin(id crdt.Actor) (*Origin, *LinkError) {
+	switch o := r.origin(id); {
+	case o != nil:
+		return o, nil
+	case id == stageOrigin:
+		return nil, LinkInvalid.Errorf("an entry has no origin")
+	case len(r.Origins) >= MaxOrigins:
+		return nil, tooManyOrigins()
+	}
+	r.Origins = append(r.Origins, Origin{ID: id})
+	return &r.Origins[len(r.Origins)-1], nil
+}
+
+// checkChanges says whether the ledger can take some changes. It asks nothing of the build, so all replicas agree, and none halts.
+// It returns them with a deletion in place of each delta of a variable that is deleted here.
+func (r *regions) checkChanges(changes []GlobalChange) ([]GlobalChange, *LinkError) {
+	if sizeOfChanges(changes) > MaxGlobalBytes {
+		return nil, LinkInvalid.Errorf("an entry has more than %d bytes", MaxGlobalBytes)
+	}
+	for i, c := range changes {
+		switch {
+		case !r.IsGlobal(c.Variable.Kind()):
+			return nil, LinkLacks.Errorf("region %q has no global variable %.100q. Give all its silos a build that has it", r.ID.Name, c.Variable.Kind())
+		case c.IsDeletion() != (len(c.Delta) == 0):
+			return nil, LinkInvalid.Errorf("a change of %.100q must be either a delta or a deletion", c.Variable.Kind())
+		case !c.IsDeletion() && r.deleted.at(c.Variable) != 0:
+			changes[i] = DeletionOf(c.Variable)
+		}
+	}
+	return changes, nil
+}
+
+// join lets changes of other regions take effect, as those of a block do.
+func (r *regions) join(changes []GlobalChange) {
+	for _, c := range changes {
+		if !c.IsDeletion() {
+			r.variables.publish(Delta{Pos: r.progress.pos, Variable: c.Variable, Bytes: bytes.Clone(c.Delta)})
+		}
+	}
+	var news []GlobalChange
+	for _, c := range changes {
+		if !c.IsDeletion() {
+			continue
+		}
+		switch name, named := r.nameOf(c.Deletes); {
+		case name.isDeleted():
+			continue
+		case named:
+			r.eraser.deleteVariable(name.variable)
+		default:
+			r.eraser.deleteUnnamed(c.Variable.Kind(), c.Deletes)
+		}
+		news = append(news, c)
+	}
+	r.logDeletions(news)
+}
+
+// erase applies an Erase, and tells the other regions if it deletes a global variable.
+func (r *regions) erase(c Erase) Result {
+	if !c.Variable || !r.IsGlobal(c.Grain.Kind()) {
+		return r.eraser.apply(c)
+	}
+	if !r.Founded {
+		return invalid("the restored cluster is no region yet")
+	}
+	if name, _ := r.nameOf(TagOf(c.Grain)); !name.isDeleted() {
+		r.logDeletions([]GlobalChange{DeletionOf(c.Grain)})
+	}
+	return r.eraser.apply(c)
+}
+
+// logDeletions takes variables out of the log, and makes an entry of that. Each region does so when it first learns of a deletion,
+// because it may have learned in place of a delta that the other regions already have.
+func (r *regions) logDeletions(deletions []GlobalChange) {
+	if len(deletions) == 0 {
+		return
+	}
+	at := r.logOwn(GlobalEntry{Changes: deletions})
+	for _, c := range deletions {
+		r.scrub(c, at)
+	}
+}
+
+// WatchRegion has f called after each entry that may have changed the [Region], and after a restore, until cancel is called. f
+// must return at once, and not use the ledger.
+func (l *Ledger) WatchRegion(f func()) (cancel func()) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.regionWatchers = append(l.regionWatchers, &f)
+	return func() {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		l.regionWatchers = slices.DeleteFunc(l.regionWatchers, func(g *func()) bool { return g == &f })
+	}
+}
+
+func (l *Ledger) tellRegion() {
+	l.regions.changed = false
+	for _, f := range l.regionWatchers {
+		(*f)()
+	}
+}

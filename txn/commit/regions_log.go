@@ -1,0 +1,236 @@
+package commit
+
+import (
+	"errors"
+
+	"github.com/martinelli-go/martinelli/crdt"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// The log of a region is rows, so it takes no memory. Deltas stand apart from their entries, under the tags of their variables. So a
+// deletion finds them without reading the log. A row that cannot be read counts as absent, and the ledger has halted then.
+const (
+	regionRows = replicatedRows + "g"
+	entryRow   = regionRows + "e" // then origin and number; its value is the loggedEntry
+	deltaRow   = regionRows + "d" // then tag, origin, number and index; its value is the GlobalChange
+	nameRow    = regionRows + "n" // then the tag; its value is the globalName
+
+	// trimAtOnce is about how many rows one command removes from the log. No block commits meanwhile.
+	trimAtOnce = 4096
+)
+
+// loggedEntry is a GlobalEntry without keys and deltas.
+//
+//pb:options append=*body decode=decodeLoggedEntry
+type loggedEntry struct {
+	order   uint64         `pb:"1"` // among the entries of all origins
+	era     uint64         `pb:"2"`
+	size    int            `pb:"3"` // what it counted when it was logged
+	erases  bool           `pb:"4"`
+	changes []loggedChange `pb:"5"`
+}
+
+type loggedChange struct {
+	kind    string `pb:"1"`
+	tag     Tag    `pb:"2,omitzero,get=DecodeTag"`
+	deletes bool   `pb:"3"`
+}
+
+// globalName is kept for each global variable that was ever changed. A deleted one loses its key.
+//
+//pb:options append=body decode=decodeGlobalName
+type globalName struct {
+	variable wire.ID `pb:"1=Kind 2=Key"`
+	deleted  Serial  `pb:"3,omitzero"` // this region's own entry with the deletion
+}
+
+func (n globalName) isDeleted() bool { return n.deleted.Number != 0 }
+
+func (r *regions) nameOf(tag Tag) (_ globalName, ok bool) {
+	row, ok := r.rows.Row(nameRow + string(tag[:]))
+	name, _ := decodeGlobalName([]byte(row)) // only this file writes it
+	return name, ok
+}
+
+// entryName ends the keys of the rows of one entry.
+func entryName(origin crdt.Actor, number uint64) string {
+	return bigEndian(uint64(origin)) + bigEndian(number)
+}
+
+func deltaKey(tag Tag, entry string, index int) string {
+	return deltaRow + string(tag[:]) + entry + bigEndian(uint64(index))
+}
+
+// log appends the next entry of an origin.
+func (r *regions) log(o *Origin, e GlobalEntry) {
+	o.advance(e)
+	r.logged++
+	r.LogBytes += uint64(r.putEntry(e))
+	r.changed = true
+}
+
+// putEntry writes the rows of an entry, and returns its size. It has no delta of a deleted variable.
+func (r *regions) putEntry(e GlobalEntry) (size int) {
+	name := entryName(e.Origin, e.Number)
+	logged := loggedEntry{order: r.logged, era: e.Era, size: globalCost + sizeOfChanges(e.Changes), erases: e.Erases}
+	for i, c := range e.Changes {
+		tag := c.Deletes
+		if !c.IsDeletion() {
+			tag = TagOf(c.Variable)
+			r.rows.AddRow(deltaKey(tag, name, i), string(c.body(nil)))
+			r.rows.PutRow(nameRow+string(tag[:]), string(globalName{variable: c.Variable}.body(nil)))
+		}
+		logged.changes = append(logged.changes, loggedChange{c.Variable.Kind(), tag, c.IsDeletion()})
+	}
+	r.rows.AddRow(entryRow+name, string(logged.body(nil)))
+	return logged.size
+}
+
+func (r *regions) loggedAt(origin crdt.Actor, number uint64) loggedEntry {
+	row, _ := r.rows.Row(entryRow + entryName(origin, number))
+	e, _ := decodeLoggedEntry([]byte(row))
+	return e
+}
+
+var errLogRow = errors.New("commit: a row of the region's log cannot be read")
+
+// entryOf completes an entry. A deletion stands in place of each delta that a deletion has taken out. So a region that gets the
+// entry never shows the rest of the block beside the old value of that variable.
+func (r *regions) entryOf(origin crdt.Actor, number uint64, logged loggedEntry) (GlobalEntry, error) {
+	e := GlobalEntry{Serial: Serial{origin, number, logged.era}, Erases: logged.erases}
+	if logged.size == 0 {
+		return e, errLogRow
+	}
+	for i, c := range logged.changes {
+		change := deletionOf(c.kind, c.tag)
+		if !c.deletes {
+			if row, ok := r.rows.Row(deltaKey(c.tag, entryName(origin, number), i)); ok {
+				change, _ = decodeGlobalChange([]byte(row))
+			} else if name, _ := r.nameOf(c.tag); !name.isDeleted() {
+				return e, errLogRow
+			}
+		}
+		e.Changes = append(e.Changes, change)
+	}
+	return e, nil
+}
+
+// removeEntry removes the rows of an entry.
+func (r *regions) removeEntry(origin crdt.Actor, number uint64) loggedEntry {
+	name, e := entryName(origin, number), r.loggedAt(origin, number)
+	for i, c := range e.changes {
+		if !c.deletes {
+			r.rows.RemoveRow(deltaKey(c.tag, name, i))
+		}
+	}
+	r.rows.RemoveRow(entryRow + name)
+	return e
+}
+
+// scrub removes the key and all deltas of a variable, which the entry at has deleted.
+func (r *regions) scrub(deletion GlobalChange, at Serial) {
+	tag := string(deletion.Deletes[:])
+	r.rows.PutRow(nameRow+tag, string(globalName{wire.NewID(deletion.Variable.Kind(), ""), at}.body(nil)))
+	rows := r.rows.CaptureRows()
+	defer rows.Release()
+	_ = rows.Scan(deltaRow+tag, "", func(key, _ string) bool { // a failure halts the ledger
+		r.rows.RemoveRow(key)
+		return true
+	})
+}
+
+// needless returns up to which entry of an origin the log may be trimmed: all other regions have it.
+func (r *Region) needless(o *Origin) uint64 {
+	number := o.Number
+	for _, other := range r.Others {
+		if !other.Removed {
+			number = min(number, other.Has.Of(o.ID))
+		}
+	}
+	return number
+}
+
+// Untidy says that the ledger has work to do, and waits for a [Tidy].
+func (r *Region) Untidy() bool {
+	for i := range r.Origins {
+		if o := &r.Origins[i]; o.Trimmed < r.needless(o) {
+			return true
+		}
+	}
+	return r.LogBytes > r.LogLimit || r.Stage.Whole || r.Stage.removed < r.Stage.stale
+}
+
+// trim removes some of the entries that all other regions have, and then the oldest while the log is over its bound.
+func (r *regions) trim() {
+	left := trimAtOnce
+	for i := range r.Origins {
+		o := &r.Origins[i]
+		for upTo := r.needless(o); o.Trimmed < upTo && left > 0; {
+			left -= r.trimOne(o)
+		}
+	}
+	for r.LogBytes > r.LogLimit && left > 0 {
+		oldest := r.newLogReader(r.Trimmed()).first()
+		if oldest == nil { // the store has failed
+			return
+		}
+		left -= r.trimOne(r.origin(oldest.origin))
+	}
+}
+
+// trimOne removes the oldest entry of an origin, and returns the number of its rows.
+func (r *regions) trimOne(o *Origin) (rows int) {
+	o.Trimmed++
+	e := r.removeEntry(o.ID, o.Trimmed)
+	r.LogBytes -= uint64(e.size)
+	return 1 + len(e.changes)
+}
+
+// logReader merges the entries of all origins after a vector, in the order in which this ledger has applied them. It has the next
+// entry of each origin that has one.
+type logReader []nextEntry
+
+type nextEntry struct {
+	origin       crdt.Actor
+	number, last uint64
+	loggedEntry
+}
+
+func (r *regions) newLogReader(after Vector) (all logReader) {
+	for _, o := range r.Origins {
+		if n := after.Of(o.ID); n < o.Number {
+			all = append(all, nextEntry{o.ID, n + 1, o.Number, r.loggedAt(o.ID, n+1)})
+		}
+	}
+	return all
+}
+
+// first returns nil at the end of the log.
+func (all logReader) first() (first *nextEntry) {
+	for i := range all {
+		if e := &all[i]; e.number <= e.last && (first == nil || e.order < first.order) {
+			first = e
+		}
+	}
+	return first
+}
+
+// read returns the entries after a vector that covers Trimmed. They have up to room bytes, or there is only one. all says that
+// they reach the end of the log. The cost depends only on what it returns.
+func (r *regions) read(after Vector, room int) (entries []GlobalEntry, all bool, _ error) {
+	reader := r.newLogReader(after)
+	for next := reader.first(); next != nil; next = reader.first() {
+		if room -= next.size; room < 0 && len(entries) > 0 {
+			return entries, false, nil
+		}
+		e, err := r.entryOf(next.origin, next.number, next.loggedEntry)
+		if err != nil {
+			return nil, false, err
+		}
+		entries = append(entries, e)
+		if next.number++; next.number <= next.last {
+			next.loggedEntry = r.loggedAt(next.origin, next.number)
+		}
+	}
+	return entries, true, nil
+}
