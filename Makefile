@@ -261,7 +261,7 @@ cover: ## measure the test coverage of crdt and crdt/flow; it fails below 90 %
 
 # The race detector would find little in these. Nearly all their tests simulate on one goroutine, or wait for the go command.
 SEQUENTIAL := ./cluster/mesh/internal/spread ./crdt/crdttest ./crdt/flow ./cluster/machine/sim ./cluster/machine/omit ./cluster/overlay ./cluster/overlay/deltasync \
-	./cluster/internal/cron ./cluster/replica ./cluster/device ./codegen/% ./integration/docs ./integration/omissions ./integration/internal/capacity \
+	./cluster/internal/cron ./cluster/internal/region ./cluster/replica ./cluster/device ./codegen/% ./integration/docs ./integration/omissions ./integration/internal/capacity \
 	./integration/internal/encoders ./integration/internal/synccount ./integration/bench/crdt ./integration/bench/flow ./integration/bench/sync
 # These load many silo processes, which would starve the tests of another package. So each runs alone.
 CROWDED := ./integration/life ./integration/internal/upgrade

@@ -53,8 +53,9 @@ var house = []struct {
 	{path: "grains/rules", wasm: true},
 	// Machines: no I/O, no clock, no goroutine.
 	{path: "cluster/machine", wasm: true},
-	{path: "cluster/machine/sim"},  // for tests
-	{path: "cluster/machine/omit"}, // for tests
+	{path: "cluster/machine/sim"},    // for tests
+	{path: "cluster/machine/omit"},   // for tests
+	{path: "cluster/machine/causal"}, // for tests
 	{path: "cluster/overlay/tree", wasm: true},
 	{path: "cluster/overlay", wasm: true},
 	{path: "cluster/overlay/overlaytest"}, // for tests
@@ -72,6 +73,7 @@ var house = []struct {
 	{path: "cluster/internal/schema"},
 	{path: "cluster/internal/builds"},
 	{path: "cluster/internal/history", wasm: true},
+	{path: "cluster/internal/region"},
 	{path: "cluster/internal/grant", wasm: true},
 	{path: "cluster/internal/grant/signing", wasm: true},
 	{path: "cluster/internal/friend", wasm: true},

@@ -1,0 +1,46 @@
+// Package region is the link between clusters that share global variables. It does no I/O, reads no clock and starts no goroutine.
+// The comment of txn/commit says what a ledger keeps for regions, and why the result is causal and atomic.
+//
+// # The two ends
+//
+// Each region pulls from each other one. The silo that leads ledger 0 runs [Links]. For each other region that opens a stream with
+// a request, which has the vector of applied entries. Any silo of the other region answers with [Serve]. It sends the entries that
+// the vector lacks, and then each new one as soon as its own replica has applied it. So a write takes half a round trip to the other
+// region, and one commit there.
+//
+// Links proposes what arrives to its ledger. It has one proposal under way for each link, with all frames that have come meanwhile.
+// It stops reading a stream while too much waits. It leaves out entries that have come through another link, and the deltas of deleted
+// variables. So those do not enter the silos' files again after an erasure.
+//
+// # Why any silo may answer
+//
+// A sender changes nothing and remembers nothing between requests. A sender that lags only sends less. Each frame says what it
+// builds on, and the receiver's ledger checks that. So frames and proposals may be lost, repeated or late, and two silos may run
+// Links at once. After any doubt, Links closes the stream and asks again with the ledger's vector.
+//
+// A region learns what another has from that region's frames, and not from its requests. So only a ledger's own leader ever
+// appends for a link. A sender without entries sends an empty frame each second. The receiver proposes that only if it has news, so
+// idle regions append nothing. An idle sender also makes sure that its replica is current, and ends the stream if it cannot. So a silo
+// that has lost its cluster does not hold a link.
+//
+// # Who is at the other end
+//
+// The host authenticates both ends, and tells Serve the caller's name. The ledger ties a name to the first cluster whose frame it
+// takes. Afterwards both ends refuse any other cluster under that name, except for a later restore of it.
+//
+// # States
+//
+// A sender whose log lacks what the receiver needs says how many entries those are. Another link may be bringing them, so the
+// receiver asks for states only when that number stops falling. One link at a time gets states. If its stream breaks, any silo of that
+// region goes on after the last page of variables that the receiver has stored. If it makes no progress, another link takes over.
+// The sender's log must hold what is written during the transfer, or the transfer begins again.
+//
+// # Pauses
+//
+// A link that cannot go on keeps the cause for [Links.Status], and tries again every few seconds. So it goes on by itself when the
+// cause is gone. Entries before the first that cannot be taken are applied. None after it is, because it may be their cause.
+//
+// # Tokens
+//
+// A [Token] is the vector of a region after a client's write. Another region shows that write when its own vector covers the token.
+package region

@@ -1,0 +1,258 @@
+package region
+
+import (
+	"slices"
+	"time"
+
+	"github.com/martinelli-go/martinelli/txn/commit"
+)
+
+const (
+	// silence is after how long without a frame a stream is given up. Reading states may take longer.
+	silence, statesSilence = 5 * heartbeat, 30 * heartbeat
+	// A link asks again after about gapTime if only a message was lost, retryTime if that may help, and else pauseTime.
+	gapTime, retryTime, pauseTime = 50 * time.Millisecond, time.Second, 5 * time.Second
+	// reportEvery is how often the ledger is told what another region has, while that sends no entries.
+	reportEvery = time.Second
+	// proposalBytes bounds a proposal, unless one frame is larger. No frame is read while twice as much waits.
+	proposalBytes = 512 << 10
+)
+
+// link pulls from one region.
+type link struct {
+	links *Links
+	name  string
+
+	stream  uint64        // 0 while none is open
+	states  bool          // the last stream may bring states, or does
+	reading bool          // a Read is not answered yet
+	readAt  time.Duration // the time of that Read
+	openAt  time.Duration // no stream is opened before
+
+	queue      []queued // frames that wait for the proposal before them
+	queued     int      // their bytes
+	ticket     uint64   // of the proposal that is under way
+	proposedAt time.Duration
+	proves     bool // that proposal ends the pause if it is taken
+
+	missing     uint64 // as the sender has last said; 0 while its log serves
+	needsStates bool
+	pause       *commit.LinkError
+	lag         lag
+}
+
+type queued struct {
+	commit.Import
+	size int
+}
+
+// isIdle says that nothing of the last stream is left.
+func (l *link) isIdle() bool { return l.stream == 0 && l.ticket == 0 && len(l.queue) == 0 }
+
+// advance does whatever is due.
+func (l *link) advance() {
+	m := l.links
+	l.lag.note(m.region.Has())
+	patience := silence
+	if l.states {
+		patience = statesSilence
+	}
+	if l.reading && m.now-l.readAt >= patience {
+		l.stop(commit.LinkUnreachable.Errorf("region %q has sent nothing for %v", l.name, patience))
+	}
+	if l.ticket == 0 {
+		l.propose()
+	}
+	if l.isIdle() && m.now >= l.openAt && m.region.Serves() {
+		l.open()
+	}
+	if l.stream != 0 && !l.reading && l.queued < 2*proposalBytes {
+		l.reading, l.readAt = true, m.now
+		m.out = append(m.out, Read{l.stream})
+	}
+}
+
+func (l *link) open() {
+	m := l.links
+	l.states = l.needsStates && m.mayGetStates(l)
+	l.stream = m.newID()
+	r := request{from: m.region.ID, to: l.name, has: m.region.Has()}
+	if l.states {
+		r.stream = l.stream
+	}
+	if l.states && m.region.Stage.Sender == l.name {
+		r.staged = m.region.Stage.Transfer
+	}
+	m.out = append(m.out, Open{l.stream, l.name, r.body(nil)})
+}
+
+// close gives the stream up. What it has brought is still proposed.
+func (l *link) close() {
+	if l.stream != 0 {
+		l.links.out = append(l.links.out, Close{l.stream})
+	}
+	l.stream, l.reading, l.proves = 0, false, false
+}
+
+// stop closes the stream for a reason, and sets the time of the next.
+func (l *link) stop(why *commit.LinkError) {
+	l.close()
+	wait := pauseTime
+	switch why.Cause {
+	case commit.LinkGap:
+		wait, why = gapTime, l.pause
+	case commit.LinkUnreachable, commit.LinkTrimmed:
+		wait = retryTime
+	}
+	l.pause, l.openAt = why, l.links.now+wait/2+time.Duration(l.links.config.Rand.Int64N(int64(wait)))
+}
+
+func (l *link) closed(err error) {
+	if err == nil {
+		l.stop(commit.LinkUnreachable.Errorf("region %q has ended the stream", l.name))
+	} else {
+		l.stop(commit.LinkUnreachable.Errorf("region %q cannot be reached: %v", l.name, err))
+	}
+}
+
+func (l *link) receive(b []byte) {
+	l.reading = false
+	f, err := readFrame(b)
+	switch {
+	case err != nil:
+		l.stop(commit.LinkInvalid.Errorf("a frame of region %q cannot be read: %v. Run the same release in all regions", l.name, err))
+	case f.refusal != nil && f.refusal.Cause != commit.LinkTrimmed:
+		l.stop(f.refusal)
+	case f.batch.From.Name != l.name:
+		l.stop(commit.LinkStranger.Errorf("the address of region %q leads to region %q. Correct the address", l.name, f.batch.From.Name))
+	default:
+		l.lag.hear(l.links.now, f.batch.Has)
+		l.enqueue(f, len(b))
+	}
+}
+
+// enqueue takes a frame of the right region.
+func (l *link) enqueue(f frame, size int) {
+	lacks := l.cutAtLack(&f.batch)
+	l.queue, l.queued = append(l.queue, queued{f.batch, size}), l.queued+size
+	switch {
+	case lacks != nil:
+		l.stop(lacks)
+	case f.refusal != nil:
+		l.needsStates, l.missing = l.missing != 0 && f.missing >= l.missing, f.missing
+		l.stop(f.refusal)
+	case f.batch.Piece == nil:
+		l.states, l.needsStates, l.missing = false, false, 0
+	case f.batch.Piece.Last:
+		l.close()
+	}
+}
+
+// cutAtLack ends a batch before the first delta that this region cannot keep, and says why.
+func (l *link) cutAtLack(batch *commit.Import) *commit.LinkError {
+	if batch.Piece != nil {
+		err := l.check(batch.Piece.Changes)
+		if err != nil {
+			batch.Piece, batch.After = nil, nil
+		}
+		return err
+	}
+	has := l.links.region.Has()
+	for i, e := range batch.Entries {
+		if e.Number <= has.Of(e.Origin) {
+			continue
+		}
+		if err := l.check(e.Changes); err != nil {
+			batch.Entries = batch.Entries[:i]
+			return err
+		}
+	}
+	return nil
+}
+
+func (l *link) check(changes []commit.GlobalChange) *commit.LinkError {
+	m := l.links
+	for _, c := range changes {
+		if c.IsDeletion() || m.config.Ledger.IsDeleted(c.Variable) {
+			continue
+		}
+		if err := m.config.Check(c.Variable, c.Delta); err != nil {
+			return commit.LinkLacks.Errorf("region %q cannot keep a change of variable %.100q: %v. Give all its silos the build of region %q",
+				m.region.ID.Name, c.Variable.Kind(), err, l.name)
+		}
+	}
+	return nil
+}
+
+// propose appends those of the waiting frames that have news.
+func (l *link) propose() {
+	var commands []commit.Command
+	taken := 0
+	for size := 0; taken < len(l.queue) && (size == 0 || size+l.queue[taken].size <= proposalBytes); taken++ {
+		f := l.queue[taken]
+		l.queued -= f.size
+		if batch := l.sift(f.Import); l.hasNews(batch) {
+			commands, size = append(commands, batch), size+f.size
+			l.proves = l.stream != 0 && (batch.Piece == nil || batch.Piece.Number > 0)
+		}
+	}
+	if l.queue = slices.Delete(l.queue, 0, taken); len(commands) > 0 {
+		l.ticket, l.proposedAt = l.links.propose(commands...), l.links.now
+	}
+}
+
+// sift takes out the entries that the ledger has, and the keys and deltas of deleted variables.
+func (l *link) sift(batch commit.Import) commit.Import {
+	m := l.links
+	has := m.region.Has()
+	var had []commit.Serial
+	batch.Entries = slices.DeleteFunc(batch.Entries, func(e commit.GlobalEntry) bool {
+		if e.Number > has.Of(e.Origin) {
+			return false
+		}
+		had = append(had, e.Serial)
+		return true
+	})
+	batch.After = batch.After.With(had...)
+	hide := func(changes []commit.GlobalChange) {
+		for i, c := range changes {
+			if !c.IsDeletion() && m.config.Ledger.IsDeleted(c.Variable) {
+				changes[i] = commit.DeletionOf(c.Variable)
+			}
+		}
+	}
+	for _, e := range batch.Entries {
+		hide(e.Changes)
+	}
+	if batch.Piece != nil {
+		hide(batch.Piece.Changes)
+	}
+	return batch
+}
+
+// hasNews says whether a frame is worth an entry of the ledger. That is also so if the ledger may refuse it.
+func (l *link) hasNews(batch commit.Import) bool {
+	m := l.links
+	known := m.region.Other(l.name)
+	switch {
+	case len(batch.Entries) > 0, batch.Piece != nil, batch.From != known.ID, !m.region.Has().Covers(batch.After):
+		return true
+	case l.pause != nil && l.stream != 0:
+		return true
+	}
+	return m.now-l.proposedAt >= reportEvery && !(slices.Equal(batch.Has, known.Has) && slices.Equal(batch.Purged, known.Purged))
+}
+
+// applied takes the answer to the link's proposal.
+func (l *link) applied(refusal *commit.LinkError) {
+	l.ticket = 0
+	switch {
+	case refusal != nil:
+		l.queue, l.queued = nil, 0
+		l.stop(refusal)
+	case l.states && l.links.region.Stage.Whole:
+		l.needsStates, l.missing, l.pause = false, 0, nil
+	case l.proves:
+		l.pause = nil
+	}
+}

@@ -1,0 +1,422 @@
+package region
+
+import (
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/martinelli-go/martinelli/cluster/machine"
+	"github.com/martinelli-go/martinelli/cluster/machine/sim"
+	"github.com/martinelli-go/martinelli/crdt/decodetest"
+	"github.com/martinelli-go/martinelli/txn/commit"
+)
+
+func calmWorld(t *testing.T, logLimit uint64) *world {
+	t.Parallel()
+	w := newWorld(t, sim.New(1, ocean))
+	w.logLimit, w.readEvery = logLimit, 1
+	return w
+}
+
+func (w *world) two() (eu, us *cluster) {
+	eu, us = w.add("eu", "us"), w.add("us", "eu")
+	w.RunFor(2 * time.Second)
+	return eu, us
+}
+
+func (c *cluster) writeSome(n int) {
+	for i := range n {
+		c.write(setNames[i%2], setNames[2+i%3])
+	}
+}
+
+func (c *cluster) requirePause(of *cluster, cause commit.LinkCause, text string) {
+	c.t.Helper()
+	pause := c.status(of).Pause
+	require.NotNil(c.t, pause)
+	require.Equal(c.t, cause, pause.Cause, pause.Text)
+	require.Contains(c.t, pause.Text, text)
+}
+
+func (w *world) requireRest() {
+	w.t.Helper()
+	require.NoError(w.t, w.rest())
+}
+
+func TestContinuousWritesShowWithinARoundTrip(t *testing.T) {
+	w := calmWorld(t, 0)
+	w.readEvery = 0
+	eu, us, _ := w.three()
+	w.RunFor(2 * time.Second)
+	var made, took []time.Duration
+	w.onApplied = func(c *cluster) {
+		for c == us && int64(len(took)) < us.counter.Value() {
+			took = append(took, w.Now()-made[len(took)])
+		}
+	}
+	for range 300 {
+		made = append(made, w.Now())
+		eu.do(eu.block("x", 1))
+		w.RunFor(3 * ms)
+	}
+	w.RunFor(time.Second)
+	slices.Sort(took)
+	require.Len(t, took, 300)
+	require.Less(t, took[150], 55*ms, "simulated time, with round trips of 80 ms")
+	require.Less(t, took[299], 80*ms)
+
+	w.RunFor(5 * time.Second)
+	before := us.leader.Pos()
+	w.RunFor(time.Minute)
+	require.Equal(t, before, us.leader.Pos(), "idle regions append nothing")
+	require.Zero(t, eu.leader.Region().LogBytes)
+}
+
+func TestStatusShowsTheLag(t *testing.T) {
+	w := calmWorld(t, 0)
+	eu, us := w.two()
+	works := func() {
+		s := us.status(eu)
+		require.LessOrEqual(t, s.Silence, heartbeat+TickEvery)
+		require.Equal(t, Status{Region: "eu", Silence: s.Silence}, s)
+	}
+	works()
+	w.Cut(eu.node, us.node)
+	us.writeSome(3)
+	eu.writeSome(2)
+	w.RunFor(time.Minute)
+	us.requirePause(eu, commit.LinkUnreachable, "has sent nothing")
+	require.EqualValues(t, 3, us.status(eu).Ahead)
+	require.InDelta(t, time.Minute, us.status(eu).Lag, float64(2*heartbeat))
+
+	us.lacks = "total"
+	w.Heal()
+	w.RunFor(time.Minute)
+	require.EqualValues(t, 2, us.status(eu).Behind)
+	require.InDelta(t, 2*time.Minute, us.status(eu).Lag, float64(2*heartbeat))
+	us.lacks = ""
+	w.requireRest()
+	w.RunFor(2 * heartbeat)
+	works()
+}
+
+func TestAVariableThatABuildLacksPausesTheLink(t *testing.T) {
+	for name, logLimit := range map[string]uint64{"in the log": 0, "in states": 600} {
+		t.Run(name, func(t *testing.T) {
+			w := calmWorld(t, logLimit)
+			eu, us := w.two()
+			us.lacks = "sets"
+			eu.do(eu.block("", 5))
+			eu.do(eu.block("", -5))
+			eu.writeSome(5)
+			w.RunFor(10 * time.Second)
+			for range 20 {
+				w.RunFor(time.Second)
+				us.requirePause(eu, commit.LinkLacks, `"sets": its build is old`)
+			}
+			if r := us.leader.Region(); logLimit == 0 {
+				require.EqualValues(t, 2, r.Has()[0].Number, "it has the entries before")
+			}
+			us.write("a")
+			w.RunFor(time.Second)
+			require.Contains(t, eu.look().Sets["a"], 5, "the other direction goes on")
+			us.lacks = ""
+			w.requireRest()
+		})
+	}
+}
+
+func TestANameIsTiedToItsCluster(t *testing.T) {
+	w := calmWorld(t, 0)
+	eu, us := w.two()
+	backup := us.copyDisk(true)
+	us.writeSome(2)
+	w.requireRest()
+	original := us.copyDisk(false)
+
+	us.replace(newDisk(), "stranger")
+	us.do(us.block("99", 1, "a"))
+	w.RunFor(20 * time.Second)
+	eu.requirePause(us, commit.LinkStranger, "cluster stranger is no later restore")
+	us.requirePause(eu, commit.LinkStranger, "cluster stranger is no later restore")
+	require.Len(t, eu.look().Blocks(), 2)
+	require.Len(t, us.look().Blocks(), 1)
+
+	w.history.Reads = nil
+	us.replace(backup, "us-2")
+	us.writeSome(2)
+	w.requireRest()
+	require.Len(t, us.look().Blocks(), 4, "it has its own later writes again")
+
+	w.readEvery = 0
+	us.replace(original, "us-1")
+	w.RunFor(20 * time.Second)
+	eu.requirePause(us, commit.LinkStranger, "cluster us-1 is no later restore")
+
+	eu.do(commit.SetOther{Name: "us", Removed: true})
+	eu.configure()
+	us.replace(newDisk(), "us-3")
+	w.RunFor(10 * time.Second)
+	require.Empty(t, eu.links.Status())
+	us.requirePause(eu, commit.LinkRemoved, "has removed")
+	eu.do(commit.SetOther{Name: "us"})
+	w.requireRest()
+}
+
+// refusals is a Host for streams that end at once.
+type refusals struct {
+	Host
+	last frame
+}
+
+func (r *refusals) Send(b []byte) (err error) {
+	r.last, err = readFrame(b)
+	return err
+}
+
+func TestWrongRequestsAndFramesAreRefused(t *testing.T) {
+	w := calmWorld(t, 0)
+	eu, us, asia := w.three()
+	id := us.leader.Region().ID
+	for text, b := range map[string][]byte{
+		`the address of region "asia" leads to region "eu"`: (&request{from: id, to: "asia"}).body(nil),
+		`has the credentials of region "us"`:                (&request{from: asia.leader.Region().ID, to: "eu"}).body(nil),
+		"cannot be read":                                    {0xff},
+		"more than":                                         make([]byte, MaxRequest+1),
+	} {
+		var host refusals
+		require.ErrorContains(t, Serve(Sender{Ledger: eu.leader, Host: &host, Caller: "us"}, b), text)
+		require.ErrorContains(t, host.last.refusal, text)
+	}
+	for text, b := range map[string][]byte{
+		`leads to region "asia"`: (&frame{batch: commit.Import{From: asia.leader.Region().ID}}).body(nil),
+		"cannot be read":         {0xff},
+		"more than":              make([]byte, MaxFrame+1),
+	} {
+		m := NewLinks(eu.links.config, 0)
+		stream := m.Step(0, Tick{}, nil)[0].(Open).Stream
+		require.Equal(t, []Effect{Close{stream}}, m.Step(0, Received{stream, b}, nil))
+		require.ErrorContains(t, m.Status()[0].Pause, text)
+	}
+}
+
+func TestALinkStopsReadingWhileTheLedgerIsSlow(t *testing.T) {
+	w := calmWorld(t, 0)
+	eu, us := w.two()
+	eu.do(eu.block(strings.Repeat("x", 100<<10), 1, "a"))
+	batch, _, err := eu.leader.Export(us.leader.Region().ID, nil, 1)
+	require.NoError(t, err)
+	m := NewLinks(us.links.config, 0)
+	stream, frames := m.Step(0, Tick{}, nil)[0].(Open).Stream, 0
+	for slices.Contains(m.Step(0, Received{stream, (&frame{batch: batch}).body(nil)}, nil), Effect(Read{stream})) {
+		frames++
+		require.Less(t, frames, 20)
+	}
+	require.Empty(t, m.Step(time.Hour, Tick{}, nil), "the sender is not the silent one")
+}
+
+func TestARegionThatHasGoneBackIsNoticed(t *testing.T) {
+	for name, c := range map[string]struct {
+		writes   int
+		logLimit uint64
+	}{"without writes": {0, 0}, "with fewer": {1, 0}, "with as many": {3, 0}, "with more": {9, 0}, "beyond the log": {20, 1500}} {
+		t.Run(name, func(t *testing.T) {
+			w := calmWorld(t, c.logLimit)
+			eu, us := w.two()
+			eu.writeSome(2)
+			old := eu.copyDisk(false)
+			eu.writeSome(3)
+			w.requireRest()
+			token := Token{}.With(eu.leader.Region())
+			eu.replace(old, eu.id)
+			eu.writeSome(c.writes)
+			us.write("a") // it builds on what is lost
+			w.RunFor(30 * time.Second)
+			eu.requirePause(us, commit.LinkWentBack, `region "eu" has lost writes`)
+			require.Len(t, eu.look().Blocks(), 2+c.writes)
+			require.Len(t, us.look().Blocks(), 6)
+			if c.writes > 0 {
+				us.requirePause(eu, commit.LinkWentBack, `region "eu" has lost writes`)
+			}
+			shown, err := token.ShownBy(eu.leader.Region())
+			require.False(t, shown)
+			require.Equal(t, c.writes >= 3, err == ErrLost)
+		})
+	}
+}
+
+func TestTheWritesOfARemovedRegionArePassedOn(t *testing.T) {
+	w := calmWorld(t, 0)
+	eu, us, asia := w.three()
+	w.RunFor(time.Second)
+	w.Partition([]machine.NodeID{eu.node})
+	asia.writeSome(3)
+	token := Token{}.With(asia.leader.Region())
+	w.RunFor(time.Second)
+	asia.lose()
+	for _, c := range []*cluster{eu, us} {
+		c.do(commit.SetOther{Name: "asia", Removed: true})
+	}
+	token, err := ParseToken(token.String())
+	require.NoError(t, err)
+	shown := func(c *cluster) bool {
+		is, err := token.ShownBy(c.leader.Region())
+		require.NoError(t, err)
+		return is
+	}
+	require.True(t, shown(us))
+	require.False(t, shown(eu))
+	token = token.With(eu.leader.Region())
+	require.False(t, shown(eu), "a token forgets nothing in a region that is behind")
+	w.Heal()
+	w.requireRest()
+	require.Len(t, eu.look().Blocks(), 3)
+	require.True(t, shown(eu))
+	for _, text := range []string{"?", "_w", strings.Repeat("A", MaxToken+1)} {
+		_, err := ParseToken(text)
+		require.Error(t, err)
+	}
+}
+
+func TestClustersWithDataAreLinkedLater(t *testing.T) {
+	w := calmWorld(t, 0)
+	eu, us := w.add("eu"), w.add("us")
+	eu.writeSome(10)
+	us.writeSome(10)
+	require.Zero(t, eu.leader.Region().LogBytes)
+	eu.others, us.others = []string{"us"}, []string{"eu"}
+	eu.configure()
+	us.configure()
+	waited := map[*cluster]bool{}
+	w.onApplied = func(c *cluster) {
+		if r := c.leader.Region(); !r.Serves() && !waited[c] {
+			waited[c] = true
+			require.Equal(t, commit.Conflict, c.result(c.block("99", 1, "a")).Code)
+			shown, _ := Token{}.ShownBy(r)
+			require.False(t, shown)
+		}
+	}
+	for range 40 { // both need the states of the other, and go on writing
+		eu.write("a")
+		us.write("b")
+		w.RunFor(100 * ms)
+	}
+	w.requireRest()
+	require.Len(t, waited, 2)
+}
+
+func TestABrokenTransferGoesOnAndShowsNothing(t *testing.T) {
+	w := calmWorld(t, 1500)
+	eu, us := w.two()
+	w.Cut(eu.node, us.node)
+	eu.writeSome(20)
+	w.RunFor(10 * time.Second)
+	w.Heal()
+	var done commit.Tag
+	require.True(t, w.RunUntil(func() bool {
+		done = us.leader.Region().Stage.Transfer.Done
+		return done != commit.Tag{}
+	}, time.Minute))
+	require.True(t, us.status(eu).States)
+	w.Cut(eu.node, us.node)
+	w.RunFor(time.Minute)
+	require.Empty(t, us.look().Blocks())
+	us.write("a")
+	require.Len(t, us.look().Blocks(), 1, "the region serves meanwhile")
+
+	us.replace(us.copyDisk(false), us.id)
+	var begins []commit.Tag
+	w.onImport = func(_ *cluster, batch commit.Import) {
+		if batch.Piece != nil && batch.Piece.Number == 0 {
+			begins = append(begins, batch.Piece.Transfer.Done)
+		}
+	}
+	w.Heal()
+	w.requireRest()
+	require.Equal(t, []commit.Tag{done}, begins)
+}
+
+func TestAnErasureReachesAllRegions(t *testing.T) {
+	w := calmWorld(t, 0)
+	eu, us, asia := w.three()
+	ada := setID(setNames[3])
+	eu.write("a", ada.Key())
+	w.requireRest()
+	w.Partition([]machine.NodeID{asia.node})
+	asia.write("a", ada.Key())
+	eu.write("a", ada.Key())
+	require.Equal(t, []string{"us", "asia"}, eu.leader.Undeleted(ada))
+	eu.do(commit.Erase{Grain: ada, Variable: true})
+	eu.do(commit.Purge{Ask: true})
+	w.RunFor(5 * time.Second)
+	region := eu.leader.Region()
+	require.Equal(t, []string{"asia"}, eu.leader.Undeleted(ada))
+	require.Equal(t, []string{"asia"}, region.Unpurged())
+	require.NotZero(t, region.LogBytes)
+	for _, c := range []*cluster{eu, us} {
+		require.NotContains(t, string(written(t, c.leader.Snapshot())), ada.Key())
+	}
+	w.Heal()
+	w.requireRest()
+	require.Empty(t, eu.leader.Undeleted(ada))
+	require.Equal(t, []string{ada.Key()}, asia.look().Deleted)
+	require.Len(t, eu.look().Blocks(), 3)
+}
+
+func TestADeltaOfAnErasedVariableEntersNoFileAgain(t *testing.T) {
+	w := calmWorld(t, 0)
+	eu, us := w.two()
+	ada := setID(setNames[3])
+	eu.do(commit.Erase{Grain: ada, Variable: true})
+	before := len(eu.log)
+	us.write("a", ada.Key())
+	w.requireRest()
+	require.Len(t, eu.look().Blocks(), 1)
+	require.NotContains(t, string(slices.Concat(eu.log[before:]...)), ada.Key())
+}
+
+func TestTheLargestBlockPasses(t *testing.T) {
+	w := calmWorld(t, 0)
+	w.sender, w.readEvery = Sender{}, 0
+	eu, us := w.two()
+	refused := eu.result(eu.block(strings.Repeat("x", commit.MaxGlobalBytes), 1, "a"))
+	require.Equal(t, commit.Invalid, refused.Code)
+	require.Contains(t, refused.Reason, "Split the block")
+	for _, set := range setNames[:3] {
+		eu.do(eu.block(strings.Repeat("x", commit.MaxGlobalBytes-300), 1, set))
+	}
+	w.RunFor(time.Second)
+	require.EqualValues(t, 3, us.counter.Value())
+}
+
+func TestCatchingUpCostsInProportion(t *testing.T) {
+	t.Parallel()
+	cost := func(writes int) (bytes, entries int) {
+		w := newWorld(t, sim.New(1, ocean))
+		w.sender = Sender{FrameBytes: 8 << 10}
+		eu, us := w.two()
+		w.Cut(eu.node, us.node)
+		for range writes {
+			eu.do(eu.block("", 1))
+		}
+		w.RunFor(10 * time.Second)
+		before := len(us.log)
+		w.Heal()
+		require.True(t, w.RunUntil(func() bool { return us.counter.Value() == int64(writes) }, time.Minute))
+		return len(slices.Concat(us.log[before:]...)), len(us.log) - before
+	}
+	bytes, entries := cost(1000)
+	moreBytes, moreEntries := cost(10_000)
+	t.Logf("proposed for 1,000 and 10,000 writes: %d and %d bytes in %d and %d entries", bytes, moreBytes, entries, moreEntries)
+	require.InDelta(t, 10, float64(moreBytes)/float64(bytes), 0.5)
+	require.LessOrEqual(t, moreEntries, 10*entries)
+}
+
+func TestGoldenBytes(t *testing.T) {
+	decodetest.Golden(t, "Request", (*request).body, decodeRequest)
+	decodetest.Golden(t, "Frame", (*frame).body, decodeFrame)
+	decodetest.Golden(t, "Token", Token.body, decodeToken)
+}

@@ -1,0 +1,62 @@
+package region
+
+import (
+	"fmt"
+
+	"github.com/martinelli-go/martinelli/txn/commit"
+)
+
+// A link has two messages. The host carries them as bytes, and refuses longer ones before it reads them.
+const (
+	// MaxRequest bounds the request that opens a stream, in bytes.
+	MaxRequest = 32 << 10
+	// MaxFrame bounds each frame of the stream, in bytes.
+	MaxFrame = commit.MaxImport
+)
+
+// Here is how the types of the ledger travel.
+//
+//pb:message Serial commit.Serial 1=Origin 2=Number 3=Era
+//pb:message RegionID commit.RegionID 1=Name,max=commit.MaxRegionName 2=Founder,max=commit.MaxRegionName 3=Cluster,max=commit.MaxRegionName 4=Since
+//pb:message Transfer commit.Transfer 1=Era 2=Start,limit=commit.MaxOrigins 3=Done,omitzero,get=commit.DecodeTag
+//pb:message Refusal commit.LinkError 1=Cause 2=Text,max=MaxRequest
+
+// request opens a stream.
+//
+//pb:options append=*body decode=decodeRequest
+type request struct {
+	from commit.RegionID `pb:"1"`
+	to   string          `pb:"2,max=commit.MaxRegionName"` // the region that is expected at the address
+	has  commit.Vector   `pb:"3,limit=commit.MaxOrigins"`
+	// stream, unless it is 0, allows states in place of entries. Their pieces carry it.
+	stream uint64 `pb:"4"`
+	// staged is how far an earlier stream of states has come.
+	staged commit.Transfer `pb:"5"`
+}
+
+// frame is one message of a stream. One with a refusal is the last.
+//
+//pb:options append=*body decode=decodeFrame
+type frame struct {
+	// batch is zero beside a refusal, unless its cause is commit.LinkTrimmed.
+	batch   commit.Import     `pb:"1,enc=appendImport,dec=commit.DecodeImport,type=commit.Import"`
+	refusal *commit.LinkError `pb:"2,once"`
+	// missing counts the entries that the receiver lacks and that have left the sender's log.
+	missing uint64 `pb:"3"`
+}
+
+func appendImport(b []byte, c commit.Import) []byte { return c.Append(b) }
+
+func readRequest(b []byte) (request, error) {
+	if len(b) > MaxRequest {
+		return request{}, fmt.Errorf("it has more than %d bytes", MaxRequest)
+	}
+	return decodeRequest(b)
+}
+
+func readFrame(b []byte) (frame, error) {
+	if len(b) > MaxFrame {
+		return frame{}, fmt.Errorf("it has more than %d bytes", MaxFrame)
+	}
+	return decodeFrame(b)
+}

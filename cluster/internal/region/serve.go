@@ -1,0 +1,216 @@
+package region
+
+import (
+	"cmp"
+	"errors"
+	"time"
+
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/txn/commit"
+)
+
+const (
+	// heartbeat is the longest time between two frames of entries.
+	heartbeat = time.Second
+	// defaultFrameBytes keeps the time short for which a reader of the log holds the ledger's lock.
+	defaultFrameBytes = 128 << 10
+	// defaultPage is how many variables are read at once. A broken transfer goes on after the last whole page.
+	defaultPage = 256
+)
+
+// Host is what [Serve] needs of its silo. Serve waits only in these methods, so a simulator can run it as a coroutine. An error of
+// any of them ends the stream.
+type Host interface {
+	// Now reads a monotonic clock.
+	Now() time.Duration
+	// Send sends a frame at once. It waits while the receiver does not read.
+	Send(frame []byte) error
+	// Await returns after a time, or sooner if commit.Ledger.WatchRegion has called since Await last returned.
+	Await(time.Duration) error
+	// CatchUp returns when the ledger's replica has applied all that was committed before the call.
+	CatchUp() error
+	// States calls each with deltas whose join is the state of each variable, and returns its first error. They include all deltas of
+	// the ledger up to a position, and may include later ones. Each has at most limit bytes, except for what cannot be divided. A
+	// variable that is empty or deleted may have none. each keeps the bytes.
+	States(variables []wire.ID, pos uint64, limit int, each func(variable wire.ID, delta []byte) error) error
+}
+
+// Sender is what [Serve] depends on.
+type Sender struct {
+	// Ledger is the silo's replica of ledger 0. It may lag.
+	Ledger *commit.Ledger
+	Host   Host
+	// Caller is the region that the host has authenticated.
+	Caller string
+	// FrameBytes is about how large a frame becomes, and Page how many variables are read at once. Zeros are the defaults.
+	FrameBytes, Page int
+}
+
+// Serve answers one request with a stream of frames. It returns nil after the last piece of states, and otherwise only with an error.
+// If that is a *commit.LinkError, the receiver has been told.
+func Serve(s Sender, requestBytes []byte) error {
+	s.FrameBytes, s.Page = min(cmp.Or(s.FrameBytes, defaultFrameBytes), commit.MaxGlobalBytes/2), cmp.Or(s.Page, defaultPage)
+	a := &answer{Sender: s}
+	err := a.serve(requestBytes)
+	if refusal, ok := errors.AsType[*commit.LinkError](err); ok {
+		a.last.refusal = refusal
+		return cmp.Or(s.Host.Send(a.last.body(nil)), err)
+	}
+	return err
+}
+
+// answer is one stream at its sender.
+type answer struct {
+	Sender
+	request
+	last frame // what goes with a refusal
+
+	// These are for states.
+	transfer commit.Transfer
+	pieces   uint64
+	changes  []commit.GlobalChange // of the next piece
+	size     int                   // of changes
+	sent     time.Duration         // the time of the last piece
+}
+
+func (a *answer) serve(b []byte) (err error) {
+	if a.request, err = readRequest(b); err != nil {
+		return commit.LinkInvalid.Errorf("the request cannot be read: %v. Run the same release in all regions", err)
+	}
+	if a.from.Name != a.Caller {
+		return commit.LinkStranger.Errorf("region %q has the credentials of region %q. Correct them", a.from.Name, a.Caller)
+	}
+	if here := a.Ledger.Region().ID.Name; here != a.to {
+		return commit.LinkStranger.Errorf("the address of region %q leads to region %q. Correct the address", a.to, here)
+	}
+	batch, has, err := a.Ledger.Export(a.from, a.has, a.FrameBytes)
+	if isTrimmed(err) && a.stream != 0 {
+		return a.sendStates()
+	}
+	for due := a.Host.Now(); err == nil; batch, has, err = a.Ledger.Export(a.from, has, a.FrameBytes) {
+		if due, err = a.sendEntries(batch, due); err != nil {
+			return err
+		}
+	}
+	if isTrimmed(err) {
+		region := a.Ledger.Region()
+		a.last = frame{batch: batch, missing: has.Lacks(region.Trimmed())}
+	}
+	return err
+}
+
+func isTrimmed(err error) bool {
+	refusal, ok := errors.AsType[*commit.LinkError](err)
+	return ok && refusal.Cause == commit.LinkTrimmed
+}
+
+// sendEntries sends a batch. With an empty one it waits, unless a heartbeat is due. It returns when the next is due.
+func (a *answer) sendEntries(batch commit.Import, due time.Duration) (time.Duration, error) {
+	now := a.Host.Now()
+	if len(batch.Entries) == 0 && now < due {
+		return due, a.Host.Await(due - now)
+	}
+	err := a.Host.Send((&frame{batch: batch}).body(nil))
+	if err == nil && len(batch.Entries) == 0 {
+		err = a.Host.CatchUp()
+	}
+	return now + heartbeat, err
+}
+
+// sendStates sends the states of all global variables, and then the changes that make them those of one vector.
+func (a *answer) sendStates() error {
+	if err := a.Host.CatchUp(); err != nil { // another silo may have begun the transfer
+		return err
+	}
+	if a.transfer = a.staged; a.staged.Era != a.Ledger.Era() { // in another era the ledger may lack what was sent
+		a.transfer.Era = a.Ledger.Era()
+		region := a.Ledger.Region()
+		a.transfer.Start, a.transfer.Done = region.Has(), commit.Tag{}
+	}
+	if err := a.flush(); err != nil {
+		return err
+	}
+	for pos := a.Ledger.Pos(); ; {
+		page, err := a.Ledger.GlobalVariables(a.transfer.Done, a.Page)
+		if err != nil {
+			return err
+		}
+		if page.Last == (commit.Tag{}) {
+			return a.sendRest()
+		}
+		if err := a.sendPage(page, pos); err != nil {
+			return err
+		}
+	}
+}
+
+func (a *answer) sendPage(page commit.GlobalPage, pos uint64) error {
+	for _, deletion := range page.Deleted {
+		if err := a.add(deletion); err != nil {
+			return err
+		}
+	}
+	err := a.Host.States(page.Alive, pos, a.FrameBytes, func(variable wire.ID, delta []byte) error {
+		if len(delta) == 0 {
+			return nil
+		}
+		return a.add(commit.GlobalChange{Variable: variable, Delta: delta})
+	})
+	if err != nil {
+		return err
+	}
+	a.transfer.Done = page.Last
+	return a.flush()
+}
+
+// add puts a change into the next piece. It sends what it has before, if that is much, or if the receiver has waited for long.
+func (a *answer) add(c commit.GlobalChange) error {
+	if c.Size() > commit.MaxGlobalBytes {
+		return commit.LinkInvalid.Errorf("a variable %q has a part of %d bytes that cannot be divided, and a link carries %d. Remove that part",
+			c.Variable.Kind(), c.Size(), commit.MaxGlobalBytes)
+	}
+	if a.size > 0 && (a.size+c.Size() > a.FrameBytes || a.Host.Now()-a.sent >= heartbeat) {
+		if err := a.flush(); err != nil {
+			return err
+		}
+	}
+	a.changes, a.size = append(a.changes, c), a.size+c.Size()
+	return nil
+}
+
+// flush sends the changes that were added.
+func (a *answer) flush() error {
+	batch, err := a.Ledger.ExportNothing(a.from)
+	if err != nil {
+		return err
+	}
+	batch.Piece, a.changes, a.size = &commit.Piece{Changes: a.changes}, nil, 0
+	return a.sendPiece(batch)
+}
+
+func (a *answer) sendPiece(batch commit.Import) error {
+	batch.Piece.Stream, batch.Piece.Number, batch.Piece.Transfer = a.stream, a.pieces, a.transfer
+	a.pieces, a.sent = a.pieces+1, a.Host.Now()
+	return a.Host.Send((&frame{batch: batch}).body(nil))
+}
+
+// sendRest ends a transfer with the changes since its start.
+func (a *answer) sendRest() error {
+	if err := a.Host.CatchUp(); err != nil { // the states may be from replicas that are ahead of this one
+		return err
+	}
+	for has := a.transfer.Start; ; {
+		batch, next, err := a.Ledger.ExportRest(a.from, has, a.FrameBytes)
+		if err != nil {
+			return err
+		}
+		if !batch.Piece.Last && has.Covers(next) && a.Host.Now()-a.sent < heartbeat { // the ledger is joining states itself
+			err = a.Host.Await(heartbeat)
+		} else if err = a.sendPiece(batch); batch.Piece.Last {
+			return err
+		}
+		if has = next; err != nil {
+			return err
+		}
+	}
+}

@@ -1,0 +1,69 @@
+package region
+
+import (
+	"time"
+
+	"github.com/martinelli-go/martinelli/txn/commit"
+)
+
+// Status is how the link from one other region stands.
+type Status struct {
+	Region string
+	// Pause says why nothing arrives, and is nil while the link works. The cause commit.LinkTrimmed passes by itself.
+	Pause *commit.LinkError
+	// States says that the link brings states, or that the ledger is joining those.
+	States bool
+	// Behind counts the entries that the other region has and this one lacks, and Ahead the reverse. Both go by its last frame.
+	Behind, Ahead uint64
+	// Lag is how long ago the other region last had nothing that this one lacks now. It is 0 while a link works and is not behind.
+	// It grows during a cut, and counts from the start of the machine at most.
+	Lag time.Duration
+	// Silence is the time since its last frame.
+	Silence time.Duration
+}
+
+// Status describes each link as of the last step.
+func (m *Links) Status() []Status {
+	var all []Status
+	has := m.region.Has()
+	for _, l := range m.all {
+		s := Status{
+			Region: l.name, Pause: l.pause, States: m.region.Stage.Sender == l.name,
+			Behind: has.Lacks(l.lag.newest.has), Ahead: l.lag.newest.has.Lacks(has), Silence: m.now - l.lag.newest.at,
+		}
+		if s.Behind > 0 || s.Pause != nil {
+			s.Lag = m.now - l.lag.level
+		}
+		all = append(all, s)
+	}
+	return all
+}
+
+// lag measures by this silo's clock alone, from the times at which frames arrive. So it leaves out their way.
+type lag struct {
+	level   time.Duration // this region has all that the other had then
+	awaited report        // the next that it will have all of
+	newest  report
+}
+
+// report is the vector of another region at one time.
+type report struct {
+	at  time.Duration
+	has commit.Vector
+}
+
+func newLag(now time.Duration, has commit.Vector) lag {
+	return lag{now, report{now, has}, report{now, has}}
+}
+
+func (g *lag) hear(now time.Duration, has commit.Vector) { g.newest = report{now, has} }
+
+// note takes the vector of this region.
+func (g *lag) note(has commit.Vector) {
+	if has.Covers(g.newest.has) { // the awaited report may be of a cluster that was restored since
+		g.awaited = g.newest
+	}
+	if has.Covers(g.awaited.has) {
+		g.level, g.awaited = g.awaited.at, g.newest
+	}
+}

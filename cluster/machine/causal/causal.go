@@ -1,0 +1,142 @@
+// Package causal checks histories of linked regions for transactional causal consistency.
+// It is an engine, and not for applications: see docs/stability.md.
+//
+// It is for tests, in the simulator and on real processes. It imports nothing of the module, so it shares no code with what it checks.
+//
+// Each block of a history adds its own number to some sets, and an amount to one counter. Each read returns all sets and the counter
+// atomically. So a read says which blocks it shows.
+package causal
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+)
+
+// The errors of [History.Check] wrap one of these.
+var (
+	ErrPart     = errors.New("a read shows a part of a block")
+	ErrOrder    = errors.New("a read shows an effect without its cause")
+	ErrInvented = errors.New("a read shows a block that did not commit")
+	ErrBack     = errors.New("a region has gone back")
+	ErrLost     = errors.New("a committed block is lost")
+	ErrDiverged = errors.New("the regions end unequal")
+)
+
+// Outcome is what the writer of a block has learned.
+type Outcome uint8
+
+// The outcomes. A block that has committed in a region that was lost or restored afterwards counts as InDoubt.
+const (
+	InDoubt Outcome = iota
+	Committed
+	Aborted
+)
+
+// Block is one write.
+type Block struct {
+	// Sets has those that it adds its number to. At least one of them is never deleted.
+	Sets   []string
+	Amount int64
+	// Causes are blocks that its region had applied before it, such as those of the writer's last read.
+	Causes  []int
+	Outcome Outcome
+}
+
+// Read is what one atomic read has returned.
+type Read struct {
+	// Reader names a region between two restores. The reads of one reader are listed in the order in which they took place.
+	Reader  string
+	Sets    map[string][]int
+	Deleted []string // sets
+	Counter int64
+}
+
+// Blocks returns the numbers in all sets, sorted.
+func (r Read) Blocks() []int {
+	return slices.Compact(slices.Sorted(slices.Values(slices.Concat(slices.Collect(maps.Values(r.Sets))...))))
+}
+
+// History is what a test has recorded.
+type History struct {
+	// Blocks are numbered by their index.
+	Blocks []Block
+	Reads  []Read
+	// Final has a read of each region that is left, after writes have ended and the links have come to rest.
+	Final []Read
+}
+
+// Check returns the first violation, or nil.
+func (h *History) Check() error {
+	last := map[string]Read{}
+	for _, r := range slices.Concat(h.Reads, h.Final) {
+		if err := errors.Join(h.checkRead(r), checkProgress(last[r.Reader], r)); err != nil {
+			return fmt.Errorf("%s: %w", r.Reader, err)
+		}
+		last[r.Reader] = r
+	}
+	for _, r := range h.Final {
+		if err := h.checkFinal(r); err != nil {
+			return fmt.Errorf("%s: %w", r.Reader, err)
+		}
+	}
+	return nil
+}
+
+func (h *History) checkRead(r Read) error {
+	blocks, shown, sum := r.Blocks(), make([]bool, len(h.Blocks)), int64(0)
+	for _, n := range blocks {
+		if n < 0 || n >= len(h.Blocks) || h.Blocks[n].Outcome == Aborted {
+			return fmt.Errorf("%w: block %d", ErrInvented, n)
+		}
+		shown[n], sum = true, sum+h.Blocks[n].Amount
+	}
+	for _, n := range blocks {
+		for _, set := range h.Blocks[n].Sets {
+			if !slices.Contains(r.Sets[set], n) && !slices.Contains(r.Deleted, set) {
+				return fmt.Errorf("%w: set %s lacks block %d", ErrPart, set, n)
+			}
+		}
+		for _, cause := range h.Blocks[n].Causes {
+			if !shown[cause] {
+				return fmt.Errorf("%w: block %d without block %d", ErrOrder, n, cause)
+			}
+		}
+	}
+	if sum != r.Counter {
+		return fmt.Errorf("%w: the counter is %d, and the blocks in the sets have added %d", ErrPart, r.Counter, sum)
+	}
+	return nil
+}
+
+// checkProgress compares two reads of one reader.
+func checkProgress(before, r Read) error {
+	for _, set := range before.Deleted {
+		if !slices.Contains(r.Deleted, set) {
+			return fmt.Errorf("%w: set %s was deleted", ErrBack, set)
+		}
+	}
+	blocks := r.Blocks()
+	for _, n := range before.Blocks() {
+		if _, has := slices.BinarySearch(blocks, n); !has {
+			return fmt.Errorf("%w: it has shown block %d", ErrBack, n)
+		}
+	}
+	return nil
+}
+
+// checkFinal relies on checkRead: reads with the same blocks and deletions are equal.
+func (h *History) checkFinal(r Read) error {
+	blocks, first := r.Blocks(), h.Final[0]
+	for n, b := range h.Blocks {
+		if _, has := slices.BinarySearch(blocks, n); !has && b.Outcome == Committed {
+			return fmt.Errorf("%w: block %d", ErrLost, n)
+		}
+	}
+	deleted := func(r Read) []string { return slices.Sorted(slices.Values(r.Deleted)) }
+	if !slices.Equal(blocks, first.Blocks()) || !slices.Equal(deleted(r), deleted(first)) {
+		return fmt.Errorf("%w: it has %v without the sets %v, and %s has %v without %v", ErrDiverged, blocks, r.Deleted, first.Reader, first.Blocks(), first.Deleted)
+	}
+	return nil
+}

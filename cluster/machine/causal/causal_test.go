@@ -1,0 +1,39 @@
+package causal
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+func TestEachViolationIsFound(t *testing.T) {
+	t.Parallel()
+	blocks := []Block{
+		{Sets: []string{"a", "b"}, Amount: 1, Outcome: Committed},
+		{Sets: []string{"a"}, Amount: 10, Causes: []int{0}},
+		{Sets: []string{"a"}, Outcome: Aborted},
+	}
+	read := func(reader string, counter int64, a, b []int, deleted ...string) Read {
+		return Read{reader, map[string][]int{"a": a, "b": b}, deleted, counter}
+	}
+	none, first, both := read("eu", 0, nil, nil), read("eu", 1, []int{0}, []int{0}), read("us", 11, []int{1, 0}, []int{0})
+	deleted := read("eu", 1, []int{0}, nil, "b")
+	for name, c := range map[string]struct {
+		reads, final []Read
+		want         error
+	}{
+		"all is well":            {[]Read{both, none, first}, []Read{deleted}, nil},
+		"a set lacks its part":   {[]Read{read("eu", 1, []int{0}, nil)}, nil, ErrPart},
+		"the counter is no sum":  {[]Read{read("eu", 2, []int{0}, []int{0})}, nil, ErrPart},
+		"a cause is missing":     {[]Read{read("eu", 10, []int{1}, nil)}, nil, ErrOrder},
+		"an aborted block shows": {[]Read{read("eu", 0, []int{2}, nil)}, nil, ErrInvented},
+		"an unknown block shows": {[]Read{read("eu", 0, []int{3}, nil)}, nil, ErrInvented},
+		"a block vanishes":       {[]Read{first, none}, nil, ErrBack},
+		"a deleted set is back":  {[]Read{deleted, first}, nil, ErrBack},
+		"a block never shows":    {nil, []Read{none}, ErrLost},
+		"regions differ":         {nil, []Read{first, both}, ErrDiverged},
+		"only one deletes a set": {nil, []Read{deleted, read("us", 1, []int{0}, []int{0})}, ErrDiverged},
+	} {
+		require.ErrorIs(t, (&History{blocks, c.reads, c.final}).Check(), c.want, name)
+	}
+}
