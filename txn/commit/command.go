@@ -27,7 +27,7 @@ type Command interface {
 //pb:message Entry - 1=register,type=[]Register 2=decision,type=[]Decision 3=inquire,type=[]Inquire 4=confirm,type=[]Confirm
 //pb:fields 5=end,type=[]End 6=logged,type=[]Logged 7=left,type=[]Left 8=handIn,type=[]HandIn 10=prepare,type=[]Prepare
 //pb:fields 11=conclude,type=[]Conclude 12=finish,type=[]Finish 13=abort,type=[]Abort 14=peek,type=[]Peek 15=settled,type=[]Settled
-//pb:fields 16=erase,type=[]Erase 17=setRegion,type=[]SetRegion 18=setOther,type=[]SetOther 19=imports,type=[]Import 20=tidy,type=[]Tidy
+//pb:fields 16=erase,type=[]Erase 17=setRegion,type=[]SetRegion 18=setOther,type=[]SetOther 19=imports,type=[]Import 20=tidy,type=[]bytes
 //pb:fields 21=purge,type=[]Purge
 
 // Register asks for a new client number. Answered Done, with the number. Asking twice wastes a number

@@ -135,8 +135,6 @@ type Transfer struct {
 }
 
 // Tidy has the ledger do a bounded part of the work that [Region.Untidy] tells of.
-//
-//pb:message Tidy -
 type Tidy struct{}
 
 // Purge carries an erasure through the regions. A deletion leaves bytes in the files of silos. So the region that erases asks all
