@@ -16,6 +16,8 @@
 //	/login/  what the page asks of package login, with OIDC_ISSUER
 //	/        Config.Page
 //
+// With REGION, the linked regions of REGIONS reach silo.Silo.RegionHandler at /.martinelli/region.
+//
 // GET /.martinelli/readyz is always there, for a load balancer. Its status is 200 while the silo serves, and else 503.
 //
 // With OIDC_ISSUER, callers sign in there. A program without a page may set API_TOKEN instead. Callers then send that as

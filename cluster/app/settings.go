@@ -37,6 +37,10 @@ var variables = []struct{ name, example, field, about string }{
 	{"JOIN", "10.0.0.1:7000,10.0.0.2:7000,10.0.0.3:7000", "Join", "where the silos of a cluster are"},
 	{"EXPECT", "3", "Expect", "how many silos found the cluster, if JOIN is no list"},
 	{"ZONE", "eu-west-1a", "Zone", "the zone of this silo"},
+	{"REGION", "eu", "Region.Name", "the name of this cluster among linked regions"},
+	{"REGIONS", "eu=https://eu.example.com,us=https://us.example.com", "Region.Addresses", "where each region serves HTTP, behind TLS"},
+	{"REGION_SECRET", randomText, "Region.Secrets", "what all regions know; while it changes, the old and the new one with a comma"},
+	{"REGION_LOG_BYTES", "1073741824", "Region.LogBytes", "how much is kept for a region that is away; this is the default"},
 	{"CERTS", "/etc/app-certs", "TLS", "a directory with the silo's tls.crt, tls.key and ca.crt"},
 	{"MARTINELLI_SECRET", randomText, "", "the cluster's secret; a single silo keeps one in DATA/secret"},
 }
@@ -162,6 +166,7 @@ func (e *environment) silo(c silo.Config) silo.Config {
 	c.Listen = e.address("LISTEN", cmp.Or(c.Listen, "127.0.0.1:7000"))
 	c.Join, c.Expect, c.Zone = cmp.Or(e.get("JOIN"), c.Join), e.count("EXPECT", c.Expect), cmp.Or(e.get("ZONE"), c.Zone)
 	c.Secret = cmp.Or(e.secret("MARTINELLI_SECRET"), c.Secret)
+	c.Region = e.region(c.Region)
 	c.Rejoin = c.Rejoin || c.Join != ""
 	if dir := e.get("CERTS"); dir != "" {
 		c.TLS.Cert, c.TLS.Key, c.TLS.CA = filepath.Join(dir, "tls.crt"), filepath.Join(dir, "tls.key"), filepath.Join(dir, "ca.crt")
@@ -182,6 +187,27 @@ func (e *environment) silo(c silo.Config) silo.Config {
 		e.check(c.Join == "" || c.Secret != "", "CERTS", "the silos of JOIN must prove who they are. Set it on all, or MARTINELLI_SECRET if they are on one machine")
 	}
 	return c
+}
+
+// region puts the variables that are set into a copy of a silo's Region, which may be nil.
+func (e *environment) region(given *silo.Region) *silo.Region {
+	if e.get("REGION")+e.get("REGIONS")+e.get("REGION_SECRET")+e.get("REGION_LOG_BYTES") == "" {
+		return given
+	}
+	r := *cmp.Or(given, &silo.Region{})
+	r.Name, r.LogBytes = cmp.Or(e.get("REGION"), r.Name), e.count("REGION_LOG_BYTES", r.LogBytes)
+	if secrets := e.secret("REGION_SECRET"); secrets != "" {
+		r.Secrets = strings.Fields(strings.ReplaceAll(secrets, ",", " "))
+	}
+	if list := e.get("REGIONS"); list != "" {
+		r.Addresses = map[string]string{}
+		for one := range strings.SplitSeq(list, ",") {
+			name, url, found := strings.Cut(strings.TrimSpace(one), "=")
+			e.check(found && r.Addresses[name] == "", "REGIONS", "%q is not name=address, or has the name of another", one)
+			r.Addresses[name] = strings.TrimSuffix(url, "/") + regionPath
+		}
+	}
+	return &r
 }
 
 // within says whether a path is a directory, or below it.

@@ -19,6 +19,8 @@ const (
 	shortestToken  = 16
 	// ownPaths is the prefix of what no application or page would name.
 	ownPaths = "/.martinelli"
+	// regionPath is where linked regions fetch global writes.
+	regionPath = ownPaths + "/region"
 )
 
 type whoFunc = func(*http.Request) (string, error)
@@ -70,6 +72,9 @@ func (s *site) grains() []grains.Kind {
 // mount adds all handlers.
 func (s *site) mount(running *silo.Silo, mux *http.ServeMux) error {
 	mux.Handle("GET "+ownPaths+"/readyz", http.StripPrefix(ownPaths, statusOf(running.Handler())))
+	if s.Silo.Region != nil {
+		mux.Handle("POST "+regionPath, running.RegionHandler())
+	}
 	who, prefix := bearerOf(s.token), ""
 	if s.login.Issuer != "" {
 		l, err := login.New(running, s.login)

@@ -122,7 +122,14 @@ func (e final) As(target any) bool { return errors.As(e.cause, target) }
 // the outcome unknown.
 func (e *engine) Mutate(ctx context.Context, id wire.ID, op []byte) error {
 	n := (*Node)(e)
-	if g := n.groupOf(ctx); g != nil {
+	g := n.groupOf(ctx)
+	if k := e.kinds[id.Kind()].Variable(); k != nil && k.Global {
+		if g != nil {
+			return g.fail(named(id, wire.ErrGlobalOnDevice))
+		}
+		return named(id, wire.ErrGlobalOnDevice)
+	}
+	if g != nil {
 		return g.mutate(ctx, id, op)
 	}
 	if err := ctx.Err(); err != nil {

@@ -132,6 +132,9 @@ func newBuild(kinds []grains.Kind) (build, error) {
 		if v == nil {
 			continue
 		}
+		if v.Global {
+			return b, &ConfigError{"Grains", fmt.Sprintf("has the global variable %q, which only silos keep. Leave it out, or declare it without variable.Global", k.Name())}
+		}
 		lattice, ok := v.Lattice.(wire.NamingLattice)
 		if !ok || v.Problem != nil {
 			return b, &ConfigError{"Grains", fmt.Sprintf("has variable %q: %v", k.Name(), cmp.Or(v.Problem, errors.New("declare it with package variable")))}

@@ -87,6 +87,8 @@ type Config struct {
 	// Choose the zone that is nearest to the callers. It requires Zone, and counts unless two silos name different ones.
 	// Default: leaders are in any zone.
 	LeaderZone string
+	// Region links the cluster with others, which share its global variables. Set it on all silos. Default: no link.
+	Region *Region
 	// BalanceEvery lets slots move from busy silos to others, and is how often their calls are compared: 10 seconds suit most
 	// clusters, and 100 ms is the least. Any grain may then move at any time, and loses what it neither saves nor hands over.
 	// Set it on all silos. See docs/ledgers.md. Default: grains move only when silos come and go.
@@ -308,7 +310,7 @@ func (c Config) check() error {
 			}
 		}
 	}
-	if err := cmp.Or(checkServices(c.Services), c.checkLedgers(), c.checkZones()); err != nil {
+	if err := cmp.Or(checkServices(c.Services), c.checkLedgers(), c.checkZones(), c.Region.check()); err != nil {
 		return err
 	}
 	if err := checkFriends(c.Friends); err != nil {
@@ -466,13 +468,16 @@ func (c Config) canList(kind string) bool {
 // maxZone is the length of a label's value in Kubernetes.
 const maxZone = 63
 
-// checkZones refuses names that tables and metrics could not show.
-func (c Config) checkZones() error {
-	odd := func(r rune) bool {
+// isOddName says that tables and metrics could not show the name of a zone or a region.
+func isOddName(name string) bool {
+	return len(name) > maxZone || strings.ContainsFunc(name, func(r rune) bool {
 		return !('a' <= r && r <= 'z' || 'A' <= r && r <= 'Z' || '0' <= r && r <= '9' || strings.ContainsRune("-_.", r))
-	}
+	})
+}
+
+func (c Config) checkZones() error {
 	for _, f := range []struct{ field, name string }{{"Zone", c.Zone}, {"LeaderZone", c.LeaderZone}} {
-		if len(f.name) > maxZone || strings.ContainsFunc(f.name, odd) {
+		if isOddName(f.name) {
 			return &ConfigError{f.field, fmt.Sprintf("is %q. Use at most %d letters, digits, hyphens, underscores and dots, as in eu-west-1a", f.name, maxZone)}
 		}
 	}

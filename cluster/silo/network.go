@@ -16,6 +16,7 @@ type Network struct {
 	events   memoryOfEvents
 	files    memoryOfFiles
 	lull     lull.Lull
+	first    *Network      // whose lull counts in place of this one's; nil if Another has not made this network
 	lag      time.Duration // see Lag
 	seed     uint64
 	// ahead says how wrong the clock is that a silo shows to others. Only tests of this package set it. It is a pointer, so

@@ -1,6 +1,7 @@
 package silo
 
 import (
+	"cmp"
 	"context"
 	"time"
 
@@ -15,16 +16,23 @@ import (
 // Advance is time.Sleep for a test under testing/synctest, and must not be called outside of one. Whenever nothing has been
 // written for a second, the silos of this network skip their heartbeats, renewals of leases, probes and comparisons. All else
 // happens at its time. See graintest.Cluster.Advance.
-func (n *Network) Advance(d time.Duration) { n.lull.Pass(d) }
+func (n *Network) Advance(d time.Duration) { n.lulls().Pass(d) }
+
+// Another returns an empty network for a linked region. The two have no node in common, but Advance of either is that of both.
+func (n *Network) Another() *Network {
+	other := NewNetwork()
+	other.first = cmp.Or(n.first, n)
+	return other
+}
 
 // Wake has the silos do their periodic work for long enough to deal with a fault, also during Advance. Call it before you
 // start or stop a silo, or set a fault of Messages. The faults of Network call it themselves.
-func (n *Network) Wake() { n.lull.Disturb() }
+func (n *Network) Wake() { n.lulls().Disturb() }
 
 // Connect is cluster.Connect on this network. Such a client skips its periodic work together with the silos.
 func (n *Network) Connect(ctx context.Context, config cluster.Config) (*cluster.Client, error) {
 	config.Network = n.Messages
-	return cluster.Connect(lull.With(ctx, &n.lull), config)
+	return cluster.Connect(lull.With(ctx, n.lulls()), config)
 }
 
 // Lag makes replicas of variables, views and queries follow a write late. Each hop takes between half of most and most. The
@@ -52,7 +60,7 @@ func (n *Network) lulls() *lull.Lull {
 	if n == nil {
 		return nil
 	}
-	return &n.lull
+	return &cmp.Or(n.first, n).lull
 }
 
 // clocks is ahead, and nil for silos over TCP.

@@ -19,6 +19,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/lifetime"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/membership"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/operations"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/regions"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/reports"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/requests"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/rights"
@@ -52,7 +53,7 @@ func (s *run) host(context.Context) (err error) {
 		Self: s.self, Life: s.life, Health: s.health, Kinds: s.silo.kinds, Restore: s.restore, Membership: s.membership,
 		Shelf: s.shelf, Leaders: leaders, Variables: s.variables, Policy: policy, Invalid: invalid, Streams: events, Limits: limits,
 		Copies: s.silo.copies, Lag: s.config.Network.lagOf(s.self.Addr, s.self.Addr), MaxMessage: s.config.MaxMessage,
-		PeerCalls: s.config.PeerCalls, States: s.config.States, Revoker: s.silo,
+		PeerCalls: s.config.PeerCalls, States: s.config.States, Revoker: s.silo, Region: (*regions.Settings)(s.config.Region),
 	}); err != nil {
 		return err
 	}
@@ -190,6 +191,9 @@ func (s *run) serve(ctx context.Context) error {
 	if err := s.record.Enter(ctx); err != nil {
 		return err
 	}
+	if err := regions.Check(s.shelf.Ledger.Region(), s.silo.kinds, s.hosts.Region, invalid); err != nil {
+		return err
+	}
 	s.past.Entered()
 	s.life.Go(s.record.Tend)
 	s.life.Go(s.keeper.ConfirmLogged)
@@ -207,6 +211,7 @@ func (s *run) serve(ctx context.Context) error {
 	s.self.AwaitView(ctx, s.membership.Standing().Table().Number)
 	s.membership.CountFormat(s.shelf.Group)
 	driver.MarkFormat()
+	s.hosts.Regions.Start()
 	if err := s.hosts.Flows.Start(ctx); err != nil {
 		return err
 	}

@@ -377,6 +377,12 @@
 //	a name of the generated file that is for         do without it
 //	  generated code alone
 //	variable.Replicas of less than 1                 1 or more, or variable.Everywhere
+//	variable.Global on a bounded counter, or on a    a variable in each region; a method Effect
+//	  lattice without Effect
+//	an invariant or a trigger of a global variable,  act or write in a grain
+//	  or a process, bind or move that writes one
+//	a variable that becomes global, ceases to be,    keep the declaration, and add a new variable
+//	  or is global and dropped
 //	what the compiler refuses, in a package with     what it says
 //	  grains
 //

@@ -288,6 +288,50 @@ var B = variable.Set[string]("b", few, variable.Replicas(1))`,
 			"variable.Replicas(0) would keep a variable nowhere: say on how many silos it is, 1 or more, or variable.Everywhere",
 			"variable.Replicas(-3) would keep a variable nowhere",
 		}},
+	{"globaltypes", `import ("github.com/martinelli-go/martinelli/crdt"; "github.com/martinelli-go/martinelli/grains/variable")
+var shared = []variable.Option{variable.Everywhere, variable.Global}
+var A = variable.BoundedCounter("a", variable.Global)
+var B = variable.By[string](variable.Of[*crdt.GMap[string, *crdt.BoundedCounter]]("b", shared...))
+var C = variable.Of[*Stock]("c", variable.Global)
+var D = variable.Of[*Mine]("d", variable.Global)
+var Fine, Local = variable.Of[*crdt.GFlag]("fine", variable.Global), variable.BoundedCounter("local")
+//crdt:lattice
+type Stock struct { Left *crdt.BoundedCounter }
+type Mine struct{}
+func (*Mine) Join(*Mine) *Mine { return nil }
+func (*Mine) IsEmpty() bool { return true }
+func (*Mine) LessOrEqual(*Mine) bool { return true }
+func (*Mine) Equal(*Mine) bool { return true }
+func (*Mine) Clone() *Mine { return nil }
+func (*Mine) Hash() uint64 { return 0 }
+func (*Mine) Digest() []byte { return nil }
+func (*Mine) Since([]byte) (*Mine, error) { return nil, nil }
+func (*Mine) String() string { return "" }
+func (*Mine) Append(b []byte) []byte { return b }
+func DecodeMine([]byte) (*Mine, error) { return nil, nil }`,
+		[]string{"A has a bounded counter", "B has a bounded counter", "C has a bounded counter", "D cannot be global, because the ledger"}},
+	{"globalrules", `import ("github.com/martinelli-go/martinelli/crdt/flow"; "github.com/martinelli-go/martinelli/grains/dataflow"; "github.com/martinelli-go/martinelli/grains/variable")
+var Views, Tags, Here = variable.By[string](variable.GCounter("views", variable.Global)), variable.Set[string]("tags", variable.Global), variable.Set[string]("here")
+func act(context.Context, grains.Caller, string) error { return nil }
+func same(s string) string { return s }
+func write(ctx context.Context, t *dataflow.Turn, k string) error { return Tags.On(t).Add(ctx, k) }
+var A = dataflow.Invariant("a", Views, 5, act)
+var B = dataflow.TriggerEach("b", Views, act)
+var C = dataflow.Bind("c", flow.From(Here), Tags)
+var D = dataflow.Move("d", Here, Tags, same)
+var E = dataflow.ForEach("e", Views, write)
+var F = dataflow.Process("f", func(ctx context.Context, t *dataflow.Turn) error { return Views.At(t, "k").Add(ctx, 1) })
+var Reads = dataflow.ForEach("reads", Views, func(ctx context.Context, t *dataflow.Turn, k string) error {
+	if _, err := Views.At(t, k).Value(ctx); err != nil { return err }
+	return Here.On(t).Add(ctx, k)
+})
+var Acts = dataflow.Trigger("acts", Here, func(ctx context.Context, c grains.Caller) error { return Tags.On(c).Add(ctx, "changed") })
+var Copies = dataflow.Bind("copies", flow.From(Tags), Here)`,
+		[]string{"A watches a global variable", "B watches", "C writes a global variable", "D writes", "E writes", "F writes"}},
+	{"globalchanged", `import "github.com/martinelli-go/martinelli/grains/variable"
+//grain:dropped variable c
+var A, B, D = variable.Counter("a", variable.Global), variable.Counter("b"), variable.Counter("d", variable.Global)`,
+		[]string{"variable a has data of one cluster alone", "variable b is global, and other regions", "variable c is global, and cannot be dropped"}},
 	{"latticecycle", `import "github.com/martinelli-go/martinelli/crdt"
 //crdt:lattice
 type A struct { B *B; N *crdt.Counter }

@@ -41,6 +41,7 @@ type Cluster struct {
 	*cluster.Client
 	t       testing.TB
 	network *silo.Network
+	region  *silo.Region // nil unless StartRegions has started it
 	silos   []*member
 	logger  *slog.Logger
 	kinds   []grains.Kind
@@ -113,11 +114,17 @@ type Config struct {
 // StartWith is Start for clusters that need more settings.
 func StartWith(t testing.TB, config Config) *Cluster {
 	t.Helper()
+	return startOn(t, config, silo.NewNetwork(), nil)
+}
+
+// startOn starts a cluster, which may be a region.
+func startOn(t testing.TB, config Config, network *silo.Network, region *silo.Region) *Cluster {
+	t.Helper()
 	heapFloor()
 	silos, kinds := max(config.Silos, 1), config.Grains
 	out := &output{of: t}
 	t.Cleanup(out.end) // runs after stop
-	c := &Cluster{t: t, kinds: kinds, claims: config.ClaimsOf, network: silo.NewNetwork(), logger: slog.New(slog.NewTextHandler(out, &slog.HandlerOptions{Level: slog.LevelWarn}))}
+	c := &Cluster{t: t, kinds: kinds, claims: config.ClaimsOf, network: network, region: region, logger: slog.New(slog.NewTextHandler(out, &slog.HandlerOptions{Level: slog.LevelWarn}))}
 	require.True(t, config.Lag >= 0 && config.Lag <= mostLag, "Lag is %v, and must be between 0 and %v: use Delay for a slower link", config.Lag, mostLag)
 	if config.Lag > 0 {
 		c.network.Lag(config.Lag, config.Seed)
@@ -152,7 +159,7 @@ func (c *Cluster) configure(i int, config Config) {
 	defer c.mu.Unlock()
 	m.config = silo.Config{
 		Grains: config.Grains, Advertise: m.config.Advertise, Join: m.config.Join,
-		Network: c.network, Memory: m.config.Memory, Logger: c.logger,
+		Network: c.network, Region: c.region, Memory: m.config.Memory, Logger: c.logger,
 		Incoming: config.Incoming, Outgoing: config.Outgoing,
 		MaxMessage: config.MaxMessage, Queue: config.Queue, Calls: config.Calls, CallBytes: config.CallBytes,
 		IdleAfter: config.IdleAfter, ReaderPause: config.ReaderPause, Authorize: config.Authorize, Streams: config.Streams,

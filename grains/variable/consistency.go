@@ -52,6 +52,12 @@ type Session struct{ seen wire.Session }
 // ErrBehind if that silo fails before the others have confirmed its state. A restart loses these confirmations. The
 // error is [ErrSessionLost] after a restore, and if the silos have lost that state by starting from copies of their
 // directories.
+//
+// A read or a write of a [Global] variable notes all global writes that its region has committed, also those of blocks and
+// grains. That requires a majority. In any region, the session's next use of any global variable waits until those have arrived.
+// Shortly before its deadline it fails with ErrBehind; without a deadline, after ten seconds at each replica. So to take a
+// caller to another region, read a global variable in its session, and pass the token on. The session's other variables and
+// its views stay tied to their region.
 func WithSession(ctx context.Context, s *Session) context.Context {
 	return wire.WithConsistency(ctx, func(c *wire.Consistency) {
 		if c.Session = nil; s != nil {

@@ -31,6 +31,9 @@ type draftChange func(state any, as *crdt.Minter) (delta any, err error)
 
 func (t *typed[L, O]) draftEngine() draftEngine { return t.drafting }
 
+// lacksEffect says that the ledger cannot make the changes of the type.
+func (t *typed[L, O]) lacksEffect() bool { return t.drafting != nil && !performs[L]() }
+
 // given returns a state as a [Handle] gives it out.
 func (t *typed[L, O]) given(state L) any {
 	if t.toTyped != nil {

@@ -40,8 +40,8 @@ func keyTexts(check func(string) error) wire.Codec[string] {
 //
 //go:noinline
 func source[H flow.Collection[E], E any](v Var[H], elem wire.Codec[E], of fed) wire.Kind {
-	return wire.NewVariable(v.Name, wire.VariableKind{
-		Lattice: of.lattice, Values: of.values, Replicas: v.options.replicas,
+	return v.options.kind(v.Name, wire.VariableKind{
+		Lattice: of.lattice, Values: of.values,
 		Source: wire.BindNode(flow.From[H, E](v), elem, 0), NewFeed: of.single,
 	})
 }
@@ -51,8 +51,8 @@ func source[H flow.Collection[E], E any](v Var[H], elem wire.Codec[E], of fed) w
 //go:noinline
 func sourceBy[K comparable, H flow.Collection[E], E any](f Family[K, H], elem wire.Codec[E], of fed) wire.Kind {
 	keys, check := keyCodec(f.keys.KeyCodec)
-	return wire.NewVariable(f.Name, wire.VariableKind{
-		Lattice: of.lattice, Values: of.values, Replicas: f.options.replicas, Family: true, Parts: f.options.parts, Problem: f.keys.problem,
+	return f.options.kind(f.Name, wire.VariableKind{
+		Lattice: of.lattice, Values: of.values, Family: true, Parts: f.options.parts, Problem: f.keys.problem,
 		Source: wire.BindNode(flow.Each[K, H, E](f), flow.EntryCodec(keys, elem), 0), NewFeed: of.familyWith(check),
 	})
 }

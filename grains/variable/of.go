@@ -49,11 +49,11 @@ func OfKindBy[K comparable, L crdt.Lattice[L]](f Family[K, *Handle[L]], codec wi
 }
 
 func kindOf[H any](v Var[H], l wire.Lattice) wire.Kind {
-	return wire.NewVariable(v.Name, wire.VariableKind{Lattice: l, Replicas: v.options.replicas})
+	return v.options.kind(v.Name, wire.VariableKind{Lattice: l})
 }
 
 func kindBy[K comparable, H any](f Family[K, H], l wire.Lattice) wire.Kind {
-	return wire.NewVariable(f.Name, wire.VariableKind{Lattice: l, Replicas: f.options.replicas, Family: true, Problem: f.keys.problem})
+	return f.options.kind(f.Name, wire.VariableKind{Lattice: l, Family: true, Problem: f.keys.problem})
 }
 
 // Value returns a copy of the state at the nearest replica.
@@ -119,6 +119,6 @@ func (e *NotInBlock) Error() string {
 }
 
 // NotEverywhere is the error of changing a variable in an atomic block while the builds of some silos do not have it,
-// as in the rolling upgrade that introduces the variable. Outside of blocks it can be changed meanwhile. errors.As
+// as in the rolling upgrade that introduces the variable. Outside of blocks it can be changed meanwhile, unless it is [Global]. errors.As
 // finds it where it finds a [NotInBlock]. Its field Variable is the declared name, and Silos has the addresses of those silos.
 type NotEverywhere = wire.NotEverywhere

@@ -2,6 +2,7 @@ package variable
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"iter"
 	"reflect"
@@ -15,7 +16,10 @@ type Place = wire.Place
 
 // Option is a choice in the declaration of a variable. Of several that contradict each other the last one
 // counts.
-type Option struct{ replicas, parts int }
+type Option struct {
+	replicas, parts int
+	global          bool
+}
 
 // Everywhere keeps the variable on all silos: reads are always local, and every write travels to each.
 var Everywhere = Option{replicas: wire.Everywhere}
@@ -23,6 +27,23 @@ var Everywhere = Option{replicas: wire.Everywhere}
 // Replicas keeps the variable on n silos, or on all if there are fewer. The default is 3: two may be lost without
 // losing what was acknowledged and has spread. An n below 1 counts as 1; grainc refuses a constant below 1.
 func Replicas(n int) Option { return Option{replicas: max(n, 1)} }
+
+// Global makes the variable one that all linked regions share: see silo.Region. Each region reads and writes it without waiting
+// for another, and gets the writes of the others later. In every region, txn.ReadAtomic shows the global writes of one block all or
+// none, and only with all that their region had before. Plain reads and views converge. Replicas and Everywhere count within each region.
+//
+//   - Each write is an entry of the ledger, so it requires a majority of the region's silos. During an upgrade that adds
+//     the variable, writes fail with a [*NotEverywhere]. One block changes at most 2 MiB of global variables.
+//   - A read or a write above the level [One] comes after all that the region has committed.
+//   - While a region catches up by states, reads and writes wait. Shortly before their deadline they fail with
+//     grains.ErrNotExecuted. They do not wait for a region that has sent nothing for five seconds.
+//   - A [Session] carries a caller's writes to another region.
+//   - Devices only read the variable, and write it through grains. A mesh refuses it.
+//   - A bounded counter cannot be global, nor can a lattice that atomic blocks refuse ([NotInBlock]).
+//   - No invariant or trigger may watch the variable, and no process, bind or move may write it: each region would run those.
+//
+// Only a new variable can be global, and it stays so. It cannot be dropped: delete its keys instead.
+var Global = Option{global: true}
 
 // Split divides a family by key into n parts for graphs, at most 64. Each part, and each Map, FlatMap and Filter of it, is an
 // operator of its own, and its silo follows only the keys of that part. Split has no effect on a single variable.
@@ -32,13 +53,34 @@ func Split(n int) Option { return Option{parts: min(max(n, 1), 64)} }
 
 func chosen(options []Option) (all Option) {
 	for _, o := range options {
-		if o.parts > 0 {
+		switch {
+		case o.global:
+			all.global = true
+		case o.parts > 0:
 			all.parts = o.parts
-		} else {
+		default:
 			all.replicas = o.replicas
 		}
 	}
 	return all
+}
+
+// kind returns the kind of a variable with these options.
+func (o Option) kind(name string, k wire.VariableKind) wire.Kind {
+	if k.Replicas, k.Global = o.replicas, o.global; k.Global && k.Problem == nil {
+		k.Problem = whyNotGlobal(k.Lattice)
+	}
+	return wire.NewVariable(name, k)
+}
+
+func whyNotGlobal(l wire.Lattice) error {
+	if _, lends := l.(wire.LendingLattice); lends {
+		return errors.New("a bounded counter cannot be global, because a region that is cut off could not borrow rights. Give each region its own")
+	}
+	if typed, ok := l.(interface{ lacksEffect() bool }); ok && typed.lacksEffect() {
+		return errors.New("its type cannot be global, because the ledger makes all global changes. Give the type a method Effect: see crdt.Operation")
+	}
+	return nil
 }
 
 type (

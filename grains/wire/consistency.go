@@ -38,6 +38,8 @@ type Consistency struct {
 	Followed bool
 	// Validated says that a read is a part of the conflict check of its atomic block.
 	Validated bool
+	// Derived says that a write is that of a process, a bind or a move. Each region runs those, so they write no global variable.
+	Derived bool
 }
 
 // ConsistencyKey is the key of a Consistency. A turn has none: it must not matter whether its caller is on the same silo.

@@ -250,6 +250,8 @@ type VariableKind struct {
 	Lattice Lattice
 	// Replicas is on how many silos each variable is kept: 0 stands for 3, Everywhere for all.
 	Replicas int
+	// Global says that all linked regions share the variable: see variable.Global.
+	Global bool
 	// Family says that there is one variable for each key.
 	Family bool
 	// Parts is into how many parts a family is split as a source; 0 and 1: it is not.
@@ -399,7 +401,17 @@ type ProcessKind struct {
 }
 
 // NewProcess returns the kind of a process.
-func NewProcess(name string, p ProcessKind) Kind { return Kind{name: name, process: &p} }
+func NewProcess(name string, p ProcessKind) Kind {
+	if run := p.Run; run != nil && !p.HasAction() {
+		p.Run = func(ctx context.Context, turn Engine, key string) error {
+			return run(WithConsistency(ctx, func(c *Consistency) { c.Derived = true }), turn, key)
+		}
+	}
+	return Kind{name: name, process: &p}
+}
+
+// HasAction says that the process is an invariant or a trigger.
+func (p *ProcessKind) HasAction() bool { return p.Acts && p.Progress == "" }
 
 // GeneratedCodeAndModuleDisagree_RunGoGenerate_4 is referred to by generated code as an assertion: code that a newer
 // grainc wrote than this module goes with fails to compile, at this name. Code of an older one refers to an older

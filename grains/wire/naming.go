@@ -1,6 +1,7 @@
 package wire
 
 import (
+	"errors"
 	"fmt"
 
 	"github.com/martinelli-go/martinelli/crdt"
@@ -8,6 +9,9 @@ import (
 
 // ErrStale says that a change requires the silos, and was made from a state with changes that they know under other names.
 var ErrStale = fmt.Errorf("the change was made from changes of this device that were still on their way. Make it again: %w", ErrNotExecuted)
+
+// ErrGlobalOnDevice is the error of writing a global variable on a device. It is an ErrUnsupported.
+var ErrGlobalOnDevice error = &marked{errors.New("a device only reads global variables. Call a grain that writes it"), ErrUnsupported}
 
 // NamingLattice is a Lattice whose operations can be made on a device, and take effect in the ledger later.
 type NamingLattice interface {

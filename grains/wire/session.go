@@ -39,6 +39,14 @@ type Stamp struct {
 	Hash        uint64 // of the state; 0 for a large one
 }
 
+// RegionStamp returns a stamp that stands for the first global writes of an origin, up to a number: see commit.Serial.
+func RegionStamp(origin, number, era uint64) Stamp {
+	return Stamp{Silo: origin, Number: number, View: era}
+}
+
+// OfRegion says that [RegionStamp] has made the stamp. Such a stamp holds for all global variables, in all regions.
+func (s Stamp) OfRegion() bool { return s.Run == 0 && s.Number > 0 }
+
 // AppendStamps appends a repeated field. Each is five varints.
 func AppendStamps(b []byte, n protowire.Number, all []Stamp) []byte {
 	for _, s := range all {
@@ -91,17 +99,21 @@ type ViewStamp struct {
 // Session is what engines know of a variable.Session. Its methods may be called from any goroutine.
 type Session struct {
 	mu        sync.Mutex
-	variables map[ID][]Stamp // each list is replaced, never changed
+	variables map[ID][]Stamp // each list is replaced, never changed; the zero ID has the stamps of regions
 	views     map[string]ViewStamp
 }
 
-// Stamps returns the states that a replica must hold before it serves the session. The error is an ErrTooLarge.
+// Stamps returns the states that a replica must hold before it serves the session, and the stamps of regions. The zero ID has
+// only the latter. The error is an ErrTooLarge.
 func (s *Session) Stamps(id ID) ([]Stamp, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	all, known := s.variables[id]
 	if !known && len(s.variables) >= SessionLimit {
 		return nil, fmt.Errorf("variable %v: %w: the session token has used %d variables; start a new one", id, ErrTooLarge, SessionLimit)
+	}
+	if regions := s.variables[ID{}]; len(regions) > 0 && id != (ID{}) {
+		all = slices.Concat(all, regions)
 	}
 	return all, nil
 }
@@ -110,6 +122,9 @@ func (s *Session) Stamps(id ID) ([]Stamp, error) {
 func (s *Session) Saw(id ID, before []Stamp, now Stamp) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if now.OfRegion() {
+		id, before = ID{}, nil
+	}
 	var next []Stamp
 	for _, old := range s.variables[id] {
 		switch {

@@ -24,10 +24,11 @@ const (
 	// MaxOthers is how many other regions a region can know, with those that are removed.
 	MaxOthers = 64
 
+	// DefaultLogLimit is the bound of a region's log at first, in bytes.
+	DefaultLogLimit = 1 << 30
+
 	// globalCost is what an entry or a change counts beside its names and its delta. It is more than their encodings take.
 	globalCost = 64
-
-	defaultLogLimit = 1 << 30
 )
 
 // SetRegion makes the cluster a region, and adds to what the ledger knows of it. It must come before the first write of a global

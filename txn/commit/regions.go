@@ -155,7 +155,7 @@ func tooManyOrigins() *LinkError {
 // found begins a new origin. What the last one has kept to make its deltas is of no use to the new actor.
 func (r *regions) found(c SetRegion) {
 	if r.ID.Founder == "" {
-		r.ID.Founder, r.LogLimit = c.Cluster, defaultLogLimit
+		r.ID.Founder, r.LogLimit = c.Cluster, DefaultLogLimit
 	}
 	r.ID.Cluster, r.ID.Since, r.Founded = c.Cluster, max(c.Now, r.ID.Since+1), true
 	r.Origins = append(r.Origins, Origin{ID: r.ID.Origin()})

@@ -28,6 +28,9 @@ type Staged struct {
 // Pieces is how many pieces are stored and not yet joined.
 func (s *Staged) Pieces() uint64 { return s.last - max(s.removed, s.stale) }
 
+// Received is how many pieces the present stream has brought.
+func (s *Staged) Received() uint64 { return s.next }
+
 func (s *Staged) discard() { *s = Staged{removed: s.removed, stale: s.last, last: s.last} }
 
 // stage stores a piece, if it is the next one.

@@ -101,3 +101,32 @@ func (c *Coordinator) writeOnce(reads []commit.Read, writes []commit.Write) (non
 	}
 	return none, ErrStale
 }
+
+// Operate has the ledger apply one prepared operation as a replica would: it observes nothing more. Records are written with it, as
+// by Write. After ErrStale nothing has happened, and the operation is to be prepared again. After a wire.ErrUnknown it may be
+// applied or not, and after any other error it is not.
+func (c *Coordinator) Operate(ctx context.Context, op commit.Operation, reads []commit.Read, writes []commit.Write) error {
+	x, err := c.begin(ctx, wire.Closure{}, nil)
+	if err != nil {
+		return fmt.Errorf("%s: %w", wire.WithoutFate(err.Error()), wire.ErrNotExecuted)
+	}
+	d, err := x.block.Submit(nil, false)
+	if err != nil {
+		return err
+	}
+	d.Ops, d.Reads, d.Writes = []commit.Operation{op}, reads, writes
+	s := submission{execution: x, branch: link.RootBranch(x.block, c.Addr, &x.using), decision: d}
+	if !x.routes() {
+		s.send()
+	}
+	v := s.pursue(ctx)
+	if v.Action == commit.InDoubt {
+		c.doubt(x.id)
+		return fmt.Errorf("the ledger has not answered in time: %w", wire.ErrUnknown)
+	}
+	again := v.Action == commit.Again || v.Action == commit.Fail && x.renew(ctx, v.Err)
+	if c.Answer(wire.BlockID(x.id)); again {
+		return ErrStale
+	}
+	return v.Err
+}

@@ -53,6 +53,7 @@ type Silo struct {
 	MaxMessage int
 	Host       func() *gateway.Host // nil while the silo does not serve
 	Engine     wire.Engine          // the silo's own, for files
+	Region     func() Region        // returns nil without global variables
 	Logger     *slog.Logger
 	Metrics    *Metrics
 }

@@ -56,7 +56,7 @@ func shareWithOrigin(w http.ResponseWriter, r *http.Request) (answered bool) {
 	header.Set("Access-Control-Allow-Origin", origin)
 	header.Set("Access-Control-Allow-Credentials", "true")
 	if r.Method != http.MethodOptions {
-		header.Set("Access-Control-Expose-Headers", "Retry-After, Idempotent-Replayed, ETag, Content-Range, Content-Disposition")
+		header.Set("Access-Control-Expose-Headers", "Retry-After, Idempotent-Replayed, Session-Token, ETag, Content-Range, Content-Disposition")
 		return false
 	}
 	header.Set("Access-Control-Allow-Methods", getAndPost)
@@ -98,6 +98,9 @@ func (h *handler) respond(w http.ResponseWriter, r *http.Request, to *route) err
 	if err := c.route(r, to); err != nil {
 		return err
 	}
+	if ctx, err = c.awaitToken(ctx, r); err != nil {
+		return err
+	}
 	if to.posts {
 		release, err := c.receive(w, r, to)
 		if err != nil {
@@ -128,6 +131,7 @@ func (h *handler) respond(w http.ResponseWriter, r *http.Request, to *route) err
 	} else if err != nil {
 		return err
 	}
+	c.giveToken(w, r)
 	return c.answer(w, r, to, result)
 }
 

@@ -39,8 +39,4 @@
 //
 // A link that cannot go on keeps the cause for [Links.Status], and tries again every few seconds. So it goes on by itself when the
 // cause is gone. Entries before the first that cannot be taken are applied. None after it is, because it may be their cause.
-//
-// # Tokens
-//
-// A [Token] is the vector of a region after a client's write. Another region shows that write when its own vector covers the token.
 package region

@@ -151,50 +151,6 @@ func takeFrame(b []byte, v *frame) (err error) {
 	return err
 }
 
-// body appends the encoding to b.
-func (v Token) body(b []byte) []byte { return putToken(b, &v) }
-
-// decodeToken decodes the message Token. Bytes alias b, unless their field is copied.
-func decodeToken(b []byte) (none Token, _ error) {
-	var v Token
-	if err := takeToken(b, &v); err != nil {
-		return none, err
-	}
-	return v, nil
-}
-
-func putToken(b []byte, v *Token) []byte {
-	for i := range v.has {
-		b = append(b, 0x0a, 0)
-		b = wire.Sealed(putSerial(b, &v.has[i]), len(b))
-	}
-	return b
-}
-
-func takeToken(b []byte, v *Token) (err error) {
-	var f wire.Field
-	for off := 0; off < len(b) && err == nil; {
-		off, err = f.Read(b, off)
-		if err != nil {
-			return err
-		}
-		switch f.Number {
-		case 1:
-			if len(v.has) >= commit.MaxOrigins {
-				return f.Errorf("more than %d has", commit.MaxOrigins)
-			}
-			raw, bad := f.Bytes()
-			if bad != nil {
-				return bad
-			}
-			var x commit.Serial
-			err = takeSerial(raw, &x)
-			v.has = append(v.has, x)
-		}
-	}
-	return err
-}
-
 func putSerial(b []byte, v *commit.Serial) []byte {
 	b = wire.AppendUint(b, 1, uint64(v.Origin))
 	b = wire.AppendUint(b, 2, uint64(v.Number))

@@ -1,6 +1,7 @@
 package region
 
 import (
+	"errors"
 	"slices"
 	"time"
 
@@ -108,7 +109,9 @@ func (l *link) stop(why *commit.LinkError) {
 }
 
 func (l *link) closed(err error) {
-	if err == nil {
+	if refusal, ok := errors.AsType[*commit.LinkError](err); ok {
+		l.stop(refusal)
+	} else if err == nil {
 		l.stop(commit.LinkUnreachable.Errorf("region %q has ended the stream", l.name))
 	} else {
 		l.stop(commit.LinkUnreachable.Errorf("region %q cannot be reached: %v", l.name, err))

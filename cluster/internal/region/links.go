@@ -24,7 +24,8 @@ type Received struct {
 	Frame  []byte
 }
 
-// Closed says that a stream could not be opened, or has no more frames. Err is nil if the sender has ended it.
+// Closed says that a stream could not be opened, or has no more frames. Err is nil if the sender has ended it. A
+// *commit.LinkError is the pause of the link.
 type Closed struct {
 	Stream uint64
 	Err    error

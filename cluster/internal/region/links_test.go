@@ -230,7 +230,7 @@ func TestARegionThatHasGoneBackIsNoticed(t *testing.T) {
 			old := eu.copyDisk(false)
 			eu.writeSome(3)
 			w.requireRest()
-			token := Token{}.With(eu.leader.Region())
+			before := eu.leader.Region()
 			eu.replace(old, eu.id)
 			eu.writeSome(c.writes)
 			us.write("a") // it builds on what is lost
@@ -241,9 +241,8 @@ func TestARegionThatHasGoneBackIsNoticed(t *testing.T) {
 			if c.writes > 0 {
 				us.requirePause(eu, commit.LinkWentBack, `region "eu" has lost writes`)
 			}
-			shown, err := token.ShownBy(eu.leader.Region())
-			require.False(t, shown)
-			require.Equal(t, c.writes >= 3, err == ErrLost)
+			after := eu.leader.Region()
+			require.Equal(t, c.writes >= 3, after.Contradicts(before.Has()) != nil)
 		})
 	}
 }
@@ -254,31 +253,16 @@ func TestTheWritesOfARemovedRegionArePassedOn(t *testing.T) {
 	w.RunFor(time.Second)
 	w.Partition([]machine.NodeID{eu.node})
 	asia.writeSome(3)
-	token := Token{}.With(asia.leader.Region())
 	w.RunFor(time.Second)
 	asia.lose()
 	for _, c := range []*cluster{eu, us} {
 		c.do(commit.SetOther{Name: "asia", Removed: true})
 	}
-	token, err := ParseToken(token.String())
-	require.NoError(t, err)
-	shown := func(c *cluster) bool {
-		is, err := token.ShownBy(c.leader.Region())
-		require.NoError(t, err)
-		return is
-	}
-	require.True(t, shown(us))
-	require.False(t, shown(eu))
-	token = token.With(eu.leader.Region())
-	require.False(t, shown(eu), "a token forgets nothing in a region that is behind")
+	require.Len(t, us.look().Blocks(), 3)
+	require.Empty(t, eu.look().Blocks())
 	w.Heal()
 	w.requireRest()
 	require.Len(t, eu.look().Blocks(), 3)
-	require.True(t, shown(eu))
-	for _, text := range []string{"?", "_w", strings.Repeat("A", MaxToken+1)} {
-		_, err := ParseToken(text)
-		require.Error(t, err)
-	}
 }
 
 func TestClustersWithDataAreLinkedLater(t *testing.T) {
@@ -295,8 +279,6 @@ func TestClustersWithDataAreLinkedLater(t *testing.T) {
 		if r := c.leader.Region(); !r.Serves() && !waited[c] {
 			waited[c] = true
 			require.Equal(t, commit.Conflict, c.result(c.block("99", 1, "a")).Code)
-			shown, _ := Token{}.ShownBy(r)
-			require.False(t, shown)
 		}
 	}
 	for range 40 { // both need the states of the other, and go on writing
@@ -418,5 +400,4 @@ func TestCatchingUpCostsInProportion(t *testing.T) {
 func TestGoldenBytes(t *testing.T) {
 	decodetest.Golden(t, "Request", (*request).body, decodeRequest)
 	decodetest.Golden(t, "Frame", (*frame).body, decodeFrame)
-	decodetest.Golden(t, "Token", Token.body, decodeToken)
 }

@@ -48,6 +48,10 @@ func Compare(stored, now Kind) []Difference {
 		return nil
 	case stored.Is != now.Is:
 		c.note(Misreads, "%s is stored as a %s, and this build has a %s of that name", stored.Name, stored.Is, now.Is)
+	case stored.Global && !now.Global:
+		c.note(Misreads, "variable %s is stored as a global one, and this build declares it without variable.Global", stored.Name)
+	case !stored.Global && now.Global:
+		c.note(Misreads, "variable %s is stored for this cluster alone, and this build declares it with variable.Global", stored.Name)
 	case stored.Key != now.Key:
 		c.note(Misreads, "%s %s is stored with %s, and this build has %s", stored.Is, stored.Name, keys(stored.Key), keys(now.Key))
 	case Reordered(stored.KeyFields, now.KeyFields):

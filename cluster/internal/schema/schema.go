@@ -24,6 +24,8 @@ type Kind struct {
 	Lineage uint64 `json:"lineage,omitempty"`
 	// Replicas is that of a variable, as wire.VariableKind has it.
 	Replicas int `json:"replicas,omitempty"`
+	// Global is that of a variable too.
+	Global bool `json:"global,omitempty"`
 	// Group is that of a grain, as wire.KindOptions has it.
 	Group wire.Grouping `json:"group,omitempty"`
 }
@@ -41,7 +43,7 @@ func Of(k wire.Kind) (Kind, bool) {
 		}
 	}
 	if v := k.Variable(); v != nil {
-		s.Replicas = v.Replicas
+		s.Replicas, s.Global = v.Replicas, v.Global
 	}
 	if g := k.Grain(); s.Is == wire.IsGrain && g != nil && g.Of != nil && !slices.ContainsFunc(s.Parts, isMethod) {
 		s.foreignMethods(g)

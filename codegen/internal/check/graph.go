@@ -37,6 +37,7 @@ func (c *checker) variables() {
 		case load.IsRule(t):
 			if called = c.declaredName(v, call); called != "" {
 				c.m.Rules = append(c.m.Rules, &Rule{v.Name(), called, v.Pos()})
+				c.globalsOfRule(v, call)
 			}
 		case isNode(t):
 			called = c.node(v, call)
@@ -200,6 +201,9 @@ func (c *checker) variable(v *types.Var, call *ast.CallExpr) string {
 		return m.Called
 	}
 	m.Func += suffix
+	if m.Global = c.isGlobal(c.p, call); m.Global {
+		c.globalType(m)
+	}
 	c.m.Variables = append(c.m.Variables, m)
 	return m.Called
 }

@@ -154,6 +154,7 @@ type Variable struct {
 	// Lattices are what comes after the codecs: those of lattices.
 	Lattices []*Lattice
 	History  History // of Values
+	Global   bool
 }
 
 // Values returns the type of the values of a map, a register or a list, which is the last of Codecs. It is nil for other classes.

@@ -238,6 +238,7 @@ func (n *numberer) shared() {
 	for _, v := range n.m.Variables {
 		n.variable(v)
 	}
+	n.goneGlobals()
 	for _, stream := range n.m.Streams {
 		s := n.f.Section("stream " + stream.Called)
 		const fix = "declare a stream with another name"
@@ -258,6 +259,7 @@ func (n *numberer) shared() {
 // variable locks a variable. Its values may be migrated.
 func (n *numberer) variable(v *Variable) {
 	s, value := n.f.Section("variable "+v.Called), v.Value()
+	n.global(v, s)
 	n.key(v.Pos, s, v.Key, "declare a variable with another name beside it")
 	one := numbered{
 		pos: v.Pos, name: "value", shape: n.m.Types.LatticeShape(value, nil), bits: bitsOf(value.types()...), ordered: value.ordered(),

@@ -76,6 +76,8 @@ type Section struct {
 	// Key is the form of the keys, "" for none. KeyFields are the names of the fields of a struct key.
 	Key       string
 	KeyFields []string
+	// Global says that a variable is declared with variable.Global.
+	Global bool
 	// Dropped says that the package has declared this as dropped. Its data may still be stored.
 	Dropped bool
 	// Bare says that the section is written even if it has no line.

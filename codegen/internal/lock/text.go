@@ -94,6 +94,8 @@ func (s *Section) parse(line string) error {
 	case "key":
 		form, fields, _ := strings.Cut(value, comment)
 		s.Key, s.KeyFields = form, strings.Fields(fields)
+	case "global":
+		s.Global = true
 	case "dropped":
 		s.Dropped = true
 	default:
@@ -182,6 +184,7 @@ func (s *Section) write(b *strings.Builder) {
 		}
 	}
 	line(s.Dropped, "dropped")
+	line(s.Global, "global")
 	line(s.Lineage != 0, "lineage %#016x", s.Lineage)
 	line(s.Version != 0, "version %d", s.Version)
 	line(s.Kind != "", "kind %s", s.Kind)

@@ -104,7 +104,7 @@ func (ad *admitter) prepare(o wire.Object, op []byte, a *admission) ([]byte, err
 		return prepared, nil
 	case r.Fault == crdt.Unseen && r.Actor != ad.cfg.Actor:
 		return nil, fmt.Errorf("%w: %w", r, wire.ErrNotExecuted)
-	case r.Fault == crdt.Full && a.Maker != ledger:
+	case r.Fault == crdt.Full && a.Maker == ad.cfg.Actor:
 		return nil, fmt.Errorf("%w: %w: %w", r, wire.ErrTooLarge, wire.ErrNotExecuted)
 	case r.Fault == crdt.Full, r.Fault == crdt.TooMuch:
 		return nil, fmt.Errorf("%w: %w", r, wire.ErrTooLarge)
@@ -213,9 +213,15 @@ func (h *Host) AdmitAfter(ctx context.Context, id wire.ID, now int64, inserted *
 	if err != nil {
 		return 0, err
 	}
+	var refusal error
 	if h.IsDeleted(id) {
+		refusal = wire.ErrDeleted
+	} else if k.Global {
+		refusal = wire.ErrGlobalOnDevice
+	}
+	if refusal != nil {
 		for _, c := range changes {
-			c.Op, c.Refusal, c.Reason = nil, commit.CauseInvalid, wire.ErrDeleted.Error()
+			c.Op, c.Refusal, c.Reason = nil, commit.CauseInvalid, refusal.Error()
 		}
 		return 0, nil
 	}

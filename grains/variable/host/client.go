@@ -81,7 +81,9 @@ func (c *Client) mutate(ctx context.Context, id wire.ID, op []byte, self view.Si
 		return err
 	}
 	answer, err := c.atReplica(ctx, request{op: opMutate, kind: id.Kind(), key: id.Key(), body: op, applied: c.recent.of(id), demands: d}, self, false)
-	d.served(id, answer.stamps)
+	if d.served(id, answer.stamps); answer.at > 0 {
+		c.recent.note(id, answer.at)
+	}
 	return err
 }
 

@@ -24,6 +24,7 @@ type demands struct {
 	// These stay with the caller.
 	of  *wire.Session
 	pin *string // the silo that may have served the request; once it is set, no other is asked
+	now bool    // the read does not wait for the region
 }
 
 func (d demands) any() bool { return d.level != wire.One || d.session || d.once != "" }
@@ -45,8 +46,11 @@ func (d demands) reached(silo view.SiloID) {
 
 // served notes the stamps of a reply in the session.
 func (d demands) served(id wire.ID, stamps []wire.Stamp) {
-	if d.of != nil && len(stamps) > 0 {
-		d.of.Saw(id, d.stamps, stamps[0])
+	if d.of == nil {
+		return
+	}
+	for _, s := range stamps {
+		d.of.Saw(id, d.stamps, s)
 	}
 }
 
@@ -80,15 +84,23 @@ func (h *Host) writeAs(ctx context.Context, t target, d demands, op []byte) ([]w
 		}
 		defer done()
 	}
+	if err := h.awaitRegion(ctx, t.kind, t.id, d); err != nil {
+		return nil, err
+	}
 	equal, err := h.satisfy(ctx, t, d)
 	if err != nil {
 		return nil, err
 	}
-	delta, err := h.lender.mutateOnce(ctx, t, op, d)
+	var delta []byte
+	if t.kind.Global {
+		err = h.writeGlobal(ctx, t, d, op)
+	} else {
+		delta, err = h.lender.mutateOnce(ctx, t, op, d)
+	}
 	if err != nil || !d.any() {
 		return nil, err
 	}
-	stamps, err := h.sessions.stamp(ctx, t, d)
+	stamps, err := h.stamp(ctx, t, d)
 	if err == nil {
 		err = h.exchange.spread(ctx, t, d.level, delta, equal)
 	}
@@ -98,13 +110,28 @@ func (h *Host) writeAs(ctx context.Context, t target, d demands, op []byte) ([]w
 	return stamps, nil
 }
 
-// readAs calls read when the state here is as it demands. It returns the stamp for its session.
-func (h *Host) readAs(ctx context.Context, t target, d demands, read func() error) ([]wire.Stamp, error) {
+// readAs calls read when the state here is as it demands, and shows the ledger up to after if it does in a moment. It returns the
+// stamp for its session, and up to where the state shows the ledger.
+func (h *Host) readAs(ctx context.Context, t target, d demands, after uint64, read func() error) (_ []wire.Stamp, at uint64, _ error) {
+	if err := h.awaitRegion(ctx, t.kind, t.id, d); err != nil {
+		return nil, 0, err
+	}
+	h.position.await(ctx, after)
+	at = h.position.now()
 	if _, err := h.satisfy(ctx, t, d); err != nil {
-		return nil, err
+		return nil, at, err
 	}
 	if err := read(); err != nil {
-		return nil, err
+		return nil, at, err
+	}
+	stamps, err := h.stamp(ctx, t, d)
+	return stamps, at, err
+}
+
+// stamp returns what a session notes of the state here.
+func (h *Host) stamp(ctx context.Context, t target, d demands) ([]wire.Stamp, error) {
+	if t.kind.Global && d.session {
+		return h.region.Stamps(ctx)
 	}
 	return h.sessions.stamp(ctx, t, d)
 }
@@ -129,6 +156,9 @@ func (h *Host) satisfy(ctx context.Context, t target, d demands) (equal []view.S
 		}
 	}()
 	for _, s := range d.stamps {
+		if s.OfRegion() {
+			continue
+		}
 		if err := h.sessions.cover(ctx, t, s); err != nil {
 			return nil, err
 		}

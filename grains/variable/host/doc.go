@@ -29,7 +29,7 @@
 //     they acknowledge it and tell their watchers. A replica that was away is repaired by comparing hashes, then digests.
 //
 // A write of an atomic block is only admitted and prepared here. The ledger makes its delta, and gives it to
-// [Host.ApplyAt] on every silo.
+// [Host.ApplyAt] on every silo. So it is with each write of a global variable: see global.go.
 //
 // # Parts
 //

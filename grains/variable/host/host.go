@@ -30,6 +30,7 @@ type Host struct {
 	store     storeRef
 	lifetime  *lifetime
 	placement *placementPointer
+	region    Region // nil without global variables
 
 	table        *table
 	queue        *queue

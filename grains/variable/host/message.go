@@ -48,6 +48,8 @@ const (
 	opAdmit = 25 // changes of a device, as items; amount is the time: see admit.go
 
 	opPrefix = 26 // amount keys that begin with key, from body on; version and from as in opLacks, or 0: see prefix.go
+
+	opReadNow = 27 // opRead that does not wait for the region: see global.go
 )
 
 // maxFollowed bounds the kinds that one silo follows.
@@ -165,8 +167,8 @@ type reply struct {
 	more     bool         `pb:"4"`
 	version  uint64       `pb:"6"`                                               // of opRead: of the state of which body is a page; 0 where it is the whole state
 	answered bool         `pb:"7"`                                               // of opRead: body is the answer to the question
-	at       uint64       `pb:"5"`                                               // of opPrepare and opRead: the position of the ledger that the replica had applied
-	stamps   []wire.Stamp `pb:"8,put=wire.AppendStamps,add=addStamp,type=bytes"` // for a session: one, or none if the variable is empty
+	at       uint64       `pb:"5"`                                               // of opPrepare and opRead: the position of the ledger that the replica had applied; of opMutate, that of a global write
+	stamps   []wire.Stamp `pb:"8,put=wire.AppendStamps,add=addStamp,type=bytes"` // for a session: one, or none if the variable is empty; for a global variable, those of the regions
 	summary  Summary      `pb:"9=Hash 10=Checksum"`                              // of opLacks and opAuditOne
 	view     uint64       `pb:"11"`                                              // of opConsult: the number of the silo's view; 0 from earlier releases
 }

@@ -191,6 +191,9 @@ func (c *Client) readState(ctx context.Context, id wire.ID, after uint64, d dema
 		return 0, err
 	}
 	r := request{op: opRead, kind: id.Kind(), key: id.Key(), applied: max(after, c.recent.of(id)), pages: true, demands: d}
+	if d.now {
+		r.op = opReadNow
+	}
 	question := wire.QuestionOf(ctx)
 	if question != nil {
 		if r.question = question.Encode(); len(r.question) > c.limit-slack {

@@ -30,10 +30,9 @@ func (h *Host) ReadAt(ctx context.Context, id wire.ID, after uint64, use func(wi
 		return 0, err
 	}
 	err = h.placer.nearest(ctx, k, id, func(by *placement) error {
-		read := func() error {
-			h.position.await(ctx, max(after, h.remote.recent.of(id)))
-			at = h.position.now()
-			stamps, err := h.readAs(ctx, target{by, k, id}, d, func() error { return h.readHere(k, id, use) })
+		read := func() (err error) {
+			var stamps []wire.Stamp
+			stamps, at, err = h.readAs(ctx, target{by, k, id}, d, max(after, h.remote.recent.of(id)), func() error { return h.readHere(k, id, use) })
 			d.served(id, stamps)
 			return err
 		}
@@ -43,7 +42,7 @@ func (h *Host) ReadAt(ctx context.Context, id wire.ID, after uint64, use func(wi
 		return advance(how.Tail, id, func(r request) (reply, error) { return h.trails.tail(ctx, id, r, tailTime) }, read)
 	}, func() (err error) {
 		at, err = h.remote.read(ctx, id, after, use, h.cfg.Self, h.followedStamp(how, id)...)
-		if err != nil && !d.any() && how.Tail == nil && h.placement.Load().isFollowing(h.cfg.Self, id) && h.table.get(id) != nil {
+		if err != nil && !d.any() && how.Tail == nil && h.placement.Load().isFollowing(h.cfg.Self, id) && h.table.get(id) != nil && h.awaitRegion(ctx, k, id, d) == nil {
 			return h.readHere(k, id, use)
 		}
 		return err

@@ -80,7 +80,7 @@ func Refused(err error) []byte { return reply{err: err}.append(nil) }
 
 func (h *Host) serve(ctx context.Context, from view.SiloID, r request) (reply, error) {
 	switch r.op {
-	case opFollowing, opConsult, opDiffer, opVouch, opBorrow, opLacks, opNews, opAudit, opAuditOne, opMend, opLost, opAdmit, opPrefix:
+	case opFollowing, opConsult, opDiffer, opVouch, opBorrow, opLacks, opNews, opAudit, opAuditOne, opMend, opLost, opAdmit, opPrefix, opReadNow:
 		if from == "" {
 			return reply{}, fmt.Errorf("request %d to a host of variables: %w: only silos make it", r.op, wire.ErrUnsupported)
 		}
@@ -110,6 +110,11 @@ func (h *Host) serve(ctx context.Context, from view.SiloID, r request) (reply, e
 	}
 	if r.op == opLacks {
 		return h.subscribers.serveLacks(ctx, k, r)
+	}
+	if r.op == opKeys {
+		if err := h.awaitRegion(ctx, k, wire.NewID(r.kind, ""), demands{}); err != nil {
+			return reply{}, err
+		}
 	}
 	if r.op == opKeys || r.op == opHashes {
 		l := keysOf
@@ -150,7 +155,7 @@ func (h *Host) serve(ctx context.Context, from view.SiloID, r request) (reply, e
 		return h.consulted(t, r)
 	case opBorrow:
 		return h.lender.lend(ctx, from, t, r)
-	case opMutate, opPrepare, opRead, opTail, opAdmit:
+	case opMutate, opPrepare, opRead, opReadNow, opTail, opAdmit:
 		if from == "" && h.standsIn(t) {
 			return h.standIn(ctx, t, r)
 		}
@@ -184,19 +189,23 @@ func (h *Host) answerUser(ctx context.Context, t target, r request) (answer repl
 		h.position.await(ctx, r.applied)
 		h.hideHashes(r.stamps)
 		stamps, err = h.writeAs(ctx, t, r.demands, r.body)
-		h.hideHashes(stamps)
+		if h.hideHashes(stamps); t.kind.Global {
+			position = h.remote.recent.of(t.id)
+		}
 	case opPrepare:
 		var prepared []byte
 		if prepared, position, err = h.prepareHere(ctx, t.kind, t.id, r.body, r.applied); err == nil {
 			answer, err = bounded(t.id, prepared, h.cfg.Limit)
 		}
 	case opRead:
-		h.position.await(ctx, r.applied)
-		position = h.position.now()
-		stamps, err = h.readAs(ctx, t, r.demands, func() (err error) {
+		stamps, position, err = h.readAs(ctx, t, r.demands, r.applied, func() (err error) {
 			answer, err = h.pagedReads.read(t.kind, t.id, r)
 			return err
 		})
+	case opReadNow:
+		if err = h.behind(ctx, t.id, r.applied); err == nil {
+			answer, err = h.pagedReads.read(t.kind, t.id, r)
+		}
 	}
 	answer.at, answer.stamps = position, stamps
 	return answer, err

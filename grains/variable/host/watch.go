@@ -131,7 +131,11 @@ func (h *Host) Hashes(kind string) map[string]uint64 {
 // Keys returns the keys of a family that hold something at any silo that is up, sorted. It asks each of
 // them. The error is that of a silo that is up and did not answer, if others do not hold all that it may.
 func (h *Host) Keys(ctx context.Context, family string) ([]string, error) {
-	if _, err := kindOf(h.cfg.Kinds, family); err != nil {
+	k, err := kindOf(h.cfg.Kinds, family)
+	if err == nil {
+		err = h.awaitRegion(ctx, k, wire.NewID(family, ""), demands{})
+	}
+	if err != nil {
 		return nil, err
 	}
 	return h.remote.keys(ctx, family, h.cfg.Self, h.lister.keysHere)

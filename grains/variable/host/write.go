@@ -20,7 +20,7 @@ import (
 // reached. One that is a wire.ErrUnknown says that the operation may have been done; it was not tried
 // anywhere else. Any other comes from a replica that refused the operation.
 func (h *Host) Mutate(ctx context.Context, id wire.ID, op []byte) error {
-	k, err := kindOf(h.cfg.Kinds, id.Kind())
+	k, err := h.writableKind(ctx, id)
 	if err != nil {
 		return err
 	}
@@ -50,7 +50,7 @@ func (h *Host) Mutate(ctx context.Context, id wire.ID, op []byte) error {
 // the position after of the ledger. It changes nothing. at is what that replica had applied. What no replica could
 // take when the block commits is refused, as by Mutate.
 func (h *Host) Prepare(ctx context.Context, id wire.ID, op []byte, after uint64) (prepared []byte, at uint64, err error) {
-	k, err := kindOf(h.cfg.Kinds, id.Kind())
+	k, err := h.writableKind(ctx, id)
 	if err != nil {
 		return nil, 0, err
 	}
@@ -64,6 +64,11 @@ func (h *Host) Prepare(ctx context.Context, id wire.ID, op []byte, after uint64)
 }
 
 func (h *Host) prepareHere(ctx context.Context, k *wire.VariableKind, id wire.ID, op []byte, after uint64) (prepared []byte, at uint64, err error) {
+	return h.prepareForLedger(ctx, k, id, op, after, true)
+}
+
+// prepareForLedger prepares an operation of a block, or a write of a global variable outside of blocks.
+func (h *Host) prepareForLedger(ctx context.Context, k *wire.VariableKind, id wire.ID, op []byte, after uint64, inBlock bool) (prepared []byte, at uint64, err error) {
 	if err := CheckID(id); err != nil {
 		return nil, 0, err
 	}
@@ -74,6 +79,9 @@ func (h *Host) prepareHere(ctx context.Context, k *wire.VariableKind, id wire.ID
 		if err := h.cfg.MayApply(id, op); err != nil {
 			return nil, 0, err
 		}
+	}
+	if err := h.awaitRegion(ctx, k, id, demands{}); err != nil {
+		return nil, 0, err
 	}
 	if err := h.behind(ctx, id, after); err != nil {
 		return nil, 0, err
@@ -87,6 +95,9 @@ func (h *Host) prepareHere(ctx context.Context, k *wire.VariableKind, id wire.ID
 		return bytes.Clone(op), at, nil
 	}
 	a := h.admitter.admission(ctx, target{h.placement.Load(), k, id}, ledger)
+	if k.Global { // any region may still write, so a stranger must not name dots that have not arrived
+		a.Maker, a.InBlock, a.Member = h.region.Actor(), inBlock, func(crdt.Actor) bool { return true }
+	}
 	if v != nil {
 		v.use(func(o wire.Object) { prepared, err = h.admitter.prepare(o, op, a) })
 	} else {

@@ -71,6 +71,7 @@ func ofDevices() []decodetest.Decoder {
 	return []decodetest.Decoder{
 		of("device.DecodeOfDevice", device.DecodeOfDevice, 640<<10, seeds...),
 		of("device.DecodePast", device.DecodePast, 0, past.Append(nil)),
+		of("commit.DecodeImport", commit.DecodeImport, 0, commit.Import{Entries: []commit.GlobalEntry{{Changes: []commit.GlobalChange{{Variable: id}}}}}.Append(nil)),
 		of("commit.DecodeReceipt", commit.DecodeReceipt, 0, receipt.Append(nil)),
 		of("peering.DecodeSignal", peering.DecodeSignal, 0, signal.Encode()),
 	}

@@ -37,6 +37,11 @@ func (s *Hosts) DeleteVariable(ctx context.Context, id wire.ID) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, link.DefaultTimeout)
 	defer cancel()
+	if s.Kinds[id.Kind()].Variable().Global {
+		if err := s.Regions.MayDelete(ctx, id.Kind()); err != nil {
+			return err
+		}
+	}
 	reply, err := s.Leaders.Link.Do(ctx, &link.LeaderRequest{Op: link.OpPropose, Entry: commit.EncodeEntry(commit.Erase{Grain: id, Variable: true})})
 	if err == nil {
 		s.Variables.Committed(id, reply.Applied)

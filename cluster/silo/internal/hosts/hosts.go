@@ -20,6 +20,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/ledgers"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/lifetime"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/membership"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/regions"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/restore"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/streams"
 	dataflow "github.com/martinelli-go/martinelli/grains/dataflow/host"
@@ -53,6 +54,7 @@ type Config struct {
 	MaxMessage int
 	PeerCalls  int
 	States     states.Provider
+	Region     *regions.Settings
 }
 
 // Hosts are the engines of a run. The fields do not change after Open.
@@ -69,7 +71,8 @@ type Hosts struct {
 	Reminders *reminder.Service
 	Backfill  *backfill.Service
 	Deletions *streams.Deletions
-	Files     *files.Files // the silo sets it after Open
+	Regions   *regions.Regions // nil without global variables and Config.Region
+	Files     *files.Files     // the silo sets it after Open
 
 	indexed *indexes.Copies
 	settler *settler
@@ -80,6 +83,10 @@ type Hosts struct {
 func Open(c Config) (*Hosts, error) {
 	s := &Hosts{Config: c, sagas: sagasOf(c.Kinds)}
 	s.openGrains()
+	s.Regions = regions.Open(regions.Config{
+		Self: s.Self, Life: s.Life, Health: s.Health, Kinds: s.Kinds, Builds: s.Policy.Builds, Format: s.Membership.Format,
+		Shelf: s.Shelf, Leaders: s.Leaders, Variables: s.Variables, Blocks: s.Blocks, Settings: s.Region,
+	})
 	if err := s.openFlows(); err != nil {
 		return nil, err
 	}

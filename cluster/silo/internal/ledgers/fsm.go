@@ -104,14 +104,22 @@ func (f *FSM) halts() bool {
 // drain hands what blocks did to variables to the replicas here.
 func (f *FSM) drain() {
 	deltas := f.deltas[:0]
+	var unnamed []commit.Tag
 	var err error
 	f.ledger.Drain(func(d commit.Delta) {
+		if tag, ok := commit.UnnamedTag(d.Variable); ok && len(d.Bytes) == 0 {
+			unnamed = append(unnamed, tag)
+			return
+		}
 		if len(d.Bytes) == 0 && f.variables != nil && f.ledger.IsDeleted(d.Variable) {
 			err = errors.Join(err, f.variables.Drop(d.Variable))
 			return
 		}
 		deltas = append(deltas, variables.Delta{Variable: d.Variable, Bytes: d.Bytes})
 	})
+	if len(unnamed) > 0 {
+		err = errors.Join(err, f.variables.DropTagged(unnamed))
+	}
 	if err != nil {
 		f.failed(fmt.Errorf("deleting a variable: %w", err))
 		return

@@ -96,6 +96,10 @@ func (s *Lattices) LedgerConfig(founders []consensus.Server) commit.Config {
 			}
 			return nil, err
 		},
+		Global: func(kind string) bool {
+			k := s.Kinds[kind].Variable()
+			return k != nil && k.Global
+		},
 		Object: func(variable wire.ID) wire.Object { return s.Kinds[variable.Kind()].Variable().Lattice.New() },
 	}
 	for _, f := range founders {

@@ -1,0 +1,160 @@
+package regions
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"net/http"
+	"sync"
+	"time"
+
+	"github.com/martinelli-go/martinelli/cluster/internal/region"
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/txn/commit"
+)
+
+// pullWhileLeading runs a new puller whenever this silo begins to lead ledger 0, until the run ends.
+func (s *Regions) pullWhileLeading() {
+	s.Life.Repeat(region.TickEvery, func() {
+		if s.Shelf.Group.IsLeader() {
+			p := &puller{Regions: s, inputs: make(chan region.Input), open: map[uint64]*stream{}}
+			p.run()
+		}
+	})
+}
+
+// puller drives one region.Links. Each stream and each proposal has a goroutine, which ends with the puller.
+type puller struct {
+	*Regions
+	ctx    context.Context
+	inputs chan region.Input
+	open   map[uint64]*stream
+	tasks  sync.WaitGroup
+}
+
+// stream is one request to another region.
+type stream struct {
+	reads chan struct{} // one: Links asks for one frame at a time
+	close context.CancelFunc
+}
+
+func (p *puller) run() {
+	var cancel context.CancelFunc
+	p.ctx, cancel = context.WithCancel(p.Life.Context())
+	defer p.status.Store(nil)
+	defer p.tasks.Wait()
+	defer cancel()
+	lull := p.Self.Views.Lull
+	began := lull.Now()
+	random := rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64()))
+	links := region.NewLinks(region.Config{Ledger: p.Shelf.Ledger, Check: p.checkDelta, Rand: random}, 0)
+	tick := time.NewTicker(region.TickEvery)
+	defer tick.Stop()
+	for in := region.Input(region.Tick{}); p.Shelf.Group.IsLeader(); {
+		for _, e := range links.Step(lull.Now().Sub(began), in, nil) {
+			p.do(e)
+		}
+		if _, ticked := in.(region.Tick); ticked {
+			status := links.Status()
+			p.status.Store(&status)
+		}
+		select {
+		case in = <-p.inputs:
+		case <-lull.Tick(tick):
+			in = region.Tick{}
+		case <-p.ctx.Done():
+			return
+		}
+	}
+}
+
+// checkDelta is region.Config.Check. Replicas would leave out such a delta without a word.
+func (s *Regions) checkDelta(variable wire.ID, delta []byte) error {
+	if err := s.Variables.CheckDelta(variable, delta); err != nil {
+		return err
+	}
+	return cmp.Or(s.Builds.MayChange(variable.Kind()), s.Builds.MayApply(variable, delta))
+}
+
+func (p *puller) do(e region.Effect) {
+	switch e := e.(type) {
+	case region.Open:
+		ctx, cancel := context.WithCancel(p.ctx)
+		one := &stream{make(chan struct{}, 1), cancel}
+		p.open[e.Stream] = one
+		p.tasks.Go(func() { p.tell(region.Closed{Stream: e.Stream, Err: p.pull(ctx, e, one.reads)}) })
+	case region.Read:
+		p.open[e.Stream].reads <- struct{}{}
+	case region.Close:
+		p.open[e.Stream].close()
+		delete(p.open, e.Stream)
+	case region.Propose:
+		p.tasks.Go(func() {
+			result, err := p.propose(p.ctx, e.Entry)
+			p.tell(region.Applied{Ticket: e.Ticket, Result: result, Err: err})
+		})
+	}
+}
+
+func (p *puller) tell(in region.Input) {
+	select {
+	case p.inputs <- in:
+	case <-p.ctx.Done():
+	}
+}
+
+// pull opens a stream, and tells a frame for each read. It returns nil if the sender has ended the stream.
+func (p *puller) pull(ctx context.Context, e region.Open, reads <-chan struct{}) error {
+	address, secrets := p.Settings.Addresses[e.Region], p.Settings.Secrets
+	if address == "" {
+		return errors.New("this silo has no address for it. Add one to Config.Region, or remove the region")
+	}
+	request, err := http.NewRequestWithContext(ctx, http.MethodPost, address, bytes.NewReader(e.Request))
+	if err != nil {
+		return err
+	}
+	g := newGreeting(p.Settings.Name, e.Request)
+	request.Header = http.Header{header: {g.header(secrets)}, "Content-Type": {binaryType}, "Accept-Encoding": {"identity"}}
+	request.Close = true // the next try gets a new connection, and perhaps another silo
+	response, err := cmp.Or(p.Settings.Transport, http.DefaultTransport).RoundTrip(request)
+	if err != nil {
+		return err
+	}
+	defer response.Body.Close()
+	if response.StatusCode != http.StatusOK {
+		return refusalOf(e.Region, response)
+	}
+	frames, err := g.answered(response.Header.Get(header), secrets)
+	for err == nil {
+		select {
+		case <-reads:
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+		var frame []byte
+		if frame, err = frames.read(response.Body); err == nil {
+			p.tell(region.Received{Stream: e.Stream, Frame: frame})
+		}
+	}
+	switch err {
+	case io.EOF:
+		return nil
+	case errForged:
+		return commit.LinkStranger.Errorf("at the address of region %q, %v. Correct the address, and let proxies pass the header %s", e.Region, err, header)
+	}
+	return err
+}
+
+// refusalOf explains an answer that is no stream. Anybody may have written its text.
+func refusalOf(name string, response *http.Response) error {
+	text, _ := io.ReadAll(io.LimitReader(response.Body, 200)) // the status says enough
+	err := fmt.Errorf("its address answers with status %d, %q", response.StatusCode, bytes.TrimSpace(text))
+	if response.StatusCode == http.StatusForbidden {
+		return commit.LinkStranger.Errorf("region %q refuses this one: %v. Give both a secret in common, and set their clocks", name, err)
+	}
+	return err
+}

@@ -1,0 +1,209 @@
+package regions
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"net/http"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/martinelli-go/martinelli/actor/backoff"
+	"github.com/martinelli-go/martinelli/cluster/internal/region"
+	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/health"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/identity"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/ledgers"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/lifetime"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/versions"
+	variables "github.com/martinelli-go/martinelli/grains/variable/host"
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/txn/commit"
+	blocks "github.com/martinelli-go/martinelli/txn/host"
+)
+
+const (
+	// ledgerTime bounds a question to the ledger's leader, and proposalTime an entry.
+	ledgerTime, proposalTime = 3 * time.Second, 15 * time.Second
+	// refusedPause is the time after which settings that the ledger has not taken are proposed again.
+	refusedPause = 3 * time.Second
+)
+
+// Settings are those of silo.Region, which describes the fields.
+type Settings struct {
+	Name      string
+	Addresses map[string]string
+	Secrets   []string
+	LogBytes  int
+	Transport http.RoundTripper
+}
+
+// Config is what [Regions] depends on.
+type Config struct {
+	Self      *identity.Self
+	Life      *lifetime.Life
+	Health    *health.Health
+	Kinds     map[string]wire.Kind
+	Builds    *versions.Builds
+	Format    func() int // the newest that the cluster may write
+	Shelf     *ledgers.Shelf
+	Leaders   *ledgers.Leaders
+	Variables *variables.Host
+	Blocks    *blocks.Coordinator
+	Settings  *Settings // nil without links
+}
+
+// Regions serves the global variables of a run. Start and Status do nothing on a nil one.
+type Regions struct {
+	Config
+	global []string // the kinds of this build, sorted
+
+	state  atomic.Pointer[state]
+	status atomic.Pointer[[]region.Status] // nil unless this silo leads
+
+	// serving is held for reading by each answer, except while that sends. So none uses the ledger after the run has closed it.
+	serving sync.RWMutex
+	streams sync.Map // the nonces of the requests that are being answered, as keys
+}
+
+// Open returns nil if there are neither global variables nor settings. It starts nothing.
+func Open(c Config) *Regions {
+	s := &Regions{Config: c}
+	for _, name := range slices.Sorted(maps.Keys(c.Kinds)) {
+		if k := c.Kinds[name].Variable(); k != nil && k.Global {
+			s.global = append(s.global, name)
+		}
+	}
+	if len(s.global) == 0 && c.Settings == nil {
+		return nil
+	}
+	s.Settings = cmp.Or(c.Settings, &Settings{})
+	s.state.Store(&state{replaced: make(chan struct{})})
+	c.Variables.SetRegion(s)
+	c.Life.Opened(func(context.Context) error {
+		s.serving.Lock()
+		defer s.serving.Unlock()
+		return nil
+	})
+	return s
+}
+
+// Check refuses a build, or settings, that contradict the ledger. The settings may be nil. Invalid makes a *silo.ConfigError.
+func Check(r commit.Region, kinds map[string]wire.Kind, settings *Settings, invalid func(field, reason string) error) error {
+	if settings != nil && r.ID.Name != "" && settings.Name != r.ID.Name {
+		return invalid("Region.Name", fmt.Sprintf("is %q, and the cluster is region %q. Keep that name, or found a new cluster", settings.Name, r.ID.Name))
+	}
+	for _, kind := range r.Families {
+		if k := kinds[kind].Variable(); k != nil && !k.Global { // Config.AcceptSchemas has let it pass
+			return invalid("Grains", fmt.Sprintf("has the global variable %q without variable.Global. Put that back", kind))
+		}
+	}
+	return nil
+}
+
+// Start works until the run ends. The silo serves by then.
+func (s *Regions) Start() {
+	if s == nil {
+		return
+	}
+	failing := s.Health.Chore("region", "the ledger does not take the settings of the region, so global variables may not work",
+		"See the cause, and whether the ledger has a leader")
+	s.Life.Go(s.followLedger)
+	s.Life.Go(s.pullWhileLeading)
+	s.Life.Go(func() {
+		s.Life.Repeat(region.TickEvery, func() {
+			err := s.configure()
+			if failing.Note(err); err != nil {
+				backoff.Sleep(s.Life.Context(), refusedPause)
+			}
+		})
+	})
+}
+
+// Status describes the link from each other region. It is nil unless this silo leads ledger 0.
+func (s *Regions) Status() []region.Status {
+	if s == nil {
+		return nil
+	}
+	if all := s.status.Load(); all != nil {
+		return *all
+	}
+	return nil
+}
+
+// configure has the ledger take what this silo's settings and build add to its region, if this silo leads. That also makes a
+// restored cluster a region again.
+func (s *Regions) configure() error {
+	if !s.Shelf.Group.IsLeader() {
+		return nil
+	}
+	r := s.Shelf.Ledger.Region()
+	c := commit.SetRegion{Name: s.Settings.Name, Cluster: s.Self.Store.Cluster(), Now: time.Now().UnixNano()}
+	for _, kind := range s.global {
+		if !r.IsGlobal(kind) && s.mayBecomeGlobal(kind) == nil {
+			c.Families = append(c.Families, kind)
+		}
+	}
+	if len(r.Families)+len(c.Families) == 0 {
+		return nil
+	}
+	for _, name := range slices.Sorted(maps.Keys(s.Settings.Addresses)) {
+		if name != c.Name && r.Other(name) == nil {
+			c.Others = append(c.Others, name)
+		}
+	}
+	differs := !r.Founded || len(c.Families)+len(c.Others) > 0
+	if c.Name != "" {
+		c.LogLimit = uint64(cmp.Or(s.Settings.LogBytes, commit.DefaultLogLimit))
+		differs = differs || c.Name != r.ID.Name || c.LogLimit != r.LogLimit
+	}
+	if !differs {
+		return nil
+	}
+	b, err := s.propose(s.Life.Context(), commit.EncodeEntry(c))
+	if err != nil {
+		return err
+	}
+	results, err := commit.DecodeResults(b)
+	if err == nil && results[0].Code != commit.Done {
+		err = errors.New(results[0].Reason)
+	}
+	return err
+}
+
+// mayBecomeGlobal says why the ledger may not take a kind as global now. A replica would skip the deltas of one that it lacks.
+func (s *Regions) mayBecomeGlobal(kind string) error {
+	if s.Format() < commit.RegionFormat {
+		return fmt.Errorf("a silo has a release without global variables. Finish the upgrade, or remove that silo: %w", wire.ErrUnsupported)
+	}
+	return s.Builds.MayChange(kind)
+}
+
+// propose appends an entry if this silo leads, and returns its result. No message has to carry the entry.
+func (s *Regions) propose(ctx context.Context, entry []byte) ([]byte, error) {
+	ctx, cancel := context.WithTimeout(ctx, proposalTime)
+	defer cancel()
+	reply := s.Leaders.Lead(ctx, &link.LeaderRequest{Op: link.OpPropose, Entry: entry})
+	if reply.Status != link.LeaderOK {
+		return nil, errors.New(reply.Detail)
+	}
+	return reply.Result, nil
+}
+
+// CatchUp implements variables.Region. It appends nothing.
+func (s *Regions) CatchUp(ctx context.Context) (uint64, error) {
+	ctx, cancel := context.WithTimeout(ctx, ledgerTime)
+	defer cancel()
+	pos, err := s.Blocks.Position(ctx, 0)
+	if err == nil {
+		err = s.Shelf.Group.WaitApplied(ctx, pos)
+	}
+	if err != nil {
+		return 0, fmt.Errorf("the ledger of the region does not answer (%s): %w", wire.WithoutFate(err.Error()), wire.ErrNotExecuted)
+	}
+	return pos, nil
+}

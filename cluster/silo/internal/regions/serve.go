@@ -1,0 +1,157 @@
+package regions
+
+import (
+	"context"
+	"errors"
+	"io"
+	"net/http"
+	"sync"
+	"time"
+
+	"github.com/martinelli-go/martinelli/cluster/internal/region"
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/txn/commit"
+)
+
+const (
+	binaryType = "application/octet-stream"
+	// bodyTime bounds reading a request, and sendTime writing a frame.
+	bodyTime, sendTime = 10 * time.Second, time.Minute
+)
+
+// Handler answers other regions, through all runs of a silo.
+type Handler struct {
+	Secrets []string
+	// Serving returns nil while the silo does not serve.
+	Serving func() *Regions
+
+	servers sync.Map // for each *http.Server, a context that ends at its Shutdown
+}
+
+// ServeHTTP implements http.Handler. A caller without a secret costs some hashes of its header.
+func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	g, answerHeader, frames, err := admit(r.Header.Get(header), h.Secrets)
+	if err != nil {
+		w.Header().Set("Connection", "close") // or the server would read the body
+		http.Error(w, err.Error(), http.StatusForbidden)
+		return
+	}
+	s := h.Serving()
+	if s == nil {
+		http.Error(w, "the silo does not serve", http.StatusServiceUnavailable)
+		return
+	}
+	if _, repeated := s.streams.LoadOrStore(g.nonce, nil); repeated {
+		http.Error(w, "the request is being answered already", http.StatusConflict)
+		return
+	}
+	defer s.streams.Delete(g.nonce)
+	control := http.NewResponseController(w) // a writer without deadlines does without
+	_ = control.SetReadDeadline(time.Now().Add(bodyTime))
+	request, err := io.ReadAll(http.MaxBytesReader(w, r.Body, region.MaxRequest))
+	if err != nil || sumOf(request) != g.sum {
+		http.Error(w, "the body is not that of the header", http.StatusBadRequest)
+		return
+	}
+	_ = control.SetReadDeadline(time.Time{})
+	w.Header().Set(header, answerHeader)
+	w.Header().Set("Content-Type", binaryType)
+	w.Header().Set("Cache-Control", "no-store, no-transform")
+	w.Header().Set("X-Accel-Buffering", "no") // for nginx
+
+	ctx, cancel := context.WithCancel(s.Life.Context())
+	defer cancel()
+	defer context.AfterFunc(r.Context(), cancel)()
+	defer context.AfterFunc(h.shutdownOf(r), cancel)()
+	s.serving.RLock()
+	defer s.serving.RUnlock()
+	if s.Life.Err() == nil {
+		a := &answer{Regions: s, ctx: ctx, w: w, control: control, frames: frames, seen: s.state.Load(), began: s.Self.Views.Lull.Now()}
+		err = region.Serve(region.Sender{Ledger: s.Shelf.Ledger, Host: a, Caller: g.from}, request)
+		s.Self.Log.Debug("a stream to another region has ended", "region", g.from, "error", err)
+	}
+}
+
+// shutdownOf returns a context that ends when the request's server is shut down. That would wait for a stream for ever.
+func (h *Handler) shutdownOf(r *http.Request) context.Context {
+	server, ok := r.Context().Value(http.ServerContextKey).(*http.Server)
+	if !ok {
+		return context.Background()
+	}
+	fresh, end := context.WithCancel(context.Background())
+	running, known := h.servers.LoadOrStore(server, fresh)
+	if known {
+		end()
+	} else {
+		server.RegisterOnShutdown(end)
+	}
+	return running.(context.Context)
+}
+
+// answer is the region.Host of one stream.
+type answer struct {
+	*Regions
+	ctx     context.Context
+	w       io.Writer
+	control *http.ResponseController
+	frames  *frames
+	seen    *state // when Await last returned
+	began   time.Time
+}
+
+// Now implements region.Host.
+func (a *answer) Now() time.Duration { return a.Self.Views.Lull.Now().Sub(a.began) }
+
+// Send implements region.Host.
+func (a *answer) Send(frame []byte) error {
+	a.serving.RUnlock() // a receiver that does not read must not keep the silo from stopping
+	_ = a.control.SetWriteDeadline(time.Now().Add(sendTime))
+	_, err := a.w.Write(a.frames.seal(frame))
+	if err == nil {
+		err = a.control.Flush()
+	}
+	_ = a.control.SetWriteDeadline(time.Time{})
+	a.serving.RLock()
+	if err != nil {
+		return err
+	}
+	return a.ctx.Err()
+}
+
+// Await implements region.Host.
+func (a *answer) Await(d time.Duration) error {
+	tick := time.NewTicker(d)
+	defer tick.Stop()
+	select {
+	case <-a.seen.replaced:
+	case <-a.Self.Views.Lull.Tick(tick):
+	case <-a.ctx.Done():
+	}
+	a.seen = a.state.Load()
+	return a.ctx.Err()
+}
+
+// CatchUp implements region.Host.
+func (a *answer) CatchUp() error {
+	_, err := a.Regions.CatchUp(a.ctx)
+	return err
+}
+
+// States implements region.Host.
+func (a *answer) States(variables []wire.ID, pos uint64, limit int, each func(wire.ID, []byte) error) error {
+	for _, id := range variables {
+		ctx, cancel := context.WithTimeout(a.ctx, sendTime)
+		deltas, err := a.Variables.Export(ctx, id, pos, limit)
+		if cancel(); errors.Is(err, wire.ErrNoSuchKind) {
+			return commit.LinkLacks.Errorf("a silo of region %q lacks the global variable %.100q, so it cannot send states. Give all its silos a build that has it", a.Settings.Name, id.Kind())
+		} else if err != nil {
+			return err
+		}
+		for delta := range deltas {
+			if err := each(id, delta); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}

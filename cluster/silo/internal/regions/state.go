@@ -1,0 +1,190 @@
+package regions
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/lifetime"
+	"github.com/martinelli-go/martinelli/crdt"
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/txn/commit"
+)
+
+const (
+	// patience is for how long global variables wait after the last progress of catching up. Then the sender counts as dead.
+	patience = 5 * time.Second
+	// defaultWait bounds the wait of a caller without a deadline.
+	defaultWait = 10 * time.Second
+)
+
+var (
+	errCatchingUp = fmt.Errorf("the region is fetching its global variables. Try again: %w", wire.ErrNotExecuted)
+	errNoRegion   = fmt.Errorf("the ledger has yet to take the variable as global. Try again, or see siloctl status: %w", wire.ErrNotExecuted)
+	errBehind     = fmt.Errorf("writes of another region have not arrived: %w: %w", wire.ErrNotExecuted, wire.ErrBehind)
+)
+
+// state is what the ledger has said of its region lately. Readers use it without the ledger's lock. It is never changed.
+type state struct {
+	commit.Region
+	pos       uint64    // the ledger said it here, or before
+	opened    uint64    // the position since which the region serves
+	waitUntil time.Time // because the region catches up
+	replaced  chan struct{}
+}
+
+// followLedger replaces the state after each change, until the run ends.
+func (s *Regions) followLedger() {
+	changed := make(chan struct{}, 1)
+	defer s.Shelf.Ledger.WatchRegion(func() { lifetime.Signal(changed) })()
+	var p progress
+	for {
+		old := s.state.Load()
+		next := &state{Region: s.Shelf.Ledger.Region(), opened: old.opened, replaced: make(chan struct{})}
+		next.pos, next.waitUntil = s.Shelf.Ledger.Pos(), p.note(&next.Region)
+		if !old.Serves() || !old.waitUntil.IsZero() {
+			next.opened = next.pos
+		}
+		s.state.Store(next)
+		close(old.replaced)
+		select {
+		case <-changed:
+		case <-s.Life.Done():
+			return
+		}
+	}
+}
+
+// progress is the furthest that catching up has come. A transfer that repeats itself makes none, so a link that fails again and
+// again does not keep the variables waiting.
+type progress struct {
+	at time.Time // zero unless the region catches up
+
+	// These are of a transfer of states.
+	sender string
+	done   commit.Tag
+	pieces uint64
+	// met counts the regions that a new one has heard before a transfer.
+	met int
+}
+
+// note returns until when global variables wait, or zero.
+func (p *progress) note(r *commit.Region) time.Time {
+	now := progress{at: time.Now(), sender: r.Stage.Sender, done: r.Stage.Transfer.Done, pieces: r.Stage.Received()}
+	if now.sender == "" {
+		var isNew bool
+		if now.met, isNew = newcomer(r); !isNew {
+			*p = progress{}
+			return time.Time{}
+		}
+	}
+	order := bytes.Compare(now.done[:], p.done[:])
+	if p.at.IsZero() || now.sender != p.sender || now.met > p.met || order > 0 || order == 0 && now.pieces > p.pieces {
+		*p = now
+	}
+	return p.at.Add(patience)
+}
+
+// newcomer says whether a region has no global write, while the others may have some. It also counts those that it has heard.
+func newcomer(r *commit.Region) (met int, is bool) {
+	linked, ahead := false, false
+	for _, other := range r.Others {
+		if linked = linked || !other.Removed; other.ID.Cluster != "" {
+			met, ahead = met+1, ahead || len(other.Has) > 0
+		}
+	}
+	return met, linked && (met == 0 || ahead) && len(r.Has()) == 0
+}
+
+// Await implements variables.Region. The empty kind stands for no particular variable.
+func (s *Regions) Await(ctx context.Context, kind string, seen []wire.Stamp) (pos uint64, _ error) {
+	var wanted commit.Vector
+	for _, stamp := range seen {
+		if stamp.OfRegion() {
+			wanted = append(wanted, commit.Serial{Origin: crdt.Actor(stamp.Silo), Number: stamp.Number, Era: stamp.View})
+		}
+	}
+	var late <-chan time.Time
+	for {
+		st := s.state.Load()
+		why := s.obstacle(st, kind, wanted)
+		switch {
+		case why == nil && len(wanted) > 0:
+			return st.pos, nil
+		case why == nil:
+			return st.opened, nil
+		case why == wire.ErrSessionLost:
+			return 0, why
+		case late == nil:
+			late = time.After(longestWait(ctx))
+		}
+		var impatient <-chan time.Time
+		if left := time.Until(st.waitUntil); left > 0 {
+			impatient = time.After(left)
+		}
+		select {
+		case <-st.replaced:
+			continue
+		case <-impatient:
+			continue
+		case <-late:
+		case <-ctx.Done():
+		case <-s.Life.Done():
+		}
+		return 0, why
+	}
+}
+
+// longestWait leaves time for an answer, so that a caller on another node learns that nothing was done.
+func longestWait(ctx context.Context) time.Duration {
+	if deadline, ok := ctx.Deadline(); ok {
+		return time.Until(deadline) / 10 * 9
+	}
+	return defaultWait
+}
+
+// obstacle says why a use of a global variable has to wait, or can never be served.
+func (s *Regions) obstacle(st *state, kind string, wanted commit.Vector) error {
+	switch {
+	case len(wanted) > 0 && st.Contradicts(wanted) != nil:
+		return wire.ErrSessionLost
+	case len(wanted) > 0 && !st.Has().Covers(wanted):
+		return errBehind
+	case kind == "":
+		return nil
+	case !st.IsGlobal(kind) && s.mayBecomeGlobal(kind) != nil: // it is empty, and writes are refused, until the upgrade has ended
+		return nil
+	case !st.IsGlobal(kind) || !st.Founded:
+		return errNoRegion
+	case !st.Serves() || time.Now().Before(st.waitUntil):
+		return errCatchingUp
+	}
+	return nil
+}
+
+// MayDelete returns nil once the ledger would tell the other regions of the deletion of a global variable.
+func (s *Regions) MayDelete(ctx context.Context, kind string) error {
+	if !s.state.Load().IsGlobal(kind) {
+		if err := s.mayBecomeGlobal(kind); err != nil {
+			return err
+		}
+	}
+	_, err := s.Await(ctx, kind, nil)
+	return err
+}
+
+// Actor implements variables.Region.
+func (s *Regions) Actor() crdt.Actor { return s.state.Load().ID.Origin() }
+
+// Stamps implements variables.Region.
+func (s *Regions) Stamps(ctx context.Context) (all []wire.Stamp, _ error) {
+	if _, err := s.CatchUp(ctx); err != nil {
+		return nil, err
+	}
+	r := s.Shelf.Ledger.Region()
+	for _, one := range r.Has() {
+		all = append(all, wire.RegionStamp(uint64(one.Origin), one.Number, one.Era))
+	}
+	return all, nil
+}

@@ -1,0 +1,83 @@
+package regions
+
+import (
+	"bytes"
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/zeebo/xxh3"
+
+	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/txn/commit"
+	blocks "github.com/martinelli-go/martinelli/txn/host"
+)
+
+// The id of a write (variable.Once) is committed with the write, so no two tries both count. The ids are spread over records of
+// ledger 0 by their hashes. For each id a record has eight bytes of the hash, and the minute since 1970 in which the id expires, in
+// four bytes. Both are big-endian. A write drops the expired ids of its record.
+
+const (
+	idsKind   = "martinelli.global-writes"
+	idRecords = 1 << 14
+	idBytes   = 12
+	// mostIDs bounds the ids of one record. All records together take some thousands of writes a second.
+	mostIDs = 2048
+	// idTime is longer than a write may be repeated, by more than requests take and clocks differ.
+	idTime = wire.OnceTime + 15*time.Minute
+)
+
+var errManyIDs = fmt.Errorf("too many writes with a Once were made in the last hour. Try again with a new one: %w", wire.ErrOverloaded)
+
+// Write implements variables.Region.
+func (s *Regions) Write(ctx context.Context, once string, prepare func() (commit.Operation, error)) (pos uint64, _ error) {
+	ctx, cancel := link.Bounded(ctx)
+	defer cancel()
+	for {
+		var reads []commit.Read
+		var writes []commit.Write
+		if once != "" {
+			hash := xxh3.HashString128(once)
+			key := commit.StateKey{Grain: wire.NewID(idsKind, strconv.FormatUint(hash.Hi%idRecords, 10)), State: wire.PlaceState}
+			version, ids, _ := s.Shelf.Ledger.Get(key)
+			ids, had := withID(ids, hash.Lo, time.Now())
+			if had {
+				return s.Shelf.Ledger.Pos(), nil
+			}
+			if len(ids) > mostIDs*idBytes {
+				return 0, errManyIDs
+			}
+			reads, writes = []commit.Read{{Key: key, Version: version}}, []commit.Write{{Key: key, Value: ids}}
+		}
+		op, err := prepare()
+		if err == nil {
+			err = s.Blocks.Operate(ctx, op, reads, writes)
+		}
+		if !errors.Is(err, blocks.ErrStale) {
+			return s.Blocks.Decided(), err
+		}
+		if _, err := s.CatchUp(ctx); err != nil {
+			return 0, err
+		}
+	}
+}
+
+// withID returns a record with one more id and without the expired ones, unless it had that id.
+func withID(record []byte, hash uint64, now time.Time) (next []byte, had bool) {
+	minute := func(t time.Time) uint32 { return uint32(t.Unix() / 60) }
+	added := binary.BigEndian.AppendUint64(nil, hash)
+	for id := range slices.Chunk(record[:len(record)/idBytes*idBytes], idBytes) {
+		if bytes.HasPrefix(id, added) {
+			return nil, true
+		}
+		if binary.BigEndian.Uint32(id[len(added):]) >= minute(now) {
+			next = append(next, id...)
+		}
+	}
+	return binary.BigEndian.AppendUint32(append(next, added...), minute(now.Add(idTime))), false
+}

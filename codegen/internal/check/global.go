@@ -1,0 +1,154 @@
+package check
+
+import (
+	"go/ast"
+	"go/token"
+	"go/types"
+	"slices"
+
+	"github.com/martinelli-go/martinelli/codegen/internal/load"
+	"github.com/martinelli-go/martinelli/codegen/internal/lock"
+)
+
+// This file refuses what cannot be global. It sees variable.Global in a declaration, and in the package-level variables that the
+// declaration names. Silos refuse the rest: at their start, or at the write.
+
+// isGlobal says whether an expression of a package is variable.Global, has it among its options, or names a variable that has.
+func (c *checker) isGlobal(p *load.Package, e ast.Expr) bool {
+	return c.leadsToGlobal(p, e, map[*types.Var]bool{})
+}
+
+func (c *checker) leadsToGlobal(p *load.Package, e ast.Expr, seen map[*types.Var]bool) (is bool) {
+	ast.Inspect(e, func(n ast.Node) bool {
+		id, _ := n.(*ast.Ident)
+		v, _ := p.Info.Uses[id].(*types.Var)
+		if is || v == nil || v.Pkg() == nil || v.Parent() != v.Pkg().Scope() || seen[v] {
+			return !is
+		}
+		seen[v] = true
+		if v.Pkg().Path() == variablePath {
+			is = v.Name() == "Global"
+		} else if home, init := c.initOf(v); init != nil {
+			is = c.leadsToGlobal(home, init, seen)
+		}
+		return !is
+	})
+	return is
+}
+
+// initOf returns the value of a package-level variable, or nil if its source is not known.
+func (c *checker) initOf(v *types.Var) (*load.Package, ast.Expr) {
+	if init := c.inits[v]; init != nil {
+		return c.p, init
+	}
+	p := c.program.Source[v.Pkg().Path()]
+	if p == nil || p.Info == nil {
+		return nil, nil
+	}
+	for _, file := range p.Files {
+		for n := range ast.Preorder(file) {
+			if spec, ok := n.(*ast.ValueSpec); ok {
+				if i := slices.IndexFunc(spec.Names, func(name *ast.Ident) bool { return p.Info.Defs[name] == v }); i >= 0 && i < len(spec.Values) {
+					return p, spec.Values[i]
+				}
+			}
+		}
+	}
+	return nil, nil
+}
+
+// globalType refuses a global variable whose changes the ledgers of several regions cannot make.
+func (c *checker) globalType(v *Variable) {
+	if hasBoundedCounter(v.Value(), map[*LatticeStruct]bool{}) {
+		c.report(v.Pos, "%s has a bounded counter, which cannot be global, since a region that is cut off could not borrow rights: remove variable.Global, and give each region its share", v.Name)
+	}
+	for _, l := range v.Lattices {
+		if l.isOwn() && l.Struct == nil && !hasEffect(types.Unalias(l.Go)) {
+			own := c.show(l.Go)
+			c.report(v.Pos, "%s cannot be global, because the ledger makes all global changes and cannot make those of %s: add func (%[2]s) Effect(m *crdt.Minter, own %[2]s) (%[2]s, error), which may return the receiver if its deltas need no identity", v.Name, own)
+		}
+	}
+}
+
+func hasBoundedCounter(l *Lattice, seen map[*LatticeStruct]bool) bool {
+	if l == nil || seen[l.Struct] {
+		return false
+	}
+	if l.Struct != nil {
+		seen[l.Struct] = true
+		return slices.ContainsFunc(l.Struct.Fields, func(f *LatticeField) bool { return hasBoundedCounter(f.Lattice, seen) })
+	}
+	return l.name == "BoundedCounter" && !l.isOwn() || slices.ContainsFunc(l.Args, func(a any) bool {
+		part, _ := a.(*Lattice)
+		return hasBoundedCounter(part, seen)
+	})
+}
+
+// globalsOfRule refuses a rule whose effect would happen once in each region.
+func (c *checker) globalsOfRule(v *types.Var, call *ast.CallExpr) {
+	global := func(arg int) bool { return arg < len(call.Args) && c.isGlobal(c.p, call.Args[arg]) }
+	writes := false
+	switch callee(c.p.Info, call).Name() {
+	case "Invariant", "Trigger", "TriggerEach":
+		if global(1) {
+			c.report(v.Pos(), "%s watches a global variable, so each region would run its action: act in the grain that writes the variable, or watch one that is not global", v.Name())
+		}
+	case "Bind", "Move", "MoveEach":
+		writes = global(2)
+	default:
+		writes = slices.ContainsFunc(call.Args, c.writesGlobal)
+	}
+	if writes {
+		c.report(v.Pos(), "%s writes a global variable, and each region would run it: write that variable in a grain, or let %[1]s write one that is not global", v.Name())
+	}
+}
+
+// writeMethods are those of handles that change a variable.
+var writeMethods = []string{
+	"Add", "AddOnce", "Append", "Assign", "Change", "Delete", "Disable", "Enable", "Insert", "Join", "Move", "Mutate", "Remove", "Set", "Splice", "Update",
+}
+
+// writesGlobal says whether an expression is a function that has a call such as Tags.On(t).Add(…) of a global variable.
+func (c *checker) writesGlobal(e ast.Expr) bool {
+	var body ast.Node
+	if lit, ok := ast.Unparen(e).(*ast.FuncLit); ok {
+		body = lit
+	} else if f := function(c.p.Info, e); f != nil && declarationOf(c.p, f) != nil {
+		body = declarationOf(c.p, f)
+	} else {
+		return false
+	}
+	for n := range ast.Preorder(body) {
+		method, ok := n.(*ast.SelectorExpr)
+		if !ok || !slices.Contains(writeMethods, method.Sel.Name) {
+			continue
+		}
+		if bound, ok := method.X.(*ast.CallExpr); ok {
+			if at, ok := bound.Fun.(*ast.SelectorExpr); ok && (at.Sel.Name == "On" || at.Sel.Name == "At") && c.isGlobal(c.p, at.X) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// global locks whether a variable is global.
+func (n *numberer) global(v *Variable, s *lock.Section) {
+	switch {
+	case len(s.Entries) == 0 || s.Global == v.Global:
+		s.Global = v.Global
+	case v.Global:
+		n.report(v.Pos, "%s has data of one cluster alone, so it cannot become global: declare a global variable with another name, and copy the data in a grain (or, if nothing was ever stored, delete its section in %s)", s.Title, lock.Name)
+	default:
+		n.report(v.Pos, "%s is global, and other regions would go on writing it: keep variable.Global in its declaration, and declare another variable beside it (or, if nothing was ever stored, delete its section in %s)", s.Title, lock.Name)
+	}
+}
+
+// goneGlobals refuses dropping a global variable. Regions would not catch up by states any more.
+func (n *numberer) goneGlobals() {
+	for _, s := range n.f.Unused("variable ") {
+		if s.Global && n.isDropped(s.Title) {
+			n.report(token.NoPos, "%s is global, and cannot be dropped, since a new region fetches all global variables: keep its declaration, and delete its keys (or, if it has moved to another package or nothing was ever stored, delete its section in %s)", s.Title, lock.Name)
+		}
+	}
+}

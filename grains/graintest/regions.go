@@ -1,0 +1,157 @@
+package graintest
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"io"
+	"net/http"
+	"slices"
+	"sync"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/martinelli-go/martinelli/cluster/silo"
+)
+
+// Regions are linked clusters in memory, which share their global variables: see silo.Region.
+//
+//	r := graintest.StartRegions(t, graintest.Config{Silos: 3, Grains: shop.Grains()}, "eu", "us")
+//	r.Cut("us")
+//	require.NoError(t, shop.Likes.On(r.Region("us")).Add(ctx, 1))
+//	r.Heal()
+//	r.Region("eu").Advance(5 * time.Second) // passes for all regions
+type Regions struct {
+	t testing.TB
+
+	mu       sync.Mutex
+	clusters map[string]*Cluster
+	apart    []string           // the regions that are cut off
+	lines    context.Context    // the requests between regions end with it
+	hangUp   context.CancelFunc // ends lines
+	turn     int                // chooses the silo of a request
+}
+
+// StartRegions starts a cluster for each name, all with one Config, and links them.
+func StartRegions(t testing.TB, config Config, names ...string) *Regions {
+	t.Helper()
+	r := &Regions{t: t, clusters: map[string]*Cluster{}}
+	r.lines, r.hangUp = context.WithCancel(context.Background())
+	addresses, secret, network := map[string]string{}, rand.Text()+rand.Text(), silo.NewNetwork()
+	for _, name := range names {
+		addresses[name] = "https://" + name
+	}
+	require.Len(t, addresses, len(names), "each region needs a name of its own")
+	for _, name := range names {
+		region := &silo.Region{Name: name, Addresses: addresses, Secrets: []string{secret}, Transport: line{r, name}}
+		c := startOn(t, config, network.Another(), region)
+		r.mu.Lock()
+		r.clusters[name] = c
+		r.mu.Unlock()
+	}
+	return r
+}
+
+// Region returns the cluster with a name.
+func (r *Regions) Region(name string) *Cluster {
+	r.t.Helper()
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	require.True(r.t, r.clusters[name] != nil, "there is no region %q", name)
+	return r.clusters[name]
+}
+
+// Cut cuts these regions off from all others, until Heal or the next Cut. All links break, and those that are left come back within
+// two seconds.
+func (r *Regions) Cut(names ...string) {
+	r.t.Helper()
+	for _, name := range names {
+		r.Region(name).network.Wake()
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.hangUp()
+	r.apart = slices.Clone(names)
+	r.lines, r.hangUp = context.WithCancel(context.Background())
+}
+
+// Heal undoes Cut. It does not wait: the links come back within two seconds.
+func (r *Regions) Heal() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, name := range r.apart {
+		r.clusters[name].network.Wake()
+	}
+	r.apart = nil
+}
+
+// route returns the next silo of a region that is up, as a load balancer would, or nil.
+func (r *Regions) route(from, to string) (*silo.Silo, context.Context) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	c := r.clusters[to]
+	if c == nil || slices.Contains(r.apart, from) != slices.Contains(r.apart, to) {
+		return nil, nil
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for range c.silos {
+		r.turn++
+		if s := c.silos[r.turn%len(c.silos)].reachable; s != nil {
+			return s, r.lines
+		}
+	}
+	return nil, nil
+}
+
+// line carries the requests of one region to the others.
+type line struct {
+	regions *Regions
+	from    string
+}
+
+var errRegionAway = errors.New("the region is cut off, or none of its silos is up")
+
+// RoundTrip implements http.RoundTripper.
+func (l line) RoundTrip(request *http.Request) (*http.Response, error) {
+	s, lines := l.regions.route(l.from, request.URL.Host)
+	if s == nil {
+		return nil, errRegionAway
+	}
+	ctx, cancel := context.WithCancel(request.Context())
+	unlink := context.AfterFunc(lines, cancel)
+	body, out := io.Pipe()
+	w := &streamed{Writer: out, response: http.Response{Header: http.Header{}, Body: body}, began: make(chan struct{})}
+	context.AfterFunc(ctx, func() { out.Close() })
+	go func() {
+		defer unlink()
+		defer cancel()
+		s.RegionHandler().ServeHTTP(w, request.WithContext(ctx))
+		w.WriteHeader(http.StatusOK)
+	}()
+	<-w.began
+	return &w.response, nil
+}
+
+// streamed is a response whose body is read while the handler writes it.
+type streamed struct {
+	io.Writer
+	response http.Response
+	began    chan struct{} // closed when the header is written
+}
+
+func (w *streamed) Header() http.Header { return w.response.Header }
+func (w *streamed) Flush()              {}
+
+func (w *streamed) WriteHeader(status int) {
+	if w.response.StatusCode == 0 {
+		w.response.StatusCode = status
+		close(w.began)
+	}
+}
+
+func (w *streamed) Write(b []byte) (int, error) {
+	w.WriteHeader(http.StatusOK)
+	return w.Writer.Write(b)
+}

@@ -1,0 +1,166 @@
+package regions
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/martinelli-go/martinelli/cluster"
+	"github.com/martinelli-go/martinelli/cluster/silo"
+	"github.com/martinelli-go/martinelli/grains"
+	"github.com/martinelli-go/martinelli/grains/variable"
+)
+
+func TestTheWritesOfADeadRegionArePassedOn(t *testing.T) {
+	simulated(t, "eu us asia", func(t *testing.T, w *world) {
+		w.cut("eu", "asia")
+		eu, us, asia := w.start("eu", 1), w.start("us", 3), w.start("asia", 3)
+		w.cut("us", "asia")
+		eu.comment("eu", 3)
+		w.awaitTotal(3, us)
+		eu.destroy()
+		us.comment("us", 1)
+		asia.comment("asia", 1)
+		w.heal()
+		w.awaitTotal(5, us, asia)
+		require.Equal(t, 5, asia.wines())
+	})
+}
+
+// fill writes so much that its states take some twenty frames.
+func (r *region) fill() {
+	for i := range 20 {
+		must(GetAuthor(r, "ada").Comment(r.w.ctx, fmt.Sprint("long", i), strings.Repeat("x", 100<<10)))
+	}
+}
+
+func TestANewRegionWaitsForItsStates(t *testing.T) {
+	simulated(t, "eu us", func(t *testing.T, w *world) {
+		eu := w.start("eu", 3, onDisk, shortLog)
+		eu.fill()
+		require.NoError(t, Comments.Delete(w.ctx, eu.silos[0], "long0"))
+		w.locked(func() { w.delay = 400 * time.Millisecond })
+		us := w.start("us", 3, onDisk)
+		short, cancel := context.WithTimeout(w.ctx, time.Second)
+		defer cancel()
+		require.ErrorIs(t, Total.On(us).Add(short, 100), grains.ErrNotExecuted)
+		require.NoError(t, Visits.On(us).Add(w.ctx, 1))
+		eu.comment("meanwhile", 1)
+
+		began := time.Now()
+		long, cancel := context.WithTimeout(w.ctx, time.Minute)
+		defer cancel()
+		require.GreaterOrEqual(t, must(Total.On(us.silos[1]).Value(long)), int64(20))
+		require.Greater(t, time.Since(began), 6*time.Second, "the transfer has outlasted the patience with a dead sender")
+		require.ErrorIs(t, Comments.At(us, "long0").Add(w.ctx, "again"), variable.ErrDeleted)
+		us.comment("us", 1)
+		w.awaitTotal(22, eu, us)
+		require.Equal(t, 21, us.wines())
+	})
+}
+
+func TestNobodyWaitsForASenderThatHasDied(t *testing.T) {
+	simulated(t, "eu us", func(t *testing.T, w *world) {
+		eu := w.start("eu", 1, shortLog)
+		eu.fill()
+		w.locked(func() { w.delay = 400 * time.Millisecond })
+		us := w.start("us", 3)
+		time.AfterFunc(6*time.Second, func() { w.cut("eu", "us") })
+		began := time.Now()
+		long, cancel := context.WithTimeout(w.ctx, time.Minute)
+		defer cancel()
+		require.Zero(t, must(Total.On(us).Value(long)), "no part of the transfer shows")
+		require.InDelta(t, 11, time.Since(began).Seconds(), 1)
+		us.comment("us", 1)
+		w.heal()
+		w.awaitTotal(21, eu, us)
+	})
+}
+
+// Each needs the states of the other. One restarts its silos during the cut.
+func TestRegionsThatWereApartBeyondTheirLogs(t *testing.T) {
+	simulated(t, "eu us", func(t *testing.T, w *world) {
+		eu, us := w.start("eu", 3, onDisk, shortLog), w.start("us", 3, onDisk, shortLog)
+		eu.comment("before", 2)
+		w.awaitTotal(2, us)
+		w.cut("eu", "us")
+		require.NoError(t, Comments.At(us, "before0").Remove(w.ctx, "fine"))
+		eu.comment("eu", 40)
+		us.comment("us", 40)
+		require.NoError(t, us.restart(us.leader(), func(*silo.Config) {}))
+		w.heal()
+		w.awaitTotal(82, eu, us)
+		for _, r := range []*region{eu, us} {
+			w.eventually("all comments are there", func() bool { return r.wines() == 81 })
+		}
+	})
+}
+
+func TestARestoredRegionGetsItsLaterWritesBack(t *testing.T) {
+	simulated(t, "eu us", func(t *testing.T, w *world) {
+		eu, us := w.start("eu", 3), w.start("us", 3)
+		eu.comment("before", 2)
+		require.NoError(t, Tags.On(eu).Add(w.ctx, "before"))
+		backup, dir := t.TempDir(), t.TempDir()
+		must(eu.operator.Backup(w.ctx, backup, cluster.BackupOptions{}))
+		eu.comment("after", 3)
+		var s variable.Session
+		require.NoError(t, Tags.On(eu).Add(variable.WithSession(w.ctx, &s), "after"))
+		require.True(t, must(Tags.On(us).Contains(variable.WithSession(w.ctx, &s), "after")))
+		eu.destroy()
+
+		w.cut("eu", "us")
+		must(cluster.RestoreBackup(backup, dir))
+		eu = w.start("eu", 1, func(c *silo.Config) { c.Join, c.DataDir, c.Memory, c.Ledgers = "", dir, nil, 2 })
+		require.EqualValues(t, 2, must(Total.On(eu).Value(w.ctx)))
+		require.NoError(t, Tags.On(eu).Add(w.ctx, "restored"), "under the old name it would get the dot of the later tag")
+		require.Equal(t, 3, must(GetAuthor(eu, "ada").Comment(w.ctx, "restored", "fine")))
+		w.heal()
+		w.awaitTotal(6, eu, us)
+		for _, r := range []*region{eu, us} {
+			require.Equal(t, []string{"after", "before", "restored"}, sorted(Tags.On(r).All(variable.WithSession(w.ctx, &s))))
+		}
+	})
+}
+
+func TestAVariableThatABuildLacksPausesTheLink(t *testing.T) {
+	simulated(t, "eu us", func(t *testing.T, w *world) {
+		eu, us := w.start("eu", 1), w.start("us", 3, without("motto"))
+		eu.comment("before", 1)
+		require.NoError(t, Motto.On(eu).Set(w.ctx, "new"))
+		eu.comment("after", 1)
+		us.comment("us", 1)
+		w.awaitTotal(3, eu)
+		for i := range us.silos {
+			time.Sleep(8 * time.Second)
+			require.EqualValues(t, 2, must(Total.On(us.silos[i]).Value(w.ctx)), "nothing passes the write that %d silos lack", 3-i)
+			require.NoError(t, us.restart(i, without("")))
+			if i == 0 {
+				require.ErrorAs(t, Motto.On(us.silos[0]).Set(w.ctx, "early"), new(*variable.NotEverywhere))
+			}
+		}
+		w.awaitTotal(3, us)
+		for _, s := range us.silos {
+			motto, _, err := Motto.On(s).Value(w.ctx)
+			require.Equal(t, "new", must(motto, err))
+		}
+	})
+}
+
+func TestAClusterIsLinkedLater(t *testing.T) {
+	simulated(t, "eu us", func(t *testing.T, w *world) {
+		var settings *silo.Region
+		eu := w.start("eu", 1, func(c *silo.Config) { settings, c.Region = c.Region, nil })
+		eu.comment("alone", 2)
+		us := w.start("us", 1)
+		eu.configs[0].Region = settings
+		require.NoError(t, eu.restart(0, func(*silo.Config) {}))
+		us.comment("us", 1)
+		w.awaitTotal(3, eu, us)
+		require.ErrorContains(t, eu.restart(0, func(c *silo.Config) { c.Region.Name = "asia" }), `the cluster is region "eu"`)
+	})
+}

@@ -1,0 +1,107 @@
+package regions
+
+import (
+	"context"
+	"log/slog"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/martinelli-go/martinelli/cluster/mesh"
+	"github.com/martinelli-go/martinelli/cluster/silo"
+	"github.com/martinelli-go/martinelli/crdt"
+	"github.com/martinelli-go/martinelli/crdt/flow"
+	"github.com/martinelli-go/martinelli/grains"
+	"github.com/martinelli-go/martinelli/grains/dataflow"
+	"github.com/martinelli-go/martinelli/grains/variable"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+func TestWhatCannotWorkDoesNotStart(t *testing.T) {
+	t.Parallel()
+	address := func(url string) func(*silo.Config) {
+		return func(c *silo.Config) { c.Region.Addresses = map[string]string{"us": url} }
+	}
+	with := func(k grains.Kind) func(*silo.Config) {
+		return func(c *silo.Config) { c.Grains = append(c.Grains, k) }
+	}
+	act := func(context.Context, grains.Caller, string) error { return nil }
+	for text, change := range map[string]func(*silo.Config){
+		"Region.Name":                 func(c *silo.Config) { c.Region.Name = "a b" },
+		"Give all regions one secret": secrets(),
+		"could be guessed":            secrets(secret, "short"),
+		"only for loopback":           address("http://us.example/region"),
+		"has no URL for us":           address("us.example"),
+		"a bounded counter cannot":    with(variable.BoundedCounterKind(variable.BoundedCounter("stock", variable.Global))),
+		"each region would run":       with(dataflow.TriggerEach("on-comments", Comments, act).Kind()),
+	} {
+		c := silo.Config{Grains: Grains(), Region: &silo.Region{Name: "eu", Secrets: []string{secret}}, Logger: slog.New(slog.DiscardHandler)}
+		change(&c)
+		_, err := silo.Start(t.Context(), c)
+		require.ErrorAs(t, err, new(*silo.ConfigError), text)
+		require.ErrorContains(t, err, text)
+	}
+	_, err := mesh.Open(t.Context(), mesh.Config{Name: "mesh", Grains: Shared()})
+	require.ErrorContains(t, err, "which only silos keep")
+}
+
+// No generated code has these rules, so grainc has not seen them.
+func TestProcessesDoNotWriteOrWatchGlobalVariables(t *testing.T) {
+	simulated(t, "eu", func(t *testing.T, w *world) {
+		refusals := make(chan error, 1)
+		rules := []dataflow.Rule{
+			dataflow.Process("writes", func(ctx context.Context, turn *dataflow.Turn) error {
+				refusals <- Total.On(turn).Add(ctx, 1)
+				return nil
+			}),
+			dataflow.Bind("binds", flow.From(Banned), Tags),
+			dataflow.Trigger("watches", Views, func(ctx context.Context, c grains.Caller) error { return Total.On(c).Add(ctx, 10) }),
+			dataflow.Trigger("acts", Visits, func(ctx context.Context, c grains.Caller) error { return Total.On(c).Add(ctx, 100) }),
+		}
+		eu := w.start("eu", 1, func(c *silo.Config) {
+			for _, r := range rules {
+				c.Grains = append(c.Grains, r.Kind())
+			}
+		})
+		require.ErrorIs(t, <-refusals, wire.ErrUnsupported)
+		require.NoError(t, Banned.On(eu).Add(w.ctx, "a"))
+		require.NoError(t, Views.On(eu).Add(w.ctx, 1))
+		require.NoError(t, Visits.On(eu).Add(w.ctx, 1))
+		time.Sleep(10 * time.Second)
+		require.EqualValues(t, 100, must(Total.On(eu).Value(w.ctx)), "only the trigger of the region's own variable has acted")
+		require.Empty(t, sorted(Tags.On(eu).All(w.ctx)))
+		require.Contains(t, w.logged(), "each region would run its trigger")
+		require.Contains(t, w.logged(), "each region would run the process")
+	})
+}
+
+func TestAVariableNeitherBecomesGlobalNorCeasesToBe(t *testing.T) {
+	simulated(t, "eu", func(t *testing.T, w *world) {
+		eu := w.start("eu", 1)
+		require.NoError(t, Total.On(eu).Add(w.ctx, 1))
+		redeclared := func(k grains.Kind, accept ...string) func(*silo.Config) {
+			return func(c *silo.Config) {
+				without(k.Name())(c)
+				c.Grains, c.AcceptSchemas = append(c.Grains, wire.WithSchema(GrainSchema(), []grains.Kind{k})...), accept
+			}
+		}
+		local, global := variable.CounterKind(variable.Counter("total")), variable.CounterKind(variable.Counter("visits", variable.Global))
+		require.ErrorContains(t, eu.restart(0, redeclared(local)), "is stored as a global one")
+		require.ErrorContains(t, eu.restart(0, redeclared(global)), "is stored for this cluster alone")
+		require.ErrorContains(t, eu.restart(0, redeclared(local, "total")), "without variable.Global")
+	})
+}
+
+// A removal that names dots of another region before they are made would take its next additions away.
+func TestAPageCannotNameWritesThatHaveNotArrived(t *testing.T) {
+	simulated(t, "eu us", func(t *testing.T, w *world) {
+		eu, us := w.start("eu", 1), w.start("us", 1)
+		require.NoError(t, Total.On(eu).Add(w.ctx, 1))
+		w.awaitTotal(1, us)
+		w.cut("eu", "us")
+		require.NoError(t, Cards.On(eu).Mutate(w.ctx, func(c *Card, as *crdt.Minter) (*Card, error) { return &Card{Labels: c.Labels.Add(as, "new")}, nil }))
+		removal := &Card{Labels: must(Cards.On(eu).Value(w.ctx)).Labels.Remove("new")}
+		require.ErrorContains(t, Cards.On(us.page(0)).Join(w.ctx, removal), "not known here")
+	})
+}
