@@ -306,6 +306,8 @@ func (*Mine) Clone() *Mine { return nil }
 func (*Mine) Hash() uint64 { return 0 }
 func (*Mine) Digest() []byte { return nil }
 func (*Mine) Since([]byte) (*Mine, error) { return nil, nil }
+func (*Mine) Size() int { return 0 }
+func (*Mine) Parts() []*Mine { return nil }
 func (*Mine) String() string { return "" }
 func (*Mine) Append(b []byte) []byte { return b }
 func DecodeMine([]byte) (*Mine, error) { return nil, nil }`,
@@ -315,7 +317,7 @@ var Views, Tags, Here = variable.By[string](variable.GCounter("views", variable.
 func act(context.Context, grains.Caller, string) error { return nil }
 func same(s string) string { return s }
 func write(ctx context.Context, t *dataflow.Turn, k string) error { return Tags.On(t).Add(ctx, k) }
-var A = dataflow.Invariant("a", Views, 5, act)
+var A = dataflow.Invariant("a", Views, variable.AtLeast(5), act)
 var B = dataflow.TriggerEach("b", Views, act)
 var C = dataflow.Bind("c", flow.From(Here), Tags)
 var D = dataflow.Move("d", Here, Tags, same)

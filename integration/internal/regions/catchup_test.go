@@ -3,6 +3,7 @@ package regions
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -162,5 +163,41 @@ func TestAClusterIsLinkedLater(t *testing.T) {
 		us.comment("us", 1)
 		w.awaitTotal(3, eu, us)
 		require.ErrorContains(t, eu.restart(0, func(c *silo.Config) { c.Region.Name = "asia" }), `the cluster is region "eu"`)
+	})
+}
+
+// Each try stores some pieces, and then meets the variable that the receiver lacks.
+func TestATransferThatAlwaysFailsHoldsNobodyUp(t *testing.T) {
+	simulated(t, "eu us", func(t *testing.T, w *world) {
+		eu := w.start("eu", 1, shortLog)
+		eu.fill()
+		require.NoError(t, Motto.On(eu).Set(w.ctx, "new"))
+		us := w.start("us", 1, without("motto"))
+		time.Sleep(15 * time.Second)
+		for range 60 {
+			began := time.Now()
+			require.Zero(t, must(Total.On(us).Value(w.ctx)))
+			require.Zero(t, time.Since(began))
+			time.Sleep(time.Second / 2)
+		}
+		require.NoError(t, us.restart(0, without("")))
+		w.awaitTotal(20, us)
+	})
+}
+
+// Here the builds differ in the type of a variable. A replica would drop the delta without a word.
+func TestADeltaThatDoesNotDecodePausesTheLink(t *testing.T) {
+	simulated(t, "eu us", func(t *testing.T, w *world) {
+		eu := w.start("eu", 1)
+		us := w.start("us", 1, func(c *silo.Config) {
+			without("tags")(c)
+			c.Grains = slices.DeleteFunc(c.Grains, func(k grains.Kind) bool { return k.Name() == "long-tags" })
+			c.Grains = append(c.Grains, variable.CounterKind(variable.Counter("tags", variable.Global)))
+		})
+		eu.comment("before", 1)
+		require.NoError(t, Tags.On(eu).Add(w.ctx, "no number"))
+		eu.comment("after", 1)
+		time.Sleep(20 * time.Second)
+		require.EqualValues(t, 1, must(Total.On(us).Value(w.ctx)))
 	})
 }

@@ -18,6 +18,22 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// plain is a lattice without a method Effect. It is always empty.
+type plain struct{}
+
+func (*plain) Join(*plain) *plain           { return nil }
+func (*plain) LessOrEqual(*plain) bool      { return true }
+func (*plain) Equal(*plain) bool            { return true }
+func (*plain) Clone() *plain                { return &plain{} }
+func (*plain) IsEmpty() bool                { return true }
+func (*plain) Size() int                    { return 0 }
+func (*plain) Hash() uint64                 { return 0 }
+func (*plain) Digest() []byte               { return nil }
+func (*plain) Since([]byte) (*plain, error) { return nil, nil }
+func (*plain) Parts() []*plain              { return nil }
+func (*plain) String() string               { return "" }
+func (*plain) Append(b []byte) []byte       { return b }
+
 func TestWhatCannotWorkDoesNotStart(t *testing.T) {
 	t.Parallel()
 	address := func(url string) func(*silo.Config) {
@@ -34,6 +50,7 @@ func TestWhatCannotWorkDoesNotStart(t *testing.T) {
 		"only for loopback":           address("http://us.example/region"),
 		"has no URL for us":           address("us.example"),
 		"a bounded counter cannot":    with(variable.BoundedCounterKind(variable.BoundedCounter("stock", variable.Global))),
+		"a method Effect":             with(variable.OfKind(variable.Of[*plain]("plain", variable.Global), crdt.CodecOf(func([]byte) (*plain, error) { return nil, nil }))),
 		"each region would run":       with(dataflow.TriggerEach("on-comments", Comments, act).Kind()),
 	} {
 		c := silo.Config{Grains: Grains(), Region: &silo.Region{Name: "eu", Secrets: []string{secret}}, Logger: slog.New(slog.DiscardHandler)}

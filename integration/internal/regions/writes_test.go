@@ -2,6 +2,7 @@ package regions
 
 import (
 	"context"
+	"encoding/base64"
 	"errors"
 	"fmt"
 	"maps"
@@ -19,6 +20,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/martinelli-go/martinelli/actor"
+	"github.com/martinelli-go/martinelli/cluster/edge"
+	"github.com/martinelli-go/martinelli/cluster/edge/friends"
 	"github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/cluster/remote"
 	"github.com/martinelli-go/martinelli/cluster/session"
@@ -273,6 +276,13 @@ func TestATokenWaitsForTheCallersWrites(t *testing.T) {
 				require.ErrorIs(t, err, grains.ErrNotExecuted)
 			}
 		}
+		var lost wire.Session
+		require.NoError(t, lost.Merge(must(base64.RawURLEncoding.DecodeString(header))))
+		stamp := must(lost.Stamps(wire.ID{}))[0]
+		lost = wire.Session{}
+		lost.Saw(wire.ID{}, nil, wire.RegionStamp(stamp.Silo, stamp.Number, stamp.View+1))
+		_, err := Total.On(eu).Value(resumed(w.ctx, base64.RawURLEncoding.EncodeToString(lost.Append(nil))))
+		require.ErrorIs(t, err, variable.ErrSessionLost, "the region has other writes under those numbers")
 		require.NoError(t, Visits.On(us).Add(resumed(w.ctx, header), 1), "other variables do not wait")
 		require.Equal(t, http.StatusServiceUnavailable, us.request(1, http.MethodGet, "/variables/total", "", "Session-Token", header).Code)
 		require.Equal(t, http.StatusBadRequest, us.request(1, http.MethodGet, "/variables/total", "", "Session-Token", "?").Code)
@@ -332,7 +342,7 @@ func TestDeletionWinsEverywhere(t *testing.T) {
 func TestADeviceReadsWhatAnotherRegionWrites(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		ctx, r := t.Context(), graintest.StartRegions(t, graintest.Config{Silos: 3, Grains: Grains()}, "eu", "us")
+		ctx, r := t.Context(), graintest.StartRegions(t, graintest.Config{Silos: 3, Grains: Grains(), Friends: &silo.Friends{}}, "eu", "us")
 		eu, us := r.Region("eu"), r.Region("us")
 		d := us.Device("ada")
 		require.NoError(t, d.Hold(ctx, Tags.On(d)))
@@ -359,5 +369,19 @@ func TestADeviceReadsWhatAnotherRegionWrites(t *testing.T) {
 		require.NoError(t, Tags.On(us).Remove(ctx, "eu"))
 		us.Advance(2 * time.Second)
 		require.Equal(t, []string{"us"}, sorted(Tags.On(eu).All(ctx)))
+
+		var pair []*graintest.Device
+		for _, name := range []string{"bob", "eve"} {
+			friend := eu.DeviceWith(name, edge.Config{Friends: friends.Enable(friends.Config{})})
+			require.NoError(t, friend.Share(ctx, Tags.On(friend), Visits.On(friend)))
+			friend.Disconnect()
+			pair = append(pair, friend)
+		}
+		defer must(pair[0].Pipe(pair[1].Node))()
+		require.ErrorIs(t, Tags.On(pair[0]).Add(ctx, "a"), wire.ErrUnsupported)
+		require.NoError(t, Visits.On(pair[0]).Add(ctx, 1))
+		time.Sleep(5 * time.Second)
+		require.EqualValues(t, 1, must(Visits.On(pair[1]).Value(ctx)))
+		require.Equal(t, []string{"us"}, sorted(Tags.On(pair[1]).All(ctx)))
 	})
 }

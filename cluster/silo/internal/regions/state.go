@@ -17,6 +17,8 @@ const (
 	patience = 5 * time.Second
 	// defaultWait bounds the wait of a caller without a deadline.
 	defaultWait = 10 * time.Second
+	// answerTime is the least that a wait leaves of its caller's time. The caller may ask each replica in turn.
+	answerTime = 100 * time.Millisecond
 )
 
 var (
@@ -139,7 +141,8 @@ func (s *Regions) Await(ctx context.Context, kind string, seen []wire.Stamp) (po
 // longestWait leaves time for an answer, so that a caller on another node learns that nothing was done.
 func longestWait(ctx context.Context) time.Duration {
 	if deadline, ok := ctx.Deadline(); ok {
-		return time.Until(deadline) / 10 * 9
+		left := time.Until(deadline)
+		return left - max(left/10, answerTime)
 	}
 	return defaultWait
 }
