@@ -119,6 +119,6 @@ func (e *NotInBlock) Error() string {
 }
 
 // NotEverywhere is the error of changing a variable in an atomic block while the builds of some silos do not have it,
-// as in the rolling upgrade that introduces the variable. Outside of blocks it can be changed meanwhile, unless it is [Global]. errors.As
-// finds it where it finds a [NotInBlock]. Its field Variable is the declared name, and Silos has the addresses of those silos.
+// as in the rolling upgrade that introduces the variable. Outside of blocks it can be changed meanwhile, unless it is [Global].
+// errors.As finds it where it finds a [NotInBlock]. Its field Variable is the declared name, and Silos has the addresses of those silos.
 type NotEverywhere = wire.NotEverywhere

@@ -39,13 +39,16 @@ type Stamp struct {
 	Hash        uint64 // of the state; 0 for a large one
 }
 
+// regionRun is the Run of the stamps of regions. No silo has that incarnation.
+const regionRun = 1 << 63
+
 // RegionStamp returns a stamp that stands for the first global writes of an origin, up to a number: see commit.Serial.
 func RegionStamp(origin, number, era uint64) Stamp {
-	return Stamp{Silo: origin, Number: number, View: era}
+	return Stamp{Silo: origin, Run: regionRun, Number: number, View: era}
 }
 
 // OfRegion says that [RegionStamp] has made the stamp. Such a stamp holds for all global variables, in all regions.
-func (s Stamp) OfRegion() bool { return s.Run == 0 && s.Number > 0 }
+func (s Stamp) OfRegion() bool { return s.Run == regionRun }
 
 // AppendStamps appends a repeated field. Each is five varints.
 func AppendStamps(b []byte, n protowire.Number, all []Stamp) []byte {

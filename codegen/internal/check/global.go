@@ -15,10 +15,10 @@ import (
 
 // isGlobal says whether an expression of a package is variable.Global, has it among its options, or names a variable that has.
 func (c *checker) isGlobal(p *load.Package, e ast.Expr) bool {
-	return c.leadsToGlobal(p, e, map[*types.Var]bool{})
+	return leadsToGlobal(c.program, p, e, map[*types.Var]bool{})
 }
 
-func (c *checker) leadsToGlobal(p *load.Package, e ast.Expr, seen map[*types.Var]bool) (is bool) {
+func leadsToGlobal(program *load.Program, p *load.Package, e ast.Expr, seen map[*types.Var]bool) (is bool) {
 	ast.Inspect(e, func(n ast.Node) bool {
 		id, _ := n.(*ast.Ident)
 		v, _ := p.Info.Uses[id].(*types.Var)
@@ -28,24 +28,26 @@ func (c *checker) leadsToGlobal(p *load.Package, e ast.Expr, seen map[*types.Var
 		seen[v] = true
 		if v.Pkg().Path() == variablePath {
 			is = v.Name() == "Global"
-		} else if home, init := c.initOf(v); init != nil {
-			is = c.leadsToGlobal(home, init, seen)
+		} else if home, init := initOf(program, p, v); init != nil {
+			is = leadsToGlobal(program, home, init, seen)
 		}
 		return !is
 	})
 	return is
 }
 
-// initOf returns the value of a package-level variable, or nil if its source is not known.
-func (c *checker) initOf(v *types.Var) (*load.Package, ast.Expr) {
-	if init := c.inits[v]; init != nil {
-		return c.p, init
+// initOf returns the value of a package-level variable that p names, and its package, or nil if its source is not known.
+func initOf(program *load.Program, p *load.Package, v *types.Var) (*load.Package, ast.Expr) {
+	if v.Pkg() != p.Types {
+		p = program.Source[v.Pkg().Path()]
 	}
-	p := c.program.Source[v.Pkg().Path()]
 	if p == nil || p.Info == nil {
 		return nil, nil
 	}
 	for _, file := range p.Files {
+		if v.Pos() < file.FileStart || v.Pos() > file.FileEnd {
+			continue
+		}
 		for n := range ast.Preorder(file) {
 			if spec, ok := n.(*ast.ValueSpec); ok {
 				if i := slices.IndexFunc(spec.Names, func(name *ast.Ident) bool { return p.Info.Defs[name] == v }); i >= 0 && i < len(spec.Values) {
