@@ -71,7 +71,6 @@ func ofDevices() []decodetest.Decoder {
 	return []decodetest.Decoder{
 		of("device.DecodeOfDevice", device.DecodeOfDevice, 640<<10, seeds...),
 		of("device.DecodePast", device.DecodePast, 0, past.Append(nil)),
-		of("commit.DecodeImport", commit.DecodeImport, 0, commit.Import{Entries: []commit.GlobalEntry{{Changes: []commit.GlobalChange{{Variable: id}}}}}.Append(nil)),
 		of("commit.DecodeReceipt", commit.DecodeReceipt, 0, receipt.Append(nil)),
 		of("peering.DecodeSignal", peering.DecodeSignal, 0, signal.Encode()),
 	}
@@ -131,6 +130,7 @@ func ofClients() []decodetest.Decoder {
 		sources = wire.AppendBytes(sources, 7, wire.AppendString(nil, 1, strconv.FormatInt(int64(n), 36)))
 	}
 	entry := commit.EncodeEntry(decision, commit.Register{})
+	imported := commit.Import{Entries: []commit.GlobalEntry{{Changes: []commit.GlobalChange{{Variable: id}}}}}
 	return []decodetest.Decoder{
 		of("link.DecodeCallRequest", link.DecodeCallRequest, 64<<10, call.Append(nil)),
 		of("link.DecodeNotice", link.DecodeNotice, 0, link.Notice{Kind: link.NoticeAborted, Attempt: attempt, Stale: reads}.Append(nil)),
@@ -142,6 +142,9 @@ func ofClients() []decodetest.Decoder {
 		{Name: "a request to a replica", Decode: func(b []byte) { variables.Read(b) }, Seeds: [][]byte{fields(2, 4, 6, 14, 15), fields(18), fields(24)}},
 		{Name: "a request to an operator", Decode: func(b []byte) { dataflow.Asked(b) }, Seeds: [][]byte{fields(2, 8, 15, 18)}},
 		{Name: "its frontier", Decode: func(b []byte) { dataflow.Asked(b) }, Seeds: [][]byte{fields(7), sources}, Constant: 2 << 20},
+		{Name: "commit.DecodeImport", Seeds: [][]byte{imported.Append(nil)}, Decode: func(b []byte) {
+			_ = narrow.Weigh(b, func(b []byte) { _, _ = commit.DecodeImport(b) }) // as in the entry of a client. Regions prove their secret first
+		}},
 		{Name: "an entry of the ledger", Seeds: [][]byte{entry[1:]}, Decode: func(b []byte) {
 			_ = narrow.Weigh(append(entry[:1:1], b...), func(b []byte) { _, _ = commit.DecodeEntry(b) })
 		}},
