@@ -55,8 +55,9 @@ var house = []struct {
 	{path: "grains/rules", wasm: true},
 	// Machines: no I/O, no clock, no goroutine.
 	{path: "cluster/machine", wasm: true},
-	{path: "cluster/machine/sim"},  // for tests
-	{path: "cluster/machine/omit"}, // for tests
+	{path: "cluster/machine/sim"},    // for tests
+	{path: "cluster/machine/omit"},   // for tests
+	{path: "cluster/machine/causal"}, // for tests
 	{path: "cluster/overlay/tree", wasm: true},
 	{path: "cluster/overlay", wasm: true},
 	{path: "cluster/overlay/overlaytest"}, // for tests
@@ -74,6 +75,7 @@ var house = []struct {
 	{path: "cluster/internal/schema"},
 	{path: "cluster/internal/builds"},
 	{path: "cluster/internal/history", wasm: true},
+	{path: "cluster/internal/region"},
 	{path: "cluster/internal/grant", wasm: true},
 	{path: "cluster/internal/grant/signing", wasm: true},
 	{path: "cluster/internal/friend", wasm: true},
@@ -160,6 +162,7 @@ var house = []struct {
 	{path: "cluster/silo/internal/undeclared"},
 	{path: "cluster/silo/internal/streams"},
 	{path: "cluster/silo/internal/indexes"},
+	{path: "cluster/silo/internal/regions"},
 	{path: "cluster/silo/internal/hosts"},
 	{path: "cluster/silo/internal/requests"},
 	{path: "cluster/silo/internal/edges"},
@@ -241,6 +244,7 @@ var house = []struct {
 	{path: "integration/omissions"},
 	{path: "integration/internal/sagas"},
 	{path: "integration/internal/tenants"},
+	{path: "integration/internal/regions"},
 	{path: "integration/internal/flows"},
 	{path: "integration/sessions"},
 	{path: "integration/internal/decoders"},
