@@ -50,6 +50,9 @@ type Config struct {
 	// Listen is the host:port at which silos send their answers. Default: any free port of 127.0.0.1. A client on
 	// another machine must set an address that the silos reach.
 	Listen string
+	// Zone is where the client runs, by the names of the silos' Config.Zone. The client then uses the replicas of variables
+	// in that zone first. It is not used by WebSocket. Default: the replica that a hash of the variable's name chooses.
+	Zone string
 	// TLS names the files of the client's certificate, and of the CA by which it recognises silos. By WebSocket the
 	// certificate and the CA are each optional, and the server's certificate must bear the host of the URL.
 	TLS TLS
@@ -241,7 +244,7 @@ func Connect(ctx context.Context, c Config) (_ *Client, err error) {
 	}
 	limit := c.MaxMessage + link.Overhead/2
 	requests := link.Transport{Peers: cl.peers.With(link.ServiceVariables)}
-	cl.variables = variables.NewClient(cl.views, cl.kinds, requests, limit)
+	cl.variables = variables.NewClient(cl.views, cl.kinds, requests, limit).InZone(c.Zone)
 	cl.blocks = blocks.New(blocks.Config{
 		Addr: cl.addr, Views: cl.views, Logger: c.Logger,
 		Format: func() int { return cl.views.Current().Format() }, Committed: cl.variables.Committed,

@@ -53,8 +53,8 @@ type Clients struct {
 // NewClients returns the part.
 func NewClients(s Silo) *Clients {
 	c := &Clients{silo: s}
-	// Guests use the replicas that other clients use, and not this silo's own. So they read what they wrote, at
-	// whichever silo their next session is.
+	// Guests use the replicas that clients without a zone use, and not this silo's own. So they read what they wrote,
+	// at whichever silo their next session is.
 	c.variables = variables.NewClient(s.Views, s.Kinds, replicas{s.Replicas, &c.silo}, s.MaxMessage+protocol.Slack).ForSessions()
 	c.engine = engine.Engine{Variables: c.variables, Blocks: s.Blocks, Kinds: s.Kinds}
 	return c

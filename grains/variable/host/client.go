@@ -1,6 +1,7 @@
 package host
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -20,12 +21,19 @@ type Client struct {
 	requests Transport
 	limit    int
 	recent   recentCommits
-	stranger bool // see ForSessions
+	stranger bool   // see ForSessions
+	zone     string // see InZone
 }
 
 // NewClient returns a client. limit is the most bytes of one message, 0 stands for 4 MiB.
 func NewClient(views *view.Holder, kinds map[string]wire.Kind, requests Transport, limit int) *Client {
 	return &Client{views: views, kinds: kinds, requests: requests, limit: limitOf(limit)}
+}
+
+// InZone has the client ask the replicas in a zone first, and returns it. Call it before the client is used.
+func (c *Client) InZone(zone string) *Client {
+	c.zone = zone
+	return c
 }
 
 // Mutate applies an operation at the first replica that is up and takes it. See Host.Mutate.
@@ -92,6 +100,7 @@ func (c *Client) prepare(ctx context.Context, id wire.ID, op []byte, self view.S
 
 // atReplica has a request about a variable served by the first replica that is up and serves it. The next
 // one is tried when a replica surely did not serve it or, where that is harmless, whenever none answered.
+// Self is the silo that asks, or "". Replicas in its zone, or in the client's, come first.
 func (c *Client) atReplica(ctx context.Context, r request, self view.SiloID, harmless bool) (reply, error) {
 	id := wire.NewID(r.kind, r.key)
 	k, err := kindOf(c.kinds, r.kind)
@@ -114,7 +123,7 @@ func (c *Client) atReplica(ctx context.Context, r request, self view.SiloID, har
 	var last error
 	var fresh *NotCounted // a replica refused because it is new
 	behind := false       // or because it lacks what the session has seen
-	silos := v.Replicas(id, k.Replicas)
+	silos := nearestFirst(v, k, id, cmp.Or(v.ZoneOf(self), c.zone))
 	if only := r.pinned(); only != "" {
 		silos = slices.DeleteFunc(slices.Clone(v.Members), func(m view.Member) bool { return m.ID != only })
 	}

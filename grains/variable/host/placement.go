@@ -103,6 +103,23 @@ func isReplica(v *view.Table, k *wire.VariableKind, id wire.ID, s view.SiloID) b
 	return v != nil && v.IsReplica(id, k.Replicas, s)
 }
 
+// nearestFirst returns the replicas of a variable: those in a zone, and then the others. Each part has the view's order, so all
+// callers of one zone ask the same replica first.
+func nearestFirst(v *view.Table, k *wire.VariableKind, id wire.ID, zone string) []view.Member {
+	all := v.Replicas(id, k.Replicas)
+	if zone == "" {
+		return all
+	}
+	distance := func(m view.Member) int {
+		if m.Zone() == zone {
+			return 0
+		}
+		return 1
+	}
+	slices.SortStableFunc(all, func(a, b view.Member) int { return distance(a) - distance(b) })
+	return all
+}
+
 func memberOf(t *view.Table, id view.SiloID) (view.Member, bool) {
 	if t == nil {
 		return view.Member{}, false

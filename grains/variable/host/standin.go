@@ -23,7 +23,8 @@ func (h *Host) standsIn(t target) bool {
 // repeats it at this silo, so its receipt must be here.
 func (h *Host) standIn(ctx context.Context, t target, r request) (reply, error) {
 	if r.op != opMutate || r.once == "" {
-		return h.remote.atReplica(ctx, r, h.cfg.Self, r.op != opMutate)
+		// Not in this silo's zone first: the client must find its writes at whichever silo it asks next.
+		return h.remote.atReplica(ctx, r, "", r.op != opMutate)
 	}
 	if err := h.fetchFor(ctx, t, r); err != nil {
 		return reply{}, err

@@ -145,3 +145,45 @@ func TestADirectoryIsZonedUntilItHasHeardAllWithoutZones(t *testing.T) {
 		require.False(t, after(func() { w.partition() }))
 	})
 }
+
+// Replicas tell each other nothing by themselves, so a read shows which replica has taken a write.
+func TestCallersUseTheReplicaInTheirZone(t *testing.T) {
+	t.Parallel()
+	simulate(t, 6, func(t *testing.T, w *world) {
+		w.inZones("aabbcc")
+		time.Sleep(time.Minute)
+		w.silent(true)
+		v, id := w.views.Current(), wire.NewID("test.Bags", "k")
+		replicas := v.Replicas(id, 2)
+		first, second := replicas[0], replicas[1]
+		beside := w.hostOf(v.Members[slices.IndexFunc(v.Members, func(m view.Member) bool { return m.Zone() == second.Zone() && m.ID != second.ID })])
+		client := func(zone string) *Client { return NewClient(w.views, w.kinds, wires{w, -1, 0}, 0).InZone(zone) }
+		with := func(set func(*wire.Consistency)) context.Context { return wire.WithConsistency(t.Context(), set) }
+
+		require.NoError(t, beside.Mutate(t.Context(), id, add("a")))
+		require.NoError(t, client(second.Zone()).Mutate(t.Context(), id, add("b")))
+		require.Equal(t, of(t, w.hostOf(second), id), of(t, beside, id))
+		require.NotEmpty(t, of(t, client(second.Zone()), id))
+		require.Empty(t, of(t, w.hostOf(first), id))
+		require.Empty(t, of(t, client("elsewhere"), id), "the view's order")
+
+		_, err := beside.serve(t.Context(), "", request{op: opMutate, kind: id.Kind(), key: id.Key(), body: add("old")})
+		require.NoError(t, err)
+		require.Equal(t, "old", of(t, client(""), id), "a stand-in writes where a client without zones reads")
+
+		once := &wire.Once{ID: "once"}
+		for _, zone := range []string{first.Zone(), second.Zone()} {
+			require.NoError(t, client(zone).Mutate(with(func(c *wire.Consistency) { c.Once = once }), id, add("once")))
+		}
+		require.NotContains(t, of(t, beside, id), "once", "a repetition goes where the receipt is")
+
+		session := new(wire.Session)
+		mine := with(func(c *wire.Consistency) { c.Session = session })
+		require.NoError(t, client(first.Zone()).Mutate(mine, id, add("mine")))
+		require.NoError(t, beside.Read(mine, id, func(wire.Object) {}))
+		require.Contains(t, of(t, beside, id), "mine", "a token brings its state to the other zone")
+
+		w.close(wires{w: w}.index(second.ID))
+		require.Contains(t, of(t, beside, id), "old", "another zone serves")
+	})
+}
