@@ -121,6 +121,12 @@
 // Followers learn of a commit with the next batch. With [Config.Prompt] the leader tells them at once if no batch waits.
 // Silos set that for the membership log and ledger 0. No call waits for the followers of other ledgers.
 //
+// # Distant followers
+//
+// With [Config.Regions], a follower is distant if none of its answers to heartbeats comes within a quarter of [Config.Beat].
+// Its leader then does not wait for one heartbeat or batch before it sends the next (distant.go). Elections and hand-overs
+// get more time, because they need new connections.
+//
 // # Faults of the libraries that this package avoids
 //
 // These concern hashicorp/raft 1.8.0:

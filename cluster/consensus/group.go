@@ -83,8 +83,10 @@ type Config struct {
 	// 400 ms; 300 to 500 ms is what leases are computed for.
 	Heartbeat time.Duration
 	// Election is how long an election may take before the next begins, at
-	// least Heartbeat. Default Heartbeat.
+	// least Heartbeat. Default Heartbeat, or a second with Regions.
 	Election time.Duration
+	// Regions says that replicas may be far apart, up to a round trip of 150 ms. See "Distant followers" in the package comment.
+	Regions bool
 	// CommitLag is how late a follower may learn of a commit when nothing
 	// follows it. Default 20 ms.
 	CommitLag time.Duration
@@ -135,6 +137,9 @@ func (c Config) withDefaults() Config {
 	}
 	if c.Election == 0 {
 		c.Election = c.Heartbeat
+		if c.Regions {
+			c.Election = max(c.Heartbeat, distantElection)
+		}
 	}
 	if c.Beat == 0 {
 		c.Beat = c.Heartbeat / 4
@@ -353,6 +358,7 @@ func Open(ctx context.Context, cfg Config) (_ *Group, err error) {
 		apply:   g.apply,
 		ready:   g.proposable,
 		leader:  g.knownLeader,
+		distant: &trans.distant,
 		wake:    make(chan struct{}, 1),
 		stopped: make(chan struct{}),
 	}

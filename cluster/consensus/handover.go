@@ -81,7 +81,7 @@ func (g *Group) leadsIn(term uint64) bool {
 	return g.raft.State() == raft.Leader && g.raft.CurrentTerm() == term
 }
 
-// drain gives the batch in flight a part of the time to be answered. Otherwise it would end in doubt.
+// drain gives the batches in flight a part of the time to be answered. Otherwise they would end in doubt.
 func (g *Group) drain(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, g.cfg.Election/2)
 	defer cancel()
@@ -157,5 +157,5 @@ func (q *queue) hold() (release func()) {
 func (q *queue) sending() bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	return q.inFlight != nil
+	return len(q.inFlight) > 0
 }

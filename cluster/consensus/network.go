@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net"
 	"sync"
+	"time"
 )
 
 // Network connects groups of one process in memory, for tests, and breaks the
@@ -17,6 +18,7 @@ type Network struct {
 	cuts   map[[2]string]bool
 	links  map[*link]struct{}
 	paused map[string]bool
+	delay  func(from, to string) time.Duration // see Delay
 }
 
 // endpoint is a group at an address.
@@ -156,7 +158,7 @@ func (n *Network) dial(from, to string, group byte) (net.Conn, error) {
 		n.mu.Unlock()
 		return nil, fmt.Errorf("%s from %s: %w", to, from, errUnreachable)
 	}
-	near, far := net.Pipe()
+	near, far := n.pipe(from, to)
 	out := &link{Conn: near, net: n, from: from, to: to}
 	in := &link{Conn: far, net: n, from: from, to: to}
 	if n.links == nil {

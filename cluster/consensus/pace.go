@@ -44,7 +44,7 @@ func (t *transport) AppendEntriesPipeline(id raft.ServerID, target raft.ServerAd
 	}
 	q := &pipeline{
 		AppendPipeline: p, of: t, ready: make(chan raft.AppendFuture), failed: make(chan raft.AppendFuture, 1),
-		closed: make(chan struct{}), sending: make(chan struct{}, 1),
+		closed: make(chan struct{}), sending: make(chan struct{}, 1), answered: make(chan struct{}, 1),
 	}
 	t.pipelines.Add(1)
 	go q.pass()
@@ -64,6 +64,9 @@ type pipeline struct {
 	once   sync.Once
 	stored atomic.Uint64 // the last entry that the follower has acknowledged
 
+	unanswered atomic.Int64  // requests
+	answered   chan struct{} // one: it tells awaitRoom to look again
+
 	// sending is the lock of what follows. Simulated time would stand still while somebody waits for a mutex.
 	sending chan struct{}
 	next    raft.AppendEntriesRequest // see emptyAfter
@@ -77,6 +80,11 @@ func (p *pipeline) pass() {
 		var f raft.AppendFuture
 		select {
 		case f = <-p.AppendPipeline.Consumer():
+			p.unanswered.Add(-1)
+			select {
+			case p.answered <- struct{}{}:
+			default:
+			}
 		case f = <-p.failed:
 		case <-p.closed:
 			return
@@ -114,12 +122,15 @@ func (p *pipeline) send(r *raft.AppendEntriesRequest, answer *raft.AppendEntries
 	if p.next = emptyAfter(*r); p.repeats(r) {
 		return
 	}
+	p.unanswered.Add(1)
 	if _, err := p.AppendPipeline.AppendEntries(r, answer); err != nil {
 		select {
 		case p.failed <- unsent{r, time.Now(), err}:
 		default:
 		}
+		return
 	}
+	p.awaitRoom(r)
 }
 
 // unsent is a request that could not be sent. Raft gets it like one whose answer was lost, and ends the pipeline.

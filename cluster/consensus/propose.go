@@ -16,7 +16,7 @@ import (
 const (
 	// batchLimit ends a batch; one entry alone may be larger.
 	batchLimit = 1 << 20
-	// enqueueTimeout bounds how long raft may take to accept a batch. Only one is in flight,
+	// enqueueTimeout bounds how long raft may take to accept a batch. Few are in flight,
 	// so it expires only on a raft that does not run.
 	enqueueTimeout = 2 * time.Second
 )
@@ -85,20 +85,22 @@ type batch struct {
 //
 // One goroutine (run) submits, so batches enter raft's log in the order of the
 // queue. There is no timer: whatever waits when the previous batch returns goes
-// together, which is nothing more than itself when the group is idle.
+// together, which is nothing more than itself when the group is idle. With
+// distant followers, a batch waits only if distantBatches are in flight.
 type queue struct {
 	apply  func(data []byte, timeout time.Duration) raft.ApplyFuture
 	ready  func() error // nil: submit; errHold: wait for a wake; else fail what waits
 	leader func() Server
 
-	commits *commits // nil without Config.Prompt
+	commits *commits     // nil without Config.Prompt
+	distant *atomic.Bool // the transport's; nil: never
 
 	wake    chan struct{} // capacity 1: a pending wake covers all that came before it
 	stopped chan struct{}
 
 	mu       sync.Mutex
 	waiting  []*Pending
-	inFlight *batch // nil: none
+	inFlight []*batch
 	closed   bool
 	held     bool           // see hold
 	idle     sync.WaitGroup // run
@@ -122,9 +124,14 @@ func (q *queue) add(p *Pending) error {
 
 // offer wakes run if what waits may leave. Otherwise the end of a batch in flight does. Called under mu.
 func (q *queue) offer() {
-	if len(q.waiting) > 0 && q.inFlight == nil {
+	if len(q.waiting) > 0 && q.hasRoom() {
 		q.poke()
 	}
+}
+
+// hasRoom says that another batch may be in flight. Called under mu.
+func (q *queue) hasRoom() bool {
+	return len(q.inFlight) == 0 || len(q.inFlight) < distantBatches && q.distant != nil && q.distant.Load()
 }
 
 func (q *queue) poke() {
@@ -174,7 +181,7 @@ func (q *queue) step() bool {
 		q.failWaiting(err)
 		q.mu.Unlock()
 		return false
-	case err != nil, q.held, q.inFlight != nil:
+	case err != nil, q.held, !q.hasRoom():
 		q.mu.Unlock()
 		return false
 	}
@@ -205,7 +212,7 @@ func (q *queue) pack() *batch {
 	if len(q.waiting) == 0 {
 		q.waiting = nil
 	}
-	q.inFlight = b
+	q.inFlight = append(q.inFlight, b)
 	q.batches++
 	q.packed += uint64(n)
 	return b
@@ -229,11 +236,13 @@ func (q *queue) finish(b *batch, future raft.ApplyFuture) {
 
 func (q *queue) settle(b *batch, out outcome, err error) {
 	q.mu.Lock()
-	if q.inFlight != b { // it is settled already
+	at := slices.Index(q.inFlight, b)
+	if at < 0 { // it is settled already
 		q.mu.Unlock()
 		return
 	}
-	if q.inFlight = nil; err == nil && len(q.waiting) == 0 && q.commits != nil && tuning.Get().TellCommits {
+	q.inFlight = slices.Delete(q.inFlight, at, at+1)
+	if err == nil && len(q.waiting) == 0 && q.commits != nil && tuning.Get().TellCommits {
 		q.commits.announce(out.term, out.index)
 	}
 	q.mu.Unlock()
@@ -298,9 +307,9 @@ func (q *queue) stop() {
 // abandon settles what is still in flight, when raft has ended or answers no more.
 func (q *queue) abandon(cause error) {
 	q.mu.Lock()
-	b := q.inFlight
+	batches := slices.Clone(q.inFlight)
 	q.mu.Unlock()
-	if b != nil {
+	for _, b := range batches {
 		q.settle(b, outcome{}, &InDoubt{Cause: cause})
 	}
 }

@@ -142,5 +142,5 @@ func (g *Group) header() raft.RPCHeader {
 func (q *queue) empty() bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	return len(q.waiting) == 0 && q.inFlight == nil
+	return len(q.waiting) == 0 && len(q.inFlight) == 0
 }

@@ -39,6 +39,8 @@ type transport struct {
 	commits   commits
 	end       logEnd
 	failures  atomic.Uint64 // of heartbeats
+	regions   bool          // Config.Regions
+	distant   atomic.Bool   // a follower is: see distant.go
 
 	stream *stream
 	quit   chan struct{} // closed by release
@@ -51,8 +53,9 @@ type transport struct {
 
 // contact is what a peer said to a heartbeat.
 type contact struct {
-	at  time.Time
-	end uint64 // of its log
+	at   time.Time
+	end  uint64        // of its log
+	took time.Duration // from a heartbeat to its answer: see noteDistance
 }
 
 // patience bounds how long a call that carries entries waits for a peer that
@@ -73,6 +76,9 @@ func newTransport(cfg Config, roster *roster, log *slog.Logger, bridge hclog.Log
 		}
 		s.listener = l
 		s.dial = func(addr string, timeout time.Duration) (net.Conn, error) {
+			if err := cfg.Network.shakeHands(s.life, cfg.Self.Addr, addr, timeout); err != nil {
+				return nil, err
+			}
 			return cfg.Network.dial(cfg.Self.Addr, addr, cfg.Group)
 		}
 	} else {
@@ -94,8 +100,14 @@ func newTransport(cfg Config, roster *roster, log *slog.Logger, bridge hclog.Log
 	go s.listen()
 	t := &transport{stream: s, quit: make(chan struct{}), resumed: map[raft.ServerID]chan struct{}{}, contacts: map[raft.ServerID]contact{}}
 	t.beat, t.repeat, t.lull = cfg.Beat, 5*cfg.Heartbeat/2, cfg.Lull
+	pool := 1 // each connection has large buffers
+	if t.regions = cfg.Regions; t.regions {
+		pool = distantHeartbeats
+	}
 	over := func(s raft.StreamLayer) *raft.NetworkTransport {
-		return raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{Stream: s, MaxPool: 1, Timeout: 4 * cfg.Heartbeat, Logger: bridge})
+		return raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
+			Stream: s, MaxPool: pool, MaxRPCsInFlight: distantRequests, Timeout: 4 * cfg.Heartbeat, Logger: bridge,
+		})
 	}
 	t.NetworkTransport, t.serving = over(dialing{s, make(chan struct{})}), over(s)
 	t.unused = time.AfterFunc(keptUnused, func() {
@@ -134,6 +146,9 @@ func (t *transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, a
 	heartbeat := len(args.Entries) == 0 && args.PrevLogEntry == 0 && args.LeaderCommitIndex == 0
 	if heartbeat {
 		t.awaitBeat(id)
+		if t.distant.Load() {
+			return t.overlapHeartbeats(id, target, *args, resp)
+		}
 		return t.heartbeat(id, target, args, resp)
 	}
 	shorten(args)
@@ -157,9 +172,10 @@ func (t *transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, a
 // heartbeat sends one at once.
 func (t *transport) heartbeat(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	t.used()
+	sent := time.Now()
 	err := t.NetworkTransport.AppendEntries(id, peerAt(id, target), args, resp)
 	if err == nil {
-		t.answered(id, contact{at: time.Now(), end: resp.LastLog})
+		t.answered(id, contact{at: time.Now(), end: resp.LastLog, took: time.Since(sent)})
 	} else {
 		t.failures.Add(1)
 		t.end.wake()
@@ -188,11 +204,13 @@ func (t *transport) contact(id raft.ServerID) contact {
 func (t *transport) answered(id raft.ServerID, c contact) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	before := t.contacts[id]
 	if c == (contact{}) {
 		delete(t.contacts, id)
 	} else {
 		t.contacts[id] = c
 	}
+	t.noteDistance(id, before)
 	if ch := t.resumed[id]; ch != nil {
 		close(ch)
 		delete(t.resumed, id)

@@ -85,6 +85,7 @@ type Config struct {
 	Zone string
 	// LeaderZone is the zone in which the leaders of the membership and of all ledgers are, while a silo there can lead.
 	// Choose the zone that is nearest to the callers. It requires Zone, and counts unless two silos name different ones.
+	// Set it if the zones are regions: it also prepares the logs for round trips of up to 150 ms.
 	// Default: leaders are in any zone.
 	LeaderZone string
 	// BalanceEvery lets slots move from busy silos to others, and is how often their calls are compared: 10 seconds suit most

@@ -10,6 +10,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster"
 	"github.com/martinelli-go/martinelli/cluster/internal/lull"
 	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/address"
 )
 
 // Advance is time.Sleep for a test under testing/synctest, and must not be called outside of one. Whenever nothing has been
@@ -36,6 +37,18 @@ func (n *Network) Lag(most time.Duration, seed uint64) {
 			return false, n.lagOf(from, to)
 		}
 		return false, 0
+	})
+}
+
+// Delay has each message between two nodes take as long as the function says, also those of the logs. It is given their
+// addresses, from any goroutine. Messages keep their order as over TCP, so a lost packet is a longer delay that holds up what
+// follows. Call it before the first silo starts. It sets Messages.Tamper, so do not use it together with Lag.
+func (n *Network) Delay(of func(from, to string) time.Duration) {
+	n.Messages.Tamper(func(from, to string, _ actor.Service) (drop bool, delay time.Duration) { return false, of(from, to) })
+	n.log.Delay(func(from, to string) time.Duration {
+		from, _ = address.OfSilo(from) // address.OfLog has made both
+		to, _ = address.OfSilo(to)
+		return of(from, to)
 	})
 }
 

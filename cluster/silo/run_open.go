@@ -183,7 +183,7 @@ func (s *run) found(ctx context.Context) error {
 	})
 	ledger.WatchWrites(s.judge.NoteWrites)
 	config := consensus.Config{
-		Self: self, Founders: servers, FS: s.config.on(), Lull: s.self.Views.Lull,
+		Self: self, Founders: servers, FS: s.config.on(), Lull: s.self.Views.Lull, Regions: s.config.LeaderZone != "",
 		Fatal: func(err error) { s.stores.NoteDamage(err); s.life.Fail(err) }, CheckTables: s.stores.WasDamaged(),
 		Halt: s.disks.Context(), Crashed: s.self.Outlived != 0, Logger: s.self.Log,
 	}
