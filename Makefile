@@ -424,6 +424,10 @@ bench-txn-peers: ## compare purchases with PostgreSQL and etcd, side by side in 
 bench-placement: ## measure grains with the ledger and the lane, beside spread grains, PostgreSQL and 811117a, against their bars (four minutes)
 	PATH="$$(.ci/postgres):$$PATH" $(GO) run -tags faults ./integration/bench placement $(ARGS)
 
+.PHONY: bench-zones
+bench-zones: ## measure a purchase in a cluster over three regions, and the loss of the leaders' region, against their bars (one minute; Linux)
+	$(GO) run ./integration/bench zones $(ARGS)
+
 .PHONY: bench-sagas
 bench-sagas: ## measure sagas alone and beside DBOS, and how soon silos follow a commit, against their bars (two minutes)
 	PATH="$$(.ci/postgres):$$PATH" $(GO) run ./integration/bench sagas $(ARGS)

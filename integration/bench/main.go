@@ -53,6 +53,7 @@ var program = report.Program{
 	txnBenchmark,
 	peersBenchmark,
 	placementBenchmark,
+	zonesBenchmark,
 	sagasBenchmark,
 	tuningsBenchmark,
 	restBenchmark,
@@ -97,6 +98,7 @@ var roles = child.Roles{
 	rolePlaced:  serveSilo(shop.WithLedger),
 	roleErrands: serveSilo(shop.Grains, errands.Grains),
 	roleIdle:    serveIdle,
+	roleZoned:   serveZoned,
 }
 
 // syncBenchmark runs in the simulator, so its counts depend on the seed alone. It reads ../shared/data/overlays.json.

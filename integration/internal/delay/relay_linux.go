@@ -15,6 +15,11 @@ import (
 // Relay passes the connections to one port of loopback on to another, with the delay each way. Those that this process
 // makes have no delay: it is the client.
 func (d *Injector) Relay(from, to int) error {
+	return d.relay(from, to, func(caller int) bool { return isOwn(caller, from) })
+}
+
+// relay is Relay. Near is given the port from which a connection comes, and says that it has no delay.
+func (d *Injector) relay(from, to int, near func(caller int) bool) error {
 	l, err := net.ListenTCP("tcp", loopback(from))
 	if err != nil {
 		return err
@@ -31,9 +36,9 @@ func (d *Injector) Relay(from, to int) error {
 				_ = in.Close()
 				continue
 			}
-			own := isOwn(in.RemoteAddr().(*net.TCPAddr).Port, from)
-			d.tasks.Go(func() { d.pass(out, in, own) })
-			d.tasks.Go(func() { d.pass(in, out, own) })
+			atOnce := near(in.RemoteAddr().(*net.TCPAddr).Port)
+			d.tasks.Go(func() { d.pass(out, in, atOnce) })
+			d.tasks.Go(func() { d.pass(in, out, atOnce) })
 		}
 	})
 	return nil
