@@ -425,7 +425,8 @@ bench-placement: ## measure grains with the ledger and the lane, beside spread g
 	PATH="$$(.ci/postgres):$$PATH" $(GO) run -tags faults ./integration/bench placement $(ARGS)
 
 .PHONY: bench-zones
-bench-zones: ## measure a purchase in a cluster over three regions, and the loss of the leaders' region, against their bars (one minute; Linux)
+bench-zones: ## test a cluster over three regions at length, then measure a purchase and the loss of the leaders' region, against their bars (three minutes; Linux)
+	$(GO) test -count=1 -vet=off integration/regions_test.go -all-regions
 	$(GO) run ./integration/bench zones $(ARGS)
 
 .PHONY: bench-sagas

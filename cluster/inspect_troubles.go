@@ -38,7 +38,7 @@ import (
 //     move by load, or its housekeeping fails. Each silo compares its clock with up to six others every 15 seconds; of
 //     two silos, both report the difference. [Inspect] compares all clocks itself, and calls a wrong one a problem.
 //   - zone: Its loss would stop something now, if silos that are down count as lost too. Or some silos have no zone, or
-//     silo.Config.LeaderZone cannot be followed.
+//     silo.Config.LeaderZone cannot be followed, or only some silos set DistantZones.
 type Trouble struct {
 	// Area is stream, provider, reminder, durable call, dead letter, saga, process, view, migration, timer, service, silo or zone.
 	// Name is the declared name of what fails.

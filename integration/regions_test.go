@@ -6,9 +6,9 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net/http/httptest"
-	"regexp"
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -25,7 +25,9 @@ import (
 	"github.com/martinelli-go/martinelli/integration/internal/shop"
 )
 
-// regions is one cluster with two silos in each of the regions a, b and c. The leaders are wanted in a. The first letter of an
+var allRegions = flag.Bool("all-regions", false, "also run the slow tests of a cluster over three regions")
+
+// regions is one cluster with silos in the regions a, b and c. The leaders are wanted in a. The first letter of an
 // address is its region.
 type regions struct {
 	*rig.Cluster
@@ -41,23 +43,35 @@ const (
 	regionSilence = 10 * time.Minute
 )
 
-// inRegions runs a test under simulated time, once the leaders are in region a.
+// newRegions starts no silo yet.
+func newRegions(t *testing.T, base silo.Config, addrs ...string) *regions {
+	r := &regions{t: t, Cluster: rig.New(base, addrs...)}
+	for i, c := range r.Configs {
+		r.Configs[i].Zone = c.Advertise[:1]
+	}
+	r.Network.Delay(r.delay)
+	t.Cleanup(func() {
+		r.Kill()
+		time.Sleep(2 * regionSilence) // what is on its way arrives
+	})
+	return r
+}
+
+// start returns once the leaders are in region a.
+func (r *regions) start() {
+	require.NoError(r.t, r.Start(r.within(time.Minute)))
+	r.awaitLeadersAtHome()
+}
+
+// inRegions runs a test under simulated time, with two silos in each region.
 func inRegions(t *testing.T, trip time.Duration, ledgers int, test func(*testing.T, *regions)) {
 	t.Run(fmt.Sprint(trip, ",", ledgers, " ledgers"), func(t *testing.T) {
 		t.Parallel()
 		synctest.Test(t, func(t *testing.T) {
-			base := silo.Config{Grains: shop.WithLedger(), LeaderZone: "a", Ledgers: ledgers}
-			r := &regions{t: t, trip: trip, Cluster: rig.New(base, "a0:1", "a1:1", "b0:1", "b1:1", "c0:1", "c1:1")}
-			for i, c := range r.Configs {
-				r.Configs[i].Zone = c.Advertise[:1]
-			}
-			r.Network.Delay(r.delay)
-			t.Cleanup(func() {
-				r.Kill()
-				time.Sleep(2 * regionSilence) // what is on its way arrives
-			})
-			require.NoError(t, r.Start(r.within(time.Minute)))
-			r.awaitLeadersAtHome()
+			base := silo.Config{Grains: shop.WithLedger(), LeaderZone: "a", DistantZones: true, Ledgers: ledgers}
+			r := newRegions(t, base, "a0:1", "a1:1", "b0:1", "b1:1", "c0:1", "c1:1")
+			r.trip = trip
+			r.start()
 			test(t, r)
 		})
 	})
@@ -167,38 +181,104 @@ func TestABlockInTheLeadersRegionTakesOneRoundTrip(t *testing.T) {
 	})
 }
 
-var allRegions = flag.Bool("all-regions", false, "also let five quiet minutes pass with several ledgers, and round trips of 150 ms")
+// gauge returns a metric of a silo.
+func (r *regions) gauge(at int, name string) float64 {
+	page := httptest.NewRecorder()
+	r.Silos[at].Handler().ServeHTTP(page, httptest.NewRequest("GET", "/metrics", nil))
+	_, rest, _ := strings.Cut(page.Body.String(), "\nmartinelli_"+name+" ")
+	text, _, _ := strings.Cut(rest, "\n")
+	value, err := strconv.ParseFloat(text, 64)
+	require.NoError(r.t, err, name)
+	return value
+}
 
-var leaseMetric = regexp.MustCompile(`(?m)^martinelli_lease_seconds (.*)$`)
+// leaseLeft returns how long a silo's lease still runs.
+func (r *regions) leaseLeft(at int) time.Duration {
+	return time.Duration(r.gauge(at, "lease_seconds") * float64(time.Second))
+}
+
+// keepLeases lets time pass, and requires that no silo is without a lease for any moment. It looks at all silos again before
+// the shortest lease can end.
+func (r *regions) keepLeases(d time.Duration) {
+	for end := time.Now().Add(d); time.Now().Before(end); {
+		shortest := d
+		for i, s := range r.Silos {
+			if s != nil {
+				shortest = min(shortest, r.leaseLeft(i))
+				require.Greater(r.t, shortest, 10*time.Millisecond, "the lease of %s runs out", s.Addr())
+			}
+		}
+		time.Sleep(shortest - time.Millisecond)
+	}
+}
 
 func TestLossBetweenRegionsCausesNoElection(t *testing.T) {
 	t.Parallel()
-	calm := func(t *testing.T, r *regions) {
-		c := r.client("a-client")
-		leaders, version := r.leaders(c)
-		r.lossy.Store(true)
-		for turn := range 60 {
-			time.Sleep(5*time.Second + 7*time.Millisecond) // at all moments between two renewals
-			page := httptest.NewRecorder()
-			r.Silos[turn%len(r.Silos)].Handler().ServeHTTP(page, httptest.NewRequest("GET", "/metrics", nil))
-			left, err := strconv.ParseFloat(leaseMetric.FindStringSubmatch(page.Body.String())[1], 64)
-			require.NoError(t, err)
-			require.Positive(t, left, "a lease has run out")
+	calmFor := func(d time.Duration) func(*testing.T, *regions) {
+		return func(t *testing.T, r *regions) {
+			c := r.client("a-client")
+			leaders, version := r.leaders(c)
+			r.lossy.Store(true)
+			r.keepLeases(d)
+			r.lossy.Store(false)
+			leadersNow, versionNow := r.leaders(c)
+			require.Equal(t, leaders, leadersNow)
+			require.Equal(t, version, versionNow, "the membership")
 		}
-		r.lossy.Store(false)
-		leadersNow, versionNow := r.leaders(c)
-		require.Equal(t, leaders, leadersNow)
-		require.Equal(t, version, versionNow, "the membership")
 	}
-	inRegions(t, 80*time.Millisecond, 0, calm)
+	if !*allRegions {
+		inRegions(t, 80*time.Millisecond, 0, calmFor(30*time.Second))
+		return
+	}
+	inRegions(t, 80*time.Millisecond, 0, calmFor(5*time.Minute))
+	inRegions(t, 150*time.Millisecond, 2, calmFor(5*time.Minute)) // further ledgers have three voters, and no entries that keep up the contact
+}
+
+func TestLeasesOutliveTheLeaderOfTheMembership(t *testing.T) {
+	t.Parallel()
+	deaths := 1
 	if *allRegions {
-		inRegions(t, 150*time.Millisecond, 2, calm) // further ledgers have three voters, and no entries that keep up the contact
+		deaths = 5
 	}
+	for range deaths {
+		inRegions(t, 150*time.Millisecond, 0, func(t *testing.T, r *regions) {
+			leaders, _ := r.leaders(r.client("b-client"))
+			time.Sleep(rand.N(time.Second)) // at any moment between two renewals
+			r.Kill(slices.IndexFunc(r.Configs, func(c silo.Config) bool { return strings.HasPrefix(leaders[0], c.Advertise) }))
+			r.keepLeases(15 * time.Second)
+		})
+	}
+}
+
+// The leader has the usual lease. If it waited only for that, two silos could serve one grain.
+func TestSilosMayDisagreeAboutDistantZones(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		const usual, distant = 0, 2
+		r := newRegions(t, silo.Config{LeaderZone: "a"}, "a0:1", "b0:1", "c0:1")
+		r.Configs[distant].DistantZones = true
+		r.start()
+		status, err := r.client("a-client").Inspect(r.within(time.Minute), cluster.Inspection{})
+		require.NoError(t, err)
+		require.True(t, slices.ContainsFunc(status.Troubles, func(t cluster.Trouble) bool { return t.Name == "Config.DistantZones" }))
+
+		left, version := r.leaseLeft(distant), r.gauge(usual, "membership_version")
+		require.Greater(t, left, 2*r.leaseLeft(usual))
+		r.Kill(distant)
+		time.Sleep(left)
+		require.Equal(t, version, r.gauge(usual, "membership_version"), "the silo is a member while its lease runs")
+		time.Sleep(3 * time.Second)
+		require.Greater(t, r.gauge(usual, "membership_version"), version)
+	})
 }
 
 func TestBlocksOutliveTheLeadersRegion(t *testing.T) {
 	t.Parallel()
-	for _, trip := range []time.Duration{80 * time.Millisecond, 150 * time.Millisecond} {
+	trips := []time.Duration{80 * time.Millisecond}
+	if *allRegions {
+		trips = append(trips, 150*time.Millisecond)
+	}
+	for _, trip := range trips {
 		inRegions(t, trip, 0, func(t *testing.T, r *regions) {
 			c := r.client("b-client")
 			r.stock(c)
@@ -224,13 +304,22 @@ func TestBlocksOutliveTheLeadersRegion(t *testing.T) {
 			requireCommits := func(within time.Duration) {
 				t.Helper()
 				time.Sleep(time.Second) // for answers that are on their way
-				before := acknowledged[0].Load()
-				require.Eventually(t, func() bool { return acknowledged[0].Load() > before }, within, 100*time.Millisecond)
+				var before [regionWallets]int64
+				for n := range before {
+					before[n] = acknowledged[n].Load()
+				}
+				began := time.Now()
+				for n := range before {
+					for ; acknowledged[n].Load() == before[n]; time.Sleep(100 * time.Millisecond) {
+						require.Less(t, time.Since(began), within, "no block of wallet %d commits", n)
+					}
+				}
+				t.Log("blocks of all wallets have committed after", time.Since(began))
 			}
-			requireCommits(3 * time.Second)
+			requireCommits(5 * time.Second)
 			r.lost.Store(true)
 			time.Sleep(500 * time.Millisecond)
-			requireCommits(20 * time.Second)
+			requireCommits(30 * time.Second)
 			r.Kill(0, 1)
 			time.Sleep(5 * time.Second)
 			stop()
@@ -255,6 +344,9 @@ func TestBlocksOutliveTheLeadersRegion(t *testing.T) {
 
 // The region's silos stop for an upgrade, and come back. The lead is handed over both ways, to voters that are far away.
 func TestLeadersReturnToTheirRegion(t *testing.T) {
+	if !*allRegions {
+		t.Skip("it runs with -all-regions")
+	}
 	t.Parallel()
 	inRegions(t, 150*time.Millisecond, 0, func(t *testing.T, r *regions) {
 		c := r.client("b-client")

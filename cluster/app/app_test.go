@@ -166,6 +166,8 @@ func TestWrongSettingIsNamedWithAnExample(t *testing.T) {
 		{"EXPECT=three", "EXPECT"},
 		{"EXPECT=3", "EXPECT"},
 		{"ZONE=a/b", "ZONE"},
+		{"DISTANT_ZONES=far ZONE=a", "DISTANT_ZONES"},
+		{"DISTANT_ZONES=true", "DISTANT_ZONES"},
 		{"CERTS=" + dir, "CERTS"},
 		{"BACKUPS=" + dir + "/backups DATA=" + dir, "BACKUPS"},
 		{"BACKUP_EVERY=1h", "BACKUPS"},

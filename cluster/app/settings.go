@@ -37,6 +37,7 @@ var variables = []struct{ name, example, field, about string }{
 	{"JOIN", "10.0.0.1:7000,10.0.0.2:7000,10.0.0.3:7000", "Join", "where the silos of a cluster are"},
 	{"EXPECT", "3", "Expect", "how many silos found the cluster, if JOIN is no list"},
 	{"ZONE", "eu-west-1a", "Zone", "the zone of this silo"},
+	{"DISTANT_ZONES", "true", "DistantZones", "says that the zones are regions, up to 150 ms apart"},
 	{"CERTS", "/etc/app-certs", "TLS", "a directory with the silo's tls.crt, tls.key and ca.crt"},
 	{"MARTINELLI_SECRET", randomText, "", "the cluster's secret; a single silo keeps one in DATA/secret"},
 }
@@ -161,6 +162,9 @@ func (e *environment) silo(c silo.Config) silo.Config {
 	c.DataDir = cmp.Or(e.get("DATA"), c.DataDir, "data")
 	c.Listen = e.address("LISTEN", cmp.Or(c.Listen, "127.0.0.1:7000"))
 	c.Join, c.Expect, c.Zone = cmp.Or(e.get("JOIN"), c.Join), e.count("EXPECT", c.Expect), cmp.Or(e.get("ZONE"), c.Zone)
+	if e.get("DISTANT_ZONES") != "" {
+		c.DistantZones = e.flag("DISTANT_ZONES")
+	}
 	c.Secret = cmp.Or(e.secret("MARTINELLI_SECRET"), c.Secret)
 	c.Rejoin = c.Rejoin || c.Join != ""
 	if dir := e.get("CERTS"); dir != "" {

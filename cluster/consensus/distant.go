@@ -6,7 +6,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// A leader usually waits for one answer before it sends more. Between regions that takes too long. So with Config.Regions,
+// A leader usually waits for one answer before it sends more. Between regions that takes too long. So with Config.Distant,
 // while a follower is distant, the leader overlaps three things:
 //
 //   - Heartbeats. TCP repeats a lost packet after a round trip and 200 ms. With the wait for the last answer that is more than
@@ -22,6 +22,9 @@ const (
 	distantBatches = 8
 	// distantRequests is how many requests to one follower are unanswered at most. Each batch has up to three.
 	distantRequests = 3 * distantBatches
+	// distantQuestions is the factor by which an idle leader waits longer for the heartbeats that confirm it. Otherwise a read
+	// would give up on them within a round trip, and then wait for an entry.
+	distantQuestions = 3
 	// distantElection is the default of Config.Election. A candidate has to connect before it asks for votes, which together
 	// takes five round trips with TLS.
 	distantElection = time.Second
@@ -38,7 +41,7 @@ func (t *transport) noteDistance(id raft.ServerID, before contact) {
 	for _, c := range t.contacts {
 		distant = distant || c.took > t.beat/4
 	}
-	t.distant.Store(distant && t.regions)
+	t.distant.Store(distant && t.mayBeFar)
 }
 
 // overlapHeartbeats sends a heartbeat now, and at each beat until one has ended. It returns the outcome of that one.

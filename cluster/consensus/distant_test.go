@@ -2,11 +2,16 @@ package consensus
 
 import (
 	"fmt"
+	"io"
+	"net"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/hashicorp/raft"
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 )
 
@@ -17,7 +22,7 @@ func distantTrio(t *testing.T) (c *trio, leader int, lose func()) {
 	var arrived sync.Map                          // the directions that have nothing to lose
 	t.Cleanup(func() { time.Sleep(time.Minute) }) // after the groups have closed: what is on its way arrives
 	c = newTrio(t, 3, func(cfg *Config) {
-		cfg.Regions = true
+		cfg.Distant = true
 		cfg.Network.Delay(func(from, to string) time.Duration {
 			if _, seen := arrived.LoadOrStore(from+to, true); !seen {
 				return distantTrip/2 + distantTrip + 200*time.Millisecond
@@ -27,6 +32,17 @@ func distantTrio(t *testing.T) (c *trio, leader int, lose func()) {
 	})
 	time.Sleep(15 * time.Second)
 	return c, c.leader(), arrived.Clear
+}
+
+// submitApart submits some entries, a millisecond apart.
+func submitApart(t *testing.T, g *Group, n int) (all []*Pending) {
+	for i := range n {
+		time.Sleep(time.Millisecond)
+		p, err := g.Submit(fmt.Append(nil, "entry ", i))
+		require.NoError(t, err)
+		all = append(all, p)
+	}
+	return all
 }
 
 func TestLostPacketsCostADistantLeaderNothing(t *testing.T) {
@@ -48,17 +64,8 @@ func TestBatchesOverlapBetweenRegions(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c, l, _ := distantTrio(t)
-		submit := func(n int) (all []*Pending) {
-			for i := range n {
-				time.Sleep(time.Millisecond)
-				p, err := c.groups[l].Submit(fmt.Append(nil, "entry ", i))
-				require.NoError(t, err)
-				all = append(all, p)
-			}
-			return all
-		}
 		before := c.groups[l].Stats()
-		all := submit(distantBatches + 5)
+		all := submitApart(t, c.groups[l], distantBatches+5)
 		sent := time.Now()
 		for i, p := range all {
 			_, err := p.Wait(t.Context())
@@ -68,7 +75,7 @@ func TestBatchesOverlapBetweenRegions(t *testing.T) {
 		}
 		require.EqualValues(t, distantBatches+1, c.groups[l].Stats().Batches-before.Batches, "the rest shares a batch")
 
-		all = submit(3)
+		all = submitApart(t, c.groups[l], 3)
 		synctest.Wait()
 		c.kill(l)
 		for _, p := range all {
@@ -76,4 +83,174 @@ func TestBatchesOverlapBetweenRegions(t *testing.T) {
 			require.ErrorIs(t, err, ErrInDoubt)
 		}
 	})
+}
+
+func TestOnlyTheSettingAndDistanceTogetherChangeALeader(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		name     string
+		distant  bool
+		trip     time.Duration
+		batches  int
+		confirms bool // heartbeats confirm an idle leader, although they take distantTrip now
+	}{
+		{"neither", false, 10 * time.Millisecond, 2, false},
+		{"the setting", true, 10 * time.Millisecond, 2, false},
+		{"distance", false, 80 * time.Millisecond, 2, false},
+		{"both", true, 80 * time.Millisecond, 5, true},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				t.Cleanup(func() { time.Sleep(time.Minute) })
+				var slow atomic.Bool
+				three := newTrio(t, 3, func(cfg *Config) {
+					cfg.Distant = c.distant
+					cfg.Network.Delay(func(string, string) time.Duration {
+						if slow.Load() {
+							return distantTrip / 2
+						}
+						return c.trip / 2
+					})
+				})
+				time.Sleep(15 * time.Second)
+				g := three.groups[three.leader()]
+				before := g.Stats().Batches
+				for _, p := range submitApart(t, g, 5) {
+					_, err := p.Wait(t.Context())
+					require.NoError(t, err)
+				}
+				require.EqualValues(t, c.batches, g.Stats().Batches-before)
+
+				connectToAll(t, g)
+				slow.Store(true)
+				require.Equal(t, c.confirms, g.majorityFollows(g.confirmed.Load()))
+			})
+		})
+	}
+}
+
+// connectToAll has a leader open as many connections to each follower as it keeps.
+func connectToAll(t *testing.T, g *Group) {
+	var beats sync.WaitGroup
+	for _, s := range g.raft.GetConfiguration().Configuration().Servers {
+		for i := 0; i < distantHeartbeats && string(s.ID) != g.cfg.Self.ID; i++ {
+			beats.Go(func() {
+				_, err := g.beat(s.ID, s.Address, g.confirmed.Load())
+				assert.NoError(t, err)
+			})
+		}
+	}
+	beats.Wait()
+}
+
+func TestReadsThatOverlapTakeOneRoundTripEach(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c, l, _ := distantTrio(t)
+		connectToAll(t, c.groups[l])
+		readTogether := func(check func(took time.Duration, err error)) {
+			var readers sync.WaitGroup
+			for range 4 {
+				readers.Go(func() {
+					began := time.Now()
+					_, err := c.groups[l].ReadIndex(t.Context())
+					check(time.Since(began), err)
+				})
+				time.Sleep(time.Millisecond)
+			}
+			readers.Wait()
+		}
+		readTogether(func(took time.Duration, err error) {
+			assert.NoError(t, err)
+			assert.Equal(t, distantTrip, took)
+		})
+		c.net.Isolate(c.founders[l].Addr)
+		readTogether(func(_ time.Duration, err error) { assert.ErrorIs(t, err, ErrNotLeader) })
+	})
+}
+
+func TestADistantLeaderIsCutOffWithBatchesInFlight(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c, l, _ := distantTrio(t)
+		all := submitApart(t, c.groups[l], distantBatches+5)
+		synctest.Wait()
+		c.net.Isolate(c.founders[l].Addr)
+		_, err := c.groups[l].ReadIndex(t.Context())
+		require.ErrorIs(t, err, ErrNotLeader)
+		for i, p := range all {
+			if _, err := p.Wait(t.Context()); i < distantBatches {
+				require.ErrorIs(t, err, ErrInDoubt)
+			} else {
+				require.ErrorIs(t, err, ErrNotLeader)
+			}
+		}
+
+		c.net.Heal(c.founders[l].Addr)
+		time.Sleep(15 * time.Second)
+		c.propose(c.leader(), "last")
+		time.Sleep(5 * time.Second)
+		applied := c.fsms[l].all()
+		require.Contains(t, applied, "last")
+		for i := distantBatches; i < len(all); i++ {
+			require.NotContains(t, applied, fmt.Sprint("entry ", i))
+		}
+		for _, fsm := range c.fsms {
+			require.Equal(t, applied, fsm.all())
+		}
+	})
+}
+
+func TestAFormerLeaderReachesAVoterThatHasRestarted(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c, l, _ := distantTrio(t)
+		former, next, restarted := c.groups[l], (l+1)%3, (l+2)%3
+		connectToAll(t, former)
+		require.NoError(t, former.HandTo(c.founders[next]))
+		c.leader(l)
+		c.kill(restarted)
+		c.start(restarted)
+		voter := c.founders[restarted]
+		request := &raft.RequestPreVoteRequest{RPCHeader: former.header(), Term: former.raft.CurrentTerm() + 1}
+		require.NoError(t, former.net.RequestPreVote(raft.ServerID(voter.ID), raft.ServerAddress(voter.Addr), request, new(raft.RequestPreVoteResponse)))
+	})
+}
+
+// silentPeer is a stream whose connections take everything, and answer nothing.
+type silentPeer struct{ dialing }
+
+func (silentPeer) Dial(raft.ServerAddress, time.Duration) (net.Conn, error) {
+	near, far := net.Pipe()
+	go func() { _, _ = io.Copy(io.Discard, far) }()
+	return near, nil
+}
+
+func TestASilentFollowerIsSentFewRequests(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		distant    bool
+		size, sent int
+	}{
+		{false, 10, 2}, {false, piece, 2}, {true, piece, 2}, {true, 10, distantRequests},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			leader := &transport{NetworkTransport: raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
+				Stream: silentPeer{dialing{over: make(chan struct{})}}, MaxRPCsInFlight: distantRequests,
+			})}
+			defer leader.NetworkTransport.Close()
+			leader.distant.Store(c.distant)
+			p, err := leader.AppendEntriesPipeline("f", "follower")
+			require.NoError(t, err)
+			defer p.Close()
+			go func() {
+				for i := range uint64(2 * distantRequests) {
+					entry := &raft.Log{Index: i + 1, Term: 1, Data: make([]byte, c.size)}
+					_, _ = p.AppendEntries(&raft.AppendEntriesRequest{Term: 1, PrevLogEntry: i, Entries: []*raft.Log{entry}}, new(raft.AppendEntriesResponse))
+				}
+			}()
+			synctest.Wait()
+			require.EqualValues(t, c.sent, p.(*pipeline).unanswered.Load(), "%+v", c)
+		})
+	}
 }

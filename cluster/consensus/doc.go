@@ -123,7 +123,7 @@
 //
 // # Distant followers
 //
-// With [Config.Regions], a follower is distant if none of its answers to heartbeats comes within a quarter of [Config.Beat].
+// With [Config.Distant], a follower is distant if none of its answers to heartbeats comes within a quarter of [Config.Beat].
 // Its leader then does not wait for one heartbeat or batch before it sends the next (distant.go). Elections and hand-overs
 // get more time, because they need new connections.
 //

@@ -83,10 +83,10 @@ type Config struct {
 	// 400 ms; 300 to 500 ms is what leases are computed for.
 	Heartbeat time.Duration
 	// Election is how long an election may take before the next begins, at
-	// least Heartbeat. Default Heartbeat, or a second with Regions.
+	// least Heartbeat. Default Heartbeat, or a second with Distant.
 	Election time.Duration
-	// Regions says that replicas may be far apart, up to a round trip of 150 ms. See "Distant followers" in the package comment.
-	Regions bool
+	// Distant says that replicas may be far apart, up to a round trip of 150 ms. See "Distant followers" in the package comment.
+	Distant bool
 	// CommitLag is how late a follower may learn of a commit when nothing
 	// follows it. Default 20 ms.
 	CommitLag time.Duration
@@ -137,7 +137,7 @@ func (c Config) withDefaults() Config {
 	}
 	if c.Election == 0 {
 		c.Election = c.Heartbeat
-		if c.Regions {
+		if c.Distant {
 			c.Election = max(c.Heartbeat, distantElection)
 		}
 	}

@@ -83,7 +83,9 @@ func pipelineTo(t *testing.T, answer raft.AppendEntriesResponse) *pipeline {
 			call.Respond(&answer, nil)
 		}
 	}()
-	leader, err := raft.NewTCPTransportWithConfig("127.0.0.1:0", nil, &raft.NetworkTransportConfig{Timeout: time.Minute, ServerAddressProvider: onlyPeer(follower.LocalAddr())})
+	leader, err := raft.NewTCPTransportWithConfig("127.0.0.1:0", nil, &raft.NetworkTransportConfig{
+		Timeout: time.Minute, MaxRPCsInFlight: distantRequests, ServerAddressProvider: onlyPeer(follower.LocalAddr()),
+	})
 	require.NoError(t, err)
 	t.Cleanup(func() { _ = leader.Close() })
 	p, err := (&transport{NetworkTransport: leader}).AppendEntriesPipeline("f", follower.LocalAddr())

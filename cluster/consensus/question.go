@@ -34,6 +34,10 @@ func (g *Group) confirmIdle(ctx context.Context) (position uint64, ok bool) {
 	}
 	q := &g.questions
 	q.mu.Lock()
+	if q.running && g.net.distant.Load() { // the next round would begin up to a round trip later, and a batch leaves now
+		q.mu.Unlock()
+		return 0, false
+	}
 	if q.next == nil {
 		q.next = &round{done: make(chan struct{})}
 	}
@@ -84,7 +88,11 @@ func (g *Group) majorityFollows(term uint64) bool {
 			go func() { answers <- g.follows(s, term) }() // ends with the transport's timeout
 		}
 	}
-	late := time.NewTimer(tuning.Get().QuestionTime)
+	limit := tuning.Get().QuestionTime
+	if g.net.distant.Load() {
+		limit *= distantQuestions
+	}
+	late := time.NewTimer(limit)
 	defer late.Stop()
 	for yes, heard := 0, 0; heard < voters; heard++ {
 		select {

@@ -39,7 +39,7 @@ type transport struct {
 	commits   commits
 	end       logEnd
 	failures  atomic.Uint64 // of heartbeats
-	regions   bool          // Config.Regions
+	mayBeFar  bool          // Config.Distant
 	distant   atomic.Bool   // a follower is: see distant.go
 
 	stream *stream
@@ -101,7 +101,7 @@ func newTransport(cfg Config, roster *roster, log *slog.Logger, bridge hclog.Log
 	t := &transport{stream: s, quit: make(chan struct{}), resumed: map[raft.ServerID]chan struct{}{}, contacts: map[raft.ServerID]contact{}}
 	t.beat, t.repeat, t.lull = cfg.Beat, 5*cfg.Heartbeat/2, cfg.Lull
 	pool := 1 // each connection has large buffers
-	if t.regions = cfg.Regions; t.regions {
+	if t.mayBeFar = cfg.Distant; t.mayBeFar {
 		pool = distantHeartbeats
 	}
 	over := func(s raft.StreamLayer) *raft.NetworkTransport {

@@ -23,10 +23,16 @@ func (t *transport) used() {
 	}
 }
 
-// RequestPreVote implements raft.WithPreVote.
+// RequestPreVote implements raft.WithPreVote. Raft asks once in each election. With Config.Distant, several idle connections
+// may lead to a process that has ended, and each would cost an election. So the request is repeated: it changes nothing at the peer.
 func (t *transport) RequestPreVote(id raft.ServerID, target raft.ServerAddress, args *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
 	t.used()
-	return t.NetworkTransport.RequestPreVote(id, peerAt(id, target), args, resp)
+	for failed := 0; ; failed++ {
+		err := t.NetworkTransport.RequestPreVote(id, peerAt(id, target), args, resp)
+		if err == nil || !t.mayBeFar || failed == distantHeartbeats {
+			return err
+		}
+	}
 }
 
 // RequestVote implements raft.Transport.

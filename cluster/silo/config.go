@@ -85,9 +85,12 @@ type Config struct {
 	Zone string
 	// LeaderZone is the zone in which the leaders of the membership and of all ledgers are, while a silo there can lead.
 	// Choose the zone that is nearest to the callers. It requires Zone, and counts unless two silos name different ones.
-	// Set it if the zones are regions: it also prepares the logs for round trips of up to 150 ms.
 	// Default: leaders are in any zone.
 	LeaderZone string
+	// DistantZones says that the zones are far apart, with round trips of up to 150 ms. The logs then allow for the distance, Lease
+	// has a longer default, and the silo uses the replicas of variables in its own zone first. It requires Zone. Set it on all
+	// silos: one by one is safe. See docs/zones.md. Default: the zones are within a few milliseconds.
+	DistantZones bool
 	// BalanceEvery lets slots move from busy silos to others, and is how often their calls are compared: 10 seconds suit most
 	// clusters, and 100 ms is the least. Any grain may then move at any time, and loses what it neither saves nor hands over.
 	// Set it on all silos. See docs/ledgers.md. Default: grains move only when silos come and go.
@@ -216,7 +219,8 @@ type Config struct {
 	// Lease is how long a silo may serve grains without hearing from a majority. If the others find it dead, they
 	// serve its grains once 1.1 times Lease has passed since it last renewed its lease. If it is shorter, the grains
 	// of a dead silo are back sooner. If it is longer, the membership log may be without a leader for longer before
-	// all silos stop serving grains. It must be the same on all silos. Default 2.5 seconds.
+	// all silos stop serving grains. It must be the same on all silos. Default 2.5 seconds, or 7.5 with
+	// DistantZones. Those two defaults may meet in one cluster.
 	Lease time.Duration
 	// DiskTimeout is how long one sync, write or read may take. Each moves 8 MiB at most. After that the disk has stalled: the silo
 	// leaves its grains and its leadership to the others, and fails with a *consensus.DiskFailed. Until then calls wait, in
@@ -246,6 +250,13 @@ type Config struct {
 	watched *disk.Watched // what DataDir is on, in the Config of a run
 }
 
+// The defaults of Config.Lease. When the membership's leader dies, the other silos serve on what is left of their leases until
+// a new leader renews them. Between regions an election takes seconds, and a split vote adds one or two.
+const (
+	defaultLease = 2500 * time.Millisecond
+	distantLease = 7500 * time.Millisecond
+)
+
 func (c Config) withDefaults() Config {
 	if c.MaxMessage <= 0 {
 		c.MaxMessage = 1 << 20
@@ -266,7 +277,10 @@ func (c Config) withDefaults() Config {
 		c.Forget = time.Hour
 	}
 	if c.Lease <= 0 {
-		c.Lease = 2500 * time.Millisecond
+		c.Lease = defaultLease
+		if c.DistantZones {
+			c.Lease = distantLease
+		}
 	}
 	if c.Logger == nil {
 		c.Logger = slog.Default()
@@ -413,9 +427,18 @@ func (c Config) spell(addrs []string) []string {
 //	SiloName  string // the DNS name that only the certificates of silos have. Default "silo.martinelli"
 type TLS = actor.TLS
 
-// times are those of leases and failure detection.
+// usualLease is Lease without what DistantZones adds.
+func (c Config) usualLease() time.Duration {
+	if c.DistantZones {
+		return min(c.Lease, defaultLease)
+	}
+	return c.Lease
+}
+
+// times are those of leases and failure detection. DistantZones does not slow down renewals: all that it adds is for elections.
 func (c Config) times() (view.Times, view.DetectorConfig) {
-	t := view.Times{Lease: c.Lease, Renew: c.Lease / 5, Batch: c.Lease * 2 / 25, Retry: c.Lease * 3 / 25, Stall: c.Lease * 3 / 50}
+	usual := c.usualLease()
+	t := view.Times{Lease: c.Lease, Renew: usual / 5, Batch: usual * 2 / 25, Retry: usual * 3 / 25, Stall: usual * 3 / 50}
 	every := c.Silence / 4
 	return t, view.DetectorConfig{Interval: every, Timeout: every * 2 / 5}
 }
@@ -479,6 +502,9 @@ func (c Config) checkZones() error {
 	}
 	if c.LeaderZone != "" && c.Zone == "" {
 		return &ConfigError{"LeaderZone", "is set, and Zone is empty. Set Zone to the zone of this silo"}
+	}
+	if c.DistantZones && c.Zone == "" {
+		return &ConfigError{"DistantZones", "is set, and Zone is empty. Set Zone to the zone of this silo"}
 	}
 	return nil
 }

@@ -150,7 +150,7 @@ func (s *run) found(ctx context.Context) error {
 	}
 	times, detector := s.config.times()
 	if s.membership, err = membership.New(membership.Config{
-		Member: s.asMember(), Times: times, Detector: detector, Founders: len(founders), Forget: s.config.Forget,
+		Member: s.asMember(), Times: times, UsualLease: s.config.usualLease(), Detector: detector, Founders: len(founders), Forget: s.config.Forget,
 		Now: membership.LeaseClock(s.self.Views.Lull), Views: s.self.Views, Node: s.self.Node, Log: s.self.Log,
 	}); err != nil {
 		return &ConfigError{"Grains", err.Error()}
@@ -163,7 +163,7 @@ func (s *run) found(ctx context.Context) error {
 
 	if s.variables, err = variables.Open(ctx, variables.Config{
 		Self: s.self.ID, Incarnation: s.self.Incarnation, Actor: rights.ActorOf(s.self.ID), ActorOf: rights.ActorOf,
-		Views: s.self.Views, Kinds: s.silo.kinds,
+		Views: s.self.Views, Kinds: s.silo.kinds, OwnZoneFirst: s.config.DistantZones,
 		Requests: link.Transport{Peers: s.self.Peers.With(link.ServiceVariables)},
 		Replicas: link.Transport{Peers: s.self.Peers.With(link.ServiceReplicas)},
 		Repairs:  link.Transport{Peers: s.self.Peers.With(link.ServiceRepairs)}, RepairLimit: repairLimit,
@@ -183,7 +183,7 @@ func (s *run) found(ctx context.Context) error {
 	})
 	ledger.WatchWrites(s.judge.NoteWrites)
 	config := consensus.Config{
-		Self: self, Founders: servers, FS: s.config.on(), Lull: s.self.Views.Lull, Regions: s.config.LeaderZone != "",
+		Self: self, Founders: servers, FS: s.config.on(), Lull: s.self.Views.Lull, Distant: s.config.DistantZones,
 		Fatal: func(err error) { s.stores.NoteDamage(err); s.life.Fail(err) }, CheckTables: s.stores.WasDamaged(),
 		Halt: s.disks.Context(), Crashed: s.self.Outlived != 0, Logger: s.self.Log,
 	}

@@ -56,6 +56,9 @@ func (s *run) asMember() view.Member {
 			view.ZoneVersion(s.config.Zone, s.config.LeaderZone),
 		},
 	}
+	if s.config.DistantZones { // early, so that it is never cut off: safety rests on it
+		m.Versions = append(m.Versions, view.DistantVersion(s.config.Lease))
+	}
 	m.Versions = append(m.Versions, ledgersOf(s.self.Store).Versions()...)
 	m.Versions = append(m.Versions, reminder.CronVersion, link.GuestsVersion)
 	if files.StoreIn(s.silo.kinds) != nil {

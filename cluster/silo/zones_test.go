@@ -220,4 +220,6 @@ func TestWrongZonesAreRefused(t *testing.T) {
 		require.ErrorAs(t, err, &wrong)
 		require.Equal(t, c.field, wrong.Field)
 	}
+	_, err := silo.Start(t.Context(), silo.Config{DistantZones: true})
+	require.ErrorContains(t, err, "DistantZones")
 }

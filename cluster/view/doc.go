@@ -19,6 +19,7 @@
 //     decided; and it decides 1.1 leases after the last one that it knows. So whoever acquires the slots
 //     does so after the lease of their last holder has run out, whatever became of messages and leaders.
 //     Only an incarnation whose process is proven dead is removed sooner: see [OutlivedVersion].
+//     A member with a longer lease shows it: see [DistantVersion].
 //   - Tokens travel with calls, replies and writes, and a [Fence] refuses those of activations that have
 //     successors: a late message does nothing.
 //

@@ -80,6 +80,7 @@ type Lead struct {
 
 // reckoning is what a leader knows of a member.
 type reckoning struct {
+	lease   time.Duration // the leader's own, or a longer one that the member shows
 	mark    uint64
 	renewed time.Duration // when its last renewal was applied, or its silence began to count
 	asks    uint64        // the mark that it asks with; 0: none waits
@@ -137,7 +138,8 @@ func (l *Lead) applied(a Applied) {
 		l.table = a.Table
 		for _, m := range a.Table.Members {
 			if m.Alive() && l.runs[m.Run] == nil {
-				l.runs[m.Run] = &reckoning{renewed: l.now, removal: -1, votes: map[Run]time.Duration{}}
+				lease := max(l.cfg.Times.Lease, m.DistantLease())
+				l.runs[m.Run] = &reckoning{lease: lease, renewed: l.now, removal: -1, votes: map[Run]time.Duration{}}
 			}
 		}
 		maps.DeleteFunc(l.runs, func(r Run, _ *reckoning) bool {
@@ -305,6 +307,7 @@ func (l *Lead) remove(out []Effect) []Effect {
 	t := l.cfg.Times
 	for _, r := range l.order() {
 		k := l.runs[r]
+		t.Lease = k.lease
 		if k.removal >= 0 && l.now-k.removal < t.Retry {
 			continue
 		}

@@ -7,8 +7,8 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/machine/faults"
 )
 
-// Times are the times of leases. They must be the same on all silos of a cluster: the zero value of each
-// is its default.
+// Times are the times of leases. They must be the same on all silos of a cluster, except that a member may show a
+// longer Lease by [DistantVersion]. The zero value of each is its default.
 type Times struct {
 	// Lease is how long a lease runs. Shorter: what a dead silo held is served again sooner. Longer: a
 	// silo may be cut off, or the log without a leader, for longer before it stops serving. Default 2.5 s.
@@ -75,7 +75,9 @@ func (l *Lease) Due(now time.Duration) (mark uint64, due bool) {
 // Granted takes the mark of a logged renewal of this run. The lease runs from the moment when the silo
 // asked, not from now: the entry may have been on its way for any time, and the leader counts from when
 // it was logged.
-func (l *Lease) Granted(now time.Duration, mark uint64) {
+func (l *Lease) Granted(now time.Duration, mark uint64) { l.grantFor(now, mark, l.times.Lease) }
+
+func (l *Lease) grantFor(now time.Duration, mark uint64, length time.Duration) {
 	if mark > uint64(max(now, 1)) {
 		return // not a mark of this run's clock
 	}
@@ -83,7 +85,7 @@ func (l *Lease) Granted(now time.Duration, mark uint64) {
 	if l.hooks.fromReceipt.On() {
 		from = now
 	}
-	l.until = max(l.until, from+l.times.Lease)
+	l.until = max(l.until, from+length)
 }
 
 // End ends the lease: the run was removed, or has left.

@@ -1,6 +1,7 @@
 package view
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"time"
@@ -64,6 +65,10 @@ type KeeperConfig struct {
 	// versions. See NewJoin for what is refused.
 	Member Member
 	Times  Times
+	// UsualLease is for a Member with a DistantVersion. It replaces Times.Lease while an earlier release may lead.
+	UsualLease time.Duration
+	// Format is as in LeadConfig.
+	Format func(*Table) int
 	// MaxSealed bounds the slots that are sealed at one time. More empties a silo in fewer rounds, and
 	// makes more grains wait for one that is slow to finish. Default 256.
 	MaxSealed int
@@ -111,6 +116,9 @@ func NewKeeper(cfg KeeperConfig) (*Keeper, error) {
 	if cfg.MaxSealed <= 0 {
 		cfg.MaxSealed = 256
 	}
+	if cfg.Format == nil {
+		cfg.Format = (*Table).Format
+	}
 	cfg.Times = cfg.Times.withDefaults()
 	k := &Keeper{cfg: cfg, join: join, lease: NewLease(cfg.Times), table: NewRegistry().Table(), sealed: map[Place]*sealing{}, hooks: switched()}
 	k.publish(true)
@@ -157,7 +165,7 @@ func (k *Keeper) Step(now time.Duration, in Input, out []Effect) []Effect {
 func (k *Keeper) applied(now time.Duration, a Applied, out []Effect) (_ []Effect, resealed bool) {
 	for _, r := range a.Renewed {
 		if r.Run == k.join.Member.Run {
-			k.lease.Granted(now, r.Mark)
+			k.lease.grantFor(now, r.Mark, k.leaseIn(cmp.Or(a.Table, k.table)))
 		}
 	}
 	if a.Table == nil || a.Table.Number <= k.table.Number {

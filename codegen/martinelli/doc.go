@@ -47,5 +47,5 @@
 // file may give fields other numbers. So if a deployed server has data, restore the old file and write a migration.
 //
 // The server gets your environment, but dev sets or clears the variables that could connect it with a deployed one: HTTP, MONITOR,
-// DATA, LISTEN, JOIN, EXPECT, ZONE, CERTS, BACKUPS and those of the login.
+// DATA, LISTEN, JOIN, EXPECT, ZONE, DISTANT_ZONES, CERTS, BACKUPS and those of the login.
 package main

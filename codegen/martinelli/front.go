@@ -87,7 +87,7 @@ func (f *front) serverSettings(data string) []string {
 	return []string{
 		"HTTP=" + f.http, "MONITOR=" + f.monitor, "LISTEN=" + f.silo, "DATA=" + data, "LIVE_VALUES=true", "PAGE_ELSEWHERE=true",
 		"OIDC_ISSUER=" + f.url + issuerPath, "OIDC_AUDIENCE=" + audience, "OIDC_ROLES_CLAIM=", "OIDC_SCOPE=", "API_TOKEN=",
-		"JOIN=", "EXPECT=", "ZONE=", "CERTS=", "MARTINELLI_SECRET=", "BACKUPS=", "BACKUP_EVERY=", "BACKUP_KEEP=",
+		"JOIN=", "EXPECT=", "ZONE=", "DISTANT_ZONES=", "CERTS=", "MARTINELLI_SECRET=", "BACKUPS=", "BACKUP_EVERY=", "BACKUP_KEEP=",
 	}
 }
 

@@ -40,7 +40,7 @@ type zones struct {
 
 var zonesBenchmark = report.Benchmark{
 	Name: "bench zones", Results: "zones.json",
-	About: "Measures a purchase in a cluster over three regions, and the loss of the leaders' region; one minute. It requires Linux.",
+	About: "Measures a purchase in a cluster over three regions, and the loss of the leaders' region; two minutes. It requires Linux.",
 	Parts: func(r *report.Run) []report.Part {
 		z := &zones{bench: newBench(r), turn: report.Plan(r, 4*time.Second, time.Second)}
 		return []report.Part{{Measure: z.open}, {Name: "purchase", Measure: z.lonePurchase}, {Name: "loss", Measure: z.loss}}
@@ -55,7 +55,7 @@ func serveZoned(ctx context.Context, p *child.Parent) error {
 	if _, err := p.Hear(ctx); err != nil {
 		return err
 	}
-	c := silo.Config{Grains: shop.WithLedger(), Zone: p.Args[3], LeaderZone: homeRegion, Logger: p.Logger(slog.LevelError)}
+	c := silo.Config{Grains: shop.WithLedger(), Zone: p.Args[3], LeaderZone: homeRegion, DistantZones: true, Logger: p.Logger(slog.LevelError)}
 	return rig.Serve(ctx, p, c, func(_ context.Context, s *silo.Silo) error {
 		p.Tell(s.Addr())
 		return nil
@@ -118,13 +118,22 @@ func (z *zones) lonePurchase(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	for _, s := range []*store{near, z.distant} {
+		books, err := s.books(ctx)
+		if err != nil {
+			return err
+		}
+		if err := books.check(); err != nil {
+			return err
+		}
+	}
 	section.Notes = []string{fmt.Sprintf("The grains are with their ledger. Both clusters use relays, whose round trip was really %v.", z.trip())}
 	z.Sections = append(z.Sections, section)
 	added := func(figure func(sample) float64) float64 {
 		return (all[1].samples().median(figure) - all[0].samples().median(figure)) / float64(regionTrip)
 	}
-	if added(p50) < 0.9 {
-		return errors.New("a purchase took less than a round trip more: the delay has no effect")
+	if all[1].samples().median(p50) < float64(regionTrip) {
+		return errors.New("a purchase took less than a round trip: the delay has no effect")
 	}
 	z.AtMost("a lone purchase, round trips more than without delay: mean", added(func(s sample) float64 { return 1e9 / s.perSecond() }), 1.3)
 	z.AtMost("the same, p50", added(p50), 1.3)
@@ -133,7 +142,7 @@ func (z *zones) lonePurchase(ctx context.Context) error {
 
 // loss kills the silos of the home region while clients buy, and checks the books. It comes last: the silos stay dead.
 func (z *zones) loss(ctx context.Context) error {
-	const clients, during = 8, 12 * time.Second
+	const clients, during = 8, 18 * time.Second
 	z.Say("the leaders' region is lost")
 	s := z.distant
 	var lost atomic.Pointer[time.Time]

@@ -128,7 +128,6 @@ type Values struct {
 	// SendAhead lets a leader send entries while it syncs them. Nothing follows from an entry before that sync has ended.
 	SendAhead bool
 	// QuestionTime is how long an idle leader tries to confirm itself by heartbeats, without a sync. Then an entry confirms it.
-	// It is longer than a round trip between regions, or a read there would wait for both.
 	QuestionTime time.Duration `try:"0 1us 1s"`
 	// CommitLag is how late a follower may learn of a commit, which saves messages. Current reads go to the leader.
 	CommitLag time.Duration `try:"5ms 200ms"`
@@ -201,7 +200,7 @@ var usual = Values{
 	TendTime: time.Second, FollowTime: 10 * time.Second, QuietTime: 30 * time.Second, FollowPause: 5 * time.Millisecond,
 
 	SendAhead: true, LedgerLag: 200 * time.Millisecond,
-	QuestionTime: 300 * time.Millisecond, CommitLag: 20 * time.Millisecond, TellCommits: true,
+	QuestionTime: 100 * time.Millisecond, CommitLag: 20 * time.Millisecond, TellCommits: true,
 
 	ConfirmTime: time.Second, UnloggedBytes: 2 << 20, UnloggedTime: 2 * time.Second, BesideWriters: 64, WritersTime: time.Minute,
 	JoinLate: true, MostOverlooked: 32, SendLate: true, SpareTime: 25 * time.Millisecond,

@@ -34,6 +34,7 @@ func assemble(config Config, store storeRef, settled *view.Table, seen Seen) *Ho
 	// What keeps the replicas equal.
 	cfg.Requests, cfg.Repairs = seenTransport{cfg.Requests, h.dependencies}, seenTransport{cfg.Repairs, h.dependencies}
 	h.remote = NewClient(cfg.Views, cfg.Kinds, cfg.Requests, cfg.Limit)
+	h.remote.ownZone = cfg.OwnZoneFirst
 	bulk := NewClient(cfg.Views, cfg.Kinds, timeoutTransport{cfg.Repairs}, cfg.RepairLimit)
 	h.exchange = &exchange{cfg: cfg, placement: h.placement, table: h.table, queue: h.queue, remote: h.remote, bulk: bulk}
 	h.replicator = &replicator{

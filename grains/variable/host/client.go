@@ -1,7 +1,6 @@
 package host
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -23,6 +22,7 @@ type Client struct {
 	recent   recentCommits
 	stranger bool   // see ForSessions
 	zone     string // see InZone
+	ownZone  bool   // Config.OwnZoneFirst, in the client of a host
 }
 
 // NewClient returns a client. limit is the most bytes of one message, 0 stands for 4 MiB.
@@ -34,6 +34,14 @@ func NewClient(views *view.Holder, kinds map[string]wire.Kind, requests Transpor
 func (c *Client) InZone(zone string) *Client {
 	c.zone = zone
 	return c
+}
+
+// firstZone is the zone whose replicas are asked first, or "". Self is the silo that asks, or "".
+func (c *Client) firstZone(v *view.Table, self view.SiloID) string {
+	if c.ownZone {
+		return v.ZoneOf(self)
+	}
+	return c.zone
 }
 
 // Mutate applies an operation at the first replica that is up and takes it. See Host.Mutate.
@@ -100,7 +108,7 @@ func (c *Client) prepare(ctx context.Context, id wire.ID, op []byte, self view.S
 
 // atReplica has a request about a variable served by the first replica that is up and serves it. The next
 // one is tried when a replica surely did not serve it or, where that is harmless, whenever none answered.
-// Self is the silo that asks, or "". Replicas in its zone, or in the client's, come first.
+// Self is the silo that asks, or "". Replicas in firstZone come first.
 func (c *Client) atReplica(ctx context.Context, r request, self view.SiloID, harmless bool) (reply, error) {
 	id := wire.NewID(r.kind, r.key)
 	k, err := kindOf(c.kinds, r.kind)
@@ -123,7 +131,7 @@ func (c *Client) atReplica(ctx context.Context, r request, self view.SiloID, har
 	var last error
 	var fresh *NotCounted // a replica refused because it is new
 	behind := false       // or because it lacks what the session has seen
-	silos := nearestFirst(v, k, id, cmp.Or(v.ZoneOf(self), c.zone))
+	silos := nearestFirst(v, k, id, c.firstZone(v, self))
 	if only := r.pinned(); only != "" {
 		silos = slices.DeleteFunc(slices.Clone(v.Members), func(m view.Member) bool { return m.ID != only })
 	}

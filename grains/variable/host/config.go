@@ -37,6 +37,8 @@ type Config struct {
 	Views   *view.Holder
 	// Kinds by name; those that are variables are kept here.
 	Kinds map[string]wire.Kind
+	// OwnZoneFirst has this silo ask the replicas in its zone before the others. Default: in the view's order.
+	OwnZoneFirst bool
 
 	// Requests carries operations and reads, Replicas the novelties.
 	Requests, Replicas Transport

@@ -20,7 +20,7 @@
 // # A write
 //
 //  1. The operation goes to the nearest replica: this silo, or else the first that is up and serves the variable.
-//     Replicas in the caller's zone come first.
+//     With [Config.OwnZoneFirst] or [Client.InZone], replicas in the caller's zone come first.
 //  2. The replica admits it: it compares the operation with its state. If it lacks what the writer has observed, it
 //     leaves the write to the next replica. It mints above those of its own dots that the state has seen.
 //  3. Under the variable's lock, the operation becomes a delta and a new own record. Both go into the queue.

@@ -132,14 +132,14 @@ func (in *Interests) Lacks(ctx context.Context, c Comparison) (pieces [][]byte, 
 	return pieces, err
 }
 
-// candidates yields the replicas that are up, this silo first, then its zone. It lists the others only if they are needed.
+// candidates yields the replicas that are up, this silo first, then in the order of reads. It lists the others only if they are needed.
 func (in *Interests) candidates(k *wire.VariableKind, id wire.ID) iter.Seq[view.SiloID] {
 	return func(yield func(view.SiloID) bool) {
 		v, self := in.host.placer.replicaBy(k, id).view, in.host.cfg.Self
 		if v == nil || isReplica(v, k, id, self) && !yield(self) {
 			return
 		}
-		for _, m := range nearestFirst(v, k, id, v.ZoneOf(self)) {
+		for _, m := range nearestFirst(v, k, id, in.host.remote.firstZone(v, self)) {
 			if m.ID != self && m.Alive() && !yield(m.ID) {
 				return
 			}

@@ -57,6 +57,8 @@ type world struct {
 	idle  time.Duration
 	short atomic.Bool
 
+	ownZoneFirst bool
+
 	mu    sync.Mutex
 	rng   *rand.Rand
 	nodes []*node
@@ -121,7 +123,7 @@ func (w *world) config(i int) Config {
 	return Config{
 		Self: n.id, Incarnation: n.incarnation, Actor: crdt.Actor(100 + i), Views: w.views, Kinds: w.kinds,
 		Requests: wires{w, i, n.incarnation}, Replicas: wires{w, i, n.incarnation}, Repairs: repairs{wires{w, i, n.incarnation}},
-		IdleAfter: w.idle, Short: w.short.Load,
+		IdleAfter: w.idle, Short: w.short.Load, OwnZoneFirst: w.ownZoneFirst,
 		FS: n.fs, Dir: n.dir, Limit: w.limit, RepairLimit: w.limit * repairRoom,
 		Logger: slog.New(slog.NewTextHandler(testWriter{w}, nil)), Fatal: func(err error) { fatal <- err }, hooks: w.hooks,
 	}

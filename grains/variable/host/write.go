@@ -14,7 +14,7 @@ import (
 // the ledger makes its delta when the block commits.
 
 // Mutate applies an operation at the nearest replica: this silo if it is one, or else the first that is up
-// and takes it, beginning with those in this silo's zone. It returns when the operation is durable there.
+// and takes it (see Config.OwnZoneFirst). It returns when the operation is durable there.
 //
 // An error that is a wire.ErrNotExecuted says that nothing was done: no replica that is up could be
 // reached. One that is a wire.ErrUnknown says that the operation may have been done; it was not tried

@@ -156,7 +156,20 @@ func TestCallersUseTheReplicaInTheirZone(t *testing.T) {
 		v, id := w.views.Current(), wire.NewID("test.Bags", "k")
 		replicas := v.Replicas(id, 2)
 		first, second := replicas[0], replicas[1]
-		beside := w.hostOf(v.Members[slices.IndexFunc(v.Members, func(m view.Member) bool { return m.Zone() == second.Zone() && m.ID != second.ID })])
+		neighbour := slices.IndexFunc(v.Members, func(m view.Member) bool { return m.Zone() == second.Zone() && m.ID != second.ID })
+		sources := func(h *Host) []view.SiloID { // of what devices hold
+			return slices.Collect((&Interests{host: h}).candidates(w.kinds[id.Kind()].Variable(), id))
+		}
+
+		require.Equal(t, []view.SiloID{first.ID, second.ID}, sources(w.host(neighbour)))
+		require.NoError(t, w.host(neighbour).Mutate(t.Context(), id, add("usual")))
+		require.Equal(t, "usual", of(t, w.hostOf(first), id), "without the setting, the view's order")
+		require.Empty(t, of(t, w.hostOf(second), id))
+
+		w.ownZoneFirst = true
+		w.close(neighbour)
+		beside := w.start(neighbour)
+		require.Equal(t, []view.SiloID{second.ID, first.ID}, sources(beside))
 		client := func(zone string) *Client { return NewClient(w.views, w.kinds, wires{w, -1, 0}, 0).InZone(zone) }
 		with := func(set func(*wire.Consistency)) context.Context { return wire.WithConsistency(t.Context(), set) }
 
@@ -164,12 +177,13 @@ func TestCallersUseTheReplicaInTheirZone(t *testing.T) {
 		require.NoError(t, client(second.Zone()).Mutate(t.Context(), id, add("b")))
 		require.Equal(t, of(t, w.hostOf(second), id), of(t, beside, id))
 		require.NotEmpty(t, of(t, client(second.Zone()), id))
-		require.Empty(t, of(t, w.hostOf(first), id))
-		require.Empty(t, of(t, client("elsewhere"), id), "the view's order")
+		require.NotEqual(t, "usual", of(t, beside, id))
+		require.Equal(t, "usual", of(t, w.hostOf(first), id))
+		require.Equal(t, "usual", of(t, client("elsewhere"), id), "the view's order")
 
 		_, err := beside.serve(t.Context(), "", request{op: opMutate, kind: id.Kind(), key: id.Key(), body: add("old")})
 		require.NoError(t, err)
-		require.Equal(t, "old", of(t, client(""), id), "a stand-in writes where a client without zones reads")
+		require.Contains(t, of(t, client(""), id), "old", "a stand-in writes where a client without zones reads")
 
 		once := &wire.Once{ID: "once"}
 		for _, zone := range []string{first.Zone(), second.Zone()} {

@@ -19,15 +19,16 @@ import (
 
 // Config is what [Membership] depends on.
 type Config struct {
-	Member   view.Member // this run, as it asks to be let in
-	Times    view.Times
-	Detector view.DetectorConfig
-	Founders int                  // how many; 0 if this silo is none of them
-	Forget   time.Duration        // how long nothing is heard of a store before it is taken for gone
-	Now      func() time.Duration // see LeaseClock
-	Views    *view.Holder
-	Node     *actor.Node
-	Log      *slog.Logger
+	Member     view.Member // this run, as it asks to be let in
+	Times      view.Times
+	UsualLease time.Duration // see view.KeeperConfig
+	Detector   view.DetectorConfig
+	Founders   int                  // how many; 0 if this silo is none of them
+	Forget     time.Duration        // how long nothing is heard of a store before it is taken for gone
+	Now        func() time.Duration // see LeaseClock
+	Views      *view.Holder
+	Node       *actor.Node
+	Log        *slog.Logger
 }
 
 // Membership holds the machines of package view for one run of a silo: the registry, which the log feeds,
@@ -71,19 +72,20 @@ type Membership struct {
 
 // New makes the machines, and gives Views an empty table. It fails if no view can hold the member.
 func New(c Config) (*Membership, error) {
-	keeper, err := view.NewKeeper(view.KeeperConfig{Member: c.Member, Times: c.Times})
-	if err != nil {
-		return nil, err
-	}
 	c.Detector.Self = c.Member.Run
 	ms := &Membership{
 		self: c.Member.Run, addr: c.Member.Addr, now: c.Now, views: c.Views, node: c.Node, log: c.Log,
 		times: c.Times, founders: c.Founders, forget: c.Forget,
-		registry: view.NewRegistry(), keeper: keeper,
+		registry: view.NewRegistry(),
 		detector: view.NewDetector(c.Detector, rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64()))),
 		expelled: map[view.SiloID]bool{}, wake: make(chan struct{}, 1),
 		serving: make(chan struct{}), left: make(chan struct{}), removed: make(chan struct{}),
 	}
+	keeper, err := view.NewKeeper(view.KeeperConfig{Member: c.Member, Times: c.Times, UsualLease: c.UsualLease, Format: ms.formatOf})
+	if err != nil {
+		return nil, err
+	}
+	ms.keeper = keeper
 	ms.standing.Store(keeper.Standing())
 	c.Views.Set(ms.registry.Table())
 	return ms, nil
@@ -197,8 +199,10 @@ func (m *Membership) tickEvery() time.Duration {
 }
 
 func (m *Membership) leadConfig() view.LeadConfig {
-	return view.LeadConfig{Times: m.times, Founders: m.founders, Format: func(t *view.Table) int { return t.FormatOf(m.HasCopy) }}
+	return view.LeadConfig{Times: m.times, Founders: m.founders, Format: m.formatOf}
 }
+
+func (m *Membership) formatOf(t *view.Table) int { return t.FormatOf(m.HasCopy) }
 
 // Asked is the handler of link.ServiceAsk.
 func (m *Membership) Asked(from actor.Peer, payload []byte) {

@@ -115,4 +115,13 @@ func examineZoneSettings(f *wire.Findings, t *view.Table, living map[string][]vi
 	case len(leaders) == 1 && len(living[leaders[0]]) == 0:
 		report("Config.LeaderZone", "no silo is up in that zone, so the leaders are in others", "Start its silos, or name another zone", 0)
 	}
+	near := 0
+	for _, m := range t.Living() {
+		if m.DistantLease() == 0 {
+			near++
+		}
+	}
+	if near > 0 && near < len(t.Living()) {
+		report("Config.DistantZones", "some silos lack it, so they do not allow for the distance", "Set the same on all silos", near)
+	}
 }
