@@ -424,6 +424,11 @@ bench-txn-peers: ## compare purchases with PostgreSQL and etcd, side by side in 
 bench-placement: ## measure grains with the ledger and the lane, beside spread grains, PostgreSQL and 811117a, against their bars (four minutes)
 	PATH="$$(.ci/postgres):$$PATH" $(GO) run -tags faults ./integration/bench placement $(ARGS)
 
+.PHONY: bench-zones
+bench-zones: ## test a cluster over three regions at length, then measure a purchase and the loss of the leaders' region, against their bars (three minutes; Linux)
+	$(GO) test -count=1 -vet=off integration/regions_test.go -all-regions
+	$(GO) run ./integration/bench zones $(ARGS)
+
 .PHONY: bench-sagas
 bench-sagas: ## measure sagas alone and beside DBOS, and how soon silos follow a commit, against their bars (two minutes)
 	PATH="$$(.ci/postgres):$$PATH" $(GO) run ./integration/bench sagas $(ARGS)

@@ -166,6 +166,8 @@ func TestWrongSettingIsNamedWithAnExample(t *testing.T) {
 		{"EXPECT=three", "EXPECT"},
 		{"EXPECT=3", "EXPECT"},
 		{"ZONE=a/b", "ZONE"},
+		{"DISTANT_ZONES=far ZONE=a", "DISTANT_ZONES"},
+		{"DISTANT_ZONES=true", "DISTANT_ZONES"},
 		{"REGION_SECRET=" + token + token, "REGION"},
 		{"REGION=eu REGION_SECRET=" + token + token + ",short", "REGION_SECRET"},
 		{"REGION=eu REGIONS=us", "REGIONS"},
