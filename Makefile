@@ -17,6 +17,11 @@ demo-edge: ## run the wine shop in headless browsers, for one customer and for f
 	@case " $(ARGS) " in *" --serve "*|*" -h "*) ;; *) .ci/chromium ;; esac
 	@bin/wine edge $(ARGS)
 
+.PHONY: demo-regions
+demo-regions: ## run comments on wines in three linked regions, cut one off, and draw the lag (half a minute; ARGS=-h lists its flags)
+	@echo building... && mkdir -p bin && $(GO) build -o bin/ ./samples/comments/cmd/...
+	@bin/demo $(ARGS)
+
 # All checks and demos compile with the same flags, and so do the programs that tests build: then nothing is compiled twice.
 # Only go tool ignores the flags, so grainc and staticcheck have their own copies of what they import.
 # The tag compiles the switches that turn safety checks off.
@@ -348,7 +353,7 @@ part-wasm: test-wasm
 part-wasm-builds: test-wasm-builds
 part-cross: lint-cross
 part-browser: test-browser
-part-demo: demo-edge
+part-demo: demo-edge demo-regions
 part-offline: test-offline
 part-board: test-board
 # Applications are built without the tag faults.
@@ -428,6 +433,10 @@ bench-placement: ## measure grains with the ledger and the lane, beside spread g
 bench-zones: ## test a cluster over three regions at length, then measure a purchase and the loss of the leaders' region, against their bars (three minutes; Linux)
 	$(GO) test -count=1 -vet=off integration/regions_test.go -all-regions
 	$(GO) run ./integration/bench zones $(ARGS)
+
+.PHONY: bench-regions
+bench-regions: ## measure global writes in linked regions, and check a history with faults, against their bars (three minutes; Linux)
+	$(GO) run ./integration/bench regions $(ARGS)
 
 .PHONY: bench-sagas
 bench-sagas: ## measure sagas alone and beside DBOS, and how soon silos follow a commit, against their bars (two minutes)

@@ -34,6 +34,7 @@ import (
 	"github.com/martinelli-go/martinelli/integration/bench/internal/flowcluster"
 	"github.com/martinelli-go/martinelli/integration/bench/internal/grains"
 	"github.com/martinelli-go/martinelli/integration/bench/internal/growth"
+	"github.com/martinelli-go/martinelli/integration/bench/internal/regions"
 	"github.com/martinelli-go/martinelli/integration/bench/internal/scale"
 	"github.com/martinelli-go/martinelli/integration/bench/internal/text"
 	"github.com/martinelli-go/martinelli/integration/bench/internal/web"
@@ -70,6 +71,7 @@ var program = report.Program{
 	grains.Benchmark,
 	grains.Work,
 	growth.Benchmark,
+	regions.Benchmark,
 	scale.Benchmark,
 	text.Benchmark,
 	web.Benchmark,

@@ -63,6 +63,9 @@ func Spawn(ctx context.Context, n int, parent string, launch Launch) (_ *Process
 // Addr is the address of the i-th silo.
 func (p *Processes) Addr(i int) string { return strings.Split(p.Join, ",")[i] }
 
+// DataDir is the data directory of the i-th silo.
+func (p *Processes) DataDir(i int) string { return dataDir(p.Dir, i) }
+
 // Restart starts a silo that has ended, with its address and its data.
 func (p *Processes) Restart(ctx context.Context, i int) error { return p.RestartAs(ctx, i, p.launch) }
 
