@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"math/rand/v2"
 	"time"
 
 	"github.com/martinelli-go/martinelli/actor/backoff"
@@ -93,7 +94,7 @@ func (b bench) blocks(ctx context.Context) error {
 	b.AtMost("from the start of a block until another region shows it, p50: ms", lag.Seconds()*1e3, 80)
 
 	section := b.Section("blocks of one client, in a region of three silos", report.Row{"links", "local p50", "global p50", "local p99", "global p99"},
-		"A block changes a set and a counter. The two kinds take turns of ten blocks.")
+		"A block changes a set and a counter. The two kinds take turns of ten blocks, in random order.")
 	if err := b.compare(ctx, w.regions[eu], section, "up"); err != nil {
 		return err
 	}
@@ -101,16 +102,20 @@ func (b bench) blocks(ctx context.Context) error {
 	return b.compare(ctx, w.regions[eu], section, "cut")
 }
 
-// compare times blocks with global and with local variables, in turns.
+// compare times blocks with global and with local variables, in turns. The other regions apply a turn's writes 40 ms later, on the
+// same processors. In a fixed order that work could always meet the same kind, so the order is random.
 func (b bench) compare(ctx context.Context, r *region, section *report.Section, links string) error {
 	const turn = 10
 	took := map[bool][]float64{}
-	for n, end := 0, time.Now().Add(report.Plan(b.Run, 6*time.Second, time.Second)); n%(2*turn) != 0 || time.Now().Before(end); n++ {
-		global, began := n/turn%2 == 1, time.Now()
-		if err := r.write(ctx, global, 0, n); err != nil {
-			return err
+	for _, number := range rand.Perm(report.Plan(b.Run, 600, 150)) {
+		global := number%2 == 1
+		for n := range turn {
+			began := time.Now()
+			if err := r.write(ctx, global, 0, n); err != nil {
+				return err
+			}
+			took[global] = append(took[global], float64(time.Since(began)))
 		}
-		took[global] = append(took[global], float64(time.Since(began)))
 	}
 	at := func(global bool, share float64) string { return report.Nanos(stats.Quantile(took[global], share)) }
 	section.Rows = append(section.Rows, report.Row{links, at(false, 0.5), at(true, 0.5), at(false, 0.99), at(true, 0.99)})

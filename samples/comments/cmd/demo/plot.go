@@ -40,7 +40,7 @@ func (l *lags) add(at time.Duration, lag func(from, to string) time.Duration) (g
 func (l *lags) draw(file string) error {
 	p := plot.New()
 	p.Title.Text, p.X.Label.Text, p.Y.Label.Text = "Lag between regions", "seconds", "age of the oldest missing comment, in seconds"
-	p.Legend.Top, p.Legend.Left, p.Legend.XOffs = true, true, 4
+	p.Legend.Top, p.Legend.Left, p.Legend.XOffs, p.Legend.Padding = true, true, 4, 4
 	from, to := l.cut.Seconds(), l.healed.Seconds()
 	top := to - from + 3
 	band, err := plotter.NewPolygon(plotter.XYs{{X: from}, {X: to}, {X: to, Y: top}, {X: from, Y: top}})
