@@ -89,7 +89,7 @@ type Config struct {
 	LeaderZone string
 	// DistantZones says that the zones are far apart, with round trips of up to 150 ms. The logs then allow for the distance, Lease
 	// has a longer default, and the silo uses the replicas of variables in its own zone first. It requires Zone. Set it on all
-	// silos: one by one is safe. See docs/zones.md. Default: the zones are within a few milliseconds.
+	// silos: one by one is safe. See docs/regions.md. Default: the zones are within a few milliseconds.
 	DistantZones bool
 	// Region links the cluster with others, which share its global variables. Set it on all silos. Default: no link.
 	Region *Region
