@@ -34,6 +34,7 @@ import (
 	"github.com/martinelli-go/martinelli/integration/bench/internal/flowcluster"
 	"github.com/martinelli-go/martinelli/integration/bench/internal/grains"
 	"github.com/martinelli-go/martinelli/integration/bench/internal/growth"
+	"github.com/martinelli-go/martinelli/integration/bench/internal/regions"
 	"github.com/martinelli-go/martinelli/integration/bench/internal/scale"
 	"github.com/martinelli-go/martinelli/integration/bench/internal/text"
 	"github.com/martinelli-go/martinelli/integration/bench/internal/web"
@@ -53,6 +54,7 @@ var program = report.Program{
 	txnBenchmark,
 	peersBenchmark,
 	placementBenchmark,
+	zonesBenchmark,
 	sagasBenchmark,
 	tuningsBenchmark,
 	restBenchmark,
@@ -69,6 +71,7 @@ var program = report.Program{
 	grains.Benchmark,
 	grains.Work,
 	growth.Benchmark,
+	regions.Benchmark,
 	scale.Benchmark,
 	text.Benchmark,
 	web.Benchmark,
@@ -97,6 +100,7 @@ var roles = child.Roles{
 	rolePlaced:  serveSilo(shop.WithLedger),
 	roleErrands: serveSilo(shop.Grains, errands.Grains),
 	roleIdle:    serveIdle,
+	roleZoned:   serveZoned,
 }
 
 // syncBenchmark runs in the simulator, so its counts depend on the seed alone. It reads ../shared/data/overlays.json.
