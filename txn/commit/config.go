@@ -19,11 +19,11 @@ type Config struct {
 	// EffectAs is Effect for the changes of devices, under [Actor]; see [wire.NamingLattice]. Nil: every [HandIn] is Invalid.
 	EffectAs func(variable wire.ID, own, op []byte, n *crdt.Naming) (delta, newOwn []byte, err error)
 	// Exact returns the lattice whose effects, under [Actor], replace those three in entries of [ExactFormat]. If it is nil or
-	// returns no lattice, those three apply. Its errors count as those of Effect.
+	// returns no lattice, those three apply. Its errors count as those of Effect. Only Exact applies to global variables.
 	Exact func(variable wire.ID, op []byte) (wire.ExactLattice, error)
-	// Global says whether this build declares the variables of a kind as global. The ledger refuses their operations until a
-	// [SetRegion] has named the kind. From then on only Exact applies them, under the region's actor. It may be nil.
-	Global func(kind string) bool
+	// CanJoin returns an *Unknown if this build cannot keep a delta of another region. The ledger halts then, as at an operation
+	// that requires another build. Other errors do not count. It may be nil.
+	CanJoin func(variable wire.ID, delta []byte) error
 	// Object returns an empty state of a variable that EffectAfter or EffectAs knows.
 	Object func(variable wire.ID) wire.Object
 	// Past is about how many bytes are kept of what blocks did to variables lately, for operations that were prepared

@@ -28,7 +28,12 @@ func (d deletedVariables) at(variable wire.ID) uint64 {
 	if !d.inFamily(variable.Kind()) {
 		return 0
 	}
-	pos, _ := binary.Uvarint(d.records.get(TagOf(variable).stateKey(deletedKind)))
+	tag := TagOf(variable)
+	record := d.records.get(tag.stateKey(deletedKind))
+	if record == nil {
+		record = d.records.get(tag.In(variable.Kind()).stateKey(deletedKind))
+	}
+	pos, _ := binary.Uvarint(record)
 	return pos
 }
 
@@ -56,7 +61,7 @@ func (l *Ledger) HasDeleted(family string) bool {
 	return l.deleted.inFamily(family)
 }
 
-// Deleted returns the tags of all deleted variables. [Ledger.Drain] does not tell those of a snapshot.
+// Deleted returns the tags of all deleted variables, some as [Tag.In] makes them. [Ledger.Drain] does not tell those of a snapshot.
 func (l *Ledger) Deleted() (all []Tag) {
 	l.Records(func(w Write) {
 		if tag, ok := UnnamedTag(w.Key.Grain); ok {
@@ -67,7 +72,7 @@ func (l *Ledger) Deleted() (all []Tag) {
 }
 
 // UnnamedTag reads the name under which [Ledger.Drain] tells of a deletion if the ledger knows only the variable's tag. That is so
-// if another region has deleted a variable that has never had a delta here.
+// if another region has deleted a variable that has never had a delta here. The result is made by [Tag.In].
 func UnnamedTag(name wire.ID) (_ Tag, ok bool) {
 	if name.Kind() != deletedKind {
 		return Tag{}, false

@@ -176,9 +176,12 @@
 //  3. The receiver stores the pieces, and goes on serving. When it has all, it joins one for each [Tidy], and then takes the vector.
 //     Only in this step do global reads and writes wait ([Region.Serves]). The step needs no other region, so no two wait for each other.
 //
-// A deletion travels as the variable's tag. It takes the key and the deltas out of the log at once, and stands in place of each such
+// A deletion travels as the variable's tag. It takes the key and the deltas out of the log, and stands in place of each such
 // delta from then on. So it wins over concurrent writes, and no region shows a block with that delta missing. The price is that a
 // region may show a deletion before entries that came before it. [Purge] has all regions replace their files, and confirm that.
+//
+// An administrator may drop a global family ([SetRegion]). Each Import names the dropped families, so a region hears of a drop before
+// any entry that lacks their changes. It takes no such change from then on, and deletes their variables, some for each Tidy.
 //
 // A ledger that starts from copies of directories gives its numbers out again, but in a new era ([HistoryKey]). Each ledger keeps
 // the last eras of each origin, and compares them at every contact. The link stops if they differ, or if another region has more of
@@ -186,8 +189,8 @@
 //
 // # Reasons
 //
-//   - The ledger, and not the build, says which variables are global ([SetRegion]). So all replicas refuse a foreign entry alike,
-//     whatever their builds are, and none halts.
+//   - The ledger, and not the build, says which variables are global ([SetRegion]). So all replicas decide a block, and refuse a
+//     foreign entry, alike. A replica whose build cannot keep a delta halts.
 //   - Pieces of states do not show before all are there. Otherwise a sender that dies midway would leave parts of blocks for good.
 //   - Eras name the past of an origin, and not a chain of hashes. A short list of eras can judge any number, also one that has left
 //     the log.

@@ -65,7 +65,9 @@ func (v *variables) effectsOf(d Decision) (e effects, err error) {
 		if past.change != 0 {
 			past.before.own[past.change] = own
 		}
-		e.own[o.Variable] = newOwn
+		if v.keepsOwn(o.Variable, delta) {
+			e.own[o.Variable] = newOwn
+		}
 		if len(delta) > 0 {
 			e.deltas = append(e.deltas, Delta{Pos: v.progress.pos, Variable: o.Variable, Bytes: delta})
 			if d.Late {
@@ -77,10 +79,16 @@ func (v *variables) effectsOf(d Decision) (e effects, err error) {
 	return e, err
 }
 
+// keepsOwn says whether the ledger keeps what an operation has left of its actor's part. Only a delta tells a region the key of a
+// global variable. Without one, a deletion from another region could not find that part.
+func (v *variables) keepsOwn(variable wire.ID, delta []byte) bool {
+	return len(delta) > 0 || v.actorOf(variable) == Actor
+}
+
 // globalOf returns the deltas of global variables among those of a block. It refuses more than other regions can take at once.
 func (v *variables) globalOf(deltas ...Delta) (global []GlobalChange, _ error) {
 	for _, d := range deltas {
-		if actor, _ := v.actorOf(d.Variable); actor != Actor && len(d.Bytes) > 0 {
+		if v.actorOf(d.Variable) != Actor && len(d.Bytes) > 0 {
 			global = append(global, GlobalChange{Variable: d.Variable, Delta: d.Bytes})
 		}
 	}
@@ -99,11 +107,8 @@ func (v *variables) effect(own []byte, late bool, past operationPast) (delta, ne
 		past.eras, past.object, past.blindOps = v.past.eras, v.config.Object, v.faults.blindOps
 		v.lent, lent = past, &v.lent
 	}
-	var exact wire.ExactLattice
-	actor, err := v.actorOf(variable)
-	if err == nil {
-		exact, err = v.exactLattice(variable, op, actor)
-	}
+	actor := v.actorOf(variable)
+	exact, err := v.exactLattice(variable, op, actor)
 	switch {
 	case err != nil:
 	case exact != nil:

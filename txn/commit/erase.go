@@ -43,3 +43,7 @@ type eraser struct {
 
 // deletedVariables knows which variables are deleted, and since when. Its methods are in deleted.go, which pages are built without.
 type deletedVariables struct{ records ownRecords }
+
+// In returns the tag under which a deletion is recorded that has come from another region without a name. It fits only a variable
+// of that kind, so no region can delete a local variable of another.
+func (t Tag) In(kind string) Tag { return TagOf(wire.NewID(deletedKind, string(t[:])+kind)) }

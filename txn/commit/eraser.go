@@ -41,12 +41,12 @@ func (e *eraser) deleteVariable(v wire.ID) {
 	e.deleted.add(v.Kind(), TagOf(v), e.progress.pos)
 	e.variables.remove(v)
 	e.taps.remove(v)
-	e.devices.hideReceipts(TagOf(v))
+	e.devices.hideReceipts(v.Kind(), TagOf(v))
 }
 
 // deleteUnnamed deletes a global variable of which another region has told only the tag. This ledger has never had a delta of it.
 func (e *eraser) deleteUnnamed(kind string, tag Tag) {
-	e.variables.announceRemoval(tag.stateKey(deletedKind).Grain)
-	e.deleted.add(kind, tag, e.progress.pos)
-	e.devices.hideReceipts(tag)
+	e.variables.announceRemoval(tag.In(kind).stateKey(deletedKind).Grain)
+	e.deleted.add(kind, tag.In(kind), e.progress.pos)
+	e.devices.hideReceipts(kind, tag)
 }

@@ -1372,6 +1372,16 @@ func putRegion(b []byte, v *Region) []byte {
 	b = wire.AppendUint(b, 9, uint64(v.logged))
 	b = append(b, 0x52, 0)
 	b = wire.Sealed(putStaged(b, &v.Stage), len(b))
+	for i := range v.Dropped {
+		b = protowire.AppendString(append(b, 0x5a), string(v.Dropped[i]))
+	}
+	b = wire.AppendBool(b, 12, v.sweeping)
+	if v.swept != (Tag{}) {
+		b = protowire.AppendBytes(append(b, 0x6a), v.swept[:])
+	}
+	for i := range v.unscrubbed {
+		b = protowire.AppendBytes(append(b, 0x72), v.unscrubbed[i])
+	}
 	return b
 }
 
@@ -1424,6 +1434,19 @@ func takeRegion(b []byte, v *Region) (err error) {
 			var x Staged
 			err = takeStaged(raw, &x)
 			v.Stage = x
+		case 11:
+			_, raw := f.Raw()
+			v.Dropped = append(v.Dropped, string(raw))
+		case 12:
+			raw, _ := f.Raw()
+			v.sweeping = raw != 0
+		case 13:
+			var x Tag
+			x, err = DecodeTag(f)
+			v.swept = x
+		case 14:
+			_, raw := f.Raw()
+			v.unscrubbed = append(v.unscrubbed, []byte(raw))
 		default:
 			err = unknownField(f)
 		}
@@ -1453,6 +1476,9 @@ func putSetRegion(b []byte, v *SetRegion) []byte {
 	}
 	for i := range v.Others {
 		b = protowire.AppendString(append(b, 0x32), string(v.Others[i]))
+	}
+	for i := range v.Drop {
+		b = protowire.AppendString(append(b, 0x3a), string(v.Drop[i]))
 	}
 	return b
 }
@@ -1492,6 +1518,10 @@ func takeSetRegion(b []byte, v *SetRegion) (err error) {
 			v.Others = meter.Grow(b, v.Others, 1)
 			_, raw := f.Raw()
 			v.Others = append(v.Others, string(raw))
+		case 7:
+			v.Drop = meter.Grow(b, v.Drop, 1)
+			_, raw := f.Raw()
+			v.Drop = append(v.Drop, string(raw))
 		default:
 			err = unknownField(f)
 		}
@@ -1577,6 +1607,9 @@ func putImport(b []byte, v *Import) []byte {
 		b = append(b, 0x32, 0)
 		b = wire.Sealed(putPiece(b, v.Piece), len(b))
 	}
+	for i := range v.Dropped {
+		b = protowire.AppendString(append(b, 0x3a), string(v.Dropped[i]))
+	}
 	return b
 }
 
@@ -1635,6 +1668,10 @@ func takeImport(b []byte, v *Import) (err error) {
 			var x Piece
 			err = takePiece(raw, &x)
 			v.Piece = new(x)
+		case 7:
+			v.Dropped = meter.Grow(b, v.Dropped, 1)
+			_, raw := f.Raw()
+			v.Dropped = append(v.Dropped, string(raw))
 		default:
 			err = unknownField(f)
 		}
@@ -2049,6 +2086,7 @@ func putStaged(b []byte, v *Staged) []byte {
 	b = wire.AppendUint(b, 7, uint64(v.removed))
 	b = wire.AppendUint(b, 8, uint64(v.stale))
 	b = wire.AppendUint(b, 9, uint64(v.last))
+	b = wire.AppendUint(b, 10, uint64(v.unfinished))
 	return b
 }
 
@@ -2092,6 +2130,9 @@ func takeStaged(b []byte, v *Staged) (err error) {
 		case 9:
 			raw, _ := f.Raw()
 			v.last = uint64(raw)
+		case 10:
+			raw, _ := f.Raw()
+			v.unfinished = uint64(raw)
 		default:
 			err = unknownField(f)
 		}

@@ -200,7 +200,7 @@ type effect struct {
 
 // effectOf computes an effect. own is what the ledger keeps of the variable.
 func (h *pendingHandIn) effectOf(c *Change, own []byte) effect {
-	if actor, _ := h.variables.actorOf(c.Variable); actor != Actor { // a device expects its dots to become those of Actor
+	if h.variables.actorOf(c.Variable) != Actor { // a device expects its dots to become those of Actor
 		return effect{cause: CauseInvalid, reason: "the variable is global, so a device can only read it. Write it through a grain"}
 	}
 	naming := &crdt.Naming{Latest: h.devices.times.next(h.Now), Became: func(run crdt.Run, each func(crdt.Run)) error {

@@ -12,10 +12,14 @@ import (
 
 // hideReceipts moves the receipts of a deleted variable under its hidden name. They cannot be dropped, because a device may still
 // ask whether a group was applied.
-func (d *devices) hideReceipts(variable Tag) {
+func (d *devices) hideReceipts(kind string, variable Tag) {
 	rows := d.rows.CaptureRows()
 	defer rows.Release()
-	eachReceipt(rows, variable.rows(), d.hideReceipt)
+	eachReceipt(rows, variable.rows(), func(r receiptRecord) {
+		if r.Variable.Kind() == kind { // another region may have named the tag of a local variable
+			d.hideReceipt(r)
+		}
+	})
 }
 
 func (d *devices) hideReceipt(r receiptRecord) {

@@ -58,6 +58,14 @@ type Region struct {
 	LogLimit uint64 `pb:"8"`
 	logged   uint64 `pb:"9"` // counts the entries that were ever in the log
 	Stage    Staged `pb:"10"`
+	// Dropped has the families that any region has dropped, sorted. They stay in Families.
+	Dropped []string `pb:"11"`
+
+	// sweeping says that the variables with tags after swept may still include some of dropped families.
+	sweeping bool `pb:"12"`
+	swept    Tag  `pb:"13,omitzero,get=DecodeTag"`
+	// unscrubbed has the first row of each deleted variable whose deltas are still in the log, without the prefix of such rows.
+	unscrubbed [][]byte `pb:"14"`
 }
 
 // Region returns what the ledger knows of regions.
@@ -79,6 +87,12 @@ func (r *Region) IsGlobal(kind string) bool {
 	_, is := slices.BinarySearch(r.Families, kind)
 	return is
 }
+
+// IsDropped says whether the global family of a kind is dropped. A local variable of that kind is not concerned.
+func (r *Region) IsDropped(kind string) bool { return slices.Contains(r.Dropped, kind) }
+
+// Scrubbing says that the log still has keys or deltas that are deleted. An erasure waits for that before it replaces files.
+func (r *Region) Scrubbing() bool { return r.sweeping || len(r.unscrubbed) > 0 }
 
 // Serves says whether global variables can be read and written now. They cannot while the ledger joins the states of another
 // region, nor between a restore and its [SetRegion].

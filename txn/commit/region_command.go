@@ -26,12 +26,14 @@ const (
 
 	// globalCost is what an entry or a change counts beside its names and its delta. It is more than their encodings take.
 	globalCost = 64
+	// deletionCost is as how many bytes a deletion counts in a batch. The ledger searches all recent deltas for each.
+	deletionCost = 8 << 10
 
 	defaultLogLimit = 1 << 30
 )
 
-// SetRegion makes the cluster a region, and adds to what the ledger knows of it. It must come before the first write of a global
-// variable, and again after a restore.
+// SetRegion makes the cluster a region, and adds to what the ledger knows of it. It must come again after a restore. An operation
+// on a kind that it has not named is local, so the host must propose none for a global variable before.
 //
 //pb:options append=body decode=decodeSetRegion
 type SetRegion struct {
@@ -46,6 +48,9 @@ type SetRegion struct {
 	Families []string `pb:"5,meter"`
 	// Others are the regions that the log is kept for. One that was removed stays removed.
 	Others []string `pb:"6,meter"`
+	// Drop deletes global families for good, in all regions. Only an administrator may ask for that: a build that lacks a family
+	// may be rolled back.
+	Drop []string `pb:"7,meter"`
 }
 
 // SetOther removes another region, or takes its removal back. The name is then free for any cluster.
@@ -70,6 +75,8 @@ type Import struct {
 	// Entries are in the order of the sender. There are none beside a Piece.
 	Entries []GlobalEntry `pb:"5,meter"`
 	Piece   *Piece        `pb:"6,once"`
+	// Dropped is that of the sender. It needs no entry, so it also reaches a region whose link pauses on such a family.
+	Dropped []string `pb:"7,meter"`
 }
 
 // GlobalEntry is what one command has done to global variables at its origin.
@@ -109,6 +116,16 @@ func sizeOfChanges(changes []GlobalChange) (size int) {
 		size += c.Size()
 	}
 	return size
+}
+
+// CostOf is the work of applying changes, counted as bytes. It bounds batches, because no block commits while one is applied.
+func CostOf(changes ...GlobalChange) (cost int) {
+	for _, c := range changes {
+		if cost += c.Size(); c.IsDeletion() {
+			cost += deletionCost
+		}
+	}
+	return cost
 }
 
 // Piece is a part of the states of all global variables, for a region that the log cannot serve.

@@ -16,7 +16,7 @@ import (
 var HistoryKey = StateKey{Grain: wire.NewID("martinelli.history", ""), State: wire.PlaceState}
 
 // regions is the part of ledger 0 for global variables. It logs what blocks do to them, and applies what other regions have logged.
-// Its other methods are in regions_log.go, regions_stage.go and regions_export.go.
+// Its other methods are in the files whose names begin with regions_.
 type regions struct {
 	Region
 	rows    Rows
@@ -35,32 +35,31 @@ func (r *regions) era() uint64 { return max(1, xxh3.Hash(r.records.get(HistoryKe
 
 // closedAt is variables.closedAt.
 func (r *regions) closedAt(variable wire.ID) uint64 {
-	if r.IsGlobal(variable.Kind()) && !r.Serves() {
+	if kind := variable.Kind(); r.IsGlobal(kind) && (!r.Serves() || r.IsDropped(kind)) {
 		return math.MaxUint64
 	}
 	return r.deleted.at(variable)
 }
 
 // actorOf is variables.actorOf.
-func (r *regions) actorOf(variable wire.ID) (crdt.Actor, error) {
-	switch kind := variable.Kind(); {
-	case r.IsGlobal(kind):
-		return r.ID.Origin(), nil
-	case r.config.Global != nil && r.config.Global(kind):
-		return 0, fmt.Errorf("it is global, and the cluster takes its writes only when the builds of all silos have it. Finish the upgrade: %w", wire.ErrUnsupported)
+func (r *regions) actorOf(variable wire.ID) crdt.Actor {
+	if r.IsGlobal(variable.Kind()) {
+		return r.ID.Origin()
 	}
-	return Actor, nil
+	return Actor
 }
 
 // logBlock is variables.onGlobal.
-func (r *regions) logBlock(changes []GlobalChange) { r.logOwn(GlobalEntry{Changes: changes}) }
+func (r *regions) logBlock(changes []GlobalChange) {
+	r.logOwn(GlobalEntry{Changes: changes})
+	r.trim()
+}
 
 // logOwn makes the next entry of this region, and returns its serial.
 func (r *regions) logOwn(e GlobalEntry) Serial {
 	own := r.origin(r.ID.Origin())
 	e.Serial = Serial{own.ID, own.Number + 1, r.era()}
 	r.log(own, e)
-	r.trim()
 	return e.Serial
 }
 
@@ -80,10 +79,14 @@ func (r *regions) apply(c Command) Result {
 	case Import:
 		return r.take(c).result()
 	case Tidy:
+		defer r.tidyDeleted()
 		return r.tidyStage().result()
 	case Purge:
 		if !r.Has().Covers(c.Done) {
 			return invalid("an erasure that was not applied cannot have been carried out")
+		}
+		if len(c.Done) > 0 && r.Scrubbing() {
+			return invalid("the region's log still has deleted data. Try again in a moment")
 		}
 		r.Purged = r.Purged.With(c.Done...)
 		if c.Ask {
@@ -106,13 +109,18 @@ func (r *regions) set(c SetRegion) Result {
 	if c.LogLimit != 0 {
 		r.LogLimit = c.LogLimit
 	}
-	r.Families = slices.Compact(slices.Sorted(slices.Values(slices.Concat(r.Families, c.Families))))
+	r.Families = sortedUnion(r.Families, c.Families)
+	r.drop(c.Drop)
 	for _, name := range c.Others {
 		if r.Other(name) == nil {
 			r.Others = append(r.Others, LinkedRegion{ID: RegionID{Name: name}})
 		}
 	}
 	return Result{Code: Done}
+}
+
+func sortedUnion(a, b []string) []string {
+	return slices.Compact(slices.Sorted(slices.Values(slices.Concat(a, b))))
 }
 
 // checkSettings says why a SetRegion is refused, or returns "".
@@ -135,6 +143,8 @@ func (r *regions) checkSettings(c SetRegion) string {
 		return "a restored region needs a new cluster id"
 	case founds && len(r.Origins) >= MaxOrigins:
 		return tooManyOrigins().Text
+	case len(sortedUnion(r.Families, c.Drop)) > len(r.Families):
+		return fmt.Sprintf("the region has no global variable for one of %q. Drop it in a region that has had it", c.Drop)
 	case others > MaxOthers:
 		return fmt.Sprintf("a region can know %d others, with those that are removed. Use the name of a removed one", MaxOthers)
 	}
@@ -188,6 +198,7 @@ func (r *regions) take(c Import) *LinkError {
 		return err
 	}
 	*r.Other(c.From.Name) = LinkedRegion{ID: c.From, Has: c.Has, Purged: c.Purged}
+	r.drop(c.Dropped)
 	if c.Piece != nil {
 		return r.stage(c.From.Name, c.After, c.Piece)
 	}
@@ -251,16 +262,17 @@ func (r *regions) addOrigin(id crdt.Actor) (*Origin, *LinkError) {
 	return &r.Origins[len(r.Origins)-1], nil
 }
 
-// checkChanges says whether the ledger can take some changes. It asks nothing of the build, so all replicas agree, and none halts.
-// It returns them with a deletion in place of each delta of a variable that is deleted here.
+// checkChanges says whether the ledger can take some changes. It asks nothing of the build, so all replicas agree.
+// It returns them without those of dropped families, and with a deletion in place of each delta of a variable that is deleted here.
 func (r *regions) checkChanges(changes []GlobalChange) ([]GlobalChange, *LinkError) {
 	if sizeOfChanges(changes) > MaxGlobalBytes {
 		return nil, LinkInvalid.Errorf("an entry has more than %d bytes", MaxGlobalBytes)
 	}
+	changes = slices.DeleteFunc(changes, func(c GlobalChange) bool { return r.IsDropped(c.Variable.Kind()) })
 	for i, c := range changes {
 		switch {
 		case !r.IsGlobal(c.Variable.Kind()):
-			return nil, LinkLacks.Errorf("region %q has no global variable %.100q. Give all its silos a build that has it", r.ID.Name, c.Variable.Kind())
+			return nil, LinkLacks.Errorf("region %q has no global variable %.100q. Give all its silos a build that has it, or drop the variable", r.ID.Name, c.Variable.Kind())
 		case c.IsDeletion() != (len(c.Delta) == 0):
 			return nil, LinkInvalid.Errorf("a change of %.100q must be either a delta or a deletion", c.Variable.Kind())
 		case !c.IsDeletion() && r.deleted.at(c.Variable) != 0:
@@ -273,9 +285,13 @@ func (r *regions) checkChanges(changes []GlobalChange) ([]GlobalChange, *LinkErr
 // join lets changes of other regions take effect, as those of a block do.
 func (r *regions) join(changes []GlobalChange) {
 	for _, c := range changes {
-		if !c.IsDeletion() {
-			r.variables.publish(Delta{Pos: r.progress.pos, Variable: c.Variable, Bytes: bytes.Clone(c.Delta)})
+		if c.IsDeletion() {
+			continue
 		}
+		if r.config.CanJoin != nil && r.progress.haltOn(r.config.CanJoin(c.Variable, c.Delta)) {
+			return
+		}
+		r.variables.publish(Delta{Pos: r.progress.pos, Variable: c.Variable, Bytes: bytes.Clone(c.Delta)})
 	}
 	var news []GlobalChange
 	for _, c := range changes {

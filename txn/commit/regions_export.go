@@ -71,7 +71,9 @@ func (l *Ledger) mayExport(to RegionID, has Vector) error {
 	return l.halt()
 }
 
-func (r *regions) emptyImport() Import { return Import{From: r.ID, Has: r.Has(), Purged: r.Purged} }
+func (r *regions) emptyImport() Import {
+	return Import{From: r.ID, Has: r.Has(), Purged: r.Purged, Dropped: r.Dropped}
+}
 
 func withEntries(v Vector, entries []GlobalEntry) Vector {
 	serials := make([]Serial, len(entries))
@@ -97,10 +99,15 @@ type GlobalPage struct {
 }
 
 // GlobalVariables returns up to so many of those after a tag.
-func (l *Ledger) GlobalVariables(after Tag, most int) (page GlobalPage, _ error) {
+func (l *Ledger) GlobalVariables(after Tag, most int) (GlobalPage, error) {
 	l.mu.RLock()
 	rows := l.regions.rows.CaptureRows()
 	l.mu.RUnlock()
+	return readPage(rows, after, most)
+}
+
+// readPage releases the rows.
+func readPage(rows CapturedRows, after Tag, most int) (page GlobalPage, _ error) {
 	defer rows.Release()
 	err := rows.Scan(nameRow, string(after[:])+"\x00", func(key, row string) bool {
 		copy(page.Last[:], key[len(nameRow):])

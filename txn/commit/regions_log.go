@@ -127,18 +127,6 @@ func (r *regions) removeEntry(origin crdt.Actor, number uint64) loggedEntry {
 	return e
 }
 
-// scrub removes the key and all deltas of a variable, which the entry at has deleted.
-func (r *regions) scrub(deletion GlobalChange, at Serial) {
-	tag := string(deletion.Deletes[:])
-	r.rows.PutRow(nameRow+tag, string(globalName{wire.NewID(deletion.Variable.Kind(), ""), at}.body(nil)))
-	rows := r.rows.CaptureRows()
-	defer rows.Release()
-	_ = rows.Scan(deltaRow+tag, "", func(key, _ string) bool { // a failure halts the ledger
-		r.rows.RemoveRow(key)
-		return true
-	})
-}
-
 // needless returns up to which entry of an origin the log may be trimmed: all other regions have it.
 func (r *Region) needless(o *Origin) uint64 {
 	number := o.Number
@@ -157,7 +145,7 @@ func (r *Region) Untidy() bool {
 			return true
 		}
 	}
-	return r.LogBytes > r.LogLimit || r.Stage.Whole || r.Stage.removed < r.Stage.stale
+	return r.LogBytes > r.LogLimit || r.Stage.Whole || r.Stage.removed < r.Stage.stale || r.Scrubbing()
 }
 
 // trim removes some of the entries that all other regions have, and then the oldest while the log is over its bound.
@@ -215,19 +203,19 @@ func (all logReader) first() (first *nextEntry) {
 	return first
 }
 
-// read returns the entries after a vector that covers Trimmed. They have up to room bytes, or there is only one. all says that
-// they reach the end of the log. The cost depends only on what it returns.
+// read returns the entries after a vector that covers Trimmed. They have up to room bytes, or there is only one. Deletions end
+// them sooner. all says that they reach the end of the log. The cost depends only on what it returns.
 func (r *regions) read(after Vector, room int) (entries []GlobalEntry, all bool, _ error) {
 	reader := r.newLogReader(after)
 	for next := reader.first(); next != nil; next = reader.first() {
-		if room -= next.size; room < 0 && len(entries) > 0 {
+		if room < next.size && len(entries) > 0 {
 			return entries, false, nil
 		}
 		e, err := r.entryOf(next.origin, next.number, next.loggedEntry)
 		if err != nil {
 			return nil, false, err
 		}
-		entries = append(entries, e)
+		entries, room = append(entries, e), room-globalCost-CostOf(e.Changes...)
 		if next.number++; next.number <= next.last {
 			next.loggedEntry = r.loggedAt(next.origin, next.number)
 		}

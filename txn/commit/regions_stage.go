@@ -23,6 +23,8 @@ type Staged struct {
 	removed uint64 `pb:"7"`
 	stale   uint64 `pb:"8"`
 	last    uint64 `pb:"9"`
+	// unfinished counts the last pieces, which have come since Transfer.Done has moved. A new stream sends their changes again.
+	unfinished uint64 `pb:"10"`
 }
 
 // Pieces is how many pieces are stored and not yet joined.
@@ -37,7 +39,7 @@ func (r *regions) stage(sender string, after Vector, p *Piece) *LinkError {
 	case s.Whole:
 		return lostMessage()
 	case p.Number == 0:
-		return s.begin(sender, p)
+		return r.beginStream(sender, p)
 	case sender != s.Sender || p.Stream != s.stream || p.Number != s.next:
 		return lostMessage()
 	case !r.Has().Covers(after):
@@ -52,24 +54,34 @@ func (r *regions) stage(sender string, after Vector, p *Piece) *LinkError {
 		return err
 	}
 	if len(changes) > 0 {
-		s.last++
+		s.last, s.unfinished = s.last+1, s.unfinished+1
 		r.putEntry(GlobalEntry{Serial: Serial{Origin: stageOrigin, Number: s.last}, Changes: changes})
 	}
-	s.next, s.Transfer.Done = s.next+1, p.Transfer.Done
+	if s.next++; s.Transfer.Done != p.Transfer.Done {
+		s.Transfer.Done, s.unfinished = p.Transfer.Done, 0
+	}
 	if p.Last {
 		s.Whole, s.origins = true, p.Origins
 	}
 	return nil
 }
 
-// begin takes the first piece of a stream. That starts a new transfer, or goes on exactly where the present one stands.
-func (s *Staged) begin(sender string, p *Piece) *LinkError {
+// beginStream takes the first piece of a stream. That starts a new transfer, or goes on exactly where the present one stands.
+func (r *regions) beginStream(sender string, p *Piece) *LinkError {
+	s := &r.Stage
 	switch t := p.Transfer; {
 	case t.Done == Tag{}:
 		s.discard()
 		s.Sender, s.Transfer = sender, t
 	case sender != s.Sender || t.Era != s.Transfer.Era || t.Done != s.Transfer.Done || !slices.Equal(t.Start, s.Transfer.Start):
 		return lostMessage()
+	}
+	for left := trimAtOnce; s.unfinished > 0; s.last, s.unfinished = s.last-1, s.unfinished-1 {
+		if left <= 0 { // no stream goes on, and the next removes more
+			s.next = 0
+			return lostMessage()
+		}
+		left -= 1 + len(r.removeEntry(stageOrigin, s.last).changes)
 	}
 	s.stream, s.next = p.Stream, 1
 	return nil
@@ -115,9 +127,13 @@ func (r *regions) tidyStage() *LinkError {
 		if err != nil {
 			return LinkInvalid.Errorf("%v", err)
 		}
+		changes, refusal := r.checkChanges(e.Changes) // some may be deleted or dropped by now
+		if refusal != nil {
+			return refusal
+		}
 		s.removed++
 		r.removeEntry(stageOrigin, s.removed)
-		r.join(e.Changes)
+		r.join(changes)
 	case s.Whole && r.trimOvertaken():
 		for _, theirs := range s.origins {
 			if ours := r.origin(theirs.ID); ours.Number < theirs.Number {

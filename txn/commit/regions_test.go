@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"fmt"
 	"io"
+	"slices"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -29,7 +30,6 @@ func regionConfig() Config {
 		EffectAs: func(_ wire.ID, own, op []byte, n *crdt.Naming) ([]byte, []byte, error) {
 			return wordLattice.EffectAs(Actor, own, op, n)
 		},
-		Global: func(kind string) bool { return kind == "words" },
 	}
 }
 
@@ -200,7 +200,6 @@ func TestSettingsOfARegion(t *testing.T) {
 	t.Parallel()
 	r := &regionRig{rig: newRig(regionConfig()), t: t}
 	r.do(Register{}, Decision{Late: true})
-	r.refuses(r.block(crdt.SetOp[string]{Add: []string{"early"}}, wordsID), "Finish the upgrade")
 	r.refuses(Tidy{}, "no region")
 	require.Equal(t, Committed, r.add("one", wire.NewID("local", "")))
 	r.refuses(SetRegion{Cluster: "c", Families: []string{"local"}}, "Declare a new variable")
@@ -215,6 +214,7 @@ func TestSettingsOfARegion(t *testing.T) {
 	require.Equal(t, origin, r.Region().ID.Origin())
 	r.refuses(SetRegion{Name: "asia", Cluster: "c"}, "Keep the name")
 	r.refuses(SetOther{Name: "asia"}, "does not know")
+	r.refuses(SetRegion{Cluster: "c", Drop: []string{"local"}}, "no global variable")
 	r.refuses(Purge{Done: Vector{{origin, 2, 0}}}, "not applied")
 	many := SetRegion{Name: "eu", Cluster: "c"}
 	for i := range MaxOthers {
@@ -227,6 +227,52 @@ func TestSettingsOfARegion(t *testing.T) {
 	old[0] = formatV6
 	_, err := DecodeEntry(old)
 	require.ErrorContains(t, err, "unknown command")
+}
+
+func TestOnlyTheLogSaysWhatIsGlobal(t *testing.T) {
+	t.Parallel()
+	r := &regionRig{rig: newRig(regionConfig()), t: t}
+	r.do(Register{}, Decision{Late: true})
+	require.Equal(t, Committed, r.add("early", wordsID), "as at a replica of a build in which the variable is local")
+	r.refuses(SetRegion{Cluster: "c", Families: []string{"words"}}, "Declare a new variable")
+}
+
+func TestABuildThatCannotJoinADeltaHalts(t *testing.T) {
+	eu, us := twoRegions(t)
+	eu.add("one", wordsID)
+	entries, _ := eu.exportTo(us, nil, 1)
+	us.done(Import{From: entries.From, Piece: &Piece{}})
+	before := snapshotBytes(t, us.Ledger)
+	us.done(Import{From: entries.From, Piece: &Piece{Number: 1, Last: true, Changes: entries.Entries[0].Changes, Origins: eu.Region().Origins}})
+
+	old := regionConfig()
+	old.CanJoin = func(v wire.ID, _ []byte) error { return &Unknown{Variable: v.Kind()} }
+	for next, snapshot := range map[string][]byte{string(EncodeEntry(entries)): before, string(EncodeEntry(Tidy{})): snapshotBytes(t, us.Ledger)} {
+		l := NewLedger(old)
+		require.NoError(t, l.Restore(bytes.NewReader(snapshot)))
+		require.Nil(t, l.Apply(l.Pos()+1, []byte(next)))
+		require.Equal(t, &Unknown{Variable: "words"}, l.Halted())
+	}
+}
+
+func TestAResumedTransferDropsWhatComesAgain(t *testing.T) {
+	eu, us := twoRegions(t)
+	piece := func(stream, number uint64, done Tag, changes int) *LinkError {
+		p := &Piece{Stream: stream, Number: number, Transfer: Transfer{Done: done}}
+		p.Changes = slices.Repeat([]GlobalChange{{Variable: wordsID, Delta: []byte("delta")}}, changes)
+		return LinkErrorOf(us.one(Import{From: eu.Region().ID, Piece: p}))
+	}
+	require.Nil(t, piece(1, 0, Tag{}, 0))
+	require.Nil(t, piece(1, 1, Tag{}, 1))
+	for number := range uint64(4) {
+		require.Nil(t, piece(1, 2+number, Tag{1}, trimAtOnce/2))
+	}
+	require.Equal(t, lostMessage(), piece(2, 0, Tag{1}, 0), "it is too much for one command")
+	require.Equal(t, lostMessage(), piece(1, 6, Tag{2}, 1), "the pieces before it are gone")
+	require.Equal(t, lostMessage(), piece(2, 1, Tag{2}, 1))
+	require.Nil(t, piece(3, 0, Tag{1}, 0))
+	require.EqualValues(t, 2, us.regions.Stage.Pieces())
+	require.Equal(t, 1+trimAtOnce/2, us.loggedDeltas())
 }
 
 func TestABackupHasNoOrigin(t *testing.T) {
@@ -278,7 +324,7 @@ func TestADeletionStandsInPlaceOfItsDeltas(t *testing.T) {
 	require.True(t, us.IsDeleted(ada))
 	tag, ok := UnnamedTag(us.drained()[1].Variable)
 	require.True(t, ok)
-	require.Equal(t, TagOf(ada), tag)
+	require.Equal(t, TagOf(ada).In("words"), tag)
 	require.Equal(t, Conflict, us.add("again", ada))
 	back, _ := us.exportTo(eu, nil, 1<<20)
 	require.Equal(t, []GlobalChange{DeletionOf(ada)}, back.Entries[0].Changes, "it tells the regions that have the delta")

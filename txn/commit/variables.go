@@ -35,7 +35,7 @@ type variableHooks struct {
 	// closedAt returns the position from which a variable takes no operations, or 0. It must depend on the log alone.
 	closedAt func(wire.ID) uint64
 	// actorOf returns the actor under which the ledger changes a variable. That is Actor unless the variable is global.
-	actorOf func(wire.ID) (crdt.Actor, error)
+	actorOf func(wire.ID) crdt.Actor
 	// onDelta hears of each new delta. It must not change the replicated state.
 	onDelta func(Delta)
 	// onGlobal hears of all deltas that one block has made of global variables, if there are any.
@@ -82,7 +82,9 @@ func (v *variables) commit(e effects) {
 		v.onGlobal(e.global)
 	}
 	if e.one {
-		v.putOwn(e.delta.Variable, e.newOwn)
+		if v.keepsOwn(e.delta.Variable, e.delta.Bytes) {
+			v.putOwn(e.delta.Variable, e.newOwn)
+		}
 		if len(e.delta.Bytes) > 0 {
 			v.publish(e.delta)
 		}

@@ -110,6 +110,7 @@ func putFrame(b []byte, v *frame) []byte {
 		b = wire.Sealed(putRefusal(b, v.refusal), len(b))
 	}
 	b = wire.AppendUint(b, 3, uint64(v.missing))
+	b = wire.AppendUint(b, 4, uint64(v.announces))
 	return b
 }
 
@@ -146,6 +147,15 @@ func takeFrame(b []byte, v *frame) (err error) {
 				return bad
 			}
 			v.missing = uint64(raw)
+		case 4:
+			raw, bad := f.Uint()
+			if bad != nil {
+				return bad
+			}
+			if uint64(raw) > uint64(MaxFrame) {
+				return f.Errorf("%d, of %d at most", raw, uint64(MaxFrame))
+			}
+			v.announces = uint64(raw)
 		}
 	}
 	return err

@@ -10,6 +10,8 @@ import (
 const (
 	// silence is after how long without a frame a stream is given up. Reading states may take longer.
 	silence, statesSilence = 5 * heartbeat, 30 * heartbeat
+	// slowest is the least speed of a link, in bytes a second. A frame that is announced may take that much longer.
+	slowest = 16 << 10
 	// A link asks again after about gapTime if only a message was lost, retryTime if that may help, and else pauseTime.
 	gapTime, retryTime, pauseTime = 50 * time.Millisecond, time.Second, 5 * time.Second
 	// reportEvery is how often the ledger is told what another region has, while that sends no entries.
@@ -27,10 +29,11 @@ type link struct {
 	states  bool          // the last stream may bring states, or does
 	reading bool          // a Read is not answered yet
 	readAt  time.Duration // the time of that Read
+	coming  uint64        // the size of the next frame, if that is announced
 	openAt  time.Duration // no stream is opened before
 
 	queue      []queued // frames that wait for the proposal before them
-	queued     int      // their bytes
+	queued     int      // their bytes, or their cost if that is more
 	ticket     uint64   // of the proposal that is under way
 	proposedAt time.Duration
 	proves     bool // that proposal ends the pause if it is taken
@@ -57,6 +60,7 @@ func (l *link) advance() {
 	if l.states {
 		patience = statesSilence
 	}
+	patience += time.Duration(l.coming/slowest) * time.Second
 	if l.reading && m.now-l.readAt >= patience {
 		l.stop(commit.LinkUnreachable.Errorf("region %q has sent nothing for %v", l.name, patience))
 	}
@@ -91,7 +95,7 @@ func (l *link) close() {
 	if l.stream != 0 {
 		l.links.out = append(l.links.out, Close{l.stream})
 	}
-	l.stream, l.reading, l.proves = 0, false, false
+	l.stream, l.reading, l.coming, l.proves = 0, false, 0, false
 }
 
 // stop closes the stream for a reason, and sets the time of the next.
@@ -116,11 +120,12 @@ func (l *link) closed(err error) {
 }
 
 func (l *link) receive(b []byte) {
-	l.reading = false
 	f, err := readFrame(b)
+	l.reading, l.coming = false, f.announces
 	switch {
 	case err != nil:
 		l.stop(commit.LinkInvalid.Errorf("a frame of region %q cannot be read: %v. Run the same release in all regions", l.name, err))
+	case f.announces > 0:
 	case f.refusal != nil && f.refusal.Cause != commit.LinkTrimmed:
 		l.stop(f.refusal)
 	case f.batch.From.Name != l.name:
@@ -133,7 +138,11 @@ func (l *link) receive(b []byte) {
 
 // enqueue takes a frame of the right region.
 func (l *link) enqueue(f frame, size int) {
-	lacks := l.cutAtLack(&f.batch)
+	lacks, cost := l.cutAtLack(&f.batch), 0
+	for _, e := range f.batch.Entries {
+		cost += commit.CostOf(e.Changes...)
+	}
+	size = max(size, cost)
 	l.queue, l.queued = append(l.queue, queued{f.batch, size}), l.queued+size
 	switch {
 	case lacks != nil:
@@ -173,11 +182,11 @@ func (l *link) cutAtLack(batch *commit.Import) *commit.LinkError {
 func (l *link) check(changes []commit.GlobalChange) *commit.LinkError {
 	m := l.links
 	for _, c := range changes {
-		if c.IsDeletion() || m.config.Ledger.IsDeleted(c.Variable) {
+		if c.IsDeletion() || m.isGone(c.Variable) {
 			continue
 		}
 		if err := m.config.Check(c.Variable, c.Delta); err != nil {
-			return commit.LinkLacks.Errorf("region %q cannot keep a change of variable %.100q: %v. Give all its silos the build of region %q",
+			return commit.LinkLacks.Errorf("region %q cannot keep a change of variable %.100q: %v. Give all its silos the build of region %q, or drop the variable",
 				m.region.ID.Name, c.Variable.Kind(), err, l.name)
 		}
 	}
@@ -201,7 +210,7 @@ func (l *link) propose() {
 	}
 }
 
-// sift takes out the entries that the ledger has, and the keys and deltas of deleted variables.
+// sift takes out the entries that the ledger has, and the keys and deltas of deleted and dropped variables.
 func (l *link) sift(batch commit.Import) commit.Import {
 	m := l.links
 	has := m.region.Has()
@@ -216,7 +225,7 @@ func (l *link) sift(batch commit.Import) commit.Import {
 	batch.After = batch.After.With(had...)
 	hide := func(changes []commit.GlobalChange) {
 		for i, c := range changes {
-			if !c.IsDeletion() && m.config.Ledger.IsDeleted(c.Variable) {
+			if !c.IsDeletion() && m.isGone(c.Variable) {
 				changes[i] = commit.DeletionOf(c.Variable)
 			}
 		}
@@ -237,7 +246,7 @@ func (l *link) hasNews(batch commit.Import) bool {
 	switch {
 	case len(batch.Entries) > 0, batch.Piece != nil, batch.From != known.ID, !m.region.Has().Covers(batch.After):
 		return true
-	case l.pause != nil && l.stream != 0:
+	case l.pause != nil && l.stream != 0, slices.ContainsFunc(batch.Dropped, func(kind string) bool { return !m.region.IsDropped(kind) }):
 		return true
 	}
 	return m.now-l.proposedAt >= reportEvery && !(slices.Equal(batch.Has, known.Has) && slices.Equal(batch.Purged, known.Purged))

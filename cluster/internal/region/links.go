@@ -187,6 +187,10 @@ func (m *Links) mayGetStates(l *link) bool {
 	return sender == "" || sender == l.name || m.now-m.stagedAt >= statesSilence
 }
 
+func (m *Links) isGone(variable wire.ID) bool {
+	return m.region.IsDropped(variable.Kind()) || m.config.Ledger.IsDeleted(variable)
+}
+
 // newID names a stream or a proposal. It is random, because the ledger must tell the streams of two machines apart.
 func (m *Links) newID() uint64 { return m.config.Rand.Uint64() | 1 }
 

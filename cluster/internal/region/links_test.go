@@ -2,6 +2,7 @@ package region
 
 import (
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -10,6 +11,7 @@ import (
 
 	"github.com/martinelli-go/martinelli/cluster/machine"
 	"github.com/martinelli-go/martinelli/cluster/machine/sim"
+	"github.com/martinelli-go/martinelli/crdt"
 	"github.com/martinelli-go/martinelli/crdt/decodetest"
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
@@ -349,7 +351,7 @@ func TestAnErasureReachesAllRegions(t *testing.T) {
 	asia.write("a", ada.Key())
 	eu.write("a", ada.Key())
 	require.Equal(t, []string{"us", "asia"}, eu.leader.Undeleted(ada))
-	eu.do(commit.Erase{Grain: ada, Variable: true})
+	eu.erase(ada.Key())
 	eu.do(commit.Purge{Ask: true})
 	w.RunFor(5 * time.Second)
 	region := eu.leader.Region()
@@ -370,7 +372,7 @@ func TestADeltaOfAnErasedVariableEntersNoFileAgain(t *testing.T) {
 	w := calmWorld(t, 0)
 	eu, us := w.two()
 	ada := setID(setNames[3])
-	eu.do(commit.Erase{Grain: ada, Variable: true})
+	eu.erase(ada.Key())
 	before := len(eu.log)
 	us.write("a", ada.Key())
 	w.requireRest()
@@ -390,6 +392,100 @@ func TestTheLargestBlockPasses(t *testing.T) {
 	}
 	w.RunFor(time.Second)
 	require.EqualValues(t, 3, us.counter.Value())
+}
+
+func TestTheLargestBlockPassesASlowLink(t *testing.T) {
+	w := calmWorld(t, 0)
+	w.sender, w.readEvery, w.bandwidth = Sender{}, 0, 50<<10
+	eu, us := w.two()
+	eu.do(eu.block(strings.Repeat("x", commit.MaxGlobalBytes-300), 1, "a"))
+	w.RunFor(45 * time.Second)
+	require.EqualValues(t, 1, us.counter.Value())
+	w.Cut(eu.node, us.node)
+	w.RunFor(silence + TickEvery)
+	us.requirePause(eu, commit.LinkUnreachable, "has sent nothing for 5s")
+}
+
+func TestASenderThatIsBehindItsLogGoesOn(t *testing.T) {
+	w := calmWorld(t, 0)
+	w.bandwidth = 100 << 10
+	eu, us, asia := w.three()
+	w.RunFor(2 * time.Second)
+	eu.do(eu.block(strings.Repeat("x", 50<<10), 0, "large")) // meanwhile all get the next entry, and say so
+	asia.write("a")
+	w.RunFor(100 * ms)
+	us.write("a")
+	require.False(t, w.RunUntil(func() bool { return us.status(eu).Pause != nil }, 3*time.Second), "%v", us.status(eu).Pause)
+	w.requireRest()
+}
+
+func TestAPausedTransferStaysLevel(t *testing.T) {
+	w := calmWorld(t, 600)
+	w.sender.FrameBytes = 1
+	eu, us := w.two()
+	eu.writeSome(6)
+	page, err := eu.leader.GlobalVariables(commit.Tag{}, 2*w.sender.Page)
+	require.NoError(t, err)
+	us.lacks = page.Alive[len(page.Alive)-1].String()
+	w.RunFor(10 * time.Minute)
+	us.requirePause(eu, commit.LinkLacks, "its build is old")
+	region := us.leader.Region()
+	require.InDelta(t, 2.5, region.Stage.Pieces(), 0.5, "the first page, and perhaps the start of the second")
+	us.lacks = ""
+	w.requireRest()
+}
+
+func TestOneEntryDeletesFewVariables(t *testing.T) {
+	for name, logLimit := range map[string]uint64{"in the log": 0, "in states": 600} {
+		t.Run(name, func(t *testing.T) {
+			w := calmWorld(t, logLimit)
+			w.sender, w.readEvery = Sender{}, 0
+			eu, us := w.two()
+			for i := range 1000 {
+				eu.do(commit.Erase{Grain: setID(strconv.Itoa(i)), Variable: true})
+			}
+			before := 0
+			w.onApplied = func(*cluster) {
+				require.LessOrEqual(t, len(us.deleted)-before, 64)
+				before = len(us.deleted)
+			}
+			w.requireRest()
+			require.Len(t, us.deleted, 1000)
+		})
+	}
+}
+
+func TestDroppingAFamilyEndsThePausesOnIt(t *testing.T) {
+	for name, logLimit := range map[string]uint64{"in the log": 0, "in states": 600} {
+		t.Run(name, func(t *testing.T) {
+			w := calmWorld(t, logLimit)
+			eu, us := w.add("eu", "us", "asia"), w.add("us", "eu", "asia")
+			w.declared = []string{"sets", "total"}
+			asia := w.add("asia", "eu", "us") // it has never had the family
+			us.lacks, asia.lacks = notes.Kind(), notes.Kind()
+			for range 5 {
+				eu.writeWith(func(_ int, d *commit.Decision) {
+					d.Ops = append(d.Ops, setOp(notes, crdt.SetOp[string]{Add: []string{"note"}}, 0))
+				}, "a")
+			}
+			w.RunFor(time.Minute)
+			require.Empty(t, slices.Concat(us.look().Blocks(), asia.look().Blocks()))
+			require.NotNil(t, eu.sets[notes.Key()], "a build deletes nothing")
+
+			eu.do(commit.SetRegion{Cluster: eu.id, Drop: []string{notes.Kind()}})
+			w.requireRest()
+			require.Nil(t, eu.sets[notes.Key()])
+			require.NotContains(t, string(slices.Concat(asia.log...)), notes.Key())
+		})
+	}
+}
+
+func TestADropReachesAnIdleRegion(t *testing.T) {
+	w := calmWorld(t, 0)
+	eu, us := w.two()
+	eu.do(commit.SetRegion{Cluster: eu.id, Drop: []string{notes.Kind()}})
+	w.RunFor(2 * heartbeat)
+	require.Equal(t, []string{notes.Kind()}, us.leader.Region().Dropped)
 }
 
 func TestCatchingUpCostsInProportion(t *testing.T) {

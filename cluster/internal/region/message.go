@@ -43,6 +43,8 @@ type frame struct {
 	refusal *commit.LinkError `pb:"2,once"`
 	// missing counts the entries that the receiver lacks and that have left the sender's log.
 	missing uint64 `pb:"3"`
+	// announces is the size of the next frame, if that is large. This frame has nothing else then.
+	announces uint64 `pb:"4,max=MaxFrame"`
 }
 
 func appendImport(b []byte, c commit.Import) []byte { return c.Append(b) }

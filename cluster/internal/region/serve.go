@@ -69,7 +69,7 @@ type answer struct {
 	transfer commit.Transfer
 	pieces   uint64
 	changes  []commit.GlobalChange // of the next piece
-	size     int                   // of changes
+	size     int                   // the cost of changes
 	sent     time.Duration         // the time of the last piece
 }
 
@@ -87,16 +87,31 @@ func (a *answer) serve(b []byte) (err error) {
 	if isTrimmed(err) && a.stream != 0 {
 		return a.sendStates()
 	}
-	for due := a.Host.Now(); err == nil; batch, has, err = a.Ledger.Export(a.from, has, a.FrameBytes) {
-		if due, err = a.sendEntries(batch, due); err != nil {
-			return err
-		}
-	}
 	if isTrimmed(err) {
 		region := a.Ledger.Region()
 		a.last = frame{batch: batch, missing: has.Lacks(region.Trimmed())}
+		return err
+	}
+	for due := a.Host.Now(); err == nil || isTrimmed(err); batch, has, err = a.Ledger.Export(a.from, has, a.FrameBytes) {
+		if err != nil { // the receiver may have those entries from another region by now, and its ledger checks that
+			region := a.Ledger.Region()
+			has = has.With(region.Trimmed()...)
+		} else if due, err = a.sendEntries(batch, due); err != nil {
+			return err
+		}
 	}
 	return err
+}
+
+// send announces a frame that would take long on a slow link, and sends it.
+func (a *answer) send(batch commit.Import) error {
+	b := (&frame{batch: batch}).body(nil)
+	if len(b) > 2*slowest {
+		if err := a.Host.Send((&frame{announces: uint64(len(b))}).body(nil)); err != nil {
+			return err
+		}
+	}
+	return a.Host.Send(b)
 }
 
 func isTrimmed(err error) bool {
@@ -110,7 +125,7 @@ func (a *answer) sendEntries(batch commit.Import, due time.Duration) (time.Durat
 	if len(batch.Entries) == 0 && now < due {
 		return due, a.Host.Await(due - now)
 	}
-	err := a.Host.Send((&frame{batch: batch}).body(nil))
+	err := a.send(batch)
 	if err == nil && len(batch.Entries) == 0 {
 		err = a.Host.CatchUp()
 	}
@@ -169,12 +184,12 @@ func (a *answer) add(c commit.GlobalChange) error {
 		return commit.LinkInvalid.Errorf("a variable %q has a part of %d bytes that cannot be divided, and a link carries %d. Remove that part",
 			c.Variable.Kind(), c.Size(), commit.MaxGlobalBytes)
 	}
-	if a.size > 0 && (a.size+c.Size() > a.FrameBytes || a.Host.Now()-a.sent >= heartbeat) {
+	if a.size > 0 && (a.size+commit.CostOf(c) > a.FrameBytes || a.Host.Now()-a.sent >= heartbeat) {
 		if err := a.flush(); err != nil {
 			return err
 		}
 	}
-	a.changes, a.size = append(a.changes, c), a.size+c.Size()
+	a.changes, a.size = append(a.changes, c), a.size+commit.CostOf(c)
 	return nil
 }
 
@@ -191,7 +206,7 @@ func (a *answer) flush() error {
 func (a *answer) sendPiece(batch commit.Import) error {
 	batch.Piece.Stream, batch.Piece.Number, batch.Piece.Transfer = a.stream, a.pieces, a.transfer
 	a.pieces, a.sent = a.pieces+1, a.Host.Now()
-	return a.Host.Send((&frame{batch: batch}).body(nil))
+	return a.send(batch)
 }
 
 // sendRest ends a transfer with the changes since its start.

@@ -17,13 +17,19 @@ import (
 
 const stormTime = 15 * time.Second
 
-// storm runs three regions through cuts, crashes, erasures and a restore, and loses one in two seeds of three. Most logs overflow.
-// It counts what has happened.
+// storm runs three regions through cuts, crashes, erasures and a restore. It loses one in two seeds of three, and drops a family in
+// every other. Most logs overflow. It counts what has happened.
 func (w *world) storm() (happened map[string]int, _ error) {
 	happened = map[string]int{}
 	random := w.Rand()
 	sometime := func(f func()) { w.After(time.Duration(random.Int64N(int64(stormTime))), f) }
-	w.doubt, w.readEvery, w.logLimit = 0.03, 3, []uint64{1200, 2500, 5000, 1 << 20}[random.IntN(4)]
+	w.doubt, w.readEvery, w.logLimit = 0.03, 3, []uint64{2000, 4000, 8000, 1 << 20}[random.IntN(4)]
+	w.sender.FrameBytes, w.bandwidth = 700, []int{0, 10_000, 100_000}[random.IntN(3)]
+	w.onApplied = func(c *cluster) {
+		if r := c.leader.Region(); r.Stage.Pieces() > uint64(20+len(w.writers)) || r.LogBytes > w.logLimit+500 {
+			w.t.Fatalf("%s keeps too much: %+v", c.name, r)
+		}
+	}
 	w.three()
 	restored, doomed := w.all[random.IntN(3)], w.all[random.IntN(3)]
 	if w.Seed()%3 == 0 {
@@ -57,8 +63,10 @@ func (w *world) storm() (happened map[string]int, _ error) {
 	}
 	for _, c := range w.all {
 		for range 25 {
-			sometime(whenUp(c, func() { c.write(setNames[random.IntN(2)], setNames[2+random.IntN(3)]) }))
+			sometime(whenUp(c, func() { c.writeLate(setNames[random.IntN(2)], setNames[2+random.IntN(3)]) }))
 		}
+		sometime(whenUp(c, c.restoreFollower))
+		sometime(whenUp(c, c.restoreFollower))
 		sometime(whenUp(c, func() { // the next start is from a snapshot
 			c.catchUp(c.follower)
 			c.disk = c.copyDisk(false)
@@ -66,9 +74,16 @@ func (w *world) storm() (happened map[string]int, _ error) {
 	}
 	eraser := w.all[random.IntN(3)]
 	sometime(whenUp(eraser, func() {
-		eraser.do(commit.Erase{Grain: setID(setNames[3]), Variable: true})
+		eraser.erase(setNames[3])
+		eraser.do(commit.Erase{Grain: untouched, Variable: true})
 		eraser.do(commit.Purge{Ask: true})
 	}))
+	if c := w.all[random.IntN(3)]; w.Seed()%2 == 0 {
+		sometime(whenUp(c, func() {
+			happened["drops"]++
+			c.do(commit.SetRegion{Cluster: c.id, Drop: []string{notes.Kind()}})
+		}))
+	}
 	w.After(time.Duration(random.Int64N(int64(stormTime/2))), whenUp(restored, func() {
 		backup, blocks := restored.copyDisk(true), len(w.writers)
 		w.After(time.Duration(random.Int64N(int64(stormTime/2))), func() {
@@ -91,9 +106,9 @@ func (w *world) storm() (happened map[string]int, _ error) {
 	if err := w.rest(); err != nil {
 		return happened, err
 	}
-	for _, c := range w.all {
-		if !c.lost && c.leader.IsDeleted(setID(setNames[3])) {
-			require.NotContains(w.t, string(written(w.t, c.leader.Snapshot())), setNames[3])
+	for n, removed := range w.removals {
+		if w.history.Blocks[n].Outcome != causal.Aborted {
+			happened["removals"] += len(removed)
 		}
 	}
 	happened["reads"] = len(w.history.Reads)
@@ -123,7 +138,7 @@ func TestHistoriesAreCausalAndAtomic(t *testing.T) {
 		})
 	})
 	if t.Log(all); len(sim.Seeds(t, 48)) >= 48 {
-		require.Len(t, all, 6, "each kind of event must have happened")
+		require.Len(t, all, 8, "each kind of event must have happened")
 	}
 }
 
@@ -150,6 +165,15 @@ func TestTheCheckerGoesRed(t *testing.T) {
 				}
 			}
 		}, causal.ErrPart},
+		"a delta becomes a deletion": {func(w *world) {
+			w.tamper = func(batch *commit.Import) {
+				for _, e := range batch.Entries {
+					if i := slices.IndexFunc(e.Changes, func(c commit.GlobalChange) bool { return c.Variable == setID(setNames[4]) }); i >= 0 {
+						e.Changes[i] = commit.DeletionOf(e.Changes[i].Variable)
+					}
+				}
+			}
+		}, causal.ErrInvented},
 		"reads are not validated": {func(w *world) { w.readsBlind = true }, causal.ErrPart},
 	} {
 		t.Run(name, func(t *testing.T) {

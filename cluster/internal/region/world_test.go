@@ -2,6 +2,7 @@ package region
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"iter"
@@ -23,7 +24,7 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// This file simulates regions. Each is one node, with two replicas of a real ledger, and real sets and counters.
+// This file simulates regions. Each is one node, with two replicas of a real ledger, and real variables.
 
 var _ machine.Machine[Input, Effect] = (*Links)(nil)
 
@@ -34,8 +35,11 @@ var (
 	total    = wire.NewID("total", "")
 	setNames = []string{"a", "b", "c", "ada-lovelace", "charles-babbage"} // only the last two are ever deleted
 	lattices = map[string]wire.Lattice{
-		"sets":  variable.SetKind(variable.Set[string]("sets"), words).Variable().Lattice,
-		"total": variable.CounterKind(variable.Counter("total")).Variable().Lattice,
+		"sets":   variable.SetKind(variable.Set[string]("sets"), words).Variable().Lattice,
+		"notes":  variable.SetKind(variable.Set[string]("notes"), words).Variable().Lattice,
+		"total":  variable.CounterKind(variable.Counter("total")).Variable().Lattice,
+		"latest": variable.RegisterKind(variable.Register[string]("latest"), words).Variable().Lattice,
+		"local":  variable.CounterKind(variable.Counter("local")).Variable().Lattice,
 	}
 	// ocean has round trips of 80 ms, with jitter.
 	ocean = sim.Config[packet]{MinDelay: 35 * ms, MaxDelay: 45 * ms, Type: func(packet) string { return "packet" }}
@@ -45,7 +49,13 @@ func setID(name string) wire.ID { return wire.NewID("sets", name) }
 
 func newLedger() *commit.Ledger {
 	return commit.NewLedger(commit.Config{
-		Effect: func(wire.ID, []byte, []byte) ([]byte, []byte, error) { return nil, nil, errors.New("all are global") },
+		Effect: func(wire.ID, []byte, []byte) ([]byte, []byte, error) {
+			return nil, nil, errors.New("all operations of local variables are late")
+		},
+		EffectAfter: func(id wire.ID, own, op []byte, past wire.Past) ([]byte, []byte, error) {
+			return lattices[id.Kind()].(wire.LateLattice).EffectAfter(commit.Actor, own, op, past)
+		},
+		Object: func(id wire.ID) wire.Object { return lattices[id.Kind()].New() },
 		Exact: func(id wire.ID, _ []byte) (wire.ExactLattice, error) {
 			return lattices[id.Kind()].(wire.ExactLattice), nil
 		},
@@ -66,8 +76,14 @@ type world struct {
 	history causal.History
 	writers []string // of the blocks
 	blocks  uint64
+	erasers map[string]*cluster // of the deleted sets
+	// removals has what each block of writeLate has taken out of the basket.
+	removals map[int][]int
+	wrong    error // the first fault that the history does not show
 
-	sender    Sender // has the sizes
+	sender    Sender   // has the sizes
+	bandwidth int      // of each stream, in bytes a second; 0: no bound
+	declared  []string // the families of new regions
 	logLimit  uint64
 	doubt     float64 // how often a proposal fails, before or after it is applied
 	readEvery int     // one in so many entries is followed by a read; 0: none
@@ -86,7 +102,7 @@ type cluster struct {
 	name, id string
 	others   []string
 	families []string
-	lacks    string // a kind that Check refuses
+	lacks    string // a kind or a variable that Check refuses
 	lost     bool
 	disk
 	*run
@@ -98,6 +114,7 @@ type disk struct {
 	log      [][]byte // the entries after that
 	sets     map[string]*crdt.Set[string]
 	counter  *crdt.Counter
+	latest   *crdt.Register[string]
 	deleted  map[commit.Tag]bool
 }
 
@@ -111,7 +128,8 @@ type run struct {
 }
 
 func newWorld(t *testing.T, s *sim.Sim[packet]) *world {
-	w := &world{Sim: s, t: t, sender: Sender{FrameBytes: 400, Page: 2}}
+	w := &world{Sim: s, t: t, sender: Sender{FrameBytes: 400, Page: 2}, declared: []string{"sets", "total", "latest", "notes"}}
+	w.history.Deletions, w.erasers, w.removals = map[string]causal.Outcome{}, map[string]*cluster{}, map[int][]int{}
 	t.Cleanup(func() {
 		for _, c := range w.all {
 			c.stopAnswers()
@@ -122,7 +140,7 @@ func newWorld(t *testing.T, s *sim.Sim[packet]) *world {
 
 // add founds a region that knows some others. Their nodes must exist before time passes.
 func (w *world) add(name string, others ...string) *cluster {
-	c := &cluster{world: w, node: machine.NodeID(len(w.all) + 1), name: name, id: name + "-1", others: others, families: []string{"sets", "total"}}
+	c := &cluster{world: w, node: machine.NodeID(len(w.all) + 1), name: name, id: name + "-1", others: others, families: w.declared}
 	c.disk = newDisk()
 	w.all = append(w.all, c)
 	w.AddNode(c.node, c.boot)
@@ -130,7 +148,7 @@ func (w *world) add(name string, others ...string) *cluster {
 }
 
 func newDisk() disk {
-	return disk{sets: map[string]*crdt.Set[string]{}, counter: &crdt.Counter{}, deleted: map[commit.Tag]bool{}}
+	return disk{sets: map[string]*crdt.Set[string]{}, counter: &crdt.Counter{}, latest: crdt.NewRegister(words), deleted: map[commit.Tag]bool{}}
 }
 
 func (w *world) three() (eu, us, asia *cluster) {
@@ -165,14 +183,14 @@ func (c *cluster) boot(env *sim.Env[packet]) sim.Handler[packet] {
 	})
 	c.configure()
 	c.links = NewLinks(Config{Ledger: c.leader, Rand: env.Rand(), Check: func(id wire.ID, _ []byte) error {
-		if id.Kind() == c.lacks {
+		if c.lacks != "" && (id.Kind() == c.lacks || id.String() == c.lacks) {
 			return errors.New("its build is old")
 		}
 		return nil
 	}}, env.Now())
 	env.Every(TickEvery, func() {
 		c.step(Tick{})
-		if r := c.links.region; !r.Purged.Covers(r.Erasures()) {
+		if r := c.leader.Region(); !r.Scrubbing() && !r.Purged.Covers(r.Erasures()) {
 			c.do(commit.Purge{Done: r.Erasures()})
 		}
 	})
@@ -234,6 +252,11 @@ func (c *cluster) join(d commit.Delta) {
 	case len(d.Bytes) == 0:
 		c.deleted[commit.TagOf(d.Variable)] = true
 		delete(c.sets, d.Variable.Key())
+	case d.Variable == local:
+	case d.Variable == latest:
+		var delta *crdt.Register[string]
+		delta, err = crdt.DecodeRegister(d.Bytes, words)
+		c.latest.Join(delta)
 	case d.Variable == total:
 		var delta *crdt.Counter
 		delta, err = crdt.DecodeCounter(d.Bytes)
@@ -252,7 +275,10 @@ func (c *cluster) join(d commit.Delta) {
 }
 
 // write commits a block that adds its number to some sets, and an amount to the counter.
-func (c *cluster) write(sets ...string) {
+func (c *cluster) write(sets ...string) { c.writeWith(func(int, *commit.Decision) {}, sets...) }
+
+// writeWith is write for a block that does more.
+func (c *cluster) writeWith(more func(number int, d *commit.Decision), sets ...string) {
 	b := causal.Block{Sets: sets, Amount: 1 + c.Rand().Int64N(1000), Outcome: causal.Aborted}
 	newest := map[string]int{} // the earlier blocks of a writer are causes of these
 	for _, n := range c.look().Blocks() {
@@ -261,9 +287,20 @@ func (c *cluster) write(sets ...string) {
 	b.Causes = slices.Sorted(maps.Values(newest))
 	number := len(c.history.Blocks)
 	c.history.Blocks, c.writers = append(c.history.Blocks, b), append(c.writers, c.id)
-	if c.result(c.block(strconv.Itoa(number), b.Amount, sets...)).Code == commit.Committed {
+	d := c.block(strconv.Itoa(number), b.Amount, sets...)
+	more(number, &d)
+	switch r := c.result(d); r.Code {
+	case commit.Committed:
 		c.history.Blocks[number].Outcome = causal.Committed
+	case commit.Invalid:
+		c.t.Fatal(r.Reason)
 	}
+}
+
+// erase deletes a set.
+func (c *cluster) erase(set string) {
+	c.history.Deletions[set], c.erasers[set] = causal.Committed, c
+	c.do(commit.Erase{Grain: setID(set), Variable: true})
 }
 
 func (c *cluster) block(element string, amount int64, sets ...string) commit.Decision {
@@ -278,29 +315,40 @@ func (c *cluster) block(element string, amount int64, sets ...string) commit.Dec
 func (c *cluster) look() causal.Read {
 	r := causal.Read{Reader: c.id, Sets: map[string][]int{}, Counter: c.counter.Value()}
 	for _, name := range setNames {
-		if set := c.sets[name]; set != nil {
-			for element := range set.All() {
-				n, _ := strconv.Atoi(element)
-				r.Sets[name] = append(r.Sets[name], n)
-			}
-		} else if c.deleted[commit.TagOf(setID(name))] {
+		if c.sets[name] != nil {
+			r.Sets[name] = c.numbersIn(name)
+		}
+		if len(c.deleted) == 0 {
+			continue
+		}
+		if tag := commit.TagOf(setID(name)); c.deleted[tag] || c.deleted[tag.In("sets")] {
 			r.Deleted = append(r.Deleted, name)
 		}
 	}
 	return r
 }
 
+func (c *cluster) numbersIn(set string) []int {
+	numbers := make([]int, 0, c.sets[set].Len())
+	for element := range c.sets[set].All() {
+		n, _ := strconv.Atoi(element)
+		numbers = append(numbers, n)
+	}
+	return numbers
+}
+
 // readAtomic reads the sets, and the counter a little later. It counts if the ledger validates it, as for txn.ReadAtomic.
 func (c *cluster) readAtomic() {
 	r := c.look()
-	var checks []commit.Check
+	wrong := c.checkLateWrites(r)
+	checks := []commit.Check{{Variable: basket, At: c.leader.Pos()}, {Variable: latest, At: c.leader.Pos()}}
 	for _, name := range setNames {
 		checks = append(checks, commit.Check{Variable: setID(name), At: c.leader.Pos()})
 	}
 	c.env.After(time.Duration(c.Rand().IntN(3))*ms, func() {
 		r.Counter = c.counter.Value()
 		if c.readsBlind || !c.leader.Since(append(checks, commit.Check{Variable: total, At: c.leader.Pos()}), 0).Changed {
-			c.history.Reads = append(c.history.Reads, r)
+			c.history.Reads, c.wrong = append(c.history.Reads, r), cmp.Or(c.wrong, wrong)
 		}
 	})
 }
@@ -318,11 +366,27 @@ func (c *cluster) copyDisk(backup bool) disk {
 	if backup {
 		s.Detach()
 	}
-	d := disk{snapshot: written(c.t, s), base: c.leader.Pos(), sets: maps.Clone(c.sets), counter: c.counter.Clone(), deleted: maps.Clone(c.deleted)}
+	d := disk{snapshot: written(c.t, s), base: c.leader.Pos(), sets: maps.Clone(c.sets), counter: c.counter.Clone(), latest: c.latest.Clone(), deleted: maps.Clone(c.deleted)}
 	for name, set := range d.sets {
 		d.sets[name] = set.Clone()
 	}
 	return d
+}
+
+// compareReplicas returns the snapshot that both replicas must have, whichever of them was restored from an earlier one.
+func (c *cluster) compareReplicas() []byte {
+	c.catchUp(c.follower)
+	snapshot := written(c.t, c.leader.Snapshot())
+	if !bytes.Equal(snapshot, written(c.t, c.follower.Snapshot())) {
+		c.t.Fatalf("the replicas of %s differ:\n%+v\n%+v", c.name, c.leader.Region(), c.follower.Region())
+	}
+	return snapshot
+}
+
+// restoreFollower gives the follower the leader's snapshot, and compares both a little later.
+func (c *cluster) restoreFollower() {
+	require.NoError(c.t, c.follower.Restore(bytes.NewReader(written(c.t, c.leader.Snapshot()))))
+	c.env.After(time.Duration(c.Rand().Int64N(int64(time.Second))), func() { c.compareReplicas() })
 }
 
 // replace starts the region from other disks, with a cluster id.
@@ -332,8 +396,13 @@ func (c *cluster) replace(d disk, id string) {
 	c.Restart(c.node)
 }
 
-// doubtBlocks is for a region whose blocks from a number on may be lost.
+// doubtBlocks is for a region whose deletions, and whose blocks from a number on, may be lost.
 func (c *cluster) doubtBlocks(from int) {
+	for set, eraser := range c.erasers {
+		if eraser == c {
+			c.history.Deletions[set] = causal.InDoubt
+		}
+	}
 	for n := from; n < len(c.writers); n++ {
 		if b := &c.history.Blocks[n]; strings.HasPrefix(c.writers[n], c.name) && b.Outcome == causal.Committed {
 			b.Outcome = causal.InDoubt
@@ -361,7 +430,8 @@ func (w *world) rest() error {
 		first := left[0].leader.Region()
 		return !slices.ContainsFunc(left, func(c *cluster) bool {
 			r := c.leader.Region()
-			return r.Untidy() || r.LogBytes > 0 || r.Stage.Sender != "" || len(r.Unpurged()) > 0 || !r.Has().Covers(first.Has()) || !first.Has().Covers(r.Has())
+			return r.Untidy() || r.LogBytes > 0 || r.Stage.Sender != "" || len(r.Unpurged()) > 0 ||
+				!slices.Equal(r.Dropped, first.Dropped) || !r.Has().Covers(first.Has()) || !first.Has().Covers(r.Has())
 		})
 	}
 	for end := w.Now() + 2*time.Minute; !atRest(); w.RunFor(500 * ms) {
@@ -375,11 +445,13 @@ func (w *world) rest() error {
 	}
 	w.history.Final = nil
 	for _, c := range left {
-		c.catchUp(c.follower)
-		require.Equal(w.t, c.leader.Hash(), c.follower.Hash())
-		w.history.Final = append(w.history.Final, c.look())
+		snapshot, r := c.compareReplicas(), c.look()
+		w.history.Final, w.wrong = append(w.history.Final, r), cmp.Or(w.wrong, c.checkLateWrites(r), c.checkRemains(snapshot))
+		if !c.latest.Equal(left[0].latest) {
+			w.wrong = cmp.Or(w.wrong, fmt.Errorf("the register is %v in %s, and %v in %s", c.latest, c.name, left[0].latest, left[0].name))
+		}
 	}
-	return w.history.Check()
+	return errors.Join(w.history.Check(), w.wrong)
 }
 
 // step is the host of Links.
@@ -540,6 +612,11 @@ func (a *answerer) sleep(d time.Duration) error {
 func (a *answerer) Now() time.Duration { return a.env.Now() }
 
 func (a *answerer) Send(frame []byte) error {
+	if a.bandwidth > 0 && len(frame) > 0 {
+		if err := a.sleep(time.Duration(len(frame)) * time.Second / time.Duration(a.bandwidth)); err != nil {
+			return err
+		}
+	}
 	a.sent++
 	a.env.Send(a.to, packet{stream: a.stream, number: a.sent, frame: frame})
 	return nil
@@ -569,6 +646,8 @@ func (a *answerer) States(ids []wire.ID, _ uint64, _ int, each func(wire.ID, []b
 			state = set.Append(nil, words)
 		} else if id == total {
 			state = a.counter.Append(nil)
+		} else if id == latest {
+			state = a.latest.Append(nil, words)
 		}
 		if err := each(id, state); err != nil {
 			return err

@@ -18,9 +18,9 @@ import (
 var (
 	ErrPart     = errors.New("a read shows a part of a block")
 	ErrOrder    = errors.New("a read shows an effect without its cause")
-	ErrInvented = errors.New("a read shows a block that did not commit")
+	ErrInvented = errors.New("a read shows what no committed block or deletion has done")
 	ErrBack     = errors.New("a region has gone back")
-	ErrLost     = errors.New("a committed block is lost")
+	ErrLost     = errors.New("a committed block or deletion is lost")
 	ErrDiverged = errors.New("the regions end unequal")
 )
 
@@ -62,7 +62,9 @@ func (r Read) Blocks() []int {
 type History struct {
 	// Blocks are numbered by their index.
 	Blocks []Block
-	Reads  []Read
+	// Deletions has the sets that somebody has tried to delete.
+	Deletions map[string]Outcome
+	Reads     []Read
 	// Final has a read of each region that is left, after writes have ended and the links have come to rest.
 	Final []Read
 }
@@ -75,6 +77,9 @@ func (h *History) Check() error {
 			return fmt.Errorf("%s: %w", r.Reader, err)
 		}
 		last[r.Reader] = r
+	}
+	if len(h.Final) == 0 {
+		return fmt.Errorf("%w: no region has a final read", ErrLost)
 	}
 	for _, r := range h.Final {
 		if err := h.checkFinal(r); err != nil {
@@ -92,6 +97,9 @@ func (h *History) checkRead(r Read) error {
 		}
 		shown[n], sum = true, sum+h.Blocks[n].Amount
 	}
+	if err := h.checkSets(r); err != nil {
+		return err
+	}
 	for _, n := range blocks {
 		for _, set := range h.Blocks[n].Sets {
 			if !slices.Contains(r.Sets[set], n) && !slices.Contains(r.Deleted, set) {
@@ -106,6 +114,24 @@ func (h *History) checkRead(r Read) error {
 	}
 	if sum != r.Counter {
 		return fmt.Errorf("%w: the counter is %d, and the blocks in the sets have added %d", ErrPart, r.Counter, sum)
+	}
+	return nil
+}
+
+// checkSets looks for what nobody has done to a set.
+func (h *History) checkSets(r Read) error {
+	for _, set := range r.Deleted {
+		if outcome, tried := h.Deletions[set]; !tried || outcome == Aborted {
+			return fmt.Errorf("%w: set %s is deleted", ErrInvented, set)
+		}
+		if len(r.Sets[set]) > 0 {
+			return fmt.Errorf("%w: the deleted set %s has blocks", ErrBack, set)
+		}
+	}
+	for set, blocks := range r.Sets {
+		if i := slices.IndexFunc(blocks, func(n int) bool { return !slices.Contains(h.Blocks[n].Sets, set) }); i >= 0 {
+			return fmt.Errorf("%w: set %s has block %d", ErrInvented, set, blocks[i])
+		}
 	}
 	return nil
 }
@@ -132,6 +158,11 @@ func (h *History) checkFinal(r Read) error {
 	for n, b := range h.Blocks {
 		if _, has := slices.BinarySearch(blocks, n); !has && b.Outcome == Committed {
 			return fmt.Errorf("%w: block %d", ErrLost, n)
+		}
+	}
+	for set, outcome := range h.Deletions {
+		if outcome == Committed && !slices.Contains(r.Deleted, set) {
+			return fmt.Errorf("%w: the deletion of set %s", ErrLost, set)
 		}
 	}
 	deleted := func(r Read) []string { return slices.Sorted(slices.Values(r.Deleted)) }
