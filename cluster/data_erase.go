@@ -31,6 +31,8 @@ type EraseOptions struct {
 	DropCalls bool
 	// Progress, if set, is told of each step before it begins.
 	Progress func(step string)
+	// Wait bounds the wait for other regions to confirm the erasure of global variables. Default: a minute.
+	Wait time.Duration
 }
 
 // Erasure says how far [Data.Erase] has come. It names no key.
@@ -45,6 +47,21 @@ type Erasure struct {
 	Silos []string `json:"silos"`
 	// Remains says where bytes may be left, and what to do.
 	Remains []string `json:"remains,omitempty"`
+	// Regions is nil unless the cluster is linked with other regions, or was.
+	Regions *RegionErasure `json:"regions,omitempty"`
+}
+
+// RegionErasure says what an erasure has done in other regions. It never touches their grains, or their variables that are not
+// global: erase those in each region.
+type RegionErasure struct {
+	// Global says that a key was of a global variable. Otherwise nothing was done in other regions.
+	Global bool     `json:"global"`
+	Linked []string `json:"linked,omitempty"`
+	// Unconfirmed are those of Linked that have not said that all their silos have replaced their files. They do that by
+	// themselves as soon as they can. [LinkReport.ErasureDue] tells when they have.
+	Unconfirmed []string `json:"unconfirmed,omitempty"`
+	// Removed regions are not reached. Destroy their directories and backups.
+	Removed []string `json:"removed,omitempty"`
 }
 
 // Erase deletes all that up to 256 grains, variables and finished runs have stored, and has each silo replace the files
@@ -76,6 +93,8 @@ type Erasure struct {
 // An element that the application has removed from another variable is not erased. The ledger keeps the latest changes of
 // blocks and devices until others push them out.
 //
+// A global variable is erased in all linked regions, which also drop their kept replies: see [RegionErasure].
+//
 // One silo after the other rewrites the tables around the keys, and takes two snapshots of each ledger. For a variable it
 // also rewrites the records of all processes. With several ledgers, a silo first fetches each ledger of which it was a
 // replica once. Silos log each step with the kinds and the caller's address and name, and without the keys.
@@ -87,6 +106,9 @@ func (d *Data) Erase(ctx context.Context, keys []EraseKey, o EraseOptions) (Eras
 	}
 	if err == nil {
 		err = e.purge(ctx)
+	}
+	if err == nil && e.Regions != nil && e.Regions.Global {
+		err = e.awaitRegions(ctx)
 	}
 	slices.Sort(e.Remains)
 	if e.Remains = slices.Compact(e.Remains); err == nil && len(e.Remains) > 0 {
@@ -192,7 +214,30 @@ func (e *erasing) delete(ctx context.Context) error {
 	e.tell("dropping dead letters and kept replies")
 	done, err := e.atAny(ctx, records.Erase{Step: records.StepSweep}, e.grains...)
 	e.Letters, e.Remains = done.Deleted, append(e.Remains, done.Remains...)
+	if e.Regions = (*RegionErasure)(done.Regions); e.Regions != nil && e.Regions.Global {
+		e.Regions.Unconfirmed = e.Regions.Linked
+	}
 	return err
+}
+
+// awaitRegions waits for a while until the other regions have confirmed.
+func (e *erasing) awaitRegions(ctx context.Context) error {
+	for end := time.Now().Add(cmp.Or(e.Wait, time.Minute)); ; {
+		done, err := e.atAny(ctx, records.Erase{Step: records.StepRegions}, e.grains...)
+		if err != nil || done.Regions == nil {
+			return cmp.Or(err, errCannotErase)
+		}
+		e.Regions = (*RegionErasure)(done.Regions)
+		if len(e.Regions.Unconfirmed) == 0 || time.Now().After(end) || !backoff.Sleep(ctx, orderEvery) {
+			break
+		}
+		e.tell("waiting for other regions: %s", strings.Join(e.Regions.Unconfirmed, ", "))
+	}
+	for _, name := range e.Regions.Unconfirmed {
+		e.Remains = append(e.Remains, fmt.Sprintf("region %s has not confirmed. It erases by itself once its links work and all its silos are up. "+
+			"Run siloctl status here until it shows no erasure as due", name))
+	}
+	return nil
 }
 
 // surveyed is a store as a survey has found it.

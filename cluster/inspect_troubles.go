@@ -39,8 +39,10 @@ import (
 //     two silos, both report the difference. [Inspect] compares all clocks itself, and calls a wrong one a problem.
 //   - zone: Its loss would stop something now, if silos that are down count as lost too. Or some silos have no zone, or
 //     silo.Config.LeaderZone cannot be followed, or only some silos set DistantZones.
+//   - region: The link from that region is silent or paused, which is also a problem. Or the log for other regions has reached
+//     80 % of its bound, a global variable is in no build, or an erasure of another region cannot be carried out.
 type Trouble struct {
-	// Area is stream, provider, reminder, durable call, dead letter, saga, process, view, migration, timer, service, silo or zone.
+	// Area is stream, provider, reminder, durable call, dead letter, saga, process, view, migration, timer, service, silo, zone or region.
 	// Name is the declared name of what fails.
 	Area string `json:"area"`
 	Name string `json:"name"`
@@ -80,7 +82,8 @@ func (in *inspection) addTroubles(out *Report) {
 	wrongClock := slices.ContainsFunc(out.Silos, func(s SiloReport) bool { return s.clockWrong })
 	for _, t := range trouble.Merge(all) {
 		out.Troubles = append(out.Troubles, Trouble{t.Area, t.Name, t.What, t.Next, t.Cause, t.Count, heard.Add(-t.Age()).Round(time.Second).UTC(), t.Silos})
-		if !wrongClock || t.Area != wire.AreaSilo || t.Name != trouble.ClockName {
+		ofClock := wrongClock && t.Area == wire.AreaSilo && t.Name == trouble.ClockName
+		if ofLink := t.Area == trouble.AreaRegion && out.Region.hasProblem(t.Name); !ofClock && !ofLink {
 			out.Warnings = append(out.Warnings, t.Headline()+". "+t.Advice())
 		}
 	}

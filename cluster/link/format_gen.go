@@ -2114,6 +2114,9 @@ func putReport(b []byte, v *Report) []byte {
 		b = wire.Sealed(putReportTurn(b, &v.ReportFigures.Turns[i]), len(b))
 	}
 	b = wire.AppendUint(b, 32, uint64(v.ReportFigures.CallRate))
+	if v.Region != nil {
+		b = protowire.AppendBytes(append(b, 0x8a, 0x02), v.Region)
+	}
 	return b
 }
 
@@ -2288,6 +2291,12 @@ func takeReport(b []byte, v *Report) (err error) {
 				return bad
 			}
 			v.ReportFigures.CallRate = uint64(raw)
+		case 33:
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			v.Region = []byte(raw)
 		}
 	}
 	return err

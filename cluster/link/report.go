@@ -62,6 +62,8 @@ type Report struct {
 	Schema []byte `pb:"29,if=v.Schema!=nil,always"`
 	// Troubles are those of background work, in JSON. It is nil if there are none, and older builds send none.
 	Troubles []byte `pb:"31,if=v.Troubles!=nil,always"`
+	// Region describes the links from other regions, in JSON. It is nil if there are none.
+	Region []byte `pb:"33,if=v.Region!=nil,always"`
 }
 
 // ReportMember is a member of the silo's newest view, or a store of the log that is in no view, without a State.

@@ -37,6 +37,7 @@ type Figures struct {
 	Outputs []Output        `json:"outputs,omitempty"` // those in trouble first
 
 	Troubles []trouble.Trouble `json:"troubles,omitempty"`
+	Region   *trouble.Region   `json:"region,omitempty"` // only the leader of the ledger knows how the links stand
 }
 
 // Grain names a grain. Keys may be personal data.

@@ -6,6 +6,8 @@ import (
 	"math"
 	"slices"
 	"time"
+
+	"github.com/martinelli-go/martinelli/cluster/internal/trouble"
 )
 
 // Snapshot is what the page shows at one moment. Rates are those of the last five seconds.
@@ -20,6 +22,8 @@ type Snapshot struct {
 	Flows    []Flow       `json:"flows"`    // the worst first
 	Hot      []HotGrain   `json:"hot"`      // the hottest first
 	Diverged []Divergence `json:"diverged"` // the longest first
+	// Region has the links from other regions, as cluster.RegionReport does. It is nil without any.
+	Region *trouble.Region `json:"region,omitempty"`
 }
 
 // Load is what silos do.
@@ -153,6 +157,9 @@ func snapshotOf(all []*watched, now time.Time) *Snapshot {
 		s.Silos, s.Settled = append(s.Silos, one), s.Settled || len(w.samples) >= settledAfter
 		if one.figures == nil {
 			continue
+		}
+		if r := one.figures.Region; r != nil && (s.Region == nil || one.LeadsLedger) {
+			s.Region = r
 		}
 		s.Total.add(*one.Load)
 		for _, h := range one.figures.Hot {

@@ -218,6 +218,7 @@ func (s *run) serve(ctx context.Context) error {
 	s.life.Go(s.past.AskUptime)
 	s.life.Go(s.offers.Spread)
 	s.life.Go(s.hosts.FinishDeletions)
+	s.life.Go(s.admin.Load().FollowErasures)
 	s.hosts.StartIndexes()
 	s.hosts.StartBackfill()
 	s.hosts.Files.Start()

@@ -65,6 +65,7 @@ type dataOptions struct {
 	version    uint
 	rule       cluster.PutOptions
 	dropCalls  bool
+	wait       time.Duration
 	exportOptions
 	importOptions
 }

@@ -26,6 +26,12 @@
 // what to do then, its --help says. They wait until what they were told is done, say how far it is on standard
 // error, and with --json print a document of their own: order, silo, done and, if there is one, problem.
 //
+// Three are about linked regions, whose links status shows:
+//
+//	siloctl remove-region NAME   ends the links with another region
+//	siloctl relink-region NAME   takes that back
+//	siloctl drop-global NAME     deletes a global variable or family in all regions
+//
 // Three are about backups. Their --help describes how to make and restore one:
 //
 //	siloctl backup DIR           writes a consistent copy of a running cluster into a new directory

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/jedib0t/go-pretty/v6/table"
 
@@ -22,6 +23,8 @@ It also deletes variables of families. Their keys can never be used again, so ch
 With a store of files and a key it deletes that file, and all bytes that the key has had.
 With a stream and a key it deletes the events of that key. Name them before the grains that receive them.
 
+Global variables are erased in all linked regions. The grains and other variables of those regions are not touched.
+
 It refuses a grain with durable calls that wait or are dead letters, because they may be owed to others.
 
 The exit code is 0 only if all silos have done it. Otherwise the command says what remains, and can be repeated.
@@ -33,6 +36,7 @@ const notErased = "Not erased: devices that stay offline, the keys and events of
 func eraseFlags(f *flag.FlagSet, o *dataOptions) {
 	f.BoolVar(&o.yes, "yes", false, "confirm that this cannot be undone")
 	f.BoolVar(&o.dropCalls, "drop-calls", false, "give up durable calls that wait or are dead letters: they are never made")
+	f.DurationVar(&o.wait, "wait", time.Minute, "how long to wait for other regions to confirm, as a `duration`")
 }
 
 func erase(ctx context.Context, r *dataRun) error {
@@ -50,7 +54,7 @@ func erase(ctx context.Context, r *dataRun) error {
 	if err != nil {
 		return err
 	}
-	done, err := d.Erase(ctx, keys, cluster.EraseOptions{DropCalls: r.dropCalls, Progress: func(step string) { r.tell("%s", printable(step)) }})
+	done, err := d.Erase(ctx, keys, cluster.EraseOptions{DropCalls: r.dropCalls, Wait: r.wait, Progress: func(step string) { r.tell("%s", printable(step)) }})
 	for _, left := range done.Remains {
 		fmt.Fprintln(r.stderr, "siloctl:", printable(left))
 	}
@@ -74,6 +78,9 @@ func erase(ctx context.Context, r *dataRun) error {
 		fmt.Fprintf(r.stdout, "Erased from the logs, snapshots and tables of %s.\n%s\n", printable(strings.Join(done.Silos, ", ")), notErased)
 	} else if len(done.Silos) > 0 {
 		fmt.Fprintf(r.stdout, "These silos have replaced the files of their ledgers and variables: %s.\n", printable(strings.Join(done.Silos, ", ")))
+	}
+	if done.Regions != nil {
+		printRegionErasure(r.stdout, done.Regions)
 	}
 	return err
 }

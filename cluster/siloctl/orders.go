@@ -52,6 +52,16 @@ var orders = []order{
 			return done{cluster: id, said: fmt.Sprintf("cluster %s is founded by %s", id, strings.Join(o.list(), ", "))}, err
 		}},
 	{"backup", "DIR", "write a consistent copy of a running cluster into a new directory", backupHelp, backUp},
+	{"remove-region", "NAME", "end the links with another region", removeRegionHelp, removeRegion},
+	{"relink-region", "NAME", "link a region again that was removed", relinkRegionHelp, relinkRegion},
+	{"drop-global", "NAME", "delete a global variable or family in all regions, for good", dropGlobalHelp, dropGlobal},
+}
+
+// confirmations has the orders that destroy something: why they ask, and the question about their argument.
+var confirmations = map[string]struct{ why, question string }{
+	"remove":        {"is for good", "Remove %s from the cluster for good? Its directory can never come back."},
+	"remove-region": {"may lose writes", "Remove region %s? Its writes that no other region has fetched stay there."},
+	"drop-global":   {"is for good", "Delete all data of %s in all regions? Its name can never be used again."},
 }
 
 const (
@@ -127,8 +137,10 @@ func newOrderFlags(name string, o *orderOptions) *flag.FlagSet {
 		f.BoolVar(&o.partial, "partial", false, "back up although silos are dead, without the writes that only they have")
 	}
 	f.StringVar(&o.secretFile, "secret-file", "", "`file` with the cluster's secret, which proves that you are an operator. If the silos\nuse certificates, it counts only with the certificate of a silo (default: the value of $"+secretVariable+")")
-	if name == "remove" {
+	if _, asks := confirmations[name]; asks {
 		f.BoolVar(&o.yes, "yes", false, "do not ask")
+	}
+	if name == "remove" {
 		f.BoolVar(&o.force, "force", false, "remove a silo that lives, too")
 	}
 	return f
@@ -180,11 +192,11 @@ func (p program) order(ctx context.Context, c order, args []string) int {
 	if err != nil {
 		return p.misused("--secret-file: %v", err)
 	}
-	if c.name == "remove" && !o.yes {
+	if ask, asks := confirmations[c.name]; asks && !o.yes {
 		if !p.interactive {
-			return p.misused("remove is for good, and there is no terminal to ask at: give --yes")
+			return p.misused("%s %s, and there is no terminal to ask at: give --yes", c.name, ask.why)
 		}
-		if !p.confirmed(o.argument) {
+		if !p.confirmed(fmt.Sprintf(ask.question, printable(o.argument))) {
 			fmt.Fprintln(p.stderr, "siloctl: nothing was done")
 			return exitUnhealthy
 		}
@@ -229,8 +241,8 @@ func (p program) secret(o orderOptions) (string, error) {
 }
 
 // confirmed asks at the terminal.
-func (p program) confirmed(name string) bool {
-	fmt.Fprintf(p.stderr, "Remove %s from the cluster for good? Its directory can never come back. Type yes to do it: ", printable(name))
+func (p program) confirmed(question string) bool {
+	fmt.Fprint(p.stderr, question, " Type yes to do it: ")
 	lines := bufio.NewScanner(p.stdin)
 	return lines.Scan() && strings.TrimSpace(lines.Text()) == "yes"
 }

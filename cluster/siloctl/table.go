@@ -59,6 +59,9 @@ func printStatus(w io.Writer, r *cluster.Report) {
 	if len(r.Ledgers) > 0 {
 		printLedgers(w, r.Ledgers)
 	}
+	if r.Region != nil {
+		printRegion(w, r.Region)
+	}
 }
 
 func counted(n int, noun string) string {

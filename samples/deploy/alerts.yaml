@@ -51,3 +51,20 @@ groups:
         expr: sum by (job, stream, method) (increase(martinelli_stream_expired_total[1h])) > 0
         labels: {severity: critical}
         annotations: {summary: "Events of {{ $labels.stream }} expired before {{ $labels.method }} had them. Raise the stream's limits, or speed the method up."}
+  - name: martinelli-regions
+    rules:
+      - alert: RegionLinkDown
+        expr: max by (job, region) (martinelli_region_link_up) == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "The link from region {{ $labels.region }} does not work. The command siloctl status has the cause and the next step."}
+      - alert: RegionLags
+        expr: max by (job, region) (martinelli_region_lag_seconds) > 60
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "Writes of region {{ $labels.region }} arrive late. See its link in siloctl status, and the network."}
+      - alert: ErasureUnconfirmed
+        expr: min by (job, region) (martinelli_region_erasure_due) == 1
+        for: 1h
+        labels: {severity: warning}
+        annotations: {summary: "Region {{ $labels.region }} has not confirmed an erasure. Run siloctl status there."}

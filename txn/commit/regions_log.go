@@ -19,6 +19,9 @@ const (
 	trimAtOnce = 4096
 )
 
+// GlobalNameRows is the prefix of the rows with the keys of global variables. A deletion replaces such a row, and does not remove it.
+const GlobalNameRows = nameRow
+
 // loggedEntry is a GlobalEntry without keys and deltas.
 //
 //pb:options append=*body decode=decodeLoggedEntry

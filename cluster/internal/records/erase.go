@@ -40,12 +40,13 @@ type EraseStep string
 
 // The steps, in their order.
 const (
-	StepSurvey EraseStep = "survey" // each silo describes itself, before and after the others
-	StepCheck  EraseStep = "check"  // the holder of a grain says whether it would delete it
-	StepFind   EraseStep = "find"   // a replica of each ledger lists the records, because schemas may lack some
-	StepDelete EraseStep = "delete" // the holder deletes the grain
-	StepSweep  EraseStep = "sweep"  // any silo removes the grains from the records of silos
-	StepPurge  EraseStep = "purge"  // each silo replaces its files
+	StepSurvey  EraseStep = "survey"  // each silo describes itself, before and after the others
+	StepCheck   EraseStep = "check"   // the holder of a grain says whether it would delete it
+	StepFind    EraseStep = "find"    // a replica of each ledger lists the records, because schemas may lack some
+	StepDelete  EraseStep = "delete"  // the holder deletes the grain
+	StepSweep   EraseStep = "sweep"   // any silo removes the grains from the records of silos
+	StepPurge   EraseStep = "purge"   // each silo replaces its files
+	StepRegions EraseStep = "regions" // any silo says which other regions have confirmed, if the sweep has named some
 )
 
 // Erased answers an Erase.
@@ -61,6 +62,16 @@ type Erased struct {
 	Deleted int `json:"deleted,omitempty"`
 	// Remains says what the step cannot erase, and what to do.
 	Remains []string `json:"remains,omitempty"`
+	// Regions answers a sweep and a StepRegions. It is nil unless the cluster is linked with others, or was.
+	Regions *OtherRegions `json:"regions,omitempty"`
+}
+
+// OtherRegions is cluster.RegionErasure, which describes the fields.
+type OtherRegions struct {
+	Global      bool     `json:"global"`
+	Linked      []string `json:"linked,omitempty"`
+	Unconfirmed []string `json:"unconfirmed,omitempty"`
+	Removed     []string `json:"removed,omitempty"`
 }
 
 // Erasable is Find for a kind whose keys are to be erased.

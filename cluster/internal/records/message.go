@@ -19,7 +19,27 @@ type Request struct {
 
 	Erase *Erase       `json:"erase,omitempty"`
 	Feed  *FeedRequest `json:"feed,omitempty"`
+
+	Region *RegionOrder `json:"region,omitempty"`
+	// ForRegion is a survey or a purge by which a silo carries out the erasure of another region. It has no keys.
+	ForRegion EraseStep `json:"forRegion,omitempty"`
 }
+
+// RegionOrder changes what a region is linked with, or shares.
+type RegionOrder struct {
+	Op   RegionOp `json:"op"`
+	Name string   `json:"name"`
+}
+
+// RegionOp is what a RegionOrder asks for.
+type RegionOp string
+
+// The orders have the names of their commands.
+const (
+	RemoveRegion RegionOp = "remove-region"
+	RelinkRegion RegionOp = "relink-region"
+	DropGlobal   RegionOp = "drop-global"
+)
 
 // MostKeys bounds a page of keys, and MostPuts the records of a request.
 const MostKeys, MostPuts = 10_000, 256
@@ -81,6 +101,9 @@ type Reply struct {
 	Values [][]byte `json:"values,omitempty"`
 	Puts   []Done   `json:"puts,omitempty"`
 	Erased *Erased  `json:"erased,omitempty"`
+
+	// Ordered says that a RegionOrder is carried out. An older silo answers as if it had been asked for the schemas.
+	Ordered bool `json:"ordered,omitempty"`
 
 	// Shown is the JSON of a Show, and Problem says what that leaves out.
 	Shown   []byte `json:"shown,omitempty"`

@@ -32,7 +32,8 @@
 //
 // A sender whose log lacks what the receiver needs says how many entries those are. Another link may be bringing them, so the
 // receiver asks for states only when that number stops falling. One link at a time gets states. If its stream breaks, any silo of that
-// region goes on after the last page of variables that the receiver has stored. If it makes no progress, another link takes over.
+// region goes on after the last whole variable that the receiver has stored. If it makes no progress, another link takes over.
+// One variable, and the changes that end the transfer, must each pass in one stream: see [Status.Stuck].
 // The sender's log must hold what is written during the transfer, or the transfer begins again.
 //
 // # Pauses

@@ -21,6 +21,9 @@ const (
 	proposalBytes = 512 << 10
 )
 
+// TimeFor is how long so many bytes may take on the slowest link.
+func TimeFor(bytes uint64) time.Duration { return time.Duration(bytes/slowest) * time.Second }
+
 // link pulls from one region.
 type link struct {
 	links *Links
@@ -42,7 +45,14 @@ type link struct {
 	missing     uint64 // as the sender has last said; 0 while its log serves
 	needsStates bool
 	pause       *commit.LinkError
+	workedAt    time.Duration // when it last had no pause
 	lag         lag
+
+	heard   bool // a frame of the region has come
+	brought bool // one has come in the last stream
+	// cuts counts the streams of states that were ended while the transfer stood at cutAt.
+	cuts  int
+	cutAt commit.Tag
 }
 
 type queued struct {
@@ -57,11 +67,17 @@ func (l *link) isIdle() bool { return l.stream == 0 && l.ticket == 0 && len(l.qu
 func (l *link) advance() {
 	m := l.links
 	l.lag.note(m.region.Has())
+	if l.pause == nil {
+		l.workedAt = m.now
+	}
+	if stage := &m.region.Stage; stage.Sender != l.name || stage.Whole || stage.Transfer.Done != l.cutAt {
+		l.cuts, l.cutAt = 0, stage.Transfer.Done
+	}
 	patience := silence
 	if l.states {
 		patience = statesSilence
 	}
-	patience += time.Duration(l.coming/slowest) * time.Second
+	patience += TimeFor(l.coming)
 	if l.reading && m.now-l.readAt >= patience {
 		l.stop(commit.LinkUnreachable.Errorf("region %q has sent nothing for %v", l.name, patience))
 	}
@@ -80,7 +96,7 @@ func (l *link) advance() {
 func (l *link) open() {
 	m := l.links
 	l.states = l.needsStates && m.mayGetStates(l)
-	l.stream = m.newID()
+	l.stream, l.brought = m.newID(), false
 	r := request{from: m.region.ID, to: l.name, has: m.region.Has()}
 	if l.states {
 		r.stream = l.stream
@@ -113,6 +129,9 @@ func (l *link) stop(why *commit.LinkError) {
 }
 
 func (l *link) closed(err error) {
+	if l.states && l.brought {
+		l.cuts++
+	}
 	if refusal, ok := errors.AsType[*commit.LinkError](err); ok {
 		l.stop(refusal)
 	} else if err == nil {
@@ -134,6 +153,7 @@ func (l *link) receive(b []byte) {
 	case f.batch.From.Name != l.name:
 		l.stop(commit.LinkStranger.Errorf("the address of region %q leads to region %q. Correct the address", l.name, f.batch.From.Name))
 	default:
+		l.heard, l.brought = true, true
 		l.lag.hear(l.links.now, f.batch.Has)
 		l.enqueue(f, len(b))
 	}

@@ -133,7 +133,7 @@ func (m *Links) followLedger() {
 		l, wanted := m.find(func(l *link) bool { return l.name == other.ID.Name }), m.region.Founded && !other.Removed
 		switch {
 		case l == nil && wanted:
-			m.all = append(m.all, &link{links: m, name: other.ID.Name, lag: newLag(m.now, other.Has)})
+			m.all = append(m.all, &link{links: m, name: other.ID.Name, workedAt: m.now, lag: newLag(m.now, other.Has)})
 		case l != nil && !wanted:
 			l.close()
 			m.all = slices.DeleteFunc(m.all, func(one *link) bool { return one == l })

@@ -14,7 +14,7 @@ const (
 	heartbeat = time.Second
 	// defaultFrameBytes keeps the time short for which a reader of the log holds the ledger's lock.
 	defaultFrameBytes = 128 << 10
-	// defaultPage is how many variables are read at once. A broken transfer goes on after the last whole page.
+	// defaultPage is how many variables are read at once.
 	defaultPage = 256
 )
 
@@ -31,7 +31,7 @@ type Host interface {
 	CatchUp() error
 	// States calls each with deltas whose join is the state of each variable, and returns its first error. They include all deltas of
 	// the ledger up to a position, and may include later ones. Each has at most limit bytes, except for what cannot be divided. A
-	// variable that is empty or deleted may have none. each keeps the bytes.
+	// variable that is empty or deleted may have none. The variables come in their order. each keeps the bytes.
 	States(variables []wire.ID, pos uint64, limit int, each func(variable wire.ID, delta []byte) error) error
 }
 
@@ -165,10 +165,15 @@ func (a *answer) sendPage(page commit.GlobalPage, pos uint64) error {
 			return err
 		}
 	}
+	var last wire.ID
 	err := a.Host.States(page.Alive, pos, a.FrameBytes, func(variable wire.ID, delta []byte) error {
 		if len(delta) == 0 {
 			return nil
 		}
+		if variable != last && !last.IsZero() { // a proxy may end each stream before a whole page has passed
+			a.transfer.Done = commit.TagOf(last)
+		}
+		last = variable
 		return a.add(commit.GlobalChange{Variable: variable, Delta: delta})
 	})
 	if err != nil {

@@ -6,11 +6,20 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
+// stuckAfter is how many streams end at one point of a transfer before the link counts as stuck.
+const stuckAfter = 3
+
 // Status is how the link from one other region stands.
 type Status struct {
 	Region string
 	// Pause says why nothing arrives, and is nil while the link works. The cause commit.LinkTrimmed passes by itself.
 	Pause *commit.LinkError
+	// PausedFor is how long the link has had one pause or another.
+	PausedFor time.Duration
+	// Heard says that a frame of the region has come since the machine began.
+	Heard bool
+	// Stuck says that several streams in a row have ended at the same point of a transfer of states.
+	Stuck bool
 	// States says that the link brings states, or that the ledger is joining those.
 	States bool
 	// Behind counts the entries that the other region has and this one lacks, and Ahead the reverse. Both go by its last frame.
@@ -29,6 +38,7 @@ func (m *Links) Status() []Status {
 	for _, l := range m.all {
 		s := Status{
 			Region: l.name, Pause: l.pause, States: m.region.Stage.Sender == l.name,
+			PausedFor: m.now - l.workedAt, Heard: l.heard, Stuck: l.cuts >= stuckAfter,
 			Behind: has.Lacks(l.lag.newest.has), Ahead: l.lag.newest.has.Lacks(has), Silence: m.now - l.lag.newest.at,
 		}
 		if s.Behind > 0 || s.Pause != nil {

@@ -40,6 +40,7 @@ function draw() {
 	drawGraph(state, chosen, choose);
 	drawSilos();
 	drawLinks();
+	drawRegions();
 	drawTables();
 }
 
@@ -100,6 +101,15 @@ function drawLinks() {
 		state.silos[l.from + l.to - at].addr, {text: l.fault ?? "works", tone: l.fault ? "critical" : "good"},
 		...(l.from == at ? [l.forth, l.back] : [l.back, l.forth]).flatMap(t => [number(t.messages_per_s), bytes(t.bytes_per_s)]),
 		seconds(l.fault ? null : l.round_trip_s),
+	]})), "None is known.");
+}
+
+function drawRegions() {
+	if (byId("region").hidden = state.region == null) return;
+	const tones = {works: "good", removed: "note", silent: "critical", paused: "critical"};
+	table("regions", ["region", "link", "#lag", "#behind", "#ahead"], state.region.links.map(l => ({cells: [
+		l.region, {text: l.state, tone: tones[l.state] ?? "warning", title: l.problem ?? l.state},
+		seconds(l.state == "removed" || l.state == "unknown" ? null : l.lag_s), number(l.behind), number(l.ahead),
 	]})), "None is known.");
 }
 

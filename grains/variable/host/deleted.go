@@ -26,7 +26,14 @@ type deletedTags struct {
 	all  map[commit.Tag]struct{}
 }
 
-func (d *deletedTags) has(id wire.ID) bool { return d.some.Load() && d.hasTag(commit.TagOf(id)) }
+// has also knows the tag of a variable that another region has deleted before its name was known here.
+func (d *deletedTags) has(id wire.ID) bool {
+	if !d.some.Load() {
+		return false
+	}
+	tag := commit.TagOf(id)
+	return d.hasTag(tag) || d.hasTag(tag.In(id.Kind()))
+}
 
 func (d *deletedTags) hasTag(tag commit.Tag) bool {
 	d.mu.RLock()
@@ -178,8 +185,9 @@ func (ts *trails) end(id wire.ID) {
 	}
 }
 
-// Purge replaces the files that have anything of some deleted variables, or what was removed from the variables of a kind.
-func (h *Host) Purge(ctx context.Context, ids []wire.ID, kind string) error {
+// Purge replaces the files that have anything of some deleted variables, or what was removed from the variables of a kind. It does
+// the same for all deleted variables of some families, whose keys need not be known.
+func (h *Host) Purge(ctx context.Context, ids []wire.ID, kind string, families ...string) error {
 	s := storeOf(h.store)
 	p := pebblefs.Purge{DB: s.db, On: h.cfg.FS, Dir: s.dir, Err: s.err, Logs: s.files}
 	for _, id := range ids {
@@ -188,7 +196,10 @@ func (h *Host) Purge(ctx context.Context, ids []wire.ID, kind string) error {
 		}
 		p.Gone = append(p.Gone, spanOf(id))
 	}
-	if len(ids) == 0 {
+	for _, family := range families {
+		p.Mixed = append(p.Mixed, pebble.KeyRange{Start: kindPrefix(family), End: kindEnd(family)})
+	}
+	if len(ids)+len(families) == 0 {
 		return nil
 	}
 	if err := h.rebaseAll(ctx, kind); err != nil {

@@ -72,6 +72,9 @@ func (h *Host) prepareForLedger(ctx context.Context, k *wire.VariableKind, id wi
 	if err := CheckID(id); err != nil {
 		return nil, 0, err
 	}
+	if err := h.awaitRegion(ctx, k, id, demands{}); err != nil { // first: at a start, MayChange would refuse
+		return nil, 0, err
+	}
 	if err := h.cfg.MayChange(id.Kind()); err != nil {
 		return nil, 0, err
 	}
@@ -79,9 +82,6 @@ func (h *Host) prepareForLedger(ctx context.Context, k *wire.VariableKind, id wi
 		if err := h.cfg.MayApply(id, op); err != nil {
 			return nil, 0, err
 		}
-	}
-	if err := h.awaitRegion(ctx, k, id, demands{}); err != nil {
-		return nil, 0, err
 	}
 	if err := h.behind(ctx, id, after); err != nil {
 		return nil, 0, err

@@ -39,6 +39,10 @@ func scrape(t *testing.T) map[string][]string {
 
 	// Prometheus adds job and instance. Silos in one process do not compare their clocks.
 	there := map[string][]string{"martinelli_clock_ahead_seconds": {"job", "instance"}}
+	// This cluster is no region. The tests of regions look for these names.
+	for _, name := range []string{"link_up", "lag_seconds", "erasure_due", "log_bytes", "log_limit_bytes"} {
+		there["martinelli_region_"+name] = []string{"job", "instance", "region"}
+	}
 	sample, label := regexp.MustCompile(`(?m)^(\w+)(?:\{(.*)\})? \S+$`), regexp.MustCompile(`(\w+)="`)
 	for _, text := range append(texts, answer.Body.String()) {
 		for _, line := range sample.FindAllStringSubmatch(text, -1) {

@@ -30,7 +30,7 @@ func (s *Edges) holds(clients *gateway.Clients) *gateway.Holds {
 			if s.Membership.Format() < versions.FormatOfDevices {
 				return ErrOldSilos
 			}
-			return s.Builds.MayChange(kind)
+			return s.Builds.Everywhere(kind) // a change of a global variable is not postponed, but denied when it is admitted
 		},
 		Tombstone: func(ctx context.Context, owner commit.Owner, device, pos uint64) (commit.Tombstone, error) {
 			if err := s.Group.WaitApplied(ctx, pos); err != nil {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/martinelli-go/martinelli/cluster/disk/pebblefs"
 	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
 // Purge removes what was deleted of some grains from the files of all stores. Later checkpoints have nothing of it either.
@@ -57,7 +58,18 @@ func (s *store) purge(ctx context.Context, mixed, gone []pebble.KeyRange) error 
 	if s.writeAll(); s.Err() != nil {
 		return s.Err()
 	}
-	return pebblefs.Purge{DB: s.db.Load(), On: s.on, Dir: s.dir, Err: s.Err, Mixed: mixed, Gone: gone}.Run(ctx)
+	p := pebblefs.Purge{DB: s.db.Load(), On: s.on, Dir: s.dir, Err: s.Err, Mixed: mixed, Gone: gone}
+	if s.hasRows(commit.GlobalNameRows) {
+		p.Replaced = []pebble.KeyRange{{Start: rowKey(commit.GlobalNameRows), End: afterRows(commit.GlobalNameRows)}}
+	}
+	return p.Run(ctx)
+}
+
+func (s *store) hasRows(prefix string) (has bool) {
+	rows := s.CaptureRows()
+	defer rows.Release()
+	_ = rows.Scan(prefix, "", func(_, _ string) bool { has = true; return false }) // a failure ends the store
+	return has
 }
 
 // writeAll returns when pebble has all changes that were made before.

@@ -27,6 +27,8 @@ type erasing struct {
 	records.Erased
 	order  records.Erase
 	grains []wire.ID
+	// families are the global ones in which another region may have erased a variable. It does not tell the keys.
+	families []string
 }
 
 func (s *Admin) erase(ctx context.Context, from actor.Peer, order records.Erase) (_ records.Erased, err error) {
@@ -47,7 +49,7 @@ func (s *Admin) erase(ctx context.Context, from actor.Peer, order records.Erase)
 		return e.Erased, refusal{fmt.Errorf("an erasure may have %d keys", records.MostErased)}
 	case !s.Hosts.Blocks.Deletes():
 		return e.Erased, refusal{errors.New("a silo has a release that cannot erase. Finish the upgrade, or remove that silo")}
-	case order.Step != records.StepSurvey && order.Step != records.StepCheck && order.Step != records.StepFind:
+	case order.Step != records.StepSurvey && order.Step != records.StepCheck && order.Step != records.StepFind && order.Step != records.StepRegions:
 		slices.Sort(kinds)
 		s.Self.Log.InfoContext(sparse.Always(ctx), "an operator erases", "step", string(order.Step), "kinds", slices.Compact(kinds), "keys", len(e.grains),
 			"from", from.Addr, "principal", from.Principal)
@@ -65,7 +67,11 @@ func (s *Admin) erase(ctx context.Context, from actor.Peer, order records.Erase)
 	case records.StepFind:
 		err = e.find(ctx)
 	case records.StepSweep:
-		err = e.sweep(ctx)
+		if err = e.askRegions(ctx); err == nil {
+			err = e.sweep(ctx)
+		}
+	case records.StepRegions:
+		err = e.describeRegions(ctx)
 	case records.StepPurge:
 		err = e.purge(ctx)
 		s.Feeds.Erase(e.grains) // the replicas have caught up

@@ -71,6 +71,9 @@ func (e *erasing) purge(ctx context.Context) error {
 	if err := e.checkAbsent(ctx, all); err != nil {
 		return err
 	}
+	if err := e.awaitScrubbed(ctx); err != nil {
+		return err
+	}
 	e.checkDeclared(all)
 	e.Backfill.Forget(e.grains)
 	if err := e.purgeVariables(ctx); err != nil {

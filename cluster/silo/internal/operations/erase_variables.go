@@ -54,7 +54,7 @@ func (e *erasing) purgeVariables(ctx context.Context) error {
 	if len(all) > 0 {
 		e.awaitWriters(ctx, all)
 	}
-	return e.Hosts.Variables.Purge(ctx, all, record.Name) // nothing says which records have named the variables once
+	return e.Hosts.Variables.Purge(ctx, all, record.Name, e.families...) // nothing says which records have named the variables once
 }
 
 // awaitWriters waits until no record on this silo has elements of some variables. It reports the processes that keep them.

@@ -39,6 +39,8 @@ func (s *Admin) ServeRecords(ctx context.Context, from actor.Peer, payload []byt
 	}
 	if r.Events != nil { // applications delete events, also in a cluster that has no operators
 		r = records.Request{Events: r.Events}
+	} else if r.ForRegion != "" && from.Silo {
+		r = records.Request{ForRegion: r.ForRegion}
 	} else if !operates {
 		s.Self.Log.Warn("refused: stored values for somebody who has not shown to be an operator", "from", from.Addr, "principal", from.Principal)
 		return json.Marshal(records.Reply{Status: link.AdminDenied, Detail: s.Operators.Denial(from)})
@@ -86,6 +88,11 @@ func (s *Admin) answerRecords(ctx context.Context, from actor.Peer, r records.Re
 	case r.Erase != nil:
 		reply.Erased = new(records.Erased)
 		*reply.Erased, err = s.erase(ctx, from, *r.Erase)
+	case r.ForRegion != "":
+		reply.Erased = new(records.Erased)
+		*reply.Erased, err = s.eraseForRegion(ctx, r.ForRegion)
+	case r.Region != nil:
+		reply.Ordered, err = true, s.orderRegion(ctx, from, *r.Region)
 	default:
 		reply.Ledgers = s.Shelf.Layout.Count
 		if reply.Known, reply.Outside, err = s.schemas(ctx); err == nil && r.Feed != nil {

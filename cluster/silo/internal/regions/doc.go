@@ -5,6 +5,7 @@
 //	state.go     what this silo's ledger says of its region; makes reads, writes and session tokens wait
 //	write.go     writes outside of blocks, and their ids
 //	pull.go      runs region.Links while this silo leads ledger 0, and opens its streams
+//	report.go    describes the links, and finds their troubles
 //	serve.go     answers the streams of other regions, on any silo
 //	secret.go    the headers and frames of a stream, and what proves the secret
 package regions

@@ -77,7 +77,7 @@ func (s *Regions) checkDelta(variable wire.ID, delta []byte) error {
 	if err := s.Variables.CheckDelta(variable, delta); err != nil {
 		return err
 	}
-	return cmp.Or(s.Builds.MayChange(variable.Kind()), s.Builds.MayApply(variable, delta))
+	return cmp.Or(s.Builds.Everywhere(variable.Kind()), s.Builds.MayApply(variable, delta))
 }
 
 func (p *puller) do(e region.Effect) {

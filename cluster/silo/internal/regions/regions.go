@@ -57,7 +57,7 @@ type Config struct {
 	Settings  *Settings // nil without links
 }
 
-// Regions serves the global variables of a run. Start and Status do nothing on a nil one.
+// Regions serves the global variables of a run. Start and Report do nothing on a nil one.
 type Regions struct {
 	Config
 	global []string // the kinds of this build, sorted
@@ -112,6 +112,7 @@ func (s *Regions) Start() {
 	}
 	failing := s.Health.Chore("region", "the ledger does not take the settings of the region, so global variables may not work",
 		"See the cause, and whether the ledger has a leader")
+	s.Health.Watch(s.examine)
 	s.Life.Go(s.followLedger)
 	s.Life.Go(s.pullWhileLeading)
 	s.Life.Go(func() {
@@ -122,17 +123,6 @@ func (s *Regions) Start() {
 			}
 		})
 	})
-}
-
-// Status describes the link from each other region. It is nil unless this silo leads ledger 0.
-func (s *Regions) Status() []region.Status {
-	if s == nil {
-		return nil
-	}
-	if all := s.status.Load(); all != nil {
-		return *all
-	}
-	return nil
 }
 
 // configure has the ledger take what this silo's settings and build add to its region, if this silo leads. That also makes a
@@ -180,7 +170,7 @@ func (s *Regions) mayBecomeGlobal(kind string) error {
 	if s.Format() < commit.RegionFormat {
 		return fmt.Errorf("a silo has a release without global variables. Finish the upgrade, or remove that silo: %w", wire.ErrUnsupported)
 	}
-	return s.Builds.MayChange(kind)
+	return s.Builds.Everywhere(kind)
 }
 
 // propose appends an entry if this silo leads, and returns its result. No message has to carry the entry.

@@ -15,7 +15,7 @@ import (
 
 const (
 	binaryType = "application/octet-stream"
-	// bodyTime bounds reading a request, and sendTime writing a frame.
+	// bodyTime bounds reading a request, and sendTime writing a frame, beside the time for its size.
 	bodyTime, sendTime = 10 * time.Second, time.Minute
 )
 
@@ -105,7 +105,7 @@ func (a *answer) Now() time.Duration { return a.Self.Views.Lull.Now().Sub(a.bega
 // Send implements region.Host.
 func (a *answer) Send(frame []byte) error {
 	a.serving.RUnlock() // a receiver that does not read must not keep the silo from stopping
-	_ = a.control.SetWriteDeadline(time.Now().Add(sendTime))
+	_ = a.control.SetWriteDeadline(time.Now().Add(sendTime + region.TimeFor(uint64(len(frame)))))
 	_, err := a.w.Write(a.frames.seal(frame))
 	if err == nil {
 		err = a.control.Flush()
@@ -143,7 +143,8 @@ func (a *answer) States(variables []wire.ID, pos uint64, limit int, each func(wi
 		ctx, cancel := context.WithTimeout(a.ctx, sendTime)
 		deltas, err := a.Variables.Export(ctx, id, pos, limit)
 		if cancel(); errors.Is(err, wire.ErrNoSuchKind) {
-			return commit.LinkLacks.Errorf("a silo of region %q lacks the global variable %.100q, so it cannot send states. Give all its silos a build that has it", a.Settings.Name, id.Kind())
+			return commit.LinkLacks.Errorf("a silo of region %q lacks the global variable %.100q, so it cannot send states. Give all its silos a build that has it, or run siloctl drop-global",
+				a.Settings.Name, id.Kind())
 		} else if err != nil {
 			return err
 		}

@@ -3,10 +3,12 @@ package regions
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/lifetime"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/versions"
 	"github.com/martinelli-go/martinelli/crdt"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
@@ -116,7 +118,7 @@ func (s *Regions) Await(ctx context.Context, kind string, seen []wire.Stamp) (po
 			return st.pos, nil
 		case why == nil:
 			return st.opened, nil
-		case why == wire.ErrSessionLost:
+		case why == wire.ErrSessionLost || errors.Is(why, wire.ErrDeleted):
 			return 0, why
 		case late == nil:
 			late = time.After(longestWait(ctx))
@@ -156,6 +158,8 @@ func (s *Regions) obstacle(st *state, kind string, wanted commit.Vector) error {
 		return errBehind
 	case kind == "":
 		return nil
+	case st.IsDropped(kind):
+		return versions.Dropped(kind)
 	case !st.IsGlobal(kind) && s.mayBecomeGlobal(kind) != nil: // it is empty, and writes are refused, until the upgrade has ended
 		return nil
 	case !st.IsGlobal(kind) || !st.Founded:

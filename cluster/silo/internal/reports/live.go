@@ -56,6 +56,7 @@ func (s *Reporter) LiveFigures(keys bool) *live.Figures {
 		Committed: blocks.Committed, Aborted: blocks.Aborted, Unknown: blocks.Unknown, Retries: blocks.Again,
 		Peers: s.Watching.probes.round(s.Life.Context(), s.Self), Outputs: s.outputs(), Troubles: s.troublesToSend(),
 	}
+	f.Region = s.Hosts.Regions.Report()
 	f.Variables, _ = s.Variables.Kept()
 	for id, lag := range s.Variables.Lags() {
 		if p, probed := f.Peers[string(id)]; probed || lag.Changes+lag.Variables > 0 {

@@ -39,6 +39,7 @@ func (s *Reporter) Measure(out Sheet) {
 	s.measureMembership(out)
 	s.measureLedgers(out)
 	s.measureLinks(out)
+	s.measureRegion(out)
 	s.measureVariables(out)
 	s.measureMigrations(out)
 	due := s.Hosts.Reminders.Backlog()

@@ -140,6 +140,9 @@ func (s *Reporter) Serve(ctx context.Context, from actor.Peer, payload []byte) (
 			return nil, err
 		}
 	}
+	if region := s.Hosts.Regions.Report(); region != nil {
+		r.Region, _ = json.Marshal(region) // texts and finite numbers
+	}
 	if q.Schema {
 		r.Schema = s.reportSchema(ctx)
 	}

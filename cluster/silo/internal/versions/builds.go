@@ -176,8 +176,39 @@ func KindsHash(names []string) string {
 	return strconv.FormatUint(xxh3.HashString(strings.Join(names, "\n")), 16)
 }
 
-// MayChange says whether blocks may change a variable now.
-func (s *Builds) MayChange(kind string) error { return s.check(s.Self.Views.Current(), kind) }
+// Everywhere returns a *wire.NotEverywhere if the build of a member lacks a variable.
+func (s *Builds) Everywhere(kind string) error { return s.check(s.Self.Views.Current(), kind) }
+
+// Anywhere says whether the build of a living member may have a variable.
+func (s *Builds) Anywhere(kind string) bool {
+	if s.Kinds[kind].Variable() != nil {
+		return true
+	}
+	own := KindsHash(KindNames(s.Kinds))
+	return slices.ContainsFunc(s.Self.Views.Current().Members, func(m view.Member) bool { return m.Alive() && s.MayHave(&m, own, kind) })
+}
+
+// MayChange says whether blocks may change a variable now. The ledger would apply an early write of a global variable as a local
+// one, and the variable could then never become global.
+func (s *Builds) MayChange(kind string) error {
+	err := s.Everywhere(kind)
+	if k := s.Kinds[kind].Variable(); err != nil || k == nil || !k.Global {
+		return err
+	}
+	switch r := s.Ledger.Region(); {
+	case r.IsDropped(kind):
+		return Dropped(kind)
+	case !r.IsGlobal(kind):
+		return fmt.Errorf("variable %s is global, and the cluster takes its writes only when the builds of all silos have it. Finish the upgrade: %w",
+			kind, wire.ErrUnsupported)
+	}
+	return nil
+}
+
+// Dropped is the error of any use of a global variable that an administrator has dropped.
+func Dropped(kind string) error {
+	return fmt.Errorf("the global variable %s was dropped in all regions. Declare one with another name: %w", kind, wire.ErrDeleted)
+}
 
 // MayHave says whether a member may have a variable that this build lacks. own is the hash of this build's kinds.
 func (s *Builds) MayHave(m *view.Member, own, kind string) bool {

@@ -96,9 +96,9 @@ func (s *Lattices) LedgerConfig(founders []consensus.Server) commit.Config {
 			}
 			return nil, err
 		},
-		Global: func(kind string) bool {
-			k := s.Kinds[kind].Variable()
-			return k != nil && k.Global
+		CanJoin: func(variable wire.ID, delta []byte) error {
+			_, err := s.latticeFor(variable, delta)
+			return err
 		},
 		Object: func(variable wire.ID) wire.Object { return s.Kinds[variable.Kind()].Variable().Lattice.New() },
 	}

@@ -1,0 +1,34 @@
+package trouble
+
+// AreaRegion is the area of the troubles of linked regions.
+const AreaRegion = "region"
+
+// Region is what a silo says of its region. It travels as JSON, and cluster.RegionReport describes the fields.
+type Region struct {
+	Name     string `json:"name"`
+	LogBytes uint64 `json:"log_bytes"`
+	LogLimit uint64 `json:"log_limit"`
+	Links    []Link `json:"links"`
+}
+
+// Link is the link from one other region. cluster.LinkReport describes the fields.
+type Link struct {
+	Region     string  `json:"region"`
+	State      string  `json:"state"`
+	Problem    string  `json:"problem,omitempty"`
+	Lag        float64 `json:"lag_s"`
+	Behind     uint64  `json:"behind"`
+	Ahead      uint64  `json:"ahead"`
+	ErasureDue bool    `json:"erasure_due,omitempty"`
+}
+
+// The states of a link.
+const (
+	LinkWorks      = "works"
+	LinkConnecting = "connecting"
+	LinkCatchingUp = "catching up"
+	LinkSilent     = "silent"
+	LinkPaused     = "paused"
+	LinkRemoved    = "removed"
+	LinkUnknown    = "unknown"
+)

@@ -1,0 +1,96 @@
+package cluster
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"slices"
+
+	"github.com/martinelli-go/martinelli/cluster/internal/records"
+)
+
+// RegionReport describes a cluster that is linked with others: see silo.Region.
+type RegionReport struct {
+	Name string `json:"name"`
+	// LogBytes is the size of the global writes that are kept for other regions, and LogLimit their bound.
+	LogBytes uint64       `json:"log_bytes"`
+	LogLimit uint64       `json:"log_limit"`
+	Links    []LinkReport `json:"links"` // sorted by region
+}
+
+// LinkReport describes the link over which this region fetches the writes of another. The other direction is in that region's report.
+type LinkReport struct {
+	Region string `json:"region"`
+	// State is works, connecting, catching up, silent, paused or removed. It is unknown while no leader of the ledger answers.
+	State string `json:"state"`
+	// Problem says what is wrong, and what to do. It is empty if the link works, or the region is removed.
+	Problem string `json:"problem,omitempty"`
+	// Lag is how many seconds ago this region was known to have all writes of the other. It is 0 while this one keeps up. It begins
+	// anew when the ledger gets another leader.
+	Lag float64 `json:"lag_s"`
+	// Behind counts the blocks and writes that the other region has and this one lacks, and Ahead the reverse. Both go by its last message.
+	Behind uint64 `json:"behind"`
+	Ahead  uint64 `json:"ahead"`
+	// ErasureDue says that the other region has yet to confirm an erasure: see [Data.Erase].
+	ErasureDue bool `json:"erasure_due,omitempty"`
+}
+
+// hasProblem says whether the link from a region has one. r may be nil.
+func (r *RegionReport) hasProblem(region string) bool {
+	return r != nil && slices.ContainsFunc(r.Links, func(l LinkReport) bool { return l.Region == region && l.Problem != "" })
+}
+
+// addRegion takes the links from the leader of the ledger, or else from any silo.
+func (in *inspection) addRegion(out *Report) {
+	var told []byte
+	for _, s := range out.Silos {
+		if r := in.told[s.Addr]; s.Silent == "" && r != nil && r.Region != nil && (told == nil || s.Addr == out.LedgerLeader) {
+			told = r.Region
+		}
+	}
+	if told == nil {
+		return
+	}
+	out.Region = new(RegionReport)
+	if err := json.Unmarshal(told, out.Region); err != nil {
+		out.Problems = append(out.Problems, fmt.Sprintf("the links from other regions cannot be read: %v. Use the siloctl of the silos' release", err))
+	}
+	for _, l := range out.Region.Links {
+		if l.Problem != "" {
+			out.Problems = append(out.Problems, l.Problem)
+		}
+	}
+}
+
+// RemoveRegion ends the links between this region and another, in both directions. This region keeps no log for it, and no erasure
+// waits for it. Its writes that no other region has fetched stay there. Give the order in each region that remains.
+//
+//go:noinline
+func (o *Operator) RemoveRegion(ctx context.Context, name string) error {
+	return o.orderRegion(ctx, records.RemoveRegion, name)
+}
+
+// RelinkRegion takes [Operator.RemoveRegion] back. The name then belongs to the first cluster that answers at its address, which
+// may be a new one. Both regions catch up.
+//
+//go:noinline
+func (o *Operator) RelinkRegion(ctx context.Context, name string) error {
+	return o.orderRegion(ctx, records.RelinkRegion, name)
+}
+
+// DropGlobal deletes a global variable, or all of a global family, in all regions and for good. Its name cannot be used again.
+// Give the order in one region that has had it. It is refused while a silo of that region has a build that declares it. In other
+// regions, such builds get variable.ErrDeleted.
+//
+//go:noinline
+func (o *Operator) DropGlobal(ctx context.Context, name string) error {
+	return o.orderRegion(ctx, records.DropGlobal, name)
+}
+
+func (o *Operator) orderRegion(ctx context.Context, op records.RegionOp, name string) error {
+	reply, err := (&Data{operator: o}).ask(ctx, string(op), name, "", records.Request{Region: &records.RegionOrder{Op: op, Name: name}})
+	if err == nil && !reply.Ordered {
+		err = fmt.Errorf("cluster: %s %s: a silo has a release without regions: finish the upgrade", op, name)
+	}
+	return err
+}

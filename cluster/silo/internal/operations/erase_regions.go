@@ -1,0 +1,191 @@
+package operations
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/martinelli-go/martinelli/actor"
+	"github.com/martinelli-go/martinelli/actor/backoff"
+	"github.com/martinelli-go/martinelli/cluster/internal/records"
+	"github.com/martinelli-go/martinelli/cluster/internal/trouble"
+	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/sparse"
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/txn/commit"
+)
+
+// The deletion of a global variable reaches other regions through their links, without its key. An erasure adds an entry that asks
+// them to replace their files. There the leader of ledger 0 does what siloctl does here, and the links bring its confirmation back.
+
+const (
+	// erasuresEvery is how often the leader looks for erasures of other regions.
+	erasuresEvery = time.Second
+	// scrubTime bounds the wait until the log of the region has no deleted delta.
+	scrubTime = time.Minute
+	// purgeTime bounds the purge of one silo. After a failed one the leader waits, each time longer, up to longestPurgePause.
+	purgeTime, longestPurgePause = time.Hour, 10 * time.Minute
+)
+
+// askRegions asks the other regions to replace their files, if one of the keys is of a global variable.
+func (e *erasing) askRegions(ctx context.Context) error {
+	if err := e.describeRegions(ctx); err != nil || e.Regions == nil || !e.Regions.Global {
+		return err
+	}
+	return e.commandRegion(ctx, commit.Purge{Ask: true})
+}
+
+// describeRegions says which other regions there are, and which have yet to confirm.
+func (e *erasing) describeRegions(ctx context.Context) error {
+	if err := e.Hosts.Leaders.CatchUp(ctx); err != nil {
+		return err
+	}
+	r := e.Shelf.Ledger.Region()
+	if len(r.Others) == 0 {
+		return nil
+	}
+	e.Regions = &records.OtherRegions{Global: slices.ContainsFunc(e.grains, func(id wire.ID) bool { return r.IsGlobal(id.Kind()) })}
+	if e.Regions.Global {
+		e.Regions.Unconfirmed = r.Unpurged()
+	}
+	for _, other := range r.Others {
+		if other.Removed {
+			e.Regions.Removed = append(e.Regions.Removed, other.ID.Name)
+		} else {
+			e.Regions.Linked = append(e.Regions.Linked, other.ID.Name)
+		}
+	}
+	return nil
+}
+
+// awaitScrubbed waits until the region's log has no delta of a deleted variable. The ledger removes many of them in steps.
+func (e *erasing) awaitScrubbed(ctx context.Context) error {
+	for began := time.Now(); ; {
+		if r := e.Shelf.Ledger.Region(); !r.Scrubbing() {
+			return nil
+		}
+		if time.Since(began) > scrubTime || !backoff.Sleep(ctx, retirePause) {
+			return errors.New("the log for other regions still has changes of deleted variables")
+		}
+	}
+}
+
+// eraseForRegion makes one step of another region's erasure on this silo.
+func (s *Admin) eraseForRegion(ctx context.Context, step records.EraseStep) (_ records.Erased, err error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(s.Hosts.Life.Context(), cancel)()
+	e := &erasing{Admin: s}
+	if err = e.survey(ctx); err != nil || step != records.StepPurge { // the survey brings the ledger up to date
+		return e.Erased, err
+	}
+	s.Self.Log.InfoContext(sparse.Always(ctx), "the silo replaces its files for an erasure of another region")
+	e.families = slices.DeleteFunc(slices.Clone(s.Shelf.Ledger.Region().Families), func(kind string) bool { return !s.Shelf.Ledger.HasDeleted(kind) })
+	err = e.purge(ctx)
+	return e.Erased, err
+}
+
+// FollowErasures carries out the erasures of other regions while this silo leads ledger 0, until the run ends.
+func (s *Admin) FollowErasures() {
+	if s.Hosts.Regions == nil {
+		return
+	}
+	life, failing, pause := s.Hosts.Life, new(wire.Failing), erasuresEvery
+	s.Hosts.Health.Watch(func(f *wire.Findings) {
+		failing.Report(f, wire.Trouble{
+			Area: trouble.AreaRegion, Name: "erasure", What: "an erasure of another region is not carried out here",
+			Next: "Start the silos that are down, or remove them and destroy their directories. Otherwise see the cause",
+		})
+	})
+	life.Repeat(erasuresEvery, func() {
+		began, err := s.confirmErasures(life.Context())
+		if failing.Note(err); err == nil {
+			pause = erasuresEvery
+		} else if began {
+			backoff.Sleep(life.Context(), pause)
+			pause = backoff.Next(pause, longestPurgePause)
+		}
+	})
+}
+
+// confirmErasures carries out the erasures that are due. began says that silos were asked to replace their files.
+func (s *Admin) confirmErasures(ctx context.Context) (began bool, _ error) {
+	r := s.Shelf.Ledger.Region()
+	due := r.Erasures()
+	if !s.Shelf.Group.IsLeader() || !r.Founded || r.Scrubbing() || r.Purged.Covers(due) {
+		return false, nil
+	}
+	// The command that asked for an erasure here replaces this region's files itself, and reports on them.
+	foreign := slices.DeleteFunc(slices.Clone(due), func(one commit.Serial) bool { return one.Origin == r.ID.Origin() })
+	if began = !r.Purged.Covers(foreign); began {
+		if _, err := s.atAll(ctx, records.StepSurvey); err != nil { // while a silo is down, the work of the others is in vain
+			return false, err
+		}
+		if err := s.purgeAll(ctx); err != nil {
+			return true, err
+		}
+	}
+	return began, s.commandRegion(ctx, commit.Purge{Done: due})
+}
+
+// purgeAll has all silos replace their files. One that has done it may get old files from one that has not.
+func (s *Admin) purgeAll(ctx context.Context) error {
+	if err := (&erasing{Admin: s}).sweep(ctx); err != nil {
+		return err
+	}
+	purged, err := s.atAll(ctx, records.StepPurge)
+	if err != nil {
+		return err
+	}
+	now, err := s.atAll(ctx, records.StepSurvey)
+	if err == nil && !maps.Equal(purged, now) {
+		err = errors.New("silos have started or fetched a ledger meanwhile")
+	}
+	return err
+}
+
+// atAll has one silo after the other make a step, and returns the stamp of each store.
+func (s *Admin) atAll(ctx context.Context, step records.EraseStep) (stamps map[string]string, _ error) {
+	stamps = map[string]string{}
+	for store, addr := range (&erasing{Admin: s}).stores() {
+		done, err := s.at(ctx, addr, step)
+		switch {
+		case err != nil:
+			return nil, fmt.Errorf("silo %s: %w", addr, err)
+		case done.Store != store:
+			return nil, fmt.Errorf("silo %s: its former store %s is still a member", addr, store)
+		case len(done.Remains) > 0:
+			return nil, errors.New(strings.Join(done.Remains, "; "))
+		}
+		stamps[store] = done.Stamp
+	}
+	return stamps, nil
+}
+
+func (s *Admin) at(ctx context.Context, addr string, step records.EraseStep) (records.Erased, error) {
+	limit := link.DefaultTimeout
+	if step == records.StepPurge {
+		limit = purgeTime
+	}
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	if addr == s.Self.Addr {
+		return s.eraseForRegion(ctx, step)
+	}
+	request, _ := json.Marshal(records.Request{ForRegion: step}) // a text
+	var reply records.Reply
+	b, err := s.Self.Node.RequestPeer(ctx, actor.Peer{Addr: addr, Silo: true}, link.ServiceRecords, request)
+	if err == nil {
+		err = json.Unmarshal(b, &reply)
+	}
+	if err != nil || reply.Erased == nil {
+		return records.Erased{}, cmp.Or(err, errors.New(cmp.Or(reply.Refusal, reply.Detail, "its release has no regions")))
+	}
+	return *reply.Erased, nil
+}

@@ -1,0 +1,58 @@
+package operations
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/martinelli-go/martinelli/actor"
+	"github.com/martinelli-go/martinelli/cluster/internal/records"
+	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/sparse"
+	"github.com/martinelli-go/martinelli/txn/commit"
+)
+
+// orderRegion removes another region, takes that back, or drops a global variable.
+func (s *Admin) orderRegion(ctx context.Context, from actor.Peer, o records.RegionOrder) error {
+	if err := s.Hosts.Leaders.CatchUp(ctx); err != nil {
+		return err
+	}
+	r := s.Shelf.Ledger.Region()
+	var c commit.Command
+	switch {
+	case s.Hosts.Regions == nil || r.ID.Cluster == "":
+		return refusal{errors.New("the cluster is no region. Its silos need Config.Region, and must have had a global variable")}
+	case !r.Founded:
+		return errors.New("the restored cluster is no region yet")
+	case o.Op == records.RemoveRegion || o.Op == records.RelinkRegion:
+		if r.Other(o.Name) == nil {
+			return refusal{fmt.Errorf("region %q knows no other region of that name. The command siloctl status lists them", r.ID.Name)}
+		}
+		c = commit.SetOther{Name: o.Name, Removed: o.Op == records.RemoveRegion}
+	case o.Op != records.DropGlobal:
+		return refusal{errors.New("the silo is older than this command: upgrade it")}
+	case !r.IsGlobal(o.Name):
+		return refusal{errors.New("this region has had no global variable of that name. Check the spelling, or drop it in a region that has had it")}
+	case !r.IsDropped(o.Name) && s.Hosts.Policy.Builds.Anywhere(o.Name):
+		return refusal{errors.New("the build of a silo still declares it. Remove it from the builds of all regions first")}
+	default:
+		c = commit.SetRegion{Cluster: r.ID.Cluster, Drop: []string{o.Name}}
+	}
+	s.Self.Log.InfoContext(sparse.Always(ctx), "an operator changes the region", "order", string(o.Op), "name", o.Name, "from", from.Addr, "principal", from.Principal)
+	return s.commandRegion(ctx, c)
+}
+
+// commandRegion has ledger 0 apply a command for regions.
+func (s *Admin) commandRegion(ctx context.Context, c commit.Command) error {
+	ctx, cancel := context.WithTimeout(ctx, link.DefaultTimeout)
+	defer cancel()
+	reply, err := s.Hosts.Leaders.Link.Do(ctx, &link.LeaderRequest{Op: link.OpPropose, Entry: commit.EncodeEntry(c)})
+	if err != nil {
+		return err
+	}
+	results, err := commit.DecodeResults(reply.Result)
+	if err == nil && results[0].Code != commit.Done {
+		err = errors.New(results[0].Reason)
+	}
+	return err
+}

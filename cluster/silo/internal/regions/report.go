@@ -1,0 +1,129 @@
+package regions
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/martinelli-go/martinelli/cluster/internal/region"
+	"github.com/martinelli-go/martinelli/cluster/internal/trouble"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/health"
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/txn/commit"
+)
+
+// logNearlyFull is the share of its bound from which the log is a trouble.
+const logNearlyFull = 0.8
+
+// condition is how a link stands. Unless it works or is removed, what says what is wrong, and next what to do.
+type condition struct {
+	region.Status
+	state, what, next string
+}
+
+// Report describes the region, or returns nil without links. Only the leader of ledger 0 knows how the links stand.
+func (s *Regions) Report() *trouble.Region {
+	if s == nil {
+		return nil
+	}
+	r := &s.state.Load().Region
+	out := &trouble.Region{Name: s.Settings.Name, LogBytes: r.LogBytes, LogLimit: r.LogLimit}
+	unpurged := r.Unpurged()
+	for _, c := range s.conditions(r) {
+		l := trouble.Link{Region: c.Region, State: c.state, Lag: c.Lag.Seconds(), Behind: c.Behind, Ahead: c.Ahead, ErasureDue: slices.Contains(unpurged, c.Region)}
+		if c.what != "" {
+			l.Problem = fmt.Sprintf("%s %s: %s. %s", trouble.AreaRegion, c.Region, c.what, c.next)
+		}
+		out.Links = append(out.Links, l)
+	}
+	if len(out.Links) == 0 {
+		return nil
+	}
+	return out
+}
+
+// conditions has one for each other region that the ledger or the settings name, sorted by name.
+func (s *Regions) conditions(r *commit.Region) (all []condition) {
+	names := slices.Collect(maps.Keys(s.Settings.Addresses))
+	for _, other := range r.Others {
+		names = append(names, other.ID.Name)
+	}
+	slices.Sort(names)
+	var running []region.Status
+	if status := s.status.Load(); status != nil {
+		running = *status
+	}
+	for _, name := range slices.Compact(names) {
+		c, at := condition{Status: region.Status{Region: name}}, slices.IndexFunc(running, func(one region.Status) bool { return one.Region == name })
+		switch other := r.Other(name); {
+		case name == s.Settings.Name:
+			continue
+		case other == nil:
+			c.state, c.what = trouble.LinkConnecting, "its link has not begun"
+			c.next = "It begins when all silos have its address, and a build with a global variable"
+		case other.Removed:
+			c.state = trouble.LinkRemoved
+		case at < 0:
+			c.state, c.what, c.next = trouble.LinkUnknown, "no silo runs its link", "The leader of the ledger does that: see whether there is one"
+		default:
+			c.Status = running[at]
+			c.state, c.what, c.next = judge(c.Status)
+		}
+		all = append(all, c)
+	}
+	return all
+}
+
+// judge describes a link that runs. Proxies end streams now and then, so a link that is back within seconds works.
+func judge(l region.Status) (state, what, next string) {
+	var cause commit.LinkCause
+	if l.Pause != nil {
+		cause = l.Pause.Cause
+	}
+	switch {
+	case cause == commit.LinkUnreachable && max(l.PausedFor, l.Silence) >= health.TroubleAfter:
+		return trouble.LinkSilent, "its link is silent",
+			fmt.Sprintf("Check that region, its address and the network (%v). If it is gone for good, run siloctl remove-region", l.Pause)
+	case cause != 0 && cause != commit.LinkUnreachable && cause != commit.LinkTrimmed:
+		return trouble.LinkPaused, "its link is paused", "The cause: " + l.Pause.Text
+	case l.Stuck:
+		return trouble.LinkPaused, "each stream ends before a part of its states has passed",
+			"Let the proxies and load balancers before that region keep an answer open for longer, until this region has caught up"
+	case l.States || cause == commit.LinkTrimmed:
+		return trouble.LinkCatchingUp, "this region fetches its states", "That passes by itself. If it begins again and again, raise Region.LogBytes there"
+	case !l.Heard:
+		return trouble.LinkConnecting, "it has not answered yet", "That passes within seconds"
+	}
+	return trouble.LinkWorks, "", ""
+}
+
+// examine finds the troubles of the region, if this silo leads ledger 0.
+func (s *Regions) examine(f *wire.Findings) {
+	if !s.Shelf.Group.IsLeader() {
+		return
+	}
+	r := &s.state.Load().Region
+	report := func(name, what, next string, since time.Time) {
+		f.Trouble(wire.Trouble{Area: trouble.AreaRegion, Name: name, What: what, Next: next, Since: since})
+	}
+	for _, c := range s.conditions(r) {
+		if c.state == trouble.LinkSilent || c.state == trouble.LinkPaused {
+			lasts := max(c.PausedFor, c.Silence)
+			if c.Stuck { // such a link is never paused for long
+				lasts = max(c.Lag, health.TroubleAfter)
+			}
+			report(c.Region, c.what, c.next, time.Now().Add(-lasts))
+		}
+	}
+	if r.LogLimit > 0 && float64(r.LogBytes) >= logNearlyFull*float64(r.LogLimit) {
+		report("Region.LogBytes", "the log for other regions is near its bound, beyond which they must fetch all states",
+			"Mend the link of the region that lacks these writes, remove that region, or raise the bound", time.Time{})
+	}
+	for _, kind := range r.Families {
+		if !r.IsDropped(kind) && !s.Builds.Anywhere(kind) {
+			report(kind, "this global variable is in no build, so links pause when its data must travel",
+				"Declare it again, or delete it in all regions with siloctl drop-global", time.Time{})
+		}
+	}
+}

@@ -1,0 +1,79 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/jedib0t/go-pretty/v6/table"
+
+	"github.com/martinelli-go/martinelli/cluster"
+)
+
+// regionOperator is the [cluster.Operator] of a region.
+type regionOperator interface {
+	RemoveRegion(ctx context.Context, name string) error
+	RelinkRegion(ctx context.Context, name string) error
+	DropGlobal(ctx context.Context, name string) error
+}
+
+const (
+	removeRegionHelp = `This region then exchanges nothing with that one, and keeps no log for it. Its writes that no other region has
+fetched stay there. No erasure reaches it: destroy its directories and backups. Give the command in each region
+that remains. The command relink-region takes it back.
+`
+	relinkRegionHelp = `The name then belongs to the first cluster that answers at its address. That may be a new one. Both regions
+catch up. Give the command in each region that has removed it.
+`
+	dropGlobalHelp = `Stop writing the variable in all regions, and remove it from all builds. Then give this command in one region
+that has had it. All its data is deleted in all regions, and its name cannot be used again. The command is
+refused while a silo of this region declares it.
+`
+)
+
+func removeRegion(ctx context.Context, to operator, o orderOptions, _ func(cluster.Progress)) (done, error) {
+	return done{said: "this region has removed region " + o.argument + ": do the same in all others"}, to.(regionOperator).RemoveRegion(ctx, o.argument)
+}
+
+func relinkRegion(ctx context.Context, to operator, o orderOptions, _ func(cluster.Progress)) (done, error) {
+	return done{said: "this region links region " + o.argument + " again: see siloctl status"}, to.(regionOperator).RelinkRegion(ctx, o.argument)
+}
+
+func dropGlobal(ctx context.Context, to operator, o orderOptions, _ func(cluster.Progress)) (done, error) {
+	return done{said: o.argument + " is dropped: each region deletes its data when it hears of that"}, to.(regionOperator).DropGlobal(ctx, o.argument)
+}
+
+func printRegion(w io.Writer, r *cluster.RegionReport) {
+	fmt.Fprintf(w, "region %s keeps %.1f of at most %.1f MB for the others\n", printable(r.Name), float64(r.LogBytes)/1e6, float64(r.LogLimit)/1e6)
+	t := newTable("from region", "link", "lag", "behind", "ahead", "erasure")
+	for _, l := range r.Links {
+		erasure := none
+		if l.ErasureDue {
+			erasure = "due"
+		}
+		row := table.Row{printable(l.Region), printable(l.State), time.Duration(l.Lag * float64(time.Second)).Round(time.Millisecond), l.Behind, l.Ahead, erasure}
+		if l.State == "removed" || l.State == "unknown" {
+			row = table.Row{printable(l.Region), l.State, none, none, none, erasure}
+		}
+		t.AppendRow(row)
+	}
+	render(w, t)
+}
+
+func printRegionErasure(w io.Writer, r *cluster.RegionErasure) {
+	list := func(text string, names []string) {
+		if len(names) > 0 {
+			fmt.Fprintf(w, "%s: %s.\n", text, printable(strings.Join(names, ", ")))
+		}
+	}
+	if r.Global {
+		list("The global variables are also erased in these regions",
+			slices.DeleteFunc(slices.Clone(r.Linked), func(name string) bool { return slices.Contains(r.Unconfirmed, name) }))
+		list("These regions have not confirmed, and siloctl status shows when they have", r.Unconfirmed)
+	}
+	list("Grains and variables that are not global were NOT touched in other regions. Erase those in each", r.Linked)
+	list("Removed regions were not reached. Destroy their directories and backups", r.Removed)
+}
