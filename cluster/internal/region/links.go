@@ -133,7 +133,7 @@ func (m *Links) followLedger() {
 		l, wanted := m.find(func(l *link) bool { return l.name == other.ID.Name }), m.region.Founded && !other.Removed
 		switch {
 		case l == nil && wanted:
-			m.all = append(m.all, &link{links: m, name: other.ID.Name, lag: newLag(m.now, other.Has)})
+			m.all = append(m.all, &link{links: m, name: other.ID.Name, workedAt: m.now, lag: newLag(m.now, other.Has)})
 		case l != nil && !wanted:
 			l.close()
 			m.all = slices.DeleteFunc(m.all, func(one *link) bool { return one == l })
@@ -186,6 +186,10 @@ func (m *Links) mayGetStates(l *link) bool {
 	}
 	sender := m.region.Stage.Sender
 	return sender == "" || sender == l.name || m.now-m.stagedAt >= statesSilence
+}
+
+func (m *Links) isGone(variable wire.ID) bool {
+	return m.region.IsDropped(variable.Kind()) || m.config.Ledger.IsDeleted(variable)
 }
 
 // newID names a stream or a proposal. It is random, because the ledger must tell the streams of two machines apart.

@@ -14,7 +14,7 @@ const (
 	heartbeat = time.Second
 	// defaultFrameBytes keeps the time short for which a reader of the log holds the ledger's lock.
 	defaultFrameBytes = 128 << 10
-	// defaultPage is how many variables are read at once. A broken transfer goes on after the last whole page.
+	// defaultPage is how many variables are read at once.
 	defaultPage = 256
 )
 
@@ -31,7 +31,7 @@ type Host interface {
 	CatchUp() error
 	// States calls each with deltas whose join is the state of each variable, and returns its first error. They include all deltas of
 	// the ledger up to a position, and may include later ones. Each has at most limit bytes, except for what cannot be divided. A
-	// variable that is empty or deleted may have none. each keeps the bytes.
+	// variable that is empty or deleted may have none. The variables come in their order. each keeps the bytes.
 	States(variables []wire.ID, pos uint64, limit int, each func(variable wire.ID, delta []byte) error) error
 }
 
@@ -69,7 +69,7 @@ type answer struct {
 	transfer commit.Transfer
 	pieces   uint64
 	changes  []commit.GlobalChange // of the next piece
-	size     int                   // of changes
+	size     int                   // the cost of changes
 	sent     time.Duration         // the time of the last piece
 }
 
@@ -87,16 +87,31 @@ func (a *answer) serve(b []byte) (err error) {
 	if isTrimmed(err) && a.stream != 0 {
 		return a.sendStates()
 	}
-	for due := a.Host.Now(); err == nil; batch, has, err = a.Ledger.Export(a.from, has, a.FrameBytes) {
-		if due, err = a.sendEntries(batch, due); err != nil {
-			return err
-		}
-	}
 	if isTrimmed(err) {
 		region := a.Ledger.Region()
 		a.last = frame{batch: batch, missing: has.Lacks(region.Trimmed())}
+		return err
+	}
+	for due := a.Host.Now(); err == nil || isTrimmed(err); batch, has, err = a.Ledger.Export(a.from, has, a.FrameBytes) {
+		if err != nil { // the receiver may have those entries from another region by now, and its ledger checks that
+			region := a.Ledger.Region()
+			has = has.With(region.Trimmed()...)
+		} else if due, err = a.sendEntries(batch, due); err != nil {
+			return err
+		}
 	}
 	return err
+}
+
+// send announces a frame that would take long on a slow link, and sends it.
+func (a *answer) send(batch commit.Import) error {
+	b := (&frame{batch: batch}).body(nil)
+	if len(b) > 2*slowest {
+		if err := a.Host.Send((&frame{announces: uint64(len(b))}).body(nil)); err != nil {
+			return err
+		}
+	}
+	return a.Host.Send(b)
 }
 
 func isTrimmed(err error) bool {
@@ -110,7 +125,7 @@ func (a *answer) sendEntries(batch commit.Import, due time.Duration) (time.Durat
 	if len(batch.Entries) == 0 && now < due {
 		return due, a.Host.Await(due - now)
 	}
-	err := a.Host.Send((&frame{batch: batch}).body(nil))
+	err := a.send(batch)
 	if err == nil && len(batch.Entries) == 0 {
 		err = a.Host.CatchUp()
 	}
@@ -150,10 +165,15 @@ func (a *answer) sendPage(page commit.GlobalPage, pos uint64) error {
 			return err
 		}
 	}
+	var last wire.ID
 	err := a.Host.States(page.Alive, pos, a.FrameBytes, func(variable wire.ID, delta []byte) error {
 		if len(delta) == 0 {
 			return nil
 		}
+		if variable != last && !last.IsZero() { // a proxy may end each stream before a whole page has passed
+			a.transfer.Done = commit.TagOf(last)
+		}
+		last = variable
 		return a.add(commit.GlobalChange{Variable: variable, Delta: delta})
 	})
 	if err != nil {
@@ -169,12 +189,12 @@ func (a *answer) add(c commit.GlobalChange) error {
 		return commit.LinkInvalid.Errorf("a variable %q has a part of %d bytes that cannot be divided, and a link carries %d. Remove that part",
 			c.Variable.Kind(), c.Size(), commit.MaxGlobalBytes)
 	}
-	if a.size > 0 && (a.size+c.Size() > a.FrameBytes || a.Host.Now()-a.sent >= heartbeat) {
+	if a.size > 0 && (a.size+commit.CostOf(c) > a.FrameBytes || a.Host.Now()-a.sent >= heartbeat) {
 		if err := a.flush(); err != nil {
 			return err
 		}
 	}
-	a.changes, a.size = append(a.changes, c), a.size+c.Size()
+	a.changes, a.size = append(a.changes, c), a.size+commit.CostOf(c)
 	return nil
 }
 
@@ -191,7 +211,7 @@ func (a *answer) flush() error {
 func (a *answer) sendPiece(batch commit.Import) error {
 	batch.Piece.Stream, batch.Piece.Number, batch.Piece.Transfer = a.stream, a.pieces, a.transfer
 	a.pieces, a.sent = a.pieces+1, a.Host.Now()
-	return a.Host.Send((&frame{batch: batch}).body(nil))
+	return a.send(batch)
 }
 
 // sendRest ends a transfer with the changes since its start.
