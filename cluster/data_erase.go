@@ -212,7 +212,7 @@ func (e *erasing) delete(ctx context.Context) error {
 		e.Deleted, e.Remains = append(e.Deleted, done.Deleted), append(e.Remains, done.Remains...)
 	}
 	e.tell("dropping dead letters and kept replies")
-	done, err := e.atAny(ctx, records.Erase{Step: records.StepSweep}, e.grains...)
+	done, err := e.atAny(ctx, records.Erase{Step: records.StepSweep, AwaitsRegions: true}, e.grains...)
 	e.Letters, e.Remains = done.Deleted, append(e.Remains, done.Remains...)
 	if e.Regions = (*RegionErasure)(done.Regions); e.Regions != nil && e.Regions.Global {
 		e.Regions.Unconfirmed = e.Regions.Linked

@@ -34,7 +34,7 @@ type Report struct {
 	Slots        int    `json:"slots"` // how many there are
 	// Ledgers are those that hold transactional state, if the cluster has several. LedgerLeader then leads ledger 0.
 	Ledgers []LedgerReport `json:"ledgers,omitempty"`
-	// Region has the links from other regions, and is nil without any. Each link that does not work is one of the Problems.
+	// Region has the links from other regions, and is nil without any. Each link that does not work is one of the Warnings.
 	Region *RegionReport `json:"region,omitempty"`
 	// Silos are the members in the newest membership, and the stores that only the logs have, sorted by address.
 	Silos []SiloReport `json:"silos"`
@@ -492,5 +492,5 @@ func (r *Report) judge() {
 	}
 }
 
-// Healthy says that there are no problems: all silos serve, and all links from other regions work. Background work may fail all the same, see [Report.Degraded].
+// Healthy says that there are no problems: all silos serve. Background work and links from other regions may fail all the same, see [Report.Degraded].
 func (r *Report) Healthy() bool { return len(r.Problems) == 0 }

@@ -31,7 +31,8 @@ type LinkReport struct {
 	// Behind counts the blocks and writes that the other region has and this one lacks, and Ahead the reverse. Both go by its last message.
 	Behind uint64 `json:"behind"`
 	Ahead  uint64 `json:"ahead"`
-	// ErasureDue says that the other region has yet to confirm an erasure: see [Data.Erase].
+	// ErasureDue says that the other region has yet to confirm an erasure: see [Data.Erase]. It never covers the region in which the
+	// erasure was ordered: there the result of that call counts.
 	ErasureDue bool `json:"erasure_due,omitempty"`
 }
 
@@ -57,7 +58,7 @@ func (in *inspection) addRegion(out *Report) {
 	}
 	for _, l := range out.Region.Links {
 		if l.Problem != "" {
-			out.Problems = append(out.Problems, l.Problem)
+			out.Warnings = append(out.Warnings, l.Problem) // no problem: only the end of an upgrade may mend the link
 		}
 	}
 }

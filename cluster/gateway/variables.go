@@ -31,7 +31,7 @@ func (c *client) variable(ctx context.Context, r *protocol.Request) (reply proto
 	case protocol.Keys:
 		family := r.To.Kind()
 		if reply.Error = c.guest.MayRead(ctx, wire.Reading{Variable: wire.NewID(family, ""), Keys: true}); reply.Error == nil {
-			reply.Texts, reply.Error = c.engine.Keys(ctx, family)
+			reply.Texts, reply.Error = c.engine.Keys(requiring(ctx, how), family)
 		}
 	default:
 		return unsupported(r)

@@ -280,13 +280,6 @@ func (v *Visitor) Mutate(ctx context.Context, id wire.ID, op []byte) error {
 	return err
 }
 
-type seenKey struct{}
-
-// WithSeen returns a context whose reads of global variables by a visitor show the writes of some stamps.
-func WithSeen(ctx context.Context, seen []wire.Stamp) context.Context {
-	return context.WithValue(ctx, seenKey{}, seen)
-}
-
 // Read implements wire.Engine. Of the object that use gets, only State may be called.
 func (v *Visitor) Read(ctx context.Context, id wire.ID, use func(wire.Object)) error {
 	ctx, cancel := calling.Bounded(ctx)
@@ -295,9 +288,6 @@ func (v *Visitor) Read(ctx context.Context, id wire.ID, use func(wire.Object)) e
 	if tail != nil {
 		r.Tail, r.Trail, r.Number = true, tail.Trail, tail.Number
 		ctx = requiring(ctx, wire.Consistency{}) // Rules read under it.
-	}
-	if k := v.silo.Kinds[id.Kind()].Variable(); k != nil && k.Global {
-		r.Stamps, r.Session = ctx.Value(seenKey{}).([]wire.Stamp)
 	}
 	reply := v.ask(ctx, session.ServiceVariables, r, v.variable)
 	if reply.Error != nil {

@@ -139,7 +139,9 @@ func (e *engine) Keys(ctx context.Context, family string) ([]string, error) {
 	if _, err := e.lattice(family); err != nil {
 		return nil, err
 	}
-	reply, err := e.ask(ctx, session.ServiceVariables, session.Changes, &protocol.Request{Op: protocol.Keys, To: wire.NewID(family, "")}, true)
+	r := &protocol.Request{Op: protocol.Keys, To: wire.NewID(family, ""), Stamps: wire.ConsistencyOf(ctx).Session.RegionStamps()}
+	r.Session = len(r.Stamps) > 0
+	reply, err := e.ask(ctx, session.ServiceVariables, session.Changes, r, true)
 	if err != nil {
 		return nil, fmt.Errorf("keys of %s: %w", family, err)
 	}

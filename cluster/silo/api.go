@@ -38,6 +38,6 @@ func (s *Silo) API(who func(*http.Request) (principal string, err error), config
 	srv.prefixes.Store(config.Prefix, nil)
 	return api.New(who, config, api.Silo{
 		Kinds: srv.config.Grains, MaxMessage: srv.config.MaxMessage, Host: srv.edgeHost, Logger: srv.log, Metrics: &srv.api, Engine: &srv.door,
-		Region: srv.regionForAPI,
+		Region: srv.regionForAPI(),
 	})
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/martinelli-go/martinelli/actor"
 	"github.com/martinelli-go/martinelli/cluster/internal/api"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/regions"
+	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
@@ -100,9 +101,15 @@ func (s *server) regions() *regions.Regions {
 	return nil
 }
 
-func (s *server) regionForAPI() api.Region {
-	if r := s.regions(); r != nil {
-		return r
+// regionForAPI returns nil if the build has no global variable.
+func (s *server) regionForAPI() func() api.Region {
+	if !slices.ContainsFunc(s.config.Grains, func(k wire.Kind) bool { return k.Variable() != nil && k.Variable().Global }) {
+		return nil
 	}
-	return nil
+	return func() api.Region {
+		if r := s.regions(); r != nil {
+			return r
+		}
+		return nil
+	}
 }

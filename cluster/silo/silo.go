@@ -249,8 +249,11 @@ func kindsOf(list []wire.Kind) (map[string]wire.Kind, error) {
 			if of, ok := kinds[p.Of]; !ok || of.Variable() == nil {
 				return nil, &ConfigError{"Grains", fmt.Sprintf("process %q runs for each key of %q, which is no variable here", k.Name(), p.Of)}
 			}
-			if p.HasAction() && kinds[p.Of].Variable().Global {
-				return nil, &ConfigError{"Grains", fmt.Sprintf("%q watches the global variable %q, so each region would run its action. Act where the variable is written", k.Name(), p.Of)}
+		}
+		if p := k.Process(); p != nil && p.HasAction() {
+			watched := cmp.Or(p.Of, p.Watches)
+			if v := kinds[watched].Variable(); v != nil && v.Global {
+				return nil, &ConfigError{"Grains", fmt.Sprintf("%q watches the global variable %q, so each region would run its action. Act where the variable is written", k.Name(), watched)}
 			}
 		}
 	}

@@ -54,7 +54,7 @@ func erase(ctx context.Context, r *dataRun) error {
 	if err != nil {
 		return err
 	}
-	done, err := d.Erase(ctx, keys, cluster.EraseOptions{DropCalls: r.dropCalls, Wait: r.wait, Progress: func(step string) { r.tell("%s", printable(step)) }})
+	done, err := d.Erase(ctx, keys, cluster.EraseOptions{DropCalls: r.dropCalls, Wait: max(r.wait, time.Nanosecond), Progress: func(step string) { r.tell("%s", printable(step)) }})
 	for _, left := range done.Remains {
 		fmt.Fprintln(r.stderr, "siloctl:", printable(left))
 	}

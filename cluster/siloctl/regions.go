@@ -23,14 +23,16 @@ type regionOperator interface {
 const (
 	removeRegionHelp = `This region then exchanges nothing with that one, and keeps no log for it. Its writes that no other region has
 fetched stay there. No erasure reaches it: destroy its directories and backups. Give the command in each region
-that remains. The command relink-region takes it back.
+that remains, and then change the secret: with it, the removed region can pass for any other. The command
+relink-region takes the removal back.
 `
 	relinkRegionHelp = `The name then belongs to the first cluster that answers at its address. That may be a new one. Both regions
 catch up. Give the command in each region that has removed it.
 `
-	dropGlobalHelp = `Stop writing the variable in all regions, and remove it from all builds. Then give this command in one region
-that has had it. All its data is deleted in all regions, and its name cannot be used again. The command is
-refused while a silo of this region declares it.
+	dropGlobalHelp = `Stop writing the variable in all regions, and replace its declaration by //grain:dropped in all builds. Then give
+this command in one region that has had it. All its data is deleted in all regions, and its name cannot be used
+again. The command is refused while a silo of this region declares it. A later erase in each region removes its
+bytes from the files.
 `
 )
 

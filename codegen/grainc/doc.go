@@ -382,8 +382,7 @@
 //	  lattice without Effect
 //	an invariant or a trigger of a global variable,  act or write in a grain
 //	  or a process, bind or move that writes one
-//	a variable that becomes global, ceases to be,    keep the declaration, and add a new variable
-//	  or is global and dropped
+//	a variable that becomes global, or ceases to be  keep the declaration, and add a new variable
 //	what the compiler refuses, in a package with     what it says
 //	  grains
 //

@@ -105,4 +105,17 @@ func TestWhatCanBeQueried(t *testing.T) {
 	require.Contains(t, api, `"/queries/tags"`)
 	require.Contains(t, api, `"/variables/own"`)
 	require.NotContains(t, api, `"/queries/own"`)
+	require.NotContains(t, api, "Martinelli-Session")
+}
+
+func TestAGlobalVariableIsDescribedAndDropped(t *testing.T) {
+	t.Parallel()
+	dir, _ := scratch(t)
+	write(t, queried+`var Total = variable.Counter("total", variable.Global)`, dir, "shop.go")
+	code, _, errs := command(t, dir, "-openapi", "api.json")
+	require.Zero(t, code, errs)
+	require.Contains(t, read(t, dir, "api.json"), "Martinelli-Session")
+	write(t, queried+"//grain:dropped variable total\n", dir, "shop.go")
+	code, _, errs = command(t, dir)
+	require.Zero(t, code, errs)
 }

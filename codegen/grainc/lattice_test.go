@@ -333,7 +333,7 @@ var Copies = dataflow.Bind("copies", flow.From(Tags), Here)`,
 	{"globalchanged", `import "github.com/martinelli-go/martinelli/grains/variable"
 //grain:dropped variable c
 var A, B, D = variable.Counter("a", variable.Global), variable.Counter("b"), variable.Counter("d", variable.Global)`,
-		[]string{"variable a has data of one cluster alone", "variable b is global, and other regions", "variable c is global, and cannot be dropped"}},
+		[]string{"variable a has data of one cluster alone", "variable b is global, and other regions"}},
 	{"latticecycle", `import "github.com/martinelli-go/martinelli/crdt"
 //crdt:lattice
 type A struct { B *B; N *crdt.Counter }

@@ -46,7 +46,7 @@ func Trigger[H any](name string, of variable.Var[H], action func(ctx context.Con
 	r := Process(name, func(ctx context.Context, t *Turn) error {
 		return trigger(ctx, t, wire.NewID(of.Name, ""), func(c grains.Caller) error { return action(ctx, c) })
 	})
-	r.kind.Acts = true
+	r.kind.Acts, r.kind.Watches = true, of.Name
 	return r
 }
 

@@ -27,6 +27,9 @@ import (
 // with grains.ErrUnknown. An hour after the first try they fail with [ErrTooLate]. After a *crdt.NoRights nothing was
 // taken, and no earlier try will take anything.
 //
+// For a [Global] variable the region's ledger has the id, and forgets it by the clock of its leader. If that clock jumps ahead, or
+// the next leader's is ahead, by more than 15 minutes, a repetition may count again.
+//
 // A Once does not outlive its process.
 //
 // No other replica takes a repetition. It cannot know that the first has not counted it, and correcting a double count

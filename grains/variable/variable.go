@@ -37,12 +37,14 @@ func Replicas(n int) Option { return Option{replicas: max(n, 1)} }
 //   - A read or a write above the level [One] comes after all that the region has committed.
 //   - While a region catches up by states, reads and writes wait. Shortly before their deadline they fail with
 //     grains.ErrNotExecuted. They do not wait for a region that has sent nothing for five seconds.
-//   - A [Session] carries a caller's writes to another region.
+//   - A [Session] carries a caller's writes to another region. A caller that reads a state in one region, and joins a change of it
+//     in another, needs one too. Otherwise a third region may show a removal before the addition.
 //   - Devices only read the variable, and write it through grains. A mesh refuses it.
 //   - A bounded counter cannot be global, nor can a lattice that atomic blocks refuse ([NotInBlock]).
 //   - No invariant or trigger may watch the variable, and no process, bind or move may write it: each region would run those.
 //
-// Only a new variable can be global, and it stays so. It cannot be dropped: delete its keys instead.
+// Only a new variable can be global, and it stays so. To drop it, stop writing it, replace its declaration by a
+// //grain:dropped comment in all regions, and run siloctl drop-global. That deletes its data, and its name cannot be used again.
 var Global = Option{global: true}
 
 // Split divides a family by key into n parts for graphs, at most 64. Each part, and each Map, FlatMap and Filter of it, is an

@@ -396,6 +396,8 @@ type ProcessKind struct {
 	Acts bool
 	// Run is one run, for key, on the engine of the turn.
 	Run func(ctx context.Context, turn Engine, key string) error
+	// Watches is the variable of a trigger that runs once; "" for other processes.
+	Watches string
 	// Progress is the name under which a move keeps its records; "" for other processes.
 	Progress string
 }

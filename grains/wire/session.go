@@ -121,6 +121,16 @@ func (s *Session) Stamps(id ID) ([]Stamp, error) {
 	return all, nil
 }
 
+// RegionStamps returns the stamps that count for all global variables. A nil session has none.
+func (s *Session) RegionStamps() []Stamp {
+	if s == nil {
+		return nil
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.variables[ID{}]
+}
+
 // Saw notes a state that holds those of before. Stamps that other goroutines have added meanwhile stay.
 func (s *Session) Saw(id ID, before []Stamp, now Stamp) {
 	s.mu.Lock()

@@ -75,6 +75,7 @@ var AllStored = []Stored{
 	{Name: "variables of groups", Kind: "martinelli.circles", Number: wire.PlaceState, Backup: true, Erasure: Impersonal},
 	{Name: "groups of principals", Kind: "martinelli.circle-queues", Number: wire.PlaceState, Backup: true, Erasure: Impersonal},
 	{Name: "groups of variables", Kind: "martinelli.seats", Number: wire.PlaceState, Backup: true, Erasure: Impersonal},
+	{Name: "ids of global writes", Kind: "martinelli.global-writes", Number: wire.PlaceState, Backup: true, Erasure: Impersonal},
 	{Name: "the marker of files", Kind: "martinelli.files", Number: wire.PlaceState, Backup: true, Erasure: Impersonal},
 	{Name: "bytes without a file", Kind: "martinelli.file-notes", Number: 1, Backup: true, Erasure: Impersonal},
 	{Name: "quotas of files", Kind: "martinelli.file-quotas", Number: 1, Backup: true, Erasure: Impersonal},

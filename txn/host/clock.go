@@ -1,8 +1,12 @@
 package host
 
 import (
+	"context"
+	"fmt"
 	"sync/atomic"
 	"time"
+
+	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
 // clock corrects this node's by that of the ledger's leader. Older blocks win over younger ones: a node whose clock is
@@ -18,4 +22,12 @@ func (c *clock) observe(sent time.Time, leaders int64, received time.Time) {
 	if leaders != 0 {
 		c.offset.Store(min(max(c.offset.Load(), leaders-received.UnixNano()), leaders-sent.UnixNano()))
 	}
+}
+
+// LeaderTime returns the time by the clock of the ledger's leader, as of that one's last answer. The error is a wire.ErrNotExecuted.
+func (c *Coordinator) LeaderTime(ctx context.Context) (time.Time, error) {
+	if _, err := c.number(ctx, c.ofBlocks()); err != nil { // so there has been an answer
+		return time.Time{}, fmt.Errorf("%s: %w", wire.WithoutFate(err.Error()), wire.ErrNotExecuted)
+	}
+	return time.Unix(0, c.clock.at(c.Now())), nil
 }

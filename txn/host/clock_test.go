@@ -37,3 +37,15 @@ func TestBlocksAreAsOldAsTheLeaderSays(t *testing.T) {
 		require.InDelta(t, wrong, off(faults{ownClock: true}), float64(20*time.Millisecond))
 	}
 }
+
+// The ids of global writes expire by this time, also at a node's first write.
+func TestLeaderTimeIgnoresAWrongClock(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c, _ := coordinator(t, faults{})
+		c.Now = func() time.Time { return time.Now().Add(2 * time.Hour) }
+		now, err := c.LeaderTime(t.Context())
+		require.NoError(t, err)
+		require.WithinDuration(t, time.Now(), now, time.Second)
+	})
+}

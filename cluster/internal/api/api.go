@@ -53,7 +53,7 @@ type Silo struct {
 	MaxMessage int
 	Host       func() *gateway.Host // nil while the silo does not serve
 	Engine     wire.Engine          // the silo's own, for files
-	Region     func() Region        // returns nil without global variables
+	Region     func() Region        // is nil without global variables, and returns nil while the silo does not serve
 	Logger     *slog.Logger
 	Metrics    *Metrics
 }

@@ -56,7 +56,7 @@ func shareWithOrigin(w http.ResponseWriter, r *http.Request) (answered bool) {
 	header.Set("Access-Control-Allow-Origin", origin)
 	header.Set("Access-Control-Allow-Credentials", "true")
 	if r.Method != http.MethodOptions {
-		header.Set("Access-Control-Expose-Headers", "Retry-After, Idempotent-Replayed, Session-Token, ETag, Content-Range, Content-Disposition")
+		header.Set("Access-Control-Expose-Headers", "Retry-After, Idempotent-Replayed, Martinelli-Session, ETag, Content-Range, Content-Disposition")
 		return false
 	}
 	header.Set("Access-Control-Allow-Methods", getAndPost)
@@ -98,7 +98,7 @@ func (h *handler) respond(w http.ResponseWriter, r *http.Request, to *route) err
 	if err := c.route(r, to); err != nil {
 		return err
 	}
-	if ctx, err = c.awaitToken(ctx, r); err != nil {
+	if err := c.awaitToken(r); err != nil {
 		return err
 	}
 	if to.posts {
@@ -127,12 +127,14 @@ func (h *handler) respond(w http.ResponseWriter, r *http.Request, to *route) err
 		}}.In(ctx)
 	}
 	result, err := c.do(ctx, &to.Request, nil)
+	if err == nil || to.posts && explain(err).Fate != front.NotRun {
+		c.giveToken(w, r, to.posts)
+	}
 	if err != nil && ctx.Err() != nil && !to.posts {
 		return parting(ctx)
 	} else if err != nil {
 		return err
 	}
-	c.giveToken(w, r)
 	return c.answer(w, r, to, result)
 }
 

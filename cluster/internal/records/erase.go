@@ -17,6 +17,8 @@ type Erase struct {
 	Grains []Grain   `json:"grains,omitempty"`
 	// DropCalls allows the loss of durable calls that were not made.
 	DropCalls bool `json:"dropCalls,omitempty"`
+	// AwaitsRegions says that the caller waits for other regions to confirm. Those of earlier releases do not.
+	AwaitsRegions bool `json:"awaitsRegions,omitempty"`
 	// Ledger is the one that a StepFind searches.
 	Ledger int `json:"ledger,omitempty"`
 	// Found is what those steps have found of the one grain of a StepDelete.

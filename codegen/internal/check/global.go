@@ -2,7 +2,6 @@ package check
 
 import (
 	"go/ast"
-	"go/token"
 	"go/types"
 	"slices"
 
@@ -143,14 +142,5 @@ func (n *numberer) global(v *Variable, s *lock.Section) {
 		n.report(v.Pos, "%s has data of one cluster alone, so it cannot become global: declare a global variable with another name, and copy the data in a grain (or, if nothing was ever stored, delete its section in %s)", s.Title, lock.Name)
 	default:
 		n.report(v.Pos, "%s is global, and other regions would go on writing it: keep variable.Global in its declaration, and declare another variable beside it (or, if nothing was ever stored, delete its section in %s)", s.Title, lock.Name)
-	}
-}
-
-// goneGlobals refuses dropping a global variable. Regions would not catch up by states any more.
-func (n *numberer) goneGlobals() {
-	for _, s := range n.f.Unused("variable ") {
-		if s.Global && n.isDropped(s.Title) {
-			n.report(token.NoPos, "%s is global, and cannot be dropped, since a new region fetches all global variables: keep its declaration, and delete its keys (or, if it has moved to another package or nothing was ever stored, delete its section in %s)", s.Title, lock.Name)
-		}
 	}
 }

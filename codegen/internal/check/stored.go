@@ -238,7 +238,6 @@ func (n *numberer) shared() {
 	for _, v := range n.m.Variables {
 		n.variable(v)
 	}
-	n.goneGlobals()
 	for _, stream := range n.m.Streams {
 		s := n.f.Section("stream " + stream.Called)
 		const fix = "declare a stream with another name"

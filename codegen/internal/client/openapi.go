@@ -242,6 +242,18 @@ func (r resource) post(path, name string, o operation) {
 	r.route("post", path, name, o)
 }
 
+// session returns the header for session tokens, if the application has a global variable. Files do not take it.
+func (r resource) session() []object {
+	isGlobal := func(v *check.Variable) bool { return v.Global }
+	if strings.HasPrefix(r.path, "/files/") || !slices.ContainsFunc(r.app.packages, func(m *check.Model) bool { return slices.ContainsFunc(m.Variables, isGlobal) }) {
+		return nil
+	}
+	return []object{{
+		"name": "Martinelli-Session", "in": "header", "schema": typed("string"),
+		"description": "First `new`, and then this header of the last answer that had one. The request waits until its region has the global writes that the caller has made or seen.",
+	}}
+}
+
 func (r resource) route(verb, path, name string, o operation) {
 	status, response := "200", object{"description": "OK"}
 	switch {
@@ -260,7 +272,7 @@ func (r resource) route(verb, path, name string, o operation) {
 		"operationId": r.operations.claim(transcode.LowerCamel(r.tag) + name), "tags": []string{r.tag},
 		"responses": object{status: response, "default": component("responses", "Problem")},
 	}
-	if params := slices.Concat(r.params, o.params); len(params) > 0 {
+	if params := slices.Concat(r.params, o.params, r.session()); len(params) > 0 {
 		written["parameters"] = params
 	}
 	if o.responses != nil {

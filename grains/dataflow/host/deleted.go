@@ -2,6 +2,7 @@ package host
 
 import (
 	"context"
+	"maps"
 	"slices"
 	"time"
 
@@ -48,6 +49,20 @@ func (h *Host) RecordsOf(id wire.ID) (variables, owners []wire.ID) {
 		variables, owners = append(variables, p.records(id.Key())...), append(owners, wire.NewID(p.name, id.Key()))
 	}
 	return variables, owners
+}
+
+// Unretired returns the records that the processes of a family have yet to delete, for the deleted keys that this silo knows.
+func (h *Host) Unretired(family string) (records []wire.ID) {
+	h.scheduler.mu.Lock()
+	keys := slices.Collect(maps.Keys(h.scheduler.keys[family]))
+	h.scheduler.mu.Unlock()
+	for _, key := range keys {
+		if id := wire.NewID(family, key); h.isDeleted(id) {
+			of, _ := h.RecordsOf(id)
+			records = append(records, slices.DeleteFunc(of, h.isDeleted)...)
+		}
+	}
+	return records
 }
 
 func (p *process) records(key string) (all []wire.ID) {

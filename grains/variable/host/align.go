@@ -22,9 +22,6 @@ func (h *Host) Align(ctx context.Context, id wire.ID) (hash, absent uint64, err 
 	if err != nil {
 		return 0, 0, err
 	}
-	if k.Global { // only triggers align
-		return 0, 0, fmt.Errorf("variable %s is global, so each region would run its trigger. Act where the variable is written: %w", id.Kind(), wire.ErrUnsupported)
-	}
 	for pause := firstRetryPause; ; pause = backoff.Next(pause, maxRetryPause) {
 		t := target{h.placement.Load(), k, id}
 		hash, err = h.exchange.alignReplicas(ctx, t)

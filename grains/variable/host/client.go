@@ -237,7 +237,10 @@ func (c *Client) keys(ctx context.Context, family string, self view.SiloID, here
 		errs   []error
 		silent []view.SiloID // they are down, or do not answer
 	)
-	keepers := v.Keepers()
+	keepers, r := v.Keepers(), request{op: opKeys, kind: family}
+	if k.Global {
+		r.stamps = wire.ConsistencyOf(ctx).Session.RegionStamps()
+	}
 	for _, s := range keepers {
 		switch {
 		case s.ID == self && here != nil:
@@ -252,7 +255,7 @@ func (c *Client) keys(ctx context.Context, family string, self view.SiloID, here
 		default:
 			asking.Go(func() {
 				var theirs []string
-				err := c.pages(ctx, s.ID, request{op: opKeys, kind: family}, func(i item) { theirs = appendDoubling(theirs, i.key) })
+				err := c.pages(ctx, s.ID, r, func(i item) { theirs = appendDoubling(theirs, i.key) })
 				mu.Lock()
 				defer mu.Unlock()
 				if err != nil {

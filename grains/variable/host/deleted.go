@@ -196,16 +196,15 @@ func (h *Host) Purge(ctx context.Context, ids []wire.ID, kind string, families .
 		}
 		p.Gone = append(p.Gone, spanOf(id))
 	}
-	for _, family := range families {
-		p.Mixed = append(p.Mixed, pebble.KeyRange{Start: kindPrefix(family), End: kindEnd(family)})
-	}
 	if len(ids)+len(families) == 0 {
 		return nil
 	}
 	if err := h.rebaseAll(ctx, kind); err != nil {
 		return err
 	}
-	p.Replaced = []pebble.KeyRange{{Start: kindPrefix(kind), End: kindEnd(kind)}}
+	for _, k := range append([]string{kind}, families...) { // not Mixed: a family in use always has new tombstones
+		p.Replaced = append(p.Replaced, pebble.KeyRange{Start: kindPrefix(k), End: kindEnd(k)})
+	}
 	return s.reading(func() error { return p.Run(ctx) })
 }
 

@@ -2,9 +2,12 @@ package host
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"iter"
+	"sync"
 
+	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/crdt"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
@@ -51,13 +54,37 @@ func (h *Host) awaitRegion(ctx context.Context, k *wire.VariableKind, id wire.ID
 	if err == nil && d.level != wire.One {
 		pos, err = h.region.CatchUp(ctx)
 	}
-	if err == nil && !h.position.await(ctx, pos) {
-		err = fmt.Errorf("silo %s is behind the ledger of its region: %w", h.cfg.Self, wire.ErrNotExecuted)
+	if err == nil {
+		err = h.awaitLedger(ctx, pos)
 	}
 	if err != nil {
 		return fmt.Errorf("variable %v: %w", id, err)
 	}
 	return nil
+}
+
+// awaitLedger waits for a moment until the variables here show the ledger up to pos.
+func (h *Host) awaitLedger(ctx context.Context, pos uint64) error {
+	if !h.position.await(ctx, pos) {
+		return fmt.Errorf("silo %s is behind the ledger of its region: %w", h.cfg.Self, wire.ErrNotExecuted)
+	}
+	return nil
+}
+
+// AwaitSilos waits for a moment until the variables of this silo, and of all that are up in v, show the ledger up to pos.
+func (h *Host) AwaitSilos(ctx context.Context, v *view.Table, pos uint64) error {
+	ctx, cancel := context.WithTimeout(ctx, 4*lagTime)
+	defer cancel()
+	keepers := v.Keepers()
+	errs := make([]error, len(keepers))
+	var asking sync.WaitGroup
+	for i, s := range keepers {
+		if s.Alive() && s.ID != h.cfg.Self {
+			asking.Go(func() { _, errs[i] = h.remote.ask(ctx, s.ID, request{op: opApplied, applied: pos}.append(nil)) })
+		}
+	}
+	asking.Wait()
+	return firstOf(h.awaitLedger(ctx, pos), errors.Join(errs...))
 }
 
 // writeGlobal makes a write through the ledger. Callers on this silo read it afterwards.

@@ -50,6 +50,7 @@ const (
 	opPrefix = 26 // amount keys that begin with key, from body on; version and from as in opLacks, or 0: see prefix.go
 
 	opReadNow = 27 // opRead that does not wait for the region: see global.go
+	opApplied = 28 // answered when the variables show the ledger up to applied; likewise
 )
 
 // maxFollowed bounds the kinds that one silo follows.

@@ -80,7 +80,7 @@ func Refused(err error) []byte { return reply{err: err}.append(nil) }
 
 func (h *Host) serve(ctx context.Context, from view.SiloID, r request) (reply, error) {
 	switch r.op {
-	case opFollowing, opConsult, opDiffer, opVouch, opBorrow, opLacks, opNews, opAudit, opAuditOne, opMend, opLost, opAdmit, opPrefix, opReadNow:
+	case opFollowing, opConsult, opDiffer, opVouch, opBorrow, opLacks, opNews, opAudit, opAuditOne, opMend, opLost, opAdmit, opPrefix, opReadNow, opApplied:
 		if from == "" {
 			return reply{}, fmt.Errorf("request %d to a host of variables: %w: only silos make it", r.op, wire.ErrUnsupported)
 		}
@@ -98,6 +98,8 @@ func (h *Host) serve(ctx context.Context, from view.SiloID, r request) (reply, e
 		return h.auditor.serve(ctx, r)
 	case opLost:
 		return reply{more: slices.ContainsFunc(r.stamps, h.progress.lost)}, nil
+	case opApplied:
+		return reply{}, h.awaitLedger(ctx, r.applied)
 	case opNews:
 		return h.subscribers.serveNews(ctx, r)
 	}
@@ -112,7 +114,7 @@ func (h *Host) serve(ctx context.Context, from view.SiloID, r request) (reply, e
 		return h.subscribers.serveLacks(ctx, k, r)
 	}
 	if r.op == opKeys {
-		if err := h.awaitRegion(ctx, k, wire.NewID(r.kind, ""), demands{}); err != nil {
+		if err := h.awaitRegion(ctx, k, wire.NewID(r.kind, ""), demands{stamps: r.stamps}); err != nil {
 			return reply{}, err
 		}
 	}

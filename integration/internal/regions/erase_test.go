@@ -2,16 +2,25 @@ package regions
 
 import (
 	"bytes"
+	"context"
+	"errors"
 	"io/fs"
+	"log/slog"
 	"os"
 	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/martinelli-go/martinelli/actor"
 	"github.com/martinelli-go/martinelli/cluster"
+	"github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/cluster/silo"
+	"github.com/martinelli-go/martinelli/grains/dataflow"
 	"github.com/martinelli-go/martinelli/grains/variable"
 )
 
@@ -108,5 +117,115 @@ func TestARegionConfirmsOnlyWithAllItsSilos(t *testing.T) {
 		require.NoError(t, us.startSilo(down))
 		w.eventually("us has confirmed", func() bool { return len(eu.erasuresDue()) == 0 })
 		require.Equal(t, 2, must(GetAuthor(us, "ada").Comment(w.ctx, "us0", "again")), "the grain of the other region is untouched")
+	})
+}
+
+func TestAnErasureSucceedsAfterAWriteWithAnID(t *testing.T) {
+	simulated(t, "eu us", func(t *testing.T, w *world) {
+		eu, us := w.start("eu", 1), w.start("us", 1)
+		for _, r := range []*region{eu, us} {
+			require.NoError(t, Total.On(r).AddOnce(w.ctx, new(variable.Once), 1))
+		}
+		_, err := eu.erase("comments", "wine")
+		require.NoError(t, err)
+	})
+}
+
+// A run of the process hangs, so the process cannot retire.
+func TestARegionConfirmsOnlyWhenItsProcessesHaveRetired(t *testing.T) {
+	simulated(t, "eu us", func(t *testing.T, w *world) {
+		noted, released := variable.Set[string]("noted"), make(chan struct{})
+		release := sync.OnceFunc(func() { close(released) })
+		defer release()
+		notes := dataflow.ForEach("notes", Comments, func(ctx context.Context, turn *dataflow.Turn, wine string) error {
+			hangs, err := Comments.At(turn, wine).Contains(ctx, "hang")
+			if hangs {
+				<-released
+			}
+			return errors.Join(err, noted.On(turn).Assign(ctx, slices.Values([]string{"a wine"})))
+		})
+		eu := w.start("eu", 1)
+		us := w.start("us", 3, inDirectory(t), func(c *silo.Config) { c.Grains = append(c.Grains, notes.Kind(), variable.SetKind(noted, codecString)) })
+		require.NoError(t, Comments.At(eu, erasedKey).Add(w.ctx, erasedText))
+		w.eventually("the process has run", func() bool { return must(noted.On(us.silos[0]).Contains(w.ctx, "a wine")) })
+		require.NoError(t, Comments.At(eu, erasedKey).Add(w.ctx, "hang"))
+		time.Sleep(time.Second)
+
+		done, err := eu.erase("comments", erasedKey)
+		require.ErrorIs(t, err, cluster.ErrNotErased)
+		require.Equal(t, []string{"us"}, done.Regions.Unconfirmed)
+		us.awaitTrouble("an erasure of another region is not carried out")
+		release()
+		w.eventually("us has confirmed", func() bool { return len(eu.erasuresDue()) == 0 })
+		require.Empty(t, us.filesWith(erasedKey))
+		require.Empty(t, us.filesWith(erasedText))
+		require.Empty(t, sorted(noted.On(us.silos[0]).All(w.ctx)))
+	})
+}
+
+// Each write of the other key is long enough to make the store write that variable anew.
+func TestARegionConfirmsWhileItsFamilyIsWritten(t *testing.T) {
+	simulated(t, "eu us", func(t *testing.T, w *world) {
+		eu, us := w.start("eu", 1), w.start("us", 1, inDirectory(t))
+		must(GetAuthor(eu, "ada").Comment(w.ctx, erasedKey, erasedText))
+		w.awaitTotal(1, us)
+		ctx, stop := context.WithCancel(w.ctx)
+		var writing sync.WaitGroup
+		writing.Go(func() {
+			long := strings.Repeat("x", 5<<10)
+			for ; ctx.Err() == nil; time.Sleep(20 * time.Millisecond) {
+				_ = Comments.At(us.silos[0], "busy").Change(ctx, []string{long}, nil) // the last one is cancelled
+			}
+		})
+		_, err := eu.erase("comments", erasedKey)
+		stop()
+		writing.Wait()
+		require.NoError(t, err)
+		require.Empty(t, us.filesWith(erasedKey))
+		require.Empty(t, us.filesWith(erasedText))
+	})
+}
+
+func TestAnErasureRemovesTheBytesOfADroppedFamily(t *testing.T) {
+	simulated(t, "eu", func(t *testing.T, w *world) {
+		eu := w.start("eu", 1, inDirectory(t))
+		must(GetAuthor(eu, "ada").Comment(w.ctx, erasedKey, erasedText))
+		must(eu.erase("comments", "never written")) // which moves the data into tables
+		eu.stop(0)
+		require.NoError(t, eu.restart(0, without("comments")))
+		require.NoError(t, eu.operator.DropGlobal(w.ctx, "comments"))
+		time.Sleep(5 * time.Second)
+		require.NotEmpty(t, eu.filesWith(erasedText))
+		must(eu.erase("Author", "ada"))
+		require.Empty(t, eu.filesWith(erasedKey))
+		require.Empty(t, eu.filesWith(erasedText))
+	})
+}
+
+func TestARegionThatCannotConfirmReplacesNoFiles(t *testing.T) {
+	simulated(t, "eu us", func(t *testing.T, w *world) {
+		eu := w.start("eu", 1)
+		us := w.start("us", 1, inDirectory(t), func(c *silo.Config) { c.Logger = slog.New(slog.NewTextHandler(w, nil)) })
+		former := us.configs[0].DataDir + ".removed-" // as a silo keeps it when it rejoins
+		require.NoError(t, os.Mkdir(former, 0o700))
+		_, err := eu.erase("comments", "wine")
+		require.ErrorContains(t, err, "region us has not confirmed")
+		require.NotContains(t, w.logged(), "replaces its files")
+		require.NoError(t, os.Remove(former))
+		w.eventually("us has confirmed", func() bool { return len(eu.erasuresDue()) == 0 })
+		require.Contains(t, w.logged(), "replaces its files")
+	})
+}
+
+// The request is that of a siloctl from before regions, which fails if anything remains.
+func TestAnEarlierCommandDoesNotReportSuccess(t *testing.T) {
+	simulated(t, "eu us", func(t *testing.T, w *world) {
+		eu := w.start("eu", 1)
+		eu.comment("wine", 1)
+		node := must(actor.Start(actor.Config{Addr: "operator:2", Network: eu.network.Messages, Logger: eu.configs[0].Logger}))
+		defer node.Stop(w.ctx)
+		sweep := `{"erase": {"step": "sweep", "grains": [{"kind": "comments", "key": "d2luZTA="}]}}`
+		reply := must(node.Request(w.ctx, eu.silos[0].Addr(), link.ServiceRecords, []byte(sweep)))
+		require.Contains(t, string(reply), `"remains":["other regions have not confirmed`)
 	})
 }

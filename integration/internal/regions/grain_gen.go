@@ -25,7 +25,7 @@ func GetAuthor(c grains.Caller, key string) Author {
 
 type authorRef struct{ wire.Ref }
 
-var interfaceAuthor = wire.Interface{Kind: "regions.Author", Fingerprint: 0x3cfcf590c53e39c7, Lineage: 0x3cfcf590c53e39c7}
+var interfaceAuthor = wire.Interface{Kind: "regions.Author", Fingerprint: 0x87d56e11f5f55cc8, Lineage: 0x3cfcf590c53e39c7}
 
 var refAuthor = wire.RefType[Author]{
 	Kind: "regions.Author",
@@ -45,6 +45,11 @@ func (r authorRef) Comment(ctx context.Context, a1 string, a2 string) (int, erro
 
 func (r authorRef) Tag(ctx context.Context, a1 string) (bool, error) {
 	return wire.Call(ctx, r.Ref, &methodAuthorTag, a1)
+}
+
+func (r authorRef) TagAndFail(ctx context.Context, a1 string) error {
+	_, err := wire.Call(ctx, r.Ref, &methodAuthorTagAndFail, a1)
+	return err
 }
 
 type argsAuthorComment struct {
@@ -115,9 +120,17 @@ var methodAuthorTag = wire.Method[string, bool]{
 	},
 }
 
+var methodAuthorTagAndFail = wire.Method[string, struct{}]{
+	Number: 3, Name: "TagAndFail", Of: &interfaceAuthor,
+	Args: codecString, Result: wire.EmptyCodec,
+	Do: func(ctx context.Context, impl any, args string) (struct{}, error) {
+		return struct{}{}, impl.(Author).TagAndFail(ctx, args)
+	},
+}
+
 // AuthorMethods is for the generated code of packages that implement Author.
 func AuthorMethods() []wire.Handler {
-	return []wire.Handler{&methodAuthorComment, &methodAuthorTag}
+	return []wire.Handler{&methodAuthorComment, &methodAuthorTag, &methodAuthorTagAndFail}
 }
 
 // Key is the key of the grain.
@@ -194,7 +207,7 @@ func Grains() []grains.Kind {
 			impl := new(author)
 			wire.Bind(at, 1, "written", &impl.written, codecInt)
 			return impl
-		}, &methodAuthorComment, &methodAuthorTag),
+		}, &methodAuthorComment, &methodAuthorTag, &methodAuthorTagAndFail),
 	))
 }
 
@@ -231,6 +244,7 @@ func GrainSchema() *wire.Schema {
 				{Is: "txn.State", Number: 1, Name: "written", Types: []string{"int64"}},
 				{Is: "method", Number: 1, Name: "Comment"},
 				{Is: "method", Number: 2, Name: "Tag"},
+				{Is: "method", Number: 3, Name: "TagAndFail"},
 			}},
 			{Name: "comments", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Set[string]"}}}},
 			{Name: "total", Is: "variable", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Counter"}}}},
@@ -257,6 +271,7 @@ func GrainSchema() *wire.Schema {
 				{Number: 2, Name: "text", Type: "string"},
 			}},
 			{Number: 2, Name: "Tag", Result: "bool", Args: []wire.FieldSchema{{Number: 1, Name: "tag", Type: "string"}}},
+			{Number: 3, Name: "TagAndFail", Args: []wire.FieldSchema{{Number: 1, Name: "tag", Type: "string"}}},
 		}}},
 		Types: map[string]wire.TypeSchema{
 			"*Card":                                {Class: "lattice", Fields: []wire.FieldSchema{{Number: 2, Name: "Labels", Type: "crdt.Set[string]"}}},

@@ -3,6 +3,7 @@ package regions
 
 import (
 	"context"
+	"errors"
 
 	"github.com/martinelli-go/martinelli/crdt"
 	"github.com/martinelli-go/martinelli/crdt/flow"
@@ -53,6 +54,8 @@ type Author interface {
 	Comment(ctx context.Context, wine, text string) (int, error)
 	// Tag adds a tag outside of blocks, and says whether it then reads it.
 	Tag(ctx context.Context, tag string) (bool, error)
+	// TagAndFail adds a tag, and then returns an error.
+	TagAndFail(ctx context.Context, tag string) error
 }
 
 type author struct {
@@ -82,4 +85,8 @@ func (a *author) Tag(ctx context.Context, tag string) (bool, error) {
 		return false, err
 	}
 	return Tags.On(a).Contains(ctx, tag)
+}
+
+func (a *author) TagAndFail(ctx context.Context, tag string) error {
+	return errors.Join(Tags.On(a).Add(ctx, tag), errors.New("the method has failed after its write"))
 }

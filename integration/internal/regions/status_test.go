@@ -25,7 +25,7 @@ func (r *region) status() *cluster.Report {
 
 func (r *region) awaitHealth() {
 	r.w.t.Helper()
-	r.w.eventually(r.name+" is healthy", func() bool { s := r.status(); return s.Healthy() && !s.Degraded() })
+	r.w.eventually(r.name+" is healthy", func() bool { s := r.status(); return s.Healthy() && len(s.Warnings) == 0 })
 }
 
 // awaitTrouble waits until a trouble of the region, with its next step, has a text.
@@ -55,7 +55,7 @@ func monitored(s *silo.Silo, path string) string {
 func TestEachSiloShowsTheLinks(t *testing.T) {
 	simulated(t, "eu us", func(t *testing.T, w *world) {
 		eu := w.start("eu", 3, shortLog, func(c *silo.Config) { c.Live.Loopback = true })
-		require.False(t, eu.status().Healthy(), "the other region has never answered")
+		w.eventually("the missing region is a trouble", func() bool { s := eu.status(); return s.Healthy() && s.Degraded() })
 		us := w.start("us", 1)
 		eu.awaitHealth()
 		require.Equal(t, []cluster.LinkReport{{Region: "us", State: "works"}}, eu.status().Region.Links)
@@ -68,9 +68,10 @@ func TestEachSiloShowsTheLinks(t *testing.T) {
 		time.Sleep(30 * time.Second)
 		report := eu.status()
 		link := report.Region.Links[0]
-		require.Equal(t, []any{"silent", uint64(40), []string{link.Problem}}, []any{link.State, link.Ahead, report.Problems})
+		require.Equal(t, []any{"silent", uint64(40), true}, []any{link.State, link.Ahead, report.Healthy()})
+		require.Contains(t, report.Warnings, link.Problem)
 		require.InDelta(t, 31, link.Lag, 2)
-		require.Len(t, report.Warnings, 1, "of the log alone")
+		require.Len(t, report.Warnings, 2, "of the link, once, and of the log")
 		eu.awaitTrouble("siloctl remove-region")
 		eu.awaitTrouble("near its bound")
 		for _, s := range eu.silos {
@@ -133,7 +134,8 @@ func TestAPausedLinkNamesItsCure(t *testing.T) {
 				eu.awaitTrouble(cure)
 				report := eu.status()
 				require.Equal(t, "paused", report.Region.Links[0].State)
-				require.Contains(t, strings.Join(report.Problems, "\n"), cure)
+				require.Contains(t, strings.Join(report.Warnings, "\n"), cure)
+				require.True(t, report.Healthy(), "an upgrade waits for health after each silo")
 			})
 		})
 	}

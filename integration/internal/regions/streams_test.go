@@ -4,10 +4,14 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
+	"net/http/httptest"
 	"os"
 	"strings"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -38,7 +42,7 @@ func TestATransferOutlastsItsStreams(t *testing.T) {
 		us.awaitHealth()
 		for range 100 {
 			time.Sleep(time.Second / 5)
-			require.Empty(t, us.status().Problems, "a link that is back at once works")
+			require.Empty(t, us.status().Region.Links[0].Problem, "a link that is back at once works")
 		}
 	})
 }
@@ -65,16 +69,18 @@ type slowAnswer struct {
 }
 
 func (a *slowAnswer) SetWriteDeadline(at time.Time) error {
-	a.deadline = at
+	a.locked(func() { a.deadline = at })
 	return nil
 }
 
 func (a *slowAnswer) Write(b []byte) (int, error) {
 	a.WriteHeader(http.StatusOK)
+	var deadline time.Time
+	a.locked(func() { deadline = a.deadline })
 	select {
 	case <-time.After(time.Duration(len(b)) * time.Second / (20 << 10)):
 		return a.answer.Write(b)
-	case <-time.After(time.Until(a.deadline)):
+	case <-time.After(time.Until(deadline)):
 		return 0, os.ErrDeadlineExceeded
 	case <-a.ctx.Done():
 		return 0, a.ctx.Err()
@@ -134,5 +140,58 @@ func TestASiloStopsAtAForeignWriteThatItsBuildLacks(t *testing.T) {
 		require.NoError(t, us.restart(behind, without("")))
 		motto, _, err := Motto.On(us.silos[behind]).Value(w.ctx)
 		require.Equal(t, "new", must(motto, err))
+	})
+}
+
+// unreadAnswer is a connection whose other end does not read.
+type unreadAnswer struct {
+	*httptest.ResponseRecorder
+	conn net.Conn
+}
+
+func (a unreadAnswer) SetWriteDeadline(at time.Time) error { return a.conn.SetWriteDeadline(at) }
+func (a unreadAnswer) Write(b []byte) (int, error)         { return a.conn.Write(b) }
+
+func TestAStreamThatNobodyReadsEndsWithItsSilo(t *testing.T) {
+	simulated(t, "eu us", func(t *testing.T, w *world) {
+		eu, requests := w.start("eu", 1), make(chan *http.Request, 1)
+		w.start("us", 1, func(c *silo.Config) {
+			c.Region.Transport = roundTripper(func(r *http.Request) (*http.Response, error) {
+				select {
+				case requests <- r.WithContext(w.ctx):
+				default:
+				}
+				<-r.Context().Done()
+				return nil, r.Context().Err()
+			})
+		})
+		conn, _ := net.Pipe()
+		defer conn.Close()
+		var ended atomic.Bool
+		handler, request := eu.silos[0].RegionHandler(), <-requests
+		go func() {
+			handler.ServeHTTP(unreadAnswer{httptest.NewRecorder(), conn}, request)
+			ended.Store(true)
+		}()
+		time.Sleep(3 * time.Second)
+		require.False(t, ended.Load())
+		eu.stop(0)
+		synctest.Wait()
+		require.True(t, ended.Load())
+	})
+}
+
+// Some variables have their only replica on the silo that is down.
+func TestASenderThatCannotReadItsStatesSaysSo(t *testing.T) {
+	simulated(t, "eu us", func(t *testing.T, w *world) {
+		eu := w.start("eu", 3, shortLog)
+		eu.comment(erasedKey, 60)
+		eu.kill((eu.leader() + 1) % 3)
+		us := w.start("us", 1)
+		w.eventually("the link names the family", func() bool {
+			r := us.status().Region
+			return r != nil && strings.Contains(r.Links[0].Problem, `cannot read a variable of "comments"`)
+		})
+		require.NotContains(t, us.status().Region.Links[0].Problem, erasedKey)
 	})
 }

@@ -260,9 +260,9 @@ func TestATokenWaitsForTheCallersWrites(t *testing.T) {
 		afterWrite := s.Token()
 		eu.comment("by a grain", 1)
 		must(Views.On(eu.page(1)).Value(variable.WithSession(w.ctx, &s)))
-		answer := eu.request(0, http.MethodPost, "/grains/regions.Author/ada/Comment", `{"wine": "by HTTP", "text": "fine"}`, "Session-Token", "new")
+		answer := eu.request(0, http.MethodPost, "/grains/regions.Author/ada/Comment", `{"wine": "by HTTP", "text": "fine"}`, "Martinelli-Session", "new")
 		require.Equal(t, http.StatusOK, answer.Code, answer.Body)
-		header := answer.Header().Get("Session-Token")
+		header := answer.Header().Get("Martinelli-Session")
 
 		resumed := func(ctx context.Context, token string) context.Context {
 			return variable.WithSession(ctx, must(variable.ResumeSession(token)))
@@ -284,14 +284,14 @@ func TestATokenWaitsForTheCallersWrites(t *testing.T) {
 		_, err := Total.On(eu).Value(resumed(w.ctx, base64.RawURLEncoding.EncodeToString(lost.Append(nil))))
 		require.ErrorIs(t, err, variable.ErrSessionLost, "the region has other writes under those numbers")
 		require.NoError(t, Visits.On(us).Add(resumed(w.ctx, header), 1), "other variables do not wait")
-		require.Equal(t, http.StatusServiceUnavailable, us.request(1, http.MethodGet, "/variables/total", "", "Session-Token", header).Code)
-		require.Equal(t, http.StatusBadRequest, us.request(1, http.MethodGet, "/variables/total", "", "Session-Token", "?").Code)
+		require.Equal(t, http.StatusServiceUnavailable, us.request(1, http.MethodGet, "/variables/total", "", "Martinelli-Session", header).Code)
+		require.Equal(t, http.StatusBadRequest, us.request(1, http.MethodGet, "/variables/total", "", "Martinelli-Session", "?").Code)
 		require.Equal(t, "1\n", us.request(1, http.MethodGet, "/variables/total", "").Body.String())
 
 		time.AfterFunc(time.Second, w.heal)
 		require.True(t, must(Comments.At(us, "by a grain0").Contains(resumed(w.ctx, s.Token()), "fine")))
 		require.True(t, must(Tags.On(us.page(0)).Contains(resumed(w.ctx, afterWrite), "mine")))
-		require.Equal(t, "3\n", us.request(1, http.MethodGet, "/variables/total", "", "Session-Token", header).Body.String())
+		require.Equal(t, "3\n", us.request(1, http.MethodGet, "/variables/total", "", "Martinelli-Session", header).Body.String())
 	})
 }
 

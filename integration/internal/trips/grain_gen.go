@@ -143,7 +143,7 @@ func Grains() []grains.Kind {
 
 // Shared returns its variables and operators: what clients need of it.
 func Shared() []grains.Kind {
-	return []grains.Kind{
+	return wire.WithSchema(GrainSchema(), []grains.Kind{
 		variable.SetKindBy(Members, codecString).WithCode(0x69cb33084ac1b36b),
 		variable.MapKindBy(Expenses, codecString, codecExpense).WithCode(0xc60a5a3c254f178b),
 		variable.MapKindBy(Payments, codecString, codecPayment).WithCode(0x8168cd1ef45d40eb),
@@ -155,13 +155,14 @@ func Shared() []grains.Kind {
 		wire.NewNode(shares, codecShare, 0xf7be44e7b6eeedbc).WithCode(0xd7839f66a9bab891),
 		wire.NewNode(sums, codecElementFlowEntryOfMemberAndInt64, 0x22c673320080a31c).WithCode(0x485725fc0c76d33c),
 		wire.NewNode(Balances, codecElementFlowEntryOfStringAndBalance, 0x7efc87bd558b67e5).WithCode(0x219c05ef3674a7c7),
-	}
+	})
 }
 
-// GrainSchema describes what the package stores and sends. Shared does not call it, so pages do not link it.
+// GrainSchema describes what the package stores and sends. Shared calls it, because the package imports grains/query.
 func GrainSchema() *wire.Schema {
 	return &wire.Schema{
 		Package: "github.com/martinelli-go/martinelli/integration/internal/trips",
+		Imports: []*wire.Schema{{Package: "github.com/martinelli-go/martinelli/grains/query"}},
 		Kinds: []wire.KindSchema{
 			{Name: "trips.Trip", Is: "grain", Key: "string", Parts: []wire.PartSchema{
 				{Is: "txn.State", Number: 1, Name: "exists", Types: []string{"bool"}},

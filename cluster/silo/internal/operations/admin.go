@@ -23,6 +23,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/rights"
 	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
 // Config is what [Admin] depends on.
@@ -50,6 +51,7 @@ type Config struct {
 type Admin struct {
 	Config
 	purging chan struct{} // one: a lock, held while files are replaced
+	swept   commit.Vector // the erasures of other regions for which FollowErasures has dropped the kept replies
 }
 
 // New returns the Admin of a run. It starts nothing.

@@ -94,10 +94,14 @@ func (e *erasing) purge(ctx context.Context) error {
 			return fmt.Errorf("ledger %d: %w", r.Number, err)
 		}
 	}
+	e.noteSetAside()
+	return e.checkAbsent(ctx, all)
+}
+
+func (e *erasing) noteSetAside() {
 	for _, dir := range e.SetAside() {
 		e.Remains = append(e.Remains, fmt.Sprintf("silo %s keeps %s from before it rejoined: destroy that directory", e.Self.Addr, dir))
 	}
-	return e.checkAbsent(ctx, all)
 }
 
 // checkAbsent brings replicas up to date, and fails if one has something of the grains.

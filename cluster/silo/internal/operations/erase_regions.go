@@ -17,6 +17,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/internal/trouble"
 	"github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/sparse"
+	"github.com/martinelli-go/martinelli/grains/dataflow/record"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
@@ -37,6 +38,9 @@ const (
 func (e *erasing) askRegions(ctx context.Context) error {
 	if err := e.describeRegions(ctx); err != nil || e.Regions == nil || !e.Regions.Global {
 		return err
+	}
+	if len(e.Regions.Linked) > 0 && !e.order.AwaitsRegions {
+		e.Remains = append(e.Remains, "other regions have not confirmed: use the siloctl of the silos' release")
 	}
 	return e.commandRegion(ctx, commit.Purge{Ask: true})
 }
@@ -82,11 +86,25 @@ func (s *Admin) eraseForRegion(ctx context.Context, step records.EraseStep) (_ r
 	defer cancel()
 	defer context.AfterFunc(s.Hosts.Life.Context(), cancel)()
 	e := &erasing{Admin: s}
-	if err = e.survey(ctx); err != nil || step != records.StepPurge { // the survey brings the ledger up to date
+	if err = e.survey(ctx); err != nil { // it brings the ledger up to date
 		return e.Erased, err
 	}
+	// A record has its key, and so has the entry that deletes it. So all processes must have retired before any file is replaced.
+	var unretired []wire.ID
+	for _, kind := range s.Shelf.Ledger.Region().Families {
+		if s.Shelf.Ledger.HasDeleted(kind) {
+			e.families, unretired = append(e.families, kind), append(unretired, s.Hosts.Flows.Unretired(kind)...)
+		}
+	}
+	if left := e.awaitRetired(ctx, unretired); len(left) > 0 {
+		process, _, _ := record.Split(left[0].Key())
+		return e.Erased, fmt.Errorf("process %s still has a record of a deleted key", process)
+	}
+	if step != records.StepPurge {
+		e.noteSetAside() // the purge would be in vain
+		return e.Erased, nil
+	}
 	s.Self.Log.InfoContext(sparse.Always(ctx), "the silo replaces its files for an erasure of another region")
-	e.families = slices.DeleteFunc(slices.Clone(s.Shelf.Ledger.Region().Families), func(kind string) bool { return !s.Shelf.Ledger.HasDeleted(kind) })
 	err = e.purge(ctx)
 	return e.Erased, err
 }
@@ -127,7 +145,7 @@ func (s *Admin) confirmErasures(ctx context.Context) (began bool, _ error) {
 		if _, err := s.atAll(ctx, records.StepSurvey); err != nil { // while a silo is down, the work of the others is in vain
 			return false, err
 		}
-		if err := s.purgeAll(ctx); err != nil {
+		if err := s.purgeAll(ctx, foreign); err != nil {
 			return true, err
 		}
 	}
@@ -135,9 +153,12 @@ func (s *Admin) confirmErasures(ctx context.Context) (began bool, _ error) {
 }
 
 // purgeAll has all silos replace their files. One that has done it may get old files from one that has not.
-func (s *Admin) purgeAll(ctx context.Context) error {
-	if err := (&erasing{Admin: s}).sweep(ctx); err != nil {
-		return err
+func (s *Admin) purgeAll(ctx context.Context, erasures commit.Vector) error {
+	if !s.swept.Covers(erasures) { // callers notice each sweep, so a repetition makes none
+		if err := (&erasing{Admin: s}).sweep(ctx); err != nil {
+			return err
+		}
+		s.swept = erasures
 	}
 	purged, err := s.atAll(ctx, records.StepPurge)
 	if err != nil {

@@ -32,12 +32,18 @@ func (e *erasing) deleteVariable(ctx context.Context, id wire.ID, onlyCheck bool
 		return err
 	}
 	left, _ := e.Hosts.Flows.RecordsOf(id)
+	if len(e.awaitRetired(ctx, left)) > 0 {
+		return errors.New("it is deleted, but a process still has a record of its key. Look at siloctl status, and erase again")
+	}
+	return nil
+}
+
+// awaitRetired waits until processes have deleted some of their records, and returns those that are left.
+func (e *erasing) awaitRetired(ctx context.Context, records []wire.ID) []wire.ID {
 	for began := time.Now(); ; {
-		if left = slices.DeleteFunc(left, e.Hosts.Variables.IsDeleted); len(left) == 0 {
-			return nil
-		}
-		if time.Since(began) > retireTime || !backoff.Sleep(ctx, retirePause) {
-			return errors.New("it is deleted, but a process still has a record of its key. Look at siloctl status, and erase again")
+		records = slices.DeleteFunc(records, e.Hosts.Variables.IsDeleted)
+		if len(records) == 0 || time.Since(began) > retireTime || !backoff.Sleep(ctx, retirePause) {
+			return records
 		}
 	}
 }
@@ -54,7 +60,8 @@ func (e *erasing) purgeVariables(ctx context.Context) error {
 	if len(all) > 0 {
 		e.awaitWriters(ctx, all)
 	}
-	return e.Hosts.Variables.Purge(ctx, all, record.Name, e.families...) // nothing says which records have named the variables once
+	families := slices.Concat(e.families, e.Shelf.Ledger.Region().Dropped)
+	return e.Hosts.Variables.Purge(ctx, all, record.Name, families...) // nothing says which records have named the variables once
 }
 
 // awaitWriters waits until no record on this silo has elements of some variables. It reports the processes that keep them.

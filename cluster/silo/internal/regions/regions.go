@@ -63,6 +63,7 @@ type Regions struct {
 	global []string // the kinds of this build, sorted
 
 	state  atomic.Pointer[state]
+	shown  atomic.Pointer[shown]
 	status atomic.Pointer[[]region.Status] // nil unless this silo leads
 
 	// serving is held for reading by each answer, except while that sends. So none uses the ledger after the run has closed it.

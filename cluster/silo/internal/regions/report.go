@@ -61,7 +61,7 @@ func (s *Regions) conditions(r *commit.Region) (all []condition) {
 			continue
 		case other == nil:
 			c.state, c.what = trouble.LinkConnecting, "its link has not begun"
-			c.next = "It begins when all silos have its address, and a build with a global variable"
+			c.next = "It begins when the leader of the ledger has its address, and all silos have a build with a global variable"
 		case other.Removed:
 			c.state = trouble.LinkRemoved
 		case at < 0:
@@ -84,9 +84,9 @@ func judge(l region.Status) (state, what, next string) {
 	switch {
 	case cause == commit.LinkUnreachable && max(l.PausedFor, l.Silence) >= health.TroubleAfter:
 		return trouble.LinkSilent, "its link is silent",
-			fmt.Sprintf("Check that region, its address and the network (%v). If it is gone for good, run siloctl remove-region", l.Pause)
+			fmt.Sprintf("Check that region, its address and the network (%.500v). If it is gone for good, run siloctl remove-region", l.Pause)
 	case cause != 0 && cause != commit.LinkUnreachable && cause != commit.LinkTrimmed:
-		return trouble.LinkPaused, "its link is paused", "The cause: " + l.Pause.Text
+		return trouble.LinkPaused, "its link is paused", fmt.Sprintf("The cause: %.500s", l.Pause.Text)
 	case l.Stuck:
 		return trouble.LinkPaused, "each stream ends before a part of its states has passed",
 			"Let the proxies and load balancers before that region keep an answer open for longer, until this region has caught up"
@@ -108,7 +108,10 @@ func (s *Regions) examine(f *wire.Findings) {
 		f.Trouble(wire.Trouble{Area: trouble.AreaRegion, Name: name, What: what, Next: next, Since: since})
 	}
 	for _, c := range s.conditions(r) {
-		if c.state == trouble.LinkSilent || c.state == trouble.LinkPaused {
+		switch c.state {
+		case trouble.LinkConnecting, trouble.LinkCatchingUp:
+			report(c.Region, c.what, c.next, time.Time{})
+		case trouble.LinkSilent, trouble.LinkPaused:
 			lasts := max(c.PausedFor, c.Silence)
 			if c.Stuck { // such a link is never paused for long
 				lasts = max(c.Lag, health.TroubleAfter)

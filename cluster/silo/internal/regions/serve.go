@@ -1,6 +1,7 @@
 package regions
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -104,18 +105,33 @@ func (a *answer) Now() time.Duration { return a.Self.Views.Lull.Now().Sub(a.bega
 
 // Send implements region.Host.
 func (a *answer) Send(frame []byte) error {
+	if err := a.write(frame); err != nil {
+		return err
+	}
+	return a.ctx.Err() // the ledger may have been closed meanwhile
+}
+
+func (a *answer) write(frame []byte) error {
 	a.serving.RUnlock() // a receiver that does not read must not keep the silo from stopping
+	defer a.serving.RLock()
 	_ = a.control.SetWriteDeadline(time.Now().Add(sendTime + region.TimeFor(uint64(len(frame)))))
+	interrupted := make(chan struct{})
+	stop := context.AfterFunc(a.ctx, func() { // Write does not see the context
+		_ = a.control.SetWriteDeadline(time.Now())
+		close(interrupted)
+	})
+	defer func() {
+		if stop() {
+			_ = a.control.SetWriteDeadline(time.Time{})
+		} else {
+			<-interrupted // the writer must not be used after the handler has returned
+		}
+	}()
 	_, err := a.w.Write(a.frames.seal(frame))
 	if err == nil {
 		err = a.control.Flush()
 	}
-	_ = a.control.SetWriteDeadline(time.Time{})
-	a.serving.RLock()
-	if err != nil {
-		return err
-	}
-	return a.ctx.Err()
+	return err
 }
 
 // Await implements region.Host.
@@ -145,8 +161,9 @@ func (a *answer) States(variables []wire.ID, pos uint64, limit int, each func(wi
 		if cancel(); errors.Is(err, wire.ErrNoSuchKind) {
 			return commit.LinkLacks.Errorf("a silo of region %q lacks the global variable %.100q, so it cannot send states. Give all its silos a build that has it, or run siloctl drop-global",
 				a.Settings.Name, id.Kind())
-		} else if err != nil {
-			return err
+		} else if err != nil { // its text has the key
+			return cmp.Or[error](a.ctx.Err(), commit.LinkUnreachable.Errorf("region %q cannot read a variable of %.100q, so it cannot send states. See siloctl status there, and start its silos that are down",
+				a.Settings.Name, id.Kind()))
 		}
 		for delta := range deltas {
 			if err := each(id, delta); err != nil {

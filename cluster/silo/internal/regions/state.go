@@ -5,8 +5,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
+	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/lifetime"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/versions"
 	"github.com/martinelli-go/martinelli/crdt"
@@ -103,12 +105,7 @@ func newcomer(r *commit.Region) (met int, is bool) {
 
 // Await implements variables.Region. The empty kind stands for no particular variable.
 func (s *Regions) Await(ctx context.Context, kind string, seen []wire.Stamp) (pos uint64, _ error) {
-	var wanted commit.Vector
-	for _, stamp := range seen {
-		if stamp.OfRegion() {
-			wanted = append(wanted, commit.Serial{Origin: crdt.Actor(stamp.Silo), Number: stamp.Number, Era: stamp.View})
-		}
-	}
+	wanted := vectorOf(seen)
 	var late <-chan time.Time
 	for {
 		st := s.state.Load()
@@ -140,6 +137,44 @@ func (s *Regions) Await(ctx context.Context, kind string, seen []wire.Stamp) (po
 	}
 }
 
+func vectorOf(seen []wire.Stamp) (v commit.Vector) {
+	for _, stamp := range seen {
+		if stamp.OfRegion() {
+			v = append(v, commit.Serial{Origin: crdt.Actor(stamp.Silo), Number: stamp.Number, Era: stamp.View})
+		}
+	}
+	return v
+}
+
+// shown is what the variables of all silos that are up in a view are known to show.
+type shown struct {
+	view uint64
+	has  commit.Vector
+}
+
+// AwaitEverywhere returns when the variables of all silos that are up show the writes of some stamps. So any later use of a global
+// variable sees them, also one by a grain. The error is a wire.ErrBehind.
+func (s *Regions) AwaitEverywhere(ctx context.Context, seen []wire.Stamp) error {
+	wanted := vectorOf(seen)
+	if _, err := s.Await(ctx, "", seen); err != nil || len(wanted) == 0 {
+		return err
+	}
+	for st := s.state.Load(); ; {
+		v := s.Self.Views.Current()
+		if known := s.shown.Load(); known != nil && known.view == v.Number && known.has.Covers(wanted) {
+			return nil
+		}
+		err := s.Variables.AwaitSilos(ctx, v, st.pos)
+		if err == nil {
+			s.shown.Store(&shown{v.Number, st.Has()})
+			return nil
+		}
+		if !backoff.Sleep(ctx, answerTime) {
+			return fmt.Errorf("a silo has not confirmed the writes of the token (%s): %w", wire.WithoutFate(err.Error()), wire.ErrBehind)
+		}
+	}
+}
+
 // longestWait leaves time for an answer, so that a caller on another node learns that nothing was done.
 func longestWait(ctx context.Context) time.Duration {
 	if deadline, ok := ctx.Deadline(); ok {
@@ -152,7 +187,7 @@ func longestWait(ctx context.Context) time.Duration {
 // obstacle says why a use of a global variable has to wait, or can never be served.
 func (s *Regions) obstacle(st *state, kind string, wanted commit.Vector) error {
 	switch {
-	case len(wanted) > 0 && st.Contradicts(wanted) != nil:
+	case len(wanted) > 0 && (st.Contradicts(wanted) != nil || st.neverGets(wanted)):
 		return wire.ErrSessionLost
 	case len(wanted) > 0 && !st.Has().Covers(wanted):
 		return errBehind
@@ -168,6 +203,15 @@ func (s *Regions) obstacle(st *state, kind string, wanted commit.Vector) error {
 		return errCatchingUp
 	}
 	return nil
+}
+
+// neverGets says that writes of another cluster are missing, and that no region is left to send them.
+func (st *state) neverGets(wanted commit.Vector) bool {
+	if !st.Founded || !st.Serves() || slices.ContainsFunc(st.Others, func(other commit.LinkedRegion) bool { return !other.Removed }) {
+		return false
+	}
+	foreign := slices.DeleteFunc(slices.Clone(wanted), func(one commit.Serial) bool { return one.Origin == st.ID.Origin() })
+	return !st.Has().Covers(foreign)
 }
 
 // MayDelete returns nil once the ledger would tell the other regions of the deletion of a global variable.

@@ -20,7 +20,8 @@ import (
 
 // The id of a write (variable.Once) is committed with the write, so no two tries both count. The ids are spread over records of
 // ledger 0 by their hashes. For each id a record has eight bytes of the hash, and the minute since 1970 in which the id expires, in
-// four bytes. Both are big-endian. A write drops the expired ids of its record.
+// four bytes. Both are big-endian. A write drops the expired ids of its record. All silos go by the clock of the
+// ledger's leader, so one with a wrong clock shortens nothing.
 
 const (
 	idsKind   = "martinelli.global-writes"
@@ -42,10 +43,14 @@ func (s *Regions) Write(ctx context.Context, once string, prepare func() (commit
 		var reads []commit.Read
 		var writes []commit.Write
 		if once != "" {
+			now, err := s.Blocks.LeaderTime(ctx)
+			if err != nil {
+				return 0, err
+			}
 			hash := xxh3.HashString128(once)
 			key := commit.StateKey{Grain: wire.NewID(idsKind, strconv.FormatUint(hash.Hi%idRecords, 10)), State: wire.PlaceState}
 			version, ids, _ := s.Shelf.Ledger.Get(key)
-			ids, had := withID(ids, hash.Lo, time.Now())
+			ids, had := withID(ids, hash.Lo, now)
 			if had {
 				return s.Shelf.Ledger.Pos(), nil
 			}

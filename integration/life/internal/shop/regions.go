@@ -7,8 +7,11 @@ import (
 	"github.com/martinelli-go/martinelli/integration/life/internal/probe"
 )
 
-// Worldwide is global. The cluster is a region without links, so the ledger takes each write, and a restore changes its actor.
-var Worldwide = variable.By[string](variable.Set[int64]("worldwide", variable.Global))
+// These are global. The cluster is a region without links, so the ledger takes each write, and a restore changes its actor.
+var (
+	Worldwide = variable.By[string](variable.Set[int64]("worldwide", variable.Global))
+	Exported  = variable.By[string](variable.GCounter("exported", variable.Global))
+)
 
 func globals() []probe.Feature {
 	return surely(probe.Feature{
@@ -18,6 +21,14 @@ func globals() []probe.Feature {
 		},
 		Read: func(ctx context.Context, u probe.Use) ([]int64, error) {
 			return probe.Sorted(Worldwide.At(u, u.Key).All(ctx))
+		},
+	}, probe.Feature{
+		Name: "global counter", Want: probe.Sum,
+		Write: func(ctx context.Context, u probe.Use) error {
+			return Exported.At(u, u.Key).AddOnce(ctx, u.Once, uint64(u.Round()))
+		},
+		Read: func(ctx context.Context, u probe.Use) ([]int64, error) {
+			return probe.One(Exported.At(u, u.Key).Value(ctx))
 		},
 	})
 }
