@@ -24,8 +24,8 @@ func (c *clock) observe(sent time.Time, leaders int64, received time.Time) {
 	}
 }
 
-// LeaderTime returns the time by the clock of the ledger's leader, as of that one's last answer. The error is a wire.ErrNotExecuted.
-func (c *Coordinator) LeaderTime(ctx context.Context) (time.Time, error) {
+// LeaderTime returns the time by the clock of the ledger's leader, as of its last answer to c. The error is a wire.ErrNotExecuted.
+func LeaderTime(ctx context.Context, c *Coordinator) (time.Time, error) {
 	if _, err := c.number(ctx, c.ofBlocks()); err != nil { // so there has been an answer
 		return time.Time{}, fmt.Errorf("%s: %w", wire.WithoutFate(err.Error()), wire.ErrNotExecuted)
 	}

@@ -44,7 +44,7 @@ func TestLeaderTimeIgnoresAWrongClock(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, _ := coordinator(t, faults{})
 		c.Now = func() time.Time { return time.Now().Add(2 * time.Hour) }
-		now, err := c.LeaderTime(t.Context())
+		now, err := LeaderTime(t.Context(), c)
 		require.NoError(t, err)
 		require.WithinDuration(t, time.Now(), now, time.Second)
 	})

@@ -13,8 +13,8 @@ import (
 // declaration names. Silos refuse the rest: at their start, or at the write.
 
 // isGlobal says whether an expression of a package is variable.Global, has it among its options, or names a variable that has.
-func (c *checker) isGlobal(p *load.Package, e ast.Expr) bool {
-	return leadsToGlobal(c.program, p, e, map[*types.Var]bool{})
+func isGlobal(program *load.Program, p *load.Package, e ast.Expr) bool {
+	return leadsToGlobal(program, p, e, map[*types.Var]bool{})
 }
 
 func leadsToGlobal(program *load.Program, p *load.Package, e ast.Expr, seen map[*types.Var]bool) (is bool) {
@@ -87,7 +87,7 @@ func hasBoundedCounter(l *Lattice, seen map[*LatticeStruct]bool) bool {
 
 // globalsOfRule refuses a rule whose effect would happen once in each region.
 func (c *checker) globalsOfRule(v *types.Var, call *ast.CallExpr) {
-	global := func(arg int) bool { return arg < len(call.Args) && c.isGlobal(c.p, call.Args[arg]) }
+	global := func(arg int) bool { return arg < len(call.Args) && isGlobal(c.program, c.p, call.Args[arg]) }
 	writes := false
 	switch callee(c.p.Info, call).Name() {
 	case "Invariant", "Trigger", "TriggerEach":
@@ -125,7 +125,7 @@ func (c *checker) writesGlobal(e ast.Expr) bool {
 			continue
 		}
 		if bound, ok := method.X.(*ast.CallExpr); ok {
-			if at, ok := bound.Fun.(*ast.SelectorExpr); ok && (at.Sel.Name == "On" || at.Sel.Name == "At") && c.isGlobal(c.p, at.X) {
+			if at, ok := bound.Fun.(*ast.SelectorExpr); ok && (at.Sel.Name == "On" || at.Sel.Name == "At") && isGlobal(c.program, c.p, at.X) {
 				return true
 			}
 		}

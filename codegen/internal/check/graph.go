@@ -201,7 +201,7 @@ func (c *checker) variable(v *types.Var, call *ast.CallExpr) string {
 		return m.Called
 	}
 	m.Func += suffix
-	if m.Global = c.isGlobal(c.p, call); m.Global {
+	if m.Global = isGlobal(c.program, c.p, call); m.Global {
 		c.globalType(m)
 	}
 	c.m.Variables = append(c.m.Variables, m)

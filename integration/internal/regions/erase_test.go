@@ -137,7 +137,7 @@ func TestARegionConfirmsOnlyWhenItsProcessesHaveRetired(t *testing.T) {
 		noted, released := variable.Set[string]("noted"), make(chan struct{})
 		release := sync.OnceFunc(func() { close(released) })
 		defer release()
-		notes := dataflow.ForEach("notes", Comments, func(ctx context.Context, turn *dataflow.Turn, wine string) error {
+		notes := dataflow.ForEach("note-wines", Comments, func(ctx context.Context, turn *dataflow.Turn, wine string) error {
 			hangs, err := Comments.At(turn, wine).Contains(ctx, "hang")
 			if hangs {
 				<-released

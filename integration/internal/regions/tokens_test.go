@@ -49,6 +49,8 @@ func TestATokenWaitsForAllSilos(t *testing.T) {
 
 		us.tokenOf(leader, `{"remove": ["x", "y"]}`, eu.tokenOf(0, `{"add": ["y"]}`, token))
 		w.eventually("both are removed", func() bool { return len(sorted(Tags.On(eu).All(w.ctx))) == 0 })
+		us.network.Messages.Tamper(nil)
+		time.Sleep(time.Second) // for the messages that are delayed
 	})
 }
 

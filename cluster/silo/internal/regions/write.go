@@ -43,7 +43,7 @@ func (s *Regions) Write(ctx context.Context, once string, prepare func() (commit
 		var reads []commit.Read
 		var writes []commit.Write
 		if once != "" {
-			now, err := s.Blocks.LeaderTime(ctx)
+			now, err := blocks.LeaderTime(ctx, s.Blocks)
 			if err != nil {
 				return 0, err
 			}
