@@ -80,6 +80,8 @@ func literal(v reflect.Value) string {
 		return strconv.FormatBool(v.Bool())
 	case v.CanInt():
 		return string(transcode.AppendInteger(nil, v.Int()))
+	case v.CanUint() && v.Uint() >= 1<<53: // JavaScript would round the number
+		return quoted(strconv.FormatUint(v.Uint(), 10))
 	case v.CanUint():
 		return strconv.FormatUint(v.Uint(), 10)
 	case v.CanFloat():
