@@ -19,6 +19,7 @@ func Run(c Config) {
 	p := &program{config: c, cancels: map[int]context.CancelFunc{}}
 	js.Global().Set("martinelliNode", map[string]any{
 		"version": version, "open": exported(p.open), "begin": exported(p.begin), "cancel": exported(p.cancel),
+		"local": true, // Requests may have this field. Scripts of an earlier release ignore the mark, and still work.
 	})
 	select {}
 }

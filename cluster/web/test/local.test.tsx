@@ -25,6 +25,7 @@ const card = (title: string) => ({ owner: "ada", title, open: true });
 
 /** Returns a client whose node has not loaded yet. A node of an earlier release does not know the option. */
 function device(t: TestContext, knowsLocal = true) {
+  let queries = 0;
   const cards = ["a", "b", "c"].map(card);
   const followers = new Set<() => void>();
   const held: Json[] = [];
@@ -33,7 +34,11 @@ function device(t: TestContext, knowsLocal = true) {
     if (op === "hold") held.push(...(body as Json[]));
     if (method === "query" && knowsLocal) {
       assert.ok(follower, "the host has read a live query again");
-      const tell = () => follower(JSON.stringify({ local: true, value: { items: cards.slice(-1), total: cards.length, next: "" } }));
+      const tell = () => {
+        const value = { items: cards.slice(-1), total: cards.length, next: "" };
+        follower(JSON.stringify(local ? { local, value } : value));
+      };
+      queries++;
       followers.add(tell);
       tell();
       await new Promise<void>((end) => onAbort(signal, end));
@@ -57,7 +62,11 @@ function device(t: TestContext, knowsLocal = true) {
   return {
     ...world,
     held,
-    async load() {
+    /** Returns how many queries the node has begun. */
+    queries: () => queries,
+    async load(isCurrent = knowsLocal) {
+      await host?.close();
+      knowsLocal = isCurrent;
       host = new Host(
         node,
         (message) => listener.message(message),
@@ -197,6 +206,50 @@ test("the silos answer a query that a node of an earlier release does not know",
   await silo.welcome();
   await silo.say({ id: (await silo.take("watch")).id, update: { value: { items: [], total: 7, next: "" } } });
   assert.deepEqual(totals, [7]);
+});
+
+test("a query of a view that nobody watches ends, also while the node loads", async (t) => {
+  const { client, silo, pass, ...node } = device(t);
+  const search = (words: string) => client.watch(from(Open).where({ field: "title", words }).page(), () => undefined, assert.ifError);
+  let stop = search("t");
+  await silo.welcome();
+  for (const words of ["te", "tea"]) {
+    const { id } = await silo.take("watch");
+    await silo.say({ id, update: { value: { items: [], total: 0, next: "" } } });
+    stop();
+    stop = search(words);
+    await pass(500);
+    assert.equal((await silo.take("stop")).id, id);
+  }
+  await node.load();
+  assert.equal(node.queries(), 1);
+});
+
+test("the silos answer a query of a view while the node is of an earlier release", async (t) => {
+  const { client, silo, pass, ...node } = device(t, false);
+  const pageOf = (title: string, total: number) => ({ items: [card(title)], total, next: "" });
+  await node.load();
+  const read = client.get(from(Open).page());
+  await pass(500);
+  await silo.welcome();
+  await silo.say({ id: (await silo.take("read")).id, result: pageOf("x", 7) });
+  assert.equal((await read).total, 7);
+
+  const totals: number[] = [];
+  client.watch(from(Open).page(), ({ total }) => totals.push(total), assert.ifError);
+  await pass(500);
+  const { id } = await silo.take("watch");
+  await silo.say({ id, update: { value: pageOf("x", 7) } });
+  // A node that knows queries offers a page, and gives way again before the silos have the same.
+  await node.load(true);
+  await node.load(false);
+  await silo.say({ id, update: { value: pageOf("c", 3) } });
+  assert.deepEqual(await silo.rest(), []);
+
+  await node.load(true);
+  await silo.take("stop");
+  await node.add("d");
+  assert.deepEqual(totals, [7, 3, 4]);
 });
 
 test("a view that the device cannot compute is refused, and so is a variable", async (t) => {

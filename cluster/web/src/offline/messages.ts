@@ -1,5 +1,7 @@
 // What tabs and workers say to each other. Tabs of several builds share a channel, so a field never changes its meaning.
+import type { Json } from "../codec.js";
 import type { Problem } from "../errors.js";
+import { computedOf } from "../local.js";
 import type { Change, Target } from "../protocol.js";
 
 export interface Edit {
@@ -87,4 +89,9 @@ export const ownPrefix = "offline:";
 export function idOf({ name, key, page, local, query }: Target): string {
   if (query) return JSON.stringify([name, key ?? null, local === true, query]);
   return JSON.stringify(local ? [name, key ?? null, page ?? null] : [name, key ?? ""]);
+}
+
+/** Says whether a host of an earlier release has ignored the option `local` or the query, and has answered with the plain value. */
+export function isIgnored({ local, query }: Target, answer: Json): boolean {
+  return local ? computedOf(answer) === undefined : query !== undefined && Array.isArray(answer);
 }

@@ -19,12 +19,15 @@ type Done = (json: string, problem: string) => void;
 /** What the program sets as the global `martinelliNode`. */
 interface Exports {
   version: number;
+  /** Says that requests may have the field `local`. The program of an earlier release lacks it, and serves all other requests. */
+  local?: boolean;
   open(settings: Settings, token: TokenSource, done: Done): void;
   begin(id: number, request: string, done: Done, changed?: (json?: string) => void): void;
   cancel(id: number): void;
 }
 
 const version = 1;
+const misfit = "The WebAssembly does not fit this client. Build it by wasmc -worker, of the same release";
 
 declare const Go: new () => { importObject: WebAssembly.Imports; run(instance: WebAssembly.Instance): Promise<void> };
 
@@ -55,11 +58,11 @@ export async function run(program: Blob, exited: () => void): Promise<(settings:
   const { instance } = await WebAssembly.instantiate(await program.arrayBuffer(), go.importObject);
   go.run(instance).then(exited, exited);
   const exports = (globalThis as { martinelliNode?: Exports }).martinelliNode;
-  if (exports?.version !== version) {
-    throw new Error("The WebAssembly does not fit this client. Build it by wasmc -worker, of the same release");
-  }
+  if (exports?.version !== version) throw new Error(misfit);
   let lastId = 0;
   const node: EdgeNode = (request, signal, changed) => {
+    if (request.local && !exports.local)
+      return Promise.reject(new MartinelliError({ code: "Unsupported", message: misfit, fate: "not-run" }));
     const id = ++lastId;
     const answer = answerOf((done) => exports.begin(id, JSON.stringify(request), done, changed));
     return answer.finally(onAbort(signal, () => exports.cancel(id)));

@@ -1,13 +1,12 @@
 import type { Json } from "../codec.js";
 import { fromProblem, MartinelliError, notify } from "../errors.js";
-import { computedOf } from "../local.js";
 import { sourceOf, type Target } from "../protocol.js";
 import { type CallOptions, sleep } from "../retry.js";
 import { type Change, counts, type Source, type Store } from "../store.js";
 import type { VariableRef } from "../variables.js";
 import { Clearing } from "./clearing.js";
 import type { Line } from "./line.js";
-import { type Ask, type FromHost, idOf, type NodeStatus, ownPrefix } from "./messages.js";
+import { type Ask, type FromHost, idOf, isIgnored, type NodeStatus, ownPrefix } from "./messages.js";
 import { bounded, Requests, type Work } from "./requests.js";
 import { Topic, type Watcher } from "./topic.js";
 import { type Group, loading, type OfflineStatus, type OfflineStore, type Refusal } from "./types.js";
@@ -90,14 +89,14 @@ export class Tab implements OfflineStore {
         };
       });
     }
-    if (target.local) {
+    try {
       const answer = await this.#ask({ op: "read", target }, options);
-      return computedOf(answer) === undefined ? this.#thin.read(source, options) : answer; // A node of an earlier release.
+      if (!isIgnored(target, answer)) return answer;
+    } catch (error) {
+      const isUnsupported = error instanceof MartinelliError && error.code === "Unsupported";
+      if (target.local || !isUnsupported) throw error;
     }
-    return this.#ask({ op: "read", target }, options).catch((error: unknown) => {
-      if (error instanceof MartinelliError && error.code === "Unsupported") return this.#thin.read(source, options);
-      throw error;
-    });
+    return this.#thin.read(source, options);
   }
 
   watch(source: Source, onValue: (whole: Json) => void, onError: (error: MartinelliError) => void): () => void {

@@ -5,7 +5,7 @@ import { computedOf } from "../local.js";
 import type { Layer } from "../optimistic.js";
 import type { Change, Source, Store } from "../store.js";
 import { same } from "../thin.js";
-import { ownPrefix } from "./messages.js";
+import { isIgnored, ownPrefix } from "./messages.js";
 import type { Requests } from "./requests.js";
 import { layerOf, Value } from "./value.js";
 
@@ -123,9 +123,12 @@ export class Topic {
     return this.#source.target.local && !this.isAhead ? { local: true, value } : value;
   }
 
-  /** Ends a topic without watchers. One that is ahead first changes over, or a later read might go back. */
+  /**
+   * Ends a topic without watchers. One that is ahead first changes over, or a later read might go back.
+   * A query ends at once: each keystroke of a search makes one, and each takes memory at a silo.
+   */
   tidy(): void {
-    if (this.#watchers.size === 0 && !this.changesOver) this.end();
+    if (this.#watchers.size === 0 && (!this.changesOver || this.#source.target.query)) this.end();
   }
 
   end(error?: MartinelliError): void {
@@ -158,7 +161,7 @@ export class Topic {
       value: (json) => {
         ask.overtake = false; // The next host finds this value in the store.
         if (this.#tab.inDoubt()) return;
-        this.#guarded(() => (ask.target.local ? this.#fromLocal(JSON.parse(json) as Json) : this.#fromNode(JSON.parse(json) as Json)));
+        this.#guarded(() => this.#fromHost(JSON.parse(json) as Json));
       },
       missing: (error) => this.failReaders(error),
       end: (error) => {
@@ -175,23 +178,19 @@ export class Topic {
     if (this.#offered !== undefined) this.#fromNode(this.#offered);
   }
 
-  #fromNode(whole: Json): void {
-    const mayBeOlder = this.isAhead && this.#stopThin && !this.#value.is(whole);
-    this.#offered = mayBeOlder ? whole : undefined;
-    if (mayBeOlder) return;
-    this.#leaveThin();
-    this.#take(whole, false);
-    this.tidy();
+  /** The silos answer what a host of an earlier release does not know. The request stays open for the next host. */
+  #fromHost(answer: Json): void {
+    const { target } = this.#source;
+    this.#isThinOnly = isIgnored(target, answer);
+    this.#offered = undefined;
+    if (this.#isThinOnly) this.watchThin();
+    else this.#fromNode(target.local ? (computedOf(answer) as Json) : answer);
   }
 
-  #fromLocal(answer: Json): void {
-    const whole = computedOf(answer);
-    // A node of an earlier release has ignored the option. The request stays open for the next host.
-    this.#isThinOnly = whole === undefined;
-    if (whole === undefined) {
-      this.watchThin();
-      return;
-    }
+  #fromNode(whole: Json): void {
+    const mayBeOlder = !this.#source.target.local && this.isAhead && this.#stopThin && !this.#value.is(whole);
+    this.#offered = mayBeOlder ? whole : undefined;
+    if (mayBeOlder) return;
     this.#leaveThin();
     this.#take(whole, false);
     this.tidy();
