@@ -63,7 +63,10 @@ export type Condition<R> =
 
 /** A filter and an order over some rows. Its methods return new queries. Read or watch its `page`, or give it to `usePages`. */
 export interface Query<R> extends PagedRef<R> {
-  /** Keeps the rows that meet all conditions, and the earlier ones. It skips what is falsy, as in `user && { field: "owner", eq: user }`. */
+  /**
+   * Keeps the rows that meet all conditions, and the earlier ones. It skips what is falsy, as in `user && { field: "owner", eq: user }`.
+   * If a `words` has more than 16 words or 1,000 characters, the query finds no rows.
+   */
   where(...conditions: (Condition<R> | false | "" | null | undefined)[]): Query<R>;
   /** Orders the rows that the earlier fields leave equal. */
   orderBy(field: OrderField<R>, direction?: "asc" | "desc"): Query<R>;
@@ -74,10 +77,40 @@ export interface Query<R> extends PagedRef<R> {
 /** The JSON of a query. A stored one may have members of a later release, which only the silos and the node can judge. */
 type Body = { where?: Json; order?: Json[] | null; size?: number | null; after?: string | null };
 
+/** Finds the strings and the numbers of valid JSON. */
+const literals = /"(?:[^"\\]|\\.)*"|[-\d][-+.\de]*/gi;
+
+/** Parses JSON, and keeps as a string each integer that JavaScript might round. Silos and the node read both forms. */
+function parseExactly(text: string): Json {
+  JSON.parse(text); // The search for literals takes quadratic time in some texts that are no JSON.
+  return JSON.parse(text.replace(literals, (literal) => (/^-?\d{16,}$/.test(literal) ? `"${literal}"` : literal))) as Json;
+}
+
 function parse(text: string): Body {
-  const body = text ? (JSON.parse(text) as Json) : null;
+  const body = text ? parseExactly(text) : null;
   if (typeof body !== "object" || Array.isArray(body)) throw new TypeError("A stored query is a JSON object. Store the text of a query");
   return body ?? {};
+}
+
+/** Silos and the node refuse a search with more words: see MaxWords of package grains/query/eval, which also defines a word. */
+const mostWords = 16;
+const word = /[\p{L}\p{Nd}\p{M}]+/gu;
+/** Keeps a search far below the limit for the JSON of all conditions. */
+const longestSearch = 1000;
+
+function hasLongSearch(condition: Json): boolean {
+  const { words, and = [], or = [], not } = condition as { words?: string; and?: Json[]; or?: Json[]; not?: Json };
+  if (typeof words === "string") return words.length > longestSearch || (words.match(word)?.length ?? 0) > mostWords;
+  return not ? hasLongSearch(not) : [...and, ...or].some(hasLongSearch);
+}
+
+/**
+ * Users type the text of a search, so one that is too long finds nothing, and is no error.
+ * A shortened search would show rows that do not match. So would replacing only the search, if it is under a `not`.
+ */
+function encodeCondition(condition: unknown): Json {
+  const json = encodeUntyped(condition);
+  return hasLongSearch(json) ? { or: [] } : json;
 }
 
 function decodePage<R>(source: Rows<R>, answer: Json): Page<R> {
@@ -98,7 +131,7 @@ function queryOf<R>(source: Rows<R>, body: Body): Query<R> {
     target,
     text: JSON.stringify(body),
     where(...conditions) {
-      const [first, ...others] = [body.where, ...conditions].filter(Boolean).map(encodeUntyped);
+      const [first, ...others] = [body.where, ...conditions.filter(Boolean).map(encodeCondition)].filter(Boolean) as Json[];
       return queryOf(source, first ? { ...body, where: others.length > 0 ? { and: [first, ...others] } : first } : body);
     },
     orderBy: (field, direction) =>
@@ -113,6 +146,7 @@ function queryOf<R>(source: Rows<R>, body: Body): Query<R> {
 /**
  * Begins a query of a set, a map, a view, or the rows of one key of a view. The rows of a map are `{ key, value }`.
  * With `stored`, which is the `text` of a query, it begins with the conditions and the order of that.
+ * It throws for a text that is no JSON object. So show a query that others store inside its own error boundary.
  */
 export function from<R>(source: Rows<R>, stored?: string | null): Query<R> {
   return queryOf(source, parse(stored ?? ""));

@@ -40,6 +40,9 @@ for (const by of ["http", "socket"]) {
       assert.deepEqual([items, total], [[{ key: "Thé vert", value: 2n ** 60n }], 2]);
       const last = await client.get(from(app.Prices(key), query.text).page({ after: next }));
       assert.deepEqual([last.items, last.next], [[{ key: "thermos", value: 7n }], undefined]);
+
+      const count = async (words: string) => (await client.get(from(app.Prices(key)).where({ field: "key", words }).page())).total;
+      assert.deepEqual(await Promise.all(["m²".repeat(16), "m²".repeat(17), "m".repeat(2 << 20), "\0\ud800m"].map(count)), [1, 0, 0, 1]);
     }
 
     const cards = ["a", "b", "c"].map((title) => ({ owner: by, title: `query ${title}`, open: true }));

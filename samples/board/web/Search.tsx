@@ -8,9 +8,6 @@ import type { OpenBoard } from "./board.js";
 
 const mostCards = 10_000;
 
-/** A search has at most 16 words, and a longer text could have more. */
-const longestSearch = 32;
-
 /** Returns the cards that a query of a map finds. It is undefined without a query, and before the first answer. */
 function useCards(query: Query<{ key: string; value: string }> | null): Set<string> | undefined {
   const { items, total } = usePages(query, mostCards);
@@ -27,6 +24,8 @@ export function useSearch(board: string) {
 
 export function SearchBar({ board, search }: { board: OpenBoard; search: ReturnType<typeof useSearch> }) {
   const { words, setWords, assignee, setAssignee } = search;
+  // The filter stays when its member leaves the board, so its option must stay too.
+  const users = new Set([...board.roles.keys(), assignee].filter(Boolean));
   const showAll = () => {
     setWords("");
     setAssignee("");
@@ -37,13 +36,12 @@ export function SearchBar({ board, search }: { board: OpenBoard; search: ReturnT
         name="search"
         aria-label="Search the cards"
         placeholder="Search the cards"
-        maxLength={longestSearch}
         value={words}
         onChange={(event) => setWords(event.target.value)}
       />
       <select name="filter" aria-label="Whose cards to show" value={assignee} onChange={(event) => setAssignee(event.target.value)}>
         <option value="">Everybody</option>
-        {[...board.roles.keys()].sort().map((user) => (
+        {[...users].sort().map((user) => (
           <option key={user}>{user}</option>
         ))}
       </select>

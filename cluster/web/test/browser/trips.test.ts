@@ -5,7 +5,7 @@ import { after, afterEach, before, test } from "node:test";
 import { from } from "@martinelli/client";
 import type { Page } from "puppeteer-core";
 
-import { Balances, Expenses, Trip } from "../../../../integration/internal/trips/grain_gen.js";
+import { Balances, Expenses, SavedSearch, Trip } from "../../../../integration/internal/trips/grain_gen.js";
 import { eventually } from "../cluster.js";
 import { World } from "./world.js";
 
@@ -90,6 +90,29 @@ test("an expense that the silos refuse leaves the list, the search and the balan
   await lists(tab, { list: ["Refund -200"], found: ["Refund -200"], balances: ["cy -100", "di 100"] });
   world.mend();
   await lists(tab, { list: [], found: [], balances: [], sync: ["online, 0 waiting"] });
+});
+
+test("neither a long search nor a bad saved search breaks the page", async () => {
+  const gus = world.elsewhere("gus");
+  await world.elsewhere("fay").grain(Trip("bern")).create(["gus"]);
+  const hotel = { payer: "gus", title: "Hotel", place: "Bern", cents: 9000n, day: new Date(1.7e12), participants: ["fay", "gus"] };
+  await eventually(() => gus.variable(Expenses("bern")).set("hotel", hotel));
+  const found = ["Hotel 9000"];
+  for (const option of ["", "&thin"]) {
+    const tab = await world.open(`/?user=fay&trip=bern${option}`);
+    await lists(tab, { found });
+    for (const text of ["x", '{"where":{"field":"gone","eq":1}}']) {
+      await gus.variable(SavedSearch("bern")).set(text);
+      await lists(tab, { found, saved: ["The saved search does not work"] });
+      await tab.click("#save");
+      await lists(tab, { saved: found });
+      await eventually(async () => assert.match((await gus.get(SavedSearch("bern"))) ?? "", /words/));
+    }
+    await tab.type("[name=search]", "h ".repeat(17));
+    await lists(tab, { found: [], list: found });
+    for (const key of ["Backspace", "Backspace"] as const) await tab.keyboard.press(key);
+    await lists(tab, { found });
+  }
 });
 
 test("a stranger cannot query a trip", async () => {

@@ -3,7 +3,7 @@
 import { createClient, from } from "@martinelli/client";
 import { offline } from "@martinelli/client/offline";
 import { MartinelliProvider, useLive, useOfflineStatus, usePages, useVariable } from "@martinelli/client/react";
-import { useState } from "react";
+import { Component, type ReactNode, useState } from "react";
 import { createRoot } from "react-dom/client";
 
 import {
@@ -57,6 +57,24 @@ function NewExpense() {
   );
 }
 
+/** Any member can store any text as the saved search. That must not take the rest of the page away. */
+class SavedBoundary extends Component<{ children: ReactNode }, { hasFailed: boolean }> {
+  override state = { hasFailed: false };
+
+  static getDerivedStateFromError() {
+    return { hasFailed: true };
+  }
+
+  override render() {
+    return this.state.hasFailed ? <Lines id="saved" lines={["The saved search does not work"]} /> : this.props.children;
+  }
+}
+
+function Saved({ text }: { text: string }) {
+  const { items } = usePages(from(Expenses(trip), text));
+  return <Lines id="saved" lines={items.map(({ value }) => lineOf(value))} />;
+}
+
 function Search() {
   const [words, setWords] = useState("");
   const query = from(Expenses(trip))
@@ -65,7 +83,6 @@ function Search() {
     .orderBy("value.cents", "desc");
   const found = usePages(query);
   const [stored, { set: store }] = useVariable(SavedSearch(trip));
-  const saved = usePages(stored ? from(Expenses(trip), stored) : null);
   return (
     <>
       <input name="search" value={words} onChange={(event) => setWords(event.target.value)} />
@@ -73,7 +90,7 @@ function Search() {
         Save
       </button>
       <Lines id="found" lines={found.items.map(({ value }) => lineOf(value))} />
-      <Lines id="saved" lines={saved.items.map(({ value }) => lineOf(value))} />
+      <SavedBoundary key={stored}>{stored && <Saved text={stored} />}</SavedBoundary>
     </>
   );
 }
