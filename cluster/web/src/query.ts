@@ -63,10 +63,7 @@ export type Condition<R> =
 
 /** A filter and an order over some rows. Its methods return new queries. Read or watch its `page`, or give it to `usePages`. */
 export interface Query<R> extends PagedRef<R> {
-  /**
-   * Keeps the rows that meet all conditions, and the earlier ones. It skips what is falsy, as in `user && { field: "owner", eq: user }`.
-   * If a `words` has more than 16 words or 1,000 characters, the query finds no rows.
-   */
+  /** Keeps the rows that meet all conditions, and the earlier ones. It skips what is falsy, as in `user && { field: "owner", eq: user }`. */
   where(...conditions: (Condition<R> | false | "" | null | undefined)[]): Query<R>;
   /** Orders the rows that the earlier fields leave equal. */
   orderBy(field: OrderField<R>, direction?: "asc" | "desc"): Query<R>;
@@ -92,27 +89,6 @@ function parse(text: string): Body {
   return body ?? {};
 }
 
-/** Silos and the node refuse a search with more words: see MaxWords of package grains/query/eval, which also defines a word. */
-const mostWords = 16;
-const word = /[\p{L}\p{Nd}\p{M}]+/gu;
-/** Keeps a search far below the limit for the JSON of all conditions. */
-const longestSearch = 1000;
-
-function hasLongSearch(condition: Json): boolean {
-  const { words, and = [], or = [], not } = condition as { words?: string; and?: Json[]; or?: Json[]; not?: Json };
-  if (typeof words === "string") return words.length > longestSearch || (words.match(word)?.length ?? 0) > mostWords;
-  return not ? hasLongSearch(not) : [...and, ...or].some(hasLongSearch);
-}
-
-/**
- * Users type the text of a search, so one that is too long finds nothing, and is no error.
- * A shortened search would show rows that do not match. So would replacing only the search, if it is under a `not`.
- */
-function encodeCondition(condition: unknown): Json {
-  const json = encodeUntyped(condition);
-  return hasLongSearch(json) ? { or: [] } : json;
-}
-
 function decodePage<R>(source: Rows<R>, answer: Json): Page<R> {
   // A release without queries ignores the method of the request, and answers with all rows.
   if (Array.isArray(answer)) {
@@ -131,7 +107,7 @@ function queryOf<R>(source: Rows<R>, body: Body): Query<R> {
     target,
     text: JSON.stringify(body),
     where(...conditions) {
-      const [first, ...others] = [body.where, ...conditions.filter(Boolean).map(encodeCondition)].filter(Boolean) as Json[];
+      const [first, ...others] = [body.where, ...conditions].filter(Boolean).map(encodeUntyped);
       return queryOf(source, first ? { ...body, where: others.length > 0 ? { and: [first, ...others] } : first } : body);
     },
     orderBy: (field, direction) =>

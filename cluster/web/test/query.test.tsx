@@ -122,19 +122,6 @@ test("a stored query keeps the digits of a large integer", () => {
   );
 });
 
-test("a search that silos would refuse finds nothing", () => {
-  const where = (condition: Condition<string>) => (JSON.parse(from(Items("a")).where(condition).text) as { where: object }).where;
-  for (const words of ["", "a ".repeat(16), "e\u0301t\u00e92, ".repeat(16), "東".repeat(1000)]) {
-    assert.deepEqual(where({ field: "", words }), { field: "", words });
-  }
-  for (const words of ["a ".repeat(17), "a_".repeat(17), "m²".repeat(17), "東。".repeat(17), "a".repeat(1001), " ".repeat(20 << 20)]) {
-    const search = { field: "", words } as const;
-    for (const condition of [search, { not: search }, { and: [{ or: [{ not: search }] }] }]) assert.deepEqual(where(condition), { or: [] });
-  }
-  const row = { owner: "a", title: "t", open: true, words: "a ".repeat(17) };
-  assert.match(from(Cards).where({ field: "", eq: row }).text, /"eq"/, "a value is no search");
-});
-
 test("the whole value, which a silo of the last release answers, is an error", async (t) => {
   const { client, silo } = scripted(t);
   const refusal = { code: "Unsupported", message: /Upgrade all silos/ };

@@ -42,7 +42,8 @@ for (const by of ["http", "socket"]) {
       assert.deepEqual([last.items, last.next], [[{ key: "thermos", value: 7n }], undefined]);
 
       const count = async (words: string) => (await client.get(from(app.Prices(key)).where({ field: "key", words }).page())).total;
-      assert.deepEqual(await Promise.all(["m²".repeat(16), "m²".repeat(17), "m".repeat(2 << 20), "\0\ud800m"].map(count)), [1, 0, 0, 1]);
+      assert.deepEqual(await Promise.all(["m²".repeat(100), "\0\ud800m"].map(count)), [1, 1]);
+      await assert.rejects(count("m²".repeat(101)), { code: "TooLarge" });
     }
 
     const cards = ["a", "b", "c"].map((title) => ({ owner: by, title: `query ${title}`, open: true }));

@@ -94,8 +94,11 @@ func TestLimitsOfAQuery(t *testing.T) {
 		MaxConditions - 1: func(n int) string { return `{"where":{"not":{"words":"a","field":[` + list(`"title"`, n) + `]}}}` },
 		MaxValues:         func(n int) string { return `{"where":{"field":"floor","in":[` + list("1", n) + `]}}` },
 		MaxWords:          func(n int) string { return `{"where":{"field":"title","words":"` + list("a", n) + `"}}` },
-		MaxOrder:          func(n int) string { return `{"order":[` + list(`{"field":"title"}`, n) + `]}` },
-		MaxBytes:          func(n int) string { return `{"where":{"and":[` + strings.Repeat(" ", n-len(`{"and":[]}`)) + `]}}` },
+		MaxWords - 1: func(n int) string {
+			return `{"where":{"or":[{"field":"title","words":"a"},{"field":"title","words":"` + list("a", n) + `"}]}}`
+		},
+		MaxOrder: func(n int) string { return `{"order":[` + list(`{"field":"title"}`, n) + `]}` },
+		MaxBytes: func(n int) string { return `{"where":{"and":[` + strings.Repeat(" ", n-len(`{"and":[]}`)) + `]}}` },
 	} {
 		_, err := Compile(usual, false, []byte(query(most)))
 		require.NoError(t, err, most)

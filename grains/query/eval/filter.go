@@ -15,6 +15,7 @@ type condition func(row value) bool
 type filter struct {
 	row                *transcode.Type
 	conditions, values int
+	terms              int // the words of all searches
 	bytes              int // of the keys of the values
 	buffer             []byte
 }
@@ -168,8 +169,8 @@ func (f *filter) words(at string, fields, json []byte) (condition, error) {
 		return nil, wrong(at+".words", "%v", err)
 	}
 	terms := searchTerms(search)
-	if len(terms) > MaxWords {
-		return nil, tooLarge(at+".words", "a search", MaxWords, "words")
+	if f.terms += len(terms); f.terms > MaxWords {
+		return nil, tooLarge(at+".words", "a query", MaxWords, "words")
 	}
 	add := func(text value) { f.buffer = append(appendWords(f.buffer, text.bytes), endOfWord) }
 	return func(row value) bool {

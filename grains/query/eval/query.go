@@ -18,8 +18,9 @@ const (
 	// MaxConditions counts and, or and not too, and each field of a search. So it also bounds the depth.
 	MaxConditions = 64
 	MaxValues     = 1000
-	MaxWords      = 16
-	MaxOrder      = 8
+	// MaxWords counts the words of all searches together.
+	MaxWords = 100
+	MaxOrder = 8
 	// MaxSize bounds the rows of a page, and UsualSize is the default.
 	MaxSize, UsualSize = 10_000, 50
 )

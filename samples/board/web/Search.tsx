@@ -8,6 +8,9 @@ import type { OpenBoard } from "./board.js";
 
 const mostCards = 10_000;
 
+/** A query has at most 100 words, and a longer text could have more. */
+const longestSearch = 200;
+
 /** Returns the cards that a query of a map finds. It is undefined without a query, and before the first answer. */
 function useCards(query: Query<{ key: string; value: string }> | null): Set<string> | undefined {
   const { items, total } = usePages(query, mostCards);
@@ -36,6 +39,7 @@ export function SearchBar({ board, search }: { board: OpenBoard; search: ReturnT
         name="search"
         aria-label="Search the cards"
         placeholder="Search the cards"
+        maxLength={longestSearch}
         value={words}
         onChange={(event) => setWords(event.target.value)}
       />

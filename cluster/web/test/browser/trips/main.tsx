@@ -85,7 +85,7 @@ function Search() {
   const [stored, { set: store }] = useVariable(SavedSearch(trip));
   return (
     <>
-      <input name="search" value={words} onChange={(event) => setWords(event.target.value)} />
+      <input name="search" maxLength={200} value={words} onChange={(event) => setWords(event.target.value)} />
       <button id="save" onClick={() => void store(query.text)}>
         Save
       </button>
