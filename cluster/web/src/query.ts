@@ -74,8 +74,17 @@ export interface Query<R> extends PagedRef<R> {
 /** The JSON of a query. A stored one may have members of a later release, which only the silos and the node can judge. */
 type Body = { where?: Json; order?: Json[] | null; size?: number | null; after?: string | null };
 
+/** Finds the strings and the numbers of valid JSON. */
+const literals = /"(?:[^"\\]|\\.)*"|[-\d][-+.\de]*/gi;
+
+/** Parses JSON, and keeps as a string each integer that JavaScript might round. Silos and the node read both forms. */
+function parseExactly(text: string): Json {
+  JSON.parse(text); // The search for literals takes quadratic time in some texts that are no JSON.
+  return JSON.parse(text.replace(literals, (literal) => (/^-?\d{16,}$/.test(literal) ? `"${literal}"` : literal))) as Json;
+}
+
 function parse(text: string): Body {
-  const body = text ? (JSON.parse(text) as Json) : null;
+  const body = text ? parseExactly(text) : null;
   if (typeof body !== "object" || Array.isArray(body)) throw new TypeError("A stored query is a JSON object. Store the text of a query");
   return body ?? {};
 }
@@ -113,6 +122,7 @@ function queryOf<R>(source: Rows<R>, body: Body): Query<R> {
 /**
  * Begins a query of a set, a map, a view, or the rows of one key of a view. The rows of a map are `{ key, value }`.
  * With `stored`, which is the `text` of a query, it begins with the conditions and the order of that.
+ * It throws for a text that is no JSON object. So show a query that others store inside its own error boundary.
  */
 export function from<R>(source: Rows<R>, stored?: string | null): Query<R> {
   return queryOf(source, parse(stored ?? ""));

@@ -113,6 +113,15 @@ test("a query is a text, which can be stored and refined", () => {
   for (const wrong of ["[]", "7", "{"]) assert.throws(() => from(Cards, wrong));
 });
 
+test("a stored query keeps the digits of a large integer", () => {
+  const text = (...values: string[]) => `{"where":{"field":"","in":[${values.join()}]}}`;
+  const others = ["7", "0.1234567890123456", "1e+21", '"a\\" 9007199254740993"', '"9007199254740993"'];
+  assert.equal(
+    from(Cards, text("9007199254740993", "-9007199254740993", ...others)).text,
+    text('"9007199254740993"', '"-9007199254740993"', ...others),
+  );
+});
+
 test("the whole value, which a silo of the last release answers, is an error", async (t) => {
   const { client, silo } = scripted(t);
   const refusal = { code: "Unsupported", message: /Upgrade all silos/ };
