@@ -52,7 +52,7 @@ func (r *regions) actorOf(variable wire.ID) crdt.Actor {
 // logBlock is variables.onGlobal.
 func (r *regions) logBlock(changes []GlobalChange) {
 	r.logOwn(GlobalEntry{Changes: changes})
-	r.trim()
+	r.trim(2 * (1 + len(changes))) // more than it adds, and too little to delay it
 }
 
 // logOwn makes the next entry of this region, and returns its serial.
@@ -72,7 +72,7 @@ func (r *regions) apply(c Command) Result {
 	if !r.Founded {
 		return invalid("the cluster is no region")
 	}
-	defer r.trim()
+	defer r.trim(trimAtOnce)
 	switch c := c.(type) {
 	case SetOther:
 		return r.setOther(c)

@@ -19,8 +19,12 @@ const (
 	trimAtOnce = 4096
 )
 
-// GlobalNameRows is the prefix of the rows with the keys of global variables. A deletion replaces such a row, and does not remove it.
-const GlobalNameRows = nameRow
+const (
+	// RegionRows is the prefix of all rows of a region.
+	RegionRows = regionRows
+	// GlobalNameRows is the prefix of the rows with the keys of global variables. A deletion replaces such a row, and does not remove it.
+	GlobalNameRows = nameRow
+)
 
 // loggedEntry is a GlobalEntry without keys and deltas.
 //
@@ -64,12 +68,27 @@ func deltaKey(tag Tag, entry string, index int) string {
 	return deltaRow + string(tag[:]) + entry + bigEndian(uint64(index))
 }
 
-// log appends the next entry of an origin.
+// log appends the next entry of an origin. One that all other regions have is trimmed at once, and leaves only its names.
 func (r *regions) log(o *Origin, e GlobalEntry) {
 	o.advance(e)
 	r.logged++
-	r.LogBytes += uint64(r.putEntry(e))
 	r.changed = true
+	if o.Trimmed+1 == o.Number && r.needless(o) == o.Number {
+		o.Trimmed++
+		r.putNames(e.Changes)
+	} else {
+		r.LogBytes += uint64(r.putEntry(e))
+	}
+}
+
+// putNames notes the variables that have deltas among some changes.
+func (r *regions) putNames(changes []GlobalChange) {
+	for _, c := range changes {
+		if !c.IsDeletion() {
+			tag := TagOf(c.Variable)
+			r.rows.PutRow(nameRow+string(tag[:]), string(globalName{variable: c.Variable}.body(nil)))
+		}
+	}
 }
 
 // putEntry writes the rows of an entry, and returns its size. It has no delta of a deleted variable.
@@ -81,10 +100,10 @@ func (r *regions) putEntry(e GlobalEntry) (size int) {
 		if !c.IsDeletion() {
 			tag = TagOf(c.Variable)
 			r.rows.AddRow(deltaKey(tag, name, i), string(c.body(nil)))
-			r.rows.PutRow(nameRow+string(tag[:]), string(globalName{variable: c.Variable}.body(nil)))
 		}
 		logged.changes = append(logged.changes, loggedChange{c.Variable.Kind(), tag, c.IsDeletion()})
 	}
+	r.putNames(e.Changes)
 	r.rows.AddRow(entryRow+name, string(logged.body(nil)))
 	return logged.size
 }
@@ -148,24 +167,31 @@ func (r *Region) Untidy() bool {
 			return true
 		}
 	}
+	return r.Pressed()
+}
+
+// Pressed says that some of that work should not wait. Entries that all other regions have can: they only take room.
+func (r *Region) Pressed() bool {
 	return r.LogBytes > r.LogLimit || r.Stage.Whole || r.Stage.removed < r.Stage.stale || r.Scrubbing()
 }
 
-// trim removes some of the entries that all other regions have, and then the oldest while the log is over its bound.
-func (r *regions) trim() {
-	left := trimAtOnce
+// trim removes about so many rows of the entries that all other regions have. While the log is over its bound it removes more of
+// those, and then the oldest.
+func (r *regions) trim(rows int) {
+	removed := 0
+	overflows := func() bool { return r.LogBytes > r.LogLimit && removed < trimAtOnce }
 	for i := range r.Origins {
 		o := &r.Origins[i]
-		for upTo := r.needless(o); o.Trimmed < upTo && left > 0; {
-			left -= r.trimOne(o)
+		for upTo := r.needless(o); o.Trimmed < upTo && (removed < rows || overflows()); {
+			removed += r.trimOne(o)
 		}
 	}
-	for r.LogBytes > r.LogLimit && left > 0 {
+	for overflows() {
 		oldest := r.newLogReader(r.Trimmed()).first()
 		if oldest == nil { // the store has failed
 			return
 		}
-		left -= r.trimOne(r.origin(oldest.origin))
+		removed += r.trimOne(r.origin(oldest.origin))
 	}
 }
 

@@ -111,6 +111,48 @@ func TestAForeignEntryLooksLikeALocalBlock(t *testing.T) {
 	require.Zero(t, set.Len())
 }
 
+func TestAnEntryThatNobodyNeedsLeavesOnlyItsNames(t *testing.T) {
+	t.Parallel()
+	alone := newRegionRig(t, regionConfig(), "")
+	alone.regions.rows = withoutAdding{alone.regions.rows, t}
+	require.Equal(t, Committed, alone.add("one", wordsID))
+	require.Equal(t, alone.regions.Has(), alone.regions.Trimmed())
+	page, err := alone.GlobalVariables(Tag{}, 10)
+	require.NoError(t, err)
+	require.Equal(t, []wire.ID{wordsID}, page.Alive)
+}
+
+type withoutAdding struct {
+	Rows
+	t *testing.T
+}
+
+func (w withoutAdding) AddRow(key, _ string) { w.t.Errorf("the row %q is added", key) }
+
+func TestABlockTrimsLittleUnlessTheLogOverflows(t *testing.T) {
+	t.Parallel()
+	eu, us := newRegionRig(t, regionConfig(), "eu", "us", "asia"), newRegionRig(t, regionConfig(), "us", "eu")
+	us.add("oldest", wordsID)
+	batch, _ := us.exportTo(eu, nil, 1)
+	eu.done(batch)
+	for range trimAtOnce {
+		eu.add("one", wordsID)
+	}
+	own := Vector{eu.regions.Origins[0].serial(trimAtOnce)}
+	eu.regions.Other("asia").Has = own
+	eu.done(Import{From: batch.From, Has: own})
+	trimmedBy := func(word string) uint64 {
+		before := eu.regions.Origins[0].Trimmed
+		require.Equal(t, Committed, eu.add(word, wordsID))
+		return eu.regions.Origins[0].Trimmed - before
+	}
+	require.EqualValues(t, 2, trimmedBy("two"))
+	eu.regions.LogLimit = eu.regions.LogBytes / 2
+	require.Greater(t, trimmedBy("three"), uint64(2))
+	require.LessOrEqual(t, eu.regions.LogBytes, eu.regions.LogLimit)
+	require.Zero(t, eu.regions.Trimmed().Of(batch.From.Origin()), "asia still needs the oldest entry")
+}
+
 func TestImportsThatAreRefused(t *testing.T) {
 	eu, us := twoRegions(t)
 	eu.add("one", wordsID)

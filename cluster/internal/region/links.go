@@ -120,7 +120,8 @@ func (m *Links) Step(now time.Duration, in Input, out []Effect) []Effect {
 	for _, l := range m.all {
 		l.advance()
 	}
-	if m.tidying == 0 && now >= m.tidyAt && m.region.Founded && m.region.Untidy() {
+	_, ticked := in.(Tick) // no block commits during a Tidy, and the log of a long cut takes thousands
+	if m.tidying == 0 && now >= m.tidyAt && m.region.Founded && (m.region.Pressed() || ticked && m.region.Untidy()) {
 		m.tidying = m.propose(commit.Tidy{})
 	}
 	out, m.out = m.out, nil

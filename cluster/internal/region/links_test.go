@@ -493,6 +493,24 @@ func TestCatchingUpCostsInProportion(t *testing.T) {
 	require.LessOrEqual(t, moreEntries, 10*entries)
 }
 
+func TestTheLogOfALongCutIsTrimmedAtTicks(t *testing.T) {
+	w := calmWorld(t, 0)
+	w.readEvery = 0
+	eu, us := w.two()
+	w.Cut(eu.node, us.node)
+	for range 10_000 {
+		eu.do(eu.block("", 1))
+	}
+	w.RunFor(10 * time.Second)
+	whole := eu.leader.Region().LogBytes
+	w.Heal()
+	require.True(t, w.RunUntil(func() bool { return eu.leader.Region().LogBytes < whole }, time.Minute))
+	w.RunFor(TickEvery)
+	require.NotZero(t, eu.leader.Region().LogBytes, "blocks have the ledger meanwhile")
+	w.RunFor(3 * time.Second)
+	require.Zero(t, eu.leader.Region().LogBytes)
+}
+
 func TestGoldenBytes(t *testing.T) {
 	decodetest.Golden(t, "Request", (*request).body, decodeRequest)
 	decodetest.Golden(t, "Frame", (*frame).body, decodeFrame)

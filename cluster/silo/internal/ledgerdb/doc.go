@@ -12,6 +12,8 @@
 //   - A read or a write goes to the newest of three generations in memory. When that is full, a goroutine gives its
 //     changes to pebble, and the oldest is dropped. Writes wait while two are full. A ledger that never fills one makes
 //     no file.
+//   - A region's log does not wait for that. After each MiB of it the rows of the newest generation are written alone.
+//     So a cut between regions takes little memory, and drives no state out of the cache.
 //   - A snapshot is due after [Stores.LogLimit] bytes of log, or later if its state.bin is larger. It seals the newest
 //     generation, and takes a checkpoint of pebble right after that one. The rows of lists go through the same
 //     generations, so a checkpoint has states and lists as of one moment.

@@ -26,6 +26,18 @@ func newRowTree() *rowTree { return btreemap.New[string, row](16, strings.Compar
 // cost is about what a row takes in a tree whose nodes are half full.
 func (r row) cost() int64 { return int64(128 + len(r.key) + len(r.value)) }
 
+// mostLogBytes is how much of a region's log waits in memory, unless pebble is busy. The log grows for as long as another region is
+// cut off, and only its end is read meanwhile.
+const mostLogBytes = 1 << 20
+
+// count adds to the bytes that the generation takes for a row.
+func (g *generation) count(key string, bytes int64) {
+	g.bytes, g.rowBytes = g.bytes+bytes, g.rowBytes+bytes
+	if strings.HasPrefix(key, commit.RegionRows) {
+		g.logBytes += bytes
+	}
+}
+
 // Row implements commit.Rows.
 func (s *store) Row(key string) (value string, ok bool) {
 	if r, known := s.cachedRow(key); known || !s.enter() {
@@ -70,15 +82,18 @@ func (s *store) changeRow(r row) {
 		return
 	}
 	newest := s.cache[0]
+	if newest.logBytes > mostLogBytes && s.unwritten == 0 {
+		s.sealRows()
+	}
 	if _, old, had := newest.rows.Get(r.key); had {
-		newest.bytes -= old.cost()
+		newest.count(r.key, -old.cost())
 		r.fresh = old.fresh
 	}
 	if r.absent && (r.fresh || !s.HasFiles()) { // there is nothing older to hide
 		newest.rows.Delete(r.key)
 	} else {
 		newest.rows.ReplaceOrInsert(r.key, r)
-		newest.bytes += r.cost()
+		newest.count(r.key, r.cost())
 	}
 }
 

@@ -50,6 +50,9 @@ type generation struct {
 	bytes   int64
 	then    *checkpoint // is taken when this generation is written, and no later one
 
+	rowBytes, logBytes int64 // the parts of bytes for all rows, and for those of a region's log
+	onlyRows           bool  // it was split off the newest, and leaves the cache when it is written
+
 	captures []*captured // those that have yet to copy its changes. They also leave a sealed one
 }
 
@@ -163,13 +166,26 @@ func (s *store) change(k commit.StateKey, e entry) {
 
 // seal begins a new generation, and has the last one written. s.mu is held.
 func (s *store) seal() {
-	s.hasFiles.Store(true)
-	s.unwritten++
 	s.cache = slices.Insert(s.cache, 0, newGeneration())
+	s.noteSealed()
 	if keep := max(generations, 1+s.unwritten); len(s.cache) > keep {
 		s.cache = slices.Delete(s.cache, keep, len(s.cache))
 	}
-	if s.unwritten == 1 {
+}
+
+// sealRows has the rows of the newest generation written. No state leaves the cache for that. s.mu is held.
+func (s *store) sealRows() {
+	newest := s.cache[0]
+	s.cache = slices.Insert(s.cache, 1, &generation{rows: newest.rows, onlyRows: true})
+	newest.bytes -= newest.rowBytes
+	newest.rows, newest.rowBytes, newest.logBytes = newRowTree(), 0, 0
+	s.noteSealed()
+}
+
+// noteSealed has the generation after the newest written. s.mu is held.
+func (s *store) noteSealed() {
+	s.hasFiles.Store(true)
+	if s.unwritten++; s.unwritten == 1 {
 		s.busy++
 		go s.writeSealed()
 	}
@@ -193,6 +209,9 @@ func (s *store) writeSealed() {
 		}
 		s.mu.Lock()
 		g.rows = newRowTree() // few are read again, and the collector would follow all
+		if g.onlyRows {
+			s.cache = slices.Delete(s.cache, s.unwritten, s.unwritten+1)
+		}
 		s.unwritten--
 		s.changed.Broadcast()
 	}

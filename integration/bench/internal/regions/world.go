@@ -9,12 +9,15 @@ import (
 	"io"
 	"log"
 	"log/slog"
+	"math"
 	"net"
 	"net/http"
 	"net/http/httptest"
 	"net/http/httputil"
 	"net/url"
+	"os"
 	"runtime"
+	"runtime/debug"
 	"strings"
 	"sync"
 	"time"
@@ -30,10 +33,12 @@ import (
 const (
 	role   = "region"
 	secret = "the secret of the regions of this benchmark"
+	// heapFloor is the default. It is more than all that a silo keeps here, and would hide a difference.
+	heapFloor = 32 << 20
 )
 
 // serve is a silo. Its further arguments are its region, the URL of the proxy, and the names of all regions. It tells the URL of its
-// handler, and answers each request with the bytes of its heap.
+// handler, and answers each request with the bytes of its heap, without the floor.
 func serve(ctx context.Context, p *child.Parent) error {
 	if len(p.Args) < 6 {
 		return errors.New("the role takes Listen, Join, DataDir, its region, a proxy and all regions")
@@ -42,7 +47,7 @@ func serve(ctx context.Context, p *child.Parent) error {
 	for _, other := range p.Args[5:] {
 		r.Addresses[other] = p.Args[4] + "/" + r.Name + "/" + other
 	}
-	c := silo.Config{Grains: tallies.Grains(), Region: r, Logger: p.Logger(slog.LevelWarn)}
+	c := silo.Config{Grains: tallies.Grains(), Region: r, HeapFloor: heapFloor, Logger: p.Logger(slog.LevelWarn)}
 	return rig.Serve(ctx, p, c, func(ctx context.Context, s *silo.Silo) error {
 		if err := rig.ServeHTTP(p, "http", s.RegionHandler()); err != nil {
 			return err
@@ -52,6 +57,9 @@ func serve(ctx context.Context, p *child.Parent) error {
 			runtime.GC()
 			runtime.GC() // the first only moves what pools hold
 			runtime.ReadMemStats(&m)
+			if os.Getenv("GOGC") == "" && debug.SetMemoryLimit(-1) == math.MaxInt64 { // otherwise a silo has no floor
+				m.HeapAlloc -= heapFloor
+			}
 			return m.HeapAlloc, nil
 		})
 	})
