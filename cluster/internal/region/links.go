@@ -96,6 +96,9 @@ type Links struct {
 	// staged is how far the ledger's transfer of states was at stagedAt, when it last moved.
 	staged   commit.Tag
 	stagedAt time.Duration
+	// confirmed is how many entries the other regions had together at confirmedAt, when that last changed.
+	confirmed   uint64
+	confirmedAt time.Duration
 }
 
 // NewLinks returns a machine that opens its streams at the first step.
@@ -120,17 +123,28 @@ func (m *Links) Step(now time.Duration, in Input, out []Effect) []Effect {
 	for _, l := range m.all {
 		l.advance()
 	}
-	_, ticked := in.(Tick) // no block commits during a Tidy, and the log of a long cut takes thousands
-	if m.tidying == 0 && now >= m.tidyAt && m.region.Founded && (m.region.Pressed() || ticked && m.region.Untidy()) {
+	if m.tidying == 0 && now >= m.tidyAt && m.region.Founded && (m.region.Pressed() || m.isTimeToTrim(in)) {
 		m.tidying = m.propose(commit.Tidy{})
 	}
 	out, m.out = m.out, nil
 	return out
 }
 
-// followLedger keeps one link for each region that is not removed.
+// isTimeToTrim says whether a Tidy should take out entries that all regions have. The log of a long cut takes thousands of those, and
+// no block commits during one. So one comes at each tick, and none while another region still catches up. Meanwhile each block
+// and each confirmation trims more than it adds.
+func (m *Links) isTimeToTrim(in Input) bool {
+	_, ticked := in.(Tick)
+	return ticked && m.now-m.confirmedAt >= 2*reportEvery && m.region.Untidy()
+}
+
+// followLedger keeps one link for each region that is not removed, and notes when transfers and confirmations move.
 func (m *Links) followLedger() {
+	var confirmed uint64
 	for _, other := range m.region.Others {
+		for _, serial := range other.Has {
+			confirmed += serial.Number
+		}
 		l, wanted := m.find(func(l *link) bool { return l.name == other.ID.Name }), m.region.Founded && !other.Removed
 		switch {
 		case l == nil && wanted:
@@ -139,6 +153,9 @@ func (m *Links) followLedger() {
 			l.close()
 			m.all = slices.DeleteFunc(m.all, func(one *link) bool { return one == l })
 		}
+	}
+	if confirmed != m.confirmed {
+		m.confirmed, m.confirmedAt = confirmed, m.now
 	}
 	if done := m.region.Stage.Transfer.Done; done != m.staged {
 		m.staged, m.stagedAt = done, m.now
