@@ -75,6 +75,7 @@ func TestRefusals(t *testing.T) {
 		`{"where":{"field":"floor","in":[1,128]}}`:             `where.in[1]: "128" is no integer from -128 to 127`,
 		`{"where":{"field":"floor","in":1}}`:                   "where.in: expected",
 		`{"where":{"field":"floor","eq":null}}`:                "where.eq: expected a number",
+		`{"where":{"field":"title","ge":4}}`:                   `for the field "title"`,
 		`{"where":{"field":"next.floor","lt":null}}`:           "nothing is less or greater than null",
 		`{"where":{"field":"title","contains":"a"}}`:           "string is no slice",
 		`{"where":{"field":["title","floor"],"words":"a"}}`:    "where.field[1]: int8 has no words",

@@ -2,6 +2,8 @@ package eval
 
 import (
 	"bytes"
+	"errors"
+	"fmt"
 	"slices"
 	"strconv"
 
@@ -100,6 +102,9 @@ func (f *filter) literal(at string, p *path, json []byte) ([]byte, error) {
 		return value{}.appendNullable(nil), nil
 	}
 	encoded, err := p.typ.FromJSON(nil, json, transcode.Options{Path: at, MaxSize: MaxBytes})
+	if misfit, ok := errors.AsType[*transcode.Error](err); ok && p.text != "" { // a stored query may be older than the field's type
+		misfit.Reason += fmt.Sprintf(", for the field %.100q", p.text)
+	}
 	key := alone(p.typ, encoded).appendNullable(nil)
 	f.bytes += len(key)
 	return key, err

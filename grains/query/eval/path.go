@@ -9,6 +9,7 @@ import (
 
 // path leads from a row to one of its fields, through structs and pointers.
 type path struct {
+	text     string
 	steps    []*transcode.Field
 	typ      *transcode.Type // of the field, without pointers
 	nullable bool            // there is a pointer on the way
@@ -23,7 +24,7 @@ func parsePath(at string, json []byte, row *transcode.Type) (*path, error) {
 	if err != nil {
 		return nil, wrong(at, "%v", err)
 	}
-	p := new(path)
+	p := &path{text: text}
 	if p.arrive(row); text == "" {
 		return p, nil
 	}
