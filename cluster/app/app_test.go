@@ -171,6 +171,7 @@ func TestWrongSettingIsNamedWithAnExample(t *testing.T) {
 		{"REGION_SECRET=" + token + token, "REGION"},
 		{"REGION=eu REGION_SECRET=" + token + token + ",short", "REGION_SECRET"},
 		{"REGION=eu REGIONS=us", "REGIONS"},
+		{"REGION=eu REGIONS=us=https://us.example" + regionPath + " REGION_SECRET=" + token + token, "REGIONS"},
 		{"REGION=eu REGIONS=us=http://us.example REGION_SECRET=" + token + token, "REGIONS"},
 		{"REGION=eu REGION_LOG_BYTES=much", "REGION_LOG_BYTES"},
 		{"CERTS=" + dir, "CERTS"},

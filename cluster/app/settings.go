@@ -208,7 +208,9 @@ func (e *environment) region(given *silo.Region) *silo.Region {
 		for one := range strings.SplitSeq(list, ",") {
 			name, url, found := strings.Cut(strings.TrimSpace(one), "=")
 			e.check(found && r.Addresses[name] == "", "REGIONS", "%q is not name=address, or has the name of another", one)
-			r.Addresses[name] = strings.TrimSuffix(url, "/") + regionPath
+			url = strings.TrimSuffix(url, "/")
+			e.check(strings.Contains(url, "://") && !strings.HasSuffix(url, regionPath), "REGIONS", "the address of %q must begin with https://, and end before %s", name, regionPath)
+			r.Addresses[name] = url + regionPath
 		}
 	}
 	return &r

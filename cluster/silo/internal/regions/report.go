@@ -1,6 +1,7 @@
 package regions
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -28,7 +29,7 @@ func (s *Regions) Report() *trouble.Region {
 		return nil
 	}
 	r := &s.state.Load().Region
-	out := &trouble.Region{Name: s.Settings.Name, LogBytes: r.LogBytes, LogLimit: r.LogLimit}
+	out := &trouble.Region{Name: cmp.Or(s.Settings.Name, r.ID.Name), LogBytes: r.LogBytes, LogLimit: r.LogLimit}
 	unpurged := r.Unpurged()
 	for _, c := range s.conditions(r) {
 		l := trouble.Link{Region: c.Region, State: c.state, Lag: c.Lag.Seconds(), Behind: c.Behind, Ahead: c.Ahead, ErasureDue: slices.Contains(unpurged, c.Region)}
@@ -65,7 +66,7 @@ func (s *Regions) conditions(r *commit.Region) (all []condition) {
 		case other.Removed:
 			c.state = trouble.LinkRemoved
 		case at < 0:
-			c.state, c.what, c.next = trouble.LinkUnknown, "no silo runs its link", "The leader of the ledger does that: see whether there is one"
+			c.state, c.what, c.next = trouble.LinkUnknown, "no silo runs its link", "The leader of the ledger begins it within a second. If this lasts, see whether there is a leader"
 		default:
 			c.Status = running[at]
 			c.state, c.what, c.next = judge(c.Status)
