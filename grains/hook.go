@@ -79,7 +79,7 @@ func Arguments[A any](ctx context.Context) (args A, err error) {
 	} else if decoded == nil || fill(reflect.ValueOf(&args).Elem(), reflect.ValueOf(decoded)) { // nil is a reference
 		return args, nil
 	}
-	return args, fmt.Errorf("grains.Arguments: the arguments of this call are no %v. Name the type of the one argument, or a struct of all", reflect.TypeFor[A]())
+	return args, fmt.Errorf("grains.Arguments: the arguments of this call are no %v. Name the type of the one argument, or a struct of all", reflect.TypeOf((*A)(nil)).Elem())
 }
 
 // fill copies the struct in which several arguments travel, if the types fit.

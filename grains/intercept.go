@@ -62,7 +62,7 @@ type Interceptor = wire.Interceptor
 // Only returns an interceptor for calls of grains of one kind, G: Only[wine.User](audit). Calls of other grains skip
 // it. Only panics if G is not a grain interface.
 func Only[G interface{ GrainID() ID }](i Interceptor) Interceptor {
-	t := reflect.TypeFor[G]()
+	t := reflect.TypeOf((*G)(nil)).Elem()
 	if t.Kind() != reflect.Interface || t.Name() == "" {
 		panic("grains: Only[" + t.String() + "]: name a grain interface, such as Only[wine.User]")
 	}

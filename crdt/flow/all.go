@@ -75,9 +75,15 @@ func buildTotal(s *Spec, fold func() *groupFold) builder {
 	})
 }
 
-// sequence is a handle on a list or a text.
-type sequence[E any] interface {
-	Append(context.Context, ...E) error
+// isSequence says whether a handle is that of a list or a text, by their methods that take positions.
+func isSequence(handle any) bool {
+	_, isList := handle.(interface {
+		Remove(ctx context.Context, pos, n int) error
+	})
+	_, isText := handle.(interface {
+		Splice(ctx context.Context, pos, remove int, insert string) error
+	})
+	return isList || isText
 }
 
 // path calls each with all that some operators in a row make of e.

@@ -32,7 +32,7 @@ func boxedCodec[E any](c crdt.Codec[E]) codec {
 		Append: func(b []byte, e any) []byte { return c.Append(b, as[E](e)) },
 		Decode: func(b []byte) (any, error) { return c.Decode(b) },
 	}
-	return boxedFor(boxed, reflect.TypeFor[E](), c.Clone != nil)
+	return boxedFor(boxed, reflect.TypeOf((*E)(nil)).Elem(), c.Clone != nil)
 }
 
 //go:noinline

@@ -108,7 +108,7 @@ func From[H Collection[E], E any](v source[H]) Node[E] {
 	s := declare("from", name)
 	s.refuse(v == nil, "it reads no variable, but nil")
 	s.Source = name
-	_, s.repeats = any(h).(sequence[E])
+	s.repeats = isSequence(h)
 	return node[E](s, buildSource)
 }
 
@@ -123,7 +123,7 @@ func Each[K comparable, H Collection[E], E any](f keyed[K, H]) Node[Entry[K, E]]
 	s := declare("each", name)
 	s.refuse(f == nil, "it reads no family, but nil")
 	s.Source, s.Keyed = name, true
-	_, s.repeats = any(h).(sequence[E])
+	s.repeats = isSequence(h)
 	return node[Entry[K, E]](s, buildSource)
 }
 

@@ -11,7 +11,7 @@ import (
 // and maps in the value count for themselves, and for the pointers of their elements.
 func Pointers[T any](b []byte) {
 	if running.Load() != nil {
-		pointers(b, reflect.TypeFor[T]())
+		pointers(b, reflect.TypeOf((*T)(nil)).Elem())
 	}
 }
 
@@ -19,7 +19,7 @@ func Pointers[T any](b []byte) {
 // on after an error.
 func Failed[T any](b []byte) {
 	if t := trialOf(b); t != nil {
-		t.take(shapeOf(reflect.TypeFor[T]()).largest)
+		t.take(shapeOf(reflect.TypeOf((*T)(nil)).Elem()).largest)
 	}
 }
 

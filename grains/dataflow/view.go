@@ -177,7 +177,7 @@ type viewCopy interface {
 func (v *View[E]) use(ctx context.Context, use func(viewCopy)) error {
 	if kind, _ := v.engine.Hosted(v.name); kind.Node() != nil {
 		if _, ok := wire.NodeCodec[E](kind); !ok {
-			return fmt.Errorf("view %s has no elements of type %s on this node: %w: two nodes share the name", v.name, reflect.TypeFor[E](), wire.ErrNoSuchKind)
+			return fmt.Errorf("view %s has no elements of type %s on this node: %w: two nodes share the name", v.name, reflect.TypeOf((*E)(nil)).Elem(), wire.ErrNoSuchKind)
 		}
 	}
 	return useCopy(ctx, v.engine, v.name, v.whole, use)

@@ -49,8 +49,8 @@ func Call[K comparable, G Grain, M any](get func(grains.Caller, K) G, method M, 
 func CallWith[K comparable, G Grain, M, A any](get func(grains.Caller, K) G, method M, who Who[K], which ...Which[K, A]) Rule {
 	r := keyed("CallWith", kindOf(get), func(k wire.Kind) ([]action, error) {
 		name, err := methodOf[G](k, method)
-		if err == nil && !accepts(reflect.TypeFor[M](), reflect.TypeFor[A]()) {
-			err = fmt.Errorf("the arguments of %s are no %v. Take its one argument, or a struct with an exported field for each", name[0], reflect.TypeFor[A]())
+		if err == nil && !accepts(reflect.TypeOf((*M)(nil)).Elem(), reflect.TypeOf((*A)(nil)).Elem()) {
+			err = fmt.Errorf("the arguments of %s are no %v. Take its one argument, or a struct with an exported field for each", name[0], reflect.TypeOf((*A)(nil)).Elem())
 		}
 		return name, err
 	}, who, which...)
@@ -60,7 +60,7 @@ func CallWith[K comparable, G Grain, M, A any](get func(grains.Caller, K) G, met
 
 // methodOf returns the name in an expression such as Account.Balance.
 func methodOf[G Grain](k wire.Kind, method any) ([]action, error) {
-	f, grain := reflect.ValueOf(method), reflect.TypeFor[G]()
+	f, grain := reflect.ValueOf(method), reflect.TypeOf((*G)(nil)).Elem()
 	if f.Kind() == reflect.Func && !f.IsNil() && f.Type().NumIn() >= 2 && f.Type().In(0) == grain {
 		full := runtime.FuncForPC(f.Pointer()).Name()
 		name := action(full[strings.LastIndexByte(full, '.')+1:])

@@ -22,8 +22,8 @@ func Prefix[K comparable, H any](f variable.Family[K, H], who Who[string]) Rule 
 // Under is [Prefix] for an edge.Under. The request's Key is the first field of the family's keys.
 func Under[K, F comparable, H any](f variable.Family[K, H], who Who[F]) Rule {
 	firsts, err := wire.KeyCodecFor[struct{ First F }]()
-	if k := reflect.TypeFor[K](); k.Kind() != reflect.Struct || k.NumField() < 2 || k.Field(0).Type != reflect.TypeFor[F]() {
-		err = fmt.Errorf("its keys are no structs that have a %v and further fields. Use Prefix", reflect.TypeFor[F]())
+	if k := reflect.TypeOf((*K)(nil)).Elem(); k.Kind() != reflect.Struct || k.NumField() < 2 || k.Field(0).Type != reflect.TypeOf((*F)(nil)).Elem() {
+		err = fmt.Errorf("its keys are no structs that have a %v and further fields. Use Prefix", reflect.TypeOf((*F)(nil)).Elem())
 	}
 	actions := func(wire.Kind) ([]action, error) { return []action{ranges}, err }
 	return newRule[F, any]("Under", f.Name, actions, who, nil, func(_ context.Context, prefix string) (F, bool) {

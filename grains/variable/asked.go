@@ -60,7 +60,7 @@ func Elements[E comparable](ctx context.Context) (added, removed []E, err error)
 		})
 		return added, nil, nil
 	}
-	return nil, nil, notAsked("Elements", "such a set", reflect.TypeFor[E]())
+	return nil, nil, notAsked("Elements", "such a set", reflect.TypeOf((*E)(nil)).Elem())
 }
 
 // draftAs returns the write of a variable whose states are of a generic type of package crdt, if that is a D too. It takes the
@@ -184,7 +184,7 @@ func Entries[K comparable, V any](ctx context.Context) (set []flow.Entry[K, V], 
 	a, some := asked(ctx)
 	l, codec, ok := engineAs[mapEngine, entryCodec[K, V]](some)
 	if !ok {
-		return nil, nil, notAsked("Entries", "such a map", reflect.TypeFor[K](), reflect.TypeFor[V]())
+		return nil, nil, notAsked("Entries", "such a map", reflect.TypeOf((*K)(nil)).Elem(), reflect.TypeOf((*V)(nil)).Elem())
 	}
 	if err := judgeable(a); err != nil {
 		return nil, nil, err
@@ -214,7 +214,7 @@ func Assigned[V any](ctx context.Context) (value V, err error) {
 		}
 		return value, errors.New("the operation does not set exactly one value")
 	}
-	return value, notAsked("Assigned", "such a register", reflect.TypeFor[V]())
+	return value, notAsked("Assigned", "such a register", reflect.TypeOf((*V)(nil)).Elem())
 }
 
 // Amount returns what the write of a [Counter], a [GCounter] or a [BoundedCounter] adds. It is negative for Take. Give it the

@@ -76,7 +76,7 @@ func itself[L any](l L) L { return l }
 //
 //go:noinline
 func (h *Handle[L]) Watch(ctx context.Context, at *Cursor) iter.Seq2[L, error] {
-	d, err := draftEngineOf(h.base, reflect.TypeFor[L]())
+	d, err := draftEngineOf(h.base, reflect.TypeOf((*L)(nil)).Elem())
 	if err != nil {
 		return failed[L](err)
 	}

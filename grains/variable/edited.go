@@ -36,7 +36,7 @@ func Edited[E any](ctx context.Context) (e Edits[E], err error) {
 	a, l := asked(ctx)
 	d, ok := draftEngineAs(l, nil)
 	if !ok {
-		return e, notAsked("Edited", "such a text or list", reflect.TypeFor[E]())
+		return e, notAsked("Edited", "such a text or list", reflect.TypeOf((*E)(nil)).Elem())
 	}
 	if err := judgeable(a); err != nil {
 		return e, err
@@ -56,7 +56,7 @@ func Edited[E any](ctx context.Context) (e Edits[E], err error) {
 		})
 		return e, err
 	}
-	return e, notAsked("Edited", "such a text or list", reflect.TypeFor[E]())
+	return e, notAsked("Edited", "such a text or list", reflect.TypeOf((*E)(nil)).Elem())
 }
 
 //go:noinline

@@ -54,7 +54,7 @@ func elementTypeOf[E any](codec wire.Codec[E]) *elementType {
 		}
 		return codec.Append(to, e), nil
 	}
-	t := newElementType(reflect.TypeFor[E](), recode, func(b []byte) (any, error) { return codec.Decode(b) })
+	t := newElementType(reflect.TypeOf((*E)(nil)).Elem(), recode, func(b []byte) (any, error) { return codec.Decode(b) })
 	t.written = crdt.EncodedCodec(codec)
 	t.zero = func() encoding {
 		defer ignorePanic() // of a migration's way back. No bytes are the zero of the first version
@@ -201,7 +201,7 @@ func engineOf[L engine, C any](h base, name string) (l L, codecs C, err error) {
 			return l, codecs, nil
 		}
 	}
-	return l, codecs, &otherType{h.id, stateName(name, reflect.TypeFor[C]()), stateType(hosted)}
+	return l, codecs, &otherType{h.id, stateName(name, reflect.TypeOf((*C)(nil)).Elem()), stateType(hosted)}
 }
 
 // engineAs returns a lattice as an engine, if it is an L and its typed codecs are a C.

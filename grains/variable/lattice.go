@@ -76,7 +76,7 @@ func (t *typed[L, O]) stateType() string {
 	if t != nil {
 		return t.givenType().String()
 	}
-	return reflect.TypeFor[L]().String()
+	return reflect.TypeOf((*L)(nil)).Elem().String()
 }
 
 func (t *typed[L, O]) New() wire.Object { return &object[L, O]{t, crdt.EmptyState(t.states)} }

@@ -101,7 +101,7 @@ type listEngine interface {
 
 //go:noinline
 func (h *listHandle[L, E]) open() (l listEngine, elem wire.Codec[E], err error) {
-	d, err := draftEngineOf(h.base, reflect.TypeFor[L]())
+	d, err := draftEngineOf(h.base, reflect.TypeOf((*L)(nil)).Elem())
 	if err != nil {
 		return nil, elem, err
 	}
@@ -113,7 +113,7 @@ func (h *listHandle[L, E]) open() (l listEngine, elem wire.Codec[E], err error) 
 }
 
 func (h *listHandle[L, E]) edit(ctx context.Context, prepare func(list L, as *crdt.Minter) (L, error)) error {
-	return editDraft(ctx, h.base, reflect.TypeFor[L](), boxedChange(prepare))
+	return editDraft(ctx, h.base, reflect.TypeOf((*L)(nil)).Elem(), boxedChange(prepare))
 }
 
 // All returns the elements, in order. At an edge.Refusal it returns those that the change has inserted.

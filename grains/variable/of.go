@@ -69,7 +69,7 @@ func (h *Handle[L]) Value(ctx context.Context) (l L, err error) {
 //
 //go:noinline
 func (h *Handle[L]) Read(ctx context.Context, use func(L)) error {
-	return readTyped(ctx, h.base, reflect.TypeFor[L](), func(state any) { use(state.(L)) })
+	return readTyped(ctx, h.base, reflect.TypeOf((*L)(nil)).Elem(), func(state any) { use(state.(L)) })
 }
 
 // Mutate calls change with a copy of the state. change uses the type's mutators on the copy and returns the join of
@@ -86,7 +86,7 @@ func (h *Handle[L]) Read(ctx context.Context, use func(L)) error {
 // Mutate needs a copy of the state, which comes over the network if this node is not a replica. See Join for deltas
 // that need no state. On an edge node, change may be called again if it requires the silos.
 func (h *Handle[L]) Mutate(ctx context.Context, change func(l L, as *crdt.Minter) (delta L, err error)) error {
-	return mutateDraft(ctx, h.base, reflect.TypeFor[L](), boxedChange(change))
+	return mutateDraft(ctx, h.base, reflect.TypeOf((*L)(nil)).Elem(), boxedChange(change))
 }
 
 //go:noinline
@@ -98,7 +98,7 @@ func boxedChange[L any](change func(L, *crdt.Minter) (L, error)) draftChange {
 // mutators made of an empty state with crdt.NewDraft. If the delta has a change under another replica id, nothing is
 // sent, and the error is a *crdt.ForeignChange.
 func (h *Handle[L]) Join(ctx context.Context, delta L) error {
-	return joinDraft(ctx, h.base, reflect.TypeFor[L](), delta)
+	return joinDraft(ctx, h.base, reflect.TypeOf((*L)(nil)).Elem(), delta)
 }
 
 // NotInBlock is the error of changing a variable in an atomic block if its lattice cannot put another replica's id

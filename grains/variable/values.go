@@ -17,11 +17,12 @@ import (
 // would keep the later versions of a value and write them again, where no rule of this build can judge them. So they are cut off.
 //
 //go:noinline
-func valueCodec[V any](codec wire.Codec[V]) wire.Codec[V] {
-	if !keepsVersions(reflect.TypeFor[V](), func() []byte { return codec.Append(nil, *new(V)) }) {
-		return codec
+func valueCodec[V any](codec wire.Codec[V]) (c wire.Codec[V]) {
+	c = codec
+	defer ignorePanic() // of a migration's way back
+	if !hasUnknown(reflect.TypeOf((*V)(nil)).Elem()) || wire.VersionOf(codec.Append(nil, *new(V))) != 1 {
+		return c
 	}
-	c := codec
 	c.Decode = func(b []byte) (V, error) { return codec.Decode(wire.UpTo(b, 1)) }
 	c.Append = func(b []byte, v V) []byte {
 		longer := codec.Append(b, v)
@@ -30,12 +31,11 @@ func valueCodec[V any](codec wire.Codec[V]) wire.Codec[V] {
 	return c
 }
 
-// keepsVersions says whether a type has a grains.Unknown and no migration. zero encodes its zero value.
-func keepsVersions(t reflect.Type, zero func() []byte) bool {
-	defer ignorePanic() // of a migration's way back
+// hasUnknown says whether a type is a struct with a grains.Unknown.
+func hasUnknown(t reflect.Type) bool {
 	for i := 0; t.Kind() == reflect.Struct && i < t.NumField(); i++ {
 		if t.Field(i).Type == reflect.TypeFor[wire.Unknown]() {
-			return wire.VersionOf(zero()) == 1
+			return true
 		}
 	}
 	return false

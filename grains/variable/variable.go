@@ -211,7 +211,7 @@ func lattice[L wire.Lattice](h base) (L, error) {
 	hosted, err := hostedLattice(h)
 	l, ok := hosted.(L)
 	if err == nil && !ok {
-		wanted := reflect.New(reflect.TypeFor[L]().Elem()).Interface()
+		wanted := reflect.New(reflect.TypeOf((*L)(nil)).Elem().Elem()).Interface()
 		err = &otherType{h.id, stateType(wanted), stateType(hosted)}
 	}
 	return l, err

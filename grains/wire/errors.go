@@ -155,7 +155,7 @@ func Sentinel(number uint32, sentinel error) ErrorEntry {
 // a struct or a pointer to one.
 func ErrorStruct[T error](number uint32, codec Codec[T]) ErrorEntry {
 	var none T
-	pointer := reflect.TypeFor[T]().Kind() == reflect.Pointer
+	pointer := reflect.TypeOf((*T)(nil)).Elem().Kind() == reflect.Pointer
 	return ErrorEntry{number,
 		func(err error) ([]byte, bool) {
 			var e T

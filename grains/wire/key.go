@@ -34,7 +34,7 @@ func (e *KeyError) Error() string {
 // escaped in strings by '\'). It looks at the type once; Text of a type other than string, int64 and
 // [16]byte themselves costs an allocation or two. The error is a *KeyError.
 func KeyCodecFor[K comparable]() (KeyCodec[K], error) {
-	t := reflect.TypeFor[K]()
+	t := reflect.TypeOf((*K)(nil)).Elem()
 	var zero K
 	switch any(zero).(type) {
 	case string:

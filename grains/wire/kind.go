@@ -173,7 +173,7 @@ func NewKind[G interface{ attach(*Grain) }](name string, o KindOptions, build fu
 	if k.Of != nil && k.Of.Kind != "" {
 		name = k.Of.Kind
 	}
-	impl := reflect.TypeFor[G]()
+	impl := reflect.TypeOf((*G)(nil)).Elem()
 	if impl.Kind() == reflect.Pointer {
 		impl = impl.Elem()
 	}

@@ -31,7 +31,7 @@ func WeighCall(k Kind, method uint32, args []byte, s meter.Scale) error {
 
 func (m *Method[A, R]) weigh(k Kind, b []byte, s meter.Scale) error {
 	if _, carries := any((*A)(nil)).(Carrier); !carries {
-		return s.WeighValue(b, reflect.TypeFor[A](), func(b []byte) { _, _ = m.Args.Decode(b) })
+		return s.WeighValue(b, reflect.TypeOf((*A)(nil)).Elem(), func(b []byte) { _, _ = m.Args.Decode(b) })
 	}
 	a, err := m.Args.Decode(b)
 	if err != nil {
@@ -50,7 +50,7 @@ func (m *StreamMethod[A, R]) weigh(_ Kind, b []byte, s meter.Scale) error {
 	if err != nil {
 		return nil
 	}
-	return s.WeighValue(p.args, reflect.TypeFor[A](), func(b []byte) { _, _ = m.Args.Decode(b) })
+	return s.WeighValue(p.args, reflect.TypeOf((*A)(nil)).Elem(), func(b []byte) { _, _ = m.Args.Decode(b) })
 }
 
 // TrialLattice is a Lattice whose encodings can be weighed. Its methods decode one, and drop the result.

@@ -162,7 +162,7 @@ func (r *Region) admit(id RegionID) *LinkError {
 		return nil
 	default:
 		return LinkStranger.Errorf("region %q knows region %q as cluster %s, and cluster %s is no later restore of that. Correct the address, "+
-			"or remove the region and link it again", r.ID.Name, id.Name, other.ID.Cluster, id.Cluster)
+			"or run siloctl remove-region and relink-region in region %[1]q", r.ID.Name, id.Name, other.ID.Cluster, id.Cluster)
 	}
 }
 

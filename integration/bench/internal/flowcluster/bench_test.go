@@ -14,5 +14,5 @@ func TestEveryBarIsMeasured(t *testing.T) {
 	b := bench{&report.Run{Results: t.TempDir(), Progress: io.Discard}, plan{[]int{200}, time.Second / 2, 1, 2, 200 * time.Millisecond, fewAds(50)}}
 	b.Measure(t.Context(), b.parts()...)
 	require.Empty(t, b.Failures)
-	require.Len(t, b.Bars, 18)
+	require.Len(t, b.Bars, 20)
 }
