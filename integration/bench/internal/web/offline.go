@@ -11,10 +11,10 @@ import (
 	"github.com/martinelli-go/martinelli/integration/internal/child"
 )
 
-// goPageBytes is the page of bench edge with brotli, at bb54bdec. It had no JSON then, and no groups of changes.
-const goPageBytes = 1_214_920
+// bytesBeforeQueries is the offline node with brotli at deb6debc, which had neither queries nor local views.
+const bytesBeforeQueries = 1_295_000
 
-// node weighs the offline node for the application of that page. It is built and compressed as wasmc -worker does.
+// node weighs the offline node for the application of the page of bench edge. It is built and compressed as wasmc -worker does.
 func (r *run) node(ctx context.Context) error {
 	if err := wasm.BuildWorker(ctx, []string{filepath.Join(r.Root, "integration/bench/internal/edge/things")}, r.Dir); err != nil {
 		return err
@@ -25,7 +25,7 @@ func (r *run) node(ctx context.Context) error {
 	}
 	packed := float64(len(wasm.Compress(program, 11)))
 	r.Figure("offline node, KB with brotli", packed/1000)
-	r.AtMost("offline node, times the page in Go", packed/goPageBytes, 1.1)
+	r.AtMost("offline node, times its size before there were queries", packed/bytesBeforeQueries, 1.06)
 	return nil
 }
 
