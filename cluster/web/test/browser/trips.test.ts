@@ -108,9 +108,9 @@ test("neither a long search nor a bad saved search breaks the page", async () =>
       await lists(tab, { saved: found });
       await eventually(async () => assert.match((await gus.get(SavedSearch("bern"))) ?? "", /words/));
     }
-    await tab.type("[name=search]", "h ".repeat(17));
+    await tab.type("[name=search]", "h ".repeat(20) + "x");
     await lists(tab, { found: [], list: found });
-    for (const key of ["Backspace", "Backspace"] as const) await tab.keyboard.press(key);
+    await tab.keyboard.press("Backspace");
     await lists(tab, { found });
   }
 });
