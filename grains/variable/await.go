@@ -90,7 +90,9 @@ func when[L crdt.Lattice[L]](h base, holds func(L) bool) Condition {
 
 // Covers returns the condition that the state has grown to least or beyond, in the order of its lattice. For versioned state,
 // such as a crdt.MaxRegister or a crdt.LexPair, that is this version or a later one.
-func (h *Handle[L]) Covers(least L) Condition { return covering(h.base, reflect.TypeOf((*L)(nil)).Elem(), least) }
+func (h *Handle[L]) Covers(least L) Condition {
+	return covering(h.base, reflect.TypeOf((*L)(nil)).Elem(), least)
+}
 
 // Holds returns the condition that the set has all of these elements.
 func (h *GSetHandle[E]) Holds(e ...E) Condition {
