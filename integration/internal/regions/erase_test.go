@@ -163,6 +163,24 @@ func TestARegionConfirmsOnlyWhenItsProcessesHaveRetired(t *testing.T) {
 	})
 }
 
+// The record of a move has the key and the deltas. The copy is a local variable, so it is erased in its own region.
+func TestAnErasureLeavesNothingOfAMoveInAnotherRegion(t *testing.T) {
+	simulated(t, "eu us", func(t *testing.T, w *world) {
+		move := dataflow.MoveEach("copy-comments", Comments, Copies, func(_, _ string) string { return "a comment" })
+		eu := w.start("eu", 1)
+		us := w.start("us", 3, inDirectory(t), func(c *silo.Config) { c.Grains = append(c.Grains, move.Kind()) })
+		require.NoError(t, Comments.At(eu, erasedKey).Add(w.ctx, erasedText))
+		w.eventually("the move has run", func() bool { return must(Copies.At(us.silos[0], erasedKey).Contains(w.ctx, "a comment")) })
+		must(eu.erase("comments", "never written")) // which moves the data into tables and snapshots everywhere
+		require.NotEmpty(t, us.filesWith(erasedText))
+
+		must(eu.erase("comments", erasedKey))
+		require.Empty(t, us.filesWith(erasedText))
+		must(us.erase("copies", erasedKey))
+		require.Empty(t, us.filesWith(erasedKey))
+	})
+}
+
 // Each write of the other key is long enough to make the store write that variable anew.
 func TestARegionConfirmsWhileItsFamilyIsWritten(t *testing.T) {
 	simulated(t, "eu us", func(t *testing.T, w *world) {

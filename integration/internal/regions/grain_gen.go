@@ -231,6 +231,7 @@ func Shared() []grains.Kind {
 		variable.MovableListKind(Ranking, codecString).WithCode(0x17d3a4ff0f53aa14),
 		variable.OfKind(Cards, crdt.CodecOf(DecodeCard)).WithCode(0x10bff79cb38b0e7c),
 		variable.CounterKind(Visits).WithCode(0x7c56debcd67ed5b9),
+		variable.SetKindBy(Copies, codecString).WithCode(0x69cb33084ac1b36b),
 		wire.NewNode(LongTags, codecString, 0xf32b093ca4a855c9).WithCode(0x3cf43136c3a938af),
 	}
 }
@@ -263,6 +264,7 @@ func GrainSchema() *wire.Schema {
 			{Name: "ranking", Is: "variable", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.MovableList[string]"}}}},
 			{Name: "cards", Is: "variable", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Of[*Card]"}}}},
 			{Name: "visits", Is: "variable", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Counter"}}}},
+			{Name: "copies", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Set[string]"}}}},
 			{Name: "long-tags", Is: "view", Parts: []wire.PartSchema{{Is: "value", Types: []string{"string"}}}},
 		},
 		Interfaces: []wire.InterfaceSchema{{Name: "regions.Author", Is: "grain", Ref: "Author", Key: "string", Methods: []wire.MethodSchema{

@@ -34,8 +34,11 @@ var (
 	Cards    = variable.Of[*Card]("cards", variable.Global)
 )
 
-// Visits belongs to each region alone.
-var Visits = variable.Counter("visits")
+// These belong to each region alone.
+var (
+	Visits = variable.Counter("visits")
+	Copies = variable.By[string](variable.Set[string]("copies"))
+)
 
 // LongTags is a view of a global variable.
 var LongTags = flow.Filter("long-tags", flow.From(Tags), func(tag string) bool { return len(tag) > 2 })
