@@ -13,7 +13,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/discovery"
 	"github.com/martinelli-go/martinelli/cluster/engine"
 	"github.com/martinelli-go/martinelli/cluster/internal/calling"
-	"github.com/martinelli-go/martinelli/cluster/internal/lull"
+	"github.com/martinelli-go/martinelli/cluster/internal/idle"
 	"github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/cluster/mirror"
 	"github.com/martinelli-go/martinelli/cluster/remote"
@@ -202,7 +202,7 @@ func Connect(ctx context.Context, c Config) (_ *Client, err error) {
 	if c.Token != nil || c.HTTPClient != nil {
 		return nil, &ConfigError{"Silos", "names no wss:// URL, and Token and HTTPClient are only for those. Remove them, or connect by WebSocket"}
 	}
-	cl := withClient(&connected{views: &view.Holder{Lull: lull.From(ctx)}, log: c.Logger})
+	cl := withClient(&connected{views: &view.Holder{Lull: idle.From(ctx)}, log: c.Logger})
 	cl.life, cl.end = context.WithCancel(context.Background())
 	if cl.seeds.source, err = discovery.Parse(c.Silos); err != nil {
 		return nil, &ConfigError{"Silos", err.Error()}

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/martinelli-go/martinelli/cluster/device"
-	"github.com/martinelli-go/martinelli/cluster/internal/lull"
+	"github.com/martinelli-go/martinelli/cluster/internal/idle"
 	"github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/cluster/session"
 )
@@ -61,11 +61,11 @@ func (p *past) err() error {
 }
 
 // follow asks the silo of a session until that ends.
-func (p *past) follow(s *session.Session, lulls *lull.Lull) {
+func (p *past) follow(s *session.Session, idleClock *idle.Clock) {
 	ctx, tick := s.Context(), time.NewTicker(viewEvery)
 	defer tick.Stop()
 	for {
-		lulls.Await(ctx.Done())
+		idleClock.Await(ctx.Done())
 		select {
 		case <-ctx.Done():
 			return

@@ -10,7 +10,7 @@ import (
 	"os"
 	"strings"
 
-	"github.com/martinelli-go/martinelli/cluster/internal/lull"
+	"github.com/martinelli-go/martinelli/cluster/internal/idle"
 	"github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/cluster/mirror"
 	"github.com/martinelli-go/martinelli/cluster/remote"
@@ -51,7 +51,7 @@ func connectByWebSocket(ctx context.Context, c Config) (*Client, error) {
 		return nil, err
 	}
 	cl := withClient(&connected{kinds: kinds, views: &view.Holder{}, copies: mirror.New(mirror.Config{Kinds: kinds})})
-	lulls := lull.From(ctx)
+	idleClock := idle.From(ctx)
 	var first string // the cluster; only the link's goroutine uses it
 	cl.remote, err = remote.Keep(remote.Config{
 		URLs: c.Silos, Token: c.Token, Dial: dial, TrustNetwork: c.TrustNetwork, Kinds: kinds, Logger: remote.OrDiscard(c.Logger),
@@ -69,7 +69,7 @@ func connectByWebSocket(ctx context.Context, c Config) (*Client, error) {
 				return nil, err
 			}
 			if w.Past != "" {
-				cl.loops.Go(func() { cl.past.follow(s, lulls) })
+				cl.loops.Go(func() { cl.past.follow(s, idleClock) })
 			}
 			return cl.copies.Attach(s), nil
 		},

@@ -65,7 +65,7 @@ var house = []struct {
 	{path: "cluster/overlay/deltasync", wasm: true},
 	{path: "cluster/keymap", wasm: true},
 	{path: "cluster/keysort", wasm: true},
-	{path: "cluster/internal/lull", wasm: true}, // no machine: the holder of views names it
+	{path: "cluster/internal/idle", wasm: true}, // no machine: the holder of views names it
 	{path: "cluster/internal/cron"},
 	{path: "cluster/internal/trouble", not: []string{"grains/wire"}},
 	{path: "cluster/internal/quota"},

@@ -8,7 +8,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/martinelli-go/martinelli/cluster/internal/lull"
+	"github.com/martinelli-go/martinelli/cluster/internal/idle"
 )
 
 // MembersChanged says that a decision was made from a configuration that is not
@@ -189,7 +189,7 @@ func (g *Group) alter(ctx context.Context, decided uint64, plan func(Members) (r
 }
 
 func (g *Group) request(ctx context.Context, decided uint64, submit request) error {
-	g.cfg.Lull.Stir(lull.AfterChange)
+	g.cfg.Lull.Stir(idle.AfterChange)
 	patience := enqueueTimeout
 	if end, ok := ctx.Deadline(); ok {
 		patience = max(min(patience, time.Until(end)), time.Millisecond)

@@ -14,7 +14,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/martinelli-go/martinelli/cluster/disk"
-	"github.com/martinelli-go/martinelli/cluster/internal/lull"
+	"github.com/martinelli-go/martinelli/cluster/internal/idle"
 	"github.com/martinelli-go/martinelli/cluster/machine/tuning"
 )
 
@@ -97,8 +97,8 @@ type Config struct {
 	// a process wakes once for them. Default: a quarter of Heartbeat.
 	Beat time.Duration
 	// Lull suspends heartbeats and elections while a test lets time pass. It is for groups on a Network.
-	Lull *lull.Lull
-	// Routine says that the entries are periodic work themselves, and do not keep a lull from beginning.
+	Lull *idle.Clock
+	// Routine says that the entries are periodic work themselves, and do not keep an idle period from beginning.
 	Routine bool
 
 	// MaxEntry is the largest entry in bytes. Default 4 MiB, at most 32 MiB.
@@ -389,7 +389,7 @@ func Open(ctx context.Context, cfg Config) (_ *Group, err error) {
 		go g.callFirst()
 	}
 	if cfg.Lull != nil {
-		g.tasks.Go(g.keepLulls)
+		g.tasks.Go(g.followIdlePeriods)
 	}
 	if cfg.Crashed {
 		g.tasks.Go(g.callSuccessor)

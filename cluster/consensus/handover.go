@@ -10,7 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/martinelli-go/martinelli/actor/backoff"
-	"github.com/martinelli-go/martinelli/cluster/internal/lull"
+	"github.com/martinelli-go/martinelli/cluster/internal/idle"
 )
 
 // A leader hands over by itself (Ongaro's dissertation, section 3.10): it holds entries back, waits until a voter has its
@@ -34,7 +34,7 @@ func (g *Group) handOver(eligible func(raft.ServerID) bool) error {
 	if !g.leadsIn(term) {
 		return nil
 	}
-	g.cfg.Lull.Stir(lull.AfterChange)
+	g.cfg.Lull.Stir(idle.AfterChange)
 	ctx, cancel := context.WithTimeout(context.Background(), g.cfg.Election)
 	defer cancel()
 	select {

@@ -107,7 +107,7 @@ func (p *pipeline) AppendEntries(r *raft.AppendEntriesRequest, answer *raft.Appe
 	if !p.rest(r) {
 		return nil, nil
 	}
-	p.of.lull.AwaitBeat(p.of.quit)
+	p.of.idleClock.AwaitBeat(p.of.quit)
 	shorten(r)
 	p.of.ahead.limit(r)
 	p.sending <- struct{}{}

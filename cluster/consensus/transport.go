@@ -16,7 +16,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
-	"github.com/martinelli-go/martinelli/cluster/internal/lull"
+	"github.com/martinelli-go/martinelli/cluster/internal/idle"
 )
 
 // transport is raft's own, over connections of one cluster.
@@ -35,7 +35,7 @@ type transport struct {
 	pipelines atomic.Int64  // that are open
 	beat      time.Duration // Config.Beat
 	repeat    time.Duration // see pipeline.repeats
-	lull      *lull.Lull
+	idleClock *idle.Clock
 	commits   commits
 	end       logEnd
 	failures  atomic.Uint64 // of heartbeats
@@ -99,7 +99,7 @@ func newTransport(cfg Config, roster *roster, log *slog.Logger, bridge hclog.Log
 	s.tasks.Add(1)
 	go s.listen()
 	t := &transport{stream: s, quit: make(chan struct{}), resumed: map[raft.ServerID]chan struct{}{}, contacts: map[raft.ServerID]contact{}}
-	t.beat, t.repeat, t.lull = cfg.Beat, 5*cfg.Heartbeat/2, cfg.Lull
+	t.beat, t.repeat, t.idleClock = cfg.Beat, 5*cfg.Heartbeat/2, cfg.Lull
 	pool := 1 // each connection has large buffers
 	if t.mayBeFar = cfg.Distant; t.mayBeFar {
 		pool = distantHeartbeats
@@ -111,7 +111,7 @@ func newTransport(cfg Config, roster *roster, log *slog.Logger, bridge hclog.Log
 	}
 	t.NetworkTransport, t.serving = over(dialing{s, make(chan struct{})}), over(s)
 	t.unused = time.AfterFunc(keptUnused, func() {
-		if !t.lull.During() { // else a leader would dial anew after each
+		if !t.idleClock.During() { // else a leader would dial anew after each
 			t.CloseStreams()
 		}
 	})
@@ -142,7 +142,7 @@ func addressOf(id raft.ServerID, peer raft.ServerAddress) string {
 // seconds more. So such a call does not fail at once; it waits for the next
 // heartbeat that the peer answers, and is tried again.
 func (t *transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
-	t.lull.AwaitBeat(t.quit)
+	t.idleClock.AwaitBeat(t.quit)
 	heartbeat := len(args.Entries) == 0 && args.PrevLogEntry == 0 && args.LeaderCommitIndex == 0
 	if heartbeat {
 		t.awaitBeat(id)

@@ -275,12 +275,12 @@ func (f *Friends) Receive(from PeerID, message friend.Message) error {
 		f.exchange.collect(l, &pendingStatement{Stated: stated, statement: s})
 	}
 	if isOffer := message.Hello == nil && message.Inventory == nil && !message.Next; isOffer {
-		if l.inSeries = message.More && len(message.Parcels) == 0; !l.inSeries {
+		if l.inSeries = message.More && len(message.Units) == 0; !l.inSeries {
 			f.endSeries(l)
 		}
 	}
 	f.carrier.sweepIfDue()
-	for _, signed := range message.Parcels {
+	for _, signed := range message.Units {
 		if err := f.exchange.takeUnit(l, signed); err != nil {
 			return l.blame("change", err)
 		}

@@ -42,7 +42,7 @@ func (x *exchange) admits(l *friendLink, u *unit, now int64) bool {
 			}
 			return false
 		}
-		if !x.identity.judge.Passes(friend.ParcelAdmission, x.carrier.fits(v, one, now)) {
+		if !x.identity.judge.Passes(friend.UnitAdmission, x.carrier.fits(v, one, now)) {
 			l.missed = true // its author's base may be ahead of its statement
 			return false
 		}
@@ -97,7 +97,7 @@ func (ca *carrier) fits(v *variable, one member, now int64) bool {
 		_, dots := ca.units.reach(ca.shared.byID[v.id], sequenceID{n.Variable, n.Alias})
 		return n.Dots > dots
 	}
-	return ca.identity.judge.Passes(friend.ParcelNeeds, !slices.ContainsFunc(one.unit.Needs, unknown))
+	return ca.identity.judge.Passes(friend.UnitNeeds, !slices.ContainsFunc(one.unit.Needs, unknown))
 }
 
 // maxAmounts bounds the large amounts of all changes of friends together. One principal gets a quarter. Each is admitted alone, and

@@ -13,7 +13,7 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// unmet keeps a parcel from the ledger, and so from the checks of replicas.
+// unmet keeps a unit from the ledger, and so from the checks of replicas.
 var unmet = friend.Need{Variable: commit.Tag{1}, Alias: 1, Number: 1}
 
 // sweeping returns Mallory's removal of the first nine dots of an actor.
@@ -23,7 +23,7 @@ func (s scene) sweeping(of crdt.Actor, needs ...friend.Need) friend.Message {
 		op.Observed = append(op.Observed, crdt.Dot{Actor: of, Counter: n + 1})
 	}
 	c := commit.Change{Opening: s.newOpening(), Variable: forAll[0], Number: 1, Op: trace(0, crdt.AppendSetOp(nil, op, ints))}
-	return friend.Message{Parcels: s.byMallory(s.mallory.f.identity.stored.Certificate, s.mallory.f.identity.signed, c, needs...)}
+	return friend.Message{Units: s.byMallory(s.mallory.f.identity.stored.Certificate, s.mallory.f.identity.signed, c, needs...)}
 }
 
 func (g *guest) ownAlias() crdt.Actor {
@@ -60,7 +60,7 @@ func TestAFriendCannotWrapACounterAround(t *testing.T) {
 	s := newScene("counter", partyPlan{})
 	s.do(s.bob, forAll[0], action{})
 	for range 2 {
-		s.tellBob(friend.Message{Parcels: s.signed(s.newOpening(), forAll[0], action{id: 31})})
+		s.tellBob(friend.Message{Units: s.signed(s.newOpening(), forAll[0], action{id: 31})})
 	}
 	require.EqualValues(t, 1, s.read(s.bob).sum)
 }
@@ -92,7 +92,7 @@ func TestPendingSaysWhyAFriendsChangeWaits(t *testing.T) {
 	s := newScene("set", partyPlan{})
 	s.connect(s.bob)
 	s.drain()
-	s.tellBob(friend.Message{Parcels: s.signed(s.newOpening(), forAll[0], adding(1), unmet)})
+	s.tellBob(friend.Message{Units: s.signed(s.newOpening(), forAll[0], adding(1), unmet)})
 	s.drain()
 	require.Contains(t, s.bob.Pending()[0].Waits, `a change of "mallory" waits`)
 }
@@ -101,7 +101,7 @@ func TestAFriendsChangeWhoseEntryFailsIsGivenUp(t *testing.T) {
 	t.Parallel()
 	s := newScene("set", partyPlan{})
 	s.jammed = "mallory"
-	s.tellBob(friend.Message{Parcels: s.signed(s.newOpening(), forAll[0], adding(1))})
+	s.tellBob(friend.Message{Units: s.signed(s.newOpening(), forAll[0], adding(1))})
 	s.do(s.bob, forAll[0], adding(1)) // it replaces hers, so it waits for that
 	s.meet(s.alice, s.bob)
 	s.do(s.alice, forTwo, adding(2))
@@ -138,7 +138,7 @@ func TestAFriendCannotRemoveWhatAThirdAddsLater(t *testing.T) {
 	}
 	t.Run("without the checks", func(t *testing.T) {
 		mutations.Need(t)
-		off := friend.Faults{friend.ParcelReach: true}
+		off := friend.Faults{friend.UnitReach: true}
 		atBob, atSilo := play(1, partyPlan{devices: off})
 		require.Equal(t, "[]", atBob)
 		require.Equal(t, "[1 2]", atSilo)
@@ -153,7 +153,7 @@ func TestManyChangesOfAFriendDoNotWrapACounterAround(t *testing.T) {
 	require.EqualValues(t, crdt.MaxAmount, most.amount())
 	for range 2 {
 		for range 65 {
-			s.tellBob(friend.Message{Parcels: s.signed(s.newOpening(), forAll[0], most)})
+			s.tellBob(friend.Message{Units: s.signed(s.newOpening(), forAll[0], most)})
 		}
 		s.sync(s.bob)
 		s.crash(s.bob)

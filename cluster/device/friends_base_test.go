@@ -34,12 +34,12 @@ func (s scene) wait(g *guest, ticks int) {
 func TestAnIncrementShowsOnceWhileNoStatementComes(t *testing.T) {
 	t.Parallel()
 	s := newScene("counter", partyPlan{})
-	one := friend.Message{Parcels: s.signed(s.newOpening(), forAll[0], action{})}
+	one := friend.Message{Units: s.signed(s.newOpening(), forAll[0], action{})}
 	s.connect(s.bob)
 	s.drain()
 	s.bob.f.requests.asks[forStatements], s.bob.f.requests.asks[withUnits] = &Ask{}, &Ask{} // they are never answered
 	s.tellBob(one)
-	s.notarise("mallory", friend.Request{Parcels: one.Parcels})
+	s.notarise("mallory", friend.Request{Units: one.Units})
 	for range patienceTicks + 2 {
 		s.wait(s.bob, 1)
 		require.EqualValues(t, 1, s.read(s.bob).sum)
@@ -54,7 +54,7 @@ func TestAnIncrementShowsOnceWhileNoStatementComes(t *testing.T) {
 	s.connect(s.bob)
 	s.drain()
 	s.disconnect(s.bob)
-	s.tellBob(friend.Message{Parcels: s.signed(s.newOpening(), forAll[0], action{})})
+	s.tellBob(friend.Message{Units: s.signed(s.newOpening(), forAll[0], action{})})
 	require.EqualValues(t, 2, s.read(s.bob).sum, "the exchange goes on")
 }
 

@@ -75,7 +75,7 @@ func (ca *carrier) carries(mark uint64) bool {
 
 // sign signs a unit in the logs, unless friends must not get it.
 func (ca *carrier) sign(u *unit, now int64) {
-	body := friend.Parcel{Certificate: ca.identity.stored.Certificate}
+	body := friend.Unit{Certificate: ca.identity.stored.Certificate}
 	var used []int
 	for _, one := range u.members {
 		at := ca.identity.judge.Allows(ca.identity.grants, one.Variable, true, now)
@@ -90,10 +90,10 @@ func (ca *carrier) sign(u *unit, now int64) {
 	body.Needs, body.Past = ca.units.needs(u), (&Past{Marks: ca.meta.marks}).Append(nil)
 	ca.units.locate(&body)
 	b := body.Append(nil)
-	if !friend.IsUnit(body.Changes) || len(body.Needs) > friend.MaxNeeds || len(b)+grant.SignatureSize > friend.MaxParcel {
+	if !friend.IsUnit(body.Changes) || len(body.Needs) > friend.MaxNeeds || len(b)+grant.SignatureSize > friend.MaxUnit {
 		return
 	}
-	u.Signed, u.beyond, u.sized = ca.identity.credentials.Seal(grant.OfParcel, b), ca.shared.excesses(u, body.Needs), true
+	u.Signed, u.beyond, u.sized = ca.identity.credentials.Seal(grant.OfUnit, b), ca.shared.excesses(u, body.Needs), true
 	for _, one := range u.members {
 		if one.entry.exposed = true; !one.entry.left {
 			ca.clock.noteAhead(ca.vars.byID[one.Variable], one.entry, 0)
@@ -126,7 +126,7 @@ func (ca *carrier) wants(u *unit, now int64) bool {
 	for i, one := range u.members {
 		v := ca.vars.byID[one.Variable]
 		shown := ca.shared.isNew(one.Variable) || ca.display.unreadable(v) == nil && ca.shared.accounted(v)
-		based := ca.identity.judge.Passes(friend.ParcelNeeds, ca.shared.byID[one.Variable].lineage().Has(u.Bases[i]))
+		based := ca.identity.judge.Passes(friend.UnitNeeds, ca.shared.byID[one.Variable].lineage().Has(u.Bases[i]))
 		if !shown || !based || !ca.identity.granted(one.Variable, now) || ca.units.declined[one.sequence].number == one.Number {
 			return false
 		}

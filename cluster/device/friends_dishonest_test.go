@@ -11,7 +11,7 @@ import (
 )
 
 // Mallory has a real device, and in some histories says more than that does. She has all that the silos have ever signed for
-// anybody, and all parcels that were ever sent. She lacks only the keys of others.
+// anybody, and all units that were ever sent. She lacks only the keys of others.
 
 // forgery is the id of every change and state that nobody must take.
 const forgery ids = 1 << 31
@@ -21,26 +21,26 @@ const waysToCheat = 11
 // cheat has Mallory try one thing, on a device or on the silo.
 func (p *party) cheat(victim *guest, how int) {
 	knows, atSilo := p.bulletin.Serial, true
-	tell := func(m friend.Message) { p.notarise("mallory", friend.Request{Parcels: m.Parcels}) }
+	tell := func(m friend.Message) { p.notarise("mallory", friend.Request{Units: m.Units}) }
 	if c := p.meet(p.mallory, victim); c != nil {
 		knows, atSilo, tell = victim.knows, false, func(m friend.Message) { p.deliver(c, m) }
 	}
 	p.say("mallory cheats in way %d", how)
 	switch how {
 	case 0, 1, 2:
-		tell(friend.Message{Parcels: slices.Concat(p.forgeParcel(knows, atSilo), p.forgeParcel(knows, atSilo), p.forgeParcel(knows, atSilo))})
+		tell(friend.Message{Units: slices.Concat(p.forgeUnit(knows, atSilo), p.forgeUnit(knows, atSilo), p.forgeUnit(knows, atSilo))})
 	case 3:
 		tell(friend.Message{Stated: p.forgeStatement()})
 	case 4:
 		tell(friend.Message{Hello: p.forgeHello(), Inventory: &friend.Inventory{}})
 	case 5:
-		tell(friend.Message{Parcels: p.squat(victim)})
+		tell(friend.Message{Units: p.squat(victim)})
 	case 6:
-		tell(friend.Message{Parcels: p.equivocate()})
+		tell(friend.Message{Units: p.equivocate()})
 	case 7:
-		tell(friend.Message{Parcels: p.overreach()})
+		tell(friend.Message{Units: p.overreach()})
 	default:
-		tell(friend.Message{Stated: someOf(p, p.statements), Parcels: someOf(p, p.parcels)})
+		tell(friend.Message{Stated: someOf(p, p.statements), Units: someOf(p, p.units)})
 	}
 }
 
@@ -67,8 +67,8 @@ func (p *party) newOpening() commit.Opening {
 
 // byMallory signs a change with her key.
 func (p *party) byMallory(certificate []byte, grants [][]byte, c commit.Change, needs ...friend.Need) [][]byte {
-	body := friend.Parcel{Certificate: certificate, Grants: grants, Changes: []commit.Change{c}, Bases: []grant.Point{{}}, Needs: needs}
-	return [][]byte{p.mallory.f.identity.credentials.Seal(grant.OfParcel, body.Append(nil))}
+	body := friend.Unit{Certificate: certificate, Grants: grants, Changes: []commit.Change{c}, Bases: []grant.Point{{}}, Needs: needs}
+	return [][]byte{p.mallory.f.identity.credentials.Seal(grant.OfUnit, body.Append(nil))}
 }
 
 // papers returns a certificate and a grant of any time, which mostly go together. One of them may be Mallory's own work.
@@ -94,8 +94,8 @@ func (p *party) papers() (c issued[grant.Certificate], g issued[grant.Grant], re
 	return c, g, real
 }
 
-// forgeParcel returns one that somebody who knows the revocations up to a serial must not take.
-func (p *party) forgeParcel(knows int64, atSilo bool) [][]byte {
+// forgeUnit returns one that somebody who knows the revocations up to a serial must not take.
+func (p *party) forgeUnit(knows int64, atSilo bool) [][]byte {
 	c, g, real := p.papers()
 	id := g.says.Scope.Variable
 	if g.says.Scope.Prefix || p.r.IntN(4) == 0 {

@@ -207,7 +207,7 @@ func (x *exchange) takeUnit(l *friendLink, signed []byte) error {
 		l.missed = true
 		return nil
 	}
-	switch err := x.identity.judge.Parcel(u.Opened, u.Signed, now); {
+	switch err := x.identity.judge.Unit(u.Opened, u.Signed, now); {
 	case err == nil && x.admits(l, u, now):
 		x.carrier.accept(u)
 	case errors.Is(err, grant.ErrForged): // an honest friend may pass on what has ended, but not that
@@ -226,7 +226,7 @@ func (x *exchange) offer(l *friendLink) {
 	var message friend.Message
 	now, size := x.clock.now(), 0
 	room := func() bool {
-		message.More = size >= friend.BatchBytes || len(message.Stated)+len(message.Parcels) >= signaturesAtOnce
+		message.More = size >= friend.BatchBytes || len(message.Stated)+len(message.Units) >= signaturesAtOnce
 		return !message.More
 	}
 	for ; len(l.owed) > 0 && room(); l.owed = l.owed[1:] {
@@ -241,7 +241,7 @@ func (x *exchange) offer(l *friendLink) {
 		u := x.units.all[next]
 		if l.looked = u.order; x.isFor(l, u, now) {
 			l.has(u)
-			message.Parcels, size = append(message.Parcels, u.Signed), size+len(u.Signed)
+			message.Units, size = append(message.Units, u.Signed), size+len(u.Signed)
 		}
 	}
 	if l.waiting = message.More; !message.More {

@@ -119,7 +119,7 @@ func (p *party) answer(g *guest, a *Ask) {
 		} else {
 			p.learn(g, answer.Bulletin)
 		}
-		p.say("%s hears of %d statements and %d parcels: %v", g.name, len(a.Request.Wants), len(a.Request.Parcels), err)
+		p.say("%s hears of %d statements and %d units: %v", g.name, len(a.Request.Wants), len(a.Request.Units), err)
 		g.f.Answered(a, answer, err)
 		p.act(g)
 	})

@@ -24,7 +24,7 @@ func (rq *requests) askToApply() *Ask {
 			break
 		}
 		if u.ofFriend() && !u.counted && rq.agenda.ticks >= rq.putOff[u.owner] && !rq.units.overtakes(u, going) {
-			a.units, a.Request.Parcels = append(a.units, u), append(a.Request.Parcels, u.Signed)
+			a.units, a.Request.Units = append(a.units, u), append(a.Request.Units, u.Signed)
 			going[u], size = true, size+len(u.Signed)
 		}
 	}

@@ -71,7 +71,7 @@ func (ss *sharedSet) effect(v *variable, one member) []byte {
 func (ss *sharedSet) namesOf(v *variable, one member, run crdt.Run, each func(crdt.Run)) {
 	if run.Actor.IsOpening() { // the ledger knows those of the author's principal
 		run.Actor = ss.identity.alias(one.unit.owner, run.Actor)
-	} else if seen := one.couldSee(run.Actor); !ss.identity.judge.Passes(friend.ParcelReach, run.To <= seen) {
+	} else if seen := one.couldSee(run.Actor); !ss.identity.judge.Passes(friend.UnitReach, run.To <= seen) {
 		run.To = seen
 	}
 	stated := ss.byID[v.id].receipt(run.Actor)

@@ -76,7 +76,7 @@ func (us *unitIndex) needs(u *unit) (needs []friend.Need) {
 }
 
 // locate says in which shares the needs of a group are. A friend may have one in a range, and not have heard of its key.
-func (us *unitIndex) locate(body *friend.Parcel) {
+func (us *unitIndex) locate(body *friend.Unit) {
 	if !body.Changes[0].Grouped() {
 		return
 	}
@@ -97,7 +97,7 @@ func (us *unitIndex) locate(body *friend.Parcel) {
 // met says whether the device has what a friend's unit needs, of the variables that it shares.
 func (us *unitIndex) met(u *unit) bool {
 	inRange := us.identity.rangeTest(u)
-	return us.identity.judge.Passes(friend.ParcelNeeds, !slices.ContainsFunc(u.Needs, func(n friend.Need) bool {
+	return us.identity.judge.Passes(friend.UnitNeeds, !slices.ContainsFunc(u.Needs, func(n friend.Need) bool {
 		c := us.shared.byTag[n.Variable]
 		if i := slices.IndexFunc(u.members, func(one member) bool { return one.sequence.variable == n.Variable }); i >= 0 {
 			c = us.shared.byID[u.members[i].Variable]
@@ -147,7 +147,7 @@ func (ss *sharedSet) overreaches(u *unit) bool {
 	if !u.sized {
 		u.beyond, u.sized = ss.excesses(u, u.Needs), true
 	}
-	return !ss.identity.judge.Passes(friend.ParcelReach, !slices.ContainsFunc(u.beyond, func(e excess) bool {
+	return !ss.identity.judge.Passes(friend.UnitReach, !slices.ContainsFunc(u.beyond, func(e excess) bool {
 		return friend.Overreaches(e.Run, e.seen, ss.byTag[e.variable].receipt(e.Actor))
 	}))
 }

@@ -24,7 +24,7 @@ type partyTruth struct {
 	bulletins    [][]byte
 	revocations  []revocation
 	statements   []friend.Stated
-	parcels      [][]byte
+	units        [][]byte
 	squatted     []commit.Opening
 
 	shaken   bool // something has happened for which a device may give a friend's change up
@@ -101,7 +101,7 @@ func (p *party) overhear(c *cable, m *friend.Message) {
 	for _, s := range m.Stated {
 		tells(must(friend.DecodeStatement(grant.Body(s.Statement))).Variable)
 	}
-	for _, signed := range m.Parcels {
+	for _, signed := range m.Units {
 		for _, change := range must(friend.Open(signed)).Changes {
 			tells(change.Variable)
 		}
@@ -111,9 +111,9 @@ func (p *party) overhear(c *cable, m *friend.Message) {
 			tells(h.Variable)
 		}
 	}
-	p.statements, p.parcels = append(p.statements, m.Stated...), append(p.parcels, m.Parcels...)
+	p.statements, p.units = append(p.statements, m.Stated...), append(p.units, m.Units...)
 	if c.from == p.mallory && p.plan.dishonest && p.r.IntN(3) == 0 {
-		m.Stated, m.Parcels = someOf(p, m.Stated), someOf(p, m.Parcels)
+		m.Stated, m.Units = someOf(p, m.Stated), someOf(p, m.Units)
 	}
 }
 
@@ -260,7 +260,7 @@ func (p *party) lookAt(g *guest, id wire.ID) {
 	p.knowsItsBase(g, v)
 	for i := range v.ofFriends {
 		change, _ := untrace(g.f.shared.byID[id].layer[i].Op)
-		if change != 0 { // its parcel does not name a change that its author has given up, and that waits here
+		if change != 0 { // its unit does not name a change that its author has given up, and that waits here
 			p.orphaned |= p.events[bits.TrailingZeros32(uint32(change))].saw & p.givenUp & state.ids &^ base
 		}
 		for _, group := range p.groups {

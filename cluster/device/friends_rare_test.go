@@ -16,9 +16,9 @@ func TestARemovalOutlastsTheRevocationOfTheFriendWhoAdded(t *testing.T) {
 	t.Parallel()
 	s := newScene("set", partyPlan{})
 	added := s.signed(s.newOpening(), forAll[0], adding(1))
-	s.tellBob(friend.Message{Parcels: added})
+	s.tellBob(friend.Message{Units: added})
 	s.do(s.bob, forAll[0], removing(1))
-	s.notarise("mallory", friend.Request{Parcels: added})
+	s.notarise("mallory", friend.Request{Units: added})
 	s.revoke("mallory", grant.OfPrincipal(modelScheme{}, "mallory"))
 	s.connect(s.alice)
 	s.drain()
@@ -31,7 +31,7 @@ func TestARemovalOutlastsTheRevocationOfTheFriendWhoAdded(t *testing.T) {
 func TestSharingEndsWhileTheRemovalOfAFriendsElementWaitsForTheStore(t *testing.T) {
 	t.Parallel()
 	s := newScene("set", partyPlan{})
-	s.tellBob(friend.Message{Parcels: s.signed(s.newOpening(), forAll[0], adding(1))})
+	s.tellBob(friend.Message{Units: s.signed(s.newOpening(), forAll[0], adding(1))})
 	record := must(s.bob.Make(forAll[0], s.op(removing(1))))
 	s.bob.f.Unshare(grant.Scope{Variable: forAll[0]})
 	s.connect(s.bob)
@@ -73,7 +73,7 @@ func TestAFriendDoesNotBringARefusedGroupBack(t *testing.T) {
 	s.meet(s.alice, s.bob)
 	s.drain()
 	admitted := func() bool {
-		return s.alice.f.exchange.admits(&friendLink{}, must(s.alice.f.units.open(friend.Carried{Signed: s.parcels[0]})), s.now)
+		return s.alice.f.exchange.admits(&friendLink{}, must(s.alice.f.units.open(friend.Carried{Signed: s.units[0]})), s.now)
 	}
 	require.True(t, admitted())
 	s.connect(s.alice)
@@ -137,7 +137,7 @@ func TestAGroupWaitsForAChangeOfAnUnknownKey(t *testing.T) {
 		s.sync(s.bob)
 		group := s.bob.f.units.all[1]
 		s.bob.f.carrier.sign(group, s.now)
-		s.deliver(s.meet(s.mallory, s.alice), friend.Message{Parcels: [][]byte{group.Signed}})
+		s.deliver(s.meet(s.mallory, s.alice), friend.Message{Units: [][]byte{group.Signed}})
 		require.Zero(t, s.alice.Count())
 		s.meet(s.alice, s.bob)
 		s.rest()

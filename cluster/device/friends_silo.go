@@ -133,7 +133,7 @@ func (rq *requests) answered(a *Ask, answer friend.Answer, err error) {
 	if rq.asks[a.kind] != a || rq.statements.session != rq.silo.number {
 		return
 	}
-	parts := len(r.Scopes) + len(r.Wants) + len(r.Parcels)
+	parts := len(r.Scopes) + len(r.Wants) + len(r.Units)
 	if err == nil && len(answer.Results) != parts {
 		err = errors.New("the silo has answered something else than it was asked")
 	}

@@ -109,9 +109,9 @@ func TestFriendsChecksAreNeeded(t *testing.T) {
 		friend.GrantExpiry:             {"the end of a grant", "without a grant", "forgery"},
 		friend.GrantOfRevokedPrincipal: {"the revocation of a grant's principal", "forgery", "forgery"},
 		friend.GrantOfRevokedVariable:  {"the revocation of a grant's variable", "without a grant", ""},
-		friend.ParcelSignature:         {"the signature of a change", "forgery", "forgery"},
-		friend.ParcelNeeds:             {"what a change needs", "without what", "before"},
-		friend.ParcelAdmission:         {"what a change has observed", "forgery", ""},
+		friend.UnitSignature:           {"the signature of a change", "forgery", "forgery"},
+		friend.UnitNeeds:               {"what a change needs", "without what", "before"},
+		friend.UnitAdmission:           {"what a change has observed", "forgery", ""},
 		friend.StatementSignature:      {"the signature of a statement", "forgery", ""},
 		friend.StatementHash:           {"the state of a statement", "forgery", ""},
 		friend.StatementOrder:          {"the order of statements", "a statement of", ""},
@@ -123,7 +123,7 @@ func TestFriendsChecksAreNeeded(t *testing.T) {
 		friend.StatementTies:           {"the ties of a statement", "of the group", ""},
 		friend.PeerBase:                {"that a peer's base is unsigned", "a statement of", ""},
 		friend.LooseBase:               {"that its base has moved", "a statement of", ""},
-		friend.ParcelReach:             {}, // see TestAFriendCannotRemoveWhatAThirdAddsLater
+		friend.UnitReach:               {}, // see TestAFriendCannotRemoveWhatAThirdAddsLater
 		friend.ReadGrant:               {"the right to read", "without a grant", ""},
 	}
 	caught := func(name, says string, plan partyPlan) {

@@ -206,6 +206,6 @@ func (p *party) isAtRest(g *guest, final ids) {
 	}
 	write(g.disk, g.relaxed...)
 	for key := range g.disk {
-		p.require(!strings.HasPrefix(key, "fp"), "a parcel stays on a disk")
+		p.require(!strings.HasPrefix(key, "fp"), "a unit stays on a disk")
 	}
 }

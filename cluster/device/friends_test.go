@@ -63,7 +63,7 @@ func TestAFriendTakesAQuarterOfTheRoom(t *testing.T) {
 	const room = 64 << 10
 	s := newScene("set", partyPlan{maxBytes: room, prefix: true})
 	for i := range 100 {
-		s.tellBob(friend.Message{Parcels: s.signed(s.newOpening(), wire.NewID("v", fmt.Sprint("all/new", i)), adding(i))})
+		s.tellBob(friend.Message{Units: s.signed(s.newOpening(), wire.NewID("v", fmt.Sprint("all/new", i)), adding(i))})
 	}
 	require.InDelta(t, room/4/unstatedCost, s.bob.Count(), 1)
 	require.Len(t, s.bob.Held("v"), s.bob.Count()+2, "what found no room has made no variable")
@@ -97,7 +97,7 @@ func TestAFriendsWriteFromTheFutureDoesNotWinForEver(t *testing.T) {
 	s.now += int64(time.Hour)
 	early := s.signed(s.newOpening(), forAll[0], adding(1))
 	s.now -= int64(time.Hour)
-	s.tellBob(friend.Message{Parcels: early})
+	s.tellBob(friend.Message{Units: early})
 	s.now += int64(time.Minute)
 	s.do(s.alice, forAll[0], adding(2))
 	s.meet(s.alice, s.bob)
@@ -109,9 +109,9 @@ func TestTwoVersionsOfAChangeMisleadNoRemoval(t *testing.T) {
 	t.Parallel()
 	s := newScene("set", partyPlan{})
 	o := s.newOpening()
-	s.tellBob(friend.Message{Parcels: s.signed(o, forAll[0], adding(1))})
+	s.tellBob(friend.Message{Units: s.signed(o, forAll[0], adding(1))})
 	s.do(s.bob, forAll[0], removing(1))
-	s.notarise("mallory", friend.Request{Parcels: s.signed(o, forAll[0], adding(2))})
+	s.notarise("mallory", friend.Request{Units: s.signed(o, forAll[0], adding(2))})
 	s.connect(s.bob)
 	s.rest()
 	require.Equal(t, "[2]", s.atSilo(forAll[0]))
@@ -121,7 +121,7 @@ func TestTwoVersionsOfAChangeMisleadNoRemoval(t *testing.T) {
 func TestAFriendsChangeThatNeverArrivesHoldsUpLittle(t *testing.T) {
 	t.Parallel()
 	s := newScene("set", partyPlan{})
-	s.tellBob(friend.Message{Parcels: s.signed(s.newOpening(), forAll[0], adding(1), unmet)})
+	s.tellBob(friend.Message{Units: s.signed(s.newOpening(), forAll[0], adding(1), unmet)})
 	s.do(s.bob, forAll[0], adding(1))
 	s.do(s.bob, forTwo, adding(2))
 	wait := func(ticks int) {
@@ -175,7 +175,7 @@ func TestWhatFriendsHaveSentLeavesTheStore(t *testing.T) {
 		},
 	} {
 		s := newScene("set", partyPlan{})
-		s.tellBob(friend.Message{Parcels: s.signed(s.newOpening(), forAll[0], adding(1))})
+		s.tellBob(friend.Message{Units: s.signed(s.newOpening(), forAll[0], adding(1))})
 		s.sync(s.bob)
 		kept := func() []string {
 			return slices.DeleteFunc(slices.Collect(maps.Keys(s.bob.disk)), func(key string) bool {

@@ -33,9 +33,9 @@ func TestAFriendTypesOnlyInItsOwnName(t *testing.T) {
 	for i, op := range [][]byte{typedAs("mallory"), typedAs("alice"), typedAs(""), trace(0, ahead.Append(nil))} {
 		for _, off := range []mutations.Switch{false, true} {
 			s := textScene()
-			s.bob.f.identity.judge.Faults[friend.ParcelAdmission] = off
+			s.bob.f.identity.judge.Faults[friend.UnitAdmission] = off
 			c, _ := s.firstChange(s.newOpening(), forAll[0], op)
-			s.tellBob(friend.Message{Parcels: s.byMallory(s.mallory.f.identity.stored.Certificate, s.mallory.f.identity.signed, c)})
+			s.tellBob(friend.Message{Units: s.byMallory(s.mallory.f.identity.stored.Certificate, s.mallory.f.identity.signed, c)})
 			require.Equal(t, i == 0 || off.On(), s.bob.Count() == 1, i)
 		}
 	}

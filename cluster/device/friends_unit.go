@@ -10,7 +10,7 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// unit is what friends sign, send and hand in as a whole: one change, or one group. Signed, it is a friend.Parcel.
+// unit is what friends sign, send and hand in as a whole: one change, or one group. Signed, it is a friend.Unit.
 //
 // A unit is a friend's, or is made of entries of this device's logs. The device signs the latter when a friend is to get it.
 type unit struct {

@@ -249,8 +249,8 @@ func (p *party) say(format string, args ...any) {
 }
 
 func (p *party) deliver(c *cable, m friend.Message) {
-	if len(m.Stated)+len(m.Parcels) > 0 {
-		p.say("%s hears %s: %d statements, %d parcels", c.to.name, c.from.name, len(m.Stated), len(m.Parcels))
+	if len(m.Stated)+len(m.Units) > 0 {
+		p.say("%s hears %s: %d statements, %d units", c.to.name, c.from.name, len(m.Stated), len(m.Units))
 	}
 	if m.Hello != nil {
 		p.learn(c.to, m.Hello.Bulletin)

@@ -77,8 +77,8 @@ func (d *holder) serveFriends(ctx context.Context, b []byte) ([]byte, error) {
 		return nil, err
 	}
 	defer release()
-	d.guest.share.worked(ctx, ticketWork+(len(r.Scopes)+len(r.Wants)+len(r.Parcels))*signatureWork)
-	if len(r.Wants)+len(r.Parcels) == 0 {
+	d.guest.share.worked(ctx, ticketWork+(len(r.Scopes)+len(r.Wants)+len(r.Units))*signatureWork)
+	if len(r.Wants)+len(r.Units) == 0 {
 		d.awaitsBulletin.Store(true) // before this one is read, so that it hears of the next
 	}
 	ctx, cancel := context.WithTimeout(ctx, friendsTime)
@@ -89,7 +89,7 @@ func (d *holder) serveFriends(ctx context.Context, b []byte) ([]byte, error) {
 	if n.Authority, n.Bulletin, err = config.Office(ctx); err == nil {
 		answer, err = n.Answer(r)
 	}
-	if err == nil && len(r.Parcels) > 0 {
+	if err == nil && len(r.Units) > 0 {
 		if err = config.Ledger.Halted(); err != nil { // receipts may have been missing
 			answer = friend.Answer{}
 		}

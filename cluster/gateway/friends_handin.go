@@ -86,7 +86,7 @@ func (o *office) Apply(author string, changes []commit.Change) (stopped map[comm
 	carrier, s := o.guest, stops{}
 	g := &Guest{Principal: author, Session: carrier.Session, Authorize: carrier.Authorize, rechecked: carrier.rechecked}
 	if carrier.share != nil {
-		carrier.share.worked(o.ctx, sessionWork) // not the author: a carrier can repeat a denied parcel at will
+		carrier.share.worked(o.ctx, sessionWork) // not the author: a carrier can repeat a denied unit at will
 		var over *wire.OverQuota
 		if g.share, over = carrier.share.quotas.openUnpaced(author); over != nil {
 			return s.all(changes, errPutOff), nil

@@ -5,20 +5,20 @@ import (
 
 	"github.com/martinelli-go/martinelli/actor"
 	"github.com/martinelli-go/martinelli/cluster/consensus"
-	"github.com/martinelli-go/martinelli/cluster/internal/lull"
+	"github.com/martinelli-go/martinelli/cluster/internal/idle"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/address"
 )
 
 // Network connects silos and clients of one process in memory.
 type Network struct {
-	Messages *actor.Network
-	log      *consensus.Network
-	events   memoryOfEvents
-	files    memoryOfFiles
-	lull     lull.Lull
-	first    *Network      // whose lull counts in place of this one's; nil if Another has not made this network
-	lag      time.Duration // see Lag
-	seed     uint64
+	Messages  *actor.Network
+	log       *consensus.Network
+	events    memoryOfEvents
+	files     memoryOfFiles
+	idleClock idle.Clock
+	first     *Network      // whose idle period counts in place of this one's; nil if Another has not made this network
+	lag       time.Duration // see Lag
+	seed      uint64
 	// ahead says how wrong the clock is that a silo shows to others. Only tests of this package set it. It is a pointer, so
 	// that a Network can be compared.
 	ahead *func(addr string) time.Duration

@@ -9,7 +9,7 @@ import (
 
 	"github.com/martinelli-go/martinelli/actor"
 	"github.com/martinelli-go/martinelli/cluster"
-	"github.com/martinelli-go/martinelli/cluster/internal/lull"
+	"github.com/martinelli-go/martinelli/cluster/internal/idle"
 	"github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/address"
 )
@@ -17,7 +17,7 @@ import (
 // Advance is time.Sleep for a test under testing/synctest, and must not be called outside of one. Whenever nothing has been
 // written for a second, the silos of this network skip their heartbeats, renewals of leases, probes and comparisons. All else
 // happens at its time. See graintest.Cluster.Advance.
-func (n *Network) Advance(d time.Duration) { n.lulls().Pass(d) }
+func (n *Network) Advance(d time.Duration) { n.clock().Pass(d) }
 
 // Another returns an empty network for a linked region. The two have no node in common, but Advance of either is that of both.
 func (n *Network) Another() *Network {
@@ -28,12 +28,12 @@ func (n *Network) Another() *Network {
 
 // Wake has the silos do their periodic work for long enough to deal with a fault, also during Advance. Call it before you
 // start or stop a silo, or set a fault of Messages. The faults of Network call it themselves.
-func (n *Network) Wake() { n.lulls().Disturb() }
+func (n *Network) Wake() { n.clock().Disturb() }
 
 // Connect is cluster.Connect on this network. Such a client skips its periodic work together with the silos.
 func (n *Network) Connect(ctx context.Context, config cluster.Config) (*cluster.Client, error) {
 	config.Network = n.Messages
-	return cluster.Connect(lull.With(ctx, n.lulls()), config)
+	return cluster.Connect(idle.With(ctx, n.clock()), config)
 }
 
 // Lag makes replicas of variables, views and queries follow a write late. Each hop takes between half of most and most. The
@@ -68,12 +68,12 @@ func (n *Network) lagOf(from, to string) time.Duration {
 	return n.lag - time.Duration(xxh3.HashStringSeed(from+" "+to, n.seed)%uint64(n.lag/2+1))
 }
 
-// lulls is nil for silos over TCP.
-func (n *Network) lulls() *lull.Lull {
+// clock is nil for silos over TCP.
+func (n *Network) clock() *idle.Clock {
 	if n == nil {
 		return nil
 	}
-	return &cmp.Or(n.first, n).lull
+	return &cmp.Or(n.first, n).idleClock
 }
 
 // clocks is ahead, and nil for silos over TCP.

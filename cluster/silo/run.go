@@ -105,7 +105,7 @@ func newRun(silo *server, views *view.Holder, abort context.CancelCauseFunc) *ru
 func (s *server) begin(ctx context.Context) (_ *run, err error) {
 	ctx, abort := context.WithCancelCause(ctx)
 	defer abort(nil)
-	views := &view.Holder{Lull: s.config.Network.lulls()}
+	views := &view.Holder{Lull: s.config.Network.clock()}
 	r := newRun(s, views, abort)
 	defer func() {
 		if err != nil {

@@ -25,7 +25,7 @@ func (s *server) watchDisks(r *run) *disks.Disks {
 	}
 	return disks.Watch(disks.Config{
 		Path: r.config.DataDir, Watched: r.config.watched, Providers: slices.Collect(maps.Values(providers)),
-		Timeout: r.config.DiskTimeout, Lull: r.config.Network.lulls(), CutOff: func(err error) { s.cutOff(r, err) },
+		Timeout: r.config.DiskTimeout, Lull: r.config.Network.clock(), CutOff: func(err error) { s.cutOff(r, err) },
 	})
 }
 

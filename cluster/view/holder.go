@@ -4,7 +4,7 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/martinelli-go/martinelli/cluster/internal/lull"
+	"github.com/martinelli-go/martinelli/cluster/internal/idle"
 )
 
 // Holder is a node's newest view, for everything on the node that asks or wants to be told. The zero
@@ -12,7 +12,7 @@ import (
 type Holder struct {
 	// Lull suspends the node's periodic work while a test lets time pass. It is nil but for nodes in memory, and is set
 	// before the holder is used.
-	Lull *lull.Lull
+	Lull *idle.Clock
 
 	mu      sync.Mutex
 	current *Table

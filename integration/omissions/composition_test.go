@@ -36,10 +36,10 @@ func (c composition) play(r *run) error {
 		nodes[p.env.ID()].step(overlay.Broadcast{Payload: fmt.Append(nil, "the commit of ", p.amount)}, "")
 	}
 	r.Lossy(false)
-	var parcels []packet
+	var packets []packet
 	for id := ledgerNode; id <= bystander; id++ {
 		r.AddNode(id, func(e *env) sim.Handler[packet] {
-			m := &member{run: r, env: e, parcels: &parcels}
+			m := &member{run: r, env: e, packets: &packets}
 			var err error
 			m.overlay, err = overlay.New(overlay.Peer{ID: id}, e.Incarnation(), overlay.Config{Membership: c.membership, Active: 3}, e.Rand())
 			must(err)
@@ -80,14 +80,14 @@ type member struct {
 	overlay   *overlay.Machine
 	replica   *replicaHost
 	bank      func(machine.NodeID, packet)
-	parcels   *[]packet // what all nodes have sent over the overlay; a payload is an index
+	packets   *[]packet // what all nodes have sent over the overlay; a payload is an index
 	wake      time.Duration
 	delivered []string
 }
 
 func (m *member) post(to machine.NodeID, p packet) {
-	*m.parcels = append(*m.parcels, p)
-	m.step(overlay.Send{To: overlay.Peer{ID: to}, Payload: binary.AppendUvarint(nil, uint64(len(*m.parcels)-1))}, p.kind)
+	*m.packets = append(*m.packets, p)
+	m.step(overlay.Send{To: overlay.Peer{ID: to}, Payload: binary.AppendUvarint(nil, uint64(len(*m.packets)-1))}, p.kind)
 }
 
 func (m *member) Receive(from machine.NodeID, p packet) {
@@ -123,7 +123,7 @@ func (m *member) step(in overlay.Input, carried string) {
 			m.run.Reached(m.env.ID(), string(e.Payload))
 		case overlay.Received:
 			index, _ := binary.Uvarint(e.Payload)
-			p := (*m.parcels)[index]
+			p := (*m.packets)[index]
 			if message, is := p.body.(replicaMessage); is {
 				m.replica.receive(e.From.ID, message)
 			} else {

@@ -13,20 +13,20 @@ var errNeeds = errors.New("it follows a change that the silos do not have yet")
 
 var errOverreach = errors.New("it removes what its author did not have when it signed")
 
-// delivery is the parcels of one request on their way to the ledger. Single changes of one device share an entry.
+// delivery is the units of one request on their way to the ledger. Single changes of one device share an entry.
 type delivery struct {
 	*Notary
 	judge    Judge
-	parcels  []Opened
+	units    []Opened
 	results  []Result
-	batch    []int                                        // the parcels that wait for that entry
+	batch    []int                                        // the units that wait for that entry
 	receipts map[commit.Tag]map[crdt.Actor]commit.Receipt // as read since the last entry
 }
 
 func (n *Notary) deliver(signed [][]byte) []Result {
 	d := &delivery{
 		Notary: n, judge: Judge{Scheme: n.Authority.Scheme, Faults: n.Faults, Authority: n.Authority.Public, Bulletin: n.Bulletin, atSilo: true},
-		parcels: make([]Opened, len(signed)), results: make([]Result, len(signed)), receipts: map[commit.Tag]map[crdt.Actor]commit.Receipt{},
+		units: make([]Opened, len(signed)), results: make([]Result, len(signed)), receipts: map[commit.Tag]map[crdt.Actor]commit.Receipt{},
 	}
 	for i := range signed {
 		if i > 0 && n.late() {
@@ -38,12 +38,12 @@ func (n *Notary) deliver(signed [][]byte) []Result {
 	return d.results
 }
 
-// take gives a parcel its result, or adds it to the batch.
+// take gives a unit its result, or adds it to the batch.
 func (d *delivery) take(i int, signed []byte) {
-	p := &d.parcels[i]
+	p := &d.units[i]
 	var err error
 	if *p, err = Open(signed); err == nil {
-		err = d.judge.Parcel(p, signed, d.began)
+		err = d.judge.Unit(p, signed, d.began)
 	}
 	if err != nil {
 		if errors.Is(err, grant.ErrForged) {
@@ -64,12 +64,12 @@ func (d *delivery) take(i int, signed []byte) {
 	}
 }
 
-// joins says whether a parcel can share the entry of the batch.
+// joins says whether a unit can share the entry of the batch.
 func (d *delivery) joins(p *Opened) bool {
 	if len(d.batch) == 0 {
 		return true
 	}
-	first := &d.parcels[d.batch[0]]
+	first := &d.units[d.batch[0]]
 	a, b := &first.Changes[0], &p.Changes[0]
 	return first.Author.Principal == p.Author.Principal && a.Opening.Device == b.Opening.Device && a.Group.ID == 0 && b.Group.ID == 0 && d.met(p)
 }
@@ -95,21 +95,21 @@ func (d *delivery) counted(p *Opened) bool {
 	return !slices.ContainsFunc(p.Changes, func(c commit.Change) bool { return d.count(p, &c) < c.Number })
 }
 
-// met says whether the ledger has counted all that a parcel needs. A carrier may have left that out.
+// met says whether the ledger has counted all that a unit needs. A carrier may have left that out.
 func (d *delivery) met(p *Opened) bool {
 	lacks := func(n Need) bool { return d.receipt(n.Variable, n.Alias).Count < n.Number }
-	return d.Faults.Passes(ParcelNeeds, !slices.ContainsFunc(p.Needs, lacks))
+	return d.Faults.Passes(UnitNeeds, !slices.ContainsFunc(p.Needs, lacks))
 }
 
-// isNext says whether the change before the i-th of a parcel is counted, or is about to be.
+// isNext says whether the change before the i-th of a unit is counted, or is about to be.
 func (d *delivery) isNext(p *Opened, i int) bool {
 	c := &p.Changes[i]
 	precedes := func(b commit.Change) bool { return b.Number+1 == c.Number && b.Sequence() == c.Sequence() }
 	return c.Number <= d.count(p, c)+1 || slices.ContainsFunc(p.Changes[:i], precedes) ||
-		slices.ContainsFunc(d.batch, func(b int) bool { return precedes(d.parcels[b].Changes[0]) })
+		slices.ContainsFunc(d.batch, func(b int) bool { return precedes(d.units[b].Changes[0]) })
 }
 
-// prepare says why a parcel cannot go to the ledger. Otherwise it gives the dots of friends that it has observed the ledger's names.
+// prepare says why a unit cannot go to the ledger. Otherwise it gives the dots of friends that it has observed the ledger's names.
 func (d *delivery) prepare(p *Opened) (err error) {
 	if !d.met(p) {
 		return errNeeds
@@ -132,7 +132,7 @@ func (d *delivery) prepare(p *Opened) (err error) {
 		if err != nil {
 			return Refusal{err}
 		}
-		if !d.Faults.Passes(ParcelReach, !overreaches) {
+		if !d.Faults.Passes(UnitReach, !overreaches) {
 			return errOverreach
 		}
 	}
@@ -147,15 +147,15 @@ func (d *delivery) enter() {
 	}
 	var changes []commit.Change
 	for _, i := range d.batch {
-		changes = append(changes, d.parcels[i].Changes...)
+		changes = append(changes, d.units[i].Changes...)
 	}
-	stopped, err := d.Silo.Apply(d.parcels[d.batch[0]].Author.Principal, changes)
+	stopped, err := d.Silo.Apply(d.units[d.batch[0]].Author.Principal, changes)
 	clear(d.receipts)
 	for _, i := range d.batch {
 		if err != nil {
 			d.results[i] = failed(err)
 		} else {
-			d.results[i] = d.result(&d.parcels[i], stopped)
+			d.results[i] = d.result(&d.units[i], stopped)
 		}
 	}
 	if first := &d.results[d.batch[0]]; first.Outcome == Again { // or the device would ask without a pause

@@ -7,7 +7,7 @@
 // Signatures are Ed25519. The cluster's key is derived from its id and a secret in the ledger. A variable's base is its state
 // as the silos have it.
 //
-//  1. A device signs a change or a group when a friend is to get it. That [Parcel] has the certificate, the grants, and the
+//  1. A device signs a change or a group when a friend is to get it. That [Unit] has the certificate, the grants, and the
 //     changes that must take effect before it. Each variable has sequences of its own, so changes that are not shared leave no
 //     gaps.
 //  2. A friend's change is in no log. It is a layer over the variable, under an [Alias]: a hash of its principal and of the

@@ -11,9 +11,9 @@ import (
 )
 
 // Append appends the encoding to b.
-func (v *Parcel) Append(b []byte) []byte { return putParcel(b, v) }
+func (v *Unit) Append(b []byte) []byte { return putUnit(b, v) }
 
-func putParcel(b []byte, v *Parcel) []byte {
+func putUnit(b []byte, v *Unit) []byte {
 	b = wire.AppendBytes(b, 1, v.Certificate)
 	for i := range v.Grants {
 		b = protowire.AppendBytes(append(b, 0x12), v.Grants[i])
@@ -34,7 +34,7 @@ func putParcel(b []byte, v *Parcel) []byte {
 	return b
 }
 
-func takeParcel(b []byte, v *Parcel) (err error) {
+func takeUnit(b []byte, v *Unit) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -364,8 +364,8 @@ func putMessage(b []byte, v *Message) []byte {
 		b = append(b, 0x1a, 0)
 		b = wire.Sealed(putStated(b, &v.Stated[i]), len(b))
 	}
-	for i := range v.Parcels {
-		b = protowire.AppendBytes(append(b, 0x22), v.Parcels[i])
+	for i := range v.Units {
+		b = protowire.AppendBytes(append(b, 0x22), v.Units[i])
 	}
 	b = wire.AppendBool(b, 5, v.More)
 	b = wire.AppendBool(b, 6, v.Next)
@@ -414,14 +414,14 @@ func takeMessage(b []byte, v *Message) (err error) {
 			err = takeStated(raw, &x)
 			v.Stated = append(v.Stated, x)
 		case 4:
-			if len(v.Parcels) >= MaxBatch {
-				return f.Errorf("more than %d parcels", MaxBatch)
+			if len(v.Units) >= MaxBatch {
+				return f.Errorf("more than %d units", MaxBatch)
 			}
 			raw, bad := f.Bytes()
 			if bad != nil {
 				return bad
 			}
-			v.Parcels = append(v.Parcels, []byte(raw))
+			v.Units = append(v.Units, []byte(raw))
 		case 5:
 			raw, bad := f.Bool()
 			if bad != nil {
@@ -597,8 +597,8 @@ func putRequest(b []byte, v *Request) []byte {
 		b = append(b, 0x1a, 0)
 		b = wire.Sealed(putWant(b, &v.Wants[i]), len(b))
 	}
-	for i := range v.Parcels {
-		b = protowire.AppendBytes(append(b, 0x22), v.Parcels[i])
+	for i := range v.Units {
+		b = protowire.AppendBytes(append(b, 0x22), v.Units[i])
 	}
 	return b
 }
@@ -643,14 +643,14 @@ func takeRequest(b []byte, v *Request) (err error) {
 			err = takeWant(raw, &x)
 			v.Wants = append(v.Wants, x)
 		case 4:
-			if len(v.Parcels) >= MaxBatch {
-				return f.Errorf("more than %d parcels", MaxBatch)
+			if len(v.Units) >= MaxBatch {
+				return f.Errorf("more than %d units", MaxBatch)
 			}
 			raw, bad := f.Bytes()
 			if bad != nil {
 				return bad
 			}
-			v.Parcels = append(v.Parcels, []byte(raw))
+			v.Units = append(v.Units, []byte(raw))
 		}
 	}
 	return err

@@ -26,10 +26,10 @@ const (
 	GrantExpiry
 	GrantOfRevokedPrincipal
 	GrantOfRevokedVariable
-	ParcelSignature
-	ParcelNeeds
-	ParcelAdmission
-	ParcelReach
+	UnitSignature
+	UnitNeeds
+	UnitAdmission
+	UnitReach
 	StatementSignature
 	StatementHash
 	StatementOrder
@@ -60,7 +60,7 @@ type Judge struct {
 	// atSilo says that hooks are asked next. They know whom the revocation of a variable was meant for.
 	atSilo bool
 
-	// Each parcel repeats its author's certificate and grants, and a signature is costly.
+	// Each unit repeats its author's certificate and grants, and a signature is costly.
 	verified map[string]grant.Purpose
 }
 
@@ -140,18 +140,18 @@ func (j *Judge) stands(g grant.Grant, id wire.ID) bool {
 		j.Passes(GrantOfRevokedVariable, j.atSilo || !j.Bulletin.Revokes(grant.OfVariable(j.Scheme, id), g.Serial))
 }
 
-// Opened is a parcel with the author that it names.
+// Opened is a unit with the author that it names.
 type Opened struct {
-	Parcel
+	Unit
 	Author grant.Certificate
 }
 
-// Open decodes a signed parcel, and checks only its form. What it returns shares the memory of signed.
+// Open decodes a signed unit, and checks only its form. What it returns shares the memory of signed.
 func Open(signed []byte) (p Opened, err error) {
-	if len(signed) > MaxParcel {
+	if len(signed) > MaxUnit {
 		return p, wire.ErrTooLarge
 	}
-	if err := takeParcel(grant.Body(signed), &p.Parcel); err != nil {
+	if err := takeUnit(grant.Body(signed), &p.Unit); err != nil {
 		return p, err
 	}
 	if len(p.Changes) == 0 || len(p.Bases) != len(p.Changes) || !IsUnit(p.Changes) {
@@ -177,8 +177,8 @@ func IsUnit(changes []commit.Change) bool {
 	return false
 }
 
-// Parcel says why a parcel is not its author's, or its author may not have made it.
-func (j *Judge) Parcel(p *Opened, signed []byte, now int64) error {
+// Unit says why a unit is not its author's, or its author may not have made it.
+func (j *Judge) Unit(p *Opened, signed []byte, now int64) error {
 	if _, err := j.Certificate(p.Certificate); err != nil {
 		return err
 	}
@@ -191,7 +191,7 @@ func (j *Judge) Parcel(p *Opened, signed []byte, now int64) error {
 			return errNoGrant
 		}
 	}
-	if !j.Passes(ParcelSignature, grant.Sealed(j.Scheme, p.Author.Key, grant.OfParcel, signed)) {
+	if !j.Passes(UnitSignature, grant.Sealed(j.Scheme, p.Author.Key, grant.OfUnit, signed)) {
 		return grant.ErrForged
 	}
 	return nil

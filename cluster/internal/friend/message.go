@@ -12,13 +12,13 @@ import (
 const (
 	// MaxScopes bounds what one device shares.
 	MaxScopes = 256
-	// MaxBatch bounds the parcels and the statements of a message, and the changes of a parcel.
+	// MaxBatch bounds the units and the statements of a message, and the changes of a unit.
 	MaxBatch = 256
 	// BatchBytes is the size at which a message takes no more of them.
 	BatchBytes = 256 << 10
-	// MaxState bounds the bytes of a shared variable with its statement, and MaxParcel those of a parcel.
-	MaxState, MaxParcel = 1 << 20, 512 << 10
-	// MaxNeeds bounds the needs of a parcel, and MaxHaves what a device tells a friend that it has.
+	// MaxState bounds the bytes of a shared variable with its statement, and MaxUnit those of a unit.
+	MaxState, MaxUnit = 1 << 20, 512 << 10
+	// MaxNeeds bounds the needs of a unit, and MaxHaves what a device tells a friend that it has.
 	MaxNeeds, MaxHaves = 4096, 1 << 15
 )
 
@@ -42,10 +42,10 @@ func Alias(s grant.Scheme, owner commit.Owner, opening crdt.Actor) crdt.Actor {
 	return crdt.FirstOverlay | crdt.Actor(binary.BigEndian.Uint64(sum[:])>>3)
 }
 
-// Parcel is one change or one group. Its author's device signs it.
+// Unit is one change or one group. Its author's device signs it.
 //
 //pb:options append=*Append
-type Parcel struct {
+type Unit struct {
 	Certificate []byte          `pb:"1"`
 	Grants      [][]byte        `pb:"2,limit=MaxScopes"`
 	Changes     []commit.Change `pb:"3,put=commit.AppendChanges,add=addChange,type=commit.Change"`
@@ -59,7 +59,7 @@ type Parcel struct {
 
 func addChange(all []commit.Change, f wire.Field) ([]commit.Change, error) {
 	if len(all) == MaxBatch {
-		return all, f.Errorf("more than %d changes in a parcel", MaxBatch)
+		return all, f.Errorf("more than %d changes in a unit", MaxBatch)
 	}
 	b, err := f.Bytes()
 	if err != nil {
@@ -68,16 +68,16 @@ func addChange(all []commit.Change, f wire.Field) ([]commit.Change, error) {
 	return commit.DecodeChange(all, b)
 }
 
-// Need is a change that must take effect before a parcel does.
+// Need is a change that must take effect before a unit does.
 type Need struct {
 	Variable commit.Tag `pb:"1,omitzero,get=commit.DecodeTag"` // it may be one that friends must not know of
 	Alias    crdt.Actor `pb:"2,fixed"`
 	Number   uint64     `pb:"3"`
 	Dots     uint64     `pb:"4"` // the last one of that change
-	Locator  uint64     `pb:"5"` // which of the parcel's, from 1; 0 for none
+	Locator  uint64     `pb:"5"` // which of the unit's, from 1; 0 for none
 }
 
-// Seen returns the last dot of another alias that a parcel with those needs can have observed in a variable.
+// Seen returns the last dot of another alias that a unit with those needs can have observed in a variable.
 func Seen(needs []Need, variable commit.Tag, alias crdt.Actor) uint64 {
 	for _, n := range needs {
 		if n.Alias == alias && n.Variable == variable {
@@ -150,7 +150,7 @@ type Message struct {
 	Hello     *Hello     `pb:"1,once"`
 	Inventory *Inventory `pb:"2,once"`
 	Stated    []Stated   `pb:"3,limit=MaxBatch"`
-	Parcels   [][]byte   `pb:"4,limit=MaxBatch"`
+	Units     [][]byte   `pb:"4,limit=MaxBatch"`
 	// More says that the sender has more of both, and waits for Next.
 	More bool `pb:"5"`
 	Next bool `pb:"6"`
@@ -176,15 +176,15 @@ type Have struct {
 	Version  Version    `pb:"5=Position 6=At"`
 }
 
-// Request is what a device asks of a silo: to apply parcels, or for statements, or else for the bulletin. With a key, a
+// Request is what a device asks of a silo: to apply units, or for statements, or else for the bulletin. With a key, a
 // certificate and grants come with that.
 //
 //pb:options append=*Append decode=DecodeRequest
 type Request struct {
-	Key     []byte        `pb:"1,max=grant.KeySize"`
-	Scopes  []grant.Scope `pb:"2,limit=MaxScopes,enc=.Append,dec=grant.DecodeScope,type=grant.Scope"`
-	Wants   []Want        `pb:"3,limit=MaxBatch"`
-	Parcels [][]byte      `pb:"4,limit=MaxBatch"`
+	Key    []byte        `pb:"1,max=grant.KeySize"`
+	Scopes []grant.Scope `pb:"2,limit=MaxScopes,enc=.Append,dec=grant.DecodeScope,type=grant.Scope"`
+	Wants  []Want        `pb:"3,limit=MaxBatch"`
+	Units  [][]byte      `pb:"4,limit=MaxBatch"`
 }
 
 // Want asks for a statement. Its state is left out if it has that hash.
@@ -200,7 +200,7 @@ type Answer struct {
 	Authority   []byte `pb:"1"`
 	Certificate []byte `pb:"2"`
 	Bulletin    []byte `pb:"3"`
-	// Results has one for each scope, want or parcel.
+	// Results has one for each scope, want or unit.
 	Results []Result `pb:"4"`
 }
 
@@ -219,7 +219,7 @@ type Outcome uint8
 const (
 	// Again asks for the same request at once. There was no time or room for it.
 	Again Outcome = iota
-	// Done says of a parcel that the ledger has counted it.
+	// Done says of a unit that the ledger has counted it.
 	Done
 	// Later says that it may work after a pause.
 	Later
@@ -246,7 +246,7 @@ type Share struct {
 	Veil  Veil        `pb:"3=Grant 4=Labels 5=Locator 6=Secret"`
 }
 
-// Carried is a friend's signed parcel, as a device stores it.
+// Carried is a friend's signed unit, as a device stores it.
 //
 //pb:options append=*Append decode=DecodeCarried
 type Carried struct {

@@ -33,7 +33,7 @@ type Silo interface {
 	// Advance joins deltas that the ledger has just made into what State has returned.
 	Advance(id wire.ID, state, past []byte, deltas [][]byte) (newState, newPast []byte, err error)
 
-	// Vet says why a parcel must not be looked at further: it is too heavy, or its author has seen what the cluster has lost.
+	// Vet says why a unit must not be looked at further: it is too heavy, or its author has seen what the cluster has lost.
 	Vet(*Opened) error
 	// Renamed gives other names to the dots that an operation has observed.
 	Renamed(id wire.ID, op []byte, by crdt.Renaming) ([]byte, error)
@@ -66,7 +66,7 @@ type Notary struct {
 	GrantTime time.Duration
 	Faults    Faults
 
-	// Forged counts the parcels whose signature was wrong.
+	// Forged counts the units whose signature was wrong.
 	Forged int
 
 	began int64
@@ -80,8 +80,8 @@ func (n *Notary) late() bool { return n.Silo.Now()-n.began > requestTime }
 // Answer returns the answer. The silo has caught up just before.
 func (n *Notary) Answer(r Request) (a Answer, err error) {
 	switch n.began = n.Silo.Now(); {
-	case len(r.Parcels) > 0:
-		a.Results = n.deliver(r.Parcels)
+	case len(r.Units) > 0:
+		a.Results = n.deliver(r.Units)
 	case len(r.Wants) > 0:
 		a.Results, err = n.state(r.Wants)
 	default:

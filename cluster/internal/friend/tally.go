@@ -11,9 +11,9 @@ import (
 
 // Tally is what a silo reports of its work for friends. The zero value works, and it is safe for concurrent use.
 type Tally struct {
-	grants, statements, parcels outcomes
-	forged                      atomic.Uint64
-	serving, granting           wire.Failing
+	grants, statements, units outcomes
+	forged                    atomic.Uint64
+	serving, granting         wire.Failing
 }
 
 type outcomes [Never + 1]atomic.Uint64
@@ -21,11 +21,11 @@ type outcomes [Never + 1]atomic.Uint64
 // troubleTime is how long a failure is reported. A device that stays online tries again much sooner.
 const troubleTime = time.Minute
 
-// Count counts the results of a request, and its parcels with a wrong signature.
+// Count counts the results of a request, and its units with a wrong signature.
 func (t *Tally) Count(r Request, a Answer, forged int) {
 	of := &t.grants
-	if len(r.Parcels) > 0 {
-		of = &t.parcels
+	if len(r.Units) > 0 {
+		of = &t.units
 	} else if len(r.Wants) > 0 {
 		of = &t.statements
 	}
@@ -47,7 +47,7 @@ func (t *Tally) Undecided(s grant.Scope) {
 func (t *Tally) Examine(f *wire.Findings) {
 	t.grants.report(f, "martinelli_friend_grants_total", "Grants that devices have asked for.")
 	t.statements.report(f, "martinelli_friend_states_total", "Signed states of shared variables that devices have asked for.")
-	t.parcels.report(f, "martinelli_friend_changes_total", "Changes and groups that devices have handed in for their friends.")
+	t.units.report(f, "martinelli_friend_changes_total", "Changes and groups that devices have handed in for their friends.")
 	f.Figure("martinelli_friend_bad_signatures_total", "Changes of friends that were refused for a wrong signature.", float64(t.forged.Load()))
 	t.serving.Report(f, wire.Trouble{
 		Area: wire.AreaSilo, Name: "friends", What: "devices get no grants, and cannot hand in the changes of friends",

@@ -14,10 +14,10 @@ import (
 
 func TestAWrongSignatureIsCounted(t *testing.T) {
 	t.Parallel()
-	p := Parcel{Changes: []commit.Change{change}, Bases: []grant.Point{{}}}
-	r := Request{Parcels: [][]byte{append(p.Append(nil), make([]byte, grant.SignatureSize)...)}}
+	p := Unit{Changes: []commit.Change{change}, Bases: []grant.Point{{}}}
+	r := Request{Units: [][]byte{append(p.Append(nil), make([]byte, grant.SignatureSize)...)}}
 	n := Notary{Authority: signing.NewAuthority([]byte("secret"), "c")}
-	a := Answer{Results: n.deliver(r.Parcels)}
+	a := Answer{Results: n.deliver(r.Units)}
 	var tally Tally
 	var found wire.Findings
 	tally.Count(r, a, n.Forged)

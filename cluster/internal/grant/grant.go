@@ -40,7 +40,7 @@ const (
 	OfGrant
 	OfBulletin
 	OfStatement
-	OfParcel
+	OfUnit
 	OfConnection
 )
 

@@ -37,7 +37,7 @@ func TestProofsOfConnections(t *testing.T) {
 		"none":                  {nil, grant.ErrForged},
 		"of another connection": {alice.Prove([]byte("another")), grant.ErrForged},
 		"with another key":      {borrowed.Prove(binding), grant.ErrForged},
-		"for another purpose":   {slices.Concat(alice.Certificate, alice.Seal(grant.OfParcel, slices.Clone(binding))[len(binding):]), grant.ErrForged},
+		"for another purpose":   {slices.Concat(alice.Certificate, alice.Seal(grant.OfUnit, slices.Clone(binding))[len(binding):]), grant.ErrForged},
 		"of another cluster":    {signing.Credentials(signing.NewAuthority(secret, "two"), "alice", 10).Prove(binding), grant.ErrForged},
 		"expired":               {signing.Credentials(silos, "alice", 5).Prove(binding), grant.ErrExpired},
 		"revoked":               {signing.Credentials(silos, "carol", 10).Prove(binding), grant.ErrRevoked},

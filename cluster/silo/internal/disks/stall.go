@@ -10,7 +10,7 @@ import (
 	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/cluster/consensus"
 	"github.com/martinelli-go/martinelli/cluster/disk"
-	"github.com/martinelli-go/martinelli/cluster/internal/lull"
+	"github.com/martinelli-go/martinelli/cluster/internal/idle"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/health"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
@@ -70,7 +70,7 @@ type Config struct {
 	Watched   *disk.Watched // what that is on; nil if there is none
 	Providers []OwnDisk
 	Timeout   time.Duration // silo.Config.DiskTimeout
-	Lull      *lull.Lull
+	Lull      *idle.Clock
 	CutOff    func(error) // is called once, when a disk has stalled
 }
 

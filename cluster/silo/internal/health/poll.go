@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/martinelli-go/martinelli/cluster/internal/lull"
+	"github.com/martinelli-go/martinelli/cluster/internal/idle"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
@@ -43,7 +43,7 @@ func (h *Health) Poll(every time.Duration, t wire.Trouble, ask func(context.Cont
 	}
 	h.life.Go(func() {
 		wire.RunOrAbandon(h.life.Context(), func() {
-			h.life.Repeat(every, func() { failing.NoteFor(once(), 2*lull.Longest) })
+			h.life.Repeat(every, func() { failing.NoteFor(once(), 2*idle.Longest) })
 		})
 	})
 }

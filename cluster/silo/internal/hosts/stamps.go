@@ -40,7 +40,7 @@ type stamper struct {
 	store states.Pinger
 	id    wire.ID
 	noted stamp     // when the ledger was last asked
-	next  time.Time // by the clock of lulls
+	next  time.Time // by the clock of idle periods
 
 	wentBack func(context.Context) error // is called when the store is older
 	differs  func(context.Context) error // likewise, and when it is newer

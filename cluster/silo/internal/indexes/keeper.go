@@ -12,7 +12,7 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 
 	"github.com/martinelli-go/martinelli/actor/backoff"
-	"github.com/martinelli-go/martinelli/cluster/internal/lull"
+	"github.com/martinelli-go/martinelli/cluster/internal/idle"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
@@ -41,7 +41,7 @@ type keeper struct {
 }
 
 // run makes rounds until ctx ends.
-func (k *keeper) run(ctx context.Context, lull *lull.Lull) {
+func (k *keeper) run(ctx context.Context, idleClock *idle.Clock) {
 	tick := time.NewTicker(followEvery)
 	defer tick.Stop()
 	for waiting := []chan<- error(nil); ctx.Err() == nil; {
@@ -55,7 +55,7 @@ func (k *keeper) run(ctx context.Context, lull *lull.Lull) {
 			for waiting = append(waiting, answer); len(k.asks) > 0; {
 				waiting = append(waiting, <-k.asks)
 			}
-		case <-lull.Tick(tick):
+		case <-idleClock.Tick(tick):
 			backoff.Align(tick, followEvery)
 		case <-ctx.Done():
 		}

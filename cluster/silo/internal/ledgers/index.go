@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/martinelli-go/martinelli/actor/backoff"
-	"github.com/martinelli-go/martinelli/cluster/internal/lull"
+	"github.com/martinelli-go/martinelli/cluster/internal/idle"
 	"github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/cluster/machine/tuning"
 	dataflow "github.com/martinelli-go/martinelli/grains/dataflow/host"
@@ -26,7 +26,7 @@ func (s *Leaders) Indexes() dataflow.Indexes {
 	if s.Shelf.Layout.Count == 0 {
 		return local
 	}
-	g := &gathered{local: local, ledgers: s.Shelf.Layout.Count, whole: s.Shelf.Layout.Whole, ask: s.askLedger, lull: s.Self.Views.Lull, copies: map[*wire.Index]*copied{}}
+	g := &gathered{local: local, ledgers: s.Shelf.Layout.Count, whole: s.Shelf.Layout.Whole, ask: s.askLedger, idleClock: s.Self.Views.Lull, copies: map[*wire.Index]*copied{}}
 	s.Health.Watch(g.examine)
 	return g
 }
@@ -34,11 +34,11 @@ func (s *Leaders) Indexes() dataflow.Indexes {
 // gathered feeds indexes where no silo has all of txn.State. While an index runs on this silo, it keeps a copy of the indexed
 // states, which follows the leaders of all ledgers.
 type gathered struct {
-	local   blocks.Indexes // of grains.State, if that is in ledger 0
-	whole   bool           // it is not
-	ledgers int
-	ask     func(ctx context.Context, ledger int, r *link.LeaderRequest) (*link.LeaderReply, error)
-	lull    *lull.Lull
+	local     blocks.Indexes // of grains.State, if that is in ledger 0
+	whole     bool           // it is not
+	ledgers   int
+	ask       func(ctx context.Context, ledger int, r *link.LeaderRequest) (*link.LeaderReply, error)
+	idleClock *idle.Clock
 
 	mu     sync.Mutex // before that of a copy
 	copies map[*wire.Index]*copied
@@ -181,7 +181,7 @@ func (g *gathered) follow(ctx context.Context, x *wire.Index, ledger int, c *cop
 			news, all = map[string][]byte{}, false
 		}
 		backoff.Sleep(ctx, pause)
-		g.lull.Await(ctx.Done())
+		g.idleClock.Await(ctx.Done())
 	}
 }
 

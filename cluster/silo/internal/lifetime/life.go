@@ -9,16 +9,16 @@ import (
 	"time"
 
 	"github.com/martinelli-go/martinelli/actor/backoff"
-	"github.com/martinelli-go/martinelli/cluster/internal/lull"
+	"github.com/martinelli-go/martinelli/cluster/internal/idle"
 )
 
 // Life lasts from the start of a run until it is closed.
 type Life struct {
-	ctx     context.Context
-	end     context.CancelFunc
-	lull    *lull.Lull
-	loops   sync.WaitGroup
-	closers []func(context.Context) error // in the order of opening
+	ctx       context.Context
+	end       context.CancelFunc
+	idleClock *idle.Clock
+	loops     sync.WaitGroup
+	closers   []func(context.Context) error // in the order of opening
 
 	abort   context.CancelCauseFunc
 	failed  func(error)
@@ -26,10 +26,10 @@ type Life struct {
 	halting sync.Once
 }
 
-// New begins a life. Abort ends the start of the run, and failed ends the silo. The lull may be nil.
-func New(lull *lull.Lull, abort context.CancelCauseFunc, failed func(error)) *Life {
+// New begins a life. Abort ends the start of the run, and failed ends the silo. The idle period may be nil.
+func New(idleClock *idle.Clock, abort context.CancelCauseFunc, failed func(error)) *Life {
 	ctx, end := context.WithCancel(context.Background())
-	return &Life{ctx: ctx, end: end, lull: lull, abort: abort, failed: failed}
+	return &Life{ctx: ctx, end: end, idleClock: idleClock, abort: abort, failed: failed}
 }
 
 // Context ends with the run.
@@ -91,7 +91,7 @@ func (s *Life) Repeat(every time.Duration, f func()) {
 			backoff.Align(tick, every)
 		case <-s.Done():
 		}
-		s.lull.Await(s.Done())
+		s.idleClock.Await(s.Done())
 	}
 }
 

@@ -5,7 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/martinelli-go/martinelli/cluster/internal/lull"
+	"github.com/martinelli-go/martinelli/cluster/internal/idle"
 )
 
 // clock is the clock that leases are measured on: it counts the time in which the machine was suspended, and
@@ -33,8 +33,8 @@ type reading struct {
 const jump = 20 * time.Millisecond
 
 // LeaseClock is the clock of a silo. Silos in memory are in one process, and may be in a test that has a time
-// of its own: they take the process's. During a lull it stands still for all of them at once.
-func LeaseClock(inMemory *lull.Lull) func() time.Duration {
+// of its own: they take the process's. During an idle period it stands still for all of them at once.
+func LeaseClock(inMemory *idle.Clock) func() time.Duration {
 	if inMemory != nil {
 		return newClock(inMemory.Now, func() (time.Duration, bool) { return 0, false }).read
 	}

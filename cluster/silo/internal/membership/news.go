@@ -4,7 +4,7 @@ import (
 	"sync"
 
 	"github.com/martinelli-go/martinelli/cluster/consensus"
-	"github.com/martinelli-go/martinelli/cluster/internal/lull"
+	"github.com/martinelli-go/martinelli/cluster/internal/idle"
 	"github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/identity"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/versions"
@@ -35,7 +35,7 @@ func NewNews(c NewsConfig) *News {
 
 // Moved takes a new view, on one goroutine.
 func (s *News) Moved(t *view.Table) {
-	s.Self.Views.Lull.Stir(lull.AfterChange)
+	s.Self.Views.Lull.Stir(idle.AfterChange)
 	link.FailRemoved(s.Self.Node, s.Self.Views, s.seen, t, s.Self.ID)
 	s.tellOfMembers(s.seen, t)
 	s.seen = t

@@ -48,14 +48,14 @@ func (p *puller) run() {
 	defer p.status.Store(nil)
 	defer p.tasks.Wait()
 	defer cancel()
-	lull := p.Self.Views.Lull
-	began := lull.Now()
+	idleClock := p.Self.Views.Lull
+	began := idleClock.Now()
 	random := rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64()))
 	links := region.NewLinks(region.Config{Ledger: p.Shelf.Ledger, Check: p.checkDelta, Rand: random}, 0)
 	tick := time.NewTicker(region.TickEvery)
 	defer tick.Stop()
 	for in := region.Input(region.Tick{}); p.Shelf.Group.IsLeader(); {
-		for _, e := range links.Step(lull.Now().Sub(began), in, nil) {
+		for _, e := range links.Step(idleClock.Now().Sub(began), in, nil) {
 			p.do(e)
 		}
 		if _, ticked := in.(region.Tick); ticked {
@@ -64,7 +64,7 @@ func (p *puller) run() {
 		}
 		select {
 		case in = <-p.inputs:
-		case <-lull.Tick(tick):
+		case <-idleClock.Tick(tick):
 			in = region.Tick{}
 		case <-p.ctx.Done():
 			return

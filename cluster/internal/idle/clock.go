@@ -1,20 +1,20 @@
-// Package lull lets a cluster in memory skip its periodic work, so that a test under testing/synctest can let months pass.
+// Package idle lets a cluster in memory skip its periodic work, so that a test under testing/synctest can let months pass.
 //
-// Idle silos spend their time on heartbeats, leases, probes and comparisons. During a lull, an idle period, these loops wait, and the
+// Idle silos spend their time on heartbeats, leases, probes and comparisons. During an idle period these loops wait, and the
 // clocks that they measure silence on stand still, for all nodes at once. So no lease runs out and nobody seems dead.
 // Everything else keeps the clock of the test: reminders, timers, deadlines and the application's own code. Calls are
-// served as usual. A write stirs the cluster, which ends the lull, and the periodic work that follows the write is done.
+// served as usual. A write stirs the cluster, which ends the idle period, and the periodic work that follows the write is done.
 //
-// Only a network in memory has a Lull, and only [Lull.Pass] begins a lull. All other methods work on a nil Lull, which
+// Only a network in memory has a Clock, and only [Clock.Pass] begins an idle period. All other methods work on a nil Clock, which
 // is what silos over TCP have: they never wait then, and their clocks never stand still.
 //
-// graintest's Advance sleeps on the clock of testing/synctest, and lets lulls begin. They grow up to six hours, and
+// graintest's Advance sleeps on the clock of testing/synctest, and lets idle periods begin. They grow up to six hours, and
 // between two each loop has one round. Raft's leader is held meanwhile, and its followers get a longer timeout (see
-// package consensus). A write or a fault ends the lull, and heartbeats go first.
+// package consensus). A write or a fault ends the idle period, and heartbeats go first.
 //
 // So tests keep the real protocols. Longer leases and heartbeats would also slow down what follows a fault. A clock of
 // our own would reach neither time.Now in applications nor Raft's timers.
-package lull
+package idle
 
 import (
 	"context"
@@ -36,37 +36,37 @@ const (
 )
 
 const (
-	// Longest is the longest lull. The first after a stir lasts AfterWrite, and each further one four times as long. Between
+	// Longest is the longest idle period. The first after a stir lasts AfterWrite, and each further one four times as long. Between
 	// two the loops have a Moment, in which they notice what has expired.
 	Longest = 6 * time.Hour
 	// lead is how much sooner than the other loops Raft's heartbeats go on. The others then find all replicas in touch.
 	lead = time.Microsecond
 )
 
-// Lull is shared by all nodes of one network. The zero value is ready. Its methods may be called from any goroutine.
-type Lull struct {
-	state atomic.Pointer[state] // nil before the first lull; replaced under mu
+// Clock is shared by all nodes of one network. The zero value is ready. Its methods may be called from any goroutine.
+type Clock struct {
+	state atomic.Pointer[state] // nil before the first idle period; replaced under mu
 
 	mu    sync.Mutex
-	awake time.Time     // no lull begins before
+	awake time.Time     // no idle period begins before
 	next  chan struct{} // closed when the next one begins
 }
 
 // state is immutable.
 type state struct {
-	skipped time.Duration // by the lulls that are over
+	skipped time.Duration // by the idle periods that are over
 	current *period       // nil between two
 }
 
-// period is one lull.
+// period is one idle period.
 type period struct {
 	began   time.Time
-	stirred bool           // guarded by Lull.mu
+	stirred bool           // guarded by Clock.mu
 	ending  chan struct{}  // closed by the first stir
 	over    chan time.Time // closed lead later
 }
 
-func (l *Lull) load() state {
+func (l *Clock) load() state {
 	if l != nil {
 		if s := l.state.Load(); s != nil {
 			return *s
@@ -75,11 +75,11 @@ func (l *Lull) load() state {
 	return state{}
 }
 
-// During says whether there is a lull now.
-func (l *Lull) During() bool { return l.load().current != nil }
+// During says whether there is an idle period now.
+func (l *Clock) During() bool { return l.load().current != nil }
 
-// Skipped is the length of all lulls so far.
-func (l *Lull) Skipped() time.Duration {
+// Skipped is the length of all idle periods so far.
+func (l *Clock) Skipped() time.Duration {
 	s := l.load()
 	if s.current != nil {
 		return s.skipped + time.Since(s.current.began)
@@ -87,8 +87,8 @@ func (l *Lull) Skipped() time.Duration {
 	return s.skipped
 }
 
-// Now reads a clock that stands still during lulls. It is for measuring how long others have been silent.
-func (l *Lull) Now() time.Time {
+// Now reads a clock that stands still during idle periods. It is for measuring how long others have been silent.
+func (l *Clock) Now() time.Time {
 	now := time.Now()
 	if skipped := l.Skipped(); skipped > 0 { // each call of a grain reads this clock twice
 		return now.Add(-skipped)
@@ -96,9 +96,9 @@ func (l *Lull) Now() time.Time {
 	return now
 }
 
-// Await returns when there is no lull, or done is closed. It is for loops that wait for nothing but their tickers. The
+// Await returns when there is no idle period, or done is closed. It is for loops that wait for nothing but their tickers. The
 // caller must hold no lock.
-func (l *Lull) Await(done <-chan struct{}) {
+func (l *Clock) Await(done <-chan struct{}) {
 	if p := l.load().current; p != nil {
 		select {
 		case <-p.over:
@@ -107,8 +107,8 @@ func (l *Lull) Await(done <-chan struct{}) {
 	}
 }
 
-// Tick is t.C, for loops that have other work too. During a lull it gives no tick, and one when the lull ends.
-func (l *Lull) Tick(t *time.Ticker) <-chan time.Time {
+// Tick is t.C, for loops that have other work too. During an idle period it gives no tick, and one when the idle period ends.
+func (l *Clock) Tick(t *time.Ticker) <-chan time.Time {
 	if p := l.load().current; p != nil {
 		return p.over
 	}
@@ -116,7 +116,7 @@ func (l *Lull) Tick(t *time.Ticker) <-chan time.Time {
 }
 
 // AwaitBeat is Await for Raft's requests. It returns a little sooner.
-func (l *Lull) AwaitBeat(done <-chan struct{}) {
+func (l *Clock) AwaitBeat(done <-chan struct{}) {
 	if p := l.load().current; p != nil {
 		select {
 		case <-p.ending:
@@ -125,8 +125,8 @@ func (l *Lull) AwaitBeat(done <-chan struct{}) {
 	}
 }
 
-// Begun returns a channel that is closed when a lull has begun. l must not be nil.
-func (l *Lull) Begun() <-chan struct{} {
+// Begun returns a channel that is closed when an idle period has begun. l must not be nil.
+func (l *Clock) Begun() <-chan struct{} {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.next == nil {
@@ -135,8 +135,8 @@ func (l *Lull) Begun() <-chan struct{} {
 	return l.next
 }
 
-// Stir ends the lull, and lets none begin for d. It does not wait.
-func (l *Lull) Stir(d time.Duration) {
+// Stir ends the idle period, and lets none begin for d. It does not wait.
+func (l *Clock) Stir(d time.Duration) {
 	if l == nil {
 		return
 	}
@@ -159,18 +159,18 @@ func (l *Lull) Stir(d time.Duration) {
 }
 
 // Wrote is Stir after a write.
-func (l *Lull) Wrote() { l.Stir(AfterWrite) }
+func (l *Clock) Wrote() { l.Stir(AfterWrite) }
 
-// Nudge ends a lull for a Moment, so that loops that wait look again whether they have work.
-func (l *Lull) Nudge() {
+// Nudge ends an idle period for a Moment, so that loops that wait look again whether they have work.
+func (l *Clock) Nudge() {
 	if l.During() {
 		l.Stir(Moment)
 	}
 }
 
-// Disturb is called before a fault begins or ends. If there is a lull, it ends it and waits a Moment, so that the fault
+// Disturb is called before a fault begins or ends. If there is an idle period, it ends it and waits a Moment, so that the fault
 // meets a cluster that has done its periodic work.
-func (l *Lull) Disturb() {
+func (l *Clock) Disturb() {
 	during := l.During()
 	l.Stir(AfterFault)
 	if during {
@@ -178,9 +178,9 @@ func (l *Lull) Disturb() {
 	}
 }
 
-// Pass sleeps for d, with a lull whenever nothing has stirred the cluster lately. The last lull ends before it returns.
+// Pass sleeps for d, with an idle period whenever nothing has stirred the cluster lately. The last idle period ends before it returns.
 // It requires a simulated clock: a real one would go on while the nodes wake up.
-func (l *Lull) Pass(d time.Duration) {
+func (l *Clock) Pass(d time.Duration) {
 	end := time.Now().Add(d)
 	for length := AfterWrite; time.Until(end) > AfterWrite; {
 		p, awake := l.begin()
@@ -200,8 +200,8 @@ func (l *Lull) Pass(d time.Duration) {
 	time.Sleep(time.Until(end))
 }
 
-// begin begins a lull, or says for how long none may begin.
-func (l *Lull) begin() (p *period, awake time.Duration) {
+// begin begins an idle period, or says for how long none may begin.
+func (l *Clock) begin() (p *period, awake time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if awake = time.Until(l.awake); awake > 0 {
@@ -222,10 +222,10 @@ func (l *Lull) begin() (p *period, awake time.Duration) {
 type key struct{}
 
 // With returns a context that hands l to a client that connects with it.
-func With(ctx context.Context, l *Lull) context.Context { return context.WithValue(ctx, key{}, l) }
+func With(ctx context.Context, l *Clock) context.Context { return context.WithValue(ctx, key{}, l) }
 
-// From returns the Lull of With, or nil.
-func From(ctx context.Context) *Lull {
-	l, _ := ctx.Value(key{}).(*Lull)
+// From returns the Clock of With, or nil.
+func From(ctx context.Context) *Clock {
+	l, _ := ctx.Value(key{}).(*Clock)
 	return l
 }

@@ -1,4 +1,4 @@
-package lull
+package idle
 
 import (
 	"sync/atomic"
@@ -10,7 +10,7 @@ import (
 )
 
 // rounds counts those of a loop with a period of a second, until the test ends.
-func rounds(t *testing.T, l *Lull) *atomic.Int64 {
+func rounds(t *testing.T, l *Clock) *atomic.Int64 {
 	var n atomic.Int64
 	go func() {
 		tick := time.NewTicker(time.Second)
@@ -28,9 +28,9 @@ func rounds(t *testing.T, l *Lull) *atomic.Int64 {
 	return &n
 }
 
-func TestOnlyPassBeginsALull(t *testing.T) {
+func TestOnlyPassBeginsAnIdlePeriod(t *testing.T) {
 	t.Parallel()
-	for _, l := range []*Lull{nil, {}} {
+	for _, l := range []*Clock{nil, {}} {
 		synctest.Test(t, func(t *testing.T) {
 			n := rounds(t, l)
 			l.Wrote()
@@ -45,7 +45,7 @@ func TestOnlyPassBeginsALull(t *testing.T) {
 func TestPassSkipsAllButWhatFollowsAStir(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		l := new(Lull)
+		l := new(Clock)
 		n, start := rounds(t, l), time.Now()
 		time.AfterFunc(time.Hour, l.Disturb)
 		l.Pass(24 * time.Hour)
