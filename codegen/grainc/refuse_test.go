@@ -593,7 +593,9 @@ func trip(e Expense) *string { return e.Trip }
 func day(e Expense) time.Time { return e.Day }
 var E = flow.Join("e", D, trip, D, trip)
 var F = flow.Join("f", D, day, D, day)
-var G = flow.CountTogether("g", D, func(e Expense) [1]Expense { return [1]Expense{e} }, func(Expense) int { return 0 }, func(a, b int) int { return a - b })`,
+var G = flow.CountTogether("g", D, func(e Expense) [1]Expense { return [1]Expense{e} }, func(Expense) int { return 0 }, func(a, b int) int { return a - b })
+func zone(n int) *time.Location { return time.Unix(int64(n), 0).UTC().Location() }
+var H = flow.Join("h", flow.From(A), zone, flow.From(A), zone) // accepted: the pointer is not from an element`,
 		[]string{"a key of B (float64) contains a float64", "a key of E (*string) contains a pointer", "a key of G ([1]Expense) contains a pointer"}},
 	{"records", `import "time"
 import "github.com/martinelli-go/martinelli/grains/variable"

@@ -68,14 +68,26 @@ func (c *checker) viewElement(pos token.Pos, view string, t types.Type) *Type {
 }
 
 // innerKey checks the type of a key that is in no element of a view: that of a Join, or the group of CountTogether.
+// Each decoding of an element gives its pointers other addresses, so such keys would never be equal. If the element has no
+// pointer, the key's pointer comes from elsewhere, such as a table of time zones. That key works, and is accepted.
 func (c *checker) innerKey(view, operator string, call *ast.CallExpr) {
-	if operator != "Join" && operator != "CountTogether" || len(call.Args) < 3 {
-		return
-	}
-	if f, ok := c.p.Info.TypeOf(call.Args[2]).(*types.Signature); ok && f.Results().Len() == 1 && c.hasPointer(f.Results().At(0).Type()) {
-		c.report(call.Args[2].Pos(), "a key of %s (%s) contains a pointer, which compares by address: use the value that it points to", view, c.show(f.Results().At(0).Type()))
+	for _, i := range innerKeyArgs[operator] {
+		if i >= len(call.Args) {
+			return
+		}
+		f, ok := c.p.Info.TypeOf(call.Args[i]).(*types.Signature)
+		if !ok || f.Params().Len() != 1 || f.Results().Len() != 1 {
+			continue
+		}
+		if element, key := f.Params().At(0).Type(), f.Results().At(0).Type(); c.hasPointer(element) && c.hasPointer(key) {
+			c.report(call.Args[i].Pos(), "a key of %s (%s) contains a pointer, which compares by address: use the value that it points to", view, c.show(key))
+			return
+		}
 	}
 }
+
+// innerKeyArgs has the positions of the arguments that compute such keys, by operator.
+var innerKeyArgs = map[string][]int{"Join": {2, 4}, "CountTogether": {2}}
 
 // hasPointer does not look at the hidden fields of other packages. Those of a time.Time or a netip.Addr compare well.
 func (c *checker) hasPointer(t types.Type) bool {
