@@ -10,6 +10,10 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
+// A cluster goes back in time when it is restored from a backup, or started from an old copy of its directories. It then
+// lacks changes that it has acknowledged. This file keeps the latest such changes, so that the device can send them again
+// (handback.go). bases.absorb passes each change here when it leaves its log, and Machine.startOver reads the kept ones.
+
 // acknowledged keeps the last changes of this store after the ledger has counted them, up to Config.MaxAcknowledged. If the cluster
 // goes back in time, HandBack gives them to it again. They stay encoded until then.
 type acknowledged struct {
@@ -28,18 +32,18 @@ type batch struct {
 	value    []byte
 }
 
-// void stands in for an operation that is to have no effect. No type can decode it, so every ledger counts a refusal, and
-// the sequence goes on.
+// void is an operation without an effect. It replaces that of a change which must not be applied, but whose number must be
+// used. No type can decode it, so every ledger counts a refusal, and the sequence goes on.
 var void = []byte{0xff}
 
-// Void says whether a change only stands in for one that cannot be handed back. A silo refuses it with ErrLost, which copies
-// of the store then hear.
+// Void says whether c is a placeholder for a change that cannot be handed back. A silo refuses it with ErrLost, and copies
+// of the store then learn of that refusal.
 func Void(c *commit.Change) bool { return bytes.Equal(c.Op, void) }
 
 // MakeVoid gives a change the operation that has no effect.
 func MakeVoid(c *commit.Change) { c.Op = void }
 
-// voided returns an empty change with the name of another. It keeps the numbers of their sequence consecutive.
+// voided returns an empty change with the opening and the number of c. It keeps the numbers of c's sequence consecutive.
 func voided(c commit.Change) commit.Change {
 	c.Op, c.Group, c.Refusal, c.Reason = void, commit.Group{}, 0, ""
 	return c
@@ -47,7 +51,8 @@ func voided(c commit.Change) commit.Change {
 
 func (e *entry) void() bool { return Void(&e.Change) }
 
-// keep keeps the entries of a variable that have left its log. receipts say which dots they have become.
+// keep stores, as one batch, this store's own changes among the entries that have left the log of v. A refused change is
+// kept as a void one. receipts say which dots of the ledger the changes have become.
 func (a *acknowledged) keep(v *variable, left []*entry, receipts []Receipt) {
 	if a.config.MaxAcknowledged <= 0 {
 		return
@@ -78,19 +83,20 @@ func (a *acknowledged) keep(v *variable, left []*entry, receipts []Receipt) {
 	a.trim(a.config.MaxAcknowledged)
 }
 
-// predate has the batches that were acknowledged after a time count as acknowledged then.
-func (a *acknowledged) predate(at int64) {
+// capAnswerTimes lowers to at the time of each batch that was acknowledged later. Machine.doubtDates calls it when the
+// device's clock turns out to have been ahead.
+func (a *acknowledged) capAnswerTimes(at int64) {
 	for i := range a.batches {
 		b := &a.batches[i]
 		if all, _ := decodeBatch(b.value); all[0].answeredAt > at { // it was checked when it was loaded
-			value := wire.AppendInt(slices.Clip(b.value), 3, at) // the last field of a number counts
+			value := wire.AppendInt(slices.Clip(b.value), 3, at) // of two fields with one number, the later counts
 			a.bytes, b.value = a.bytes+len(value)-len(b.value), value
 			a.out.store(numberedKey(acknowledgedPrefix, b.number), value)
 		}
 	}
 }
 
-// firstDot returns the ledger's dot that the first of a change has become; 0 if it has none, or the receipts do not tell.
+// firstDot returns the ledger's name for the first dot of e; 0 if e has no dots, or the receipts do not tell.
 func (e *entry) firstDot(receipts []Receipt) (dot uint64) {
 	if r := find(receipts, e.Opening.Name); r != nil && e.Last > e.After {
 		_ = r.Became(crdt.Run{From: e.After + 1, To: e.After + 1}, commit.Actor, func(r crdt.Run) { dot = r.From })
@@ -102,7 +108,7 @@ func (a *acknowledged) add(b batch) {
 	a.batches, a.bytes, a.last = append(a.batches, b), a.bytes+len(b.value)+recordCost, b.number
 }
 
-// trim deletes the oldest batches, until the rest takes no more than some bytes. It says whether it has deleted any.
+// trim deletes the oldest batches, until the rest takes at most limit bytes. It says whether it has deleted any.
 func (a *acknowledged) trim(limit int) (some bool) {
 	for ; a.bytes > max(limit, 0); some = true {
 		a.forgetBatch(a.batches[0])
@@ -141,13 +147,13 @@ func (a *acknowledged) load(key string, value []byte) error {
 // storedBatch is the value of a batch.
 type storedBatch struct {
 	changes []commit.Change `pb:"1,put=commit.AppendChanges,add=addChange,type=commit.Change"`
-	dots    []byte          `pb:"2"`        // the first of each change, as varints
+	dots    []byte          `pb:"2"`        // entry.firstDot of each change, as varints
 	at      int64           `pb:"3,zigzag"` // when they were acknowledged
-	ahead   []byte          `pb:"4"`        // the indexes of those that were ahead, as varints
-	ranks   []byte          `pb:"5"`        // the order of each, as varints
+	ahead   []byte          `pb:"4"`        // the indexes of the changes with entry.ahead, as varints
+	ranks   []byte          `pb:"5"`        // entry.order of each change, as varints
 }
 
-// decodeBatch returns entries that are done.
+// decodeBatch returns the changes of a stored batch, as entries that are marked as answered.
 func decodeBatch(value []byte) (all []*entry, err error) {
 	var s storedBatch
 	err = takeStoredBatch(value, &s)

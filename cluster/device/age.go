@@ -9,21 +9,25 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// ageing lets a device hand in changes after a very long absence. Its fields hold for one session.
+// Machine.Connect calls noteAbsence and prepareOld. handIns then sends the probes, passes their answers to probed, and calls
+// renew before its next hand-in. To renew a change is to move it to a younger opening, which the ledger still takes.
+
+// ageing lets a device hand in changes after a very long absence. Its fields are reset with each session.
 //
-// The ledger forgets a device after commit.DeviceTime. It then takes no change of an opening that is as old, because it may have
-// applied it. So the first old change of a session goes alone, as a probe, and asks for the tombstone of its device: the counts of the
-// receipts that the ledger has forgotten. The changes that the ledger has never counted get new names. These follow from the old names
-// and the tombstone alone, so all copies of a store give the same, and the ledger counts each change once.
+// The ledger forgets a device after commit.DeviceTime. It then refuses each change of an opening of that age, because it may
+// have applied the change already. So the first old change of a session is handed in alone, as a probe. A probe asks for the
+// tombstone of its device: the counts of the receipts that the ledger has forgotten. The changes that the ledger has never
+// counted then get new names. A new name depends only on the old name and the tombstone. So all copies of a store choose the
+// same name, and the ledger counts each change once.
 type ageing struct {
 	*env
 	openings *openings
 	logs     *changeLogs
 
-	horizons    map[uint64]int64  // by device: no change that was born up to then can get a new name
+	horizons    map[uint64]int64  // by device id, once probed: no opening that was born up to then can be renewed
 	renewing    bool              // hand-ins wait for renew
 	tombstone   *commit.Tombstone // until renew has taken it
-	tombstoneOf uint64            // its device
+	tombstoneOf uint64            // the device id that tombstone belongs to
 }
 
 // oldTime is the age from which the ledger may have forgotten an opening, with a margin for wrong clocks. It is also how much
@@ -35,7 +39,8 @@ func (ag *ageing) reset() {
 	ag.renewing, ag.tombstone, ag.tombstoneOf = false, nil, 0
 }
 
-// noteAbsence notes which changes are from before a long absence, if a session that begins now ends one.
+// noteAbsence runs when a session begins. If the last contact was more than oldTime ago, it notes the last position in the
+// store. The changes up to there are from before the absence.
 func (ag *ageing) noteAbsence(now int64) {
 	if ag.meta.contact != 0 && ag.meta.contact < now-oldTime {
 		ag.meta.away = ag.logs.last
@@ -45,13 +50,14 @@ func (ag *ageing) noteAbsence(now int64) {
 // old says whether a change of this store is old enough to be forgotten.
 func (ag *ageing) old(e *entry) bool { return e.own && e.Opening.Born < ag.silo.awake-oldTime }
 
-// needsProbe says whether a change is to go as a probe.
+// needsProbe says whether e must be handed in alone, as a probe: it is old, and its device id has no horizon yet.
 func (ag *ageing) needsProbe(e *entry) bool {
 	_, probed := ag.horizons[e.Opening.Device]
 	return ag.old(e) && !probed
 }
 
-// mayRenew says whether a change that the ledger has forgotten may still get a new name. It waits for a probe then.
+// mayRenew says whether a change that the ledger has forgotten may still get a new name. If so, it deletes the horizon, so
+// that the change is sent again as a probe.
 func (ag *ageing) mayRenew(e *entry) bool {
 	if !ag.old(e) || e.Opening.Born <= ag.horizons[e.Opening.Device] {
 		return false
@@ -60,8 +66,9 @@ func (ag *ageing) mayRenew(e *entry) bool {
 	return true
 }
 
-// outdated says whether the ledger may have forgotten a change of this store, or what it has observed. That goes for all changes
-// from before a long absence: an opening that was born while the clock was ahead looks young.
+// outdated says whether the ledger may have forgotten e, or a change that e has observed. Only changes of this store count.
+// It is true for all changes from before a long absence, because an opening that was born while the clock was ahead looks
+// young.
 func (ag *ageing) outdated(e *entry) bool { return ag.old(e) || e.own && e.position <= ag.meta.away }
 
 // prepareOld begins a session. If the ledger may have forgotten a change, it has renew called before the first hand-in.
@@ -81,8 +88,8 @@ func (ag *ageing) prepareOld() {
 	}
 }
 
-// prepareNew is prepareOld for a change that is made in a session. That may have observed an old change which is answered, and still
-// shown under its old name.
+// prepareNew is prepareOld for a change of v that is made during a session. The new change may have observed an old one that
+// has its answer, but is still shown under its old name.
 func (ag *ageing) prepareNew(v *variable) {
 	if ag.silo.online() && v != nil && len(v.log) > 0 && v.log[0].done && ag.outdated(v.log[0]) {
 		ag.renewing = true
@@ -108,8 +115,9 @@ type renewal struct {
 	renamed bool
 }
 
-// renew has changes refer to applied ones by the ledger's names. Those that the ledger has forgotten and never counted begin new
-// sequences. No draft may wait, because its record cannot be changed.
+// renew rewrites the unanswered changes of this store. Where an operation has observed an applied change, it gets the
+// ledger's names for those dots. Changes that the ledger has never counted, of openings that it has forgotten, begin new
+// sequences. The caller makes sure that no draft waits, because the record of a draft cannot be changed.
 func (ag *ageing) renew() {
 	r := &renewal{device: ag.tombstoneOf}
 	if ag.tombstone != nil {
@@ -150,8 +158,9 @@ func (ag *ageing) renewLog(v *variable, r *renewal) (changed bool) {
 	return changed
 }
 
-// rename moves a change on to the first opening that the ledger has not forgotten, or has counted it in. firsts has the change
-// with which each sequence of its log has begun to move.
+// rename moves c from each opening to its successor (nextName), until it reaches one that the ledger has not forgotten, or
+// in which the ledger has counted c. The first change of a sequence that moves gets the number 1, and the later ones follow
+// it. firsts has that first change for each old opening of this log. rename notes the moved dots in moves.
 func (r *renewal) rename(c *commit.Change, firsts map[crdt.Actor]commit.Change, moves names) {
 	for o := &c.Opening; o.Device == r.device && r.Unsure < o.Born && o.Born <= r.Horizon; {
 		first, begun := firsts[o.Name]
@@ -167,8 +176,11 @@ func (r *renewal) rename(c *commit.Change, firsts map[crdt.Actor]commit.Change, 
 	}
 }
 
-// renewed returns an operation that observes the same under new names. Of a variable that is not held, the device has no
-// receipts. An operation that was made without a copy does without those names.
+// renewed returns op with the dots that it has observed under their names in moves. waiting has the openings whose changes
+// have yet to reach the ledger.
+//
+// The device has no receipts of a variable that it does not hold, so it cannot rename the dots of answered changes there. An
+// operation that needs no copy of the state leaves those dots out.
 func (v *variable) renewed(op []byte, moves names, waiting map[crdt.Actor]bool) []byte {
 	differs := false
 	renamed, err := v.renamed(op, func(observed crdt.Run, each func(crdt.Run)) {
@@ -187,7 +199,7 @@ func (v *variable) renewed(op []byte, moves names, waiting map[crdt.Actor]bool) 
 	return renamed
 }
 
-// nextName is the name of an opening that is renewed.
+// nextName returns the name of the opening that succeeds a renewed one. All copies of a store must compute the same.
 func nextName(name crdt.Actor) crdt.Actor {
 	return crdt.FirstOpening | (name*0x9e3779b97f4a7c15+1)&(crdt.FirstOpening-1)
 }

@@ -15,11 +15,11 @@ type Summary struct {
 	Hash, Checksum uint64
 }
 
-// audit is how far the comparison of a base has come.
+// audit is how far the comparison of one base with the silo's checksum has come since the start.
 type audit struct {
-	answers int
+	answers int     // summaries compared so far; set to maxAudits once the hashes were equal
 	theirs  Summary // not compared yet
-	differs bool
+	differs bool    // the checksums differ, so the next fetch asks for the whole state
 }
 
 // siloWant is what a fetch asks a silo for.

@@ -30,19 +30,19 @@ type bases struct {
 // maxStaged is how many deltas are staged before they are joined into one.
 const maxStaged = 256
 
-// stage keeps a delta of the silo until it may be shown. A base that has not arrived shows nothing, and takes it at once: a
-// transfer that is cut off continues.
+// stage keeps a delta of the silo until it may be shown. While the first copy of a variable is still arriving, the device
+// shows nothing of it. The delta then joins the base at once, so that a transfer which is cut off can continue.
 func (b *bases) stage(v *variable, delta []byte) {
 	if !v.complete && !v.arrived {
 		b.join(v, delta)
 		v.rebuild()
 		return
 	}
-	v.staged = v.fewer(append(v.staged, delta))
+	v.staged = v.compactDeltas(append(v.staged, delta))
 }
 
-// fewer joins staged deltas into one, if they are many.
-func (v *variable) fewer(deltas [][]byte) [][]byte {
+// compactDeltas joins staged deltas into one, if they are many.
+func (v *variable) compactDeltas(deltas [][]byte) [][]byte {
 	if len(deltas) <= maxStaged || v.fetch != 0 {
 		return deltas
 	}
@@ -51,7 +51,8 @@ func (v *variable) fewer(deltas [][]byte) [][]byte {
 	return [][]byte{sum}
 }
 
-// unsettled says that a silo has sent something of a variable which it does not show yet.
+// unsettled says that the silo has sent something of v that the device does not show yet: staged deltas, or a part of a
+// first copy.
 func (v *variable) unsettled() bool {
 	return len(v.early)+len(v.staged) > 0 || !v.complete && !isEmpty(v)
 }
@@ -60,6 +61,7 @@ func (v *variable) unsettled() bool {
 // does nothing while the staged deltas may contain a change that has no answer.
 func (b *bases) settle(v *variable) {
 	defer b.vars.forgetIfUnused(v)
+	// Wait while a fetch is due or under way, while the first copy is missing, and while an exposed change has no answer.
 	if v.asked && !b.config.faults.noStaging.On() && (v.stale || v.fetch != 0 || !v.complete && !v.arrived || v.inDoubt(true)) {
 		return
 	}
@@ -73,11 +75,14 @@ func (b *bases) settle(v *variable) {
 	}
 }
 
-// settlePart is settle in the middle of a long log, after a hand-in in which the ledger has counted a change of this store for
-// the first time. Copies and peers hand the changes of a store in in their order. So the ledger had none of the later ones
-// then, and neither has what the silo had sent before.
+// settlePart settles only variable.early, although later changes of the log have no answer yet. It lets a base move in the
+// middle of a long log.
+//
+// handIns calls it after a hand-in in which the ledger has counted a change of this store for the first time. Copies of the
+// store and peers hand in the changes of a store in order. So at that moment the ledger had none of the later changes, and
+// the deltas that the silo had sent before cannot contain them.
 func (b *bases) settlePart(v *variable) {
-	if !v.sure || !b.silo.follows(v) || v.inDoubt(false) || b.friends.holdsBase(v) || b.cuts.holdsBack(v) {
+	if !v.earlyComplete || !b.silo.follows(v) || v.inDoubt(false) || b.friends.holdsBase(v) || b.cuts.holdsBack(v) {
 		return
 	}
 	if b.config.faults.lateDeltas.On() {
@@ -89,7 +94,7 @@ func (b *bases) settlePart(v *variable) {
 // settleEarly settles the deltas in variable.early.
 func (b *bases) settleEarly(v *variable) {
 	deltas, receipts, whole := v.early, v.answered, v.arrived
-	v.early, v.answered, v.arrived, v.sure = nil, nil, false, false
+	v.early, v.answered, v.arrived, v.earlyComplete = nil, nil, false, false
 	b.vars.deletePieces(v)
 	b.absorb(v, nil, deltas, receipts, whole, func(e *entry) bool { return e.done })
 	if b.fetcher.compare(v); whole {
@@ -97,8 +102,11 @@ func (b *bases) settleEarly(v *variable) {
 	}
 }
 
-// absorb joins deltas and their receipts into the base, and takes the entries out of the log that these contain. It makes one
-// write of that. whole says that the base is complete then. from is the peer that has sent them, or nil.
+// absorb joins deltas and their receipts into the base. It removes each entry from the log for which contained says true,
+// and each entry of a forked sequence. All of that goes into one write of the store. It then updates the display and tells
+// the peers.
+//
+// whole says that the base is complete afterwards. from is the peer that has sent the deltas, or nil.
 func (b *bases) absorb(v *variable, from *peer, deltas [][]byte, receipts []Receipt, whole bool, contained func(*entry) bool) {
 	var novelty []byte
 	news := receipts
@@ -128,7 +136,7 @@ func (b *bases) absorb(v *variable, from *peer, deltas [][]byte, receipts []Rece
 		receipts = v.receipts
 	}
 	b.kept.keep(v, taken, receipts)
-	if !slices.ContainsFunc(v.log, func(e *entry) bool { return e.own }) { // those may have observed any
+	if !slices.ContainsFunc(v.log, func(e *entry) bool { return e.own }) { // an own change may need any receipt
 		v.receipts = v.receipts[max(0, len(v.receipts)-maxReceipts):]
 	}
 	completed := whole && v.asked && !v.complete
@@ -177,7 +185,7 @@ func (b *bases) drop(v *variable) {
 	if v.complete {
 		b.out.changed(v)
 	}
-	v.complete, v.created, v.newKey, v.arrived, v.sure, v.confirmed = false, false, false, false, false, 0
+	v.complete, v.created, v.newKey, v.arrived, v.earlyComplete, v.confirmed = false, false, false, false, false, 0
 	for i := range v.inbox {
 		v.inbox[i].based = false
 	}
@@ -206,6 +214,6 @@ func (b *bases) moveTo(cut uint64) {
 // noteGrouped takes the kinds that groups change, as a silo or a peer has named them.
 func (b *bases) noteGrouped(kinds Kinds) {
 	if b.cuts.noteGrouped(kinds) {
-		b.peers.tellKeys() // more of them matter now
+		b.peers.tellKeys() // mustNameKey is true for more keys now
 	}
 }

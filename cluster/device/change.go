@@ -55,8 +55,8 @@ func (m *Machine) draft(v *variable, op []byte) (*entry, error) {
 	return e, nil
 }
 
-// prepare returns an entry without a number; nil if the operation does not change the state. Its dots have the name as, and follow the
-// dot after.
+// prepare applies op to state on trial, and returns its entry, which has no number yet; nil if op changes nothing. The
+// entry's dots belong to the actor as, and begin at after+1.
 func (m *Machine) prepare(v *variable, state wire.Object, op []byte, as crdt.Actor, after uint64) (*entry, error) {
 	if err := m.display.unreadable(v); err == wire.ErrDeleted || err != nil && !v.lattice.Blind(op) {
 		return nil, err
@@ -83,7 +83,8 @@ func (m *Machine) addDraft(e *entry) {
 	m.ageing.prepareNew(m.vars.byID[e.Variable])
 }
 
-// try prepares an operation on a state at a time, and makes its delta.
+// try prepares op on state at the time now, and computes its delta under the actor as. It does not change state. own and
+// newOwn are what that actor keeps for itself, before and after: see variable.rows.
 func (v *variable) try(state wire.Object, now int64, op []byte, as crdt.Actor, own []byte, n *crdt.Naming) (prepared, delta, newOwn []byte, err error) {
 	if prepared, err = state.Prepare(now, op); err != nil {
 		return nil, nil, nil, err
@@ -120,8 +121,9 @@ func (m *Machine) Stored(n int) {
 	m.logs.endDrafts(end)
 }
 
-// NotStored says that the records of Make that were not Stored never will be. A new opening begins: a disk that has failed, or
-// a copy of it, may have them all the same.
+// NotStored says that writing has failed for all records of Make that are not Stored yet. The machine drops those drafts,
+// and begins a new opening: the failed disk, or a copy of it, may have the records all the same, so their numbers must not
+// be used again.
 func (m *Machine) NotStored() {
 	drafts := m.logs.dropDrafts()
 	for _, e := range drafts {

@@ -13,10 +13,10 @@ type clock struct {
 	out    *outbox
 	meta   *metaRecord
 
-	ticks  int
-	last   int64 // the last reading
-	lead   int64 // of that over Config.Steady
-	jumped int64 // the last jump forward that was taken for sleep
+	ticks  int   // calls of Machine.Tick
+	last   int64 // the last reading of Config.Now
+	lead   int64 // that reading less Config.Steady. It changes when the clock jumps
+	jumped int64 // the size of the last jump forward that was taken for sleep
 	unsure int64 // all the time since the last contact that Config.Steady has not counted
 
 	wasAhead bool // a jump forward was taken back since the last contact
@@ -80,12 +80,13 @@ func (c *clock) read() int64 {
 	return now
 }
 
-// jump follows a jump of the clock. One forward may be sleep, which Config.Steady does not count. So only a silo can tell,
-// unless the jump just makes up for the offset.
+// jump corrects the offset after the device's clock has jumped. A jump forward may be sleep, which Config.Steady does not
+// count, and only a silo can tell. So it is added to unsure and leaves the offset alone, unless it is as large as the
+// offset: then somebody has set the clock right.
 func (c *clock) jump(by int64) {
 	offset := c.meta.offset
 	switch {
-	case abs(by+c.jumped) < sameJump:
+	case abs(by+c.jumped) < sameJump: // it takes back the last jump forward
 		c.jumped, c.unsure = 0, max(0, c.unsure+by)
 	case by < 0: // what goes beyond the offset may take back jumps forward
 		undone := min(max(0, -by+min(c.meta.offset, 0)), c.unsure)
@@ -107,8 +108,8 @@ func (c *clock) setOffset(offset int64) {
 	}
 }
 
-// start drops the offset if the clock was set right while the store was closed: with the offset it would be before the
-// last contact, and without it is not.
+// start runs when the store is opened. It drops the offset if the clock was set right while the store was closed. The sign
+// of that is a corrected time before the last contact, while the uncorrected time is not.
 func (c *clock) start() {
 	now := c.config.Now()
 	if c.config.Steady != nil {
@@ -137,8 +138,9 @@ func (c *clock) askIfDue() {
 	}
 }
 
-// answered takes the silo's time, and returns the offset that follows from it, if any does. The silo has read its clock between
-// question and answer, so a slow link only makes the check less strict.
+// answered takes the silo's answer to AskTime. The silo has read its clock between question and answer, which gives a range
+// of possible offsets. answered returns the one that is nearest to the present offset, so a slow link only makes the check
+// less strict. valid is false if no question was open, or if the clock has jumped since the question.
 func (c *clock) answered(silo int64) (offset int64, valid bool) {
 	now, q := c.read(), &c.question
 	valid, q.asking = q.asking && !q.jumped, false

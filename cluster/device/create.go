@@ -2,11 +2,12 @@ package device
 
 import "github.com/martinelli-go/martinelli/grains/wire"
 
-// The empty state is an old state of every variable. So a device that knows a key to be new may take it for the base, and a fetch
-// brings whatever others have written.
+// This file lets the application read and write a new variable before any silo has sent it. The empty state is an earlier
+// state of every variable. So a device that knows a key to be new may use the empty state as the base. A later fetch brings
+// whatever others have written.
 //
-// The right to read such a variable may come only with its first change. So if the silo refuses to fetch it, the device keeps the
-// variable, and asks again after the next hand-in.
+// The right to read such a variable may come only with its first change. So if the silo denies the fetch, the device keeps
+// the variable, and asks again after the next hand-in.
 
 // Create is Hold of a variable with a new key, which can be read at once.
 func (m *Machine) Create(id wire.ID) error {
@@ -17,7 +18,8 @@ func (m *Machine) Create(id wire.ID) error {
 	return err
 }
 
-// Presume makes a variable readable that no silo has named, although the device holds a prefix of it. It says whether it has.
+// Presume holds a variable with an empty base, if the device knows all keys of a prefix of it and this key is not among
+// them. It says whether it has done so.
 func (m *Machine) Presume(id wire.ID) bool { return m.holds.presume(id) }
 
 // presume is [Machine.Presume].
@@ -30,7 +32,8 @@ func (h *holds) presume(id wire.ID) bool {
 	return true
 }
 
-// Unlisted says whether no silo can tell now if a variable is empty: there is none, or the right to its prefix is yet to come.
+// Unlisted says that the variable is under a held prefix, and that no silo can tell now whether it is empty. Either the
+// device is offline, or the right to read the prefix is yet to come.
 func (m *Machine) Unlisted(id wire.ID) bool {
 	p := m.ranges.covering(id)
 	return p != nil && (!m.silo.online() || p.created)
@@ -53,14 +56,15 @@ func (v *variable) onlyLocal() bool {
 	return v.created && len(v.answered)+len(v.receipts) == 0 && v.baseState().Hash() == 0
 }
 
-// expectsRight says whether the silo may have refused a fetch only because the right is yet to come. That is not so for a key of a
-// range which was only read.
+// expectsRight says whether the silo may have denied a fetch of v only because the right to read it is yet to come. fetch is
+// the number of that fetch. It is false for a key of a range that the application has only read.
 func (m *Machine) expectsRight(v *variable, fetch uint64) bool {
 	writes := m.logs.pending+len(m.logs.drafts) > 0 || fetch <= m.fetcher.answeredAt || !v.onlyLocal()
 	return v.created && (writes || v.reason == byHold || m.Unlisted(v.id))
 }
 
-// awaitRight follows the refusal of a variable that was onlyLocal when it was fetched.
+// awaitRight handles the denial of a variable that was onlyLocal when it was fetched. It repeats the fetch at once if the
+// right may have come meanwhile, and otherwise after the next hand-in.
 func (fs *fetcher) awaitRight(v *variable, fetch uint64) {
 	if v.stale = true; !v.onlyLocal() || fetch <= fs.answeredAt { // a hand-in has overtaken the fetch
 		fs.enqueue(v)
@@ -72,7 +76,7 @@ func (fs *fetcher) awaitRight(v *variable, fetch uint64) {
 // noteRight notes that the right to read a variable may have come after the fetches so far were sent.
 func (fs *fetcher) noteRight() { fs.answeredAt = fs.last }
 
-// retryRefused fetches the variables again that await their right.
+// retryRefused repeats the fetches of the variables in awaitingRight.
 func (fs *fetcher) retryRefused() {
 	for _, v := range fs.awaitingRight {
 		v.awaitsRight = false

@@ -8,34 +8,39 @@ import (
 
 // cuts decides when the bases may move, so that the application sees each group whole.
 //
-// A group that the silos have applied comes back as deltas of single variables. So a device keeps its bases at one position of the
-// ledger, their cut: they have all groups up to there, with all that the ledger has applied before, and nothing of a later group.
+// A group that the silos have applied comes back as separate deltas, one for each variable. So a device keeps all its bases
+// at one position of the ledger, which is called their cut. The bases have every group up to that position, with all that
+// the ledger has applied before those groups. They have nothing of a later group.
 //
-// While the silo is at a later cut, what it sends of grouped kinds stays staged. The bases move there in one step, and so in one
-// write, when all of them can. Bases of other kinds may go ahead, because no group is in them. For peers see peers_cut.go.
+// A kind is grouped if any group has changed a variable of it. While the silo is at a later cut, its deltas of grouped kinds
+// stay staged. When all bases can reach that cut, bases.followCut moves them in one step, and so in one write. Bases of
+// other kinds may go ahead, because no group is in them. For peers see peers_cut.go.
 type cuts struct {
 	*env
 	logs   *changeLogs
 	ranges *ranges
 
-	// These hold for one session. The cut of the bases is meta.cut.
+	// These are reset with each session. The cut of the bases is meta.cut.
 	ofSilo  uint64    // the position of the silo's last Cut
-	laggard *variable // the last that has kept the bases from moving there
+	laggard *variable // the variable that last kept the bases from moving there; canFollow checks it first
 }
 
-// Cut says that all which a silo or a peer has sent so far is of one position of the ledger, as far as groups are concerned. That
-// leaves out what the silo has called stale, has only named, or has not finished sending.
+// Cut tells the receiver that everything sent so far has all groups up to Position, and none after it. A silo or a peer
+// sends it. It does not cover variables that the silo has called stale, has only listed, or has not finished sending.
 type Cut struct {
 	Position uint64 `pb:"1"`
 	// Grouped are the kinds that groups change. A silo leaves them out if they are those of its last Cut.
 	Grouped Kinds `pb:"2"`
-	// Ranges are the receiver's prefixes of which a peer has sent all keys that hold something, each as in the key of its record.
+	// Ranges are the receiver's prefixes for which a peer has sent all keys that hold something. Each is encoded by
+	// prefixKey.
 	Ranges []string `pb:"3,limit=MaxPrefixes"`
-	// Reach is the last group that friends have brought to a peer's bases. Groups after Position are whole only within what it holds.
+	// Reach is the position of the last group that friends have brought to a peer's bases. A group after Position is whole
+	// only within the variables that the peer holds.
 	Reach uint64 `pb:"4"`
 }
 
-// Kinds is a set of kinds of variables, each between two zero bytes. That of a cluster only grows at its end.
+// Kinds is a set of kinds of variables, each between two zero bytes. A cluster only appends to its set, so the longer of two
+// is the newer.
 type Kinds string
 
 // Has says whether the kind of a variable or a prefix is in the set.
@@ -74,7 +79,8 @@ func (c *cuts) noteGrouped(kinds Kinds) bool {
 	return true
 }
 
-// lastGroup returns the position after which no base has a group. A first copy must have come as far.
+// lastGroup returns the position of the ledger after which no base has a group. The first copy of a variable must be at
+// least that recent.
 func (c *cuts) lastGroup() uint64 { return max(c.meta.cut, c.meta.reach) }
 
 // noteReach stores that friends have brought a base the group at a position.
@@ -93,12 +99,13 @@ func (c *cuts) holdsBack(v *variable) bool {
 	return (!c.silo.online() || c.behind()) && c.meta.grouped.Has(v.id) && v.unsettled() && !c.config.faults.noCuts.On()
 }
 
-// includes says whether the application could miss a change in a variable: it can read that, or the keys of a range which has it.
+// includes says whether v takes part in the cut, because the application would notice if v lacked its part of a group. That
+// is so if the application can read v, or can list the keys of a range in which v is new.
 func (c *cuts) includes(v *variable) bool {
 	return v.complete || v.newKey && c.ranges.includes(v.id) && !c.config.faults.lateKeys.On()
 }
 
-// lags says whether a variable keeps the bases from moving to the silo's cut. One that the silo will not send does not.
+// lags says whether v keeps the bases from moving to the silo's cut. A variable that the silo will not send does not.
 func (c *cuts) lags(v *variable) bool {
 	switch {
 	case !c.includes(v):

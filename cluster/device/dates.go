@@ -6,13 +6,17 @@ import (
 	"github.com/martinelli-go/martinelli/crdt"
 )
 
-// A write of a register or a map has a timestamp. The ledger moves a timestamp of the future back to the present. A restored
-// ledger would get the same write later, and leave it a later timestamp: it would win over the writes that have replaced it.
-// So the author must know of each write that a ledger may have moved back, and must not hand that write back.
+// This file keeps a write with a wrong timestamp from winning after the cluster has gone back in time.
 //
-// The author compares the timestamp with a silo's clock, or with the time that it has counted since its last contact. After a
-// restart or a sleep it has only the word of a peer, whose clock may be wrong in the same way. Such a write travels with its
-// date, and no other device hands it in before that date. Then no ledger moves it back without the author's knowledge.
+// A write of a register or a map has a timestamp, which is called its date here. If the date is in the future, the ledger
+// moves it back to the present. A restored ledger would get the same write later, and so would move it to a later time. The
+// write would then win over the writes that have replaced it. So the author marks each write that a ledger may have moved
+// back (entry.ahead), and does not hand it back.
+//
+// The author compares the date with a silo's clock, or with the time that it has counted since its last contact. After a
+// restart or a sleep it can compare only with a peer's clock, which may be wrong in the same way. Such a write travels with
+// its date (entry.notBefore), and no other device hands it in before then. So no ledger moves it back without the author's
+// knowledge.
 
 // longestWait bounds how long a peer's write waits for its date. A write that is dated further ahead is refused.
 const longestWait = int64(time.Hour)
@@ -26,7 +30,7 @@ func (v *variable) dateOf(e *entry) (int64, error) {
 	return naming.Found.Newest, err
 }
 
-// movesBack says whether a ledger moves a timestamp back, if it applies the write at a time.
+// movesBack says whether a ledger that applies a write at the time at moves its date back.
 func movesBack(date, at int64) bool { return date != 0 && date > at+int64(crdt.DefaultMaxDrift) }
 
 // isAhead says whether a change has a timestamp that a ledger moves back, if it applies the change at a time.
@@ -35,8 +39,9 @@ func (v *variable) isAhead(e *entry, at int64) (bool, error) {
 	return err == nil && movesBack(date, at), err
 }
 
-// noteAhead stores that a change may be ahead when it first leaves, for a silo or a peer. Its answer may come much later, or never.
-// vouched is peer.vouches, or 0 for a silo.
+// noteAhead decides whether an own change may be dated in the future, and stores that if so. It runs when the change is sent
+// to a silo or a peer, because the answer may come much later, or never. vouched is peer.vouchedTime, or 0 if no peer's
+// clock has confirmed the time.
 func (c *clock) noteAhead(v *variable, e *entry, vouched int64) {
 	if !e.own || e.timely || e.ahead || v.lattice == nil {
 		return
@@ -62,8 +67,8 @@ func (c *clock) earlyBy(e *entry) int64 {
 	return max(0, e.notBefore-int64(crdt.DefaultMaxDrift)-c.now())
 }
 
-// mayHaveBeenAhead says that the ledger may have moved a timestamp of a change back. Now the change would get a later one, and
-// win over the writes that have replaced it.
+// mayHaveBeenAhead says that the ledger may have moved the timestamp of e back. If e were handed back now, it would get a
+// later timestamp, and win over the writes that have replaced it.
 func (c *clock) mayHaveBeenAhead(v *variable, e *entry) bool {
 	if e.ahead || e.answeredAt == 0 && !c.config.Peers {
 		return e.ahead
@@ -76,7 +81,8 @@ func (c *clock) mayHaveBeenAhead(v *variable, e *entry) bool {
 	return ahead || err != nil
 }
 
-// awaitsDate postpones the variable of a change that is early, or of an early change of its group, and says whether it has.
+// awaitsDate says whether first, or another change of its group, must still wait for its date. If so, it postpones the
+// variable of that change.
 func (hi *handIns) awaitsDate(first *entry) bool {
 	together := []*entry{first}
 	if first.Grouped() {
@@ -110,7 +116,9 @@ func datesByIndex(dates []Date) map[int]int64 {
 	return at
 }
 
-// doubtDates stores that the clock has been ahead, at some time after a contact. A peer may have handed in what was dated by it.
+// doubtDates runs when the device learns that its clock has been ahead at some time after contact. A peer may have handed in
+// writes that this clock has dated. So doubtDates sets entry.ahead on the own changes that were in the future at contact,
+// and stores that.
 func (m *Machine) doubtDates(contact int64) {
 	if !m.config.Peers {
 		return
@@ -135,5 +143,5 @@ func (m *Machine) doubtDates(contact int64) {
 			}
 		}
 	}
-	m.kept.predate(contact)
+	m.kept.capAnswerTimes(contact)
 }

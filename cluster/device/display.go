@@ -11,6 +11,11 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
+// The host reads variables through this file: Read for a state, and Pull for a watcher. holds.logChange calls showNext for
+// each new change, and bases.absorb calls advance when a base moves. Both update the cache by a delta, and append the new
+// part to the variable's trail, from which watchers catch up. Where no delta will do, rebuild drops the cache, and watchers
+// get the whole state.
+
 // display decides whether the application may read a variable, and computes what it sees: the base, joined with the effects of the
 // log, of the changes of friends, and of the overlay. It caches that in variable.shown, and keeps the cache up to date by deltas.
 type display struct {
@@ -44,7 +49,8 @@ func (m *Machine) Held(kind string) (ids []wire.ID) {
 	return ids
 }
 
-// Pull advances a watcher. It returns a state if that replaces what the watcher knows; see Read.
+// Pull moves a watcher's position at to the present. If the variable's trail reaches back to at, Pull puts the missed
+// novelties into at and returns nil. Otherwise it returns the whole state, as Read does.
 func (m *Machine) Pull(id wire.ID, at *wire.Tail) (wire.Object, error) {
 	state, err := m.Read(id)
 	if err != nil {
@@ -140,7 +146,7 @@ func (d *display) unreadable(v *variable) error {
 		return because(d.cuts.whyMissing(v), ErrNotHeld)
 	case !v.complete:
 		return ErrNotHeld
-	case !d.silo.follows(v) && d.clock.tooOld(v.confirmed) && !v.onlyLocal(): // that has nothing which a silo could confirm
+	case !d.silo.follows(v) && d.clock.tooOld(v.confirmed) && !v.onlyLocal(): // a silo has nothing to confirm of an onlyLocal variable
 		return fmt.Errorf("no silo has confirmed it for %v: %w", time.Duration(d.clock.now()-v.confirmed).Round(time.Second), ErrNotHeld)
 	}
 	return nil
@@ -202,9 +208,10 @@ func (d *display) nextEffect(v *variable, e *entry) []byte {
 	return delta
 }
 
-// effect returns the delta that shows an entry, or with withdraw the delta that takes it back. own is the row of its opening. An
-// entry that this build cannot apply shows nothing, and the ledger decides about it. Writes name the ledger as their writer already,
-// so that they are equal to those that the ledger will make.
+// effect returns the delta that shows e, or with withdraw the delta that takes it back. own is what e's opening keeps for
+// itself: see variable.rows. An entry that this build cannot apply shows nothing, and the ledger decides about it.
+//
+// The delta already names the ledger as the writer, so that a write is equal to the one that the ledger will make.
 func (d *display) effect(v *variable, e *entry, own []byte, withdraw bool) (delta, newOwn []byte) {
 	if e.hidden {
 		return nil, own
@@ -226,14 +233,15 @@ func (d *display) effect(v *variable, e *entry, own []byte, withdraw bool) (delt
 	return delta, newOwn
 }
 
-// rebuild has what is shown made anew, when something has to leave it that no delta can take back.
+// rebuild drops the cache of what v shows, and its trail. The next read computes it anew. That is needed when something has
+// to disappear that no delta can take back.
 func (v *variable) rebuild() { v.shown, v.rows, v.trail = nil, nil, nil }
 
 // advance updates what is shown after the base has got a novelty, and has taken over some entries of the log. renamed says that the
 // base has new receipts. The cost is that of the change, unless an entry was refused, has added to a counter, or has got another
 // timestamp: then all is computed anew.
 func (d *display) advance(v *variable, novelty []byte, taken []*entry, renamed bool) {
-	if v.ofFriends > 0 { // they may have observed what has other names now
+	if v.ofFriends > 0 { // the changes of friends may have observed dots that have other names now
 		v.rebuild()
 		return
 	}
@@ -245,6 +253,7 @@ func (d *display) advance(v *variable, novelty []byte, taken []*entry, renamed b
 		return
 	}
 	deltas := [][]byte{novelty}
+	// Take back the effects of the entries that have left the log. The base has them now, under the ledger's names.
 	for _, e := range taken {
 		withdrawn, _ := d.effect(v, e, nil, true)
 		dots := e.Last > e.After || e.found.Observed
@@ -265,6 +274,7 @@ func (d *display) advance(v *variable, novelty []byte, taken []*entry, renamed b
 			v.rebuild()
 			return
 		}
+		// Apply the entry again, so that it also ends the dots that it has observed under their new names.
 		again, _ := d.effect(v, e, nil, false)
 		deltas = append(deltas, again)
 	}
@@ -273,7 +283,8 @@ func (d *display) advance(v *variable, novelty []byte, taken []*entry, renamed b
 	v.trail.add(v.join(sum))
 }
 
-// trail is the last novelties of what a variable shows, for its watchers.
+// trail is the latest novelties of what a variable shows, for its watchers. id is random, so that a position in a dropped
+// trail is not taken for one in this. first is the number of novelties[0].
 type trail struct {
 	id, first uint64
 	novelties [][]byte

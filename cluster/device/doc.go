@@ -25,6 +25,17 @@
 //   - The cut ([Cut]) is the position of the ledger up to which all bases have all groups.
 //   - A mark ([Mark]) names a state of the cluster that the device has seen.
 //   - A hand-back is a change that waits to be given again to a cluster that has lost it.
+//   - The host is the code that drives a Machine. A step is one call by the host, with the Take after it.
+//   - The ledger has counted a change when it has applied it, or has recorded its refusal.
+//   - An operation observes the dots that it removes or replaces. A dot has the name of its opening until the ledger gives it one
+//     of its own (names.go).
+//   - A first copy is a base that arrives while the device has none. A variable is barred while the silos refuse it.
+//   - A range is the variables whose keys have a prefix that the device holds. A kind is grouped if any group has changed it.
+//   - A variable that the silo has postponed is paused until the next try, and parked while its changes stay out of the queue.
+//   - A void change has no effect. It keeps the numbers of its sequence consecutive.
+//   - A sequence is forked if a clone of the running device has used the same numbers for other changes.
+//   - An era is a period in which the ledger has not gone back in time, as it does when it is restored from a backup.
+//   - A leftover ([Leftover]) is a state that the store has set aside when it started over.
 //
 // # A change
 //
@@ -126,11 +137,15 @@
 //   - A unit is one change or one group, which its author signs as a whole. Its needs are the waiting changes that it depends on.
 //   - An alias stands for an opening among friends, and a tag stands for a variable.
 //   - The layer of a variable is the changes of friends that its statement does not count yet.
-//   - A sweep drops the units that are over, and makes the layers anew.
+//   - A sweep drops the units that no longer wait, and rebuilds the layers.
+//   - The bulletin is the silos' signed list of revocations. An inventory tells a friend what the device has already.
+//   - A series is the statements that a friend sends together. A tie names another variable that a group has changed together with
+//     the variable of a statement.
+//   - A unit overreaches if it removes dots that its needs do not cover, and that the ledger has applied.
 //
 // The parts of Friends follow the same rules as those of a Machine. They share records of the types sharedVariable, unit and friendLink.
 //
-//	agenda      friends.go            what the next step has to do
+//	dueWork     friends.go            what the next step has to do
 //	identity    friends_identity.go   key, certificate, grants and revocations
 //	linkSet     friends_link.go       the connections
 //	sharedSet   friends_shared.go     the shared variables

@@ -9,11 +9,11 @@ type fetcher struct {
 
 	last uint64 // the number of the last Fetch or Follow, to a silo or a peer
 
-	// These hold for one session.
+	// These are reset with each session.
 	wanted        []*variable            // wait to be fetched
 	running       map[uint64][]*variable // by the number of their fetch
 	awaitingRight []*variable            // wait for the right that a hand-in may bring; see create.go
-	answeredAt    uint64                 // the last number when such a right may last have come
+	answeredAt    uint64                 // the value of last when such a right may last have come
 }
 
 func (fs *fetcher) reset() {
@@ -60,7 +60,7 @@ func (fs *fetcher) send() {
 			if v.queued = false; !v.stale {
 				continue
 			}
-			v.stale, v.sure, v.fetch = false, false, f.Number
+			v.stale, v.earlyComplete, v.fetch = false, false, f.Number
 			v.created, v.awaitsRight = v.onlyLocal(), false
 			f.Wants, fs.running[f.Number] = append(f.Wants, fs.siloWant(v)), append(fs.running[f.Number], v)
 			size += len(f.Wants[len(f.Wants)-1].Digest)
@@ -78,7 +78,7 @@ func (fs *fetcher) finish(number uint64) []*variable {
 	return all
 }
 
-// want asks for what a state lacks, which may be nil.
+// want returns the Want that asks for what state lacks. state may be nil.
 func (v *variable) want(state wire.Copyable) Want {
 	if state == nil || state.Hash() == 0 {
 		return Want{Variable: v.id}

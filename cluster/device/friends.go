@@ -15,6 +15,10 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
+// Package edge/friends drives Friends, under the same lock as the Machine. This file wires its parts together, loads its
+// records, and passes each message of a friend to them (Receive). The Machine calls step from each Take, through
+// friendHooks. doc.go defines statement, unit, layer and sweep, and lists the parts.
+
 // FriendsConfig is what Friends needs. The machine's Config.Random makes the device's key, so nobody must be able to guess it.
 type FriendsConfig struct {
 	Scheme grant.Scheme
@@ -37,7 +41,7 @@ type Friends struct {
 	m *Machine
 
 	// A part uses only the parts that are listed before it, and parts of the machine.
-	agenda     agenda
+	dueWork    dueWork
 	identity   identity
 	links      linkSet
 	shared     sharedSet
@@ -77,47 +81,47 @@ const (
 func NewFriends(m *Machine, c FriendsConfig) *Friends {
 	f := &Friends{m: m}
 	f.identity = identity{
-		env: &m.env, agenda: &f.agenda,
+		env: &m.env, dueWork: &f.dueWork,
 		scheme: c.Scheme, faults: c.faults, refusals: map[grant.Scope]error{}, aliases: map[crdt.Actor]crdt.Actor{},
 	}
 	f.links = linkSet{env: &m.env}
 	f.shared = sharedSet{
-		env: &m.env, openings: &m.openings, logs: &m.logs, ranges: &m.ranges, display: &m.display, agenda: &f.agenda,
+		env: &m.env, openings: &m.openings, logs: &m.logs, ranges: &m.ranges, display: &m.display, dueWork: &f.dueWork,
 		identity: &f.identity, byID: map[wire.ID]*sharedVariable{}, byTag: map[commit.Tag]*sharedVariable{},
 	}
 	f.units = unitIndex{
-		env: &m.env, logs: &m.logs, agenda: &f.agenda, identity: &f.identity, shared: &f.shared,
+		env: &m.env, logs: &m.logs, dueWork: &f.dueWork, identity: &f.identity, shared: &f.shared,
 		declined: map[sequenceID]decline{}, bySequence: map[sequenceID][]member{}, byEntry: map[*entry]*unit{},
 		insertions: map[textWriter][]insertion{},
 	}
 	f.statements = statements{
 		env: &m.env, openings: &m.openings, groups: &m.groups, logs: &m.logs, fetcher: &m.fetcher, ranges: &m.ranges,
-		cuts: &m.cuts, display: &m.display, history: &m.history, bases: &m.bases, agenda: &f.agenda, identity: &f.identity,
+		cuts: &m.cuts, display: &m.display, history: &m.history, bases: &m.bases, dueWork: &f.dueWork, identity: &f.identity,
 		links: &f.links, shared: &f.shared, units: &f.units,
-		unfit: map[wire.ID]*sharedVariable{},
+		noStatement: map[wire.ID]*sharedVariable{},
 	}
 	f.removals = removals{
-		env: &m.env, openings: &m.openings, logs: &m.logs, agenda: &f.agenda, shared: &f.shared,
+		env: &m.env, openings: &m.openings, logs: &m.logs, dueWork: &f.dueWork, shared: &f.shared,
 		logRest: m.logRest, restOfSet: restOfSet,
 	}
 	f.carrier = carrier{
 		env: &m.env, openings: &m.openings, groups: &m.groups, logs: &m.logs, refused: &m.refused, display: &m.display,
-		peers: &m.peers, bases: &m.bases, holds: &m.holds, agenda: &f.agenda, identity: &f.identity, links: &f.links,
+		peers: &m.peers, bases: &m.bases, holds: &m.holds, dueWork: &f.dueWork, identity: &f.identity, links: &f.links,
 		shared: &f.shared, units: &f.units, statements: &f.statements, removals: &f.removals,
 		maxBytes: c.MaxBytes, bytes: map[commit.Owner]int{}, amounts: map[commit.Owner]uint64{},
 	}
 	f.exchange = exchange{
-		env: &m.env, ranges: &m.ranges, cuts: &m.cuts, display: &m.display, bases: &m.bases, holds: &m.holds, agenda: &f.agenda,
+		env: &m.env, ranges: &m.ranges, cuts: &m.cuts, display: &m.display, bases: &m.bases, holds: &m.holds, dueWork: &f.dueWork,
 		identity: &f.identity, links: &f.links, shared: &f.shared, units: &f.units, statements: &f.statements,
 		carrier: &f.carrier, spentUntil: map[string]int64{},
 	}
 	f.backlogs = backlogs{
-		env: &m.env, peers: &m.peers, peerInput: &m.peerInput, agenda: &f.agenda, identity: &f.identity, links: &f.links,
+		env: &m.env, peers: &m.peers, peerInput: &m.peerInput, dueWork: &f.dueWork, identity: &f.identity, links: &f.links,
 		shared: &f.shared, carrier: &f.carrier, exchange: &f.exchange,
 		byPeer: map[*peer]*backlog{},
 	}
 	f.requests = requests{
-		env: &m.env, handIns: &m.handIns, agenda: &f.agenda, identity: &f.identity, shared: &f.shared, units: &f.units,
+		env: &m.env, handIns: &m.handIns, dueWork: &f.dueWork, identity: &f.identity, shared: &f.shared, units: &f.units,
 		statements: &f.statements, carrier: &f.carrier, exchange: &f.exchange,
 	}
 	m.friends = &friendHooks{
@@ -209,10 +213,10 @@ func (f *Friends) Shares(s grant.Scope) (bool, error) {
 			continue
 		}
 		c := f.shared.get(id)
-		if c.unfit != "" && !s.Prefix {
-			return false, errors.New(c.unfit)
+		if c.noStatement != "" && !s.Prefix {
+			return false, errors.New(c.noStatement)
 		}
-		ready = c.unfit != "" || c.statement != nil && !c.unaccounted || (!f.m.silo.online() || v.awaitsRight) && isEmpty(v)
+		ready = c.noStatement != "" || c.statement != nil && !c.unaccounted || (!f.m.silo.online() || v.awaitsRight) && isEmpty(v)
 	}
 	if !ready && f.statements.closed != nil {
 		return false, f.statements.closed
@@ -229,13 +233,13 @@ func (f *Friends) Why() string {
 		return f.statements.closed.Error()
 	}
 	var first *sharedVariable
-	for _, c := range f.statements.unfit {
-		if c.unfit != "" && f.shared.byID[c.id] == c && (first == nil || compareIDs(c.id, first.id) < 0) {
+	for _, c := range f.statements.noStatement {
+		if c.noStatement != "" && f.shared.byID[c.id] == c && (first == nil || compareIDs(c.id, first.id) < 0) {
 			first = c
 		}
 	}
 	if first != nil {
-		return fmt.Sprintf("variable %.300v is not shared: %s", first.id, first.unfit)
+		return fmt.Sprintf("variable %.300v is not shared: %s", first.id, first.noStatement)
 	}
 	return cmp.Or(f.requests.why, f.backlogs.whyIgnored(), f.exchange.whyHeldBack())
 }
@@ -288,8 +292,8 @@ func (f *Friends) Receive(from PeerID, message friend.Message) error {
 	return nil
 }
 
-// endSeries takes what it can of a series that has ended. The friend pays for what is left, because each of its messages has that
-// looked at again.
+// endSeries takes the statements of a series that need not wait. The friend is charged time for those that are left
+// (friends_pace.go), because each of its messages makes the device check them again.
 func (f *Friends) endSeries(l *friendLink) {
 	if f.exchange.takeSeries(l); len(l.series) == 0 {
 		return
@@ -304,6 +308,8 @@ func (f *Friends) endSeries(l *friendLink) {
 	}
 }
 
+// step is the part of Machine.Take that concerns friends. It notices a new session or tick, sweeps, and sends the requests
+// and offers that are due.
 func (f *Friends) step() {
 	if !f.carrier.started {
 		return
@@ -312,12 +318,12 @@ func (f *Friends) step() {
 		f.requests.changeSession()
 	}
 	f.backlogs.step()
-	if f.agenda.ticks != f.m.clock.ticks {
-		f.agenda.tick(f.m.clock.ticks)
+	if f.dueWork.ticks != f.m.clock.ticks {
+		f.dueWork.tick(f.m.clock.ticks)
 		f.exchange.tick()
 		f.requests.tick()
 		if len(f.units.byEntry) > f.m.logs.pending { // some have left their logs
-			f.agenda.sweepLater()
+			f.dueWork.sweepLater()
 		}
 	}
 	if f.carrier.bytes[f.identity.owner] > 0 {
@@ -336,17 +342,17 @@ func (f *Friends) idle() bool {
 	return len(f.links.all) == 0 && (f.statements.session == 0 || nothingToAsk)
 }
 
-// agenda is what the next step of Friends has to do. Any part may add to it.
-type agenda struct {
+// dueWork is what the next step of Friends has to do. Any part may add to it.
+type dueWork struct {
 	ticks    int    // of the machine, at the last step
 	progress uint64 // counts the events after which a change or a message may fit that did not before
 	sweep    bool   // carrier.sweep is due
 	handIn   bool   // there may be changes of friends to hand in
 }
 
-func (a *agenda) tick(ticks int) { a.ticks = ticks }
-func (a *agenda) progressed()    { a.progress++ }
-func (a *agenda) sweepLater()    { a.sweep = true }
-func (a *agenda) swept()         { a.sweep = false }
-func (a *agenda) handInLater()   { a.handIn = true }
-func (a *agenda) handedInAll()   { a.handIn = false }
+func (a *dueWork) tick(ticks int) { a.ticks = ticks }
+func (a *dueWork) progressed()    { a.progress++ }
+func (a *dueWork) sweepLater()    { a.sweep = true }
+func (a *dueWork) swept()         { a.sweep = false }
+func (a *dueWork) handInLater()   { a.handIn = true }
+func (a *dueWork) handedInAll()   { a.handIn = false }

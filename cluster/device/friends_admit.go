@@ -10,18 +10,20 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// A signature says who has made a change, and not that it is sound. A device shows it before any silo has seen it. So the device
-// makes the checks of a replica itself.
+// A signature says who has made a change, but not that the change is sound. A device shows a friend's change before any silo
+// has seen it, so it makes the checks of a replica itself: the memory that decoding takes, the timestamp, and the type's own
+// Admit. exchange.takeUnit calls admits after it has checked the signatures, and before carrier.accept.
 
 // admitting is implemented by the types of package variable.
-type admitting interface {
+type admitter interface {
 	Admit(op []byte, a *crdt.Admission) (prepared []byte, err error)
 }
 
 // longestLead bounds the pause before a friend is asked again for a change that is dated in the future.
 const longestLead = time.Minute
 
-// admits says whether the device can show the operations of a unit now. Otherwise it sees to it that the link is asked again.
+// admits says whether the device can show the operations of a unit now. If the unit may pass later, admits notes on l that
+// the friend is to get another inventory, which makes it send the unit again.
 func (x *exchange) admits(l *friendLink, u *unit, now int64) bool {
 	if x.carrier.refusedHere(u) {
 		return false
@@ -37,7 +39,7 @@ func (x *exchange) admits(l *friendLink, u *unit, now int64) bool {
 			v = &variable{id: one.Variable, lattice: x.vars.lattice(one.Variable)}
 		}
 		if lead := leadOf(v, one, now); lead > 0 {
-			if due := x.agenda.ticks + int(lead/TickTime); l.due == 0 || due < l.due {
+			if due := x.dueWork.ticks + int(lead/TickTime); l.due == 0 || due < l.due {
 				l.due = due
 			}
 			return false
@@ -50,7 +52,8 @@ func (x *exchange) admits(l *friendLink, u *unit, now int64) bool {
 	return !x.shared.overreaches(u)
 }
 
-// refusedHere says that a unit has a group of this principal, whose refusal has come before the statement with it.
+// refusedHere says that u is a group of this principal, and that the device knows it to be refused. The refusal may come
+// before the statement that has it.
 func (ca *carrier) refusedHere(u *unit) bool {
 	if u.owner != ca.identity.owner || !u.members[0].Grouped() {
 		return false
@@ -67,8 +70,9 @@ func (ca *carrier) refusedHere(u *unit) bool {
 		slices.ContainsFunc(ca.refused.ofGroup(group), func(r *refusal) bool { return r != nil })
 }
 
-// leadOf returns about how long it takes until a change is no longer dated in the future. Shown before that, it would win over the
-// write that replaces it here: the ledger bounds both times by when it gets them, and may get the friend's last.
+// leadOf returns about how long it takes until a change is no longer dated in the future. The device must not show the
+// change before that, or it would win over a write that replaces it here. The ledger limits each timestamp to the time at
+// which it gets the write, and it may get the friend's write last.
 func leadOf(v *variable, one member, now int64) (lead time.Duration) {
 	for e := (&entry{Change: *one.Change}); lead < longestLead; lead = max(2*lead, TickTime) {
 		if ahead, _ := v.isAhead(e, now+int64(lead)); !ahead { // a change that fails shows nothing
@@ -80,7 +84,7 @@ func leadOf(v *variable, one member, now int64) (lead time.Duration) {
 
 // fits says that a change would not spoil its variable. Above all it must not remove what anybody adds later.
 func (ca *carrier) fits(v *variable, one member, now int64) bool {
-	if base, ok := v.baseState().(admitting); ok {
+	if base, ok := v.baseState().(admitter); ok {
 		a := crdt.Admission{Maker: one.sequence.alias, Now: now, Stranger: true, Handed: true, Member: func(crdt.Actor) bool { return true }}
 		a.Earlier = ca.units.insertedBefore(one)
 		if _, err := base.Admit(one.Op, &a); err != nil || a.Refused != nil || !ca.units.ownedBy(one, one.unit.owner) {
@@ -100,8 +104,9 @@ func (ca *carrier) fits(v *variable, one member, now int64) bool {
 	return ca.identity.judge.Passes(friend.UnitNeeds, !slices.ContainsFunc(one.unit.Needs, unknown))
 }
 
-// maxAmounts bounds the large amounts of all changes of friends together. One principal gets a quarter. Each is admitted alone, and
-// must leave more than this free in its counter. So their sum fits too.
+// maxAmounts bounds the sum of the large amounts that all waiting changes of friends add to counters, or subtract. One
+// principal gets a quarter. Admit checks each amount alone, and requires that it leaves more than maxAmounts free in its
+// counter. So their sum cannot overflow either.
 const maxAmounts = 1 << 61
 
 // affords says that the amount of a unit stays within maxAmounts.

@@ -40,7 +40,7 @@ func TestAnIncrementShowsOnceWhileNoStatementComes(t *testing.T) {
 	s.bob.f.requests.asks[forStatements], s.bob.f.requests.asks[withUnits] = &Ask{}, &Ask{} // they are never answered
 	s.tellBob(one)
 	s.notarise("mallory", friend.Request{Units: one.Units})
-	for range patienceTicks + 2 {
+	for range giveUpTicks + 2 {
 		s.wait(s.bob, 1)
 		require.EqualValues(t, 1, s.read(s.bob).sum)
 	}

@@ -8,10 +8,14 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// carrier carries the changes of friends until a statement counts them: it accepts them, shows them, and bounds the room that they take.
-// It also signs the changes of the logs for friends.
+// exchange.takeUnit asks wants about each unit that a friend sends, and calls accept once it has passed all checks. The
+// Machine calls logged for each entry that joins a log, so that own changes and those of friends have one order. Any part
+// may ask for a sweep through dueWork, and Friends.step then runs it.
+
+// carrier keeps the changes of friends until a statement counts them: it accepts them, shows them, and bounds the room that
+// they take. It also signs the changes of the logs for friends.
 //
-// No unit is taken out singly. After anything that may have ended one, a sweep checks all units, and lays the layers anew.
+// No unit is removed singly. After anything that may have ended one, a sweep checks all units, and rebuilds the layers.
 type carrier struct {
 	*env
 	openings   *openings
@@ -22,7 +26,7 @@ type carrier struct {
 	peers      *peerSet
 	bases      *bases
 	holds      *holds
-	agenda     *agenda
+	dueWork    *dueWork
 	identity   *identity
 	links      *linkSet
 	shared     *sharedSet
@@ -39,7 +43,8 @@ type carrier struct {
 	amounts map[commit.Owner]uint64 // see maxAmounts
 }
 
-// What the change of a friend costs beside its bytes. It costs more in a variable that no silo has stated, which takes one of MaxHeld.
+// changeCost is what a friend's change counts beside its bytes. The first change of a sequence counts unstatedCost more if
+// its variable has no statement, because such a variable takes one of the MaxHeld that a device may hold.
 const changeCost, unstatedCost = 256, 4 << 10
 
 // start puts the loaded units and the entries of the logs into one order.
@@ -73,7 +78,8 @@ func (ca *carrier) carries(mark uint64) bool {
 	return ca.vars.ofFriends > 0 && slices.ContainsFunc(ca.units.all, func(u *unit) bool { return u.ofFriend() && u.turn <= mark })
 }
 
-// sign signs a unit in the logs, unless friends must not get it.
+// sign sets u.Signed for a unit of the logs. It leaves it as it is if friends must not get the unit: a grant to write is
+// missing, a change is refused or hidden, hand-backs wait, the unit is too large or no whole group, or it fails ownedBy.
 func (ca *carrier) sign(u *unit, now int64) {
 	body := friend.Unit{Certificate: ca.identity.stored.Certificate}
 	var used []int
@@ -93,7 +99,7 @@ func (ca *carrier) sign(u *unit, now int64) {
 	if !friend.IsUnit(body.Changes) || len(body.Needs) > friend.MaxNeeds || len(b)+grant.SignatureSize > friend.MaxUnit {
 		return
 	}
-	u.Signed, u.beyond, u.sized = ca.identity.credentials.Seal(grant.OfUnit, b), ca.shared.excesses(u, body.Needs), true
+	u.Signed, u.beyond, u.beyondKnown = ca.identity.credentials.Seal(grant.OfUnit, b), ca.shared.excesses(u, body.Needs), true
 	for _, one := range u.members {
 		if one.entry.exposed = true; !one.entry.left {
 			ca.clock.noteAhead(ca.vars.byID[one.Variable], one.entry, 0)
@@ -101,7 +107,8 @@ func (ca *carrier) sign(u *unit, now int64) {
 	}
 }
 
-// signAnew sends a unit of the logs again if friends have to drop it, with those that follow it.
+// signAnew drops the signature of a unit of the logs that overreaches by now, because friends drop such a unit. It is signed
+// and sent again, and so are the units that follow it.
 func (ca *carrier) signAnew(u *unit) {
 	if len(u.beyond) == 0 || !ca.shared.overreaches(u) {
 		return
@@ -148,7 +155,7 @@ func (ca *carrier) accept(u *unit) {
 	u.position, u.turn = ca.logs.nextPosition(), ca.logs.nextTurn()
 	ca.units.add(u)
 	ca.units.store(u)
-	ca.lay(u, func(v *variable, one member) {
+	ca.addToLayers(u, func(v *variable, one member) {
 		if len(ca.shared.byID[v.id].removals) > 0 {
 			v.rebuild()
 		} else if v.shown != nil || v.trail != nil {
@@ -158,12 +165,12 @@ func (ca *carrier) accept(u *unit) {
 		ca.vars.setOfFriends(v, v.ofFriends+1)
 		ca.out.changed(v)
 	})
-	ca.agenda.progressed()
-	ca.agenda.handInLater()
+	ca.dueWork.progressed()
+	ca.dueWork.handInLater()
 }
 
-// lay adds the changes of a friend's unit that no statement counts to their layers. It calls before with each.
-func (ca *carrier) lay(u *unit, before func(*variable, member)) {
+// addToLayers adds the changes of a friend's unit that no statement counts to their layers. It calls before with each.
+func (ca *carrier) addToLayers(u *unit, before func(*variable, member)) {
 	for _, one := range u.members {
 		c := ca.shared.get(one.Variable)
 		if c.carried = true; !ca.shared.inBase(one) {
@@ -179,7 +186,8 @@ func (ca *carrier) lay(u *unit, before func(*variable, member)) {
 	}
 }
 
-// stays says whether the device goes on carrying a friend's unit.
+// stays says whether a friend's unit survives a sweep. The device must hold all its variables, and some change of it must be
+// in no statement yet. It must still continue its sequences, have its needs, and not overreach.
 func (ca *carrier) stays(u *unit) bool {
 	waits := false
 	for _, one := range u.members {
@@ -193,12 +201,13 @@ func (ca *carrier) stays(u *unit) bool {
 
 // sweepIfDue sweeps if anything has asked for that.
 func (ca *carrier) sweepIfDue() {
-	if ca.agenda.sweep {
+	if ca.dueWork.sweep {
 		ca.sweep()
 	}
 }
 
-// sweep takes out the units that are over, and makes the layers and the indexes of the rest anew.
+// sweep removes the units that no longer wait, and rebuilds the indexes, the layers and the byte counts from the rest. It
+// indexes the units of the logs first, because those of friends may need them.
 func (ca *carrier) sweep() {
 	ca.units.clearIndexes()
 	clear(ca.bytes)
@@ -214,7 +223,7 @@ func (ca *carrier) sweep() {
 		switch {
 		case !u.ofFriend():
 		case ca.stays(u):
-			ca.lay(u, func(*variable, member) {})
+			ca.addToLayers(u, func(*variable, member) {})
 		default:
 			ca.discard(u)
 			return true
@@ -224,13 +233,13 @@ func (ca *carrier) sweep() {
 	for _, c := range ca.shared.sorted() {
 		ca.updateLayer(c)
 	}
-	ca.agenda.swept()
-	ca.agenda.handInLater()
+	ca.dueWork.swept()
+	ca.dueWork.handInLater()
 	if len(ca.units.all) == before {
 		return
 	}
 	ca.units.unsign()
-	ca.agenda.progressed()
+	ca.dueWork.progressed()
 	if len(ca.peers.all) > 0 { // changes may have been kept from them
 		for _, v := range ca.vars.matching(func(v *variable) bool { return len(v.log) > 0 }) {
 			ca.peers.shareLog(v)

@@ -8,8 +8,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// A statement is of one variable, so it may have a part of a group. A statement of the silo therefore waits for the step in which all
-// bases move (cut.go). For the statements that friends send, see friends_series.go.
+// A statement covers one variable, so it may have only a part of a group. While the silo is at a later cut than the bases, a
+// statement from the silo therefore waits in sharedVariable.next. bases.moveTo calls moved, which takes all such statements
+// in the step in which the bases move (cut.go). For the statements that friends send, see friends_series.go.
 
 // pendingStatement is a statement that is checked, and not taken yet.
 type pendingStatement struct {
@@ -24,7 +25,7 @@ func (c *pendingStatement) isNews(to wire.Copyable) bool {
 	return len(c.State) > 0 && !to.Covers(c.State)
 }
 
-// latest returns what c will know when it has taken the statement that waits. c may be nil.
+// latest returns c, or a stand-in with c.next as its statement unless the present statement is later. c may be nil.
 func (c *sharedVariable) latest() *sharedVariable {
 	if c == nil || c.next == nil || c.statement != nil && c.statement.Version().After(c.next.statement.Version()) {
 		return c
@@ -32,7 +33,8 @@ func (c *sharedVariable) latest() *sharedVariable {
 	return &sharedVariable{id: c.id, stated: c.next.Stated, statement: c.next.statement}
 }
 
-// takeOfSilo takes a statement of the silo, or lets it wait. It says false if the statement has overtaken the silo's cut.
+// takeOfSilo takes a statement of the silo, or lets it wait for the cut. It says false if the statement may have a part of a
+// group that the silo has not sent yet. The caller then asks again.
 func (st *statements) takeOfSilo(v *variable, next *pendingStatement) bool {
 	c := st.shared.get(v.id)
 	mayTear := st.meta.grouped.Has(v.id) && !v.awaitsRight && !st.config.faults.noCuts.On() && (!v.complete || next.isNews(v.baseState()))
@@ -41,7 +43,7 @@ func (st *statements) takeOfSilo(v *variable, next *pendingStatement) bool {
 		return false
 	case mayTear && st.cuts.behind():
 		if c.next = next; st.waitsSince == 0 {
-			st.waitsSince = st.agenda.ticks + 1
+			st.waitsSince = st.dueWork.ticks + 1
 		}
 	default:
 		c.next = nil
@@ -91,21 +93,22 @@ func (st *statements) moved() {
 	}
 }
 
-// hurryCut lets bases move without statements, if news keeps coming faster than those.
-func (st *statements) hurryCut(waiting []*sharedVariable) {
-	if st.waitsSince != 0 && st.agenda.ticks-st.waitsSince > statementTicks && st.silo.serves() {
+// stopWaitingForCut lets the bases of waiting move without statements, if the cut has been held up for statementTicks. That
+// happens when deltas keep coming faster than statements.
+func (st *statements) stopWaitingForCut(waiting []*sharedVariable) {
+	if st.waitsSince != 0 && st.dueWork.ticks-st.waitsSince > statementTicks && st.silo.serves() {
 		for _, c := range waiting {
 			st.stopWaiting(c)
 		}
 	}
 }
 
-// namesCome says that the statement which waits has all changes of friends that a change of a log has observed.
-func (us *unitIndex) namesCome(c *sharedVariable, one member) bool {
+// nextStatementCovers says that the statement which waits has all changes of friends that a change of a log has observed.
+func (us *unitIndex) nextStatementCovers(c *sharedVariable, one member) bool {
 	lacks := func(in insertion) bool {
 		return in.by.unit.ofFriend() && in.by.Number > c.latest().receipt(in.by.sequence.alias).Count
 	}
-	if c.next == nil || slices.ContainsFunc(us.foundations(one), lacks) {
+	if c.next == nil || slices.ContainsFunc(us.earlierInsertions(one), lacks) {
 		return false
 	}
 	return !slices.ContainsFunc(us.vars.byID[c.id].observed(one.Op, false), func(run crdt.Run) bool {
@@ -115,8 +118,9 @@ func (us *unitIndex) namesCome(c *sharedVariable, one member) bool {
 	})
 }
 
-// keepWhole stores a group of the logs with its signature, while statements have only a part of it. After a restart the device could
-// not sign the rest, and carries the group like a friend's. waits says that a change of the unit is still in a log.
+// keepWhole stores a group of the logs as a signed unit, while some of its changes have left their logs and others have not.
+// After a restart the device could not sign the partial group, so it carries the stored unit like a friend's. waits says
+// that a change of u is still in a log.
 func (ca *carrier) keepWhole(u *unit, waits bool) {
 	partly := waits && slices.ContainsFunc(u.members, func(one member) bool { return one.entry.left })
 	if u.kept && !partly {

@@ -12,6 +12,11 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// Friends.Receive passes each message here, and Friends.step calls offer for each link. One offer is one message. If more is
+// to come, the sender sets More and waits for Next. A device that could not use something does not queue it: it sends
+// another inventory later, and the friend offers it again. Statements that arrive go to friends_series.go, and units to
+// carrier.
+
 // exchange speaks the protocol of friends on each link. Both sides send a hello with their grants, and answer a hello with an
 // inventory of what they have. Each side then offers the statements and the units that the other lacks and may read.
 type exchange struct {
@@ -21,7 +26,7 @@ type exchange struct {
 	display    *display
 	bases      *bases
 	holds      *holds
-	agenda     *agenda
+	dueWork    *dueWork
 	identity   *identity
 	links      *linkSet
 	shared     *sharedSet
@@ -34,7 +39,7 @@ type exchange struct {
 	ended      []PeerID         // likewise
 }
 
-// unitsAtOnce bounds the signatures that one message makes a device check.
+// signaturesAtOnce bounds the signatures that one message makes a device check.
 const signaturesAtOnce = 64
 
 func (x *exchange) take() (sends []FriendSend, ended []PeerID) {
@@ -42,8 +47,8 @@ func (x *exchange) take() (sends []FriendSend, ended []PeerID) {
 	return sends, ended
 }
 
-// Meet begins a connection, whose id is new and not Silo. who is what the other side has proved; nil for a peer. That has the
-// id which the machine has for it.
+// Meet begins a connection, whose id is new and not Silo. who is the certificate that the other side has proved. For a peer,
+// who is nil, and id is the one that was given to Machine.Meet.
 func (f *Friends) Meet(id PeerID, who *grant.Certificate) { f.exchange.meet(id, who) }
 
 // meet is [Friends.Meet].
@@ -53,11 +58,12 @@ func (x *exchange) meet(id PeerID, who *grant.Certificate) {
 		l.who = *who
 	}
 	x.links.add(l)
-	x.forgive()
+	x.dropPaidDebts()
 	x.greet(l)
 }
 
-// identityChanged stores the identity, draws the conclusions, and tells all who are connected.
+// identityChanged stores the identity after a change of key, grants or bulletin. It drops the units of revoked authors and
+// the signatures of own units, ends the links that are no longer allowed, and greets the other links again.
 func (x *exchange) identityChanged() {
 	x.identity.store()
 	x.identity.decode()
@@ -87,18 +93,18 @@ func (x *exchange) endLinks() {
 func (x *exchange) tick() {
 	x.endLinks()
 	for _, l := range x.links.all {
-		if l.checked == 0 || x.agenda.ticks%retryTicks == 0 {
+		if l.checked == 0 || x.dueWork.ticks%retryTicks == 0 {
 			x.takeSeries(l)
 		}
-		caughtUp := l.missed && l.told != x.news() && x.agenda.ticks%retryTicks == 0
-		if caughtUp || l.due != 0 && x.agenda.ticks >= l.due {
+		caughtUp := l.missed && l.told != x.news() && x.dueWork.ticks%retryTicks == 0
+		if caughtUp || l.due != 0 && x.dueWork.ticks >= l.due {
 			x.sendInventory(l)
 		}
 	}
 }
 
 // news changes when the device may be able to use more: it has got something, or holds something else.
-func (x *exchange) news() uint64 { return x.agenda.progress + x.holds.asks }
+func (x *exchange) news() uint64 { return x.dueWork.progress + x.holds.asks }
 
 func (x *exchange) send(l *friendLink, m friend.Message) {
 	x.sends = append(x.sends, FriendSend{l.id, m})
@@ -153,7 +159,8 @@ func (x *exchange) mayHave(l *friendLink, id wire.ID, now int64) bool {
 		x.identity.granted(id, now) && x.display.unreadable(v) == nil && x.shared.accounted(v)
 }
 
-// sendInventory sends the inventory. What has no room in it comes again, which does no harm.
+// sendInventory tells the other side which statements and changes the device has. If something finds no room in the
+// inventory, the friend sends it again, which does no harm.
 func (x *exchange) sendInventory(l *friendLink) {
 	var haves []friend.Have
 	now, size := x.clock.now(), 0
@@ -179,7 +186,7 @@ func (x *exchange) sendInventory(l *friendLink) {
 }
 
 func (x *exchange) takeInventory(l *friendLink, haves []friend.Have) {
-	l.statements, l.numbers, l.owed, l.looked = map[wire.ID]friend.Version{}, map[sequenceID]uint64{}, nil, 0
+	l.statements, l.numbers, l.owed, l.offeredUpTo = map[wire.ID]friend.Version{}, map[sequenceID]uint64{}, nil, 0
 	for _, h := range haves {
 		if h.Alias == 0 {
 			l.statements[h.Variable] = h.Version
@@ -220,7 +227,7 @@ func (x *exchange) takeUnit(l *friendLink, signed []byte) error {
 
 // offer sends one message with what the other side lacks: statements first, because units rest on them.
 func (x *exchange) offer(l *friendLink) {
-	if l.numbers == nil || l.waiting || len(l.owed) == 0 && l.looked == x.units.orders && !l.sentMore || x.identity.proof() == nil {
+	if l.numbers == nil || l.waiting || len(l.owed) == 0 && l.offeredUpTo == x.units.orders && !l.sentMore || x.identity.proof() == nil {
 		return
 	}
 	var message friend.Message
@@ -236,16 +243,16 @@ func (x *exchange) offer(l *friendLink) {
 			message.Stated, size = append(message.Stated, c.stated), size+len(c.stated.Statement)+len(c.stated.State)
 		}
 	}
-	next := sort.Search(len(x.units.all), func(i int) bool { return x.units.all[i].order > l.looked })
+	next := sort.Search(len(x.units.all), func(i int) bool { return x.units.all[i].order > l.offeredUpTo })
 	for ; next < len(x.units.all) && room(); next++ {
 		u := x.units.all[next]
-		if l.looked = u.order; x.isFor(l, u, now) {
+		if l.offeredUpTo = u.order; x.isFor(l, u, now) {
 			l.has(u)
 			message.Units, size = append(message.Units, u.Signed), size+len(u.Signed)
 		}
 	}
 	if l.waiting = message.More; !message.More {
-		l.looked = x.units.orders
+		l.offeredUpTo = x.units.orders
 	}
 	promised := l.sentMore
 	if l.sentMore = message.More; size > 0 || promised {
@@ -254,7 +261,8 @@ func (x *exchange) offer(l *friendLink) {
 	}
 }
 
-// isFor says whether the other side lacks a unit, and may read all of it. The unit is signed then.
+// isFor says whether the other side lacks u, and may read all of it. If so, it signs a unit of the logs that has no
+// signature yet.
 func (x *exchange) isFor(l *friendLink, u *unit, now int64) bool {
 	lacks := false
 	for _, one := range u.members {

@@ -9,12 +9,16 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// A device hands in the signed changes of friends too, because their authors may stay offline. A change of its own logs that depends on
-// one of those waits until the silos have that.
+// A device hands in the signed changes of friends too, because their authors may stay offline. requests.send calls
+// askToApply for the next batch, and takeVerdicts gets the answer. An author whose changes the silos keep putting off is
+// given up after giveUpTicks.
+//
+// A change of the device's own logs that depends on a friend's change waits until the silos have the friend's. handIns asks
+// holdsUp about each entry.
 
 // askToApply returns a request with the oldest units of friends; nil if none is due.
 func (rq *requests) askToApply() *Ask {
-	if !rq.agenda.handIn || rq.vars.ofFriends == 0 {
+	if !rq.dueWork.handIn || rq.vars.ofFriends == 0 {
 		return nil
 	}
 	a, size := &Ask{}, 0
@@ -23,13 +27,13 @@ func (rq *requests) askToApply() *Ask {
 		if len(a.units) == friend.MaxBatch || size >= friend.BatchBytes {
 			break
 		}
-		if u.ofFriend() && !u.counted && rq.agenda.ticks >= rq.putOff[u.owner] && !rq.units.overtakes(u, going) {
+		if u.ofFriend() && !u.counted && rq.dueWork.ticks >= rq.putOff[u.owner] && !rq.units.overtakes(u, going) {
 			a.units, a.Request.Units = append(a.units, u), append(a.Request.Units, u.Signed)
 			going[u], size = true, size+len(u.Signed)
 		}
 	}
 	if len(a.units) == 0 {
-		rq.agenda.handedInAll()
+		rq.dueWork.handedInAll()
 		return nil
 	}
 	return a
@@ -55,7 +59,7 @@ func (rq *requests) takeVerdicts(a *Ask, results []friend.Result) {
 	}
 	rq.carrier.sweepIfDue()
 	for _, owner := range late {
-		rq.postpone(owner, rq.agenda.ticks-a.tick+retryTicks)
+		rq.postpone(owner, rq.dueWork.ticks-a.tick+retryTicks)
 	}
 	if !slices.ContainsFunc(rq.units.all, func(u *unit) bool { return u.ofFriend() && !u.counted && !u.gone }) {
 		rq.why = ""
@@ -65,9 +69,10 @@ func (rq *requests) takeVerdicts(a *Ask, results []friend.Result) {
 
 func (rq *requests) whyWaiting() string { return rq.why }
 
-// postpone counts some ticks against all changes of an author that wait. So many of them hold nothing up for longer than one does.
+// postpone pauses the units of an author for retryTicks, and adds ticks to the time that each of them has waited. When the
+// oldest has waited for giveUpTicks, it gives them all up. So many units hold nothing up for longer than one does.
 func (rq *requests) postpone(owner commit.Owner, ticks int) {
-	rq.putOff[owner] = rq.agenda.ticks + retryTicks
+	rq.putOff[owner] = rq.dueWork.ticks + retryTicks
 	var oldest *unit
 	for _, u := range rq.units.all {
 		if !u.ofFriend() || u.owner != owner || u.counted {
@@ -75,9 +80,9 @@ func (rq *requests) postpone(owner commit.Owner, ticks int) {
 		}
 		if u.Waited += ticks; oldest == nil {
 			oldest = u
-			rq.units.store(u) // the device may never run for that long at a time
+			rq.units.store(u) // store Waited: the device may never run for giveUpTicks at a time
 		}
-		if oldest.Waited >= patienceTicks {
+		if oldest.Waited >= giveUpTicks {
 			rq.units.decline(u, false)
 		}
 	}
@@ -94,7 +99,7 @@ func (rq *requests) holdsUp(e *entry) bool {
 		waits = rq.units.all[i].ofFriend() && !rq.units.all[i].counted
 	}
 	if _, known := rq.blocked[e]; waits && !known {
-		rq.blocked[e] = rq.agenda.ticks
+		rq.blocked[e] = rq.dueWork.ticks
 	}
 	return waits
 }
@@ -108,7 +113,7 @@ func (rq *requests) awaitsNames(one member) bool {
 	case c.doubts > 0 && rq.statements.expects(c) && !v.awaitsRight && slices.ContainsFunc(v.observed(one.Op, false), isAlias):
 		return true
 	}
-	return c.logNeedsFriend && rq.units.observesFriend(one) && !rq.units.namesCome(c, one)
+	return c.logNeedsFriend && rq.units.observesFriend(one) && !rq.units.nextStatementCovers(c, one)
 }
 
 // parkBlocked parks the variables whose changes have been held up for stallTicks, so that they no longer hold up other variables.
@@ -118,7 +123,7 @@ func (rq *requests) parkBlocked() {
 	}
 	maps.DeleteFunc(rq.blocked, func(e *entry, _ int) bool { return e.done || !rq.holdsUp(e) })
 	for _, u := range rq.units.all {
-		if since, is := rq.blocked[u.members[0].entry]; is && rq.agenda.ticks-since >= stallTicks {
+		if since, is := rq.blocked[u.members[0].entry]; is && rq.dueWork.ticks-since >= stallTicks {
 			rq.handIns.postpone(rq.vars.byID[u.members[0].Variable], "it follows a friend's change, which the silos do not have yet")
 		}
 	}

@@ -30,9 +30,10 @@ type friendLife interface {
 type friendPeers interface {
 	// fromPeer calls peerInput.receive, now or later.
 	fromPeer(*peer, Message) error
-	// unstated says that a peer's base waits for its statement.
-	unstated(*peer, arrival) bool
-	// moveWith takes the statements that fit the peer's cut, and says true, unless a base would still wait then.
+	// awaitsStatement says that a peer's base waits for its statement.
+	awaitsStatement(*peer, arrival) bool
+	// moveWith is called before the bases move to the peer's cut. It says false if a base would still lack its statement.
+	// Otherwise it takes the statements that fit that cut.
 	moveWith(*peer) bool
 }
 
@@ -40,12 +41,13 @@ type friendPeers interface {
 type friendBases interface {
 	// heard comes before the machine takes a message of the silo.
 	heard(Message)
-	// baseMoved follows a delta that was news to a base.
+	// baseMoved is called after a delta has added something to a base.
 	baseMoved(v *variable, delta []byte)
 	baseDropped(*variable)
 	// holdsBase says that what the silo has sent of a variable waits for a statement.
 	holdsBase(*variable) bool
-	// lags says that such a variable keeps the bases from moving to the silo's cut, and moved follows when they do.
+	// lags says that such a variable keeps the bases from moving to the silo's cut. moved is called when the bases have
+	// moved.
 	lags(*variable) bool
 	moved()
 }
@@ -68,7 +70,7 @@ type friendShared interface {
 
 // friendLogs keeps the changes of friends in one order with those of the logs.
 type friendLogs interface {
-	// logged follows when an entry has joined a log.
+	// logged is called when an entry has joined a log.
 	logged(*variable, *entry)
 	// carries says that a friend's change waits which came before a mark.
 	carries(mark uint64) bool
@@ -84,11 +86,12 @@ type friendHandIns interface {
 
 // friendRemovals keeps the removals that may have missed an addition of a friend.
 type friendRemovals interface {
-	// unlogged follows when an entry has left its log.
+	// unlogged is called when an entry has left its log.
 	unlogged(*variable, *entry)
 }
 
-// loadOfFriends deletes the record if the device has no friends now. Nothing would delete it when its variable is revoked.
+// loadOfFriends passes a record to Friends. Without Friends it deletes the record, because nothing else would delete it when
+// its variable is revoked.
 func (m *Machine) loadOfFriends(key string, value []byte) error {
 	if m.friends != nil {
 		return m.friends.life.load(key, value)

@@ -14,11 +14,15 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
+// requests gets the signed parts from the silo, and exchange learns newer bulletins from friends. Both change
+// identity.stored, and then call exchange.identityChanged, which stores it and has decode derive the other fields. The other
+// parts of Friends ask identity what the device may share, and under which names.
+
 // identity is who the device is among friends, and what it may exchange with them. It has the device's key, and what a silo has signed
 // for the device: a certificate, a grant for each shared scope, and the bulletin, which lists revocations.
 type identity struct {
 	*env
-	agenda *agenda
+	dueWork *dueWork
 
 	scheme grant.Scheme
 	faults friend.Faults
@@ -53,7 +57,7 @@ func (me *identity) store() { me.out.store(identityKey, me.stored.Append(nil)) }
 func (me *identity) identify() {
 	if owner := friend.OwnerOf(me.scheme, me.meta.principal); owner != me.owner {
 		me.owner = owner
-		me.agenda.sweepLater()
+		me.dueWork.sweepLater()
 		clear(me.aliases)
 	}
 }
@@ -146,7 +150,7 @@ func (me *identity) addShare(s grant.Scope) error {
 
 func (me *identity) removeShare(at int) {
 	me.stored.Shares = slices.Delete(me.stored.Shares, at, at+1)
-	me.agenda.sweepLater()
+	me.dueWork.sweepLater()
 }
 
 // refuseShare removes a share that the silo will never grant.
@@ -219,7 +223,7 @@ func (me *identity) grantsFor(theirs []grant.Grant) (all [][]byte) {
 	return all
 }
 
-// locator returns the locator of the narrowest share with a variable; nil if there is none.
+// locator returns the locator of the narrowest shared scope that covers id; nil if there is none. See friend.Veil.
 func (me *identity) locator(id wire.ID) (longest []byte) {
 	for _, s := range me.stored.Shares {
 		if s.Scope.Covers(id) && len(s.Veil.Locator) > len(longest) {
@@ -229,8 +233,8 @@ func (me *identity) locator(id wire.ID) (longest []byte) {
 	return longest
 }
 
-// rangeTest returns a function that says whether a locator of a unit overlaps with a range that the device shares. It looks at
-// each once, because that takes a hash for each range.
+// rangeTest returns a function that says whether the n-th locator of u, counted from 1, overlaps with a range that the
+// device shares. The function caches its answers, because each takes a hash for each range.
 func (me *identity) rangeTest(u *unit) func(locator uint64) bool {
 	known := map[uint64]bool{0: false}
 	return func(n uint64) bool {

@@ -6,11 +6,12 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// The changes of friends are shown in a layer over the base and the log of their variable.
+// The changes of friends are shown in a layer over the base and the log of their variable. display.cached calls layer to add
+// them.
 //
-// One dot can have three names: that of its opening on the devices of its author, that of the opening's alias among friends, and the
-// ledger's once the change is applied. A removal must hit the dot under whichever name it is shown. So what an operation has observed
-// is given all its names.
+// One dot can have three names. On the devices of its author it has the name of its opening. Among friends it has the
+// opening's alias. Once the change is applied, it has a name of the ledger. A removal must hit the dot under whichever name
+// it is shown, so the dots that an operation has observed are given all their names here.
 
 // layer joins the changes of friends into what a variable shows.
 func (ss *sharedSet) layer(v *variable) {

@@ -24,22 +24,22 @@ type friendLink struct {
 	statements map[wire.ID]friend.Version
 	numbers    map[sequenceID]uint64
 
-	owed     []wire.ID // variables whose statements it may lack
-	looked   uint64    // the order up to which units were offered
-	waiting  bool      // for its Next
-	sentMore bool      // the device's last message has promised another
+	owed        []wire.ID // variables whose statements it may lack
+	offeredUpTo uint64    // the unit.order up to which units were offered
+	waiting     bool      // the device waits for the other side's Next
+	sentMore    bool      // the device's last message has promised another
 
 	// See friends_series.go.
 	series   map[wire.ID]*pendingStatement // its statements that are not taken yet
 	inSeries bool                          // more of them are to come
-	checked  int                           // how many ties and variables the last look at them went through
+	checked  int                           // how many ties and variables the last check of the series went through
 
 	missed bool   // it has sent what the device could not use then, so it is to get another inventory
 	told   uint64 // exchange.news at the device's last inventory
 	due    int    // the tick at which a change that it has sent is no longer dated in the future; 0 for none
 }
 
-// has notes that the other side has a unit.
+// has notes that the other side has a unit, so that it is not sent there.
 func (l *friendLink) has(u *unit) {
 	if l.numbers == nil {
 		return
@@ -115,7 +115,7 @@ func (ls *linkSet) offerStatement(id wire.ID) {
 // offerUnits has each friend offered all units that it lacks, also those that were passed over.
 func (ls *linkSet) offerUnits() {
 	for _, l := range ls.all {
-		l.looked = 0
+		l.offeredUpTo = 0
 	}
 }
 

@@ -30,7 +30,7 @@ func (us *unitIndex) causes(one member) (all []member) {
 			all = append(all, us.find(s, func(c member) bool { return c.Last >= to }))
 		}
 	}
-	for _, in := range us.foundations(one) {
+	for _, in := range us.earlierInsertions(one) {
 		if in.by.sequence != one.sequence {
 			all = append(all, in.by)
 		}
@@ -40,7 +40,7 @@ func (us *unitIndex) causes(one member) (all []member) {
 
 // observesFriend says whether a change of a log has observed one in the layer.
 func (us *unitIndex) observesFriend(one member) bool {
-	if slices.ContainsFunc(us.foundations(one), func(in insertion) bool { return in.by.unit.ofFriend() }) {
+	if slices.ContainsFunc(us.earlierInsertions(one), func(in insertion) bool { return in.by.unit.ofFriend() }) {
 		return true
 	}
 	return slices.ContainsFunc(us.vars.byID[one.Variable].observed(one.Op, false), func(run crdt.Run) bool {
@@ -75,7 +75,9 @@ func (us *unitIndex) needs(u *unit) (needs []friend.Need) {
 	return us.shared.withCounted(u, needs)
 }
 
-// locate says in which shares the needs of a group are. A friend may have one in a range, and not have heard of its key.
+// locate adds to a group, for each need, the locator of the shared scope that has the need's variable. A need names its
+// variable only by a tag. With the locator, a friend can tell that the variable is in one of its ranges, even if it has not
+// heard of the key.
 func (us *unitIndex) locate(body *friend.Unit) {
 	if !body.Changes[0].Grouped() {
 		return
@@ -94,7 +96,8 @@ func (us *unitIndex) locate(body *friend.Unit) {
 	}
 }
 
-// met says whether the device has what a friend's unit needs, of the variables that it shares.
+// met says whether the device has all changes that a friend's unit needs. It skips needs in variables that the device does
+// not share, and notes those in u.unknown.
 func (us *unitIndex) met(u *unit) bool {
 	inRange := us.identity.rangeTest(u)
 	return us.identity.judge.Passes(friend.UnitNeeds, !slices.ContainsFunc(u.Needs, func(n friend.Need) bool {
@@ -110,7 +113,8 @@ func (us *unitIndex) met(u *unit) bool {
 	}))
 }
 
-// withCounted adds the changes that a unit has observed by their aliases, and that the device has in its statements by now.
+// withCounted adds needs for the changes that u has observed under their aliases, and that no longer wait because a
+// statement counts them. Without those needs the unit would overreach.
 func (ss *sharedSet) withCounted(u *unit, needs []friend.Need) []friend.Need {
 	for _, e := range ss.excesses(u, needs) {
 		r := ss.byTag[e.variable].receipt(e.Actor)
@@ -123,7 +127,8 @@ func (ss *sharedSet) withCounted(u *unit, needs []friend.Need) []friend.Need {
 	return needs
 }
 
-// excess is a run of an alias that a unit has observed, and that goes beyond its needs.
+// excess is a range of dots that a unit has observed under an alias, and that goes beyond the unit's needs. seen is the last
+// dot that the needs cover.
 type excess struct {
 	crdt.Run
 	variable commit.Tag
@@ -144,8 +149,8 @@ func (ss *sharedSet) excesses(u *unit, needs []friend.Need) (all []excess) {
 // overreaches says that a signed unit has observed dots beyond its needs, as friend.Overreaches judges that by the device's
 // statements. No silo would take that unit.
 func (ss *sharedSet) overreaches(u *unit) bool {
-	if !u.sized {
-		u.beyond, u.sized = ss.excesses(u, u.Needs), true
+	if !u.beyondKnown {
+		u.beyond, u.beyondKnown = ss.excesses(u, u.Needs), true
 	}
 	return !ss.identity.judge.Passes(friend.UnitReach, !slices.ContainsFunc(u.beyond, func(e excess) bool {
 		return friend.Overreaches(e.Run, e.seen, ss.byTag[e.variable].receipt(e.Actor))

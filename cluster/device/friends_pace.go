@@ -45,8 +45,9 @@ func (x *exchange) pause(id PeerID, size int) time.Duration {
 	return max(0, owed-burst)
 }
 
-// forgive forgets the principals that owe nothing. The others cannot get rid of their debt by connecting again.
-func (x *exchange) forgive() {
+// dropPaidDebts forgets the principals whose spent time has passed. The others stay, so that nobody gets rid of a debt by
+// connecting again.
+func (x *exchange) dropPaidDebts() {
 	now := x.clock.now()
 	maps.DeleteFunc(x.spentUntil, func(_ string, until int64) bool { return until <= now })
 }

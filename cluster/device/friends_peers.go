@@ -9,15 +9,20 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/internal/friend"
 )
 
-// backlogs keeps the messages of a peer from the machine while they wait for a statement.
+// With Friends, Machine.Receive passes each message of a peer to fromPeer, and not straight to peerInput. Friends.step has
+// the backlogs read again after each tick and after progress. If a statement does not come within statementTicks, the device
+// ignores that variable from that peer.
+
+// backlogs holds back the messages of a peer while they wait for a statement.
 //
-// A peer's base does not say which changes of friends it contains. So a shared variable does not move by it. A peer that shares the
-// variable sends the statement too, and its other messages wait for that, as they would on a slow link.
+// A peer's base does not say which changes of friends it contains. So the base of a shared variable must not take it alone.
+// A peer that shares the variable sends the statement too. Its other messages wait for that statement, as they would on a
+// slow link.
 type backlogs struct {
 	*env
 	peers     *peerSet
 	peerInput *peerInput
-	agenda    *agenda
+	dueWork   *dueWork
 	identity  *identity
 	links     *linkSet
 	shared    *sharedSet
@@ -25,7 +30,7 @@ type backlogs struct {
 	exchange  *exchange
 
 	byPeer map[*peer]*backlog
-	readAt uint64 // agenda.progress when they were last read
+	readAt uint64 // dueWork.progress when they were last read
 }
 
 // backlog is the messages of a peer that wait, in order.
@@ -57,8 +62,8 @@ func (bs *backlogs) fromPeer(p *peer, message Message) error {
 
 // step reads the backlogs after a tick, or after progress.
 func (bs *backlogs) step() {
-	if len(bs.byPeer) > 0 && (bs.agenda.ticks != bs.clock.ticks || bs.readAt != bs.agenda.progress) {
-		bs.readAt = bs.agenda.progress
+	if len(bs.byPeer) > 0 && (bs.dueWork.ticks != bs.clock.ticks || bs.readAt != bs.dueWork.progress) {
+		bs.readAt = bs.dueWork.progress
 		bs.readAll()
 	}
 }
@@ -91,8 +96,8 @@ func (bs *backlogs) read(p *peer, b *backlog) {
 	}
 }
 
-// statementOf returns the statement in a peer's series that has all of a share; nil if there is none. It may wait for a variable that
-// is not shared, and that comes in the same batch.
+// statementOf returns the statement in the peer's series whose state has all deltas of s; nil if there is none. That
+// statement may itself be waiting for a variable that is not shared, and that comes in the same batch.
 func (bs *backlogs) statementOf(p *peer, s *Share) *pendingStatement {
 	l := bs.links.find(p.id)
 	if l == nil || l.series[s.Variable] == nil {
@@ -105,18 +110,21 @@ func (bs *backlogs) statementOf(p *peer, s *Share) *pendingStatement {
 	return next
 }
 
-// unstated says that a peer's base waits for its statement.
-func (bs *backlogs) unstated(p *peer, a arrival) bool { return a.based(p) && !bs.takesBase(a.share) }
+// awaitsStatement says that a peer's base waits for its statement.
+func (bs *backlogs) awaitsStatement(p *peer, a arrival) bool {
+	return a.based(p) && !bs.takesBase(a.share)
+}
 
-// moveWith takes the statements that fit a peer's cut, and says true, unless a base would still wait then.
+// moveWith is called before the bases move to a peer's cut. It says false if a base would still lack its statement, or if
+// the peer has not sent all that the device holds. Otherwise it takes the statements that fit that cut.
 func (bs *backlogs) moveWith(p *peer) bool {
 	var all []*pendingStatement
 	l := bs.links.find(p.id)
 	if l != nil {
-		all = bs.exchange.fitting(l, max(bs.meta.cut, p.arrivals.cut.Position))
+		all = bs.exchange.takeableStatements(l, max(bs.meta.cut, p.arrivals.cut.Position))
 	}
-	for _, a := range p.arrivals.line {
-		if bs.unstated(p, a) && !slices.Contains(all, bs.statementOf(p, a.share)) {
+	for _, a := range p.arrivals.waiting {
+		if bs.awaitsStatement(p, a) && !slices.Contains(all, bs.statementOf(p, a.share)) {
 			return false
 		}
 	}
@@ -128,7 +136,8 @@ func (bs *backlogs) moveWith(p *peer) bool {
 	return true
 }
 
-// takesBase says that the device may take the base in a share: it would still know what its own base contains, or need not know.
+// takesBase says that the device may take the base in s without a statement. Either the variable has nothing to do with
+// friends, or s adds nothing to a base that is accounted.
 func (bs *backlogs) takesBase(s *Share) bool {
 	v := bs.vars.byID[s.Variable]
 	if len(s.Deltas) == 0 && s.Confirmed == 0 || bs.identity.judge.Passes(friend.PeerBase, !bs.signedOnly(v)) {

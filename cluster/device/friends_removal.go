@@ -9,16 +9,21 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
+// bases.absorb calls unlogged for each entry that leaves a log. An own change that has observed dots under an alias is kept
+// as a removal. After a sweep, Friends.step calls review, which checks each removal against the base, and logs a new change
+// if the base has an addition that the removal has missed.
+
 // removals completes the removals of this store that have missed an addition of a friend.
 //
-// The ledger removes only what it has, or a friend could remove additions in advance. So a change misses an addition that the device
-// has given up, and whose author hands it in later. The device keeps such a change, and goes on following its variable. When a
-// statement has the addition, it hands in the rest of the change: see friends_rest.go.
+// The ledger removes only dots that it has, or a friend could remove additions in advance. So a removal misses an addition
+// if the device has given that addition up, and its author hands it in later. The device keeps such a removal, and goes on
+// following its variable. When a statement has the addition, the device hands in a second change that removes it. That
+// change is called the rest: see friends_rest.go.
 type removals struct {
 	*env
 	openings *openings
 	logs     *changeLogs
-	agenda   *agenda
+	dueWork  *dueWork
 	shared   *sharedSet
 
 	due []wire.ID // the variables whose removals the next step reviews
@@ -51,6 +56,7 @@ func (rs *removals) load(position uint64, value []byte) error {
 	return nil
 }
 
+// isAlias says whether r names dots by an alias.
 func isAlias(r crdt.Run) bool { return r.Actor.OnDevice() && !r.Actor.IsOpening() }
 
 // mayMiss says whether an entry is a change of this store that has observed dots of friends.
@@ -90,12 +96,12 @@ func (rs *removals) unlogged(v *variable, e *entry) {
 	for _, r := range c.removals {
 		if e.Refusal != 0 && r.rest != nil && bytes.Equal(e.Op, r.rest) {
 			r.denied = true
-			rs.agenda.sweepLater()
+			rs.dueWork.sweepLater()
 		}
 	}
 	if v.mayMiss(e) {
 		c.removals = append(c.removals, &removal{Change: e.Change, position: e.position})
-		rs.agenda.sweepLater()
+		rs.dueWork.sweepLater()
 	}
 }
 
@@ -121,12 +127,13 @@ func (rs *removals) review() {
 			return over
 		})
 	}
-	if rs.logs.turns != turns { // a full disk may take later changes and not these, which must leave no gap in a sequence
+	if rs.logs.turns != turns { // a full disk may lose the rests and store later changes. A new opening avoids a gap
 		rs.openings.reopen(false)
 	}
 }
 
-// finish makes the rest of a removal if the base has something that it has missed. It says whether the device needs it no more.
+// finish logs the rest of r if the base has a dot that r has missed. It says whether r can be dropped: all additions that r
+// has observed have come, and none is left to remove.
 func (rs *removals) finish(c *sharedVariable, v *variable, r *removal) bool {
 	if r.rest != nil && v.logs(r.rest) {
 		return false

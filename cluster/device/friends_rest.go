@@ -11,10 +11,12 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// The rest of a change is an operation that ends the dots which the change has missed. It repeats nothing that the change has
-// written, so it may be applied any number of times.
+// A change may miss a friend's addition that reaches the ledger after it (friends_removal.go). This file computes the rest
+// of such a change for removals.finish: an operation that ends exactly the missed dots. It repeats nothing that the change
+// has written, so it may be applied any number of times.
 
-// ended returns a delta in which the dots that a change has observed are dead, and which has nothing else. by chooses and names them.
+// ended returns a delta that removes the dots which c has observed, and does nothing else. by chooses among those dots, and
+// names them. It joins the effect of c twice, without the dots and with them, and returns what the second join has added.
 func (v *variable) ended(c *commit.Change, by crdt.Renaming) (delta []byte) {
 	state := v.empty()
 	for _, by := range []crdt.Renaming{func(crdt.Run, func(crdt.Run)) {}, by} { // the second effect adds only those dots to the first
@@ -35,12 +37,13 @@ func (v *variable) ended(c *commit.Change, by crdt.Renaming) (delta []byte) {
 	return delta
 }
 
-// restOfSet is for a Set or an RWSet, the only types whose operations name their elements. It returns one that ends the dots of a delta; nil
-// if none is due. more says that some dots are left for later.
+// restOfSet returns an operation of a Set or an RWSet that removes the dots of the delta ended from base; nil if none is
+// due. Only these two types have operations that name their elements. more says that some dots are left for later.
 //
-// In a Set that operation is a removal. In an RWSet only a missed removal shows, and an addition ends that. Either may be the
-// opposite of the change. So it waits while the element has an older dot of that sort, such as the change's own: the missed dot
-// makes no difference until then. The rest of a change that only removes need not wait.
+// In a Set the operation is a removal. In an RWSet only a missed removal has a visible effect, and an addition ends it.
+// Either may be the opposite of what the original change did. So a missed dot is left for later while its element has an
+// older dot of the same sort, such as the change's own: until then the missed dot makes no difference. onlyRemoves says that
+// the change has no dots of its own. Its rest need not wait.
 func restOfSet(base wire.Object, ended []byte, onlyRemoves bool) (op []byte, more bool) {
 	verbatim := crdt.StringCodec[string]()
 	// An RWSet is encoded as a Set of marks. The type has just made both encodings.

@@ -11,12 +11,13 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// A friend sends its statements as a series, in one message or several, and may leave any out. So the device could get a part of a
-// group. Against that, each statement has the ties of its variable, under the silo's signature. A commit.Tie names another variable
-// and the position of the last group that has changed both.
+// A series is the statements that a friend sends together, in one message or several. The friend may leave any out, so the
+// device could get a part of a group. To prevent that, each statement lists the ties of its variable, under the silo's
+// signature. A tie (commit.Tie) names another variable, and the position of the last group that has changed both.
 //
-// The device takes, in one step, the most statements that leave no copy of a tied variable behind. The others wait on their link. They
-// hold up nothing that a silo or another friend sends.
+// Friends.Receive collects a series, and calls takeSeries when it has ended. The device takes, in one step, as many
+// statements as it can without leaving the copy of a tied variable behind. The others wait on their link, and exchange.tick
+// checks them again. They hold up nothing that a silo or another friend sends.
 
 // collect keeps a friend's statement until its series has ended.
 func (x *exchange) collect(l *friendLink, next *pendingStatement) {
@@ -33,7 +34,7 @@ func (x *exchange) collect(l *friendLink, next *pendingStatement) {
 }
 
 // takeSeries takes the statements of a friend that need not wait.
-func (x *exchange) takeSeries(l *friendLink) { x.takeAll(l, x.fitting(l, x.meta.cut)) }
+func (x *exchange) takeSeries(l *friendLink) { x.takeAll(l, x.takeableStatements(l, x.meta.cut)) }
 
 func (x *exchange) takeAll(l *friendLink, all []*pendingStatement) {
 	for _, next := range all {
@@ -60,8 +61,9 @@ func (ss *sharedSet) movesBase(next *pendingStatement) bool {
 	return ss.display.unreadable(v) != nil || next.isNews(v.baseState())
 }
 
-// usable returns the statements of a series that the device could take, were it not for their ties. It drops those that it cannot use.
-// A device that is served leaves news of grouped kinds to its silo, which has the variables that the friend lacks too.
+// usable returns the statements of a series that the device could take, were it not for their ties. It drops from the series
+// those that the device cannot use. While the silo serves the device, news of grouped kinds is not usable: the silo will
+// send it, together with the variables that the friend lacks.
 func (x *exchange) usable(l *friendLink) (all []*pendingStatement) {
 	for id, next := range l.series {
 		grouped := x.meta.grouped.Has(id) || next.statement.Ties.Last() > 0
@@ -95,6 +97,8 @@ func (ss *sharedSet) supersedes(s *friend.Statement) bool {
 	return ss.identity.judge.Passes(friend.StatementOrder, newer && sameHistory)
 }
 
+// mayTake says that the device holds and shares the variable of a statement, and that the statement is recent enough for a
+// first copy. If the base is not accounted, the statement must also contain all of it.
 func (x *exchange) mayTake(next *pendingStatement) bool {
 	v := x.vars.byID[next.statement.Variable]
 	if v == nil || !v.asked || v.barred || !x.identity.granted(v.id, x.clock.now()) {
@@ -104,8 +108,9 @@ func (x *exchange) mayTake(next *pendingStatement) bool {
 	return !tooEarly && (x.shared.accounted(v) || v.within(next.State))
 }
 
-// fitting returns the statements of a series that show no part of a group, if all bases are at a cut or beyond.
-func (x *exchange) fitting(l *friendLink, cut uint64) []*pendingStatement {
+// takeableStatements returns the statements of a series that can be taken together without showing a part of a group. It
+// assumes that all bases are at cut or beyond. It marks the other usable ones as heldBack.
+func (x *exchange) takeableStatements(l *friendLink, cut uint64) []*pendingStatement {
 	if l.inSeries || len(l.series) == 0 || x.identity.proof() == nil {
 		return nil
 	}
@@ -166,8 +171,9 @@ func (t *tieCheck) fits(next *pendingStatement) bool {
 	return ties.Forgotten <= has && !slices.ContainsFunc(ties.All, func(tie commit.Tie) bool { return tie.Position > has && !t.holds(next, tie) })
 }
 
-// holds says that the application will not miss a group in the variable of a tie. What a silo is sending may be older than that
-// group, so it counts as a copy.
+// holds says that the variable of a tie will not lack the tie's group if next is taken. That is so if the device has no copy
+// of it, if the copy has the group, or if the series brings the group. A copy that a silo is still sending may be older than
+// the group, so it counts as a copy.
 func (t *tieCheck) holds(next *pendingStatement, tie commit.Tie) bool {
 	v := t.variable(tie.Variable)
 	if v == nil || !v.asked && !v.barred { // it may be a new key of a range: a tag does not tell

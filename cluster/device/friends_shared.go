@@ -11,6 +11,10 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
+// The other parts of Friends keep their state of a variable in its sharedVariable, which is called c throughout. This file
+// finds those records, stores their statements, and answers from a statement's receipts which changes the base contains. It
+// also gives an operation the ledger's names for the dots of friends that it has observed (translated).
+
 // sharedSet has what the device knows of each shared variable beside its base: the statement, and the layer of friends' changes.
 type sharedSet struct {
 	*env
@@ -18,7 +22,7 @@ type sharedSet struct {
 	logs     *changeLogs
 	ranges   *ranges
 	display  *display
-	agenda   *agenda
+	dueWork  *dueWork
 	identity *identity
 
 	byID  map[wire.ID]*sharedVariable
@@ -42,7 +46,7 @@ type sharedVariable struct {
 	retry       int               // the tick before which none is asked for again
 	timedOut    bool              // it has waited for too long, so its base moves without a statement
 	doubts      int               // how many statements must come before the device knows if the silos have a change that it has given up
-	unfit       string            // why the silo gives no statement
+	noStatement string            // why the silo gives no statement
 
 	// See carrier.
 	layer          []member // the changes of friends that the statement does not count, in order
@@ -170,7 +174,8 @@ func (ss *sharedSet) storeStatement(c *sharedVariable) {
 	}
 }
 
-// dropStatement drops the layer too, of which nobody can tell any more what the base contains.
+// dropStatement drops the statement of c, and gives up the changes in its layer. Without the statement, the device cannot
+// tell which of them the base contains.
 func (ss *sharedSet) dropStatement(c *sharedVariable) {
 	for _, one := range c.layer {
 		one.unit.gone = true
@@ -179,7 +184,7 @@ func (ss *sharedSet) dropStatement(c *sharedVariable) {
 		ss.out.store(statementKey(c.id), nil)
 	}
 	c.stated, c.statement = friend.Stated{}, nil
-	ss.agenda.sweepLater()
+	ss.dueWork.sweepLater()
 }
 
 // forget drops all that Friends knows of a variable.
@@ -219,8 +224,9 @@ func (v *variable) observed(op []byte, all bool) (runs []crdt.Run) {
 	return runs
 }
 
-// forSilo returns an operation of a log as it is handed in. It also uses the statement that waits for the cut, which may wait for this
-// very change. The log must not have those names yet: friends take no change that has observed more than the signed state.
+// forSilo returns an operation of a log as it is handed in. It adds the ledger's names from the statement that waits for the
+// cut, because the cut may be waiting for this very change. The entry in the log must not get those names yet: friends take
+// no change that has observed more than the signed state.
 func (ss *sharedSet) forSilo(v *variable, op []byte) []byte {
 	c := ss.byID[v.id]
 	if c == nil || c.next == nil {
@@ -229,10 +235,12 @@ func (ss *sharedSet) forSilo(v *variable, op []byte) []byte {
 	return c.latest().translated(v, func() wire.Copyable { return c.latestState(v) }, op)
 }
 
-// translated has an operation observe the dots of friends under the names that the ledger has given them too. c may be nil.
+// translated returns op so that it observes each dot of a friend under the ledger's name too, as far as the statement knows
+// that name. c may be nil.
 //
-// A friend may have signed two changes under one number, and the ledger may have taken the other. Its dots then belong to other
-// elements, and silos would refuse an operation that removes those. So where the base can tell, only the right ones are kept.
+// A friend may have signed two changes under one number, and the ledger may have taken the one that the device has not
+// shown. The ledger's dots then belong to other elements, and silos would refuse an operation that removes those. So if op
+// names its elements, only the dots that the base has for these elements are added.
 func (c *sharedVariable) translated(v *variable, base func() wire.Copyable, op []byte) []byte {
 	counted := func(r crdt.Run) bool { return !r.Actor.IsOpening() && r.From <= c.receipt(r.Actor).Dots }
 	if c.lineage() == nil || !slices.ContainsFunc(v.observed(op, false), counted) {

@@ -11,11 +11,15 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
+// Friends.step calls send, which makes up to one request of each requestKind. The host gets them from Friends.Take, sends
+// them to the silo, and passes each answer to Friends.Answered. This file also handles the first kind: the certificate, the
+// grants and the bulletin, which it asks for in each session and renews before they expire.
+
 // requests asks the silo for what Friends needs of it: grants and statements. It also hands in the changes of friends (friends_handin.go).
 type requests struct {
 	*env
 	handIns    *handIns
-	agenda     *agenda
+	dueWork    *dueWork
 	identity   *identity
 	shared     *sharedSet
 	units      *unitIndex
@@ -27,27 +31,27 @@ type requests struct {
 	requestState
 }
 
-// requestState is the fields of requests that hold for one session.
+// requestState is the fields of requests that are reset with each session.
 type requestState struct {
 	asks   [requestKinds]*Ask // under way
-	pauses [requestKinds]int  // the tick before which there is no further one
+	pauses [requestKinds]int  // for each kind, the tick before which no further request is sent
 	why    string             // why the last one has failed
 
 	renewAt int64         // when the certificate and all grants are asked for again
 	scopes  []grant.Scope // whose grants are to be asked for
 	revoked bool          // there is a new bulletin
-	quiet   int           // the tick before which that is not fetched
+	quiet   int           // the tick before which a new bulletin is not fetched
 
 	putOff  map[commit.Owner]int // the tick before which the units of an author are not tried again
 	blocked map[*entry]int       // the tick since which an entry is held up
 }
 
 const (
-	// statementTicks is how long a base waits for a statement. One that shows changes of friends waits for patienceTicks.
+	// statementTicks is how long a base waits for a statement. One that shows changes of friends waits for giveUpTicks.
 	statementTicks = int(5 * time.Second / TickTime)
-	// patienceTicks is for how long silos may put off a friend's change before the device gives it up. The device's own changes
+	// giveUpTicks is for how long silos may put off a friend's change before the device gives it up. The device's own changes
 	// that need it wait for as long.
-	patienceTicks = int(time.Minute / TickTime)
+	giveUpTicks = int(time.Minute / TickTime)
 	// renewTime is how often grants are renewed at least.
 	renewTime = int64(time.Hour)
 )
@@ -77,7 +81,7 @@ type Ask struct {
 // changeSession follows the beginning or the end of a session.
 func (rq *requests) changeSession() {
 	rq.requestState = requestState{putOff: map[commit.Owner]int{}, blocked: map[*entry]int{}}
-	rq.agenda.handInLater()
+	rq.dueWork.handInLater()
 	rq.units.forgetDeclines()
 	rq.statements.changeSession()
 }
@@ -102,7 +106,7 @@ func (rq *requests) wantGrant(s grant.Scope) { rq.scopes = append(rq.scopes, s) 
 func (rq *requests) tick() {
 	if rq.statements.session != 0 {
 		rq.statements.tick(rq.asks[forStatements])
-		rq.agenda.handInLater()
+		rq.dueWork.handInLater()
 		rq.parkBlocked()
 	}
 }
@@ -113,11 +117,11 @@ func (rq *requests) send() {
 		return
 	}
 	for e, next := range [requestKinds]func() *Ask{rq.askGrants, rq.statements.ask, rq.askToApply} {
-		if rq.asks[e] != nil || rq.agenda.ticks < rq.pauses[e] {
+		if rq.asks[e] != nil || rq.dueWork.ticks < rq.pauses[e] {
 			continue
 		}
 		if a := next(); a != nil {
-			a.kind, a.tick, rq.asks[e], rq.unsent = requestKind(e), rq.agenda.ticks, a, append(rq.unsent, a)
+			a.kind, a.tick, rq.asks[e], rq.unsent = requestKind(e), rq.dueWork.ticks, a, append(rq.unsent, a)
 		}
 	}
 }
@@ -140,7 +144,7 @@ func (rq *requests) answered(a *Ask, answer friend.Answer, err error) {
 	rq.asks[a.kind], rq.why = nil, ""
 	rq.out.wake()
 	if err != nil {
-		rq.why, rq.pauses[a.kind], answer = wire.WithoutFate(err.Error()), rq.agenda.ticks+retryTicks, friend.Answer{Results: make([]friend.Result, parts)}
+		rq.why, rq.pauses[a.kind], answer = wire.WithoutFate(err.Error()), rq.dueWork.ticks+retryTicks, friend.Answer{Results: make([]friend.Result, parts)}
 	}
 	if errors.Is(err, wire.ErrUnsupported) || errors.Is(err, wire.ErrDenied) {
 		rq.close(err)
@@ -163,7 +167,7 @@ func (rq *requests) close(why error) {
 	rq.why = ""
 	rq.statements.close(why)
 	for _, u := range rq.units.all {
-		u.counted = false // no statement will take it out, so patience must
+		u.counted = false // no statement will remove it, so it must be given up after giveUpTicks
 	}
 }
 
@@ -184,7 +188,7 @@ func (rq *requests) askGrants() *Ask {
 	if renews || len(rq.scopes) > 0 {
 		n := min(len(rq.scopes), friend.MaxScopes)
 		r.Key, r.Scopes, rq.scopes = grant.NewSigner(rq.identity.scheme, rq.identity.stored.Seed).Public, rq.scopes[:n:n], rq.scopes[n:]
-	} else if !rq.revoked || rq.agenda.ticks < rq.quiet {
+	} else if !rq.revoked || rq.dueWork.ticks < rq.quiet {
 		return nil
 	}
 	rq.revoked = false
@@ -195,12 +199,12 @@ func (rq *requests) takeGrants(r *friend.Request, a *friend.Answer) {
 	now := rq.clock.now()
 	bulletin, err := grant.DecodeBulletin(grant.Body(a.Bulletin))
 	if err != nil || len(a.Authority) == 0 {
-		rq.renewAt, rq.pauses[forGrants] = 0, rq.agenda.ticks+retryTicks
+		rq.renewAt, rq.pauses[forGrants] = 0, rq.dueWork.ticks+retryTicks
 		return
 	}
 	rq.identity.setAuthority(a, bulletin)
 	// All devices fetch each bulletin. So the longer it is, the less often they do.
-	rq.quiet = rq.agenda.ticks + len(bulletin.Revocations)
+	rq.quiet = rq.dueWork.ticks + len(bulletin.Revocations)
 	if own, err := grant.DecodeCertificate(grant.Body(a.Certificate)); err == nil && len(r.Key) > 0 {
 		rq.identity.setCertificate(a.Certificate)
 		if now >= rq.renewAt {
@@ -216,7 +220,7 @@ func (rq *requests) takeGrants(r *friend.Request, a *friend.Answer) {
 		case result.Outcome == friend.Never:
 			rq.identity.refuseShare(at, result.Reason)
 		case result.Outcome == friend.Later:
-			later, rq.why, rq.pauses[forGrants] = append(later, scope), result.Reason, rq.agenda.ticks+retryTicks
+			later, rq.why, rq.pauses[forGrants] = append(later, scope), result.Reason, rq.dueWork.ticks+retryTicks
 		default:
 			rq.scopes = append(rq.scopes, scope)
 		}
@@ -229,7 +233,7 @@ func (rq *requests) takeGrants(r *friend.Request, a *friend.Answer) {
 // reviewGrants asks for the statements that are missing, and again for the grants that the bulletin has ended.
 func (rq *requests) reviewGrants(now int64) {
 	if rq.identity.judge.Revoked(rq.identity.certificate) {
-		rq.renewAt, rq.pauses[forGrants] = 0, rq.agenda.ticks+1
+		rq.renewAt, rq.pauses[forGrants] = 0, rq.dueWork.ticks+1
 	}
 	for _, v := range rq.vars.sorted() {
 		if !rq.shared.follows(v) {
@@ -240,7 +244,7 @@ func (rq *requests) reviewGrants(now int64) {
 		}
 		for i, g := range rq.identity.grants {
 			if g.Scope.Covers(v.id) && rq.identity.judge.Allows(rq.identity.grants[i:i+1], v.id, false, now) < 0 && !slices.Contains(rq.scopes, g.Scope) {
-				rq.scopes, rq.pauses[forGrants] = append(rq.scopes, g.Scope), max(rq.pauses[forGrants], rq.agenda.ticks+1)
+				rq.scopes, rq.pauses[forGrants] = append(rq.scopes, g.Scope), max(rq.pauses[forGrants], rq.dueWork.ticks+1)
 			}
 		}
 	}

@@ -13,11 +13,15 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// statements keeps the statement of each shared variable up to date. A statement is a state of a variable with the receipts of all
-// changes that it contains, signed by a silo.
+// heard sees each message of the silo before the Machine does, and marks variables as outdated. requests.send calls ask for
+// a request about those, and passes the answer to answered. Meanwhile holdsBase keeps bases from settling them. take finally
+// joins a statement's state into the base, whether the silo or a friend has sent it.
+
+// statements keeps the statement of each shared variable up to date. A statement is a state of a variable with the receipts
+// of all changes that it contains, signed by a silo.
 //
-// When the silo sends news of a shared variable, the news stays staged, and the device asks for a statement. The base moves when that
-// has come, or when it has waited for too long. All fields hold for one session.
+// When the silo sends a delta of a shared variable, the delta stays staged, and the device asks for a statement. The base
+// moves when the statement has come, or when the wait has lasted too long. The fields are reset with each session.
 type statements struct {
 	*env
 	openings *openings
@@ -29,29 +33,29 @@ type statements struct {
 	display  *display
 	history  *history
 	bases    *bases
-	agenda   *agenda
+	dueWork  *dueWork
 	identity *identity
 	links    *linkSet
 	shared   *sharedSet
 	units    *unitIndex
 
-	session    uint64                      // session.number at the last step
-	closed     error                       // why the silo serves no friends
-	outdated   []*sharedVariable           // to be asked for; some may be up to date, or forgotten
-	unfit      map[wire.ID]*sharedVariable // of which the silo gives none
-	waitsSince int                         // the tick from which statements have waited for the cut; 0 if none does
+	session     uint64                      // session.number at the last step
+	closed      error                       // why the silo serves no friends
+	outdated    []*sharedVariable           // to be asked for; some may be up to date, or forgotten
+	noStatement map[wire.ID]*sharedVariable // of which the silo gives none
+	waitsSince  int                         // the tick from which statements have waited for the cut; 0 if none does
 }
 
 // changeSession follows the beginning or the end of a session.
 func (st *statements) changeSession() {
 	st.session, st.closed, st.outdated, st.waitsSince = st.silo.number, nil, nil, 0
-	clear(st.unfit)
+	clear(st.noStatement)
 	for _, c := range st.shared.byID {
 		if c.next != nil {
 			c.next, c.doubts = nil, max(c.doubts, 1)
 		}
 	}
-	st.agenda.progressed()
+	st.dueWork.progressed()
 	if !st.silo.online() {
 		return
 	}
@@ -87,7 +91,7 @@ func (st *statements) heard(message Message) {
 		st.outdate(d.Variable)
 	}
 	if h := message.Handed; h != nil {
-		st.agenda.handInLater()
+		st.dueWork.handInLater()
 		for _, a := range h.Sequences {
 			if a.Stop != commit.CauseLater {
 				st.outdate(a.Variable)
@@ -110,21 +114,22 @@ func (st *statements) outdate(id wire.ID) {
 	}
 	if !st.shared.follows(st.vars.byID[id]) {
 		if st.shared.byID[id] != nil { // or the cut would wait for a statement that nobody asks for
-			st.agenda.sweepLater()
+			st.dueWork.sweepLater()
 		}
 		return
 	}
 	c := st.shared.get(id)
 	if !c.outdated && !c.asking {
-		c.since = st.agenda.ticks
+		c.since = st.dueWork.ticks
 	}
 	if !c.outdated {
 		c.outdated, st.outdated = true, append(st.outdated, c)
 	}
 }
 
-// doubt is outdate for a variable whose log may have observed a friend's change that the device has given up. Its author may have
-// handed that in, so such a change waits for the statement.
+// doubt is outdate for a variable whose log may have observed a friend's change that the device has given up. The friend may
+// have handed that change in itself. So an own change that has observed it waits for a statement that is asked for from now
+// on.
 func (st *statements) doubt(id wire.ID) {
 	st.outdate(id)
 	if c := st.shared.byID[id]; c != nil {
@@ -134,8 +139,8 @@ func (st *statements) doubt(id wire.ID) {
 	}
 }
 
-// outdateTied asks for the statements without which no friend would take one of the silo. A group may have brought no news to their
-// variables.
+// outdateTied asks for new statements of the variables that s is tied to, if theirs are older than the tie. Without those,
+// no friend would take s. The silo may send no delta of such a variable, because a group may have added nothing to it.
 func (st *statements) outdateTied(s *friend.Statement) {
 	for _, tie := range s.Ties.All {
 		if c := st.shared.byTag[tie.Variable]; c.lineage() != nil && !c.asking && c.latest().lineage().Head().Position < tie.Position {
@@ -152,7 +157,7 @@ func (st *statements) holdsBase(v *variable) bool {
 
 // expects says that a statement of a variable is likely to come.
 func (st *statements) expects(c *sharedVariable) bool {
-	return (c.outdated || c.asking) && c.unfit == "" && st.closed == nil
+	return (c.outdated || c.asking) && c.noStatement == "" && st.closed == nil
 }
 
 // tick ends the waits that have taken too long. asking is the request for statements that is under way, or nil.
@@ -163,12 +168,12 @@ func (st *statements) tick(asking *Ask) {
 	}
 	for _, c := range waiting {
 		if v := st.vars.byID[c.id]; v != nil && !st.silo.follows(v) {
-			c.since = st.agenda.ticks // it waits for its fetch
-		} else if waited := st.agenda.ticks - c.since; waited > patienceTicks || waited > statementTicks && len(c.layer) == 0 {
+			c.since = st.dueWork.ticks // it waits for its fetch
+		} else if waited := st.dueWork.ticks - c.since; waited > giveUpTicks || waited > statementTicks && len(c.layer) == 0 {
 			st.stopWaiting(c)
 		}
 	}
-	st.hurryCut(waiting)
+	st.stopWaitingForCut(waiting)
 }
 
 // stopWaiting lets a base move without statements, until one comes.
@@ -191,7 +196,7 @@ func (st *statements) baseMoved(v *variable, delta []byte) {
 	}
 	for _, one := range c.layer {
 		one.unit.gone = true
-		st.agenda.sweepLater()
+		st.dueWork.sweepLater()
 	}
 	if !c.unaccounted {
 		c.unaccounted = true
@@ -221,7 +226,7 @@ func (st *statements) ask() *Ask {
 		}
 		// The right to read a new variable may come with a friend's change, or never.
 		fetched := st.silo.follows(v) || v.awaitsRight && len(c.layer) > 0 && c.layer[0].unit.counted
-		if len(a.variables) == friend.MaxBatch || size > friend.MaxState || !fetched || st.agenda.ticks < c.retry {
+		if len(a.variables) == friend.MaxBatch || size > friend.MaxState || !fetched || st.dueWork.ticks < c.retry {
 			return false
 		}
 		state := st.vars.joinStaged(v, v.base).State()
@@ -255,7 +260,7 @@ func (st *statements) answered(a *Ask, results []friend.Result) {
 			}
 			st.outdateTied(s)
 			if !st.takeOfSilo(v, &pendingStatement{Stated: friend.Stated{Statement: result.Signed, State: result.State}, statement: s}) {
-				result, c.retry = friend.Result{Outcome: friend.Again}, st.agenda.ticks+1
+				result, c.retry = friend.Result{Outcome: friend.Again}, st.dueWork.ticks+1
 			} else if st.stated(c, a); v.awaitsRight {
 				st.ranges.askForNew()
 			}
@@ -263,10 +268,10 @@ func (st *statements) answered(a *Ask, results []friend.Result) {
 		switch result.Outcome {
 		case friend.Done:
 		case friend.Never:
-			c.unfit, c.timedOut, c.retry, st.unfit[c.id] = result.Reason, true, st.agenda.ticks+patienceTicks, c
+			c.noStatement, c.timedOut, c.retry, st.noStatement[c.id] = result.Reason, true, st.dueWork.ticks+giveUpTicks, c
 			st.shared.dropStatement(c)
 		case friend.Later:
-			c.retry = st.agenda.ticks + retryTicks
+			c.retry = st.dueWork.ticks + retryTicks
 			fallthrough
 		default:
 			st.outdate(c.id)
@@ -278,10 +283,11 @@ func (st *statements) answered(a *Ask, results []friend.Result) {
 	}
 }
 
-// stated notes that the silo has answered with a statement. If that lacks a change which was counted before, no later one has it.
+// stated notes that the silo has answered a with a statement of c. It gives up each unit that the silo had counted before
+// the request and that the statement lacks, because no later statement will have it.
 func (st *statements) stated(c *sharedVariable, a *Ask) {
-	c.since, c.timedOut, c.unfit, c.doubts = st.agenda.ticks, false, "", max(0, c.doubts-1)
-	delete(st.unfit, c.id)
+	c.since, c.timedOut, c.noStatement, c.doubts = st.dueWork.ticks, false, "", max(0, c.doubts-1)
+	delete(st.noStatement, c.id)
 	for _, one := range c.layer {
 		if one.unit.counted && one.Number > c.latest().receipt(one.sequence.alias).Count && slices.Contains(a.units, one.unit) {
 			st.units.decline(one.unit, true)
@@ -338,8 +344,8 @@ func (st *statements) take(v *variable, from PeerID, stated friend.Stated, s *fr
 			st.out.changed(v)
 		}
 	}
-	st.agenda.sweepLater()
-	st.agenda.progressed()
+	st.dueWork.sweepLater()
+	st.dueWork.progressed()
 	st.out.wake()
 }
 
@@ -359,7 +365,8 @@ func (st *statements) conclude(v *variable, e *entry, r *commit.Receipt) {
 	}
 }
 
-// translate gives a change of the log the names of the statement. It keeps the Sum.
+// translate gives the dots that e has observed the ledger's names from the statement, and stores e again. It keeps the Sum,
+// so that a receipt still matches.
 func (st *statements) translate(v *variable, e *entry) {
 	op := st.shared.byID[v.id].translated(v, v.baseState, e.Op)
 	if bytes.Equal(op, e.Op) {

@@ -140,7 +140,7 @@ func TestAFriendsChangeThatNeverArrivesHoldsUpLittle(t *testing.T) {
 		require.Equal(t, "[3]", s.atSilo(forAll[0]))
 		s.sync(s.bob)
 		s.crash(s.bob)
-		wait(patienceTicks / 3)
+		wait(giveUpTicks / 3)
 	}
 	require.Equal(t, "[1 3]", s.atSilo(forAll[0]))
 	require.Zero(t, s.bob.Count())

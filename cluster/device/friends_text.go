@@ -9,8 +9,9 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// The characters of a text are named after their writers, and those names say nothing of sequences. So the device notes which waiting
-// change has inserted which characters. A change that builds on them needs that change, as if it had observed its dots.
+// This file finds the needs of edits of texts and lists, for friends_needs.go and friends_admit.go. The id of a character
+// names its writer, and does not say which change has inserted it. So unitIndex notes which waiting change has inserted
+// which characters. An edit that builds on those characters needs that change, as if it had observed its dots.
 
 // textWriter is the name under which a device inserts characters into one variable.
 type textWriter struct {
@@ -18,7 +19,7 @@ type textWriter struct {
 	name     crdt.Actor
 }
 
-// insertion is a run that a change has inserted.
+// insertion is a range of character ids, and the change that has inserted them.
 type insertion struct {
 	crdt.Run
 	by member
@@ -36,7 +37,8 @@ func (us *unitIndex) footprints(one member) []crdt.Footprint {
 	return nil
 }
 
-// ownedBy says that only the devices of an owner can use the names in a change. Any other signature is forged, or is a secret.
+// ownedBy says that a change uses only writers' names that belong to the devices of owner. A friend's change with another
+// name is forged, and an own change with one would give away a secret.
 func (us *unitIndex) ownedBy(one member, owner commit.Owner) bool {
 	return (&crdt.Findings{Sequences: us.footprints(one)}).OwnedBy(owner, false)
 }
@@ -51,16 +53,16 @@ func (us *unitIndex) noteInsertions(one member) {
 	}
 }
 
-// foundations returns the waiting insertions that a change builds on, of earlier units.
-func (us *unitIndex) foundations(one member) []insertion {
+// earlierInsertions returns the waiting insertions that a change builds on, of earlier units.
+func (us *unitIndex) earlierInsertions(one member) []insertion {
 	return slices.DeleteFunc(us.builtOn(one), func(in insertion) bool {
 		return one.unit.order != 0 && in.by.unit.order >= one.unit.order // 0: it is not in the index yet
 	})
 }
 
-// awaitsReturned says whether a change of a log builds on a friend's that the device has given up, has got again, and is about to hand
-// in. That unit is the later one now, and may claim to need the change. So the change waits only while some unit can go, and for
-// patienceTicks at most.
+// awaitsReturned says whether a change of a log must wait for a friend's insertion on which it builds, and which the device
+// had given up and has got again. The friend's unit is now the later of the two, and may claim to need the own change. To
+// avoid a deadlock, the own change waits only while some friend's unit can be handed in, and for giveUpTicks at most.
 func (us *unitIndex) awaitsReturned(one member) bool {
 	own := one.unit
 	waits := func(u *unit) bool { return u.ofFriend() && !u.counted }
@@ -68,8 +70,8 @@ func (us *unitIndex) awaitsReturned(one member) bool {
 	if us.vars.ofFriends == 0 || !slices.ContainsFunc(us.builtOn(one), returned) {
 		return false
 	}
-	own.waitsUntil = cmp.Or(own.waitsUntil, us.agenda.ticks+patienceTicks)
-	return us.agenda.ticks < own.waitsUntil && slices.ContainsFunc(us.all, func(u *unit) bool { return waits(u) && !us.overtakes(u, nil) })
+	own.waitsUntil = cmp.Or(own.waitsUntil, us.dueWork.ticks+giveUpTicks)
+	return us.dueWork.ticks < own.waitsUntil && slices.ContainsFunc(us.all, func(u *unit) bool { return waits(u) && !us.overtakes(u, nil) })
 }
 
 // builtOn returns the waiting insertions that a change builds on, of all units.
@@ -91,7 +93,7 @@ func (us *unitIndex) builtOn(one member) (found []insertion) {
 // insertedBefore returns what a friend's change may build on beside the base.
 func (us *unitIndex) insertedBefore(one member) *crdt.Context {
 	var earlier crdt.Context
-	for _, in := range us.foundations(one) {
+	for _, in := range us.earlierInsertions(one) {
 		earlier.AddRun(in.Run)
 	}
 	for i, o := range one.unit.members {

@@ -13,7 +13,7 @@ import (
 
 func (t traced) Sequences(op []byte) crdt.Findings {
 	_, op = untrace(op)
-	return t.inner.(sequencing).Sequences(op)
+	return t.inner.(footprinter).Sequences(op)
 }
 
 func textScene() scene {
@@ -76,7 +76,7 @@ func TestAnEditWaitsForAFriendsChangeThatHasComeBack(t *testing.T) {
 
 		s.jammed = "alice"
 		s.connect(s.bob)
-		for range patienceTicks / 2 {
+		for range giveUpTicks / 2 {
 			s.drain()
 			s.tick(s.bob)
 		}

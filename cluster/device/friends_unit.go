@@ -10,16 +10,20 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
+// unitIndex has one list of all changes that wait: those of the logs (addEntry), and those of friends (carrier.accept). The
+// other parts ask it how far the device has come in a sequence, and whether a unit continues it. To drop a friend's unit
+// they only mark it as gone. The next carrier.sweep removes it, and rebuilds the indexes.
+
 // unit is what friends sign, send and hand in as a whole: one change, or one group. Signed, it is a friend.Unit.
 //
 // A unit is a friend's, or is made of entries of this device's logs. The device signs the latter when a friend is to get it.
 type unit struct {
-	members  []member
-	order    uint64   // in which the device has shown the units
-	position uint64   // in the store
-	beyond   []excess // what it has observed beyond the needs that were signed
-	sized    bool     // beyond is known
-	kept     bool     // see carrier.keepWhole
+	members     []member
+	order       uint64   // in which the device has shown the units
+	position    uint64   // in the store
+	beyond      []excess // what it has observed beyond the needs that were signed
+	beyondKnown bool     // beyond is known
+	kept        bool     // see carrier.keepWhole
 	friend.Carried
 
 	footprints [][]crdt.Footprint // of its first members; see unitIndex.footprints
@@ -29,7 +33,7 @@ type unit struct {
 	owner          commit.Owner
 	turn           uint64
 	unknown        map[commit.Tag]bool // variables of its needs that the device lacked when it came. Silos judge those
-	counted        bool                // the silo has said so, and the next statements will
+	counted        bool                // the silo has said that the ledger has counted it. It stays until statements have it
 	gone           bool                // it leaves in the next sweep
 }
 
@@ -55,7 +59,7 @@ type sequenceID struct {
 type unitIndex struct {
 	*env
 	logs     *changeLogs
-	agenda   *agenda
+	dueWork  *dueWork
 	identity *identity
 	shared   *sharedSet
 
@@ -69,8 +73,8 @@ type unitIndex struct {
 	insertions map[textWriter][]insertion // what those changes insert into texts, by the ends of the runs
 }
 
-// decline is a change that the silo has not taken from this device. Friends cannot bring it back: until the next start if it is final,
-// and otherwise in this session.
+// decline is a friend's change that the silo has not taken from this device. The device does not accept it from friends
+// again: until the next start if final is set, and otherwise until the session ends.
 type decline struct {
 	number uint64
 	final  bool
@@ -129,7 +133,8 @@ func (us *unitIndex) sortLoaded() {
 	us.orders = uint64(len(us.all))
 }
 
-// find returns the first change of a sequence that is far enough. Its unit is nil if there is none.
+// find returns the first change of a sequence for which far says true. far must be true for all later changes too. The
+// result's unit is nil if there is none.
 func (us *unitIndex) find(s sequenceID, far func(member) bool) member {
 	all := us.bySequence[s]
 	if i := sort.Search(len(all), func(i int) bool { return far(all[i]) }); i < len(all) {
@@ -233,7 +238,7 @@ func (us *unitIndex) giveUp(which func(*unit) bool) {
 	for _, u := range us.all {
 		if u.ofFriend() && which(u) {
 			u.gone = true
-			us.agenda.sweepLater()
+			us.dueWork.sweepLater()
 		}
 	}
 }
@@ -249,7 +254,7 @@ func (us *unitIndex) decline(u *unit, final bool) {
 		us.declined[first.sequence] = decline{first.Number, final}
 	}
 	u.gone = true
-	us.agenda.sweepLater()
+	us.dueWork.sweepLater()
 }
 
 // forgetDeclines forgets the declines that hold for one session.
@@ -257,7 +262,8 @@ func (us *unitIndex) forgetDeclines() {
 	maps.DeleteFunc(us.declined, func(_ sequenceID, d decline) bool { return !d.final })
 }
 
-// overtakes says whether a unit needs a change that the device has yet to hand in, and that is not among the units that are going.
+// overtakes says whether handing in u now would pass an earlier change that u follows or needs, and that the device has yet
+// to hand in. going has the units that are in the same request, which do not count.
 func (us *unitIndex) overtakes(u *unit, going map[*unit]bool) bool {
 	behind := func(s sequenceID, number uint64) bool {
 		before := us.find(s, func(one member) bool { return one.Number >= number })

@@ -395,7 +395,7 @@ func (p *party) rest() {
 		if p.drain() || slices.ContainsFunc(p.guests, (*guest).hasBacklog) {
 			idle = 0
 		}
-		p.require(ticks < 4*patienceTicks, "it does not come to rest")
+		p.require(ticks < 4*giveUpTicks, "it does not come to rest")
 		for _, g := range p.guests {
 			p.tick(g)
 		}

@@ -8,34 +8,38 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// A group is changes of several variables that take effect together or not at all. They are ordinary changes of their sequences, whose
-// positions and turns follow each other. They enter their logs in one step. They leave one by one, as their bases move, which the
-// application cannot see if they were applied. If they were refused, the first that leaves hides the others.
+// A group is changes of several variables that take effect together or not at all. The host calls NewGroup, then Add and
+// ReadIn, and then MakeGroup, which turns the changes into drafts.
+//
+// From then on they are ordinary changes of their sequences, with consecutive positions and turns. They enter their logs in
+// one step. They leave one by one, as their bases move. If the group was applied, the application cannot see that. If it was
+// refused, the first change that leaves hides the others (groupOrder.hide).
 
 // MaxGroup bounds the changes of a group.
 const MaxGroup = 256
 
-// Group is changes that are being collected. Others may be made meanwhile, so its dots have a name of their own until MakeGroup.
+// Group collects the changes of a group until MakeGroup. Other changes may be made meanwhile, so its dots have a temporary
+// actor until then.
 type Group struct {
-	name    crdt.Actor
-	device  uint64 // of the machine, when the group began
+	name    crdt.Actor // the temporary actor, and the id of the group
+	device  uint64     // of the machine, when the group began
 	entries []*entry
 	bytes   int
-	of      map[wire.ID]*trial
+	of      map[wire.ID]*groupPreview
 }
 
-// trial is a variable as it would be with the changes of a group.
-type trial struct {
+// groupPreview is a variable as it would be with the changes of a group.
+type groupPreview struct {
 	entries []*entry
 	state   wire.Copyable // nil until the group uses the variable again
 	based   bool          // the variable could be read when state was made
 	joined  int           // how many entries state has
-	own     []byte
+	own     []byte        // what the group's actor keeps for itself; see variable.rows
 }
 
 // NewGroup returns an empty group. One that is not given to MakeGroup leaves no trace.
 func (m *Machine) NewGroup() *Group {
-	return &Group{name: crdt.FirstOpening | crdt.Actor(m.config.Random()>>2), device: m.meta.device, of: map[wire.ID]*trial{}}
+	return &Group{name: crdt.FirstOpening | crdt.Actor(m.config.Random()>>2), device: m.meta.device, of: map[wire.ID]*groupPreview{}}
 }
 
 // view returns what the device shows of a variable, with the changes of the group.
@@ -45,7 +49,7 @@ func (g *Group) view(d *display, v *variable) wire.Copyable {
 		return d.view(v)
 	}
 	if t.state == nil || v.complete && !t.based {
-		*t = trial{entries: t.entries, state: d.view(v).Clone(), based: v.complete}
+		*t = groupPreview{entries: t.entries, state: d.view(v).Clone(), based: v.complete}
 	}
 	for ; t.joined < len(t.entries); t.joined++ {
 		var delta []byte
@@ -82,7 +86,7 @@ func (m *Machine) Add(g *Group, id wire.ID, op []byte) error {
 func (m *Machine) add(g *Group, v *variable, op []byte) (*entry, error) {
 	t, after := g.of[v.id], uint64(0)
 	if t == nil {
-		t = &trial{}
+		t = &groupPreview{}
 	} else {
 		after = t.entries[len(t.entries)-1].Last
 	}
@@ -107,8 +111,8 @@ func (m *Machine) fitsGroup(changes, bytes int) error {
 	return nil
 }
 
-// MakeGroup is Make of a group, which ends with that. The host writes all records together, and they count as one for Stored and
-// NotStored. There are none if the group changes nothing.
+// MakeGroup is Make for a whole group. g must not be used afterwards. The host writes all records together, and they count
+// as one for Stored and NotStored. There are no records if the group changes nothing.
 func (m *Machine) MakeGroup(g *Group) (records []Record, err error) {
 	switch {
 	case len(g.entries) == 0:
@@ -119,6 +123,8 @@ func (m *Machine) MakeGroup(g *Group) (records []Record, err error) {
 	m.openings.reopenIfOld()
 	bytes := 0
 	for _, e := range g.entries {
+		// Move the dots from the temporary actor to the current opening, after those that the opening has used in this
+		// variable.
 		v := &variable{lattice: m.vars.lattice(e.Variable)}
 		moves, dots := names{}, m.openings.dots(e.Variable)
 		moves.add(g.name, m.openings.current.Name, commit.Fold{Last: e.After, To: dots})
@@ -143,8 +149,8 @@ func (m *Machine) MakeGroup(g *Group) (records []Record, err error) {
 	return append(records, groupRecord(uint64(g.name))), nil
 }
 
-// groupRecord keeps builds from opening the store that would hand the changes of a group in one by one. They take it for a Meta
-// of a later format.
+// groupRecord returns the record that is stored while a group has changes in the logs. Builds from before groups would hand
+// those changes in one by one. They read this record as a Meta of a later format, and so refuse to open the store.
 func groupRecord(id uint64) Record {
 	return Record{numberedKey(metaPrefix, id), wire.AppendUint(nil, 1, uint64(2))}
 }

@@ -5,11 +5,12 @@ import (
 	"slices"
 )
 
-// groupOrder knows the groups that are in logs, and which changes follow them.
+// groupOrder knows the groups that are in logs, and which changes follow them. changeLogs tells it of the entries that come
+// and go. queue, handIns and peerSet ask it what may be sent.
 //
-// A group takes effect after all that its maker had seen. The silos have the bases, so that concerns only the logs, but those of all
-// variables. A group is therefore a barrier: no change passes it in either direction, on the way to a silo or to a peer. Later changes
-// wait too, because a hook may allow them only for the group's sake.
+// A group takes effect after all that its author had seen. The silos have the bases already, so that concerns only the logs,
+// but the logs of all variables. A group is therefore a barrier: no change passes it in either direction, on the way to a
+// silo or to a peer. Later changes wait too, because a hook may allow them only because of the group.
 type groupOrder struct {
 	*env
 
@@ -21,7 +22,7 @@ type groupOrder struct {
 // noBarrier is later than all turns.
 const noBarrier = math.MaxUint64
 
-// add follows the logging of any entry.
+// add is called for each entry that joins a log, in a group or not.
 func (gs *groupOrder) add(e *entry) {
 	if e.Grouped() {
 		gs.byID[e.Group.ID], gs.lastTurn = append(gs.byID[e.Group.ID], e), e.turn
@@ -31,7 +32,7 @@ func (gs *groupOrder) add(e *entry) {
 	}
 }
 
-// remove follows when an entry of a group has left its log.
+// remove is called when an entry of a group has left its log. If that entry was refused, the rest of the group is hidden.
 func (gs *groupOrder) remove(e *entry) {
 	id := e.Group.ID
 	if gs.byID[id] = slices.DeleteFunc(gs.byID[id], func(other *entry) bool { return other == e }); len(gs.byID[id]) == 0 {
@@ -42,7 +43,7 @@ func (gs *groupOrder) remove(e *entry) {
 	}
 }
 
-// hide takes back what the logs have of a group. The changes stay there until the ledger has counted them.
+// hide stops showing the changes of a group that are still in logs. They stay there until the ledger has counted them.
 func (gs *groupOrder) hide(id uint64) {
 	for _, e := range gs.byID[id] {
 		if v := gs.vars.byID[e.Variable]; !e.hidden && !gs.config.faults.showsRest.On() {
@@ -59,7 +60,8 @@ func (gs *groupOrder) reset() {
 	gs.ordered = nil
 }
 
-// barrier returns the turn of the first group that has no answer, or noBarrier.
+// barrier returns the turn of the first group that has no answer, or noBarrier. It drops the entries before that from
+// ordered.
 func (gs *groupOrder) barrier() uint64 {
 	for len(gs.ordered) > 0 && (gs.ordered[0].done || !gs.ordered[0].Grouped()) {
 		gs.ordered[0], gs.ordered = nil, gs.ordered[1:]
@@ -86,15 +88,17 @@ func (gs *groupOrder) sizeWith(e *entry) (changes, bytes int) {
 	return changes, bytes
 }
 
-// isRest says that the entries are only the rest of a group that is shown: its other changes have left their logs.
-func isRest(group []*entry) bool { return len(group) < int(group[0].Group.Size) && !group[0].hidden }
+// isPartialGroup says that the logs have only a part of a group that is shown. Its other changes have left their logs.
+func isPartialGroup(group []*entry) bool {
+	return len(group) < int(group[0].Group.Size) && !group[0].hidden
+}
 
-// mayBegin says whether a peer's base may become the first copy of a variable. It may not if a silo has sent a part of the variable,
-// which may have later groups. Nor may it while the logs have the rest of a group: the changes that have left may be of this variable,
-// and the peer's base may lack them.
-func (gs *groupOrder) mayBegin(v *variable) bool {
+// mayTakeFirstCopy says whether a peer's base may become the first copy of v. It may not if a silo has sent a part of v,
+// because that part may have later groups. Nor may it while the logs have only a part of a group: the changes that have left
+// may be of v, and the peer's base may lack them.
+func (gs *groupOrder) mayTakeFirstCopy(v *variable) bool {
 	for _, rest := range gs.byID {
-		if isRest(rest) {
+		if isPartialGroup(rest) {
 			return false
 		}
 	}

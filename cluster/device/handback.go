@@ -8,15 +8,18 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
+// Machine.HandBack (startover.go) creates the hand-backs and calls begin. From then on, handIns calls inquire whenever it
+// chooses the changes of a hand-in. An inquiry is a dummy change whose only purpose is to get the receipt of a sequence.
+
 // handBack gives the changes of this store to a cluster that has gone back in time, and lacks them.
 //
 // A backup has the receipts of its time. So changes are handed back under their old names, and the ledger counts each once,
-// whichever copies of the store hand it back. But the ledger gives the dots that it has lost to other elements, so no operation
-// may name those. The changes therefore wait as the hand-backs of their variable, and hold up its log, until:
+// whichever copies of the store hand it back. But the restored ledger uses its lost dots again, for other elements, so no
+// operation may name those dots. The changes therefore wait in variable.handBacks, and hold up the variable's log, until:
 //
 //  1. inquiries have shown how far the ledger has counted each sequence,
 //  2. the base has arrived, if the variable is held, and
-//  3. review has moved those that the ledger lacks to the front of the log, under names that mean the same there.
+//  3. review has moved the changes that the ledger lacks to the front of the log, with their dots renamed for this ledger.
 type handBack struct {
 	*env
 	openings  *openings
@@ -34,8 +37,8 @@ type handBack struct {
 	hasGroups   bool   // a hand-back is a change of a group
 }
 
-// earlier stands for the cluster of a refusal that is not the store's any more.
-const earlier = "earlier"
+// earlierCluster is the refusal.cluster of a change that was made in a cluster which the store has left.
+const earlierCluster = "earlier"
 
 // add appends an entry to the hand-backs of a variable.
 func (hb *handBack) add(v *variable, e *entry) {
@@ -78,10 +81,12 @@ func (hb *handBack) abandonForeign() {
 		}
 		hb.leftovers.keep(hb.giveUp(waiting, nil, false), principal)
 	}
-	hb.refused.noteCluster(earlier)
+	hb.refused.noteCluster(earlierCluster)
 }
 
-// inquire offers inquiries until take says false, and reviews the variables that are ready for that.
+// inquire passes take an inquiry for each sequence of hand-backs whose receipt is unknown, until take says false. It reviews
+// each variable that has all its receipts. If there are groups, it waits until all variables are ready, and reviews them
+// together.
 func (hb *handBack) inquire(take func(*entry) bool) {
 	together, ready := hb.hasGroups || len(hb.groups.byID) > 0, 0
 	for i := 0; hb.logs.handingBack > 0 && i < len(hb.queue.parked); i++ {
@@ -111,8 +116,8 @@ func (hb *handBack) inquire(take func(*entry) bool) {
 	}
 }
 
-// inquiry returns a change of the same name that follows no other. A ledger of any release answers it with the receipt, and
-// does not count it.
+// inquiry returns a void change with the name of e and a wrong Previous, so that it follows no other change. A ledger of any
+// release answers it with the receipt, and does not count it.
 func (e *entry) inquiry() *entry {
 	c := voided(e.Change)
 	c.Previous = ^c.Previous
@@ -140,9 +145,9 @@ func (hb *handBack) review(v *variable) {
 		e.rank, e.position, e.done, e.exposed = e.order(), hb.logs.nextPosition(), false, true
 		switch forgotten := a.Stop == commit.CauseForgotten; {
 		case forgotten && acknowledged: // the ledger forgets a young opening only when its device has all answers
-		case e.Number <= a.Before:
+		case e.Number <= a.Before: // the ledger has counted it
 			hb.openings.conclude(e, &a.Receipt)
-			hb.refused.refuse(e, earlier)
+			hb.refused.refuse(e, earlierCluster)
 			counted = append(counted, e)
 		case !forgotten && e.Number != max(a.Before, next[name])+1: // the store has not kept all that the ledger lacks
 			hb.refused.lose(e)
@@ -188,9 +193,11 @@ func (hb *handBack) giveUpLost(e *entry) {
 	e.Change, e.own = voided(e.Change), false
 }
 
-// translation returns a function that makes an operation observe the same in this ledger; false if it cannot. The dots of the
-// store's own changes get back the names of their openings. The ledger may have lost any other dot, unless the base has that dot for
-// an element that the operation names. An addition does without such dots, and a removal cannot.
+// translation returns a function that rewrites the operation of a hand-back, so that it observes the same elements in the
+// restored ledger. The function returns false if that is not possible.
+//
+// Dots of this store's own changes get back the names of their openings. The ledger may have lost any other dot, unless the
+// base has that dot for an element that the operation names. An addition can leave such doubtful dots out. A removal cannot.
 func (hb *handBack) translation(v *variable, handBacks []*entry) func(*entry) ([]byte, bool) {
 	own, shared := names{}, uint64(0) // both ledgers have the dots up to shared
 	for _, e := range handBacks {
@@ -232,8 +239,8 @@ func (hb *handBack) translation(v *variable, handBacks []*entry) func(*entry) ([
 	}
 }
 
-// within calls each with the parts of a run that are in others, and says whether that is all of it. The others of one actor are
-// in the order of their first dots.
+// within calls each with the parts of r that are in others, and says whether they cover all of r. In others, the runs of one
+// actor are sorted by their first dots.
 func within(r crdt.Run, others []crdt.Run, each func(crdt.Run)) (all bool) {
 	all = true
 	for _, o := range others {

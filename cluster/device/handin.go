@@ -9,8 +9,13 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
+// Machine.Take calls send in each step. send has chooseChanges pick a batch, and puts it into the outbox. Machine.fromSilo
+// passes the answer to handed, which marks the entries as done, stages the deltas, and has bases settle each variable. A
+// variable that the silo cannot serve now is postponed, and is tried again from tick. queue.go and group_order.go decide the
+// order, and pace.go the moment.
+
 // handIns sends the changes that wait to the silo, and takes the answers. One hand-in is under way at a time. All fields but
-// pace.givesWay hold for one session.
+// pace.givesWay are reset with each session.
 type handIns struct {
 	*env
 	openings  *openings
@@ -42,8 +47,8 @@ const leastWindow = 32 << 10
 
 const errOldSilo = "the silo takes no groups of changes. Upgrade it"
 
-// window is how large hand-ins are. A hand-in is sent again if the device stops before the answer. So it is an eighth of what its
-// session has carried, unless answers come at once.
+// window limits the bytes of a hand-in. If the device stops before the answer, it has to send the hand-in again. So size is
+// an eighth of all that the session has carried, or at least twice the last hand-in while answers come at once.
 type window struct{ size, last, carried int }
 
 func (w *window) answered(atOnce bool) {
@@ -87,7 +92,7 @@ func (hi *handIns) tick() {
 // send sends the oldest changes that have no answer, unless a hand-in is under way.
 func (hi *handIns) send() {
 	hi.queue.trim()
-	hi.groups.barrier() // it lets go of what has an answer
+	hi.groups.barrier() // called to drop the entries that have an answer
 	if hi.logs.pending+len(hi.logs.drafts) == 0 {
 		hi.openings.noteNothingWaits()
 	}
@@ -97,7 +102,7 @@ func (hi *handIns) send() {
 	if hi.ageing.renewing {
 		hi.ageing.renew()
 	}
-	if hi.gather(); hi.handing == nil {
+	if hi.chooseChanges(); hi.handing == nil {
 		return
 	}
 	h := &commit.HandIn{Device: hi.openings.current.Device, Open: min(hi.meta.open, hi.openings.current.Born), Shared: hi.config.Peers}
@@ -113,10 +118,12 @@ func (hi *handIns) send() {
 		if hi.clock.earlyBy(e) > longestWait/2 { // awaitsDate has let it pass, so it was beyond longestWait a moment ago
 			MakeVoid(&h.Changes[i])
 		}
-		if v.sure = hi.silo.follows(v); v.sure {
-			v.early, v.staged = v.fewer(append(v.early, v.staged...)), nil
+		if v.earlyComplete = hi.silo.follows(v); v.earlyComplete {
+			v.early, v.staged = v.compactDeltas(append(v.early, v.staged...)), nil
 		}
 	}
+	// HandIn.Open tells the ledger from which opening on it must remember this device. Lower it to the oldest that has a
+	// change waiting.
 	needs := func(oldest []*entry) { // a peer may have brought back changes of a copy
 		if i := slices.IndexFunc(oldest, func(e *entry) bool { return e.Opening.Device == h.Device }); i >= 0 {
 			h.Open = min(h.Open, oldest[i].Opening.Born)
@@ -135,11 +142,13 @@ func (hi *handIns) send() {
 	hi.out.send(Silo, Message{HandIn: h, AskTombstone: hi.probing})
 }
 
-// gather chooses the changes of the next hand-in. It alternates between the queue and the parked variables.
-func (hi *handIns) gather() {
+// chooseChanges chooses the changes of the next hand-in. It alternates between the queue and the parked variables.
+func (hi *handIns) chooseChanges() {
 	hi.window.last, hi.probing = 0, false
 	limit := min(max(hi.window.size, leastWindow), batchBytes, hi.meta.maxMessage)
-	var inserts inserting
+	var inserts handInInserts
+	// take adds e to the hand-in, or says false if e must wait. Once the first change of a group is in, the rest always
+	// follows.
 	take := func(e *entry) bool {
 		switch n := len(hi.handing); {
 		case n > 0 && e.Group.Follows(hi.handing[n-1].Group):
@@ -176,7 +185,8 @@ func (hi *handIns) gather() {
 	hi.offerFromBarrier(take)
 }
 
-// offerFromBarrier offers the first group and what follows it, in their order. The silo stops at the first that has to wait.
+// offerFromBarrier passes take the first unanswered group and the changes after it, in order. It does so only when no
+// earlier change waits. The silo stops at the first change that has to wait.
 func (hi *handIns) offerFromBarrier(take func(*entry) bool) {
 	if hi.groups.barrier() == noBarrier || hi.waitsBefore(hi.groups.ordered[0]) || !hi.due(hi.groups.ordered[0].turn) {
 		return
@@ -197,21 +207,22 @@ func (hi *handIns) offerFromBarrier(take func(*entry) bool) {
 		if e.done {
 			continue
 		}
-		enough := waited && e.Group.ID != first.Group.ID             // one group tells whether the silo takes them now
-		passed := !e.Grouped() && hi.vars.byID[e.Variable].carried() // its log may begin before the barrier
+		enough := waited && e.Group.ID != first.Group.ID                 // one group tells whether the silo takes them now
+		passed := !e.Grouped() && hi.vars.byID[e.Variable].onlyRelayed() // its log may begin before the barrier
 		if enough || passed || !take(e) {
 			return
 		}
 	}
 }
 
-// waitsBefore says whether a change that the maker of a group may have seen has no answer.
+// waitsBefore says whether a change that the author of a group may have seen has no answer. first is the first entry of the
+// group.
 func (hi *handIns) waitsBefore(first *entry) bool {
 	if hi.logs.handingBack > 0 || len(hi.queue.entries) > 0 && hi.queue.entries[0].turn < first.turn {
 		return true
 	}
 	return !hi.config.faults.hastyGroups.On() && slices.ContainsFunc(hi.queue.parked, func(v *variable) bool {
-		log, unseen := v.unanswered(), first.own && v.carried()
+		log, unseen := v.unanswered(), first.own && v.onlyRelayed()
 		return log != nil && log[0].turn < first.turn && !unseen
 	})
 }
@@ -222,7 +233,7 @@ func (hi *handIns) postpone(v *variable, why string) {
 		v.paused, hi.later = true, append(hi.later, v)
 	}
 	hi.queue.park(v)
-	hi.peerInput.turnToPeers(v)
+	hi.peerInput.exchangeWithPeers(v)
 }
 
 // fail ends a hand-in that has no answer.
@@ -238,11 +249,12 @@ func (hi *handIns) stall(why string) {
 	}
 	hi.out.wake()
 	for _, v := range hi.vars.sorted() {
-		hi.peerInput.turnToPeers(v)
+		hi.peerInput.exchangeWithPeers(v)
 	}
 }
 
-// handed takes the answer to the hand-in.
+// handed takes the answer to the hand-in. It notes what became of each change, stages the deltas, and settles the variables.
+// Last it stores the answers of the changes that are still in their logs. t is the tombstone if the hand-in was a probe.
 func (hi *handIns) handed(h *commit.Handed, t *commit.Tombstone) {
 	answers := map[commit.Sequence]*commit.Answered{}
 	for i, a := range h.Sequences {
@@ -287,7 +299,7 @@ func (hi *handIns) handed(h *commit.Handed, t *commit.Tombstone) {
 		case v == nil || !v.asked:
 		case len(d.Bytes) == 0:
 			v.stale = true
-		case v.sure:
+		case v.earlyComplete:
 			v.early = append(v.early, d.Bytes)
 		default:
 			hi.bases.stage(v, d.Bytes)
@@ -320,7 +332,7 @@ func (hi *handIns) answer(v *variable, e *entry, a *commit.Answered) {
 	}
 	hi.explainGap(e, a)
 	if a.Stop != 0 && (e.Number > a.Receipt.Count || e.Number <= a.Before) {
-		e.done, e.Refusal, e.Reason = true, a.Stop, a.Reason                               // it is not known where two sequences of one name have parted
+		e.done, e.Refusal, e.Reason = true, a.Stop, a.Reason                               // nobody knows at which change a clone's sequence began to differ
 		if a.Stop != commit.CauseForgotten || e.Opening.Name == hi.openings.current.Name { // the rest of an old one may get new names
 			hi.openings.endSequence(e)
 		}
@@ -334,8 +346,9 @@ func (hi *handIns) answer(v *variable, e *entry, a *commit.Answered) {
 	}
 }
 
-// explainGap corrects the answer to a change whose group is refused already. After a refusal that it has not counted, the ledger
-// finds a gap in the group, and answers as it does to a clone.
+// explainGap corrects the answer to a change whose group is refused already. The ledger does not count some refusals. It
+// then finds a gap in the group, and answers CauseForked, as it does to a cloned device. explainGap puts the group's real
+// refusal in its place.
 func (hi *handIns) explainGap(e *entry, a *commit.Answered) {
 	if a.Stop != commit.CauseForked || !e.Grouped() || e.Number <= a.Receipt.Count {
 		return

@@ -7,43 +7,47 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// The ledger refuses an edit of a text that builds on a change of the same entry, unless it knows that this has taken effect. It
-// does not know that of an opening that it has forgotten, whose changes may have been applied, or may get new names. So an edit
-// waits for the answers to the changes of other openings that it builds on. A replica then judges it by its state.
+// This file keeps an edit of a text or a list out of a hand-in that has an insertion of another opening on which the edit
+// builds. handIns.chooseChanges asks it about each change.
+//
+// The ledger refuses an edit that builds on a change in the same ledger entry, unless it knows that this change has taken
+// effect. It cannot know that for an opening that it has forgotten, whose changes may have been applied, or may get new
+// names. So the edit waits for the answer to the insertion. A replica then judges the edit by its state.
 
 // inserting is what the changes of one hand-in insert into texts and lists.
-type inserting []inserted
+type handInInserts []sequenceInserts
 
-type inserted struct {
+// sequenceInserts is the ids that the changes of one sequence insert.
+type sequenceInserts struct {
 	by  commit.Sequence
 	ids crdt.Context
 }
 
-// sequencing is implemented by the types of package variable.
-type sequencing interface {
+// footprinter is implemented by the types of package variable.
+type footprinter interface {
 	Sequences(op []byte) crdt.Findings
 }
 
 // footprints returns what a change does to texts and lists.
 func (t *variableTable) footprints(c *commit.Change) []crdt.Footprint {
-	if l, ok := t.lattice(c.Variable).(sequencing); ok {
+	if l, ok := t.lattice(c.Variable).(footprinter); ok {
 		return l.Sequences(c.Op).Sequences
 	}
 	return nil
 }
 
-func (all *inserting) add(by commit.Sequence, found []crdt.Footprint) {
+func (all *handInInserts) add(by commit.Sequence, found []crdt.Footprint) {
 	for _, f := range found {
-		i := slices.IndexFunc(*all, func(one inserted) bool { return one.by == by })
+		i := slices.IndexFunc(*all, func(one sequenceInserts) bool { return one.by == by })
 		if i < 0 {
-			i, *all = len(*all), append(*all, inserted{by: by})
+			i, *all = len(*all), append(*all, sequenceInserts{by: by})
 		}
 		(*all)[i].ids.Join(&f.Made)
 	}
 }
 
 // buildsOnOthers says whether a change, or another of its group, builds on what another opening inserts in a hand-in.
-func (hi *handIns) buildsOnOthers(e *entry, all inserting) bool {
+func (hi *handIns) buildsOnOthers(e *entry, all handInInserts) bool {
 	together := []*entry{e}
 	if e.Grouped() {
 		together = hi.groups.byID[e.Group.ID]

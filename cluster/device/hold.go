@@ -20,8 +20,8 @@ type holds struct {
 	peers     *peerSet
 	bases     *bases
 
-	uses uint64 // counts the uses of variables
-	asks uint64 // counts the variables that were asked for
+	uses uint64 // counts the uses of variables, as a clock for variable.used
+	asks uint64 // counts the variables that were asked for; see exchange.news
 }
 
 // MaxHeld bounds the variables that a device holds.
@@ -51,7 +51,7 @@ func (h *holds) ask(id wire.ID, why reason) error {
 	case !h.findRoom():
 		h.vars.forgetIfUnused(v)
 		return fmt.Errorf("%w: a device may hold %d variables. Release some", wire.ErrTooLarge, MaxHeld)
-	case v.reason != byHold: // that outlasts a refusal of the silos
+	case v.reason != byHold: // byHold stays, even after the silos have refused the variable
 		v.reason = why
 	}
 	h.uses++
@@ -60,7 +60,7 @@ func (h *holds) ask(id wire.ID, why reason) error {
 	v.newKey = h.ranges.includes(id)
 	h.vars.storeHeader(v)
 	h.fetcher.refresh(id)
-	if why == byRead { // somebody waits for it, and not for the copies that are compared
+	if why == byRead { // a reader waits, so fetch it before the copies that are only compared
 		h.fetcher.preferLast()
 	}
 	h.peers.askAll(v)
@@ -83,7 +83,8 @@ func (h *holds) holdsTheMost() bool {
 	return held >= MaxHeld
 }
 
-// Release deletes the base of a variable. Its changes still wait to be handed in. One that is pinned stays, as if it were only read.
+// Release deletes the base of a variable. Its changes still wait to be handed in. A pinned variable stays, as if it were
+// only read: see holds.pinned.
 func (m *Machine) Release(id wire.ID) { m.holds.release(id) }
 
 // release is [Machine.Release].
@@ -121,7 +122,8 @@ func (h *holds) drop(v *variable, denied string) {
 	h.bases.settle(v)
 }
 
-// pinned says whether a variable has to stay for a removal to be finished, or because a range would show it as empty.
+// pinned says whether v must not be released. Either a removal of a friend's addition is unfinished (friends_removal.go), or
+// v is under a held prefix, where a released key would wrongly read as empty.
 func (h *holds) pinned(v *variable) bool {
 	if h.friends != nil && h.friends.shared.owesRemoval(v) {
 		return true
@@ -129,8 +131,9 @@ func (h *holds) pinned(v *variable) bool {
 	return v.asked && h.ranges.covering(v.id) != nil && (!v.complete || len(v.log)+v.ofFriends > 0 || !vacant(v.baseState()))
 }
 
-// regain holds a key of a range again, because the silo has news of it. The device has just released that key, when it was empty.
-func (h *holds) regain(id wire.ID) {
+// holdAgain holds a key of a range again, because the silo has news of it. The device has just released that key, when it
+// was empty.
+func (h *holds) holdAgain(id wire.ID) {
 	if v := h.vars.byID[id]; h.cuts.behind() && (v == nil || !v.asked && !v.barred) && h.ranges.covering(id) != nil {
 		_ = h.borrow(id) // without room, the silo names it again
 	}

@@ -9,7 +9,12 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// Leftover is what the store had of a variable when it started over, and no refusal has. The silos may lack it.
+// When a store starts over (startover.go), it drops its bases, although the silos may have lost what they contain. This file
+// keeps each such state as a leftover, which the application can read and discard. A leftover is deleted when the silos turn
+// out to have all of it, when they name another principal or deny the variable, and after Config.Keep.
+
+// Leftover is what the store had of a variable when it started over, except for the changes that became refusals. The silos
+// may lack it.
 type Leftover struct {
 	Variable wire.ID
 	// Since is when the store started over, in nanoseconds since 1970.
@@ -18,7 +23,9 @@ type Leftover struct {
 	number    uint64
 	principal string // of the store then
 	confirmed int64  // when a silo confirmed its base last; Since if it has none
-	value     []byte // a Share: the base, the changes that it lacks, and More if the silos may lack some whatever they say of the marks
+	// value is an encoded Share with the base and the changes that the base lacks. Its More says that the silos may lack
+	// some of these changes even if they have all that the marks stand for. value is nil once the leftover is discarded.
+	value []byte
 }
 
 // leftoverList keeps the leftovers for the application, until it discards them or they are too old.
@@ -30,8 +37,8 @@ type leftoverList struct {
 	lastLeftover uint64      // the greatest number
 }
 
-// begin begins the leftover of a variable with its base, and says whether that has the acknowledged changes. A base that is
-// too old to be shown is left out.
+// begin returns the leftover of v with only its base. based says that the base is in it, and so the acknowledged changes
+// are. A base that is too old to be shown is left out.
 func (ls *leftoverList) begin(v *variable) (s *Share, based bool) {
 	s = &Share{Variable: v.id}
 	if !v.complete && !v.kept || ls.clock.tooOld(v.confirmed) {
@@ -132,11 +139,11 @@ func (ls *leftoverList) discardOthers(principal string) {
 	ls.discard(func(l *Leftover) bool { return l.principal != principal })
 }
 
-// beginSpare notes that the next leftovers are those of one StartOver.
-func (ls *leftoverList) beginSpare() { ls.meta.spareFrom = ls.lastLeftover + 1 }
+// noteStartOver notes that the next leftovers are those of one StartOver.
+func (ls *leftoverList) noteStartOver() { ls.meta.spareFrom = ls.lastLeftover + 1 }
 
-// discardSpare deletes the leftovers of the last StartOver, because the cluster has lost nothing.
-func (ls *leftoverList) discardSpare() {
+// discardLastStartOver deletes the leftovers of the last StartOver, because the cluster has lost nothing.
+func (ls *leftoverList) discardLastStartOver() {
 	ls.discard(func(l *Leftover) bool { return l.number >= ls.meta.spareFrom && !l.share().More })
 }
 

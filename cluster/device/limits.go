@@ -54,7 +54,8 @@ func (l list) count(b []byte) (n int, err error) {
 	return n, err
 }
 
-// roomFor makes room for the elements that a message has.
+// roomFor checks the limit of a repeated field in the encoded message b, and grows all to fit its elements. The generated
+// decoders call it through the makeRoom methods, before they read the message.
 func roomFor[T any](all *[]T, b []byte, l list) error {
 	n, err := l.count(b)
 	if err == nil {

@@ -9,6 +9,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// A change waits first as a draft, and then in variable.log until the base has it. Other parts add and remove entries
+// through changeLogs, which gives out positions and turns, keeps the records and the totals in step, and tells queue and
+// groupOrder. The exported methods report those totals to the host.
+
 // changeLogs keeps the changes that wait, in the logs of their variables and in the store. It counts them and their bytes.
 type changeLogs struct {
 	*env
@@ -20,8 +24,8 @@ type changeLogs struct {
 	turns  uint64   // the last turn that was given
 
 	pending     int // entries in logs, and hand-backs
-	applied     int // those of them that only wait for their base
-	unshown     int // those of them whose kinds this build lacks
+	applied     int // of pending, those that the ledger has applied and that only wait for their base
+	unshown     int // of pending, those whose kinds this build lacks
 	handingBack int // variables that have hand-backs
 
 	bytes        int // of entries in logs, and of drafts
@@ -72,8 +76,9 @@ func (m *Machine) Count() int { return m.logs.pending - m.logs.applied + m.vars.
 // Showing says whether a change waits that this build can show.
 func (m *Machine) Showing() bool { return m.logs.pending+m.vars.ofFriends > m.logs.unshown }
 
-// Waits says whether a change up to a mark still waits: of one variable, or of any if that is zero. Changes that the device
-// only carries for its peers do not count.
+// Waits says whether a change from before a call of Hurry still waits. mark is the turn that Hurry has returned. It looks at
+// one variable, or at all if id is zero. Changes that the device only relays for its peers do not count: see
+// variable.onlyRelayed.
 func (m *Machine) Waits(id wire.ID, mark uint64) bool {
 	if id.IsZero() && m.friends.carries(mark) {
 		return true
@@ -83,7 +88,7 @@ func (m *Machine) Waits(id wire.ID, mark uint64) bool {
 		if v != nil && id.IsZero() { // applied changes do not count: their base may take longer to come than the application runs
 			first = v.after(v.flushed)
 		}
-		return v != nil && (len(v.handBacks) > 0 || first < len(v.log) && v.log[first].turn <= mark && !v.carried())
+		return v != nil && (len(v.handBacks) > 0 || first < len(v.log) && v.log[first].turn <= mark && !v.onlyRelayed())
 	}
 	if !id.IsZero() || m.logs.pending == 0 {
 		return waits(m.vars.byID[id])
@@ -225,8 +230,8 @@ func (ls *changeLogs) countApplied(e *entry) {
 	}
 }
 
-// refuseRest gives the later changes of a sequence the refusal of one that the ledger has not counted. It would take them for
-// those of a clone, because it lacks that one.
+// refuseRest gives the later changes of a sequence the same refusal as refused, which the ledger has not counted. If they
+// were handed in, the ledger would find a gap before them, and take them for changes of a cloned device.
 func (ls *changeLogs) refuseRest(v *variable, refused *entry) {
 	for _, e := range v.log {
 		if !e.done && e.Sequence() == refused.Sequence() && e.Number > refused.Number {
@@ -280,7 +285,7 @@ func (ls *changeLogs) restoreOrder(giveUp func(*entry)) {
 	all := ls.since(0)
 	turns, sizes := make([]uint64, len(all)), map[uint64]uint32{}
 	for i, e := range all {
-		turns[i], ls.vars.byID[e.Variable].log = e.turn, nil // they swap their turns, because Flush waits for those
+		turns[i], ls.vars.byID[e.Variable].log = e.turn, nil // reuse the same turns, because Flush waits for a turn
 		sizes[e.Group.ID]++
 	}
 	sort.Slice(all, func(i, j int) bool {

@@ -11,6 +11,10 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
+// This file wires the parts of a Machine together, and has the calls that drive it: Start, Receive, Tick and Take. Calls
+// only change memory and add to the outbox. Take, which ends each step, first lets the parts send whatever has become due.
+// doc.go lists the parts.
+
 // Config is what a Machine needs. Only Steady and InUse may be nil.
 type Config struct {
 	Kinds map[string]wire.Kind
@@ -200,7 +204,7 @@ func (m *Machine) Take() Effects {
 	if m.silo.online() {
 		m.clock.askIfDue()
 	}
-	m.peers.offerAfterRest()
+	m.peers.resumeOffers()
 	m.peers.endBatches()
 	return m.out.take()
 }

@@ -8,12 +8,17 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
+// These are the messages between a device and a silo, and between two peers. The pb tags generate their codecs
+// (format_gen.go). The lists about variables share one encoded form, item. The generated code calls the appendList methods
+// to write such lists, and inMessage, inFetch and inFetched to read them. limits.go bounds what a device may send.
+
 // Message is what a device, a silo or a peer says. Messages of one sender arrive in order while a session lives, but for
 // a silo's answers to a Fetch, which are in order among themselves. Fields that a build does not know are ignored.
 //
 //pb:options append=*Append order=1-18,21,20 given=*decoder before=.makeRoom unknown=skip
 type Message struct {
-	// Past has marks. From a silo or a peer, they stand for all that it has sent. A device has them judged.
+	// Past has marks. From a silo or a peer, they name the states of the cluster that its data comes from. A device sends
+	// its own marks to have the silo check them.
 	Past *Past `pb:"21,once"`
 
 	// To a silo. One HandIn is under way at a time, and at most MaxFetches fetches.
@@ -21,7 +26,7 @@ type Message struct {
 	Fetch   *Fetch         `pb:"2,once,pass=new(item)"`                          // to a peer too
 	Release []wire.ID      `pb:"3,write=.appendList,read=c.inMessage,type=Item"` // likewise
 	AskTime bool           `pb:"17"`
-	// AskTombstone asks for that of the Device of the HandIn.
+	// AskTombstone asks for the tombstone of HandIn.Device; see age.go.
 	AskTombstone bool `pb:"19"`
 
 	// From a silo.
@@ -75,7 +80,7 @@ const (
 //pb:options before=.makeRoom
 type Grouped struct {
 	Changes []commit.Change `pb:"1,put=commit.AppendChanges,add=addChange,type=commit.Change"`
-	Refused bool            `pb:"2"` // one of those was
+	Refused bool            `pb:"2"` // one of the changes that are left out was refused
 	Dates   []Date          `pb:"3"`
 }
 
@@ -96,7 +101,8 @@ type Listed struct {
 	Prefix wire.ID  `pb:"1,enc=appendName,get=decodeName,type=Item"`
 	Number uint64   `pb:"2"`
 	Keys   []string `pb:"3,limit=MaxListed"`
-	// Ends says that a silo has named all that hold something, unless there is a Reason. That may pass, if it is not one of these two.
+	// Ends says that a silo has listed all keys that hold something, unless there is a Reason. A Reason may be temporary,
+	// unless Denied or TooMany is set.
 	Ends    bool   `pb:"4"`
 	Reason  string `pb:"5"`
 	Denied  bool   `pb:"6"`
@@ -138,7 +144,7 @@ type Fetched struct {
 // Problem is why a variable was not sent.
 type Problem struct {
 	Variable wire.ID
-	Denied   bool // otherwise it may pass
+	Denied   bool // otherwise the problem may be temporary
 	Reason   string
 }
 
@@ -167,7 +173,8 @@ type Share struct {
 type Receipt struct {
 	Opening        crdt.Actor `pb:"1"`
 	commit.Receipt `pb:"2,omitempty,enc=.Append,dec=commit.DecodeReceipt,type=commit.Receipt"`
-	// Untold is up to which change it may lack refusals. An answer of the ledger begins at the first change that was handed in.
+	// Untold is the number of the last change whose refusal this receipt may lack. An answer of the ledger lists refusals
+	// only from the first change that was handed in.
 	Untold uint64 `pb:"3"`
 }
 

@@ -8,9 +8,14 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// names says, for one variable, which dots those of some openings have become.
+// An operation names the dots that it has observed: a removal, for example, names the additions that it removes. Dots change
+// their names. The ledger gives the dots of an opening its own, and a change that is made again or renewed gets new ones.
+// This file maps old names to new ones, and rewrites operations with such a map. A crdt.Run is a range of dots of one actor.
+
+// names maps the dots of one variable to their new names. Its keys are the old actors.
 type names map[crdt.Actor][]move
 
+// move says that the dots from After+1 to Last are now those of the actor to, from To+1 on.
 type move struct {
 	to crdt.Actor
 	commit.Fold
@@ -29,7 +34,7 @@ func namesBy(receipts ...[]Receipt) names {
 	return n
 }
 
-// namesBefore returns the names that dots of the ledger have had.
+// namesBefore is the inverse of namesBy: it maps dots of the ledger back to those of the openings.
 func namesBefore(receipts []Receipt) names {
 	n := names{}
 	for opening, moves := range namesBy(receipts) {
@@ -40,7 +45,8 @@ func namesBefore(receipts []Receipt) names {
 	return n
 }
 
-// of calls each with the last names of some dots. Those that have not moved keep theirs.
+// of calls each with the final names of the dots of run, following any number of moves. Dots that have not moved keep their
+// names.
 func (n names) of(run crdt.Run, each func(crdt.Run)) {
 	for _, f := range n[run.Actor] {
 		from, to := max(run.From, f.After+1), min(run.To, f.Last)
@@ -84,8 +90,8 @@ func (v *variable) observingAlso(op []byte, others names) []byte {
 	return both
 }
 
-// byValue says whether preparing an operation again replaces all that it has observed. That of a set names its elements, and
-// that of an ORMap only their dots.
+// byValue says whether op names its elements, so that preparing it again replaces all dots that it has observed. That is so
+// for an operation of a set. An operation of an ORMap names only dots.
 func (v *variable) byValue(op []byte) bool {
 	bare, err := v.renamed(op, func(crdt.Run, func(crdt.Run)) {})
 	if err != nil {

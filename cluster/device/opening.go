@@ -16,7 +16,7 @@ type openings struct {
 
 	current commit.Opening
 	made    map[commit.Sequence]*sequenceEnd // the sequences that were begun since the start
-	forked  map[commit.Sequence]bool         // those of them that the ledger takes no more of
+	forked  map[commit.Sequence]bool         // those of them that the ledger takes no more changes of, as after the device was cloned
 }
 
 // sequenceEnd describes the last change of a sequence.
@@ -28,7 +28,8 @@ type sequenceEnd struct {
 // openingTime is how long one opening makes changes. The ledger forgets one that is silent for commit.DeviceTime.
 const openingTime = 30 * 24 * time.Hour
 
-// maxOpenings is half of the openings that the ledger remembers of one device, however many it needs.
+// maxOpenings bounds the openings of one device id while changes wait. It is half of the most that the ledger remembers of
+// one device.
 const maxOpenings = 512
 
 // noteLoaded makes the next opening younger than those of the changes that this store has made.
@@ -40,8 +41,8 @@ func (o *openings) noteLoaded(all []*entry) {
 	}
 }
 
-// reopen begins a new opening; with asAnother, under a new device id. A store that has turned out to be a copy needs that, so that
-// the openings of the two do not push each other out of the ledger. So does a store that is opened very often while changes wait.
+// reopen begins a new opening. With asAnother, or beyond maxOpenings, the store also takes a new device id. A store that has
+// turned out to be a copy needs a new id, so that the openings of the two stores do not push each other out of the ledger.
 func (o *openings) reopen(asAnother bool) {
 	if o.meta.openings++; asAnother || o.meta.openings > maxOpenings {
 		o.meta.device, o.meta.born, o.meta.openings = o.config.Random()|1, 0, 1
@@ -105,7 +106,8 @@ func (o *openings) startOver() {
 	clear(o.forked)
 }
 
-// conclude notes what a receipt says of an entry.
+// conclude marks e as answered if the receipt counts it, and copies its refusal. If the ledger has counted other changes
+// under the same numbers, a clone of the device has made those. e is then refused with CauseForked.
 func (o *openings) conclude(e *entry, r *commit.Receipt) {
 	if e.Number > r.Count {
 		return
@@ -130,8 +132,9 @@ func (o *openings) endSequence(e *entry) {
 	}
 }
 
-// fate says what the receipts of a base, or those of its statement, know of a change of this principal. A change that they count
-// without telling its answer passes for refused.
+// fate says whether the ledger has counted c, a change of this principal, and whether it has refused it. It looks at the
+// receipts of v's base and of its statement. A change counts as refused if a receipt counts it but may lack its refusal
+// (Receipt.Untold).
 func (o *openings) fate(v *variable, c *commit.Change) (counted, refused bool) {
 	if o.friends != nil {
 		counted, refused = o.friends.shared.fate(c)

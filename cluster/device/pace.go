@@ -1,7 +1,7 @@
 package device
 
 // pace says when a hand-in may go. A hand-in costs the device and the silos much more than a change. So a device that writes in a
-// loop gathers its changes, for a tick at most. One that writes now and then hands in at once.
+// loop collects its changes, for a tick at most. One that writes now and then hands in at once.
 type pace struct {
 	used     int    // hand-ins in this tick
 	turns    uint64 // changeLogs.turns when the tick began
@@ -14,11 +14,12 @@ const (
 	promptHandIns = 4
 	// burstChanges is how many changes in one tick are a burst.
 	burstChanges = 16
-	// enoughChanges do not wait, unless hand-ins give way. The answer to many more keeps a browser busy for longer.
+	// enoughChanges is how many waiting changes are handed in without further delay, unless GiveWay is on. The answer to
+	// many more keeps a browser busy for longer.
 	enoughChanges = 32
 )
 
-// Hurry has all changes so far handed in without a pause. It returns a position after them, for Waits.
+// Hurry has all changes so far handed in without a pause. It returns the turn of the last one, for Waits.
 func (m *Machine) Hurry() (mark uint64) { return m.handIns.hurry() }
 
 // GiveWay holds back hand-ins, or lets them go on. Changes that were made before a session began, or before a call of Hurry,

@@ -9,11 +9,16 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// history knows whose store this is, and what it has seen of its cluster. It keeps the device from a silo that lacks any of that.
+// The host puts Machine.Past into its hello to a silo. The silo answers with a Verdict in its Welcome, and Machine.Connect
+// calls admit, which fails with a Mismatch if the store must not join. During a session, takeMarks collects the marks of
+// each message. Marks that a peer brings may make the device ask for another verdict.
+
+// history knows the cluster and the principal of the store, and which states of that cluster the store has seen. It keeps
+// the device away from a silo that lacks any of those states.
 //
-// A cluster that is started from a copy of its directories keeps its id, and gives the dots that it has lost to other elements.
-// So all that a silo sends has a mark, and so has all that a peer sends. The device keeps the marks, and a silo judges them before
-// it exchanges anything with the device.
+// A cluster that is started from an old copy of its directories keeps its id, and uses its lost dots again for other
+// elements. So the id alone does not tell. All data from a silo or a peer therefore comes with a mark. The device keeps the
+// marks, and a silo checks them before it exchanges anything with the device.
 type history struct {
 	*env
 	leftovers *leftoverList
@@ -22,7 +27,7 @@ type history struct {
 	presented   uint64    // that count at the last hello
 	startedOver bool      // since the last hello
 	mismatch    *Mismatch // of the last silo
-	metAs       string    // the principal that it has named
+	metAs       string    // the principal that the last silo has named
 }
 
 // Mark names one state of a cluster's ledger for good. A new era begins whenever the cluster may have gone back in time.
@@ -41,9 +46,9 @@ func (m Mark) ofLedger() bool { return m.Store == 0 }
 type Verdict uint8
 
 const (
-	// Same: the cluster has all that they stand for.
+	// Same: the cluster has all states that the marks name.
 	Same Verdict = iota + 1
-	// WentBack: it has their cluster's id, and lacks some of that.
+	// WentBack: the cluster has the same id, but lacks some of those states.
 	WentBack
 	// Restored: it was restored from a backup of their cluster.
 	Restored
@@ -106,8 +111,8 @@ func (p *Past) Note(mark Mark) bool {
 	return true
 }
 
-// Confirm drops the marks that are needless when a silo has said Same, and has sent a mark of the ledger. The newest of each store
-// stays: the cluster may go back to before it later.
+// Confirm drops the marks that are needless after a silo has said Same and has sent a new mark of the ledger. The newest
+// mark of each silo's store stays, because the cluster may later go back to before it.
 func (p *Past) Confirm() {
 	all := slices.Clone(p.Marks)
 	p.Marks = slices.DeleteFunc(p.Marks, func(m Mark) bool {
@@ -130,7 +135,8 @@ func (h *history) present() string {
 
 var errStartedOver = errors.New("the device has started over while it connected")
 
-// admit says why a silo is not the store's. Otherwise it takes the silo's verdict, and returns the silo's era.
+// admit returns a *Mismatch if the silo is of another cluster, has gone back in time, or names another principal. Otherwise
+// it updates the marks by the silo's verdict, and returns the silo's era.
 func (h *history) admit(w Welcome, past Past) (era uint64, err error) {
 	if h.startedOver && w.Past != "" {
 		return 0, errStartedOver
@@ -145,7 +151,7 @@ func (h *history) admit(w Welcome, past Past) (era uint64, err error) {
 	switch h.mismatch, h.metAs = nil, w.Principal; {
 	case first:
 		if past.Verdict == Same && len(h.meta.marks) > 0 {
-			h.leftovers.discardSpare()
+			h.leftovers.discardLastStartOver()
 		}
 	case wentBack || w.Cluster != h.meta.cluster:
 		h.mismatch = &Mismatch{What: "cluster", Stored: h.meta.cluster, Found: w.Cluster, Earlier: wentBack || past.Verdict == Restored}
@@ -192,7 +198,7 @@ func (h *history) enterCluster(cluster string) { h.meta.cluster, h.meta.marks = 
 // notePosition notes a position of the ledger that the answer to a hand-in has named. The caller stores it.
 func (h *history) notePosition(position uint64) { h.meta.pos = max(h.meta.pos, position) }
 
-// askVerdict has the silo judge the marks before it takes another message. It ends the session unless all is well.
+// askVerdict has the silo check the marks before it takes another message. The silo ends the session unless all is well.
 func (h *history) askVerdict() {
 	h.out.send(Silo, Message{Past: &Past{Marks: slices.Clone(h.meta.marks), Cluster: h.meta.cluster}})
 }

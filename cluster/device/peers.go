@@ -9,6 +9,11 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
+// A connection begins with meet: the device asks for the bases that it holds, says which changes it has (Counts), and ends
+// with a greeting. Once the peer has greeted too, serve sends each base that the peer has asked for, and offer sends the
+// changes that it lacks. Later, bases calls shareBase when a base moves, and other parts call shareLog when a log grows.
+// Changes go to peers only while the silo is not about to answer for them.
+
 // peerSet has the connections to peers, and sends each peer what it lacks: first the bases that it asks for, then the changes of the
 // logs. For what peers send, see peerInput.
 type peerSet struct {
@@ -30,21 +35,21 @@ type peer struct {
 	id PeerID
 
 	// What it has said of itself.
-	greeted  bool
-	can      Abilities
-	vouches  int64                      // for how much of clock.unsure: its own clock has counted that time too
-	wants    map[wire.ID]*want          // the variables that it holds
-	prefixes []wire.ID                  // the prefixes that it holds
-	released map[wire.ID]bool           // variables of this device that it has given up, and is not told of while they are empty
-	has      map[commit.Sequence]uint64 // changes that it needs no more
+	greeted     bool
+	can         Abilities
+	vouchedTime int64                      // how much of clock.unsure the peer's clock has counted too; see dates.go
+	wants       map[wire.ID]*want          // the variables that it holds
+	prefixes    []wire.ID                  // the prefixes that it holds
+	released    map[wire.ID]bool           // variables that this device holds and the peer has released. They are not listed to it while they are empty
+	has         map[commit.Sequence]uint64 // changes that it needs no more
 
 	// What it was sent.
-	asked  map[wire.ID]*asked // what it was asked for
-	looked map[wire.ID]uint64 // the turn up to which a log was offered to it
-	passed uint64             // the turn up to which all logs were offered to it, because of groups
-	rest   uint64             // the group at which offers have stopped, because a part of it has left the logs
-	marked uint64             // history.marked when it was last sent the marks
-	branch
+	asked          map[wire.ID]*asked // what it was asked for
+	offeredUpTo    map[wire.ID]uint64 // the turn up to which a log was offered to it
+	allOfferedUpTo uint64             // the turn up to which all logs were offered to it, because of groups
+	stoppedAt      uint64             // the group at which offers have stopped, because a part of it has left the logs
+	marked         uint64             // history.marked when it was last sent the marks
+	treeState
 
 	// What it has sent.
 	partial  *Share // whose rest is to come
@@ -75,8 +80,8 @@ func (ps *peerSet) meet(id PeerID) {
 	p := &peer{
 		id: id, marked: ps.history.marked - 1,
 		wants: map[wire.ID]*want{}, released: map[wire.ID]bool{}, has: map[commit.Sequence]uint64{},
-		asked: map[wire.ID]*asked{}, looked: map[wire.ID]uint64{}, ignored: map[wire.ID]bool{},
-		branch: branch{pruned: map[crdt.Actor]bool{}, weighed: map[wire.ID]uint64{}},
+		asked: map[wire.ID]*asked{}, offeredUpTo: map[wire.ID]uint64{}, ignored: map[wire.ID]bool{},
+		treeState: treeState{pruned: map[crdt.Actor]bool{}, checkedUpTo: map[wire.ID]uint64{}},
 	}
 	ps.all = append(ps.all, p)
 	ps.out.wake()
@@ -144,7 +149,7 @@ func (ps *peerSet) send(p *peer, message Message) {
 // forgetClocks forgets what the clocks of the peers have confirmed, because a silo has set that of the device.
 func (ps *peerSet) forgetClocks() {
 	for _, p := range ps.all {
-		p.vouches = 0
+		p.vouchedTime = 0
 	}
 }
 
@@ -175,7 +180,8 @@ func (ps *peerSet) release(id wire.ID) {
 	}
 }
 
-// serve sends a peer what it lacks of a base, once both are ready for that.
+// serve sends a peer what it lacks of the base of v. It does nothing unless the peer has asked for v and has greeted, and v
+// can be read.
 func (ps *peerSet) serve(p *peer, v *variable) {
 	if !PeersLinked {
 		return
@@ -212,7 +218,8 @@ func (ps *peerSet) baseDropped(id wire.ID) {
 	}
 }
 
-// shareBase tells peers of what a base has got. Those that do not hold it hear which changes need no hand-in any more.
+// shareBase passes the novelty and the new receipts of a base on to the peers, except to from, which has sent them. A peer
+// that does not hold the variable gets only the receipts, which tell it what it need not hand in.
 func (ps *peerSet) shareBase(v *variable, from *peer, novelty []byte, news []Receipt, taken []*entry) {
 	if !PeersLinked {
 		return
@@ -272,13 +279,13 @@ func (ps *peerSet) offer(p *peer, v *variable) {
 // offerAgain has all logs offered from their beginnings, because their entries have got other turns.
 func (ps *peerSet) offerAgain() {
 	for _, p := range ps.all {
-		clear(p.looked)
+		clear(p.offeredUpTo)
 	}
 }
 
-// expose returns a change as a peer gets it.
+// expose returns e as it is sent to p. It notes that p has the change, and may hand it in.
 func (ps *peerSet) expose(p *peer, e *entry) commit.Change {
-	ps.clock.noteAhead(ps.vars.byID[e.Variable], e, p.vouches)
+	ps.clock.noteAhead(ps.vars.byID[e.Variable], e, p.vouchedTime)
 	p.has[e.Sequence()], e.exposed = max(p.has[e.Sequence()], e.Number), true
 	c := e.Change
 	c.Refusal, c.Reason = 0, ""
@@ -304,35 +311,35 @@ func (ps *peerSet) sendChanges(p *peer, entries []*entry) {
 
 // offerGroups sends a peer the groups that it lacks, each after all changes before it. It says whether later changes may follow.
 func (ps *peerSet) offerGroups(p *peer) bool {
-	if len(ps.groups.byID) == 0 || p.passed >= ps.groups.lastTurn {
+	if len(ps.groups.byID) == 0 || p.allOfferedUpTo >= ps.groups.lastTurn {
 		return true
 	}
 	if p.can&CanGroup == 0 || ps.logs.handingBack > 0 || ps.friends.carries(ps.groups.lastTurn) { // the peer may lack the changes of friends
 		return false
 	}
-	for all := ps.logs.since(p.passed); len(all) > 0 && all[0].turn <= ps.groups.lastTurn; {
+	for all := ps.logs.since(p.allOfferedUpTo); len(all) > 0 && all[0].turn <= ps.groups.lastTurn; {
 		n := 1
 		for n < len(all) && all[n].travelsWith(all[n-1]) {
 			n++
 		}
-		switch run := all[:n]; {
-		case !run[0].Grouped() && !ps.config.faults.loneGroups.On():
-			ps.sendChanges(p, run)
-		case run[0].Grouped() && slices.ContainsFunc(run, p.lacks):
-			if isRest(run) { // the peer gets it with the bases
-				p.rest = run[0].Group.ID
+		switch together := all[:n]; {
+		case !together[0].Grouped() && !ps.config.faults.loneGroups.On():
+			ps.sendChanges(p, together)
+		case together[0].Grouped() && slices.ContainsFunc(together, p.lacks):
+			if isPartialGroup(together) { // the peer gets it with the bases
+				p.stoppedAt = together[0].Group.ID
 				return false
 			}
-			g := &Grouped{Refused: run[0].hidden}
-			for _, e := range run {
+			g := &Grouped{Refused: together[0].hidden}
+			for _, e := range together {
 				g.Changes = append(g.Changes, ps.expose(p, e))
 			}
-			g.Dates = datesOf(run)
+			g.Dates = datesOf(together)
 			ps.send(p, Message{Group: g})
 		}
 		all = all[n:]
 	}
-	p.passed = ps.groups.lastTurn
+	p.allOfferedUpTo = ps.groups.lastTurn
 	return true
 }
 
@@ -341,11 +348,11 @@ func (e *entry) travelsWith(before *entry) bool {
 	return e.Group.Follows(before.Group) || !e.Grouped() && !before.Grouped() && e.Variable == before.Variable
 }
 
-// offerAfterRest goes on with the offers that have stopped at the rest of a group, when that has left too.
-func (ps *peerSet) offerAfterRest() {
+// resumeOffers goes on with the offers that have stopped at a partial group, once all of that group has left the logs.
+func (ps *peerSet) resumeOffers() {
 	for _, p := range ps.all {
-		if PeersLinked && p.rest != 0 && ps.groups.byID[p.rest] == nil {
-			p.rest = 0
+		if PeersLinked && p.stoppedAt != 0 && ps.groups.byID[p.stoppedAt] == nil {
+			p.stoppedAt = 0
 			for _, v := range ps.vars.sorted() {
 				ps.offer(p, v)
 			}
@@ -389,15 +396,16 @@ func (ps *peerSet) tellKeys() {
 	}
 }
 
-// matters says whether a peer must not take a key of a range for new. One that reads as empty may have the removals of a group.
-func (ps *peerSet) matters(p *peer, v *variable) bool {
+// mustNameKey says whether p must be told of v, a key of a range, so that it does not take the key for a new one. A variable
+// that reads as empty may still have the removals of a group.
+func (ps *peerSet) mustNameKey(p *peer, v *variable) bool {
 	return !vacant(v.baseState()) || !isEmpty(v) && ps.meta.grouped.Has(v.id) && !p.released[v.id]
 }
 
 // tellKey names a variable to a peer that holds one of its prefixes, and has not asked for it.
 func (ps *peerSet) tellKey(p *peer, v *variable) {
 	for _, prefix := range p.prefixes {
-		if Under(v.id, prefix) && p.wants[v.id] == nil && ps.display.unreadable(v) == nil && ps.matters(p, v) {
+		if Under(v.id, prefix) && p.wants[v.id] == nil && ps.display.unreadable(v) == nil && ps.mustNameKey(p, v) {
 			ps.send(p, Message{Listed: &Listed{Prefix: prefix, Keys: []string{v.id.Key()}}})
 			return
 		}

@@ -8,12 +8,15 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// A device sends its peers what its bases have got in one step as one batch, which ends with its Cut. A peer at an earlier cut moves
-// there if the batches cover all that it holds of grouped kinds. Otherwise they wait, with all that follows them, until it has the
-// same from elsewhere.
+// This file keeps the bases of a peer from showing a part of a group. cut.go does the same for the silo.
+//
+// The sender puts all that its bases have got in one step into one batch, which ends with its Cut (endBatches). The receiver
+// queues what comes in peer.arrivals. If the peer is at a later cut, the receiver moves there only if the batches cover all
+// variables of grouped kinds that it holds. Otherwise the batches, and all that follows them, wait until the receiver has
+// those groups from elsewhere.
 
 const (
-	// unknownCut stands for that of a peer which knows of no groups. Its bases may have any part of any.
+	// unknownCut is the cut of a peer that knows of no groups. Its bases may have any part of any group.
 	unknownCut = math.MaxUint64
 	// maxArrivals bounds the bytes that wait of one peer. Each arrival counts arrivalCost besides.
 	maxArrivals, arrivalCost = 256 << 20, 512
@@ -25,10 +28,10 @@ const whyAhead = "a peer has later groups of changes, and not all variables that
 
 // arrivals is what a peer has sent, and the device has not taken yet.
 type arrivals struct {
-	line  []arrival
-	open  int // how many at its end are of a batch that has not ended
-	bytes int
-	cut   Cut // of the last batch
+	waiting []arrival
+	open    int // how many at its end are of a batch that has not ended
+	bytes   int
+	cut     Cut // of the last batch
 }
 
 // arrival is a share or a group.
@@ -60,7 +63,7 @@ func (ps *peerSet) endBatches() {
 	}
 }
 
-// hasServed says that a peer was sent all variables with a prefix that matter.
+// hasServed says that the device has all variables under a prefix, and has sent p each one for which mustNameKey is true.
 func (ps *peerSet) hasServed(p *peer, prefix wire.ID) bool {
 	if !ps.ranges.includes(prefix) {
 		return false
@@ -69,24 +72,25 @@ func (ps *peerSet) hasServed(p *peer, prefix wire.ID) bool {
 		if !v.asked || !Under(id, prefix) {
 			continue
 		}
-		if w := p.wants[id]; !v.complete || (w == nil || !w.served) && ps.matters(p, v) {
+		if w := p.wants[id]; !v.complete || (w == nil || !w.served) && ps.mustNameKey(p, v) {
 			return false
 		}
 	}
 	return true
 }
 
-// arrive puts a share or a group in line.
+// arrive appends a share or a group to the peer's arrivals. It is taken at once if it is in no batch and nothing waits
+// before it.
 func (pi *peerInput) arrive(p *peer, a arrival, inBatch bool) error {
 	in := &p.arrivals
 	a.cut = unknownCut
-	in.line, in.bytes = append(in.line, a), in.bytes+a.bytes
+	in.waiting, in.bytes = append(in.waiting, a), in.bytes+a.bytes
 	switch {
-	case in.bytes+len(in.line)*arrivalCost > maxArrivals:
+	case in.bytes+len(in.waiting)*arrivalCost > maxArrivals:
 		return errAhead
 	case inBatch || in.open > 0:
 		in.open++
-	case len(in.line) == 1:
+	case len(in.waiting) == 1:
 		pi.takeArrivals(p)
 	}
 	return nil
@@ -96,7 +100,7 @@ func (pi *peerInput) arrive(p *peer, a arrival, inBatch bool) error {
 func (pi *peerInput) takeCut(p *peer, cut *Cut) {
 	in := &p.arrivals
 	for ; in.open > 0; in.open-- {
-		a := &in.line[len(in.line)-in.open]
+		a := &in.waiting[len(in.waiting)-in.open]
 		a.cut, a.reach = cut.Position, cut.Reach
 	}
 	in.cut = *cut
@@ -115,25 +119,25 @@ func (pi *peerInput) retryArrivals() {
 	}
 }
 
-// takeArrivals takes what a peer has sent, up to the first base that could show a part of a group. A device that is served leaves
-// later cuts to its silo.
+// takeArrivals takes what a peer has sent, up to the first base that could show a part of a group. If the device can move to
+// the peer's cut, it takes everything. A device whose silo serves it never moves to a peer's cut: it waits for the silo.
 func (pi *peerInput) takeArrivals(p *peer) {
 	in := &p.arrivals
 	moves := in.open == 0 && !pi.silo.serves() && pi.leads(p) && pi.covers(p) && (pi.friends == nil || pi.friends.peers.moveWith(p))
-	for len(in.line) > in.open && (moves || !pi.ahead(p, in.line[0])) {
-		a := in.line[0]
-		in.line[0], in.line, in.bytes = arrival{}, in.line[1:], in.bytes-a.bytes
+	for len(in.waiting) > in.open && (moves || !pi.ahead(p, in.waiting[0])) {
+		a := in.waiting[0]
+		in.waiting[0], in.waiting, in.bytes = arrival{}, in.waiting[1:], in.bytes-a.bytes
 		if a.group != nil {
 			pi.takeGroup(p, a.group, a.bytes)
 			continue
 		}
 		v := pi.vars.get(a.share.Variable)
-		if a.based(p) && pi.meta.grouped.Has(v.id) && !v.complete && !(pi.inTime(p, a, moves) && pi.groups.mayBegin(v)) && !pi.config.faults.oldCopies.On() {
+		if a.based(p) && pi.meta.grouped.Has(v.id) && !v.complete && !(pi.recentEnough(p, a, moves) && pi.groups.mayTakeFirstCopy(v)) && !pi.config.faults.oldCopies.On() {
 			a.asked.rejected = true
 		}
 		v.inbox = append(v.inbox, peerShare{a.share, p, a.based(p)})
 		if !pi.peers.siloWillAnswer(v) || len(v.log) == 0 || !v.complete { // otherwise the silo is about to answer for it
-			pi.turnToPeers(v)
+			pi.exchangeWithPeers(v)
 		}
 		pi.vars.forgetIfUnused(v)
 	}
@@ -141,7 +145,7 @@ func (pi *peerInput) takeArrivals(p *peer) {
 		return
 	}
 	for _, v := range pi.vars.matching(func(v *variable) bool { return len(v.inbox) > 0 || !v.complete }) {
-		if pi.turnToPeers(v); !v.complete {
+		if pi.exchangeWithPeers(v); !v.complete {
 			pi.fetcher.refresh(v.id) // what the silo has sent may be of an earlier cut
 		}
 	}
@@ -152,7 +156,7 @@ func (pi *peerInput) takeArrivals(p *peer) {
 // leads says that something of a peer waits, and that the peer has groups which the device lacks.
 func (pi *peerInput) leads(p *peer) bool {
 	in := &p.arrivals
-	for _, a := range in.line {
+	for _, a := range in.waiting {
 		if in.cut.Position > pi.meta.cut || a.reach > pi.meta.cut && pi.ahead(p, a) {
 			return true
 		}
@@ -160,8 +164,9 @@ func (pi *peerInput) leads(p *peer) bool {
 	return false
 }
 
-// inTime says that a first copy lacks no group that the other bases have. moves says that all which the peer has sent is taken.
-func (pi *peerInput) inTime(p *peer, a arrival, moves bool) bool {
+// recentEnough says that a, as the first copy of its variable, lacks no group that the other bases have. moves says that the
+// device is moving to the peer's cut.
+func (pi *peerInput) recentEnough(p *peer, a arrival, moves bool) bool {
 	v, least := pi.vars.byID[a.share.Variable], pi.cuts.lastGroup()
 	if pi.cuts.includes(v) { // friends have brought no group with it
 		least = pi.meta.cut
@@ -184,14 +189,15 @@ func (v *variable) staysEmpty(s *Share) bool {
 	return vacant(state)
 }
 
-// based says that the base has all that the peer's had, if it takes the deltas of an arrival.
+// based says that joining the deltas of a gives the device's base all that the peer's base had. That is so if a answers or
+// follows the latest request for the variable, and that request's copy was not rejected.
 func (a arrival) based(p *peer) bool {
 	return a.asked != nil && a.asked == p.asked[a.share.Variable] && !a.asked.rejected
 }
 
 // ahead says whether an arrival may have a part of a group that the device lacks.
 func (pi *peerInput) ahead(p *peer, a arrival) bool {
-	if pi.friends != nil && pi.friends.peers.unstated(p, a) {
+	if pi.friends != nil && pi.friends.peers.awaitsStatement(p, a) {
 		return true
 	}
 	if max(a.cut, a.reach) <= pi.meta.cut || !a.based(p) || !pi.meta.grouped.Has(a.share.Variable) {
@@ -227,7 +233,7 @@ func (pi *peerInput) covers(p *peer) bool {
 		case p.ignored[id], a != nil && a.rejected:
 			return false
 		case a != nil && a.served:
-			if !v.complete && !pi.groups.mayBegin(v) {
+			if !v.complete && !pi.groups.mayTakeFirstCopy(v) {
 				return false
 			}
 		case !pi.ranges.includes(id) || !vacant(v.baseState()): // or it is empty on both
@@ -239,5 +245,5 @@ func (pi *peerInput) covers(p *peer) bool {
 
 // anyAhead says that some peer's arrivals wait for groups that the device lacks.
 func (pi *peerInput) anyAhead() bool {
-	return PeersLinked && slices.ContainsFunc(pi.peers.all, func(p *peer) bool { return len(p.arrivals.line) > p.arrivals.open })
+	return PeersLinked && slices.ContainsFunc(pi.peers.all, func(p *peer) bool { return len(p.arrivals.waiting) > p.arrivals.open })
 }

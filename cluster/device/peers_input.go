@@ -79,7 +79,7 @@ func (pi *peerInput) receive(p *peer, message Message) error {
 	}
 	if message.Greeted {
 		now := pi.clock.now()
-		p.greeted, p.can, p.vouches = true, message.Can, max(0, min(message.Now, now)-(now-pi.clock.unsure))
+		p.greeted, p.can, p.vouchedTime = true, message.Can, max(0, min(message.Now, now)-(now-pi.clock.unsure))
 		all := pi.vars.sorted()
 		for _, v := range all { // first, because a group follows all bases
 			pi.peers.serve(p, v)
@@ -102,7 +102,7 @@ func (pi *peerInput) receive(p *peer, message Message) error {
 	return pi.hearGroup(p, message.Group, message.InBatch)
 }
 
-// takeShare puts a Share together, and in line.
+// takeShare puts the pieces of a Share together, checks the whole, and appends it to the peer's arrivals.
 func (pi *peerInput) takeShare(p *peer, s *Share, inBatch bool) error {
 	if first := p.partial; first != nil {
 		if first.Variable != s.Variable {
@@ -142,7 +142,8 @@ func (pi *peerInput) takeShare(p *peer, s *Share, inBatch bool) error {
 	return pi.arrive(p, arrival{share: s, asked: a, bytes: bytes}, inBatch)
 }
 
-// weighShare says why what a peer has sent takes too much memory. Its scale is wide, because a piece has many changes.
+// weighShare returns an error if decoding s would take too much memory. The allowance is large, because one piece has many
+// changes.
 func weighShare(l wire.Lattice, s *Share) error {
 	scale := meter.Scale{Spare: 256 * batchBytes}
 	for _, delta := range s.Deltas {
@@ -158,7 +159,7 @@ func weighShare(l wire.Lattice, s *Share) error {
 	return nil
 }
 
-// hearGroup checks a peer's group, and puts it in line.
+// hearGroup checks a peer's group, and appends it to the peer's arrivals.
 func (pi *peerInput) hearGroup(p *peer, g *Grouped, inBatch bool) error {
 	bytes, ignored := 0, len(p.ignored) > 0 || pi.logs.handingBack > 0 // it may depend on what the device lacks
 	for i, c := range g.Changes {
@@ -190,7 +191,8 @@ func (pi *peerInput) takeGroup(p *peer, g *Grouped, bytes int) {
 	}
 }
 
-// adoptGroup returns the variables whose logs have grown.
+// adoptGroup logs the changes of a group that the device lacks, and hides the group if a part of it was refused. It returns
+// the variables whose logs have grown.
 func (pi *peerInput) adoptGroup(p *peer, g *Grouped, bytes int) (grown []*variable) {
 	var lacking []int
 	refused := g.Refused
@@ -220,8 +222,8 @@ func (pi *peerInput) adoptGroup(p *peer, g *Grouped, bytes int) (grown []*variab
 	return grown
 }
 
-// turnToPeers exchanges the changes of a variable with peers, because the silo does not answer for them.
-func (pi *peerInput) turnToPeers(v *variable) {
+// exchangeWithPeers exchanges the changes of a variable with peers, because the silo does not answer for them.
+func (pi *peerInput) exchangeWithPeers(v *variable) {
 	pi.readInbox(v)
 	pi.peers.shareLog(v)
 }
@@ -285,7 +287,8 @@ func (pi *peerInput) adopt(v *variable, p *peer, c commit.Change, notBefore int6
 	}
 }
 
-// hasRoom says whether changes of a peer fit. After one that does not, none does: it may depend on that one.
+// hasRoom says whether changes of a peer fit into half of Config.MaxPending. After one change has not fitted, no later one
+// is taken from this connection, because it may depend on the first.
 func (pi *peerInput) hasRoom(p *peer, bytes int) bool {
 	p.noRoom = p.noRoom || pi.logs.bytes+bytes > pi.config.MaxPending/2
 	return !p.noRoom

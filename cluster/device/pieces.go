@@ -7,8 +7,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// A device may stop before a large fetch has ended. So the staged deltas of a fetch, its pieces, are stored too, apart from the base.
-// The next fetch asks only for what the base lacks with them. They are a cache: any of them may be lost.
+// A device may stop before a large fetch has ended. So the staged deltas of a fetch, which are called its pieces, are stored
+// too, apart from the base. After a restart they are staged again, and the next fetch asks only for what base and pieces
+// together lack. The pieces are a cache: any of them may be lost.
 
 func pieceKey(id wire.ID, number uint64) string {
 	return string(piecePrefix) + deltaKey(id, number)[1:]
@@ -54,8 +55,7 @@ func (t *variableTable) dropPieces(v *variable) {
 	t.deletePieces(v)
 }
 
-// withStaged returns a state, which may be nil, joined with what is staged, if there are pieces among that. It does not
-// change the state.
+// withStaged is joinStaged if v has stored pieces. Otherwise it returns state itself, which may be nil.
 func (t *variableTable) withStaged(v *variable, state wire.Copyable) wire.Copyable {
 	if v.pieces.none() {
 		return state

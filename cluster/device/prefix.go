@@ -9,6 +9,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// The application holds a range with HoldPrefix. The device sends a Follow, and the silo answers with Listed messages: first
+// the keys that exist, then new ones as they appear. listed has each key held. Once the list has ended, the prefix is
+// confirmed, and a key that was not listed is known to be empty (Machine.Presume).
+
 // ranges has the prefixes that the device holds. A prefix is a wire.ID whose key is the beginning of other keys, and its range is the
 // variables with those keys.
 //
@@ -31,7 +35,8 @@ const (
 // prefix is one that the device holds.
 type prefix struct {
 	id wire.ID `pb:"1=Kind 2=Key"`
-	// confirmed is when the device had asked for all its keys last; 0 if it lacks some. Any other key was empty then.
+	// confirmed is when the device last had the whole list of keys, and had asked for each; 0 if it lacks some. Any other
+	// key was empty then.
 	confirmed int64 `pb:"3,zigzag"`
 	created   bool  `pb:"4"` // no silo has listed it yet
 
@@ -76,9 +81,11 @@ func (m *Machine) ReleasePrefix(id wire.ID) {
 	}
 }
 
-// Keys returns the sorted keys with a prefix whose variables show something. coming says that the silo is about to send more. The
-// error is an ErrNotHeld, a wire.ErrDenied, a wire.ErrTooLarge or a wire.ErrUnsupported. With all, it is an error too if a key
-// that was named has no copy. That always holds for a key which may have a part of a group that is shown.
+// Keys returns the sorted keys with a prefix whose variables show something. coming says that the silo is about to send
+// more. The error is an ErrNotHeld, a wire.ErrDenied, a wire.ErrTooLarge or a wire.ErrUnsupported.
+//
+// With all, a listed key that has no copy yet is an error too. Without all, such a key is an error only if it may have a
+// part of a group that is shown.
 func (m *Machine) Keys(id wire.ID, all bool) (keys []string, coming bool, err error) {
 	p := m.ranges.find(id)
 	switch {

@@ -18,7 +18,7 @@ type queue struct {
 	retry   bool // a parked variable may have changes to be tried
 }
 
-// add follows the logging of an entry.
+// add is called for each entry that joins a log.
 func (q *queue) add(v *variable, e *entry) {
 	if !v.parked {
 		q.entries = append(q.entries, e)
@@ -46,7 +46,7 @@ func (q *queue) park(v *variable) {
 // retryParked has the next hand-in look at the parked variables.
 func (q *queue) retryParked() { q.retry = len(q.parked) > 0 }
 
-// unpark lets the variables use the queue again that have nothing left to try.
+// unpark ends the parking of each variable that has nothing left to try.
 func (q *queue) unpark() {
 	q.parked = slices.DeleteFunc(q.parked, func(v *variable) bool {
 		v.parked = v.paused || len(v.handBacks) > 0 || v.unanswered() != nil
@@ -88,7 +88,8 @@ func (q *queue) offerQueued(due func(turn uint64) bool, take func(*entry) bool) 
 	}
 }
 
-// offerParked is offerQueued for the parked changes that are to be tried again. No variable is always first.
+// offerParked is offerQueued for the parked variables that are not paused. When the hand-in is full, it rotates the list, so
+// that no variable is always first.
 func (q *queue) offerParked(due func(turn uint64) bool, take func(*entry) bool) {
 	if !q.retry {
 		return
@@ -105,7 +106,7 @@ func (q *queue) offerParked(due func(turn uint64) bool, take func(*entry) bool) 
 		if !due(log[0].turn) {
 			continue
 		}
-		if v.waits != "" && v.lattice != nil { // one tells whether the silo takes them now
+		if v.waits != "" && v.lattice != nil { // one change is enough to learn whether the silo takes them now
 			log = log[:1]
 		}
 		for _, e := range log {

@@ -130,7 +130,7 @@ func TestWhatComesDuringAHandInStaysStaged(t *testing.T) {
 		var answer []byte
 		w.until(func() bool {
 			i := slices.IndexFunc(d.session.down[0], func(b []byte) bool { return must(DecodeMessage(b)).Handed != nil })
-			if i >= 0 && v.sure && d.Count() < 8 {
+			if i >= 0 && v.earlyComplete && d.Count() < 8 {
 				answer = d.session.down[0][i]
 			}
 			return answer != nil

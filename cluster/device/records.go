@@ -11,6 +11,10 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
+// This file is the layout of the device's store: its keys, the records of the device and of changes and bases, and
+// Machine.Load, which the host calls with each record before Start. The parts write records through the outbox. Earlier
+// releases may open the same store, and several fields exist to notice or survive that.
+
 // The keys of the store begin with one of these. Numbers in keys have 8 bytes, the most significant first.
 //
 //	a position     a hand-back: StoredChange
@@ -58,7 +62,8 @@ const Format = 1
 //
 //pb:options 1=format,write=-,read=checkFormat,type=uint64
 type meta struct {
-	// open is the birth of the last opening in which nothing has waited. Changes that wait may have observed those made since.
+	// open is the birth of the last opening during which no change was waiting at some moment. The ledger must remember the
+	// openings from then on, because the changes that wait may have observed theirs.
 	open int64 `pb:"9,zigzag"`
 
 	device     uint64 `pb:"2"`
@@ -110,15 +115,17 @@ func checkFormat(_ *meta, f wire.Field) error {
 	return err
 }
 
-// storedBase is which records a base has.
+// storedBase describes the numbered records of a base, or of the pieces of a fetch: usually one whole state, and then
+// deltas.
 type storedBase struct {
-	first, next uint64
-	whole, rest int // bytes of the first, and of the others
-	confirmed   int64
-	used        uint64
+	first, next uint64 // the records have the numbers from first to next-1
+	whole, rest int    // bytes of the first, and of the others
+	confirmed   int64  // variable.confirmed, as the stored header has it
+	used        uint64 // likewise
 }
 
-// A base is written anew when its deltas take more than it did. Each counts recordCost beside its bytes.
+// A base is written anew, as one record, when its deltas take leastRest more than its whole state did. Each delta counts
+// recordCost beside its bytes.
 const leastRest, recordCost = 4 << 10, 64
 
 func numberedKey(prefix byte, position uint64) string {

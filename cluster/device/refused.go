@@ -10,13 +10,18 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
+// bases.absorb passes each entry that leaves a log to refuse, which keeps it if it is an own change that the ledger has
+// refused. The application lists these with Refused, and ends each with Dismiss or Remake. Remake makes a new change, with
+// new dots. Other refused changes may have observed the old dots, so the mapping is stored until no refusal is left.
+
 // Refused is a change of this store that has left its log, and is not known to have had an effect.
 type Refused struct {
 	Place uint64 // names it in the store
 	commit.Change
 }
 
-// Is says whether two are the same. A Place may be used again after a restart, and by another store.
+// Is says whether r and other are the same refusal. Place alone does not tell: it may be used again after a restart, and by
+// another store.
 func (r Refused) Is(other Refused) bool {
 	return r.Place == other.Place && r.Sequence() == other.Sequence() && r.Number == other.Number
 }
@@ -58,7 +63,7 @@ func (rs *refusals) refuse(e *entry, cluster string) {
 func (rs *refusals) lose(e *entry) {
 	lost := *e
 	lost.Refusal, lost.Reason = commit.CauseInvalid, ErrLost.Error()
-	rs.refuse(&lost, earlier)
+	rs.refuse(&lost, earlierCluster)
 }
 
 func (rs *refusals) store(r *refusal) {
@@ -217,12 +222,13 @@ func (m *Machine) Remake(refused Refused) ([]Record, error) {
 	return slices.Concat([]Record{e.record()}, r.deletions(), e.replace(r)), nil
 }
 
-// deletions are the records that end a refusal. A full disk may still have its change.
+// deletions returns the records that delete a refusal. They delete the record of its change too, which may be left if the
+// disk was full.
 func (r *refusal) deletions() []Record {
 	return []Record{{Key: numberedKey(refusedPrefix, r.Place)}, {Key: numberedKey(changePrefix, r.Place)}}
 }
 
-// replace has a draft replace a refusal. It returns the record of their dots, if they have any.
+// replace notes that the draft e replaces the refusal r. If r has dots, it returns the record that maps them to those of e.
 func (e *entry) replace(r *refusal) []Record {
 	if r.remaking, e.remakes = true, r; r.Last == r.After {
 		return nil
@@ -232,8 +238,9 @@ func (e *entry) replace(r *refusal) []Record {
 	return []Record{{numberedKey(remadePrefix, r.Place), commit.AppendChanges(nil, 1, both)}}
 }
 
-// operationOf returns the operation of a refused change, which observes the same as before under the names that it has now.
-// ofGroup has those of the changes that are made again with it.
+// operationOf returns the operation of r, with the dots that it has observed under their present names. ofGroup has the new
+// dots of the changes that are made again together with r. It fails with ErrOtherCluster if the dots may mean other elements
+// now.
 func (m *Machine) operationOf(v *variable, r *refusal, ofGroup names) ([]byte, error) {
 	var applied names
 	strange := false // the ledger of a restored cluster gives the same dots to other elements
@@ -254,7 +261,7 @@ func (m *Machine) operationOf(v *variable, r *refusal, ofGroup names) ([]byte, e
 	return nil, ErrOtherCluster
 }
 
-// replaced follows the storing of a change that replaces a refused one.
+// replaced is called when e, which replaces a refused change, has been stored. It dismisses that refusal.
 func (rs *refusals) replaced(e *entry) {
 	r := e.remakes
 	if e.remakes = nil; r.Last > r.After {

@@ -8,17 +8,19 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// When the disk is full, the host writes first what frees room. This file says which records that is.
+// When the disk is full, the host first writes the records that free room, so that new changes fit again. This file picks
+// those records. The writer of package edge calls MakeRoom after a write has failed for lack of room.
 
 // vital are the prefixes of the records that no silo could replace.
 var vital = []byte{handBackPrefix, changePrefix, remadePrefix, leftoverPrefix, metaPrefix, refusedPrefix}
 
-// MakeRoom splits records that do not fit into the store, at most one of each key. The batch deletes what they delete, and
-// stores no base; it is nil if no change and no variable is deleted. The rest still has to be written later, as one.
+// MakeRoom splits records that do not fit into the store. records has at most one of each key. The host writes batch now: it
+// has the deletions and the vital records, and no base. batch is nil if no change and no variable is deleted. The host still
+// has to write rest later, in one write.
 //
-// A stored base must contain every change that has left the store. So the batch marks each base as incomplete of which a delta
-// is left out, and a device that restarts does not show it before it has fetched it. After writing the batch, the host gives
-// those variables to StoreHeaders.
+// A stored base must contain every change that has left the store. So if a delta of a base is left out, batch marks that
+// base as incomplete, and after a restart the device does not show it until it has fetched it. After writing batch, the host
+// gives incomplete to StoreHeaders.
 func MakeRoom(records []Record) (batch, rest []Record, incomplete []wire.ID) {
 	frees := false
 	released, behind := map[wire.ID]bool{}, map[wire.ID]bool{}

@@ -43,7 +43,7 @@ func (s *session) stayAwake() {
 	}
 }
 
-// stall notes why hand-ins are not answered. It says whether they were until now.
+// stall notes why hand-ins are not answered. isNews says that they were answered until now.
 func (s *session) stall(why string) (isNews bool) {
 	isNews, s.stalled = s.stalled == "", why
 	return isNews

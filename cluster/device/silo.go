@@ -78,7 +78,7 @@ func (m *Machine) Disconnect() {
 	for _, v := range m.vars.sorted() {
 		v.endSession()
 		m.vars.setWaits(v, "")
-		m.peerInput.turnToPeers(v)
+		m.peerInput.exchangeWithPeers(v)
 	}
 	m.peerInput.retryArrivals()
 }
@@ -107,9 +107,10 @@ func (m *Machine) fromSilo(message Message) {
 		m.cuts.noteSilo(cut.Position)
 		m.bases.noteGrouped(cut.Grouped)
 	}
+	// Deltas of a fetch that is under way are stored below, if they are still staged then; see pieces.go.
 	var pieces []commit.Delta
 	for _, d := range message.Deltas {
-		m.holds.regain(d.Variable)
+		m.holds.holdAgain(d.Variable)
 		if v := m.vars.byID[d.Variable]; v != nil && v.asked {
 			if message.Cut == nil && v.fetch == 0 && m.cuts.ofSilo != 0 { // of a fetch from before a release, and perhaps of a later cut
 				m.fetcher.refresh(v.id)
@@ -135,7 +136,7 @@ func (m *Machine) fromSilo(message Message) {
 		}
 	}
 	for _, id := range message.Stale {
-		m.holds.regain(id)
+		m.holds.holdAgain(id)
 		m.fetcher.refresh(id)
 	}
 	for _, p := range message.Revoked {

@@ -45,7 +45,7 @@ func (m *Machine) startOver(handBack bool) {
 		defer m.friends.life.startedOver()
 	}
 	if m.meta.cluster != "" {
-		m.leftovers.beginSpare()
+		m.leftovers.noteStartOver()
 	}
 	acknowledged := map[wire.ID][]*entry{}
 	for _, b := range m.kept.batches {
@@ -81,6 +81,8 @@ func (hb *handBack) giveUp(v *variable, acknowledged []*entry, handBack bool) *S
 	left, based := hb.leftovers.begin(v)
 	waited := hb.logs.takeHandBacks(v)
 	left.More = slices.ContainsFunc(waited, func(e *entry) bool { return !e.void() }) // another ledger has acknowledged those
+	// sort decides where one change goes. inBase says that the base of the leftover has it. A refusal that the ledger has
+	// counted is handed back as a void change, to keep the numbers consecutive.
 	sort := func(e *entry, inBase bool) {
 		switch {
 		case e.done && e.Refusal != 0 && e.Refusal <= commit.CauseTooOld && handBack && (e.own || e.void()):

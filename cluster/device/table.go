@@ -99,8 +99,9 @@ func (t *variableTable) setWaits(v *variable, why string) {
 	}
 }
 
-// Lacking says whether the silo has postponed a variable because its build does not have it. Silos of all releases say so in
-// the same words. They end with the same words if another silo lacks it, which keeps no copy from coming.
+// Lacking says whether the silo has postponed a variable because the silo's own build does not declare it. It matches the
+// text of the reason, which is the same in all releases. The reason has that text too if only another silo lacks the
+// variable. That case does not count, because the copy still comes.
 func (m *Machine) Lacking(id wire.ID) bool { return m.vars.lacking(id) }
 
 // lacking is [Machine.Lacking].

@@ -75,7 +75,7 @@ func (s *tracedState) Prepare(now int64, op []byte) ([]byte, error) {
 
 func (s *tracedState) Admit(op []byte, a *crdt.Admission) ([]byte, error) {
 	id, op := untrace(op)
-	prepared, err := s.inner.(admitting).Admit(op, a)
+	prepared, err := s.inner.(admitter).Admit(op, a)
 	return trace(id, prepared), err
 }
 

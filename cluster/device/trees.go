@@ -7,11 +7,13 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// Changes travel among peers along one tree for each opening; see package tree. A link of the tree is eager: it passes a change on
-// at once. A peer that gets a change twice prunes one link from the tree.
+// Among three or more peers, this file keeps a change from crossing every link. Changes travel along one tree for each
+// opening; see package tree. A link of the tree is eager: it passes a change on at once. A device that gets a change twice
+// prunes one link from the tree.
 //
-// A log must stay in causal order, so a pruned link cannot just leave a change out. Instead the receiver announces, by a Count, what
-// it has got from elsewhere. The sender holds a change back until then. If no Count comes, it grafts the link back into the tree.
+// A log must stay in causal order, so the sender on a pruned link cannot just leave a change out. It holds the change back,
+// until the receiver announces by a Count that it has the change from elsewhere. If no Count comes within holdBackTicks, the
+// sender grafts the link back into the tree, and sends the change.
 
 const (
 	// holdBackTicks is how long a change is held back on a pruned link. A Count takes up to one tick.
@@ -20,18 +22,19 @@ const (
 	maxRoots = 256
 )
 
-// branch is what trees add to a peer.
-type branch struct {
+// treeState is what trees add to a peer.
+type treeState struct {
 	opening crdt.Actor          // its own; 0 if its build knows no trees, or if it has left
 	pruned  map[crdt.Actor]bool // openings whose changes it was asked to hold back
 	prunes  []crdt.Actor        // yet to be sent
 	counts  []Count             // likewise
 
-	waiting []wire.ID          // variables of which changes are held back from it
-	weighed map[wire.ID]uint64 // for each of them, the turn up to which no change is urgent
+	waiting     []wire.ID          // variables of which changes are held back from it
+	checkedUpTo map[wire.ID]uint64 // for each of them, the turn up to which no change is urgent
 }
 
-// urgent says whether a change that a peer lacks is to be sent now, with all that it lacks before it.
+// urgent says whether e, which p lacks, must be sent now, together with all earlier changes of its log that p lacks. It
+// grafts the link if e has been held back for too long.
 func (ps *peerSet) urgent(p *peer, e *entry) bool {
 	if e.due == 0 {
 		return true
@@ -45,10 +48,10 @@ func (ps *peerSet) urgent(p *peer, e *entry) bool {
 
 // offered returns the part of a log that is offered to a peer now. The rest waits for a Count or a Tick.
 func (ps *peerSet) offered(p *peer, v *variable) []*entry {
-	first := v.after(p.looked[v.id])
-	weighed, waits := p.weighed[v.id]
+	first := v.after(p.offeredUpTo[v.id])
+	checkedUpTo, waits := p.checkedUpTo[v.id]
 	end := first
-	for i := max(first, v.after(weighed)); i < len(v.log); i++ {
+	for i := max(first, v.after(checkedUpTo)); i < len(v.log); i++ {
 		if e := v.log[i]; p.lacks(e) && ps.urgent(p, e) {
 			end = i + 1
 		}
@@ -57,12 +60,12 @@ func (ps *peerSet) offered(p *peer, v *variable) []*entry {
 		end++
 	}
 	if end < len(v.log) {
-		if p.weighed[v.id] = v.log[len(v.log)-1].turn; !waits {
+		if p.checkedUpTo[v.id] = v.log[len(v.log)-1].turn; !waits {
 			p.waiting = append(p.waiting, v.id)
 		}
 	}
 	if end > first {
-		p.looked[v.id] = v.log[end-1].turn
+		p.offeredUpTo[v.id] = v.log[end-1].turn
 	}
 	if ps.config.faults.overtaking.On() {
 		return slices.DeleteFunc(slices.Clone(v.log[first:end]), func(e *entry) bool { return !ps.urgent(p, e) })
@@ -83,7 +86,7 @@ func (ps *peerSet) arrived(p *peer, root crdt.Actor, duplicate bool) {
 	}
 }
 
-// announce tells the peers that hold such changes back that this one is in the log.
+// announce queues a Count of e for each peer that was asked to hold back the changes of e's opening. tendTrees sends it.
 func (ps *peerSet) announce(from *peer, e *entry) {
 	for _, p := range ps.all {
 		if p == from || !p.pruned[e.Opening.Name] {
@@ -121,7 +124,7 @@ func (ps *peerSet) sendCounts(p *peer, counts []Count) {
 func (ps *peerSet) offerWaiting(p *peer) {
 	waiting := p.waiting
 	p.waiting = nil
-	clear(p.weighed)
+	clear(p.checkedUpTo)
 	for _, id := range waiting {
 		if v := ps.vars.byID[id]; v != nil {
 			ps.offer(p, v)
@@ -129,8 +132,8 @@ func (ps *peerSet) offerWaiting(p *peer) {
 	}
 }
 
-// graftAll has all peers send at once again, because one that may have been a parent has left. They would by themselves, but
-// hidden tabs tick seldom.
+// graftAll asks all peers to stop holding changes back, because a peer that may have been a parent in some tree has left.
+// They would graft their links by themselves after some ticks, but hidden tabs tick seldom.
 func (ps *peerSet) graftAll() {
 	for _, p := range ps.all {
 		if len(p.pruned) > 0 {

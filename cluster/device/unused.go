@@ -21,7 +21,8 @@ const (
 const (
 	// maxShed is how many variables are released at a time.
 	maxShed = MaxHeld / 64
-	// storedUses is after how many uses of others the use of a variable is stored again.
+	// storedUses limits writes of headers: the use of a variable is stored only if holds.uses has grown by this much since
+	// its last stored use.
 	storedUses = MaxHeld / 4
 )
 
@@ -74,7 +75,7 @@ func (h *holds) unused(why reason) (all []*variable) {
 	return all
 }
 
-// shed releases the eighth of some variables that was used least lately.
+// shed releases the least recently used eighth of all, up to maxShed variables. It says whether there were any.
 func (h *holds) shed(all []*variable) bool {
 	sort.Slice(all, func(i, j int) bool {
 		return cmp.Or(cmp.Compare(all[i].used, all[j].used), compareIDs(all[i].id, all[j].id)) < 0

@@ -36,13 +36,13 @@ type variable struct {
 	unread    [][]byte // the deltas of that base
 
 	// What the silo has sent, and is not in the base yet. See bases.
-	staged   [][]byte
-	early    [][]byte   // staged too: what has come before the last hand-in left, and the deltas of answers
-	sure     bool       // the base with the early deltas lacks no change that has an answer
-	pieces   storedBase // the records of the staged deltas that a fetch has brought
-	resumes  bool       // the header that was loaded counts on those records
-	answered []Receipt  // of the answers that the base lacks
-	arrived  bool       // a fetch has ended
+	staged        [][]byte
+	early         [][]byte   // staged too: the deltas that came before the last hand-in was sent, and those of answers
+	earlyComplete bool       // the base with the early deltas lacks no change that has an answer
+	pieces        storedBase // the records of the staged deltas that a fetch has brought
+	resumes       bool       // the header that was loaded counts on those records
+	answered      []Receipt  // of the answers that the base lacks
+	arrived       bool       // a fetch has ended
 
 	// The changes that the base lacks. See changeLogs.
 	log       []*entry
@@ -80,12 +80,12 @@ type variable struct {
 // entry is a change in a log, or on its way into one.
 type entry struct {
 	commit.Change
-	position uint64 // in the store: the number in the key of its record
-	turn     uint64 // grows along a log. Positions need not: a peer's change may overtake one that waits for the disk
-	rank     uint64 // its first position, if HandBack has given it another
-	own      bool   // this store has made it
-	found    crdt.Findings
-	due      int // of a peer's change: the tick until which it may be held back from other peers; see trees.go
+	position uint64        // in the store: the number in the key of its record
+	turn     uint64        // grows along a log. Positions need not: a peer's change may overtake one that waits for the disk
+	rank     uint64        // its first position, if HandBack has given it another
+	own      bool          // this store has made it
+	found    crdt.Findings // what computing its effect has last found out about the operation
+	due      int           // of a peer's change: the tick until which it may be held back from other peers; see trees.go
 
 	became     uint64   // of a hand-back: the dot that the ledger gave to its first; 0 if that is not known
 	answeredAt int64    // of a hand-back: when it was acknowledged; 0 if it was not
@@ -129,9 +129,9 @@ func (v *variable) inDoubt(own bool) bool {
 	return false
 }
 
-// carried says that the changes of a variable wait for the silos, and are none of this device's business: peers have made them,
-// and this build does not have the variable.
-func (v *variable) carried() bool {
+// onlyRelayed says that the device merely relays the changes of v, and that the silo has postponed them. Peers have made
+// them all, and this build does not declare the variable.
+func (v *variable) onlyRelayed() bool {
 	return v.lattice == nil && v.waits != "" && !slices.ContainsFunc(v.log, func(e *entry) bool { return e.own })
 }
 
@@ -172,10 +172,12 @@ func find(receipts []Receipt, opening crdt.Actor) *Receipt {
 	return nil
 }
 
-// maxReceipts is of how many openings a variable remembers that its base has their changes. Peers may still hold those.
+// maxReceipts bounds the receipts that a base keeps. It needs them because peers may still send changes that the base
+// contains.
 const maxReceipts = 64
 
-// merge adds a receipt, and says whether it was news.
+// merge merges r into the receipt of the same opening, and moves that to the end of receipts. It says whether r counts more
+// changes than were known. It raises Untold where the merged receipt may lack refusals.
 func merge(receipts *[]Receipt, r Receipt) bool {
 	sum := Receipt{Opening: r.Opening}
 	if old := find(*receipts, r.Opening); old != nil {

@@ -7,6 +7,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// An atomic block that a device begins runs at the silo, so its writes do not pass the device's machine. engine.mutateAtSilo
+// notes each written variable in the block's context. After the commit, Atomic refreshes the node's copies of those
+// variables.
+
 // writtenKey is the key of a context's *sync.Map, whose keys are the variables that an atomic block has changed.
 type writtenKey struct{}
 

@@ -160,7 +160,7 @@
 //
 // # When changes are handed in
 //
-// A device hands in a single write at once. It gathers writes that follow each other closely:
+// A device hands in a single write at once. It batches writes that follow each other closely:
 //
 //   - Natively, writes in a loop are handed in after a quarter of a second at most.
 //   - In a browser, writes without a pause are handed in when the loop ends, and after a quarter of a second at most. The
@@ -176,3 +176,27 @@
 // Among three or more peers, each device soon gets each change once, along a tree. If a link breaks unnoticed, a change
 // takes up to 750 ms longer at each hop, and more in a hidden tab.
 package edge
+
+// For maintainers.
+//
+// The decisions are made by a device.Machine, which has no I/O; package device defines its terms. This package gives it a store,
+// connections and a clock. Each input goes to the machine under Node.mu, usually through Node.step. Node.applyEffects then passes the
+// machine's records to the writer and its messages to the lines, and wakes the callers that wait. Neither waits for disk or network.
+//
+//	node.go               Open, Close, step and await
+//	engine.go             reads and writes by handles; block.go, group.go and local_views.go have their special cases
+//	hold.go, range.go     which variables the node holds, and fetching one that is missing
+//	writer.go, loop.go    the goroutine that writes the store, and how a page spaces its hand-ins
+//	lines.go, ticks.go    sessions with the silo and with peers, and the machine's ticks
+//	share.go, meet.go     friends, and connecting devices without a silo
+//	embedded.go           what the worker of a web page needs beyond the public API
+//
+// # Terms
+//
+//   - A line is one session with a silo, a peer or a friend, with its queue of outgoing messages.
+//   - The link is the remote.Link that connects to the silos again and again. A contact is a session with a silo.
+//   - A copy is what the device has of a variable or a view that the silos have too.
+//   - A page is the program in a browser. Some interfaces exist only so that a page does not link code that it never calls.
+//   - A circle (circle.Circle) is the interface through which the node reaches package friends.
+//   - A rider (embedded.Rider) is a record of the worker that is stored in the same write as a change.
+//   - The node is settled while it has a silo, and no change waits that it can show.

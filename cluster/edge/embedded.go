@@ -10,10 +10,14 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// This file implements embedded.Node: what package worker needs of a node to serve the TypeScript client, beyond the public
+// API. The worker may put a rider into the context of a write. That is a record of its own, which is stored with the change
+// or not at all, so that after a restart the worker can tell whether the write was made.
+
 var _ embedded.Node = (*engine)(nil)
 
-// withRider returns the records of a change, and that of the context's rider.
-func withRider(ctx context.Context, records ...device.Record) []device.Record {
+// withRiderRecord returns the records of a change, and that of the context's rider.
+func withRiderRecord(ctx context.Context, records ...device.Record) []device.Record {
 	if rider, ok := ctx.Value(embedded.RiderKey{}).(embedded.Rider); ok {
 		return append(records, rider.Record)
 	}

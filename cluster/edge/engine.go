@@ -13,9 +13,17 @@ import (
 	"github.com/martinelli-go/martinelli/txn"
 )
 
+// Handles of variables and views call a wire.Engine, on the application's goroutines. This file is the node's. A plain read
+// or write goes to the device.Machine under Node.mu, and a write then waits until the writer has stored it. One inside
+// Node.Group goes to the group. One that needs replicas, or is in an atomic block, goes to the silo, after the variable's
+// pending changes.
+//
+// The types engine, local and lockedNode are all the Node itself. They only keep these methods out of its public API.
+
 // engine is the node as handles see it. What belongs to an atomic block goes to the silo.
 type engine Node
 
+// named adds the name of a variable to err, unless err is nil.
 func named(id wire.ID, err error) error {
 	if err == nil {
 		return nil
@@ -33,8 +41,8 @@ func (e *engine) silo(ctx context.Context) (wire.Engine, error) {
 	return e.link.Engine(), nil
 }
 
-// demanding says whether a read or a write asks for what only replicas can give.
-func demanding(how wire.Consistency) bool {
+// needsReplicas says whether a read or a write asks for what only replicas can give.
+func needsReplicas(how wire.Consistency) bool {
 	return how.Level != wire.One || how.Session != nil || how.Validated
 }
 
@@ -46,8 +54,8 @@ func (e *engine) Read(ctx context.Context, id wire.ID, use func(wire.Object)) er
 		return named(id, n.tail(ctx, id, how.Tail, use))
 	case n.groupOf(ctx) != nil:
 		return named(id, n.groupOf(ctx).read(ctx, id, use))
-	case demanding(how) || wire.BlockOf(ctx) != nil:
-		silo, err := e.behindChanges(ctx, id)
+	case needsReplicas(how) || wire.BlockOf(ctx) != nil:
+		silo, err := e.siloAfterFlush(ctx, id)
 		if err != nil {
 			return named(id, err)
 		}
@@ -62,8 +70,8 @@ func (e *engine) Read(ctx context.Context, id wire.ID, use func(wire.Object)) er
 	}))
 }
 
-// behindChanges returns the engine of the session when the changes of a variable that wait here have arrived.
-func (e *engine) behindChanges(ctx context.Context, id wire.ID) (wire.Engine, error) {
+// siloAfterFlush waits until the silos have the pending changes of a variable, and returns the engine of the session.
+func (e *engine) siloAfterFlush(ctx context.Context, id wire.ID) (wire.Engine, error) {
 	silo, err := e.silo(ctx)
 	if err != nil {
 		return nil, err
@@ -74,9 +82,10 @@ func (e *engine) behindChanges(ctx context.Context, id wire.ID) (wire.Engine, er
 	return silo, nil
 }
 
-// tail waits for what follows a position of a watcher.
+// tail is one step of a watch. It waits until the variable has changed since the position at, and moves at. It either calls
+// use with the whole state, or leaves the deltas in at.Novelties.
 func (n *Node) tail(ctx context.Context, id wire.ID, at *wire.Tail, use func(wire.Object)) error {
-	defer n.awaits(id)()
+	defer n.keepWhileAwaited(id)()
 	for {
 		var changed chan struct{}
 		err := n.whenHeld(ctx, id, func() error {
@@ -96,7 +105,7 @@ func (n *Node) tail(ctx context.Context, id wire.ID, at *wire.Tail, use func(wir
 		}
 		switch {
 		case errors.Is(err, wire.ErrNotExecuted): // a watch would take it for a replica that is away, and try again
-			return final{err}
+			return finalError{err}
 		case err != nil || changed == nil:
 			return err
 		}
@@ -109,14 +118,15 @@ func (n *Node) tail(ctx context.Context, id wire.ID, at *wire.Tail, use func(wir
 	}
 }
 
-// final is an error that is no wire.ErrNotExecuted, whatever its cause is.
-type final struct{ cause error }
+// finalError wraps an error so that it is not a wire.ErrNotExecuted, whatever its cause is. A watch then ends, and does not
+// try again.
+type finalError struct{ cause error }
 
-func (e final) Error() string { return e.cause.Error() }
-func (e final) Is(target error) bool {
+func (e finalError) Error() string { return e.cause.Error() }
+func (e finalError) Is(target error) bool {
 	return target != wire.ErrNotExecuted && errors.Is(e.cause, target)
 }
-func (e final) As(target any) bool { return errors.As(e.cause, target) }
+func (e finalError) As(target any) bool { return errors.As(e.cause, target) }
 
 // Mutate implements wire.Engine. It waits for the disk whatever becomes of ctx, so that only a store that fails leaves
 // the outcome unknown.
@@ -141,8 +151,8 @@ func (e *engine) Mutate(ctx context.Context, id wire.ID, op []byte) error {
 	var stored <-chan error
 	err := n.whenHeld(ctx, id, func() error {
 		record, err := n.machine.Make(id, op)
-		if n.act(); record.Key != "" {
-			stored = n.writer.commit(withRider(ctx, record)...)
+		if n.applyEffects(); record.Key != "" {
+			stored = n.writer.commit(withRiderRecord(ctx, record)...)
 		}
 		return err
 	})
@@ -157,7 +167,7 @@ func (e *engine) Mutate(ctx context.Context, id wire.ID, op []byte) error {
 
 func writesAtSilo(ctx context.Context) bool {
 	how := wire.ConsistencyOf(ctx)
-	return demanding(how) || wire.BlockOf(ctx) != nil || how.Once != nil && how.Once.Silo != ""
+	return needsReplicas(how) || wire.BlockOf(ctx) != nil || how.Once != nil && how.Once.Silo != ""
 }
 
 // Writer is for wire.WriterOf.
@@ -197,9 +207,10 @@ type tooMany struct {
 func (e tooMany) Error() string        { return e.error.Error() + ": " + e.cure }
 func (e tooMany) Is(target error) bool { return target == ErrFull }
 
-// mutateAtSilo has a replica make a change, as a client does. needs is why, if the change itself is the reason.
+// mutateAtSilo has a replica make a change, as a client does. needs is set if the machine has refused to make the change on
+// the device, and is nil if the context has asked for the silo.
 func (e *engine) mutateAtSilo(ctx context.Context, id wire.ID, op []byte, needs *device.NeedsSilo) error {
-	silo, err := e.behindChanges(ctx, id)
+	silo, err := e.siloAfterFlush(ctx, id)
 	switch {
 	case err != nil && needs != nil:
 		return named(id, fmt.Errorf("%v: %w", needs, err))
@@ -217,7 +228,7 @@ func (e *engine) mutateAtSilo(ctx context.Context, id wire.ID, op []byte, needs 
 		return err
 	}
 	if errors.As(err, new(*crdt.NoRights)) && wire.ConsistencyOf(ctx).Once == nil {
-		// What devices have added are the ledger's rights.
+		// The ledger owns the rights that devices have added to a bounded counter. So try again in a block, which can use them.
 		inLedger := txn.Atomic(ctx, wire.NewCaller(silo), func(ctx context.Context) error { return silo.Mutate(ctx, id, op) })
 		if inLedger == nil || errors.Is(inLedger, wire.ErrUnknown) {
 			err = inLedger
@@ -285,7 +296,7 @@ func (e *engine) Tell(ctx context.Context, to wire.ObserverRef, t wire.Told) err
 	return e.link.Engine().(wire.ObserverHost).Tell(ctx, to, t)
 }
 
-// local is the node as its own views and processes see it.
+// local is the node as its own views and processes see it: the Node of derive.Config.
 type local Node
 
 func (l *local) Read(ctx context.Context, id wire.ID, use func(wire.Object)) error {
@@ -308,13 +319,13 @@ func (l *local) Held(kind string) (keys []string) {
 func (l *local) Pull(id wire.ID, at *wire.Tail) (state []byte, held bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return (*locked)(l).Pull(id, at)
+	return (*lockedNode)(l).Pull(id, at)
 }
 
 func (l *local) Still(use func(derive.Puller)) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	use((*locked)(l))
+	use((*lockedNode)(l))
 }
 
 func (l *local) Ages() uint64 {
@@ -323,10 +334,10 @@ func (l *local) Ages() uint64 {
 	return l.machine.Ages()
 }
 
-// locked is a node whose lock is held.
-type locked Node
+// lockedNode is a node whose lock is held.
+type lockedNode Node
 
-func (l *locked) Pull(id wire.ID, at *wire.Tail) (state []byte, held bool) {
+func (l *lockedNode) Pull(id wire.ID, at *wire.Tail) (state []byte, held bool) {
 	object, err := l.machine.Pull(id, at)
 	if object != nil {
 		state = object.State()

@@ -37,7 +37,7 @@ func (n *Node) Group(ctx context.Context, f func(ctx context.Context) error) err
 	}
 	g := &group{node: n}
 	n.step(func(m *device.Machine) { g.changes = m.NewGroup() })
-	err := f(context.WithValue(ctx, groupKey{n}, grouping(g)))
+	err := f(context.WithValue(ctx, groupKey{n}, groupContext(g)))
 	if err == nil && ctx.Err() != nil {
 		err = fmt.Errorf("%w: %w", ctx.Err(), wire.ErrNotExecuted)
 	}
@@ -52,18 +52,19 @@ func errBlockInGroup() error {
 	return fmt.Errorf("a group and an atomic block cannot contain each other. Use one of them: %w", wire.ErrUnsupported)
 }
 
-// groupKey is the key of a context's grouping.
+// groupKey is the key of a context's groupContext.
 type groupKey struct{ node *Node }
 
-// grouping is a *group. A page that makes none does not link its methods.
-type grouping interface {
+// groupContext is the *group in the context of Node.Group's function. It is an interface so that a page that makes no group
+// does not link these methods.
+type groupContext interface {
 	read(ctx context.Context, id wire.ID, use func(wire.Object)) error
 	mutate(ctx context.Context, id wire.ID, op []byte) error
 	fail(error) error
 }
 
-func (n *Node) groupOf(ctx context.Context) grouping {
-	g, _ := ctx.Value(groupKey{n}).(grouping)
+func (n *Node) groupOf(ctx context.Context) groupContext {
+	g, _ := ctx.Value(groupKey{n}).(groupContext)
 	return g
 }
 
@@ -76,7 +77,7 @@ type group struct {
 
 // use is whenHeld inside the group.
 func (g *group) use(ctx context.Context, id wire.ID, f func(*device.Machine) error) error {
-	if how := wire.ConsistencyOf(ctx); demanding(how) || how.Once != nil && how.Once.Silo != "" {
+	if how := wire.ConsistencyOf(ctx); needsReplicas(how) || how.Once != nil && how.Once.Silo != "" {
 		return fmt.Errorf("a group reads and writes on the device. Leave out the level, the session or the receipt: %w", wire.ErrUnsupported)
 	}
 	return g.node.whenHeld(ctx, id, func() error {
@@ -126,8 +127,8 @@ func (g *group) end(ctx context.Context, err error) (stored <-chan error, _ erro
 		return nil, ErrClosed
 	}
 	records, err := n.machine.MakeGroup(changes)
-	if n.act(); len(records) > 0 {
-		stored = n.writer.commit(withRider(ctx, records...)...)
+	if n.applyEffects(); len(records) > 0 {
+		stored = n.writer.commit(withRiderRecord(ctx, records...)...)
 	}
 	return stored, asFull(err)
 }

@@ -13,6 +13,11 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// A node holds a variable because of Hold or Create, or because the application has used it. Reads and writes go through
+// whenHeld: it tries the machine, and if the copy is missing it connects, waits for the silo or a peer to send it (obtain),
+// and tries once more. The machine decides what to fetch and to release. Ranges are in range.go, and package mirror keeps
+// the copies of views.
+
 // Holdable is the handle of a variable, a [Range], a dataflow.View or a dataflow.Group.
 type Holdable interface{ ID() grains.ID }
 
@@ -50,7 +55,7 @@ func (n *Node) Hold(ctx context.Context, all ...Holdable) error {
 				_, err := n.machine.Read(id)
 				if err == nil {
 					err = n.machine.Hold(id) // one that was withheld has come as if it were read
-					n.act()
+					n.applyEffects()
 				}
 				return err
 			}))
@@ -85,7 +90,7 @@ func (n *Node) Create(ctx context.Context, all ...Holdable) error {
 	return n.Hold(ctx, all...)
 }
 
-// missing says that fetching a variable may mend an error.
+// missing says that err may go away if the variable is fetched.
 func missing(err error) bool { return errors.Is(err, ErrNotHeld) || withheld(err) }
 
 // withheld says that a silo has refused to send a variable. Another may send it later.
@@ -195,7 +200,7 @@ func (n *Node) whenHeld(ctx context.Context, id wire.ID, use func() error) error
 			return ErrClosed
 		}
 		if n.machine.Use(id) || n.machine.Unlisted(id) && n.machine.Presume(id) {
-			n.act()
+			n.applyEffects()
 		}
 		return use()
 	}
@@ -207,7 +212,7 @@ func (n *Node) whenHeld(ctx context.Context, id wire.ID, use func() error) error
 	if offline != nil && withheld(err) {
 		return err
 	}
-	defer n.awaits(id)()
+	defer n.keepWhileAwaited(id)()
 	if err := n.obtain(ctx, id, offline); err != nil {
 		if _, unfetched := err.(*notHeld); unfetched {
 			return fmt.Errorf("%w. If the variable is new, call Create first", err)
@@ -217,8 +222,8 @@ func (n *Node) whenHeld(ctx context.Context, id wire.ID, use func() error) error
 	return try()
 }
 
-// awaits keeps a variable from being released to make room, until done is called.
-func (n *Node) awaits(id wire.ID) (done func()) {
+// keepWhileAwaited keeps a variable from being released to make room, until done is called.
+func (n *Node) keepWhileAwaited(id wire.ID) (done func()) {
 	add := func(callers int) {
 		n.mu.Lock()
 		defer n.mu.Unlock()
@@ -236,7 +241,9 @@ func (n *Node) inUse(id wire.ID) bool {
 	return n.awaited[id] > 0 || d != nil && d.Needs(id)
 }
 
-// obtain asks for a variable, and waits for it while there is somebody to send it.
+// obtain asks for a variable, and waits while somebody may send it: without a limit while the silo is serving it, for
+// postponedTime if the silo has postponed it, and for peerTime if there are peers. offline is why the caller has reached no
+// silo, or nil.
 func (n *Node) obtain(ctx context.Context, id wire.ID, offline error) (err error) {
 	if n.step(func(m *device.Machine) { err = m.Borrow(id) }); err != nil {
 		return err

@@ -11,12 +11,17 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/session"
 )
 
+// This file connects the machine to sessions. The link calls attach for each new session with a silo, and package peer calls
+// servePeer for each connection to a peer. Each session gets a line. Incoming messages are decoded and given to the machine
+// in one step. Node.applyEffects puts outgoing messages on the line's queue, which a goroutine of the line sends.
+
 // maxQueued bounds the bytes that wait for a peer. A base that is larger cannot be shared.
 const maxQueued = 256 << 20
 
 var errLagging = errors.New("the other side takes messages more slowly than they are made")
 
-// line carries the machine's messages over one session, so that the machine never waits for the network.
+// line is a session with a queue of outgoing messages, so that the machine never waits for the network. If the queue
+// outgrows most, the session is closed.
 type line struct {
 	session *session.Session
 	service session.Service
@@ -60,7 +65,8 @@ func (l *line) send() {
 	}
 }
 
-// connect lets the machine speak over a session that has not started. The caller holds mu. leave ends that.
+// connect makes the line of a session that has not started, and passes the session's messages to the machine. The caller
+// holds mu. leave ends the line, and takes mu itself.
 func (n *Node) connect(id device.PeerID, s *session.Session) (leave func()) {
 	l := &line{session: s, service: session.ServiceSync, most: maxQueued}
 	n.lines[id] = l
@@ -104,7 +110,7 @@ func (n *Node) drop(id device.PeerID) {
 	}
 }
 
-// past is what the node says in its hello.
+// past returns what the node has seen of its cluster, for the hello to a silo. See device.Machine.Past.
 func (n *Node) past() string {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -142,7 +148,8 @@ func (n *Node) attach(s *session.Session, w session.Welcome) (detach func(), err
 	}, nil
 }
 
-// linkChanged takes the news of the link. A node whose login is refused has no peers until a silo admits it again.
+// linkChanged is called when the state of the link to the silos has changed. A node whose login is refused drops its ticket
+// for peers and its grants, and has no peers or friends until a silo admits it again.
 func (n *Node) linkChanged() {
 	_, why := n.link.State()
 	if refused, ok := errors.AsType[*session.Refused](why); ok && refused.Reason == session.Denied {
@@ -160,11 +167,11 @@ func (n *Node) servePeer(ctx context.Context, c session.Conn) {
 	var leave func()
 	part := func() {}
 	n.step(func(m *device.Machine) {
-		n.met++
-		leave = n.connect(n.met, s)
-		m.Meet(n.met)
+		n.lastPeer++
+		leave = n.connect(n.lastPeer, s)
+		m.Meet(n.lastPeer)
 		if n.friends != nil { // the changes of friends travel between peers too
-			part = n.friends.Meet(n.met, s)
+			part = n.friends.Meet(n.lastPeer, s)
 		}
 	})
 	defer part()

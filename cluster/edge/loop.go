@@ -7,19 +7,22 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/device"
 )
 
-// A page has one thread, so a hand-in and its answer delay the writes that meet them. Hand-ins therefore give way while each
-// write follows the last without a pause. No timer is involved, since browsers slow those of hidden tabs: the last write of
-// a loop, or a single one, is handed in at once.
+// This file spaces the hand-ins of a page. It runs on the writer's goroutine, and only in a browser. A page has one thread,
+// so a hand-in and its answer delay the writes that they coincide with.
 //
-// A loop with short pauses is a stream. Hand-ins give way to it too, and leave right after a write, so that the answer is
-// taken and stored in the pause. Only a timer can tell that a stream has ended.
+// A loop is writes that follow each other without a pause. The writer holds hand-ins back during a loop (Machine.GiveWay),
+// for loopTime at most. It needs no timer for that, which is good because browsers slow the timers of hidden tabs: the last
+// write of a loop, or a single write, is handed in at once.
+//
+// A stream, here, is writes with short pauses, as in a drag. Hand-ins are held back during a stream too. They leave right
+// after a write, so that the answer is taken and stored in the pause. Only a timer can tell that a stream has ended.
 
 const (
 	// loopTime is for how long a loop or a stream holds back hand-ins. The answer to a larger hand-in delays a write for longer.
 	loopTime = device.TickTime
 	// streamGap is the time from one write to the next that ends a stream.
 	streamGap = 50 * time.Millisecond
-	// streamPauses is how many shorter pauses in a row make one.
+	// streamPauses is how many pauses in a row, each shorter than streamGap, make a stream.
 	streamPauses = 4
 )
 
@@ -52,7 +55,8 @@ func (l *writeLoop) stored(m *device.Machine) {
 	l.last = now
 }
 
-// failed is called in its place if the changes were not stored. The answers to hand-ins may be what makes room.
+// failed is called in place of stored if the changes were not stored. It lets hand-ins go on, because their answers may be
+// what frees room.
 func (l *writeLoop) failed(m *device.Machine) {
 	if !l.since.IsZero() {
 		l.since, l.pauses = time.Time{}, 0
@@ -60,7 +64,8 @@ func (l *writeLoop) failed(m *device.Machine) {
 	}
 }
 
-// endLoop lets the callers of the last writes run. Unless one of them writes again, or a stream lasts, hand-ins go on.
+// endLoop is called after each write of the store. It yields, so that the callers of the last writes can run. If none of
+// them writes again and no stream lasts, the loop has ended, and hand-ins go on.
 func (w *writer) endLoop() {
 	l := &w.loop
 	if l.since.IsZero() {
@@ -94,7 +99,8 @@ func (w *writer) pauseStream(left time.Duration) {
 	}
 }
 
-// answered follows the answer to a hand-in. A page stores its records now, or the next write would have to wait for them.
+// answered is called after the answer to a hand-in. A page stores the records of the answer now, or its next write would
+// have to wait for them.
 func (w *writer) answered() {
 	if w.loop.enabled {
 		w.kick()

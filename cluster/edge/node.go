@@ -21,6 +21,11 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// A Node wraps a device.Machine, which has no I/O and no locks. Callers, connections, the ticker and the writer all reach
+// the machine under mu, usually through step. applyEffects then queues the machine's records and messages, and wakes whoever
+// waits in await. Open loads the store into the machine, and starts the writer, the peers, the link to the silos and the
+// views.
+
 type place = wire.AtPlace
 
 // Node is an application's state on one device. It is a variable.Place. Its methods may be called from any goroutine.
@@ -29,12 +34,12 @@ type Node struct {
 	config Config
 	kinds  map[string]wire.Kind
 	writer *writer
-	copies *mirror.Copies
+	copies *mirror.Copies // of the views that silos compute
 	peers  *peer.Peers
 	link   *remote.Link // nil without Config.Sync
 	// principal is the only one that silos may name; "" for any.
 	principal string
-	// derived is nil while the node opens.
+	// derived runs the views and processes of the device. It is nil while the node opens.
 	derived atomic.Pointer[derive.Host]
 	offset  atomic.Int64 // the machine's, for those who must not wait for mu
 
@@ -50,8 +55,8 @@ type Node struct {
 	friends  circle.Circle // nil without Config.Friends; never changes
 	closed   bool
 	lines    map[device.PeerID]*line
-	met      device.PeerID // the last peer
-	settled  bool
+	lastPeer device.PeerID             // the id of the peer that has connected last
+	settled  bool                      // there is a silo, and no change waits that this build can show
 	ticker   *time.Ticker              // the last that was started
 	idle     bool                      // it is set for a machine that is idle
 	moved    chan struct{}             // closed when something has happened; nil while nobody waits
@@ -92,7 +97,7 @@ func Open(ctx context.Context, c Config) (_ *Node, err error) {
 		Now: func() int64 { return c.Now().UnixNano() }, Steady: func() int64 { return int64(time.Since(opened)) },
 		Random: random, InUse: n.inUse,
 	})
-	n.openCircle()
+	n.openFriends()
 	n.copies = mirror.New(mirror.Config{
 		Kinds: n.kinds, Now: n.now, Keep: c.Keep, NotHeld: ErrNotHeld, Contact: n.contact,
 		Save: func(key string, value []byte) { n.writer.add(device.Record{Key: key, Value: value}) },
@@ -212,7 +217,7 @@ func (n *Node) start(ticket []byte) (err error) {
 	if c.hasPeers() {
 		n.step(func(*device.Machine) { n.startTicks(n.life) })
 	}
-	// What has happened while it was made.
+	// Tell d what has happened while it was being made.
 	d.SettledChanged()
 	for _, id := range n.Held() {
 		d.VariableChanged(id)
@@ -220,20 +225,21 @@ func (n *Node) start(ticket []byte) (err error) {
 	return nil
 }
 
-// step calls f with the machine, and does what follows from that.
+// step calls f with the machine under mu, and then carries out the machine's effects.
 func (n *Node) step(f func(*device.Machine)) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	f(n.machine)
-	n.act()
+	n.applyEffects()
 }
 
-// act does what the machine asks for. The caller holds mu.
-func (n *Node) act() {
+// applyEffects takes the machine's effects. It queues the records for the writer and the messages on the lines, and tells
+// watchers, views and waiting callers what has changed. It does not wait for disk or network. The caller holds mu.
+func (n *Node) applyEffects() {
 	effects := n.machine.Take()
 	n.offset.Store(int64(n.machine.Offset()))
 	n.writer.add(effects.Records...)
-	n.paceTicks()
+	n.adjustTicker()
 	for _, s := range effects.Sends {
 		if l := n.lines[s.To]; l != nil {
 			l.put(s.Message.Append(nil))
@@ -259,12 +265,12 @@ func (n *Node) act() {
 		}
 	}
 	if effects.Moved {
-		n.tell()
+		n.wakeLocked()
 	}
 }
 
-// tell wakes all who wait. The caller holds mu.
-func (n *Node) tell() {
+// wakeLocked wakes all who wait. The caller holds mu.
+func (n *Node) wakeLocked() {
 	if n.moved != nil {
 		close(n.moved)
 		n.moved = nil
@@ -274,14 +280,14 @@ func (n *Node) tell() {
 func (n *Node) wake() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.tell()
+	n.wakeLocked()
 }
 
 // await calls done under mu whenever something has happened, until it is true or ctx ends.
 func (n *Node) await(ctx context.Context, done func(*device.Machine) bool) error {
 	for {
 		n.mu.Lock()
-		is, moved := done(n.machine), n.next()
+		is, moved := done(n.machine), n.nextEvent()
 		n.mu.Unlock()
 		if is {
 			return nil
@@ -292,8 +298,8 @@ func (n *Node) await(ctx context.Context, done func(*device.Machine) bool) error
 	}
 }
 
-// next returns what is closed when something happens. The caller holds mu.
-func (n *Node) next() <-chan struct{} {
+// nextEvent returns what is closed when something happens. The caller holds mu.
+func (n *Node) nextEvent() <-chan struct{} {
 	if n.moved == nil {
 		n.moved = make(chan struct{})
 	}

@@ -64,7 +64,7 @@ func (r Range[K]) Keys(ctx context.Context) ([]K, error) {
 	texts, err := r.texts(ctx, r.node, false)
 	keys := make([]K, 0, len(texts))
 	for _, text := range texts {
-		if key, err := r.parse(text); err == nil { // no handle can name another, and whoever writes one must not break the list
+		if key, err := r.parse(text); err == nil { // skip a malformed key: no handle can name it, and it must not break the list
 			keys = append(keys, key)
 		}
 	}
@@ -77,7 +77,7 @@ func (r Range[K]) Watch(ctx context.Context) iter.Seq2[[]K, error] {
 		var last []K
 		for n := r.node; ; {
 			n.mu.Lock()
-			moved := n.next()
+			moved := n.nextEvent()
 			n.mu.Unlock()
 			keys, err := r.Keys(ctx)
 			if err == nil {
@@ -104,7 +104,7 @@ type keyRange interface {
 type prefix struct {
 	node  *Node
 	id    wire.ID
-	wrong error
+	wrong error // why Under could not make the range; using the range returns it
 }
 
 // ID has the name of the family, and the prefix as its key.
@@ -144,7 +144,7 @@ func (p prefix) release(n *Node) {
 	}
 }
 
-// texts is Machine.Keys when the silo has sent what it can.
+// texts waits until the silo has sent what it can of the range, and returns the result of Machine.Keys.
 func (p prefix) texts(ctx context.Context, n *Node, all bool) (keys []string, err error) {
 	if p.wrong != nil {
 		return nil, p.wrong

@@ -76,8 +76,8 @@ func (n *Node) Refused() (all []*Refusal) {
 	refused := n.machine.Refused()
 	reasons := device.DenialReasons(refused)
 	for i, r := range refused {
-		shown := still{wire.Of(place{}), n, r.Variable, func(m *device.Machine) (wire.Object, error) { return m.Undelivered(r), nil }}
-		all = append(all, &Refusal{wire.NewPlace(stillChange{shown}), r.Variable, n.machine.Removes(r), r.Group.ID, reasons[i], r})
+		shown := fixedEngine{wire.Of(place{}), n, r.Variable, func(m *device.Machine) (wire.Object, error) { return m.Undelivered(r), nil }}
+		all = append(all, &Refusal{wire.NewPlace(refusalEngine{shown}), r.Variable, n.machine.Removes(r), r.Group.ID, reasons[i], r})
 	}
 	return all
 }
@@ -113,7 +113,7 @@ func (n *Node) redo(ctx context.Context, r *Refusal) error {
 	var stored <-chan error
 	remake := func() error {
 		records, err := n.machine.Remake(r.change)
-		if n.act(); len(records) > 0 {
+		if n.applyEffects(); len(records) > 0 {
 			stored = n.writer.commit(records...)
 		}
 		return err
@@ -146,27 +146,28 @@ func (n *Node) Dismiss(all ...*Refusal) {
 	})
 }
 
-// still is the engine of a Refusal or a Leftover. state returns nil if this build cannot show it.
-type still struct {
+// fixedEngine is the engine of a Refusal or a Leftover. It shows one state of one variable, and takes no writes or watches.
+// state returns nil if this build cannot show it.
+type fixedEngine struct {
 	wire.Engine
 	node     *Node
 	variable wire.ID
 	state    func(*device.Machine) (wire.Object, error)
 }
 
-// stillChange is the engine of a Refusal.
-type stillChange struct{ still }
+// refusalEngine is the engine of a Refusal.
+type refusalEngine struct{ fixedEngine }
 
 // ShowsChange has handles of texts and lists show what was inserted.
-func (stillChange) ShowsChange() bool { return true }
+func (refusalEngine) ShowsChange() bool { return true }
 
-func (s still) Hosted(name string) (wire.Kind, bool) { return (*engine)(s.node).Hosted(name) }
+func (s fixedEngine) Hosted(name string) (wire.Kind, bool) { return (*engine)(s.node).Hosted(name) }
 
-func (s still) Mutate(_ context.Context, id wire.ID, _ []byte) error {
+func (s fixedEngine) Mutate(_ context.Context, id wire.ID, _ []byte) error {
 	return named(id, fmt.Errorf("a refusal or a leftover is only read. Pass a refusal to Redo, or make the change at the node: %w", wire.ErrUnsupported))
 }
 
-func (s still) Read(ctx context.Context, id wire.ID, use func(wire.Object)) error {
+func (s fixedEngine) Read(ctx context.Context, id wire.ID, use func(wire.Object)) error {
 	if id != s.variable || wire.ConsistencyOf(ctx).Tail != nil {
 		return named(id, fmt.Errorf("a refusal or a leftover shows one value, of %v: %w", s.variable, wire.ErrUnsupported))
 	}

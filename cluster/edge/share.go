@@ -21,8 +21,8 @@ const maxQueuedForFriend = 16 << 20
 
 var errNoFriends error = &ConfigError{"Friends", "is not set. Give it what friends.Enable returns"}
 
-// openCircle gives the node its friends, if it is to have any.
-func (n *Node) openCircle() {
+// openFriends gives the node its friends, if it is to have any.
+func (n *Node) openFriends() {
 	n.friends = circle.Open(n.config.Friends, circle.Node{
 		Machine: n.machine, Step: n.step, Warn: n.config.Logger.Warn,
 		Line: func(s *session.Session) func([]byte) {

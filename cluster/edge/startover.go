@@ -61,7 +61,7 @@ func (n *Node) startOver(ctx context.Context, reset func(*device.Machine) error)
 			n.drop(id)
 		}
 		refused = reset(m)
-		n.act()
+		n.applyEffects()
 		return true
 	})
 	if err != nil || refused != nil {
@@ -97,7 +97,7 @@ func (n *Node) Leftovers() (all []*Leftover) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	for _, l := range n.machine.Leftovers() {
-		shown := still{wire.Of(place{}), n, l.Variable, func(m *device.Machine) (wire.Object, error) {
+		shown := fixedEngine{wire.Of(place{}), n, l.Variable, func(m *device.Machine) (wire.Object, error) {
 			if !m.Shows(l) {
 				return nil, ErrNotHeld
 			}

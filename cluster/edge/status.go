@@ -57,7 +57,7 @@ func (n *Node) Watch(ctx context.Context) iter.Seq[Status] {
 	return func(yield func(Status) bool) {
 		for last := ""; ; {
 			n.mu.Lock()
-			moved := n.next()
+			moved := n.nextEvent()
 			n.mu.Unlock()
 			s := n.Status()
 			if text := fmt.Sprint(s); text != last {

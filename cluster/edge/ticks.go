@@ -25,8 +25,9 @@ func (n *Node) startTicks(ctx context.Context) {
 	})
 }
 
-// paceTicks follows each step. The caller holds mu.
-func (n *Node) paceTicks() {
+// adjustTicker slows the ticker while the machine is idle, and speeds it up again. It runs after each step. The caller holds
+// mu.
+func (n *Node) adjustTicker() {
 	if n.ticker == nil || n.idle == n.machine.Idle() {
 		return
 	}

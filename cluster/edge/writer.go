@@ -15,17 +15,24 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// The node gives the writer two sorts of work. commit takes the records of a change: a caller waits until they are durable,
+// and the writer then tells the machine (Stored or NotStored). add takes all other records: nobody waits for them, and they
+// go with the next write, or after batchDelay. Node.mu is taken before writer.mu, and the goroutine holds neither while it
+// writes.
+
 const (
-	// gatherTime is how long records that nobody waits for may wait for others.
-	gatherTime = 100 * time.Millisecond
+	// batchDelay is how long the records of add may wait, so that more of them share a write.
+	batchDelay = 100 * time.Millisecond
 	// retryTime is after how long they are tried again when the store has refused them.
 	retryTime = 5 * time.Second
 )
 
-// writer is the one goroutine that writes the store. Changes that wait at the same time share a write. All other records are
-// copies of what silos have: if there is no room for them, they wait in memory, and changes are written without them. If
-// there is no room for changes either, those that the silos have answered are deleted first (see makeRoom), and then
-// copies that were only read, and the changes that are kept for HandBack. Released copies are deleted in any case.
+// writer is the one goroutine that writes the store. Changes that wait at the same time share a write.
+//
+// All other records are copies of what silos have. If there is no room for them, they wait in memory, and changes are
+// written without them. If there is no room for changes either, the writer frees room in this order: it deletes the changes
+// that the silos have answered (makeRoom), then copies that were only read, and then the changes that are kept for HandBack.
+// Released copies are deleted in any case.
 type writer struct {
 	node  *Node
 	store store.Store
@@ -40,7 +47,7 @@ type writer struct {
 	timer   *time.Timer // runs while records wait
 	failure error       // of the last try to write them
 	writing bool        // records have been taken, and are not written yet
-	due     bool
+	due     bool        // the timer has fired, so records are tried even after a failure
 	closed  bool
 }
 
@@ -74,7 +81,7 @@ func (w *writer) add(records ...device.Record) {
 	for _, r := range records {
 		w.records = append(w.records, store.Record(r))
 	}
-	w.writeAfter(gatherTime)
+	w.writeAfter(batchDelay)
 }
 
 // writeAfter sets the timer, unless it is set. The caller holds mu.
@@ -157,7 +164,8 @@ func (w *writer) run() {
 	}
 }
 
-// write writes a batch, and tells the node what became of its changes.
+// write writes records and changes in one batch. If the store is full, it tries the changes alone, and frees room for them.
+// It then tells the machine and the callers what became of the changes. It returns the error of the first try.
 func (w *writer) write(records []store.Record, changes []change, durable bool) error {
 	if len(records)+len(changes) == 0 && !durable {
 		return nil
@@ -196,7 +204,7 @@ func (w *writer) write(records []store.Record, changes []change, durable bool) e
 		ofChanges = w.store.Write(context.Background(), batch[len(records):], true)
 	}
 	w.node.step(func(m *device.Machine) {
-		if w.node.tell(); ofChanges == nil {
+		if w.node.wakeLocked(); ofChanges == nil {
 			m.Stored(len(changes))
 			w.loop.stored(m)
 			return
@@ -278,7 +286,8 @@ type copyName struct {
 	view     string
 }
 
-// copyOf returns the copy that a key belongs to, and whether that copy ends with its record.
+// copyOf returns the copy that a key belongs to. head says that the key is the copy's main record, whose deletion releases
+// the copy.
 func copyOf(key string) (_ copyName, head bool) {
 	if id, delta, ok := device.VariableOf(key); ok {
 		return copyName{variable: id}, !delta

@@ -17,6 +17,10 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/session"
 )
 
+// driver is the I/O around device.Friends, as edge.Node is around device.Machine. The node calls it through circle.Circle.
+// After each step, Act queues the messages for friends, and starts a goroutine for each request to the silo. Incoming
+// messages and answers enter through circle.Node.Step, which takes the node's lock.
+
 // Config bounds what friends take of a device. The zero value works.
 type Config struct {
 	// MaxBytes bounds the changes of friends that the node keeps, apart from edge.Config.MaxPending. One principal gets a quarter.
@@ -39,10 +43,10 @@ func Enable(c Config) *edge.Friends {
 type driver struct {
 	*device.Friends
 	node        circle.Node
-	silo        *session.Session // the last
+	silo        *session.Session // the last session with a silo
 	links       map[device.PeerID]link
-	met         device.PeerID
-	credentials atomic.Pointer[grant.Credentials]
+	met         device.PeerID                     // counts the connections to friends, for their ids
+	credentials atomic.Pointer[grant.Credentials] // as of the last Act, for callers without the node's lock
 }
 
 type link struct {
@@ -102,6 +106,8 @@ func (d *driver) Attach(s *session.Session) {
 
 func (d *driver) Meet(id device.PeerID, s *session.Session) (leave func()) { return d.meet(id, s, nil) }
 
+// meet passes the friend messages of a session to device.Friends. who is nil for a peer. The caller holds the node's lock,
+// and leave takes it itself.
 func (d *driver) meet(id device.PeerID, s *session.Session, who *grant.Certificate) (leave func()) {
 	d.links[id] = link{s, d.node.Line(s)}
 	s.HandleNotify(session.ServiceFriends, func(b []byte) error {

@@ -9,11 +9,17 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
+// This is the silo's side of a request in which a device hands in the signed units of its friends. Notary.Answer calls
+// deliver. For each unit in order, take checks the signatures and the grants. prepare then checks that the ledger has
+// counted all that the unit follows, and adds the ledger's names to the dots that it has observed. enter submits a batch to
+// the ledger in the author's name. A unit for which no time is left keeps the zero Result, which is Again.
+
 var errNeeds = errors.New("it follows a change that the silos do not have yet")
 
 var errOverreach = errors.New("it removes what its author did not have when it signed")
 
-// delivery is the units of one request on their way to the ledger. Single changes of one device share an entry.
+// delivery is the units of one request on their way to the ledger. Consecutive single changes of one device share one entry
+// of the ledger. A group has an entry to itself.
 type delivery struct {
 	*Notary
 	judge    Judge
@@ -64,7 +70,7 @@ func (d *delivery) take(i int, signed []byte) {
 	}
 }
 
-// joins says whether a unit can share the entry of the batch.
+// joins says whether p can go into the same entry of the ledger as the batch.
 func (d *delivery) joins(p *Opened) bool {
 	if len(d.batch) == 0 {
 		return true
@@ -95,7 +101,7 @@ func (d *delivery) counted(p *Opened) bool {
 	return !slices.ContainsFunc(p.Changes, func(c commit.Change) bool { return d.count(p, &c) < c.Number })
 }
 
-// met says whether the ledger has counted all that a unit needs. A carrier may have left that out.
+// met says whether the ledger has counted all changes that p needs. The device that hands p in may have left them out.
 func (d *delivery) met(p *Opened) bool {
 	lacks := func(n Need) bool { return d.receipt(n.Variable, n.Alias).Count < n.Number }
 	return d.Faults.Passes(UnitNeeds, !slices.ContainsFunc(p.Needs, lacks))
@@ -109,7 +115,8 @@ func (d *delivery) isNext(p *Opened, i int) bool {
 		slices.ContainsFunc(d.batch, func(b int) bool { return precedes(d.units[b].Changes[0]) })
 }
 
-// prepare says why a unit cannot go to the ledger. Otherwise it gives the dots of friends that it has observed the ledger's names.
+// prepare says why p cannot go to the ledger. Otherwise it rewrites p's operations: each dot that they have observed under
+// an alias gets the ledger's name too.
 func (d *delivery) prepare(p *Opened) (err error) {
 	if !d.met(p) {
 		return errNeeds
@@ -139,8 +146,8 @@ func (d *delivery) prepare(p *Opened) (err error) {
 	return nil
 }
 
-// enter hands the batch in. A failure puts off only that author. If it failed the request, the carrier would repeat that for ever,
-// and its own changes would wait behind it.
+// enter hands the batch in, and sets the results of its units. A failure postpones only those units. If it failed the whole
+// request, the device would repeat the request for ever, and its own changes would wait behind it.
 func (d *delivery) enter() {
 	if len(d.batch) == 0 {
 		return

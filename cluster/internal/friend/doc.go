@@ -2,6 +2,24 @@
 // devices and silos make of them, and the silo's side. It has no I/O. The device's side is in package device, and package
 // cluster/edge/friends says what applications can rely on.
 //
+// Package gateway makes a [Notary] for each request that a device sends to a silo. Devices and the Notary check signatures with a
+// [Judge]. Package grant has the certificates, the grants and the bulletin.
+//
+// # Terms
+//
+//   - A friend is a device of another principal. The author of a change is the principal who has made it, and a carrier is a device
+//     that passes it on or hands it in.
+//   - A scope is a variable, or a range: the variables of a family whose keys have a prefix. A grant lets a principal read or write
+//     a scope. The bulletin is the signed list of revocations.
+//   - An opening is the random name of one incarnation of a device. A sequence is the numbered changes of one opening to one
+//     variable. The ledger's receipt says how many of them it has counted, that is, applied or refused.
+//   - A [Unit] is one change or one group, signed as a whole. Its needs are the changes that must take effect before it.
+//   - A [Statement] is a silo's signature over a state of a variable and the receipts of the changes in it. Its ties name the
+//     other variables that groups have changed together with this one.
+//   - An [Alias] is a hash that stands for an opening, and a tag is a hash that stands for a variable.
+//   - A [Veil] is the hashes that let a device show a grant without the name of its scope.
+//   - An era is a period in which the ledger has not gone back in time. Marks name the states of a cluster that some data comes from.
+//
 // # How it works
 //
 // Signatures are Ed25519. The cluster's key is derived from its id and a secret in the ledger. A variable's base is its state

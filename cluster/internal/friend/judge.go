@@ -11,6 +11,10 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
+// A Judge checks signatures, expiry and revocations, without a network. A device keeps one for all that its friends send,
+// and a silo makes one for each request with units (deliver.go). Each check goes through Faults.Passes under its own Check,
+// so that a test can switch it off. Package device makes some of the listed checks itself.
+
 // Check is one thing that is checked of what a friend says.
 type Check uint8
 
@@ -57,10 +61,12 @@ type Judge struct {
 	Faults
 	Authority []byte
 	Bulletin  grant.Bulletin
-	// atSilo says that hooks are asked next. They know whom the revocation of a variable was meant for.
+	// atSilo says that the application's hooks are asked after the judge. The judge then ignores the revocation of a
+	// variable, because only the hooks know which principals it was meant for.
 	atSilo bool
 
-	// Each unit repeats its author's certificate and grants, and a signature is costly.
+	// verified caches the signed messages that have passed issued. Each unit repeats its author's certificate and grants,
+	// and checking a signature is costly.
 	verified map[string]grant.Purpose
 }
 
@@ -72,6 +78,7 @@ var (
 	errMalformed = errors.New("it is not one change or one whole group")
 )
 
+// issued says whether the cluster has signed a message for the purpose p.
 func (j *Judge) issued(p grant.Purpose, signed []byte) bool {
 	if j.verified[string(signed)] == p {
 		return true
@@ -86,7 +93,7 @@ func (j *Judge) issued(p grant.Purpose, signed []byte) bool {
 	return true
 }
 
-// Certificate returns what a silo has signed. It may have ended: see Admits.
+// Certificate checks that a silo has signed a certificate, and decodes it. It may have expired or been revoked: see Admits.
 func (j *Judge) Certificate(signed []byte) (grant.Certificate, error) {
 	if !j.Passes(CertificateSignature, j.issued(grant.OfCertificate, signed)) {
 		return grant.Certificate{}, grant.ErrForged
@@ -94,7 +101,7 @@ func (j *Judge) Certificate(signed []byte) (grant.Certificate, error) {
 	return grant.DecodeCertificate(grant.Body(signed))
 }
 
-// Admits says why a certificate has ended.
+// Admits returns an error if a certificate is revoked or has expired.
 func (j *Judge) Admits(c grant.Certificate, now int64) error {
 	switch {
 	case j.Revoked(c):
@@ -110,7 +117,8 @@ func (j *Judge) Revoked(c grant.Certificate) bool {
 	return !j.Passes(CertificateRevocation, c.Serial >= j.Bulletin.Serial || !j.Bulletin.Revokes(grant.OfPrincipal(j.Scheme, c.Principal), c.Serial))
 }
 
-// Grants returns those that a silo has signed for a principal. They may have ended: see Allows.
+// Grants decodes the grants in all that a silo has signed for a principal. It stops at the first wrong signature. The grants
+// may have expired or been revoked: see Allows.
 func (j *Judge) Grants(principal string, all [][]byte) (grants []grant.Grant) {
 	for _, signed := range all {
 		if !j.Passes(GrantSignature, j.issued(grant.OfGrant, signed)) {
@@ -177,7 +185,8 @@ func IsUnit(changes []commit.Change) bool {
 	return false
 }
 
-// Unit says why a unit is not its author's, or its author may not have made it.
+// Unit returns an error unless the author's certificate is valid, the author may write all variables of p, and the author's
+// device has signed p.
 func (j *Judge) Unit(p *Opened, signed []byte, now int64) error {
 	if _, err := j.Certificate(p.Certificate); err != nil {
 		return err
@@ -197,7 +206,8 @@ func (j *Judge) Unit(p *Opened, signed []byte, now int64) error {
 	return nil
 }
 
-// Statement returns what a silo has signed of that very state.
+// Statement checks that a silo has signed the statement in s, and that it has the hash of s.State. It returns the decoded
+// statement.
 func (j *Judge) Statement(s Stated) (*Statement, error) {
 	if !j.Passes(StatementSignature, grant.Sealed(j.Scheme, j.Authority, grant.OfStatement, s.Statement)) {
 		return nil, grant.ErrForged

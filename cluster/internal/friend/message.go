@@ -9,6 +9,10 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
+// These are the types of the protocol. Message goes between two devices. Request and Answer go between a device and a silo.
+// Unit and Statement are the bodies that get signed. Identity, Stated and Carried are records of a device's database. The pb
+// tags generate the codecs (format_gen.go), and their limits bound what a stranger can make a decoder allocate.
+
 const (
 	// MaxScopes bounds what one device shares.
 	MaxScopes = 256
@@ -22,21 +26,22 @@ const (
 	MaxNeeds, MaxHaves = 4096, 1 << 15
 )
 
-// OwnerOf is commit.OwnerOf, which pages lack.
+// OwnerOf is commit.OwnerOf with the hash of s, because builds for a browser lack that function.
 func OwnerOf(s grant.Scheme, principal string) commit.Owner {
 	sum := s.Hash([]byte("clients " + principal))
 	return commit.Owner(sum[:len(commit.Owner{})])
 }
 
-// TagOf is commit.TagOf, which pages lack.
+// TagOf is commit.TagOf with the hash of s, because builds for a browser lack that function.
 func TagOf(s grant.Scheme, id wire.ID) commit.Tag {
 	sum := s.Hash(commit.Tagged(id))
 	return commit.Tag(sum[:])
 }
 
-// Alias is the name by which friends know an opening. A device chooses the names of its openings, so it could take another's. It
-// cannot choose an alias. Aliases are among the names of overlays, which the ledger ignores: so no change is refused because it
-// has observed one that never arrives.
+// Alias returns the name by which friends know an opening. A device chooses the names of its openings, so it could take the
+// name of another's. It cannot choose an alias, which is a hash with the owner. Aliases are in the range of actors that
+// overlays use, and the ledger ignores that range. So no change is refused because it has observed a friend's change that
+// never arrives.
 func Alias(s grant.Scheme, owner commit.Owner, opening crdt.Actor) crdt.Actor {
 	sum := s.Hash(binary.BigEndian.AppendUint64(owner[:], uint64(opening)))
 	return crdt.FirstOverlay | crdt.Actor(binary.BigEndian.Uint64(sum[:])>>3)
@@ -87,8 +92,11 @@ func Seen(needs []Need, variable commit.Tag, alias crdt.Actor) uint64 {
 	return 0
 }
 
-// Overreaches says that the ledger has applied dots of a run beyond those seen. A dishonest author has named them in advance, to
-// remove what another adds later. An honest one had given their change up. Only the author can sign for them now.
+// Overreaches says that run has dots after seen which the ledger has applied. run is what a unit has observed, seen is the
+// last dot that its needs cover, and r is the receipt of run's alias.
+//
+// A dishonest author names such dots in advance, to remove what somebody adds later. An honest author had given up the
+// change that made them. In both cases the unit is not taken until its author signs it again with that need.
 func Overreaches(run crdt.Run, seen uint64, r commit.Receipt) (applied bool) {
 	if run.To > seen {
 		run.From = max(run.From, seen+1)
@@ -168,7 +176,8 @@ type Inventory struct {
 	Haves []Have `pb:"1,limit=MaxHaves"`
 }
 
-// Have is the changes of an alias up to a number, or without an alias a statement.
+// Have says that a device has the changes of Alias up to Number. If Alias is 0, it says that the device has the statement of
+// Version.
 type Have struct {
 	Variable wire.ID    `pb:"1=Kind 2=Key"`
 	Alias    crdt.Actor `pb:"3,fixed"`
@@ -176,8 +185,8 @@ type Have struct {
 	Version  Version    `pb:"5=Position 6=At"`
 }
 
-// Request is what a device asks of a silo: to apply units, or for statements, or else for the bulletin. With a key, a
-// certificate and grants come with that.
+// Request is what a device asks of a silo. With Units it asks to apply them. Otherwise, with Wants, it asks for statements.
+// Otherwise it asks for the bulletin, and with a Key also for a certificate and for grants of Scopes.
 //
 //pb:options append=*Append decode=DecodeRequest
 type Request struct {

@@ -14,6 +14,11 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
+// This is the silo's side of the protocol. Package gateway makes a Notary for each request of a device, and calls Answer,
+// which may wait. A request asks for one of three things: a certificate and grants (issue), signed states of variables
+// (state), or that units be applied (deliver.go). After requestTime the Notary begins no further part. The remaining results
+// stay Again, and the device asks again.
+
 // Silo is what a Notary needs for one request. Its methods may wait. An error that is a Refusal is final.
 type Silo interface {
 	Now() int64
@@ -90,6 +95,7 @@ func (n *Notary) Answer(r Request) (a Answer, err error) {
 	return a, err
 }
 
+// issue signs the bulletin. With a key it also signs a certificate, and a grant for each scope that the device may share.
 func (n *Notary) issue(key []byte, scopes []grant.Scope) Answer {
 	a := Answer{Authority: n.Authority.Public, Bulletin: n.Authority.Seal(grant.OfBulletin, n.Bulletin.Append(nil))}
 	if len(key) == 0 {
@@ -120,8 +126,11 @@ type reading struct {
 
 var errOvertaken = errors.New("the variable has changed too much while it was read")
 
-// state makes statements, all of one position of the ledger. Nobody knows the exact position of a replica's state. But it lies
-// between that of the ledger before it is read, and that after the silo has caught up. So the deltas in between bring it to the latter.
+// state makes statements that are all of one position of the ledger.
+//
+// The exact position of a replica's state is not known. But it lies between the ledger's position before the read, and its
+// position after the silo has caught up. So read records the deltas that the ledger makes in between (Silo.Tap), and
+// stateOne joins them into the state. That brings each state to the later position.
 func (n *Notary) state(wants []Want) ([]Result, error) {
 	readings, tapped, err := n.read(wants)
 	if err != nil {
@@ -135,7 +144,7 @@ func (n *Notary) state(wants []Want) ([]Result, error) {
 	return results, nil
 }
 
-// read reads the first variables, for which there is time and room.
+// read reads as many of wants as there is time and room for, in order. tapped is what the ledger has done to them meanwhile.
 func (n *Notary) read(wants []Want) (readings []reading, tapped commit.Tapped, err error) {
 	ids := make([]wire.ID, len(wants))
 	for i, w := range wants {
@@ -163,6 +172,7 @@ func TooLarge(size int) error {
 	return Refusal{fmt.Errorf("it takes %d bytes, and a shared variable may take %d. Split it over the keys of a family", size, MaxState)}
 }
 
+// stateOne signs the statement of one variable. It leaves the state out of the result if the device has that state already.
 func (n *Notary) stateOne(w Want, read reading, tapped commit.Tapped) Result {
 	trace := tapped.Variables[w.Variable]
 	if read.err != nil || trace == nil {

@@ -9,18 +9,26 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// Veil lets two devices find out what both share, without telling each other the names of the rest.
+// A silo calls veil for each grant that it issues, and the device stores the result in its Share. The device puts the veiled
+// grant into its Hello, and calls Unveil on the grants of the other side. It calls Overlaps to find out whether a friend's
+// group needs a change in one of its own ranges.
+
+// Veil hides the name of a grant's scope. It lets two devices find out what both share, without telling each other the names
+// of the rest.
 //
-// A label is a hash of a scope under the cluster's secret. A device shows its grants with labels in place of scopes. The other
-// side knows the labels of its own scopes, and of the ranges around them. So it can read a grant that covers one of its own, and no
-// other. If that is wider than its own, it answers with its own in the clear.
+// A label is a hash of a scope under the cluster's secret. A device shows its grants with labels in place of scopes. Each
+// device knows the labels of its own scopes, and of all ranges that contain them. So it recognises a grant that covers one
+// of its own scopes, and no other. If that grant is wider than its own, the other side cannot recognise the narrower one, so
+// the device shows it with its name.
 type Veil struct {
-	// Grant is signed. Its scope has no kind, and the label for a key.
+	// Grant is a second signed copy of the grant. Its scope has an empty kind, and the label in hex as its key.
 	Grant []byte
 	// Labels has one for each scope that around returns.
 	Labels []byte
-	// Locator is the scope's label, followed by a mark for each range around it. A mark is a hash of that label under the range's
-	// Secret. The labels of those ranges would not do: with grants for keys of their choice, anybody could spell the name out.
+	// Locator names the scope in a Unit. It is the scope's label, followed by a mark for each range that contains the scope.
+	// A mark is a short hash of the label under that range's Secret, so only a device with a grant for the range can check
+	// it. The labels of the ranges would not do: anybody could get grants for keys of their choice, compare labels, and
+	// learn the name byte by byte.
 	Locator []byte
 	// Secret comes only with a grant for a range.
 	Secret []byte
@@ -43,6 +51,7 @@ func around(s grant.Scope) []grant.Scope {
 	return all
 }
 
+// veil computes the Veil of a grant. Only silos have the secret of authority.
 func veil(authority grant.Signer, g grant.Grant) (v Veil) {
 	secret := authority.Hash(slices.Concat([]byte("martinelli-friends/labels"), authority.Secret))
 	keyed := secret[:]
@@ -82,7 +91,8 @@ func (s Share) Overlaps(scheme grant.Scheme, locator []byte) bool {
 	return at < len(marks) && bytes.HasPrefix(marks[at:], mark(scheme, s.Veil.Secret, label))
 }
 
-// Unveil gives those grants their scopes that cover one of some shares. The others that are veiled go on covering nothing.
+// Unveil restores the scope of each veiled grant that covers one of shares. The other veiled grants keep their labels, and
+// so cover no variable.
 func Unveil(grants []grant.Grant, shares []Share) {
 	veiled := map[[labelSize]byte]*grant.Grant{}
 	for i, g := range grants {

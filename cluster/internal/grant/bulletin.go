@@ -6,6 +6,10 @@ import (
 	"time"
 )
 
+// A certificate or a grant carries the serial that the bulletin had when it was signed. A revocation takes the next serial,
+// and so ends exactly what its subject was given before. Silos sign the bulletin, and devices pass it on to their friends. A
+// Lineage lets a device tell offline whether two bulletins, or two signed states, come from the same history of the cluster.
+
 // MaxRevocations bounds the revocations that a bulletin lists.
 const MaxRevocations = 2048
 
@@ -13,9 +17,10 @@ const MaxRevocations = 2048
 //
 //pb:options append=Append decode=DecodeBulletin
 type Bulletin struct {
-	// Serial grows with each revocation, and is about its time.
+	// Serial grows with each revocation. It is about the time of the last one.
 	Serial int64 `pb:"1"`
-	// Floor ends all that has a lesser serial. It rises when the list has no room.
+	// Floor ends the certificates and grants of all subjects that have a lesser serial. It rises when the list is full, and
+	// the oldest revocation has to go.
 	Floor       int64        `pb:"2"`
 	Revocations []Revocation `pb:"3"` // sorted by subject
 	Lineage     []Point      `pb:"4"`
@@ -31,7 +36,7 @@ func (b Bulletin) find(s Subject) int {
 	return sort.Search(len(b.Revocations), func(i int) bool { return b.Revocations[i].Subject >= s })
 }
 
-// Revokes says whether what was given at a serial has ended for a subject.
+// Revokes says whether a certificate or a grant with that serial is revoked for the subject s.
 func (b Bulletin) Revokes(s Subject, serial int64) bool {
 	if i := b.find(s); i < len(b.Revocations) && b.Revocations[i].Subject == s {
 		return serial < b.Revocations[i].Serial
@@ -44,7 +49,8 @@ func (b Bulletin) Follows(other Bulletin) bool {
 	return b.Serial > other.Serial && Lineage(b.Lineage).Agrees(other.Lineage)
 }
 
-// Revoke returns the next bulletin. It leaves out the revocations of what has expired anyway.
+// Revoke returns a copy of b in which s is revoked. It leaves out revocations that are so old that all they have ended has
+// expired.
 func (b Bulletin) Revoke(s Subject, now int64) Bulletin {
 	const kept = int64(MaxTime + 24*time.Hour) // the clocks of devices may be behind
 	b.Serial = max(b.Serial+1, now)
@@ -60,7 +66,8 @@ func (b Bulletin) Revoke(s Subject, now int64) Bulletin {
 	return b
 }
 
-// Point names a state of a ledger for good; see package history.
+// Point names one state of a ledger for good. A new era begins whenever the ledger may have gone back in time; see package
+// history.
 //
 //pb:options append=Append decode=DecodePoint
 type Point struct {

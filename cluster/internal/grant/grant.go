@@ -1,8 +1,3 @@
-// Package grant has what silos sign so that the devices of different principals can judge each other offline: certificates,
-// grants and the bulletin of revocations. It imports no cryptography, so a page without friends links none. Package signing
-// has that.
-//
-// A signed message is its body followed by a signature of [SignatureSize] bytes. Times are nanoseconds since 1970.
 package grant
 
 import (
@@ -87,7 +82,8 @@ func Sealed(s Scheme, public []byte, p Purpose, signed []byte) bool {
 type Certificate struct {
 	Principal string `pb:"1"`
 	Key       []byte `pb:"2"`
-	// Serial is that of the bulletin when it was made. Later revocations end it.
+	// Serial is the bulletin's serial when the certificate was made. A revocation with a greater serial ends the
+	// certificate.
 	Serial int64 `pb:"3"`
 	Until  int64 `pb:"4"`
 }
@@ -135,7 +131,8 @@ func (c *Credentials) Prove(binding []byte) []byte {
 	return slices.Concat(c.Certificate, c.Sign(c.Secret, OfConnection.with(binding)))
 }
 
-// Check returns who has made a proof.
+// Check verifies what Prove has returned at the other end, and returns the certificate in it. It fails if a signature is
+// wrong, or if the certificate has expired or is revoked.
 func (c *Credentials) Check(proof, binding []byte, now int64) (Certificate, error) {
 	signed := slices.Clone(Body(proof))
 	if !Sealed(c.Scheme, c.Authority, OfCertificate, signed) {
@@ -155,7 +152,8 @@ func (c *Credentials) Check(proof, binding []byte, now int64) (Certificate, erro
 	return who, nil
 }
 
-// Subject stands for a principal or a variable in the bulletin, which all devices get.
+// Subject is a hash that stands for a principal or a variable in the bulletin. All devices get the bulletin, so it has no
+// names.
 type Subject uint64
 
 // OfPrincipal returns the subject of a principal.

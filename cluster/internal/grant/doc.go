@@ -1,0 +1,10 @@
+// Package grant has what silos sign so that the devices of different principals can judge each other offline: certificates,
+// grants and the bulletin of revocations. It imports no cryptography, so a page without friends links none. Package signing
+// has that.
+//
+// A [Certificate] ties a device's key to a principal. A [Grant] lets a principal read or write a [Scope]. The [Bulletin] lists the
+// revocations, which end both before they expire. All silos of a cluster sign with one key, which is called the authority. Package
+// friend issues and checks these, and a device proves itself on a connection with its [Credentials].
+//
+// A signed message is its body followed by a signature of [SignatureSize] bytes. Times are nanoseconds since 1970.
+package grant
