@@ -5,6 +5,9 @@ import (
 	"time"
 )
 
+// A caller remembers for a second at which limit a peer has refused its requests, and applies that limit itself. Node.reply
+// notes the refusal, and Node.RequestPeer checks before it sends. There is one heardBound for each peer and channel.
+
 const (
 	// boundFor is how long a peer's refusal is believed. Then the peer is asked again: it may have restarted with
 	// another limit, and its metrics must go on showing the overload.
@@ -23,7 +26,7 @@ type timedBound struct {
 	until   time.Time
 }
 
-// hear notes a refusal, if that many unanswered requests can be its cause.
+// hear notes a peer's refusal. It ignores a small limit, and one that this node's own unanswered requests do not exceed.
 func (b *heardBound) hear(reached LimitReached, unanswered int64) {
 	if reached.Limit >= leastBound && unanswered > int64(reached.Limit) {
 		b.last.Store(&timedBound{reached, time.Now().Add(boundFor)})

@@ -7,6 +7,9 @@ import (
 	"time"
 )
 
+// This is the sending side of the Bulk channel. The goroutine of a link (link.go)
+// drives a bulkWriter, and incoming.go reads what it writes.
+//
 // On the Bulk channel one envelope is one transfer: a begin frame, whose bytes
 // are the size of the payload (uvarint), the size of the rest of the envelope
 // (uvarint), that rest, and the first bytes of the payload; data frames with what
@@ -86,7 +89,8 @@ func (w *bulkWriter) pending() (bytes int) {
 
 func (w *bulkWriter) rest() { w.buf = nil }
 
-// admit lets what waits take its turns.
+// admit moves envelopes from the link's queue to the active transfers, up to bulkAtOnce. It refuses those that are meant for
+// another node than the one reached, and drops those whose caller has given up.
 func (w *bulkWriter) admit() {
 	l := w.link
 	for len(w.active) < bulkAtOnce {
@@ -128,7 +132,7 @@ func (w *bulkWriter) begin(o outgoing) *transfer {
 	return t
 }
 
-// step writes one frame of t. More says that there are others to come.
+// step writes the next frame of t, after waiting for the node's rate limit. More says that t has further frames.
 func (w *bulkWriter) step(t *transfer) (more bool, err error) {
 	kind := frameData
 	if t.head != nil {
@@ -141,15 +145,15 @@ func (w *bulkWriter) step(t *transfer) (more bool, err error) {
 		return false, w.frame(frameAbort, t.id, nil, nil)
 	}
 	n := min(len(t.rest), chunkBytes)
-	for wait := w.link.tcp.pace.take(n, time.Now()); wait > 0; wait -= beatEvery {
-		timer := time.NewTimer(min(wait, beatEvery))
+	for wait := w.link.tcp.pace.take(n, time.Now()); wait > 0; wait -= pingEvery {
+		timer := time.NewTimer(min(wait, pingEvery))
 		select {
 		case <-timer.C:
 		case <-w.conn.over:
 			timer.Stop()
 			return false, errAborted
 		}
-		if wait > beatEvery { // it is slow, and not gone
+		if wait > pingEvery { // tell the other end that this one is slow, and not gone
 			if err := w.link.ping(w.conn); err != nil {
 				return false, err
 			}

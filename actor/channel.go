@@ -17,7 +17,7 @@ type Channel uint8
 const (
 	Calls         Channel = iota // requests that somebody waits for
 	Control                      // who is there, who leads, what became of a block: small, and urgent
-	Dissemination                // novelties
+	Dissemination                // changes, between replicas and between operators
 	Bulk                         // states, snapshots, digests: up to Config.BulkLimit each, at Config.BulkRate
 	channels
 )

@@ -7,23 +7,24 @@ import (
 	"time"
 )
 
-// Peer names one run of a node.
+// Peer names one incarnation of a node. A handler gets it as the sender of a message. A caller passes it to say who must
+// receive a request.
 type Peer struct {
 	Addr        string
-	Incarnation uint64 // 0: whichever run answers at the address
-	// Silo says of who sent a message that it has shown to be a silo, by its
-	// certificate or the secret; with neither, that it says so. Of whom a request
-	// is for, that nothing is sent before it has.
+	Incarnation uint64 // 0: whichever incarnation answers at the address
+	// Silo says that a sender has proved to be a silo, by its certificate or the
+	// secret; with neither, that it says so. In a destination, it says that nothing
+	// is sent before the node there has done that.
 	Silo bool
-	// Store names the data directory of a silo. Of whom a request is for: another
-	// silo that says that it has another one is not sent anything. Empty: not known.
+	// Store is the id of a silo's data directory, or empty if that is not known. In a destination, it keeps the request from
+	// a silo that says that it has another one.
 	Store string
 	// Principal names the certificate of who sent a message: its common name, or
 	// else its first alternative name. Empty without TLS.
 	Principal string
 }
 
-// Config says how a node is reached and what it bears. Give Listener, Addr or
+// Config says how a node is reached, and sets its limits. Give Listener, Addr or
 // Network.
 type Config struct {
 	// Listener is taken by the caller, which thereby knows that the port is
@@ -39,17 +40,17 @@ type Config struct {
 	// TLS secures all connections. Without it, whoever can reach the address can
 	// say anything.
 	TLS TLS
-	// Secret is what silos show each other that they are of one cluster, by a
-	// challenge: it does not travel. It says nothing of clients.
+	// Secret is shared by the silos of one cluster. They prove that they know it by a challenge, so it does not travel.
+	// Clients are not checked by it.
 	Secret string
 	// Silo says that this node is a silo. It then shows Secret, and its
 	// certificate must bear TLS.SiloName.
 	Silo bool
-	// Identity says which cluster and store a silo is of, and judges those of
-	// others. Default: nothing is said, and whoever shows to be a silo is one of ours.
+	// Identity says which cluster and store this silo has, and checks what other silos say of theirs. Default: the node says
+	// nothing, and accepts every silo.
 	Identity Identity
 	// FirstRelease is called with the address of a silo of the first release, which says nothing of itself. Its error refuses the
-	// connection. An operator's command of that release is served without asking. Default: such silos are served too.
+	// connection. An administrator's command of that release is served without asking. Default: such silos are served too.
 	FirstRelease func(addr string) error
 	// SilosOnly refuses, as a [*Foreign], to send requests and notifications to
 	// nodes that have not shown to be silos.
@@ -58,7 +59,7 @@ type Config struct {
 	// Advertise is the address by which others reach this node. Default: the
 	// address listened on.
 	Advertise string
-	// Incarnation tells this run of the process from others at the same
+	// Incarnation tells this start of the process from others at the same
 	// address. Default: random.
 	Incarnation uint64
 

@@ -47,8 +47,8 @@
 // # Who is at the other end
 //
 // Connections begin with a handshake, inside TLS where [Config] has it: silos
-// show that they are by their certificate, by the cluster's secret, or, with
-// neither, by saying so. Handlers learn it from [Peer]. A refused node gets a
+// prove that they are silos by their certificate or by the cluster's secret. With
+// neither, a node is believed. Handlers learn the result from [Peer]. A refused node gets a
 // [*Foreign] or a [*LimitReached]; both are [ErrNotExecuted] to requests.
 //
 // Connections that have not finished the handshake have a limit of their own, and one host gets half of it. So they keep
@@ -72,6 +72,34 @@
 // refused with a typed error. A node that does not read its replies loses its connection. A request over TCP costs its
 // caller one allocation.
 //
+// # The way of a request
+//
+// Packages cluster and cluster/silo start nodes, and package cluster/link sends most requests.
+//
+//  1. [Node.RequestPeer] puts a call into the table of unanswered calls, and gives its envelope to the transport (request.go).
+//  2. The transport queues the envelope on a link (tcp.go, link.go). The link's goroutine dials, shakes hands (handshake.go,
+//     statement.go) and writes (stream.go, or bulk.go).
+//  3. At the other node, the connection's reader decodes the envelope (incoming.go). Node.receive checks it (serve.go), and
+//     admits it within the limits (work.go).
+//  4. A worker runs the handler (worker_pool.go, served.go), and sends the reply over a link of its own node.
+//  5. The caller's node takes the call out of its table, and wakes the caller.
+//
+// # Terms
+//
+//   - peer: here any other node, known by its address. It need not be a device.
+//   - call: a request of this node that waits for its reply. A served request is one that this node handles.
+//   - fate: what is known of a request without a reply, [ErrNotExecuted] or [ErrUnknown].
+//   - link: the queue and the outgoing connection to one address on one channel.
+//   - transfer: one envelope on the Bulk channel, sent in chunks.
+//   - store: the id of a silo's data directory. It names the silo whatever its address is.
+//   - guard: the [Guard], which makes the handshakes of a node.
+//   - dialler, acceptor: the node that opens a connection, and the other end.
+//   - statement, proof, verdict: the parts of a handshake. They are who a node is and whom it means to reach, an HMAC under
+//     the cluster's secret, and the acceptor's yes or no.
+//   - first release, older form: the first release of Martinelli, and its handshake without statements.
+//   - foreign: not of this cluster, or not the node that was meant.
+//   - garbage: a message that is dropped and counted, because it breaks the rules or finds no room or no handler.
+//
 // # Reasons
 //
 // The four channels share one port, because several ports would mean more firewall rules and certificates. They have
@@ -79,7 +107,7 @@
 //
 // A connection's writer yields the processor once, and does not wait for more envelopes. A pause would save processor
 // time, but leave the processors idle for as long. It would also delay a caller that is alone, and chains of calls.
-// Commits gather in batches above the connection, and only under load.
+// Commits are batched above the connection, and only under load.
 //
 // A node that was refused at a limit of 1,024 requests or more applies that limit itself for a second (bound.go). So the
 // metrics of an overloaded silo count only the refusals that reach it.

@@ -19,6 +19,10 @@ import (
 	"time"
 )
 
+// The handshake tells each end of a new connection who the other is. tcp.go calls
+// Guard.dial and Guard.accept for a node's connections. The connections of the Raft
+// logs use Guard.Dial and Guard.Accept.
+//
 // A connection begins, inside TLS where there is any, with
 //
 //	dialler:  greeting, channel (1 byte), role (1), nonce (16)
@@ -29,8 +33,8 @@ import (
 // A statement says who speaks and whom it means to reach, see statement.go. A
 // proof is the HMAC-SHA256, under the cluster's secret, of who gives it, the
 // channel, both roles, both nonces, the statements so far, the address dialled
-// among them, and a key of the TLS session: whoever passes it on has proved
-// nothing. Silos look at silos': a client has no secret, can check nothing, and
+// among them, and a key of the TLS session. So a relayed proof is worthless. Only
+// two silos check each other's proofs. A client has no secret, so with a client
 // both ends send random bytes in place of a proof. Without a secret the key is
 // empty.
 //
@@ -40,7 +44,7 @@ import (
 const (
 	greeting      = "martinelli\x02" // and the version of what follows
 	nonceSize     = 16
-	newerNonce    = "mrtnl\x03" // the end of nonces of those who know the newer form
+	newerNonce    = "mrtnl\x03" // ends the nonce of a node that knows the newer form
 	handshakeTime = 5 * time.Second
 )
 
@@ -50,7 +54,7 @@ const (
 	roleSilo
 )
 
-// Verdicts. Those after verdictGreeting are told to those alone who know the newer form.
+// Verdicts. Those after verdictGreeting are sent only to nodes that know the newer form.
 const (
 	verdictWelcome byte = iota + 1
 	verdictFull
@@ -59,7 +63,7 @@ const (
 	verdictGreeting
 	verdictCluster // another cluster is here, by name
 	verdictStore   // another store is here, by name
-	verdictRun     // the store has run elsewhere since, as Identity.Meet says; with a proof
+	verdictOldCopy // Identity.Meet refuses the dialler, whose store has run elsewhere since; with a proof
 	verdictAddress // this is the silo at another address, by name
 )
 
@@ -73,9 +77,8 @@ func knowsNewer(nonce []byte) bool { return string(nonce[nonceSize-len(newerNonc
 // logChannel is the channel of connections that are not a node's: [Guard.Dial].
 const logChannel = 0xff
 
-// Foreign says that the node at the other end of a connection is not one of
-// ours, or takes us for a foreigner. Nothing was sent, and none of it passes by
-// itself.
+// Foreign says that the node at the other end of a connection is not of this cluster, or takes this node for a stranger.
+// Nothing was sent. Trying again does not help.
 type Foreign struct {
 	Addr   string
 	Reason string
@@ -93,26 +96,26 @@ func (e *Foreign) Error() string {
 
 func (e *Foreign) Unwrap() error { return e.Cause }
 
-// Guard makes and checks the beginnings of connections. A node has one; what
-// else its process connects may use it too.
+// Guard makes the handshakes of connections, at both ends. Each node has one. Other connections of its process may use it
+// too.
 type Guard struct {
 	keys   *keys // nil without TLS
 	secret []byte
 	role   byte
 	logger *slog.Logger
 
-	self    Identity               // nil: it says nothing
-	cluster atomic.Pointer[string] // of a client, once it knows
-	addr    string                 // by which others reach the node; set before it accepts
-	first   func(string) error     // Config.FirstRelease
-	limit   int64                  // incoming connections
-	open    atomic.Int64           // incoming connections that have been let in
-	shaking places                 // those that have not
+	self       Identity               // nil: it says nothing
+	cluster    atomic.Pointer[string] // of a client, once it knows
+	addr       string                 // by which others reach the node; set before it accepts
+	first      func(string) error     // Config.FirstRelease
+	limit      int64                  // incoming connections
+	open       atomic.Int64           // incoming connections that have been let in
+	handshakes handshakeLimiter       // incoming connections that are still in the handshake
 }
 
 func newGuard(cfg Config) (*Guard, error) {
 	g := &Guard{secret: []byte(cfg.Secret), logger: cfg.Logger, limit: int64(cfg.Connections), self: cfg.Identity, first: cfg.FirstRelease, addr: cfg.Advertise}
-	g.shaking.limit, g.shaking.queue = max(cfg.Connections/4, leastShaking), max(cfg.Connections, leastShaking)
+	g.handshakes.limit, g.handshakes.queue = max(cfg.Connections/4, minHandshakes), max(cfg.Connections, minHandshakes)
 	if cfg.Silo {
 		g.role = roleSilo
 	}
@@ -127,18 +130,17 @@ func newGuard(cfg Config) (*Guard, error) {
 
 // identity is who is at the other end of a connection, as far as it was shown.
 type identity struct {
-	silo      bool
-	principal string
-	cluster   string // of a silo, or that a client means; empty: not said
-	store     string // of a silo; empty: not said
-	older     bool   // it has proved that it knows the secret, in the older form
-	parts     bool   // it knows that connections end when they are not used
+	silo           bool
+	principal      string
+	cluster        string // of a silo, or that a client means; empty: not said
+	store          string // of a silo; empty: not said
+	older          bool   // it has proved that it knows the secret, in the older form
+	knowsIdleClose bool   // it understands frameIdleClose
 }
 
-// Dial begins a connection to another silo that is no node's, and returns what
-// to use in place of conn, which was dialled to addr. Where store is not empty,
-// no other must be there. It takes over conn, which it closes on errors. The
-// error is a [*Foreign] where the other end is no silo of this cluster.
+// Dial makes the handshake with another silo on conn, which was dialled to addr and does not belong to a Node. It returns
+// the connection to use in place of conn. If store is not empty, a silo with another store is refused. Dial closes conn on
+// errors. The error is a [*Foreign] if the other end is no silo of this cluster.
 func (g *Guard) Dial(conn net.Conn, addr, store string) (net.Conn, error) {
 	out, who, err := g.dial(conn, logChannel, destination{addr: addr, store: store}, time.Now().Add(handshakeTime))
 	if err == nil && !who.silo {
@@ -207,7 +209,7 @@ func (g *Guard) dial(conn net.Conn, channel byte, to destination, until time.Tim
 	said := transcript{channel: channel, dialler: g.role, acceptor: role, diallersNonce: mine, acceptorsNonce: theirs}
 	if knowsNewer(theirs) {
 		who, err = g.introduce(conn, to, remote, who, said)
-		who.parts = true
+		who.knowsIdleClose = true
 	} else {
 		err = g.proveOld(conn, to, who, said)
 	}
@@ -239,7 +241,7 @@ func (g *Guard) proveOld(conn net.Conn, to destination, who identity, said trans
 	return nil
 }
 
-// meetFirst says why a silo of the first release is refused.
+// meetFirst asks Config.FirstRelease whether to speak with the silo of the first release at addr.
 func (g *Guard) meetFirst(addr string) error {
 	if g.first == nil {
 		return nil
@@ -258,7 +260,7 @@ func noSecret(addr string) error {
 // until it is closed. It does not close conn on errors.
 func (g *Guard) accept(raw net.Conn) (_ net.Conn, channel byte, who identity, err error) {
 	addr := raw.RemoteAddr().String()
-	leave, err := g.shaking.enter(addr, handshakeTime)
+	leave, err := g.handshakes.enter(addr, handshakeTime)
 	if err != nil {
 		return nil, 0, who, err
 	}
@@ -268,7 +270,7 @@ func (g *Guard) accept(raw net.Conn) (_ net.Conn, channel byte, who identity, er
 	if g.keys != nil {
 		secure := tls.Server(conn, g.keys.config())
 		if err := secure.Handshake(); err != nil {
-			if errors.As(err, new(tls.RecordHeaderError)) { // in the words of who speaks none
+			if errors.As(err, new(tls.RecordHeaderError)) { // the dialler speaks no TLS, so refuse it without
 				_, _ = raw.Write(append([]byte{verdictGreeting}, make([]byte, 1+nonceSize)...))
 			}
 			return nil, 0, who, foreignTLS(addr, err)
@@ -337,7 +339,7 @@ func (g *Guard) checkOld(conn net.Conn, addr string, who identity, said transcri
 		_, _ = conn.Write(last[:])
 		return who, noSecret(addr)
 	}
-	if both && said.channel == logChannel { // on other channels it may be an operator's command
+	if both && said.channel == logChannel { // on other channels it may be an administrator's command
 		if err := g.meetFirst(addr); err != nil {
 			last[0] = verdictGreeting
 			_, _ = conn.Write(last[:])
@@ -351,7 +353,8 @@ func (g *Guard) checkOld(conn net.Conn, addr string, who identity, said transcri
 	return who, err
 }
 
-// identify says who is at the other end, which says that it has that role.
+// identify returns who is at the other end, which claims that role. With TLS, it checks a claim to be a silo against the
+// certificate.
 func (g *Guard) identify(conn net.Conn, addr string, role byte) (identity, error) {
 	who := identity{silo: role == roleSilo}
 	secure, ok := conn.(*tls.Conn)
@@ -376,8 +379,8 @@ type transcript struct {
 	session    []byte // a key that both ends of the TLS session know; nil without TLS
 }
 
-// proof is made for another silo; others get random bytes, from which no secret
-// can be guessed.
+// proof returns the proof that one side (by) gives to another silo. Without forSilo it returns random bytes, from which no
+// secret can be guessed.
 func (g *Guard) proof(by string, t transcript, forSilo bool) []byte {
 	if !forSilo {
 		b := make([]byte, sha256.Size)
@@ -419,7 +422,7 @@ func readVerdict(conn net.Conn, addr string, answer []byte) error {
 	return &Foreign{Addr: addr, Reason: "it does not speak this build's protocol: either TLS is set on one side only, or the builds do not fit"}
 }
 
-// foreignTLS makes what TLS found a Foreign, and leaves what the network did.
+// foreignTLS turns an error of TLS or of a certificate into a *Foreign. An error of the network stays what it is.
 func foreignTLS(addr string, err error) error {
 	var verification *tls.CertificateVerificationError
 	var header tls.RecordHeaderError
@@ -444,7 +447,7 @@ func isCertificate(err error) bool {
 		errors.As(err, new(x509.HostnameError))
 }
 
-// counted is an incoming connection until it is closed.
+// counted is an incoming connection that counts in Guard.open until it is closed.
 type counted struct {
 	net.Conn
 	guard *Guard

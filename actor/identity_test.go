@@ -302,27 +302,27 @@ func TestClientsGetNoProof(t *testing.T) {
 	require.Equal(t, silo.proof("acceptor", said, true), silo.proof("acceptor", said, true))
 }
 
-// Connections that never say who they are take no place of a silo, and those of one host leave room to others.
+// Connections that never say who they are keep no silo out, and those of one host leave room to others.
 func TestSilentConnectionsKeepNobodyOut(t *testing.T) {
 	t.Parallel()
 	silo := guardOf(t, Config{Silo: true, Connections: 8})
-	for range leastShaking / 2 {
-		_, err := silo.shaking.enter("10.0.0.1:1", 0)
+	for range minHandshakes / 2 {
+		_, err := silo.handshakes.enter("10.0.0.1:1", 0)
 		require.NoError(t, err)
 	}
-	_, err := silo.shaking.enter("10.0.0.1:2", 0)
+	_, err := silo.handshakes.enter("10.0.0.1:2", 0)
 	require.ErrorAs(t, err, new(*LimitReached))
 	for range 8 {
 		s := shake(t, guardOf(t, Config{Silo: true}), silo)
 		require.NoError(t, errors.Join(s.dial, s.accept))
 	}
-	require.Equal(t, leastShaking/2, silo.shaking.taken)
+	require.Equal(t, minHandshakes/2, silo.handshakes.taken)
 }
 
 // Clients behind one address that come at once are all let in, some a little later.
 func TestManyConnectionsOfOneHostAtOnce(t *testing.T) {
 	t.Parallel()
-	p := &places{limit: 4, queue: 100}
+	p := &handshakeLimiter{limit: 4, queue: 100}
 	var begun sync.WaitGroup
 	refused, most, now := atomic.Int32{}, atomic.Int32{}, atomic.Int32{}
 	for range 50 {
@@ -347,7 +347,7 @@ func TestManyConnectionsOfOneHostAtOnce(t *testing.T) {
 	require.Empty(t, p.by)
 	require.Empty(t, p.waits)
 
-	// One that says nothing holds its place; who waits for that is refused in the end, and leaves no trace.
+	// One that says nothing keeps its room; one that waits for that room is refused in the end, and leaves no trace.
 	for range 2 {
 		_, err := p.enter("10.0.0.1:1", 0)
 		require.NoError(t, err)
@@ -373,7 +373,7 @@ func TestStrangersCannotEndASilo(t *testing.T) {
 		_, _ = far.Write(welcome)
 		_, _ = readLong(far)
 		_, _ = io.ReadFull(far, make([]byte, sha256.Size))
-		_, _ = far.Write(append([]byte{verdictRun, 0, 5}, "newer"...))
+		_, _ = far.Write(append([]byte{verdictOldCopy, 0, 5}, "newer"...))
 		_, _ = far.Write(make([]byte, sha256.Size))
 	}()
 	_, _, err := silo.dial(near, byte(Calls), destination{}, time.Now().Add(3*time.Second))

@@ -12,6 +12,10 @@ import (
 	"time"
 )
 
+// This is the receiving side of the TCP transport. After the handshake, tcp.serve reads the frames of one connection
+// (link.go has their form), answers pings, and gives each whole envelope to Node.receive. The first envelope names the
+// sender's address, and all later ones must name the same. When the connection ends, tcp.leave fails what depended on it.
+
 const (
 	// readBytes is what is read at a time: some hundred small requests.
 	readBytes = 32 << 10
@@ -42,14 +46,14 @@ type incoming struct {
 	open map[uint32]*arriving // on the Bulk channel: transfers by number
 	buf  []byte               // on the Bulk channel: a frame of which nothing is kept
 
-	deadline time.Time // for the next word
+	deadline time.Time // the read deadline that is set on conn
 	ponged   time.Time // when the last pong was written
-	ping     uint32    // the last
+	ping     uint32    // the number of the last ping
 
-	parted bool // its sender has ended it, and lacks nothing
+	closedIdle bool // the sender has closed it by frameIdleClose, so nothing was lost
 
-	order uint64 // of all connections, as they were accepted
-	last  uint64 // of this node's requests that may be answered here: none after its sender spoke on a later one
+	order uint64 // its position among all accepted connections
+	last  uint64 // the highest id of this node's requests that may be answered here; set when the sender speaks on a later connection
 }
 
 // arriving is a transfer of which the end has not come yet.
@@ -62,7 +66,7 @@ type arriving struct {
 
 // serve reads a connection until it ends.
 func (t *tcp) serve(conn net.Conn, ch Channel, who identity, order uint64) {
-	in := &incoming{tcp: t, node: t.node, conn: conn, from: origin{identity: who, channel: ch, row: new(row)}, spare: new(arrival), order: order, last: math.MaxUint64}
+	in := &incoming{tcp: t, node: t.node, conn: conn, from: origin{identity: who, channel: ch, requestQueue: new(requestQueue)}, spare: new(arrival), order: order, last: math.MaxUint64}
 	if ch == Bulk {
 		in.in, in.most = bufio.NewReaderSize(in, bulkReadBytes), chunkBytes+maxHead
 		in.open, in.buf = map[uint32]*arriving{}, make([]byte, in.most)
@@ -78,7 +82,7 @@ func (t *tcp) serve(conn net.Conn, ch Channel, who identity, order uint64) {
 			t.node.cfg.Logger.Error("an incoming connection panicked", slog.String("node", t.node.addr),
 				slog.String("from", in.sender), slog.Any("panic", r), slog.String("stack", string(debug.Stack())))
 		}
-		for _, x := range in.open { // first: who sees the end finds room
+		for _, x := range in.open { // before the close, so that a sender that sees it and tries again finds room
 			in.release(x)
 		}
 		_ = conn.Close()
@@ -114,8 +118,8 @@ func (in *incoming) read() error {
 		case kind == framePing && size == 0:
 			in.ping = number
 			err = in.pong()
-		case kind == framePart && size == 0:
-			in.parted = true
+		case kind == frameIdleClose && size == 0:
+			in.closedIdle = true
 			return nil
 		case kind == frameWhole && in.from.channel != Bulk:
 			err = in.whole(int(size))
@@ -137,9 +141,8 @@ func (in *incoming) read() error {
 	}
 }
 
-// Read reads from the connection. The other end has some seconds for its next
-// word. Who has much to say is told meanwhile that this end is there, since its
-// pings come behind that.
+// Read fills the buffered reader from the connection. It fails if nothing arrives within silenceLimit. It also sends pongs
+// unasked while data keeps coming, because the sender's pings wait behind that data.
 func (in *incoming) Read(b []byte) (int, error) {
 	if len(in.unread) > 0 {
 		n := copy(b, in.unread)
@@ -147,13 +150,13 @@ func (in *incoming) Read(b []byte) (int, error) {
 		return n, nil
 	}
 	now := time.Now()
-	if in.deadline.Sub(now) < silence-silence/8 {
-		in.deadline = now.Add(silence)
+	if in.deadline.Sub(now) < silenceLimit-silenceLimit/8 {
+		in.deadline = now.Add(silenceLimit)
 		if err := in.conn.SetReadDeadline(in.deadline); err != nil {
 			return 0, err
 		}
 	}
-	if now.Sub(in.ponged) > beatEvery && !in.ponged.IsZero() {
+	if now.Sub(in.ponged) > pingEvery && !in.ponged.IsZero() {
 		if err := in.pong(); err != nil {
 			return 0, err
 		}
@@ -166,7 +169,7 @@ func (in *incoming) Read(b []byte) (int, error) {
 // pong answers the last ping.
 func (in *incoming) pong() error {
 	in.ponged = time.Now()
-	_ = in.conn.SetWriteDeadline(in.ponged.Add(silence))
+	_ = in.conn.SetWriteDeadline(in.ponged.Add(silenceLimit))
 	_, err := in.conn.Write(appendHead(nil, framePong, in.ping, 0))
 	return err
 }
@@ -215,14 +218,15 @@ func (in *incoming) whole(size int) error {
 	return nil
 }
 
-// speaks says whether env is in the name of who speaks on this connection. An error ends the connection.
+// speaks says whether env names the sender of this connection. The first envelope sets that sender. An error ends the
+// connection.
 func (in *incoming) speaks(env *Envelope) (bool, error) {
 	if in.sender == "" && env.Sender != "" && len(env.Sender) <= maxAddr {
 		if !in.introduce(env.Sender) {
-			return false, in.usurped(env.Sender)
+			return false, in.refuseImpostor(env.Sender)
 		}
-	} else if in.isOthers() {
-		return false, in.usurped(in.sender)
+	} else if in.isImpostor() {
+		return false, in.refuseImpostor(in.sender)
 	}
 	if env.Sender != in.sender || in.sender == "" {
 		in.node.garbage("an envelope in another's name", env)
@@ -231,8 +235,8 @@ func (in *incoming) speaks(env *Envelope) (bool, error) {
 	return true, nil
 }
 
-// introduce notes who speaks here, unless it is a client that says that it is a
-// silo. It reports false when the address is another client's.
+// introduce makes sender the address of this connection. If a client names a silo's address, in.sender stays empty, and the
+// envelope is dropped. It reports false if the address belongs to a client with another principal.
 func (in *incoming) introduce(sender string) bool {
 	p := in.node.hold(sender)
 	in.sender = sender
@@ -287,7 +291,7 @@ func (in *incoming) begin(id, size uint32) error {
 	return in.take(id, x, first, nil)
 }
 
-// data takes in what follows.
+// data reads a further chunk of an open transfer.
 func (in *incoming) data(id, size uint32) error {
 	x := in.open[id]
 	if x == nil || uint64(size) > x.left || size == 0 {
@@ -303,8 +307,8 @@ func (in *incoming) data(id, size uint32) error {
 	return in.take(id, x, nil, b)
 }
 
-// take counts bytes of x, those of first after copying them, and hands x over
-// when it is whole.
+// take counts a chunk of x, and gives x to the node when it is whole. The chunk is either first, which take copies into
+// x.data, or read, which the caller has put there.
 func (in *incoming) take(id uint32, x *arriving, first, read []byte) error {
 	if x.arrival != nil {
 		copy(x.data[x.have:], first)

@@ -11,11 +11,16 @@ import (
 	"time"
 )
 
+// This is the sending side of the TCP transport. Any goroutine queues envelopes
+// by link.send. The link's own goroutine dials, and writes through a streamWriter
+// (stream.go) or a bulkWriter (bulk.go). If the connection is lost, the requests
+// that were begun on it fail, and those still queued go to the next connection.
+//
 // A connection carries frames: kind (1 byte), number (4), length (4), bytes. On
 // channels other than Bulk each envelope is one frame; bulk.go says how those of
 // Bulk are cut. A ping is answered by a pong, the only frame that goes the other
 // way: answers to requests come on a connection that the other node has opened.
-// A part is the last frame of a connection that was not used for a while: the
+// frameIdleClose is the last frame of a connection that was not used for a while: the
 // other end closes it, and nothing is lost. Nodes of the first release do not
 // know it.
 const (
@@ -25,16 +30,16 @@ const (
 	framePing
 	framePong
 	frameWhole
-	framePart
+	frameIdleClose
 
 	frameHead = 9
 
-	beatEvery = 2 * time.Second // between pings
-	silence   = 5 * time.Second // without a word from the other end, the connection is lost
+	pingEvery    = 2 * time.Second // between pings
+	silenceLimit = 5 * time.Second // without a word from the other end, the connection is lost
 
-	// usualQuiet is after which time without use a connection to or from a client ends: clients are many, and a silo's
-	// connections are not. Silos keep theirs, by which they notice at once that another has died.
-	usualQuiet = 30 * time.Second
+	// clientIdleTime is how long a connection to or from a client may go unused before it is closed. Clients are many, and a
+	// silo takes only so many connections. Connections between silos stay: their loss tells at once that a silo has died.
+	clientIdleTime = 30 * time.Second
 
 	// queueOverhead is what an envelope costs in a queue beyond its payload.
 	queueOverhead = 256
@@ -56,18 +61,18 @@ type link struct {
 	addr    string
 	channel Channel
 	wake    chan struct{} // capacity 1: there is something to write
-	pinged  uint32        // the last ping on this connection; of who writes
+	pinged  uint32        // the number of the last ping on this connection; only the link's goroutine uses it
 
 	mu      sync.Mutex // taken before the shards of Node.calls, after nothing
 	running bool
 	closed  bool
-	gone    bool       // it has ended: another takes its place
-	waiting []outgoing // in order
-	bytes   int        // of waiting and of what is being written
-	conn    *watched   // nil while there is none
-	pings   uint32     // pings asked for by flush
-	ponged  uint32     // pings answered
-	changed chan struct{}
+	gone    bool          // it has ended: another takes its place
+	waiting []outgoing    // in order
+	bytes   int           // of waiting and of what is being written
+	conn    *watched      // nil while there is none
+	pings   uint32        // pings asked for by flush
+	ponged  uint32        // pings answered
+	changed chan struct{} // closed and replaced at each pong
 }
 
 // writer is what writes to one connection of a link.
@@ -76,7 +81,7 @@ type writer interface {
 	write() (more bool, err error)
 	// rest gives memory back that quiet connections do not need.
 	rest()
-	// pending is how many bytes of the link's queue it holds when it has ended.
+	// pending is called under link.mu when the connection has ended. It returns how many of link.bytes are lost with it.
 	pending() int
 }
 
@@ -88,9 +93,8 @@ func newLink(t *tcp, addr string, ch Channel) *link {
 	return &link{tcp: t, addr: addr, channel: ch, wake: make(chan struct{}, 1), changed: make(chan struct{})}
 }
 
-// send queues o. Replies have twice the room, so that requests cannot starve
-// them; a peer that takes nothing in loses its connection then, or the one over
-// which it asked, which tells it that answers are missing.
+// send queues o. Replies have twice the room, so that requests cannot starve them. If even a reply finds no room, send
+// closes the link's connection, or else the one over which the peer has asked. That tells the peer that replies are missing.
 func (l *link) send(o outgoing) error {
 	size, room := o.queued(), l.tcp.node.cfg.queueBytes(l.channel)
 	reply := o.env.Kind == Kind_KIND_REPLY
@@ -141,7 +145,7 @@ func (l *link) rouse() {
 	}
 }
 
-// run connects and writes, anew while something waits.
+// run is the link's goroutine. It connects and writes, and connects again as long as envelopes wait.
 func (l *link) run() {
 	defer l.tcp.node.forget(l.addr)
 	for {
@@ -184,8 +188,8 @@ func (l *link) takeWaiting() []outgoing {
 	return waiting
 }
 
-// refuse ends what waits. Who waits for an answer among it learns that it is
-// lost.
+// refuse fails envelopes that cannot be sent. If replies are among them, it closes the peer's connection to this node, so
+// that the peer stops waiting for them.
 func (l *link) refuse(waiting []outgoing, why error) {
 	answers := false
 	for _, o := range waiting {
@@ -203,7 +207,7 @@ func (l *link) hasWaiting() bool {
 	return len(l.waiting) > 0
 }
 
-// written says that so many bytes of the queue are no more.
+// written frees room in the queue, for envelopes that were written or dropped.
 func (l *link) written(bytes int) {
 	l.mu.Lock()
 	l.bytes -= bytes
@@ -224,24 +228,24 @@ func (l *link) use(conn *watched, who identity) {
 	} else {
 		w = newStreamWriter(l, conn, who, &wrote, hello)
 	}
-	parted := l.write(conn, w, who.parts && !(who.silo && n.cfg.Silo))
+	closedIdle := l.write(conn, w, who.knowsIdleClose && !(who.silo && n.cfg.Silo))
 	conn.end()
-	if parted { // nobody waits, and what was asked since then is another link's
+	if closedIdle { // no call waits on this link, and later ones use a new link
 		return
 	}
 	l.mu.Lock()
 	l.bytes -= w.pending()
-	// Nothing of a later connection can be among them: this goroutine makes it.
+	// No call of a later connection can fail here, because this goroutine has yet to make that connection.
 	n.failCalls(l.addr, l.channel, wrote.Load())
 	l.mu.Unlock()
 	n.peerGone(l.addr)
 }
 
-// write writes until the connection or the link ends. Where it may part, it does so when the connection was not used
-// for a while, and says so.
-func (l *link) write(conn *watched, w writer, mayPart bool) (parted bool) {
-	var due atomic.Bool // a beat
-	beat := time.AfterFunc(beatEvery, func() {
+// write writes envelopes and pings until the connection or the link ends. With mayCloseIdle, it closes a connection that was
+// not used for a while, and returns true.
+func (l *link) write(conn *watched, w writer, mayCloseIdle bool) (closedIdle bool) {
+	var due atomic.Bool // a periodic ping is due
+	beat := time.AfterFunc(pingEvery, func() {
 		due.Store(true)
 		l.rouse()
 	})
@@ -250,8 +254,8 @@ func (l *link) write(conn *watched, w writer, mayPart bool) (parted bool) {
 	used := true // something was written since the last beat
 	quiet := time.Duration(0)
 	for {
-		// The ping that a flush waits for comes behind all that was sent before it: what is asked for after the
-		// writer has looked for more waits for its next look.
+		// The ping that a flush waits for must follow all that was sent before the flush. So l.pings is read before the
+		// writer looks at the queue. A flush that comes later waits for the next round.
 		l.mu.Lock()
 		wanted, closed := l.pings, l.closed
 		l.mu.Unlock()
@@ -264,15 +268,15 @@ func (l *link) write(conn *watched, w writer, mayPart bool) (parted bool) {
 			return false
 		case due.Load():
 			due.Store(false)
-			beat.Reset(beatEvery)
-			if quiet += beatEvery; used || more {
+			beat.Reset(pingEvery)
+			if quiet += pingEvery; used || more {
 				used, quiet = false, 0
 			}
 			if !more {
 				w.rest()
 			}
-			if mayPart && quiet >= l.tcp.quiet && l.isIdle() {
-				l.part(conn)
+			if mayCloseIdle && quiet >= l.tcp.quiet && l.isIdle() {
+				l.closeIdle(conn)
 				return true
 			}
 		case more:
@@ -290,7 +294,8 @@ func (l *link) write(conn *watched, w writer, mayPart bool) (parted bool) {
 	}
 }
 
-// isIdle says that nobody needs the link, and has another take its place: it takes nothing more.
+// isIdle says whether nothing is queued, served or unanswered for this peer and channel. If so, it also retires the link:
+// later sends make a new one.
 func (l *link) isIdle() bool {
 	n := l.tcp.node
 	l.mu.Lock()
@@ -303,12 +308,12 @@ func (l *link) isIdle() bool {
 	return true
 }
 
-// part has the other end close the connection, so that it reads all that was written.
-func (l *link) part(conn *watched) {
-	if _, err := conn.Write(appendHead(nil, framePart, 0, 0)); err != nil {
+// closeIdle asks the other end to close the connection, and waits for that. So the other end reads all that was written.
+func (l *link) closeIdle(conn *watched) {
+	if _, err := conn.Write(appendHead(nil, frameIdleClose, 0, 0)); err != nil {
 		return
 	}
-	late := time.NewTimer(silence)
+	late := time.NewTimer(silenceLimit)
 	defer late.Stop()
 	select {
 	case <-conn.over:
@@ -322,11 +327,12 @@ func (l *link) ping(conn net.Conn) error {
 	return err
 }
 
-// readPongs reads the little that comes back.
+// readPongs runs on a goroutine of its own. It ends the connection if no pong arrives within silenceLimit, or if anything
+// else does.
 func (l *link) readPongs(conn *watched) {
 	var head [frameHead]byte
 	for {
-		_ = conn.SetReadDeadline(time.Now().Add(silence))
+		_ = conn.SetReadDeadline(time.Now().Add(silenceLimit))
 		if _, err := io.ReadFull(conn, head[:]); err != nil || head[0] != framePong || binary.BigEndian.Uint32(head[5:]) != 0 {
 			conn.end()
 			l.rouse()

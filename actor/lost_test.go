@@ -38,7 +38,7 @@ func writeAndPing(t *testing.T, conn net.Conn, frames []byte) {
 // ended waits for the end of a stranger's connection.
 func ended(t *testing.T, conn net.Conn) {
 	t.Helper()
-	_ = conn.SetReadDeadline(time.Now().Add(silence / 2))
+	_ = conn.SetReadDeadline(time.Now().Add(silenceLimit / 2))
 	_, err := io.Copy(io.Discard, conn)
 	var timeout net.Error
 	require.False(t, errors.As(err, &timeout) && timeout.Timeout(), "it is still open")
@@ -200,12 +200,12 @@ func TestALaterConnectionDoesNotHideALoss(t *testing.T) {
 	select {
 	case err := <-before:
 		require.ErrorIs(t, err, ErrUnknown)
-	case <-time.After(silence / 2):
+	case <-time.After(silenceLimit / 2):
 		require.Fail(t, "its answer may be lost, and nobody says so")
 	}
 	select {
 	case <-early.Done():
-	case <-time.After(silence / 2):
+	case <-time.After(silenceLimit / 2):
 		require.Fail(t, "nobody waits for it, and it is not cancelled")
 	}
 	require.NoError(t, late.Err())
@@ -276,7 +276,7 @@ func TestPacedTransfersPing(t *testing.T) {
 		go l.write(conn, w, false)
 		got := 0
 		for got < 3*chunkBytes {
-			_ = far.SetReadDeadline(time.Now().Add(silence))
+			_ = far.SetReadDeadline(time.Now().Add(silenceLimit))
 			var head [frameHead]byte
 			_, err := io.ReadFull(far, head[:])
 			require.NoError(t, err, "not a word")
@@ -361,9 +361,9 @@ func TestRefusalsOfAStoppingNodeArrive(t *testing.T) {
 	flushes := 0
 	b.transport = flushed{b.transport, func() {
 		if flushes++; flushes <= 3 { // a request comes after each of the first
-			before := b.turned.Load()
+			before := b.turnedAway.Load()
 			go func() { _, _ = n.Request(t.Context(), b.Addr(), echo, nil) }()
-			for b.turned.Load() == before {
+			for b.turnedAway.Load() == before {
 				runtime.Gosched()
 			}
 		}

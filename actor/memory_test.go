@@ -159,7 +159,7 @@ func TestMemoryTamper(t *testing.T) {
 	})
 }
 
-// An earlier run's answers must not end a later run's requests.
+// An earlier incarnation's answers must not end a later incarnation's requests.
 func TestMemoryRestartWhileAnswersAreDelayed(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

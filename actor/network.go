@@ -9,26 +9,30 @@ import (
 	"time"
 )
 
+// The transport in memory. Start joins a node to the Network in its Config, and the node then sends through memory.send.
+// There are no connections: memory.meet stands in for the handshake. A message goes straight to Node.receive, unless a test
+// has cut, dropped, delayed or paused its direction.
+
 // Network joins nodes of one process in memory, for tests. What is sent is
 // copied through its encoding, so that nodes share no memory. Without delays a
 // message is taken in on the sender's goroutine. The zero value is ready.
 type Network struct {
-	mu     sync.RWMutex
-	nodes  map[string]any // see nodeAt
-	names  int
-	cut    map[direction]bool
-	rules  map[direction]rule
-	tamper func(from, to string, s Service) (drop bool, delay time.Duration)
-	lines  map[lane]*line
-	owners map[string]string
-	paused map[string]chan struct{} // closed by Resume
+	mu          sync.RWMutex
+	nodes       map[string]any // see nodeAt
+	names       int
+	cut         map[direction]bool
+	rules       map[direction]rule
+	tamper      func(from, to string, s Service) (drop bool, delay time.Duration)
+	delayQueues map[route]*delayQueue
+	owners      map[string]string        // principals by address: see Certify
+	paused      map[string]chan struct{} // by address; closed by Resume
 }
 
 // direction is from one address to another.
 type direction struct{ from, to string }
 
-// lane is one channel of a direction: each has its own order.
-type lane struct {
+// route is one channel of a direction: each has its own order.
+type route struct {
 	direction
 	channel Channel
 }
@@ -38,8 +42,8 @@ type rule struct {
 	delay time.Duration
 }
 
-// line holds the delayed messages of a lane, in order.
-type line struct {
+// delayQueue holds the delayed messages of a route, in order.
+type delayQueue struct {
 	mu      sync.Mutex
 	waiting []delayed
 	running bool
@@ -182,7 +186,7 @@ func (w *Network) Kill(addr string) {
 	_ = n.Stop(ended)
 }
 
-// leave takes n out and tells the others.
+// leave takes n off the network. The other nodes act as if their connections from n were lost.
 func (n *Node) leave(w *Network) {
 	w.mu.Lock()
 	if w.nodes[n.addr] != n {
@@ -236,8 +240,8 @@ func (m *memory) meet(other *Node) (*identity, error) {
 	}
 	m.node.peer(other.addr).cluster.Store(&who.cluster)
 	if theirs.Cluster != "" && (ours.Cluster != "" || a.self == nil) || b.self == nil {
-		m.met.Store(other, who) // else one of them joins a cluster still
-		if other.left.Load() {  // and has been forgotten already
+		m.met.Store(other, who) // not kept while one of the two has yet to join a cluster
+		if other.left.Load() {  // it has left meanwhile, and Node.leave may have missed this entry
 			m.met.Delete(other)
 		}
 	}
@@ -277,7 +281,7 @@ func (m *memory) send(o outgoing) error {
 		return nil
 	}
 	ch := o.channel()
-	w.line(lane{l, ch}).push(w, lane{l, ch}, delayed{time.Now().Add(r.delay), m.node, encoded}, r.delay > 0 || w.held(l) != nil)
+	w.delayQueue(route{l, ch}).push(w, route{l, ch}, delayed{time.Now().Add(r.delay), m.node, encoded}, r.delay > 0 || w.held(l) != nil)
 	if o.call != nil && nodeAt(w, l.to) != target {
 		// It left between our look and our push, perhaps before this call
 		// could be seen to have begun.
@@ -295,26 +299,26 @@ func nodeAt(w *Network, addr string) *Node {
 	return n
 }
 
-func (w *Network) line(l lane) *line {
+func (w *Network) delayQueue(l route) *delayQueue {
 	w.mu.RLock()
-	q := w.lines[l]
+	q := w.delayQueues[l]
 	w.mu.RUnlock()
 	if q != nil {
 		return q
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.lines == nil {
-		w.lines = map[lane]*line{}
+	if w.delayQueues == nil {
+		w.delayQueues = map[route]*delayQueue{}
 	}
-	if w.lines[l] == nil {
-		w.lines[l] = new(line)
+	if w.delayQueues[l] == nil {
+		w.delayQueues[l] = new(delayQueue)
 	}
-	return w.lines[l]
+	return w.delayQueues[l]
 }
 
 // push delivers at once, or behind what waits.
-func (q *line) push(w *Network, l lane, d delayed, wait bool) {
+func (q *delayQueue) push(w *Network, l route, d delayed, wait bool) {
 	q.mu.Lock()
 	if !wait && !q.running {
 		q.mu.Unlock()
@@ -330,7 +334,7 @@ func (q *line) push(w *Network, l lane, d delayed, wait bool) {
 }
 
 // run delivers what waits, each when it is due, and ends when nothing does.
-func (q *line) run(w *Network, l lane) {
+func (q *delayQueue) run(w *Network, l route) {
 	for {
 		q.mu.Lock()
 		if len(q.waiting) == 0 {
@@ -353,7 +357,7 @@ func (q *line) run(w *Network, l lane) {
 
 // deliver hands a message to whoever has the address now. A cut made since it
 // was sent still loses it, and so does its sender's end.
-func (w *Network) deliver(l lane, d delayed) {
+func (w *Network) deliver(l route, d delayed) {
 	w.mu.RLock()
 	target, _ := w.nodes[l.to].(*Node)
 	lost, principal := w.cut[l.direction] || w.nodes[l.from] != d.from, w.owners[l.from]
@@ -392,7 +396,7 @@ func (m *memory) flush(ctx context.Context) {
 func (w *Network) delays(addr string) bool {
 	w.mu.RLock()
 	defer w.mu.RUnlock()
-	for l, q := range w.lines {
+	for l, q := range w.delayQueues {
 		if l.from == addr {
 			q.mu.Lock()
 			running := q.running

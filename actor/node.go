@@ -12,6 +12,10 @@ import (
 	"unicode/utf8"
 )
 
+// A Node, its start and its stop, and what it knows of each other address (peer). request.go has the caller's side, and
+// serve.go the handler's. Both use a transport: TCP (tcp.go) or memory (network.go). The transport reports connections that
+// are made or lost by calling reached, failCalls, callerLost and peerGone here.
+
 // Handler answers requests. It runs on a goroutine of its own. ctx carries the
 // caller's deadline and is cancelled when the caller cancels, is gone, or this
 // node stops without waiting. The payload is the handler's to keep; the answer
@@ -33,25 +37,25 @@ type Node struct {
 	atOnce   atomic.Pointer[map[Service]func(Peer, []byte)] // those of notified that a connection's reader may call
 	onGone   atomic.Pointer[[]func(string)]
 
-	ids     atomic.Uint64
-	calls   callTable
-	idle    sync.Pool // of *call, to be used again
-	served  servedTable
+	ids     atomic.Uint64 // the id of this node's last request
+	calls   callTable     // this node's requests that wait for replies
+	idle    sync.Pool     // of *call, to be used again
+	served  servedTable   // the requests of others that are being served
 	inboxes inboxes
 	peers   sync.Map   // address → *peer
 	holding sync.Mutex // guards peer.held, and the removal of peers
 
-	guard   *Guard
-	store   string // of Config.Identity
-	work    work
-	crew    crew
-	arrives arrivals
-	left    atomic.Bool // Stop has come to its end
-	dropped atomic.Uint64
-	refused atomic.Uint64
-	turned  atomic.Uint64 // requests that were refused because the node was stopping
-	warned  atomic.Int64  // when warn last logged, in seconds
-	unsaid  atomic.Int64  // what it has left out since then
+	guard           *Guard
+	store           string // of Config.Identity
+	work            work
+	workerPool      workerPool
+	arrives         arrivals
+	left            atomic.Bool // Stop has come to its end
+	dropped         atomic.Uint64
+	refused         atomic.Uint64
+	turnedAway      atomic.Uint64 // requests that were refused because the node was stopping
+	warned          atomic.Int64  // when warn last logged, in seconds
+	omittedWarnings atomic.Int64  // how many warnings it has left out since then
 }
 
 // transport carries envelopes, each on the channel of its service. It calls
@@ -91,16 +95,16 @@ func (o outgoing) channel() Channel { return Service(o.env.Service).Channel() }
 // origin is how an envelope came: from whom, and on which channel.
 type origin struct {
 	identity
-	channel Channel
-	peer    *peer // what this node knows of who speaks there, if that was looked up
-	row     *row  // where requests wait for a worker, if they came over a connection
+	channel      Channel
+	peer         *peer         // what this node knows of who speaks there, if that was looked up
+	requestQueue *requestQueue // where requests wait for a worker, if they came over a connection
 }
 
 // peer is what a node knows of one address.
 type peer struct {
 	held  int                   // connections to and from there; without any it is forgotten
-	silo  atomic.Bool           // who was reached there has shown to be a silo
-	older atomic.Bool           // who speaks from there has proved that it knows the secret, in the older form of handshakes
+	silo  atomic.Bool           // the node that was reached there has proved to be a silo
+	older atomic.Bool           // a sender from there has proved that it knows the secret, in the older form of handshakes
 	owner atomic.Pointer[owner] // of a client's address; nil while nobody has said so
 	asked atomic.Uint64         // the requests on Calls that came from there, if it is a client
 	// cluster is that of the silo that was reached there
@@ -160,7 +164,7 @@ func Start(cfg Config) (*Node, error) {
 // Addr is the address by which others reach this node.
 func (n *Node) Addr() string { return n.addr }
 
-// Incarnation is the number of this run.
+// Incarnation is the number that tells this start of the node from others at its address.
 func (n *Node) Incarnation() uint64 { return n.cfg.Incarnation }
 
 // Limit is the largest payload in bytes, on channels other than Bulk.
@@ -169,9 +173,8 @@ func (n *Node) Limit() int { return n.cfg.Limit }
 // Guard begins and checks this node's connections, and others of its process.
 func (n *Node) Guard() *Guard { return n.guard }
 
-// Belong has a client keep to the cluster of the silo that it has reached at
-// addr: silos of others are refused from now on, as a [*Foreign]. It does nothing
-// where that silo has not said which cluster it is of.
+// Belong binds a client to the cluster of the silo that it has reached at addr. Silos of other clusters are refused from now
+// on, as a [*Foreign]. It does nothing if that silo has not named its cluster.
 func (n *Node) Belong(addr string) {
 	if c := n.peer(addr).cluster.Load(); c != nil && *c != "" {
 		n.guard.cluster.CompareAndSwap(nil, c)
@@ -282,13 +285,13 @@ func (n *Node) Clients() map[string]uint64 {
 	return clients
 }
 
-// failCalls ends what has begun and waits for addr, since the connection to it
-// is lost. delivered says whether any of it may have been written.
+// failCalls ends the requests to addr that have begun, because the connection is lost. delivered says whether any of them
+// may have been written.
 func (n *Node) failCalls(addr string, ch Channel, delivered bool) {
 	n.calls.fail(addr, ch, "the connection was lost", delivered)
 }
 
-// peerGone tells those who asked.
+// peerGone calls the functions of OnPeerGone.
 func (n *Node) peerGone(addr string) {
 	if fs := n.onGone.Load(); fs != nil && !n.left.Load() {
 		for _, f := range *fs {
@@ -297,16 +300,16 @@ func (n *Node) peerGone(addr string) {
 	}
 }
 
-// callerLost is told by the transport that what comes from addr has ended: its
-// answers to us are lost, and nobody waits for ours.
+// callerLost is called when the connection from addr has ended. Its replies to this node are lost, and it no longer waits
+// for this node's replies.
 func (n *Node) callerLost(addr string, ch Channel) {
 	n.served.cancelFrom(n.peer(addr), ch)
 	n.failCalls(addr, ch, true)
 	n.peerGone(addr)
 }
 
-// reached is told by the transport that it has connected to addr: whoever
-// speaks next from there is at the other end.
+// reached is called when the transport has connected to addr. It notes who is there, and forgets the last incarnation: the
+// next one that speaks from addr is the node that was just reached, and must not count as a restart.
 func (n *Node) reached(addr string, ch Channel, who identity) {
 	p := n.peer(addr)
 	p.silo.Store(who.silo)
@@ -335,14 +338,14 @@ func (n *Node) known(addr string) *peer {
 	return known
 }
 
-// showedOlder says whether somebody speaks here from addr who has proved that he
-// knows the secret in the older form of handshakes: an answer may go there in it.
+// showedOlder says whether a connection from addr has proved the secret in the older form of the handshake. This node may
+// then dial addr in that form too, to reply.
 func (n *Node) showedOlder(addr string) bool {
 	p := n.known(addr)
 	return p != nil && p.older.Load()
 }
 
-// hold is peer for a connection, until it calls letGo.
+// hold returns the peer of addr, and keeps it in n.peers until letGo. Each connection holds its peer.
 func (n *Node) hold(addr string) *peer {
 	n.holding.Lock()
 	defer n.holding.Unlock()
@@ -377,41 +380,42 @@ func (n *Node) Stop(ctx context.Context) error {
 	var err error
 	select {
 	case <-n.work.idle:
-		n.part(ctx)
+		n.flushReplies(ctx)
 	case <-ctx.Done():
 		err = ctx.Err()
 	}
 	n.left.Store(true)
 	n.transport.close()
 	n.served.cancelAll()
-	n.crew.stop()
+	n.workerPool.stop()
 	n.calls.failAll("this node has stopped")
 	n.inboxes.close()
 	n.transport.release(ctx)
 	return err
 }
 
-// partingTime bounds part: some callers may go on calling here.
-const partingTime = 2 * time.Second
+// flushRepliesTime bounds flushReplies, because some callers may go on calling a node that stops.
+const flushRepliesTime = 2 * time.Second
 
-// part returns when all answers have been taken in, also those that refused what came while this was waited for: a
-// refused caller asks another node at once, one whose answer is lost cannot know whether it may.
-func (n *Node) part(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, partingTime)
+// flushReplies returns when the peers have received all replies. It flushes again if more requests were refused meanwhile.
+// Those refusals matter: a refused caller asks another node at once, but a caller without a reply cannot know whether it
+// may.
+func (n *Node) flushReplies(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, flushRepliesTime)
 	defer cancel()
-	for before := uint64(math.MaxUint64); before != n.turned.Load() && ctx.Err() == nil; {
-		before = n.turned.Load()
+	for before := uint64(math.MaxUint64); before != n.turnedAway.Load() && ctx.Err() == nil; {
+		before = n.turnedAway.Load()
 		n.transport.flush(ctx)
 	}
 }
 
-// warn tells, in the log, of what others may have caused: the first of each
-// burst, so that a stranger cannot fill it.
+// warn logs something that other nodes may have caused. It logs once in 10 seconds at most, so that a stranger cannot fill
+// the log.
 func (n *Node) warn(what string, err error) {
 	now := time.Now().Unix()
 	if last := n.warned.Load(); now-last < 10 || !n.warned.CompareAndSwap(last, now) {
-		n.unsaid.Add(1)
+		n.omittedWarnings.Add(1)
 		return
 	}
-	n.cfg.Logger.Warn(what, slog.String("node", n.addr), slog.Any("error", err), slog.Int64("omitted", n.unsaid.Swap(0)))
+	n.cfg.Logger.Warn(what, slog.String("node", n.addr), slog.Any("error", err), slog.Int64("omitted", n.omittedWarnings.Swap(0)))
 }

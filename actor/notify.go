@@ -13,6 +13,10 @@ import (
 	protoactor "github.com/asynkron/protoactor-go/actor"
 )
 
+// The receiving side of notifications. Node.receive calls inboxes.put on the goroutine that reads the connection, so put
+// never waits: what exceeds a bound is dropped and counted. Each sender and service has an inbox, which calls the handler
+// with one notification at a time, in order. The lock of a shard is taken before that of the spares.
+
 // inboxes queue notifications for their handlers: an actor of protoactor-go for
 // each (sender, service) that has sent anything for a while. A client has one
 // only while its messages wait, because clients are many. The mailbox keeps the
@@ -20,7 +24,7 @@ import (
 type inboxes struct {
 	node   *Node
 	start  sync.Once
-	system *protoactor.ActorSystem // made for the first who is notified: it costs 3 MB
+	system *protoactor.ActorSystem // made on first use: it costs 3 MB
 	seed   maphash.Seed
 	bytes  atomic.Int64 // of all payloads that wait
 	shard  [16]struct {
@@ -32,7 +36,7 @@ type inboxes struct {
 	spare spares
 }
 
-// spares are actors that no sender needs any more, for those who come next. The registry of protoactor-go grows with each
+// spares are idle actors, kept for the next senders. They are reused because the registry of protoactor-go grows with each
 // new name, and never shrinks.
 type spares struct {
 	sync.Mutex
@@ -47,8 +51,8 @@ type inboxKey struct {
 	service Service
 }
 
-// inbox is the actor that hands on what one sender sends to one service. It is
-// in the table from its first message until it is spare, when none is waiting.
+// inbox is the actor that passes what one sender sends to one service on to the handler. It is in its shard from its first
+// message until release, which requires that no message waits.
 type inbox struct {
 	in      *inboxes
 	mu      *sync.Mutex // of its shard
@@ -114,7 +118,7 @@ func (dispatcher) Schedule(run func()) {
 // Throughput implements protoactor.Dispatcher. It is how many messages an inbox handles before it lets others run.
 func (dispatcher) Throughput() int { return 300 }
 
-// put reports whether it keeps env.
+// put queues a notification for its handler, or drops it. It reports whether it keeps env.
 func (b *inboxes) put(env *Envelope, from origin) (kept bool) {
 	n := b.node
 	h, ok := lookup(&n.notified, Service(env.Service))
@@ -216,7 +220,7 @@ func (x *inbox) begin() {
 	x.waiting--
 }
 
-// end says that it has been.
+// end notes that the handler has returned. It releases the inbox of a client if no message waits.
 func (x *inbox) end(ofSilo bool) {
 	x.mu.Lock()
 	defer x.mu.Unlock()

@@ -5,15 +5,19 @@ import (
 	"log/slog"
 )
 
-// owner is whose an address is, of a client. Whoever speaks first in its name has it while its connections last. Whoever
-// was reached there has it for sure.
+// A client names its own address in its envelopes, and replies go there. So a client could name another's address, and
+// disturb that client's requests. To prevent that, an address belongs to one principal (the name in the TLS certificate),
+// and the reader of a connection (incoming.go) refuses all others.
+
+// owner is the principal that a client's address belongs to. The first principal that names the address has it while its
+// connections last. A principal that this node has reached by dialling the address replaces that one.
 type owner struct {
 	principal string
 	reached   bool
 }
 
-// claim notes that somebody speaks in the name of p's address, or was reached there. It reports false when the address is
-// another principal's.
+// claim notes that a principal names p's address as its own, or was reached there. It reports false if the address belongs
+// to another principal.
 func (p *peer) claim(principal string, reached bool) bool {
 	for {
 		had := p.owner.Load()
@@ -30,8 +34,8 @@ func (p *peer) claim(principal string, reached bool) bool {
 	}
 }
 
-// isOthers says whether who speaks on in gives another principal's address as its own.
-func (in *incoming) isOthers() bool {
+// isImpostor says whether the client on this connection names an address that belongs to another principal.
+func (in *incoming) isImpostor() bool {
 	if in.from.silo || in.from.peer == nil {
 		return false
 	}
@@ -39,9 +43,10 @@ func (in *incoming) isOthers() bool {
 	return o != nil && o.principal != in.from.principal
 }
 
-// usurped ends the connection of a client at another principal's address. Who is there is looked for: the rightful owner
-// may be the one that was refused, and comes again.
-func (in *incoming) usurped(addr string) error {
+// refuseImpostor returns the error that ends the connection of a client that names another principal's address. It also
+// dials the address, to learn who is really there. The refused client may be the rightful owner, and is then admitted when
+// it comes again.
+func (in *incoming) refuseImpostor(addr string) error {
 	err := &Foreign{Addr: in.conn.RemoteAddr().String(), Reason: fmt.Sprintf(
 		"%q says that it is at %s, an address that another principal uses: give each client an address of its own", in.from.principal, addr)}
 	in.node.warn("a connection was refused", err)

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// burst is how long pace lets pass at once what it held back before.
+// burst is how much unused time pace saves up. The bytes of that time may pass at once.
 const burst = 2 * time.Millisecond
 
 // pace spreads bytes over time, so that large transfers leave processors and

@@ -26,7 +26,7 @@ func TestQuietConnectionsEnd(t *testing.T) {
 	t.Parallel()
 	silo, other, client := overTCP(t, Config{Silo: true}), overTCP(t, Config{Silo: true}), overTCP(t, Config{})
 	for _, n := range []*Node{silo, other, client} {
-		n.transport.(*tcp).quiet = beatEvery
+		n.transport.(*tcp).quiet = pingEvery
 	}
 	testServices(silo)
 	use := func(n *Node) {
@@ -52,7 +52,7 @@ func TestQuietConnectionsEnd(t *testing.T) {
 		require.Eventually(t, func() bool {
 			open := from(ends[0], ends[1].Addr())
 			return len(open) == 1 && open[0] == Control
-		}, 10*beatEvery, time.Millisecond)
+		}, 10*pingEvery, time.Millisecond)
 	}
 	require.Len(t, from(silo, other.Addr()), int(channels))
 	require.Len(t, from(other, silo.Addr()), int(channels))
@@ -79,7 +79,7 @@ func TestNothingIsLostWithAQuietConnection(t *testing.T) {
 	require.NoError(t, err)
 	go func() { _, _ = io.Copy(io.Discard, asked) }()
 
-	_, err = first.Write(appendHead(nil, framePart, 0, 0))
+	_, err = first.Write(appendHead(nil, frameIdleClose, 0, 0))
 	require.NoError(t, err)
 	ended(t, first)
 	require.Eventually(t, func() bool { return left(b) == 0 }, 10*time.Second, time.Millisecond)

@@ -7,6 +7,10 @@ import (
 	"time"
 )
 
+// The caller's side of requests and notifications. RequestPeer checks the limits, puts a call into Node.calls, sends it, and
+// waits on the caller's goroutine. The reply, a lost connection and the caller's deadline race to end the call: the one that
+// takes it out of the table wins. call.begun then decides between ErrNotExecuted and ErrUnknown.
+
 // codec is the version of the rules that envelopes follow.
 const codec = 1
 
@@ -22,15 +26,15 @@ type call struct {
 	// may leave this process, and a caller that gives up: only a request that
 	// never begins is surely not executed.
 	begun atomic.Bool
-	// sent is set by the transport when it has no use for the call any more. It
-	// need not be.
+	// sent is set by the transport when it no longer reads the call. Only then may the call's memory be reused. A transport
+	// need not set it.
 	sent atomic.Bool
 	// over is set when it is out of the table: nobody waits for it any more.
 	over  atomic.Bool
 	timer *time.Timer // of a request whose context has no deadline; nil until there was one
 }
 
-// newCall makes a request, of the memory of one that has had its answer.
+// newCall makes a call. It reuses the memory of an answered one if it can.
 func (n *Node) newCall(to Peer, s Service, size int) *call {
 	c, ok := n.idle.Get().(*call)
 	if !ok {
@@ -40,9 +44,8 @@ func (n *Node) newCall(to Peer, s Service, size int) *call {
 	return c
 }
 
-// answered ends a request whose answer has been received. If that has come from
-// the other end nobody else knows c, which has left the table and the transport,
-// and it may be used again.
+// answered returns the result of c. It keeps c for reuse if the peer has replied and the transport is done with c, because
+// nothing else refers to c then.
 func (n *Node) answered(c *call, a answer) ([]byte, error) {
 	if a.replied && c.sent.Load() {
 		if c.timer != nil {
@@ -169,7 +172,7 @@ func (n *Node) Notify(to string, s Service, payload []byte) error {
 	return n.NotifyPeer(Peer{Addr: to}, s, payload)
 }
 
-// NotifyPeer is [Node.Notify] to whoever is meant: with to.Silo or to.Store the
+// NotifyPeer is [Node.Notify] to one particular node: with to.Silo or to.Store the
 // notification is lost where another node is at the address.
 func (n *Node) NotifyPeer(peer Peer, s Service, payload []byte) error {
 	to := peer.Addr
@@ -212,18 +215,19 @@ func (o outgoing) sent() {
 	}
 }
 
-// asked takes the request that env, which came from there, answers.
-func (n *Node) asked(env *Envelope, from origin) *call {
+// takeAnswered removes and returns the call that the reply env answers. It returns nil if no such call waits, or if the
+// reply's sender cannot have got the request.
+func (n *Node) takeAnswered(env *Envelope, from origin) *call {
 	return n.calls.takeIf(env.Id, func(c *call) bool {
-		// What has not left, and what a silo was asked, no client can have heard:
-		// it has guessed.
+		// A reply is forged if its request has not been sent, or if a client answers
+		// a request that went to a silo.
 		return c.begun.Load() && c.service.Channel() == from.channel && (from.silo || !n.peer(c.to.Addr).silo.Load())
 	})
 }
 
 // reply ends the request that env answers.
 func (n *Node) reply(env *Envelope, from origin) {
-	c := n.asked(env, from)
+	c := n.takeAnswered(env, from)
 	if c == nil {
 		return // it was given up
 	}

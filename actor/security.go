@@ -12,6 +12,9 @@ import (
 	"time"
 )
 
+// The certificates of a node. The Guard (handshake.go) gets a tls.Config from keys.config for each connection. TLS checks
+// only that the other end's certificate derives from the CA. Whether it is a silo's is checked afterwards, by keys.isSilo.
+
 // TLS names the files with which a node shows who it is and checks others. All
 // nodes of a cluster trust the same CA. The zero value is no TLS; otherwise the
 // three files are needed. They are looked at again with every connection:
@@ -25,10 +28,9 @@ type TLS struct {
 	Cert, Key string
 	// CA holds the certificates, in PEM, that those of all nodes derive from.
 	CA string
-	// SiloName is the DNS name that the certificates of silos bear, and no
-	// others must: who shows one is a silo, who shows any other of the CA a
-	// client. Addresses are not looked for in certificates, so that a silo may
-	// move. Default "silo.martinelli".
+	// SiloName is the DNS name that the certificates of silos bear. No other certificate may bear it: a node that shows it
+	// is a silo, and one with any other certificate of the CA is a client. Addresses are not looked for in certificates, so
+	// that a silo may move. Default "silo.martinelli".
 	SiloName string
 }
 
@@ -189,7 +191,7 @@ func principalOf(c *x509.Certificate) string {
 	return ""
 }
 
-// Loopback says that a host:port is of this machine, and of no other's reach.
+// Loopback says whether a host:port is a loopback address, which no other machine can reach.
 func Loopback(addr string) bool {
 	host, _, err := net.SplitHostPort(addr)
 	if err != nil {

@@ -120,7 +120,7 @@ func TestWhoMayConnect(t *testing.T) {
 			if c.foreign == "" {
 				require.NoError(t, s.dial)
 				require.NoError(t, s.accept)
-				c.dialled.parts = true // it is of this build
+				c.dialled.knowsIdleClose = true // it is of this build
 				require.Equal(t, c.dialled, s.dialled)
 				require.Equal(t, c.accepted, s.accepted)
 				require.EqualValues(t, 1, acceptor.open.Load())
@@ -166,7 +166,7 @@ func TestCertificatesAreReadAgain(t *testing.T) {
 	s := shake(t, withNext, acceptor)
 	require.NoError(t, s.dial)
 	require.NoError(t, s.accept)
-	require.Equal(t, identity{silo: true, principal: "silo-2", parts: true}, s.dialled)
+	require.Equal(t, identity{silo: true, principal: "silo-2", knowsIdleClose: true}, s.dialled)
 	require.ErrorAs(t, shake(t, withOld, acceptor).accept, new(*Foreign))
 }
 

@@ -9,6 +9,11 @@ import (
 	"unicode/utf8"
 )
 
+// What a node does with an envelope that has arrived. The transport calls Node.receive, over TCP on the goroutine that reads
+// the connection. receive checks the envelope, and passes it on by its kind: a request to admit, a reply to the waiting call
+// (request.go), a notification to the inboxes (notify.go). A worker (worker_pool.go) then runs an admitted request by
+// Node.do, which also sends the reply.
+
 // Waits is a part of the error of a node that does not know a service, or not yet.
 const Waits = "it is still starting or waits for its cluster, or its build is older"
 
@@ -23,9 +28,8 @@ type arrival struct {
 	served served // of a request
 }
 
-// receive takes in what the transport brings. It never blocks, and trusts
-// nothing in what arrived, which is the transport's again unless it is kept; what
-// its payload points to never is.
+// receive takes in an envelope from the transport. It never blocks, and trusts nothing in the envelope. Unless kept is true,
+// the transport may reuse a. It must never reuse the bytes of the payload.
 func (n *Node) receive(a *arrival, from origin) (kept bool) {
 	env := &a.env
 	if from.peer == nil {
@@ -56,7 +60,7 @@ func (n *Node) hears(env *Envelope, from origin) bool {
 		return false
 	}
 	if env.Kind != Kind_KIND_REPLY {
-		env.Text = "" // nobody counts it
+		env.Text = "" // no bound counts these bytes, so they are not kept
 	}
 	if from.silo {
 		from.peer.received.count(env)
@@ -65,8 +69,8 @@ func (n *Node) hears(env *Envelope, from origin) bool {
 	return true
 }
 
-// accepts says whether env is for this node, and of who it says that it is. A
-// request that is not is refused.
+// accepts says whether env is well formed, is meant for this incarnation, and is not a client's in a silo's name. A request
+// that is malformed or for another incarnation gets a refusal.
 func (n *Node) accepts(env *Envelope, from origin) bool {
 	if env.Codec != codec || len(env.Sender) > maxAddr || env.Sender == "" || env.Service > 1<<16-1 || Service(env.Service).Channel() != from.channel {
 		n.garbage("an envelope that breaks the rules", env)
@@ -105,13 +109,14 @@ func (n *Node) meet(env *Envelope, from origin) {
 	}
 }
 
+// garbage counts and logs a message that is dropped. env may be nil.
 func (n *Node) garbage(what string, env *Envelope) {
 	n.dropped.Add(1)
 	n.cfg.Logger.Debug("dropped "+what, slog.String("node", n.addr), slog.Uint64("codec", uint64(env.GetCodec())),
 		slog.Int("kind", int(env.GetKind())), slog.Uint64("service", uint64(env.GetService())))
 }
 
-// admit starts the handler of a request, and keeps a then, or refuses it.
+// admit queues a request for its handler, or refuses it. It reports whether it keeps a.
 func (n *Node) admit(a *arrival, from origin) (kept bool) {
 	env := &a.env
 	if !from.silo && from.channel == Calls {
@@ -131,7 +136,7 @@ func (n *Node) admit(a *arrival, from origin) (kept bool) {
 		if why.limit > 0 {
 			n.refused.Add(1)
 		} else {
-			n.turned.Add(1)
+			n.turnedAway.Add(1)
 		}
 		n.answer(env, &Envelope{Status: Status_STATUS_NOT_EXECUTED, Text: why.text, Limit: uint64(why.limit)})
 		return false
@@ -147,7 +152,7 @@ func (n *Node) admit(a *arrival, from origin) (kept bool) {
 		n.garbage("a request that is being served already", env)
 		return false
 	}
-	n.crew.run(n, s)
+	n.workerPool.run(n, s)
 	return true
 }
 
@@ -194,8 +199,8 @@ func (n *Node) serve(s *served) {
 	}
 }
 
-// answer sends re as the reply to env, of which it may be made. When it cannot
-// be sent the caller learns from the loss of the connection.
+// answer sends re as the reply to env. Both may be the same envelope. If the reply cannot be sent, the caller learns that
+// from the loss of its connection.
 func (n *Node) answer(env, re *Envelope) { n.answerPeer(nil, env, re) }
 
 // answerPeer is answer where p is known to be the sender of env.

@@ -7,6 +7,10 @@ import (
 	"time"
 )
 
+// Node.admit (serve.go) makes a served for each request, and keeps it in Node.served until the handler returns. A
+// cancellation, a lost connection or Stop finds it there and ends its context. No reply is sent then. Most handlers never
+// call Done, so served makes a real context only for those that do.
+
 // served is a request that is being served, and the context of its handler. It
 // costs no timer and no channel unless somebody waits for its end.
 type served struct {
@@ -15,21 +19,21 @@ type served struct {
 	handler  Handler
 	size     int // bytes of the payload, as they were counted
 	deadline time.Time
-	next     *served // that waits in the same row
+	next     *served // in the same requestQueue
 	table    *servedTable
 
 	mu      sync.Mutex
-	err     error                    // once it has ended
-	waiting atomic.Pointer[standard] // set to made for the first who asks for Done
-	made    standard
+	err     error                      // once it has ended
+	waiting atomic.Pointer[stdContext] // nil until the first call of Done; then it points to made
+	made    stdContext
 
 	watcher  func() // see Watcher; nil: none waits
-	watchers uint32 // how many there were
+	watchers uint32 // how many there were; tells a watcher from its successors
 	timed    bool   // it has got a timer for a watcher
 }
 
-// standard is a context of package context, which knows how to pass its end on.
-type standard struct {
+// stdContext is a context of package context, which knows how to pass its end on.
+type stdContext struct {
 	context.Context
 	cancel context.CancelFunc
 }
@@ -76,8 +80,8 @@ func (s *served) Err() error {
 	return s.err
 }
 
-// Value implements context.Context. It has none of its own: package context
-// finds by it what it has to tell of the end, after it has asked for Done.
+// Value implements context.Context. served has no values of its own. But package context uses Value, after it has called
+// Done, to find the context that cancels its children.
 func (s *served) Value(key any) any {
 	if w := s.waiting.Load(); w != nil {
 		return w.Value(key)
@@ -153,8 +157,8 @@ func (t *servedTable) cancelFrom(p *peer, ch Channel) {
 }
 
 // cancelOver cancels what came over one connection.
-func (t *servedTable) cancelOver(r *row) {
-	t.cancelIf(func(_ callKey, s *served) bool { return s.from.row == r })
+func (t *servedTable) cancelOver(r *requestQueue) {
+	t.cancelIf(func(_ callKey, s *served) bool { return s.from.requestQueue == r })
 }
 
 func (t *servedTable) cancelAll() {

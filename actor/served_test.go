@@ -106,25 +106,25 @@ func TestEveryRequestHasItsGoroutine(t *testing.T) {
 		all.Wait()
 		gate = make(chan struct{})
 	}
-	b.crew.mu.Lock()
-	idle := len(b.crew.idle)
-	b.crew.mu.Unlock()
-	require.LessOrEqual(t, idle, keptWorkers)
+	b.workerPool.mu.Lock()
+	idle := len(b.workerPool.idle)
+	b.workerPool.mu.Unlock()
+	require.LessOrEqual(t, idle, maxIdleWorkers)
 	require.Positive(t, idle)
 	require.NoError(t, b.Stop(t.Context()))
 	require.Eventually(t, func() bool {
-		b.crew.mu.Lock()
-		defer b.crew.mu.Unlock()
-		return b.crew.idle == nil && b.crew.stopped
+		b.workerPool.mu.Lock()
+		defer b.workerPool.mu.Unlock()
+		return b.workerPool.idle == nil && b.workerPool.stopped
 	}, patience, time.Millisecond)
 }
 
 // Connections take turns, whatever waits on each.
 func TestConnectionsTakeTurns(t *testing.T) {
 	t.Parallel()
-	c := &crew{most: 1, standby: true} // somebody is about to take the first
-	flood, other := new(row), new(row)
-	add := func(r *row, number int) { c.run(nil, &served{from: origin{row: r}, size: number}) }
+	c := &workerPool{most: 1, standby: true} // somebody is about to take the first
+	flood, other := new(requestQueue), new(requestQueue)
+	add := func(r *requestQueue, number int) { c.run(nil, &served{from: origin{requestQueue: r}, size: number}) }
 	for i := range 3 {
 		add(flood, i)
 	}
@@ -151,7 +151,7 @@ func TestConnectionsTakeTurns(t *testing.T) {
 func TestIdleWorkersEnd(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := &crew{most: 10}
+		c := &workerPool{most: 10}
 		rest := func() chan struct{} {
 			called := make(chan struct{}, 1)
 			require.True(t, c.rest(new(Node), called))
@@ -169,8 +169,8 @@ func TestIdleWorkersEnd(t *testing.T) {
 		}
 		last := rest()
 		for range 10 {
-			time.Sleep(keptWorker / 2)
-			c.run(nil, &served{from: origin{row: new(row)}})
+			time.Sleep(workerIdleTime / 2)
+			c.run(nil, &served{from: origin{requestQueue: new(requestQueue)}})
 			_, ok := <-last
 			require.True(t, ok)
 			require.NotNil(t, c.take(nil, true))
@@ -181,10 +181,10 @@ func TestIdleWorkersEnd(t *testing.T) {
 			require.False(t, ok)
 		}
 		require.Equal(t, 1, idle())
-		time.Sleep(2 * keptWorker)
+		time.Sleep(2 * workerIdleTime)
 		require.Zero(t, idle())
 		rest()
-		time.Sleep(keptWorker)
+		time.Sleep(workerIdleTime)
 		require.Zero(t, idle())
 	})
 }

@@ -13,6 +13,10 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/machine/tuning"
 )
 
+// An optimisation for Linux. The Guard wraps each TCP connection in a socket before the handshake. While the process is
+// busy, a socket reads and writes by syscall.RawSyscall. The code calls such a system call untold, because Go's scheduler is
+// not told of it. The monitor is the sysmon thread of Go's runtime.
+
 // socket is a TCP connection that does not tell Go's scheduler of its system calls while the process is busy. They never
 // block: the waiting is still the poller's. A scheduler that is told wakes its monitor thread, which then looks every
 // 20 µs whether it should give the processor to another thread.
@@ -31,7 +35,7 @@ type transfers struct {
 	errno syscall.Errno
 }
 
-// newSocket returns what is not a TCP connection as it is.
+// newSocket wraps a TCP connection. It returns any other connection as it is.
 func newSocket(conn net.Conn) net.Conn {
 	tcp, ok := conn.(*net.TCPConn)
 	if !ok {
@@ -114,7 +118,8 @@ func (t *transfers) write(fd uintptr) (done bool) {
 	return true
 }
 
-// systemCall reads or writes b, which is not empty: by its number, or by told, which tells the scheduler.
+// systemCall reads or writes b, which is not empty. It makes the raw system call of that number if it may. Otherwise it
+// calls told, which does the same and tells the scheduler.
 func systemCall(number uintptr, told func(int, []byte) (int, error), fd uintptr, b []byte) (int, syscall.Errno) {
 	if raceDetector || len(b) > tuning.Get().UntoldBytes || !busy() {
 		n, err := told(int(fd), b)
@@ -142,7 +147,8 @@ var monitor struct {
 
 var loaded = time.Now()
 
-// busy says whether a system call may go untold.
+// busy says whether a system call may go untold. It sets the timer after busyCalls calls within busyFor, or when a call
+// comes just after the last timer.
 func busy() bool {
 	now := int64(time.Since(loaded))
 	until := monitor.until.Load()

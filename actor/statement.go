@@ -10,11 +10,15 @@ import (
 	"net"
 )
 
+// The second half of the handshake (handshake.go), in its newer form. Guard.introduce is the dialler's side, and
+// Guard.receive the acceptor's. Each sends a statement of its cluster and store, with a proof. The connection is refused if
+// the clusters differ, if the dialler meant another store or address, or if Identity.Meet objects.
+
 // Introduction is what a silo says of itself when a connection begins.
 type Introduction struct {
 	Cluster string // its id; empty while the silo belongs to none
 	Store   string // the id of its data directory
-	Run     []byte // what others must know to tell it from a copy of that directory
+	Run     []byte // opaque here: what tells this incarnation from one that started on a copy of that directory
 }
 
 // Identity says who a silo is and judges others who say that they are silos of
@@ -23,8 +27,8 @@ type Introduction struct {
 type Identity interface {
 	// Introduce returns what to say of this silo now.
 	Introduce() Introduction
-	// Meet takes what another silo says. An error refuses it; refusal is what it is
-	// told, for its Refused.
+	// Meet checks what another silo says of itself. An error refuses that silo, whose
+	// Refused is then called with refusal.
 	Meet(other Introduction) (refusal []byte, err error)
 	// Refused takes what another silo's Meet said of this one, and returns it as an
 	// error.
@@ -38,10 +42,9 @@ type destination struct {
 	older bool   // whoever is there has proved that it knows the secret, in the older form
 }
 
-// A statement is the length of what follows (2 bytes) and texts, each after its
-// length (2): cluster, store and run of who makes it, and of diallers the address
-// and the store that they mean to reach, and the host:port that the address came
-// to. Texts after these are for later versions.
+// statement is what a node says in the handshake. On the wire it is the length of what follows (2 bytes), and then texts,
+// each after its length (2). The first three are the speaker's Introduction. A dialler adds the address and the store that
+// it means to reach, and the host:port to which the address has resolved. Further texts are for later versions.
 type statement struct {
 	Introduction
 	destination
@@ -134,7 +137,7 @@ func (g *Guard) introduce(conn net.Conn, to destination, remote string, who iden
 	if err != nil {
 		return identity{}, fmt.Errorf("%s: %w", to.addr, err)
 	}
-	if verdict[0] != verdictWelcome && verdict[0] != verdictRun {
+	if verdict[0] != verdictWelcome && verdict[0] != verdictOldCopy {
 		return identity{}, g.refused(verdict[0], to, own, string(answer[2:]))
 	}
 	proof := make([]byte, sha256.Size)
@@ -145,7 +148,7 @@ func (g *Guard) introduce(conn net.Conn, to destination, remote string, who iden
 	if both && !g.proves("acceptor", said, proof) {
 		return identity{}, noSecret(to.addr)
 	}
-	if verdict[0] == verdictRun { // it may end this silo, so not everybody can say it
+	if verdict[0] == verdictOldCopy { // this verdict may end this silo, so it counts only after the proof
 		return identity{}, g.refused(verdict[0], to, own, string(answer[2:]))
 	}
 	theirs, err := decodeStatement(answer)
@@ -214,7 +217,7 @@ func (g *Guard) receive(conn net.Conn, local, remote string, who identity, said 
 				why = why[:min(len(why), maxStatement)]
 				text := append([]byte{byte(len(why) >> 8), byte(len(why))}, why...)
 				said.statements = append(b, text...)
-				_, _ = conn.Write(append(append([]byte{verdictRun}, text...), g.proof("acceptor", said, both)...))
+				_, _ = conn.Write(append(append([]byte{verdictOldCopy}, text...), g.proof("acceptor", said, both)...))
 				return who, &Foreign{Addr: remote, Reason: "it is not to be spoken with", Cause: err}
 			}
 		}
@@ -228,9 +231,8 @@ func (g *Guard) receive(conn net.Conn, local, remote string, who identity, said 
 	return who, err
 }
 
-// isHere says whether a silo that proves that it knows the secret means this one:
-// else somebody else may have been dialled, and passes the proof on. TLS sees to
-// that by itself. The log's port is another one than the node's.
+// isHere says whether the dialler meant to reach this silo. If not, the node that was dialled may be relaying the dialler's
+// proof. TLS prevents that by itself. On logChannel the same host is enough, because the log has another port than the node.
 func (g *Guard) isHere(s statement, local string, channel byte) bool {
 	if s.remote == local || s.addr == g.addr || g.addr == "" {
 		return true
@@ -251,7 +253,7 @@ func (g *Guard) refused(verdict byte, to destination, own Introduction, text str
 		return otherStore(to.addr, to.store, text)
 	case verdictAddress:
 		return &moved{Foreign{Addr: to.addr, Reason: "it is the silo at " + text + ": name that address"}, text}
-	case verdictRun:
+	case verdictOldCopy:
 		err := &Foreign{Addr: to.addr, Reason: "it does not speak with this silo"}
 		if g.self != nil {
 			err.Cause = g.self.Refused([]byte(text))

@@ -6,6 +6,9 @@ import (
 	"sync/atomic"
 )
 
+// The writer of a link (link.go) on all channels but Bulk. Only the link's goroutine calls it. It takes the link's whole
+// queue at once, encodes up to batchBytes of it into one buffer, and writes that with one call.
+
 const (
 	// batchBytes is how much is written at a time: long beside a system call,
 	// short beside what a kernel buffers, so that pings are not late.
@@ -85,7 +88,7 @@ func (w *streamWriter) done() {
 	}
 }
 
-// take empties the link's queue, and gives it the memory of the last.
+// take takes all envelopes from the link's queue. The queue gets the slice of the last batch to reuse.
 func (w *streamWriter) take() {
 	spare := w.taken[:0]
 	if cap(spare) > keptQueue {
@@ -97,7 +100,7 @@ func (w *streamWriter) take() {
 	w.link.mu.Unlock()
 }
 
-// rest leaves the queue's memory too, if it is empty.
+// rest frees the writer's buffers, and the link's queue too if that is empty.
 func (w *streamWriter) rest() {
 	w.buf, w.taken, w.next = nil, nil, 0
 	w.link.mu.Lock()
@@ -113,7 +116,8 @@ func (w *streamWriter) append(env *Envelope) {
 	binary.BigEndian.PutUint32(w.buf[at+5:], uint32(len(w.buf)-at-frameHead))
 }
 
-// pending gives what was not begun back to the queue, for the next connection.
+// pending gives the envelopes that were not begun back to the queue, for the next connection. It returns the queue's bytes
+// that are in buf. link.mu is held.
 func (w *streamWriter) pending() int {
 	left := w.taken[w.next:]
 	if len(left) > 0 {

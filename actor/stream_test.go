@@ -218,7 +218,7 @@ func TestAnswersThatAreNotReadEndTheConnection(t *testing.T) {
 		return link.conn, link.bytes
 	}
 	var made *watched
-	require.Eventually(t, func() bool { made, _ = now(); return made != nil }, silence/2, time.Millisecond)
+	require.Eventually(t, func() bool { made, _ = now(); return made != nil }, silenceLimit/2, time.Millisecond)
 	for id := range uint64(500) {
 		if ask(id+2, 100_000) != nil {
 			break
@@ -229,7 +229,7 @@ func TestAnswersThatAreNotReadEndTheConnection(t *testing.T) {
 		conn, bytes := now()
 		most = max(most, bytes)
 		return conn != made
-	}, silence/2, time.Millisecond)
+	}, silenceLimit/2, time.Millisecond)
 	require.LessOrEqual(t, most, 2<<20)
 	_, err = io.Copy(io.Discard, in)
 	var timeout net.Error

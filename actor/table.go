@@ -2,6 +2,9 @@ package actor
 
 import "sync"
 
+// A sharded map for requests in flight, which each request enters and leaves once. callTable (request.go) and servedTable
+// (served.go) are built on it. A slot here is a cell of a shard's array, and has nothing to do with the slots of grains.
+
 const (
 	// shards spreads the tables' locks; a power of two.
 	shards = 64

@@ -14,6 +14,10 @@ import (
 	"github.com/martinelli-go/martinelli/actor/backoff"
 )
 
+// The TCP transport. A connection carries envelopes in one direction only. This node writes to those that it has dialled
+// (link.go), and reads those that it has accepted (incoming.go). So a request and its reply use different connections. The
+// loss of either must fail the request: see enter, leave and unanswered.
+
 // tcp is a node's end of the network between processes: for each address that
 // it sends to, one link for each channel, and a goroutine for each connection
 // that others have opened. All arrive at one port.
@@ -38,9 +42,9 @@ func startTCP(n *Node) error {
 		return err
 	}
 	n.guard.addr = n.addr
-	t := &tcp{node: n, listener: l, accepting: make(chan struct{}), pace: pace{rate: float64(n.cfg.BulkRate)}, quiet: usualQuiet}
+	t := &tcp{node: n, listener: l, accepting: make(chan struct{}), pace: pace{rate: float64(n.cfg.BulkRate)}, quiet: clientIdleTime}
 	n.transport = t
-	n.crew.most = keptWorkers
+	n.workerPool.most = maxIdleWorkers
 	holdFloor(n)
 	go t.accept()
 	return nil
@@ -190,9 +194,9 @@ func (t *tcp) link(addr string, ch Channel) *link {
 	return l.(*link)
 }
 
-// enter notes that in.sender speaks on in. A later connection from there says
-// that the one before is lost at the other end. It reports false when a client
-// says that it is at the address of a silo.
+// enter makes in the current connection from its sender on its channel, unless a later one is that already. A later
+// connection means that the sender has lost the earlier one. So the earlier one notes in its field last which requests may
+// lose their replies with it. enter reports false if a client names the address of a silo.
 func (t *tcp) enter(in *incoming) bool {
 	t.speaking.Lock()
 	defer t.speaking.Unlock()
@@ -212,27 +216,29 @@ func (t *tcp) enter(in *incoming) bool {
 	return true
 }
 
-// leave ends what in brought and would have brought.
+// leave is called when an incoming connection has ended. It cancels the requests that came over it, and fails this node's
+// requests whose replies would have. After an idle close it does neither. The end of an impostor's connection fails no
+// request of this node.
 func (t *tcp) leave(in *incoming) {
 	n, ch := t.node, in.from.channel
 	t.speaking.Lock()
 	latest, last := t.inputs.CompareAndDelete(inputKey{in.sender, ch}, in), in.last
 	t.speaking.Unlock()
 	switch {
-	case in.parted:
+	case in.closedIdle:
 	case !in.from.silo && in.from.peer.silo.Load(), // in a silo's name, which was not known to be one
-		in.isOthers():
-		n.served.cancelOver(in.from.row)
+		in.isImpostor():
+		n.served.cancelOver(in.from.requestQueue)
 	case latest:
 		n.callerLost(in.sender, ch)
 	default:
-		n.served.cancelOver(in.from.row)
+		n.served.cancelOver(in.from.requestQueue)
 		n.calls.failUpTo(last, in.sender, ch)
 	}
 }
 
-// unanswered ends the connection from addr: what was asked over it has been
-// answered, and the answer is lost.
+// unanswered closes the connection from addr, because replies to addr cannot be sent. The peer then fails its requests, and
+// does not wait for their deadlines.
 func (t *tcp) unanswered(addr string, ch Channel, why error) {
 	if in, ok := t.inputs.Load(inputKey{addr, ch}); ok && !t.closed.Load() {
 		t.node.warn("answers cannot be sent to "+addr+" (is this what it should advertise?)", why)
@@ -274,8 +280,7 @@ func (t *tcp) close() {
 	})
 }
 
-// release waits until nobody listens any more, so that who has stopped a node
-// can start the next one there.
+// release waits until the listener has stopped, so that another node can take the port.
 func (t *tcp) release(ctx context.Context) {
 	select {
 	case <-t.accepting:

@@ -5,6 +5,10 @@ import (
 	"time"
 )
 
+// A cheap way to hear that a served request has ended. Package grains/host uses it for turns. A cancellation calls the
+// watcher's function directly (served.end). Only a deadline needs a timer, and giveTimers adds one to the few requests that
+// are still there after up to watchTime.
+
 // watchTime is how long a watched request goes without a timer for its deadline, at most. Nearly all end without one.
 const watchTime = time.Second
 

@@ -14,9 +14,8 @@ import (
 //pb:message Envelope Envelope described cast given=knownText unknown=skipField 1=Codec 2=Kind 3=Id 4=Service 5=Sender,get=c.read
 //pb:fields 6=SenderIncarnation,fixed 7=TargetIncarnation,fixed 8=Remaining 9=Status 10=Payload 11=Text,get=c.read 12=Size 13=Limit
 
-// decodeEnvelope sets env to what b encodes, as proto.Unmarshal does, but that
-// unknown fields are skipped, and that the payload may point into b. A sender that
-// is the one known needs no memory.
+// decodeEnvelope sets env to what b encodes. Unlike proto.Unmarshal, it skips unknown fields, and the payload may point into
+// b. If the sender's address equals known, no string is allocated for it.
 func decodeEnvelope(env *Envelope, b []byte, known string) error {
 	*env = Envelope{}
 	if takeEnvelope(b, env, knownText(known)) == nil {

@@ -5,6 +5,10 @@ import (
 	"sync"
 )
 
+// Two limits on what other nodes make this one hold. work counts the admitted requests from Node.admit until their handlers
+// return, and Stop waits for it to reach zero. arrivals counts the Bulk transfers that are still being received
+// (incoming.go). Neither waits: what finds no room is refused.
+
 // work counts the requests being served, so that they can be bounded and
 // waited for.
 type work struct {
@@ -57,7 +61,7 @@ func (w *work) end(p *peer, ch Channel, size int) {
 	}
 }
 
-// stop reports whether it is the first.
+// stop makes begin refuse all requests. It returns false if it was called before.
 func (w *work) stop() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -80,8 +84,8 @@ type arrivals struct {
 	peers   map[string]uint64
 }
 
-// reserve makes room for the payload of env, which is to come, or ends env: a
-// request is refused, the request that a reply is for ends.
+// reserve makes room for the payload of a transfer that begins with env. Without room it returns false: it refuses a
+// request, fails the call that waits for a reply, or drops a notification.
 func (n *Node) reserve(env *Envelope, from origin, size uint64) bool {
 	limit := uint64(n.cfg.BulkLimit)
 	if size > limit {
@@ -143,9 +147,9 @@ func (n *Node) unreserve(sender string, from origin, size uint64) {
 	}
 }
 
-// end ends the request that env, which came from there, would have answered.
+// end fails the call that the reply env answers, because the reply's payload cannot be received.
 func (n *Node) end(env *Envelope, from origin, why error) {
-	if c := n.asked(env, from); c != nil {
+	if c := n.takeAnswered(env, from); c != nil {
 		if lost, ok := why.(*replyLost); ok {
 			why = c.error(ErrUnknown, "the handler ran, and there is no room for its answer: "+lost.why.Error(), nil)
 		}

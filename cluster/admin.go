@@ -17,6 +17,10 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/view"
 )
 
+// The Operator, and its orders about silos. Drain and Remove have three steps, on the caller's goroutine: find the silo by
+// an inspection (inspect.go), send the order over link.ServiceAdmin, and inspect again and again until the order has taken
+// effect. The silos do the work, so an accepted order goes on if the caller leaves.
+
 // The reasons why an order is refused, as the Cause of a [*Refused]. Nothing
 // was changed.
 var (
@@ -90,11 +94,11 @@ type Operator struct {
 // nodeOf hides the type of a node, for the same reason as connectedOf.
 func nodeOf(o *Operator) *actor.Node { return o.node.(*actor.Node) }
 
-// Operate starts an operator of the cluster that c.Silos names. It uses the same fields of the Config as Inspect.
+// Operate starts an Operator for the cluster that c.Silos names. It uses the same fields of the Config as Inspect.
 // secret is the silos' Config.Secret, or empty. With TLS it counts only together with a silo's certificate. Errors:
-// *ConfigError, and *NoSilo if Silos yields no address. Close ends the operator.
+// *ConfigError, and *NoSilo if Silos yields no address. Close ends the Operator.
 func Operate(ctx context.Context, c Config, secret string) (*Operator, error) {
-	node, seeds, err := visit(ctx, c, secret)
+	node, seeds, err := startAdminNode(ctx, c, secret)
 	if err != nil {
 		return nil, err
 	}
@@ -104,7 +108,7 @@ func Operate(ctx context.Context, c Config, secret string) (*Operator, error) {
 // Close disconnects. Orders that were accepted go on.
 //
 //go:noinline
-func (o *Operator) Close() error { return endVisit(context.Background(), nodeOf(o)) }
+func (o *Operator) Close() error { return stopAdminNode(context.Background(), nodeOf(o)) }
 
 // Inspect reports the state of the cluster; see the function Inspect.
 //
@@ -115,9 +119,9 @@ func (o *Operator) Inspect(ctx context.Context, what Inspection) (*Report, error
 
 const (
 	orderTimeout = 2 * time.Second        // of one request
-	orderEvery   = 200 * time.Millisecond // how often it is looked how far an order is
-	// notNow is how long silos may say that they cannot take an order now.
-	notNow = 10 * time.Second
+	orderEvery   = 200 * time.Millisecond // the pause between two polls or tries
+	// notNowLimit is how long silos may say that they cannot take an order now.
+	notNowLimit = 10 * time.Second
 )
 
 // Drain makes a silo, named by its address or its store's id, leave the cluster. The silo gives everything to the
@@ -128,7 +132,7 @@ const (
 // Errors: *NoSilo; *Refused with ErrUnknownSilo, ErrUnreachable (remove the silo when the others have found it dead),
 // ErrOnlySilo, ErrNotNow while it joins, ErrNotOperator; *Unfinished.
 func (o *Operator) Drain(ctx context.Context, name string, progress func(Progress)) error {
-	w := watch{Operator: o, order: "drain", name: name, progress: progress}
+	w := siloOrder{Operator: o, order: "drain", name: name, progress: progress}
 	if err := w.find(ctx); err != nil || w.silo.State == stateDead {
 		return err
 	}
@@ -141,8 +145,8 @@ func (o *Operator) Drain(ctx context.Context, name string, progress func(Progres
 	}
 	return w.until(ctx, func(s SiloReport) string {
 		switch {
-		case s.State == stateDead && s.Silent == "" && s.handsOver > 0:
-			return fmt.Sprintf("it hands %d ledgers over", s.handsOver)
+		case s.State == stateDead && s.Silent == "" && s.ledgersToHandOver > 0:
+			return fmt.Sprintf("it hands %d ledgers over", s.ledgersToHandOver)
 		case s.State == stateDead || s.Incarnation != w.silo.Incarnation:
 			return ""
 		}
@@ -158,7 +162,7 @@ func (o *Operator) Drain(ctx context.Context, name string, progress func(Progres
 // Errors: *NoSilo; *Refused with ErrUnknownSilo, ErrAmbiguous, ErrAlive, ErrNoMajority, ErrNotNow while no silo
 // leads the membership log or one of several ledgers may need the store, ErrNotOperator; *Unfinished.
 func (o *Operator) Remove(ctx context.Context, name string, force bool, progress func(Progress)) error {
-	w := watch{Operator: o, order: "remove", name: name, progress: progress, exact: true}
+	w := siloOrder{Operator: o, order: "remove", name: name, progress: progress, exact: true}
 	if err := w.find(ctx); err != nil {
 		return err
 	}
@@ -175,7 +179,7 @@ func (o *Operator) Remove(ctx context.Context, name string, force bool, progress
 			return "it is still a " + s.Log + " in the logs"
 		}
 		return ""
-	}, func() error { // a new leader of the log does not know of it
+	}, func() error { // repeat the order each second: a new leader of the membership log does not know of it
 		if time.Since(again) < time.Second {
 			return nil
 		}
@@ -190,30 +194,30 @@ func (o *Operator) Remove(ctx context.Context, name string, force bool, progress
 //
 // Errors: *NoSilo; *Refused with ErrUnknownSilo, ErrAlive if the store was not removed, ErrNotNow, ErrNotOperator.
 func (o *Operator) ReturnRights(ctx context.Context, store string) error {
-	w := watch{Operator: o, order: "return-rights", name: store}
+	w := siloOrder{Operator: o, order: "return-rights", name: store}
 	if _, err := w.look(ctx); err != nil {
 		return err
 	}
 	return w.give(ctx, w.others, &link.AdminRequest{Op: link.AdminReturnRights, Silo: view.SiloID(store)})
 }
 
-// watch is an order about one silo.
-type watch struct {
+// siloOrder is the state of one Drain, Remove or ReturnRights.
+type siloOrder struct {
 	*Operator
 	order, name string
-	exact       bool // the address of several stores names none of them
+	exact       bool // an address that several stores have is ambiguous, even if only one of them lives
 	progress    func(Progress)
 
 	silo  SiloReport // when it was found
-	addrs []string   // of all, who leads the log first
+	addrs []string   // of the silos that answered last, the leader of the membership log first
 }
 
-func (w *watch) refused(cause error, format string, args ...any) error {
+func (w *siloOrder) refused(cause error, format string, args ...any) error {
 	return &Refused{w.order, w.name, cause, fmt.Sprintf(format, args...)}
 }
 
-// find finds the silo.
-func (w *watch) find(ctx context.Context) error {
+// find sets w.silo to the silo whose store id or address is w.name.
+func (w *siloOrder) find(ctx context.Context) error {
 	r, err := w.look(ctx)
 	if err != nil {
 		return err
@@ -228,7 +232,7 @@ func (w *watch) find(ctx context.Context) error {
 			found = append(found, s)
 		}
 	}
-	if len(found) > 1 && !w.exact { // who lives is meant
+	if len(found) > 1 && !w.exact { // the living one is meant
 		found = slices.DeleteFunc(found, func(s SiloReport) bool { return s.State == stateDead || s.State == stateAbsent })
 	}
 	var names []string
@@ -249,7 +253,7 @@ func (w *watch) find(ctx context.Context) error {
 }
 
 // look asks the silos how they are, and remembers where they are.
-func (w *watch) look(ctx context.Context) (*Report, error) {
+func (w *siloOrder) look(ctx context.Context) (*Report, error) {
 	seeds := w.seeds
 	for _, addr := range w.addrs {
 		if !slices.Contains(seeds, addr) {
@@ -272,7 +276,7 @@ func (w *watch) look(ctx context.Context) (*Report, error) {
 }
 
 // others are the silos that can be asked about this one.
-func (w *watch) others() []string {
+func (w *siloOrder) others() []string {
 	others := slices.DeleteFunc(slices.Clone(w.addrs), func(addr string) bool { return addr == w.silo.Addr })
 	if len(others) == 0 {
 		return w.addrs
@@ -280,9 +284,10 @@ func (w *watch) others() []string {
 	return others
 }
 
-// give gives an order to the first of some silos that takes it. Who cannot take it now is asked again.
-func (w *watch) give(ctx context.Context, to func() []string, r *link.AdminRequest) error {
-	patient, cancel := context.WithTimeout(ctx, notNow)
+// give sends an order to the silos of to, one after the other, until one accepts it or refuses it for good. While they
+// answer AdminLater, it tries again for notNowLimit.
+func (w *siloOrder) give(ctx context.Context, to func() []string, r *link.AdminRequest) error {
+	patient, cancel := context.WithTimeout(ctx, notNowLimit)
 	defer cancel()
 	var later error // the last reason that a silo gave
 	for {
@@ -323,8 +328,9 @@ func (o *Operator) ask(ctx context.Context, addr string, r *link.AdminRequest) (
 	return link.DecodeAdminReply(b)
 }
 
-// until waits for what there is to wait for, which missing says of the silo, and calls again before each look.
-func (w *watch) until(ctx context.Context, missing func(SiloReport) string, again func() error) error {
+// until inspects the cluster until missing returns "" for the silo, or the silo is no longer listed. missing says what there
+// is still to wait for. again, if set, is called before each further inspection.
+func (w *siloOrder) until(ctx context.Context, missing func(SiloReport) string, again func() error) error {
 	unfinished := &Unfinished{Order: w.order, Silo: w.name, Waiting: "nobody has said how it is"}
 	for {
 		r, err := w.look(ctx)
@@ -368,7 +374,7 @@ func (w *watch) until(ctx context.Context, missing func(SiloReport) string, agai
 // after which the same order may be given again. Silos found the cluster only when all of them have received the same
 // list. Until then, a silo that is restarted forgets the list.
 func (o *Operator) Init(ctx context.Context, addrs []string) (cluster string, err error) {
-	patient, cancel := context.WithTimeout(ctx, notNow)
+	patient, cancel := context.WithTimeout(ctx, notNowLimit)
 	defer cancel()
 	for {
 		_, err = o.each(patient, addrs, link.AdminAsk, addrs)
@@ -395,7 +401,7 @@ func (o *Operator) Init(ctx context.Context, addrs []string) (cluster string, er
 			}
 		}
 		if waiting == "" {
-			return one(replies)
+			return commonCluster(replies)
 		}
 		if !backoff.Sleep(ctx, orderEvery) {
 			return "", &Unfinished{Order: "init", Silo: strings.Join(addrs, ","), Waiting: waiting, Cause: context.Cause(ctx)}
@@ -403,8 +409,8 @@ func (o *Operator) Init(ctx context.Context, addrs []string) (cluster string, er
 	}
 }
 
-// one returns the cluster that all belong to.
-func one(replies map[string]*link.AdminReply) (cluster string, err error) {
+// commonCluster returns the cluster that all belong to.
+func commonCluster(replies map[string]*link.AdminReply) (cluster string, err error) {
 	for addr, r := range replies {
 		if cluster != "" && r.Cluster != cluster {
 			return "", &Refused{"init", addr, ErrFounded, fmt.Sprintf("it has become a member of cluster %s meanwhile, and others of %s: their Config.Join names silos of different clusters", r.Cluster, cluster)}

@@ -19,6 +19,12 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/link"
 )
 
+// Operator.Backup drives a backup from the administrator's process, by requests of link.ServiceBackup. First it captures:
+// all silos stop applying the ledger, advance to the position of the furthest, keep what they have there, and go on. It
+// tries again if a silo did not stay at that position, or the silos have changed. Then it pulls the captured parts in
+// chunks, and writes them with package backup: the ledger from one silo, the variables merged from all, the events, and the
+// stored files.
+
 // ErrIncomplete is the Cause of a [*Refused] if a backup would lack data that only a silo that is down has.
 var ErrIncomplete = errors.New("a silo that keeps variables is down")
 
@@ -98,7 +104,7 @@ func (o *Operator) Backup(ctx context.Context, dir string, options BackupOptions
 	if err != nil {
 		return nil, err
 	}
-	defer b.all(context.WithoutCancel(ctx), link.BackupRequest{Op: link.BackupEnd}) // who does not hear it, forgets
+	defer b.all(context.WithoutCancel(ctx), link.BackupRequest{Op: link.BackupEnd}) // a silo that misses this drops its capture after a while
 	for try := 1; ; try++ {
 		err := b.capture(ctx)
 		if err == nil {
@@ -179,8 +185,9 @@ func (b *backingUp) refused(silo string, cause error, format string, args ...any
 	return &Refused{"backup", silo, cause, fmt.Sprintf(format, args...)}
 }
 
-// members finds out who takes part: all that live.
-func (b *backingUp) members(ctx context.Context) (runs []string, err error) {
+// members sets b.addrs to the living silos, which all take part, and b.missing to the dead voters. It returns the ids and
+// incarnations of the living ones, sorted.
+func (b *backingUp) members(ctx context.Context) (incarnations []string, err error) {
 	r, err := inspect(ctx, nodeOf(b.Operator), b.seeds, Inspection{})
 	if err != nil {
 		return nil, err
@@ -199,14 +206,14 @@ func (b *backingUp) members(ctx context.Context) (runs []string, err error) {
 			return nil, b.refused(s.Addr, ErrUnreachable, "%s: wait until it answers, or until the others have found it dead", s.Silent)
 		default:
 			b.addrs = append(b.addrs, s.Addr)
-			runs = append(runs, fmt.Sprint(s.ID, s.Incarnation))
+			incarnations = append(incarnations, fmt.Sprint(s.ID, s.Incarnation))
 		}
 	}
 	if len(b.missing) > 0 && !b.options.Partial {
 		return nil, b.refused(strings.Join(b.missing, ", "), ErrIncomplete, "start it, remove it if it is gone for good, or take a partial backup, without what it alone has")
 	}
-	slices.Sort(runs)
-	return runs, nil
+	slices.Sort(incarnations)
+	return incarnations, nil
 }
 
 // capture has all silos capture what they have at one position of the ledger.
@@ -219,7 +226,7 @@ func (b *backingUp) capture(ctx context.Context) error {
 		return err
 	}
 	err = b.captureHeld(ctx)
-	// Who does not hear it, goes on by itself.
+	// A silo that misses this request goes on by itself.
 	stayed, late := b.all(context.WithoutCancel(ctx), link.BackupRequest{Op: link.BackupGoOn})
 	if err != nil {
 		return err
@@ -244,19 +251,20 @@ func (b *backingUp) capture(ctx context.Context) error {
 // prepareRounds is how often each silo is asked for the events, at least. One that cannot get them may take half a minute to say so.
 const prepareRounds = 2
 
-// prepare has the first silo that can get the events of streams ready, once.
+// prepare has one silo get the events of streams ready. It does so once for a backup, however often capture is tried. A
+// partial backup goes on without the events if no silo can get them.
 func (b *backingUp) prepare(ctx context.Context) error {
 	began := time.Now()
 	for round := 1; !b.prepared; round++ {
 		if round > 1 {
-			backoff.Sleep(ctx, orderEvery) // the next step says so
+			backoff.Sleep(ctx, orderEvery) // if ctx has ended, the next request fails
 		}
 		err := b.prepareAny(ctx)
 		if err != nil && !errors.Is(err, ErrNotNow) {
 			return err
 		}
 		// A round may fail at once: a stream that has just got a new replica has no leader for a moment.
-		enough := round >= prepareRounds && time.Since(began) >= notNow
+		enough := round >= prepareRounds && time.Since(began) >= notNowLimit
 		if b.prepared = err == nil || enough; b.prepared && !b.options.Partial { // their servers may have no majority
 			b.unprepared = err
 		}
@@ -437,6 +445,7 @@ func (p *pull) next() error {
 	return nil
 }
 
+// came counts bytes that have arrived, and reports the progress.
 func (b *backingUp) came(n int) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -446,8 +455,8 @@ func (b *backingUp) came(n int) {
 	}
 }
 
-// variables merges what all silos have of variables. They send them in one order; of replicas that are equal one state
-// is kept, and of others all, which join to one.
+// variables merges the variables of all silos into one sorted file. All silos send them in the same order. Equal states of a
+// variable are written once. States that differ are all written, and join to one when they are read.
 func (b *backingUp) variables(ctx context.Context, to io.Writer) error {
 	type source struct {
 		from *bufio.Reader

@@ -9,6 +9,9 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/link"
 )
 
+// The last step of Operator.Backup (admin_backup.go). The backup's ledger has a record of each stored file. The bytes of the
+// files are pulled from one silo, which is chosen at the capture.
+
 // errNoFiles is the Cause of a [*Refused] if the ledger has records of files, and no silo offers their bytes.
 var errNoFiles = errors.New("the cluster has stored files, which the silos' release cannot back up")
 

@@ -23,7 +23,7 @@ import (
 	"github.com/martinelli-go/martinelli/integration/bank"
 )
 
-// fleet is silos in memory, and an operator.
+// fleet is silos in memory, and an Operator.
 type fleet struct {
 	t       *testing.T
 	network *silo.Network

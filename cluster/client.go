@@ -27,6 +27,10 @@ import (
 	blocks "github.com/martinelli-go/martinelli/txn/host"
 )
 
+// A client that dials silos. Connect starts a node, finds the membership (membership.go), and puts the client together: a
+// router for calls, a client of variables, a coordinator of atomic blocks, a follower of views, and observers. The
+// application reaches all of those through an engine.Door. Close stops them. websocket.go makes the other sort of client.
+
 // Config says which cluster a client connects to, and how.
 type Config struct {
 	// Silos says where to find silos: their addresses (Config.Advertise of each) separated by commas, or dns:name:port,
@@ -66,7 +70,7 @@ type Config struct {
 	// Outgoing interceptors run around every call that the client makes. The first is the outermost. Default: none,
 	// which costs nothing.
 	Outgoing []grains.Interceptor
-	// Logger gets what operators want to know. Default slog.Default().
+	// Logger gets what administrators want to know. Default slog.Default().
 	Logger *slog.Logger
 	// Network connects to silos of the same process in memory, under the name Listen: the Messages of
 	// their silo.Network. For tests.
@@ -93,7 +97,8 @@ func (c Config) withDefaults() Config {
 	return c
 }
 
-// startNode starts the node by which silos are reached. With a secret it shows that it knows it, as silos do.
+// startNode starts the node by which silos are reached. Given the cluster's secret, the node presents itself as a silo, and
+// proves that it knows the secret.
 func startNode(c Config, secret string) (*actor.Node, error) {
 	return actor.Start(actor.Config{
 		Addr: c.Listen, Network: c.Network, Limit: c.MaxMessage + link.Overhead, SilosOnly: true, TLS: c.TLS, Silo: secret != "", Secret: secret,
@@ -101,7 +106,7 @@ func startNode(c Config, secret string) (*actor.Node, error) {
 	})
 }
 
-// trusts refuses addresses to which there is no safe way.
+// trusts refuses addresses that are not loopback addresses, unless the Config has TLS, TrustNetwork or a Network.
 func (c Config) trusts(addrs []string) error {
 	if !c.TLS.IsZero() || c.TrustNetwork || c.Network != nil {
 		return nil
@@ -251,7 +256,7 @@ func Connect(ctx context.Context, c Config) (_ *Client, err error) {
 		Leader: &link.Leader{Peers: cl.peers.With(link.ServicePropose), Ledgers: cl.views.Current().Ledgers()},
 		Tell: func(addr string, n link.Notice) {
 			if addr != cl.addr {
-				// One that is lost is asked for.
+				// A silo that misses a notice asks for the attempt's status.
 				_ = cl.node.Notify(addr, link.ServiceBlocks, n.Append(nil))
 			}
 		},
@@ -291,9 +296,9 @@ func Connect(ctx context.Context, c Config) (_ *Client, err error) {
 // registerTime is how long a client waits for a majority of the silos when it connects. Variables need none.
 const registerTime = 5 * time.Second
 
-// register gets the client's number from the log. Whether a try has taken one does not matter, and the silo that
-// leads the log may be the one that cannot answer: the next try goes by way of another. Without a majority there is no
-// number: a later call, or block, gets it.
+// register gets the client's number from the ledger. The ids of its calls and blocks begin with that number. A try with an
+// unknown outcome is repeated: a wasted number does no harm, and the next try goes by way of another silo. Without a
+// majority, register returns nil without a number, and a later call or block gets one.
 func (c *connected) register(ctx context.Context) error {
 	bounded, cancel := context.WithTimeout(ctx, registerTime)
 	defer cancel()
@@ -330,7 +335,8 @@ func (c *Client) OneWay() grains.OneWayCounts {
 	return cl.outbox.Counts()
 }
 
-// notice is the handler of link.ServiceBlocks: an attempt of this client's is wounded.
+// notice is the handler of link.ServiceBlocks. A silo says that an attempt of this client is wounded: an older block needs
+// what the attempt has locked.
 func (c *connected) notice(from actor.Peer, payload []byte) {
 	if n, err := link.DecodeNotice(payload); err == nil && n.Kind == link.NoticeWound && from.Silo {
 		c.blocks.Wounded(from.Addr, n.Attempt)

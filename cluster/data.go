@@ -18,6 +18,10 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/link"
 )
 
+// Reading stored values for an administrator. Package cluster/internal/records does the paging and the conversion, and sends
+// its requests through Data.ask. That method picks a silo that can answer, over link.ServiceRecords. Puts, erasures, feeds
+// and the orders about regions use it too.
+
 // Data shows and changes what a cluster stores, as JSON. It needs none of the application's types. Its methods may be called from
 // any goroutine, and require a majority of the silos. They fail with *NoSilo, or *Refused with ErrNotOperator or ErrNotNow.
 type Data struct {
@@ -32,7 +36,7 @@ type Data struct {
 	silos []string // that were up
 }
 
-// Data reads the schemas of the cluster. The result works until the operator is closed, and knows the kinds of that moment.
+// Data reads the schemas of the cluster. The result works until the Operator is closed, and knows the kinds of that moment.
 func (o *Operator) Data(ctx context.Context) (*Data, error) {
 	d := &Data{operator: o}
 	reply, err := d.ask(ctx, "read", "the schemas", "", records.Request{})
@@ -145,8 +149,9 @@ func (d *Data) reader() records.Reader {
 // recordsTimeout bounds one request. A feed turns to another silo sooner, because changes pile up meanwhile.
 const recordsTimeout, feedTimeout = time.Minute, 15 * time.Second
 
-// ask asks the silo at an address if there is one, and then one silo after the other. It begins again for a while if none can answer.
-// It does not repeat a put that may have arrived.
+// ask sends r to the silo at first, unless that is empty, and then to one silo after the other until one answers. A silo
+// that names another (Reply.Elsewhere) has that one asked next. If none can answer, ask begins again, for notNowLimit. It
+// does not repeat a put that may have arrived. order and about are for the text of errors.
 func (d *Data) ask(ctx context.Context, order, about, first string, r records.Request) (reply records.Reply, err error) {
 	request, err := json.Marshal(r)
 	if err != nil {
@@ -179,7 +184,7 @@ func (d *Data) ask(ctx context.Context, order, about, first string, r records.Re
 					d.forgetSilos() // or its next request would wait for this silo again
 				}
 				reply.Detail = err.Error()
-			case reply.Feed != nil && reply.Feed.Lost: // another replica may have a longer trail
+			case reply.Feed != nil && reply.Feed.Lost: // another replica may remember older changes
 				lost, reply.Detail = reply, "it lacks the changes after the position"
 			case reply.Status == link.AdminOK:
 				return reply, nil
@@ -190,10 +195,10 @@ func (d *Data) ask(ctx context.Context, order, about, first string, r records.Re
 			}
 			asked, reasons, next = append(asked, addr), append(reasons, addr+": "+reply.Detail), append([]string{reply.Elsewhere}, next...)
 		}
-		if lost.Feed != nil && (again || time.Since(began) > notNow) && ctx.Err() == nil {
+		if lost.Feed != nil && (again || time.Since(began) > notNowLimit) && ctx.Err() == nil {
 			return lost, nil
 		}
-		if time.Since(began) > notNow || !backoff.Sleep(ctx, orderEvery) {
+		if time.Since(began) > notNowLimit || !backoff.Sleep(ctx, orderEvery) {
 			advice := "run siloctl status to see whether a majority of the silos is up, and has this release"
 			return reply, &Refused{order, about, ErrNotNow, strings.Join(append([]string{advice}, reasons...), "; ")}
 		}
@@ -216,11 +221,11 @@ func (d *Data) forgetSilos() {
 	d.silos = nil
 }
 
-// silosUp returns the silos that have answered last. It asks anew if that has led nowhere.
+// silosUp returns the silos that answered the last inspection. It inspects again if there are none, or if anew is set.
 func (d *Data) silosUp(ctx context.Context, anew bool) ([]string, error) {
 	d.mu.Lock()
 	silos := d.silos
-	d.mu.Unlock() // simulated time would stand still while somebody waits for it
+	d.mu.Unlock() // not held over the requests: simulated time stands still while a goroutine waits for a mutex
 	if !anew && len(silos) > 0 {
 		return silos, nil
 	}

@@ -10,6 +10,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// The descriptions of stored data that need no silo: the Catalog of kinds and states, which Data and BackupData both embed,
+// and the reading of a backup as records. These are the public forms of types in cluster/internal/records.
+
 type (
 	// Record is one stored value, with these fields. docs/data.md describes them, and their JSON.
 	//

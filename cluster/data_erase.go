@@ -16,6 +16,11 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/link"
 )
 
+// Data.Erase drives an erasure from the administrator's process, and silos make the steps (records.EraseStep). It checks all
+// keys, deletes their data, purges, and waits for other regions. To purge is to have each silo replace the files that still
+// have the deleted bytes. A survey before and after shows whether a silo has started or fetched a ledger meanwhile. Such a
+// silo may have got old files, so the purge is repeated.
+
 // ErrNotErased says that the keys are deleted, and that some files may still have their bytes. [Erasure.Remains] says which.
 var ErrNotErased = errors.New("the keys are deleted, but not erased everywhere")
 
@@ -72,7 +77,7 @@ type RegionErasure struct {
 // Keys are deleted one by one, and so are the grains.State fields and journals of each. No method runs. These go:
 //
 //   - Each txn.State, grains.State and journal of a grain, also in fields that the application has dropped.
-//   - Its reminders, and the dead letters of its ticks and of events for it. The ledger refuses a letter that is still on
+//   - Its reminders, and the dead letters of its ticks and of events for it. The ledger refuses a dead letter that is still on
 //     its way from a removed silo.
 //   - With DropCalls: the durable calls that it keeps, and the dead letters of calls from or to it. Events that its
 //     blocks have yet to publish count as calls.
@@ -148,7 +153,7 @@ func (e *erasing) atAny(ctx context.Context, order records.Erase, grains ...reco
 
 var errCannotErase = errors.New("a silo has a release that cannot erase: finish the upgrade")
 
-// at has a step made by one silo. It asks again for a while if that cannot make it.
+// at has one particular silo make a step. It asks again for notNowLimit while that silo cannot make it now.
 func (e *erasing) at(ctx context.Context, addr string, step records.EraseStep, grains ...records.Grain) (records.Erased, error) {
 	request, _ := json.Marshal(records.Request{Erase: &records.Erase{Step: step, Grains: grains}}) // texts and bytes
 	for began := time.Now(); ; {
@@ -164,7 +169,7 @@ func (e *erasing) at(ctx context.Context, addr string, step records.EraseStep, g
 			return records.Erased{}, errCannotErase
 		case reply.Status == link.AdminOK:
 			return *reply.Erased, nil
-		case reply.Refusal != "" || time.Since(began) > notNow || !backoff.Sleep(ctx, orderEvery):
+		case reply.Refusal != "" || time.Since(began) > notNowLimit || !backoff.Sleep(ctx, orderEvery):
 			return records.Erased{}, errors.New(cmp.Or(reply.Refusal, reply.Detail))
 		}
 	}
@@ -240,7 +245,7 @@ func (e *erasing) awaitRegions(ctx context.Context) error {
 	return nil
 }
 
-// surveyed is a store as a survey has found it.
+// surveyed is what a survey has found of one store. Its stamp changes if the silo starts again or fetches a ledger.
 type surveyed struct {
 	addr, stamp string
 	err         error

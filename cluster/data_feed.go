@@ -12,7 +12,7 @@ import (
 var ErrFeedPosition = records.ErrPosition
 
 // Feed passes on what a cluster commits, so that a reader can keep a copy. It has all that grains and sagas store in the ledgers,
-// and no variables. It is for one goroutine at a time, and works until its operator is closed.
+// and no variables. It is for one goroutine at a time, and works until its Operator is closed.
 //
 // It lacks the events of streams, kinds whose generated code has no schema, and what another provider than the ledger
 // keeps. A fresh copy skips the values in between, so keep a history in a journal. The change for a new event of a

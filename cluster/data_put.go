@@ -12,6 +12,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// Writing stored values for an administrator. Put and Import check the records against the catalog, and send them in batches
+// by Data.ask (data.go). A record's Tag names the value that it may replace. If the answer for a record is lost, Import
+// sends it again with the tag Doubted, which only compares. So no record is stored twice.
+
 // Absent is the [Record.Tag] of a state that is not stored.
 const Absent = records.Absent
 
@@ -46,7 +50,7 @@ type PutResult struct {
 }
 
 // Put replaces a txn.State or a grains.State, if that still has the record's Tag. With the tag [Absent] it makes the state. A
-// value that replaces another must have all fields of its structs. The silo logs the order with the operator's name.
+// value that replaces another must have all fields of its structs. The silo logs the order with the administrator's name.
 //
 // A txn.State changes as by an atomic block. A grains.State changes in a turn of its grain, which then leaves memory and loses
 // what it has not saved. The error is [ErrChanged] if the tag is another, also if the value is this one. After a
@@ -152,7 +156,9 @@ func (d *Data) putAll(ctx context.Context, rule records.Rule, all []Record) ([]P
 	return results, nil
 }
 
-// putBatch fills in the results at some indexes. Any silo takes a txn.State, and names the one that must take a grains.State.
+// putBatch puts the records of all at the indexes in batch, and fills in their results. Any silo takes a txn.State. For a
+// grains.State it names the silo that must take it, and the next round sends the record there. It sets the Tag of a record
+// in all to Doubted if the record may have been stored.
 func (d *Data) putBatch(ctx context.Context, rule records.Rule, all []Record, batch []int, results []PutResult) error {
 	var refused *RecordError
 	for left, began, round := map[string][]int{"": batch}, time.Now(), 0; ; round++ {
@@ -198,7 +204,7 @@ func (d *Data) putBatch(ctx context.Context, rule records.Rule, all []Record, ba
 			return refused
 		case len(left) == 0:
 			return nil
-		case round > 0 && (time.Since(began) > notNow || !backoff.Sleep(ctx, orderEvery)):
+		case round > 0 && (time.Since(began) > notNowLimit || !backoff.Sleep(ctx, orderEvery)):
 			return &Refused{"put", all[batch[0]].Kind, ErrNotNow, detail}
 		}
 	}

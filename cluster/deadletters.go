@@ -11,6 +11,9 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/link"
 )
 
+// The Operator's orders about dead letters. Each finds the silos that are up, and asks one after the other until one
+// answers, in JSON over link.ServiceDeadLetters. Any one silo answers for the whole cluster.
+
 // DeadLetter is an event, a durable call or a tick that silos have given up.
 type DeadLetter struct {
 	ID     string `json:"id"`

@@ -10,6 +10,9 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/link"
 )
 
+// The part of an inspection (inspect.go) that looks at single silos: their clocks, disks and longest turns, and the sentence
+// that says what is wrong with one. Report.judge sorts those sentences into problems and warnings.
+
 // Disk is the disk that a silo's DataDir is on.
 type Disk struct {
 	Free uint64 `json:"free_bytes"` // that the silo may use
@@ -33,7 +36,7 @@ const diskNeeds = 2_000_000_000
 // LongTurn is a call that a grain runs. It may wait for another call.
 type LongTurn struct {
 	Kind string `json:"kind"`
-	// Key is the grain's. KeyHidden says that who asked is not an operator, and is not told keys.
+	// Key is the grain's. KeyHidden says that the caller is not an administrator, and is not told keys.
 	Key       string    `json:"key"`
 	KeyHidden bool      `json:"key_hidden,omitempty"`
 	Method    string    `json:"method"`
@@ -45,8 +48,9 @@ type LongTurn struct {
 // timestamps may be that variables accept.
 const ClockOff = trouble.ClockOff
 
-// figures takes what a silo says of its machine, and of what it is at.
-func (s *SiloReport) figures(r *link.Report, clock trouble.Clock, compared bool, answered time.Time) {
+// setFigures copies what a silo says of its machine and its longest turns. compared says that clock is known. answered is
+// when the report arrived.
+func (s *SiloReport) setFigures(r *link.Report, clock trouble.Clock, compared bool, answered time.Time) {
 	if compared {
 		ahead := math.Round(clock.Ahead.Seconds()*1000) / 1000
 		s.ClockAhead, s.clockWrong = &ahead, clock.Wrong()
@@ -63,7 +67,7 @@ func (s *SiloReport) figures(r *link.Report, clock trouble.Clock, compared bool,
 	}
 }
 
-// what is wrong with a silo, and what to do about it; "" if nothing is.
+// wrongWith says what is wrong with a silo, and what to do about it; "" if nothing is.
 func (r *Report) wrongWith(s *SiloReport) string {
 	others := 0
 	for _, o := range r.Silos {
@@ -73,7 +77,7 @@ func (r *Report) wrongWith(s *SiloReport) string {
 	}
 	unreached := s.Suspect != nil && others > 0 && s.Suspect.Votes >= others
 	switch {
-	case !s.missed() && !s.spared():
+	case !s.expected() && !s.downWithoutVote():
 		return ""
 	case s.State != stateUp && s.Silent == "":
 		return fmt.Sprintf("silo %s answers, but it is %s in version %d of the membership. If this lasts, see its log, and whether the other silos reach both of its ports", s.Addr, s.State, r.View)
@@ -93,7 +97,8 @@ func (r *Report) wrongWith(s *SiloReport) string {
 	return ""
 }
 
-// wrongMachines are the silos whose clocks or disks need somebody: now, or soon.
+// wrongMachines describes the clocks that are wrong and the disks that are almost full. A disk that still has diskNeeds free
+// is only a warning.
 func (r *Report) wrongMachines() (problems, warnings []string) {
 	for _, s := range r.Silos {
 		if s.clockWrong {

@@ -50,10 +50,10 @@ func TestProblemsOfMachines(t *testing.T) {
 		for _, addr := range []string{"a", "b", "c"} {
 			s := SiloReport{Addr: addr}
 			clock, compared := off[addr]
-			figures := c.disk[addr]
-			s.figures(&link.Report{ReportFigures: figures}, clock, compared, asked)
+			setFigures := c.disk[addr]
+			s.setFigures(&link.Report{ReportFigures: setFigures}, clock, compared, asked)
 			require.Equal(t, compared, s.ClockAhead != nil)
-			require.Equal(t, figures.DiskUsed > 0, s.Disk != nil)
+			require.Equal(t, setFigures.DiskUsed > 0, s.Disk != nil)
 			r.Silos = append(r.Silos, s)
 		}
 		problems, warnings := r.wrongMachines()

@@ -23,3 +23,25 @@
 // [Operate] returns an [Operator], which does what siloctl does: it drains and removes silos, and takes backups.
 // [Operator.Data] shows, corrects and erases stored values, and [Operator.Feed] follows their changes.
 package cluster
+
+// For maintainers. The package has two halves, which share seeds.go.
+//
+// A Client is put together in client.go, or in websocket.go. Its engines are in other packages. membership.go keeps its
+// copy of the membership fresh, and past.go notices a cluster that has gone back in time.
+//
+// An Operator has only a node and the seeds, and begins most orders with an inspection (inspect.go and inspect_*.go;
+// diagnose.go words the problems). admin*.go has the orders about silos and backups, and data*.go those about stored
+// values. The messages are in packages link and cluster/internal/records.
+//
+// # Terms
+//
+//   - view, in unexported names: a version of the membership, a view.Table.
+//   - store: a silo's data directory, whose id names the silo.
+//   - seed: the address of a silo, from Config.Silos.
+//   - Operator: the Go type by which an administrator gives orders. An order is one command, such as drain or erase.
+//   - inspection: one round of asking all silos for their reports. A silo that does not answer is silent.
+//   - problem, warning, trouble: what makes a cluster unhealthy; what will, or what a report lacks; background work that fails.
+//   - door: the engine.Door, through which the application's code reaches a client's engines. It is barred while the client
+//     refuses everything with ErrOtherCluster.
+//   - past, mark: the states of the cluster that a client has seen, and the name of one such state.
+//   - capture, pull: what a silo keeps for a backup at one position of the ledger, and the fetching of that in chunks.

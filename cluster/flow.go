@@ -2,6 +2,8 @@ package cluster
 
 import "fmt"
 
+// The public types of the dataflow graph in a Report. inspect_flow.go builds them from what the silos say.
+
 // Flow is the dataflow graph that runs in a cluster. It lacks the readers in clients, and what runs on silos that are
 // Silent or have an OlderBuild.
 type Flow struct {
@@ -54,7 +56,7 @@ type FlowNode struct {
 	// Elements is the size of an operator's output. It is nil for sources and copies, and while there is no output.
 	Elements *uint64 `json:"elements,omitempty"`
 	// Failure says why the node has failed, and may quote an element. FailureHidden says that the caller is not told,
-	// because it is not an operator of the cluster.
+	// because it is not an administrator.
 	Failure       string `json:"failure,omitempty"`
 	FailureHidden bool   `json:"failure_hidden,omitempty"`
 }

@@ -21,6 +21,11 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/view"
 )
 
+// An inspection needs no majority and no leader: it asks each silo by link.ServiceReport. collect asks the seeds until one
+// answers, then all members that the answers name, and then again those whose membership is behind. report merges the
+// answers by the newest membership, and judge finds the problems. The files inspect_*.go and region.go add further parts.
+// siloctl status shows the result, and most orders of an Operator begin with an inspection.
+
 // Report is the state of a cluster as its silos describe it at about one moment. siloctl prints it as JSON.
 type Report struct {
 	Cluster string `json:"cluster"` // id
@@ -58,7 +63,7 @@ type SiloReport struct {
 	ID   view.SiloID `json:"id"`
 	Addr string      `json:"addr"`
 	Zone string      `json:"zone,omitempty"` // silo.Config.Zone
-	// Incarnation names the last run of its process. It is text in JSON, which has no numbers of 64 bits.
+	// Incarnation names the last start of its process. It is text in JSON, which has no numbers of 64 bits.
 	Incarnation uint64 `json:"incarnation,string"`
 	// State is joining, active, leaving or dead in the newest membership, and absent for a store that it does not
 	// have. Since is the version of the membership in which the silo came to that state.
@@ -99,8 +104,8 @@ type SiloReport struct {
 	// CallRate is the calls a second that count as its load. It is 0 without silo.Config.BalanceEvery.
 	CallRate uint64 `json:"calls_per_second,omitempty"`
 
-	clockWrong bool // by more than the comparison may be wrong
-	handsOver  int  // ledgers in which it votes, and an active silo could take its place
+	clockWrong        bool // its clock is off by more than the error of the measurement explains
+	ledgersToHandOver int  // ledgers in which it votes, and an active silo could take its place
 }
 
 // Suspicion describes a silo that the leader of the membership log hears too little from.
@@ -139,18 +144,19 @@ const inspectTimeout = 2 * time.Second
 // Logger and Network of the Config. Listen is by default the address of this machine that faces the silos, with any
 // free port. Errors: *ConfigError, and *NoSilo if no silo answered.
 func Inspect(ctx context.Context, c Config, what Inspection) (_ *Report, err error) {
-	node, seeds, err := visit(ctx, c, "")
+	node, seeds, err := startAdminNode(ctx, c, "")
 	if err != nil {
 		return nil, err
 	}
-	defer func() { err = errors.Join(err, endVisit(ctx, node)) }()
+	defer func() { err = errors.Join(err, stopAdminNode(ctx, node)) }()
 	return inspect(ctx, node, seeds, what)
 }
 
-// visit starts a node by which silos are asked now, and says where they are.
-func visit(ctx context.Context, c Config, secret string) (*actor.Node, []string, error) {
+// startAdminNode starts the node of an Inspect or an Operator, and returns it with the seeds. It asks the source of seeds
+// once, and no silo.
+func startAdminNode(ctx context.Context, c Config, secret string) (*actor.Node, []string, error) {
 	if c.byWebSocket() {
-		return nil, nil, &ConfigError{"Silos", "is a URL, and operators ask each silo. Name the silos' own addresses"}
+		return nil, nil, &ConfigError{"Silos", "is a URL, and Inspect and Operate ask each silo. Name the silos' own addresses"}
 	}
 	source, err := discovery.Parse(c.Silos)
 	if err != nil {
@@ -161,7 +167,7 @@ func visit(ctx context.Context, c Config, secret string) (*actor.Node, []string,
 		return nil, nil, &NoSilo{map[string]string{source.String(): err.Error()}, errAskedOnce}
 	}
 	if c.Listen == "" && c.Network == nil {
-		c.Listen = facing(ctx, seeds)
+		c.Listen = localAddrFacing(ctx, seeds)
 	}
 	if err := c.TLS.Check(); err != nil {
 		return nil, nil, &ConfigError{"TLS", err.Error()}
@@ -177,7 +183,7 @@ func visit(ctx context.Context, c Config, secret string) (*actor.Node, []string,
 	return node, seeds, nil
 }
 
-func endVisit(ctx context.Context, node *actor.Node) error {
+func stopAdminNode(ctx context.Context, node *actor.Node) error {
 	stop, cancel := context.WithTimeout(context.WithoutCancel(ctx), inspectTimeout)
 	defer cancel()
 	return node.Stop(stop)
@@ -199,8 +205,9 @@ func (c *Client) Inspect(ctx context.Context, what Inspection) (*Report, error) 
 
 var errAskedOnce = errors.New("each was asked once")
 
-// facing is an address of this machine from which one of those can be reached; a loopback where none tells.
-func facing(ctx context.Context, addrs []string) string {
+// localAddrFacing returns an address of this machine, with port 0, that has a route to one of addrs. Without any, it returns
+// a loopback address.
+func localAddrFacing(ctx context.Context, addrs []string) string {
 	for _, addr := range addrs {
 		conn, err := new(net.Dialer).DialContext(ctx, "udp", addr) // which sends nothing
 		if err != nil {
@@ -221,15 +228,15 @@ type inspection struct {
 	what Inspection
 
 	mu      sync.Mutex
-	told    map[string]*link.Report // by address
-	silent  map[string]string
+	reports map[string]*link.Report // by address
+	silent  map[string]string       // why each did not answer
 	clocks  map[string]trouble.Clock
 	heard   map[string]time.Time // when each has answered
 	cluster string               // the first one's
 }
 
 func newInspection(node *actor.Node, what Inspection) *inspection {
-	return &inspection{node: node, what: what, told: map[string]*link.Report{}, silent: map[string]string{}, clocks: map[string]trouble.Clock{}, heard: map[string]time.Time{}}
+	return &inspection{node: node, what: what, reports: map[string]*link.Report{}, silent: map[string]string{}, clocks: map[string]trouble.Clock{}, heard: map[string]time.Time{}}
 }
 
 func inspect(ctx context.Context, node *actor.Node, seeds []string, what Inspection) (*Report, error) {
@@ -275,7 +282,8 @@ func (in *inspection) askAll(ctx context.Context) {
 // catchUpTime is how long a silo may take to hear of a change of the membership before it counts as behind.
 const catchUpTime = 2 * time.Second
 
-// catchUp asks silos again that had not heard of a change yet, of which another told when it was asked.
+// catchUp asks again the silos whose membership is older than another's, for catchUpTime at most. They may just not have
+// heard of a change yet.
 func (in *inspection) catchUp(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, catchUpTime)
 	defer cancel()
@@ -303,10 +311,10 @@ func (in *inspection) catchUp(ctx context.Context) {
 // behind are the silos that answered with an older membership than another.
 func (in *inspection) behind() (all []string) {
 	newest := uint64(0)
-	for _, r := range in.told {
+	for _, r := range in.reports {
 		newest = max(newest, r.View)
 	}
-	for addr, r := range in.told {
+	for addr, r := range in.reports {
 		if r.View < newest {
 			all = append(all, addr)
 		}
@@ -332,31 +340,31 @@ func (in *inspection) ask(ctx context.Context, addr string) error {
 	if in.cluster = cmp.Or(in.cluster, r.Cluster); r.Cluster != in.cluster {
 		return fmt.Errorf("it is a silo of another cluster, %s", r.Cluster)
 	}
-	in.told[addr], in.heard[addr] = r, answered
+	in.reports[addr], in.heard[addr] = r, answered
 	if clock, told := trouble.ReadClock(r.Now, asked, answered); told {
 		in.clocks[addr] = clock
 	}
 	return nil
 }
 
-// unasked are the members of all views that came back who were not asked.
+// unasked returns the addresses that some report lists as members, and that were not asked yet.
 func (in *inspection) unasked() []string {
 	all := map[string]bool{}
-	for _, r := range in.told {
+	for _, r := range in.reports {
 		for _, m := range r.Members {
 			_, silent := in.silent[m.Addr]
-			all[m.Addr] = in.told[m.Addr] == nil && !silent
+			all[m.Addr] = in.reports[m.Addr] == nil && !silent
 		}
 	}
 	maps.DeleteFunc(all, func(_ string, unasked bool) bool { return !unasked })
 	return slices.Sorted(maps.Keys(all))
 }
 
-// report puts together what was said. The newest view counts.
+// report puts together what was said. The newest membership counts.
 func (in *inspection) report() *Report {
 	var newest *link.Report
-	for _, addr := range slices.Sorted(maps.Keys(in.told)) {
-		if r := in.told[addr]; newest == nil || r.View > newest.View {
+	for _, addr := range slices.Sorted(maps.Keys(in.reports)) {
+		if r := in.reports[addr]; newest == nil || r.View > newest.View {
 			newest = r
 		}
 	}
@@ -379,11 +387,11 @@ func (in *inspection) report() *Report {
 			}
 			s.Labels[label.Name] = label.Value
 		}
-		if r := in.told[m.Addr]; r != nil && r.Silo == m.ID {
+		if r := in.reports[m.Addr]; r != nil && r.Silo == m.ID {
 			s.Version, s.View, s.Leads, s.Term, s.Applied = r.Version, r.View, r.Leads, r.Term, r.Applied
 			s.LeadsLedger, s.LedgerTerm = r.LeadsLedger, r.LedgerTerm
 			clock, compared := off[m.Addr]
-			s.figures(r, clock, compared, in.heard[m.Addr])
+			s.setFigures(r, clock, compared, in.heard[m.Addr])
 			s.Grains = countsByKind(r.Kinds)
 			if r.Flow != nil {
 				s.Variables, s.Operators = countsByKind(r.Flow.Variables), countsByKind(r.Flow.Operators)
@@ -418,7 +426,7 @@ func countsByKind(all []link.KindCount) map[string]int {
 // suspects are those of the silo that leads in the latest term.
 func (in *inspection) suspects() map[view.SiloID]*Suspicion {
 	var leader *link.Report
-	for _, r := range in.told {
+	for _, r := range in.reports {
 		if r.Leads && (leader == nil || r.Term > leader.Term) {
 			leader = r
 		}
@@ -436,13 +444,16 @@ func (in *inspection) suspects() map[view.SiloID]*Suspicion {
 // The states of silos that serve and of those that have ended.
 var stateUp, stateDead = view.Active.String(), view.Dead.String()
 
-// missed says that a silo is one that should be there: who has ended and has no vote may have been scaled away.
-func (s *SiloReport) missed() bool {
+// expected says that a silo should be running. One that has ended and has no vote need not: the cluster may have been scaled
+// down.
+func (s *SiloReport) expected() bool {
 	return s.Log == LogVoter || s.State != stateDead && s.State != stateAbsent
 }
 
-// spared says that a silo is down and has no vote, and that its store is still a member.
-func (s *SiloReport) spared() bool { return !s.missed() && s.Log != LogNone && s.Silent != "" }
+// downWithoutVote says that a silo is down and has no vote, and that its store is still a member.
+func (s *SiloReport) downWithoutVote() bool {
+	return !s.expected() && s.Log != LogNone && s.Silent != ""
+}
 
 // judge finds the leader, and what is wrong.
 func (r *Report) judge() {
@@ -468,7 +479,7 @@ func (r *Report) judge() {
 		}
 		switch says := r.wrongWith(&s); {
 		case says == "":
-		case s.spared() && !lacksVoter: // the others have all votes, as after scaling down
+		case s.downWithoutVote() && !lacksVoter: // the others have all votes, as after scaling down
 			r.Warnings = append(r.Warnings, says)
 		default:
 			r.Problems = append(r.Problems, says)

@@ -11,6 +11,10 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/link"
 )
 
+// The dataflow graph of a Report (its types are in flow.go). Each silo reports its own operator instances, which package
+// link calls stations, and the edges into them. addFlow joins those into one graph. The rates come from two inspections,
+// Inspection.Flow apart. The code of a node is a number that differs between builds that compute the node differently.
+
 // sampleFlow takes the second sample, and reports the graph. If ctx ends before that, the graph has no rates.
 func (in *inspection) sampleFlow(ctx context.Context) (*Report, error) {
 	second := newInspection(in.node, in.what)
@@ -21,7 +25,7 @@ func (in *inspection) sampleFlow(ctx context.Context) (*Report, error) {
 		return r, nil
 	}
 	second.cluster, second.silent = in.cluster, in.silent // silent silos are not waited for twice
-	if err := second.collect(ctx, slices.Sorted(maps.Keys(in.told))); err != nil {
+	if err := second.collect(ctx, slices.Sorted(maps.Keys(in.reports))); err != nil {
 		return nil, err
 	}
 	r := second.report()
@@ -34,14 +38,14 @@ func addFlow(r *Report, before, now *inspection) {
 	r.Flow = &Flow{Nodes: []FlowNode{}, Edges: []FlowEdge{}}
 	nodes, complete, codes := flowNodes{}, map[string]bool{}, flowCodes{}
 	for _, s := range r.Silos {
-		told := now.told[s.Addr]
+		told := now.reports[s.Addr]
 		if s.Silent != "" || told == nil || told.Flow == nil {
 			continue
 		}
 		r.Flow.Declared = max(r.Flow.Declared, told.Flow.Declared)
-		for _, station := range told.Flow.Stations {
-			nodes.add(s.Addr, station)
-			codes.add(station.Site.Node, s.Addr, station.Code)
+		for _, instance := range told.Flow.Stations {
+			nodes.add(s.Addr, instance)
+			codes.add(instance.Site.Node, s.Addr, instance.Code)
 		}
 		r.Flow.Edges = append(r.Flow.Edges, edgesInto(s.Addr, before, now)...)
 		if complete[s.Addr] = told.Flow.Omitted == 0; !complete[s.Addr] {
@@ -68,7 +72,8 @@ func (all flowCodes) add(name, silo string, code uint64) {
 	}
 }
 
-// mark shows the codes of the names that have several.
+// mark sets FlowID.Code in the nodes and edges whose name has several codes. A copy gets the code of the output that it
+// copies.
 func (all flowCodes) mark(f *Flow) {
 	maps.DeleteFunc(all, func(_ string, bySilo map[string]uint64) bool {
 		return len(slices.Compact(slices.Sorted(maps.Values(bySilo)))) < 2
@@ -99,13 +104,13 @@ func flowID(silo string, s link.ReportSite) FlowID {
 // edgesInto returns the edges that end on a silo.
 func edgesInto(silo string, before, now *inspection) (all []FlowEdge) {
 	counted := map[uint64]uint64{}
-	if r := before.told[silo]; r != nil && r.Flow != nil {
+	if r := before.reports[silo]; r != nil && r.Flow != nil {
 		for _, l := range r.Flow.Links {
 			counted[l.ID] = l.Elements
 		}
 	}
 	seconds := now.heard[silo].Sub(before.heard[silo]).Seconds()
-	for _, l := range now.told[silo].Flow.Links {
+	for _, l := range now.reports[silo].Flow.Links {
 		e := FlowEdge{From: flowID(l.Silo, l.From), To: flowID(silo, l.To), State: FlowRunning, Lag: max(l.Delay, l.Behind).Seconds()}
 		if l.To == (link.ReportSite{}) {
 			e.To = FlowID{Name: l.From.Node, Copy: true, Silo: silo}

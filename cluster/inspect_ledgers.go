@@ -10,6 +10,9 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/view"
 )
 
+// The part of an inspection (inspect.go) for a cluster with several ledgers. Each silo reports the replicas that it has. For
+// each ledger, the report of the best informed replica is used.
+
 // LedgerReport is one of several ledgers (silo.Config.Ledgers), as its leader describes it. Without a leader, the replica
 // that has applied the most does.
 type LedgerReport struct {
@@ -18,7 +21,7 @@ type LedgerReport struct {
 	Leader  string `json:"leader"`
 	Term    uint64 `json:"term"`
 	Applied uint64 `json:"applied"` // position
-	// Prepares is how many blocks over several ledgers wait in it for their decisions.
+	// Prepares is how many blocks over several ledgers wait in it for their commit records.
 	Prepares int `json:"prepares"`
 	// Replicas are sorted by address. There are none if none has answered.
 	Replicas []LedgerReplica `json:"replicas"`
@@ -65,7 +68,7 @@ func (in *inspection) ledgers(out *Report, of view.Ledgers) {
 		spare := slices.ContainsFunc(out.Silos, func(s SiloReport) bool { return s.State == stateUp && !l.votes(s.ID) })
 		for i, s := range out.Silos {
 			if spare && l.votes(s.ID) {
-				out.Silos[i].handsOver++
+				out.Silos[i].ledgersToHandOver++
 			}
 		}
 	}
@@ -73,15 +76,15 @@ func (in *inspection) ledgers(out *Report, of view.Ledgers) {
 
 // bestReplica is the leader of a ledger in the latest term, or else the replica that has applied the most.
 func (in *inspection) bestReplica(number int) (addr string, best link.ReportLedger) {
-	reign := func(l link.ReportLedger) uint64 {
+	leaderTerm := func(l link.ReportLedger) uint64 {
 		if l.Leads {
 			return l.Term
 		}
 		return 0
 	}
-	for _, at := range slices.Sorted(maps.Keys(in.told)) {
-		for _, l := range in.told[at].Replicas {
-			if l.Number == number && (addr == "" || cmp.Or(cmp.Compare(reign(l), reign(best)), cmp.Compare(l.Applied, best.Applied)) > 0) {
+	for _, at := range slices.Sorted(maps.Keys(in.reports)) {
+		for _, l := range in.reports[at].Replicas {
+			if l.Number == number && (addr == "" || cmp.Or(cmp.Compare(leaderTerm(l), leaderTerm(best)), cmp.Compare(l.Applied, best.Applied)) > 0) {
 				addr, best = at, l
 			}
 		}

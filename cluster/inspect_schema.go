@@ -10,6 +10,9 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/link"
 )
 
+// The part of an inspection (inspect.go) that Inspection.Schema asks for. The kinds come from the silo with the newest
+// membership. Each silo counts the undeclared data of its own replicas, and those counts are merged.
+
 // KindReport is a kind that has run in the cluster.
 type KindReport struct {
 	Name string `json:"name"`
@@ -50,7 +53,7 @@ func (in *inspection) addSchema(out *Report) {
 			continue
 		}
 		living = append(living, s.Addr)
-		told, r := in.told[s.Addr], &link.ReportSchema{}
+		told, r := in.reports[s.Addr], &link.ReportSchema{}
 		if s.Silent != "" || told == nil || json.Unmarshal(told.Schema, r) != nil { // an earlier release sends nothing
 			continue
 		}
@@ -76,7 +79,9 @@ func (in *inspection) addSchema(out *Report) {
 	out.Undeclared = mergeUndeclared(counts)
 }
 
-// mergeUndeclared counts once what several replicas have.
+// mergeUndeclared adds up the silos' counts by kind, and counts once what several replicas have. It takes the largest count
+// within each ledger. Each silo may have only some variables, so for those it also sums Firsts, which counts a variable at
+// its first replica only.
 func mergeUndeclared(counts []link.ReportUndeclared) (all []Undeclared) {
 	slices.SortFunc(counts, func(a, b link.ReportUndeclared) int { return cmp.Or(cmp.Compare(a.Kind, b.Kind), a.Ledger-b.Ledger) })
 	for len(counts) > 0 {

@@ -49,7 +49,7 @@ type Trouble struct {
 	// What says what fails, and Next what to do about it.
 	What string `json:"what"`
 	Next string `json:"next"`
-	// Cause is an error, with the key that it concerns. It may be personal data, so it is empty unless an operator has asked.
+	// Cause is an error, with the key that it concerns. It may be personal data, so it is empty unless an administrator has asked.
 	Cause string `json:"cause,omitempty"`
 	// Count is how many keys, calls or runs are affected, and zero where there is nothing to count.
 	Count int `json:"count,omitempty"`
@@ -66,7 +66,7 @@ func (in *inspection) addTroubles(out *Report) {
 	var all []trouble.Trouble
 	var heard time.Time
 	for _, s := range out.Silos {
-		told := in.told[s.Addr]
+		told := in.reports[s.Addr]
 		if s.Silent != "" || told == nil || told.Troubles == nil {
 			continue
 		}

@@ -17,7 +17,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// Here is how a client finds its cluster, and follows its membership.
+// How a client that dials silos finds its cluster, and follows its membership (a view). Connect calls find. After that the
+// goroutine of watchViews polls one silo, and the router calls awaitView when a call needs a newer membership. If only silos
+// of another cluster answer, or silos that have gone back in time (past.go), the client refuses everything with
+// ErrOtherCluster.
 
 // find asks the seeds for a view in which some silo is up.
 func (c *connected) find(ctx context.Context) error {
@@ -115,8 +118,8 @@ func related(a, b *view.Table) bool {
 	})
 }
 
-// watchViews keeps the copy of the view fresh. It asks one silo for as long as that one serves: each that is asked has
-// one more connection.
+// watchViews keeps the client's membership fresh. It asks one silo for as long as that one serves, because each silo that is
+// asked costs a connection. If that fails it asks all members, and then the seeds.
 func (c *connected) watchViews() {
 	defer c.loops.Done()
 	tick := time.NewTicker(viewEvery)
@@ -140,7 +143,7 @@ func (c *connected) watchViews() {
 			c.noteReplaced(c.askPast(addrs...))
 			continue
 		}
-		// All whom the view names are gone, or have moved: whoever is found now knows more.
+		// No member answers: all are gone or have moved. A seed may know a newer membership.
 		addrs, _ := c.seeds.get(c.life) // there will be another time
 		refused := askAny(c.life, addrs, c.fetchView)
 		if refused == nil {
@@ -184,8 +187,8 @@ func (c *connected) noteReplaced(err error) {
 	}
 }
 
-// askOne asks the silo at addr for a newer view, or another where that one is not up, and returns whom to ask next time:
-// "" if it has not answered as one that serves.
+// askOne asks the silo at addr for a newer membership, or a random living silo if that one is not up. It returns the address
+// to ask next time, or "" if the silo has not answered or has no lease.
 func (c *connected) askOne(addr string) string {
 	up := c.views.Current().Living()
 	if len(up) == 0 {
@@ -200,7 +203,7 @@ func (c *connected) askOne(addr string) string {
 	return addr
 }
 
-// moved lets requests to silos that are dead fail at once, wherever the new view came from.
+// moved is called with each new membership. It fails the requests in flight to silos that have died.
 func (c *connected) moved(t *view.Table) {
 	c.seenMu.Lock()
 	defer c.seenMu.Unlock()
@@ -218,9 +221,8 @@ const viewEvery = 500 * time.Millisecond
 
 func (c *connected) awaitView(ctx context.Context, number uint64) { c.askSilos(ctx, number) }
 
-// askSilos asks the silos once, each until one has a view of at least that number. Those that the client's
-// view has as down are asked where none of the others answers: it may be the view that is old. It is false
-// when nobody answers.
+// askSilos asks one member after the other, until the client has a membership of at least that number. It asks the members
+// that it takes for dead only if no other answers: its own membership may be old. It returns false if nobody answers.
 func (c *connected) askSilos(ctx context.Context, number uint64) (answered bool) {
 	for _, up := range []bool{true, false} {
 		for _, s := range c.views.Current().Members {

@@ -12,6 +12,9 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/link"
 )
 
+// Operator.Migrations asks all living silos at once, by link.ServiceMigrations. Several silos report the same migration. The
+// entry with the worst phase is kept, with the failures of all.
+
 // Migration says how far the stored values of one kind are converted to a new version, or moved to another provider.
 //
 //	Kind      string
@@ -48,7 +51,7 @@ const mostFailures = 10
 // phases go from the worst to the best. Where silos differ, the worse one is shown.
 var phases = []link.MigrationPhase{MigrationFailing, MigrationWaiting, MigrationRunning, MigrationOnUse, MigrationDone}
 
-// Migrations asks each silo that is up. Anybody may ask, and operators are also told the keys that have failed. The error is a
+// Migrations asks each silo that is up. Anybody may ask, and administrators are also told the keys that have failed. The error is a
 // *NoSilo.
 func (o *Operator) Migrations(ctx context.Context) (Migrations, error) {
 	r, err := inspect(ctx, nodeOf(o), o.seeds, Inspection{})

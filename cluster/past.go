@@ -12,19 +12,22 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/session"
 )
 
-// Silos that all start from copies of their directories go back in time under the old id of their cluster. So a client keeps
-// asking how far the cluster has come, and shows the last answer with each question, as a device does.
+// Silos that all start from copies of their directories go back in time under the old id of their cluster. A client notices
+// that as a device does. It keeps asking for marks, which name the present state of the cluster, and shows the marks that it
+// has with each question. A silo that lacks one of those states says so, and the client then refuses all calls. watchViews
+// (membership.go) asks by askPast. A client by WebSocket asks when it connects, and by follow.
 
 var errWentBack = fmt.Errorf("the silos have gone back in time, and lack what this client has seen: %w", ErrOtherCluster)
 
-// past is the last answer. Its methods may be called from any goroutine.
+// past has the marks that the client has seen, and the silos' last verdict on them. Its methods may be called from any
+// goroutine.
 type past struct {
 	mu   sync.Mutex
 	seen device.Past
 	lost error // errWentBack, until a silo has all that was seen
 }
 
-// question is never empty.
+// question encodes the marks that were seen. Without any, it sends one zero mark, so that the question is never empty.
 func (p *past) question(cluster string) []byte {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -9,6 +9,9 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/internal/records"
 )
 
+// What an administrator sees of linked regions, and the orders about them. addRegion is a part of an inspection
+// (inspect.go). The orders go to any silo by Data.ask (data.go).
+
 // RegionReport describes a cluster that is linked with others: see silo.Region.
 type RegionReport struct {
 	Name string `json:"name"`
@@ -45,7 +48,7 @@ func (r *RegionReport) hasProblem(region string) bool {
 func (in *inspection) addRegion(out *Report) {
 	var told []byte
 	for _, s := range out.Silos {
-		if r := in.told[s.Addr]; s.Silent == "" && r != nil && r.Region != nil && (told == nil || s.Addr == out.LedgerLeader) {
+		if r := in.reports[s.Addr]; s.Silent == "" && r != nil && r.Region != nil && (told == nil || s.Addr == out.LedgerLeader) {
 			told = r.Region
 		}
 	}
@@ -58,7 +61,7 @@ func (in *inspection) addRegion(out *Report) {
 	}
 	for _, l := range out.Region.Links {
 		if l.Problem != "" {
-			out.Warnings = append(out.Warnings, l.Problem) // no problem: only the end of an upgrade may mend the link
+			out.Warnings = append(out.Warnings, l.Problem) // not one of the Problems: the link may need an upgrade to finish first
 		}
 	}
 }

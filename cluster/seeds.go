@@ -16,6 +16,9 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/discovery"
 )
 
+// Seeds are the addresses that Config.Silos yields. Clients (membership.go) and inspections (inspect.go) try them by askAny,
+// and fail with NoSilo if none answers.
+
 // NoSilo is the error of [Connect] and [Inspect] when no silo answered. It wraps the context's error, or an
 // *actor.Foreign for each silo that belongs to another cluster or does not accept the client as part of its own.
 type NoSilo struct {
@@ -69,11 +72,11 @@ func (s *seeds) get(ctx context.Context) ([]string, error) {
 	return s.addrs, s.err
 }
 
-// asksAtOnce is how many addresses are asked at the same time: those that do not even refuse cost a second.
+// asksAtOnce is how many addresses are asked at the same time. An address that does not even refuse costs a second.
 const asksAtOnce = 8
 
-// askAny asks addresses in any order until one of them has given what was asked for: then it returns nil,
-// else what each said.
+// askAny calls ask for the addresses in random order, several at a time. It returns nil as soon as one call has succeeded
+// and the others have ended. Otherwise it returns the errors by address, in a map that is not nil.
 func askAny(ctx context.Context, addrs []string, ask func(ctx context.Context, addr string) error) map[string]error {
 	ctx, found := context.WithCancel(ctx)
 	defer found()

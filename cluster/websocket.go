@@ -19,7 +19,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// Here is the client whose Config.Silos are URLs. It opens one WebSocket, and its silo speaks for it.
+// The client whose Config.Silos are URLs. It has no node and no membership. Package remote keeps one WebSocket session open,
+// and the silo at the other end routes the client's calls. Package mirror keeps the client's copies of what it follows. Each
+// new session must reach the same cluster, which must not have gone back in time (past.go).
 
 // ErrOffline says that a client by WebSocket has sent nothing, because it has no session with a silo. It is a
 // grains.ErrNotExecuted too.

@@ -1,14 +1,3 @@
-// Package backup is the form of a cluster's backup on disk: a directory with the ledger's state, the states of all
-// variables, and a manifest, which is written last and says what the others measure and hash to.
-// It is an engine, and not for applications: see docs/stability.md.
-//
-//	backup.json  the Manifest
-//	ledger       what grains keep in atomic blocks, as a snapshot of the ledger
-//	variables    records of variables, see AppendRecord
-//	streams      what the silos' own log of events keeps, in its own form, if there is one
-//	files/       the bytes of the files of package grains/files, if the cluster has any
-//
-// An incremental backup has ledger.changes and so on instead, which make those files from the ones of its base.
 package backup
 
 import (
@@ -31,6 +20,9 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/internal/osfile"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
+
+// The manifest, the Writer, and the records of variables. A backup is whole only once its manifest exists: Finish renames it
+// into place after all files are synced, and Discard removes it first. chain.go reads backups.
 
 // Format is the newest form of backups that this build writes and reads.
 const Format = 3
@@ -86,7 +78,7 @@ func (m *Manifest) file(name string) File {
 // HasStreams says whether the backup holds what the silos' own log of events keeps.
 func (m *Manifest) HasStreams() bool { return m.Streams != File{} }
 
-// File is what a file measures and hashes to.
+// File is the size and the hash of a file.
 type File struct {
 	Size   int64  `json:"size"`
 	SHA256 string `json:"sha256"`
@@ -131,7 +123,8 @@ func vacant(dir string) error {
 	return err
 }
 
-// Write writes one file by what fill writes, durably.
+// Write stores the bytes that fill writes as one file of the backup, durably. An incremental backup stores only their
+// differences from the base.
 func (w *Writer) Write(name string, fill func(io.Writer) error) (err error) {
 	if w.base == nil {
 		w.files[name], err = w.store(name, fill)
@@ -265,7 +258,7 @@ func Verify(dir string) (*Manifest, error) {
 // restoreDir is where a data directory has the backup that its silo is to found a cluster with.
 const restoreDir = "restore"
 
-// Pending is where a data directory has a backup that was not restored yet.
+// Pending returns the directory in which a data directory has a backup that was not restored yet.
 func Pending(dataDir string) string { return filepath.Join(dataDir, restoreDir) }
 
 // Prepare makes a new data directory, whose silo founds a new cluster from a backup when it is started. It gets a full
@@ -316,7 +309,7 @@ func appendName(b []byte, id wire.ID) []byte {
 	return append(binary.AppendUvarint(b, uint64(len(id.Key()))), id.Key()...)
 }
 
-// Record is one of AppendRecord.
+// Record is what AppendRecord has written: a variable, and its state or a part of that.
 type Record struct {
 	ID    wire.ID
 	State []byte

@@ -60,7 +60,7 @@ func requireRestores(t *testing.T, dir string, want files) {
 	}
 }
 
-// send passes a file from a silo to an operator, and returns how many bytes that takes.
+// send passes a file from a silo to an administrator, and returns how many bytes that takes.
 func send(t *testing.T, name string, base, file []byte) (sent int) {
 	s, r := NewSender(name), NewReceiver(name, bytes.NewReader(base))
 	var got, wanted []byte

@@ -12,10 +12,14 @@ import (
 	"strings"
 )
 
+// Reading a backup, full or incremental. resolve follows the manifests from base to base. Chain.File then yields a file as a
+// full backup would have it, by applying the changes of each backup (changes.go) to the file of its base, as a stream.
+// Chain.read also compares the result with the size and the hash in the manifest.
+
 // ErrBase says that the base of an incremental backup is missing, damaged, replaced, or of another cluster.
 var ErrBase = errors.New("the base cannot be used")
 
-// Base names the backup whose changes an incremental one has.
+// Base names the earlier backup that an incremental one builds on.
 type Base struct {
 	// Dir leads there from the incremental backup, with slashes. It is absolute only if no relative path does.
 	Dir string `json:"dir"`

@@ -9,6 +9,9 @@ import (
 	"io"
 )
 
+// How an incremental backup stores a file. Writer.Write passes the new file through a differ, which looks each piece up in
+// the base (pieces.go). Chain.File reads the file back through patched. Both go through the base once, forward only.
+
 // A file of changes makes a file from that of the base. It is a list of steps. Each is a varint: four times a number of bytes,
 // plus what to do with them.
 const (
@@ -20,7 +23,7 @@ const (
 // changesSuffix follows the name of a file in that of its changes.
 const changesSuffix = ".changes"
 
-// differ takes a file, and writes its changes.
+// differ is an io.Writer that takes the new file, and writes its changes against the base.
 type differ struct {
 	cutter
 	base *cursor
@@ -45,6 +48,8 @@ func (d *differ) finish() error {
 	return cmp.Or(d.err, d.base.err)
 }
 
+// add writes the steps for one piece. The piece is copied if the base has the same bytes at its key, and they are not used
+// up yet. Consecutive copies become one step.
 func (d *differ) add(piece []byte) {
 	size := int64(len(piece))
 	if old := d.base.find(d.key, len(piece)); d.base.at < d.used || !bytes.Equal(old, piece) {

@@ -20,6 +20,10 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
+// The stored files of package grains/files in a backup. There is no list of them: eachRecord finds their records in the
+// backup's own ledger file. WriteFiles fetches the bytes that no base has, Open checks all, and Prepare copies all into a
+// data directory.
+
 // The ledger of a backup has the record of each stored file, with the name, the size and the hash of its bytes. Those are in
 // filesDir under that name, in the first backup of the chain that has the record.
 const filesDir = "files"
@@ -82,7 +86,7 @@ func (c *Chain) holder(name string) *Chain {
 
 func (c *Chain) pathOf(name string) string { return filepath.Join(c.dir, filesDir, name) }
 
-// copyChecked has the bytes of a record written, and returns ErrLostFile if they are others.
+// copyChecked passes what fill writes on to to. It returns ErrLostFile if those bytes do not have the hash of the record.
 func copyChecked(r seam.Record, to io.Writer, fill func(io.Writer) error) error {
 	hash := xxh3.New()
 	if err := fill(io.MultiWriter(hash, to)); err != nil {

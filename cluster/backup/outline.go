@@ -10,15 +10,19 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
-// A silo knows nothing of earlier backups. It sends an outline of the next bytes of a file, and then those that the operator has
-// not found in its base. An outline lists sections: pieces that follow each other. For each it has the key of the first piece, the
-// size and the SHA-256. The size is a varint, and the others stand after their lengths. The operator answers with a byte for
-// each section, which is 1 if it wants that.
+// How an incremental backup avoids sending what its base has. A silo knows nothing of earlier backups. So its Sender sends
+// an outline of the next bytes of a file, and then those bytes that the administrator's Receiver has not found in the base.
+// Each pull of cluster.Operator.Backup is one such round.
+//
+// An outline lists sections: pieces (pieces.go) that follow each other. For each it has the key of the first piece, the size
+// and the SHA-256. The size is a varint, and the others stand after their lengths. The Receiver answers with a byte for each
+// section, which is 1 if it wants that section.
 
-// sectionSize is the size at which a section ends. Smaller ones make the outline longer, and larger ones each change.
+// sectionSize is the size at which a section ends. Smaller sections make the outline longer. Larger ones send more bytes for
+// each change.
 const sectionSize = 2 << 10
 
-var errOutline = errors.New("the silo and the operator disagree on what was sent: take the backup again")
+var errOutline = errors.New("the silo and this program disagree on what was sent: take the backup again")
 
 // Sender is the silo's side of one file of an incremental backup.
 type Sender struct {
@@ -59,7 +63,7 @@ func (s *Sender) Next(wanted, more []byte, end bool) (data, outline []byte) {
 	return data, outline
 }
 
-// Receiver is the operator's side of a [Sender].
+// Receiver is the administrator's side of a [Sender].
 type Receiver struct {
 	base     *cursor
 	sections []section // of the last outline

@@ -18,6 +18,8 @@ import (
 // Each file of a backup has sorted records, so one pass over two files finds what they share. For that they are cut into pieces:
 // records, and parts of long ones. The keys of the pieces ascend by their bytes.
 //
+// A cutter cuts the new file, for a Sender (outline.go) or a differ (changes.go). A cursor cuts the base, and finds a key there.
+//
 // Keys only say where to look, and nothing stored depends on them. If they are wrong, a backup is larger, but has the same contents.
 
 const (
@@ -34,8 +36,8 @@ type cutter struct {
 
 	record []byte // the key of the last record
 	count  uint64 // of the pieces with that key
-	left   uint64 // bytes of that record
-	stream string // whose messages these are
+	left   uint64 // bytes of that record that are not cut yet
+	stream string // in the file Streams: the name of the stream that is being read
 }
 
 // cut returns the piece with which b begins, and sets key. b has a window of bytes, or all that is left of the file.
@@ -67,7 +69,8 @@ func (c *cutter) cutAll(b []byte, end bool, each func(piece []byte)) (rest []byt
 	return b
 }
 
-// ledgerOrder has the fields by which txn/commit sorts the records of a snapshot, by their numbers. Other records are few.
+// ledgerOrder says how txn/commit sorts the records of a snapshot. For each type of record, it lists the fields of the sort
+// key, each as a path of protobuf field numbers. Records of other types are few.
 var ledgerOrder = map[uint64][][]int{
 	2:  {{1}},                // clients
 	3:  {{1, 1}, {1, 2}},     // outcomes of blocks, by fields of their attempts
@@ -78,7 +81,8 @@ var ledgerOrder = map[uint64][][]int{
 	14: {{1}, {2}, {4}, {3}}, // receipts
 }
 
-// readHead appends the key of a record, and says how many of its bytes follow on those that it has read.
+// readHead reads the head of a record from h, and appends the record's sort key to key. body is how many bytes of the record
+// follow the head.
 func (c *cutter) readHead(h *head, key []byte) (_ []byte, body uint64) {
 	switch all := h.rest; {
 	case c.name == Variables:

@@ -157,7 +157,7 @@ func (f File) edit(ctx context.Context, change func(string) string) error {
 	}
 }
 
-// errSaved says that a person, who knows of no lock, has saved the file meanwhile.
+// errSaved says that the file has changed since it was read. A person's editor does not take the lock.
 var errSaved = errors.New("it was saved by somebody else meanwhile")
 
 // same says whether two looks at the file found the same.
@@ -168,7 +168,8 @@ func same(a, b fs.FileInfo) bool {
 	return os.SameFile(a, b) && a.Size() == b.Size() && a.ModTime().Equal(b.ModTime())
 }
 
-// replace puts a new file in the place of the old one, which was what the caller has read.
+// replace renames a new file with that text over the old one. was describes the file as the caller has read it, and is nil
+// if there was none. It returns errSaved if the file has changed since.
 func (f File) replace(text string, was fs.FileInfo) (err error) {
 	mode := fs.FileMode(0o644)
 	if was != nil {

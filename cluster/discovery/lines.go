@@ -8,6 +8,9 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/charset"
 )
 
+// The text of a File source (file.go): reading the addresses of a line, and adding or removing one address. People write the
+// same file, so an edit keeps the other lines, their comments and their line ends.
+
 // between says whether r stands between addresses.
 func between(r rune) bool { return r == ',' || r == ';' || r == '\ufeff' || unicode.IsSpace(r) }
 

@@ -17,6 +17,10 @@ import (
 	"github.com/martinelli-go/martinelli/actor/backoff"
 )
 
+// Discovery over NATS has two sides. An announcer publishes a silo's address on the subject "here", and answers the
+// questions on "who". A listener asks on "who", and keeps each address that it hears until its TTL ends. Seeds uses a
+// listener once, and Watch keeps one. Only their caller's goroutine touches a listener: messages reach it through a channel.
+
 // NATS yields the silos that announce themselves on a subject of a NATS server, under the name of their cluster. The
 // server stores nothing, so it needs neither JetStream nor a bucket. A client publishes a question, and every
 // running silo answers. Each silo also repeats its announcement every third of TTL. Listeners forget a silo that has
@@ -140,8 +144,8 @@ func (n NATS) connect(ctx, life context.Context, more ...nats.Option) (*nats.Con
 	defer context.AfterFunc(ctx, d.abort)()
 	options := append([]nats.Option{
 		nats.Name("martinelli"), nats.SetCustomDialer(d), nats.Timeout(connectTimeout), nats.MaxReconnects(-1), nats.ReconnectWait(time.Second),
-		nats.IgnoreAuthErrorAbort(), // who is let in again later goes on
-		nats.ReconnectBufSize(-1),   // what was said while nobody heard is said anew
+		nats.IgnoreAuthErrorAbort(), // keep trying: the server may accept the credentials again later
+		nats.ReconnectBufSize(-1),   // buffer nothing: questions and announcements are repeated after a reconnect
 	}, more...)
 	nc, err := nats.Connect(strings.Join(n.Servers, ","), append(options, n.Options...)...)
 	if err == nil {
@@ -196,7 +200,7 @@ type listener struct {
 	before error // of an earlier server of the list, which refused this client
 }
 
-// refused is what the server that took the client in has refused since.
+// refused returns the error that the server has reported since the connection was made, such as a denied subject, or nil.
 func (l *listener) refused() error {
 	if err := l.nc.LastError(); err != l.before { // the same one, not one like it
 		return err
@@ -240,8 +244,8 @@ func (l *listener) ask() error {
 	return nil
 }
 
-// gather waits for the answers to a question, until it has been quiet for a moment.
-func (l *listener) gather(ctx context.Context) {
+// collectAnswers waits for the answers to a question, until it has been quiet for a moment.
+func (l *listener) collectAnswers(ctx context.Context) {
 	quiet := time.NewTimer(firstAnswer)
 	defer quiet.Stop()
 	for {
@@ -261,8 +265,8 @@ func (l *listener) gather(ctx context.Context) {
 	}
 }
 
-// hear takes note of a message, which anybody may have sent. It is true for the server's word that nobody
-// listens to questions.
+// hear notes an announcement or a withdrawal, which anybody may have sent. It returns true if the message is the server's
+// answer that nobody subscribes to questions.
 func (l *listener) hear(m *nats.Msg) (nobody bool) {
 	if m.Header.Get("Status") == "503" && len(m.Data) == 0 {
 		return m.Subject == l.inbox
@@ -282,8 +286,8 @@ func (l *listener) hear(m *nats.Msg) (nobody bool) {
 	return false
 }
 
-// forget drops who has been silent for too long. What waits to be heard was said in time: who watches may have
-// been busy with what it was told.
+// forget drops the addresses whose TTL has ended. It first reads the messages that wait. Those came in time: the caller of
+// Watch may just have been busy.
 func (l *listener) forget() {
 	for range len(l.heard) {
 		l.hear(<-l.heard)
@@ -295,7 +299,7 @@ func (l *listener) forget() {
 	}
 }
 
-// renew gives everybody time to be heard again.
+// renew starts the TTL of each known address anew, after a time without a connection.
 func (l *listener) renew() {
 	for addr, k := range l.known {
 		l.known[addr] = known{k.ttl, time.Now().Add(k.ttl)}
@@ -321,7 +325,7 @@ func (n NATS) Seeds(ctx context.Context) ([]string, error) {
 		return nil, err
 	}
 	defer l.nc.Close()
-	l.gather(ctx)
+	l.collectAnswers(ctx)
 	seeds, err := l.seeds()
 	switch {
 	case err == nil:
@@ -330,7 +334,7 @@ func (n NATS) Seeds(ctx context.Context) ([]string, error) {
 		return nil, l.source.failed(context.Cause(ctx))
 	case !l.nc.IsConnected():
 		return nil, l.source.failed(errors.New("the connection was lost"))
-	case l.refused() != nil: // what is not allowed is told late, and only so
+	case l.refused() != nil: // the server reports a denied subject later, and only in this way
 		return nil, l.source.failed(l.refused())
 	}
 	return nil, err
@@ -339,8 +343,8 @@ func (n NATS) Seeds(ctx context.Context) ([]string, error) {
 // Watch keeps a connection open while it runs. If the connection breaks, Watch forgets no silo until it is back.
 func (n NATS) Watch(ctx context.Context) iter.Seq2[[]string, error] {
 	return func(yield func([]string, error) bool) {
-		news := news{yield: yield}
-		changed := make(chan struct{}, 1) // one: what it is now is looked at
+		filter := changeFilter{yield: yield}
+		changed := make(chan struct{}, 1) // the connection broke or came back; one signal is enough, because follow reads the present state
 		nudge := func() {
 			select {
 			case changed <- struct{}{}:
@@ -353,13 +357,13 @@ func (n NATS) Watch(ctx context.Context) iter.Seq2[[]string, error] {
 			if err == nil {
 				l.known = heard
 				l.renew()
-				l.gather(ctx)
-				if closed := l.follow(ctx, &news, changed); !closed {
+				l.collectAnswers(ctx)
+				if closed := l.follow(ctx, &filter, changed); !closed {
 					return
 				}
 				err = l.source.failed(errBroken)
 			}
-			if ctx.Err() != nil || !news.tell(nil, err) || !backoff.Sleep(ctx, time.Second) {
+			if ctx.Err() != nil || !filter.tell(nil, err) || !backoff.Sleep(ctx, time.Second) {
 				return
 			}
 		}
@@ -370,7 +374,7 @@ var errBroken = errors.New("the connection is broken")
 
 // follow tells what changes until ctx ends, nobody wants to know, or the connection closes for good. The client of NATS gives
 // up after any error of the server that it does not know.
-func (l *listener) follow(ctx context.Context, n *news, changed <-chan struct{}) (closed bool) {
+func (l *listener) follow(ctx context.Context, n *changeFilter, changed <-chan struct{}) (closed bool) {
 	defer l.nc.Close()
 	tick := time.NewTicker(shortestTTL / 2)
 	defer tick.Stop()
@@ -394,7 +398,7 @@ func (l *listener) follow(ctx context.Context, n *news, changed <-chan struct{})
 		case <-changed:
 			if connected = l.nc.IsConnected(); connected {
 				l.renew()
-				_ = l.ask() // who does not hear it is heard within its TTL
+				_ = l.ask() // a silo that misses the question announces itself within its TTL
 			}
 		}
 	}

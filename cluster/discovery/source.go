@@ -76,8 +76,8 @@ func tidy(addrs []string) []string {
 	return slices.Compact(addrs)
 }
 
-// news tells what differs from what was told before.
-type news struct {
+// changeFilter passes seeds and errors on to the caller of Watch, and leaves out repetitions.
+type changeFilter struct {
 	yield func([]string, error) bool
 	told  bool
 	seeds []string
@@ -85,7 +85,7 @@ type news struct {
 }
 
 // tell passes seeds or err on if it is new; false when the listener has left.
-func (n *news) tell(seeds []string, err error) bool {
+func (n *changeFilter) tell(seeds []string, err error) bool {
 	wrong := ""
 	if err != nil {
 		seeds, wrong = nil, err.Error()
@@ -100,7 +100,7 @@ func (n *news) tell(seeds []string, err error) bool {
 // poll follows a source that has to be asked again and again.
 func poll(ctx context.Context, every time.Duration, s Seeder) iter.Seq2[[]string, error] {
 	return func(yield func([]string, error) bool) {
-		n := news{yield: yield}
+		n := changeFilter{yield: yield}
 		for {
 			seeds, err := s.Seeds(ctx)
 			if ctx.Err() != nil || !n.tell(seeds, err) || !backoff.Sleep(ctx, every) {

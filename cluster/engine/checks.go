@@ -9,6 +9,9 @@ import (
 	"github.com/martinelli-go/martinelli/txn/host"
 )
 
+// Helpers of Engine.Read for reads inside an atomic block. A checked read must still hold when the block commits. A
+// read-only block reads from copies at its coordinator: see link.Copies.
+
 // errNoBlock is a wire.ErrNoBlock, whose own text speaks of txn.State.
 type errNoBlock struct{}
 

@@ -1,7 +1,3 @@
-// Package engine serves the code of a silo or a client that runs outside any grain: its calls, its variables, what it
-// follows and the atomic blocks that it begins. Silos and clients have one [Engine] each, behind a [Door] that closes
-// when they stop.
-// It is an engine, and not for applications: see docs/stability.md.
 package engine
 
 import (
@@ -17,6 +13,10 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 	"github.com/martinelli-go/martinelli/txn/host"
 )
+
+// The Engine, and the Door in front of it. Both run on the goroutine of the application's code. Outside an atomic block, the
+// Engine passes a read or a change of a variable straight on. Inside one, a change becomes an operation of the block's
+// link.Branch, and a read sees the block's earlier changes. checks.go has the reads that are validated.
 
 // Variables is what a node does for variables: a silo's host of replicas, or a client's.
 type Variables interface {
@@ -37,7 +37,7 @@ type Flows interface {
 	Follow(ctx context.Context, node string) (wire.Followed, error)
 }
 
-// Engine serves the places of a silo or client that are no grains. Each of its parts must be set before
+// Engine serves the places of a silo or client that are not grains. Each of its parts must be set before
 // the first call.
 type Engine struct {
 	// Route makes a call: here, or at the silo that owns the grain. Root is its id; retry says that it
@@ -129,7 +129,7 @@ func (e *Engine) Read(ctx context.Context, variable wire.ID, use func(wire.Objec
 	case in.Copies != nil && wire.ConsistencyOf(ctx).Tail == nil:
 		return e.readCopy(ctx, in, variable, use)
 	}
-	if len(in.Changes(variable)) > 0 { // the answer of a replica would lack them
+	if len(in.Changes(variable)) > 0 { // read the whole state: a replica's answer to a question would lack the block's changes
 		ctx = wire.WithQuestion(ctx, nil)
 	}
 	var wrong error
@@ -181,8 +181,8 @@ func (e *Engine) Hosted(name string) (wire.Kind, bool) {
 	return k, ok
 }
 
-// Door is the engine as places outside see it. After Close it refuses everything at once, while what
-// still runs on the node goes on using the engine itself; Open puts another engine behind it.
+// Door is the engine as the application's code outside of grains sees it. After Close it refuses everything at once, while
+// work that still runs on the node goes on using the Engine directly. Open puts another Engine behind it.
 type Door struct {
 	// Node is what is closed, for the error: "silo 10.0.0.1:7000".
 	Node string
@@ -190,7 +190,7 @@ type Door struct {
 	Logins logins.Registry
 	engine atomic.Pointer[Engine]
 	closed atomic.Bool
-	// Barrier refuses everything but calls, which the router of a client refuses.
+	// Barrier makes the Door refuse everything but calls while it is barred. On a client, the router refuses the calls.
 	wire.Barrier
 }
 

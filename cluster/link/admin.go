@@ -8,16 +8,19 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/view"
 )
 
-// AdminRequest is what an operator wants of a silo, through ServiceAdmin.
+// The messages of ServiceAdmin. cluster.Operator sends them to drain or remove a silo, to found a cluster, and to return the
+// rights of a removed store. The replies of backups and dead letters use AdminStatus too.
+
+// AdminRequest is what an administrator wants of a silo, through ServiceAdmin.
 //
 //pb:options append=*Append
 type AdminRequest struct {
 	Op AdminOp `pb:"1,max=AdminReturnRights"`
-	// Silo is the store that is to leave, of AdminDrain, or that AdminRemove or AdminReturnRights concerns.
+	// Silo is the store that AdminDrain, AdminRemove or AdminReturnRights concerns.
 	Silo view.SiloID `pb:"2,max=maxAdminText"`
 	// Force removes a silo although it lives.
 	Force bool `pb:"3"`
-	// Passed says that a silo has passed this on, which is done once.
+	// Passed says that a silo has forwarded the request. It is not forwarded again.
 	Passed bool `pb:"4"`
 	// Addrs are the silos that are to found a cluster, of AdminInit and, if any, of AdminAsk.
 	Addrs []string `pb:"5,limit=maxFounders,max=maxAdminText"`
@@ -28,10 +31,10 @@ type AdminOp uint8
 
 // The operations.
 const (
-	AdminAsk          AdminOp = iota + 1 // how far the silo is with being a member of a cluster, and whether AdminInit would be taken
+	AdminAsk          AdminOp = iota + 1 // whether the silo belongs to a cluster yet, and whether it would accept AdminInit
 	AdminDrain                           // give everything away and end, at that silo
 	AdminRemove                          // take a store out for good, at the leader of the log
-	AdminInit                            // found a cluster, at each that founds
+	AdminInit                            // found a cluster; sent to each founder
 	AdminReturnRights                    // stop holding back the rights of a removed store to bounded counters
 )
 
@@ -50,23 +53,23 @@ type AdminReply struct {
 	Waiting bool        `pb:"6"`
 }
 
-// AdminStatus says what became of an AdminRequest. Nothing was done of what is not AdminOK.
+// AdminStatus says what became of an AdminRequest. Unless it is AdminOK, nothing was done.
 type AdminStatus uint8
 
 // The statuses.
 const (
 	AdminOK       AdminStatus = iota + 1 // it is done, or will be
-	AdminDenied                          // who asks has not shown to be an operator
+	AdminDenied                          // the caller has not proved to be an administrator
 	AdminLater                           // nobody can do it now: ask again
 	AdminUnknown                         // there is no such silo
 	AdminAlone                           // nobody could take what the silo has
 	AdminLiving                          // the silo is to be drained first
 	AdminMajority                        // most of the voters would be missing
 	AdminMember                          // the silo is a member of a cluster
-	AdminList                            // the list is none that this silo can found with
+	AdminList                            // this silo cannot found a cluster with that list
 )
 
-// Bounds of what an operator may say.
+// Bounds of what an administrator may send.
 const (
 	maxFounders  = 64
 	maxAdminText = 1 << 8 // bytes of an address or an id

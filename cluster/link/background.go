@@ -12,14 +12,18 @@ import (
 	"github.com/martinelli-go/martinelli/actor"
 )
 
+// How the Router sends a try of background work (a reminder, a durable call or an event) to another silo. A try may run for
+// hours, so no short deadline would reveal a lost reply. routedCall.follow asks the silo now and then whether it still
+// serves the try. tries keeps such calls from filling the connection.
+
 // ServiceTries answers the 8 bytes of a CallRequest.Try with one byte while the silo serves that request, and else with none.
 const ServiceTries = actor.OnControl | 52
 
 const (
 	// askEvery is how often a silo is asked whether it still serves a try. Its request or its reply may have been lost.
 	askEvery = 15 * time.Second
-	// mostUnanswered is after how many questions in a row without an answer a try counts as lost. Two answers that the try is not
-	// there count as much: after the first, its reply may be on its way.
+	// mostUnanswered is after how many unanswered questions in a row a try counts as lost. Two answers that the silo does
+	// not serve the try have the same effect. One is not enough, because the try's reply may be on its way.
 	mostUnanswered = 240
 	// tryBytes bounds the requests of the tries under way to one silo. It is half of actor.Config.PeerQueueBytes.
 	tryBytes = 32 << 20
@@ -47,7 +51,8 @@ type tryOf struct {
 
 type amount struct{ calls, bytes int }
 
-// enter takes room for a try, of so many calls in all. One method has at most as much as is free then.
+// enter counts a try of size bytes, or returns false if there is no room. room is how many tries one silo may have. A method
+// that already has as many calls or bytes as are still free gets no more, so that other methods find room.
 func (t *tries) enter(of tryOf, size, room int) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -80,7 +85,7 @@ func (t *tries) add(of tryOf, calls, bytes int) {
 }
 
 // follow sends a try of background work, and waits for as long as the silo serves it.
-func (j *journey) follow(ctx context.Context, addr string) ([]byte, error) {
+func (j *routedCall) follow(ctx context.Context, addr string) ([]byte, error) {
 	of := tryOf{addr, j.to.Kind(), j.inv.Method().Info().Number}
 	if !j.tries.enter(of, len(j.payload), max(cmp.Or(j.PeerCalls, peerCalls)/2, 1)) {
 		return nil, errManyTries

@@ -6,13 +6,16 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// The messages of ServiceBackup. cluster.Operator.Backup sends the requests, and package cluster/silo/internal/backups
+// answers them. A comment such as "of BackupPull" names the operation that uses a field.
+
 // BackupRequest is what a backup asks of a silo, through ServiceBackup. All silos first hold the ledger where they are;
 // then all go on to the position of the one that was the furthest, and capture what they have; then the ledger goes on.
 //
 //pb:options append=*Append decode=*DecodeBackupRequest order=1-4,6
 type BackupRequest struct {
 	Op     BackupOp `pb:"1,clamp=255"`
-	Backup uint64   `pb:"2"` // names it
+	Backup uint64   `pb:"2"` // the id of the backup
 	// Position is where the silo is to capture what it has, of BackupCapture.
 	Position uint64 `pb:"3"`
 	// Part is what is pulled, of BackupPull, and Seq numbers the pulls of it from 1; the last can be made again.
@@ -24,7 +27,7 @@ type BackupRequest struct {
 	// It is the name of the part's file. Builds that know no outlines send everything.
 	Outlined string `pb:"7"`
 	Wanted   []byte `pb:"8"`
-	// KnowsFiles, of BackupCapture, says that the operator will ask for the bytes of stored files.
+	// KnowsFiles, of BackupCapture, says that the caller will ask for the bytes of stored files.
 	KnowsFiles bool `pb:"9"`
 	// File, of BackupFile, is the name of such bytes.
 	File string `pb:"10"`
@@ -39,7 +42,7 @@ const (
 	BackupCapture                     // go on to a position, capture everything there, and stay
 	BackupGoOn                        // apply the ledger again, and say whether it has stayed until now
 	BackupPull                        // the next bytes of a part
-	BackupEnd                         // give everything back
+	BackupEnd                         // release all that was captured
 	BackupPrepare                     // before the hold, at one silo: get the events of streams ready. Asked again until End
 	BackupFile                        // as BackupPull, for the bytes of a stored file. Missing bytes come as none
 )

@@ -10,9 +10,13 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// Branch is one attempt of an atomic block as a node sees it on which a part of it runs: what the calls
-// made from there did, to be passed on to whoever called. At the coordinator it feeds the block itself.
-// It is what contexts inside the block carry, and is safe for concurrent use.
+// An attempt is one execution of an atomic block's function, and its coordinator is the node on which the block began. The
+// coordinator makes a RootBranch, which writes straight into the commit.Block. A silo that serves a call of the attempt
+// makes a NewBranch, which collects records (what was read and written at each grain) for the reply. The Router calls Join
+// before it sends a call, and Merge with the records of the reply. So all records end up at the coordinator.
+
+// Branch is one attempt of an atomic block, as a node sees it that runs a part of the attempt. Contexts inside the block
+// carry it. It is safe for concurrent use.
 type Branch struct {
 	Holder      commit.Holder
 	Coordinator string // address
@@ -22,9 +26,11 @@ type Branch struct {
 	// Mode and Copies are set then too. Copies is nil but at the coordinator.
 	Mode   Mode
 	Copies *Copies
-	// PassOwn is called before each call that the block's function makes; nil but for the first attempt with a plan.
+	// PassOwn is called before each call that the block's function makes, and may release the lock of the block's own grain
+	// early. It is nil except in the first attempt of a block with a plan.
 	PassOwn func(in *Branch, to wire.ID)
-	// Lane is told when the attempt begins to wait for more than a processor. It is nil but at the coordinator.
+	// Lane is the attempt's turn in the serial execution of colliding blocks. Waits calls Leave when the attempt begins to
+	// wait for more than a processor. It is nil except at the coordinator.
 	Lane interface{ Leave() }
 
 	changes changes
@@ -33,8 +39,8 @@ type Branch struct {
 	block   *commit.Block  // at the coordinator alone
 	records commit.Records // elsewhere
 	own     sync.Mutex     // mu, elsewhere
-	doom    error
-	lost    bool // see Lost
+	doom    error          // the first error given to Doom
+	lost    bool           // see Lost
 }
 
 // NewBranch returns the branch of a block that was begun elsewhere.
@@ -44,13 +50,13 @@ func NewBranch(h commit.Holder, coordinator string) *Branch {
 	return b
 }
 
-// RootBranch returns the branch of b's present attempt, at b's coordinator. From here on b is used
-// through With alone, or under mu, which all attempts of b share: an earlier one's branch may still be used.
+// RootBranch returns the branch of b's present attempt, at b's coordinator. From here on, use b only through With or under
+// mu. All attempts of b share mu, because the branch of an earlier attempt may still be in use.
 func RootBranch(b *commit.Block, coordinator string, mu *sync.Mutex) *Branch {
 	return &Branch{Holder: b.Holder(), Coordinator: coordinator, mu: mu, block: b}
 }
 
-// BranchOf returns the branch that ctx is inside of, nil for none.
+// BranchOf returns a context's block as a Branch, or nil if there is none.
 func BranchOf(b wire.Block) *Branch {
 	br, _ := b.(*Branch)
 	return br
@@ -86,7 +92,8 @@ func (b *Branch) Join(p commit.Participant) {
 	}
 }
 
-// Merge takes in what a participant did.
+// Merge adds the records of a call that has returned. A record replaces an earlier revision of the same grain's record. It
+// dooms the attempt if it contradicts that one.
 func (b *Branch) Merge(records ...commit.Record) {
 	for _, r := range records {
 		b.Learn(r.Ops, 0)
@@ -108,7 +115,7 @@ func (b *Branch) Merge(records ...commit.Record) {
 		}
 		known := had.Participant.Activation
 		if known != 0 && known != r.Participant.Activation {
-			// What the first one did is lost with it.
+			// What the attempt did at the earlier activation is lost.
 			b.doomed(fmt.Errorf("%v was activated anew in the block's course: %w", r.Participant.Grain, wire.ErrAborted))
 			continue
 		}
@@ -122,7 +129,7 @@ func (b *Branch) Merge(records ...commit.Record) {
 	}
 }
 
-// Passed notes that the attempt has passed the lock of a grain on, after it has reported its record.
+// Passed notes that the attempt has released the lock of a grain early, after the grain has reported its record.
 func (b *Branch) Passed(grain wire.ID) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -132,8 +139,8 @@ func (b *Branch) Passed(grain wire.ID) {
 	b.records.Pass(grain)
 }
 
-// Operate notes an operation of the block's function itself, outside any grain's turn. Inside of one the
-// grain is the place for it: wire.ErrOutsideBlock.
+// Operate notes an operation on a variable that the block's function makes itself, outside any grain's turn. In a turn, the
+// operation belongs in the grain's record. Away from the coordinator, Operate fails with wire.ErrOutsideBlock.
 func (b *Branch) Operate(o commit.Operation) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -11,13 +11,17 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
+// The part of a Branch that lets an atomic block read its own changes of variables, which no replica has before the commit.
+// Each operation gets a number, its Order. The Router sends the known operations along with each call (passed), and the
+// receiver adds them to its branch (Learn). Operations made there come back in the records of the reply.
+
 // changes is what an attempt did to variables, as far as a node knows: what was done before the call that it serves,
 // what it did itself, and what came back from the calls that it made. So a block sees its own changes, in their order.
 type changes struct {
 	mu   sync.Mutex
 	ops  []commit.Operation // by Order
 	last uint64             // the highest Order
-	read map[wire.ID]uint64 // up to which position of the ledger the state was applied that the block has read last
+	read map[wire.ID]uint64 // for each variable, the ledger position of the state that the attempt has read last
 	// checks has the positions of [Branch.Check].
 	checks    map[wire.ID]uint64
 	unsettled bool          // see [Branch.Settled]
@@ -57,7 +61,7 @@ func (b *Branch) Changes(variable wire.ID) (ops [][]byte) {
 	return ops
 }
 
-// Read notes up to which position of the ledger what the attempt has read of a variable was applied.
+// Read notes that the attempt has read a variable at a replica that had applied the ledger up to at.
 func (b *Branch) Read(variable wire.ID, at uint64) {
 	c := &b.changes
 	c.mu.Lock()
@@ -68,7 +72,8 @@ func (b *Branch) Read(variable wire.ID, at uint64) {
 	c.read[variable] = at
 }
 
-// passed are the changes that go along with a call, and the number of the last of all.
+// passed returns the operations to send along with a call, or none if they exceed passedBytes. last is the highest Order in
+// either case.
 func (b *Branch) passed() (ops []commit.Operation, last uint64) {
 	c := &b.changes
 	c.mu.Lock()
@@ -99,7 +104,7 @@ func (b *Branch) Learn(ops []commit.Operation, last uint64) {
 		c.last = max(c.last, o.Order)
 	}
 	if len(fresh) > 0 {
-		c.ops = slices.Concat(c.ops, fresh) // what was passed on is not changed
+		c.ops = slices.Concat(c.ops, fresh) // a new slice: callers of passed may still read the old one
 		slices.SortStableFunc(c.ops, byOrder)
 	}
 	c.last = max(c.last, last)

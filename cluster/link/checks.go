@@ -11,6 +11,11 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
+// The modes of an attempt, and the part of a Branch that validates reads of variables. A check is a variable with the ledger
+// position at which the attempt has read it. Package engine adds checks as the block reads, and replies bring those of other
+// silos. The coordinator (txn/host) has the ledger verify them. A read-only block reads from Copies, so that its next
+// attempt can succeed.
+
 // Mode says how an attempt runs. It travels with its calls; coordinators before format 5 send none.
 type Mode uint8
 
@@ -23,12 +28,12 @@ const (
 	ModeLight
 	// ModeValidated: all the attempt's reads of variables are checked.
 	ModeValidated
-	// ModePass: the attempt may pass a grain's lock on when a call that has changed the grain returns.
+	// ModePass: the attempt may release a grain's lock early, when a call that has changed the grain returns.
 	ModePass
 	// ModePlanned: the attempt has places in the lines of grains; see commit.Lines.
 	ModePlanned
-	// ModeCut: the attempt takes no lock, and reads the values that the leaders keep for its block; see commit.Cut. It
-	// comes with ModeLight, by which an older silo goes.
+	// ModeCut: a snapshot read. The attempt takes no lock, and reads the values that the leaders keep for its block; see
+	// commit.Cut. ModeLight is set too, for older silos that do not know ModeCut.
 	ModeCut
 	// ModeDeletes: the coordinator and all silos know deletions of states. An older one would take them for empty values.
 	ModeDeletes
@@ -117,7 +122,7 @@ func (b *Branch) Settled() bool {
 	return !c.unsettled
 }
 
-// Checks returns them, by variable.
+// Checks returns the attempt's checks, sorted by variable.
 func (b *Branch) Checks() (all []commit.Check) {
 	c := &b.changes
 	c.mu.Lock()
@@ -142,7 +147,8 @@ type Copies struct {
 type copied struct {
 	state wire.Object
 	at    uint64
-	// settled says that it has nothing of later blocks. A replica may have that from another replica.
+	// settled says that the state has nothing of blocks after at. A state fresh from a replica may have: replicas learn from
+	// each other too.
 	settled bool
 }
 
@@ -172,7 +178,7 @@ func (c *Copies) Keep(variable wire.ID, state wire.Object, at uint64) {
 	}
 }
 
-// Positions returns those of all copies.
+// Positions returns the ledger position of each copy.
 func (c *Copies) Positions() (all []commit.Check) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -182,7 +188,8 @@ func (c *Copies) Positions() (all []commit.Check) {
 	return all
 }
 
-// Advance takes the ledger's answer to what Positions returned.
+// Advance brings the copies to one position. asked is what Positions returned, and s the ledger's answer with the missing
+// deltas.
 func (c *Copies) Advance(asked []commit.Check, s commit.Since) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -7,7 +7,7 @@ import (
 	"github.com/martinelli-go/martinelli/actor"
 )
 
-// ServiceDeadLetters answers an operator's DeadLetterRequest with a DeadLetterReply, both as JSON.
+// ServiceDeadLetters answers an administrator's DeadLetterRequest with a DeadLetterReply, both as JSON.
 const ServiceDeadLetters = actor.OnBulk | 53
 
 // ErrNoDeadLetter says that no dead letter has an ID.

@@ -2,8 +2,13 @@
 // atomic block sends with its calls. It knows the membership (package view) and messages (package actor), and hosts nothing.
 // It is an engine, and not for applications: see docs/stability.md.
 //
-// It is separate from package cluster because a client coordinates blocks. So that package imports the hosts, which need
+// It is separate from package cluster because a client coordinates blocks. So package cluster imports the hosts, which need
 // routing themselves.
+//
+// Each silo and each client that dials silos has a [Router] (router.go) and a [Leader] (lead.go, submit.go). The hosts of
+// grains and of blocks share a [Branch] for each attempt (branch.go, changes.go, checks.go). Most other files declare the
+// services of a silo (services.go) and their messages. The codecs in format_gen.go are generated from the pb tags and
+// directives.
 //
 // # Calls
 //
@@ -22,7 +27,7 @@
 // An [Outbox] makes one-way calls, and bounds them. The receiving silo answers when the call has its turn or waits for
 // it.
 //
-// On a silo, the one-way calls to one grain stand in a queue, which the code calls a tray, and one goroutine makes them.
+// On a silo, the one-way calls to one grain stand in a queue, and one goroutine makes them.
 // If one of them waits on its context, or the others have stood for 10 to 20 ms (tuning.Values.TrayTime), each gets a
 // goroutine and waits at the grain. Until then other calls overtake them, and they count only against the node's 10,000
 // one-way calls, not against silo.Config.Queue and Calls. Calls of read-only and reentrant methods, and of stateless
@@ -31,11 +36,36 @@
 // # Observers
 //
 // [Observers] are in a table of the node that has them. A node that calls one keeps a queue for it, and sends what has
-// gathered there in one message after another. It takes an observer for gone when the observer's node says so, or has not
+// collected there in one message after another. It takes an observer for gone when the observer's node says so, or has not
 // answered for 10 seconds. A silo dials only the address of a member, or one that some silo has a connection with.
 //
 // # Background work
 //
 // A try of a reminder, a durable call or an event is a wire.BackgroundCall. Its context has no deadline, so the router
 // asks the other silo every 15 seconds whether it still serves the try. That is how a lost reply is noticed.
+//
+// # Terms
+//
+//   - view: in this package nearly always a version of the membership, a view.Table.
+//   - store: a silo's data directory. Its id is the view.SiloID. A view.Run is one incarnation of a silo.
+//   - holder, owner: the silo that serves a grain's slot. A commit.Holder is something else: the attempt that a call runs for.
+//   - grant: a silo's right to serve one slot of one kind, with its fencing token.
+//   - try: one sending of a call, or one execution of background work.
+//   - attempt: one execution of an atomic block's function. The coordinator is the node on which the block began.
+//   - branch: an attempt as one node sees it. A record is what the attempt has read and written at one grain.
+//   - doom: to make an attempt fail, whatever its function returns. To wound is to ask for that, on behalf of an older block.
+//   - check: a read of a variable that must still hold when the attempt commits.
+//   - decision: the commit record of a block. A proposal is any entry on its way to the leader of a ledger.
+//   - plan: the grains that a block says in advance that it will call. The block takes a place in the line of each, a queue
+//     in the order of timestamps: see commit.Lines.
+//   - fate: what is known of a request without a reply: not executed, too large, or unknown.
+//
+// Some exported names keep older words:
+//
+//   - tray, in [KeepTray] and tuning.Values.TrayTime: the queue of one-way calls to one grain.
+//   - pass, in [ModePass], [Branch.Passed] and Branch.PassOwn: early lock release.
+//   - cut, in [ModeCut] and the requests to a leader: a snapshot read.
+//   - Branch.Lane: the serial execution of blocks that collide.
+//   - station, in [ReportStation]: an instance of a dataflow operator or source on one silo.
+//   - guests, in [GuestsVersion]: clients and devices.
 package link

@@ -5,10 +5,11 @@ import "github.com/martinelli-go/martinelli/txn/commit"
 // keptEnded is how many attempts an Ended remembers at least, until they age. It may remember twice as many.
 const keptEnded = 3072
 
-// Ended remembers something of the last attempts that have ended, in constant memory. The zero value is ready for use.
+// Ended remembers a value for each of the last attempts of atomic blocks that have ended, in constant memory. The hosts of
+// grains and of blocks use it. The zero value is ready for use. It is not safe for concurrent use.
 //
-// Two maps take turns. One map, from which the oldest is deleted for each that comes, would need four times as much after
-// a few million of them.
+// Two maps take turns: when the newer is full, the older is dropped. A single map that deletes its oldest entry for each new
+// one would need four times the memory after a few million attempts.
 type Ended[V any] struct {
 	newer, older map[commit.Attempt]V
 	turned       bool // older was filled after the last Age

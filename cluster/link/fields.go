@@ -10,7 +10,8 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// Here is how the types of other packages travel.
+// The encodings of other packages' types in this package's messages. The generator reads the pb directives here, and writes
+// format_gen.go. The functions below are hooks that the directives name. Most spare the decoders an allocation.
 
 //pb:message ID wire.ID given=likely 1=Kind,get=nameOf 2=Key,get=c.key
 //pb:message Background wire.Background 1=Timeout 2=ID 3=Keeper,if=!v.Keeper.IsZero()
@@ -52,7 +53,7 @@ func appendBytes(b []byte, n protowire.Number, m []byte) []byte {
 	return protowire.AppendBytes(protowire.AppendTag(b, n, protowire.BytesType), m)
 }
 
-// likely is a key that a decoder expects, and needs no memory for.
+// likely is the key that a decoder expects next. If the field equals it, no new string is allocated.
 type likely string
 
 func (l likely) key(f wire.Field) (string, error) {
@@ -79,11 +80,11 @@ func nameOf(f wire.Field) (string, error) {
 	if err != nil || len(b) > maxName {
 		return string(b), err
 	}
-	place := &names[maphash.Bytes(nameSeed, b)%uint64(len(names))]
-	if known := place.Load(); known != nil && *known == string(b) {
+	cell := &names[maphash.Bytes(nameSeed, b)%uint64(len(names))]
+	if known := cell.Load(); known != nil && *known == string(b) {
 		return *known, nil
 	}
 	name := string(b)
-	place.Store(&name)
+	cell.Store(&name)
 	return name, nil
 }

@@ -23,7 +23,7 @@ func TestMessagesInPlaceHaveTheSameBytes(t *testing.T) {
 	}
 }
 
-// There are more names than places, and the memory of messages is used again.
+// There are more names than cells, and the memory of messages is used again.
 func TestNamesAreNotMixedUp(t *testing.T) {
 	t.Parallel()
 	var b []byte

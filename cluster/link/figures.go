@@ -2,7 +2,7 @@ package link
 
 import "time"
 
-// ReportFigures are what a silo says of its machine, and of what it is at. Silos of the first release say nothing of it.
+// ReportFigures are what a silo says of its machine, and of its current work. Silos of the first release say nothing of it.
 type ReportFigures struct {
 	// Now is what the silo's clock showed as it answered, in nanoseconds since 1970; 0: it did not say.
 	Now int64 `pb:"16,positive"`
@@ -19,7 +19,7 @@ type ReportFigures struct {
 type ReportTurn struct {
 	Kind string `pb:"1"`
 	Key  string `pb:"2"`
-	// KeyHidden says that who asks has not shown to be an operator, and is not told the Key.
+	// KeyHidden says that the caller has not proved to be an administrator, and is not told the Key.
 	KeyHidden bool          `pb:"3"`
 	Method    string        `pb:"4"`
 	For       time.Duration `pb:"5,positive"` // since it began

@@ -11,5 +11,6 @@ const (
 	ServiceRevoke = actor.OnControl | 61 // that a principal or a variable is to be authorized again
 )
 
-// GuestsVersion is the version by which a member shows that it has these services. Silos of 811117a look for it.
+// GuestsVersion is the version by which a member shows that it has these services. Silos of 811117a look for it. Guests are
+// clients and devices.
 var GuestsVersion = view.Pair{Name: "guests", Value: "1"}

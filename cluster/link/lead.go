@@ -16,6 +16,11 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// How a silo or a client finds the leader of a ledger and asks it. Leader.Do loops on the caller's goroutine: it guesses a
+// silo, asks it, and follows the leader that a refusal names. A silo that could not be reached is asked through another one
+// for a moment (detour, PassOn). An entry that may have been appended is never sent again. leader.go has the messages, and
+// submit.go sends entries in batches.
+
 // Leader asks the leader of a ledger, wherever it is.
 type Leader struct {
 	Peers Peers // of ServicePropose
@@ -31,15 +36,15 @@ type Leader struct {
 	Ledgers view.Ledgers
 	HintOf  func(ledger int) (LeaderAt, bool)
 
-	last    [1 + view.MaxLedgers]atomic.Pointer[LeaderAt] // who led each ledger when asked last
-	plan    atomic.Pointer[plan]
-	shunned atomic.Pointer[shunned] // who could not be reached last
-	lanes   [1 + view.MaxLedgers]lane
-	senders senders
+	last           [1 + view.MaxLedgers]atomic.Pointer[LeaderAt] // who led each ledger when asked last
+	placement      atomic.Pointer[placement]
+	shunned        atomic.Pointer[shunned] // who could not be reached last
+	proposalQueues [1 + view.MaxLedgers]proposalQueue
+	senders        senders
 }
 
-// LeaderAt is a silo that may lead the log. Who leads may be in no view yet, so Addr is its address as the log has
-// it, and counts where the view has none; "" if not known.
+// LeaderAt is a silo that may lead a ledger. A leader may not be in the membership yet. So Addr is its address as the log
+// has it, or "" if that is not known. It is used if the membership has no living silo of that ID.
 type LeaderAt struct {
 	ID   view.SiloID
 	Addr string
@@ -61,7 +66,7 @@ func (l *Leader) Do(ctx context.Context, r *LeaderRequest) (*LeaderReply, error)
 	}
 	reply, by, err := l.do(ctx, r, time.Time{})
 	if by != nil && reply.TakesAll && l.Ledgers.Count > 0 {
-		l.lanes[r.Ledger].to.CompareAndSwap(nil, by) // for Offer
+		l.proposalQueues[r.Ledger].to.CompareAndSwap(nil, by) // for Submit
 	}
 	return reply, err
 }
@@ -134,12 +139,13 @@ func finalError(leader view.SiloID, status LeaderStatus, detail string) error {
 // Elected says who has begun to lead a ledger. The leader before it may stand still, and would keep each request waiting.
 func (l *Leader) Elected(ledger int, leader LeaderAt) {
 	l.last[ledger].Store(&leader)
-	if to := l.lanes[ledger].to.Load(); to != nil && to.ID != leader.ID {
-		l.lanes[ledger].to.CompareAndSwap(to, nil)
+	if to := l.proposalQueues[ledger].to.Load(); to != nil && to.ID != leader.ID {
+		l.proposalQueues[ledger].to.CompareAndSwap(to, nil)
 	}
 }
 
-// guess names a silo that may lead: who was named last, who this node follows, or each in turn.
+// guess names a silo that may lead ledger 0: the one that was named last, else the one that Hint names, or each member in
+// turn. Every third try ignores Hint.
 func (l *Leader) guess(try int) (LeaderAt, bool) {
 	if last := l.last[0].Load(); last != nil {
 		return *last, true
@@ -198,30 +204,30 @@ func (l *Leader) guessOf(ledger, try int, turn *int) (LeaderAt, bool) {
 	return LeaderAt{ID: silos[(*turn-1)%len(silos)]}, true
 }
 
-// plan is where the ledgers should be in a view.
-type plan struct {
+// placement caches which silos should have the replicas of each ledger, in one version of the membership.
+type placement struct {
 	view   *view.Table
 	placed [][]view.SiloID
 }
 
 // Placed is view.Ledgers.PlaceIn for a view. The answer must not be changed.
 func (l *Leader) Placed(v *view.Table) [][]view.SiloID {
-	p := l.plan.Load()
+	p := l.placement.Load()
 	if p != nil && p.view == v {
 		return p.placed
 	}
-	next := &plan{view: v}
+	next := &placement{view: v}
 	if p != nil && p.view.SameStaying(v) {
 		next.placed = p.placed
 	} else {
 		next.placed = l.Ledgers.PlaceIn(v)
 	}
-	l.plan.Store(next)
+	l.placement.Store(next)
 	return next.placed
 }
 
-// detour names another silo in the place of one that could not be reached a moment ago, each in turn, which shall
-// pass the request on.
+// detour returns to, unless that silo could not be reached a moment ago. Then it returns another living silo, each in turn,
+// and true: that silo is to forward the request.
 func (l *Leader) detour(to LeaderAt, try int) (_ LeaderAt, passed bool) {
 	s := l.shunned.Load()
 	if s == nil || s.id != to.ID || time.Now().After(s.until) || l.Peers.Views.Current() == nil {
@@ -240,7 +246,7 @@ func (l *Leader) shun(id view.SiloID, passed bool, err error) {
 	case passed && err != nil:
 		l.shunned.Store(nil)
 	case errors.Is(err, context.DeadlineExceeded), // it stands still
-		errors.Is(err, wire.ErrNotExecuted) && !errors.As(err, new(*actor.LimitReached)): // else it has too much to do
+		errors.Is(err, wire.ErrNotExecuted) && !errors.As(err, new(*actor.LimitReached)): // a silo that is only overloaded is not shunned
 		l.shunned.Store(&shunned{id, time.Now().Add(tuning.Get().ShunTime)})
 	}
 }
@@ -300,8 +306,8 @@ func (p Peers) askLeader(ctx context.Context, to LeaderAt, r *LeaderRequest) (*L
 	return reply, nil
 }
 
-// PassOn sends a request, which asks for that, on to the leader that a silo's own answer names. Where that names
-// none, or the leader cannot be reached from here either, the answer stands.
+// PassOn is the other side of a detour. own is this silo's reply to r. If r asks to be forwarded and own names another
+// leader, PassOn asks that leader, and returns its reply. If that leader cannot be reached from here either, it returns own.
 func (p Peers) PassOn(ctx context.Context, r *LeaderRequest, own *LeaderReply) *LeaderReply {
 	if !r.Pass || own.Status != LeaderElsewhere || own.Leader == "" {
 		return own

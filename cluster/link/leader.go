@@ -12,6 +12,10 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
+// The messages between any node and the leader of a ledger. Leader (lead.go, submit.go) sends them. Op selects what a
+// request means, and a comment such as "of OpLoad" names the operations that use a field. A decision is the commit record of
+// a block, and a cut is a snapshot read. The unexported methods at the end are hooks for the generated codec.
+
 // LeaderRequest is what is asked of the leader of the log, through ServicePropose.
 //
 //pb:options append=*Append decode=*DecodeLeaderRequest order=1-4,7-12,16-25
@@ -21,7 +25,7 @@ type LeaderRequest struct {
 	Op LeaderOp `pb:"1,cast"`
 	// Locked says that Entry begins with the decision of a block whose locks were released to others.
 	Locked bool `pb:"18,if=v.Op==OpPropose"`
-	// Pass has a silo that does not lead send the request on, once: who asks cannot reach the leader.
+	// Pass has a silo that does not lead send the request on, once: the caller cannot reach the leader.
 	Pass bool `pb:"5"`
 
 	Entry []byte          `pb:"2,if=v.Op==OpPropose||v.Op==OpList||v.Op==OpRead,always,copy"` // of OpPropose, OpList and OpRead
@@ -93,7 +97,7 @@ const (
 	OpValidate                       // say whether all reads are current
 	OpFollow                         // wait for changes of the states that an index shows
 	OpProposeAll                     // OpPropose for several entries; only for a silo that has said TakesAll
-	OpForgo                          // no decision of an attempt will come: let those go that wait for it. For silos alone
+	OpForgo                          // no decision of an attempt will come: release the entries that wait for it. For silos alone
 
 	OpList  LeaderOp = 19 // answer the commit.ListQuery in Entry with a commit.ListPage in Result. For silos alone, from format 6 on
 	OpRead  LeaderOp = 32 // answer the ReadRequest in Entry with a ReadReply in Result. For silos alone, if ledgers have whole grains
@@ -129,7 +133,7 @@ type LeaderReply struct {
 	More    bool     `pb:"13"`
 	// Outcomes, of OpProposeAll, are in the order of its entries. Applied and Now hold for all.
 	Outcomes []Outcome `pb:"15,limit=MaxProposals"`
-	// TakesAll, of OpPropose, says that the silo would take an OpProposeAll from who has asked.
+	// TakesAll, of OpPropose, says that the silo would take an OpProposeAll from this caller.
 	TakesAll bool `pb:"20"`
 	// Ticket, of OpProposeAll, is set if any outcome is LeaderHeld. It is good for one request.
 	Ticket uint64 `pb:"21"`

@@ -6,6 +6,10 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
+// The messages of ServiceCalls. A Router (router.go) encodes the CallRequest and reads the CallReply, and the host of grains
+// (grains/host) answers. Fields with if=v.inBlock() travel only with a call inside an atomic block. "Only silos are
+// believed" means that the receiver does not trust the field in a client's request.
+
 // CallRequest is a call of a grain as it travels.
 //
 //pb:options append=*Append grow=v.room() order=1-12,18-20,25 8=Block.Attempt,if=v.inBlock() 9=Block.Timestamp.Time,if=v.inBlock()
@@ -18,12 +22,13 @@ type CallRequest struct {
 	// before.
 	Root  wire.BlockID `pb:"4=Client 5=Seq"`
 	Retry bool         `pb:"6"`
-	// Answered is up to which of the ids that begin as Root does the caller has all answers. The ledger may forget those.
+	// Answered says that the caller has the answers to all its calls up to this Seq, among those with the Client of Root.
+	// The ledger may forget those.
 	Answered uint64 `pb:"23"`
 	// Within names the call from outside in whose course this one is made, outside of any block. N is the last attempt
 	// that was made before it was retried. The blocks that this call begins are parts of that one.
 	Within commit.Attempt `pb:"24,omitzero"`
-	// Chain is who waits for this call, outermost first.
+	// Chain has the turns that wait for this call, outermost first.
 	Chain []Link `pb:"7,limit=maxChain"`
 	// Block is the atomic block that the call is made in, if any, and Coordinator the address of the
 	// node that it began on.
@@ -118,7 +123,7 @@ const (
 	StatusDenied              // not executed: not authorized
 	StatusMoving              // not executed: the grain is moving, or nowhere, or the silo behind its view; again, in a moment
 	StatusNoLease             // not executed: the silo has no lease
-	StatusStale               // not executed: who calls has a successor, its turn is over
+	StatusStale               // not executed: the calling activation has been replaced, so its turn is over
 	StatusOverloaded          // not executed: too much waits
 	StatusIncompatible        // not executed: the interfaces cannot talk
 )

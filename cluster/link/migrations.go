@@ -25,7 +25,7 @@ type Migration struct {
 	Detail string `json:"detail,omitempty"`
 }
 
-// MigrationFailure is a grain whose value could not be converted or moved. Only operators are told.
+// MigrationFailure is a grain whose value could not be converted or moved. Only administrators are told.
 type MigrationFailure struct {
 	Key   string `json:"key"`
 	Error string `json:"error"`

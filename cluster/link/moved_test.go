@@ -51,7 +51,7 @@ func TestRequestsToSilosThatAreGone(t *testing.T) {
 	}
 }
 
-// A silo leaves and is started again at once. Another silo sends a client there before the client has heard of the new run.
+// A silo leaves and is started again at once. Another silo sends a client there before the client has heard of the new incarnation.
 func TestAClientSparesTheNextRun(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

@@ -22,5 +22,5 @@ const (
 	NoticeWound                           // to the coordinator: an older block needs what the attempt holds
 	NoticeRunning                         // an answer to a question: neither submitted nor over
 	NoticeLost                            // the outcome, or what was stale, is not known: load again
-	NoticeUnplanned                       // by the coordinator: the attempt runs without its places
+	NoticeUnplanned                       // by the coordinator: the attempt runs without its places in the lines of grains; see commit.Lines
 )

@@ -19,9 +19,14 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// Observers are those of one run of a node, and the calls that the node makes to others'. Nobody waits for anybody: each
-// observer has a queue where it is, and one on each node that calls it. What does not fit is dropped and counted. Its
-// methods may be called from any goroutine.
+// An observer is an object on a silo or a client that grains call through a reference, without waiting. Observers is both
+// ends of that. Observe registers an observer of this node, and Serve receives the calls for it. Tell queues a call to an
+// observer of any node. For each remote observer with queued calls, one goroutine (send) sends them in batches, each at most
+// once. Nothing tells a sender that an observer has gone, except the error of a later Tell.
+
+// Observers has the observers of one incarnation of a node, and the calls that the node makes to those of other nodes. No
+// caller waits: each observer has a queue on its own node, and one on each node that calls it. What does not fit is dropped
+// and counted. Its methods may be called from any goroutine.
 type Observers struct {
 	Node *actor.Node
 	// Limit is the most that the arguments of one call may measure.
@@ -33,8 +38,8 @@ type Observers struct {
 
 	mu      sync.Mutex
 	own     map[uint64]*calling.Observer
-	lines   map[wire.ObserverRef]*line // to others, while there is something to send, or news of their end
-	marks   list.List                  // of wire.ObserverRef: the lines without a sender, the oldest first
+	queues  map[wire.ObserverRef]*observerQueue // to observers of other nodes, while there is something to send or their end to report
+	dormant list.List                           // of wire.ObserverRef: the queues without a sender, the oldest first
 	life    context.Context
 	end     context.CancelFunc
 	closed  bool
@@ -49,32 +54,33 @@ const (
 	observerGoneAfter = 10 * time.Second
 	// observerTimeout bounds one try.
 	observerTimeout = 3 * time.Second
-	// strangerPause is the pause before the silos are asked again about an address that none of them knows.
-	strangerPause = 500 * time.Millisecond
-	// observerNews is how long a single silence counts as the end of an observer: its client may be back later.
-	observerNews = time.Minute
-	// observerMarks is how many observers are remembered as gone or silent, for the next call.
-	observerMarks = 16 << 10
+	// unknownAddrPause is the pause before the silos are asked again about an address that none of them knows.
+	unknownAddrPause = 500 * time.Millisecond
+	// observerGoneFor is how long a single silence counts as the end of an observer: its client may be back later.
+	observerGoneFor = time.Minute
+	// maxDormant is how many observers are remembered as gone or silent, for the next call.
+	maxDormant = 16 << 10
 )
 
-// line is what this node has for an observer of another.
-type line struct {
+// observerQueue has this node's calls to one observer of another node. It is dormant if no goroutine sends from it, and it
+// is kept only to remember that the observer has not answered.
+type observerQueue struct {
 	calling.Backlog
-	busy  bool          // somebody works it off
-	since time.Time     // since when nothing has got there; of the sender
-	gone  time.Time     // when it was given up last; zero while it answers
-	sure  bool          // its node says that it is gone, or it was given up twice
-	mark  *list.Element // in Observers.marks, while nobody sends
+	busy         bool          // a goroutine sends from it
+	since        time.Time     // since when sending has failed; that goroutine writes it without the lock
+	gone         time.Time     // when it was given up last; zero while it answers
+	sure         bool          // its node says that it is gone, or it was given up twice
+	dormantEntry *list.Element // in Observers.dormant; nil unless the queue is dormant
 }
 
-// begin makes what is needed first; mu is held.
+// begin makes the maps on first use, and fails after Close. mu is held.
 func (o *Observers) begin() error {
 	if o.closed {
 		return calling.ErrStopped
 	}
 	if o.life == nil {
 		o.life, o.end = context.WithCancel(context.Background())
-		o.own, o.lines = map[uint64]*calling.Observer{}, map[wire.ObserverRef]*line{}
+		o.own, o.queues = map[uint64]*calling.Observer{}, map[wire.ObserverRef]*observerQueue{}
 	}
 	return nil
 }
@@ -124,18 +130,18 @@ func (o *Observers) Tell(_ context.Context, to wire.ObserverRef, t wire.Told) er
 		o.counts.Delivered++
 		return nil
 	}
-	l := o.lines[to]
-	rests := l != nil && l.mark != nil
-	if rests {
-		o.marks.Remove(l.mark)
-		l.mark = nil
+	l := o.queues[to]
+	wasDormant := l != nil && l.dormantEntry != nil
+	if wasDormant {
+		o.dormant.Remove(l.dormantEntry)
+		l.dormantEntry = nil
 	}
 	switch {
 	case l == nil:
-		l = &line{}
-		o.lines[to] = l
-	case rests && (l.sure || !l.gone.IsZero() && time.Since(l.gone) < observerNews): // it is asked again next time: a client that was cut off may be back
-		delete(o.lines, to)
+		l = &observerQueue{}
+		o.queues[to] = l
+	case wasDormant && (l.sure || !l.gone.IsZero() && time.Since(l.gone) < observerGoneFor): // it is asked again next time: a client that was cut off may be back
+		delete(o.queues, to)
 		return wire.ErrObserverGone
 	}
 	if !l.Put(t) {
@@ -150,12 +156,12 @@ func (o *Observers) Tell(_ context.Context, to wire.ObserverRef, t wire.Told) er
 }
 
 // send works off what waits for an observer of another node.
-func (o *Observers) send(to wire.ObserverRef, l *line) {
+func (o *Observers) send(to wire.ObserverRef, l *observerQueue) {
 	for {
 		o.mu.Lock()
 		batch := l.Take(observerBatch)
 		if len(batch) == 0 {
-			o.rest(to, l)
+			o.endSender(to, l)
 		}
 		o.mu.Unlock()
 		if len(batch) == 0 {
@@ -180,22 +186,22 @@ func (o *Observers) send(to wire.ObserverRef, l *line) {
 				o.count(0, len(batch))
 				break
 			}
-			if err == errStranger { // a client may be on its way to another silo
-				pause = strangerPause
+			if err == errUnknownAddr { // a client may be on its way to another silo
+				pause = unknownAddrPause
 			}
 			backoff.Sleep(o.life, pause)
 		}
 	}
 }
 
-var errStranger = fmt.Errorf("no silo knows a node at the address of the observer: %w", actor.ErrNotExecuted)
+var errUnknownAddr = fmt.Errorf("no silo knows a node at the address of the observer: %w", actor.ErrNotExecuted)
 
-// request sends calls once. An observer is gone if its node says so, or does not know what that is.
+// request sends a batch once. The observer is gone if its node says so, or if the node's handler fails.
 func (o *Observers) request(to wire.ObserverRef, payload []byte) (dropped int, gone bool, err error) {
 	ctx, cancel := context.WithTimeout(o.life, observerTimeout)
 	defer cancel()
 	if o.Known != nil && !o.Known(ctx, to.Node) {
-		return 0, false, errStranger
+		return 0, false, errUnknownAddr
 	}
 	b, err := o.Node.RequestPeer(ctx, actor.Peer{Addr: to.Node, Incarnation: to.Run}, ServiceObservers, payload)
 	if err != nil {
@@ -212,24 +218,26 @@ func (o *Observers) count(delivered, dropped int) {
 	o.counts.Dropped += uint64(dropped)
 }
 
-// lost notes that an observer is gone, with what was on its way.
-func (o *Observers) lost(to wire.ObserverRef, l *line, with int, sure bool) {
+// lost gives an observer up, and drops its queue. with is the number of calls in the batch that has failed. sure says that
+// its node has reported it as gone.
+func (o *Observers) lost(to wire.ObserverRef, l *observerQueue, with int, sure bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.counts.Gone++
 	o.counts.Dropped += uint64(with + l.Len())
 	l.Backlog, l.gone, l.sure = calling.Backlog{}, time.Now(), sure || !l.gone.IsZero()
-	o.rest(to, l)
+	o.endSender(to, l)
 }
 
-// rest ends the sender of a line. The line stays for the next call if its observer has not answered. mu is held.
-func (o *Observers) rest(to wire.ObserverRef, l *line) {
+// endSender notes that the goroutine of a queue ends. If the observer has not answered, the queue stays dormant for the next
+// call. mu is held.
+func (o *Observers) endSender(to wire.ObserverRef, l *observerQueue) {
 	if l.busy = false; l.since.IsZero() {
-		delete(o.lines, to)
+		delete(o.queues, to)
 		return
 	}
-	if l.mark = o.marks.PushBack(to); o.marks.Len() > observerMarks {
-		delete(o.lines, o.marks.Remove(o.marks.Front()).(wire.ObserverRef))
+	if l.dormantEntry = o.dormant.PushBack(to); o.dormant.Len() > maxDormant {
+		delete(o.queues, o.dormant.Remove(o.dormant.Front()).(wire.ObserverRef))
 	}
 }
 

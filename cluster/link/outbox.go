@@ -12,6 +12,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// A one-way call returns to its caller at once, and the Outbox makes it later. Clients and the host of grains use Send,
+// which starts a goroutine for the call. The host also uses Queue (oneway_queue.go), whose calls share one. The embedded
+// calling.Outbox counts the calls on their way and their outcomes. An error of the call itself is only counted and logged.
+
 // Outbox makes the one-way calls of a node in the background: those that are made on it, and those that it has
 // taken in for its grains and answered before they ran. Its methods may be called from any goroutine. Each
 // call that waits has a goroutine; the bounds are what keeps them few.
@@ -24,15 +28,15 @@ type Outbox struct {
 	// Deliver makes the calls of Queue.
 	Deliver func(ctx context.Context, by view.Grant, to wire.ID, inv wire.Invocation) error
 
-	trays [4]trays
+	shards [4]queueShard
 	calling.Outbox
 }
 
 var errTooLarge = fmt.Errorf("%w: %w", wire.ErrTooLarge, wire.ErrNotExecuted)
 
-// Send has make called in the background, for a one-way call that is made under ctx: with a context of its own
-// that has ctx's values and deadline, DefaultTimeout where there is none, and not its end. The error says that
-// the call is not on its way, and never will be; it is wire.ErrNotExecuted.
+// Send calls make in the background, for a one-way call that is made under ctx. make gets a context with the values and the
+// deadline of ctx, or with DefaultTimeout if there is none. Cancelling ctx does not end it. An error says that the call is
+// not on its way and never will be; it is wire.ErrNotExecuted.
 func (o *Outbox) Send(ctx context.Context, to wire.ID, inv wire.Invocation, make func(context.Context) error) error {
 	size, err := o.weigh(ctx, to, inv)
 	if err != nil {
@@ -77,7 +81,7 @@ func (o *Outbox) bounds() (calls, bytes int) {
 	return cmp.Or(max(o.Calls, 0), calling.MaxCalls), cmp.Or(max(o.Bytes, 0), calling.MaxBytes)
 }
 
-// Go is Send for a call of which that much is known; the error says that there is no room.
+// Go is Send for a call whose method and size are known already. An error says that there is no room.
 func (o *Outbox) Go(ctx context.Context, to wire.ID, method string, size int, make func(context.Context) error) error {
 	calls, bytes := o.bounds()
 	own, cancel, err := o.Begin(ctx, size, calls, bytes)
@@ -107,5 +111,6 @@ func (o *Outbox) failed(to wire.ID, method string, err error) error {
 	return err
 }
 
-// ErrTold is returned by what Go has called where its caller is told what became of it: it is not counted.
+// ErrTold is returned by the function given to Go if the call's sender learns the outcome in another way. The outbox then
+// does not count the outcome.
 var ErrTold = calling.ErrTold

@@ -7,6 +7,10 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
+// A block with a plan names in advance the grains that it will call, one step for each. Before an attempt runs, it takes a
+// place in the line of each such grain: a queue in the order of the blocks' timestamps. So planned blocks pass all grains in
+// one order, and do not abort each other. These are the messages for that.
+
 // PlanRequest asks a silo for places in the lines of its grains, through ServicePlans. See commit.Lines.
 //
 //pb:options append=Append decode=DecodePlanRequest

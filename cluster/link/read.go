@@ -5,8 +5,9 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// ReadRequest is the Entry of OpRead. By it a silo reads at the leader of a ledger what it would read at a replica of its own:
-// nobody confirms the leader. At most one of Keys, List, Scan, News and Await is set.
+// ReadRequest is the Entry of OpRead. A silo uses it to read at the leader of a ledger what it would otherwise read at a
+// replica of its own. The leader does not confirm that it still leads. At most one of Keys, List, Scan, News and Await is
+// set.
 //
 //pb:options append=*Append decode=DecodeReadRequest
 type ReadRequest struct {

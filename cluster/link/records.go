@@ -2,5 +2,5 @@ package link
 
 import "github.com/martinelli-go/martinelli/actor"
 
-// ServiceRecords gives an operator stored values, and replaces them. Package cluster/internal/records has its messages.
+// ServiceRecords gives an administrator stored values, and replaces them. Package cluster/internal/records has its messages.
 const ServiceRecords = actor.OnBulk | 54

@@ -7,6 +7,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// The messages of ServiceReport. cluster.Inspect asks each silo, and merges the reports into a cluster.Report. "The log" is
+// the membership log here, and a view is a version of the membership. figures.go and report_*.go have further parts of a
+// Report.
+
 // ReportRequest asks a silo how it is.
 //
 //pb:options append=Append decode=DecodeReportRequest
@@ -40,7 +44,7 @@ type Report struct {
 	Leads   bool        `pb:"7"`
 	Term    uint64      `pb:"8"`
 	Applied uint64      `pb:"9"`
-	// Ledger is who leads the log of atomic blocks, as far as the silo knows: another group, of the same stores,
+	// Ledger is who leads the log of atomic blocks, as far as the silo knows: another Raft group, of the same stores,
 	// whose leader may be another. LeadsLedger says whether it is the silo itself, LedgerTerm in which term.
 	Ledger      view.SiloID `pb:"13"`
 	LeadsLedger bool        `pb:"14"`
@@ -48,7 +52,7 @@ type Report struct {
 
 	Kinds []KindCount `pb:"11"` // where they were asked for
 
-	// Suspects are those of whom the leader of the log hears too little; none elsewhere.
+	// Suspects are the members from which the leader of the log hears too little. Only that leader reports any.
 	Suspects []ReportSuspect `pb:"12"`
 
 	ReportFigures `pb:"inline"`

@@ -2,6 +2,9 @@ package link
 
 import "time"
 
+// The dataflow part of a Report (report.go). A station is an instance of an operator or a source on one silo, a site is its
+// name, and a link is an edge into it. Package cluster joins the reports of all silos into one graph.
+
 // ReportFlow is what a silo says of its variables and its dataflow.
 //
 //pb:options append=*append 1=Variables 2=Operators
@@ -36,7 +39,7 @@ type ReportStation struct {
 	Counted  bool       `pb:"4"` // Elements is known
 	Elements uint64     `pb:"5"`
 	Failed   bool       `pb:"6"`
-	Failure  string     `pb:"7"` // why; "" unless the caller is an operator of the cluster
+	Failure  string     `pb:"7"` // why; "" unless the caller is an administrator
 }
 
 // ReportLink is an input of a station on the silo, or of the silo's copy of an output.

@@ -19,7 +19,7 @@ type ReportLedger struct {
 	Replicas []ReportReplica `pb:"6"`
 }
 
-// ReportReplica is a member of a ledger's group.
+// ReportReplica is a member of a ledger's Raft group.
 type ReportReplica struct {
 	ID    view.SiloID `pb:"1"`
 	Voter bool        `pb:"2"`

@@ -20,6 +20,12 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
+// Router.Call makes one call of a grain, on the caller's goroutine, for a client or for a silo's host of grains. It encodes
+// the request, and then loops: it finds the grain's silo in the membership (a view), tries there, and reads the tryResult. A
+// refusal that names another silo is followed at once. After other refusals it waits for a newer membership, or pauses. A
+// call that may have run is repeated only if Repeats allows that. Inside an atomic block, each reply is merged into the
+// Branch.
+
 // Router sends calls to the silo that owns the grain, and again where one did not execute.
 type Router struct {
 	Peers Peers // of ServiceCalls
@@ -29,9 +35,8 @@ type Router struct {
 	Leased func() bool
 	// Barred says why no silo will take a call, with an error that is a wire.ErrNotExecuted. It may be nil.
 	Barred func() error
-	// Patience is how long a call is made again while all that it meets are silos without a lease, or this
-	// silo has none and reaches nobody. Longer rides out more of an election; shorter lets callers turn to
-	// another silo sooner. Default 3 s.
+	// Patience is how long a call is repeated while it meets only silos without a lease, or while this silo has no lease and
+	// reaches nobody. Longer rides out more of an election; shorter lets callers turn to another silo sooner. Default 3 s.
 	Patience time.Duration
 	// Slot is the slot of a grain as far as this silo knows. It is nil for a client, which goes by the hash: the silo
 	// there forwards the calls of a grain whose slot was chosen.
@@ -60,7 +65,7 @@ type Calling struct {
 	// where it was not executed; refused is then a *view.Refusal or says why in another way.
 	// Root and retry are those of the try.
 	Here func(root wire.BlockID, retry bool) (done bool, refused, err error)
-	// May is asked before each try whether whoever calls may still do so; nil: yes.
+	// May is called before each try, and its error ends the call. It may be nil.
 	May func() error
 	// Unsure says that the call was made before, and may have run.
 	Unsure bool
@@ -97,12 +102,12 @@ const DefaultTimeout = calling.DefaultTimeout
 // Bounded returns ctx, with the default limit where it has no deadline.
 func Bounded(ctx context.Context) (context.Context, context.CancelFunc) { return calling.Bounded(ctx) }
 
-// Call makes the call at the silo that owns the grain. Self is this node, where c.Here makes it; "" for a
-// client. A call that surely did not execute is made again until ctx ends, with the silos that newer views
-// and refusals name; for Patience alone while there is no lease wherever it comes, and then the error is
-// wire.ErrNoLease. One that may have run is made again too where that does no harm, outside of blocks; see
-// Repeats. An error of c.May is returned as it is; *Stale says that who calls must end. For a *wire.BackgroundCall
-// the default limit bounds only the search for a silo that takes it.
+// Call makes the call at the silo that owns the grain. self is this silo, at which c.Here makes the call; "" for a client.
+//
+// A call that surely did not execute is made again until ctx ends, at the silos that refusals and newer memberships name. If
+// it meets no lease for Patience, it fails with wire.ErrNoLease. A call that may have run is made again only where that does
+// no harm, and outside of blocks: see Repeats. An error of c.May is returned as it is. *Stale says that the calling
+// activation must end. For a *wire.BackgroundCall, the default limit bounds only the search for a silo that takes it.
 func (r *Router) Call(ctx context.Context, self view.SiloID, to wire.ID, inv wire.Invocation, c Calling) error {
 	searching, cancel := Bounded(ctx)
 	defer cancel()
@@ -114,18 +119,18 @@ func (r *Router) Call(ctx context.Context, self view.SiloID, to wire.ID, inv wir
 	} else {
 		ctx = searching
 	}
-	j := &journey{Router: r, ctx: ctx, to: to, inv: inv, c: c}
+	j := &routedCall{Router: r, ctx: ctx, to: to, inv: inv, c: c}
 	if c.Unsure {
 		j.again()
 	}
 	j.payload = encode(ctx, to, inv, &j.c)
 	var refused error
-	var newest uint64      // of the views that refusals named
-	var straight string    // where the newest of them says that the grain is
-	var hopeless time.Time // since when there is no lease wherever the call comes
+	var newest uint64          // of the views that refusals named
+	var redirect string        // where the newest of them says that the grain is
+	var noLeaseSince time.Time // since when every try has failed for lack of a lease
 	pause := firstPause
 	for {
-		var answer refusal
+		var answer tryResult
 		if c.May != nil {
 			if err := c.May(); err != nil {
 				return err
@@ -139,8 +144,8 @@ func (r *Router) Call(ctx context.Context, self view.SiloID, to wire.ID, inv wir
 		v := r.Peers.Views.Current()
 		owner, ok := r.owner(v, to)
 		switch {
-		case straight != "":
-			answer = j.attempt(ctx, straight)
+		case redirect != "":
+			answer = j.attempt(ctx, redirect)
 		case !ok && unheardOf(v, to.Kind()):
 			return j.fail(wire.ErrNoSuchKind, fmt.Sprintf("as of version %d of the membership, %s", v.Number, missing(v, to.Kind())))
 		case !ok:
@@ -161,20 +166,20 @@ func (r *Router) Call(ctx context.Context, self view.SiloID, to wire.ID, inv wir
 			j.c.series = nil
 			j.payload = encode(ctx, to, inv, &j.c)
 		}
-		refused, straight = answer.why, ""
+		refused, redirect = answer.why, ""
 		if answer.holder != "" && answer.view > newest {
-			// Views only grow, so that two silos that disagree send nobody to and fro.
+			// Only a redirect from a newer membership is followed, so two silos that disagree cannot send the call to and fro.
 			newest = answer.view
 			if at, _ := v.At(answer.holder); self == "" || at.ID != self {
-				straight = answer.holder
+				redirect = answer.holder
 				continue
 			}
 		}
-		if !answer.hopeless {
-			hopeless = time.Time{}
-		} else if hopeless.IsZero() {
-			hopeless = time.Now()
-		} else if time.Since(hopeless) > r.patience() {
+		if !answer.noLease {
+			noLeaseSince = time.Time{}
+		} else if noLeaseSince.IsZero() {
+			noLeaseSince = time.Now()
+		} else if time.Since(noLeaseSince) > r.patience() {
 			return j.fail(wire.ErrNoLease, refused.Error())
 		}
 		if !r.wait(searching, pause, answer.view, owner.Run) {
@@ -223,7 +228,7 @@ func encode(ctx context.Context, to wire.ID, inv wire.Invocation, c *Calling) []
 	return b
 }
 
-// unheardOf says that no silo that the view remembers hosts the kind, and that there are silos.
+// unheardOf says that some silo is active, and that no member, living or dead, hosts the kind.
 func unheardOf(v *view.Table, kind string) bool {
 	some := false
 	for i := range v.Members {
@@ -298,26 +303,26 @@ func Unproven(err error, to wire.ID) bool {
 	return ok && e.To == to && e.Cause == wire.ErrUnknown
 }
 
-// journey is a call on its way.
-type journey struct {
+// routedCall is the state of one Router.Call, over all its tries.
+type routedCall struct {
 	*Router
 	ctx     context.Context // the call's, to ask whether it has ended
 	to      wire.ID
 	inv     wire.Invocation
 	c       Calling
 	payload []byte
-	earlier calling.Earlier
+	earlier calling.Earlier // whether an earlier try may have run
 }
 
-// refusal is what became of one try. Where done is false it was not executed, and another silo, or the same
-// one later, may take it.
-type refusal struct {
-	done     bool
-	why      error  // nil where it is done, and went well
-	view     uint64 // the view to wait for, or that knows the holder
-	holder   string // the address of who holds the grain, if who refuses knows
-	hopeless bool   // there is no lease
-	unsure   bool   // it may have been executed, and is made again all the same
+// tryResult is what became of one try. If done is true, the call ends with the error why. Otherwise the call is made again,
+// at another silo or later, and why is the reason.
+type tryResult struct {
+	done    bool
+	why     error  // nil where it is done, and went well
+	view    uint64 // the view to wait for, or that knows the holder
+	holder  string // the address of the grain's silo, if the refusing silo knows it
+	noLease bool   // there is no lease
+	unsure  bool   // it may have been executed, and is made again all the same
 }
 
 // Repeats says whether a call that may have run is made again: outside of blocks, where the method says that
@@ -327,18 +332,20 @@ func Repeats(ctx context.Context, inv wire.Invocation) bool {
 }
 
 // again prepares a try of a call that may have run.
-func (j *journey) again() { j.earlier, j.c.Root, j.c.Retry = calling.Again(j.inv.Traits(), j.c.Root) }
+func (j *routedCall) again() {
+	j.earlier, j.c.Root, j.c.Retry = calling.Again(j.inv.Traits(), j.c.Root)
+}
 
-// unsure is what became of a try of which nobody knows whether it ran. It ends the call, or does not; err says
-// the same to the caller.
-func (j *journey) unsure(ctx context.Context, err refusal) refusal {
+// unsure handles a try that may have run. It asks for another try if the call may be repeated. Otherwise it returns err,
+// which ends the call.
+func (j *routedCall) unsure(ctx context.Context, err tryResult) tryResult {
 	if err.done && ctx.Err() == nil && Repeats(ctx, j.inv) {
-		return refusal{why: err.why, view: j.Peers.Views.Current().Number + 1, unsure: true}
+		return tryResult{why: err.why, view: j.Peers.Views.Current().Number + 1, unsure: true}
 	}
 	return err
 }
 
-func (j *journey) fail(cause error, detail string) error {
+func (j *routedCall) fail(cause error, detail string) error {
 	e := &wire.CallError{To: j.to, Method: j.inv.Method().Info().Name, Cause: cause, Detail: detail}
 	if cause == wire.ErrUnknown {
 		e.Call = j.c.Root
@@ -349,34 +356,34 @@ func (j *journey) fail(cause error, detail string) error {
 	return j.judge(e)
 }
 
-// lost says that it may have run, and that what it did in the block did not arrive.
-func (j *journey) lost(cause error, detail string) refusal {
+// lost ends a call that may have run. It dooms the call's block, because the records of what the call did have not arrived.
+func (j *routedCall) lost(cause error, detail string) tryResult {
 	err := j.fail(cause, detail)
 	if j.c.In != nil {
 		j.c.In.Doom(err)
 	}
-	return refusal{done: true, why: err}
+	return tryResult{done: true, why: err}
 }
 
-func (j *journey) failed(cause error, detail string) refusal {
-	return refusal{done: true, why: j.fail(cause, detail)}
+func (j *routedCall) failed(cause error, detail string) tryResult {
+	return tryResult{done: true, why: j.fail(cause, detail)}
 }
 
 // judge turns the error of a try into that of the call.
-func (j *journey) judge(err error) error { return j.earlier.Judge(err, j.to, j.inv, j.c.Root) }
+func (j *routedCall) judge(err error) error { return j.earlier.Judge(err, j.to, j.inv, j.c.Root) }
 
 // here makes the call at this silo.
-func (j *journey) here(ctx context.Context) refusal {
+func (j *routedCall) here(ctx context.Context) tryResult {
 	done, refused, err := j.c.Here(j.c.Root, j.c.Retry)
 	if done && Unproven(err, j.to) {
-		return j.unsure(ctx, refusal{done: true, why: err})
+		return j.unsure(ctx, tryResult{done: true, why: err})
 	}
 	if done {
-		return refusal{done: true, why: j.judge(err)}
+		return tryResult{done: true, why: j.judge(err)}
 	}
-	r := refusal{why: refused}
+	r := tryResult{why: refused}
 	if v := (*view.Refusal)(nil); errors.As(refused, &v) {
-		r.hopeless = v.Reason == view.NoLease
+		r.noLease = v.Reason == view.NoLease
 		if v.Reason == view.Elsewhere {
 			r.view, r.holder = v.View, v.Holder.Addr
 		}
@@ -385,7 +392,7 @@ func (j *journey) here(ctx context.Context) refusal {
 }
 
 // attempt sends the call once.
-func (j *journey) attempt(ctx context.Context, addr string) refusal {
+func (j *routedCall) attempt(ctx context.Context, addr string) tryResult {
 	if j.c.In != nil {
 		j.c.In.Join(commit.Participant{Node: addr, Grain: j.to})
 	}
@@ -402,7 +409,7 @@ func (j *journey) attempt(ctx context.Context, addr string) refusal {
 			return j.failed(wire.ErrOverloaded, err.Error())
 		case (fate == wire.ErrNotExecuted || j.retryUnknown.On()) && ctx.Err() == nil:
 			alone := j.Leased != nil && !j.Leased()
-			return refusal{why: err, view: j.Peers.Views.Current().Number + 1, hopeless: alone}
+			return tryResult{why: err, view: j.Peers.Views.Current().Number + 1, noLease: alone}
 		case fate == nil:
 			return j.lost(wire.ErrUnknown, err.Error())
 		case fate == wire.ErrUnknown:
@@ -431,52 +438,52 @@ func (j *journey) attempt(ctx context.Context, addr string) refusal {
 	return j.answered(ctx, addr, &reply)
 }
 
-func (j *journey) request(ctx context.Context, addr string) ([]byte, error) {
+func (j *routedCall) request(ctx context.Context, addr string) ([]byte, error) {
 	if j.c.For != nil && addr == j.Peers.Node.Addr() {
 		return j.c.For.Serve(ctx, j.payload)
 	}
 	if j.c.try != 0 {
-		follower := *j // so that other journeys stay on the stack
+		follower := *j // only this copy escapes to the heap, so j stays on the stack for other calls
 		return follower.follow(ctx, addr)
 	}
 	return j.Peers.Node.RequestPeer(ctx, actor.Peer{Addr: addr, Silo: true}, j.Peers.Service, j.payload)
 }
 
-// called adds to what a silo says of the caller which node that is.
-func (j *journey) called(reply *CallReply) string {
+// called returns the detail of a reply, after the address of this node.
+func (j *routedCall) called(reply *CallReply) string {
 	return "called from " + j.Peers.Node.Addr() + ": " + reply.Detail
 }
 
 // answered reads a reply.
-func (j *journey) answered(ctx context.Context, addr string, reply *CallReply) refusal {
+func (j *routedCall) answered(ctx context.Context, addr string, reply *CallReply) tryResult {
 	if reply.Anywhere || reply.Status == StatusNotOwner {
 		j.workers.learn(j.to.Kind(), reply.Anywhere)
 	}
 	switch reply.Status {
 	case StatusOK:
 		if j.inv.Traits().OneWay {
-			return refusal{done: true}
+			return tryResult{done: true}
 		}
 		if err := j.inv.DecodeResult(reply.Result); err != nil {
 			return j.failed(wire.ErrUnknown, "it ran, and its result cannot be decoded here: "+err.Error())
 		}
-		return refusal{done: true}
+		return tryResult{done: true}
 	case StatusError:
-		return refusal{done: true, why: j.judge(j.inv.DecodeError(reply.Error))}
+		return tryResult{done: true, why: j.judge(j.inv.DecodeError(reply.Error))}
 	case StatusNotOwner:
-		return refusal{why: fmt.Errorf("silo %s: the grain is elsewhere in version %d of the membership", addr, reply.Number), view: reply.Number, holder: reply.Holder}
+		return tryResult{why: fmt.Errorf("silo %s: the grain is elsewhere in version %d of the membership", addr, reply.Number), view: reply.Number, holder: reply.Holder}
 	case StatusMoving:
-		return refusal{why: errors.New(reply.Detail), view: reply.Number + 1}
+		return tryResult{why: errors.New(reply.Detail), view: reply.Number + 1}
 	case StatusNoLease:
-		return refusal{why: errors.New(reply.Detail), hopeless: true}
+		return tryResult{why: errors.New(reply.Detail), noLease: true}
 	case StatusRefused:
-		if j.Leased == nil { // a client is told no views, and this may be the next run of a silo whose grains have moved
-			return refusal{why: errors.New(reply.Detail), view: j.Peers.Views.Current().Number + 1}
+		if j.Leased == nil { // a client is told no views, and this may be the next incarnation of a silo whose grains have moved
+			return tryResult{why: errors.New(reply.Detail), view: j.Peers.Views.Current().Number + 1}
 		}
-		return refusal{why: errors.New(reply.Detail)}
+		return tryResult{why: errors.New(reply.Detail)}
 	case StatusStale:
 		stale := &Stale{wire.CallError{To: j.to, Method: j.inv.Method().Info().Name, Cause: wire.ErrFenced, Detail: "silo " + addr + ": " + reply.Detail}}
-		return refusal{done: true, why: stale}
+		return tryResult{done: true, why: stale}
 	case StatusNoKind:
 		return j.failed(wire.ErrNoSuchKind, reply.Detail)
 	case StatusNoMethod:

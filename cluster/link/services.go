@@ -11,6 +11,9 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
+// The numbers of most services, and Peers, which addresses silos by their ids. Silos register the handlers with their
+// actor.Node, and clients register a few. Other files declare further services beside their messages.
+
 // The services of a silo, each on its channel; numbers are part of the protocol. What many wait for, and
 // what decides who is there, is small and on Control; what is large and waited for by machines alone is
 // on Bulk.
@@ -23,7 +26,7 @@ const (
 	ServiceBlocks    = actor.OnControl | 6        // notices about attempts of atomic blocks
 	ServiceStatus    = actor.OnControl | 7        // what became of an attempt
 	ServiceVariables = actor.OnCalls | 8          // operations and reads of variables
-	ServiceReplicas  = actor.OnDissemination | 9  // novelties between replicas, and their acknowledgements
+	ServiceReplicas  = actor.OnDissemination | 9  // deltas between replicas, and their acknowledgements
 	ServiceRepairs   = actor.OnBulk | 10          // comparisons of replicas, and states
 	ServiceDataflow  = actor.OnDissemination | 11 // changes, from operators to operators and readers
 	ServiceSnapshots = actor.OnBulk | 12          // subscriptions to operators, and the pages of their states
@@ -32,14 +35,14 @@ const (
 	ServiceAsk       = actor.OnControl | 15       // what a silo asks of the leader of the log
 	ServiceVote      = actor.OnControl | 16       // who is dead, for that leader
 	ServiceAdmit     = actor.OnControl | 17       // a store that wants to become a member of the log
-	ServiceAdmin     = actor.OnControl | 18       // what operators want
-	ServiceRun       = actor.OnControl | 19       // how far a silo's run has come
+	ServiceAdmin     = actor.OnControl | 18       // the orders of administrators
+	ServiceRun       = actor.OnControl | 19       // how far a silo's incarnation has come
 	ServiceBackup    = actor.OnBulk | 20          // the steps of a backup, and what it pulls
 	ServiceObservers = actor.OnCalls | 21         // calls of observers, to where they are
 	ServiceLoad      = actor.OnCalls | 22         // how many activations a silo has
 	ServiceSignals   = actor.OnCalls | 23         // what edge nodes tell each other to connect by WebRTC
 	ServiceRecall    = actor.OnControl | 26       // that a silo is to open its replica of one of several ledgers
-	ServicePlans     = actor.OnCalls | 28         // places for a block with a plan
+	ServicePlans     = actor.OnCalls | 28         // places in the lines of grains, for a block with a plan
 	ServicePast      = actor.OnControl | 37       // whether the cluster has all that a client has seen
 	ServiceUptime    = actor.OnControl | 38       // for how long some silo of the cluster has always been up
 	ServiceSeen      = actor.OnControl | 39       // on which states of the ledger and of other stores a silo's variables depend
@@ -47,12 +50,12 @@ const (
 	ServiceEcho      = actor.OnCalls | 63         // has no handler: its refusal shows that a node runs
 )
 
-// ViewIfLeased behind the number of the view that a client has says that only a silo with a lease may answer: one that
-// the others do not reach may know no newer view. Silos of the first release do not look at it.
+// ViewIfLeased may follow the number of the client's membership in a request of ServiceView. It says that only a silo with a
+// lease may answer, because a silo that is cut off may not know of a newer membership. Silos of the first release ignore it.
 const ViewIfLeased byte = 1
 
-// Peers sends messages to silos by their identity, through whatever address the view gives. Requests go
-// to those alone that have shown there to be silos, and nothing goes to a silo of another store.
+// Peers sends messages to silos by their ids, at the addresses that the membership has. A request goes only to a node that
+// has proved to be a silo. Nothing goes to a silo with another store.
 type Peers struct {
 	Node    *actor.Node
 	Views   *view.Holder
@@ -115,7 +118,7 @@ func Fate(err error) error {
 	return wire.ErrUnknown
 }
 
-// Told turns an error of a request into one of package wire's, for those who know no package actor.
+// Told wraps the error of a request in its [Fate], for callers that do not know package actor.
 func Told(b []byte, err error) ([]byte, error) {
 	if err == nil {
 		return b, nil

@@ -13,6 +13,11 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// Leader.Submit sends entries to the leader of a ledger in batches. The coordinator of blocks (txn/host) uses it for commit
+// records. Each ledger has a proposalQueue. Entries collect there while a request is unanswered, for the tuning GatherTime
+// at most, and then leave in one OpProposeAll. An entry goes alone, by Leader.do (lead.go), if it is large, if no leader is
+// known to take batches, or if its batch surely was not executed.
+
 const (
 	// MaxProposals is how many entries one request of OpProposeAll has at most.
 	MaxProposals = 256
@@ -50,20 +55,20 @@ func (p *Proposal) fail(err error) {
 	close(p.done)
 }
 
-// lane has the proposals for one ledger.
-type lane struct {
-	// to led when it answered last, and has said that it knows OpProposeAll. While it is nil, each entry travels alone.
+// proposalQueue collects the proposals for one ledger.
+type proposalQueue struct {
+	// to is the silo that led when it answered last, if it knows OpProposeAll. While it is nil, each entry travels alone.
 	to atomic.Pointer[LeaderAt]
 
 	// Guarded by senders.mu.
-	waiting []*Proposal
-	bytes   int
-	sent    int         // requests that are not answered; not 0 while any proposal waits
-	usual   int         // proposals of the last request
-	alarm   *time.Timer // sends what waits
+	waiting    []*Proposal
+	bytes      int
+	sent       int         // requests that are not answered; not 0 while any proposal waits
+	lastBatch  int         // proposals of the last request
+	flushTimer *time.Timer // sends what waits
 }
 
-// senders are the goroutines that ask the leader for those who have submitted. Stop ends them.
+// senders are the goroutines that send submitted proposals to the leaders. Stop ends them.
 type senders struct {
 	mu      sync.Mutex
 	life    context.Context // nil before the first
@@ -96,7 +101,7 @@ func (l *Leader) Submit(r *LeaderRequest) *Proposal {
 	if s.life == nil {
 		s.life, s.cancel = context.WithCancel(context.Background())
 	}
-	q := &l.lanes[ledger]
+	q := &l.proposalQueues[ledger]
 	if q.to.Load() == nil || len(p.Entry) > proposalBytes/2 {
 		l.sendAlone(ledger, p, time.Now())
 		return p
@@ -105,24 +110,24 @@ func (l *Leader) Submit(r *LeaderRequest) *Proposal {
 		l.flush(ledger)
 	}
 	if q.waiting == nil {
-		q.waiting = make([]*Proposal, 0, q.usual+q.usual/2+1)
+		q.waiting = make([]*Proposal, 0, q.lastBatch+q.lastBatch/2+1)
 	}
 	q.waiting, q.bytes = append(q.waiting, p), q.bytes+len(p.Entry)
 	switch {
 	case q.sent == 0, tuning.Get().GatherTime == 0:
 		l.flush(ledger)
 	case len(q.waiting) > 1:
-	case q.alarm == nil:
-		q.alarm = time.AfterFunc(tuning.Get().GatherTime, func() { l.sendLate(ledger) })
+	case q.flushTimer == nil:
+		q.flushTimer = time.AfterFunc(tuning.Get().GatherTime, func() { l.sendLate(ledger) })
 	default:
-		q.alarm.Reset(tuning.Get().GatherTime)
+		q.flushTimer.Reset(tuning.Get().GatherTime)
 	}
 	return p
 }
 
 // TakesAll says whether the leader of ledger 0 has said that it knows OpProposeAll, and with it OpForgo. It is false with
 // several ledgers: OpForgo reaches only one.
-func (l *Leader) TakesAll() bool { return l.Ledgers.Count == 0 && l.lanes[0].to.Load() != nil }
+func (l *Leader) TakesAll() bool { return l.Ledgers.Count == 0 && l.proposalQueues[0].to.Load() != nil }
 
 // Stop ends all proposals, and waits for that. Later ones are not executed. Do is not affected.
 func (l *Leader) Stop() {
@@ -135,16 +140,16 @@ func (l *Leader) Stop() {
 	s.running.Wait()
 }
 
-// take returns what waits, as a request that is sent; senders.mu is held.
-func (q *lane) take() []*Proposal {
+// take removes and returns the waiting proposals, and counts them as one unanswered request. senders.mu is held.
+func (q *proposalQueue) take() []*Proposal {
 	all := q.waiting
 	if len(all) == 0 {
 		return nil
 	}
-	if q.alarm != nil {
-		q.alarm.Stop()
+	if q.flushTimer != nil {
+		q.flushTimer.Stop()
 	}
-	q.waiting, q.bytes, q.usual = nil, 0, len(all)
+	q.waiting, q.bytes, q.lastBatch = nil, 0, len(all)
 	q.sent++
 	return all
 }
@@ -152,13 +157,13 @@ func (q *lane) take() []*Proposal {
 // flush sends what waits; senders.mu is held.
 func (l *Leader) flush(ledger int) {
 	l.senders.running.Add(1)
-	go l.send(ledger, l.lanes[ledger].take())
+	go l.send(ledger, l.proposalQueues[ledger].take())
 }
 
 // sendLate sends what has waited for the tuning GatherTime.
 func (l *Leader) sendLate(ledger int) {
 	l.senders.mu.Lock()
-	all := l.lanes[ledger].take()
+	all := l.proposalQueues[ledger].take()
 	if all != nil {
 		l.senders.running.Add(1)
 	}
@@ -168,12 +173,13 @@ func (l *Leader) sendLate(ledger int) {
 	}
 }
 
-// send makes a request. If it is the last that is answered, it goes on with what has come meanwhile.
+// send sends one batch. If no other request is unanswered afterwards, it goes on with the proposals that have come
+// meanwhile.
 func (l *Leader) send(ledger int, all []*Proposal) {
 	defer l.senders.running.Done()
 	actor.DeepStack()
-	for q := &l.lanes[ledger]; all != nil; {
-		l.together(ledger, all)
+	for q := &l.proposalQueues[ledger]; all != nil; {
+		l.sendBatch(ledger, all)
 		l.senders.mu.Lock()
 		if q.sent, all = q.sent-1, nil; q.sent == 0 {
 			all = q.take()
@@ -182,9 +188,10 @@ func (l *Leader) send(ledger int, all []*Proposal) {
 	}
 }
 
-// together ends proposals with one request, and asks on for those that the leader holds back.
-func (l *Leader) together(ledger int, all []*Proposal) {
-	began, to := time.Now(), l.lanes[ledger].to.Load()
+// sendBatch sends proposals in one request, and gives each its outcome. It asks again, by ticket, for the outcomes of those
+// that the leader holds back.
+func (l *Leader) sendBatch(ledger int, all []*Proposal) {
+	began, to := time.Now(), l.proposalQueues[ledger].to.Load()
 	reply, err := l.askAll(ledger, to, all)
 	for err == nil {
 		if all = l.answer(ledger, to, all, reply, began); len(all) == 0 {
@@ -214,7 +221,7 @@ func (l *Leader) answer(ledger int, to *LeaderAt, all []*Proposal, reply *Leader
 		case final != nil:
 			p.fail(final)
 		default:
-			l.lanes[ledger].to.CompareAndSwap(to, nil)
+			l.proposalQueues[ledger].to.CompareAndSwap(to, nil)
 			l.sendAlone(ledger, p, began)
 		}
 	}
@@ -248,7 +255,7 @@ func (l *Leader) askAll(ledger int, to *LeaderAt, all []*Proposal) (*LeaderReply
 	if err == nil && reply.Status == LeaderOK && len(reply.Outcomes) == len(all) {
 		return reply, nil
 	}
-	l.lanes[ledger].to.CompareAndSwap(to, nil)
+	l.proposalQueues[ledger].to.CompareAndSwap(to, nil)
 	l.last[ledger].Store(nil)
 	l.shun(to.ID, false, err)
 	switch {
@@ -275,7 +282,7 @@ func (l *Leader) sendAlone(ledger int, p *Proposal, began time.Time) {
 			return
 		}
 		if by != nil && reply.TakesAll {
-			l.lanes[ledger].to.Store(by)
+			l.proposalQueues[ledger].to.Store(by)
 		}
 		p.answer(reply.Result, reply)
 	})

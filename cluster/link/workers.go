@@ -10,8 +10,11 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// workers are the kinds of stateless workers, which each silo serves. Who calls one from a node that does not host it
-// learns from the first reply that it is one, and spreads its calls over the silos from then on.
+// Which silo the Router sends a call to. A stateless worker is a kind of grain that any silo hosting it may serve, so its
+// calls go to a random one. All other calls go to the owner of the grain's slot.
+
+// workers is the set of kinds that are known to be stateless workers. A node that does not host such a kind learns that from
+// the first reply (CallReply.Anywhere), and spreads its calls over the silos from then on.
 type workers struct {
 	kinds atomic.Pointer[map[string]struct{}] // nil while none is known; replaced, never changed
 	mu    sync.Mutex                          // of those that replace it

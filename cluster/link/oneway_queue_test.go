@@ -24,7 +24,7 @@ type chore struct {
 	do func(context.Context)
 }
 
-func withTrays(t *testing.T) (o *Outbox, queue func(ctx context.Context, grain int, do func(context.Context))) {
+func withQueues(t *testing.T) (o *Outbox, queue func(ctx context.Context, grain int, do func(context.Context))) {
 	o = &Outbox{Deliver: func(ctx context.Context, _ view.Grant, _ wire.ID, inv wire.Invocation) error {
 		inv.(chore).do(ctx)
 		return nil
@@ -37,7 +37,7 @@ func withTrays(t *testing.T) (o *Outbox, queue func(ctx context.Context, grain i
 func TestACallThatHangsHoldsUpOnlyItsTrayAndNotForLong(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		o, queue := withTrays(t)
+		o, queue := withQueues(t)
 		o.Calls = 300
 		let := make(chan struct{})
 		var begun atomic.Int32
@@ -62,12 +62,12 @@ func TestWhatClosesATrayAtOnce(t *testing.T) {
 		first  func(context.Context)
 		closes bool
 	}{
-		"a wait":                 {func(ctx context.Context) { <-ctx.Done() }, true},
-		"the end of the courier": {func(context.Context) { runtime.Goexit() }, true},
-		"the wait for the turn":  {func(ctx context.Context) { <-KeepTray(ctx).Done() }, false},
+		"a wait":                {func(ctx context.Context) { <-ctx.Done() }, true},
+		"the end of the worker": {func(context.Context) { runtime.Goexit() }, true},
+		"the wait for the turn": {func(ctx context.Context) { <-KeepTray(ctx).Done() }, false},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			o, queue := withTrays(t)
+			o, queue := withQueues(t)
 			let := make(chan struct{})
 			var ran atomic.Bool
 			queue(t.Context(), 0, func(ctx context.Context) { <-let; c.first(ctx) })
@@ -83,7 +83,7 @@ func TestWhatClosesATrayAtOnce(t *testing.T) {
 func TestTheContextOfACallInATray(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		o, queue := withTrays(t)
+		o, queue := withQueues(t)
 		ctx, cancel := context.WithTimeout(wire.WithValue(t.Context(), "a", "b"), time.Minute)
 		queue(ctx, 0, func(own context.Context) {
 			<-ctx.Done()
@@ -105,7 +105,7 @@ func TestTheContextOfACallInATray(t *testing.T) {
 
 func TestEachCallInATrayIsMadeOnce(t *testing.T) {
 	t.Parallel()
-	o, queue := withTrays(t)
+	o, queue := withQueues(t)
 	var made [8][1000]int
 	var senders sync.WaitGroup
 	for s := range made {

@@ -1,0 +1,28 @@
+// Package backup is the form of a cluster's backup on disk: a directory with the ledger's state, the states of all
+// variables, and a manifest, which is written last and has the size and hash of each file.
+// It is an engine, and not for applications: see docs/stability.md.
+//
+//	backup.json  the Manifest
+//	ledger       what grains keep in atomic blocks, as a snapshot of the ledger
+//	variables    records of variables, see AppendRecord
+//	streams      what the silos' own log of events keeps, in its own form, if there is one
+//	files/       the bytes of the files of package grains/files, if the cluster has any
+//
+// An incremental backup has ledger.changes and so on instead, which make those files from the ones of its base.
+//
+// cluster.Operator.Backup fetches the data from the silos, and writes it with a [Writer]. [Open] and [Verify] read and check a
+// backup. [Prepare] copies one into a new data directory, whose silo restores it when it starts.
+//
+// An incremental backup saves twice. On the network, a silo's [Sender] and the administrator's [Receiver] leave out what the
+// base has (outline.go). On disk, the Writer stores only the differences from the base (changes.go). Both find what is
+// unchanged by the keys of pieces (pieces.go).
+//
+// # Terms
+//
+//   - base: the earlier backup that an incremental one builds on. A chain is a backup with all its bases.
+//   - file: ledger, variables or streams. A stored file is one of package grains/files.
+//   - piece: one record of a file, or a part of a long record, with a key by which the pieces are sorted.
+//   - section: consecutive pieces, about 2 KiB of them.
+//   - outline: the keys, sizes and hashes of the next sections.
+//   - changes: the steps (copy, skip, add) that make a file from that of the base.
+package backup
