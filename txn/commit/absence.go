@@ -2,11 +2,13 @@ package commit
 
 import "github.com/zeebo/xxh3"
 
-// A deleted state has the zero version again, like one that was never written. That name still stands for one value. So it does
-// no harm to a decision: all its reads are current when it commits, because one entry checks them or prepares hold them.
+// A deleted state has the zero version again, like one that was never written. That version still stands for one value, so
+// it does no harm to a decision: all its reads are current when it commits, because one entry checks them or prepares hold
+// them.
 //
-// But it is the only version that can come back. A router that finds it twice cannot conclude that it was current in between.
-// So each replica keeps floors: the positions of the last deletions. They name no state and decide no entry, so no snapshot has them.
+// But the zero version is the only one that can come back. A Router that validates in two rounds, and finds it both times,
+// cannot conclude that the state was absent in between. So each replica keeps floors: the positions of the last deletions,
+// by a hash of the state's key. Floors name no state and decide no entry, so no snapshot has them.
 
 // floorCount bounds the floors of a replica. States that share one cost each other a retry now and then.
 const floorCount = 1 << 14
@@ -21,6 +23,7 @@ func floorOf(k StateKey) uint16 {
 	return uint16(xxh3.HashStringSeed(k.Grain.Key(), xxh3.HashString(k.Grain.Kind())+uint64(k.State)) % floorCount)
 }
 
+// raise notes that a state was deleted at pos.
 func (f *floors) raise(k StateKey, pos uint64) {
 	if f.byHash == nil {
 		f.byHash = map[uint16]uint64{}
@@ -37,7 +40,8 @@ func (f *floors) of(k StateKey) uint64 { return max(f.all, f.byHash[floorOf(k)])
 // Absence says that no entry after Floor, up to Pos, has deleted one of some states.
 type Absence struct{ Floor, Pos uint64 }
 
-// Absence is about those of reads that have the zero version. Call it after [Ledger.Validate] or [Ledger.Cut].
+// Absence returns the last position at which a state may have been deleted that reads name with the zero version. Call it
+// after [Ledger.Validate] or [Ledger.Cut].
 func (l *Ledger) Absence(reads []Read) Absence {
 	l.mu.RLock()
 	defer l.mu.RUnlock()

@@ -1,12 +1,15 @@
 package commit
 
-// SlotState is the number of the states by which silos claim slots of the grains whose durable state is here. Fields of
-// grains have others.
+// This file has what backups and restores need beyond a snapshot: they leave out what belongs to the old cluster, and avoid
+// its client numbers.
+
+// SlotState is the state number of the records by which silos claim slots: see [ClaimOf]. No field of a grain has that
+// number.
 const SlotState = 0
 
-// Detach takes out of a capture what belongs to its cluster alone: the silos that deltas are kept for, the deltas, and
-// which silo has claimed which slot. What is left is the state that another cluster can begin with, whose variables hold
-// those deltas. A region loses its origin, and serves no global variable until a [SetRegion] begins another.
+// Detach removes from a snapshot what belongs to its cluster alone: the silos that deltas are kept for, those deltas, and
+// which silo has claimed which slot. Another cluster can begin with the rest, if its variables already include those deltas.
+// A region loses its origin, and serves no global variable until a [SetRegion] begins another.
 func (s *Snapshot) Detach() {
 	s.variables.logged, s.variables.owed, s.detached = nil, nil, true
 	s.region.Founded = false

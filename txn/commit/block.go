@@ -10,6 +10,11 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// This file is the coordinator's side of an atomic block, as a state machine that txn/host drives. While an attempt runs,
+// Join and Merge collect the records of its participants. Submit turns them into one Decision. Resolved turns the ledger's
+// answer into a Verdict, which says what the coordinator does next. An attempt that is doomed (it can no longer commit) ends
+// by Abandon.
+
 // Phase is how far an attempt is.
 type Phase uint8
 
@@ -32,9 +37,9 @@ const (
 	// Fail: the block is aborted for good. Tell the participants, return Verdict.Err.
 	Fail
 	// Ask: submit Verdict.Inquire and hand its result, or its loss, to [Block.Resolved] or
-	// [Block.Lost]; who stops asking returns InDoubt.
+	// [Block.Lost]. A coordinator that stops asking calls [Block.GiveUp].
 	Ask
-	// InDoubt: nobody will ever tell. The participants load their states again; return Verdict.Err, an
+	// InDoubt: the outcome is unknown. The participants load their states again; return Verdict.Err, an
 	// [InDoubtError].
 	InDoubt
 )
@@ -58,13 +63,13 @@ type Verdict struct {
 type Block struct {
 	id      ID
 	ts      Timestamp
-	n       uint32
+	n       uint32 // the number of the present attempt
 	phase   Phase
 	doom    error // why this attempt cannot commit
 	records Records
-	room    [2]Record // for the first of them
-	own     []Operation
-	unsure  bool // the submission's answer was lost: a Forgotten proves nothing
+	room    [2]Record   // memory for the first records, which saves an allocation
+	own     []Operation // on variables, by the block's function itself
+	unsure  bool        // the submission's answer was lost: a Forgotten proves nothing
 }
 
 // NewBlock begins a block at its first attempt. Its timestamp is kept until it ends.
@@ -74,9 +79,8 @@ func NewBlock(id ID, ts Timestamp) *Block {
 	return b
 }
 
-// NewBlockAfter begins a block whose attempts up to n were made by another coordinator of the same ID
-// and are aborted. N is the answer to an [Inquire] with Past: only so are the names of its attempts its
-// own.
+// NewBlockAfter begins a block whose attempts up to n were made by another coordinator of the same ID, and are aborted. n
+// must be the answer to an [Inquire] with Past. Otherwise two coordinators could use the same attempt numbers.
 func NewBlockAfter(id ID, ts Timestamp, n uint32) *Block {
 	b := &Block{id: id, ts: ts, n: n}
 	b.begin()
@@ -114,9 +118,9 @@ func (b *Block) Join(p Participant) {
 	}
 }
 
-// Merge takes in a participant's record of this attempt. Records of an earlier attempt are the
-// caller's to drop. A record of another activation than before dooms the attempt, because what the
-// first one did is lost; so does one that has seen another version of what was read before.
+// Merge takes in a participant's record of this attempt. The caller must drop records of earlier attempts. Two kinds of
+// record doom the attempt: one from another activation of the grain than before, because what the first activation did is
+// lost, and one that has seen another version of a state that was read before.
 func (b *Block) Merge(rec Record) error {
 	if b.phase != Running {
 		return b.doom
@@ -143,8 +147,8 @@ func (b *Block) Merge(rec Record) error {
 // records.
 func (b *Block) Operate(o Operation) { b.own = append(b.own, o) }
 
-// Doom makes the attempt fail: a call inside it failed, so that what it did is not known. The first
-// reason stays. It returns that, or nil where the attempt is submitted and it is too late.
+// Doom makes the attempt fail, as when a call inside it has failed and its effects are unknown. It returns the first reason
+// that was given, or nil if the attempt is no longer running.
 func (b *Block) Doom(err error) error {
 	if b.phase != Running {
 		return nil
@@ -155,9 +159,9 @@ func (b *Block) Doom(err error) error {
 	return b.doom
 }
 
-// Wound dooms attempt a for an older block. It returns true where a must now be stopped: its context
-// cancelled, its participants told that it is aborted. Where it returns false, a is submitted, or over:
-// then the participant that sent the wound is told the outcome again.
+// Wound dooms attempt a for an older block. After true, the caller must stop a: cancel its context, and tell its
+// participants that it is aborted. After false, a is submitted or over, and the caller tells the outcome again to the
+// participant that sent the wound.
 func (b *Block) Wound(a Attempt) bool {
 	if a != b.Attempt() || b.phase != Running {
 		return false
@@ -176,8 +180,8 @@ func (b *Block) Participants() []Participant {
 	return ps
 }
 
-// AppendNodes appends the addresses of the participants that are not in nodes yet. If holding, it leaves out those that have
-// passed their locks on.
+// AppendNodes appends the addresses of the participants that are not in nodes yet. If holding is set, it leaves out the
+// participants whose locks were released early.
 func (b *Block) AppendNodes(nodes []string, holding bool) []string {
 	for i := range b.records.All {
 		if r := &b.records.All[i]; !(holding && r.Passed) && !slices.Contains(nodes, r.Participant.Node) {
@@ -190,7 +194,7 @@ func (b *Block) AppendNodes(nodes []string, holding bool) []string {
 // Records returns what the participants of the attempt have done. The caller must not change it.
 func (b *Block) Records() []Record { return b.records.All }
 
-// Passed notes that the attempt has passed the lock of a grain on.
+// Passed notes that the attempt has released the lock of a grain early: see [Turnstile.Pass].
 func (b *Block) Passed(grain wire.ID) { b.records.Pass(grain) }
 
 // Reads lists what the attempt's records have read so far, in no order; a state that two participants
@@ -218,8 +222,8 @@ func (b *Block) Submit(reply []byte, hasReply bool) (Decision, error) {
 	d := Decision{Attempt: b.Attempt(), Reply: reply, HasReply: hasReply}
 	all := b.records.All
 	for i := range all {
-		d.Reads = gather(d.Reads, all[i].Reads, len(all))
-		d.Writes = gather(d.Writes, all[i].Writes, len(all))
+		d.Reads = appendWithRoom(d.Reads, all[i].Reads, len(all))
+		d.Writes = appendWithRoom(d.Writes, all[i].Writes, len(all))
 	}
 	slices.SortFunc(d.Reads, func(x, y Read) int { return x.Key.Compare(y.Key) })
 	slices.SortFunc(d.Writes, func(x, y Write) int { return x.Key.Compare(y.Key) })
@@ -253,8 +257,8 @@ func (b *Block) Operations() (ops []Operation) {
 	return ops
 }
 
-// gather is append. It makes room for so many elements at first.
-func gather[T any](to, more []T, room int) []T {
+// appendWithRoom is append, but gives a nil slice the capacity room first.
+func appendWithRoom[T any](to, more []T, room int) []T {
 	if to == nil && len(more) > 0 {
 		to = make([]T, 0, room)
 	}

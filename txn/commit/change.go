@@ -11,7 +11,11 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// Opening is one life of a device's store, from when it is opened. Two copies of a store share no opening from then on.
+// This file defines what a device hands in, and its encoding. Devices make the changes, and a silo appends them to ledger 0
+// as a HandIn. handin.go applies that command, and receipt.go defines the answer.
+
+// Opening is one incarnation of a device: the time from one opening of its database (its store) to the next. Two copies of a
+// store never share an opening that began after the copy was made.
 type Opening struct {
 	Name   crdt.Actor // random; see crdt.FirstOpening
 	Device uint64     // random, and kept by the store
@@ -39,8 +43,8 @@ type Change struct {
 	Number   uint64 // in its sequence, from 1
 	// Its dots, under the name of the opening, are those after After, up to Last.
 	After, Last uint64
-	// Previous is the Sum of the change before it, and Sum a hash of both. They tell two changes of one name apart, which
-	// a machine makes that was cloned while it ran.
+	// Previous is the Sum of the change before this one, and Sum is a hash of Previous and Op. They tell two different
+	// changes with one number apart. A machine that was cloned while it ran makes such changes.
 	Previous, Sum uint32
 	Op            []byte
 	Group         Group
@@ -79,7 +83,8 @@ func (c *Change) appendDots(b []byte, n protowire.Number) []byte {
 	return wire.AppendUint(b, n, c.Last-c.After)
 }
 
-// readOpening drops the rest of the opening before it, as readKind drops the key.
+// readOpening reads the name of a new opening, and clears the fields that c has inherited from the previous change's
+// opening. readKind does the same for the variable.
 func (c *Change) readOpening(f wire.Field) error {
 	name, _ := f.Raw()
 	c.Opening = Opening{Name: crdt.Actor(name)}
@@ -98,7 +103,7 @@ const maxDots = 1 << 60
 // DecodeChange reads one field of [AppendChanges], and appends it to those before it. Op shares b's memory.
 func DecodeChange(changes []Change, b []byte) ([]Change, error) { return decodeChange(changes, b, nil) }
 
-// ungrouped has takeChange refuse the fields of a group, as builds do that lack them.
+// ungrouped is a sentinel. It has takeChange refuse the fields of a group, as builds before format 6 do.
 var ungrouped = new(Change)
 
 func decodeChange(changes []Change, b []byte, like *Change) ([]Change, error) {
@@ -116,7 +121,7 @@ func decodeChange(changes []Change, b []byte, like *Change) ([]Change, error) {
 }
 
 // HandIn applies the changes of devices that were not applied before, in their order. It is answered Done, with a [Handed] as
-// the reply. It is a form that builds know whose [view.Format] is 4.
+// the reply. It requires [view.Format] 4.
 //
 //pb:options append=Append given=decoding
 type HandIn struct {
@@ -124,7 +129,8 @@ type HandIn struct {
 	Owner Owner `pb:"1,omitzero,get=decodeOwner"`
 	// Now is the silo's clock, in nanoseconds since 1970.
 	Now int64 `pb:"2"`
-	// Device is who hands in. It has the answers to all changes of its openings that were born before Open.
+	// Device is the device that hands in. It has the answers to all changes of its openings that were born before the time
+	// Open.
 	Device uint64 `pb:"3"`
 	Open   int64  `pb:"4"`
 	// Shared says that peers may have seen these changes, and made others that refer to them.

@@ -6,6 +6,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// This file validates reads of variables. Variables have no versions, so a read names the log position that its replica had
+// reached, and the ledger looks for later deltas in its recent past (past.go).
+
 // Check says that an attempt has read a variable at a replica that had applied the log up to At. It holds while no entry
 // after At has changed the variable. Writes outside of blocks are not in the log, and do not count.
 type Check struct {
@@ -13,7 +16,7 @@ type Check struct {
 	At       uint64  `pb:"3"`
 }
 
-// Since is what the ledger knows of variables after the positions of some checks.
+// Since says what has happened to the variables of some checks since they were read.
 type Since struct {
 	// Pos is the position of the ledger.
 	Pos uint64

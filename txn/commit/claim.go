@@ -12,8 +12,9 @@ import (
 // claimMark begins the key of a claim outside of ledger 0. The numbers of the ledger and the slot follow.
 const claimMark = "@"
 
-// ClaimOf is the record by which a silo claims a slot in a ledger. A slot has several if its grains have chosen it, because the
-// ledger of a grain goes by its hash.
+// ClaimOf returns the key of the record by which a silo claims a slot in a ledger. Each save of a grain reads that record,
+// so a new claim fences the earlier silo. A slot that its grains have chosen has a claim in each ledger, because the ledger
+// of a grain goes by the grain's hash.
 func ClaimOf(kind string, slot, ledger int) StateKey {
 	key := strconv.Itoa(slot)
 	if ledger > 0 {

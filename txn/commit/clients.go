@@ -7,12 +7,12 @@ import (
 	"slices"
 )
 
-// clients are those that the ledger remembers. Most have stopped without an [End], so each is packed into some ten bytes.
-// The zero value is ready for use.
+// clients is a compact map from client number to client, used by outcomes. Most clients have stopped without an [End] and
+// stay for long, so each is packed into about ten bytes. The zero value is ready for use.
 type clients struct {
 	pages map[uint64]clientPage // by number / pageClients; none is empty
 	n     int
-	// last has those unpacked that were put last, by their numbers' remainders.
+	// last is a cache of the clients that were put last, unpacked. The index is the client number modulo 16.
 	last [16]struct {
 		client
 		number uint64
@@ -29,13 +29,13 @@ type clientPage struct {
 	records []byte
 }
 
-// find returns where the record of a client begins and ends, or twice where it belongs.
+// find returns where the record of client n begins and ends. If there is none, both are the offset at which it belongs.
 func (p clientPage) find(n uint64) (from, to int) {
-	place := byte(n % pageClients)
-	for from < len(p.records) && p.records[from] < place {
+	remainder := byte(n % pageClients)
+	for from < len(p.records) && p.records[from] < remainder {
 		from += int(p.records[from+1])
 	}
-	if from < len(p.records) && p.records[from] == place {
+	if from < len(p.records) && p.records[from] == remainder {
 		return from, from + int(p.records[from+1])
 	}
 	return from, from

@@ -10,6 +10,11 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// This file defines the entries of a ledger's log: the commands for client numbers and silos, the format versions, and the
+// encoding of an entry. Coordinators and silos encode entries, and Ledger.Apply decodes them. Other commands are in id.go
+// (Decision), change.go, erase.go, span_command.go and region_command.go. The functions put…, take… and most decode… are
+// generated into format_gen.go from the pb tags and directives.
+
 // Command is one thing that an entry asks of the ledger: [Register], [Decision], [Inquire], [Confirm],
 // [End], [Logged], [Left], [HandIn] or [Erase]; with several ledgers also [Prepare] and its kin, and with
 // regions [SetRegion] and its kin.
@@ -35,8 +40,7 @@ type Command interface {
 //
 //pb:options append=body given=decoding
 type Register struct {
-	// Owner is who may use the number. It is a form that builds know whose [view.Format] is 3: until all members do, leave
-	// it out.
+	// Owner is who may use the number. It requires [view.Format] 3: leave it out until all members have that.
 	Owner Owner `pb:"1,omitzero,get=decodeOwner,known=c.format>=formatV3"`
 }
 
@@ -47,10 +51,10 @@ type Register struct {
 type Inquire struct {
 	ID ID     `pb:"inline"`
 	N  uint32 `pb:"3,get=uint32Of"` // attempts up to N are aborted, later ones may commit; 0: all that will ever be
-	// Past, if not 0, is for a coordinator that takes an ID over from another, which may still run: N
-	// does not count, and the next Past attempts after the last that is known to be aborted are aborted.
-	// The answer's Attempt.N is given to nobody else: the attempts after it, see [NewBlockAfter], have
-	// names of their own as long as no coordinator makes more than Past of them.
+	// Past, if not 0, is for a coordinator that takes an ID over from another coordinator, which may still run. N is then
+	// ignored. The ledger aborts the next Past attempts after the last one that it knows to be aborted. No other asker gets
+	// the same Attempt.N as its answer. So the attempts after that one (see [NewBlockAfter]) have unique names, as long as
+	// no coordinator makes more than Past attempts.
 	Past uint32 `pb:"4,get=uint32Of"`
 }
 
@@ -79,8 +83,8 @@ type Logged struct {
 	Pos  uint64 `pb:"2"`
 }
 
-// Left takes a silo out of those that deltas are kept for, whatever it has not logged: no variable is kept on
-// it any more. Taking out who is not in changes nothing.
+// Left says that a silo keeps no variables any more. The ledger stops keeping deltas for it, even those that it has not
+// logged. For a silo that the ledger does not wait for, Left changes nothing.
 //
 //pb:options append=body decode=decodeLeft 1=Silo,get=siloNameOf
 type Left struct{ Silo string }
@@ -198,7 +202,7 @@ func (d Decision) format() byte {
 	return formatV1
 }
 
-// Form is the form of an entry. Builds that do not know it must not apply the entry.
+// Form is the format of an entry. Builds that do not know it must not apply the entry.
 func Form(entry []byte) int {
 	if len(entry) == 0 {
 		return formatV1
@@ -206,7 +210,7 @@ func Form(entry []byte) int {
 	return int(entry[0])
 }
 
-// Known returns an *Unknown for an entry of a form that this build does not know.
+// Known returns an *Unknown for an entry of a format that this build does not know.
 func Known(entry []byte) error {
 	if len(entry) > 0 && entry[0] > newestFormat {
 		return &Unknown{Format: int(entry[0])}
@@ -249,8 +253,8 @@ func decodeEntry(b []byte, into *scratch) ([]Command, error) {
 	return cmds, nil
 }
 
-// decodeCommand reads a command of an entry of that format. What is wrong with one is said as all builds say it that know
-// the format: it is a result, and so a part of the ledger's hash.
+// decodeCommand reads a command of an entry of that format. Its error texts become results, and so a part of the ledger's
+// hash. All builds that know the format must therefore return the same texts.
 func decodeCommand(n protowire.Number, b []byte, format byte) (Command, error) {
 	switch n {
 	case tagRegister:

@@ -7,11 +7,10 @@ import (
 
 // Config is what all replicas of one ledger must share: a difference in it makes them diverge.
 type Config struct {
-	// Effect applies a block's operation to a variable under the ledger's own actor. Own is that
-	// actor's part of the variable, nil at first; what it returns as newOwn is kept for the next one.
-	// It must be pure and deterministic, its error too; an error refuses the whole decision. It must
-	// not change its arguments, nor what it returned. An empty delta is not sent to anyone. Nil: every
-	// decision with operations is refused.
+	// Effect applies a block's operation to a variable under the ledger's own actor. own is what that actor remembers of the
+	// variable, nil at first. The ledger keeps newOwn, and passes it as own next time. Effect must be pure and
+	// deterministic, and so must its error, which refuses the whole decision. It must not change its arguments, nor what it
+	// has returned. An empty delta is not sent to anyone. Nil: every decision with operations is refused.
 	Effect func(variable wire.ID, own, op []byte) (delta, newOwn []byte, err error)
 	// EffectAfter is Effect for decisions that are Late; see [wire.LateLattice]. Where it returns a wire.ErrMissed the
 	// decision is refused as a Conflict. Nil: past is left out.
@@ -29,9 +28,9 @@ type Config struct {
 	// Past is about how many bytes are kept of what blocks did to variables lately, for operations that were prepared
 	// without it. A block that takes longer than that reaches back may be refused as a Conflict. Default 16 MiB.
 	Past int
-	// Silos are the founders, those that deltas are kept for from the beginning, 4,096 at most; others come
-	// in by [Logged], and any goes by [Left]. A delta is kept until each silo that is in then has logged
-	// it; while nobody is, nothing is kept. Silos may not change later: who is in is part of a snapshot.
+	// Silos are the founders: the silos that deltas are kept for from the beginning, 4,096 at most. [Logged] adds a silo,
+	// and [Left] removes one. A delta is kept until each silo in the set has logged it. While the set is empty, nothing is
+	// kept. The field must not change later. Snapshots have the present set.
 	Silos []string
 	// Window is how many sequences of a client are remembered, counted back from the highest; older
 	// ones are Forgotten. Default 65,536. More costs memory, fewer forgets blocks that run for long
@@ -40,8 +39,8 @@ type Config struct {
 	// Clients is how many clients are remembered; those that were quiet for longest give way.
 	// Default 65,536.
 	Clients int
-	// KeptBytes bounds the kept replies of one client; those of the lowest sequences are dropped, and what became of the
-	// blocks stays. Before the first entry of format 3 that is Forgotten, too. Default 16 MiB.
+	// KeptBytes bounds the kept replies of one client. The replies of the lowest sequences are dropped, and the outcomes of
+	// their blocks stay. Before the first entry of format 3, those outcomes are Forgotten too. Default 16 MiB.
 	KeptBytes int
 	// Number says which ledger of a cluster this is. Ledger 0 gives out client numbers. The others have states and outcomes
 	// alone.

@@ -7,6 +7,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// A cut is a snapshot read. This file has its types, and the read at one ledger. The coordinator keeps the versions (Cut),
+// and the leaders keep the values (Cuts in txn/host). Participants load those values without locks (Loaded, Firsts).
+// route_cut.go takes a cut across several ledgers.
+
 // Cut has the versions of some states that were committed and current at one moment. A block that only reads takes one after
 // a conflict, and the leaders keep the values for it. An attempt that has read nothing else is valid without a lock or an
 // entry: the moment lies between the block's beginning and its end.
@@ -47,7 +51,7 @@ func (c *Cut) Reads() []Read {
 	return reads
 }
 
-// Covers says whether all reads are of the cut.
+// Covers says whether the cut has been taken, and has the version of each read.
 func (c *Cut) Covers(reads []Read) bool {
 	return c != nil && (c.Moment == CutAt || c.Moment == CutAfter) && !slices.ContainsFunc(reads, func(r Read) bool {
 		version, ok := c.Versions[r.Key]
@@ -73,7 +77,8 @@ type Loaded struct {
 	Until time.Time
 }
 
-// Firsts has the first state that was read of each grain without a lock. The zero value has none.
+// Firsts has, for each grain, the first state that an attempt has read without a lock. It keeps the attempt from seeing two
+// states of one grain that never existed together. The zero value has none.
 type Firsts map[wire.ID]firstRead
 
 type firstRead struct {
@@ -115,7 +120,7 @@ func (l *Ledger) Cut(reads []Read, copies []Check, room int) (_ []Value, _ Since
 	return values, l.variables.since(copies, room), true
 }
 
-// Replaced returns those of reads whose values have other versions, with these.
+// Replaced returns the reads whose version differs from that of values[i], each with the version of the value.
 func Replaced(reads []Read, values []Value) (stale []Read) {
 	for i, r := range reads {
 		if values[i].Version != r.Version {

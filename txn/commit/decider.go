@@ -9,6 +9,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// This file decides whether a block commits. Ledger.Apply calls decide for each Decision, with the ledger's lock held.
+// decide first checks earlier outcomes, prepares, versions and reads of variables (examine), and computes the deltas. Only
+// if all that succeeds does it change states and variables.
+
 // decider has the rules for atomic blocks: it validates reads, decides blocks, and applies those that commit. It also
 // owns the state of blocks that span ledgers, whose rules are in decider_span.go.
 //
@@ -114,7 +118,7 @@ func cloneValues(writes []Write) []Write {
 
 // Validate returns those of reads that do not name the committed, current version, with the current
 // one, in key order: the check of a read-only block. As with [Ledger.Load], the caller first makes sure
-// that this replica is as far as the log was after the block's last read. One that has halted never is: all are stale.
+// that this replica is as far as the log was after the block's last read. A halted replica calls all reads stale.
 func (l *Ledger) Validate(reads []Read) (stale []Read) {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
@@ -127,7 +131,8 @@ func (l *Ledger) Validate(reads []Read) (stale []Read) {
 // fewParts is how many reads are compared faster than they are put into a map.
 const fewParts = 8
 
-// isPlain says that d has few reads, of different states, and writes some of these in the same order.
+// isPlain is the fast path of check. It says that d has few reads, all of different states, and that its writes are of some
+// of those states, in the same order.
 func (d Decision) isPlain() bool {
 	if len(d.Reads) > fewParts {
 		return false

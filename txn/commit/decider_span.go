@@ -5,9 +5,12 @@ import "slices"
 // This file has the rules of decider for blocks that span ledgers: two-phase commit. Each participant logs a Prepare. The
 // coordinating ledger, the home, logs a Conclude or an Abort. Then each participant logs a Finish, and the home a Settled.
 
-// obstacles says which prepares are in the way of a decision. The decision waits for a prepare that has read what the decision
-// writes, or that writes what the decision has read. But a decision that is not alone loses if it has read the version that a
-// prepare replaces. It may hold states in other ledgers, so the two blocks could wait for each other.
+// obstacles says which prepares are in the way of d. d must wait for a prepare that has read what d writes, or that writes
+// what d has read.
+//
+// alone says that d is a whole block, and not one ledger's share. A share that has read the version which a prepare replaces
+// does not wait, but fails: lost has those reads. Its block may hold states in other ledgers, so the two blocks could wait
+// for each other.
 func (b *decider) obstacles(d Decision, alone bool) (wait bool, lost []Read) {
 	if len(b.spans.holds) == 0 {
 		return false, nil

@@ -12,7 +12,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// What a decoder takes, and what it says of the rest, is a part of the ledger's hash. So neither may ever change.
+// This file has the hand-written helpers of the generated decoders (format_gen.go), and the memory that Ledger.Apply reuses
+// to decode entries with few allocations. Which bytes a decoder accepts, and its error texts for the rest, are a part of the
+// ledger's hash. So neither may ever change.
 //
 //pb:package loose cast vet=vetField unknown=unknownField
 
@@ -82,12 +84,12 @@ type scratch struct {
 // scratchParts is how many reads, writes and operations a scratch keeps room for.
 const scratchParts = 1 << 10
 
-// decodeCommand reads the command at a place of an entry. The scratch may be nil.
-func (s *scratch) decodeCommand(n protowire.Number, b []byte, format byte, place int) (_ Command, err error) {
+// decodeCommand reads the command with that index in its entry. The scratch may be nil.
+func (s *scratch) decodeCommand(n protowire.Number, b []byte, format byte, index int) (_ Command, err error) {
 	switch {
-	case s != nil && place == 0 && n == tagDecision:
+	case s != nil && index == 0 && n == tagDecision:
 		return &s.decision, takeDecision(b, &s.decision, decoding{format: format, names: &s.kinds})
-	case s != nil && place == 1 && n == tagConfirm:
+	case s != nil && index == 1 && n == tagConfirm:
 		s.confirm, err = decodeConfirm(b)
 		return &s.confirm, err
 	}
@@ -129,7 +131,7 @@ func (k *kinds) of(name []byte) string {
 	return *known
 }
 
-// decoding is what the decoders of an entry's parts know.
+// decoding is the context that the generated decoders get: the entry's format, and where they may find strings to share.
 type decoding struct {
 	format byte
 	borrow bool   // names alias the entry, and must not be kept

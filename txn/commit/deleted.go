@@ -9,8 +9,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// A deleted variable stays deleted. So no old copy of it can come back, and no dot of it is made twice. The ledger keeps a record
-// under its tag, with the position of the deletion. Another record marks its family, so that variables of other families need no hash.
+// A deleted variable stays deleted. So no old copy of it can come back, and no dot of it is made twice. The ledger keeps a
+// record under the variable's [Tag], with the position of the deletion. A second record, of this kind, marks the variable's
+// family, so that a look-up in any other family need not compute a hash.
 const deletedFamiliesKind = "martinelli.deleted-families"
 
 func deletedFamily(kind string) StateKey {

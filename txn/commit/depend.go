@@ -2,6 +2,9 @@ package commit
 
 import "github.com/martinelli-go/martinelli/grains/wire"
 
+// The leader of a ledger calls Dependencies before it appends an entry (see Order in txn/host). It holds a decision back
+// until the decisions whose versions that one has read are in the log.
+
 // Dependencies says how an entry that is not in the log yet relates to others. Makes is the attempt whose versions it
 // installs, if any. The versions that it has read and that are not current are appended to missing. Only the first command
 // counts, and one that cannot be read has none: Apply says what is wrong with it.

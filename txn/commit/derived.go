@@ -9,6 +9,11 @@ import (
 	"slices"
 )
 
+// This file stores the rows of indexes beside a ledger's states. When a write commits, the ledger only appends it to a queue
+// of rows (derivedQueues.queue). Later, a goroutine of cluster/silo/internal/indexes reads that queue, runs the
+// application's code, and replaces the queued rows by index rows in one Change. In this file a family is a kind and a state
+// number (familyOf), and the owner is the code that uses a Derived.
+
 // Derived is rows that a silo makes of the states of one kind and number, by the application's code. That code may be slow, so
 // the ledger does not call it. The ledger only queues each write. The rows and the queue lie beside the lists, so a checkpoint
 // has them with the states of one moment. Replicas may differ in them.
@@ -203,8 +208,8 @@ type Queued struct {
 // Queue calls each with the writes after a position, in order, until that returns false.
 func (r DerivedRows) Queue(after uint64, each func(Queued) bool) error {
 	return r.Scan(queuedRow, queuedAt(after+1), func(row, value string) bool {
-		place := row[len(queuedRow):]
-		q := Queued{Row: row, Pos: binary.BigEndian.Uint64([]byte(place[:8])), Key: place[8:], Delete: value == ""}
+		position := row[len(queuedRow):]
+		q := Queued{Row: row, Pos: binary.BigEndian.Uint64([]byte(position[:8])), Key: position[8:], Delete: value == ""}
 		if !q.Delete {
 			q.Value = []byte(value[1:])
 		}

@@ -30,14 +30,14 @@ func newDevices(rows Rows, records ownRecords, usage *usages) *devices {
 }
 
 const (
-	// keptOpenings is how many openings of a device are remembered although it has their answers: a copy of its store
-	// may lack them. maxOpenings is how many are remembered at all.
+	// keptOpenings is how many openings of a device are remembered even if the device has their answers, because a copy of
+	// its database may lack them. maxOpenings is the hard limit.
 	keptOpenings, maxOpenings = 8, 1024
 	// sharedTime is how long an opening is remembered to which changes of peers may refer.
 	sharedTime = int64(30 * 24 * time.Hour)
 	// DeviceTime is how long a device is remembered after its last change.
 	DeviceTime = 400 * 24 * time.Hour
-	// sweepTime is how often devices are looked at for that.
+	// sweepTime is how often the ledger looks for devices that are older than that.
 	sweepTime = int64(24 * time.Hour)
 	// jumpTime is the longest step of time between two sweeps that counts. A longer one may come from a silo with a wrong clock.
 	jumpTime = 30 * sweepTime
@@ -55,7 +55,7 @@ type receiptKey struct {
 
 // device is copied before it is changed: a snapshot may be reading it.
 type device struct {
-	// horizon is the last birth of the openings that are forgotten. One that is not known and was born later is new.
+	// horizon is the latest Opening.Born among the forgotten openings. An unknown opening that was born after it is new.
 	horizon  int64
 	openings []opening // by birth
 }
@@ -63,7 +63,7 @@ type device struct {
 // opening is what the ledger remembers of an [Opening].
 type opening struct {
 	name          crdt.Actor
-	born, touched int64 // touched is without the skipped time
+	born, touched int64 // touched is a time from deviceTimes.believed
 	shared        bool
 	bytes, denied int64 // of its receipts: see chargeReceipt
 }
@@ -103,7 +103,9 @@ func (d *devices) update(in *HandIn, id uint64, one *device) {
 	d.put(k, *one)
 }
 
-// prunes says whether a hand-in makes the ledger forget o, which is the oldest of so many openings of a device.
+// prunes says whether a hand-in makes the ledger forget o. o is the oldest opening of device id, which has of openings. The
+// opening is still needed if another device hands in, if the device lacks its answers, or if changes of peers may refer to
+// it.
 func (d *devices) prunes(in *HandIn, id uint64, o opening, of int) bool {
 	needed := id != in.Device || o.born >= in.Open || o.shared && d.times.believed(in.Now)-o.touched < sharedTime
 	return of > keptOpenings && (!needed || of > maxOpenings)
@@ -121,18 +123,19 @@ func (d *devices) chargeReceipt(owner Owner, o *opening, v wire.ID, refused bool
 
 // deviceTimes is what the ledger knows of time. It has no clock, so all comes from [HandIn.Now], in nanoseconds since 1970.
 type deviceTimes struct {
-	latest  int64 // the bound of timestamps of the last change
-	swept   int64
+	latest  int64 // the last result of next
+	swept   int64 // when the ledger last looked for old devices
 	horizon int64 // of devices that are not remembered
-	skipped int64 // the sum of the steps that were not believed
+	skipped int64 // the sum of the jumps of time that were longer than jumpTime
 }
 
 // believed returns a time without the steps that were longer than jumpTime.
 func (t *deviceTimes) believed(now int64) int64 { return now - t.skipped }
 
-// next returns the greatest timestamp that the next change may have. It grows, so that bounded writes keep their order. It is
-// a little ahead, because a write must win over what it has observed, also from a silo whose clock is. It does not follow a
-// silo whose clock was far ahead.
+// next returns the greatest timestamp that the next change may have. The bound grows with each call, so writes that are cut
+// down to it keep their order. It is a little ahead of now, because a write must win over what it has observed, even if that
+// came from a silo with a fast clock. If the last bound is a minute or more ahead, it came from a wrong clock, and is
+// ignored.
 func (t *deviceTimes) next(now int64) int64 {
 	bound := now + int64(crdt.DefaultMaxDrift)
 	if t.latest >= bound && t.latest-bound < int64(time.Minute) {

@@ -2,6 +2,9 @@
 // machines without I/O, clocks or goroutines; hosts drive them over a log and a network.
 // It is an engine, and not for applications: see docs/stability.md.
 //
+// Package txn/host drives [Block], [Router] and [Recovery]. Package grains/host drives [Turnstile], [Versions] and [Lines]. A silo
+// applies the Raft log of each ledger that it has a replica of to a [Ledger].
+//
 // # Terms
 //
 //   - An [Attempt] is one try of a block. A version of a state is named after the attempt that has made it.
@@ -13,9 +16,42 @@
 //   - The records of silos are those states that are not the application's: see [OfApplication].
 //   - A [Cut] is a snapshot read: the versions of some states at one moment.
 //   - The home of a block is its coordinating ledger. A share is the part of a decision that concerns one ledger.
-//   - An [Opening] is the time from one opening of a device's database to the next. It has a random name.
+//   - The decision of a block that spans ledgers has a [Sum], its hash. A [Tally] counts the blocks that two ledgers share.
+//   - A format is a version of the encodings. The Format of the membership (cluster/view) is the newest that all silos know.
+//   - To wound an attempt is to have its coordinator abort it, because an older block needs what it holds (wound-wait).
+//   - A [Turnstile] is the admission queue and the lock of one activation. The opener is the call that began a block in its own turn.
+//     To pass a lock on is early lock release: the attempt frees the lock before it is submitted.
+//   - A plan names the grains that a block will call. A line ([Lines]) is the queue of planned attempts at one grain, and a [Place]
+//     is an attempt's position in it.
+//   - A decision is late (Decision.Late) if its operations also observe the blocks that committed after they were prepared.
+//   - The own part of a variable is what the ledger's [Actor] must remember to make its next delta of that variable.
+//   - A horizon says how far the ledger has forgotten: the ids of a client, or the openings of a device.
+//   - A floor is the last position at which a state may have been deleted. In the outbox, it is the position that all silos have logged.
+//   - To capture is to take a cheap, read-only copy of one moment, which must be released.
+//   - A [Mark] is a state's entry in a sorted list. A [Trail] hears the writes of each entry, and a feed ([Ledger.Feed]) its deltas.
+//   - An era is one of two things. In past.go it is a segment of the recent deltas. For regions it is a stretch of a ledger's log
+//     under one random name, which changes whenever the ledger may have gone back in time (see cluster/internal/history).
 //   - A page is a program for browsers, built with the tag martinelli_page. It uses the encodings here, but runs no ledger, and is
-//     built without the files that need SHA-256.
+//     built without the files that need SHA-256. (A [ListPage] and a page of memory have the usual meanings.)
+//
+// For devices:
+//
+//   - An [Opening] is one incarnation of a device: the time from one opening of its database to the next. It has a random name.
+//   - A [Sequence] is the changes that one opening has made to one variable. A change is counted once it is applied or refused.
+//   - A [Receipt] says how far the ledger has counted a sequence. A [Fold] in it maps a range of the device's dots to the ledger's.
+//   - A sequence has forked if two different changes have the same number in it, as after a running device was cloned.
+//   - A device is gone if the ledger has forgotten it, but has not yet purged it: replaced its receipts by a [Tombstone].
+//   - A [Tag] is a hash that stands for a variable's name.
+//   - The [Ties] of a variable are the other variables that recent groups have changed together with it. The ledger stores the
+//     set of variables of a group as a circle, and a variable's membership in that set as a seat.
+//   - A tap ([Ledger.Tap]) is a temporary subscription to the deltas of some variables. A [Trace] is what it has of one variable.
+//
+// For regions:
+//
+//   - An [Origin] is a region between two restores. A [Serial] names one entry of an origin, and a [Vector] is a version vector.
+//   - The stage ([Staged]) has the pieces of a transfer of states that are received and not yet joined.
+//   - To trim is to drop old entries from a region's log. To scrub is to remove the key and the deltas of a deleted variable from it.
+//   - [Tidy] is the command that does a bounded part of such background work.
 //
 // # The way of a block
 //
@@ -162,10 +198,11 @@
 // with the next number of its origin. A [Vector] says how many entries of each origin a ledger has applied.
 //
 // The ledger logs each entry that it applies, its own and foreign ones. That order is causal. [Ledger.Export] gives another region
-// what that lacks, in this order, so the writes of a dead region are passed on. The [Import] names all that the sender has left
-// out, and the receiver takes it only if it has that. It applies each entry within one of its own, and publishes the deltas as
-// those of a block. So checks of variables, and later operations, see no difference. An Import also says what its sender has. The log
-// drops what all regions have, and its oldest entries when it is over its bound.
+// the entries that it lacks, in this order, so the writes of a dead region are passed on. The [Import] names the entries that the
+// sender has left out, and the receiver takes the Import only if it has them. The receiver applies each foreign entry within one
+// entry of its own ledger, and publishes the deltas like those of a block. So checks of variables, and later operations, see no
+// difference. An Import also says what its sender has. The log drops what all regions have, and its oldest
+// entries when it is over its bound.
 //
 // A region that lacks a dropped entry gets states, in pieces ([Piece]):
 //

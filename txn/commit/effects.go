@@ -9,13 +9,17 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// This file turns a decision's operations on variables into deltas, by calling the functions of Config. decider.decide calls
+// effectsOf before it changes anything, so an error refuses the whole block. variables.commit then installs the result.
+// "Own" is what the ledger's actor remembers of a variable to make its next delta.
+
 // effects are what a decision's operations do, computed before anything is changed.
 type effects struct {
 	own    map[wire.ID][]byte
 	deltas []Delta
-	global []GlobalChange // those deltas, or that delta, which other regions get
+	global []GlobalChange // the deltas of global variables, for other regions
 
-	// Most decisions have one operation. Then these stand in place of the others.
+	// Most decisions have one operation. Then one is set, and delta and newOwn replace deltas and own, to save allocations.
 	one    bool
 	delta  Delta
 	newOwn []byte
@@ -79,8 +83,9 @@ func (v *variables) effectsOf(d Decision) (e effects, err error) {
 	return e, err
 }
 
-// keepsOwn says whether the ledger keeps what an operation has left of its actor's part. Only a delta tells a region the key of a
-// global variable. Without one, a deletion from another region could not find that part.
+// keepsOwn says whether the ledger stores the own part that an operation has returned. For a global variable it does so only
+// if there is a delta. A region learns the key of such a variable only from a delta, and without the key a deletion from
+// another region could not find the own part.
 func (v *variables) keepsOwn(variable wire.ID, delta []byte) bool {
 	return len(delta) > 0 || v.actorOf(variable) == Actor
 }
@@ -102,25 +107,25 @@ func (v *variables) globalOf(deltas ...Delta) (global []GlobalChange, _ error) {
 // operation, which it may keep.
 func (v *variables) effect(own []byte, late bool, past operationPast) (delta, newOwn []byte, err error) {
 	variable, op := past.op.Variable, v.copies.of(past.op.Op)
-	var lent wire.Past
+	var lentPast wire.Past
 	if late && v.config.EffectAfter != nil {
 		past.eras, past.object, past.blindOps = v.past.eras, v.config.Object, v.faults.blindOps
-		v.lent, lent = past, &v.lent
+		v.lentPast, lentPast = past, &v.lentPast
 	}
 	actor := v.actorOf(variable)
 	exact, err := v.exactLattice(variable, op, actor)
 	switch {
 	case err != nil:
 	case exact != nil:
-		delta, newOwn, err = exact.EffectExactly(actor, own, op, lent, nil)
+		delta, newOwn, err = exact.EffectExactly(actor, own, op, lentPast, nil)
 	case actor != Actor:
 		err = errors.New("its type cannot be global")
-	case lent != nil:
-		delta, newOwn, err = v.config.EffectAfter(variable, own, op, lent)
+	case lentPast != nil:
+		delta, newOwn, err = v.config.EffectAfter(variable, own, op, lentPast)
 	default:
 		delta, newOwn, err = v.config.Effect(variable, own, op)
 	}
-	v.lent = operationPast{}
+	v.lentPast = operationPast{}
 	if err != nil {
 		return nil, nil, fmt.Errorf("an operation on %v: %w", variable, err)
 	}

@@ -6,17 +6,17 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// Erase takes out of the ledger what no block can delete. It is answered Done, and is a form of [DeleteFormat].
+// Erase takes out of the ledger what no block can delete. It is answered Done, and requires [DeleteFormat].
 //
 //pb:options append=body decode=decodeErase
 type Erase struct {
-	// The chosen slot of this grain moves to [HiddenPlace].
+	// Grain is the erased grain. The record of the slot that it has chosen moves to [HiddenPlace].
 	Grain wire.ID `pb:"1=Kind 2=Key"`
 	// Replies drops all kept replies, because nobody knows whose data they have. What became of their blocks stays.
 	Replies bool `pb:"3"`
 	// Variable says that Grain names a variable, which is deleted for good.
 	Variable bool `pb:"4"`
-	// Reasons takes the texts out of the denials in some receipts, because nobody knows whom they name. It is a form of
+	// Reasons takes the texts out of the denials in some receipts, because nobody knows whom they name. It requires
 	// [ReasonsFormat]. The answer's Reply, if there is one, is the From of the next command.
 	Reasons bool   `pb:"5"`
 	From    string `pb:"6"`

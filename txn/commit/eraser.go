@@ -9,8 +9,12 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// HiddenPlace is the record of the slot that an erased grain had chosen. The choice cannot be forgotten: a silo whose replica is
-// behind would serve the grain in the old slot, while another serves it in a new one.
+// This file applies Erase, with the ledger's lock held. Commands reach it through regions.erase, which first logs the
+// deletion of a global variable for the other regions. regions.join calls it for deletions that come from those.
+
+// HiddenPlace is the key, a hash without the grain's name, under which the ledger keeps the slot that an erased grain had
+// chosen. The choice cannot be forgotten: a silo whose replica is behind would serve the grain in the old slot, while
+// another serves it in a new one.
 func HiddenPlace(grain wire.ID) StateKey {
 	sum := sha256.Sum256(wire.AppendText(wire.AppendText(nil, grain.Kind()), grain.Key()))
 	return StateKey{Grain: wire.NewID("martinelli.places", hex.EncodeToString(sum[:16])), State: wire.PlaceState}

@@ -19,7 +19,8 @@ var (
 	ErrConflict = errors.New("a state that was read has changed")
 	// ErrRefused says that someone who asked for the block's outcome had its abort recorded.
 	ErrRefused = errors.New("the block had been aborted by an inquiry")
-	// ErrCallOver says that the call from outside whose part the block is was called aborted, or was retried.
+	// ErrCallOver says that the block is a part of a call from outside, and that this call has been reported as aborted, or
+	// retried.
 	ErrCallOver = errors.New("the call that the block is a part of was made again, or its outcome was asked for")
 	// ErrTakenOver says that another coordinator goes on with the block's ID: what becomes of it is in
 	// doubt here.
@@ -45,11 +46,11 @@ func (e *InDoubtError) Error() string {
 
 func (e *InDoubtError) Unwrap() error { return e.Err }
 
-// Unknown says that an entry of the log requires something of a build that this one does not have. A replica that
-// left the entry out would differ from the others from then on: it stops, and goes on once the silo has been started
-// with a build that has it.
+// Unknown says that an entry of the log requires something that this build lacks. A replica that skipped the entry would
+// differ from the others from then on. So it halts, until the silo is started with a build that can apply the entry.
 type Unknown struct {
-	// Format is the form of the entry, 0 where that is known; Variable a variable that it changes, "" for none.
+	// Format is the entry's format, or 0 if this build knows that format. Variable is an unknown variable that the entry
+	// changes, or "".
 	Format   int
 	Variable string
 }

@@ -4,6 +4,9 @@ package commit
 
 import "slices"
 
+// This file has the quota of outcomes for each principal, and surplus.go that for quiet clients. Silos call both from time
+// to time, and append the commands that they return. A client is quiet if it has taken part in no recent entry.
+
 const (
 	// KeptForOwner is how many bytes a ledger keeps of the outcomes of one principal's blocks.
 	KeptForOwner = 128 << 20
@@ -13,9 +16,10 @@ const (
 	KeptQuiet = 2048
 )
 
-// Excess returns commands that make the ledger forget the quietest clients of principals that take too much, so that those of others
-// need not give way. A principal's outcomes may take limit bytes. When three quarters of Config.Clients are taken, a principal
-// keeps a 64th of them. Zero is a replica of ledger 0, which knows the owners.
+// Excess returns commands that make the ledger forget the quietest clients of principals that take too much, so that the
+// clients of other principals are not pushed out. A principal's outcomes may take limit bytes. When three quarters of
+// Config.Clients are taken, a principal keeps a 64th of Config.Clients. zero is a replica of ledger 0, which knows the
+// owners.
 func (l *Ledger) Excess(zero *Ledger, limit int) (forget []Command) {
 	l.mu.RLock()
 	tooMany := l.outcomes.clients.len() - l.config.Clients*3/4

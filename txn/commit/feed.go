@@ -2,13 +2,17 @@ package commit
 
 import "slices"
 
+// A feed tells one listener the deltas of each entry, in log order, under the ledger's lock. The silo uses it to serve
+// devices whose variables are changed by groups (cluster/silo/internal/edges). The feed is silent until a given record
+// exists, so a cluster without groups pays little.
+
 // Fed is what one entry has done to variables.
 type Fed struct {
 	Pos    uint64
 	Deltas []Delta
 	// Group is the position of the last entry with a group of changes, or of a later snapshot.
 	Group uint64
-	// Record is the value of the state that Feed was given.
+	// Record is the value of the state whose key was passed to [Ledger.Feed].
 	Record string
 	// Gap says that the deltas of earlier entries were not told.
 	Gap bool
@@ -21,8 +25,8 @@ type feed struct {
 	record string
 }
 
-// Feed has tell called with each entry that changes a variable or a state, from when that state exists until cancel is called.
-// A ledger has one feed. tell must return at once, and not use the ledger.
+// Feed calls tell for each entry that changes a variable, or the record with that key. Calls begin when the record exists,
+// and end with cancel. A ledger has one feed. tell must return at once, and not use the ledger.
 func (l *Ledger) Feed(key StateKey, tell func(Fed)) (cancel func()) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -7,12 +7,14 @@ import (
 	"slices"
 )
 
-// The ledger forgets a device that has changed nothing for DeviceTime, in two steps.
+// The ledger forgets a device that has changed nothing for DeviceTime, in two steps. Both run while a HandIn is applied.
 //
-// Earlier releases forget all old devices in one entry, and the results of later entries depend on that. So a sweep does the same,
-// but in memory alone: the devices are gone, and their receipts count no more. Later hand-ins purge them, a few at a time: they
-// replace the receipts by a tombstone. A hand-in purges whole devices, and always those that it names.
-// No result, tombstone or stream of a snapshot shows how far that is.
+// First, the daily sweep marks all old devices as gone, in memory alone. Their receipts are ignored from then on. It marks
+// all at once because earlier releases forget them in one entry, and the results of later entries depend on that.
+//
+// Second, later hand-ins purge the gone devices, a few at a time: they replace the receipts by a tombstone. A hand-in purges
+// whole devices, and always those that it names. No result, tombstone or stream of a snapshot shows how far purging has
+// come.
 
 // purgedAtOnce is after how many bytes of receipts a hand-in purges no further device. That is about 256 receipts.
 const purgedAtOnce = 56 << 10

@@ -7,8 +7,12 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// Group is the place of a change among those that take effect all or none. It is zero for a change that stands alone. The changes
-// of a group are adjacent in a list. An entry with a group is a form that builds know whose [view.Format] is 6.
+// This file applies a group: changes of a device that take effect all or none. handIns.apply calls takeGroup for each group
+// of a hand-in. It computes all effects first (try), and then counts every change as applied, or every change as refused. A
+// unit is a group, or a change that stands alone.
+
+// Group says which group a change is in, and at which index. It is zero for a change that stands alone. The changes of a
+// group are adjacent in a list. An entry with a group requires [view.Format] 6.
 type Group struct {
 	ID          uint64 // random, and not 0
 	Index, Size uint32
@@ -48,7 +52,7 @@ func Whole(unit []Change) bool { return !unit[0].Grouped() || len(unit) == int(u
 
 // takeGroup applies all changes of a group, or counts them all as refused.
 //
-// A device hands in a part of a group if it has the receipts of the rest. If the ledger lacks that part, or a change before
+// A device hands in a part of a group if it has the receipts of the rest. If the ledger lacks that rest, or a change before
 // the group, it counts nothing: another device may still bring all.
 func (h *pendingHandIn) takeGroup(group []Change) {
 	next, forked := h.uncounted(group)

@@ -11,6 +11,11 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// This file applies a HandIn, the changes that devices have made. Ledger.Apply calls it with the lock held. Each change is
+// compared with the Receipt of its Sequence. A change that is counted already is skipped, the next one is applied or
+// refused, and any other stops the sequence. Applying replaces the device's dots by dots of the ledger's Actor. At the end,
+// finish publishes one delta for each variable, and stores the receipts. Groups are in group.go.
+
 // handIns applies the changes that devices hand in. It decides whether each takes effect, has variables make the deltas, and
 // has devices keep the receipts. The state of one command is a pendingHandIn.
 type handIns struct {
@@ -38,7 +43,7 @@ type pendingHandIn struct {
 	copies   map[uint64]*device // of the devices that it names; they are stored at the end
 	answers  map[Sequence]*pendingAnswer
 	order    []*pendingAnswer
-	observed receiptRecord // the last that became has read
+	observed receiptRecord // caches the last receipt that the method became has read
 	deltas   map[wire.ID][][]byte
 	changed  []wire.ID // in the order of their first deltas
 	failed   map[wire.ID]*failures
@@ -190,7 +195,7 @@ func (h *pendingHandIn) device(id uint64) *device {
 	return h.copies[id]
 }
 
-// effect is what a change does under the ledger's name, or why it does nothing.
+// effect is what a change does under the ledger's actor. If cause is set, the change is refused instead.
 type effect struct {
 	delta, own []byte
 	fold       Fold
@@ -251,7 +256,8 @@ func (h *pendingHandIn) takeEffect(c *Change, r *Receipt, e effect) {
 	}
 }
 
-// became translates observed dots of a device. Those of an overlay are no part of any state here.
+// became translates dots that a change has observed on its device into the ledger's dots. It skips dots whose actor is no
+// opening, such as those of an overlay: they are no part of any state here.
 func (h *pendingHandIn) became(variable wire.ID, run crdt.Run, each func(crdt.Run)) error {
 	if !run.Actor.IsOpening() {
 		return nil

@@ -7,19 +7,20 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// A replica admits a change of a text that builds on an earlier change of the same entry. Only the ledger knows whether that one
-// takes effect: it may have been refused before, and its answer lost. What was typed onto it would never show.
+// An orphan is an edit of a text that builds on an edit which has failed. It would never show, so effectOf refuses it.
 //
-// A change of a forgotten opening counts as failed too, because it may never be applied. Devices wait for its answer before they
-// hand in what other openings have typed onto it.
+// A replica admits an edit that builds on an earlier change of the same entry. Only the ledger knows whether the earlier
+// change takes effect: it may have been refused before, and the answer lost. A change of a forgotten opening counts as
+// failed too, because it may never be applied. So devices wait for the answer to such a change before they hand in edits of
+// other openings that build on it.
 
 // failures is the changes of one variable that were admitted, and have had no effect.
 type failures struct {
-	unread   [][]byte
-	inserted crdt.Context
+	unread   [][]byte     // their operations, until orphaned needs them
+	inserted crdt.Context // what the operations that were read would have inserted
 }
 
-// noteFailures follows the taking of some changes.
+// noteFailures remembers those changes of a unit that have had no effect. It is called after each unit is taken.
 func (h *pendingHandIn) noteFailures(changes []Change) {
 	for i := range changes {
 		c := &changes[i]

@@ -7,6 +7,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// A device may hand in changes of a variable that has been deleted, and whose key must not be stored again. Hide replaces
+// such names by hashes. The gateway calls it before it appends a HandIn, and the ledger calls it again, because that silo
+// may have been behind. Reveal puts the names back into the answer.
+
 // deletedKind is the kind of the names that stand for deleted variables.
 const deletedKind = "martinelli.deleted"
 
@@ -15,7 +19,7 @@ func shortName(variable wire.ID) wire.ID {
 	return wire.NewID(deletedKind, strconv.FormatUint(Sequence{Variable: variable}.hash(), 16))
 }
 
-// Hidden has the deleted variables of a hand-in, by the names that stand for them.
+// Hidden maps the hashed names in a hand-in back to the deleted variables.
 type Hidden map[wire.ID]wire.ID
 
 // Hide refuses the changes of deleted variables, with the rest of their groups, and replaces their names by hashes. The ledger

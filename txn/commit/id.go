@@ -9,6 +9,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// This file has the types that coordinators, participants and the ledger share: the names of blocks, attempts and states,
+// the age of a block, and the Decision (the commit record) with its parts.
+
 // ID names one atomic block over all its attempts. At most one attempt of an ID commits.
 type ID struct {
 	Client uint64 `pb:"1"` // the coordinator, a number that the log gave out (see [Register]); from 1
@@ -25,9 +28,9 @@ func (id ID) Compare(o ID) int {
 
 func (id ID) String() string { return fmt.Sprintf("%d.%d", id.Client, id.Seq) }
 
-// Attempt names one run of a block, and with it every version that the run makes. A version is never
-// named by a number: an attempt that failed and one that did not may both make "version 6", and who
-// read the first would commit upon the second. The zero Attempt as a version means "absent": never written, or deleted.
+// Attempt names one try of a block, and also every version that this try writes. A counter would not do as a version: a
+// failed attempt and a committed one could both make "version 6", and a block that had read the first would commit on top of
+// the second. The zero Attempt as a version means "absent": never written, or deleted.
 type Attempt struct {
 	ID ID     `pb:"inline"`
 	N  uint32 `pb:"3,get=uint32Of"` // from 1; a retry keeps the ID and has the next N
@@ -60,12 +63,13 @@ type Timestamp struct {
 // Older says whether t is older than o, and so may wound it.
 func (t Timestamp) Older(o Timestamp) bool { return t.Compare(o) < 0 }
 
-// Bounded is the age that counts of an attempt whose coordinator is a client, by the clock of the silo that it comes to.
-// Clients take the time from the silos; those of the first release do not. If the clock is surely wrong, the attempt
-// gives way to all others, and once it has lost a few times they give way to it: so it starves neither them nor itself.
+// Bounded returns the timestamp that a silo uses for an attempt whose coordinator is a client. now is the silo's clock.
+// Clients take the time from the silos, but those of the first release do not. If the client's clock is surely wrong, the
+// attempt counts as the youngest of all, and after fewLosses attempts as the oldest. So it starves neither other blocks nor
+// itself.
 func (h Holder) Bounded(now time.Time) Timestamp {
 	t := h.Timestamp
-	if at := time.Unix(0, t.Time); at.Before(now.Add(-slowest)) || at.After(now.Add(fastest)) {
+	if at := time.Unix(0, t.Time); at.Before(now.Add(-maxClockBehind)) || at.After(now.Add(maxClockAhead)) {
 		t.Time = math.MaxInt64
 		if h.Attempt.N > fewLosses {
 			t.Time = 0
@@ -75,9 +79,9 @@ func (h Holder) Bounded(now time.Time) Timestamp {
 }
 
 const (
-	slowest   = 10 * time.Minute // longer than a block takes: one that is really that old must not change its age
-	fastest   = 10 * time.Second
-	fewLosses = 8
+	maxClockBehind = 10 * time.Minute // longer than a block takes: one that is really that old must not change its age
+	maxClockAhead  = 10 * time.Second
+	fewLosses      = 8
 )
 
 // Compare is negative where t is older than o.
@@ -117,9 +121,9 @@ type Read struct {
 type Write struct {
 	Key   StateKey `pb:"inline"`
 	Value []byte   `pb:"4"`
-	// Patch says that Value is from [Diff], of the version that was read. It is a form of [view.Format] 5.
+	// Patch says that Value is from [Diff], of the version that was read. It requires [view.Format] 5.
 	Patch bool `pb:"5,known=c.format>=formatV5&&isOne(f)"`
-	// Delete removes a state of the application, which then has the zero version. Value is empty. It is a form of [DeleteFormat].
+	// Delete removes a state of the application, which then has the zero version. Value is empty. It requires [DeleteFormat].
 	Delete bool `pb:"6,known=c.format>=formatV6&&isOne(f)"`
 }
 
@@ -152,13 +156,13 @@ type Decision struct {
 	Ops      []Operation `pb:"4,meter,enc=v.appendOperation"` // in the block's order
 	Reply    []byte      `pb:"5,has=HasReply"`                // the encoded reply of the call that began the block
 	HasReply bool
-	// Late has each operation observe what the blocks before this one did, also where the replica that prepared it
-	// lacked that. It is a form that builds know whose [view.Format] is 2: until all members do, leave it out.
+	// Late has each operation observe what the blocks before this one did, even if the replica that prepared the operation
+	// lacked that. It requires [view.Format] 2: leave it out until all members have that.
 	Late bool `pb:"6,get=flagOf,known=c.format>=formatV2"`
-	// Call is a call from outside whose part the block is, under an id of its own: if the block commits, the call has had
-	// an effect. If the call was called aborted, or was retried with attempts after this one, the block is refused. It is
-	// of the same form as Late.
+	// Call names the call from outside that this block is a part of, if the block has an id of its own. If the block
+	// commits, that call has had an effect. The block is refused if the call has been reported as aborted, or was retried
+	// with later attempts. It requires [view.Format] 3.
 	Call Attempt `pb:"7,omitzero,known=c.format>=formatV3"`
-	// Checks are reads of variables that must hold. They require Late, and are a form of [view.Format] 5.
+	// Checks are reads of variables that must hold. They require Late, and require [view.Format] 5.
 	Checks []Check `pb:"8,meter,known=c.format>=formatV5"`
 }

@@ -196,7 +196,7 @@ func TestThePastIsBounded(t *testing.T) {
 	}
 	require.Equal(t, Conflict, d.block(old).Code)
 	require.Equal(t, Committed, d.block(added).Code, "what observes nothing is never too old")
-	require.LessOrEqual(t, len(d.Ledger.variables.past.eras), eras)
+	require.LessOrEqual(t, len(d.Ledger.variables.past.eras), maxEras)
 	size := 0
 	for _, e := range d.Ledger.variables.past.eras {
 		size += e.bytes

@@ -6,6 +6,10 @@ import (
 	mutations "github.com/martinelli-go/martinelli/cluster/machine/faults"
 )
 
+// This file wires the parts of a ledger together, and has Apply, which a silo calls for each committed entry of the Raft
+// log. Apply decodes the entry, gives each command to its part, extends the hash, and tells the listeners. The other methods
+// of Ledger are in the files of the parts that they read.
+
 // Ledger is the replicated state machine: transactional state by key, the outcomes of blocks, and the
 // deltas that blocks owe to variables. Feed it the entries of one log in order. One goroutine applies,
 // drains and restores; [Ledger.Load], [Ledger.Validate], [Ledger.Snapshot] and the other readers may run
@@ -136,8 +140,8 @@ func (l *Ledger) Apply(pos uint64, entry []byte) (result []byte) {
 	return result
 }
 
-// Halted says why nothing more is applied, nil while it is. What the ledger holds may then have a part of an entry:
-// it is good for no snapshot.
+// Halted says why the replica has stopped applying entries, or returns nil. A halted ledger may have applied a part of an
+// entry, so no snapshot of it must be used.
 func (l *Ledger) Halted() error {
 	l.mu.RLock()
 	defer l.mu.RUnlock()

@@ -8,6 +8,11 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// A block with a plan names beforehand the grains that it will call. A line is the queue of such attempts at one grain,
+// oldest first, and a place is an attempt's position in it. grains/host keeps the Lines of a silo under a lock. It calls
+// Enter before an attempt runs, Go before each call, Returned after it, and Leave at the end. An attempt "has gone" at a
+// grain once a call of it was let through there.
+
 // Lines orders the planned attempts at the grains of one silo. Such an attempt takes a place in the line of each grain that
 // it will call, before it runs. Its calls wait until no older attempt is in the line. So planned attempts pass all grains in
 // one order, and neither wound each other nor read each other's versions in a ring (conservative timestamp ordering).
@@ -17,19 +22,19 @@ import (
 type Lines struct {
 	lines map[wire.ID][]*linePlace // the oldest first
 	plans map[Attempt][]linePlace
-	begun []Timestamp // the youngest that has gone, by a hash of the grain
-	out   []Place
+	begun []Timestamp // the youngest attempt that has gone, by a hash of the grain
+	out   []Place     // reused for the results of methods
 
 	blind mutations.Switch // a fault for tests: an attempt gets a place before one that has gone
 }
 
-// Step is a grain in a plan.
+// Step is a grain in a plan, and how many calls the attempt will make to it.
 type Step struct {
 	Grain wire.ID
 	Calls int
 }
 
-// Place is that of an attempt in the line of a grain.
+// Place names an attempt's position in the line of a grain.
 type Place struct {
 	Attempt Attempt
 	Grain   wire.ID
@@ -53,8 +58,9 @@ func (l *Lines) begunAt(grain wire.ID) *Timestamp {
 	return &l.begun[h.Sum32()%begunSlots]
 }
 
-// Enter gives an attempt its places, instead of those that it had. The grains are all different. If a younger attempt has
-// gone at one of them, the attempt gets none, and must come again with a time after the one that is returned.
+// Enter gives an attempt a place in the line of each step's grain, instead of the places that it had. The grains must all
+// differ. If a younger attempt has already gone at one of them, the attempt gets no place, and must enter again with a time
+// later than after.
 func (l *Lines) Enter(by Holder, steps []Step) (ok bool, after int64, out []Place) {
 	if l.begun == nil {
 		l.lines, l.plans, l.begun = map[wire.ID][]*linePlace{}, map[Attempt][]linePlace{}, make([]Timestamp, begunSlots)
@@ -140,8 +146,8 @@ func (l *Lines) Leave(a Attempt) []Place {
 	return l.out
 }
 
-// Tick takes the place from each attempt that has been the first of its line since the last Tick, while another waits. It may
-// be slow, or wait for a turn outside of blocks that waits for that other one.
+// Tick removes each attempt that has been first in its line since the last Tick, while another attempt waits there. The
+// first may be slow, or it may wait for a turn outside of blocks that in turn waits for the other attempt.
 func (l *Lines) Tick() []Place {
 	l.out = l.out[:0]
 	var stuck []*linePlace

@@ -10,6 +10,9 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
+// Lists are sorted secondary indexes that the ledger updates with each write, under its lock (states.updateLists). A Lister
+// says in which lists a value is, and each such entry, a Mark, is one row. lists_page.go reads them page by page.
+
 // Lister says in which lists the states of an application are. A ledger changes its lists with each write, so that silos find
 // some states without reading all. Lists are in checkpoints, but in no snapshot's stream and no hash.
 type Lister struct {
@@ -19,7 +22,7 @@ type Lister struct {
 	Of func(StateKey) (marks func(value []byte) []Mark)
 }
 
-// Mark is the place of a state in a list. No two of a state have the same List and Order.
+// Mark is a state's entry in a list. No two marks of one state have the same List and Order.
 type Mark struct {
 	// List is a name among the states of one kind and number. There must be few, because their lengths are in memory.
 	List  string
@@ -29,10 +32,10 @@ type Mark struct {
 
 // Compare sorts by list, order and brief.
 func (m Mark) Compare(o Mark) int {
-	return cmp.Or(m.comparePlace(o), strings.Compare(m.Brief, o.Brief))
+	return cmp.Or(m.comparePosition(o), strings.Compare(m.Brief, o.Brief))
 }
 
-func (m Mark) comparePlace(o Mark) int {
+func (m Mark) comparePosition(o Mark) int {
 	return cmp.Or(strings.Compare(m.List, o.List), cmp.Compare(m.Order, o.Order))
 }
 
@@ -49,8 +52,8 @@ func familyOf(kind string, state uint32) string {
 
 func listKey(family, list string) string { return string(protowire.AppendString([]byte(family), list)) }
 
-// placeKey sorts by order, and then by key.
-func placeKey(order int64, key string) string {
+// positionKey sorts by order, and then by key.
+func positionKey(order int64, key string) string {
 	return string(binary.BigEndian.AppendUint64(nil, uint64(order)^1<<63)) + key
 }
 
@@ -130,17 +133,17 @@ func (ls *lists) lengthsOf(family string) map[string]int {
 // move replaces the marks of a state.
 func (ls *lists) move(k StateKey, from, to []Mark) {
 	family := familyOf(k.Grain.Kind(), k.State)
-	key := func(m Mark) string { return markRow + listKey(family, m.List) + placeKey(m.Order, k.Grain.Key()) }
+	key := func(m Mark) string { return markRow + listKey(family, m.List) + positionKey(m.Order, k.Grain.Key()) }
 	slices.SortFunc(from, Mark.Compare)
 	slices.SortFunc(to, Mark.Compare)
 	for _, m := range from {
-		if _, stays := slices.BinarySearchFunc(to, m, Mark.comparePlace); !stays {
+		if _, stays := slices.BinarySearchFunc(to, m, Mark.comparePosition); !stays {
 			ls.rows.RemoveRow(key(m))
 			ls.count(family, m.List, -1)
 		}
 	}
 	for _, m := range to {
-		if i, was := slices.BinarySearchFunc(from, m, Mark.comparePlace); !was {
+		if i, was := slices.BinarySearchFunc(from, m, Mark.comparePosition); !was {
 			ls.rows.AddRow(key(m), m.Brief)
 			ls.count(family, m.List, +1)
 		} else if from[i].Brief != m.Brief {

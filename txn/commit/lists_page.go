@@ -6,6 +6,9 @@ import (
 	"slices"
 )
 
+// This file reads the lists of lists.go in pages. ListQuery and ListPage are also sent between silos, and Merge combines the
+// pages of several lists or ledgers.
+
 // ListQuery asks for a page of some lists of the states of one kind and number. See [Lister].
 //
 //pb:options append=*Append decode=DecodeListQuery
@@ -13,7 +16,7 @@ type ListQuery struct {
 	Kind  string   `pb:"1"`
 	State uint32   `pb:"2"`
 	Lists []string `pb:"3"`
-	// Order and Key are the least place on the page.
+	// Order and Key are the position at which the page begins.
 	Order int64  `pb:"4,zigzag"`
 	Key   string `pb:"5"`
 	Size  int    `pb:"6,max=math.MaxInt32"` // the most states on the page
@@ -100,9 +103,9 @@ func (l *Ledger) List(q ListQuery) (page ListPage, _ error) {
 	for _, list := range asked {
 		prefix := markRow + listKey(family, list)
 		var one ListPage
-		err := rows.Scan(prefix, placeKey(q.Order, q.Key), func(key, brief string) bool {
-			place := key[len(prefix):]
-			next := Listed{int64(binary.BigEndian.Uint64([]byte(place[:8])) ^ 1<<63), place[8:], brief}
+		err := rows.Scan(prefix, positionKey(q.Order, q.Key), func(key, brief string) bool {
+			position := key[len(prefix):]
+			next := Listed{int64(binary.BigEndian.Uint64([]byte(position[:8])) ^ 1<<63), position[8:], brief}
 			if len(one.States) == q.Size || len(page.States) == q.Size && next.compare(page.States[q.Size-1]) > 0 {
 				more = true
 				return false

@@ -22,24 +22,22 @@ type Delta struct {
 // maxSilos bounds how many silos are waited for.
 const maxSilos = 4096
 
-// outbox keeps each delta until every silo that is waited for has logged its position.
+// outbox keeps each delta until every silo in logged has reported it durable, by a [Logged].
 //
-// Every silo applies the log and drains all deltas of it by itself, so the outbox is for one case only: a
-// silo that has drained a delta and lost it again before it was durable, and goes on from a snapshot that
-// stands for the delta's entry. The snapshot then still has what the silo had not reported. That is enough
-// if each silo that keeps variables is waited for:
+// Every silo applies the log and drains all its deltas by itself. So the outbox serves one case only: a silo has drained a
+// delta, has lost it before it was durable, and goes on from a snapshot that covers the delta's entry. That snapshot still
+// has the deltas that the silo had not reported. This is enough if the outbox waits for each silo that keeps variables:
 //
-//   - A silo comes in by its first Logged, and does so before variables are kept on it. What is not kept at
-//     that moment, the others have logged, and it gets that by comparing replicas, like any new replica.
-//   - A silo is taken out when no variable is kept on it any more. What it owes goes, unless others wait
-//     for it. If it comes back, it may lack some of what went meanwhile; so it registers by another first
-//     Logged, and compares replicas: it is a new replica.
+//   - A silo joins by its first Logged, before variables are kept on it. The other silos have logged all deltas that are no longer
+//     kept by then. The new silo gets those by comparing replicas, like any new replica.
+//   - A silo leaves when no variable is kept on it any more. The deltas that only it was waited for are dropped. If it comes back,
+//     it may lack some, so it joins as a new replica: it sends a first Logged again, and compares replicas.
 type outbox struct {
 	faults *faults
 
 	kept   []Delta           // by Pos, all after the floor
 	logged map[string]uint64 // the silos that are waited for, and the position that each has reported
-	floor  uint64            // all in logged have logged what is up to here; everything if nobody is there
+	floor  uint64            // the least position in logged; the maximum if logged is empty
 }
 
 func newOutbox(silos []string, f *faults) outbox {
@@ -149,8 +147,8 @@ func (l *Ledger) LoggedUpTo(silo string) uint64 {
 	return l.variables.outbox.logged[silo]
 }
 
-// Silos returns, sorted, the silos that deltas are kept for. Compare it with who is a member: a [Logged]
-// that was under way for long may bring a silo in again that has [Left].
+// Silos returns, sorted, the silos that deltas are kept for. Compare them with the membership: a delayed [Logged] may add a
+// silo again that has [Left].
 func (l *Ledger) Silos() []string {
 	l.mu.RLock()
 	defer l.mu.RUnlock()

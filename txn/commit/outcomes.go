@@ -1,5 +1,9 @@
 package commit
 
+// This file makes blocks commit at most once. The decider asks mayCommit before each decision, and records the result by
+// commit or refuse. Inquire and Peek read the same records. All run while an entry is applied. A sequence here is ID.Seq,
+// and a client's horizon is the sequence up to which its outcomes are forgotten. Client numbers are in outcomes_clients.go.
+
 // outcomes remembers the clients of a ledger, and what became of their blocks. So a retry, a duplicate and a question all get the
 // same answer. Memory is bounded: an id whose outcome was dropped is Forgotten, and can never commit again.
 type outcomes struct {

@@ -139,8 +139,9 @@ func (l *Ledger) Knows(number uint64) (live, sure bool) {
 	return live, number < l.outcomes.nextClient
 }
 
-// Follow compares the clients with those of a replica of ledger 0. The commands in here bring this ledger up to date. The
-// commands in there tell ledger 0 which clients have taken part in an entry after a position, so that it does not take them for quiet.
+// Follow compares this ledger's clients with those of zero, a replica of ledger 0. It returns commands for two logs. Those
+// in here bring this ledger up to date. Those in there are for ledger 0: they name the clients that have taken part in an
+// entry here after the position since, so that ledger 0 does not take them for quiet.
 func (l *Ledger) Follow(zero *Ledger, since uint64) (here, there []Command) {
 	zero.mu.RLock()
 	live, next := zero.outcomes.clients.clone(), zero.outcomes.nextClient

@@ -9,9 +9,9 @@ import "crypto/sha256"
 var (
 	// Silos owns the numbers by which silos make calls.
 	Silos = ownerOf("silos", "")
-	// Blocks owns those by which silos begin blocks of their own, and of grains. A client may be told such an id, so
-	// each may ask by it. Replies are not kept for them, and a block that is asked about before it has ended goes on
-	// under another id. So silos keep such questions of clients from the log.
+	// Blocks owns the numbers under which silos begin their own blocks, and those of grains. A client may be told such an
+	// id, so any client may ask for its outcome. No replies are kept for these ids. A block that is asked about before it
+	// has ended must go on under another id, so silos keep such early questions of clients out of the log.
 	Blocks = ownerOf("blocks", "")
 )
 

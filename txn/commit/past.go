@@ -12,6 +12,11 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// This file keeps the recent deltas of variables in memory. variables.publish adds each new delta. There are two readers:
+// check.go asks whether a variable has changed since a position, and the operations of late decisions observe the deltas
+// through operationPast. An era here is one segment of these deltas, and has nothing to do with the eras of regions. Pages
+// are byte buffers.
+
 // past has the recent deltas of all variables. An operation was prepared at a replica that may have lacked some of them, and
 // observes them here when it takes effect. So blocks change variables in the order of the log.
 //
@@ -110,8 +115,8 @@ type changes struct {
 }
 
 const (
-	// eras is how many there are at most, which share Config.Past.
-	eras = 4
+	// maxEras is how many eras there are at most. They share Config.Past.
+	maxEras = 4
 	// changeCost is what a delta takes beside its bytes.
 	changeCost = 160
 )
@@ -125,11 +130,11 @@ func (p *past) begin(after uint64) {
 
 // rotate begins a new era after a position if the newest is full, and then drops the oldest. limit is Config.Past.
 func (p *past) rotate(after uint64, limit int) {
-	if len(p.eras) == 0 || p.eras[len(p.eras)-1].bytes < limit/eras {
+	if len(p.eras) == 0 || p.eras[len(p.eras)-1].bytes < limit/maxEras {
 		return
 	}
 	p.eras = append(p.eras, &era{after: after})
-	if len(p.eras) > eras {
+	if len(p.eras) > maxEras {
 		p.eras = slices.Clone(p.eras[1:])
 	}
 }
@@ -262,7 +267,8 @@ type operationPast struct {
 	change uint64
 }
 
-// ownBefore is what the ledger's actor kept for a variable before each of a decision's operations on it, by their names.
+// ownBefore has, for one variable, the ledger's own part as it was before each operation of a decision. The keys of own come
+// from names.
 type ownBefore struct {
 	names wire.ChangeNames
 	own   map[uint64][]byte

@@ -8,13 +8,14 @@ import (
 	"github.com/zeebo/xxh3"
 )
 
-// A patch makes a value of the one before it:
+// A large state is sent and logged as a patch of the version that the block has read. The writer calls Diff, and every
+// replica calls Patched when it applies the decision. So this format must never change:
 //
 //	patch  = hash of the result (8 bytes), steps
-//	step   = length of new bytes, these, length of a copy, its offset in the old value
+//	step   = length of new bytes, the new bytes, length of a copy, its offset in the old value
 //
-// Numbers are varints. A result is never longer than the old value and the patch together, so a small entry cannot make
-// a large state.
+// Numbers are varints. A result is never longer than the old value and the patch together, so a small entry cannot make a
+// large state.
 
 const (
 	// PatchFrom is the size in bytes from which a value is worth a patch.
@@ -25,10 +26,10 @@ const (
 
 var errPatch = errors.New("a patch does not fit the version that was read")
 
-// Silos rely on it that their own records never become absent again.
+// errDeletion also refuses to delete a record of the silos: they rely on such a record never becoming absent again.
 var errDeletion = errors.New("a deletion has a value, or is of a record of the silos")
 
-// Diff returns a patch that makes value of old. ok is false if that saves less than half. It takes time in proportion to
+// Diff returns a patch that turns old into value. ok is false if that saves less than half. It takes time in proportion to
 // both lengths.
 func Diff(old, value []byte) (patch []byte, ok bool) {
 	if len(old) < patchBlock {

@@ -14,6 +14,11 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// A Receipt is the ledger's memory of one Sequence of a device's changes: how many it has counted (applied or refused),
+// which it has refused, and which of the ledger's dots have replaced the device's dots. handin.go updates receipts, and
+// receipt_rows.go stores them. Devices get them in the answer to a hand-in (Handed) and from peers, and combine them by
+// Merge.
+
 // Cause is why a change of a device has not taken effect. The numbers are stored.
 type Cause uint8
 
@@ -42,7 +47,8 @@ func causeOf(f wire.Field) (Cause, error) {
 	return Cause(n), nil
 }
 
-// Fold says which dots of the ledger those of a sequence have become: those after After, up to Last, are the ledger's after To.
+// Fold maps a range of a sequence's dots to dots of the ledger: the device's dots After+1 to Last have become the ledger's
+// dots from To+1 on.
 type Fold struct{ After, Last, To uint64 }
 
 // Refusal says that the changes of a sequence from First to Last were counted, and had no effect.
@@ -63,8 +69,8 @@ type Receipt struct {
 	Sum   uint32 `pb:"2,get=uint32Of"` // of the last of them
 	Dots  uint64 `pb:"3"`              // the last dot of these
 
-	// Folds are in order, and Newest comes after them. A dot that is in none belongs to a refused change, unless it is Lost or
-	// before that.
+	// Folds are in order, and Newest comes after them. The folds of the dots up to Lost were dropped. A later dot that is in
+	// no fold belongs to a refused change.
 	Folds  []Fold
 	Newest Fold
 	Lost   uint64 `pb:"4"`
@@ -160,7 +166,8 @@ func (r *Receipt) refuse(cause Cause, reason string) {
 	r.Refusals = all
 }
 
-// compact returns the receipt as it is kept. Of the oldest refusals it is forgotten which changes they were.
+// compact returns the receipt as it is stored. Beyond maxRefusals, the oldest refusals merge into one range with
+// CauseForgotten.
 func (r Receipt) compact() Receipt {
 	if over := len(r.Refusals) - maxRefusals; over > 0 {
 		r.Refusals = append([]Refusal{{r.Refusals[0].First, r.Refusals[over].Last, CauseForgotten, ""}}, r.Refusals[over+1:]...)
@@ -264,7 +271,8 @@ type Handed struct {
 	Sequences []Answered `pb:"2"`
 	// Deltas are what the changes have made that were applied now, one for each variable.
 	Deltas []Delta `pb:"3,enc=appendWithoutPos,dec=decodeWithoutPos"`
-	// Newest is when the newest opening was born that the ledger knows of the device. If that is none of its own, it is a copy.
+	// Newest is the birth of the newest opening that the ledger knows of the device. If the device has had no such opening,
+	// its database is a copy.
 	Newest int64 `pb:"4"`
 }
 

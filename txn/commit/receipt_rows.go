@@ -8,7 +8,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// A receipt is three rows, whose keys end with its name. They are no states, so no list, export or feed shows them. A row that
+// This file stores the receipts of devices in Rows, and finds them by sequence, by opening or by the tag of their variable.
+
+// A receipt is three rows, whose keys end with its name: one has the value, and two are indexes. They are no states, so no list, export or feed shows them. A row that
 // cannot be read counts as absent here, and the ledger has halted then.
 //
 // A checkpoint has these rows in its files. The stream of a snapshot, and a backup, have the receipts as the records that earlier

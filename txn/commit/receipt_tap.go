@@ -8,6 +8,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// This file reads all receipts of a variable, for the gateway, which passes them on to devices that share the variable with
+// friends. The rows may be on disk, so they are read from a capture, without the ledger's lock. Tap also collects the deltas
+// that lie between a replica's state and those receipts: see tap.go.
+
 // TagOf returns the tag of a variable.
 func TagOf(id wire.ID) Tag {
 	sum := sha256.Sum256(Tagged(id))
@@ -32,7 +36,7 @@ func (l *Ledger) Receipts(tag Tag) []Owned {
 const mostCopied = 1024
 
 // readUnlocked lets read see the receipts as they are now. l.mu is held, but not during read, so Apply does not wait for the disk.
-// It stays held if a capture would cost more than that.
+// It stays held if more than mostCopied changed devices would have to be copied.
 func (l *Ledger) readUnlocked(read func(capturedDevices, CapturedRows)) {
 	rows := l.devices.rows.CaptureRows()
 	if all := l.devices.all; len(all.over) > mostCopied {
@@ -63,8 +67,9 @@ func (d capturedDevices) receiptsOf(rows CapturedRows, tag Tag) (all []Owned) {
 	return all
 }
 
-// Tap collects the deltas of some variables after the position that it returns, up to so many bytes. They bring a replica's state
-// of any position in between to exactly that of the receipts. The caller must call end, once.
+// Tap begins to collect the deltas of some variables, up to room bytes, and returns the present position. The caller then
+// reads the variables at a replica, and calls end, exactly once. end returns the deltas, receipts and ties. A state from any
+// position between the two calls, joined with the deltas, is exactly the state that the receipts describe.
 func (l *Ledger) Tap(variables []wire.ID, room int) (after uint64, end func() Tapped) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -6,6 +6,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// A participant reports what it has read and written for an attempt as a Record, with each answer to a call. The
+// coordinator's Block merges the records, and makes the Decision of them.
+
 // Participant is one grain that a block called, and where.
 type Participant struct {
 	Node       string // address of the silo
@@ -22,7 +25,7 @@ type Record struct {
 	Reads       []Read
 	Writes      []Write
 	Ops         []Operation
-	// Passed says that the attempt has passed the lock on. The grain need not hear of the submission.
+	// Passed says that the attempt has released the grain's lock early. The grain need not hear of the submission.
 	Passed bool
 }
 
@@ -38,8 +41,8 @@ type Records struct {
 	index map[wire.ID]int // nil while a search is faster
 }
 
-// searched is how many records are found without an index.
-const searched = 8
+// maxLinearSearch is how many records are found without an index.
+const maxLinearSearch = 8
 
 // Of returns the record of a grain, nil if there is none. It is valid until the next Add.
 func (r *Records) Of(grain wire.ID) *Record {
@@ -60,7 +63,7 @@ func (r *Records) Of(grain wire.ID) *Record {
 // Add adds the record of a grain that has none.
 func (r *Records) Add(rec Record) {
 	r.All = append(r.All, rec)
-	if r.index == nil && len(r.All) > searched {
+	if r.index == nil && len(r.All) > maxLinearSearch {
 		r.index = map[wire.ID]int{}
 	}
 	for i := len(r.index); r.index != nil && i < len(r.All); i++ {

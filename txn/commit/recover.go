@@ -7,13 +7,17 @@ import (
 	"slices"
 )
 
+// This file finishes two-phase commits whose Router has died. Coordinator.Tend in txn/host drives it in rounds. As a
+// participant, the ledger asks the coordinating ledger (the home) about each old prepare: Overdue and Recover. As a home, it
+// repeats Finish to the participants of each commit, and then logs Settled: Settle.
+
 // Recovery is what the leader of a ledger does for blocks whose routers may have died. It only passes on what homes have
 // logged, so a replica that wrongly believes to lead does no harm. Only Recover and Settle may run concurrently.
 type Recovery struct {
 	Router  Router
 	Replica *Ledger
 
-	rounds map[Attempt]int // for how many each prepare has been here
+	rounds map[Attempt]int // for how many rounds each prepare has been here
 }
 
 const (

@@ -9,6 +9,10 @@ import (
 	"github.com/martinelli-go/martinelli/crdt"
 )
 
+// This file has Region, the replicated record that ledger 0 keeps of its own region and the linked ones, and the errors of a
+// link between regions. The link (cluster/internal/region) reads copies of it through Ledger.Region. The rules that change
+// it are in regions.go and the files regions_*.go.
+
 // RegionFormat is the first format with regions.
 const RegionFormat = formatV7
 
@@ -151,7 +155,8 @@ func (r *Region) origin(id crdt.Actor) *Origin {
 	return nil
 }
 
-// admit says why this region exchanges nothing with a cluster, or returns nil.
+// admit returns nil if this region may exchange entries with the cluster id: it is the known cluster of that name, the first
+// of that name, or a later restore of it.
 func (r *Region) admit(id RegionID) *LinkError {
 	switch other := r.Other(id.Name); {
 	case other == nil || !r.Founded || id.Cluster == "":

@@ -6,8 +6,8 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// These are the commands for regions. All are forms of [RegionFormat], for ledger 0. Each is answered Done or Invalid, and may be
-// repeated.
+// These are the commands for regions, and the messages that regions exchange. The commands are for ledger 0, and require
+// [RegionFormat]. Each is answered Done or Invalid, and may be repeated. regions.go applies them.
 
 const (
 	tagSetRegion = 17
@@ -71,7 +71,7 @@ type Import struct {
 	// Has and Purged are those of the sender: see [Region].
 	Has    Vector `pb:"2,meter,limit=MaxOrigins"`
 	Purged Vector `pb:"3,meter,limit=MaxOrigins"`
-	// After is what the sender has left out. The ledger takes nothing unless it has all that.
+	// After has the entries that the sender has left out. The ledger takes nothing unless it has them all.
 	After Vector `pb:"4,meter,limit=MaxOrigins"`
 	// Entries are in the order of the sender. There are none beside a Piece.
 	Entries []GlobalEntry `pb:"5,meter"`
@@ -155,8 +155,9 @@ type Transfer struct {
 // Tidy has the ledger do a bounded part of the work that [Region.Untidy] tells of.
 type Tidy struct{}
 
-// Purge carries an erasure through the regions. A deletion leaves bytes in the files of silos. So the region that erases asks all
-// to replace their files. A region where that is due reads [Region.Erasures], replaces the files, and says so.
+// Purge carries an erasure through the regions. A deletion leaves bytes in the files of silos, so the erasing region asks
+// all regions to replace their files (Ask). Each region reads [Region.Erasures], replaces its files, and confirms that
+// (Done).
 //
 //pb:options append=body decode=decodePurge
 type Purge struct {

@@ -12,6 +12,11 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// This file replicates global variables between regions. All but WatchRegion runs while ledger 0 applies an entry. Outward,
+// logBlock appends the global deltas of each local block to the region's log (regions_log.go). Inward, take applies an
+// Import: it checks the sender and its past, and then logs and joins each entry that is the next of its origin. The link
+// that carries Imports is in cluster/internal/region.
+
 // HistoryKey is the record of the eras of ledger 0. Its value changes whenever the ledger may have gone back in time.
 var HistoryKey = StateKey{Grain: wire.NewID("martinelli.history", ""), State: wire.PlaceState}
 
@@ -33,7 +38,8 @@ type regions struct {
 // era names the present era of the ledger.
 func (r *regions) era() uint64 { return max(1, xxh3.Hash(r.records.get(HistoryKey))) }
 
-// closedAt is variables.closedAt.
+// closedAt implements variableHooks.closedAt. A global variable is closed while the region does not serve, or if its family
+// is dropped.
 func (r *regions) closedAt(variable wire.ID) uint64 {
 	if kind := variable.Kind(); r.IsGlobal(kind) && (!r.Serves() || r.IsDropped(kind)) {
 		return math.MaxUint64
@@ -41,7 +47,7 @@ func (r *regions) closedAt(variable wire.ID) uint64 {
 	return r.deleted.at(variable)
 }
 
-// actorOf is variables.actorOf.
+// actorOf implements variableHooks.actorOf.
 func (r *regions) actorOf(variable wire.ID) crdt.Actor {
 	if r.IsGlobal(variable.Kind()) {
 		return r.ID.Origin()
@@ -49,7 +55,7 @@ func (r *regions) actorOf(variable wire.ID) crdt.Actor {
 	return Actor
 }
 
-// logBlock is variables.onGlobal.
+// logBlock implements variableHooks.onGlobal.
 func (r *regions) logBlock(changes []GlobalChange) {
 	r.logOwn(GlobalEntry{Changes: changes})
 	r.trim(2 * (1 + len(changes))) // more than it adds, and too little to delay it
@@ -162,7 +168,8 @@ func tooManyOrigins() *LinkError {
 	return LinkInvalid.Errorf("the regions have been founded or restored %d times, which is the limit. Export the data into new regions", MaxOrigins)
 }
 
-// found begins a new origin. What the last one has kept to make its deltas is of no use to the new actor.
+// found begins a new origin, which is a new actor. It drops the own parts of the global variables, which were the old
+// actor's.
 func (r *regions) found(c SetRegion) {
 	if r.ID.Founder == "" {
 		r.ID.Founder, r.LogLimit = c.Cluster, DefaultLogLimit
@@ -218,8 +225,9 @@ func lostMessage() *LinkError {
 	return LinkGap.Errorf("a message from the other region was lost, and is asked for again")
 }
 
-// checkPast returns an error if a vector of another region proves that some region has gone back in time. Only a ledger that
-// applies an entry knows that its own count is current.
+// checkPast returns an error if another region's vector proves that some region has gone back in time. Beyond
+// [Region.Contradicts], it refuses a vector with more of this region's entries than the ledger has. That test is valid only
+// while an entry is applied: any other reader may lag.
 func (r *regions) checkPast(v Vector) *LinkError {
 	own := r.origin(r.ID.Origin())
 	if slices.ContainsFunc(v, func(s Serial) bool { return s.Origin == own.ID && s.Number > own.Number }) {
@@ -325,8 +333,9 @@ func (r *regions) erase(c Erase) Result {
 	return r.eraser.apply(c)
 }
 
-// logDeletions takes variables out of the log, and makes an entry of that. Each region does so when it first learns of a deletion,
-// because it may have learned in place of a delta that the other regions already have.
+// logDeletions scrubs deleted variables from the log, and logs the deletions as an entry of this region. Each region does
+// that when it first learns of a deletion. It may have got the deletion in place of a delta, in an entry that the other
+// regions already have with the delta.
 func (r *regions) logDeletions(deletions []GlobalChange) {
 	if len(deletions) == 0 {
 		return

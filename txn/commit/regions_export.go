@@ -7,11 +7,13 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// Any replica of ledger 0 can answer another region, also one that lags. These methods change nothing. Their errors are a
-// *LinkError, or say that the ledger has halted.
+// This file is the sending side of the link between regions: it reads the region's log, and makes the Import that another
+// region appends to its own ledger 0. Any replica of ledger 0 can answer, even one that lags. These methods change nothing.
+// Their errors are a *LinkError, or say that the ledger has halted.
 
-// Export returns the next entries for a region that has a vector, and the vector that it has with them. They have up to room
-// bytes, or there is only one. The region's own entries are left out. With the cause LinkTrimmed the Import is valid, and empty.
+// Export returns the next entries for the region to, whose vector is has. next is its vector once it has taken them. The
+// entries have up to room bytes, or there is only one. The receiver's own entries are left out. With the cause LinkTrimmed
+// the Import is valid, and empty.
 func (l *Ledger) Export(to RegionID, has Vector, room int) (_ Import, next Vector, _ error) {
 	l.mu.RLock()
 	defer l.mu.RUnlock()

@@ -7,6 +7,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// This file stores a region's log: the GlobalEntry values of all origins, kept until the other regions have them. It is not
+// the Raft log. regions.go appends to it, regions_export.go reads it, and trim drops what all regions have or what is over
+// the bound.
+
 // The log of a region is rows, so it takes no memory. Deltas stand apart from their entries, under the tags of their variables. So a
 // deletion finds them without reading the log. A row that cannot be read counts as absent, and the ledger has halted then.
 const (
@@ -73,7 +77,7 @@ func (r *regions) log(o *Origin, e GlobalEntry) {
 	o.advance(e)
 	r.logged++
 	r.changed = true
-	if o.Trimmed+1 == o.Number && r.needless(o) == o.Number {
+	if o.Trimmed+1 == o.Number && r.trimmableUpTo(o) == o.Number {
 		o.Trimmed++
 		r.putNames(e.Changes)
 	} else {
@@ -149,8 +153,8 @@ func (r *regions) removeEntry(origin crdt.Actor, number uint64) loggedEntry {
 	return e
 }
 
-// needless returns up to which entry of an origin the log may be trimmed: all other regions have it.
-func (r *Region) needless(o *Origin) uint64 {
+// trimmableUpTo returns up to which entry of an origin the log may be trimmed: all other regions have it.
+func (r *Region) trimmableUpTo(o *Origin) uint64 {
 	number := o.Number
 	for _, other := range r.Others {
 		if !other.Removed {
@@ -163,14 +167,15 @@ func (r *Region) needless(o *Origin) uint64 {
 // Untidy says that the ledger has work to do, and waits for a [Tidy].
 func (r *Region) Untidy() bool {
 	for i := range r.Origins {
-		if o := &r.Origins[i]; o.Trimmed < r.needless(o) {
+		if o := &r.Origins[i]; o.Trimmed < r.trimmableUpTo(o) {
 			return true
 		}
 	}
 	return r.Pressed()
 }
 
-// Pressed says that some of that work should not wait. Entries that all other regions have can: they only take room.
+// Pressed says that some of the work of [Region.Untidy] is urgent. Trimming entries that all other regions have is not: they
+// only take room.
 func (r *Region) Pressed() bool {
 	return r.LogBytes > r.LogLimit || r.Stage.Whole || r.Stage.removed < r.Stage.stale || r.Scrubbing()
 }
@@ -182,7 +187,7 @@ func (r *regions) trim(rows int) {
 	overflows := func() bool { return r.LogBytes > r.LogLimit && removed < trimAtOnce }
 	for i := range r.Origins {
 		o := &r.Origins[i]
-		for upTo := r.needless(o); o.Trimmed < upTo && (removed < rows || overflows()); {
+		for upTo := r.trimmableUpTo(o); o.Trimmed < upTo && (removed < rows || overflows()); {
 			removed += r.trimOne(o)
 		}
 	}

@@ -2,10 +2,13 @@ package commit
 
 import "slices"
 
-// A region that the log cannot serve gets the states of all global variables, in pieces. The ledger only stores the pieces until
-// it has all. So nothing shows of a transfer whose sender dies. Then it joins them, one for each Tidy, without the sender.
+// This file is the receiving side of a transfer of states. A region that lacks entries which the sender's log has dropped
+// gets the states of all global variables instead, in pieces. The ledger only stores (stages) the pieces until it has all,
+// so nothing shows of a transfer whose sender dies. Then it joins one piece for each Tidy, without the sender. A stream is
+// the answer to one request. A transfer that was interrupted goes on in a new stream.
 
-// stageOrigin is the origin under which the rows of the log have the pieces. So a deletion takes its variable out of these too.
+// stageOrigin is a made-up origin, under which the pieces are stored as rows of the region's log. So a deletion scrubs its
+// variable from the pieces too.
 const stageOrigin = 0
 
 // Staged is the transfer of states that a ledger receives. It has one at a time.

@@ -8,6 +8,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// This file defines the ledger's answers. Ledger.Apply returns one encoded Result for each command of an entry, and the
+// proposer decodes them. Results are a part of the ledger's hash, so all replicas must produce the same bytes.
+
 // Code says how the ledger answered a command.
 type Code uint8
 

@@ -15,6 +15,11 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// This file commits and validates blocks in a cluster with several ledgers. A silo's coordinator (txn/host) calls
+// Router.Decide. A decision within one ledger is sent there as it is. Any other is divided into shares, and commits in two
+// phases: the participants prepare (vote), and the coordinating ledger, called the home, logs the commit (conclude) or an
+// abort. The caller then sends Finish to the participants. If the router dies, recover.go completes its work.
+
 // Request is what is asked of the leader of one ledger: to append Commands as one entry, or else to validate Reads and Checks.
 type Request struct {
 	Ledger   int
@@ -145,8 +150,9 @@ func (r Router) divide(d Decision, home int, sum Sum, beside []Command) (Command
 
 func request(ledger int, cmds ...Command) Request { return Request{Ledger: ledger, Commands: cmds} }
 
-// Decide has a decision decided, and returns what one ledger would answer. The commands beside it share its entries.
-// Finish is to be sent afterwards, once; recovery makes up for what is lost of it. The errors are those of a [Reply].
+// Decide submits a decision to its ledgers, and returns what a single ledger would answer. The commands in beside are added
+// to its entries. The caller sends the requests in finish afterwards, once. Recovery makes up for those that are lost. The
+// errors are those of a [Reply].
 func (r Router) Decide(logs Logs, d Decision, beside ...Command) (_ Result, finish []Request, err error) {
 	switch live, err := r.isLive(logs, d.Attempt.ID.Client); {
 	case err != nil:
@@ -154,7 +160,7 @@ func (r Router) Decide(logs Logs, d Decision, beside ...Command) (_ Result, fini
 	case !live:
 		return Result{Code: Forgotten, Attempt: d.Attempt}, nil, nil
 	}
-	x := deciding{logs: logs, attempt: d.Attempt, home: r.home(d)}
+	x := decideCall{logs: logs, attempt: d.Attempt, home: r.home(d)}
 	if r.spans(d, x.home) && !r.faults.noSums.On() {
 		x.sum = sha256.Sum256(d.body(nil))
 	}
@@ -176,8 +182,9 @@ func (r Router) Decide(logs Logs, d Decision, beside ...Command) (_ Result, fini
 	return r.ended(&x, prepares, result, err)
 }
 
-// ended returns what Decide does.
-func (r Router) ended(x *deciding, prepares []Request, result Result, err error) (_ Result, finish []Request, _ error) {
+// ended completes Decide. If the home has answered for good, it makes a Finish for each participant. If an inquiry has
+// aborted the block at its home, it asks all ledgers whether another attempt has committed.
+func (r Router) ended(x *decideCall, prepares []Request, result Result, err error) (_ Result, finish []Request, _ error) {
 	if x.decided {
 		for _, p := range prepares {
 			finish = append(finish, request(p.Ledger, Finish{Attempt: x.attempt, Sum: x.sum, Commit: result.Decided, Counted: result.Counted}))
@@ -211,31 +218,31 @@ func (r Router) isLive(logs Logs, number uint64) (bool, error) {
 	if live, sure := r.Zero.Knows(number); sure {
 		return live, nil
 	}
-	reply := insist(logs, request(0, Confirm{Client: number}))[0]
+	reply := askUntilAnswered(logs, request(0, Confirm{Client: number}))[0]
 	if reply.Err != nil {
 		return false, notExecuted(reply.Err)
 	}
 	return reply.Results[0].Code == Done, nil
 }
 
-// passes says whether a request that failed may go better the next time.
-func passes(err error) bool {
+// isRetryable says whether a request that failed may go better the next time.
+func isRetryable(err error) bool {
 	return errors.Is(err, wire.ErrUnknown) || errors.Is(err, wire.ErrNotExecuted)
 }
 
-// insist repeats requests until they are answered, or the time is over.
-func insist(logs Logs, requests ...Request) []Reply {
+// askUntilAnswered repeats requests until they are answered, or the time is over.
+func askUntilAnswered(logs Logs, requests ...Request) []Reply {
 	replies := logs.Ask(requests...)
 	for i := range replies {
-		for tries := 1; passes(replies[i].Err) && logs.Pause(tries); tries++ {
+		for tries := 1; isRetryable(replies[i].Err) && logs.Pause(tries); tries++ {
 			replies[i] = logs.Ask(requests[i])[0]
 		}
 	}
 	return replies
 }
 
-// deciding is one call of Decide.
-type deciding struct {
+// decideCall is one call of Decide.
+type decideCall struct {
 	logs    Logs
 	attempt Attempt
 	home    int
@@ -244,8 +251,9 @@ type deciding struct {
 	decided bool // the home has answered for good
 }
 
-// vote has all participants prepare. It returns nothing if all have.
-func (x *deciding) vote(prepares []Request) (against *Result, err error) {
+// vote has all participants prepare, and repeats the prepares that are held or unanswered. It returns nil, nil if all have
+// voted to commit.
+func (x *decideCall) vote(prepares []Request) (against *Result, err error) {
 	for tries := 1; len(prepares) > 0; tries++ {
 		var again []Request
 		for i, reply := range x.logs.Ask(prepares...) {
@@ -265,7 +273,7 @@ func (x *deciding) vote(prepares []Request) (against *Result, err error) {
 			slices.SortFunc(against.Stale, func(a, b Read) int { return a.Key.Compare(b.Key) })
 			return against, nil
 		}
-		if err != nil && !passes(err) {
+		if err != nil && !isRetryable(err) {
 			return nil, err
 		}
 		if err != nil || len(again) > 0 && (tries >= tuning.Get().MaxHeld || !x.logs.Pause(tries)) {
@@ -277,7 +285,7 @@ func (x *deciding) vote(prepares []Request) (against *Result, err error) {
 }
 
 // conclude sends the decision to the home until it is answered. A second copy gets the answer of the first.
-func (x *deciding) conclude(cmds []Command) (Result, error) {
+func (x *decideCall) conclude(cmds []Command) (Result, error) {
 	for tries := 1; ; tries++ {
 		reply := x.logs.Ask(request(x.home, cmds...))[0]
 		x.unsure = x.unsure || errors.Is(reply.Err, wire.ErrUnknown)
@@ -288,7 +296,7 @@ func (x *deciding) conclude(cmds []Command) (Result, error) {
 		case reply.Err == nil && (tries >= tuning.Get().MaxHeld || !x.logs.Pause(tries)):
 			return x.abort(&Result{Code: Conflict, Attempt: x.attempt}, nil)
 		case reply.Err == nil:
-		case !passes(reply.Err):
+		case !isRetryable(reply.Err):
 			return x.abort(nil, reply.Err)
 		case !x.logs.Pause(tries):
 			return Result{}, x.failure(reply.Err)
@@ -296,9 +304,10 @@ func (x *deciding) conclude(cmds []Command) (Result, error) {
 	}
 }
 
-// abort has the home log the abort, because of a vote or an error. Participants hear of no abort that it has not logged.
-func (x *deciding) abort(against *Result, cause error) (Result, error) {
-	reply := insist(x.logs, request(x.home, Abort{Attempt: x.attempt, Sum: x.sum}))[0]
+// abort has the home log an abort, because of the vote against or the error cause. Participants only hear of an abort that
+// the home has logged. The home may answer that the block has committed after all.
+func (x *decideCall) abort(against *Result, cause error) (Result, error) {
+	reply := askUntilAnswered(x.logs, request(x.home, Abort{Attempt: x.attempt, Sum: x.sum}))[0]
 	if reply.Err != nil {
 		return Result{}, x.failure(cmp.Or(cause, reply.Err))
 	}
@@ -322,11 +331,11 @@ func (x *deciding) abort(against *Result, cause error) (Result, error) {
 }
 
 // failure is the error of a block whose home has not answered.
-func (x *deciding) failure(cause error) error {
+func (x *decideCall) failure(cause error) error {
 	switch {
 	case x.unsure:
 		return unknown(cause)
-	case passes(cause):
+	case isRetryable(cause):
 		return notExecuted(cause)
 	}
 	return cause
@@ -344,7 +353,7 @@ func (r Router) Validate(logs Logs, reads []Read, checks []Check) (stale []Read,
 	}
 	var first []Reply
 	for ; rounds > 0 && len(stale) == 0 && !since.Changed; rounds-- {
-		replies := insist(logs, requests...)
+		replies := askUntilAnswered(logs, requests...)
 		for i, reply := range replies {
 			if reply.Err != nil {
 				return nil, Since{}, reply.Err
@@ -363,7 +372,7 @@ func (r Router) Validate(logs Logs, reads []Read, checks []Check) (stale []Read,
 	return stale, since, nil
 }
 
-// questions divides reads among their ledgers, in the order of those. Checks go to ledger 0.
+// questions makes one validation request for each ledger that has some of reads, by ledger number. Checks go to ledger 0.
 func (r Router) questions(reads []Read, checks []Check) (requests []Request) {
 	by := map[int][]Read{}
 	if len(checks) > 0 {

@@ -4,16 +4,18 @@ package commit
 
 import "slices"
 
-// cutTries bounds how often a router asks a ledger that a prepare is in the way of, and how often it begins anew.
+// cutTries bounds two loops: how often Cut asks a ledger that keeps no values, as when a prepare is in the way, and how
+// often it begins anew.
 const cutTries = 4
 
-// Cut has the leaders keep the values that the states of reads had at one moment during the call. Stale has the versions that
-// differ from those of reads. Since is the first answer of ledger 0, if that takes part.
+// Cut takes a snapshot read across ledgers: it has the leaders keep the values that the states of reads had at one moment
+// during the call. In the reply, Stale has the versions that differ from those of reads, and Since is the first answer of
+// ledger 0, if that takes part.
 //
-// Ledgers share no clock. So one of them is read, and the others must be unchanged from before that until after it. If
-// states of two ledgers change all the time, the reply says NoCut.
+// Ledgers share no clock. So Cut reads all, then reads one of them again, preferably one that has changed, and then checks
+// that the others are unchanged. If states of two ledgers change all the time, the reply says NoCut.
 func (r Router) Cut(logs Logs, reads []Read, checks []Check) Reply {
-	x := cutting{logs: logs, requests: r.questions(reads, checks), absences: map[int]Absence{}}
+	x := cutCall{logs: logs, requests: r.questions(reads, checks), absences: map[int]Absence{}}
 	all := make([]int, len(x.requests))
 	for i := range all {
 		all[i], x.requests[i].Cut = i, true
@@ -50,8 +52,8 @@ func (r Router) Cut(logs Logs, reads []Read, checks []Check) Reply {
 	return reply
 }
 
-// cutting is one call of Cut.
-type cutting struct {
+// cutCall is one call of Cut.
+type cutCall struct {
 	logs     Logs
 	requests []Request       // with the versions that their ledgers have named last
 	newer    Cut             // those that differ from the caller's
@@ -60,8 +62,9 @@ type cutting struct {
 	err      error
 }
 
-// ask has some of the requests answered, and returns those whose states have changed. It is not ok if one keeps no values.
-func (x *cutting) ask(which []int) (changed []int, ok bool) {
+// ask sends the requests with these indexes, and returns the indexes of those whose states have changed. ok is false after
+// an error, or if a ledger keeps no values.
+func (x *cutCall) ask(which []int) (changed []int, ok bool) {
 	for tries := 1; len(which) > 0; tries++ {
 		if tries > cutTries {
 			return nil, false
@@ -71,7 +74,7 @@ func (x *cutting) ask(which []int) (changed []int, ok bool) {
 			requests[i] = x.requests[at]
 		}
 		var again []int
-		for i, reply := range insist(x.logs, requests...) {
+		for i, reply := range askUntilAnswered(x.logs, requests...) {
 			if x.err = reply.Err; x.err != nil {
 				return nil, false
 			}
@@ -89,7 +92,7 @@ func (x *cutting) ask(which []int) (changed []int, ok bool) {
 }
 
 // take notes the answer to a request, and says whether a state may have changed.
-func (x *cutting) take(r *Request, reply Reply) (changed bool) {
+func (x *cutCall) take(r *Request, reply Reply) (changed bool) {
 	if r.Ledger == 0 && x.since.Pos == 0 {
 		x.since, r.Checks = reply.Since, nil
 	}

@@ -4,6 +4,9 @@ package commit
 
 import "cmp"
 
+// This file asks for a block's outcome in a cluster with several ledgers. Inquire first peeks at all ledgers, which records
+// nothing. If none has a commit, it has all of them record the abort, and combines their answers.
+
 // Inquire returns what one ledger would answer. The asker does not know the home of a block, and each attempt and each
 // part of a call may have another. So every ledger records the abort before the answer is Aborted.
 func (r Router) Inquire(logs Logs, q Inquire) (Result, error) {
@@ -16,14 +19,14 @@ func (r Router) Inquire(logs Logs, q Inquire) (Result, error) {
 		if known, ok := committedOf(first); ok && live && (known.HasReply || q.Past == 0) { // no need to wait for the others
 			return known, nil
 		}
-		if passes(first[n].Err) {
-			first[n] = insist(logs, request(n, Peek{ID: q.ID, Parts: parts}))[0]
+		if isRetryable(first[n].Err) {
+			first[n] = askUntilAnswered(logs, request(n, Peek{ID: q.ID, Parts: parts}))[0]
 		}
 		if first[n].Err != nil {
 			return Result{}, unknown(first[n].Err)
 		}
 		a := first[n].Results[0]
-		if n == 0 && a.Code == Forgotten { // others may hear later of it, and nobody knows whose the number was
+		if n == 0 && a.Code == Forgotten { // other ledgers may learn that later, and the number's owner is unknown now
 			return a, nil
 		}
 		live, highest = true, max(highest, a.After)
@@ -36,7 +39,7 @@ func (r Router) Inquire(logs Logs, q Inquire) (Result, error) {
 	}
 	through := Attempt{ID: q.ID, N: cmp.Or(q.N, AllAttempts)}
 	if q.Past > 0 { // ledger 0 gives out the names of attempts; the Abort lets it take a sequence that is far ahead there
-		reply := insist(logs, request(0, Abort{Attempt: Attempt{ID: q.ID, N: 1}, Parts: parts}, q))[0]
+		reply := askUntilAnswered(logs, request(0, Abort{Attempt: Attempt{ID: q.ID, N: 1}, Parts: parts}, q))[0]
 		if reply.Err != nil {
 			return Result{}, unknown(reply.Err)
 		}
@@ -50,7 +53,7 @@ func (r Router) Inquire(logs Logs, q Inquire) (Result, error) {
 	case err != nil || a.Code != Aborted || a.Attempt == through:
 	case a.Attempt.N == AllAttempts: // another asker has got as far as some ledgers, and may have been told Committed
 		a, err = r.abortAll(logs, Abort{Attempt: a.Attempt, Parts: parts || q.Past > 0})
-	case q.Past > 0: // the attempts after a later one belong to who has taken the block over since
+	case q.Past > 0: // the attempts after a later one belong to the coordinator that has taken the block over since
 		a.Attempt = through
 	}
 	return a, err
@@ -70,7 +73,7 @@ func (r Router) abortAll(logs Logs, c Abort) (Result, error) {
 	if r.faults.askHomeOnly.On() {
 		requests = requests[:1]
 	}
-	replies := insist(logs, requests...)
+	replies := askUntilAnswered(logs, requests...)
 	for _, reply := range replies {
 		if reply.Err != nil {
 			return Result{}, unknown(reply.Err)

@@ -7,7 +7,8 @@ import (
 	"github.com/RaduBerinde/btreemap"
 )
 
-// Rows is an ordered map, in which a ledger keeps its lists, its receipts and the log of its region. The ledger never changes it beside another method.
+// Rows is an ordered map, in which a ledger keeps its lists, its receipts and the log of its region. The ledger never
+// changes it concurrently with another call.
 type Rows interface {
 	// Row finds nothing after a failure.
 	Row(key string) (value string, ok bool)

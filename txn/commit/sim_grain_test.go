@@ -144,7 +144,7 @@ func (s *silo) activation(grain int) *activation {
 		s.w.activations++
 		a = &activation{s: s, grain: grain, id: s.w.activations, work: map[Attempt]*working{}, asks: map[Attempt]machine.NodeID{},
 			calls: map[CallID]*simCall{}, inTurn: map[CallID]bool{}, seen: map[string]bool{}}
-		a.ts.passing = &passing{relock: s.w.relock}
+		a.ts.earlyRelease = &earlyRelease{relock: s.w.relock}
 		s.acts[grain] = a
 	}
 	return a

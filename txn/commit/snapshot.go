@@ -12,6 +12,10 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
+// This file takes and writes snapshots of a ledger, for Raft and for backups. Snapshot or Checkpoint captures each part
+// under the lock, which is cheap. Write then encodes the captures without the lock, sorted, so that all replicas write the
+// same bytes. The other snapshot_*.go files have the records of each part, and snapshot_restore.go reads them back.
+
 // ErrSnapshot is wrapped by every error of [Ledger.Restore] that is not the reader's own: the bytes are
 // no snapshot of a ledger, or were damaged.
 var ErrSnapshot = errors.New("not a ledger's snapshot")

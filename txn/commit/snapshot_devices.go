@@ -7,6 +7,10 @@ import (
 	"slices"
 )
 
+// This file writes and reads the snapshot records of devices. The stream of a Snapshot has every receipt as a record, and
+// leaves out the devices that are gone. A Checkpoint has the receipts in its files, so its records also carry the gone
+// devices and the byte counts that a restore would otherwise add up from the receipts.
+
 // capturedDevices is what a snapshot has of devices.
 type capturedDevices struct {
 	all   view[deviceKey, device]

@@ -6,6 +6,9 @@ import (
 	"slices"
 )
 
+// This file writes and reads the snapshot records of clients and outcomes. It also copies and merges outcomes when one
+// ledger is split into several, or several are merged (split.go).
+
 // capturedOutcomes is what a snapshot has of clients, and of what became of their blocks.
 type capturedOutcomes struct {
 	nextClient uint64

@@ -14,6 +14,9 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
+// This file reads the format of snapshot.go. A restore fills new parts without the ledger's lock, verifies the checksum, and
+// only then swaps them in. SnapshotRecords and SnapshotStates read just the states of a snapshot.
+
 // Restore replaces all that the ledger holds by a snapshot; on an error it is as it was. All deltas
 // that the snapshot still keeps are drained again.
 func (l *Ledger) Restore(r io.Reader) error { return l.RestoreWith(r, l.config.emptyStore()) }
@@ -200,10 +203,10 @@ type recordReader struct {
 func (d *recordReader) full(b []byte) error {
 	_, err := io.ReadFull(d.r, b)
 	_, _ = d.sum.Write(b)
-	return torn(err)
+	return tooShort(err)
 }
 
-func torn(err error) error {
+func tooShort(err error) error {
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
 		return fmt.Errorf("%w: it ends too early", ErrSnapshot)
 	}
@@ -215,7 +218,7 @@ func (d *recordReader) varint() (uint64, error) {
 	for {
 		c, err := d.r.ReadByte()
 		if err != nil {
-			return 0, torn(err)
+			return 0, tooShort(err)
 		}
 		if b = append(b, c); c < 0x80 || len(b) == 10 {
 			break
@@ -247,7 +250,7 @@ func (d *recordReader) record() (tag uint64, body []byte, err error) {
 	}
 	var buf bytes.Buffer
 	if _, err = io.CopyN(&buf, d.r, int64(size)); err != nil {
-		return 0, nil, torn(err)
+		return 0, nil, tooShort(err)
 	}
 	_, _ = d.sum.Write(buf.Bytes())
 	return tag, buf.Bytes(), nil

@@ -9,6 +9,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// This file writes and reads the snapshot records of variables: the ledger's own parts, the outbox (outbox.go), and the
+// recent deltas (past.go). The readers refuse records that are out of order.
+
 // capturedVariables is what a snapshot has of variables.
 type capturedVariables struct {
 	own    view[wire.ID, []byte]
@@ -90,7 +93,7 @@ func (v *variables) readOwed(b []byte) error {
 func (p *past) readEra(b []byte, pos uint64) error {
 	e := &era{}
 	err := takeEra(b, e)
-	if n := len(p.eras); err == nil && (n == eras || e.after >= pos || n > 0 && p.eras[n-1].after >= e.after) {
+	if n := len(p.eras); err == nil && (n == maxEras || e.after >= pos || n > 0 && p.eras[n-1].after >= e.after) {
 		err = fmt.Errorf("%w: an era after %d", errMalformed, e.after)
 	}
 	p.eras = append(p.eras, e)

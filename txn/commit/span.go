@@ -6,6 +6,10 @@ import (
 	"slices"
 )
 
+// This file has the state of two-phase commit in one ledger, and decider_span.go the rules that change it. A prepare holds
+// the states that it reads and writes until it is finished. Its block may already have committed at the coordinating ledger
+// (the home), so readers call the Await methods first.
+
 // spans is what a ledger knows of blocks that span several ledgers: its votes as a participant, and its commits as the home.
 // The zero value is empty.
 type spans struct {

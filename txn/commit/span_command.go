@@ -9,8 +9,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// These commands serve clusters with several ledgers. Only silos send them. They are of a form that builds know whose
-// [view.Format] is 5.
+// These are the commands of two-phase commit, for clusters with several ledgers. Router and Recovery send them, and
+// decider_span.go applies most of them. The home is the coordinating ledger, and a share is the part of a decision that
+// concerns one ledger. Only silos send these commands. They require [view.Format] 5.
 
 // Sum is the SHA-256 of a block's whole decision. A client chooses the ids of its calls, and may use one twice. So only an
 // attempt's name and its sum together say that a prepare belongs to what a home has committed.
@@ -113,7 +114,8 @@ func ShareOf(c Command) Decision {
 	return Decision{}
 }
 
-// decodeSpanCommand reads one of the commands above. Each is read as a Conclude or an Abort, and may have all fields of that.
+// decodeSpanCommand reads one of the commands above. They share field numbers, so each is decoded as a Conclude or an Abort,
+// and then converted. It may therefore have any field of that type.
 func decodeSpanCommand(tag protowire.Number, b []byte, format byte) (Command, error) {
 	if tag == tagPrepare || tag == tagConclude {
 		var c Conclude

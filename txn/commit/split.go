@@ -5,8 +5,9 @@ import (
 	"fmt"
 )
 
-// These functions turn one ledger into several, and back. They are for ledgers that no log feeds yet. If a store fails
-// meanwhile, its ledger has halted.
+// These functions turn one ledger into several, and back. A restore splits the ledger of a backup (Part, Shed), and a backup
+// merges all ledgers into one (Absorb). They are for ledgers that no log feeds yet. If a store fails meanwhile, its ledger
+// has halted.
 
 // Part returns what a ledger after ledger 0 begins with, at position 0: the states for which of returns its number, and all
 // outcomes. So no attempt that has ended can commit there.

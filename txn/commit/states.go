@@ -6,6 +6,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// This file has the committed states of a ledger. The decider changes them while an entry is applied. The methods of Ledger
+// here read them from any goroutine, at this replica alone, so they may return old values.
+
 // states has the committed version and value of each state. Those of the application are in the store, if the ledger has one.
 // All others are in memory. With each change it updates what follows from the states.
 type states struct {

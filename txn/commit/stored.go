@@ -7,6 +7,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// This file is the catalogue of all that ledgers store, also for other packages. For each sort of record it says whether
+// backups and exports include it, and how an erasure treats it. A package that adds a kind of record must add a line to
+// AllStored.
+
 // Stored declares one sort of thing that ledgers store. Backups, exports and erasures follow the declarations. An erasure fails
 // while a ledger has a record without one.
 type Stored struct {

@@ -51,7 +51,8 @@ func (l *Ledger) Surplus(since uint64, most, limit int) (forget []Command) {
 	return forget
 }
 
-// largeOwnersFirst returns the clients that have outcomes. The last few of each owner come after all others.
+// largeOwnersFirst returns the clients that have outcomes, in the order of all. But the last few clients of each owner move
+// to the end, so owners with many clients lose theirs first.
 func largeOwnersFirst(all []numbered, few int) (first []numbered) {
 	left := map[Owner]int{}
 	for _, c := range all {

@@ -6,9 +6,10 @@ import (
 	"slices"
 )
 
-// Ledgers that start from copies of different ages may each have a part of a block that the other lacks. So each ledger counts
-// the blocks that it shares with each other ledger. A loss leaves a difference between the two counts, and later blocks raise
-// both alike.
+// Ledgers that start from copies of different ages may each have a part of a block that the other lacks. To detect that,
+// each ledger keeps a tally: it counts the blocks that it shares with each other ledger, as their coordinating ledger (home)
+// and as a participant. A loss leaves a difference between the counts of two ledgers, which later blocks do not change.
+// Silos collect the tallies and call FindGap (cluster/silo/internal/ledgers).
 
 // TallyFormat is the first format in which ledgers count.
 const TallyFormat = formatV7

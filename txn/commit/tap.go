@@ -6,8 +6,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// A silo tells a device's friends the state of a variable together with its receipts. The state comes from a replica, and the
-// receipts from the ledger. A tap collects the deltas in between, so that both are of one position.
+// A tap is a temporary subscription to the deltas of some variables: see [Ledger.Tap]. A silo gives devices the state of a
+// variable together with its receipts, to pass on to friends. The state comes from a replica of the variable, and the
+// receipts from the ledger. The tap collects the deltas in between, so that both are of one position. The ledger's lock
+// guards all here.
 
 // Tapped is what the ledger has done to some variables up to a position.
 type Tapped struct {

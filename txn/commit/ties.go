@@ -2,11 +2,16 @@ package commit
 
 import "github.com/zeebo/xxh3"
 
+// The changes of a group must show together, even at a device that gets its variables one by one from a friend. So the
+// ledger remembers which variables each recent group has changed, and sends that with a variable as its Ties. This file has
+// the types, and ties_groups.go the rules.
+
 // MaxTies bounds the ties of a variable. A group counts one for each other variable that it has changed.
 const MaxTies = 256
 
-// Ties say which other variables groups have changed together with one. A copy of that shows a part of a group unless the
-// copies of those have come as far.
+// Ties lists, for one variable, the other variables that recent groups have changed together with it. If a device took a
+// copy of this variable while its copy of a listed variable is older than the Tie's Position, it would show only a part of
+// that group. So the device holds such a copy back.
 //
 //pb:options append=*Append decode=DecodeTies
 type Ties struct {
@@ -15,7 +20,7 @@ type Ties struct {
 	Forgotten uint64 `pb:"2"`
 }
 
-// Tie is a variable that a group has changed, without its name.
+// Tie is one of those other variables, by its tag, and the position of the group's entry in the log.
 type Tie struct {
 	Variable Tag    `pb:"1,omitzero,get=DecodeTag"`
 	Family   uint64 `pb:"2"` // see FamilyOf
@@ -43,13 +48,15 @@ type groups struct {
 // noteApplied says that a group has taken effect at a position, or may have.
 func (g *groups) noteApplied(pos uint64) { g.last = pos }
 
-// circle is the variables of a group, as the ledger stores them: once for all of them, and for all groups of the same.
+// circle is the set of variables that a group has changed. The ledger stores it once, however many groups change the same
+// set.
 //
 //pb:options append=*body decode=decodeCircle
 type circle struct {
 	members []byte `pb:"1"` // Ties without positions
 	seats   int    `pb:"2"` // how many members it has
-	// It is in the queue of the principal whose group has made it, since that time. Times are those that the ledger believes.
+	// A circle is in the queue of the principal whose group has made it. next is the circle after it there, and queued is
+	// when it was added. Times are from deviceTimes.believed.
 	next   Tag   `pb:"3,omitzero,get=DecodeTag"`
 	queued int64 `pb:"4"`
 	used   int64 `pb:"5"` // the time of its last group
@@ -64,7 +71,7 @@ type circleQueue struct {
 	bytes int `pb:"3"` // 0 if it is empty
 }
 
-// seats are the last circles of a variable, the oldest first.
+// seats lists the recent circles that one variable is in, the oldest first. forgotten becomes Ties.Forgotten.
 //
 //pb:options append=*body decode=decodeSeats
 type seats struct {
@@ -72,6 +79,7 @@ type seats struct {
 	forgotten uint64 `pb:"2"`
 }
 
+// seat is a variable's membership in one circle. others counts the other members.
 type seat struct {
 	circle   Tag    `pb:"1,omitzero,get=DecodeTag"` // the hash of its members
 	others   int    `pb:"2"`

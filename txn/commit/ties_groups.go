@@ -11,19 +11,22 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file has the methods of groups. A circle is a set of variables that a group has changed together. The seats of a variable
-// say in which circles it has been lately. The queue of a principal has its circles, the oldest first.
+// This file has the methods of groups, which keep the data for [Ties]. Hand-ins call add for each group and expire once a
+// day, and Ledger.Tap calls ties. A circle is a set of variables that a group has changed together. The seats of a variable
+// list the circles that it has been in lately. The queue of a principal links its circles, the oldest first, to bound their
+// size and age.
 //
-// All three are ownRecords of these kinds, so snapshots and backups have them. Only this file writes them, so they decode.
+// All three are ownRecords of these kinds, so snapshots and backups have them. Only this file writes them, so decoding
+// cannot fail.
 const circlesKind, queuesKind, seatsKind = "martinelli.circles", "martinelli.circle-queues", "martinelli.seats"
 
-// The ledger may drop a circle at any time: its members then say that they have forgotten a group, and a friend's copy of them
-// waits at a device that lacks this group.
+// The ledger may drop a circle at any time. That raises Ties.Forgotten of its variables. A device that lacks the forgotten group
+// then holds a friend's copy of such a variable back.
 const (
-	// maxTied bounds the bytes of the circles of one principal.
-	maxTied = 4 << 20
-	// tiedTime is how long a circle is kept after its last group, if there is room. It may stay twice as long.
-	tiedTime = sharedTime
+	// maxCircleBytes bounds the bytes of the circles of one principal.
+	maxCircleBytes = 4 << 20
+	// circleTime is how long a circle is kept after its last group, if there is room. It may stay twice as long.
+	circleTime = sharedTime
 )
 
 // size is about how many bytes a circle and its seats take.
@@ -78,7 +81,7 @@ func (g *groups) add(o Owner, members []Tie, pos uint64, now int64) {
 	c.members, c.seats = encoded, len(members)
 	q := g.circleQueue(o)
 	g.enqueue(&q, next.circle, c, now)
-	g.trim(o, q, now, maxTied)
+	g.trim(o, q, now, maxCircleBytes)
 }
 
 // enqueue stores a circle as the last of a queue.
@@ -97,7 +100,7 @@ func (g *groups) enqueue(q *circleQueue, hash Tag, c circle, now int64) {
 
 // trim drops the first circles of a queue that are old or have no room, and stores the queue.
 func (g *groups) trim(o Owner, q circleQueue, now int64, room int) {
-	isOld := func(at int64) bool { return now-at > tiedTime }
+	isOld := func(at int64) bool { return now-at > circleTime }
 	for q.bytes > 0 {
 		hash, c, full := q.first, g.circle(q.first), q.bytes > room
 		if !full && !isOld(c.queued) {
@@ -132,7 +135,7 @@ func (g *groups) removeCircle(hash Tag, c circle) {
 
 // expire drops the old circles of an owner, or all of them if the owner has no device any more.
 func (g *groups) expire(o Owner, now int64, hasDevices bool) {
-	room := maxTied
+	room := maxCircleBytes
 	if !hasDevices {
 		room = 0
 	}

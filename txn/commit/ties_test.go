@@ -69,7 +69,7 @@ func TestTheTiesOfAPrincipalAreBounded(t *testing.T) {
 	c := newDepot(t)
 	c.hand(c.groupOf(-1, -2)...)
 	c.owner = OwnerOf("mallory")
-	fit := maxTied / circle{seats: MaxTies + 1}.size()
+	fit := maxCircleBytes / circle{seats: MaxTies + 1}.size()
 	for key := range fit + 20 {
 		c.Apply(c.Pos()+1, EncodeEntry(HandIn{Owner: c.owner, Now: c.now, Changes: c.groupOf(crowd(key, 1000)...)}))
 	}

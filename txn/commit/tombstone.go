@@ -11,11 +11,13 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// A ledger that forgets a device keeps how many changes of each sequence it has counted. The device then knows which of its
-// changes were never applied, whatever its copies and peers have handed in.
+// When the ledger forgets a device (gone.go), it keeps a tombstone: how many changes of each sequence it had counted. A
+// device that returns asks for it, and so learns which of its changes were never applied, whatever its copies and peers have
+// handed in.
 //
-// Earlier releases keep nothing, and replicas of both run side by side. So tombstones are states, which those releases carry
-// along, and no result of an entry depends on them. Each replica notices by itself where it may lack some.
+// Earlier releases keep no tombstones, and replicas of both run side by side. So tombstones are stored as records of silos,
+// which those releases carry along, and no result of an entry depends on them. Each replica works out by itself for which
+// openings it may lack counts (unsureUpTo).
 
 // Tombstone is what a replica of the ledger knows of the forgotten openings of one device. What it says of one stays true.
 //
@@ -71,10 +73,12 @@ func (l *Ledger) Tombstone(owner Owner, id uint64) Tombstone {
 // tombstonesKind is the kind of the states. Only silos write those of such kinds under wire.PlaceState.
 const tombstonesKind = "martinelli.devices"
 
-// sweptKey has, as its Horizon, the time of the last sweep that has left tombstones, and as its Unsure the result of unsureUpTo.
+// sweptKey names a record in the encoding of a Tombstone. Its Horizon is the time of the last sweep that has left
+// tombstones, and its Unsure is the result of unsureUpTo then.
 var sweptKey = StateKey{Grain: wire.NewID(tombstonesKind, ""), State: wire.PlaceState}
 
-// stateKey has, as its Horizon, that with which the ledger has begun to remember the device.
+// stateKey names the stored tombstone of a device. While the ledger remembers the device, the Horizon there is the one with
+// which it began to: see noteFirstHorizon.
 func (k deviceKey) stateKey() StateKey {
 	return StateKey{Grain: wire.NewID(tombstonesKind, fmt.Sprintf("%x%016x", k.owner[:], k.id)), State: wire.PlaceState}
 }
@@ -98,7 +102,8 @@ func (d *devices) tombstoneOf(k deviceKey) Tombstone {
 	return t.with(known)
 }
 
-// with adds the horizon of a device. Only devices.update moves that while the device is remembered, and it keeps no counts.
+// with sets the Horizon to that of a device. While a device is remembered, only devices.update raises its horizon, and keeps
+// no counts of the openings that it drops. So if the horizon has risen, Unsure rises with it.
 func (t Tombstone) with(d device) Tombstone {
 	if len(d.openings) >= keptOpenings && d.horizon > t.Horizon {
 		t.Unsure = max(t.Unsure, d.horizon)

@@ -1,5 +1,8 @@
 package commit
 
+// A Trail is a listener that gets the writes of each entry, with the ledger's position and hash. The silo's change feeds set
+// it (cluster/silo/internal/feeds). The decider adds steps while an entry is applied, and Apply passes them on at the end.
+
 // Point names a state of a ledger. Ledgers with different pasts have different hashes.
 type Point struct{ Pos, Hash uint64 }
 

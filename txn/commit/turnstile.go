@@ -6,6 +6,11 @@ import (
 	mutations "github.com/martinelli-go/martinelli/cluster/machine/faults"
 )
 
+// A Turnstile is the admission queue and the lock of one activation. grains/host calls Arrive or Share for each call, Lock
+// before a block's call uses transactional state, Leave when a turn ends, and Release when an attempt is submitted or
+// aborted. No method blocks: each returns signals, which tell the host whom to wake, refuse or wound. A plain call is one
+// outside of any block. The queues are in turnstile_queue.go, and early lock release is in turnstile_pass.go.
+
 // CallID names one call at one activation; the host gives them out, from 1.
 type CallID uint64
 
@@ -31,8 +36,8 @@ const (
 // IsPlain says whether h is of no block.
 func (h Holder) IsPlain() bool { return h.Attempt.IsZero() }
 
-// before orders blocks by who may wound whom. A later attempt of one block goes before an earlier one,
-// which is over and only has not said so here.
+// before says whether h may wound o: h is the older block, or a later attempt of the same block. The earlier attempt is then
+// over, although this turnstile has not heard of it.
 func (h Holder) before(o Holder) bool {
 	if h.Attempt.ID == o.Attempt.ID {
 		return h.Attempt.N > o.Attempt.N
@@ -61,54 +66,51 @@ type Signal struct {
 	Attempt Attempt // of Wound
 }
 
-// Turnstile admits calls to one activation of a grain: who runs a turn, and which attempt holds the
-// lock of its transactional state. The zero Turnstile is open and idle. It is not safe for concurrent
-// use: the host guards it, and acts on signals after that. The signals that a method returns are valid
-// until the next call of any method.
+// Turnstile admits calls to one activation of a grain: it decides which call runs a turn, and which attempt holds the lock
+// of the transactional state. The zero Turnstile is open and idle. It is not safe for concurrent use: the host guards it,
+// and acts on signals afterwards. The signals that a method returns are valid until the next call of any method.
 //
 // # Who waits for what
 //
-// A plain call waits for the turn. A call of a block waits, at admission, for the turn and for the
-// lock to be free or its own, so that one that must wait for the lock does not keep the turn from the
-// one that holds it. Only a call that opened its block in its own turn waits for the lock inside it.
-// What waits holds nothing here but that. A block that takes no lock waits for the turn alone: see [Need].
+// A plain call waits for the turn. A call of a block is admitted only when the turn is free, and the lock is free or its
+// attempt's. So a call that needs the lock never keeps the turn from the lock's holder. Only an opener, a call that has
+// begun a block in its own turn, waits for the lock while it has the turn. No other waiting call holds anything here. A
+// block that takes no lock waits for the turn alone: see [Need].
 //
 // # Who shares the turn
 //
-// Calls that only read may have the turn together ([Turnstile.Share]), and no other call with them. They
-// are plain: a call of a block never shares, because to have the turn is a lock there, and one that is
-// about to open a block makes the turn its own first ([Turnstile.Alone]), for which it gives up its share:
-// two that waited for each other's with their own in hand would wait for ever.
+// Calls that only read may have the turn together ([Turnstile.Share]), and no other call runs meanwhile. Only plain calls
+// share, because for a block the turn acts as a lock. A reader that is about to open a block first gets the turn for itself
+// ([Turnstile.Alone]). It gives up its share while it waits: two readers that kept their shares would wait for each other
+// for ever.
 //
 // # Why there is no deadlock
 //
-// A block that waits for what a younger one holds, lock or turn, wounds it; a wounded attempt is
-// aborted by its coordinator and gives up both, its opener's turn too ([Turnstile.Yield]). So among
-// blocks only younger ones go on waiting for older ones, and that order has no cycle. A submitted
-// attempt waits for the log alone. Turns of plain calls take no part: calls that wait for each other
-// in a ring without a block end by their deadlines, and so does a block that was opened below another
-// grain's plain turn and needs that grain again.
+// A block that waits for the lock or the turn of a younger block wounds that block. The coordinator aborts the wounded
+// attempt, which gives up both, and its opener's turn too ([Turnstile.Yield]). So only younger blocks go on waiting for
+// older ones, and that order has no cycle. A submitted attempt waits for the log alone. Plain calls are never wounded: if
+// they wait for each other in a ring, their deadlines end them. The same holds for a block that was opened in a call from
+// another grain's plain turn, and needs that grain again.
 //
 // # Why nobody starves
 //
-// A plain call overtakes nobody, and is overtaken only by calls that a slot before it belongs to: the
-// queue is a row of slots in order of arrival, those of blocks are filled by the oldest block that can
-// run. So each grant brings a plain call nearer, and the oldest block, which keeps its timestamp over
-// its retries, waits for no other block for long: they are wounded, or submitted, or done. A call that
-// only reads does not join those that share the turn while anybody waits who could have it when they left.
+// The queue is a row of positions in order of arrival. A plain call keeps its position. A position that a block's call has
+// taken goes to the oldest block that can run. So each grant brings a plain call nearer to the front. The oldest block keeps
+// its timestamp over its retries, and waits for no other block for long: the others are wounded, submitted or done. A new
+// reader does not join those that share the turn while another call waits that could run once they have left.
 type Turnstile struct {
-	turn        turn
-	readers     []CallID // that share the turn, which is free for nobody else meanwhile
-	lock        Holder   // zero: free
-	lockQueue   []lockWaiter
-	queue       []waiter
-	buffer      []waiter // the memory of queue, from its beginning
-	ended       ended    // attempts that were released; their late calls are refused
-	passing     *passing // nil until blocks have waited here
-	out         []Signal
-	closed      bool
-	cold        bool // calls of Share have the turn alone
-	lockWounded bool // lock's attempt was wounded
+	turn         turn
+	readers      []CallID // that share the turn, which is free for nobody else meanwhile
+	lock         Holder   // zero: free
+	lockQueue    []lockWaiter
+	queue        []waiter
+	buffer       []waiter      // the memory of queue, from its beginning
+	ended        ended         // attempts that were released; their late calls are refused
+	earlyRelease *earlyRelease // nil until blocks have waited here
+	out          []Signal
+	closed       bool
+	cold         bool // calls of Share have the turn alone
+	lockWounded  bool // lock's attempt was wounded
 
 	blindToTurns   mutations.Switch // a fault for tests: turns do not count as held
 	blindToReaders bool             // another: who shares the turn keeps nobody from it
@@ -121,7 +123,7 @@ type turn struct {
 	opener  CallID   // which of them opened holder's block here; 0: it came with the call
 	holder  Holder   // whose block the turn counts for; zero: plain, or submitted
 	wounded bool     // holder was wounded
-	shared  bool     // call would share it, were the turnstile not cold
+	shared  bool     // call is a reader, and has the turn alone only because the turnstile is cold
 }
 
 func (t *turn) free() bool { return t.call == 0 && len(t.nested) == 0 }
@@ -167,9 +169,9 @@ type lockWaiter struct {
 	by   Holder
 }
 
-// Arrive asks for a turn for call. Within is the call of the same chain that has this turn already, 0
-// if there is none: then call runs inside it. It returns true where call may run now; otherwise a
-// Grant or Refuse follows, or had followed already among the signals.
+// Arrive asks for a turn for call. within is the call of the same call chain that has this turn already, or 0. If there is
+// one, call runs inside its turn. Arrive returns true if call may run now. Otherwise a Grant or a Refuse is among these
+// signals, or comes later.
 func (t *Turnstile) Arrive(call CallID, by Holder, within CallID) (granted bool, out []Signal) {
 	t.out = t.out[:0]
 	if t.closed || !by.IsPlain() && t.isEnded(by.Attempt) {
@@ -190,8 +192,8 @@ func (t *Turnstile) Arrive(call CallID, by Holder, within CallID) (granted bool,
 	return false, t.woundForWaiters()
 }
 
-// Share is Arrive for a plain call that only reads: it may have the turn together with others of its kind.
-// Where within is one of those, call joins them though others wait, since they wait for what waits for it.
+// Share is Arrive for a plain call that only reads: it may have the turn together with other readers. If within is one of
+// those readers, call joins them even if others wait. Those wait for within, which waits for call.
 func (t *Turnstile) Share(call, within CallID) (granted bool, out []Signal) {
 	t.out = t.out[:0]
 	switch {
@@ -213,8 +215,8 @@ func (t *Turnstile) Share(call, within CallID) (granted bool, out []Signal) {
 	return true, nil
 }
 
-// Alone makes the turn that call shares its own, behind all who wait. Where it returns false call has no
-// turn until Grant follows.
+// Alone has a reader give up its share, and queue for the whole turn behind all waiting calls. After false, call has no turn
+// until a Grant follows.
 func (t *Turnstile) Alone(call CallID) (granted bool, out []Signal) {
 	t.out = t.out[:0]
 	if t.turn.has(call) {
@@ -226,11 +228,11 @@ func (t *Turnstile) Alone(call CallID) (granted bool, out []Signal) {
 	return t.requeue(waiter{call: call})
 }
 
-// Cold says that the grain is not activated yet: until Warm, calls of Share have the turn alone, so that
-// the first of them can do it.
+// Cold says that the grain is not activated yet. Until Warm, calls of Share get the turn alone, so that the first of them
+// can activate the grain.
 func (t *Turnstile) Cold() { t.cold = true }
 
-// Warm ends that.
+// Warm says that the grain is activated. A reader that has had the turn alone because of Cold now shares it.
 func (t *Turnstile) Warm() []Signal {
 	t.out = t.out[:0]
 	t.cold = false
@@ -242,7 +244,8 @@ func (t *Turnstile) Warm() []Signal {
 	return t.out
 }
 
-// Passes says whether a call that arrives now, or is to share the turn, would have it at once.
+// Passes says whether Arrive, or Share if share is set, would grant the turn at once. It has nothing to do with
+// [Turnstile.Pass].
 func (t *Turnstile) Passes(by Holder, within CallID, share bool) bool {
 	switch {
 	case within != 0 && t.Has(within):
@@ -311,10 +314,9 @@ func (t *Turnstile) CloseBlock(call CallID) {
 	}
 }
 
-// Yield gives up the turn that call opened a block in, after its attempt was aborted and released,
-// and queues for it again, behind all who wait and are older or plain. Grant follows where it returns
-// false; the turn comes back with all that had been inside, and without a block: OpenBlock follows
-// for the next attempt.
+// Yield gives up the turn in which call had opened a block, after the attempt was aborted and released. It queues for the
+// turn again, behind all waiting calls that are plain or of older blocks. After false, a Grant follows. The turn comes back
+// with its nested calls, and without a block: the host calls OpenBlock for the next attempt.
 func (t *Turnstile) Yield(call CallID, next Holder) (granted bool, out []Signal) {
 	t.out = t.out[:0]
 	if !t.turn.has(call) {
@@ -340,7 +342,8 @@ func (t *Turnstile) Resume(call CallID, next Holder) (granted bool, out []Signal
 	return t.requeue(waiter{call: call, by: next, yielded: &turn{call: call}})
 }
 
-// requeue lets who has just given up the turn wait for it again, behind the others.
+// requeue queues a call that has just given up the turn, behind the others. If the call gets the turn at once, requeue
+// returns true in place of its Grant.
 func (t *Turnstile) requeue(w waiter) (granted bool, out []Signal) {
 	t.push(w)
 	t.admit()
@@ -396,9 +399,8 @@ func (t *Turnstile) Unlock(a Attempt) []Signal {
 	return t.settle()
 }
 
-// Release frees what an attempt holds here, when it was submitted or aborted: its lock at once; a turn
-// of its own counts as plain until it ends. Its calls that still wait are refused, and late ones will
-// be; so are those of earlier attempts, which are over by then.
+// Release frees what an attempt holds here, when it is submitted or aborted. Its lock is free at once. A turn of the attempt
+// counts as plain until it ends. Calls of this attempt and of earlier ones are refused, whether they wait now or come later.
 func (t *Turnstile) Release(a Attempt) []Signal {
 	t.out = t.out[:0]
 	t.release(a)
@@ -407,7 +409,7 @@ func (t *Turnstile) Release(a Attempt) []Signal {
 
 func (t *Turnstile) release(a Attempt) {
 	t.end(a)
-	t.passing.release(a)
+	t.earlyRelease.release(a)
 	if t.lock.Attempt == a {
 		t.lock, t.lockWounded = Holder{}, false
 	}
@@ -441,9 +443,9 @@ func (t *Turnstile) Drop(client uint64) []Signal {
 	return t.settle()
 }
 
-// Outwait says that a block's call, which is not let in any more, waits until what is here has ended. It
-// wounds what is younger, as a call in the queue does, and says whether anything is. A younger block's turn that was
-// yielded comes back without waiting for the lock, which the older one may hold.
+// Outwait is for a block's call that is no longer admitted, and waits for the activation to end instead. Like a queued call,
+// it wounds younger holders. younger says whether a holder is wounded, or a younger block waits to get a yielded turn back.
+// Such a turn then comes back without waiting for the lock, which the older block may hold.
 func (t *Turnstile) Outwait(by Holder) (younger bool, out []Signal) {
 	t.out = t.out[:0]
 	if by.Need == NeedsTurn { // the activation does not end while its lock is held
@@ -492,7 +494,7 @@ func (t *Turnstile) Idle() bool {
 
 // Blank says whether t is as good as a new one: nothing runs, waits or is held, nor is any attempt remembered.
 func (t *Turnstile) Blank() bool {
-	return t.Idle() && len(t.lockQueue) == 0 && len(t.ended.attempts) == 0 && t.passing == nil && !t.closed
+	return t.Idle() && len(t.lockQueue) == 0 && len(t.ended.attempts) == 0 && t.earlyRelease == nil && !t.closed
 }
 
 // Running says whether any call has the turn.

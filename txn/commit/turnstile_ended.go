@@ -2,11 +2,13 @@ package commit
 
 import "bytes"
 
-// endedRing is how many released attempts an activation remembers to refuse their stragglers. Older
-// stragglers are found by asking the coordinator of a lock that is held for long: see [Turnstile.Held].
+// endedRing is how many released attempts a turnstile remembers, to refuse calls of theirs that arrive late. A late call of
+// an older attempt may take the lock. The host finds that by asking the coordinator of a lock that is held for long: see
+// [Turnstile.Held].
 const endedRing = 64
 
-// ended is that ring. A search reads the tags, which fill one cache line, and seldom an attempt.
+// ended is a ring buffer of the attempts that were released last. Each has a one-byte hash of its id in tags. A search scans
+// those, which fill one cache line, and seldom compares a whole attempt.
 type ended struct {
 	attempts []Attempt
 	tags     []byte // of their ids

@@ -18,6 +18,8 @@ func (t *Turnstile) settle() []Signal {
 	return t.woundForWaiters()
 }
 
+// grantLock gives the free lock to the attempt of the first call that waits for it, and grants all waiting calls of that
+// attempt.
 func (t *Turnstile) grantLock() {
 	by := t.lockQueue[0].by
 	t.lock, t.lockWounded = by, t.turn.wounded && t.turn.holder.Attempt == by.Attempt
@@ -32,9 +34,8 @@ func (t *Turnstile) grantLock() {
 	t.lockQueue = rest
 }
 
-// admit fills a free turn from the queue: the first slot that anyone can take decides between a plain
-// call and a block, and a block's slot goes to the oldest block that can run. Calls that only read and
-// follow each other are let in together.
+// admit fills a free turn from the queue. The first waiter that could run decides: if it is a plain call, it gets the turn,
+// and if it is of a block, the oldest block that can run gets it. Readers that follow each other are admitted together.
 func (t *Turnstile) admit() {
 	for t.turn.free() && len(t.queue) > 0 {
 		i := t.pick()
@@ -108,8 +109,8 @@ func (t *Turnstile) Shrink() bool {
 	return true
 }
 
-// unqueue takes a waiter out. The slot that it leaves is the first block's slot before it, not its
-// own: the blocks that it overtook each move back by one.
+// unqueue removes the waiter at pick. If its block has overtaken other blocks that could run, each of those moves back to
+// the position of the next. So the position that disappears is the first block's, and plain calls come nearer to the front.
 func (t *Turnstile) unqueue(pick int) {
 	w := t.queue[pick]
 	if !w.by.IsPlain() {
@@ -139,6 +140,8 @@ func (t *Turnstile) woundForWaiters() []Signal {
 	return t.out
 }
 
+// woundFor wounds the holders of the lock and of the turn, if by is older and waits for them. An attempt that holds both
+// gets one signal.
 func (t *Turnstile) woundFor(by Holder, needsTurn bool) {
 	if by.IsPlain() || by.Need == AwaitsTurn {
 		return

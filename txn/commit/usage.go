@@ -66,8 +66,9 @@ func (l *Ledger) Usage(o Owner) (u Usage, all int64) {
 	return l.usage.of[o], l.usage.bytes
 }
 
-// Frees returns the newest opening by which the device of a hand-in has made changes. If one of these gets a receipt, the ledger
-// forgets older receipts of at least so many bytes.
+// Frees tells the quota check how much room a hand-in would free. newest is the newest opening of the handing device among
+// the changes. If a change of that opening gets a receipt, the ledger forgets receipts of older openings, of at least so
+// many bytes.
 func (l *Ledger) Frees(in HandIn) (newest Opening, bytes int64) {
 	named, oldest := map[crdt.Actor]bool{}, int64(0)
 	for _, c := range in.Changes {

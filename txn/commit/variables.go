@@ -8,6 +8,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// This file is the ledger's side of variables. Blocks (effects.go), hand-ins and regions all end in publish, which queues a
+// delta for Drain, and keeps it in the outbox and in the recent past. The silo calls Drain after each Apply, to bring the
+// deltas to the replicas of the variables.
+
 // Actor is the replica id under which the ledger changes variables that are not global.
 const Actor crdt.Actor = 1
 
@@ -26,8 +30,8 @@ type variables struct {
 	past   past
 
 	// These save allocations while an operation is applied.
-	lent   operationPast
-	copies byteCopier
+	lentPast operationPast
+	copies   byteCopier
 }
 
 // variableHooks are all that the parts for blocks know of the other parts.

@@ -6,13 +6,16 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/machine/tuning"
 )
 
-// Versions is what one activation knows of one state's current version, with locks released when an
-// attempt is submitted and not only when it is decided: a successor names the version that its
-// predecessor would make, and fails with it. The zero Versions knows nothing. Not safe for concurrent
-// use. The host keeps one value beside it: that of Current.
+// grains/host keeps a Versions for each transactional state of an activation. Locks are released when an attempt is
+// submitted, before its outcome is known, so the current version may be tentative, and built on other tentative ones. The
+// host calls Loaded after a load, Submitted for each attempt that has written, and Finished with each outcome.
+
+// Versions tracks the current version of one state at one activation. A successor reads the version that its predecessor
+// would make, and fails if the predecessor fails. The zero Versions knows nothing. It is not safe for concurrent use. The
+// host keeps one value beside it: that of Current.
 type Versions struct {
 	known   bool
-	wary    uint8     // counts down from the tuning WaryVersions
+	wary    uint8     // set to the tuning WaryVersions by a failure, and counted down by each new version: see Unsettled
 	current Attempt   // zero if it is not known, or the state is absent
 	decided Attempt   // the last that is known to be committed
 	open    []Attempt // submitted and undecided, each built upon the one before; the last has made current
@@ -22,10 +25,11 @@ type Versions struct {
 // must be loaded from the ledger first, by a read that is current, and Loaded called.
 func (v *Versions) Current() (version Attempt, known bool) { return v.current, v.known }
 
-// Tentative says whether the current version still waits for its decision: who reads it fails with it.
+// Tentative says whether the current version still waits for its outcome. If it fails, so does each attempt that has read
+// it.
 func (v *Versions) Tentative() bool { return len(v.open) > 0 }
 
-// Undecided says whether the current version is built upon that of an attempt, or is that, and its outcome is not known.
+// Undecided says whether the outcome of a is unknown, and the current version is a's or is built upon a's.
 func (v *Versions) Undecided(a Attempt) bool { return slices.Contains(v.open, a) }
 
 // Unsettled says that a block should wait for outcomes before it reads or loads the state, because a version has failed
@@ -56,10 +60,10 @@ func (v *Versions) Loaded(version Attempt) (keep bool) {
 	return true
 }
 
-// Submitted installs the version that a made upon the current one; the host replaces the value that it
-// keeps by a's. From here on a must not change the state, or one name would stand for two values: its coordinator
-// has said that it is submitted, or it has passed the lock on. It returns false, and the host keeps none, where the current version is not known any
-// more: the attempt read something that has turned out stale, and will fail.
+// Submitted makes a's version the current one, and the host replaces its value by a's. The host calls it when a is
+// submitted, or has released the lock early. From here on a must not change the state, or one version would stand for two
+// values. After false the host keeps no value: the current version is no longer known, because a has read something stale,
+// and will fail.
 func (v *Versions) Submitted(a Attempt) (keep bool) {
 	if !v.known {
 		return false

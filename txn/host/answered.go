@@ -5,13 +5,14 @@ import (
 	"sync/atomic"
 )
 
-// answered knows up to which of a node's ids all is answered, so that the ledger can forget those. An id that was given
-// to somebody, who can ask by it what became of a call or a block, counts as unanswered.
+// answered is the set of ids in a series whose callers know the outcome. upTo is the sequence up to which all are answered.
+// The coordinator sends it with its decisions, as a commit.Confirm, so that the ledger can forget those outcomes. An id
+// stays unanswered if a caller was given it to ask for the outcome later.
 type answered struct {
 	upTo atomic.Uint64
 
 	mu   sync.Mutex
-	bits [remembered / 64]uint64 // of the ids after upTo: whether they are answered
+	bits [remembered / 64]uint64 // a ring: for each id after upTo, whether it is answered
 }
 
 // remembered is how many ids of a node the ledger remembers: those before them need no answer.

@@ -11,8 +11,12 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// Status says how far an attempt of this coordinator's is, for a participant that asks. All attempts of an id run until
-// its block has returned; see MayInquire.
+// This file has the questions about attempts and outcomes. Participants ask a coordinator how far an attempt is, or wound it
+// (Status, Wounded). Callers ask the ledger what became of a block (Outcome), or of a call that is retried (Resume). Such a
+// question is an entry of the log, and aborts what has not committed. Any goroutine may call these methods.
+
+// Status says how far an attempt of this coordinator is, for a participant that asks. With commit.AllAttempts as the number,
+// it says NoticeRunning until the block has returned: see MayInquire.
 func (c *Coordinator) Status(a commit.Attempt) link.Notice {
 	if a.N == commit.AllAttempts && c.isOpen(a.ID) {
 		return link.Notice{Kind: link.NoticeRunning, Attempt: a}
@@ -33,8 +37,8 @@ func (c *Coordinator) Status(a commit.Attempt) link.Notice {
 	}
 	n := link.Notice{Kind: link.NoticeRunning, Attempt: a}
 	r.branch.With(func(b *commit.Block) {
-		// One that has ended says so itself, in a moment; until then its function may still be at its state.
-		if b.Attempt() == a && !r.keeps.Load() && (b.Phase() == commit.Submitted || b.Phase() == commit.Asking) {
+		// An attempt that has ended sends its own notice in a moment. Until then its function may still use the state.
+		if b.Attempt() == a && !r.keepsLocks.Load() && (b.Phase() == commit.Submitted || b.Phase() == commit.Asking) {
 			n.Kind = link.NoticeSubmitted
 		}
 	})
@@ -77,7 +81,8 @@ func (c *Coordinator) Ask(ctx context.Context, addr string, a commit.Attempt) (l
 	return c.Config.Ask(ctx, addr, a)
 }
 
-// Forgo implements host.Coordinator. If the leader does not hear it, those who wait for the attempt give up after the tuning OrderTime.
+// Forgo tells the leader that an attempt will have no decision, so that [Order] stops holding back those that have read its
+// versions. If the leader does not hear it, they give up after the tuning OrderTime. It implements host.Coordinator.
 func (c *Coordinator) Forgo(a commit.Attempt) {
 	if !c.Forgoes() {
 		return
@@ -139,7 +144,8 @@ func (c *Coordinator) inquire(ctx context.Context, q commit.Inquire) (commit.Res
 	return c.inquireAs(ctx, q, true)
 }
 
-// inquireAs is inquire. It has the ledger forget what is far behind the id only if that is the asker's own.
+// inquireAs is inquire. The ledger refuses an id that is too far ahead of those that it knows. If the id is the asker's own,
+// inquireAs then has the ledger forget the ids far behind it, and asks again.
 func (c *Coordinator) inquireAs(ctx context.Context, q commit.Inquire, own bool) (commit.Result, error) {
 	ahead := false
 	for tries := 0; ; tries++ {
@@ -168,10 +174,10 @@ const window = 1 << 15
 // the call would have the same names.
 const attemptsBetween = 1 << 16
 
-// Resume asks what became of a call that is made again under its id. Where it has committed it returns
-// the kept reply and done; else it makes sure that what was tried before cannot commit any more, and
-// returns up to which attempt that is: the caller's own, which no other that resumes the call is told. If parts of the
-// call have committed, but no block of its own, it is resumed only if it may run anew.
+// Resume asks what became of a call that is retried under its id. If the call has committed, Resume returns the kept reply
+// and done. Otherwise it has the ledger abort all earlier attempts, and returns the last aborted number as after. No other
+// caller of Resume gets that number, so the attempts after it are this caller's. If parts of the call have committed, but no
+// block under the call's own id, the call is resumed only if anew says that it may run again.
 func (c *Coordinator) Resume(ctx context.Context, root wire.BlockID, anew bool) (reply []byte, after uint32, done bool, err error) {
 	q := commit.Inquire{ID: commit.ID(root), Past: attemptsBetween}
 	if anew {

@@ -11,6 +11,10 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
+// This file is group commit for the saves of grains. States.Save calls batcher.write on the grain's goroutine, with one
+// batcher for each ledger. While a batch is on its way, further saves collect in the next one. A sender goroutine submits
+// each batch as one decision, and ends when none waits.
+
 const (
 	// batchBytes bounds a batch. It fits a message between silos whatever their MaxMessage is.
 	batchBytes = 48 << 10
@@ -134,7 +138,7 @@ func (q *batcher) send(c *Coordinator) {
 	for b := q.next(); b != nil; b = q.next() {
 		b.version, b.err = c.writeOnce(b.reads, b.writes)
 		close(b.done)
-		// All are runnable, so this takes microseconds. Without it, busy grains split into two groups that take turns at the disk.
+		// All are runnable, so this takes microseconds. Without it, busy grains split into two sets that take turns at the disk.
 		b.savers.Wait()
 	}
 }

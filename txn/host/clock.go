@@ -9,15 +9,15 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// clock corrects this node's by that of the ledger's leader. Older blocks win over younger ones: a node whose clock is
-// slow would always win, and one whose clock is fast never.
+// clock corrects this node's clock by that of the ledger's leader. Older blocks win over younger ones, so without it a node
+// with a slow clock would always win, and one with a fast clock never.
 type clock struct{ offset atomic.Int64 }
 
 // at is a time of this node's clock, corrected, in nanoseconds since the Unix epoch.
 func (c *clock) at(t time.Time) int64 { return t.UnixNano() + c.offset.Load() }
 
-// observe takes a reading of the leader's clock, which was made between two of this node's; 0: there is none. The offset
-// stays as it is if it may be right.
+// observe takes leaders, a reading of the leader's clock that was made between sent and received on this node's clock. 0
+// means no reading. The offset changes only as far as that reading proves it wrong.
 func (c *clock) observe(sent time.Time, leaders int64, received time.Time) {
 	if leaders != 0 {
 		c.offset.Store(min(max(c.offset.Load(), leaders-received.UnixNano()), leaders-sent.UnixNano()))

@@ -20,6 +20,11 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
+// This file has the Coordinator, and the retry loop of a block. Atomic runs on the caller's goroutine: begin gives the block
+// an id and an age, and execute makes attempts. Each attempt runs the function, and is then submitted (submit.go) or
+// abandoned. Its commit.Verdict says whether to return or to try again. serial.go, plan.go and reading.go add steps for
+// blocks that collide, have a plan, or only read.
+
 // Config is what a coordinator needs.
 type Config struct {
 	// Addr is where participants reach this coordinator.
@@ -36,18 +41,18 @@ type Config struct {
 	Views *view.Holder
 	// Ask asks the coordinator at an address how far an attempt is.
 	Ask func(ctx context.Context, addr string, a commit.Attempt) (link.Notice, error)
-	// Silo says that this is a silo's coordinator: the ids of its calls are its own. Whose a client's are the silo says
-	// that it asks for a number.
+	// Silo says that this is a silo's coordinator, which registers its client numbers as owned by the silos. The owner of a
+	// client's number is set by the silo that the client asks for it.
 	Silo bool
 	// Settle is how long a submitted block's outcome is looked for after its caller has gone. Default
 	// 30 seconds.
 	Settle time.Duration
-	// Format is the newest form of entries that all silos know; nil: the first. See view.Table.Format.
+	// Format is the newest format of entries that all silos know; nil: the first. See view.Table.Format.
 	Format func() int
-	// Forgoes says whether the leader knows link.OpForgo, which passing locks on requires. Default Leader.TakesAll.
+	// Forgoes says whether the leader knows link.OpForgo, which early lock release requires. Default Leader.TakesAll.
 	Forgoes func() bool
-	// Committed says that a block has changed a variable, and at which position of the ledger at the latest; nil:
-	// nobody wants to know.
+	// Committed is called when a block has changed a variable, with a position of the ledger at or after that change. It may
+	// be nil.
 	Committed func(variable wire.ID, pos uint64)
 	// Check says why a decision must not be submitted; nil: each may be.
 	Check func(commit.Decision) error
@@ -59,13 +64,13 @@ type Config struct {
 // Coordinator runs atomic blocks. It is safe for concurrent use.
 type Coordinator struct {
 	Config
-	calls, blocks numbered     // blocks: a silo's alone
-	without       atomic.Int64 // until when, in nanoseconds, calls go without an id, because the ledger did not answer
+	calls, blocks currentSeries // where the ids of calls and of blocks come from; only a silo uses blocks
+	noIDsUntil    atomic.Int64  // until when, in nanoseconds, calls go without an id, because the ledger did not answer
 	clock         clock
 	changed       atomic.Uint64 // the latest position at which a block of this coordinator's has changed a variable
 	decided       atomic.Uint64 // the leader had applied the log up to here when it last answered
 	reached       reached
-	lane          lane
+	serializer    serializer
 
 	mu       sync.Mutex
 	attempts map[commit.Attempt]*running
@@ -73,7 +78,7 @@ type Coordinator struct {
 
 	life   context.Context
 	cancel context.CancelFunc
-	settle sync.WaitGroup
+	settle sync.WaitGroup // the goroutines that wait for the outcomes of submitted blocks
 
 	counts counts
 	faults faults
@@ -84,7 +89,7 @@ type faults struct {
 	leavePanics      mutations.Switch // a block whose function panics is not abandoned
 	doubtAll         mutations.Switch // what was surely not submitted is in doubt too
 	loseIsAborted    mutations.Switch // a submission whose answer is lost counts as aborted
-	ignoreLateWounds mutations.Switch // who wounds an attempt that is over is not told so
+	ignoreLateWounds mutations.Switch // a silo that wounds an attempt that is over is not told so
 	ownClock         mutations.Switch // blocks are as old as this node's clock says
 	keepIDs          mutations.Switch // a block whose id is of no use any more fails
 	guessOutcome     mutations.Switch // a block that is not committed is called aborted, without logging that
@@ -92,9 +97,9 @@ type faults struct {
 
 // running is an attempt whose outcome is not known.
 type running struct {
-	branch *link.Branch
-	stop   context.CancelCauseFunc
-	keeps  atomic.Bool // it is submitted, and keeps its locks
+	branch     *link.Branch
+	stop       context.CancelCauseFunc
+	keepsLocks atomic.Bool // it is submitted, and keeps its locks
 }
 
 // New returns a coordinator that runs until Stop.
@@ -129,7 +134,7 @@ func New(c Config) *Coordinator {
 	return co
 }
 
-// Stop gives up what is still looked for, and waits for it.
+// Stop gives up on the outcomes that are still unknown, and waits for the goroutines that were asking for them.
 func (c *Coordinator) Stop() {
 	c.cancel()
 	c.Leader.Stop()
@@ -159,7 +164,8 @@ func (c *Coordinator) append(ctx context.Context, cmd commit.Command, beside ...
 	return c.result(sent, reply, 1+len(beside))
 }
 
-// result returns that of the first of so many commands, and the position that the leader had applied.
+// result decodes the leader's reply to an entry with so many commands. It returns the first result, and the position that
+// the leader had applied. It also corrects the clock, and raises decided.
 func (c *Coordinator) result(sent time.Time, reply *link.LeaderReply, commands int) (commit.Result, uint64, error) {
 	if !c.faults.ownClock.On() {
 		c.clock.observe(sent, reply.Now, c.Now())
@@ -179,7 +185,7 @@ func (c *Coordinator) result(sent time.Time, reply *link.LeaderReply, commands i
 // Decided returns a position of ledger 0 that covers all that this coordinator has committed there.
 func (c *Coordinator) Decided() uint64 { return c.decided.Load() }
 
-// raise makes a number that only grows at least n.
+// raise sets to to n, unless it is greater already.
 func raise(to *atomic.Uint64, n uint64) {
 	for last := to.Load(); last < n && !to.CompareAndSwap(last, n); last = to.Load() {
 	}
@@ -199,9 +205,9 @@ func (c *Coordinator) Atomic(ctx context.Context, cl wire.Closure, opener host.O
 	}
 	err = x.execute(ctx)
 	switch {
-	case x.rooted:
+	case x.hasCallID:
 	case wire.AsksAbout(err, wire.BlockID(x.id)):
-		c.doubt(x.id)
+		c.noteInDoubt(x.id)
 	default:
 		c.Answer(wire.BlockID(x.id))
 	}
@@ -216,11 +222,11 @@ func (x *execution) execute(ctx context.Context) error {
 		return fmt.Errorf("txn.ReadAtomic: %w", ErrNoChecks)
 	}
 	for {
-		visit, err := x.queue(ctx)
+		ticket, err := x.queue(ctx)
 		if err != nil {
 			return fmt.Errorf("atomic block %v, before try %d: %w: %w", x.id, x.tries+1, wire.ErrAborted, err)
 		}
-		v := x.attempt(ctx, visit)
+		v := x.attempt(ctx, ticket)
 		switch v.Action {
 		case commit.Answer:
 			became = &x.counts.committed
@@ -251,24 +257,27 @@ type execution struct {
 	*Coordinator
 	cl     wire.Closure
 	opener host.Opener
-	guest  *Guest // nil unless the block is a client's
+	guest  *Guest // nil unless a silo runs the block for a client
 	id     commit.ID
-	call   commit.Attempt // from outside, whose part the block is; its execution has attempts up to that one
+	call   commit.Attempt // the call from outside that the block is a part of; N is the last attempt of that call's execution
 	// The ledger may forget the outcomes of this client's ids up to upTo, if the number is not this node's.
-	upTo   uint64
-	rooted bool       // the id is that of a call from outside, whose reply is kept
-	using  sync.Mutex // of block: what an earlier attempt has left behind may come late
-	block  *commit.Block
-	failed error // what the function returned, when that is the block's end
-	tries  int
-	after  uint64 // up to where replicas apply the ledger before they prepare the block's operations
-	// yieldFor is the next attempt, if the opener's turn has yet to be given up for it. Yield would wound the lane's holder.
+	upTo      uint64
+	hasCallID bool       // the id is that of a call from outside, whose reply is kept
+	blockMu   sync.Mutex // guards block, which late calls of an earlier attempt may still reach
+	block     *commit.Block
+	failed    error // what the function returned, when that is the block's end
+	tries     int
+	after     uint64 // up to where replicas apply the ledger before they prepare the block's operations
+	// yieldFor is the next attempt, if the opener's turn has yet to be given up for it. queue does that, because Yield would
+	// wound the attempt that holds the serializer.
 	yieldFor commit.Holder
-	visit    *visit // of the attempt, until it is submitted or over
+	ticket   *serialTicket // of the attempt, until it is submitted or over
 	reading
 	planning
 }
 
+// begin gives a block its id and its age. The first block of a call from outside takes the call's id, so that a retry of the
+// call finds its outcome. Any other block gets a new id.
 func (c *Coordinator) begin(ctx context.Context, cl wire.Closure, opener host.Opener) (*execution, error) {
 	x := &execution{Coordinator: c, cl: cl, opener: opener}
 	var root host.Root
@@ -278,17 +287,17 @@ func (c *Coordinator) begin(ctx context.Context, cl wire.Closure, opener host.Op
 	if opener != nil && cl.Plan != nil {
 		x.planner = opener.Planner(cl.Plan)
 	}
-	x.light = cl.ReadOnly || root.ReadOnly
-	x.logs = !tuning.Get().AskReads
+	x.expectsNoChange = cl.ReadOnly || root.ReadOnly
+	x.needsEntry = !tuning.Get().AskReads
 	var before uint32
 	switch {
 	case root.Own:
 		before = root.After
-		x.id, x.rooted, x.upTo = commit.ID(root.ID), true, root.Answered
+		x.id, x.hasCallID, x.upTo = commit.ID(root.ID), true, root.Answered
 	case !root.ID.IsZero():
 		x.call = commit.Attempt{ID: commit.ID(root.ID), N: min(root.After, commit.AllAttempts-attemptsBetween) + attemptsBetween - 1}
 	}
-	if !x.rooted {
+	if !x.hasCallID {
 		s, err := c.number(ctx, c.ofBlocks())
 		if err != nil {
 			return nil, fmt.Errorf("beginning an atomic block: %w: %w", wire.ErrAborted, err)
@@ -301,25 +310,25 @@ func (c *Coordinator) begin(ctx context.Context, cl wire.Closure, opener host.Op
 }
 
 // attempt runs the function once and, if it goes well, has the attempt decided.
-func (x *execution) attempt(ctx context.Context, visit *visit) commit.Verdict {
-	x.failed, x.visit = nil, visit
-	defer x.leaveLane(false) // if the function panics
+func (x *execution) attempt(ctx context.Context, ticket *serialTicket) commit.Verdict {
+	x.failed, x.ticket = nil, ticket
+	defer x.leaveSerializer(false) // if the function panics
 	told, away := x.enter(ctx)
-	x.using.Lock()
-	branch := link.RootBranch(x.block, x.Addr, &x.using)
-	x.using.Unlock()
+	x.blockMu.Lock()
+	branch := link.RootBranch(x.block, x.Addr, &x.blockMu)
+	x.blockMu.Unlock()
 	if branch.After = x.after; !x.Late() { // else the ledger has operations observe what they missed
 		branch.After = max(branch.After, x.changed.Load())
 	}
 	branch.Mode, branch.Copies = x.mode(), x.copies
-	if x.planned && x.tries == 0 && x.passes() {
+	if x.planned && x.tries == 0 && x.mayReleaseEarly() {
 		branch.PassOwn = x.planner.PassOwn
 	}
-	if visit != nil {
-		branch.Lane = visit
+	if ticket != nil {
+		branch.Lane = ticket
 	}
 	name := branch.Holder.Attempt
-	inside, stop := x.below(ctx)
+	inside, stop := x.attemptContext(ctx)
 	defer stop(nil)
 	x.mu.Lock()
 	x.attempts[name] = &running{branch: branch, stop: stop}
@@ -335,17 +344,17 @@ func (x *execution) attempt(ctx context.Context, visit *visit) commit.Verdict {
 	}
 	err := x.run(wire.WithBlock(inside, branch), branch)
 	doom := branch.Err()
-	x.keeps = x.keeps || doom != nil && !errors.Is(doom, commit.ErrWounded)
+	x.keepsLocks = x.keepsLocks || doom != nil && !errors.Is(doom, commit.ErrWounded)
 	if doom != nil {
-		x.doomed(branch, doom)
+		x.prepareAfterDoom(branch, doom)
 	}
 	if err == nil && doom == nil && ctx.Err() == nil {
 		return x.submit(inside, branch)
 	}
 	if doom != nil { // its locks go first
-		defer x.leaveLane(errors.Is(doom, commit.ErrWounded))
+		defer x.leaveSerializer(errors.Is(doom, commit.ErrWounded))
 	} else {
-		x.leaveLane(false)
+		x.leaveSerializer(false)
 	}
 	if ctx.Err() != nil {
 		return x.abandon(branch, fmt.Errorf("the caller's context ended: %w", context.Cause(ctx)))
@@ -358,15 +367,15 @@ func (x *execution) attempt(ctx context.Context, visit *visit) commit.Verdict {
 			return x.abandon(branch, err)
 		}
 	}
-	if err != nil && !passing(doom) {
+	if err != nil && !isRetryable(doom) {
 		x.failed = err
 		return x.abandon(branch, err)
 	}
 	return x.abandon(branch, nil)
 }
 
-// below returns the context of an attempt. A wound ends it, unless the attempt is submitted.
-func (x *execution) below(ctx context.Context) (context.Context, context.CancelCauseFunc) {
+// attemptContext returns the context of an attempt. A wound ends it, unless the attempt is submitted.
+func (x *execution) attemptContext(ctx context.Context) (context.Context, context.CancelCauseFunc) {
 	if x.opener != nil {
 		return x.opener.Below(ctx)
 	}
@@ -388,8 +397,8 @@ func (x *execution) run(ctx context.Context, branch *link.Branch) error {
 
 var errPanicked = errors.New("the block's function panicked")
 
-// passing says whether an attempt that failed for this reason may go better the next time.
-func passing(doom error) bool {
+// isRetryable says whether an attempt that failed for this reason may go better the next time.
+func isRetryable(doom error) bool {
 	for _, e := range []error{commit.ErrWounded, commit.ErrConflict, commit.ErrContradiction, wire.ErrUnknown, wire.ErrAborted} {
 		if errors.Is(doom, e) {
 			return true
@@ -414,7 +423,7 @@ func (x *execution) abandon(branch *link.Branch, err error) (v commit.Verdict) {
 	return v
 }
 
-// The first forms of entries whose decisions may be late, and whose numbers have owners.
+// The first formats of entries whose decisions may be late, and whose numbers have owners.
 const (
 	lateFormat   = 2
 	ownersFormat = 3
@@ -456,16 +465,16 @@ func (x *execution) again(ctx context.Context, v commit.Verdict) error {
 		}
 	}
 	x.takeCut(ctx)
-	x.using.Lock()
+	x.blockMu.Lock()
 	if x.block.Phase() == commit.Ended { // else it has another id now
 		x.block.Retry()
 	}
 	next := x.block.Holder()
-	x.using.Unlock()
+	x.blockMu.Unlock()
 	if x.cut != nil {
 		next.Need = commit.AwaitsTurn
 	}
-	if x.usesLane() && x.lane.isOpen() {
+	if x.usesSerializer() && x.serializer.isOn() {
 		x.yieldFor = next
 	} else if x.opener != nil {
 		if err := x.opener.Yield(next); err != nil {

@@ -22,8 +22,8 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// desk is a log of one ledger, whose leader may be made to lose answers and to keep entries waiting.
-type desk struct {
+// fakeLedger is a log of one ledger, whose leader may be made to lose answers and to keep entries waiting.
+type fakeLedger struct {
 	mu     sync.Mutex
 	pos    uint64
 	ledger *commit.Ledger
@@ -32,7 +32,7 @@ type desk struct {
 	slow   time.Duration // is how long an answer takes
 }
 
-func (d *desk) do(_ context.Context, r *link.LeaderRequest) *link.LeaderReply {
+func (d *fakeLedger) do(_ context.Context, r *link.LeaderRequest) *link.LeaderReply {
 	time.Sleep(d.slow)
 	apply := func() *link.LeaderReply {
 		d.mu.Lock()
@@ -52,8 +52,8 @@ func (d *desk) do(_ context.Context, r *link.LeaderRequest) *link.LeaderReply {
 	return &link.LeaderReply{Status: link.LeaderRefused}
 }
 
-func coordinator(t *testing.T, f faults) (*Coordinator, *desk) {
-	d := &desk{ledger: commit.NewLedger(commit.Config{})}
+func coordinator(t *testing.T, f faults) (*Coordinator, *fakeLedger) {
+	d := &fakeLedger{ledger: commit.NewLedger(commit.Config{})}
 	c := New(Config{
 		Addr: "here", Logger: slog.New(slog.DiscardHandler), Tell: func(string, link.Notice) {},
 		Leader: &link.Leader{Peers: link.Peers{Views: &view.Holder{}}, Self: "silo", Local: d.do, Hint: func() (link.LeaderAt, bool) { return link.LeaderAt{ID: "silo"}, true }},

@@ -17,6 +17,6 @@ type counts struct{ committed, aborted, unknown, again atomic.Uint64 }
 func (c *Coordinator) Counts() Counts {
 	return Counts{
 		Committed: c.counts.committed.Load(), Aborted: c.counts.aborted.Load(), Unknown: c.counts.unknown.Load(), Again: c.counts.again.Load(),
-		InLane: c.lane.count(),
+		InLane: c.serializer.count(),
 	}
 }

@@ -9,6 +9,11 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
+// A cut is a snapshot read. This file is the leader's side: Take keeps the values of some states at one position, under the
+// id of the block, and Load answers that block's later loads from them. The silo's handler of leader requests calls both.
+// Cuts are kept in two generations, young and old, and the old one is dropped as a whole. The coordinator's side is in
+// reading.go.
+
 // Cuts are the values that a silo keeps for blocks that read a commit.Cut, as the leader of some ledgers. Values never pass
 // through a coordinator: it may be a client, which must neither see states nor make them up.
 //
@@ -85,6 +90,7 @@ func (c *Cuts) keep(name cutName, cut *keptCut) {
 	}
 }
 
+// age makes the young generation the old one, if there is a young one. mu is held.
 func (c *Cuts) age() {
 	if c.young != nil {
 		c.old, c.young, c.charged, c.bytes = c.young, nil, nil, 0
@@ -133,7 +139,8 @@ func (c *Cuts) Load(ledger *commit.Ledger, r *link.LeaderRequest) *link.LeaderRe
 	return reply
 }
 
-// LoadCut implements host.Coordinator.
+// LoadCut loads a state for a participant, from the cut that the leader keeps for a block. If there is none, it gets the
+// current value. It implements host.Coordinator.
 func (c *Coordinator) LoadCut(ctx context.Context, block commit.ID, key commit.StateKey) (commit.Loaded, []commit.Read, error) {
 	asked := time.Now()
 	reply, err := c.Leader.Do(ctx, &link.LeaderRequest{Op: link.OpLoad, Ledger: c.router().LedgerOf(key), Key: key, Cut: block})

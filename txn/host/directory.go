@@ -15,8 +15,9 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// Directory keeps records of the silos in ledger 0. The chosen slot of a grain is written once, so any replica that has it
-// is right.
+// Directory reads and writes the silos' own records in ledger 0. It reads at the local replica, and writes by
+// compare-and-swap ([Coordinator.Write]), so a stale read only costs a retry. One such record is the slot that a grain has
+// chosen. That is written once, so any replica that has it is right.
 type Directory struct {
 	Blocks *Coordinator
 	Ledger *commit.Ledger // this silo's replica
@@ -33,7 +34,7 @@ var _ host.Directory = Directory{}
 // Find implements host.Directory.
 func (d Directory) Find(id wire.ID) (slot int, ok bool) {
 	_, value, ok := d.Ledger.Get(commit.StateKey{Grain: id, State: wire.PlaceState})
-	if !ok { // second, because a record only moves there
+	if !ok { // an erasure moves the record there and never back, so this order cannot miss it
 		_, value, ok = d.Ledger.Get(commit.HiddenPlace(id))
 	}
 	n, _ := binary.Uvarint(value)
@@ -44,7 +45,7 @@ func (d Directory) Find(id wire.ID) (slot int, ok bool) {
 func (d Directory) Record(ctx context.Context, id wire.ID, slot int) error {
 	key, value := commit.StateKey{Grain: id, State: wire.PlaceState}, binary.AppendUvarint(nil, uint64(slot))
 	for at := uint64(0); ; {
-		at = max(at, d.Ledger.Pos()) + 1 // first: what is applied after this is waited for
+		at = max(at, d.Ledger.Pos()) + 1 // before the read, so that the wait below misses no entry
 		if _, ok := d.Find(id); ok {
 			return nil
 		}
@@ -116,7 +117,7 @@ func (c *Coordinator) Position(ctx context.Context, ledger int) (uint64, error) 
 
 // positionAfter is Position. It also waits for the prepares that write some states.
 func (c *Coordinator) positionAfter(ctx context.Context, ledger int, reads ...commit.Read) (uint64, error) {
-	always := commit.Check{Variable: wire.NewID(homesKind, ""), At: math.MaxInt64} // the answer to a check has the position
+	always := commit.Check{Variable: wire.NewID(locationsKind, ""), At: math.MaxInt64} // the answer to a check has the position
 	reply, err := c.Leader.Do(ctx, &link.LeaderRequest{Op: link.OpValidate, Ledger: ledger, Reads: reads, Checks: []commit.Check{always}})
 	if err != nil {
 		return 0, err

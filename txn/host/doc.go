@@ -1,4 +1,4 @@
-// Package host coordinates atomic blocks: it runs a block's function, gathers what its participants did,
+// Package host coordinates atomic blocks: it runs a block's function, collects what its participants did,
 // submits the one entry that decides, and tells the participants. Silos and clients run one Coordinator
 // each.
 // It is an engine, and not for applications: see docs/stability.md.
@@ -7,9 +7,38 @@
 // is submitted belongs to a goroutine of its own until its outcome is known, whatever becomes of the
 // caller: its participants are always told.
 //
+// The package also has what silos build on blocks: the ledger as a provider of durable state ([States]), the choice of a provider
+// for each kind ([Providers], [Move]), and the silos' own records ([Directory]). [Order] and [Cuts] run at the leader of a ledger.
+//
+// # The way of a block
+//
+// [Coordinator.Atomic] gives the block an id (number.go), and makes attempts until one ends it (coordinator.go). An attempt runs the
+// function. If it has changed something, its commit record goes to the leader (submit.go), or through a router if there are several
+// ledgers (ledgers.go). Otherwise its reads are usually only validated (reading.go). The participants then hear the outcome
+// (notices.go), or ask for it (answers.go).
+//
+// # Terms
+//
+// Package commit defines attempt, decision, wound, client number, plan, line and home. In addition:
+//
+//   - An execution is one block, from its first attempt to its end. A branch (link.Branch) is one attempt as its calls carry it.
+//   - The opener is the grain's turn in which a block was begun.
+//   - An attempt is doomed when it can no longer commit, as after a wound or a failed call.
+//   - A notice is a one-way message about an attempt, between its coordinator and a participant's silo.
+//   - A series is the ids under one client number. An id is answered when its caller knows the outcome.
+//   - A [Guest] is a block that a silo coordinates for a client that has no coordinator.
+//   - A cut is a snapshot read. Copies (link.Copies) are the variables that a read-only block reads with it.
+//   - To pass a lock on is early lock release. To forgo is to tell the leader that an attempt will have no commit record.
+//   - Lane, in exported names and in tunings, means serial execution of blocks that collide.
+//   - A claim is the record with the fencing token of the silo that may save the grains of a slot.
+//   - The location of a kind ([HomeOf]) says which provider has its states. A mark is a provider's random name. The enrolment of a
+//     kind says which silos would move its states.
+//   - Ledgers have whole grains (commit.Router.Whole) if a grain's ledger also has its saved states, journals and reminders.
+//   - "The tuning X" is the field X of tuning.Values.
+//
 // # The way of a commit record
 //
-// A commit record (commit.Decision) waits in three places, each named by its field of tuning.Values:
+// A commit record (commit.Decision) waits at three points, each named by its field of tuning.Values:
 //
 //   - At its coordinator, while a request to the leader is unanswered, for 2 ms at most. Records then travel together in
 //     the next request (GatherTime).
@@ -29,7 +58,7 @@
 //
 // # Blocks that collide
 //
-// When local attempts keep wounding each other, the coordinator runs them one after another: see lane.go. Planned and
+// When local attempts keep wounding each other, the coordinator runs them one after another: see serial.go. Planned and
 // read-only blocks do not take part, nor do those of clients.
 //
 // An attempt with a plan first gets a position in the queue of each grain, by its timestamp (commit.Lines). If a silo
@@ -80,5 +109,5 @@
 //
 // A [Move] removes each value from the old provider once it has copied it. So a value that is still there is always the
 // right one, a cleared value needs no tombstone, and the move can be reversed in the middle. Each silo enrols in the
-// ledger before it first loads a kind, so no move begins without regard to it (homes.go).
+// ledger before it first loads a kind, so no move begins without regard to it (locations.go).
 package host

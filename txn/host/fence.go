@@ -13,8 +13,9 @@ import (
 // fencedAtOnce is how many claims fit a batch, with the longest name of a kind.
 const fencedAtOnce = 64
 
-// Fence takes slots of a kind from their earlier holders, who can save nothing in the ledger afterwards. Tokens are by slot.
-// It returns when this silo's reads see all that they have saved.
+// Fence keeps the earlier holders of some slots of a kind from saving in the ledger, by raising the fencing tokens in the
+// slots' claims (see [States]). tokens has the new token of each slot. Fence returns when this silo's reads see all that the
+// earlier holders have saved.
 func (d Directory) Fence(ctx context.Context, kind string, tokens map[int]uint64) error {
 	layout, slots := d.Blocks.Leader.Ledgers, slices.Sorted(maps.Keys(tokens))
 	if !layout.Whole {
@@ -43,7 +44,7 @@ func (d Directory) fenceIn(ctx context.Context, ledger int, kind string, slots [
 		}
 		err := d.changeIn(ctx, ledger, keys, func(claims [][]byte) error {
 			for i, claim := range claims {
-				// Who has no claim yet looks at its lease between claim and save. A claim of this silo stays.
+				// A slot without a claim needs none: a silo checks its lease between claim and save. A claim of this silo stays.
 				if token := tokens[slots[i]]; len(claim) > 0 && tokenOf(claim) < token {
 					claims[i] = binary.AppendUvarint(nil, token)
 				}

@@ -10,10 +10,11 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// Here is what a silo's coordinator does for a client that has none of its own. The ledger takes it for the silo's, so
-// the caller checks first that the ids are the client's.
+// This file has what a silo's coordinator does for a client that has no coordinator, such as one that comes through the
+// gateway. The ledger takes these requests for the silo's own, so the caller must first check that the ids belong to the
+// client.
 
-// Guest is a block of such a client.
+// Guest is a block that a silo coordinates for a client.
 type Guest struct {
 	// ID is the client's, so that it can ask for the outcome even if it hears nothing more. The block never gets
 	// another. The ledger may forget the client's ids up to Answered.
@@ -36,7 +37,7 @@ func (c *Coordinator) AtomicFor(ctx context.Context, g Guest) error {
 	ctx, cancel := link.Bounded(ctx)
 	defer cancel()
 	x := &execution{Coordinator: c, cl: wire.Closure{Run: g.Run, ReadOnly: g.ReadOnly}, id: commit.ID(g.ID), upTo: g.Answered, guest: &g}
-	x.light = g.ReadOnly
+	x.expectsNoChange = g.ReadOnly
 	x.block = commit.NewBlock(x.id, commit.Timestamp{Time: c.clock.at(c.Now().Add(g.Younger)), Client: x.id.Client, Seq: x.id.Seq})
 	return x.execute(ctx)
 }

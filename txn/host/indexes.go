@@ -55,7 +55,7 @@ func IndexedState(x *wire.Index, w commit.Write) []byte {
 	case w.Delete, x.Durable && len(w.Value) == 0:
 		return nil
 	case x.Durable:
-		return w.Value[1:] // see held
+		return w.Value[1:] // see savedMark
 	case w.Value == nil:
 		return []byte{} // the zero value
 	}

@@ -10,13 +10,14 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// Any client may ask what became of a silo's block, and the ids are easy to guess. The ledger aborts a block that it is asked
-// about, also one that has not begun. So a silo first asks whether the block has returned.
+// Any client may ask what became of a silo's block, and the ids are easy to guess. The ledger aborts a block that it is
+// asked about, even one that has not begun. So before a silo appends a client's question, it calls MayInquire, which asks
+// this coordinator and the other silos whether the block has yet to return.
 
-// doubt notes that a block has returned with its id.
-func (c *Coordinator) doubt(id commit.ID) {
+// noteInDoubt notes that a block has returned an error with its id, by which clients may now ask for the outcome.
+func (c *Coordinator) noteInDoubt(id commit.ID) {
 	if s := c.blocks.Load(); s != nil && s.client == id.Client {
-		s.told.Store(id.Seq, struct{}{})
+		s.returnedInDoubt.Store(id.Seq, struct{}{})
 	}
 }
 
@@ -26,8 +27,8 @@ func (c *Coordinator) isOpen(id commit.ID) bool {
 	if s == nil || s.client != id.Client {
 		return false
 	}
-	_, told := s.told.Load(id.Seq)
-	return !told && !s.known.has(id.Seq)
+	_, returnedInDoubt := s.returnedInDoubt.Load(id.Seq)
+	return !returnedInDoubt && !s.known.has(id.Seq)
 }
 
 // MayInquire says why a client's question about an id must stay out of the log. The error is a wire.ErrNotExecuted. Silos of

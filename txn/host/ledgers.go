@@ -17,12 +17,13 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// With several ledgers, a silo's coordinator hands its requests to a commit.Router, and those of clients too. So clients
-// never prepare or finish anything, and need not know where a ledger is.
+// With several ledgers, a silo's coordinator hands its requests to a commit.Router, and those of clients too (Serve). So
+// clients never prepare or finish anything, and need not know where a ledger is. This file makes the routers, and gives them
+// their network: the type logs sends each commit.Request to the leader of its ledger.
 
 func (c *Coordinator) router() commit.Router { return c.routerBy(c.table()) }
 
-// routerBy returns a router that takes from a table how the kinds are grouped that this build lacks.
+// routerBy returns a router. For a kind that this build lacks, the router takes the slot of a grain from the membership t.
 func (c *Coordinator) routerBy(t *view.Table) commit.Router {
 	return commit.Router{Ledgers: c.Leader.Ledgers.Count, Whole: c.Leader.Ledgers.Whole, Zero: c.Replica, Counts: c.Format() >= commit.TallyFormat, Of: func(grain wire.ID) int {
 		if k, own := c.Kinds[grain.Kind()]; own {
@@ -32,8 +33,8 @@ func (c *Coordinator) routerBy(t *view.Table) commit.Router {
 	}}
 }
 
-// routerOf returns a router that knows the ledger of each state that was read. A silo may not have heard yet of the one that has
-// brought a kind.
+// routerOf returns a router that knows the ledger of each state that was read. It fails for a kind that neither this build
+// nor the membership knows: this silo may not have heard yet of the silo that has brought the kind.
 func (c *Coordinator) routerOf(reads []commit.Read) (commit.Router, error) {
 	t := c.table()
 	router := c.routerBy(t)
@@ -121,7 +122,7 @@ func (c *Coordinator) decideAmong(via *logs, d commit.Decision, beside []commit.
 	return result, err
 }
 
-// finish tells the participants of a block what its home has decided. They hold its states until they hear that. So it is
+// finish tells the participants of a block what its coordinating ledger has decided. They hold its states until then. So it is
 // sent again if a leader has failed, until recovery is due or the coordinator stops.
 func (c *Coordinator) finish(requests []commit.Request) {
 	via, began := &logs{leader: c.Leader, ctx: c.life}, time.Now()
@@ -190,9 +191,9 @@ func (x *execution) release(branch *link.Branch, d commit.Decision) (now func())
 	if r == nil { // a client has used its id for two calls, and the other has ended
 		r = &running{}
 	}
-	r.keeps.Store(true)
+	r.keepsLocks.Store(true)
 	tell := sync.OnceFunc(func() {
-		r.keeps.Store(false)
+		r.keepsLocks.Store(false)
 		x.tell(branch, notice)
 	})
 	late := time.AfterFunc(tuning.Get().KeepLocksTime, tell)

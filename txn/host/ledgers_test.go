@@ -20,23 +20,23 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// office is a silo that leads ledgers 0 to 2.
-type office struct {
+// leaderSilo is a silo that leads ledgers 0 to 2.
+type leaderSilo struct {
 	*Coordinator
-	desks [3]desk
+	fakeLedgers [3]fakeLedger
 
 	mu   sync.Mutex
 	told []link.NoticeKind
 }
 
-func newOffice(t *testing.T) *office {
-	o := &office{}
-	for n := range o.desks {
-		o.desks[n].ledger = commit.NewLedger(commit.Config{Number: n})
+func newOffice(t *testing.T) *leaderSilo {
+	o := &leaderSilo{}
+	for n := range o.fakeLedgers {
+		o.fakeLedgers[n].ledger = commit.NewLedger(commit.Config{Number: n})
 	}
 	here := link.LeaderAt{ID: "silo"}
 	o.Coordinator = New(Config{
-		Addr: "here", Logger: slog.New(slog.DiscardHandler), Replica: o.desks[0].ledger, Format: func() int { return checksFormat },
+		Addr: "here", Logger: slog.New(slog.DiscardHandler), Replica: o.fakeLedgers[0].ledger, Format: func() int { return checksFormat },
 		Tell: func(_ string, n link.Notice) {
 			o.mu.Lock()
 			defer o.mu.Unlock()
@@ -45,7 +45,7 @@ func newOffice(t *testing.T) *office {
 		Leader: &link.Leader{
 			Peers: link.Peers{Views: &view.Holder{}}, Self: here.ID, Ledgers: view.Ledgers{Count: 2, Replicas: 3},
 			Local: func(ctx context.Context, r *link.LeaderRequest) *link.LeaderReply {
-				return o.desks[r.Ledger].do(ctx, r)
+				return o.fakeLedgers[r.Ledger].do(ctx, r)
 			},
 			Hint:   func() (link.LeaderAt, bool) { return here, true },
 			HintOf: func(int) (link.LeaderAt, bool) { return here, true },
@@ -56,13 +56,13 @@ func newOffice(t *testing.T) *office {
 	return o
 }
 
-func (o *office) notices() []link.NoticeKind {
+func (o *leaderSilo) notices() []link.NoticeKind {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return slices.Clone(o.told)
 }
 
-func (o *office) keyIn(ledger int) commit.StateKey {
+func (o *leaderSilo) keyIn(ledger int) commit.StateKey {
 	for i := 0; ; i++ {
 		if grain := wire.NewID("k", strconv.Itoa(i)); o.Leader.Ledgers.Of(grain) == ledger {
 			return commit.StateKey{Grain: grain, State: 1}
@@ -71,7 +71,7 @@ func (o *office) keyIn(ledger int) commit.StateKey {
 }
 
 // change writes a state in each of some ledgers.
-func (o *office) change(ctx context.Context, ledgers ...int) (commit.Attempt, error) {
+func (o *leaderSilo) change(ctx context.Context, ledgers ...int) (commit.Attempt, error) {
 	var reads []commit.Read
 	var writes []commit.Write
 	for _, n := range ledgers {
@@ -80,14 +80,14 @@ func (o *office) change(ctx context.Context, ledgers ...int) (commit.Attempt, er
 	return o.Write(ctx, reads, writes)
 }
 
-func (o *office) version(ledger int) commit.Attempt {
-	version, _, _ := o.desks[ledger].ledger.Get(o.keyIn(ledger))
+func (o *leaderSilo) version(ledger int) commit.Attempt {
+	version, _, _ := o.fakeLedgers[ledger].ledger.Get(o.keyIn(ledger))
 	return version
 }
 
-func (o *office) entries() (n [3]uint64) {
+func (o *leaderSilo) entries() (n [3]uint64) {
 	for i := range n {
-		n[i] = o.desks[i].ledger.Pos()
+		n[i] = o.fakeLedgers[i].ledger.Pos()
 	}
 	return n
 }
@@ -125,7 +125,7 @@ func TestABlockThatSpansLedgersKeepsItsLocksForAWhile(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		o := newOffice(t)
-		o.desks[1].slow = 2 * tuning.Get().KeepLocksTime
+		o.fakeLedgers[1].slow = 2 * tuning.Get().KeepLocksTime
 		done := make(chan error)
 		go func() {
 			_, err := o.change(t.Context(), 1, 2)
@@ -148,15 +148,15 @@ func TestLeadersRecoverWhatARouterHasLeft(t *testing.T) {
 		o := newOffice(t)
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
-		for n := range o.desks {
-			go o.Tend(ctx, n, o.desks[n].ledger, func() bool { return true })
+		for n := range o.fakeLedgers {
+			go o.Tend(ctx, n, o.fakeLedgers[n].ledger, func() bool { return true })
 		}
 		via, a := &logs{leader: o.Leader, ctx: ctx}, commit.Attempt{ID: commit.ID{Client: 1, Seq: 100}, N: 1}
 		via.send(2, []commit.Command{commit.Prepare{Home: 1, Share: commit.Decision{
 			Attempt: a, Reads: []commit.Read{{Key: o.keyIn(2)}}, Writes: []commit.Write{{Key: o.keyIn(2)}},
 		}}})
 		began := time.Now()
-		require.NoError(t, o.desks[2].ledger.Await(ctx, o.keyIn(2)))
+		require.NoError(t, o.fakeLedgers[2].ledger.Await(ctx, o.keyIn(2)))
 		require.Equal(t, 3*tuning.Get().TendTime, time.Since(began))
 		late := via.Ask(commit.Request{Ledger: 1, Commands: []commit.Command{commit.Conclude{Share: commit.Decision{Attempt: a}, Participants: []int{2}}}})
 		require.Equal(t, commit.Refused, late[0].Results[0].Code)
@@ -164,12 +164,12 @@ func TestLeadersRecoverWhatARouterHasLeft(t *testing.T) {
 
 		require.NoError(t, o.EndFor(ctx, 1))
 		time.Sleep(tuning.Get().FollowTime)
-		require.Zero(t, o.desks[1].ledger.Remembered()+o.desks[2].ledger.Remembered())
+		require.Zero(t, o.fakeLedgers[1].ledger.Remembered()+o.fakeLedgers[2].ledger.Remembered())
 	})
 }
 
 // prepare leaves a state of ledger 2 held for a home, and returns the state.
-func (o *office) prepare(ctx context.Context, home int) commit.StateKey {
+func (o *leaderSilo) prepare(ctx context.Context, home int) commit.StateKey {
 	key := o.keyIn(2)
 	key.State = 1 + uint32(home)
 	(&logs{leader: o.Leader, ctx: ctx}).send(2, []commit.Command{commit.Prepare{Home: home, Share: commit.Decision{
@@ -185,22 +185,22 @@ func TestRecoveryWaitsNeitherForOtherLedgersNorForANewLeader(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
 		var led atomic.Bool
-		o.desks[0].answer = func(_ commit.Command, apply func() *link.LeaderReply) *link.LeaderReply {
+		o.fakeLedgers[0].answer = func(_ commit.Command, apply func() *link.LeaderReply) *link.LeaderReply {
 			if led.Load() {
 				return apply()
 			}
 			return &link.LeaderReply{Status: link.LeaderElsewhere}
 		}
 		stuck, free := o.prepare(ctx, 0), o.prepare(ctx, 1)
-		go o.Tend(ctx, 2, o.desks[2].ledger, func() bool { return time.Since(began) > 2*tuning.Get().TendTime })
-		require.NoError(t, o.desks[2].ledger.Await(ctx, free))
+		go o.Tend(ctx, 2, o.fakeLedgers[2].ledger, func() bool { return time.Since(began) > 2*tuning.Get().TendTime })
+		require.NoError(t, o.fakeLedgers[2].ledger.Await(ctx, free))
 		require.Equal(t, 3*tuning.Get().TendTime, time.Since(began))
 
 		time.Sleep(tuning.Get().FollowTime)
-		held, _ := o.desks[2].ledger.Pending()
+		held, _ := o.fakeLedgers[2].ledger.Pending()
 		require.Equal(t, 1, held, "only its home can decide it")
 		led.Store(true)
-		require.NoError(t, o.desks[2].ledger.Await(ctx, stuck))
+		require.NoError(t, o.fakeLedgers[2].ledger.Await(ctx, stuck))
 	})
 }
 
@@ -208,7 +208,7 @@ func TestAFinishThatIsLostIsSentAgain(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		o, lost := newOffice(t), 0
-		o.desks[2].answer = func(c commit.Command, apply func() *link.LeaderReply) *link.LeaderReply {
+		o.fakeLedgers[2].answer = func(c commit.Command, apply func() *link.LeaderReply) *link.LeaderReply {
 			if _, finishes := c.(commit.Finish); finishes && lost < 2 {
 				lost++
 				return &link.LeaderReply{Status: link.LeaderInDoubt}
@@ -243,7 +243,7 @@ func TestASiloServesTheEntriesOfClients(t *testing.T) {
 		synctest.Wait()
 		require.Equal(t, []commit.Read{{Key: o.keyIn(2), Version: d.Attempt}}, o.Serve(t.Context(), &link.LeaderRequest{Op: link.OpValidate, Reads: d.Reads}).Stale)
 
-		o.desks[2].answer = func(commit.Command, func() *link.LeaderReply) *link.LeaderReply {
+		o.fakeLedgers[2].answer = func(commit.Command, func() *link.LeaderReply) *link.LeaderReply {
 			return &link.LeaderReply{Status: link.LeaderInDoubt}
 		}
 		d.Attempt.ID.Seq++

@@ -13,6 +13,11 @@ import (
 	"github.com/martinelli-go/martinelli/grains/state"
 )
 
+// This file moves the states of a kind between providers while grains use them. Providers.locate returns a Move if
+// Config.States has a state.Move that is not done. Each load then moves the grain's values. The backfill
+// (cluster/internal/backfill) calls Advance, empties the old provider, and calls Finish. The progress is in the kind's
+// location and enrolment: see locations.go.
+
 // Move is the provider of a kind whose states leave one provider for another.
 //
 // A load asks both, which fences earlier owners at both. It copies what the old one has to the new one, and then removes it
@@ -25,7 +30,7 @@ type Move struct {
 	p        *Providers
 	kind     string
 	from, to state.Provider
-	plan     plan
+	plan     movePlan
 
 	begun, done atomic.Bool
 	// creating is shared while a value may be created at the old provider.
@@ -42,7 +47,8 @@ func tagged(at, version string) string {
 	return at + version
 }
 
-// hasBegun answers as of now or later.
+// hasBegun says whether the move has begun. Unless that is known, it first catches up with the ledger, so the answer is not
+// stale.
 func (m *Move) hasBegun(ctx context.Context) (bool, error) {
 	if m.begun.Load() {
 		return true, nil
@@ -54,14 +60,14 @@ func (m *Move) hasBegun(ctx context.Context) (bool, error) {
 	return m.begun.Load(), nil
 }
 
-// note takes over what the replica knows.
+// note sets begun and done from the location at the local replica.
 func (m *Move) note() {
-	_, home, _ := m.p.Ledger.Get(homeKeys(m.kind)[0])
+	_, location, _ := m.p.Ledger.Get(locationKeys(m.kind)[0])
 	switch {
-	case string(home) == homeAt(m.plan.To):
+	case string(location) == locationAt(m.plan.To):
 		m.done.Store(true)
 		m.begun.Store(true)
-	case strings.HasPrefix(string(home), moving):
+	case strings.HasPrefix(string(location), moving):
 		m.begun.Store(true)
 	}
 }
@@ -96,14 +102,14 @@ func (m *Move) Load(ctx context.Context, by state.Owner, fields []state.Field) (
 	all, err := m.loadAt(ctx, atNew, m.to, by, fields)
 	for i := 0; i < len(fields) && err == nil; i++ {
 		if old[i].Version != "" {
-			all[i], err = m.carry(ctx, by, fields[i], old[i], all[i].Version)
+			all[i], err = m.moveRecord(ctx, by, fields[i], old[i], all[i].Version)
 		}
 	}
 	return all, err
 }
 
-// carry moves one record, and returns it as the new provider has it. Over is its version there before.
-func (m *Move) carry(ctx context.Context, by state.Owner, f state.Field, old state.Record, over string) (state.Record, error) {
+// moveRecord moves one record, and returns it as the new provider has it. Over is its version there before.
+func (m *Move) moveRecord(ctx context.Context, by state.Owner, f state.Field, old state.Record, over string) (state.Record, error) {
 	// A silo that stood still before its loads may have been left out of a later move.
 	host := m.p.Host
 	if err := host.Standing().Resume(host.Now(), view.Grant{Kind: m.kind, Slot: by.Slot, Token: by.Token}); err != nil {
@@ -158,7 +164,7 @@ func (m *Move) From() state.Provider { return m.from }
 func (m *Move) To() state.Provider { return m.to }
 
 // others returns the addresses of the members that may use the states, and would not move them as this silo does.
-func (m *Move) others(r roll, table *view.Table) (addrs []string) {
+func (m *Move) others(r enrolment, table *view.Table) (addrs []string) {
 	for i := range table.Members {
 		member := &table.Members[i]
 		if (member.Alive() || member.Voter) && member.Hosts(m.kind) && r.Movers[member.ID] != (mover{member.Incarnation, m.plan}) {
@@ -168,10 +174,10 @@ func (m *Move) others(r roll, table *view.Table) (addrs []string) {
 	return addrs
 }
 
-// begin changes the home if all agree.
-func (m *Move) begin(home *string, r *roll, table *view.Table) {
-	if *home != homeAt(m.plan.To) && table.Number >= r.View && len(m.others(*r, table)) == 0 {
-		*home = m.plan.under()
+// begin sets the location to "moving" if all silos that may use the states have the same plan.
+func (m *Move) begin(location *string, r *enrolment, table *view.Table) {
+	if *location != locationAt(m.plan.To) && table.Number >= r.View && len(m.others(*r, table)) == 0 {
+		*location = m.plan.movingLocation()
 	}
 }
 
@@ -187,9 +193,9 @@ type Stage struct {
 // Advance begins the move if it may, and says how far it is.
 func (m *Move) Advance(ctx context.Context) (s Stage, err error) {
 	table := m.p.table()
-	err = m.p.changeHome(ctx, m.kind, func(home *string, r *roll) error {
-		m.begin(home, r, table)
-		if s = (Stage{Others: m.others(*r, table)}); *home == m.plan.under() && table.Number >= r.View && len(s.Others) == 0 {
+	err = m.p.changeLocation(ctx, m.kind, func(location *string, r *enrolment) error {
+		m.begin(location, r, table)
+		if s = (Stage{Others: m.others(*r, table)}); *location == m.plan.movingLocation() && table.Number >= r.View && len(s.Others) == 0 {
 			s.Round = r.Round
 		}
 		return nil
@@ -198,7 +204,7 @@ func (m *Move) Advance(ctx context.Context) (s Stage, err error) {
 		return Stage{Done: true}, nil
 	}
 	if s.Round != 0 {
-		m.creating.Lock() // waits for those that did not know
+		m.creating.Lock() // waits for the saves that began before the move, and may create values at the old provider
 		defer m.creating.Unlock()
 	}
 	return s, err
@@ -209,11 +215,11 @@ var errOtherRound = errors.New("a silo with another state.Move has started")
 // Finish ends the move, after the old provider was emptied in that round.
 func (m *Move) Finish(ctx context.Context, round uint64) error {
 	defer m.note()
-	return m.p.changeHome(ctx, m.kind, func(home *string, r *roll) error {
+	return m.p.changeLocation(ctx, m.kind, func(location *string, r *enrolment) error {
 		if r.Round != round {
 			return errOtherRound
 		}
-		*home = homeAt(m.plan.To)
+		*location = locationAt(m.plan.To)
 		return nil
 	})
 }

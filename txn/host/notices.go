@@ -8,6 +8,10 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
+// A coordinator tells the silos of an attempt's participants when the attempt is submitted, and how it has ended. The
+// participants then release their locks, and keep or drop their tentative versions. A participant that misses a notice asks:
+// see Coordinator.Status.
+
 // tell sends a notice to every silo where the attempt was. It may be late or lost: the next attempt at a grain goes on with the
 // tentative version.
 func (c *Coordinator) tell(branch *link.Branch, n link.Notice) {

@@ -14,36 +14,40 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
+// This file gives out the ids of calls and blocks. An id is a client number, which the node gets from ledger 0, and a
+// sequence that the node counts itself. The ids under one number are a series. The coordinator notes which ids are answered,
+// so that the ledger can forget their outcomes, and takes a new number when the old one is ended or crowded.
+
 // series is the ids under one number that the ledger has given out.
 type series struct {
-	client uint64
-	owned  bool // the ledger knows whose it is
-	last   atomic.Uint64
-	known  answered
-	told   sync.Map    // the sequences of blocks that have returned in doubt
-	leaves atomic.Bool // somebody gets another number in its place, because it is crowded
+	client          uint64
+	owned           bool // the ledger knows the number's owner
+	last            atomic.Uint64
+	known           answered
+	returnedInDoubt sync.Map    // the sequences of blocks that have returned in doubt
+	replacing       atomic.Bool // a caller is getting another number, because this one is crowded
 }
 
-// isCrowded says that an id which is not answered is so far back that the ledger would soon forget it. What is a part of
-// its call, and still runs, could commit then, though the call was called aborted.
+// isCrowded says that an unanswered id is so far back that the ledger would soon forget it. A block that is a part of that
+// call, and still runs, could then commit although the call was reported as aborted.
 func (s *series) isCrowded() bool { return s.last.Load() > s.known.upTo.Load()+window }
 
-// outlived says that a series has to be replaced. While one caller replaces a crowded series, the others go on with it.
-func (c *Coordinator) outlived(s *series) bool {
-	return s == nil || !s.owned && c.hasOwners() || !s.leaves.Load() && s.isCrowded()
+// needsReplacing says that a series has to be replaced. While one caller replaces a crowded series, the others go on with it.
+func (c *Coordinator) needsReplacing(s *series) bool {
+	return s == nil || !s.owned && c.hasOwners() || !s.replacing.Load() && s.isCrowded()
 }
 
 func (s *series) next() commit.ID { return commit.ID{Client: s.client, Seq: s.last.Add(1)} }
 
-// numbered is a node's newest series of one kind; nil before the ledger has given out a number.
-type numbered struct {
+// currentSeries is a node's newest series of one kind; nil before the ledger has given out a number.
+type currentSeries struct {
 	atomic.Pointer[series]
 	owner commit.Owner
 }
 
-// ofBlocks is where the ids of blocks are from that are not named after a call. Those of silos have a number of their
-// own, because clients may ask by them.
-func (c *Coordinator) ofBlocks() *numbered {
+// ofBlocks returns the source of ids for blocks that do not take the id of a call. A silo has a separate number for those,
+// because clients may ask by them.
+func (c *Coordinator) ofBlocks() *currentSeries {
 	if c.Silo {
 		return &c.blocks
 	}
@@ -51,8 +55,8 @@ func (c *Coordinator) ofBlocks() *numbered {
 }
 
 // seriesOf returns the series that has a number, and where it is; nil if it is not one of this node's newest.
-func (c *Coordinator) seriesOf(client uint64) (*series, *numbered) {
-	for _, of := range [...]*numbered{&c.calls, &c.blocks} {
+func (c *Coordinator) seriesOf(client uint64) (*series, *currentSeries) {
+	for _, of := range [...]*currentSeries{&c.calls, &c.blocks} {
 		if s := of.Load(); s != nil && s.client == client {
 			return s, of
 		}
@@ -68,7 +72,7 @@ func (c *Coordinator) Answered(client uint64) uint64 {
 	return 0
 }
 
-// Answer notes that what became of a call, or of a block, is known to who made it.
+// Answer notes that the caller knows the outcome of a call or a block.
 func (c *Coordinator) Answer(id wire.BlockID) {
 	if s, _ := c.seriesOf(id.Client); s != nil {
 		s.known.add(id.Seq)
@@ -94,12 +98,12 @@ func (c *Coordinator) Register(ctx context.Context) error {
 
 // number returns the series that ids are from. One that the ledger gave out before all silos knew about owners is
 // replaced, and so is one that is crowded.
-func (c *Coordinator) number(ctx context.Context, of *numbered) (*series, error) {
+func (c *Coordinator) number(ctx context.Context, of *currentSeries) (*series, error) {
 	for {
 		s := of.Load()
 		owned := c.hasOwners() // now, as the number that is asked for will be
 		if s != nil && (s.owned || !owned) {
-			if !s.isCrowded() || s.leaves.Swap(true) {
+			if !s.isCrowded() || s.replacing.Swap(true) {
 				return s, nil
 			}
 		}
@@ -113,7 +117,7 @@ func (c *Coordinator) number(ctx context.Context, of *numbered) (*series, error)
 		}
 		switch {
 		case err != nil && s != nil:
-			s.leaves.Store(false)
+			s.replacing.Store(false)
 			return s, nil
 		case err != nil:
 			return nil, fmt.Errorf("getting a number from the ledger: %w", err)
@@ -149,12 +153,12 @@ func (c *Coordinator) Gone(n uint64) {
 // grains need no log, and their calls must not wait for it. A call without an id cannot be asked about.
 func (c *Coordinator) NextCall(ctx context.Context) wire.BlockID {
 	s := c.calls.Load()
-	if c.outlived(s) && time.Now().UnixNano() >= c.without.Load() {
+	if c.needsReplacing(s) && time.Now().UnixNano() >= c.noIDsUntil.Load() {
 		ctx, cancel := context.WithTimeout(ctx, tuning.Get().RegisterTime)
 		defer cancel()
 		var err error
-		if s, err = c.number(ctx, &c.calls); err != nil || c.outlived(s) {
-			c.without.Store(time.Now().Add(tuning.Get().RegisterTime).UnixNano())
+		if s, err = c.number(ctx, &c.calls); err != nil || c.needsReplacing(s) {
+			c.noIDsUntil.Store(time.Now().Add(tuning.Get().RegisterTime).UnixNano())
 		}
 	}
 	if s == nil {
@@ -163,11 +167,11 @@ func (c *Coordinator) NextCall(ctx context.Context) wire.BlockID {
 	return wire.BlockID(s.next())
 }
 
-// renew gives a block another id, if it failed because its own is of no use any more: the ledger has forgotten whose it
-// is, or somebody has guessed it and asked for the outcome. Nothing that was done under that id has taken effect, nor will
-// it. That is not known of a call's: its caller may have made the call again, and have the answer.
+// renew gives a block a new id if it has failed only because of its old one: the ledger has forgotten the client number, or
+// somebody has guessed the id and asked for the outcome. Nothing under the old id has taken effect, or ever will. A block
+// with the id of a call is not renewed: its caller may have retried the call, and have the answer.
 func (x *execution) renew(ctx context.Context, why error) bool {
-	if x.rooted || x.guest != nil || x.faults.keepIDs.On() {
+	if x.hasCallID || x.guest != nil || x.faults.keepIDs.On() {
 		return false
 	}
 	switch {
@@ -181,8 +185,8 @@ func (x *execution) renew(ctx context.Context, why error) bool {
 		return false
 	}
 	x.Answer(wire.BlockID(x.id))
-	x.using.Lock()
-	defer x.using.Unlock()
+	x.blockMu.Lock()
+	defer x.blockMu.Unlock()
 	x.id = s.next()
 	age := x.block.Holder().Timestamp
 	age.Client, age.Seq = x.id.Client, x.id.Seq

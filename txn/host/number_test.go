@@ -75,7 +75,7 @@ func TestACallThatIsNotAnsweredIsNotPushedOut(t *testing.T) {
 	for range 3 * window {
 		if last = c.NextCall(t.Context()); last.Seq == 2*window {
 			refusing = false // until then the old number has to do
-			c.without.Store(0)
+			c.noIDsUntil.Store(0)
 		}
 		c.Answer(last)
 	}

@@ -10,7 +10,11 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// chainFactor is how many times longer a decision waits for one that has come, and waits itself.
+// This file runs at the leader of a ledger, before entries reach the Raft log (cluster/silo/internal/ledgers). Submit asks
+// the ledger which tentative versions a decision has read, and holds the decision back until the decisions that make them
+// are queued. A timer lets those go that have waited too long, or wait for each other in a ring.
+
+// chainFactor is how many times longer a decision waits if the one that it needs has arrived, but is held back itself.
 const chainFactor = 3
 
 // Log takes entries in the order in which they are to be applied. Queue returns at once, and does not keep the slice.
@@ -22,21 +26,21 @@ type Log[E any] interface{ Queue([]E) }
 type Order[E any] struct {
 	mu      sync.Mutex
 	log     Log[E]
-	queued  link.Ended[struct{}]
-	awaited map[commit.Attempt]*waiter[E] // the last that has begun to wait for each
+	queued  link.Ended[struct{}]          // recent attempts that no decision need wait for any more
+	awaited map[commit.Attempt]*waiter[E] // for each missing attempt, the head of the list of its waiters
 	held    []*waiter[E]                  // by their arrival; also some that have left
-	alarm   *time.Timer
+	alarm   *time.Timer                   // calls expire; armed says that it is set
 	armed   bool
-	ready   []E // for the log
-	freed   []*waiter[E]
-	due     time.Time   // when ready is queued at the latest; zero: it is empty
-	late    *time.Timer // at due
+	ready   []E          // for the log
+	freed   []*waiter[E] // the work list of arrived
+	due     time.Time    // when ready is queued at the latest; zero: it is empty
+	late    *time.Timer  // at due
 }
 
 // waiter is a decision that is held.
 type waiter[E any] struct {
 	entry   E
-	makes   commit.Attempt
+	makes   commit.Attempt   // the attempt whose versions the entry installs
 	missing []commit.Attempt // it waits for the first; nil when it has left
 	since   time.Time
 	next    *waiter[E] // waits for the same
@@ -135,7 +139,8 @@ func (o *Order[E]) release(entry E, makes commit.Attempt) {
 	o.arrived(makes)
 }
 
-// arrived makes all ready that waited for nothing but an attempt, or for each other.
+// arrived notes that an attempt's decision is queued, or will never come. It makes ready the decisions that waited for
+// nothing else, then those that waited only for these, and so on.
 func (o *Order[E]) arrived(a commit.Attempt) {
 	for i := 0; ; i++ {
 		if !a.IsZero() {

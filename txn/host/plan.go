@@ -10,22 +10,27 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
+// A block with a plan names beforehand the grains that it will call. Before such an attempt runs, enter gives up the
+// opener's turn, and gets the attempt a position in the queue of each grain (commit.Lines). await then waits until the
+// attempt is first at the opener's grain, and takes the turn back. execution.attempt calls both. The messages are sent by
+// host.Planner, of grains/host.
+
 // planning is what an execution keeps for a block with a plan.
 type planning struct {
-	planner host.Planner // nil: the block has no plan, or none that can be followed
-	planned bool         // the attempt has its places
-	keeps   bool         // it passes no locks on: an earlier attempt may have come back to one
-	entered time.Time    // when the attempt got its places
+	planner    host.Planner // nil: the block has no plan, or none that can be followed
+	planned    bool         // the attempt has its positions in the queues
+	keepsLocks bool         // no early lock release: an earlier attempt may have needed such a lock again
+	entered    time.Time    // when the attempt got its positions
 }
 
-// passes says whether the next attempt may pass locks on before it is submitted. That requires a leader that orders
-// decisions, and a function that does not wait for a client. A block that spans ledgers keeps its locks.
-func (x *execution) passes() bool {
-	return (x.tries == 0 || x.planned) && !x.keeps && x.Silo && x.guest == nil && x.Leader.Ledgers.Count == 0 && x.Forgoes()
+// mayReleaseEarly says whether the next attempt may release locks before it is submitted. That requires a leader that orders
+// decisions, and a function that does not wait for a client. With several ledgers, blocks keep their locks.
+func (x *execution) mayReleaseEarly() bool {
+	return (x.tries == 0 || x.planned) && !x.keepsLocks && x.Silo && x.guest == nil && x.Leader.Ledgers.Count == 0 && x.Forgoes()
 }
 
-// enter gets the next attempt its places, if it has a plan, and returns who must hear how it ends. If away is true, the
-// turn is given up and await follows.
+// enter gets the next attempt its positions, if it has a plan, and returns the grains that must hear how it ends. If away is
+// true, the turn is given up, and the caller must call await.
 func (x *execution) enter(ctx context.Context) (told []commit.Participant, away bool) {
 	x.planned = false
 	if x.planner == nil || x.tries >= tuning.Get().PlannedTries {
@@ -34,10 +39,10 @@ func (x *execution) enter(ctx context.Context) (told []commit.Participant, away 
 	x.planner.Away()
 	var after int64
 	for range tuning.Get().EnterTries {
-		x.using.Lock()
+		x.blockMu.Lock()
 		x.block.SetTime(max(x.clock.at(x.Now()), after+1))
 		by := x.block.Holder()
-		x.using.Unlock()
+		x.blockMu.Unlock()
 		more, reply, err := x.planner.Enter(ctx, by)
 		told, after = append(told, more...), reply.After
 		if x.planned = err == nil && !reply.Late; x.planned || err != nil {
@@ -55,7 +60,7 @@ func (x *execution) await(ctx context.Context, branch *link.Branch, told []commi
 	}
 	if x.planned {
 		x.planner.Await(ctx, branch.Holder.Attempt)
-	} else { // others must not wait for the places that it did get
+	} else { // others must not wait for the positions that it did get
 		x.tell(branch, link.Notice{Kind: link.NoticeUnplanned, Attempt: branch.Holder.Attempt})
 	}
 	return x.planner.Back(ctx, branch.Holder)

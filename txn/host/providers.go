@@ -14,6 +14,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// Providers is the state.Provider that a silo's grains load from and save to. On the first use of a kind it finds out where
+// the kind's states are (locations.go): in the ledger, at a configured provider, or on the move between two. It keeps that
+// answer, forwards each load and save, and notes failures for Examine.
+
 // NewProviders returns the provider of a silo, which is a *Providers. Configured is its Config.States, which may be nil.
 func NewProviders(d Directory, configured state.Provider) state.Provider {
 	return &Providers{Directory: d, configured: configured, ledger: &States{Blocks: d.Blocks, Ledger: d.Ledger, Applied: d.Applied}}
@@ -27,7 +31,7 @@ type Providers struct {
 	byKind     sync.Map // string → *resolution
 }
 
-// resolution is what a run has found out about a kind. That does not change while it is a member.
+// resolution is what this incarnation of the silo has found out about a kind. That does not change while it is a member.
 type resolution struct {
 	finding chan struct{} // one: a lock, held while the ledger and the providers are asked
 	found   chan struct{} // closed when at is set
@@ -115,7 +119,8 @@ func (p *Providers) resolve(ctx context.Context, kind string, r *resolution) (st
 	return at, nil
 }
 
-// ownerAt returns an owner as one provider gets it. A backfill must fence what a provider has forgotten, and so cannot list.
+// ownerAt returns by with Forget set for the provider at. A provider may forget cleared records only if it is a
+// state.Fencer: a backfill cannot list forgotten records, and so must fence them.
 func (p *Providers) ownerAt(at state.Provider, by state.Owner) state.Owner {
 	_, fences := at.(state.Fencer)
 	by.Forget = fences && p.Blocks.Deletes()

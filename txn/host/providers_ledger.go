@@ -7,8 +7,8 @@ func (p *Providers) InLedger() state.Provider { return p.ledger }
 
 // IsOutside says whether the cluster has recorded that a provider has states of a kind.
 func (p *Providers) IsOutside(kind string) bool {
-	_, home, _ := p.Ledger.Get(homeKeys(kind)[0])
-	return len(home) > 0 && string(home) != inLedger
+	_, location, _ := p.Ledger.Get(locationKeys(kind)[0])
+	return len(location) > 0 && string(location) != inLedger
 }
 
 // Outside returns the providers, but for the ledger, that a Config.States has for a kind.

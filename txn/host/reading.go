@@ -12,24 +12,25 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// An attempt that has changed nothing requires no entry: the leader says whether what it has read is current. A state that
-// changes all the time would never be. So a block that is expected to change nothing then takes a commit.Cut of what it has
-// read, and its next attempt reads that. Other blocks lock what they read and have an entry. So does one that finds no cut.
+// This file ends attempts that have changed nothing. They require no entry in the log: the leader says whether their reads
+// are current (validateReads). For a state that changes all the time, that would fail for ever. So a block that is expected
+// to change nothing then takes a cut, a snapshot read, of what it has read (wantCut, takeCut), and its next attempt reads
+// that. Other blocks, and those that get no cut, fall back to locks and an entry (useLocks).
 
-// checksFormat is the first form of entries with checks of variables and patches of states.
+// checksFormat is the first format of entries with checks of variables and patches of states.
 const checksFormat = 5
 
 // reading is what an execution keeps for attempts that only read.
 type reading struct {
-	// logs says that attempts which read states have entries.
-	logs bool
+	// needsEntry says that an attempt which has read states is decided by an entry, even if it has changed nothing.
+	needsEntry bool
 	// missed says that the ledger could not tell whether the last checks hold. The next attempt logs an entry, which starts
 	// the ledger's record of changes.
 	missed bool
-	// light says that the block is expected to change nothing.
-	light bool
-	// vain counts the attempts for the tuning CutTries.
-	vain uint8
+	// expectsNoChange says that the block is expected to change nothing.
+	expectsNoChange bool
+	// failedCuts counts the failed attempts that a cut should have helped. At the tuning CutTries, the block uses locks.
+	failedCuts uint8
 	// cut is nil unless attempts read without locks.
 	cut *cut
 	// stale is what the participants of an abandoned attempt are to load again.
@@ -38,10 +39,10 @@ type reading struct {
 	copies *link.Copies
 }
 
-// cut is the one that attempts read.
+// cut is the snapshot read that the block's attempts use.
 type cut struct {
 	commit.Cut
-	// due says that it is taken anew before the next attempt. Checks are those of the last.
+	// due says that the cut must be taken anew before the next attempt. checks are the last attempt's reads of variables.
 	due    bool
 	checks []commit.Check
 }
@@ -61,13 +62,13 @@ func (x *execution) mode() (m link.Mode) {
 	if x.cl.ReadOnly {
 		m |= link.ModeReadOnly
 	}
-	if x.light && !x.logs && !x.planned && (x.cut != nil || tuning.Get().LightReads) {
+	if x.expectsNoChange && !x.needsEntry && !x.planned && (x.cut != nil || tuning.Get().LightReads) {
 		m |= link.ModeLight
 	}
 	if x.cut != nil {
 		m |= link.ModeCut
 	}
-	if x.passes() {
+	if x.mayReleaseEarly() {
 		m |= link.ModePass
 	}
 	if x.planned {
@@ -76,22 +77,22 @@ func (x *execution) mode() (m link.Mode) {
 	return m
 }
 
-// mayAsk says whether a decision without changes goes without an entry.
-func (x *execution) mayAsk(d commit.Decision) bool {
+// mayOnlyValidate says whether a decision without changes goes without an entry.
+func (x *execution) mayOnlyValidate(d commit.Decision) bool {
 	switch {
-	case x.rooted && !x.light: // a retry of the call must not run the method again
+	case x.hasCallID && !x.expectsNoChange: // a retry of the call must not run the method again
 		return false
-	case len(d.Reads) > 0 && (x.logs || x.planned): // what a planned attempt has read is seldom decided yet
+	case len(d.Reads) > 0 && (x.needsEntry || x.planned): // what a planned attempt has read is seldom decided yet
 		return false
 	}
 	return !x.missed || len(d.Checks) == 0
 }
 
-// ask has a decision without changes validated, in place of an entry.
-func (x *execution) ask(ctx context.Context, branch *link.Branch, d commit.Decision) (v commit.Verdict) {
+// validateOnly has a decision without changes validated, in place of an entry.
+func (x *execution) validateOnly(ctx context.Context, branch *link.Branch, d commit.Decision) (v commit.Verdict) {
 	x.tell(branch, link.Notice{Kind: link.NoticeSubmitted, Attempt: d.Attempt})
 	result, kind := commit.Result{Code: commit.Committed, Attempt: d.Attempt}, link.NoticeCommitted
-	err := x.holds(ctx, branch, d.Reads)
+	err := x.validateReads(ctx, branch, d.Reads)
 	if err != nil {
 		result.Code, kind = commit.Conflict, link.NoticeAborted
 	}
@@ -107,12 +108,12 @@ func (x *execution) ask(ctx context.Context, branch *link.Branch, d commit.Decis
 func (x *execution) validate(ctx context.Context, branch *link.Branch) error {
 	var reads []commit.Read
 	branch.With(func(b *commit.Block) { reads = b.Reads() })
-	return x.holds(ctx, branch, reads)
+	return x.validateReads(ctx, branch, reads)
 }
 
-// holds returns nil if reads and the attempt's checks held at one moment of the block, and else a commit.ErrConflict. It prepares the next
-// attempt for that.
-func (x *execution) holds(ctx context.Context, branch *link.Branch, reads []commit.Read) error {
+// validateReads returns nil if reads and the attempt's checks were all current at one moment during the block. Otherwise it
+// returns a commit.ErrConflict, and chooses how the next attempt reads: from a cut, from copies of variables, or with locks.
+func (x *execution) validateReads(ctx context.Context, branch *link.Branch, reads []commit.Read) error {
 	if len(reads) == 0 && branch.Settled() {
 		return nil
 	}
@@ -134,24 +135,24 @@ func (x *execution) holds(ctx context.Context, branch *link.Branch, reads []comm
 	}
 	reply, err := x.do(ctx, request)
 	if err != nil {
-		x.logs, x.missed, x.cut = true, true, nil // the question may be too large
+		x.needsEntry, x.missed, x.cut = true, true, nil // the question may be too large
 		return fmt.Errorf("validating what was read: %w: %w", commit.ErrConflict, err)
 	}
 	if cuts && (len(reply.Stale) > 0 || reply.Since.Changed) {
-		return x.missedMoment(reads, request.Checks, reply, widened)
+		return x.prepareAfterConflict(reads, request.Checks, reply, widened)
 	}
 	if len(reply.Stale) > 0 {
-		if x.logs { // the first time, a writer has probably just been faster
+		if x.needsEntry { // the first time, a writer has probably just been faster
 			x.stale = reply.Stale
 		}
-		x.lock()
+		x.useLocks()
 		return fmt.Errorf("%w: %v", commit.ErrConflict, reply.Stale[0].Key)
 	}
 	if !reply.Since.Changed {
 		return nil
 	}
 	if widened { // no newer cut would follow
-		x.lock()
+		x.useLocks()
 	}
 	x.after = max(x.after, reply.Since.Pos)
 	switch {
@@ -173,21 +174,21 @@ func (c *cut) isAt(checks []commit.Check) bool {
 
 // mayCut says whether the attempt after that of branch may read a cut.
 func (x *execution) mayCut(branch *link.Branch) (may bool) {
-	if x.light && !x.logs && x.planner == nil && !branch.Refused() {
+	if x.expectsNoChange && !x.needsEntry && x.planner == nil && !branch.Refused() {
 		branch.With(func(b *commit.Block) { may = !b.Changes() })
 	}
 	return may
 }
 
-// lock makes the next attempts lock what they read, and have entries.
-func (x *execution) lock() { x.logs, x.copies, x.cut = true, nil, nil }
+// useLocks makes the next attempts lock what they read, and have entries.
+func (x *execution) useLocks() { x.needsEntry, x.copies, x.cut = true, nil, nil }
 
-// doomed prepares the attempt after one that was wounded, or saw a state change between two calls, or lost a participant.
-func (x *execution) doomed(branch *link.Branch, doom error) {
+// prepareAfterDoom prepares the attempt after one that was wounded, or saw a state change between two calls, or lost a participant.
+func (x *execution) prepareAfterDoom(branch *link.Branch, doom error) {
 	wounded := errors.Is(doom, commit.ErrWounded)
 	switch {
 	case !x.mayCut(branch):
-		x.logs, x.cut = true, nil
+		x.needsEntry, x.cut = true, nil
 	case !wounded || x.cut == nil: // else the cut is as good as before, and the block will be the oldest some time
 		var reads []commit.Read
 		branch.With(func(b *commit.Block) { reads = b.Reads() })
@@ -195,8 +196,8 @@ func (x *execution) doomed(branch *link.Branch, doom error) {
 	}
 }
 
-// missedMoment prepares the attempt after one whose validation has failed, and returns the conflict.
-func (x *execution) missedMoment(reads []commit.Read, checks []commit.Check, reply *link.LeaderReply, widened bool) error {
+// prepareAfterConflict prepares the attempt after one whose validation has failed, and returns the conflict.
+func (x *execution) prepareAfterConflict(reads []commit.Read, checks []commit.Check, reply *link.LeaderReply, widened bool) error {
 	if reply.Since.Changed && x.copies == nil && x.cl.ReadOnly {
 		x.copies = &link.Copies{}
 	}
@@ -211,12 +212,12 @@ func (x *execution) missedMoment(reads []commit.Read, checks []commit.Check, rep
 }
 
 // wantCut notes that the next attempt requires a new cut, with reads in it.
-func (x *execution) wantCut(reads []commit.Read, checks []commit.Check, vain bool) {
-	if vain {
-		x.vain++
+func (x *execution) wantCut(reads []commit.Read, checks []commit.Check, countsAsFailure bool) {
+	if countsAsFailure {
+		x.failedCuts++
 	}
-	if x.vain >= tuning.Get().CutTries {
-		x.lock()
+	if x.failedCuts >= tuning.Get().CutTries {
+		x.useLocks()
 		return
 	}
 	if x.cut == nil {
@@ -238,7 +239,7 @@ func (x *execution) takeCut(ctx context.Context) {
 	}
 	reply, err := x.do(ctx, request)
 	if err != nil || reply.Cut == commit.NoCut {
-		x.lock()
+		x.useLocks()
 		return
 	}
 	c.Add(reply.Stale)

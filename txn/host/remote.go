@@ -11,10 +11,12 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// If ledgers have whole grains, the holder of a slot may have no replica of its saved states and reminders. It reads them at the
-// leader. Each read sees what this coordinator has committed or read in that ledger before.
+// If a grain's ledger also has its saved states, journals and reminders (commit.Router.Whole), the silo that serves the
+// grain may have no replica of that ledger. This file reads such records at the ledger's leader. Each read sees all that
+// this coordinator has committed or read in that ledger before.
 
-// reached has a position for each ledger, at which all that is applied.
+// reached has, for each ledger, the highest position that this coordinator has seen there. Each read sends it, and a leader
+// that is behind it refuses.
 type reached [1 + view.MaxLedgers]atomic.Uint64
 
 // KeeperOf is the ledger of a grain's saved states, journals and reminders.

@@ -14,8 +14,12 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
+// This file is the ledger as a state.Provider. Providers calls Load and Save on the goroutines of grains. Both first make
+// sure that this silo has claimed the grain's slot, with its fencing token. A load reads the local replica of ledger 0, or
+// the leader of another ledger (remote.go). A save is a compare-and-swap, batched with other saves (batch.go).
+
 // States keeps the durable state of grains in the ledger. Before the first load of a slot's grains, its silo claims the
-// slot there: it writes its token into a record of the slot. Each save is in a block that has read this record, so it fails
+// slot there: it writes its fencing token into a record of the slot. Each save is in a block that has read this record, so it fails
 // when another silo has claimed the slot. Claim and state are in the ledger that [Coordinator.KeeperOf] names.
 type States struct {
 	Blocks *Coordinator
@@ -49,8 +53,8 @@ type claim struct {
 	upTo    uint64         // a load in ledger 0 waits until the replica has applied the log up to there
 }
 
-// held marks a value that was saved; the record of a field that was cleared is absent or empty.
-const held = 1
+// savedMark is the first byte of a record with a saved value. The record of a field that was cleared is absent or empty.
+const savedMark = 1
 
 func keyOf(by state.Owner, f state.Field) commit.StateKey {
 	return commit.StateKey{Grain: by.Grain, State: f.Number}
@@ -70,7 +74,7 @@ func (s *States) claim(ctx context.Context, by state.Owner) (*claim, commit.Read
 	}
 	s.mu.Unlock()
 	key := c.key
-	if version, err := c.under(by.Token); err != nil || !version.IsZero() {
+	if version, err := c.versionFor(by.Token); err != nil || !version.IsZero() {
 		return c, commit.Read{Key: key, Version: version}, err
 	}
 	select {
@@ -79,7 +83,7 @@ func (s *States) claim(ctx context.Context, by state.Owner) (*claim, commit.Read
 	case <-ctx.Done():
 		return nil, commit.Read{}, context.Cause(ctx)
 	}
-	if version, err := c.under(by.Token); err != nil || !version.IsZero() { // another grain has claimed it meanwhile
+	if version, err := c.versionFor(by.Token); err != nil || !version.IsZero() { // another grain has claimed it meanwhile
 		return c, commit.Read{Key: key, Version: version}, err
 	}
 	made, err := s.take(ctx, key, by.Token)
@@ -95,8 +99,8 @@ func (s *States) claim(ctx context.Context, by state.Owner) (*claim, commit.Read
 	return c, commit.Read{Key: key, Version: made}, nil
 }
 
-// under returns the version of the claim for a token, zero if the slot has to be claimed.
-func (c *claim) under(token uint64) (none commit.Attempt, err error) {
+// versionFor returns the version of the claim for a token, zero if the slot has to be claimed.
+func (c *claim) versionFor(token uint64) (none commit.Attempt, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	switch {
@@ -135,11 +139,12 @@ func Held(record []byte) (value []byte, ok bool) {
 
 // Holding returns the record of a value: the inverse of Held.
 func Holding(value []byte) []byte {
-	return append(append(make([]byte, 0, 1+len(value)), held), value...)
+	return append(append(make([]byte, 0, 1+len(value)), savedMark), value...)
 }
 
-// saved notes what a load has to wait for after a save. Where that is not known the slot is claimed anew: the replica
-// then has all that was saved before, and what was in doubt is refused if it comes later.
+// saved notes the position that a load must wait for after a save. known is false if the save is in doubt. The slot is then
+// claimed anew: after that the replica has all that was saved before, and the ledger refuses the doubtful save if it comes
+// later.
 func (s *States) saved(c *claim, known bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -156,7 +161,7 @@ func tokenOf(value []byte) uint64 {
 // await returns when the replica here has applied a claim: then it has all that was saved under earlier ones.
 func (s *States) await(ctx context.Context, key commit.StateKey, made commit.Attempt, token uint64) error {
 	for at := uint64(0); ; {
-		at = max(at, s.Ledger.Pos()) + 1 // first: what is applied after this is waited for
+		at = max(at, s.Ledger.Pos()) + 1 // before the read, so that the wait below misses no entry
 		version, value, _ := s.Ledger.Get(key)
 		if version == made {
 			return nil
@@ -187,7 +192,7 @@ func (s *States) Load(ctx context.Context, by state.Owner, fields []state.Field)
 	all := make([]state.Record, len(fields))
 	for i, f := range fields {
 		if version, value := stored[i].Version, stored[i].Value; len(value) > 0 {
-			if value[0] != held {
+			if value[0] != savedMark {
 				return nil, fmt.Errorf("state %s of %s: %w", f.Name, by.Grain, wire.ErrDecode)
 			}
 			all[i] = state.Record{Version: versionText(version), Value: value[1:]}
@@ -229,7 +234,7 @@ func (s *States) Save(ctx context.Context, by state.Owner, f state.Field, r stat
 		var value []byte
 		var err error
 		if known, value, err = s.Ledger.Load(w.Key); err == nil && len(value) > 0 {
-			known, err = s.now(ctx, by, w.Key, "")
+			known, err = s.currentVersion(ctx, by, w.Key, "")
 		}
 		if err != nil {
 			return "", err
@@ -243,7 +248,7 @@ func (s *States) Save(ctx context.Context, by state.Owner, f state.Field, r stat
 		made, err := s.saves[c.ledger].write(ctx, s.Blocks, save{c, slot, commit.Read{Key: w.Key, Version: known}, w})
 		switch {
 		case errors.Is(err, ErrStale):
-			if known, err = s.now(ctx, by, w.Key, r.Version); err != nil {
+			if known, err = s.currentVersion(ctx, by, w.Key, r.Version); err != nil {
 				return "", err
 			}
 			continue
@@ -259,8 +264,8 @@ func (s *States) Save(ctx context.Context, by state.Owner, f state.Field, r stat
 	}
 }
 
-// now asks for the version of a record that could not be saved. The error says why another try cannot go better.
-func (s *States) now(ctx context.Context, by state.Owner, key commit.StateKey, known string) (commit.Attempt, error) {
+// currentVersion asks for the version of a record that could not be saved. The error says why another try cannot go better.
+func (s *States) currentVersion(ctx context.Context, by state.Owner, key commit.StateKey, known string) (commit.Attempt, error) {
 	ledger := s.Blocks.KeeperOf(by.Grain)
 	_, value, err := s.Blocks.Load(ctx, commit.ClaimOf(by.Grain.Kind(), by.Slot, ledger))
 	if err == nil && tokenOf(value) > by.Token {

@@ -12,6 +12,11 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
+// This file takes an attempt whose function has succeeded to its outcome. submit makes the decision, lets the participants
+// release their locks, and sends the decision to the leader. If that first try commits, all stays on the caller's goroutine.
+// Otherwise pursue starts a goroutine that outlives the caller's context. It runs decide, which asks the ledger until the
+// outcome is known or Config.Settle is over. finish tells the participants.
+
 // encode is the block's value as its reply keeps it. A value that cannot be encoded leaves nothing behind.
 func (x *execution) encode(branch *link.Branch) (reply []byte, has bool, err error) {
 	defer func() {
@@ -34,7 +39,7 @@ func (x *execution) submit(ctx context.Context, branch *link.Branch) commit.Verd
 	var reply []byte
 	var has bool
 	var err error
-	if x.rooted {
+	if x.hasCallID {
 		if reply, has, err = x.encode(branch); err != nil {
 			x.failed = err
 			return x.abandon(branch, err)
@@ -48,9 +53,9 @@ func (x *execution) submit(ctx context.Context, branch *link.Branch) commit.Verd
 	if x.opener != nil {
 		x.opener.Close(branch)
 	}
-	if d.Checks = branch.Checks(); len(d.Writes)+len(d.Ops) == 0 && x.mayAsk(d) {
-		x.leaveLane(false)
-		return x.ask(ctx, branch, d)
+	if d.Checks = branch.Checks(); len(d.Writes)+len(d.Ops) == 0 && x.mayOnlyValidate(d) {
+		x.leaveSerializer(false)
+		return x.validateOnly(ctx, branch, d)
 	}
 	x.missed, x.cut = false, nil
 	s := submission{execution: x, branch: branch, release: x.release(branch, d), decision: x.completed(d)}
@@ -62,7 +67,7 @@ func (x *execution) submit(ctx context.Context, branch *link.Branch) commit.Verd
 	} else if x.opener != nil && x.planner == nil {
 		x.opener.Submitted(s.release == nil && changesOnlyStates(d))
 	}
-	x.leaveLane(false)
+	x.leaveSerializer(false)
 	if s.proposal != nil {
 		select {
 		case <-s.proposal.Done():
@@ -83,7 +88,7 @@ func changesOnlyStates(d commit.Decision) bool {
 	return len(d.Ops) == 0 && !slices.ContainsFunc(d.Writes, func(w commit.Write) bool { return w.Key.State >= wire.ReminderState })
 }
 
-// completed returns a decision in the newest form that all silos know.
+// completed returns a decision in the newest format that all silos know.
 func (x *execution) completed(d commit.Decision) commit.Decision {
 	d.Late = len(d.Ops)+len(d.Checks) > 0 && x.Late()
 	if !x.call.IsZero() && len(d.Ops)+len(d.Writes) > 0 && x.hasOwners() {
@@ -128,7 +133,8 @@ func (s *submission) first() (commit.Result, uint64, error) {
 	return s.result(s.sent, reply, s.commands)
 }
 
-// pursue waits for decide, which goes on when ctx has ended.
+// pursue runs decide on a goroutine of its own, and waits for it. If ctx ends first, the verdict is InDoubt, and decide goes
+// on.
 func (s submission) pursue(ctx context.Context) commit.Verdict {
 	verdict := make(chan commit.Verdict, 1) // one: the only send never waits
 	s.settle.Go(func() {

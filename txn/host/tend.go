@@ -13,6 +13,11 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
+// With several ledgers, a silo runs Tend on one goroutine for each ledger that it has a replica of
+// (cluster/silo/internal/ledgers). Each tick does a round of commit.Recovery. Less often, a ledger after ledger 0 compares
+// its clients with ledger 0, and forgets the outcomes that are over the quotas. A home is the coordinating ledger of a
+// block.
+
 // Tend does the work of a ledger's leader in a cluster with several, whenever this silo leads it: it recovers prepares, settles
 // commits and forgets clients. It returns when ctx ends.
 func (c *Coordinator) Tend(ctx context.Context, number int, replica *commit.Ledger, leads func() bool) {
@@ -24,13 +29,13 @@ func (c *Coordinator) Tend(ctx context.Context, number int, replica *commit.Ledg
 	}
 	followed, quiet := mark{at: time.Now()}, mark{at: time.Now()}
 	// A ledger without a leader keeps its askers waiting. That must not hold up the recovery of blocks that other ledgers decide.
-	var errands sync.WaitGroup
-	defer errands.Wait()
-	start := func(busy *atomic.Bool, errand func()) {
+	var tasks sync.WaitGroup
+	defer tasks.Wait()
+	start := func(busy *atomic.Bool, task func()) {
 		if !busy.Swap(true) {
-			errands.Go(func() {
+			tasks.Go(func() {
 				defer busy.Store(false)
-				errand()
+				task()
 			})
 		}
 	}

@@ -10,6 +10,10 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
+// This file has compare-and-swap writes of ledger records, for the silo's own use: claims, saves, and the records of
+// Directory. Each is a block that calls no grain and takes no lock. The ledger commits it only if the versions that were
+// read are still current.
+
 // ErrStale says that the ledger has something else than was read.
 var ErrStale = errors.New("the ledger has refused what was read")
 
@@ -45,7 +49,8 @@ func (c *Coordinator) Confirm(ctx context.Context, reads []commit.Read) error {
 	return err
 }
 
-// Swap implements host.Coordinator.
+// Swap loads a record, and replaces it by what change returns. It starts over if the record has changed meanwhile. It
+// implements host.Coordinator.
 func (c *Coordinator) Swap(ctx context.Context, key commit.StateKey, change func(stored []byte) ([]byte, error)) error {
 	ctx, cancel := link.Bounded(ctx)
 	defer cancel()
@@ -64,7 +69,7 @@ func (c *Coordinator) Swap(ctx context.Context, key commit.StateKey, change func
 	}
 }
 
-// Deletes implements host.Coordinator.
+// Deletes says whether all silos know deletions of states. It implements host.Coordinator.
 func (c *Coordinator) Deletes() bool { return c.Format() >= commit.DeleteFormat }
 
 // Replacing returns the write of a record that means nothing when it is empty. It deletes such a record, if all silos can.
@@ -86,10 +91,10 @@ func (c *Coordinator) writeOnce(reads []commit.Read, writes []commit.Write) (non
 		return none, err
 	}
 	d.Reads, d.Writes = reads, writes
-	s := submission{execution: x, branch: link.RootBranch(x.block, c.Addr, &x.using), decision: d}
+	s := submission{execution: x, branch: link.RootBranch(x.block, c.Addr, &x.blockMu), decision: d}
 	v := s.decide(ctx)
 	if v.Action == commit.InDoubt {
-		c.doubt(x.id)
+		c.noteInDoubt(x.id)
 		return none, &wire.InDoubt{ID: wire.BlockID(x.id)}
 	}
 	c.Answer(wire.BlockID(x.id))
@@ -115,13 +120,13 @@ func (c *Coordinator) Operate(ctx context.Context, op commit.Operation, reads []
 		return err
 	}
 	d.Ops, d.Reads, d.Writes = []commit.Operation{op}, reads, writes
-	s := submission{execution: x, branch: link.RootBranch(x.block, c.Addr, &x.using), decision: d}
+	s := submission{execution: x, branch: link.RootBranch(x.block, c.Addr, &x.blockMu), decision: d}
 	if !x.routes() {
 		s.send()
 	}
 	v := s.pursue(ctx)
 	if v.Action == commit.InDoubt {
-		c.doubt(x.id)
+		c.noteInDoubt(x.id)
 		return fmt.Errorf("the ledger has not answered in time: %w", wire.ErrUnknown)
 	}
 	again := v.Action == commit.Again || v.Action == commit.Fail && x.renew(ctx, v.Err)

@@ -6,8 +6,8 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// Tag stands for a variable where its name is not to be told. Users choose keys, so it is a hash that they cannot make collide.
-// Tags travel.
+// Tag is a hash that stands for a variable where its name must not be told: see [TagOf]. Users choose keys, so it is a hash
+// that they cannot make collide. Tags are stored, and sent to devices and regions.
 type Tag [16]byte
 
 // DecodeTag reads a field that has one.
@@ -26,7 +26,7 @@ func Tagged(id wire.ID) []byte {
 	return append(append(b, id.Kind()...), id.Key()...)
 }
 
-// Owned is a receipt with what it is for.
+// Owned is a receipt with its owner and its sequence.
 type Owned struct {
 	Owner Owner
 	Sequence

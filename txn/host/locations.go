@@ -18,93 +18,101 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// The first load of a kind records in the ledger where its durable state is: its home. So a silo that has gained or lost
+// This file finds out which provider has the states of a kind. Providers.resolve calls enrol before the silo's first load or
+// save of the kind. enrol compares the silo's Config.States with two records in ledger 0, the location and the enrolment.
+// The result is a provider, a Move (move.go), or a *Misplaced error.
+
+// The first load of a kind records in the ledger where its durable state is: its location. So a silo that has gained or lost
 // its Config.States never takes stored grains for new ones. A provider that takes part in a move gets a mark: a random name,
 // in a record of its own. From then on silos tell it from others.
 //
-// A home is "ledger", "provider", "provider MARK", or "moving MARK MARK". Earlier releases take all but the first for their
+// A location is "ledger", "provider", "provider MARK", or "moving MARK MARK". Earlier releases take all but the first for their
 // provider. The ledger's mark is "ledger".
 const (
-	homesKind                   = "martinelli.states"
-	inLedger, elsewhere, moving = "ledger", "provider", "moving"
+	locationsKind                = "martinelli.states"
+	inLedger, atProvider, moving = "ledger", "provider", "moving"
 )
 
-// homeKeys name the home of a kind, and its roll. A backup leaves the roll out, as it does the claims of slots.
-func homeKeys(kind string) []commit.StateKey {
-	id := wire.NewID(homesKind, kind)
+// locationKeys returns the keys of a kind's location and of its enrolment. A backup leaves the enrolment out, as it does the
+// claims of slots.
+func locationKeys(kind string) []commit.StateKey {
+	id := wire.NewID(locationsKind, kind)
 	return []commit.StateKey{{Grain: id, State: wire.PlaceState}, {Grain: id, State: commit.SlotState}}
 }
 
-// HomeOf returns the kind whose home a write records, if that is outside of the ledger.
+// HomeOf returns the kind whose location a write records, if that location is outside of the ledger.
 func HomeOf(w commit.Write) (kind string, ok bool) {
-	return w.Key.Grain.Key(), w.Key.Grain.Kind() == homesKind && w.Key.State == wire.PlaceState && string(w.Value) != inLedger
+	return w.Key.Grain.Key(), w.Key.Grain.Kind() == locationsKind && w.Key.State == wire.PlaceState && string(w.Value) != inLedger
 }
 
 // MayBeOutside says whether a provider may have states of a kind. That includes those of an earlier cluster, before the first load.
 func (p *Providers) MayBeOutside(kind string) bool {
-	home, _ := p.home(kind)
+	location, _ := p.location(kind)
 	from, _ := Ends(p.configured, kind)
-	return home != inLedger && (home != "" || from != state.Ledger)
+	return location != inLedger && (location != "" || from != state.Ledger)
 }
 
-// roll says which silos may use the states of a kind, and which of them would move them.
-type roll struct {
-	// View has every member that has used the states. A move begins by this view or a later one, so it overlooks nobody.
+// enrolment says which silos may use the states of a kind, and which of them would move them.
+type enrolment struct {
+	// View is the number of a membership that has every silo that has used the states. A move begins by this membership or a
+	// later one, so it overlooks no silo.
 	View uint64 `json:"view"`
 	// Movers are the members that have a state.Move. Once there was one, a provider without a mark is a wrong one. Before,
 	// it may be the empty provider of a cluster that was founded from a backup.
 	Movers map[view.SiloID]mover `json:"movers,omitempty"`
 	// Round grows whenever a mover comes whose Plan differs from the last.
-	Round uint64 `json:"round,omitempty"`
-	Plan  plan   `json:"plan,omitzero"`
+	Round uint64   `json:"round,omitempty"`
+	Plan  movePlan `json:"plan,omitzero"`
 }
 
+// mover is an incarnation of a silo that has a state.Move for the kind.
 type mover struct {
-	Incarnation uint64 `json:"incarnation"`
-	Plan        plan   `json:"plan"`
+	Incarnation uint64   `json:"incarnation"`
+	Plan        movePlan `json:"plan"`
 }
 
-// plan is a move as one silo would make it.
-type plan struct {
+// movePlan is a move as one silo would make it.
+type movePlan struct {
 	From string `json:"from"` // a mark
 	To   string `json:"to"`
 	// Fields are those that leave the ledger. It cannot tell them from a txn.State, so the builds must agree.
 	Fields string `json:"fields,omitempty"`
 }
 
-func (p plan) under() string { return moving + " " + p.From + " " + p.To }
+// movingLocation is the location of a kind while this move is under way.
+func (p movePlan) movingLocation() string { return moving + " " + p.From + " " + p.To }
 
-// homeAt is the home at the provider with a mark.
-func homeAt(mark string) string {
+// locationAt is the location of a kind whose states are at the provider with that mark.
+func locationAt(mark string) string {
 	if mark == inLedger {
 		return inLedger
 	}
-	return elsewhere + " " + mark
+	return atProvider + " " + mark
 }
 
-// changeHome is Directory.Change for the records of a kind.
-func (p *Providers) changeHome(ctx context.Context, kind string, f func(home *string, r *roll) error) error {
-	return p.Change(ctx, homeKeys(kind), func(values [][]byte) (err error) {
-		home, r := string(values[0]), decodeRoll(values[1])
-		if err := f(&home, &r); err != nil {
+// changeLocation is Directory.Change for the records of a kind.
+func (p *Providers) changeLocation(ctx context.Context, kind string, f func(location *string, r *enrolment) error) error {
+	return p.Change(ctx, locationKeys(kind), func(values [][]byte) (err error) {
+		location, r := string(values[0]), decodeEnrolment(values[1])
+		if err := f(&location, &r); err != nil {
 			return err
 		}
-		values[0] = []byte(home)
+		values[0] = []byte(location)
 		values[1], err = json.Marshal(r)
 		return err
 	})
 }
 
-// home returns the records of a kind as the replica has them. The roll is not older than the home.
-func (p *Providers) home(kind string) (string, roll) {
-	keys := homeKeys(kind)
-	_, home, _ := p.Ledger.Get(keys[0])
+// location returns the records of a kind as the replica has them. The enrolment is not older than the location.
+func (p *Providers) location(kind string) (string, enrolment) {
+	keys := locationKeys(kind)
+	_, location, _ := p.Ledger.Get(keys[0])
 	_, r, _ := p.Ledger.Get(keys[1])
-	return string(home), decodeRoll(r)
+	return string(location), decodeEnrolment(r)
 }
 
-func decodeRoll(b []byte) (r roll) {
-	_ = json.Unmarshal(b, &r) // without one, all enrol again
+func decodeEnrolment(b []byte) (r enrolment) {
+	_ = json.Unmarshal(b, &r) // noIDsUntil one, all enrol again
 	return r
 }
 
@@ -116,41 +124,41 @@ func (e *Misplaced) Error() string { return "the states of " + e.Kind + " " + e.
 // Check returns a *Misplaced if the silo would not find the states of a kind that moves or has moved. It changes nothing in
 // the ledger. Other errors are those of a provider.
 func (p *Providers) Check(ctx context.Context, kind string) error {
-	home, r := p.home(kind)
-	if !strings.Contains(home, " ") && r.Round == 0 {
+	location, r := p.location(kind)
+	if !strings.Contains(location, " ") && r.Round == 0 {
 		return nil
 	}
-	_, err := p.locate(ctx, kind, home, r)
+	_, err := p.locate(ctx, kind, location, r)
 	return err
 }
 
 // Stranded says whether a kind has states that the silo's Config would move, and that have not arrived.
 func (p *Providers) Stranded(ctx context.Context, kind string) (bool, error) {
-	home, r := p.home(kind)
-	at, err := p.locate(ctx, kind, home, r)
+	location, r := p.location(kind)
+	at, err := p.locate(ctx, kind, location, r)
 	_, stranded := at.(*Move)
 	return stranded, err
 }
 
-// enrol finds the provider of a kind, and makes sure that no move begins or ends without regard to this run.
+// enrol finds the provider of a kind, and makes sure that no move begins or ends without regard to this incarnation of the silo.
 func (p *Providers) enrol(ctx context.Context, kind string) (at state.Provider, err error) {
 	table := p.table()
 	self, _ := table.Has(p.Self)
-	err = p.changeHome(ctx, kind, func(home *string, r *roll) error {
-		if *home == "" {
-			*home = elsewhere
+	err = p.changeLocation(ctx, kind, func(location *string, r *enrolment) error {
+		if *location == "" {
+			*location = atProvider
 			if from, _ := Ends(p.configured, kind); from == state.Ledger {
-				*home = inLedger
+				*location = inLedger
 			}
 		}
-		if at, err = p.locate(ctx, kind, *home, *r); err != nil {
+		if at, err = p.locate(ctx, kind, *location, *r); err != nil {
 			return err
 		}
 		if r.View == 0 || r.View < self.Since {
 			r.View = table.Number
 		}
 		if m, ok := at.(*Move); ok {
-			m.enrol(home, r, table)
+			m.enrol(location, r, table)
 		}
 		return nil
 	})
@@ -160,7 +168,7 @@ func (p *Providers) enrol(ctx context.Context, kind string) (at state.Provider, 
 	return at, err
 }
 
-// table is the view by which this silo serves.
+// table is the membership by which this silo serves.
 func (p *Providers) table() *view.Table {
 	if p.Host == nil {
 		return &view.Table{}
@@ -168,8 +176,8 @@ func (p *Providers) table() *view.Table {
 	return p.Host.Standing().Table()
 }
 
-// enrol adds this run to the movers. It begins the move if the others are there.
-func (m *Move) enrol(home *string, r *roll, table *view.Table) {
+// enrol adds this incarnation to the movers, and drops those that have left. It begins the move if all other silos have enrolled.
+func (m *Move) enrol(location *string, r *enrolment, table *view.Table) {
 	maps.DeleteFunc(r.Movers, func(id view.SiloID, _ mover) bool {
 		_, member := table.Member(id)
 		return !member && table.Number >= r.View
@@ -179,44 +187,44 @@ func (m *Move) enrol(home *string, r *roll, table *view.Table) {
 	}
 	r.Movers[m.p.Self.ID] = mover{m.p.Self.Incarnation, m.plan}
 	switch {
-	case r.Round > 0: // else the marks in the home are missing, or those of a backup
-	case strings.HasPrefix(*home, moving):
-		*home = m.plan.under()
+	case r.Round > 0: // else the marks in the location are missing, or those of a backup
+	case strings.HasPrefix(*location, moving):
+		*location = m.plan.movingLocation()
 	default:
-		*home = homeAt(m.plan.From)
+		*location = locationAt(m.plan.From)
 	}
 	if r.Plan != m.plan {
 		r.Plan = m.plan
 		r.Round++
 	}
-	m.begin(home, r, table)
+	m.begin(location, r, table)
 }
 
-// locate returns the provider that finds all states of a kind with that home.
-func (p *Providers) locate(ctx context.Context, kind, home string, r roll) (state.Provider, error) {
+// locate returns the provider that finds all states of a kind with that location.
+func (p *Providers) locate(ctx context.Context, kind, location string, r enrolment) (state.Provider, error) {
 	from, to := Ends(p.configured, kind)
-	words := strings.Fields(home)
+	words := strings.Fields(location)
 	switch {
 	case len(words) == 0:
-		return nil, fmt.Errorf("%s has no home", kind)
-	case home == inLedger && (from != state.Ledger || to == nil):
+		return nil, fmt.Errorf("the ledger has no record of where the states of %s are", kind)
+	case location == inLedger && (from != state.Ledger || to == nil):
 		return p.ledger, nil
-	case words[0] == elsewhere && from == state.Ledger && to != nil: // it began there, or has arrived
+	case words[0] == atProvider && from == state.Ledger && to != nil: // it began there, or has arrived
 		from, to = to, nil
 	}
 	if to == nil {
-		return p.settled(ctx, kind, from, words, r)
+		return p.locateWithoutMove(ctx, kind, from, words, r)
 	}
-	m := &Move{p: p, kind: kind, from: p.real(from), to: p.real(to)}
+	m := &Move{p: p, kind: kind, from: p.usable(from), to: p.usable(to)}
 	var err error
 	if m.plan.To, err = p.mark(ctx, kind, to, true); err != nil {
 		return nil, err
 	}
-	if home == homeAt(m.plan.To) { // it has arrived, and the old provider may be gone
+	if location == locationAt(m.plan.To) { // it has arrived, and the old provider may be gone
 		asking, cancel := context.WithTimeout(ctx, oldProviderTime)
 		defer cancel()
 		if old, err := p.mark(asking, kind, from, false); err == nil && old == m.plan.To {
-			return m.to, oneStore(ctx, kind, from, to)
+			return m.to, checkNotCopy(ctx, kind, from, to)
 		}
 		return m.to, nil
 	}
@@ -226,13 +234,13 @@ func (p *Providers) locate(ctx context.Context, kind, home string, r roll) (stat
 	if from == state.Ledger {
 		m.plan.Fields = fmt.Sprint(p.DurableFields(kind))
 	}
-	back := plan{From: m.plan.To, To: m.plan.From}
-	switch fits := home == homeAt(m.plan.From) || home == m.plan.under() || home == back.under() || home == elsewhere; {
+	back := movePlan{From: m.plan.To, To: m.plan.From}
+	switch fits := location == locationAt(m.plan.From) || location == m.plan.movingLocation() || location == back.movingLocation() || location == atProvider; {
 	case m.plan.From == m.plan.To:
-		if err := oneStore(ctx, kind, from, to); err != nil {
+		if err := checkNotCopy(ctx, kind, from, to); err != nil {
 			return nil, err
 		}
-		return p.settled(ctx, kind, from, words, r)
+		return p.locateWithoutMove(ctx, kind, from, words, r)
 	case fits || r.Round == 0:
 		return m, nil
 	case words[0] == moving:
@@ -244,13 +252,13 @@ func (p *Providers) locate(ctx context.Context, kind, home string, r roll) (stat
 // oldProviderTime is how long a provider that is no longer needed may take to tell its mark.
 const oldProviderTime = time.Second
 
-// oneStore refuses two providers that have the same mark because one is a copy of the other. Nothing would move, and the copy
-// would pass for the original.
-func oneStore(ctx context.Context, kind string, from, to state.Provider) error {
+// checkNotCopy is for two providers with the same mark. It saves a probe at from, and refuses if to does not show it. Then
+// one is a copy of the other: nothing would move, and the copy would pass for the original.
+func checkNotCopy(ctx context.Context, kind string, from, to state.Provider) error {
 	if from == state.Ledger {
 		return nil
 	}
-	by, probe := state.Owner{Grain: wire.NewID(homesKind, kind+" "+rand.Text()), Token: 1}, []state.Field{{Number: 1, Name: "probe"}}
+	by, probe := state.Owner{Grain: wire.NewID(locationsKind, kind+" "+rand.Text()), Token: 1}, []state.Field{{Number: 1, Name: "probe"}}
 	if _, err := from.Load(ctx, by, probe); err != nil {
 		return err
 	}
@@ -266,24 +274,25 @@ func oneStore(ctx context.Context, kind string, from, to state.Provider) error {
 	return err
 }
 
-// settled is locate for a silo that has one provider for the kind. Home is in words.
-func (p *Providers) settled(ctx context.Context, kind string, at state.Provider, home []string, r roll) (state.Provider, error) {
+// locateWithoutMove is locate for a silo that has one provider for the kind. location is split into its words.
+func (p *Providers) locateWithoutMove(ctx context.Context, kind string, at state.Provider, location []string, r enrolment) (state.Provider, error) {
 	switch {
-	case home[0] == moving:
+	case location[0] == moving:
 		return nil, &Misplaced{kind, "are moving between two providers, and this silo has one of them at most: set Config.States to the state.Move, until siloctl migrations says that it is done"}
 	case at == state.Ledger:
 		return nil, &Misplaced{kind, "are kept by a provider, and this silo has none: set Config.States as it was"}
-	case len(home) == 1:
+	case len(location) == 1:
 		return at, nil
 	}
 	mark, err := p.mark(ctx, kind, at, false)
-	if err == nil && mark != home[1] && (mark != "" || r.Round > 0) {
+	if err == nil && mark != location[1] && (mark != "" || r.Round > 0) {
 		err = &Misplaced{kind, "are at another provider than this silo has: set Config.States to the one that has them, or to a state.Move from there. siloctl migrations says when a move is done"}
 	}
 	return at, err
 }
 
-func (p *Providers) real(at state.Provider) state.Provider {
+// usable replaces the placeholder state.Ledger by the provider that stores in the ledger.
+func (p *Providers) usable(at state.Provider) state.Provider {
 	if at == state.Ledger {
 		return p.ledger
 	}
@@ -308,7 +317,7 @@ func (p *Providers) mark(ctx context.Context, kind string, at state.Provider, gi
 	if at == state.Ledger {
 		return inLedger, nil
 	}
-	by, f := state.Owner{Grain: wire.NewID(homesKind, kind), Token: 1}, state.Field{Number: 1, Name: "mark"} // all silos share it
+	by, f := state.Owner{Grain: wire.NewID(locationsKind, kind), Token: 1}, state.Field{Number: 1, Name: "mark"} // all silos share it
 	for tries := 0; ; tries++ {
 		pause(ctx, tries)
 		found, err := at.Load(ctx, by, []state.Field{f})
