@@ -22,10 +22,10 @@ type aheadLog struct {
 	raft.LogStore
 	raft atomic.Pointer[raft.Raft] // nil until it runs
 	net  *transport
-	last atomic.Pointer[write] // nil once it has succeeded
+	last atomic.Pointer[write] // the write that is under way or has failed; nil once it has succeeded
 }
 
-// write is entries on their way to the disk.
+// write is one append that runs in the background.
 type write struct {
 	entries []*raft.Log
 	done    chan struct{}
@@ -55,7 +55,7 @@ func (l *aheadLog) await(index uint64) error {
 // settle is await for all entries.
 func (l *aheadLog) settle() error { return l.await(^uint64(0)) }
 
-// limit lowers what a request says is committed to what is durable here.
+// limit lowers the commit index of an outgoing request, so that it covers only entries that are durable here.
 func (l *aheadLog) limit(r *raft.AppendEntriesRequest) {
 	if l == nil {
 		return

@@ -9,11 +9,15 @@ import (
 	"slices"
 )
 
-// The log keeps its term, its vote and the list of its files in a bolt database of a few hundred bytes, because that
-// is where the first release looks for them. Bolt trusts what it maps: one flipped byte makes it panic in a goroutine
-// of its own, fall back to the state before, or return another vote. So the file is read here, with every bound
-// checked, and is written as a whole, in the form that bolt reads. The form is bolt's version 2: pages with a header
-// of 16 bytes, of which the first two each hold a checksummed record of where the rest begins.
+// This file reads and writes the file format of the bolt database, for metaStore (metastore.go). The log keeps its term, its
+// vote and the list of its files in such a file, because the first release looks for them there.
+//
+// The bolt library is not used, because it trusts what it maps: one flipped byte makes it panic in a goroutine of its own,
+// fall back to the previous state, or return another vote. Here every bound is checked, and the file is always written
+// whole.
+//
+// The format is bolt's version 2: pages with a header of 16 bytes. Each of the first two pages holds a checksummed record
+// that points to the root page. The record with the greater change number is the current one.
 
 // buckets are the contents of a bolt file, by the names of bucket and key.
 type buckets map[string]map[string][]byte
@@ -151,6 +155,7 @@ type boltReader struct {
 	seen map[uint64]bool // a page belongs to one tree, and once
 }
 
+// tree calls each for every key of the B+tree whose root is the page id.
 func (r boltReader) tree(id uint64, each func(flags uint32, key, value []byte) error) error {
 	if id < 2 || id >= uint64(len(r.file))/r.page || r.seen[id] {
 		return fmt.Errorf("%w: page %d", errBolt, id)

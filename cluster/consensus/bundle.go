@@ -6,12 +6,13 @@ import (
 	"sync/atomic"
 )
 
-// Bundle is several entries for which one goroutine waits. Each has a fate of its own, and is queued when its time has come.
+// Bundle lets one goroutine propose several entries and wait for all of them. Each entry is queued separately, when the
+// caller lets it go, and has its own outcome. The leader of a ledger uses a bundle for the entries of one request.
 type Bundle struct {
-	members []Pending
-	left    atomic.Int64  // members that are not resolved
+	members []Pending     // the entries
+	left    atomic.Int64  // entries without an outcome
 	queued  atomic.Int64  // those of them that are queued
-	news    chan struct{} // capacity 1: none is queued any more
+	news    chan struct{} // capacity 1: wakes Wait when no entry is queued any more, or one that was never queued has its outcome
 	seen    int64         // left, when Wait returned last
 }
 
@@ -36,7 +37,7 @@ func (b *Bundle) Add(i int, entry []byte) *Pending {
 // Refuse makes err the outcome of entry i.
 func (b *Bundle) Refuse(i int, err error) { b.members[i].resolve(nil, 0, err) }
 
-// resolved counts the outcome of a member.
+// resolved counts the outcome of an entry, and wakes Wait if it may return.
 func (b *Bundle) resolved(p *Pending) {
 	b.left.Add(-1)
 	if !p.queued || b.queued.Add(-1) == 0 {
@@ -85,7 +86,7 @@ var errUnanswered = errors.New("the context ended before the entry was applied")
 // Queue queues entries of bundles in this order, all at once: so they share a batch if they fit one.
 func (g *Group) Queue(entries []*Pending) {
 	err := g.proposable()
-	if errors.Is(err, errHold) {
+	if errors.Is(err, errUnconfirmed) {
 		err = nil
 	}
 	q := g.queue

@@ -11,11 +11,15 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/internal/idle"
 )
 
+// The leader changes the members of its group here, one store at a time. Add, Promote, Demote and Remove all go through
+// alter. It takes Group.changing, checks that the caller has seen the newest configuration, and submits the change to raft.
+// The caller decides who should be a member or vote.
+
 // MembersChanged says that a decision was made from a configuration that is not
 // the newest. Nothing was done: look at Members, and decide again.
 type MembersChanged struct {
 	Decided uint64 // Members.Version that the decision was made from
-	Now     uint64 // the newest that is applied here; the same where the change between is not
+	Now     uint64 // the newest version that is applied here; equal to Decided if the newer change is not applied yet
 }
 
 func (e *MembersChanged) Error() string {
@@ -84,7 +88,7 @@ func (g *Group) Add(ctx context.Context, s Server, decided uint64) error {
 				return nil, &AddressTaken{Addr: s.Addr, By: m.ID}
 			}
 		}
-		// Of a voter this changes the address alone.
+		// For a voter, AddNonvoter changes only the address.
 		return func(prev uint64, patience time.Duration) raft.IndexFuture {
 			return g.raft.AddNonvoter(raft.ServerID(s.ID), raft.ServerAddress(s.Addr), prev, patience)
 		}, nil
@@ -150,12 +154,12 @@ func (g *Group) Remove(ctx context.Context, id string, decided uint64) error {
 	})
 }
 
-// request hands a change to raft, for the configuration prev alone.
+// request submits a change to raft. Raft refuses it unless prev is the index of the newest configuration. patience bounds
+// the wait for raft to accept it.
 type request func(prev uint64, patience time.Duration) raft.IndexFuture
 
-// alter makes one change. plan is given the members of the version that was
-// decided from; what it accepts raft accepts too, unless there is a newer
-// configuration in the log.
+// alter makes one change. plan gets the members of version decided, and returns the request, or nil if nothing needs to
+// change. Raft accepts whatever plan accepts, unless the log has a newer configuration.
 func (g *Group) alter(ctx context.Context, decided uint64, plan func(Members) (request, error)) error {
 	if err := ctx.Err(); err != nil {
 		return &NotSubmitted{Cause: err}
@@ -216,7 +220,7 @@ func (g *Group) request(ctx context.Context, decided uint64, submit request) err
 }
 
 // classifyChange turns what raft said about a change into this package's terms.
-// index is zero of one that was never appended.
+// index is zero if the change was never appended.
 func (g *Group) classifyChange(err error, index, decided uint64) error {
 	switch {
 	case err == nil:
@@ -233,11 +237,11 @@ func (g *Group) classifyChange(err error, index, decided uint64) error {
 }
 
 // awaitConfirmed returns nil on a leader that has applied what was committed
-// before its reign, its predecessors' configurations included.
+// before its term, its predecessors' configurations included.
 func (g *Group) awaitConfirmed(ctx context.Context) error {
 	for {
 		_, changed := g.Leadership()
-		if err := g.proposable(); !errors.Is(err, errHold) {
+		if err := g.proposable(); !errors.Is(err, errUnconfirmed) {
 			return err
 		}
 		select {

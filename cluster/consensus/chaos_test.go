@@ -59,7 +59,7 @@ type chaos struct {
 	twice    atomic.Pointer[string]
 }
 
-// up starts a replica under mu, and has its reigns noted.
+// up starts a replica under mu, and has its terms as leader noted.
 func (c *chaos) up(i int) {
 	c.start(i)
 	c.observe(c.groups[i])

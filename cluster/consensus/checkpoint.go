@@ -16,6 +16,10 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/disk"
 )
 
+// This file handles snapshots whose state lies mostly in immutable files, such as the tables of a database. The snapshot
+// keeps those files in a subdirectory, and lists each as a sharedFile. The functions here build that list, check the files
+// against it, and copy them to and from a transfer. fsm.go takes such snapshots, and snapshots_send.go sends them.
+
 // Checkpointer is an FSM that may keep most of its state in files. A snapshot on a disk then shares those files, and costs what
 // has changed since the last.
 //
@@ -40,7 +44,7 @@ type Checkpoint interface {
 // filesDir is the directory of those files in a snapshot.
 const filesDir = "files"
 
-// sharedFile describes one of them.
+// sharedFile describes a file that a snapshot shares with the FSM.
 type sharedFile struct {
 	Name string
 	Size int64
@@ -56,7 +60,7 @@ func sizeOf(files []sharedFile) (n int64) {
 	return n
 }
 
-// describe lists the files of a directory, by name. It reads those that known lacks.
+// describe lists the files of a directory, sorted by name. It computes checksums only for the files that known lacks.
 func describe(on disk.FS, dir string, known []sharedFile) (all []sharedFile, _ error) {
 	names, err := on.List(dir)
 	if err != nil {
@@ -116,7 +120,8 @@ func (f sharedFile) check(on disk.FS, dir string, thorough bool) error {
 	return err
 }
 
-// receive makes the file of the next bytes of r, or of those that were fetched.
+// receive creates the file in dir from the next bytes of r. An omitted file is linked from an earlier transfer: see
+// resume.go.
 func (f sharedFile) receive(r io.Reader, s *diskSnapshots, dir string) error {
 	if !filepath.IsLocal(f.Name) || filepath.Base(f.Name) != f.Name {
 		return fmt.Errorf("a snapshot names the file %q", f.Name)
@@ -158,7 +163,7 @@ func sentSize(files []sharedFile) int64 {
 
 // receiveFiles reads the files that a snapshot begins with, if any, into a new directory.
 func (s *diskSnapshots) receiveFiles(r *bufio.Reader, dir string) (files []sharedFile, _ error) {
-	if magic, _ := r.Peek(len(filesMagic)); string(magic) != filesMagic { // who reads on meets the error
+	if magic, _ := r.Peek(len(filesMagic)); string(magic) != filesMagic { // the next read returns the error again
 		return nil, nil
 	}
 	_, _ = r.Discard(len(filesMagic))

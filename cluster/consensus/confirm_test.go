@@ -22,7 +22,7 @@ func TestTheLateEndOfAnEarlierReignDoesNotStopALeader(t *testing.T) {
 	})
 }
 
-// The first batches of all its reigns are applied at once, and the scheduler decides which of them is noted last.
+// The first batches of all its terms are applied at once, and the scheduler decides which of them is noted last.
 func TestAReplicaThatIsElectedAgainDuringItsReplayTakesEntries(t *testing.T) {
 	t.Parallel()
 	for range 10 {

@@ -8,38 +8,40 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// A leader that crashes may be back before its followers miss it. It then has one of them stand for election, as if it
-// stepped down. It does not stand itself: it has its log to apply first, and may lack entries that it has sent ahead. If that
-// fails, somebody stands after Config.Heartbeat.
+// A leader that crashes may be back before its followers miss it. To spare them the timeout, the restarted replica tells one
+// follower to start an election, as in a hand-over. Open starts that if Config.Crashed is set. The replica is not the
+// candidate itself: it must apply its log first, and may lack entries that it sent before they were durable (ahead.go). If
+// this fails, an election begins after Config.Heartbeat as usual.
 
-// orphan is a voter that has found no other leader yet.
-type orphan struct {
+// leaderlessVoter is a voter that has found no other leader yet.
+type leaderlessVoter struct {
 	raft.Server
 	end uint64 // of its log
 }
 
-// callSuccessor calls the voter with the longest log, if this replica may have led and nobody has taken its place.
+// callSuccessor tells the voter with the longest log to start an election. It does so only if this replica last voted for
+// itself, so that it may have led, and a majority has found no other leader.
 func (g *Group) callSuccessor() {
 	term := g.raft.CurrentTerm()
 	if chosen, err := g.storage.stable.Get([]byte(candidateKey)); err != nil || !bytes.HasPrefix(chosen, []byte(g.cfg.Self.ID+peerSeparator)) {
 		return
 	}
 	servers := g.raft.GetConfiguration().Configuration().Servers
-	answers := make(chan orphan, len(servers)) // one for each: nobody waits to send
+	answers := make(chan leaderlessVoter, len(servers)) // one for each: nobody waits to send
 	others := 0
 	for _, s := range servers {
 		if s.Suffrage == raft.Voter && string(s.ID) != g.cfg.Self.ID {
 			others++
-			g.tasks.Go(func() { answers <- g.askOrphan(s, term) })
+			g.tasks.Go(func() { answers <- g.askLeaderless(s, term) })
 		}
 	}
-	var best orphan
-	orphans, late := 0, time.After(g.cfg.Heartbeat/4)
+	var best leaderlessVoter
+	leaderless, late := 0, time.After(g.cfg.Heartbeat/4)
 	for open := others; open > 0; open-- {
 		select {
 		case o := <-answers:
 			if o.ID != "" {
-				orphans++
+				leaderless++
 			}
 			if o.end > best.end {
 				best = o
@@ -48,25 +50,26 @@ func (g *Group) callSuccessor() {
 			open = 0
 		}
 	}
-	if orphans <= (others+1)/2 || g.knownLeader() != (Server{}) || g.raft.CurrentTerm() != term {
-		return // the orphans are no majority, or an election has begun
+	if leaderless <= (others+1)/2 || g.knownLeader() != (Server{}) || g.raft.CurrentTerm() != term {
+		return // the leaderless voters are no majority, or an election has begun
 	}
 	if err := g.callToStand(best.ID, best.Address); err != nil {
 		g.log.Debug("calling a successor to stand for election", "successor", best.Address, "error", err)
 	}
 }
 
-// askOrphan returns the zero orphan if the voter is none. Neither request changes anything. The pre-vote is granted unless
-// the voter has another leader or a later term. A request of term 0 is refused with the end of the log.
-func (g *Group) askOrphan(s raft.Server, term uint64) orphan {
+// askLeaderless returns the voter with the end of its log, or the zero value if the voter has another leader, has a later
+// term or does not answer. It sends two requests that change nothing. The pre-vote is granted only by a leaderless voter.
+// The append of term 0 is refused, and the refusal has the end of the log.
+func (g *Group) askLeaderless(s raft.Server, term uint64) leaderlessVoter {
 	var vote raft.RequestPreVoteResponse
 	ask := raft.RequestPreVoteRequest{RPCHeader: g.header(), Term: term, LastLogTerm: math.MaxUint64}
 	if g.net.RequestPreVote(s.ID, s.Address, &ask, &vote) != nil || !vote.Granted {
-		return orphan{}
+		return leaderlessVoter{}
 	}
 	var refusal raft.AppendEntriesResponse
 	if g.net.NetworkTransport.AppendEntries(s.ID, peerAt(s.ID, s.Address), &raft.AppendEntriesRequest{RPCHeader: g.header()}, &refusal) != nil {
-		return orphan{}
+		return leaderlessVoter{}
 	}
-	return orphan{s, refusal.LastLog}
+	return leaderlessVoter{s, refusal.LastLog}
 }

@@ -22,16 +22,17 @@ const (
 	distantBatches = 8
 	// distantRequests is how many requests to one follower are unanswered at most. Each batch has up to three.
 	distantRequests = 3 * distantBatches
-	// distantQuestions is the factor by which an idle leader waits longer for the heartbeats that confirm it. Otherwise a read
+	// distantCheckFactor is the factor by which an idle leader waits longer for the heartbeats that confirm it. Otherwise a read
 	// would give up on them within a round trip, and then wait for an entry.
-	distantQuestions = 3
+	distantCheckFactor = 3
 	// distantElection is the default of Config.Election. A candidate has to connect before it asks for votes, which together
 	// takes five round trips with TLS.
 	distantElection = time.Second
 )
 
-// noteDistance keeps the quickest answer of a peer, because a busy machine makes single ones slow. After a silence it begins
-// anew: the peer may have moved. It is called under t.mu, when the peer's contact has replaced before.
+// noteDistance recomputes t.distant after a peer's answer. It keeps the peer's shortest round trip, because a busy machine
+// makes single answers slow. After a silence it forgets that time: the peer may have moved. The caller holds t.mu, and has
+// just replaced the peer's contact; before is the old one.
 func (t *transport) noteDistance(id raft.ServerID, before contact) {
 	if c, ok := t.contacts[id]; ok && c.at.Sub(before.at) < t.repeat {
 		c.took = min(c.took, before.took)
@@ -70,9 +71,9 @@ func (t *transport) overlapHeartbeats(id raft.ServerID, target raft.ServerAddres
 	}
 }
 
-// awaitRoom waits after a request was sent, until the next may be. That is when all before it are answered, so that a slow
-// follower gets many entries at once. Only small requests of a leader with distant followers do not wait. Large ones would
-// outlast their deadlines on a slow link.
+// awaitRoom blocks after a request was sent, until all earlier requests are answered. So a slow follower gets many entries
+// at once. A leader with distant followers does not wait after a small request. It does after a large one, because several
+// of those would outlast their deadlines on a slow link.
 func (p *pipeline) awaitRoom(sent *raft.AppendEntriesRequest) {
 	size := 0
 	for _, entry := range sent.Entries {

@@ -11,6 +11,36 @@
 // the state machine answered. Every other replica applies the same entries in
 // the same order.
 //
+// A silo opens one Group for the membership log, one for ledger 0, and one for each further ledger that it has a replica of.
+//
+// # The way of an entry
+//
+//  1. [Open] (group.go) builds the storage (storage.go) and the transport (transport.go), and starts hashicorp/raft on them.
+//  2. The leader's queue packs waiting entries into a batch, and hands it to raft as one command (propose.go).
+//  3. Raft stores the batch (raftlog.go, segments.go) and sends it to the followers (transport.go, pace.go).
+//  4. Once the batch is committed, each replica unpacks it and applies the entries to its [FSM] (fsm.go).
+//  5. The queue gives each proposer the result of its entry.
+//
+// # Terms
+//
+//   - store: a data directory with its id. It outlives processes and addresses.
+//   - group: a Raft group. The type [Group] is this silo's replica of it.
+//   - raft, raft-wal: the library hashicorp/raft, and the library that keeps its log in files.
+//   - batch: one entry of raft's log. It holds any number of this package's entries.
+//   - configuration: the list of a group's members. Its version is its index in raft's log.
+//   - roster: what one replica knows of the configurations (members.go).
+//   - founder: a store of the first configuration. Other stores join.
+//   - part: the identity of a store in a further group of its silo, in a subdirectory (part.go).
+//   - form: a format version of entries (form.go).
+//   - capture: a state of the FSM that is frozen for a snapshot.
+//   - base: the last entry that the newest snapshot covers (base.go).
+//   - [Run]: one incarnation of a store. Its marks are times that it notes in the directory (incarnations.go). They have
+//     nothing to do with disk.Marks, which say how much of a file is durable.
+//   - greeting: the handshake that begins each connection (transport.go).
+//   - to stand: to start an election as a candidate.
+//   - idle period: simulated time that a test lets pass while periodic work is suspended ([Config.Lull]).
+//   - the first release: the oldest release of Martinelli. Its data directories must still open.
+//
 // # Positions
 //
 // Entries are numbered 1, 2, 3, … in the order in which they are applied, the
@@ -69,10 +99,10 @@
 // changes. The leader changes it, one store at a time: [Group.Add] (without a
 // vote; also a new address), [Group.Promote], [Group.Demote], [Group.Remove].
 // Each change names the [Members.Version] that it was decided from, so that of
-// two who decide at once only one gets through; what an error means is as for
+// two concurrent changes only one gets through; what an error means is as for
 // entries. Who should vote is not decided here.
 //
-// A store that was removed is that for good. It learns so from the log, or, if
+// The removal of a store is final. The store learns of it from the log, or, if
 // it was away, from the first member that it asks: every connection begins with
 // the store's id and its newest configuration. From then on its [Standing] is
 // [Removed], it calls nobody, and [Open] refuses it with [*StoreRemoved].

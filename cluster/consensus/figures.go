@@ -1,7 +1,6 @@
 package consensus
 
-// SnapshotSize is the size in bytes of the newest snapshot that was taken or read since the group was opened; 0: there
-// was none.
+// SnapshotSize is the size in bytes of the newest snapshot that was taken or restored since the group was opened, or 0.
 func (g *Group) SnapshotSize() int64 {
 	d := g.machine.due
 	d.mu.Lock()

@@ -6,9 +6,9 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// A build that does not know the form of an entry would pass over it, and its replica would differ from the others. So a
-// store notes which form its log holds before that has the first such entry, and builds that do not know it refuse the
-// store. Those of the first release know form 1.
+// A form is a format version of entries (Config.Form). A build that does not know an entry's form would skip the entry, and
+// its replica would diverge. So before the log stores the first entry of a newer form, raftLog.require notes that form in
+// store.json. A build that does not know the form then refuses to open the store. The first release knows form 1.
 
 // newestForm is the newest form of entries that this build knows.
 const newestForm = 7
@@ -27,7 +27,8 @@ func (e *NewerBuild) Error() string {
 // Form is the newest form of the entries that the store's log has held, from 1.
 func (s *Store) Form() int { return s.now().Format }
 
-// Require makes builds refuse the store from now on that do not know a form of entries. It returns when that is durable.
+// Require notes a form in the store. From then on, builds that do not know the form refuse the store. It returns when that
+// is durable.
 func (s *Store) Require(form int) error {
 	if s.now().Format >= form {
 		return nil

@@ -17,17 +17,16 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/machine/faults"
 )
 
-// Founding takes two steps on every store, each made durable before it shows:
+// Found creates a cluster from empty stores. Each silo calls it at its start, and it polls the others for their Answer. A
+// store takes two steps, and makes each durable before it shows in the store's own Answer:
 //
 //  1. Once all addresses of the list have answered with an unfounded store and
 //     the same list, the store promises to found with exactly those stores.
 //  2. Once all of them have promised the same, it is founded.
 //
-// A promise is never taken back. So a store that was lost on the way and minted
-// anew finds the others bound to its predecessor, and nothing can be founded
-// beside what they may have founded already: at worst the founding stops, with
-// an error that says whose directory was lost. The cluster's id is computed
-// from the stores, so that all who found the same found it under the same id.
+// A promise is never taken back. If a directory is lost midway, its replacement has a new id, and finds the others bound to
+// the old id. So no second cluster can be founded beside one that may already exist. At worst the founding stops, with an
+// error that says whose directory was lost. The cluster's id is a hash of the founders, so all compute the same id.
 
 // Answer is what a store says about itself to others that want to found.
 type Answer struct {
@@ -39,8 +38,7 @@ type Answer struct {
 	Settings string `json:"settings,omitempty"` // see Store.Settle
 }
 
-// Answer tells others about this store. Serve it for as long as the silo runs:
-// who comes later founds by it too.
+// Answer tells others about this store. Serve it for as long as the silo runs: a founder that starts late needs it too.
 func (s *Store) Answer() Answer {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -124,7 +122,7 @@ const (
 // once.
 //
 // Found goes on asking until ctx ends, then returns *NotFounded. It returns
-// *ForeignStore, *WrongList and *OtherSettings at once: they do not pass by themselves. A crash
+// *ForeignStore, *WrongList and *OtherSettings at once: waiting would not cure them. A crash
 // at any point is safe; call Found again. It is for stores that found: one that
 // is founded already needs no list, see [Store.Founded], and one that joins or
 // joined is refused (*ForeignStore).
@@ -220,6 +218,7 @@ func (s *Store) found(f Founding) error {
 	return s.change(func(st *storeState) { st.Founding = f })
 }
 
+// askAll asks all other addresses in parallel. It returns the answers, with the store's own, and the errors, by address.
 func askAll(ctx context.Context, store *Store, self string, list []string, ask func(context.Context, string) (Answer, error)) (map[string]Answer, map[string]error) {
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
@@ -261,18 +260,16 @@ type step struct {
 	founders []Server // by id
 }
 
-// unguarded switches single rules of decide off, for the test that shows that
-// each of them is needed.
-type unguarded struct{ promises, silence faults.Switch }
+// foundingSwitches turns single rules of decide off, for the test that shows that each of them is needed.
+type foundingSwitches struct{ promises, silence faults.Switch }
 
-// decide says what the store at self may do, given what the stores of the list
-// answered, itself included. It is pure. What keeps it waiting is told by
-// address; an error is final.
+// decide returns the next step of the store at self, given the answers of the stores in the list, its own included. It is
+// pure. While the store must wait, the map has the reasons by address. An error is final.
 func decide(self string, list []string, answers map[string]Answer) (step, map[string]string, error) {
-	return unguarded{}.decide(self, list, answers)
+	return foundingSwitches{}.decide(self, list, answers)
 }
 
-func (off unguarded) decide(self string, list []string, answers map[string]Answer) (step, map[string]string, error) {
+func (off foundingSwitches) decide(self string, list []string, answers map[string]Answer) (step, map[string]string, error) {
 	reasons := map[string]string{}
 	own := answers[self]
 	founded, err := foundedElsewhere(self, own, list, answers)
@@ -347,7 +344,7 @@ func foundedElsewhere(self string, own Answer, list []string, answers map[string
 		foreign := &ForeignStore{StoreID: own.StoreID, Addr: addr, ClusterID: a.ClusterID}
 		switch {
 		case a.Joining != "" && own.Promise != nil && a.ClusterID == clusterOf(own.Promise):
-			continue // joined what this store helped to found; a founder says the rest
+			continue // that store has joined the cluster that this one promised to found; only a founder's answer lists the founders
 		case a.Joining != "":
 			foreign.Reason, foreign.Late = "that cluster is founded already: join it", true
 		case a.ClusterID != clusterOf(a.Founders):

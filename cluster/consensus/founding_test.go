@@ -58,7 +58,7 @@ func (s *simulation) ask(from, to string) { s.stores[from].seen[to] = s.answer(t
 
 // act lets a store do what its knowledge allows, and checks that this makes no
 // second cluster.
-func (s *simulation) act(addr string, rules unguarded) error {
+func (s *simulation) act(addr string, rules foundingSwitches) error {
 	st := s.stores[addr]
 	if st.state.ClusterID != "" {
 		return nil
@@ -102,7 +102,7 @@ func (s *simulation) possible(founders []Server) bool {
 }
 
 // stepOnce is one random event. Losses are rare, or nothing would ever be founded.
-func (s *simulation) stepOnce(pick func(n int) int, rules unguarded) error {
+func (s *simulation) stepOnce(pick func(n int) int, rules foundingSwitches) error {
 	addr := s.list[pick(len(s.list))]
 	switch k := pick(20); {
 	case k == 0:
@@ -124,7 +124,7 @@ func TestNeverTwoClusters(t *testing.T) {
 		steps := rapid.SliceOfN(rapid.Uint64(), 50, 400).Draw(t, "seeds")
 		for _, seed := range steps {
 			r := rand.New(rand.NewPCG(seed, 0))
-			require.NoError(t, s.stepOnce(r.IntN, unguarded{}))
+			require.NoError(t, s.stepOnce(r.IntN, foundingSwitches{}))
 		}
 	})
 }
@@ -136,16 +136,16 @@ func TestPromisesThatCross(t *testing.T) {
 	s := newSimulation(2)
 	a, b := s.list[0], s.list[1]
 	s.ask(a, b)
-	require.NoError(t, s.act(a, unguarded{}))
+	require.NoError(t, s.act(a, foundingSwitches{}))
 	s.ask(b, a)
 	s.lose(a)
 	s.ask(a, b)
-	require.NoError(t, s.act(b, unguarded{}))
-	require.NoError(t, s.act(a, unguarded{}))
+	require.NoError(t, s.act(b, foundingSwitches{}))
+	require.NoError(t, s.act(a, foundingSwitches{}))
 	require.NotEqual(t, s.stores[a].state.Promise, s.stores[b].state.Promise)
 	require.True(t, s.possible(s.stores[b].state.Promise))
 	require.False(t, s.possible(s.stores[a].state.Promise))
-	require.NoError(t, s.act(b, unguarded{}))
+	require.NoError(t, s.act(b, foundingSwitches{}))
 	require.NotEmpty(t, s.stores[b].state.ClusterID)
 
 	s.ask(a, b)
@@ -160,7 +160,7 @@ func TestPromisesThatCross(t *testing.T) {
 func TestFoundingWithoutARuleSplits(t *testing.T) {
 	t.Parallel()
 	faults.Need(t)
-	for name, rules := range map[string]unguarded{
+	for name, rules := range map[string]foundingSwitches{
 		"promises": {promises: true},
 		"silence":  {silence: true, promises: true},
 	} {
@@ -197,7 +197,7 @@ func TestFoundingCompletesAfterCrashes(t *testing.T) {
 				if len(crashes) > 0 {
 					crashes = crashes[1:]
 				}
-				require.NoError(t, s.act(from, unguarded{}))
+				require.NoError(t, s.act(from, foundingSwitches{}))
 			}
 		}
 		for round := 0; round < 5; round++ {
@@ -205,7 +205,7 @@ func TestFoundingCompletesAfterCrashes(t *testing.T) {
 				for _, to := range s.list {
 					s.ask(from, to)
 				}
-				require.NoError(t, s.act(from, unguarded{}))
+				require.NoError(t, s.act(from, foundingSwitches{}))
 			}
 		}
 		for _, st := range s.stores {

@@ -16,6 +16,10 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/disk"
 )
 
+// machine adapts the caller's FSM to raft. Raft calls its Apply, StoreConfiguration, Snapshot and Restore from one
+// goroutine, in the order of the log. Other goroutines read its progress, and wait for positions, under machine.mu. The
+// first failure of the replica is kept here too: after it, nothing is applied any more.
+
 // FSM is the state machine that a group replicates. Its methods are called
 // from one goroutine, except for the function that Snapshot returns.
 type FSM interface {
@@ -65,8 +69,8 @@ type outcome struct {
 	err     error // *Corrupt or *DiskFailed; nothing of the batch was applied
 }
 
-// mark says how far a replica has applied, in raft's terms and in ours.
-type mark struct {
+// logPoint is a point in the log, both as this package's position and as raft's index and term.
+type logPoint struct {
 	position uint64
 	index    uint64 // of the last batch or configuration
 	term     uint64 // of the last batch
@@ -76,11 +80,11 @@ type mark struct {
 // wakes those who wait for one.
 type machine struct {
 	fsm   FSM
-	due   *due
+	due   *snapshotSchedule
 	ahead *aheadLog // nil in memory
 
 	checkpointer Checkpointer  // fsm, if it is one and has a disk
-	shared       *[]sharedFile // of the last checkpoint since the last restore; nil if there was none
+	shared       *[]sharedFile // the files of the last checkpoint, taken or restored; nil if there was none since the last restore
 	restores     atomic.Uint64
 
 	// roster and snapshots are what configurations are told to and read from; nil
@@ -89,17 +93,17 @@ type machine struct {
 	snapshots *rosterSnapshots
 
 	mu      sync.Mutex
-	at      mark
-	failed  error // the first reason not to go on
-	tell    func(error)
+	at      logPoint    // how far the log is applied
+	failed  error       // the first reason not to go on
+	tell    func(error) // is called once with failed, on a new goroutine
 	waiters map[*waiter]struct{}
 
 	// caughtUp is closed when the state covers what this replica's log held
 	// when the group was opened.
 	caughtUp chan struct{}
 	started  bool
-	target   mark // index and term of the log's end at opening
-	waiting  bool // for this store to be a member, see Waiting
+	target   logPoint // index and term of the log's end at opening
+	waiting  bool     // for this store to be a member, see Waiting
 }
 
 // waiter is somebody who waits for a position. done is closed under machine.mu.
@@ -109,7 +113,7 @@ type waiter struct {
 }
 
 func newMachine(fsm FSM) *machine {
-	return &machine{fsm: fsm, due: newDue(snapshotAfter), waiters: map[*waiter]struct{}{}, caughtUp: make(chan struct{})}
+	return &machine{fsm: fsm, due: newSnapshotSchedule(snapshotAfter), waiters: map[*waiter]struct{}{}, caughtUp: make(chan struct{})}
 }
 
 // follow makes the machine tell roster of configurations. Called before raft runs.
@@ -144,8 +148,8 @@ func (m *machine) Apply(log *raft.Log) any {
 	for i, entry := range entries {
 		out.results[i] = m.fsm.Apply(out.first+uint64(i), entry)
 	}
-	m.advance(mark{position: at.position + uint64(len(entries)), index: log.Index, term: log.Term})
-	if m.shared == nil && m.checkpoints() { // a start would read all that the files have
+	m.advance(logPoint{position: at.position + uint64(len(entries)), index: log.Index, term: log.Term})
+	if m.shared == nil && m.checkpoints() { // no checkpoint yet: force one, or a restart would replay all that the FSM's files already hold
 		m.shared = new([]sharedFile)
 		m.due.force()
 	}
@@ -155,7 +159,7 @@ func (m *machine) Apply(log *raft.Log) any {
 
 func (m *machine) checkpoints() bool { return m.checkpointer != nil && m.checkpointer.Checkpoints() }
 
-func (m *machine) advance(to mark) {
+func (m *machine) advance(to logPoint) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.at = to
@@ -170,7 +174,7 @@ func (m *machine) advance(to mark) {
 
 // startFrom tells where this replica's log ended when it was opened. Where it
 // ended with a snapshot, raft has restored that already.
-func (m *machine) startFrom(target mark, restored bool) {
+func (m *machine) startFrom(target logPoint, restored bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.started = true
@@ -190,6 +194,7 @@ func (m *machine) StoreConfiguration(index uint64, conf raft.Configuration) {
 	m.checkCaughtUp()
 }
 
+// configured passes a committed configuration to the roster.
 func (m *machine) configured(index uint64, conf raft.Configuration) {
 	if m.roster == nil {
 		return
@@ -219,7 +224,7 @@ func (m *machine) checkCaughtUp() {
 	}
 }
 
-// watch says whom to tell that the replica cannot go on. It may have happened already.
+// watch sets the function that is told when the replica cannot go on. It is also told of a failure that came before.
 func (m *machine) watch(tell func(error)) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -229,6 +234,7 @@ func (m *machine) watch(tell func(error)) {
 	}
 }
 
+// fail stops the replica at its first failure: it notes err, reports it, and releases all waiters.
 func (m *machine) fail(err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -287,7 +293,7 @@ func (m *machine) wait(ctx context.Context, position uint64, closed <-chan struc
 	}
 }
 
-// A snapshot begins with snapshotMagic and the mark as three uvarints.
+// A snapshot begins with snapshotMagic and a logPoint as three uvarints.
 const snapshotMagic = "mraft\x01"
 
 // Snapshot implements raft.FSM.
@@ -368,7 +374,7 @@ func filesOf(snapshot io.ReadCloser, source *counted, r *bufio.Reader) (on disk.
 	return on, filesDir, files, err
 }
 
-func readMark(r *bufio.Reader) (at mark, err error) {
+func readMark(r *bufio.Reader) (at logPoint, err error) {
 	magic := make([]byte, len(snapshotMagic))
 	if _, err := io.ReadFull(r, magic); err != nil {
 		return at, err
@@ -386,10 +392,10 @@ func readMark(r *bufio.Reader) (at mark, err error) {
 
 // capture is a snapshot on its way to storage.
 type capture struct {
-	at     mark
+	at     logPoint
 	state  Capture
-	due    *due
-	covers int64 // see due
+	due    *snapshotSchedule
+	covers int64 // see snapshotSchedule.now
 
 	files  Checkpoint    // state, if it is one
 	shared *[]sharedFile // see machine

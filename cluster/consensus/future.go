@@ -6,9 +6,10 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// endWith makes a future of raft end, with raft.ErrRaftShutdown, when over is closed. Raft does not answer entries that
-// it has queued, for its log or for the state machine, when it is shut down, and whoever waits for one would wait for
-// ever. Its futures of other kinds have the same field set by raft. It is called before anybody waits.
+// endWith makes a future of raft end with raft.ErrRaftShutdown when over is closed. At shutdown, raft never answers the
+// entries that it has queued for its log or for the state machine, so their waiters would block for ever. Raft's futures
+// have a field ShutdownCh for this purpose, which raft sets only for other kinds of future. endWith sets it by reflection.
+// Call it before anybody waits for the future.
 func endWith[F raft.Future](future F, over chan struct{}) F {
 	v := reflect.ValueOf(future)
 	if v.Kind() == reflect.Pointer && v.Elem().Kind() == reflect.Struct {

@@ -18,6 +18,10 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/machine/tuning"
 )
 
+// Open puts a replica together: transport, storage, the adapter of the FSM (machine), raft itself, and the queue of
+// proposals. It then starts the background goroutines, and Close stops them. This file also has Config, and the calls that
+// propose and read.
+
 // Server names one replica.
 type Server struct {
 	// ID is the store id: it names a data directory, not a process or an address.
@@ -44,7 +48,7 @@ type Config struct {
 	Identity *Store
 	// Returns says that a store which was removed may be added again: see [Store.Recall].
 	Returns bool
-	// Crashed says that the last run of this store has died. If it led, the others may still wait for it: see crashed.go.
+	// Crashed says that the last incarnation of this store has died. If it led, the others may still wait for it: see crashed.go.
 	Crashed bool
 
 	// Dir holds the log (raft/) and the snapshots (snapshots/). Empty: in memory.
@@ -73,8 +77,7 @@ type Config struct {
 	CheckTables bool
 	// Form says which form an entry has, from 1: see [Store.Require]. Nil: all entries have the first.
 	Form func(entry []byte) int
-	// Seed, if set, is the state that a founder's empty log begins with, in place of none. Only who founds alone may
-	// have one.
+	// Seed, if set, is the state that a founder's empty log begins with. Only a store that founds alone may have one.
 	Seed *Seed
 
 	// Heartbeat is how long a follower waits for its leader before it stands
@@ -243,8 +246,8 @@ type Group struct {
 	storage *storage
 	net     *transport
 
-	confirmed atomic.Uint64 // term whose first batch this replica proposed and applied
-	questions questions
+	confirmed    atomic.Uint64 // the last term in which this replica, as leader, has applied its first batch: see confirm
+	leaderChecks leaderChecks
 
 	changing chan struct{} // one token: changes of the membership, and hand-overs, go one by one
 
@@ -257,7 +260,7 @@ type Group struct {
 	done   chan struct{} // closed when Close has ended
 	once   sync.Once
 	err    error
-	tasks  sync.WaitGroup // watch, confirm, inquire
+	tasks  sync.WaitGroup // the background goroutines that Close waits for
 }
 
 // Leadership is who leads, as this replica sees it.
@@ -267,7 +270,7 @@ type Leadership struct {
 	// Self says that this replica leads and has applied everything that was
 	// committed before it did.
 	Self bool
-	// Term numbers the reigns: a later leader has a greater one.
+	// Term is the Raft term: a later leader has a greater one.
 	Term uint64
 }
 
@@ -330,7 +333,7 @@ func Open(ctx context.Context, cfg Config) (_ *Group, err error) {
 		return nil, errors.Join(err, trans.Close(), store.Close())
 	}
 	g.machine.follow(roster, snapshots)
-	g.machine.due = newDue(cfg.SnapshotAfter)
+	g.machine.due = newSnapshotSchedule(cfg.SnapshotAfter)
 
 	// Raft blocks on this channel when it is full; watch never blocks.
 	leading := make(chan bool, 16)
@@ -343,11 +346,11 @@ func Open(ctx context.Context, cfg Config) (_ *Group, err error) {
 	conf.MaxAppendEntries = appendEntries
 	conf.BatchApplyCh = true
 	conf.TrailingLogs = cfg.TrailingLogs
-	conf.SnapshotThreshold = math.MaxUint64 // see due
+	conf.SnapshotThreshold = math.MaxUint64 // see snapshotSchedule
 	conf.NotifyCh = leading
 	conf.Logger = bridge
 	conf.NoLegacyTelemetry = true
-	conf.ShutdownOnRemove = false // it says that it was removed, for as long as the group is open
+	conf.ShutdownOnRemove = false // a removed replica stays up, to report its removal
 
 	if g.raft, err = newRaft(conf, g.machine, store, trans); err != nil {
 		return nil, errors.Join(fmt.Errorf("consensus: starting replica %s: %w", cfg.Self.ID, err), trans.Close(), store.Close())
@@ -383,7 +386,7 @@ func Open(ctx context.Context, cfg Config) (_ *Group, err error) {
 	g.tasks.Add(3)
 	go g.takeSnapshots()
 	go g.watch(leading, seen)
-	go g.inquire()
+	go g.checkMembership()
 	if end.index == 1 && !restored && !cfg.uncalled { // the founders, and nothing else
 		g.tasks.Add(1)
 		go g.callFirst()
@@ -419,7 +422,8 @@ func (g *Group) awaitHalt() {
 	}
 }
 
-// fail makes way for the other replicas, and answers those who wait, when this one cannot go on.
+// fail is called once when this replica cannot go on. It closes the connections, so that the others elect a leader, and ends
+// the proposals in flight.
 func (g *Group) fail(err error) {
 	if g.isClosed() {
 		return
@@ -464,7 +468,7 @@ func (g *Group) submit(entry []byte, read bool) (*Pending, error) {
 	if g.isClosed() {
 		return nil, ErrClosed
 	}
-	if err := g.proposable(); err != nil && !errors.Is(err, errHold) {
+	if err := g.proposable(); err != nil && !errors.Is(err, errUnconfirmed) {
 		return nil, err
 	}
 	p := &Pending{entry: entry, read: read, queue: g.queue, done: make(chan struct{})}
@@ -492,7 +496,7 @@ func (g *Group) ReadIndex(ctx context.Context) (uint64, error) {
 	}
 	if _, err := p.Wait(ctx); err != nil {
 		var doubt *InDoubt
-		if errors.As(err, &doubt) { // ctx ended; a question leaves nothing behind
+		if errors.As(err, &doubt) { // ctx ended; a read has no effect, so it is never in doubt
 			err = &NotSubmitted{Cause: doubt.Cause}
 		}
 		return 0, err

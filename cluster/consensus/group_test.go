@@ -130,7 +130,7 @@ func newTrio(t testing.TB, n int, tweak func(*Config)) *trio {
 }
 
 func memoryIdentity(id string) *Store {
-	return &Store{id: id, runs: newRuns(nil, "", id), state: storeState{Format: storeFormat, StoreID: id}, unlock: func() error { return nil }}
+	return &Store{id: id, incarnations: newIncarnations(nil, "", id), state: storeState{Format: storeFormat, StoreID: id}, unlock: func() error { return nil }}
 }
 
 func (c *trio) start(i int) {

@@ -29,6 +29,8 @@ func (g *Group) HandTo(s Server) error {
 	return g.handOver(func(id raft.ServerID) bool { return string(id) == s.ID })
 }
 
+// handOver gives the lead to the first eligible voter that confirms the whole log. It holds Group.changing, so the members
+// do not change meanwhile.
 func (g *Group) handOver(eligible func(raft.ServerID) bool) error {
 	term := g.raft.CurrentTerm()
 	if !g.leadsIn(term) {
@@ -81,7 +83,7 @@ func (g *Group) leadsIn(term uint64) bool {
 	return g.raft.State() == raft.Leader && g.raft.CurrentTerm() == term
 }
 
-// drain gives the batches in flight a part of the time to be answered. Otherwise they would end in doubt.
+// drain waits up to half of Config.Election for the batches in flight to be answered. Otherwise they would end in doubt.
 func (g *Group) drain(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, g.cfg.Election/2)
 	defer cancel()
@@ -103,14 +105,15 @@ func (g *Group) catchesUp(ctx context.Context, s raft.Server, term uint64) bool 
 	return false
 }
 
-// has asks a voter whether it has an entry of this reign. Its main loop answers, so it is not busy with a replay either.
+// has asks a voter whether it has an entry of this term. The voter's main loop answers, so success also shows that it is not
+// busy with a replay.
 func (g *Group) has(s raft.Server, entry entryID) bool {
 	request := raft.AppendEntriesRequest{RPCHeader: g.header(), Term: entry.term, PrevLogEntry: entry.index, PrevLogTerm: entry.term}
 	var answer raft.AppendEntriesResponse
 	return g.net.NetworkTransport.AppendEntries(s.ID, peerAt(s.ID, s.Address), &request, &answer) == nil && answer.Success
 }
 
-// yield has a voter stand for election, and waits for the end of this reign.
+// yield has a voter stand for election, and waits for the end of this replica's term.
 func (g *Group) yield(to raft.Server, term uint64) error {
 	late := time.NewTimer(g.cfg.Election)
 	defer late.Stop()

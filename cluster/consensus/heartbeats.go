@@ -2,9 +2,10 @@ package consensus
 
 import "github.com/hashicorp/raft"
 
-// Raft would handle a heartbeat on the goroutine of its connection, beside its main loop. A leader that is deposed there may
-// still make an entry, which then has its successor's term, and replicas diverge (hashicorp/raft issue 695). So only the
-// main loop gets requests. A follower answers its own leader's heartbeats without it, because that loop waits for the disk.
+// This file passes incoming requests to raft. By default, raft handles a heartbeat on the goroutine of its connection,
+// beside its main loop. A leader that is deposed there may still make an entry, which then has its successor's term, and
+// replicas diverge (hashicorp/raft issue 695). So the transport gives all requests to the main loop. That loop may wait for
+// the disk, so on a follower the transport answers the current leader's heartbeats itself.
 
 // Consumer implements raft.Transport.
 func (t *transport) Consumer() <-chan raft.RPC { return t.requests }
@@ -17,8 +18,8 @@ func (t *transport) receive() {
 	for {
 		select {
 		case rpc := <-t.serving.Consumer():
-			if _, stands := rpc.Command.(*raft.TimeoutNowRequest); stands {
-				t.CloseStreams() // raft asks for each vote once, and an idle connection may lead to a run that has ended
+			if _, standIn := rpc.Command.(*raft.TimeoutNowRequest); standIn {
+				t.CloseStreams() // raft asks for each vote once, and an idle connection may lead to a process that has ended
 			}
 			if refuses := t.refuses.Load(); refuses != nil && (*refuses)(rpc) {
 				rpc.Respond(&raft.AppendEntriesResponse{}, ErrClosed)
@@ -31,6 +32,7 @@ func (t *transport) receive() {
 	}
 }
 
+// hand passes a request to raft's main loop.
 func (t *transport) hand(rpc raft.RPC) {
 	select {
 	case t.requests <- rpc:
@@ -38,7 +40,9 @@ func (t *transport) hand(rpc raft.RPC) {
 	}
 }
 
-// hear takes a heartbeat. Raft raises its term before it votes, so the answer shows that it has elected no later leader.
+// hear handles a heartbeat, on the goroutine of its connection. It answers at once if this replica follows in the
+// heartbeat's term. That is safe: raft raises its term before it votes, so an equal term shows that it has voted for no
+// later leader.
 func (t *transport) hear(rpc raft.RPC) {
 	r, beat := t.raft.Load(), rpc.Command.(*raft.AppendEntriesRequest)
 	if r == nil || r.State() != raft.Follower || r.CurrentTerm() != beat.Term {

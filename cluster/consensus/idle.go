@@ -9,8 +9,10 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// An idle leader of raft sends each follower about 50 requests a second. Here the transport leaves out most of them,
-// and sends the rest at the same moments.
+// An idle leader of raft sends each follower about 50 requests a second, and each wakes the process. Here the transport
+// blocks raft's sending goroutines instead. awaitBeat aligns heartbeats to the wall clock. waitWhileIdle blocks the
+// replication to a follower that is up to date, until watchedLog reports a new entry. repeats drops requests that say
+// nothing new. See "Idle groups" in doc.go.
 
 // awaitBeat waits for the first multiple of Config.Beat after a peer's last answer.
 func (t *transport) awaitBeat(id raft.ServerID) {
@@ -29,8 +31,8 @@ func (t *transport) awaitBeat(id raft.ServerID) {
 	}
 }
 
-// prod has raft cut its next pause short: that between a leader's heartbeats, or a follower's wait for a leader. Raft does so
-// whenever its timeout is lowered.
+// prod has raft cut its next pause short: that between a leader's heartbeats, or a follower's wait for a leader. Raft does that
+// whenever its timeout is lowered, so prod raises the timeout by a nanosecond and lowers it again.
 func (t *transport) prod(r *raft.Raft) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -41,11 +43,12 @@ func (t *transport) prod(r *raft.Raft) error {
 	return errors.Join(r.ReloadConfig(longer), r.ReloadConfig(usual))
 }
 
-// told is what a request without entries says, and how many heartbeats had failed by then.
-type told struct{ term, end, committed, failures uint64 }
+// commitNotice is the content of a request without entries, with the number of heartbeats that had failed by then. Two equal
+// notices tell a follower the same.
+type commitNotice struct{ term, end, committed, failures uint64 }
 
-func (p *pipeline) tells(r *raft.AppendEntriesRequest) told {
-	return told{r.Term, r.PrevLogEntry, r.LeaderCommitIndex, p.of.failures.Load()}
+func (p *pipeline) tells(r *raft.AppendEntriesRequest) commitNotice {
+	return commitNotice{r.Term, r.PrevLogEntry, r.LeaderCommitIndex, p.of.failures.Load()}
 }
 
 // repeats says that a request tells the follower nothing new, and need not be sent. After a failed heartbeat one is sent all
@@ -64,10 +67,10 @@ func (p *pipeline) repeats(r *raft.AppendEntriesRequest) bool {
 	return false
 }
 
-// rest holds raft's goroutine while the follower has the whole log, and has been told that it is committed. Raft would look
-// for a new commit every Config.CommitLag, but there is none without a new entry. The rest ends with such an entry, with a
-// failed heartbeat, or when the request is to be repeated. It returns whether the request is still to be sent.
-func (p *pipeline) rest(r *raft.AppendEntriesRequest) (send bool) {
+// waitWhileIdle blocks raft's goroutine while the follower has the whole log, and has been told that it is committed. Raft
+// would look for a new commit every Config.CommitLag, but there is none without a new entry. The wait ends with such an
+// entry, with a failed heartbeat, or when the request is to be repeated. It returns whether the request is still to be sent.
+func (p *pipeline) waitWhileIdle(r *raft.AppendEntriesRequest) (send bool) {
 	if len(r.Entries) > 0 || r.LeaderCommitIndex != r.PrevLogEntry || p.stored.Load() != r.PrevLogEntry {
 		return true
 	}

@@ -6,11 +6,12 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/internal/idle"
 )
 
-// Raft has timers of its own, which an idle period cannot stop. A leader would step down for want of answers, and a follower would
-// stand for election. So during an idle period the leader's main loop is held, and the others get a timeout that outlasts it. Only
-// groups in memory have idle periods.
+// An idle period is simulated time that a test lets pass while periodic work is suspended (Config.Lull). Only groups on a
+// Network have them. Raft's own timers go on: a leader would step down for want of answers, and a follower would start an
+// election. So for each idle period this file blocks the leader's main loop, and gives the other replicas a timeout that
+// outlasts the period.
 
-// followIdlePeriods does that for each idle period, until the group closes.
+// followIdlePeriods keeps raft quiet during each idle period, until the group closes.
 func (g *Group) followIdlePeriods() {
 	for {
 		select {
@@ -29,8 +30,8 @@ func (g *Group) followIdlePeriods() {
 	}
 }
 
-// holdLoop gives raft an empty request, which it refuses, and takes the refusal when the idle period is over. By then the followers
-// have answered a heartbeat.
+// holdLoop blocks raft's main loop. It gives raft an empty request, and reads raft's refusal only when the idle period is
+// over. By then the followers have answered a heartbeat.
 func (g *Group) holdLoop() {
 	refusal := make(chan raft.RPCResponse) // unbuffered: raft waits for the reader
 	g.net.hand(raft.RPC{RespChan: refusal})

@@ -14,19 +14,18 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/machine/faults"
 )
 
-// Joining takes two steps on the store that joins, each made durable before it
-// shows:
+// This file has both sides of joining. The new store calls Join, which sends an Application to the leader by way of a seed
+// (the address of any silo). The leader answers in Group.Admit. The pure functions accept and judge hold the rules of the
+// two sides. The new store takes two steps, and makes each durable before others can see it:
 //
 //  1. The leader of a cluster has answered, and does not know the store: the
 //     store promises to be a member of that cluster and of no other.
-//  2. It applies the entry of the log that made it a member: it is one.
+//  2. The store applies the log entry that adds it, and is a member.
 //
-// A leader adds only stores that have made the promise to its own cluster, so
-// none is ever a member of two. The log that a member has begun is remembered
-// with the promise, before the leader hears that it arrived, and a store is
-// given a vote only after that. So a store without a log that the cluster knows
-// as a voter has forgotten what it acknowledged and whom it voted for (its
-// directory was restored from an older copy); it must never vote again.
+// A leader adds only stores that have made the promise to its own cluster, so no store is a member of two. A store notes
+// that its log has begun (storeState.Begun) before it acknowledges the entry that adds it, and gets a vote only after that.
+// So a voter without that note was restored from an older copy. It has forgotten what it acknowledged and whom it voted for,
+// and must never vote again.
 
 // Application is what a store that is to be a member sends to the leader.
 type Application struct {
@@ -124,7 +123,7 @@ func (e *NotJoined) Unwrap() error { return e.Cause }
 // apply takes the application by way of the silo at a seed to the leader of its
 // cluster and returns what [Group.Admit] answered there. Join tries one seed
 // after the other until ctx ends, then returns *NotJoined; one that can be
-// reached is enough. What does not pass by itself is returned at once:
+// reached is enough. Errors that waiting would not cure are returned at once:
 // *ForeignStore of a seed of a cluster that this store cannot belong to,
 // *StoreRemoved of a store that is a member no more, *AddressTaken and
 // *BadChange where apply returns them. A crash at any point is safe; call Join
@@ -149,8 +148,8 @@ func Join(ctx context.Context, store *Store, addr string, seeds []string, apply 
 	}
 }
 
-// applyAt goes as far as one seed helps. It returns the cluster, or a reason to
-// try elsewhere or again, or what does not pass by itself.
+// applyAt applies through one seed, and takes the steps that the answers allow. It returns one of three things: the
+// cluster's id, a reason to try elsewhere or again, or a final error.
 func (s *Store) applyAt(ctx context.Context, seed, addr string, apply func(context.Context, string, Application) (Admission, error)) (cluster, reason string, err error) {
 	for {
 		own := s.now()
@@ -199,22 +198,22 @@ func (s *Store) Application(addr string) Application {
 type joinKind int
 
 const (
-	joinWait joinKind = iota
+	joinWait joinKind = iota // ask again later
 	joinPromise
 	joinOpen
 )
 
-// rashJoins switches single rules of accept off, for the test that shows that
+// joinSwitches switches single rules of accept off, for the test that shows that
 // each of them is needed.
-type rashJoins struct{ promises, copies faults.Switch }
+type joinSwitches struct{ promises, copies faults.Switch }
 
 // accept says what a store that is no member yet may do with a leader's answer.
 // It is pure.
 func accept(own storeState, seed string, a Admission) (joinKind, error) {
-	return rashJoins{}.accept(own, seed, a)
+	return joinSwitches{}.accept(own, seed, a)
 }
 
-func (off rashJoins) accept(own storeState, seed string, a Admission) (joinKind, error) {
+func (off joinSwitches) accept(own storeState, seed string, a Admission) (joinKind, error) {
 	foreign := &ForeignStore{StoreID: own.StoreID, Addr: seed, ClusterID: a.ClusterID}
 	const forgotten = "it is a member there and does not remember it: its data directory was restored from an older copy and must not vote; set the copy aside, remove the member (siloctl remove), and join with a new directory"
 	switch {
@@ -229,7 +228,7 @@ func (off rashJoins) accept(own storeState, seed string, a Admission) (joinKind,
 	case own.Joining == "" && a.Standing != Waiting && !off.copies.On(),
 		a.Standing == Voter && !own.Begun && !off.copies.On():
 		foreign.Reason = forgotten
-	case own.Joining == "", own.Joining != a.ClusterID: // the latter without the rule
+	case own.Joining == "", own.Joining != a.ClusterID: // the second case arises only if a test has switched the rule off
 		return joinPromise, nil
 	case a.Standing == Waiting:
 		return joinWait, nil
@@ -281,7 +280,7 @@ func judge(a Application, cluster string, members Members) (standing Standing, a
 		return Removed, false
 	case !member:
 		return Nonvoter, true
-	case m.Voter && !a.Begun: // it has forgotten, and will see that
+	case m.Voter && !a.Begun: // it was restored from an older copy, and its accept will refuse
 		return standing, false
 	}
 	return standing, m.Addr != a.Addr

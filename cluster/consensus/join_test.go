@@ -30,7 +30,7 @@ type joining struct {
 }
 
 type joinRules struct {
-	rashJoins
+	joinSwitches
 	promotions bool // votes for those without a log
 }
 
@@ -132,9 +132,9 @@ func TestJoiningWithoutARuleGoesWrong(t *testing.T) {
 	t.Parallel()
 	faults.Need(t)
 	for name, rules := range map[string]joinRules{
-		"promises":   {rashJoins: rashJoins{promises: true}},
-		"copies":     {rashJoins: rashJoins{copies: true}},
-		"promotions": {promotions: true, rashJoins: rashJoins{copies: true}},
+		"promises":   {joinSwitches: joinSwitches{promises: true}},
+		"copies":     {joinSwitches: joinSwitches{copies: true}},
+		"promotions": {promotions: true, joinSwitches: joinSwitches{copies: true}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

@@ -8,6 +8,11 @@ import (
 	"github.com/hashicorp/raft"
 )
 
+// This file tracks who leads. Raft's state alone is not enough: a new leader may not yet have applied what its predecessors
+// committed. So the goroutine watch starts confirm after each election that this replica wins, and confirm commits an empty
+// batch. Only then is the leader confirmed, and proposable lets entries through. refresh publishes each change to the
+// callers of Leadership.
+
 // Leader returns who leads as far as this replica knows.
 func (g *Group) Leader() (Server, bool) {
 	s := g.knownLeader()
@@ -15,7 +20,7 @@ func (g *Group) Leader() (Server, bool) {
 }
 
 // IsLeader says that this replica leads and that everything committed before
-// its reign has been applied here. It may have been replaced already without
+// its term has been applied here. It may have been replaced already without
 // having heard of it: decide nothing by it that a ReadIndex or an entry does
 // not confirm.
 func (g *Group) IsLeader() bool { return g.proposable() == nil }
@@ -73,7 +78,7 @@ func (g *Group) removed() error {
 func (g *Group) proposable() error {
 	switch {
 	case g.storage.disk != nil && g.storage.disk.failure() != nil:
-		return &NotLeader{} // others will
+		return &NotLeader{} // the other replicas will elect a leader
 	case g.machine.failure() != nil:
 		return g.machine.failure()
 	case g.roster.standing() == Removed:
@@ -81,13 +86,13 @@ func (g *Group) proposable() error {
 	case g.raft.State() != raft.Leader:
 		return &NotLeader{Leader: g.leaderOtherThanSelf()}
 	case g.confirmed.Load() != g.raft.CurrentTerm():
-		return errHold
+		return errUnconfirmed
 	}
 	return nil
 }
 
-// leaderOtherThanSelf: raft may name this replica for a moment after it stepped
-// down, and nobody is helped by being sent back here.
+// leaderOtherThanSelf is the leader to redirect a caller to. Raft may still name this replica for a moment after it has
+// stepped down. Then the result is the zero Server.
 func (g *Group) leaderOtherThanSelf() Server {
 	if s := g.knownLeader(); s.ID != g.cfg.Self.ID {
 		return s
@@ -111,7 +116,7 @@ func (g *Group) watch(leading <-chan bool, seen <-chan raft.Observation) {
 			var now Members
 			now, members = g.roster.members()
 			for _, m := range was.List {
-				if _, stays := now.Find(m.ID); !stays { // end what waits for it
+				if _, stays := now.Find(m.ID); !stays { // forget the former member, and wake the calls that wait for it
 					g.net.answered(raft.ServerID(m.ID), contact{})
 				}
 			}
@@ -132,7 +137,7 @@ func (g *Group) watch(leading <-chan bool, seen <-chan raft.Observation) {
 	}
 }
 
-// confirm opens a reign with an empty batch. When it has been applied, so has
+// confirm begins a leader's term with an empty batch. When it has been applied, so has
 // everything that was committed before.
 func (g *Group) confirm() {
 	defer g.tasks.Done()
@@ -155,8 +160,8 @@ func (g *Group) confirm() {
 	g.queue.poke()
 }
 
-// confirmTerm notes a reign's first batch. A replica that replays a long log may apply those of two reigns together, and
-// hear of the older one last.
+// confirmTerm notes that the first batch of a term is applied. It keeps the greater term: a replica that replays a long log
+// may apply the first batches of two terms together, and hear of the older one last.
 func (g *Group) confirmTerm(term uint64) {
 	g.mu.Lock()
 	defer g.mu.Unlock()

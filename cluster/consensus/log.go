@@ -14,6 +14,9 @@ import (
 	"github.com/hashicorp/go-hclog"
 )
 
+// This file is about logging, not the Raft log. It passes the warnings of raft and raft-wal to slog, drops those that are
+// routine, and throttles those that repeat.
+
 // The storage of the log comes with a package that takes over Go's standard logger when it is
 // initialized, and with it the lines of every program that imports this one. That is undone here.
 func init() {
@@ -40,10 +43,10 @@ func bridgeLogger(log *slog.Logger) hclog.Logger {
 	return l
 }
 
-// slogSink hands on what raft says, each sentence about a peer once in a while.
+// slogSink passes raft's warnings to slog. It throttles each message separately for each peer.
 type slogSink struct {
 	log  *slog.Logger
-	said repeats
+	said logThrottle
 }
 
 // Accept implements hclog.SinkAdapter. Raft calls an error what is a warning to
@@ -52,58 +55,58 @@ func (s *slogSink) Accept(name string, level hclog.Level, msg string, args ...an
 	if level < hclog.Warn || routine[msg] {
 		return
 	}
-	sentence := msg
+	message := msg
 	if len(args) > 1 && (args[0] == "peer" || args[0] == "server-id" || args[0] == "target") {
-		sentence += fmt.Sprint(args[1])
+		message += fmt.Sprint(args[1])
 	}
-	if s.said.due(sentence) {
+	if s.said.due(message) {
 		s.log.With("from", name).Log(context.Background(), slog.LevelWarn, msg, args...)
 	}
 }
 
-// repeats keeps back what is said again and again. A leader calls a store that is gone many times a second, until that is
+// logThrottle suppresses log messages that repeat. A leader calls a dead store many times a second, until the store is
 // removed. The zero value is ready for use.
-type repeats struct {
+type logThrottle struct {
 	mu  sync.Mutex
-	all map[string]repeat
+	all map[string]throttledMessage
 }
 
-type repeat struct {
-	came, said time.Time
+type throttledMessage struct {
+	came, said time.Time // when it last occurred, and was last logged
 	pause      time.Duration
 }
 
 const (
-	// The pause before a sentence is said again grows from sayAgain to sayAtLeast.
+	// The pause before a message is logged again grows from sayAgain to sayAtLeast.
 	sayAgain, sayAtLeast = 10 * time.Second, 10 * time.Minute
-	// endedAfter is for how long a sentence must not have come to be news again.
+	// endedAfter is for how long a message must be absent to count as new again.
 	endedAfter = time.Minute
-	// maxRepeats bounds the sentences that are told apart. Strangers cause some.
-	maxRepeats = 1 << 10
+	// maxThrottled bounds the messages that are tracked separately. Unauthenticated connections can cause some.
+	maxThrottled = 1 << 10
 )
 
-// due says whether a sentence is to be said now.
-func (r *repeats) due(sentence string) bool {
+// due says whether a message is to be logged now.
+func (r *logThrottle) due(message string) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	now := time.Now()
-	ended := func(_ string, o repeat) bool { return now.Sub(o.came) > endedAfter }
+	ended := func(_ string, o throttledMessage) bool { return now.Sub(o.came) > endedAfter }
 	if r.all == nil {
-		r.all = map[string]repeat{}
+		r.all = map[string]throttledMessage{}
 	}
-	if _, known := r.all[sentence]; !known {
-		if maps.DeleteFunc(r.all, ended); len(r.all) >= maxRepeats {
-			sentence = ""
+	if _, known := r.all[message]; !known {
+		if maps.DeleteFunc(r.all, ended); len(r.all) >= maxThrottled {
+			message = ""
 		}
 	}
-	this := r.all[sentence]
-	if ended(sentence, this) {
-		this = repeat{}
+	this := r.all[message]
+	if ended(message, this) {
+		this = throttledMessage{}
 	}
 	due := now.Sub(this.said) >= this.pause
 	if this.came = now; due {
 		this.said, this.pause = now, min(max(4*this.pause, sayAgain), sayAtLeast)
 	}
-	r.all[sentence] = this
+	r.all[message] = this
 	return due
 }

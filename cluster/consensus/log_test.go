@@ -34,10 +34,10 @@ func TestOneFailingPeerHidesNoOther(t *testing.T) {
 func TestSentencesThatAreKeptBackAreBounded(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		var r repeats
-		for i := range maxRepeats + 10 {
-			require.Equal(t, i <= maxRepeats, r.due(fmt.Sprint(i)))
+		var r logThrottle
+		for i := range maxThrottled + 10 {
+			require.Equal(t, i <= maxThrottled, r.due(fmt.Sprint(i)))
 		}
-		require.Len(t, r.all, maxRepeats+1)
+		require.Len(t, r.all, maxThrottled+1)
 	})
 }

@@ -13,6 +13,11 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/machine/faults"
 )
 
+// The roster tracks the members of the group as one replica knows them, and whether this store is one. It has three sources.
+// rosterLog and rosterSnapshots wrap raft's storage, and report configurations as they are stored. machine (fsm.go) reports
+// them when they are committed. A peer's answer to the greeting (transport.go) may report this store's removal. The roster
+// saves in the Store that the log has begun, and that the store has joined or was removed. change.go changes the members.
+
 // Standing is what a store is in its group.
 type Standing uint8
 
@@ -121,7 +126,7 @@ func (g *Group) Members() (Members, <-chan struct{}) {
 			if c.end < end {
 				member.Behind = end - c.end
 			}
-			// The entry that added it must be there, by which it remembers that it has a log.
+			// The member must have stored the entry that added it: by that entry it remembers that its log has begun.
 			member.CaughtUp = time.Since(c.at) < 4*g.cfg.Heartbeat && member.Behind <= promotable && c.end >= m.Version
 		case member.ID == string(leader):
 			member.LastContact = g.raft.LastContact()
@@ -130,12 +135,12 @@ func (g *Group) Members() (Members, <-chan struct{}) {
 	return m, changed
 }
 
-// inquire asks the other members whether this store still belongs to them, when
-// no leader has been heard of for a while: one that was removed while it was
-// away or cut off is contacted by nobody. The answer comes with the greeting.
-// With it they learn that this run has begun, so the voters are greeted at the
-// start too: any of them may have to tell a copy of this store from it later.
-func (g *Group) inquire() {
+// checkMembership finds out whether this store was removed while it was away or cut off, because nobody would contact it
+// then. While no leader is known, it connects to the other members now and then. Their answer to the greeting tells it.
+//
+// With a Guard, it also connects to all voters at the start. They so learn of this incarnation, and any of them can later
+// recognise an old copy of this store.
+func (g *Group) checkMembership() {
 	defer g.tasks.Done()
 	if g.cfg.Guard != nil {
 		members, _ := g.roster.members()
@@ -184,10 +189,10 @@ type roster struct {
 
 	mu        sync.Mutex
 	committed Members // what has been applied
-	opened    Members // the end of the log at opening, which may be taken back; shown until as much is applied
+	opened    Members // the log's last configuration at opening, perhaps uncommitted; shown until it is applied or cut off
 	named     uint64  // the newest configuration in the log, committed or not, that names us
-	joinedAt  uint64  // the committed configuration that first named us; 0 of a founder
-	joined    bool    // there was one
+	joinedAt  uint64  // the committed configuration that first named this store; 0 for a founder
+	joined    bool    // this store is a founder, or a committed configuration has named it
 	removed   bool
 	changed   chan struct{}
 }
@@ -231,7 +236,8 @@ func (r *roster) members() (Members, <-chan struct{}) {
 	return m, r.changed
 }
 
-// shown is called under mu.
+// shown returns the members to report: the committed ones, or those found at opening if these are newer. The caller holds
+// mu.
 func (r *roster) shown() Members {
 	m := r.committed
 	if r.opened.Version > m.Version {
@@ -256,7 +262,8 @@ func (r *roster) admitted() bool {
 	return r.joined
 }
 
-// member is the newest configuration in this replica's log in which it is one.
+// member returns the version of the newest configuration in this replica's log that names this store. The greeting carries
+// it.
 func (r *roster) member() uint64 {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -266,9 +273,8 @@ func (r *roster) member() uint64 {
 	return r.named
 }
 
-// logged notes a configuration that was appended, and that is not acknowledged
-// to the leader before logged has returned. So a store that the leader knows to
-// hold the entry that adds it remembers, whatever happens, that its log began.
+// logged notes a configuration that was appended to the log. The append is acknowledged only after logged returns. So if the
+// leader knows that a store has the entry that adds it, the store has durably noted that its log has begun.
 func (r *roster) logged(index uint64, conf raft.Configuration) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -279,6 +285,7 @@ func (r *roster) logged(index uint64, conf raft.Configuration) error {
 	return r.begun()
 }
 
+// begun notes durably that this store's log holds something.
 func (r *roster) begun() error {
 	if r.store == nil || r.store.now().Begun {
 		return nil
@@ -286,7 +293,7 @@ func (r *roster) begun() error {
 	return r.store.change(func(st *storeState) { st.Begun = true })
 }
 
-// cut notes that the log was cut off before index.
+// cut notes that the entries from index on were deleted.
 func (r *roster) cut(index uint64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -299,7 +306,8 @@ func (r *roster) cut(index uint64) {
 	}
 }
 
-// commit takes over a configuration that is committed.
+// commit takes over a committed configuration. The first that names this store completes its joining. A later one without
+// this store is its removal, unless the store may return and the log already has an entry that adds it again.
 func (r *roster) commit(index uint64, conf raft.Configuration) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -354,9 +362,9 @@ func (r *roster) save(f func(*storeState)) error {
 	return r.store.change(f)
 }
 
-// dismissed says that the store that calls, a member by the configuration
-// version as far as it knows, has been removed. Its log may be behind ours and
-// ours behind its log: only a later configuration without it says so.
+// dismissed says whether a connecting store has been removed. version is the newest configuration that names the store in
+// its own log. Either log may be behind the other, so only a later committed configuration without the store proves a
+// removal.
 func (r *roster) dismissed(id string, version uint64) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -385,8 +393,8 @@ func names(conf raft.Configuration, id string) bool {
 type rosterLog struct {
 	raft.LogStore
 	roster *roster
-	base   *base
-	keep   func() uint64 // entries after this one stay where a snapshot was taken, see diskSnapshots; nil: none has to
+	base   *snapshotBase
+	keep   func() uint64 // the last index that compaction may delete, see diskSnapshots.keep; nil: no limit
 }
 
 // StoreLog implements raft.LogStore.
@@ -414,9 +422,9 @@ func (l *rosterLog) DeleteRange(first, last uint64) error {
 		return err
 	}
 	switch base := l.base.get().index; {
-	case last >= end && first <= base && base < end: // a snapshot was installed: what follows it stays, see base
+	case last >= end && first <= base && base < end: // a snapshot was installed: what follows it stays, see snapshotBase
 		last = base
-	case last < end && l.keep != nil: // one was taken: either of the two newest is enough to start from
+	case last < end && l.keep != nil: // a snapshot was taken: keep enough log to start from either of the two newest
 		last = min(last, l.keep())
 	}
 	if first > last {
@@ -425,7 +433,7 @@ func (l *rosterLog) DeleteRange(first, last uint64) error {
 	if err := l.LogStore.DeleteRange(first, last); err != nil {
 		return err
 	}
-	if last >= end { // from the end; from the front there is only what is committed
+	if last >= end { // the log's end was deleted; a deletion at its front takes only committed entries
 		l.roster.cut(first)
 	}
 	return nil
@@ -440,13 +448,13 @@ func (l *rosterLog) GetLog(index uint64, entry *raft.Log) error {
 		}
 	}
 	err := l.LogStore.GetLog(index, entry)
-	if errors.Is(err, raft.ErrLogNotFound) && l.base.stands(index, entry) {
+	if errors.Is(err, raft.ErrLogNotFound) && l.base.standIn(index, entry) {
 		return nil
 	}
 	return err
 }
 
-// IsMonotonic implements raft.MonotonicLogStore: raft then deletes what an installed snapshot replaces. See base.
+// IsMonotonic implements raft.MonotonicLogStore: raft then deletes what an installed snapshot replaces. See snapshotBase.
 func (l *rosterLog) IsMonotonic() bool { return true }
 
 // rosterSnapshots tells the roster of the configurations that come with
@@ -454,7 +462,7 @@ func (l *rosterLog) IsMonotonic() bool { return true }
 type rosterSnapshots struct {
 	raft.SnapshotStore
 	roster *roster
-	base   *base
+	base   *snapshotBase
 	end    func() (uint64, error) // of the log
 }
 
@@ -464,8 +472,8 @@ func (s *rosterSnapshots) Create(version raft.SnapshotVersion, index, term uint6
 	if err != nil {
 		return nil, err
 	}
-	if s.base.outruns(index, end) {
-		return nil, errOutrun
+	if s.base.supersedes(index, end) {
+		return nil, errSuperseded
 	}
 	sink, err := s.SnapshotStore.Create(version, index, term, conf, confIndex, trans)
 	if err != nil {
@@ -488,7 +496,7 @@ type rosterSink struct {
 	roster *roster
 	conf   raft.Configuration
 	index  uint64 // of conf
-	base   *base
+	base   *snapshotBase
 	last   entryID // that the snapshot holds
 }
 

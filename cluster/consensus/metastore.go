@@ -16,9 +16,13 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/disk"
 )
 
-// The file and its buckets are those of raft-wal's own store, which the first release uses. The last bucket is ours:
-// it says what the others held after which change. The first release keeps it and does not know it, so that its own
-// changes are told by their number from damage.
+// metaStore replaces raft-wal's own store of metadata: the list of the log's files, the term and the vote. It keeps them in
+// memory. Each change rewrites the whole file atomically, in bolt's format (boltfile.go) and with a checksum. openLog gives
+// it to raft-wal, which calls it.
+
+// The file and its buckets are those of raft-wal's own store, which the first release uses. Only sumBucket is ours: it holds
+// the number of the last change, and a checksum of the other buckets. The first release leaves that bucket alone when it
+// writes. So the checksum counts only if its number is that of the file's last change.
 const (
 	metaFile = "wal-meta.db"
 	// metaLimit is far more than the names of all files of a log take.
@@ -38,7 +42,7 @@ const (
 // file. It implements types.MetaStore.
 type metaStore struct {
 	on     disk.FS
-	failed func(error) // is told that a change could not be written; nil: who made it is enough
+	failed func(error) // is told when a change could not be written; nil: only the caller gets the error
 
 	mu     sync.Mutex
 	path   string
@@ -67,7 +71,7 @@ func (m *metaStore) read() (buckets, uint64, error) {
 	if errors.Is(err, fs.ErrNotExist) {
 		names, err := m.on.List(m.on.PathDir(m.path))
 		if i := slices.IndexFunc(names, func(name string) bool { return strings.HasSuffix(name, segmentSuffix) }); err == nil && i >= 0 {
-			err = fmt.Errorf("%s is missing, and %s is there", metaFile, names[i]) // which would be removed
+			err = fmt.Errorf("%s is missing, and %s is there", metaFile, names[i]) // raft-wal would remove that file
 		}
 		return buckets{stateBucket: {}, voteBucket: {}}, 0, err
 	}

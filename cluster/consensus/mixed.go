@@ -8,6 +8,10 @@ import (
 	"github.com/hashicorp/raft"
 )
 
+// This file detects a cluster that was restarted from copies of data directories of different ages. A replica may then have
+// a snapshot of committed entries that the leader lacks. guardSnapshot gives the transport a check of incoming requests. If
+// a leader sends other entries in their place, the replica stops with *MixedCopies.
+
 // MixedCopies says that silos were started from copies of their directories that are not of one instant.
 type MixedCopies struct {
 	Dir    string // of the silo that refuses to serve
@@ -28,7 +32,7 @@ func NewerCopy(dir, proof string) *MixedCopies {
 // overwrites says whether a leader sends entries that would replace what a snapshot stands for. Those were committed, so the
 // leader's log has gone back in time. Raft would take them and keep the snapshot's state, and this replica would differ for good.
 // It refuses a deposed leader by itself, whose term is below this replica's.
-func (snapshot mark) overwrites(rpc raft.RPC, term uint64) bool {
+func (snapshot logPoint) overwrites(rpc raft.RPC, term uint64) bool {
 	request, appends := rpc.Command.(*raft.AppendEntriesRequest)
 	return appends && request.Term >= term && slices.ContainsFunc(request.Entries, func(e *raft.Log) bool { return e.Index <= snapshot.index && e.Term > snapshot.term })
 }
@@ -41,7 +45,7 @@ func (g *Group) guardSnapshot() error {
 	}
 	if len(all) > 0 {
 		term, _ := g.storage.stable.GetUint64([]byte("CurrentTerm")) // raft reads it next, and reports an error
-		newest := mark{index: all[0].Index, term: all[0].Term}
+		newest := logPoint{index: all[0].Index, term: all[0].Term}
 		g.net.refuses.Store(new(func(rpc raft.RPC) bool {
 			if !newest.overwrites(rpc, term) {
 				return false

@@ -92,7 +92,7 @@ func (p *puppet) save(index uint64, to raft.SnapshotStore) {
 	require.NoError(p.t, err)
 	sink, err := to.Create(raft.SnapshotVersionMax, index, p.term, p.members(), 1, nil)
 	require.NoError(p.t, err)
-	require.NoError(p.t, (&capture{at: mark{index - 1, index, p.term}, state: captured, due: newDue(0)}).Persist(sink))
+	require.NoError(p.t, (&capture{at: logPoint{index - 1, index, p.term}, state: captured, due: newSnapshotSchedule(0)}).Persist(sink))
 }
 
 // install sends a snapshot of the first entries, and says whether the follower has installed it.
@@ -209,9 +209,9 @@ func TestOwnSnapshotIsOutrun(t *testing.T) {
 		require.NoError(t, err)
 		return sink
 	}
-	b, own, installed := &base{}, create(120), create(150)
+	b, own, installed := &snapshotBase{}, create(120), create(150)
 	require.NoError(t, b.move(entryID{150, 2}, installed))
-	require.ErrorIs(t, b.move(entryID{120, 2}, own), errOutrun)
+	require.ErrorIs(t, b.move(entryID{120, 2}, own), errSuperseded)
 	all, err := s.List()
 	require.NoError(t, err)
 	require.Len(t, all, 1)

@@ -9,9 +9,15 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Raft cuts what it sends to another replica by the number of entries, and gives every request the same time. Over a
-// slow link the request of a replica that is far behind would then never arrive. So requests are cut by bytes here,
-// and each has time for what it measures.
+// This file shapes what a leader sends to a follower. Raft limits a request by the number of entries, and gives every
+// request the same timeout. Over a slow link, a request to a replica that is far behind would never arrive. So shorten
+// limits requests by bytes, and pacedConn extends the deadlines by the bytes in flight.
+//
+// pipeline wraps raft's pipeline to one follower. Raft's replication goroutine calls its AppendEntries. Two goroutines of
+// its own pass the answers back (pass) and announce commits (tell, in prompt.go). idle.go and distant.go have its other
+// methods.
+
+// Limits of one request.
 const (
 	// appendLimit ends a request. One entry alone may be larger.
 	appendLimit = 512 << 10
@@ -52,9 +58,9 @@ func (t *transport) AppendEntriesPipeline(id raft.ServerID, target raft.ServerAd
 	return q, nil
 }
 
-// pipeline cuts requests, and ends when raft takes no more answers. Raft stops taking them after the first that says
-// no, but may be about to send more. It would wait for ever then, for room that only answers make: the replica could
-// neither be replicated to nor stopped.
+// pipeline is the stream of requests to one follower. It closes itself after the first answer that refuses a request. Raft
+// stops reading answers then, but may still send a request. That send would wait for ever for room that only answers free,
+// and the follower could neither be replicated to nor stopped.
 type pipeline struct {
 	raft.AppendPipeline
 	of     *transport
@@ -67,10 +73,11 @@ type pipeline struct {
 	unanswered atomic.Int64  // requests
 	answered   chan struct{} // one: it tells awaitRoom to look again
 
-	// sending is the lock of what follows. Simulated time would stand still while somebody waits for a mutex.
+	// sending is the lock of the fields below. It is a channel, because simulated time stands still while a goroutine waits
+	// for a mutex.
 	sending chan struct{}
-	next    raft.AppendEntriesRequest // see emptyAfter
-	told    told                      // by the last request without entries
+	next    raft.AppendEntriesRequest // the request without entries that continues the last request
+	told    commitNotice              // what the last request without entries has said
 	again   time.Time                 // when that request is to be repeated
 }
 
@@ -104,7 +111,7 @@ func (p *pipeline) pass() {
 
 // AppendEntries implements raft.AppendPipeline.
 func (p *pipeline) AppendEntries(r *raft.AppendEntriesRequest, answer *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
-	if !p.rest(r) {
+	if !p.waitWhileIdle(r) {
 		return nil, nil
 	}
 	p.of.idleClock.AwaitBeat(p.of.quit)
@@ -159,11 +166,11 @@ func (p *pipeline) Close() (err error) {
 	return err
 }
 
-// paced is a connection to another replica whose deadlines are moved by the time that takes what was written, and is
-// not answered yet.
-type paced struct {
+// pacedConn is an outgoing connection that extends its deadlines. It adds the time that the unanswered bytes would take on
+// the slowest link.
+type pacedConn struct {
 	net.Conn
-	timeout time.Duration // of a request that measures nothing
+	timeout time.Duration // of an empty request
 
 	mu          sync.Mutex
 	read, write time.Time // the deadlines
@@ -173,10 +180,10 @@ type paced struct {
 // piece is how much is written before the deadlines are looked at again.
 const piece = 64 << 10
 
-func (p *paced) Write(b []byte) (n int, err error) {
+func (p *pacedConn) Write(b []byte) (n int, err error) {
 	for {
 		part := b[:min(len(b), piece)]
-		if err = p.reckon(len(part)); err != nil {
+		if err = p.extendDeadlines(len(part)); err != nil {
 			return n, err
 		}
 		var written int
@@ -187,8 +194,8 @@ func (p *paced) Write(b []byte) (n int, err error) {
 	}
 }
 
-// reckon moves the deadlines for what is written next.
-func (p *paced) reckon(size int) error {
+// extendDeadlines allows time for size more bytes.
+func (p *pacedConn) extendDeadlines(size int) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.unanswered += size; p.unanswered < piece {
@@ -208,7 +215,7 @@ func (p *paced) reckon(size int) error {
 	return nil
 }
 
-func (p *paced) Read(b []byte) (int, error) {
+func (p *pacedConn) Read(b []byte) (int, error) {
 	n, err := p.Conn.Read(b)
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -216,14 +223,14 @@ func (p *paced) Read(b []byte) (int, error) {
 	return n, err
 }
 
-func (p *paced) SetDeadline(at time.Time) error {
+func (p *pacedConn) SetDeadline(at time.Time) error {
 	if err := p.SetWriteDeadline(at); err != nil {
 		return err
 	}
 	return p.SetReadDeadline(at)
 }
 
-func (p *paced) SetWriteDeadline(at time.Time) error {
+func (p *pacedConn) SetWriteDeadline(at time.Time) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.write = at
@@ -231,7 +238,7 @@ func (p *paced) SetWriteDeadline(at time.Time) error {
 }
 
 // SetReadDeadline leaves time for what is on its way.
-func (p *paced) SetReadDeadline(at time.Time) error {
+func (p *pacedConn) SetReadDeadline(at time.Time) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if !at.IsZero() && p.unanswered >= piece {

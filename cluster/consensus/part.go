@@ -6,18 +6,19 @@ import (
 	"io/fs"
 )
 
-// A silo may host several groups, each with a log, members and voters of its own. The store of the first is
-// the silo's; what the others remember is in parts of it.
+// A silo hosts several Raft groups, each with its own log and members. The silo's Store is its identity in the first group.
+// For each further group it has a part: another Store with the same id, in a subdirectory. A part has its own store.json,
+// and shares the silo's lock and record of incarnations.
 
-// Part returns what the store remembers of another group of its silo, by the group's name: an identity of its
-// own, under the same id, in a directory of that name within the store's. The store must stay open as long.
+// Part opens or creates the part with that name. It lies in a subdirectory of the same name. The store must stay open while
+// the part is used.
 func (s *Store) Part(name string) (*Store, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if p := s.parts[name]; p != nil {
 		return p, nil
 	}
-	p := &Store{on: s.on, id: s.id, runs: s.runs, unlock: func() error { return nil }}
+	p := &Store{on: s.on, id: s.id, incarnations: s.incarnations, unlock: func() error { return nil }}
 	fresh := storeState{Format: storeFormat, StoreID: s.id}
 	if s.dir == "" {
 		p.state = fresh

@@ -18,7 +18,7 @@ type Port struct {
 	end      context.CancelFunc
 	once     sync.Once
 	tasks    sync.WaitGroup
-	nameless strangers // connections that have not named their group
+	nameless handshakeLimiter // bounds the connections that have not named their group yet
 
 	mu     sync.Mutex
 	groups map[byte]*groupListener

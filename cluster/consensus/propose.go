@@ -13,6 +13,11 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/machine/tuning"
 )
 
+// This file is the leader's queue of proposals. Group.Submit and Group.Queue add a Pending from any goroutine. The goroutine
+// run packs the waiting entries into a batch (batch.go) and hands it to raft. One goroutine for each batch waits for raft's
+// answer, and resolves the batch's entries. A ReadIndex may wait in the same queue: it adds no entry, and gets the position
+// after its batch.
+
 const (
 	// batchLimit ends a batch; one entry alone may be larger.
 	batchLimit = 1 << 20
@@ -25,7 +30,7 @@ const (
 // goroutines may wait for it.
 type Pending struct {
 	entry    []byte
-	read     bool // a question for a position: no entry, no doubt
+	read     bool // a ReadIndex: it adds no entry to the batch, and is never in doubt
 	queue    *queue
 	sent     bool    // guarded by queue.mu
 	bundle   *Bundle // if set, the bundle is waited for, and done is nil
@@ -89,7 +94,7 @@ type batch struct {
 // distant followers, a batch waits only if distantBatches are in flight.
 type queue struct {
 	apply  func(data []byte, timeout time.Duration) raft.ApplyFuture
-	ready  func() error // nil: submit; errHold: wait for a wake; else fail what waits
+	ready  func() error // nil: submit; errUnconfirmed: wait for a wake; else fail what waits
 	leader func() Server
 
 	commits *commits     // nil without Config.Prompt
@@ -108,8 +113,8 @@ type queue struct {
 	batches, packed uint64 // for Stats
 }
 
-// errHold says that leadership is held but not confirmed yet.
-var errHold = errors.New("leader's first entry is not applied yet")
+// errUnconfirmed says that leadership is held but not confirmed yet.
+var errUnconfirmed = errors.New("leader's first entry is not applied yet")
 
 func (q *queue) add(p *Pending) error {
 	q.mu.Lock()
@@ -177,7 +182,7 @@ func (q *queue) step() bool {
 	case len(q.waiting) == 0 || q.closed:
 		q.mu.Unlock()
 		return false
-	case err != nil && !errors.Is(err, errHold):
+	case err != nil && !errors.Is(err, errUnconfirmed):
 		q.failWaiting(err)
 		q.mu.Unlock()
 		return false
@@ -234,6 +239,7 @@ func (q *queue) finish(b *batch, future raft.ApplyFuture) {
 	q.poke()
 }
 
+// settle takes a batch out of flight, and gives each of its entries the outcome. Only the first call for a batch counts.
 func (q *queue) settle(b *batch, out outcome, err error) {
 	q.mu.Lock()
 	at := slices.Index(q.inFlight, b)
@@ -266,8 +272,7 @@ func (q *queue) settle(b *batch, out outcome, err error) {
 	}
 }
 
-// readError: a question that got no answer has done nothing, so its fate is
-// never in doubt.
+// readError converts a batch's error for a ReadIndex in the batch. A read has no effect, so it is never in doubt.
 func (q *queue) readError(err error) error {
 	var doubt *InDoubt
 	if !errors.As(err, &doubt) {

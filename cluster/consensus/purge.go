@@ -14,7 +14,11 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/disk"
 )
 
-// sealing ends the last file of a log before it is full. Raft-wal removes only whole files.
+// Purge removes old entries from the disk, when a silo erases data. It seals the log's current file, and takes new snapshots
+// until the old ones are gone. Then it deletes the log up to the sealed file, and checks that no older file is left.
+
+// sealing is Purge's request to end the log's last file before it is full, because raft-wal removes only whole files.
+// checkedWriter (writer.go) carries it out after the next append.
 type sealing struct {
 	wanted atomic.Bool   // the next append is the last of its file
 	last   atomic.Uint64 // the index that has ended a file in this way; 0 while that is wanted

@@ -134,7 +134,7 @@ func TestWhatWaitsTogetherGoesTogether(t *testing.T) {
 func TestBatchesAreBounded(t *testing.T) {
 	t.Parallel()
 	q := newTestQueue(t)
-	q.set(errHold)
+	q.set(errUnconfirmed)
 	big := string(make([]byte, batchLimit/3))
 	for range 7 {
 		q.put(t, big)
@@ -155,7 +155,7 @@ func TestBatchesAreBounded(t *testing.T) {
 func TestNothingIsSubmittedBeforeLeadershipIsConfirmed(t *testing.T) {
 	t.Parallel()
 	q := newTestQueue(t)
-	q.set(errHold)
+	q.set(errUnconfirmed)
 	p := q.put(t, "x")
 	for range 100 {
 		require.False(t, q.step())
@@ -166,7 +166,7 @@ func TestNothingIsSubmittedBeforeLeadershipIsConfirmed(t *testing.T) {
 	_, err := p.Wait(within(t, patienceOfTests))
 	require.ErrorIs(t, err, ErrNotLeader)
 
-	q.set(errHold)
+	q.set(errUnconfirmed)
 	p = q.put(t, "y")
 	q.set(nil)
 	q.waitTaken(t)
@@ -225,7 +225,7 @@ func TestShutdownWithAPendingApplyIsInDoubt(t *testing.T) {
 func TestOneBatchOneOutcome(t *testing.T) {
 	t.Parallel()
 	q := newTestQueue(t)
-	q.set(errHold)
+	q.set(errUnconfirmed)
 	a, b := q.put(t, "a"), q.put(t, "b")
 	q.set(nil)
 	q.waitTaken(t)
@@ -296,7 +296,7 @@ var errDisk = errors.New("the disk failed")
 func TestProposalsInOneBatchKeepTheirResults(t *testing.T) {
 	t.Parallel()
 	q := newTestQueue(t)
-	q.set(errHold)
+	q.set(errUnconfirmed)
 	var all []*Pending
 	for k := range 20 {
 		p := &Pending{entry: fmt.Appendf(nil, "%d", k), read: k%3 == 0, queue: q.queue, done: make(chan struct{})}

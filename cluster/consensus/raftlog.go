@@ -18,6 +18,10 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/disk"
 )
 
+// raftLog is raft's log and stable store on a disk. It wraps raft-wal, which it gives checked files (segments.go) and a
+// checked store of metadata (metastore.go). openLog repairs what a crash may have left. This file also sorts errors into
+// *DiskFailed and *Damaged.
+
 // DiskFailed says that the disk under a data directory failed, is full, or has stalled (*disk.Stalled). What was acknowledged is there.
 type DiskFailed struct {
 	Dir   string
@@ -59,10 +63,9 @@ func refused(err error) bool {
 	return errors.As(err, new(syscall.Errno)) && !errors.Is(err, fs.ErrNotExist) || errors.Is(err, disk.ErrNoPower)
 }
 
-// raftLog is the log on a disk, the term and the vote. Raft panics where it cannot read an entry that is committed
-// or save its term, and goes on after an append that failed. So the first failure is the last thing that happens
-// here: it is told, nothing is written any more, and whoever would have to be told of a failure that it cannot bear
-// waits for the end of the group, and ends with it.
+// raftLog is the log on a disk, with the term and the vote. It stops at the first failure: it reports the failure once, and
+// writes nothing more. Raft would go on after a failed append. It would also panic if it could not read a committed entry or
+// save its term, so such a call never returns to raft: see stop.
 type raftLog struct {
 	*wal.WAL
 	dir   string
@@ -73,7 +76,7 @@ type raftLog struct {
 
 	mu     sync.Mutex
 	failed error
-	tell   func(error)   // of the failure; nil before raft runs, which is told itself then
+	tell   func(error)   // is told of the failure; nil until raft runs, and until then callers get the error
 	over   chan struct{} // closed when the group closes
 }
 
@@ -100,8 +103,8 @@ func openLog(on disk.FS, dir string, size int, logger hclog.Logger) (*raftLog, e
 	return l, nil
 }
 
-// finishFile begins the next file where the last one is full and a crash came before that was noted. Raft-wal would
-// refuse every append.
+// finishFile repairs a crash between filling the log's last file and noting that: it seals the file and lists the next.
+// Otherwise raft-wal would refuse every append.
 func finishFile(meta *metaStore, files *logFiles, dir string, size int) error {
 	state, err := meta.Load(dir)
 	if err != nil || len(state.Segments) == 0 {
@@ -130,8 +133,8 @@ func finishFile(meta *metaStore, files *logFiles, dir string, size int) error {
 	return meta.CommitState(state)
 }
 
-// follow drops a log that ends before the newest snapshot, which came from another replica just before a crash. What
-// follows the snapshot could not be appended to it.
+// follow drops the whole log if it ends before the newest snapshot. That happens after a crash just after another replica
+// has sent the snapshot. The entries after the snapshot could not be appended to such a log.
 func (l *raftLog) follow(snapshots *diskSnapshots) error {
 	all, err := snapshots.List()
 	if err != nil || len(all) == 0 {
@@ -167,7 +170,8 @@ func (l *raftLog) failure() error {
 	return l.failed
 }
 
-// stop ends the calling goroutine of raft's when the group closes, if raft runs; else it returns the failure.
+// stop handles a failure at which raft would panic. While raft runs, it blocks raft's calling goroutine until the group
+// closes, and then ends that goroutine. Before raft runs, it returns the failure.
 func (l *raftLog) stop(err error) error {
 	err = l.fail(err)
 	l.mu.Lock()
@@ -180,7 +184,7 @@ func (l *raftLog) stop(err error) error {
 	return err
 }
 
-// run says whom to tell of a failure: raft runs. There may have been one already.
+// run notes that raft runs, and sets the function that is told of a failure. It is also told of one that came before.
 func (l *raftLog) run(tell func(error)) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -91,7 +91,7 @@ func TestSnapshotIsWrittenBesideApplies(t *testing.T) {
 	t.Parallel()
 	m := newMachine(&journal{})
 	m.fsm.Apply(1, []byte("a"))
-	m.advance(mark{position: 1, index: 7, term: 2})
+	m.advance(logPoint{position: 1, index: 7, term: 2})
 	snapshot, err := m.Snapshot()
 	require.NoError(t, err)
 	m.fsm.Apply(2, []byte("b"))
@@ -105,7 +105,7 @@ func TestSnapshotIsWrittenBesideApplies(t *testing.T) {
 	require.NoError(t, err)
 	require.NoError(t, again.Restore(data))
 	require.Equal(t, []string{"a"}, j.all())
-	require.Equal(t, mark{position: 1, index: 7, term: 2}, again.at)
+	require.Equal(t, logPoint{position: 1, index: 7, term: 2}, again.at)
 
 	for _, junk := range []string{"", "mraft", "mraft\x01", "mraft\x01\xff", "something else"} {
 		require.Error(t, again.Restore(io.NopCloser(&shortReader{junk})), "%q", junk)

@@ -9,14 +9,16 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// A replica links each file that it has received whole into fetchedDir, under its size and checksum. The leader asks for these
-// before a transfer, and leaves them out. That holds for a later snapshot too, as far as it has the same files.
+// This file lets a broken transfer of a snapshot with files go on where it stopped. The receiver links each complete file
+// into fetchedDir, named by its size and checksum. Before each transfer the leader asks for those names, and leaves those
+// files out. That also works for a later snapshot with the same files.
 
 const (
-	// fetchedDir goes at a start, and with a snapshot that is not before the one that was sent.
+	// fetchedDir is removed at a start, and once the replica has stored a snapshot at least as new as the one that was being
+	// sent.
 	fetchedDir = "fetched" + unfinished
-	// askFetched is the version of a snapshot that is only that question. Raft would refuse it. The answer has the names, with
-	// spaces between them, in place of an ID.
+	// askFetched marks an InstallSnapshot request that only asks for the fetched files. It is a version that raft would
+	// refuse. The answer's ID field has the names, separated by spaces.
 	askFetched raft.SnapshotVersion = -1
 )
 
@@ -38,7 +40,7 @@ func (t *transport) resume(id raft.ServerID, at raft.ServerAddress, args *raft.I
 	return nil
 }
 
-// answerFetched answers a request if it is that question.
+// answerFetched answers a request if it asks for the fetched files, and says whether it did.
 func (t *transport) answerFetched(rpc raft.RPC) (is bool) {
 	if r, ok := rpc.Command.(*raft.InstallSnapshotRequest); !ok || r.SnapshotVersion != askFetched {
 		return false

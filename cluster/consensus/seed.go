@@ -8,7 +8,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Seed is a state that another cluster had, with which a new one begins.
+// Seed is a state with which a new cluster begins, such as that of a restored backup. See Config.Seed.
 type Seed struct {
 	// Position is that of the last entry which the state stands for; the first of the new cluster has the next.
 	Position uint64
@@ -16,8 +16,9 @@ type Seed struct {
 	State func(io.Writer) error
 }
 
-// seed writes the state as the snapshot of the log's first entry, which names the members. It is there whole or not at
-// all, so that a second start completes the first. Whoever joins is given the snapshot, as the log begins behind it.
+// seed founds an empty log with a state. It writes the state as a snapshot at index 1, whose configuration names the
+// founder. The snapshot is stored whole or not at all, so a start after a crash completes the founding. The log begins after
+// the snapshot, so stores that join are sent the snapshot.
 func (s *storage) seed(founders []Server, seed *Seed) error {
 	if len(founders) != 1 {
 		return fmt.Errorf("consensus: founding with the state of another cluster: %w", errors.New("only one silo can found with it, the others join"))
@@ -30,10 +31,10 @@ func (s *storage) seed(founders []Server, seed *Seed) error {
 	if err != nil {
 		return fmt.Errorf("consensus: founding the log: %w", err)
 	}
-	return (&capture{at: mark{position: seed.Position, index: 1, term: 1}, state: seeded(seed.State), due: newDue(0)}).Persist(sink)
+	return (&capture{at: logPoint{position: seed.Position, index: 1, term: 1}, state: seeded(seed.State), due: newSnapshotSchedule(0)}).Persist(sink)
 }
 
-// peers is what snapshots want of a transport: how the members are called in a list for old versions of raft.
+// peers is a stub transport for SnapshotStore.Create, which may encode the members for old versions of raft.
 type peers struct{ raft.Transport }
 
 func (peers) EncodePeer(_ raft.ServerID, addr raft.ServerAddress) []byte { return []byte(addr) }

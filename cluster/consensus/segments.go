@@ -17,6 +17,11 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/disk"
 )
 
+// This file is the layer between raft-wal and the disk. logFiles gives raft-wal the silo's file system, and notes after each
+// sync how much of a file is durable (disk.Marks). segments opens the log's files: it tells damage before that mark from an
+// append that a crash tore after it. Damage is an error, and a torn append is erased. writer.go has the file that is
+// appended to.
+
 // The log's files are raft-wal's. It writes a checksum after each append and looks at it for the last append only,
 // when it opens a file. Here all are compared when a file is opened, and each entry again whenever it is read, with
 // a checksum that is kept in memory. So nothing is added to what is on the disk, and what the first release wrote
@@ -69,7 +74,7 @@ func (s *segments) RecoverTail(info types.SegmentInfo) (types.SegmentWriter, err
 	if err != nil {
 		return nil, err
 	}
-	// It takes an append for whole when another one follows.
+	// Raft-wal takes an append for whole when another one follows. So compare its last index with the checked one.
 	last := uint64(0)
 	if len(sums) > 0 {
 		last = info.BaseIndex + uint64(len(sums)) - 1
@@ -77,7 +82,7 @@ func (s *segments) RecoverTail(info types.SegmentInfo) (types.SegmentWriter, err
 	if found := w.LastIndex(); found != last {
 		return nil, errors.Join(fmt.Errorf("%w: log entry %d of %s, the last is %d", types.ErrCorrupt, max(last+1, info.BaseIndex), segment.FileName(info), found), w.Close())
 	}
-	// It takes the file for full if it has met an index, even that of a torn append. And what is left of a torn append
+	// Raft-wal takes the file for full if it meets an index frame, even that of a torn append. And the rest of a torn append
 	// could be read as frames behind a shorter one.
 	torn, err := s.files.settle(segment.FileName(info), held.end)
 	if err != nil {
@@ -145,14 +150,14 @@ func (r *checkedReader) GetLog(index uint64) (*types.PooledBuffer, error) {
 type logFiles struct {
 	on     disk.FS
 	dir    string
-	failed func(error) // is told that a file could not be made or written; nil: who asked for it is enough
+	failed func(error) // is told when a file could not be made or written; nil: only the caller gets the error
 	synced *disk.Marks
 
 	sealing sealing
 }
 
-// syncedFile holds the marks of the log's files. Bytes before a mark which are wrong are damage; after it they may be
-// an append that a crash cut short. The first release does not know it, and makes nothing that it says untrue.
+// syncedFile holds the marks of the log's files. Wrong bytes before a mark are damage. After the mark they may be an append
+// that a crash cut short. The first release ignores this file, and its writes leave the marks true.
 const syncedFile = "synced"
 
 func (l *logFiles) path(name string) string { return l.on.PathJoin(l.dir, name) }
@@ -161,7 +166,7 @@ func (l *logFiles) path(name string) string { return l.on.PathJoin(l.dir, name) 
 type content struct {
 	sums  []uint32 // of its entries
 	end   int64    // where that append would begin
-	index int64    // where the positions of the entries are, which end a file that is full; 0: it is not
+	index int64    // offset of the index frame's data, which only a full file has; 0: the file is not full
 }
 
 // next is the index of the first entry that is not there.
@@ -223,6 +228,7 @@ func (l *logFiles) settle(name string, at int64) (erased bool, err error) {
 	return erased, disk.SyncDir(l.on, l.dir)
 }
 
+// readSegment parses a file's frames, and returns its content up to the last append whose checksum is right.
 func readSegment(r io.Reader) (held content, err error) {
 	var (
 		of   = crc32.New(castagnoli) // the append

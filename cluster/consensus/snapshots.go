@@ -22,6 +22,11 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/disk"
 )
 
+// diskSnapshots is raft's snapshot store on a disk. Each snapshot is a directory <term>-<index>-<time> with state.bin,
+// meta.json and perhaps the files of a Checkpoint. A diskSink writes it under a temporary name, renames it when it is
+// durable, and then removes old snapshots. When a group opens, check makes sure that the snapshots and the log together give
+// a whole state. snapshots_send.go reads a snapshot for another replica.
+
 // snapshotsKept is how many snapshots stay on disk: the newest, and the one
 // before it in case the newest cannot be read.
 const snapshotsKept = 2
@@ -45,7 +50,8 @@ type diskSnapshots struct {
 	log *slog.Logger
 	// marks are those of the log, with one for the newest snapshot. Nil: nothing is noted.
 	marks *disk.Marks
-	// damaged is told of a file that the FSM shares. It is set before raft runs.
+	// damaged is told when a transfer finds damage in a snapshot with files, which the FSM shares. It is set before raft
+	// runs.
 	damaged func(error)
 	// thorough is Config.CheckTables, while the store is opened.
 	thorough bool
@@ -53,14 +59,14 @@ type diskSnapshots struct {
 	fetching atomic.Uint64
 
 	mu     sync.Mutex
-	judged map[string]error // of those whose state was read since the store was opened; nil: it is whole
+	judged map[string]error // by snapshot, the result of checking it since the store was opened; nil: it is whole
 	// Of snapshots with files:
-	reading   map[*snapshotReader]time.Time // when each was read last
-	sent      map[uint64]time.Time          // until when the log after an index stays
-	condemned string                        // the last that reap has begun to remove
+	reading   map[*snapshotReader]time.Time // open readers, and when each last read
+	sent      map[uint64]time.Time          // by the index of a snapshot that was sent: until when the log after it is kept
+	condemned string                        // the last snapshot that reap has begun to remove
 }
 
-// aboutSnapshot is what aboutFile holds.
+// aboutSnapshot is the metadata of a snapshot, which aboutFile holds.
 type aboutSnapshot struct {
 	raft.SnapshotMeta
 	CRC []byte // of the state
@@ -99,7 +105,7 @@ func (s *diskSnapshots) path(elements ...string) string {
 	return s.on.PathJoin(append([]string{s.dir}, elements...)...)
 }
 
-// about reads what is said about a snapshot.
+// about reads and verifies the metadata of a snapshot.
 func (s *diskSnapshots) about(id string) (*aboutSnapshot, error) {
 	b, err := disk.Read(s.on, s.path(id, aboutFile), aboutLimit)
 	if err != nil {
@@ -170,6 +176,7 @@ func (s *diskSnapshots) List() ([]*raft.SnapshotMeta, error) {
 	return out, nil
 }
 
+// judge records the result of checking a snapshot. List leaves out a damaged one, and reap removes it.
 func (s *diskSnapshots) judge(id string, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -179,8 +186,8 @@ func (s *diskSnapshots) judge(id string, err error) {
 	s.judged[id] = err
 }
 
-// Open implements raft.SnapshotStore. A state is read twice, so that one that is damaged replaces nothing; the first
-// time that it is asked for after check, once.
+// Open implements raft.SnapshotStore. It verifies the state before it returns a reader, so that a damaged state replaces
+// nothing. The first Open after check skips that, because check has just verified it.
 func (s *diskSnapshots) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	a, err := s.about(id)
 	if err == nil {
@@ -234,8 +241,8 @@ func (s *diskSnapshots) whole(a *aboutSnapshot) error {
 	return err
 }
 
-// check makes sure that there is something to start from: a whole snapshot, the newest or the one before it, or the
-// beginning, and a log that goes on from there at least to where the newest snapshot was.
+// check makes sure that the replica can rebuild its state from a log with the entries first to last. It needs a whole
+// snapshot, or else the log from index 1. From there the log must reach at least as far as the newest snapshot did.
 func (s *diskSnapshots) check(first, last uint64) error {
 	names, err := s.ids()
 	var newest uint64
@@ -263,7 +270,7 @@ func (s *diskSnapshots) check(first, last uint64) error {
 		s.judge(name, err)
 		if err != nil {
 			if refused(err) {
-				return err // which may pass
+				return err // the disk may work again later
 			}
 			damage = errors.Join(damage, err)
 			continue
@@ -298,7 +305,8 @@ func (s *diskSnapshots) mark(index uint64) {
 	}
 }
 
-// keep says up to where the log may go, because there are snapshots enough.
+// keep returns the last index that may be deleted from the log: that of the older kept snapshot, or less if a transfer needs
+// more. It is 0 until there are two snapshots.
 func (s *diskSnapshots) keep() uint64 {
 	if all, err := s.List(); err == nil && len(all) == snapshotsKept {
 		return s.needed(all[len(all)-1].Index)
@@ -357,7 +365,7 @@ func (s *diskSink) Write(b []byte) (int, error) {
 	return s.buffer.Write(b)
 }
 
-// Close makes the snapshot one that counts.
+// Close makes the snapshot durable and visible, and removes those that are no longer needed.
 func (s *diskSink) Close() error {
 	if s.ended {
 		return nil
@@ -396,7 +404,7 @@ func (s *diskSink) finish() error {
 	return err
 }
 
-// Cancel removes the snapshot, unless it counts.
+// Cancel removes the snapshot, unless Close has completed it.
 func (s *diskSink) Cancel() error {
 	if s.ended {
 		return nil

@@ -10,6 +10,10 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/disk"
 )
 
+// This file streams a snapshot to another replica, and takes it in there (rosterSink.ReadFrom). A snapshot with files may
+// take long to send, and newer ones may be taken meanwhile. So diskSnapshots keeps the snapshot while a reader is open
+// (hold, condemn), and keeps the log after it for some time longer (needed). checkpoint.go has the format of the stream.
+
 // snapshotReader reads a snapshot as it is sent to another replica. A restore takes its state and its files instead.
 type snapshotReader struct {
 	of     *diskSnapshots
@@ -43,7 +47,7 @@ func (r *snapshotReader) Read(b []byte) (int, error) {
 		}()
 	}
 	if !r.renew() {
-		return 0, errOutrun
+		return 0, errSuperseded
 	}
 	n, err := r.sent.Read(b)
 	r.whole = err == io.EOF
@@ -103,8 +107,8 @@ func (r *snapshotReader) Close() error {
 	return r.state.Close()
 }
 
-// needed lowers an index to below the oldest snapshot with files that another replica may still go on from. Many snapshots may
-// follow while one is sent. Without the log after it, that replica would need the next, and never catch up.
+// needed lowers the index up to which the log may be deleted. The log must stay from the oldest snapshot with files that is
+// being sent, or was just sent. Otherwise the receiver would need the next snapshot too, and might never catch up.
 func (s *diskSnapshots) needed(index uint64) uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -139,7 +143,7 @@ func (s *diskSnapshots) hold(r *snapshotReader) error {
 	s.reading[r] = r.opened
 	s.mu.Unlock()
 	if gone {
-		return errOutrun
+		return errSuperseded
 	}
 	_, err := s.on.Stat(r.dir())
 	return err

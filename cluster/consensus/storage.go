@@ -13,6 +13,10 @@ import (
 	"github.com/hashicorp/raft"
 )
 
+// Open prepares a replica's storage here, before raft runs. openStorage opens the log and the snapshots, on a disk or in
+// memory, checks them, and writes the first entry of a founder. watch then finds the newest configuration for the roster,
+// and wraps log and snapshots so that the roster sees later ones (members.go).
+
 // Damaged says that a data directory cannot be used as it is.
 type Damaged struct {
 	Dir   string
@@ -132,8 +136,7 @@ func checkLogIsThere(cfg Config) error {
 	return nil
 }
 
-// begin founds an empty log, if this replica is a founder's, unless the log
-// should not be empty.
+// begin handles an empty log. It refuses one that the store remembers to have begun, and founds that of a founder.
 func (s *storage) begin(cfg Config) error {
 	end, _, err := s.end()
 	if err != nil || end.index > 0 {
@@ -153,7 +156,7 @@ func (s *storage) begin(cfg Config) error {
 
 // watch tells roster of what is there, and of what passes through from now on.
 func (s *storage) watch(r *roster) (*rosterSnapshots, error) {
-	snapshots := &rosterSnapshots{SnapshotStore: s.snapshots, roster: r, base: &base{}, end: s.log.LastIndex}
+	snapshots := &rosterSnapshots{SnapshotStore: s.snapshots, roster: r, base: &snapshotBase{}, end: s.log.LastIndex}
 	index, conf, named, err := s.configuration(snapshots, r.self)
 	if err != nil {
 		return nil, err
@@ -175,7 +178,8 @@ func (s *storage) watch(r *roster) (*rosterSnapshots, error) {
 	return snapshots, r.open(index, conf, named)
 }
 
-// replaced drops the entries that the newest snapshot has replaced by others, if a crash came before that was done.
+// replaced drops the log up to the newest snapshot, if the log has an entry of another term there. That is left over from a
+// crash just after the snapshot was installed.
 func (s *storage) replaced(by *raft.SnapshotMeta) error {
 	var last raft.Log
 	err := s.log.GetLog(by.Index, &last)
@@ -192,9 +196,8 @@ func (s *storage) replaced(by *raft.SnapshotMeta) error {
 	return s.log.DeleteRange(first, by.Index)
 }
 
-// configuration returns the newest configuration of the log, committed or not,
-// and the index of the newest that names a store; of a log in which none does,
-// that of the newest.
+// configuration returns the newest configuration in the log or the snapshot, committed or not, with its index. named is the
+// index of the newest configuration that names the store id, or index if none does.
 func (s *storage) configuration(snapshots *rosterSnapshots, id string) (index uint64, conf raft.Configuration, named uint64, err error) {
 	base, conf, err := snapshots.newest()
 	if err != nil {
@@ -258,7 +261,7 @@ func (s *storage) found(founders []Server) error {
 
 // end says where the log ends, snapshots counted, and whether it ends with a
 // snapshot.
-func (s *storage) end() (end mark, snapshot bool, err error) {
+func (s *storage) end() (end logPoint, snapshot bool, err error) {
 	last, err := s.log.LastIndex()
 	if err != nil {
 		return end, false, fmt.Errorf("consensus: reading the end of the log: %w", err)
@@ -277,7 +280,7 @@ func (s *storage) end() (end mark, snapshot bool, err error) {
 	if err := s.log.GetLog(last, &entry); err != nil {
 		return end, false, fmt.Errorf("consensus: reading log entry %d: %w", last, err)
 	}
-	return mark{index: entry.Index, term: entry.Term}, false, nil
+	return logPoint{index: entry.Index, term: entry.Term}, false, nil
 }
 
 // memorySnapshots keeps the newest complete snapshot. Raft's own store in

@@ -16,6 +16,10 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/internal/osfile"
 )
 
+// A Store keeps the identity of a data directory in store.json. A silo opens it before any group, and that locks the
+// directory. Founding, joining and the roster update it by Store.change, which replaces the file before readers see the new
+// state.
+
 // Founding is what the stores of a cluster agreed on, once.
 type Founding struct {
 	ClusterID string   `json:"cluster,omitempty"`
@@ -40,7 +44,7 @@ type Store struct {
 	addrs []string // the list that Found was given; nil before
 	parts map[string]*Store
 
-	runs *runs
+	incarnations *incarnations
 }
 
 // storeState is what store.json holds.
@@ -73,7 +77,7 @@ func (s storeState) cluster() string {
 	return s.Joining
 }
 
-// check says what no store ever writes.
+// check refuses combinations of fields that no store ever writes.
 func (s storeState) check() error {
 	founder, joins := len(s.Founders) > 0, s.Joining != ""
 	switch {
@@ -116,7 +120,7 @@ func OpenStoreOn(on disk.FS, dir string) (_ *Store, err error) {
 	if dir == "" {
 		s.id = mintID()
 		s.state = storeState{Format: storeFormat, StoreID: s.id}
-		s.runs = newRuns(on, "", s.id)
+		s.incarnations = newIncarnations(on, "", s.id)
 		return s, nil
 	}
 	if err := makeDir(on, dir); err != nil {
@@ -131,7 +135,7 @@ func OpenStoreOn(on disk.FS, dir string) (_ *Store, err error) {
 		return nil, errors.Join(err, unlock())
 	}
 	s.id = s.state.StoreID
-	if s.runs, err = loadRuns(on, dir, s.id); err != nil {
+	if s.incarnations, err = loadIncarnations(on, dir, s.id); err != nil {
 		return nil, errors.Join(err, unlock())
 	}
 	return s, nil
@@ -170,7 +174,7 @@ func (s *Store) files() disk.FS {
 
 // empty refuses a directory that has data and does not say whose.
 func (s *Store) empty() error {
-	if _, err := s.files().Stat(s.files().PathJoin(s.dir, runsFile)); err == nil {
+	if _, err := s.files().Stat(s.files().PathJoin(s.dir, incarnationsFile)); err == nil {
 		return &Damaged{Dir: s.dir, Cause: fmt.Errorf("it has been used, and %s, which says by whom, is missing", storeFile)}
 	}
 	for _, name := range []string{"raft", "snapshots"} {
@@ -255,7 +259,7 @@ func (s *Store) Cluster() string { return s.now().cluster() }
 func (s *Store) Begun() bool { return s.now().Begun }
 
 // Removed says that the store was a member and is none any more: its id is
-// spent, and Open and Join refuse it with *Removed.
+// spent, and Open and Join refuse it with *StoreRemoved.
 func (s *Store) Removed() bool { return s.now().Removed }
 
 func (s *Store) now() storeState {

@@ -19,11 +19,16 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/internal/idle"
 )
 
+// Two layers connect the replicas. stream makes and accepts the connections. Each passes Config.Guard and then the greeting,
+// which refuses other clusters and removed stores. transport wraps raft's NetworkTransport on top of that, and records the
+// peers' answers to heartbeats. Raft calls it from many goroutines. Its other methods are in dial.go, heartbeats.go,
+// pace.go, idle.go, distant.go, resume.go and unused.go.
+
 // transport is raft's own, over connections of one cluster.
 type transport struct {
 	*raft.NetworkTransport                        // dials; see unused.go
 	serving                *raft.NetworkTransport // accepts
-	unused                 *time.Timer
+	unused                 *time.Timer            // closes the dialled connections that are idle
 
 	raft     atomic.Pointer[raft.Raft] // nil until it runs
 	requests chan raft.RPC             // one: a heartbeat waits there while raft is busy
@@ -37,17 +42,17 @@ type transport struct {
 	repeat    time.Duration // see pipeline.repeats
 	idleClock *idle.Clock
 	commits   commits
-	end       logEnd
+	end       logEnd        // wakes idle pipelines: see idle.go
 	failures  atomic.Uint64 // of heartbeats
 	mayBeFar  bool          // Config.Distant
-	distant   atomic.Bool   // a follower is: see distant.go
+	distant   atomic.Bool   // some follower is distant: see distant.go
 
 	stream *stream
 	quit   chan struct{} // closed by release
 	once   sync.Once
 
 	mu       sync.Mutex
-	resumed  map[raft.ServerID]chan struct{} // closed when the peer answers
+	resumed  map[raft.ServerID]chan struct{} // closed at the peer's next answer to a heartbeat
 	contacts map[raft.ServerID]contact
 }
 
@@ -183,6 +188,7 @@ func (t *transport) heartbeat(id raft.ServerID, target raft.ServerAddress, args 
 	return err
 }
 
+// awaited returns a channel that is closed when the peer next answers a heartbeat, or stops being a member.
 func (t *transport) awaited(id raft.ServerID) <-chan struct{} {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -200,7 +206,8 @@ func (t *transport) contact(id raft.ServerID) contact {
 	return t.contacts[id]
 }
 
-// answered notes what a peer said, and nothing of one that is no member any more.
+// answered notes a peer's answer to a heartbeat, and wakes the calls that wait for the peer. The zero contact forgets a
+// former member.
 func (t *transport) answered(id raft.ServerID, c contact) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -249,7 +256,7 @@ const (
 	foreign   byte = 2
 	dismissed byte = 3
 
-	// handshakesAtOnce bounds what strangers can make us hold.
+	// handshakesAtOnce bounds the connections that have not finished their handshake.
 	handshakesAtOnce = 256
 	handshakeTimeout = 2 * time.Second
 )
@@ -271,13 +278,13 @@ type stream struct {
 	life context.Context // of dials: raft cannot shut down while one lasts
 	end  context.CancelFunc
 
-	accepted chan net.Conn // unbuffered: raft takes them one by one
-	shaking  strangers
-	refusals repeats
-	closed   chan struct{}
-	once     sync.Once
-	tasks    sync.WaitGroup // listen, the handshakes and transport.receive
-	conns    sync.Map       // *tracked → nil
+	accepted   chan net.Conn // unbuffered: raft takes them one by one
+	handshakes handshakeLimiter
+	refusals   logThrottle
+	closed     chan struct{}
+	once       sync.Once
+	tasks      sync.WaitGroup // listen, the handshakes and transport.receive
+	conns      sync.Map       // *tracked → nil
 }
 
 // Addr implements net.Listener with the address that others know, which is how
@@ -355,7 +362,7 @@ func (s *stream) listen() {
 			}
 			continue
 		}
-		if !s.shaking.enter(c) {
+		if !s.handshakes.enter(c) {
 			_ = c.Close()
 			continue
 		}
@@ -378,7 +385,7 @@ func (s *stream) receive(c *tracked) {
 	if err == nil {
 		err = s.admit(c)
 	}
-	s.shaking.leave(stranger)
+	s.handshakes.leave(stranger)
 	if err != nil {
 		level, remote := slog.LevelWarn, c.RemoteAddr().String()
 		if errors.Is(err, io.EOF) || errors.Is(err, io.ErrClosedPipe) {
@@ -397,6 +404,7 @@ func (s *stream) receive(c *tracked) {
 	}
 }
 
+// admit reads the greeting of an accepted connection, and answers it.
 func (s *stream) admit(c net.Conn) error {
 	if err := c.SetDeadline(time.Now().Add(handshakeTimeout)); err != nil {
 		return err
@@ -439,16 +447,17 @@ func (s *stream) Dial(addr raft.ServerAddress, timeout time.Duration) (net.Conn,
 		return nil, net.ErrClosed
 	default:
 	}
-	if s.roster.standing() == Removed { // nobody is disturbed any more
+	if s.roster.standing() == Removed { // a removed store calls nobody
 		return nil, ErrRemoved
 	}
 	c, err := s.find(string(addr), timeout)
 	if err != nil {
 		return nil, err
 	}
-	return &paced{Conn: c, timeout: timeout}, nil
+	return &pacedConn{Conn: c, timeout: timeout}, nil
 }
 
+// greet sends the greeting on a dialled connection. If the peer answers that this store was removed, it tells the roster.
 func (s *stream) greet(c net.Conn, timeout time.Duration) error {
 	if err := c.SetDeadline(time.Now().Add(timeout)); err != nil {
 		return err

@@ -7,8 +7,10 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Raft keeps a connection to each peer that it has ever asked for a vote or led, with 256 KiB at both ends. It can close
-// them only together with those that it has accepted. So one of its transports dials, and another accepts.
+// This file closes idle outgoing connections. Raft keeps a connection to each peer that it has ever led or asked for a vote,
+// with 256 KiB of buffers at both ends. Its NetworkTransport can close them only together with the accepted connections. So
+// transport has two NetworkTransports: one only dials, and one only accepts. A timer closes the connections of the first,
+// unless heartbeats or requests for votes keep resetting it.
 
 // keptUnused is how long a replica that neither leads nor stands for election keeps the connections that it has dialled.
 const keptUnused = 10 * time.Second

@@ -14,13 +14,15 @@ type Mark struct {
 	Sum uint64 // of those bytes, in whatever way their owner computes it
 }
 
-// Marks tell damage from what a crash cut short. Logs end with the first record that is not whole, because the last
-// write before a crash may have reached the disk in part, and nobody was told that it is there. But a record that was
-// acknowledged may be damaged later, and all after it would be forgotten without a word. So the owner of such files
-// notes, after each sync, up to where they are durable, and compares when it opens them.
+// Marks record how much of some append-only files is durable, in a small file of their own. They tell damage from what a
+// crash cut short.
 //
-// Only the first mark of a file is forced to the disk before [Marks.Close], so that the file is missed if it is lost. After a
-// power cut marks may be older, or be gone, which says less, and nothing wrong: the files only grow.
+// A reader of a log stops at the first broken record, because the last write before a crash may be incomplete, and was never
+// acknowledged. But an acknowledged record may be damaged later, and the reader would silently drop all after it. So the
+// owner calls Set after each sync, and compares the files with their marks when it opens them.
+//
+// Only the first mark of a file is synced before [Marks.Close], so that a lost file is noticed. After a power cut, marks may
+// be older or gone. They then prove less, but are never wrong, because the files only grow.
 type Marks struct {
 	on   FS
 	path string
@@ -35,8 +37,8 @@ type Marks struct {
 // marksLimit bounds what is read.
 const marksLimit = 1 << 20
 
-// marksHead is a checksum and the length of what follows: for each file its end, its sum, and its name after the
-// length of that in a byte.
+// marksHead is the size of the header: a checksum of 8 bytes and a length of 4. For each file there follow its End and Sum,
+// 8 bytes each, the length of its name in one byte, and the name.
 const marksHead = 12
 
 // OpenMarks reads the marks that are noted in a file. Of one that is missing or damaged there are none.
@@ -74,7 +76,7 @@ func (m *Marks) All() []string {
 	return names
 }
 
-// Set notes that a file, whose name has at most 255 bytes, has been synced. That it cannot be noted is no matter.
+// Set notes that a file, whose name has at most 255 bytes, has been synced. It ignores a failure to write the mark.
 func (m *Marks) Set(name string, mark Mark) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -95,7 +97,7 @@ func (m *Marks) Drop(name string) {
 	}
 }
 
-// write is called under mu.
+// write overwrites the file with all marks, without a sync. The caller holds mu.
 func (m *Marks) write() error {
 	if m.file == nil {
 		f, err := m.on.OpenReadWrite(m.path, Category)

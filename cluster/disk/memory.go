@@ -24,9 +24,9 @@ type Memory struct {
 // NewMemory returns an empty one.
 func NewMemory() *Memory { return &Memory{MemFS: vfs.NewCrashableMem()} }
 
-// Cut cuts the power. What it returns holds all that was synced before, and of the rest about unsynced of a hundred
-// blocks of 4 KiB and names of files, chosen by the seed. On the old one everything fails from then on, so that
-// nothing more is acknowledged by it.
+// Cut cuts the power, and returns the file system as it is after a restart. That has all that was synced. Of the other
+// blocks of 4 KiB and names of files it has about unsynced percent, chosen by the seed. On m everything fails from then on,
+// so that nothing more is acknowledged.
 func (m *Memory) Cut(unsynced int, seed uint64) *Memory {
 	m.mu.Lock()
 	defer m.mu.Unlock()

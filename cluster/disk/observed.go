@@ -8,6 +8,10 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
+// observed wraps a file system, and calls an observer before and after each operation, on the caller's goroutine. Watched
+// uses that to find operations that hang, and Stalling to make them hang in tests. Large reads and writes are split into
+// pieces, with syncs between the writes, so that no single operation takes long on a working disk.
+
 // The operations that a disk may not return from, as errors name them.
 const (
 	opOpen  = "open"

@@ -11,7 +11,11 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// What a silo stores is its own: no other account of the machine may read it.
+// What a silo stores must be closed to the other accounts of the machine. private, which is OS, creates files and
+// directories that only their owner can use. A silo also calls Protect when it opens its data directory, for files that are
+// already there.
+
+// others are the permission bits of the group and of all other accounts.
 const others fs.FileMode = 0o077
 
 // private is the machine's file system, on which all that is made is the owner's alone. Where that cannot be had, as on
@@ -21,6 +25,7 @@ type private struct{ vfs.FS }
 // Unwrap is for package vfs.
 func (p private) Unwrap() vfs.FS { return p.FS }
 
+// mine makes a file that was just created readable only by its owner.
 func mine(f File, err error, name string) (File, error) {
 	if err == nil {
 		_ = os.Chmod(name, 0o600)
@@ -53,7 +58,7 @@ func (p private) Lock(name string) (io.Closer, error) {
 	return lock, err
 }
 
-// Protect takes a directory of the machine, and all below it, from other accounts: earlier releases let them read.
+// Protect closes a directory of the machine, and all below it, to other accounts: earlier releases let them read.
 // It does not look into the folders of dir that are named, which may be large. Their own mode protects their contents.
 func Protect(dir string, unvisited ...string) error {
 	root, err := filepath.EvalSymlinks(dir)

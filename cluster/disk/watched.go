@@ -14,7 +14,7 @@ type Watched struct {
 
 	mu      sync.Mutex
 	now     time.Duration // the sum of what has passed
-	running []operation   // the zero value is a free place
+	running []operation   // the zero value is a free element
 }
 
 type operation struct {

@@ -13,16 +13,16 @@ type Machine[I, E any] interface {
 }
 
 // NodeID names a participant for as long as its storage lives: a silo's store id. It is minted with the
-// data directory, and again after its loss; it says nothing about which run of the process is meant.
+// data directory, and again after its loss; it says nothing about which incarnation is meant.
 // Zero names nobody.
 type NodeID uint64
 
 // String prints the id as n followed by its decimal digits.
 func (n NodeID) String() string { return "n" + strconv.FormatUint(uint64(n), 10) }
 
-// Incarnation names one run of a participant's process. Two runs of one node never have the same one, and
-// a later run has the greater. Whatever is agreed between two processes (windows, acknowledgements,
-// leases) is valid for a pair of incarnations and ends with either. Zero names no run.
+// Incarnation names one start of a participant's process. Each start of a node has a greater one than the last. Whatever is
+// agreed between two processes (windows, acknowledgements, leases) is valid for a pair of incarnations and ends with either.
+// Zero names none.
 type Incarnation uint64
 
 // String prints the incarnation as # followed by its decimal digits.

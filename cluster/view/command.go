@@ -10,7 +10,11 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// Command is one thing that an entry of the view group's log says: [Join], [Ready], [Leave], [Left],
+// These are the commands of the membership log, with their encoding. Silos and the Lead propose them, and Registry.Apply
+// carries them out on every silo. Decoders re-encode what they have read and compare, so each entry has exactly one form.
+// The code for single commands is generated from the pb directives, into format_gen.go.
+
+// Command is one thing that an entry of the membership log says: [Join], [Ready], [Leave], [Left],
 // [Renew], [Release], [Remove], [Promote], [Demote], [Steer] or [Gather].
 type Command interface {
 	tag() protowire.Number
@@ -18,32 +22,32 @@ type Command interface {
 }
 
 type (
-	// Join lets a run in: it becomes Joining. [NewJoin] makes one. State, Voter and Since of the member do not count.
-	// Outdated, if the store had this run or a later one; Occupied while an earlier run of it is alive as
-	// far as the log knows, which must first be removed; Full.
+	// Join admits an incarnation: it becomes Joining. [NewJoin] makes one. State, Voter and Since of the member do not count.
+	// The outcome is Outdated if the store had this incarnation or a later one. It is Occupied while an earlier one is
+	// still a member, which must first be removed. It is Full if there are too many members.
 	//
 	//pb:options append=append decode=decodeJoin check=.Member.check 1=Member.ID,max=maxName 2=Member.Incarnation
 	//pb:fields 3=Member.Addr 4=Member.Kinds 5=Member.Labels 6=Member.Versions
 	Join struct{ Member Member }
-	// Ready says that a run serves from now on: Joining becomes Active.
+	// Ready says that an incarnation serves from now on: Joining becomes Active.
 	//
 	//pb:options append=append decode=decodeReady 1=Run.ID,max=maxName 2=Run.Incarnation
 	Ready struct{ Run Run }
-	// Leave says that a run wants to stop: it becomes Leaving and gets no more slots.
+	// Leave says that an incarnation wants to stop: it becomes Leaving and gets no more slots.
 	//
 	//pb:options append=append decode=decodeLeave 1=Run.ID,max=maxName 2=Run.Incarnation
 	Leave struct{ Run Run }
-	// Left says that a run has stopped serving: it becomes Dead. Holding, while it holds a slot.
+	// Left says that an incarnation has stopped serving: it becomes Dead. The outcome is Holding while it holds a slot.
 	//
 	//pb:options append=append decode=decodeLeft 1=Run.ID,max=maxName 2=Run.Incarnation
 	Left struct{ Run Run }
-	// Renew renews leases. A renewal counts if its run is a living member and its mark greater than the
+	// Renew renews leases. A renewal counts if its incarnation is a living member and its mark greater than the
 	// last one. It makes no new view.
 	//
 	//pb:options append=append decode=decodeRenew 1=Renewals,limit=maxMembers
 	Renew struct{ Renewals []Renewal }
-	// Release gives slots up. Those count that the run holds with that token; the others are passed over.
-	// Outdated, if none counts.
+	// Release gives slots up. It skips those that the incarnation does not hold under the given token.
+	// The outcome is Outdated if it skips all.
 	//
 	//pb:options append=append decode=decodeRelease
 	Release struct {
@@ -51,19 +55,19 @@ type (
 		Pool uint64 `pb:"3"`
 		Held []Held `pb:"4,type=bytes,put=appendHeld,add=addHeld"` // by slot; encoded as two varints each: the step from the slot before, or from -1, and the token
 	}
-	// Remove ends a run that no longer renews: it becomes Dead and what it held goes to the targets.
-	// Renewed, if its last mark is another one than Mark: it has renewed since this was decided.
+	// Remove ends an incarnation that no longer renews: it becomes Dead and what it held goes to the targets.
+	// The outcome is Renewed if its last mark is not Mark: it has renewed since the leader decided this.
 	//
 	//pb:options append=append decode=decodeRemove
 	Remove struct {
 		Run  Run    `pb:"inline"`
 		Mark uint64 `pb:"3"`
 	}
-	// Promote reports that a store has become a voter of the view group.
+	// Promote reports that a store has become a voter of the membership log.
 	//
 	//pb:options append=append decode=decodePromote 1=ID,max=maxName
 	Promote struct{ ID SiloID }
-	// Demote reports that it is none any more.
+	// Demote reports that a store is no longer a voter.
 	//
 	//pb:options append=append decode=decodeDemote 1=ID,max=maxName
 	Demote struct{ ID SiloID }
@@ -83,8 +87,8 @@ func NewJoin(m Member) (Join, error) {
 	return Join{m}, err
 }
 
-// Renewal is what one silo says when it asks for its lease: the reading of its own clock at that moment,
-// in nanoseconds, at least 1, which the logged entry brings back to it.
+// Renewal is a silo's request for its lease. Mark is the silo's own clock when it asked, in nanoseconds and at least 1. The
+// silo reads the mark back from the logged entry, and counts its lease from then.
 type Renewal struct {
 	Run  Run    `pb:"inline"`
 	Mark uint64 `pb:"3"`
@@ -102,11 +106,11 @@ type Outcome uint8
 const (
 	Done     Outcome = iota + 1 // it is so now
 	Already                     // it was so before
-	Unknown                     // no living member is this run
-	Outdated                    // the run, or the token, is not the newest
-	Occupied                    // an earlier run of the store is still a member
-	Holding                     // the run still holds slots
-	Renewed                     // the run has renewed meanwhile
+	Unknown                     // no living member is this incarnation
+	Outdated                    // the incarnation, or the token, is not the newest
+	Occupied                    // an earlier incarnation of the store is still a member
+	Holding                     // the incarnation still holds slots
+	Renewed                     // the incarnation has renewed meanwhile
 	Full                        // there are as many members as there may be
 )
 
@@ -174,7 +178,9 @@ func EncodeCommands(commands ...Command) []byte {
 // DecodeCommands is the inverse of [EncodeCommands]. It takes what EncodeCommands makes, here or in a later build,
 // whose new fields it passes over; allocates in proportion to b, and copies what it keeps. Errors match
 // [ErrMalformed].
-func DecodeCommands(b []byte) ([]Command, error) { return passing(b, commandsShape, decodeCommands) }
+func DecodeCommands(b []byte) ([]Command, error) {
+	return decodeKnown(b, commandsShape, decodeCommands)
+}
 
 func decodeCommands(b []byte) ([]Command, error) {
 	if len(b) == 0 || b[0] != formatV1 {

@@ -9,10 +9,15 @@ import (
 	"time"
 )
 
+// The Detector finds dead silos. Every silo steps one. It pings its three successors on a ring of the members, and asks
+// other members to help if a ping is not answered. After several misses it sends the leader a vote. The Detector removes
+// nobody: the Lead counts the votes and decides (lead.go).
+
 // probed is how many members each one probes, and by how many each one is probed.
 const probed = 3
 
-// ring lists the living members in an order in which neighbours in name or address are none.
+// ring lists the living members in the order of a hash of their ids. So silos with similar names or addresses are not
+// neighbours for that reason.
 func ring(t *Table) []Member {
 	all := t.Living()
 	slices.SortFunc(all, func(a, b Member) int {
@@ -21,7 +26,7 @@ func ring(t *Table) []Member {
 	return all
 }
 
-// neighbours returns those after (step 1) or before (step -1) a run on the ring, the nearest first.
+// neighbours returns those after (step 1) or before (step -1) an incarnation on the ring, the nearest first.
 func neighbours(t *Table, of Run, step int) (near []Member) {
 	all := ring(t)
 	at := slices.IndexFunc(all, func(m Member) bool { return m.Run == of })
@@ -34,7 +39,7 @@ func neighbours(t *Table, of Run, step int) (near []Member) {
 	return near
 }
 
-// Probers are the members that probe a run: those that may vote on it.
+// Probers are the members that probe an incarnation: those that may vote on it.
 func Probers(t *Table, of Run) (by []Run) {
 	for _, m := range neighbours(t, of, -1) {
 		by = append(by, m.Run)
@@ -47,7 +52,7 @@ type ProbeKind uint8
 
 const (
 	Ping ProbeKind = iota + 1 // are you there?
-	Ack                       // I am; or: it is, for who asked me to ping it
+	Ack                       // I am; or, in answer to a Help: that member is
 	Help                      // ping this one for me
 	Nack                      // it did not answer me either
 )
@@ -128,9 +133,9 @@ func (c DetectorConfig) withDefaults() DetectorConfig {
 // Applied and Probed, and returns SendProbe and Verdict.
 //
 // A neighbour that does not answer is probed through others (SWIM; Das, Gupta, Motivala 2002). A silo that
-// is slow itself distrusts its own verdicts (Lifeguard; Dadgar, Phillips, Currey 2017): what it measured
-// while it stood still does not count, nor a probe to which no helper said a word; each such makes it
-// wait longer for everybody, and one that is too often slow does not vote.
+// is slow itself distrusts its own verdicts (Lifeguard; Dadgar, Phillips, Currey 2017). It discards what it measured
+// while it stood still, and any probe that no helper answered. Each such event makes it
+// wait longer for everybody. A silo that is too often slow does not vote.
 type Detector struct {
 	cfg  DetectorConfig
 	rand *rand.Rand
@@ -141,7 +146,7 @@ type Detector struct {
 	relays  []relay
 	heard   map[Run]time.Duration // when a member was heard of last
 	seq     uint64
-	slow    int           // 0: as fast as can be
+	slow    int           // how slow this silo thinks itself, 0 to slowest: see Slow
 	blamed  time.Duration // when it was found slower last
 }
 
@@ -181,7 +186,7 @@ func NewDetector(cfg DetectorConfig, rnd *rand.Rand) *Detector {
 	return &Detector{cfg: cfg.withDefaults(), rand: rnd, table: NewRegistry().Table(), heard: map[Run]time.Duration{}}
 }
 
-// Slow says how slow the silo thinks itself, 0 to 8: its time-outs are that many times longer, and one.
+// Slow says how slow the silo thinks itself, 0 to 8: its timeouts are multiplied by 1 + Slow.
 func (d *Detector) Slow() int { return d.slow }
 
 // Step implements machine.Machine.
@@ -250,6 +255,7 @@ func (d *Detector) faster() { d.slow = max(d.slow-1, 0) }
 
 func (d *Detector) scaled(t time.Duration) time.Duration { return t * time.Duration(1+d.slow) }
 
+// watch advances the probe of one neighbour: it pings, asks helpers after Timeout, and counts a miss after Interval.
 func (d *Detector) watch(now time.Duration, t *target, out []Effect) []Effect {
 	p := t.probe
 	switch {
@@ -271,8 +277,8 @@ func (d *Detector) watch(now time.Duration, t *target, out []Effect) []Effect {
 	return out
 }
 
-// helpers picks members that may reach the target: those that this silo has heard of last, because where
-// several have died at once the dead would only seem to say that it is slow itself.
+// helpers picks the members to ask for help, those that this silo has heard from last. If several silos have died at once,
+// dead helpers would stay silent, and this silo would wrongly think itself slow.
 func (d *Detector) helpers(of *target) []Member {
 	all := slices.DeleteFunc(ring(d.table), func(m Member) bool { return m.Run == d.cfg.Self || m.Run == of.member.Run })
 	d.rand.Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
@@ -329,6 +335,7 @@ func (d *Detector) received(now time.Duration, p Probe, out []Effect) []Effect {
 	return out
 }
 
+// acked passes an Ack on to the silo that asked for help, or ends this silo's own probe and withdraws its vote.
 func (d *Detector) acked(now time.Duration, p Probe, out []Effect) []Effect {
 	for i, r := range d.relays {
 		if r.seq == p.Seq && r.about == p.About && p.From == p.About {

@@ -2,6 +2,27 @@
 // pure functions and plain state machines. Nothing here does I/O, reads a clock or starts a goroutine.
 // It is an engine, and not for applications: see docs/stability.md.
 //
+// # Terms
+//
+//   - view: one numbered version of the membership, a [Table].
+//   - store: a silo's data directory, named by a [SiloID]. A [Run] is one incarnation of it.
+//   - seat: a small number that stands for one incarnation in a table.
+//   - kind: a type of grain, an operator or a process.
+//   - pool: the kinds that the same members host. They share one array of slots.
+//   - row, [Place]: the entry of one slot of one pool, and its address.
+//   - holder, target: the member that may serve a slot now, and the one that is to get it.
+//   - token: a slot's fencing token. A [Grant] is a slot with its token.
+//   - to seal, to drain, to release: to start no more turns in a slot, to let its turns end, and to log that it is free.
+//   - mark: the reading of a silo's clock when it asked for its lease. It identifies the renewal.
+//   - version: a name and a value in Member.Versions. A member shows its format, zone and other settings that way, because
+//     older builds pass unknown versions on unchanged.
+//   - [Keeper]: the state machine of one silo. [Table.Keepers] are something else: the members that store variables.
+//   - [Standing]: what one silo may serve now.
+//   - [Gather], gathering: placing grains on the silo that leads their ledger.
+//   - grouping: the rule that co-locates the grains of one tenant (//grain:group).
+//   - [Electorate], [Roster]: the rules for who votes in the logs that all silos have, and in each further ledger.
+//   - host: the code that drives these machines, package cluster/silo/internal/membership.
+//
 // # Views, leases and slots
 //
 // The silos of a cluster share one replicated log, the membership log. Its entries are [Command]s, and the
@@ -15,15 +36,15 @@
 //   - The holder of a slot changes only by its own logged [Release] or by its logged removal.
 //   - A silo serves only under its [Lease], which runs for 2.5 s from the moment when the silo asked for
 //     it, and which it has when the log has its renewal.
-//   - A removal is void if the log has a renewal of that silo that the leader did not know of when it
-//     decided; and it decides 1.1 leases after the last one that it knows. So whoever acquires the slots
+//   - The leader proposes a removal 1.1 leases after the last renewal that it knows. The removal is void
+//     if the log has a later renewal of that silo. So whoever acquires the slots
 //     does so after the lease of their last holder has run out, whatever became of messages and leaders.
 //     Only an incarnation whose process is proven dead is removed sooner: see [OutlivedVersion].
 //     A member with a longer lease shows it: see [DistantVersion].
 //   - Tokens travel with calls, replies and writes, and a [Fence] refuses those of activations that have
 //     successors: a late message does nothing.
 //
-// Who holds a slot is sticky; who is to hold it is computed (rendezvous hashing with bounded loads, see
+// A slot stays with its holder until the log says otherwise. Its target is computed (rendezvous hashing with bounded loads, see
 // place.go), and the holder hands over in three steps: sealed, released, served at the target. Kinds that
 // only some silos host are dealt out among those: see Table. A [Planner] may give slots other targets by their load,
 // and [Gather] keeps the slots of some kinds where their ledgers lead.

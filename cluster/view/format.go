@@ -6,6 +6,9 @@ import (
 	"strconv"
 )
 
+// These are the rules for rolling upgrades. Each member shows the Format of its build. The cluster writes only the lowest
+// format among its members (FormatOf), and the Lead refuses a silo whose build is older than that (AdmitsAt).
+
 // Format is the newest form of log entries, messages and stored records that this build writes. It grows by one
 // with a release that adds a form. A silo writes a newer form only when every member, and every store with a copy of the
 // ledger, knows it: see [Table.FormatOf].
@@ -50,7 +53,7 @@ func (m *Member) Format() int {
 	return 1
 }
 
-// Format is [Table.FormatOf] for who does not know which stores have a copy of the ledger: all that are remembered may.
+// Format is [Table.FormatOf] for a caller that does not know which stores have a copy of the ledger: all that are remembered may.
 func (t *Table) Format() int { return t.FormatOf(func(SiloID) bool { return true }) }
 
 // FormatOf is the newest form that may be written: each member knows it, and each store that has a copy of the ledger. The
@@ -70,8 +73,9 @@ func (t *Table) FormatOf(copies func(SiloID) bool) int {
 	return max(lowest, 1)
 }
 
-// ForClients is the table as clients are told it, which do not know who has a copy of the ledger: what the builds of
-// those knew that have left, and have none, does not count.
+// ForClients returns the table to send to clients. Clients do not know which stores have a copy of the ledger, so they use
+// [Table.Format], which counts all remembered members. So this table shows the current format for dead members without a
+// vote or a copy. Their old builds then do not lower the clients' format.
 func (t *Table) ForClients(copies func(SiloID) bool) *Table {
 	told := *t
 	for i := range t.Members {

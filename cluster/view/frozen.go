@@ -10,7 +10,7 @@ import (
 )
 
 // Frozen makes a table of members without a log, every slot held by its target under the table's number:
-// for the tests of hosts, and for a place that has one silo and will have no other. Members without a State
+// for the tests of hosts, and wherever one silo will never have another. Members without a State
 // are Active; those without Kinds host the kinds that are given.
 func Frozen(number uint64, kinds []string, members ...Member) *Table {
 	t := &Table{Number: number}

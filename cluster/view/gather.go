@@ -12,9 +12,12 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// Kinds with //grain:place ledger have pools of their own. The target of each slot there is a function of the view, and the
-// leaders of the ledgers hand the lead to that silo. So the lead follows the slots, and an election moves no grain. Safety does
-// not depend on their being together.
+// This file places grains on the silo that leads their ledger (//grain:place ledger), which the code calls gathering.
+// Members list such kinds in their versions. Once Gather is logged, these kinds get pools of their own, and Registry.arrange
+// computes their targets with placeWithLedger.
+//
+// The targets are a function of the view, and the leaders of the ledgers hand the lead to the same silos. So the lead
+// follows the slots, and an election moves no grain. Safety does not depend on grains and leader being together.
 
 // Gather says that kinds are placed with their ledgers from now on, if all their hosts show [GatherVersions]. It is logged
 // once, when all replicas of the log know [GatherFormat]. An older one would make other tables of the same members.
@@ -100,8 +103,11 @@ func (t *Table) WantedLeader() SiloID {
 	return ""
 }
 
-// placeWithLedger gives each row of a kind the silo that is to lead its ledger. Rows that cannot go there stay, or are dealt out.
-// Others is the silo of the kinds before, and the result that of the kinds after. The table is still being made.
+// placeWithLedger makes the silo that is to lead a slot's ledger the target of that slot. If that silo cannot take the kind,
+// the slot keeps its target, or is placed as usual. The table is still being made.
+//
+// With only one ledger, all such pools should go to one silo. others is the silo chosen for the earlier pools, or 0, and the
+// result is the value to pass for the next pool.
 func (t *Table) placeWithLedger(rows *[Slots]row, kind string, others seat) seat {
 	t.indexZones()
 	ledgers := t.Ledgers()

@@ -108,7 +108,7 @@ func TestGatherWaitsForTheFormat(t *testing.T) {
 // With four silos the two logs may have different voters.
 func TestTheWantedLeaderGetsAVoteAndTheLead(t *testing.T) {
 	t.Parallel()
-	c := newCouncil(t, 3)
+	c := newMembershipLog(t, 3)
 	for n := range 4 {
 		c.serve(gatherer(n, 1))
 	}

@@ -11,13 +11,17 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// Members show which of their kinds are placed in groups. So every node finds the slot and the ledger of such a grain, also a
-// client, and a silo whose build lacks the kind. Silos see to it that a kind never changes its grouping.
+// A grouping (//grain:group) puts the grains of one tenant into one slot, and so on one silo and in one ledger: only a part
+// of the key is hashed. Members publish the groupings of their kinds as versions, and Table.index collects them for
+// Table.Slot.
+
+// With these versions every node finds the slot and the ledger of such a grain, also a client, or a silo whose build lacks
+// the kind. Silos see to it that a kind never changes its grouping.
 const (
 	// groupingName is the name of the versions that say it, before a number. Each kind is its hash, and a letter.
 	groupingName = "grouped-"
 	groupingSize = HashText + 1
-	// groupedInPair is how many kinds fit one.
+	// groupedInPair is how many kinds fit one version.
 	groupedInPair = 25
 	// MaxGrouped is how many grouped kinds a member can show.
 	MaxGrouped = 4 * groupedInPair

@@ -11,16 +11,16 @@ import (
 	"github.com/zeebo/xxh3"
 )
 
-// Grains can be placed by a label: then only the silos that have it host their kind, and its slots are dealt out among
-// them like those of any kind that some silos lack. The other silos show which kinds they were given and do not host,
-// by the labels that they lack, so that every node can say what is missing where none hosts a kind.
+// A kind can be placed by a label. Then only the silos with that label host the kind, and it gets a pool like any kind that
+// some silos lack. This file serves only to explain a missing host. A silo without the label lists the kind and the label in
+// its versions. So if no silo hosts the kind, every node can say which label is missing.
 
 const (
 	// lackingName is the name of the versions that say it, before a number.
 	lackingName = "lacks-label-"
 	// maxLacking leaves room for other versions; kinds beyond it are not shown.
 	maxLacking = 8
-	// lackingInPair is how many kinds fit one, beside a label of up to 100 bytes.
+	// lackingInPair is how many kinds fit one version, beside a label of up to 100 bytes.
 	lackingInPair = 16
 )
 

@@ -7,9 +7,13 @@ import (
 	"time"
 )
 
+// The Lead is the state machine that the leader of the membership log runs. The host makes one for each term, and steps it
+// with the requests of the silos' Keepers and the votes of their Detectors. It only proposes entries: it learns what
+// happened from Applied, like every silo.
+
 type (
-	// Asked is a command that a silo sent by an Ask. The host has made sure that it is that silo's: that
-	// the run in it is who sent it. What only a leader decides is not taken from anybody.
+	// Asked is a command that a silo sent by an Ask. The host has checked that the incarnation in the command is the sender.
+	// The Lead ignores commands that only a leader may decide, such as Remove.
 	Asked struct{ Command Command }
 	// Vote is what one member thinks of another: a Verdict of its Detector.
 	//
@@ -18,8 +22,8 @@ type (
 		By, About Run
 		Dead      bool
 	}
-	// Expel says that somebody in charge wants a run removed: it is granted no lease any more, and goes
-	// when the one that it has cannot run any longer. (A silo that can be reached is better told to Stop.)
+	// Expel says that an administrator wants an incarnation removed. It is granted no lease any more, and is removed when
+	// its last lease has run out. (A silo that can be reached is better told to Stop.)
 	Expel struct{ Run Run }
 )
 
@@ -33,7 +37,7 @@ type Propose struct{ Commands []Command }
 
 func (Propose) effect() {}
 
-// Reject says that a run is not let in, and why: an operator has to know.
+// Reject says that an incarnation is not let in, and why: an administrator has to know.
 type Reject struct {
 	Run Run
 	Err error
@@ -56,37 +60,37 @@ type LeadConfig struct {
 	Founders int
 }
 
-// Lead is the leader's side of the view group, during one term: it gathers renewals into entries, counts
-// votes, and removes who is dead. It takes Tick, Asked, Vote, Expel and Applied, and
-// returns Propose and Reject.
+// Lead is the leader's side of the membership log, during one term: it batches renewals into entries, counts votes, and
+// removes dead members. It takes Tick, Asked, Vote, Expel and Applied, and returns Propose and Reject.
 //
-// A member that most who probe it think dead is granted nothing any more, and is removed when 1.1 leases
-// have passed since its last renewal was applied here; so is one whose probers are all as silent as it is.
-// One that does not renew although nobody thinks it dead is removed when two leases have passed. Time in which the leader itself stood still does not count. A removal names
-// the last renewal that its decision knew of, and is void if the log has a later one: so a removal that
-// a deposed leader left behind harms nobody.
+// If enough of a member's probers think it dead, it is granted no lease any more. It is removed 1.1 leases after its last
+// renewal was applied here. So is a silent member whose probers are all silent too. A member that does not renew, although
+// nobody thinks it dead, is removed after two leases. Time in which the leader itself stood still does not count.
+//
+// A removal names the last renewal that the leader knew of, and is void if the log has a later one. So a removal that a
+// deposed leader left behind harms nobody.
 type Lead struct {
 	cfg   LeadConfig
 	hooks hooks
 
-	now, last  time.Duration // of its own time, which stalls do not count in; and of the host's clock
+	now, last  time.Duration // now is the leader's own time, without stalls; last is the host's clock at the last Step
 	table      *Table
-	runs       map[Run]*reckoning
+	records    map[Run]*memberRecord
 	batched    time.Duration // last entry of renewals
 	ready      []Command     // of founders that wait for the others
 	firstReady time.Duration // when the first of them asked
 	gatherAt   time.Duration // when Gather may be proposed again
 }
 
-// reckoning is what a leader knows of a member.
-type reckoning struct {
-	lease   time.Duration // the leader's own, or a longer one that the member shows
-	mark    uint64
-	renewed time.Duration // when its last renewal was applied, or its silence began to count
-	asks    uint64        // the mark that it asks with; 0: none waits
-	over    bool          // a later run of its store wants to join, or it is to be expelled
-	votes   map[Run]time.Duration
-	removal time.Duration // when its removal was proposed last; negative: never
+// memberRecord is what a leader knows of a member.
+type memberRecord struct {
+	lease   time.Duration         // the leader's own, or a longer one that the member shows
+	mark    uint64                // of its last applied renewal
+	renewed time.Duration         // when its last renewal was applied, or its silence began to count
+	asks    uint64                // the mark that it asks with; 0: none waits
+	over    bool                  // a later incarnation of its store wants to join, or it is to be expelled
+	votes   map[Run]time.Duration // who thinks it dead, and when each last said so
+	removal time.Duration         // when its removal was proposed last; negative: never
 }
 
 // NewLead returns the machine of a leader whose first barrier is complete at now: a is what its registry
@@ -103,7 +107,7 @@ func NewLead(cfg LeadConfig, now time.Duration, a Applied) *Lead {
 	if cfg.Format == nil {
 		cfg.Format = (*Table).Format
 	}
-	l := &Lead{cfg: cfg, hooks: switched(), last: now, runs: map[Run]*reckoning{}, batched: -cfg.Times.Batch}
+	l := &Lead{cfg: cfg, hooks: switched(), last: now, records: map[Run]*memberRecord{}, batched: -cfg.Times.Batch}
 	l.applied(a)
 	return l
 }
@@ -124,7 +128,7 @@ func (l *Lead) Step(now time.Duration, in Input, out []Effect) []Effect {
 	case Vote:
 		l.vote(in)
 	case Expel:
-		if k := l.runs[in.Run]; k != nil {
+		if k := l.records[in.Run]; k != nil {
 			k.over = true
 		}
 	case Tick:
@@ -137,18 +141,18 @@ func (l *Lead) applied(a Applied) {
 	if a.Table != l.table {
 		l.table = a.Table
 		for _, m := range a.Table.Members {
-			if m.Alive() && l.runs[m.Run] == nil {
+			if m.Alive() && l.records[m.Run] == nil {
 				lease := max(l.cfg.Times.Lease, m.DistantLease())
-				l.runs[m.Run] = &reckoning{lease: lease, renewed: l.now, removal: -1, votes: map[Run]time.Duration{}}
+				l.records[m.Run] = &memberRecord{lease: lease, renewed: l.now, removal: -1, votes: map[Run]time.Duration{}}
 			}
 		}
-		maps.DeleteFunc(l.runs, func(r Run, _ *reckoning) bool {
+		maps.DeleteFunc(l.records, func(r Run, _ *memberRecord) bool {
 			_, is := a.Table.Has(r)
 			return !is
 		})
 	}
 	for _, r := range a.Renewed {
-		if k := l.runs[r.Run]; k != nil {
+		if k := l.records[r.Run]; k != nil {
 			k.mark, k.renewed = r.Mark, l.now
 		}
 	}
@@ -158,7 +162,7 @@ func (l *Lead) asked(c Command, out []Effect) []Effect {
 	switch c := c.(type) {
 	case Renew:
 		for _, r := range c.Renewals {
-			if k := l.runs[r.Run]; k != nil && r.Mark > k.mark {
+			if k := l.records[r.Run]; k != nil && r.Mark > k.mark {
 				k.asks = max(k.asks, r.Mark)
 			}
 		}
@@ -179,9 +183,9 @@ func (l *Lead) asked(c Command, out []Effect) []Effect {
 		m, known := l.table.Member(c.Member.ID)
 		occupied := known && m.Alive() && m.Incarnation < c.Member.Incarnation
 		if occupied {
-			l.runs[m.Run].over = true // its next run has the store
+			l.records[m.Run].over = true // its next incarnation has the store
 			if !c.Member.Outlived(m.Run) {
-				return out // it asks again when this one is removed
+				return out // the new incarnation asks again, until the old one is removed
 			}
 		}
 		if err := l.table.AdmitsAt(l.cfg.Format(l.table), c.Member.ID, c.Member.Format()); err != nil {
@@ -191,7 +195,7 @@ func (l *Lead) asked(c Command, out []Effect) []Effect {
 			l.gatherAt = l.now + gatherAfterOlder*l.cfg.Times.Retry
 		}
 		if occupied {
-			return append(out, Propose{[]Command{Remove{m.Run, l.runs[m.Run].mark}, c}})
+			return append(out, Propose{[]Command{Remove{m.Run, l.records[m.Run].mark}, c}})
 		}
 	}
 	switch c.(type) {
@@ -229,7 +233,7 @@ func (l *Lead) batch(out []Effect) []Effect {
 	}
 	var renew Renew
 	for _, r := range l.order() {
-		k := l.runs[r]
+		k := l.records[r]
 		if k.asks > k.mark && !l.condemned(r) {
 			renew.Renewals = append(renew.Renewals, Renewal{r, k.asks})
 		}
@@ -242,11 +246,11 @@ func (l *Lead) batch(out []Effect) []Effect {
 	return append(out, Propose{[]Command{renew}})
 }
 
-func (l *Lead) order() []Run { return slices.SortedFunc(maps.Keys(l.runs), Run.compare) }
+func (l *Lead) order() []Run { return slices.SortedFunc(maps.Keys(l.records), Run.compare) }
 
 func (l *Lead) vote(v Vote) {
-	k := l.runs[v.About]
-	if k == nil || l.runs[v.By] == nil || v.By == v.About {
+	k := l.records[v.About]
+	if k == nil || l.records[v.By] == nil || v.By == v.About {
 		return
 	}
 	if v.Dead {
@@ -256,16 +260,16 @@ func (l *Lead) vote(v Vote) {
 	}
 }
 
-// condemned says whether a run is granted no lease any more: it is over, or enough of those that probe it
+// condemned says whether a member is granted no lease any more: it is over, or enough of those that probe it
 // have found it dead.
 func (l *Lead) condemned(r Run) bool {
-	k := l.runs[r]
+	k := l.records[r]
 	if k.over {
 		return true
 	}
 	votes := 0
 	for by, at := range k.votes {
-		if l.runs[by] != nil && l.now-at < l.cfg.Fresh {
+		if l.records[by] != nil && l.now-at < l.cfg.Fresh {
 			votes++
 		}
 	}
@@ -275,7 +279,7 @@ func (l *Lead) condemned(r Run) bool {
 	return votes >= min(l.cfg.Votes, l.voters(r))
 }
 
-// voters counts who could vote on a run: those that probe it and are not silent themselves.
+// voters counts who could vote on a member: those that probe it and are not silent themselves.
 func (l *Lead) voters(r Run) (n int) {
 	for _, by := range Probers(l.table, r) {
 		if l.heard(by) {
@@ -285,28 +289,29 @@ func (l *Lead) voters(r Run) (n int) {
 	return n
 }
 
+// heard says whether a member has renewed within half a lease.
 func (l *Lead) heard(r Run) bool {
-	k := l.runs[r]
+	k := l.records[r]
 	return k != nil && l.now-k.renewed < l.cfg.Times.Lease/2
 }
 
-// unseen says that nobody can vote on a run, because all that probe it are silent, too, and that it is not
-// the leader who is deaf: most members renew.
-func (l *Lead) unseen(r Run) bool {
+// probersSilent says that nobody can vote on a member, because all its probers are silent. It also requires that most
+// members renew: otherwise the leader may be the one that is cut off.
+func (l *Lead) probersSilent(r Run) bool {
 	heard := 0
-	for other := range l.runs {
+	for other := range l.records {
 		if l.heard(other) {
 			heard++
 		}
 	}
-	return heard > len(l.runs)/2 && l.voters(r) == 0
+	return heard > len(l.records)/2 && l.voters(r) == 0
 }
 
 // remove proposes the removal of those whose time is over.
 func (l *Lead) remove(out []Effect) []Effect {
 	t := l.cfg.Times
 	for _, r := range l.order() {
-		k := l.runs[r]
+		k := l.records[r]
 		t.Lease = k.lease
 		if k.removal >= 0 && l.now-k.removal < t.Retry {
 			continue
@@ -314,7 +319,7 @@ func (l *Lead) remove(out []Effect) []Effect {
 		if !l.hooks.noWait.On() && l.now-k.renewed < t.Wait() || l.now-k.renewed < 2*t.Renew {
 			continue
 		}
-		if l.now-k.renewed < 2*t.Lease && !l.condemned(r) && !l.unseen(r) && !l.hooks.noWait.On() {
+		if l.now-k.renewed < 2*t.Lease && !l.condemned(r) && !l.probersSilent(r) && !l.hooks.noWait.On() {
 			continue
 		}
 		k.removal = l.now
@@ -328,7 +333,7 @@ func (l *Lead) remove(out []Effect) []Effect {
 type Suspect struct {
 	Run   Run
 	Votes int
-	// Silent is how long ago its last renewal was applied, by the leader's reckoning.
+	// Silent is how long ago its last renewal was applied, by the leader's own time.
 	Silent time.Duration
 	// Condemned says that it is granted no lease any more.
 	Condemned bool
@@ -337,7 +342,7 @@ type Suspect struct {
 // Suspects lists who has votes against it or is silent for longer than half a lease, the most silent first.
 func (l *Lead) Suspects() (all []Suspect) {
 	for _, r := range l.order() {
-		k := l.runs[r]
+		k := l.records[r]
 		s := Suspect{Run: r, Silent: l.now - k.renewed, Condemned: l.condemned(r)}
 		for _, at := range k.votes {
 			if l.now-at < l.cfg.Fresh {

@@ -192,7 +192,7 @@ func TestLateRemovalIsVoid(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, 3, hooks{})
 	r.pass(time.Second, r.runs...)
-	late := Remove{r.runs[2], r.lead.runs[r.runs[2]].mark} // decided, and not logged yet
+	late := Remove{r.runs[2], r.lead.records[r.runs[2]].mark} // decided, and not logged yet
 	r.pass(500*ms, r.runs...)
 	require.Equal(t, []Outcome{Renewed}, r.put(late).Outcomes)
 	require.False(t, r.removed(r.runs[2]))
@@ -285,7 +285,7 @@ func (w *simWorld) gone(r Run) bool {
 // condemned says whether the leader counts a run as dead.
 func (w *simWorld) condemned(r Run) bool {
 	silo := w.running[w.log.leader]
-	return silo != nil && silo.lead != nil && silo.env.Live() && (silo.lead.runs[r] == nil || silo.lead.condemned(r))
+	return silo != nil && silo.lead != nil && silo.env.Live() && (silo.lead.records[r] == nil || silo.lead.condemned(r))
 }
 
 // As many as a majority can do without die at once, the leader among them: their neighbours on the ring

@@ -7,6 +7,10 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/machine/faults"
 )
 
+// A silo serves only while its lease runs. Its Keeper asks for a renewal when Lease.Due says so, and extends the lease when
+// it sees that renewal in the log. The lease counts from the request, by the silo's clock. The leader counts from the later
+// moment when it applied the renewal, and waits longer (Times.Wait). So the lease ends before the silo can be removed.
+
 // Times are the times of leases. They must be the same on all silos of a cluster, except that a member may show a
 // longer Lease by [DistantVersion]. The zero value of each is its default.
 type Times struct {
@@ -55,7 +59,7 @@ func (t Times) Wait() time.Duration {
 type Lease struct {
 	times Times
 	asked time.Duration
-	until time.Duration // 0 before the first, less at the end
+	until time.Duration // 0 before the first renewal; negative after End
 	hooks hooks
 }
 
@@ -72,14 +76,14 @@ func (l *Lease) Due(now time.Duration) (mark uint64, due bool) {
 	return uint64(max(now, 1)), true
 }
 
-// Granted takes the mark of a logged renewal of this run. The lease runs from the moment when the silo
+// Granted takes the mark of a logged renewal of this incarnation. The lease runs from the moment when the silo
 // asked, not from now: the entry may have been on its way for any time, and the leader counts from when
 // it was logged.
 func (l *Lease) Granted(now time.Duration, mark uint64) { l.grantFor(now, mark, l.times.Lease) }
 
 func (l *Lease) grantFor(now time.Duration, mark uint64, length time.Duration) {
 	if mark > uint64(max(now, 1)) {
-		return // not a mark of this run's clock
+		return // not a mark of this incarnation's clock
 	}
 	from := time.Duration(mark)
 	if l.hooks.fromReceipt.On() {
@@ -88,7 +92,7 @@ func (l *Lease) grantFor(now time.Duration, mark uint64, length time.Duration) {
 	l.until = max(l.until, from+length)
 }
 
-// End ends the lease: the run was removed, or has left.
+// End ends the lease: the incarnation was removed, or has left.
 func (l *Lease) End() { l.until = -1 }
 
 // Valid says whether the lease runs.
@@ -111,7 +115,7 @@ type hooks struct {
 	stallsCount   faults.Switch // a leader that stood still takes the others for silent
 }
 
-// switched are the hooks that are off in the whole program, for a checker of whole programs to notice.
+// switched returns the hooks that faults.Set has turned on for the whole process.
 func switched() hooks {
 	lease := faults.Lease.Switch()
 	return hooks{

@@ -8,6 +8,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// This file maps slots to ledgers, and ledgers to silos. Both are pure functions, so every node computes the same answer
+// from the same view. PlaceIn only says where replicas should be: Roster (roster.go) moves them there, one step at a time.
+
 // MaxLedgers is the most ledgers that the transactional state of a cluster is divided among.
 const MaxLedgers = 64
 
@@ -117,7 +120,7 @@ func (l Ledgers) PlaceIn(t *Table) [][]SiloID { return l.place(t, t.Staying()) }
 
 func (l Ledgers) place(t *Table, silos []SiloID) [][]SiloID {
 	silos = slices.Sorted(slices.Values(silos))
-	p := placement{seats: make([][]int, l.Count), load: make([]int, len(silos))}
+	p := placement{replicas: make([][]int, l.Count), load: make([]int, len(silos))}
 	var zones []domain
 	leaders := t.LeaderZone()
 	for _, id := range silos {
@@ -132,32 +135,33 @@ func (l Ledgers) place(t *Table, silos []SiloID) [][]SiloID {
 		p.even(1)
 	}
 	placed := make([][]SiloID, l.Count)
-	for ledger, seats := range p.seats {
-		for _, silo := range seats {
+	for ledger, replicas := range p.replicas {
+		for _, silo := range replicas {
 			placed[ledger] = append(placed[ledger], silos[silo])
 		}
 	}
 	return placed
 }
 
-// placement is the work of Place. Ledgers and silos are indexes.
+// placement is the working state of Place. Ledgers and silos are indexes. Place first chooses and evens out the leaders, and
+// then the other replicas.
 type placement struct {
-	seeds []uint64 // by silo
-	load  []int    // by silo
-	seats [][]int  // the silos of each ledger
-	zones []int    // by silo: the first silo of its zone
+	seeds    []uint64 // by silo
+	load     []int    // by silo: how many replicas it has
+	replicas [][]int  // the silos of each ledger, the leader first
+	zones    []int    // by silo: the first silo of its zone
 
-	leaders int // their zone; -1: any
+	leaders int // the zone in which leaders belong; -1: any
 }
 
-// crowd is how badly a silo fits a seat of a ledger: how many of the other seats are in its zone. The first seat
-// belongs into the leaders' zone.
-func (p *placement) crowd(seats []int, seat, silo int) (n int) {
-	if seat == 0 && p.leaders >= 0 && p.zones[silo] != p.leaders {
+// misfit is how badly a silo suits one position in a ledger's replicas: how many of the other replicas are in its zone. For
+// position 0, the leader, it is 1 if the silo is outside the leaders' zone.
+func (p *placement) misfit(replicas []int, replica, silo int) (n int) {
+	if replica == 0 && p.leaders >= 0 && p.zones[silo] != p.leaders {
 		return 1
 	}
-	for i, other := range seats {
-		if i != seat && p.zones[other] == p.zones[silo] {
+	for i, other := range replicas {
+		if i != replica && p.zones[other] == p.zones[silo] {
 			n++
 		}
 	}
@@ -166,47 +170,48 @@ func (p *placement) crowd(seats []int, seat, silo int) (n int) {
 
 func (p *placement) weight(ledger, silo int) uint64 { return mix(p.seeds[silo], uint64(ledger)) }
 
-// fill gives each ledger the heaviest of the silos that fit best, until it has n.
+// fill adds silos to each ledger until it has n replicas. Among the silos that fit best, it takes the one with the highest
+// weight.
 func (p *placement) fill(n int) {
-	for ledger := range p.seats {
-		for len(p.seats[ledger]) < n {
-			best, least, seats := -1, 0, p.seats[ledger]
+	for ledger := range p.replicas {
+		for len(p.replicas[ledger]) < n {
+			best, least, replicas := -1, 0, p.replicas[ledger]
 			for silo := range p.seeds {
-				crowd := p.crowd(seats, len(seats), silo)
-				if !slices.Contains(seats, silo) && (best < 0 || crowd < least || crowd == least && p.weight(ledger, silo) > p.weight(ledger, best)) {
-					best, least = silo, crowd
+				misfit := p.misfit(replicas, len(replicas), silo)
+				if !slices.Contains(replicas, silo) && (best < 0 || misfit < least || misfit == least && p.weight(ledger, silo) > p.weight(ledger, best)) {
+					best, least = silo, misfit
 				}
 			}
-			p.seats[ledger] = append(p.seats[ledger], best)
+			p.replicas[ledger] = append(p.replicas[ledger], best)
 			p.load[best]++
 		}
 	}
 }
 
-// even moves replicas to silos that have at least two fewer and fit as well, while there are any. The first seats of a
-// ledger stay.
+// even moves replicas to silos that have at least two fewer and fit as well, until no such move is left. The first fixed
+// replicas of each ledger stay.
 func (p *placement) even(fixed int) {
 	for {
-		var seat *int
+		var replica *int
 		to, gap, heaviest := 0, 2, uint64(0)
-		for ledger, seats := range p.seats {
-			for i := fixed; i < len(seats); i++ {
+		for ledger, replicas := range p.replicas {
+			for i := fixed; i < len(replicas); i++ {
 				for silo := range p.seeds {
-					g := p.load[seats[i]] - p.load[silo]
-					if g < gap || slices.Contains(seats, silo) || p.crowd(seats, i, silo) > p.crowd(seats, i, seats[i]) {
+					g := p.load[replicas[i]] - p.load[silo]
+					if g < gap || slices.Contains(replicas, silo) || p.misfit(replicas, i, silo) > p.misfit(replicas, i, replicas[i]) {
 						continue
 					}
 					if w := p.weight(ledger, silo); g > gap || w >= heaviest {
-						seat, to, gap, heaviest = &seats[i], silo, g, w
+						replica, to, gap, heaviest = &replicas[i], silo, g, w
 					}
 				}
 			}
 		}
-		if seat == nil {
+		if replica == nil {
 			return
 		}
-		p.load[*seat]--
+		p.load[*replica]--
 		p.load[to]++
-		*seat = to
+		*replica = to
 	}
 }

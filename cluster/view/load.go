@@ -16,7 +16,7 @@ type SlotLoad struct {
 func (l Load) Append(b []byte) []byte { return putLoad(append(b, formatV1), &l) }
 
 // DecodeLoad is the inverse of [Load.Append]. Errors match [ErrMalformed].
-func DecodeLoad(b []byte) (Load, error) { return passing(b, loadShape, decodeLoad) }
+func DecodeLoad(b []byte) (Load, error) { return decodeKnown(b, loadShape, decodeLoad) }
 
 var loadShape = shape{afterFormat: nil, 1: {1: nil, 2: nil, 3: nil}}
 

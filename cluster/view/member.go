@@ -6,8 +6,8 @@ import (
 	"slices"
 )
 
-// Run names one run of one silo's process: the store, which outlives it, and the incarnation, which does
-// not. A later run of a store has the greater incarnation.
+// Run names one incarnation of a silo: its store, which outlives the process, and the incarnation's number. A later
+// incarnation of a store has the greater number.
 type Run struct {
 	ID          SiloID `pb:"1,max=maxName"`
 	Incarnation uint64 `pb:"2"`
@@ -22,7 +22,7 @@ func (r Run) compare(o Run) int {
 	return cmp.Or(cmp.Compare(r.ID, o.ID), cmp.Compare(r.Incarnation, o.Incarnation))
 }
 
-// State is how far a run of a silo is.
+// State is the stage of an incarnation's life.
 type State uint8
 
 const (
@@ -32,8 +32,8 @@ const (
 	Active
 	// Leaving is a silo that releases its slots and gets no more.
 	Leaving
-	// Dead is a run that ended: it left, or it was removed. It holds nothing and cannot come back; a
-	// later run of the same store can.
+	// Dead is an incarnation that ended: it left, or it was removed. It holds nothing and cannot come back; a
+	// later incarnation of the same store can.
 	Dead
 )
 
@@ -56,7 +56,7 @@ func (s State) String() string {
 //pb:options 1=Name 2=Value
 type Pair struct{ Name, Value string }
 
-// Member is one silo as a view sees it: its newest run.
+// Member is one silo as a view sees it: its newest incarnation.
 //
 //pb:options check=.check 5=Labels 6=Versions
 type Member struct {
@@ -65,9 +65,9 @@ type Member struct {
 	Addr  string `pb:"3"`
 	// Kinds are the kinds that it hosts, sorted: grains, operators, processes.
 	Kinds []string `pb:"4"`
-	// Labels and Versions say what people want to know of it, sorted by name.
+	// Labels and Versions are sorted by name. Versions show its build and its settings: see "Terms" in the package comment.
 	Labels, Versions []Pair
-	// Voter says that its store votes in the view group. It is a report for people and tools: the group's
+	// Voter says that its store votes in the membership log. It is a report for people and tools: the log's
 	// own configuration decides.
 	Voter bool `pb:"8"`
 	// Since is the number of the view in which it came to its State.
@@ -76,7 +76,8 @@ type Member struct {
 	seat seat `pb:"10"`
 }
 
-// seat numbers the runs that were ever let in, from 1. No two runs have the same one.
+// seat is a small number that stands for an incarnation in the rows of a table. The Registry counts them from 1, and never
+// gives one twice. 0 is nobody.
 type seat uint32
 
 // Hosts says whether the member hosts a kind.
@@ -85,7 +86,7 @@ func (m *Member) Hosts(kind string) bool {
 	return ok
 }
 
-// Alive says that the run has not ended as far as the view knows.
+// Alive says that the incarnation has not ended as far as the view knows.
 func (m *Member) Alive() bool { return m.State != Dead }
 
 const (

@@ -13,12 +13,12 @@ func FuzzMessages(f *testing.F) {
 	f.Add(Vote{a, b, true}.Append(nil))
 	f.Fuzz(func(t *testing.T, data []byte) {
 		if p, err := DecodeProbe(data); err == nil {
-			require.Equal(t, known(data, probeShape), p.Append(nil))
+			require.Equal(t, withoutUnknown(data, probeShape), p.Append(nil))
 		} else {
 			require.ErrorIs(t, err, ErrMalformed)
 		}
 		if v, err := DecodeVote(data); err == nil {
-			require.Equal(t, known(data, voteShape), v.Append(nil))
+			require.Equal(t, withoutUnknown(data, voteShape), v.Append(nil))
 		} else {
 			require.ErrorIs(t, err, ErrMalformed)
 		}

@@ -8,10 +8,14 @@ import (
 	"github.com/zeebo/xxh3"
 )
 
+// This file computes which member is to hold each slot of a pool. Registry.arrange calls place whenever the members change,
+// on every silo, so the result must be deterministic. It works in three steps: rooms computes each member's quota, shed
+// takes slots from members over their quota, and deal gives the free slots to members under it.
+
 // candidate is a member that slots of a pool may be given to.
 type candidate struct {
 	seat seat
-	seed uint64 // of its store: a run gets again what its store's last run was given
+	seed uint64 // of its store: a restarted silo has the same weights as before
 }
 
 // place gives every row its target: a function of the candidates and of the targets before.
@@ -50,8 +54,8 @@ func place(rows *[Slots]row, from []candidate) {
 	}
 }
 
-// rooms says how many slots each candidate is to be given, or, negative, to give away. Those that have
-// the most are those that keep one more than others where the number does not divide evenly.
+// rooms says how many slots each candidate is to get, or, if negative, to give away. Where the slots do not divide evenly,
+// the candidates that have the most now keep one more.
 func rooms(load []int, from []candidate) []int {
 	n := len(from)
 	order := make([]int, n)
@@ -71,7 +75,7 @@ func rooms(load []int, from []candidate) []int {
 	return room
 }
 
-// shed picks the slots that overloaded candidates give away: those that somebody with room wants most.
+// shed picks the slots that overloaded candidates give away: those with the highest weight for a candidate that has room.
 func shed(rows *[Slots]row, from []candidate, at map[seat]int, room []int) (free []int) {
 	type wanted struct {
 		slot   int

@@ -8,6 +8,10 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/machine/tuning"
 )
 
+// The Planner moves slots away from the busiest silo: see "Moves by load" in doc.go. Package cluster/silo/internal/balance
+// calls Round on the leader of the membership log, with the calls that all silos have counted. Planning is greedy bin
+// packing: plan raises a limit on the calls of each silo until fit can place all slots under it.
+
 // BalanceVersion is the version by which a member shows that it counts calls, and lets slots move by load.
 func BalanceVersion() Pair { return Pair{"balance", "1"} }
 
@@ -67,10 +71,11 @@ func (p *Planner) Round(t *Table, loads []Load) Steer {
 // round has the calls of one round. Silos are indexes of the table's Members.
 type round struct {
 	slots  []weighed // those that had calls, in the order in which they are placed
-	silos  []float64
+	silos  []float64 // the calls of each
 	living int
 }
 
+// weighed is a slot with its calls, its holder, and the silos that may take it.
 type weighed struct {
 	Place
 	calls  float64

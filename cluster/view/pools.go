@@ -7,12 +7,16 @@ import (
 	"sync"
 )
 
-// drafts has rows to work in. Most commands change none.
+// A pool is the kinds that the same members host, with one array of slots for them all: see Table. Registry.Apply calls
+// arrange for each new view. arrange splits pools whose kinds now have different hosts (repool), computes the targets
+// (place.go), gives free slots to their targets (acquire), and joins pools that have the same hosts again (merge). Earlier
+// tables share the pools, so a changed pool is always a copy.
+
+// drafts has scratch copies of rows for arrange. Most commands change no row, and then nothing is allocated for them.
 var drafts = sync.Pool{New: func() any { return new([Slots]row) }}
 
-// arrange brings the pools in line with the members: who hosts what, who is to hold what, and who holds
-// what nobody holds. It is called once for each entry that changed members or rows; t is still being made.
-// Where members did not change, it leaves the targets alone.
+// arrange brings the pools, targets and holders of t in line with its members. It is called once for each entry that changed
+// members or rows, while t is still being made. Unless members is set, it leaves the targets alone.
 func (g *Registry) arrange(t *Table, members bool) {
 	hosts := t.hostsByKind()
 	if members {
@@ -49,7 +53,7 @@ func (g *Registry) arrange(t *Table, members bool) {
 	t.pools = g.merge(t.pools, hosts)
 }
 
-// acquire gives each row that no living run holds to its target, under the number of this view.
+// acquire gives each row that no living member holds to its target, under the number of this view.
 func (t *Table) acquire(rows *[Slots]row) {
 	alive := map[seat]bool{}
 	for _, m := range t.Members {
@@ -96,11 +100,11 @@ func candidates(members []Member, kind string) (from []candidate) {
 	return from
 }
 
-// repool splits the pools whose kinds are no longer hosted by the same members, drops kinds that nobody
-// hosts, and gives kinds that are new to the pool that the same members host, or to one of their own.
+// repool splits the pools whose kinds no longer have the same hosts, and drops kinds that nobody hosts. A new kind goes to
+// the pool with the same hosts, or to a new pool.
 //
-// A pool that is split ends, and its parts begin with copies of its rows: a release that is on its way is
-// of a pool that is no more, so nobody releases what he has not sealed.
+// The parts of a split pool get new ids, and begin with its rows. A Release that is still on its way names the old id, and
+// so has no effect. Nobody releases a slot that it has not sealed.
 func (g *Registry) repool(old []*pool, hosts map[string]string) (pools []*pool) {
 	known := map[string]bool{}
 	for _, p := range old {
@@ -135,8 +139,8 @@ func (g *Registry) repool(old []*pool, hosts map[string]string) (pools []*pool) 
 	return pools
 }
 
-// merge makes one pool of those that the same members host, once nothing of them is on its way. The
-// greater of two tokens counts: no fence has seen a greater one. See [raised] for the activations under the lesser.
+// merge joins pools that have the same hosts, once their slots have the same holders and none is moving. Each slot gets the
+// greater of its two tokens, so no fence has seen a greater one. See [raised] for the activations under the lesser token.
 func (g *Registry) merge(pools []*pool, hosts map[string]string) []*pool {
 	bySet := map[string]*pool{}
 	merged := pools[:0:0]

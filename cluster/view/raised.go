@@ -1,10 +1,12 @@
 package view
 
-// raised has, by kind and slot, the token that a slot had before a merge of pools raised it; 0 if none did. It is immutable.
+// raised has, by kind and slot, the fencing token that a slot had before a merge of pools raised it; 0 if none did. It is
+// immutable. The Keeper and each Fence update theirs with every new view, by after.
 //
-// Such a slot keeps its holder, who had no chance to seal it before. So the holder seals it afterwards. Its activations
-// end under the former token as they do when a slot moves, and none begins under the raised one. The release gives the
-// slot back to the same holder. The registry cannot spare them that: it must make the same tables as earlier releases.
+// A merge (pools.go) changes a slot's token without changing its holder, which had no chance to seal the slot first. So the
+// holder seals it afterwards. Its activations finish under the former token, as when a slot moves, and none begins under the
+// raised token. The release then gives the slot back to the same holder. The Registry cannot avoid this, because it must
+// make the same tables as earlier releases.
 type raised map[string]*[Slots]uint64
 
 // former is the token that a slot had before it was raised, or 0.
@@ -15,14 +17,15 @@ func (r raised) former(kind string, slot int) uint64 {
 	return 0
 }
 
-// after returns what is raised in the view next, where r is what is raised in old.
+// after returns the raised slots of the view next, given that r has those of the view old. A slot stays raised while its
+// holder and token stay the same.
 func (r raised) after(old, next *Table) (now raised) {
 	for kind, p := range next.kinds {
 		was := old.kinds[kind]
 		if was == nil {
 			continue
 		}
-		// In views that were not seen, a slot may have been away.
+		// Only consecutive views prove a merge: in a skipped view, the slot may have had another holder.
 		repooled := was.id != p.id && next.Number == old.Number+1
 		if !repooled && r[kind] == nil {
 			continue

@@ -5,12 +5,16 @@ import (
 	"slices"
 )
 
-// Registry is the replicated state machine of the view group: it makes views of the log's entries. One
+// The Registry is the state machine of the membership log, and every silo has one. Apply runs an entry's commands on a
+// change, which copies the members or pools when it first modifies them. If anything has changed, arrange (pools.go) updates
+// the slots, and the result is the next Table. Renewals alone make no new view. snapshot.go saves and restores the state.
+
+// Registry is the replicated state machine of the membership log: it makes views of the log's entries. One
 // goroutine at a time drives it, in the log's order. The same entries give the same views everywhere.
 type Registry struct {
 	table *Table
 	marks map[SiloID]uint64 // of the living: their last renewals
-	seats seat              // given so far
+	seats seat              // the last seat that was given to an incarnation
 	pools uint64            // made so far
 }
 
@@ -31,9 +35,9 @@ func NewRegistry() *Registry {
 	return &Registry{table: t, marks: map[SiloID]uint64{}}
 }
 
-// NewRegistryAfter returns the machine before the first entry of a cluster that counts its views from a number on. Tokens
-// of slots are numbers of views, and stores of states refuse an owner whose token is less than that of one before. So a
-// cluster that goes on with the states of another has greater ones.
+// NewRegistryAfter is NewRegistry for a cluster whose views are numbered from number on. It is for a cluster that goes on
+// with the states of another. Fencing tokens are numbers of views, and providers refuse a token that is less than an earlier
+// owner's. So the new cluster needs greater numbers.
 func NewRegistryAfter(number uint64) *Registry {
 	g := NewRegistry()
 	g.table.Number = number
@@ -117,7 +121,7 @@ func (c *change) apply(command Command) Outcome {
 	return Unknown
 }
 
-// living returns the member that is this run, to look at; edit makes it one's own.
+// living returns the living member that is this incarnation, or nil. The member is read-only: edit gives a copy to change.
 func (c *change) living(r Run) *Member {
 	if i, ok := c.table.find(r.ID); ok && c.table.Members[i].Run == r && c.table.Members[i].Alive() {
 		return &c.table.Members[i]
@@ -125,6 +129,7 @@ func (c *change) living(r Run) *Member {
 	return nil
 }
 
+// edit returns the members for changing. Its first call copies them, because the previous table shares them.
 func (c *change) edit() []Member {
 	if !c.members {
 		c.members, c.table.Members = true, slices.Clone(c.table.Members)
@@ -168,7 +173,7 @@ func (c *change) join(m Member) Outcome {
 	return Done
 }
 
-// pass takes a run from one state to the next.
+// pass takes a member from one state to the next.
 func (c *change) pass(r Run, from, to State) Outcome {
 	m := c.living(r)
 	switch {

@@ -321,7 +321,7 @@ func FuzzCommands(f *testing.F) {
 			require.ErrorIs(t, err, ErrMalformed)
 			return
 		}
-		require.Equal(t, known(b, commandsShape), EncodeCommands(commands...))
+		require.Equal(t, withoutUnknown(b, commandsShape), EncodeCommands(commands...))
 		l := newLog(t)
 		l.join(1, 1)
 		_, err = l.Apply(b)
@@ -346,7 +346,7 @@ func FuzzRestore(f *testing.F) {
 			require.Equal(t, NewRegistry(), g)
 			return
 		}
-		require.Equal(t, known(b, snapshotShape), g.Snapshot())
+		require.Equal(t, withoutUnknown(b, snapshotShape), g.Snapshot())
 		table, err := DecodeTable(g.Table().Append(nil))
 		require.NoError(t, err)
 		require.Equal(t, g.Table(), table)

@@ -8,9 +8,14 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// keeper is a member that variables are kept on, by its index among them.
-type keeper struct {
-	seed uint64
+// This file chooses the silos that store a variable, by rendezvous hashing. The candidates are called keepers: see
+// Member.Keeps. They have nothing to do with the type Keeper. Each keeper has a weight for the variable, and the highest
+// weights win. With zones the choice goes in rounds, and each round takes one keeper from every zone. rank gives one
+// member's position in the same order without building the list.
+
+// keeperEntry is a member that variables are kept on.
+type keeperEntry struct {
+	seed uint64 // the hash of its store id; at is its index in Table.Members
 	at   int
 }
 
@@ -28,7 +33,7 @@ func (t *Table) Keepers() []Member {
 // stands for all of them. It costs one look at each keeper, and sorts n.
 //
 // With zones, the best keeper of each zone comes first, then the second best of each, and so on. The first
-// replica is the same as without zones. A keeper that comes makes no other one a replica.
+// replica is the same as without zones. Adding a keeper never makes another keeper a replica.
 func (t *Table) Replicas(variable wire.ID, n int) []Member {
 	h, n := hash(variable), t.replicas(n)
 	if t.zoned {
@@ -66,13 +71,13 @@ func (t *Table) spread(h uint64, n int) []Member {
 	replicas := make([]Member, 0, n)
 	var few [8]ranked
 	taken := few[:0] // the last of each zone; in the first round, a weight before all
-	for range t.groups {
+	for range t.zoneKeepers {
 		taken = append(taken, ranked{math.MaxUint64, -1})
 	}
 	for len(replicas) < n {
 		var some [8]ranked
 		round := some[:0]
-		for zone, keepers := range t.groups {
+		for zone, keepers := range t.zoneKeepers {
 			best := ranked{at: -1}
 			for _, k := range keepers {
 				if r := (ranked{mix(k.seed, h), k.at}); taken[zone].beats(r) && (best.at < 0 || r.beats(best)) {
@@ -119,8 +124,8 @@ func (t *Table) rank(variable wire.ID, at int) (better int) {
 	if !t.zoned {
 		return own.beatenBy(t.keep, h)
 	}
-	round := own.beatenBy(t.groupOf[at], h)
-	for _, keepers := range t.groups {
+	round := own.beatenBy(t.zoneKeepersOf[at], h)
+	for _, keepers := range t.zoneKeepers {
 		better += min(len(keepers), round)
 		if own.beatenBy(keepers, h) > round { // the zone's keeper of that round is better
 			better++
@@ -130,7 +135,7 @@ func (t *Table) rank(variable wire.ID, at int) (better int) {
 }
 
 // beatenBy counts the keepers that come before r, for the hash of a variable.
-func (r ranked) beatenBy(keepers []keeper, h uint64) (n int) {
+func (r ranked) beatenBy(keepers []keeperEntry, h uint64) (n int) {
 	for _, k := range keepers {
 		if (ranked{mix(k.seed, h), k.at}).beats(r) {
 			n++

@@ -2,6 +2,11 @@ package view
 
 import "slices"
 
+// A cluster may have further ledgers beside ledger 0, each with replicas on a few silos. The leader of such a ledger fills
+// in a Roster now and then (package cluster/silo/internal/ledgers), and makes the one change that Next returns. So the Raft
+// configuration moves step by step to the silos that Ledgers.PlaceIn wants. Electorate (voters.go) does the same for the
+// logs that all silos have.
+
 // Roster is what the leader of one of several ledgers knows when it decides who has a replica.
 type Roster struct {
 	Table   *Table
@@ -62,7 +67,7 @@ func (r Roster) lives(id SiloID) bool {
 
 func (r Roster) answers(id SiloID) bool { return id == r.Leader || r.CaughtUp(id) }
 
-// voters counts the voters of which is holds.
+// voters counts the voters that satisfy is.
 func (r Roster) voters(is func(SiloID) bool) (n int) {
 	for _, s := range r.Servers {
 		if s.Voting && is(s.ID) {
@@ -94,7 +99,7 @@ func (r Roster) move() (VoterChange, bool) {
 	return VoterChange{}, false
 }
 
-// at adds a living member at its address, unless a replica has that.
+// at returns the change that adds a living member at its current address, unless a replica already has that address.
 func (r Roster) at(id SiloID) (VoterChange, bool) {
 	m, ok := r.Table.Member(id)
 	if !ok || !m.Alive() || slices.ContainsFunc(r.Servers, func(s Server) bool { return s.Addr == r.Addr(m) }) {
@@ -106,11 +111,12 @@ func (r Roster) at(id SiloID) (VoterChange, bool) {
 // demote takes the vote from one that is not wanted, from those that do not answer first.
 func (r Roster) demote() (VoterChange, bool) {
 	all, living := r.voters(anybody), r.voters(r.lives)
-	// Of two voters, one that is dead stops the other. Where a replacement is coming, that is the better cure.
+	// helps: a majority would be smaller without the dead voters. That counts only once all wanted silos vote,
+	// because until then a replacement is coming, which is the better cure.
 	helps := len(r.Wanted) > 0 && r.voters(r.wants) == len(r.Wanted) && living/2 != all/2
 	for _, answers := range []bool{false, true} {
 		for _, s := range r.Servers {
-			if !s.Voting || s.ID == r.Leader || r.wants(s.ID) || r.answers(s.ID) != answers || answers && r.thins(s.ID) {
+			if !s.Voting || s.ID == r.Leader || r.wants(s.ID) || r.answers(s.ID) != answers || answers && r.demotedLater(s.ID) {
 				continue
 			}
 			needless := all > r.Replicas || !r.lives(s.ID) && (helps || r.Gone(s.ID))
@@ -122,11 +128,12 @@ func (r Roster) demote() (VoterChange, bool) {
 	return VoterChange{}, false
 }
 
-// thins says that another voter should go first, because its zone has more voters. That may be the leader, which hands over.
-func (r Roster) thins(id SiloID) bool {
+// demotedLater says that another unwanted voter should go first, because its zone has more voters. That may be the leader,
+// which hands over.
+func (r Roster) demotedLater(id SiloID) bool {
 	voters := slices.DeleteFunc(slices.Clone(r.Servers), func(s Server) bool { return !s.Voting })
 	return r.Table.Zoned() && slices.ContainsFunc(voters, func(s Server) bool {
-		return !r.wants(s.ID) && r.Table.beside(s.ID, voters) > r.Table.beside(id, voters)
+		return !r.wants(s.ID) && r.Table.countInZone(s.ID, voters) > r.Table.countInZone(id, voters)
 	})
 }
 

@@ -6,7 +6,8 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// Share is some variables of a family: those whose keys hash to some slots.
+// Share selects the variables of a family whose keys hash to some slots. A dataflow host uses it to follow only the
+// variables that its own slots need.
 type Share struct {
 	Kind   string
 	Prefix string // of their keys; the rest of a key is hashed

@@ -7,7 +7,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/machine/sim"
 )
 
-// simLog is the view group's log as Raft keeps it: entries are committed by the leader of the newest term
+// simLog is the membership log as Raft keeps it: entries are committed by the leader of the newest term
 // while it reaches a majority, in the order in which it took them; what a leader had not committed may be
 // committed by the next, from the front. A leader that was replaced goes on proposing until it hears of
 // it, for nothing.

@@ -9,7 +9,7 @@ import (
 // Slots is the number of slots that the key space of a kind is divided into.
 const Slots = 4096
 
-// SiloID is the text of a silo's store id: it names a data directory, over all runs of the process.
+// SiloID is the text of a silo's store id: it names a data directory, over all incarnations of the silo.
 type SiloID string
 
 // mix is a finalizer over two words (Steele, Lea, Flood 2014, the one of SplitMix64): neighbouring slots

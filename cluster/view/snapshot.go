@@ -10,6 +10,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// This file encodes a Table for clients and tools, and the whole Registry for snapshots of the membership log. The put and
+// take functions are generated, in format_gen.go. A decoded table is checked, and then indexed like one that the Registry
+// has made.
+
 // maxSnapshot bounds what is read as a snapshot, in bytes.
 const maxSnapshot = 64 << 20
 
@@ -32,7 +36,7 @@ func appendRows(b []byte, n protowire.Number, rows *[Slots]row) []byte {
 
 // DecodeTable is the inverse of [Table.Append]. It takes what that makes, here or in a later build, whose new fields
 // it passes over; allocates in proportion to b, and copies what it keeps. Errors match [ErrMalformed].
-func DecodeTable(b []byte) (*Table, error) { return passing(b, tableShape, decodeTable) }
+func DecodeTable(b []byte) (*Table, error) { return decodeKnown(b, tableShape, decodeTable) }
 
 func decodeTable(b []byte) (*Table, error) {
 	t := &Table{}
@@ -66,7 +70,7 @@ func decodeRows(f wire.Field) (*[Slots]row, error) {
 	return rows, nil
 }
 
-// check finds what no log makes: a table that was made of bytes is used like any other.
+// check refuses a decoded table that no log could have made. The code that uses tables relies on these invariants.
 func (t *Table) check() error {
 	alive := map[seat]bool{0: true}
 	used := map[seat]bool{0: true}
@@ -125,7 +129,7 @@ func (g *Registry) Restore(r io.Reader) error {
 	if len(b) == 0 || len(b) > maxSnapshot || b[0] != formatV1 {
 		return fmt.Errorf("membership: snapshot: %w: of %d bytes, or not of a format that this version knows", ErrMalformed, len(b))
 	}
-	next, err := passing(b, snapshotShape, decodeSnapshot)
+	next, err := decodeKnown(b, snapshotShape, decodeSnapshot)
 	if err != nil {
 		return err
 	}

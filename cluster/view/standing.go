@@ -26,7 +26,7 @@ type Grant struct {
 //	err = s.Resume(now, g)          // after each wait inside a turn
 //	err = s.Reply(now, g)           // before the reply leaves
 //
-// each time of the newest Standing and at the newest reading of the clock. Between an answer and what is
+// Ask the newest Standing each time, with the newest reading of the clock. Between an answer and what is
 // done under it the process may stand still. A write that leaves late then meets the [Fence] of the
 // storage, which the next holder's load has raised; a call or a reply that leaves late says what was true
 // at the answer, while its caller was still waiting.
@@ -34,8 +34,8 @@ type Standing struct {
 	self   Run
 	seat   seat // 0: no member
 	table  *Table
-	until  time.Duration // 0: it had no lease yet
-	heard  uint64
+	until  time.Duration    // 0: it had no lease yet
+	heard  uint64           // the newest view that another silo has named; no turn starts while table is older
 	sealed map[Place]uint64 // and the tokens that they are sealed under
 	raised raised
 	hooks  hooks
@@ -133,7 +133,8 @@ func (s *Standing) Finishes(g Grant) bool {
 	return reason == Moving && g.Token != 0 && g.Token == s.raised.former(g.Kind, g.Slot)
 }
 
-// holds says where the slot of a grant is, and why it is not held under its token, if it is not.
+// holds returns the pool and slot of a grant if this silo holds the slot under the grant's token, and otherwise the reason
+// why not.
 func (s *Standing) holds(g Grant) (Place, Reason) {
 	p := s.table.kinds[g.Kind]
 	if p == nil {

@@ -11,7 +11,7 @@ import (
 // Table is one numbered view: who is a member, and who holds each slot. It is immutable; every node makes
 // the same ones of the same log.
 //
-// A slot is held for a *pool*, a group of kinds that the same members host. In a cluster whose silos all
+// A slot is held for a *pool*, a set of kinds that the same members host. In a cluster whose silos all
 // host everything there is one pool. A kind that only some silos host is in a pool of its own with all
 // others that just these host, and that pool's slots are dealt out among them alone. So a grain of any
 // kind is exclusive by the same rule: its slot of its pool has one holder, who changes by the log only.
@@ -27,14 +27,14 @@ type Table struct {
 
 	pools []*pool `pb:"3"` // by id
 	kinds map[string]*pool
-	seats map[seat]int // of the living
-	keep  []keeper     // those that variables are kept on, by ID
+	seats map[seat]int  // the index in Members of each living member
+	keep  []keeperEntry // those that variables are kept on, by ID
 
 	groupings map[string]wire.Grouping // of the kinds that have one
 
-	zoned   bool
-	groups  [][]keeper // the keepers of each zone; nil unless zoned
-	groupOf [][]keeper // that of each member's zone
+	zoned         bool
+	zoneKeepers   [][]keeperEntry // the keepers of each zone; nil unless zoned
+	zoneKeepersOf [][]keeperEntry // by index in Members: the keepers of that member's zone
 }
 
 // pool is the slots of some kinds. It is immutable once its table is made.
@@ -65,7 +65,7 @@ func (p Place) compare(o Place) int {
 // Row is what a view says about one slot.
 type Row struct {
 	Place
-	// Holder is the run that alone may serve the slot; the zero Run while nobody can.
+	// Holder is the incarnation that alone may serve the slot; the zero Run while nobody can.
 	Holder Run
 	// Token is the number of the view in which the holder acquired the slot. It only grows.
 	Token uint64
@@ -73,7 +73,7 @@ type Row struct {
 	Target Run
 }
 
-// Member returns the newest run of a store.
+// Member returns the newest incarnation of a store.
 func (t *Table) Member(id SiloID) (Member, bool) {
 	i, ok := t.find(id)
 	if !ok {
@@ -86,7 +86,7 @@ func (t *Table) find(id SiloID) (int, bool) {
 	return slices.BinarySearchFunc(t.Members, id, func(m Member, id SiloID) int { return cmp.Compare(m.ID, id) })
 }
 
-// Has returns a run that is alive.
+// Has returns the member that is this incarnation, if it is alive.
 func (t *Table) Has(r Run) (Member, bool) {
 	m, ok := t.Member(r.ID)
 	if !ok || m.Run != r || !m.Alive() {
@@ -204,7 +204,7 @@ func (t *Table) Kinds(pool uint64) []string {
 	return nil
 }
 
-// Held counts the slots that a run holds, over all pools, and how many of them are to move away.
+// Held counts the slots that an incarnation holds, over all pools, and how many of them are to move away.
 func (t *Table) Held(r Run) (held, moving int) {
 	m, ok := t.Has(r)
 	if !ok {
@@ -223,7 +223,7 @@ func (t *Table) Held(r Run) (held, moving int) {
 	return held, moving
 }
 
-// index makes what the table looks things up by.
+// index builds the lookup fields from Members and pools. It is the last step of making or decoding a table.
 func (t *Table) index() {
 	t.seats = make(map[seat]int, len(t.Members))
 	for i := range t.Members {
@@ -240,7 +240,7 @@ func (t *Table) index() {
 	t.keep = nil
 	for i := range t.Members {
 		if m := &t.Members[i]; m.Keeps() {
-			t.keep = append(t.keep, keeper{seedOf(m.ID), i})
+			t.keep = append(t.keep, keeperEntry{seedOf(m.ID), i})
 		}
 	}
 	t.indexZones()

@@ -6,7 +6,11 @@ import (
 	"slices"
 )
 
-// Server is one replica in the view group's configuration.
+// The Electorate decides who votes in the logs that all silos have: the membership log and ledger 0. The leader of each
+// fills one in (package cluster/silo/internal/membership), and makes the one change that Next returns. Next first sorts the
+// servers by their state (survey), and then tries its rules in order. voters_zones.go has the rules for zones.
+
+// Server is one replica in the Raft configuration of a log.
 type Server struct {
 	ID     SiloID
 	Addr   string // of its consensus listener
@@ -48,8 +52,8 @@ type Electorate struct {
 	Addr func(Member) string
 	// CaughtUp says whether a non-voter's log is near the leader's, so that its vote counts at once.
 	CaughtUp func(SiloID) bool
-	// Gone says that a store will not come back: an operator has expelled it, or this leader has waited for
-	// it as long as an operator allows, an hour unless that was configured, and has heard nothing. That
+	// Gone says that a store will not come back: an administrator has expelled it, or this leader has waited for
+	// it as long as the administrator allows, an hour unless that was configured, and has heard nothing. That
 	// time begins when the leader begins to lead and when the store is added, so that a store that was let
 	// in a moment ago, and whose Join is still under way, is not gone. Nil: no store ever is.
 	Gone func(SiloID) bool
@@ -76,7 +80,7 @@ type Electorate struct {
 // given a vote again.
 func (e Electorate) Next() (VoterChange, bool) {
 	s := e.survey()
-	for _, step := range []func(survey) (VoterChange, bool){e.add, e.drop, e.promote, e.bury, e.demote, e.exchange, e.promoteWanted} {
+	for _, step := range []func(survey) (VoterChange, bool){e.add, e.drop, e.promote, e.demoteDead, e.demote, e.exchange, e.promoteWanted} {
 		if c, ok := step(s); ok {
 			return c, true
 		}
@@ -86,13 +90,13 @@ func (e Electorate) Next() (VoterChange, bool) {
 
 // survey is the configuration as the view sees it.
 type survey struct {
-	servers map[SiloID]Server
-	serving []Server // voters that are members and stay; founders that have not come yet, too
-	leaving []Server // voters that leave
-	dead    []Server // voters whose last run has ended, and those that are gone
-	ready   []Server // non-voters that may be promoted
-	want    int      // voters
-	held    SiloID   // among serving, although it is dead: see hold
+	servers       map[SiloID]Server
+	serving       []Server // voters that are members and stay; founders that have not come yet, too
+	leaving       []Server // voters that leave
+	dead          []Server // voters whose last incarnation has ended, and those that are gone
+	ready         []Server // non-voters that may be promoted
+	want          int      // how many voters there should be
+	lostZoneVoter SiloID   // counted among serving, although it is dead: see keepLostZoneVote
 }
 
 func (e Electorate) survey() survey {
@@ -128,7 +132,7 @@ func (e Electorate) survey() survey {
 			s.ready = append(s.ready, v)
 		}
 	}
-	e.hold(&s)
+	e.keepLostZoneVote(&s)
 	return s
 }
 
@@ -161,7 +165,8 @@ func (e Electorate) promote(s survey) (VoterChange, bool) {
 	return VoterChange{PromoteVoter, v.ID, v.Addr}, true
 }
 
-// promoteWanted gives Wanted a vote beyond those that are wanted. Once it leads, demote takes that of another.
+// promoteWanted gives the silo that should lead an extra vote, beyond survey.want. Once it leads, demote takes another's
+// vote.
 func (e Electorate) promoteWanted(s survey) (VoterChange, bool) {
 	i := slices.IndexFunc(s.ready, func(v Server) bool { return v.ID == e.Wanted })
 	if i < 0 || !e.mayExchange(s) {
@@ -198,10 +203,10 @@ func (e Electorate) mayDemote(id SiloID) bool {
 	return id != e.Leader && dispensable(id, e.Servers, e.answers)
 }
 
-// bury takes the vote from dead voters that are gone, and from others where that lets more failures pass:
-// tolerated failures are those of the living beyond a majority of all. When all silos stop, all keep their votes, so that any
-// majority can start again.
-func (e Electorate) bury(s survey) (VoterChange, bool) {
+// demoteDead takes the vote from dead voters that are gone. It takes it from other dead voters if that makes the majority
+// smaller, so that the log survives more failures. When all silos stop, all keep their votes, so that any majority can start
+// again.
+func (e Electorate) demoteDead(s survey) (VoterChange, bool) {
 	living := len(s.serving) + len(s.leaving)
 	helps := len(s.serving) > 0 && living/2 != (living+len(s.dead))/2
 	for _, v := range s.dead {
@@ -221,11 +226,11 @@ func (e Electorate) demote(s survey) (VoterChange, bool) {
 	_, handsOver := e.Successor() // to Wanted, which keeps its vote as the leader
 	if len(s.serving) > s.want && len(s.dead) == 0 && s.allCame(e.Table) && !(handsOver && e.Wanted != "") {
 		candidates = slices.Clone(s.serving)
-		slices.SortStableFunc(candidates, func(a, b Server) int { return cmp.Compare(e.crowd(s, a.ID, 0), e.crowd(s, b.ID, 0)) })
+		slices.SortStableFunc(candidates, func(a, b Server) int { return cmp.Compare(e.zoneVoters(s, a.ID, 0), e.zoneVoters(s, b.ID, 0)) })
 		candidates = append(candidates, s.leaving...)
 	}
 	for _, v := range slices.Backward(candidates) {
-		if v.ID != s.held && e.mayDemote(v.ID) {
+		if v.ID != s.lostZoneVoter && e.mayDemote(v.ID) {
 			return VoterChange{Op: DemoteVoter, ID: v.ID}, true
 		}
 	}

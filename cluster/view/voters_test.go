@@ -8,8 +8,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// council is a cluster's members and the configuration of its log, for tests of who votes.
-type council struct {
+// membershipLog is a cluster's members and the configuration of its log, for tests of who votes.
+type membershipLog struct {
 	*log
 	servers []Server
 	leader  int
@@ -17,8 +17,8 @@ type council struct {
 	gone    map[SiloID]bool
 }
 
-func newCouncil(t testing.TB, founders int) *council {
-	c := &council{log: newLog(t), lagging: map[SiloID]bool{}, gone: map[SiloID]bool{}}
+func newMembershipLog(t testing.TB, founders int) *membershipLog {
+	c := &membershipLog{log: newLog(t), lagging: map[SiloID]bool{}, gone: map[SiloID]bool{}}
 	for n := range founders {
 		m := member(n, 1)
 		c.servers = append(c.servers, Server{m.ID, m.Addr, true})
@@ -26,7 +26,7 @@ func newCouncil(t testing.TB, founders int) *council {
 	return c
 }
 
-func (c *council) electorate() Electorate {
+func (c *membershipLog) electorate() Electorate {
 	return Electorate{Table: c.Table(), Servers: c.servers, Leader: member(c.leader, 1).ID,
 		Addr:     func(m Member) string { return m.Addr },
 		CaughtUp: func(id SiloID) bool { return !c.lagging[id] },
@@ -34,7 +34,7 @@ func (c *council) electorate() Electorate {
 }
 
 // settle makes all changes that there are to be made, and returns them.
-func (c *council) settle() (made []string) {
+func (c *membershipLog) settle() (made []string) {
 	for range 50 {
 		change, ok := c.electorate().Next()
 		if !ok {
@@ -70,7 +70,7 @@ func (c *council) settle() (made []string) {
 	return nil
 }
 
-func (c *council) voters() (n int) {
+func (c *membershipLog) voters() (n int) {
 	for _, s := range c.servers {
 		if s.Voting {
 			n++
@@ -81,7 +81,7 @@ func (c *council) voters() (n int) {
 
 func TestVotersOfAGrowingCluster(t *testing.T) {
 	t.Parallel()
-	c := newCouncil(t, 1)
+	c := newMembershipLog(t, 1)
 	for n, want := range []int{1, 2, 3, 3, 5, 5, 5, 5, 5} {
 		c.join(n, 1)
 		c.settle()
@@ -93,7 +93,7 @@ func TestVotersOfAGrowingCluster(t *testing.T) {
 // While founders have not come yet, nobody loses the vote that they were founded with.
 func TestFoundersWhoHaveNotComeKeepTheirVotes(t *testing.T) {
 	t.Parallel()
-	c := newCouncil(t, 3)
+	c := newMembershipLog(t, 3)
 	for n := range 3 {
 		require.Empty(t, c.settle())
 		c.join(n, 1)
@@ -106,7 +106,7 @@ func TestFoundersWhoHaveNotComeKeepTheirVotes(t *testing.T) {
 // taking it away would let no further failure pass.
 func TestDeadVoters(t *testing.T) {
 	t.Parallel()
-	c := newCouncil(t, 1)
+	c := newMembershipLog(t, 1)
 	for n := range 6 {
 		c.join(n, 1)
 		c.settle()
@@ -139,7 +139,7 @@ func TestDeadVoters(t *testing.T) {
 // before it gives its vote away.
 func TestLeaderIsNotBuried(t *testing.T) {
 	t.Parallel()
-	c := newCouncil(t, 3)
+	c := newMembershipLog(t, 3)
 	for n := range 3 {
 		c.join(n, 1)
 	}
@@ -153,7 +153,7 @@ func TestLeaderIsNotBuried(t *testing.T) {
 // Silo 1 restarts: it is dead to the view, and the leader's majority depends on it.
 func TestAVoteThatTheMajorityNeedsIsNotTaken(t *testing.T) {
 	t.Parallel()
-	c := newCouncil(t, 3)
+	c := newMembershipLog(t, 3)
 	for n := range 3 {
 		c.join(n, 1)
 	}
@@ -169,7 +169,7 @@ func TestAVoteThatTheMajorityNeedsIsNotTaken(t *testing.T) {
 
 func TestAllKeepTheirVotesWhenNobodyStays(t *testing.T) {
 	t.Parallel()
-	c := newCouncil(t, 3)
+	c := newMembershipLog(t, 3)
 	for n := range 3 {
 		c.join(n, 1)
 	}
@@ -182,7 +182,7 @@ func TestAllKeepTheirVotesWhenNobodyStays(t *testing.T) {
 // A store is removed when it is gone for good, and at no other time: it could not come back.
 func TestOnlyWhoIsGoneIsRemoved(t *testing.T) {
 	t.Parallel()
-	c := newCouncil(t, 3)
+	c := newMembershipLog(t, 3)
 	for n := range 4 {
 		c.join(n, 1)
 	}
@@ -207,7 +207,7 @@ func TestOnlyWhoIsGoneIsRemoved(t *testing.T) {
 // to remove it, not even where nobody can say who is gone.
 func TestStoresThatTheViewDoesNotKnowYetStay(t *testing.T) {
 	t.Parallel()
-	c := newCouncil(t, 2)
+	c := newMembershipLog(t, 2)
 	c.join(0, 1)
 	c.join(1, 1)
 	m := member(2, 1)
@@ -228,7 +228,7 @@ func TestStoresThatTheViewDoesNotKnowYetStay(t *testing.T) {
 
 func TestNewVotersHaveCaughtUp(t *testing.T) {
 	t.Parallel()
-	c := newCouncil(t, 1)
+	c := newMembershipLog(t, 1)
 	c.join(0, 1)
 	c.lagging[member(1, 1).ID] = true
 	c.join(1, 1)
@@ -240,7 +240,7 @@ func TestNewVotersHaveCaughtUp(t *testing.T) {
 // Who leaves gives its vote to another if there is one; else it keeps it, until it is known to be gone.
 func TestLeavingVoters(t *testing.T) {
 	t.Parallel()
-	c := newCouncil(t, 3)
+	c := newMembershipLog(t, 3)
 	for n := range 4 {
 		c.join(n, 1)
 	}
@@ -266,7 +266,7 @@ func TestLeavingVoters(t *testing.T) {
 
 func TestNewAddresses(t *testing.T) {
 	t.Parallel()
-	c := newCouncil(t, 2)
+	c := newMembershipLog(t, 2)
 	c.join(0, 1)
 	c.join(1, 1)
 	c.servers[1].Addr = "10.9.9.9:1"
@@ -278,7 +278,7 @@ func TestNewAddresses(t *testing.T) {
 // A voter that the view has forgotten, and that is gone, does not count as serving for ever.
 func TestAForgottenVoterLosesItsVote(t *testing.T) {
 	t.Parallel()
-	c := newCouncil(t, 3)
+	c := newMembershipLog(t, 3)
 	for n := range 3 {
 		c.join(n, 1, "k")
 	}

@@ -5,9 +5,12 @@ import (
 	"slices"
 )
 
-// What the Electorate does for zones. Without them each silo is a zone of its own, and none of this changes a choice.
+// These are the Electorate's rules for zones (see voters.go). They spread the voters so that the log survives the loss of a
+// zone, keep one vote for a lost zone, and move the lead to the zone that the silos want. Without zones each silo is a zone
+// of its own, and the spreading changes no choice.
 
-// evenVoters is how many voters survive the loss of a zone only if no zone has more than two.
+// evenVoters is the number of voters that needs an even spread: five survive the loss of a zone only if no zone has more
+// than two.
 const evenVoters = 5
 
 // spreadable lowers five voters to three where five would give one zone the majority, and three do not.
@@ -22,18 +25,18 @@ func (e Electorate) spreadable(want int) int {
 			sizes[e.Table.domainOf(m.ID)]++
 		}
 	}
-	seats := 0
+	votersAllowed := 0
 	for _, size := range sizes {
-		seats += min(size, want/2)
+		votersAllowed += min(size, want/2)
 	}
-	if len(sizes) >= 3 && seats < want {
+	if len(sizes) >= 3 && votersAllowed < want {
 		return 3
 	}
 	return want
 }
 
-// beside counts the servers in the zone of a silo.
-func (t *Table) beside(id SiloID, servers []Server) (n int) {
+// countInZone counts the servers in the zone of a silo.
+func (t *Table) countInZone(id SiloID, servers []Server) (n int) {
 	for _, v := range servers {
 		if t.domainOf(v.ID) == t.domainOf(id) {
 			n++
@@ -42,21 +45,24 @@ func (t *Table) beside(id SiloID, servers []Server) (n int) {
 	return n
 }
 
-// crowd is how many serving voters the zone of a silo has, with some more. The first of the leaders' zone counts as none, so
-// that zone always has one.
-func (e Electorate) crowd(s survey, id SiloID, more int) int {
-	n := e.Table.beside(id, s.serving) + more
+// zoneVoters is how many serving voters the zone of a silo would have after more were added. A single voter in the leaders'
+// zone counts as none, so that this zone is the first to get a voter and the last to lose it.
+func (e Electorate) zoneVoters(s survey, id SiloID, more int) int {
+	n := e.Table.countInZone(id, s.serving) + more
 	if zone := e.Table.ZoneOf(id); n == 1 && zone != "" && zone == e.Table.LeaderZone() {
 		return 0
 	}
 	return n
 }
 
-// hold lets one dead voter of a zone count as serving, while voters are lacking and no silo of a zone without voters can replace it.
-// It stays a keeper. So the variables of a lost zone are not all copied into the other zones. Of five voters four live, and one
-// more may fail. Of three none may, so such a voter is held only while it is Awaited.
-func (e Electorate) hold(s *survey) {
-	alone := func(v Server) bool { return e.Table.beside(v.ID, s.serving) == 0 }
+// keepLostZoneVote counts one dead voter of a zone without serving voters as serving. It does so while voters are lacking,
+// and no silo of a zone without voters is ready to replace it. A voter stays a keeper of variables, so the variables of the
+// lost zone are not all copied to the other zones.
+//
+// Of five voters four then live, and one more may fail. Of three voters none may fail, so there the dead voter counts only
+// while it is Awaited.
+func (e Electorate) keepLostZoneVote(s *survey) {
+	alone := func(v Server) bool { return e.Table.countInZone(v.ID, s.serving) == 0 }
 	if !e.Table.Zoned() || s.want < 3 || len(s.serving) >= s.want || len(e.Table.Staying()) < s.want-1 || slices.ContainsFunc(s.ready, alone) {
 		return
 	}
@@ -65,14 +71,14 @@ func (e Electorate) hold(s *survey) {
 		return bearable && e.Table.ZoneOf(v.ID) != "" && alone(v) && !e.gone(v.ID)
 	})
 	if i >= 0 {
-		s.held, s.serving = s.dead[i].ID, append(s.serving, s.dead[i])
+		s.lostZoneVoter, s.serving = s.dead[i].ID, append(s.serving, s.dead[i])
 		s.dead = slices.Delete(s.dead, i, i+1)
 	}
 }
 
 // candidate is the first ready server of the zone that has the fewest voters. There must be one.
 func (e Electorate) candidate(s survey) Server {
-	return slices.MinFunc(s.ready, func(a, b Server) int { return cmp.Compare(e.crowd(s, a.ID, 1), e.crowd(s, b.ID, 1)) })
+	return slices.MinFunc(s.ready, func(a, b Server) int { return cmp.Compare(e.zoneVoters(s, a.ID, 1), e.zoneVoters(s, b.ID, 1)) })
 }
 
 // exchange gives one more server a vote if that spreads the voters better. Then they are too many, and demote takes the vote of
@@ -82,7 +88,7 @@ func (e Electorate) exchange(s survey) (VoterChange, bool) {
 		return VoterChange{}, false
 	}
 	to := e.candidate(s)
-	crowded := func(v Server) bool { return v.ID != e.Leader && e.crowd(s, v.ID, 0) > e.crowd(s, to.ID, 1) }
+	crowded := func(v Server) bool { return v.ID != e.Leader && e.zoneVoters(s, v.ID, 0) > e.zoneVoters(s, to.ID, 1) }
 	if !slices.ContainsFunc(s.serving, crowded) {
 		return VoterChange{}, false
 	}

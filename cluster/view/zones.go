@@ -42,8 +42,8 @@ func (m *Member) KnowsZones() bool {
 
 // Zoned says whether zones count in this view: of the members that live or vote, one names a zone, and all know zones.
 //
-// An earlier build ends that when it joins, before it keeps anything. So replicas of variables go back to where that
-// build expects them in a view of their own, and it hears of them as of any earlier change.
+// When a build without zones joins, the view stops being zoned, before that silo keeps any variable. So replicas go back to
+// where that build expects them. That is a view of its own, which the build treats like any other change.
 func (t *Table) Zoned() bool { return t.zoned }
 
 // ZoneOf is the zone by which a silo is placed: "" if it names none, or while the view is not Zoned. Such a silo counts as
@@ -97,7 +97,7 @@ func (t *Table) domainOf(id SiloID) domain {
 
 // indexZones finds out whether zones count, and groups the keepers by them.
 func (t *Table) indexZones() {
-	t.zoned, t.groups, t.groupOf = false, nil, nil
+	t.zoned, t.zoneKeepers, t.zoneKeepersOf = false, nil, nil
 	named := false
 	for i := range t.Members {
 		if m := &t.Members[i]; m.Alive() || m.Voter {
@@ -110,36 +110,36 @@ func (t *Table) indexZones() {
 	if t.zoned = named; !named {
 		return
 	}
-	var groups [][]keeper
+	var zoneKeepers [][]keeperEntry
 	numbers := map[domain]int{}
 	for _, k := range t.keep {
 		d := t.domainOf(t.Members[k.at].ID)
 		if _, has := numbers[d]; !has {
-			numbers[d], groups = len(groups), append(groups, nil)
+			numbers[d], zoneKeepers = len(zoneKeepers), append(zoneKeepers, nil)
 		}
-		groups[numbers[d]] = append(groups[numbers[d]], k)
+		zoneKeepers[numbers[d]] = append(zoneKeepers[numbers[d]], k)
 	}
-	t.groups = groups
+	t.zoneKeepers = zoneKeepers
 	for i := range t.Members {
-		var own []keeper
+		var own []keeperEntry
 		if n, has := numbers[t.domainOf(t.Members[i].ID)]; has {
-			own = groups[n]
+			own = zoneKeepers[n]
 		}
-		t.groupOf = append(t.groupOf, own)
+		t.zoneKeepersOf = append(t.zoneKeepersOf, own)
 	}
 }
 
 // SameKeepers says whether two views keep variables on the same silos in the same zones. Then each variable has the same
 // replicas in both.
 func (t *Table) SameKeepers(o *Table) bool {
-	return slices.EqualFunc(t.keep, o.keep, func(a, b keeper) bool {
+	return slices.EqualFunc(t.keep, o.keep, func(a, b keeperEntry) bool {
 		id := t.Members[a.at].ID
 		return id == o.Members[b.at].ID && t.ZoneOf(id) == o.ZoneOf(id)
 	})
 }
 
-// MostReplicas is how many of its n replicas a variable has on some silos, at most. Those that are no keepers count as if
-// they were.
+// MostReplicas is the greatest number of a variable's n replicas that can lie on the given silos. Silos that are no keepers
+// count as if they were.
 func (t *Table) MostReplicas(n int, silos []SiloID) (most int) {
 	all, some := map[domain]int{}, map[domain]int{}
 	for _, k := range t.keep {
@@ -155,19 +155,19 @@ func (t *Table) MostReplicas(n int, silos []SiloID) (most int) {
 		return len(silos)
 	}
 	for round := 0; n > 0 && round < len(silos); round++ { // in each, every zone gives one replica
-		seats, theirs := 0, 0
+		zonesLeft, theirs := 0, 0
 		for d, size := range all {
 			if size > round {
-				seats++
+				zonesLeft++
 			}
 			if some[d] > round {
 				theirs++
 			}
 		}
-		most, n = most+min(theirs, n), n-seats
+		most, n = most+min(theirs, n), n-zonesLeft
 	}
 	return most
 }
 
 // Spreads says whether variables have other replicas in this view than a build without zones computes.
-func (t *Table) Spreads() bool { return len(t.groups) > 1 && len(t.groups) < len(t.keep) }
+func (t *Table) Spreads() bool { return len(t.zoneKeepers) > 1 && len(t.zoneKeepers) < len(t.keep) }

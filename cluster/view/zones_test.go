@@ -262,8 +262,8 @@ func TestVotersAreSpread(t *testing.T) {
 	_, changes := e.Next()
 	require.False(t, changes, "a voter does not answer")
 	r.elect()
-	heir, _ := r.electorate().Successor()
-	require.Equal(t, "b", r.zonesOf([]SiloID{heir}))
+	successor, _ := r.electorate().Successor()
+	require.Equal(t, "b", r.zonesOf([]SiloID{successor}))
 }
 
 func TestALostZoneKeepsItsVariables(t *testing.T) {
@@ -319,8 +319,8 @@ func TestALedgerStaysSpreadWhileItMoves(t *testing.T) {
 		roster.Servers = r.servers
 		if c, ok := roster.Next(); ok {
 			r.apply(c)
-		} else if heir, ok := roster.Successor(); ok {
-			roster.Leader = heir
+		} else if successor, ok := roster.Successor(); ok {
+			roster.Leader = successor
 		}
 		require.Equal(t, "abc", string(slices.Compact([]byte(r.zonesOf(r.voters())))))
 	}

@@ -15,6 +15,10 @@ import (
 	"github.com/zeebo/xxh3"
 )
 
+// Open calls check before pebble sees the directory. Pebble would silently lose data after some kinds of damage: a broken
+// end of a log or manifest, a missing log, or a missing marker file. check compares the logs and manifests with the marks
+// that were noted at each sync (pebblefs.go), and looks for the files that must be there.
+
 // SyncedFile holds the marks of pebble's logs and manifests. Pebble itself takes a damaged record at their end for
 // one that a crash cut short, and forgets it and, of a manifest, the tables that it names.
 const SyncedFile = "synced"
@@ -36,7 +40,7 @@ func numberOf(name string) uint64 {
 	return number
 }
 
-// check finds what is damaged or missing. Pebble misses its manifest and its tables by itself. Without the marker that names
+// check finds what is damaged or missing. Pebble itself notices a missing manifest or table. Without the marker that names
 // the manifest it would begin a new database and remove the old one, and without a log it would go on as if that were empty.
 // A missing log counts only if the manifest still needs it.
 func (d *FS) check() error {

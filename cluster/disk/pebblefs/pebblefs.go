@@ -1,6 +1,3 @@
-// Package pebblefs is the file system that pebble is given. It keeps a failure of the disk from pebble, and finds the damaged and
-// missing files that pebble would pass over.
-// It is an engine, and not for applications: see docs/stability.md.
 package pebblefs
 
 import (
@@ -74,7 +71,8 @@ func isTable(name string) bool {
 // tablePause is the time between two tries to create a table.
 const tablePause = 100 * time.Millisecond
 
-// writes is what a file is once it is opened for writing from its beginning.
+// writes wraps a file that pebble will write from its beginning. For a log or a manifest it drops the old mark, and starts a
+// checksum for new ones.
 func (d *FS) writes(f vfs.File, name string) *written {
 	w := &written{File: f, disk: d, name: name}
 	if base := d.FS.PathBase(name); hasRecords(base) {
@@ -213,13 +211,13 @@ type written struct {
 	disk *FS
 	name string
 
-	log string       // its name in the directory, where records are written to it
-	sum *xxh3.Hasher // of what was written to that, end bytes
+	log string       // its base name if it is a log or a manifest; else ""
+	sum *xxh3.Hasher // of the first end bytes; nil unless log is set
 	end int64
 }
 
-// do does an operation unless the disk has failed, and returns what pebble is told. It is told that a
-// table failed, because it would read it later and can make it anew, in memory.
+// do runs an operation unless the disk has failed, and returns the error that pebble is to see. Pebble sees a failure only
+// for a table: it would read the table later, and can make it anew, in memory.
 func (f *written) do(what string, operation func() error) error {
 	if !f.disk.failed() {
 		err := operation()

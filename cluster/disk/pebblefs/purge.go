@@ -16,8 +16,10 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/disk"
 )
 
-// Pebble keeps a deleted record in three ways: its value in an older table, its key in a tombstone, and that key in the manifest
-// if a table has ever begun or ended with it.
+// Purge serves erasure: it makes deleted records leave the disk. Pebble keeps a deleted record in three ways: its value in
+// an older table, its key in a tombstone, and that key in the manifest if a table has ever begun or ended with it. So Run
+// waits for older snapshots to close, and compacts the spans until they have no old tombstones. Then it makes pebble replace
+// its manifests and logs, and waits until the old files are gone.
 
 // ErrInUse says that a purge has waited in vain.
 var ErrInUse = errors.New("a backup or a long scan still reads the old states")
@@ -25,7 +27,7 @@ var ErrInUse = errors.New("a backup or a long scan still reads the old states")
 // A purge waits for readers of old tables for so many rounds.
 const purgeRounds, purgePause = 100, 300 * time.Millisecond
 
-// Purge removes deleted records from the files of a database. That needs a small MaxManifestFileSize, and has no range keys.
+// Purge removes deleted records from the files of a database. The database needs a small MaxManifestFileSize, and must have no range keys.
 type Purge struct {
 	DB  *pebble.DB
 	On  disk.FS
@@ -86,8 +88,9 @@ func (p Purge) merge(ctx context.Context, span pebble.KeyRange, gone bool, befor
 	return false, p.sink(ctx, span)
 }
 
-// sink compacts a span. Pebble leaves a table as it is if nothing above overlaps it. A deletion of range keys does, and deletes
-// nothing: a store has none.
+// sink forces a compaction of a span. Pebble would leave a table as it is if nothing above overlaps it. So sink first writes
+// a deletion of range keys over the span. That overlaps all its tables and deletes nothing, because these databases have no
+// range keys.
 func (p Purge) sink(ctx context.Context, span pebble.KeyRange) error {
 	if err := p.DB.RangeKeyDelete(span.Start, span.End, pebble.NoSync); err != nil {
 		return err
@@ -105,7 +108,7 @@ func (p Purge) mergeAll(ctx context.Context, span pebble.KeyRange) error {
 	})
 }
 
-// hasSunk says that no table of a span has a range key.
+// hasSunk says that no table of a span has a range key any more: the deletion that sink wrote is compacted away.
 func hasSunk(db *pebble.DB, span pebble.KeyRange) (bool, error) {
 	levels, err := db.SSTables(pebble.WithProperties(), pebble.WithKeyRangeFilter(span.Start, span.End))
 	return !slices.ContainsFunc(slices.Concat(levels...), func(t pebble.SSTableInfo) bool { return t.Properties.NumRangeKeys() > 0 }), err
@@ -135,8 +138,8 @@ func isClean(ctx context.Context, db *pebble.DB, span pebble.KeyRange, gone bool
 // padBytes is the length of a key after all tables.
 const padBytes = 32 << 10
 
-// pad flushes a tombstone of that key, and returns its sequence number. The manifest grows by it. Pebble has no other way to
-// make it begin a new one.
+// pad writes and flushes a tombstone with a very long key, and returns its sequence number. The key makes the manifest grow,
+// which is the only way to make pebble begin a new manifest.
 func (p Purge) pad() (pebble.SeqNum, error) {
 	db := p.DB
 	batch := db.NewBatch()

@@ -1,8 +1,3 @@
-// Package faults switches safety checks off, to prove that tests notice.
-// It is an engine, and not for applications: see docs/stability.md.
-//
-// The switches work only in a build with the tag faults. The tests of a package set a [Switch] of one machine or host.
-// The program chaos calls [Set] for a whole process.
 package faults
 
 import (
@@ -22,7 +17,7 @@ const (
 	Epoch     Fault = "epoch"     // tokens that are older than the newest that was seen are let in
 	Ownership Fault = "ownership" // a silo runs calls of grains that it does not own
 	Wait      Fault = "wait"      // a silo is removed before its lease must have run out
-	Reads     Fault = "reads"     // what a block has only read in its opener's turn is not validated
+	Reads     Fault = "reads"     // what a block has only read in the turn that opened it is not validated
 	Outcome   Fault = "outcome"   // a block that is asked about is called aborted, without logging that
 	Versions  Fault = "versions"  // a block that reads a state twice loads it again, validates the first version and changes the second
 	Order     Fault = "order"     // what blocks do to variables observes a replica, and not the blocks committed before

@@ -8,7 +8,10 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/machine/sim"
 )
 
-// lineage returns the messages that brought an outcome about, as the package's description says.
+// After a run has passed, Search asks here which messages to omit next. Both answers come from the simulator's history:
+// lineage follows the causes of one outcome backwards, and causalPast takes everything before any outcome (Options.Wide).
+
+// lineage returns the messages that brought an outcome about, as "Lineage" in doc.go says.
 func (r *Run[M]) lineage(o outcome) Set {
 	h, found, visited := r.history, map[int]bool{}, map[int]bool{}
 	var follow func(event int)

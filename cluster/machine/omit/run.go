@@ -37,7 +37,7 @@ type outcome struct {
 	fact string
 }
 
-// moment is a place in the history.
+// moment is a point in the history.
 type moment struct {
 	event int // that ran; sim.None for the test's own code
 	past  int // how many events had begun

@@ -7,6 +7,10 @@ import (
 	"slices"
 )
 
+// The search is breadth-first. It plays the scenario twice without omissions, to see that it is deterministic. Each run that
+// passes yields hypotheses with one more omitted message, taken from the lineage of its outcomes (lineage.go). The first run
+// that fails is shrunk to a smallest failing subset.
+
 // Options bound a search.
 type Options struct {
 	// Size is the largest number of messages that one run omits. Default 2.

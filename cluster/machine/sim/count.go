@@ -10,6 +10,9 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/machine"
 )
 
+// This file has what a test can observe of a simulation: the counts of messages by type and link, and the trace of the last
+// events, which a failed run prints.
+
 // Count is a number of messages and of their bytes.
 type Count struct{ Messages, Bytes int }
 

@@ -8,6 +8,10 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/machine"
 )
 
+// A recorded run (Sim.Record) notes each event with its cause, and each message with the event that sent it. Package omit
+// follows these links backwards, and chooses messages to lose. To keep such runs comparable, each node and each message
+// draws from a random source of its own.
+
 // None is the index of no event and of no message.
 const None = -1
 
@@ -21,7 +25,7 @@ type History[M any] struct {
 	streams map[stream]int // how many messages each has had
 	nodes   map[machine.NodeID]*rand.Rand
 	source  rand.PCG
-	way     *rand.Rand // over source
+	way     *rand.Rand // decides one message's delay, loss and duplication; send seeds its source anew for each
 }
 
 // Event is the arrival of a message, a timer or a completed write.
@@ -120,7 +124,7 @@ func (h *History[M]) begin(e event[M]) {
 	h.Running, h.Events = len(h.Events), append(h.Events, one)
 }
 
-// end notes that none does.
+// end notes that no event runs.
 func (h *History[M]) end() {
 	if h != nil {
 		h.Running = None

@@ -8,7 +8,11 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/machine"
 )
 
-// Handler is one run of a node.
+// This file is the life of a simulated node. The test adds, crashes, restarts and pauses it through Sim. Each start calls
+// the node's Boot with a new Env, through which that incarnation sends, sets timers and writes to its Disk. Timers and
+// completed writes carry the incarnation, so Sim.run drops them after a crash.
+
+// Handler is one incarnation of a node.
 type Handler[M any] interface {
 	// Receive takes a message that arrived. The sender may keep a reference to m, and m may arrive
 	// again: it must not be changed.
@@ -22,7 +26,7 @@ type HandlerFunc[M any] func(from machine.NodeID, m M)
 func (f HandlerFunc[M]) Receive(from machine.NodeID, m M) { f(from, m) }
 
 // Boot starts a node: it reads what env.Disk still holds, sets timers and returns what receives messages.
-// All that the former run of the node had in memory must be out of its reach.
+// All that the former incarnation of the node had in memory must be out of its reach.
 type Boot[M any] func(env *Env[M]) Handler[M]
 
 type node[M any] struct {
@@ -37,7 +41,7 @@ type node[M any] struct {
 	skew        time.Duration
 }
 
-// Env is what one run of a node sees of the world. It stays valid, without effect, after the run ended.
+// Env is what one incarnation of a node sees of the world. It stays valid, without effect, after that has ended.
 type Env[M any] struct {
 	sim         *Sim[M]
 	node        *node[M]
@@ -47,7 +51,7 @@ type Env[M any] struct {
 // ID is the node's id.
 func (e *Env[M]) ID() machine.NodeID { return e.node.id }
 
-// Incarnation names this run; each restart has a greater one.
+// Incarnation names this start of the node; each restart has a greater one.
 func (e *Env[M]) Incarnation() machine.Incarnation { return e.incarnation }
 
 // DiskNumber counts the disks that the node has had, from 1: it changes exactly when a crash lost one. A
@@ -63,7 +67,7 @@ func (e *Env[M]) Rand() *rand.Rand { return e.sim.randOf(e.node.id) }
 // Disk is what of the node survives a crash.
 func (e *Env[M]) Disk() *Disk { return e.node.disk }
 
-// Live says whether this run still goes on.
+// Live says whether this incarnation still goes on.
 func (e *Env[M]) Live() bool { return e.node.up && e.node.incarnation == e.incarnation }
 
 // Send sends m, which must not be changed any more. To an unknown node it panics.
@@ -73,12 +77,12 @@ func (e *Env[M]) Send(to machine.NodeID, m M) {
 	}
 }
 
-// After calls f after d, unless the run has ended by then.
+// After calls f after d, unless the incarnation has ended by then.
 func (e *Env[M]) After(d time.Duration, f func()) {
 	e.sim.schedule(event[M]{at: e.sim.now + max(d, 0), node: e.node, incarnation: e.incarnation, fn: f})
 }
 
-// Every calls f after d and then again every d, until the run ends.
+// Every calls f after d and then again every d, until the incarnation ends.
 func (e *Env[M]) Every(d time.Duration, f func()) {
 	if d <= 0 {
 		panic("sim: Every needs a positive period")
@@ -151,13 +155,13 @@ func (s *Sim[M]) AddNode(id machine.NodeID, boot Boot[M]) {
 // Up says whether the node runs; a paused one does.
 func (s *Sim[M]) Up(id machine.NodeID) bool { return s.node(id).up }
 
-// Incarnation is the incarnation of the node's current or last run.
+// Incarnation is the node's current or last incarnation.
 func (s *Sim[M]) Incarnation(id machine.NodeID) machine.Incarnation { return s.node(id).incarnation }
 
 // Disk is the disk of a node, also of one that is down.
 func (s *Sim[M]) Disk(id machine.NodeID) *Disk { return s.node(id).disk }
 
-// Crash ends the node's run and keeps its disk. Of the appends that were under way a random number, from
+// Crash ends the node's incarnation and keeps its disk. Of the appends that were under way a random number, from
 // the first on, is on it.
 func (s *Sim[M]) Crash(id machine.NodeID) {
 	n := s.node(id)
@@ -174,7 +178,7 @@ func (s *Sim[M]) Crash(id machine.NodeID) {
 	s.trace.add(traced[M]{at: s.now, what: "crash", to: id})
 }
 
-// Wipe ends the node's run and loses its disk.
+// Wipe ends the node's incarnation and loses its disk.
 func (s *Sim[M]) Wipe(id machine.NodeID) {
 	s.Crash(id)
 	n := s.node(id)

@@ -6,7 +6,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/machine"
 )
 
-// event is a message on its way (message is set) or a function to call, for a run of a node or, without
+// event is a message on its way (message is set) or a function to call, for an incarnation of a node or, without
 // one, for the test.
 type event[M any] struct {
 	at          time.Duration
@@ -21,7 +21,7 @@ type event[M any] struct {
 }
 
 // queue is a binary heap of events by time and, within one time, by the order of their coming. The
-// events stay where they are and the heap holds their places, so that sifting moves few bytes.
+// events stay where they are and the heap holds their indexes, so that sifting moves few bytes.
 type queue[M any] struct {
 	events []event[M]
 	free   []int32
@@ -32,7 +32,7 @@ type queue[M any] struct {
 type slot struct {
 	at    time.Duration
 	seq   uint64
-	place int32
+	index int32
 }
 
 func (a slot) before(b slot) bool { return a.at < b.at || a.at == b.at && a.seq < b.seq }
@@ -43,15 +43,15 @@ func (q *queue[M]) next() time.Duration { return q.heap[0].at }
 func (q *queue[M]) push(e event[M]) {
 	q.seq++
 	e.seq = q.seq
-	var place int32
+	var index int32
 	if n := len(q.free); n > 0 {
-		place, q.free = q.free[n-1], q.free[:n-1]
-		q.events[place] = e
+		index, q.free = q.free[n-1], q.free[:n-1]
+		q.events[index] = e
 	} else {
-		place = int32(len(q.events))
+		index = int32(len(q.events))
 		q.events = append(q.events, e)
 	}
-	q.heap = append(q.heap, slot{e.at, e.seq, place})
+	q.heap = append(q.heap, slot{e.at, e.seq, index})
 	for i := len(q.heap) - 1; i > 0; {
 		up := (i - 1) / 2
 		if !q.heap[i].before(q.heap[up]) {
@@ -63,7 +63,7 @@ func (q *queue[M]) push(e event[M]) {
 }
 
 func (q *queue[M]) pop() event[M] {
-	top := q.heap[0].place
+	top := q.heap[0].index
 	last := len(q.heap) - 1
 	q.heap[0] = q.heap[last]
 	q.heap = q.heap[:last]

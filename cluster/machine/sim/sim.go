@@ -148,7 +148,7 @@ func (s *Sim[M]) RunUntil(done func() bool, limit time.Duration) bool {
 	return done()
 }
 
-// run carries out an event, unless the node that it was meant for is gone or has become another run.
+// run carries out an event, unless the node that it was meant for is gone or has restarted.
 func (s *Sim[M]) run(e event[M]) {
 	if e.node == nil {
 		s.history.begin(e)
@@ -167,7 +167,7 @@ func (s *Sim[M]) run(e event[M]) {
 			return
 		}
 	} else if !n.up || e.incarnation != n.incarnation {
-		return // timers and completions end with the run that asked for them
+		return // timers and completions end with the incarnation that asked for them
 	}
 	if n.paused {
 		n.held = append(n.held, e)

@@ -1,24 +1,3 @@
-// Package tuning has the durations, thresholds and switches of the commit path.
-// It is an engine, and not for applications: see docs/stability.md.
-//
-// No result depends on them, and nodes need not agree on them.
-//
-// Only a build with the tag faults can change the values: by [Set], or by [Variable] in the environment.
-//
-// These stay constants, and have no field here:
-//
-//   - What all replicas of a ledger must agree on, such as how much of the past it keeps. That is format: another value
-//     would make replicas decide differently.
-//   - The sizes of messages and buffers, and commit.CutLife and link.MaxSlack, which bound fields of messages. Of the
-//     caches, only that of states has a field: StateCache=4000 leaves room for about 16 states.
-//   - How much a ledger keeps for quiet clients and for one principal.
-//   - The timeout and the pause with which a silo tells the ledger what it has stored.
-//   - The caps of growing pauses and streaks, the size from which a value gets a patch, and the heartbeat, which the time
-//     of an election bounds.
-//   - The bits of link.Mode that say what a block means: checks, read-only, validated and deletes. Tunings turn off what
-//     the other four do.
-//
-// A new mechanism gets a field, and must show its gain: see integration/bench/README.md.
 package tuning
 
 import "time"
@@ -33,11 +12,13 @@ const Variable = "MARTINELLI_TUNINGS"
 type Values struct {
 	// Locks, plans and reads.
 
-	// PassStreak is after how many smooth attempts a busy grain passes its lock on early. Successors fail with a failed version.
+	// PassStreak is after how many smooth attempts a busy grain releases its lock early. If an attempt fails, those that
+	// read its version fail too.
 	PassStreak uint32 `try:"0 1 1000"`
-	// WorthStreak is how many passes make up for a failure, and shorten that streak again. It only picks when to pass.
+	// WorthStreak is how many early releases make up for a failure, and shorten that streak again. It only picks when to
+	// release.
 	WorthStreak uint32 `try:"1 100000"`
-	// MaxPassed bounds the attempts that have passed one lock on and are not submitted. Further ones keep the lock.
+	// MaxPassed bounds the attempts that have released one lock early and are not submitted. Further ones keep the lock.
 	MaxPassed int `try:"1 100000"`
 	// WaryVersions is which version after a failure is the first that is read undecided, so that blocks do not carry a failure
 	// around for ever. The ledger validates either read.
@@ -46,13 +27,13 @@ type Values struct {
 	OutcomeTime time.Duration `try:"1ms 2s"`
 	// PlannedTries is how many attempts follow a block's plan, which saves aborts. Later ones keep their age, and cannot starve.
 	PlannedTries int `try:"0 1 20"`
-	// EnterTries is how often an attempt asks for places in lines. It then runs without, under the same locks.
+	// EnterTries is how often an attempt asks for positions in the grains' queues. It then runs without, under the same locks.
 	EnterTries int `try:"1 20"`
-	// EnterTime is how long a silo may take to give places. The attempt then runs without, too.
+	// EnterTime is how long a silo may take to give those positions. The attempt then runs without, too.
 	EnterTime time.Duration `try:"100us 3s"`
-	// WoundAfter is how long an attempt without a place spares younger planned ones. A wound only aborts an attempt.
+	// WoundAfter is how long an attempt without such a position spares younger planned ones. A wound only aborts an attempt.
 	WoundAfter time.Duration `try:"1us 500ms"`
-	// GiveWayAfter is how long it then keeps locks for which they may wait; each attempt doubles that. It then aborts.
+	// GiveWayAfter is how long that attempt then keeps locks which the planned ones may need; each attempt doubles that. It then aborts.
 	GiveWayAfter time.Duration `try:"100us 500ms"`
 	// RetryPause is by how much the random pause between attempts grows, to let others finish. The block keeps its age.
 	RetryPause time.Duration `try:"20us 10ms"`
@@ -114,7 +95,7 @@ type Values struct {
 	KeepLocksTime time.Duration `try:"0 1us 3s"`
 	// MaxHeld is how often a decision is sent while prepares are in its way. Then the attempt aborts.
 	MaxHeld int `try:"1 20"`
-	// TendTime is the time between rounds of recovery, which frees the states of abandoned prepares. The home ledger decides.
+	// TendTime is the time between rounds of recovery, which frees the states of abandoned prepares. The coordinating ledger decides.
 	TendTime time.Duration `try:"10ms 2s"`
 	// FollowTime is how often a ledger compares its clients with those of ledger 0, to free memory. Entries make the changes.
 	FollowTime time.Duration `try:"100ms 1m"`
@@ -166,7 +147,7 @@ type Values struct {
 
 	// Restarts.
 
-	// ProveCrash lets a restarted silo prove that its last run is dead, so that nobody waits for it. Without proof they wait.
+	// ProveCrash lets a restarted silo prove that its last incarnation is dead, so that nobody waits for it. Without proof they wait.
 	ProveCrash bool
 
 	// Messages and memory.

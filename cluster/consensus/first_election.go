@@ -6,12 +6,12 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// A follower stands for election when it has heard of no leader for Config.Heartbeat. In a group that has just been
-// founded there is none to hear of. So one founder tells another to stand at once, as a leader does that steps down. If
-// that fails nothing is lost: somebody stands when the time is over.
+// A follower starts an election when it has heard from no leader for Config.Heartbeat. A group that has just been founded
+// has no leader to wait for, and nor has a group with one voter. So Open starts their elections at once, with the functions
+// here. If that fails, the usual timeout still starts one.
 
-// callFirst has the first founder stand for election, as soon as it can have a majority. The second founder calls it, and
-// nobody else: whoever leads already would have to be elected again.
+// callFirst tells the first founder, by id, to start an election as soon as a majority is reachable. Only the second founder
+// does that: a second call could depose a leader that is already elected.
 func (g *Group) callFirst() {
 	defer g.tasks.Done()
 	founders := sorted(g.cfg.Founders)
@@ -29,7 +29,7 @@ func (g *Group) callFirst() {
 				up++
 			}
 		}
-		enough := up == len(founders) || up > len(founders)/2 && time.Since(began) > g.cfg.Heartbeat/4 // who is late hears of the leader late
+		enough := up == len(founders) || up > len(founders)/2 && time.Since(began) > g.cfg.Heartbeat/4 // wait a little for all: a late founder hears of the leader late
 		if there && enough && leaderless() {                                                           // dialling may have taken long
 			if err := g.callToStand(raft.ServerID(first.ID), raft.ServerAddress(first.Addr)); err != nil {
 				g.log.Debug("calling the first founder to stand for election", "founder", first.Addr, "error", err)
@@ -44,8 +44,8 @@ func (g *Group) callFirst() {
 	}
 }
 
-// standIfAlone has the only voter of a group stand for election at once. A short timeout for good would break the
-// connections to those who join later.
+// standIfAlone makes the only voter of a group start an election at once. A permanently short timeout would do that too, but
+// would break the connections to stores that join later.
 func (g *Group) standIfAlone() {
 	if members, _ := g.roster.members(); members.Self != Voter || members.Voters() > 1 {
 		return

@@ -14,35 +14,37 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/disk"
 )
 
-// A data directory can be copied, and restored from a copy: its id then says nothing of what it remembers. So each
-// opening of a directory is a run with a number, and as a run goes on it notes marks in the directory, each before
-// anybody is told of it. Stores remember the newest mark of each other store. A directory that does not remember a
-// mark that others were told of has gone back in time, or is a second copy: nobody speaks with it. One that lost
-// only what nobody was told of is not refused.
+// This file detects a data directory that was restored from an old copy, or copied and used twice. The store's id cannot
+// show that. So each opening of the directory is an incarnation with a number (Run). Now and then the silo saves a mark, a
+// growing time, in runs.json, and only then tells others of it (Store.Advance).
 //
-// Each start makes a mark, also that of a copy. So marks that a run makes while it serves count first: a copy that was
-// refused has no newer one at its next start, and displaces no directory that has one.
+// When two silos connect, each passes the other's Run to Store.Meet, which remembers the newest mark of each store. A
+// directory that lacks a mark that others know is an OldCopy. They refuse it, and it learns so by Store.Outdate. A directory
+// that has lost only marks that nobody knows is not refused.
+//
+// Every start makes a mark, also the start of a copy. So marks made while serving (Run.Served) are compared first. A refused
+// copy never serves, and so cannot displace the real directory by starting again.
 
-// Run is one opening of a store, as others are told of it.
+// Run is one incarnation of a store, that is, one opening of its directory, as others are told of it.
 type Run struct {
 	Store string `json:"store"`
-	// Number names the run. It is greater than every mark that the directory held before.
+	// Number names the incarnation. It is greater than every mark that the directory held before.
 	Number uint64 `json:"run,omitempty"`
-	// After is the newest mark that the directory held when the run began.
+	// After is the newest mark that the directory held when the incarnation began.
 	After uint64 `json:"after,omitempty"`
 	// Mark is the newest that it holds now: at least Number. Marks are times in nanoseconds, or greater.
 	Mark uint64 `json:"mark,omitempty"`
-	// Served is the newest mark that was made while a run served, and ServedBefore what that was when this run began. Both
-	// are 0 if the build does not note them.
+	// Served is the newest mark that was made while the silo served. ServedBefore is what Served was when this incarnation
+	// began. Both are 0 if the build does not note them.
 	Served       uint64 `json:"served,omitempty"`
 	ServedBefore uint64 `json:"servedBefore,omitempty"`
-	// Addr is where the run is reached.
+	// Addr is where the incarnation is reached.
 	Addr string `json:"addr,omitempty"`
-	// KnowsZones says that the run's build places by zones. No release before 811117a does.
+	// KnowsZones says that the incarnation's build places by zones. No release before 811117a does.
 	KnowsZones bool `json:"knowsZones,omitempty"`
 }
 
-// follows says whether r may speak for its store to those who know the run known of it.
+// follows says whether r is the incarnation known, or a successor that remembers all that known has told others.
 func (r Run) follows(known Run) bool {
 	switch {
 	case r.Number == known.Number:
@@ -57,7 +59,7 @@ func (r Run) follows(known Run) bool {
 type OldCopy struct {
 	Dir   string // empty where it is another silo's
 	Copy  Run    // what is refused
-	Known Run    // the run that others know
+	Known Run    // the incarnation that others know
 }
 
 func (e *OldCopy) Error() string {
@@ -70,8 +72,8 @@ func (e *OldCopy) Error() string {
 		where, e.Copy.Store, e.Known.Addr, time.Unix(0, int64(e.Known.Mark)).UTC().Format(time.DateTime), e.Copy.Store)
 }
 
-// runs is what a store remembers of its own runs and of others'. It is shared by the parts of a store.
-type runs struct {
+// incarnations is what a store remembers of its own incarnation and of those of other stores. The parts of a store share it.
+type incarnations struct {
 	on  disk.FS
 	dir string // empty: in memory
 
@@ -82,48 +84,48 @@ type runs struct {
 	self   Run
 	others map[string]Run // the newest of each store
 	old    *OldCopy       // set before outdated is closed
-	// witnesses are the stores that Places names, best first. Nil: those with the newest marks.
+	// witnesses are the ids of the stores that would recognise an old copy of this one, best first: see Places.
 	witnesses []string
 
 	outdated chan struct{}
 }
 
 const (
-	runsFile = "runs.json"
-	// runsKept bounds how many other stores are remembered. Those that were heard of last stay.
-	runsKept = 1 << 10
+	incarnationsFile = "runs.json"
+	// incarnationsKept bounds how many other stores are remembered. Those that were heard of last stay.
+	incarnationsKept = 1 << 10
 )
 
-// savedRuns is what runs.json holds.
-type savedRuns struct {
+// savedIncarnations is what runs.json holds.
+type savedIncarnations struct {
 	Self      Run      `json:"self"`
 	Others    []Run    `json:"others,omitempty"`
 	Witnesses []string `json:"witnesses,omitempty"`
 }
 
-func newRuns(on disk.FS, dir, id string) *runs {
-	return &runs{on: on, dir: dir, self: Run{Store: id}, others: map[string]Run{}, outdated: make(chan struct{})}
+func newIncarnations(on disk.FS, dir, id string) *incarnations {
+	return &incarnations{on: on, dir: dir, self: Run{Store: id}, others: map[string]Run{}, outdated: make(chan struct{})}
 }
 
-// loadRuns reads what a directory remembers; nothing where it was made by a build that did not note it.
-func loadRuns(on disk.FS, dir, id string) (*runs, error) {
-	r := newRuns(on, dir, id)
-	data, err := disk.Read(on, on.PathJoin(dir, runsFile), storeLimit)
+// loadIncarnations reads what a directory remembers; nothing where it was made by a build that did not note it.
+func loadIncarnations(on disk.FS, dir, id string) (*incarnations, error) {
+	r := newIncarnations(on, dir, id)
+	data, err := disk.Read(on, on.PathJoin(dir, incarnationsFile), storeLimit)
 	if errors.Is(err, fs.ErrNotExist) {
 		return r, nil
 	}
 	if err != nil {
 		return nil, fmt.Errorf("consensus: %w", err)
 	}
-	var saved savedRuns
+	var saved savedIncarnations
 	if data, err = disk.WithoutSum(data, "}\n"); err == nil {
 		err = json.Unmarshal(data, &saved)
 	}
 	if err != nil {
-		return nil, &Damaged{Dir: dir, Cause: fmt.Errorf("%s: %w", runsFile, err)}
+		return nil, &Damaged{Dir: dir, Cause: fmt.Errorf("%s: %w", incarnationsFile, err)}
 	}
 	if saved.Self.Store != id {
-		return nil, &Damaged{Dir: dir, Cause: fmt.Errorf("%s is of store %q, the directory of %q", runsFile, saved.Self.Store, id)}
+		return nil, &Damaged{Dir: dir, Cause: fmt.Errorf("%s is of store %q, the directory of %q", incarnationsFile, saved.Self.Store, id)}
 	}
 	r.self, r.witnesses = saved.Self, saved.Witnesses
 	for _, o := range saved.Others {
@@ -133,15 +135,15 @@ func loadRuns(on disk.FS, dir, id string) (*runs, error) {
 }
 
 // save makes durable what is known, with self in place of r.self. Both locks are held. It lets go of mu while it waits for the disk.
-func (r *runs) save(self Run) error {
+func (r *incarnations) save(self Run) error {
 	if r.dir != "" {
 		others := slices.SortedFunc(maps.Values(r.others), func(a, b Run) int { return compareIDs(Server{ID: a.Store}, Server{ID: b.Store}) })
-		data, err := json.MarshalIndent(savedRuns{self, others, r.witnesses}, "", "\t")
+		data, err := json.MarshalIndent(savedIncarnations{self, others, r.witnesses}, "", "\t")
 		if err != nil {
 			return fmt.Errorf("consensus: %w", err)
 		}
 		r.mu.Unlock()
-		err = disk.Replace(r.on, r.on.PathJoin(r.dir, runsFile), disk.WithSum(append(data, '\n')))
+		err = disk.Replace(r.on, r.on.PathJoin(r.dir, incarnationsFile), disk.WithSum(append(data, '\n')))
 		r.mu.Lock()
 		if err != nil {
 			return fmt.Errorf("consensus: saving the runs of the store: %w", err)
@@ -151,11 +153,11 @@ func (r *runs) save(self Run) error {
 	return nil
 }
 
-// Begin notes that a run of the store begins, at addr. Call it after OpenStore and before anybody is spoken to. The
-// number of the run is at least number; after is the newest number that the caller knows of an earlier run, for
+// Begin notes that an incarnation of the store begins, at addr. Call it after OpenStore and before anybody is spoken to. The
+// incarnation's number is at least number; after is the newest number that the caller knows of an earlier one, for
 // directories of builds that noted it elsewhere.
 func (s *Store) Begin(number, after uint64, addr string) (Run, error) {
-	r := s.runs
+	r := s.incarnations
 	r.saving.Lock()
 	defer r.saving.Unlock()
 	r.mu.Lock()
@@ -163,7 +165,7 @@ func (s *Store) Begin(number, after uint64, addr string) (Run, error) {
 	after = max(after, r.self.Mark)
 	number = max(number, after+1)
 	served := r.self.Served
-	if served == 0 { // it was never noted. A run that has made no mark may have been refused
+	if served == 0 { // it was never noted. An incarnation that has made no mark may have been refused
 		if served = r.self.After; r.self.Mark > r.self.Number {
 			served = r.self.Mark
 		}
@@ -173,14 +175,14 @@ func (s *Store) Begin(number, after uint64, addr string) (Run, error) {
 	return r.self, DiskError(r.dir, err)
 }
 
-// Advance notes a new mark of a run that serves. Tell the others of the run that it returns: a copy of the directory from
-// before is refused by those who were told.
-func (s *Store) Advance(now time.Time) (Run, error) { return s.runs.advance(now, true) }
+// Advance saves a new mark, for a silo that serves. Tell the other stores of the Run that it returns: they then refuse any
+// earlier copy of the directory.
+func (s *Store) Advance(now time.Time) (Run, error) { return s.incarnations.advance(now, true) }
 
-// AdvanceWaiting is Advance for a run that the others have not let serve yet. It may vote all the same.
-func (s *Store) AdvanceWaiting(now time.Time) (Run, error) { return s.runs.advance(now, false) }
+// AdvanceWaiting is Advance for an incarnation that the others have not let serve yet. It may vote all the same.
+func (s *Store) AdvanceWaiting(now time.Time) (Run, error) { return s.incarnations.advance(now, false) }
 
-func (r *runs) advance(now time.Time, serves bool) (Run, error) {
+func (r *incarnations) advance(now time.Time, serves bool) (Run, error) {
 	r.saving.Lock()
 	defer r.saving.Unlock()
 	r.mu.Lock()
@@ -194,17 +196,17 @@ func (r *runs) advance(now time.Time, serves bool) (Run, error) {
 	return r.self, err
 }
 
-// Run is the run of now. Its number is 0 before Begin.
+// Run is the current incarnation. Its number is 0 before Begin.
 func (s *Store) Run() Run {
-	s.runs.mu.Lock()
-	defer s.runs.mu.Unlock()
-	return s.runs.self
+	s.incarnations.mu.Lock()
+	defer s.incarnations.mu.Unlock()
+	return s.incarnations.self
 }
 
-// Meet takes what a run of another store says of itself. An *OldCopy says not to speak with it: tell it
-// OldCopy.Known, for its Outdate.
+// Meet checks and remembers what another store says of its incarnation. After an *OldCopy, do not speak with that store.
+// Send it OldCopy.Known, which it passes to its Outdate.
 func (s *Store) Meet(other Run) error {
-	r := s.runs
+	r := s.incarnations
 	news, err := r.meet(other)
 	if news {
 		r.saving.Lock()
@@ -216,8 +218,9 @@ func (s *Store) Meet(other Run) error {
 	return err
 }
 
-// meet says whether it has noted a new run. A new mark of a known run can wait until the next mark of this one saves it.
-func (r *runs) meet(other Run) (news bool, err error) {
+// meet returns news if it has noted a new incarnation, which must be saved now. A new mark of a known incarnation is saved
+// with this store's next mark.
+func (r *incarnations) meet(other Run) (news bool, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if other.Store == "" || len(other.Store) > maxStoreID {
@@ -228,7 +231,7 @@ func (r *runs) meet(other Run) (news bool, err error) {
 			return false, nil
 		}
 		known := r.self
-		known.Mark, known.Served = max(known.Mark, other.After+1), 0 // it runs, here: whatever the copy remembers is from before
+		known.Mark, known.Served = max(known.Mark, other.After+1), 0 // this store is running here, so the other is a copy whatever it remembers
 		return false, &OldCopy{Copy: other, Known: known}
 	}
 	known, met := r.others[other.Store]
@@ -247,7 +250,7 @@ func (r *runs) meet(other Run) (news bool, err error) {
 
 // Seen notes where another store answers.
 func (s *Store) Seen(id, addr string) {
-	r := s.runs
+	r := s.incarnations
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if known := r.others[id]; id != s.id && id != "" && len(id) <= maxStoreID && known.Addr != addr {
@@ -256,10 +259,11 @@ func (s *Store) Seen(id, addr string) {
 	}
 }
 
-// note is called under mu.
-func (r *runs) note(other Run) {
+// note remembers another store's incarnation, and forgets the store with the oldest mark if there are too many. The caller
+// holds mu.
+func (r *incarnations) note(other Run) {
 	r.others[other.Store] = other
-	if len(r.others) > runsKept {
+	if len(r.others) > incarnationsKept {
 		oldest := other
 		for _, o := range r.others {
 			if o.Mark < oldest.Mark {
@@ -272,21 +276,21 @@ func (r *runs) note(other Run) {
 
 // Where is the address at which another store was reached last, or "".
 func (s *Store) Where(id string) string {
-	s.runs.mu.Lock()
-	defer s.runs.mu.Unlock()
-	return s.runs.others[id].Addr
+	s.incarnations.mu.Lock()
+	defer s.incarnations.mu.Unlock()
+	return s.incarnations.others[id].Addr
 }
 
 // SetWitnesses notes which other stores would know an older copy of this one, best first. The next mark saves them.
 func (s *Store) SetWitnesses(ids []string) {
-	s.runs.mu.Lock()
-	defer s.runs.mu.Unlock()
-	s.runs.witnesses = ids
+	s.incarnations.mu.Lock()
+	defer s.incarnations.mu.Unlock()
+	s.incarnations.witnesses = ids
 }
 
 // Places are the addresses of up to n witnesses. If there are none, the stores with the newest marks stand in for them.
 func (s *Store) Places(n int) (addrs []string) {
-	r := s.runs
+	r := s.incarnations
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	ids := r.witnesses
@@ -301,10 +305,10 @@ func (s *Store) Places(n int) (addrs []string) {
 	return addrs
 }
 
-// Outdate takes what another store knows of this one, where that has refused it. It returns the *OldCopy that this
-// directory is, or nil where the other spoke of a run of before.
+// Outdate is called when another store has refused this one. known is the incarnation of this store that the other
+// remembers. Outdate returns an *OldCopy if this directory is one, and nil if known is only an earlier incarnation.
 func (s *Store) Outdate(known Run) error {
-	r := s.runs
+	r := s.incarnations
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if known.Store != s.id || r.self.follows(known) {
@@ -318,14 +322,14 @@ func (s *Store) Outdate(known Run) error {
 }
 
 // Outdated is closed once another store has refused this directory as an old copy: stop, and see OldCopy.
-func (s *Store) Outdated() <-chan struct{} { return s.runs.outdated }
+func (s *Store) Outdated() <-chan struct{} { return s.incarnations.outdated }
 
 // OldCopy is why the directory must not be used, or nil.
 func (s *Store) OldCopy() error {
-	s.runs.mu.Lock()
-	defer s.runs.mu.Unlock()
-	if s.runs.old == nil {
+	s.incarnations.mu.Lock()
+	defer s.incarnations.mu.Unlock()
+	if s.incarnations.old == nil {
 		return nil
 	}
-	return s.runs.old
+	return s.incarnations.old
 }

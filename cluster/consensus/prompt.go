@@ -6,8 +6,10 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Raft tells a follower of a commit with the next entries, or after Config.CommitLag. With Config.Prompt the leader does it at
-// once if no entry waits. It sends the request without entries that raft would send later, and pipeline.repeats drops that one.
+// This file implements Config.Prompt. Raft tells a follower of a commit only with the next entries, or after
+// Config.CommitLag. With Prompt, queue.settle announces a commit if no entry waits. The goroutine tell of each follower's
+// pipeline then sends a request without entries at once. Raft would send the same request later, and pipeline.repeats drops
+// that one.
 
 // commit is a batch that this replica has applied as the leader of its term. So it is durable here too.
 type commit struct {
@@ -34,14 +36,15 @@ func (c *commits) announce(term, index uint64) {
 	}
 }
 
-// raise has a request tell of the commit. One of another term may be about other entries.
+// raise lifts a request's commit index to this commit, but not beyond the request's entries. It leaves a request of another
+// term alone, because that may be about other entries.
 func (c *commit) raise(r *raft.AppendEntriesRequest) {
 	if r.Term == c.term {
 		r.LeaderCommitIndex = max(r.LeaderCommitIndex, min(c.index, r.PrevLogEntry+uint64(len(r.Entries))))
 	}
 }
 
-// tell sends the commits after c, until the pipeline ends. A slow follower holds up only its own.
+// tell sends the commits after c to the follower, until the pipeline ends. A slow follower delays no other.
 func (p *pipeline) tell(c *commit) {
 	for {
 		select {

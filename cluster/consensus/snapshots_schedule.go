@@ -7,28 +7,30 @@ import (
 	"time"
 )
 
-// due tells when a snapshot is worth its cost: when the log since the last one takes as long to read as that. So the
-// directory, and the time that a restart takes, stay in proportion to the state, whatever the size of entries; and a
+// snapshotSchedule decides when the next snapshot is due: when the log since the last snapshot takes as long to read as that
+// snapshot. So the directory and the time of a restart stay in proportion to the state, whatever the size of entries. And a
 // large state is not written again and again for few changes.
-type due struct {
+//
+// machine.Apply calls add for each batch, which wakes Group.takeSnapshots. Raft's own threshold is turned off.
+type snapshotSchedule struct {
 	least int64 // Config.SnapshotAfter
 
 	mu     sync.Mutex
 	logged int64   // cost of the log since the newest snapshot
-	last   int64   // bytes of that
-	late   float64 // a share of the cost; replicas apply the same entries, and should not all write at once
+	last   int64   // size of the newest snapshot, in bytes
+	late   float64 // random share, below a half, that is added to the threshold, so that replicas do not all write at once
 	wake   chan struct{}
 }
 
 // batchCost is what a batch costs at a restart beside its bytes: the time in which a kilobyte is read.
 const batchCost = 1 << 10
 
-func newDue(least int64) *due {
-	return &due{least: least, late: rand.Float64() / 2, wake: make(chan struct{}, 1)} // one: nobody counts them
+func newSnapshotSchedule(least int64) *snapshotSchedule {
+	return &snapshotSchedule{least: least, late: rand.Float64() / 2, wake: make(chan struct{}, 1)} // one pending wake is enough
 }
 
 // add counts a batch that was applied.
-func (d *due) add(size int) {
+func (d *snapshotSchedule) add(size int) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.logged += int64(size) + batchCost
@@ -41,33 +43,33 @@ func (d *due) add(size int) {
 }
 
 // force makes a snapshot due with the next batch.
-func (d *due) force() {
+func (d *snapshotSchedule) force() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.logged += 2 * max(d.least, d.last)
 }
 
 // reached says whether a snapshot is due. d.mu is held.
-func (d *due) reached() bool {
+func (d *snapshotSchedule) reached() bool {
 	return float64(d.logged) >= float64(max(d.least, d.last))*(1+d.late)
 }
 
-// still says the same of now: wake may be of before the last snapshot.
-func (d *due) still() bool {
+// still says whether a snapshot is due now. A wake may be left over from before the last snapshot.
+func (d *snapshotSchedule) still() bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.reached()
 }
 
-// now is what a snapshot that is captured now covers.
-func (d *due) now() int64 {
+// now returns the cost of the log that a snapshot captured now would cover. The caller later passes it to taken.
+func (d *snapshotSchedule) now() int64 {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.logged
 }
 
-// taken notes that there is a snapshot of so many bytes, which covers what now said; all, if it came from elsewhere.
-func (d *due) taken(size, covers int64) {
+// taken notes a new snapshot of size bytes. covers is what now returned at its capture, or at its restore.
+func (d *snapshotSchedule) taken(size, covers int64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.logged, d.last, d.late = max(0, d.logged-covers), size, rand.Float64()/2
@@ -92,7 +94,7 @@ func (c *counted) Write(b []byte) (int, error) {
 	return n, err
 }
 
-// takeSnapshots takes those that are due, until the group closes.
+// takeSnapshots takes each snapshot that is due, until the group closes.
 func (g *Group) takeSnapshots() {
 	defer g.tasks.Done()
 	for {

@@ -7,6 +7,11 @@ import (
 	"time"
 )
 
+// The Keeper is the state machine of one incarnation of a silo. The host steps it under one lock. On each Tick it asks the
+// leader for what is still missing: to join, to renew, to become active, to release slots or to leave. From each Applied it
+// learns its lease and its slots, and seals those that have another target. After each Step, publish makes the Standing that
+// calls are checked against.
+
 // Input is what the machines of this package take: [Keeper], [Lead] and [Detector]. Each says in its
 // comment which of them it takes; it ignores the others.
 type Input interface{ input() }
@@ -48,7 +53,7 @@ type (
 	Seal struct{ Rows []Row }
 	// Serving says that the silo is active.
 	Serving struct{}
-	// Ended says that the run is no member any more. If it was removed, the host drops all activations
+	// Ended says that the incarnation is no member any more. If it was removed, the host drops all activations
 	// and may join again as a new incarnation; otherwise the silo has left.
 	Ended struct{ Removed bool }
 )
@@ -61,7 +66,7 @@ func (Ended) effect()   {}
 
 // KeeperConfig says which silo a Keeper is the machine of.
 type KeeperConfig struct {
-	// Member is the silo as it joins: a run that never was before, with its address, kinds, labels and
+	// Member is the silo as it joins: a new incarnation, with its address, kinds, labels and
 	// versions. See NewJoin for what is refused.
 	Member Member
 	Times  Times
@@ -74,7 +79,7 @@ type KeeperConfig struct {
 	MaxSealed int
 }
 
-// Keeper is a silo's side of the view group: it joins, renews the lease, and takes and gives slots. It
+// Keeper is a silo's side of the membership log: it joins, renews the lease, and takes and gives slots. It
 // takes Tick, Applied, Heard, Started, Stop and Drained, and returns Ask, Gained, Seal, Serving and Ended.
 //
 // A slot moves in three steps: the holder seals it, releases it when it is drained, and its target
@@ -87,13 +92,13 @@ type Keeper struct {
 	hooks hooks
 
 	table     *Table
-	member    Member // zero before the run is a member, and after
+	member    Member // zero before the incarnation is a member, and after; so seat 0 means no member
 	ended     bool
-	heard     uint64
+	heard     uint64 // the newest view that another silo has named
 	started   bool
 	stopping  bool
 	asked     time.Duration // last Join, Ready, Leave or Left
-	asking    Command
+	asking    Command       // what was asked for then; nil: nothing is outstanding
 	sealed    map[Place]*sealing
 	raised    raised
 	unscanned bool // the table may have rows to seal
@@ -107,7 +112,7 @@ type sealing struct {
 	asked   time.Duration // when its release was asked for last; negative: never
 }
 
-// NewKeeper returns the machine of a run that is no member yet. Errors say what is wrong with cfg.Member.
+// NewKeeper returns the machine of an incarnation that is no member yet. Errors say what is wrong with cfg.Member.
 func NewKeeper(cfg KeeperConfig) (*Keeper, error) {
 	join, err := NewJoin(cfg.Member)
 	if err != nil {
@@ -162,6 +167,7 @@ func (k *Keeper) Step(now time.Duration, in Input, out []Effect) []Effect {
 	return out
 }
 
+// applied takes the renewals and the view of one entry. resealed says that the set of sealed slots has changed.
 func (k *Keeper) applied(now time.Duration, a Applied, out []Effect) (_ []Effect, resealed bool) {
 	for _, r := range a.Renewed {
 		if r.Run == k.join.Member.Run {
@@ -200,7 +206,7 @@ func (k *Keeper) applied(now time.Duration, a Applied, out []Effect) (_ []Effect
 	return out, resealed
 }
 
-// sealRaised seals all rows of this run whose tokens a merge has raised. No bound applies: nothing may begin in them.
+// sealRaised seals all rows of this silo whose tokens a merge has raised. No bound applies: nothing may begin in them.
 func (k *Keeper) sealRaised() (rows []Row) {
 	for _, kind := range slices.Sorted(maps.Keys(k.raised)) {
 		p := k.table.kinds[kind]
@@ -219,7 +225,7 @@ func (k *Keeper) sealRow(p *pool, slot int) Row {
 	return row
 }
 
-// end ends the run, old being the last view that had it as a member, if one had.
+// end ends the incarnation, old being the last view that had it as a member, if one had.
 func (k *Keeper) end(old *Table, out []Effect) []Effect {
 	held, _ := old.Held(k.join.Member.Run)
 	out = append(out, Ended{Removed: k.member.State != Leaving || held > 0})
@@ -229,7 +235,7 @@ func (k *Keeper) end(old *Table, out []Effect) []Effect {
 	return out
 }
 
-// gained lists the rows that the newest view gives this run and old did not.
+// gained lists the rows that the newest view gives this silo and old did not.
 func (k *Keeper) gained(old *Table) (rows []Row) {
 	for _, p := range k.table.pools {
 		was := old.kinds[p.kinds[0]] // not by its id: the pool may be a part of one, or made of several

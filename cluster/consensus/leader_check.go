@@ -10,17 +10,20 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/machine/tuning"
 )
 
-// questions confirms an idle leader without an entry: a majority answers a heartbeat of its term (Ongaro's dissertation,
-// section 6.4). The heartbeats are sent for that purpose, after the call. Raft's VerifyLeader also counts answers to
-// earlier ones.
-type questions struct {
+// This file is the fast path of ReadIndex. An idle leader confirms that it still leads without writing an entry: a majority
+// answers a heartbeat of its term (Ongaro's dissertation, section 6.4). The heartbeats must be sent after the call. Raft's
+// VerifyLeader is not used, because it also counts answers to earlier ones. So callers share the next round of heartbeats,
+// never the running one. If the round fails, ReadIndex falls back to a batch.
+
+// leaderChecks has the rounds of heartbeats that confirm a leader. One goroutine, runCheckRounds, runs them one at a time.
+type leaderChecks struct {
 	mu      sync.Mutex
-	next    *round // has not begun; callers join it
+	next    *checkRound // has not begun; callers join it
 	running bool
-	busy    map[raft.ServerID]bool // have not answered an earlier round
+	busy    map[raft.ServerID]bool // voters that have not answered an earlier round
 }
 
-type round struct {
+type checkRound struct {
 	done chan struct{}
 	term uint64 // that a majority has confirmed; 0: none
 }
@@ -32,19 +35,19 @@ func (g *Group) confirmIdle(ctx context.Context) (position uint64, ok bool) {
 	if tuning.Get().QuestionTime == 0 || g.isClosed() || g.proposable() != nil || !g.queue.empty() {
 		return 0, false
 	}
-	q := &g.questions
+	q := &g.leaderChecks
 	q.mu.Lock()
 	if q.running && g.net.distant.Load() { // the next round would begin up to a round trip later, and a batch leaves now
 		q.mu.Unlock()
 		return 0, false
 	}
 	if q.next == nil {
-		q.next = &round{done: make(chan struct{})}
+		q.next = &checkRound{done: make(chan struct{})}
 	}
 	r := q.next
 	if !q.running {
 		q.running = true
-		go g.askRounds()
+		go g.runCheckRounds()
 	}
 	q.mu.Unlock()
 	select {
@@ -55,9 +58,9 @@ func (g *Group) confirmIdle(ctx context.Context) (position uint64, ok bool) {
 	}
 }
 
-// askRounds ends when nobody waits.
-func (g *Group) askRounds() {
-	q := &g.questions
+// runCheckRounds runs one round after another, until no caller waits for the next.
+func (g *Group) runCheckRounds() {
+	q := &g.leaderChecks
 	for {
 		q.mu.Lock()
 		r := q.next
@@ -90,7 +93,7 @@ func (g *Group) majorityFollows(term uint64) bool {
 	}
 	limit := tuning.Get().QuestionTime
 	if g.net.distant.Load() {
-		limit *= distantQuestions
+		limit *= distantCheckFactor
 	}
 	late := time.NewTimer(limit)
 	defer late.Stop()
@@ -110,13 +113,14 @@ func (g *Group) majorityFollows(term uint64) bool {
 	return false
 }
 
-// follows asks one voter, unless that still owes an answer.
+// follows asks one voter whether it is still in the term. A voter that owes an earlier answer is not asked, and counts as
+// no.
 func (g *Group) follows(s raft.Server, term uint64) bool {
 	self := raft.ServerID(g.cfg.Self.ID)
 	if s.ID == self {
 		return g.raft.CurrentTerm() == term
 	}
-	q := &g.questions
+	q := &g.leaderChecks
 	q.mu.Lock()
 	owes := q.busy[s.ID]
 	if q.busy == nil {

@@ -68,7 +68,7 @@ func TestRunsFollowEachOther(t *testing.T) {
 	require.NoError(t, err)
 	require.ErrorAs(t, meet(open(live), 300, "c:1"), &old)
 	require.NoError(t, s.OldCopy())
-	require.NoError(t, s.Outdate(peer.runs.others[s.ID()]), "what others know of the run itself says nothing against it")
+	require.NoError(t, s.Outdate(peer.incarnations.others[s.ID()]), "what others know of the run itself says nothing against it")
 	require.NoError(t, s.Close())
 
 	// Others remember it over their own restart.
@@ -184,7 +184,7 @@ func TestTheFirstServedMarkOfAnUpgradedDirectory(t *testing.T) {
 	} {
 		s, err := OpenStore("")
 		require.NoError(t, err)
-		require.NoError(t, s.runs.save(c.last))
+		require.NoError(t, s.incarnations.save(c.last))
 		run, err := s.Begin(40, 0, "c:1")
 		require.NoError(t, err)
 		require.Equal(t, []uint64{c.want, c.want}, []uint64{run.Served, run.ServedBefore}, name)
@@ -201,7 +201,7 @@ func TestRunsOfOtherBuilds(t *testing.T) {
 	require.NoError(t, err)
 	require.EqualValues(t, 6, run.After)
 	require.NoError(t, s.Close())
-	require.NoError(t, os.WriteFile(filepath.Join(dir, runsFile), []byte("{"), 0o600))
+	require.NoError(t, os.WriteFile(filepath.Join(dir, incarnationsFile), []byte("{"), 0o600))
 	_, err = OpenStore(dir)
 	require.ErrorAs(t, err, new(*Damaged))
 }
@@ -287,8 +287,8 @@ func (m *MemoryStore) copied(t *testing.T) *MemoryStore {
 
 // copied returns a copy of what a store remembers.
 func (s *Store) copied() *Store {
-	out := &Store{id: s.id, state: s.now(), runs: newRuns(nil, "", s.id), unlock: s.unlock}
-	out.runs.self = s.Run()
+	out := &Store{id: s.id, state: s.now(), incarnations: newIncarnations(nil, "", s.id), unlock: s.unlock}
+	out.incarnations.self = s.Run()
 	return out
 }
 
@@ -317,9 +317,9 @@ func TestOldCopyDoesNotVote(t *testing.T) {
 				c.start(victim)
 				for _, i := range []int{lead, away} { // have heard that it runs again
 					eventually(t, func() bool {
-						c.ids[i].runs.mu.Lock()
-						defer c.ids[i].runs.mu.Unlock()
-						return unguarded || c.ids[i].runs.others[c.founders[victim].ID].Number == c.ids[victim].Run().Number
+						c.ids[i].incarnations.mu.Lock()
+						defer c.ids[i].incarnations.mu.Unlock()
+						return unguarded || c.ids[i].incarnations.others[c.founders[victim].ID].Number == c.ids[victim].Run().Number
 					})
 				}
 				c.kill(away)

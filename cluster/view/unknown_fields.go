@@ -2,10 +2,10 @@ package view
 
 import "google.golang.org/protobuf/encoding/protowire"
 
-// Later builds may add fields to what is told here. Decoders pass over those that they do not know: what they decode
-// is the rest, in its canonical form. Replicas still make the same tables, because a build writes a new field only
-// when every member knows it (see [Table.Format]). A command that is not known is refused: what it does would be
-// missing here.
+// Later builds may add fields to this package's messages, but its decoders accept only the exact bytes that this build would
+// write. So when decoding fails, decodeKnown strips the unknown fields and tries again. Replicas still make the same tables,
+// because a build writes a new field only when every member knows it (see [Table.Format]). An unknown command is not
+// stripped but refused, because its effect would be missing here.
 
 // shape lists the fields of a message that this build knows, each with the shape of the message in it, if there is one.
 type shape map[protowire.Number]shape
@@ -32,9 +32,9 @@ var (
 	voteShape     = shape{afterFormat: nil, 1: runShape, 2: runShape, 3: nil}
 )
 
-// known returns b without the fields that are not in the shape, and b itself where there are none, or where it is
+// withoutUnknown returns b without the fields that are not in the shape. It returns b itself if there are none, or if b is
 // malformed.
-func known(b []byte, s shape) []byte {
+func withoutUnknown(b []byte, s shape) []byte {
 	rest := b
 	if _, is := s[afterFormat]; is && len(b) > 0 {
 		rest = b[1:]
@@ -54,7 +54,7 @@ func known(b []byte, s shape) []byte {
 		switch {
 		case inner != nil && typ == protowire.BytesType:
 			body, _ := protowire.ConsumeBytes(rest[tag:])
-			kept = protowire.AppendBytes(append(kept, rest[:tag]...), known(body, inner))
+			kept = protowire.AppendBytes(append(kept, rest[:tag]...), withoutUnknown(body, inner))
 		case is || all:
 			kept = append(kept, rest[:tag+value]...)
 		}
@@ -66,11 +66,12 @@ func known(b []byte, s shape) []byte {
 	return kept
 }
 
-// passing decodes b, without what is not known where that is what is wrong with it.
-func passing[T any](b []byte, s shape, decode func([]byte) (T, error)) (T, error) {
+// decodeKnown decodes b. If that fails, it tries again without the unknown fields, and keeps the first error if that fails
+// too.
+func decodeKnown[T any](b []byte, s shape, decode func([]byte) (T, error)) (T, error) {
 	v, err := decode(b)
 	if err != nil {
-		if k := known(b, s); len(k) < len(b) {
+		if k := withoutUnknown(b, s); len(k) < len(b) {
 			if v, err := decode(k); err == nil {
 				return v, nil
 			}

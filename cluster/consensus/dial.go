@@ -11,8 +11,13 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// peerAt names a store with its address. Raft keeps connections by what it dials, and one may lead to where a store has
-// moved. Kept by the address alone, it would serve the next store at that address too: one replica would count twice.
+// This file makes the outgoing connections of a replica. Raft dials through stream.Dial (transport.go), which calls find. A
+// peer is named by its store id and its address. find tries the address where the store was last reached, and then the one
+// in the log. Each connection passes Config.Guard, and then the greeting.
+
+// peerAt returns "<id> at <addr>", the name by which raft dials a peer. Raft pools connections by that name, and a
+// connection may lead to a store's new address. Pooled by the old address alone, it would also serve the next store at that
+// address, and one replica would count twice.
 func peerAt(id raft.ServerID, addr raft.ServerAddress) raft.ServerAddress {
 	return raft.ServerAddress(id) + peerSeparator + addr
 }
@@ -32,27 +37,27 @@ func (t *transport) TimeoutNow(id raft.ServerID, target raft.ServerAddress, args
 	return t.NetworkTransport.TimeoutNow(id, peerAt(id, target), args, resp)
 }
 
-// find connects to a peer, or to the member that the log has at an address: there, or where that store was reached last.
-// All members may have moved at once, and then nobody is left to log the new addresses.
+// find connects to a peer, which is a result of peerAt or a member's plain address. It tries the address from Config.Locate
+// first: all members may have moved at once, and then no leader can log the new addresses.
 func (s *stream) find(peer string, timeout time.Duration) (net.Conn, error) {
 	store, addr, named := strings.Cut(peer, peerSeparator)
 	if !named {
 		store, addr = s.roster.at(peer), peer
 	}
-	places := []string{addr}
+	addrs := []string{addr}
 	if s.locate != nil && store != "" {
 		if last := s.locate(store); last != "" && last != addr {
-			places = []string{last, addr}
+			addrs = []string{last, addr}
 		}
 	}
 	var failed error
 	until := time.Now().Add(timeout)
-	for i, place := range places {
-		c, err := s.connect(place, store, time.Until(until)/time.Duration(len(places)-i))
+	for i, at := range addrs {
+		c, err := s.connect(at, store, time.Until(until)/time.Duration(len(addrs)-i))
 		if err == nil {
 			return c, nil
 		}
-		failed = errors.Join(failed, fmt.Errorf("raft connection to %s: %w", place, err))
+		failed = errors.Join(failed, fmt.Errorf("raft connection to %s: %w", at, err))
 	}
 	return nil, failed
 }

@@ -5,9 +5,10 @@ import (
 	"sync"
 )
 
-// strangers are the connections that have not shown who they are. Those of one host leave half of the room to others,
-// and one more than there is room for is closed at once, so that nobody waits behind those who say nothing.
-type strangers struct {
+// handshakeLimiter bounds the accepted connections that have not finished their handshake. One remote host may take half of
+// the limit. The accept loops of Port and stream close a connection over the limit at once, so that silent clients block
+// nobody.
+type handshakeLimiter struct {
 	mu    sync.Mutex
 	all   int
 	hosts map[string]int
@@ -22,7 +23,7 @@ func hostOf(c net.Conn) string {
 }
 
 // enter says whether there is room for c, which takes it until leave.
-func (s *strangers) enter(c net.Conn) bool {
+func (s *handshakeLimiter) enter(c net.Conn) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	host := hostOf(c)
@@ -37,7 +38,7 @@ func (s *strangers) enter(c net.Conn) bool {
 	return true
 }
 
-func (s *strangers) leave(c net.Conn) {
+func (s *handshakeLimiter) leave(c net.Conn) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	host := hostOf(c)
