@@ -12,8 +12,12 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// AwaitCalls waits until a replica has lost the durable calls to a grain that grains of some kinds keep now. It notes all before
-// it waits, so later calls do not prolong that.
+// This file lets the deletion of a topic's events (cluster/silo/internal/streams) wait for the events that blocks have
+// published and that are still stored as durable calls. It only reads a replica, and needs no Service. A keeper is a grain
+// that stores such calls.
+
+// AwaitCalls waits until the durable calls to the grain to, which grains of these kinds store now, are gone from the replica
+// l. It lists all those calls before it waits, so later calls do not prolong the wait.
 func AwaitCalls(ctx context.Context, l *commit.Ledger, kinds iter.Seq[string], to wire.ID) error {
 	keepers := map[wire.ID][]uint64{to: nil} // the list of its own calls names no kind
 	for kind := range kinds {
@@ -41,7 +45,7 @@ func AwaitCalls(ctx context.Context, l *commit.Ledger, kinds iter.Seq[string], t
 	return nil
 }
 
-// findKeepers adds the grains of a kind that keep calls to another kind.
+// findKeepers adds to keepers each grain of kind that stores calls to grains of the kind to.
 func findKeepers(ctx context.Context, l *commit.Ledger, kind, to string, keepers map[wire.ID][]uint64) error {
 	q := commit.ListQuery{Kind: kind, State: wire.ReminderState, Size: 1024}
 	page, err := l.List(q)
@@ -60,6 +64,7 @@ func findKeepers(ctx context.Context, l *commit.Ledger, kind, to string, keepers
 	return cmp.Or(err, ctx.Err())
 }
 
+// awaitCallsOf polls the record of keeper until it has none of the calls with these IDs.
 func awaitCallsOf(ctx context.Context, l *commit.Ledger, keeper wire.ID, calls []uint64) error {
 	for try := 0; len(calls) > 0; try++ {
 		_, value, err := l.Load(remindersOf(keeper))

@@ -5,13 +5,13 @@ import "time"
 // Backlog is what one silo has to deliver, without the ticks that sleep.
 type Backlog struct {
 	Reminders, Calls int           // in memory; calls of durable methods
-	Sleeping         int           // the other calls, as of the last census
+	Sleeping         int           // the calls that are only in the ledger, as last counted: see count.go
 	Overdue          time.Duration // of the oldest tick or call that has not succeeded
 }
 
-// Backlog costs a look at each reminder.
+// Backlog returns the figures for the silo's metrics. It looks at each entry in memory, under the service's lock.
 func (s *Service) Backlog() (b Backlog) {
-	b.Sleeping = int(s.census.calls.Load())
+	b.Sleeping = int(s.sleepingCalls.calls.Load())
 	now := time.Now()
 	s.mu.Lock()
 	defer s.mu.Unlock()

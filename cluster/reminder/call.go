@@ -16,6 +16,11 @@ import (
 	"github.com/martinelli-go/martinelli/txn"
 )
 
+// This file makes one try of a tick or a durable call, on a goroutine that begin has started. The steps of call are: deliver
+// calls the method, judge turns its error into a verdict, and giveUp stores a dead letter if no try is left. Then settle
+// updates the entry under s.mu, and plans its next try or tick. A finished durable call or single tick is then removed from
+// the ledger (sweep.go).
+
 const (
 	// soonest and latest bound the pause after a call that no grain has taken.
 	soonest, latest = 50 * time.Millisecond, 5 * time.Second
@@ -43,7 +48,7 @@ var errLeft = errors.New("another silo delivers it now")
 
 // call makes a try, and plans what follows.
 func (s *Service) call(e *entry, tick wire.Tick) {
-	defer s.occupy(e)()
+	defer s.trackCall(e)()
 	err := s.deliver(e, tick)
 	v := s.judge(e, tick, err)
 	if v == givenUp {
@@ -69,7 +74,7 @@ func (s *Service) call(e *entry, tick wire.Tick) {
 func (s *Service) deliver(e *entry, tick wire.Tick) error {
 	h := s.method(e)
 	try := wire.Background{Timeout: wire.LimitsOf(h).Timeout}
-	if !s.isEvent(e) && !e.isSaga() { // nobody withdraws an event, and a run looks at its record
+	if !s.isEvent(e) && !e.isSaga() { // else the host need not check that the work is wanted: nobody withdraws an event, and a saga checks its own record
 		try.Keeper, try.ID = e.grain, e.ID
 	}
 	engine := wire.InBackground(wire.Of(s.Caller), try, func() error {
@@ -93,7 +98,8 @@ func (s *Service) serves(e *entry) bool {
 	return ok && g.Token == e.slot.token
 }
 
-// eventAge is the field of a published event that says how long ago its block was. The stream then looks for an earlier copy.
+// eventAge is the number of the field, in the arguments of a published event, that says how long ago its block ran. The
+// stream uses that to look for an earlier copy of the event.
 const eventAge = 3
 
 // argsOf returns the arguments of a durable call.
@@ -130,8 +136,8 @@ func (s *Service) judge(e *entry, tick wire.Tick, err error) verdict {
 		return delivered
 	case err == errLeft || s.life.Err() != nil || !s.serves(e): // a move ends a method that waits
 		return untaken
-	case wire.Unactivated(err) && e.Post: // it counts
-	case wire.Unactivated(err): // a tick has few tries, and its method has had none. So it waits as a durable call would
+	case wire.Unactivated(err) && e.Post: // for a durable call that counts as a failed try
+	case wire.Unactivated(err): // the method has not run, so the tick keeps its few tries, and waits as a durable call would
 		if e.unactivated+1 < defaultTries || e.tries >= endless {
 			return unready
 		}
@@ -147,7 +153,7 @@ func (s *Service) judge(e *entry, tick wire.Tick, err error) verdict {
 	return givenUp
 }
 
-// giveUp makes a dead letter. If that fails, the work stays, and the error says both.
+// giveUp stores the work as a dead letter. If that fails, the work stays, and the error has both the cause and that failure.
 func (s *Service) giveUp(e *entry, tick wire.Tick, cause error) (verdict, error) {
 	s.mu.Lock()
 	_, there := e.slot.entries[e]
@@ -174,7 +180,7 @@ func (s *Service) giveUp(e *entry, tick wire.Tick, cause error) (verdict, error)
 	return again, errors.Join(cause, err)
 }
 
-// letterOf returns what names the dead letter of a tick or a durable call.
+// letterOf returns a dead letter with only the fields that identify the tick or the durable call.
 func (s *Service) letterOf(e *entry, tick wire.Tick) wire.Letter {
 	l := wire.Letter{
 		Source: wire.FromCall, Name: e.grain.String() + "/" + strconv.FormatUint(e.ID, 16), Grain: e.to(), Method: e.Name, Number: e.Method, Due: tick.Due,
@@ -188,8 +194,8 @@ func (s *Service) letterOf(e *entry, tick wire.Tick) wire.Letter {
 	return l
 }
 
-// takeBack drops the dead letter of work that has succeeded after all. Work outlives its letter's write if that has ended in
-// doubt, or if the silo has died before the sweep.
+// takeBack drops the dead letter of work that has succeeded after all. Work is tried again although it has a letter if the
+// write of the letter ended in doubt, or if the silo died before the sweep.
 func (s *Service) takeBack(e *entry, tick wire.Tick) {
 	l := s.letterOf(e, tick)
 	for s.HasLetter != nil && s.HasLetter(l) {
@@ -207,8 +213,8 @@ func (s *Service) takeBack(e *entry, tick wire.Tick) {
 	}
 }
 
-// hasRun says whether a try without an error has surely run its method. A try whose record is gone has no error either, and
-// the letter may then be all that is left of the work.
+// hasRun says whether a try that returned no error has surely run its method. A try also returns no error if its work is no
+// longer in the ledger. The dead letter may then be all that is left of the work.
 func (s *Service) hasRun(e *entry) (bool, error) {
 	ctx, cancel := context.WithTimeout(s.life, latest)
 	defer cancel()
@@ -227,7 +233,7 @@ func (s *Service) hasRun(e *entry) (bool, error) {
 	return err == nil && has(value, e.ID) && !s.Finished(e.grain, e.ID), err
 }
 
-// nameOf says what an entry is to its author.
+// nameOf describes an entry for the log, in the application's terms.
 func (s *Service) nameOf(e *entry) string {
 	switch {
 	case e.isSaga():
@@ -240,7 +246,7 @@ func (s *Service) nameOf(e *entry) string {
 	return "a reminder's tick"
 }
 
-// log tells of a try that has failed: of the last one, and of ever fewer before it.
+// log logs a try that has failed: the last one, and before it the 1st, 2nd, 4th, 8th and so on.
 func (s *Service) log(e *entry, tick wire.Tick, v verdict, err error) {
 	if v == delivered {
 		return
@@ -251,15 +257,15 @@ func (s *Service) log(e *entry, tick wire.Tick, v verdict, err error) {
 		s.Logger.Warn(s.nameOf(e)+" failed, and its work is a dead letter now: see siloctl dead-letters", about...)
 	case v == skipped, v == again && tick.Try&(tick.Try+1) == 0:
 		s.Logger.Warn(s.nameOf(e)+" failed", about...)
-	case v != again && !wire.Busy(err) && e.failed >= 7 && e.failed&(e.failed+1) == 0: // not what a silo that stops brings with it
+	case v != again && !wire.Busy(err) && e.failed >= 7 && e.failed&(e.failed+1) == 0: // not the few untaken calls that the stop of a silo causes
 		s.warn(e, "no grain takes "+s.nameOf(e), slog.Int("tries", e.failed+1), slog.Any("error", err))
 	}
 }
 
-// settle notes the result of a try. s.mu is held.
+// settle records the result of a try in the entry and its slot, and queues the entry for its next try or tick. s.mu is held.
 func (s *Service) settle(e *entry, tick wire.Tick, v verdict, err error) {
 	_, single := e.plan.(once)
-	s.mark(e, false)
+	s.setBusy(e, false)
 	if !single || v != delivered || e.named { // else the progress says nothing of it
 		e.slot.dirty = true
 	}
@@ -313,11 +319,11 @@ func (s *Service) settle(e *entry, tick wire.Tick, v verdict, err error) {
 	}
 	e.after, e.due = tick.Due, e.plan.next(tick.Due)
 	s.plan(e, e.due)
-	s.rest(e)
+	s.noteResting(e)
 }
 
-// pause is how long to wait after that many tries have failed, and one more. Only a schedule with a limit of its own has
-// pauses without a bound.
+// pause returns how long to wait after a failed try that followed before other failed tries. The pause doubles each time. It
+// stops growing at longestPause, unless the schedule sets a finite number of tries that is not yet used up.
 func (e *entry) pause(before int64) time.Duration {
 	first, longest := cmp.Or(e.Schedule.Pause, firstPause), time.Duration(math.MaxInt64)
 	if own := int64(e.Schedule.Tries); before+1 >= own || own >= endless {

@@ -8,8 +8,14 @@ import (
 	"time"
 )
 
-// claim says that the ticks of a method were delivered up to a time, for the reminders before a place in its list. A progress has
-// claims while a round is late. Earlier releases skip them, and repeat those ticks.
+// This file decides which ticks of recurring reminders count as delivered, according to a progress (progress.go). A progress
+// has one time for the whole slot, and claims for the parts of a list that a late round has already passed. Both hold only
+// for reminders that their writer knew: those that were set more than commitAllowance before the time heard. Slots use this
+// to make their notes, and adopt to find the first tick of a reminder that it loads.
+
+// claim says that the ticks of a method were delivered up to upTo, for the reminders before the position (order, key) in its
+// list. Its writer knew all reminders that were committed by heard. A progress has claims while a round is late. Earlier
+// releases skip claims, and repeat those ticks.
 type claim struct {
 	method uint32    `pb:"1,cast"`
 	order  int64     `pb:"2,zigzag"`
@@ -25,6 +31,7 @@ func (c claim) compare(order int64, key string) int {
 	return cmp.Or(cmp.Compare(c.order, order), cmp.Compare(c.key, key))
 }
 
+// includes says whether c says at least as much as o.
 func (c claim) includes(o claim) bool {
 	return c.method == o.method && c.compare(o.order, o.key) >= 0 && !c.upTo.Before(o.upTo) && !c.heard.Before(o.heard)
 }
@@ -45,14 +52,14 @@ func (p *progress) add(c claim) {
 	}
 }
 
-// committing is the time that a progress allows a reminder from its Set to its commit. One that takes longer is unconfirmed,
-// or among the newcomers of its slot.
-const committing = 10 * time.Second
+// commitAllowance is the time that a progress allows a reminder from its Set to its commit. A reminder that takes longer is
+// protected otherwise: see confirm.go and newcomers.go.
+const commitAllowance = 10 * time.Second
 
 // knows says whether a silo knows a reminder, if it has heard of all commits up to a time.
-func knows(heard time.Time, e *entry) bool { return heard.Sub(e.Set) > committing }
+func knows(heard time.Time, e *entry) bool { return heard.Sub(e.Set) > commitAllowance }
 
-// covered returns up to when the ticks of a reminder were delivered, unless the progress names it.
+// covered returns up to when the ticks of a reminder were delivered, if the progress has no exception for it.
 func (p *progress) covered(e *entry) time.Time {
 	after := e.Set
 	if e.unconfirmed {
@@ -69,8 +76,8 @@ func (p *progress) covered(e *entry) time.Time {
 	return after
 }
 
-// implies says that the progress need not name a reminder whose ticks were delivered up to after, and whose next is due then.
-// Earlier releases take upTo for all reminders.
+// implies says that the progress needs no exception for a reminder whose ticks were delivered up to after, and whose next
+// tick is at due. That tick must also be after upTo, because earlier releases apply upTo to all reminders.
 func (p *progress) implies(e *entry, after, due time.Time) bool {
 	covered := p.covered(e)
 	return !after.After(covered) && (due.IsZero() || due.After(later(covered, p.upTo)))
@@ -94,16 +101,17 @@ func (o *slot) claimed(now time.Time) progress {
 	return p
 }
 
-// listen finds out that the service has been told of all commits up to now, if a reminder that has ticked waits for that.
-func (s *Service) listen() {
+// startCatchUp catches up with the ledger in the background, and then advances the time heard. It does so only while a
+// reminder that has ticked is too young for that time, and so cannot leave memory: see Service.youngest.
+func (s *Service) startCatchUp() {
 	s.mu.Lock()
-	waits := !s.youngest.IsZero() && s.horizon.heard.Sub(s.youngest) <= committing
+	waits := !s.youngest.IsZero() && s.horizon.heard.Sub(s.youngest) <= commitAllowance
 	s.mu.Unlock()
-	if !waits || !s.listening.CompareAndSwap(false, true) {
+	if !waits || !s.catchingUp.CompareAndSwap(false, true) {
 		return
 	}
 	s.running.Go(func() {
-		defer s.listening.Store(false)
+		defer s.catchingUp.Store(false)
 		ctx, cancel := context.WithTimeout(s.life, latest)
 		defer cancel()
 		if now := time.Now(); s.catchUp(ctx) == nil {
@@ -112,7 +120,8 @@ func (s *Service) listen() {
 	})
 }
 
-// catchUp returns when the news have all that was committed before. The leader of an old format tells no position, so nobody waits.
+// catchUp returns when the news include all that was committed before the call. A leader with an old format tells no
+// position, and catchUp then does not wait.
 func (s *Service) catchUp(ctx context.Context) error {
 	if r, is := s.source.(*remote); is {
 		return r.catchUp(ctx)

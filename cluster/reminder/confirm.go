@@ -11,13 +11,16 @@ import (
 	"github.com/martinelli-go/martinelli/txn/host"
 )
 
-// A block may commit any time after it has set a reminder that recurs. The progress of the slot may have passed its first ticks
-// by then, under holders that have never heard of it. So the block stores the reminder as unconfirmed, and a progress says
-// nothing of such a reminder unless it names it. Its first tick stands for all that were due so far. Then its holder confirms it.
+// A block may commit any time after it has set a reminder that recurs. By then, silos that have never heard of the reminder
+// may have moved the slot's progress past its first ticks. So the block stores the reminder as unconfirmed, and a progress
+// says nothing about such a reminder, except by an exception. Its first tick stands for all that were due so far. After that
+// tick, this file rewrites the reminder as confirmed. The service's loop calls confirm twice a second.
 
+// isUnconfirmed reads the flag. A reminder has no arguments, so its Args serve as the flag.
 func isUnconfirmed(r wire.Reminder) bool { return !r.Post && len(r.Args) > 0 }
 
-// confirm begins to confirm the reminders that have ticked. Their entries learn of it as news, because the source may lag.
+// confirm starts a goroutine that confirms the reminders which have ticked, unless one runs. Their entries stay unconfirmed
+// until the news bring the new record, because the source may lag.
 func (s *Service) confirm() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -73,7 +76,7 @@ func (s *Service) writeConfirmed(batch []wire.ID, ticked map[wire.ID][]*entry) e
 	ctx, cancel := context.WithTimeout(s.life, latest)
 	defer cancel()
 	if id := batch[0]; len(batch) == 1 {
-		return s.rewrite(ctx, id, func(all wire.Reminders) (wire.Reminders, bool) { return all, unmark(all, ticked[id]) })
+		return s.rewrite(ctx, id, func(all wire.Reminders) (wire.Reminders, bool) { return all, markConfirmed(all, ticked[id]) })
 	}
 	var reads []commit.Read
 	var writes []commit.Write
@@ -87,7 +90,7 @@ func (s *Service) writeConfirmed(batch []wire.ID, ticked map[wire.ID][]*entry) e
 		if size += 2*len(id.String()) + len(value); size > bytesPerWrite {
 			return wire.ErrTooLarge
 		}
-		if all, err := wire.ReminderCodec.Decode(value); err == nil && unmark(all, ticked[id]) {
+		if all, err := wire.ReminderCodec.Decode(value); err == nil && markConfirmed(all, ticked[id]) {
 			reads = append(reads, commit.Read{Key: remindersOf(id), Version: version})
 			writes = append(writes, commit.Write{Key: remindersOf(id), Value: wire.ReminderCodec.Append(nil, all)})
 		}
@@ -99,7 +102,8 @@ func (s *Service) writeConfirmed(batch []wire.ID, ticked map[wire.ID][]*entry) e
 	return err
 }
 
-func unmark(all wire.Reminders, ticked []*entry) (changed bool) {
+// markConfirmed clears the flag of those reminders in all that have an entry in ticked.
+func markConfirmed(all wire.Reminders, ticked []*entry) (changed bool) {
 	for i, r := range all {
 		if isUnconfirmed(r) && slices.ContainsFunc(ticked, func(e *entry) bool { return e.ID == r.ID }) {
 			all[i].Args, changed = nil, true

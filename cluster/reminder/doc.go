@@ -8,6 +8,24 @@
 //
 // When a grain has no reminder and no call left, the ledger drops their record.
 //
+// Each silo runs one [Service], which cluster/silo/internal/hosts starts. One goroutine, the loop (service.go), loads work
+// into memory, and starts a goroutine for each try that is due (concurrency.go, call.go).
+//
+// # Terms
+//
+//   - A tick is one due call of a reminder. A single tick is that of a reminder which does not recur.
+//   - Work is ticks and durable calls. Both are stored as a wire.Reminder, and a durable call has Post set. Events that atomic
+//     blocks publish are durable calls too.
+//   - The keeper of a durable call is the grain that stores it. It may call another grain.
+//   - The holder of a grain is the silo that serves its slot.
+//   - An entry is a reminder or a durable call in memory. Work sleeps while it is only in the ledger.
+//   - The news are the ids of the grains whose stored reminders have changed. The loop then reads those again.
+//   - A mark (commit.Mark) is a grain's row in one of the ledger's lists. Its order is the sort key, and its brief a few bytes
+//     that can be read without the grain's record. A cursor reads one list, up to the horizon, which is a minute ahead.
+//   - The progress of a slot is the record of which ticks were delivered. A note is one write of it. A progress names a
+//     reminder if it has an exception for it. Claims and exceptions are explained under Rounds.
+//   - A sweep removes finished work from the ledger.
+//
 // # A try
 //
 // The reminders and durable calls of a grain are one transactional state. The silo that holds the grain has a queue for
@@ -44,7 +62,7 @@
 //     repeat those ticks.
 //   - For both, when the writer last caught up with the leader. They hold only for reminders that were set 10 seconds
 //     before that, so a replica may lag for any time.
-//   - Exceptions: reminders of which the rest is not true.
+//   - Exceptions: the reminders for which the time and the claims are not true, each with a time of its own.
 //
 // A reminder leaves memory when it needs no exception, and its next tick is more than a minute away.
 //
@@ -70,8 +88,8 @@
 // A slow method takes no room from the plain calls of other grains. These bounds hold for each method on each silo, and
 // further work waits in the ledger:
 //
-//   - To one grain: 64 durable calls, or 512 if the method is reentrant. After a call of a method that is not has
-//     waited 30 seconds for the turn, the bound is 2 for a minute.
+//   - To one grain: 64 durable calls, or 512 if the method is reentrant. If it is not, and a call has waited 30
+//     seconds for the turn, the bound is 2 for a minute.
 //   - In their first five seconds, or on other silos: 4,096.
 //   - For longer, on this silo: 32,768 more.
 //   - On one other silo: 16 MiB, and 2,048 calls with the default silo.Config.PeerCalls.

@@ -11,8 +11,11 @@ import (
 	"github.com/martinelli-go/martinelli/txn/host"
 )
 
-// Erase removes grains whose reminders were deleted from the progress of all slots. Their holders do that too, but not for a slot
-// that has moved to them without a reminder.
+// The progress of a slot has the keys of grains, in its exceptions and claims. This file removes those keys when an
+// administrator erases the grains. cluster/silo/internal/operations calls it.
+
+// Erase removes the keys of grains, whose reminders were deleted, from the progress of all slots. The holder of a slot does
+// that too with its next note, but it writes none for a slot that has come to it without a reminder.
 func Erase(ctx context.Context, d host.Directory, grains []wire.ID) error {
 	backoff.Sleep(ctx, 2*flushEvery) // for notes that are under way
 	if err := d.CatchUp(ctx); err != nil {
@@ -30,7 +33,7 @@ func Erase(ctx context.Context, d host.Directory, grains []wire.ID) error {
 	return nil
 }
 
-// Naming returns the records of progress that name one of some grains.
+// Naming returns the keys of the records of progress that mention one of the grains.
 func Naming(l *commit.Ledger, grains []wire.ID) (keys []commit.StateKey) {
 	l.Records(func(w commit.Write) {
 		if _, named := without(w, grains); named {
@@ -40,6 +43,8 @@ func Naming(l *commit.Ledger, grains []wire.ID) (keys []commit.StateKey) {
 	return keys
 }
 
+// without returns the value of a record without the keys of grains, and says whether it had any. Only a progress can have
+// them.
 func without(record commit.Write, grains []wire.ID) (value []byte, named bool) {
 	if record.Key.State != progressState {
 		return record.Value, false

@@ -9,7 +9,7 @@ import (
 	"github.com/martinelli-go/martinelli/txn"
 )
 
-// problem is why work is not delivered, and what an operator can do.
+// problem is why work is not delivered, and what an administrator can do.
 type problem struct{ what, next string }
 
 var (
@@ -42,7 +42,7 @@ func (e *entry) fails(p *problem, err error) {
 	e.queue.failing[e] = f
 }
 
-// recovers ends it. s.mu is held.
+// recovers forgets the entry's failure. s.mu is held.
 func (e *entry) recovers() { delete(e.queue.failing, e) }
 
 // Examine reports the work that fails on this silo. It costs a look at each such reminder.

@@ -11,9 +11,12 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// A single tick sleeps in the ledger until it is nearly due. A cursor follows each list up to the horizon. What is written behind
-// a cursor is within the horizon, and comes as news. The progress of a slot says nothing about a single tick, so none counts as
-// delivered while it sleeps. A durable call is like one that is due: it sleeps while its list has no room in memory.
+// This file decides which single ticks and durable calls are in memory. It runs on the service's loop. A single tick stays in
+// the ledger ("sleeps") until it is nearly due. A cursor reads each of the ledger's lists up to the horizon, a minute ahead. Work
+// that is written behind a cursor is within the horizon, and is loaded as news. The progress of a slot says nothing about a single
+// tick, so none counts as delivered while it sleeps. A durable call is treated like a tick that is due: it sleeps while its list
+// has no room in memory. round.go reads the lists of reminders that recur.
+
 const (
 	// ahead is how many seconds the horizon is from now. A tick is fetched at least half of that before it is due.
 	ahead    = 60
@@ -26,19 +29,19 @@ var mostFetched = 2 * atOnce
 
 // horizon is used by the service's loop alone. Its times are seconds of Unix.
 type horizon struct {
-	at       int64 // never goes back, even if the clock does
-	first    int64 // no tick sleeps that is due sooner, except behind a cursor that has paused
-	cursors  map[[2]string]*cursor
-	heard    time.Time // the news of all commits before it were taken in
-	advanced bool      // heard or a round has, and the slots do not know yet
+	at       int64                 // never goes back, even if the clock does
+	first    int64                 // no tick sleeps that is due sooner, except behind a cursor that has paused
+	cursors  map[[2]string]*cursor // by kind and list
+	heard    time.Time             // the loop has taken in the news of all commits before this time
+	advanced bool                  // heard or a round has advanced, and completeSlots has not told the slots yet
 
-	postponed bool // such a call was seen since the last census began
+	postponed bool // a postponed call was seen since the last count began: see count.go
 }
 
 // cursor is how far a list was read since the membership has changed.
 type cursor struct {
 	commit.ListQuery
-	paused bool
+	paused bool   // it waits for room in memory
 	round  *round // of a list of reminders that recur, if they may sleep
 
 	// Service.mu guards these. Loads are sums of weights.
@@ -47,7 +50,8 @@ type cursor struct {
 	stuckLoad int
 }
 
-// cursorOf returns that of a list. One that rewind has not seen has nothing but what news bring.
+// cursorOf returns the cursor of a list, and makes it if there is none. A list that did not exist at the last rewind has
+// only reminders that come as news, so it needs no first round.
 func (s *Service) cursorOf(kind, list string) *cursor {
 	name := [2]string{kind, list}
 	c := s.horizon.cursors[name]
@@ -70,7 +74,7 @@ func (h *horizon) limit(list string) int64 {
 	return h.at
 }
 
-// beyond says whether a mark is after the limit, and sees to it that it is fetched in time.
+// beyond says whether a mark is after the limit of its list. If so, it lowers h.first, so that the mark is fetched in time.
 func (h *horizon) beyond(list string, order int64) bool {
 	limit := h.limit(list)
 	if order > limit {
@@ -89,8 +93,9 @@ func (s *Service) sleeps(grain wire.ID, r wire.Reminder) bool {
 	return !strings.HasPrefix(m.List, roundList) && s.maySleep(grain.Kind(), m.List) && s.horizon.beyond(m.List, m.Order)
 }
 
-// admits says whether a new entry comes into memory now. A call does not pass those that wait for room: its cursor brings it
-// later. by is the cursor that asks, or nil. s.mu is held.
+// admits says whether a new entry comes into memory now. A durable call must not overtake the calls that wait for room. So
+// if its list is full, admits pauses the cursor and moves it back to that call, to fetch it later. by is the cursor that
+// asks, or nil. s.mu is held.
 func (s *Service) admits(e *entry, by *cursor) bool {
 	c := e.list
 	if _, tried := e.slot.tries[e.name()]; tried || !e.Post || c == nil || c == by || !c.paused && c.load() < mostFetched {
@@ -102,12 +107,12 @@ func (s *Service) admits(e *entry, by *cursor) bool {
 	return false
 }
 
-// weight is for how many an entry counts.
+// weight is how much room an entry takes: one, and one more for each 4 KiB of arguments.
 func (e *entry) weight() int { return 1 + len(e.Args)>>12 }
 
 // count takes room for a new entry, if it is a call or its own cursor has fetched it. s.mu is held.
 func (e *entry) count(by *cursor) {
-	if e.fetched = e.list != nil && e.place >= 0 && (e.Post || e.list == by); e.fetched {
+	if e.fetched = e.list != nil && e.heapIndex >= 0 && (e.Post || e.list == by); e.fetched {
 		e.list.waiting += e.weight()
 	}
 }
@@ -127,7 +132,8 @@ func (e *entry) unfetch() {
 	}
 }
 
-// load includes the calls that are about to be postponed. s.mu is held.
+// load is the room that the list's entries take. Stuck calls have room of their own, so only their surplus counts, which is
+// about to be postponed. s.mu is held.
 func (c *cursor) load() int { return c.waiting + max(0, c.stuckLoad-mostFetched) }
 
 func (s *Service) loadOf(c *cursor) int {
@@ -152,8 +158,8 @@ func (s *Service) untilFetch() time.Duration {
 	return time.Unix(min(s.horizon.first-ahead/2, now.Unix()+3600), 0).Sub(now)
 }
 
-// rewind has all lists read again, because this silo may serve other grains now. Their ticks may be overdue, and must not wait
-// for room behind those that are not due yet. So these stop counting.
+// rewind moves all cursors back to the start, because this silo may serve other grains now. The ticks of those grains may be
+// overdue, and must not wait for room behind ticks that are not due yet. So the latter stop counting against the room.
 func (s *Service) rewind() {
 	now := time.Now()
 	for kind := range s.Kinds {
@@ -184,7 +190,8 @@ func (s *Service) rewind() {
 	}
 }
 
-// fetch reads the lists that may sleep, or the others.
+// fetch reads on in the lists whose work may sleep, or with false in the others. It leaves out those that are read in
+// rounds.
 func (s *Service) fetch(sleeping bool) {
 	for kind := range s.Kinds {
 		for _, l := range s.listsOf(kind) {
@@ -230,7 +237,7 @@ func (s *Service) advance(c *cursor, sleeping bool) {
 	c.Order, c.Key = s.horizon.limit(c.Lists[0])+1, "" // or the next read would pass all deleted rows again
 }
 
-// hasEntry says whether what a list has of a grain is in memory. News keeps it current then.
+// hasEntry says whether all the work of a grain's mark is in memory. The news then keep it current.
 func (s *Service) hasEntry(grain wire.ID, list string, order int64) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -87,7 +87,7 @@ func TestASlotThatIsSealedWhileItIsReadStaysPartial(t *testing.T) {
 		s := unstarted(2, wire.Schedule{Period: time.Second})
 		s.Holds = func(wire.ID) (view.Grant, bool) { return view.Grant{}, len(s.held) < read }
 		s.learn()
-		require.Equal(t, read == 1, s.slots[place{}].undelivered(time.Now()).upTo.IsZero())
+		require.Equal(t, read == 1, s.slots[slotKey{}].undelivered(time.Now()).upTo.IsZero())
 	}
 }
 
@@ -99,17 +99,17 @@ func TestASlotThatComesUnannouncedIsReadBeforeItIsComplete(t *testing.T) {
 	s.Holds = func(wire.ID) (view.Grant, bool) { return view.Grant{}, false }
 	s.learn()
 	s.Holds = func(wire.ID) (view.Grant, bool) { number = 2; return view.Grant{}, true }
-	s.note(wire.NewID("Till", "0"))
+	s.noteChange(wire.NewID("Till", "0"))
 	s.learn()
-	require.Zero(t, s.slots[place{}].undelivered(time.Now()).upTo)
+	require.Zero(t, s.slots[slotKey{}].undelivered(time.Now()).upTo)
 	s.learn()
 	require.Len(t, s.held, 2)
-	require.NotZero(t, s.slots[place{}].undelivered(time.Now()).upTo)
+	require.NotZero(t, s.slots[slotKey{}].undelivered(time.Now()).upTo)
 }
 
 func TestATickBehindAPausedCursorKeepsItsTries(t *testing.T) {
 	t.Parallel()
-	s, at, last := unstarted(mostFetched+pageSize, wire.Schedule{In: time.Second}), place{kind: "Till"}, name{"999", 1, 1}
+	s, at, last := unstarted(mostFetched+pageSize, wire.Schedule{In: time.Second}), slotKey{kind: "Till"}, name{"999", 1, 1}
 	before := progress{after: map[name]time.Time{last: time.Now()}, tries: map[name]tries{last: {count: 3}}}
 	create(s.Ledger, progressKey(at), before.append(nil))
 	s.learn()
@@ -120,7 +120,7 @@ func TestATickBehindAPausedCursorKeepsItsTries(t *testing.T) {
 func TestANoteDoesNotCoverAReminderThatItsWriterMayNotKnow(t *testing.T) {
 	t.Parallel()
 	successor := func(note progress) (*slot, *entry) {
-		s, at := unstarted(1, wire.Schedule{Period: time.Second}), place{kind: "Till"}
+		s, at := unstarted(1, wire.Schedule{Period: time.Second}), slotKey{kind: "Till"}
 		create(s.Ledger, progressKey(at), note.append(nil))
 		s.learn()
 		return s.slots[at], s.held[wire.NewID("Till", "0")][0]
@@ -138,7 +138,7 @@ func TestANoteDoesNotCoverAReminderThatItsWriterMayNotKnow(t *testing.T) {
 func TestAPostponedCallKeepsItsTries(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, id := unstarted(0, wire.Schedule{}), wire.NewID("Till", "a")
-		failed := &entry{Reminder: wire.Reminder{Method: 1, ID: 1, Post: true, Set: time.Now()}, try: 3, queue: &queue{}, place: -1}
+		failed := &entry{Reminder: wire.Reminder{Method: 1, ID: 1, Post: true, Set: time.Now()}, try: 3, queue: &queue{}, heapIndex: -1}
 		failed.Schedule = s.delay(failed, time.Now())
 		create(s.Ledger, remindersOf(id), wire.ReminderCodec.Append(nil, wire.Reminders{failed.Reminder}))
 		s.learn()

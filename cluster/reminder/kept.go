@@ -12,6 +12,10 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
+// Work may be withdrawn while its try is on the way. So before the method runs, the host of the grain may ask Kept whether
+// the work is still stored. Kept gets a position from the ledger's leader, waits until this silo's replica has reached it,
+// and reads there. If reminders are not in ledger 0, it reads at their ledger's leader instead (remote.go).
+
 // catchUpTime is how long a turn waits for this silo's replica of the ledger. Then it asks the leader for the record.
 // It waits loadTime for that, which is shorter than an election.
 const catchUpTime, loadTime = 3 * time.Millisecond, 100 * time.Millisecond
@@ -20,7 +24,8 @@ func remindersOf(grain wire.ID) commit.StateKey {
 	return commit.StateKey{Grain: grain, State: wire.ReminderState}
 }
 
-// Kept says whether the record of a try is still there. It knows all changes that were answered before the call.
+// Kept says whether the work of a try is still stored: a reminder, a durable call, or the order to retry a dead letter. It
+// sees all changes that were answered before the call.
 func (s *Service) Kept(ctx context.Context, b wire.Background) (bool, error) {
 	key, wants := deadletter.Wants(b)
 	if r, is := s.source.(*remote); is && wants == nil {
@@ -36,7 +41,7 @@ func (s *Service) Kept(ctx context.Context, b wire.Background) (bool, error) {
 	soon, cancel := context.WithTimeout(ctx, catchUpTime)
 	defer cancel()
 	if pos == 0 || s.Applied(soon, pos) != nil { // the leader of an old format tells no position
-		// Nobody confirms the leader for a load. So its answer counts only if it comes at once, and never ends work.
+		// A load does not check that the leader still leads. So its answer counts only if it comes at once, and says yes.
 		quick, cancel := context.WithTimeout(ctx, loadTime)
 		defer cancel()
 		if _, value, err := s.Blocks.Load(quick, key); err == nil && wants(value) {
@@ -81,13 +86,15 @@ func has(value []byte, id uint64) (found bool) {
 	return found || err != nil // what cannot be read is not gone
 }
 
-// positions asks the leader of the ledger how far it is. Those who ask while a question is under way share the next one.
+// positions asks the leader of ledger 0 for its position. Callers that come while a request is under way share the next
+// request.
 type positions struct {
 	mu     sync.Mutex
 	next   *question // has not been sent
 	asking bool
 }
 
+// question is one such request. pos and err are set when done is closed.
 type question struct {
 	done chan struct{}
 	pos  uint64

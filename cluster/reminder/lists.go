@@ -12,11 +12,13 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// Here is how the ledger lists the grains that have reminders. Checkpoints have these lists, so a change requires a new version
-// of the commit.Lister.
+// The ledger keeps ordered lists of the grains that have reminders, so that a silo finds due work without reading each
+// record. Each replica calls Marks with each record of reminders that it writes, and lists the grain under the marks that it
+// gets. horizon.go and round.go read the lists. Checkpoints have these lists, so a change requires a new version of the
+// commit.Lister.
 
-// awake is the list of grains whose reminders cannot be read.
-const awake = "awake"
+// unreadableList is the list of grains whose reminders cannot be read. Its work never sleeps.
+const unreadableList = "awake"
 
 // The name of each other list begins with one of these, and the number of a method.
 const (
@@ -25,7 +27,8 @@ const (
 	roundList = "r" // reminders that recur: see orderOf. The brief has the schedule, and whether it is unconfirmed
 )
 
-// Marks returns the places of a grain's encoded reminders in the ledger's lists.
+// Marks returns the rows that a grain's encoded reminders have in the ledger's lists. Durable calls with the same method,
+// kind of receiver and second share one row, whose brief has their number.
 func Marks(record []byte) (marks []commit.Mark) {
 	var last wire.Reminder
 	var lastMark commit.Mark
@@ -49,7 +52,7 @@ func Marks(record []byte) (marks []commit.Mark) {
 		return err
 	})
 	if err != nil {
-		return []commit.Mark{{List: awake}}
+		return []commit.Mark{{List: unreadableList}}
 	}
 	for m, n := range calls {
 		if n > 1 {
@@ -67,8 +70,8 @@ func callsOf(brief string) int {
 	return max(n, 1)
 }
 
-// skim decodes what the mark of a durable call needs. Each replica does that for up to 1,024 calls in each write, so it allocates
-// nothing if the receiver has the kind of likely.
+// skim decodes only the fields that the mark of a durable call needs. Each replica does that for up to 1,024 calls in each
+// write. So skim allocates nothing if the receiver has the same kind as likely.
 func skim(one []byte, likely wire.ID) (r wire.Reminder, err error) {
 	var f wire.Field
 	for off := 0; off < len(one) && err == nil; {
@@ -96,6 +99,7 @@ func skim(one []byte, likely wire.ID) (r wire.Reminder, err error) {
 // secondOf returns when a durable call is due.
 func secondOf(r wire.Reminder) int64 { return later(r.Set, r.Schedule.At).Unix() }
 
+// markOf returns the row of one reminder or durable call.
 func markOf(r wire.Reminder) commit.Mark {
 	method, when := strconv.FormatUint(uint64(r.Method), 10), r.Schedule
 	if r.Post {
@@ -104,7 +108,7 @@ func markOf(r wire.Reminder) commit.Mark {
 	var p plan
 	if when.Cron == "" || strings.HasPrefix(when.Cron, "@every") { // a crontab depends on the silo's zones
 		if p, _ = planOf(when, r.Set); p == nil {
-			return commit.Mark{List: awake}
+			return commit.Mark{List: unreadableList}
 		}
 	}
 	if at, single := p.(once); single {
@@ -139,14 +143,15 @@ func sampleOf(kind, list string) *entry {
 	return &entry{grain: wire.NewID(kind, ""), Reminder: wire.Reminder{Method: uint32(method), Post: post, To: wire.NewID(to, "")}}
 }
 
-// maySleep says whether the work of a list is left in the ledger until it is nearly due. That of a method which this build lacks
-// is not, so that operators hear of it in time. Nor are the events of blocks, which wait for each other.
+// maySleep says whether the work of a list is left in the ledger until it is nearly due. Work for a method that this build
+// lacks is loaded at once, so that administrators hear of it in time. So are the events of blocks, which wait for each
+// other.
 func (s *Service) maySleep(kind, list string) bool {
 	e := sampleOf(kind, list)
-	return list != awake && s.declares(e) && !s.isEvent(e)
+	return list != unreadableList && s.declares(e) && !s.isEvent(e)
 }
 
-// listsOf returns those of a kind, or none if the ledger has halted.
+// listsOf returns the lists of a kind, or none if the ledger has halted.
 func (s *Service) listsOf(kind string) []commit.ListLength {
 	page, _ := s.source.list(commit.ListQuery{Kind: kind, State: wire.ReminderState})
 	return page.Lengths

@@ -9,25 +9,31 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// note is what the ledger is to know of a slot.
+// This file writes the progress of slots to the ledger, so that the next holder of a slot neither repeats nor skips ticks.
+// The service's loop does so twice a second for the slots that have changed, Settle before slots move, and Stop at the end.
+// Each write is a compare-and-swap on the version that this silo knows. After a failure, the version is read again and the
+// slot stays dirty.
+
+// note is the encoded progress of a slot, ready to be written.
 type note struct {
 	slot  *slot
 	key   commit.StateKey
 	value []byte
 }
 
-// notes returns what was delivered since the last time.
+// notes returns a note for each slot whose progress has changed. It freezes the slots that this silo has lost, and forgets
+// them later.
 func (s *Service) notes() (notes []note) {
 	now := time.Now()
 	s.mu.Lock()
 	for at, o := range s.slots {
 		if g, ok := s.Holds(o.grain); !ok || g.Token != o.token { // another silo knows more now, or soon
-			if o.freeze(now); now.Sub(o.frozenAt) > forgotten {
+			if o.freeze(now); now.Sub(o.frozenAt) > forgetAfter {
 				delete(s.slots, at)
 			}
 			continue
 		}
-		if o.claiming && len(o.claimed(now).claims) == 0 { // they have the key of some grain
+		if o.claiming && len(o.claimed(now).claims) == 0 { // the stored claims have the key of a grain, so replace them
 			o.dirty = true
 		}
 		if !o.dirty || o.frozen != nil {
@@ -50,7 +56,7 @@ func (s *Service) Settle(ctx context.Context, kind string, slots []int) {
 	var notes []note
 	s.mu.Lock()
 	for _, n := range slots {
-		at := place{kind, n}
+		at := slotKey{kind, n}
 		if o := s.slots[at]; o != nil {
 			o.freeze(time.Now())
 			notes = append(notes, note{o, progressKey(at), o.frozen.append(nil)})
@@ -112,7 +118,7 @@ func (s *Service) reload(ctx context.Context, o *slot, key commit.StateKey) {
 	o.version = version
 }
 
-// oneEntry returns the first notes that fit an entry of the ledger, at least one.
+// oneEntry returns the first notes that fit into one entry of the ledger's log, at least one.
 func oneEntry(notes []note) []note {
 	size := 0
 	for i, n := range notes {

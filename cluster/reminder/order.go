@@ -2,8 +2,8 @@ package reminder
 
 import "github.com/martinelli-go/martinelli/grains/wire"
 
-// order is how far an event is that an atomic block has published. The events that one grain keeps for one key of a stream
-// go out one after the other.
+// order is the state of an event that an atomic block has published. The events that one grain stores for one key of a
+// stream go out one after the other.
 type order uint8
 
 const (
@@ -12,8 +12,8 @@ const (
 	first                  // the others wait for it
 )
 
-// release lets the first event for each key go out, of those that a grain keeps. s.mu is held.
-func (s *Service) release(grain wire.ID) {
+// releaseEvents lets the first event for each key go out, of those that a grain keeps. s.mu is held.
+func (s *Service) releaseEvents(grain wire.ID) {
 	taken := map[wire.ID]bool{}
 	for _, e := range s.held[grain] {
 		if e.order == unordered || taken[e.to()] {
@@ -30,6 +30,6 @@ func (s *Service) release(grain wire.ID) {
 func (s *Service) passed(e *entry) {
 	if e.order == first {
 		e.order = unordered
-		s.release(e.grain)
+		s.releaseEvents(e.grain)
 	}
 }

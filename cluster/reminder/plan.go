@@ -12,6 +12,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// This file turns a wire.Schedule into a plan, which computes the times of ticks. It also checks schedules when grains set
+// them.
+
 // plan says when ticks are due.
 type plan interface {
 	// next returns the first time after t, the zero time for none.
@@ -43,10 +46,10 @@ func (o once) next(t time.Time) time.Time {
 	return time.Time{}
 }
 
-// fields are those of a crontab.
-type fields struct{ *cron.Schedule }
+// crontabPlan is due at the times of a crontab.
+type crontabPlan struct{ *cron.Schedule }
 
-func (f fields) next(t time.Time) time.Time { return f.Next(t) }
+func (f crontabPlan) next(t time.Time) time.Time { return f.Next(t) }
 
 // unread is the plan of a stored schedule that this silo cannot read. It counts as due from its last tick on, and is not called. So
 // it shows as overdue, and the silo that can read it learns which ticks were missed.
@@ -95,16 +98,16 @@ func planOf(s wire.Schedule, set time.Time) (plan, error) {
 	case parsed.Next(set).IsZero():
 		return nil, invalidCron(s, "there is no such date")
 	}
-	return fields{parsed}, nil
+	return crontabPlan{parsed}, nil
 }
 
 func invalidCron(s wire.Schedule, reason string) error {
 	return &wire.Invalid{What: "the schedule of a reminder", Value: "Cron(" + strconv.Quote(s.Cron) + ")", Reason: reason, Example: `grains.Cron("30 6 * * 1-5")`}
 }
 
-// cronOf returns what a plan was read from, with no doubt and nothing recent if that was no crontab.
+// cronOf returns the parsed Cron of a schedule whose plan is p, for its Doubt and Recent. Both are empty if it has no Cron.
 func cronOf(s wire.Schedule, p plan) *cron.Schedule {
-	if f, ok := p.(fields); ok {
+	if f, ok := p.(crontabPlan); ok {
 		return f.Schedule
 	}
 	if s.Cron != "" {
@@ -121,7 +124,8 @@ var CronVersion = view.Pair{Name: "cron", Value: "2"}
 // Check says what is wrong with a schedule. The error is a *wire.Invalid.
 func Check(s wire.Schedule) error { return CheckIn(nil, s) }
 
-// CheckIn is Check for a schedule that any member of a cluster may have to keep. One that cannot read it would drop its ticks.
+// CheckIn is Check for a schedule that any member of a cluster may have to keep. It also refuses spellings that a member
+// with an older release cannot read, because that member would drop the ticks.
 func CheckIn(t *view.Table, s wire.Schedule) error {
 	p, err := planOf(s, time.Now())
 	if err != nil {

@@ -12,9 +12,10 @@ import (
 )
 
 // A durable call is stuck while it waits for another try, or for a busy grain. Such calls must neither fill the memory, nor keep
-// others out of it. So a list has room for mostFetched of them, and the rest are postponed: their records get a time, and they
-// sleep like single ticks. The schedule of a call is otherwise empty. At is that time, and Tries is minus the number of failed
-// tries. Earlier releases keep both, and heed neither.
+// others out of it. So each list has room for mostFetched stuck calls. Twice a second the service's loop postpones the surplus:
+// it stores a time with each call, which then stays in the ledger like a single tick. For that it uses the call's Schedule, which
+// is otherwise empty: At is the time, and Tries is minus the number of failed tries. Earlier releases keep both, and heed neither.
+
 const (
 	// postponeStep is the shortest delay. Times are multiples of it, so that the calls of a grain share their marks.
 	postponeStep = 5 * time.Second
@@ -30,7 +31,8 @@ func (e *entry) stick() {
 	}
 }
 
-// surplus plans the stuck calls anew for which there is no room, and returns their schedules by grain and ID.
+// surplus chooses the stuck calls for which there is no room, and delays them in memory. It returns their new schedules, by
+// grain and ID.
 func (s *Service) surplus(now time.Time) map[wire.ID]map[uint64]wire.Schedule {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -48,7 +50,7 @@ func (s *Service) surplus(now time.Time) map[wire.ID]map[uint64]wire.Schedule {
 	return all
 }
 
-// surplusOf chooses the youngest calls, so that the old ones keep their places in their lanes. s.mu is held.
+// surplusOf chooses the youngest calls, so that the old ones keep their positions in their grainQueue. s.mu is held.
 func (s *Service) surplusOf(c *cursor) (calls []*entry) {
 	over := c.stuckLoad - mostFetched
 	if over <= 0 {
@@ -69,21 +71,21 @@ func (s *Service) surplusOf(c *cursor) (calls []*entry) {
 	return calls
 }
 
-// delay has a call wait for as long as it has so far. If it is still in memory because a write has failed, it keeps its time.
-// s.mu is held.
+// delay has a call wait again for as long as it has waited so far. A call that was delayed before, and is still in memory
+// because the write has failed, keeps its time. s.mu is held.
 func (s *Service) delay(e *entry, now time.Time) wire.Schedule {
 	if !e.Schedule.At.After(now) {
 		at := later(e.next, now.Add(min(max(now.Sub(e.Set), postponeStep), longestPause)))
 		e.Schedule = wire.Schedule{At: at.Add(postponeStep - 1).Truncate(postponeStep), Tries: -int(e.try)}
 		e.unqueue()
 	}
-	if e.place < 0 {
+	if e.heapIndex < 0 {
 		s.plan(e, e.Schedule.At)
 	}
 	return e.Schedule
 }
 
-// postpone writes the surplus to the ledger. The news of that take it out of memory.
+// postpone writes the surplus to the ledger, in the background. When those writes come back as news, the calls leave memory.
 func (s *Service) postpone() {
 	if s.postponing.Load() {
 		return

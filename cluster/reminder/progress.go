@@ -6,6 +6,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// This file has the progress of a slot and its stored form. claim.go interprets a progress, slot.go makes one, and notes.go
+// writes it.
+
 // progressState is the number of the state in which the progress of a slot is kept, for a grain that stands for the slot.
 const progressState = wire.ReminderState + 1
 
@@ -14,11 +17,11 @@ type progress struct {
 	upTo   time.Time
 	heard  time.Time // its writer knew all reminders that were committed by then
 	claims []claim
-	after  map[name]time.Time // up to where ticks of these were delivered
+	after  map[name]time.Time // the exceptions: up to when the ticks of these reminders were delivered
 	tries  map[name]tries     // of their next tick; nil for none
 }
 
-// tries are those of one tick that have failed.
+// tries counts the failed tries of one tick or durable call.
 type tries struct {
 	count int64
 	// Those of the tick, if its reminder recurs.
@@ -37,7 +40,7 @@ func (p *progress) tried(n name, t tries) {
 	p.tries[n] = t
 }
 
-// name is that of a reminder within its kind.
+// name identifies a reminder among those of all grains of one kind.
 type name struct {
 	key    string
 	method uint32

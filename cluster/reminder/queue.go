@@ -2,29 +2,32 @@ package reminder
 
 import "github.com/martinelli-go/martinelli/grains/wire"
 
-// called is a method.
-type called struct {
+// queueKey identifies a queue: the kind that is called, the number of the method, and whether it has durable calls or ticks.
+type queueKey struct {
 	kind   string
 	number uint32
 	post   bool
-	// heir is for reminders that have replaced one whose tick still runs. That tick may wait for theirs, as the call of a saga
-	// does for its Cancel. So they have places of their own.
-	heir bool
+	// overlapping marks a second queue, for reminders that have replaced one whose tick still runs. The running tick may
+	// wait for the new one, as the call of a saga does for its Cancel. So the new ones have a budget of their own.
+	overlapping bool
 }
 
-// ticked is a method of one grain.
-type ticked struct {
+// grainMethod is a method of one grain.
+type grainMethod struct {
 	grain  wire.ID
 	number uint32
 }
 
-// isHeir says whether the method of an entry that waits is running for an earlier reminder. s.mu is held.
-func (s *Service) isHeir(e *entry) bool { return !e.Post && s.ticks[ticked{e.grain, e.Method}] > 0 }
+// overlapsTick says whether a tick of an earlier reminder is running for the grain and method of a waiting entry. s.mu is
+// held.
+func (s *Service) overlapsTick(e *entry) bool {
+	return !e.Post && s.ticks[grainMethod{e.grain, e.Method}] > 0
+}
 
-// mark notes that the call of an entry begins or has ended. s.mu is held.
-func (s *Service) mark(e *entry, busy bool) {
+// setBusy notes that the call of an entry begins or has ended. s.mu is held.
+func (s *Service) setBusy(e *entry, busy bool) {
 	e.busy = busy
-	switch at := (ticked{e.grain, e.Method}); {
+	switch at := (grainMethod{e.grain, e.Method}); {
 	case e.Post:
 	case busy:
 		s.ticks[at]++
@@ -35,8 +38,8 @@ func (s *Service) mark(e *entry, busy bool) {
 	}
 }
 
-// requeue moves an entry that is no heir any more to the others. Its tick may be long, and must leave the places of heirs
-// free. s.mu is held, and the entry is in no heap.
+// requeue moves an entry that no longer overlaps a running tick to the method's ordinary queue. Its own tick may be long,
+// and must not use up the budget of overlapping ones. s.mu is held, and the entry is in no heap.
 func (s *Service) requeue(e *entry) {
 	f, fails := e.queue.failing[e]
 	e.recovers()
@@ -52,7 +55,7 @@ type queue struct {
 	name        string // of the method
 	entries     []*entry
 	calls, slow int // that are under way
-	lanes       map[wire.ID]*lane
+	grainQueues map[wire.ID]*grainQueue
 	failing     map[*entry]failure
 	failures    uint64
 }
@@ -61,13 +64,13 @@ func (q *queue) Len() int           { return len(q.entries) }
 func (q *queue) Less(i, j int) bool { return q.entries[i].next.Before(q.entries[j].next) }
 func (q *queue) Swap(i, j int) {
 	q.entries[i], q.entries[j] = q.entries[j], q.entries[i]
-	q.entries[i].place, q.entries[j].place = i, j
+	q.entries[i].heapIndex, q.entries[j].heapIndex = i, j
 }
 
 // Push implements heap.Interface.
 func (q *queue) Push(x any) {
 	e := x.(*entry)
-	e.place = len(q.entries)
+	e.heapIndex = len(q.entries)
 	q.entries = append(q.entries, e)
 }
 
@@ -76,6 +79,6 @@ func (q *queue) Pop() any {
 	end := len(q.entries) - 1
 	e := q.entries[end]
 	q.entries[end], q.entries = nil, q.entries[:end]
-	e.place = -1
+	e.heapIndex = -1
 	return e
 }

@@ -20,30 +20,35 @@ import (
 	"github.com/martinelli-go/martinelli/txn/host"
 )
 
-// patience is how long a ledger may take to answer: longer than an election, and less than unheard.
-const patience = 4 * time.Second
+// This file is the source of reminders in a cluster whose ledgers 1 to n keep the reminders of their own grains. A silo may
+// have no replica of those, so it reads at their leaders. One goroutine for each ledger (follow) asks which grains were
+// written, and passes that on as news. The service's loop calls load and list. remote also wraps Config.Holds and
+// Config.View, so that the loss or return of a ledger looks like a change of the membership to the rest of the service.
+
+// readTimeout is how long a ledger may take to answer. That is longer than an election.
+const readTimeout = 4 * time.Second
 
 // A read that fails holds up the service's loop. If that happens again within steady after a ledger is back, the ledger stays
 // lost for a time that doubles, up to longestLoss.
 const steady, longestLoss = 30 * time.Second, time.Minute
 
-// remote is the source if ledgers have whole grains. It reads at their leaders, and follows their news.
+// remote is the source if view.Ledgers.Whole is set.
 //
-// A ledger that does not answer is lost, so that it holds up no other. The service then takes its slots for sealed. When it
-// answers again, the service reads them as after a change of the membership.
+// A ledger that does not answer counts as lost, so that it holds up no other. holds is then false for its grains, as if this
+// silo did not serve them. When it answers again, the service reads them as after a change of the membership.
 type remote struct {
-	Config  // with the silo's own Holds and View
-	life    context.Context
-	note    func(wire.ID)
-	ledgers []followed // from ledger 1
+	Config     // with the silo's own Holds and View
+	life       context.Context
+	noteChange func(wire.ID)
+	ledgers    []followedLedger // from ledger 1
 }
 
-// followed is one ledger.
-type followed struct {
+// followedLedger is what remote knows of one ledger.
+type followedLedger struct {
 	number  int
 	epoch   atomic.Uint64 // grows. It is even while the ledger is lost, as at first
 	told    atomic.Uint64 // the service has heard of all writes up to this position
-	early   early
+	cache   prefetchCache
 	failing wire.Failing
 	gap     atomic.Bool // news were missed, and the service has not asked yet
 	stalled atomic.Bool // a list or load has failed
@@ -54,23 +59,23 @@ type followed struct {
 }
 
 // penalty returns how long a lost ledger is left alone.
-func (l *followed) penalty() time.Duration {
+func (l *followedLedger) penalty() time.Duration {
 	if !l.stalled.Swap(false) {
 		return 0
 	}
 	if l.stalls++; l.stalls == 1 {
 		return 0
 	}
-	return backoff.Doubled(patience, l.stalls-2, longestLoss)
+	return backoff.Doubled(readTimeout, l.stalls-2, longestLoss)
 }
 
-func (l *followed) isLost() bool { return l.epoch.Load()%2 == 0 }
+func (l *followedLedger) isLost() bool { return l.epoch.Load()%2 == 0 }
 
 var errLost = errors.New("the ledger of the grain does not answer")
 
 // followLedgers gives the service a remote source.
 func (s *Service) followLedgers(count int) {
-	r := &remote{Config: s.Config, life: s.life, note: s.note, ledgers: make([]followed, count)}
+	r := &remote{Config: s.Config, life: s.life, noteChange: s.noteChange, ledgers: make([]followedLedger, count)}
 	s.source, s.Holds, s.View = r, r.holds, r.view
 	for i := range r.ledgers {
 		r.ledgers[i].number = i + 1
@@ -78,14 +83,15 @@ func (s *Service) followLedgers(count int) {
 	}
 }
 
-func (r *remote) of(grain wire.ID) *followed { return &r.ledgers[r.Blocks.KeeperOf(grain)-1] }
+func (r *remote) of(grain wire.ID) *followedLedger { return &r.ledgers[r.Blocks.KeeperOf(grain)-1] }
 
 func (r *remote) choosesSlot(grain wire.ID) bool {
 	k := r.Kinds[grain.Kind()].Grain()
 	return k != nil && k.ChoosesSlot()
 }
 
-// holds is Config.Holds for the service. The grains that have chosen one slot share its progress, and may be in any ledger.
+// holds is Config.Holds for the service: it is false for the grains of a lost ledger. Grains that have chosen their slot
+// share its progress, and may be in any ledger. So for those it is false while any ledger is lost.
 func (r *remote) holds(grain wire.ID) (view.Grant, bool) {
 	g, ok := r.Holds(grain)
 	if ok && r.choosesSlot(grain) {
@@ -103,7 +109,7 @@ func (r *remote) lacksLedger() bool {
 	return false
 }
 
-// view is Config.View for the service.
+// view is Config.View for the service. It also changes whenever a ledger is lost or regained.
 func (r *remote) view() uint64 {
 	sum := r.View()
 	for i := range r.ledgers {
@@ -112,24 +118,24 @@ func (r *remote) view() uint64 {
 	return sum
 }
 
-// lose notes that a read has failed.
-func (r *remote) lose(l *followed, err error) {
+// lose marks a ledger as lost, after a read that has failed.
+func (r *remote) lose(l *followedLedger, err error) {
 	l.failing.Note(err)
 	if epoch := l.epoch.Load(); epoch%2 == 1 && l.epoch.CompareAndSwap(epoch, epoch+1) {
-		l.early.clear() // the service's loop sees the new view within flushEvery
+		l.cache.clear() // the service's loop sees the new view within flushEvery
 	}
 }
 
 // stall is lose for a read that the service has waited for.
-func (r *remote) stall(l *followed, err error) {
+func (r *remote) stall(l *followedLedger, err error) {
 	l.stalled.Store(true)
 	r.lose(l, err)
 }
 
 // miss has the service read the grains of a ledger anew.
-func (r *remote) miss(l *followed) {
+func (r *remote) miss(l *followedLedger) {
 	l.gap.Store(true)
-	r.note(wire.ID{})
+	r.noteChange(wire.ID{})
 }
 
 func (r *remote) missed() func(wire.ID) bool {
@@ -140,16 +146,16 @@ func (r *remote) missed() func(wire.ID) bool {
 	return func(grain wire.ID) bool { return gaps[r.of(grain).number-1] }
 }
 
-func (r *remote) read(ctx context.Context, l *followed, q link.ReadRequest) (link.ReadReply, error) {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+func (r *remote) read(ctx context.Context, l *followedLedger, q link.ReadRequest) (link.ReadReply, error) {
+	ctx, cancel := context.WithTimeout(ctx, readTimeout)
 	defer cancel()
 	return r.Blocks.Read(ctx, l.number, q)
 }
 
 // follow passes on the news of a ledger until the service stops.
-func (r *remote) follow(l *followed) {
+func (r *remote) follow(l *followedLedger) {
 	for r.life.Err() == nil {
-		step, pause := r.hear, tuning.Get().FollowPause
+		step, pause := r.readNews, tuning.Get().FollowPause
 		if l.isLost() {
 			backoff.Sleep(r.life, l.penalty())
 			step = r.regain
@@ -168,12 +174,12 @@ func (r *remote) follow(l *followed) {
 }
 
 // regain has the service read a lost ledger anew, as of the position that it returns or later.
-func (r *remote) regain(l *followed) (uint64, error) {
-	ctx, cancel := context.WithTimeout(r.life, patience)
+func (r *remote) regain(l *followedLedger) (uint64, error) {
+	ctx, cancel := context.WithTimeout(r.life, readTimeout)
 	defer cancel()
 	pos, err := r.Blocks.Position(ctx, l.number)
 	if err == nil {
-		l.early.clear()
+		l.cache.clear()
 		if l.regained = time.Now(); l.stalls > 1 { // a position does not show that reads work
 			l.failing.NoteFor(l.failing.Err(), steady)
 		} else {
@@ -185,14 +191,14 @@ func (r *remote) regain(l *followed) (uint64, error) {
 	return pos, err
 }
 
-// hear passes on the news up to the position that it returns.
-func (r *remote) hear(l *followed) (uint64, error) {
+// readNews passes on the news up to the position that it returns.
+func (r *remote) readNews(l *followedLedger) (uint64, error) {
 	reply, err := r.read(r.life, l, link.ReadRequest{News: true, Since: l.told.Load()})
 	if len(reply.States) > 0 {
-		return reply.Position, r.tell(l, reply.States)
+		return reply.Position, r.passOnNews(l, reply.States)
 	}
-	if used := l.early.used.Swap(false); !used || reply.Lost || err != nil {
-		l.early.clear()
+	if used := l.cache.used.Swap(false); !used || reply.Lost || err != nil {
+		l.cache.clear()
 	}
 	if reply.Lost {
 		r.miss(l)
@@ -200,8 +206,9 @@ func (r *remote) hear(l *followed) (uint64, error) {
 	return reply.Position, err
 }
 
-// catchUp returns when the service has heard of all that was committed before. Another ledger may have committed what is only
-// prepared in the grain's. So it skips no lost ledger: that may come back with such a prepare.
+// catchUp returns when the service has heard of all that was committed before the call. A block may be committed in one
+// ledger while it is only prepared in the grain's. So catchUp fails while a ledger is lost, because that may come back with
+// such a prepare.
 func (r *remote) catchUp(ctx context.Context) error {
 	if r.lacksLedger() {
 		return errLost
@@ -213,7 +220,7 @@ func (r *remote) catchUp(ctx context.Context) error {
 	return asking.Wait()
 }
 
-func (r *remote) catchUpWith(ctx context.Context, l *followed) error {
+func (r *remote) catchUpWith(ctx context.Context, l *followedLedger) error {
 	if _, err := r.Blocks.Position(ctx, l.number); err != nil { // the next read is not behind it
 		return err
 	}
@@ -225,22 +232,24 @@ func (r *remote) catchUpWith(ctx context.Context, l *followed) error {
 	return err
 }
 
-func (r *remote) tell(l *followed, written []link.Stored) error {
+// passOnNews drops the cached records of the grains that were written, and tells the service of those grains.
+func (r *remote) passOnNews(l *followedLedger, written []link.Stored) error {
 	grains := make([]wire.ID, len(written))
 	for i, w := range written {
 		grains[i] = w.Key.Grain
 	}
-	l.early.outdate(grains)
+	l.cache.outdate(grains)
 	if err := r.expect(grains); err != nil {
 		return err
 	}
 	for _, grain := range grains {
-		r.note(grain)
+		r.noteChange(grain)
 	}
 	return nil
 }
 
-// expect comes before the service hears of some grains. The slots that they have chosen are in ledger 0, which may lag here.
+// expect prepares for loading some grains, before the service hears of them. Holds needs the slots that they have chosen.
+// Those are in ledger 0, so expect catches up with this silo's replica if that lacks one.
 func (r *remote) expect(grains []wire.ID) error {
 	directory := host.Directory{Blocks: r.Blocks, Ledger: r.Ledger, Applied: r.Applied}
 	unplaced := func(grain wire.ID) bool {
@@ -251,7 +260,7 @@ func (r *remote) expect(grains []wire.ID) error {
 		return !found
 	}
 	if slices.ContainsFunc(grains, unplaced) {
-		ctx, cancel := context.WithTimeout(r.life, patience)
+		ctx, cancel := context.WithTimeout(r.life, readTimeout)
 		defer cancel()
 		if err := directory.CatchUp(ctx); err != nil {
 			return fmt.Errorf("ledger 0 has the slots of its grains, and this silo cannot catch up with that: %w", err)
@@ -264,7 +273,7 @@ func (r *remote) expect(grains []wire.ID) error {
 func (r *remote) prefetch(grains []wire.ID) {
 	for _, grain := range grains {
 		if _, here := r.Holds(grain); here {
-			r.of(grain).early.expect(grain)
+			r.of(grain).cache.expect(grain)
 		}
 	}
 }
@@ -274,7 +283,7 @@ func (r *remote) load(ctx context.Context, grain wire.ID) (commit.Attempt, []byt
 	if l.isLost() {
 		return commit.Attempt{}, nil, errLost
 	}
-	stored, err := l.early.load(grain, func(keys []commit.StateKey) ([]link.Stored, error) {
+	stored, err := l.cache.load(grain, func(keys []commit.StateKey) ([]link.Stored, error) {
 		reply, err := r.read(ctx, l, link.ReadRequest{Keys: keys})
 		return reply.States, err
 	})
@@ -318,7 +327,7 @@ func (r *remote) list(q commit.ListQuery) (page commit.ListPage, _ error) {
 	return page, nil
 }
 
-func (r *remote) listAt(l *followed, q commit.ListQuery) (commit.ListPage, error) {
+func (r *remote) listAt(l *followedLedger, q commit.ListQuery) (commit.ListPage, error) {
 	reply, err := r.read(r.life, l, link.ReadRequest{List: q.Append(nil)})
 	if err != nil {
 		return commit.ListPage{}, err

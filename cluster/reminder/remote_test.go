@@ -58,7 +58,7 @@ func TestAServiceHasNotHeardAllWhileAPrepareMayBeOpen(t *testing.T) {
 		prepared.Store(true)
 		require.Error(t, r.catchUp(t.Context()))
 		down.Store(true)
-		time.Sleep(patience)
+		time.Sleep(readTimeout)
 		require.ErrorIs(t, r.catchUp(t.Context()), errLost)
 	})
 }
@@ -77,7 +77,7 @@ func TestALedgerThatIsBackCostsFewRequestsAndNoneToOthers(t *testing.T) {
 		s.learn()
 		require.Equal(t, [3]int{0, 1, 1}, loads)
 		r.lose(&r.ledgers[1], errLost)
-		time.Sleep(patience)
+		time.Sleep(readTimeout)
 		s.learn()
 		require.Equal(t, [3]int{0, 1, 2}, loads)
 		require.Equal(t, 400, len(s.held))
@@ -117,6 +117,6 @@ func TestASlotThatHasJustComeBackIsNotComplete(t *testing.T) {
 		s.View = func() uint64 { return 2 }
 		return view.Grant{Kind: "Till"}, true
 	}
-	s.complete()
-	require.True(t, s.slots[place{kind: "Till"}].partial)
+	s.completeSlots()
+	require.True(t, s.slots[slotKey{kind: "Till"}].partial)
 }

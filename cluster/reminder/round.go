@@ -9,22 +9,25 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// A reminder that recurs sleeps between its ticks. Only its first writes a state, so its list cannot be in the order of time. Its cursor
-// goes through it in rounds. Each fetches the ticks of a span of time, and jumps over the schedules and phases that have none.
-// The first round after a change of the membership cannot jump: it compares each mark with the progress of its slot.
+// This file loads reminders that recur shortly before their ticks, and drops them from memory afterwards. It runs on the
+// service's loop. Only the first tick of such a reminder writes its record, so its list cannot be in the order of time. A
+// cursor goes through the list in rounds instead. Each round fetches the ticks of a span of time, and jumps over the
+// crontabs and phases that have none (see orderOf). The first round after a change of the membership cannot jump: it
+// compares each mark with the progress of its slot.
 
 // pagesAtOnce is how many pages a cursor reads before the service sees to other work.
 const pagesAtOnce = 128
 
-// round is the state of such a cursor. Its times are seconds of Unix.
+// round is the state of the cursor of such a list. Its times are seconds of Unix.
 type round struct {
 	method uint32
 	done   int64 // all ticks before it were fetched; 0 in the first round
-	until  int64 // those before it were fetched behind the cursor; 0 between rounds
+	until  int64 // the end of this round's span: ticks before it were fetched for the marks behind the cursor; 0 between rounds
 	first  int64 // between rounds, no tick sleeps that is due sooner
 	failed bool  // to read its last page
 
-	// A round counts its ticks first, and shortens its span if they do not fit. Or it might pause for late ones before early ones.
+	// A round reads its list twice. First it counts the ticks, and shortens its span if they do not fit into memory. Otherwise
+	// late ticks could fill the memory before early ones are fetched.
 	counts  map[int64]int // by second; nil once it fetches
 	counted int
 
@@ -32,7 +35,7 @@ type round struct {
 	plan    plan
 }
 
-// untilRound returns for how long turn has nothing to do for any cursor.
+// untilRound returns for how long advanceRound has nothing to do for any cursor.
 func (s *Service) untilRound() time.Duration {
 	now := time.Now()
 	next := now.Unix() + 3600
@@ -50,8 +53,8 @@ func (s *Service) untilRound() time.Duration {
 	return time.Unix(next, 0).Sub(now)
 }
 
-// turn goes on with the rounds of a cursor.
-func (s *Service) turn(c *cursor) {
+// advanceRound goes on with the rounds of a cursor.
+func (s *Service) advanceRound(c *cursor) {
 	r := c.round
 	for pages := 0; pages < pagesAtOnce && (!c.paused || s.mayResume(c)); pages++ {
 		now := time.Now().Unix()
@@ -80,7 +83,8 @@ func (s *Service) turn(c *cursor) {
 	}
 }
 
-// walk moves a cursor through a page, or beyond it.
+// walk moves a cursor through a page, or jumps beyond it. It counts or fetches the reminders that tick within the round's
+// span.
 func (s *Service) walk(c *cursor, page []commit.Listed, now int64) {
 	r := c.round
 	c.paused = false
@@ -99,7 +103,7 @@ func (s *Service) walk(c *cursor, page []commit.Listed, now int64) {
 		}
 		r.first = min(r.first, r.until) // its tick after this one is not known
 		switch id := wire.NewID(c.Kind, listed.Key); {
-		case !s.lacks(c, id, listed):
+		case !s.needsFetch(c, id, listed):
 		case r.counts == nil:
 			if c.paused = s.loadOf(c) >= mostFetched; c.paused {
 				return
@@ -113,8 +117,8 @@ func (s *Service) walk(c *cursor, page []commit.Listed, now int64) {
 	}
 }
 
-// look returns a second from r.done on, before which a mark has no tick. If jump is greater than its order, that also holds for
-// the marks that follow it before that order.
+// look returns a second, from r.done on, before which the mark has no tick. If jump is greater than the mark's order, the
+// same holds for all following marks whose order is less than jump.
 func (r *round) look(listed commit.Listed) (due, jump int64) {
 	if r.done == 0 {
 		return 0, listed.Order
@@ -127,7 +131,7 @@ func (r *round) look(listed commit.Listed) (due, jump int64) {
 		return due, (period + 1) << phaseBits
 	}
 	p, _ := r.planOf(listed)
-	if _, shared := p.(fields); shared {
+	if _, shared := p.(crontabPlan); shared {
 		listed.Order++
 	}
 	return secondAfter(p, justBefore(r.done)), listed.Order
@@ -137,7 +141,7 @@ func (r *round) look(listed commit.Listed) (due, jump int64) {
 func (r *round) planOf(listed commit.Listed) (plan, wire.Reminder) {
 	all, _ := wire.ReminderCodec.Decode([]byte(listed.Brief)) // markOf has made it
 	when, set := all[0].Schedule, all[0].Set
-	if _, shared := r.plan.(fields); !shared || when.Cron != r.crontab {
+	if _, shared := r.plan.(crontabPlan); !shared || when.Cron != r.crontab {
 		r.crontab = when.Cron
 		if r.plan, _ = planOf(when, set); r.plan == nil {
 			r.plan = unread{}
@@ -146,8 +150,8 @@ func (r *round) planOf(listed commit.Listed) (plan, wire.Reminder) {
 	return r.plan, all[0]
 }
 
-// lacks says whether this silo has to fetch a reminder that may tick in the round.
-func (s *Service) lacks(c *cursor, id wire.ID, listed commit.Listed) bool {
+// needsFetch says whether this silo has to fetch a reminder that may tick in the round.
+func (s *Service) needsFetch(c *cursor, id wire.ID, listed commit.Listed) bool {
 	r := c.round
 	grant, here := s.Holds(id)
 	if !here || s.hasEntry(id, c.Lists[0], listed.Order) {
@@ -168,7 +172,8 @@ func (s *Service) lacks(c *cursor, id wire.ID, listed commit.Listed) bool {
 	return secondAfter(p, after) < r.until
 }
 
-// count notes a tick. It returns false if the span is too full, and cannot get shorter.
+// count counts a tick, and shortens the span while it has too many. It returns false if the span is too full, and cannot get
+// shorter.
 func (r *round) count(due, now int64) bool {
 	r.counts[due]++
 	for r.counted++; r.counted > mostFetched && r.until > max(r.done, now)+1; {
@@ -178,7 +183,8 @@ func (r *round) count(due, now int64) bool {
 	return r.counted <= mostFetched
 }
 
-// reach returns how far a cursor has fetched the ticks of its list: of all, and of those behind it.
+// reach says, as claims, up to when the cursor has fetched ticks: for the whole list, and during a round for the marks
+// behind it.
 func (c *cursor) reach() []claim {
 	r := c.round
 	all := []claim{{method: r.method, order: wholeList}}
@@ -193,7 +199,7 @@ func (c *cursor) reach() []claim {
 
 func justBefore(second int64) time.Time { return time.Unix(second, -1) }
 
-// secondAfter returns that of the next tick.
+// secondAfter returns the second of the first tick after t, or math.MaxInt64.
 func secondAfter(p plan, t time.Time) int64 {
 	if next := p.next(t); !next.IsZero() {
 		return next.Unix()
@@ -201,8 +207,9 @@ func secondAfter(p plan, t time.Time) int64 {
 	return math.MaxInt64
 }
 
-// rest notes that a reminder which recurs waits for its next tick. s.mu is held.
-func (s *Service) rest(e *entry) {
+// noteResting is called when a reminder that recurs begins to wait for its next tick. It enters the reminder for
+// startCatchUp, confirm and evict, as far as it needs them. s.mu is held.
+func (s *Service) noteResting(e *entry) {
 	if e.after.After(e.Set) && !knows(e.slot.current, e) {
 		s.youngest = later(s.youngest, e.Set)
 	}
@@ -214,14 +221,15 @@ func (s *Service) rest(e *entry) {
 	}
 }
 
-// evict drops the resting entries that the progress of their slots would bring back as they are.
+// evict drops the resting entries from memory that a later round can load again from the progress of their slots, with
+// nothing lost.
 func (s *Service) evict() {
 	now := time.Now()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for e := range s.resting {
 		r := e.list.round // it is beyond the horizon if learn was slow
-		if e.due.Unix() < max(s.horizon.at+2, r.done, r.until) || e.place < 0 || e.try > 0 || e.missed > 0 || e.failed > 0 {
+		if e.due.Unix() < max(s.horizon.at+2, r.done, r.until) || e.heapIndex < 0 || e.try > 0 || e.missed > 0 || e.failed > 0 {
 			delete(s.resting, e)
 			continue
 		}

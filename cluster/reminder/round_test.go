@@ -84,13 +84,13 @@ func TestRoundsLoseNoTickAndRepeatNone(t *testing.T) {
 					p, _ := planOf(when, time.Now())
 					id := s.store(fmt.Sprint(step), time.Now(), when)
 					want[id] = p.next(time.Now())
-					s.note(id)
+					s.noteChange(id)
 				case n < 10:
 					s = s.successor()
 				case n < 12:
 					s.news.moved(nil)
 				case n < 16:
-					s.note(wire.NewID("Till", fmt.Sprint(r.IntN(step+1))))
+					s.noteChange(wire.NewID("Till", fmt.Sprint(r.IntN(step+1))))
 				case n < 17:
 					time.Sleep(time.Duration(r.Int64N(int64(time.Hour))))
 				case n < 24:
@@ -123,7 +123,7 @@ func TestACrowdOfOneScheduleTakesLittleMemory(t *testing.T) {
 		time.Sleep(20 * time.Second)
 		for s.deliverSome(10, func(*entry, wire.Tick) { ticks++ }) > 0 {
 			require.Less(t, len(s.held), 40)
-			require.Less(t, len(s.slots[place{kind: "Till"}].undelivered(time.Now()).append(nil)), 1000)
+			require.Less(t, len(s.slots[slotKey{kind: "Till"}].undelivered(time.Now()).append(nil)), 1000)
 			if ticks%300 == 0 {
 				s = s.successor()
 			}
@@ -145,7 +145,7 @@ func TestAReplicaThatLagsForLongLosesNoFirstTick(t *testing.T) {
 				s = s.successor()
 			}
 			late := s.store("late", set, when)
-			s.note(late)
+			s.noteChange(late)
 			s.learn()
 			require.Equal(t, time.Hour, s.held[late][0].due.Sub(set))
 		})
@@ -155,7 +155,7 @@ func TestAReplicaThatLagsForLongLosesNoFirstTick(t *testing.T) {
 func TestErasingTakesAKeyOutOfAClaim(t *testing.T) {
 	t.Parallel()
 	noted := progress{claims: []claim{{key: "ada\x00"}}}.append(nil)
-	left, named := without(commit.Write{Key: progressKey(place{kind: "Till"}), Value: noted}, []wire.ID{wire.NewID("Till", "ada")})
+	left, named := without(commit.Write{Key: progressKey(slotKey{kind: "Till"}), Value: noted}, []wire.ID{wire.NewID("Till", "ada")})
 	require.True(t, named)
 	require.NotContains(t, string(left), "ada")
 }
@@ -170,7 +170,7 @@ func TestASlowLoopLosesNoTick(t *testing.T) {
 			pause = 0
 			return view.Grant{Kind: "Till"}, true
 		}
-		s.note(s.store("ada", time.Now(), wire.Schedule{Period: 62 * time.Second}))
+		s.noteChange(s.store("ada", time.Now(), wire.Schedule{Period: 62 * time.Second}))
 		s.deliverSome(0, nil)
 		time.Sleep(time.Minute)
 		s.deliverSome(1, func(*entry, wire.Tick) { ticks++ })
@@ -187,33 +187,33 @@ func TestABlockThatCommitsLateLosesNoTick(t *testing.T) {
 			time.Sleep(150 * time.Minute)
 			require.Equal(t, 1, s.deliverSome(9, ignore))
 			late := s.store("late", set, when)
-			s.note(told)
+			s.noteChange(told)
 			require.Equal(t, 1, s.deliverSome(9, func(_ *entry, tick wire.Tick) { require.EqualValues(t, 1, tick.Missed) }))
 			require.Empty(t, s.held)
-			s.note(told)
+			s.noteChange(told)
 			require.Zero(t, s.deliverSome(9, ignore))
 			require.Zero(t, s.successor().deliverSome(9, ignore))
 
 			s.source = unstarted(1, when).source // as if it were cleared
 			s.refresh(late, nil)
-			require.Len(t, s.slots[place{kind: "Till"}].newcomers.ticked, 1)
+			require.Len(t, s.slots[slotKey{kind: "Till"}].newcomers.ticked, 1)
 		})
 	}
 }
 
 func TestTheYoungestCallsArePostponed(t *testing.T) {
 	setRoom(t, 10)
-	s, q, to := unstarted(0, wire.Schedule{}), &queue{lanes: map[wire.ID]*lane{}}, wire.NewID("Till", "busy")
+	s, q, to := unstarted(0, wire.Schedule{}), &queue{grainQueues: map[wire.ID]*grainQueue{}}, wire.NewID("Till", "busy")
 	var all []*entry
 	for i := range int64(30) {
-		e := &entry{grain: wire.NewID("Till", fmt.Sprint(i)), queue: q, list: s.cursorOf("Till", "c1 Till"), place: -1}
+		e := &entry{grain: wire.NewID("Till", fmt.Sprint(i)), queue: q, list: s.cursorOf("Till", "c1 Till"), heapIndex: -1}
 		e.Post, e.To, e.Set = true, to, time.Unix(i, 0)
 		q.enter(e, 0)
 		e.stick()
 		all, s.held[e.grain] = append(all, e), []*entry{e}
 	}
 	require.Len(t, s.surplus(time.Now()), 20)
-	require.True(t, slices.Equal(all[:10], q.lanes[to].parked))
+	require.True(t, slices.Equal(all[:10], q.grainQueues[to].parked))
 	require.Equal(t, 20, q.Len())
 }
 

@@ -18,6 +18,11 @@ import (
 	"github.com/martinelli-go/martinelli/txn/host"
 )
 
+// This file has the Service and its loop (run), which keeps the entries in memory equal to the ledger. Each pass takes in
+// the news and changes of the membership (learn), reloads the grains concerned (refresh), and starts the tries that are due
+// (begin). Twice a second the loop also writes the progress of slots, and evicts, confirms and postpones work. Tries and
+// writes run on other goroutines, so ticks do not wait for them. Service.mu guards the entries, slots and queues.
+
 // Config is what a service needs.
 type Config struct {
 	Ledger *commit.Ledger
@@ -32,7 +37,7 @@ type Config struct {
 	Caller wire.Caller
 	// Active says whether a grain is in memory here.
 	Active func(id wire.ID) bool
-	// Rewritten says that the reminders of a grain were changed without it.
+	// Rewritten tells the host that the service has changed a grain's stored reminders, and not through the grain.
 	Rewritten func(id wire.ID)
 	// Applied waits until Ledger has reached a position.
 	Applied func(ctx context.Context, pos uint64) error
@@ -48,8 +53,8 @@ const (
 	flushEvery = 500 * time.Millisecond
 	// slotsPerWrite and bytesPerWrite bound an entry of the ledger.
 	slotsPerWrite, bytesPerWrite = 256, 32 << 10
-	// forgotten is how long a slot is remembered that this silo serves no more.
-	forgotten = time.Minute
+	// forgetAfter is how long a slot is remembered that this silo serves no more.
+	forgetAfter = time.Minute
 )
 
 // Service runs until Stop.
@@ -63,36 +68,36 @@ type Service struct {
 	calling  sync.WaitGroup
 	flushing atomic.Bool
 
-	listening, postponing, confirming atomic.Bool
+	catchingUp, postponing, confirming atomic.Bool
 
-	news      news
-	view      uint64 // in which the loop last began to read all lists
-	horizon   horizon
-	census    census
-	warnings  warnings
-	finished  finished
-	positions positions
+	news          news
+	view          uint64 // in which the loop last began to read all lists
+	horizon       horizon
+	sleepingCalls sleepingCalls
+	warnings      warnings
+	finished      finished
+	positions     positions
 	// What fails of the service's own writes.
 	noting, sweeping wire.Failing
 
-	mu          sync.Mutex // the ledger is asked while it is held, and not the other way round
+	mu          sync.Mutex // taken before the ledger's lock, never under it
 	over        bool       // nothing more begins
-	slots       map[place]*slot
-	partial     []*slot // those that complete has not seen
-	held        map[wire.ID][]*entry
-	resting     map[*entry]struct{} // see evict
+	slots       map[slotKey]*slot
+	partial     []*slot              // those that completeSlots has yet to update
+	held        map[wire.ID][]*entry // the entries in memory, by the grain that stores them
+	resting     map[*entry]struct{}  // see evict
 	toConfirm   map[*entry]struct{}
-	youngest    time.Time // see listen
-	queues      map[called]*queue
-	ticks       map[ticked]int // that are under way
+	youngest    time.Time // the latest Set of a reminder that has ticked, and is too young for its slot's progress
+	queues      map[queueKey]*queue
+	ticks       map[grainMethod]int // that are under way
 	unreadable  map[wire.ID]error
 	calls, slow int // see atOnce
 }
 
-// news is what has changed. The ledger tells it while it is locked, so it has a lock of its own, under which nobody is
-// asked.
+// news is what has changed since the loop last looked. The ledger reports changes while it holds its own lock. So news has a
+// separate lock, under which nothing else is called.
 type news struct {
-	changed chan struct{}             // one: that something has changed says nothing twice
+	changed chan struct{}             // capacity one: a second signal would add nothing
 	heard   atomic.Pointer[time.Time] // all commits before it were told
 
 	mu       sync.Mutex
@@ -125,26 +130,26 @@ func (n *news) wake() {
 	}
 }
 
-// entry is a reminder.
+// entry is a reminder or a durable call in memory. Service.mu guards the fields that change.
 type entry struct {
 	wire.Reminder
-	grain  wire.ID
-	slot   *slot
-	queue  *queue
-	plan   plan
-	tries  int64     // after so many that have failed it is given up
-	after  time.Time // ticks were delivered up to here
-	due    time.Time // the first that was not
-	next   time.Time // when to look at it
-	missed int64     // of the tick that is tried again
-	try    int64
-	failed int // calls in a row that no grain has taken
-	busy   bool
-	done   bool // its only tick was delivered or given up, and it has to be swept
-	named  bool // the progress of its slot may have its key
-	parked bool // in its lane
-	order  order
-	place  int // in the queue, -1 outside
+	grain     wire.ID
+	slot      *slot
+	queue     *queue
+	plan      plan
+	tries     int64     // after so many that have failed it is given up
+	after     time.Time // ticks were delivered up to here
+	due       time.Time // the first that was not
+	next      time.Time // when to look at it
+	missed    int64     // of the tick that is tried again
+	try       int64     // how many tries of this tick or call have failed
+	failed    int       // calls in a row that no grain has taken
+	busy      bool      // a try is under way
+	done      bool      // its only tick was delivered or given up, and it has to be swept
+	named     bool      // the stored progress of its slot may have an exception for it
+	parked    bool      // in its grainQueue
+	order     order
+	heapIndex int // in the queue, -1 outside
 
 	mark        commit.Mark // without its brief
 	list        *cursor     // nil if it never sleeps
@@ -167,8 +172,8 @@ func (e *entry) to() wire.ID {
 func newService(c Config) *Service {
 	return &Service{
 		Config: c, source: replica{c.Ledger}, news: news{changed: make(chan struct{}, 1), grains: map[wire.ID]struct{}{}, all: true},
-		queues: map[called]*queue{}, unreadable: map[wire.ID]error{}, slots: map[place]*slot{}, held: map[wire.ID][]*entry{},
-		ticks: map[ticked]int{}, resting: map[*entry]struct{}{}, horizon: horizon{cursors: map[[2]string]*cursor{}},
+		queues: map[queueKey]*queue{}, unreadable: map[wire.ID]error{}, slots: map[slotKey]*slot{}, held: map[wire.ID][]*entry{},
+		ticks: map[grainMethod]int{}, resting: map[*entry]struct{}{}, horizon: horizon{cursors: map[[2]string]*cursor{}},
 		toConfirm: map[*entry]struct{}{},
 	}
 }
@@ -181,7 +186,7 @@ func Start(c Config) *Service {
 	if ledgers := c.Blocks.Leader.Ledgers; ledgers.Whole {
 		s.followLedgers(ledgers.Count)
 	} else {
-		s.Ledger.Watch(wire.ReminderState, s.note)
+		s.Ledger.Watch(wire.ReminderState, s.noteChange)
 	}
 	s.running.Go(s.run)
 	return s
@@ -214,8 +219,8 @@ func (s *Service) Stop(ctx context.Context) error {
 	return nil
 }
 
-// note says that the reminders of a grain have changed; the zero ID stands for all.
-func (s *Service) note(id wire.ID) {
+// noteChange says that the reminders of a grain have changed; the zero ID stands for all. Any goroutine may call it.
+func (s *Service) noteChange(id wire.ID) {
 	s.news.mu.Lock()
 	if id.IsZero() {
 		s.news.all, s.news.restored = true, true
@@ -237,13 +242,13 @@ func (s *Service) run() {
 			return
 		case <-s.Views.Lull.Tick(flush):
 			backoff.Align(flush, flushEvery)
-			if s.learn(); !s.horizon.advanced { // first: what is noted as delivered includes what is not known here yet
+			if s.learn(); !s.horizon.advanced { // before the notes: they count the ticks of unknown reminders as delivered
 				s.evict()
 			}
-			s.listen()
+			s.startCatchUp()
 			s.confirm()
 			s.postpone()
-			s.takeCensus()
+			s.startCounting()
 			if s.flushing.CompareAndSwap(false, true) { // ticks do not wait for the ledger
 				notes := s.notes()
 				s.running.Go(func() { s.write(s.life, notes); s.flushing.Store(false) })
@@ -256,7 +261,8 @@ func (s *Service) run() {
 	}
 }
 
-// learn takes in what has changed. See source for reads that fail.
+// learn brings the entries up to date: it reloads the grains in the news, moves the cursors on, and after a change of the
+// membership reads all lists again. See source for reads that fail.
 func (s *Service) learn() {
 	if heard := s.news.heard.Swap(nil); heard != nil { // before the news are taken
 		s.horizon.heard, s.horizon.advanced = *heard, true
@@ -279,11 +285,11 @@ func (s *Service) learn() {
 	}
 	for _, c := range s.horizon.cursors {
 		if c.round != nil {
-			s.turn(c)
+			s.advanceRound(c)
 		}
 	}
-	s.refreshAll(s.named())
-	s.complete()
+	s.refreshAll(s.unreadExceptions())
+	s.completeSlots()
 }
 
 // addStale adds the grains in memory whose slots have moved, or whose news the source has missed.
@@ -304,15 +310,16 @@ func (s *Service) addStale(to map[wire.ID]struct{}, restored bool) {
 	}
 }
 
-// isStranded says that a reminder recurs, and that the notes of its slot have ended. s.mu is held.
+// isStranded says that a reminder recurs, and that its slot is frozen, so that nothing records its ticks. refresh replaces
+// such an entry. s.mu is held.
 func (e *entry) isStranded() bool {
 	_, single := e.plan.(once)
 	return !single && e.slot.frozen != nil
 }
 
-// named returns the unread grains that the progress of new slots names. They must not wait behind a cursor, because the
-// note of a complete slot names only its entries.
-func (s *Service) named() map[wire.ID]struct{} {
+// unreadExceptions returns the grains that have an exception in the progress of a new slot, and are not in memory yet. They
+// must not wait for a cursor, because the notes of a complete slot have exceptions only for entries in memory.
+func (s *Service) unreadExceptions() map[wire.ID]struct{} {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	unread := map[wire.ID]struct{}{}
@@ -326,8 +333,9 @@ func (s *Service) named() map[wire.ID]struct{} {
 	return unread
 }
 
-// complete tells the slots what was read, unless they may have come or gone meanwhile.
-func (s *Service) complete() {
+// completeSlots ends a pass of learn. It marks the slots as completely read, and tells them how far the rounds have come. It
+// does nothing if slots may have come or gone meanwhile.
+func (s *Service) completeSlots() {
 	s.news.mu.Lock()
 	moved := s.news.all
 	s.news.mu.Unlock()
@@ -395,7 +403,7 @@ func (s *Service) refresh(id wire.ID, by *cursor) {
 		}
 		s.drop(e)
 	}
-	if o := s.slots[place{grant.Kind, grant.Slot}]; o != nil && ok && err == nil {
+	if o := s.slots[slotKey{grant.Kind, grant.Slot}]; o != nil && ok && err == nil {
 		o.newcomers.keepOnly(id, set)
 	}
 	full := map[*cursor]bool{}
@@ -403,7 +411,7 @@ func (s *Service) refresh(id wire.ID, by *cursor) {
 		if !fresh[r.ID] {
 			continue
 		}
-		e := &entry{Reminder: r, grain: id, slot: s.slotOf(id, grant), mark: markOf(r), place: -1, unconfirmed: isUnconfirmed(r)}
+		e := &entry{Reminder: r, grain: id, slot: s.slotOf(id, grant), mark: markOf(r), heapIndex: -1, unconfirmed: isUnconfirmed(r)}
 		if e.mark.Brief = ""; err == nil && s.maySleep(id.Kind(), e.mark.List) {
 			e.list = s.cursorOf(id.Kind(), e.mark.List)
 		}
@@ -426,11 +434,11 @@ func (s *Service) hold(id wire.ID, kept []*entry) {
 		delete(s.held, id)
 	} else {
 		s.held[id] = kept
-		s.release(id)
+		s.releaseEvents(id)
 	}
 }
 
-// adopt plans a new entry from where its slot's progress has it. s.mu is held.
+// adopt finds the next tick of a new entry from the progress of its slot, and queues the entry. s.mu is held.
 func (s *Service) adopt(e *entry) *entry {
 	e.plan, e.queue, e.tries = s.storedPlan(e), s.queueOf(e), s.triesOf(e)
 	e.slot.entries[e] = struct{}{}
@@ -465,12 +473,13 @@ func (s *Service) adopt(e *entry) *entry {
 		e.order = waiting
 	default:
 		if s.plan(e, e.due); !single {
-			s.rest(e)
+			s.noteResting(e)
 		}
 	}
 	return e
 }
 
+// drop takes an entry out of all structures except s.held. s.mu is held.
 func (s *Service) drop(e *entry) {
 	delete(e.slot.entries, e)
 	delete(s.resting, e)
@@ -482,20 +491,20 @@ func (s *Service) drop(e *entry) {
 	e.unqueue()
 }
 
-// unqueue takes an entry out of its lane or queue. s.mu is held.
+// unqueue takes an entry out of its queue, or out of the parked calls. s.mu is held.
 func (e *entry) unqueue() {
 	if e.parked {
 		e.queue.unpark(e)
 	}
-	if e.place >= 0 {
-		heap.Remove(e.queue, e.place)
+	if e.heapIndex >= 0 {
+		heap.Remove(e.queue, e.heapIndex)
 		e.queue.refill(e.to())
 	}
 }
 
 // slotOf returns the slot of a grant, with the progress that the ledger knows. s.mu is held.
 func (s *Service) slotOf(id wire.ID, g view.Grant) *slot {
-	at := place{g.Kind, g.Slot}
+	at := slotKey{g.Kind, g.Slot}
 	before := s.slots[at]
 	if before != nil && before.token == g.Token && before.frozen == nil {
 		return before
@@ -523,11 +532,11 @@ func (s *Service) slotOf(id wire.ID, g view.Grant) *slot {
 	return o
 }
 
-func progressKey(at place) commit.StateKey {
+func progressKey(at slotKey) commit.StateKey {
 	return commit.StateKey{Grain: wire.NewID(at.kind, strconv.Itoa(at.slot)), State: progressState}
 }
 
-// plan has an entry looked at, at a time. s.mu is held.
+// plan queues an entry for a time. With the zero time it stays outside the queue. s.mu is held.
 func (s *Service) plan(e *entry, at time.Time) {
 	if e.next = at; at.IsZero() {
 		return
@@ -537,10 +546,10 @@ func (s *Service) plan(e *entry, at time.Time) {
 
 // queueOf returns the queue of the method that an entry calls. s.mu is held.
 func (s *Service) queueOf(e *entry) *queue {
-	of := called{e.to().Kind(), e.Method, e.Post, s.isHeir(e)}
+	of := queueKey{e.to().Kind(), e.Method, e.Post, s.overlapsTick(e)}
 	q := s.queues[of]
 	if q == nil {
-		q = &queue{name: e.Name, lanes: map[wire.ID]*lane{}, failing: map[*entry]failure{}}
+		q = &queue{name: e.Name, grainQueues: map[wire.ID]*grainQueue{}, failing: map[*entry]failure{}}
 		if h := s.method(e); h != nil {
 			q.name = h.Info().Name
 		}

@@ -34,7 +34,7 @@ func TestTheLedgerDoesNotWait(t *testing.T) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	told := make(chan struct{})
-	go func() { s.note(wire.NewID("shop.Till", "a")); s.note(wire.ID{}); close(told) }()
+	go func() { s.noteChange(wire.NewID("shop.Till", "a")); s.noteChange(wire.ID{}); close(told) }()
 	select {
 	case <-told:
 	case <-time.After(10 * time.Second):
@@ -129,11 +129,11 @@ func TestTheLaneOfABusyGrainIsNarrowForAWhile(t *testing.T) {
 		work := &wire.Method[struct{}, struct{}]{Number: 1, Name: "Work", Traits: wire.Traits{Durable: true}, Args: wire.EmptyCodec, Result: wire.EmptyCodec}
 		kind := wire.NewKind("Till", wire.KindOptions{}, func(*wire.Grain) *till { return &till{} }, work)
 		s := &Service{Config: Config{Kinds: map[string]wire.Kind{"Till": kind}}}
-		q := &queue{lanes: map[wire.ID]*lane{}}
+		q := &queue{grainQueues: map[wire.ID]*grainQueue{}}
 		call := func() *entry {
 			return &entry{grain: wire.NewID("Till", "a"), Reminder: wire.Reminder{Method: 1, Name: "Work", Post: true}, plan: once{}, slot: &slot{}, queue: q}
 		}
-		enters := func(e *entry) bool { return q.enter(e, s.widthOf(e)) }
+		enters := func(e *entry) bool { return q.enter(e, s.limitPerGrain(e)) }
 		s.mu.Lock()
 		require.True(t, enters(call()))
 		s.settle(call(), wire.Tick{}, untaken, &wire.CallError{Cause: wire.ErrNotExecuted, Detail: wire.NoTurn})
@@ -149,24 +149,24 @@ func TestTheLaneOfABusyGrainIsNarrowForAWhile(t *testing.T) {
 
 func TestAnHeirJoinsTheOthersWhenTheEarlierTickHasEnded(t *testing.T) {
 	kind := wire.NewKind("Till", wire.KindOptions{}, func(*wire.Grain) *till { return &till{} })
-	s := &Service{Config: Config{Kinds: map[string]wire.Kind{"Till": kind}}, queues: map[called]*queue{}, ticks: map[ticked]int{}}
+	s := &Service{Config: Config{Kinds: map[string]wire.Kind{"Till": kind}}, queues: map[queueKey]*queue{}, ticks: map[grainMethod]int{}}
 	reminder := func() *entry {
 		e := &entry{grain: wire.NewID("Till", "a"), Reminder: wire.Reminder{Method: 1, Name: "Close"}, plan: once{}}
 		e.queue = s.queueOf(e)
 		return e
 	}
 	first := reminder()
-	s.mark(first, true)
-	heir := reminder()
-	require.NotSame(t, first.queue, heir.queue)
+	s.setBusy(first, true)
+	overlapping := reminder()
+	require.NotSame(t, first.queue, overlapping.queue)
 
 	now := time.Now()
-	s.plan(heir, now)
-	s.mark(first, false)
-	first.queue.calls = atOnce // the others have no place
+	s.plan(overlapping, now)
+	s.setBusy(first, false)
+	first.queue.calls = atOnce // no more calls may begin in that queue
 	s.begin(now)
-	require.False(t, heir.busy)
-	require.Equal(t, []*entry{heir}, first.queue.entries)
+	require.False(t, overlapping.busy)
+	require.Equal(t, []*entry{overlapping}, first.queue.entries)
 	require.Empty(t, s.ticks)
 }
 

@@ -8,7 +8,12 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-type place struct {
+// This file has what a silo knows of one slot that it serves, and makes the slot's progress from that. Service.mu guards all
+// of it. A slot is partial from when it comes to this silo, or the membership changes, until completeSlots. It is frozen
+// when the silo loses it: the progress of that moment is kept, because the entries then leave memory.
+
+// slotKey identifies a slot. Each kind has its own progress for it.
+type slotKey struct {
 	kind string
 	slot int
 }
@@ -16,14 +21,14 @@ type place struct {
 // slot is a part of the key space with reminders that this silo serves.
 type slot struct {
 	progress
-	grain    wire.ID // one of the slot's
-	token    uint64
+	grain    wire.ID        // one of the slot's
+	token    uint64         // the fencing token under which this silo serves it
 	version  commit.Attempt // of the progress in the ledger
 	entries  map[*entry]struct{}
-	dirty    bool
-	frozen   *progress // when the silo ceased to serve it; for its next holder
+	dirty    bool      // its progress has to be written
+	frozen   *progress // its progress when the silo ceased to serve it; for its next holder
 	frozenAt time.Time
-	partial  bool // the reminders that its progress names, and those that never sleep, may still be unread
+	partial  bool // the reminders with exceptions, and those that never sleep, may still be unread
 
 	newcomers *newcomers
 
@@ -36,7 +41,7 @@ type slot struct {
 // mostTried bounds for how many durable calls of a slot the ledger has the number of tries. The others count anew after a move.
 const mostTried = 2048
 
-// undelivered is what the ledger is to know: what is claimed, and the entries for which that is not true.
+// undelivered returns the progress to store: that of claimed, with an exception for each entry for which that is not true.
 func (o *slot) undelivered(now time.Time) progress {
 	p := o.claimed(now)
 	p.after, p.tries = map[name]time.Time{}, maps.Clone(o.tries)
@@ -59,7 +64,7 @@ func (o *slot) undelivered(now time.Time) progress {
 	return p
 }
 
-// freeze keeps what is undelivered when the silo serves the slot no more: its entries go.
+// freeze keeps the progress of a slot that the silo no longer serves, before its entries are dropped.
 func (o *slot) freeze(now time.Time) {
 	if o.frozen == nil {
 		p := o.undelivered(now)
@@ -67,7 +72,7 @@ func (o *slot) freeze(now time.Time) {
 	}
 }
 
-// delivered says that a method has returned which ran when the slot was frozen.
+// delivered enters a tick in the frozen progress, if its method was still running when the slot was frozen.
 func (o *slot) delivered(e *entry, tick wire.Tick) {
 	if o.frozen == nil {
 		return

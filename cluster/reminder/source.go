@@ -9,14 +9,14 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// source is where a service reads reminders. It may lag, but it never goes back, and it tells Service.note of each later change.
+// source is where a service reads reminders. It may lag, but it never goes back, and it tells Service.noteChange of each later change.
 // What a failed read has left out never counts as delivered: either the ledger has halted, or Holds and View have changed.
 type source interface {
 	load(ctx context.Context, grain wire.ID) (commit.Attempt, []byte, error)
 	list(q commit.ListQuery) (commit.ListPage, error)
 	// prefetch says that some grains are about to be loaded.
 	prefetch(grains []wire.ID)
-	// missed says which grains the notes of the zero ID have stood for, since the last call.
+	// missed says which grains were meant by the calls of noteChange with the zero ID, since the last call of missed.
 	missed() func(wire.ID) bool
 }
 

@@ -15,8 +15,9 @@ import (
 	"github.com/martinelli-go/martinelli/txn/host"
 )
 
-// Here is how finished work leaves the ledger. Each change of a grain's reminders removes it on the way: see wire.ReminderKeeper.
-// A sweep sees to grains that make no such change.
+// This file removes finished durable calls and single ticks from the ledger. A grain drops them with each change of its
+// reminders: see wire.ReminderKeeper. For grains that make no such change, the goroutine of the try sweeps, one for each
+// grain at a time. Until then the set finished keeps this silo from delivering the work again.
 
 // turnWithin is how long a sweep waits for the grain's turn. Then it writes to the ledger itself, which makes a block that has
 // read the reminders run again.
@@ -72,8 +73,9 @@ func (s *Service) Finished(grain wire.ID, id uint64) bool {
 	return is
 }
 
-// awaitSuccessor lets the replica see the last block of a saga's tick. That has mostly replaced the reminder, and left nothing
-// to sweep. Other work is swept at once, because it would run again after a crash.
+// awaitSuccessor waits briefly until the replica has the last block that a saga's tick has made. That block has usually
+// replaced the reminder, which leaves nothing to sweep. Other work is swept at once, because it would run again after a
+// crash.
 func (s *Service) awaitSuccessor(e *entry) {
 	if _, local := s.source.(replica); local && e.isSaga() {
 		ctx, cancel := context.WithTimeout(s.life, flushEvery)
@@ -121,7 +123,7 @@ func (s *Service) clear(grain wire.ID, ids map[uint64]uint32) error {
 		if s.Active(grain) {
 			ctx, cancel := context.WithTimeout(s.life, turnWithin)
 			err := wire.EndReminder(ctx, wire.NewRef(s.Caller, grain.Kind(), grain.Key()), wire.Reminder{Method: method, ID: id})
-			if cancel(); err == nil && s.Active(grain) { // another silo would have removed this one alone
+			if cancel(); err == nil && s.Active(grain) { // this silo removes all finished work then; another would remove only this ID
 				return nil
 			}
 		}
@@ -138,7 +140,7 @@ func (s *Service) remove(ctx context.Context, grain wire.ID) error {
 	})
 }
 
-// rewrite changes the reminders of a grain in that way.
+// rewrite changes the stored reminders of a grain by compare-and-swap, without the grain. It tries up to four times.
 func (s *Service) rewrite(ctx context.Context, grain wire.ID, change func(wire.Reminders) (_ wire.Reminders, changed bool)) error {
 	key := remindersOf(grain)
 	version, value, err := s.source.load(ctx, grain)
@@ -167,7 +169,7 @@ func (s *Service) rewrite(ctx context.Context, grain wire.ID, change func(wire.R
 	}
 }
 
-// handOver removes the finished work of grains that another silo is about to serve. That one would repeat it.
+// handOver removes the finished work of the grains for which leaves is true. Their next holder would repeat that work.
 func (s *Service) handOver(ctx context.Context, leaves func(wire.ID) bool) {
 	var removing sync.WaitGroup
 	for _, grain := range s.finished.all() {

@@ -16,11 +16,15 @@ import (
 	blocks "github.com/martinelli-go/martinelli/txn/host"
 )
 
+// An index on a field that a provider stores reads a copy of that field in the ledger. This file has the job that makes
+// those copies for the values which exist already. It converts nothing: it has each grain's record loaded, which mends the
+// copy. cluster/silo/internal/indexes describes the fields, and asks Copied whether the job is done.
+
 // Copying is an indexed field at a provider. Loading a record of it mends its copy in the ledger.
 type Copying struct {
 	Kind  string
 	Field state.Field
-	// Round returns that of a Goal, or the silos that may save without a copy.
+	// Round returns the Goal.Round to work towards, or else the silos that may still save a value without a copy.
 	Round func(context.Context) (round uint64, others []string, err error)
 	// Doubt leaves the copy of a grain to the holder of its slot, which goes on trying and reports it. It takes no turn.
 	Doubt func(context.Context, state.Owner) error
@@ -68,7 +72,8 @@ func (s *Service) newCopying(c Copying) *job {
 	return j
 }
 
-// copied is a field of the grains that any of several lists has.
+// copied is the source of such a job. It lists the grains that have a value at the provider, at the old provider of a move,
+// or a copy.
 type copied struct {
 	*durable
 	all      []*durable
@@ -96,8 +101,8 @@ func (c copied) list(ctx context.Context, of share, each func(int, state.Entry))
 	return nil
 }
 
-// do gives up the grains that fail in a slot that has failed before, so that the index does not wait for them. It does wait for a
-// provider that is down.
+// do loads the records. If a grain fails in a slot that has failed before, do hands it to Copying.Doubt, so that the index
+// does not wait for it. It does not do so while a provider is down.
 func (c copied) do(ctx context.Context, of share, records []state.Entry) []outcome {
 	loading, cancel := context.WithTimeout(ctx, stepTime)
 	outcomes := c.durable.do(loading, of, records)

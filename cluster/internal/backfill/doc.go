@@ -15,6 +15,17 @@
 // 256 values. The record names the round in which the backfill began, and the start of an older build begins a new
 // round.
 //
+// Each silo has one [Service], which cluster/silo/internal/hosts starts. The same steps also copy indexed fields from providers
+// to the ledger (copies.go), and give values that expire their reminders (expiry.go).
+//
+// # Terms
+//
+//   - A job is one migration, move, copy or check of expiries. Its plan says what it has to do now, or what it waits for.
+//   - A [Goal] is a version and a round. The progress is the job's record in ledger 0: the slots that have reached the goal.
+//   - A source lists and converts the records of a job. It is transactional for txn.State, and durable for a provider.
+//   - A share is the slots that this silo works on together, and a pass goes through one share once.
+//   - The holder of a slot is the silo that serves it.
+//
 // # When it runs
 //
 // A backfill converts txn.State, grains.State, the events of journals, and the data and signals of sagas. It begins

@@ -14,6 +14,10 @@ import (
 	blocks "github.com/martinelli-go/martinelli/txn/host"
 )
 
+// This file has the source for values that a provider stores: grains.State and journals. Each silo lists the records of the
+// slots that it serves, and rewrites each in a turn of its grain. Migrations, moves, copies and checks of expiries all use
+// it, with different functions.
+
 // durable is the records of a kind at a provider, which may be the ledger. The holder of a slot sees to them.
 type durable struct {
 	*Service
@@ -25,7 +29,7 @@ type durable struct {
 	// older and convert are nil for a move: loading a record moves it.
 	older   func(record []byte) bool
 	convert func(record []byte) ([]byte, error)
-	// visit, if set, is called with each record in the turn of its grain, in place of those two.
+	// visit, if set, is called with each record in the turn of its grain, in place of older and convert.
 	visit func(ctx context.Context, grain wire.ID, record []byte) error
 }
 

@@ -10,6 +10,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// Nobody converts the stored events of a stream. So for their migration, the job only reads the stream now and then, and
+// records that it is done when no old event is left. job.work calls watch in place of a pass.
+
 // events is a stream whose events have a migration. They stay as they are, so the migration is done when no old one is left.
 type events struct {
 	log     wire.EventLog

@@ -10,8 +10,9 @@ import (
 	blocks "github.com/martinelli-go/martinelli/txn/host"
 )
 
-// newExpiring returns the job that gives each value of a field at a provider the reminder by which it expires. The ledger lacks
-// some if it is not of the same time as the provider. A backup leaves the job's record out, so it runs again after a restore.
+// newExpiring returns the job that gives each value of a field at a provider the reminder by which it expires. The ledger
+// lacks some of those reminders if it and the provider's data are from different times. A backup leaves the job's record
+// out, so the job runs again after a restore.
 func (s *Service) newExpiring(kind string, store wire.Store) *job {
 	j := &job{
 		Service: s, now: waitFor("the silo to start"), title: link.Migration{Kind: kind, Part: "expiry of " + store.Name}, unlisted: true,

@@ -19,16 +19,16 @@ type failure struct {
 // mostFailures is how many failures of a job a silo keeps.
 const mostFailures = 10
 
-// keepFailures replaces those of the slots that a pass has been through.
-func (j *job) keepFailures(n news) {
+// keepFailures replaces the failures of the slots that a pass has been through.
+func (j *job) keepFailures(n unrecorded) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	all := append(slices.DeleteFunc(j.failures, func(f failure) bool { _, seen := n.slots[f.slot]; return seen }), n.failures...)
 	j.failures = all[:min(len(all), mostFailures)]
 }
 
-// failuresIn returns those of the slots that still fail. Another silo may have finished one. The record here may lack a failure
-// that another silo counts already.
+// failuresIn returns the failures of the slots that are not finished in p, because another silo may have finished one. It
+// does not go by p.Failed: this replica's record may lack a failure that another silo counts already.
 func (j *job) failuresIn(p progress) []failure {
 	j.mu.Lock()
 	defer j.mu.Unlock()

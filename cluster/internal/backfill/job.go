@@ -19,6 +19,11 @@ import (
 	blocks "github.com/martinelli-go/martinelli/txn/host"
 )
 
+// This file has the life of a job. Service.Run calls two methods twice a second, on different goroutines. replan decides
+// what the job has to do now. work runs a pass (pass.go) over this silo's unfinished slots, and pauses longer after each
+// pass that finishes none. When all slots are finished, recheck keeps looking for old values that were committed late.
+// report and examine describe the job to administrators.
+
 const (
 	// stepTime bounds each question to a ledger or a provider, the wait for a grain's turn, and a migration.
 	stepTime = 10 * time.Second
@@ -34,7 +39,7 @@ const (
 // job is one migration, or the move of one kind.
 type job struct {
 	*Service
-	title link.Migration  // what never changes of its report
+	title link.Migration  // the fields of its report that never change
 	key   commit.StateKey // of its progress
 	// plan says what there is to do now.
 	plan func(context.Context) (plan, error)
@@ -48,14 +53,14 @@ type job struct {
 	failures []failure
 
 	planning, passing wire.Failing
-	looking           chan struct{} // one: a lock, held during look
+	replanning        chan struct{} // one: a lock, held during replan
 
-	// The rest is work's.
+	// Only the goroutine of work uses the rest.
 	goal  Goal
-	tried view.SlotSet // not before again
+	tried view.SlotSet // the slots that are not tried again before the time again
 	again time.Time
 	pause time.Duration
-	check time.Time
+	check time.Time     // when recheck or watch looks next
 	since time.Duration // from the last check to the next
 }
 
@@ -183,13 +188,13 @@ func canList(p state.Provider) bool {
 	return lists || inLedger(p)
 }
 
-// look makes the plan anew, and finishes the job if all slots are.
-func (j *job) look(ctx context.Context) {
+// replan makes the plan anew, and finishes the job if all slots are.
+func (j *job) replan(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, stepTime)
 	defer cancel()
 	select {
-	case j.looking <- struct{}{}:
-		defer func() { <-j.looking }()
+	case j.replanning <- struct{}{}:
+		defer func() { <-j.replanning }()
 	case <-ctx.Done():
 		return
 	}

@@ -15,9 +15,13 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// This file has one pass of a job over a share of slots. The pass lists the records that need work, converts them in
+// batches, slot by slot, and rests after each batch. About once a second it adds the finished slots to the job's progress.
+// If there are too many keys for memory, it divides the slots into portions, and lists again for each.
+
 const (
-	// A pass holds the keys of groupSize records at a time, or of a mostGroups-th of all. Each group costs a list of all.
-	groupSize, mostGroups = 1 << 17, 16
+	// A pass holds the keys of portionSize records at a time, or of a mostPortions-th of all. Each portion costs a list of all.
+	portionSize, mostPortions = 1 << 17, 16
 	// recordEvery is how often a pass tells the ledger what it has done.
 	recordEvery = time.Second
 	// longestRest bounds the pause after a batch.
@@ -62,25 +66,25 @@ type pass struct {
 	// keep changes the record of the job.
 	keep func(context.Context, Goal, func(progress) progress) error
 
-	news     news
-	recorded time.Time
+	unrecorded unrecorded
+	recorded   time.Time
 }
 
-// group is the records of some slots.
-type group map[int][]state.Entry
+// portion is the records of some slots.
+type portion map[int][]state.Entry
 
 func (p *pass) run(ctx context.Context) error {
-	p.news, p.recorded = news{slots: map[int]int{}}, time.Now()
+	p.unrecorded, p.recorded = unrecorded{slots: map[int]int{}}, time.Now()
 	bounded, cancel := context.WithTimeout(ctx, stepTime)
 	defer cancel()
 	if err := p.plan.source.prepare(bounded, p.share); err != nil {
 		return err
 	}
 	var counts [view.Slots]int
-	all, total := group{}, 0
+	all, total := portion{}, 0
 	err := p.plan.source.list(ctx, p.share, func(slot int, e state.Entry) {
 		counts[slot]++
-		if total++; total > groupSize {
+		if total++; total > portionSize {
 			all = nil
 		} else {
 			all[slot] = append(all[slot], e)
@@ -89,19 +93,19 @@ func (p *pass) run(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("listing the stored values: %w", err)
 	}
-	for _, slots := range divide(p.share.slots, &counts, max(groupSize, total/mostGroups)) {
-		if total > groupSize {
+	for _, slots := range divide(p.share.slots, &counts, max(portionSize, total/mostPortions)) {
+		if total > portionSize {
 			part := p.share
-			part.slots, all = slots, group{}
+			part.slots, all = slots, portion{}
 			if err := p.plan.source.list(ctx, part, func(slot int, e state.Entry) { all[slot] = append(all[slot], e) }); err != nil {
 				return fmt.Errorf("listing the stored values: %w", err)
 			}
 		}
-		if err := p.through(ctx, slots, all); err != nil {
+		if err := p.doPortion(ctx, slots, all); err != nil {
 			return err
 		}
 	}
-	return p.tell(ctx)
+	return p.recordProgress(ctx)
 }
 
 // divide divides slots into sets with at most that many records, or with one slot that has any.
@@ -124,8 +128,8 @@ type tally struct {
 	lost               bool // another silo has it now
 }
 
-// through does the work of a group, in the order of its slots.
-func (p *pass) through(ctx context.Context, slots view.SlotSet, all group) error {
+// doPortion does the work of a portion, in the order of its slots.
+func (p *pass) doPortion(ctx context.Context, slots view.SlotSet, all portion) error {
 	var batch []state.Entry
 	var of []*tally // of each record in batch
 	for slot := range view.Slots {
@@ -137,7 +141,7 @@ func (p *pass) through(ctx context.Context, slots view.SlotSet, all group) error
 			return cmp.Or(strings.Compare(a.Grain.Key(), b.Grain.Key()), cmp.Compare(a.Field, b.Field))
 		})
 		if records = slices.Compact(records); len(records) == 0 {
-			p.news.slots[slot] = 0
+			p.unrecorded.slots[slot] = 0
 		}
 		t := &tally{slot: slot, left: len(records)}
 		for _, e := range records {
@@ -173,9 +177,11 @@ func (p *pass) do(ctx context.Context, batch []state.Entry, of []*tally) error {
 	if time.Since(p.recorded) < recordEvery {
 		return nil
 	}
-	return p.tell(ctx)
+	return p.recordProgress(ctx)
 }
 
+// note counts the outcome of one record. After the last record of a slot it enters the slot as unrecorded, unless the slot
+// has moved.
 func (p *pass) note(t *tally, e state.Entry, o outcome) {
 	switch {
 	case errors.As(o.err, new(*view.Refusal)), errors.Is(o.err, state.ErrFenced) && !p.holds(t.slot), errors.Is(o.err, wire.ErrFenced):
@@ -185,11 +191,11 @@ func (p *pass) note(t *tally, e state.Entry, o outcome) {
 			t.failures = append(t.failures, failure{t.slot, shortened(e.Grain.Key()), shortened(o.err.Error())})
 		}
 	case o.changed:
-		p.news.converted++
+		p.unrecorded.converted++
 	}
 	if t.left--; t.left == 0 && !t.lost {
-		p.news.slots[t.slot] = t.failed
-		p.news.failures = append(p.news.failures, t.failures[:min(len(t.failures), mostFailures-len(p.news.failures))]...)
+		p.unrecorded.slots[t.slot] = t.failed
+		p.unrecorded.failures = append(p.unrecorded.failures, t.failures[:min(len(t.failures), mostFailures-len(p.unrecorded.failures))]...)
 	}
 }
 
@@ -205,15 +211,15 @@ func shortened(text string) string {
 	return text[:failureText] + " …"
 }
 
-// tell records the news in the ledger.
-func (p *pass) tell(ctx context.Context) error {
-	if len(p.news.failures) > 0 {
-		f := p.news.failures[0]
+// recordProgress adds what is unrecorded to the job's progress in the ledger.
+func (p *pass) recordProgress(ctx context.Context) error {
+	if len(p.unrecorded.failures) > 0 {
+		f := p.unrecorded.failures[0]
 		p.Logger.Warn("a backfill has failed for a grain, and tries again later. siloctl migrations shows all",
 			"grain", wire.NewID(p.title.Kind, f.key).String(), "part", p.title.Part, "error", f.error)
 	}
-	p.keepFailures(p.news)
-	err := p.keep(ctx, p.plan.goal, func(was progress) progress { return was.with(p.news) })
-	p.news, p.recorded = news{slots: map[int]int{}}, time.Now()
+	p.keepFailures(p.unrecorded)
+	err := p.keep(ctx, p.plan.goal, func(was progress) progress { return was.with(p.unrecorded) })
+	p.unrecorded, p.recorded = unrecorded{slots: map[int]int{}}, time.Now()
 	return err
 }

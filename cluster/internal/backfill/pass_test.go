@@ -52,7 +52,7 @@ func (s *numbered) do(_ context.Context, _ share, records []state.Entry) (all []
 
 func TestAPassDoesEachRecordOnceInGroups(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		const records, failing, moved = 2*groupSize + 1000, 7, 9
+		const records, failing, moved = 2*portionSize + 1000, 7, 9
 		s := &numbered{done: make([]int, records), errs: map[int]error{failing: errors.New("no"), moved: &view.Refusal{}}}
 		goal := Goal{Version: 2, Round: 1}
 		record := progress{Goal: goal}
@@ -77,7 +77,7 @@ func TestAPassDoesEachRecordOnceInGroups(t *testing.T) {
 			}
 		}
 		require.Equal(t, 1+3, s.lists)
-		require.LessOrEqual(t, s.most, groupSize)
+		require.LessOrEqual(t, s.most, portionSize)
 		require.EqualValues(t, records-2, record.Converted)
 		require.Equal(t, view.Slots-2, count(record.finished()))
 		require.Equal(t, []failure{{failing, "7", "no"}}, j.failuresIn(record))

@@ -17,7 +17,7 @@ const RecordsKind = "martinelli.backfill"
 type Goal struct {
 	// Version is the oldest that values may have afterwards.
 	Version uint32 `json:"version"`
-	// Round grows whenever somebody comes who may store older values. What was done in an earlier round does not count.
+	// Round grows whenever a silo starts that may store older values. What was done in an earlier round does not count.
 	Round uint64 `json:"round"`
 }
 
@@ -83,15 +83,15 @@ func (p progress) failed() (values int) {
 	return values
 }
 
-// news is what a silo has done since it last told the ledger.
-type news struct {
+// unrecorded is what a silo has done since it last told the ledger.
+type unrecorded struct {
 	slots     map[int]int // those that it has been through, with how many values have failed in each
 	converted int64
 	failures  []failure
 }
 
-// with returns the progress after news. A slot with failures is not finished.
-func (p progress) with(n news) progress {
+// with returns the progress with n added. A slot with failures is not finished.
+func (p progress) with(n unrecorded) progress {
 	before := p.finished()
 	after := view.SlotsWhere(func(slot int) bool {
 		failed, seen := n.slots[slot]

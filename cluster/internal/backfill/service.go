@@ -32,14 +32,14 @@ type Config struct {
 	Copies []Copying
 	// IsOutside says whether the Config has a provider for a kind, beside the ledger.
 	IsOutside func(kind string) bool
-	// Events has those of all streams. It is nil if there are none.
+	// Events has the events of all streams. It is nil if there are no streams.
 	Events wire.EventLog
 	// Limit is the most that a value may measure, in bytes.
 	Limit  int
 	Logger *slog.Logger
 }
 
-// Replica is one of a ledger.
+// Replica is this silo's replica of one ledger.
 type Replica struct {
 	Ledger *commit.Ledger
 	// Applied returns when the replica has applied the log up to a position.
@@ -47,13 +47,13 @@ type Replica struct {
 	Leader  view.SiloID // "" if none is known
 }
 
-// Service is the backfill of one run of a silo. It works on one migration or move at a time.
+// Service is the backfill of one incarnation of a silo. It works on one migration or move at a time.
 type Service struct {
 	Config
 	jobs []*job // those of Copies come first
 
 	mu       sync.Mutex
-	stranded []link.Migration
+	stranded []link.Migration // see findStranded
 
 	hung    sync.Map     // of the key of each record whose migration has not returned
 	running atomic.Int64 // how many they are
@@ -91,7 +91,7 @@ func New(c Config) *Service {
 		}
 	}
 	for _, j := range s.jobs {
-		j.looking = make(chan struct{}, 1)
+		j.replanning = make(chan struct{}, 1)
 	}
 	return s
 }
@@ -104,7 +104,7 @@ func (s *Service) Run(ctx context.Context) {
 	}
 	var beside sync.WaitGroup
 	defer beside.Wait()
-	beside.Go(func() { s.everyJob(ctx, s.jobs, (*job).look) }) // a long pass must not keep a move from beginning or ending
+	beside.Go(func() { s.everyJob(ctx, s.jobs, (*job).replan) }) // a long pass must not keep a move from beginning or ending
 	for i := range s.Copies {
 		beside.Go(func() { s.everyJob(ctx, s.jobs[i:i+1], (*job).work) }) // an index waits for it
 	}
@@ -154,12 +154,12 @@ func (s *Service) findStranded(ctx context.Context) {
 	}
 }
 
-// Refresh brings the jobs up to date that wait for other silos. Otherwise a report may name one that was upgraded a moment ago.
+// Refresh replans the jobs that wait for other silos. Otherwise a report may name a silo that was upgraded a moment ago.
 func (s *Service) Refresh(ctx context.Context) {
 	catchUp := sync.OnceValue(func() error { return s.States.CatchUp(ctx) })
 	for _, j := range s.jobs {
 		if p, _ := j.current(); p.phase == link.MigrationWaiting && catchUp() == nil {
-			j.look(ctx)
+			j.replan(ctx)
 		}
 	}
 }

@@ -13,7 +13,12 @@ import (
 	blocks "github.com/martinelli-go/martinelli/txn/host"
 )
 
-// transactional is the records of a txn.State. Their slot is that of the hash or the group, as it is for their ledger.
+// This file has the source for txn.State. It needs no turn of a grain. It scans a replica for old values, converts them, and
+// writes many in one entry, on the condition that their versions have not changed. After a conflict it catches up, and tries
+// each half again.
+
+// transactional is the records of a txn.State. It takes the slot of a record from the hash of its key, or from its tenant
+// (//grain:group), in the same way as its ledger is chosen.
 type transactional struct {
 	*Service
 	kind    string
@@ -26,7 +31,8 @@ const (
 	entryBytes = 48 << 10
 	// recordOverhead is the most that a record adds to an entry beside its names and its value.
 	recordOverhead = 64
-	// aloneTries is how often a record is tried alone. Who changes it converts it, so only a prepared block stays in its way.
+	// aloneTries is how often a record is tried alone. A block that changes the record also converts it, so only a prepared
+	// block keeps it failing.
 	aloneTries = 3
 )
 

@@ -3,6 +3,9 @@
 //
 // The ledger holds one [Record], which each silo replaces by compare-and-swap before it joins. So of two silos that start
 // at once, the second is judged by what the first has written. Each schema is a record of its own, written once.
+//
+// A store is the data directory of a silo, named by its view.SiloID, and a [Run] is one incarnation of that silo. A part is
+// what a kind stores under one name or number, such as a state. cluster/silo/internal/schemas reads and writes the records.
 package builds
 
 import (
@@ -26,7 +29,7 @@ func SchemaKey(id string) commit.StateKey {
 	return commit.StateKey{Grain: wire.NewID("martinelli.schemas", id), State: wire.PlaceState}
 }
 
-// Shown is the version by which a member shows that it enters its build in the Record. Earlier releases do not.
+// Shown is what a member has among its Versions if it enters its build in the Record. Earlier releases do not.
 var Shown = view.Pair{Name: "schemas", Value: "1"}
 
 // Record lists the schemas that have run, and the build that each store ran last. It is stored as JSON.
@@ -40,17 +43,17 @@ type Record struct {
 
 // History is what has run of one kind.
 type History struct {
-	Schemas []string `json:"schemas,omitempty"` // IDs, in the order of their first runs
+	Schemas []string `json:"schemas,omitempty"` // IDs, in the order in which they first ran
 	// Setbacks grows whenever a build starts that may write an older version than an earlier build had.
 	Setbacks uint64 `json:"setbacks,omitempty"`
 	// Everywhere says that the builds of all stores have had the kind at one time. A trial on some silos does not set it.
 	Everywhere bool `json:"everywhere,omitempty"`
 	// Since has, by PartName, the oldest version of the parts whose migrations a build has removed. No older value is
-	// left, because builds that would write one are refused from then on. One without a schema is not, and clears this.
+	// left, because builds that would write one are refused from then on. A build without a schema is not refused, and clears this.
 	Since map[string]uint32 `json:"since,omitempty"`
 }
 
-// Run is the last run of a store.
+// Run is the last incarnation of the silo of a store.
 type Run struct {
 	Incarnation uint64 `json:"incarnation"`
 	Build       string `json:"build,omitempty"` // "" for an earlier release
@@ -144,7 +147,7 @@ func (k Known) Ran(kind string) (all []schema.Kind) {
 }
 
 // Of returns the schema of a kind in the build that a store ran last. It is nil if that build has none. Has is false if
-// the build surely lacks the kind. The table shows runs of earlier releases that the record does not have yet.
+// the build surely lacks the kind. The table shows incarnations of earlier releases that the record does not have yet.
 func (k Known) Of(store view.SiloID, kind schema.Kind, t *view.Table) (s *schema.Kind, has bool) {
 	run := k.Stores[store]
 	m, member := t.Member(store)

@@ -9,11 +9,15 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// This file has the decisions of a silo that starts. Judge compares its build with all schemas that have ever run, and
+// Beside with the builds of the other silos. Enter and Notice return the next Known, which the caller writes to the ledger.
+// Package schema finds the differences, and this file decides which of them forbid a start.
+
 // Verdict is what the schemas that have run say of a build.
 type Verdict struct {
 	// Refused are the reasons why it must not start.
 	Refused []schema.Difference
-	// Accepted would be such reasons, but an operator has accepted their kinds.
+	// Accepted would be such reasons, but an administrator has accepted their kinds.
 	Accepted []schema.Difference
 	// Warned are differences with which it may start.
 	Warned []schema.Difference
@@ -21,7 +25,8 @@ type Verdict struct {
 	Lacks []string
 }
 
-// Judge compares a build with every schema that has run. Accepted are kinds that are not refused.
+// Judge compares a build with every schema that has run. Differences in the accepted kinds do not refuse the build,
+// except for a changed grouping.
 func (k Known) Judge(b Build, accepted []string) (v Verdict) {
 	for _, kind := range slices.Sorted(maps.Keys(k.Kinds)) {
 		if _, declared := b.ids[kind]; !declared && slices.ContainsFunc(k.Ran(kind), stores) {
@@ -55,12 +60,12 @@ func (k Known) regroups(b Build, kind string) (all []schema.Difference) {
 	return all
 }
 
-// HasGroups says whether the build places a kind in groups.
+// HasGroups says whether the build has a kind whose grains are co-located by //grain:group.
 func (b Build) HasGroups() bool {
 	return slices.ContainsFunc(slices.Collect(maps.Values(b.Schemas)), func(s schema.Kind) bool { return s.Group != wire.Ungrouped })
 }
 
-// Regroups compares the groupings of a build with those that members show. Runs of earlier releases are not in the record.
+// Regroups compares the groupings of a build with those that members show. Silos of earlier releases are not in the record.
 func (b Build) Regroups(t *view.Table) (all []schema.Difference) {
 	for _, m := range t.Members {
 		shown := m.Groupings()
@@ -73,6 +78,7 @@ func (b Build) Regroups(t *view.Table) (all []schema.Difference) {
 	return all
 }
 
+// stores says whether a kind stores values of its own.
 func stores(s schema.Kind) bool { return s.Is != wire.IsView && s.Is != wire.IsProcess }
 
 // appendNew leaves out sentences that are there: many schemas may differ in the same way.
@@ -95,7 +101,7 @@ func (k Known) compare(id string, b Build, kind string) (refused, warned []schem
 	for _, d := range schema.Compare(k.Schemas[id], now) {
 		switch {
 		case d.Class == schema.Unconverted && max(k.Converted[kind][PartName(d.Part)], k.Kinds[kind].Since[PartName(d.Part)]) >= d.Part.OldestRead():
-		case d.Class == schema.Lacks && returns: // it was told at its first start
+		case d.Class == schema.Lacks && returns: // the build has run before, and got the warning at its first start
 		case d.Class == schema.Lacks, d.Class == schema.Narrows && returns:
 			warned = append(warned, d)
 		default:
@@ -126,7 +132,7 @@ func (k Known) Beside(store view.SiloID, t *view.Table, b Build, accepted []stri
 	return all
 }
 
-// Enter returns what is known once a run of a build has started. Stores are those that belong to the cluster; others are
+// Enter returns what is known once a silo has started with a build. Stores are those that belong to the cluster; others are
 // forgotten. So are the schemas that the build does not fit, which only an accepted kind can have.
 func (k Known) Enter(run view.Run, b Build, stores []string) Known {
 	next := k.successor()
@@ -185,7 +191,7 @@ func (k Known) setsBack(b Build, kind string) bool {
 	})
 }
 
-// Notice enters the runs of earlier releases that a table shows, because these do not enter themselves. Each is a setback
+// Notice enters the silos of earlier releases that a table shows, because these do not enter themselves. Each is a setback
 // of all kinds with versions. It returns false if there is nothing new.
 func (k Known) Notice(t *view.Table, stores []string) (Known, bool) {
 	var runs []view.Run

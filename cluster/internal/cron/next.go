@@ -6,6 +6,10 @@ import (
 	"time"
 )
 
+// This file finds the next tick of a schedule. Next goes through the spans of time in which the zone's offset does not
+// change. In each it looks for the first reading of the clock that matches the fields, and takes it if it falls within that
+// span.
+
 // Times here are seconds since 1970. A reading is what the zone's clock shows, counted in the same way.
 const (
 	oneDay = 24 * 60 * 60

@@ -1,10 +1,11 @@
 // Package deadletter keeps the events, durable calls and ticks that silos have given up, and retries them on an administrator's order.
 //
 // Each letter is a record of ledger 0, so every silo has all of them, and so has a backup. The ledger never forgets a key.
-// So records are numbered, and a new letter takes the first that is vacant, by compare-and-swap. Two silos that keep a letter
-// at the same time meet there. A retry is a mark in the record, and the silo that holds the letter's grain makes the try.
+// So records are numbered, and a new letter takes the first that is vacant, by compare-and-swap. If two silos choose the same
+// record, one fails and chooses again. An administrator orders a retry by a number in the record, and the silo that serves the
+// letter's grain makes the try (retry.go). Each silo has one [Store].
 //
-// Each write also reads the first record. So a new version of that one stops all writes that are on their way: see [Store.Fence].
+// Each write also reads the first record. So a new version of that record makes all writes under way fail: see [Store.Fence].
 //
 // A silo that dies just after it has stored a letter may leave the work to the next silo, for one more try. If that
 // succeeds, the letter is dropped.

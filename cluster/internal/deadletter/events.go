@@ -6,8 +6,8 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// DropEvents removes the letters of a topic's events up to a position, and of those that could not be published. Call it when
-// all living silos have settled.
+// DropEvents removes the letters of a topic's events up to a position, and of its events that could not be published. The
+// deletion of a topic's events calls it, after [Store.Settle] has returned on all living silos.
 func (s *Store) DropEvents(ctx context.Context, topic wire.ID, upTo uint64) error {
 	if err := s.Fence(ctx); err != nil {
 		return err
@@ -30,6 +30,7 @@ func (s *Store) DropEvents(ctx context.Context, topic wire.ID, upTo uint64) erro
 	return err
 }
 
+// isOf says whether l is an event of the topic.
 func (l *letter) isOf(topic wire.ID) (is bool) {
 	switch {
 	case l.Source != wire.FromStream || l.Stream != topic.Kind():

@@ -38,11 +38,12 @@ type letter struct {
 	wire.Letter
 	id      string    `pb:"1"`
 	givenUp time.Time `pb:"15"`
-	retry   uint64    `pb:"16"` // names the try that an operator has ordered; 0 for none
+	retry   uint64    `pb:"16"` // names the try that an administrator has ordered; 0 for none
 
 	record, size int
 }
 
+// idOf returns the id of a letter. The same work always gets the same id, so it is kept only once.
 func idOf(l *wire.Letter) string {
 	sum := sha256.Sum256(fmt.Appendf(nil, "%q%q%q%q%q", l.Source, l.Grain.Kind(), l.Grain.Key(), l.Method, l.Name))
 	return hex.EncodeToString(sum[:10])
@@ -54,8 +55,9 @@ func callKey(ctx context.Context) (keeper, call string) {
 	return keeper, call
 }
 
-// wasKeptBy says whether l was a durable call of one of some grains, which are listed by their hashes. Other work may inherit
-// a call's key. So the id decides, which comes from the name that package reminder gives.
+// wasKeptBy says whether l was a durable call that one of some grains has stored. keepers has those grains by their hashes,
+// as in callKey. The key alone does not decide, because other work may inherit a call's key. So wasKeptBy rebuilds the name
+// that package reminder gives such a letter, and compares the ids.
 func (l *letter) wasKeptBy(keepers map[string][]wire.ID) bool {
 	hash, call := callKey(wire.WithValues(context.Background(), l.Values))
 	return slices.ContainsFunc(keepers[hash], func(keeper wire.ID) bool {
@@ -92,7 +94,7 @@ func (l *letter) compare(o *letter) int {
 	return cmp.Or(l.givenUp.Compare(o.givenUp), cmp.Compare(l.Position, o.Position), l.Due.Compare(o.Due))
 }
 
-// cursor is a text that sorts in the same way.
+// cursor returns a text that sorts as compare does, for pages.
 func (l *letter) cursor() string {
 	return fmt.Sprintf("%016x%016x%016x%s", l.givenUp.UnixNano(), l.Position, uint64(max(l.Due.UnixMicro(), 0)), l.id)
 }

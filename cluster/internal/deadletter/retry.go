@@ -11,6 +11,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// This file makes the retries that an administrator has ordered with Store.Retry. One goroutine (run) wakes after each
+// change of the letters or of the membership, and starts a try for the ordered letters of the grains that this silo serves.
+// A try that succeeds vacates the record. One that fails clears the order, and stores its error.
+
 const (
 	// atOnce is for how many grains a silo retries letters at a time.
 	atOnce = 1024
@@ -36,7 +40,7 @@ func (s *Store) begin() {
 	s.lock()
 	defer s.mu.Unlock()
 	first := map[wire.ID]*letter{}
-	for l := range s.ordered {
+	for l := range s.toRetry {
 		if s.retrying[l.Grain] {
 			continue
 		}

@@ -20,6 +20,11 @@ import (
 	"github.com/martinelli-go/martinelli/txn/host"
 )
 
+// This file keeps an index of all letters in memory, and changes their records. The ledger reports each write (written), and
+// lock takes those into the index before any use. All changes of letters go through swap, which is a compare-and-swap, one
+// at a time on each silo. Settle and Fence make sure that no write is still on its way, so that no letter arrives after a
+// deletion.
+
 // Config is what a store needs.
 type Config struct {
 	Ledger *commit.Ledger
@@ -67,7 +72,7 @@ type Store struct {
 	end     context.CancelFunc
 	unwatch []func()
 	running sync.WaitGroup
-	changed chan struct{}    // one: that something has changed says nothing twice
+	changed chan struct{}    // capacity one: a second signal would add nothing
 	writing chan struct{}    // one: a lock that is held while the ledger is asked
 	doubted map[int]struct{} // the records whose last write has failed, and may still arrive; guarded by writing
 
@@ -81,7 +86,7 @@ type Store struct {
 	total    Amount
 	methods  map[method]*Amount
 	ticks    map[reminder]int
-	ordered  map[*letter]struct{} // those with a retry
+	toRetry  map[*letter]struct{} // those with an ordered retry
 	retrying map[wire.ID]bool     // the grains whose letter this silo tries now
 	noting   wire.Failing         // of the results of retries
 }
@@ -107,7 +112,7 @@ func Open(c Config) *Store {
 	}
 	s := &Store{
 		Config: c, changed: make(chan struct{}, 1), writing: make(chan struct{}, 1), news: map[int]struct{}{}, doubted: map[int]struct{}{}, restored: true,
-		byID: map[string]*letter{}, methods: map[method]*Amount{}, ticks: map[reminder]int{}, ordered: map[*letter]struct{}{}, retrying: map[wire.ID]bool{},
+		byID: map[string]*letter{}, methods: map[method]*Amount{}, ticks: map[reminder]int{}, toRetry: map[*letter]struct{}{}, retrying: map[wire.ID]bool{},
 	}
 	s.life, s.end = context.WithCancel(context.Background())
 	s.unwatch = []func(){c.Ledger.WatchWrites(s.written), c.Views.Subscribe(func(*view.Table) { s.wake() })}
@@ -178,7 +183,7 @@ func (s *Store) set(n int, version commit.Attempt, value []byte) {
 	}
 	if old := s.records[n].letter; old != nil {
 		s.count(old, -1)
-		delete(s.ordered, old)
+		delete(s.toRetry, old)
 		if s.byID[old.id] == old {
 			delete(s.byID, old.id)
 		}
@@ -193,7 +198,7 @@ func (s *Store) set(n int, version commit.Attempt, value []byte) {
 	s.byID[l.id] = l
 	s.count(l, 1)
 	if l.retry != 0 {
-		s.ordered[l] = struct{}{}
+		s.toRetry[l] = struct{}{}
 	}
 }
 
@@ -299,7 +304,7 @@ func (s *Store) Settle(ctx context.Context) error {
 }
 
 // Fence returns when each letter of a silo that was removed before the call has arrived, or never will. That includes the
-// earlier runs of a silo. Nobody can ask those to Settle.
+// earlier incarnations of a silo. Nobody can ask those to Settle.
 //
 // Such a silo has lost its lease before the first record gets its new version. So it has either read the old version, which the
 // ledger refuses, or it finds in Keep that it has no lease.

@@ -1,24 +1,3 @@
-// Package derive is what a device computes itself: views of the variables that it holds, and processes for the keys that it holds.
-//
-// # Views
-//
-// A view whose sources are all single variables that the node holds is computed here. Any other is followed from a silo. Views
-// have no goroutine: whoever reads or watches one brings it up to date. Nodes of a mesh compute their views here too, also those
-// of families: see [NewViews].
-//
-// A reader may ask for a local view instead: see [Host.FollowLocal]. That is computed from whichever variables the node holds, also
-// of families. It shares nothing with the view of the same name that other readers get.
-//
-// # Processes
-//
-// One goroutine runs all processes. While the node is settled, the silos' own run counts. A run here is then dry: its reads make
-// the node hold what the process needs, and its writes are discarded. Otherwise its writes go to the node's overlays. These are
-// dropped a little after the node has settled, when the silos' result has arrived.
-//
-// # Locks
-//
-// In the order in which they may be taken: view.mu, localView.mu or scheduler.writing, the node's own lock, Host.mu or scheduler.mu.
-// Nobody calls the node under the last two.
 package derive
 
 import (

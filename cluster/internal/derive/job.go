@@ -7,6 +7,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// This file records what each job has read, and turns a change of a variable or a view into runs of the jobs that depend on
+// it. A changed variable queues its readers. A changed view marks them dirty, and they run in the next round. The Host's
+// callbacks come here on any goroutine, and scheduler.mu guards all of it. scheduler.go makes the runs.
+
 // ErrRestless is what Config.Failed is told when the writes of processes keep starting more runs. The process then waits for a
 // change that no process has made.
 var ErrRestless = errors.New("its writes keep starting more runs. Make each process write the same when it runs again")
@@ -74,7 +78,7 @@ func (j *job) add(to map[*job]struct{}, depth int) {
 	to[j] = struct{}{}
 }
 
-// caused notes a reason for the next run. Any reason from outside makes it a first run.
+// caused notes a reason for the next run, with its depth. A reason that no process has caused resets the depth to 0.
 func (j *job) caused(depth int) {
 	if _, dirty := j.p.dirty[j]; !j.queued && !dirty || depth == 0 {
 		j.depth = depth
@@ -93,7 +97,7 @@ func (p *process) renew(now time.Time) {
 	}
 }
 
-// depend notes that j reads something.
+// depend notes that j reads something. always is as in job.reads.
 func (s *scheduler) depend(j *job, d dependency, always bool) {
 	j.reads[d] = j.reads[d] || always
 	if s.readers[d] == nil {
@@ -122,7 +126,8 @@ func (s *scheduler) needs(id wire.ID) bool {
 	return false
 }
 
-// variableChanged takes a change of a variable, which may change these views, too.
+// variableChanged takes a change of a variable, which may change these views, too. The change that the present run is just
+// making is held back until the run ends: see echo.
 func (s *scheduler) variableChanged(id wire.ID, views []string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -14,6 +14,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// This file has local views, which a device computes from whatever it holds. The node reports each changed variable under
+// its own lock, and the view only notes that. The next reader, or a timer, pulls those variables and runs the network
+// (network.go).
+
 // FollowLocal is wire.Engine.Follow for a view over the variables that the device holds now. All others count as empty. It never
 // waits, and asks no silo.
 func (h *Host) FollowLocal(ctx context.Context, node string) (wire.Followed, error) {

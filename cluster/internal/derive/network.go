@@ -9,6 +9,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// This file runs the operators of one view, for view.go and local.go, under their locks. pull asks the node for the new
+// deltas of each source variable, and has a feed turn them into a batch of added and removed elements. run pushes those
+// batches through the operators, and returns the change of the view.
+
 // plan is how a device computes a view.
 type plan struct {
 	graph   *flow.Graph // the view and all that is before it
@@ -16,7 +20,8 @@ type plan struct {
 	sources []wire.ID
 }
 
-// planOf returns nil if a source of the view is an index, or a family without families, or if kinds lack a part of its graph.
+// planOf returns nil if the view cannot be computed here: a source is an index, or is a family while families is false, or
+// kinds lack a part of the graph.
 func planOf(kinds map[string]wire.Kind, node string, families bool) *plan {
 	p := &plan{graph: follow.GraphOf(kinds, node)}
 	if p.graph == nil {
@@ -53,6 +58,7 @@ type network struct {
 	failure error
 }
 
+// source is one input of a network: a single variable, or all held variables of a family.
 type source struct {
 	id      wire.ID
 	lattice wire.Lattice

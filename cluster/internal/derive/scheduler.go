@@ -14,11 +14,16 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// This file has the goroutine that runs a device's processes (serve). It gives each held key of a family its jobs, picks the
+// next job (next), runs it with a turn (turn.go), and takes the result (ended). While the node is settled, runs are dry and
+// overlays expire. While it is not, runs write to overlays, and rounds rerun the jobs whose views have changed. job.go
+// queues jobs after changes.
+
 const (
 	// grace is for how long an overlay outlives the changes that it was computed from. The silos' result arrives meanwhile.
 	grace = 2 * time.Second
-	// patience is for how long a node must be unsettled before rounds begin. Online, each write unsettles it for a moment.
-	patience = time.Second
+	// roundsAfter is for how long a node must be unsettled before rounds begin. Online, each write unsettles it for a moment.
+	roundsAfter = time.Second
 	// runTime bounds the context of a run.
 	runTime = time.Minute
 	// The pauses after failures.
@@ -230,7 +235,7 @@ func (s *scheduler) next() (t *turn, expired []wire.ID, alarm time.Time) {
 	}
 	if settled {
 		expired = s.expire(now, due)
-	} else if due(s.since.Add(patience)) {
+	} else if due(s.since.Add(roundsAfter)) {
 		s.startRounds(now, due)
 	}
 	for j := range s.optional {
@@ -262,7 +267,7 @@ func (s *scheduler) next() (t *turn, expired []wire.ID, alarm time.Time) {
 
 // settle takes a change of Node.Settled.
 func (s *scheduler) settle(settled bool, now time.Time) {
-	wasAway := !s.settled && now.Sub(s.since) >= patience
+	wasAway := !s.settled && now.Sub(s.since) >= roundsAfter
 	s.settled, s.since, s.caughtUp = settled, now, false
 	for _, p := range s.processes {
 		if !settled && now.Sub(p.renewed) >= p.kind.Round {
@@ -381,10 +386,12 @@ func (s *scheduler) ended(t *turn, err error) error {
 	return err
 }
 
-// echo starts the runs that the writes of a run call for. It returns false if there have been too many.
+// echo starts the runs that the writes of a finished run call for. It returns false if the chain of runs has reached
+// maxDepth.
 //
-// Adding an element again, or setting a register to its value, is a change too. So a run that other writes of processes have
-// started, and that repeats its last operations on a variable, starts nobody.
+// Adding an element again, or setting a register to its value, is a change too, so processes could keep starting each other.
+// To stop that, a write starts nobody if a process has caused this run, and the run has made the same operations on the
+// variable as its last one.
 func (s *scheduler) echo(t *turn) (ok bool) {
 	ok = true
 	for id, views := range t.echoes {

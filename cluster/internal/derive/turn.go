@@ -12,6 +12,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// This file has the wire.Engine that a process gets for one run on a device. Each read first records a dependency, so that a
+// later change runs the job again. Each write goes to an overlay, or nowhere in a dry run. Calls of grains and atomic blocks
+// are refused. A run may use its turn from several goroutines, but not after it has returned.
+
 // refusing is the engine that refuses everything. Turns embed it.
 type refusing struct {
 	kinds map[string]wire.Kind
@@ -63,8 +67,8 @@ type turn struct {
 	// scheduler.mu guards these.
 	wrote  map[wire.ID]uint64   // a hash of its operations
 	echoes map[wire.ID][]string // the variables that it has changed, with the views of each
-	writes wire.ID              // during Node.Overlay
-	heard  bool                 // the change that this has made
+	writes wire.ID              // the variable that it is writing, during Node.Overlay
+	heard  bool                 // the node has reported the change of that write
 }
 
 // guarded returns a panic of f as an error.
@@ -257,7 +261,7 @@ func (t *turn) Shared(ctx context.Context, name string, value func(context.Conte
 	return v.value, nil
 }
 
-// sharedTurn is the engine of what makes a shared value.
+// sharedTurn is the engine of the function that computes a shared value. It may only read views.
 type sharedTurn struct {
 	refusing
 	turn *turn

@@ -12,6 +12,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// This file has the views that Host.Follow returns if the node could compute them. Each read tries to compute the view from
+// held variables (network.go). If a source is not held, the view takes its changes from the mirror instead: the copy that
+// the node follows from a silo. No goroutine does this. The reader does, under view.mu.
+
 // view is a view that the node computes while it holds the sources, and follows otherwise. Either way feeds one copy, so readers
 // see a switch as one more change. It is a wire.Followed.
 type view struct {
@@ -156,7 +160,7 @@ func (v *view) compute() (computed bool, err error) {
 	return true, nil
 }
 
-// pull is that of the network. On a device, all sources are of one moment.
+// pull calls network.pull. On a device it holds the node still meanwhile, so that all sources are of one moment.
 func (v *view) pull(changed []wire.ID) (batches [][]byte, held bool, err error) {
 	if v.host.families != nil || len(v.plan.sources) == 1 {
 		return v.network.pull(v.host.sources, changed)

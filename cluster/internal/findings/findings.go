@@ -1,4 +1,5 @@
-// Package findings lets a silo.Service of this module report troubles and figures in its own words, while it runs.
+// Package findings lets a silo.Service of this module report troubles and figures in its own words, while it runs. The silo
+// gives each service a context with a [Source], and the service registers its function there with [Report].
 package findings
 
 import (

@@ -12,6 +12,11 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire/transcode"
 )
 
+// This file has the shape of variables that are made of other lattices: an ORMap, or a struct of lattices. It walks the
+// schema of the type, and uses the shapes of the plain types for the parts. To show a variable, it joins and shows each
+// part. To write one, it reads the state, makes a draft for each part that the body names, and sends them as one operation.
+// ormap.go has the values of ORMaps, and marshal.go the lattices for which JSON has no form.
+
 // composed is the shape of the variables that ORMap and Of declare. Each part looks like a variable of its type. A write
 // reads the state, and makes one draft of all its changes, as Handle.Mutate does.
 type composed struct{ class string }
@@ -56,18 +61,18 @@ func shownParts(t *transcode.Type) []transcode.Field {
 	return slices.DeleteFunc(slices.Clone(t.Fields), func(f transcode.Field) bool { return f.Name == transcode.Hidden })
 }
 
-// formless names a type in a lattice for which JSON has no form, or returns "".
-func formless(t *transcode.Type) (name string) {
+// typeWithoutJSON names a type in a lattice for which JSON has no form, or returns "".
+func typeWithoutJSON(t *transcode.Type) (name string) {
 	if shape, _ := plainPart(t.Lattice); shape == nil && t.Lattice != structOfLattices && t.Lattice != "ORMap" {
 		return t.Name
 	}
 	for _, f := range shownParts(t) {
-		name = cmp.Or(name, formless(f.Type))
+		name = cmp.Or(name, typeWithoutJSON(f.Type))
 	}
 	return name
 }
 
-// within returns the variable with the types of one of its parts.
+// within returns a copy of the variable whose types are those of one of its parts.
 func (v *variable) within(part *transcode.Type) *variable {
 	inner := *v
 	inner.types = part.Of
@@ -85,7 +90,7 @@ func (all *fields) stateOf(f transcode.Field) []byte {
 func (s composed) open(v *variable, c *contents) joiner {
 	object, root := v.lattice.New(), s.root(v)
 	show := func() ([]byte, error) { return v.show(root, object.State()) }
-	if formless(root) != "" {
+	if typeWithoutJSON(root) != "" {
 		show = func() ([]byte, error) { return v.marshal(root, object) }
 	}
 	return func(delta []byte) error {
@@ -106,7 +111,7 @@ func Show(t *transcode.Type, states ...[]byte) ([]byte, error) {
 	case "Map":
 		t = &transcode.Type{Lattice: "RegisterMap", Of: t.Of}
 	}
-	if name := formless(t); name != "" {
+	if name := typeWithoutJSON(t); name != "" {
 		return nil, Refuse(Unsupported, "it has a %s, which only the application can show", name)
 	}
 	return new(variable).show(t, states...)
@@ -132,7 +137,7 @@ func (v *variable) show(t *transcode.Type, states ...[]byte) ([]byte, error) {
 }
 
 func (v *variable) showORMap(states [][]byte) ([]byte, error) {
-	var all *crdt.ORMap[string, *store]
+	var all *crdt.ORMap[string, *dotStore]
 	for _, state := range states {
 		switch m, err := v.orMapCodec().Decode(state); {
 		case err != nil:
@@ -171,7 +176,7 @@ func (v *variable) showStruct(t *transcode.Type, states [][]byte) ([]byte, error
 
 func (s composed) operation(w *write) []byte {
 	root := s.root(w.variable)
-	if name := formless(root); name != "" {
+	if name := typeWithoutJSON(root); name != "" {
 		w.fail(Refuse(Unsupported, "JSON cannot change variable %s, which has a %s. Serve a method of a grain that calls its Mutate", w.id.Kind(), name))
 		return nil
 	}
@@ -181,7 +186,7 @@ func (s composed) operation(w *write) []byte {
 	}
 	w.variable = w.within(root)
 	draft := w.draft(root, before)
-	w.unread, w.leaves = cmp.Or(unread, w.unread), nil
+	w.unread, w.expected = cmp.Or(unread, w.unread), nil
 	if draft == nil { // Its key must be taken even so: in a later state it might change something.
 		return leastState()
 	}
@@ -223,9 +228,9 @@ func (w *write) draftStruct(t *transcode.Type) []byte {
 	return draft
 }
 
-// inside calls change with the write of a part, and takes over what that has found.
+// inside calls change with a write for a part of the body, and then copies that write's errors, content and effect to w.
 func (w *write) inside(path string, t *transcode.Type, json []byte, change func(*write)) {
-	part := &write{variable: w.within(t), ctx: w.ctx, as: w.as, members: w.object(path, json), leaves: map[string]bool{}}
+	part := &write{variable: w.within(t), ctx: w.ctx, as: w.as, members: w.object(path, json), expected: map[string]bool{}}
 	change(part)
 	w.fail(below(path, part.check()))
 	w.note(string(part.content))

@@ -8,6 +8,11 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// This file is the server's side of the socket protocol of doc.go, without the socket. The transport gives each message to
+// Receive, and gets the answers through ConnConfig.Send. Each request becomes a task. Writes of a variable, and watches of
+// its value, go to that variable's queue (queue.go), and the writes of one connection run in order. Every other task gets a
+// goroutine of its own.
+
 // maxOpen bounds the requests and subscriptions of a connection.
 const maxOpen = 1024
 
@@ -21,9 +26,9 @@ type ConnConfig struct {
 	Send func(message []byte) error
 	// Other serves all operations but those on variables and views, each on a goroutine of its own.
 	Other func(context.Context, *Request, Emit) ([]byte, error)
-	// Explain comes before the function of that name, unless it returns nil.
+	// Explain turns an error into a problem. If it returns nil, the package's function Explain does.
 	Explain func(error) *Problem
-	// Token gets the messages of that name. It must not wait.
+	// Token gets the token of each message whose op is "token". It must not wait.
 	Token func(token string)
 	// Ended is told of each request that has ended, and of its problem if it has one.
 	Ended func(*Request, *Problem)
@@ -38,7 +43,7 @@ type Conn struct {
 
 	mu      sync.Mutex
 	open    map[int64]*task
-	lanes   map[wire.ID]*lane
+	queues  map[wire.ID]*variableQueue
 	written chan struct{} // closed when the last write has ended
 }
 
@@ -54,7 +59,7 @@ type task struct {
 
 // NewConn returns a connection that lasts until ctx ends, or until Close.
 func NewConn(ctx context.Context, config ConnConfig) *Conn {
-	c := &Conn{config: config, open: map[int64]*task{}, lanes: map[wire.ID]*lane{}, written: make(chan struct{})}
+	c := &Conn{config: config, open: map[int64]*task{}, queues: map[wire.ID]*variableQueue{}, written: make(chan struct{})}
 	c.life, c.end = context.WithCancelCause(ctx)
 	c.sending = make(chan struct{}, 1)
 	close(c.written)
@@ -69,7 +74,7 @@ func (c *Conn) Context() context.Context { return c.life }
 
 // Receive takes a message, and keeps it. It waits for nothing but Send.
 func (c *Conn) Receive(message []byte) {
-	defer c.survive()
+	defer c.recoverPanic()
 	r, err := ParseRequest(message)
 	switch {
 	case err != nil:
@@ -78,7 +83,7 @@ func (c *Conn) Receive(message []byte) {
 	case r.Op == "token" && c.config.Token != nil:
 		c.config.Token(r.Token)
 	case r.Op == "stop" || r.Op == "more":
-		c.steer(r)
+		c.stopOrCredit(r)
 	default:
 		err = c.begin(r, len(message))
 	}
@@ -87,7 +92,8 @@ func (c *Conn) Receive(message []byte) {
 	}
 }
 
-// Refuse answers a request that has not begun. If no answer could be told from others, it ends the connection.
+// Refuse answers a request that has not begun. If its id is missing or in use, the client could not match the answer, so
+// Refuse ends the connection instead.
 func (c *Conn) Refuse(r *Request, err error) {
 	c.mu.Lock()
 	taken := c.open[r.ID] != nil
@@ -99,14 +105,15 @@ func (c *Conn) Refuse(r *Request, err error) {
 	c.answer(r, nil, err)
 }
 
-// survive keeps a panic to its connection.
-func (c *Conn) survive() {
+// recoverPanic ends the connection after a panic, so that the process goes on. Defer it.
+func (c *Conn) recoverPanic() {
 	if v := recover(); v != nil {
 		c.end(fmt.Errorf("a request panicked: %v", v))
 	}
 }
 
-func (c *Conn) steer(r *Request) {
+// stopOrCredit serves the operations stop and more, which refer to an open request.
+func (c *Conn) stopOrCredit(r *Request) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	switch t := c.open[r.ID]; {
@@ -126,6 +133,7 @@ func signal(c chan<- struct{}) {
 	}
 }
 
+// begin enters a request as a task, charges its memory, and starts or queues it. size is that of its message.
 func (c *Conn) begin(r *Request, size int) (err error) {
 	data := c.config.Data
 	var v *variable
@@ -152,21 +160,21 @@ func (c *Conn) begin(r *Request, size int) (err error) {
 	case v == nil:
 		go c.serve(t)
 	case r.Op == "watch":
-		c.enqueue(v, func(l *lane) { l.watch(t) })
+		c.enqueue(v, func(q *variableQueue) { q.watch(t) })
 	default:
 		before, done := c.written, make(chan struct{})
 		c.written = done
-		c.enqueue(v, func(l *lane) {
+		c.enqueue(v, func(q *variableQueue) {
 			defer close(done)
 			<-before
-			l.write(t)
+			q.write(t)
 		})
 	}
 	return nil
 }
 
 func (c *Conn) serve(t *task) {
-	defer c.survive()
+	defer c.recoverPanic()
 	var result []byte
 	var err error
 	defer func() { c.finish(t, result, err) }()

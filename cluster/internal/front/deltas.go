@@ -12,8 +12,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire/transcode"
 )
 
-// An editor has a replica of its own, and names what it inserts. So the front keeps nothing for it, and only translates deltas.
-// A write may be repeated at any silo or worker. doc.go has the format.
+// This file serves editors: clients that have their own replica of a text or a list, and choose the ids of what they insert.
+// The server keeps nothing for an editor, and only translates deltas between JSON and their encoding. So a write may be
+// repeated at any silo or worker. A watch sends the whole state, or what the editor's sketch lacks (text.go), and then each
+// delta. doc.go has the format.
 
 // deltasMethod is the method of an editor's watch.
 const deltasMethod = "deltas"
@@ -53,7 +55,7 @@ func (f *deltaFeed) read(context.Context) ([]byte, error) {
 	if !ok {
 		return nil, Wrong("method", "a silo sends deltas only in a watch")
 	}
-	var n news
+	var n readResult
 	n.at.Trail, n.at.Number, _ = numberPair(f.after) // Any other text asks for the whole state.
 	n.state, n.err = node.Pull(f.id, &n.at)
 	return f.update(n)
@@ -89,7 +91,7 @@ func (f *deltaFeed) watch(ctx context.Context, emit Emit) error {
 }
 
 // difference returns the update with what a sketch lacks of a text, or nil if the sketch is too small to tell.
-func (f *deltaFeed) difference(n news, theirs []byte) ([]byte, error) {
+func (f *deltaFeed) difference(n readResult, theirs []byte) ([]byte, error) {
 	release, err := f.hold(indexBytes*len(n.state) + len(theirs))
 	if err != nil {
 		return nil, err
@@ -107,10 +109,10 @@ func (f *deltaFeed) difference(n news, theirs []byte) ([]byte, error) {
 	return Object{}.Text("at", n.position()).Text("sum", decimal(sum)).Raw("deltas", array([]string{delta})).End(), nil
 }
 
-func (n news) position() string { return decimal(n.at.Trail) + "." + decimal(n.at.Number) }
+func (n readResult) position() string { return decimal(n.at.Trail) + "." + decimal(n.at.Number) }
 
-// update has a seed if it has the whole state. The editor may write under that.
-func (f *deltaFeed) update(n news) ([]byte, error) {
+// update returns the JSON for the result of a read. With a whole state it adds a new seed, under which the editor may write.
+func (f *deltaFeed) update(n readResult) ([]byte, error) {
 	if n.err != nil {
 		return nil, n.err
 	}
@@ -121,9 +123,9 @@ func (f *deltaFeed) update(n news) ([]byte, error) {
 	defer release()
 	o, encoded := Object{}.Text("at", n.position()), n.at.Novelties
 	if n.state != nil {
-		o, encoded = withPen(o, ""), append(encoded, n.state)
+		o, encoded = withSeed(o, ""), append(encoded, n.state)
 		if f.Friend != "" {
-			o = o.Raw("shared", withPen(Object{}, f.Friend).End())
+			o = o.Raw("shared", withSeed(Object{}, f.Friend).End())
 		}
 	}
 	deltas := make([]string, len(encoded))
@@ -135,8 +137,8 @@ func (f *deltaFeed) update(n news) ([]byte, error) {
 	return o.Raw("deltas", array(deltas)).End(), nil
 }
 
-// withPen adds a new seed and its writer. With a principal, the seed begins with its owner: see crdt.Signature.
-func withPen(o Object, principal string) Object {
+// withSeed adds a new seed and its writer. With a principal, the seed begins with its owner: see crdt.Signature.
+func withSeed(o Object, principal string) Object {
 	var random [8]byte
 	wire.ReadRandom(random[:])
 	first, signature := crdt.NewPen(principal, binary.BigEndian.Uint64(random[:])|1, 0).Take(1)
@@ -208,7 +210,7 @@ func (s sequence[L, F]) signedDelta(w *write) []byte {
 		return nil
 	}
 	delta, err := s.form.build(shape)
-	if w.fail(misfit("delta", err)); err != nil || delta.IsEmpty() {
+	if w.fail(editProblem("delta", err)); err != nil || delta.IsEmpty() {
 		return nil
 	}
 	op := s.form.codec(w.variable).Append(nil, delta.Signed(signature))

@@ -3,6 +3,19 @@
 //
 // [Data] has the operations. A [Conn] speaks the protocol of the socket. docs/http.md has the JSON forms of variables.
 //
+// A read or a watch finds its source: a variable, a view, a page or a query (front.go). For a variable, a follower joins the
+// deltas of replicas into a copy as JSON (follower.go, variable.go). A write turns its body into one encoded operation for the
+// engine (write.go). What differs between the types of variables is in their shapes (shapes.go, sequence.go, composed.go).
+//
+// # Terms
+//
+//   - A [Shape] is the JSON form of one type of variable. crdt.Shape is something else: the structure of a text or a list.
+//   - A draft is a change that is made here, on a copy, without a replica's id (crdt.NewDraft). A replica gives it its dots.
+//   - Novelties (wire.Tail) are the deltas that a replica has got after a position: only their new parts.
+//   - A group is the rows of one key of a view. A page is a part of those, except where it is a browser's web page.
+//   - An editor is a client with its own replica of a text or a list. See Editors, also for seed, writer and place.
+//   - A fate says whether a request that failed has run: see [Problem].
+//
 // # The WebSocket
 //
 // The TypeScript client uses GET /socket, and other clients may. Each message is one JSON object.

@@ -9,9 +9,13 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// This file keeps a copy of one variable current, for reads, watches and queries. It long-polls a replica: a read with a
+// wire.Tail waits for the deltas after a position, or returns the whole state if the replica does not know that position.
+// The variable's shape joins what arrives into the contents (variable.go).
+
 const (
-	// patience is how long a watch goes on while no replica answers.
-	patience = 30 * time.Second
+	// giveUpAfter is how long a watch goes on while no replica answers.
+	giveUpAfter = 30 * time.Second
 	// pollEvery is the least time between two requests that bring nothing.
 	pollEvery = 500 * time.Millisecond
 	// echoTime is how long a write may take to come back as a novelty. Then the whole state is read.
@@ -27,12 +31,12 @@ type follower struct {
 	join joiner
 	at   wire.Tail
 
-	coming chan news // one: the answer to the request that is on its way; nil if there is none
+	coming chan readResult // one: the answer to the request that is on its way; nil if there is none
 	giveUp context.CancelFunc
 }
 
-// news is the answer to a read.
-type news struct {
+// readResult is the answer to a read.
+type readResult struct {
 	at    wire.Tail
 	state []byte
 	err   error
@@ -49,6 +53,7 @@ func (f *follower) close() {
 	f.release()
 }
 
+// forget cancels the read that is under way.
 func (f *follower) forget() {
 	if f.coming != nil {
 		f.giveUp()
@@ -56,40 +61,41 @@ func (f *follower) forget() {
 	}
 }
 
-// next returns where the next news arrive. Give them to take.
-func (f *follower) next() <-chan news {
+// next starts a read unless one is under way, and returns the channel of its result. Give that result to take.
+func (f *follower) next() <-chan readResult {
 	if f.coming == nil {
 		ctx, giveUp := context.WithCancel(f.ctx)
-		coming, at := make(chan news, 1), f.at
+		coming, at := make(chan readResult, 1), f.at
 		f.coming, f.giveUp = coming, giveUp
 		go func() { coming <- f.of.await(ctx, at) }()
 	}
 	return f.coming
 }
 
-func (v *variable) ask(ctx context.Context, after wire.Tail) news {
+func (v *variable) ask(ctx context.Context, after wire.Tail) readResult {
 	state, err := v.state(wire.WithConsistency(ctx, func(c *wire.Consistency) { c.Tail = &after }))
-	return news{after, state, err}
+	return readResult{after, state, err}
 }
 
-// await asks until something follows a position.
-func (v *variable) await(ctx context.Context, after wire.Tail) news {
+// await reads until a delta or a state follows the position. It retries passing errors, for giveUpAfter since the last
+// answer.
+func (v *variable) await(ctx context.Context, after wire.Tail) readResult {
 	for answered := time.Now(); ctx.Err() == nil; {
 		asked := time.Now()
 		n := v.ask(ctx, after)
 		passing := errors.Is(n.err, wire.ErrNotExecuted) || errors.Is(n.err, wire.ErrUnknown)
 		if n.err == nil && n.state == nil && len(n.at.Novelties) == 0 {
 			answered = time.Now()
-		} else if !passing || time.Since(answered) > patience {
+		} else if !passing || time.Since(answered) > giveUpAfter {
 			return n
 		}
 		backoff.Sleep(ctx, pollEvery-time.Since(asked))
 	}
-	return news{err: ctx.Err()}
+	return readResult{err: ctx.Err()}
 }
 
-// take brings news into the contents.
-func (f *follower) take(n news) error {
+// take joins the result of a read into the contents, and charges their memory.
+func (f *follower) take(n readResult) error {
 	if f.forget(); n.err != nil {
 		return n.err
 	}
@@ -116,12 +122,13 @@ func (f *follower) refresh() error {
 	return f.take(f.of.ask(f.ctx, wire.Tail{}))
 }
 
-// catchUp returns when the contents have a write that has returned.
-func (f *follower) catchUp(leaves map[string]bool) error {
-	if len(leaves) == 0 {
+// catchUp returns when the contents include a write that has returned. It waits until they show what write.expected says. If
+// that is empty, or does not show within echoTime, it reads the whole state.
+func (f *follower) catchUp(expected map[string]bool) error {
+	if len(expected) == 0 {
 		return f.refresh()
 	}
-	for late := time.After(echoTime); !f.shows(leaves); {
+	for late := time.After(echoTime); !f.shows(expected); {
 		select {
 		case n := <-f.next():
 			if err := f.take(n); err != nil {

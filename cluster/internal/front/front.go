@@ -27,11 +27,13 @@ type Data struct {
 	Pace func(ctx context.Context, bytes int)
 	// Admit is asked before the body of a write is decoded. It counts what that takes, until release.
 	Admit func(context.Context, *Request) (release func(), err error)
-	// Sealer hides the next of a page whose rows have fields that JSON leaves out. A device has none: it holds the rows.
+	// Sealer encrypts the cursor of a page whose rows have fields that JSON leaves out. A device has none: it holds the
+	// rows.
 	Sealer Sealer
-	// KeepsKeys says that Engine heeds the Once of a write.
+	// KeepsKeys says that Engine keeps idempotency keys: it heeds the Once of a write.
 	KeepsKeys bool
-	// Friend is the principal of a device that has friends. Editors then get a second pen, whose edits friends may see.
+	// Friend is the principal of a device that has friends: devices of other principals, with which it exchanges changes
+	// directly. Editors then get a second seed, for the edits that friends may see.
 	Friend string
 }
 
@@ -128,7 +130,8 @@ func (d *Data) Read(ctx context.Context, r *Request) ([]byte, error) {
 	return s.read(ctx)
 }
 
-// Wrote is Read for an engine that has only one change of a variable. Of a text or a list, it returns what that inserts.
+// Wrote is Read for an engine whose state of the variable is a single change, such as one that the silos have refused. Of a
+// text or a list, it returns what that change inserts.
 func (d *Data) Wrote(ctx context.Context, r *Request) ([]byte, error) {
 	v, err := d.variable(r)
 	if err != nil {

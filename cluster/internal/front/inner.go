@@ -5,18 +5,19 @@ import (
 	"time"
 )
 
-// Inner is a request of Silo.API that another door of the process makes, such as gRPC. The API reads its body only after the
-// login and the rules have admitted the caller. Its iterator ends with it, because nobody resumes that.
+// Inner marks an HTTP request to Silo.API that another endpoint of the same process makes, such as package grpcapi. It travels
+// in the request's context. The API reads the body only after the login and the rules have admitted the caller. An iterator
+// that the request has begun ends with the request, because nobody resumes it.
 type Inner struct {
 	// Refusal, if it is set, is the answer to a caller who has a login.
 	Refusal *Problem
 	// Probe only asks whether the silo serves, and needs no login.
 	Probe bool
 
-	// The API sets these two before it reads the body. Reserve counts the memory that the door takes to make the body.
+	// The API sets these two before it reads the body. Reserve counts the memory that the endpoint takes to make the body.
 	Reserve func(total int) error
 	MaxBody int
-	// Deadline is the caller's. The door may set it while the body is read.
+	// Deadline is the caller's. The endpoint may set it while the body is read.
 	Deadline time.Time
 }
 

@@ -2,6 +2,9 @@ package front
 
 import "github.com/martinelli-go/martinelli/crdt"
 
+// This file has the sequenceForm (sequence.go) of List and MovableList: their JSON is an array, and a write has splices, and
+// for a MovableList moves. Elements stay encoded, as strings.
+
 // listState is either type of list.
 type listState[L any] interface {
 	Len() int
@@ -14,8 +17,8 @@ type listState[L any] interface {
 // arrayForm shows a list as an array.
 type arrayForm[L listState[L]] struct{}
 
-// legible is the codec of elements that stay encoded. Those that only another build can read have no position, as in Go.
-func (v *variable) legible() crdt.Codec[string] {
+// readableCodec is the codec of elements that stay encoded. Those that only another build can read have no position, as in Go.
+func (v *variable) readableCodec() crdt.Codec[string] {
 	return crdt.Codec[string]{Append: verbatim.Append, Decode: func(b []byte) (string, error) {
 		_, err := v.types[0].ToJSON(nil, b)
 		return string(b), err
@@ -52,7 +55,7 @@ func (arrayForm[L]) edits(w *write) (all []edit[L]) {
 				return delta, err
 			}
 			delta, err = l.Splice(as, from, to-from, insert...)
-			return delta, misfit(path, err)
+			return delta, editProblem(path, err)
 		})
 	})
 	return all
@@ -65,7 +68,7 @@ type (
 
 type listForm struct{ arrayForm[plainList] }
 
-func (listForm) codec(v *variable) crdt.Codec[plainList] { return crdt.ListCodec(v.legible()) }
+func (listForm) codec(v *variable) crdt.Codec[plainList] { return crdt.ListCodec(v.readableCodec()) }
 
 func (listForm) build(s crdt.Shape[string]) (plainList, error) {
 	return crdt.ListOf(s, verbatim)
@@ -74,7 +77,7 @@ func (listForm) build(s crdt.Shape[string]) (plainList, error) {
 type movableForm struct{ arrayForm[movableList] }
 
 func (movableForm) codec(v *variable) crdt.Codec[movableList] {
-	return crdt.MovableListCodec(v.legible())
+	return crdt.MovableListCodec(v.readableCodec())
 }
 
 func (movableForm) build(s crdt.Shape[string]) (movableList, error) {
@@ -90,7 +93,7 @@ func (f movableForm) edits(w *write) []edit[movableList] {
 		}
 		all = append(all, func(l movableList, as *crdt.Minter) (movableList, error) {
 			delta, err := l.Move(as, from, to)
-			return delta, misfit(path, err)
+			return delta, editProblem(path, err)
 		})
 	})
 	return all

@@ -16,7 +16,7 @@ func (v *variable) marshal(t *transcode.Type, object wire.Object) ([]byte, error
 		return nil, Refuse(Unsupported, "variable %s has no JSON form. Give its type a method MarshalJSON", v.id.Kind())
 	}
 	if hidesParts(t) { // The generated MarshalJSON would show them.
-		return nil, Refuse(Unsupported, `JSON cannot leave fields out of variable %s, which has a %s. Give that the tag json:"-" too, or call a grain`, v.id.Kind(), formless(t))
+		return nil, Refuse(Unsupported, `JSON cannot leave fields out of variable %s, which has a %s. Give that the tag json:"-" too, or call a grain`, v.id.Kind(), typeWithoutJSON(t))
 	}
 	json, err := state.MarshalJSON()
 	return forClients(json), err

@@ -9,14 +9,17 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire/transcode"
 )
 
-// A removal carries a mask, which tells a replica which fields the caller sees. grains/variable/sight.go describes it.
+// A caller may remove an element without seeing all its fields, because another build has written more. So a removal carries a
+// mask, which tells a replica which fields the caller sees. grains/variable/sight.go describes it.
+
 const maskField = protowire.MaxValidNumber
 
 // seesUnknown is in the mask of a struct that embeds grains.Unknown.
 var seesUnknown = string(wire.AppendUint(nil, maskField, uint64(1)))
 
-// marked adds the mask to removed elements, so that they mean all that look like them in JSON.
-func (w *write) marked(removed []string) []string {
+// withMask appends the mask to a list of removed elements, if the lattice needs one. Each removal then also means the stored
+// elements that look the same in JSON.
+func (w *write) withMask(removed []string) []string {
 	l, ok := w.lattice.(interface{ Mark(string) (string, bool) })
 	if !ok || len(removed) == 0 {
 		return removed

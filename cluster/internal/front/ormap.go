@@ -11,8 +11,12 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire/transcode"
 )
 
-// store is a crdt.DotStore whose type only the schema tells: a value of an ORMap, at any depth.
-type store struct {
+// This file shows and writes ORMaps, for composed.go. The types of package crdt are generic, and here the type of a map's
+// values is known only from its schema, at run time. So dotStore wraps any of the five types of values, and the functions
+// switch on the name of the lattice. A value may be a map again.
+
+// dotStore is a crdt.DotStore whose type only the schema tells: a value of an ORMap, at any depth.
+type dotStore struct {
 	typed interface { // nil without dots
 		NumDots() int
 		Dots() iter.Seq[crdt.Dot]
@@ -23,36 +27,36 @@ type store struct {
 type (
 	setStore   = *crdt.SetStore[string]
 	valueStore = *crdt.ValueStore[string]
-	mapStore   = *crdt.MapStore[string, *store]
+	mapStore   = *crdt.MapStore[string, *dotStore]
 )
 
 // storeAs returns what a store holds, or nil.
-func storeAs[S crdt.DotStore[S]](s *store) (typed S) {
+func storeAs[S crdt.DotStore[S]](s *dotStore) (typed S) {
 	if s != nil {
 		typed, _ = s.typed.(S)
 	}
 	return typed
 }
 
-func (*store) New() *store       { return new(store) }
-func (s *store) Drop(d crdt.Dot) { s.typed.Drop(d) }
-func (s *store) String() string  { return fmt.Sprint(s.NumDots(), " dots") }
+func (*dotStore) New() *dotStore    { return new(dotStore) }
+func (s *dotStore) Drop(d crdt.Dot) { s.typed.Drop(d) }
+func (s *dotStore) String() string  { return fmt.Sprint(s.NumDots(), " dots") }
 
-func (s *store) NumDots() int {
+func (s *dotStore) NumDots() int {
 	if s == nil || s.typed == nil {
 		return 0
 	}
 	return s.typed.NumDots()
 }
 
-func (s *store) Dots() iter.Seq[crdt.Dot] {
+func (s *dotStore) Dots() iter.Seq[crdt.Dot] {
 	if s.NumDots() == 0 {
 		return func(func(crdt.Dot) bool) {}
 	}
 	return s.typed.Dots()
 }
 
-func (s *store) Take(from *store, d, as crdt.Dot) {
+func (s *dotStore) Take(from *dotStore, d, as crdt.Dot) {
 	switch from := from.typed.(type) {
 	case setStore:
 		takeDot(s, from, d, as)
@@ -67,32 +71,32 @@ func (s *store) Take(from *store, d, as crdt.Dot) {
 	}
 }
 
-func takeDot[S crdt.DotStore[S]](s *store, from S, d, as crdt.Dot) {
+func takeDot[S crdt.DotStore[S]](s *dotStore, from S, d, as crdt.Dot) {
 	if s.typed == nil {
 		s.typed = from.New()
 	}
 	storeAs[S](s).Take(from, d, as)
 }
 
-func untypedChange[S crdt.DotStore[S]](c crdt.Change[S]) crdt.Change[*store] {
-	return crdt.Change[*store]{Context: c.Context, Live: &store{c.Live}}
+func untypedChange[S crdt.DotStore[S]](c crdt.Change[S]) crdt.Change[*dotStore] {
+	return crdt.Change[*dotStore]{Context: c.Context, Live: &dotStore{c.Live}}
 }
 
-func untypedCodec[S crdt.DotStore[S]](c crdt.Codec[S]) crdt.Codec[*store] {
-	return crdt.Codec[*store]{
-		Append: func(b []byte, s *store) []byte { return c.Append(b, storeAs[S](s)) },
-		Decode: func(b []byte) (*store, error) {
+func untypedCodec[S crdt.DotStore[S]](c crdt.Codec[S]) crdt.Codec[*dotStore] {
+	return crdt.Codec[*dotStore]{
+		Append: func(b []byte, s *dotStore) []byte { return c.Append(b, storeAs[S](s)) },
+		Decode: func(b []byte) (*dotStore, error) {
 			typed, err := c.Decode(b)
-			return &store{typed}, err
+			return &dotStore{typed}, err
 		},
 	}
 }
 
-func (v *variable) orMapCodec() crdt.Codec[*crdt.ORMap[string, *store]] {
+func (v *variable) orMapCodec() crdt.Codec[*crdt.ORMap[string, *dotStore]] {
 	return crdt.ORMapCodec(v.keyCodec(), v.storeCodec(v.types[1]))
 }
 
-func (v *variable) storeCodec(t *transcode.Type) crdt.Codec[*store] {
+func (v *variable) storeCodec(t *transcode.Type) crdt.Codec[*dotStore] {
 	switch v = v.within(t); t.Lattice {
 	case "SetStore":
 		return untypedCodec(crdt.SetStoreCodec(v.keyCodec()))
@@ -118,7 +122,7 @@ func (v *variable) showEntries(m mapStore) []byte {
 	return array(entries)
 }
 
-func (v *variable) showStore(s *store) []byte {
+func (v *variable) showStore(s *dotStore) []byte {
 	switch typed := s.typed.(type) {
 	case setStore:
 		return v.distinct(typed.All())
@@ -135,7 +139,7 @@ func (v *variable) showStore(s *store) []byte {
 // draftORMap returns the draft of a write. That is also the encoding of its crdt.ORMapOp.
 func (w *write) draftORMap() []byte {
 	codec := w.orMapCodec()
-	m, err := present(w, codec)
+	m, err := stateBefore(w, codec)
 	if err != nil {
 		w.fail(err)
 		return nil
@@ -155,7 +159,7 @@ func (w *write) changeEntries(m mapStore) crdt.Change[mapStore] {
 		}
 		updated[key] = true
 		w.inside(path+".value", w.types[1], value, func(part *write) {
-			one := m.Update(key, func(s *store) crdt.Change[*store] { return part.changeStore(w.types[1], s) })
+			one := m.Update(key, func(s *dotStore) crdt.Change[*dotStore] { return part.changeStore(w.types[1], s) })
 			for run := range one.Context.Runs() {
 				all.Context.AddRun(run)
 			}
@@ -167,7 +171,7 @@ func (w *write) changeEntries(m mapStore) crdt.Change[mapStore] {
 	return all
 }
 
-func (w *write) changeStore(t *transcode.Type, s *store) crdt.Change[*store] {
+func (w *write) changeStore(t *transcode.Type, s *dotStore) crdt.Change[*dotStore] {
 	switch t.Lattice {
 	case "SetStore":
 		op, _ := w.setOp()

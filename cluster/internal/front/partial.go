@@ -11,10 +11,12 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire/transcode"
 )
 
-// A removal that leaves out a field may mean zero. Or its caller has read the element from a build that lacks the field, and
-// means any value. To guess would miss an element or remove too many, so the write is refused where the two differ.
+// A removal in JSON that leaves out a field may mean that the field is zero. Or its caller has read the element from a build
+// that lacks the field, and means any value. To guess would miss an element or remove too many, so the write is refused
+// where the two differ. notePartial collects such removals while the body is read, and checkPartial compares them with the
+// variable's elements.
 
-// partial has the removals of a write that name the same fields, and not all.
+// partial has those removals of one write that give the same fields, and leave out the same others.
 type partial struct {
 	named   *transcode.Type
 	missing string            // the path of a field that the first leaves out
@@ -75,7 +77,7 @@ func checkPartial[L any](w *write, codec crdt.Codec[L], elements func(L) iter.Se
 	if len(w.partial) == 0 || w.check() != nil {
 		return
 	}
-	state, err := present(w, codec)
+	state, err := stateBefore(w, codec)
 	if err != nil {
 		w.failUnlessBlind(err)
 		return
@@ -98,8 +100,8 @@ func (w *write) checkAmong(elements iter.Seq[string]) {
 	}
 }
 
-// failUnlessBlind takes the error of a read before a write. A caller that cannot see the variable has read nothing from
-// another build, so its write stands as it is.
+// failUnlessBlind notes the error of a read before a write, unless the caller may not read the variable or the device does
+// not hold it. Such a caller has read nothing from another build, so its write stands as it is.
 func (w *write) failUnlessBlind(err error) {
 	denied := errors.Is(err, wire.ErrDenied) && !errors.Is(err, wire.ErrNotExecuted)
 	if !denied && !errors.Is(err, device.ErrNotHeld) {

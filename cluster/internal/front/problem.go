@@ -13,6 +13,9 @@ import (
 	"github.com/martinelli-go/martinelli/txn"
 )
 
+// This file turns Go errors into the problems that clients get, with a status, a name and a fate. Explain is the entry
+// point. Refuse and Wrong make the problem of a request that is rejected before it runs.
+
 // Problem is an error as a client gets it: see RFC 9457.
 type Problem struct {
 	Status       int
@@ -89,7 +92,8 @@ func (p *Problem) Append(b []byte) []byte {
 	return append(b, o.End()...)
 }
 
-// Ran marks the error of a method that has run. What it wraps may speak of other calls.
+// Ran marks the error of a method that has run. The error that it wraps may be about other calls, which that method has
+// made, so it does not decide the fate.
 type Ran struct{ Err error }
 
 func (e Ran) Error() string { return e.Err.Error() }

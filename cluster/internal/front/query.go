@@ -8,7 +8,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire/transcode"
 )
 
-// This file answers queries. It reads their sources as a read or a watch does, so the same rules are asked at the same times.
+// This file answers queries of variables and views. Package eval compiles a query and keeps its result. This file feeds it
+// the changes of the source, charges their work and memory, and emits the page whenever that changes. It reads the source as
+// a read or a watch does, so the same rules are asked at the same times.
 
 // QueryMethod is the method of a read or a watch whose body is a query.
 const QueryMethod = "query"
@@ -142,7 +144,7 @@ func (q *variableQuery) read(ctx context.Context) ([]byte, error) {
 	f := q.follow(ctx)
 	defer f.close()
 	state, err := q.of.state(ctx)
-	if err := f.take(news{state: state, err: err}); err != nil {
+	if err := f.take(readResult{state: state, err: err}); err != nil {
 		return nil, err
 	}
 	return q.result.JSON()

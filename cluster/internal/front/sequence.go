@@ -10,6 +10,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire/transcode"
 )
 
+// This file has what texts and lists share. Their forms (text.go, list.go) have the rest. A watcher gets the value once, and
+// then splices. A write by positions reads the state, applies its edits to that copy, and sends the resulting draft.
+
 // sequence is the shape of texts and lists. Plain callers see a value and splices. Editors exchange deltas: see deltas.go.
 type sequence[L sequenceState[L], F sequenceForm[L]] struct{ form F }
 
@@ -39,20 +42,22 @@ type sequenceForm[L any] interface {
 // edit changes a state, and returns the delta.
 type edit[L any] func(L, *crdt.Minter) (L, error)
 
-// sequential is what only the shapes of sequences do. A page without one links none of it.
+// sequential is what only the shapes of sequences do. A web page without a sequence links none of this code.
 type sequential interface {
 	deltas(v *variable, after string) source
 	wrote(context.Context, *variable) ([]byte, error)
 }
 
-// spliced is the contents of a sequence.
-type spliced interface {
+// sequenceContents is the contents of a sequence.
+type sequenceContents interface {
 	all() []byte
 	// flush returns the splices since the last flush, and the hash of the state.
 	flush() (splices []string, _ digest)
 	has(op string) bool
 }
 
+// sequenceCopy is a follower's copy of a text or a list. From the first flush on it is watched, and collects the splices of
+// each delta.
 type sequenceCopy[L sequenceState[L]] struct {
 	of      *variable
 	form    sequenceForm[L]
@@ -78,7 +83,7 @@ func (s sequence[L, F]) open(v *variable, c *contents) joiner {
 		default:
 			held.state.Join(delta)
 		}
-		if c.bytes += indexBytes * len(b); held.watched && c.bytes > measured+measured/2 { // Deltas repeat and delete.
+		if c.bytes += indexBytes * len(b); held.watched && c.bytes > measured+measured/2 { // Deltas repeat and delete, so their sum overstates the size.
 			measured = indexBytes * len(codec.Append(nil, held.state))
 			c.bytes = measured
 		}
@@ -120,7 +125,7 @@ func (s sequence[L, F]) operation(w *write) (op []byte) {
 	} else {
 		op = s.byPositions(w)
 	}
-	w.leaves = map[string]bool{string(op): true}
+	w.expected = map[string]bool{string(op): true}
 	return op
 }
 
@@ -183,8 +188,8 @@ func (s span) within(length int) (from, to int, err error) {
 	return from, to, err
 }
 
-// misfit makes a problem of the error of an edit.
-func misfit(path string, err error) error {
+// editProblem makes a problem of the error of an edit.
+func editProblem(path string, err error) error {
 	if err == nil {
 		return nil
 	}

@@ -11,7 +11,12 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire/transcode"
 )
 
-// Shape is how the variables of one type look as JSON. It works on states whose elements stay encoded, so that a page has
+// This file has the shapes of the plain types of variables: sets, maps, counters, registers and flags. Each has two halves.
+// open serves reads and watches: it joins deltas into a state, and keeps the JSON in a contents (variable.go) equal to that.
+// operation serves writes: it takes the members of the body from a write (write.go), and encodes the operation for the
+// engine.
+
+// Shape is how the variables of one type look as JSON. It works on states whose elements stay encoded, so that a web page has
 // the code once for all types of elements.
 type Shape interface {
 	// open returns what joins deltas into a new state, and keeps the contents equal to that.
@@ -22,7 +27,7 @@ type Shape interface {
 
 type joiner = func(delta []byte) error
 
-// Shapes are the shapes by the names of their types. A page links only those that it names.
+// Shapes are the shapes by the names of their types. A web page links only those that it names.
 type Shapes map[string]Shape
 
 // The shapes.
@@ -52,6 +57,7 @@ func AllShapes() Shapes {
 	}
 }
 
+// verbatim is the codec of elements that stay encoded: the string is the encoding.
 var verbatim = crdt.StringCodec[string]()
 
 // joining returns a joiner that has a state of its own.
@@ -75,8 +81,8 @@ func valued[L crdt.Lattice[L]](c *contents, codec crdt.Codec[L], value func(L) [
 	})
 }
 
-// present reads the state before a write.
-func present[L any](w *write, codec crdt.Codec[L]) (state L, err error) {
+// stateBefore returns the state before a write. It reads the variable only once.
+func stateBefore[L any](w *write, codec crdt.Codec[L]) (state L, err error) {
 	if w.before == nil {
 		if w.before, err = w.state(w.ctx); err != nil {
 			return state, err
@@ -85,12 +91,13 @@ func present[L any](w *write, codec crdt.Codec[L]) (state L, err error) {
 	return codec.Decode(w.before)
 }
 
-// drafted returns the operation of a change that observes the state.
+// drafted returns the operation of a change that depends on the state: it reads the state, and encodes the draft that change
+// returns.
 func drafted[L crdt.Lattice[L]](w *write, codec crdt.Codec[L], change func(L, *crdt.Minter) L) []byte {
 	if w.check() != nil {
 		return nil
 	}
-	state, err := present(w, codec)
+	state, err := stateBefore(w, codec)
 	if w.unread = err; err != nil {
 		return nil
 	}
@@ -116,7 +123,7 @@ func (set) operation(w *write) []byte {
 }
 
 func (w *write) setOp() (op crdt.SetOp[string], some bool) {
-	op.Remove = w.marked(w.elements("remove", false))
+	op.Remove = w.withMask(w.elements("remove", false))
 	op.Add = w.elements("add", true)
 	return op, len(op.Add)+len(op.Remove) > 0
 }
@@ -175,19 +182,19 @@ func (registerMap) operation(w *write) []byte {
 
 func (w *write) mapOp() (op crdt.RegisterMapOp[string, string]) {
 	deleted := w.elements("delete", false)
-	clear(w.leaves)
+	clear(w.expected)
 	for _, key := range deleted {
-		w.leaves[key] = false
+		w.expected[key] = false
 	}
-	for _, key := range w.marked(deleted) {
+	for _, key := range w.withMask(deleted) {
 		op.Remove = append(op.Remove, crdt.RegisterMapRemove[string]{Key: key})
 	}
 	w.each("put", func(path string, json []byte) {
 		key, json := w.keyed(path, json)
 		value := w.encode(1, path+".value", json)
 		op.Set = append(op.Set, crdt.RegisterMapSet[string, string]{Key: key, Value: value})
-		delete(w.leaves, key)
-		w.leaves[w.entry(key, value)] = true
+		delete(w.expected, key)
+		w.expected[w.entry(key, value)] = true
 	})
 	checkPartial(w, crdt.RegisterMapCodec(verbatim, verbatim), func(m *crdt.RegisterMap[string, string]) iter.Seq[string] {
 		return maps.Keys(maps.Collect(m.All()))

@@ -11,6 +11,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire/transcode"
 )
 
+// This file has the sequenceForm (sequence.go) of texts, and the sketch by which an editor that reconnects gets only what it
+// lacks. The server toggles the hash of each of its own facts in the editor's sketch. What both have cancels out, and peel
+// recovers the rest.
+
 // textForm shows a text as a string. Positions are UTF-16 units.
 type textForm struct{}
 
@@ -32,7 +36,7 @@ func (textForm) parse(w *write, path string, json []byte) (text string) {
 	if json != nil && string(json) != null {
 		var err error
 		text, err = transcode.Text(json)
-		w.fail(misfit(path, err))
+		w.fail(editProblem(path, err))
 	}
 	if w.note(text); !utf8.ValidString(text) {
 		w.fail(Wrong(path, "the text has half of a surrogate pair. Send whole characters"))
@@ -57,17 +61,18 @@ func (f textForm) edits(w *write) (all []edit[*crdt.Text]) {
 			from, to, outside := span.within(t.LenUTF16())
 			from, badFrom := t.FromUTF16(from)
 			to, badTo := t.FromUTF16(to)
-			if err := cmp.Or(outside, misfit(path, cmp.Or(badFrom, badTo))); err != nil {
+			if err := cmp.Or(outside, editProblem(path, cmp.Or(badFrom, badTo))); err != nil {
 				return nil, err
 			}
 			delta, err := t.Splice(as, from, to-from, insert)
-			return delta, misfit(path, err)
+			return delta, editProblem(path, err)
 		})
 	})
 	return all
 }
 
-// replacing keeps the beginning and the end that two texts have in common.
+// replacing returns the edit that sets the whole text. It keeps the beginning and the end that the old and the new text have
+// in common.
 func replacing(text string) edit[*crdt.Text] {
 	return func(t *crdt.Text, as *crdt.Minter) (*crdt.Text, error) {
 		old, now, at := []rune(t.Value()), []rune(text), 0
@@ -78,7 +83,7 @@ func replacing(text string) edit[*crdt.Text] {
 			old, now = old[:len(old)-1], now[:len(now)-1]
 		}
 		delta, err := t.Splice(as, at, len(old)-at, string(now[at:]))
-		return delta, misfit("set", err)
+		return delta, editProblem("set", err)
 	}
 }
 

@@ -13,7 +13,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire/transcode"
 )
 
-// JSON cannot carry what a grains.Unknown keeps. So a value that is set takes it over from the value that it replaces.
+// A struct that embeds grains.Unknown keeps the fields that only other builds have. JSON cannot carry those. So a value that
+// a write sets inherits them from the value that it replaces. This file finds out by reflection whether a type has a
+// grains.Unknown, and merges the two encodings field by field (inherit). With an empty old value, inherit strips the fields
+// of other builds.
 
 var keeping sync.Map // what keepsUnknown has found, by reflect.Type
 
@@ -63,12 +66,13 @@ func viewKeepsUnknown(k *wire.NodeKind) bool {
 	return err != nil || keepsUnknown(none)
 }
 
-// replaced returns the state before a write of values, if these keep the fields of other builds.
+// replaced returns the state before a write that sets values. ok is false if their type keeps no fields of other builds, and
+// it then reads nothing.
 func replaced[L any](w *write, value *transcode.Type, codec crdt.Codec[L]) (state L, ok bool) {
 	if !hasFields(value) || w.check() != nil || !w.keepsUnknown() {
 		return state, false
 	}
-	state, err := present(w, codec)
+	state, err := stateBefore(w, codec)
 	w.failUnlessBlind(err)
 	return state, err == nil
 }
@@ -152,7 +156,7 @@ func inherit(t *transcode.Type, value, old string) string {
 	return string(append(out, slices.Concat(others...)...))
 }
 
-// fields are those of a message, each with its tag.
+// fields are the encoded fields of a protobuf message, each with its tag.
 type fields [][]byte
 
 func split(message string) (all fields) {

@@ -9,6 +9,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire/transcode"
 )
 
+// This file reads and watches one variable. A follower (follower.go) brings its deltas, and the variable's shape joins them
+// into a contents. That has the variable as JSON, and each flush returns the update since the last one.
+
 // variable is one variable that a request has named.
 type variable struct {
 	*Data
@@ -62,7 +65,7 @@ func (v *variable) read(ctx context.Context) ([]byte, error) {
 	f := v.follow(ctx)
 	defer f.close()
 	state, err := v.state(ctx)
-	if err := f.take(news{state: state, err: err}); err != nil {
+	if err := f.take(readResult{state: state, err: err}); err != nil {
 		return nil, err
 	}
 	return f.all(), nil
@@ -91,7 +94,7 @@ func (v *variable) watch(ctx context.Context, emit Emit) error {
 type contents struct {
 	value, flushed string
 
-	sequence spliced
+	sequence sequenceContents
 	replaced bool // the sequence is not that of the last flush
 
 	counts map[string]int  // of each element: several dots or encodings may look alike
@@ -184,10 +187,10 @@ func (c *contents) flush() (_ Update, changed bool) {
 	return c.sum.change(added, removed), len(added)+len(removed) > 0
 }
 
-// shows says whether the contents have the leaves of a write.
-func (c *contents) shows(leaves map[string]bool) bool {
-	for e, present := range leaves {
-		has := c.counts[e] > 0 || c.sequence != nil && c.sequence.has(e) // Its leaf is the operation.
+// shows says whether the contents agree with write.expected.
+func (c *contents) shows(expected map[string]bool) bool {
+	for e, present := range expected {
+		has := c.counts[e] > 0 || c.sequence != nil && c.sequence.has(e) // For a sequence, e is the operation.
 		if !present && c.hasKey != nil {                                 // A deletion from a map names only the key.
 			has = c.hasKey(e)
 		}

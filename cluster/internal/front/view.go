@@ -15,6 +15,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire/transcode"
 )
 
+// This file reads and watches views: a whole view, a group (the rows of one key), or a page of a group. The engine, or
+// Data.Follow, reports the encoded elements that have come (born) and gone (died), and this file turns them into JSON.
+
 // Change is a change of a view, with encoded elements. If Whole is set, Born replaces all. It is set in the first.
 type Change struct {
 	Born, Died []string
@@ -25,7 +28,7 @@ type Change struct {
 type view struct {
 	*Data
 	kind  *transcode.Kind
-	first []byte // an entry of the group, with the zero value; nil for a whole view
+	first []byte // an encoded entry with the group's key and the zero value; nil for a whole view
 }
 
 // edgeNode is the engine of a device.
@@ -224,7 +227,7 @@ func (v *view) watchCounting(ctx context.Context, emit Emit) error {
 	})
 }
 
-// page is a page of a group. Its next is that of a dataflow.Page, unless it is sealed.
+// page is a page of a group. Its cursor ("next" in JSON) is that of a dataflow.Page, unless Data.Sealer has encrypted it.
 type page struct {
 	*view
 	query wire.Query
@@ -282,7 +285,7 @@ func (p *page) read(ctx context.Context) ([]byte, error) {
 	return Object{}.Raw("items", array(items)).Int("total", int64(q.Total)).Text("next", next).End(), err
 }
 
-// next has the whole last row of an answer, because the order may depend on any field.
+// next returns the cursor for the following page. It has the whole last row, because the order may depend on any field.
 func (p *page) next(q wire.Query) (_ string, err error) {
 	if !q.More || len(q.Entries) == 0 {
 		return "", nil

@@ -11,7 +11,12 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire/transcode"
 )
 
-// write reads the body of a write for a shape. It keeps the first error.
+// This file turns the JSON body of a write into one call of the engine's Mutate. variable.write splits the body into its
+// members. The variable's shape takes the members that it knows, through the methods of write, and returns the encoded
+// operation. A member that is left over is an error. Meanwhile the write collects its content, by which an idempotency key
+// tells a repetition from another request.
+
+// write is the state of one write while a shape reads its body. It keeps the first error.
 type write struct {
 	*variable
 	ctx     context.Context
@@ -25,12 +30,12 @@ type write struct {
 	unread  error        // why a state that it requires could not be read, or does not fit a splice
 	unclear error        // why a removal is not clear in that state
 
-	content []byte // as in Once
-	effect  Effect
-	leaves  map[string]bool // the elements that are there afterwards, or not; empty if that does not tell the write
+	content  []byte // as in Once
+	effect   Effect
+	expected map[string]bool // the elements that must be there (true) or gone (false) afterwards; empty if that would not show the write
 }
 
-// write makes a write, and returns its leaves.
+// write makes a write, and returns write.expected.
 func (v *variable) write(ctx context.Context, r *Request) (map[string]bool, error) {
 	if v.Admit != nil {
 		release, err := v.Admit(ctx, r)
@@ -39,7 +44,7 @@ func (v *variable) write(ctx context.Context, r *Request) (map[string]bool, erro
 		}
 		defer release()
 	}
-	w := &write{variable: v, ctx: ctx, as: crdt.NewDraft(), leaves: map[string]bool{}}
+	w := &write{variable: v, ctx: ctx, as: crdt.NewDraft(), expected: map[string]bool{}}
 	w.members = w.object("", r.Body)
 	op := v.shape.operation(w)
 	refusal, mayRepeat := cmp.Or(w.unread, w.unclear), r.Once != "" && v.KeepsKeys
@@ -53,7 +58,7 @@ func (v *variable) write(ctx context.Context, r *Request) (map[string]bool, erro
 	case op == nil:
 		return nil, nil
 	}
-	return w.leaves, v.Engine.Mutate(WithOnce(ctx, Once{r.Once, w.content, w.effect, refusal}), v.id, op)
+	return w.expected, v.Engine.Mutate(WithOnce(ctx, Once{r.Once, w.content, w.effect, refusal}), v.id, op)
 }
 
 func (w *write) fail(err error) { w.err = cmp.Or(w.err, err) }
@@ -82,7 +87,7 @@ func (w *write) object(path string, json []byte) map[string][]byte {
 	return members
 }
 
-// take is member for one whose name is a part of the content.
+// take removes a member from the body and returns it. Unlike member, it adds the name to the content.
 func (w *write) take(name string) []byte {
 	w.content = wire.AppendString(w.content, 1, name)
 	return w.member(name)
@@ -95,6 +100,7 @@ func (w *write) member(name string) []byte {
 	return json
 }
 
+// note adds a value to the content.
 func (w *write) note(value string) { w.content = wire.AppendString(w.content, 2, "="+value) }
 
 // encode returns the encoding of an element or a key (of 0), or of a map's value (of 1).
@@ -126,13 +132,14 @@ func (w *write) each(name string, visit func(path string, json []byte)) {
 	}
 }
 
+// elements returns the encoded elements of a member. present says whether the write adds or removes them.
 func (w *write) elements(name string, present bool) (all []string) {
 	w.each(name, func(path string, json []byte) {
 		e := w.encode(0, path, json)
 		if !present && w.err == nil {
 			w.notePartial(path, json, e)
 		}
-		all, w.leaves[w.element(e)] = append(all, e), present
+		all, w.expected[w.element(e)] = append(all, e), present
 	})
 	return all
 }

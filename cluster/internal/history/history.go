@@ -2,7 +2,11 @@
 //
 // A ledger goes back in time when a backup is restored, or when silos start from copies of their directories. It then gives
 // the same positions to other entries. So its past is divided into eras with random names, and an era with a position names
-// one state for good. An era begins at each restore, and before the first entry that a run of a silo appends as the leader.
+// one state for good. An era begins at each restore, and before the first entry that an incarnation of a silo appends as
+// the leader.
+//
+// Whoever has seen a state keeps its [Mark], and [History.Judge] later compares that with the ledger. cluster/silo/internal/eras
+// begins the eras and asks for those verdicts.
 package history
 
 import (
@@ -23,7 +27,7 @@ type History struct {
 	Eras    []Era     `json:"eras,omitempty"`    // oldest first
 	Dropped bool      `json:"dropped,omitempty"` // there were older eras
 	Origins []Restore `json:"restores,omitempty"`
-	// Resumed says that the ledger may have gone back in time: it was restored, or a store that had run before has begun an era.
+	// Resumed says that the ledger may have gone back in time: it was restored, or a silo that had run before has begun an era.
 	Resumed bool `json:"resumed,omitempty"`
 }
 
@@ -92,8 +96,9 @@ func (h History) Founding() Restore {
 	return h.Origins[len(h.Origins)-1]
 }
 
-// Sequence returns the sequence after which the ids of a new client number begin. A ledger that has gone back gives its numbers
-// out again, so sequences begin with the time then, in steps that are shorter than anybody needs for a call.
+// Sequence returns the commit.ID.Seq after which the ids of a new client number begin. A ledger that has gone back gives out
+// the same client numbers again. Sequences then begin with the time, in units that are shorter than any call, so that no id
+// repeats.
 func (h History) Sequence(now time.Time) uint64 {
 	if !h.Resumed {
 		return 0
@@ -101,7 +106,8 @@ func (h History) Sequence(now time.Time) uint64 {
 	return max(uint64(max(now.UnixNano(), 0)), h.Eras[len(h.Eras)-1].ID) / 32
 }
 
-// Suffix returns what ends the ID of a new crossing: the name of the era, if the ledger may have gone back.
+// Suffix returns what ends the ID of a new crossing of an invariant's threshold: the name of the era, if the ledger may have
+// gone back.
 func (h History) Suffix() string {
 	if !h.Resumed {
 		return ""
@@ -122,8 +128,9 @@ func (h History) Begin(after uint64, now time.Time, random uint64) History {
 	return h
 }
 
-// Entry returns the entry that replaces the version at Key by h. It must be the next one, and client the number that the ledger
-// gives out next. It is one entry, so that nothing stands between an era and the position after which it begins.
+// Entry returns the log entry that replaces the given version at Key by h. It must be the next entry of the log, and client
+// must be the number that the ledger gives out next. It is one entry, so that nothing stands between an era and the position
+// after which it begins.
 func (h History) Entry(version commit.Attempt, client uint64) []byte {
 	value, _ := json.Marshal(h) // numbers, texts and times
 	return commit.EncodeEntry(commit.Register{}, commit.Decision{

@@ -1,15 +1,3 @@
-// Package idempotency keeps the idempotency keys of HTTP requests in ledger 0, so every silo has them, and so has a backup.
-//
-// A request first claims its key, by compare-and-swap. The entry has the id under which the call then runs, and later its
-// answer. A repetition gets that answer, or waits for it. If the first try has ended without one, or its silo is dead, the
-// repetition takes the claim over and runs under the same id. The ledger commits one atomic block for an id, so that block takes
-// effect once even if both tries run.
-//
-// So the promise does not depend on knowing that the first silo is dead. Other silos need nothing new: they see ordinary calls
-// and records.
-//
-// The keys are spread over 65,536 records by their hashes. One more record has the secret that encrypts the cursors of pages.
-// Silos that have called Silo.API remove expired keys within ten minutes.
 package idempotency
 
 import (
@@ -25,6 +13,10 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 	"github.com/martinelli-go/martinelli/txn/host"
 )
+
+// This file has the life of one key. Store.Claim reads the key's record and writes a claim by compare-and-swap, or returns
+// the kept answer, or waits while another try runs. The caller then makes its try, and ends the claim. Each try has a random
+// number, so one that was taken over can no longer change the entry.
 
 // ErrReused says that the principal has used the key for another request.
 var ErrReused = errors.New("the idempotency key belongs to another request. Use a new key for each request")
@@ -77,8 +69,8 @@ type Claim struct {
 	try    uint64
 }
 
-// Claim claims a key until the deadline of ctx. It waits while another try runs. A refusal says that no try has run. After
-// an err that is not known.
+// Claim claims a key until the deadline of ctx. It waits while another try runs. A refusal says that no try has run. With an
+// err, it is not known whether one has.
 func (s *Store) Claim(ctx context.Context, r Request) (c *Claim, refusal, err error) {
 	name, try := hash(r.Principal, r.Key), rand.Uint64()|1
 	for pause, current := 2*time.Millisecond, false; ; pause = backoff.Next(pause, 200*time.Millisecond) {
@@ -204,7 +196,8 @@ func (a Answer) store(b *bucket, e *entry) {
 	*e = entry{name: e.name, owner: e.owner, request: e.request, callee: e.callee, expires: e.expires, answered: true, failed: a.Failed, body: a.Body}
 }
 
-// lost returns the error that is kept in place of a. A wire.ErrReplyLost says that the call has committed, so no failure becomes one.
+// lost returns the error that is kept in place of a. That is a wire.ErrReplyLost unless a is a failure, because
+// wire.ErrReplyLost says that the call has committed.
 func (a Answer) lost(why string) []byte {
 	if a.Failed && !errors.Is(wire.DecodeError(a.Body, nil), wire.ErrReplyLost) {
 		return wire.AppendError(nil, errors.New("the request has failed, and "+why), nil)
@@ -217,7 +210,7 @@ type answerLost string
 func (why answerLost) Error() string { return "the request has run, but " + string(why) }
 func (answerLost) Unwrap() error     { return wire.ErrReplyLost }
 
-// Release frees the key. No try may have had an effect, or ever have one.
+// Release frees the key. Call it only if no try has had an effect, or can still have one.
 func (c *Claim) Release() error { return c.end(func(_ *bucket, e *entry) { *e = entry{} }) }
 
 // Leave lets the next try take over at once.

@@ -47,7 +47,7 @@ type entry struct {
 	request []byte `pb:"3"`
 	expires int64  `pb:"4,zigzag"` // in milliseconds since 1970
 
-	// Until there is an answer: the id that all tries have, and the last try. That is random, and runs on a silo until a time.
+	// Until there is an answer: the block id that all tries share, and the last try's random number, silo and deadline.
 	client      uint64 `pb:"5"`
 	seq         uint64 `pb:"6"`
 	try         uint64 `pb:"7"`
@@ -83,7 +83,8 @@ func (b *bucket) expire() (some bool) {
 // bucketBytes bounds a record, so that it fits a message.
 const bucketBytes = 512 << 10
 
-// fits says whether an owner may add some bytes. It can choose keys that share a record, so it gets a part of what is free.
+// fits says whether an owner may add some bytes. A principal can choose keys that share a record, so it may have at most as
+// much as stays free.
 func (b *bucket) fits(owner string, more int64) bool {
 	own, free := more, bucketBytes-more
 	for i := range b.entries {

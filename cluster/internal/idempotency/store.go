@@ -16,6 +16,9 @@ import (
 	"github.com/martinelli-go/martinelli/txn/host"
 )
 
+// This file counts the bytes that each principal's keys take, for quotas, and removes expired keys every few minutes. The
+// ledger reports each write (written), and lock takes those into the counts before any use. claim.go claims the keys.
+
 const (
 	// Expired entries leave the ledger after one to two times sweepEvery.
 	sweepEvery = 5 * time.Minute

@@ -3,13 +3,13 @@
 // Idle silos spend their time on heartbeats, leases, probes and comparisons. During an idle period these loops wait, and the
 // clocks that they measure silence on stand still, for all nodes at once. So no lease runs out and nobody seems dead.
 // Everything else keeps the clock of the test: reminders, timers, deadlines and the application's own code. Calls are
-// served as usual. A write stirs the cluster, which ends the idle period, and the periodic work that follows the write is done.
+// served as usual. A write ends the idle period (it "stirs" the cluster), so the periodic work that follows a write is done.
 //
 // Only a network in memory has a Clock, and only [Clock.Pass] begins an idle period. All other methods work on a nil Clock, which
 // is what silos over TCP have: they never wait then, and their clocks never stand still.
 //
 // graintest's Advance sleeps on the clock of testing/synctest, and lets idle periods begin. They grow up to six hours, and
-// between two each loop has one round. Raft's leader is held meanwhile, and its followers get a longer timeout (see
+// between two of them each loop has one round. Raft's leader is held meanwhile, and its followers get a longer timeout (see
 // package consensus). A write or a fault ends the idle period, and heartbeats go first.
 //
 // So tests keep the real protocols. Longer leases and heartbeats would also slow down what follows a fault. A clock of
@@ -37,7 +37,7 @@ const (
 
 const (
 	// Longest is the longest idle period. The first after a stir lasts AfterWrite, and each further one four times as long. Between
-	// two the loops have a Moment, in which they notice what has expired.
+	// two periods the loops have a Moment, in which they notice what has expired.
 	Longest = 6 * time.Hour
 	// lead is how much sooner than the other loops Raft's heartbeats go on. The others then find all replicas in touch.
 	lead = time.Microsecond
@@ -55,7 +55,7 @@ type Clock struct {
 // state is immutable.
 type state struct {
 	skipped time.Duration // by the idle periods that are over
-	current *period       // nil between two
+	current *period       // nil while the cluster is awake
 }
 
 // period is one idle period.
@@ -66,9 +66,9 @@ type period struct {
 	over    chan time.Time // closed lead later
 }
 
-func (l *Clock) load() state {
-	if l != nil {
-		if s := l.state.Load(); s != nil {
+func (c *Clock) load() state {
+	if c != nil {
+		if s := c.state.Load(); s != nil {
 			return *s
 		}
 	}
@@ -76,11 +76,11 @@ func (l *Clock) load() state {
 }
 
 // During says whether there is an idle period now.
-func (l *Clock) During() bool { return l.load().current != nil }
+func (c *Clock) During() bool { return c.load().current != nil }
 
 // Skipped is the length of all idle periods so far.
-func (l *Clock) Skipped() time.Duration {
-	s := l.load()
+func (c *Clock) Skipped() time.Duration {
+	s := c.load()
 	if s.current != nil {
 		return s.skipped + time.Since(s.current.began)
 	}
@@ -88,9 +88,9 @@ func (l *Clock) Skipped() time.Duration {
 }
 
 // Now reads a clock that stands still during idle periods. It is for measuring how long others have been silent.
-func (l *Clock) Now() time.Time {
+func (c *Clock) Now() time.Time {
 	now := time.Now()
-	if skipped := l.Skipped(); skipped > 0 { // each call of a grain reads this clock twice
+	if skipped := c.Skipped(); skipped > 0 { // each call of a grain reads this clock twice
 		return now.Add(-skipped)
 	}
 	return now
@@ -98,8 +98,8 @@ func (l *Clock) Now() time.Time {
 
 // Await returns when there is no idle period, or done is closed. It is for loops that wait for nothing but their tickers. The
 // caller must hold no lock.
-func (l *Clock) Await(done <-chan struct{}) {
-	if p := l.load().current; p != nil {
+func (c *Clock) Await(done <-chan struct{}) {
+	if p := c.load().current; p != nil {
 		select {
 		case <-p.over:
 		case <-done:
@@ -107,17 +107,17 @@ func (l *Clock) Await(done <-chan struct{}) {
 	}
 }
 
-// Tick is t.C, for loops that have other work too. During an idle period it gives no tick, and one when the idle period ends.
-func (l *Clock) Tick(t *time.Ticker) <-chan time.Time {
-	if p := l.load().current; p != nil {
+// Tick is t.C, for loops that have other work too. During an idle period it gives no tick, and one when that ends.
+func (c *Clock) Tick(t *time.Ticker) <-chan time.Time {
+	if p := c.load().current; p != nil {
 		return p.over
 	}
 	return t.C
 }
 
 // AwaitBeat is Await for Raft's requests. It returns a little sooner.
-func (l *Clock) AwaitBeat(done <-chan struct{}) {
-	if p := l.load().current; p != nil {
+func (c *Clock) AwaitBeat(done <-chan struct{}) {
+	if p := c.load().current; p != nil {
 		select {
 		case <-p.ending:
 		case <-done:
@@ -125,65 +125,65 @@ func (l *Clock) AwaitBeat(done <-chan struct{}) {
 	}
 }
 
-// Begun returns a channel that is closed when an idle period has begun. l must not be nil.
-func (l *Clock) Begun() <-chan struct{} {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.next == nil {
-		l.next = make(chan struct{})
+// Begun returns a channel that is closed when an idle period has begun. c must not be nil.
+func (c *Clock) Begun() <-chan struct{} {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.next == nil {
+		c.next = make(chan struct{})
 	}
-	return l.next
+	return c.next
 }
 
-// Stir ends the idle period, and lets none begin for d. It does not wait.
-func (l *Clock) Stir(d time.Duration) {
-	if l == nil {
+// Stir ends the present idle period, if there is one, and lets none begin for d. It does not wait.
+func (c *Clock) Stir(d time.Duration) {
+	if c == nil {
 		return
 	}
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if until := time.Now().Add(d); until.After(l.awake) {
-		l.awake = until
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if until := time.Now().Add(d); until.After(c.awake) {
+		c.awake = until
 	}
-	if p := l.load().current; p != nil && !p.stirred {
+	if p := c.load().current; p != nil && !p.stirred {
 		p.stirred = true
 		close(p.ending)
 		time.AfterFunc(lead, func() {
-			l.mu.Lock()
-			defer l.mu.Unlock()
-			l.state.Store(&state{skipped: l.Skipped()})
-			l.next = nil
+			c.mu.Lock()
+			defer c.mu.Unlock()
+			c.state.Store(&state{skipped: c.Skipped()})
+			c.next = nil
 			close(p.over)
 		})
 	}
 }
 
 // Wrote is Stir after a write.
-func (l *Clock) Wrote() { l.Stir(AfterWrite) }
+func (c *Clock) Wrote() { c.Stir(AfterWrite) }
 
 // Nudge ends an idle period for a Moment, so that loops that wait look again whether they have work.
-func (l *Clock) Nudge() {
-	if l.During() {
-		l.Stir(Moment)
+func (c *Clock) Nudge() {
+	if c.During() {
+		c.Stir(Moment)
 	}
 }
 
 // Disturb is called before a fault begins or ends. If there is an idle period, it ends it and waits a Moment, so that the fault
 // meets a cluster that has done its periodic work.
-func (l *Clock) Disturb() {
-	during := l.During()
-	l.Stir(AfterFault)
+func (c *Clock) Disturb() {
+	during := c.During()
+	c.Stir(AfterFault)
 	if during {
 		time.Sleep(Moment)
 	}
 }
 
-// Pass sleeps for d, with an idle period whenever nothing has stirred the cluster lately. The last idle period ends before it returns.
-// It requires a simulated clock: a real one would go on while the nodes wake up.
-func (l *Clock) Pass(d time.Duration) {
+// Pass sleeps for d, with an idle period whenever nothing has stirred the cluster lately. The last one ends before Pass
+// returns. It requires a simulated clock: a real one would go on while the nodes wake up.
+func (c *Clock) Pass(d time.Duration) {
 	end := time.Now().Add(d)
 	for length := AfterWrite; time.Until(end) > AfterWrite; {
-		p, awake := l.begin()
+		p, awake := c.begin()
 		if p == nil {
 			time.Sleep(min(awake, time.Until(end)))
 			length = AfterWrite
@@ -192,7 +192,7 @@ func (l *Clock) Pass(d time.Duration) {
 		select {
 		case <-p.ending:
 		case <-time.After(min(length, time.Until(end)-Moment)):
-			l.Stir(Moment)
+			c.Stir(Moment)
 			length = min(4*length, Longest)
 		}
 		time.Sleep(min(Moment, time.Until(end)))
@@ -201,31 +201,31 @@ func (l *Clock) Pass(d time.Duration) {
 }
 
 // begin begins an idle period, or says for how long none may begin.
-func (l *Clock) begin() (p *period, awake time.Duration) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if awake = time.Until(l.awake); awake > 0 {
+func (c *Clock) begin() (p *period, awake time.Duration) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if awake = time.Until(c.awake); awake > 0 {
 		return nil, awake
 	}
-	s := l.load()
+	s := c.load()
 	if s.current == nil { // else two goroutines let time pass
 		s.current = &period{began: time.Now(), ending: make(chan struct{}), over: make(chan time.Time)}
-		l.state.Store(&s)
-		if l.next == nil {
-			l.next = make(chan struct{})
+		c.state.Store(&s)
+		if c.next == nil {
+			c.next = make(chan struct{})
 		}
-		close(l.next)
+		close(c.next)
 	}
 	return s.current, 0
 }
 
 type key struct{}
 
-// With returns a context that hands l to a client that connects with it.
-func With(ctx context.Context, l *Clock) context.Context { return context.WithValue(ctx, key{}, l) }
+// With returns a context that hands c to a client that connects with it.
+func With(ctx context.Context, c *Clock) context.Context { return context.WithValue(ctx, key{}, c) }
 
 // From returns the Clock of With, or nil.
 func From(ctx context.Context) *Clock {
-	l, _ := ctx.Value(key{}).(*Clock)
-	return l
+	c, _ := ctx.Value(key{}).(*Clock)
+	return c
 }

@@ -2,14 +2,14 @@ package quota
 
 import "time"
 
-// Bucket is a token bucket that keeps only the time at which it is full again. An amount is the time in which it comes back.
-// The zero value is full.
+// Bucket is a token bucket that keeps only the time at which it is full again. Amounts are durations: the time that the
+// bucket needs to refill them. The zero value is full.
 type Bucket struct{ full time.Time }
 
 // maxCost keeps sums of times from overflowing.
 const maxCost = 10 * 365 * 24 * time.Hour
 
-// timeOf returns in what time n come back, if limit do in a period.
+// timeOf returns the time that refills n tokens, at limit tokens in each period.
 func timeOf(n, limit int64, period time.Duration) time.Duration {
 	return time.Duration(min(float64(n)*float64(period)/float64(limit), float64(maxCost)))
 }

@@ -6,6 +6,15 @@
 //
 // The ledger decides nothing about quotas. Silos read their replica of it, and keep what is too much out of the log.
 //
+// Each silo's gateway has one [Book], and calls the [Account] of a principal for each session, request and answer.
+//
+// # Terms
+//
+//   - A principal is paced while others compete: its work waits, and is not refused.
+//   - Work is measured in bytes that travel. A request counts as one [Unit].
+//   - A [Turn] tells when some work may go on. It is not the turn of a grain.
+//   - A [Place] is a permit to run one request, of which a paced principal has a limited number (limiter.go).
+//
 // # Pacing
 //
 // Each request of another principal counts as 20 ms of competition, so 50 a second compete all the time. While others

@@ -7,7 +7,9 @@ import (
 )
 
 // While other principals make requests, a principal is paced: it waits, and is not refused. So the queues of the silo stay
-// short, and what is refused costs the silo little, however much is sent.
+// short, and what is refused costs the silo little, however much is sent. This file decides when a principal is paced, and
+// has the methods that the gateway calls for each request: Begin, Request, Answered and End. They use the limits of
+// quota.go, the places of limiter.go and the speed of work.go.
 
 const (
 	// placeTime is the longest that a request keeps a place. So slow requests get the rate, and quick ones get more. Readers
@@ -22,10 +24,10 @@ const (
 
 // pace is a part of an Account.
 type pace struct {
-	seen      uint64    // Book.requests, when it last looked
-	looked    time.Time // when that was
-	contested time.Time // until when others compete
-	lanes     [3]*lane  // of Calls, Blocks and Readers: a block waits for its calls
+	seen      uint64      // Book.requests, when it last looked
+	looked    time.Time   // when that was
+	contested time.Time   // until when others compete
+	limiters  [3]*limiter // of Calls, Blocks and Readers: a block waits for its calls
 	speed     speed
 	answers   int64 // the work of a large one of its recent answers
 	// What the silo sends on its own has a queue apart: other principals cause much of it.
@@ -77,15 +79,15 @@ func (a *Account) Begin(r Resource, bytes int64, now time.Time) (*Place, *wire.O
 		a.charge(&a.asked, Unit, now)
 		return nil, nil
 	}
-	if a.lanes[r-Calls] == nil {
-		a.lanes[r-Calls] = new(lane)
+	if a.limiters[r-Calls] == nil {
+		a.limiters[r-Calls] = new(limiter)
 	}
-	p := &Place{Time: placeTime, book: a.book, lane: a.lanes[r-Calls]}
+	p := &Place{Time: placeTime, book: a.book, limiter: a.limiters[r-Calls]}
 	if r == Readers {
 		p.Time = readerTime
 	}
-	p.lane.places = int(max(min(a.limits[Rate]/int64(time.Second/placeTime), 1<<20), a.book.Places, 1))
-	p.lane.enter(p)
+	p.limiter.places = int(max(min(a.limits[Rate]/int64(time.Second/placeTime), 1<<20), a.book.Places, 1))
+	p.limiter.enter(p)
 	return p, nil
 }
 
@@ -119,8 +121,9 @@ func (a *Account) Work(work int64, now time.Time) Turn {
 	return a.charge(&a.asked, work, now)
 }
 
-// Request is Work for a request that has a place. Many may begin before the first has its answer. So it counts ahead for an
-// answer like the recent ones. Only later requests wait for that, and not once Answered has taken it back.
+// Request is Work for a request that has a place. Many requests may begin before the first has its answer. So Request also
+// charges for an answer like the recent ones, and returns that amount as ahead, for Answered. Only later requests wait for
+// that charge, and only until Answered has taken it back.
 func (a *Account) Request(now time.Time) (turn Turn, ahead int64) {
 	a.book.mu.Lock()
 	defer a.book.mu.Unlock()

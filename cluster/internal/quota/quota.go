@@ -10,6 +10,11 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// This file has the accounts, and the limits that refuse a principal. There are three sorts of resources: those that are
+// taken and given back (Take, Give), those that the ledger counts (Fits), and those that are spent and refill with time
+// (Spend). Book.mu guards all accounts. An account that holds nothing is kept while it has debts, so that a new session does
+// not clear them.
+
 // Resource is something that principals take.
 type Resource uint8
 
@@ -206,8 +211,9 @@ func (a *Account) use(r Resource, n int64) {
 	}
 }
 
-// Fits says whether a principal may have an amount that the ledger counts. It may borrow while the ledger keeps fewer bytes
-// for all principals than the spare of Stored, and less than a quarter of that for this one: what is stored stays for long.
+// Fits says whether a principal may have n of a resource that the ledger counts. bytes is what the ledger keeps for this
+// principal, and bytesOfAll for all. The principal may borrow beyond its share while bytesOfAll is less than the spare of
+// Stored, and bytes less than a quarter of that spare, because what is stored stays for long.
 func (a *Account) Fits(r Resource, n, bytes, bytesOfAll int64) *wire.OverQuota {
 	a.book.mu.Lock()
 	defer a.book.mu.Unlock()

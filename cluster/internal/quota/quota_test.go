@@ -121,7 +121,7 @@ func TestPacingLastsWhileOthersCompete(t *testing.T) {
 			return 0
 		}
 		p.Leave()
-		return p.lane.places
+		return p.limiter.places
 	}
 	require.Zero(t, places(bob, 0))
 	require.Zero(t, bob.Work(1<<30, noon))
@@ -204,11 +204,11 @@ func TestAnAnswerCountsAheadOnlyWhileItsRequestRuns(t *testing.T) {
 func TestALaneWidensOnlyForRequestsThatDoNotQueue(t *testing.T) {
 	t.Parallel()
 	widest := func(took func(running int) time.Duration) (most int) {
-		b, l := new(Book), &lane{places: 10}
+		b, l := new(Book), &limiter{places: 10}
 		var line []*Place
 		for now := noon; now.Before(noon.Add(5 * time.Second)); now = now.Add(time.Millisecond) {
 			for len(line) < 1000 {
-				line = append(line, &Place{book: b, lane: l})
+				line = append(line, &Place{book: b, limiter: l})
 				l.enter(line[len(line)-1])
 			}
 			most = max(most, l.taken)

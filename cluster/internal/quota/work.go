@@ -4,7 +4,9 @@ import "time"
 
 // Nobody knows what a request will cost, or how much the machine has to spare. So a principal's speed follows the silo: it
 // grows while the processors keep up, and is halved while they do not. It never falls below twice the mean of the other
-// principals, so that an honest crowd is not slowed.
+// principals, so that an honest crowd is not slowed. The queues here hold no requests, only two sums: the work that was
+// charged, and the work that the speed has allowed so far. A Turn has come when the second sum reaches what the first was at
+// its charge.
 
 const (
 	// Unit is the work of one request, in bytes that travel.
@@ -71,6 +73,7 @@ func (t Turn) Wait(now time.Time) time.Duration {
 // Waits says whether the turn had not come when it was given.
 func (t Turn) Waits() bool { return t.account != nil }
 
+// charge adds work to a queue, and returns its turn.
 func (a *Account) charge(q *queue, work int64, now time.Time) Turn {
 	paced := a.advance(q, now)
 	if a.queueUp(q, work); !paced || q.given <= q.done {

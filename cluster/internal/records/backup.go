@@ -53,7 +53,7 @@ func OpenBackup(dir string) (_ *Backup, err error) {
 	return b, err
 }
 
-// Records yields those of the kinds that are wanted: of grains and sagas by kind and key, and then the variables.
+// Records yields the records of the kinds that are wanted: of grains and sagas by kind and key, and then the variables.
 func (b *Backup) Records(wanted func(kind string) bool) iter.Seq2[Record, error] {
 	return b.records(wanted, func(id wire.ID, states [][]byte) ([]Record, error) { return b.Catalog.ShowVariable(id, states...), nil })
 }
@@ -107,8 +107,8 @@ func (b *Backup) states(each func(commit.Write) bool) error {
 	return b.read(backup.Ledger, func(r *bufio.Reader) error { return commit.SnapshotStates(r, each) })
 }
 
-// variables calls each with all states of one variable after another. The file has them in order, and then the few changes that
-// only the ledger had.
+// variables calls each once for each variable, with all its states. The file has the variables in order, and then the few
+// changes that only the ledger had. So it is read twice: first for those late changes, which stay in memory.
 func (b *Backup) variables(wanted func(kind string) bool, each func(wire.ID, [][]byte) bool) error {
 	late := map[wire.ID][][]byte{}
 	err := b.pieces(func(r *backup.Record, inOrder bool) bool {

@@ -13,6 +13,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire/transcode"
 )
 
+// This file builds a catalog from the schemas that the cluster remembers (package builds). The catalog finds a kind or a
+// state by the name that an administrator types, and has the type of each version of each part, by which values become JSON.
+
 // Catalog has the kinds that store something. It is only read, by any number of goroutines.
 type Catalog struct{ kinds map[string]*Kind }
 
@@ -23,15 +26,15 @@ type Kind struct {
 	// Parts are those of all schemas that have run, so also those that the application has dropped.
 	Parts []*Part
 
-	running bool   // a silo has it
-	shownBy string // changes whenever the JSON of a stored value may
+	running bool   // the last build of some silo has it
+	shownBy string // a hash of its schemas: it changes whenever the JSON of a stored value may
 }
 
-// Part is one place where a kind stores values.
+// Part is what a kind stores under one name or number, in all its versions.
 type Part struct {
 	wire.PartSchema
 	types   map[uint32]*transcode.Type // by version
-	hasMaps bool                       // its kind has
+	hasMaps bool                       // a type of its kind has a map, so its JSON must be sorted
 }
 
 // NewCatalog returns the catalog of a cluster.
@@ -110,7 +113,7 @@ func unhidden(types map[string]wire.TypeSchema) map[string]wire.TypeSchema {
 	return all
 }
 
-// typeOf returns the type of the last of some versions. The arguments of a stored call have no names, so they get their places.
+// typeOf returns the type of the last of some versions. The arguments of a stored call have no names, so they get their positions.
 func typeOf(types map[string]wire.TypeSchema, versions []string) *transcode.Type {
 	const name = "stored"
 	s := &wire.Schema{Types: types}
@@ -161,7 +164,8 @@ func (c *Catalog) Find(name string) (*Kind, error) {
 	return nil, fmt.Errorf("%q may be %s: give the whole name", name, strings.Join(names, " or "))
 }
 
-// View returns the view that a name stands for: its exact name, perhaps after "view:". What Find knows by that name comes first.
+// View returns the view that a name stands for: its exact name, perhaps after "view:". ok is false if Find knows a kind by
+// that name.
 func (c *Catalog) View(name string) (view string, ok bool) {
 	_, err := c.Find(name)
 	view = strings.TrimPrefix(name, "view:")

@@ -1,5 +1,16 @@
-// Package records shows what a cluster stores as JSON, for operators. It needs only the schemas that the cluster keeps, and none
-// of the application's types. It also has the messages by which silos give out and replace stored values.
+// Package records shows what a cluster stores as JSON, for administrators. It needs only the schemas that the cluster keeps,
+// and none of the application's types. It also has the messages by which silos give out and replace stored values.
+//
+// Package cluster uses it in the administrator's process, and cluster/silo/internal/operations on the silos.
+//
+// # Terms
+//
+//   - A [Record] is one stored value as JSON. To put one is to store it in place of the present value.
+//   - A tag is a hash of a stored value. A put names the tag that it has read, so that it overwrites no later change.
+//   - A [Part] is what a kind stores under one name: a state, a journal, the arguments of a method, the value of a variable.
+//   - A [Feed] gives a reader a copy of the states of grains and sagas, and then their changes. Its trail is the recent
+//     entries that a replica keeps in memory for it.
+//   - A cut is a consistent cut: a point in each ledger, such that each atomic block is wholly before it or wholly after it.
 //
 // # Reading and putting
 //

@@ -8,6 +8,8 @@ import (
 	"github.com/martinelli-go/martinelli/txn"
 )
 
+// This file has the messages of an erasure, which the administrator's process sends to the silos. doc.go explains the steps.
+
 // MostErased bounds the keys of an erasure.
 const MostErased = 256
 

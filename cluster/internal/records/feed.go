@@ -17,12 +17,17 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
+// This file is the reader's side of a feed, for package cluster. Each call of Next does one of three things. It takes the
+// next cut of all ledgers (advance, feed_cut.go), copies a page of a kind that the reader lacks (copyPage), or reads again
+// the writes that did not fit into the last batch (readAgain). If no silo has the changes after the reader's position, the
+// feed copies all kinds anew.
+
 // ErrPosition says that a text is no position of a feed.
 var ErrPosition = errors.New("no feed has given out this position: begin without one")
 
 var errLost = errors.New("no silo has the changes after the position")
 
-// Change says what one place of a grain or a run holds now.
+// Change says what one record of a grain or of a saga's run holds now. Place is the number of that record.
 type Change struct {
 	Kind, Key string
 	Place     uint32
@@ -62,14 +67,14 @@ type Feed struct {
 	kinds    map[string]string // as in a position
 
 	backlogs []backlog // by ledger
-	begun    bool      // they have points
-	why      string    // the reader's rows are of no use; empty once it was told
-	outdated bool      // Catalog may be
+	begun    bool      // the backlogs have their starting points
+	why      string    // why all of the reader's rows are of no use; empty once the reader was told
+	outdated bool      // Catalog may be out of date
 
-	writes  []untold      // of a cut or a page, not passed on yet
-	pages   []FeedRequest // the next of each kind and ledger that is being copied
-	copyFor time.Time     // until when pages go before the next cut; zero before the first page after a cut
-	asOf    time.Time     // when the last cut began; zero if a page has followed it
+	writes  []pendingWrite // of a cut or a page, not passed on yet
+	pages   []FeedRequest  // the next of each kind and ledger that is being copied
+	copyFor time.Time      // until when pages go before the next cut; zero before the first page after a cut
+	asOf    time.Time      // when the last cut began; zero if a page has followed it
 }
 
 // copyTime is how long a feed copies between two cuts.
@@ -91,7 +96,7 @@ func OpenFeed(ctx context.Context, ask Ask, kinds []string, after string) (*Feed
 		return nil, ErrPosition
 	}
 	for i, mark := range p.Marks {
-		f.backlogs[i] = backlog{told: mark, read: mark}
+		f.backlogs[i] = backlog{passedOn: mark, read: mark}
 	}
 	for _, name := range kinds {
 		k, err := f.Catalog.Find(name)
@@ -178,7 +183,7 @@ func (f *Feed) readAgain(ctx context.Context) (n int, _ error) {
 func (f *Feed) position() string {
 	p := position{Cluster: f.cluster, Kinds: f.kinds}
 	for _, b := range f.backlogs {
-		p.Marks = append(p.Marks, b.told)
+		p.Marks = append(p.Marks, b.passedOn)
 	}
 	text, _ := json.Marshal(p) // numbers and texts
 	return string(text)
@@ -188,7 +193,7 @@ func (f *Feed) position() string {
 func (f *Feed) advance(ctx context.Context) error {
 	began := time.Now()
 	for i, b := range f.backlogs {
-		f.backlogs[i] = backlog{told: b.told, read: b.told, leader: b.leader}
+		f.backlogs[i] = backlog{passedOn: b.passedOn, read: b.passedOn, leader: b.leader}
 	}
 	if !f.begun {
 		if err := f.readAll(ctx, FeedRequest{Op: FeedBegin}); err != nil {
@@ -231,7 +236,7 @@ func (f *Feed) readAll(ctx context.Context, first FeedRequest) error {
 				}
 				got := reply.Feed
 				if q.Op == FeedBegin {
-					*b = backlog{told: got.Reached}
+					*b = backlog{passedOn: got.Reached}
 				}
 				b.entries, b.read, b.leader = append(b.entries, got.Entries...), got.Reached, got.Leader
 				if q.Until = got.Until; b.read.Pos >= q.Until {
@@ -243,7 +248,8 @@ func (f *Feed) readAll(ctx context.Context, first FeedRequest) error {
 	return reads.Wait()
 }
 
-// planCopies follows a cut. It returns the kinds whose rows are of no use, and has those copied that the feed still has.
+// planCopies is called after each cut. It returns the kinds whose rows the reader must drop, and plans a new copy of those
+// that the feed still has.
 func (f *Feed) planCopies() (drop []string, why string) {
 	now := map[string]string{}
 	for _, k := range f.Kinds() {
@@ -253,7 +259,7 @@ func (f *Feed) planCopies() (drop []string, why string) {
 	maps.Copy(all, f.kinds)
 	isKept := func(kind string) bool { return f.why == "" && now[kind] != "" && now[kind] == f.kinds[kind] }
 	f.pages = slices.DeleteFunc(f.pages, func(q FeedRequest) bool { return !isKept(q.From.Kind) })
-	f.writes = slices.DeleteFunc(f.writes, func(w untold) bool { return !isKept(w.Kind) }) // pages will have them
+	f.writes = slices.DeleteFunc(f.writes, func(w pendingWrite) bool { return !isKept(w.Kind) }) // pages will have them
 	drop = slices.DeleteFunc(slices.Sorted(maps.Keys(all)), isKept)
 	for _, kind := range drop {
 		for ledger := 0; now[kind] != "" && ledger < len(f.backlogs); ledger++ {
@@ -278,7 +284,7 @@ func (f *Feed) copyPage(ctx context.Context) error {
 		return err
 	}
 	for _, state := range reply.Feed.States {
-		f.writes = append(f.writes, untold{Stored: state}) // a page fits into one batch
+		f.writes = append(f.writes, pendingWrite{Stored: state}) // a page fits into one batch
 	}
 	if f.asOf = (time.Time{}); reply.Feed.Next != nil {
 		q.From = *reply.Feed.Next

@@ -6,22 +6,25 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// Ledgers share no order, and are read at different times. So a feed reads all of them twice. The first round says how far
-// a cut reaches at least. The second has all causes of that, and the end of every prepare among them. The cut then grows until
-// it has the causes of all that it has: the decision of each finish, and the prepares of each decision.
+// This file finds a consistent cut of several ledgers for Feed.advance. A block that spans ledgers has a prepare in each of
+// them, then a commit record (StageConcluded), and then a finish for each prepare.
 //
-// A block belongs to the cut that has its decision. Its finishes may lie beyond. They are taken early, which keeps the order of
-// each state, because nothing else writes a state between a prepare and its finish.
+// Ledgers share no order, and are read at different times. So a feed reads all of them twice. The first round says how far
+// the cut reaches at least. The second has all causes of that, and the end of every prepare among them. The cut then grows
+// until it has the causes of all that it has: the commit record of each finish, and the prepares of each commit record.
+//
+// A block belongs to the cut that has its commit record. Its finishes may lie beyond. They are taken early, which keeps the
+// order of each state, because nothing else writes a state between a prepare and its finish.
 
 // backlog is what a feed has read of one ledger, and not passed on.
 type backlog struct {
-	told, read commit.Point
-	entries    []Entry // between those two
-	leader     string
+	passedOn, read commit.Point
+	entries        []Entry // between those two
+	leader         string
 }
 
-// untold is a write that a feed has yet to pass on. One of a cut says where it can be read again.
-type untold struct {
+// pendingWrite is a write that a feed has yet to pass on. If it is from a cut, it says where it can be read again.
+type pendingWrite struct {
 	Stored
 	ledger      int
 	after       commit.Point // its entry is the first after this that concerns the reader
@@ -30,16 +33,16 @@ type untold struct {
 }
 
 // cut takes whole blocks out of the backlogs, at least up to some points, and returns their writes. Those of one state are in order.
-func cut(all []backlog, least []commit.Point) (writes []untold) {
+func cut(all []backlog, least []commit.Point) (writes []pendingWrite) {
 	before := slices.Clone(all)
 	taken, decided := closure(all, least)
 	for i := range all {
-		b, after := &all[i], before[i].told
+		b, after := &all[i], before[i].passedOn
 		for at, e := range b.entries {
 			for s, step := range e.Steps {
 				if step.Stage == commit.StageAlone && at < taken[i] || decided[string(step.Block)] {
 					for n, w := range step.Writes {
-						writes = append(writes, untold{w, i, after, e.Pos, s, n})
+						writes = append(writes, pendingWrite{w, i, after, e.Pos, s, n})
 					}
 				}
 			}
@@ -50,24 +53,25 @@ func cut(all []backlog, least []commit.Point) (writes []untold) {
 	return writes
 }
 
-// closure moves the points that are told to the cut. It returns how many entries of each backlog that has, and which decisions.
+// closure grows the cut from least, and moves each backlog's passedOn there. It returns how many entries of each backlog the
+// cut has, and the blocks whose commit records it has.
 func closure(all []backlog, least []commit.Point) (taken []int, decided map[string]bool) {
 	type stage struct {
 		block string
 		commit.Stage
 	}
-	type place struct {
+	type location struct {
 		ledger int
 		commit.Point
 	}
-	var needed []place
-	places := map[stage][]place{}
+	var needed []location
+	locations := map[stage][]location{}
 	for i, b := range all {
-		needed = append(needed, place{i, least[i]})
+		needed = append(needed, location{i, least[i]})
 		for _, e := range b.entries {
 			for _, step := range e.Steps {
 				if s := (stage{string(step.Block), step.Stage}); step.Stage != commit.StageAlone {
-					places[s] = append(places[s], place{i, e.Point})
+					locations[s] = append(locations[s], location{i, e.Point})
 				}
 			}
 		}
@@ -76,17 +80,17 @@ func closure(all []backlog, least []commit.Point) (taken []int, decided map[stri
 	for ; len(needed) > 0; needed = needed[1:] {
 		to := needed[0]
 		b, n := &all[to.ledger], &taken[to.ledger]
-		if to.Pos > b.told.Pos {
-			b.told = to.Point
+		if to.Pos > b.passedOn.Pos {
+			b.passedOn = to.Point
 		}
 		for ; *n < len(b.entries) && b.entries[*n].Pos <= to.Pos; *n++ {
 			for _, step := range b.entries[*n].Steps {
 				switch block := string(step.Block); step.Stage {
 				case commit.StageConcluded:
 					decided[block] = true
-					needed = append(needed, places[stage{block, commit.StagePrepared}]...)
+					needed = append(needed, locations[stage{block, commit.StagePrepared}]...)
 				case commit.StageFinished:
-					needed = append(needed, places[stage{block, commit.StageConcluded}]...)
+					needed = append(needed, locations[stage{block, commit.StageConcluded}]...)
 				}
 			}
 		}

@@ -49,7 +49,7 @@ func TestACutHasWholeBlocksWithTheirCauses(t *testing.T) {
 			}
 			require.Equal(t, want, strings.Join(got, " "), name)
 			for i, b := range all {
-				require.EqualValues(t, len(b.entries), b.read.Pos-b.told.Pos, name)
+				require.EqualValues(t, len(b.entries), b.read.Pos-b.passedOn.Pos, name)
 				least[i] = b.read
 			}
 		}

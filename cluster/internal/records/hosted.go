@@ -16,6 +16,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire/transcode"
 )
 
+// This file runs on a silo, and does what needs the application's types: it converts and shows variables, reads views and
+// queries, and puts variables. It goes through package front, as the API does. For a put, Judge computes the difference
+// between the record and the variable's state, and Correct writes that.
+
 // Hosted is a variable or a view as the build of a silo has it. It does for administrators what needs the application's code.
 type Hosted struct {
 	*Kind
@@ -128,7 +132,7 @@ func (h *Hosted) Correct(ctx context.Context, key string, c Correction) error {
 	return h.data.Write(ctx, &front.Request{Name: h.Schema.Name, Key: key, Body: c.body})
 }
 
-// Tag returns that of a state of the variable.
+// Tag returns the tag of a state of the variable.
 func (h *Hosted) Tag(state []byte) (string, error) {
 	shown, _, err := h.Convert(state)
 	return variableTag(shown), err
@@ -139,8 +143,8 @@ func (h *Hosted) Query(ctx context.Context, key string, query []byte) ([]byte, e
 	return h.data.Read(ctx, &front.Request{Name: h.Schema.Name, Key: key, Method: front.QueryMethod, Body: query})
 }
 
-// Rows returns the view as JSON, or the rows of one key if that is not "". A key that is no string is JSON. The build is the view's.
-// With a query, it returns the page of that.
+// Rows returns the view as JSON, or the rows of one key if that is not "". A key that is no string is JSON. build says which
+// build of the view to read. With a query, Rows returns the query's page.
 func (h *Hosted) Rows(ctx context.Context, build wire.Build, key string, query []byte) ([]byte, error) {
 	ctx, drop := context.WithCancel(wire.WithBuild(ctx, build)) // the silo keeps the copy for a named build only until ctx ends
 	defer drop()

@@ -111,7 +111,7 @@ type Reply struct {
 	Shown   []byte `json:"shown,omitempty"`
 	Problem string `json:"problem,omitempty"`
 
-	// Deleted says that the variable of a Load is.
+	// Deleted says that the variable of a Load was deleted.
 	Deleted bool `json:"deleted,omitempty"`
 	// LedgerOnly says of a List or a Load that no provider was asked, because no silo hosts the durable states of the kind.
 	LedgerOnly bool `json:"ledgerOnly,omitempty"`

@@ -10,6 +10,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire/transcode"
 )
 
+// This file walks the JSON of a value along its type, for two purposes: to sort the entries of maps, so that equal values
+// have equal JSON, and to find the fields that a put leaves out. A part is here a member or an element, and not a Part.
+
 // eachPart calls do with the members or the elements of valid JSON of a value. An element has no name. It returns false if the
 // value has neither.
 func eachPart(t *transcode.Type, value []byte, do func(name string, of *transcode.Type, part []byte)) bool {

@@ -9,6 +9,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire/transcode"
 )
 
+// This file decides what becomes of a record that an administrator puts. Encode checks it against the schema and encodes it.
+// Rule.Judge then compares it with the stored value: a record replaces only the value that its tag names, unless the rule
+// allows more. The silo makes the write (cluster/silo/internal/operations).
+
 // mostJSON bounds the JSON of one value. Silos bound its encoding.
 const mostJSON = 64 << 20
 
@@ -71,12 +75,13 @@ const (
 	Kept      Outcome = "kept"      // the stored value is not the one that the tag names, and stays
 )
 
-// Rule says which stored values a record may take the place of, beside that of its tag.
+// Rule says which stored values a record may replace, besides the one that its tag names.
 type Rule struct {
-	Create      bool `json:"create,omitempty"`       // none, whatever the tag
-	Overwrite   bool `json:"overwrite,omitempty"`    // any, or none
-	DropUnknown bool `json:"drop_unknown,omitempty"` // one with fields that the schema lacks
-	// Strict keeps the record's own value too, if the tag names another. Somebody else has made the same change then.
+	Create      bool `json:"create,omitempty"`       // store it if nothing is stored, whatever the tag
+	Overwrite   bool `json:"overwrite,omitempty"`    // store it whatever is stored
+	DropUnknown bool `json:"drop_unknown,omitempty"` // also replace a value with fields that the schema lacks
+	// Strict gives Kept, and not Unchanged, if the record's value is stored already and the tag names another. Somebody else
+	// has made the same change then.
 	Strict bool `json:"strict,omitempty"`
 }
 
@@ -86,7 +91,8 @@ const Doubted = "doubted"
 
 var errDrops = errors.New("the stored value has fields that this silo's schema lacks, and they would be lost. Wait until all silos have the newest build. If the application has removed them, give --drop-unknown")
 
-// Judge says what becomes of a value that was made from that of a tag. found says that a value is stored.
+// Judge says what becomes of e, whose record has the tag read. stored is the present value, and found says that there is
+// one.
 func (r Rule) Judge(e Encoded, read string, stored []byte, found bool) (Outcome, error) {
 	now := Absent
 	if found {
@@ -101,7 +107,7 @@ func (r Rule) Judge(e Encoded, read string, stored []byte, found bool) (Outcome,
 	return outcome, err
 }
 
-// judge is Judge for what has the tag now. same says that this is the record's value.
+// judge is Judge for a stored value that has the tag now. same says that it equals the record's value.
 func (r Rule) judge(e Encoded, read, now string, same bool) (Outcome, error) {
 	named := read == now || now == Absent && read == ""
 	switch {

@@ -14,7 +14,7 @@ import (
 // Ask has some silo answer a request, by preference the one at the address first. Order and about describe it in errors.
 type Ask func(ctx context.Context, order, about, first string, r Request) (Reply, error)
 
-// Reader lists and shows stored values, for an operator or for the live page.
+// Reader lists and shows stored values, for an administrator or for the live page.
 type Reader struct {
 	Catalog *Catalog
 	Ledgers int // beside ledger 0

@@ -14,6 +14,10 @@ import (
 	blocks "github.com/martinelli-go/martinelli/txn/host"
 )
 
+// This file turns one stored record of a grain or a saga into Records with JSON values: a state, the events of a segment of
+// a journal, reminders and durable calls, or the run of a saga. Readers, feeds and backups all use Catalog.Show. A value
+// that cannot be shown becomes a Record with a Problem and the stored bytes.
+
 // RunState is the number of the state in which a saga keeps a run.
 const RunState = 1
 
@@ -129,7 +133,7 @@ type reminderJSON struct {
 	Tries  int       `json:"tries,omitempty"`
 	ToKind string    `json:"to_kind,omitempty"`
 	ToKey  exactText `json:"to_key,omitempty"`
-	// Arguments are by their places, from "1" on.
+	// Arguments are by their positions, from "1" on.
 	Arguments json.RawMessage `json:"arguments,omitempty"`
 }
 

@@ -14,7 +14,8 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire/transcode"
 )
 
-// This file shows variables, and reads the JSON that is put in their place.
+// This file shows variables as JSON, through package front. For a put, it reads the JSON of a set, a map or a register into
+// a contents, and makes the body of the write that turns the present contents into that (see Hosted.Judge).
 
 // ShowVariable returns a variable of which replicas have some states. Only a silo can convert migrated values. So all values are
 // shown in the latest version that each of them has.
@@ -28,7 +29,7 @@ func (c *Catalog) ShowVariable(id wire.ID, states ...[]byte) []Record {
 		}
 		return []Record{r}
 	}
-	all := make([]Record, len(states)) // only their own type can join them
+	all := make([]Record, len(states)) // each state is shown by itself, because only the application's type can join them
 	for i, state := range states {
 		all[i] = r.with(nil, err, state)
 	}

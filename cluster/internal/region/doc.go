@@ -1,9 +1,19 @@
 // Package region is the link between clusters that share global variables. It does no I/O, reads no clock and starts no goroutine.
 // The comment of txn/commit says what a ledger keeps for regions, and why the result is causal and atomic.
 //
+// The host, which does the I/O for it, is cluster/silo/internal/regions.
+//
+// # Terms
+//
+//   - An entry is what one block has done to global variables. A vector says how many entries of each region a ledger has applied.
+//   - A stream is one request, and the frames that answer it. It is not a stream of events.
+//   - A transfer sends the states of all global variables, in pieces, to a region that the sender's log cannot serve any more.
+//     The receiver's ledger stages the pieces (commit.Region.Stage) until it has all.
+//   - A refusal is a commit.LinkError. It becomes the pause of the link: the reason why nothing arrives.
+//
 // # The two ends
 //
-// Each region pulls from each other one. The silo that leads ledger 0 runs [Links]. For each other region that opens a stream with
+// Each region pulls from each other one. The silo that leads ledger 0 runs [Links]. For each other region, Links opens a stream with
 // a request, which has the vector of applied entries. Any silo of the other region answers with [Serve]. It sends the entries that
 // the vector lacks, and then each new one as soon as its own replica has applied it. So a write takes half a round trip to the other
 // region, and one commit there.

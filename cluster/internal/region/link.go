@@ -8,6 +8,11 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
+// This file is the receiving end of the link from one region. Links.Step calls it: receive, closed or applied for an input,
+// and then always advance. A link opens a stream, reads frames into a queue, and proposes them to its ledger, one proposal
+// at a time. After an error it closes the stream, keeps the cause as its pause, and opens a new stream later. If the
+// sender's log has lost entries and their number stops falling, the next stream asks for states.
+
 const (
 	// silence is after how long without a frame a stream is given up. Reading states may take longer.
 	silence, statesSilence = 5 * heartbeat, 30 * heartbeat
@@ -40,19 +45,19 @@ type link struct {
 	queued     int      // their bytes, or their cost if that is more
 	ticket     uint64   // of the proposal that is under way
 	proposedAt time.Duration
-	proves     bool // that proposal ends the pause if it is taken
+	proves     bool // if the ledger takes that proposal, the link works again
 
-	missing     uint64 // as the sender has last said; 0 while its log serves
+	missing     uint64 // the entries that this region lacks and that have left the sender's log, as last reported
 	needsStates bool
 	pause       *commit.LinkError
 	workedAt    time.Duration // when it last had no pause
 	lag         lag
 
 	heard   bool // a frame of the region has come
-	brought bool // one has come in the last stream
-	// cuts counts the streams of states that were ended while the transfer stood at cutAt.
-	cuts  int
-	cutAt commit.Tag
+	brought bool // a frame has come in the last stream
+	// breaks counts the streams of states that were ended while the transfer stood at brokeAt.
+	breaks  int
+	brokeAt commit.Tag
 }
 
 type queued struct {
@@ -70,8 +75,8 @@ func (l *link) advance() {
 	if l.pause == nil {
 		l.workedAt = m.now
 	}
-	if stage := &m.region.Stage; stage.Sender != l.name || stage.Whole || stage.Transfer.Done != l.cutAt {
-		l.cuts, l.cutAt = 0, stage.Transfer.Done
+	if stage := &m.region.Stage; stage.Sender != l.name || stage.Whole || stage.Transfer.Done != l.brokeAt {
+		l.breaks, l.brokeAt = 0, stage.Transfer.Done
 	}
 	patience := silence
 	if l.states {
@@ -130,7 +135,7 @@ func (l *link) stop(why *commit.LinkError) {
 
 func (l *link) closed(err error) {
 	if l.states && l.brought {
-		l.cuts++
+		l.breaks++
 	}
 	if refusal, ok := errors.AsType[*commit.LinkError](err); ok {
 		l.stop(refusal)
@@ -161,7 +166,7 @@ func (l *link) receive(b []byte) {
 
 // enqueue takes a frame of the right region.
 func (l *link) enqueue(f frame, size int) {
-	lacks, cost := l.cutAtLack(&f.batch), 0
+	lacks, cost := l.truncateAtLack(&f.batch), 0
 	for _, e := range f.batch.Entries {
 		cost += commit.CostOf(e.Changes...)
 	}
@@ -180,8 +185,8 @@ func (l *link) enqueue(f frame, size int) {
 	}
 }
 
-// cutAtLack ends a batch before the first delta that this region cannot keep, and says why.
-func (l *link) cutAtLack(batch *commit.Import) *commit.LinkError {
+// truncateAtLack ends a batch before the first delta that this region cannot keep, and says why.
+func (l *link) truncateAtLack(batch *commit.Import) *commit.LinkError {
 	if batch.Piece != nil {
 		err := l.check(batch.Piece.Changes)
 		if err != nil {
@@ -223,7 +228,7 @@ func (l *link) propose() {
 	for size := 0; taken < len(l.queue) && (size == 0 || size+l.queue[taken].size <= proposalBytes); taken++ {
 		f := l.queue[taken]
 		l.queued -= f.size
-		if batch := l.sift(f.Import); l.hasNews(batch) {
+		if batch := l.withoutKnown(f.Import); l.hasNews(batch) {
 			commands, size = append(commands, batch), size+f.size
 			l.proves = l.stream != 0 && (batch.Piece == nil || batch.Piece.Number > 0)
 		}
@@ -233,8 +238,8 @@ func (l *link) propose() {
 	}
 }
 
-// sift takes out the entries that the ledger has, and the keys and deltas of deleted and dropped variables.
-func (l *link) sift(batch commit.Import) commit.Import {
+// withoutKnown takes out the entries that the ledger has, and the keys and deltas of deleted and dropped variables.
+func (l *link) withoutKnown(batch commit.Import) commit.Import {
 	m := l.links
 	has := m.region.Has()
 	var had []commit.Serial

@@ -9,6 +9,11 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
+// This file has the state machine that the leader of ledger 0 runs to pull from all other regions. The host gives Step one
+// input at a time, and carries out the effects that it returns. Each step reads from the ledger which regions there are,
+// passes the input to its link (link.go), and lets all links advance. It also proposes commit.Tidy, by which the ledger
+// trims its log.
+
 // TickEvery is how often the host gives [Links] a [Tick].
 const TickEvery = 200 * time.Millisecond
 
@@ -130,9 +135,9 @@ func (m *Links) Step(now time.Duration, in Input, out []Effect) []Effect {
 	return out
 }
 
-// isTimeToTrim says whether a Tidy should take out entries that all regions have. The log of a long cut takes thousands of those, and
-// no block commits during one. So one comes at each tick, and none while another region still catches up. Meanwhile each block
-// and each confirmation trims more than it adds.
+// isTimeToTrim says whether a Tidy should take out entries that all regions have. After a long partition the log needs
+// thousands of those commands, and no block commits during one. So at most one comes at each tick, and none while another
+// region still catches up. Meanwhile each block and each confirmation trims more than it adds.
 func (m *Links) isTimeToTrim(in Input) bool {
 	_, ticked := in.(Tick)
 	return ticked && m.now-m.confirmedAt >= 2*reportEvery && m.region.Untidy()

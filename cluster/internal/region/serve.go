@@ -9,6 +9,11 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
+// This file is the sending end of a link. Any silo runs Serve for one request of another region. It checks the names of both
+// ends, and then sends the entries that the request's vector lacks, for as long as the stream lasts. If those entries have
+// left the log, it refuses, or sends a transfer if the request allows one: the states of all variables in pages, and then
+// the changes since the transfer began.
+
 const (
 	// heartbeat is the longest time between two frames of entries.
 	heartbeat = time.Second

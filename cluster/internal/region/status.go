@@ -25,7 +25,7 @@ type Status struct {
 	// Behind counts the entries that the other region has and this one lacks, and Ahead the reverse. Both go by its last frame.
 	Behind, Ahead uint64
 	// Lag is how long ago the other region last had nothing that this one lacks now. It is 0 while a link works and is not behind.
-	// It grows during a cut, and counts from the start of the machine at most.
+	// It grows during a partition, and counts from the start of the machine at most.
 	Lag time.Duration
 	// Silence is the time since its last frame.
 	Silence time.Duration
@@ -38,22 +38,22 @@ func (m *Links) Status() []Status {
 	for _, l := range m.all {
 		s := Status{
 			Region: l.name, Pause: l.pause, States: m.region.Stage.Sender == l.name,
-			PausedFor: m.now - l.workedAt, Heard: l.heard, Stuck: l.cuts >= stuckAfter,
+			PausedFor: m.now - l.workedAt, Heard: l.heard, Stuck: l.breaks >= stuckAfter,
 			Behind: has.Lacks(l.lag.newest.has), Ahead: l.lag.newest.has.Lacks(has), Silence: m.now - l.lag.newest.at,
 		}
 		if s.Behind > 0 || s.Pause != nil {
-			s.Lag = m.now - l.lag.level
+			s.Lag = m.now - l.lag.caughtUpAt
 		}
 		all = append(all, s)
 	}
 	return all
 }
 
-// lag measures by this silo's clock alone, from the times at which frames arrive. So it leaves out their way.
+// lag measures by this silo's clock alone, from the times at which frames arrive. So it leaves out their time in transit.
 type lag struct {
-	level   time.Duration // this region has all that the other had then
-	awaited report        // the next that it will have all of
-	newest  report
+	caughtUpAt time.Duration // this region has all that the other had then
+	awaited    report        // the next report that this region has to catch up with
+	newest     report
 }
 
 // report is the vector of another region at one time.
@@ -74,6 +74,6 @@ func (g *lag) note(has commit.Vector) {
 		g.awaited = g.newest
 	}
 	if has.Covers(g.awaited.has) {
-		g.level, g.awaited = g.awaited.at, g.newest
+		g.caughtUpAt, g.awaited = g.awaited.at, g.newest
 	}
 }

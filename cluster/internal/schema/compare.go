@@ -9,6 +9,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// This file compares two schemas of one kind. Compare matches parts and fields by their numbers, checks that their names are
+// the same or were renamed, and then compares the types of each version. Each finding is a Difference with a sentence for
+// the developer.
+
 // Class says what a difference does to stored values.
 type Class int
 
@@ -35,7 +39,7 @@ type Difference struct {
 	Kind  string
 	// Part is the part of the build that is checked. It is the stored one for Lacks, and zero for the kind as a whole.
 	Part wire.PartSchema
-	// Text is a sentence that names the kind, the place and both types.
+	// Text is a sentence that names the kind, the part or field, and both types.
 	Text string
 }
 
@@ -88,13 +92,13 @@ func Beside(running *Kind, now Kind) []Difference {
 			}
 		}
 		if c.part.OldestWritten() > theirs.Version() {
-			c.note(TooNew, "this build writes %s in version %d, and a running build reads only up to version %d", c.place(), c.part.OldestWritten(), theirs.Version())
+			c.note(TooNew, "this build writes %s in version %d, and a running build reads only up to version %d", c.where(), c.part.OldestWritten(), theirs.Version())
 		}
 	}
 	return c.found
 }
 
-// Reordered says whether a name has changed its place between two lists.
+// Reordered says whether a name has changed its position between two lists.
 func Reordered(before, after []string) bool {
 	for i, name := range before {
 		if at := slices.Index(after, name); at >= 0 && at != i {
@@ -122,8 +126,8 @@ func keys(form string) string {
 	return "keys of type " + form
 }
 
-// place names the part at hand for a sentence.
-func (c *comparison) place() string {
+// where names the part at hand for a sentence.
+func (c *comparison) where() string {
 	if c.part.Name == "" {
 		return fmt.Sprintf("the %s of %s %s", c.part.Is, c.now.Is, c.now.Name)
 	}
@@ -138,10 +142,10 @@ func (c *comparison) parts(stored wire.PartSchema) {
 	if c.part = now; !has {
 		c.part = stored
 		if other, found := c.renumbered(stored); found {
-			c.note(Misreads, "%s is stored under number %d, and this build has it under %d", c.place(), stored.Number, other.Number)
+			c.note(Misreads, "%s is stored under number %d, and this build has it under %d", c.where(), stored.Number, other.Number)
 			return
 		}
-		c.note(Lacks, "this build lacks %s", c.place())
+		c.note(Lacks, "this build lacks %s", c.where())
 		return
 	}
 	sameHistory := isMethod(stored) && c.renamesAreUnknown()
@@ -149,15 +153,16 @@ func (c *comparison) parts(stored wire.PartSchema) {
 	case !sameHistory && !related(stored.Name, stored.Was, now.Name, now.Was):
 		c.note(Misreads, "%s %d of %s is stored as %s, and this build takes it for %s", stored.Is, stored.Number, c.now.Name, stored.Name, now.Name)
 	case IsState(stored) && stored.Is != now.Is:
-		c.note(Misreads, "%s is stored as a %s", c.place(), stored.Is)
+		c.note(Misreads, "%s is stored as a %s", c.where(), stored.Is)
 	case now.Version() < stored.OldestWritten():
-		c.note(TooNew, "%s is stored in version %d, and this build reads only up to version %d", c.place(), stored.OldestWritten(), now.Version())
+		c.note(TooNew, "%s is stored in version %d, and this build reads only up to version %d", c.where(), stored.OldestWritten(), now.Version())
 	default:
 		c.versions(stored, now)
 	}
 }
 
-// renumbered finds a part whose number the build lacks under another number. That is no fault if one of the two was dropped.
+// renumbered is for a stored part whose number the build lacks. It finds a part of the same name under a new number. That
+// does not count if either build has retired the other's number.
 func (c *comparison) renumbered(stored wire.PartSchema) (wire.PartSchema, bool) {
 	for _, now := range c.now.Parts {
 		_, known := c.stored.Part(now) // then it is compared with what has its number
@@ -177,12 +182,12 @@ func (c *comparison) renamesAreUnknown() bool {
 
 func (c *comparison) versions(stored, now wire.PartSchema) {
 	if now.OldestRead() > stored.OldestRead() {
-		c.note(Unconverted, "%s may be stored in version %d, and this build has no migration from it", c.place(), stored.OldestRead())
+		c.note(Unconverted, "%s may be stored in version %d, and this build has no migration from it", c.where(), stored.OldestRead())
 	}
 	c.seen = map[[2]string]bool{}
 	for v := range min(len(stored.Types), len(now.Types)) {
 		if stored.Types[v] != "" && now.Types[v] != "" {
-			c.types(c.place(), stored.Types[v], now.Types[v])
+			c.types(c.where(), stored.Types[v], now.Types[v])
 		}
 	}
 }
@@ -194,7 +199,7 @@ func related(a string, aWas []string, b string, bWas []string) bool {
 }
 
 // types compares two types by their names in the schemas.
-func (c *comparison) types(place, stored, now string) {
+func (c *comparison) types(where, stored, now string) {
 	if c.seen[[2]string{stored, now}] {
 		return
 	}
@@ -215,12 +220,12 @@ func (c *comparison) types(place, stored, now string) {
 	case a.Class == b.Class && a.Len == b.Len && len(a.Of) == len(b.Of):
 		c.seen[[2]string{stored, now}] = true
 		for i := range a.Of {
-			c.types(place, a.Of[i], b.Of[i])
+			c.types(where, a.Of[i], b.Of[i])
 		}
 		c.fields(now, a.Fields, b.Fields)
 		return
 	}
-	c.note(class, "%s is stored as %s, and this build reads it as %s", place, stored, now)
+	c.note(class, "%s is stored as %s, and this build reads it as %s", where, stored, now)
 }
 
 func (c *comparison) fields(of string, stored, now []wire.FieldSchema) {
@@ -230,9 +235,9 @@ func (c *comparison) fields(of string, stored, now []wire.FieldSchema) {
 		case at < 0:
 			c.renumberedField(of, a, stored, now)
 		case related(a.Name, a.Was, now[at].Name, now[at].Was):
-			c.types(fmt.Sprintf("field %s.%s in %s", of, now[at].Name, c.place()), a.Type, now[at].Type)
+			c.types(fmt.Sprintf("field %s.%s in %s", of, now[at].Name, c.where()), a.Type, now[at].Type)
 		default:
-			c.note(Misreads, "field %d of %s in %s is stored as %s, and this build takes it for %s", a.Number, of, c.place(), a.Name, now[at].Name)
+			c.note(Misreads, "field %d of %s in %s is stored as %s, and this build takes it for %s", a.Number, of, c.where(), a.Name, now[at].Name)
 		}
 	}
 }
@@ -242,7 +247,7 @@ func (c *comparison) renumberedField(of string, a wire.FieldSchema, stored, now 
 	for _, b := range now {
 		known := slices.ContainsFunc(stored, func(f wire.FieldSchema) bool { return f.Number == b.Number })
 		if b.Name == a.Name && !known && !slices.Contains(b.Retired, a.Number) && !slices.Contains(a.Retired, b.Number) {
-			c.note(Misreads, "field %s.%s in %s is stored under number %d, and this build has it under %d", of, a.Name, c.place(), a.Number, b.Number)
+			c.note(Misreads, "field %s.%s in %s is stored under number %d, and this build has it under %d", of, a.Name, c.where(), a.Number, b.Number)
 		}
 	}
 }

@@ -1,5 +1,8 @@
 // Package schema says whether one build of an application can read what another has stored. It compares the schemas that
-// grainc writes, kind by kind, and does no I/O.
+// grainc writes, kind by kind, and does no I/O. Package builds decides from the differences whether a build may start.
+//
+// A part (wire.PartSchema) is what a kind stores under one name or number: a state, the arguments of a method, the value of a
+// variable. It has a type for each of its versions, and each migration adds a version.
 package schema
 
 import (

@@ -9,6 +9,10 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/machine"
 )
 
+// This file makes a reliable, ordered channel out of frames that may be lost, repeated or reordered. Each Link has one.
+// Write queues a record, and send emits frames for a window of 64 segments. take reads a frame: it drops what the peer
+// acknowledges, and returns the records that are complete. At each tick, due marks lost segments to be sent again.
+
 const (
 	// MaxRecord is the most bytes that a batch or a digest may have.
 	MaxRecord = 64 << 20

@@ -11,6 +11,10 @@ import (
 	"github.com/martinelli-go/martinelli/crdt"
 )
 
+// This file sends the rows of grow-only counters in few bytes. A replica's id crosses a link once, and later rows refer to
+// it by its index in a table that both ends keep. So the two Packers of a link must see the same batches in the same order,
+// which a channel ensures.
+
 // Row is the count of one replica of a grow-only counter, and the neighbour that it came from.
 type Row struct {
 	Actor crdt.Actor
@@ -64,7 +68,7 @@ func Merge(lists [][]Row) []Row {
 // crossed the link, at 8 bytes each. A batch is:
 //
 //	the number of new ids, then each as its distance from the one before
-//	for each row: 4 × the places of the table that it skips + a code
+//	for each row: 4 × the ids of the table that it skips + a code
 //
 // All numbers are varints. The codes 0, 1 and 2 say that the row's count is that of the row before, minus 1, plus 0
 // or plus 1. After code 3 comes the difference itself. So a row takes one byte if replicas count at the same rate,
@@ -102,7 +106,7 @@ func (c *Packer) Pack(b []byte, rows []Row) []byte {
 	return b
 }
 
-// seek returns the first place from at on whose id is not less than id. It is mostly near.
+// seek returns the first index from at on whose id is not less than id. It is mostly near.
 func (c *Packer) seek(at int, id crdt.Actor) int {
 	for end := min(at+16, len(c.table)); at < end; at++ {
 		if c.table[at] >= id {

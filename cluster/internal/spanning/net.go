@@ -1,5 +1,3 @@
-// Package spanning is what package deltasync and the nodes of a mesh share: ordered channels to the neighbours over frames
-// that may be lost, a spanning tree of those links, and a short encoding of counters. It does no I/O, and counts time in ticks.
 package spanning
 
 import (
@@ -10,6 +8,10 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/machine"
 )
 
+// This file has a node's links to all its neighbours. Each has a channel (channel.go) and the user's own state. Net passes
+// the records that arrive to the user, except for positions, from which it builds the tree (tree.go). After an error, or if
+// a peer acknowledges too little, the link begins a new epoch, and both ends forget all about it.
+
 var (
 	// ErrMalformed means that a neighbour has sent something that cannot be read.
 	ErrMalformed = errors.New("malformed frame: check that both nodes use the same types and coders")
@@ -17,7 +19,7 @@ var (
 	ErrTooLarge = errors.New("a batch or digest exceeds 64 MiB: divide the state among several variables")
 )
 
-// RecordPosition is the kind of the record with its sender's place in the tree. Greater kinds belong to the user of a [Net].
+// RecordPosition is the kind of the record with its sender's position in the tree. Greater kinds belong to the user of a [Net].
 const RecordPosition = 1
 
 // Link is what a node keeps for a neighbour. All of it ends when either side begins a new epoch.
@@ -38,7 +40,7 @@ func (l *Link[S]) Backlog() int { return l.backlog }
 type Net[S any] struct {
 	// Name is the node's name as a root, and the least one wins. It may change. With 0 the node builds no tree.
 	Name machine.NodeID
-	// Incarnation must be greater in each run of the node.
+	// Incarnation must be greater at each start of the node.
 	Incarnation machine.Incarnation
 	// Toll, which may be nil, is how many more hops a way to a root counts if it leads through this node.
 	Toll func(root machine.NodeID) uint64
@@ -78,7 +80,7 @@ func (n *Net[S]) Down(peer machine.NodeID) {
 	if i, ok := n.find(peer); ok {
 		n.reset(n.links[i], epoch{}, epoch{})
 		n.links = slices.Delete(n.links, i, i+1)
-		n.place()
+		n.chooseParent()
 	}
 }
 
@@ -136,7 +138,7 @@ func (n *Net[S]) Receive(from machine.NodeID, b []byte) *Link[S] {
 		return nil
 	}
 	if moved {
-		n.place()
+		n.chooseParent()
 	}
 	return l
 }
@@ -150,7 +152,7 @@ func (n *Net[S]) Tick() {
 		}
 	}
 	n.tree.forget(n.ticks)
-	n.place()
+	n.chooseParent()
 	for _, l := range n.links {
 		if !l.Open() {
 			l.owed = true // greet it again

@@ -8,6 +8,10 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/machine"
 )
 
+// This file builds the spanning tree. The node with the least name is the root. Each node tells its neighbours its root and
+// depth, and takes as its parent the neighbour with the least root and the shortest way there. Net calls chooseParent at
+// each tick, and when a link or a neighbour's position changes.
+
 const (
 	// maxDepth ends a rumour of a dead root at the latest. Nodes that are further from the root form another
 	// tree, and the links between the two carry batches.
@@ -20,7 +24,7 @@ const (
 	tollStep = 4
 )
 
-// position is what a node tells a neighbour about its place in the tree. The zero position means "not told yet".
+// position is what a node tells a neighbour about where it is in the tree. The zero position means "not told yet".
 type position struct {
 	root  machine.NodeID
 	depth uint64
@@ -44,7 +48,7 @@ func decodePosition(b []byte) (position, error) {
 	return position{machine.NodeID(root), depth >> 1, depth&1 == 1}, nil
 }
 
-// tree is a node's own place.
+// tree is a node's own position.
 //
 // A neighbour that is deeper than this node has ever been may be its descendant, whose way to the root leads through
 // this node. Taking such a parent would close a loop, in which a dead root lives on. So the node gives up the root
@@ -111,11 +115,11 @@ func (n *Net[S]) AsNear(l *Link[S]) bool {
 // Prefer makes a neighbour the parent, unless another one is nearer to the root.
 func (n *Net[S]) Prefer(l *Link[S]) {
 	n.tree.parent = l.Peer
-	n.place()
+	n.chooseParent()
 }
 
-// place chooses the parent, and tells the neighbours what has changed for them. It does not wait for a tick.
-func (n *Net[S]) place() {
+// chooseParent chooses the parent, and tells the neighbours what has changed for them. It does not wait for a tick.
+func (n *Net[S]) chooseParent() {
 	if n.Name == 0 {
 		return
 	}

@@ -18,7 +18,8 @@ type Clock struct{ Ahead, Unsure time.Duration }
 // Wrong says that the clock is surely more than ClockOff off.
 func (c Clock) Wrong() bool { return c.Ahead.Abs()-c.Unsure > ClockOff }
 
-// ReadClock compares what a silo's clock showed, in nanoseconds since 1970, with the clock of who asked it.
+// ReadClock compares what a silo's clock showed, in nanoseconds since 1970, with the caller's clock at its question and at
+// the answer.
 func ReadClock(now int64, asked, answered time.Time) (c Clock, told bool) {
 	if now == 0 {
 		return c, false // a silo of the first release

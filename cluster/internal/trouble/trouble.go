@@ -1,5 +1,3 @@
-// Package trouble is the form in which silos tell of background work that fails. A silo, siloctl and the live page all add up
-// and word troubles here, so they say the same.
 package trouble
 
 import (

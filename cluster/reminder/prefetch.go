@@ -9,32 +9,36 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
+// This file saves round trips when reminders are read at the leader of a ledger (remote.go). The service loads one grain
+// after the other. So each request also asks for other grains that the service is about to load, and their records wait in a
+// cache.
+
 const (
 	// askedBytes bounds the keys of one request.
 	askedBytes = 24 << 10
-	// earlyBytes and mostExpected bound an early.
-	earlyBytes, mostExpected = 2 << 20, 16 << 10
+	// cacheBytes bounds the records of a prefetchCache, and mostExpected the grains that it expects.
+	cacheBytes, mostExpected = 2 << 20, 16 << 10
 )
 
-// early saves round trips to one ledger. The service loads one grain after the other, so each request also asks for others that
-// it has heard of. Their records wait here for one load. Dropping any of them is safe. The zero value is ready.
-type early struct {
+// prefetchCache has records of reminders that were read ahead from one ledger. Each serves one load. Dropping any of them is
+// safe. The zero value is ready.
+type prefetchCache struct {
 	used atomic.Bool // by a load, since the last news that were empty
 
 	mu       sync.Mutex
 	expected map[wire.ID]struct{}
-	records  map[wire.ID]*earlyRecord
+	records  map[wire.ID]*cachedRecord
 	bytes    int
 }
 
-// earlyRecord is entered before it is asked for, so that a change meanwhile drops it.
-type earlyRecord struct {
+// cachedRecord enters the cache before its request is sent, so that a change of the grain meanwhile drops it.
+type cachedRecord struct {
 	link.Stored
 	size int // 0 until it has come
 }
 
 // expect says that a grain is about to be loaded.
-func (e *early) expect(grain wire.ID) {
+func (e *prefetchCache) expect(grain wire.ID) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if e.expected == nil || len(e.expected) >= mostExpected {
@@ -46,7 +50,7 @@ func (e *early) expect(grain wire.ID) {
 }
 
 // outdate says that the reminders of some grains have changed.
-func (e *early) outdate(grains []wire.ID) {
+func (e *prefetchCache) outdate(grains []wire.ID) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	for _, grain := range grains {
@@ -54,22 +58,23 @@ func (e *early) outdate(grains []wire.ID) {
 	}
 }
 
-func (e *early) clear() {
+func (e *prefetchCache) clear() {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	e.expected, e.records, e.bytes = nil, nil, 0
 }
 
 // drop is called under mu.
-func (e *early) drop(grain wire.ID) {
+func (e *prefetchCache) drop(grain wire.ID) {
 	if r := e.records[grain]; r != nil {
 		e.bytes -= r.size
 		delete(e.records, grain)
 	}
 }
 
-// load returns the reminders of a grain. Read returns the first of some states, at least one.
-func (e *early) load(grain wire.ID, read func([]commit.StateKey) ([]link.Stored, error)) (link.Stored, error) {
+// load returns the reminders of a grain, from the cache or by read. read returns the states of the first keys, at least one,
+// and is called without the lock.
+func (e *prefetchCache) load(grain wire.ID, read func([]commit.StateKey) ([]link.Stored, error)) (link.Stored, error) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	defer e.drop(grain) // also if another request has it: that may be older than what this load returns
@@ -99,18 +104,19 @@ func (e *early) load(grain wire.ID, read func([]commit.StateKey) ([]link.Stored,
 	return states[0], nil
 }
 
-// question returns the key of a grain, and after it those of expected ones. It is called under mu.
-func (e *early) question(grain wire.ID) ([]commit.StateKey, []*earlyRecord) {
-	if e.records == nil || e.bytes > earlyBytes {
-		e.records, e.bytes = map[wire.ID]*earlyRecord{}, 0
+// question returns the keys for one request: that of grain, and then those of expected grains. For each of the latter it
+// enters an empty record, which it returns at the same index. It is called under mu.
+func (e *prefetchCache) question(grain wire.ID) ([]commit.StateKey, []*cachedRecord) {
+	if e.records == nil || e.bytes > cacheBytes {
+		e.records, e.bytes = map[wire.ID]*cachedRecord{}, 0
 	}
-	keys, asked, room := []commit.StateKey{remindersOf(grain)}, []*earlyRecord{nil}, askedBytes
+	keys, asked, room := []commit.StateKey{remindersOf(grain)}, []*cachedRecord{nil}, askedBytes
 	for other := range e.expected {
 		if room -= (link.Stored{Key: remindersOf(other)}).Size(); room < 0 {
 			break
 		}
 		delete(e.expected, other)
-		e.records[other] = &earlyRecord{}
+		e.records[other] = &cachedRecord{}
 		keys, asked = append(keys, remindersOf(other)), append(asked, e.records[other])
 	}
 	return keys, asked

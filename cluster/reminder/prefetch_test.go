@@ -14,7 +14,7 @@ import (
 
 func TestRecordsThatWereReadEarlyNeverGoBack(t *testing.T) {
 	t.Parallel()
-	var e early
+	var e prefetchCache
 	var requests uint32
 	id := func(key string) wire.ID { return wire.NewID("Till", key) }
 	// load returns the number of the request that has read the record.

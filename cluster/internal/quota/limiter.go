@@ -6,10 +6,13 @@ import (
 	"time"
 )
 
-// A lane bounds the requests of one kind that a paced principal runs at a time. Requests that only wait, for a disk or another
-// service, take no longer when there are more of them. Those that queue do. So the lane widens while their time stays the same,
-// and narrows when it grows, as in TCP Vegas (Brakmo and Peterson, 1995).
-type lane struct {
+// A limiter bounds how many requests of one sort (calls, blocks or reads) a paced principal runs at a time. Account.Begin
+// enters requests, and Book.mu guards it.
+//
+// Requests that only wait, for a disk or another service, take no longer when there are more of them. Those that queue do.
+// So the limit grows while their time stays the same, and shrinks when their time grows, as in TCP Vegas (Brakmo and
+// Peterson, 1995).
+type limiter struct {
 	places  int // without the boost
 	taken   int
 	waiting list.List // of *Place
@@ -29,22 +32,22 @@ const (
 	maxBoost                   = 16
 )
 
-// Place is a request's place in a lane, or its claim to one.
+// Place is a request's permit to run, or its position in the line for one.
 type Place struct {
 	// Ready is closed when the request has the place; nil if it has it at once.
 	Ready chan struct{}
 	// Time is the longest that it may keep the place.
 	Time time.Duration
 
-	book   *Book
-	lane   *lane
-	queued *list.Element
-	left   bool
+	book    *Book
+	limiter *limiter
+	queued  *list.Element
+	left    bool
 }
 
-func (l *lane) hasRoom() bool { return float64(l.taken+1) <= float64(l.places)*(1+l.boost) }
+func (l *limiter) hasRoom() bool { return float64(l.taken+1) <= float64(l.places)*(1+l.boost) }
 
-func (l *lane) enter(p *Place) {
+func (l *limiter) enter(p *Place) {
 	if l.waiting.Len() == 0 && l.hasRoom() {
 		l.taken++
 		return
@@ -52,7 +55,7 @@ func (l *lane) enter(p *Place) {
 	p.Ready, p.queued, l.needed = make(chan struct{}), l.waiting.PushBack(p), true
 }
 
-func (l *lane) admit() {
+func (l *limiter) admit() {
 	for l.waiting.Len() > 0 && l.hasRoom() {
 		p := l.waiting.Remove(l.waiting.Front()).(*Place)
 		l.taken++
@@ -72,12 +75,12 @@ func (p *Place) leave() {
 	switch {
 	case p.left:
 	case p.queued != nil:
-		p.lane.waiting.Remove(p.queued)
+		p.limiter.waiting.Remove(p.queued)
 	default:
-		p.lane.taken--
+		p.limiter.taken--
 	}
 	p.left = true
-	p.lane.admit()
+	p.limiter.admit()
 }
 
 // Served is Leave for a request that has run for some time. If it has waited for its Turn before, more places would not help.
@@ -85,12 +88,14 @@ func (p *Place) Served(took time.Duration, waited bool, now time.Time) {
 	logarithm := math.Log(float64(max(took, time.Microsecond)))
 	p.book.mu.Lock()
 	defer p.book.mu.Unlock()
-	p.lane.needed = p.lane.needed && !waited
-	p.lane.note(logarithm, now)
+	p.limiter.needed = p.limiter.needed && !waited
+	p.limiter.note(logarithm, now)
 	p.leave()
 }
 
-func (l *lane) note(took float64, now time.Time) {
+// note counts the logarithm of a request's time. At the end of a window it sets the boost, from how the mean compares with
+// the usual time.
+func (l *limiter) note(took float64, now time.Time) {
 	if l.ended == 0 {
 		l.since = now
 	}

@@ -8,30 +8,33 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// Here is how many methods run at a time. Of each sort of place, one method has at most as many as are free then: half of
-// them, if it is alone. So a method that hangs does not stop the others.
+// This file starts the calls that are due, and bounds how many are under way. There are two budgets for the whole silo, one
+// for calls in general and one for slow calls. Of each, one method may use at most as much as is still free: half, if it is
+// alone. So a method that hangs does not stop the others. Durable calls are also bounded for each grain that they call.
+
 const (
 	// atOnce is how many calls are under way.
 	atOnce = 8192
-	// A call that runs on this silo gives its place up after slowAfter, for one of slowAtOnce. One on another silo keeps it,
-	// because it also has a place in the connection.
+	// After slowAfter, a call that runs on this silo counts against slowAtOnce, and no longer against atOnce. A call to
+	// another silo keeps counting against atOnce, because it also takes room in the connection.
 	slowAfter, slowAtOnce = 5 * time.Second, 64 << 10
 	// perGrain is how many calls of one method are under way to one grain. More would only fill the grain's queue, and wait
 	// there. A reentrant method serves more at a time.
 	perGrain, perReentrant = 64, 512
-	// perBusy is that number while calls wait in vain for the grain's turn: one runs, and one waits. It holds until none has
-	// done so for busyFor.
+	// perBusy replaces perGrain while calls time out waiting for the grain's turn: one runs, and one waits. It holds until
+	// no call has timed out for busyFor.
 	perBusy, busyFor = 2, time.Minute
 )
 
-// lane is the calls of one method at one grain.
-type lane struct {
+// grainQueue counts the durable calls of one method that are under way to one grain, and has those that wait for them.
+type grainQueue struct {
 	calls  int
 	parked []*entry    // are due, and wait until there are fewer
-	busy   *time.Timer // nil unless the lane is narrow
+	busy   *time.Timer // set while the limit is perBusy
 }
 
-// begin calls what is due, and returns how long nothing else is.
+// begin starts a try for each entry that is due and within the limits. It returns the time until the next entry is due. The
+// service's loop calls it.
 func (s *Service) begin(now time.Time) time.Duration {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -45,11 +48,11 @@ func (s *Service) begin(now time.Time) time.Duration {
 			}
 			heap.Pop(q)
 			e.unfetch()
-			if of.heir && !s.isHeir(e) {
+			if of.overlapping && !s.overlapsTick(e) {
 				s.requeue(e)
 				continue
 			}
-			if e.Post && !q.enter(e, s.widthOf(e)) {
+			if e.Post && !q.enter(e, s.limitPerGrain(e)) {
 				e.stick()
 				continue
 			}
@@ -58,7 +61,7 @@ func (s *Service) begin(now time.Time) time.Duration {
 				tick.Due, tick.Missed = last(e.plan, e.due, now)
 				tick.Missed += e.missed
 			}
-			s.mark(e, true)
+			s.setBusy(e, true)
 			s.calls++
 			q.calls++
 			s.calling.Go(func() { s.call(e, tick) })
@@ -67,21 +70,22 @@ func (s *Service) begin(now time.Time) time.Duration {
 	return idle
 }
 
-// widthOf returns how many calls like that of e may be under way to its grain.
-func (s *Service) widthOf(e *entry) int {
+// limitPerGrain returns how many calls like that of e may be under way to its grain.
+func (s *Service) limitPerGrain(e *entry) int {
 	if s.method(e).Info().Reentrant {
 		return perReentrant
 	}
 	workers := s.Kinds[e.to().Kind()].Grain().Workers
-	if l := e.queue.lanes[e.to()]; l != nil && l.busy != nil {
+	if l := e.queue.grainQueues[e.to()]; l != nil && l.busy != nil {
 		return perBusy + workers
 	}
 	return perGrain + workers
 }
 
-// narrow has the calls of a busy grain wait in their lane, where they hold no place. s.mu is held, and a call is in the lane.
+// narrow lowers the limit of a busy grain to perBusy, for busyFor. Further calls are then parked, and do not count against
+// atOnce. s.mu is held, and the grainQueue exists, because it still counts a call.
 func (s *Service) narrow(q *queue, grain wire.ID) {
-	l := q.lanes[grain]
+	l := q.grainQueues[grain]
 	if l.busy != nil {
 		l.busy.Reset(busyFor)
 		return
@@ -99,10 +103,10 @@ func (s *Service) narrow(q *queue, grain wire.ID) {
 
 // enter counts a durable call at its grain, or parks it.
 func (q *queue) enter(e *entry, width int) bool {
-	l := q.lanes[e.to()]
+	l := q.grainQueues[e.to()]
 	if l == nil {
-		l = &lane{}
-		q.lanes[e.to()] = l
+		l = &grainQueue{}
+		q.grainQueues[e.to()] = l
 	}
 	if e.parked = l.calls >= width; e.parked {
 		l.parked = append(l.parked, e)
@@ -112,9 +116,9 @@ func (q *queue) enter(e *entry, width int) bool {
 	return true
 }
 
-// unpark takes a call out of its lane's wait.
+// unpark takes a call out of the parked calls of its grain.
 func (q *queue) unpark(e *entry) {
-	l := q.lanes[e.to()]
+	l := q.grainQueues[e.to()]
 	if e.parked = false; l.parked[0] == e {
 		l.parked[0], l.parked = nil, l.parked[1:]
 	} else {
@@ -123,15 +127,15 @@ func (q *queue) unpark(e *entry) {
 	q.tidy(e.to())
 }
 
-// unparkAll is unpark for those of some calls that are parked. It goes through each lane once.
+// unparkAll is unpark for those of some calls that are parked. It goes through each grainQueue once.
 func unparkAll(calls []*entry) {
-	lanes := map[*lane]*entry{}
+	grainQueues := map[*grainQueue]*entry{}
 	for _, e := range calls {
 		if e.parked {
-			e.parked, lanes[e.queue.lanes[e.to()]] = false, e
+			e.parked, grainQueues[e.queue.grainQueues[e.to()]] = false, e
 		}
 	}
-	for l, e := range lanes {
+	for l, e := range grainQueues {
 		l.parked = slices.DeleteFunc(l.parked, func(o *entry) bool { return !o.parked })
 		e.queue.tidy(e.to())
 	}
@@ -139,14 +143,14 @@ func unparkAll(calls []*entry) {
 
 // leave ends what enter began.
 func (q *queue) leave(e *entry) {
-	q.lanes[e.to()].calls--
+	q.grainQueues[e.to()].calls--
 	q.refill(e.to())
 	q.tidy(e.to())
 }
 
 // refill puts the first parked call of a grain back into the queue, for one that has ended or was withdrawn there.
 func (q *queue) refill(grain wire.ID) {
-	if l := q.lanes[grain]; l != nil && len(l.parked) > 0 {
+	if l := q.grainQueues[grain]; l != nil && len(l.parked) > 0 {
 		next := l.parked[0]
 		q.unpark(next)
 		heap.Push(q, next)
@@ -154,13 +158,14 @@ func (q *queue) refill(grain wire.ID) {
 }
 
 func (q *queue) tidy(grain wire.ID) {
-	if l := q.lanes[grain]; l != nil && l.calls == 0 && len(l.parked) == 0 && l.busy == nil {
-		delete(q.lanes, grain)
+	if l := q.grainQueues[grain]; l != nil && l.calls == 0 && len(l.parked) == 0 && l.busy == nil {
+		delete(q.grainQueues, grain)
 	}
 }
 
-// occupy looks after the place that begin has given a call, until leave is called.
-func (s *Service) occupy(e *entry) (leave func()) {
+// trackCall moves a call, which begin has counted, to the budget of slow calls after slowAfter. leave stops counting the
+// call.
+func (s *Service) trackCall(e *entry) (leave func()) {
 	q, slow, left := e.queue, false, false
 	timer := time.AfterFunc(slowAfter, func() {
 		_, here := s.Holds(e.to())

@@ -8,6 +8,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// This file finds the method that an entry calls, which this build may lack, and limits how often the log warns about one
+// method.
+
 // ticking is a method that takes the ticks of reminders.
 type ticking = wire.Method[wire.Tick, struct{}]
 

@@ -14,36 +14,40 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// A census is followed by a pause of censusPause, or of censusRest times as long as it has taken.
-const censusPause, censusRest = 10 * time.Second, 20
+// This file counts the durable calls that this silo has to make and that are only in the ledger, for Backlog and so for the
+// metrics. The service's loop calls startCounting twice a second. The count runs on a goroutine of its own, and only while
+// there may be such calls. It reads the ledger's lists (lists.go), and not the grains' records.
 
-// census counts this silo's durable calls that sleep in the ledger. It reads their marks beside the service's loop, and only
-// while there are such calls.
-type census struct {
+// A count is followed by a pause of countPause, or of countPauseFactor times as long as it has taken.
+const countPause, countPauseFactor = 10 * time.Second, 20
+
+// sleepingCalls is the state of the counting goroutine, and its last result.
+type sleepingCalls struct {
 	running atomic.Bool
 	calls   atomic.Int64
 }
 
-// takeCensus begins to count if a call may have been left in the ledger. That ends with the last such call, or with the service.
-func (s *Service) takeCensus() {
+// startCounting starts the goroutine if a call was postponed, or if a list of calls waits for room in memory. The goroutine
+// counts again and again, until it finds no such call or the service stops.
+func (s *Service) startCounting() {
 	wanted := s.horizon.postponed
 	for _, c := range s.horizon.cursors {
 		wanted = wanted || c.paused && strings.HasPrefix(c.Lists[0], callList)
 	}
-	if !wanted || !s.census.running.CompareAndSwap(false, true) {
+	if !wanted || !s.sleepingCalls.running.CompareAndSwap(false, true) {
 		return
 	}
 	s.horizon.postponed = false
 	s.running.Go(func() {
-		defer s.census.running.Store(false)
+		defer s.sleepingCalls.running.Store(false)
 		for {
 			began := time.Now()
 			n, err := s.countSleeping()
 			if err != nil {
-				n = max(n, s.census.calls.Load())
+				n = max(n, s.sleepingCalls.calls.Load())
 			}
-			s.census.calls.Store(n)
-			pause := min(max(censusPause, censusRest*time.Since(began)), longestPause)
+			s.sleepingCalls.calls.Store(n)
+			pause := min(max(countPause, countPauseFactor*time.Since(began)), longestPause)
 			if !backoff.Sleep(s.life, pause) || n == 0 && err == nil {
 				return
 			}
@@ -51,7 +55,7 @@ func (s *Service) takeCensus() {
 	})
 }
 
-// countSleeping also counts what it can if a ledger fails.
+// countSleeping counts in all ledgers that have reminders. If one fails, it returns the sum of the others with the error.
 func (s *Service) countSleeping() (sum int64, failed error) {
 	first, last := 0, 0
 	if ledgers := s.Blocks.Leader.Ledgers; ledgers.Whole {
@@ -61,7 +65,7 @@ func (s *Service) countSleeping() (sum int64, failed error) {
 		n, err := s.countIn(ledger)
 		sum, failed = sum+n, errors.Join(failed, err)
 	}
-	if r, ok := s.source.(*remote); ok && r.lacksLedger() { // Holds hides its calls
+	if r, ok := s.source.(*remote); ok && r.lacksLedger() { // Holds is false for the grains of a lost ledger, so their calls were not counted
 		return sum, errLost
 	}
 	return sum, failed
@@ -94,12 +98,13 @@ func (s *Service) countIn(ledger int) (n int64, _ error) {
 	return n, nil
 }
 
-// listIn does not ask the source, which would prepare to load the grains, and give up a ledger that fails.
+// listIn reads a page of a list in one ledger. It bypasses s.source, which would prefetch the listed grains, and would count
+// the ledger as lost after an error.
 func (s *Service) listIn(ledger int, q commit.ListQuery) (commit.ListPage, error) {
 	if ledger == 0 {
 		return s.Ledger.List(q)
 	}
-	ctx, cancel := context.WithTimeout(s.life, patience)
+	ctx, cancel := context.WithTimeout(s.life, readTimeout)
 	defer cancel()
 	reply, err := s.Blocks.Read(ctx, ledger, link.ReadRequest{List: q.Append(nil)})
 	if err != nil {
@@ -117,7 +122,7 @@ func (s *Service) sleepingAt(grain wire.ID, list string, listed commit.Listed) i
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, e := range s.held[grain] {
-		if e.mark.List == list && (e.mark.Order == listed.Order || secondOf(e.Reminder) == listed.Order) { // see delay
+		if e.mark.List == list && (e.mark.Order == listed.Order || secondOf(e.Reminder) == listed.Order) { // a call that was postponed in memory keeps its old mark: see delay
 			n--
 		}
 	}

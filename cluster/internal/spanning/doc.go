@@ -1,0 +1,14 @@
+// Package spanning is what package deltasync and the nodes of a mesh share: ordered channels to the neighbours over frames
+// that may be lost, a spanning tree of those links, and a short encoding of counters. It does no I/O, and counts time in ticks.
+//
+// Its users are cluster/overlay/deltasync and cluster/mesh/internal/spread. Each has one [Net], tells it of neighbours, frames
+// and ticks, and writes records to its links. Nothing here is safe for concurrent use.
+//
+// # Terms
+//
+//   - A record is one message of the user, with a byte for its kind. A channel cuts the records into segments, and a frame carries
+//     one segment with acknowledgements (channel.go).
+//   - An epoch names one end of a channel. A node begins a new epoch to reset a link at both ends.
+//   - A position is a node's root and depth, as it tells them to a neighbour (tree.go).
+//   - A toll is extra hops that a node adds to its depth, so that fewer nodes choose it as their parent.
+package spanning
