@@ -312,3 +312,16 @@
 //
 // Package txn describes //grain:place ledger.
 package grains
+
+// For maintainers. This package is mostly the documented face of package grains/wire, which generated code and the
+// engines share. Many types are aliases, so their comments list the fields. Package grains/host runs the grains.
+//
+// Terms:
+//
+//   - A node is a silo, a client or a device.
+//   - A kind is a named type of grain, variable, operator or process that a silo hosts.
+//   - A hook is a function of the application that the silo calls: one that authorizes, such as Config.Authorize, or a
+//     method of the lifecycle, such as OnActivate.
+//   - A session is the connection of a device or a client through Silo.Edges or Silo.API.
+//   - A tick is one call of a timer or a reminder. A try is one delivery of a tick, a durable call or an event.
+//   - A turn is fenced when its silo has lost the right to run it. It then has no more effects.

@@ -8,13 +8,13 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// Origin says who has begun a request. Only silos set it, and clients at their port that may commit atomic blocks. Its
+// Origin says who has begun a request. Only silos set it, and clients at the silos' port that may commit atomic blocks. Its
 // fields:
 //
 //	Principal string // of the client or device; "" if it has none
 //	Client    bool   // a client or a device has begun it, and not a silo
-//	Session   bool   // that one is connected through Silo.Edges or Silo.API, and not at the silos' own port
-//	Direct    bool   // it has made this call itself: no grain stands between
+//	Session   bool   // that client is connected through Silo.Edges or Silo.API, and not at the silos' own port
+//	Direct    bool   // that client has made this call itself: no grain stands between
 type Origin = wire.Origin
 
 // OriginOf returns who has begun the request that ctx serves. Give it the context of a method, an interceptor, a hook, a
@@ -30,10 +30,11 @@ func OriginOf(ctx context.Context) Origin { return wire.OriginOf(ctx) }
 
 type hookCaller = wire.AtCaller
 
-// Hook is the [Caller] that Config.Authorize, AuthorizeRead and Friends.Grant read variables at. It shows what the asking session has
-// written. For a write in an atomic block it shows the block's earlier writes too. If a hook refuses after it has read a variable
-// there, the silo asks it once more. It then shows all that anybody has committed. A hook should return the error of a read:
-// then the silo knows that it could not decide.
+// Hook is the [Caller] through which a hook reads variables. The hooks are Config.Authorize, AuthorizeRead and
+// Friends.Grant. Reads show what the asking session has written. For a write in an atomic block they show the block's
+// earlier writes too. If a hook refuses after it has read a variable, the silo asks the hook once more, and reads then show
+// all that anybody has committed. A hook should return the error of a read: then the silo knows that the hook could not
+// decide.
 type Hook struct {
 	hookCaller
 	// InBlock says that the request is a part of an atomic block.

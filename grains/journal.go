@@ -10,11 +10,11 @@ import (
 //lint:ignore U1000 staticcheck does not see that a generic alias is used by being embedded
 type journal[S, E any] = wire.Log[S, E]
 
-// Folded is a state that events make. Fold returns the state after an event. It must depend on nothing else, and must not
-// change what the state before refers to.
+// Folded is a state that is computed from events. Fold returns the state after an event. It must depend on nothing else, and
+// must not change anything that the earlier state refers to.
 type Folded[S, E any] interface{ Fold(event E) S }
 
-// Journal is a field of a grain that keeps what has happened: events, and the state that they have come to. Nothing that
+// Journal is a field of a grain that keeps what has happened: events, and the state that follows from them. Nothing that
 // was appended is ever changed, but the journal can be deleted as a whole.
 //
 //	type account struct {
@@ -38,7 +38,7 @@ type Journal[S Folded[S, E], E any] struct {
 	journal[S, E]
 }
 
-// State returns what all events have come to, the zero S before the first. Do not change what it refers to.
+// State returns the state after all events, or the zero S if there are none. Do not change what it refers to.
 func (j *Journal[S, E]) State() S { return j.journal.State() }
 
 // Len returns how many events there are.
@@ -54,7 +54,7 @@ func (j *Journal[S, E]) Append(ctx context.Context, events ...E) error {
 	return j.journal.AppendEvents(ctx, events)
 }
 
-// Events returns the events from one on, counted from 0, as they were appended. It reads the older ones from the storage,
+// Events returns the events in order, from number from on. The first is number 0. It reads the older ones from the storage,
 // and ends with an error if that fails.
 func (j *Journal[S, E]) Events(ctx context.Context, from uint64) iter.Seq2[E, error] {
 	return j.journal.Events(ctx, from)

@@ -24,9 +24,9 @@ import (
 //	err = GetRoom(client, "lobby").Join(ctx, ref)
 //
 // A reference is data: it can be an argument, a part of a [State], or a key of a map. Its methods return at once. Calls
-// arrive at most once, in the order in which one silo makes them. The observer runs one at a time, an observer of a grain
-// in the grain's turns. Up to 1,024 calls, or 4 MiB, wait for an observer, on each silo that calls it and where it is.
-// One more is dropped: the method returns [ErrOverloaded], or the silo counts it in Stats.Observers.
+// arrive at most once, in the order in which one silo makes them. The observer runs one call at a time, and an observer of a
+// grain runs them in the grain's turns. Up to 1,024 calls, or 4 MiB, wait for an observer, on each silo that calls it and
+// where it is. One more is dropped: the method returns [ErrOverloaded], or the silo counts it in Stats.Observers.
 //
 // An observer ends with stop, with its client or silo, and with the activation of its grain. Then the methods return
 // [ErrObserverGone], soon after the end or, if its node does not answer, after 10 seconds. [Observers] keeps many.
@@ -73,8 +73,8 @@ type Subscription[R comparable] struct {
 	Until time.Time
 }
 
-// Add subscribes an observer for that long, or renews its subscription. Without a limit, 0, it lasts until the observer is
-// gone. With one, a client that was cut off is forgotten in time, and one that renews is found again.
+// Add subscribes an observer for the time keep, or renews its subscription. If keep is 0, the subscription lasts until the
+// observer is gone. With a limit, a client that was cut off is forgotten in time, and is subscribed again when it renews.
 func (o *Observers[R]) Add(ref R, keep time.Duration) {
 	s := Subscription[R]{Ref: ref}
 	if keep > 0 {
@@ -94,15 +94,15 @@ func (o *Observers[R]) Remove(ref R) {
 	}
 }
 
-// Len is how many there are.
+// Len returns the number of subscriptions.
 func (o *Observers[R]) Len() int { return len(o.All) }
 
 func (o *Observers[R]) find(ref R) int {
 	return slices.IndexFunc(o.All, func(s Subscription[R]) bool { return s.Ref == ref })
 }
 
-// Notify has tell call a method of each, which does not wait. It drops those that are gone or have not renewed, and returns
-// how many. Other errors of tell are passed over: the observer misses this call.
+// Notify calls tell with each observer. tell calls a method of the observer, which does not wait. Notify drops the observers
+// that are gone or have not renewed, and returns how many. It ignores other errors of tell: the observer misses this call.
 func (o *Observers[R]) Notify(tell func(R) error) (dropped int) {
 	before, now := len(o.All), time.Now()
 	o.All = slices.DeleteFunc(o.All, func(s Subscription[R]) bool {

@@ -80,9 +80,9 @@ func At(t time.Time) Schedule { return Schedule{At: t} }
 // In is [At] after a while.
 func In(d time.Duration) Schedule { return Schedule{In: d} }
 
-// CallKey returns, in a method with //grain:durable, what is the same in each try of the call and differs from all other
-// calls: an idempotency key for payment services and the like. Plain calls that the method makes see the same key, so add
-// a suffix for each of several payments. It is "" elsewhere.
+// CallKey returns an idempotency key in a method with //grain:durable, for payment services and the like. The key is the
+// same in each try of the call, and differs from that of all other calls. Plain calls that the method makes see the same
+// key, so add a suffix for each of several payments. It is "" elsewhere.
 func CallKey(ctx context.Context) string { return wire.CallKeyOf(ctx) }
 
 // ClearReminder ends one of [Reminders]: a durable call that can never succeed, for example. Once it has returned nil, no

@@ -25,7 +25,7 @@ type keeper[T any] = wire.Keeper[T]
 // The silo loads it before the grain's first turn, and before OnActivate. If that fails, so does the call, with an
 // [ErrNotExecuted]. T must be a type that grainc can encode. Embed [Unknown] in structs that are kept for long.
 //
-// Where it is kept, and when a save is durable, says the silo's Config.States (package grains/state). By default that
+// The silo's Config.States (package grains/state) says where it is kept, and when a save is durable. By default that
 // is the replicated log, and Save returns when a majority of the silos has it on disk.
 //
 // With //grain:expire 30m at the field, silos clear it so long after its last save.

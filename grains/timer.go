@@ -63,6 +63,7 @@ func After(g Implementation, delay time.Duration, f func(context.Context) error,
 	return begin(g, fmt.Sprintf("After(%v)", delay), delay, 0, f, options)
 }
 
+// begin starts a timer at the grain's activation. If every is 0, the timer ticks once.
 func begin(g Implementation, name string, after, every time.Duration, f func(context.Context) error, options []TimerOption) (*Timer, error) {
 	var traits wire.Traits
 	for _, o := range options {

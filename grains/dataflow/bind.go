@@ -14,6 +14,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// The process of a Bind has one long run. Two goroutines watch the view and the set, and keep the elements in which the two
+// differ (difference). The run's own goroutine checks those against the view, and writes them to the set. It repeats a write
+// whose effect has not shown after bindAgain.
+
 // Bind declares a process that keeps a set equal to the output of a node. The output is then stored and replicated like any
 // variable. Bind owns the set: it undoes what others write there. It costs O(change), and holds a copy of both on its silo.
 // While the node lacks variables that are out of reach, the set keeps its last value.
@@ -46,6 +50,8 @@ type difference[E comparable] struct {
 	changed chan struct{} // one: that there is something is enough
 }
 
+// add takes a change of the view (side 0) or of the set (side 1). The surplus of the elements in plus rises by one, and that
+// of those in minus falls.
 func (d *difference[E]) add(side int, plus, minus []E) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -67,7 +73,8 @@ func (d *difference[E]) add(side int, plus, minus []E) {
 	}
 }
 
-// take returns what is due, or with all the whole difference.
+// take returns the differences that were not written yet or, with all, every difference. It returns none until both watches
+// have told their first change.
 func (d *difference[E]) take(all bool) (add, remove []E) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -129,7 +136,8 @@ func bind[E comparable](ctx context.Context, view *View[E], set *variable.SetHan
 	}
 }
 
-// confirmed returns the changes that the view asks for now. Its watch lags, and may tell of a time when it was not whole.
+// confirmed keeps only the additions and removals that agree with the view as it is now. The watch lags, and may tell of a
+// time when the view lacked variables that were out of reach.
 func confirmed[E comparable](ctx context.Context, view *View[E], add, remove []E) (_, _ []E, err error) {
 	if len(add)+len(remove) > 0 {
 		err = view.use(ctx, func(m viewCopy) {

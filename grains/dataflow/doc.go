@@ -79,3 +79,20 @@
 //     the ledger has them twice. Give that kind state.Ledger with state.ByKind, or move it.
 //   - If another program changes a value at the provider, the row changes when the grain is next loaded.
 package dataflow
+
+// For maintainers. This package declares processes and reads views. Package dataflow/host runs both on silos and
+// clients, behind wire.Engine. Optional abilities of an engine or a copy are found by type assertion.
+//
+//	view.go, group.go, page.go   read a view: all of it, the rows of one key, or a sorted page
+//	process.go                   declares a process as a wire.ProcessKind
+//	invariant.go, trigger.go     processes that run an action, and store what they have done through wire.Fenced
+//	bind.go, move.go             processes that keep one variable in step with a view, or with another variable
+//
+// Terms:
+//
+//   - A run is one call of a process's function for one key. A Turn is where the run reads and writes.
+//   - A Rule is the declaration of a process. It has nothing to do with permissions.
+//   - A crossing is one occasion on which the variable of an invariant reaches its threshold.
+//   - A record is what a process stores for one key, so that another silo can go on from there.
+//   - A view is whole if no variable of its sources is out of reach.
+//   - A novelty is the part of a delta that was new to a replica.

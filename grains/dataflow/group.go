@@ -47,6 +47,7 @@ func (g *Group[K, E]) view(ctx context.Context) (context.Context, *View[flow.Ent
 	return wire.WithGroup(ctx, g.ID().Kind()), &View[flow.Entry[K, E]]{g.engine, g.spec.Name, whole}
 }
 
+// own returns the values of the entries that have the group's key.
 func (g *Group[K, E]) own(entries []flow.Entry[K, E]) (values []E) {
 	for _, e := range entries {
 		if e.Key == g.key {

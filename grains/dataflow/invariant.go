@@ -10,6 +10,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// An invariant is a process for each key of a family. Each run reads the variable's amount and the threshold, and compares
+// them with the key's stored record (crossings). A new crossing is saved as pending, then the action runs, and then the
+// record is saved as done. A silo that takes the key over finds a pending crossing, and runs its action again.
+
 // Limit is what can be the threshold of an invariant: a constant, one register for all keys, or a register for each key. A
 // register that was never set is never reached.
 type Limit[K comparable] interface {
@@ -65,11 +69,12 @@ func Invariant[K comparable, H variable.Growing, L Limit[K]](name string, of var
 // limit is a threshold as it was read.
 type limit struct {
 	set     bool
-	deleted bool // its register is, so a crossing may be pending although it is not set
+	deleted bool // the register is deleted, so a crossing may be pending although the threshold is not set
 	n       uint64
 	written int64 // the timestamp of its register; 0: it is a constant
 }
 
+// limitOf returns a function that reads the threshold of a key.
 func limitOf[K comparable, L Limit[K]](threshold L, t *Turn, k K) func(context.Context) (limit, error) {
 	var register *variable.RegisterHandle[uint64]
 	switch l := any(threshold).(type) {
@@ -92,8 +97,8 @@ func limitOf[K comparable, L Limit[K]](threshold L, t *Turn, k K) func(context.C
 	}
 }
 
-// enforce finishes a crossing that has begun, and then records and runs the next one if that is due. Act gets only the end
-// of the ID.
+// enforce runs the action of a pending crossing. Then it records and runs the next crossing, if one is due. The ID that act
+// gets is only the suffix: act puts the name, the key and the number before it.
 func enforce(ctx context.Context, f wire.Fenced, amount uint64, read func(context.Context) (limit, error), act func(Crossing) error) error {
 	l, err := read(ctx)
 	if err != nil || !l.set && !l.deleted {
@@ -154,7 +159,7 @@ func (r crossings) after(amount uint64, l limit) crossings {
 	case l.written != 0 && l.written < r.written:
 	case amount >= l.n && (!r.reached || l.n > r.threshold):
 		return crossings{r.number + 1, amount, l.n, l.written, true, true, ""}
-	case amount < l.n && r.reached && l.written != 0: // two builds may differ in a constant, and take turns
+	case amount < l.n && r.reached && l.written != 0: // not for a constant: two builds may differ in it, and own the key in turn
 		r.written, r.reached = l.written, false
 	}
 	return r

@@ -17,6 +17,11 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// A move is a process that copies the changes of an old variable to a new one of another type. It keeps a copy of the old
+// variable as far as that is carried over. Each run reads what the copy lacks, and carries it over in steps. Move has one
+// long run that waits for changes (follow), and MoveEach a run for each change of a key (once). move_progress.go has the
+// steps and their stored record, and variable.Carrier converts a delta into writes.
+
 // Move declares a process that carries a variable over to one of another type: what it holds, and all that is written there
 // later, removals too. convert is given each element, as graphs see it: that of a set, a flow.Entry of a map, the value of a
 // register or a counter. It must be pure, and stay the same for as long as the move is declared.
@@ -91,7 +96,8 @@ func (m *move) once(ctx context.Context, t *Turn) error {
 	})
 }
 
-// follow carries over a single variable, and then each of its novelties.
+// follow carries over a single variable, and then waits for its changes and carries each over. It returns only with an
+// error.
 func (m *move) follow(ctx context.Context, t *Turn) error {
 	return m.run(ctx, t, func(p *progress) error {
 		for tail := (wire.Tail{}); ; tail.Novelties = nil {

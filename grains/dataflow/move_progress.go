@@ -14,15 +14,17 @@ import (
 	"github.com/martinelli-go/martinelli/txn"
 )
 
-// The record of a move has the deltas of the old variable that were carried over. Their join is a state that only grows, so a
-// replica that lags takes nothing back, and a change that was carried over is never news again. A list of the carried
-// elements would not do: it cannot tell a removal from a replica that lags.
+// This file has the stored progress of a move (move.go), which makes sure that each change is carried over once. The record
+// is a set of package record. It has the deltas of the old variable that were carried over, and one head, which names the
+// last step. The join of the deltas is a state that only grows. So reading a replica that lags undoes nothing, and a change
+// that was carried over never looks new again. A list of the carried elements would not do: it cannot tell a removal from a
+// replica that lags.
 //
-// A step adds one delta, in an atomic block that also makes its writes. Writes with fixed times follow the block instead, and are
-// repeated until a second block has noted them. Each block replaces the head of the record, and fails if that is not the one
-// that it knows. So two silos that both run the move cannot make one step twice.
-//
-// An entry is a mark, the number of its step in 16 hex digits, and for a delta its bytes. These are stored.
+// A step adds one delta, in an atomic block that also makes its writes to the new variable. Writes with fixed times follow
+// the block instead, and are repeated until a second block has noted them. Each block replaces the head, and fails if the
+// head is not the one that this silo knows. So two silos that both run the move cannot make one step twice.
+
+// An entry of the record is a mark, the number of its step in 16 hex digits, and for a delta its bytes. These are stored.
 const (
 	markDelta   = "="
 	markHead    = "+"
@@ -40,14 +42,14 @@ type progress struct {
 	engine wire.Engine
 	from   wire.ID
 	record *variable.SetHandle[string]
-	piece  int
+	piece  int // the most bytes of one step's delta
 
-	head    string // "" before the first step
+	head    string // "" before the first step // the entry of the head; "" before the first step
 	step    int64
 	pending []byte   // the delta of the head's step, if its writes are not noted yet; the copy lacks it
-	deltas  []string // entries
+	deltas  []string // the record's entries that are deltas
 	bytes   int      // of those
-	roomFor int      // bytes, before it is looked at whether they are worth compacting
+	roomFor int      // compact does nothing until bytes exceeds this
 }
 
 // recordName takes the place of a process's name in the keys of records. So a move that is renamed does not begin again.
@@ -103,6 +105,7 @@ func stepOf(entry string) (int64, error) {
 	return step, nil
 }
 
+// keep notes that the record has an entry with a delta.
 func (p *progress) keep(entry string) {
 	p.deltas, p.bytes = append(p.deltas, entry), p.bytes+len(entry)+entryCost
 }
@@ -114,7 +117,7 @@ func (p *progress) lacks(ctx context.Context, e wire.Engine) (pieces iter.Seq[[]
 	return pieces, errors.Join(err, wrong)
 }
 
-// divide returns novelties of the old variable in pieces.
+// divide joins new deltas of the old variable, and returns the result in pieces of one step each.
 func (p *progress) divide(novelties [][]byte) (iter.Seq[[]byte], error) {
 	k, _ := p.engine.Hosted(p.from.Kind())
 	sum := k.Variable().Lattice.New()
@@ -139,7 +142,7 @@ func (p *progress) resume(ctx context.Context) error {
 	return p.finish(ctx, write)
 }
 
-// carry makes a step for each piece that is news.
+// carry makes a step for each piece that the copy lacks.
 func (p *progress) carry(ctx context.Context, pieces iter.Seq[[]byte]) error {
 	for piece := range pieces {
 		if p.Copy.Covers(piece) {
@@ -152,6 +155,8 @@ func (p *progress) carry(ctx context.Context, pieces iter.Seq[[]byte]) error {
 	return p.compact(ctx)
 }
 
+// advance makes one step: it joins a delta into the copy, records the delta, and writes its consequences to the new
+// variable.
 func (p *progress) advance(ctx context.Context, delta []byte) error {
 	p.step++
 	write, err := p.Take(delta, p.step)
@@ -197,6 +202,7 @@ func (p *progress) commit(ctx context.Context, mark string, add, remove []string
 	return err
 }
 
+// checkHead returns errOvertaken if the record's head is not the one that p knows.
 func (p *progress) checkHead(ctx context.Context) (err error) {
 	var same bool
 	if p.head != "" {

@@ -50,7 +50,7 @@ func Trigger[H any](name string, of variable.Var[H], action func(ctx context.Con
 	return r
 }
 
-// siloTurn is the engine of a turn on a silo.
+// siloTurn is what triggers and invariants need of a Turn's engine. Package dataflow/host implements it on silos.
 type siloTurn interface {
 	wire.Fenced
 	// Align returns the hash of a state of the variable that all replicas that are up have. It includes this silo's copy.
@@ -80,7 +80,7 @@ func trigger(ctx context.Context, t *Turn, id wire.ID, act func(grains.Caller) e
 		return err
 	}
 	caller := wire.NewCaller(silo.Caller()) // from here on, waiting takes no worker from other keys
-	// The copy here may be behind the record. And a grain that read a replica without the change would never hear of it again.
+	// Align first: this silo's copy may be behind the record, and the action must not read a replica that lacks the change.
 	if now.hash, now.absent, err = silo.Align(ctx, id); err != nil || last.covers(now) || silo.IsDeleted(id) {
 		return err
 	}

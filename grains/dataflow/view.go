@@ -44,7 +44,8 @@ type View[E any] struct {
 	whole  bool // reads fail while variables of its sources are out of reach
 }
 
-// wholeReader is the engine of a process on a silo. What it writes must not take out of reach for empty.
+// wholeReader marks the engine of a process on a silo. Its reads of a view fail while variables are out of reach, because
+// the process would otherwise store that their elements are gone.
 type wholeReader interface{ ReadsWhole() }
 
 // localReader is the engine of a device that computes all views from the variables that it holds.
@@ -55,12 +56,13 @@ func isLocal(e wire.Engine) bool {
 	return local
 }
 
-// barrable is the engine of a client, whose cluster another may replace.
+// barrable is the engine of a client. The context of UntilBarred ends with wire.ErrOtherCluster if another cluster has
+// replaced the client's.
 type barrable interface {
 	UntilBarred(ctx context.Context) (_ context.Context, done func())
 }
 
-// wholeCopy is a copy that knows whether it lacks what is out of reach.
+// wholeCopy is a copy of a view whose UseWhole fails while variables of its sources are out of reach.
 type wholeCopy interface {
 	UseWhole(use func(materialized any)) error
 }
@@ -174,6 +176,7 @@ type viewCopy interface {
 	Narrowed(prefix string) iter.Seq[any]
 }
 
+// use is useCopy for this view. It first checks that the node's view of that name has elements of type E.
 func (v *View[E]) use(ctx context.Context, use func(viewCopy)) error {
 	if kind, _ := v.engine.Hosted(v.name); kind.Node() != nil {
 		if _, ok := wire.NodeCodec[E](kind); !ok {

@@ -11,6 +11,11 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
+// This file has the path of every call through one activation. Host.try calls run on the goroutine that has brought the
+// call. run makes the turn, looks for a cycle (reenter.go), takes room from the limits, and waits at the gate (enter.go).
+// perform then checks that the silo may serve the grain, activates the grain if needed, and calls the method. It checks
+// again before the reply leaves (ownership.go).
+
 // activation is one grain in memory. It is the wire.Activation through which the grain's code reaches its silo. Its
 // gate and its states own what changes. Its own methods take a call through them, and through the parts of the host.
 //
@@ -59,20 +64,20 @@ type request struct {
 	method wire.Handler
 	name   string
 	traits wire.Traits
-	what   runner
-	size   int // of the arguments, if they came encoded
+	what   runner // calls the method with the arguments
+	size   int    // of the arguments, if they came encoded
 
 	root     wire.BlockID // the id of the call from outside
 	after    uint32       // how many attempts root had before it was retried
 	indirect bool         // root is not this call, but one that has led to it
 	retry    bool         // it was made before under the id root, so its outcome is asked for first
-	reply    []byte       // of a block that it had begun then, and that has committed
+	reply    []byte       // for a retry: the stored reply of the block that the call has committed before
 	answered uint64       // link.CallRequest.Answered
 
-	local        bool // made in this process, so its block has to note the grain as a participant
+	local        bool // made in this process, so the grain must be added to the participants of its block
 	internal     bool // made by the host for its own ends: interceptors and limits do not apply
 	withoutGrain bool // the grain is not activated for it
-	mayDivert    bool // it does not wait for a slow method: see secondary
+	mayDivert    bool // if a slow method has the turn, it goes to the secondary activation
 	diverted     bool // it runs at the secondary activation
 
 	// admitted is called when the call has the turn or waits for it. It is set for one-way calls from other nodes.
@@ -135,11 +140,11 @@ func (a *activation) run(ctx context.Context, r *request) (verdict, error) {
 	if _, ok := r.what.(*timer); ok || r.withoutGrain {
 		t.traits |= housekeeping
 	}
-	back, err := a.findReentry(t, r)
+	reentered, err := a.findReentry(t, r)
 	if err != nil {
 		return notRun, err
 	}
-	if r.mayDivert = a.mayUseSecondary(r, back); r.mayDivert && (a.hasSlowTurn() || a.hasUsedSecondary(r)) {
+	if r.mayDivert = a.mayUseSecondary(r, reentered); r.mayDivert && (a.hasSlowTurn() || a.hasUsedSecondary(r)) {
 		return notRun, errSlowTurn
 	}
 	if err := a.host.limits.admit(s, a.id(), r); err != nil {
@@ -150,7 +155,7 @@ func (a *activation) run(ctx context.Context, r *request) (verdict, error) {
 	if a.joinsStream(t, r) {
 		defer t.finish()
 	} else {
-		if inside, err = a.enter(ctx, t, back, r); err != nil {
+		if inside, err = a.enter(ctx, t, reentered, r); err != nil {
 			return notRun, err
 		}
 		defer a.leave(t)
@@ -158,7 +163,7 @@ func (a *activation) run(ctx context.Context, r *request) (verdict, error) {
 	return a.perform(t, r, inside)
 }
 
-// perform runs a call that has the turn. Its results are those of run.
+// perform runs a call that has the turn. inside is the result of enter. The results are those of run.
 func (a *activation) perform(t *turn, r *request, inside bool) (verdict, error) {
 	// The standing is read after the call has the turn. Seal looks at the turns after its silo has published the sealed
 	// standing. So either Seal sees this turn, or the turn is refused here.

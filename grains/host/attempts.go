@@ -12,6 +12,11 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
+// This file is the participant's side of atomic blocks. A call in a block joins its attempt to the attemptTable (enter.go),
+// and each read and write is added to the attempt's record for that activation (state.go). The records go back to the
+// coordinator with the replies. The coordinator's notices come to tell, which applies them to each visited activation, and
+// so frees its lock. monitor.go asks about attempts whose notices do not come.
+
 // attemptTable knows the attempts of atomic blocks that have come to this silo, until their outcome is known. It
 // records what each has read and written at each activation, and takes the coordinator's notices to those activations.
 // Its lock is never held while another is taken.
@@ -20,7 +25,7 @@ type attemptTable struct {
 	faults *faults
 	table  *table // numbers the visits
 	lines  *lines
-	epoch  uint64 // sets the numbers of visits here apart from those of all other hosts
+	epoch  uint64 // random; added to the numbers of visits, so that they differ from those of other hosts
 
 	mu       sync.Mutex
 	attempts map[commit.Attempt]*attempt
@@ -28,7 +33,7 @@ type attemptTable struct {
 	// of its attempt's end, and must not take what nobody would release.
 	over        link.Ended[string]
 	closed      bool // the host has ended: no attempt is let in
-	cachedBytes int  // what snapshot reads take of cacheBytes
+	cachedBytes int  // of the values that snapshot reads have cached; at most cacheBytes
 
 	spare []*attempt // cleared, and used again while they are in the processor's caches
 }
@@ -40,9 +45,9 @@ const maxSpareAttempts = 256
 type attempt struct {
 	coordinator string
 	visits      []*visit
-	first       visit // room for the first of them
-	room        [2]*visit
-	planned     bool // it may stand in lines
+	first       visit     // storage for the first visit, which saves an allocation
+	room        [2]*visit // likewise, the first backing array of visits
+	planned     bool      // it has a plan, and may be in the lines of grains
 	submitted   bool
 	wounded     bool      // an older block needs what it holds here
 	asked       bool      // a question about it is on its way to its coordinator
@@ -56,7 +61,7 @@ type attempt struct {
 type visit struct {
 	at       *activation
 	record   commit.Record
-	reported bool
+	reported bool // the record has been given to the attempt's branch
 }
 
 // expect notes an attempt that may be wounded here though it has visited no grain.
@@ -66,8 +71,8 @@ func (p *attemptTable) expect(a commit.Attempt, coordinator string) {
 	p.get(a, coordinator)
 }
 
-// plans notes an attempt that stands in lines. It returns false if the attempt is over.
-func (p *attemptTable) plans(a commit.Attempt, coordinator string) bool {
+// addPlanned notes an attempt that has entered the lines of grains. It returns false if the attempt is over.
+func (p *attemptTable) addPlanned(a commit.Attempt, coordinator string) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.isOver(a, coordinator) || p.closed {
@@ -77,6 +82,7 @@ func (p *attemptTable) plans(a commit.Attempt, coordinator string) bool {
 	return true
 }
 
+// isOver says whether that coordinator is known to have aborted the attempt. p.mu is held.
 func (p *attemptTable) isOver(a commit.Attempt, coordinator string) bool {
 	by, over := p.over.Get(a)
 	return over && by == coordinator
@@ -147,7 +153,7 @@ func (p *attemptTable) visit(t *attempt, at *activation) *visit {
 	// If an attempt was taken for lost and comes back, what it did here before is forgotten. Its coordinator sees that,
 	// because the visit has another number.
 	number := p.epoch
-	if !p.faults.oneStay.On() {
+	if !p.faults.reuseVisitNumber.On() {
 		number += uint64(p.table.number(at.shard))
 		p.table.shards[at.shard].visits.Add(1)
 	}
@@ -161,7 +167,7 @@ func (p *attemptTable) visit(t *attempt, at *activation) *visit {
 }
 
 var (
-	// errOver: what an attempt does here counts no more, and what it did here before may be lost.
+	// errOver: the attempt has ended on this silo. What it did here before may be forgotten, so it must not commit.
 	errOver = fmt.Errorf("the atomic block's attempt is over here: %w", wire.ErrAborted)
 	// errTwoVersions: the attempt has seen another version of the state, and may have computed something from it.
 	errTwoVersions = fmt.Errorf("the state has changed under the atomic block: %w", wire.ErrAborted)
@@ -265,6 +271,8 @@ func (p *attemptTable) coordinates(addr string, a commit.Attempt) bool {
 // Tell takes a coordinator's notice about an attempt. A notice may come more than once.
 func (h *Host) Tell(n link.Notice) { h.attempts.tell(n) }
 
+// tell applies a notice. It updates the attempt's entry under p.mu. Then, without that lock, it gives the notice to each
+// activation that the attempt has visited, and takes a planned attempt out of the lines.
 func (p *attemptTable) tell(n link.Notice) {
 	p.mu.Lock()
 	t := p.attempts[n.Attempt]
@@ -321,9 +329,9 @@ func (p *attemptTable) close() {
 	}
 }
 
-// overdue returns the attempts of which nothing was heard since that time and that are to be asked about, those whose
-// coordinators have not answered, and those that were wounded and are still here: the notice may have been lost. Each
-// comes with the address of its coordinator.
+// overdue returns three sets of attempts, each with the address of its coordinator. Nothing was heard of the silent ones
+// since that time, and the caller must ask about them. The coordinators of the missed ones have left a question unanswered.
+// The wounded ones are still here, so the wound or the notice may have been lost.
 func (p *attemptTable) overdue(since time.Time) (silent, missed, wounded map[commit.Attempt]string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

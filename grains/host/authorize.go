@@ -11,8 +11,11 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// Client is who has sent a call from outside the silos, as its connection has shown. This file checks what such a
-// caller may do.
+// This file checks the calls that come from other nodes, before they ask for a turn (see serve.go). The silo that a client
+// sends a call to overwrites the call's origin, and checks that its ids are the client's. The silo that has the grain asks
+// Config.Authorize.
+
+// Client is the sender of a call from outside the silos, as its connection identifies it.
 type Client struct{ Addr, Principal string }
 
 // setOrigin notes who has made a call. It overwrites what a client claims about that, and about grains that call or wait.
@@ -44,7 +47,7 @@ func (h *Host) authorize(ctx context.Context, req *link.CallRequest, kind wire.K
 	if req.Origin == link.OriginUnsaid && byGrain {
 		return nil, nil
 	}
-	// If the slot moves, the call goes on, although no turn will begin. So the remaining turns learn who waits for them.
+	// If the slot is moving, the call still goes to the gate, so that its block can wound the younger blocks there.
 	if _, refused := h.ownership.grantFor(req.To); refused != nil && !isMoving(refused) && !h.isWorker(req.To) {
 		return nil, refused
 	}

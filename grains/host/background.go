@@ -13,9 +13,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// Background work is the ticks of reminders, durable calls and events: see wire.InBackground. Each delivery is a try.
-// Tries may take hours, so those of other silos have room of their own, apart from the limits of calls. A silo bounds
-// its own tries where it makes them.
+// This file has the receiving side of background work: the ticks of reminders, durable calls and events (see
+// wire.InBackground). Each delivery is a try. In the try's turn, runBackground checks that the work is still wanted, and
+// runs the method under its timeout. Tries may take hours, so those from other silos have limits of their own
+// (backgroundTries), apart from the limits of calls. A silo bounds its own tries where it makes them.
 
 // Work is what a host asks of the silo's background work.
 type Work interface {
@@ -45,6 +46,7 @@ type backgroundTries struct {
 	order     []durableCall // oldest first
 }
 
+// methodOf names a method by the kind of its grain and its number.
 type methodOf struct {
 	kind   string
 	number uint32
@@ -84,6 +86,7 @@ func (b *backgroundTries) enter(req *link.CallRequest, size, room int) (leave fu
 	}, true
 }
 
+// succeed remembers a durable call that has succeeded, and forgets the oldest beyond rememberedCalls.
 func (b *backgroundTries) succeed(k durableCall) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -158,9 +161,9 @@ func (a *activation) runBackground(t *turn, impl any, r *request) error {
 
 var errTimeout = fmt.Errorf("the method's time is over: raise it with //grain:timeout: %w", context.DeadlineExceeded)
 
-// isWanted says whether the reminder of a try is still there. Without a secondary activation, a grain's own reminders
-// change only in its turns, so the activation may know. If it says no, a block confirms that, because the change may
-// yet be undone.
+// isWanted says whether the reminder or durable call of a try is still stored. Without a secondary activation, a grain's own
+// reminders change only in its turns, so the activation's copy may answer. If the copy lacks the reminder, a block confirms
+// that, because the removal may yet be undone. Without a usable copy, Config.Work is asked.
 func (a *activation) isWanted(t *turn, impl any, b wire.Background) (bool, error) {
 	var has, known bool
 	a.gate.lock()

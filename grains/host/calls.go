@@ -20,7 +20,7 @@ var errEnded = errors.New("the activation ended before the call's turn")
 
 // Call runs a call that is made in this process: here if this silo holds the grain, else through the router.
 func (h *Host) Call(ctx context.Context, to wire.ID, inv wire.Invocation, root wire.BlockID, retry bool) error {
-	if from := turnOf(ctx); from != nil { // the silo's own Caller, in a grain's turn
+	if from := turnOf(ctx); from != nil { // a grain uses the silo's Caller in its turn
 		return from.activation.call(ctx, to, inv, root, retry)
 	}
 	return h.call(ctx, nil, to, inv, root, retry)
@@ -150,7 +150,7 @@ func (h *Host) try(ctx context.Context, to wire.ID, kind *wire.GrainKind, r *req
 		return nil, notRun, crowded
 	}
 	if kind.ChoosesSlot() {
-		if refused := h.place(ctx, to, kind); refused != nil {
+		if refused := h.ensureSlot(ctx, to, kind); refused != nil {
 			return nil, notRun, refused
 		}
 	}
@@ -222,8 +222,8 @@ func (h *Host) afterNotRun(a *activation, err error) error {
 	return errEnded
 }
 
-// awaitSuccessor waits until another activation may take the place of one that ends, here or elsewhere. It waits only
-// briefly: each new try of the call tells the remaining turns who waits for them.
+// awaitSuccessor waits until an activation that ends is gone, or its slot has moved. It waits for 50 milliseconds at most,
+// because each new try of a block's call wounds the younger blocks that keep the activation from ending.
 func (h *Host) awaitSuccessor(ctx context.Context, a *activation) {
 	ctx, cancel := context.WithTimeout(ctx, 50*time.Millisecond)
 	defer cancel()
@@ -246,8 +246,8 @@ func (h *Host) awaitSuccessor(ctx context.Context, a *activation) {
 	}
 }
 
-// cause says what is known of a retried call whose outcome could not be looked up because of err. That the look-up was
-// not executed says nothing of the call.
+// cause returns the error for a retried call whose outcome could not be looked up because of err. That is mostly
+// wire.ErrUnknown: even if the look-up was not executed, the call itself may have run.
 func cause(err error) error {
 	for _, known := range []error{wire.ErrReplyLost, wire.ErrAborted} {
 		if errors.Is(err, known) {

@@ -12,7 +12,7 @@ import (
 // OnDeactivate itself, and runs OnDeactivate on a few other goroutines. pressure.go ends grains sooner if memory is
 // short.
 
-// deactivators is how many idle grains are told of their end at one time.
+// deactivators is how many idle grains run OnDeactivate at one time.
 const deactivators = 32
 
 // idleAfter is how long a grain of the kind stays without calls.
@@ -62,14 +62,16 @@ func (h *Host) collect(every time.Duration) {
 			h.collectIdle()
 		case <-short:
 			backoff.Align(memory, memoryEvery)
-			h.relieve(liveHeap())
+			h.freeMemory(liveHeap())
 		}
 	}
 }
 
+// collectIdle walks the table once, and deactivates the grains that have been idle for their time. Then it tries again those
+// whose timers were in the way before.
 func (h *Host) collectIdle() {
 	now := h.now()
-	h.table.eachPausing(10*time.Millisecond, func(a *activation) bool { // nobody waits for it
+	h.table.eachPausing(10*time.Millisecond, func(a *activation) bool { // long pauses: nobody waits for this walk
 		if since := now - h.idleAfter(a.kind); a.gate.unusedFor(now) >= now-since && h.retire(a, since, "idle") {
 			h.counts.idle.Add(1)
 		}
@@ -130,7 +132,7 @@ func (h *Host) discard(a *activation, why string) {
 }
 
 func (h *Host) logDeactivated(a *activation, why string) {
-	if h.Logger.Enabled(h.life, slog.LevelDebug) { // the text of its name is not free
+	if h.Logger.Enabled(h.life, slog.LevelDebug) { // formatting the id has a cost
 		h.Logger.Debug("deactivated", slog.String("grain", a.id().String()), slog.String("why", why))
 	}
 }

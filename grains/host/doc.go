@@ -2,6 +2,9 @@
 // keeps their transactional state on behalf of atomic blocks.
 // It is an engine, and not for applications: see docs/stability.md.
 //
+// A silo makes one [Host] each time that it joins the cluster. Generated code reaches it through the interfaces of package
+// wire. Package txn/host coordinates the blocks ([Coordinator]), and package link carries calls between nodes.
+//
 // # Terms
 //
 //   - An activation is one grain in memory. A turn is one call at an activation. "The turn" is also the right to
@@ -16,6 +19,19 @@
 //   - The root of a call is the call from outside the grains that has led to it. A block takes its id from there, so
 //     that a repeated call is the same block.
 //   - A notice (link.Notice) is a coordinator's message that an attempt is submitted, committed or aborted.
+//   - A plain call is one outside of blocks. The opener of a block is the turn in which the block begins.
+//   - The turnstile (commit.Turnstile) is the state machine that grants the turn of one grain, and the lock of its
+//     transactional state. The gate wraps it with a mutex and with waiting goroutines.
+//   - A visit is what one attempt has read and written at one activation. Its record goes to the coordinator.
+//   - A cell is one field of transactional state. A draft is an attempt's changed value of it. A version is named after
+//     the attempt that wrote it, and is tentative until the outcome of that attempt is known.
+//   - A plan lists the grains that a block will call. The line of a grain is its queue of planned attempts.
+//   - Names with Pass in packages commit and link mean early lock release, and names with Cut mean snapshot reads.
+//   - Background work is the ticks of reminders, durable calls and events. A try is one delivery of such work.
+//   - A stream, in the names of this package, is an open iterator. A worker is a stateless worker.
+//   - Package view, and Config.Views, are the membership. Views.Lull pauses periodic work during an idle period.
+//   - To seal a slot is to let no new turn begin there, before the slot moves to another silo.
+//   - The switches in faults turn safety checks off. Only tests set them.
 //
 // # Parts
 //
@@ -30,7 +46,7 @@
 //	handovers        the memory of grains that are moving here
 //	backgroundTries  the tries of background work that other silos wait for
 //	timers, observerTable, endWaits
-//	                 what so few activations have that they have no field for it
+//	                 side tables for what few activations have, to save a field in each
 //
 // An activation has two parts:
 //
@@ -48,7 +64,7 @@
 // durable state, and calls OnActivate. A waiting call holds nothing but its goroutine.
 //
 // A call is refused before it waits if Config.Queue others wait at its grain, or the silo has too many calls or bytes.
-// Calls that grains make have the silo's room once more, so that what has begun can end. A call without a deadline
+// For calls that grains make the silo's limits are doubled, so that running turns can end. A call without a deadline
 // waits for link.DefaultTimeout at most. Only a call that waits pays for that timer.
 //
 // # Turns that are shared or given up
@@ -91,14 +107,14 @@
 // # Iterators
 //
 // An iterator is made of ordinary calls. Each pull is a turn in which the method goes on for one batch, on a goroutine
-// of its own. If the method is still at work when the pull is answered, it keeps the turn until it stands still in its
+// of its own. If the method is still at work when the pull is answered, it keeps the turn until it waits in its
 // yield. Until then the next pulls need no turn. An iterator that nobody reads is ended in a turn that the host takes
 // for that. All are ended after the activation's last turn, before OnDeactivate.
 //
 // # One-way calls
 //
-// A silo's one-way calls to one grain stand in a queue, and one goroutine makes them. If one of them waits on its
-// context, or the others have stood for the tuning value TrayTime, each gets a goroutine and waits at the grain. Until
+// A silo's one-way calls to one grain wait in a queue, and one goroutine makes them in order. If the running call waits on
+// its context, or the others have waited for the tuning value TrayTime, each gets a goroutine and waits at the grain. Until
 // then other calls overtake them, and they count only against the bound of the link.Outbox, not against Config.Queue
 // and Config.Calls. Calls of readonly and reentrant methods, of iterators and of stateless workers each get a goroutine
 // at once. [Host.Stop] gives one-way calls half of its time.
@@ -117,7 +133,7 @@
 // # Placement
 //
 // A grain's slot is the hash of its id, or of one field of its key with //grain:group. With //grain:place local or
-// least-loaded, the first silo that sees a call records a slot in the ledger, and the first record wins (place.go). A
+// least-loaded, the first silo that sees a call records a slot in the ledger, and the first record wins (placement.go). A
 // record that never changes is right on every replica, and the slot's lease and fencing token guard the grain. A new
 // choice at each activation would need a lease for each grain.
 //
@@ -130,7 +146,7 @@
 // OnDeactivate has returned. If the silo has lost the slot, the turns are fenced, and OnDeactivate is not called.
 //
 // A slot is sealed before it moves ([Host.Seal]). No new turn begins there, with one exception: while turns are left,
-// the call of a block is let in if that is older than a block that was opened there, so that both can end. A turn that
+// the call of a block is let in if its block is older than one that was opened there, so that both can end. A turn that
 // takes longer than Config.FinishWithin is fenced. A slot that moves only because of load is paused first
 // ([Host.Rest]).
 //

@@ -11,6 +11,11 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// This file talks to the provider of durable state. An activation calls load in its first turn, and store for each Save or
+// Clear, after the checks in saves.go. A save is a compare-and-swap on the stored version. If a save fails with an unknown
+// outcome, the field's version is in doubt, and the next save loads the version first. If the provider reports a newer
+// fencing token or another version, the activation ends.
+
 // durableStates loads and saves the durable state of grains (grains.State and journals) through Config.States. Each
 // save names the version that it replaces, and the fencing token of the activation. So the provider refuses an
 // activation that was replaced.
@@ -26,7 +31,7 @@ type stateOwner interface {
 	owner() states.Owner
 	mayContinue(ctx context.Context) error
 	afterWait(ctx context.Context, err error) error
-	// drop ends it if the provider knows a successor, and Deactivate if the stored value has changed.
+	// drop ends the activation if the provider knows a newer one. Deactivate ends it if the stored value has changed.
 	drop(why error)
 	Deactivate()
 }
@@ -65,7 +70,8 @@ func (d *durableStates) load(ctx context.Context, a stateOwner, all []wire.Saved
 	return nil
 }
 
-// loadRest loads the records of a field that follow its first.
+// loadRest loads the further records of a field that has several, as a journal does. If the field has rebuilt its snapshot
+// meanwhile, loadRest saves that.
 func (d *durableStates) loadRest(ctx context.Context, a stateOwner, c wire.Continued) error {
 	for {
 		next := c.Next()
@@ -115,7 +121,8 @@ func (d *durableStates) store(ctx context.Context, a stateOwner, s wire.Saved, c
 	return a.afterWait(ctx, fmt.Errorf("saving state %s of %s: %w", s.Name(), a.id(), err))
 }
 
-// saveTries is how often a save is tried after one that was in doubt, which may still arrive meanwhile.
+// saveTries bounds the tries of a save whose version is in doubt. The earlier save may still arrive between the load and the
+// try.
 const saveTries = 3
 
 // save writes a value. If the field's version is in doubt, it loads that first.

@@ -21,19 +21,21 @@ import (
 // The leader holds the commit records of successors only for the tuning value OrderTime, 200 ms. So if a block goes on
 // for longer than that after such a call, it or its successors may have to run again.
 
-var errReleased = fmt.Errorf("the atomic block has come back to a grain that it had passed on to others: %w", wire.ErrAborted)
+var errReleased = fmt.Errorf("the atomic block has come back to a grain whose lock it had released early: %w", wire.ErrAborted)
 
-// callReturned frees the lock after a block's call of the grain, if the attempt can do without it. The gate is locked.
+// callReturned is called when a block's call leaves the grain. If the attempt has only read the grain and has
+// link.ModeLight, it frees the lock. It releases the lock of a writer early, if the call has succeeded, the attempt allows
+// it, and the turnstile or the plan agrees. The gate is locked.
 func (s *txnStates) callReturned(g *gate, lines *lines, grain wire.ID, t *turn) (wounds []commit.Attempt) {
 	attempt, mode := t.in.Holder.Attempt, t.in.Mode
-	pass := g.turnstile.Returned(attempt)
+	mayRelease := g.turnstile.Returned(attempt)
 	if mode&link.ModePlanned != 0 {
-		pass = t.state&nested == 0 && lines.returned(commit.Place{Attempt: attempt, Grain: grain})
+		mayRelease = t.state&nested == 0 && lines.returned(commit.Place{Attempt: attempt, Grain: grain})
 	}
 	switch drafted := s.drafted(g); {
 	case !drafted && mode&link.ModeLight != 0:
 		return g.signal(g.turnstile.Unlock(attempt))
-	case !drafted || !pass || mode&link.ModePass == 0 || !t.marks.has(succeeded):
+	case !drafted || !mayRelease || mode&link.ModePass == 0 || !t.marks.has(succeeded):
 		return nil
 	}
 	_, wounds = s.releaseEarly(g, grain, t.in)
@@ -42,13 +44,13 @@ func (s *txnStates) callReturned(g *gate, lines *lines, grain wire.ID, t *turn) 
 
 // releaseEarly makes an attempt's drafts the current versions and frees its lock, if the turnstile agrees. The gate is
 // locked.
-func (s *txnStates) releaseEarly(g *gate, grain wire.ID, in *link.Branch) (passed bool, wounds []commit.Attempt) {
+func (s *txnStates) releaseEarly(g *gate, grain wire.ID, in *link.Branch) (released bool, wounds []commit.Attempt) {
 	// Another goroutine of the attempt may use a state. After a deletion the next attempt would only wait for the outcome.
 	if s.any(func(c *cell) bool { return c.InUse() || c.deletes && c.dirty && c.owner == in.Holder.Attempt }) {
 		return false, nil
 	}
-	passed, out := g.turnstile.Pass(in.Holder.Attempt)
-	if !passed {
+	released, out := g.turnstile.Pass(in.Holder.Attempt)
+	if !released {
 		return false, nil
 	}
 	in.Passed(grain)
@@ -67,7 +69,7 @@ func (s *txnStates) releaseEarly(g *gate, grain wire.ID, in *link.Branch) (passe
 // releaseOwnEarly releases the lock of the grain in whose turn a planned block began, if the block has changed that
 // grain. The block's function goes on without the turn: to take it back between calls, it would have to wait for blocks
 // that wait for it. So the grain must have no field that another turn could change under the function.
-func (a *activation) releaseOwnEarly(t *turn, in *link.Branch) (passed bool) {
+func (a *activation) releaseOwnEarly(t *turn, in *link.Branch) (released bool) {
 	g := &a.gate
 	g.lock()
 	var wounds []commit.Attempt
@@ -75,14 +77,14 @@ func (a *activation) releaseOwnEarly(t *turn, in *link.Branch) (passed bool) {
 	alone := len(g.inside) == 1 && t.state&nested == 0 && t.opened.Load() == in
 	if by == in.Holder && alone && a.states.drafted(g) && in.Err() == nil && (onlyStates(g.impl) || a.host.faults.passFields.On()) {
 		g.turnstile.CloseBlock(t.call)
-		if passed, wounds = a.states.releaseEarly(g, a.id(), in); passed {
+		if released, wounds = a.states.releaseEarly(g, a.id(), in); released {
 			a.host.lines.returned(commit.Place{Attempt: in.Holder.Attempt, Grain: a.id()})
 		} else {
 			wounds = g.signal(g.turnstile.OpenBlock(t.call, in.Holder))
 		}
 	}
 	g.unlockAndWound(wounds)
-	return passed
+	return released
 }
 
 // onlyStates says whether a grain has no other fields than grains.Implements and txn.State.

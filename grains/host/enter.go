@@ -11,9 +11,13 @@ import (
 // This file takes a call into its turn, and out of it again. The activation's gate decides. These steps add what the host
 // knows: the call's block, the limits, and whether the silo still serves the grain.
 
-// enter waits until the call has the turn. Inside says that it may run where no new turn starts any more, as a part of
-// a turn that is under way may. A call that would wait where no turn may start is refused at once.
-func (a *activation) enter(ctx context.Context, t *turn, back reentry, r *request) (inside bool, err error) {
+// enter waits until the call has the turn. It adds a block's call to the attemptTable, and lets a planned one wait until it
+// is the first in the grain's line. It refuses a call that would have to wait, if the silo may not begin turns here or the
+// grain's queue is full. Then it asks the gate.
+//
+// Inside says that the call may run even where no new turn may start, as in a sealed slot. That holds for a call that is a
+// part of a running turn, and for one that [gate.goesAhead].
+func (a *activation) enter(ctx context.Context, t *turn, reentered reentry, r *request) (inside bool, err error) {
 	h, g := a.host, &a.gate
 	var by commit.Holder
 	if t.in != nil {
@@ -23,7 +27,7 @@ func (a *activation) enter(ctx context.Context, t *turn, back reentry, r *reques
 		if !a.isWorker() { // a worker has nothing to lock
 			by = holderOf(t.in, t.from != nil || len(t.chain) > 0)
 		}
-		if t.in.Mode&link.ModePlanned != 0 && back.within == 0 {
+		if t.in.Mode&link.ModePlanned != 0 && reentered.within == 0 {
 			h.lines.await(ctx, commit.Place{Attempt: t.in.Holder.Attempt, Grain: a.id()})
 		}
 	}
@@ -36,19 +40,19 @@ func (a *activation) enter(ctx context.Context, t *turn, back reentry, r *reques
 		}
 		g.lock()
 	}
-	inside = g.isPart(back)
+	inside = g.isPart(reentered)
 	if !inside && g.phase == serving && t.in == nil && !r.internal && g.fullOfEarlyTurns(h.Queue) {
 		g.unlock()
 		return false, h.limits.refuseAtGrain(a.id(), r)
 	}
-	if !inside && g.phase == serving && !g.turnstile.Passes(by, back.within, share) {
+	if !inside && g.phase == serving && !g.turnstile.Passes(by, reentered.within, share) {
 		g.unlock()
 		if _, err := a.mayBegin(h.Standing(), r.by, false); err != nil {
 			return false, err
 		}
 		g.lock()
-		inside = g.isPart(back)
-		if !inside && g.phase == serving && !r.internal && g.isFull(h.Queue) && !g.turnstile.Passes(by, back.within, share) {
+		inside = g.isPart(reentered)
+		if !inside && g.phase == serving && !r.internal && g.isFull(h.Queue) && !g.turnstile.Passes(by, reentered.within, share) {
 			g.unlock()
 			return false, h.limits.refuseAtGrain(a.id(), r)
 		}
@@ -58,7 +62,7 @@ func (a *activation) enter(ctx context.Context, t *turn, back reentry, r *reques
 		g.unlockAndWound(g.turnAway(by))
 		return false, errEnded
 	}
-	w, wounds := g.ask(t, by, back.within, share, inside, ahead)
+	w, wounds := g.ask(t, by, reentered.within, share, inside, ahead)
 	g.unlockAndWound(wounds)
 	if r.admitted != nil {
 		r.admitted()
@@ -66,7 +70,7 @@ func (a *activation) enter(ctx context.Context, t *turn, back reentry, r *reques
 	if w == nil {
 		return inside || ahead, nil
 	}
-	if err := a.awaitTurn(ctx, t, r, w, ahead, inside && back.within != 0); err != nil {
+	if err := a.awaitTurn(ctx, t, r, w, ahead, inside && reentered.within != 0); err != nil {
 		return false, err
 	}
 	return inside || ahead, nil
@@ -120,7 +124,7 @@ func (a *activation) leave(t *turn) {
 	}
 }
 
-// exit ends a turn.
+// exit ends a turn: it notes the use of the grain, lets the next call in, and may release the lock of the turn's block.
 func (a *activation) exit(t *turn) {
 	g := &a.gate
 	g.lock()

@@ -11,7 +11,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-var errErased = errors.New("an operator erases it")
+// The silo calls Erase when an administrator erases a grain. The erasure runs in a turn that does not activate the grain
+// (runWithoutGrain, in rewrite.go). It fences the activation first, so that no turn can save the erased state again.
+
+var errErased = errors.New("an administrator erases it")
 
 // Erase waits for a turn of a grain, and ends its activation without OnDeactivate, which might save. Then it calls
 // erase. The next activation begins after that. The error is a *view.Refusal if this silo does not serve the grain.
@@ -20,12 +23,12 @@ func (h *Host) Erase(ctx context.Context, id wire.ID, erase func(states.Owner) e
 	defer h.erasing.Add(-1)
 	for {
 		var e erasure
-		err := h.runWithoutGrain(ctx, id, "an operator", func(a *activation) runner {
+		err := h.runWithoutGrain(ctx, id, "an administrator", func(a *activation) runner {
 			e = erasure{a: a, erase: erase}
 			return &e
 		})
 		switch {
-		case e.ran: // the turn was fenced with all others
+		case e.ran: // err does not count: the erasure has fenced its own turn with all others
 			return e.err
 		case err != errEarlyTurns:
 			return err

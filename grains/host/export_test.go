@@ -35,11 +35,11 @@ var (
 	BreakSilent      Fault = func(f *faults) { f.breakSilent = true }
 	BreakUnheard     Fault = func(f *faults) { f.breakUnheard = true }
 	ReadTwice        Fault = func(f *faults) { f.readTwice = true }
-	OneStay          Fault = func(f *faults) { f.oneStay = true }
+	OneStay          Fault = func(f *faults) { f.reuseVisitNumber = true }
 	AdmitLate        Fault = func(f *faults) { f.admitLate = true }
 	ReadersWrite     Fault = func(f *faults) { f.readersWrite = true }
 	PassFields       Fault = func(f *faults) { f.passFields = true }
-	EndInPeace       Fault = func(f *faults) { f.endInPeace = true }
+	EndInPeace       Fault = func(f *faults) { f.noWoundAtEnd = true }
 )
 
 // ExpectLate lets blocks hold their openers' turns before they can be wounded, and calls f in between.
@@ -133,7 +133,7 @@ func (h *Host) Forged(to wire.ID, method uint32, args []byte) []byte {
 }
 
 // Relieve lets the host know that so many bytes were alive after a collection of garbage.
-func (h *Host) Relieve(live, cycle uint64) { h.relieve(live, cycle) }
+func (h *Host) Relieve(live, cycle uint64) { h.freeMemory(live, cycle) }
 
 // Seen is how many different activations, whose keys begin so, are met on a walk through the table.
 func (h *Host) Seen(prefix string) int {

@@ -17,9 +17,9 @@ import (
 // This file has the lock and the waiting. gate_turns.go has how a call gets and leaves its turn, gate_giveup.go how a
 // turn is given up for a while, and gate_end.go how the activation ends.
 type gate struct {
-	mu     sync.Mutex // guards all other fields, and the activation's txnStates
-	*work             // nil while the activation is idle; lock sets it
-	shared *gateShared
+	mu         sync.Mutex // guards all other fields, and the activation's txnStates
+	*busyState            // nil while the activation is idle; lock sets it
+	shared     *gateShared
 
 	impl      any           // the grain's instance; nil before the first turn
 	signals   *endSignals   // nil until somebody waits for the end
@@ -39,9 +39,9 @@ type gateShared struct {
 	faults *faults
 }
 
-// work is the part of a gate that an idle activation does without. A silo may hold a million idle ones, so
-// [gate.lock] takes it from a pool, and [gate.unlock] puts it back when nothing is left in it.
-type work struct {
+// busyState is the part of a gate that an idle activation does not need. A silo may hold a million idle ones, so [gate.lock]
+// takes it from a pool, and [gate.unlock] puts it back when nothing is left in it.
+type busyState struct {
 	turnstile commit.Turnstile
 	waiting   map[commit.CallID]*waiter
 	inside    []commit.CallID  // the calls that have the turn; a nested call follows the one that waits for it
@@ -51,11 +51,11 @@ type work struct {
 	streams   *wire.Streams    // the open iterators; nil while there are none
 	secondary *secondary       // nil unless a secondary activation may have newer reminders
 	barred    []commit.ID      // the last blocks that must not use the secondary activation
-	youngest  commit.Timestamp // of the blocks that turns have opened or planned here
+	youngest  commit.Timestamp // of the youngest block that a turn has opened or planned here
 }
 
-// workPool has empty work that no gate uses.
-var workPool = sync.Pool{New: func() any { return new(work) }}
+// busyStatePool has empty busyStates that no gate uses.
+var busyStatePool = sync.Pool{New: func() any { return new(busyState) }}
 
 // waiter is a call that waits for the turn, or for the lock of the grain's transactional state.
 type waiter struct {
@@ -64,21 +64,21 @@ type waiter struct {
 	returns bool          // it is a turn that was given up, or a part of one: the activation's end does not refuse it
 }
 
-// lock locks mu, and makes sure that the gate has its work. Methods that only look at an idle gate lock mu directly.
+// lock locks mu, and makes sure that the gate has a busyState. Methods that only look at an idle gate lock mu directly.
 func (g *gate) lock() {
 	g.mu.Lock()
-	if g.work == nil {
-		g.work = workPool.Get().(*work)
+	if g.busyState == nil {
+		g.busyState = busyStatePool.Get().(*busyState)
 	}
 }
 
-// unlock ends what lock began.
+// unlock unlocks mu. It first returns the busyState to the pool, if nothing runs, waits or is locked.
 func (g *gate) unlock() {
-	if w := g.work; len(w.turns) == 0 && w.turnstile.Blank() && len(w.waiting) == 0 && w.changed == nil && w.yielded == 0 && w.secondary == nil && (w.streams == nil || w.streams.Empty()) {
-		g.work, w.streams, w.barred, w.youngest = nil, nil, nil, commit.Timestamp{}
+	if w := g.busyState; len(w.turns) == 0 && w.turnstile.Blank() && len(w.waiting) == 0 && w.changed == nil && w.yielded == 0 && w.secondary == nil && (w.streams == nil || w.streams.Empty()) {
+		g.busyState, w.streams, w.barred, w.youngest = nil, nil, nil, commit.Timestamp{}
 		_ = w.turnstile.Warm() // the next gate that takes it may be past its first turn
-		workPool.Put(w)
-	} else if len(w.waiting) == 0 && w.turnstile.Shrink() { // a grain that blocks have visited keeps its work
+		busyStatePool.Put(w)
+	} else if len(w.waiting) == 0 && w.turnstile.Shrink() { // a grain that blocks have visited keeps its busyState
 		w.waiting = nil
 	}
 	g.mu.Unlock()

@@ -8,8 +8,8 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// This file has how a [gate] ends: it refuses new and waiting calls, lets the turns that run finish, and tells those
-// who wait for each step. phase.go draws the steps. activation.stop calls the grain's hooks between them.
+// This file has how a [gate] ends: it refuses new and waiting calls, lets the turns that run finish, and wakes the goroutines
+// that wait for each step. phase.go draws the steps. activation.stop calls the grain's hooks between them.
 
 // endSignals lets goroutines wait for the steps of an activation's end.
 type endSignals struct {
@@ -175,7 +175,7 @@ func (g *gate) keepAlive(now, d time.Duration) {
 func (g *gate) idleFor(now time.Duration) time.Duration {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.phase != serving || g.keepUntil > now || g.work != nil && (g.yielded > 0 || !g.turnstile.Idle() || g.streaming()) {
+	if g.phase != serving || g.keepUntil > now || g.busyState != nil && (g.yielded > 0 || !g.turnstile.Idle() || g.streaming()) {
 		return -1
 	}
 	return now - g.lastUsed
@@ -185,12 +185,13 @@ func (g *gate) idleFor(now time.Duration) time.Duration {
 func (g *gate) unusedFor(now time.Duration) time.Duration {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.phase != serving || g.keepUntil > now || g.work != nil && (g.streaming() || slices.ContainsFunc(g.turns, (*turn).isUse)) {
+	if g.phase != serving || g.keepUntil > now || g.busyState != nil && (g.streaming() || slices.ContainsFunc(g.turns, (*turn).isUse)) {
 		return -1
 	}
 	return now - g.lastUsed
 }
 
+// isUse says whether the turn resets the grain's idle time.
 func (t *turn) isUse() bool { return t.traits&housekeeping == 0 }
 
 // isQuiet says whether no turn is under way, no call waits, and no iterator is open.
@@ -221,8 +222,8 @@ func (g *gate) revoke(why error) {
 	}
 }
 
-// isLosing says whether the silo has lost the grain, or a lost turn is still under way. Others may have heard of that
-// before the activation does.
+// isLosing says whether the silo has lost the grain, or a lost turn is still under way. A turn may learn of the loss before
+// the activation does.
 func (g *gate) isLosing() bool {
 	g.lock()
 	defer g.unlock()

@@ -175,8 +175,8 @@ func (g *gate) unpin(t *turn) {
 	g.unlock()
 }
 
-// awaitNested waits until the calls have left that are nested in a call. One whose answer nobody waits for any more may
-// still run, and no other turn may run beside it.
+// awaitNested waits until all calls that are nested in a call have left. A nested call may still run although its caller has
+// stopped waiting, and no other turn may run beside it.
 func (g *gate) awaitNested(call commit.CallID) {
 	g.lock()
 	for g.inside[len(g.inside)-1] != call {

@@ -69,11 +69,12 @@ func (g *gate) isFull(limit int) bool {
 	return g.turnstile.Queued() >= limit && !g.shared.faults.unbounded.On()
 }
 
-// goesAhead says whether a block's call is let in although the grain moves. A younger block that was opened here keeps the
-// activation from ending, and may need what the older block holds. It cannot run again elsewhere, because its method has
-// begun. So both blocks end here, the older first. New blocks are younger, and do not delay the move. The gate is locked.
+// goesAhead says whether a block's call is let in although the grain moves. It is, if a younger block was opened here. That
+// younger block keeps the activation from ending, and may need what the older block holds. It cannot run again elsewhere,
+// because its method has begun. So both blocks end here, the older first. New blocks are younger, and do not delay the move.
+// The gate is locked.
 func (g *gate) goesAhead(by commit.Holder) bool {
-	return g.moving && g.phase.hasTurns() && !by.IsPlain() && by.Timestamp.Older(g.youngest) && !g.shared.faults.endInPeace.On()
+	return g.moving && g.phase.hasTurns() && !by.IsPlain() && by.Timestamp.Older(g.youngest) && !g.shared.faults.noWoundAtEnd.On()
 }
 
 // endWaitAhead notes that a call that goes ahead waits no longer.
@@ -87,7 +88,7 @@ func (g *gate) endWaitAhead() {
 // turnAway is for a block's call that the gate refuses because the activation ends. That call will wait for the next
 // activation, so it wounds the younger blocks that keep this one from ending. The gate is locked.
 func (g *gate) turnAway(by commit.Holder) (wounds []commit.Attempt) {
-	if g.shared.faults.endInPeace.On() {
+	if g.shared.faults.noWoundAtEnd.On() {
 		return nil
 	}
 	younger, out := g.turnstile.Outwait(by)

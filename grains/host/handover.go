@@ -31,7 +31,7 @@ func (a *activation) handOver(e ending) {
 		return err
 	})
 	if err == nil && memory == nil {
-		return // it has nothing to say
+		return // the grain has nothing to hand over
 	}
 	if err == nil {
 		err = a.checkGrant() // what it remembers may be old
@@ -109,6 +109,7 @@ type handovers struct {
 	bytes int
 }
 
+// keptMemory is what one grain has handed over.
 type keptMemory struct {
 	slot  int
 	from  uint64 // the token of the activation that has handed it over
@@ -149,7 +150,8 @@ func (s *handovers) put(m handover) error {
 	return nil
 }
 
-// observe takes a membership. If that is newer, it drops the memory that can no longer be used.
+// observe takes a membership. If that is newer than the last, it looks at the slot of each kept memory. The memory stays
+// while the slot has not moved, and while this silo holds the slot under the very next token. Otherwise it is dropped.
 func (s *handovers) observe(t *view.Table) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

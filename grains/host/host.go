@@ -18,6 +18,10 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
+// This file has the Host: its configuration, its parts, its start and stop, and how it finds or makes the activation of a
+// grain. It also has the interfaces between the host and the coordinator of atomic blocks. The host calls a Coordinator, and
+// the coordinator calls back through an Opener. Calls come in through calls.go and serve.go.
+
 // Coordinator is what a host asks of package txn/host: to run the blocks that its grains begin, and about the blocks
 // that call them.
 type Coordinator interface {
@@ -67,8 +71,8 @@ type Opener interface {
 	Result() any
 	// Below is context.WithCancelCause, for one attempt at a time.
 	Below(ctx context.Context) (context.Context, context.CancelCauseFunc)
-	// Open and Close say that the block holds the turn, and does no longer; Open may wound the attempt
-	// at once. Yield gives the turn up and returns when it has come back; an error ends the block.
+	// Open says that the block holds the turn. It may wound the attempt at once. Close says that the block holds the turn no
+	// longer. Yield gives the turn up between two attempts, and returns when it has come back. Its error ends the block.
 	Open(b *link.Branch)
 	Close(b *link.Branch)
 	Yield(next commit.Holder) error
@@ -91,12 +95,12 @@ type Config struct {
 	Standing func() *view.Standing
 	Now      func() time.Duration
 	Kinds    map[string]wire.Kind
-	// Format is the newest form that all silos know; nil: that of this build.
+	// Format returns the newest format that all silos know. Nil stands for that of this build.
 	Format func() int
-	// Engine serves what is no call: variables, views.
+	// Engine serves all that grains do besides calls, such as reads and writes of variables and views.
 	Engine wire.Engine
 	Router *link.Router
-	// Prepare makes an operation on a variable that ctx's block does: it adds what the nearest replica observes.
+	// Prepare turns a write of a variable into an operation of ctx's block. It adds what the nearest replica observes.
 	Prepare func(ctx context.Context, variable wire.ID, op []byte) (commit.Operation, error)
 	// Blocks may be set after New, and before the first call.
 	Blocks Coordinator
@@ -129,7 +133,7 @@ type Config struct {
 	// Default 1,024.
 	Queue int
 	// Calls is how many calls may wait or run here. CallBytes bounds the arguments of those that came from other
-	// nodes. Calls that grains make have the same room once more. Beyond that, calls are refused as overload. That may
+	// nodes. Both limits are doubled for calls that grains make. Beyond that, calls are refused as overload. That may
 	// begin at three quarters of Calls, because shards reserve room in batches. Open streams have another CallBytes,
 	// of which each takes a full batch and its arguments. Defaults 16,384 and 128 MiB.
 	Calls, CallBytes int
@@ -157,7 +161,7 @@ type Config struct {
 	// MayUse says why a client may not use ids with that client number: a wire.ErrDenied, or a wire.ErrNotExecuted if
 	// that is not known yet. Nil: each client may use all.
 	MayUse func(ctx context.Context, principal string, client uint64) error
-	// Incoming are around the methods that run here, Outgoing around the calls that grains make here.
+	// Incoming interceptors wrap the methods that run here, and Outgoing ones the calls that grains make here.
 	Incoming, Outgoing []wire.Interceptor
 	Logger             *slog.Logger
 }
@@ -169,27 +173,27 @@ type Host struct {
 	staleMethods sync.Map     // by methodOf: see checkOneBlock
 
 	Config
-	table      table
-	gates      gateShared
-	slotCalls  slotCalls
-	paused     atomic.Pointer[pause]
-	attempts   attemptTable
-	lines      lines
-	endWaits   endWaits
-	timers     timers
-	durable    durableStates
-	observers  observerTable
-	ownership  ownership
-	handovers  handovers
-	outbox     link.Outbox
-	streams    wire.StreamRoom
-	background backgroundTries
-	counts     counts
-	limits     limits
-	hot        hotGrains
-	relieved   uint64      // the last cycle of the garbage collector after which grains were ended for memory; only collect uses it
-	draining   atomic.Bool // Stop has begun: calls from outside are refused
-	flushed    atomic.Bool // one-way calls are refused too
+	table        table
+	gates        gateShared
+	slotCalls    slotCalls
+	paused       atomic.Pointer[pause]
+	attempts     attemptTable
+	lines        lines
+	endWaits     endWaits
+	timers       timers
+	durable      durableStates
+	observers    observerTable
+	ownership    ownership
+	handovers    handovers
+	outbox       link.Outbox
+	streams      wire.StreamRoom
+	background   backgroundTries
+	counts       counts
+	limits       limits
+	hot          hotGrains
+	freedAtCycle uint64      // the last cycle of the garbage collector after which grains were ended for memory; only collect uses it
+	draining     atomic.Bool // Stop has begun: calls from outside are refused
+	flushed      atomic.Bool // one-way calls are refused too
 	// deactivating has an element for each idle grain whose OnDeactivate runs.
 	deactivating chan struct{}
 	idleDeadline sharedDeadline
@@ -201,7 +205,7 @@ type Host struct {
 	end        context.CancelFunc
 	monitoring sync.WaitGroup // the attemptMonitor, until the end of life
 	leaving    sync.WaitGroup // activations that end, and questions about attempts: life bounds them
-	sealing    sealGroup
+	sealing    sealTasks
 
 	faults faults
 }
@@ -212,7 +216,7 @@ type faults struct {
 	activateAnything mutations.Switch // activations begin where the grain is not held
 	outliveLeases    mutations.Switch // leases are not checked
 	admitStale       mutations.Switch // calls of grains that have successors are let in
-	compareHolders   mutations.Switch // an activation ends only if the newest view gives its slot to another silo
+	compareHolders   mutations.Switch // an activation ends only if the newest membership gives its slot to another silo
 	forwardAgain     mutations.Switch // calls are sent on that were sent on before
 	trustForwarded   mutations.Switch // what silos send on counts as theirs
 	drainAtOnce      mutations.Switch // rows that are sealed are released while turns run
@@ -223,20 +227,20 @@ type faults struct {
 	unbounded      mutations.Switch // no call is refused because too many wait
 	comeBackBeside mutations.Switch // a turn that was given up for a call goes on while another has the turn
 
-	keepWaiters  mutations.Switch // an activation that ends does not refuse what waits
-	waitInCycles mutations.Switch // a call that comes back to a grain that waits for it waits too
-	forgetWounds mutations.Switch // a wound is sent once
-	forgetReads  mutations.Switch // what a block has only read in its opener's turn is not validated
-	readTwice    mutations.Switch // of a state that an attempt has seen in two versions the first is validated
-	loadTwice    mutations.Switch // a state is loaded again when an attempt comes back to it, which else takes a rare failure
-	oneStay      mutations.Switch // what an attempt does where it was taken for lost before is added to what it did then
-	passFields   mutations.Switch // a planned block goes on without the turn of a grain that has plain fields
-	admitLate    mutations.Switch // calls are let in that arrive after their attempt was aborted
-	readersWrite mutations.Switch // a method that only reads may update state
-	breakSilent  mutations.Switch // an attempt that nothing was heard of counts as lost
-	breakUnheard mutations.Switch // an attempt whose coordinator could not be asked counts as lost
-	endInPeace   mutations.Switch // a younger block that keeps an activation from ending is not wounded for an older one
-	expectLate   func()           // a block holds its opener's turn before it can be wounded; called in between
+	keepWaiters      mutations.Switch // an activation that ends does not refuse what waits
+	waitInCycles     mutations.Switch // a call that comes back to a grain that waits for it waits too
+	forgetWounds     mutations.Switch // a wound is sent once
+	forgetReads      mutations.Switch // what a block has only read in its opener's turn is not validated
+	readTwice        mutations.Switch // of a state that an attempt has seen in two versions the first is validated
+	loadTwice        mutations.Switch // a state is loaded again when an attempt comes back to it, which else takes a rare failure
+	reuseVisitNumber mutations.Switch // an attempt that was taken for lost and comes back gets the same visit number
+	passFields       mutations.Switch // a planned block goes on without the turn of a grain that has plain fields
+	admitLate        mutations.Switch // calls are let in that arrive after their attempt was aborted
+	readersWrite     mutations.Switch // a method that only reads may update state
+	breakSilent      mutations.Switch // an attempt that nothing was heard of counts as lost
+	breakUnheard     mutations.Switch // an attempt whose coordinator could not be asked counts as lost
+	noWoundAtEnd     mutations.Switch // a younger block that keeps an activation from ending is not wounded for an older one
+	expectLate       func()           // a block holds its opener's turn before it can be wounded; called in between
 }
 
 // New returns a host that runs until Stop.
@@ -289,7 +293,7 @@ func New(c Config) *Host {
 	h.faults.readTwice = mutations.Versions.Switch()
 	h.faults.loadTwice = h.faults.readTwice
 	h.life, h.end = context.WithCancel(context.Background())
-	moved := make(chan struct{}, 1) // one: a second change before the first is seen to adds nothing
+	moved := make(chan struct{}, 1) // one: watch only needs to know that something has changed
 	if t := c.Views.Current(); t != nil {
 		h.ownership.fence.apply(t)
 		h.handovers.observe(t)

@@ -11,12 +11,15 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
+// This file finds the grains that get the most calls, for the silo's metrics and its live page. activation.run counts each
+// call in the callCounter of its shard. Host.Hot collects and resets those counters.
+
 const (
 	hotWindow  = 3 * time.Second
-	exactCalls = 256 // of a shard in a window are all counted
+	exactCalls = 256 // so many calls of a shard in a window are all counted
 	sampleBits = 3   // after those, one call in eight is counted, as eight
-	hotCalls   = 6   // fewer may be chance
-	hotSamples = 3   // likewise
+	hotCalls   = 6   // a grain with fewer calls in a window is not reported: that may be chance
+	hotSamples = 3   // the same bound for a shard that was sampled
 )
 
 // HotGrain is a grain that gets many calls.
@@ -60,6 +63,7 @@ func (t *callCounter) count(a *activation, call commit.CallID) {
 	}
 }
 
+// add counts calls of a grain. A grain that has no entry takes over the one with the lowest count. t.mu is held.
 func (t *callCounter) add(id wire.ID, weight uint64) {
 	if t.calls < exactCalls {
 		t.calls++

@@ -78,8 +78,9 @@ func (a *activation) newInstance(t *turn) (any, error) {
 	return impl, nil
 }
 
-// runFirst runs a step of the activation before the method that t is for. The step has a turn of its own, which is lost
-// when t is, because a block that begins in it must not take the call's id.
+// runFirst runs a step of activating the grain (loading its state, OnActivate or TakeOver) before the method that t is for.
+// The step has a turn of its own, because a block that begins in it must not take the call's id. That turn is lost when t
+// is.
 func (a *activation) runFirst(t *turn, f func(context.Context) error) error {
 	before := t.forActivation()
 	a.gate.addTurn(before)
@@ -110,7 +111,7 @@ type ending struct {
 	in    context.Context // bounds the handover
 }
 
-// onDeactivator is a grain that is told of its end.
+// onDeactivator is a grain that has OnDeactivate.
 type onDeactivator interface {
 	OnDeactivate(context.Context) error
 }

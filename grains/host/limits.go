@@ -9,22 +9,25 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// limits bounds the calls that wait or run at a silo, in number (Config.Calls) and in bytes of arguments
-// (Config.CallBytes). It refuses one call too many before that waits. So that calls do not all write to one counter,
-// each shard of the table reserves room in batches.
+// This file protects the silo from overload. activation.run calls admit before a call waits for its turn, and release when
+// it returns. Room means the right to have one call wait or run. All counters are atomic, and nothing here waits: a call
+// over a limit is refused with wire.ErrOverloaded. The gate counts the queue of a single grain.
+
+// limits bounds the calls that wait or run at a silo, in number (Config.Calls) and in bytes of arguments (Config.CallBytes).
+// So that calls do not all write to one counter, each shard of the table reserves room in batches.
 type limits struct {
 	calls atomic.Int64 // that wait or run, and the room that shards have reserved
 	bytes atomic.Int64
 	// How many calls were refused, by the limit that they met.
 	atGrain, atHost, tooBig atomic.Uint64
-	_                       [64]byte // calls write above, and only read below
+	_                       [64]byte // keeps the counters above off the cache line of the read-only fields below
 
 	config *Config
 	faults *faults
 }
 
-// limitFactor is how many times the limits hold for a call. Calls that grains make have the same room once more, so
-// that a turn that runs does not fail because of calls that have not begun.
+// limitFactor is what the silo's limits are multiplied by for a call. It is 2 for calls that grains make, so that a running
+// turn does not fail because of calls that have not begun.
 func (r *request) limitFactor() int64 {
 	if r.from != nil || len(r.chain) > 0 || r.by.Kind != "" {
 		return 2

@@ -11,6 +11,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// This file lets a grain be an observer (Observe) and call observers (Tell); see grains.Observer. Config.Observers does the
+// delivery. The activation only runs each call of its observers in a turn, and ends them when it ends.
+
 // observerTable has the observers that grains have made here, each with the function that ends it. An observer is
 // called in turns of its grain, and ends with the activation. Few activations have any, so they have no field for them.
 type observerTable struct {

@@ -30,6 +30,7 @@ func (a *activation) runsOneBlock(impl any, r *request) bool {
 	return !stale
 }
 
+// isOneBlock says whether the turn's method is one block, and has not been found to do more.
 func (t *turn) isOneBlock() bool { return t.marks.has(isOneBlock) && !t.marks.has(exceedsBlock) }
 
 // checkOneBlock comes before each use of a turn's context. A use outside of the turn's one block shows that the method

@@ -12,9 +12,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// Nobody waits for a one-way call. The host's link.Outbox bounds those that this silo makes, and runs them. A one-way
-// call from another node is answered when it has the turn or waits for it. From then on it is in the outbox too, and
-// this silo sees to it.
+// Nobody waits for a one-way call. The host's link.Outbox bounds those that this silo makes, and runs them (send). A one-way
+// call from another node is answered as soon as it has the turn or waits for it (acceptOneWay). From then on it is in the
+// outbox too, and this silo must deliver it, even if the grain moves.
 
 // send begins a one-way call. By is the activation of the calling grain, or nil. Calls that cannot run beside each
 // other share a queue and a goroutine for each grain. Others get a goroutine each.

@@ -12,6 +12,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// This file keeps an activation from having effects after its silo has lost the grain. A turn is checked at three points:
+// mayBegin when it gets the turn, mayContinue before each effect and after each wait, and mayReply before its reply leaves.
+// A turn that fails one of the last two is lost for good (turn.lose). The checks run on the turn's own goroutine.
+
 // ownership says which grains this silo may serve now. An activation begins under a view.Grant: a slot with a fencing
 // token. Each question goes to the newest view.Standing, with the newest reading of the lease's clock. Ownership also
 // remembers the newest token of each slot, to refuse calls from activations that have been replaced.
@@ -76,7 +80,7 @@ func (o *ownership) held(t *view.Table, a *activation) bool {
 	return ok && row.Holder.ID == o.config.Self && (row.Token == a.token || o.config.Standing().Finishes(a.grant()) || o.faults.compareHolders.On())
 }
 
-// admits lets a call in unless the grain that makes it has a successor.
+// admits refuses a call whose calling grain has been replaced: its slot has a newer fencing token than by.
 func (o *ownership) admits(by view.Grant) error {
 	if by.Kind != "" && !o.faults.admitStale.On() {
 		return o.fence.admit(by)
@@ -90,9 +94,9 @@ func isGrantLost(err error) bool {
 	return ok && r.Reason != view.NoLease && r.Reason != view.Behind && r.Reason != view.Starting
 }
 
-// mayBegin says why a call that has the turn must not run: this silo does not serve the grain, or the calling grain has
-// a successor. At is when it asked. A call inside of another turn of the grain is a part of that turn, which may finish
-// where no new turn starts. The errors are errEnded, *view.Refusal and *view.StaleToken. Nothing was executed then.
+// mayBegin says why a call that has the turn must not run: this silo does not serve the grain, or the calling grain has been
+// replaced. At is the time of the check. With inside, the call is a part of a running turn, which may finish where no new
+// turn starts. The errors are errEnded, *view.Refusal and *view.StaleToken. Nothing was executed then.
 func (a *activation) mayBegin(standing *view.Standing, by view.Grant, inside bool) (at time.Duration, err error) {
 	h := a.host
 	if inside && a.gate.isDropped() { // so the turn that the call is a part of is lost too

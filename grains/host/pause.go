@@ -26,12 +26,12 @@ type kindSlot struct {
 // pause is some slots in which new calls wait.
 type pause struct {
 	places map[kindSlot]view.Place
-	over   chan struct{}
-	whole  atomic.Bool // the calls of turns and blocks wait too
+	over   chan struct{} // closed when the pause ends
+	whole  atomic.Bool   // the calls of turns and blocks wait too
 }
 
-// placeOf returns the slot of an activation, if that is paused.
-func (p *pause) placeOf(a *activation) (view.Place, bool) {
+// slotOf returns the slot of an activation, if that is paused.
+func (p *pause) slotOf(a *activation) (view.Place, bool) {
 	at, ok := p.places[kindSlot{a.id().Kind(), int(a.slot)}]
 	return at, ok && !a.isWorker()
 }
@@ -40,7 +40,7 @@ func (p *pause) placeOf(a *activation) (view.Place, bool) {
 // end.
 func (p *pause) holdBack(ctx context.Context, a *activation, r *request) {
 	isAwaited := r.from != nil || len(r.chain) > 0 || r.in != nil
-	if _, paused := p.placeOf(a); paused && (!isAwaited || p.whole.Load()) {
+	if _, paused := p.slotOf(a); paused && (!isAwaited || p.whole.Load()) {
 		select {
 		case <-p.over:
 		case <-ctx.Done():
@@ -66,7 +66,7 @@ func (h *Host) Rest(ctx context.Context, places []view.Place) (busy []view.Place
 		working = p.await(ctx, h.table.all())
 	}
 	for _, a := range working {
-		if at, _ := p.placeOf(a); !slices.Contains(busy, at) {
+		if at, _ := p.slotOf(a); !slices.Contains(busy, at) {
 			busy = append(busy, at)
 		}
 	}
@@ -79,7 +79,7 @@ func (h *Host) Rest(ctx context.Context, places []view.Place) (busy []view.Place
 // await waits for the turns of those activations that are in paused slots. It returns the ones that are still busy when
 // ctx ends.
 func (p *pause) await(ctx context.Context, all []*activation) []*activation {
-	working := slices.DeleteFunc(all, func(a *activation) bool { _, paused := p.placeOf(a); return !paused })
+	working := slices.DeleteFunc(all, func(a *activation) bool { _, paused := p.slotOf(a); return !paused })
 	for len(working) > 0 && backoff.Sleep(ctx, time.Millisecond) {
 		working = slices.DeleteFunc(working, func(a *activation) bool { return a.gate.isQuiet() })
 	}

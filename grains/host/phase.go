@@ -20,8 +20,8 @@ const (
 	gone                      // it is not in the table any more, and another may take its place
 )
 
-// follow has the steps of the drawing.
-var follow = [...][]phase{
+// nextPhases has the steps of the drawing.
+var nextPhases = [...][]phase{
 	serving:      {refusing},
 	refusing:     {empty, stopping},
 	empty:        {deactivating},
@@ -30,17 +30,17 @@ var follow = [...][]phase{
 	gone:         nil,
 }
 
-// to takes a step. It ignores one that is not in the drawing, and tells misstep.
+// to takes a step. It ignores one that is not in the drawing, and calls onBadStep.
 func (p *phase) to(next phase) {
-	if !slices.Contains(follow[*p], next) {
-		misstep(*p, next)
+	if !slices.Contains(nextPhases[*p], next) {
+		onBadStep(*p, next)
 		return
 	}
 	*p = next
 }
 
-// misstep does nothing. The tests of this package replace it by a panic.
-var misstep = func(from, to phase) {}
+// onBadStep does nothing. The tests of this package replace it by a panic.
+var onBadStep = func(from, to phase) {}
 
 // hasTurns says whether turns may be left.
 func (p phase) hasTurns() bool { return p == serving || p == refusing || p == stopping }

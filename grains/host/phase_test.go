@@ -8,7 +8,7 @@ import (
 )
 
 func init() {
-	misstep = func(from, to phase) { panic(fmt.Sprintf("an activation steps from phase %d to %d", from, to)) }
+	onBadStep = func(from, to phase) { panic(fmt.Sprintf("an activation steps from phase %d to %d", from, to)) }
 }
 
 // An activation only goes forward, and wherever it is, it can still end.
@@ -24,8 +24,8 @@ func TestPhasesGoForward(t *testing.T) {
 		}
 		p := from
 		for p != gone {
-			require.NotEmpty(t, follow[p])
-			p.to(follow[p][0])
+			require.NotEmpty(t, nextPhases[p])
+			p.to(nextPhases[p][0])
 		}
 	}
 }

@@ -21,11 +21,12 @@ import (
 
 // Planner is a turn in which a block with a plan is begun.
 type Planner interface {
-	// Away gives the turn up, unless it is given up. Back returns when the turn has come back; an error ends the block. Next
-	// is the attempt that is about to begin, if any.
+	// Away gives the turn up, unless it is given up already. Back returns when the turn has come back, and its error ends
+	// the block. Next is the attempt that is about to begin, if any.
 	Away()
 	Back(ctx context.Context, next commit.Holder) error
-	// PassOwn is Away, if the attempt can pass the turn's grain on to others. It comes before each call that the attempt makes.
+	// PassOwn comes before each call of the attempt. If it can release the lock of the turn's grain early, it does so, and
+	// then Away.
 	PassOwn(in *link.Branch, to wire.ID)
 	// Enter asks for positions in the lines of the turn's grain and of the planned ones. Whatever it returns, the grains that it names
 	// must hear how the attempt ends.
@@ -57,6 +58,7 @@ func (l *lines) enter(r link.PlanRequest) link.PlanReply {
 	return link.PlanReply{Late: !ok, After: after}
 }
 
+// await returns when an attempt may call a grain, because it is the first in that grain's line, or when ctx ends.
 func (l *lines) await(ctx context.Context, at commit.Place) {
 	l.mu.Lock()
 	if l.all.Go(at) {
@@ -116,7 +118,7 @@ func (h *Host) ServePlan(coordinator string, payload []byte) ([]byte, error) {
 // enterLines puts an attempt into the lines of its grains on this silo, unless it is over.
 func (h *Host) enterLines(coordinator string, r link.PlanRequest) link.PlanReply {
 	reply := h.lines.enter(r)
-	if !h.attempts.plans(r.By.Attempt, coordinator) {
+	if !h.attempts.addPlanned(r.By.Attempt, coordinator) {
 		h.lines.leave(r.By.Attempt)
 	}
 	return reply
@@ -127,7 +129,7 @@ type planner struct {
 	*turn
 	plan []wire.ID
 	mu   sync.Mutex // of gave: the block's function may make calls on several goroutines
-	gave bool
+	gave bool       // the turn is given up
 }
 
 // Planner implements Opener.
@@ -155,7 +157,7 @@ func (p *planner) PassOwn(in *link.Branch, to wire.ID) {
 	if !slices.Contains(p.plan, to) || slices.Contains(p.plan, p.activation.id()) {
 		return // the plan is wrong, or says that the block comes back
 	}
-	if !p.mu.TryLock() { // another call is at it, or the attempt is over
+	if !p.mu.TryLock() { // another call is doing this, or the attempt is over
 		return
 	}
 	defer p.mu.Unlock()
@@ -195,11 +197,11 @@ func (p *planner) Enter(ctx context.Context, by commit.Holder) (told []commit.Pa
 	p.activation.gate.noteBlock(by) // it will wait for the older blocks in the line, so a move must let them in
 	p.activation.gate.unlock()
 	h := p.activation.host
-	shares := h.splitPlan(p.activation.id(), p.plan)
-	if reply = h.enterLines(h.Addr, link.PlanRequest{By: by, Steps: shares[0].steps}); reply.Late || len(shares) == 1 {
+	parts := h.splitPlan(p.activation.id(), p.plan)
+	if reply = h.enterLines(h.Addr, link.PlanRequest{By: by, Steps: parts[0].steps}); reply.Late || len(parts) == 1 {
 		return nil, reply, nil // the coordinator's silo hears of every end
 	}
-	others := shares[1:]
+	others := parts[1:]
 	ctx, cancel := context.WithTimeout(ctx, tuning.Get().EnterTime)
 	defer cancel()
 	ask := func(s *planPart) {
@@ -231,23 +233,23 @@ func (p *planner) Enter(ctx context.Context, by commit.Holder) (told []commit.Pa
 // splitPlan divides a plan among silos. The first part is this silo's, and has the grain that begins the block.
 func (h *Host) splitPlan(own wire.ID, plan []wire.ID) []planPart {
 	table := h.ownership.newest()
-	shares := append(make([]planPart, 0, 3), planPart{steps: []commit.Step{{Grain: own, Calls: 1}}})
-	shares[0].at.ID = h.Self
+	parts := append(make([]planPart, 0, 3), planPart{steps: []commit.Step{{Grain: own, Calls: 1}}})
+	parts[0].at.ID = h.Self
 	for _, grain := range plan {
 		at, ok := table.OwnerOfSlot(grain.Kind(), h.Slot(grain))
 		if !ok || grain == own {
 			continue
 		}
-		i := slices.IndexFunc(shares, func(s planPart) bool { return s.at.ID == at.ID })
+		i := slices.IndexFunc(parts, func(s planPart) bool { return s.at.ID == at.ID })
 		if i < 0 {
-			i, shares = len(shares), append(shares, planPart{at: at})
+			i, parts = len(parts), append(parts, planPart{at: at})
 		}
-		s := &shares[i]
+		s := &parts[i]
 		if step := slices.IndexFunc(s.steps, func(s commit.Step) bool { return s.Grain == grain }); step >= 0 {
 			s.steps[step].Calls++
 		} else {
 			s.steps = append(s.steps, commit.Step{Grain: grain, Calls: 1})
 		}
 	}
-	return shares
+	return parts
 }

@@ -8,7 +8,11 @@ import (
 	"time"
 )
 
-// If memory is short, the host deactivates grains before their idle time is over. These constants say when, and how many.
+// If memory is short, the host deactivates grains before their idle time is over. The goroutine of Host.collect calls
+// freeMemory each second. That walks the table to build a histogram of idle times, and again to end the oldest grains. So it
+// never has to sort a million activations.
+
+// These constants say when grains are deactivated for memory, and how many.
 const (
 	// memoryEvery is how often the host asks whether memory is short.
 	memoryEvery = time.Second
@@ -19,7 +23,7 @@ const (
 	minIdle = time.Second
 )
 
-// memoryLimit is what the process was given by GOMEMLIMIT or debug.SetMemoryLimit, 0: nothing.
+// memoryLimit returns the limit from GOMEMLIMIT or debug.SetMemoryLimit, or 0 if there is none.
 func memoryLimit() int64 {
 	if limit := debug.SetMemoryLimit(-1); limit < math.MaxInt64 {
 		return limit
@@ -27,7 +31,8 @@ func memoryLimit() int64 {
 	return 0
 }
 
-// liveHeap is how many bytes the last collection of garbage has left on the heap, and which one that was.
+// liveHeap returns how many bytes the last cycle of the garbage collector has left on the heap, and the number of that
+// cycle.
 func liveHeap() (live, cycle uint64) {
 	samples := []metrics.Sample{{Name: "/gc/heap/live:bytes"}, {Name: "/gc/cycles/total:gc-cycles"}}
 	metrics.Read(samples)
@@ -47,14 +52,14 @@ func MemoryShort(limit int64) bool {
 	return float64(live) > shortAbove*float64(limit)
 }
 
-// relieve deactivates the grains that have been idle the longest, if memory is short. It does so once for each cycle of
+// freeMemory deactivates the grains that have been idle the longest, if memory is short. It does so once for each cycle of
 // the garbage collector, because only the next cycle shows how much that has freed.
-func (h *Host) relieve(live, cycle uint64) {
+func (h *Host) freeMemory(live, cycle uint64) {
 	limit := float64(h.MemoryLimit)
-	if float64(live) <= shortAbove*limit || cycle == h.relieved {
+	if float64(live) <= shortAbove*limit || cycle == h.freedAtCycle {
 		return
 	}
-	h.relieved = cycle
+	h.freedAtCycle = cycle
 	var idle ages
 	now := h.now()
 	h.table.each(func(a *activation) bool {

@@ -10,6 +10,11 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
+// This file handles a call that comes back to a grain which waits for it. Each call carries the chain of turns that wait for
+// it: turn.from in this process, and turn.chain from other processes. activation.run calls findReentry before the call
+// waits. That looks for turns of the same grain in the chain, and decides whether the call is nested, waits, or would
+// deadlock.
+
 // reentry says how a call may run that comes back to a grain whose own turns wait for it, as in A → B → A. It is zero for
 // any other call.
 type reentry struct {

@@ -10,8 +10,12 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// This file changes the stored state of a grain without running the grain's code: for migrations, indexes and
+// administrators' commands. The change takes a turn, so it cannot race with a save of the grain. If the grain is active, the
+// version that it remembers is then out of date. The table rewritten notes that for the grain's next save (durable.go).
+
 // Rewrite loads a record of a grain's durable state, and saves what change makes of its value, unless that is nil.
-// Change is not called where there is no value. Rewrite takes a turn of the grain, so it meets no save. It does not
+// Change is not called where there is no value. Rewrite takes a turn of the grain, so no save runs beside it. It does not
 // activate the grain, and leaves nothing in memory. The error is a *view.Refusal if this silo does not serve the grain.
 func (h *Host) Rewrite(ctx context.Context, id wire.ID, field states.Field, change func(value []byte) ([]byte, error)) error {
 	return h.rewrite(ctx, id, "the backfill", rewrite{field: field, change: func(value []byte, found bool) ([]byte, error) {
@@ -25,7 +29,7 @@ func (h *Host) Rewrite(ctx context.Context, id wire.ID, field states.Field, chan
 // Replace is Rewrite for a change that gives the value another meaning. It calls change also if there is no value. An
 // active grain then leaves memory, and cannot save the field any more.
 func (h *Host) Replace(ctx context.Context, id wire.ID, field states.Field, change func(value []byte, found bool) ([]byte, error)) error {
-	return h.rewrite(ctx, id, "an operator", rewrite{field: field, change: change, replaces: true})
+	return h.rewrite(ctx, id, "an administrator", rewrite{field: field, change: change, replaces: true})
 }
 
 func (h *Host) rewrite(ctx context.Context, id wire.ID, by string, r rewrite) error {

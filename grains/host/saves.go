@@ -24,7 +24,7 @@ func (a *activation) owner() states.Owner {
 	return states.Owner{Grain: a.id(), Slot: int(a.slot), Token: a.token, Silos: silos}
 }
 
-// Look implements wire.Activation.
+// Look implements wire.Activation. It loads a field like Restore, but also in a readonly method or a block.
 func (a *activation) Look(ctx context.Context, s wire.Saved) error {
 	if err := a.mayContinue(ctx); err != nil {
 		return err

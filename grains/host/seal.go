@@ -9,15 +9,18 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/view"
 )
 
-// sealGroup has the goroutines of seals, until Stop. A silo seals a slot before it gives the slot away: no new turn
-// begins there, and the activations end.
-type sealGroup struct {
+// This file ends activations because their slots leave this silo. For an orderly move, the silo seals the slots and calls
+// Seal, and gives each slot away when Seal reports it as drained. Each activation is stopped on a goroutine of its own, and
+// is fenced if its turns take too long. Drop is for a silo that has lost all its slots already.
+
+// sealTasks tracks the goroutines of seals and drops, so that Stop can wait for them.
+type sealTasks struct {
 	mu      sync.Mutex
 	running sync.WaitGroup
 	over    bool
 }
 
-func (s *sealGroup) begin(f func()) {
+func (s *sealTasks) begin(f func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if !s.over {
@@ -26,7 +29,7 @@ func (s *sealGroup) begin(f func()) {
 }
 
 // stop lets no other seal begin. Stop ends the activations of those that have begun.
-func (s *sealGroup) stop() {
+func (s *sealTasks) stop() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.over = true
@@ -65,7 +68,7 @@ func (h *Host) seal(rows []view.Row, drained func([]view.Row)) {
 	defer cancel()
 	left := make([]int, len(rows)) // activations, by row
 	all := h.table.all()
-	ended := make(chan int, len(all)) // rows; with room for all, so that what ends waits for nobody
+	ended := make(chan int, len(all)) // indexes of rows; with room for all, so that no sender waits
 	ends := 0
 	for _, a := range all {
 		i, ok := at[kindSlot{a.id().Kind(), int(a.slot)}]
@@ -124,7 +127,7 @@ var errTurnTooLong = errors.New("its slot moves to another silo, which has waite
 // effect, so the slot may be given away.
 func (h *Host) finishOrDrop(a *activation, e ending) {
 	finished := make(chan struct{})
-	h.sealing.running.Go(func() { // until the end of the host's life, where the turn has no end
+	h.sealing.running.Go(func() { // if a turn never ends, this lasts until the host stops
 		h.finish(a, e)
 		close(finished)
 	})
@@ -145,7 +148,7 @@ func (h *Host) finish(a *activation, e ending) {
 	}
 }
 
-var errDropped = errors.New("this run of the silo was removed from the cluster")
+var errDropped = errors.New("this incarnation of the silo was removed from the cluster")
 
 // Drop ends all activations at once, without OnDeactivate, because other silos serve their grains: the
 // contexts of their turns are cancelled, and their callers are told that the outcome is unknown. The silo

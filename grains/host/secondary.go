@@ -20,14 +20,15 @@ import (
 const (
 	// slowTurn is how long a turn runs before a secondary activation steps in, and how long a block waits for that one to finish.
 	slowTurn = time.Second
-	// mostBarred bounds work.barred.
+	// mostBarred bounds busyState.barred.
 	mostBarred = 64
 )
 
 // errSlowTurn says that a call was not run, and is for the secondary activation.
 var errSlowTurn = errors.New("a slow method has the turn")
 
-// secondary is such an activation. The gate of the grain's primary activation guards calls.
+// secondary is a second activation of a grain, which serves only its reminders. The gate of the primary activation guards
+// the field calls.
 type secondary struct {
 	*activation
 	calls int // under way

@@ -40,7 +40,7 @@ var callBufferPool = sync.Pool{New: func() any { return new(callBuffers) }}
 
 const maxScratch = 64 << 10
 
-// answer serves a call and encodes the reply. Client is who has sent it, nil for a silo.
+// answer serves a call and encodes the reply. Client is the sender, or nil for a silo.
 func (h *Host) answer(ctx context.Context, payload []byte, client *Client) ([]byte, error) {
 	s := callBufferPool.Get().(*callBuffers)
 	req := &s.req
@@ -104,7 +104,7 @@ func (s *callBuffers) recycle() {
 
 // forwards returns the silo that a refused call is forwarded to, if any.
 func (h *Host) forwards(refused error, req *link.CallRequest) (view.Member, bool) {
-	if req.Background != nil { // its caller has to know whom to ask about it
+	if req.Background != nil { // its caller must know which silo runs the try, to ask that silo about it
 		return view.Member{}, false
 	}
 	return h.Standing().Forward(refused, req.Forwarded && !h.faults.forwardAgain.On())
@@ -138,7 +138,7 @@ func refusal(err error) *link.CallReply {
 			reply.Status, reply.Holder, reply.Detail = link.StatusNotOwner, err.Holder.Addr, ""
 		case view.NoLease:
 			reply.Status = link.StatusNoLease
-		case view.Starting, view.Unplaced: // it becomes ready without a newer view
+		case view.Starting, view.Unplaced: // it becomes ready without a newer membership
 		default:
 			reply.Status = link.StatusMoving
 		}

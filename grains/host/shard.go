@@ -10,10 +10,10 @@ import (
 
 const shards = 64
 
-// shard is a part of the table of activations. It finds them by a tag, which is a part of the hash of their ids: a
-// number takes less room than an id, and the table grows without a look at the grains. Activations with the same tag
-// are linked by their field next. The map has no pointers, so the garbage collector meets the grains in the order of
-// the list, which is about that of their addresses.
+// shard is a part of the table of activations: a hash table that is built for a million entries. Its map is keyed by a tag,
+// which is 32 bits of the hash of a grain's id. A tag takes less room than an id, and the map can grow without reading the
+// activations. Activations with the same tag are linked by their field next. The map holds indexes into list, not pointers.
+// So the garbage collector visits the activations in the order of list, which is about that of their addresses.
 type shard struct {
 	mu    sync.Mutex
 	byTag map[uint32]uint32       // the index of the first activation with that tag
@@ -59,7 +59,7 @@ func (s *shard) put(hash uint64, a *activation) {
 	s.byTag[a.tag] = a.index
 }
 
-// remove takes one out that is there; mu is held.
+// remove takes out an activation that is in the shard, and moves the last of list to its index; mu is held.
 func (s *shard) remove(a *activation) {
 	switch first := s.first(a.tag); {
 	case first == a && a.next == nil:

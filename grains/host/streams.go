@@ -31,7 +31,7 @@ func (g *gate) openStreams(create func() *wire.Streams) *wire.Streams {
 	return g.streams
 }
 
-// streaming says whether somebody reads a stream. mu is held, and the gate has its work.
+// streaming says whether somebody reads a stream. mu is held, and the gate has its busyState.
 func (g *gate) streaming() bool { return g.streams != nil && g.streams.Open() > 0 }
 
 // endStreams ends all streams, after the last turn.
@@ -107,9 +107,9 @@ func (a *activation) Await(ctx context.Context, wait func(leaving <-chan struct{
 	})
 }
 
-// Keep implements wire.StreamHost: the method keeps its turn although the call is about to be answered. A block that
-// has the id of that call must end first, because its outcome is asked for by that id, and only until the answer is
-// there.
+// Keep implements wire.StreamHost: the method keeps its turn although the call is about to be answered. If an open block has
+// the id of that call, Keep first waits for the block to end. The caller asks for the block's outcome by that id, and only
+// until it has the answer.
 func (a *activation) Keep(ctx context.Context, lost func(why error)) (release func()) {
 	t := turnOf(ctx)
 	a.gate.lock()

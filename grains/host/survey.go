@@ -6,6 +6,9 @@ import (
 	"time"
 )
 
+// Survey walks the table for the silo's reports and metrics: how many grains are active, the longest queue, and the turns
+// that have run the longest. It locks one gate at a time.
+
 // Survey is what a look at each grain finds.
 type Survey struct {
 	Kinds map[string]int // active grains
@@ -27,7 +30,7 @@ func (h *Host) Survey(turns int) Survey {
 		s.Kinds[a.id().Kind()]++
 		a.gate.mu.Lock()
 		defer a.gate.mu.Unlock()
-		if a.gate.work == nil {
+		if a.gate.busyState == nil {
 			return true
 		}
 		s.Queue = max(s.Queue, a.gate.turnstile.Queued())

@@ -26,7 +26,7 @@ func (t *table) init() {
 	}
 }
 
-// locate returns the shard of a grain, and its hash. Nobody can foresee the hash.
+// locate returns the shard of a grain, and its hash. The seed is random, so callers cannot choose keys that collide.
 func (t *table) locate(id wire.ID) (*shard, uint64) {
 	hash := maphash.Comparable(t.seed, id)
 	return &t.shards[shardOf(hash)], hash
@@ -103,7 +103,7 @@ func (t *table) eachPausing(longest time.Duration, f func(*activation) bool) {
 	looked, since := 0, time.Now()
 	for i := range t.shards {
 		s := &t.shards[i]
-		// From the end, because what goes is replaced by the last.
+		// From the end, because a removal moves the last activation into the gap.
 		for end := math.MaxInt; end > 0; {
 			s.mu.Lock()
 			end = min(end, len(s.list))

@@ -17,8 +17,10 @@ import (
 
 var errGivesWay = fmt.Errorf("the atomic block gives way to blocks with a plan: %w", wire.ErrAborted)
 
-// awaitReadable waits until the attempt that has the lock may read the cell, or update it. The gate is locked before
-// and after.
+// awaitReadable waits until the attempt that has the lock may read the cell, or update it. It waits, each time within a
+// limit, in three cases: an update for an earlier reader that has released the lock early; an attempt outside the grain's
+// line for the outcomes of planned versions; and any attempt while commit.Versions.Unsettled holds. The gate is locked
+// before and after.
 func (c *cell) awaitReadable(ctx context.Context, g *gate, lines *lines, in *link.Branch, update bool) error {
 	attempt := in.Holder.Attempt
 	if c.dirty && c.owner == attempt {

@@ -14,6 +14,11 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// This file runs the timers of grains (grains.Every and grains.After). Each tick comes from time.AfterFunc, takes a turn
+// through activation.run, and then sets the next one. Ticks do not count as uses of the grain, but a running tick keeps it
+// from being deactivated. So if collect.go finds an idle grain busy with a tick, it stores a retirement here. No further
+// tick begins, and a later round ends the grain.
+
 // timers has the timers of all activations. A timer calls a function of its grain in turns, and ends with the
 // activation. Few activations have one, so they have no field for them.
 type timers struct {
@@ -43,7 +48,7 @@ func (s *timers) holdBack(a *activation, n retirement) {
 	}
 }
 
-// retirementOf returns the retirement of an activation. It drops one that a later call has made void.
+// retirementOf returns the retirement of an activation. It drops the retirement if a call has used the grain since.
 func (s *timers) retirementOf(a *activation) (_ retirement, ok bool) {
 	v, ok := s.retiring.Load(a)
 	if !ok {
@@ -164,7 +169,7 @@ func (t *timer) isOver() bool {
 // grain is about to leave.
 const untilRetry = time.Second
 
-// tick runs the function in a turn of the grain, and sees to the next tick.
+// tick runs the function in a turn of the grain, and schedules the next tick.
 func (t *timer) tick() {
 	if t.isOver() {
 		return

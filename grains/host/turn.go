@@ -14,6 +14,11 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
+// activation.run makes a turn for each call, and passes it to the method as its context. So whatever the method does with
+// that context can find the turn (turnOf): to check that it may go on, to extend the chain of waiting turns, or to open a
+// block. The context ends when the turn ends or is lost. Most methods never ask for Done, so the cancellable context is made
+// only on demand. The gate keeps the turn's state.
+
 // turn is one call at one activation, from its admission to its return. It is the context that the method runs under,
 // and the Opener of the blocks that the method begins. Each call allocates one, so its size counts.
 type turn struct {
@@ -31,7 +36,7 @@ type turn struct {
 
 	ownContext atomic.Pointer[cancellable]             // made when somebody asks for Done
 	attempt    atomic.Pointer[context.CancelCauseFunc] // ends a context that is not below ownContext; see Below
-	kept       atomic.Int32                            // by methods that go on in it when its call has been answered
+	kept       atomic.Int32                            // how many iterator methods keep the turn after its call is answered; see Keep
 	marks      marks
 
 	repliedAt time.Duration // when mayReply was asked, by the clock of leases; 0: it was not
@@ -64,7 +69,7 @@ func (m *marks) set(mark uint32) bool { return m.bits.Or(mark)&mark != 0 }
 // clear says whether the mark had been set.
 func (m *marks) clear(mark uint32) bool { return m.bits.And(^mark)&mark != 0 }
 
-// trait is what a turn's method is.
+// trait says what kind of call a turn serves. It is set before the turn begins.
 type trait uint8
 
 const (
@@ -76,7 +81,7 @@ const (
 	activating     // it activates the grain, for whoever calls: it has no origin
 )
 
-// turnState is how a turn has the turn of its grain.
+// turnState says how a call holds the right to run at its grain.
 type turnState uint8
 
 const (
@@ -138,8 +143,8 @@ func (t *turn) finish() {
 	t.stopAttempt(errTurnOver)
 }
 
-// Below implements Opener. A context below the turn would require the turn's own, and each costs a map and a channel.
-// So the attempt's is below the caller's, and the turn ends it directly.
+// Below implements Opener. A child context of the turn would force the turn to make its own cancellable context, which costs
+// a map and a channel. So the attempt's context is a child of the caller's, and the turn cancels it directly (stopAttempt).
 func (t *turn) Below(ctx context.Context) (context.Context, context.CancelCauseFunc) {
 	if own, _ := ctx.(*turn); own != t || t.ownContext.Load() != nil {
 		return context.WithCancelCause(ctx)
@@ -171,7 +176,8 @@ func (u uncancelled) Done() <-chan struct{} { return u.Context.Done() }
 func (u uncancelled) Err() error            { return u.Context.Err() }
 func (u uncancelled) Value(key any) any     { return u.value(key, u.Context) }
 
-// watched is uncancelled for a call from another node. Only package context sees it, which learns of its end by AfterFunc.
+// watched is uncancelled for a call from another node. Only package context uses it, and learns of its end through the
+// AfterFunc method of the Watcher, not through Done.
 type watched struct {
 	uncancelled
 	*actor.Watcher
@@ -191,6 +197,8 @@ func (t *turn) Value(key any) any {
 	return t.value(key, t.Context)
 }
 
+// value answers the keys that belong to the turn, hides those that must not reach the method from its caller, and asks above
+// for the rest.
 func (t *turn) value(key any, above context.Context) any {
 	switch key.(type) {
 	case turnKey:
@@ -307,7 +315,7 @@ func (t *turn) Open(b *link.Branch) {
 	a.gate.wound(wounds)
 }
 
-// forActivation returns a turn below t for activating the grain. It has the place of t at the gate, but not the id or
+// forActivation returns a turn below t for activating the grain. It has the call number of t at the gate, but not the id or
 // origin of its call.
 func (t *turn) forActivation() *turn {
 	return &turn{Context: t, activation: t.activation, call: t.call, from: t.from, chain: t.chain, in: t.in, traits: activating}

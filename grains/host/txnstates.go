@@ -11,6 +11,11 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
+// This file has the in-memory copy of a grain's transactional state. A block that holds the lock becomes the owner of a
+// cell, loads it from the ledger if its version is not known, and changes a draft (see state.go). The coordinator's notices
+// then install the draft as the current version, or undo it (applyNotice). The copy is only a cache: the ledger checks the
+// versions that a block has read.
+
 // txnStates has the transactional state of one activation: a cell for each txn.State field of the grain, and one for
 // its reminders. The activation's gate guards it, and has the one lock that a block takes for all cells.
 //
@@ -150,8 +155,8 @@ func (c *cell) load(ctx context.Context, g *gate, blocks Coordinator) (version c
 	return version, nil
 }
 
-// stored tells a stored zero value, whose encoding is empty, from a value that was never stored. A migration may treat
-// the two differently.
+// stored returns the bytes to decode for a version. It distinguishes a stored zero value, whose encoding is empty, from a
+// value that was never stored, which is nil. A migration may treat the two differently.
 func (c *cell) stored(version commit.Attempt, value []byte) []byte {
 	if value == nil && !version.IsZero() && c.key.State < wire.ReminderState {
 		return []byte{}

@@ -7,9 +7,13 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// During an upgrade, a caller and a silo may have different builds of a grain's interface. Host.serve uses these functions
+// to refuse the calls that this silo cannot understand, with errors that name both versions.
+
 // refuseOtherBuild answers a call that this silo's build cannot serve, because the caller was compiled with another
 // interface of the kind. It returns nil if the build can. Two builds understand each other if their interfaces have the
-// same lineage: then the numbers of methods and fields mean the same on both sides.
+// same lineage, which means that their lock files have a common history. Then the numbers of methods and fields mean the
+// same on both sides.
 func (h *Host) refuseOtherBuild(req *link.CallRequest, kind *wire.GrainKind, method wire.Handler) *link.CallReply {
 	var own wire.Interface
 	if kind.Of != nil {

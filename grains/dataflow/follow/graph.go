@@ -47,7 +47,7 @@ func GraphOf(kinds map[string]wire.Kind, node string) *flow.Graph {
 	return graph
 }
 
-// Fingerprint is that of [BuildOf].
+// Fingerprint returns the fingerprint of the view's [BuildOf].
 func Fingerprint(kinds map[string]wire.Kind, node string) uint64 {
 	return BuildOf(kinds, node).Fingerprint
 }
@@ -67,7 +67,7 @@ func OpaqueKind(node string) *wire.NodeKind {
 	return wire.BindNode(flow.Input[string](node), Opaque, 0)
 }
 
-// Opaque takes elements as their encodings, which are equal when the elements are.
+// Opaque is the codec that leaves elements encoded. Equal elements have equal encodings.
 var Opaque = crdt.Codec[string]{
 	Append: func(b []byte, e string) []byte { return append(b, e...) },
 	Decode: func(b []byte) (string, error) { return string(b), nil },
@@ -114,7 +114,7 @@ func Panicked(node flow.NodeInfo, p any) *wire.OperatorError {
 // mostText is how many characters of an element, or of what a function panicked with, readers are told.
 const mostText = 200
 
-// Short is the text of a value, for people, and for a message that has room for more.
+// Short formats a value for people. It cuts the text after mostText characters, so that it fits into a message.
 func Short(v any) string {
 	text := []rune(strings.ToValidUTF8(fmt.Sprintf("%+v", v), "\uFFFD"))
 	if len(text) > mostText {

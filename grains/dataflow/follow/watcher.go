@@ -8,6 +8,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// This file takes the changes of a view's copy to the readers that watch it. The copy's owner calls Watchers.Tell, which
+// only queues the change for each Watcher. Each reader takes its changes on its own goroutine, in Watcher.Run or with Take.
+// So a slow reader delays nobody.
+
 // Tapped is a copy from which another copy can be made, with exact frontiers.
 type Tapped interface {
 	// Tap returns the whole copy, as a slice of the element type, and a watcher of the changes after that.
@@ -112,16 +116,16 @@ type Change struct {
 	Reset      bool
 }
 
-// Watcher is what one reader has not been told yet. When it does not keep up, its changes are put together
-// to one, in which what came and left again does not appear: so it holds no more than the difference of two
-// states of the view.
+// Watcher has the changes that one reader has not taken yet. If the reader falls more than maxQueue changes behind, they are
+// summed into one, without the elements that came and left again. So a Watcher then holds no more than the difference
+// between two states of the view.
 type Watcher struct {
 	of   *Watchers
 	wake chan struct{} // one: that there is something is enough
 
-	mu    sync.Mutex
-	queue []Change
-	net   *net // of what is more than maxQueue
+	mu        sync.Mutex
+	queue     []Change
+	changeSum *changeSum // replaces queue when that has overflowed
 }
 
 // maxQueue changes are told one by one.
@@ -130,14 +134,14 @@ const maxQueue = 256
 func (w *Watcher) put(c Change) {
 	w.mu.Lock()
 	switch {
-	case w.net != nil:
-		w.net.add(c)
+	case w.changeSum != nil:
+		w.changeSum.add(c)
 	case len(w.queue) >= maxQueue:
-		w.net = &net{kind: w.of.Of, of: map[any]netted{}}
+		w.changeSum = &changeSum{kind: w.of.Of, of: map[any]summedElement{}}
 		for _, old := range w.queue {
-			w.net.add(old)
+			w.changeSum.add(old)
 		}
-		w.net.add(c)
+		w.changeSum.add(c)
 		w.queue = nil
 	default:
 		w.queue = append(w.queue, c)
@@ -158,33 +162,33 @@ func (w *Watcher) Take() []Change {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	queue := w.queue
-	if w.net != nil {
-		queue = append(queue, w.net.change())
+	if w.changeSum != nil {
+		queue = append(queue, w.changeSum.change())
 	}
-	w.queue, w.net = nil, nil
+	w.queue, w.changeSum = nil, nil
 	return queue
 }
 
-// net is the sum of changes: +1 for each element that came, -1 for each that left.
-type net struct {
+// changeSum is the sum of changes: +1 for each element that came, -1 for each that left.
+type changeSum struct {
 	kind  *wire.NodeKind
-	of    map[any]netted // by the key of the element
+	of    map[any]summedElement // by the key of the element
 	slice reflect.Type
 	reset bool
 }
 
-type netted struct {
+type summedElement struct {
 	element any
 	sum     int
 }
 
-func (n *net) add(c Change) {
+func (n *changeSum) add(c Change) {
 	n.sum(c.Born, +1)
 	n.sum(c.Died, -1)
 	n.reset = n.reset || c.Reset
 }
 
-func (n *net) sum(elements any, by int) {
+func (n *changeSum) sum(elements any, by int) {
 	v := reflect.ValueOf(elements)
 	if !v.IsValid() {
 		return
@@ -199,12 +203,12 @@ func (n *net) sum(elements any, by int) {
 		if sum := n.of[key].sum + by; sum == 0 {
 			delete(n.of, key)
 		} else {
-			n.of[key] = netted{e, sum}
+			n.of[key] = summedElement{e, sum}
 		}
 	}
 }
 
-func (n *net) change() Change {
+func (n *changeSum) change() Change {
 	born, died := reflect.MakeSlice(n.slice, 0, 0), reflect.MakeSlice(n.slice, 0, 0)
 	for _, one := range n.of {
 		if one.sum > 0 {

@@ -18,7 +18,7 @@ func TestSlowWatcherIsBounded(t *testing.T) {
 		all.Tell([]int{i}, []int{i - 1}, i == 7)
 	}
 	require.Empty(t, w.queue)
-	require.Len(t, w.net.of, 1)
+	require.Len(t, w.changeSum.of, 1)
 	require.Equal(t, []Change{{[]int{100*maxQueue - 1}, []int{}, false}}, w.Take())
 	all.Tell([]int{5}, nil, false)
 	require.Equal(t, []Change{{[]int{5}, nil, false}}, w.Take(), "told one by one again")

@@ -8,18 +8,19 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// Copies are a node's copies of outputs. A silo keeps them from one run to the next, so that its readers go on.
+// Copies are the copies of operator outputs that the readers on one silo or client use. A silo keeps them when it joins the
+// cluster again and makes a new Host, so that its readers go on.
 type Copies struct {
 	stopped <-chan struct{}
-	feeder  atomic.Pointer[Follower]
+	feeder  atomic.Pointer[Follower] // the Follower whose links keep the copies up to date
 
 	mu  sync.Mutex
-	all map[string]*follower
+	all map[string]*outputCopy // by the name of the graph's node
 }
 
-// NewCopies returns none. Their readers end when stopped is closed.
+// NewCopies returns an empty set of copies. Their readers end when stopped is closed.
 func NewCopies(stopped <-chan struct{}) *Copies {
-	return &Copies{stopped: stopped, all: map[string]*follower{}}
+	return &Copies{stopped: stopped, all: map[string]*outputCopy{}}
 }
 
 // adopt has f feed all copies from now on.
@@ -36,7 +37,7 @@ func (f *Follower) adopt() {
 }
 
 // copyOf returns the copy of a node's output, and makes it if there is none.
-func (cs *Copies) copyOf(node string, kind *wire.NodeKind) (*follower, error) {
+func (cs *Copies) copyOf(node string, kind *wire.NodeKind) (*outputCopy, error) {
 	select {
 	case <-cs.stopped:
 		return nil, ErrStopped

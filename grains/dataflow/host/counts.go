@@ -7,14 +7,14 @@ import (
 	"github.com/martinelli-go/martinelli/crdt/flow"
 )
 
-// stationCounts is what reports read of a station, without its lock.
-type stationCounts struct {
+// instanceCounts is what Host.Survey reads of an instance, without its lock.
+type instanceCounts struct {
 	elements atomic.Int64 // of an operator's output; a source does not count them
 }
 
-// linkCounts is what reports read of a link, without its lock.
+// linkCounts is what Host.Survey reads of a link, without its lock.
 type linkCounts struct {
-	elements atomic.Int64 // that changes have brought or taken
+	elements atomic.Int64 // how many were added or removed by changes
 	delay    atomic.Int64 // of the last change, from its arrival until it was applied, in nanoseconds
 }
 

@@ -11,14 +11,16 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// When a variable is deleted, its elements leave the views, and the processes of its key retire. Each takes back what it has
-// assigned, and deletes its records. The record of its outputs goes last. Its deletion tells all silos that the process is
-// done. After a crash that record names the key. For a process that acts, a silo finds its other records and repeats the deletion.
+// This file handles the deletion of a variable. The ingress takes the variable's elements out of the views, and each process
+// of the variable's key retires: in a last run (turn.retire) it removes the elements that it has assigned, and deletes its
+// records. The record of its outputs is deleted last, and that tells all silos that the process is done. After a crash, that
+// record still names the key, so the scheduler tries again (noteRecord). For a process with an action (ProcessKind.Acts), a
+// silo finds its other records and repeats the deletion.
 
 func (h *Host) isDeleted(id wire.ID) bool { return h.config.IsDeleted != nil && h.config.IsDeleted(id) }
 
-// putOfVariable takes what Variables.Watch tells.
-func (q *intake) putOfVariable(id wire.ID, delta []byte) {
+// putOfVariable is the callback of Variables.Watch. A nil delta says that the variable was deleted.
+func (q *changeQueue) putOfVariable(id wire.ID, delta []byte) {
 	if delta != nil {
 		q.put(id.Key(), delta)
 		return
@@ -26,18 +28,19 @@ func (q *intake) putOfVariable(id wire.ID, delta []byte) {
 	q.mu.Lock()
 	q.items = append(q.items, novelty{key: id.Key(), came: time.Now(), deleted: true})
 	q.mu.Unlock()
-	q.rouse()
+	q.signal()
 }
 
-// deletions returns what a full intake has to keep, because no state says it.
+// deletions returns the deletions among items. A queue that overflows keeps them, because reading all states again would not
+// show them.
 func deletions(items []novelty) []novelty {
 	return slices.Concat(slices.DeleteFunc(items, func(n novelty) bool { return !n.deleted }))
 }
 
 // drop takes a deleted variable out of a source. It is called with the lock held.
-func (s *station) drop(key string) (batch []byte) {
+func (s *operatorInstance) drop(key string) (batch []byte) {
 	if feed, ok := s.source.(flow.ReplacingFeed); ok {
-		batch, _ = feed.Replace(key, s.host.kinds[s.node.Source].Variable().Lattice.New().State()) // it has nothing of a key that it refuses
+		batch, _ = feed.Replace(key, s.host.kinds[s.node.Source].Variable().Lattice.New().State()) // an error is harmless: the feed has no elements of a key that it refuses
 	}
 	s.unread.note(key, nil)
 	return batch
@@ -65,6 +68,8 @@ func (h *Host) Unretired(family string) (records []wire.ID) {
 	return records
 }
 
+// records returns the variables in which the process keeps records for a key: the progress of a move, if it is one, and then
+// the record of its outputs.
 func (p *process) records(key string) (all []wire.ID) {
 	for _, name := range []string{p.kind.Progress, p.name} {
 		if name != "" {
@@ -74,7 +79,8 @@ func (p *process) records(key string) (all []wire.ID) {
 	return all
 }
 
-// noteRecord looks at the variable of a record, if that variable is deleted.
+// noteRecord is given the id of a record. If the variable of the record's key is deleted, it queues that key's jobs, so that
+// they retire.
 func (s *scheduler) noteRecord(id wire.ID) {
 	name, key, _ := record.Split(id.Key())
 	for _, p := range s.processes {
@@ -100,7 +106,8 @@ func (s *scheduler) dropRetired(id wire.ID) {
 	}
 }
 
-// retire is the run for a deleted variable.
+// retire is the run of a job whose variable is deleted. It removes what the job has assigned, clears the state of its
+// action, and deletes its records.
 func (t *turn) retire(ctx context.Context) error {
 	p, key := t.job.p, t.job.key
 	records := slices.DeleteFunc(p.records(key), t.s.host.isDeleted)
@@ -127,7 +134,8 @@ func (t *turn) retire(ctx context.Context) error {
 // IsDeleted is for triggers and invariants.
 func (t *turn) IsDeleted(variable wire.ID) bool { return t.s.host.isDeleted(variable) }
 
-// forgetDeleted takes deleted variables off the record of a job. The job runs again when another one there is deleted.
+// forgetDeleted comes after a successful run. It removes from the job's record the entries of output variables that are
+// deleted. It also notes the other output variables, so that the job runs again when one of them is deleted.
 func (t *turn) forgetDeleted(ctx context.Context) (err error) {
 	s, j := t.s, t.job
 	if j.p.kind.Acts || j.p.kind.Stays || s.host.config.IsDeleted == nil {

@@ -3,37 +3,69 @@
 // It has no network of its own (Transport) and keeps no variables (Variables).
 // It is an engine, and not for applications: see docs/stability.md.
 //
-// # Stations
+// A silo makes one [Host] each time that it joins the cluster. A client has only a [Follower], which keeps copies of
+// outputs and computes nothing. Applications reach both through package dataflow.
 //
-// Each node of the graph that somebody needs runs at one silo, the owner of its name in the view: that is
-// its station. A source's station, its ingress, follows all variables of its kind and numbers what they
-// learn; any other's follows its inputs. What a station's output changes by is one change, numbered in a
-// sequence of the station's run. A station begins when the first subscriber asks for it and ends some time
-// after the last has left, or when a view gives its name to another silo.
+// # Terms
 //
-// A node over a family that is split has a station for each part (site.go). A node whose sources are on every silo may have a
-// local station on each, for readers that are cut off (fallback.go).
+//   - A node of the graph is a source or an operator. Elsewhere a node is a silo or a client.
+//   - An operator instance, or instance, is one node of the graph as it runs on one silo. The exported names of [Survey]
+//     call it a station. Each start of an instance has a number of its own, its incarnation.
+//   - A site names an instance: its node, and for a split node which part it is.
+//   - A build (wire.Build) here identifies the code of one node and of all that is upstream. A target is a site of one build.
+//   - An ingress is the instance of a source. It turns the changes of variables, or of indexed states, into batches.
+//   - A novelty is the part of a delta that was new to this silo's replica.
+//   - A batch is encoded elements with weights: positive for those that are added (born), negative for those that are
+//     removed (died).
+//   - A frontier says which updates of each source an output contains.
+//   - A link is one subscription to an instance, at the subscriber's end. It feeds a sink: an input (port) of another
+//     instance, or a copy of the output for readers.
+//   - The placed instance of a node is the one that the whole cluster uses. A local instance computes the same output from
+//     one silo's own replicas.
+//   - A stand-in is a placed instance that is not on the owner of its slot, because the owner's build lacks its code.
+//   - A relay is an instance that only passes on the output of another build's instance.
+//   - An output is partial if its source started while some variables were out of reach. Otherwise it is whole.
+//   - A job is one key of a process. A run is one call of the process's function for a job, and a turn is the wire.Engine
+//     that the run uses.
+//   - The record of a job lists the elements that it has assigned to sets (package record). An invariant or a trigger has a
+//     second kind of record, a durable state that says what its action has done (fenced.go).
+//   - The standing (view.Standing) says which slots this silo may serve now. A grant is a slot with its fencing token. A slot
+//     is sealed before it moves: no new run begins in it.
+//   - Package view, and Config.Views, are the membership. They are not views of dataflow. Views.Lull pauses periodic work
+//     during an idle period.
 //
-// While builds run side by side, a station is named by its code too, and runs on the first silo that has that (place.go). A silo
-// follows stations of other builds for readers that cannot go there themselves (foreign.go).
+// # Instances
+//
+// Each node of the graph that somebody needs runs on one silo: the one that owns the slot of the node's name. An ingress
+// follows all variables of its kind, and numbers their novelties (ingress.go). Any other instance follows its inputs
+// (instance.go). Each change of an instance's output gets the next number of a sequence, which starts anew with each
+// incarnation. An instance starts when the first subscriber asks for it. It ends some time after the last has left, or
+// when the membership gives its slot to another silo.
+//
+// A node over a split family has an instance for each part (site.go). If the sources of a node are on every silo, each
+// silo may have a local instance of it, for readers that are cut off (fallback.go).
+//
+// While builds run side by side, an instance is identified by its code too, and runs on the first silo that has this code
+// (placement.go). A silo follows instances of other builds for readers that cannot reach them themselves (foreign.go).
 //
 // # Subscriptions
 //
-// A subscriber (a link) asks for a snapshot, and is sent each change after it as notifications, which
-// may be lost: each says from which number of the sequence to which it leads. The subscriber applies it
-// only when it holds the former (receiver); it drops what it has, and asks for a snapshot when something
-// is missing. Heartbeats show that the last message was lost. A sender keeps nothing for one subscriber: who
-// misses a change is answered with the last changes, which are kept within a bound for all, and who is too
-// slow for that fetches a snapshot at its own speed, page by page.
+// A link asks for a snapshot, and is then sent each later change as notifications (link.go, publish.go). Notifications may
+// be lost, so each says from which sequence number to which it leads. The link applies a change only if it is at the first
+// of those numbers (receive.go). It drops duplicates, and subscribes again if something is missing. Heartbeats reveal that
+// the last message was lost.
 //
-// After a snapshot an operator compares: what it sends on is the difference. So a restart anywhere is a
-// change for whoever is behind it, and what was computed stays readable meanwhile.
+// The sender buffers nothing for a single subscriber. It keeps a bounded list of recent changes, and answers a subscriber
+// that has missed some from that list. A subscriber that is too slow for that fetches a snapshot page by page.
+//
+// After a snapshot of its inputs, an operator compares its new output with the old one, and sends the difference. So
+// everything downstream sees a restart as one more change, and the old output stays readable meanwhile.
 //
 // # Processes
 //
-// The scheduler runs processes for the keys that this silo owns, on a bounded number of workers. It notes
-// what each run read. A change of a variable queues the key; changes of views are gathered in rounds, and
-// what a round's runs share is made once in it.
+// The scheduler runs processes for the keys that this silo owns, on a bounded number of workers (scheduler.go). It notes
+// what each run has read (turn.go). A change of a variable queues the jobs that depend on it at once. Changes of views are
+// collected into rounds, and a value that the runs of a round share is computed once for the round (process.go).
 //
 // # Reasons
 //
@@ -41,14 +73,13 @@
 // Variables share one mailbox for each sending silo. To start an actor costs as much as a silo spends on a whole write,
 // and one message and one fsync serve many variables.
 //
-// Members do not announce their operators, so the membership does not limit how many there are (place.go).
+// Members do not announce their operators, so the membership does not limit how many there are (placement.go).
 //
 // The source of an index reads the writes that its silo's replica of the ledger applies (index.go).
 //
 // # Locks
 //
-// In the order in which they may be taken: link.mu or Copies.mu, station.mu or follower.switching, follower.mu;
-// Host.mu, scheduler.mu and
-// those of queues are held for nothing but their own maps. Transport.NotifyAt is called under station.mu,
-// so that messages leave in order; it must not call back.
+// Locks are taken in this order: link.mu or Copies.mu; then operatorInstance.mu or outputCopy.switching; then
+// outputCopy.mu. Host.mu, scheduler.mu and the locks of queues are held only to use their own maps. Transport.NotifyAt is
+// called under operatorInstance.mu, so that messages leave in order. It must not call back.
 package host

@@ -12,9 +12,11 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// A doubtful entry of a record stands for a write that may still arrive, and must then be taken back. Assign drops the entry when no
-// replica holds the element. That proves nothing while the write is under way, or is only on a silo that is down. So an entry is ripe
-// at once only if this job has seen its write and removed it. Any other has to wait.
+// This file decides when a doubtful entry may leave the record of a job (see package record). Such an entry stands for a
+// write to a set that may still arrive, and that must then be undone. A set's Assign calls TookBack, Ripe and Forget during
+// a run, and drops the entry when no replica holds the element. That alone proves nothing while the write is under way, or
+// is only on a silo that is down. So an entry is ripe, which means ready for that check, at once only if this job has seen
+// the write and removed the element. Any other entry has to wait for doubtTime or doubtTimeWithDead.
 
 const (
 	// doubtTime is far longer than a run and its requests last.
@@ -29,8 +31,10 @@ const (
 
 // doubts is what a job knows of the doubtful entries of its record.
 type doubts struct {
-	since map[string]time.Time // by record.Output; the zero time: the job has seen the write, and removed it
-	asked time.Time            // when ripe entries were last offered in vain
+	// since has, by record.Output, since when an element is in doubt. The zero time says that the job has seen the write,
+	// and has removed the element.
+	since map[string]time.Time
+	asked time.Time // when Ripe last returned elements; zero once Forget has followed
 }
 
 func (d *doubts) set(output string, since time.Time) {
@@ -40,7 +44,8 @@ func (d *doubts) set(output string, since time.Time) {
 	d.since[output] = since
 }
 
-// read takes in the entries of the record. left are those that the job has left there.
+// read updates the doubts from the entries that the record has now. left are the entries that this job knew before. The wait
+// begins now for a doubtful entry that is new to the job.
 func (d *doubts) read(left, entries map[string]struct{}) {
 	before, now := d.since, time.Now()
 	d.since = nil
@@ -56,7 +61,7 @@ func (d *doubts) read(left, entries map[string]struct{}) {
 	}
 }
 
-// renew says that an element is written or taken back again.
+// renew notes that an element is written or removed again. If the element is waiting, its wait begins anew.
 func (d *doubts) renew(output string) {
 	if d.since[output].IsZero() {
 		delete(d.since, output)

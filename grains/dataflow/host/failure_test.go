@@ -186,26 +186,26 @@ func TestPanicOfAnOperator(t *testing.T) {
 	})
 }
 
-// A station ends when nobody needs it, and with it those that it needed.
+// An instance ends when nobody needs it, and with it those that it needed.
 func TestStationsEnd(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, 1, 10)
 	n := w.at(0)
 	client := w.addClient("client")
 	eventually(t, func() error { return sameView(dataflow.On(client.place(), both), map[string]bool{}) })
-	stations := func() int {
-		n.host.smu.Lock()
-		defer n.host.smu.Unlock()
-		return len(n.host.stations)
+	instances := func() int {
+		n.host.instancesMu.Lock()
+		defer n.host.instancesMu.Unlock()
+		return len(n.host.instances)
 	}
-	require.Equal(t, 7, stations())
+	require.Equal(t, 7, instances())
 	w.mu.Lock()
 	delete(w.nodes, "client") // without a word
 	w.mu.Unlock()
 	client.stop()
 	eventually(t, func() error {
-		if stations() > 0 {
-			return fmt.Errorf("%d stations", stations())
+		if instances() > 0 {
+			return fmt.Errorf("%d instances", instances())
 		}
 		return nil
 	})
@@ -214,8 +214,8 @@ func TestStationsEnd(t *testing.T) {
 // More novelties than the ingress keeps: it takes all states again.
 func TestIntakeIsBounded(t *testing.T) {
 	t.Parallel()
-	q := &intake{wake: make(chan struct{}, 1)}
-	big := make([]byte, maxIntakeBytes/4)
+	q := &changeQueue{wake: make(chan struct{}, 1)}
+	big := make([]byte, maxQueuedBytes/4)
 	for range 10 {
 		q.put("k", big)
 		require.LessOrEqual(t, len(q.items), 4)

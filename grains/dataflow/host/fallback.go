@@ -8,34 +8,36 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// A copy follows its placed station. While that is out of reach, and if every silo holds the sources, it follows a local one
-// instead. The link to the placed station stays open, and only its frontier is kept. The copy returns at a moment when both
-// frontiers have the same hash. Both outputs are equal then, so readers see nothing twice and miss nothing.
+// This file keeps a copy up to date during a partition. A copy normally follows the placed instance of its node. While that
+// is out of reach, and if every silo holds the sources, the copy follows a local instance instead. The link to the placed
+// instance stays open, but only its frontier is kept. The copy switches back at a moment when both frontiers have the same
+// hash. Both outputs are equal then, so readers see nothing twice and miss nothing.
 
-// fallback decides which of two links feeds a copy. follower.switching guards it.
+// fallback decides which of two links feeds a copy. outputCopy.switching guards it.
 type fallback struct {
-	copy    *follower
+	copy    *outputCopy
 	placed  *link
-	leased  func() bool
-	standby frontiers // of the placed station, while the local one feeds the copy
-	drop    func()    // ends the link to the local station; nil: there is none
+	leased  func() bool // whether this silo has a lease
+	standby frontiers   // of the placed instance, while the local one feeds the copy
+	drop    func()      // ends the link to the local instance; nil: there is none
 
 	placedFailure, localFailure *wire.OperatorError
 }
 
-// side is the sink of one of the two links.
-type side struct {
+// fallbackSink is the sink of one of the two links: that to the local instance, or that to the placed one.
+type fallbackSink struct {
 	*fallback
 	life  context.Context // of its link
 	local bool
 }
 
-// feed keeps a copy up to date until ctx ends.
-func (f *Follower) feed(ctx context.Context, c *follower) {
+// feed keeps a copy up to date until ctx ends. It opens the link to the placed instance. If a fallback is possible, it also
+// starts a goroutine that calls look at each heartbeat.
+func (f *Follower) feed(ctx context.Context, c *outputCopy) {
 	c.switching.Lock()
 	defer c.switching.Unlock()
 	b := &fallback{copy: c, leased: f.leased}
-	if b.placed = f.open(ctx, f.target(c.node), side{b, ctx, false}); b.placed == nil || !f.plan.whole[c.node] {
+	if b.placed = f.open(ctx, f.target(c.node), fallbackSink{b, ctx, false}); b.placed == nil || !f.plan.everywhere[c.node] {
 		return
 	}
 	f.spawn(func() {
@@ -46,24 +48,25 @@ func (f *Follower) feed(ctx context.Context, c *follower) {
 	})
 }
 
-// cut says whether the placed station is out of reach. A silo without a lease assumes so, even if that station is its own: the
-// majority may have started another one, which lacks this silo's writes.
-func (b *fallback) cut() bool { return b.placed.reach.cut.Load() || !b.leased() }
+// cutOff says whether the placed instance is out of reach. A silo without a lease assumes so, even if that instance is its
+// own: the majority may have started another one, which lacks this silo's writes.
+func (b *fallback) cutOff() bool { return b.placed.reach.cutOff.Load() || !b.leased() }
 
-// look opens the link to the local station if that is needed, and ends it if not.
+// look opens the link to the local instance if that is needed, and ends it if not.
 func (b *fallback) look(ctx context.Context, f *Follower) {
 	b.copy.switching.Lock()
 	defer b.copy.switching.Unlock()
-	if b.settle(); b.drop == nil && (b.copy.local || b.cut()) && !f.hooks.neverLocal.On() {
+	if b.settle(); b.drop == nil && (b.copy.local || b.cutOff()) && !f.hooks.neverLocal.On() {
 		life, drop := context.WithCancel(ctx)
 		b.drop = drop
-		f.open(life, f.target(site{node: b.copy.node, local: true}.name()), side{b, life, true})
+		f.open(life, f.target(site{node: b.copy.node, local: true}.name()), fallbackSink{b, life, true})
 	}
 }
 
-// settle returns to the placed station if that is possible.
+// settle switches back to the placed instance and ends the local link, if the placed one can be reached and the copy equals
+// its output.
 func (b *fallback) settle() {
-	if b.drop == nil || b.cut() || b.copy.local && !b.copy.continueAt(b.standby) {
+	if b.drop == nil || b.cutOff() || b.copy.local && !b.copy.continueAt(b.standby) {
 		return
 	}
 	b.drop()
@@ -71,6 +74,8 @@ func (b *fallback) settle() {
 	b.showFailure()
 }
 
+// showFailure gives the copy's readers the failure of the instance that feeds it. While that is the placed one, they also
+// get a failure of the local one.
 func (b *fallback) showFailure() {
 	if b.copy.local {
 		b.copy.stalled(b.localFailure)
@@ -79,8 +84,9 @@ func (b *fallback) showFailure() {
 	}
 }
 
-// take calls apply if the side feeds the copy. The first snapshot of the local station makes it do so.
-func (s side) take(at frontiers, apply func(switched bool) error) (err error) {
+// take calls apply if this sink's link feeds the copy. The first snapshot of the local instance switches the copy to the
+// local link. at is the frontier that the snapshot or change leads to.
+func (s fallbackSink) take(at frontiers, apply func(switched bool) error) (err error) {
 	c := s.copy
 	c.switching.Lock()
 	defer c.switching.Unlock()
@@ -102,23 +108,23 @@ func (s side) take(at frontiers, apply func(switched bool) error) (err error) {
 	return err
 }
 
-func (s side) replace(batches [][]byte, at frontiers, began bool) error {
+func (s fallbackSink) replace(batches [][]byte, at frontiers, began bool) error {
 	return s.take(at, func(switched bool) error { return s.copy.replace(batches, at, began || switched) })
 }
 
-func (s side) change(c *change) error {
+func (s fallbackSink) change(c *change) error {
 	return s.take(c.frontier, func(bool) error { return s.copy.change(c) })
 }
 
-func (s side) wanted() bool { return false }
+func (s fallbackSink) wanted() bool { return false }
 
-func (s side) failed(err error) {
-	if !s.local || err != nil { // only the placed station can show that the build is back
+func (s fallbackSink) failed(err error) {
+	if !s.local || err != nil { // only the placed instance can show that the build is back
 		s.copy.failed(err)
 	}
 }
 
-func (s side) stalled(why *wire.OperatorError) {
+func (s fallbackSink) stalled(why *wire.OperatorError) {
 	s.copy.switching.Lock()
 	defer s.copy.switching.Unlock()
 	switch {

@@ -34,11 +34,11 @@ func TestClientFallsBackToASiloThatItReaches(t *testing.T) {
 	})
 }
 
-// isLocal says whether a local station feeds the copy of a view at p.
+// isLocal says whether a local instance feeds the copy of a view at p.
 func isLocal(t *testing.T, p wire.Place, node string) bool {
 	followed, err := wire.Of(p).Follow(t.Context(), node)
 	require.NoError(t, err)
-	f := followed.(*follower)
+	f := followed.(*outputCopy)
 	f.switching.Lock()
 	defer f.switching.Unlock()
 	return f.local

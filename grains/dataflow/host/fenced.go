@@ -9,9 +9,15 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// This file makes a turn a wire.Fenced, for the processes that do more than derive variables: invariants, triggers, binds
+// and moves. It gives a run a durable record for its key, and an engine that can call grains and begin blocks. The record is
+// saved like the state of a grain, under the fencing token of the key's slot. The engine asks turn.may, so that a silo which
+// has lost the key has no more effects.
+
 // recordField is where the record of a process's key is kept, as if that were a grain.
 var recordField = state.Field{Number: 1, Name: "record"}
 
+// owner describes the job to the provider of its record, as if it were a grain.
 func (t *turn) owner() state.Owner {
 	j := t.job
 	return state.Owner{Grain: wire.NewID(j.p.name, j.key), Slot: j.grant.Slot, Token: j.grant.Token}
@@ -72,12 +78,12 @@ func (t *turn) Align(ctx context.Context, variable wire.ID) (hash, absent uint64
 // Caller implements wire.Fenced.
 func (t *turn) Caller() wire.Engine {
 	if t.job.p.kind.Acts {
-		t.s.relieve(t.job)
+		t.s.replaceWorker(t.job)
 	}
 	return fenced{t.engine, t}
 }
 
-// fenced is the silo's engine for as long as the silo holds the key of a run.
+// fenced is the silo's engine, but its calls, writes and blocks fail once the silo has lost the run's key or its lease.
 type fenced struct {
 	engine
 	turn *turn

@@ -15,16 +15,20 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// FollowerConfig is what a node that is no silo follows views with.
+// This file has the reading side of dataflow, which silos and clients share. A reader calls Follower.Follow. The first call
+// for a node makes an outputCopy, and opens a link that feeds it. The Follower owns all links of its silo or client,
+// including those of operators' inputs, and routes each notification to its link. A Host embeds a Follower.
+
+// FollowerConfig configures the Follower of a client.
 type FollowerConfig struct {
 	Views     *view.Holder
 	Kinds     map[string]wire.Kind
 	Transport Transport
-	// Addr is where stations tell the node what changes, and names it in the log.
+	// Addr is the address to which instances send their changes. It also names the client in the log.
 	Addr string
 	// Limit is the most bytes of one message, as everywhere in the cluster. Default 1 MiB.
 	Limit int
-	// Logger gets what cannot be followed. Default slog.Default().
+	// Logger is told of views that cannot be followed. Default slog.Default().
 	Logger *slog.Logger
 }
 
@@ -32,21 +36,21 @@ type FollowerConfig struct {
 type Follower struct {
 	kinds  map[string]wire.Kind
 	graph  *flow.Graph           // nil where the node does not know the whole graph
-	builds map[string]wire.Build // of the nodes whose code it has, with all that comes before them
+	builds map[string]wire.Build // of the graph's nodes whose code it has, including all that is upstream
 	plan   plan
-	hooks  hooks
+	hooks  faultSwitches
 	copies *Copies
 	peers  *peers
 	timing timing
 	limit  int // most bytes of one message
 	log    *slog.Logger
-	sender uint64
+	sender uint64      // random; tells this Follower's subscriptions from those of an earlier one at its address
 	leased func() bool // always true for a client
 
 	life   context.Context
 	end    context.CancelFunc
 	work   sync.WaitGroup
-	cancel func() // of the subscription to views
+	cancel func() // ends the subscription to the membership
 
 	mu       sync.Mutex
 	stopped  bool
@@ -55,9 +59,9 @@ type Follower struct {
 	changed  func(node string) // told of each change of a copy
 }
 
-// hooks switch safety off, so that tests can show that it is what keeps them green.
-type hooks struct {
-	neverLocal faults.Switch // no copy falls back to a local station
+// faultSwitches turn safety checks off, for the tests that prove that the checks are needed.
+type faultSwitches struct {
+	neverLocal faults.Switch // no copy falls back to a local instance
 	unfenced   faults.Switch // processes act whether their silo holds their key or not
 }
 
@@ -69,9 +73,9 @@ func NewFollower(c FollowerConfig) *Follower {
 	if c.Limit <= 0 {
 		c.Limit = 1 << 20
 	}
-	// A client may be given a part of the graph; silos check what it asks for if it has the whole.
+	// A client may be given only a part of the graph. Then graph is nil, and buildsOf looks at each node alone.
 	graph, _ := compile(c.Kinds)
-	return newFollower(&peers{views: c.Views, transport: c.Transport}, c.Kinds, graph, usual, c.Limit, c.Logger.With("node", c.Addr))
+	return newFollower(&peers{views: c.Views, transport: c.Transport}, c.Kinds, graph, defaultTiming, c.Limit, c.Logger.With("node", c.Addr))
 }
 
 func newFollower(p *peers, kinds map[string]wire.Kind, graph *flow.Graph, t timing, limit int, log *slog.Logger) *Follower {
@@ -84,7 +88,7 @@ func newFollower(p *peers, kinds map[string]wire.Kind, graph *flow.Graph, t timi
 	f.copies = NewCopies(f.life.Done())
 	f.adopt()
 	f.cancel = p.views.Subscribe(func(*view.Table) {
-		p.verdicts.keep(p.views.Current())
+		p.buildRefusals.keep(p.views.Current())
 		for _, l := range f.linked() {
 			l.moved()
 		}
@@ -92,8 +96,8 @@ func newFollower(p *peers, kinds map[string]wire.Kind, graph *flow.Graph, t timi
 	return f
 }
 
-// compile makes the graph of all kinds that are nodes of one. A source that generated code has bound again
-// is left to the variable.
+// compile makes the graph from all kinds that are nodes of it. If generated code has bound a source both as a variable and
+// as a node, only the variable's kind is used.
 func compile(kinds map[string]wire.Kind) (*flow.Graph, error) {
 	var nodes []flow.Bound
 	for _, k := range kinds {
@@ -109,7 +113,7 @@ func compile(kinds map[string]wire.Kind) (*flow.Graph, error) {
 	return flow.Compile(nodes)
 }
 
-// buildsOf returns the builds of the nodes among kinds. graph is nil if kinds are not a whole one.
+// buildsOf returns the build of each node among kinds. graph is nil if the kinds are not a complete graph.
 func buildsOf(graph *flow.Graph, kinds map[string]wire.Kind) map[string]wire.Build {
 	all := map[string]wire.Build{}
 	if graph == nil {
@@ -124,6 +128,7 @@ func buildsOf(graph *flow.Graph, kinds map[string]wire.Kind) map[string]wire.Bui
 	return all
 }
 
+// linked returns all open links.
 func (f *Follower) linked() []*link {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -143,7 +148,7 @@ func (f *Follower) spawn(work func()) {
 	}
 }
 
-// open starts a link to the target for s, until ctx ends; nil when the node stops.
+// open starts a link from the target to the sink s, which runs until ctx ends. It returns nil if the Follower has stopped.
 func (f *Follower) open(ctx context.Context, t target, s sink) *link {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -156,10 +161,10 @@ func (f *Follower) open(ctx context.Context, t target, s sink) *link {
 		kick: make(chan struct{}, 1),
 	}
 	l.current.Store(f.peers.now().UnixNano())
-	if port, ok := s.(in); ok {
+	if port, ok := s.(portSink); ok {
 		l.mailbox = port.s.mailbox
 	}
-	if f.plan.whole[siteOf(t.name).node] && !l.foreign() {
+	if f.plan.everywhere[siteOf(t.name).node] && !l.foreign() {
 		f.work.Go(func() { l.probe(ctx) })
 	}
 	f.links[l.id] = l
@@ -196,7 +201,7 @@ func (f *Follower) Follow(ctx context.Context, node string) (wire.Followed, erro
 }
 
 // await returns a copy when it has its first snapshot.
-func (f *Follower) await(ctx context.Context, c *follower) (wire.Followed, error) {
+func (f *Follower) await(ctx context.Context, c *outputCopy) (wire.Followed, error) {
 	for {
 		news, why := c.broken()
 		if why != nil {
@@ -221,8 +226,9 @@ func (f *Follower) await(ctx context.Context, c *follower) (wire.Followed, error
 	}
 }
 
-// turnedAway forgets the copy of an operator that this node may not follow, and returns why: who asks again may be let in.
-func (f *Follower) turnedAway(c *follower) error {
+// turnedAway forgets the copy of an output that this node may not follow, and returns the reason. The next Follow asks
+// again, and may be allowed.
+func (f *Follower) turnedAway(c *outputCopy) error {
 	c.end()
 	f.copies.mu.Lock()
 	defer f.copies.mu.Unlock()
@@ -233,7 +239,7 @@ func (f *Follower) turnedAway(c *follower) error {
 }
 
 // late is the error of a reader whose context has ended before there was a first snapshot.
-func (f *follower) late(ctx context.Context) error {
+func (f *outputCopy) late(ctx context.Context) error {
 	f.mu.RLock()
 	defer f.mu.RUnlock()
 	if f.trouble != nil {
@@ -242,7 +248,7 @@ func (f *follower) late(ctx context.Context) error {
 	return fmt.Errorf("view %s: waiting for its first snapshot: %w", f.node, context.Cause(ctx))
 }
 
-// ServeNotify takes a notification of the silo at from. What others send is not for it.
+// ServeNotify takes a notification of the silo at from. Do not give it what clients send.
 func (f *Follower) ServeNotify(from string, payload []byte) {
 	m, err := decodeMessage(payload)
 	if err != nil {
@@ -252,6 +258,7 @@ func (f *Follower) ServeNotify(from string, payload []byte) {
 	f.told(m)
 }
 
+// told passes a notification from an instance to the link that it is for, through the link's mailbox.
 func (f *Follower) told(m *message) {
 	f.mu.Lock()
 	l := f.links[m.Subscription]

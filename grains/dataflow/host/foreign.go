@@ -11,10 +11,12 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// Some readers cannot go to the silo that has their build. A guest has one session, and a reader of an older release asks only the
-// owner of the slot. The silo that they ask follows the station for them, and passes its elements on as bytes.
+// This file serves readers whose build differs from this silo's, and that cannot go to the silo which has their build. A
+// reader with a session, such as a device, is connected to one silo. A reader of an older release asks only the owner of the
+// slot. So the silo that they ask follows the instance for them, and passes its elements on as bytes: through a private copy
+// for a session (followForeign), and through a relay for an older reader (answerOlder).
 
-// followForeign is Follow for a guest of another build.
+// followForeign is Follow for a reader of another build. The copy is this caller's alone, and ends with ctx.
 func (f *Follower) followForeign(ctx context.Context, t target) (wire.Followed, error) {
 	if strings.Contains(t.name, "\x00") { // it would name a site of a node that nobody was asked to authorize
 		return nil, &wire.BuildError{View: t.name}
@@ -36,25 +38,26 @@ func (f *Follower) followForeign(ctx context.Context, t target) (wire.Followed, 
 	return followed, err
 }
 
-// foreignCopy is the sink of a copy for guests.
-type foreignCopy struct{ *follower }
+// foreignCopy is the sink of a copy that followForeign has made.
+type foreignCopy struct{ *outputCopy }
 
-// foreign says whether a link follows the station of another build.
+// foreign says whether a link follows the instance of another build.
 func (l *link) foreign() bool {
-	_, guests := l.sink.(foreignCopy)
-	return guests || l.relays()
+	_, private := l.sink.(foreignCopy)
+	return private || l.relays()
 }
 
 // relays says whether a link feeds a relay.
 func (l *link) relays() bool {
-	port, ok := l.sink.(in)
+	port, ok := l.sink.(portSink)
 	return ok && port.s.relay != nil
 }
 
-// maxStations is the number of stations from which a silo begins no more relays: readers can ask for any target.
-const maxStations = 1 << 14
+// maxInstances is the number of instances from which a silo starts no more relays. Readers can ask for any target, so relays
+// need a bound.
+const maxInstances = 1 << 14
 
-// answerOlder answers a reader of an older release that asks the owner of a slot for a station of another build.
+// answerOlder answers a reader of an older release that asks the owner of a slot for an instance of another build.
 func (h *Host) answerOlder(ctx context.Context, from subscriber, t target, m *message) *message {
 	if err := h.owns(t.name); err != nil {
 		return refused(err)
@@ -66,16 +69,16 @@ func (h *Host) answerOlder(ctx context.Context, from subscriber, t target, m *me
 		}
 		return answer
 	}
-	if _, err := h.peers.place(t); err != nil {
+	if _, err := h.peers.locate(t); err != nil {
 		return refused(forOlder(err))
 	}
 	key := fmt.Sprintf("%s\x00for %x", t.name, t.build.Fingerprint)
-	s, err := h.stationOf(key, func() (*station, error) {
-		if len(h.stations) >= maxStations {
+	s, err := h.instanceOf(key, func() (*operatorInstance, error) {
+		if len(h.instances) >= maxInstances {
 			return nil, errors.New("the silo passes on too many views of other builds")
 		}
 		at := siteOf(t.name)
-		return h.begin(&station{key: key, node: flow.NodeInfo{Name: at.node}, site: at, relay: &t})
+		return h.begin(&operatorInstance{key: key, node: flow.NodeInfo{Name: at.node}, site: at, relay: &t})
 	})
 	if err != nil {
 		return refused(err)

@@ -94,13 +94,13 @@ func (w *world) stock(key string) {
 func (w *world) relays() (n int) {
 	for i := range w.view {
 		h := w.at(i).host
-		h.smu.Lock()
-		for s := range maps.Values(h.stations) {
+		h.instancesMu.Lock()
+		for s := range maps.Values(h.instances) {
 			if s.relay != nil {
 				n++
 			}
 		}
-		h.smu.Unlock()
+		h.instancesMu.Unlock()
 	}
 	return n
 }
@@ -175,7 +175,7 @@ func TestAReaderOfAnEarlierReleaseIsToldThatItsBuildIsGone(t *testing.T) {
 	})
 }
 
-// Silos are asked whether a guest may read a view by its name. The name of a site would get past that.
+// Silos are asked whether a reader with a session may read a view by its name. The name of a site would get past that.
 func TestAGuestCannotNameASite(t *testing.T) {
 	t.Parallel()
 	h := newWorld(t, 1, 1).at(0).host

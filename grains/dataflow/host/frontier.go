@@ -10,11 +10,17 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// Frontiers say how far an output has come. Each ingress numbers the updates that it takes in, and each snapshot and change
+// carries the numbers of all its sources. Two numbers can be compared only if they are from the same incarnation of an
+// ingress. This file merges the frontiers of an operator's inputs, and reduces frontiers to one value in three ways:
+// position for session tokens, hash for comparing the outputs of two instances, and combined for applications.
+
 // frontiers says for each source which of its updates an output contains.
 type frontiers map[string]frontier
 
 // frontier is a wire.Frontier of one source, or of one part of it.
 type frontier struct {
+	// Ingress is the incarnation of the source's instance, and Number counts the updates that it has taken in.
 	Ingress, Number uint64
 	// Hash is that of the source's state, if Exact: all paths from the source have come equally far. Older builds send none.
 	Hash  uint64
@@ -23,27 +29,29 @@ type frontier struct {
 	Partial bool
 }
 
-// lineKey is the entry of frontiers that is not a source's. An operator with several inputs puts it there: see line.
-const lineKey = ""
+// positionKey is the one key of frontiers that names no source. An operator with several inputs keeps its position there.
+const positionKey = ""
 
-// line is the place of an output in a history that never goes back. Ingress names the history. Behind one input, that is the
-// source's. The frontiers of several inputs are not ordered, so their operator begins a history of its own.
-func (f frontiers) line() wire.Frontier {
+// position returns where an output is in a history that never goes back. Ingress names the history. With one input, that is
+// the history of the source. The frontiers of several inputs have no common order, so their operator begins a history of its
+// own.
+func (f frontiers) position() wire.Frontier {
 	if len(f) == 1 {
 		for _, at := range f {
 			return wire.Frontier{Ingress: at.Ingress, Number: at.Number}
 		}
 	}
-	if at, ok := f[lineKey]; ok {
+	if at, ok := f[positionKey]; ok {
 		return wire.Frontier{Ingress: at.Ingress, Number: at.Number}
 	}
-	return f.whole() // of an older build
+	return f.combined() // of an older build
 }
 
 // covers says whether a is b, or comes after it in one history.
 func covers(a, b wire.Frontier) bool { return a.Ingress == b.Ingress && a.Number >= b.Number }
 
-// hash is equal for two outputs of a node if they are made of equal states, wherever that was done; 0: it is not known.
+// hash is equal for two outputs of a node if they are computed from equal states, on whichever silos. It is 0 if it is not
+// known.
 func (f frontiers) hash() (sum uint64) {
 	for _, one := range f {
 		if !one.Exact {
@@ -54,8 +62,8 @@ func (f frontiers) hash() (sum uint64) {
 	return max(sum, uint64(min(len(f), 1)))
 }
 
-// merge returns the frontier of what is made of inputs with these frontiers: for each source what all
-// inputs contain. Where inputs have come from different runs of an ingress that is nothing of the later.
+// merge returns the frontiers of an output whose inputs have these frontiers: for each source, the updates that all inputs
+// contain. If two inputs come from different incarnations of an ingress, the result names one of the two, with no updates.
 func merge(inputs []frontiers) frontiers {
 	if len(inputs) == 1 {
 		return inputs[0]
@@ -87,11 +95,11 @@ func (f frontiers) behind(g frontiers) bool {
 	return false
 }
 
-// whole is f as one number: of a view over several sources the sum, of a run that stands for theirs
-// together. It grows with each of them, so it can be compared like that of a single source.
-func (f frontiers) whole() wire.Frontier {
+// combined returns f as one wire.Frontier. With several sources, Number is the sum of their numbers, and Ingress is a hash
+// of their incarnations. The sum grows with each source, so it can be compared like the frontier of a single source.
+func (f frontiers) combined() wire.Frontier {
 	var all wire.Frontier
-	for i, source := range slices.DeleteFunc(slices.Sorted(maps.Keys(f)), func(s string) bool { return s == lineKey }) {
+	for i, source := range slices.DeleteFunc(slices.Sorted(maps.Keys(f)), func(s string) bool { return s == positionKey }) {
 		one := f[source]
 		if i == 0 {
 			all = wire.Frontier{Ingress: one.Ingress, Number: one.Number}

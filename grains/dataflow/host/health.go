@@ -10,20 +10,23 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// This file keeps track of what fails in dataflow, and reports it as troubles for the silo's status (Host.Examine). It also
+// tends Host.broken, the instances that have failed: Host.tick calls tendBroken, which starts them again or forgets them.
+
 // Examine tells of the operators, sources, copies and processes that fail here. It waits for no operator.
 func (h *Host) Examine(f *wire.Findings) {
-	h.smu.Lock()
-	stations, broken := maps.Clone(h.stations), maps.Clone(h.broken)
-	h.smu.Unlock()
+	h.instancesMu.Lock()
+	instances, broken := maps.Clone(h.instances), maps.Clone(h.broken)
+	h.instancesMu.Unlock()
 	for name, b := range broken {
-		if s := stations[name]; (s == nil || !s.works()) && h.concerns(name, b) {
+		if s := instances[name]; (s == nil || !s.works()) && h.concerns(name, b) {
 			f.Trouble(wire.Trouble{
 				Area: wire.AreaView, Name: siteOf(name).node, What: "the operator has failed, so what is computed from it stands still",
 				Next: "Mend its function, or remove the element that it fails on", Cause: fmt.Sprint(b.why), Since: b.since,
 			})
 		}
 	}
-	for _, s := range stations {
+	for _, s := range instances {
 		s.unread.report(f, s.node.Name)
 		s.lacking.Report(f, wire.Trouble{
 			Area: wire.AreaView, Name: s.node.Name, What: "the source has begun without some variables: its views lack them, and processes that read those wait",
@@ -45,8 +48,8 @@ func (h *Host) Examine(f *wire.Findings) {
 	h.scheduler.examine(f)
 }
 
-// works says that the station has an output, and has not failed since.
-func (s *station) works() bool { return isClosed(s.ready) && !isClosed(s.failed) }
+// works says that the instance has an output, and has not failed since.
+func (s *operatorInstance) works() bool { return isClosed(s.ready) && !isClosed(s.failed) }
 
 func isClosed(c chan struct{}) bool {
 	select {
@@ -57,7 +60,8 @@ func isClosed(c chan struct{}) bool {
 	}
 }
 
-// concerns says whether a failure is still this silo's. A local station is begun again only by its readers.
+// concerns says whether this silo should still report a failure: the instance is still placed here, or is a local one that
+// failed lately. Only its readers start a local instance again.
 func (h *Host) concerns(name string, b brokenNode) bool {
 	if siteOf(name).local {
 		return time.Since(b.until) < h.timing.expire
@@ -65,7 +69,7 @@ func (h *Host) concerns(name string, b brokenNode) bool {
 	return h.placedHere(name) != 0
 }
 
-// noteBroken remembers a failure until the node works again. It is called with smu held.
+// noteBroken remembers a failure until the node works again. It is called with instancesMu held.
 func (h *Host) noteBroken(name string, why error, pause time.Duration) {
 	b, known := h.broken[name]
 	if !known {
@@ -75,27 +79,27 @@ func (h *Host) noteBroken(name string, why error, pause time.Duration) {
 	h.broken[name] = b
 }
 
-// tendBroken forgets the failures that are over. It begins a failed station again that has no reader to do so: otherwise nobody
-// would know whether it still fails. It returns the failures that are not over.
+// tendBroken forgets the failures that are over. It restarts a failed instance if no reader has done so, because otherwise
+// nobody would know whether it still fails. It returns the failures that are not over.
 func (h *Host) tendBroken() map[string]brokenNode {
-	h.smu.Lock()
+	h.instancesMu.Lock()
 	if len(h.broken) == 0 {
-		h.smu.Unlock()
+		h.instancesMu.Unlock()
 		return nil
 	}
-	maps.DeleteFunc(h.broken, func(name string, _ brokenNode) bool { return h.stations[name] != nil && h.stations[name].works() })
+	maps.DeleteFunc(h.broken, func(name string, _ brokenNode) bool { return h.instances[name] != nil && h.instances[name].works() })
 	broken := maps.Clone(h.broken)
-	h.smu.Unlock()
+	h.instancesMu.Unlock()
 	for name, b := range broken {
 		switch rested := time.Since(b.until); {
 		case rested < h.timing.expire:
 		case !h.concerns(name, b):
-			h.smu.Lock()
+			h.instancesMu.Lock()
 			delete(h.broken, name)
-			h.smu.Unlock()
+			h.instancesMu.Unlock()
 		case rested > min(b.until.Sub(b.since), h.timing.run):
 			if as := h.placedHere(name); as != 0 {
-				_, _ = h.station(name, as) // it notes its error
+				_, _ = h.ownInstance(name, as) // it notes its error
 			}
 		}
 	}
@@ -104,8 +108,8 @@ func (h *Host) tendBroken() map[string]brokenNode {
 
 var errPartial = errors.New("their replicas may be out of reach")
 
-// setPartial is called with the lock held.
-func (s *station) setPartial(partial bool) {
+// setPartial notes whether the source lacks variables that are out of reach. The caller holds s.mu.
+func (s *operatorInstance) setPartial(partial bool) {
 	switch {
 	case partial == s.partial:
 	case partial:
@@ -116,15 +120,16 @@ func (s *station) setPartial(partial bool) {
 	s.partial = partial
 }
 
-// unread is the keys that a source leaves out, because it cannot read them.
-type unread struct {
+// unreadableKeys has the keys that a source leaves out, because it cannot read them.
+type unreadableKeys struct {
 	mu    sync.Mutex
 	keys  map[string]error
 	since time.Time
 }
 
-// note takes what became of a key. The caller holds the station's lock, so only note changes keys.
-func (u *unread) note(key string, err error) {
+// note records whether a key could be read. The caller holds the instance's lock, and only note changes keys, so note may
+// read keys without u.mu.
+func (u *unreadableKeys) note(key string, err error) {
 	if err == nil && len(u.keys) == 0 {
 		return
 	}
@@ -140,7 +145,7 @@ func (u *unread) note(key string, err error) {
 	u.keys[key] = err
 }
 
-func (u *unread) report(f *wire.Findings, source string) {
+func (u *unreadableKeys) report(f *wire.Findings, source string) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	for key, err := range u.keys {
@@ -152,7 +157,8 @@ func (u *unread) report(f *wire.Findings, source string) {
 	}
 }
 
-// noteSync takes the result of a try to subscribe. The silo of an operator that has failed tells of that itself.
+// noteSync records the result of a try to subscribe. An operator's own failure does not count: the operator's silo reports
+// that.
 func (l *link) noteSync(err error) {
 	if errors.As(err, new(*wire.OperatorError)) {
 		err = nil

@@ -20,7 +20,7 @@ func troublesOf(h *Host) []wire.Trouble {
 	return f.Troubles
 }
 
-// An operator that hangs holds the lock of its station. Simulated time would stand still while a tick waits for that.
+// An operator that hangs holds the lock of its instance. Simulated time would stand still while a tick waits for that.
 func TestAnOperatorThatHangsIsATrouble(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, 0, 1)
@@ -56,7 +56,7 @@ func TestRowsThatCannotBeReadAreATrouble(t *testing.T) {
 			}
 			return state, nil
 		}}
-		s := &station{host: newWorld(t, 1, 1).at(0).host, source: &rows{of: index, held: map[string]string{}}}
+		s := &operatorInstance{host: newWorld(t, 1, 1).at(0).host, source: &indexFeed{of: index, held: map[string]string{}}}
 		after := func(key string, state []byte) []wire.Trouble {
 			s.join(key, state)
 			var f wire.Findings

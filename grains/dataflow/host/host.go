@@ -18,10 +18,15 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// This file has the Host: its configuration, its table of operator instances, and the handlers of requests and
+// notifications. A request to subscribe or to query starts the instance that it is for (answer). An instance opens links to
+// its inputs, whose requests start the instances upstream. One goroutine (tick) sends heartbeats and ends idle instances,
+// and a change of the membership ends those that have moved.
+
 // Variables is what a silo keeps of variables. Its methods may be called from any goroutine.
 type Variables interface {
-	// Watch calls f with every novelty that has become durable here, in order for each variable, until
-	// cancel is called. f is quick and keeps nothing.
+	// Watch calls f with every novelty that has become durable here, in order for each variable, until cancel is called. f
+	// must return quickly, and must not keep the bytes.
 	Watch(match func(wire.ID) bool, f func(id wire.ID, novelty []byte)) (cancel func())
 	// Follow keeps all variables of the kind on this silo from now on.
 	Follow(kind string) error
@@ -31,12 +36,13 @@ type Variables interface {
 	ReadCopy(id wire.ID, use func(wire.Object)) error
 	// Names is Snapshot without the states.
 	Names(kind string, each func(wire.ID))
-	// Snapshot calls each with the state of every variable of the kind here. What changes after a Watch
-	// has begun is in the one or the other, or in both.
+	// Snapshot calls each with the state of every variable of the kind here. A change that comes after a Watch has begun is
+	// in the snapshot, is told by that Watch, or both.
 	Snapshot(kind string, each func(id wire.ID, state []byte)) error
 	// Keys returns the keys of a family that hold anything, sorted.
 	Keys(ctx context.Context, family string) ([]string, error)
-	// Gather returns when this silo has all that the others have of some variables of a kind. Unheard of them have not answered.
+	// Gather returns when this silo has all that the other silos have of the matching variables of a kind. unheard is how
+	// many silos have not answered.
 	Gather(ctx context.Context, kind string, match func(wire.ID) bool) (unheard int)
 	// Align makes this silo and the replicas that are up exchange a variable. It returns the hash of a state that all have.
 	// absent stands for the replicas that are down, and is 0 without any.
@@ -46,7 +52,7 @@ type Variables interface {
 // Config is what a Host works with.
 type Config struct {
 	Self view.SiloID
-	// Incarnation names the run of this process, and is higher than that of the runs before.
+	// Incarnation is that of the silo. It is higher than all its earlier ones.
 	Incarnation uint64
 	Views       *view.Holder
 	// Standing is what this silo may serve, and Now the reading of the clock that leases are measured on:
@@ -55,7 +61,7 @@ type Config struct {
 	Now       func() time.Duration
 	Kinds     map[string]wire.Kind
 	Variables Variables
-	// Stores returns the stores that belong to the cluster: only these can come back. Nil stands for all.
+	// Stores returns the store ids of the cluster's data directories. Only these silos can come back. Nil stands for all.
 	Stores func() []string
 	// CrossingSuffix returns what ends the ID of a crossing that is recorded now. It may be nil.
 	CrossingSuffix func() string
@@ -70,11 +76,11 @@ type Config struct {
 	OnDemand func(node string) bool
 	// Unready says why the pages of a node must wait. It may be nil.
 	Unready func(node string) error
-	// Stored may be nil.
+	// Stored answers the queries of nodes whose pages are stored. It may be nil.
 	Stored StoredPages
-	// Mailbox makes the mailbox of a station, which lives until ctx ends. Nil: operators work where their changes arrive.
+	// Mailbox makes the mailbox of an instance, which lives until ctx ends. Nil: operators work where their changes arrive.
 	Mailbox func(ctx context.Context) (post func(func()))
-	// Copies are those of the silo's earlier runs, if it keeps them.
+	// Copies are those of the silo's earlier incarnations, if it keeps them.
 	Copies *Copies
 	// Engine is the silo's: processes read and write through it.
 	Engine    wire.Engine
@@ -87,25 +93,25 @@ type Config struct {
 	// Lag is how long sources wait before they take in a change. It is for tests.
 	Lag time.Duration
 
-	timing timing // usual, but in tests
+	timing timing // defaultTiming, except in tests
 }
 
-// Host runs the stations and processes of a silo, and keeps its copies of outputs. Its methods may be
+// Host runs the instances and processes of a silo, and keeps its copies of outputs. Its methods may be
 // called from any goroutine.
 type Host struct {
 	*Follower
 	config    Config
 	variables Variables
 	scheduler *scheduler
-	runs      atomic.Uint64 // of stations
-	losses    losses
+	started   atomic.Uint64 // how many instances have started; it makes their incarnations differ
+	deadSilos deadSilos
 
-	smu      sync.Mutex
-	stations map[string]*station
-	broken   map[string]brokenNode // nodes whose stations have failed, and have had no output since
+	instancesMu sync.Mutex // guards instances and broken
+	instances   map[string]*operatorInstance
+	broken      map[string]brokenNode // nodes whose instances have failed, and have had no output since
 }
 
-// brokenNode is a node that may begin again at some time.
+// brokenNode is the failure of an instance. The instance may start again after until.
 type brokenNode struct {
 	since time.Time // of its first failure in a row
 	until time.Time
@@ -122,13 +128,13 @@ func New(c Config) (*Host, error) {
 		c.Logger = slog.Default()
 	}
 	if c.timing == (timing{}) {
-		c.timing = usual
+		c.timing = defaultTiming
 	}
 	graph, err := compile(c.Kinds)
 	if err != nil {
 		return nil, err
 	}
-	h := &Host{config: c, variables: c.Variables, stations: map[string]*station{}, broken: map[string]brokenNode{}}
+	h := &Host{config: c, variables: c.Variables, instances: map[string]*operatorInstance{}, broken: map[string]brokenNode{}}
 	p := &peers{views: c.Views, transport: c.Transport, self: c.Self, serve: h.ServeRequest, local: make(chan []byte, localQueue)}
 	h.Follower = newFollower(p, c.Kinds, graph, c.timing, c.Limit, c.Logger)
 	// Runs wait for their writes most of the time: a few for each processor keep it busy.
@@ -142,18 +148,18 @@ func New(c Config) (*Host, error) {
 	return h, nil
 }
 
-// Start begins to serve, and to run the processes of the keys that the view gives to this silo.
+// Start begins to serve, and to run the processes of the keys that the membership gives to this silo.
 func (h *Host) Start(context.Context) error {
 	cancel := h.config.Views.Subscribe(func(v *view.Table) {
-		h.losses.see(v)
-		h.moveStations()
+		h.deadSilos.see(v)
+		h.endMovedInstances()
 	})
-	h.losses.see(h.config.Views.Current())
+	h.deadSilos.see(h.config.Views.Current())
 	h.work.Go(func() {
 		<-h.life.Done()
 		cancel()
 	})
-	h.moveStations()
+	h.endMovedInstances()
 	h.work.Go(h.deliverLocal)
 	h.work.Go(h.tick)
 	if len(h.plan.ordered) > 0 {
@@ -163,7 +169,7 @@ func (h *Host) Start(context.Context) error {
 	return h.scheduler.start()
 }
 
-// Stop ends all stations, copies and processes. Runs of processes are cancelled; ctx bounds the wait for
+// Stop ends all instances, copies and processes. Runs of processes are cancelled; ctx bounds the wait for
 // them.
 func (h *Host) Stop(ctx context.Context) error {
 	h.mu.Lock()
@@ -172,12 +178,12 @@ func (h *Host) Stop(ctx context.Context) error {
 	h.cancel()
 	h.end()
 	h.scheduler.stop()
-	h.smu.Lock()
-	for name, s := range h.stations {
+	h.instancesMu.Lock()
+	for name, s := range h.instances {
 		h.work.Go(s.close) // an operator may be at work for longer than ctx lasts
-		delete(h.stations, name)
+		delete(h.instances, name)
 	}
-	h.smu.Unlock()
+	h.instancesMu.Unlock()
 	done := make(chan struct{})
 	go func() {
 		h.work.Wait()
@@ -191,6 +197,7 @@ func (h *Host) Stop(ctx context.Context) error {
 	}
 }
 
+// deliverLocal takes the notifications that this silo sends to itself, until the host stops.
 func (h *Host) deliverLocal() {
 	for {
 		select {
@@ -202,6 +209,8 @@ func (h *Host) deliverLocal() {
 	}
 }
 
+// tick does the periodic work until the host stops. It starts the nodes with pages that are placed here, restarts failed
+// instances, lets each instance send its heartbeats, and ends those that nobody needs.
 func (h *Host) tick() {
 	t := time.NewTicker(h.timing.tick)
 	defer t.Stop()
@@ -215,60 +224,61 @@ func (h *Host) tick() {
 		}
 		for _, node := range h.plan.ordered {
 			if as := h.placedHere(node); as != 0 && !h.onDemand(node) {
-				_, _ = h.station(node, as) // it notes its error
+				_, _ = h.ownInstance(node, as) // it notes its error
 			}
 		}
 		broken := h.tendBroken()
-		h.smu.Lock()
-		all := make([]*station, 0, len(h.stations))
-		for _, s := range h.stations {
+		h.instancesMu.Lock()
+		all := make([]*operatorInstance, 0, len(h.instances))
+		for _, s := range h.instances {
 			all = append(all, s)
 		}
-		h.smu.Unlock()
+		h.instancesMu.Unlock()
 		for _, s := range all {
 			if _, onTrial := broken[s.key]; s.tick(h.peers.now()) && !onTrial {
-				h.endStation(s, nil)
+				h.endInstance(s, nil)
 			}
 		}
 	}
 }
 
-// endStation forgets s. After a failure its node waits before it may begin again.
-func (h *Host) endStation(s *station, failure error) {
-	h.smu.Lock()
-	if h.stations[s.key] == s {
-		delete(h.stations, s.key)
+// endInstance forgets s. After a failure its node waits before it may begin again.
+func (h *Host) endInstance(s *operatorInstance, failure error) {
+	h.instancesMu.Lock()
+	if h.instances[s.key] == s {
+		delete(h.instances, s.key)
 		if failure != nil && s.relay == nil {
 			h.noteBroken(s.key, failure, h.timing.backoff)
 		}
 	}
-	h.smu.Unlock()
+	h.instancesMu.Unlock()
 	s.close()
 }
 
-// moveStations ends the stations that the view has given to others. One that stands in ends when its readers have left.
-func (h *Host) moveStations() {
-	h.smu.Lock()
-	defer h.smu.Unlock()
-	for name, s := range h.stations {
+// endMovedInstances ends the instances whose slots the membership has given to other silos. Local instances and stand-ins stay
+// until their readers have left.
+func (h *Host) endMovedInstances() {
+	h.instancesMu.Lock()
+	defer h.instancesMu.Unlock()
+	for name, s := range h.instances {
 		if owner, err := h.peers.owner(s.site.name()); err == nil && owner.ID != h.config.Self && !s.site.local && !s.standIn.Load() {
-			delete(h.stations, name)
-			go s.close() // whoever sets a view does not wait for an operator at work
+			delete(h.instances, name)
+			go s.close() // the goroutine that publishes the membership must not wait for a busy operator
 		}
 	}
 }
 
-// station returns a station of this silo's build, and begins it if need be.
-func (h *Host) station(name string, as role) (*station, error) {
+// ownInstance returns an instance of this silo's own build, and starts it if it does not run.
+func (h *Host) ownInstance(name string, as role) (*operatorInstance, error) {
 	if as != asStandIn {
 		if err := h.owns(name); err != nil {
 			return nil, err
 		}
 	}
-	s, err := h.stationOf(name, func() (*station, error) {
+	s, err := h.instanceOf(name, func() (*operatorInstance, error) {
 		at := siteOf(name)
 		info, _ := h.graph.Node(at.node)
-		s, err := h.begin(&station{key: name, node: info, site: at})
+		s, err := h.begin(&operatorInstance{key: name, node: info, site: at})
 		if err != nil && !errors.Is(err, ErrStopped) {
 			h.noteBroken(name, err, 0)
 		}
@@ -280,14 +290,14 @@ func (h *Host) station(name string, as role) (*station, error) {
 	return s, err
 }
 
-// stationOf returns the station with a key. If there is none, it calls begin under smu.
-func (h *Host) stationOf(node string, begin func() (*station, error)) (*station, error) {
-	h.smu.Lock()
-	defer h.smu.Unlock()
+// instanceOf returns the instance with a key. If there is none, it calls begin under instancesMu.
+func (h *Host) instanceOf(node string, begin func() (*operatorInstance, error)) (*operatorInstance, error) {
+	h.instancesMu.Lock()
+	defer h.instancesMu.Unlock()
 	if h.life.Err() != nil {
 		return nil, ErrStopped
 	}
-	if s := h.stations[node]; s != nil {
+	if s := h.instances[node]; s != nil {
 		return s, nil
 	}
 	if b, failed := h.broken[node]; failed && time.Now().Before(b.until) {
@@ -295,12 +305,12 @@ func (h *Host) stationOf(node string, begin func() (*station, error)) (*station,
 	}
 	s, err := begin()
 	if err == nil {
-		h.stations[node] = s
+		h.instances[node] = s
 	}
 	return s, err
 }
 
-// owns says why a station is not to run on this silo; nil if it is.
+// owns says why an instance is not to run on this silo; nil if it is.
 func (h *Host) owns(name string) error {
 	if siteOf(name).local {
 		return nil
@@ -312,13 +322,13 @@ func (h *Host) owns(name string) error {
 	return err
 }
 
-// running returns the station that a message is for, nil if it does not run here. The incarnation tells relays apart.
-func (h *Host) running(m *message) *station {
-	h.smu.Lock()
-	defer h.smu.Unlock()
-	own := h.stations[m.Node]
+// running returns the instance that a message is for, nil if it does not run here. The incarnation tells relays apart.
+func (h *Host) running(m *message) *operatorInstance {
+	h.instancesMu.Lock()
+	defer h.instancesMu.Unlock()
+	own := h.instances[m.Node]
 	if own == nil || own.out.incarnation != m.Incarnation {
-		for _, s := range h.stations {
+		for _, s := range h.instances {
 			if s.relay != nil && s.out.incarnation == m.Incarnation {
 				return s
 			}
@@ -327,14 +337,15 @@ func (h *Host) running(m *message) *station {
 	return own
 }
 
-// begin starts a station that has its names. It is called with smu held, under which f.mu may be taken.
-func (h *Host) begin(s *station) (_ *station, err error) {
+// begin starts an instance whose key, node and site are set. The caller holds instancesMu, under which Follower.mu may be
+// taken.
+func (h *Host) begin(s *operatorInstance) (_ *operatorInstance, err error) {
 	at := s.site
 	s.host, s.touched = h, h.peers.now()
 	s.ready, s.failed, s.news = make(chan struct{}), make(chan struct{}), make(chan struct{})
 	s.out = publisher{
 		node: at.name(), limit: h.limit, timing: h.timing, send: h.peers.notify,
-		incarnation: xxh3.HashStringSeed(string(h.config.Self), h.config.Incarnation<<32+h.runs.Add(1)) | 1, // never 0
+		incarnation: xxh3.HashStringSeed(string(h.config.Self), h.config.Incarnation<<32+h.started.Add(1)) | 1, // never 0
 		subscribers: map[subscriber]time.Time{}, snapshots: map[uint64]*snapshot{},
 	}
 	var ctx context.Context
@@ -342,7 +353,7 @@ func (h *Host) begin(s *station) (_ *station, err error) {
 	if h.config.Mailbox != nil {
 		s.mailbox = &mailbox{post: h.config.Mailbox(ctx)}
 	}
-	if len(s.node.Inputs) == 0 && !h.plan.gathers(at) && s.relay == nil {
+	if len(s.node.Inputs) == 0 && !h.plan.mergesParts(at) && s.relay == nil {
 		err = s.beginIngress(ctx)
 	} else {
 		err = s.beginOperator(ctx)
@@ -354,11 +365,11 @@ func (h *Host) begin(s *station) (_ *station, err error) {
 	return s, nil
 }
 
-// beginOperator links a station to its inputs.
-func (s *station) beginOperator(ctx context.Context) (err error) {
+// beginOperator links an instance to its inputs.
+func (s *operatorInstance) beginOperator(ctx context.Context) (err error) {
 	h, build := s.host, s.host.graph.New
-	if s.relay != nil || h.plan.gathers(s.site) {
-		build = newGatherer
+	if s.relay != nil || h.plan.mergesParts(s.site) {
+		build = newPassThrough
 	}
 	if s.op, err = build(s.node.Name); err != nil {
 		return err
@@ -366,7 +377,7 @@ func (s *station) beginOperator(ctx context.Context) (err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for input, from := range s.inputs {
-		l := h.open(ctx, from, in{s, len(s.ports)})
+		l := h.open(ctx, from, portSink{s, len(s.ports)})
 		if l == nil {
 			return ErrStopped
 		}
@@ -375,14 +386,14 @@ func (s *station) beginOperator(ctx context.Context) (err error) {
 	return nil
 }
 
-// inputs yields the stations that feed s, each with the number of the operator's input.
-func (s *station) inputs(yield func(int, target) bool) {
+// inputs yields the instances that feed s, each with the number of the operator's input.
+func (s *operatorInstance) inputs(yield func(int, target) bool) {
 	h, names := s.host, s.node.Inputs
 	if s.relay != nil {
 		yield(0, *s.relay)
 		return
 	}
-	if h.plan.gathers(s.site) {
+	if h.plan.mergesParts(s.site) {
 		names = []string{s.node.Name}
 	}
 	for i, name := range names {
@@ -403,11 +414,13 @@ func (h *Host) ServeRequest(ctx context.Context, from string, payload []byte) ([
 	return h.answer(ctx, subscriber{from, m.Sender, m.Subscription}, m).append(nil), nil
 }
 
+// answer answers a request: a probe of reach, a subscription, a query, or one for the next page of a snapshot. It waits for
+// the first output of an instance that has just started.
 func (h *Host) answer(ctx context.Context, from subscriber, m *message) *message {
 	switch m.Type {
 	case askReach:
 		s := h.running(m)
-		return &message{Type: answerCurrent, Cut: m.Role != asStandIn && h.owns(m.Node) != nil || s != nil && s.cut()}
+		return &message{Type: answerCurrent, Cut: m.Role != asStandIn && h.owns(m.Node) != nil || s != nil && s.cutOff()}
 	case askSubscribe, askQuery:
 		// Shorter than the subscriber waits, so that it is told what it waits for.
 		ctx, cancel := context.WithTimeout(ctx, h.timing.request*4/5)
@@ -426,7 +439,7 @@ func (h *Host) answer(ctx context.Context, from subscriber, m *message) *message
 		if node := siteOf(m.Node).node; m.Type == askQuery && h.config.Stored != nil && h.config.Stored.Has(node) {
 			return h.storedPage(ctx, node, m)
 		}
-		s, err := h.station(m.Node, m.Role)
+		s, err := h.ownInstance(m.Node, m.Role)
 		if err != nil {
 			return refused(err)
 		}
@@ -444,10 +457,12 @@ func (h *Host) answer(ctx context.Context, from subscriber, m *message) *message
 // ServeNotify takes a notification of the silo at from.
 func (h *Host) ServeNotify(from string, payload []byte) { h.notified(from, payload, true) }
 
-// ServeClientNotify takes a notification of the client at from. A client follows views and feeds none: what it
-// says that one has changed by is not believed.
+// ServeClientNotify takes a notification of the client at from. A client only follows views, so a change that it sends is
+// ignored.
 func (h *Host) ServeClientNotify(from string, payload []byte) { h.notified(from, payload, false) }
 
+// notified passes a subscriber's notification to its instance, and an instance's notification to its link. silo says that
+// the sender is a silo.
 func (h *Host) notified(from string, payload []byte, silo bool) {
 	m, err := decodeMessage(payload)
 	if err != nil {
@@ -458,7 +473,7 @@ func (h *Host) notified(from string, payload []byte, silo bool) {
 	case tellAlive, tellGone:
 		s := h.running(m)
 		who := subscriber{from, m.Sender, m.Subscription}
-		m = &message{Type: m.Type, Node: m.Node, Subscription: m.Subscription, Incarnation: m.Incarnation} // no more of it waits
+		m = &message{Type: m.Type, Node: m.Node, Subscription: m.Subscription, Incarnation: m.Incarnation} // so that the mailbox keeps only these fields
 		var box *mailbox
 		if s != nil {
 			box = s.mailbox

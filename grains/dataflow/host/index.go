@@ -10,10 +10,14 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// The source of an index is the stored states of one kind of grain, not variables. This file has the two parts that its
+// ingress needs (see ingress.go): indexOrigin reads the states through Config.Indexes, and indexFeed turns each state into
+// one row of the output.
+
 // Indexes is the committed states of grains, as this silo has them. A nil state is one that was cleared.
 type Indexes interface {
 	// Watch calls changed with the states that each commit writes, by key, and with nil if any may have changed, until cancel is
-	// called. changed is quick and keeps nothing.
+	// called. changed must return quickly, and must not keep the bytes.
 	Watch(x *wire.Index, changed func(iter.Seq2[string, []byte])) (cancel func())
 	// Snapshot calls each with all states, as of one moment.
 	Snapshot(ctx context.Context, x *wire.Index, each func(key string, state []byte)) error
@@ -25,28 +29,28 @@ type RemoteIndexes interface {
 	Await(ctx context.Context, x *wire.Index) error
 }
 
-// states is the origin of an index.
-type states struct {
+// indexOrigin is the origin of an index.
+type indexOrigin struct {
 	Indexes
-	*rows
-	unread *unread
+	*indexFeed
+	unread *unreadableKeys
 }
 
-func (s states) watch(q *intake) (func(), error) { return s.Watch(s.of, q.putAll), nil }
+func (s indexOrigin) watch(q *changeQueue) (func(), error) { return s.Watch(s.of, q.putAll), nil }
 
-func (s states) awaited(ctx context.Context) (keys map[string]struct{}, all bool) {
+func (s indexOrigin) awaited(ctx context.Context) (keys map[string]struct{}, all bool) {
 	if remote, ok := s.Indexes.(RemoteIndexes); ok {
 		_ = remote.Await(ctx, s.of) // it fails only with ctx, and then the ingress ends
 	}
 	return nil, true
 }
 
-func (states) gathered(context.Context) bool   { return true }
-func (states) awaitWhole(context.Context) bool { return true }
+func (indexOrigin) gathered(context.Context) bool   { return true }
+func (indexOrigin) awaitWhole(context.Context) bool { return true }
 
-// all also takes the rows of deleted states away. A scan of a disk takes long, so it empties q before that overflows: each
-// overflow would begin another scan.
-func (s states) all(ctx context.Context, q *intake, join func(string, []byte)) error {
+// all joins every stored state, and removes the rows of states that are gone. A scan of a disk takes long, so all also
+// empties q before q overflows: each overflow would begin another scan. A state from q is newer than the scan's, and wins.
+func (s indexOrigin) all(ctx context.Context, q *changeQueue, join func(string, []byte)) error {
 	gone, newer := maps.Clone(s.held), map[string]bool{}
 	for key := range s.unread.keys {
 		gone[key] = ""
@@ -79,8 +83,8 @@ func (s states) all(ctx context.Context, q *intake, join func(string, []byte)) e
 	return nil
 }
 
-// rows is the feed of an index: the encoded row of each grain, by key.
-type rows struct {
+// indexFeed is the flow.Feed of an index: the encoded row of each grain, by key.
+type indexFeed struct {
 	of   *wire.Index
 	held map[string]string
 	hash uint64
@@ -88,7 +92,7 @@ type rows struct {
 
 // Join implements flow.Feed. The state replaces the one before. Unlike other feeds it returns a change with its error: a
 // state that cannot be read has no row, as in an ingress that starts later.
-func (r *rows) Join(key string, state []byte) (batch []byte, err error) {
+func (r *indexFeed) Join(key string, state []byte) (batch []byte, err error) {
 	var items []flow.Weighted[string]
 	if old, ok := r.held[key]; ok {
 		items = append(items, flow.Weighted[string]{Elem: old, Weight: -1})
@@ -109,10 +113,10 @@ func (r *rows) Join(key string, state []byte) (batch []byte, err error) {
 }
 
 // Hash implements flow.HashedFeed.
-func (r *rows) Hash() uint64 { return r.hash }
+func (r *indexFeed) Hash() uint64 { return r.hash }
 
 // Snapshot implements flow.Feed.
-func (r *rows) Snapshot(limit int) iter.Seq[[]byte] {
+func (r *indexFeed) Snapshot(limit int) iter.Seq[[]byte] {
 	items := make([]flow.Weighted[string], 0, len(r.held))
 	for _, row := range r.held {
 		items = append(items, flow.Weighted[string]{Elem: row, Weight: 1})

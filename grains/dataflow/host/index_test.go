@@ -13,7 +13,7 @@ import (
 
 func TestStateThatCannotBeReadTakesItsRowAway(t *testing.T) {
 	t.Parallel()
-	feed := &rows{held: map[string]string{}, of: &wire.Index{Row: func(_ string, state []byte) ([]byte, error) {
+	feed := &indexFeed{held: map[string]string{}, of: &wire.Index{Row: func(_ string, state []byte) ([]byte, error) {
 		if string(state) == "of another build" {
 			return nil, wire.ErrDecode
 		}
@@ -40,19 +40,19 @@ func (s scanned) Snapshot(_ context.Context, _ *wire.Index, each func(string, []
 
 func TestAScanDropsDeletedStatesAndKeepsUpWithWrites(t *testing.T) {
 	t.Parallel()
-	feed := &rows{held: map[string]string{}, of: &wire.Index{Row: func(_ string, state []byte) ([]byte, error) {
+	feed := &indexFeed{held: map[string]string{}, of: &wire.Index{Row: func(_ string, state []byte) ([]byte, error) {
 		if len(state) < 3 {
 			return nil, wire.ErrDecode
 		}
 		return state[:3], nil
 	}}}
-	s, q := twoInputs(t), &intake{wake: make(chan struct{}, 1)}
+	s, q := twoInputs(t), &changeQueue{wake: make(chan struct{}, 1)}
 	s.source = feed
 	s.join("deleted", []byte("old"))
 	s.join("unreadable and deleted", []byte("?"))
-	from := states{scanned{scan: func(each func(string, []byte)) {
+	from := indexOrigin{scanned{scan: func(each func(string, []byte)) {
 		for n := range 3 {
-			q.put("2", append([]byte("new"), make([]byte, maxIntakeBytes/2)...))
+			q.put("2", append([]byte("new"), make([]byte, maxQueuedBytes/2)...))
 			each(fmt.Sprint(n), []byte("old"))
 		}
 		each("2", []byte("old"))

@@ -17,33 +17,39 @@ import (
 	"github.com/zeebo/xxh3"
 )
 
-// intake is what the variables of a source have learned and its ingress has not taken yet.
-type intake struct {
+// An ingress is the instance of a source. Its origin, variables or an index, puts each change into a queue. One goroutine
+// (ingress) takes the changes from there, joins them into a flow.Feed under the instance's lock, and publishes the batches
+// that result. The first output waits until the data that other silos have has arrived here. If some stays out of reach, the
+// output starts as partial: see whole.go.
+
+// changeQueue has the changes of a source that its ingress has not taken yet. Putting never waits for the ingress.
+type changeQueue struct {
 	mu    sync.Mutex
 	items []novelty
 	bytes int
-	// missed: more came than is kept; the ingress takes all states again, which brings what is missing.
+	// missed says that the queue has overflowed and dropped changes. The ingress then reads all states again.
 	missed bool
 	lag    time.Duration // Config.Lag
 	wake   chan struct{} // one: that there is something is enough
 }
 
+// novelty is one queued change of a key: a delta of a variable, or the new state of an indexed grain.
 type novelty struct {
 	key     string
 	delta   []byte
 	came    time.Time // only under Config.Lag
-	deleted bool      // the variable is; there is no delta
+	deleted bool      // the variable is deleted; there is no delta
 }
 
-// maxIntakeBytes of novelties wait for the ingress.
-const maxIntakeBytes = 16 << 20
+// maxQueuedBytes of novelties wait for the ingress.
+const maxQueuedBytes = 16 << 20
 
-func (q *intake) put(key string, delta []byte) {
+func (q *changeQueue) put(key string, delta []byte) {
 	q.putAll(func(yield func(string, []byte) bool) { yield(key, delta) })
 }
 
-// putAll puts novelties that are taken together; nil stands for any number of them.
-func (q *intake) putAll(all iter.Seq2[string, []byte]) {
+// putAll queues changes that the ingress will take together. A nil all says that anything may have changed.
+func (q *changeQueue) putAll(all iter.Seq2[string, []byte]) {
 	q.mu.Lock()
 	if all != nil && !q.missed {
 		var now time.Time
@@ -55,21 +61,21 @@ func (q *intake) putAll(all iter.Seq2[string, []byte]) {
 			q.bytes += len(key) + len(delta)
 		}
 	}
-	if all == nil || q.bytes > maxIntakeBytes {
+	if all == nil || q.bytes > maxQueuedBytes {
 		q.items, q.missed = deletions(q.items), true
 	}
 	q.mu.Unlock()
-	q.rouse()
+	q.signal()
 }
 
-func (q *intake) rouse() {
+func (q *changeQueue) signal() {
 	select {
 	case q.wake <- struct{}{}:
 	default:
 	}
 }
 
-func (q *intake) take() (items []novelty, missed bool) {
+func (q *changeQueue) take() (items []novelty, missed bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	items, missed = q.items, q.missed
@@ -77,14 +83,15 @@ func (q *intake) take() (items []novelty, missed bool) {
 	return items, missed
 }
 
-func (q *intake) isFilling() bool {
+// isFilling says whether the queue is more than a quarter full, and has not overflowed.
+func (q *changeQueue) isFilling() bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	return !q.missed && q.bytes > maxIntakeBytes/4
+	return !q.missed && q.bytes > maxQueuedBytes/4
 }
 
 // takeDue is take. Under a lag it waits until the oldest novelties are due, and leaves the younger ones.
-func (q *intake) takeDue(ctx context.Context) (items []novelty, missed bool) {
+func (q *changeQueue) takeDue(ctx context.Context) (items []novelty, missed bool) {
 	if items, missed = q.take(); q.lag == 0 || len(items) == 0 {
 		return items, missed
 	}
@@ -93,37 +100,38 @@ func (q *intake) takeDue(ctx context.Context) (items []novelty, missed bool) {
 		q.mu.Lock()
 		q.items, items = slices.Concat(items[due:], q.items), items[:due]
 		q.mu.Unlock()
-		q.rouse()
+		q.signal()
 	}
 	backoff.Sleep(ctx, time.Until(first.Add(q.lag)))
 	return items, missed
 }
 
-// origin is what feeds a source.
+// origin is where an ingress gets its data: a variableOrigin or an indexOrigin.
 type origin interface {
-	// watch has all that changes from now on put into q, until cancel is called.
-	watch(q *intake) (cancel func(), err error)
-	// awaited returns the keys that there are in the cluster. An ingress has no output before it has something of each, or none
-	// has come for a while: where it is new its copies are still to come, and a view would shrink and grow again.
-	// all is false if there may be others, out of reach.
+	// watch puts all changes from now on into q, until cancel is called.
+	watch(q *changeQueue) (cancel func(), err error)
+	// awaited returns the keys that exist in the cluster. An ingress has no output until it has something of each, or until
+	// no such key has come for a while. Otherwise, on a silo whose copies are still to come, a view would shrink and grow
+	// again. all is false if there may be other keys, out of reach.
 	awaited(ctx context.Context) (keys map[string]struct{}, all bool)
-	// gathered has the intake given all that other silos have more: what has come of a key may be one write, or an old copy. It
-	// is false if something may be out of reach.
+	// gathered fetches what other silos have and this one lacks, which goes to the queue. What has come of a key so far may
+	// be one write, or an old copy. It returns false if something may be out of reach.
 	gathered(ctx context.Context) bool
 	// awaitWhole waits until this silo has something of all keys that there are; false if ctx has ended.
 	awaitWhole(ctx context.Context) bool
 	// all calls join with the state of every key here.
-	all(ctx context.Context, q *intake, join func(key string, state []byte)) error
+	all(ctx context.Context, q *changeQueue, join func(key string, state []byte)) error
 }
 
-// beginIngress has a source's station fed until ctx ends.
-func (s *station) beginIngress(ctx context.Context) error {
+// beginIngress chooses the feed and the origin of a source, and starts the goroutine of its ingress, which runs until ctx
+// ends.
+func (s *operatorInstance) beginIngress(ctx context.Context) error {
 	h, info := s.host, s.node
 	var from origin
 	switch v, n := h.kinds[info.Source].Variable(), h.kinds[info.Name].Node(); {
 	case info.Source == "" && n != nil && n.Index != nil:
-		feed := &rows{of: n.Index, held: map[string]string{}}
-		s.source, from = feed, states{h.config.Indexes, feed, &s.unread}
+		feed := &indexFeed{of: n.Index, held: map[string]string{}}
+		s.source, from = feed, indexOrigin{h.config.Indexes, feed, &s.unread}
 	case info.Source == "":
 		return fmt.Errorf("node %q (%s) is an input that no variable feeds", info.Name, info.Place)
 	case v == nil:
@@ -131,7 +139,7 @@ func (s *station) beginIngress(ctx context.Context) error {
 	case v.NewFeed == nil:
 		return fmt.Errorf("source %q (%s) is a variable whose type is no collection that graphs read: sets, counters, registers, maps, texts and lists are", info.Source, info.Place)
 	default:
-		s.source, from = v.NewFeed(), replicasOf(s)
+		s.source, from = v.NewFeed(), variableOriginOf(s)
 	}
 	s.sourceAt(0) // the feed hashes from now on
 	h.spawn(func() {
@@ -147,8 +155,14 @@ func (s *station) beginIngress(ctx context.Context) error {
 // busyBatch is the number of novelties at once from which an ingress counts as busy.
 const busyBatch = 16
 
-func (s *station) ingress(ctx context.Context, from origin) error {
-	q := &intake{lag: s.host.config.Lag, wake: make(chan struct{}, 1)}
+// ingress feeds a source until ctx ends. It subscribes to changes, lists the keys of the cluster, and joins the states that
+// are here. When each listed key has come, or none has for timing.silence, it fetches the rest from the other silos and
+// publishes its first output. From then on it publishes the queued changes.
+//
+// late has the listed keys that have not come yet, and whole says that nothing seems to be out of reach. learn joins items
+// and, with all, the state of every key.
+func (s *operatorInstance) ingress(ctx context.Context, from origin) error {
+	q := &changeQueue{lag: s.host.config.Lag, wake: make(chan struct{}, 1)}
 	cancel, err := from.watch(q)
 	if err != nil {
 		return err
@@ -218,7 +232,7 @@ func (s *station) ingress(ctx context.Context, from origin) error {
 			whole = whole && len(late) == 0
 			clear(late) // the output begins with what there is
 		case <-completed:
-			whole, again = true, true // the intake may not have all of it yet
+			whole, again = true, true // the queue may not have all of it yet
 		case <-q.wake:
 		}
 		items, missed := q.takeDue(ctx)
@@ -236,8 +250,8 @@ func (s *station) ingress(ctx context.Context, from origin) error {
 	return err
 }
 
-// sourceAt returns the frontier of a source's station.
-func (s *station) sourceAt(number uint64) frontiers {
+// sourceAt returns the frontier of a source's instance.
+func (s *operatorInstance) sourceAt(number uint64) frontiers {
 	at := frontier{Ingress: s.out.incarnation, Number: number, Partial: s.partial}
 	if feed, ok := s.source.(flow.HashedFeed); ok {
 		at.Hash, at.Exact = feed.Hash()*(xxh3.HashString(s.node.Name)|1), true // the parts of a source add up
@@ -245,25 +259,25 @@ func (s *station) sourceAt(number uint64) frontiers {
 	return frontiers{s.site.name(): at}
 }
 
-// replicas is the origin of a variable, a family, or a part of one.
-type replicas struct {
-	*station
+// variableOrigin is the origin of a variable, a family, or one part of a split family. It reads this silo's replicas.
+type variableOrigin struct {
+	*operatorInstance
 	share *view.Share // nil: all keys
 }
 
-func replicasOf(s *station) replicas {
+func variableOriginOf(s *operatorInstance) variableOrigin {
 	if s.site.part == 0 {
-		return replicas{s, nil}
+		return variableOrigin{s, nil}
 	}
 	share := s.site.share()
-	return replicas{s, &share}
+	return variableOrigin{s, &share}
 }
 
-func (r replicas) has(id wire.ID) bool {
+func (r variableOrigin) has(id wire.ID) bool {
 	return id.Kind() == r.node.Source && (r.share == nil || r.share.Has(id))
 }
 
-func (r replicas) watch(q *intake) (cancel func(), err error) {
+func (r variableOrigin) watch(q *changeQueue) (cancel func(), err error) {
 	variables, name := r.host.variables, strconv.FormatUint(r.out.incarnation, 16)
 	if r.share == nil {
 		err = variables.Follow(r.node.Source)
@@ -281,7 +295,7 @@ func (r replicas) watch(q *intake) (cancel func(), err error) {
 	}, nil
 }
 
-func (r replicas) all(_ context.Context, _ *intake, join func(string, []byte)) error {
+func (r variableOrigin) all(_ context.Context, _ *changeQueue, join func(string, []byte)) error {
 	return r.host.variables.Snapshot(r.node.Source, func(id wire.ID, state []byte) {
 		if r.has(id) {
 			join(id.Key(), state)
@@ -289,7 +303,7 @@ func (r replicas) all(_ context.Context, _ *intake, join func(string, []byte)) e
 	})
 }
 
-func (r replicas) awaited(ctx context.Context) (late map[string]struct{}, all bool) {
+func (r variableOrigin) awaited(ctx context.Context) (late map[string]struct{}, all bool) {
 	within := r.host.timing.request
 	if r.site.local { // some silos will not answer
 		within = r.host.timing.silence / 4
@@ -310,22 +324,22 @@ func (r replicas) awaited(ctx context.Context) (late map[string]struct{}, all bo
 	return late, all && err == nil && r.host.reachable(r.node.Source, 0)
 }
 
-// join is called with the lock held.
-func (s *station) join(key string, delta []byte) []byte {
+// join gives a change of a key to the feed, and returns the batch that results. The caller holds s.mu.
+func (s *operatorInstance) join(key string, delta []byte) []byte {
 	batch, err := s.source.Join(key, delta)
 	if err != nil {
 		// The replica has joined it: only a key or an element that the source does not take is refused, and
 		// it will be for ever.
 		s.host.log.Error("a source leaves out what it cannot read", "source", s.node.Name, "key", key, "error", err)
 	}
-	if _, replaces := s.source.(*rows); err != nil || replaces { // a later delta does not bring what an earlier one had
+	if _, replaces := s.source.(*indexFeed); err != nil || replaces { // a later delta does not bring what an earlier one had
 		s.unread.note(key, err)
 	}
 	return batch
 }
 
-// learned emits what the feed brought; it is called with the lock held.
-func (s *station) learned(batches [][]byte, number uint64) {
+// learned publishes the feed's batches as one change, which leads to that number of updates. The caller holds s.mu.
+func (s *operatorInstance) learned(batches [][]byte, number uint64) {
 	if s.ended {
 		return
 	}

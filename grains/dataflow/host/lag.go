@@ -2,12 +2,12 @@ package host
 
 import "time"
 
-// Operators returns how many stations of each operator run on this silo. Sources do not count.
+// Operators returns how many instances of each operator run on this silo. Sources do not count.
 func (h *Host) Operators() map[string]int {
-	h.smu.Lock()
-	defer h.smu.Unlock()
+	h.instancesMu.Lock()
+	defer h.instancesMu.Unlock()
 	all := map[string]int{}
-	for _, s := range h.stations {
+	for _, s := range h.instances {
 		if s.source == nil && s.relay == nil {
 			all[s.node.Name]++
 		}
@@ -15,8 +15,8 @@ func (h *Host) Operators() map[string]int {
 	return all
 }
 
-// Lags returns, for each output that operators and views follow here, for how long the slowest of them has not had all
-// of it. Where all is well that is the time since the last sign of life, half a second at most.
+// Lags returns, for each output that is followed here, how long ago its slowest link last had all of it. If all is well,
+// that is the time since the last heartbeat: half a second at most.
 func (f *Follower) Lags() map[string]time.Duration {
 	all := map[string]time.Duration{}
 	now := f.peers.now().UnixNano()

@@ -13,26 +13,33 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// sink is what a link feeds, called under the link's lock.
+// A link is the subscriber's end of a subscription. Follower.open starts one goroutine for it (run), which alternates
+// between two steps. sync finds the instance, subscribes, and applies the answer: a snapshot, or the changes that the link
+// has missed. await sends signs of life until there is a gap, a move or a long silence. Meanwhile notifications come to
+// take, on the goroutine of the mailbox or the transport. The receiver (receive.go) decides which of them are applied.
+
+// sink is what a link feeds: an input of an operator, or a copy for readers. The link calls replace, change and stalled
+// under its lock.
 type sink interface {
-	// replace puts the output in the place of all that was before. began: the station has begun again, so
-	// what seems to have died may never have been removed.
+	// replace takes a snapshot in place of all that came before. began says that the instance has started again, so elements
+	// may be missing that nobody has removed.
 	replace(batches [][]byte, f frontiers, began bool) error
 	// change joins a change. After an error the link fetches a snapshot.
 	change(c *change) error
-	// wanted says that a snapshot is needed though nothing is missing.
+	// wanted says that the sink needs a new snapshot, although no change is missing.
 	wanted() bool
-	// failed tells why there is no snapshot; the link tries on. It tells nil when there is one.
+	// failed takes the result of each try to subscribe, which is nil for a success. After an error the link tries again.
 	failed(err error)
-	// stalled tells that the output does not follow its inputs any more, and, with nil, that it does again.
+	// stalled says that the output has stopped following its inputs, because an operator has failed. Nil says that it
+	// follows again.
 	stalled(why *wire.OperatorError)
 }
 
-// link follows the output of one node, wherever its station is, for one sink, until its run ends.
+// link follows the output of one site for one sink, wherever the instance is, until the context of run ends.
 type link struct {
 	node       string   // the name of a site
-	mailbox    *mailbox // of the station that it feeds; nil: messages are taken where they arrive
-	id, sender uint64
+	mailbox    *mailbox // of the instance that it feeds; nil: messages are taken where they arrive
+	id, sender uint64   // together they name the subscription; see Follower.sender
 	build      wire.Build
 	peers      *peers
 	sink       sink
@@ -42,20 +49,20 @@ type link struct {
 
 	mu      sync.Mutex
 	rx      receiver
-	heard   time.Time
+	heard   time.Time           // when the instance last sent something
 	failure *wire.OperatorError // what the sink was told last
 
 	reach   reach
 	counts  linkCounts
-	failing wire.Failing // to subscribe
+	failing wire.Failing // while its tries to subscribe fail
 
 	gap atomic.Bool // a snapshot is needed
 
 	current atomic.Int64 // when it had all that the upstream had, in nanoseconds since 1970
 
-	amu   sync.Mutex // nothing else is done under it
-	at    spot       // the upstream
-	abort context.CancelFunc
+	upstreamMu sync.Mutex         // guards at and abort; nothing else is done under it
+	at         location           // the upstream
+	abort      context.CancelFunc // cancels the present sync
 }
 
 func (l *link) wake() {
@@ -65,11 +72,12 @@ func (l *link) wake() {
 	}
 }
 
-// moved looks whether the station has moved; it is called with each view.
+// moved makes the link subscribe again if its instance is now elsewhere. It is called at each change of the membership, and
+// after a failed probe.
 func (l *link) moved() {
 	owner, err := l.upstream()
-	l.amu.Lock()
-	defer l.amu.Unlock()
+	l.upstreamMu.Lock()
+	defer l.upstreamMu.Unlock()
 	if errors.Is(err, errNoOwner) || err == nil && owner.same(l.at) {
 		return
 	}
@@ -80,7 +88,8 @@ func (l *link) moved() {
 	l.wake()
 }
 
-// take takes what the upstream sent.
+// take handles a notification from the instance: a part of a change, a heartbeat, or the news that the instance does not
+// know this subscriber.
 func (l *link) take(m *message) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -101,7 +110,7 @@ func (l *link) take(m *message) {
 	l.follows()
 }
 
-// follows notes that the output is here whole, and follows its inputs; l.mu is held.
+// follows sets l.current, if the link has the whole output and no operator upstream has failed. l.mu is held.
 func (l *link) follows() {
 	if l.rx.synced && l.failure == nil {
 		l.current.Store(l.heard.UnixNano())
@@ -117,7 +126,8 @@ func (l *link) stalled(why *wire.OperatorError) {
 	l.sink.stalled(why)
 }
 
-// applied hands a change on.
+// applied takes a result of the receiver: it gives c to the sink, and after a gap or an error wakes run to subscribe again.
+// l.mu is held.
 func (l *link) applied(c *change, gap bool) {
 	if c != nil {
 		if err := l.sink.change(c); err != nil {
@@ -177,7 +187,9 @@ func (l *link) sleep(ctx context.Context, d time.Duration) {
 	}
 }
 
-// sync subscribes at the owner, and fetches a snapshot unless the owner has nothing that is not here.
+// sync subscribes at the instance, and says which sequence number the link has. The instance answers that nothing is
+// missing, or with one change, or with the first page of a snapshot. sync applies that, and then the notifications that came
+// meanwhile.
 func (l *link) sync(ctx context.Context) error {
 	l.gap.Store(false) // before the owner is looked up: one that changes then sets it again
 	owner, err := l.upstream()
@@ -187,9 +199,9 @@ func (l *link) sync(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	force := l.sink.wanted()
-	l.amu.Lock()
+	l.upstreamMu.Lock()
 	l.at, l.abort = owner, cancel
-	l.amu.Unlock()
+	l.upstreamMu.Unlock()
 	l.mu.Lock()
 	l.rx.unsync()
 	ask := message{Type: askSubscribe, Subscription: l.id, Sender: l.sender}
@@ -244,7 +256,7 @@ func (l *link) sync(ctx context.Context) error {
 }
 
 // pages fetches the pages after the first.
-func (l *link) pages(ctx context.Context, owner spot, first *message) ([][]byte, error) {
+func (l *link) pages(ctx context.Context, owner location, first *message) ([][]byte, error) {
 	var batches [][]byte
 	for m := first; ; {
 		if len(m.Batch) > 0 {
@@ -268,13 +280,14 @@ func (l *link) pages(ctx context.Context, owner spot, first *message) ([][]byte,
 	}
 }
 
-func (l *link) request(ctx context.Context, owner spot, m message) (*message, error) {
+func (l *link) request(ctx context.Context, owner location, m message) (*message, error) {
 	ctx, cancel := context.WithTimeout(ctx, l.timing.request)
 	defer cancel()
 	return l.peers.ask(ctx, owner, m)
 }
 
-// await returns when a snapshot is needed, and tells the upstream meanwhile that somebody listens.
+// await returns when the link has to subscribe again. Until then it tells the instance at each heartbeat that the subscriber
+// is alive.
 func (l *link) await(ctx context.Context) {
 	beat := time.NewTicker(l.timing.beat)
 	defer beat.Stop()
@@ -296,13 +309,14 @@ func (l *link) await(ctx context.Context) {
 	}
 }
 
+// tell sends tellAlive or tellGone to the instance.
 func (l *link) tell(what uint64) {
 	l.mu.Lock()
 	m := message{Type: what, Subscription: l.id, Sender: l.sender, Incarnation: l.rx.incarnation}
 	l.mu.Unlock()
-	l.amu.Lock()
+	l.upstreamMu.Lock()
 	at := l.at
-	l.amu.Unlock()
+	l.upstreamMu.Unlock()
 	if at.ID != "" {
 		m.Node = at.name
 		l.peers.notify(at.Addr, m.append(nil))

@@ -12,7 +12,7 @@ import (
 
 // picky is a sink that refuses some changes.
 type picky struct {
-	*follower
+	*outputCopy
 	refuse bool
 }
 
@@ -21,7 +21,7 @@ func (p *picky) change(c *change) error {
 		p.refuse = false
 		return errors.New("as asked")
 	}
-	return p.follower.change(c)
+	return p.outputCopy.change(c)
 }
 
 // After a change that could not be applied nothing but a whole snapshot will do: what is held is not what
@@ -31,7 +31,7 @@ func TestRefusedChangeIsFollowedByASnapshot(t *testing.T) {
 	w := newWorld(t, 1, 1)
 	n := w.at(0)
 	extraNode := w.kinds["extra"].Node()
-	sink := &picky{follower: &follower{
+	sink := &picky{outputCopy: &outputCopy{
 		ready: make(chan struct{}), changed: func() {}, copy: extraNode.Materialize(),
 	}}
 	l := n.host.open(n.host.life, n.host.target("extra"), sink)
@@ -64,7 +64,7 @@ func TestClientsFeedNoView(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, 1, 1)
 	h := w.at(0).host
-	sink := &follower{ready: make(chan struct{}), changed: func() {}, copy: w.kinds["extra"].Node().Materialize()}
+	sink := &outputCopy{ready: make(chan struct{}), changed: func() {}, copy: w.kinds["extra"].Node().Materialize()}
 	l := h.open(h.life, h.target("extra"), sink)
 	<-sink.ready
 	seq := func() uint64 {

@@ -2,16 +2,16 @@ package host
 
 import "sync/atomic"
 
-// maxMailBytes of messages wait for one station. What is more is dropped, and found missing.
+// maxMailBytes bounds the messages that wait for one instance. Further ones are dropped, and the link finds the gap later.
 const maxMailBytes = 64 << 20
 
-// mailbox is where the messages for a station wait, so that a slow operator delays no other.
+// mailbox is where the messages for an instance wait, so that a slow operator delays no other.
 type mailbox struct {
 	post  func(func())
 	bytes atomic.Int64
 }
 
-// put has take called for a message: at once if b is nil.
+// put queues take, the handler of m, or drops it if the mailbox is full. If b is nil, it calls take at once.
 func (b *mailbox) put(m *message, take func()) {
 	if b == nil {
 		take()

@@ -9,6 +9,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// This file has the protocol between links and operator instances. One struct serves all types of messages. An ask… is a
+// request of a subscriber or a query, and gets an answer…. A tell… is a notification, which may be lost. The encoding is
+// generated from the pb tags.
+
 // The types of messages.
 const (
 	askSubscribe  = iota + 1 // request: a snapshot, and all changes after it
@@ -16,12 +20,12 @@ const (
 	tellChange               // a part of a change, or a heartbeat where From is To
 	tellAlive                // the subscriber is there
 	tellGone                 // the subscriber has left
-	tellUnknown              // to a subscriber that the station does not know
+	tellUnknown              // to a subscriber that the instance does not know
 	answerPage               // a page of a snapshot, Last is the last one
 	answerCurrent            // the subscriber holds everything
 	answerChange             // what the subscriber lacks, as one change
 	answerRefused            // Text says why
-	askReach                 // request: whether the station is Cut
+	askReach                 // request: whether the instance is Cut
 	askQuery                 // request: Part entries of a group, from the entry Batch on, or after it if Last
 	answerQuery              // Entries; To is the size of the group, and Last says that none follows
 )
@@ -33,27 +37,27 @@ type message struct {
 	Type         uint64     `pb:"1"`
 	Node         string     `pb:"2"`
 	Subscription uint64     `pb:"3"` // chosen by the subscriber; last on the wire, so that it can be put after the rest
-	Incarnation  uint64     `pb:"4"` // of the station's run
-	From         uint64     `pb:"5"` // with To, numbers of the station's sequence; a snapshot is at To
+	Incarnation  uint64     `pb:"4"` // of the instance
+	From         uint64     `pb:"5"` // with To, numbers of the instance's sequence; a snapshot is at To
 	To           uint64     `pb:"6"`
 	Frontier     frontiers  `pb:"7,put=.append,add=decodeFrontier,limit=fewSources+len(b)/sourceBytes+1,type=[]SourceFrontier"`
 	Batch        []byte     `pb:"8"` // a part of a batch; parts put end to end are the batch
 	Part         uint64     `pb:"9"` // counts parts and pages from 0
 	Last         bool       `pb:"10"`
-	Reset        bool       `pb:"11"`                     // what died in it may never have been removed
-	Build        wire.Build `pb:"12=Fingerprint 19=Code"` // whose station is meant
+	Reset        bool       `pb:"11"`                     // the batch may remove elements that nobody has removed
+	Build        wire.Build `pb:"12=Fingerprint 19=Code"` // whose instance is meant
 	Text         string     `pb:"13"`
-	Sender       uint64     `pb:"14"` // run of the subscriber's process, so that its ids are not taken for an older one's
+	Sender       uint64     `pb:"14"` // random for each start of the subscriber, so that its ids are not taken for earlier ones
 	// Failure is why the output does not follow its inputs; nil: it does.
 	Failure *wire.OperatorError `pb:"15,once,put=.Append,get=wire.DecodeOperatorError,type=wire.OperatorError"`
 	// Denied says, in answerRefused, that the subscriber may not follow the node.
 	Denied bool `pb:"16"`
-	// Cut says that a station that the output is computed from is out of reach.
+	// Cut says that an instance that the output is computed from is out of reach.
 	Cut     bool     `pb:"17"`
 	Entries [][]byte `pb:"18,roomy"`
 	// Role is that of a request.
 	Role role `pb:"20"`
-	// Lacks says, in answerRefused, that the silo's build does not have the station.
+	// Lacks says, in answerRefused, that the silo's build does not have the instance.
 	Lacks bool `pb:"21"`
 }
 

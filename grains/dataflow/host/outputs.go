@@ -11,6 +11,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// This file makes a turn a wire.Recorder. When a process assigns elements to a set, the set's handle reads the job's record
+// through Outputs, and notes each step through RecordOutputs. So the next run, on whichever silo, writes only the
+// difference. Package record has the format, and doubts.go removes old entries.
+
 // OutputsKind is the hidden family that silos host for processes besides what they are given.
 func OutputsKind() wire.Kind { return record.Kind() }
 
@@ -37,8 +41,8 @@ func (t *turn) RecordOutputs(ctx context.Context, variable wire.ID, c wire.Outpu
 	if t.run == "" {
 		t.run = rand.Text()[:record.RunLength]
 	}
-	off := map[string]string{} // marks that go, by what they are of
-	on := map[string]string{}  // the mark that comes
+	off := map[string]string{} // by record.Output: the marks of the entries to remove
+	on := map[string]string{}  // by record.Output: the mark of the entry to add
 	mark := func(elems []string, add, remove string) {
 		for _, e := range elems {
 			of := record.Output(variable, e)

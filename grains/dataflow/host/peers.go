@@ -22,19 +22,19 @@ type Transport interface {
 	NotifyAt(addr string, payload []byte) error
 }
 
-// timing is how often things are done.
+// timing has the periods and timeouts of this package. Only tests change them.
 type timing struct {
-	coalesce time.Duration // a busy ingress gathers novelties for so long
+	coalesce time.Duration // a busy ingress collects changes for so long
 	tick     time.Duration // between looks at what is due
 	beat     time.Duration // between heartbeats, and signs of life of subscribers
-	silence  time.Duration // an upstream is asked again after so long without a word
-	expire   time.Duration // subscribers and snapshots are forgotten, and idle stations end
+	silence  time.Duration // a link subscribes again after so long without a message
+	expire   time.Duration // subscribers and snapshots are forgotten, and idle instances end
 	request  time.Duration // bounds one request
 	backoff  time.Duration // the longest pause after failures
 	run      time.Duration // bounds one run of a process
 }
 
-var usual = timing{
+var defaultTiming = timing{
 	coalesce: 2 * time.Millisecond,
 	tick:     100 * time.Millisecond,
 	beat:     500 * time.Millisecond,
@@ -45,14 +45,15 @@ var usual = timing{
 	run:      time.Minute,
 }
 
-// peers is how a node reaches stations, its own without the network.
+// peers sends the requests and notifications of a silo or client. Those for the silo itself bypass the network. placement.go
+// has how it finds the silo of an instance.
 type peers struct {
-	views     *view.Holder
-	transport Transport
-	self      view.SiloID // "" for a client
-	serve     func(ctx context.Context, from string, payload []byte) ([]byte, error)
-	local     chan []byte // notifications to this node itself; what finds no room is dropped, and found missing
-	verdicts  verdicts
+	views         *view.Holder
+	transport     Transport
+	self          view.SiloID // "" for a client
+	serve         func(ctx context.Context, from string, payload []byte) ([]byte, error)
+	local         chan []byte // notifications to this silo itself; if it is full they are dropped, like lost ones
+	buildRefusals buildRefusals
 }
 
 // localQueue is how many notifications to the node itself wait.
@@ -61,7 +62,7 @@ const localQueue = 4096
 // now is the time by which silence is measured.
 func (p *peers) now() time.Time { return p.views.Lull.Now() }
 
-// selfAddr is the address of a silo's own.
+// selfAddr returns this silo's address, or "" for a client.
 func (p *peers) selfAddr() string {
 	if v := p.views.Current(); v != nil && p.self != "" {
 		s, _ := v.Member(p.self)
@@ -80,8 +81,8 @@ func (p *peers) isSilo(addr string) bool {
 	return is
 }
 
-// ask makes a request of the station at a spot. The error is errElsewhere if the silo turns out not to run it.
-func (p *peers) ask(ctx context.Context, to spot, request message) (*message, error) {
+// ask makes a request of the instance at a location. The error is errElsewhere if the silo turns out not to run it.
+func (p *peers) ask(ctx context.Context, to location, request message) (*message, error) {
 	m := to.address(request)
 	var b []byte
 	var err error
@@ -97,10 +98,10 @@ func (p *peers) ask(ctx context.Context, to spot, request message) (*message, er
 	if err != nil {
 		return nil, fmt.Errorf("the answer of silo %s: %w", to.Addr, err)
 	}
-	return answer, p.verdicts.learn(to, answer)
+	return answer, p.buildRefusals.learn(to, answer)
 }
 
-// notify sends; a message that is lost is found missing by whoever waits for it.
+// notify sends a notification. It ignores errors: the receiver notices a lost message by the gap.
 func (p *peers) notify(addr string, payload []byte) {
 	if addr == p.selfAddr() && p.self != "" {
 		select {

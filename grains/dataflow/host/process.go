@@ -12,22 +12,27 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// This file has the scheduler's data (a process, and a job for each of its keys on this silo), one run of a job, and rounds.
+// A change of a variable queues a job at once. A change of a view only marks it as dirty, and a round later queues all dirty
+// jobs of the process. scheduler.go has the queue and the workers. The scheduler's lock is held in all its methods here but
+// run.
+
 // process is one process on this silo. The scheduler's lock guards it.
 type process struct {
 	name string
 	kind *wire.ProcessKind
 	jobs map[string]*job // of the keys that this silo owns
 
-	// A round takes what is dirty; the next begins at least kind.Round after its last run has ended.
+	// A round runs the jobs that are dirty. The next round begins at least kind.Round after the last of those runs has ended.
 	dirty     map[*job]struct{} // a view that the last run read has changed
 	round     map[*job]struct{} // of the round under way, not run yet; nil between rounds
 	lastRound time.Time
 	timer     bool // a timer will begin a round
 
-	own owned
+	own ownShares
 
-	shared  map[string]*shared
-	failing map[*job]struct{} // whose last run failed
+	shared  map[string]*shared // the values of dataflow.Shared, by name
+	failing map[*job]struct{}  // whose last run failed
 	// failingSince is since when failing has not been empty.
 	failingSince time.Time
 }
@@ -36,13 +41,13 @@ type process struct {
 type job struct {
 	p     *process
 	key   string
-	grant view.Grant // that its runs are under
+	grant view.Grant // the slot and fencing token under which it runs
 
 	queued, running bool
 	checkOnly       bool // queued to compare its record with outputs, and to run if they differ
 	again           bool // something changed while it ran
 	suspect         bool // its record changed while it ran
-	relieved        bool // see scheduler.relieve
+	replaced        bool // another worker has replaced the one that runs it
 	gone            bool // the silo does not own it any more
 	cancel          context.CancelFunc
 	over            func() // is called, once, when the present run has ended; nil while nobody waits for that
@@ -51,9 +56,10 @@ type job struct {
 	failure         wire.Failing
 	lacksReplica    atomic.Bool // see turn.Align
 
-	outputs map[string]struct{} // its record, as the last run left it; the run's own
-	doubts  doubts              // likewise
-	unsaved []byte              // see wire.Fenced.Finish; likewise
+	// Only the goroutine that runs the job uses these three, without the lock.
+	outputs map[string]struct{} // its record, as the last run left it
+	doubts  doubts              // about the entries of that record
+	unsaved []byte              // see wire.Fenced.Finish
 
 	read  reads // what the last whole run read, and what was read since
 	fresh reads // what the present run has read so far
@@ -119,7 +125,8 @@ func (h *Host) Idle() bool {
 	return true
 }
 
-// run is one run of j, without the lock. What it panics with is an error.
+// run calls the process's function once for j, or retires j if its variable is deleted. The lock is not held. A panic
+// becomes an error.
 func (s *scheduler) run(ctx context.Context, j *job) (err error) {
 	defer func() {
 		if p := recover(); p != nil {
@@ -136,8 +143,9 @@ func (s *scheduler) run(ctx context.Context, j *job) (err error) {
 	return t.forgetDeleted(ctx)
 }
 
-// stay runs j on a goroutine of its own, and again after each failure, until the silo loses it.
-func (s *scheduler) stay(j *job) {
+// runContinuously is for a process whose run does not return (ProcessKind.Stays). It runs j on a goroutine of its own, and
+// again after each failure, until the silo loses the key.
+func (s *scheduler) runContinuously(j *job) {
 	ctx, cancel := context.WithCancel(s.host.life)
 	j.running, j.cancel = true, cancel
 	s.host.spawn(func() {
@@ -160,14 +168,14 @@ func (s *scheduler) stay(j *job) {
 	})
 }
 
-// held is what the silo holds a key of p under. It may have no lease at the moment: then runs fail, and are
-// tried again.
+// held returns the grant under which the silo holds a key of p, if it does. The silo may have no lease at the moment. Then
+// runs fail, and are tried again.
 func (s *scheduler) held(p *process, key string) (view.Grant, bool) {
 	return s.host.config.Standing().Holds(wire.NewID(p.name, key))
 }
 
-// owns says whether the newest view still has the grant of j, sealed or not: what is sealed is Seal's to end,
-// which has to know of the runs that are under way.
+// owns says whether the newest membership still gives this silo the grant of j. A sealed slot counts as owned: Seal ends its
+// jobs, and has to find the runs that are under way.
 func (s *scheduler) owns(j *job) bool {
 	row, ok := s.host.config.Standing().Table().Of(wire.NewID(j.p.name, j.key))
 	return ok && row.Holder.ID == s.host.config.Self && row.Token == j.grant.Token

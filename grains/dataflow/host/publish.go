@@ -11,8 +11,13 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// publisher is a station's output as a sequence of changes, and those who are sent it. It keeps nothing for
-// one of them, but the last changes for whoever missed some. It is pure but for send; its station's lock
+// A publisher is the sending end of the subscriptions to one instance; link.go has the other end. The instance calls emit
+// with each change of its output. The publisher numbers the change, splits it into messages, and sends those to all
+// subscribers without waiting. A subscriber that is new or has missed something calls subscribe, and gets recent changes or
+// a snapshot.
+
+// publisher is an instance's output as a sequence of changes, with its subscribers. It buffers nothing for a single
+// subscriber. It keeps recent changes and snapshots for all of them. Its only side effect is send, and the instance's lock
 // guards it.
 type publisher struct {
 	node        string
@@ -21,19 +26,19 @@ type publisher struct {
 	timing      timing
 	send        func(addr string, payload []byte)
 
-	seq         uint64
+	seq         uint64 // the number of the last change
 	frontier    frontiers
-	failure     *wire.OperatorError // of what the output is computed from
-	cut         bool                // something of that is out of reach
+	failure     *wire.OperatorError // of an operator upstream
+	cutOff      bool                // an instance upstream is out of reach
 	recent      []change            // the last ones up to seq, within maxRecentBytes
 	recentBytes int
-	untold      bool // the frontier has advanced since anything was sent
-	told        time.Time
+	untold      bool                     // the frontier has advanced since anything was sent
+	told        time.Time                // when something was last sent
 	subscribers map[subscriber]time.Time // when it was heard last
 	snapshots   map[uint64]*snapshot     // by the number they were taken at
 }
 
-// subscriber is one subscription of one run of a process.
+// subscriber names one link of one Follower.
 type subscriber struct {
 	addr       string
 	sender, id uint64
@@ -47,16 +52,16 @@ type snapshot struct {
 }
 
 const (
-	// maxParts: a change of more parts is not sent; it is cheaper to let each subscriber fetch at its own
-	// speed than to push it to all at once.
+	// maxParts bounds the messages of one change. A larger change is not sent: it is cheaper to let each subscriber fetch at
+	// its own speed than to push it to all at once.
 	maxParts = 32
-	// maxSnapshots are kept at a time; who fetches an older one begins again.
+	// maxSnapshots are kept at a time; a subscriber that still fetches an older one begins again.
 	maxSnapshots = 4
-	// maxRecentBytes of changes are kept: one that is lost costs no snapshot of the whole output then.
+	// maxRecentBytes of changes are kept, so that a lost message does not cost a snapshot of the whole output.
 	maxRecentBytes = 1 << 20
 )
 
-// emit makes batch, which may be empty, the next change.
+// emit publishes batch as the next change. An empty batch only moves the frontier, which the next heartbeat tells.
 func (p *publisher) emit(batch []byte, f frontiers, reset bool, now time.Time) {
 	p.frontier = f
 	if len(batch) == 0 {
@@ -69,13 +74,13 @@ func (p *publisher) emit(batch []byte, f frontiers, reset bool, now time.Time) {
 	if len(p.subscribers) == 0 {
 		return
 	}
-	cut := slices.Collect(flow.SplitBatch(batch, room(p.limit, p.node, f)))
-	if len(cut) > maxParts {
+	pieces := slices.Collect(flow.SplitBatch(batch, room(p.limit, p.node, f)))
+	if len(pieces) > maxParts {
 		p.beat(now) // shows the gap at once
 		return
 	}
-	for i, part := range cut {
-		m.Batch, m.Part, m.Last = part, uint64(i), i == len(cut)-1
+	for i, part := range pieces {
+		m.Batch, m.Part, m.Last = part, uint64(i), i == len(pieces)-1
 		p.tell(&m)
 	}
 	p.untold, p.told = false, now
@@ -115,8 +120,9 @@ func (p *publisher) beat(now time.Time) {
 	p.untold, p.told = false, now
 }
 
+// tell sends m to all subscribers. It encodes m once, and appends each subscriber's id as field 3, message.Subscription.
 func (p *publisher) tell(m *message) {
-	m.Cut = p.cut
+	m.Cut = p.cutOff
 	body := m.append(nil)
 	for s := range p.subscribers {
 		p.send(s.addr, wire.AppendUint(slices.Clip(body), 3, s.id))
@@ -137,11 +143,11 @@ func (p *publisher) tick(now time.Time) {
 	}
 }
 
-// maxSubscribers is how many a station may have.
+// maxSubscribers is how many an instance may have.
 const maxSubscribers = 1 << 16
 
-// subscribe adds s, which holds the output of the run incarnation at seq, and answers it. take makes the
-// batches of a snapshot of at most limit bytes.
+// subscribe adds s, which has the output of that incarnation up to seq, and answers it. take makes a snapshot, in batches of
+// at most limit bytes.
 func (p *publisher) subscribe(s subscriber, incarnation, seq uint64, take func(limit int) iter.Seq[[]byte], now time.Time) *message {
 	if _, known := p.subscribers[s]; !known && len(p.subscribers) >= maxSubscribers {
 		return refusal("the operator has too many subscribers")
@@ -152,6 +158,8 @@ func (p *publisher) subscribe(s subscriber, incarnation, seq uint64, take func(l
 	return m
 }
 
+// current returns the cheapest answer that brings a subscriber up to date: that it lacks nothing, the changes since seq, or
+// the first page of a snapshot.
 func (p *publisher) current(s subscriber, incarnation, seq uint64, take func(limit int) iter.Seq[[]byte], now time.Time) *message {
 	if incarnation == p.incarnation && seq == p.seq {
 		return &message{Type: answerCurrent, Incarnation: incarnation, To: seq, Frontier: p.frontier}

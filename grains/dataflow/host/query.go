@@ -12,7 +12,10 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
-// query has the station of a node answer q. It asks again while the station starts or moves.
+// A query asks for one page of the sorted rows of a key (dataflow.Group.Page). It needs no copy and no subscription. The
+// reader's Follower sends askQuery to the silo of the operator, and the instance there answers from its output.
+
+// query has the instance of a node answer q. It asks again while the instance starts or moves.
 func (f *Follower) query(ctx context.Context, t target, q *wire.Query) error {
 	ctx, cancel := context.WithTimeout(ctx, f.timing.run)
 	defer cancel()
@@ -49,7 +52,7 @@ func (f *Follower) askPlaced(ctx context.Context, t target, ask message) (*messa
 	ctx, cancel := context.WithTimeout(ctx, f.timing.request)
 	defer cancel()
 	for {
-		at, err := f.peers.place(t)
+		at, err := f.peers.locate(t)
 		if err != nil {
 			return nil, err
 		}
@@ -64,7 +67,7 @@ func (f *Follower) askPlaced(ctx context.Context, t target, ask message) (*messa
 }
 
 // query answers askQuery. A Text in the answer says what is wrong with the question. The caller holds mu.
-func (s *station) query(m *message) *message {
+func (s *operatorInstance) query(m *message) *message {
 	if s.out.failure != nil {
 		return refused(s.out.failure)
 	}

@@ -8,32 +8,38 @@ import (
 	"github.com/martinelli-go/martinelli/actor/backoff"
 )
 
-// reach is whether the stations behind a link can be reached. It has no lock, because a link's is held while an operator works.
+// This file finds out whether a link is cut off from its sources, so that a copy can fall back to a local instance
+// (fallback.go). A link is cut off if the silo of its instance does not answer, or if that instance says that one of its own
+// inputs is cut off. Only links to nodes whose sources are on every silo are probed.
+
+// reach says whether the instances upstream of a link can be reached. It uses atomics, because the link's lock is held while
+// an operator works.
 type reach struct {
 	heard  atomic.Int64 // UnixNano
-	cut    atomic.Bool
+	cutOff atomic.Bool
 	choice atomic.Uint64 // see peers.nearby; it changes after each failure
 }
 
 func (r *reach) hear(m *message, now time.Time) {
 	r.heard.Store(now.UnixNano())
-	r.cut.Store(m.Cut)
+	r.cutOff.Store(m.Cut)
 }
 
 func (r *reach) silence(now time.Time) time.Duration {
 	return time.Duration(now.UnixNano() - r.heard.Load())
 }
 
-// upstream returns where the link's station is.
-func (l *link) upstream() (spot, error) {
+// upstream returns where the link's instance is.
+func (l *link) upstream() (location, error) {
 	t := target{l.node, l.build}
 	if siteOf(l.node).local {
 		return l.peers.nearby(t, l.sender+l.reach.choice.Load())
 	}
-	return l.peers.place(t)
+	return l.peers.locate(t)
 }
 
-// probe asks the silo of a silent station, until ctx ends. A station that is merely busy is within reach.
+// probe runs until ctx ends. Whenever the instance has been silent for too long, probe asks its silo, and sets reach.cutOff
+// from the result. An instance that is merely busy is within reach.
 func (l *link) probe(ctx context.Context) {
 	l.reach.hear(&message{}, l.peers.now())
 	for backoff.Sleep(ctx, l.timing.beat) {
@@ -48,17 +54,17 @@ func (l *link) probe(ctx context.Context) {
 			answer, err = l.peers.ask(bounded, at, message{Type: askReach})
 			cancel()
 		}
-		if l.reach.cut.Store(err != nil || answer.Cut); err != nil {
+		if l.reach.cutOff.Store(err != nil || answer.Cut); err != nil {
 			l.reach.choice.Add(1)
 			l.moved()
 		}
 	}
 }
 
-// cut says whether an input of a station is out of reach. It requires no lock.
-func (s *station) cut() bool {
+// cutOff says whether an input of an instance is out of reach. It requires no lock.
+func (s *operatorInstance) cutOff() bool {
 	for i := range s.ports {
-		if s.ports[i].link.reach.cut.Load() {
+		if s.ports[i].link.reach.cutOff.Load() {
 			return true
 		}
 	}

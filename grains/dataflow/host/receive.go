@@ -1,6 +1,12 @@
 package host
 
-// change is one change of a station's output, whole.
+// A receiver puts the notifications of one link in order. They may be lost, come twice, or come while a snapshot is being
+// fetched. Each change leads from one sequence number to the next, and a heartbeat repeats the present number. The receiver
+// lets a change through only if it starts at the number that the sink has. A later number is a gap, after which the link
+// subscribes again.
+
+// change is one change of an instance's output, put together from its messages. It leads from one sequence number to
+// another.
 type change struct {
 	incarnation, from, to uint64
 	batch                 []byte // nil in a heartbeat
@@ -8,20 +14,19 @@ type change struct {
 	reset                 bool
 }
 
-// receiver decides what of that which arrives is applied, and when a snapshot is needed. It is pure: its
-// callers have the lock and send the requests. While it is not synced it keeps what arrives, within
-// bounds, for after the snapshot.
+// receiver decides which changes are applied, and when a snapshot is needed. It does no I/O: its link holds the lock and
+// sends the requests. While it is not synced, it keeps a bounded number of changes, to apply them after the snapshot.
 type receiver struct {
-	incarnation, seq uint64 // what is held; 0, 0 before the first snapshot
+	incarnation, seq uint64 // what the sink has; 0, 0 before the first snapshot
 	frontier         frontiers
-	spoiled          bool // what is held is not what seq says
-	synced           bool
-	ahead            []change
+	spoiled          bool     // a change could not be applied, so the sink's state does not match seq
+	synced           bool     // changes are applied as they come; false while the link subscribes
+	ahead            []change // those that came while it was not synced
 	aheadBytes       int
 	parts            parts
 }
 
-// What is kept while a snapshot is on its way. What is more is dropped, found missing, and fetched again.
+// These bound receiver.ahead. Beyond them the changes are dropped, and the link later finds the gap.
 const (
 	maxAhead      = 4096
 	maxAheadBytes = 16 << 20
@@ -53,11 +58,11 @@ func (r *receiver) keep(c change) {
 func (r *receiver) next(c change) (apply *change, gap bool) {
 	switch {
 	case c.incarnation != r.incarnation:
-		// An upstream that was left behind; one that has begun again does not know this subscriber.
+		// It is from an instance that the link has left. A restarted instance would not know this subscriber.
 		return nil, false
 	case c.from == c.to && c.to == r.seq:
 		if c.frontier.behind(r.frontier) {
-			return nil, false // it was overtaken
+			return nil, false // a newer heartbeat has come before this one
 		}
 		r.frontier = c.frontier
 		return &c, false
@@ -83,13 +88,12 @@ func (r *receiver) unsync() {
 // forget says that only a whole snapshot will do.
 func (r *receiver) forget() { r.spoiled = true }
 
-// snapshot says that the snapshot of that run at that number is held now.
+// snapshot notes that the sink now has the output of that incarnation at that sequence number.
 func (r *receiver) snapshot(incarnation, seq uint64, f frontiers) {
 	r.incarnation, r.seq, r.frontier, r.synced, r.spoiled = incarnation, seq, f, true, false
 }
 
-// kept returns, one after the other, what arrived before the snapshot and is to be applied on it; gap as in
-// take.
+// kept returns the next of the changes that came before the snapshot and are to be applied after it. gap is as in take.
 func (r *receiver) kept() (apply *change, gap bool) {
 	for r.synced && len(r.ahead) > 0 {
 		c := r.ahead[0]

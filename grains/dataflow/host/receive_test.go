@@ -280,8 +280,8 @@ func TestFrontiers(t *testing.T) {
 	b := frontiers{"x": {Ingress: 1, Number: 3}}
 	require.Equal(t, frontiers{"x": {Ingress: 1, Number: 3}, "y": {Ingress: 2, Number: 9}}, merge([]frontiers{a, b}))
 	require.Equal(t, frontiers{"x": {Ingress: 4}}, merge([]frontiers{b, {"x": {Ingress: 4, Number: 7}}}))
-	require.Equal(t, wire.Frontier{Ingress: 1, Number: 3}, b.whole())
-	require.Equal(t, uint64(14), a.whole().Number)
+	require.Equal(t, wire.Frontier{Ingress: 1, Number: 3}, b.combined())
+	require.Equal(t, uint64(14), a.combined().Number)
 	require.True(t, b.behind(a))
 	require.False(t, a.behind(b))
 }

@@ -13,8 +13,13 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// scheduler runs the processes of a silo. An entry of its indexes is used up by the change that it is
-// there for: the job will run, and the run will note again what it reads.
+// The scheduler runs the processes of a silo. It has a job for each key whose slot the silo holds. Changes of variables,
+// views and the membership put jobs into one queue, and a fixed number of workers (serve) run them. A job never runs twice
+// at a time: a change during its run sets job.again. Each run notes what it reads in the indexes (turn.go), and a change
+// looks there for the jobs to queue.
+
+// scheduler runs the processes of a silo. A change removes the entries of the indexes that it has matched: the job will run,
+// and that run notes again what it reads.
 type scheduler struct {
 	host    *Host
 	workers int
@@ -29,14 +34,15 @@ type scheduler struct {
 	keys      map[string]map[string]struct{} // of those families, that are known here
 	queue     []*job
 	running   int
-	relieved  int // workers that another has replaced
+	replaced  int // how many workers have been replaced, and still run an action; see replaceWorker
 	runs      int
 	rounds    int
 	logged    map[string]bool    // processes whose failure has been logged
 	began     map[*job]time.Time // of the runs that workers are at
 
+	// The indexes: the jobs that depend on each variable, family or view. See reads.
 	byVariable map[wire.ID]map[*job]struct{}
-	byConcern  map[wire.ID]map[*job]struct{} // of those to whom only some changes of a variable matter
+	byConcern  map[wire.ID]map[*job]struct{} // jobs to which only some changes of the variable matter
 	byOutput   map[wire.ID]map[*job]struct{}
 	byFamily   map[string]map[*job]struct{}
 	byView     map[string]map[*job]struct{}
@@ -67,6 +73,7 @@ func newScheduler(h *Host, workers int) *scheduler {
 	return s
 }
 
+// start starts the workers, subscribes to variables and to the membership, and queues the keys that the silo has.
 func (s *scheduler) start() error {
 	if len(s.processes) > 0 {
 		for range s.workers {
@@ -118,7 +125,8 @@ func (s *scheduler) stop() {
 	s.work.Broadcast()
 }
 
-// moved takes up the keys that the view gives to this silo, and leaves those that it gives to others.
+// moved is called at each change of the membership. It makes jobs for the keys that this silo has gained, and removes those
+// of the keys that it has lost.
 func (s *scheduler) moved() {
 	for _, p := range s.processes {
 		s.refollow(p)
@@ -142,8 +150,8 @@ func (s *scheduler) moved() {
 	}
 }
 
-// take makes sure that there is a job for a key that this silo owns, which runs at once when it is new, or
-// when the key's variable changed.
+// take makes sure that there is a job for a key, if this silo owns the key. It queues the job if that is new, or if changed
+// is set. s.mu is held.
 func (s *scheduler) take(p *process, key string, changed bool) {
 	j := p.jobs[key]
 	if j == nil {
@@ -153,7 +161,7 @@ func (s *scheduler) take(p *process, key string, changed bool) {
 		}
 		j = &job{p: p, key: key, grant: g, read: newReads()}
 		if p.jobs[key] = j; p.kind.Stays {
-			s.stay(j)
+			s.runContinuously(j)
 			return
 		}
 		changed = true
@@ -163,6 +171,7 @@ func (s *scheduler) take(p *process, key string, changed bool) {
 	}
 }
 
+// remove forgets a job, and cancels its run. s.mu is held.
 func (s *scheduler) remove(j *job) {
 	p := j.p
 	j.gone = true
@@ -179,6 +188,7 @@ func (s *scheduler) remove(j *job) {
 	s.ranInRound(j)
 }
 
+// enqueue has a job run: soon, or again after its present run. s.mu is held.
 func (s *scheduler) enqueue(j *job) {
 	switch {
 	case j.gone || s.stopped:
@@ -201,8 +211,9 @@ func (s *scheduler) enqueue(j *job) {
 	s.work.Signal()
 }
 
-// outputsChanged has the record of a job compared with what its last run left there. A run's own writes
-// come by here, too; what a silo that ran it before had written, and brings late, is what matters.
+// outputsChanged is called when the record of a job changes. It queues a comparison of the record with what the job's last
+// run left there. The job's own writes cause such calls too. The comparison is for late writes of a silo that ran the job
+// before.
 func (s *scheduler) outputsChanged(id wire.ID) {
 	name, key, _ := record.Split(id.Key())
 	s.mu.Lock()
@@ -227,7 +238,7 @@ func (s *scheduler) check(ctx context.Context, j *job) (same bool) {
 	return err == nil && maps.Equal(now, j.outputs)
 }
 
-// serve is one worker.
+// serve is one worker. It takes jobs from the queue until the scheduler stops, and holds s.mu except while a job runs.
 func (s *scheduler) serve() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -273,24 +284,25 @@ func (s *scheduler) serve() {
 		s.end(j)
 		s.runs++
 		s.ended(j, err, inRound)
-		if j.relieved {
-			j.relieved = false
-			s.relieved--
+		if j.replaced {
+			j.replaced = false
+			s.replaced--
 			return
 		}
 	}
 }
 
-// maxRelieved is how many actions may wait without taking a worker from other processes.
-const maxRelieved = 256
+// maxReplaced is how many actions may wait without taking a worker from other processes.
+const maxReplaced = 256
 
-// relieve starts a worker in place of the one that runs j, which ends after this run.
-func (s *scheduler) relieve(j *job) {
+// replaceWorker starts a new worker, because the one that runs j may wait for long in an action. The old worker ends after
+// this run.
+func (s *scheduler) replaceWorker(j *job) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if !j.relieved && s.relieved < maxRelieved {
-		j.relieved = true
-		s.relieved++
+	if !j.replaced && s.replaced < maxReplaced {
+		j.replaced = true
+		s.replaced++
 		s.host.spawn(s.serve)
 	}
 }
@@ -308,7 +320,8 @@ func (s *scheduler) end(j *job) {
 	}
 }
 
-// ended takes what became of a run.
+// ended takes the result of a run. After a success, the job depends only on what that run has read. After a failure, it is
+// tried again later. s.mu is held.
 func (s *scheduler) ended(j *job, err error, inRound bool) {
 	if j.gone {
 		// What it read after it was removed.
@@ -361,7 +374,8 @@ func (s *scheduler) failed(j *job, err error) {
 	})
 }
 
-// learned returns a state that holds novelty alone, if there are jobs that it may matter to; nil stands for any change.
+// learned returns a state that holds only the novelty, for the wire.Concern of each job to look at. It returns nil if no job
+// has a concern for the variable, or if anything may have changed.
 func (s *scheduler) learned(id wire.ID, novelty []byte) wire.Object {
 	s.mu.Lock()
 	concerned := len(s.byConcern[id]) > 0
@@ -376,7 +390,8 @@ func (s *scheduler) learned(id wire.ID, novelty []byte) wire.Object {
 	return state
 }
 
-// variableChanged runs at once what depends on id and on what is new there. Of novelty nil all may be new.
+// variableChanged queues the jobs of the variable's own key, and those that have read the variable or listed its family. A
+// nil novelty says that anything may have changed, or that the variable is deleted.
 func (s *scheduler) variableChanged(id wire.ID, novelty []byte) {
 	learned := s.learned(id, novelty)
 	s.mu.Lock()
@@ -436,7 +451,8 @@ func newReads() reads {
 	return reads{map[wire.ID]struct{}{}, map[wire.ID]wire.Concern{}, map[string]struct{}{}, map[string]struct{}{}, map[wire.ID]struct{}{}}
 }
 
-// note says that the present run of j reads something, and how; it comes before the reading.
+// note records that the present run of j depends on something: in the job's reads, and in the scheduler's index. The run
+// calls it before it reads, so that it misses no change. s.mu is held.
 func note[K comparable, V any](s *scheduler, j *job, what K, how V, read, fresh map[K]V, index map[K]map[*job]struct{}) {
 	if j.gone {
 		return
@@ -452,7 +468,7 @@ func add[K, V comparable](index map[K]map[V]struct{}, k K, v V) {
 	index[k][v] = struct{}{}
 }
 
-// forget takes out of the indexes what was read and is not any more.
+// forget takes j out of the indexes for all that is in old and not in now.
 func (s *scheduler) forget(j *job, old, now reads) {
 	drop(j, old.variables, now.variables, s.byVariable)
 	drop(j, old.concerns, now.concerns, s.byConcern)

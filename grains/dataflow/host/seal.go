@@ -10,14 +10,16 @@ import (
 // sealTime is how long a run of a process may go on after its key was sealed; then its context ends.
 const sealTime = 2 * time.Second
 
-// Seal leaves the keys of processes in these rows: no run begins any more, and those that are under way end, or
-// are cancelled after 2 seconds. It returns at once and calls drained, one call at a time on a goroutine of its
-// own, with the rows in which none is left, those without any at first; each row once, unless the host is
-// stopped meanwhile. Operators need none of it: two of one do no harm.
+// Seal gives up the keys of processes in these rows of the slot table, before the silo hands those slots to others. No new
+// run begins there. Runs that are under way end, or are cancelled after 2 seconds. Operators are not sealed: two instances
+// of one do no harm.
+//
+// Seal returns at once. It calls drained with the rows that have no run left, beginning with those that had none. These
+// calls come one at a time, on another goroutine. Each row is reported once, unless the host stops meanwhile.
 //
 // The standing in which these rows are sealed must have been published before.
 func (h *Host) Seal(rows []view.Row, drained func([]view.Row)) {
-	left, ended := h.scheduler.seal(rows, h.config.Standing().Table()) // the holder of views may have an older one still
+	left, ended := h.scheduler.seal(rows, h.config.Standing().Table()) // Config.Views may still have an older membership
 	h.work.Go(func() {
 		var empty []view.Row
 		for i, n := range left {
@@ -45,8 +47,8 @@ func (h *Host) Seal(rows []view.Row, drained func([]view.Row)) {
 	})
 }
 
-// seal takes the keys in rows from this silo. Of the runs that are under way, left is how many there are in
-// each row, and ended, which has room for all, yields the row of each that ends.
+// seal removes the jobs whose keys are in rows. left counts, for each row, the runs that are under way. ended gets the index
+// of the row whenever one of them ends. Its capacity is their number.
 func (s *scheduler) seal(rows []view.Row, table *view.Table) (left []int, ended chan int) {
 	type slot struct {
 		kind string

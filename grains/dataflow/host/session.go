@@ -12,14 +12,19 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// This file makes reads of a view monotonic for a reader with a session token (wire.Session). The token notes the position
+// and the hash of the last output that the reader has seen. If this copy is behind that position in the same history, the
+// read waits. If the copy is in another history, and is not known to contain what was seen, the read fails once with
+// wire.ErrReset.
+
 // sessionPatience is how long a read waits for a copy that is behind its session.
 const sessionPatience = 2 * time.Second
 
-// maxEarlier bounds follower.earlier.
+// maxEarlier bounds outputCopy.earlier.
 const maxEarlier = 8
 
-// continueAt moves the copy to the frontier of another station, if that has the same output there.
-func (f *follower) continueAt(at frontiers) bool {
+// continueAt gives the copy the frontiers of another instance, if their hash shows that the two outputs are equal.
+func (f *outputCopy) continueAt(at frontiers) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if at.hash() == 0 || at.hash() != f.frontier.hash() {
@@ -29,12 +34,13 @@ func (f *follower) continueAt(at frontiers) bool {
 	return true
 }
 
-// advance sets the frontier. The caller holds mu.
-func (f *follower) advance(to frontiers) {
+// advance sets the frontiers. If the copy changes to another history with an equal output, it remembers its old position in
+// earlier, so that session tokens from there stay valid. The caller holds mu.
+func (f *outputCopy) advance(to frontiers) {
 	switch {
-	case covers(to.line(), f.frontier.line()):
+	case covers(to.position(), f.frontier.position()):
 	case to.hash() != 0 && to.hash() == f.frontier.hash():
-		f.earlier = append(f.earlier[max(0, len(f.earlier)+1-maxEarlier):], f.frontier.line())
+		f.earlier = append(f.earlier[max(0, len(f.earlier)+1-maxEarlier):], f.frontier.position())
 	default:
 		f.earlier = nil
 	}
@@ -42,7 +48,7 @@ func (f *follower) advance(to frontiers) {
 }
 
 // UseIn implements wire.Stamped.
-func (f *follower) UseIn(ctx context.Context, s *wire.Session, use func(materialized any)) error {
+func (f *outputCopy) UseIn(ctx context.Context, s *wire.Session, use func(materialized any)) error {
 	err := f.useIn(s, use)
 	for wait := time.Millisecond / 4; errors.Is(err, wire.ErrBehind) && wait < sessionPatience && backoff.Sleep(ctx, wait); wait = backoff.Next(wait, sessionPatience) {
 		err = f.useIn(s, use)
@@ -53,16 +59,17 @@ func (f *follower) UseIn(ctx context.Context, s *wire.Session, use func(material
 	return nil
 }
 
-func (f *follower) useIn(s *wire.Session, use func(any)) error {
+// useIn is one try of UseIn.
+func (f *outputCopy) useIn(s *wire.Session, use func(any)) error {
 	f.mu.RLock()
 	defer f.mu.RUnlock()
-	now := wire.ViewStamp{Frontier: f.frontier.line(), Hash: f.frontier.hash()}
+	now := wire.ViewStamp{Frontier: f.frontier.position(), Hash: f.frontier.hash()}
 	contains := func(seen wire.ViewStamp) bool {
 		enough := func(at wire.Frontier) bool { return covers(at, seen.Frontier) }
 		return seen.Ingress == 0 || enough(now.Frontier) || slices.ContainsFunc(f.earlier, enough) || seen.Hash != 0 && seen.Hash == now.Hash
 	}
 	// A session that moves between builds meets a history for each, and none of them has started again. So each code has a stamp of
-	// its own. That under the bare name holds where builds share a history.
+	// its own. The stamp under the bare name is checked too, for builds that share a history.
 	own := f.node
 	if f.code != 0 {
 		own += "\x00" + strconv.FormatUint(f.code, 36)

@@ -18,15 +18,15 @@ func TestSessionDoesNotGoBackBehindSeveralInputs(t *testing.T) {
 		return frontiers{source: {Ingress: 1, Number: n, Hash: n * uint64(len(source)), Exact: true}}
 	}
 	element := batchOf(flow.Weighted[string]{Elem: "a", Weight: 1})
-	begin := func(s *station, first, second frontiers, batches ...[]byte) *station {
+	begin := func(s *operatorInstance, first, second frontiers, batches ...[]byte) *operatorInstance {
 		require.NoError(t, s.replace(0, batches, first, false))
 		require.NoError(t, s.replace(1, nil, second, false))
 		return s
 	}
-	copyOf := func(s *station) *follower {
-		return &follower{node: "both", copy: kinds()["both"].Node().Materialize(), frontier: s.out.frontier}
+	copyOf := func(s *operatorInstance) *outputCopy {
+		return &outputCopy{node: "both", copy: kinds()["both"].Node().Materialize(), frontier: s.out.frontier}
 	}
-	read := func(first, second *follower) error {
+	read := func(first, second *outputCopy) error {
 		var session wire.Session
 		require.NoError(t, first.useIn(&session, func(any) {}))
 		return second.useIn(&session, func(any) {})
@@ -53,7 +53,7 @@ func TestSessionDoesNotGoBackBehindSeveralInputs(t *testing.T) {
 
 func TestSessionGoesOnWhereAnotherIngressHadTheSameState(t *testing.T) {
 	t.Parallel()
-	f := &follower{node: "both", copy: kinds()["both"].Node().Materialize()}
+	f := &outputCopy{node: "both", copy: kinds()["both"].Node().Materialize()}
 	move := func(ingress, number, hash uint64) {
 		f.advance(frontiers{"x": {Ingress: ingress, Number: number, Hash: hash, Exact: true}})
 	}

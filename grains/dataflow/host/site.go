@@ -12,14 +12,18 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// site names a station. Most nodes have one, whose name is the node's.
+// This file says which instances a graph has. Most nodes have one. A split family has one for each part, and so do the map,
+// flat-map and filter operators behind it. Readers of such a node get one more instance, which merges the parts. A node
+// whose sources are on every silo may also have local instances. Silos and clients compute the plan from their own kinds.
+
+// site names an instance. Most nodes have one, whose name is the node's.
 type site struct {
 	node        string
 	part, parts int  // of a node that is split, from 1; 0: the whole output
 	local       bool // the silo that is asked computes it, from its own replicas
 }
 
-// name is the site in messages. It is placed by the hash of that.
+// name is how messages name the site. Its hash decides the slot of the instance.
 func (s site) name() string {
 	switch {
 	case s.local:
@@ -30,7 +34,7 @@ func (s site) name() string {
 	return s.node
 }
 
-// siteOf reads a name. If that is not a site's, the result has another name.
+// siteOf parses a name. If that is malformed, the name of the result differs from it.
 func siteOf(name string) site {
 	node, rest, _ := strings.Cut(name, "\x00")
 	s := site{node: node, local: rest == "local"}
@@ -46,25 +50,25 @@ func (s site) share() view.Share {
 	return view.Share{Kind: s.node, By: s.node, Slots: view.SlotsWhere(func(slot int) bool { return slot%s.parts == s.part-1 })}
 }
 
-// plan is which stations a graph has. It is immutable.
+// plan is which instances a graph has. It is immutable.
 type plan struct {
-	keyed   map[string]bool // of the nodes that could be split
-	parts   map[string]int  // of the nodes that are split: a family, and what is made of it element by element
-	whole   map[string]bool // every silo holds all sources of the node
-	ordered []string        // nodes with pages, which run without a subscriber
+	keyed      map[string]bool // of the nodes that could be split
+	parts      map[string]int  // of the nodes that are split: a family, and what is made of it element by element
+	everywhere map[string]bool // every silo holds all sources of the node
+	ordered    []string        // nodes with pages, which run without a subscriber
 }
 
 func planOf(g *flow.Graph, kinds map[string]wire.Kind) plan {
-	p := plan{keyed: map[string]bool{}, parts: map[string]int{}, whole: map[string]bool{}}
+	p := plan{keyed: map[string]bool{}, parts: map[string]int{}, everywhere: map[string]bool{}}
 	if g == nil {
 		return p
 	}
 	for _, n := range g.Nodes() {
-		p.whole[n.Name] = !slices.ContainsFunc(n.Inputs, func(in string) bool { return !p.whole[in] })
+		p.everywhere[n.Name] = !slices.ContainsFunc(n.Inputs, func(in string) bool { return !p.everywhere[in] })
 		switch v := kinds[n.Source].Variable(); {
 		case v != nil:
 			p.keyed[n.Name] = v.Family
-			if p.whole[n.Name] = v.Replicas == wire.Everywhere; v.Parts > 1 {
+			if p.everywhere[n.Name] = v.Replicas == wire.Everywhere; v.Parts > 1 {
 				p.parts[n.Name] = v.Parts
 			}
 		case n.Op == "map" || n.Op == "flat-map" || n.Op == "filter":
@@ -83,15 +87,15 @@ const maxSplit = 64
 func (p plan) has(name string, anySplit bool) bool {
 	s := siteOf(name)
 	split := s.parts == p.parts[s.node] || anySplit && p.keyed[s.node] && s.parts <= maxSplit
-	return s.name() == name && (!s.local || p.whole[s.node]) && (s.part == 0 || split && s.part <= s.parts)
+	return s.name() == name && (!s.local || p.everywhere[s.node]) && (s.part == 0 || split && s.part <= s.parts)
 }
 
-// gathers says whether a station only puts the parts of its node together, for readers.
-func (p plan) gathers(s site) bool { return !s.local && s.part == 0 && p.parts[s.node] > 0 }
+// mergesParts says whether the instance at s only merges the parts of its split node, for readers.
+func (p plan) mergesParts(s site) bool { return !s.local && s.part == 0 && p.parts[s.node] > 0 }
 
-// feeding returns the stations from which a station gets an input.
+// feeding returns the instances from which an instance gets an input.
 func (p plan) feeding(s site, input string) (all []site) {
-	if s.node = input; !p.gathers(s) {
+	if s.node = input; !p.mergesParts(s) {
 		return []site{s}
 	}
 	for i := range p.parts[input] {
@@ -100,8 +104,8 @@ func (p plan) feeding(s site, input string) (all []site) {
 	return all
 }
 
-// newGatherer returns an operator whose output is its input, whatever the elements are.
-func newGatherer(node string) (*flow.Operator, error) {
+// newPassThrough returns an operator whose output is its input, whatever the elements are.
+func newPassThrough(node string) (*flow.Operator, error) {
 	g, err := flow.Compile([]flow.Bound{flow.Bind(flow.Input[string](node), follow.Opaque, 0)})
 	if err != nil {
 		return nil, err

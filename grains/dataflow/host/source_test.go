@@ -28,11 +28,11 @@ func TestWhatIsNoSourceIsRefusedWithTheReason(t *testing.T) {
 
 	fed := wire.NewVariable("odd-one", wire.VariableKind{Lattice: set.Lattice, Source: wire.BindNode(from, text, 0)})
 	w := newWorld(t, 1, 1, shout, fed)
-	_, err = w.nodes["addr-0"].host.station("odd-one", asOwner)
+	_, err = w.nodes["addr-0"].host.ownInstance("odd-one", asOwner)
 	require.ErrorContains(t, err, "whose type is no collection that graphs read")
 
 	bound := wire.NewNode(from, text, 0)
 	w = newWorld(t, 1, 1, shout, bound)
-	_, err = w.nodes["addr-0"].host.station("odd-one", asOwner)
+	_, err = w.nodes["addr-0"].host.ownInstance("odd-one", asOwner)
 	require.ErrorContains(t, err, "is no variable that this silo was given")
 }

@@ -6,6 +6,9 @@ import (
 	"time"
 )
 
+// This file describes the instances and links of one silo, for the silo's reports of the running graph. The exported names
+// call an operator instance a station.
+
 // Survey is the part of the graph that runs on one silo, in no order.
 type Survey struct {
 	Declared int // operators in the silo's build, running or not
@@ -13,30 +16,30 @@ type Survey struct {
 	Links    []SurveyedLink
 }
 
-// Site names a station in a Survey.
+// Site names an instance in a Survey.
 type Site struct {
 	Node        string
 	Part, Parts int // of a node that is split, from 1; 0: the whole output
 	Local       bool
 }
 
-// SurveyedStation is a station that runs, or that has failed and has not begun again.
+// SurveyedStation is an instance that runs, or that has failed and has not begun again.
 type SurveyedStation struct {
 	Site
 	Kind     string // the operator, "source" or "gather"
-	Code     uint64 // equal for the stations of a node that silos can share
+	Code     uint64 // equal for the instances of a node that silos can share
 	Ready    bool   // it has an output
 	Counted  bool   // Elements is known
 	Elements int64
 	Failure  error // may quote an element
 }
 
-// SurveyedLink is an input of a station, or of the silo's copy of an output.
+// SurveyedLink is an input of an instance, or of the silo's copy of an output.
 type SurveyedLink struct {
-	ID       uint64 // the same in each Survey; 0: closed, because its station has failed
+	ID       uint64 // the same in each Survey; 0: closed, because its instance has failed
 	From, To Site   // To is zero for a copy
 	Silo     string // the address of From; "" if it has no owner
-	Elements int64  // that changes have brought or taken so far
+	Elements int64  // how many were added or removed by changes so far
 	// Delay is how long the last change took from its arrival until it was applied. Queued says that more messages wait.
 	Delay  time.Duration
 	Queued bool
@@ -45,23 +48,23 @@ type SurveyedLink struct {
 	Cut    bool
 }
 
-// Survey describes what runs here. It takes no lock of a station or a link: those are held while an operator works.
+// Survey describes what runs here. It takes no lock of an instance or a link: those are held while an operator works.
 func (h *Host) Survey() (all Survey) {
 	for _, n := range h.graph.Nodes() {
 		if len(n.Inputs) > 0 {
 			all.Declared++
 		}
 	}
-	h.smu.Lock()
-	stations, broken := maps.Clone(h.stations), maps.Clone(h.broken)
-	h.smu.Unlock()
-	for _, s := range stations {
+	h.instancesMu.Lock()
+	instances, broken := maps.Clone(h.instances), maps.Clone(h.broken)
+	h.instancesMu.Unlock()
+	for _, s := range instances {
 		if s.relay == nil {
 			all.Stations = append(all.Stations, s.surveyed())
 		}
 	}
 	for name, b := range broken {
-		if stations[name] == nil && h.concerns(name, b) {
+		if instances[name] == nil && h.concerns(name, b) {
 			at := siteOf(name)
 			all.Stations = append(all.Stations, SurveyedStation{Site: at.surveyed(), Kind: h.kindAt(at), Code: h.codeAt(at), Failure: b.why})
 			all.Links = append(all.Links, h.closedLinks(at)...)
@@ -72,9 +75,9 @@ func (h *Host) Survey() (all Survey) {
 			continue
 		}
 		one := l.surveyed()
-		if port, ok := l.sink.(in); ok {
-			if stations[port.s.site.name()] != port.s {
-				continue // the station has just begun or ended
+		if port, ok := l.sink.(portSink); ok {
+			if instances[port.s.site.name()] != port.s {
+				continue // the instance has just begun or ended
 			}
 			one.To = port.s.site.surveyed()
 		}
@@ -87,7 +90,7 @@ func (s site) surveyed() Site {
 	return Site{Node: s.node, Part: s.part, Parts: s.parts, Local: s.local}
 }
 
-func (s *station) surveyed() SurveyedStation {
+func (s *operatorInstance) surveyed() SurveyedStation {
 	one := SurveyedStation{Site: s.site.surveyed(), Kind: s.host.kindAt(s.site), Code: s.host.codeAt(s.site)}
 	if isClosed(s.ready) {
 		one.Ready, one.Counted, one.Elements = true, s.source == nil, s.counts.elements.Load()
@@ -98,7 +101,7 @@ func (s *station) surveyed() SurveyedStation {
 func (l *link) surveyed() SurveyedLink {
 	from, _ := l.upstream() // without an owner there is no address
 	one := SurveyedLink{
-		ID: l.sender + l.id, From: siteOf(l.node).surveyed(), Silo: from.Addr, Cut: l.reach.cut.Load(),
+		ID: l.sender + l.id, From: siteOf(l.node).surveyed(), Silo: from.Addr, Cut: l.reach.cutOff.Load(),
 		Elements: l.counts.elements.Load(), Delay: time.Duration(l.counts.delay.Load()),
 		Queued: l.mailbox != nil && l.mailbox.bytes.Load() > 0,
 	}
@@ -111,14 +114,14 @@ func (l *link) surveyed() SurveyedLink {
 // closedLinks returns the inputs that a failed operator had, so that it keeps its place in the graph.
 func (h *Host) closedLinks(at site) (all []SurveyedLink) {
 	info, _ := h.graph.Node(at.node)
-	if h.plan.gathers(at) {
+	if h.plan.mergesParts(at) {
 		info.Inputs = []string{at.node}
 	}
 	for _, input := range info.Inputs {
 		for _, from := range h.plan.feeding(at, input) {
 			addr := h.peers.selfAddr()
 			if !from.local {
-				owner, _ := h.peers.place(h.target(from.name())) // without an owner there is no address
+				owner, _ := h.peers.locate(h.target(from.name())) // without an owner there is no address
 				addr = owner.Addr
 			}
 			all = append(all, SurveyedLink{From: from.surveyed(), To: at.surveyed(), Silo: addr})
@@ -133,7 +136,7 @@ func (h *Host) codeAt(at site) uint64 {
 
 func (h *Host) kindAt(at site) string {
 	switch info, _ := h.graph.Node(at.node); {
-	case h.plan.gathers(at):
+	case h.plan.mergesParts(at):
 		return "gather"
 	case len(info.Inputs) == 0:
 		return "source"

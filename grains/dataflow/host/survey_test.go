@@ -10,7 +10,7 @@ import (
 	"github.com/martinelli-go/martinelli/grains/dataflow"
 )
 
-// An operator that hangs holds the locks of its station and its link. A survey is needed most then.
+// An operator that hangs holds the locks of its instance and its link. A survey is needed most then.
 func TestSurveyWaitsForNoOperator(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

@@ -9,6 +9,11 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// A turn is the wire.Engine that a process's function gets for one run; scheduler.run makes it. It wraps the silo's engine.
+// Each read is noted in the scheduler's indexes, so that a change runs the job again. Each write first checks that the silo
+// still holds the key. Calls of grains and atomic blocks are refused: fenced.go has the engine for those. outputs.go,
+// doubts.go and deleted.go have more methods of turn.
+
 type engine = wire.Engine
 
 // turn is the engine of one run of a process: it notes what the run reads. It is a wire.Recorder and a
@@ -43,12 +48,12 @@ func (t *turn) Mutate(ctx context.Context, variable wire.ID, op []byte) error {
 	}
 	err := t.engine.Mutate(ctx, variable, op)
 	if k := t.job.p.kind; errors.Is(err, wire.ErrDeleted) && (!k.Acts || k.Progress != "") {
-		return nil // nothing is derived there any more. Only an action has to know
+		return nil // a deleted variable needs no derived value. Only an action has to know
 	}
 	return err
 }
 
-// may says whether the run may still write.
+// may returns an error if the run must have no more effects: the silo has lost the key's slot, or its lease.
 func (t *turn) may() error {
 	c := &t.s.host.config
 	if t.s.host.hooks.unfenced.On() {
@@ -70,7 +75,7 @@ func (t *turn) Read(ctx context.Context, variable wire.ID, use func(wire.Object)
 		note(t.s, t.job, variable, struct{}{}, t.job.read.variables, t.job.fresh.variables, t.s.byVariable)
 	}
 	t.s.mu.Unlock()
-	// What is not kept here would change without a word.
+	// The scheduler hears only of the variables that this silo follows.
 	if variable.Key() == t.job.key {
 		err = t.s.followOwn(t.job.p, variable.Kind())
 	} else {
@@ -129,7 +134,7 @@ func (t *turn) Shared(ctx context.Context, name string, value func(ctx context.C
 	}
 	t.s.mu.Unlock()
 	if first {
-		// The value is for others too: it is not given up with this run.
+		// Other runs wait for the value too, so it does not use this run's context.
 		life, cancel := context.WithTimeout(t.s.host.life, t.s.host.timing.run)
 		v.value, v.err = t.s.make(life, v, name, p, value)
 		cancel()
@@ -158,6 +163,7 @@ func (t *turn) Shared(ctx context.Context, name string, value func(ctx context.C
 	return v.value, nil
 }
 
+// make computes a shared value. A panic becomes an error.
 func (s *scheduler) make(ctx context.Context, v *shared, name string, p *process, value func(context.Context, wire.Engine) (any, error)) (_ any, err error) {
 	defer func() {
 		if r := recover(); r != nil {
@@ -167,7 +173,7 @@ func (s *scheduler) make(ctx context.Context, v *shared, name string, p *process
 	return value(ctx, &sharedTurn{s.host.config.Engine, s, v, fmt.Sprintf("shared value %q of process %s", name, p.name)})
 }
 
-// sharedTurn is the engine of what makes a shared value: it knows views only.
+// sharedTurn is the engine of the function that computes a shared value. It can only read views.
 type sharedTurn struct {
 	engine
 	s    *scheduler

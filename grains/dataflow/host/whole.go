@@ -12,17 +12,20 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// An ingress that starts while variables are out of reach begins with the others, and its frontier says so. People may read such a
-// view. Processes may not, because they would store that the missing elements are gone.
+// This file decides whether a source is whole or partial. An ingress that starts while all replicas of some variables may be
+// down starts with the other variables, and marks its frontier as partial. It becomes whole when the rest has arrived
+// (completion). Ordinary readers may read a partial view. Processes may not (UseWhole), because they would store that the
+// missing elements are gone.
 
-// losses knows which silos have died without leaving, as far as this silo has seen them serve. They have handed nothing over.
-type losses struct {
+// deadSilos knows which silos this silo has seen serve, and then die without leaving. Those have not handed their variables
+// over.
+type deadSilos struct {
 	mu     sync.Mutex
-	number uint64
+	number uint64               // of the last membership that see has taken
 	served map[view.SiloID]bool // it was seen active, and has not begun to leave since
 }
 
-func (l *losses) see(v *view.Table) {
+func (l *deadSilos) see(v *view.Table) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if v == nil || v.Number <= l.number {
@@ -35,19 +38,20 @@ func (l *losses) see(v *view.Table) {
 	l.number, l.served = v.Number, served
 }
 
-// has is asked about a silo that does not serve now.
-func (l *losses) has(silo view.SiloID) bool {
+// has says whether a silo that does not serve now has died without leaving.
+func (l *deadSilos) has(silo view.SiloID) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.served[silo]
 }
 
-// mayReturn says whether a member's store still belongs to the cluster.
+// mayReturn says whether a member's data directory still belongs to the cluster.
 func (h *Host) mayReturn(m view.Member) bool {
 	return h.config.Stores == nil || slices.Contains(h.config.Stores(), string(m.ID))
 }
 
-// reachable says whether each variable of a kind has a replica that is up, and not among some unheard silos.
+// reachable says whether each variable of a kind surely has a replica that is up. unheard is a number of further silos to
+// count as down, because they have not answered.
 func (h *Host) reachable(kind string, unheard int) bool {
 	v, k := h.config.Views.Current(), h.kinds[kind].Variable()
 	if v == nil || k == nil {
@@ -70,7 +74,7 @@ func (h *Host) reachable(kind string, unheard int) bool {
 		// A silo that is down, or still joins, is no replica once it has lost its vote.
 		former := !m.Keeps() && (k.Family || v.WouldBeReplica(wire.NewID(kind, ""), k.Replicas, m.ID))
 		// One that has left has handed over, unless it was the only replica.
-		if former && (copies == 1 || h.losses.has(m.ID)) && h.mayReturn(m) {
+		if former && (copies == 1 || h.deadSilos.has(m.ID)) && h.mayReturn(m) {
 			down = append(down, m.ID)
 		}
 	}
@@ -81,7 +85,7 @@ func outOfReach(kind string) error {
 	return fmt.Errorf("variables of %s are out of reach: start the silos that are down, or remove them", kind)
 }
 
-func (r replicas) gathered(ctx context.Context) bool {
+func (r variableOrigin) gathered(ctx context.Context) bool {
 	if r.site.local { // it stands in for one that is cut off
 		return true
 	}
@@ -90,7 +94,7 @@ func (r replicas) gathered(ctx context.Context) bool {
 	return r.host.reachable(r.node.Source, r.host.variables.Gather(ctx, r.node.Source, r.has))
 }
 
-func (r replicas) awaitWhole(ctx context.Context) bool {
+func (r variableOrigin) awaitWhole(ctx context.Context) bool {
 	arrived := func(late map[string]struct{}) bool {
 		r.host.variables.Names(r.node.Source, func(id wire.ID) { delete(late, id.Key()) })
 		return len(late) == 0 && r.gathered(ctx)
@@ -110,7 +114,7 @@ func (r replicas) awaitWhole(ctx context.Context) bool {
 }
 
 // completion returns a channel that gets one value, when all of a source is on this silo.
-func (s *station) completion(ctx context.Context, from origin) chan struct{} {
+func (s *operatorInstance) completion(ctx context.Context, from origin) chan struct{} {
 	s.host.log.Warn("a source begins without variables that may be out of reach: its views lack them, and processes that read those wait",
 		"source", s.node.Name)
 	completed := make(chan struct{}, 1)
@@ -123,7 +127,7 @@ func (s *station) completion(ctx context.Context, from origin) chan struct{} {
 }
 
 // UseWhole is Use, unless the copy may lack what is out of reach.
-func (f *follower) UseWhole(use func(materialized any)) error {
+func (f *outputCopy) UseWhole(use func(materialized any)) error {
 	f.mu.RLock()
 	defer f.mu.RUnlock()
 	lacking := ""

@@ -34,7 +34,7 @@ func TestASourceBeginsWithWhatOtherSilosHave(t *testing.T) {
 
 func TestOnlyRunsThatDidNotLeaveAreLost(t *testing.T) {
 	t.Parallel()
-	var l losses
+	var l deadSilos
 	killed, left := view.Run{ID: "a", Incarnation: 1}, view.Run{ID: "b", Incarnation: 1}
 	for i, states := range [][2]view.State{{view.Active, view.Active}, {view.Active, view.Leaving}, {view.Dead, view.Dead}, {view.Joining, view.Joining}} {
 		l.see(view.Frozen(uint64(i+1), nil, view.Member{Run: killed, State: states[0]}, view.Member{Run: left, State: states[1]}))

@@ -1,14 +1,15 @@
-// Package record is the format of the hidden family in which silos note what each process has written for each of its keys. A
-// process that has moved, has started again or runs on a device goes on by difference to that. Silos and devices share it.
+// Package record is the format of the hidden family in which silos note what each process has written for each of its keys.
+// After a move or a restart, or on a device, a process writes only the difference to its record. Silos and devices share it.
 // It is an engine, and not for applications: see docs/stability.md.
 //
-// A record is a set of entries. An entry is a mark, the run that made it, a variable, and an element that was written there. It
-// is a set, and not one value, so that the records of two silos that ran the process one after the other are merged, whichever
-// arrives first. It names runs, so that a run removes what it has seen there and never what another is just adding.
+// A record is a set of entries. An entry has a mark (written or doubtful), the id of the run of the process that made it, a
+// variable, and an element that was written there. The record is a set, and not one value, so that the records of two silos
+// that ran the process one after the other merge in either order. Entries name their runs, so that a run removes only the
+// entries that it has seen, and never one that another run is just adding.
 //
-// A process records what it writes before it writes it, because record and output are two variables, which may arrive in
-// either order after a failure. The price is an entry for each element. Assign drops an entry when it has taken the
-// element back, and no replica has it.
+// A process records an element before it writes it, because record and output are two variables, which may arrive in
+// either order after a failure. The price is an entry for each element. A set's Assign drops an entry when it has removed
+// the element again, and no replica has it.
 package record
 
 import (
@@ -25,7 +26,7 @@ import (
 // Name is the family's name.
 const Name = "dataflow.outputs"
 
-// The marks of entries.
+// The marks of entries. An entry begins with one.
 const (
 	Written  = "+"
 	Doubtful = "~" // a write was begun, or is taken back
@@ -51,7 +52,7 @@ func Key(process, of string) string { return process + "\x00" + of }
 // Split takes the key of a record apart. It returns false if Key did not make it.
 func Split(key string) (process, of string, ok bool) { return strings.Cut(key, "\x00") }
 
-// Output returns the end of an entry: all but its mark and its run.
+// Output encodes a variable and one of its elements. That is the end of an entry, after its mark and its run.
 func Output(variable wire.ID, elem string) string {
 	b := wire.AppendText(wire.AppendText(nil, variable.Kind()), variable.Key())
 	return string(append(b, elem...))

@@ -7,7 +7,7 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// TakeBack removes the elements that entries name from their sets, if the node declares these.
+// TakeBack removes the elements that the entries name from their sets. It skips the sets that this node does not declare.
 func TakeBack(ctx context.Context, e wire.Engine, entries map[string]struct{}) error {
 	ctx = variable.WithLevel(ctx, variable.Majority) // the nearest replica may lack an element, and no later run looks again
 	place := wire.NewPlace(encoded{e, Kind()})

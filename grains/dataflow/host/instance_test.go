@@ -18,14 +18,14 @@ func batchOf(items ...flow.Weighted[string]) []byte {
 	return flow.AppendBatch(nil, items, follow.Opaque)
 }
 
-// twoInputs is a station of the union of names and extra, without links.
-func twoInputs(t *testing.T) *station {
+// twoInputs is an instance of the union of names and extra, without links.
+func twoInputs(t *testing.T) *operatorInstance {
 	graph, err := compile(kinds())
 	require.NoError(t, err)
 	op, err := graph.New("both")
 	require.NoError(t, err)
-	s := &station{
-		host: &Host{Follower: &Follower{peers: &peers{views: &view.Holder{}}, log: quiet()}, stations: map[string]*station{}, broken: map[string]brokenNode{}},
+	s := &operatorInstance{
+		host: &Host{Follower: &Follower{peers: &peers{views: &view.Holder{}}, log: quiet()}, instances: map[string]*operatorInstance{}, broken: map[string]brokenNode{}},
 		node: op.Node(), op: op, ready: make(chan struct{}), failed: make(chan struct{}), news: make(chan struct{}), end: func() {},
 		out: publisher{
 			node: "both", incarnation: 3, limit: 1 << 16, timing: quick, send: func(string, []byte) {},
@@ -38,7 +38,7 @@ func twoInputs(t *testing.T) *station {
 	return s
 }
 
-func (s *station) elements(t *testing.T) []string {
+func (s *operatorInstance) elements(t *testing.T) []string {
 	v := flow.NewMaterialized(text)
 	_, _, err := v.Reset(slices.Collect(s.snapshot(0)))
 	require.NoError(t, err)
@@ -54,41 +54,41 @@ func TestStationAwaitsAllInputs(t *testing.T) {
 	one := func(e string) []byte { return batchOf(flow.Weighted[string]{Elem: e, Weight: 1}) }
 	gone := func(e string) []byte { return batchOf(flow.Weighted[string]{Elem: e, Weight: -1}) }
 
-	require.NoError(t, in{s, 0}.replace([][]byte{one("a")}, at(1), false))
-	require.NoError(t, in{s, 0}.change(&change{batch: one("b"), frontier: at(2)}))
-	require.False(t, in{s, 0}.wanted())
-	require.True(t, in{s, 1}.wanted(), "the other's is awaited")
+	require.NoError(t, portSink{s, 0}.replace([][]byte{one("a")}, at(1), false))
+	require.NoError(t, portSink{s, 0}.change(&change{batch: one("b"), frontier: at(2)}))
+	require.False(t, portSink{s, 0}.wanted())
+	require.True(t, portSink{s, 1}.wanted(), "the other's is awaited")
 	select {
 	case <-s.ready:
 		require.Fail(t, "an output without one of the inputs")
 	default:
 	}
-	require.NoError(t, in{s, 1}.replace(nil, at(7), false))
+	require.NoError(t, portSink{s, 1}.replace(nil, at(7), false))
 	require.Equal(t, []string{"a", "b"}, s.elements(t))
-	require.Equal(t, at(2).whole(), s.out.frontier.whole())
+	require.Equal(t, at(2).combined(), s.out.frontier.combined())
 
 	// The first input begins again, without b.
-	require.NoError(t, in{s, 0}.replace([][]byte{one("a")}, at(9), true))
-	require.NoError(t, in{s, 0}.change(&change{batch: one("c"), frontier: at(10)}))
-	require.NoError(t, in{s, 1}.change(&change{batch: one("d"), frontier: at(8)}))
+	require.NoError(t, portSink{s, 0}.replace([][]byte{one("a")}, at(9), true))
+	require.NoError(t, portSink{s, 0}.change(&change{batch: one("c"), frontier: at(10)}))
+	require.NoError(t, portSink{s, 1}.change(&change{batch: one("d"), frontier: at(8)}))
 	require.Equal(t, []string{"a", "b", "d"}, s.elements(t), "what there was stays readable, and the other input goes on")
-	require.Equal(t, at(2).whole(), s.out.frontier.whole(), "nothing is claimed that is not there")
-	require.NoError(t, in{s, 1}.replace([][]byte{one("d")}, at(12), false))
+	require.Equal(t, at(2).combined(), s.out.frontier.combined(), "nothing is claimed that is not there")
+	require.NoError(t, portSink{s, 1}.replace([][]byte{one("d")}, at(12), false))
 	require.Equal(t, []string{"a", "c", "d"}, s.elements(t))
-	require.Equal(t, at(10).whole(), s.out.frontier.whole())
+	require.Equal(t, at(10).combined(), s.out.frontier.combined())
 	last := s.out.recent[len(s.out.recent)-1]
 	require.True(t, last.reset, "readers are told that an input began again")
 
-	require.NoError(t, in{s, 0}.change(&change{batch: gone("a"), frontier: at(11)}))
+	require.NoError(t, portSink{s, 0}.change(&change{batch: gone("a"), frontier: at(11)}))
 	require.Equal(t, []string{"c", "d"}, s.elements(t))
-	require.Error(t, in{s, 0}.change(&change{batch: []byte("garbage")}))
+	require.Error(t, portSink{s, 0}.change(&change{batch: []byte("garbage")}))
 	require.Equal(t, []string{"c", "d"}, s.elements(t))
 
 	// What is gathered is bounded.
-	require.NoError(t, in{s, 0}.replace(nil, at(13), false))
+	require.NoError(t, portSink{s, 0}.replace(nil, at(13), false))
 	s.ports[0].pending.bytes = maxPendingBytes
-	require.ErrorIs(t, in{s, 0}.change(&change{batch: one("e"), frontier: at(14)}), errAgain)
-	require.False(t, in{s, 1}.wanted())
+	require.ErrorIs(t, portSink{s, 0}.change(&change{batch: one("e"), frontier: at(14)}), errAgain)
+	require.False(t, portSink{s, 1}.wanted())
 }
 
 // A change of the view is acted on at once, not when the old owner has been silent for long.

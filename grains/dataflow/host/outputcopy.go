@@ -10,61 +10,65 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// An outputCopy is what the readers of a view on one silo or client share. A link writes it, through the methods of sink.
+// Readers use it from any goroutine under the read lock, or watch it: each change is queued for the watchers while mu is
+// held, so they see the changes in order. session.go has reads with a session token, and whole.go the reads of processes.
+
 // ErrStopped: the node on which the view is followed has stopped.
 var ErrStopped = errors.New("the node has stopped, and follows no views")
 
-// follower is this node's copy of an operator's output. It is a wire.Followed, and the sink of its link.
-type follower struct {
+// outputCopy is this node's copy of an operator's output. It is a wire.Followed, and the sink of its link.
+type outputCopy struct {
 	node    string
 	code    uint64        // see wire.Build
 	ready   chan struct{} // closed at the first snapshot
 	stopped <-chan struct{}
 	denied  chan struct{} // closed when this node may not follow the operator
-	end     func()        // of its link
+	end     func()        // ends its link
 	changed func()        // told of each change, without the lock
 
 	switching sync.Mutex // comes before mu; see fallback.go
-	local     bool       // a local station feeds it
+	local     bool       // a local instance feeds it
 
 	mu       sync.RWMutex
 	copy     wire.Materialized
 	frontier frontiers
-	earlier  []wire.Frontier     // in other histories; it contains them
+	earlier  []wire.Frontier     // positions in other histories that the copy is known to contain; see advance
 	trouble  error               // why there is no first snapshot yet
-	failure  *wire.OperatorError // why the copy is not what it should be
+	failure  *wire.OperatorError // an operator that the output depends on has failed
 	orphaned *wire.BuildError    // no silo has the build of the copy
-	news     chan struct{}       // closed, and made anew, when one of those two has changed
+	news     chan struct{}       // closed, and made anew, when failure or orphaned has changed
 	watchers follow.Watchers
 }
 
-func newCopy(node string, kind *wire.NodeKind, stopped <-chan struct{}, end, changed func()) *follower {
-	return &follower{
+func newCopy(node string, kind *wire.NodeKind, stopped <-chan struct{}, end, changed func()) *outputCopy {
+	return &outputCopy{
 		node: node, ready: make(chan struct{}), stopped: stopped, denied: make(chan struct{}), end: end, changed: changed,
 		news: make(chan struct{}), copy: kind.Materialize(), watchers: follow.Watchers{Of: kind},
 	}
 }
 
 // Use implements wire.Followed.
-func (f *follower) Use(use func(materialized any)) {
+func (f *outputCopy) Use(use func(materialized any)) {
 	f.mu.RLock()
 	defer f.mu.RUnlock()
 	use(f.copy.Typed())
 }
 
 // Frontier implements wire.Followed.
-func (f *follower) Frontier() wire.Frontier {
+func (f *outputCopy) Frontier() wire.Frontier {
 	f.mu.RLock()
 	defer f.mu.RUnlock()
-	return f.frontier.whole()
+	return f.frontier.combined()
 }
 
 // replace implements sink.
-func (f *follower) replace(batches [][]byte, at frontiers, began bool) error {
+func (f *outputCopy) replace(batches [][]byte, at frontiers, began bool) error {
 	f.mu.Lock()
 	born, died, err := f.copy.Replace(batches)
 	first := false
 	if err == nil {
-		began = began || f.frontier.whole().Ingress != at.whole().Ingress
+		began = began || f.frontier.combined().Ingress != at.combined().Ingress
 		f.advance(at)
 		f.watchers.Tell(born, died, began)
 		select {
@@ -82,7 +86,7 @@ func (f *follower) replace(batches [][]byte, at frontiers, began bool) error {
 }
 
 // change implements sink.
-func (f *follower) change(c *change) error {
+func (f *outputCopy) change(c *change) error {
 	f.mu.Lock()
 	if len(c.batch) == 0 {
 		f.advance(c.frontier)
@@ -102,10 +106,10 @@ func (f *follower) change(c *change) error {
 }
 
 // wanted implements sink.
-func (f *follower) wanted() bool { return false }
+func (f *outputCopy) wanted() bool { return false }
 
 // failed implements sink.
-func (f *follower) failed(err error) {
+func (f *outputCopy) failed(err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.trouble = err
@@ -124,14 +128,14 @@ func (f *follower) failed(err error) {
 }
 
 // refusal is why this node may not follow the operator.
-func (f *follower) refusal() error {
+func (f *outputCopy) refusal() error {
 	f.mu.RLock()
 	defer f.mu.RUnlock()
 	return f.trouble
 }
 
 // stalled implements sink.
-func (f *follower) stalled(why *wire.OperatorError) {
+func (f *outputCopy) stalled(why *wire.OperatorError) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.failure = why
@@ -139,21 +143,21 @@ func (f *follower) stalled(why *wire.OperatorError) {
 }
 
 // announce has readers look at the error of the copy again. The caller holds mu.
-func (f *follower) announce() {
+func (f *outputCopy) announce() {
 	close(f.news)
 	f.news = make(chan struct{})
 	f.watchers.Wake()
 }
 
-// broken is the error of reading the copy, nil if it is what it should be; news is closed when that has changed.
-func (f *follower) broken() (news <-chan struct{}, why error) {
+// broken returns the error that a reader of the copy gets, or nil. news is closed when that error changes.
+func (f *outputCopy) broken() (news <-chan struct{}, why error) {
 	f.mu.RLock()
 	defer f.mu.RUnlock()
 	return f.news, f.fault()
 }
 
-// fault is why the copy is not what it should be. The caller holds mu.
-func (f *follower) fault() error {
+// fault returns why the copy does not follow its sources, or nil. The caller holds mu.
+func (f *outputCopy) fault() error {
 	switch {
 	case f.orphaned != nil:
 		return f.orphaned
@@ -164,7 +168,7 @@ func (f *follower) fault() error {
 }
 
 // Watch implements wire.Followed.
-func (f *follower) Watch(ctx context.Context, changed func(born, died any, reset bool) bool) error {
+func (f *outputCopy) Watch(ctx context.Context, changed func(born, died any, reset bool) bool) error {
 	all, w := f.Tap()
 	return w.Run(ctx, all, f.stopped, func() error {
 		f.mu.RLock()
@@ -174,21 +178,21 @@ func (f *follower) Watch(ctx context.Context, changed func(born, died any, reset
 }
 
 // Tap implements follow.Tapped.
-func (f *follower) Tap() (all any, w *follow.Watcher) {
+func (f *outputCopy) Tap() (all any, w *follow.Watcher) {
 	f.mu.RLock()
 	defer f.mu.RUnlock()
 	return f.copy.All(), f.watchers.Add()
 }
 
 // Drain implements follow.Tapped.
-func (f *follower) Drain(w *follow.Watcher) ([]follow.Change, wire.Frontier, error) {
+func (f *outputCopy) Drain(w *follow.Watcher) ([]follow.Change, wire.Frontier, error) {
 	f.mu.RLock()
 	defer f.mu.RUnlock()
-	return w.Take(), f.frontier.whole(), f.unreadable()
+	return w.Take(), f.frontier.combined(), f.unreadable()
 }
 
 // unreadable is the error that ends a watch, nil if there is none. The caller holds mu.
-func (f *follower) unreadable() error {
+func (f *outputCopy) unreadable() error {
 	if err := f.fault(); err != nil {
 		return err
 	}

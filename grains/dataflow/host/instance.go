@@ -15,37 +15,42 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// station is a node of the graph at work on this silo.
-type station struct {
+// An operatorInstance runs one node of the graph. An operator's instance has a port, with a link, for each input. A link
+// calls change or replace, which applies the operator under mu and gives the result to the publisher. The operator can
+// replace its inputs only all together. So when one input brings a snapshot, its port keeps that as pending, and the other
+// links fetch snapshots too. A source's instance has no ports: ingress.go feeds it. Host starts and ends instances.
+
+// operatorInstance is one node of the graph, a source or an operator, as it runs on this silo.
+type operatorInstance struct {
 	host    *Host
 	node    flow.NodeInfo
 	site    site
-	key     string  // in Host.stations
+	key     string  // in Host.instances
 	relay   *target // what it passes on for readers of another build; nil: it computes
 	mailbox *mailbox
 	end     context.CancelFunc
 	ready   chan struct{} // closed at the first output
-	failed  chan struct{} // closed when the station is given up; failure says why
+	failed  chan struct{} // closed when the instance is given up; failure says why
 
-	counts  stationCounts
+	counts  instanceCounts
 	queries atomic.Int32 // that wait for an answer
 	standIn atomic.Bool  // it was asked for in place of the owner of its slot
 	// busySince is when a tick began to wait for mu; nil if none waits.
 	busySince atomic.Pointer[time.Time]
-	unread    unread
+	unread    unreadableKeys
 	lacking   wire.Failing // while it is partial
 
 	mu      sync.Mutex
 	out     publisher
-	source  flow.Feed      // of an ingress
+	source  flow.Feed      // set for a source
 	partial bool           // see frontier.Partial
-	op      *flow.Operator // of any other
+	op      *flow.Operator // set for any other node
 	ports   []port
 	breaks  uint64    // how often an input has gone back, or to another history
 	touched time.Time // when somebody last subscribed or was there
 	ended   bool
 	failure error
-	news    chan struct{} // closed, and made anew, when what the inputs lack has changed
+	news    chan struct{} // closed, and made anew, when the failure of an input has changed
 }
 
 // port is an input of an operator, or one part of an input that is split.
@@ -57,8 +62,7 @@ type port struct {
 	failure  *wire.OperatorError // of what the input is computed from
 }
 
-// snapshotIn is a snapshot of one input, and the changes since, while those of the other inputs are
-// awaited.
+// snapshotIn is a snapshot of one input, with the changes since. It waits until all other inputs have a snapshot too.
 type snapshotIn struct {
 	batches  [][]byte
 	bytes    int // of the changes
@@ -69,24 +73,24 @@ type snapshotIn struct {
 // maxPendingBytes of changes are kept on top of a snapshot that waits for those of other inputs.
 const maxPendingBytes = 64 << 20
 
-// errAgain: what was gathered was too much; the snapshot is fetched again.
+// errAgain says that maxPendingBytes was exceeded. The link then fetches the snapshot again.
 var errAgain = errors.New("too many changes came while the other inputs' snapshots were awaited")
 
-// in is a port of a station as a link's sink.
-type in struct {
-	s *station
+// portSink is port n of an instance, as the sink of that port's link.
+type portSink struct {
+	s *operatorInstance
 	n int
 }
 
-func (i in) replace(batches [][]byte, f frontiers, began bool) error {
+func (i portSink) replace(batches [][]byte, f frontiers, began bool) error {
 	return i.s.replace(i.n, batches, f, began)
 }
-func (i in) change(c *change) error { return i.s.change(i.n, c) }
+func (i portSink) change(c *change) error { return i.s.change(i.n, c) }
 
-func (i in) failed(error) {}
+func (i portSink) failed(error) {}
 
-// stalled: who reads the output is told, because it does not follow its inputs either.
-func (i in) stalled(why *wire.OperatorError) {
+// stalled passes the failure of an input on to the subscribers, because this output depends on it.
+func (i portSink) stalled(why *wire.OperatorError) {
 	s := i.s
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -105,41 +109,44 @@ func (i in) stalled(why *wire.OperatorError) {
 	}
 }
 
-// wanted: an operator begins again with all of its inputs, or with none.
-func (i in) wanted() bool {
+// wanted asks for a snapshot if another port has one pending: the operator replaces all its inputs together.
+func (i portSink) wanted() bool {
 	i.s.mu.Lock()
 	defer i.s.mu.Unlock()
 	return i.s.ports[i.n].pending == nil && i.s.anyPending()
 }
 
-func (s *station) anyPending() bool {
+func (s *operatorInstance) anyPending() bool {
 	return slices.ContainsFunc(s.ports, func(p port) bool { return p.pending != nil })
 }
 
-func (s *station) frontier() frontiers {
+// frontier returns the frontiers of the output. With several inputs it adds the instance's own position, whose history
+// changes whenever an input goes back.
+func (s *operatorInstance) frontier() frontiers {
 	all := make([]frontiers, len(s.ports))
-	line := frontier{Ingress: s.out.incarnation + 2*s.breaks, Exact: true} // odd, so never 0
+	position := frontier{Ingress: s.out.incarnation + 2*s.breaks, Exact: true} // odd, so never 0
 	for i, p := range s.ports {
 		all[i] = p.frontier
-		line.Number += p.frontier.line().Number
+		position.Number += p.frontier.position().Number
 	}
 	merged := merge(all)
 	if len(all) > 1 {
-		merged[lineKey] = line
+		merged[positionKey] = position
 	}
 	return merged
 }
 
 // advance sets the frontier of a port.
-func (s *station) advance(p *port, to frontiers) {
-	if !covers(to.line(), p.frontier.line()) {
+func (s *operatorInstance) advance(p *port, to frontiers) {
+	if !covers(to.position(), p.frontier.position()) {
 		s.breaks++
 	}
 	p.frontier = to
 }
 
-// replace takes the snapshot of one input; with those of all, the operator begins again with them.
-func (s *station) replace(n int, batches [][]byte, f frontiers, began bool) error {
+// replace takes the snapshot of port n. When all ports have one, the operator starts again from them, and the difference to
+// its old output is published.
+func (s *operatorInstance) replace(n int, batches [][]byte, f frontiers, began bool) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.ended {
@@ -174,7 +181,7 @@ func (s *station) replace(n int, batches [][]byte, f frontiers, began bool) erro
 }
 
 // change applies a change of one input.
-func (s *station) change(n int, c *change) error {
+func (s *operatorInstance) change(n int, c *change) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.ended {
@@ -205,9 +212,9 @@ func (s *station) change(n int, c *change) error {
 	return nil
 }
 
-// guarded runs an operator, whose functions are the user's. One that panics ends the station: it is
-// begun again, later each time, by whoever still needs it.
-func (s *station) guarded(do func() ([]byte, error)) (out []byte, err error) {
+// guarded runs the operator, and with it the application's functions. A panic ends the instance. Subscribers that still need
+// it start it again, after a pause.
+func (s *operatorInstance) guarded(do func() ([]byte, error)) (out []byte, err error) {
 	defer func() {
 		if p := recover(); p != nil {
 			err = follow.Panicked(s.node, p)
@@ -218,8 +225,8 @@ func (s *station) guarded(do func() ([]byte, error)) (out []byte, err error) {
 	return do()
 }
 
-// emit is called with the lock held.
-func (s *station) emit(batch []byte, f frontiers, reset bool) {
+// emit publishes a change of the output, and marks the instance as ready. The caller holds mu.
+func (s *operatorInstance) emit(batch []byte, f frontiers, reset bool) {
 	s.out.emit(batch, f, reset, s.host.peers.now())
 	if s.op != nil {
 		s.counts.elements.Store(int64(s.op.Len()))
@@ -231,19 +238,19 @@ func (s *station) emit(batch []byte, f frontiers, reset bool) {
 	}
 }
 
-// fail is called with the lock held.
-func (s *station) fail(err error) {
+// fail ends the instance because of err, and tells its subscribers. The caller holds mu.
+func (s *operatorInstance) fail(err error) {
 	if s.ended {
 		return
 	}
 	s.ended, s.failure = true, err
 	close(s.failed)
 	s.out.forget()
-	go s.host.endStation(s, err)
+	go s.host.endInstance(s, err)
 }
 
 // subscribe answers a subscriber or a query, when there is an output.
-func (s *station) subscribe(ctx context.Context, from subscriber, m *message) *message {
+func (s *operatorInstance) subscribe(ctx context.Context, from subscriber, m *message) *message {
 	if m.Type == askQuery {
 		s.queries.Add(1)
 		defer s.queries.Add(-1)
@@ -268,9 +275,9 @@ func (s *station) subscribe(ctx context.Context, from subscriber, m *message) *m
 }
 
 // await waits for the first output. The error says why there is none.
-func (s *station) await(ctx context.Context) error {
+func (s *operatorInstance) await(ctx context.Context) error {
 	for {
-		select { // what there is comes first
+		select { // an output wins over a failure and over the end of ctx
 		case <-s.ready:
 			return nil
 		default:
@@ -292,21 +299,21 @@ func (s *station) await(ctx context.Context) error {
 	}
 }
 
-func (s *station) snapshot(limit int) iter.Seq[[]byte] {
+func (s *operatorInstance) snapshot(limit int) iter.Seq[[]byte] {
 	if s.source != nil {
 		return s.source.Snapshot(limit)
 	}
 	return s.op.Snapshot(limit)
 }
 
-func (s *station) page(m *message) *message {
+func (s *operatorInstance) page(m *message) *message {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.out.page(m.Incarnation, m.To, m.Part, s.host.peers.now())
 }
 
 // alive notes that a subscriber is there; false if it is not known here.
-func (s *station) alive(from subscriber, m *message) bool {
+func (s *operatorInstance) alive(from subscriber, m *message) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if _, known := s.out.subscribers[from]; !known || m.Incarnation != s.out.incarnation {
@@ -316,15 +323,15 @@ func (s *station) alive(from subscriber, m *message) bool {
 	return true
 }
 
-func (s *station) gone(from subscriber) {
+func (s *operatorInstance) gone(from subscriber) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	delete(s.out.subscribers, from)
 }
 
-// tick does what is due, and says whether nobody has needed the station for long.
-func (s *station) tick(now time.Time) (idle bool) {
-	if !s.mu.TryLock() { // it is at work, and the other stations must not wait for that
+// tick sends the heartbeats that are due, and says whether nobody has needed the instance for timing.expire.
+func (s *operatorInstance) tick(now time.Time) (idle bool) {
+	if !s.mu.TryLock() { // it is at work, and the other instances must not wait for that
 		if s.busySince.CompareAndSwap(nil, new(time.Now())) {
 			s.host.spawn(func() {
 				s.mu.Lock()
@@ -338,13 +345,13 @@ func (s *station) tick(now time.Time) (idle bool) {
 }
 
 // ticked is tick with the lock, which it releases.
-func (s *station) ticked(now time.Time) (idle bool) {
+func (s *operatorInstance) ticked(now time.Time) (idle bool) {
 	defer s.mu.Unlock()
 	if s.ended {
 		return false
 	}
-	if cut := s.cut(); cut != s.out.cut {
-		s.out.cut, s.out.untold = cut, true
+	if cutOff := s.cutOff(); cutOff != s.out.cutOff {
+		s.out.cutOff, s.out.untold = cutOff, true
 	}
 	s.out.tick(now)
 	always := s.node.Op == flow.OpOrderBy && !s.site.local && !s.host.onDemand(s.node.Name)
@@ -354,7 +361,7 @@ func (s *station) ticked(now time.Time) (idle bool) {
 	return now.Sub(s.touched) > s.out.timing.expire
 }
 
-func (s *station) close() {
+func (s *operatorInstance) close() {
 	s.mu.Lock()
 	if !s.ended {
 		s.ended = true
@@ -366,7 +373,7 @@ func (s *station) close() {
 
 func refusal(text string) *message { return &message{Type: answerRefused, Text: text} }
 
-// refused is the refusal for a reason that readers may be told as an error of their own.
+// refused is the refusal for an error. If that is a *wire.OperatorError, the reader gets it with its type.
 func refused(why error) *message {
 	m := refusal(why.Error())
 	errors.As(why, &m.Failure)

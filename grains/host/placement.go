@@ -39,19 +39,20 @@ func (h *Host) groupsUnknown(id wire.ID, kind *wire.GrainKind) error {
 		Detail: "its kind has //grain:group, and a silo of the cluster has a release without groups: finish the upgrade, or remove that silo"}
 }
 
-// placeWithin bounds one try to record a slot. The router then tries again, or finds that the lease is gone.
-const placeWithin = 2 * time.Second
+// recordSlotWithin bounds one try to record a slot. The router then tries again, or finds that the lease is gone.
+const recordSlotWithin = 2 * time.Second
 
-// place makes sure that this silo knows the slot of a grain whose kind chooses slots. It comes before every activation.
-// The error is a *view.Refusal.
-func (h *Host) place(ctx context.Context, id wire.ID, kind *wire.GrainKind) error {
+// ensureSlot makes sure that this silo knows the slot of a grain whose kind chooses slots. If no slot is recorded, it
+// chooses one of this silo or of the least loaded one, and records it. It comes before every activation. The error is a
+// *view.Refusal.
+func (h *Host) ensureSlot(ctx context.Context, id wire.ID, kind *wire.GrainKind) error {
 	if _, known := h.Directory.Find(id); known {
 		return nil
 	}
 	if _, err := h.ownership.grantFor(id); err != nil && !isGrantLost(err) { // no lease
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, placeWithin)
+	ctx, cancel := context.WithTimeout(ctx, recordSlotWithin)
 	defer cancel()
 	table, silo := h.ownership.newest(), h.Self
 	if kind.LeastLoadedOf > 0 {

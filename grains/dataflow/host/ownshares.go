@@ -8,15 +8,19 @@ import (
 	"github.com/martinelli-go/martinelli/grains/dataflow/record"
 )
 
-// owned is the families of which a silo follows the keys that it runs a process for. Its lock comes before those of variables,
-// and is never held with the scheduler's.
-type owned struct {
+// A process runs again when a variable changes, so its silo must get that variable's changes. The silo does not follow whole
+// families for that. It follows a share of each: the keys in the slots that it holds for the process. The scheduler updates
+// the shares at each change of the membership (refollow).
+
+// ownShares says which shares the silo follows for one process: these slots of these families. Its lock comes before those
+// of variables, and is never held with the scheduler's.
+type ownShares struct {
 	mu       sync.Mutex
 	families []string
 	slots    view.SlotSet
 }
 
-// followOwn follows the keys that this silo runs p for, in more families. It ignores "".
+// followOwn adds families to those in which this silo follows p's keys. It ignores "".
 func (s *scheduler) followOwn(p *process, families ...string) error {
 	p.own.mu.Lock()
 	defer p.own.mu.Unlock()
