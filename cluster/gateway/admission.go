@@ -12,32 +12,37 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/session"
 )
 
-// lobby has the connections that have no session yet. One more than it has room for ends the one that has waited longest: a
-// node says hello within a round trip. An address that has half of the room ends its own.
-type lobby struct {
-	room int
+// A Handler has two limits on connections, for sessions and for the WebSockets of Silo.API alike. pendingConns bounds those
+// whose login is not checked yet. sessionLimiter bounds the admitted ones. When either is full, it closes a connection to
+// make room, so that one address or one principal cannot lock the others out.
+
+// pendingConns has the connections that have no session yet. When it is full, a new connection evicts the one that has
+// waited longest: an honest node says hello within a round trip. A host that has half of the capacity evicts its own oldest
+// instead.
+type pendingConns struct {
+	capacity int
 
 	mu   sync.Mutex
-	all  list.List // of *visitor, the longest first
-	from map[string]*list.List
+	all  list.List             // of *pendingConn, the oldest first
+	from map[string]*list.List // the same, by remote host
 }
 
-type visitor struct {
+type pendingConn struct {
 	host       string
 	end        context.CancelFunc
-	all, among *list.Element // nil when it has left
+	all, among *list.Element // its elements in pendingConns.all and pendingConns.from; nil when it has left
 }
 
-// enter lets a connection in, until leave. End is called if it has to give way.
-func (l *lobby) enter(addr string, end context.CancelFunc) *visitor {
-	host, _, _ := net.SplitHostPort(addr) // all without one are one
-	v := &visitor{host: host, end: end}
+// enter adds a connection, until leave. End is called if the connection is evicted.
+func (l *pendingConns) enter(addr string, end context.CancelFunc) *pendingConn {
+	host, _, _ := net.SplitHostPort(addr) // all addresses without a host count as one host
+	v := &pendingConn{host: host, end: end}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.all.Len() >= l.room {
-		oldest := l.all.Front().Value.(*visitor)
-		if own := l.from[host]; own != nil && own.Len() >= l.room/2 {
-			oldest = own.Front().Value.(*visitor)
+	if l.all.Len() >= l.capacity {
+		oldest := l.all.Front().Value.(*pendingConn)
+		if own := l.from[host]; own != nil && own.Len() >= l.capacity/2 {
+			oldest = own.Front().Value.(*pendingConn)
 		}
 		oldest.end()
 		l.remove(oldest)
@@ -52,8 +57,8 @@ func (l *lobby) enter(addr string, end context.CancelFunc) *visitor {
 	return v
 }
 
-// greeted gives a connection that has said hello as much time as a new one. V may be nil.
-func (l *lobby) greeted(v *visitor) {
+// greeted moves a connection that has said hello to the back, so that it is evicted last. V may be nil.
+func (l *pendingConns) greeted(v *pendingConn) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if v != nil && v.all != nil {
@@ -62,7 +67,7 @@ func (l *lobby) greeted(v *visitor) {
 	}
 }
 
-func (l *lobby) leave(v *visitor) {
+func (l *pendingConns) leave(v *pendingConn) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if v.all != nil {
@@ -70,7 +75,7 @@ func (l *lobby) leave(v *visitor) {
 	}
 }
 
-func (l *lobby) remove(v *visitor) {
+func (l *pendingConns) remove(v *pendingConn) {
 	l.all.Remove(v.all)
 	if l.from[v.host].Remove(v.among); l.from[v.host].Len() == 0 {
 		delete(l.from, v.host)
@@ -81,18 +86,19 @@ func (l *lobby) remove(v *visitor) {
 // sessionShare is how many sessions a principal keeps when the handler is full, or an eighth of all if that is less.
 const sessionShare = 64
 
-// seats counts the sessions of a handler.
-type seats struct {
+// sessionLimiter counts the sessions of a handler.
+type sessionLimiter struct {
 	limit int
 
 	mu    sync.Mutex
 	taken int
-	of    map[string][]*Guest // those that may have to give way, the oldest first
+	of    map[string][]*Guest // by principal, the guests that may be evicted, the oldest first
 }
 
-// take gives a guest a seat, until its session ends. If there is none, the newest session of the principal with the most gives
-// way. A principal with a limit of its own never does. Nil has a seat for everybody.
-func (s *seats) take(g *Guest) *session.Refused {
+// take counts a guest's session until it ends, or returns why there is no room. At the limit it closes the newest session of
+// the principal that has the most, if that principal is above sessionShare and has at least two more than the guest's. A
+// principal with its own Quota.Sessions is never evicted. A nil limiter admits everybody.
+func (s *sessionLimiter) take(g *Guest) *session.Refused {
 	if s == nil {
 		return nil
 	}
@@ -111,11 +117,11 @@ func (s *seats) take(g *Guest) *session.Refused {
 			return full
 		}
 		s.unlist(newest)
-		_ = newest.share.refusal(newest.share.account.Refuse(quota.Sessions, 0)) // for the metric and the log
+		_ = newest.sessionQuota.refusal(newest.sessionQuota.account.Refuse(quota.Sessions, 0)) // for the metric and the log
 		go newest.Session.Close(full)
 	}
 	s.taken++
-	if g.share != nil && !g.share.account.Limited(quota.Sessions) {
+	if g.sessionQuota != nil && !g.sessionQuota.account.Limited(quota.Sessions) {
 		if s.of == nil {
 			s.of = map[string][]*Guest{}
 		}
@@ -130,7 +136,7 @@ func (s *seats) take(g *Guest) *session.Refused {
 	return nil
 }
 
-func (s *seats) unlist(g *Guest) {
+func (s *sessionLimiter) unlist(g *Guest) {
 	if rest := slices.DeleteFunc(s.of[g.Principal], func(o *Guest) bool { return o == g }); len(rest) > 0 {
 		s.of[g.Principal] = rest
 	} else {

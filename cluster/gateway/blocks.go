@@ -14,21 +14,27 @@ import (
 	blocks "github.com/martinelli-go/martinelli/txn/host"
 )
 
-// attempt is one run of a block's function at the guest. Its number means nothing in other sessions.
+// The silo coordinates the atomic blocks of a client, but the block's function runs at the client. The client asks on
+// ServiceAtomic (atomic). For each attempt, the silo asks back on ServiceRun (runAttempt). The function's calls and
+// operations then arrive as separate requests that name the attempt (enter). When the function has returned without an
+// error, the silo commits. blocks_time.go bounds the time, and blocks_authorize.go asks the hooks.
+
+// attempt is one execution of a block's function at the guest. Its number, the key in client.attempts, means nothing in
+// other sessions.
 type attempt struct {
 	ctx      context.Context // inside the block
 	changes  int             // calls and operations that are on their way; client.mu guards it
-	bytes    int             // of its operations; likewise
-	requests int             // of any kind that are on their way; likewise
-	answered bool            // one of them has returned, so it may hold locks; likewise
+	bytes    int             // of its operations on variables; client.mu guards it
+	requests int             // of any kind that are on their way; client.mu guards it
+	answered bool            // a request has returned, so the attempt may hold locks; client.mu guards it
 
-	end     context.CancelCauseFunc // with a *cutShort
+	end     context.CancelCauseFunc // with an *abortCause
 	asking  sync.Mutex              // held while the hook is asked
 	allowed map[wire.ID]allowance   // by grain; asking guards it
 }
 
-// cutShort says why the silo has ended an attempt while its function ran.
-type cutShort struct{ error }
+// abortCause says why the silo has ended an attempt while its function ran.
+type abortCause struct{ error }
 
 // maxOperations bounds what one attempt records for variables, in bytes. The ledger takes no larger entry.
 const maxOperations = 64 << 20
@@ -51,11 +57,11 @@ func (c *client) atomic(ctx context.Context, r *protocol.Request) protocol.Reply
 	if err != nil {
 		return protocol.Reply{Error: fmt.Errorf("atomic block %v: %w: %w", r.ID, wire.ErrAborted, err)}
 	}
-	w := c.startWatch()
+	w := c.startTimer()
 	defer w.stop()
 	err = c.silo.Blocks.AtomicFor(ctx, blocks.Guest{
 		ID: r.ID, Answered: r.Answered, ReadOnly: r.Op.Reads(), Committed: c.committed, Younger: c.debts.of(principal),
-		Run:   func(ctx context.Context) error { return c.run(ctx, r.ID, w) },
+		Run:   func(ctx context.Context) error { return c.runAttempt(ctx, r.ID, w) },
 		Check: c.mayDecide,
 	})
 	if errors.Is(err, errFailed) {
@@ -64,9 +70,9 @@ func (c *client) atomic(ctx context.Context, r *protocol.Request) protocol.Reply
 	return protocol.Reply{Error: err}
 }
 
-// run has the guest run the function once. All runs share the block's time, because a block keeps its age and wins its
-// locks back. The commit is not bounded by it, so no block is left in doubt.
-func (c *client) run(ctx context.Context, id wire.BlockID, w *watch) error {
+// runAttempt has the guest run the function once. All attempts share the block's time, because a block keeps its age and so
+// wins its locks back. That time does not bound the commit, so a timeout leaves no block in doubt.
+func (c *client) runAttempt(ctx context.Context, id wire.BlockID, w *blockTimer) error {
 	a := &attempt{allowed: map[wire.ID]allowance{}}
 	a.ctx, a.end = context.WithCancelCause(ctx) // It ends with the attempt.
 	c.mu.Lock()
@@ -89,7 +95,7 @@ func (c *client) run(ctx context.Context, id wire.BlockID, w *watch) error {
 	w.running = nil
 	unfinished := a.changes > 0
 	c.mu.Unlock()
-	if why, ok := context.Cause(a.ctx).(*cutShort); ok {
+	if why, ok := context.Cause(a.ctx).(*abortCause); ok {
 		return fmt.Errorf("atomic block %v: %w: %w", id, wire.ErrAborted, why.error)
 	}
 	var reply *protocol.Reply
@@ -108,7 +114,8 @@ func (c *client) run(ctx context.Context, id wire.BlockID, w *watch) error {
 	return nil
 }
 
-// enter returns the context of a request inside an attempt of this guest's. It ends with the attempt.
+// enter returns the context for a request that names an attempt of this guest. The context ends with the attempt. The
+// request counts as on its way until exit.
 func (c *client) enter(ctx context.Context, r *protocol.Request) (inside context.Context, exit func(), err error) {
 	changes := 1
 	if r.Op.Reads() {
@@ -138,7 +145,8 @@ func (c *client) enter(ctx context.Context, r *protocol.Request) (inside context
 	}, nil
 }
 
-// ledger serves what a guest wants of its ids.
+// ledger is the handler of ServiceLedger. It gives out the number with which the guest's ids begin, tells the outcome of an
+// id, or releases the number.
 func (c *client) ledger(ctx context.Context, r *protocol.Request) (reply protocol.Reply) {
 	ctx, cancel := link.Bounded(ctx)
 	defer cancel()

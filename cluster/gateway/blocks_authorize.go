@@ -14,43 +14,45 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// A guest decides whether its block commits after it has seen the results. So the hook is asked about all that a call has
+// This file authorizes the calls that a guest makes inside an atomic block. A guest sees the results, and can then abort. So
+// to authorize only at the commit would be too late: the hook is asked about all that a call has
 // changed before the guest gets the result. A refusal ends the attempt.
 //
-// A call that changes nothing is allowed as a call, and nobody knows that before it runs. But a refusal tells the guest something
-// too: a safe changes only at a wrong code. So once a principal has tried to change a grain by a method, the hook is asked
+// A call that changes nothing needs no right to write, and nobody knows before it runs whether it will write. But a refusal
+// leaks information too. Think of a safe that counts wrong codes: only a wrong guess writes, so the guest learns from each
+// refusal, and the count is never committed. So once a principal was denied a write by a method, the hook is asked
 // about the grain before each such call.
 
-// tried is a method by which a principal's block has tried a change that it could not commit.
-type tried struct {
+// deniedWrite names a method by which a principal's block has tried a change that it could not commit.
+type deniedWrite struct {
 	principal, kind string
 	method          uint32
 }
 
-// maxTries bounds what a silo remembers of them.
-const maxTries = 1 << 16
+// maxDeniedWrites bounds the entries of deniedWrites.
+const maxDeniedWrites = 1 << 16
 
-// tries is a set of them. The zero value is empty.
-type tries struct {
+// deniedWrites is the set that all sessions of a silo share. The zero value is empty.
+type deniedWrites struct {
 	mu  sync.Mutex
-	all map[tried]struct{}
+	all map[deniedWrite]struct{}
 }
 
-func (t *tries) has(one tried) bool {
+func (t *deniedWrites) has(one deniedWrite) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	_, has := t.all[one]
 	return has
 }
 
-// add makes room by forgetting any other.
-func (t *tries) add(one tried) {
+// add adds an entry. If the set is full, it first drops an arbitrary one.
+func (t *deniedWrites) add(one deniedWrite) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.all == nil {
-		t.all = map[tried]struct{}{}
+		t.all = map[deniedWrite]struct{}{}
 	}
-	if len(t.all) >= maxTries {
+	if len(t.all) >= maxDeniedWrites {
 		for other := range t.all {
 			delete(t.all, other)
 			break
@@ -59,13 +61,13 @@ func (t *tries) add(one tried) {
 	t.all[one] = struct{}{}
 }
 
-// allowance is what the hook has allowed an attempt of one grain.
+// allowance is what the hook has allowed so far of the changes that one grain has made in an attempt.
 type allowance struct {
-	state bool
-	ops   int // so many of its operations on variables
+	state bool // it may write its state
+	ops   int  // so many of its operations on variables
 }
 
-// callInBlock is call inside an attempt.
+// callInBlock makes a call inside an attempt. It returns the result only if the hook allows all that the block has recorded.
 func (c *client) callInBlock(ctx context.Context, r *protocol.Request) protocol.Reply {
 	c.mu.Lock()
 	a := c.attempts[r.Block]
@@ -73,24 +75,24 @@ func (c *client) callInBlock(ctx context.Context, r *protocol.Request) protocol.
 	if a == nil {
 		return protocol.Reply{Error: errAttemptOver}
 	}
-	method := tried{c.guest.Principal, r.To.Kind(), r.Method.Number}
-	ifTried := func() error {
-		if !c.tries.has(method) {
+	method := deniedWrite{c.guest.Principal, r.To.Kind(), r.Method.Number}
+	checkIfDeniedBefore := func() error {
+		if !c.deniedWrites.has(method) {
 			return nil
 		}
 		return c.mayChange(ctx, a, nil, commit.Record{Participant: commit.Participant{Grain: r.To}, Writes: []commit.Write{{Key: commit.StateKey{Grain: r.To}}}})
 	}
-	refuse := func(err error) protocol.Reply { // The guest learns of it at once, so what is to be remembered comes first.
-		a.end(&cutShort{err})
+	refuse := func(err error) protocol.Reply { // The guest learns of it at once, so add to deniedWrites first.
+		a.end(&abortCause{err})
 		return protocol.Reply{Error: fmt.Errorf("%w: %w", wire.ErrAborted, err)}
 	}
-	if err := ifTried(); err != nil {
+	if err := checkIfDeniedBefore(); err != nil {
 		return refuse(err)
 	}
-	reply := c.callInRoom(ctx, r)
+	reply := c.callWithReservation(ctx, r)
 	var records []commit.Record
 	var ops []commit.Operation
-	whole := false // or else the block has dropped what the call has recorded
+	whole := false // false if the block has dropped what the call has recorded
 	branch := link.BranchOf(wire.BlockOf(ctx))
 	branch.With(func(b *commit.Block) {
 		whole = b.Attempt() == branch.Holder.Attempt && b.Phase() == commit.Running && !errors.Is(b.Err(), commit.ErrContradiction)
@@ -99,22 +101,23 @@ func (c *client) callInBlock(ctx context.Context, r *protocol.Request) protocol.
 	if !whole {
 		return protocol.Reply{Error: errAttemptOver}
 	}
-	if err := ifTried(); err != nil { // in another block, meanwhile
+	if err := checkIfDeniedBefore(); err != nil { // another block may have been denied meanwhile
 		return refuse(err)
 	}
 	if err := c.mayChange(ctx, a, ops, records...); err != nil {
 		if slices.ContainsFunc(records, func(o commit.Record) bool { return o.Participant.Grain == r.To && len(o.Writes)+len(o.Ops) > 0 }) {
-			c.tries.add(method)
+			c.deniedWrites.add(method)
 		}
 		return refuse(err)
 	}
 	if branch.Refused() || reply.Status == protocol.MethodError && errors.Is(wire.DecodeError(reply.Body, nil), wire.ErrReadOnly) {
-		c.tries.add(method) // in a block that only reads
+		c.deniedWrites.add(method) // it has tried to write in a read-only block
 	}
 	return reply
 }
 
-// mayChange asks about those changes of some records that the attempt has not been allowed yet. Ops are all its operations.
+// mayChange asks the hook about each change in records that a.allowed does not cover yet. Ops are all operations of the
+// attempt.
 func (c *client) mayChange(ctx context.Context, a *attempt, ops []commit.Operation, records ...commit.Record) (err error) {
 	a.asking.Lock()
 	defer a.asking.Unlock()
@@ -136,7 +139,8 @@ func (c *client) mayChange(ctx context.Context, a *attempt, ops []commit.Operati
 	return nil
 }
 
-// mayOperate asks about one of all operations of an attempt. The hook reads the earlier ones, as it will at the commit.
+// mayOperate asks the hook about one operation on a variable. The hook's reads show the attempt's earlier operations, as
+// they will at the commit.
 func (c *client) mayOperate(ctx context.Context, o commit.Operation, all []commit.Operation) error {
 	asked := &wire.Asked{Judged: true, Op: o.Op, Before: func(id wire.ID) (ops [][]byte) {
 		for _, other := range all {

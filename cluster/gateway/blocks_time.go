@@ -11,23 +11,25 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/link"
 )
 
-// A block waits only for older ones, and those of sessions end within their time. That alone is not enough. If a principal keeps
-// beginning slow blocks, one of them is always just older than that of another session, and leaves it no time.
+// This file bounds the time for which a session's atomic block holds locks. In a conflict, a block waits only for older
+// blocks, and takes the locks of younger ones. A time limit alone is not enough: if a principal keeps beginning slow blocks,
+// one of them is always just older than the block of another session, and leaves that block no time.
 //
-// So slow blocks put their principal into debt. Its next blocks count as younger by the debt, and others take their locks. A block
-// whose principal has little debt has only waited, and gets more time than the blocks that it has waited for.
+// So slow blocks put their principal into debt, which is a duration. The principal's next blocks count as younger by the
+// debt, and others take their locks. A block whose principal has little debt is late only because it has waited, so it gets
+// more time than the blocks that it has waited for.
 
 // defaultBlockTime is that of Config.BlockTime. A call that waits for the block's locks has three times as long.
 const defaultBlockTime = link.DefaultTimeout / 3
 
-// repayment is how many times its length a debt takes to pass.
+// repayment is the rate at which a debt shrinks: one second of debt passes in so many seconds.
 const repayment = 10
 
 // debts are those of the principals at one silo. The zero value has none.
 type debts struct {
 	mu   sync.Mutex
-	paid map[string]time.Time // when each has passed
-	kept int                  // by the last sweep
+	paid map[string]time.Time // by principal, when its debt will be zero
+	kept int                  // how many entries the last sweep of paid has left
 }
 
 func (d *debts) of(principal string) time.Duration {
@@ -53,11 +55,12 @@ func (d *debts) add(principal string, more, limit time.Duration) time.Duration {
 	return debt
 }
 
-// watch keeps the time of one block. The first tenth is free. From then on it looks at the block after each hundredth.
-type watch struct {
+// blockTimer adds to the principal's debt while one block runs, and aborts the block when its time is over. The first tenth
+// of the time is free. From then on it ticks after each hundredth.
+type blockTimer struct {
 	client *client
 	began  time.Time
-	most   time.Duration
+	most   time.Duration // Config.BlockTime
 
 	// client.mu guards these.
 	timer   *time.Timer
@@ -65,23 +68,25 @@ type watch struct {
 	over    bool
 }
 
-func (c *client) startWatch() *watch {
+func (c *client) startTimer() *blockTimer {
 	const year = 365 * 24 * time.Hour // the multiples of a longer time could overflow
-	w := &watch{client: c, began: time.Now(), most: min(cmp.Or(c.guest.blockTime, defaultBlockTime), year)}
+	w := &blockTimer{client: c, began: time.Now(), most: min(cmp.Or(c.guest.blockTime, defaultBlockTime), year)}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	w.timer = time.AfterFunc(w.most/10, w.look)
+	w.timer = time.AfterFunc(w.most/10, w.tick)
 	return w
 }
 
-func (w *watch) stop() {
+func (w *blockTimer) stop() {
 	w.client.mu.Lock()
 	defer w.client.mu.Unlock()
 	w.over = true
 	w.timer.Stop()
 }
 
-func (w *watch) look() {
+// tick runs on the timer's goroutine. It ends the block after twice the time, or after the time if the principal's debt is
+// above a fifth of it.
+func (w *blockTimer) tick() {
 	c := w.client
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -91,19 +96,19 @@ func (w *watch) look() {
 	step, a := w.most/100, w.running
 	var more, limit time.Duration
 	switch {
-	case a != nil && a.requests == 0:
+	case a != nil && a.requests == 0: // The silo waits for the guest's function.
 		more, limit = step, 2*w.most
-	case a != nil && a.answered: // It may wait for another's lock, or only pretend to. Those who wait owe less than the holder.
+	case a != nil && a.answered: // It may wait for another block's lock, or pretend to. So it owes half.
 		more, limit = step/2, w.most/2
 	}
 	debt, age := c.debts.add(c.guest.Principal, more, limit), time.Since(w.began)
 	if w.over = age >= 2*w.most || age >= w.most && debt > w.most/5; !w.over {
 		w.timer.Reset(step)
 	} else if a != nil {
-		a.end(&cutShort{w.late()})
+		a.end(&abortCause{w.late()})
 	}
 }
 
-func (w *watch) late() error {
+func (w *blockTimer) late() error {
 	return fmt.Errorf("its function has not ended within %v (EdgeConfig.BlockTime). Do slow work before the block: %w", w.most, context.DeadlineExceeded)
 }

@@ -9,8 +9,8 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// call sends a guest's call to the silo that has the grain, as one that is sent on for a client. That silo asks
-// Authorize, because it knows the method.
+// call routes a guest's call to the silo that has the grain, marked as relayed for the guest's principal. That silo asks
+// Authorize, because it knows the method. guardedCall has made this silo's own checks before.
 func (c *client) call(ctx context.Context, r *protocol.Request) protocol.Reply {
 	how := link.Calling{
 		In:  link.BranchOf(wire.BlockOf(ctx)),

@@ -12,15 +12,20 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// guardedCall is the handler of calls. It refuses what is meant for silos, because the silo of the grain may run a release
-// that does not. And it makes the names that the guest gives those of its principal.
+// guardedCall is the handler of ServiceCalls, and serves the calls of visitors too. Before it passes a call on, it does
+// this:
+//
+//  1. It refuses methods that only silos may call, because the grain's silo may run a release that does not.
+//  2. It weighs the arguments. For large ones it first asks the rules, because weighing costs work.
+//  3. It counts a published event against Quota.Written.
+//  4. It replaces the names by which repetitions are recognized (PublishOnce, grains.CallKey) with ownName.
 func (c *client) guardedCall(ctx context.Context, r *protocol.Request) protocol.Reply {
 	kind := c.silo.Kinds[r.To.Kind()]
 	if k := kind.Grain(); k != nil {
 		if err := k.Closed(r.Method.Number, r.Body); err != nil {
 			return protocol.Reply{Error: &wire.CallError{To: r.To, Method: r.Method.Name, Cause: wire.ErrDenied, Detail: err.Error()}}
 		}
-		if len(r.Body) > lightBody && c.guest.visitor == nil { // The handler of a visitor has asked.
+		if len(r.Body) > lightBody && c.guest.visitor == nil { // For a visitor, package api has asked.
 			if err := c.mayCall(ctx, r, true); err != nil {
 				return protocol.Reply{Error: err}
 			}
@@ -31,7 +36,7 @@ func (c *client) guardedCall(ctx context.Context, r *protocol.Request) protocol.
 			return protocol.Reply{Error: err}
 		}
 	}
-	if s := c.guest.share; kind.Events() != nil && !c.traitsOf(r).Stream && s != nil { // It publishes.
+	if s := c.guest.sessionQuota; kind.Events() != nil && !c.traitsOf(r).Stream && s != nil { // It publishes.
 		if err := s.refusal(s.account.Spend(quota.Written, int64(len(r.Body)), time.Now())); err != nil {
 			return protocol.Reply{Error: err}
 		}
@@ -46,11 +51,11 @@ func (c *client) guardedCall(ctx context.Context, r *protocol.Request) protocol.
 	if r.Block != 0 && c.guest.Authorize != nil {
 		return c.callInBlock(ctx, r)
 	}
-	return c.callInRoom(ctx, r)
+	return c.callWithReservation(ctx, r)
 }
 
-// ownName returns what stands for a name that the guest has given. No other principal finds a name that leads to the same.
-// All silos and all builds must compute it alike.
+// ownName hashes a name that the guest has chosen together with its principal, so that no other principal can produce the
+// same name. All silos and all builds must compute it alike.
 func (c *client) ownName(name string) string {
 	sum := sha256.Sum256(append(appendSized(nil, c.guest.Principal), name...))
 	return "_" + base64.RawURLEncoding.EncodeToString(sum[:16])

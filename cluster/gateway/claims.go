@@ -13,10 +13,14 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
+// The function who returns only a principal. It passes the login's claims on the side, in a logins.Note in the request's
+// context. This file collects the claims, renews them when the login is checked again, and finds those of an absent author.
+
 // errPrefix says that a page and an administrator would know a principal by another name than rules do.
 var errPrefix = errors.New(`the principals of package login begin with "user:" already. Set Prefix to that, or leave it empty`)
 
-// askWho calls the function who. The principal lacks Config.Prefix. Claims are nil unless who has given some to that principal.
+// askWho calls the function who. It returns the principal without Config.Prefix. The claims are nil unless who has noted
+// claims for that same principal.
 func (h *Handler) askWho(r *http.Request) (principal string, _ *wire.Claims, err error) {
 	ctx, note := logins.Expect(r.Context())
 	principal, err = h.who(r.WithContext(ctx))
@@ -51,8 +55,9 @@ func claimsKey(c *wire.Claims) string {
 
 var errClaimsChanged = &session.Refused{Reason: session.Unavailable, Detail: "the claims of the login have changed"}
 
-// renew gives the guest the claims that a later check has found. The error says that the client has to connect again instead.
-// That is so if it has lost a role, because all that it has open must be judged anew. And it is so if other requests share the guest.
+// renew gives the guest the claims that a later check of its login has found. It returns an error if the client has to
+// connect again instead. That is so if the guest has lost a role, because all that it has open must be authorized anew. It
+// is also so if the claims differ and other requests share the guest.
 func (g *Guest) renew(now *wire.Claims, shared bool) error {
 	before := g.claims.Load()
 	if claimsKey(before) == claimsKey(now) {
@@ -75,7 +80,7 @@ var errNoClaims = errors.New("logins have claims, and none are stored for the au
 
 // claimsOfAuthor returns the claims by which a change is judged that a friend hands in. They are nil where no login has any.
 // After an error the change waits: without claims, a rule could allow what it refuses to the author.
-func (o *office) claimsOfAuthor(author string) (claims *wire.Claims, err error) {
+func (o *friendRequest) claimsOfAuthor(author string) (claims *wire.Claims, err error) {
 	if sources := o.config.Logins.Sources(); len(sources) > 0 {
 		ctx, cancel := context.WithTimeout(o.ctx, hookTime)
 		defer cancel()

@@ -17,6 +17,10 @@ import (
 	blocks "github.com/martinelli-go/martinelli/txn/host"
 )
 
+// Attach registers one handler for each service of a client. The session runs each request on a goroutine of its own. handle
+// decodes the request, checks its size, enters the attempt that it names, and hides parts of the reply's error (shown.go).
+// The handlers are in calls_guard.go, variables.go, blocks.go and observers.go.
+
 // Silo is what [Clients] need of their silo.
 type Silo struct {
 	Self  view.SiloID
@@ -41,13 +45,13 @@ type Silo struct {
 // Clients is the [Part] that does for guests what a client with a listening port does for itself: it routes calls,
 // coordinates blocks, asks replicas and keeps observers. It serves the engine of package remote.
 type Clients struct {
-	silo      Silo
-	variables *variables.Client
-	engine    engine.Engine // for variables, in blocks and outside
-	deputies  deputies
-	tries     tries
-	debts     debts
-	results   results
+	silo            Silo
+	variables       *variables.Client
+	engine          engine.Engine // for variables, in blocks and outside
+	observerProxies observerProxies
+	deniedWrites    deniedWrites
+	debts           debts
+	resultSizes     resultSizes
 }
 
 // NewClients returns the part.
@@ -63,29 +67,29 @@ func NewClients(s Silo) *Clients {
 // Committed notes that the ledger has changed a variable at a position. Guests read it at replicas that show that.
 func (c *Clients) Committed(variable wire.ID, pos uint64) { c.variables.Committed(variable, pos) }
 
-// client is a guest as Clients see it.
+// client is the state that Clients keep for one guest.
 type client struct {
 	*Clients
 	guest *Guest
 
 	mu       sync.Mutex
 	last     uint64              // the number of the last attempt
-	attempts map[uint64]*attempt // whose function runs
+	attempts map[uint64]*attempt // those whose function runs now, by number
 }
 
 // Attach implements Part.
 func (c *Clients) Attach(g *Guest) (detach func()) {
 	one := &client{Clients: c, guest: g}
 	one.handle(session.ServiceCalls, (*client).guardedCall)
-	one.handle(session.ServiceVariables, (*client).variableInRoom)
+	one.handle(session.ServiceVariables, (*client).variableWithReservation)
 	one.handle(session.ServiceLedger, (*client).ledger)
 	one.handle(session.ServiceAtomic, (*client).atomic)
 	one.handle(session.ServiceObservers, (*client).observer)
-	return func() { c.deputies.leave(g) }
+	return func() { c.observerProxies.leave(g) }
 }
 
 // Close ends the observers that wait for their clients to come back.
-func (c *Clients) Close() { c.deputies.close() }
+func (c *Clients) Close() { c.observerProxies.close() }
 
 // handle serves a service, inside the attempt that a request names.
 func (c *client) handle(service session.Service, serve func(*client, context.Context, *protocol.Request) protocol.Reply) {

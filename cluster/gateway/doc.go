@@ -8,6 +8,45 @@
 // A [Visitor] is the same for a caller of Silo.API. It runs the checks of a session on the request's own goroutine. A local
 // method gets another goroutine, so that the request ends at its deadline.
 //
+// Package cluster/silo/internal/edges builds the host and its parts.
+//
+// # Parts
+//
+//	admitting     handler.go, host.go, admission.go, claims.go, revoke.go; for visitors reception.go
+//	[Clients]     clients.go, calls*.go, blocks*.go, variables.go, observers.go
+//	[Holds]       holds*.go (to devices), handin*.go (from devices), friends*.go, past.go, dropped.go
+//	[Views]       views*.go
+//	[Peers]       peers*.go
+//	[Visitor]     visitor*.go
+//	limits        quota*.go, weigh.go, early.go, reserve.go
+//
+// # Terms
+//
+//   - A node is a client or a device. A guest is the silo's record of a node that has a session. A visitor is a guest without
+//     a connection: the handler of Silo.API calls its methods. A [Reception] checks logins and makes visitors.
+//   - The function who is the application's. It returns the principal of an HTTP request.
+//   - The hooks are Authorize and AuthorizeRead. Here they include the rules: package guard combines both. A hook allows,
+//     refuses, or is undecided because it failed or ran out of time. Its answer is a verdict. Only a refusal is final.
+//   - A recheck (Silo.Recheck) makes the silo ask the hooks again about one variable or view.
+//   - To weigh a request is to compute the memory that it will decode to. A light request has at most 1 KiB.
+//   - A request's fate says whether it has run: it has, it has not, or that is unknown.
+//   - An attempt is one execution of a block's function. A block that loses a conflict makes another attempt.
+//   - An id names a call or a block, so that its outcome can be asked for. It begins with a number from the ledger.
+//   - A holder is the silo's state for one connected device. It has a hold for each variable that the device has fetched.
+//   - A novelty is the new part of a delta. Replicas send the silo the novelties of the variables in which it has registered
+//     an interest (variables.Interests). They wait in a holder's backlog until a flush sends them.
+//   - A hand-in is one batch of a device's changes. A unit is a group, or one change outside of groups. A sequence is the
+//     numbered changes that a device has made to one variable since it opened its database. The ledger counts each change
+//     of a sequence once, applied or refused, in the sequence's receipt.
+//   - A change is carried if a peer or a friend hands it in for its author. Friends are devices of other principals. The
+//     bulletin lists their revoked grants. A void change has no operation, and only keeps the numbers consecutive.
+//   - A cut (device.Cut) is a position of the ledger up to which a device was sent every group whole. A grouped kind is a
+//     kind of variable that some group has changed.
+//   - A mark (device.Mark) names a state of the ledger, or of one silo's variables. A device's past is the marks that it has
+//     seen. A new era begins whenever the cluster may have gone back in time.
+//   - In views*.go, a group is the rows of one key of a view, as in dataflow.Group.
+//   - A ticket is the secret by which peers trust each other. A signal is a message by which they set up a connection.
+//
 // # Sizes
 //
 // A silo checks these limits while it decodes a request, before it asks rules and hooks:
@@ -126,13 +165,13 @@
 // The silo of a session renames its events, not the silo of the stream. The session's silo repeats calls when a grain
 // moves, and the name must stay the same whichever build has the grain.
 //
-// # Room for answers
+// # Memory for answers
 //
-// All that a session receives passes its session.Meter, which counts it in the account of its principal (share.go,
+// All that a session receives passes its session.Meter, which counts it in the account of its principal (quota_session.go,
 // package quota).
 //
 // A handler reserves room in its session before it fetches an answer. Nobody knows the size of a call's result, so the
-// gateway reserves that of the method's last results, if these were above 16 KiB (room.go). With MaxMessage for each,
+// gateway reserves that of the method's last results, if these were above 16 KiB (reserve.go). With MaxMessage for each,
 // only 16 calls of a session could run at a time, and calls that wait for each other would hang. The principal's share
 // bounds the first burst of large results: a result beyond it becomes ErrUnknown. When no room is left, one request at a time
 // may still go on. Decoders count a list before they make room for it.

@@ -11,6 +11,10 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
+// A device may fetch or change a variable that this silo's build does not declare. If an upgrade may still bring the
+// variable, the device has to wait. If the application has dropped it, the changes are refused for good. This file tells the
+// cases apart.
+
 // Presence says which silos have a variable that this silo's build lacks.
 type Presence uint8
 
@@ -23,17 +27,18 @@ const (
 	Dropped
 )
 
-// presences remembers the answers of a moment. A device may ask for thousands of variables of one family.
-type presences struct {
+// presenceCache keeps the answers of HoldsConfig.Presence briefly. A device may ask for thousands of variables of one
+// family.
+type presenceCache struct {
 	mu     sync.Mutex
 	since  time.Time
 	byKind map[string]Presence
 }
 
-// presenceTime is that moment.
+// presenceTime is how long presenceCache keeps an answer.
 const presenceTime = 100 * time.Millisecond
 
-func (p *presences) of(kind string, ask func(string) Presence) Presence {
+func (p *presenceCache) of(kind string, ask func(string) Presence) Presence {
 	if ask == nil {
 		return Unheard
 	}
@@ -48,7 +53,7 @@ func (p *presences) of(kind string, ask func(string) Presence) Presence {
 	return p.byKind[kind]
 }
 
-// errDropped is a refusal whose reason is device.ErrDropped. Devices of earlier releases know it as any other.
+// errDropped is a refusal whose reason is device.ErrDropped. Devices of earlier releases treat it as any other refusal.
 var errDropped = fmt.Errorf("%w: %w", device.ErrDropped, wire.ErrDenied)
 
 // errDeleted is the same for wire.ErrDeleted.
@@ -57,9 +62,9 @@ var errDeleted = fmt.Errorf("%w: %w", wire.ErrDeleted, wire.ErrDenied)
 // errUnheard makes a change wait, unless [holder.abandoned] says otherwise.
 var errUnheard = fmt.Errorf("deploy one that does, or add it to the silos' Config.Grains: %w", wire.ErrNoSuchKind)
 
-// lacking says why a kind is not served that is no variable of this build.
-func (h *Holds) lacking(kind string) error {
-	switch h.presences.of(kind, h.config.Presence) {
+// unknownKind returns the error for a kind that is no variable of this build. Only errDropped is final.
+func (h *Holds) unknownKind(kind string) error {
+	switch h.presenceCache.of(kind, h.config.Presence) {
 	case Dropped:
 		return errDropped
 	case Elsewhere:
@@ -68,9 +73,9 @@ func (h *Holds) lacking(kind string) error {
 	return fmt.Errorf("the silo's build does not have variable %.100s: %w", kind, errUnheard)
 }
 
-// abandoned returns the sequences that wait for a variable which will not come: the store that has made them does not declare
-// it any more, or the ledger has counted a change of them already. A device that only passes a change on has no say, because its
-// build may be older than that of its peer.
+// abandoned returns the sequences whose variable no silo has, and none will have. That is so if the device that has made the
+// changes no longer declares the variable, or if the ledger has counted a change of the sequence already. A device that only
+// passes a change on has no say, because its build may be older than that of its peer.
 func (d *holder) abandoned(changes []commit.Change, verdicts map[wire.ID]error) map[commit.Sequence]bool {
 	var all map[commit.Sequence]bool
 	counted, owner := d.holds.config.Counted, commit.OwnerOf(d.guest.Principal)

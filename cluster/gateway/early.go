@@ -11,8 +11,12 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// To weigh a request is to decode it on trial. So one of more than lightBody bytes is weighed only after a rule has admitted its
-// sender. And the ledger hears of a request only if that is allowed.
+// This file asks the rules before the silo spends work on a request. Weighing a request may decode it, so a request of more
+// than lightBody bytes is weighed only after a rule has admitted its sender. And a request causes an entry of the ledger
+// only if it is allowed.
+//
+// An early question (wire.Asked.Early) is about the sender alone, without the body. Its refusal counts only if no rule has
+// looked for the body. A request that passes is authorized again as a whole.
 
 // mayAccess asks the rules and hooks of this silo. The error is nil, a refusal, or says that they could not decide.
 func (g *Guest) mayAccess(ctx context.Context, access wire.Access, asked *wire.Asked) error {
@@ -34,7 +38,8 @@ func (g *Guest) mayAccess(ctx context.Context, access wire.Access, asked *wire.A
 	return refusal
 }
 
-// mayCall asks about a call, early or whole. The grain's silo asks again, and alone if this build lacks the method.
+// mayCall asks the rules about a call, early or with its arguments. The grain's silo asks again. If this build lacks the
+// method, only that silo asks.
 func (c *client) mayCall(ctx context.Context, r *protocol.Request, early bool) error {
 	kind := c.silo.Kinds[r.To.Kind()]
 	if kind.Grain() == nil || kind.Grain().Method(r.Method.Number) == nil {
@@ -48,13 +53,14 @@ func (c *client) mayCall(ctx context.Context, r *protocol.Request, early bool) e
 	return c.guest.mayAccess(ctx, wire.Access{Grain: r.To, Method: name}, &wire.Asked{Early: early, Kind: kind, Method: called, Args: r.Body})
 }
 
-// MayBegin says why the rules admit no request of the visitor about a grain's method or a variable, whatever its body is. A
+// MayBegin returns an error if the rules refuse the visitor a grain's method or a variable, whatever the body is. A
 // repetition under an idempotency key passes, because it gets the first answer.
 //
-// A request that passes is counted later. A refusal counts here, and so the next question comes after the quota.
+// A request that passes counts against the quotas later. A refused one counts here. After a refusal, the next request passes
+// the quotas before the rules are asked.
 func (v *Visitor) MayBegin(ctx context.Context, access wire.Access, key string) error {
 	ask := func(ctx context.Context, _ *protocol.Request) (reply protocol.Reply) {
-		defer v.survive(session.ServiceCalls, &reply.Error)
+		defer v.recoverPanic(session.ServiceCalls, &reply.Error)
 		reply.Error = v.guest.mayAccess(ctx, access, &wire.Asked{Early: true, Kind: v.silo.Kinds[access.Grain.Kind()]})
 		return reply
 	}
@@ -73,20 +79,20 @@ func (v *Visitor) MayBegin(ctx context.Context, access wire.Access, key string) 
 	return err
 }
 
-// lazily weighs an operation when a rule first looks at it, and else when the result is asked for.
-type lazily struct {
+// lazyWeighing weighs an operation at most once: when a rule first looks at the operation, or else when result is called.
+type lazyWeighing struct {
 	once  sync.Once
 	weigh func() error
 	err   error
 }
 
-func (l *lazily) result() error {
+func (l *lazyWeighing) result() error {
 	l.once.Do(func() { l.err = l.weigh() })
 	return l.err
 }
 
 // refused returns the error of the weighing, if that has happened. It prevents a later one.
-func (l *lazily) refused() error {
+func (l *lazyWeighing) refused() error {
 	l.once.Do(func() {})
 	return l.err
 }

@@ -20,6 +20,11 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
+// Friends are devices of different principals that exchange variables without a silo. They ask a silo for grants (signed
+// rights), for statements (signed states), and to hand in each other's changes. friend.Notary has that protocol. For each
+// request, serveFriends gives the Notary a friendRequest, through which it reaches the hooks, the replicas and the ledger.
+// The methods for hand-ins are in friends_handin.go.
+
 // Friends lets devices of different principals exchange variables, and hand in each other's changes. The zero value works.
 type Friends struct {
 	// GrantTime is for how long after its last contact with a silo a device can meet friends. It is also the longest time for
@@ -77,14 +82,14 @@ func (d *holder) serveFriends(ctx context.Context, b []byte) ([]byte, error) {
 		return nil, err
 	}
 	defer release()
-	d.guest.share.worked(ctx, ticketWork+(len(r.Scopes)+len(r.Wants)+len(r.Units))*signatureWork)
+	d.guest.sessionQuota.worked(ctx, ticketWork+(len(r.Scopes)+len(r.Wants)+len(r.Units))*signatureWork)
 	if len(r.Wants)+len(r.Units) == 0 {
-		d.awaitsBulletin.Store(true) // before this one is read, so that it hears of the next
+		d.awaitsBulletin.Store(true) // before the bulletin is read, so that the device hears of the next
 	}
 	ctx, cancel := context.WithTimeout(ctx, friendsTime)
 	defer cancel()
 	config := d.holds.config.Friends
-	n := friend.Notary{Silo: &office{holder: d, config: config, ctx: ctx}, Principal: d.guest.Principal, GrantTime: cmp.Or(config.GrantTime, 7*24*time.Hour)}
+	n := friend.Notary{Silo: &friendRequest{holder: d, config: config, ctx: ctx}, Principal: d.guest.Principal, GrantTime: cmp.Or(config.GrantTime, 7*24*time.Hour)}
 	var answer friend.Answer
 	if n.Authority, n.Bulletin, err = config.Office(ctx); err == nil {
 		answer, err = n.Answer(r)
@@ -101,12 +106,13 @@ func (d *holder) serveFriends(ctx context.Context, b []byte) ([]byte, error) {
 		answer.Results[i].Reason = d.guest.errors.Text(result.Reason)
 	}
 	if grouped, _ := d.holds.cutNow(); grouped != "" && len(r.Wants) > 0 {
-		d.sendCut() // the device takes no statement that is ahead of it
+		d.sendCut() // the device takes no statement that is ahead of its cut
 	}
 	return answer.Append(nil), err
 }
 
-// announceBulletin tells each device with friends that there is a new one, unless it has yet to fetch the last.
+// announceBulletin tells each device with friends that there is a new bulletin of revocations. It skips a device that has
+// not fetched the last one yet.
 func (h *Holds) announceBulletin() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -117,42 +123,43 @@ func (h *Holds) announceBulletin() {
 	}
 }
 
-// office is the friend.Silo of one request.
-type office struct {
+// friendRequest implements friend.Silo for one request of a device. The comments of that interface describe its exported
+// methods.
+type friendRequest struct {
 	*holder
 	config *FriendsConfig
 	ctx    context.Context
-	judged []byte // the last marks that the cluster was found to have
+	judged []byte // the last encoded device.Past that Vet has accepted
 }
 
-func (o *office) Now() int64     { return time.Now().UnixNano() }
-func (o *office) CatchUp() error { return o.config.CatchUp(o.ctx) }
+func (o *friendRequest) Now() int64     { return time.Now().UnixNano() }
+func (o *friendRequest) CatchUp() error { return o.config.CatchUp(o.ctx) }
 
-func (o *office) Lineage(position uint64) grant.Lineage { return o.config.Lineage(position) }
+func (o *friendRequest) Lineage(position uint64) grant.Lineage { return o.config.Lineage(position) }
 
-func (o *office) Grouped() string {
+func (o *friendRequest) Grouped() string {
 	kinds, _ := o.holds.cutNow()
 	return string(kinds)
 }
 
-func (o *office) Receipts(tag commit.Tag) []commit.Owned {
+func (o *friendRequest) Receipts(tag commit.Tag) []commit.Owned {
 	all := o.config.Ledger.Receipts(tag)
-	o.guest.share.compared(len(all))
+	o.guest.sessionQuota.compared(len(all))
 	return all
 }
 
-func (o *office) Tap(ids []wire.ID, room int) (uint64, func() commit.Tapped) {
+func (o *friendRequest) Tap(ids []wire.ID, room int) (uint64, func() commit.Tapped) {
 	after, end := o.config.Ledger.Tap(ids, room)
 	return after, func() commit.Tapped {
 		tapped := end()
 		for _, trace := range tapped.Variables {
-			o.guest.share.compared(len(trace.Receipts) + len(trace.Ties.All))
+			o.guest.sessionQuota.compared(len(trace.Receipts) + len(trace.Ties.All))
 		}
 		return tapped
 	}
 }
 
-// asFinal makes a friend.Refusal of an error that refuses.
+// asFinal turns a final refusal into a friend.Refusal, so that the device does not ask again. Other errors stay as they are.
 func asFinal(err error) error {
 	if refuses(err) {
 		return friend.Refusal{Why: errors.New(reasonOf(err))}
@@ -160,17 +167,17 @@ func asFinal(err error) error {
 	return err
 }
 
-func (o *office) shareable(id wire.ID) error {
+func (o *friendRequest) shareable(id wire.ID) error {
 	if id.Kind() == record.Name || variables.CheckID(id) != nil {
 		return fmt.Errorf("no device shares %.100v: %w", id, wire.ErrDenied)
 	}
 	if o.holds.config.Kinds[id.Kind()].Variable() == nil {
-		return o.holds.lacking(id.Kind())
+		return o.holds.unknownKind(id.Kind())
 	}
 	return nil
 }
 
-func (o *office) Rights(s grant.Scope) (bool, error) {
+func (o *friendRequest) Rights(s grant.Scope) (bool, error) {
 	ctx, cancel := context.WithTimeout(o.ctx, hookTime)
 	defer cancel()
 	write, err := o.rights(ctx, s)
@@ -180,7 +187,9 @@ func (o *office) Rights(s grant.Scope) (bool, error) {
 	return write, asFinal(undecided(ctx, err))
 }
 
-func (o *office) rights(ctx context.Context, s grant.Scope) (write bool, err error) {
+// rights says whether the device may share a scope, and whether it may also write it. It asks AuthorizeRead, then
+// Friends.Grant if that is set, and then, for a single variable, Authorize.
+func (o *friendRequest) rights(ctx context.Context, s grant.Scope) (write bool, err error) {
 	if err := o.shareable(s.Variable); err != nil {
 		return false, err
 	}
@@ -195,7 +204,7 @@ func (o *office) rights(ctx context.Context, s grant.Scope) (write bool, err err
 		return false, fmt.Errorf("the silos grant no prefix. Set Friends.Grant: %w", wire.ErrDenied)
 	}
 	switch f := o.ask(ctx, s.Variable, nil); {
-	case f.verdict == nil || f.particular: // a hook that looks at changes judges each when it is handed in
+	case f.verdict == nil || f.perChange: // a hook that looks at changes judges each when it is handed in
 		return true, nil
 	case refuses(f.verdict):
 		return false, nil
@@ -204,7 +213,7 @@ func (o *office) rights(ctx context.Context, s grant.Scope) (write bool, err err
 	}
 }
 
-func (o *office) State(id wire.ID, position uint64) (state, past []byte, err error) {
+func (o *friendRequest) State(id wire.ID, position uint64) (state, past []byte, err error) {
 	ctx, cancel := context.WithTimeout(o.ctx, hookTime)
 	defer cancel()
 	h := o.holds
@@ -233,7 +242,7 @@ func (o *office) State(id wire.ID, position uint64) (state, past []byte, err err
 	return state, marks.Append(nil), err
 }
 
-func (o *office) Advance(id wire.ID, state, past []byte, deltas [][]byte) (newState, newPast []byte, err error) {
+func (o *friendRequest) Advance(id wire.ID, state, past []byte, deltas [][]byte) (newState, newPast []byte, err error) {
 	marks, err := device.DecodePast(past)
 	if err != nil {
 		return nil, nil, err
@@ -244,11 +253,11 @@ func (o *office) Advance(id wire.ID, state, past []byte, deltas [][]byte) (newSt
 }
 
 // whole reads a variable at the replica whose changes the device gets.
-func (o *office) whole(ctx context.Context, c variables.Comparison) ([]byte, error) {
+func (o *friendRequest) whole(ctx context.Context, c variables.Comparison) ([]byte, error) {
 	h := o.holds
 	pieces, err := h.interests.Lacks(ctx, c)
 	if c.Large = errors.Is(err, variables.ErrLarge); c.Large {
-		defer o.guest.share.large(ctx)()
+		defer o.guest.sessionQuota.large(ctx)()
 		select {
 		case h.large <- struct{}{}:
 			defer func() { <-h.large }()
@@ -264,14 +273,14 @@ func (o *office) whole(ctx context.Context, c variables.Comparison) ([]byte, err
 	for _, piece := range pieces {
 		size += len(piece)
 	}
-	if o.guest.share.worked(ctx, size); size > 2*friend.MaxState { // pieces take more than their sum
+	if o.guest.sessionQuota.worked(ctx, size); size > 2*friend.MaxState { // pieces take more than their sum
 		return nil, friend.TooLarge(size)
 	}
 	return o.joined(c.Variable, pieces)
 }
 
 // joined returns the state that some pieces make; nil if it is empty.
-func (o *office) joined(id wire.ID, pieces [][]byte) ([]byte, error) {
+func (o *friendRequest) joined(id wire.ID, pieces [][]byte) ([]byte, error) {
 	state := o.holds.config.Kinds[id.Kind()].Variable().Lattice.New()
 	for _, piece := range pieces {
 		if len(piece) == 0 {

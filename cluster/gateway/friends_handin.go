@@ -15,7 +15,13 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-func (o *office) Vet(p *friend.Opened) error {
+// A device, the carrier, may hand in signed changes that a friend, the author, has made. friend.Notary calls Vet, Renamed
+// and Apply of friend.Silo for these. Apply runs the ordinary hand-in (handin.go) as the author. But the ledger records no
+// refusal of a carried change: the author may have made an earlier change that allows it, and is to hear the verdict itself.
+
+// Vet refuses a unit that is too heavy, has a variable that cannot be shared, or builds on changes that the cluster has
+// lost.
+func (o *friendRequest) Vet(p *friend.Opened) error {
 	config := &o.holds.config
 	for _, c := range p.Changes {
 		if err := o.shareable(c.Variable); err != nil {
@@ -43,7 +49,7 @@ func (o *office) Vet(p *friend.Opened) error {
 	return nil
 }
 
-func (o *office) Renamed(id wire.ID, op []byte, by crdt.Renaming) ([]byte, error) {
+func (o *friendRequest) Renamed(id wire.ID, op []byte, by crdt.Renaming) ([]byte, error) {
 	type renaming interface {
 		Renamed(op []byte, by crdt.Renaming) ([]byte, error)
 	}
@@ -53,10 +59,11 @@ func (o *office) Renamed(id wire.ID, op []byte, by crdt.Renaming) ([]byte, error
 	return op, nil
 }
 
-// stops says why sequences have stopped in a hand-in that a friend has carried.
-type stops map[commit.Sequence]error
+// stoppedSequences says why sequences have stopped in a hand-in that a friend has carried.
+type stoppedSequences map[commit.Sequence]error
 
-func (s stops) all(changes []commit.Change, why error) stops {
+// all stops the sequences of some changes. One that has stopped already keeps its reason.
+func (s stoppedSequences) all(changes []commit.Change, why error) stoppedSequences {
 	for _, c := range changes {
 		s[c.Sequence()] = cmp.Or(s[c.Sequence()], why)
 	}
@@ -64,7 +71,7 @@ func (s stops) all(changes []commit.Change, why error) stops {
 }
 
 // withoutRefusals takes out what is refused, with the rest of its group and of its sequence.
-func (s stops) withoutRefusals(changes []commit.Change) (rest []commit.Change) {
+func (s stoppedSequences) withoutRefusals(changes []commit.Change) (rest []commit.Change) {
 	for unit := range commit.Units(changes) {
 		if i := slices.IndexFunc(unit, func(c commit.Change) bool { return c.Refusal != 0 || s[c.Sequence()] != nil }); i >= 0 {
 			s.all(unit, errNotTaken)
@@ -82,16 +89,16 @@ var (
 )
 
 // Apply makes the hand-in that the author's device would make, under the author's rights, claims and quotas.
-func (o *office) Apply(author string, changes []commit.Change) (stopped map[commit.Sequence]error, err error) {
-	carrier, s := o.guest, stops{}
+func (o *friendRequest) Apply(author string, changes []commit.Change) (stopped map[commit.Sequence]error, err error) {
+	carrier, s := o.guest, stoppedSequences{}
 	g := &Guest{Principal: author, Session: carrier.Session, Authorize: carrier.Authorize, rechecked: carrier.rechecked}
-	if carrier.share != nil {
-		carrier.share.worked(o.ctx, sessionWork) // not the author: a carrier can repeat a denied unit at will
+	if carrier.sessionQuota != nil {
+		carrier.sessionQuota.worked(o.ctx, sessionWork) // not the author: a carrier can repeat a denied unit at will
 		var over *wire.OverQuota
-		if g.share, over = carrier.share.quotas.openUnpaced(author); over != nil {
+		if g.sessionQuota, over = carrier.sessionQuota.quotas.openUnpaced(author); over != nil {
 			return s.all(changes, errPutOff), nil
 		}
-		defer g.share.close()
+		defer g.sessionQuota.close()
 	}
 	claims, err := o.claimsOfAuthor(author)
 	if err != nil {
@@ -107,7 +114,7 @@ func (o *office) Apply(author string, changes []commit.Change) (stopped map[comm
 	}()
 	// Open stays zero: only the author knows which receipts it needs no more.
 	h := commit.HandIn{Device: changes[0].Opening.Device, Shared: true, Changes: slices.Clone(changes)}
-	as := &holder{holds: o.holds, guest: g, stops: s}
+	as := &holder{holds: o.holds, guest: g, stoppedSequences: s}
 	propose := as.propose
 	if h.HasGroup() {
 		propose = as.proposeInOrder

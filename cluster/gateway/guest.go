@@ -28,16 +28,16 @@ type Guest struct {
 	claims atomic.Pointer[wire.Claims] // nil if its login has none
 
 	noBlocks  bool          // as in Config
-	blockTime time.Duration // likewise
+	blockTime time.Duration // as in Config
 	refused   atomic.Bool   // the session has ended because the application has refused its login
 
-	errors    *conceal.Filter
-	visitor   *Visitor // nil unless it is one
-	share     *share   // nil: it has no quota
-	written   written
-	rechecked *written // the host's; it may be nil
-	marked    bool     // it is a device that keeps marks
-	era       uint64   // of its welcome
+	errors       *conceal.Filter
+	visitor      *Visitor         // nil unless the guest is a visitor
+	sessionQuota *sessionQuota    // nil: it has no quota
+	written      recentVariables  // those that the guest has changed lately
+	rechecked    *recentVariables // Host.rechecked; it may be nil
+	marked       bool             // it is a device that keeps marks
+	era          uint64           // the ledger's era that its welcome has named
 }
 
 // MayWrite asks whether the guest may change a variable. A refusal is wire.ErrDenied, and wraps the hook's error.
@@ -78,7 +78,7 @@ func keptReason(err error) string {
 }
 
 // Part is something that a silo does for its guests. If it has a method Close() or Close() error, that is called when
-// the silo's run ends, after the last detach.
+// the silo's incarnation ends, after the last detach.
 type Part interface {
 	// Attach registers the part's handlers. The session has not started yet. Detach may be nil. It is called once, when
 	// the session has ended; handlers may still be running then.

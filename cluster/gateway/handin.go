@@ -14,6 +14,13 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
+// A hand-in brings a batch of a device's changes into the ledger. handleMessage (holds.go) starts handIn on a goroutine of
+// its own, one at a time for each device. Each change passes the quotas (quota_handin.go), weighing, the hooks
+// (handin_authorize.go) and a check by the variable's replicas (handin_admit.go).
+//
+// A change then has one of three ends. The ledger applies it. Or the ledger counts its refusal, which is final. Or it is
+// left out, and the device sends it again later. Hand-ins with groups take the path in handin_groups.go.
+
 // handInTime is how long one hand-in waits for the ledger. The device then sends it again.
 const handInTime = 5 * time.Second
 
@@ -48,6 +55,7 @@ func (d *holder) handIn(h *commit.HandIn, withTombstone bool) {
 	d.send(session.Changes, &answer)
 }
 
+// tombstone returns what the ledger knows of the device's sequences that it has forgotten, as of pos or later.
 func (d *holder) tombstone(device, pos uint64) (*commit.Tombstone, error) {
 	if d.holds.config.Tombstone == nil {
 		return nil, nil
@@ -61,15 +69,17 @@ func (d *holder) tombstone(device, pos uint64) (*commit.Tombstone, error) {
 	return &t, nil
 }
 
-// propose replaces what is refused by its refusal, which the ledger counts. It leaves out what has to wait.
+// propose authorizes a hand-in without groups, and appends it to the ledger. A refused change goes there without its
+// operation, so that the ledger counts the refusal. A change that has to wait is left out. If a hook reads what earlier
+// changes of the hand-in write, those go first, so one hand-in may take several entries.
 func (d *holder) propose(ctx context.Context, h commit.HandIn) (handed commit.Handed, err error) {
 	config := &d.holds.config
 	var later []commit.Answered
-	h.Changes, later = d.guest.share.handIn(h)
+	h.Changes, later = d.guest.sessionQuota.handIn(h)
 	for _, a := range later {
 		d.postponed.note(a.Variable, true)
 	}
-	all, heavy := h.Changes, map[int]error{} // of those that are weighed
+	all, heavy := h.Changes, map[int]error{} // by index, the result of each weighing so far
 	weigh := func(i int) {
 		if _, done := heavy[i]; !done {
 			if heavy[i] = d.weigh(all[i].Variable, all[i].Op); heavy[i] != nil {
@@ -91,18 +101,18 @@ func (d *holder) propose(ctx context.Context, h commit.HandIn) (handed commit.Ha
 		}
 		return verdicts[all[i].Variable]
 	}
-	deferred := map[int]bool{} // large changes that will probably be refused
+	deferred := map[int]bool{} // large changes that will probably be refused, so weighing them can wait
 	for i, c := range all {
 		if len(c.Op) > lightBody && judged.found[c.Variable].verdict != nil {
 			deferred[i] = true
 		} else {
-			_ = mayApply(i) // It is in verdicts.
+			_ = mayApply(i) // It notes its result in verdicts.
 		}
 	}
 	bytes := 0
 	h.Changes = make([]commit.Change, 0, len(all))
 	enter := func() error {
-		part, waiting, err := d.enter(ctx, h)
+		part, waiting, err := d.admitAndAppend(ctx, h)
 		h.Changes, later = h.Changes[:0], append(later, waiting...)
 		join(&handed, part)
 		return err
@@ -150,7 +160,7 @@ func (d *holder) propose(ctx context.Context, h commit.HandIn) (handed commit.Ha
 	if err := enter(); err != nil {
 		return commit.Handed{}, err
 	}
-	answered := map[commit.Sequence]bool{} // the device sends the rest of these again
+	answered := map[commit.Sequence]bool{} // these need no answer that says "later": the device sends their rest again
 	for _, a := range handed.Sequences {
 		answered[a.Sequence] = true
 	}
@@ -161,24 +171,26 @@ func (d *holder) propose(ctx context.Context, h commit.HandIn) (handed commit.Ha
 // errWeighed is in the verdict on a change that was too heavy for a rule to look at.
 var errWeighed = errors.New("the change takes too much memory")
 
-// weigh reserves nothing: a device that is told to wait would send the same again for ever.
+// weigh returns an error if an operation would decode to too much memory. It counts nothing against the quota: a device that
+// is told to wait would send the same again for ever.
 func (d *holder) weigh(id wire.ID, op []byte) error {
 	config := &d.holds.config
 	return weighOperation(config.Kinds[id.Kind()], op, meter.For(config.MaxMessage))
 }
 
-// enter appends changes to the ledger as one entry. It returns the answers for those that it has left out too.
-func (d *holder) enter(ctx context.Context, h commit.HandIn) (handed commit.Handed, later []commit.Answered, err error) {
+// admitAndAppend has replicas check the changes, and appends them to the ledger as one entry. Later has the answers for the
+// changes that it has left out.
+func (d *holder) admitAndAppend(ctx context.Context, h commit.HandIn) (handed commit.Handed, later []commit.Answered, err error) {
 	h.Now = time.Now().UnixNano()
 	later = d.admit(ctx, &h)
 	handed, err = d.append(ctx, h)
 	return handed, later, err
 }
 
-// append is enter for changes that are admitted.
+// append appends changes that replicas have checked to the ledger, as one entry.
 func (d *holder) append(ctx context.Context, h commit.HandIn) (handed commit.Handed, err error) {
-	if d.stops != nil {
-		h.Changes = d.stops.withoutRefusals(h.Changes)
+	if d.stoppedSequences != nil {
+		h.Changes = d.stoppedSequences.withoutRefusals(h.Changes)
 	}
 	config := &d.holds.config
 	if h.Owner = commit.OwnerOf(d.guest.Principal); len(h.Changes) > 0 {
@@ -190,7 +202,7 @@ func (d *holder) append(ctx context.Context, h commit.HandIn) (handed commit.Han
 			return commit.Handed{}, err
 		}
 		hidden.Reveal(&handed)
-		d.guest.share.wrote(h.Changes)
+		d.guest.sessionQuota.wrote(h.Changes)
 	}
 	for _, s := range handed.Sequences {
 		config.Committed(s.Variable, handed.Pos)
@@ -199,7 +211,7 @@ func (d *holder) append(ctx context.Context, h commit.HandIn) (handed commit.Han
 	return handed, nil
 }
 
-// join adds the answer to a later entry of the same hand-in.
+// join merges next, the ledger's answer to a later entry of the same hand-in, into all.
 func join(all *commit.Handed, next commit.Handed) {
 	all.Pos, all.Newest, all.Deltas = max(all.Pos, next.Pos), max(all.Newest, next.Newest), append(all.Deltas, next.Deltas...)
 	earlier := len(all.Sequences)

@@ -12,14 +12,18 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
+// Whether an operation is valid may depend on the state of its variable, which the replicas have. So before each entry of a
+// hand-in, the silo has the changes compared with that state (variables.Host.AdmitChanges). This is the last step before the
+// ledger, and runs on the hand-in's goroutine.
+
 // admitTime is how long one entry waits for replicas on other silos. Changes that need none go on after it.
 const admitTime = 2 * time.Second
 
 var errLeftOver = errors.New("the hand-in has no room for it")
 
-// admit replaces the changes that would spoil their variables by refusals. It takes out those that have to wait, and returns
-// their answers. A change that goes to the ledger behind one that was left out would be refused, so the rest of the hand-in
-// leaves these variables out too.
+// admit replaces the changes that would damage their variables by refusals. It takes out of h the changes that have to wait,
+// and returns their answers. The ledger would refuse a change whose predecessor is missing. So d.leftOut keeps these
+// variables out of the hand-in's later entries too.
 func (d *holder) admit(ctx context.Context, h *commit.HandIn) (later []commit.Answered) {
 	var order []wire.ID
 	each := map[wire.ID][]*commit.Change{}
@@ -37,7 +41,7 @@ func (d *holder) admit(ctx context.Context, h *commit.HandIn) (later []commit.An
 	ctx, cancel := context.WithTimeout(ctx, admitTime)
 	defer cancel()
 	waits := d.leftOut
-	d.admitted++ // a variable whose replicas hang is not always the first
+	d.admitted++ // rotates the order, so that a variable whose replicas hang is not always the first
 	work := 0
 	for i := range order {
 		switch id := order[(d.admitted+uint(i))%uint(len(order))]; {
@@ -50,7 +54,7 @@ func (d *holder) admit(ctx context.Context, h *commit.HandIn) (later []commit.An
 			work += more
 		}
 	}
-	d.guest.share.compared(work)
+	d.guest.sessionQuota.compared(work)
 	h.Changes = slices.DeleteFunc(h.Changes, func(c commit.Change) bool {
 		if c.Refusal == commit.CauseLater && waits[c.Variable] == nil {
 			waits[c.Variable] = errLeftOver
@@ -80,13 +84,13 @@ func (d *holder) admit(ctx context.Context, h *commit.HandIn) (later []commit.An
 	return later
 }
 
-// admits is wire.Asked.Admits.
+// admits has replicas check one operation for a rule. It serves wire.Asked.Admits.
 func (d *holder) admits(ctx context.Context, id wire.ID, op []byte) error {
 	ctx, cancel := context.WithTimeout(ctx, admitTime)
 	defer cancel()
 	c := &commit.Change{Variable: id, Op: op}
 	work, err := d.holds.config.Variables.AdmitChanges(ctx, id, time.Now().UnixNano(), []*commit.Change{c})
-	switch d.guest.share.compared(work); {
+	switch d.guest.sessionQuota.compared(work); {
 	case err != nil:
 		return fmt.Errorf("%s: %w", wire.WithoutFate(err.Error()), wire.ErrNotExecuted)
 	case c.Refusal != 0:

@@ -17,11 +17,16 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
+// This file asks Authorize about the changes of a hand-in, on the hand-in's goroutine. authorize first asks once for each
+// variable. propose (handin.go) then goes through the changes in order, and calls follows and of for each. The hook is asked
+// again only if it has looked at the operation, or has read a variable that has changed since. A hook that hangs for one
+// variable moves to the background, so that the device's other changes go on.
+
 const (
 	// authorizeTime is for how long one hand-in begins calls of Authorize for further variables, and again for further changes
 	// of them. The remaining changes have to wait.
 	authorizeTime = time.Second
-	// maxSlow is for how many variables of one device Authorize is asked beside its hand-ins.
+	// maxSlow is for how many variables of one device Authorize is asked in the background.
 	maxSlow = 64
 )
 
@@ -31,32 +36,32 @@ var (
 	errWaits    = errors.New("whether it is allowed depends on another change of this device, which waits")
 )
 
-// finding is what Authorize has said of one change. It holds for all changes of the variable, unless it is particular.
-type finding struct {
-	verdict    error
-	op         []byte
-	particular bool      // the hook has looked at op
-	reads      []wire.ID // the variables that the hook has read
-	old        bool      // these may have changed since
+// authResult is what Authorize has said of one change. It holds for all changes of the variable, unless perChange is set.
+type authResult struct {
+	verdict   error // nil allows; see refuses for the difference between a refusal and a delay
+	op        []byte
+	perChange bool      // the hook has looked at op
+	reads     []wire.ID // the variables that the hook has read
+	old       bool      // those variables may have changed since, so ask again
 }
 
-// judgement is the authorization of one hand-in. A hook sees only what is committed, because the ledger may yet refuse a change.
+// handInAuth is the authorization of one hand-in. A hook sees only what is committed, because the ledger may yet refuse a change.
 // So if the hook of a change reads what earlier ones change, these go to the ledger first, as an entry of their own.
-type judgement struct {
+type handInAuth struct {
 	holder   *holder
-	device   uint64            // that hands in
-	verdicts map[wire.ID]error // of whole variables; nil if each change has its own
-	found    map[wire.ID]finding
-	until    time.Time
+	device   uint64                 // the id of the device that hands in
+	verdicts map[wire.ID]error      // errors that hold for all changes of a variable; nil if each is judged alone
+	found    map[wire.ID]authResult // the last result for each variable
+	until    time.Time              // after this, the hook is asked about no further change
 
-	begun   bool             // a change goes to the ledger
-	changed map[wire.ID]bool // by those that have not gone yet
+	begun   bool             // some change has a final verdict, so the hand-in makes progress
+	changed map[wire.ID]bool // variables with allowed changes that are not in the ledger yet
 }
 
 // authorize asks about the first change of each variable. It begins where the last hand-in ran out of time, so that a
 // variable for which Authorize hangs does not keep the others waiting.
-func (d *holder) authorize(ctx context.Context, from uint64, changes []commit.Change) *judgement {
-	j := &judgement{holder: d, device: from, verdicts: map[wire.ID]error{}, found: map[wire.ID]finding{}, changed: map[wire.ID]bool{}}
+func (d *holder) authorize(ctx context.Context, from uint64, changes []commit.Change) *handInAuth {
+	j := &handInAuth{holder: d, device: from, verdicts: map[wire.ID]error{}, found: map[wire.ID]authResult{}, changed: map[wire.ID]bool{}}
 	ops := map[wire.ID][]byte{}
 	for i := len(changes) - 1; i >= 0; i-- {
 		if c := &changes[i]; ops[c.Variable] == nil || !device.Void(c) {
@@ -71,20 +76,20 @@ func (d *holder) authorize(ctx context.Context, from uint64, changes []commit.Ch
 		if _, seen := j.found[id]; seen {
 			continue
 		}
-		var f finding
+		var f authResult
 		if _, slow := d.slow[id]; slow {
-			f = d.askAside(ctx, id, ops[id])
+			f = d.askInBackground(ctx, id, ops[id])
 		} else if time.Since(began) > authorizeTime {
 			if f.verdict = errNotAsked; d.notAsked.IsZero() {
 				d.notAsked = id
 			}
 		} else if f = d.ask(ctx, id, ops[id]); errors.Is(f.verdict, context.DeadlineExceeded) && len(d.slow) < maxSlow {
 			if d.slow == nil {
-				d.slow = map[wire.ID]*aside{}
+				d.slow = map[wire.ID]*backgroundCheck{}
 			}
 			d.slow[id] = nil
 		}
-		if j.found[id] = f; !refuses(f.verdict) || !f.particular && len(f.reads) == 0 {
+		if j.found[id] = f; !refuses(f.verdict) || !f.perChange && len(f.reads) == 0 {
 			j.verdicts[id] = f.verdict
 		}
 	}
@@ -92,37 +97,39 @@ func (d *holder) authorize(ctx context.Context, from uint64, changes []commit.Ch
 	return j
 }
 
-// find returns what Authorize says of the next change, and asks it if that is not known.
-func (j *judgement) find(ctx context.Context, c *commit.Change) finding {
+// find returns what Authorize says of the next change. It calls the hook only if the last result for the variable does not
+// apply.
+func (j *handInAuth) find(ctx context.Context, c *commit.Change) authResult {
 	f := j.found[c.Variable]
 	switch {
 	case j.verdicts[c.Variable] == errNotAsked && j.begun: // later changes must not overtake it
-		return finding{verdict: errNoTime}
+		return authResult{verdict: errNoTime}
 	case j.verdicts[c.Variable] != nil:
-		return finding{verdict: j.verdicts[c.Variable]}
-	case f.particular && device.Void(c): // it has no effect
-		return finding{}
-	case !f.old && (!f.particular || bytes.Equal(f.op, c.Op)):
+		return authResult{verdict: j.verdicts[c.Variable]}
+	case f.perChange && device.Void(c): // it has no effect
+		return authResult{}
+	case !f.old && (!f.perChange || bytes.Equal(f.op, c.Op)):
 		return f
 	case j.begun && time.Now().After(j.until):
-		return finding{verdict: errNoTime}
+		return authResult{verdict: errNoTime}
 	}
 	f = j.holder.ask(ctx, c.Variable, c.Op)
 	j.found[c.Variable] = f
 	return f
 }
 
-func (j *judgement) outdates(f finding) bool {
+// outdates says whether the hook has read a variable whose allowed changes are not in the ledger yet.
+func (j *handInAuth) outdates(f authResult) bool {
 	return slices.ContainsFunc(f.reads, func(id wire.ID) bool { return j.changed[id] })
 }
 
 // follows says whether the earlier changes have to be committed before the next is judged.
-func (j *judgement) follows(ctx context.Context, c *commit.Change) bool {
+func (j *handInAuth) follows(ctx context.Context, c *commit.Change) bool {
 	return j.outdates(j.find(ctx, c))
 }
 
-// entered notes that they are.
-func (j *judgement) entered() {
+// entered notes that the ledger has the earlier changes now. The results that depend on them become old.
+func (j *handInAuth) entered() {
 	for id, f := range j.found {
 		if j.outdates(f) {
 			f.old = true
@@ -132,8 +139,9 @@ func (j *judgement) entered() {
 	clear(j.changed)
 }
 
-// of says why the next change is refused, or has to wait.
-func (j *judgement) of(ctx context.Context, c *commit.Change) error {
+// of returns the verdict on the next change: nil, a refusal, or why it has to wait. A refusal becomes a wait if the hook has
+// read a variable whose changes are still to come (handin_postponed.go).
+func (j *handInAuth) of(ctx context.Context, c *commit.Change) error {
 	d, id, f := j.holder, c.Variable, j.find(ctx, c)
 	carried := c.Opening.Device != j.device && !device.Void(c)
 	switch {
@@ -153,13 +161,13 @@ func (j *judgement) of(ctx context.Context, c *commit.Change) error {
 	return f.verdict
 }
 
-// ask is mayChange within hookTime.
-func (d *holder) ask(ctx context.Context, id wire.ID, op []byte) finding {
+// ask authorizes one change within hookTime, and records what the hook has looked at.
+func (d *holder) ask(ctx context.Context, id wire.ID, op []byte) authResult {
 	return d.askAfter(ctx, id, op, nil)
 }
 
 // askAfter is ask for a change that follows others of its group.
-func (d *holder) askAfter(ctx context.Context, id wire.ID, op []byte, earlier []commit.Change) finding {
+func (d *holder) askAfter(ctx context.Context, id wire.ID, op []byte, earlier []commit.Change) authResult {
 	ctx, cancel := context.WithTimeout(ctx, hookTime)
 	defer cancel()
 	var mu sync.Mutex
@@ -181,11 +189,11 @@ func (d *holder) askAfter(ctx context.Context, id wire.ID, op []byte, earlier []
 	if d.holds.config.Became == nil {
 		a.Names, a.Admits = nil, nil
 	}
-	weighing := &lazily{weigh: func() error { return d.weigh(id, op) }}
+	weighing := &lazyWeighing{weigh: func() error { return d.weigh(id, op) }}
 	if len(op) > lightBody {
 		a.Weigh = weighing.result
 	}
-	f := finding{verdict: undecided(ctx, d.mayChange(wire.Asking(ctx, a), id)), op: op}
+	f := authResult{verdict: undecided(ctx, d.mayChange(wire.Asking(ctx, a), id)), op: op}
 	if weighing.refused() != nil {
 		f.verdict = wire.Denied(id, errWeighed)
 	}
@@ -194,42 +202,42 @@ func (d *holder) askAfter(ctx context.Context, id wire.ID, op []byte, earlier []
 	for id := range reads {
 		f.reads = append(f.reads, id)
 	}
-	f.particular = a.Looked.Load()
+	f.perChange = a.Looked.Load()
 	return f
 }
 
-// aside is a call of Authorize that no hand-in waits for. The other fields are set when done is closed.
-type aside struct {
+// backgroundCheck is a call of Authorize that no hand-in waits for. The other fields are set when done is closed.
+type backgroundCheck struct {
 	done chan struct{}
-	finding
+	authResult
 	at time.Time
 }
 
-var errAside = fmt.Errorf("authorization has not decided in time: %w", context.DeadlineExceeded)
+var errStillAuthorizing = fmt.Errorf("authorization has not decided in time: %w", context.DeadlineExceeded)
 
-// askAside returns what Authorize has found since the last hand-in. Without that it sees to it that a call is under
-// way. So a hook that keeps hanging for one variable delays the others only once.
-func (d *holder) askAside(ctx context.Context, id wire.ID, op []byte) finding {
+// askInBackground returns the result of a background call that has ended lately. Without one it starts a call, unless one is
+// under way, and has the change wait. So a hook that keeps hanging for one variable delays the others only once.
+func (d *holder) askInBackground(ctx context.Context, id wire.ID, op []byte) authResult {
 	if a := d.slow[id]; a != nil {
 		select {
 		case <-a.done:
 		default:
-			return finding{verdict: errAside}
+			return authResult{verdict: errStillAuthorizing}
 		}
 		if time.Since(a.at) < hookTime && !errors.Is(a.verdict, context.DeadlineExceeded) {
 			delete(d.slow, id)
 			a.old = a.verdict != nil && len(a.reads) > 0
-			return a.finding
+			return a.authResult
 		}
 	}
-	a := &aside{done: make(chan struct{}), finding: finding{verdict: errAside}}
+	a := &backgroundCheck{done: make(chan struct{}), authResult: authResult{verdict: errStillAuthorizing}}
 	d.slow[id] = a
 	go d.guarded(func() {
 		defer close(a.done)
-		a.finding = d.ask(ctx, id, op)
+		a.authResult = d.ask(ctx, id, op)
 		a.at = time.Now()
 	})
-	return finding{verdict: errAside}
+	return authResult{verdict: errStillAuthorizing}
 }
 
 // mayChange says why a change of a variable is refused, or has to wait.
@@ -240,7 +248,7 @@ func (d *holder) mayChange(ctx context.Context, id wire.ID) error {
 	case variables.CheckID(id) != nil:
 		return variables.CheckID(id)
 	case k == nil:
-		return d.holds.lacking(id.Kind())
+		return d.holds.unknownKind(id.Kind())
 	}
 	if err := config.MayHandIn(id.Kind()); err != nil {
 		return err

@@ -16,6 +16,11 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
+// This is the path of a hand-in that has groups; handin.go has the other. It goes unit by unit, where a unit is a group or a
+// single change. Each unit passes the quotas, the hooks and the replicas as a whole (judge). The hook of a later change in a
+// group sees the effects of the earlier ones (preview). Accepted units collect in one entry, which goes to the ledger at the
+// end, or sooner if a hook has read what they change. It all runs on the hand-in's goroutine.
+
 // maxGroupWork bounds the crdt.Admission.Work of one group, which cannot be left for the next hand-in.
 const maxGroupWork = 16 * variables.MaxWork
 
@@ -30,29 +35,29 @@ func (r *refusal) Error() string { return r.reason }
 // errOutdated says that a hook has read what changes of the same hand-in will change.
 var errOutdated = errors.New("earlier changes have to be committed first")
 
-// ordered is a hand-in that has groups. No change overtakes another in it.
-type ordered struct {
+// orderedHandIn is a hand-in that has groups. No change overtakes another in it.
+type orderedHandIn struct {
 	*holder
-	entry    commit.HandIn                  // has not gone to the ledger yet
-	changed  map[wire.ID]bool               // by that
-	inserted map[wire.ID]variables.Inserted // likewise
-	handed   commit.Handed
-	over     map[wire.ID]error // quotas
-	work     int
+	entry    commit.HandIn                  // the accepted changes that have not gone to the ledger yet
+	changed  map[wire.ID]bool               // the variables that entry changes
+	inserted map[wire.ID]variables.Inserted // what entry inserts into each variable
+	handed   commit.Handed                  // the ledger's answers so far
+	over     map[wire.ID]error              // the variables whose changes a quota holds up
+	work     int                            // what the checks of replicas have cost so far
 }
 
 // proposeInOrder is propose for a hand-in that begins with a group. It ends before the first group that has to wait, and before
 // the first other change that is not applied. The device sends those again, at the front of a hand-in.
 func (d *holder) proposeInOrder(ctx context.Context, h commit.HandIn) (commit.Handed, error) {
-	o := &ordered{holder: d, entry: h, changed: map[wire.ID]bool{}, inserted: map[wire.ID]variables.Inserted{}, over: map[wire.ID]error{}}
+	o := &orderedHandIn{holder: d, entry: h, changed: map[wire.ID]bool{}, inserted: map[wire.ID]variables.Inserted{}, over: map[wire.ID]error{}}
 	o.entry.Changes = slices.Clone(h.Changes)
-	_, later := d.guest.share.handIn(o.entry)
+	_, later := d.guest.sessionQuota.handIn(o.entry)
 	for _, a := range later {
 		o.over[a.Variable] = errors.New(a.Reason)
 	}
 	began, bytes := time.Now(), 0
 	o.entry.Changes, o.entry.Now = nil, began.UnixNano()
-	defer func() { d.guest.share.compared(o.work) }()
+	defer func() { d.guest.sessionQuota.compared(o.work) }()
 	for unit := range commit.Units(h.Changes) {
 		first := bytes == 0
 		bytes += sizeOf(unit) + commit.MaxReason
@@ -96,6 +101,7 @@ func strip(unit []commit.Change) {
 	}
 }
 
+// waiting returns the answer that tells the device to send a unit again later.
 func waiting(unit []commit.Change, why error) (handed commit.Handed) {
 	reason := why.Error()
 	for _, c := range unit {
@@ -105,7 +111,7 @@ func waiting(unit []commit.Change, why error) (handed commit.Handed) {
 }
 
 // flush has the ledger apply the changes so far.
-func (o *ordered) flush(ctx context.Context) error {
+func (o *orderedHandIn) flush(ctx context.Context) error {
 	part, err := o.append(ctx, o.entry)
 	join(&o.handed, part)
 	o.entry.Changes, o.entry.Now = nil, time.Now().UnixNano()
@@ -114,8 +120,9 @@ func (o *ordered) flush(ctx context.Context) error {
 	return err
 }
 
-// judge says why a group or a single change is not applied now.
-func (o *ordered) judge(ctx context.Context, unit []commit.Change) error {
+// judge returns nil if a unit may go to the ledger now. Otherwise it returns a *refusal, errOutdated, or why the unit has to
+// wait.
+func (o *orderedHandIn) judge(ctx context.Context, unit []commit.Change) error {
 	config := &o.holds.config
 	if config.MayGroup != nil {
 		if err := config.MayGroup(); err != nil {
@@ -149,13 +156,13 @@ func (o *ordered) judge(ctx context.Context, unit []commit.Change) error {
 }
 
 // mayMake is judge for one change, without what replicas check.
-func (o *ordered) mayMake(ctx context.Context, c commit.Change, earlier []commit.Change) error {
+func (o *orderedHandIn) mayMake(ctx context.Context, c commit.Change, earlier []commit.Change) error {
 	config := &o.holds.config
 	if device.Void(&c) {
 		return &refusal{commit.CauseInvalid, device.ErrLost.Error()}
 	}
-	weighing := &lazily{weigh: func() error { return o.weigh(c.Variable, c.Op) }}
-	var f finding
+	weighing := &lazyWeighing{weigh: func() error { return o.weigh(c.Variable, c.Op) }}
+	var f authResult
 	// A small change is weighed before a rule can decode it. A large change is weighed only if it is read or allowed.
 	if len(c.Op) > lightBody || weighing.result() == nil {
 		f = o.askAfter(ctx, c.Variable, c.Op, earlier)
@@ -179,14 +186,16 @@ func (o *ordered) mayMake(ctx context.Context, c commit.Change, earlier []commit
 	}
 }
 
-// preview is what the changes of a group do, for the hooks of its later ones. Their dots keep the names of the device.
+// preview has the effects of a group's changes so far, for the hooks of its later changes. The dots in it still have the
+// device's names, because the ledger has not renamed them yet.
 type preview struct {
 	deltas map[wire.ID][][]byte
-	owns   map[commit.Sequence][]byte
+	owns   map[commit.Sequence][]byte // what EffectAs has returned for the sequence's last change, and needs for its next
 }
 
-// extend adds a change. If that has no effect here, it has none in the ledger either, which then refuses the group.
-func (o *ordered) extend(p preview, c commit.Change, earlier []commit.Change) {
+// extend adds the effect of a change to p. A change that has no effect here has none in the ledger either, which then
+// refuses the group.
+func (o *orderedHandIn) extend(p preview, c commit.Change, earlier []commit.Change) {
 	l, ok := o.holds.config.Kinds[c.Variable.Kind()].Variable().Lattice.(wire.NamingLattice)
 	if !ok {
 		return
@@ -201,7 +210,8 @@ func (o *ordered) extend(p preview, c commit.Change, earlier []commit.Change) {
 	}
 }
 
-// became translates dots of a device. Those that earlier changes of a group have made keep their names.
+// became calls each with the dots that a run of a device's dots has become in the ledger. Dots that earlier changes of the
+// same group have made keep their names.
 func (d *holder) became(id wire.ID, earlier []commit.Change, run crdt.Run, each func(crdt.Run)) error {
 	i := slices.IndexFunc(earlier, func(c commit.Change) bool { return c.Variable == id && c.Opening.Name == run.Actor })
 	if i >= 0 && run.To > earlier[i].After {
@@ -215,7 +225,7 @@ func (d *holder) became(id wire.ID, earlier []commit.Change, run crdt.Run, each 
 }
 
 // admitAll has replicas check all changes of a unit, and correct them.
-func (o *ordered) admitAll(ctx context.Context, unit []commit.Change) error {
+func (o *orderedHandIn) admitAll(ctx context.Context, unit []commit.Change) error {
 	before, ofUnit := o.work, map[wire.ID]variables.Inserted{}
 	for i := range unit {
 		c := &unit[i]

@@ -9,30 +9,36 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
+// A change may be allowed only because of an earlier change of another variable: a user joins a board, and then writes to
+// it. If the earlier change has to wait, the hook does not see it, and would refuse the later one for good. So the silo
+// remembers for each device which variables have changes that wait. handInAuth.of turns a refusal into a wait if the hook
+// has read one.
+
 const (
-	// maxPostponed is of how many variables of one device the silo remembers that their changes wait.
+	// maxPostponed bounds the waiting variables that the silo remembers for one device.
 	maxPostponed = 4096
 	// catchUpTime is for how long a variable still counts as waiting after one of its changes has gone. A device tries one
 	// change first, and sends the others then.
 	catchUpTime = 5 * time.Second
-	// offerTime is for how long it counts so if the device does not offer it again: a peer may have handed it in. A hidden tab offers
-	// it once in four minutes.
+	// offerTime is for how long a variable counts as waiting if the device does not send its changes again: a peer may have
+	// handed them in. A hidden tab sends them once in four minutes.
 	offerTime = 5 * time.Minute
 	// maxExpecting is for how long the changes of one variable wait for others that may come.
 	maxExpecting = time.Minute
 )
 
-// postponed is the variables whose changes wait. A device sends those again in another order than it has made them. So a change
-// is not refused while its hook reads one of them. Only the hand-in under way uses it.
+// postponed has the variables of one device whose changes wait. The device sends those changes again in another order than
+// it has made them. Only the hand-in under way uses it, so it has no lock.
 type postponed struct {
 	all  map[wire.ID]postponement
-	last uint64
-	// carried is when the device has last brought news of changes that it has not made under its present name.
+	last uint64 // the order of the newest entry
+	// carried is when the device has last brought new carried changes: those that another device has made.
 	carried time.Time
 }
 
+// postponement is the entry of one variable. It counts until the time until.
 type postponement struct {
-	order   uint64
+	order   uint64 // grows with the time at which the variable began to wait
 	since   time.Time
 	until   time.Time
 	follows bool // it waits only for other variables
@@ -40,7 +46,8 @@ type postponement struct {
 
 func (p postponement) over() bool { return time.Now().After(p.until) }
 
-// note says whether a change of a variable has to wait.
+// note records whether the latest change of a variable has to wait. After a change that need not, the entry lasts for
+// catchUpTime.
 func (p *postponed) note(id wire.ID, waits bool) {
 	had, known := p.all[id]
 	switch known = known && !had.over(); {
@@ -76,8 +83,8 @@ func (p *postponed) follows(id wire.ID) {
 	}
 }
 
-// holdsUp says whether another variable waits that the hook of id has read. One that only follows others counts if it began to
-// wait before id did. So no two wait for each other.
+// holdsUp says whether the hook of id has read another variable whose changes wait. A variable that itself waits only for
+// others counts only if it began to wait before id did. So no two variables wait for each other.
 func (p *postponed) holdsUp(id wire.ID, reads []wire.ID) bool {
 	own, waits := p.all[id]
 	return slices.ContainsFunc(reads, func(read wire.ID) bool {

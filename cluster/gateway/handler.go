@@ -20,6 +20,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// A Handler is the http.Handler of Silo.Edges. On the request's goroutine it accepts the WebSocket, waits for the node's
+// hello, checks the origin, and asks the function who. Host.serve (host.go) then starts the session. From then on a timer
+// checks the login again at each Config.Every. A Reception (reception.go) uses the same checks for Silo.API.
+
 // Config says which sessions a handler admits. The zero value works.
 type Config struct {
 	// Origins are the origins whose pages may connect, besides the handler's own: "https://shop.example" or
@@ -42,7 +46,7 @@ type Config struct {
 
 	// NoBlocks refuses the atomic blocks that sessions begin. Grains that they call still begin their own.
 	NoBlocks bool
-	// BlockTime is how long the function of such a block may run and hold locks, all its runs together. One that has
+	// BlockTime is how long the function of such a block may run and hold locks, all its attempts together. One that has
 	// only waited for others gets up to twice as long. Default 10 seconds.
 	BlockTime time.Duration
 }
@@ -61,11 +65,11 @@ type Handler struct {
 
 	errors atomic.Pointer[conceal.Filter] // of the last host, because requests end while the silo stops
 
-	lobby lobby
-	seats seats
+	pendingConns   pendingConns
+	sessionLimiter sessionLimiter
 }
 
-// NewHandler returns a handler. Who is as for Silo.Edges. Host returns the host of the present run, or nil while the
+// NewHandler returns a handler. Who is as for Silo.Edges. Host returns the host of the silo's incarnation, or nil while the
 // silo does not serve. If an argument is wrong, the handler logs that and refuses every session.
 func NewHandler(who func(*http.Request) (string, error), host func() *Host, logger *slog.Logger, configs ...Config) *Handler {
 	return newHandler("Silo.Edges", who, host, logger, configs...)
@@ -87,7 +91,7 @@ func newHandler(name string, who func(*http.Request) (string, error), host func(
 	if h.config.MaxSessions <= 0 {
 		h.config.MaxSessions = 10_000
 	}
-	h.seats.limit, h.lobby.room = h.config.MaxSessions, max(h.config.MaxSessions, 256)
+	h.sessionLimiter.limit, h.pendingConns.capacity = h.config.MaxSessions, max(h.config.MaxSessions, 256)
 	if h.broken = h.check(len(configs)); h.broken != nil {
 		logger.Error("all sessions will be refused", "error", h.broken)
 	}
@@ -121,8 +125,8 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), greetingTime)
 	defer cancel()
-	v := h.lobby.enter(r.RemoteAddr, cancel)
-	defer h.lobby.leave(v)
+	v := h.pendingConns.enter(r.RemoteAddr, cancel)
+	defer h.pendingConns.leave(v)
 	if _, err := h.admit(ctx, c, r, v); err != nil {
 		h.logger.Debug("a session was not admitted", "from", r.RemoteAddr, "error", err)
 	}
@@ -140,8 +144,8 @@ func (h *Handler) Pipe() session.Conn {
 	return near
 }
 
-// admit starts a session on c, or closes it. V is nil for a connection that takes no seat.
-func (h *Handler) admit(ctx context.Context, c session.Conn, r *http.Request, v *visitor) (*Guest, error) {
+// admit starts a session on c, or closes it. V is nil if it does not count among MaxSessions.
+func (h *Handler) admit(ctx context.Context, c session.Conn, r *http.Request, v *pendingConn) (*Guest, error) {
 	refuse := func(why *session.Refused) (*Guest, error) {
 		session.Refuse(ctx, c, why)
 		return nil, why
@@ -158,13 +162,13 @@ func (h *Handler) admit(ctx context.Context, c session.Conn, r *http.Request, v 
 	case !h.allows(r):
 		return refuse(&session.Refused{Reason: session.WrongOrigin, Detail: "the page is from " + r.Header.Get("Origin")})
 	}
-	h.lobby.greeted(v)
+	h.pendingConns.greeted(v)
 	l := &login{handler: h, request: r.Clone(context.Background()), byToken: hello.Token != ""}
 	l.request.Body, l.request.GetBody = http.NoBody, nil
 	host := h.host()
 	revocations := host.revocationCount()
 	principal, claims, why := l.ask(ctx, hello.Token)
-	if errors.Is(ctx.Err(), context.Canceled) { // It has given way. That is no reason to log in again.
+	if errors.Is(ctx.Err(), context.Canceled) { // It was evicted. That is no reason to log in again.
 		return nil, errors.Join(ctx.Err(), c.Close())
 	}
 	if why != nil {
@@ -173,18 +177,18 @@ func (h *Handler) admit(ctx context.Context, c session.Conn, r *http.Request, v 
 	if host == nil {
 		return refuse(errUnavailable)
 	}
-	a := arrival{principal: principal, claims: claims, config: h.config, seen: hello.Seen, revocations: revocations}
+	a := checkedLogin{principal: principal, claims: claims, config: h.config, seen: hello.Seen, revocations: revocations}
 	if v != nil {
-		a.seats = &h.seats
+		a.sessionLimiter = &h.sessionLimiter
 	}
 	g, err := host.serve(ctx, c, a)
 	if err == nil {
-		l.watch(g)
+		l.reconfirmPeriodically(g)
 	}
 	return g, err
 }
 
-// allows says whether the page that makes a request may. Programs other than browsers name no origin.
+// allows says whether the request's origin may connect. Programs other than browsers name no origin, and pass.
 func (h *Handler) allows(r *http.Request) bool {
 	origin := strings.ToLower(r.Header.Get("Origin"))
 	if origin == "" {
@@ -202,15 +206,15 @@ func (h *Handler) allows(r *http.Request) bool {
 	return false
 }
 
-// login is what says who a guest is.
+// login keeps the request with which a guest has connected, so that the function who can be asked again.
 type login struct {
 	handler *Handler
 	request *http.Request
-	byToken bool
+	byToken bool // the hello had a token
 	shared  bool // the guest serves other requests too, each with a login of its own
 }
 
-// ask asks the application.
+// ask asks the function who about the request, with the token as its bearer token if there is one.
 func (l *login) ask(ctx context.Context, token string) (principal string, claims *wire.Claims, why *session.Refused) {
 	r := l.request.Clone(ctx)
 	if token != "" {
@@ -255,8 +259,8 @@ func unanswered(err error) bool {
 		(errors.Is(err, wire.ErrNotExecuted) || errors.Is(err, wire.ErrUnknown) || errors.Is(err, context.DeadlineExceeded))
 }
 
-// watch asks again at each interval, until the session ends.
-func (l *login) watch(g *Guest) {
+// reconfirmPeriodically checks the login at each Guest.Every, and closes the session if the check fails.
+func (l *login) reconfirmPeriodically(g *Guest) {
 	life := g.Session.Context()
 	var stop atomic.Pointer[func() bool]
 	timer := time.AfterFunc(g.Every, func() {
@@ -268,14 +272,14 @@ func (l *login) watch(g *Guest) {
 			g.refused.Store(why != nil && why.Reason == session.Denied)
 			g.Session.Close(err)
 		} else if life.Err() == nil {
-			l.watch(g)
+			l.reconfirmPeriodically(g)
 		}
 	})
 	stop.Store(new(context.AfterFunc(life, func() { timer.Stop() })))
 }
 
-// confirm says why the guest is no longer who it was. A guest with a token is asked for its present one, so a login
-// that was renewed keeps its session.
+// confirm returns an error if the guest's login is no longer valid. A guest with a token is asked for its present one, so a
+// login that was renewed keeps its session.
 func (l *login) confirm(g *Guest) error {
 	ctx, cancel := context.WithTimeout(g.Session.Context(), greetingTime)
 	defer cancel()
@@ -289,11 +293,12 @@ func (l *login) confirm(g *Guest) error {
 			return &session.Refused{Reason: session.Denied, Detail: "the token is too long"}
 		}
 	}
-	return l.still(ctx, g, string(token))
+	return l.reconfirm(ctx, g, string(token))
 }
 
-// still says why the login is no longer that of a guest. Otherwise the guest has its present claims.
-func (l *login) still(ctx context.Context, g *Guest, token string) error {
+// reconfirm asks the function who again, and updates the guest's claims. It returns an error unless the principal is still
+// the same.
+func (l *login) reconfirm(ctx context.Context, g *Guest, token string) error {
 	principal, claims, why := l.ask(ctx, token)
 	switch {
 	case why != nil:

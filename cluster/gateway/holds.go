@@ -19,10 +19,18 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
+// This file keeps the variables of devices up to date. A device fetches a variable with a digest of its copy. The silo asks
+// the hook, has a replica say what the copy lacks, and sends that (serve). From then on the replica sends the silo each
+// novelty, the new part of a delta. The silo adds it to the backlog of each device that holds the variable (queue), and one
+// goroutine for each device sends the backlog (flush). A device that lags is told that the variable is stale, and fetches it
+// again.
+//
+// "The lock" is Holds.mu, here and in the other holds*.go files.
+
 const (
 	// maxHeld bounds the variables that one device holds.
 	maxHeld = device.MaxHeld
-	// maxBacklog bounds the bytes of novelties that wait for one device. It is told to fetch the variables of further ones.
+	// maxBacklog bounds the bytes of novelties that wait for one device. Beyond it, variables become stale.
 	maxBacklog = 256 << 10
 	// maxLarge is how many large variables are compared and sent at a time. Each takes its size in memory.
 	maxLarge = 16
@@ -63,52 +71,52 @@ type HoldsConfig struct {
 // Holds is the Part that sends devices the variables that they hold, and hands their changes in. It keeps no state of a
 // variable, and nothing of a device that is away.
 type Holds struct {
-	config    HoldsConfig
-	interests *variables.Interests
-	large     chan struct{} // a token for each large variable that is being sent
-	presences presences
-	cuts      cuts
+	config        HoldsConfig
+	interests     *variables.Interests
+	large         chan struct{} // a token for each large variable that is being sent
+	presenceCache presenceCache
+	cuts          cuts
 
-	mu        sync.Mutex // guards the holders too; taken before the lock of interests
-	of        holdsByVariable
-	holders   map[*holder]struct{}
-	followers variables.Prefixes[map[*follower]struct{}]
+	mu           sync.Mutex      // guards the holders too; taken before the lock of interests
+	of           holdsByVariable // the allowed holds of all devices
+	holders      map[*holder]struct{}
+	heldPrefixes variables.Prefixes[map[*heldPrefix]struct{}]
 }
 
-// holder is one device.
+// holder is the silo's state for one connected device. Holds.mu guards its fields, unless they say otherwise.
 type holder struct {
 	holds *Holds
 	guest *Guest
 	timer *time.Timer // asks for authorization again
-	large sync.Mutex  // held while it has a token
+	large sync.Mutex  // held while the device is sent a large variable, so that it gets one at a time
 
 	held      keymap.Map[wire.ID, *hold]
 	over      error // why the last variable that was asked for is not held; nil if it is
 	detached  bool
-	fetches   int // under way
-	handing   bool
-	notAsked  wire.ID            // the first variable that the last hand-in had no time for; only the hand-in under way uses it
-	slow      map[wire.ID]*aside // the variables for which Authorize has run out of time; likewise
-	postponed postponed          // likewise
-	backlog   device.Message
-	bytes     int
-	flushing  bool
-	flushed   []device.Mark         // of stores, in the last flush that had any; only the flush under way uses it
-	records   map[wire.ID][]wire.ID // the variables that the records of processes name
+	fetches   int                          // under way
+	handing   bool                         // a hand-in is under way
+	notAsked  wire.ID                      // the first variable that the last hand-in had no time for; only the hand-in under way uses it
+	slow      map[wire.ID]*backgroundCheck // the variables for which Authorize has run out of time; only the hand-in uses it
+	postponed postponed                    // only the hand-in uses it
+	backlog   device.Message               // what the next flush sends
+	bytes     int                          // of the deltas in backlog
+	flushing  bool                         // a goroutine runs flush
+	flushed   []device.Mark                // the marks of silos' variables that were sent last; only flush uses it
+	records   map[wire.ID][]wire.ID        // the variables that the records of processes name
 
 	// See holds_cut.go.
-	grouped    device.Kinds // that it was told
-	unnamed    map[*follower]*newKeys
-	awaitFlush []chan struct{}
+	grouped    device.Kinds             // the grouped kinds that the device was told last
+	unnamed    map[*heldPrefix]*newKeys // the keys to name before the next cut
+	awaitFlush []chan struct{}          // closed when the next flush has been sent
 
-	follows map[wire.ID]*follower // by prefix
-	listing bool                  // a goroutine serves them
+	follows map[wire.ID]*heldPrefix // by prefix
+	listing bool                    // a goroutine runs listRounds
 
 	leftOut  map[wire.ID]error // why the hand-in under way takes no more changes of a variable; only it uses this
-	admitted uint              // counts the calls of admit; likewise
+	admitted uint              // counts the calls of admit; only the hand-in uses it
 
-	awaitsBulletin atomic.Bool // the device has friends, and is to hear of the next revocation
-	stops          stops       // nil, unless the holder only stands for the author of what a friend hands in
+	awaitsBulletin   atomic.Bool      // the device has friends, and is to hear of the next revocation
+	stoppedSequences stoppedSequences // nil, unless the holder only stands for the author of what a friend hands in
 }
 
 // NewHolds returns the part. Close ends it.
@@ -129,8 +137,8 @@ func (h *Holds) Close() {
 // Attach implements Part.
 func (h *Holds) Attach(g *Guest) (detach func()) {
 	d := &holder{holds: h, guest: g}
-	g.Session.HandleNotify(session.ServiceSync, d.hear)
-	g.Session.Handle(session.ServicePast, h.present)
+	g.Session.HandleNotify(session.ServiceSync, d.handleMessage)
+	g.Session.Handle(session.ServicePast, h.servePast)
 	if h.config.Friends != nil {
 		g.Session.Handle(session.ServiceFriends, d.serveFriends)
 	}
@@ -154,10 +162,11 @@ func (h *Holds) Attach(g *Guest) (detach func()) {
 	}
 }
 
-var errEager = errors.New("the device asks for more at a time than the protocol allows")
+var errOverLimit = errors.New("the device asks for more at a time than the protocol allows")
 
-// hear takes a message of the device.
-func (d *holder) hear(b []byte) error {
+// handleMessage takes a message of the device, on the session's reader. Fetches and hand-ins get goroutines of their own. An
+// error ends the session.
+func (d *holder) handleMessage(b []byte) error {
 	m, err := device.DecodeOfDevice(b)
 	if err == nil {
 		err = d.judgeAgain(m.Past) // the next message waits for it
@@ -181,7 +190,7 @@ func (d *holder) hear(b []byte) error {
 	}
 	if f := m.Fetch; f != nil {
 		if d.fetches++; d.fetches > device.MaxFetches {
-			return errEager
+			return errOverLimit
 		}
 		release, err := d.guest.Session.Hold(len(b))
 		if err != nil {
@@ -201,7 +210,7 @@ func (d *holder) hear(b []byte) error {
 	}
 	if h := m.HandIn; h != nil {
 		if d.handing {
-			return errEager
+			return errOverLimit
 		}
 		release, err := d.guest.Session.Hold(len(b))
 		if err != nil {
@@ -213,15 +222,15 @@ func (d *holder) hear(b []byte) error {
 	return nil
 }
 
-// want notes that a fetch asks for a variable, unless the device holds too many. It returns the same id, in the strings
-// that the silo keeps already. The caller holds the lock.
+// want makes or renews the hold of a variable that a fetch asks for, unless the device holds too many. It returns an equal
+// id that shares its strings with those that the silo keeps already, to save memory. The caller holds the lock.
 func (d *holder) want(id wire.ID, fetch uint64) wire.ID {
 	one := d.held.Get(id)
 	if one == nil {
 		if d.held.Len() >= maxHeld || variables.CheckID(id) != nil {
 			return id
 		}
-		if d.over = d.guest.share.take(quota.Held); d.over != nil {
+		if d.over = d.guest.sessionQuota.take(quota.Held); d.over != nil {
 			return id
 		}
 		if other := d.holds.of.first.Get(id); other != nil {
@@ -236,7 +245,7 @@ func (d *holder) want(id wire.ID, fetch uint64) wire.ID {
 	return one.id
 }
 
-// allowed says whether the device holds a variable, and may. The caller holds the lock.
+// allowed says whether the device holds a variable, and the hook has allowed that. The caller holds the lock.
 func (d *holder) allowed(id wire.ID) bool {
 	one := d.held.Get(id)
 	return one != nil && one.allowed
@@ -259,13 +268,14 @@ func (d *holder) release(id wire.ID) {
 		h.of.remove(d.held.Get(id))
 	}
 	if d.held.Get(id) != nil {
-		d.guest.share.give(quota.Held)
+		d.guest.sessionQuota.give(quota.Held)
 	}
 	d.held.Delete(id)
 	delete(d.records, id)
 	h.dropUnheld(id)
 }
 
+// dropUnheld ends the silo's interest in a variable if no device holds it. The caller holds the lock.
 func (h *Holds) dropUnheld(id wire.ID) {
 	if h.of.first.Get(id) == nil {
 		h.interests.Drop(id)
@@ -330,6 +340,8 @@ func (d *holder) serve(f *device.Fetch) {
 	d.send(session.Bulk, answer)
 }
 
+// serveOne calls send with the pieces that the device lacks of one variable. Verdict is what the hook has said of the
+// variable.
 func (d *holder) serveOne(f *device.Fetch, w device.Want, verdict error, summary *variables.Summary, send func(piece []byte)) error {
 	ctx, h, id := d.guest.Session.Context(), d.holds, w.Variable
 	err := d.allow(id, f.Number, verdict)
@@ -353,7 +365,7 @@ func (d *holder) serveOne(f *device.Fetch, w device.Want, verdict error, summary
 	if errors.Is(err, variables.ErrLarge) {
 		d.large.Lock()
 		defer d.large.Unlock()
-		defer d.guest.share.large(ctx)()
+		defer d.guest.sessionQuota.large(ctx)()
 		select {
 		case h.large <- struct{}{}:
 			defer func() { <-h.large }()
@@ -363,7 +375,7 @@ func (d *holder) serveOne(f *device.Fetch, w device.Want, verdict error, summary
 		c.Large = true
 		pieces, err = h.interests.Lacks(ctx, c)
 		defer d.demandProgress()()
-	} else if err == nil { // The tokens bound the large ones.
+	} else if err == nil { // Small ones count as memory. The tokens of Holds.large bound the large ones.
 		size := 0
 		for _, piece := range pieces {
 			size += len(piece)
@@ -408,7 +420,8 @@ func (d *holder) allow(id wire.ID, fetch uint64, verdict error) error {
 	return verdict
 }
 
-// queue queues a novelty for all who hold the variable. Without one, they are told to fetch it. The caller holds the lock.
+// queue adds a novelty to the backlog of each device that holds the variable. With a nil novelty, or a full backlog, the
+// device is told to fetch the variable instead. The caller holds the lock.
 func (h *Holds) queue(id wire.ID, novelty []byte) {
 	for one := h.of.first.Get(id); one != nil; one = one.next {
 		d := one.holder
@@ -434,6 +447,7 @@ func (d *holder) flushSoon() {
 	}
 }
 
+// flush sends the backlog until it is empty. Each message has the cut of the moment at which its deltas were taken.
 func (d *holder) flush() {
 	for {
 		d.holds.mu.Lock()

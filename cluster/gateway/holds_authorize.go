@@ -14,13 +14,20 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// This file asks AuthorizeRead whether a device may hold a variable: at each fetch, for each key that is named under a
+// prefix, and again at each Guest.Every (askAgain). Hooks are called without Holds.mu. A refusal makes the device delete its
+// copy. A hook that is undecided only makes the device fetch again.
+//
+// A record is the built-in variable in which a dataflow process notes what it has written. It names other variables, so it
+// needs their rights.
+
 // refuses says whether an error of authorization is final. A hook that could not decide says so by wire.ErrNotExecuted, or by
 // the error of a context: nothing on a device is given up because of that.
 func refuses(err error) bool {
 	return errors.Is(err, wire.ErrDenied) && !errors.Is(err, wire.ErrNotExecuted) && !errors.Is(err, context.Canceled) && !errors.Is(err, context.DeadlineExceeded)
 }
 
-// reasonOf is the text of an error for a device, which adds itself that it is a refusal.
+// reasonOf returns the text of an error without the suffix of wire.ErrDenied. The device adds that itself.
 func reasonOf(err error) string { return strings.TrimSuffix(err.Error(), ": "+wire.ErrDenied.Error()) }
 
 const (
@@ -30,8 +37,9 @@ const (
 	hookPause = 100 * time.Millisecond
 )
 
-// askEach asks whether the device may hold each variable, and returns when the last hook has. It asks one after
-// the other, but passes a slow hook: that must not hold up the revocation of other variables. A hook that panics has no verdict.
+// askEach asks whether the device may hold each variable, and returns when all hooks have returned. It asks in order, but
+// goes on to the next variable after hookPause: a slow hook must not hold up the revocation of other variables. So verdict
+// may be called from several goroutines. It is not called for a hook that panics.
 func (d *holder) askEach(ids []wire.ID, verdict func(i int, err error)) {
 	ctx := d.guest.Session.Context()
 	var asks sync.WaitGroup
@@ -79,7 +87,7 @@ func undecided(ctx context.Context, err error) error {
 func (d *holder) mayHold(ctx context.Context, id wire.ID) error {
 	kinds := d.holds.config.Kinds
 	if kinds[id.Kind()].Variable() == nil {
-		return d.holds.lacking(id.Kind())
+		return d.holds.unknownKind(id.Kind())
 	}
 	if id.Kind() != record.Name {
 		return d.mayRead(ctx, id)
@@ -103,7 +111,8 @@ func (d *holder) mayHold(ctx context.Context, id wire.ID) error {
 	return nil
 }
 
-// maySee asks whether the device may see a delta of a variable that it may hold.
+// maySee asks whether the device may see a delta of a variable that it may hold. Only a record needs that, because its delta
+// may name further variables.
 func (d *holder) maySee(ctx context.Context, id wire.ID, delta []byte) error {
 	if id.Kind() != record.Name || d.guest.AuthorizeRead == nil {
 		return nil
@@ -125,7 +134,8 @@ func (d *holder) maySee(ctx context.Context, id wire.ID, delta []byte) error {
 	return err
 }
 
-// askAgain asks for all that the device holds, and has it delete what is refused now.
+// askAgain authorizes all that the device holds once more, on the goroutine of holder.timer. The device deletes what is
+// refused now.
 func (d *holder) askAgain() {
 	h := d.holds
 	h.mu.Lock()

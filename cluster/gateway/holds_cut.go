@@ -15,18 +15,20 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// Replicas apply a group variable by variable, and each at its own time. But every silo has the ledger. So from the first group of
-// a cluster on, devices get the ledger's deltas from there, entry by entry, and each flush ends at a device.Cut.
+// This file makes sure that a device never shows a part of a group. Replicas apply a group variable by variable, each at its
+// own time, so their novelties alone would show parts. But every silo has a replica of the ledger. So from the cluster's
+// first group on, the silo feeds devices the ledger's deltas itself, entry by entry. Each flush ends with a cut
+// (device.Cut): the position up to which the device was sent all groups whole.
 //
-// A replica may be ahead of the ledger here. What it sends of a grouped kind therefore waits until that has caught up. The rest of
-// any group in it is queued by then.
+// A variable's replica may be ahead of this silo's ledger. If groups change that kind of variable, its novelty therefore
+// waits until the ledger has caught up (check). The rest of any group in the novelty is queued by then.
 
 const (
 	// cutTime is how long catching up may take. Devices ask again after that.
 	cutTime = 2 * time.Second
-	// maxUnchecked bounds the bytes of the novelties that wait for it. Devices are told to fetch the variables of further ones.
+	// maxUnchecked bounds the bytes of the novelties that wait for the ledger. Beyond it, their variables become stale.
 	maxUnchecked = 8 << 20
-	// maxFed is of how many deltas the silo remembers that devices have them from the ledger.
+	// maxFed bounds cuts.fed.
 	maxFed = 1 << 14
 )
 
@@ -41,18 +43,18 @@ type CutsConfig struct {
 	Applied func(ctx context.Context, position uint64) error
 }
 
-// cuts is how far the holders have the ledger.
+// cuts says how much of the ledger is queued for the devices.
 type cuts struct {
 	life      context.Context
 	stop      func()
-	announced sync.Map // kinds
+	announced sync.Map // the kinds for which Announce has succeeded
 
-	stepsMu sync.Mutex // the ledger takes it, and must not wait for the holders
-	steps   []commit.Fed
+	entriesMu sync.Mutex   // the ledger takes it, and must not wait for the holders
+	entries   []commit.Fed // applied by the ledger, and not queued yet
 
 	// Holds.mu guards the rest.
 	at  device.Cut
-	pos uint64          // of the last step. A hold that begins needs a replica that has come so far
+	pos uint64          // of the last entry that is queued. A new hold needs a replica that has come so far
 	fed map[uint64]bool // fingerprints of the last deltas, which replicas will send again
 
 	unchecked      []commit.Delta // novelties that wait for the ledger
@@ -63,16 +65,17 @@ type cuts struct {
 // followLedger begins the feed. cuts.stop ends it.
 func (h *Holds) followLedger() {
 	life, cancel := context.WithCancel(context.Background())
-	unfollow := h.config.Cuts.Feed(h.stepped)
+	unfollow := h.config.Cuts.Feed(h.ledgerApplied)
 	h.cuts.life, h.cuts.stop = life, func() { unfollow(); cancel() }
 }
 
-// stepped takes an entry of the ledger.
-func (h *Holds) stepped(s commit.Fed) {
+// ledgerApplied is called by the ledger for an entry that it has applied. It must not wait for Holds.mu, so a goroutine does
+// the rest.
+func (h *Holds) ledgerApplied(s commit.Fed) {
 	c := &h.cuts
-	c.stepsMu.Lock()
-	defer c.stepsMu.Unlock()
-	if c.steps = append(c.steps, s); len(c.steps) == 1 {
+	c.entriesMu.Lock()
+	defer c.entriesMu.Unlock()
+	if c.entries = append(c.entries, s); len(c.entries) == 1 {
 		go h.cutNow()
 	}
 }
@@ -88,13 +91,13 @@ func (h *Holds) cutNow() (grouped device.Kinds, pos uint64) {
 // feed is cutNow for a caller that holds the lock.
 func (h *Holds) feed() {
 	c := &h.cuts
-	c.stepsMu.Lock()
-	steps := c.steps
-	c.steps = nil
-	c.stepsMu.Unlock()
-	for _, s := range steps {
+	c.entriesMu.Lock()
+	entries := c.entries
+	c.entries = nil
+	c.entriesMu.Unlock()
+	for _, s := range entries {
 		if c.at, c.pos = (device.Cut{Position: s.Group, Grouped: device.Kinds(s.Record)}), s.Pos; s.Gap {
-			h.missedSteps()
+			h.missedEntries()
 		}
 		for _, d := range s.Deltas {
 			h.feedOne(d)
@@ -102,6 +105,8 @@ func (h *Holds) feed() {
 	}
 }
 
+// feedOne queues a delta of the ledger for the devices that hold its variable. Devices that hold only its prefix get the
+// key's name. The caller holds the lock.
 func (h *Holds) feedOne(delta commit.Delta) {
 	c, id := &h.cuts, delta.Variable
 	if len(delta.Bytes) == 0 { // it is deleted, which its replica tells
@@ -114,8 +119,8 @@ func (h *Holds) feedOne(delta commit.Delta) {
 		c.fed[fingerprint(id, delta.Bytes)] = true
 		h.queue(id, delta.Bytes)
 	}
-	for followers := range h.followers.Of(id) {
-		for f := range followers {
+	for heldPrefixes := range h.heldPrefixes.Of(id) {
+		for f := range heldPrefixes {
 			if !f.holder.allowed(id) {
 				f.nameAtFlush(id.Key())
 			}
@@ -129,13 +134,14 @@ func fingerprint(id wire.ID, delta []byte) uint64 {
 	return maphash.Comparable(fingerprints, id) ^ maphash.Bytes(fingerprints, delta)
 }
 
-// wasFed says whether all who hold a variable have a novelty from the ledger.
+// wasFed says whether the same delta was queued from the ledger already, so that a replica's copy of it can be dropped.
 func (c *cuts) wasFed(id wire.ID, novelty []byte) bool {
 	return len(c.fed) > 0 && c.fed[fingerprint(id, novelty)]
 }
 
-// missedSteps has all devices ask again for all that they hold.
-func (h *Holds) missedSteps() {
+// missedEntries has all devices ask again for all that they hold, after a gap in the ledger's feed. The caller holds the
+// lock.
+func (h *Holds) missedEntries() {
 	for one := range h.of.first.Values() {
 		h.queue(one.id, nil)
 	}
@@ -146,7 +152,7 @@ func (h *Holds) missedSteps() {
 	}
 }
 
-// changed takes a novelty of a replica. Without one, all who hold the variable are told to fetch it.
+// changed takes a novelty from a replica. If the novelty is nil, all devices that hold the variable are told to fetch it.
 func (h *Holds) changed(id wire.ID, novelty []byte) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -201,7 +207,7 @@ func (h *Holds) catchUp(ctx context.Context) error {
 	return nil
 }
 
-// announce has all silos know the kinds of a group before any of them can hear of it.
+// announce has all silos note the kinds of a group as grouped, before the group goes to the ledger.
 func (h *Holds) announce(ctx context.Context, group []commit.Change) error {
 	ctx, cancel := context.WithTimeout(ctx, handInTime)
 	defer cancel()
@@ -232,8 +238,9 @@ func (d *holder) sendCut() {
 	}
 }
 
-// completeGroups sends the rest of all groups that replicas have shown of some variables or prefixes so far. It returns those for
-// which that has failed, and why.
+// completeGroups is called after replicas have answered about some variables or prefixes. An answer may have had a part of a
+// group. So it waits for the ledger, and sends the device the rest with a cut. It returns the ids for which that has failed,
+// and why.
 func (d *holder) completeGroups(ids ...wire.ID) ([]wire.ID, error) {
 	grouped, _ := d.holds.cutNow()
 	if ids = slices.DeleteFunc(ids, func(id wire.ID) bool { return !grouped.Has(id) }); len(ids) == 0 {
@@ -261,7 +268,8 @@ func (d *holder) completeAnswer(handed *commit.Handed) error {
 	return nil
 }
 
-// nextCut returns that of the backlog; nil in a cluster without groups. The caller holds the lock.
+// nextCut returns the cut that ends the backlog; nil in a cluster without groups. It leaves out the grouped kinds if the
+// device knows them. The caller holds the lock.
 func (d *holder) nextCut() *device.Cut {
 	cut := d.holds.cuts.at
 	switch cut.Grouped {
@@ -281,11 +289,11 @@ type newKeys struct {
 	missed bool // there may be more
 }
 
-// newKeys has a flush follow. The caller holds the lock.
-func (f *follower) newKeys() *newKeys {
+// newKeys returns the prefix's entry in holder.unnamed, and schedules a flush. The caller holds the lock.
+func (f *heldPrefix) newKeys() *newKeys {
 	d := f.holder
 	if d.unnamed == nil {
-		d.unnamed = map[*follower]*newKeys{}
+		d.unnamed = map[*heldPrefix]*newKeys{}
 	}
 	if d.unnamed[f] == nil {
 		d.unnamed[f] = &newKeys{keys: map[string]struct{}{}}
@@ -294,7 +302,7 @@ func (f *follower) newKeys() *newKeys {
 	return d.unnamed[f]
 }
 
-func (f *follower) nameAtFlush(key string) {
+func (f *heldPrefix) nameAtFlush(key string) {
 	if n := f.newKeys(); len(n.keys) < device.MaxChanges {
 		n.keys[key] = struct{}{}
 	} else {
@@ -303,7 +311,7 @@ func (f *follower) nameAtFlush(key string) {
 }
 
 // nameNew names keys before their cut is sent. If it cannot, the device has to list the prefix again before it moves to that cut.
-func (f *follower) nameNew(n *newKeys) {
+func (f *heldPrefix) nameNew(n *newKeys) {
 	d := f.holder
 	if n.missed || f.name(d.guest.Session.Context(), slices.Sorted(maps.Keys(n.keys))) != nil {
 		d.send(session.Changes, &device.Message{Listed: &device.Listed{Prefix: f.Prefix, Number: f.Number, Again: true}})

@@ -9,8 +9,8 @@ import (
 type hold struct {
 	id      wire.ID
 	holder  *holder
-	fetch   uint64 // that has asked last
-	allowed bool   // it is in Holds.of
+	fetch   uint64 // the number of the last fetch that has asked for it
+	allowed bool   // the hook has allowed it, and it is in Holds.of
 	stale   bool   // the device is told that it has missed something
 	doubted bool   // there was a recheck since the hook was last asked
 

@@ -15,6 +15,11 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// A device may hold a range: all keys of a family that begin with a prefix. The silo sends only the names of keys, and the
+// device fetches each like any variable (holds.go). The silo first lists all keys of the prefix. After that it names each
+// key that changes, if the device may read it and does not hold it yet. Whenever names may have been missed, it lists the
+// prefix anew. One goroutine for each device does this work (listRounds). "The lock" is Holds.mu.
+
 const (
 	// maxNamed is how many changed keys wait for one prefix of one device. After that the prefix is listed anew.
 	maxNamed = 256
@@ -25,36 +30,36 @@ const (
 	leastRetry, mostRetry = time.Second, 16 * time.Second
 )
 
-// follower is a prefix that a device holds. The silo names the keys that the device may read and has not asked for. It keeps no
+// heldPrefix is a prefix that a device holds. The silo names the keys that the device may read and has not asked for. It keeps no
 // list of them. Holds.mu guards the fields that change.
-type follower struct {
+type heldPrefix struct {
 	device.Follow
 	holder *holder
 
-	allowed bool // it is in Holds.followers, and counts as a reader
-	stale   bool // it is to be listed
-	named   map[string]struct{}
+	allowed bool                // it is in Holds.followers, and counts as a reader
+	stale   bool                // it is to be listed
+	named   map[string]struct{} // changed keys that the device has not been told yet
 	retry   *time.Timer
 	pause   time.Duration
 }
 
-// follow begins or ends one. The caller holds the lock.
+// follow begins to hold a prefix, or ends that if asked.Number is 0. The caller holds the lock.
 func (d *holder) follow(asked device.Follow) error {
 	if d.unfollow(asked.Prefix); asked.Number == 0 {
 		return nil
 	}
 	if len(d.follows) >= device.MaxPrefixes || len(asked.Prefix.Key()) > device.MaxPrefix {
-		return errEager
+		return errOverLimit
 	}
 	if d.follows == nil {
-		d.follows = map[wire.ID]*follower{}
+		d.follows = map[wire.ID]*heldPrefix{}
 	}
-	d.follows[asked.Prefix] = &follower{Follow: asked, holder: d}
+	d.follows[asked.Prefix] = &heldPrefix{Follow: asked, holder: d}
 	d.follows[asked.Prefix].relist()
 	return nil
 }
 
-// unfollow ends one. The caller holds the lock.
+// unfollow ends the hold of a prefix. The caller holds the lock.
 func (d *holder) unfollow(prefix wire.ID) {
 	if f := d.follows[prefix]; f != nil {
 		if f.suspend(); f.retry != nil {
@@ -64,10 +69,10 @@ func (d *holder) unfollow(prefix wire.ID) {
 	}
 }
 
-func (f *follower) ended() bool { return f.holder.follows[f.Prefix] != f }
+func (f *heldPrefix) ended() bool { return f.holder.follows[f.Prefix] != f }
 
-// resume has changed keys named.
-func (f *follower) resume() error {
+// resume adds f to Holds.heldPrefixes, so that it hears of changed keys. That counts against Quota.Readers.
+func (f *heldPrefix) resume() error {
 	h := f.holder.holds
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -77,35 +82,35 @@ func (f *follower) resume() error {
 	case f.allowed:
 		return nil
 	}
-	if err := f.holder.guest.share.take(quota.Readers); err != nil {
+	if err := f.holder.guest.sessionQuota.take(quota.Readers); err != nil {
 		return err
 	}
-	if h.followers.Get(f.Prefix) == nil {
-		h.followers.Put(f.Prefix, map[*follower]struct{}{})
+	if h.heldPrefixes.Get(f.Prefix) == nil {
+		h.heldPrefixes.Put(f.Prefix, map[*heldPrefix]struct{}{})
 	}
-	f.allowed, h.followers.Get(f.Prefix)[f] = true, struct{}{}
+	f.allowed, h.heldPrefixes.Get(f.Prefix)[f] = true, struct{}{}
 	return nil
 }
 
 // suspend undoes resume. The caller holds the lock.
-func (f *follower) suspend() {
+func (f *heldPrefix) suspend() {
 	h := f.holder.holds
 	if f.allowed {
-		f.holder.guest.share.give(quota.Readers)
+		f.holder.guest.sessionQuota.give(quota.Readers)
 	}
 	f.allowed, f.named = false, nil
-	if delete(h.followers.Get(f.Prefix), f); len(h.followers.Get(f.Prefix)) == 0 {
-		h.followers.Delete(f.Prefix)
+	if delete(h.heldPrefixes.Get(f.Prefix), f); len(h.heldPrefixes.Get(f.Prefix)) == 0 {
+		h.heldPrefixes.Delete(f.Prefix)
 		h.interests.DropPrefix(f.Prefix)
 	}
 }
 
-// named takes a variable that has changed under a prefix.
+// named is called when a replica reports that a variable under a held prefix has changed.
 func (h *Holds) named(id wire.ID) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	for followers := range h.followers.Of(id) {
-		for f := range followers {
+	for heldPrefixes := range h.heldPrefixes.Of(id) {
+		for f := range heldPrefixes {
 			switch {
 			case f.stale || f.holder.allowed(id):
 			case len(f.named) >= maxNamed:
@@ -121,7 +126,7 @@ func (h *Holds) named(id wire.ID) {
 	}
 }
 
-// missed has all prefixes listed anew.
+// missed is called when reports of replicas may have been lost. It has all prefixes listed anew.
 func (h *Holds) missed() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -132,7 +137,7 @@ func (h *Holds) missed() {
 
 // The callers of the next four hold the lock.
 
-func (f *follower) relist() {
+func (f *heldPrefix) relist() {
 	f.stale, f.named = true, nil
 	f.holder.listSoon()
 }
@@ -164,7 +169,7 @@ func (d *holder) listRounds() {
 	ctx := d.guest.Session.Context()
 	for ctx.Err() == nil {
 		d.holds.mu.Lock()
-		due := slices.DeleteFunc(slices.Collect(maps.Values(d.follows)), func(f *follower) bool { return !f.stale && len(f.named) == 0 })
+		due := slices.DeleteFunc(slices.Collect(maps.Values(d.follows)), func(f *heldPrefix) bool { return !f.stale && len(f.named) == 0 })
 		d.listing = len(due) > 0
 		if d.holds.mu.Unlock(); len(due) == 0 {
 			return
@@ -176,7 +181,8 @@ func (d *holder) listRounds() {
 	}
 }
 
-func (f *follower) serve(ctx context.Context) {
+// serve does one round for a prefix. It names all keys if the prefix is stale, and otherwise those that have changed.
+func (f *heldPrefix) serve(ctx context.Context) {
 	d, h := f.holder, f.holder.holds
 	h.mu.Lock()
 	whole, keys := f.stale, slices.Sorted(maps.Keys(f.named))
@@ -211,7 +217,7 @@ func (f *follower) serve(ctx context.Context) {
 }
 
 // retryLater has the prefix listed anew after a pause. The caller holds the lock.
-func (f *follower) retryLater() {
+func (f *heldPrefix) retryLater() {
 	if f.retry != nil {
 		return
 	}
@@ -226,12 +232,12 @@ func (f *follower) retryLater() {
 
 // list returns the keys of the prefix, if the device may hold it. The right to read each key is not enough: an application may rely
 // on keys that cannot be guessed.
-func (f *follower) list(ctx context.Context) ([]string, error) {
+func (f *heldPrefix) list(ctx context.Context) ([]string, error) {
 	d, kind := f.holder, f.Prefix.Kind()
 	k := d.holds.config.Kinds[kind].Variable()
 	switch {
 	case k == nil:
-		return nil, d.holds.lacking(kind)
+		return nil, d.holds.unknownKind(kind)
 	case !k.Family || kind == record.Name:
 		return nil, wire.Denied(f.Prefix, errors.New("it is no family of the application"))
 	}
@@ -252,12 +258,13 @@ func (f *follower) list(ctx context.Context) ([]string, error) {
 	if errors.Is(err, wire.ErrTooLarge) {
 		found = maxHeld
 	}
-	d.guest.share.worked(ctx, ticketWork+found*chunkWork)
+	d.guest.sessionQuota.worked(ctx, ticketWork+found*chunkWork)
 	return keys, err
 }
 
-// name tells the device those of some keys that it may read and does not get yet. The error is that of a hook that has not decided.
-func (f *follower) name(ctx context.Context, keys []string) (unsure error) {
+// name sends the device each of the keys that it may read and does not hold yet. It returns an error if a hook has not
+// decided.
+func (f *heldPrefix) name(ctx context.Context, keys []string) (unsure error) {
 	d := f.holder
 	for part := range slices.Chunk(keys, device.MaxListed) {
 		var ids []wire.ID
@@ -270,7 +277,7 @@ func (f *follower) name(ctx context.Context, keys []string) (unsure error) {
 		d.holds.mu.Unlock()
 		verdicts := slices.Repeat([]error{errNotAsked}, len(ids))
 		d.askEach(ids, func(i int, err error) { verdicts[i] = err })
-		d.guest.share.worked(ctx, len(ids)*chunkWork)
+		d.guest.sessionQuota.worked(ctx, len(ids)*chunkWork)
 		listed := &device.Listed{Prefix: f.Prefix, Number: f.Number}
 		for i, err := range verdicts {
 			if err == nil {
@@ -290,7 +297,7 @@ func (f *follower) name(ctx context.Context, keys []string) (unsure error) {
 var errUndecidedKey = errors.New("authorization has not decided about one of its keys")
 
 // worked counts work that no request has paid for, and waits for the principal's next turn.
-func (s *share) worked(ctx context.Context, work int) {
+func (s *sessionQuota) worked(ctx context.Context, work int) {
 	if s != nil && work > 0 {
 		s.await(ctx, s.account.Work(int64(work), time.Now()))
 	}

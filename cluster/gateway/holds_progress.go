@@ -5,7 +5,8 @@ import (
 	"time"
 )
 
-// A device that has a token for a large variable must take leastProgress bytes in each progressTime, which is about 17 kbit/s.
+// The silo sends only maxLarge large variables at a time. So a device that is sent one must take leastProgress bytes in each
+// progressTime, which is about 17 kbit/s.
 const (
 	progressTime  = time.Minute
 	leastProgress = 128 << 10

@@ -27,13 +27,13 @@ func TestEagerDeviceIsRejected(t *testing.T) {
 		message device.Message
 		err     error
 	}{
-		"too many fetches": {&holder{fetches: device.MaxFetches}, device.Message{Fetch: &device.Fetch{Number: 1, Wants: wants[:1]}}, errEager},
+		"too many fetches": {&holder{fetches: device.MaxFetches}, device.Message{Fetch: &device.Fetch{Number: 1, Wants: wants[:1]}}, errOverLimit},
 		"too many wants":   {&holder{}, device.Message{Fetch: &device.Fetch{Number: 1, Wants: wants}}, wire.ErrDecode},
-		"a second hand-in": {&holder{handing: true}, device.Message{HandIn: &commit.HandIn{Device: 1, Changes: changes[:1]}}, errEager},
+		"a second hand-in": {&holder{handing: true}, device.Message{HandIn: &commit.HandIn{Device: 1, Changes: changes[:1]}}, errOverLimit},
 		"too many changes": {&holder{}, device.Message{HandIn: &commit.HandIn{Device: 1, Changes: changes}}, wire.ErrDecode},
 	} {
 		c.holder.holds = &Holds{}
-		require.ErrorIs(t, c.holder.hear(c.message.Append(nil)), c.err, name)
+		require.ErrorIs(t, c.holder.handleMessage(c.message.Append(nil)), c.err, name)
 	}
 }
 

@@ -16,7 +16,11 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// Host holds the sessions of one run of a silo. Set its fields before the first use. Its methods may be called from
+// The Host is where all Handlers and Receptions of a silo meet. serve takes a connection whose login is checked, counts it
+// against the quotas, sends the welcome, lets each Part register its handlers, and starts the session. A silo that stops
+// calls Drain and then Close. revoke.go has the methods that end sessions and rights.
+
+// Host holds the sessions of one incarnation of a silo. Set its fields before the first use. Its methods may be called from
 // any goroutine.
 type Host struct {
 	// Cluster is the cluster's id, and MaxMessage the silo's Config.MaxMessage.
@@ -43,7 +47,7 @@ type Host struct {
 	closed    bool
 	guests    map[*Guest]struct{}
 	revoked   revocations
-	rechecked written // the variables and views of recent rechecks
+	rechecked recentVariables // the variables and views of recent rechecks
 	attached  sync.WaitGroup
 	closing   sync.Once
 }
@@ -56,43 +60,43 @@ const defaultEvery = 5 * time.Minute
 // Serve welcomes a node that has said hello on c, and starts its session. It closes c if it fails. Every is
 // Guest.Every; zero means five minutes.
 func (h *Host) Serve(ctx context.Context, c session.Conn, principal string, every time.Duration) (*Guest, error) {
-	return h.serve(ctx, c, arrival{principal: principal, config: Config{Every: every}, revocations: h.revocationCount()})
+	return h.serve(ctx, c, checkedLogin{principal: principal, config: Config{Every: every}, revocations: h.revocationCount()})
 }
 
-// arrival is a node whose login is checked.
-type arrival struct {
-	principal   string
-	claims      *wire.Claims
-	config      Config
-	seen        string // of its hello
-	revocations uint64 // how many there were before the check
-	seats       *seats
+// checkedLogin is what the host needs to admit a node whose login has been checked.
+type checkedLogin struct {
+	principal      string
+	claims         *wire.Claims
+	config         Config
+	seen           string // session.Hello.Seen
+	revocations    uint64 // Host.revocationCount before the check
+	sessionLimiter *sessionLimiter
 }
 
-func (h *Host) serve(ctx context.Context, c session.Conn, a arrival) (_ *Guest, err error) {
+func (h *Host) serve(ctx context.Context, c session.Conn, a checkedLogin) (_ *Guest, err error) {
 	principal, every := a.principal, a.config.Every
 	if every <= 0 {
 		every = defaultEvery
 	}
 	limits := session.Config{MaxMessage: max(16<<20, 2*h.MaxMessage), Panicked: h.panicked, Shown: h.Errors.Error}
-	share, over := h.Quotas.open(ctx, principal)
+	sessionQuota, over := h.Quotas.open(ctx, principal)
 	if over != nil {
 		session.RefuseOverQuota(ctx, c, over)
 		return nil, over
-	} else if share != nil {
-		limits.Meter, limits.Budget = share, share
+	} else if sessionQuota != nil {
+		limits.Meter, limits.Budget = sessionQuota, sessionQuota
 	}
 	s := session.New(c, limits)
-	context.AfterFunc(s.Context(), share.close)
+	context.AfterFunc(s.Context(), sessionQuota.close)
 	defer func() {
 		if err != nil {
 			s.Close(err)
 		}
 	}()
-	g := &Guest{Principal: principal, Session: s, share: share, Every: every, Authorize: h.Authorize, AuthorizeRead: h.AuthorizeRead}
+	g := &Guest{Principal: principal, Session: s, sessionQuota: sessionQuota, Every: every, Authorize: h.Authorize, AuthorizeRead: h.AuthorizeRead}
 	g.noBlocks, g.blockTime, g.errors = a.config.NoBlocks, a.config.BlockTime, h.Errors
 	g.claims.Store(a.claims)
-	if full := a.seats.take(g); full != nil { // After its quota, so that what is refused or paced takes no seat.
+	if full := a.sessionLimiter.take(g); full != nil { // After its quota, so that what is refused or paced evicts nobody.
 		session.Refuse(ctx, c, full)
 		return nil, full
 	}
@@ -107,7 +111,7 @@ func (h *Host) serve(ctx context.Context, c session.Conn, a arrival) (_ *Guest, 
 		session.Refuse(ctx, c, why)
 		return nil, why
 	}
-	if !h.add(g, a.revocations) { // Before the welcome, so that a silo which stops tells all who have one why.
+	if !h.add(g, a.revocations) { // Before the welcome, so that a silo that stops tells every welcomed node why.
 		session.Refuse(ctx, c, errUnavailable)
 		return nil, errUnavailable
 	}
@@ -133,6 +137,7 @@ func (h *Host) serve(ctx context.Context, c session.Conn, a arrival) (_ *Guest, 
 	return g, nil
 }
 
+// add lists a guest. It returns false if the host is closed, or the principal was revoked while its login was checked.
 func (h *Host) add(g *Guest, revocations uint64) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -35,8 +35,8 @@ func TestPlainPageIsNotOfASecureOrigin(t *testing.T) {
 
 func TestTheConnectionThatHasWaitedLongestGivesWay(t *testing.T) {
 	t.Parallel()
-	l, ended := lobby{room: 4}, ""
-	enter := func(name, addr string) *visitor { return l.enter(addr, func() { ended += name }) }
+	l, ended := pendingConns{capacity: 4}, ""
+	enter := func(name, addr string) *pendingConn { return l.enter(addr, func() { ended += name }) }
 	a := enter("a", "192.0.2.1:1")
 	enter("b", "192.0.2.2:1")
 	enter("c", "192.0.2.2:2")

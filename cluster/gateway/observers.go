@@ -12,6 +12,11 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// Grains cannot reach a client that has no listening port. So for each observer of such a client, the silo registers a
+// proxy: an observer of its own that forwards each call over the session. The client passes the proxy's reference to grains.
+// Proxies outlive their session by absenceTime, and the client's next session takes them over by showing their key. Package
+// remote has the client's side.
+
 const (
 	// maxObservers bounds the observers of one guest.
 	maxObservers = 1024
@@ -21,28 +26,29 @@ const (
 	maxKey = 64
 )
 
-// deputies are observers of this silo that pass their calls on to those of guests. The zero value is ready.
-type deputies struct {
+// observerProxies has the proxies of all clients of a silo. The zero value is ready.
+type observerProxies struct {
 	mu     sync.Mutex
-	claims map[claim]*group
-	of     map[*Guest]*group
+	byKey  map[resumeKey]*proxySet
+	of     map[*Guest]*proxySet
 	closed bool
 }
 
-// claim is what a later session must show to get the deputies of an earlier one.
-type claim struct{ principal, key string }
+// resumeKey is what a later session must show to get the proxies of an earlier one. The client chooses the key.
+type resumeKey struct{ principal, key string }
 
-// group is the deputies of one client.
-type group struct {
-	claim
-	stops  map[uint64]func() // by the client's numbers
+// proxySet is the proxies of one client. observerProxies.mu guards it.
+type proxySet struct {
+	resumeKey
+	stops  map[uint64]func() // ends each proxy, by the client's number of its observer
 	guest  *Guest
-	next   chan struct{} // closed when another guest has the group
+	next   chan struct{} // closed when another guest takes the set over
 	expiry *time.Timer   // runs while the guest's session is over
 }
 
+// observer is the handler of ServiceObservers.
 func (c *client) observer(_ context.Context, r *protocol.Request) (reply protocol.Reply) {
-	d, who := &c.deputies, claim{c.guest.Principal, r.Key}
+	d, who := &c.observerProxies, resumeKey{c.guest.Principal, r.Key}
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.closed || c.guest.Session.Context().Err() != nil { // It may have been detached already.
@@ -57,7 +63,7 @@ func (c *client) observer(_ context.Context, r *protocol.Request) (reply protoco
 			delete(g.stops, r.Observer)
 		}
 	case protocol.Resume:
-		if earlier := d.claims[who]; earlier == nil || g != nil && g != earlier {
+		if earlier := d.byKey[who]; earlier == nil || g != nil && g != earlier {
 			reply.Status = protocol.Gone
 		} else {
 			d.give(earlier, c.guest)
@@ -68,18 +74,18 @@ func (c *client) observer(_ context.Context, r *protocol.Request) (reply protoco
 	return reply
 }
 
-// observe makes a deputy. The caller holds mu.
-func (d *deputies) observe(host wire.ObserverHost, guest *Guest, who claim, number uint64) (ref wire.ObserverRef, err error) {
+// observe makes a proxy. The caller holds mu.
+func (d *observerProxies) observe(host wire.ObserverHost, guest *Guest, who resumeKey, number uint64) (ref wire.ObserverRef, err error) {
 	g := d.of[guest]
 	if g == nil {
-		if len(who.key) > maxKey || d.claims[who] != nil {
+		if len(who.key) > maxKey || d.byKey[who] != nil {
 			return ref, fmt.Errorf("the key of the observers is too long, or taken: %w", wire.ErrNotExecuted)
 		}
-		if d.claims == nil {
-			d.claims, d.of = map[claim]*group{}, map[*Guest]*group{}
+		if d.byKey == nil {
+			d.byKey, d.of = map[resumeKey]*proxySet{}, map[*Guest]*proxySet{}
 		}
-		g = &group{claim: who, stops: map[uint64]func(){}, guest: guest, next: make(chan struct{})}
-		d.claims[who], d.of[guest] = g, g
+		g = &proxySet{resumeKey: who, stops: map[uint64]func(){}, guest: guest, next: make(chan struct{})}
+		d.byKey[who], d.of[guest] = g, g
 	}
 	switch {
 	case g.stops[number] != nil:
@@ -87,27 +93,28 @@ func (d *deputies) observe(host wire.ObserverHost, guest *Guest, who claim, numb
 	case len(g.stops) >= maxObservers:
 		return ref, fmt.Errorf("the client has %d observers. Stop some: %w", maxObservers, wire.ErrOverloaded)
 	}
-	if err := guest.share.take(quota.Readers); err != nil {
+	if err := guest.sessionQuota.take(quota.Readers); err != nil {
 		return ref, err
 	}
 	ref, stop, err := host.Observe(func(ctx context.Context, t wire.Told) error {
-		d.pass(ctx, g, &protocol.Request{Observer: number, Body: t.Append(nil)})
+		d.forward(ctx, g, &protocol.Request{Observer: number, Body: t.Append(nil)})
 		return nil
 	})
-	share := guest.share
+	sessionQuota := guest.sessionQuota
 	if err != nil {
-		share.give(quota.Readers)
+		sessionQuota.give(quota.Readers)
 		return ref, err
 	}
 	g.stops[number] = sync.OnceFunc(func() {
 		stop()
-		share.give(quota.Readers)
+		sessionQuota.give(quota.Readers)
 	})
 	return ref, nil
 }
 
-// pass sends a call to the guest that has the group. While there is none, it waits, and further calls queue behind it.
-func (d *deputies) pass(ctx context.Context, g *group, r *protocol.Request) {
+// forward sends a call to the guest that has the set. If its session has ended, forward waits for the next, and further
+// calls queue behind it.
+func (d *observerProxies) forward(ctx context.Context, g *proxySet, r *protocol.Request) {
 	for {
 		d.mu.Lock()
 		guest, next := g.guest, g.next
@@ -123,8 +130,8 @@ func (d *deputies) pass(ctx context.Context, g *group, r *protocol.Request) {
 	}
 }
 
-// give hands a group to a guest. The caller holds mu.
-func (d *deputies) give(g *group, guest *Guest) {
+// give moves a set to a guest, and closes the earlier session. The caller holds mu.
+func (d *observerProxies) give(g *proxySet, guest *Guest) {
 	if g.guest == guest {
 		return
 	}
@@ -137,8 +144,8 @@ func (d *deputies) give(g *group, guest *Guest) {
 	g.guest, g.next, g.expiry, d.of[guest] = guest, make(chan struct{}), nil, g
 }
 
-// leave notes that a guest's session has ended.
-func (d *deputies) leave(guest *Guest) {
+// leave notes that a guest's session has ended. Its proxies end after absenceTime, unless another session takes them.
+func (d *observerProxies) leave(guest *Guest) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	g := d.of[guest]
@@ -155,24 +162,24 @@ func (d *deputies) leave(guest *Guest) {
 	})
 }
 
-// end ends the deputies of a group. The caller holds mu.
-func (d *deputies) end(g *group) {
+// end ends the proxies of a set. The caller holds mu.
+func (d *observerProxies) end(g *proxySet) {
 	if g.expiry != nil {
 		g.expiry.Stop()
 	}
 	for _, stop := range g.stops {
 		stop()
 	}
-	if d.claims[g.claim] == g {
-		delete(d.claims, g.claim)
+	if d.byKey[g.resumeKey] == g {
+		delete(d.byKey, g.resumeKey)
 	}
 }
 
-// revoke ends the deputies of a principal whose sessions have ended.
-func (d *deputies) revoke(principal string) {
+// revoke ends the proxies of a principal whose sessions have ended.
+func (d *observerProxies) revoke(principal string) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	for who, g := range d.claims {
+	for who, g := range d.byKey {
 		if who.principal == principal {
 			delete(d.of, g.guest)
 			d.end(g)
@@ -180,11 +187,11 @@ func (d *deputies) revoke(principal string) {
 	}
 }
 
-func (d *deputies) close() {
+func (d *observerProxies) close() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.closed = true
-	for _, g := range d.claims {
+	for _, g := range d.byKey {
 		d.end(g)
 	}
 }

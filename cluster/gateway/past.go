@@ -13,12 +13,18 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// A cluster can go back in time, for instance when it is restored from a backup. A device that has seen the lost changes
+// must not go on as if nothing had happened. So messages to a device have marks (device.Mark), which name states of the
+// ledger and of the silos' variables. The device shows its marks, its past, in each hello. The silo's verdict says whether
+// the cluster still has all of that. "Store" here means the variables in one silo's data directory.
+
 // judgeTime is how long a verdict may take. It requires a majority if the silo's replica of the ledger is behind the device.
 const judgeTime = 5 * time.Second
 
 var errWentBack = errors.New("a peer of this device has seen changes that the cluster has lost")
 
-// welcome answers what a device has said of its past in its hello. Earlier releases say nothing.
+// welcome returns session.Welcome.Past: the verdict on the marks in a device's hello, and the ledger's present mark. Devices
+// of earlier releases send no marks, and get nothing.
 func (h *Holds) welcome(ctx context.Context, g *Guest, hello string) (string, error) {
 	if hello == "" || h.config.Judge == nil {
 		return "", nil
@@ -33,8 +39,8 @@ func (h *Holds) welcome(ctx context.Context, g *Guest, hello string) (string, er
 	return string((&device.Past{Marks: []device.Mark{mark}, Verdict: verdict, Can: device.Can}).Append(nil)), err
 }
 
-// present tells a client how far the cluster has come. It shows these marks in its next hello.
-func (h *Holds) present(context.Context, []byte) ([]byte, error) {
+// servePast is the handler of ServicePast. It returns the cluster's present marks, which the client shows in its next hello.
+func (h *Holds) servePast(context.Context, []byte) ([]byte, error) {
 	if h.config.Mark == nil {
 		return nil, nil
 	}
@@ -46,7 +52,7 @@ func MarkOf(p variables.Progress) device.Mark {
 	return device.Mark{Era: p.Run, Position: p.Position, Store: p.Store}
 }
 
-// judge returns the verdict on some marks. A store that has met no cluster gets none.
+// judge returns the verdict on some marks. It is 0 for a device that has met no cluster.
 func (h *Holds) judge(ctx context.Context, past *device.Past) (device.Verdict, error) {
 	if past.Cluster == "" || len(past.Marks) == 0 || h.config.Judge == nil {
 		return 0, nil
@@ -60,7 +66,8 @@ func (h *Holds) judge(ctx context.Context, past *device.Past) (device.Verdict, e
 	return verdict, nil
 }
 
-// judgeAgain says why a session must end whose device has more marks now. The next hello gets the verdict.
+// judgeAgain checks marks that a device has got from a peer during its session. An error ends the session, and the next
+// hello gets the verdict.
 func (d *holder) judgeAgain(past *device.Past) error {
 	if past == nil {
 		return nil

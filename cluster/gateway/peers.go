@@ -16,6 +16,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// Tickets are derived from the cluster's key, the principal, its epoch and the day, so every silo issues the same ones and
+// stores none. A new epoch ends all tickets of a principal. The silo remembers which sessions have asked for a ticket, to
+// tell them when it has ended (renew). peers_signal.go passes the signals on.
+
 // Peers is the [Part] by which the devices of one principal find and trust each other. It gives tickets, and passes on
 // signals. A guest without a principal gets neither: all such guests would be peers.
 type Peers struct {
@@ -31,13 +35,13 @@ type Peers struct {
 	// Relay passes a message to [Peers.Relayed] of all other silos, at most once and in order. It must not wait.
 	Relay func([]byte)
 
-	mu      sync.Mutex
-	seekers map[string][]*seeker // by principal
-	// bearers are the guests that have asked for a ticket, by principal, and whether each can be told to ask again.
-	bearers map[string]map[*Guest]bool
-	life    context.Context // of the calls of Refused; nil before the first
-	end     context.CancelFunc
-	ending  sync.WaitGroup
+	mu             sync.Mutex
+	signalSessions map[string][]*signalSession // by principal
+	// ticketHolders are the guests that have asked for a ticket, by principal, and whether each can be told to ask again.
+	ticketHolders map[string]map[*Guest]bool
+	life          context.Context // of the calls of Refused; nil before the first
+	end           context.CancelFunc
+	ending        sync.WaitGroup
 }
 
 var errAnonymous = fmt.Errorf("a session without a principal has no peers. Log in: %w", wire.ErrDenied)
@@ -48,7 +52,7 @@ func (p *Peers) Attach(g *Guest) (detach func()) {
 		if g.Principal == "" {
 			return nil, errAnonymous
 		}
-		p.addBearer(g, len(listens) > 0) // Before the epoch is read, so that it hears of the next.
+		p.addTicketHolder(g, len(listens) > 0) // Before the epoch is read, so that the guest hears of the next.
 		key, err := p.keyOf(ctx, g.Principal)
 		if err != nil {
 			return nil, fmt.Errorf("the cluster's key for peers: %w", err)
@@ -58,11 +62,11 @@ func (p *Peers) Attach(g *Guest) (detach func()) {
 	if g.Principal == "" {
 		return nil
 	}
-	s := &seeker{guest: g}
+	s := &signalSession{guest: g}
 	g.Session.HandleNotify(session.ServiceSignal, func(b []byte) error { return p.signalled(s, b) })
 	return func() {
 		p.leave(s)
-		p.dropBearer(g)
+		p.dropTicketHolder(g)
 	}
 }
 
@@ -76,31 +80,31 @@ func (p *Peers) keyOf(ctx context.Context, principal string) ([]byte, error) {
 	return slices.Concat(key, epoch), err
 }
 
-func (p *Peers) addBearer(g *Guest, listens bool) {
+func (p *Peers) addTicketHolder(g *Guest, listens bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if g.Session.Context().Err() != nil { // It may have been detached already.
 		return
 	}
-	if p.bearers == nil {
-		p.bearers = map[string]map[*Guest]bool{}
+	if p.ticketHolders == nil {
+		p.ticketHolders = map[string]map[*Guest]bool{}
 	}
-	if p.bearers[g.Principal] == nil {
-		p.bearers[g.Principal] = map[*Guest]bool{}
+	if p.ticketHolders[g.Principal] == nil {
+		p.ticketHolders[g.Principal] = map[*Guest]bool{}
 	}
-	p.bearers[g.Principal][g] = listens
+	p.ticketHolders[g.Principal][g] = listens
 }
 
-// dropBearer notes that a session has ended. If its login was refused, its ticket ends too.
-func (p *Peers) dropBearer(g *Guest) {
+// dropTicketHolder notes that a session has ended. If its login was refused, its ticket ends too.
+func (p *Peers) dropTicketHolder(g *Guest) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	all := p.bearers[g.Principal]
-	_, bears := all[g]
+	all := p.ticketHolders[g.Principal]
+	_, hasTicket := all[g]
 	if delete(all, g); len(all) == 0 {
-		delete(p.bearers, g.Principal)
+		delete(p.ticketHolders, g.Principal)
 	}
-	if !bears || !g.refused.Load() || p.Refused == nil {
+	if !hasTicket || !g.refused.Load() || p.Refused == nil {
 		return
 	}
 	if p.life == nil {
@@ -112,11 +116,12 @@ func (p *Peers) dropBearer(g *Guest) {
 
 var errNewTicket = errors.New("the ticket for peers has ended, and the next session brings another")
 
-// renew has the devices of a principal ask for a ticket. One of an earlier release does that only in a new session.
+// renew has the devices of a principal ask for a new ticket. A device of an earlier release asks only in a new session, so
+// its session is closed.
 func (p *Peers) renew(principal string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	for g, listens := range p.bearers[principal] {
+	for g, listens := range p.ticketHolders[principal] {
 		if s := g.Session; listens {
 			go func() { _ = s.Notify(s.Context(), session.ServiceTicket, session.Control, []byte{1}) }() // It ends with the session.
 		} else {

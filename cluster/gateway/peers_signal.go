@@ -9,17 +9,22 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/session/peering"
 )
 
+// Signals are the WebRTC offers, answers and candidates by which the devices of one principal connect to each other. The
+// silo passes each signal to the principal's other sessions here, and through Peers.Relay to all other silos. Delivery is at
+// most once. signalled runs on the session's reader, so it never waits: each receiver has a queue, and a goroutine while
+// that is not empty.
+
 // Signals beyond these limits are dropped. Nodes try again. One connection takes some ten signals each way.
 const (
-	signalBurst   = 256 // that a guest may send at once, and that may wait for one
-	signalsEvery  = 100 * time.Millisecond
-	seekersAtMost = 64 // of one principal on one silo
+	signalBurst       = 256 // that a guest may send at once, and that may wait for one
+	signalsEvery      = 100 * time.Millisecond
+	maxSignalSessions = 64 // of one principal on one silo
 )
 
-// A seeker is a guest that may look for peers. It hears signals from when it has sent one.
-type seeker struct {
+// signalSession is a guest that may look for peers. It gets signals only after it has sent one.
+type signalSession struct {
 	guest *Guest
-	spent time.Time // until when its signals have used up its rate; of the session's reader
+	spent time.Time // until when its signals have used up its rate; only the session's reader uses it
 
 	// Peers.mu guards these.
 	id      peering.NodeID // zero until its first signal
@@ -29,21 +34,21 @@ type seeker struct {
 }
 
 // signalled takes a guest's signal. An error ends its session.
-func (p *Peers) signalled(from *seeker, b []byte) error {
+func (p *Peers) signalled(from *signalSession, b []byte) error {
 	signal, err := peering.DecodeSignal(b)
 	if err != nil {
 		return err
 	}
 	if from.within(time.Now()) && p.join(from, signal.From) {
 		p.deliver(from.guest.Principal, signal, b)
-		// Also when the receiver seems to be here: that may be a session which it has given up.
+		// Relay also if the receiver has a session here: it may have given that one up, and be at another silo.
 		p.Relay(append(appendSized(nil, from.guest.Principal), b...))
 	}
 	return nil
 }
 
 // within counts a signal against the rate, and says whether it may pass.
-func (s *seeker) within(now time.Time) bool {
+func (s *signalSession) within(now time.Time) bool {
 	if s.spent.Before(now) {
 		s.spent = now
 	}
@@ -54,29 +59,29 @@ func (s *seeker) within(now time.Time) bool {
 	return true
 }
 
-// join lists a seeker at its first signal, and says whether it may send under that id.
-func (p *Peers) join(s *seeker, id peering.NodeID) bool {
+// join lists a session at its first signal, and says whether it may send under that id.
+func (p *Peers) join(s *signalSession, id peering.NodeID) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	principal := s.guest.Principal
-	if s.id == (peering.NodeID{}) && !s.left && len(p.seekers[principal]) < seekersAtMost {
-		if p.seekers == nil {
-			p.seekers = map[string][]*seeker{}
+	if s.id == (peering.NodeID{}) && !s.left && len(p.signalSessions[principal]) < maxSignalSessions {
+		if p.signalSessions == nil {
+			p.signalSessions = map[string][]*signalSession{}
 		}
-		s.id, p.seekers[principal] = id, append(p.seekers[principal], s)
+		s.id, p.signalSessions[principal] = id, append(p.signalSessions[principal], s)
 	}
 	return s.id == id
 }
 
-func (p *Peers) leave(s *seeker) {
+func (p *Peers) leave(s *signalSession) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	s.left, s.waiting = true, nil
 	principal := s.guest.Principal
-	if rest := slices.DeleteFunc(p.seekers[principal], func(o *seeker) bool { return o == s }); len(rest) > 0 {
-		p.seekers[principal] = rest
+	if rest := slices.DeleteFunc(p.signalSessions[principal], func(o *signalSession) bool { return o == s }); len(rest) > 0 {
+		p.signalSessions[principal] = rest
 	} else {
-		delete(p.seekers, principal)
+		delete(p.signalSessions, principal)
 	}
 }
 
@@ -96,7 +101,7 @@ func (p *Peers) Relayed(b []byte) {
 func (p *Peers) deliver(principal string, signal peering.Signal, encoded []byte) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	for _, s := range p.seekers[principal] {
+	for _, s := range p.signalSessions[principal] {
 		meant := signal.To == s.id || signal.To == peering.NodeID{} && signal.From != s.id
 		if !meant || len(s.waiting) == signalBurst {
 			continue
@@ -108,7 +113,7 @@ func (p *Peers) deliver(principal string, signal peering.Signal, encoded []byte)
 	}
 }
 
-func (p *Peers) forward(s *seeker) {
+func (p *Peers) forward(s *signalSession) {
 	for to := s.guest.Session; ; {
 		p.mu.Lock()
 		if len(s.waiting) == 0 {

@@ -98,7 +98,7 @@ func TestPeerSignalsStayWithTheirPrincipal(t *testing.T) {
 		far.Close(nil)
 		farBob.Close(nil)
 		synctest.Wait()
-		require.Empty(t, two.seekers)
+		require.Empty(t, two.signalSessions)
 		for _, garbage := range []string{"", "\xff", "\x09alice", "\x05alice short"} {
 			one.Relayed([]byte(garbage))
 		}
@@ -124,12 +124,12 @@ func TestPeerSignalsAreBounded(t *testing.T) {
 		require.ErrorContains(t, context.Cause(b.Context()), peering.ErrSignal.Error())
 		require.Empty(t, a.heard)
 
-		for i := range seekersAtMost + 5 {
+		for i := range maxSignalSessions + 5 {
 			newPeerGuest(t, one, "alice", byte(10+i)).say(a.id, "joins")
 		}
-		require.Len(t, a.heard, seekersAtMost-1)
+		require.Len(t, a.heard, maxSignalSessions-1)
 
-		stuck := &seeker{guest: &Guest{Principal: "carol"}, sending: true}
+		stuck := &signalSession{guest: &Guest{Principal: "carol"}, sending: true}
 		require.True(t, one.join(stuck, a.id))
 		for range 2 * signalBurst {
 			one.deliver("carol", peering.Signal{To: a.id}, nil)

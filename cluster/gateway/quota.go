@@ -11,6 +11,9 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
+// This file has the limits that applications set, and their defaults. Package quota does the counting, in one account for
+// each principal. quota_session.go charges a session's work to that account, and quota_handin.go the changes of a device.
+
 // Quota bounds what the sessions of one principal take of one silo. The zero value works.
 //
 // A positive field is a strict limit, and a negative one turns the limit off. With zero, the principal has the share that
@@ -116,6 +119,8 @@ func NewQuotas(c QuotasConfig) *Quotas {
 	return q
 }
 
+// spare returns how much of a resource all principals together may borrow beyond their shares. For Written it only says
+// whether they may borrow at all.
 func (q *Quotas) spare(r quota.Resource) int64 {
 	switch c := &q.config; r {
 	case quota.Calls, quota.Blocks: // What is borrowed at all silos may go to the grains of one.

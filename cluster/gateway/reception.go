@@ -11,30 +11,36 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/session"
 )
 
-// visitTime is how long at least the visitor of plain requests outlives the last of them.
-const visitTime = time.Minute
+// Package api asks a Reception for the Visitor that serves a request. A WebSocket gets a visitor of its own (Greet). A plain
+// request is any other HTTP request. Its login is checked each time, but all plain requests of one principal with equal
+// claims share one visitor (Visit), which counts as one session and ends when it is idle. Stay checks the login of a long
+// request again and again.
+
+// visitorIdleTime is how long at least the visitor of plain requests outlives the last of them.
+const visitorIdleTime = time.Minute
 
 // Reception turns the requests of Silo.API into visitors. It checks logins and origins as a [Handler] does. Its refusals
 // are a *session.Refused or a *wire.OverQuota.
 type Reception struct {
 	handler *Handler
 
-	mu     sync.Mutex
-	visits map[visitKey]*visit
+	mu             sync.Mutex
+	sharedVisitors map[visitorKey]*sharedVisitor
 }
 
-// visitKey tells visits apart. A principal may have tokens with different claims, and each request is judged by its own.
-type visitKey struct{ principal, claims string }
+// visitorKey says which requests share a visitor. A principal may have tokens with different claims, and each request is
+// authorized by its own.
+type visitorKey struct{ principal, claims string }
 
-// visit is the visitor that all plain requests of a principal with the same claims share.
-type visit struct {
+// sharedVisitor is the visitor that all plain requests of a principal with the same claims share.
+type sharedVisitor struct {
 	ready   chan struct{} // closed when one of the next two is set
 	visitor *Visitor
 	err     error
 
 	// Reception.mu guards these.
-	users int
-	used  bool // since the last look
+	users int  // requests under way
+	used  bool // a request has ended since expire has last looked
 }
 
 // NewReception is NewHandler for visitors. The error says which argument is wrong.
@@ -43,10 +49,10 @@ func NewReception(who func(*http.Request) (string, error), host func() *Host, lo
 		config.Every = defaultEvery
 	}
 	h := newHandler("Silo.API", who, host, logger, config)
-	return &Reception{handler: h, visits: map[visitKey]*visit{}}, h.broken
+	return &Reception{handler: h, sharedVisitors: map[visitorKey]*sharedVisitor{}}, h.broken
 }
 
-// Allows says whether the page that makes a request may.
+// Allows says whether the request's origin may call.
 func (d *Reception) Allows(r *http.Request) bool { return d.handler.allows(r) }
 
 // Shown returns what a caller may see of the text of an error.
@@ -55,7 +61,7 @@ func (d *Reception) Shown(text string) string { return d.handler.shown(text) }
 // Visit returns the visitor of a plain request, until done.
 func (d *Reception) Visit(r *http.Request) (_ *Visitor, done func(), _ error) {
 	host := d.handler.host()
-	a := arrival{config: d.handler.config, revocations: host.revocationCount()}
+	a := checkedLogin{config: d.handler.config, revocations: host.revocationCount()}
 	var why *session.Refused
 	if a.principal, a.claims, why = d.handler.identify(r); why != nil {
 		return nil, nil, why
@@ -63,7 +69,7 @@ func (d *Reception) Visit(r *http.Request) (_ *Visitor, done func(), _ error) {
 	if host == nil {
 		return nil, nil, errUnavailable
 	}
-	key := visitKey{a.principal, claimsKey(a.claims)}
+	key := visitorKey{a.principal, claimsKey(a.claims)}
 	v, first := d.join(key)
 	if first {
 		d.open(key, v, host, a)
@@ -83,24 +89,24 @@ func (d *Reception) Visit(r *http.Request) (_ *Visitor, done func(), _ error) {
 	return v.visitor, done, nil
 }
 
-func (h *Host) revokedSince(a arrival) bool {
+func (h *Host) revokedSince(a checkedLogin) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.revoked.last[a.principal] > a.revocations
 }
 
-func (d *Reception) join(key visitKey) (v *visit, first bool) {
+func (d *Reception) join(key visitorKey) (v *sharedVisitor, first bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if v = d.visits[key]; v == nil || v.isOver() {
-		v, first = &visit{ready: make(chan struct{}), err: errUnavailable}, true
-		d.visits[key] = v
+	if v = d.sharedVisitors[key]; v == nil || v.isOver() {
+		v, first = &sharedVisitor{ready: make(chan struct{}), err: errUnavailable}, true
+		d.sharedVisitors[key] = v
 	}
 	v.users++
 	return v, first
 }
 
-func (v *visit) isOver() bool {
+func (v *sharedVisitor) isOver() bool {
 	select {
 	case <-v.ready:
 		return v.err != nil || v.visitor.Context().Err() != nil
@@ -109,22 +115,22 @@ func (v *visit) isOver() bool {
 	}
 }
 
-func (d *Reception) open(key visitKey, v *visit, host *Host, a arrival) {
+func (d *Reception) open(key visitorKey, v *sharedVisitor, host *Host, a checkedLogin) {
 	defer func() { // Config.QuotaOf may panic.
 		close(v.ready)
 		go d.expire(key, v)
 	}()
-	v.visitor, v.err = host.visit(context.Background(), a)
+	v.visitor, v.err = host.newVisitor(context.Background(), a)
 }
 
-// expire forgets a visit when it is over or idle.
-func (d *Reception) expire(key visitKey, v *visit) {
+// expire closes and forgets a shared visitor when it has ended or is idle.
+func (d *Reception) expire(key visitorKey, v *sharedVisitor) {
 	for over := false; !over; {
-		over = v.err != nil || !backoff.Sleep(v.visitor.Context(), visitTime)
+		over = v.err != nil || !backoff.Sleep(v.visitor.Context(), visitorIdleTime)
 		d.mu.Lock()
 		over, v.used = over || v.users == 0 && !v.used, false
-		if over && d.visits[key] == v {
-			delete(d.visits, key)
+		if over && d.sharedVisitors[key] == v {
+			delete(d.sharedVisitors, key)
 		}
 		d.mu.Unlock()
 	}
@@ -138,15 +144,15 @@ func (d *Reception) Greet(r *http.Request, hello func(context.Context) (token st
 	h := d.handler
 	ctx, cancel := context.WithTimeout(context.Background(), greetingTime)
 	defer cancel()
-	waiting := h.lobby.enter(r.RemoteAddr, cancel)
-	defer h.lobby.leave(waiting)
+	waiting := h.pendingConns.enter(r.RemoteAddr, cancel)
+	defer h.pendingConns.leave(waiting)
 	token, err := hello(ctx)
 	if err != nil {
 		return nil, err
 	}
-	h.lobby.greeted(waiting)
+	h.pendingConns.greeted(waiting)
 	host := h.host()
-	a := arrival{config: h.config, revocations: host.revocationCount(), seats: &h.seats}
+	a := checkedLogin{config: h.config, revocations: host.revocationCount(), sessionLimiter: &h.sessionLimiter}
 	var why *session.Refused
 	if a.principal, a.claims, why = (&login{handler: h, request: r}).ask(ctx, token); why != nil {
 		return nil, why
@@ -154,7 +160,7 @@ func (d *Reception) Greet(r *http.Request, hello func(context.Context) (token st
 	if host == nil {
 		return nil, errUnavailable
 	}
-	return host.visit(ctx, a)
+	return host.newVisitor(ctx, a)
 }
 
 // Stay returns the context of a request that lasts. It ends with the request and the visitor, and when the login is no
@@ -172,7 +178,7 @@ func (d *Reception) Stay(r *http.Request, v *Visitor, token func(context.Context
 				return err
 			}
 		}
-		return l.still(asking, v.guest, present)
+		return l.reconfirm(asking, v.guest, present)
 	}
 	go func() {
 		defer unlink()

@@ -10,12 +10,18 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// The application takes rights away by Silo.Revoke and Silo.Recheck. Each silo then gets an order, and calls a method of
+// this file. EndSessions closes a principal's sessions. Recheck stops sending one variable or view until the hook has
+// allowed it again. Both must also catch a login or a hook whose check began before the order: see revocations, and
+// errDoubted.
+
 var errRevoked = errors.New("the application has revoked the sessions of this principal")
 
-// revocations are those that may have overtaken a login which is being checked. Host.mu guards them.
+// revocations numbers the calls of EndSessions. A login notes count before it is checked, and is not admitted if its
+// principal's entry is higher afterwards. Host.mu guards it.
 type revocations struct {
 	count uint64
-	last  map[string]uint64 // by principal, the count at its last one
+	last  map[string]uint64 // by principal, the count at its last revocation; only recent ones
 }
 
 // revocationCount is what a login notes before it is checked. The host may be nil.
@@ -33,7 +39,7 @@ func (h *Host) EndSessions(principal string) {
 	h.endSessions(principal)
 	for _, p := range h.Parts {
 		if c, ok := p.(*Clients); ok {
-			c.deputies.revoke(principal)
+			c.observerProxies.revoke(principal)
 		}
 	}
 }
@@ -74,8 +80,8 @@ func (h *Host) RenewTickets(principal string) {
 	}
 }
 
-// Recheck calls that method of each part that has it, for a variable and the views over it, or for a view. The part sends no
-// later change to a guest before the hook was asked again.
+// Recheck calls the method Recheck of each part that has one: for a variable and the views that are computed from it, or for
+// a view. The part sends no later change to a guest before the hook was asked again.
 func (h *Host) Recheck(id wire.ID) {
 	view, _ := wire.SplitGroup(id.Kind())
 	h.rechecked.addAll(wire.WrittenOf(id) | wire.WrittenOf(wire.NewID(view, "")))

@@ -16,8 +16,9 @@ import (
 	"github.com/martinelli-go/martinelli/txn"
 )
 
-// Each message that leaves for a session passes one of these functions. They find its errors, and package conceal decides.
-// Visitors get whole errors, and Silo.API passes its problems through Reception.Shown.
+// Errors may have details that a session must not see: the values of panics, the addresses of silos, the value of a counter.
+// Each message that leaves for a session passes one of these functions. They find the errors in the message, and package
+// conceal decides what to hide. Visitors get whole errors, and Silo.API passes those through Reception.Shown.
 
 // shown encodes the reply to a client.
 func (c *client) shown(ctx context.Context, service session.Service, r *protocol.Request, reply protocol.Reply) []byte {
@@ -47,7 +48,7 @@ func (c *client) shown(ctx context.Context, service session.Service, r *protocol
 	return conceal.Field(reply.Append(nil), errorField, show)
 }
 
-// replaced is an error in which errors.As finds another value of one type.
+// replaced wraps an error, and makes errors.As find the value by in place of the original of the same type.
 type replaced struct {
 	error
 	by error
@@ -55,7 +56,8 @@ type replaced struct {
 
 func (r replaced) Unwrap() []error { return []error{r.by, r.error} }
 
-// traitsOf returns those of the method that a request calls. The guest's word counts only if this build lacks the method.
+// traitsOf returns the traits of the method that a request calls. It believes the request only if this build lacks the
+// method.
 func (c *client) traitsOf(r *protocol.Request) wire.Traits {
 	if k := c.silo.Kinds[r.To.Kind()].Grain(); k != nil && k.Method(r.Method.Number) != nil {
 		return k.Method(r.Method.Number).Info().Traits
@@ -63,7 +65,7 @@ func (c *client) traitsOf(r *protocol.Request) wire.Traits {
 	return r.Method.Traits
 }
 
-// mayCount says whether a write has failed for want of rights, and the guest may read that counter.
+// mayCount says whether a write has failed because a bounded counter has too little, and the guest may read that counter.
 func (c *client) mayCount(ctx context.Context, r *protocol.Request, err error) bool {
 	return r.Op == protocol.Mutate && errors.As(err, new(*crdt.NoRights)) && c.guest.MayRead(ctx, wire.Reading{Variable: r.To}) == nil
 }

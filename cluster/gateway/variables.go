@@ -13,7 +13,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// variable serves an operation, a read or a list of keys. Replicas take the requests for this silo's, so everything is
+// This file serves a client's reads and writes of variables. It asks the hooks, and then uses the same engine as a client
+// with a listening port, which talks to the replicas. That engine's transport is the type replicas.
+
+// variable serves an operation, a read or a list of keys. Replicas trust requests that come from a silo, so everything is
 // authorized here.
 func (c *client) variable(ctx context.Context, r *protocol.Request) (reply protocol.Reply) {
 	how := wire.Consistency{Level: r.Level, Validated: r.Op == protocol.Validate}
@@ -47,10 +50,12 @@ func requiring(ctx context.Context, how wire.Consistency) context.Context {
 	return wire.WithConsistency(ctx, func(c *wire.Consistency) { *c = how })
 }
 
+// mutate serves a write. A write with an id (r.Once) may be repeated only at the replica that got its first try. So a first
+// request gets the list of replicas, and the client then names one in r.Only.
 func (c *client) mutate(ctx context.Context, r *protocol.Request, how wire.Consistency) (reply protocol.Reply) {
 	w := &weight{guest: c.guest, body: len(r.Body)}
 	defer w.release()
-	weighing := &lazily{weigh: func() error { return weighOperation(c.silo.Kinds[r.To.Kind()], r.Body, w.scale(c.silo.MaxMessage)) }}
+	weighing := &lazyWeighing{weigh: func() error { return weighOperation(c.silo.Kinds[r.To.Kind()], r.Body, w.scale(c.silo.MaxMessage)) }}
 	asked := &wire.Asked{Op: r.Body, Weigh: weighing.result}
 	if in := link.BranchOf(wire.BlockOf(ctx)); in != nil {
 		asked.Before = in.Changes
@@ -66,13 +71,13 @@ func (c *client) mutate(ctx context.Context, r *protocol.Request, how wire.Consi
 		return protocol.Reply{Error: c.engine.Mutate(requiring(ctx, how), r.To, r.Body)}
 	}
 	how.Once = &wire.Once{ID: r.Once, Silo: r.Silo}
-	choice := &choice{only: view.SiloID(r.Only)}
+	replicaChoice := &replicaChoice{only: view.SiloID(r.Only)}
 	if r.Silo == "" {
-		ctx = context.WithValue(ctx, choiceKey{}, choice)
+		ctx = context.WithValue(ctx, choiceKey{}, replicaChoice)
 	}
 	reply.Error = c.engine.Mutate(requiring(ctx, how), r.To, r.Body)
-	if reply.Silo = how.Once.Silo; r.Only == "" && len(choice.others) > 0 {
-		reply.Status, reply.Texts = protocol.Choose, choice.others
+	if reply.Silo = how.Once.Silo; r.Only == "" && len(replicaChoice.others) > 0 {
+		reply.Status, reply.Texts = protocol.Choose, replicaChoice.others
 	}
 	return reply
 }
@@ -107,10 +112,10 @@ func (c *client) read(ctx context.Context, r *protocol.Request, how wire.Consist
 	return reply
 }
 
-// choice limits the first try of a write with an id to the replica that the guest has named; see protocol.Request.Only.
-type choice struct {
+// replicaChoice limits the first try of a write with an id to the replica that the guest has named; see protocol.Request.Only.
+type replicaChoice struct {
 	only   view.SiloID
-	others []string // that would have been asked, in their order
+	others []string // the other replicas that the engine has tried to ask, in order
 }
 
 type choiceKey struct{}
@@ -124,11 +129,11 @@ type replicas struct {
 }
 
 func (t replicas) Request(ctx context.Context, to view.SiloID, payload []byte) ([]byte, error) {
-	if c, _ := ctx.Value(choiceKey{}).(*choice); c != nil && to != c.only {
+	if c, _ := ctx.Value(choiceKey{}).(*replicaChoice); c != nil && to != c.only {
 		c.others = append(c.others, string(to))
 		return nil, errNotChosen
 	}
-	return inRoom(ctx, payload, t.silo.MaxMessage, func() ([]byte, error) {
+	return withReservation(ctx, payload, t.silo.MaxMessage, func() ([]byte, error) {
 		if to == t.silo.Self {
 			return t.silo.ServeVariables(ctx, payload)
 		}

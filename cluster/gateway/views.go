@@ -18,6 +18,11 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// A client or a device keeps a copy of a view by the requests of package exchange: it opens the view, compares its copy or
+// fetches a snapshot, and then listens for changes. This file authorizes and dispatches those requests, each on its own
+// goroutine, and counts the users of the silo's shared copies (views_shared.go). views_subscription.go sends the changes. A
+// group here is the rows of one key of a view.
+
 // viewLinger is for how long a silo keeps the encoded copy of a view after its last guest. So a guest that comes and goes cannot
 // make the silo encode the view all the time.
 const viewLinger = 5 * time.Second
@@ -89,7 +94,7 @@ func (p *Views) Copies() int {
 	return len(p.shared)
 }
 
-// acquire returns the copy of a view, until ctx ends.
+// acquire returns the shared copy of a view, and starts one if there is none. The caller counts as a user until ctx ends.
 func (p *Views) acquire(ctx context.Context, key viewKey) (*sharedView, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -147,7 +152,7 @@ func (p *Views) Recheck(id wire.ID) {
 	}
 }
 
-// rechecked returns what the next Recheck of a copy closes.
+// rechecked returns a channel that the next Recheck of the copy closes.
 func (p *Views) rechecked(v *sharedView) <-chan struct{} {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -288,7 +293,7 @@ func (g *viewGuest) open(ctx context.Context, m *exchange.Message) (*exchange.Me
 	if s == nil {
 		return &exchange.Message{Behind: true}, err
 	}
-	if g.part.rechecks.Load() != rechecks { // the hook's answer may be from before it
+	if g.part.rechecks.Load() != rechecks { // the hook may have answered before that recheck
 		g.leave(s)
 		return &exchange.Message{Behind: true}, nil
 	}
@@ -299,7 +304,7 @@ func (g *viewGuest) open(ctx context.Context, m *exchange.Message) (*exchange.Me
 		answer = &exchange.Message{Behind: true}
 	}
 	if gone, ok := errors.AsType[*wire.BuildError](err); ok && !m.Builds && m.Fingerprint != 0 {
-		return &exchange.Message{Failure: gone.Operator()}, nil // after an error it would go on showing its copy
+		return &exchange.Message{Failure: gone.Operator()}, nil // after an error, an older release would go on showing its copy
 	}
 	return answer, g.part.unserved(m.View, err)
 }
@@ -315,12 +320,12 @@ func (g *viewGuest) subscribe(view viewKey, id uint64) (_ *viewSubscription, err
 	} else if len(g.subscriptions) >= maxFollowed {
 		return nil, fmt.Errorf("a session follows %d views and groups at most. Release some: %w", maxFollowed, wire.ErrTooLarge)
 	}
-	if err := g.share.take(quota.Readers); err != nil {
+	if err := g.sessionQuota.take(quota.Readers); err != nil {
 		return nil, err
 	}
 	s := &viewSubscription{guest: g, id: id, allowed: make(chan struct{}, 1)}
 	s.life, s.end = context.WithCancel(g.life)
-	context.AfterFunc(s.life, func() { g.share.give(quota.Readers) })
+	context.AfterFunc(s.life, func() { g.sessionQuota.give(quota.Readers) })
 	if s.view, err = g.part.acquire(s.life, view); err != nil {
 		s.end()
 		return nil, err

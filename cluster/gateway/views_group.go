@@ -8,13 +8,14 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// The copy of a group is fed by the copy of its whole view. So a change of the view is encoded once, and costs only the groups
+// A group here is the rows of one key of a view. A guest may follow just one group, which then has a sharedView of its own.
+// The sharedView of the whole view feeds it. So a change of the view is encoded once, and costs work only for the groups
 // that it touches. The whole view's lock is taken before that of a group.
 
 // viewGroups is what a whole view knows of its groups, by their encoded keys.
 type viewGroups struct {
-	members  map[string]map[string]struct{}
-	followed map[string]*sharedView
+	members  map[string]map[string]struct{} // the encoded elements of every group
+	followed map[string]*sharedView         // the copies of the groups that guests follow
 }
 
 // put adds or removes an element, and returns its key.
@@ -50,7 +51,8 @@ func (v *sharedView) runGroup(ctx context.Context, whole *sharedView, key string
 	}
 }
 
-// feed gives a group its elements, and from then on its changes. While v has none to give, it returns when to try again.
+// feed gives a group's copy its elements, and registers it for later changes. If the whole view v is not ready, feed only
+// passes on its failure, and returns a channel that is closed when it is time to try again.
 func (v *sharedView) feed(key string, group *sharedView) (again <-chan struct{}, err error) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -88,9 +90,9 @@ func (v *sharedView) release(key string, group *sharedView) {
 	}
 }
 
-// share passes a change on to the groups that it touches, or to all. The others do not learn that anything has happened. The
-// caller holds mu.
-func (v *sharedView) share(items []flow.Weighted[string], reset, toAll bool) {
+// applyToGroups passes a change on to the followed groups that it touches, or to all if toAll is set. The other groups do
+// not learn that anything has happened. The caller holds mu.
+func (v *sharedView) applyToGroups(items []flow.Weighted[string], reset, toAll bool) {
 	touched := map[string][]flow.Weighted[string]{}
 	if toAll {
 		for key := range v.groups.followed {

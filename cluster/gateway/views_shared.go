@@ -15,6 +15,12 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// For each view that guests follow, the silo keeps one copy with encoded elements. One goroutine (run) applies the changes
+// of the silo's own copy to it. Each change gets a version, and goes into a bounded log. Guests read it under its lock in
+// three ways: the changes since a version (since), the difference to their own copy (compare), or a snapshot in pieces
+// (piece). An element's name is its hash, and a cell is a part of the table by which two sets are compared: see package
+// exchange.
+
 const (
 	// viewCombine is the least time between two changes of a copy. What happens meanwhile is one change.
 	viewCombine = 200 * time.Millisecond
@@ -45,18 +51,18 @@ type sharedView struct {
 
 	over chan struct{} // closed when ended is set
 
-	mu       sync.RWMutex
-	news     chan struct{} // closed, and made anew, when something has changed
-	ready    bool
-	failure  *wire.OperatorError
-	ended    error
-	state    exchange.State
-	elements map[uint64]string   // by name
-	twins    map[string]struct{} // elements whose name another had first; comparisons may miss them, and end in a snapshot
-	bytes    int
-	table    exchange.Table // as long as guests have needed it
-	log      []viewChange   // the last one leads to state.Version
-	logBytes int
+	mu         sync.RWMutex
+	news       chan struct{} // closed, and made anew, when something has changed
+	ready      bool          // it has the view's elements
+	failure    *wire.OperatorError
+	ended      error
+	state      exchange.State
+	elements   map[uint64]string   // by name
+	collisions map[string]struct{} // elements whose hash another has; comparisons may miss them, and end in a snapshot
+	bytes      int
+	table      exchange.Table // the first cells for comparisons; it grows when a guest needs more
+	log        []viewChange   // the last one leads to state.Version
+	logBytes   int
 
 	snapshots []*viewSnapshot // the newest last
 	groups    *viewGroups     // nil until a guest follows one
@@ -78,7 +84,7 @@ type viewSnapshot struct {
 func newSharedView(key viewKey, kind *wire.NodeKind, seed exchange.Seed, drop context.CancelFunc) *sharedView {
 	return &sharedView{
 		viewKey: key, kind: kind, seed: seed, drop: drop, news: make(chan struct{}), recheck: make(chan struct{}), over: make(chan struct{}),
-		elements: map[uint64]string{}, twins: map[string]struct{}{},
+		elements: map[uint64]string{}, collisions: map[string]struct{}{},
 	}
 }
 
@@ -148,7 +154,7 @@ func (v *sharedView) end(why error) {
 	v.announce()
 }
 
-// take applies changes of the silo's own copy as one.
+// take combines changes of the silo's own copy into one, and applies it.
 func (v *sharedView) take(changes []follow.Change, at wire.Frontier, err error) error {
 	failure, panicked := errors.AsType[*wire.OperatorError](err)
 	if err != nil && !panicked {
@@ -165,7 +171,7 @@ func (v *sharedView) take(changes []follow.Change, at wire.Frontier, err error) 
 	defer v.mu.Unlock()
 	failed := failure != v.failure
 	if v.apply(items, batch, reset, at, failure); v.groups != nil {
-		v.share(items, reset, failed)
+		v.applyToGroups(items, reset, failed)
 	}
 	return nil
 }
@@ -192,19 +198,20 @@ func (v *sharedView) put(elem string, weight int64) {
 	name, part := v.seed.Hash(elem)
 	switch first, taken := v.elements[name]; {
 	case weight > 0 && taken:
-		v.twins[elem] = struct{}{}
+		v.collisions[elem] = struct{}{}
 	case weight > 0:
 		v.elements[name] = elem
 	case taken && first == elem:
 		delete(v.elements, name)
 	default:
-		delete(v.twins, elem)
+		delete(v.collisions, elem)
 	}
 	v.state.Whole.Add(part, weight)
 	v.bytes += int(weight) * (len(elem) + exchange.ItemOverhead)
 	v.table.Flip(name)
 }
 
+// remember adds a change to the log, and drops the oldest beyond its bounds. A change that fits no message empties the log.
 func (v *sharedView) remember(c viewChange) {
 	if len(c.batch) > viewBatch {
 		v.log, v.logBytes = nil, 0
@@ -318,7 +325,7 @@ func (v *sharedView) extendTable(n int) {
 	for name := range v.elements {
 		v.table.Flip(name)
 	}
-	for elem := range v.twins {
+	for elem := range v.collisions {
 		name, _ := v.seed.Hash(elem)
 		v.table.Flip(name)
 	}
@@ -340,8 +347,8 @@ func (v *sharedView) piece(version, part uint64) *exchange.Message {
 	return &exchange.Message{Behind: true}
 }
 
-// snapshot returns one from which a guest can catch up. It makes a new one only when the last is far behind, so guests cannot make
-// the silo encode more than the view's own changes pay for.
+// snapshot returns a snapshot from which a guest can catch up by the log. It makes a new one only when the last is far
+// behind, so guests cannot make the silo encode more than in proportion to the view's own changes. The caller holds mu.
 func (v *sharedView) snapshot() *viewSnapshot {
 	if n := len(v.snapshots); n > 0 {
 		changes, ok := v.logged(v.snapshots[n-1].state.Version)
@@ -367,7 +374,7 @@ func (v *sharedView) all(yield func(string) bool) {
 			return
 		}
 	}
-	for elem := range v.twins {
+	for elem := range v.collisions {
 		if !yield(elem) {
 			return
 		}

@@ -13,6 +13,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// viewGuest.subscribe (views.go) makes a subscription when a guest opens a view. It has up to three goroutines. send passes
+// on the changes of the shared copy, once the guest listens. guard asks the hook again at intervals. endAt ends the
+// subscription at a recheck.
+
 const (
 	// viewAskAgain is the longest time until the hook is asked again after it could not decide.
 	viewAskAgain = 10 * time.Second
@@ -35,7 +39,8 @@ type viewSubscription struct {
 	listening bool
 }
 
-// compare takes more cells. Each request must at least double the table, so all tries together cost twice the last.
+// compare takes more cells of the guest's table (see package exchange), and tries to find the difference. Each request must
+// at least double the table, so all tries together cost twice the last.
 func (s *viewSubscription) compare(more []exchange.Cell) (*exchange.Message, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -20,6 +20,11 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// Package api serves each request of Silo.API through the methods of a Visitor, on the request's goroutine. A method builds
+// the protocol.Request that a client would send, and ask passes it through the quotas to the same handler that serves
+// sessions. The visitor also does what a client does for itself: it gives calls their ids. visitor_once.go serves requests
+// with idempotency keys, and visitor_views.go views.
+
 // Visitor is a guest for which a handler in this process speaks. It is a wire.Engine that passes the checks and quotas of a
 // session, without its frames. The error of a method that has run is a front.Ran.
 type Visitor struct {
@@ -29,21 +34,22 @@ type Visitor struct {
 	ids   *calling.Series
 
 	leaving  atomic.Bool  // the silo stops
-	refused  atomic.Bool  // by the last MayBegin
+	refused  atomic.Bool  // the last MayBegin has returned an error
 	changing atomic.Int64 // requests whose fate would be unknown if it stopped now
 }
 
-func (h *Host) visit(ctx context.Context, a arrival) (*Visitor, error) {
-	share, over := h.Quotas.open(ctx, a.principal)
+func (h *Host) newVisitor(ctx context.Context, a checkedLogin) (*Visitor, error) {
+	sessionQuota, over := h.Quotas.open(ctx, a.principal)
 	if over != nil {
 		return nil, over
 	}
 	unused, _ := session.Pipe()
-	s := session.New(unused, session.Config{Budget: share}) // It is never started. It has the guest's lifetime and memory.
-	context.AfterFunc(s.Context(), share.close)
+	s := session.New(unused, session.Config{Budget: sessionQuota}) // Never started: it only has the lifetime, and counts memory.
+	context.AfterFunc(s.Context(), sessionQuota.close)
 	v := &Visitor{host: h, ids: calling.NewSeries()}
 	v.guest = &Guest{
-		Principal: a.principal, Session: s, Every: a.config.Every, Authorize: h.Authorize, AuthorizeRead: h.AuthorizeRead, share: share, visitor: v,
+		Principal: a.principal, Session: s, Every: a.config.Every, Authorize: h.Authorize, AuthorizeRead: h.AuthorizeRead,
+		sessionQuota: sessionQuota, visitor: v,
 	}
 	v.guest.claims.Store(a.claims)
 	for _, p := range h.Parts {
@@ -54,7 +60,7 @@ func (h *Host) visit(ctx context.Context, a arrival) (*Visitor, error) {
 			v.views = p
 		}
 	}
-	why := a.seats.take(v.guest)
+	why := a.sessionLimiter.take(v.guest)
 	if why == nil && !h.add(v.guest, a.revocations) {
 		why = errUnavailable
 	}
@@ -92,7 +98,7 @@ func (v *Visitor) Close() {
 func (v *Visitor) drain(ctx context.Context) {
 	v.leaving.Store(true)
 	for busy := v.changing.Load() > 0; busy && ctx.Err() == nil; {
-		busy = v.changing.Load() > 0 // So the last answers have one more pause to leave.
+		busy = v.changing.Load() > 0 // Read before the pause, so that the last answers have time to leave.
 		backoff.Sleep(ctx, 20*time.Millisecond)
 	}
 }
@@ -100,8 +106,8 @@ func (v *Visitor) drain(ctx context.Context) {
 // Hold counts memory against the principal's quota, until release.
 func (v *Visitor) Hold(bytes int) (release func(), err error) { return v.guest.Session.Hold(bytes) }
 
-// Weigh returns what counts the memory that a request decodes to, until release. Its argument is the total so far. Body is what
-// counts already.
+// Weigh returns a function that counts the memory that a request decodes to, until release. The argument of reserve is the
+// total so far. Body is the size of the request, which is counted already.
 func (v *Visitor) Weigh(body int) (reserve func(total int) error, release func()) {
 	w := &weight{guest: v.guest, body: body}
 	return w.reserve, w.release
@@ -109,15 +115,15 @@ func (v *Visitor) Weigh(body int) (reserve func(total int) error, release func()
 
 // Pace counts a message that the handler moves. It waits if others need the silo.
 func (v *Visitor) Pace(ctx context.Context, bytes int) {
-	s := v.guest.share
+	s := v.guest.sessionQuota
 	s.await(ctx, s.account.Work(int64(bytes+chunkWork), time.Now()))
 }
 
-type handling = func(context.Context, *protocol.Request) protocol.Reply
+type handlerFunc = func(context.Context, *protocol.Request) protocol.Reply
 
 // ask serves a request within the limits and quotas of a session.
-func (v *Visitor) ask(ctx context.Context, service session.Service, r *protocol.Request, handle handling) (reply protocol.Reply) {
-	defer v.survive(service, &reply.Error)
+func (v *Visitor) ask(ctx context.Context, service session.Service, r *protocol.Request, handle handlerFunc) (reply protocol.Reply) {
+	defer v.recoverPanic(service, &reply.Error)
 	changes := r.Op == protocol.Mutate || service == session.ServiceCalls && !r.Method.ReadOnly && !r.Method.Stream
 	if changes {
 		v.changing.Add(1)
@@ -135,7 +141,7 @@ func (v *Visitor) ask(ctx context.Context, service session.Service, r *protocol.
 		if r.Tail {
 			kind = quota.Readers
 		}
-		_, err = v.guest.share.serve(ctx, service, kind, r.Op, r.Body, func(ctx context.Context, _ []byte) ([]byte, error) {
+		_, err = v.guest.sessionQuota.serve(ctx, service, kind, r.Op, r.Body, func(ctx context.Context, _ []byte) ([]byte, error) {
 			reply = handle(ctx, r)
 			return reply.Body, reply.Error
 		})
@@ -144,8 +150,8 @@ func (v *Visitor) ask(ctx context.Context, service session.Service, r *protocol.
 	return reply
 }
 
-// survive keeps the panic of a hook to its request.
-func (v *Visitor) survive(service session.Service, err *error) {
+// recoverPanic is deferred. It turns the panic of a hook into the error of one request.
+func (v *Visitor) recoverPanic(service session.Service, err *error) {
 	if value := recover(); value != nil {
 		v.host.panicked(service, value, debug.Stack())
 		*err = errors.New("the silo panicked while it served the request. Its log has the stack")
@@ -154,7 +160,7 @@ func (v *Visitor) survive(service session.Service, err *error) {
 
 // Register implements calling.Registrar. It is a part of the request that needs an id.
 func (v *Visitor) Register(ctx context.Context) (wire.BlockID, error) {
-	s := v.guest.share
+	s := v.guest.sessionQuota
 	if err := s.refusal(s.spend(protocol.Register, 0, time.Now())); err != nil {
 		return wire.BlockID{}, err
 	}
@@ -167,7 +173,7 @@ func (v *Visitor) Call(ctx context.Context, to wire.ID, inv wire.Invocation) err
 	r := &protocol.Request{To: to, Method: inv.Method().Info(), Body: inv.AppendArgs(nil)}
 	r.Method.Traits = inv.Traits()
 	reply := v.ask(ctx, session.ServiceCalls, r, v.callWithID)
-	for r.Method.Stream && insist(ctx, reply.Error) { // A refused pull would end the iterator.
+	for r.Method.Stream && waitIfRateLimited(ctx, reply.Error) { // A refused pull would end the iterator.
 		reply = v.ask(ctx, session.ServiceCalls, r, v.callWithID)
 	}
 	err := reply.Error
@@ -193,7 +199,7 @@ func (v *Visitor) serveInTime(ctx context.Context, request []byte) ([]byte, erro
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		defer v.survive(session.ServiceCalls, &call.panicked)
+		defer v.recoverPanic(session.ServiceCalls, &call.panicked)
 		actor.DeepStack()
 		call.reply, call.err = v.silo.ServeCall(ctx, request)
 	}()
@@ -208,8 +214,8 @@ func (v *Visitor) serveInTime(ctx context.Context, request []byte) ([]byte, erro
 	return call.reply, call.err
 }
 
-// insist waits, and returns true, if err only says that requests come too fast.
-func insist(ctx context.Context, err error) bool {
+// waitIfRateLimited waits, and returns true, if err only says that requests come too fast.
+func waitIfRateLimited(ctx context.Context, err error) bool {
 	over, ok := errors.AsType[*wire.OverQuota](err)
 	return ok && over.Quota == quota.Rate.String() && backoff.Sleep(ctx, over.Wait)
 }
@@ -229,13 +235,14 @@ func hasRun(reply protocol.Reply) bool {
 	return (reply.Status == protocol.MethodError || answerLost) && !errors.Is(err, wire.ErrNotExecuted)
 }
 
+// callWithID gives a call that may write an id, by which its outcome can be asked for, and makes it.
 func (v *Visitor) callWithID(ctx context.Context, r *protocol.Request) protocol.Reply {
 	hasID := calling.HasID(ctx, r.Method.Traits) && !r.Method.ReadOnly
 	if once := front.OnceOf(ctx); once.Key != "" {
 		once.Refusal = v.mayCallNow(ctx, r)
 		return v.once(front.WithOnce(ctx, once), r, hasID, v.tryCall)
 	}
-	if hasID && !v.ids.HasNumber() { // To get one writes to the ledger.
+	if hasID && !v.ids.HasNumber() { // Getting a number writes to the ledger, so ask the rules first.
 		if err := v.mayCall(ctx, r, true); err != nil {
 			return protocol.Reply{Error: err}
 		}
@@ -337,17 +344,17 @@ func (v *Visitor) Hosted(name string) (wire.Kind, bool) {
 
 // Observe is that of a wire.ObserverHost.
 func (v *Visitor) Observe(hear wire.Hear) (wire.ObserverRef, func(), error) {
-	share := v.guest.share
-	if err := share.take(quota.Readers); err != nil {
+	sessionQuota := v.guest.sessionQuota
+	if err := sessionQuota.take(quota.Readers); err != nil {
 		return wire.ObserverRef{}, nil, err
 	}
 	ref, stop, err := v.silo.Observers.Observe(hear)
 	if err != nil {
-		share.give(quota.Readers)
+		sessionQuota.give(quota.Readers)
 		return ref, nil, err
 	}
 	return ref, sync.OnceFunc(func() {
 		stop()
-		share.give(quota.Readers)
+		sessionQuota.give(quota.Readers)
 	}), nil
 }

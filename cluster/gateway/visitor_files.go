@@ -18,7 +18,7 @@ func (v *Visitor) BeginFile(ctx context.Context, file wire.ID, writes bool) erro
 
 // MayUseFile says why the rules and hooks do not let the visitor read or write a file. They see it as a variable.
 func (v *Visitor) MayUseFile(ctx context.Context, file wire.ID, writes bool) (err error) {
-	defer v.survive(session.ServiceCalls, &err)
+	defer v.recoverPanic(session.ServiceCalls, &err)
 	if writes {
 		return v.guest.MayWrite(ctx, file)
 	}

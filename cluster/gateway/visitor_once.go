@@ -18,6 +18,11 @@ import (
 	blocks "github.com/martinelli-go/martinelli/txn/host"
 )
 
+// A request of Silo.API may have an idempotency key. Its first try claims the key in the ledger (package idempotency), runs,
+// and stores its answer. A repetition gets that answer. If an earlier try has left no answer, the claim has Again set, and
+// the id of that try. A call is then repeated under the same id, so that its block commits once. An increment runs as an
+// atomic block for the same reason. once has these steps, and a tryFunc makes one try.
+
 // maxOnceKey bounds an idempotency key, in bytes.
 const maxOnceKey = 255
 
@@ -35,20 +40,20 @@ func (k Keeping) In(ctx context.Context) context.Context {
 	return context.WithValue(ctx, keepingKey{}, k)
 }
 
-// ending is what a try has found out about all tries under its key.
-type ending uint8
+// tryOutcome is what a try has found out about all tries under its key.
+type tryOutcome uint8
 
 const (
-	endedInDoubt  ending = iota
-	endedAnswered        // the reply is the answer to all
-	endedUndone          // none has had an effect, or ever will
-	endedEarlier         // the same, and the try itself was not made
+	endedInDoubt  tryOutcome = iota
+	endedAnswered            // the reply is the answer to all
+	endedUndone              // no try has had an effect, or ever will
+	endedEarlier             // like endedUndone, but this try was not made: claim the key anew
 )
 
-type trying = func(context.Context, *protocol.Request, *idempotency.Claim) (protocol.Reply, ending)
+type tryFunc = func(context.Context, *protocol.Request, *idempotency.Claim) (protocol.Reply, tryOutcome)
 
 // once serves a request that has a key. A try goes on when its caller has gone, because a repetition will want its answer.
-func (v *Visitor) once(caller context.Context, r *protocol.Request, hasID bool, try trying) protocol.Reply {
+func (v *Visitor) once(caller context.Context, r *protocol.Request, hasID bool, try tryFunc) protocol.Reply {
 	deadline, _ := caller.Deadline()
 	ctx, cancel := context.WithDeadline(v.host.Keys.Context(), deadline)
 	defer cancel()
@@ -88,7 +93,8 @@ func (v *Visitor) once(caller context.Context, r *protocol.Request, hasID bool, 
 	return reply
 }
 
-// inDoubt leaves out the id that err may have: after a question for its outcome, no repetition could run.
+// inDoubt returns the error for a request whose fate is unknown. It leaves out the id that err may have: if the caller asked
+// for the outcome of that id, no repetition could run afterwards.
 func inDoubt(err error) error {
 	if call, ok := err.(*wire.CallError); ok {
 		err = &wire.CallError{To: call.To, Method: call.Method, Cause: call.Cause, Detail: call.Detail}
@@ -96,8 +102,9 @@ func inDoubt(err error) error {
 	return fmt.Errorf("%s: %w. Repeat the request with the same key", wire.WithoutFate(err.Error()), wire.ErrUnknown)
 }
 
+// claim claims the request's key, or finds the earlier claim. Ctx bounds the work, and caller is the request's own context.
 func (v *Visitor) claim(ctx, caller context.Context, r *protocol.Request, hasID bool) (_ *idempotency.Claim, err error) {
-	once, keeping, share := front.OnceOf(caller), caller.Value(keepingKey{}).(Keeping), v.guest.share
+	once, keeping, sessionQuota := front.OnceOf(caller), caller.Value(keepingKey{}).(Keeping), v.guest.sessionQuota
 	if len(once.Key) > maxOnceKey {
 		return nil, front.Wrong("Idempotency-Key", "a key has at most %d bytes", maxOnceKey)
 	}
@@ -108,7 +115,7 @@ func (v *Visitor) claim(ctx, caller context.Context, r *protocol.Request, hasID 
 			if once.Refusal != nil {
 				return once.Refusal
 			}
-			return share.refusal(share.account.Fits(quota.Stored, own, own, all))
+			return sessionQuota.refusal(sessionQuota.account.Fits(quota.Stored, own, own, all))
 		},
 	}
 	if hasID && once.Refusal == nil { // Only a new key needs an id.
@@ -131,7 +138,7 @@ func (v *Visitor) claim(ctx, caller context.Context, r *protocol.Request, hasID 
 	return claim, refusal
 }
 
-func (v *Visitor) tryCall(ctx context.Context, r *protocol.Request, c *idempotency.Claim) (protocol.Reply, ending) {
+func (v *Visitor) tryCall(ctx context.Context, r *protocol.Request, c *idempotency.Claim) (protocol.Reply, tryOutcome) {
 	r.ID, r.Retry, r.Answered = c.ID, c.Again && !c.ID.IsZero(), v.ids.Answered(c.ID)
 	reply := v.guardedCall(ctx, r)
 	err := errorOf(reply)
@@ -155,7 +162,7 @@ func (v *Visitor) mutateOnce(ctx context.Context, r *protocol.Request) protocol.
 	if ctx = front.WithOnce(ctx, once); once.Effect == front.Counts {
 		return v.once(ctx, r, true, v.tryInBlock)
 	}
-	return v.once(ctx, r, false, func(ctx context.Context, r *protocol.Request, c *idempotency.Claim) (protocol.Reply, ending) {
+	return v.once(ctx, r, false, func(ctx context.Context, r *protocol.Request, c *idempotency.Claim) (protocol.Reply, tryOutcome) {
 		if once.Refusal != nil && r.Body == nil {
 			return protocol.Reply{Error: once.Refusal}, endedInDoubt
 		}
@@ -167,8 +174,8 @@ func (v *Visitor) mutateOnce(ctx context.Context, r *protocol.Request) protocol.
 	})
 }
 
-// mayMutateNow asks about a write before its key is claimed. A refusal does not count for a repetition, because the rule may
-// refuse what the first request has done.
+// mayMutateNow asks the rules about a write before its key is claimed. A refusal stops only a new key, and no repetition:
+// the rule may refuse just because the first request has taken effect.
 func (v *Visitor) mayMutateNow(ctx context.Context, r *protocol.Request) error {
 	if r.Body == nil || v.guest.Authorize == nil {
 		return nil
@@ -181,7 +188,7 @@ func (v *Visitor) mayMutateNow(ctx context.Context, r *protocol.Request) error {
 	return v.guest.MayWrite(wire.Asking(ctx, &wire.Asked{Op: r.Body}), r.To)
 }
 
-func endOfWrite(err error, c *idempotency.Claim) ending {
+func endOfWrite(err error, c *idempotency.Claim) tryOutcome {
 	switch {
 	case err == nil:
 		return endedAnswered
@@ -192,7 +199,7 @@ func endOfWrite(err error, c *idempotency.Claim) ending {
 }
 
 // tryInBlock makes a write as an atomic block, so that the ledger can say whether it has counted.
-func (v *Visitor) tryInBlock(ctx context.Context, r *protocol.Request, c *idempotency.Claim) (protocol.Reply, ending) {
+func (v *Visitor) tryInBlock(ctx context.Context, r *protocol.Request, c *idempotency.Claim) (protocol.Reply, tryOutcome) {
 	if c.Again {
 		switch outcome, err := v.silo.Blocks.OutcomeFor(ctx, c.ID, true); {
 		case err != nil:

@@ -10,6 +10,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// The cursor of a page is a row of the view, which may have fields that JSON leaves out. Package front has the visitor
+// encrypt those, with a secret of the cluster.
+
 // Seal implements front.Sealer. The nonce is a keyed hash of the row, so a page that has not changed stays the same text.
 func (v *Visitor) Seal(view string, row []byte) ([]byte, error) {
 	aead, nonceKey, err := v.sealing()

@@ -17,6 +17,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// A visitor reads views in two ways. A page is a query to the silo's engine (Follow). A watch reads the log of the shared
+// copy (views_shared.go) on the request's goroutine (FollowView). It asks the hook again at each Guest.Every, and after a
+// recheck. A group here is the rows of one key of a view.
+
 // askView runs do as a request, if the visitor may read a view or a group.
 func (v *Visitor) askView(ctx context.Context, name string, do func(context.Context) error) error {
 	ctx, cancel := calling.Bounded(ctx)
@@ -31,7 +35,7 @@ func (v *Visitor) askView(ctx context.Context, name string, do func(context.Cont
 }
 
 func (v *Visitor) mayFollow(ctx context.Context, name string) (err error) {
-	defer v.survive(session.ServiceViews, &err)
+	defer v.recoverPanic(session.ServiceViews, &err)
 	ctx, cancel := calling.Bounded(ctx)
 	defer cancel()
 	view, group := wire.SplitGroup(name)
@@ -44,7 +48,7 @@ func (v *Visitor) Follow(ctx context.Context, view string) (wire.Followed, error
 	if q == nil {
 		return nil, wire.ErrUnsupported
 	}
-	plain := wire.WithQuery(ctx, nil) // Rules read under it.
+	plain := wire.WithQuery(ctx, nil) // The reads of rules must not see the query.
 	return nil, v.askView(plain, wire.GroupName(view, wire.KeyOfEntry(q.From)), func(ctx context.Context) error {
 		_, err := v.views.engine.Follow(wire.WithQuery(ctx, q), view)
 		return err
@@ -53,10 +57,10 @@ func (v *Visitor) Follow(ctx context.Context, view string) (wire.Followed, error
 
 // FollowView is the Follow of front.Data. It reads the copy that all guests share, and keeps only a position in its changes.
 func (v *Visitor) FollowView(ctx context.Context, name string, changed func(front.Change) bool) error {
-	if err := v.guest.share.take(quota.Readers); err != nil {
+	if err := v.guest.sessionQuota.take(quota.Readers); err != nil {
 		return err
 	}
-	defer v.guest.share.give(quota.Readers)
+	defer v.guest.sessionQuota.give(quota.Readers)
 	ctx, release := context.WithCancel(ctx)
 	defer release()
 	var r viewReader
@@ -103,7 +107,8 @@ type viewReader struct {
 	version uint64
 }
 
-// next returns the next change, or else what is closed when there may be one.
+// next returns the next change: the whole view at first, and whenever the log no longer reaches back. Without a change it
+// returns a channel that is closed when there may be one.
 func (r *viewReader) next() (c front.Change, news <-chan struct{}, err error) {
 	if !r.begun {
 		c, err = r.whole()

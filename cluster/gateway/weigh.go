@@ -9,6 +9,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// A few bytes on the wire can decode to much memory, for instance a long list of empty structs. So the silo weighs the
+// arguments of a call, or an operation, before anybody uses them: package meter computes their decoded size. This file
+// counts that size as the principal's Memory while the request runs.
+
 // weight is the memory that one request decodes to. It counts against the Budget of the session until release.
 type weight struct {
 	guest *Guest
@@ -27,14 +31,14 @@ func (w *weight) scale(maxMessage int) meter.Scale {
 	return s
 }
 
-// reserve holds at least a total. It takes an eighth more, so that it is seldom called for. What can never fit is too large,
-// so that nobody tries it again.
+// reserve makes sure that at least total bytes are counted. It takes an eighth more, so that it seldom has to take again. A
+// total that can never fit the quota is ErrTooLarge, so that the client does not try again.
 func (w *weight) reserve(total int) error {
 	if total <= w.bytes {
 		return nil
 	}
 	want := total + total/8
-	if s := w.guest.share; s != nil {
+	if s := w.guest.sessionQuota; s != nil {
 		if limit := s.account.Limit(quota.Memory); limit > 0 {
 			if want = int(min(int64(want), limit-int64(w.body+meter.Free))); want < total {
 				return errHeavy
@@ -48,8 +52,9 @@ func (w *weight) reserve(total int) error {
 	return err
 }
 
-// To decode a small struct on trial takes a tenth of a visitor's call. So the silo itself stands for lightCalls calls at a time,
-// if they have at most lightBody bytes and decode to about lightWeight at most. Their types mostly prove that without a trial.
+// Weighing even a small struct by decoding it takes a tenth of a visitor's call. So up to lightCalls calls of visitors at a
+// time count against no quota, if they have at most lightBody bytes and decode to about lightWeight at most. Their types
+// mostly prove that without decoding.
 const lightCalls, lightBody, lightWeight = 64, 1 << 10, 256 << 10
 
 func (w *weight) weighCall(k wire.Kind, r *protocol.Request, maxMessage int) error {

@@ -8,19 +8,24 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// A hook reads variables at the nearest replica, which may lack the latest write. That matters if the guest has just changed
+// what gives it a right, or if a recheck has just taken one away. So the silo remembers such variables for a while, and
+// asking tells package guard to read them at all replicas.
+
 // writtenTime is for how long at least hooks ask all replicas about a variable that the session has changed. By then a write has
 // spread. If it has not, a hook that refuses is still asked again.
 const writtenTime = 10 * time.Second
 
-// written is the variables that a guest has changed lately.
-type written struct {
+// recentVariables is a set that forgets each variable after writtenTime or somewhat later. It is a bit set of hashes, so it
+// may seem to have more variables than were added.
+type recentVariables struct {
 	mu          sync.Mutex
 	now, before wire.Written
-	since       time.Time // of now
+	since       time.Time // when the generation now began
 }
 
 // age forgets what is old. The caller holds mu.
-func (w *written) age() {
+func (w *recentVariables) age() {
 	switch age := time.Since(w.since); {
 	case age > 2*writtenTime:
 		w.now, w.before, w.since = 0, 0, time.Now()
@@ -29,16 +34,16 @@ func (w *written) age() {
 	}
 }
 
-func (w *written) add(id wire.ID) { w.addAll(wire.WrittenOf(id)) }
+func (w *recentVariables) add(id wire.ID) { w.addAll(wire.WrittenOf(id)) }
 
-func (w *written) addAll(some wire.Written) {
+func (w *recentVariables) addAll(some wire.Written) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.age()
 	w.now |= some
 }
 
-func (w *written) all() wire.Written {
+func (w *recentVariables) all() wire.Written {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.now|w.before != 0 {

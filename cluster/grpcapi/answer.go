@@ -16,6 +16,10 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/internal/front"
 )
 
+// The handler of Silo.API ("the API") writes its HTTP response into an answer, on the goroutine that method.serve starts. A
+// result is kept for Connect. The elements of an iterator come as server-sent events, and go to the gRPC stream one by one.
+// A problem, the API's error in JSON, becomes a gRPC status with details.
+
 // answer is the http.ResponseWriter for the API. It keeps a result or a problem, and passes events on as they come.
 type answer struct {
 	outer  http.ResponseWriter
@@ -25,7 +29,7 @@ type answer struct {
 	status int
 	body   []byte
 	ended  bool  // the iterator has no more elements
-	err    error // has ended it early
+	err    error // why the iterator has ended early
 }
 
 func (a *answer) Header() http.Header { return a.header }
@@ -43,7 +47,7 @@ func (a *answer) WriteHeader(status int) {
 	}
 }
 
-// passHeaders moves those that the API has set so far to the caller's answer.
+// passHeaders moves the headers that the API has set so far to the real response, except those that describe the body.
 func (a *answer) passHeaders() {
 	header := a.outer.Header()
 	for name, values := range a.header {
@@ -87,7 +91,7 @@ func (a *answer) event(event []byte) error {
 	return nil
 }
 
-// result is for when the API has returned.
+// result returns the body or the error of the call. Call it after the API has returned.
 func (a *answer) result(ctx context.Context) ([]byte, error) {
 	failed, cut := a.status >= http.StatusMultipleChoices, a.yield != nil && !a.ended
 	switch {

@@ -17,6 +17,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// Connect would unpack and decode a request outside of the principal's quota. So codec and passThrough leave the bytes as
+// they came. convert then turns them into the JSON that Silo.API takes, when the API reads its body: it unpacks gzip, turns
+// protobuf's JSON into protobuf, and protobuf into the API's JSON. Each step counts its memory first.
+
 // request is a message as it came: protobuf, or protobuf's JSON.
 type request struct {
 	bytes  []byte
@@ -56,18 +60,18 @@ func (c codec) Marshal(v any) ([]byte, error) {
 	return protojson.Marshal(message)
 }
 
-// packed is a connect.Decompressor that leaves a message as it is.
-type packed struct{ io.Reader }
+// passThrough is a connect.Decompressor that leaves a message as it is.
+type passThrough struct{ io.Reader }
 
-func (p *packed) Reset(r io.Reader) error {
+func (p *passThrough) Reset(r io.Reader) error {
 	p.Reader = r
 	return nil
 }
 
-func (*packed) Close() error { return nil }
+func (*passThrough) Close() error { return nil }
 
 const (
-	// smallMessage is the size up to which a message is covered by what its request counts as.
+	// smallMessage is the size up to which receiving a message is not counted against the quota.
 	smallMessage = 1 << 10
 	// objectBytes and valueBytes are about what protobuf's library takes for each object and each value of a JSON text.
 	objectBytes, valueBytes = 768, 256
@@ -75,7 +79,7 @@ const (
 	maxDepth = 400
 )
 
-// conversion counts the memory of its steps before it takes them.
+// conversion turns one message into JSON. Total is the memory that its steps have counted so far.
 type conversion struct {
 	*exchange
 	total int

@@ -40,3 +40,14 @@
 //     In Connect's JSON, each object counts as 1 KiB.
 //   - Protobuf's libraries refuse a string that is not UTF-8.
 package grpcapi
+
+// For maintainers: "the API" is the http.Handler of Silo.API, and Connect is the library that speaks all three protocols.
+//
+//	grpcapi.go   compiles the .proto files, and registers a handler for each method
+//	method.go    that handler; it makes the inner request for the API
+//	exchange.go  one call, for which the API and Connect run side by side
+//	codec.go     the request, from protobuf to the API's JSON
+//	answer.go    the API's result, events or problem, for Connect
+//
+// A problem is an error of the API in JSON. Its fate says whether the method has run. A front.Inner in the context tells the API
+// that a request comes from this package, and lets the two share limits and the deadline.

@@ -13,6 +13,11 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/internal/front"
 )
 
+// Two handlers serve one call: that of Silo.API ("the API"), and that of Connect. serve starts the API on a goroutine, with
+// the exchange as its body. If the API refuses the caller, the message is never received. Otherwise the API reads its body,
+// which closes wanted. Connect then receives the message on the request's goroutine, and call hands it over and waits for
+// the API.
+
 // exchange is one call. The API runs first, on a goroutine of its own. Connect receives the message only when the API reads its
 // body, and so after the login and the rules.
 type exchange struct {
@@ -26,8 +31,8 @@ type exchange struct {
 	done    chan struct{} // closed when the API has returned
 	panic   any           // of the API
 
-	json *bytes.Reader // of the API's goroutine
-	err  error         // likewise
+	json *bytes.Reader // the converted message; only the API's goroutine uses it
+	err  error         // why there is none; only the API's goroutine uses it
 }
 
 type exchangeKey struct{}
@@ -67,7 +72,7 @@ func (m *method) serve(handler http.Handler, w http.ResponseWriter, r *http.Requ
 	handler.ServeHTTP(w, outer)
 }
 
-// Read is that of the API's body.
+// Read is called by the API for its body. The first call lets Connect receive the message, and waits for that.
 func (x *exchange) Read(b []byte) (int, error) {
 	if x.json == nil && x.err == nil {
 		x.answer.passHeaders() // Connect may refuse the message, and a page needs those of CORS to hear that.

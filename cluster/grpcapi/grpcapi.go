@@ -20,6 +20,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire/transcode"
 )
 
+// New compiles the texts of the .proto files at run time, so no generated protobuf code is needed. The comments that grainc
+// writes into a file say which kind a service is, and which number a method has. Each method gets a handler (method.go).
+
 // Config says what a handler serves. Grains and Protos are required.
 type Config struct {
 	// Grains are those of the silo's Config.

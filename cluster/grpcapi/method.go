@@ -18,6 +18,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire/transcode"
 )
 
+// Each method of a service has one Connect handler. It rewrites a call as POST /grains/{kind}/-/{method}?key=… for the
+// handler of Silo.API ("the API"), and turns the JSON result back into protobuf. exchange.go runs the two handlers together.
+
 // method serves one method of a kind.
 type method struct {
 	*server
@@ -47,7 +50,7 @@ func hidesFields(t *transcode.Type, seen map[*transcode.Type]bool) bool {
 func (s *server) limit() connect.HandlerOption {
 	// Connect would unpack all of a message to tell its size, and outside of the quota. So a request stays packed: see inflate.
 	return connect.WithHandlerOptions(connect.WithReadMaxBytes(s.MaxMessage), connect.WithCompression("gzip",
-		func() connect.Decompressor { return new(packed) }, func() connect.Compressor { return gzip.NewWriter(io.Discard) }))
+		func() connect.Decompressor { return new(passThrough) }, func() connect.Compressor { return gzip.NewWriter(io.Discard) }))
 }
 
 func (m *method) handler() (path string, _ http.Handler) {

@@ -30,3 +30,8 @@
 //
 // A token is refused only if it is known to be bad. Otherwise the error wraps grains.ErrNotExecuted, and clients try again.
 package login
+
+// For maintainers: Login.Who checks a token in three steps. provider.go verifies its signature, with the keys that keys.go
+// fetches. claims.go reads name, e-mail address and roles. principals.go finds the principal in the silo's memory, or else asks
+// the grains of internal/accounts. The claims reach the silo through package logins. A person is a subject at an issuer, and a
+// page is the application in a browser.

@@ -88,16 +88,16 @@ func New(s *silo.Silo, c Config) (*Login, error) {
 	if err := c.check(); err != nil {
 		return nil, err
 	}
-	door, ok := wire.Of(s).(*engine.Door)
+	siloEngine, ok := wire.Of(s).(*engine.Door)
 	if ok {
-		_, ok = door.Hosted(accounts.UserKind)
+		_, ok = siloEngine.Hosted(accounts.UserKind)
 	}
 	if !ok {
 		return nil, errors.New("login: the silo does not host the grains of logins. Add login.Grains() to its Config.Grains")
 	}
 	c = c.withDefaults()
 	l := &Login{config: c, provider: newProvider(c), principals: newPrincipals(s)}
-	door.Logins.Add(source{l})
+	siloEngine.Logins.Add(source{l})
 	return l, nil
 }
 

@@ -14,6 +14,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// Each request of Silo.API needs the principal of its token, and a grain call each time would be slow and need a majority.
+// So the silo caches principals. It asks the grain (accounts.Principal) for a newer token, and after askEvery. If the grain
+// does not answer, the cached principal stays in use. An erasure reaches the cache through forget.
+
 const (
 	// askEvery is for how long a silo uses a principal without asking its grain.
 	askEvery = time.Minute

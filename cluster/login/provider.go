@@ -14,6 +14,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// This file keeps the provider's public keys, and verifies tokens with them on the request's goroutine. One fetch at a time
+// runs in the background: periodically, when the silo calls source.Examine, or because no known key has signed a token. An
+// error that wraps grains.ErrNotExecuted leaves open whether the token is good.
+
 const (
 	// refreshEvery is how often the keys are fetched.
 	refreshEvery = 5 * time.Minute

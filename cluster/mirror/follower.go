@@ -15,6 +15,11 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// A follower brings the copy of one view up to the silo's, and keeps it there. Its goroutine opens the view, compares the
+// old copy (compare) or else gets a snapshot (fetch), and then asks the silo to send changes. The session's reader applies
+// those (notified). Each step must lead to the hash that the silo has sent. After any failure the follower pauses and opens
+// the view again. Package exchange has the messages, and explains names and cells. "The lock" is Copies.mu.
+
 const (
 	// The pauses between tries to follow a view.
 	firstPause, longestPause = 50 * time.Millisecond, 30 * time.Second
@@ -48,7 +53,7 @@ func (c *Copies) restart(v *view) {
 	if v.follower != nil {
 		v.follower.stop()
 	}
-	if v.follower, v.trouble = nil, nil; v.gone != nil || c.link == nil {
+	if v.follower, v.lastErr = nil, nil; v.gone != nil || c.link == nil {
 		return
 	}
 	f := &follower{copies: c, view: v, link: c.link}
@@ -89,12 +94,12 @@ func (f *follower) locked(do func() error) error {
 // failed takes the error with which a subscription has ended.
 func (f *follower) failed(err error) {
 	f.listening = false
-	if errors.As(err, new(*wire.OperatorError)) || lasting(err) {
+	if errors.As(err, new(*wire.OperatorError)) || isLasting(err) {
 		f.copies.fail(f.view, err)
 	} else if errors.Is(err, wire.ErrDenied) {
 		f.copies.forget(f.view, err)
 	} else {
-		f.view.trouble = err
+		f.view.lastErr = err
 		f.copies.announce()
 	}
 }
@@ -130,7 +135,7 @@ func (v *view) named(m exchange.Message) *exchange.Message {
 	return &m
 }
 
-// follow is one subscription. It returns why that has ended.
+// follow opens one subscription, and waits until it ends. It returns why.
 func (f *follower) follow() error {
 	var old *contents
 	err := f.locked(func() error {
@@ -216,7 +221,7 @@ func (f *follower) compare(old *contents, opened *exchange.Message) (version uin
 
 // sendCells sends as many cells as the silo wants, and returns its last answer.
 func (f *follower) sendCells(table *exchange.Encoder, whole exchange.Whole, opened *exchange.Message) (answer *exchange.Message, err error) {
-	// The sizes differ by no more than the sets do.
+	// At least so many elements differ.
 	least := max(whole.Count, opened.Whole.Count) - min(whole.Count, opened.Whole.Count)
 	if least > opened.Want {
 		return nil, errBehind
@@ -251,7 +256,7 @@ func (f *follower) fetch(opened *exchange.Message) (version uint64, err error) {
 	for part := uint64(0); err == nil && (part == 0 || last.More); part++ {
 		err = take(&exchange.Message{Type: exchange.Piece, Part: part})
 	}
-	// Guests share snapshots, so this one may be older than the copy that readers have seen.
+	// The silo shares snapshots among sessions, so this one may be older than the copy that readers have seen.
 	for err == nil && last.Version < opened.Version {
 		from := last.Version
 		if err = take(&exchange.Message{Type: exchange.Since}); err == nil && last.Version <= from {
@@ -319,7 +324,7 @@ func (f *follower) confirm(m *exchange.Message, changed bool) {
 	if changed || !c.shows(v) {
 		c.changed = append(c.changed, v.name)
 	}
-	v.confirmed, v.trouble = c.config.Now(), nil
+	v.confirmed, v.lastErr = c.config.Now(), nil
 	c.saveConfirmed(v)
 	if m.Failure != nil {
 		c.fail(v, m.Failure)

@@ -1,13 +1,3 @@
-// Package mirror keeps copies of views over a session, for clients without a listening port and for devices. It builds for the
-// browser.
-// It is an engine, and not for applications: see docs/stability.md.
-//
-// A copy that meets a silo first compares a hash of the whole. If that differs, set reconciliation finds the elements that
-// differ, at a cost in bytes that does not depend on the size of the view; see package exchange. If much differs, the copy
-// fetches a snapshot. Then the silo sends each change. Every step is checked against the hash of the whole before readers see it,
-// and readers never see a part of one. The reconciliation uses an invertible Bloom table, which grows until it decodes.
-//
-// Locks, in the order in which they may be taken: Copies.mu, contents.mu.
 package mirror
 
 import (
@@ -23,6 +13,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/dataflow/follow"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
+
+// This file has the set of held views, and what readers and the owner of the session call. Follow holds a view and waits
+// until it has a copy. Attach gives each held view a follower (follower.go), which makes and updates the copy. Methods take
+// Copies.mu by lock and unlock, and the unexported ones of this file expect the caller to hold it.
 
 var (
 	// ErrClosed is the error of reading a view after Close.
@@ -70,15 +64,15 @@ type Copies struct {
 
 	mu           sync.Mutex
 	views        map[string]*view    // those that are held
-	loading      map[string]*loading // nil from the first use
+	loading      map[string]*loading // what Load has read, by view; nil from the first use
 	link         *link               // nil while there is no session
-	subscription uint64              // the last one
+	subscription uint64              // the number of the last subscription
 	news         chan struct{}       // closed, and made anew, when readers that wait should look again
 	changed      []string            // views that Changed has not been told of yet
 	closed       bool
 }
 
-// link is one session.
+// link is the attached session. Its context ends with the session, or when it is detached.
 type link struct {
 	session *session.Session
 	ctx     context.Context
@@ -92,10 +86,10 @@ type view struct {
 	build wire.Build // zero: this node lacks a part of the graph
 
 	contents  *contents // nil: there is no copy
-	confirmed time.Time
-	failure   error // why it does not follow though there is a session: a *wire.OperatorError, or one that is lasting
-	trouble   error // why the last try to follow it has failed
-	gone      error // why it is not held any more
+	confirmed time.Time // when a silo has last confirmed the copy
+	failure   error     // what readers get in place of the copy: a *wire.OperatorError, or an error that isLasting
+	lastErr   error     // why the last try to follow it has failed
+	gone      error     // why it is not held any more
 
 	follower *follower // nil while there is no session
 	stored   stored
@@ -106,6 +100,7 @@ func New(c Config) *Copies {
 	return &Copies{config: c.withDefaults(), views: map[string]*view{}, loading: map[string]*loading{}, news: make(chan struct{})}
 }
 
+// lock takes mu. The first call ends the loading of stored records.
 func (c *Copies) lock() {
 	c.mu.Lock()
 	if c.loading != nil {
@@ -113,7 +108,7 @@ func (c *Copies) lock() {
 	}
 }
 
-// unlock tells Changed what has happened under the lock.
+// unlock releases mu, and then calls Config.Changed for the views that have changed under it.
 func (c *Copies) unlock() {
 	changed := c.changed
 	c.changed = nil
@@ -160,13 +155,14 @@ func (c *Copies) Attach(s *session.Session) (detach func()) {
 	return detach
 }
 
+// relink replaces the session by l, which may be nil, and restarts the followers.
 func (c *Copies) relink(l *link) {
 	if c.link != nil {
 		c.link.end()
 	}
 	c.link = l
 	for _, v := range c.views {
-		// Nobody could tell us that the view can follow again. The copy is a state that the view has had.
+		// Without the old session, nobody would report the end of a failure. The copy is a state that the view has had, so show it.
 		c.fail(v, nil)
 		c.restart(v)
 	}
@@ -198,16 +194,16 @@ func (c *Copies) Follow(ctx context.Context, node string) (wire.Followed, error)
 			if v.follower != nil && v.follower.listening { // the silo has been silent for longer than Keep
 				c.restart(v)
 			}
-			if err = c.wait(ctx, node); err != nil && v.trouble != nil {
-				err = fmt.Errorf("%w; at last: %w", err, v.trouble)
+			if err = c.wait(ctx, node); err != nil && v.lastErr != nil {
+				err = fmt.Errorf("%w; at last: %w", err, v.lastErr)
 			}
 		}
 	}
 	return nil, err
 }
 
-// lasting says whether waiting does not help against an error of a silo.
-func lasting(err error) bool {
+// isLasting says whether waiting does not help against an error of a silo.
+func isLasting(err error) bool {
 	return errors.Is(err, wire.ErrIncompatible) || errors.Is(err, wire.ErrNoSuchKind) ||
 		errors.Is(err, wire.ErrUnsupported) || errors.Is(err, wire.ErrTooLarge)
 }
@@ -296,7 +292,7 @@ func (c *Copies) drop(v *view, why error) {
 	c.deleteRecords(v, v.stored.next)
 }
 
-// fail notes why a view does not follow, or with nil that it does.
+// fail sets the error that readers and watchers of a view get. Nil clears it.
 func (c *Copies) fail(v *view, why error) {
 	if why != nil && !errors.As(why, new(*wire.BuildError)) {
 		why = fmt.Errorf("view %s: %w", v.name, why)

@@ -14,6 +14,7 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// A device stores its copies through Config.Save, under Copies.mu, and gives the records to Load when it starts.
 // A view that is held is stored as a head and a sequence of records:
 //
 //	"w" name "/"                   when a silo has last confirmed the copy, in milliseconds since 1970
@@ -46,7 +47,7 @@ const (
 // stored says what the store has of a view.
 type stored struct {
 	first, next   uint64 // the numbers of its records
-	snapshot, log int    // bytes
+	snapshot, log int    // the bytes of the snapshot, and of the changes after it
 	torn          bool   // the last records are a part of a snapshot, so no change may follow them
 	confirmed     time.Time
 }
@@ -82,12 +83,13 @@ func (c *Copies) save(key string, value []byte) {
 	}
 }
 
-func sealed(key string, b []byte) []byte {
+// withChecksum appends the checksum with which each value ends.
+func withChecksum(key string, b []byte) []byte {
 	return wire.Append64(b, xxh3.HashSeed(b, xxh3.HashString(key)))
 }
 
-// unsealed returns what follows the format in a value, and false if the value is damaged or has another format.
-func unsealed(key string, value []byte) ([]byte, bool) {
+// verifyChecksum returns what follows the format in a value, and false if the value is damaged or has another format.
+func verifyChecksum(key string, value []byte) ([]byte, bool) {
 	n := len(value) - 8
 	if n < 1 || value[0] != format || binary.LittleEndian.Uint64(value[n:]) != xxh3.HashSeed(value[:n], xxh3.HashString(key)) {
 		return nil, false
@@ -97,7 +99,7 @@ func unsealed(key string, value []byte) ([]byte, bool) {
 
 func (c *Copies) saveHead(v *view) {
 	key := headKey(v.name)
-	c.save(key, sealed(key, wire.Append64([]byte{format}, uint64(v.confirmed.UnixMilli()))))
+	c.save(key, withChecksum(key, wire.Append64([]byte{format}, uint64(v.confirmed.UnixMilli()))))
 	v.stored.confirmed = v.confirmed
 }
 
@@ -112,7 +114,7 @@ func (c *Copies) saveRecord(v *view, flags byte, batch []byte) {
 	key, at := recordKey(v.name, v.stored.next), v.contents.Frontier()
 	b := append(make([]byte, 0, 1+recordHead+len(batch)+8), format, flags)
 	b = wire.Append64(wire.Append64(wire.Append64(b, v.code()), at.Ingress), at.Number)
-	c.save(key, sealed(key, append(b, batch...)))
+	c.save(key, withChecksum(key, append(b, batch...)))
 	v.stored.next++
 }
 
@@ -190,7 +192,7 @@ func (c *Copies) Load(key string, value []byte) error {
 		l.view, _ = c.newView(node)
 		c.loading[node] = l
 	}
-	body, sound := unsealed(key, value)
+	body, sound := verifyChecksum(key, value)
 	if l.view != nil && digits == "" {
 		if l.held = true; sound && len(body) == 8 {
 			l.view.confirmed = time.UnixMilli(int64(binary.LittleEndian.Uint64(body)))

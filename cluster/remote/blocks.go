@@ -12,24 +12,26 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// The silo coordinates a block. For each attempt it asks this node to run the function, and submits the attempt only
-// if the answer says that it went well. So a block whose session ends is in doubt only after such an answer.
+// The silo coordinates a block, and this node runs its function. atomic sends one request, which stays open until the block
+// has ended. For each attempt the silo asks back, and serveRun hands that to the goroutine that has called Atomic. The silo
+// submits the attempt only if the answer says that the function went well. So a block whose session ends is in doubt only
+// after such an answer.
 
 // execution is one block from its first attempt to its end.
 type execution struct {
-	runs chan *attempt // to the goroutine that has called Atomic
-	over chan struct{} // closed when that takes no more
+	attempts chan *attempt // to the goroutine that has called Atomic
+	over     chan struct{} // closed when that goroutine takes no more attempts
 }
 
-// attempt is one run of a block's function. It is what contexts inside the block carry.
+// attempt is one execution of a block's function. It is what contexts inside the block carry.
 type attempt struct {
-	engine *engine
-	line   *line
-	id     wire.BlockID
-	number uint64          // the silo's; later attempts have higher ones
-	wanted context.Context // ends when the silo gives the attempt up
-	answer chan *protocol.Reply
-	doom   atomic.Pointer[error]
+	engine      *engine
+	siloSession *siloSession
+	id          wire.BlockID
+	number      uint64          // the silo's; later attempts have higher ones
+	wanted      context.Context // ends when the silo gives the attempt up
+	answer      chan *protocol.Reply
+	abortCause  atomic.Pointer[error] // set when a request's fate is unknown, so that the attempt must not commit
 }
 
 // BlockID implements wire.Block.
@@ -54,9 +56,9 @@ func (e *engine) attemptOf(ctx context.Context) (*attempt, error) {
 // makes of the error.
 func (a *attempt) ask(ctx context.Context, service session.Service, class session.Class, r *protocol.Request) (*protocol.Reply, error) {
 	r.Block = a.number
-	reply, err := a.line.ask(ctx, service, class, r)
+	reply, err := a.siloSession.ask(ctx, service, class, r)
 	if err != nil && !r.Op.Reads() && !errors.Is(err, wire.ErrNotExecuted) {
-		a.doom.Store(&err)
+		a.abortCause.Store(&err)
 	}
 	return reply, err
 }
@@ -94,7 +96,7 @@ func (e *engine) atomic(ctx context.Context, c wire.Closure) (id wire.BlockID, e
 	if id, err = e.ids.Next(ctx, n); err != nil {
 		return id, aborted(ctx, "beginning an atomic block", err)
 	}
-	x := &execution{runs: make(chan *attempt), over: make(chan struct{})}
+	x := &execution{attempts: make(chan *attempt), over: make(chan struct{})}
 	e.blocks.Store(id, x)
 	defer e.blocks.Delete(id)
 	defer close(x.over)
@@ -111,22 +113,22 @@ func (e *engine) atomic(ctx context.Context, c wire.Closure) (id wire.BlockID, e
 		reply, lost = n.ask(ctx, session.ServiceAtomic, session.Calls, r)
 	}()
 	var last uint64
-	var failed error // of the last attempt
-	offered := false // the silo may submit the last attempt
+	var failed error   // of the last attempt
+	mayCommit := false // the silo may submit the last attempt
 	for {
 		select {
-		case a := <-x.runs:
+		case a := <-x.attempts:
 			if a.number <= last { // It was given up before it began. Running it would replace the block's value.
 				a.answer <- &protocol.Reply{Status: protocol.Failed}
 				continue
 			}
-			last, a.line = a.number, n
-			offered, failed = a.run(ctx, c)
+			last, a.siloSession = a.number, n
+			mayCommit, failed = a.run(ctx, c)
 			continue
 		case <-decided:
 		}
 		switch {
-		case lost != nil && offered:
+		case lost != nil && mayCommit:
 			return id, &wire.InDoubt{ID: id}
 		case lost != nil:
 			return id, aborted(ctx, fmt.Sprintf("atomic block %v", id), lost)
@@ -140,15 +142,15 @@ func (e *engine) atomic(ctx context.Context, c wire.Closure) (id wire.BlockID, e
 }
 
 // run calls the function, and answers the silo. It returns whether the attempt may commit, and the function's error.
-func (a *attempt) run(ctx context.Context, c wire.Closure) (offered bool, failed error) {
+func (a *attempt) run(ctx context.Context, c wire.Closure) (mayCommit bool, failed error) {
 	answer := &protocol.Reply{Status: protocol.Failed}
 	defer func() { a.answer <- answer }()
 	inside, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(a.wanted, cancel)()
 	failed = c.Run(wire.WithBlock(inside, a))
-	if doom := a.doom.Load(); doom != nil {
-		answer.Error = *doom
+	if abortCause := a.abortCause.Load(); abortCause != nil {
+		answer.Error = *abortCause
 	}
 	if failed == nil && ctx.Err() == nil && a.wanted.Err() == nil {
 		answer.Status = 0
@@ -156,8 +158,8 @@ func (a *attempt) run(ctx context.Context, c wire.Closure) (offered bool, failed
 	return answer.Status == 0 && answer.Error == nil, failed
 }
 
-// aborted is the error of a block that the silo surely has not submitted. That a request of it may have arrived is no
-// doubt about the block.
+// aborted returns the error of a block that the silo surely has not submitted. It strips wire.ErrUnknown from err: a request
+// may have arrived, but the block is not in doubt.
 func aborted(ctx context.Context, what string, err error) error {
 	if errors.Is(err, wire.ErrUnknown) {
 		err = errors.New(wire.WithoutFate(err.Error()))
@@ -183,7 +185,7 @@ func (e *engine) serveRun(ctx context.Context, b []byte) ([]byte, error) {
 	x := found.(*execution)
 	a := &attempt{engine: e, id: r.ID, number: r.Block, wanted: ctx, answer: make(chan *protocol.Reply, 1)} // one: its only answer
 	select {
-	case x.runs <- a:
+	case x.attempts <- a:
 		return (<-a.answer).Append(nil), nil
 	case <-x.over:
 	case <-ctx.Done():

@@ -11,6 +11,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// A call of a grain becomes one request on ServiceCalls, on the caller's goroutine. Inside a block it goes over the block's
+// session, once. Outside, deliver may send it again in the next session, by the rules of package calling. One-way calls
+// return early: see oneway.go.
+
 // Call implements wire.Engine.
 func (e *engine) Call(ctx context.Context, to wire.ID, inv wire.Invocation) error {
 	if around := e.link.config.Outgoing; len(around) > 0 {
@@ -67,7 +71,7 @@ func (e *engine) call(ctx context.Context, to wire.ID, inv wire.Invocation) erro
 // next one where it surely was not sent, or where running twice does no harm. The error is that of the last try.
 func (e *engine) deliver(ctx context.Context, c *call) (root wire.BlockID, _ error) {
 	root = c.ID
-	var first *line
+	var first *siloSession
 	for {
 		n, err := e.enter(ctx)
 		if err != nil {

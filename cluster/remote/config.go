@@ -1,7 +1,3 @@
-// Package remote keeps a session (package session) with a silo, and makes calls, atomic blocks and operations on
-// variables through it. It is what clients without a listening port and edge nodes are made of. It builds for the
-// browser.
-// It is an engine, and not for applications: see docs/stability.md.
 package remote
 
 import (
@@ -31,7 +27,7 @@ type Config struct {
 	TrustNetwork bool
 	// Kinds are the variables and operators that the engine uses, by name.
 	Kinds map[string]wire.Kind
-	// Logger gets what operators want to know. Default: nothing is logged.
+	// Logger gets what administrators want to know. Default: nothing is logged.
 	Logger Logger
 	// Outgoing interceptors run around every call. The first is the outermost.
 	Outgoing []wire.Interceptor

@@ -12,13 +12,17 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// The engine is what the application's calls, blocks, reads and writes reach on a client or a device. This file has what
+// they all share: getting a session from the link (enter), and repeating a request in the next session (ask). The operations
+// themselves are in calls.go, blocks.go, variables.go and observers.go.
+
 // engine is the wire.Engine of a link.
 type engine struct {
 	wire.Barrier // closed while the silos are of another cluster
 	link         *Link
 	ids          *calling.Series
 	outbox       calling.Outbox
-	sending      chan struct{} // maxSending
+	sending      chan struct{} // a semaphore of maxSending, for one-way calls
 	observers    observers
 	blocks       sync.Map // *execution by wire.BlockID
 }
@@ -31,14 +35,14 @@ func newEngine(l *Link) *engine {
 }
 
 // attach registers the handlers of a session that has not started.
-func (e *engine) attach(n *line) {
+func (e *engine) attach(n *siloSession) {
 	n.Handle(session.ServiceRun, e.serveRun)
 	n.Handle(session.ServiceLeaving, n.leave)
-	n.HandleNotify(session.ServiceObservers, e.told)
+	n.HandleNotify(session.ServiceObservers, e.handleObserverCall)
 	e.resume(n)
 }
 
-// close lets one-way calls end, and says goodbye.
+// close waits for one-way calls, ends the observers, and releases the number of this node's ids.
 func (e *engine) close() {
 	ctx, cancel := context.WithTimeout(context.Background(), calling.CloseTime)
 	defer cancel()
@@ -52,9 +56,9 @@ func (e *engine) close() {
 	}
 }
 
-// enter returns the line for a request, which the caller must exit. It waits for one for Config.Patience, unless the
-// silos refuse this node for good. Its errors are wire.ErrNotExecuted.
-func (e *engine) enter(ctx context.Context) (*line, error) {
+// enter returns the session for a request, and the caller must call its exit. While the link is offline, enter waits for up
+// to Config.Patience, unless the silos refuse this node for good. Its errors are wire.ErrNotExecuted.
+func (e *engine) enter(ctx context.Context) (*siloSession, error) {
 	l := e.link
 	l.mu.Lock()
 	n, _ := l.state()
@@ -65,7 +69,7 @@ func (e *engine) enter(ctx context.Context) (*line, error) {
 	}
 	patient, cancel := context.WithTimeout(ctx, l.config.Patience)
 	defer cancel()
-	l.hasten()
+	l.skipPause()
 	for {
 		n, err := l.await(patient, func(why error) bool { return l.failed > begun && isLasting(why) })
 		if err != nil {

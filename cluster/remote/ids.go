@@ -11,8 +11,11 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// The id of a call or a block is a number from the ledger and a count. calling.Series keeps both, and this file makes its
+// requests to the silo.
+
 // Register implements calling.Registrar.
-func (n *line) Register(ctx context.Context) (wire.BlockID, error) {
+func (n *siloSession) Register(ctx context.Context) (wire.BlockID, error) {
 	reply, err := n.ask(ctx, session.ServiceLedger, session.Calls, &protocol.Request{Op: protocol.Register})
 	if err != nil {
 		return wire.BlockID{}, err
@@ -21,7 +24,7 @@ func (n *line) Register(ctx context.Context) (wire.BlockID, error) {
 }
 
 // endIDs lets the ledger forget the number, if all its ids are answered.
-func (e *engine) endIDs(n *line) {
+func (e *engine) endIDs(n *siloSession) {
 	number := e.ids.End(n.Identity())
 	if number == 0 {
 		return

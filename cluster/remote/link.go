@@ -12,6 +12,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// One goroutine (keep) runs from Keep until Close. It tries each URL once, which is a round, stays with the first session
+// that it gets, and pauses before the next round. Only that goroutine changes the state (set). Others wait for a session in
+// await, and can end the pause with skipPause.
+
 // ErrOffline is session.ErrOffline.
 var ErrOffline = session.ErrOffline
 
@@ -30,14 +34,14 @@ type Link struct {
 	urls   []string
 	engine *engine
 
-	life  context.Context
-	end   context.CancelFunc
-	done  chan struct{} // closed when keep has returned
-	hurry chan struct{} // one: somebody wants an attempt now
-	once  sync.Once
+	life     context.Context
+	end      context.CancelFunc
+	done     chan struct{} // closed when keep has returned
+	retryNow chan struct{} // one: somebody wants an attempt now
+	once     sync.Once
 
 	mu            sync.Mutex
-	line          *line         // nil while offline
+	siloSession   *siloSession  // nil while offline
 	why           error         // nil while online
 	begun, failed uint64        // the numbers of the last round of attempts, and of the last one that has failed
 	changed       chan struct{} // closed and replaced when any of these changes
@@ -59,7 +63,7 @@ func Keep(c Config) (*Link, error) {
 	}
 	l := &Link{
 		config: c, urls: urls, why: errConnecting,
-		done: make(chan struct{}), hurry: make(chan struct{}, 1), changed: make(chan struct{}),
+		done: make(chan struct{}), retryNow: make(chan struct{}, 1), changed: make(chan struct{}),
 	}
 	l.life, l.end = context.WithCancel(context.Background())
 	l.engine = newEngine(l)
@@ -82,15 +86,15 @@ func (l *Link) State() (online bool, why error) {
 	return n != nil, why
 }
 
-// state returns the line, or why there is none. The caller holds mu.
-func (l *Link) state() (*line, error) {
+// state returns the session, or why there is none. The caller holds mu.
+func (l *Link) state() (*siloSession, error) {
 	switch {
 	case l.life.Err() != nil:
 		return nil, errClosed
-	case l.line.isUp():
-		return l.line, nil
-	case l.line != nil:
-		return nil, ended(l.line)
+	case l.siloSession.isUp():
+		return l.siloSession, nil
+	case l.siloSession != nil:
+		return nil, ended(l.siloSession)
 	}
 	return nil, l.why
 }
@@ -117,13 +121,13 @@ func (l *Link) Try(ctx context.Context) error {
 	if n != nil {
 		return nil
 	}
-	l.hasten()
+	l.skipPause()
 	_, err := l.await(ctx, func(error) bool { return l.failed > begun })
 	return err
 }
 
-// await waits for a line until ctx ends, or enough says so. Enough is called under mu, with the link's state.
-func (l *Link) await(ctx context.Context, enough func(why error) bool) (*line, error) {
+// await waits for a session until ctx ends, or enough says so. Enough is called under mu, with the link's state.
+func (l *Link) await(ctx context.Context, enough func(why error) bool) (*siloSession, error) {
 	for {
 		l.mu.Lock()
 		n, why := l.state()
@@ -145,23 +149,23 @@ func (l *Link) await(ctx context.Context, enough func(why error) bool) (*line, e
 func (l *Link) fits(size int) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.line == nil {
+	if l.siloSession == nil {
 		return nil
 	}
-	return l.line.fits(size)
+	return l.siloSession.fits(size)
 }
 
 // Retry has the link try again at once if it has failed for a reason that lasts. Call it when that reason is gone.
 func (l *Link) Retry() {
 	if _, why := l.State(); isLasting(why) {
-		l.hasten()
+		l.skipPause()
 	}
 }
 
-// hasten cuts the pause before the next attempt short.
-func (l *Link) hasten() {
+// skipPause cuts the pause before the next attempt short.
+func (l *Link) skipPause() {
 	select {
-	case l.hurry <- struct{}{}:
+	case l.retryNow <- struct{}{}:
 	default:
 	}
 }
@@ -173,7 +177,7 @@ func (l *Link) networkIsBack() {
 	if l.giveUp != nil {
 		l.giveUp()
 	}
-	l.hasten()
+	l.skipPause()
 }
 
 // Close ends the link, after its last detach. It waits up to 5 seconds for one-way calls that are on their way.
@@ -195,7 +199,7 @@ func (l *Link) keep() {
 		n, err := l.round(&next)
 		if err == nil {
 			began := time.Now()
-			if err = l.hold(n); !errors.Is(err, session.ErrSilent) && !errors.As(err, new(*Refused)) {
+			if err = l.stayOnline(n); !errors.Is(err, session.ErrSilent) && !errors.As(err, new(*Refused)) {
 				next = (next + len(l.urls) - 1) % len(l.urls) // The same silo first: it has this node's observers.
 			}
 			if time.Since(began) > time.Second { // Sessions that end at once count as one outage.
@@ -205,7 +209,7 @@ func (l *Link) keep() {
 		pause := time.NewTimer(backoff(time.Since(since), err))
 		select {
 		case <-pause.C:
-		case <-l.hurry:
+		case <-l.retryNow:
 		case <-l.life.Done():
 		}
 		pause.Stop()
@@ -239,12 +243,13 @@ func isLasting(why error) bool {
 	return ok && refused.Lasting() || errors.Is(why, wire.ErrOtherCluster)
 }
 
-// round tries each URL once. Next is the one to begin with; it ends up behind the last that was tried.
-func (l *Link) round(next *int) (n *line, why error) {
+// round tries each URL once, until it has a session. It begins at index *next, and leaves that just after the last URL that
+// it has tried.
+func (l *Link) round(next *int) (n *siloSession, why error) {
 	l.mu.Lock()
 	l.begun++
 	select {
-	case <-l.hurry: // This round serves whoever has asked so far.
+	case <-l.retryNow: // This round serves whoever has asked so far.
 	default:
 	}
 	l.mu.Unlock()
@@ -255,7 +260,7 @@ func (l *Link) round(next *int) (n *line, why error) {
 		if err == nil {
 			return n, nil
 		}
-		if !isLasting(why) { // That says more than a silo which is down.
+		if !isLasting(why) { // Keep a lasting refusal: it says more than that another silo is down.
 			why = err
 		}
 	}
@@ -267,7 +272,7 @@ func (l *Link) round(next *int) (n *line, why error) {
 const connectTime = 10 * time.Second
 
 // connect returns a session that has started, or what the link's state is without it.
-func (l *Link) connect(url string) (*line, error) {
+func (l *Link) connect(url string) (*siloSession, error) {
 	ctx, cancel := context.WithTimeout(l.life, connectTime)
 	defer cancel()
 	l.mu.Lock()
@@ -279,7 +284,7 @@ func (l *Link) connect(url string) (*line, error) {
 	}
 	// States of variables and views may be far larger than calls.
 	s := session.New(c, session.Config{MaxMessage: max(256<<20, 2*welcome.MaxMessage), Panicked: l.panicked})
-	n := &line{Session: s, Welcome: welcome}
+	n := &siloSession{Session: s, Welcome: welcome}
 	if l.config.Token != nil {
 		s.Handle(session.ServiceToken, func(ctx context.Context, _ []byte) ([]byte, error) {
 			token, err := l.config.Token(ctx)
@@ -316,8 +321,8 @@ func (l *Link) greet(ctx context.Context, url string) (c session.Conn, w session
 	return c, w, err
 }
 
-// hold is online until the session ends, and returns why it did.
-func (l *Link) hold(n *line) error {
+// stayOnline publishes a session, waits until it ends, and returns why it did.
+func (l *Link) stayOnline(n *siloSession) error {
 	l.set(n, nil)
 	select {
 	case <-n.Context().Done():
@@ -332,15 +337,15 @@ func (l *Link) hold(n *line) error {
 	return why
 }
 
-// set changes the state, and tells of it.
-func (l *Link) set(n *line, why error) {
+// set changes the state, wakes those who wait, logs, and calls Config.Changed.
+func (l *Link) set(n *siloSession, why error) {
 	l.mu.Lock()
-	news := n != l.line || why.Error() != l.why.Error()
-	if n == nil && l.line == nil {
+	news := n != l.siloSession || why.Error() != l.why.Error()
+	if n == nil && l.siloSession == nil {
 		l.failed = l.begun
 	}
-	flipped := n != l.line
-	l.line, l.why = n, why
+	flipped := n != l.siloSession
+	l.siloSession, l.why = n, why
 	barred := errors.Is(why, wire.ErrOtherCluster) && l.Barred() == nil
 	if n != nil || barred {
 		l.engine.Bar(why)
@@ -381,7 +386,7 @@ func offline(what string, err error) error {
 }
 
 // ended is the state of a link whose session has ended.
-func ended(n *line) error {
+func ended(n *siloSession) error {
 	cause := context.Cause(n.Context())
 	if errors.Is(cause, wire.ErrUnknown) { // The state says that nothing is sent.
 		cause = errors.New(wire.WithoutFate(cause.Error()))

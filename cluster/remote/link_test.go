@@ -159,9 +159,9 @@ func TestAttemptThatComesLateDoesNotRun(t *testing.T) {
 				return nil, err
 			})
 		}}, Config{})
-		runs := 0
-		require.NoError(t, l.Engine().Atomic(t.Context(), wire.Closure{Run: func(context.Context) error { runs++; return nil }}))
-		require.Equal(t, 1, runs)
+		attempts := 0
+		require.NoError(t, l.Engine().Atomic(t.Context(), wire.Closure{Run: func(context.Context) error { attempts++; return nil }}))
+		require.Equal(t, 1, attempts)
 	})
 }
 
@@ -186,7 +186,7 @@ type poke struct {
 	oneWay bool
 }
 
-var desk = wire.NewID("test.Desk", "a")
+var someGrain = wire.NewID("test.Desk", "a")
 
 func (poke) Method() wire.Handler         { return &wire.Method[int, int]{Number: 1, Name: "Poke"} }
 func (p poke) Traits() wire.Traits        { return wire.Traits{OneWay: p.oneWay} }
@@ -199,7 +199,7 @@ func TestOneWayCallsAreBounded(t *testing.T) {
 			var s server
 			s.down.Store(true)
 			l := keep(t, &s, Config{})
-			send := func() error { return l.Engine().Call(t.Context(), desk, poke{size: size, oneWay: true}) }
+			send := func() error { return l.Engine().Call(t.Context(), someGrain, poke{size: size, oneWay: true}) }
 			for range room {
 				require.NoError(t, send())
 			}
@@ -221,7 +221,7 @@ func TestARetryThatFindsNoRoomStaysUnknown(t *testing.T) {
 		})
 	}}, Config{Patience: time.Minute})
 	id := wire.BlockID{Client: 3, Seq: 7}
-	err := l.Engine().Call(wire.WithRetry(t.Context(), id), desk, poke{})
+	err := l.Engine().Call(wire.WithRetry(t.Context(), id), someGrain, poke{})
 	require.NotErrorIs(t, err, wire.ErrNotExecuted)
 	require.True(t, wire.AsksAbout(err, id))
 }

@@ -13,13 +13,17 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// observers are those of this node. Each has a deputy at the silo, which is what grains call. The silo keeps the
-// deputies for some seconds after a session has ended, for the next session that shows their key.
+// Grains cannot reach a node that has no listening port. So each observer of this node has a proxy at the silo, and grains
+// call that. The proxy's calls arrive as notifications. The silo keeps the proxies for some seconds after a session has
+// ended. The next session takes them over by showing their key (claim). If that fails, the observers end, and
+// Config.ObserversLost is called.
+
+// observers are those of this node, by the numbers that it has given them.
 type observers struct {
-	// claiming is held while the silo is asked about deputies, so that it hears of them in order.
+	// claiming is held while the silo is asked about proxies, so that it hears of them in order. It guards key and at.
 	claiming sync.Mutex
 	key      string
-	at       *line // the session that has the deputies
+	at       *siloSession // the session that has the proxies
 
 	mu   sync.Mutex
 	last uint64
@@ -94,15 +98,15 @@ func (o *observers) clear() bool {
 	return some
 }
 
-// forget ends a deputy. If the silo does not hear this, the deputy's next call makes this node say it again.
+// forget ends a proxy. If the silo does not hear this, the proxy's next call makes this node say it again.
 func (e *engine) forget(number uint64) {
 	ctx, cancel := calling.Bounded(e.link.life)
 	defer cancel()
 	_, _ = e.ask(ctx, session.ServiceObservers, session.Calls, &protocol.Request{Op: protocol.Forget, Observer: number}, true)
 }
 
-// resume claims the deputies for a new session, in the background.
-func (e *engine) resume(n *line) {
+// resume claims the proxies for a new session, in the background.
+func (e *engine) resume(n *siloSession) {
 	o := &e.observers
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -120,9 +124,9 @@ func (e *engine) resume(n *line) {
 	}()
 }
 
-// claim makes a session the one that has the deputies. If the silo lacks them, the observers end. The caller holds
+// claim makes a session the one that has the proxies. If the silo lacks them, the observers end. The caller holds
 // claiming.
-func (e *engine) claim(ctx context.Context, n *line) error {
+func (e *engine) claim(ctx context.Context, n *siloSession) error {
 	o := &e.observers
 	if o.at == n {
 		return nil
@@ -148,8 +152,8 @@ func (e *engine) claim(ctx context.Context, n *line) error {
 	return nil
 }
 
-// told is the handler of the notifications of session.ServiceObservers.
-func (e *engine) told(b []byte) error {
+// handleObserverCall is the handler of the notifications of session.ServiceObservers.
+func (e *engine) handleObserverCall(b []byte) error {
 	r, err := protocol.DecodeRequest(b)
 	if err != nil {
 		return err

@@ -14,7 +14,7 @@ const maxSending = 256
 // OneWay returns what became of the one-way calls that were made through the link.
 func (l *Link) OneWay() wire.OneWayCounts { return l.engine.outbox.Counts() }
 
-// send returns when a one-way call is on its way.
+// send admits a one-way call to the outbox, and returns. A goroutine delivers the call, and counts how it has ended.
 func (e *engine) send(ctx context.Context, c *call) error {
 	if err := e.link.fits(len(c.Body)); err != nil {
 		return c.fail(ctx, err)

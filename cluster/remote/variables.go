@@ -10,6 +10,11 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// This node keeps no replica: each read and write of a variable is a request that the silo passes to replicas. The request
+// has what the context asks for (wire.Consistency). Its Session is the session token, whose stamps say what the reader has
+// seen. Its Tail is the position of a watcher, which gets the novelties after it. Its Once is the id of a write that must
+// count once.
+
 func (e *engine) lattice(kind string) (wire.Lattice, error) {
 	k := e.link.config.Kinds[kind].Variable()
 	if k == nil || k.Lattice == nil {
@@ -80,10 +85,10 @@ func (e *engine) Mutate(ctx context.Context, variable wire.ID, op []byte) error 
 func (e *engine) MaxChange() int {
 	e.link.mu.Lock()
 	defer e.link.mu.Unlock()
-	if e.link.line == nil {
+	if e.link.siloSession == nil {
 		return 0
 	}
-	return e.link.line.MaxMessage
+	return e.link.siloSession.MaxMessage
 }
 
 // Read implements wire.Engine.

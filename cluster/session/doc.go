@@ -9,5 +9,17 @@
 // chunks, so a message of a higher class overtakes them. The classes are control, calls, changes and bulk. A frame has at
 // most 16 KiB. A state or a list of keys is one message, of at most 256 MiB.
 //
-// An idle session has one goroutine and one timer, and keeps no buffer.
+// An idle session has one goroutine and one timer, and keeps no buffer. The goroutine is the reader (receive.go), and the timer
+// the heartbeat (heartbeat.go). The writer (send.go) runs only while something is queued. Package remote has the client's side
+// of the services, and package gateway the silo's.
+//
+// # Terms
+//
+//   - A frame is one message of the connection. It has chunks, each of which is a part of one message of the session.
+//   - A [Service] names the handler of a request or a notification. A notification has no answer.
+//   - A request's fate says whether its handler has run: wire.ErrNotExecuted says that it has not, and wire.ErrUnknown that
+//     it may have.
+//   - A refusal is the answer to a request whose handler was not started. A [Refused] refuses a whole session.
+//   - Room is the memory that one session allows for answers (reserve.go). A [Budget] is memory that several sessions share.
+//     A [Meter] slows the other side down, or refuses its requests. At a silo, both are the quotas of the principal.
 package session

@@ -5,6 +5,9 @@ import (
 	"fmt"
 )
 
+// This is the format of all frames after the greeting. The writer (send.go) makes chunks with appendChunk, and the reader
+// (receive.go) has an assembler put messages together again.
+//
 // A frame is a sequence of chunks. Numbers are unsigned varints.
 //
 //	first chunk of a message:  kind<<2|class  service  id  timeout  size  length  bytes
@@ -33,13 +36,13 @@ const maxHead = 2 + 4*binary.MaxVarintLen64
 
 // head describes a message.
 type head struct {
-	kind    kind
-	class   Class
-	service Service
-	id      uint64 // of the request
-	timeout uint64 // of a request, in milliseconds; 0 for none
-	size    uint64
-	unkept  error // the Budget has refused the bytes of a message that arrives
+	kind      kind
+	class     Class
+	service   Service
+	id        uint64 // of the request
+	timeout   uint64 // of a request, in milliseconds; 0 for none
+	size      uint64
+	budgetErr error // not sent: the Budget has refused the bytes of this message as it arrived
 }
 
 func appendChunk(b []byte, h head, data []byte) []byte {
@@ -94,16 +97,16 @@ type unfinished struct {
 	head
 	data    []byte
 	missing uint64
-	taken   int // of the budget
+	taken   int // the bytes that it has taken of the budget
 }
 
 // keep adds a chunk. It makes a copy, so that a small message that is kept does not keep its frame.
 func (a *assembler) keep(m *unfinished, chunk []byte) {
-	if m.size > a.limit || m.unkept != nil {
+	if m.size > a.limit || m.budgetErr != nil {
 		return
 	}
 	if m.size > MaxFrame && a.budget != nil {
-		if m.unkept = a.budget.Take(len(chunk)); m.unkept != nil {
+		if m.budgetErr = a.budget.Take(len(chunk)); m.budgetErr != nil {
 			a.drop(m)
 			return
 		}

@@ -151,7 +151,7 @@ func (e *refusedOverQuota) Unwrap() []error { return []error{e.refused, e.over} 
 
 func (g greeting) refuse(ctx context.Context, c Conn) {
 	defer c.Close()
-	ctx, cancel := context.WithTimeout(ctx, partingTime)
+	ctx, cancel := context.WithTimeout(ctx, goodbyeTime)
 	defer cancel()
 	err := g.send(ctx, c)
 	for err == nil { // Closing first could reset the connection before the other side has read the reason.

@@ -10,6 +10,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// A silo gives each session a Meter, which applies the quotas of the principal (package gateway). This file puts the meter
+// between the connection and the handlers. A pause of the reader stops reading, so the other side has to slow down. Insist
+// is for that other side: it repeats a request that a quota has refused.
+
 // Meter bounds what the other side of a session takes of this one.
 type Meter interface {
 	// Serve calls the handler of a request, or refuses it. It runs on the request's goroutine, and may wait.

@@ -9,6 +9,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// The reader is one goroutine, which Start begins. It puts messages together and acts on each in order. It runs the handler
+// of a notification itself, wakes the caller of an answer, and starts a goroutine for a request. A request beyond the limits
+// gets a refusal at once. Its handler never runs, so the other side may send it again.
+
 // maxRefusals bounds the refusals that wait for a side which sends requests and reads nothing.
 const maxRefusals = 1 << 14
 
@@ -63,7 +67,7 @@ func (s *Session) deliver(h head, data []byte) error {
 			cancel()
 		}
 	case kindPing:
-		s.say(kindPong)
+		s.sendUrgent(kindPong)
 	}
 	return nil
 }
@@ -91,8 +95,8 @@ func (s *Session) notify(h head, data []byte) (err error) {
 	if err := s.tooLarge(h); err != nil {
 		return fmt.Errorf("a notification of %w", err)
 	}
-	if h.unkept != nil {
-		return h.unkept
+	if h.budgetErr != nil {
+		return h.budgetErr
 	}
 	s.mu.Lock()
 	handle := s.notified[h.service]
@@ -125,8 +129,8 @@ func (s *Session) answered(h head, data []byte) {
 	switch err := s.tooLarge(h); {
 	case err != nil:
 		r.finish(nil, fmt.Errorf("an answer of %w: %w", err, wire.ErrUnknown))
-	case h.unkept != nil:
-		r.finish(nil, fmt.Errorf("there was no memory for the answer (%s): %w", wire.WithoutFate(h.unkept.Error()), wire.ErrUnknown))
+	case h.budgetErr != nil:
+		r.finish(nil, fmt.Errorf("there was no memory for the answer (%s): %w", wire.WithoutFate(h.budgetErr.Error()), wire.ErrUnknown))
 	case h.kind == kindFailure:
 		r.finish(nil, wire.DecodeError(data, nil))
 	default:
@@ -150,8 +154,8 @@ func (s *Session) admit(h head, data []byte) error {
 		refusal = fmt.Errorf("the other side lacks service %d. Upgrade it: %w: %w", h.service, wire.ErrUnsupported, wire.ErrNotExecuted)
 	case len(s.serving) >= s.config.MaxRequests || s.held+len(data) > 2*s.config.MaxMessage:
 		refusal = errBusy
-	case h.unkept != nil:
-		refusal = h.unkept
+	case h.budgetErr != nil:
+		refusal = h.budgetErr
 	default:
 		refusal = s.take(len(data) + smallAnswer)
 	}
@@ -165,7 +169,7 @@ func (s *Session) admit(h head, data []byte) error {
 	ctx, cancel := s.contextOf(h)
 	s.serving[h.id] = cancel
 	s.held += len(data)
-	go s.serve(&served{Context: ctx, session: s}, cancel, handle, h, data)
+	go s.serve(&requestContext{Context: ctx, session: s}, cancel, handle, h, data)
 	return nil
 }
 
@@ -177,7 +181,7 @@ func (s *Session) contextOf(h head) (context.Context, context.CancelFunc) {
 }
 
 // serve runs a handler and queues its answer.
-func (s *Session) serve(ctx *served, cancel func(), handle func(context.Context, []byte) ([]byte, error), h head, data []byte) {
+func (s *Session) serve(ctx *requestContext, cancel func(), handle func(context.Context, []byte) ([]byte, error), h head, data []byte) {
 	answer := &message{head: head{kind: kindFailure, class: h.class, id: h.id}}
 	returned := false
 	defer func() {

@@ -10,6 +10,11 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// Each class has a queue of messages. Request and Notify wait while their queue is full; answers never wait. The writer is a
+// goroutine that runs only while something is queued. It fills each frame from the most urgent class down, so an urgent
+// message overtakes the rest of a large one. A request that is given up before its first chunk has left is withdrawn, and
+// surely has not run.
+
 // queueBytes is how much may wait in one class before senders wait. A message of any size fits into an empty queue.
 const queueBytes = 256 << 10
 
@@ -18,10 +23,10 @@ type message struct {
 	head
 	data      []byte // what has not been written
 	cost      int    // in its queue
-	begun     bool
-	done      bool // the writer has taken all of it
-	withdrawn bool // before it was begun
-	refusal   bool // of a request that was not served
+	begun     bool   // the writer has taken its first chunk
+	done      bool   // the writer has taken all of it
+	withdrawn bool   // its caller has given up before it was begun
+	refusal   bool   // it answers a request whose handler was not started
 	next      *message
 }
 
@@ -212,10 +217,10 @@ func (s *Session) lost(err error) {
 	s.hangUp()
 }
 
-// fill makes the next frame, of the most urgent that waits. The caller holds mu.
+// fill makes the next frame, from the most urgent messages that wait. The caller holds mu.
 func (s *Session) fill(frame []byte) []byte {
-	if m := s.signal; m != nil {
-		frame, s.signal = appendChunk(frame, m.head, m.data), nil
+	if m := s.urgent; m != nil {
+		frame, s.urgent = appendChunk(frame, m.head, m.data), nil
 	}
 	for class := range s.queues {
 		for q := &s.queues[class]; q.first != nil; s.pop(q) {

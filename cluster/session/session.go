@@ -8,6 +8,10 @@ import (
 	"time"
 )
 
+// This file has a Session's state, and its life from New over Start to its end. The reader is in receive.go, and the writer
+// in send.go. When the session ends, each open request fails with an error that says whether it may have arrived. The
+// connection then stays open for up to goodbyeTime, so that the writer can tell the other side why.
+
 // Config holds the limits of one side of a session. The zero value works.
 type Config struct {
 	// MaxMessage bounds one incoming message, in bytes. A larger request or answer fails with wire.ErrTooLarge, and a
@@ -54,22 +58,22 @@ type Session struct {
 	sent, received atomic.Uint64
 	handling       atomic.Bool // the reader is busy with a frame, so silence is not the other side's fault
 
-	mu       sync.Mutex
-	welcomed bool // by Admit
-	started  bool
-	ended    bool
-	handlers map[Service]func(context.Context, []byte) ([]byte, error)
-	notified map[Service]func([]byte) error
-	queues   [classes]queue
-	writing  bool     // the writer's goroutine runs
-	signal   *message // a ping, a pong or the last words; goes before everything else
-	lastID   uint64
-	waiting  map[uint64]*request           // requests of this side
-	serving  map[uint64]context.CancelFunc // requests of the other side, until their answers have left
-	held     int                           // bytes of those, and of their answers
-	refusals int                           // in the queues
-	room     room
-	pulse    pulse
+	mu        sync.Mutex
+	welcomed  bool // by Admit
+	started   bool
+	ended     bool
+	handlers  map[Service]func(context.Context, []byte) ([]byte, error)
+	notified  map[Service]func([]byte) error
+	queues    [classes]queue
+	writing   bool     // the writer's goroutine runs
+	urgent    *message // a ping, a pong or the message that closes; goes before everything else
+	lastID    uint64
+	waiting   map[uint64]*request           // requests of this side
+	serving   map[uint64]context.CancelFunc // requests of the other side, until their answers have left
+	held      int                           // the bytes of the requests in serving, or of their answers
+	refusals  int                           // in the queues
+	answers   answerMemory
+	heartbeat heartbeat
 }
 
 // New returns a session over c, which it closes when it ends. Register the handlers, then call Start.
@@ -123,7 +127,7 @@ func (s *Session) Start() {
 	}
 	s.started = true
 	if s.wake(); !s.ended {
-		s.pulse.timer = time.AfterFunc(s.config.Silence/beats, s.beat)
+		s.heartbeat.timer = time.AfterFunc(s.config.Silence/beats, s.beat)
 		go s.read()
 	}
 }
@@ -148,8 +152,8 @@ func (s *Session) Close(why error) {
 	s.end(why, last)
 }
 
-// partingTime is how long a side that ends a session tries to say why.
-const partingTime = time.Second
+// goodbyeTime is how long a side that ends a session tries to say why.
+const goodbyeTime = time.Second
 
 // end ends the session, once. Last is what the other side is told; nil if the connection is of no use any more.
 func (s *Session) end(why error, last *message) {
@@ -167,19 +171,19 @@ func (s *Session) end(why error, last *message) {
 			r.finish(nil, notSent(why))
 		}
 	}
-	s.waiting, s.queues, s.signal = nil, [classes]queue{}, last
-	s.answersLeft(s.room.unsent)
+	s.waiting, s.queues, s.urgent = nil, [classes]queue{}, last
+	s.answersLeft(s.answers.unsent)
 	s.refusalsLeft(s.refusals)
 	if s.started {
-		s.pulse.timer.Stop()
+		s.heartbeat.timer.Stop()
 	}
-	parting := (s.started || s.welcomed) && last != nil
-	if parting {
-		s.pulse.timer = time.AfterFunc(partingTime, s.hangUp)
+	saysGoodbye := (s.started || s.welcomed) && last != nil
+	if saysGoodbye {
+		s.heartbeat.timer = time.AfterFunc(goodbyeTime, s.hangUp)
 		s.wake()
 	}
 	s.mu.Unlock()
-	if !parting {
+	if !saysGoodbye {
 		s.hangUp()
 	}
 }

@@ -12,6 +12,8 @@ import (
 	"github.com/martinelli-go/martinelli/actor/backoff"
 )
 
+// In a browser, a Conn is the page's own WebSocket. Its callbacks must not wait, so receive only queues each frame for Read.
+
 const (
 	// maxBuffered is how much the browser may hold unsent before Write waits. Urgent messages cannot overtake that.
 	maxBuffered = 128 << 10

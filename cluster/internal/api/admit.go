@@ -9,14 +9,18 @@ import (
 	"github.com/martinelli-go/martinelli/txn"
 )
 
+// Reading and decoding a large body costs memory and time. So before a body of more than lightBody bytes is decoded, the
+// rules are asked whether this principal may make such a request at all. The visitor authorizes the whole request later.
+
 const (
-	// lightBody is the size up to which a body costs less to decode than the rules to ask twice.
+	// lightBody is the size up to which decoding a body costs less than asking the rules a second time.
 	lightBody = 1 << 10
 	// valueBytes is about what a write takes for each value of its JSON, while it becomes an operation.
 	valueBytes = 96
 )
 
-// mayBegin asks the rules who may make a request, without its body. What is wrong with its names is found later.
+// mayBegin asks the rules about a request without its body, at most once. An unknown variable, stream or saga is reported
+// later.
 func (c *caller) mayBegin(ctx context.Context, r *front.Request) error {
 	if r.Admitted {
 		return nil
@@ -36,7 +40,7 @@ func (c *caller) mayBegin(ctx context.Context, r *front.Request) error {
 		access.Method = "Publish"
 	case "saga":
 		name := txn.SagaPrefix + strings.TrimPrefix(r.Name, txn.SagaPrefix)
-		if access = (wire.Access{Grain: wire.NewID(name, r.Key), Method: sagaMethods[r.Method]}); !c.served[part{name, access.Method}] {
+		if access = (wire.Access{Grain: wire.NewID(name, r.Key), Method: sagaMethods[r.Method]}); !c.served[servedName{name, access.Method}] {
 			return nil
 		}
 	default:
@@ -47,7 +51,8 @@ func (c *caller) mayBegin(ctx context.Context, r *front.Request) error {
 	return c.visitor.MayBegin(ctx, access, r.Once)
 }
 
-// admit comes before a body is decoded. It counts the result of that, until release.
+// admit is called before a body is decoded. For a large one it asks the rules, and counts the memory that decoding will
+// take, until release.
 func (c *caller) admit(ctx context.Context, r *front.Request) (release func(), err error) {
 	if len(r.Body) <= lightBody {
 		return func() {}, nil

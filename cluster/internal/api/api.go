@@ -19,6 +19,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire/transcode"
 )
 
+// New checks the configuration once, and expands Config.Serve into the set of kinds and methods that are served. It returns
+// no error: a handler with wrong arguments logs that, reports it as a trouble, and refuses every request. http.go has
+// ServeHTTP.
+
 // Config says what a handler serves, and to whom. Only Serve is required.
 type Config struct {
 	// Serve names the kinds that are served, such as "shop.User", "favorites", "saga:buy" or a store of files. A "*" stands for
@@ -61,23 +65,23 @@ type Silo struct {
 type handler struct {
 	Config
 	Silo
-	reception *gateway.Reception
-	table     *transcode.Table
-	shapes    front.Shapes
-	served    map[part]bool
-	tapes     sync.Map     // *tape by tapeName
-	spare     atomic.Int64 // the bytes of the tapes that have ended
-	shutdowns sync.Map     // by *http.Server, a context that its Shutdown ends
-	broken    error        // what is wrong with the arguments of New
+	reception  *gateway.Reception
+	table      *transcode.Table
+	shapes     front.Shapes
+	served     map[servedName]bool
+	iterators  sync.Map     // *resumableIterator by iteratorKey
+	endedBytes atomic.Int64 // the bytes of the iterators that have ended and can still resume
+	shutdowns  sync.Map     // by *http.Server, a context that its Shutdown ends
+	broken     error        // what is wrong with the arguments of New
 }
 
-// part is a method of a kind. With the empty method it stands for anything of the kind.
-type part struct{ kind, method string }
+// servedName is a method of a kind. With the empty method it stands for anything of the kind.
+type servedName struct{ kind, method string }
 
 // New returns the handler. Who is as for Silo.API.
 func New(who func(*http.Request) (string, error), c Config, s Silo) http.Handler {
 	c.MaxBody, c.Timeout, c.KeepKeys = cmp.Or(c.MaxBody, s.MaxMessage), cmp.Or(c.Timeout, calling.DefaultTimeout), cmp.Or(c.KeepKeys, 24*time.Hour)
-	h := &handler{Config: c, Silo: s, table: transcode.Of(s.Kinds), shapes: front.AllShapes(), served: map[part]bool{}}
+	h := &handler{Config: c, Silo: s, table: transcode.Of(s.Kinds), shapes: front.AllShapes(), served: map[servedName]bool{}}
 	h.reception, h.broken = gateway.NewReception(who, s.Host, s.Logger, gateway.Config{
 		Origins: c.Origins, MaxSessions: c.MaxSockets, Every: c.Every, RefuseAnonymous: c.RefuseAnonymous, Prefix: c.Prefix, Reserved: c.Reserved,
 	})
@@ -93,7 +97,7 @@ func New(who func(*http.Request) (string, error), c Config, s Silo) http.Handler
 	return h
 }
 
-// sweepKeys makes the present run of the silo remove expired keys, also if no request ever comes.
+// sweepKeys makes the silo's incarnation remove expired idempotency keys, also if no request ever comes.
 func (s *Silo) sweepKeys() {
 	if host := s.Host(); host != nil {
 		host.Keys.Start()
@@ -145,15 +149,15 @@ func (h *handler) serve(pattern string) (found bool) {
 		if g := hosted.Grain(); g != nil {
 			for _, m := range g.Methods {
 				if m != nil && !m.Info().Reminder && (whole || pattern == k.Name+"."+m.Info().Name) {
-					h.served[part{k.Name, m.Info().Name}], some = true, true
+					h.served[servedName{k.Name, m.Info().Name}], some = true, true
 				}
 			}
 		}
 		if some {
-			h.served[part{kind: k.Name}], found = true, true
+			h.served[servedName{kind: k.Name}], found = true, true
 		}
 	}
 	return found
 }
 
-func (h *handler) serves(kind string) bool { return h.served[part{kind: kind}] }
+func (h *handler) serves(kind string) bool { return h.served[servedName{kind: kind}] }

@@ -14,11 +14,15 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// This file reads the body of a POST, before the request is served. It asks the rules before it reads a large body, counts
+// the buffer against the principal's Memory before it grows, and converts the text to UTF-8. socket.go uses countedMemory
+// too.
+
 func (h *handler) tooLarge() error {
 	return front.Refuse(front.TooLarge, "a request has at most %d bytes. Send less at a time, or raise APIConfig.MaxBody", h.MaxBody)
 }
 
-// receive reads the key and the body of a POST. The body counts as the principal's memory until release.
+// receive reads the idempotency key and the body of a POST. The body counts as the principal's memory until release.
 func (c *caller) receive(w http.ResponseWriter, r *http.Request, to *route) (release func(), err error) {
 	if keys := r.Header["Idempotency-Key"]; keys != nil {
 		// The draft of the IETF puts a key in quotes, and most clients do not.
@@ -34,7 +38,7 @@ func (c *caller) receive(w http.ResponseWriter, r *http.Request, to *route) (rel
 			return nil, err
 		}
 	}
-	held := &counted{hold: c.visitor.Hold}
+	held := &countedMemory{hold: c.visitor.Hold}
 	if inner := front.InnerOf(r.Context()); inner != nil {
 		reserve, release := c.visitor.Weigh(0)
 		defer release()
@@ -46,7 +50,7 @@ func (c *caller) receive(w http.ResponseWriter, r *http.Request, to *route) (rel
 		to.Body, err = toUTF8(r.Header, body)
 	case errors.As(err, new(*http.MaxBytesError)):
 		err = c.tooLarge()
-	case !errors.Is(err, wire.ErrNotExecuted) && !errors.As(err, new(*front.Problem)): // Otherwise a quota or an inner door has refused it.
+	case !errors.Is(err, wire.ErrNotExecuted) && !errors.As(err, new(*front.Problem)): // Otherwise a quota or package grpcapi has refused it.
 		err = front.Wrong("body", "%v", err)
 	}
 	if err != nil {
@@ -59,13 +63,13 @@ func (c *caller) receive(w http.ResponseWriter, r *http.Request, to *route) (rel
 	return held.release, nil
 }
 
-// counted is the memory that a message takes while it arrives.
-type counted struct {
+// countedMemory is the memory that a message takes while it arrives.
+type countedMemory struct {
 	hold     func(bytes int) (release func(), err error)
 	releases []func()
 }
 
-func (c *counted) release() {
+func (c *countedMemory) release() {
 	for _, release := range c.releases {
 		release()
 	}
@@ -73,7 +77,7 @@ func (c *counted) release() {
 
 // read appends to b until the end, or until b has most bytes. It counts room before it takes any. Expected is negative if the
 // size is not known: the room then doubles.
-func (c *counted) read(r io.Reader, b []byte, expected, most int) ([]byte, error) {
+func (c *countedMemory) read(r io.Reader, b []byte, expected, most int) ([]byte, error) {
 	for len(b) < most {
 		if len(b) == cap(b) {
 			room := min(max(2*cap(b), lightBody), most)
@@ -99,7 +103,7 @@ func (c *counted) read(r io.Reader, b []byte, expected, most int) ([]byte, error
 	return b, nil
 }
 
-// toUTF8 returns JSON as people send it in UTF-8.
+// toUTF8 converts a body from UTF-16 or ISO-8859-1 to UTF-8, and drops a byte-order mark.
 func toUTF8(header http.Header, body []byte) ([]byte, error) {
 	if coding := header.Get("Content-Encoding"); coding != "" && coding != "identity" {
 		return nil, front.Refuse(unsupportedMedia, "the body is encoded as %.40q. Send it uncompressed", coding)

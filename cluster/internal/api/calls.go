@@ -14,6 +14,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire/transcode"
 )
 
+// Requests by HTTP and by socket meet in caller.do, which picks the operation. Package front serves variables and views.
+// This file serves calls of grains, outcomes and observers. It has no Go types of the application: package transcode turns
+// JSON into the encoding of grains and back, and the visitor makes the call with those bytes.
+
 // caller serves the requests of one principal, whichever transport has brought them.
 type caller struct {
 	*handler
@@ -33,7 +37,7 @@ func (h *handler) caller(v *gateway.Visitor) *caller {
 
 // do serves a request. It returns nil if that has no result. Only subscriptions and iterators call emit.
 func (c *caller) do(ctx context.Context, r *front.Request, emit front.Emit) ([]byte, error) {
-	if r.Op != "write" { // That asks when it is its turn.
+	if r.Op != "write" { // front.Data.Write calls admit itself, when it is that write's turn.
 		release, err := c.admit(ctx, r)
 		if err != nil {
 			return nil, err
@@ -68,7 +72,7 @@ func (c *caller) do(ctx context.Context, r *front.Request, emit front.Emit) ([]b
 // kind returns a stream or a saga, if that method of it is served.
 func (c *caller) kind(name string, sort wire.Sort, method string) (*transcode.Kind, error) {
 	k, err := c.data.Kind(name, sort)
-	if err == nil && !c.served[part{name, method}] {
+	if err == nil && !c.served[servedName{name, method}] {
 		err = noMethod(name, method)
 	}
 	return k, err
@@ -84,7 +88,7 @@ func (c *caller) method(r *front.Request) (*transcode.Kind, *transcode.Method, e
 		return nil, nil, err
 	}
 	m := k.Method(r.Method)
-	if m == nil || !c.served[part{k.Name, m.Name}] {
+	if m == nil || !c.served[servedName{k.Name, m.Name}] {
 		return nil, nil, noMethod(k.Name, r.Method)
 	}
 	return k, m, front.CheckKey(k, r.Key)
@@ -98,7 +102,8 @@ func (c *caller) encode(t *transcode.Type, json []byte) (wire.Encoded, error) {
 	return t.FromJSON(make([]byte, 0, len(json)), json, options)
 }
 
-// bound returns the context of a request that ends by itself. Part and body tell it from others to the same grain.
+// bound returns a context with Config.Timeout, and with the idempotency key if there is one. Part and body are what a
+// repetition under that key must match.
 func (c *caller) bound(ctx context.Context, key, part string, body []byte) (context.Context, context.CancelFunc) {
 	if key != "" {
 		ctx = front.WithOnce(ctx, front.Once{Key: key, Content: append(wire.AppendText(nil, part), body...)})
@@ -106,7 +111,7 @@ func (c *caller) bound(ctx context.Context, key, part string, body []byte) (cont
 	return context.WithTimeout(ctx, c.Timeout)
 }
 
-// encoded does not copy a result, which is read once and at once.
+// encoded is the codec for bytes that stay encoded. It does not copy a result, which is read once and at once.
 var encoded = wire.EncodedCodec(func(b []byte) ([]byte, error) { return b, nil })
 
 func (c *caller) call(ctx context.Context, r *front.Request, emit front.Emit) ([]byte, error) {
@@ -141,15 +146,16 @@ func (c *caller) call(ctx context.Context, r *front.Request, emit front.Emit) ([
 		method := &wire.Method[wire.Encoded, wire.Encoded]{Number: m.Number, Name: m.Name, Traits: m.Traits, Of: of, Args: encoded, Result: encoded, Errors: table}
 		result, err = wire.Call(ctx, ref, method, args)
 	}
-	if _, ran := err.(front.Ran); ran { // What the method passes on of sagas and streams is no refusal of this request.
-		return nil, named(front.Explain(err), err, k, table)
+	if _, ran := err.(front.Ran); ran { // Not explain: an error of a saga or a stream that the method returns does not refuse this request.
+		return nil, withErrorName(front.Explain(err), err, k, table)
 	}
 	if err != nil || m.Result.Class == transcode.Nothing {
 		return nil, err
 	}
-	return show(m.Result, result)
+	return resultJSON(m.Result, result)
 }
 
+// iterate emits each element of an iterator as JSON, until the first error.
 func iterate(elements iter.Seq2[wire.Encoded, error], k *transcode.Kind, m *transcode.Method, table *wire.ErrorTable, emit front.Emit) error {
 	begun := false
 	for element, err := range elements {
@@ -158,9 +164,9 @@ func iterate(elements iter.Seq2[wire.Encoded, error], k *transcode.Kind, m *tran
 			if begun || p.Name == front.Internal.Name { // The method has yielded it.
 				p = front.Explain(front.Ran{Err: err})
 			}
-			return named(p, err, k, table)
+			return withErrorName(p, err, k, table)
 		}
-		json, err := show(m.Result, element)
+		json, err := resultJSON(m.Result, element)
 		if begun = true; err == nil {
 			err = emit(front.Update{JSON: front.Object{}.Raw("value", json).End()})
 		}
@@ -182,7 +188,8 @@ func (c *caller) outcome(ctx context.Context, r *front.Request) ([]byte, error) 
 	return transcode.AppendText(nil, outcome.String()), err
 }
 
-// observer is one that a socket has. Its client never learns the reference, by which anybody could call it.
+// observer is an observer that a socket's client has registered. The client knows it by the id of its request, and never
+// learns the reference, by which anybody could call it.
 type observer struct {
 	kind string
 	ref  wire.ObserverRef
@@ -237,7 +244,7 @@ func tell(k *transcode.Kind, t wire.Told, emit front.Emit) error {
 		if m.Number != t.Method {
 			continue
 		}
-		args, err := show(m.Args, t.Args)
+		args, err := resultJSON(m.Args, t.Args)
 		if err != nil {
 			return err
 		}

@@ -8,6 +8,10 @@ import (
 	"github.com/martinelli-go/martinelli/crdt/meter"
 )
 
+// Events, and the data and signals of sagas, are stored, and other builds may read them. A type with versions is stored with
+// more than the transcoded JSON has. So such a value passes through the application's own codec first. That codec is generic
+// in a type that this package cannot name, so it is called by reflection.
+
 // codec is the application's wire.Codec of a stored type. It alone knows the other versions of that type.
 type codec struct{ decode, append reflect.Value }
 
@@ -16,7 +20,7 @@ func codecOf(typed any) codec {
 	return codec{fields.FieldByName("Decode"), fields.FieldByName("Append")}
 }
 
-// recode reads any version, and writes the present one with its way back.
+// recode decodes any version of the type, and encodes it as the application would.
 func (c codec) recode(b []byte) ([]byte, error) {
 	out := c.decode.Call([]reflect.Value{reflect.ValueOf(b)})
 	if err, failed := out[1].Interface().(error); failed {

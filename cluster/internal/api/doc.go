@@ -3,6 +3,21 @@
 // and views, and this one those that require a silo. docs/http.md has the routes, and package front the protocol of
 // the socket.
 //
+// A plain request goes from http.go over routes.go and body.go to caller.do in calls.go. A message of a socket gets there from
+// socket.go. Watches, events and iterators answer through sse.go.
+//
+// # Terms
+//
+//   - The function who is the application's. It returns the principal of a request.
+//   - A visitor (gateway.Visitor) stands for one principal at the silo. A caller is this package's wrapper of it. The reception
+//     (gateway.Reception) checks logins, and makes visitors.
+//   - A problem (front.Problem) is an error as JSON. Its fate says whether the request has run: it has, it has not, or that is
+//     unknown.
+//   - An inner request (front.Inner) comes from another handler in this process, such as that of package grpcapi.
+//   - To hold bytes is to count them against the principal's Memory. To weigh a value is to compute the memory that it decodes
+//     to. To pace is to delay a principal while others need the silo.
+//   - The group of a view is the key by which its rows are selected. A store is a named collection of files.
+//
 // # Requests
 //
 // A package main in cmd/shop counts as "shop" in the name of a kind. The parameter ?key= never replaces another key in the

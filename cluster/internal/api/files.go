@@ -13,6 +13,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// This file serves /files/{store}/{key}, where a store is a named collection of files. It routes the request, has the
+// visitor ask the rules and count the quotas, and then passes it to the silo's host of files. That host moves the bytes, and
+// is reached through package seam.
+
 const (
 	fileMethods = "GET, HEAD, PUT, DELETE"
 	// A transfer counts as fileMemory bytes of its principal's memory. An upload adds its size, up to uploadMemory: a provider may
@@ -34,7 +38,7 @@ type fileServer interface {
 func (h *handler) serveStores(pattern string) (found bool) {
 	for _, k := range h.Kinds {
 		if named, _ := path.Match(strings.TrimPrefix(pattern, seam.Prefix), strings.TrimPrefix(k.Name(), seam.Prefix)); named && k.Files() != nil {
-			h.served[part{kind: k.Name()}], found = true, true
+			h.served[servedName{kind: k.Name()}], found = true, true
 		}
 	}
 	return found
@@ -76,7 +80,7 @@ func (c *caller) file(w http.ResponseWriter, r *http.Request, rest string, to *r
 	defer cancel(nil)
 	endWithVisitor := func() {
 		if visit := c.visitor.Context(); visit.Err() != nil {
-			cancel(parting(visit))
+			cancel(whyEnded(visit))
 		}
 	}
 	defer context.AfterFunc(c.visitor.Context(), endWithVisitor)()

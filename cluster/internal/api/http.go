@@ -11,7 +11,13 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/internal/front"
 )
 
-// smallBody is the size up to which a body is covered by what its request counts as.
+// This is the path of every request but a WebSocket, on the request's goroutine. ServeHTTP checks the origin, and answers
+// for CORS. respond gets the principal's visitor, routes, waits for the session token, reads the body, and calls caller.do
+// or caller.stream. An error from any step becomes a problem in JSON. A front.Inner in the context marks a request from
+// package grpcapi.
+
+// smallBody is the size up to which a body or an answer is not counted against the quotas: the request itself counts as
+// much.
 const smallBody = 4 << 10
 
 // ServeHTTP implements http.Handler.
@@ -118,7 +124,7 @@ func (h *handler) respond(w http.ResponseWriter, r *http.Request, to *route) err
 	case to.Op == "watch" || to.Op == "events" || to.iterates:
 		return c.stream(w, r, to)
 	case to.Op == "saga" && to.Method == "result":
-		ctx, done = c.stay(r)
+		ctx, done = c.longLivedContext(r)
 		defer done()
 	case to.Once != "":
 		ctx = gateway.Keeping{Time: h.KeepKeys, Replayed: func() {
@@ -131,15 +137,16 @@ func (h *handler) respond(w http.ResponseWriter, r *http.Request, to *route) err
 		c.giveToken(w, r, to.posts)
 	}
 	if err != nil && ctx.Err() != nil && !to.posts {
-		return parting(ctx)
+		return whyEnded(ctx)
 	} else if err != nil {
 		return err
 	}
 	return c.answer(w, r, to, result)
 }
 
-// stay returns the context of a request that lasts. Shutdown of the HTTP server ends it too, because it would wait for it.
-func (c *caller) stay(r *http.Request) (context.Context, func()) {
+// longLivedContext returns the context of a request that lasts. It ends when the login is no longer valid. Shutdown of the
+// HTTP server ends it too, because Shutdown would otherwise wait for the request.
+func (c *caller) longLivedContext(r *http.Request) (context.Context, func()) {
 	ctx, cancel := c.reception.Stay(r, c.visitor, nil)
 	server, ok := r.Context().Value(http.ServerContextKey).(*http.Server)
 	if !ok {

@@ -17,16 +17,16 @@ type Metrics struct {
 	broken                          wire.Failing
 
 	mu    sync.Mutex
-	ended map[ending]uint64
+	ended map[requestLabels]uint64
 }
 
-type ending struct {
+type requestLabels struct {
 	op     string
 	status int
 }
 
 func (m *Metrics) count(r *front.Request, p *front.Problem) {
-	e := ending{"other", 200}
+	e := requestLabels{"other", 200}
 	switch r.Op { // A client must not choose a label.
 	case "call", "read", "watch", "keys", "write", "publish", "events", "saga", "outcome", "observe", "hello", "upload", "download", "remove":
 		e.op = r.Op
@@ -37,7 +37,7 @@ func (m *Metrics) count(r *front.Request, p *front.Problem) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.ended == nil {
-		m.ended = map[ending]uint64{}
+		m.ended = map[requestLabels]uint64{}
 	}
 	m.ended[e]++
 }

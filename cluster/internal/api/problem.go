@@ -15,6 +15,9 @@ import (
 	"github.com/martinelli-go/martinelli/txn"
 )
 
+// This file turns errors into problems, the JSON errors of the API. Package front knows the errors of variables and calls.
+// Those of logins, idempotency keys, streams, sagas and files are added here, because front also builds for browsers.
+
 var (
 	unauthenticated  = front.Class{Name: "Unauthenticated", Status: http.StatusUnauthorized}
 	wrongOrigin      = front.Class{Name: "WrongOrigin", Status: http.StatusForbidden}
@@ -61,7 +64,8 @@ func explain(err error) *front.Problem {
 	}
 }
 
-// shown returns what the caller may see of a problem, which may be nil. Each one passes it before it leaves.
+// shown returns a problem without the details that callers must not see (package conceal). P may be nil. Every problem
+// passes shown before it is sent.
 func (h *handler) shown(p *front.Problem) *front.Problem {
 	if p == nil || p.Shown {
 		return p
@@ -77,8 +81,8 @@ func tryAgain(why string) *front.Problem {
 	return p
 }
 
-// parting explains why the silo has ended a request that lasts.
-func parting(ctx context.Context) *front.Problem {
+// whyEnded explains why the silo has ended a request that lasts.
+func whyEnded(ctx context.Context) *front.Problem {
 	cause := context.Cause(ctx)
 	if cause == context.Canceled {
 		return tryAgain("the server closes the connection")
@@ -89,16 +93,16 @@ func parting(ctx context.Context) *front.Problem {
 	return tryAgain(cause.Error())
 }
 
-// named gives a problem the name of the application's error, if err is one.
-func named(p *front.Problem, err error, k *transcode.Kind, table *wire.ErrorTable) *front.Problem {
+// withErrorName gives a problem the name of the application's error, if err is one.
+func withErrorName(p *front.Problem, err error, k *transcode.Kind, table *wire.ErrorTable) *front.Problem {
 	if name, data := k.Error(wire.AppendError(nil, err, table)); name != "" && p.Fate == front.Run {
 		p.Name, p.Data, p.Status = name, data, front.Failed.Status
 	}
 	return p
 }
 
-// show returns what the application has made as JSON. The request is not at fault if that fails.
-func show(t *transcode.Type, encoded []byte) ([]byte, error) {
+// resultJSON returns what the application has made as JSON. The request is not at fault if that fails.
+func resultJSON(t *transcode.Type, encoded []byte) ([]byte, error) {
 	json, err := t.ToJSON(make([]byte, 0, 64+3*len(encoded)), encoded)
 	if err != nil {
 		p := front.Refuse(front.Internal, "the answer has no JSON form: %v", err)

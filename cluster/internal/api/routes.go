@@ -14,17 +14,21 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire/transcode"
 )
 
+// This file turns the method, path and query of an HTTP request into a front.Request, the same that a socket's message
+// gives. respond (http.go) calls caller.route before it reads the body. A path is /{root}/{name}/{key}/…, and a key of "-"
+// stands for the parameter key. docs/http.md lists the routes.
+
 // route is what the URL and the method of a request mean.
 type route struct {
 	front.Request
 	query url.Values
-	posts bool
+	posts bool // the method is POST; respond clears it for a query, which changes nothing
 	// keyInQuery says that the path leaves the key to the parameter of that name.
 	keyInQuery bool
 
 	allow    string // the methods that the URL takes
 	accepted bool   // the work goes on after the answer
-	iterates bool
+	iterates bool   // it calls a method that returns an iterator
 }
 
 const (
@@ -187,6 +191,8 @@ func (c *caller) routeView(to *route, paged bool) error {
 	return nil
 }
 
+// readGroup sets Group to the JSON of the key that selects a view's rows. The parameter is quoted if the key is a string, or
+// if it is no JSON.
 func (to *route) readGroup(k *transcode.Kind) {
 	if group := to.query.Get("group"); to.query.Has("group") {
 		isText := k.Value.Class == transcode.Entry && k.Value.Of[0].Class == transcode.String

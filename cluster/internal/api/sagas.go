@@ -13,6 +13,9 @@ import (
 	"github.com/martinelli-go/martinelli/txn"
 )
 
+// This file serves the requests about one run of a saga. It uses the ordinary txn.Run through the visitor, with the saga's
+// data as encoded bytes.
+
 // sagaMethods are the methods of a run's grain, by their names in requests.
 var sagaMethods = map[string]string{
 	"start": "Start", "status": "Status", "data": "Data", "result": "Wait",
@@ -43,31 +46,31 @@ func (c *caller) saga(ctx context.Context, r *front.Request) ([]byte, error) {
 	case "result":
 		data, err = run.Wait(ctx)
 	default:
-		return nil, c.steer(ctx, r, k, run)
+		return nil, c.controlSaga(ctx, r, k, run)
 	}
 	if failure, ok := errors.AsType[*txn.Failure](err); ok {
 		p := front.Refuse(sagaFailed, "%v", err)
 		p.Fate, p.Step, p.Reason = front.Run, failure.Step, fmt.Sprint(failure.Cause)
-		return nil, named(p, failure.Cause, k, c.program(k).Causes())
+		return nil, withErrorName(p, failure.Cause, k, c.sagaProgram(k).Causes())
 	} else if err != nil {
 		return nil, err
 	}
-	return show(k.Value, data)
+	return resultJSON(k.Value, data)
 }
 
-// steer starts a run, or changes its course.
-func (c *caller) steer(ctx context.Context, r *front.Request, k *transcode.Kind, run txn.Run[wire.Encoded]) (err error) {
+// controlSaga starts, signals, cancels, resumes or abandons a run.
+func (c *caller) controlSaga(ctx context.Context, r *front.Request, k *transcode.Kind, run txn.Run[wire.Encoded]) (err error) {
 	var body wire.Encoded
 	var own any // the codec of the body
 	switch signal := k.Signal(r.Signal); {
 	case r.Method == "start":
 		body, err = c.encode(k.Value, r.Body)
-		own = c.program(k).Codec("")
+		own = c.sagaProgram(k).Codec("")
 	case r.Method == "signal" && signal == nil:
 		err = front.Refuse(front.NotFound, "%s awaits no signal %.100q. Check the name", k.Name, r.Signal)
 	case r.Method == "signal":
 		body, err = c.encode(signal, r.Body)
-		own = c.program(k).Codec(r.Signal)
+		own = c.sagaProgram(k).Codec(r.Signal)
 	}
 	if err != nil {
 		return err
@@ -92,16 +95,16 @@ func (c *caller) steer(ctx context.Context, r *front.Request, k *transcode.Kind,
 	return run.Abandon(ctx)
 }
 
-// program is what the method Start of a hosted saga tells about it.
-type program interface {
+// sagaProgram is what the method Start of a hosted saga tells about it.
+type sagaProgram interface {
 	Causes() *wire.ErrorTable
 	Codec(signal string) any
 }
 
-func (c *caller) program(k *transcode.Kind) program {
+func (c *caller) sagaProgram(k *transcode.Kind) sagaProgram {
 	hosted, _ := c.visitor.Hosted(k.Name)
 	for _, m := range hosted.Grain().Methods {
-		if start, ok := m.(program); ok {
+		if start, ok := m.(sagaProgram); ok {
 			return start
 		}
 	}

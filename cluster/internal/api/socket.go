@@ -19,6 +19,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// This file is the transport of GET /socket; front.Conn speaks the protocol. The request's goroutine reads the hello, gets a
+// visitor, and then watches the silo's lease until the socket ends. One more goroutine reads messages, and another pings. At
+// the end the client gets a bye with the reason.
+
 const (
 	// version is that of the socket's protocol.
 	version = 1
@@ -63,7 +67,8 @@ func (h *handler) socket(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// hello returns the client's token. It refuses only now, because a browser hides the status of a handshake.
+// hello reads the first message, and returns the client's token. The origin is checked only now, because a browser hides the
+// status of a refused handshake from the page.
 func (s *socket) hello(ctx context.Context, r *http.Request) (string, error) {
 	s.ws.SetReadLimit(maxEnvelope)
 	_, message, err := s.ws.Read(ctx)
@@ -114,7 +119,7 @@ func (s *socket) run(r *http.Request, v *gateway.Visitor) *front.Problem {
 	if awaitIsolation(conn.Context(), v) {
 		return tryAgain("the silo does not reach a majority of the silos")
 	}
-	return parting(conn.Context())
+	return whyEnded(conn.Context())
 }
 
 // beat closes a connection whose client is gone.
@@ -144,8 +149,9 @@ func awaitIsolation(ctx context.Context, v *gateway.Visitor) bool {
 // readLimit is the size of a message that ends the connection.
 func (s *socket) readLimit() int64 { return 16 * int64(s.MaxBody+maxEnvelope) }
 
-// read passes one message on. It refuses one that it may not keep, by the id in its beginning. That happens well before the
-// readLimit, because a client that gets no answer sends the message again.
+// read passes one message on to conn. If the message is too large, or a quota refuses its memory, read drops the rest and
+// refuses the request by the id in its first bytes. It does so well before readLimit closes the connection, because a client
+// that gets no answer sends the message again.
 func (s *socket) read(conn *front.Conn, v *gateway.Visitor) error {
 	_, r, err := s.ws.Reader(context.Background())
 	if err != nil {
@@ -158,7 +164,7 @@ func (s *socket) read(conn *front.Conn, v *gateway.Visitor) error {
 	var refusal error
 	var dropped int64
 	if len(message) == smallBody {
-		held, most := &counted{hold: v.Hold}, smallBody+s.MaxBody+maxEnvelope
+		held, most := &countedMemory{hold: v.Hold}, smallBody+s.MaxBody+maxEnvelope
 		message, refusal = held.read(r, slices.Clip(message), -1, most)
 		if held.release(); refusal != nil && !errors.Is(refusal, wire.ErrNotExecuted) { // Otherwise a quota has refused it.
 			return refusal

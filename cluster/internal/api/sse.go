@@ -11,6 +11,10 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/internal/front"
 )
 
+// Watches, events and iterators answer a plain HTTP request with server-sent events. The request's goroutine writes each
+// update, with its position as the event's id. A second goroutine writes a comment now and then, so that proxies keep the
+// connection. A client that comes back sends the last id as Last-Event-ID. For iterators, iterators.go resumes from there.
+
 const (
 	eventStream = "text/event-stream"
 	// beatEvery is how often a quiet connection sends something. Proxies close those that do not.
@@ -29,12 +33,12 @@ type eventWriter struct {
 	*caller
 	w http.ResponseWriter
 
-	turn  chan struct{} // one: a lock for the rest, which is held while the client is slow
-	begun bool
-	err   error
+	writing chan struct{} // one: the lock of w, begun and err, which is held while the client is slow
+	begun   bool
+	err     error
 }
 
-// stream serves a subscription or an iterator. It is respond for these.
+// stream serves a watch, events or an iterator. Like respond, it answers and counts the request unless it returns an error.
 func (c *caller) stream(w http.ResponseWriter, r *http.Request, to *route) error {
 	last := r.Header.Get("Last-Event-Id")
 	if last == endOfStream {
@@ -49,7 +53,7 @@ func (c *caller) stream(w http.ResponseWriter, r *http.Request, to *route) error
 	defer c.Metrics.streams.Add(-1)
 	control := http.NewResponseController(w) // The server's timeouts would end the stream.
 	_, _ = control.SetReadDeadline(time.Time{}), control.SetWriteDeadline(time.Now().Add(beatEvery+sendTime(0)))
-	out := &eventWriter{caller: c, w: w, turn: make(chan struct{}, 1)}
+	out := &eventWriter{caller: c, w: w, writing: make(chan struct{}, 1)}
 	p := c.shown(out.run(r, to, last))
 	c.Metrics.count(&to.Request, p)
 	switch {
@@ -66,7 +70,7 @@ func (c *caller) stream(w http.ResponseWriter, r *http.Request, to *route) error
 
 // run writes the updates that follow the id last. It returns nil at their end, and when the client has gone.
 func (out *eventWriter) run(r *http.Request, to *route, last string) *front.Problem {
-	ctx, cancel := out.stay(r)
+	ctx, cancel := out.longLivedContext(r)
 	var beating sync.WaitGroup
 	defer beating.Wait()
 	defer cancel()
@@ -92,7 +96,7 @@ func (out *eventWriter) run(r *http.Request, to *route, last string) *front.Prob
 	}
 	var err error
 	if to.iterates && front.InnerOf(r.Context()) == nil {
-		err = out.play(ctx, &to.Request, last, emit)
+		err = out.serveIterator(ctx, &to.Request, last, emit)
 	} else {
 		_, err = out.do(ctx, &to.Request, emit)
 	}
@@ -102,7 +106,7 @@ func (out *eventWriter) run(r *http.Request, to *route, last string) *front.Prob
 	case ctx.Err() == nil:
 		return explain(err)
 	}
-	p := parting(ctx)
+	p := whyEnded(ctx)
 	if to.iterates {
 		p.Fate, p.Retry = front.Unknown, false
 	}
@@ -120,8 +124,8 @@ func event(name, id string, data []byte) (b []byte) {
 }
 
 func (out *eventWriter) write(b []byte) error {
-	out.turn <- struct{}{}
-	defer func() { <-out.turn }()
+	out.writing <- struct{}{}
+	defer func() { <-out.writing }()
 	if out.err != nil {
 		return out.err
 	}

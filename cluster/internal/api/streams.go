@@ -15,6 +15,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire/transcode"
 )
 
+// This file publishes to a stream, and reads its events. It uses the ordinary stream.Topic through the visitor, with events
+// as encoded bytes. A reader that loses its iterator goes on from its last position, so the client does not notice.
+
 // topic is the events of one key, encoded.
 type topic struct {
 	stream.Topic[wire.Encoded]
@@ -22,13 +25,13 @@ type topic struct {
 	codec codec
 }
 
-// hosting is an engine that knows one kind.
-type hosting struct {
+// singleKindEngine answers Hosted with one kind: the stream, declared anew for encoded events.
+type singleKindEngine struct {
 	wire.Engine
 	kind wire.Kind
 }
 
-func (e hosting) Hosted(string) (wire.Kind, bool) { return e.kind, true }
+func (e singleKindEngine) Hosted(string) (wire.Kind, bool) { return e.kind, true }
 
 func (c *caller) topic(r *front.Request, method string) (*topic, error) {
 	k, err := c.kind(r.Name, wire.IsStream, method)
@@ -38,7 +41,7 @@ func (c *caller) topic(r *front.Request, method string) (*topic, error) {
 	hosted, _ := c.visitor.Hosted(k.Name)
 	t := &topic{event: k.Value, codec: codecOf(hosted.Events().Codec)}
 	family := stream.By[string](stream.Of[wire.Encoded](k.Name))
-	t.Topic = family.At(wire.NewCaller(hosting{c.visitor, stream.KindBy(family, wire.EncodedCodec(t.codec.recode))}), r.Key)
+	t.Topic = family.At(wire.NewCaller(singleKindEngine{c.visitor, stream.KindBy(family, wire.EncodedCodec(t.codec.recode))}), r.Key)
 	return t, front.CheckKey(k, r.Key)
 }
 
@@ -103,7 +106,7 @@ func (t *topic) relay(ctx context.Context, after stream.Position, emit front.Emi
 	for e, err := range t.Events(ctx, after) {
 		var json []byte
 		if err == nil {
-			json, err = show(t.event, e.Value)
+			json, err = resultJSON(t.event, e.Value)
 		}
 		at := positionText(e.At)
 		if err != nil && e.At != 0 {

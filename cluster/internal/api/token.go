@@ -11,6 +11,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// This file gives HTTP callers a session token across regions, so that they read their own writes of global variables. It has
+// nothing to do with logins. respond calls awaitToken before a request, and giveToken after it.
+//
 // A caller that may change its region sends the header Martinelli-Session: "new" at first, and then that of the last answer. The
 // request waits until all silos of its region have the global writes that the token stands for. The token of the answer stands for
 // all that the region has committed by then. It is a token of variable.Session, of which only the part for global variables counts.
@@ -34,7 +37,7 @@ type Region interface {
 	Stamps(ctx context.Context) ([]wire.Stamp, error)
 }
 
-// token returns that of a request, or "". Without global variables the header means nothing.
+// token returns the session token of a request, or "". Without global variables the header means nothing.
 func (c *caller) token(r *http.Request) string {
 	if c.Region == nil {
 		return ""

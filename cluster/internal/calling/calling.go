@@ -1,8 +1,3 @@
-// Package calling has the rules that every caller follows, be it a silo, a client by port or a client by WebSocket:
-// which calls are sent again, how one-way calls wait, and how observers are called. It knows no transport.
-//
-// A call runs at most once. A try that surely did not run is sent again. A try that may have run ends the call with
-// wire.ErrUnknown, unless [Repeats] allows another. No later try hides it: see [Earlier.Judge].
 package calling
 
 import (
@@ -13,6 +8,10 @@ import (
 
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
+
+// A caller's loop uses this file in three steps. After a try that may have run, it asks Repeats, and calls Again before the
+// next try. After the last try, Earlier.Judge gives the error that the application sees. Then Earlier.Settle releases the
+// call's id.
 
 // DefaultTimeout bounds a call or a block whose context has no deadline.
 const DefaultTimeout = 30 * time.Second
@@ -80,7 +79,7 @@ func (e Earlier) Judge(err error, to wire.ID, inv wire.Invocation, id wire.Block
 	return &wire.CallError{To: to, Method: last.Method, Cause: wire.ErrUnknown, Call: id, Detail: detail, Ended: last.Ended}
 }
 
-// isRefusal says whether a try was not let in, for a reason that another try would meet too.
+// isRefusal says whether a try was rejected before its method ran, for a reason that another try would meet too.
 func isRefusal(err error) bool {
 	return errors.Is(err, wire.ErrDenied) || errors.Is(err, wire.ErrNoSuchKind) || errors.Is(err, wire.ErrIncompatible) || errors.Is(err, wire.ErrCycle)
 }

@@ -10,6 +10,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// Clients by WebSocket (package remote) and the visitors of Silo.API (package gateway) get their ids here. The first id
+// needs the ledger, which gives out a number; further ids count up under it. The series also tracks which ids are answered:
+// nobody will ask for their outcomes. Requests tell the ledger how far that is so (Answered), and it forgets those outcomes.
+
 const (
 	// window is how far back in its own sequence a client may ask the ledger for outcomes. A series that has an
 	// unanswered id so far back is replaced.
@@ -37,9 +41,9 @@ type Series struct {
 	getting chan struct{} // one: held while a number is asked for
 
 	mu      sync.Mutex
-	of      Identity
-	number  uint64 // 0 for none
-	last    uint64
+	of      Identity            // to whom the number was given
+	number  uint64              // 0 for none
+	last    uint64              // the sequence number of the newest id
 	upTo    uint64              // all up to here are answered
 	beyond  map[uint64]struct{} // answered, after upTo
 	waited  time.Duration       // for a number, by callers whose time ran out
@@ -122,7 +126,8 @@ func (s *Series) OfCall(ctx context.Context, n Registrar) wire.BlockID {
 	return id
 }
 
-// Answered returns up to where the ledger may forget the ids that begin as id does.
+// Answered returns the sequence number up to which all ids with the number of id are answered. It is 0 if the series has
+// another number by now.
 func (s *Series) Answered(id wire.BlockID) uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -25,7 +25,7 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// Filter hides things for one run of a silo. Its methods may be called from any goroutine. A nil Filter hides nothing.
+// Filter hides things for one incarnation of a silo. Its methods may be called from any goroutine. A nil Filter hides nothing.
 type Filter struct {
 	views  *view.Holder
 	logger *slog.Logger
@@ -52,17 +52,17 @@ var (
 // mostLogged bounds an error in the log, in bytes.
 const mostLogged = 4 << 10
 
-// hiding is the work on one error, whose parts all get the same id.
-type hiding struct {
+// redaction is the work on one error, whose parts all get the same id.
+type redaction struct {
 	*Filter
-	whole  string // the error's text
-	panic  string // what a method has panicked with, if that is known
-	counts bool   // the session may read the counter
-	mark   string // empty until something is hidden
+	whole          string // the error's text
+	panic          string // what a method has panicked with, if that is known
+	mayReadCounter bool   // the session may read the counter
+	mark           string // the placeholder; empty until something is hidden
 }
 
-// marked returns what stands for the hidden parts. Within a minute, equal errors have one id and one line in the log.
-func (h *hiding) marked() string {
+// placeholder returns what stands for the hidden parts. Within a minute, equal errors have one id and one line in the log.
+func (h *redaction) placeholder() string {
 	if h.mark == "" {
 		id := maphash.String(h.seed, h.whole+time.Now().Truncate(time.Minute).String())
 		h.mark = fmt.Sprintf("[see %016x in the silo's log]", id)
@@ -73,29 +73,30 @@ func (h *hiding) marked() string {
 	return h.mark
 }
 
-func (h *hiding) text(text string) string {
+// text returns a text of the error with placeholders for panics, addresses and the values of counters.
+func (h *redaction) text(text string) string {
 	method := ": " + wire.ErrPanic.Error()
 	if h.panic != "" && strings.Contains(text, h.panic+method) {
-		text = strings.ReplaceAll(text, h.panic+method, h.marked()+method)
+		text = strings.ReplaceAll(text, h.panic+method, h.placeholder()+method)
 	}
 	switch {
 	case text == h.panic && text != "":
-		return h.marked()
+		return h.placeholder()
 	case strings.Contains(text, method) && (h.mark == "" || strings.Count(text, method) > strings.Count(text, h.mark+method)):
-		return h.marked() + method
+		return h.placeholder() + method
 	case panics.MatchString(text):
-		return "code of the application has panicked " + h.marked()
+		return "code of the application has panicked " + h.placeholder()
 	}
 	if table := h.views.Current(); table != nil {
 		for _, m := range table.Members {
 			if m.Addr != "" && strings.Contains(text, m.Addr) {
-				text = strings.ReplaceAll(text, m.Addr, h.marked())
+				text = strings.ReplaceAll(text, m.Addr, h.placeholder())
 			}
 		}
 	}
-	text = addresses.ReplaceAllStringFunc(text, func(string) string { return h.marked() })
-	if !h.counts && !h.Counters && amounts.MatchString(text) {
-		text = amounts.ReplaceAllString(text, "$1$2 "+h.marked()+"$3")
+	text = addresses.ReplaceAllStringFunc(text, func(string) string { return h.placeholder() })
+	if !h.mayReadCounter && !h.Counters && amounts.MatchString(text) {
+		text = amounts.ReplaceAllString(text, "$1$2 "+h.placeholder()+"$3")
 	}
 	return text
 }
@@ -105,14 +106,14 @@ func (f *Filter) Text(text string) string {
 	if f == nil || text == "" {
 		return text
 	}
-	return (&hiding{Filter: f, whole: text}).text(text)
+	return (&redaction{Filter: f, whole: text}).text(text)
 }
 
-// Operator returns what a session may see of the failure of a view. The element may be of another group.
+// Operator returns what a session may see of the failure of a view. It hides the element, whose key the session may not read.
 func (f *Filter) Operator(e *wire.OperatorError) *wire.OperatorError {
 	if f == nil || e == nil || e.Place == (&wire.BuildError{}).Operator().Place { // that is no panic
 		return e
 	}
-	mark := (&hiding{Filter: f, whole: e.Error()}).marked()
+	mark := (&redaction{Filter: f, whole: e.Error()}).placeholder()
 	return &wire.OperatorError{Operator: e.Operator, Place: "at the silo", Panic: mark}
 }

@@ -48,12 +48,12 @@ func (f *Filter) Error(encoded []byte) []byte { return f.error(encoded, false) }
 // OfReadable is Error for a write to a variable that the session may read.
 func (f *Filter) OfReadable(encoded []byte) []byte { return f.error(encoded, true) }
 
-func (f *Filter) error(encoded []byte, counts bool) []byte {
+func (f *Filter) error(encoded []byte, mayReadCounter bool) []byte {
 	if f == nil || len(encoded) == 0 {
 		return encoded
 	}
 	err := wire.DecodeError(encoded, nil)
-	h := &hiding{Filter: f, whole: err.Error(), counts: counts}
+	h := &redaction{Filter: f, whole: err.Error(), mayReadCounter: mayReadCounter}
 	if call, ok := errors.AsType[*wire.CallError](err); ok && errors.Is(call.Cause, wire.ErrPanic) {
 		h.panic = call.Detail
 	}

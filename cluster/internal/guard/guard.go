@@ -13,7 +13,11 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// Guard is the rules and hooks of one run of a silo. Its exported fields do not change.
+// Guard.ask makes each decision, on the goroutine of the request. It first lets the rules and hooks read at the nearest
+// replicas. If they refuse after such a read, it catches up with the ledger and asks once more, with fresh reads. Rules and
+// hooks read through a hookEngine, which also adds the earlier changes of the same block or group to what they see.
+
+// Guard is the rules and hooks of one incarnation of a silo. Its exported fields do not change.
 type Guard struct {
 	// Each of these may be nil.
 	Rules     *rules.Book
@@ -31,7 +35,7 @@ type Guard struct {
 	ReadAt func(ctx context.Context, variable wire.ID, after uint64, use func(wire.Object)) (at uint64, err error)
 	// CatchUp returns a position of the ledger that is not before any commit so far, when the silo has applied it.
 	CatchUp func(context.Context) (uint64, error)
-	// Life ends with the run.
+	// Life ends with the incarnation.
 	Life context.Context
 
 	mu     sync.Mutex
@@ -47,6 +51,7 @@ type round struct {
 	err  error
 }
 
+// join returns the next round that will begin, and sees to it that a goroutine makes it.
 func (g *Guard) join() *round {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -133,7 +138,8 @@ func (g *Guard) mayRead(ctx context.Context, r wire.Reading) error {
 	})
 }
 
-// askReadHook asks a hook that does not know ranges about the list of the whole family. It may take any key for that of a variable.
+// askReadHook asks ReadHook. Unless Ranges is set, it asks about a range as about the list of the whole family: such a hook
+// might take the prefix for the key of one variable.
 func (g *Guard) askReadHook(ctx context.Context, r wire.Reading) error {
 	if isRange := r.Keys && r.Variable.Key() != ""; !isRange || g.Ranges {
 		return g.ReadHook(ctx, r)
@@ -164,22 +170,22 @@ func (g *Guard) Grant(ctx context.Context, principal string, hook func(context.C
 
 var errUnsure = fmt.Errorf("the silo cannot reach the ledger or a replica, so that may be out of date. Try again: %w", wire.ErrNotExecuted)
 
-// ask has decide read at the nearest replicas, which is cheap. A device gives a refused change up, so a refusal that rests on such
-// reads counts only if decide repeats it on all that was committed.
+// ask calls decide with reads at the nearest replicas, which are cheap but may lag. A device gives a refused change up for
+// good. So a refusal that rests on such reads counts only if decide repeats it with fresh reads.
 func (g *Guard) ask(ctx context.Context, principal string, decide func(context.Context, *wire.Asked) error) error {
 	a := wire.AskedOf(ctx)
 	if a == nil {
 		a = &wire.Asked{Origin: wire.Origin{Principal: principal, Client: true, Direct: true}}
 		ctx = wire.Asking(ctx, a)
 	}
-	a.Place = &place{Engine: g.Engine, guard: g, asked: a}
+	a.Place = &hookEngine{Engine: g.Engine, guard: g, asked: a}
 	admits := a.Admits
 	a.Admits = nil // What the nearest replica lacks is not lost: another may have it.
 	err := decide(ctx, a)
 	if a.Admits = admits; err == nil || !a.Doubt.Load() || rules.Undecided(err) || ctx.Err() != nil {
 		return err
 	}
-	fresh := &place{Engine: g.Engine, guard: g, asked: a, fresh: true}
+	fresh := &hookEngine{Engine: g.Engine, guard: g, asked: a, fresh: true}
 	fresh.catchUp(ctx)
 	a.Place = fresh
 	if err = decide(ctx, a); err != nil && fresh.unsure.Load() {
@@ -191,8 +197,8 @@ func (g *Guard) ask(ctx context.Context, principal string, decide func(context.C
 // catchUpTime bounds the wait for the ledger. Variables are written without it, so rules must not depend on it for long.
 const catchUpTime = time.Second
 
-// place is the engine of one decision.
-type place struct {
+// hookEngine is the wire.HookPlace at which the rules and hooks of one decision read. It refuses writes.
+type hookEngine struct {
 	wire.Engine
 	guard *Guard
 	asked *wire.Asked
@@ -203,7 +209,7 @@ type place struct {
 	unsure   atomic.Bool // a fresh read has failed, and the nearest replica has answered in its place
 }
 
-func (p *place) catchUp(ctx context.Context) {
+func (p *hookEngine) catchUp(ctx context.Context) {
 	p.caughtUp.Do(func() {
 		r := p.guard.join()
 		select {
@@ -219,7 +225,7 @@ func (p *place) catchUp(ctx context.Context) {
 }
 
 // Read implements wire.Engine.
-func (p *place) Read(ctx context.Context, id wire.ID, use func(wire.Object)) error {
+func (p *hookEngine) Read(ctx context.Context, id wire.ID, use func(wire.Object)) error {
 	a := p.asked
 	if a.Reads != nil {
 		a.Reads(id)
@@ -247,7 +253,7 @@ func (p *place) Read(ctx context.Context, id wire.ID, use func(wire.Object)) err
 }
 
 // Peek implements wire.HookPlace.
-func (p *place) Peek(ctx context.Context, id wire.ID, use func(wire.Object)) error {
+func (p *hookEngine) Peek(ctx context.Context, id wire.ID, use func(wire.Object)) error {
 	if p.fresh && p.level(id) != wire.All { // a device may have seen what only the silo has that is down
 		p.unsure.Store(true)
 	}
@@ -262,7 +268,7 @@ func WithEarlier(ctx context.Context, deltas map[wire.ID][][]byte) context.Conte
 	return context.WithValue(ctx, earlierKey{}, deltas)
 }
 
-func (p *place) read(ctx context.Context, id wire.ID, fresh bool, use func(wire.Object)) error {
+func (p *hookEngine) read(ctx context.Context, id wire.ID, fresh bool, use func(wire.Object)) error {
 	earlier, _ := p.asked.Value(earlierKey{}).(map[wire.ID][][]byte)
 	if len(earlier[id]) == 0 {
 		return p.readReplica(ctx, id, fresh, use)
@@ -278,7 +284,7 @@ func (p *place) read(ctx context.Context, id wire.ID, fresh bool, use func(wire.
 	return err
 }
 
-func (p *place) readReplica(ctx context.Context, id wire.ID, fresh bool, use func(wire.Object)) error {
+func (p *hookEngine) readReplica(ctx context.Context, id wire.ID, fresh bool, use func(wire.Object)) error {
 	p.asked.Doubt.Store(true)
 	if fresh {
 		p.catchUp(ctx)
@@ -298,8 +304,9 @@ func (p *place) readReplica(ctx context.Context, id wire.ID, fresh bool, use fun
 	return err
 }
 
-// level returns the highest that can succeed. A write that has reached only a replica which is down cannot be seen.
-func (p *place) level(id wire.ID) wire.Level {
+// level returns the highest level at which a read of id can succeed now. A write that has reached only a replica which is
+// down cannot be seen.
+func (p *hookEngine) level(id wire.ID) wire.Level {
 	if k, table := p.guard.Kinds[id.Kind()], p.guard.Views.Current(); k.Variable() != nil && table != nil {
 		for _, m := range table.Replicas(id, k.Variable().Replicas) {
 			if !m.Alive() {
@@ -311,7 +318,7 @@ func (p *place) level(id wire.ID) wire.Level {
 }
 
 // Hosted implements wire.Engine, also while the silo starts.
-func (p *place) Hosted(name string) (wire.Kind, bool) {
+func (p *hookEngine) Hosted(name string) (wire.Kind, bool) {
 	k, ok := p.guard.Kinds[name]
 	return k, ok
 }
@@ -319,7 +326,7 @@ func (p *place) Hosted(name string) (wire.Kind, bool) {
 var errReadsOnly = errors.New("a rule or a hook changes nothing. Make the change in a grain's method")
 
 // Mutate implements wire.Engine.
-func (p *place) Mutate(context.Context, wire.ID, []byte) error { return errReadsOnly }
+func (p *hookEngine) Mutate(context.Context, wire.ID, []byte) error { return errReadsOnly }
 
 // Atomic implements wire.Engine.
-func (p *place) Atomic(context.Context, wire.Closure) error { return errReadsOnly }
+func (p *hookEngine) Atomic(context.Context, wire.Closure) error { return errReadsOnly }

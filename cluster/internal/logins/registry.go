@@ -50,5 +50,6 @@ func (r *Registry) NoteClaims() {
 	}
 }
 
-// GivesClaims says whether one has since the silo started. A source alone does not count, because no endpoint may be using it.
+// GivesClaims says whether NoteClaims was called since the silo started. A source alone does not count, because it may be that
+// no endpoint uses it.
 func (r *Registry) GivesClaims() bool { return r != nil && r.given.Load() }

@@ -16,6 +16,9 @@ import (
 	"github.com/go-jose/go-jose/v4"
 )
 
+// This file is the authorization code flow with PKCE. authorize shows a form and redirects with a code, and exchange gives
+// tokens for it. The provider stores nothing: a code or a refresh token is a signed grant.
+
 // form has nothing of the request. It posts to its own address, whose query is that of the client.
 const form = `<!doctype html>
 <html lang="en">

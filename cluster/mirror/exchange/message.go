@@ -1,19 +1,3 @@
-// Package exchange is what a copy of a view and its silo say to each other; see package mirror. It has no I/O.
-// It is an engine, and not for applications: see docs/stability.md.
-//
-// A guest asks on session.ServiceViews:
-//
-//	Open      follow a view          the State of the silo's copy, its Seed, and how many cells it Wants at most
-//	Compare   the next cells         a Batch and the names to Drop, or how many cells it Wants now; Behind if much differs
-//	Piece     a piece of a snapshot  a Batch, and whether there is More
-//	Since     what follows Version   a Batch
-//	Listen    the same, from now on  nothing; the changes come as notifications
-//	Leave     stop following         nothing
-//	Page      a wire.Query           its answer
-//
-// After Behind from Compare the guest fetches a snapshot; after any other it opens the view again.
-// The silo's notifications on session.ServiceViewChanges have no
-// Type. One without a Batch confirms the copy.
 package exchange
 
 import (

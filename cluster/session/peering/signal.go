@@ -5,7 +5,7 @@ import (
 	"errors"
 )
 
-// NodeID names one run of an edge node among its peers. It is random.
+// NodeID names one incarnation of an edge node among its peers. It is random.
 type NodeID [16]byte
 
 // Kind says what a signal is. The numbers travel. Silos pass on kinds that they do not know, and nodes ignore them.

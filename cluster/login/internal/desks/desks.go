@@ -1,4 +1,5 @@
-// Package desks is an application for the tests of package login. It shows which claims arrive where.
+// Package desks is an application for the tests of package login. It shows which claims arrive where: a Desk is
+// a grain that records the principal and the claims of each call that reaches it.
 package desks
 
 import (

@@ -11,26 +11,27 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// line is a session that a silo has admitted.
-type line struct {
+// siloSession is one session that a silo has admitted. Link.connect makes it. It counts the requests that a silo which stops
+// has to wait for.
+type siloSession struct {
 	*session.Session
 	session.Welcome
-	detach func()
+	detach func() // what Config.Attach has returned; may be nil
 
 	mu      sync.Mutex
 	leaving bool           // the silo stops
 	users   sync.WaitGroup // calls, writes and blocks, whose fate would be unknown if the session ended
 }
 
-func (n *line) isUp() bool { return n != nil && n.Context().Err() == nil }
+func (n *siloSession) isUp() bool { return n != nil && n.Context().Err() == nil }
 
 // Identity implements calling.Registrar.
-func (n *line) Identity() calling.Identity {
+func (n *siloSession) Identity() calling.Identity {
 	return calling.Identity{Cluster: n.Cluster, Principal: n.Principal}
 }
 
 // enter counts one more user, unless the silo stops.
-func (n *line) enter() bool {
+func (n *siloSession) enter() bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if !n.leaving {
@@ -39,11 +40,11 @@ func (n *line) enter() bool {
 	return !n.leaving
 }
 
-func (n *line) exit() { n.users.Done() }
+func (n *siloSession) exit() { n.users.Done() }
 
 // leave is the handler of session.ServiceLeaving. It answers when the silo can end the session without leaving anything
 // in doubt.
-func (n *line) leave(context.Context, []byte) ([]byte, error) {
+func (n *siloSession) leave(context.Context, []byte) ([]byte, error) {
 	n.mu.Lock()
 	n.leaving = true
 	n.mu.Unlock()
@@ -51,8 +52,8 @@ func (n *line) leave(context.Context, []byte) ([]byte, error) {
 	return nil, nil
 }
 
-// fits refuses arguments, or an operation, that the silo would.
-func (n *line) fits(size int) error {
+// fits returns an error if the silo would refuse arguments or an operation of that size.
+func (n *siloSession) fits(size int) error {
 	if n.MaxMessage > 0 && size > n.MaxMessage+protocol.Slack {
 		return fmt.Errorf("%d bytes, of %d at most: %w: %w", size, n.MaxMessage, wire.ErrTooLarge, wire.ErrNotExecuted)
 	}
@@ -60,7 +61,7 @@ func (n *line) fits(size int) error {
 }
 
 // ask makes one request. The error is the session's; what the silo says is in the reply.
-func (n *line) ask(ctx context.Context, service session.Service, class session.Class, r *protocol.Request) (*protocol.Reply, error) {
+func (n *siloSession) ask(ctx context.Context, service session.Service, class session.Class, r *protocol.Request) (*protocol.Reply, error) {
 	if err := n.fits(len(r.Body)); err != nil {
 		return nil, err
 	}

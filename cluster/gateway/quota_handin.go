@@ -10,15 +10,21 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// handIn returns the changes that fit, and the answers of those that have to wait. All changes of a variable do the same.
-func (s *share) handIn(h commit.HandIn) (fit []commit.Change, later []commit.Answered) {
+// This file applies the quotas Devices, Stored and Written to a hand-in, before the hooks are asked. The ledger keeps a
+// record for each device and a receipt for each sequence, so only a change that needs a new one counts against the first
+// two. The usage comes from the silo's replica of the ledger. A change beyond a quota is never refused: it waits on the
+// device.
+
+// handIn returns the changes that fit the quotas, and the answers for those that have to wait. The changes of one variable
+// all fit, or all wait. It reuses the array of h.Changes.
+func (s *sessionQuota) handIn(h commit.HandIn) (fit []commit.Change, later []commit.Answered) {
 	changes := h.Changes
 	if s == nil {
 		return changes, nil
 	}
 	ledger, owner := s.quotas.config.Ledger, commit.OwnerOf(s.principal)
 	usage, all := ledger.Usage(owner)
-	devices, sequences := map[uint64]bool{}, map[commit.Sequence]bool{} // that are in usage now
+	devices, sequences := map[uint64]bool{}, map[commit.Sequence]bool{} // the new ones that usage counts already
 	// A principal at its limit must be able to make the hand-in that frees room.
 	h.Owner, h.Now = owner, time.Now().UnixNano()
 	frees, before := sync.OnceValues(func() (commit.Opening, int64) { return ledger.Frees(h) }), usage.Bytes
@@ -74,16 +80,18 @@ func (s *share) handIn(h commit.HandIn) (fit []commit.Change, later []commit.Ans
 	return fit, later
 }
 
-// compared counts the crdt.Admission.Work of a hand-in. The next one waits for it.
-func (s *share) compared(work int) {
-	const bytes = 32 // that cause as much work
+// compared charges the work that replicas have spent on checking a hand-in (crdt.Admission.Work). The next hand-in waits for
+// it.
+func (s *sessionQuota) compared(work int) {
+	const bytes = 32 // one unit of that work costs as much as moving so many bytes
 	if s != nil && work > 0 {
 		s.account.Work(int64(work)*bytes, time.Now())
 	}
 }
 
-// wrote counts changes that have gone to the ledger. Those that wait cost nothing: they could use up what another waits for.
-func (s *share) wrote(changes []commit.Change) {
+// wrote counts changes that have gone to the ledger against Quota.Written. Changes that wait cost nothing: each new try
+// could use up the quota that another change waits for.
+func (s *sessionQuota) wrote(changes []commit.Change) {
 	if s == nil {
 		return
 	}

@@ -101,7 +101,7 @@ func TestAnswersAreMadeOnlyAsFastAsTheyAreRead(t *testing.T) {
 				taken, peak := p.look()
 				require.Zero(t, taken)
 				require.LessOrEqual(t, peak, testRoom+queueBytes+c.pages*testPage+c.requests*smallAnswer)
-				require.Zero(t, b.room.making+b.room.unsent+len(b.room.waiting))
+				require.Zero(t, b.answers.making+b.answers.unsent+len(b.answers.waiting))
 			})
 		})
 	}
@@ -174,7 +174,7 @@ func TestASessionThatEndsGivesAllBack(t *testing.T) {
 		taken, _ := p.look()
 		require.Greater(t, taken, testRoom/2)
 		b.Close(nil)
-		pass(2 * partingTime)
+		pass(2 * goodbyeTime)
 		taken, _ = p.look()
 		require.Zero(t, taken)
 	})

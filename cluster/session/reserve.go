@@ -10,9 +10,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// A small request may have a large answer. So a handler reserves room before it makes one, and waits while the answers that
-// are being made, or have not left, fill the session's room. That room is Config.MaxMessage. What really is in memory counts
-// against the Budget too, which refuses and never waits.
+// A small request may have a large answer. So a handler calls Reserve before it makes one, and Keep when it has the bytes.
+// Reserve waits while the session's room is full of answers that are being made, or have not left. That room is
+// Config.MaxMessage bytes. Bytes that really are in memory also count against the Budget, which refuses and never waits. A
+// reservation does not count there.
 
 // Budget is memory that several sessions share. Its methods do not wait, and do not call a session.
 type Budget interface {
@@ -33,35 +34,36 @@ const (
 	reservationTime = 100 * time.Millisecond
 )
 
-// room counts the bytes of answers. Session.mu guards it.
-type room struct {
+// answerMemory counts the bytes that take the session's room for answers. Session.mu guards it.
+type answerMemory struct {
 	making  int // reserved or kept by handlers
 	unsent  int // in the queues
 	waiting []*reservation
-	// ahead may go on although the room is full, unless answers wait to leave. So an answer of any size gets made.
-	ahead *served
+	// ahead is the one request that may reserve although the room is full, as long as few answers wait to leave. So an
+	// answer of any size gets made.
+	ahead *requestContext
 }
 
 type reservation struct {
-	by      *served
+	by      *requestContext
 	bytes   int
 	granted chan struct{}
 }
 
-// served is the context of a request of the other side. Session.mu guards its fields.
-type served struct {
+// requestContext is the context of a request of the other side. Session.mu guards its fields.
+type requestContext struct {
 	context.Context
 	session        *Session
-	reserved, kept int
-	lapse          *time.Timer
+	reserved, kept int         // bytes, by Reserve and by Keep
+	expiry         *time.Timer // ends the reservation after reservationTime
 	answered       bool
 }
 
-type servedKey struct{}
+type requestKey struct{}
 
 // Value implements context.Context.
-func (r *served) Value(key any) any {
-	if _, mine := key.(servedKey); mine {
+func (r *requestContext) Value(key any) any {
+	if _, mine := key.(requestKey); mine {
 		return r
 	}
 	return r.Context.Value(key)
@@ -71,19 +73,19 @@ func (r *served) Value(key any) any {
 // it makes or fetches them. The reservation ends with [Keep], with the answer, or after a tenth of a second. The error is a
 // wire.ErrNotExecuted. Under any other context Reserve does nothing.
 func Reserve(ctx context.Context, bytes int) error {
-	r, _ := ctx.Value(servedKey{}).(*served)
+	r, _ := ctx.Value(requestKey{}).(*requestContext)
 	if r == nil {
 		return nil
 	}
 	s := r.session
 	w := &reservation{by: r, bytes: min(bytes, s.config.MaxMessage/reservations)}
 	s.mu.Lock()
-	if (len(s.room.waiting) == 0 || s.room.ahead == r) && s.grant(w) {
+	if (len(s.answers.waiting) == 0 || s.answers.ahead == r) && s.grant(w) {
 		s.mu.Unlock()
 		return nil
 	}
 	w.granted = make(chan struct{})
-	s.room.waiting = append(s.room.waiting, w)
+	s.answers.waiting = append(s.answers.waiting, w)
 	s.mu.Unlock()
 	select {
 	case <-w.granted:
@@ -94,7 +96,7 @@ func Reserve(ctx context.Context, bytes int) error {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.room.waiting = slices.DeleteFunc(s.room.waiting, func(other *reservation) bool { return other == w })
+	s.answers.waiting = slices.DeleteFunc(s.answers.waiting, func(other *reservation) bool { return other == w })
 	s.grantWaiting()
 	return fmt.Errorf("%w while earlier answers of the session waited to be read: %w", ctx.Err(), wire.ErrNotExecuted)
 }
@@ -102,7 +104,7 @@ func Reserve(ctx context.Context, bytes int) error {
 // Keep turns what the request of ctx has reserved into bytes that its handler has now. They count until the answer is made.
 // The error is that of the Budget.
 func Keep(ctx context.Context, bytes int) error {
-	r, _ := ctx.Value(servedKey{}).(*served)
+	r, _ := ctx.Value(requestKey{}).(*requestContext)
 	if r == nil {
 		return nil
 	}
@@ -115,7 +117,7 @@ func Keep(ctx context.Context, bytes int) error {
 	err := s.take(bytes)
 	if err == nil {
 		r.kept += bytes
-		s.room.making += bytes
+		s.answers.making += bytes
 	}
 	s.unreserve(r)
 	return err
@@ -144,23 +146,23 @@ func (s *Session) give(bytes int) {
 
 // grant makes a reservation if it may be made now. The caller holds mu.
 func (s *Session) grant(w *reservation) bool {
-	room, r := &s.room, w.by
+	answers, r := &s.answers, w.by
 	switch {
 	case r.answered || s.ended: // Nothing will be sent.
 		return true
-	case room.making+room.unsent+w.bytes <= s.config.MaxMessage:
-	case room.unsent < queueBytes && (room.ahead == nil || room.ahead == r):
-		room.ahead = r
+	case answers.making+answers.unsent+w.bytes <= s.config.MaxMessage:
+	case answers.unsent < queueBytes && (answers.ahead == nil || answers.ahead == r):
+		answers.ahead = r
 	default:
 		return false
 	}
 	r.reserved += w.bytes
-	room.making += w.bytes
-	if r.lapse != nil {
-		r.lapse.Reset(reservationTime)
+	answers.making += w.bytes
+	if r.expiry != nil {
+		r.expiry.Reset(reservationTime)
 		return true
 	}
-	r.lapse = time.AfterFunc(reservationTime, func() {
+	r.expiry = time.AfterFunc(reservationTime, func() {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		s.unreserve(r)
@@ -170,32 +172,32 @@ func (s *Session) grant(w *reservation) bool {
 
 // grantWaiting serves the request that is ahead, and then the others in their order. The caller holds mu.
 func (s *Session) grantWaiting() {
-	room := &s.room
-	for len(room.waiting) > 0 {
+	answers := &s.answers
+	for len(answers.waiting) > 0 {
 		next := 0
-		if room.ahead != nil {
-			next = max(0, slices.IndexFunc(room.waiting, func(w *reservation) bool { return w.by == room.ahead }))
+		if answers.ahead != nil {
+			next = max(0, slices.IndexFunc(answers.waiting, func(w *reservation) bool { return w.by == answers.ahead }))
 		}
-		if !s.grant(room.waiting[next]) {
+		if !s.grant(answers.waiting[next]) {
 			return
 		}
-		close(room.waiting[next].granted)
-		room.waiting = slices.Delete(room.waiting, next, next+1)
+		close(answers.waiting[next].granted)
+		answers.waiting = slices.Delete(answers.waiting, next, next+1)
 	}
 }
 
 // unreserve ends the reservations of a request. The caller holds mu.
-func (s *Session) unreserve(r *served) {
-	s.room.making -= r.reserved
-	if r.reserved = 0; s.room.ahead == r && r.kept == 0 {
-		s.room.ahead = nil
+func (s *Session) unreserve(r *requestContext) {
+	s.answers.making -= r.reserved
+	if r.reserved = 0; s.answers.ahead == r && r.kept == 0 {
+		s.answers.ahead = nil
 	}
 	s.grantWaiting()
 }
 
-// queueAnswer gives an answer the memory of its request, whose size is given. An answer that needs more than the Budget has
-// becomes a failure. The caller holds mu.
-func (s *Session) queueAnswer(r *served, size int, answer *message) {
+// queueAnswer queues the answer to a request of size bytes. The answer takes over what the request has of the Budget, and
+// takes or returns the difference. If the Budget refuses, the answer becomes a failure. The caller holds mu.
+func (s *Session) queueAnswer(r *requestContext, size int, answer *message) {
 	has, needs := size+smallAnswer+r.kept, len(answer.data)
 	if s.ended {
 		needs = 0
@@ -207,10 +209,10 @@ func (s *Session) queueAnswer(r *served, size int, answer *message) {
 	}
 	s.give(has - needs)
 	s.held += len(answer.data) - size
-	s.room.unsent += needs
-	s.room.making -= r.kept
-	if r.kept, r.answered = 0, true; r.lapse != nil {
-		r.lapse.Stop()
+	s.answers.unsent += needs
+	s.answers.making -= r.kept
+	if r.kept, r.answered = 0, true; r.expiry != nil {
+		r.expiry.Stop()
 	}
 	s.unreserve(r)
 	s.push(answer)
@@ -233,7 +235,7 @@ func (s *Session) refusalsLeft(n int) {
 
 // answersLeft notes that so many bytes of answers are out of the queues. The caller holds mu.
 func (s *Session) answersLeft(bytes int) {
-	s.room.unsent -= bytes
+	s.answers.unsent -= bytes
 	s.give(bytes)
 	s.grantWaiting()
 }

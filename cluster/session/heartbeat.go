@@ -2,18 +2,22 @@ package session
 
 import "time"
 
+// A timer calls beat four times in each Config.Silence. The session ends if nothing has arrived for three beats, or a write
+// has made no progress for stuckBeats. After a silent beat it sends a ping. If it has received but not sent, it sends a pong
+// unasked.
+
 // beats is how often a session looks at its link within Config.Silence.
 const beats = 4
 
 // stuckBeats is for how many beats one write may wait. A slow link frees its buffers in large steps.
 const stuckBeats = 6 * beats
 
-// pulse notices a link that was cut. It counts beats and not time: a browser may run the timers of a hidden tab once a
+// heartbeat notices a link that was cut. It counts beats and not time: a browser may run the timers of a hidden tab once a
 // minute, and a laptop sleeps. Such a side stays connected, because its reader answers pings.
-type pulse struct {
+type heartbeat struct {
 	timer          *time.Timer
 	sent, received uint64 // at the last beat
-	silent, stuck  int    // beats in a row
+	silent, stuck  int    // beats in a row without a frame received, and without progress of the writer
 }
 
 func (s *Session) beat() {
@@ -22,14 +26,15 @@ func (s *Session) beat() {
 	}
 }
 
-// isDead does the work of one beat.
+// isDead counts one beat, and says whether the link is dead. If not, it may queue a ping or a pong, and sets the timer
+// again.
 func (s *Session) isDead() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.ended {
 		return false
 	}
-	p := &s.pulse
+	p := &s.heartbeat
 	sent, received := s.Bytes()
 	p.silent++
 	if received != p.received || s.handling.Load() {
@@ -43,19 +48,19 @@ func (s *Session) isDead() bool {
 	case p.silent >= beats-1 || p.stuck >= stuckBeats:
 		return true
 	case p.silent > 0:
-		s.say(kindPing)
+		s.sendUrgent(kindPing)
 	case sent == p.sent: // The other side's ping may wait behind all that it sends.
-		s.say(kindPong)
+		s.sendUrgent(kindPong)
 	}
 	p.sent, p.received = sent, received
 	p.timer.Reset(s.config.Silence / beats)
 	return false
 }
 
-// say sends a ping or a pong, unless one waits already. The caller holds mu.
-func (s *Session) say(k kind) {
-	if s.signal == nil && !s.ended {
-		s.signal = &message{head: head{kind: k}}
+// sendUrgent sends a ping or a pong, unless one waits already. The caller holds mu.
+func (s *Session) sendUrgent(k kind) {
+	if s.urgent == nil && !s.ended {
+		s.urgent = &message{head: head{kind: k}}
 		s.wake()
 	}
 }

@@ -10,13 +10,17 @@ import (
 	variables "github.com/martinelli-go/martinelli/grains/variable/host"
 )
 
-// An answer has its room in the session before it is made; see session.Reserve.
+// A small request may have a large answer. So the handlers of calls and reads reserve room in the session before they fetch
+// the answer, and wait while the client has not taken earlier ones: see session.Reserve. A read reserves for each request to
+// a replica. A call reserves by the size of its method's recent results.
 
-// refuseKey yields the context.CancelCauseFunc of a read. It ends the read when there is no memory for what replicas send.
+// refuseKey is the context key of a read's context.CancelCauseFunc. withReservation calls that when there is no memory for a
+// replica's reply.
 type refuseKey struct{}
 
-// variableInRoom is variable, with room for what is read.
-func (c *client) variableInRoom(ctx context.Context, r *protocol.Request) protocol.Reply {
+// variableWithReservation is the handler of ServiceVariables. It marks the context of a read, so that withReservation counts
+// the replies of replicas.
+func (c *client) variableWithReservation(ctx context.Context, r *protocol.Request) protocol.Reply {
 	if r.Op == protocol.Mutate {
 		return c.variable(ctx, r)
 	}
@@ -29,8 +33,8 @@ func (c *client) variableInRoom(ctx context.Context, r *protocol.Request) protoc
 	return reply
 }
 
-// inRoom makes a request to a replica. If a guest reads, the reply counts as a part of its answer.
-func inRoom(ctx context.Context, payload []byte, most int, request func() ([]byte, error)) ([]byte, error) {
+// withReservation makes a request to a replica. If a guest reads, the reply counts as a part of its answer.
+func withReservation(ctx context.Context, payload []byte, most int, request func() ([]byte, error)) ([]byte, error) {
 	refuse, _ := ctx.Value(refuseKey{}).(context.CancelCauseFunc)
 	if refuse == nil {
 		return request()
@@ -48,24 +52,24 @@ func inRoom(ctx context.Context, payload []byte, most int, request func() ([]byt
 	return reply, err
 }
 
-// results remembers how large the results of methods have been lately. Nobody knows that before a call has run, and a
-// reservation of the limit for each call would let only a few run at a time. Each principal has its own sizes, in places
-// that are shared by a hash.
-type results [4096]atomic.Int64
+// resultSizes remembers how large the results of methods have been lately. Nobody knows the size before a call has run, and
+// to reserve the limit for each call would let only a few run at a time. The index is a hash of principal, kind and method;
+// those that collide share an entry.
+type resultSizes [4096]atomic.Int64
 
 // smallResult is the size up to which the results of all requests of a session fit its room.
 const smallResult = 16 << 10
 
 var resultSeed = maphash.MakeSeed()
 
-func (all *results) of(principal string, r *protocol.Request) *atomic.Int64 {
+func (all *resultSizes) of(principal string, r *protocol.Request) *atomic.Int64 {
 	hash := 31*maphash.String(resultSeed, principal) + maphash.String(resultSeed, r.To.Kind()) + uint64(r.Method.Number)
 	return &all[hash%uint64(len(all))]
 }
 
-// callInRoom is call, with room for a result like the last ones.
-func (c *client) callInRoom(ctx context.Context, r *protocol.Request) protocol.Reply {
-	lately := c.results.of(c.guest.Principal, r)
+// callWithReservation is call, with room for a result like the last ones.
+func (c *client) callWithReservation(ctx context.Context, r *protocol.Request) protocol.Reply {
+	lately := c.resultSizes.of(c.guest.Principal, r)
 	expected := lately.Load()
 	if expected > smallResult {
 		if err := session.Reserve(ctx, int(expected)); err != nil {

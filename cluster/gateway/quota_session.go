@@ -14,7 +14,12 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// What causes as much work as so many bytes that travel.
+// This file charges all that a session does to the account of its principal (package quota). The session calls a
+// sessionQuota as its session.Meter and session.Budget; a Visitor calls it directly. There are two mechanisms. A limit
+// refuses a request with a *wire.OverQuota. Pacing only delays, and only while other principals compete: work, counted in
+// bytes, waits for its turn (quota.Turn), and a request waits for one of a few permits (quota.Place).
+
+// The cost of each kind of work, as a number of bytes that would cost as much to move.
 const (
 	chunkWork     = 512
 	notifyWork    = quota.Unit / 2
@@ -31,7 +36,7 @@ const (
 // maxPause bounds the pause before a welcome. The requests that follow wait for the rest.
 const maxPause = 2 * time.Second
 
-// readTime is how long a read may keep its place. A slow read is seldom one that only waits: its answer is large.
+// readTime is how long a read may keep its permit. A slow read is seldom one that only waits: its answer is large.
 const readTime = 250 * time.Millisecond
 
 // A pause is looked at again after lookAgain, or a quarter of the time that it has lasted.
@@ -40,9 +45,8 @@ const lookAgain = 100 * time.Millisecond
 // A session needs one number for its ids. It gets another each numberTime, and may save up numberBurst.
 const numberTime, numberBurst = 100 * time.Millisecond, 64
 
-// share is one session's way to the account of its principal. All that the session receives passes it, as its session.Meter.
-// A nil share bounds nothing.
-type share struct {
+// sessionQuota connects one session with the account of its principal. A nil sessionQuota bounds nothing.
+type sessionQuota struct {
 	quotas    *Quotas
 	account   *quota.Account
 	principal string
@@ -51,8 +55,8 @@ type share struct {
 	numbers quota.Bucket
 }
 
-// open takes a session for a principal, until close.
-func (q *Quotas) open(ctx context.Context, principal string) (*share, *wire.OverQuota) {
+// open counts one more session of a principal, until close. It may pace the caller for up to maxPause.
+func (q *Quotas) open(ctx context.Context, principal string) (*sessionQuota, *wire.OverQuota) {
 	if q == nil {
 		return nil, nil
 	}
@@ -64,23 +68,23 @@ func (q *Quotas) open(ctx context.Context, principal string) (*share, *wire.Over
 }
 
 // openUnpaced is open without the work of a session.
-func (q *Quotas) openUnpaced(principal string) (*share, *wire.OverQuota) {
+func (q *Quotas) openUnpaced(principal string) (*sessionQuota, *wire.OverQuota) {
 	var own Quota
 	if q.config.Of != nil {
 		own = q.config.Of(principal)
 	}
 	account, over := q.book.Open(principal, own.or(q.config.Each), time.Now())
-	s := &share{quotas: q, account: account, principal: principal}
+	s := &sessionQuota{quotas: q, account: account, principal: principal}
 	if s.refusal(over) != nil {
 		return nil, over
 	}
 	return s, nil
 }
 
-func (s *share) close() { s.give(quota.Sessions) }
+func (s *sessionQuota) close() { s.give(quota.Sessions) }
 
-// refusal makes an error of a refusal, which may be nil. Metrics do not say whose it is, so the log does.
-func (s *share) refusal(over *wire.OverQuota) error {
+// refusal returns over as an error, and nil for nil. Metrics do not name the principal, so it logs that now and then.
+func (s *sessionQuota) refusal(over *wire.OverQuota) error {
 	if over == nil {
 		return nil
 	}
@@ -92,21 +96,22 @@ func (s *share) refusal(over *wire.OverQuota) error {
 }
 
 // take takes one of a resource, until give.
-func (s *share) take(r quota.Resource) error {
+func (s *sessionQuota) take(r quota.Resource) error {
 	if s == nil {
 		return nil
 	}
 	return s.refusal(s.account.Take(r, 1))
 }
 
-func (s *share) give(r quota.Resource) {
+func (s *sessionQuota) give(r quota.Resource) {
 	if s != nil {
 		s.account.Give(r, 1)
 	}
 }
 
-// large waits, until ctx ends, for the principal's turn at the tokens of large variables. It leaves a quarter of them to others.
-func (s *share) large(ctx context.Context) (release func()) {
+// large waits until this principal may be sent another large variable, or ctx ends. One principal gets three quarters of
+// maxLarge at most.
+func (s *sessionQuota) large(ctx context.Context) (release func()) {
 	if s != nil {
 		tokens := s.account.Tokens(maxLarge * 3 / 4)
 		select {
@@ -119,28 +124,30 @@ func (s *share) large(ctx context.Context) (release func()) {
 }
 
 // Take implements session.Budget.
-func (s *share) Take(bytes int) error { return s.refusal(s.account.Take(quota.Memory, int64(bytes))) }
+func (s *sessionQuota) Take(bytes int) error {
+	return s.refusal(s.account.Take(quota.Memory, int64(bytes)))
+}
 
 // Give implements session.Budget.
-func (s *share) Give(bytes int) { s.account.Give(quota.Memory, int64(bytes)) }
+func (s *sessionQuota) Give(bytes int) { s.account.Give(quota.Memory, int64(bytes)) }
 
 // Received implements session.Meter.
-func (s *share) Received(bytes, chunks int) session.Pause {
+func (s *sessionQuota) Received(bytes, chunks int) session.Pause {
 	return s.until(s.account.Work(int64(bytes+max(chunks, 1)*chunkWork), time.Now()))
 }
 
 // Sends implements session.Meter.
-func (s *share) Sends(bytes int) session.Pause {
+func (s *sessionQuota) Sends(bytes int) session.Pause {
 	return s.until(s.account.Sends(int64(bytes), time.Now()))
 }
 
 // Notified implements session.Meter.
-func (s *share) Notified(_ session.Service, bytes int) session.Pause {
+func (s *sessionQuota) Notified(_ session.Service, bytes int) session.Pause {
 	return s.until(s.account.Notified(int64(notifyWork+syncWeight*min(bytes, syncBytes)), time.Now()))
 }
 
-// until returns the pause before a turn.
-func (s *share) until(turn quota.Turn) session.Pause {
+// until returns a pause that lasts until a turn has come.
+func (s *sessionQuota) until(turn quota.Turn) session.Pause {
 	if !turn.Waits() {
 		return nil
 	}
@@ -154,7 +161,7 @@ func (s *share) until(turn quota.Turn) session.Pause {
 }
 
 // await waits for a turn, or until ctx ends.
-func (s *share) await(ctx context.Context, turn quota.Turn) {
+func (s *sessionQuota) await(ctx context.Context, turn quota.Turn) {
 	for pause := s.until(turn); pause != nil && ctx.Err() == nil; {
 		d := pause()
 		if d <= 0 {
@@ -165,7 +172,7 @@ func (s *share) await(ctx context.Context, turn quota.Turn) {
 }
 
 // Serve implements session.Meter.
-func (s *share) Serve(ctx context.Context, service session.Service, b []byte, handle func(context.Context, []byte) ([]byte, error)) (answer []byte, err error) {
+func (s *sessionQuota) Serve(ctx context.Context, service session.Service, b []byte, handle func(context.Context, []byte) ([]byte, error)) (answer []byte, err error) {
 	switch service {
 	case session.ServicePast: // An idle client asks that. It is cheap, and its frames are paced.
 		return handle(ctx, b)
@@ -176,28 +183,28 @@ func (s *share) Serve(ctx context.Context, service session.Service, b []byte, ha
 	return s.serve(ctx, service, kind, op, b, handle)
 }
 
-// serve is Serve for a request that is classified.
-func (s *share) serve(ctx context.Context, service session.Service, kind quota.Resource, op protocol.Op, b []byte,
+// serve counts a request against the limits, paces it, calls handle, and charges the size of the answer.
+func (s *sessionQuota) serve(ctx context.Context, service session.Service, kind quota.Resource, op protocol.Op, b []byte,
 	handle func(context.Context, []byte) ([]byte, error)) (answer []byte, err error) {
 	now := time.Now()
-	place, over := s.account.Begin(kind, int64(len(b)), now)
+	permit, over := s.account.Begin(kind, int64(len(b)), now)
 	if over != nil {
 		return nil, s.refusal(over)
 	}
 	defer s.account.End(kind, int64(len(b)))
 	if err := s.refusal(s.spend(op, len(b), now)); err != nil {
-		if place != nil {
-			place.Leave()
+		if permit != nil {
+			permit.Leave()
 		}
 		return nil, err
 	}
 	var ahead int64
-	if place != nil {
+	if permit != nil {
 		if service == session.ServiceViews || kind == quota.Calls && service == session.ServiceVariables && op != protocol.Mutate {
-			place.Time = readTime
+			permit.Time = readTime
 		}
 		var leave func()
-		ahead, leave, err = s.enter(ctx, place, now)
+		ahead, leave, err = s.enter(ctx, permit, now)
 		if err != nil {
 			return nil, err
 		}
@@ -216,11 +223,11 @@ func (s *share) serve(ctx context.Context, service session.Service, kind quota.R
 	return answer, err
 }
 
-// enter waits for a place, and there for the request's turn. It returns what it has counted for the answer.
-func (s *share) enter(ctx context.Context, place *quota.Place, since time.Time) (ahead int64, leave func(), err error) {
-	if place.Ready != nil {
+// enter waits for the permit, and then for the request's turn. Ahead is the work that was charged for the answer in advance.
+func (s *sessionQuota) enter(ctx context.Context, permit *quota.Place, since time.Time) (ahead int64, leave func(), err error) {
+	if permit.Ready != nil {
 		select {
-		case <-place.Ready:
+		case <-permit.Ready:
 			s.quotas.paced.Add(int64(time.Since(since)))
 		case <-ctx.Done():
 		}
@@ -230,20 +237,20 @@ func (s *share) enter(ctx context.Context, place *quota.Place, since time.Time) 
 		turn, ahead = s.account.Request(time.Now())
 	}
 	if s.await(ctx, turn); ctx.Err() != nil {
-		place.Leave()
+		permit.Leave()
 		s.account.Answered(0, ahead, time.Now())
 		return 0, nil, fmt.Errorf("%w while the silo served other principals: %w", ctx.Err(), wire.ErrOverloaded)
 	}
-	began, timer := time.Now(), time.AfterFunc(place.Time, place.Leave)
+	began, timer := time.Now(), time.AfterFunc(permit.Time, permit.Leave)
 	return ahead, func() {
 		timer.Stop()
 		now := time.Now()
-		place.Served(now.Sub(began), turn.Waits(), now)
+		permit.Served(now.Sub(began), turn.Waits(), now)
 	}, nil
 }
 
-// spend counts what a request leaves behind.
-func (s *share) spend(op protocol.Op, bytes int, now time.Time) *wire.OverQuota {
+// spend counts what a request will leave stored: the bytes of a write, or an entry of the ledger.
+func (s *sessionQuota) spend(op protocol.Op, bytes int, now time.Time) *wire.OverQuota {
 	switch op {
 	case protocol.Mutate:
 		return s.account.Spend(quota.Written, int64(bytes), now)
@@ -261,8 +268,8 @@ func (s *share) spend(op protocol.Op, bytes int, now time.Time) *wire.OverQuota 
 	return nil
 }
 
-// classify says what a request counts as. Of one about variables or the ledger it returns the Op that protocol.DecodeRequest finds, if
-// that succeeds. A read that waits for a change is a reader.
+// classify says which resource a request counts against, without decoding all of it. For variables and the ledger it also
+// returns the Op, the same as protocol.DecodeRequest would. A read that waits for a change counts as a reader.
 func classify(service session.Service, b []byte) (kind quota.Resource, op protocol.Op) {
 	const opField, tailField = 1, 19
 	tail := false
