@@ -185,13 +185,18 @@ func (b *backingUp) refused(silo string, cause error, format string, args ...any
 	return &Refused{"backup", silo, cause, fmt.Sprintf(format, args...)}
 }
 
-// members sets b.addrs to the living silos, which all take part, and b.missing to the dead voters. It returns the ids and
-// incarnations of the living ones, sorted.
+// members inspects the cluster, and chooses the silos that take part.
 func (b *backingUp) members(ctx context.Context) (incarnations []string, err error) {
 	r, err := inspect(ctx, nodeOf(b.Operator), b.seeds, Inspection{})
 	if err != nil {
 		return nil, err
 	}
+	return b.choose(r)
+}
+
+// choose sets b.addrs to the living silos, which all take part, and b.missing to the dead voters. It returns the ids and
+// incarnations of the living ones, sorted.
+func (b *backingUp) choose(r *Report) (incarnations []string, err error) {
 	if b.base != nil && b.base.Cluster != r.Cluster {
 		return nil, fmt.Errorf("cluster: backup: %w: %s is of cluster %s, and this is cluster %s: take a full backup", ErrBackupBase, b.options.Base, b.base.Cluster, r.Cluster)
 	}
@@ -211,6 +216,9 @@ func (b *backingUp) members(ctx context.Context) (incarnations []string, err err
 	}
 	if len(b.missing) > 0 && !b.options.Partial {
 		return nil, b.refused(strings.Join(b.missing, ", "), ErrIncomplete, "start it, remove it if it is gone for good, or take a partial backup, without what it alone has")
+	}
+	if len(b.addrs) == 0 { // a silo that is still starting may report that all are dead
+		return nil, b.refused("", ErrNotNow, "no silo is up: wait until one has started")
 	}
 	slices.Sort(incarnations)
 	return incarnations, nil

@@ -145,3 +145,17 @@ func TestWhoHearsLaterIsNotBehind(t *testing.T) {
 		}
 	})
 }
+
+func TestAPartialBackupNeedsALivingSilo(t *testing.T) {
+	t.Parallel()
+	b := &backingUp{Operator: &Operator{}, options: BackupOptions{Partial: true}}
+	dead := fine("b")
+	dead.State = stateDead
+	_, err := b.choose(&Report{Silos: []SiloReport{dead}})
+	require.ErrorIs(t, err, ErrNotNow)
+
+	_, err = b.choose(&Report{Silos: []SiloReport{fine("a"), dead}})
+	require.NoError(t, err)
+	require.Equal(t, []string{"a"}, b.addrs)
+	require.Equal(t, []string{"b"}, b.missing)
+}

@@ -193,3 +193,18 @@ func (h *Host) LeaveRoom(room int) {
 	defer h.attempts.mu.Unlock()
 	h.attempts.cachedBytes = cacheBytes - room
 }
+
+// LoseAll ends all activations as if their slots had gone to another silo.
+func (h *Host) LoseAll() {
+	for _, a := range h.table.all() {
+		a.endLost(&view.Table{})
+	}
+}
+
+// Retiring is how many activations the timers still remember as about to leave.
+func (h *Host) Retiring() (n int) {
+	for range h.timers.retiring.Range {
+		n++
+	}
+	return n
+}

@@ -1,6 +1,7 @@
 package host
 
 import (
+	"cmp"
 	"context"
 	"iter"
 	"log/slog"
@@ -48,14 +49,15 @@ func (s *timers) holdBack(a *activation, n retirement) {
 	}
 }
 
-// retirementOf returns the retirement of an activation. It drops the retirement if a call has used the grain since.
+// retirementOf returns the retirement of an activation. It drops the retirement if a call has used the grain since, or
+// if the activation is gone.
 func (s *timers) retirementOf(a *activation) (_ retirement, ok bool) {
 	v, ok := s.retiring.Load(a)
 	if !ok {
 		return retirement{}, false
 	}
 	n, now := v.(retirement), a.host.now()
-	if a.gate.unusedFor(now) < now-n.since {
+	if !a.gate.isHere() || a.gate.unusedFor(now) < now-n.since {
 		s.retiring.CompareAndDelete(a, n)
 		return retirement{}, false
 	}
@@ -165,9 +167,12 @@ func (t *timer) isOver() bool {
 	return t.next == nil
 }
 
-// untilRetry is how long a timer waits whose turn did not begin: the silo had no lease, others were before it, or the
-// grain is about to leave.
-const untilRetry = time.Second
+// A timer tries again if its turn did not begin: the silo had no lease, others were before it, or the grain is about to
+// leave. It waits for its period, but within these bounds. A timer without a period waits for latestRetry.
+const (
+	soonestRetry = time.Millisecond
+	latestRetry  = time.Second
+)
 
 // tick runs the function in a turn of the grain, and schedules the next tick.
 func (t *timer) tick() {
@@ -185,9 +190,7 @@ func (t *timer) tick() {
 	wait := t.Every
 	switch {
 	case v == notRun:
-		if wait = min(wait, untilRetry); wait == 0 {
-			wait = untilRetry
-		}
+		wait = min(max(cmp.Or(wait, latestRetry), soonestRetry), latestRetry)
 		wait += rand.N(wait / 8)
 	case t.Every == 0:
 		t.stop()

@@ -183,3 +183,30 @@ func TestACallKeepsTheTimersOfAGrainThatWasAboutToLeave(t *testing.T) {
 		require.Zero(t, w.silos[0].host.Activations(kindName))
 	})
 }
+
+// The long tick delays the end of the activation. Meanwhile the other timer finds that it may not tick, and waits.
+func TestAGrainIsLostDuringATick(t *testing.T) {
+	t.Parallel()
+	for _, period := range []time.Duration{5, time.Millisecond} { // 5 is a period whose unit was forgotten
+		t.Run(period.String(), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				lasting := func(d time.Duration) func(context.Context) error {
+					return func(context.Context) error { time.Sleep(d); return nil }
+				}
+				w, _ := ticking(t, func(g *grain) (*grains.Timer, error) {
+					if _, err := grains.After(g, 0, lasting(2*time.Second), grains.ReadOnly); err != nil {
+						return nil, err
+					}
+					return grains.Every(g, period, lasting(300*time.Millisecond), grains.ReadOnly)
+				})
+				h := w.silos[0].host
+				time.Sleep(time.Second)
+				h.LoseAll()
+				require.Equal(t, 1, h.Retiring())
+				time.Sleep(20 * time.Minute) // idle grains are looked for every 15
+				require.Zero(t, h.Activations(kindName))
+				require.Zero(t, h.Retiring(), "the activation stays in memory")
+			})
+		})
+	}
+}
