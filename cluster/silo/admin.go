@@ -6,15 +6,15 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/access"
 )
 
-// ErrLeft is what [Silo.Failed] yields when an operator has drained the silo (siloctl drain): it has given everything
+// ErrLeft is what [Silo.Failed] yields when an administrator has drained the silo (siloctl drain): it has given everything
 // to the others, and holds nothing any more. Stop it then. [Run] returns nil.
-var ErrLeft = errors.New("the silo has left its cluster, because an operator wanted it to")
+var ErrLeft = errors.New("the silo has left its cluster, because an administrator has drained it")
 
-// order has keep give the silo away.
-func (s *server) order() { s.once.Do(func() { close(s.ordered) }) }
+// requestDrain has the goroutine of supervise call drain. It carries out siloctl drain, and may be called repeatedly.
+func (s *server) requestDrain() { s.once.Do(func() { close(s.drainRequested) }) }
 
-// leaveAsOrdered gives everything away, and says so to whoever has started the silo. Stop ends it early.
-func (s *server) leaveAsOrdered() {
+// drain gives all that the silo holds to the others, and then yields ErrLeft on Silo.Failed. Stop ends it early.
+func (s *server) drain() {
 	r := s.run
 	r.disks.Try(func() { r.offers.OfferUntilDone(s.life) })
 	r.leave(s.life)
@@ -23,13 +23,13 @@ func (s *server) leaveAsOrdered() {
 		return
 	}
 	s.log.Info("the silo has left its cluster")
-	s.course.ended(ErrLeft)
+	s.lifeStatus.ended(ErrLeft)
 	select {
 	case s.failure <- ErrLeft:
-	default: // it cannot go on anyhow
+	default: // the silo has failed already
 	}
 }
 
-func (c Config) operators() access.Operators {
-	return access.Operators{Names: c.Operators, TLS: c.TLS, Secret: c.Secret, Listen: c.Listen, Simulated: c.Network != nil}
+func (c Config) administrators() access.Administrators {
+	return access.Administrators{Names: c.Operators, TLS: c.TLS, Secret: c.Secret, Listen: c.Listen, Simulated: c.Network != nil}
 }

@@ -29,8 +29,8 @@ func TestWhoOperates(t *testing.T) {
 		"a silo's certificate":                       {Config{TLS: tls}, actor.Peer{Silo: true, Principal: "silo-1"}, true},
 		"an operator's certificate, beside a secret": {Config{TLS: tls, Secret: "s", Operators: []string{"ops"}}, actor.Peer{Principal: "ops"}, true},
 	} {
-		r := c.config.operators()
-		require.Equal(t, c.may, r.Operates(c.from), what)
+		r := c.config.administrators()
+		require.Equal(t, c.may, r.Include(c.from), what)
 		if !c.may {
 			require.NotEmpty(t, r.Denial(c.from), what)
 		}

@@ -233,7 +233,7 @@ type Config struct {
 	// any more, and cannot come back with its DataDir. If it is longer, the logs keep more for silos that are away.
 	// Default 1 hour.
 	Forget time.Duration
-	// Logger gets what operators want to know: of each message 20 lines in 10 seconds, and how many more there were.
+	// Logger gets what administrators want to know: of each message 20 lines in 10 seconds, and how many more there were.
 	// Default slog.Default().
 	Logger *slog.Logger
 	// Monitor, if set, says over HTTP how this silo is, also while it starts. Silo.Handler returns one for later.
@@ -249,7 +249,7 @@ type Config struct {
 	// Disk is what DataDir is on, instead of this machine's files. For tests.
 	Disk *Disk
 
-	watched *disk.Watched // what DataDir is on, in the Config of a run
+	watched *disk.Watched // what DataDir is on, in the Config of an incarnation
 }
 
 // The defaults of Config.Lease. When the membership's leader dies, the other silos serve on what is left of their leases until
@@ -297,7 +297,7 @@ func (c Config) withDefaults() Config {
 	return c
 }
 
-// inMemory gives a silo what it does not have a network or a directory for.
+// inMemory gives a silo without Listen a network in memory, and every silo a Memory.
 func (c Config) inMemory() Config {
 	if c.Network == nil && c.Listen == "" {
 		c.Network = NewNetwork()
@@ -372,7 +372,7 @@ func (c Config) check() error {
 	return c.checkPorts(list)
 }
 
-// checkPorts refuses addresses beside which there is no place for the log.
+// checkPorts refuses addresses that leave no port for the Raft logs, which use the port after a silo's own.
 func (c Config) checkPorts(addrs []string) error {
 	if c.Network != nil {
 		return nil
@@ -414,7 +414,7 @@ func (c Config) source() (discovery.Source, error) {
 	return source, nil
 }
 
-// spell writes addresses in one way; names in memory are any texts.
+// spell writes addresses in their canonical form. On a network in memory any text is an address, and stays as it is.
 func (c Config) spell(addrs []string) []string {
 	if c.Network != nil {
 		return addrs
@@ -449,10 +449,10 @@ func (c Config) times() (view.Times, view.DetectorConfig) {
 type Memory struct {
 	store *consensus.Store
 	log   *consensus.MemoryStore // of the ledger
-	views *consensus.MemoryStore
+	views *consensus.MemoryStore // of the membership log
 	files vfs.FS
-	more  *moreMemory // nil before the first run. It is a pointer, so that a Memory can be compared
-	// incarnation is that of the last run.
+	more  *moreMemory // nil before the first start. It is a pointer, so that a Memory can be compared
+	// incarnation is the number of the last incarnation.
 	incarnation uint64
 }
 
@@ -461,7 +461,7 @@ type moreMemory struct {
 	// ledgers has a store for each of several, by number.
 	ledgers   map[int]*consensus.MemoryStore
 	ledgersMu sync.Mutex
-	// schemas is the copy of the cluster's.
+	// schemas is the silo's copy of the cluster's schemas.
 	schemas []byte
 	files   memoryOfFiles
 }
@@ -471,7 +471,7 @@ func NewMemory() *Memory {
 	return &Memory{log: consensus.NewMemoryStore(), views: consensus.NewMemoryStore(), files: vfs.NewMem()}
 }
 
-// heapFloor is HeapFloor; where memory is limited it would be taken for what is alive.
+// heapFloor is HeapFloor, or none with a MemoryLimit: the reserved bytes would count as live heap against that limit.
 func (c Config) heapFloor() int {
 	if c.MemoryLimit > 0 {
 		return -1

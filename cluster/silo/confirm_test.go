@@ -23,5 +23,5 @@ func TestWhoJoinsIsWaitedFor(t *testing.T) {
 	}
 	a := start("a:1")
 	b := start("b:1")
-	require.Contains(t, a.run.shelf.Ledger.Silos(), string(b.run.self.ID))
+	require.Contains(t, a.run.ledgers.Ledger.Silos(), string(b.run.self.ID))
 }

@@ -75,6 +75,7 @@ func (s *Silo) DropDeadLetters(ctx context.Context, ids ...string) error {
 	return err
 }
 
+// askLetters has the present incarnation list, retry or drop dead letters, as it does for siloctl.
 func (s *server) askLetters(ctx context.Context, r operations.LetterRequest) (operations.LetterReply, error) {
 	run := s.serving.Load()
 	if run == nil || s.stop.Load() {

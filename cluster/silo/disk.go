@@ -16,6 +16,8 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/ledgers"
 )
 
+// This file has the Disk for tests, and the first two checks of a start on the data directory: reachDisk and checkWhole.
+
 // Disk is a disk in memory whose power can be cut. Silos of one process that share a Disk, each with a DataDir of its
 // own, lose power at the same moment. For tests.
 type Disk struct {
@@ -94,7 +96,8 @@ func (c Config) on() disk.FS {
 	return disk.OS
 }
 
-// reachDisk is the first operation on the DataDir. If the disk has stalled already, this one is watched.
+// reachDisk makes the first operation on the DataDir, through the watched file system. So a disk that has stalled before the
+// start is noticed too.
 func (s *run) reachDisk(context.Context) error {
 	if s.config.DataDir != "" {
 		_, _ = s.config.on().List(s.config.DataDir) // any answer will do
@@ -102,7 +105,8 @@ func (s *run) reachDisk(context.Context) error {
 	return nil
 }
 
-// checkWhole refuses a DataDir that has lost a whole store, which would begin anew. Each store misses its single files itself.
+// checkWhole refuses a DataDir that has lost the whole directory of its variables or its ledger, which would begin anew and
+// empty. Those databases notice single missing files themselves. It also refuses a new DataDir with an incomplete backup.
 func (s *run) checkWhole(store *consensus.Store) error {
 	c := s.config
 	if !store.Begun() {

@@ -79,7 +79,7 @@ func TestAnyFileIsMissing(t *testing.T) {
 			if round == rounds-1 {
 				whole = whole.CutPower(0, 1)
 			} else {
-				for _, log := range s.run.shelf.Logs() {
+				for _, log := range s.run.ledgers.Logs() {
 					require.NoError(t, log.Snapshot())
 				}
 			}
@@ -158,7 +158,7 @@ func TestStopDoesNotWaitForADrainThatHasStalled(t *testing.T) {
 	offers := inside[sync.Mutex](s.run.offers, "mu")
 	offers.Lock()
 	defer offers.Unlock()
-	s.order()
+	s.requestDrain()
 	defer c.Disk.Stall("data", disk.Syncs)()
 	require.ErrorAs(t, <-s.Failed(), new(*disk.Stalled))
 	require.ErrorAs(t, s.Stop(t.Context()), new(*disk.Stalled))

@@ -189,3 +189,47 @@
 //   - A silo with a hot grain may keep very few slots, and the others need memory for more grains. A new grain that is
 //     placed local or least-loaded gets a slot of its silo for good, so on a silo with few slots many of them share one.
 package silo
+
+// For maintainers
+//
+// This package makes the parts of a silo, and decides the order in which they start and stop. The parts are the packages
+// under internal. Each has a Config of what it depends on, and does not know the whole. Three types hold everything:
+//
+//	Silo     the application's handle
+//	server   what lasts from Start until Stop: the Config, the services, and the present run
+//	run      one incarnation, with its parts
+//
+// An incarnation lasts from one start of the silo until the silo stops or the others remove it. The type run stands for one,
+// and so does Run in view.Run and consensus.Run. After a removal, server.supervise closes the run and begins another.
+//
+//	silo.go, rejoin.go        Start, Stop, and the change from one incarnation to the next
+//	run.go                    the steps of a start, which are in run_open.go and run_serve.go
+//	stop.go, stall.go         the end of an incarnation: in order, or after its disk has stalled
+//	config.go, settings.go    the Config, and what the silo shows of it to the others
+//	serve.go, monitor.go      HTTP, with metrics.go and live.go
+//	network*.go, disk.go      the network and the disk in memory, for tests
+//
+// The other files each have one feature: its exported names, its checks of the Config, and its connection to a part.
+//
+// Terms
+//
+//   - A store is the data directory as the cluster knows it: a consensus.Store. Its id outlasts incarnations. A store of
+//     files is something else: see package grains/files.
+//   - A view, or table, is one numbered version of the membership: a view.Table. The standing is what this silo may serve
+//     now.
+//   - The logs are Raft groups: the membership log, ledger 0 ("the ledger", on all silos), and with Config.Ledgers the
+//     ledgers from 1.
+//   - A store is dismissed when it can never be a member again. An incarnation that is removed only loses its lease and its
+//     slots.
+//   - A format is a numbered level of what silos store and send. The cluster uses a format once the builds of its silos know
+//     it.
+//   - The door is an engine.Door. It passes the calls that are made through a Silo to the engines of the present
+//     incarnation.
+//   - Lull is the clock of idle periods, in which a test in memory skips periodic work: see package idle. It is nil over
+//     TCP.
+//   - A trouble is a failure of background work, which siloctl status shows: see package health. A figure is the value of a
+//     metric.
+//   - An era is a stretch of the history of ledger 0, by which a cluster notices that it has gone back in time: see package
+//     eras.
+//   - A misfit is a build, or a directory, that does not fit the cluster's data.
+//   - Operators, in Config and Live, are administrators. Elsewhere an operator is a step of a dataflow graph.

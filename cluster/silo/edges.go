@@ -54,9 +54,10 @@ func (s *Silo) Edges(who func(*http.Request) (principal string, err error), opti
 	return gateway.NewHandler(who, srv.edgeHost, srv.log, options...)
 }
 
-func (s *server) warnUnguarded(handler, guest string) {
+// warnUnguarded logs a warning if a handler is made without rules, and without one of the two hooks.
+func (s *server) warnUnguarded(handler, caller string) {
 	if writes, reads := s.config.Authorize != nil, s.config.AuthorizeRead != nil; s.rules == nil && (!writes || !reads) {
-		s.log.Warn(handler+": set both Config.Authorize and Config.AuthorizeRead; a missing hook allows every "+guest+" everything",
+		s.log.Warn(handler+": set both Config.Authorize and Config.AuthorizeRead; a missing hook allows every "+caller+" everything",
 			"writes_checked", writes, "reads_checked", reads)
 	}
 }
@@ -67,8 +68,8 @@ func (s *Silo) EdgePipe(principal string) session.Conn {
 	return s.EdgePipeWith(func(*http.Request) (string, error) { return principal, nil })
 }
 
-// edgeHost returns the host of the present run; nil while the silo takes no sessions. Older silos would not know whose
-// a call or an id is.
+// edgeHost returns the host of sessions of the present incarnation, or nil while the silo takes none. It takes none beside
+// silos of an old format, which would not know to which principal a call or an id belongs.
 func (s *server) edgeHost() *gateway.Host {
 	r := s.serving.Load()
 	if r == nil || s.stop.Load() || r.membership.Format() < versions.FormatOfOwners {

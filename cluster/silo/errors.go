@@ -13,7 +13,7 @@ type ConfigError struct{ Field, Reason string }
 
 func (e *ConfigError) Error() string { return "silo: Config." + e.Field + ": " + e.Reason }
 
-// invalid lets the parts of a run make a *ConfigError.
+// invalid makes a *ConfigError for the packages under internal, which cannot import this one.
 func invalid(field, reason string) error { return &ConfigError{field, reason} }
 
 // NotResolved says that Config.Join did not yield all the silos that Config.Expect says there are. It wraps

@@ -17,6 +17,10 @@ import (
 	blocks "github.com/martinelli-go/martinelli/txn/host"
 )
 
+// This file chooses where the bytes of files are kept, and connects package internal/files with an incarnation. Without
+// Config.Files they are in the silo's own directory or memory, where no other silo reaches them. Such a silo must stay
+// alone. A store here is a declared store of files.
+
 // FilesIn returns a files.Provider for [Config.Files] that keeps the bytes below a directory. All silos must see the same
 // directory, as on a network file system. A single silo can use it to keep files on a disk of their own.
 //
@@ -42,7 +46,8 @@ func (c Config) filesAreOwn(kinds map[string]wire.Kind) bool {
 	return c.Files == nil && (c.DataDir != "" || c.Network == nil) && files.StoreIn(kinds) != nil
 }
 
-// keepsFiles is filesAreOwn, or says that an earlier build has stored files in the DataDir.
+// keepsFiles says whether this silo has files that no other could reach: by filesAreOwn, or because an earlier build has
+// stored some in the DataDir.
 func (s *run) keepsFiles() bool {
 	c := s.config
 	if c.Files == nil && c.DataDir != "" {
@@ -86,18 +91,19 @@ func (s *run) fileProvider() seam.Provider {
 	}
 }
 
-// hostFiles follows the start of the hosts.
+// hostFiles gives the engines their host of files. Call it right after hosts.Open.
 func (s *run) hostFiles() {
 	s.hosts.Files = files.New(files.Config{
 		Self: s.self, Life: s.life, Health: s.health, Kinds: s.silo.kinds, Provider: s.fileProvider(),
-		Ledger: blocks.Directory{Blocks: s.hosts.Blocks, Ledger: s.shelf.Ledger, Applied: s.shelf.Group.WaitApplied},
+		Ledger: blocks.Directory{Blocks: s.hosts.Blocks, Ledger: s.ledgers.Ledger, Applied: s.ledgers.LedgerLog.WaitApplied},
 	})
 	s.hosts.Engine.Files = s.hosts.Files.Host
 }
 
-// openFiles restores the files of a backup, and refuses a silo that would not find the cluster's. The logs are replayed.
+// openFiles restores the files of a backup, and refuses a silo that would not find the cluster's files. Call it
+// when the logs are replayed.
 func (s *run) openFiles(ctx context.Context) error {
-	if stores, _ := s.shelf.Members(); len(stores.List) > 1 && s.config.filesAreOwn(s.silo.kinds) {
+	if stores, _ := s.ledgers.Members(); len(stores.List) > 1 && s.config.filesAreOwn(s.silo.kinds) {
 		return unsharedFiles(fmt.Sprintf("the cluster has %d silos", len(stores.List)))
 	}
 	if s.restore.Active() {
@@ -105,7 +111,7 @@ func (s *run) openFiles(ctx context.Context) error {
 			return err
 		}
 	}
-	if s.silo.hasServed { // A trouble says it, and the rest of the application goes on.
+	if s.silo.hasServed { // A trouble reports missing files, and the rest of the application goes on.
 		return nil
 	}
 	if err := s.hosts.Files.Check(ctx); err != nil {

@@ -59,7 +59,7 @@ func TestClientsThatAreGoneLeaveLittle(t *testing.T) { // not in parallel: it lo
 			}
 			time.Sleep(time.Minute) // what a silo keeps for those that may come back
 			synctest.Wait()
-			for _, log := range []*consensus.Group{s.run.shelf.Council, s.run.shelf.Group} { // else some have just been cut, and some not
+			for _, log := range []*consensus.Group{s.run.ledgers.MembershipLog, s.run.ledgers.LedgerLog} { // else some have just been cut, and some not
 				require.NoError(t, log.Snapshot())
 			}
 			for range 3 { // pools keep what they have over one collection, and finalizers over another
@@ -67,7 +67,7 @@ func TestClientsThatAreGoneLeaveLittle(t *testing.T) { // not in parallel: it lo
 			}
 			var m runtime.MemStats
 			runtime.ReadMemStats(&m)
-			return s.run.shelf.Ledger.Remembered(), int(m.HeapAlloc)
+			return s.run.ledgers.Ledger.Remembered(), int(m.HeapAlloc)
 		}
 		ledger, heap := visits(0, 100)
 		moreLedger, moreHeap := visits(100, 500)
@@ -93,9 +93,9 @@ func TestAClientWhoseNumberIsGone(t *testing.T) {
 			return err
 		}
 		require.NoError(t, deposit())
-		_, next := s.run.shelf.Ledger.Owner(0)
+		_, next := s.run.ledgers.Ledger.Owner(0)
 		for n := range next {
-			_, err := s.run.shelf.Group.Propose(ctx, commit.EncodeEntry(commit.End{Client: n}))
+			_, err := s.run.ledgers.LedgerLog.Propose(ctx, commit.EncodeEntry(commit.End{Client: n}))
 			require.NoError(t, err)
 		}
 		require.ErrorIs(t, deposit(), txn.ErrAborted)
@@ -111,7 +111,7 @@ func TestBlocksOfFewQuietClientsAreKept(t *testing.T) {
 		s, err := startServer(ctx, Config{Grains: bank.Grains(), Advertise: "a:1", Network: NewNetwork(), Logger: slog.New(slog.DiscardHandler)})
 		require.NoError(t, err)
 		defer func() { require.NoError(t, s.Stop(ctx)) }()
-		_, first := s.run.shelf.Ledger.Owner(0)
+		_, first := s.run.ledgers.Ledger.Owner(0)
 		const gone = 4 * commit.KeptQuiet
 		var came, made []commit.Command
 		for n := range uint64(gone) {
@@ -119,14 +119,14 @@ func TestBlocksOfFewQuietClientsAreKept(t *testing.T) {
 			made = append(made, commit.Decision{Attempt: commit.Attempt{ID: commit.ID{Client: first + n, Seq: 1}, N: 1}})
 		}
 		for _, entry := range [][]commit.Command{came, made} {
-			_, err := s.run.shelf.Group.Propose(ctx, commit.EncodeEntry(entry...))
+			_, err := s.run.ledgers.LedgerLog.Propose(ctx, commit.EncodeEntry(entry...))
 			require.NoError(t, err)
 		}
 		time.Sleep(3 * tuning.Get().QuietTime)
 		synctest.Wait()
 		known := 0
 		for n := range uint64(gone) {
-			b, err := s.run.shelf.Group.Propose(ctx, commit.EncodeEntry(commit.Inquire{ID: commit.ID{Client: first + n, Seq: 1}}))
+			b, err := s.run.ledgers.LedgerLog.Propose(ctx, commit.EncodeEntry(commit.Inquire{ID: commit.ID{Client: first + n, Seq: 1}}))
 			require.NoError(t, err)
 			rs, err := commit.DecodeResults(b)
 			require.NoError(t, err)
@@ -149,18 +149,18 @@ func TestWhatIsKeptForQuietClientsIsBounded(t *testing.T) {
 		defer func() { require.NoError(t, s.Stop(ctx)) }()
 		reply := make([]byte, 100_000)
 		for range 2 * commit.KeptForQuiet / len(reply) {
-			b, err := s.run.shelf.Group.Propose(ctx, commit.EncodeEntry(commit.Register{}))
+			b, err := s.run.ledgers.LedgerLog.Propose(ctx, commit.EncodeEntry(commit.Register{}))
 			require.NoError(t, err)
 			rs, err := commit.DecodeResults(b)
 			require.NoError(t, err)
 			id := commit.ID{Client: rs[0].Client, Seq: 1}
-			_, err = s.run.shelf.Group.Propose(ctx, commit.EncodeEntry(commit.Decision{Attempt: commit.Attempt{ID: id, N: 1}, Reply: reply, HasReply: true}))
+			_, err = s.run.ledgers.LedgerLog.Propose(ctx, commit.EncodeEntry(commit.Decision{Attempt: commit.Attempt{ID: id, N: 1}, Reply: reply, HasReply: true}))
 			require.NoError(t, err)
 		}
-		require.Greater(t, s.run.shelf.Ledger.Remembered(), commit.KeptForQuiet*3/2)
+		require.Greater(t, s.run.ledgers.Ledger.Remembered(), commit.KeptForQuiet*3/2)
 		time.Sleep(3 * tuning.Get().QuietTime)
 		synctest.Wait()
-		require.Less(t, s.run.shelf.Ledger.Remembered(), commit.KeptForQuiet)
-		require.Greater(t, s.run.shelf.Ledger.Remembered(), commit.KeptForQuiet/2, "the others are still remembered")
+		require.Less(t, s.run.ledgers.Ledger.Remembered(), commit.KeptForQuiet)
+		require.Greater(t, s.run.ledgers.Ledger.Remembered(), commit.KeptForQuiet/2, "the others are still remembered")
 	})
 }

@@ -86,7 +86,7 @@ func TestNobodySpeaksWithAMemberOfAnEarlierRelease(t *testing.T) {
 	require.Empty(t, s.Failed())
 }
 
-// A silo that has lost its lease joins again as a new run. A stray silo of an earlier release must not end it then.
+// A silo that has lost its lease joins again as a new incarnation. A stray silo of an earlier release must not end it then.
 func TestASiloJoinsAgainBesideOneOfAnEarlierRelease(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -104,7 +104,7 @@ func TestASiloJoinsAgainBesideOneOfAnEarlierRelease(t *testing.T) {
 		a, err := consensus.DecodeAnswer(b)
 		require.NoError(t, err)
 
-		removed.then = func() { others(network.Cut) } // so the new run is still joining when the old silo comes
+		removed.then = func() { others(network.Cut) } // so the new incarnation is still joining when the old silo comes
 		others(network.Heal)
 		<-removed.at
 		time.Sleep(10 * time.Second)

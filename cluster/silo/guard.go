@@ -11,6 +11,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// This file folds Config.Rules into the hooks Authorize and AuthorizeRead, so that the parts of a silo only have to ask the
+// hooks. startServer calls rulesOf once, and newRun calls guard for each incarnation.
+
 // rulesOf checks the rules and the settings of hooks. The book is nil if there are no rules.
 func (c Config) rulesOf(kinds map[string]wire.Kind) (book *rules.Book, err error) {
 	if c.AuthorizeEvents && c.AuthorizeRead == nil {
@@ -38,7 +41,8 @@ func (c Config) rulesOf(kinds map[string]wire.Kind) (book *rules.Book, err error
 
 var errTooEarly = fmt.Errorf("this silo is starting. Try again: %w", wire.ErrNotExecuted)
 
-// guard replaces the hooks of the run's Config by ones that ask the rules too, and give them a place to read at.
+// guard replaces the hooks in the incarnation's Config by ones that ask the rules too. It also lets rules and hooks read
+// variables.
 func (s *run) guard(views *view.Holder) {
 	g := &guard.Guard{
 		Rules: s.silo.rules, WriteHook: s.config.Authorize, ReadHook: s.config.AuthorizeRead, Events: s.config.AuthorizeEvents,
@@ -70,5 +74,5 @@ func (s *run) catchUp(ctx context.Context) (uint64, error) {
 	if err != nil {
 		return 0, err
 	}
-	return pos, s.shelf.Group.WaitApplied(ctx, pos)
+	return pos, s.ledgers.LedgerLog.WaitApplied(ctx, pos)
 }

@@ -251,7 +251,7 @@ func TestADeviceNoticesThatOnlyAWriteOutsideOfBlocksIsLost(t *testing.T) {
 					devices = append(devices, hold("follows "+s.Addr()[:1], s))
 				}
 				c.copyAll()
-				before := silos[0].serving.Load().shelf.Eras.Mark()
+				before := silos[0].serving.Load().ledgers.Eras.Mark()
 				require.NoError(c, clicks.On(silos[0]).Add(ctx, 1))
 				time.Sleep(time.Second)
 				for _, s := range silos {
@@ -260,7 +260,7 @@ func TestADeviceNoticesThatOnlyAWriteOutsideOfBlocksIsLost(t *testing.T) {
 				for _, n := range devices {
 					require.NoError(c, n.Close())
 				}
-				require.Equal(c, before, silos[0].serving.Load().shelf.Eras.Mark())
+				require.Equal(c, before, silos[0].serving.Load().ledgers.Eras.Mark())
 
 				silos = c.restartAll(silos, "copy")
 				require.NoError(c, clicks.On(silos[0]).Add(ctx, 5))
@@ -317,18 +317,18 @@ func TestADeviceAtALaggingSiloNoticesThatItsLastHandInIsLost(t *testing.T) {
 		c.config.Grains = []grains.Kind{variable.GCounterKind(clicks)}
 		ctx, silos := c.Context(), c.startAll(3, "data")
 		follower, network := silos[0], c.config.Network
-		if follower.serving.Load().shelf.Group.IsLeader() {
+		if follower.serving.Load().ledgers.LedgerLog.IsLeader() {
 			follower = silos[1]
 		}
 		n := c.device("phone", follower)
 		require.NoError(c, n.CatchUp(ctx))
 		c.copyAll()
-		before := follower.serving.Load().shelf.Eras.Mark()
+		before := follower.serving.Load().ledgers.Eras.Mark()
 		for _, s := range silos {
 			network.logs(follower.Addr(), s.Addr(), network.log.Cut)
 		}
 		require.NoError(c, errors.Join(clicks.On(n).Add(ctx, 1), n.Flush(ctx), n.Close()))
-		require.Equal(c, before, follower.serving.Load().shelf.Eras.Mark())
+		require.Equal(c, before, follower.serving.Load().ledgers.Eras.Mark())
 		for _, s := range silos {
 			network.logs(follower.Addr(), s.Addr(), network.log.Mend)
 		}

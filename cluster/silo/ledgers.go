@@ -9,7 +9,10 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/view"
 )
 
-// ledgers is what a cluster has that is founded with the Config.
+// The number of ledgers and of their replicas is fixed when a cluster is founded. Each store keeps it as a setting, which
+// package consensus compares between silos. This file makes that setting from the Config, and explains a mismatch.
+
+// ledgers returns the layout of a cluster that is founded with this Config. It is zero for a single ledger.
 func (c Config) ledgers() view.Ledgers {
 	if c.Ledgers <= 1 {
 		return view.Ledgers{}
@@ -17,11 +20,11 @@ func (c Config) ledgers() view.Ledgers {
 	return view.Ledgers{Count: c.Ledgers, Replicas: cmp.Or(c.LedgerReplicas, 3), Whole: true}
 }
 
-// ledgersOf returns those of a store's cluster.
+// ledgersOf returns the layout of the cluster that a store belongs to.
 func ledgersOf(store *consensus.Store) view.Ledgers { return view.LedgersOf(store.Answer().Settings) }
 
-// foundedEarlier says whether an error is about a cluster with the ledgers of the Config, which has saved states and reminders in
-// ledger 0. The silo then takes over its setting.
+// foundedEarlier says whether err is only about a cluster that an earlier release has founded. Such a cluster has as many
+// ledgers as the Config, but keeps saved states and reminders in ledger 0. The silo then adopts the returned setting.
 func (c Config) foundedEarlier(err error) (setting string, is bool) {
 	earlier := c.ledgers()
 	earlier.Whole = false
@@ -29,7 +32,8 @@ func (c Config) foundedEarlier(err error) (setting string, is bool) {
 	return earlier.Setting(), differs && other.Theirs == earlier.Setting()
 }
 
-// settleLedgers gives a store the ledgers of the Config. Restores says that its directory has a backup.
+// settleLedgers records the layout of the Config in a store, or fails if the store has another. restores says that the
+// store's directory has a backup to restore.
 func (c Config) settleLedgers(store *consensus.Store, restores bool) error {
 	err := store.Settle(c.ledgers().Setting())
 	switch _, earlier := c.foundedEarlier(err); {

@@ -303,7 +303,7 @@ func TestASiloThatIsNotReplacedStopsInTime(t *testing.T) {
 	})
 }
 
-// Two replicas of a ledger are down, and a majority of the silos is up. Neither time nor an operator may take them away.
+// Two replicas of a ledger are down, and a majority of the silos is up. Neither time nor an administrator may take them away.
 func TestStoresThatALedgerNeedsAreNotRemoved(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

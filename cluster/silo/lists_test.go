@@ -85,7 +85,7 @@ func TestSagasSleepInCheckpoints(t *testing.T) {
 				run := s.serving.Load()
 				require.Zero(t, run.hosts.Reminders.Backlog())
 				require.Empty(t, run.hosts.Flows.Survey().Stations)
-				for _, r := range run.shelf.All() {
+				for _, r := range run.ledgers.All() {
 					require.Equal(t, ledgers == 0 || r.Number > 0, r.FSM.Checkpoints(), "only ledgers with runs have files")
 					require.NoError(t, r.Group.Snapshot())
 				}
@@ -123,13 +123,13 @@ func TestOnlySilosAskForLists(t *testing.T) {
 func TestALeaderThatIsBehindItsLogAnswersNoList(t *testing.T) {
 	withSilosOf(t, Config{Ledgers: 2}, func(t *testing.T, runs []*run, _ *actor.Node) {
 		time.Sleep(30 * time.Second) // the ledgers get their leaders
-		s := runs[slices.IndexFunc(runs, func(s *run) bool { return s.shelf.Replica(1).Group.IsLeader() })]
+		s := runs[slices.IndexFunc(runs, func(s *run) bool { return s.ledgers.Replica(1).Group.IsLeader() })]
 		ask := func(op link.LeaderOp, entry []byte) bool {
 			ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 			defer cancel()
 			return s.hosts.Leaders.Lead(ctx, &link.LeaderRequest{Op: op, Ledger: 1, Entry: entry}).Status == link.LeaderOK
 		}
-		gate := &s.shelf.Replica(1).FSM.Gate
+		gate := &s.ledgers.Replica(1).FSM.Gate
 		gate.Hold(1, time.Second)
 		require.False(t, ask(link.OpPropose, commit.EncodeEntry(commit.Logged{Silo: string(s.self.ID)})))
 		require.False(t, ask(link.OpList, nil))

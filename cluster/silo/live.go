@@ -20,6 +20,9 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/view"
 )
 
+// This file serves /live/. Package live has the page, and asks the silo for the cluster through liveCluster. The figures of
+// each silo come from package reports.
+
 // Live says who may see the live page, which the silo's [Monitor] serves at /live/. The page shows the whole cluster,
 // and changes nothing. With the zero value there is no page.
 //
@@ -75,18 +78,18 @@ type Live struct {
 func (c Config) checkLive() error {
 	switch l := c.Live; {
 	case l.Operators && len(c.Operators) == 0:
-		return &ConfigError{"Live", "opens the page to operators, and Config.Operators names none. Name them, or set Live.Loopback instead"}
+		return &ConfigError{"Live", "opens the page to administrators, and Config.Operators names none. Name them, or set Live.Loopback instead"}
 	case (l.Keys || l.Values) && !l.Loopback && !l.Operators:
 		return &ConfigError{"Live", "has Keys or Values, but opens the page to nobody. Set Live.Loopback or Live.Operators"}
 	}
 	return nil
 }
 
-// watching is what a silo keeps for live pages: its own, and those of other silos.
-type watching struct {
+// liveState is what a silo keeps for live pages: its own, and those of other silos.
+type liveState struct {
 	making  sync.Once
 	page    http.Handler
-	figures reports.Watching
+	figures reports.LiveState
 }
 
 // serveLive is the handler of /live/.
@@ -96,11 +99,12 @@ func (m *Monitor) serveLive(w http.ResponseWriter, r *http.Request) {
 		state(m.unready).ServeHTTP(w, r)
 		return
 	}
-	own := &s.course.watching
+	own := &s.lifeStatus.liveState
 	own.making.Do(func() { own.page = s.livePage(m) })
 	own.page.ServeHTTP(w, r)
 }
 
+// livePage makes the handler of the page, with the access that Config.Live allows.
 func (s *server) livePage(m *Monitor) http.Handler {
 	c := s.config
 	if !c.Live.Loopback && !c.Live.Operators {
@@ -110,17 +114,18 @@ func (s *server) livePage(m *Monitor) http.Handler {
 	}
 	guard := live.Guard{Loopback: c.Live.Loopback}
 	if c.Live.Operators {
-		guard.Operator = s.operatorsOnly()
+		guard.Operator = s.administratorsOnly()
 	}
 	var values live.Values
 	if c.Live.Values {
-		values = operations.Values(watched{s, m}.admin)
+		values = operations.Values(liveCluster{s, m}.admin)
 	}
-	return live.HandlerWith(guard, live.NewWatcher(s.life, watched{s, m}).Look, values)
+	return live.HandlerWith(guard, live.NewWatcher(s.life, liveCluster{s, m}).Look, values)
 }
 
-// operatorsOnly does not rely on what the HTTP server has verified: that may trust other authorities too.
-func (s *server) operatorsOnly() func([]*x509.Certificate) error {
+// administratorsOnly returns a check that a chain of certificates belongs to one of Config.Operators. It does not rely on
+// what the HTTP server has verified, because that server may trust other authorities too.
+func (s *server) administratorsOnly() func([]*x509.Certificate) error {
 	var mu sync.Mutex
 	var principalOf func([]*x509.Certificate) (string, error)
 	return func(chain []*x509.Certificate) (err error) {
@@ -137,21 +142,21 @@ func (s *server) operatorsOnly() func([]*x509.Certificate) error {
 			return fmt.Errorf("the certificate is not valid in this cluster: %w", err)
 		}
 		if name == "" || !slices.Contains(s.config.Operators, name) {
-			return fmt.Errorf("%q is not an operator: add that name to Config.Operators", name)
+			return fmt.Errorf("%q is not an administrator: add that name to Config.Operators", name)
 		}
 		return nil
 	}
 }
 
-// watched is the cluster as a silo's live page reaches it.
-type watched struct {
+// liveCluster is the cluster as a silo's live page reaches it.
+type liveCluster struct {
 	silo    *server
 	monitor *Monitor
 }
 
-// run returns the silo's present run, or says why there is none.
-func (w watched) run() (*run, error) {
-	if err := w.monitor.ill(); err != nil {
+// run returns the silo's present incarnation, or says why there is none.
+func (w liveCluster) run() (*run, error) {
+	if err := w.monitor.unhealthy(); err != nil {
 		return nil, err
 	}
 	if r := w.silo.serving.Load(); r != nil && !w.silo.stop.Load() {
@@ -160,7 +165,7 @@ func (w watched) run() (*run, error) {
 	return nil, cmp.Or(w.monitor.unready(), errors.New("the silo is joining"))
 }
 
-func (w watched) admin() (*operations.Admin, error) {
+func (w liveCluster) admin() (*operations.Admin, error) {
 	s, err := w.run()
 	if err != nil {
 		return nil, err
@@ -169,13 +174,13 @@ func (w watched) admin() (*operations.Admin, error) {
 }
 
 // Members implements live.Cluster.
-func (w watched) Members() (all []live.Member, err error) {
+func (w liveCluster) Members() (all []live.Member, err error) {
 	s, err := w.run()
 	if err != nil {
 		return nil, err
 	}
 	v := s.self.Views.Current()
-	stores, ledger := s.shelf.Members()
+	stores, ledger := s.ledgers.Members()
 	for _, m := range v.Members {
 		log := max(ledgers.Standing(stores, m.ID), ledgers.Standing(ledger, m.ID))
 		if !m.Alive() && !m.Keeps() && log == link.NotInLog {
@@ -201,7 +206,7 @@ func (w watched) Members() (all []live.Member, err error) {
 }
 
 // Ask implements live.Cluster.
-func (w watched) Ask(ctx context.Context, id, via string) (*live.Figures, error) {
+func (w liveCluster) Ask(ctx context.Context, id, via string) (*live.Figures, error) {
 	s, err := w.run()
 	if err != nil {
 		return nil, err

@@ -130,7 +130,7 @@ func TestLivePageForOperators(t *testing.T) {
 		return answer.Status + " " + string(body)
 	}
 	require.Regexp(t, `^200 .*"condition":"serving"`, get(ours, "ada"))
-	require.Regexp(t, `^403 .*"bob" is not an operator`, get(ours, "bob"))
+	require.Regexp(t, `^403 .*"bob" is not an administrator`, get(ours, "bob"))
 	require.Regexp(t, `^403 .*not valid in this cluster`, get(others, "ada"))
 	require.Regexp(t, `^403 .*no operator's certificate`, get(nil, ""), "a loopback address does not suffice")
 

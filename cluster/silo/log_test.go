@@ -29,7 +29,7 @@ func atTheLeader(t *testing.T, config Config, f func(t *testing.T, s *run, clien
 		config.Grains, config.Ledgers = bank.Grains(), ledgers
 		t.Run(name, func(t *testing.T) {
 			withSilosOf(t, config, func(t *testing.T, runs []*run, client *actor.Node) {
-				f(t, runs[slices.IndexFunc(runs, func(s *run) bool { return s.shelf.Group.IsLeader() })], client)
+				f(t, runs[slices.IndexFunc(runs, func(s *run) bool { return s.ledgers.LedgerLog.IsLeader() })], client)
 			})
 		})
 	}
@@ -61,14 +61,14 @@ func TestAClientsEntryNeedsAFormatThatAllSilosKnow(t *testing.T) {
 		reply := propose(checked)
 		require.Equal(t, link.LeaderRefused, reply.Status, "the client may try again")
 		require.Contains(t, reply.Detail, "does not know entries of form 5. Upgrade or remove it")
-		if s.shelf.Layout.Count == 0 {
+		if s.ledgers.Layout.Count == 0 {
 			reply = askAs(t, client, s, &link.LeaderRequest{Op: link.OpProposeAll, Proposals: []link.Proposed{
 				{Entry: commit.EncodeEntry(checked)}, {Entry: commit.EncodeEntry(commit.Register{})},
 			}})
 			require.Equal(t, link.LeaderRefused, reply.Outcomes[0].Status)
 			require.Equal(t, link.LeaderOK, reply.Outcomes[1].Status)
 		}
-		s.membership.CountFormat(s.shelf.Group)
+		s.membership.CountFormat(s.ledgers.LedgerLog)
 		require.Equal(t, link.LeaderOK, propose(checked).Status)
 	})
 }
@@ -107,7 +107,7 @@ func TestAValidationGivesNoDeltasOfWhatAClientMayNotRead(t *testing.T) {
 // Another leader may have committed more by now.
 func TestALeaderThatIsCutOffGivesNoCut(t *testing.T) {
 	withSilosOf(t, Config{}, func(t *testing.T, runs []*run, _ *actor.Node) {
-		s := runs[slices.IndexFunc(runs, func(s *run) bool { return s.shelf.Group.IsLeader() })]
+		s := runs[slices.IndexFunc(runs, func(s *run) bool { return s.ledgers.LedgerLog.IsLeader() })]
 		take := func() commit.Moment {
 			ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 			defer cancel()
@@ -121,7 +121,7 @@ func TestALeaderThatIsCutOffGivesNoCut(t *testing.T) {
 			}
 		}
 		require.Equal(t, commit.NoCut, take())
-		require.True(t, s.shelf.Group.IsLeader(), "it does not know yet")
+		require.True(t, s.ledgers.LedgerLog.IsLeader(), "it does not know yet")
 	})
 }
 

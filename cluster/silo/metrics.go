@@ -16,13 +16,15 @@ import (
 	"github.com/martinelli-go/martinelli/grains"
 )
 
+// This file serves /metrics. It adapts package reports, which has nearly all figures, to the Prometheus client.
+
 // metricsOf answers with a silo's figures in Prometheus' format. They are read when they are asked for.
 func metricsOf(m *Monitor) http.Handler {
 	all := prometheus.NewRegistry()
 	all.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}), &figures{of: m})
 	return promhttp.HandlerFor(all, promhttp.HandlerOpts{
 		ErrorHandling:       promhttp.ContinueOnError, // the other figures are as good as ever
-		ErrorLog:            complaints{m},
+		ErrorLog:            errorLog{m},
 		MaxRequestsInFlight: scrapesAtOnce,
 		DisableCompression:  true, // the middleware of some routers would compress it again
 	})
@@ -31,17 +33,17 @@ func metricsOf(m *Monitor) http.Handler {
 // scrapesAtOnce bounds what asking costs: each scrape looks at every grain.
 const scrapesAtOnce = 4
 
-// complaints go to the silo's log.
-type complaints struct{ *Monitor }
+// errorLog passes the errors of a scrape to the silo's log.
+type errorLog struct{ *Monitor }
 
 // Println implements promhttp.Logger.
-func (c complaints) Println(v ...any) {
+func (c errorLog) Println(v ...any) {
 	if s := serverAt(c.Monitor); s != nil {
 		s.log.Warn("a figure of this silo could not be told", slog.Any("error", v))
 	}
 }
 
-// figures are a silo's own metrics. Those that it has depend on what it hosts, so they are not announced.
+// figures collects a silo's own metrics. Which there are depends on what the silo hosts, so Describe announces none.
 type figures struct{ of *Monitor }
 
 // Describe implements prometheus.Collector.
@@ -49,10 +51,10 @@ func (f *figures) Describe(chan<- *prometheus.Desc) {}
 
 // Collect implements prometheus.Collector.
 func (f *figures) Collect(to chan<- prometheus.Metric) {
-	out := sheet(to)
+	out := sink(to)
 	out.Gauge("martinelli_ready", "Whether the silo serves, as /readyz says: 1 or 0.", reports.Truth(f.of.unready() == nil))
 	s := serverAt(f.of)
-	if s == nil || f.of.ill() != nil {
+	if s == nil || f.of.unhealthy() != nil {
 		return
 	}
 	for name, value := range s.config.Labels {
@@ -64,21 +66,22 @@ func (f *figures) Collect(to chan<- prometheus.Metric) {
 	}
 }
 
-// sheet takes figures one by one. What is a text of the user's travels in the value of a label, where any text may be.
-type sheet chan<- prometheus.Metric
+// sink passes figures to Prometheus one by one. Texts of the application appear only as values of labels, where any text is
+// valid.
+type sink chan<- prometheus.Metric
 
-// Gauge implements reports.Sheet.
-func (s sheet) Gauge(name, help string, value float64, labels ...string) {
+// Gauge implements reports.Sink.
+func (s sink) Gauge(name, help string, value float64, labels ...string) {
 	s.put(prometheus.GaugeValue, name, help, value, labels)
 }
 
-// Counter implements reports.Sheet.
-func (s sheet) Counter(name, help string, value uint64, labels ...string) {
+// Counter implements reports.Sink.
+func (s sink) Counter(name, help string, value uint64, labels ...string) {
 	s.put(prometheus.CounterValue, name, help, float64(value), labels)
 }
 
 // put tells one figure. Labels are names, each followed by its value.
-func (s sheet) put(kind prometheus.ValueType, name, help string, value float64, labels []string) {
+func (s sink) put(kind prometheus.ValueType, name, help string, value float64, labels []string) {
 	var names, values []string
 	for i := 0; i < len(labels); i += 2 {
 		names, values = append(names, labels[i]), append(values, strings.ToValidUTF8(labels[i+1], "\uFFFD"))
@@ -92,7 +95,7 @@ func (s sheet) put(kind prometheus.ValueType, name, help string, value float64, 
 }
 
 // measureDisk tells how full the disk of the DataDir is. There is none in memory.
-func (c Config) measureDisk(out sheet) {
+func (c Config) measureDisk(out sink) {
 	if c.DataDir == "" {
 		return
 	}

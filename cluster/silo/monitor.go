@@ -49,7 +49,7 @@ func serverAt(m *Monitor) *server {
 func (m *Monitor) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	m.making.Do(func() {
 		m.paths = http.NewServeMux()
-		m.paths.Handle("GET /healthz", state(m.ill))
+		m.paths.Handle("GET /healthz", state(m.unhealthy))
 		m.paths.Handle("GET /readyz", state(m.unready))
 		m.paths.Handle("GET /metrics", metricsOf(m))
 		m.paths.HandleFunc("GET /live", m.serveLive)
@@ -58,7 +58,7 @@ func (m *Monitor) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	m.paths.ServeHTTP(w, r)
 }
 
-// state answers with what is wrong, if anything is.
+// state returns the handler of a probe. It answers 503 with the error of wrong, or 200 if there is none.
 func state(wrong func() error) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Type", "text/plain; charset=utf-8")
@@ -69,11 +69,11 @@ func state(wrong func() error) http.Handler {
 			w.WriteHeader(http.StatusServiceUnavailable)
 			text = err.Error()
 		}
-		_, _ = io.WriteString(w, text+"\n") // who has gone does not want it
+		_, _ = io.WriteString(w, text+"\n") // it fails only if the client has gone
 	})
 }
 
-// begins and fails are told by Start; m may be nil.
+// begins gives the monitor its silo, and fails the error of a start. Start calls both, and m may be nil.
 func (m *Monitor) begins(s *Silo) {
 	if m != nil {
 		m.silo.Store(s)
@@ -87,20 +87,20 @@ func (m *Monitor) fails(err error) {
 	}
 }
 
-// ill says why the silo does not run any more.
-func (m *Monitor) ill() error {
+// unhealthy says why the silo does not run any more.
+func (m *Monitor) unhealthy() error {
 	if err := m.failure.Load(); err != nil {
 		return *err
 	}
 	if s := serverAt(m); s != nil {
-		return s.course.over(s)
+		return s.lifeStatus.over(s)
 	}
 	return nil
 }
 
 // unready says why the silo does not serve.
 func (m *Monitor) unready() error {
-	if err := m.ill(); err != nil {
+	if err := m.unhealthy(); err != nil {
 		return err
 	}
 	s := serverAt(m)
@@ -113,25 +113,25 @@ func (m *Monitor) unready() error {
 	if r := s.serving.Load(); r != nil {
 		return r.reporter.Unready()
 	}
-	if what := s.course.awaited.Load(); what != nil {
+	if what := s.lifeStatus.awaited.Load(); what != nil {
 		return fmt.Errorf("the silo is not a member of its cluster yet: it waits %s", *what)
 	}
 	return errors.New("the silo is not a member of its cluster yet: it is joining")
 }
 
-// course is what became of a silo, for its monitors.
-type course struct {
-	awaited atomic.Pointer[string] // what a run that begins waits for
+// lifeStatus is what became of a silo, for its monitors.
+type lifeStatus struct {
+	awaited atomic.Pointer[string] // what the start of an incarnation waits for
 	failure atomic.Pointer[error]  // the first that ended the silo
 
-	watching watching
+	liveState liveState
 }
 
 // ended notes why a silo ends.
-func (c *course) ended(err error) { c.failure.CompareAndSwap(nil, &err) }
+func (c *lifeStatus) ended(err error) { c.failure.CompareAndSwap(nil, &err) }
 
 // over says why a silo has ended.
-func (c *course) over(s *server) error {
+func (c *lifeStatus) over(s *server) error {
 	if err := c.failure.Load(); err != nil {
 		return *err
 	}

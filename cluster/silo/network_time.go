@@ -14,6 +14,9 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/address"
 )
 
+// This file has the methods of Network that concern time: idle periods, in which a test skips periodic work, and delays of
+// messages.
+
 // Advance is time.Sleep for a test under testing/synctest, and must not be called outside of one. Whenever nothing has been
 // written for a second, the silos of this network skip their heartbeats, renewals of leases, probes and comparisons. All else
 // happens at its time. See graintest.Cluster.Advance.
@@ -68,7 +71,7 @@ func (n *Network) lagOf(from, to string) time.Duration {
 	return n.lag - time.Duration(xxh3.HashStringSeed(from+" "+to, n.seed)%uint64(n.lag/2+1))
 }
 
-// clock is nil for silos over TCP.
+// clock returns the clock of idle periods. It is nil for silos over TCP.
 func (n *Network) clock() *idle.Clock {
 	if n == nil {
 		return nil
@@ -76,7 +79,7 @@ func (n *Network) clock() *idle.Clock {
 	return &cmp.Or(n.first, n).idleClock
 }
 
-// clocks is ahead, and nil for silos over TCP.
+// clocks returns the function that says how wrong a silo's clock is, or nil.
 func (n *Network) clocks() func(addr string) time.Duration {
 	if n == nil || n.ahead == nil {
 		return nil

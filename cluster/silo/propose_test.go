@@ -58,7 +58,7 @@ func TestEachEntryOfAClientsRequestIsAdmittedByItself(t *testing.T) {
 			reply, err := link.DecodeLeaderReply(b)
 			require.NoError(t, err)
 			second := link.LeaderElsewhere
-			if s.shelf.Group.IsLeader() {
+			if s.ledgers.LedgerLog.IsLeader() {
 				second = link.LeaderOK
 			}
 			require.Equal(t, []link.LeaderStatus{link.LeaderDenied, second}, []link.LeaderStatus{reply.Outcomes[0].Status, reply.Outcomes[1].Status})

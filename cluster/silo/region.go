@@ -93,7 +93,8 @@ func (s *Silo) RegionHandler() http.Handler {
 	return h
 }
 
-// regions returns nil while the silo does not serve, and without global variables and Config.Region.
+// regions returns the Regions of the present incarnation. It is nil while the silo does not serve, and if the silo has
+// neither global variables nor Config.Region.
 func (s *server) regions() *regions.Regions {
 	if r := s.serving.Load(); r != nil && r.life.Err() == nil {
 		return r.hosts.Regions

@@ -13,17 +13,21 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/disk"
 )
 
-// An orchestrator keeps the volumes of silos that it has taken away, and gives their addresses to others.
+// This file implements Config.Rejoin. An orchestrator keeps the volumes of silos that it has taken away, and gives their
+// addresses to others. So a silo may start with a directory that the cluster has removed. startServer then sets that
+// directory aside by renaming it, and joins with an empty one.
 
 // removedSuffix stands between the name of a directory that was set aside and the id of its store.
 const removedSuffix = ".removed-"
 
-// beginOrRejoin begins the first run: with a new directory, if Config.Rejoin allows that and the old one was removed.
+// beginOrRejoin begins the first incarnation. It takes a new directory if the cluster has removed the old one, and
+// Config.Rejoin allows that.
 func (s *server) beginOrRejoin(ctx context.Context) (*run, error) {
-	r, err := s.beginBeside(ctx)
-	// A run whose store is removed while it joins may hear only that the run was. The next one is told of the store, or serves.
+	r, err := s.beginMakingDir(ctx)
+	// If the store is removed while the silo joins, the silo may hear only that its incarnation was removed. The next
+	// incarnation learns of the store's removal, or serves.
 	if errors.Is(err, errRemoved) && backoff.Sleep(ctx, againPause) {
-		r, err = s.beginBeside(ctx)
+		r, err = s.beginMakingDir(ctx)
 	}
 	removed, is := errors.AsType[*consensus.StoreRemoved](err)
 	if !is || !s.config.Rejoin || s.config.DataDir == "" {
@@ -36,11 +40,11 @@ func (s *server) beginOrRejoin(ctx context.Context) (*run, error) {
 	}
 	s.log.Warn("the cluster has removed this silo, which joins as a new one. Its old directory is kept: unless the silo had stopped in order, it may have writes to variables that no other silo has",
 		"store", removed.StoreID, "directory", aside)
-	return s.beginBeside(ctx)
+	return s.beginMakingDir(ctx)
 }
 
-// beginBeside begins a run. If a directory was set aside, it makes the new one first: DataDir may be a link to it.
-func (s *server) beginBeside(ctx context.Context) (*run, error) {
+// beginMakingDir begins an incarnation. If a directory was set aside, it makes the new one first: DataDir may be a link to it.
+func (s *server) beginMakingDir(ctx context.Context) (*run, error) {
 	if s.config.wasRemoved() {
 		dir := s.config.realDir()
 		if err := disk.MakeDir(s.config.on(), dir); err != nil { // which syncs both names

@@ -357,7 +357,7 @@ func TestALedgerKnowsThatItWentBack(t *testing.T) {
 			for range blocks {
 				c.blockAt(s)
 			}
-			return s.serving.Load().shelf.Eras.Mark()
+			return s.serving.Load().ledgers.Eras.Mark()
 		}
 		judge := func(s *server, cluster string, m history.Mark) history.Relation {
 			r := s.serving.Load()

@@ -30,8 +30,9 @@ import (
 func (s *Silo) Revoke(ctx context.Context, principal string) error {
 	srv := serverOf(s)
 	srv.warnOfPrefix(principal)
-	return srv.withdrawing(ctx, fmt.Sprintf("revoke %q", principal), func(ctx context.Context, r *run) error {
-		// A session that went on would get the new ticket. One that is not reached must not save the old ones.
+	return srv.withRun(ctx, fmt.Sprintf("revoke %q", principal), func(ctx context.Context, r *run) error {
+		// Sessions end first, because one that went on would get the new ticket. That step has only half of the time, so
+		// that a silo which does not answer cannot keep the old tickets valid.
 		end, _ := ctx.Deadline()
 		half, cancel := context.WithTimeout(ctx, time.Until(end)/2)
 		defer cancel()
@@ -64,7 +65,7 @@ func (s *server) warnOfPrefix(principal string) {
 // clients at the silos' port. Of an edge.Range it stops only the variable that it names: call Revoke for the whole range.
 func (s *Silo) Recheck(ctx context.Context, variable grains.ID) error {
 	srv := serverOf(s)
-	return srv.withdrawing(ctx, fmt.Sprintf("recheck %v", variable), func(ctx context.Context, r *run) error {
+	return srv.withRun(ctx, fmt.Sprintf("recheck %v", variable), func(ctx context.Context, r *run) error {
 		name, _ := wire.SplitGroup(variable.Kind())
 		if k := srv.kinds[name]; k.Variable() == nil && k.Node() == nil {
 			return fmt.Errorf("%w: pass the ID of a variable or a view", wire.ErrNoSuchKind)
@@ -74,8 +75,8 @@ func (s *Silo) Recheck(ctx context.Context, variable grains.ID) error {
 	})
 }
 
-// withdrawing runs do, and adds to its error what the caller has to know.
-func (s *server) withdrawing(ctx context.Context, what string, do func(context.Context, *run) error) error {
+// withRun calls do with the present incarnation, and with a context that has a deadline. It puts what before each error.
+func (s *server) withRun(ctx context.Context, what string, do func(context.Context, *run) error) error {
 	r := s.serving.Load()
 	if r == nil {
 		return fmt.Errorf("%s: silo %s does not serve. Try another silo, or later: %w", what, s.Addr(), wire.ErrNotExecuted)

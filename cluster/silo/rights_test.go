@@ -207,8 +207,8 @@ func TestAHeldStoreThatTheMembershipHasForgottenHoldsBackAll(t *testing.T) {
 	onCampus(t, func(c *campus) {
 		silos := c.stocked()
 		for _, s := range silos {
-			if r := s.serving.Load(); r.shelf.Group.IsLeader() {
-				r.rights.SeeOff("forgotten")
+			if r := s.serving.Load(); r.ledgers.LedgerLog.IsLeader() {
+				r.rights.RecordDeparture("forgotten")
 			}
 		}
 		c.drain(silos[2])
@@ -231,17 +231,17 @@ func TestWritesThatAskAtOnceLearnOneHeir(t *testing.T) {
 		}
 		restored := []*server{c.start("a:1", "a:1", "new"), c.start("b:1", "a:1", "")}
 		time.Sleep(5 * time.Second)
-		heirs := make([]crdt.Actor, 8)
+		successors := make([]crdt.Actor, 8)
 		var all sync.WaitGroup
-		for i := range heirs {
+		for i := range successors {
 			all.Go(func() {
 				var err error
-				heirs[i], err = restored[i%2].run.rights.HeirOf(c.Context(), gone)
+				successors[i], err = restored[i%2].run.rights.SuccessorOf(c.Context(), gone)
 				assert.NoError(c, err)
 			})
 		}
 		all.Wait()
-		require.NotZero(c, heirs[0])
-		require.Len(c, slices.Compact(heirs), 1)
+		require.NotZero(c, successors[0])
+		require.Len(c, slices.Compact(successors), 1)
 	})
 }

@@ -31,9 +31,9 @@ import (
 	variables "github.com/martinelli-go/martinelli/grains/variable/host"
 )
 
-// run is one run of a silo, under one incarnation: from when it asks to be a member until it has left, was
-// removed, or stops. It makes its parts, each from those before it, and decides the order in which they start and stop. The
-// parts are the packages under internal, and do not know the run.
+// run is one incarnation of a silo: from when it asks to be a member until it has left, was removed, or stops. It makes its
+// parts, each from those before it, and decides the order in which they start and stop. The parts are the packages under
+// internal, and do not know this type.
 //
 // run.go, run_open.go and run_serve.go have the order of the start, and stop.go that of the stop. Each part imports only
 // those before it in integration/house_test.go. In the messages of the parts, and in most of their comments, Config is
@@ -61,7 +61,7 @@ type run struct {
 	variables  *variables.Host
 	offers     *undeclared.Offers
 	admission  atomic.Pointer[founding.Admission] // other silos ask for it earlier
-	shelf      *ledgers.Shelf
+	ledgers    *ledgers.Set
 
 	// From host on.
 	hosts    *hosts.Hosts
@@ -70,7 +70,7 @@ type run struct {
 	past     *eras.Past
 	rights   *rights.Rights
 	edges    *edges.Edges
-	admin    atomic.Pointer[operations.Admin] // operators ask for it earlier
+	admin    atomic.Pointer[operations.Admin] // administrators ask for it earlier
 	reporter *reports.Reporter
 }
 
@@ -101,7 +101,7 @@ func newRun(silo *server, views *view.Holder, abort context.CancelCauseFunc) *ru
 	return s
 }
 
-// begin starts a run, and returns when it serves.
+// begin starts an incarnation, and returns when it serves. After a failed step it closes what the steps before have opened.
 func (s *server) begin(ctx context.Context) (_ *run, err error) {
 	ctx, abort := context.WithCancelCause(ctx)
 	defer abort(nil)

@@ -31,7 +31,11 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// open takes the directory and the ports.
+// This file has two steps of a start, which server.begin calls in order. open locks the data directory and listens. found
+// makes the store a member of a cluster, and opens the variables, the membership log and the ledgers. Whatever they open is
+// registered with s.life.Opened, which closes it in reverse order. run_serve.go has the next steps.
+
+// open locks the data directory, gives the incarnation its number, and starts the node at Config.Listen.
 func (s *run) open(views *view.Holder) (err error) {
 	c := s.config
 	var store *consensus.Store
@@ -63,7 +67,7 @@ func (s *run) open(views *view.Holder) (err error) {
 	if err = c.settleLedgers(store, s.restore.Pending()); err != nil {
 		return cmp.Or(otherLedgers(err), fmt.Errorf("silo: Config.DataDir: %w", err))
 	}
-	// The run gets its number before anybody is spoken to.
+	// The incarnation gets its number before the silo speaks to anybody.
 	last, next, err := c.mintIncarnation(time.Now())
 	if err != nil {
 		return fmt.Errorf("silo: Config.DataDir: %w", err)
@@ -94,7 +98,7 @@ func (s *run) open(views *view.Holder) (err error) {
 	})
 	s.joiner = founding.New(founding.Config{
 		Self: s.self, Life: s.life, Health: s.health, Dir: s.config.dataDir(), Restore: s.restore, Exchange: exchange,
-		Source: s.silo.source, Awaited: &s.silo.course.awaited, Spell: s.config.spell, CheckPorts: s.config.checkPorts,
+		Source: s.silo.source, Awaited: &s.silo.lifeStatus.awaited, Spell: s.config.spell, CheckPorts: s.config.checkPorts,
 		WasRemoved: s.config.wasRemoved, Unresolved: s.silo.unresolved, Invalid: invalid, Expect: s.config.Expect,
 	})
 	s.self.HandleForSilos(link.ServiceFounding, s.joiner.ServeFounding)
@@ -107,12 +111,12 @@ const repairLimit = 128 << 20
 
 // found founds or joins the cluster, and opens what is replicated in it.
 func (s *run) found(ctx context.Context) error {
-	if err := cmp.Or(s.joiner.LookBehind(ctx), lifetime.Halted(ctx)); err != nil {
+	if err := cmp.Or(s.joiner.CheckForOldCopy(ctx), lifetime.Halted(ctx)); err != nil {
 		return err
 	}
 	s.self.Node.Handle(link.ServiceAdmit, founding.Admitting(s.admission.Load))
 	orders := operations.NewOrders(operations.OrdersConfig{
-		Self: s.self, Joiner: s.joiner, Operators: s.config.operators(), Admin: s.admin.Load,
+		Self: s.self, Joiner: s.joiner, Administrators: s.config.administrators(), Admin: s.admin.Load,
 	})
 	s.self.Node.Handle(link.ServiceAdmin, orders.Serve)
 	if s.config.Expect > 0 {
@@ -158,8 +162,9 @@ func (s *run) found(ctx context.Context) error {
 	ledger := s.stores.Ledger(s.lattices.LedgerConfig(founders))
 	history := eras.New(eras.Config{Self: s.self, Membership: s.membership, Ledger: ledger})
 	s.builds = versions.New(versions.Config{Self: s.self, Kinds: s.silo.kinds, Ledger: ledger})
-	// Rights need the hosts, which need the variables. Only a write asks for an heir, and none comes before the run serves.
-	heir := func(ctx context.Context, of crdt.Actor) (crdt.Actor, error) { return s.rights.HeirOf(ctx, of) }
+	// Rights need the hosts, which need the variables, so s.rights is still nil here. Only a write asks for a successor, and
+	// none comes before the silo serves.
+	successor := func(ctx context.Context, of crdt.Actor) (crdt.Actor, error) { return s.rights.SuccessorOf(ctx, of) }
 
 	if s.variables, err = variables.Open(ctx, variables.Config{
 		Self: s.self.ID, Incarnation: s.self.Incarnation, Actor: rights.ActorOf(s.self.ID), ActorOf: rights.ActorOf,
@@ -169,7 +174,7 @@ func (s *run) found(ctx context.Context) error {
 		Repairs:  link.Transport{Peers: s.self.Peers.With(link.ServiceRepairs)}, RepairLimit: repairLimit,
 		Dir: s.config.dataDir().Below("variables"), FS: s.files(), Limit: s.config.MaxMessage + link.Overhead/2,
 		Now: time.Now, Logger: s.self.Log, Fatal: s.life.Fail, CatchUp: s.catchUp,
-		Zoned: s.markZoned, Heir: heir, Stores: ledger.Silos, FirstView: func() uint64 { return history.History().Founding().View },
+		Zoned: s.markZoned, Heir: successor, Stores: ledger.Silos, FirstView: func() uint64 { return history.History().Founding().View },
 		MayChange: s.builds.MayChange, MayApply: s.builds.MayApply, LedgerKeeps: ledger.Keeps, BlindWriters: s.config.AuthorizeRead != nil,
 		IdleAfter: s.config.IdleAfter, Short: func() bool { return grainhost.MemoryShort(s.config.MemoryLimit) },
 		OnTrial: s.self.Before.Number != 0 && !s.config.AcceptMixedCopies, Misfit: s.misfit(),
@@ -187,7 +192,7 @@ func (s *run) found(ctx context.Context) error {
 		Fatal: func(err error) { s.stores.NoteDamage(err); s.life.Fail(err) }, CheckTables: s.stores.WasDamaged(),
 		Halt: s.disks.Context(), Crashed: s.self.Outlived != 0, Logger: s.self.Log,
 	}
-	if err := s.openGroups(ctx, config, id, founders, ledger, history); err != nil {
+	if err := s.openLogs(ctx, config, id, founders, ledger, history); err != nil {
 		return err
 	}
 	if config.CheckTables {
@@ -204,8 +209,9 @@ func (s *run) markZoned(zoned bool) {
 	}
 }
 
-// openGroups opens both groups, over one port. Config is what is the same for them, cluster the id of the first.
-func (s *run) openGroups(ctx context.Context, config consensus.Config, cluster string, founders []consensus.Server, ledger *commit.Ledger, history *eras.Eras) error {
+// openLogs opens the membership log, ledger 0 and this silo's replicas of the other ledgers, all over one port. config has
+// what is the same for all of them. cluster is the id of the cluster, and of its membership log.
+func (s *run) openLogs(ctx context.Context, config consensus.Config, cluster string, founders []consensus.Server, ledger *commit.Ledger, history *eras.Eras) error {
 	part, id, err := s.joiner.BelongToLedger(ctx, cluster, founders)
 	if err != nil {
 		return fmt.Errorf("silo: the ledger: %w", err)
@@ -252,7 +258,7 @@ func (s *run) openGroups(ctx context.Context, config consensus.Config, cluster s
 	views.Routine = true    // nearly all are renewals
 	views.Prompt = true     // while the silos are awake for the entry
 	views.Seed = s.restore.SeedViews()
-	council, err := open(ledgers.ViewGroup, views)
+	membershipLog, err := open(ledgers.MembershipGroup, views)
 	if err != nil {
 		return err
 	}
@@ -269,24 +275,25 @@ func (s *run) openGroups(ctx context.Context, config consensus.Config, cluster s
 		return err
 	}
 	data.Seed, data.Prompt = seeds[0], true
-	group, err := open(ledgers.DataGroup, data)
+	group, err := open(ledgers.LedgerGroup, data)
 	if err != nil {
 		return err
 	}
 	s.life.Opened(func(ctx context.Context) error { return s.closeLedger(ctx, group, machine.Checkpoints()) })
 	s.membership.CountFormat(group)
 	s.admission.Store(founding.NewAdmission(founding.AdmissionConfig{
-		Self: s.self, Restore: s.restore, Joiner: s.joiner, Membership: s.membership, Council: council, Group: group,
+		Self: s.self, Restore: s.restore, Joiner: s.joiner, Membership: s.membership, MembershipLog: membershipLog, LedgerLog: group,
 		Rejoin: s.config.Rejoin, OwnFiles: s.keepsFiles,
 	}))
-	s.shelf, err = ledgers.Open(ctx, ledgers.Config{
-		Self: s.self, Life: s.life, Dir: s.config.dataDir(), Layout: ledgersOf(s.self.Store), Council: council, Group: group,
+	s.ledgers, err = ledgers.Open(ctx, ledgers.Config{
+		Self: s.self, Life: s.life, Dir: s.config.dataDir(), Layout: ledgersOf(s.self.Store), MembershipLog: membershipLog, LedgerLog: group,
 		Ledger: ledger, FSM: machine, Stores: s.stores, Eras: history, Cluster: cluster, Common: config, Port: port, InMemory: s.config.Memory.ledger,
 	}, founders, seeds)
 	return err
 }
 
-// misfit returns the error of a directory whose variables do not fit the others, or nil if that is accepted.
+// misfit returns the function that makes the error for a directory whose variables do not fit those of another silo, the
+// witness. It returns nil with Config.AcceptMixedCopies.
 func (s *run) misfit() func(witness view.SiloID, older bool) error {
 	if s.config.AcceptMixedCopies {
 		s.self.Log.Warn("Config.AcceptMixedCopies is set, so new writes may be lost. Take a backup, and restore it without that setting")

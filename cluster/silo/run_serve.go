@@ -28,19 +28,23 @@ import (
 	grainhost "github.com/martinelli-go/martinelli/grains/host"
 )
 
+// This file has the last steps of a start, which server.begin calls after those of run_open.go. host makes the engines and
+// the remaining parts, and registers their handlers. serve waits for the logs, checks the directory and the build against
+// the cluster, joins the membership, and starts the background work. finish completes a restore.
+
 // host starts what serves calls, variables, views and blocks, and makes the parts that rely on that.
 func (s *run) host(context.Context) (err error) {
 	leaders := ledgers.NewLeaders(ledgers.LeadersConfig{
-		Self: s.self, Health: s.health, Shelf: s.shelf, Format: s.membership.Format, MaxMessage: s.config.MaxMessage,
+		Self: s.self, Health: s.health, Ledgers: s.ledgers, Format: s.membership.Format, MaxMessage: s.config.MaxMessage,
 		AcceptMixedCopies: s.config.AcceptMixedCopies,
 	})
 	policy := access.New(access.Config{
-		Self: s.self, Kinds: s.silo.kinds, Ledger: s.shelf.Ledger, Builds: s.builds, Authorize: s.config.Authorize,
+		Self: s.self, Kinds: s.silo.kinds, Ledger: s.ledgers.Ledger, Builds: s.builds, Authorize: s.config.Authorize,
 		AuthorizeRead: s.config.AuthorizeRead,
 	})
 	events := streams.Config{
 		Self: s.self, Life: s.life, Health: s.health, Kinds: s.silo.kinds, Dir: s.config.dataDir(), Restore: s.restore,
-		Membership: s.membership, Group: s.shelf.Group, Invalid: invalid, Provider: s.eventProvider(),
+		Membership: s.membership, LedgerLog: s.ledgers.LedgerLog, Invalid: invalid, Provider: s.eventProvider(),
 		MaxMessage: s.config.MaxMessage, Lease: s.config.Lease, Zone: s.config.Zone, Listen: s.config.Listen,
 		Secret: s.config.Secret, TLS: s.config.TLS,
 	}
@@ -51,7 +55,7 @@ func (s *run) host(context.Context) (err error) {
 	}
 	if s.hosts, err = hosts.Open(hosts.Config{
 		Self: s.self, Life: s.life, Health: s.health, Kinds: s.silo.kinds, Restore: s.restore, Membership: s.membership,
-		Shelf: s.shelf, Leaders: leaders, Variables: s.variables, Policy: policy, Invalid: invalid, Streams: events, Limits: limits,
+		Ledgers: s.ledgers, Leaders: leaders, Variables: s.variables, Policy: policy, Invalid: invalid, Streams: events, Limits: limits,
 		Copies: s.silo.copies, Lag: s.config.Network.lagOf(s.self.Addr, s.self.Addr), MaxMessage: s.config.MaxMessage,
 		PeerCalls: s.config.PeerCalls, States: s.config.States, Revoker: s.silo, Region: (*regions.Settings)(s.config.Region),
 	}); err != nil {
@@ -60,25 +64,25 @@ func (s *run) host(context.Context) (err error) {
 	s.hostFiles()
 
 	s.keeper = ledgers.NewKeeper(ledgers.KeeperConfig{
-		Self: s.self, Life: s.life, Health: s.health, Membership: s.membership, Shelf: s.shelf, Variables: s.variables,
+		Self: s.self, Life: s.life, Health: s.health, Membership: s.membership, Ledgers: s.ledgers, Variables: s.variables,
 		Blocks: s.hosts.Blocks,
 	})
 	s.record = schemas.NewRecord(schemas.RecordConfig{
-		Self: s.self, Life: s.life, Health: s.health, Judge: s.judge, Ledger: s.shelf.Ledger, Leaders: leaders,
+		Self: s.self, Life: s.life, Health: s.health, Judge: s.judge, Ledger: s.ledgers.Ledger, Leaders: leaders,
 		Variables: s.variables, Blocks: s.hosts.Blocks, Warned: &s.silo.warned, Lease: s.config.Lease, Silence: s.config.Silence,
 	})
 	s.past = eras.NewPast(eras.PastConfig{
-		Self: s.self, Life: s.life, Membership: s.membership, Ledger: s.shelf.Ledger, Eras: s.shelf.Eras, Variables: s.variables,
+		Self: s.self, Life: s.life, Membership: s.membership, Ledger: s.ledgers.Ledger, Eras: s.ledgers.Eras, Variables: s.variables,
 		CatchUp: leaders.CatchUp,
 	})
 	s.rights = rights.New(rights.Config{
-		Self: s.self, Life: s.life, Kinds: s.silo.kinds, Membership: s.membership, Group: s.shelf.Group, Ledger: s.shelf.Ledger,
-		Eras: s.shelf.Eras, Leaders: leaders, Blocks: s.hosts.Blocks,
+		Self: s.self, Life: s.life, Kinds: s.silo.kinds, Membership: s.membership, LedgerLog: s.ledgers.LedgerLog, Ledger: s.ledgers.Ledger,
+		Eras: s.ledgers.Eras, Leaders: leaders, Blocks: s.hosts.Blocks,
 	})
 	s.health.Watch(s.rights.Examine)
 	s.edges = edges.New(edges.Config{
-		Self: s.self, Kinds: s.silo.kinds, Dir: s.config.dataDir(), Membership: s.membership, Group: s.shelf.Group,
-		Ledger: s.shelf.Ledger, Eras: s.shelf.Eras, Builds: s.builds, Variables: s.variables, Policy: policy, Hosts: s.hosts,
+		Self: s.self, Kinds: s.silo.kinds, Dir: s.config.dataDir(), Membership: s.membership, LedgerLog: s.ledgers.LedgerLog,
+		Ledger: s.ledgers.Ledger, Eras: s.ledgers.Eras, Builds: s.builds, Variables: s.variables, Policy: policy, Hosts: s.hosts,
 		Past: s.past, Simulated: s.config.Network != nil, MaxMessage: s.config.MaxMessage, MaxKey: s.config.MaxKey,
 		Authorize: s.config.Authorize, AuthorizeRead: s.config.AuthorizeRead, Quota: s.config.Quota, QuotaOf: s.config.QuotaOf,
 		Friends: s.config.Friends, Logins: &s.silo.door.Logins,
@@ -86,20 +90,20 @@ func (s *run) host(context.Context) (err error) {
 	s.health.Watch(s.edges.Examine)
 	s.health.Watch(s.silo.api.Examine)
 	s.admin.Store(operations.New(operations.Config{
-		Feeds: feeds.New(feeds.Config{Self: s.self, Life: s.life, Shelf: s.shelf, Blocks: s.hosts.Blocks}),
-		Self:  s.self, Membership: s.membership, Shelf: s.shelf, Operators: s.config.operators(), Letters: s.hosts.Letters,
+		Feeds: feeds.New(feeds.Config{Self: s.self, Life: s.life, Ledgers: s.ledgers, Blocks: s.hosts.Blocks}),
+		Self:  s.self, Membership: s.membership, Ledgers: s.ledgers, Administrators: s.config.administrators(), Letters: s.hosts.Letters,
 		Backfill: s.hosts.Backfill, Events: s.hosts.Events, Rights: s.rights, HasStreams: s.config.Streams != nil,
-		Hosts: s.hosts, Files: s.hosts.Files, Drain: s.silo.order, SetAside: s.config.setAside, Lease: s.config.Lease,
+		Hosts: s.hosts, Files: s.hosts.Files, Drain: s.silo.requestDrain, SetAside: s.config.setAside, Lease: s.config.Lease,
 	}))
 	balancer := balance.Start(balance.Config{
-		Self: s.self, Life: s.life, Membership: s.membership, Council: s.shelf.Council, Grains: s.hosts.Grains, Every: s.config.BalanceEvery,
+		Self: s.self, Life: s.life, Membership: s.membership, MembershipLog: s.ledgers.MembershipLog, Grains: s.hosts.Grains, Every: s.config.BalanceEvery,
 	})
 	s.health.Watch(balancer.Examine)
 	s.reporter = reports.New(reports.Config{
 		Self: s.self, Life: s.life, Health: s.health, Kinds: s.silo.kinds, Dir: s.config.dataDir(), Judge: s.judge,
-		Membership: s.membership, Shelf: s.shelf, Variables: s.variables, Operators: s.config.operators(), Hosts: s.hosts,
+		Membership: s.membership, Ledgers: s.ledgers, Variables: s.variables, Administrators: s.config.administrators(), Hosts: s.hosts,
 		Record: s.record, Edges: s.edges, Simulated: s.config.Network != nil, Ahead: s.config.Network.clocks(),
-		Watching: &s.silo.course.watching.figures, CallRate: balancer.Rate, MaxMessage: s.config.MaxMessage, Zone: s.config.Zone,
+		LiveState: &s.silo.lifeStatus.liveState.figures, CallRate: balancer.Rate, MaxMessage: s.config.MaxMessage, Zone: s.config.Zone,
 	})
 	s.handle()
 	return nil
@@ -108,7 +112,7 @@ func (s *run) host(context.Context) (err error) {
 // handle lets other nodes reach the parts.
 func (s *run) handle() {
 	backup := backups.New(backups.Config{
-		Self: s.self, Life: s.life, Lattices: s.lattices, Shelf: s.shelf, Variables: s.variables, Operators: s.config.operators(),
+		Self: s.self, Life: s.life, Lattices: s.lattices, Ledgers: s.ledgers, Variables: s.variables, Administrators: s.config.administrators(),
 		Events: s.hosts.Events, Files: s.hosts.Files,
 	})
 	s.life.Opened(backup.Close)
@@ -130,23 +134,24 @@ func (s *run) handle() {
 	s.self.HandleForSilos(link.ServiceRevoke, s.edges.ServeRevoke)
 	s.self.HandleForSilos(link.ServicePages, s.hosts.Pages.Serve)
 	server := requests.New(requests.Config{
-		Self: s.self, Membership: s.membership, Shelf: s.shelf, Leaders: s.hosts.Leaders, Variables: s.variables,
+		Self: s.self, Membership: s.membership, Ledgers: s.ledgers, Leaders: s.hosts.Leaders, Variables: s.variables,
 		Policy: s.hosts.Policy, Hosts: s.hosts, MaxMessage: s.config.MaxMessage,
 	})
 	server.Handle()
 }
 
-// serve waits until the silo is active.
+// serve waits until the silo is active. Every check that may refuse the start comes before membership.Join, so a silo that
+// is refused never gets slots.
 func (s *run) serve(ctx context.Context) error {
-	s.membership.CountFormat(s.shelf.Group)
+	s.membership.CountFormat(s.ledgers.LedgerLog)
 	trial := eras.NewTrial(eras.TrialConfig{Self: s.self, Life: s.life, Variables: s.variables, Dir: s.config.DataDir})
-	news := membership.NewNews(membership.NewsConfig{
-		Self: s.self, Membership: s.membership, Group: s.shelf.Group, MaxMessage: s.config.MaxMessage,
+	watcher := membership.NewWatcher(membership.WatcherConfig{
+		Self: s.self, Membership: s.membership, LedgerLog: s.ledgers.LedgerLog, MaxMessage: s.config.MaxMessage,
 	})
-	s.self.Views.Subscribe(news.Moved)
+	s.self.Views.Subscribe(watcher.Moved)
 	driver := membership.NewDriver(membership.DriverConfig{
-		Membership: s.membership, Council: s.shelf.Council, Group: s.shelf.Group,
-		Seal: s.hosts.Seal, Departed: s.rights.Departed, Needed: s.shelf.Needs,
+		Membership: s.membership, MembershipLog: s.ledgers.MembershipLog, LedgerLog: s.ledgers.LedgerLog,
+		Seal: s.hosts.Seal, Departed: s.rights.Departed, Needed: s.ledgers.Needs,
 		Require: func(format int) {
 			if err := s.self.Store.Require(format); err != nil {
 				s.life.Fail(consensus.DiskError(s.config.DataDir, err))
@@ -155,13 +160,13 @@ func (s *run) serve(ctx context.Context) error {
 	})
 	s.life.Go(func() { driver.Run(s.life.Context()) })
 	s.life.Go(func() { s.admission.Load().Readmit(s.life.Context()) })
-	s.life.Go(func() { s.self.WatchDismissal(s.shelf.Council, s.shelf.Group) })
+	s.life.Go(func() { s.self.WatchDismissal(s.ledgers.MembershipLog, s.ledgers.LedgerLog) })
 	s.life.Go(func() { s.self.Advance(s.life.Context(), s.health, s.membership.Serving()) })
 	s.life.Go(func() { s.keeper.ForgetClients(s.life.Context()) })
 	s.keeper.Start()
 	said := s.joiner.SayWaiting("for a majority of the silos of " + s.silo.source.String())
 	defer said()
-	for _, group := range []*consensus.Group{s.shelf.Council, s.shelf.Group} {
+	for _, group := range []*consensus.Group{s.ledgers.MembershipLog, s.ledgers.LedgerLog} {
 		select {
 		case <-group.Ready():
 		case <-s.self.Dismissed():
@@ -171,14 +176,14 @@ func (s *run) serve(ctx context.Context) error {
 		}
 	}
 	s.life.Go(s.hosts.Leaders.Compare)
-	stores, _ := s.shelf.Members()
+	stores, _ := s.ledgers.Members()
 	if err := trial.Pass(ctx, s.past, stores); err != nil {
 		return fmt.Errorf("silo: %w", err)
 	}
 	if err := s.keeper.ConfirmFirst(ctx); err != nil {
 		return err
 	}
-	s.membership.CountFormat(s.shelf.Group) // for the copies of the ledger
+	s.membership.CountFormat(s.ledgers.LedgerLog) // for the copies of the ledger
 	if err := cmp.Or(s.admission.Load().CheckUpgrade(ctx), lifetime.Halted(ctx)); err != nil {
 		return err
 	}
@@ -191,7 +196,7 @@ func (s *run) serve(ctx context.Context) error {
 	if err := s.record.Enter(ctx); err != nil {
 		return err
 	}
-	if err := regions.Check(s.shelf.Ledger.Region(), s.silo.kinds, s.hosts.Region, invalid); err != nil {
+	if err := regions.Check(s.ledgers.Ledger.Region(), s.silo.kinds, s.hosts.Region, invalid); err != nil {
 		return err
 	}
 	s.past.Entered()
@@ -207,9 +212,9 @@ func (s *run) serve(ctx context.Context) error {
 	case <-ctx.Done():
 		return fmt.Errorf("silo: waiting for a majority of the silos to admit this one (%s): %w", s.self.Views.Current(), context.Cause(ctx))
 	}
-	// The holder of views is given each a moment after what this silo may serve is known from it.
+	// The standing gets each view a moment before s.self.Views does. Wait until that has the view in which this silo serves.
 	s.self.AwaitView(ctx, s.membership.Standing().Table().Number)
-	s.membership.CountFormat(s.shelf.Group)
+	s.membership.CountFormat(s.ledgers.LedgerLog)
 	driver.MarkFormat()
 	s.hosts.Regions.Start()
 	if err := s.hosts.Flows.Start(ctx); err != nil {
@@ -228,10 +233,10 @@ func (s *run) serve(ctx context.Context) error {
 	return nil
 }
 
-// errRemoved ends a run before it has served. Another one may fare better.
-var errRemoved = errors.New("silo: the others have removed this run while it joined: it was not heard of for longer than a lease")
+// errRemoved ends an incarnation before it has served. The next one may succeed.
+var errRemoved = errors.New("silo: the others have removed this incarnation while it joined: it was not heard of for longer than a lease")
 
-// watchHealth starts the polls, and logs troubles until the run ends.
+// watchHealth starts the polls, and logs troubles until the incarnation ends.
 func (s *run) watchHealth() {
 	s.hosts.WatchHealth()
 	s.health.Watch(s.disks.Examine)
@@ -244,6 +249,6 @@ func (s *run) watchHealth() {
 
 // finish is the last step of a start. It completes a restore.
 func (s *run) finish(ctx context.Context) error {
-	s.joiner.WatchRivals(s.shelf.Eras.History().Founding().From)
+	s.joiner.WatchRivals(s.ledgers.Eras.History().Founding().From)
 	return s.restore.Finish(ctx, s.hosts.Events)
 }

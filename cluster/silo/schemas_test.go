@@ -184,7 +184,7 @@ func (e *estate) files(i int, without ...string) map[string]string {
 	return all
 }
 
-// runFiles count the runs of a store. A silo writes them before it speaks to others.
+// runFiles count the incarnations of a store. A silo writes them before it speaks to others.
 var runFiles = []string{"incarnation", "runs.json"}
 
 func (e *estate) operate(do func(*cluster.Operator)) {
@@ -197,7 +197,7 @@ func (e *estate) operate(do func(*cluster.Operator)) {
 	}, "")
 	require.NoError(e.t, err)
 	defer func() { assert.NoError(e.t, o.Close()) }()
-	time.Sleep(time.Millisecond) // each operator has a later incarnation
+	time.Sleep(time.Millisecond) // each cluster.Operator has a later incarnation
 	do(o)
 }
 

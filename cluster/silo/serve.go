@@ -45,7 +45,7 @@ const (
 )
 
 // Serve is the main function of a server: it runs a silo and its HTTP servers until the process gets SIGINT or SIGTERM,
-// ctx ends, or an operator has drained the silo. Then it stops in order, and returns nil:
+// ctx ends, or an administrator has drained the silo. Then it stops in order, and returns nil:
 //
 //  1. /readyz fails, and Addr takes no more connections. Requests have five seconds to end.
 //  2. The silo gives its grains to the others, for up to 15 seconds, and ends the sessions of devices.
@@ -64,7 +64,7 @@ func Serve(ctx context.Context, c Config, h HTTP) error {
 	defer broken(nil)
 
 	c.Monitor = cmp.Or(c.Monitor, &Monitor{})
-	f := &front{log: cmp.Or(c.Logger, slog.Default()), broken: broken, bodyTime: cmp.Or(h.BodyTime, time.Minute)}
+	f := &appHandler{log: cmp.Or(c.Logger, slog.Default()), broken: broken, bodyTime: cmp.Or(h.BodyTime, time.Minute)}
 	probes := http.NewServeMux()
 	probes.Handle("/", c.Monitor)
 	probes.Handle("GET /readyz", state(func() error { return cmp.Or(c.Monitor.unready(), f.unready()) }))
@@ -98,8 +98,9 @@ func Serve(ctx context.Context, c Config, h HTTP) error {
 	return err
 }
 
-// front is the handler of HTTP.Addr.
-type front struct {
+// appHandler is the handler of HTTP.Addr: it answers 503 until the application's routes are there. It also starts and stops
+// the HTTP servers of Serve.
+type appHandler struct {
 	log      *slog.Logger
 	bodyTime time.Duration
 	broken   context.CancelCauseFunc       // is told why a server has ended
@@ -108,7 +109,7 @@ type front struct {
 }
 
 // ServeHTTP implements http.Handler.
-func (f *front) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (f *appHandler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if routes := f.routes.Load(); routes != nil {
 		routes.ServeHTTP(w, r)
 		return
@@ -118,7 +119,7 @@ func (f *front) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 // unready says why no requests should come, although the silo serves.
-func (f *front) unready() error {
+func (f *appHandler) unready() error {
 	switch {
 	case f.stopping.Load():
 		return errors.New("the server is being stopped: it waits for the requests that have begun")
@@ -129,7 +130,7 @@ func (f *front) unready() error {
 }
 
 // listen serves an address until the server is closed. Without an address the server does nothing.
-func (f *front) listen(field, addr string, h http.Handler, secure *tls.Config) (*http.Server, error) {
+func (f *appHandler) listen(field, addr string, h http.Handler, secure *tls.Config) (*http.Server, error) {
 	server := &http.Server{
 		Handler: bodies.InTime(h, f.bodyTime), Protocols: new(http.Protocols), TLSConfig: secure.Clone(), ReadHeaderTimeout: headerTime, IdleTimeout: idleTime,
 		ErrorLog: slog.NewLogLogger(f.log.Handler(), slog.LevelWarn),
@@ -164,7 +165,7 @@ func (f *front) listen(field, addr string, h http.Handler, secure *tls.Config) (
 }
 
 // stop lets the requests of a server end, and cuts off those that take too long.
-func (f *front) stop(server *http.Server) {
+func (f *appHandler) stop(server *http.Server) {
 	f.stopping.Store(true)
 	ctx, cancel := context.WithTimeout(context.Background(), requestsTime)
 	defer cancel()

@@ -16,6 +16,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// This file runs Config.Services. startServer starts them when the silo first serves, each on a goroutine that calls it
+// again after a failure. Stop ends them before anything else. They belong to the server, so they outlast incarnations.
+
 // Service is work that a silo does beside its grains: it reads a queue, or warms a cache. Each silo that has it in its
 // Config runs it once.
 type Service struct {
@@ -49,7 +52,7 @@ func checkServices(all []Service) error {
 type services struct {
 	life context.Context
 	end  context.CancelFunc
-	left map[string]chan struct{} // by name, closed when it is over
+	left map[string]chan struct{} // by name; each is closed when its service has ended for good
 	// failing and findings have one for each of Config.Services.
 	failing  []wire.Failing
 	findings []findings.Source
@@ -118,7 +121,7 @@ func (s *server) examineServices(f *wire.Findings) {
 
 var errServiceExited = errors.New("it has ended its goroutine (runtime.Goexit)")
 
-// runOnce runs a service on a goroutine that it may end.
+// runOnce calls a service on a goroutine of its own, so that a panic or runtime.Goexit becomes an error.
 func (s *server) runOnce(ctx context.Context, one Service) error {
 	result := make(chan error, 1) // one: nobody waits to send it
 	go func() {
@@ -160,7 +163,7 @@ func (s *server) stopServices(ctx context.Context) {
 	}
 }
 
-// inService says whether ctx is that of a service of this silo, which Stop would wait for.
+// inService returns an error if ctx is that of a service of this silo. Stop would then wait for its own caller.
 func (s *server) inService(ctx context.Context) error {
 	if ctx.Value(serviceKey{}) != s {
 		return nil

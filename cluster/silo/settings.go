@@ -19,6 +19,10 @@ import (
 	dataflow "github.com/martinelli-go/martinelli/grains/dataflow/host"
 )
 
+// This file describes an incarnation to the cluster during its start: its number, which the data directory remembers, and
+// its view.Member. The member's versions are name-value pairs by which other silos learn its settings and what its build can
+// do.
+
 // hosted lists the kinds that have slots here: grains, processes and operators. Grains that are placed by a label which
 // this silo does not have are in lacking, by that label.
 func (s *run) hosted() (names []string, lacking map[string][]string) {
@@ -41,7 +45,7 @@ func (c Config) hasLabel(label string) bool {
 	return has && (!exact || own == value)
 }
 
-// asMember is this run as it asks to be let in.
+// asMember describes this incarnation for its request to join.
 func (s *run) asMember() view.Member {
 	kinds, lacking := s.hosted()
 	m := view.Member{
@@ -82,15 +86,14 @@ func (s *run) asMember() view.Member {
 	return m
 }
 
-// mintIncarnation returns a number for this run that is greater than that of every run before it in the
-// same directory, also when the clock was set back in between: others ignore runs that are not newer. Last is that of
-// the run before, or 0.
+// mintIncarnation returns the number of this incarnation, and that of the one before or 0. The number is greater than all
+// earlier ones of the directory, also if the clock was set back: other silos ignore incarnations that are not newer.
 func (c Config) mintIncarnation(now time.Time) (last, next uint64, err error) {
 	last = c.Memory.incarnation
 	file := c.on().PathJoin(c.DataDir, "incarnation")
 	if c.DataDir != "" {
 		if last, err = lastIncarnation(c.on(), file); err != nil {
-			return 0, 0, fmt.Errorf("the number of the last run cannot be read: %w", consensus.DiskError(c.DataDir, err))
+			return 0, 0, fmt.Errorf("the number of the last incarnation cannot be read: %w", consensus.DiskError(c.DataDir, err))
 		}
 	}
 	next = max(uint64(now.UnixNano()), last+1)
@@ -99,13 +102,14 @@ func (c Config) mintIncarnation(now time.Time) (last, next uint64, err error) {
 		return last, next, nil
 	}
 	if err := disk.Replace(c.on(), file, []byte(strconv.FormatUint(next, 10)+"\n")); err != nil {
-		return 0, 0, fmt.Errorf("the number of this run cannot be written: %w", consensus.DiskError(c.DataDir, err))
+		return 0, 0, fmt.Errorf("the number of this incarnation cannot be written: %w", consensus.DiskError(c.DataDir, err))
 	}
 	return last, next, nil
 }
 
-// lastIncarnation returns the number of the last run, or a greater one. The first release could leave an empty file,
-// or a part of the number, when the power was cut. The number was the time then, and that is known of the file.
+// lastIncarnation returns the number of the last incarnation, or a greater one. The first release could leave an empty file,
+// or a part of the number, when the power was cut. The number was the time of that start, so the file's own time stands in
+// for it.
 func lastIncarnation(on disk.FS, file string) (uint64, error) {
 	b, err := disk.Read(on, file, 1<<10)
 	if errors.Is(err, fs.ErrNotExist) {

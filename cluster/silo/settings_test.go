@@ -12,7 +12,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/consensus"
 )
 
-// A clock that was set back must not make a run look older than the one before it.
+// A clock that was set back must not make an incarnation look older than the one before it.
 func TestIncarnationsGrow(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()

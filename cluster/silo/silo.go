@@ -30,7 +30,7 @@ type caller = wire.AtCaller
 // Silo is a running silo. It is a grains.Caller. Its methods may be called from any goroutine.
 //
 // If the others have removed a silo, because it was cut off or paused for longer than its lease, it drops what it had
-// in memory, and joins again by itself as a new run. Its calls that were on their way may have run (ErrUnknown).
+// in memory, and joins again by itself as a new incarnation. Its calls that were on their way may have run (ErrUnknown).
 // Calls that it makes before it has joined again do not run.
 type Silo struct {
 	caller
@@ -46,7 +46,7 @@ func serverOf(s *Silo) *server {
 	return &server{Silo: s} // of the zero Silo
 }
 
-// server is what a silo keeps through all its runs.
+// server is what a silo keeps through all its incarnations.
 type server struct {
 	*Silo
 	config   Config
@@ -56,26 +56,26 @@ type server struct {
 	rules    *rules.Book // nil without Config.Rules
 	build    builds.Build
 	warned   sync.Once // of how the build differs from earlier ones
-	prefixes sync.Map  // of its handlers for edges, as keys
+	prefixes sync.Map  // the EdgeConfig.Prefix of each handler, as keys
 	api      api.Metrics
-	door     engine.Door
+	door     engine.Door // passes the calls of Silo to the present incarnation
 	copies   *dataflow.Copies
 
-	life      context.Context // until Stop
-	end       context.CancelFunc
-	patient   context.Context // until the context of Stop ends
-	hurry     context.CancelFunc
-	kept      chan struct{}       // closed when keep has returned
-	run       *run                // of keep's goroutine, then of Stop's; nil while there is none
-	serving   atomic.Pointer[run] // run, for others
-	hasServed bool                // an earlier run has served; of keep's goroutine
-	stop      atomic.Bool
-	stopped   error         // what Stop returns once gone is closed
-	gone      chan struct{} // closed when the first Stop has done its work
-	failure   chan error    // one: the first that ends the silo
-	once      sync.Once
-	ordered   chan struct{} // closed when an operator wants the silo to leave
-	course    course
+	life              context.Context // until Stop
+	end               context.CancelFunc
+	untilStopDeadline context.Context // until the context of Stop ends
+	reachStopDeadline context.CancelFunc
+	supervisorDone    chan struct{}       // closed when supervise has returned
+	run               *run                // used by supervise, then by Stop; nil while there is none
+	serving           atomic.Pointer[run] // the same, for other goroutines
+	hasServed         bool                // an earlier incarnation has served; only supervise's goroutine sets it
+	stop              atomic.Bool
+	stopped           error         // what Stop returns once gone is closed
+	gone              chan struct{} // closed when the first Stop has done its work
+	failure           chan error    // one: the first that ends the silo
+	once              sync.Once
+	drainRequested    chan struct{} // closed when an administrator wants the silo to leave
+	lifeStatus        lifeStatus
 
 	services services
 }
@@ -136,7 +136,7 @@ func startServer(ctx context.Context, c Config) (_ *server, err error) {
 	}
 	s := &server{
 		config: c.inMemory(), source: source, kinds: kinds, rules: book, build: builds.New(c.Grains), log: c.Logger.With("silo", c.Advertise),
-		kept: make(chan struct{}), failure: make(chan error, 1), ordered: make(chan struct{}), gone: make(chan struct{}),
+		supervisorDone: make(chan struct{}), failure: make(chan error, 1), drainRequested: make(chan struct{}), gone: make(chan struct{}),
 	}
 	s.Silo = &Silo{caller: wire.NewCaller(&s.door), held: s}
 	s.services.failing = make([]wire.Failing, len(c.Services))
@@ -144,7 +144,7 @@ func startServer(ctx context.Context, c Config) (_ *server, err error) {
 	s.copies = dataflow.NewCopies(s.gone)
 	s.door.Node = "silo " + c.Advertise
 	s.life, s.end = context.WithCancel(context.Background())
-	s.patient, s.hurry = context.WithCancel(context.Background())
+	s.untilStopDeadline, s.reachStopDeadline = context.WithCancel(context.Background())
 	c.Monitor.begins(s.Silo)
 	if s.run, err = s.beginOrRejoin(ctx); err != nil {
 		s.end()
@@ -152,20 +152,21 @@ func startServer(ctx context.Context, c Config) (_ *server, err error) {
 	}
 	s.serving.Store(s.run)
 	s.door.Open(&s.run.hosts.Engine)
-	go s.keep()
+	go s.supervise()
 	s.startServices()
 	return s, nil
 }
 
-// keep begins a new run where one was removed.
-func (s *server) keep() {
-	defer close(s.kept)
+// supervise runs from Start until Stop. It replaces an incarnation that the others have removed. It ends early if the silo
+// is drained, if its store is dismissed, or if it cannot join again.
+func (s *server) supervise() {
+	defer close(s.supervisorDone)
 	for {
 		select {
 		case <-s.life.Done():
 			return
-		case <-s.ordered:
-			s.leaveAsOrdered()
+		case <-s.drainRequested:
+			s.drain()
 			return
 		case <-s.run.self.Dismissed():
 			s.fail(fmt.Errorf("silo: %w", s.run.self.Dismissal()))
@@ -173,7 +174,7 @@ func (s *server) keep() {
 		case <-s.run.membership.Removed():
 		}
 		s.log.Warn("the other silos have removed this one, which they did not hear for longer than its lease: it joins again")
-		if err := s.again(); err != nil {
+		if err := s.replaceRun(); err != nil {
 			if s.life.Err() == nil {
 				s.fail(fmt.Errorf("silo: joining again: %w", err))
 			}
@@ -182,17 +183,17 @@ func (s *server) keep() {
 	}
 }
 
-// again replaces a run that was removed by a new one.
-func (s *server) again() error {
+// replaceRun closes an incarnation that was removed, and begins a new one.
+func (s *server) replaceRun() error {
 	old := s.run
 	old.disks.Try(func() {
 		old.hosts.Grains.Drop()
-		old.handOverWrites(s.patient, removedPartingTime) // Stop may come before the next run serves
+		old.handOverWrites(s.untilStopDeadline, removedPartingTime) // Stop may come before the next incarnation serves
 	})
 	over, cancel := context.WithCancel(s.life)
 	cancel() // its turns have no effect any more: nothing is gained by waiting for them
 	if err := old.close(over); err != nil && !errors.Is(err, context.Canceled) {
-		s.log.Warn("ending a run that was removed", "error", err)
+		s.log.Warn("ending an incarnation that was removed", "error", err)
 	}
 	s.run, s.hasServed = nil, true
 	s.serving.Store(nil)
@@ -216,10 +217,10 @@ func (s *server) again() error {
 	}
 }
 
-// againPause is the time between two tries to begin a run.
+// againPause is the time between two tries to begin an incarnation.
 const againPause = 100 * time.Millisecond
 
-// kindsOf checks what the silo was given to host.
+// kindsOf checks Config.Grains, and returns the kinds by name, with the built-in kind of dataflow outputs.
 func kindsOf(list []wire.Kind) (map[string]wire.Kind, error) {
 	kinds := make(map[string]wire.Kind, len(list)+1)
 	for _, k := range append([]wire.Kind{dataflow.OutputsKind()}, list...) {
@@ -278,7 +279,7 @@ func (c Config) checkIndexes(kinds map[string]wire.Kind) error {
 
 // fail notes an error with which the silo cannot go on.
 func (s *server) fail(err error) {
-	s.course.ended(err)
+	s.lifeStatus.ended(err)
 	select {
 	case s.failure <- err:
 	default:
@@ -317,11 +318,11 @@ func (s *Silo) Stop(ctx context.Context) error {
 		}
 	}
 	defer close(srv.gone)
-	defer context.AfterFunc(ctx, srv.hurry)()
+	defer context.AfterFunc(ctx, srv.reachStopDeadline)()
 	srv.stopServices(ctx)
 	srv.door.Close()
 	srv.end()
-	<-srv.kept
+	<-srv.supervisorDone
 	if srv.run != nil {
 		srv.run.leave(ctx)
 		late := ctx.Err() != nil && !srv.run.hasLeft()
@@ -338,12 +339,12 @@ func (s *Silo) Stop(ctx context.Context) error {
 func (s *Silo) Addr() string { return serverOf(s).config.Advertise }
 
 // Failed yields an error if the silo cannot go on: its disk failed, say. Stop it then. It yields ErrLeft if an
-// operator has drained the silo.
+// administrator has drained the silo.
 //
 //go:noinline
 func (s *Silo) Failed() <-chan error { return serverOf(s).failure }
 
-// Run starts a silo. When ctx ends, or an operator has drained the silo, Run stops it and returns. It also returns
+// Run starts a silo. When ctx ends, or an administrator has drained the silo, Run stops it and returns. It also returns
 // when the silo cannot go on. [Serve] does the same, and also handles signals and serves HTTP.
 func Run(ctx context.Context, c Config) error {
 	s, err := startServer(ctx, c)

@@ -11,7 +11,11 @@ import (
 	blocks "github.com/martinelli-go/martinelli/txn/host"
 )
 
-// watchDisks watches the disks of a run until that has been closed. Call it before the run opens anything.
+// This file connects an incarnation with package disks, which notices a disk that does not answer. cutOff then makes the
+// silo look dead to the others, without waiting for anything that may wait for the disk.
+
+// watchDisks watches the data directory, and the providers of states with a local directory, until r is closed. Call it
+// before r opens anything.
 func (s *server) watchDisks(r *run) *disks.Disks {
 	providers := map[string]disks.OwnDisk{} // by directory
 	for name := range s.kinds {
@@ -25,17 +29,18 @@ func (s *server) watchDisks(r *run) *disks.Disks {
 	}
 	return disks.Watch(disks.Config{
 		Path: r.config.DataDir, Watched: r.config.watched, Providers: slices.Collect(maps.Values(providers)),
-		Timeout: r.config.DiskTimeout, Lull: r.config.Network.clock(), CutOff: func(err error) { s.cutOff(r, err) },
+		Timeout: r.config.DiskTimeout, IdleClock: r.config.Network.clock(), CutOff: func(err error) { s.cutOff(r, err) },
 	})
 }
 
-// cutOff ends all that others see of a run, and the calls that wait in it. Whatever may wait for the disk gets a goroutine.
+// cutOff ends all that others see of an incarnation, and the calls that wait in it. Whatever may wait for the disk gets a
+// goroutine.
 func (s *server) cutOff(r *run, err error) {
 	if !r.life.Abort(err) {
 		return // begin closes it
 	}
-	s.course.ended(err)
-	s.end() // no other run begins
+	s.lifeStatus.ended(err)
+	s.end() // no other incarnation begins
 	s.door.Close()
 	go s.fail(err)
 	r.variables.Halt(err)
@@ -48,7 +53,7 @@ func (s *server) cutOff(r *run, err error) {
 	go r.hosts.Grains.Drop()
 	go r.hosts.Blocks.Stop()
 	go r.edges.Close(r.life.Context())
-	ctx, cancel := context.WithTimeout(context.Background(), disks.LastWordsTime/2)
+	ctx, cancel := context.WithTimeout(context.Background(), disks.NotifyTime/2)
 	defer cancel()
 	_ = r.self.Node.Stop(ctx) // requests that wait for the disk are cut off
 }

@@ -57,7 +57,7 @@ func (c *sickly) start(i int) error {
 	return err
 }
 
-// restart starts a silo when the run before it has let go of the directory.
+// restart starts a silo when the incarnation before it has let go of the directory.
 func (c *sickly) restart(i int) {
 	var err error
 	require.Eventually(c.t, func() bool {

@@ -17,16 +17,20 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/view"
 )
 
-// Here a run ends: it leaves the cluster, and then closes what it has opened.
+// Here an incarnation ends. Silo.Stop calls leave, and then close. leave hands over, in this order: slots, the lead of the
+// logs, writes to variables, votes, and replicas of ledgers. Then it waits for clients to turn to other silos. close ends
+// the sessions and closes the parts. Both go through s.disks, so that neither waits for a stalled disk.
 
 // leave gives what the silo holds to the others, and leadership too.
-func (s *run) leave(ctx context.Context) { s.disks.Try(func() { s.part(ctx) }) }
+func (s *run) leave(ctx context.Context) { s.disks.Try(func() { s.handOverAll(ctx) }) }
 
-func (s *run) part(ctx context.Context) {
+// handOverAll does the work of leave. An incarnation that was removed hands over only its writes, and one that could not
+// leave nothing.
+func (s *run) handOverAll(ctx context.Context) {
 	heard := s.self.Node.Clients()
 	s.membership.Leave(ctx)
 	// A leader that cannot step down is replaced a moment later.
-	_ = lifetime.AtOnce([]*consensus.Group{s.shelf.Council, s.shelf.Group}, (*consensus.Group).StepDown)
+	_ = lifetime.AtOnce([]*consensus.Group{s.ledgers.MembershipLog, s.ledgers.LedgerLog}, (*consensus.Group).StepDown)
 	switch {
 	case s.membership.HasLeft():
 		if s.config.Network == nil {
@@ -36,7 +40,7 @@ func (s *run) part(ctx context.Context) {
 		}
 		s.handOverWrites(ctx, partingTime)
 		s.handOverVotes(ctx)
-		s.keeper.HandOver(ctx) // their leaders have been at it meanwhile
+		s.keeper.HandOver(ctx) // the leaders of the ledgers have been moving their replicas meanwhile
 		s.awaitClients(ctx, heard)
 	case s.membership.WasRemoved():
 		s.handOverWrites(ctx, removedPartingTime)
@@ -49,7 +53,7 @@ var errCutOff = errors.New("it cannot reach a majority of the silos")
 
 const unspreadWrites = "some writes to variables may be on this silo's disk alone: keep its directory until it has served again"
 
-// handOverWrites brings other replicas the writes to variables that they lack. The run takes no writes after it.
+// handOverWrites brings other replicas the writes to variables that they lack. The incarnation takes no writes after it.
 func (s *run) handOverWrites(ctx context.Context, limit time.Duration) {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
@@ -57,7 +61,7 @@ func (s *run) handOverWrites(ctx context.Context, limit time.Duration) {
 		s.self.Log.Warn(unspreadWrites, "error", err)
 		return
 	}
-	s.rights.Rest(ctx)
+	s.rights.NoteHandedOver(ctx)
 }
 
 // handOverVotes keeps a silo that has left voting, until the silos that stay are a majority by themselves. Several may leave
@@ -65,7 +69,7 @@ func (s *run) handOverWrites(ctx context.Context, limit time.Duration) {
 func (s *run) handOverVotes(ctx context.Context) {
 	ctx, cancel := withinHalf(ctx, partingTime)
 	defer cancel()
-	_ = lifetime.AtOnce([]*consensus.Group{s.shelf.Council, s.shelf.Group}, func(g *consensus.Group) error {
+	_ = lifetime.AtOnce([]*consensus.Group{s.ledgers.MembershipLog, s.ledgers.LedgerLog}, func(g *consensus.Group) error {
 		for led := time.Now(); ctx.Err() == nil && s.membership.SomebodyElse() && time.Since(led) < ledgers.LeaderlessTime; {
 			if _, ok := g.Leader(); ok {
 				led = time.Now()
@@ -84,6 +88,7 @@ func (s *run) handOverVotes(ctx context.Context) {
 	})
 }
 
+// stayingVoters returns the voters of a log whose silos are alive and do not leave.
 func (s *run) stayingVoters(members consensus.Members) []consensus.Member {
 	table := s.self.Views.Current()
 	return slices.DeleteFunc(slices.Clone(members.List), func(m consensus.Member) bool {
@@ -124,6 +129,7 @@ func withinHalf(ctx context.Context, limit time.Duration) (context.Context, cont
 	return context.WithTimeout(ctx, limit)
 }
 
+// sentMore says whether a client has sent a request between two counts.
 func sentMore(before, now map[string]uint64) bool {
 	for client, requests := range now {
 		if requests != before[client] {
@@ -145,13 +151,13 @@ const (
 	clientsTime = 5 * time.Second
 )
 
-// partingTime is how long a silo that leaves tries to bring to others what it has more of variables.
+// partingTime is how long a silo that leaves tries to hand over its writes to variables, and then its votes.
 const partingTime = 5 * time.Second
 
-// removedPartingTime is partingTime for a run that was removed. It is short, because the next run waits for it.
+// removedPartingTime is partingTime for an incarnation that was removed. It is short, because the next incarnation waits for it.
 const removedPartingTime = 1500 * time.Millisecond
 
-// close ends everything that the run has opened. Turns may end until ctx does.
+// close ends everything that the incarnation has opened. Turns may end until ctx does.
 func (s *run) close(ctx context.Context) error {
 	defer s.disks.Close()
 	return s.disks.UnlessStalled(func() error {
@@ -165,12 +171,12 @@ func (s *run) close(ctx context.Context) error {
 // hasLeft says that the silo has left in order.
 func (s *run) hasLeft() bool { return s.membership != nil && s.membership.HasLeft() }
 
-// loseVote waits, for a moment, until the log does without this store where that lets more failures pass:
-// of two voters, one that is gone for good stops the other.
+// loseVote waits, for loseVoteTime at most, until each log with an even number of voters has taken this store's vote. Such a
+// log survives more failures without it: of two voters, one that is gone for good stops the other.
 func (s *run) loseVote(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, loseVoteTime)
 	defer cancel()
-	for _, group := range s.shelf.Logs() {
+	for _, group := range s.ledgers.Logs() {
 		for {
 			members, changed := group.Members()
 			if members.Self != consensus.Voter || members.Voters()%2 == 1 {
@@ -187,9 +193,9 @@ func (s *run) loseVote(ctx context.Context) {
 
 const loseVoteTime = 5 * time.Second
 
-// closeLedger takes a snapshot if this run has applied changes of variables. Only a build that declares a variable can
-// apply such an entry again, and the next build may have dropped it. It also takes one that is a checkpoint: that is
-// cheap, and the next start would read the disk for each entry of the log.
+// closeLedger takes a snapshot of ledger 0 in two cases. If this incarnation has applied changes of variables: only a build
+// that declares a variable can apply such an entry again, and the next build may have dropped it. And if the snapshot is a
+// checkpoint: that is cheap, and without it the next start would read the disk for each entry of the log.
 func (s *run) closeLedger(ctx context.Context, group *consensus.Group, checkpoints bool) error {
 	if !s.lattices.Used() && !checkpoints || ctx.Err() != nil {
 		return nil

@@ -34,14 +34,14 @@ func TestAReplicaThatWasDroppedAtOnceIsClosed(t *testing.T) {
 		starts.Wait()
 		require.False(t, t.Failed())
 		time.Sleep(10 * time.Second)
-		at := slices.IndexFunc(silos, func(s *server) bool { return s.run.shelf.Replica(ledger) == nil })
+		at := slices.IndexFunc(silos, func(s *server) bool { return s.run.ledgers.Replica(ledger) == nil })
 		stray, other := silos[at].run, silos[(at+1)%len(silos)].run
 		for range 2 {
-			before := stray.shelf.Arrivals()
+			before := stray.ledgers.Arrivals()
 			require.NoError(t, other.self.Peers.With(link.ServiceRecall).Notify(stray.self.ID, []byte{ledger, version}))
 			time.Sleep(10 * time.Second)
-			require.Greater(t, stray.shelf.Arrivals(), before, "it was opened")
-			require.True(t, stray.shelf.Replica(ledger) == nil, "it is still open")
+			require.Greater(t, stray.ledgers.Arrivals(), before, "it was opened")
+			require.True(t, stray.ledgers.Replica(ledger) == nil, "it is still open")
 		}
 	})
 }

@@ -13,7 +13,7 @@ type memoryOfEvents struct {
 	kept wire.EventProvider
 }
 
-// checkStreams refuses streams whose events have no place.
+// checkStreams refuses streams without Config.Streams, unless the silo is in memory.
 func (c Config) checkStreams(kinds map[string]wire.Kind) error {
 	if c.Streams != nil || c.Network != nil || c.Listen == "" {
 		return nil
@@ -26,7 +26,8 @@ func (c Config) checkStreams(kinds map[string]wire.Kind) error {
 	return nil
 }
 
-// eventProvider is where events are kept, nil if the silo needs no such place.
+// eventProvider returns Config.Streams, or else the provider in memory that the silos of a Network share. It is nil if the
+// silo has no streams and no such setting.
 func (s *run) eventProvider() wire.EventProvider {
 	if s.config.Streams != nil { // without streams too: it may keep states
 		return s.config.Streams

@@ -62,9 +62,9 @@ func TestSavesAreFencedInEveryLedger(t *testing.T) {
 func TestALeaderAnswersReadsOnlyOfSilosThatAreNotAheadOfIt(t *testing.T) {
 	withSilosOf(t, Config{Ledgers: 2}, func(t *testing.T, runs []*run, client *actor.Node) {
 		time.Sleep(10 * time.Second) // the ledgers get their leaders
-		s := runs[slices.IndexFunc(runs, func(s *run) bool { return s.shelf.Replica(1).Group.IsLeader() })]
+		s := runs[slices.IndexFunc(runs, func(s *run) bool { return s.ledgers.Replica(1).Group.IsLeader() })]
 		read := func(ahead uint64) *link.LeaderRequest {
-			q := link.ReadRequest{Position: s.shelf.Replica(1).Ledger.Pos() + ahead}
+			q := link.ReadRequest{Position: s.ledgers.Replica(1).Ledger.Pos() + ahead}
 			return &link.LeaderRequest{Op: link.OpRead, Ledger: 1, Entry: q.Append(nil)}
 		}
 		require.Equal(t, link.LeaderOK, s.hosts.Leaders.Lead(t.Context(), read(0)).Status)

@@ -11,15 +11,19 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// owners remembers whose client numbers are, as the ledger says: each call of a client is looked at. A number has one
-// owner for ever. It allocates nothing: small objects that outlive their clients would each pin a page of the heap.
+// This file keeps a principal from using the ids of another. The id of a call or a block begins with a client number, and
+// ledger 0 records which principal got each number. The handlers of clients' requests ask here, on any goroutine.
+
+// owners caches which principal may use a client number, because each call of a client is checked. A number has one owner
+// for ever, so no entry gets stale. The cache is a fixed array: small objects that outlive their clients would each pin a
+// page of the heap.
 type owners [1024]owned
 
 type owned struct {
 	mu        sync.Mutex
 	set       bool
 	client    uint64
-	principal string // who has used it last, and may
+	principal string // the last that was allowed to use the number
 }
 
 func (o *owners) at(client uint64) *owned { return &o[client%uint64(len(o))] }
@@ -38,8 +42,8 @@ func (o *owners) put(client uint64, principal string) {
 	known.set, known.client, known.principal = true, client, principal
 }
 
-// MayUse says why the ids of a client number are none of a principal's. Who knows such an id could have the reply that is
-// kept for it, or end the block.
+// MayUse returns an error unless a principal may use the ids that begin with a client number. Whoever uses another's id
+// could get the reply that is kept for it, or end its block.
 func (s *Policy) MayUse(ctx context.Context, principal string, client uint64) error {
 	if s.owners.has(client, principal) {
 		return nil
@@ -55,8 +59,8 @@ func (s *Policy) MayUse(ctx context.Context, principal string, client uint64) er
 	return nil
 }
 
-// MayAsk is MayUse for a client that asks what became of a block or a call. It may ask about any block that a silo has
-// begun, because one that was begun for it is such a block.
+// MayAsk is MayUse for a client that asks what became of a block or a call. A client may ask about any block that a silo has
+// begun, because silos begin blocks for clients.
 func (s *Policy) MayAsk(ctx context.Context, principal string, client uint64) error {
 	if by, _ := s.Ledger.Owner(client); by == commit.Blocks {
 		return nil
@@ -64,8 +68,8 @@ func (s *Policy) MayAsk(ctx context.Context, principal string, client uint64) er
 	return s.MayUse(ctx, principal, client)
 }
 
-// ownerOf asks the ledger. The client may have its number from a silo that is ahead of this one, however far: what this
-// silo does not know is not denied.
+// ownerOf asks this silo's replica of the ledger. The client may have its number from a silo that is ahead of this one. So
+// an unknown number is waited for, and then yields an error that allows a retry. It is never denied.
 func (s *Policy) ownerOf(ctx context.Context, client uint64) (commit.Owner, error) {
 	ctx, cancel := context.WithTimeout(ctx, ownerTime)
 	defer cancel()
@@ -83,8 +87,8 @@ func (s *Policy) ownerOf(ctx context.Context, client uint64) (commit.Owner, erro
 	}
 }
 
-// ownerTime is for how long a question waits for the ledger here, and ownersBehind how many clients that may lack at most
-// for it to wait at all.
+// ownerTime is how long ownerOf waits for this silo's replica. It does not wait at all for a number that is more than
+// ownersBehind ahead of the replica.
 const (
 	ownerTime    = 2 * time.Second
 	ownersBehind = 1 << 16

@@ -1,4 +1,3 @@
-// Package access says what clients, devices and operators may do.
 package access
 
 import (
@@ -14,9 +13,9 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// The Policy is asked about all by which a client can change something: calls of grains, operations on variables,
-// entries of the log. Silos are not asked about: what they send was asked about where it came in, but for the calls that
-// they send on. About those the silo asks that runs them.
+// The Policy is asked about all by which a client can change something: calls of grains, operations on variables, and
+// entries of the log. What a silo sends is not checked, because the silo at which it came in has done that. The exception is
+// a call that a silo forwards: the silo that runs the call checks it.
 
 // Config is what [Policy] depends on.
 type Config struct {
@@ -36,7 +35,7 @@ type Policy struct {
 	owners owners
 }
 
-// New returns the Policy of a run. It starts nothing.
+// New returns the Policy of an incarnation. It starts nothing.
 func New(c Config) *Policy {
 	return &Policy{Config: c}
 }
@@ -47,8 +46,8 @@ func (s *Policy) Denied(ctx context.Context, from actor.Peer, a wire.Access, mor
 	return s.mayAccess(asking(ctx, from, more), a)
 }
 
-// asking returns the context of a hook. A peer without an address is a session. This silo has coordinated its block, and the
-// rules have allowed each call and each write of that when it was made.
+// asking returns the context of a hook, which says who asks. A sender without an address is a session. This silo coordinates
+// the blocks of a session, and the rules have allowed each of their calls and writes when it was made.
 func asking(ctx context.Context, from actor.Peer, a *wire.Asked) context.Context {
 	a.Origin = wire.Origin{Principal: from.Principal, Client: true, Session: from.Addr == "", Direct: true}
 	if a.Origin.Session {
@@ -65,10 +64,10 @@ func (s *Policy) mayAccess(ctx context.Context, a wire.Access) error {
 	return nil
 }
 
-// Asked says whether what from sends is asked about.
+// Asked says whether Config.Authorize must be asked about what from sends.
 func (s *Policy) Asked(from actor.Peer) bool { return !from.Silo && s.Authorize != nil }
 
-// ForGrains is what the host of grains asks; nil if there is nobody to ask.
+// ForGrains returns the hook for the host of grains, or nil without Config.Authorize.
 func (s *Policy) ForGrains() func(context.Context, wire.Access) error {
 	if s.Authorize == nil {
 		return nil
@@ -76,7 +75,8 @@ func (s *Policy) ForGrains() func(context.Context, wire.Access) error {
 	return s.mayAccess
 }
 
-// DecisionDenied says why a client may not have a decision appended.
+// DecisionDenied says why a client may not have the commit record of a block appended, or returns nil. It asks
+// Config.Authorize about each variable and each grain that the block changes.
 func (s *Policy) DecisionDenied(ctx context.Context, from actor.Peer, d commit.Decision) error {
 	if !d.Call.IsZero() {
 		return fmt.Errorf("only silos say whose part a block is: %w", wire.ErrDenied)
@@ -129,7 +129,8 @@ func (s *Policy) CheckDecision(d commit.Decision) error {
 	return variables.AdmitBlock(s.Kinds, d.Ops)
 }
 
-// ownRecordsDenied refuses a client's decision that writes the key or another record of the silos, whatever Config.Authorize allows.
+// ownRecordsDenied refuses a client's block that writes the peer key or another record of the silos, whatever
+// Config.Authorize allows.
 func ownRecordsDenied(d commit.Decision) error {
 	for _, w := range d.Writes {
 		if w.Key.Grain.Kind() == ledgers.PeerKeyRecord.Grain.Kind() || ledgers.IsOwnRecord(w.Key) {

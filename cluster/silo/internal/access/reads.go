@@ -9,14 +9,14 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// Here is everything that a client can read but for what grains return: variables, their keys, and views.
+// This file checks all that a client can read, apart from the results of calls: variables, their keys, and views.
 
 // Unreadable asks Config.AuthorizeRead. It returns nil, or an error that is wire.ErrDenied.
 func (s *Policy) Unreadable(ctx context.Context, from actor.Peer, r wire.Reading) error {
 	return s.GroupUnreadable(ctx, from, r, nil)
 }
 
-// GroupUnreadable is unreadable for the group of a view that has an encoded key, if that is not nil.
+// GroupUnreadable is Unreadable for the rows of one key of a view. group is the encoded key, or nil for the whole view.
 func (s *Policy) GroupUnreadable(ctx context.Context, from actor.Peer, r wire.Reading, group []byte) error {
 	if from.Silo {
 		return nil

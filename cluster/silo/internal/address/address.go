@@ -12,11 +12,11 @@ import (
 	"time"
 )
 
-// One address can be written in many ways, and silos that found a cluster compare what they were given. So addresses
-// are taken in their shortest form, in small letters; and a silo that its list names in another way than Listen does,
-// by localhost in place of 127.0.0.1, goes by the list.
+// One address can be written in many ways, and silos that found a cluster compare the lists that they were given. So
+// addresses are compared in their shortest form, in small letters. If the list names a silo in another way than its Listen
+// does, such as localhost for 127.0.0.1, the silo adopts the list's spelling.
 
-// Canonical is the one way to write a host:port. What is none stays as it is.
+// Canonical is the one way to write a host:port. Any other text stays as it is.
 func Canonical(addr string) string {
 	host, port, err := net.SplitHostPort(addr)
 	if err != nil {
@@ -44,8 +44,8 @@ func AllCanonical(addrs []string) []string {
 // lookupTime bounds how long a name is looked up for a comparison.
 const lookupTime = time.Second
 
-// sameEnd says whether two addresses surely are one port of this machine's loopback interface, and whether they may be
-// one port of whatever machine.
+// sameEnd resolves two addresses. loopback says that they surely are one port of this machine's loopback interface. perhaps
+// says that they may be one port of any machine.
 func sameEnd(a, b string) (loopback, perhaps bool) {
 	hostA, portA, errA := net.SplitHostPort(a)
 	hostB, portB, errB := net.SplitHostPort(b)
@@ -65,8 +65,8 @@ func sameEnd(a, b string) (loopback, perhaps bool) {
 	return false, false
 }
 
-// Spelled returns own as a list has it. Other is set where the list may have it in a way that cannot be relied on: the
-// name may be that of several silos, of which one is up.
+// Spelled returns the address own as the list spells it, or unchanged. other is an address of the list that may be own too,
+// but cannot be relied on: its name may stand for several silos, of which one is up.
 func Spelled(own string, list []string) (as, other string) {
 	if slices.Contains(list, own) {
 		return own, ""
@@ -82,8 +82,8 @@ func Spelled(own string, list []string) (as, other string) {
 	return own, other
 }
 
-// Family drops the addresses of the other family of IP than own, where a name has given both: each silo would be
-// counted twice.
+// Family keeps the addresses of own's IP version, 4 or 6, and all that are not IP addresses. A name may resolve to both
+// versions, and each silo would then be counted twice.
 func Family(own string, addrs []string) []string {
 	mine, err := netip.ParseAddrPort(own)
 	if err != nil {

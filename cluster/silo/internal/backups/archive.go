@@ -9,6 +9,10 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/link"
 )
 
+// This file adds the events of streams to a backup, if the silos run the servers of the events themselves. Preparing them
+// may take minutes, so it happens on a goroutine before any ledger is held. The administrator's side repeats
+// link.BackupPrepare until the reply has End. captureAt later adds the events to the capture.
+
 // archiver is a log of events that silos keep themselves. One silo writes it into a backup.
 type archiver interface {
 	// Prepare may take minutes. Its context lasts as long as the backup. Capture is called while the ledgers are held, once
@@ -21,7 +25,7 @@ type archive struct {
 	id     uint64
 	cancel func()
 	idle   *time.Timer
-	done   chan struct{} // the next two are set
+	done   chan struct{} // closed when capture and err are set
 
 	capture func(context.Context) (func(io.Writer) error, error)
 	err     error
@@ -47,7 +51,7 @@ func (s *Backups) prepareArchive(ctx context.Context, id uint64, reply *link.Bac
 	}
 }
 
-// prepare begins the archive of a backup, unless it has begun. It ends that of another.
+// prepare returns the archive of a backup, and begins it if need be. It ends the archive of any other backup.
 func (b *captures) prepare(ctx context.Context, id uint64, log archiver) *archive {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -110,7 +114,7 @@ func (b *captures) captureArchive(ctx context.Context, c *captured) error {
 	}
 	write, err := a.capture(ctx)
 	if err == nil {
-		c.parts[link.BackupStreams] = c.slowly(write)
+		c.parts[link.BackupStreams] = c.writingLazily(write)
 	}
 	return err
 }

@@ -1,4 +1,3 @@
-// Package backups captures a silo's part of a backup at one position of the ledgers, and lets an operator pull it.
 package backups
 
 import (
@@ -23,24 +22,24 @@ import (
 
 // Config is what [Backups] depends on.
 type Config struct {
-	Self      *identity.Self
-	Life      *lifetime.Life
-	Lattices  *versions.Lattices
-	Shelf     *ledgers.Shelf
-	Variables *variables.Host
-	Operators access.Operators
-	Events    wire.EventLog // of streams; nil if there are none
-	Files     *files.Files
+	Self           *identity.Self
+	Life           *lifetime.Life
+	Lattices       *versions.Lattices
+	Ledgers        *ledgers.Set
+	Variables      *variables.Host
+	Administrators access.Administrators
+	Events         wire.EventLog // of streams; nil if there are none
+	Files          *files.Files
 }
 
 // Backups answers the steps of a backup.
 type Backups struct {
 	Config
 	captures captures
-	cut      cut
+	heldSet  heldSet
 }
 
-// New returns the Backups of a run. It starts nothing.
+// New returns the Backups of an incarnation. It starts nothing.
 func New(c Config) *Backups {
 	return &Backups{Config: c}
 }
@@ -54,9 +53,9 @@ func (s *Backups) Serve(ctx context.Context, from actor.Peer, payload []byte) ([
 	if err != nil {
 		return nil, err
 	}
-	if !s.Operators.Operates(from) {
-		s.Self.Log.Warn("refused: a backup for somebody who has not shown to be an operator", "from", from.Addr, "principal", from.Principal)
-		return (&link.BackupReply{Status: link.AdminDenied, Detail: s.Operators.Denial(from)}).Append(nil), nil
+	if !s.Administrators.Include(from) {
+		s.Self.Log.Warn("refused: a backup for somebody who has not shown to be an administrator", "from", from.Addr, "principal", from.Principal)
+		return (&link.BackupReply{Status: link.AdminDenied, Detail: s.Administrators.Denial(from)}).Append(nil), nil
 	}
 	reply, err := s.backUp(ctx, r)
 	if err != nil {
@@ -65,18 +64,19 @@ func (s *Backups) Serve(ctx context.Context, from actor.Peer, payload []byte) ([
 	return reply.Append(nil), nil
 }
 
+// backUp carries out one step. The package comment lists them.
 func (s *Backups) backUp(ctx context.Context, r *link.BackupRequest) (*link.BackupReply, error) {
 	reply := &link.BackupReply{Status: link.AdminOK}
 	switch r.Op {
 	case link.BackupPrepare:
 		return reply, s.prepareArchive(ctx, r.Backup, reply)
 	case link.BackupHold:
-		pos, ok := s.Shelf.FSM.Gate.Hold(r.Backup, backupHold)
+		pos, ok := s.Ledgers.FSM.Gate.Hold(r.Backup, backupHold)
 		if !ok {
 			return nil, errors.New("another backup is being taken")
 		}
-		reply.Ledgers, reply.Leads = s.Shelf.Layout.Count, s.holdLedgers(r.Backup)
-		reply.Position = max(pos, s.Shelf.FSM.Drained())
+		reply.Ledgers, reply.Leads = s.Ledgers.Layout.Count, s.holdLedgers(r.Backup)
+		reply.Position = max(pos, s.Ledgers.FSM.Drained())
 		return reply, nil
 	case link.BackupCapture:
 		if err := s.captureAt(ctx, r.Backup, r.Position, r.Leaders); err != nil {
@@ -84,7 +84,7 @@ func (s *Backups) backUp(ctx context.Context, r *link.BackupRequest) (*link.Back
 		}
 		return reply, s.describeFiles(r, reply)
 	case link.BackupGoOn:
-		upTo, held := s.Shelf.FSM.Gate.Open(r.Backup)
+		upTo, held := s.Ledgers.FSM.Gate.Open(r.Backup)
 		if err := s.releaseLedgers(ctx, r.Backup); err != nil {
 			s.captures.end(r.Backup)
 			return nil, err
@@ -102,33 +102,33 @@ func (s *Backups) backUp(ctx context.Context, r *link.BackupRequest) (*link.Back
 	case link.BackupFile:
 		return s.pullFile(r)
 	case link.BackupEnd:
-		s.Shelf.FSM.Gate.Open(r.Backup)
-		s.endCut(r.Backup)
+		s.Ledgers.FSM.Gate.Open(r.Backup)
+		s.releaseHeld(r.Backup)
 		s.captures.end(r.Backup)
 		return reply, nil
 	}
 	return nil, fmt.Errorf("%d is no step of a backup that this build knows", r.Op)
 }
 
-// captureAt captures the ledger and the variables when exactly what is up to a position is applied.
+// captureAt lets ledger 0 go on to pos, and captures the ledgers and the variables when exactly that much is applied.
 func (s *Backups) captureAt(ctx context.Context, id, pos uint64, leaders []string) error {
 	ctx, cancel := context.WithTimeout(ctx, backupHold)
 	defer cancel()
-	if !s.Shelf.FSM.Gate.Advance(id, pos) {
+	if !s.Ledgers.FSM.Gate.Advance(id, pos) {
 		return errLate
 	}
-	if err := reach(ctx, s.Shelf.FSM, id, pos); err != nil {
+	if err := reach(ctx, s.Ledgers.FSM, id, pos); err != nil {
 		return err
 	}
-	ledger := s.Shelf.Ledger.Snapshot()
-	owed := s.Shelf.Ledger.Outbox(0)
+	ledger := s.Ledgers.Ledger.Snapshot()
+	owed := s.Ledgers.Ledger.Outbox(0)
 	stored, err := s.Variables.Capture(ctx)
 	if err != nil {
 		ledger.Release()
 		return err
 	}
 	c := &captured{id: id, pos: pos, files: map[string]*part{}, release: func() error { ledger.Release(); return stored.Release() }}
-	if held, _ := s.Shelf.FSM.Gate.Holds(id); !held || s.Shelf.Ledger.Pos() != pos {
+	if held, _ := s.Ledgers.FSM.Gate.Holds(id); !held || s.Ledgers.Ledger.Pos() != pos {
 		return errors.Join(errLate, c.release())
 	}
 	ledger.Detach()

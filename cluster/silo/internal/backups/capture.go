@@ -15,10 +15,14 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/link"
 )
 
+// This file keeps a capture between the requests of a backup, and streams its parts. A goroutine writes each part into a
+// pipe, and each pull reads the next chunk. Pulls are numbered, so one whose answer was lost can be repeated. A silo has one
+// capture at most. It drops that when the backup ends, when another comes, or after BackupIdle without a pull.
+
 const (
 	// backupHold is how long blocks may wait for a backup's capture.
 	backupHold = 2 * time.Second
-	// BackupIdle is how long a capture is kept for who pulls nothing of it.
+	// BackupIdle is how long a capture is kept while nobody pulls from it.
 	BackupIdle = 2 * time.Minute
 	// BackupChunk is how many bytes are pulled at a time.
 	BackupChunk = 256 << 10
@@ -40,7 +44,7 @@ type captured struct {
 	cancel  func()
 }
 
-// part is pulled from a goroutine that writes it.
+// part is one stream of bytes of a capture. seq is the number of the last pull, and last its answer.
 type part struct {
 	mu     sync.Mutex
 	from   *io.PipeReader
@@ -74,7 +78,7 @@ func (b *captures) put(c *captured) error {
 	return nil
 }
 
-// drop gives the newest capture back; mu is held.
+// drop releases the newest capture; mu is held.
 func (b *captures) drop() error {
 	c := b.now
 	if c == nil {
@@ -85,7 +89,7 @@ func (b *captures) drop() error {
 	return c.drop()
 }
 
-// drop gives the capture back, once nobody writes of it.
+// drop ends the goroutines that write the parts, and then releases the snapshots.
 func (c *captured) drop() error {
 	c.cancel()
 	for _, p := range slices.AppendSeq(slices.Collect(maps.Values(c.parts)), maps.Values(c.files)) {
@@ -114,13 +118,14 @@ func (b *captures) close() error {
 	return b.drop()
 }
 
-// goOn notes up to where the ledger was held when all silos had captured what they have. A capture whose gate had
-// opened before is worth nothing: what was applied here may be in what another silo captured later.
+// goOn decides whether a capture counts. held and upTo say whether the ledger's gate was still held when all silos had
+// captured, and at which position. If the gate had opened before, the capture is dropped: what this silo applied since may
+// be in the later capture of another silo.
 func (b *captures) goOn(id, upTo uint64, held bool) (stayed bool, err error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.now == nil || b.now.id != id {
-		return false, nil // it is told of the failure to capture already
+		return false, nil // the capture has failed, and its request has said so
 	}
 	if b.now.stayed = held && upTo == b.now.pos; !b.now.stayed {
 		return false, errors.Join(errLate, b.drop())
@@ -128,6 +133,7 @@ func (b *captures) goOn(id, upTo uint64, held bool) (stayed bool, err error) {
 	return true, nil
 }
 
+// part returns a part of a capture that counts, or nil. It keeps the capture for another BackupIdle.
 func (b *captures) part(id uint64, what link.BackupPart) *part {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -153,9 +159,9 @@ func (c *captured) writing(write func(io.Writer) error) *part {
 	}}
 }
 
-// slowly is writing for a part that costs much, and may stall. The work begins with the first pull, and a pull that has waited
-// for a moment is empty.
-func (c *captured) slowly(write func(io.Writer) error) *part {
+// writingLazily is writing for a part that costs much, and may stall. The work begins with the first pull. A pull that has
+// waited for answerTime returns no bytes.
+func (c *captured) writingLazily(write func(io.Writer) error) *part {
 	type chunk struct {
 		data []byte
 		end  bool

@@ -9,6 +9,9 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/link"
 )
 
+// This file lets a backup pull the bytes of stored files (package grains/files). They are not captured: each is read from
+// the provider when it is pulled, and is not removed while a capture exists.
+
 // Capturing says whether this silo has a capture. The bytes of files stay meanwhile, because it may have their records.
 func (s *Backups) Capturing() bool {
 	s.captures.mu.Lock()
@@ -40,7 +43,7 @@ func (s *Backups) pullFile(r *link.BackupRequest) (*link.BackupReply, error) {
 	}
 	reply, err := p.answer(r)
 	if errors.Is(err, fs.ErrNotExist) {
-		reply, err = link.BackupReply{Status: link.AdminOK, End: true}, nil // No bytes have the wrong hash, unless the file is empty.
+		reply, err = link.BackupReply{Status: link.AdminOK, End: true}, nil // The puller notices by the hash, unless the file is empty.
 	}
 	if err != nil || reply.End {
 		s.captures.endFile(r)
@@ -57,7 +60,7 @@ func (b *captures) file(r *link.BackupRequest, write func(context.Context, io.Wr
 		return nil
 	}
 	if c.idle.Reset(BackupIdle); c.files[r.File] == nil && r.Seq == 1 {
-		c.files[r.File] = c.slowly(func(to io.Writer) error { return write(c.life, to) })
+		c.files[r.File] = c.writingLazily(func(to io.Writer) error { return write(c.life, to) })
 	}
 	return c.files[r.File]
 }

@@ -14,10 +14,10 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// A backup of several ledgers is a consistent cut. Only its leader answers for a ledger, so the leaders stop applying, all
-// capture what they have, and then all go on. Each proves afterwards that nobody else has led meanwhile. Whatever a capture
-// holds was therefore caused by what the others hold. One silo merges the captures into a single ledger, so a backup does not
-// depend on the number of ledgers; a restore divides it again.
+// This file backs up a cluster with several ledgers consistently. Only its leader answers for a ledger. So the leaders stop
+// applying, all capture what they have, and then all go on. Each proves afterwards that nobody else has led meanwhile. So if
+// a capture has an effect, the other captures have its causes. One silo merges the captures into a single ledger, so a
+// backup does not depend on the number of ledgers. A restore divides it again.
 
 // heldLedger is a ledger that this silo led when a backup began.
 type heldLedger struct {
@@ -25,14 +25,14 @@ type heldLedger struct {
 	term, pos uint64
 }
 
-// cut is what this silo holds for the newest backup.
-type cut struct {
+// heldSet is the ledgers that this silo holds for the newest backup.
+type heldSet struct {
 	mu     sync.Mutex
 	backup uint64
 	held   []heldLedger
 }
 
-func (c *cut) of(backup uint64) []heldLedger {
+func (c *heldSet) of(backup uint64) []heldLedger {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.backup != backup {
@@ -43,11 +43,11 @@ func (c *cut) of(backup uint64) []heldLedger {
 
 // holdLedgers holds the ledgers that this silo leads, and returns their numbers. Ledger 0 is held already.
 func (s *Backups) holdLedgers(backup uint64) (numbers []int) {
-	if s.Shelf.Layout.Count == 0 {
+	if s.Ledgers.Layout.Count == 0 {
 		return nil
 	}
 	var held []heldLedger
-	for _, r := range s.Shelf.All() {
+	for _, r := range s.Ledgers.All() {
 		// The term comes first: a leader that is confirmed in it has applied all that earlier leaders have answered.
 		if lead, _ := r.Group.Leadership(); lead.Self {
 			if pos, ok := r.FSM.Gate.Hold(backup, backupHold); ok {
@@ -55,22 +55,22 @@ func (s *Backups) holdLedgers(backup uint64) (numbers []int) {
 			}
 		}
 	}
-	s.cut.mu.Lock()
-	defer s.cut.mu.Unlock()
-	s.cut.backup, s.cut.held = backup, held
+	s.heldSet.mu.Lock()
+	defer s.heldSet.mu.Unlock()
+	s.heldSet.backup, s.heldSet.held = backup, held
 	return numbers
 }
 
 // captureLedgers adds the held ledgers to a capture, and has its ledger 0 merged with those of all leaders when it is pulled.
 // Leaders are the addresses of the silos that hold ledgers 1 and up.
 func (s *Backups) captureLedgers(ctx context.Context, c *captured, leaders []string) error {
-	if s.Shelf.Layout.Count == 0 {
+	if s.Ledgers.Layout.Count == 0 {
 		return nil
 	}
-	if len(leaders) != s.Shelf.Layout.Count {
-		return fmt.Errorf("the cluster has %v: back it up with a siloctl of the silos' build", s.Shelf.Layout)
+	if len(leaders) != s.Ledgers.Layout.Count {
+		return fmt.Errorf("the cluster has %v: back it up with a siloctl of the silos' build", s.Ledgers.Layout)
 	}
-	for _, h := range s.cut.of(c.id) {
+	for _, h := range s.heldSet.of(c.id) {
 		if h.Number == 0 {
 			continue
 		}
@@ -92,10 +92,10 @@ func (s *Backups) releaseLedgers(ctx context.Context, backup uint64) error {
 	ctx, cancel := context.WithTimeout(ctx, backupHold)
 	defer cancel()
 	var checks errgroup.Group
-	for _, h := range s.cut.of(backup) {
+	for _, h := range s.heldSet.of(backup) {
 		_, held := h.FSM.Gate.Open(backup)
 		checks.Go(func() error {
-			if !held && h.Number != 0 { // the caller has opened that
+			if !held && h.Number != 0 { // the caller has opened the gate of ledger 0
 				return errLate
 			}
 			err := h.Group.Barrier(ctx)
@@ -108,9 +108,9 @@ func (s *Backups) releaseLedgers(ctx context.Context, backup uint64) error {
 	return checks.Wait()
 }
 
-// endCut lets go whatever is held for a backup.
-func (s *Backups) endCut(backup uint64) {
-	c := &s.cut
+// releaseHeld lets go whatever is held for a backup.
+func (s *Backups) releaseHeld(backup uint64) {
+	c := &s.heldSet
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.backup == backup {
@@ -124,8 +124,8 @@ func (s *Backups) endCut(backup uint64) {
 // mergeInto replaces the ledger of a capture by all ledgers in one.
 func (s *Backups) mergeInto(c *captured, leaders []string) {
 	c.parts[link.BackupLedgerPart(0)] = c.parts[link.BackupLedger]
-	c.parts[link.BackupLedger] = c.slowly(func(w io.Writer) error {
-		all := s.Shelf.Stores.Scratch(c.life, s.Lattices.LedgerConfig(nil))
+	c.parts[link.BackupLedger] = c.writingLazily(func(w io.Writer) error {
+		all := s.Ledgers.Stores.Scratch(c.life, s.Lattices.LedgerConfig(nil))
 		defer all.Close()
 		if err := s.merge(c.life, c, leaders, all); err != nil {
 			return err
@@ -141,7 +141,7 @@ func (s *Backups) mergeInto(c *captured, leaders []string) {
 func (s *Backups) merge(ctx context.Context, c *captured, leaders []string, into *commit.Ledger) error {
 	all := []*commit.Ledger{into}
 	for i := range leaders {
-		part := s.Shelf.Stores.Scratch(ctx, commit.Config{Number: i + 1})
+		part := s.Ledgers.Stores.Scratch(ctx, commit.Config{Number: i + 1})
 		defer part.Close()
 		all = append(all, part)
 	}
@@ -181,7 +181,7 @@ func (s *Backups) pullFrom(ctx context.Context, addr string, backup uint64, part
 	return reply.Data, reply.End, err
 }
 
-// pulled reads a part of a capture.
+// pulled is an io.Reader of a part of a capture.
 type pulled struct {
 	pull func(seq uint64) (data []byte, end bool, err error)
 	seq  uint64

@@ -1,5 +1,3 @@
-// Package balance moves slots by load. Each silo counts its calls, and tells the leader of the membership when it has enough.
-// The leader then takes the counts of all silos, and proposes what its view.Planner decides. So idle silos send nothing.
 package balance
 
 import (
@@ -26,12 +24,12 @@ import (
 
 // Config is what [Balancer] depends on.
 type Config struct {
-	Self       *identity.Self
-	Life       *lifetime.Life
-	Membership *membership.Membership
-	Council    *consensus.Group // the log of the membership
-	Grains     *grainhost.Host
-	Every      time.Duration // silo.Config.BalanceEvery
+	Self          *identity.Self
+	Life          *lifetime.Life
+	Membership    *membership.Membership
+	MembershipLog *consensus.Group // the log of the membership
+	Grains        *grainhost.Host
+	Every         time.Duration // silo.Config.BalanceEvery
 }
 
 // Balancer is a silo's part in moves by load.
@@ -51,7 +49,7 @@ type Balancer struct {
 	sinceTick uint64
 }
 
-// Start returns the Balancer of a run. It does nothing if Every is zero.
+// Start returns the Balancer of an incarnation. It does nothing if Every is zero.
 func Start(c Config) *Balancer {
 	s := &Balancer{Config: c, calls: map[view.Place]uint64{}}
 	if c.Every == 0 {
@@ -108,15 +106,17 @@ func (s *Balancer) measure() (enough bool) {
 	return s.inRound >= uint64(tuning.Get().BalanceCalls)
 }
 
+// tick runs on every silo after each Config.Every. A follower tells the leader if it has counted enough. The leader then
+// ends the round.
 func (s *Balancer) tick() {
 	enough, t := s.measure(), s.Self.Views.Current()
 	switch {
 	case !t.MayBalance() || s.Membership.Format() < versions.FormatOfRests:
 		s.endRound() // nobody will ask for it
 		s.planner = view.Planner{}
-	case !s.Council.IsLeader():
+	case !s.MembershipLog.IsLeader():
 		s.planner = view.Planner{}
-		if leader, known := s.Council.Leader(); known && enough {
+		if leader, known := s.MembershipLog.Leader(); known && enough {
 			_ = s.Self.Peers.With(link.ServiceCounted).Notify(view.SiloID(leader.ID), nil) // again at the next tick
 		}
 	case enough || s.due.Load():
@@ -151,7 +151,7 @@ func (s *Balancer) lead(t *view.Table) error {
 		s.endRests(t)
 		return err
 	}
-	result, err := s.Council.Propose(ctx, view.EncodeCommands(steer))
+	result, err := s.MembershipLog.Propose(ctx, view.EncodeCommands(steer))
 	if err != nil {
 		s.endRests(t)
 		return fmt.Errorf("proposing moves: %w", err)

@@ -12,7 +12,8 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/view"
 )
 
-// The leader has the slots of a plan rest before it proposes the plan. The request and the answer are each a view.Load without
+// Before the leader proposes a plan, it has the plan's slots rest: their holders let new calls wait, and say which slots
+// still have turns. If any is busy, the leader gives the plan up. The request and the answer are each a view.Load without
 // calls: the slots that are to rest, and those that are busy. A request without slots ends the rest.
 
 // restLimit is how long slots rest if their holder hears no more of the plan.

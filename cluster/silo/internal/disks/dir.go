@@ -26,8 +26,8 @@ func (d Dir) Below(name string) string {
 
 const probeEvery = 2 * time.Second
 
-// ProbeStreams writes a small file into the directory of Config.Streams now and then, if that may be on a disk of its own. Its
-// server writes past the file system that is watched.
+// ProbeStreams writes a small file into the directory of Config.Streams now and then, if that may be on a disk of its own.
+// The server of the events does not write through the watched file system, so a stall of its disk would go unnoticed.
 func (d Dir) ProbeStreams(life *lifetime.Life) {
 	on, dir := d.FS, d.Below("streams")
 	life.Repeat(probeEvery, func() {

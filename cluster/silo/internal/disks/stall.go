@@ -1,4 +1,3 @@
-// Package disks watches the disks of a run, and keeps the run from waiting for one that has stalled.
 package disks
 
 import (
@@ -18,7 +17,7 @@ import (
 // A silo whose disk does not answer still answers heartbeats and probes, so nobody replaces it (hashicorp/raft issue 503). It has
 // to notice by itself. Nothing can interrupt the operation that waits, and any lock may be held by somebody who waits for it.
 // So the silo cuts itself off, as if it had been killed, and leaves the closing of its files to a goroutine that nobody waits
-// for. The directory stays locked until that has ended: no late write meets another run.
+// for. The directory stays locked until that has ended: no late write meets another incarnation.
 //
 //
 // The silo looks at its disk 30 times within Config.DiskTimeout. It counts looks, not time, so a pause does not count.
@@ -30,14 +29,14 @@ import (
 const (
 	// looksPerTimeout is how often a silo looks at its disks within Config.DiskTimeout.
 	looksPerTimeout = 30
-	// LastWordsTime is how long a silo whose disk has stalled takes to tell the others, and to close its connections.
-	LastWordsTime = 500 * time.Millisecond
+	// NotifyTime is how long a silo whose disk has stalled takes to tell the others, and to close its connections.
+	NotifyTime = 500 * time.Millisecond
 )
 
-// Disks is what a run knows of its disks.
+// Disks is what an incarnation knows of its disks.
 type Disks struct {
-	stalled context.Context // ends with a *consensus.DiskFailed; nil for a run without disks
-	givenUp chan struct{}   // closed LastWordsTime later
+	stalled context.Context // ends with a *consensus.DiskFailed; nil for an incarnation without disks
+	givenUp chan struct{}   // closed NotifyTime later
 	unwatch func()
 	busy    sync.Mutex // held by UnlessStalled, also when nobody waits for it any more
 	longest atomic.Pointer[disk.Stalled]
@@ -64,17 +63,17 @@ func (d dataDisk) CheckDisk(passed, limit time.Duration) (string, error) {
 	return d.path, nil
 }
 
-// Config says which disks a run has.
+// Config says which disks an incarnation has.
 type Config struct {
 	Path      string        // of the data directory
 	Watched   *disk.Watched // what that is on; nil if there is none
 	Providers []OwnDisk
 	Timeout   time.Duration // silo.Config.DiskTimeout
-	Lull      *idle.Clock
+	IdleClock *idle.Clock
 	CutOff    func(error) // is called once, when a disk has stalled
 }
 
-// Watch watches the disks until Close. Call it before the run opens anything.
+// Watch watches the disks until Close. Call it before the incarnation opens anything.
 func Watch(c Config) *Disks {
 	if c.Watched == nil && len(c.Providers) == 0 {
 		return &Disks{unwatch: func() {}}
@@ -87,8 +86,8 @@ func Watch(c Config) *Disks {
 	}
 	go func() {
 		if err := c.awaitStall(watching, all); err != nil {
-			stall(err) // the replicas of the logs make way
-			time.AfterFunc(LastWordsTime, func() { close(d.givenUp) })
+			stall(err) // the Raft groups halt, so that other silos take the lead
+			time.AfterFunc(NotifyTime, func() { close(d.givenUp) })
 			c.CutOff(err)
 		}
 	}()
@@ -98,7 +97,7 @@ func Watch(c Config) *Disks {
 // Close ends the watch.
 func (d *Disks) Close() { d.unwatch() }
 
-// Context ends when a disk has stalled. It is nil for a run without disks.
+// Context ends when a disk has stalled. It is nil for an incarnation without disks.
 func (d *Disks) Context() context.Context { return d.stalled }
 
 // awaitStall returns nil when ctx ends. It counts ticks, and not the time between them, so a process that was paused has not
@@ -110,7 +109,7 @@ func (c Config) awaitStall(ctx context.Context, all []OwnDisk) error {
 	defer tick.Stop()
 	for {
 		select {
-		case <-c.Lull.Tick(tick):
+		case <-c.IdleClock.Tick(tick):
 			backoff.Align(tick, every)
 		case <-ctx.Done():
 			return nil
@@ -123,7 +122,7 @@ func (c Config) awaitStall(ctx context.Context, all []OwnDisk) error {
 	}
 }
 
-// Stall is why the run does not wait for its disk any more, or nil.
+// Stall returns the error of the disk that has stalled, or nil.
 func (d *Disks) Stall() error {
 	if d.stalled == nil {
 		return nil
@@ -131,12 +130,13 @@ func (d *Disks) Stall() error {
 	return context.Cause(d.stalled)
 }
 
-// UnlessStalled calls f after those that it was given before, and waits for that unless a disk stalls.
+// UnlessStalled calls f when all functions of earlier calls have returned. It waits for f, but only until NotifyTime after a
+// stall.
 func (d *Disks) UnlessStalled(f func() error) error {
 	if d.stalled == nil {
 		return f()
 	}
-	done := make(chan error, 1) // one: nobody may wait for it
+	done := make(chan error, 1) // one: the caller may have stopped waiting
 	go func() {
 		d.busy.Lock()
 		defer d.busy.Unlock()
@@ -157,7 +157,7 @@ func (d *Disks) Try(f func()) {
 	}
 }
 
-// unclosed is the error of a run that has not waited for its disk.
+// unclosed is the error of an incarnation that has not waited for its disk.
 type unclosed struct{ cause error }
 
 func (unclosed) Error() string {

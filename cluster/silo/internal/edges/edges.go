@@ -1,5 +1,3 @@
-// Package edges serves the devices and the clients that reach a run by WebSocket. It connects package gateway with the run,
-// and ends sessions and tickets on all silos.
 package edges
 
 import (
@@ -33,7 +31,7 @@ type Config struct {
 	Kinds      map[string]wire.Kind
 	Dir        disks.Dir
 	Membership *membership.Membership
-	Group      *consensus.Group // the log of ledger 0
+	LedgerLog  *consensus.Group // the log of ledger 0
 	Ledger     *commit.Ledger   // ledger 0
 	Eras       *eras.Eras
 	Builds     *versions.Builds
@@ -54,17 +52,17 @@ type Config struct {
 	Friends       *gateway.Friends
 }
 
-// Edges holds the sessions of a run.
+// Edges holds the sessions of an incarnation.
 type Edges struct {
 	Config
 	tally friend.Tally
 
 	mu     sync.Mutex
-	host   *gateway.Host // nil until the first guest comes
+	host   *gateway.Host // nil until the first session comes
 	closed bool
 }
 
-// New returns the Edges of a run. It starts nothing.
+// New returns the Edges of an incarnation. It starts nothing.
 func New(c Config) *Edges {
 	return &Edges{Config: c}
 }
@@ -80,19 +78,19 @@ func (s *Edges) Host() *gateway.Host {
 			Errors: filter, Cluster: s.Self.Store.Cluster(), MaxMessage: s.MaxMessage, Logger: s.Self.Log,
 			Authorize: s.Authorize, AuthorizeRead: s.AuthorizeRead, Parts: s.edgeParts(),
 			Quotas: s.newQuotas(), Logins: s.Logins,
-			Keys: idempotency.New(blocks.Directory{Blocks: s.Hosts.Blocks, Ledger: s.Ledger, Applied: s.Group.WaitApplied, Self: s.Self.Run()}, s.Self.Views),
+			Keys: idempotency.New(blocks.Directory{Blocks: s.Hosts.Blocks, Ledger: s.Ledger, Applied: s.LedgerLog.WaitApplied, Self: s.Self.Run()}, s.Self.Views),
 		}
 	}
 	return s.host
 }
 
-// edgeParts returns what serves the guests of this run. It is called once, for the first of them.
+// edgeParts returns what serves the sessions of this incarnation. It is called once, for the first of them.
 func (s *Edges) edgeParts() []gateway.Part {
 	clients := s.edgeClients()
 	return []gateway.Part{s.holds(clients), gateway.NewViews(&s.Hosts.Engine, s.Kinds), s.PeerPart(), clients}
 }
 
-// edgeClients returns the part that makes the calls and blocks of guests. It asks what is asked about other clients.
+// edgeClients returns the part that makes the calls and blocks of sessions. It asks the Policy as for any other client.
 func (s *Edges) edgeClients() *gateway.Clients {
 	return gateway.NewClients(gateway.Silo{
 		Self: s.Self.ID, Views: s.Self.Views, Kinds: s.Kinds, MaxMessage: s.MaxMessage, MaxKey: s.MaxKey,
@@ -106,7 +104,7 @@ func (s *Edges) edgeClients() *gateway.Clients {
 	})
 }
 
-// Close ends the sessions. What guests have begun may finish until ctx ends.
+// Close ends the sessions. What they have begun may finish until ctx ends.
 func (s *Edges) Close(ctx context.Context) {
 	s.mu.Lock()
 	host := s.host
@@ -118,7 +116,7 @@ func (s *Edges) Close(ctx context.Context) {
 	}
 }
 
-// Present returns the host; nil if no guest has come.
+// Present returns the host; nil if no session has come.
 func (s *Edges) Present() *gateway.Host {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -14,6 +14,10 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
+// This file gives package gateway what it needs to serve friends: the key that signs grants, and the bulletin of revoked
+// grants. The bulletin is a record of ledger 0. Silo.Revoke and Silo.Recheck add to it, and devices that are online are
+// told.
+
 // bulletinRecord is where the ledger keeps the grant.Bulletin. There is none before the first certificate, so a cluster without
 // friends notes no revocation.
 var bulletinRecord = commit.StateKey{Grain: wire.NewID(ledgers.PeerKeyRecord.Grain.Kind(), "bulletin"), State: wire.PlaceState}
@@ -25,11 +29,13 @@ func (s *Edges) friends() *gateway.FriendsConfig {
 	}
 	return &gateway.FriendsConfig{
 		Friends: *s.Friends, Cluster: s.Self.Store.Cluster(), Ledger: s.Ledger, Logger: s.Self.Log, Tally: &s.tally,
-		Office: s.office, CatchUp: s.Past.CatchUp, Applied: s.Group.WaitApplied, Lineage: s.lineage, Logins: s.Logins,
+		Office: s.signerAndBulletin, CatchUp: s.Past.CatchUp, Applied: s.LedgerLog.WaitApplied, Lineage: s.lineage, Logins: s.Logins,
 	}
 }
 
-func (s *Edges) office(ctx context.Context) (authority grant.Signer, b grant.Bulletin, err error) {
+// signerAndBulletin returns the cluster's signer of grants, and the present bulletin. It makes the bulletin if there is
+// none, and catches up with the ledger, so it requires a majority.
+func (s *Edges) signerAndBulletin(ctx context.Context) (authority grant.Signer, b grant.Bulletin, err error) {
 	key, err := s.PeerKey(ctx)
 	if err == nil && !s.hasBulletin() {
 		err = s.changeBulletin(ctx, func(b grant.Bulletin) grant.Bulletin {
@@ -54,7 +60,7 @@ func (s *Edges) hasBulletin() bool {
 	return has
 }
 
-// lineage returns that of a position which this silo has applied.
+// lineage returns the era of a position that this silo has applied, and the ends of the eras before it, newest first.
 func (s *Edges) lineage(position uint64) (l grant.Lineage) {
 	for _, era := range slices.Backward(s.Eras.History().Eras) {
 		if era.After < position && len(l) < grant.MaxLineage {

@@ -12,13 +12,16 @@ import (
 	blocks "github.com/martinelli-go/martinelli/txn/host"
 )
 
+// A group of changes must reach other devices whole. For that, each silo must know which kinds of variables groups change.
+// Ledger 0 lists these kinds in one record. This file lets package gateway follow that record, and add to it.
+
 // groupedRecord is where the ledger keeps the device.Kinds that groups change. A cluster without groups has none.
 var groupedRecord = commit.StateKey{Grain: wire.NewID(ledgers.PeerKeyRecord.Grain.Kind(), "grouped"), State: wire.PlaceState}
 
-func (s *Edges) cuts() gateway.CutsConfig {
+func (s *Edges) cutsConfig() gateway.CutsConfig {
 	return gateway.CutsConfig{
 		Feed:    func(tell func(commit.Fed)) func() { return s.Ledger.Feed(groupedRecord, tell) },
-		CatchUp: s.catchUp, Applied: s.Group.WaitApplied, Announce: s.announceGrouped,
+		CatchUp: s.catchUp, Applied: s.LedgerLog.WaitApplied, Announce: s.announceGrouped,
 	}
 }
 
@@ -28,9 +31,10 @@ func (s *Edges) catchUp(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return s.Group.WaitApplied(ctx, pos)
+	return s.LedgerLog.WaitApplied(ctx, pos)
 }
 
+// announceGrouped adds a kind to the record, and waits until all living silos have applied that.
 func (s *Edges) announceGrouped(ctx context.Context, kind string) error {
 	err := s.changeRecord(ctx, groupedRecord, func(kinds []byte) ([]byte, error) { return []byte(device.Kinds(kinds).With(kind)), nil })
 	if err != nil {

@@ -33,12 +33,12 @@ func (s *Edges) holds(clients *gateway.Clients) *gateway.Holds {
 			return s.Builds.Everywhere(kind) // a change of a global variable is not postponed, but denied when it is admitted
 		},
 		Tombstone: func(ctx context.Context, owner commit.Owner, device, pos uint64) (commit.Tombstone, error) {
-			if err := s.Group.WaitApplied(ctx, pos); err != nil {
+			if err := s.LedgerLog.WaitApplied(ctx, pos); err != nil {
 				return commit.Tombstone{}, err
 			}
 			return s.Ledger.Tombstone(owner, device), s.Ledger.Halted()
 		},
-		Mark: s.Eras.MarkForDevices, Judge: s.Past.Judge, Friends: s.friends(), Cuts: s.cuts(),
+		Mark: s.Eras.MarkForDevices, Judge: s.Past.Judge, Friends: s.friends(), Cuts: s.cutsConfig(),
 		Committed: func(variable wire.ID, pos uint64) {
 			s.Variables.Committed(variable, pos)
 			clients.Committed(variable, pos)

@@ -20,6 +20,9 @@ import (
 	blocks "github.com/martinelli-go/martinelli/txn/host"
 )
 
+// This file serves the peers of a principal: it relays their signals between silos, and keeps what their tickets are derived
+// from. That is the cluster's key and an epoch for each principal, all records of ledger 0.
+
 // PeerPart lets edge nodes of one principal find and trust each other. Until it is called, the silo drops the signals of
 // other silos, as older releases do.
 func (s *Edges) PeerPart() gateway.Part {
@@ -41,7 +44,8 @@ func (s *Edges) RelaySignal(b []byte) {
 	}
 }
 
-// PeerKey returns the key, and makes it at the first need. It is written once, so any replica that has it is right.
+// PeerKey returns the cluster's key for tickets, and makes it at the first need. It is written once, so any replica that has
+// it is right.
 func (s *Edges) PeerKey(ctx context.Context) ([]byte, error) {
 	if _, key, ok := s.Ledger.Get(ledgers.PeerKeyRecord); ok {
 		return key, nil
@@ -71,7 +75,8 @@ func epochRecord(principal string) commit.StateKey {
 	return commit.StateKey{Grain: wire.NewID(ledgers.PeerKeyRecord.Grain.Kind(), name), State: wire.PlaceState}
 }
 
-// ticketEpoch asks the leader: a replica that is behind would give out a ticket that has ended.
+// ticketEpoch returns the epoch of a principal. It asks the leader: a replica that is behind would give out a ticket that
+// has ended.
 func (s *Edges) ticketEpoch(ctx context.Context, principal string) ([]byte, error) {
 	ctx, cancel := link.Bounded(ctx)
 	defer cancel()

@@ -8,7 +8,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/disks"
 )
 
-// newQuotas returns the accounts of this run's principals.
+// newQuotas returns the accounts of this incarnation's principals.
 func (s *Edges) newQuotas() *gateway.Quotas {
 	return gateway.NewQuotas(gateway.QuotasConfig{
 		Each: s.Quota, Of: s.QuotaOf, Calls: s.Hosts.Grains.Calls, CallBytes: s.Hosts.Grains.CallBytes, Ledger: s.Ledger, Logger: s.Self.Log,
@@ -20,10 +20,10 @@ func (s *Edges) newQuotas() *gateway.Quotas {
 type diskGauge struct {
 	dir          disks.Dir
 	looked       atomic.Int64 // when, in Unix seconds
-	looks, short atomic.Bool
+	looks, short atomic.Bool  // a look is under way; the disk was nearly full at the last one
 }
 
-// full looks again in the background, once a second at most.
+// full returns the result of the last look. It begins another in the background, once a second at most.
 func (g *diskGauge) full() bool {
 	if now := time.Now().Unix(); g.dir.Path != "" && g.looked.Swap(now) != now && !g.looks.Swap(true) {
 		go func() {

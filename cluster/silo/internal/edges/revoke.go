@@ -14,7 +14,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// What a request of link.ServiceRevoke orders. The numbers travel. A principal travels as the key of an ID.
+// A principal's sessions may be on any silo. So what ends or rechecks them is an order, which OrderAll sends to all living
+// silos, and which ServeRevoke carries out on each.
+
+// What a request of link.ServiceRevoke orders. The numbers are sent, so keep them. A principal is sent as the key of an ID.
 const (
 	OrderEndSessions byte = iota + 1
 	orderRenewTickets
@@ -25,8 +28,8 @@ const (
 // orderAgain is the pause before an order is sent again.
 const orderAgain = 100 * time.Millisecond
 
-// OrderAll has each living silo obey. One that has died meanwhile has lost its sessions, or will before it
-// joins again.
+// OrderAll has each living silo carry out an order, and waits for that. A silo that dies meanwhile counts as done: it has
+// lost its sessions, or will before it joins again.
 func (s *Edges) OrderAll(ctx context.Context, order byte, about wire.ID) error {
 	b := link.Revocation{Order: order, About: about}.Append(nil)
 	members := slices.DeleteFunc(s.Self.Views.Current().Living(), func(m view.Member) bool { return m.ID == s.Self.ID })
@@ -40,6 +43,7 @@ func (s *Edges) OrderAll(ctx context.Context, order byte, about wire.ID) error {
 	return errors.Join(err, errors.Join(failures...))
 }
 
+// orderOne repeats an order until the silo has answered or is dead, or ctx ends.
 func (s *Edges) orderOne(ctx context.Context, m view.Member, b []byte) error {
 	for {
 		try, cancel := context.WithTimeout(ctx, time.Second)

@@ -19,6 +19,9 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
+// This file reads the history from this silo's replica of ledger 0, and makes marks from it. It also begins an era, once for
+// each incarnation that appends to ledger 0 as its leader.
+
 // Config is what [Eras] depends on.
 type Config struct {
 	Self       *identity.Self
@@ -26,16 +29,16 @@ type Config struct {
 	Ledger     *commit.Ledger // ledger 0
 }
 
-// Eras is what a run knows of the eras of ledger 0.
+// Eras is what an incarnation knows of the eras of ledger 0.
 type Eras struct {
 	Config
-	read      atomic.Pointer[readHistory]
-	begun     atomic.Bool
+	read      atomic.Pointer[readHistory] // the last version that was decoded
+	begun     atomic.Bool                 // this incarnation has begun its era
 	beginning singleflight.Group
 	told      atomic.Pointer[history.Mark] // the latest that a leader has answered a hand-in with
 }
 
-// New returns the Eras of a run. It starts nothing.
+// New returns the Eras of an incarnation. It starts nothing.
 func New(c Config) *Eras {
 	return &Eras{Config: c}
 }
@@ -69,7 +72,8 @@ func (s *Eras) Mark() history.Mark {
 	return s.History().Mark(pos)
 }
 
-// markAt names the state at the position of a hand-in, or a later one. A replica that is behind does not know its era.
+// markAt names the state at the position of a hand-in, or a later one. If this silo's replica is behind that position, it
+// does not know the era, and the mark that the leader has told stands in.
 func (s *Eras) markAt(pos uint64) history.Mark {
 	if pos <= s.Ledger.Pos() {
 		return s.History().Mark(pos)
@@ -86,7 +90,8 @@ func (s *Eras) MarkForDevices(pos uint64) device.Mark {
 	return device.Mark{Era: m.Era, Position: m.Position}
 }
 
-// TellOfEra adds to the leader's answer what a proposer needs to know of the ledger's past.
+// TellOfEra adds to the leader's answer what the proposer of an entry needs to know of the ledger's past. The hand-in of a
+// device gets its era. A client that registers gets the sequence after which its ids begin.
 func (s *Eras) TellOfEra(entry []byte, reply *link.LeaderReply) {
 	const longestRegister = 32
 	if form := commit.Form(entry); form == versions.FormatOfDevices || form == versions.FormatOfGroups {
@@ -116,7 +121,8 @@ func (s *Eras) HearOfEra(reply *link.LeaderReply) {
 	}
 }
 
-// CrossingSuffix is empty while a silo of an earlier release may take a crossing over, and would repeat it without the suffix.
+// CrossingSuffix returns what the ids of new crossings of invariants end with. It is empty while a silo of an earlier
+// release may take a crossing over, because that silo would repeat it without the suffix.
 func (s *Eras) CrossingSuffix() string {
 	if !s.Membership.IsServing() || versions.HasEarlierRelease(s.Self.Views.Current()) { // before it serves, the view may be an old one
 		return ""
@@ -124,7 +130,8 @@ func (s *Eras) CrossingSuffix() string {
 	return s.History().Suffix()
 }
 
-// Begin comes before each entry that this run appends to ledger 0. After an error nothing may be appended.
+// Begin begins the era of this incarnation, unless it has begun. Call it before each entry that is appended to ledger 0,
+// whose Raft group is group. After an error nothing may be appended.
 func (s *Eras) Begin(ctx context.Context, group *consensus.Group) error {
 	if s.begun.Load() {
 		return nil
@@ -153,7 +160,7 @@ func (s *Eras) begin(group *consensus.Group) error {
 	if err != nil {
 		return err
 	}
-	// The entry may be in doubt, but that of the caller is not.
+	// The era's entry may be in doubt. But the caller's entry was not submitted, so the error must not say "in doubt".
 	if _, err := entry.Wait(context.Background()); err != nil || s.History().Mark(after+1) != next.Mark(after+1) {
 		return &consensus.NotLeader{}
 	}
@@ -161,5 +168,5 @@ func (s *Eras) begin(group *consensus.Group) error {
 	return nil
 }
 
-// Begun says whether this run has begun an era.
+// Begun says whether this incarnation has begun an era.
 func (s *Eras) Begun() bool { return s.begun.Load() }

@@ -21,6 +21,10 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
+// Clients and devices send the marks of what they have seen. Judge compares marks of the ledger with the history, and marks
+// of variables with the stores that made them. A store that does not answer is waited for only while the cluster is younger
+// than StragglerTime, which is why silos ask each other for the uptime.
+
 // PastConfig is what [Past] depends on.
 type PastConfig struct {
 	Self       *identity.Self
@@ -35,23 +39,26 @@ type PastConfig struct {
 // Past says whether the cluster still has what a client or a device has seen.
 type Past struct {
 	PastConfig
-	first uint64       // the era in which the run has entered the cluster
-	since time.Time    // and when
-	head  atomic.Int64 // for how long the cluster had been up at since, as far as other silos have said
+	first        uint64       // the era in which the incarnation has entered the cluster
+	since        time.Time    // and when
+	uptimeBefore atomic.Int64 // for how long the cluster had been up at since, as far as other silos have said
 }
 
-// NewPast returns the Past of a run. It starts nothing.
+// NewPast returns the Past of an incarnation. It starts nothing.
 func NewPast(c PastConfig) *Past {
 	return &Past{PastConfig: c}
 }
 
-// Entered notes that the run has entered the cluster. Call it once, before the run serves.
+// Entered notes that the incarnation has entered the cluster. Call it once, before the incarnation serves.
 func (s *Past) Entered() { s.first, s.since = s.Eras.Mark().Era, time.Now() }
 
-// uptime is for how long some silo of the cluster has always been up.
-func (s *Past) uptime() time.Duration { return time.Since(s.since) + time.Duration(s.head.Load()) }
+// uptime is for how long the cluster has had at least one silo up without a break.
+func (s *Past) uptime() time.Duration {
+	return time.Since(s.since) + time.Duration(s.uptimeBefore.Load())
+}
 
-// JudgeMark says whether the ledger has what a mark of a cluster stands for. After an error, ask again later.
+// JudgeMark says whether ledger 0 has the state that a mark names. cluster is where the mark was made. A replica that is
+// behind would seem to have gone back, so it catches up before it says that. After an error, ask again later.
 func (s *Past) JudgeMark(ctx context.Context, cluster string, m history.Mark) (history.Verdict, error) {
 	judge := func() history.Verdict {
 		pos := s.Ledger.Pos()
@@ -76,12 +83,12 @@ func (s *Past) AskUptime() {
 	ctx, cancel := context.WithTimeout(s.Life.Context(), identity.AskTimeout)
 	defer cancel()
 	others := slices.DeleteFunc(s.Self.Views.Current().Living(), func(m view.Member) bool { return m.ID == s.Self.ID })
-	_ = lifetime.AtOnce(others[:min(len(others), identity.AskedAtOnce)], func(m view.Member) error { // without an answer, this run's own time counts
+	_ = lifetime.AtOnce(others[:min(len(others), identity.AskedAtOnce)], func(m view.Member) error { // without an answer, this incarnation's own time counts
 		b, err := s.Self.Peers.With(link.ServiceUptime).Request(ctx, m.ID, nil)
 		uptime, _ := binary.Varint(b)
-		head := uptime - int64(time.Since(s.since))
-		for had := s.head.Load(); had < head; had = s.head.Load() {
-			s.head.CompareAndSwap(had, head)
+		uptimeBefore := uptime - int64(time.Since(s.since))
+		for had := s.uptimeBefore.Load(); had < uptimeBefore; had = s.uptimeBefore.Load() {
+			s.uptimeBefore.CompareAndSwap(had, uptimeBefore)
 		}
 		return err
 	})
@@ -115,7 +122,7 @@ func (s *Past) Judge(ctx context.Context, past *device.Past) (device.Verdict, er
 		}
 		oldest = min(cmp.Or(oldest, m.Era), m.Era)
 	}
-	if oldest >= s.first { // this run has lived ever since, so the cluster has not started from copies
+	if oldest >= s.first { // this incarnation has lived ever since, so the cluster has not started from copies
 		return device.Same, nil
 	}
 	var lost atomic.Bool

@@ -20,6 +20,10 @@ import (
 	variables "github.com/martinelli-go/martinelli/grains/variable/host"
 )
 
+// Package silo calls Trial.Pass during a restart, before the silo joins. The silo tells the other stores on which writes its
+// variables depend (a variables.Seen), and gets the same from them. Both sides judge. A silo that must give way fails its
+// start.
+
 // TrialConfig is what [Trial] depends on.
 type TrialConfig struct {
 	Self      *identity.Self
@@ -39,7 +43,7 @@ type Trial struct {
 	refusal error
 }
 
-// NewTrial returns the Trial of a run, which answers other silos from now on.
+// NewTrial returns the Trial of an incarnation, which answers other silos from now on.
 func NewTrial(c TrialConfig) *Trial {
 	t := &Trial{TrialConfig: c}
 	c.Self.Node.Handle(link.ServiceSeen, t.serve)
@@ -126,7 +130,8 @@ func (t *Trial) Pass(ctx context.Context, past *Past, stores consensus.Members) 
 	}
 }
 
-// askOthers judges by all that answer. One must, unless this store is a majority. One that starts later asks in its turn.
+// askOthers judges by all stores that answer. One must, unless this store is the only voter. A store that starts later asks
+// then.
 func (t *Trial) askOthers(ctx context.Context, own variables.Seen, stores consensus.Members) error {
 	ctx, cancel := context.WithTimeout(ctx, identity.AskTimeout)
 	defer cancel()
@@ -157,6 +162,7 @@ func (t *Trial) askOthers(ctx context.Context, own variables.Seen, stores consen
 	return err
 }
 
+// end has the variables trusted, unless the start was refused meanwhile.
 func (t *Trial) end() error {
 	t.mu.Lock()
 	defer t.mu.Unlock()

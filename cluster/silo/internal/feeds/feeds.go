@@ -1,5 +1,3 @@
-// Package feeds answers the operators who follow what the ledgers commit. While somebody reads, every replica keeps a trail of
-// its last entries in memory, so that any of them can take over. All readers share these trails.
 package feeds
 
 import (
@@ -34,30 +32,30 @@ const (
 
 // Config is what [Feeds] depends on.
 type Config struct {
-	Self   *identity.Self
-	Life   *lifetime.Life
-	Shelf  *ledgers.Shelf
-	Blocks *blocks.Coordinator
+	Self    *identity.Self
+	Life    *lifetime.Life
+	Ledgers *ledgers.Set
+	Blocks  *blocks.Coordinator
 }
 
-// Feeds has the trails of a run.
+// Feeds has the trails of an incarnation.
 type Feeds struct {
 	Config
 
 	mu     sync.Mutex                // before those of ledgers
 	trails map[*commit.Ledger]*trail // nil while nobody reads
-	read   time.Time
-	spread time.Time
+	read   time.Time                 // when somebody last read
+	spread time.Time                 // when the other silos were last told of that
 }
 
-// New returns the Feeds of a run. It starts nothing.
+// New returns the Feeds of an incarnation. It starts nothing.
 func New(c Config) *Feeds { return &Feeds{Config: c} }
 
-// Answer answers an operator, or another silo. After an error another replica may answer.
+// Answer answers an administrator, or another silo. After an error another replica may answer.
 func (s *Feeds) Answer(ctx context.Context, q records.FeedRequest) (*records.FeedReply, error) {
-	reply := &records.FeedReply{Cluster: s.Shelf.Cluster}
+	reply := &records.FeedReply{Cluster: s.Ledgers.Cluster}
 	if q.Op == records.FeedSchemas {
-		s.Shelf.Ledger.Records(func(w commit.Write) {
+		s.Ledgers.Ledger.Records(func(w commit.Write) {
 			if kind, elsewhere := blocks.HomeOf(w); elsewhere {
 				reply.Provided = append(reply.Provided, kind)
 			}
@@ -116,6 +114,7 @@ func (s *Feeds) catchUp(ctx context.Context, r *ledgers.Replica, settled bool) (
 	return r.Ledger.Pos(), err
 }
 
+// reach waits until a replica has applied a position.
 func reach(ctx context.Context, r *ledgers.Replica, pos uint64) error {
 	if err := r.Group.WaitApplied(ctx, pos); err != nil {
 		return err
@@ -126,6 +125,8 @@ func reach(ctx context.Context, r *ledgers.Replica, pos uint64) error {
 	return nil
 }
 
+// copyPage answers records.FeedCopy with a page of the present states of one kind. It leaves out the copies that indexes
+// keep.
 func copyPage(ctx context.Context, r *ledgers.Replica, q records.FeedRequest, reply *records.FeedReply) error {
 	if err := reach(ctx, r, q.After.Pos); err != nil {
 		return err
@@ -144,18 +145,19 @@ func copyPage(ctx context.Context, r *ledgers.Replica, q records.FeedRequest, re
 	})
 }
 
-// keep notes that somebody reads, and gives each replica a trail. It returns those of one ledger, or nil.
+// keep notes that somebody reads, and gives each replica a trail. It returns the replica and the trail of one ledger, or
+// nil.
 func (s *Feeds) keep(number int) (found *ledgers.Replica, its *trail) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.read = time.Now(); s.trails == nil {
 		s.trails = map[*commit.Ledger]*trail{}
-		go func() { // ends with the run, or after the last reader
+		go func() { // ends with the incarnation, or after the last reader
 			for backoff.Sleep(s.Life.Context(), time.Minute) && s.age() {
 			}
 		}()
 	}
-	all := s.Shelf.All()
+	all := s.Ledgers.All()
 	for ledger := range s.trails {
 		if !slices.ContainsFunc(all, func(r *ledgers.Replica) bool { return r.Ledger == ledger }) {
 			delete(s.trails, ledger) // the replica has moved away

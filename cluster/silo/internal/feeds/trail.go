@@ -12,6 +12,9 @@ import (
 	blocks "github.com/martinelli-go/martinelli/txn/host"
 )
 
+// The ledger calls Begin and Add under its own lock, as it applies its log. Readers call page. A trail drops its oldest
+// entries when it is over its limit of bytes, or when they are too old. A reader that has missed some is told so.
+
 // trail has the last entries of one replica. It implements commit.Trail.
 type trail struct {
 	mu      sync.Mutex // after that of the ledger
@@ -66,7 +69,7 @@ func (t *trail) resize(limit int) {
 	t.trim(0)
 }
 
-// age drops the entries that were there so many calls ago.
+// age is called periodically. It drops the entries that the trail already had so many calls ago.
 func (t *trail) age(calls int) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -76,7 +79,7 @@ func (t *trail) age(calls int) {
 	}
 }
 
-// erase turns each write of some grains into a deletion, if a deletion of its state follows. All writes keep their places.
+// erase turns each write of some grains into a deletion, if a deletion of its state follows. All writes keep their positions.
 func (t *trail) erase(grains map[wire.ID]bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

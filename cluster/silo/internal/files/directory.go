@@ -33,7 +33,8 @@ func (d *Directory) pathOf(name string) string { return d.FS.PathJoin(d.Path, na
 
 type makesFolder struct{}
 
-// makingFolder lets a Directory make the cluster's folder. A context also reaches one that another provider wraps.
+// makingFolder lets a Directory make the cluster's folder. The permission is in a context, so that it also reaches a
+// Directory that another provider wraps.
 func makingFolder(ctx context.Context) context.Context {
 	return context.WithValue(ctx, makesFolder{}, true)
 }
@@ -66,6 +67,7 @@ func (d *Directory) Put(ctx context.Context, name string, content io.Reader, _ i
 	})
 }
 
+// fill writes content to f, and syncs it. It fails when the disk is nearly full.
 func (d *Directory) fill(f disk.File, content io.Reader) error {
 	buffer := make([]byte, writeBytes)
 	for size := int64(0); ; {
@@ -85,7 +87,7 @@ func (d *Directory) fill(f disk.File, content io.Reader) error {
 	}
 }
 
-// link makes a durable file of the same disk that of a name, without a copy.
+// link stores the durable file at the path from under a name, by a hard link. That requires both to be on one disk.
 func (d *Directory) link(ctx context.Context, from, name string) error {
 	if !disk.IsOS(d.FS) {
 		return errors.ErrUnsupported

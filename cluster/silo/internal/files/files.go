@@ -1,5 +1,3 @@
-// Package files connects the stores of package grains/files with an incarnation: with its ledgers, with the other silos, and
-// with the place of the bytes. It also serves the bytes to backups and restores, for which the build needs no store.
 package files
 
 import (
@@ -119,7 +117,8 @@ func (s *Files) hosting() []view.Member {
 	return slices.DeleteFunc(living, func(m view.Member) bool { return versions.Setting(m, Version.Name) == "" })
 }
 
-// inUse is that of a seam.Silo.
+// inUse is seam.Silo.InUse. It asks all silos with a store which of some names they still use, so that those bytes are not
+// removed.
 func (s *Files) inUse(ctx context.Context, names []string) ([]string, error) {
 	ctx, cancel := context.WithTimeout(ctx, askTime)
 	defer cancel()
@@ -145,6 +144,7 @@ func (s *Files) inUse(ctx context.Context, names []string) ([]string, error) {
 	return used, err
 }
 
+// usedHere returns those of the names that this silo uses. While it has captured a backup, that is all of them.
 func (s *Files) usedHere(names []string) []string {
 	switch {
 	case s.BackingUp():

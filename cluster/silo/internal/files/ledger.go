@@ -18,10 +18,14 @@ import (
 	blocks "github.com/martinelli-go/martinelli/txn/host"
 )
 
+// This file lets the host of files read and change its records in the ledgers. A change is an optimistic transaction: it
+// notes the versions that it reads, and commits only if they are unchanged.
+
 // The pause after a conflict is random, up to a bound that doubles. The uploads of one owner all change its account.
 const firstPause, lastPause = time.Millisecond, 250 * time.Millisecond
 
-// change is that of a seam.Silo.
+// change is seam.Silo.Change. It calls f, commits what f has set, and repeats both after a conflict. If f fails, its error
+// counts only once its reads have been validated.
 func (s *Files) change(caller context.Context, f func(seam.Values) error) error {
 	// The block is none of the caller's turn or call, so it gets none of their values.
 	ctx, cancel := context.WithTimeout(s.Life.Context(), link.DefaultTimeout)
@@ -42,7 +46,7 @@ func (s *Files) change(caller context.Context, f func(seam.Values) error) error 
 	}
 }
 
-// try implements seam.Values.
+// try is one attempt of a change. It implements seam.Values.
 type try struct {
 	ctx    context.Context
 	blocks *blocks.Coordinator
@@ -86,7 +90,7 @@ func (t *try) end(write bool) error {
 	return t.blocks.Confirm(t.ctx, reads)
 }
 
-// scan is that of a seam.Silo.
+// scan is seam.Silo.Scan. It calls each with all records of a kind, from the leaders if there are several ledgers.
 func (s *Files) scan(ctx context.Context, kind string, each func(key string, value []byte)) error {
 	if s.Ledger.Blocks.Leader.Ledgers.Count > 0 {
 		all := view.SlotsWhere(func(int) bool { return true })

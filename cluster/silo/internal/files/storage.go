@@ -18,6 +18,9 @@ import (
 	blocks "github.com/martinelli-go/martinelli/txn/host"
 )
 
+// Storage wraps the provider of the bytes. It puts the cluster's id before each name, and checks the marker before it uses
+// the provider. So a silo with a wrong Config.Files fails, and does not take missing bytes for deleted files.
+
 // markerKey is the record with the whole name of the cluster's marker: a small object that is stored before the first file. A
 // provider without it is not the one that has the files. A restored cluster inherits the record, and replaces it.
 var markerKey = commit.StateKey{Grain: wire.NewID("martinelli.files", "marker"), State: wire.PlaceState}

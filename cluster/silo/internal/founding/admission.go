@@ -20,15 +20,19 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/view"
 )
 
+// This file is the side of silos that belong to a cluster. They answer the applications of stores that want to join a log
+// (link.ServiceAdmit), whose first byte is the number of the Raft group. A silo that has moved applies again, so that the
+// leaders learn its address.
+
 // AdmissionConfig is what [Admission] depends on.
 type AdmissionConfig struct {
-	Self       *identity.Self
-	Restore    *restore.Restore
-	Joiner     *Joiner
-	Membership *membership.Membership
-	Council    *consensus.Group // the log of the membership
-	Group      *consensus.Group // the log of ledger 0
-	OwnFiles   func() bool      // whether this silo has files that no other could reach
+	Self          *identity.Self
+	Restore       *restore.Restore
+	Joiner        *Joiner
+	Membership    *membership.Membership
+	MembershipLog *consensus.Group // the log of the membership
+	LedgerLog     *consensus.Group // the log of ledger 0
+	OwnFiles      func() bool      // whether this silo has files that no other could reach
 
 	// As in silo.Config.
 	Rejoin bool
@@ -41,17 +45,17 @@ type Admission struct {
 	tooOld atomic.Value              // the id of the store that was last refused for its release
 }
 
-// NewAdmission returns the Admission of a run. It starts nothing.
+// NewAdmission returns the Admission of an incarnation. It starts nothing.
 func NewAdmission(c AdmissionConfig) *Admission {
-	return &Admission{AdmissionConfig: c, admits: map[byte]*consensus.Group{ledgers.ViewGroup: c.Council, ledgers.DataGroup: c.Group}}
+	return &Admission{AdmissionConfig: c, admits: map[byte]*consensus.Group{ledgers.MembershipGroup: c.MembershipLog, ledgers.LedgerGroup: c.LedgerLog}}
 }
 
 var errFounding = actor.Refuse("the cluster is still being founded")
 
-// ownFiles is why a silo stays alone. The silo that asks recognises the text, and gives up.
+// ownFiles is the refusal of a silo that must stay alone. The silo that asks recognises the text, and gives up.
 const ownFiles = "the cluster's only silo keeps its files to itself. Restore a backup with Config.Files set, and join that cluster"
 
-// Admitting returns the handler of link.ServiceAdmit. Admission returns nil until the logs are open.
+// Admitting returns the handler of link.ServiceAdmit. The function returns nil until the logs are open.
 func Admitting(admission func() *Admission) actor.Handler {
 	return func(ctx context.Context, from actor.Peer, payload []byte) ([]byte, error) {
 		if !from.Silo {
@@ -64,8 +68,7 @@ func Admitting(admission func() *Admission) actor.Handler {
 	}
 }
 
-// serve answers a silo that wants to be a member of the log. Whoever does not
-// lead passes the question on.
+// serve answers a silo that wants to be a member of a log. A silo that does not lead the log passes the request on.
 func (s *Admission) serve(ctx context.Context, from actor.Peer, payload []byte) ([]byte, error) {
 	if len(payload) == 0 || s.admits[payload[0]] == nil {
 		return nil, actor.Refuse("there is no such group here")
@@ -109,8 +112,8 @@ func (s *Admission) serve(ctx context.Context, from actor.Peer, payload []byte) 
 	return consensus.EncodeAdmission(admission)
 }
 
-// Readmit tells the leaders of the groups where this silo is now, when it hears of none: it may have moved, and
-// nobody knows the way to it. Whoever can be reached passes that on.
+// Readmit applies again whenever this silo knows no leader of a log, until ctx ends. The silo may have moved, so that the
+// leader cannot reach it. Any silo that gets the application passes it on.
 func (s *Admission) Readmit(ctx context.Context) {
 	pause := readmitEvery
 	if s.Self.Before.Addr != s.Self.Addr {
@@ -132,6 +135,7 @@ func (s *Admission) Readmit(ctx context.Context) {
 // readmitEvery is longer than an election takes; readmitMoved is how long a silo that has moved waits first.
 const readmitEvery, readmitMoved = 2 * time.Second, 100 * time.Millisecond
 
+// readmitTo sends the application for one log to the seeds and the log's members, until one of them answers.
 func (s *Admission) readmitTo(ctx context.Context, number byte, group *consensus.Group) {
 	ctx, cancel := context.WithTimeout(ctx, readmitEvery)
 	defer cancel()
@@ -140,7 +144,7 @@ func (s *Admission) readmitTo(ctx context.Context, number byte, group *consensus
 		return // it was checked at the start
 	}
 	store := s.Self.Store
-	if number == ledgers.DataGroup {
+	if number == ledgers.LedgerGroup {
 		if store, err = s.Self.Store.Part(ledgers.LedgerPart); err != nil {
 			return
 		}
@@ -151,7 +155,7 @@ func (s *Admission) readmitTo(ctx context.Context, number byte, group *consensus
 	if err != nil {
 		return
 	}
-	addrs, _ := s.Joiner.yielded(ctx) // those that the log knows may do
+	addrs, _ := s.Joiner.resolveJoin(ctx) // after an error, the addresses that the log knows may suffice
 	members, _ := group.Members()
 	for _, m := range members.List {
 		if addr, err := address.OfSilo(m.Addr); err == nil {
@@ -159,7 +163,7 @@ func (s *Admission) readmitTo(ctx context.Context, number byte, group *consensus
 		}
 	}
 	slices.Sort(addrs)
-	addrs, _, _ = s.Joiner.reached(ctx, s.Joiner.others(slices.Compact(addrs)), s.Self.Cluster())
+	addrs, _, _ = s.Joiner.probeSeeds(ctx, s.Joiner.others(slices.Compact(addrs)), s.Self.Cluster())
 	for _, addr := range addrs {
 		answer, err := s.Self.Node.RequestPeer(ctx, actor.Peer{Addr: addr, Silo: true}, link.ServiceAdmit, append([]byte{number}, b...))
 		if err != nil {
@@ -176,9 +180,10 @@ func (s *Admission) readmitTo(ctx context.Context, number byte, group *consensus
 }
 
 // CheckUpgrade refuses to start beside silos of 811117a while a silo from before 811117a is still a member.
-// They would let that member in, and behave as its release does until then. Call it before the run joins. The error is a *view.TooOld.
+// They would let that member in, and behave as its release does until then. Call it before the incarnation joins. The error is
+// a *view.TooOld.
 //
-// After a stop of all silos the table still lists their runs as alive. So only a run that answers counts.
+// After a stop of all silos the table still lists their incarnations as alive. So only an incarnation that answers counts.
 func (s *Admission) CheckUpgrade(ctx context.Context) error {
 	others := slices.DeleteFunc(slices.Clone(s.Self.Views.Current().Members), func(m view.Member) bool { return m.ID == s.Self.ID })
 	old := slices.IndexFunc(others, func(m view.Member) bool {
@@ -190,7 +195,7 @@ func (s *Admission) CheckUpgrade(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, identity.AskTimeout)
 	defer cancel()
 	var answered atomic.Bool
-	_ = lifetime.AtOnce(others, func(m view.Member) error { // an error says that the run is not there
+	_ = lifetime.AtOnce(others, func(m view.Member) error { // an error says that the incarnation is not there
 		if !m.Alive() || slices.Contains(m.Versions, view.OldestVersion()) {
 			return nil
 		}

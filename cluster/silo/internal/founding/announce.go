@@ -8,8 +8,9 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/discovery"
 )
 
-// Announce says at the source of Config.Join, where that takes addresses, that this silo is there, until the
-// run ends. That it cannot say so is no reason to fail: the list may be somebody else's, and only be read here.
+// Announce publishes this silo's address at the source of Config.Join, if that source takes addresses. It withdraws the
+// address when the incarnation ends. A failure is only logged and retried: somebody else may keep the list, and this silo
+// may only read it.
 func (s *Joiner) Announce() {
 	to, takes := s.Source.(discovery.Announcer)
 	if !takes || s.announced {

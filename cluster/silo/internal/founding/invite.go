@@ -12,7 +12,11 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/ledgers"
 )
 
-// Belongs says how far this silo is with being a member of a cluster.
+// This file implements siloctl init. A silo that only waits to join can be told to found a cluster with a list of silos.
+// Package operations calls Invitable and Invite for the administrator's requests. The start waits in joinOrFound, which an
+// invitation interrupts.
+
+// Belongs says which cluster this silo belongs to, if any, and whether it waits for one.
 func (s *Joiner) Belongs() *link.AdminReply {
 	return &link.AdminReply{Status: link.AdminOK, Silo: s.Self.ID, Addr: s.Self.Addr, Cluster: s.Self.Cluster(), Waiting: s.waits.Load()}
 }
@@ -51,7 +55,7 @@ func (s *Joiner) Invite(from actor.Peer, list []string) *link.AdminReply {
 	if reply.Status != link.AdminOK {
 		return reply
 	}
-	s.Self.Log.Info("an operator has this silo found a cluster", "of", list, "from", from.Addr, "principal", from.Principal)
+	s.Self.Log.Info("an administrator has this silo found a cluster", "of", list, "from", from.Addr, "principal", from.Principal)
 	for {
 		select {
 		case s.invited <- list:
@@ -75,9 +79,9 @@ func promisedWith(store *consensus.Store) (addrs []string) {
 }
 
 // joinOrFound makes the store a member of the cluster that the silos of Join belong to, or founds one with the
-// list that an operator gives (siloctl init), whichever is there first. A store that has promised to found goes
+// list that an administrator gives (siloctl init), whichever is there first. A store that has promised to found goes
 // on with that.
-func (s *Joiner) joinOrFound(ctx context.Context, give context.CancelCauseFunc) (founders []consensus.Server, cluster string, err error) {
+func (s *Joiner) joinOrFound(ctx context.Context, giveUp context.CancelCauseFunc) (founders []consensus.Server, cluster string, err error) {
 	s.waits.Store(true)
 	defer s.waits.Store(false)
 	list := promisedWith(s.Self.Store)
@@ -94,9 +98,9 @@ func (s *Joiner) joinOrFound(ctx context.Context, give context.CancelCauseFunc) 
 			}
 		}()
 		if list == nil {
-			cluster, err = s.join(attempt, give, s.Self.Store, ledgers.ViewGroup)
+			cluster, err = s.join(attempt, giveUp, s.Self.Store, ledgers.MembershipGroup)
 		} else {
-			founders, cluster, err = s.agree(attempt, list, give)
+			founders, cluster, err = s.agree(attempt, list, giveUp)
 		}
 		interrupt()
 		next := <-told

@@ -1,5 +1,3 @@
-// Package founding makes a store a member of the cluster's logs. The Joiner founds a cluster, or joins one. Admission lets
-// other stores in, and tells the leaders where a silo has moved.
 package founding
 
 import (
@@ -31,6 +29,10 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/view"
 )
 
+// This file decides whether a store founds a cluster or joins one, and repeats that until it succeeds. It runs on the
+// goroutine of the start. Many functions take giveUp, which cancels the whole attempt with an error that no retry would
+// mend.
+
 // Config is what [Joiner] depends on.
 type Config struct {
 	Self       *identity.Self
@@ -55,12 +57,12 @@ type Config struct {
 type Joiner struct {
 	Config
 	waits     atomic.Bool   // for a cluster to join or to found
-	invited   chan []string // one: the newest list that an operator gave to found with
+	invited   chan []string // one: the newest list that an administrator gave to found with
 	announced bool
 	silent    silent // while the cluster is founded
 }
 
-// New returns the Joiner of a run. It starts nothing.
+// New returns the Joiner of an incarnation. It starts nothing.
 func New(c Config) *Joiner {
 	return &Joiner{Config: c, invited: make(chan []string, 1)}
 }
@@ -68,12 +70,12 @@ func New(c Config) *Joiner {
 // resolveAgain is how long a list that was not written out is believed while the others do not agree.
 const resolveAgain = 2 * time.Second
 
-// Belong makes this silo's store a member of a cluster: it founds one with all that Join yields, finds that it
-// has done so, or joins one. Founders are those who founded, with this store among them; none where it joined.
+// Belong makes this silo's store a member of a cluster. It founds one with all silos that Join yields, finds that it has
+// done so, or joins one. founders includes this store, and is empty if the store has joined.
 func (s *Joiner) Belong(ctx context.Context) (founders []consensus.Server, cluster string, err error) {
 	// A foreign silo does not become one of ours by being asked again.
-	ctx, give := context.WithCancelCause(ctx)
-	defer give(nil)
+	ctx, giveUp := context.WithCancelCause(ctx)
+	defer giveUp(nil)
 	defer func() {
 		if foreign := (*actor.Foreign)(nil); err != nil && errors.As(context.Cause(ctx), &foreign) {
 			err = foreign
@@ -83,7 +85,7 @@ func (s *Joiner) Belong(ctx context.Context) (founders []consensus.Server, clust
 	list, written := s.Source.(discovery.Static)
 	switch {
 	case !founded && s.Restore.Pending(): // alone, whoever Join names: they join it
-		return s.agree(ctx, []string{s.Self.Addr}, give)
+		return s.agree(ctx, []string{s.Self.Addr}, giveUp)
 	case founded && len(f.Founders) == 0:
 		return nil, f.ClusterID, nil
 	case founded: // the list of now may be another one, and this silo may have moved
@@ -94,16 +96,16 @@ func (s *Joiner) Belong(ctx context.Context) (founders []consensus.Server, clust
 		if !slices.Contains(list, s.Self.Addr) {
 			return f.Founders, f.ClusterID, nil
 		}
-		return s.agree(ctx, list, give)
+		return s.agree(ctx, list, giveUp)
 	case s.Self.Cluster() != "" || s.WasRemoved(): // it has a cluster, and founds no other
 	case written && slices.Contains(list, s.Self.Addr):
-		if founders, cluster, err = s.agree(ctx, list, give); !tooLate(err) {
+		if founders, cluster, err = s.agree(ctx, list, giveUp); !tooLate(err) {
 			return founders, cluster, err
 		}
 	case s.Expect > 0:
-		return s.foundOrJoin(ctx, give)
+		return s.foundOrJoin(ctx, giveUp)
 	}
-	return s.joinOrFound(ctx, give)
+	return s.joinOrFound(ctx, giveUp)
 }
 
 // BelongToLedger makes this silo's store a member of the ledger's group, too: as a founder where it founded the
@@ -119,9 +121,9 @@ func (s *Joiner) BelongToLedger(ctx context.Context, cluster string, founders []
 	if f, joined := part.Founded(); joined {
 		return part, f.ClusterID, nil
 	}
-	ctx, give := context.WithCancelCause(ctx)
-	defer give(nil)
-	id, err := s.join(ctx, give, part, ledgers.DataGroup)
+	ctx, giveUp := context.WithCancelCause(ctx)
+	defer giveUp(nil)
+	id, err := s.join(ctx, giveUp, part, ledgers.LedgerGroup)
 	if err == nil && id != consensus.PartOf(cluster, ledgers.LedgerPart) {
 		err = fmt.Errorf("it is that of another cluster, %s", id)
 	}
@@ -134,13 +136,13 @@ func tooLate(err error) bool {
 	return errors.As(err, foreign) && (*foreign).Late
 }
 
-// asker takes questions to other silos, and gives up what it is asked for where one does not take this silo for
-// one of its cluster's.
-func (s *Joiner) asker(give context.CancelCauseFunc) func(ctx context.Context, addr string, service actor.Service, payload []byte) ([]byte, error) {
+// asker returns a function that sends a request to another silo. That calls giveUp if the other silo refuses this one as
+// foreign.
+func (s *Joiner) asker(giveUp context.CancelCauseFunc) func(ctx context.Context, addr string, service actor.Service, payload []byte) ([]byte, error) {
 	return func(ctx context.Context, addr string, service actor.Service, payload []byte) ([]byte, error) {
 		b, err := s.Self.Node.RequestPeer(ctx, actor.Peer{Addr: addr, Silo: true}, service, payload)
 		if foreign := (*actor.Foreign)(nil); errors.As(err, &foreign) {
-			give(foreign)
+			giveUp(foreign)
 		}
 		return b, err
 	}
@@ -165,7 +167,7 @@ func (s *silent) note(addr string, answers bool) {
 	s.addrs[addr] = struct{}{}
 }
 
-// attrs says which to start, for the log; nothing if all answer.
+// attrs names the silos that have yet to be started, for the log. It is empty if all answer.
 func (s *silent) attrs() []any {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -175,7 +177,7 @@ func (s *silent) attrs() []any {
 	return []any{slog.String("start", strings.Join(slices.Sorted(maps.Keys(s.addrs)), ","))}
 }
 
-// SayWaiting tells monitors what a start waits for, and the log if it takes long, until it is stopped.
+// SayWaiting tells monitors what the start waits for, until stop is called. It also logs that if the wait is long.
 func (s *Joiner) SayWaiting(what string) (stop func()) {
 	s.Awaited.Store(&what)
 	t := time.AfterFunc(sayWaitingAfter, func() { s.Self.Log.Info("waiting "+what, s.silent.attrs()...) })
@@ -189,8 +191,8 @@ func (s *Joiner) SayWaiting(what string) (stop func()) {
 const sayWaitingAfter = 2 * time.Second
 
 // agree founds the cluster with all of a list, or finds that it is founded.
-func (s *Joiner) agree(ctx context.Context, list []string, give context.CancelCauseFunc) ([]consensus.Server, string, error) {
-	request := s.asker(give)
+func (s *Joiner) agree(ctx context.Context, list []string, giveUp context.CancelCauseFunc) ([]consensus.Server, string, error) {
+	request := s.asker(giveUp)
 	return consensus.Found(ctx, s.Self.Store, s.Self.Addr, list, func(ctx context.Context, addr string) (consensus.Answer, error) {
 		b, err := request(ctx, addr, link.ServiceFounding, nil)
 		s.silent.note(addr, err == nil)
@@ -203,11 +205,11 @@ func (s *Joiner) agree(ctx context.Context, list []string, give context.CancelCa
 
 // foundOrJoin founds the cluster when Join yields as many silos as are expected. If one that it yields belongs to a
 // cluster, this silo joins that, however many there are.
-func (s *Joiner) foundOrJoin(ctx context.Context, give context.CancelCauseFunc) ([]consensus.Server, string, error) {
+func (s *Joiner) foundOrJoin(ctx context.Context, giveUp context.CancelCauseFunc) ([]consensus.Server, string, error) {
 	last := errors.New("it has not answered")
 	for ctx.Err() == nil {
 		list, wrong := s.expected(ctx)
-		if ctx.Err() != nil { // it hides the real reason
+		if ctx.Err() != nil { // the context's error would hide the real reason
 			break
 		}
 		if promised := promisedWith(s.Self.Store); wrong != nil && promised != nil { // more have come since
@@ -218,19 +220,19 @@ func (s *Joiner) foundOrJoin(ctx context.Context, give context.CancelCauseFunc) 
 				return nil, "", err
 			}
 			bounded, cancel := context.WithTimeout(ctx, resolveAgain)
-			founders, id, err := s.agree(bounded, list, give)
+			founders, id, err := s.agree(bounded, list, giveUp)
 			cancel()
 			if tooLate(err) {
-				return s.joinOrFound(ctx, give)
+				return s.joinOrFound(ctx, giveUp)
 			}
 			if !errors.As(err, new(*consensus.NotFounded)) || ctx.Err() != nil {
 				return founders, id, err
 			}
 			continue
 		}
-		_, founded, err := s.reached(ctx, s.others(list), "")
+		_, founded, err := s.probeSeeds(ctx, s.others(list), "")
 		if founded {
-			return s.joinOrFound(ctx, give)
+			return s.joinOrFound(ctx, giveUp)
 		}
 		if errors.As(err, new(*actor.Foreign)) {
 			wrong = fmt.Errorf("%w; %w", wrong, err)
@@ -249,9 +251,9 @@ func (s *Joiner) foundOrJoin(ctx context.Context, give context.CancelCauseFunc) 
 // resolvePause is the time between two looks at a Join that does not yield the founders.
 const resolvePause = 500 * time.Millisecond
 
-// expected returns what Join yields, and why that is no list of the founders.
+// expected returns what Join yields, with an error unless that is Config.Expect addresses including this silo's.
 func (s *Joiner) expected(ctx context.Context) ([]string, error) {
-	seeds, err := s.yielded(ctx)
+	seeds, err := s.resolveJoin(ctx)
 	switch {
 	case err != nil:
 	case len(seeds) != s.Expect:
@@ -262,8 +264,8 @@ func (s *Joiner) expected(ctx context.Context) ([]string, error) {
 	return seeds, err
 }
 
-// yielded returns the addresses that Join has now.
-func (s *Joiner) yielded(ctx context.Context) ([]string, error) {
+// resolveJoin returns the addresses that Join has now.
+func (s *Joiner) resolveJoin(ctx context.Context) ([]string, error) {
 	seeds, err := s.Source.Seeds(ctx)
 	return address.Family(s.Self.Addr, s.Spell(seeds)), err
 }
@@ -274,13 +276,13 @@ func (s *Joiner) others(addrs []string) []string {
 }
 
 // join makes a store a member of a group of the cluster that the silos of Join belong to.
-func (s *Joiner) join(ctx context.Context, give context.CancelCauseFunc, store *consensus.Store, group byte) (string, error) {
+func (s *Joiner) join(ctx context.Context, giveUp context.CancelCauseFunc, store *consensus.Store, group byte) (string, error) {
 	own, err := address.OfLog(s.Self.Addr)
 	if err != nil {
 		return "", s.Invalid("Advertise", err.Error())
 	}
-	request := s.asker(give)
-	var refusal error // that will last
+	request := s.asker(giveUp)
+	var refusal error // set if no retry can succeed
 	apply := func(ctx context.Context, seed string, a consensus.Application) (consensus.Admission, error) {
 		a.Format = view.Format
 		b, err := consensus.EncodeApplication(a)
@@ -289,7 +291,7 @@ func (s *Joiner) join(ctx context.Context, give context.CancelCauseFunc, store *
 		}
 		if err != nil && strings.Contains(err.Error(), ownFiles) {
 			refusal = s.Invalid("Files", ownFiles)
-			give(refusal)
+			giveUp(refusal)
 		}
 		if err != nil {
 			return consensus.Admission{}, err
@@ -297,17 +299,17 @@ func (s *Joiner) join(ctx context.Context, give context.CancelCauseFunc, store *
 		return consensus.DecodeAdmission(b)
 	}
 	for {
-		seeds, err := s.yielded(ctx)
+		seeds, err := s.resolveJoin(ctx)
 		if seeds = s.others(seeds); err == nil && len(seeds) == 0 {
 			err = fmt.Errorf("%s yields no silo but this one", s.Source)
 		}
 		if err == nil {
-			seeds, _, err = s.reached(ctx, seeds, s.Self.Cluster())
+			seeds, _, err = s.probeSeeds(ctx, seeds, s.Self.Cluster())
 			if foreign := (*actor.Foreign)(nil); errors.As(err, &foreign) {
-				give(foreign)
+				giveUp(foreign)
 			}
 		}
-		if err == nil && group == ledgers.ViewGroup {
+		if err == nil && group == ledgers.MembershipGroup {
 			if err := s.Exchange.JudgeByOthers(ctx, seeds[:min(len(seeds), 2)]); err != nil {
 				return "", err
 			}

@@ -19,6 +19,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// A silo with a backup founds a cluster by itself. If two silos did so, there would be two clusters. So the start calls
+// RestoreAlone first, which asks the silos of Config.Join. WatchRivals goes on asking afterwards, for those that did not
+// answer.
+
 // Rival is a silo beside which a backup must not be restored. Applications get it as a silo.SecondRestore.
 type Rival struct{ Addr, Cluster string }
 
@@ -55,11 +59,12 @@ func (s *Joiner) RestoreAlone(ctx context.Context) error {
 	return nil
 }
 
-// rival looks for a silo of Config.Join that restores, or is of neither this cluster nor the one that was backed up.
+// rival looks for a silo of Config.Join that restores a backup, or belongs to neither this cluster nor from, the one that
+// was backed up.
 func (s *Joiner) rival(ctx context.Context, from string) *Rival {
 	ctx, cancel := context.WithTimeout(ctx, 2*identity.AskTimeout)
 	defer cancel()
-	addrs, _ := s.yielded(ctx) // a name may not resolve before the first silo serves
+	addrs, _ := s.resolveJoin(ctx) // a name may not resolve before the first silo serves
 	members := cmp.Or(s.Self.Views.Current(), &view.Table{})
 	addrs = slices.DeleteFunc(s.others(addrs), func(addr string) bool {
 		m, member := members.At(addr)

@@ -17,16 +17,19 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/identity"
 )
 
-// seedGrace is how long others may still answer after the first one that is of a cluster: that one may be cut
-// off, and be the quickest all the same.
+// This file asks other silos what they know of their stores (link.ServiceFounding). probeSeeds finds those worth applying
+// to. CheckForOldCopy uses the same question to give other silos the chance to refuse this directory.
+
+// seedGrace is how long other seeds may still answer after the first that belongs to a cluster. The quickest one may be cut
+// off from its cluster.
 const seedGrace = 200 * time.Millisecond
 
-// reached asks which seeds are there, in any order, until some that are of a cluster have answered, or all have
-// been asked: who is gone takes its time, and it must not be everybody's. Those of a cluster come first; where of
-// is not empty, it is that one, and those of others are returned only where nobody else is there. Where nobody
-// answered the error is a *consensus.NotJoined, or an *actor.Foreign if one took this silo for a stranger. Founded says
-// that the first is of that cluster.
-func (s *Joiner) reached(ctx context.Context, seeds []string, of string) (_ []string, founded bool, _ error) {
+// probeSeeds returns the seeds that answer, with those that belong to a cluster first. founded says that there is such a
+// seed. If of is not empty, only that cluster counts, and seeds of other clusters are returned only if nobody else answers.
+//
+// It asks in random order, and stops seedGrace after the first seed of a cluster, so that dead seeds do not delay it. If
+// nobody answers, the error is a *consensus.NotJoined, or an *actor.Foreign if a seed has refused this silo as foreign.
+func (s *Joiner) probeSeeds(ctx context.Context, seeds []string, of string) (_ []string, founded bool, _ error) {
 	type heard struct {
 		addr   string
 		answer consensus.Answer
@@ -51,7 +54,7 @@ func (s *Joiner) reached(ctx context.Context, seeds []string, of string) (_ []st
 				return nil
 			})
 		}
-		_ = asks.Wait() // what they say is heard
+		_ = asks.Wait() // the results are in the channel
 	}()
 	var members, others, strangers []string
 	var foreign *actor.Foreign
@@ -76,7 +79,7 @@ func (s *Joiner) reached(ctx context.Context, seeds []string, of string) (_ []st
 	case len(members)+len(others) > 0:
 		return append(members, others...), len(members) > 0, nil
 	case len(strangers) > 0:
-		return strangers, false, nil // what they say is why it cannot join
+		return strangers, false, nil // their refusals will tell why this silo cannot join
 	case foreign != nil && ctx.Err() == nil:
 		return nil, false, foreign
 	}
@@ -98,12 +101,12 @@ func (s *Joiner) askSeed(ctx context.Context, addr string) (consensus.Answer, er
 	return answer, err
 }
 
-// LookBehind asks whether the directory is an old or second copy, before any log is opened. Such a copy lacks entries that it
+// CheckForOldCopy asks whether the directory is an old or second copy, before any log is opened. Such a copy lacks entries that it
 // has acknowledged. One silo that has missed its last marks would take its vote, and could be elected without those entries.
 //
-// It asks the silos that it knows, and the address of its last run: it may have been copied from there a moment ago.
+// It asks the silos that it knows, and the address of its last incarnation: it may have been copied from there a moment ago.
 // They also say whether the schemas have changed meanwhile.
-func (s *Joiner) LookBehind(ctx context.Context) error {
+func (s *Joiner) CheckForOldCopy(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, identity.AskTimeout)
 	defer cancel()
 	addrs := slices.DeleteFunc(append(s.Self.Store.Places(identity.AskedAtOnce), s.Self.Before.Addr), func(addr string) bool { return addr == "" || addr == s.Self.Addr })

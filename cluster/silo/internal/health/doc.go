@@ -6,4 +6,17 @@
 //
 // Troubles change neither a probe nor, without --strict, the exit code of siloctl status. An upgrade that waits for a healthy
 // cluster may be what mends them.
+//
+// Package silo makes one [Health] for each incarnation. The other parts register with Watch, Chore or Poll, and package
+// reports calls [Health.Examine].
+//
+// # Terms
+//
+//   - An incarnation lasts from one start of a silo until the silo stops or the others remove it. A removed silo begins a
+//     new incarnation in the same process. Each incarnation makes its own instance of this package's types.
+//   - A trouble is a failure of background work that has lasted for [TroubleAfter]. It says what fails, and what to do next.
+//   - A figure is the value of a metric.
+//   - A source is a function that adds its present troubles and figures to a wire.Findings.
+//   - A chore is a background loop of the silo itself. It notes each outcome in a wire.Failing, which remembers the last
+//     failure.
 package health

@@ -26,8 +26,8 @@ const (
 	causeLength = 500
 )
 
-// Health collects what the background work of a run says about itself. Reports, the live page, the log and metrics show it.
-// /healthz and /readyz do not: to restart a silo, or to take it out of service, mends no handler and no database.
+// Health collects what the background work of an incarnation says about itself. Reports, the live page, the log and metrics
+// show it. /healthz and /readyz do not: to restart a silo, or to take it out of service, mends no handler and no database.
 type Health struct {
 	life *lifetime.Life
 
@@ -39,14 +39,15 @@ type Health struct {
 // New returns a Health without sources. Its polls end with life.
 func New(life *lifetime.Life) *Health { return &Health{life: life} }
 
-// Watch has examine called whenever the run looks at its health, until the run ends.
+// Watch has examine called whenever the incarnation looks at its health, until the incarnation ends.
 func (h *Health) Watch(examine func(*wire.Findings)) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.sources = append(h.sources, examine)
 }
 
-// Chore returns where a loop of the silo itself notes its errors.
+// Chore returns where a loop of the silo itself notes its errors. While the loop fails, that is a trouble with the given
+// name, description and advice.
 func (h *Health) Chore(name, what, next string) *wire.Failing {
 	failing := new(wire.Failing)
 	h.Watch(func(f *wire.Findings) {
@@ -89,7 +90,7 @@ func (h *Health) Examine() ([]trouble.Trouble, []wire.Figure) {
 	return all, f.Figures
 }
 
-// LogTo logs troubles until the run ends.
+// LogTo logs troubles until the incarnation ends.
 func (h *Health) LogTo(to *slog.Logger) {
 	log := troubleLog{Logger: to}
 	h.life.Go(func() {

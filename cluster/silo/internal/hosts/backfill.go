@@ -17,13 +17,16 @@ import (
 	blocks "github.com/martinelli-go/martinelli/txn/host"
 )
 
+// This file connects package backfill with the ledgers and the providers of an incarnation. The backfill must not convert a
+// value while a silo's build could not read the result, so olderBuilds names those silos.
+
 // openBackfill makes the service that converts and moves stored values.
 func (s *Hosts) openBackfill() {
 	s.Backfill = backfill.New(backfill.Config{
-		States: s.indexed.Providers, Copies: s.indexed.Backfills(), Builds: (&olderBuilds{ledger: s.Shelf.Ledger, views: s.Self.Views, kinds: s.Kinds}).of, Limit: s.MaxMessage, Logger: s.Self.Log,
-		Ledgers: s.Shelf.Layout, Events: s.Events, IsOutside: func(kind string) bool { return len(blocks.Outside(s.States, kind)) > 0 },
+		States: s.indexed.Providers, Copies: s.indexed.Backfills(), Builds: (&olderBuilds{ledger: s.Ledgers.Ledger, views: s.Self.Views, kinds: s.Kinds}).of, Limit: s.MaxMessage, Logger: s.Self.Log,
+		Ledgers: s.Ledgers.Layout, Events: s.Events, IsOutside: func(kind string) bool { return len(blocks.Outside(s.States, kind)) > 0 },
 		Replica: func(number int) (backfill.Replica, bool) {
-			r := s.Shelf.Replica(number)
+			r := s.Ledgers.Replica(number)
 			if r == nil {
 				return backfill.Replica{}, false
 			}
@@ -33,7 +36,7 @@ func (s *Hosts) openBackfill() {
 	})
 }
 
-// StartBackfill runs the backfill until the run is closed.
+// StartBackfill runs the backfill until the incarnation is closed.
 func (s *Hosts) StartBackfill() {
 	ctx, cancel := context.WithCancel(s.Life.Context())
 	var running sync.WaitGroup
@@ -56,7 +59,8 @@ type olderBuilds struct {
 	known   builds.Known
 }
 
-// of is backfill.Config.Builds.
+// of is backfill.Config.Builds. It returns the silos whose builds have an older version of a part of a kind. round counts
+// the kind's setbacks, and a backfill counts only for the round in which it ran.
 func (b *olderBuilds) of(kind string, part wire.PartSchema) (round uint64, older []string, err error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -15,7 +15,10 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// CheckDeletion says why a variable cannot be deleted.
+// This file deletes variables of families. A deletion is an entry of ledger 0, which all silos apply. The application calls
+// it through the engine, and package operations for an erasure. FinishDeletions runs once after each start.
+
+// CheckDeletion says why a variable cannot be deleted, or returns nil.
 func (s *Hosts) CheckDeletion(id wire.ID) error {
 	switch k := s.Kinds[id.Kind()].Variable(); {
 	case k == nil:
@@ -45,7 +48,7 @@ func (s *Hosts) DeleteVariable(ctx context.Context, id wire.ID) error {
 	reply, err := s.Leaders.Link.Do(ctx, &link.LeaderRequest{Op: link.OpPropose, Entry: commit.EncodeEntry(commit.Erase{Grain: id, Variable: true})})
 	if err == nil {
 		s.Variables.Committed(id, reply.Applied)
-		err = s.Shelf.Group.WaitApplied(ctx, reply.Applied)
+		err = s.Ledgers.LedgerLog.WaitApplied(ctx, reply.Applied)
 	}
 	if err != nil {
 		return fmt.Errorf("deleting variable %v: %s. Delete it again: %w", id, wire.WithoutFate(err.Error()), wire.ErrUnknown)
@@ -103,7 +106,7 @@ func (s *Hosts) deletedWithRecords(ctx context.Context) map[wire.ID]bool {
 	found := map[wire.ID]bool{}
 	for name, k := range s.Kinds {
 		p := k.Process()
-		if p == nil || !p.Acts || !s.Shelf.Ledger.HasDeleted(p.Of) {
+		if p == nil || !p.Acts || !s.Ledgers.Ledger.HasDeleted(p.Of) {
 			continue
 		}
 		if s.Leaders.CatchUp(ctx) != nil { // or an erased key could get into the log again
@@ -114,7 +117,7 @@ func (s *Hosts) deletedWithRecords(ctx context.Context) map[wire.ID]bool {
 				found[id] = true
 			}
 		}
-		for _, r := range s.Shelf.All() {
+		for _, r := range s.Ledgers.All() {
 			if r.Ledger.Scan(commit.OfKind(name), func(w commit.Write) bool { note(w.Key.Grain.Key()); return ctx.Err() == nil }) != nil {
 				return nil
 			}

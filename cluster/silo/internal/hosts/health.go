@@ -63,7 +63,7 @@ func (s *Hosts) pollProviders() {
 // samePinger is == that does not panic. Values that cannot be compared count as different.
 func samePinger(a, b wire.Pinger) bool { return reflect.ValueOf(a).Comparable() && a == b }
 
-// pollSagas looks for runs that are stuck. Each saga is seen to by one silo.
+// pollSagas looks for runs of sagas that are stuck. For each saga, the holder of the slot of its empty key does that.
 func (s *Hosts) pollSagas() {
 	for _, runs := range s.sagas {
 		t := wire.Trouble{

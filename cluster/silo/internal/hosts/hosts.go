@@ -1,5 +1,3 @@
-// Package hosts starts the engines that run an application's code, and connects them with each other: grains, atomic blocks,
-// dataflow, streams, reminders, dead letters and the backfill.
 package hosts
 
 import (
@@ -39,7 +37,7 @@ type Config struct {
 	Kinds      map[string]wire.Kind
 	Restore    *restore.Restore
 	Membership *membership.Membership
-	Shelf      *ledgers.Shelf
+	Ledgers    *ledgers.Set
 	Leaders    *ledgers.Leaders
 	Variables  *variables.Host
 	Policy     *access.Policy
@@ -47,7 +45,7 @@ type Config struct {
 	Invalid    func(field, reason string) error // makes a *silo.ConfigError
 	Streams    streams.Config
 	Limits     grainhost.Config // the limits and interceptors of grains; Open adds the rest
-	Copies     *dataflow.Copies // shared by the runs of a silo
+	Copies     *dataflow.Copies // shared by the incarnations of a silo
 	Lag        time.Duration    // see silo.Network.Lag
 
 	// As in silo.Config.
@@ -57,7 +55,7 @@ type Config struct {
 	Region     *regions.Settings
 }
 
-// Hosts are the engines of a run. The fields do not change after Open.
+// Hosts are the engines of an incarnation. The fields do not change after Open.
 type Hosts struct {
 	Config
 	Engine    engine.Engine // by which the code of this silo reaches the others
@@ -79,13 +77,13 @@ type Hosts struct {
 	sagas   map[string]saga // by the names of their views
 }
 
-// Open starts the engines. They serve nothing until the membership gives the run slots, and are closed with Life.
+// Open starts the engines. They serve nothing until the membership gives the incarnation slots, and are closed with Life.
 func Open(c Config) (*Hosts, error) {
 	s := &Hosts{Config: c, sagas: sagasOf(c.Kinds)}
 	s.openGrains()
 	s.Regions = regions.Open(regions.Config{
 		Self: s.Self, Life: s.Life, Health: s.Health, Kinds: s.Kinds, Builds: s.Policy.Builds, Format: s.Membership.Format,
-		Shelf: s.Shelf, Leaders: s.Leaders, Variables: s.Variables, Blocks: s.Blocks, Settings: s.Region,
+		Ledgers: s.Ledgers, Leaders: s.Leaders, Variables: s.Variables, Blocks: s.Blocks, Settings: s.Region,
 	})
 	if err := s.openFlows(); err != nil {
 		return nil, err
@@ -95,7 +93,7 @@ func Open(c Config) (*Hosts, error) {
 		return nil, err
 	}
 	s.Events = events.Events
-	s.Deletions = events.NewDeletions(s.Shelf, s.Leaders, func() *deadletter.Store { return s.Letters })
+	s.Deletions = events.NewDeletions(s.Ledgers, s.Leaders, func() *deadletter.Store { return s.Letters })
 	s.Life.Opened(s.Grains.Stop)
 	if err := s.Restore.CheckArchive(s.Events); err != nil {
 		return nil, err
@@ -106,7 +104,7 @@ func Open(c Config) (*Hosts, error) {
 		Deleter: s, Revoker: s.Revoker, MaxMessage: s.MaxMessage,
 	}
 	s.openLetters()
-	events.Deliver(s.Engine.Log, reminding{&s.Engine})
+	events.Deliver(s.Engine.Log, untrackedCaller{&s.Engine})
 	s.startReminders()
 	s.settler = newSettler(s.Reminders)
 	s.Life.Opened(s.Reminders.Stop)
@@ -116,10 +114,10 @@ func Open(c Config) (*Hosts, error) {
 
 // openGrains starts the host of grains and the coordinator of blocks, which call each other.
 func (s *Hosts) openGrains() {
-	// A run that has ended hears of no membership. Its calls would wait for a holder until their deadlines.
+	// An incarnation that has ended hears of no membership. Its calls would wait for a holder until their deadlines.
 	routing, end := context.WithCancelCause(context.Background())
 	s.Life.Opened(func(context.Context) error {
-		end(fmt.Errorf("this run of silo %s has ended: %w", s.Self.Addr, wire.ErrNoLease))
+		end(fmt.Errorf("this incarnation of silo %s has ended: %w", s.Self.Addr, wire.ErrNoLease))
 		return nil
 	})
 	router := &link.Router{
@@ -139,16 +137,16 @@ func (s *Hosts) openGrains() {
 		if len(blocks.Outside(s.States, kind)) == 0 {
 			return time.Time{}
 		}
-		return s.Shelf.Eras.History().Founding().At
+		return s.Ledgers.Eras.History().Founding().At
 	}
 	s.Grains = grainhost.New(c)
 	s.Blocks = blocks.New(blocks.Config{
 		Addr: s.Self.Addr, Silo: true, Tell: s.tell, Ask: s.ask, Views: s.Self.Views, Logger: s.Self.Log,
 		Format: s.Membership.Format, Committed: s.Variables.Committed, Check: s.Policy.CheckDecision,
-		Replica: s.Shelf.Ledger, Leader: s.Leaders.Link, Kinds: s.Kinds,
+		Replica: s.Ledgers.Ledger, Leader: s.Leaders.Link, Kinds: s.Kinds,
 	})
 	s.Grains.Blocks, s.Grains.Schedulable = s.Blocks, func(when wire.Schedule) error { return reminder.CheckIn(s.Self.Views.Current(), when) }
-	directory := blocks.Directory{Blocks: s.Blocks, Ledger: s.Shelf.Ledger, Applied: s.Shelf.Group.WaitApplied, Self: s.Self.Run(), Host: s.Grains}
+	directory := blocks.Directory{Blocks: s.Blocks, Ledger: s.Ledgers.Ledger, Applied: s.Ledgers.LedgerLog.WaitApplied, Self: s.Self.Run(), Host: s.Grains}
 	s.Grains.Directory, router.Slot = directory, s.Grains.Slot
 	s.openIndexes(blocks.NewProviders(directory, s.States).(*blocks.Providers))
 	s.Grains.States = s.indexed
@@ -159,8 +157,8 @@ func (s *Hosts) openFlows() (err error) {
 	if s.Flows, err = dataflow.New(dataflow.Config{
 		Self: s.Self.ID, Incarnation: s.Self.Incarnation, Views: s.Self.Views, Standing: s.Membership.Standing, Now: s.Membership.Now,
 		Kinds: s.Kinds, Variables: s.Variables, Engine: &s.Engine, Copies: s.Copies, Mailbox: s.Self.Node.Mailbox, Lag: s.Lag, CheckID: variables.CheckID,
-		CrossingSuffix: s.Shelf.Eras.CrossingSuffix, OnDemand: s.Pages.Has, IsDeleted: s.Variables.IsDeleted, Stored: s.Pages, Unready: s.indexed.CheckView,
-		Stores: s.Shelf.Ledger.Silos, Indexes: s.indexed.Source(), Records: &blocks.States{Blocks: s.Blocks, Ledger: s.Shelf.Ledger, Applied: s.Shelf.Group.WaitApplied},
+		CrossingSuffix: s.Ledgers.Eras.CrossingSuffix, OnDemand: s.Pages.Has, IsDeleted: s.Variables.IsDeleted, Stored: s.Pages, Unready: s.indexed.CheckView,
+		Stores: s.Ledgers.Ledger.Silos, Indexes: s.indexed.Source(), Records: &blocks.States{Blocks: s.Blocks, Ledger: s.Ledgers.Ledger, Applied: s.Ledgers.LedgerLog.WaitApplied},
 		Transport: link.Transport{Peers: s.Self.Peers.With(link.ServiceSnapshots), Notified: link.ServiceDataflow}, Limit: s.MaxMessage, Logger: s.Self.Log,
 	}); err != nil {
 		return fmt.Errorf("silo: %w", err)
@@ -172,8 +170,8 @@ func (s *Hosts) openFlows() (err error) {
 // openLetters starts the store of dead letters.
 func (s *Hosts) openLetters() {
 	s.Letters = deadletter.Open(deadletter.Config{
-		Ledger: s.Shelf.Ledger, Blocks: s.Blocks, Views: s.Self.Views, Kinds: s.Kinds, Engine: reminding{&s.Engine}, CatchUp: s.Leaders.CatchUp,
-		Reports: s.Shelf.Group.IsLeader, Logger: s.Self.Log,
+		Ledger: s.Ledgers.Ledger, Blocks: s.Blocks, Views: s.Self.Views, Kinds: s.Kinds, Engine: untrackedCaller{&s.Engine}, CatchUp: s.Leaders.CatchUp,
+		Reports: s.Ledgers.LedgerLog.IsLeader, Logger: s.Self.Log,
 		Leased: func() bool { return s.Membership.Standing().Leased(s.Membership.Now()) },
 		Holds: func(id wire.ID) bool {
 			_, ok := s.grantOf(id)

@@ -7,10 +7,10 @@ import (
 
 func (s *Hosts) openIndexes(providers *blocks.Providers) {
 	s.indexed = indexes.NewCopies(indexes.CopiesConfig{Life: s.Life, Kinds: s.Kinds, Leaders: s.Leaders, Providers: providers, States: s.States})
-	s.Pages = indexes.NewPages(indexes.Config{Self: s.Self, Life: s.Life, Kinds: s.Kinds, Shelf: s.Shelf, Blocks: s.Blocks, Copies: s.indexed})
+	s.Pages = indexes.NewPages(indexes.Config{Self: s.Self, Life: s.Life, Kinds: s.Kinds, Ledgers: s.Ledgers, Blocks: s.Blocks, Copies: s.indexed})
 }
 
-// StartIndexes keeps the indexes until the run ends.
+// StartIndexes keeps the indexes until the incarnation ends.
 func (s *Hosts) StartIndexes() {
 	s.indexed.Start()
 	s.Health.Watch(s.indexed.Examine)

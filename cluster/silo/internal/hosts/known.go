@@ -8,6 +8,9 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/view"
 )
 
+// link.Observers asks isKnown about the address of an observer. A client may be connected to any silo, so the others are
+// asked too.
+
 // isKnown says whether a member or a client is at an address. A client keeps a connection with some silo, which it asks for
 // the membership.
 func (s *Hosts) isKnown(ctx context.Context, addr string) bool {

@@ -7,13 +7,16 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
+// This file carries the messages about attempts of atomic blocks. The coordinator of blocks sends through tell and ask.
+// Package requests passes the notices that arrive to Told.
+
 // tell sends a notice about an attempt to the silo, or the coordinator, at addr.
 func (s *Hosts) tell(addr string, n link.Notice) {
 	if addr == s.Self.Addr {
 		s.Told(addr, n)
 		return
 	}
-	// One that is lost is asked for.
+	// A receiver that misses a notice asks for the attempt's status.
 	_ = s.Self.Node.Notify(addr, link.ServiceBlocks, n.Append(nil))
 }
 

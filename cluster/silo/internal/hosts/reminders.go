@@ -11,10 +11,13 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// reminding makes calls that nobody asks about later.
-type reminding struct{ *engine.Engine }
+// This file starts the service that delivers ticks and durable calls for this silo's slots. Before a slot moves, Seal has
+// the settler record which of them were delivered, so that the next holder need not repeat them.
 
-func (r reminding) Call(ctx context.Context, to wire.ID, c wire.Invocation) error {
+// untrackedCaller makes the calls of background work. They have no id, because nobody asks for their outcome later.
+type untrackedCaller struct{ *engine.Engine }
+
+func (r untrackedCaller) Call(ctx context.Context, to wire.ID, c wire.Invocation) error {
 	actor.DeepStack() // each try has a new goroutine
 	return r.Route(ctx, to, c, wire.BlockID{}, false)
 }
@@ -27,23 +30,23 @@ func (s *Hosts) grantOf(id wire.ID) (view.Grant, bool) {
 // startReminders begins to deliver ticks and durable calls.
 func (s *Hosts) startReminders() {
 	s.Reminders = reminder.Start(reminder.Config{
-		Ledger: s.Shelf.Ledger, Blocks: s.Blocks, Views: s.Self.Views, Kinds: s.Kinds, Logger: s.Self.Log, Caller: wire.NewCaller(reminding{&s.Engine}),
-		Holds: s.grantOf, Active: s.Grains.IsActive, Applied: s.Shelf.Group.WaitApplied, GiveUp: s.Letters.Keep,
+		Ledger: s.Ledgers.Ledger, Blocks: s.Blocks, Views: s.Self.Views, Kinds: s.Kinds, Logger: s.Self.Log, Caller: wire.NewCaller(untrackedCaller{&s.Engine}),
+		Holds: s.grantOf, Active: s.Grains.IsActive, Applied: s.Ledgers.LedgerLog.WaitApplied, GiveUp: s.Letters.Keep,
 		Rewritten: s.Grains.UnloadReminders,
 		HasLetter: s.Letters.Has, DropLetter: s.Letters.TakeBack, View: func() uint64 { return s.Membership.Standing().Table().Number },
 	})
 	s.Grains.Work = s.Reminders
 }
 
-// settleWithin bounds how long slots wait until the ledger knows which reminders of them were delivered. Where that did not
-// work a moment ago, there is no majority, and they hardly wait.
+// settleWithin bounds how long a slot that moves waits until the ledger knows which of its reminders were delivered. If the
+// last wait timed out, there is probably no majority, and the bound is settleAgain.
 const settleWithin, settleAgain = time.Second, 20 * time.Millisecond
 
-// settler settles reminders when no turn runs any more in rows, and before another silo gets them.
+// settler records the delivered reminders of rows that are drained, before another silo gets these.
 type settler struct {
 	reminders *reminder.Service
 
-	// within has one value, and is a lock too. Simulated time would stand still while somebody waits for a mutex.
+	// within holds the next bound, and is a lock too. Simulated time would stand still while somebody waits for a mutex.
 	within chan time.Duration
 }
 

@@ -10,7 +10,10 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// saga is one of the methods of a saga's kind. Package txn says what these do.
+// The list of a saga's runs looks like a view to its readers, but no operator computes it. The ledgers keep the runs in
+// sorted lists, and this file answers the queries from those.
+
+// saga is implemented by one of the methods of a saga's kind. Package txn says what these functions do.
 type saga interface {
 	SagaName() string
 	ExamineRuns(context.Context, wire.Engine, *wire.Findings) error
@@ -18,7 +21,7 @@ type saga interface {
 	AnswerRuns(q *wire.Query, room int, read func(wanted func(string) bool, order int64, id string, each func(id, brief string)) (int, bool, error)) error
 }
 
-// sagasOf returns them by the names of their views.
+// sagasOf returns the sagas among kinds, by the names of their views.
 func sagasOf(kinds map[string]wire.Kind) map[string]saga {
 	all := map[string]saga{}
 	for _, k := range kinds {

@@ -6,7 +6,8 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/view"
 )
 
-// Seal stops the work in rows that go to another silo, and calls drained for those in which it has ended.
+// Seal stops the grains and the dataflow in rows that go to another silo. It calls drained for the rows in which both have
+// ended, once their reminders are settled. The membership's Driver calls it.
 func (s *Hosts) Seal(rows []view.Row, drained func([]view.Row)) {
 	both := drainedByBoth(func(rows []view.Row) {
 		s.settler.settle(s.Self.Views.Current(), rows)

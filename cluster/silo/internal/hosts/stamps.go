@@ -16,8 +16,10 @@ import (
 	blocks "github.com/martinelli-go/martinelli/txn/host"
 )
 
-// A store of states has backups of its own, so it can be older than the ledger. To notice that, one silo writes a stamp into
-// the store now and then, and afterwards into the ledger.
+// A store of states (a provider outside the ledgers) has backups of its own, so it can be older than the ledger. To notice
+// that, one silo writes a stamp into the store now and then, and afterwards into the ledger. If the store's stamp is missing
+// or older than the ledger's, the store has gone back. The silo then reports a trouble, and has the copies of indexed states
+// checked again.
 
 const (
 	stampEvery = 15 * time.Second
@@ -39,8 +41,8 @@ type stamper struct {
 	notes wire.EventNotes
 	store states.Pinger
 	id    wire.ID
-	noted stamp     // when the ledger was last asked
-	next  time.Time // by the clock of idle periods
+	noted stamp     // the ledger's copy, as it was last read
+	next  time.Time // when to stamp again, by the clock of idle periods
 
 	wentBack func(context.Context) error // is called when the store is older
 	differs  func(context.Context) error // likewise, and when it is newer

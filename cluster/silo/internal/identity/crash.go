@@ -10,9 +10,9 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/lifetime"
 )
 
-// ProveCrash sets Outlived if the process of the last run has died on this machine, and lets the next run prove the same of
-// this one. The proof is outside of the data directory, which may be a copy. A run that was closed leaves none: its process
-// lives, and may still have turns.
+// ProveCrash sets Outlived if the process of the last incarnation has died on this machine, and lets the next incarnation
+// prove the same of this one. The proof is a file whose lock died with the process. It is outside of the data directory,
+// which may be a copy. An incarnation that was closed leaves no proof: its process lives, and may still have turns.
 func (c *Config) ProveCrash(life *lifetime.Life, last uint64) {
 	if !tuning.Get().ProveCrash {
 		return

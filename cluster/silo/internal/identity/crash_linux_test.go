@@ -10,7 +10,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/lifetime"
 )
 
-// A copy of a directory has the store's id and the number of its last run.
+// A copy of a directory has the store's id and the number of its last incarnation.
 func TestToHaveTheStoreProvesNoCrash(t *testing.T) {
 	store, err := consensus.OpenStore("")
 	require.NoError(t, err)

@@ -7,6 +7,9 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/consensus"
 )
 
+// This file notices that a store can never be a member again. Package silo waits on Dismissed, during the start and
+// afterwards, and then ends the silo with the error of Dismissal.
+
 // Dismissed is closed when the store is no member of the log any more, for good, or is an old copy.
 func (s *Self) Dismissed() <-chan struct{} { return s.dismissed }
 
@@ -18,10 +21,10 @@ func (s *Self) Dismissal() error {
 	return &consensus.StoreRemoved{StoreID: string(s.ID), ClusterID: s.Cluster()}
 }
 
-// Dismiss says that the store is none of the cluster's.
+// Dismiss closes Dismissed.
 func (s *Self) Dismiss() { s.dismissing.Do(func() { close(s.dismissed) }) }
 
-// watchCopy ends the run where this directory turns out to be an older or second copy.
+// watchCopy ends the incarnation where this directory turns out to be an older or second copy.
 func (s *Self) watchCopy() {
 	select {
 	case <-s.Store.Outdated():
@@ -30,10 +33,10 @@ func (s *Self) watchCopy() {
 	}
 }
 
-// WatchDismissal waits until this store is none of the cluster's any more. The ledger follows the views; until
-// then the vote of this store may be needed there to let it go, so it waits for that, for a while.
-func (s *Self) WatchDismissal(council, ledger *consensus.Group) {
-	AwaitRemoval(s.life.Context(), council)
+// WatchDismissal dismisses the store when the membership log has removed it. Ledger 0 removes it afterwards, and may need
+// its vote for that. So it first waits for the ledger, for dismissalTime at most.
+func (s *Self) WatchDismissal(membershipLog, ledger *consensus.Group) {
+	AwaitRemoval(s.life.Context(), membershipLog)
 	bounded, cancel := context.WithTimeout(s.life.Context(), dismissalTime)
 	defer cancel()
 	AwaitRemoval(bounded, ledger)

@@ -15,7 +15,10 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/view"
 )
 
-// identity is what a silo says of its store at the beginning of each connection, and what it makes of others'.
+// This file finds old copies of data directories. At the beginning of each connection both silos send their last mark, and
+// each refuses a mark that is older than one that it knows of that store. Advance makes new marks, and tells the voters.
+
+// identity implements actor.Identity. It introduces this silo's store on each connection, and checks the other side's.
 type identity struct {
 	store     *consensus.Store
 	life      *lifetime.Life
@@ -23,7 +26,7 @@ type identity struct {
 }
 
 // tooOld refuses a silo of a release before 811117a. A silo that meets one does not start. A silo that has served goes on
-// without it, also when it joins again as a new run.
+// without it, also when it joins again as a new incarnation.
 func (i identity) tooOld(addr string) error {
 	err := &view.TooOld{Addr: addr}
 	if !i.hasServed {
@@ -45,7 +48,7 @@ func (i identity) Meet(other actor.Introduction) (refusal []byte, err error) {
 		return nil, nil // a tool, which has no store
 	}
 	if !run.KnowsZones && other.Cluster != "" { // one without a cluster is told why when it asks to be admitted
-		return []byte("{}"), i.tooOld(run.Addr) // it reads that as a run of no store, and so takes itself for no old copy
+		return []byte("{}"), i.tooOld(run.Addr) // the old silo reads {} as the mark of no store, and so does not take itself for an old copy
 	}
 	err = i.store.Meet(run)
 	if old := (*consensus.OldCopy)(nil); errors.As(err, &old) {
@@ -67,7 +70,7 @@ func (i identity) Refused(refusal []byte) error {
 // off tells nobody, which adds that time.
 const markEvery = 2 * time.Second
 
-// Advance notes how far this run has come: now and then, and when it begins to serve.
+// Advance makes a mark after each markEvery, and when the silo begins to serve, until ctx ends.
 func (s *Self) Advance(ctx context.Context, troubles *health.Health, serving <-chan struct{}) {
 	tick := time.NewTicker(markEvery)
 	defer tick.Stop()

@@ -1,5 +1,3 @@
-// Package identity is a run as other nodes know it: its store, its incarnation and its port. It notices when the store is an
-// old copy, or has been removed from the cluster.
 package identity
 
 import (
@@ -17,19 +15,19 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/view"
 )
 
-// Config says who a run is.
+// Config says who an incarnation is.
 type Config struct {
-	Store       *consensus.Store // in which the run has begun
-	Before      consensus.Run    // the last run of that store; zero if there was none
+	Store       *consensus.Store // in which the incarnation has begun
+	Before      consensus.Run    // the last incarnation of that store; zero if there was none
 	Incarnation uint64
 	Outlived    uint64 // the incarnation that is proven dead, or 0: see ProveCrash
-	HasServed   bool   // an earlier run of this process has served
+	HasServed   bool   // an earlier incarnation of this process has served
 	Addr        string
 	Views       *view.Holder
 	Log         *slog.Logger
 }
 
-// Self is one run of a silo among the other nodes. Its exported fields never change.
+// Self is one incarnation of a silo among the other nodes. Its exported fields never change.
 type Self struct {
 	Config
 	ID    view.SiloID
@@ -41,7 +39,7 @@ type Self struct {
 	dismissing sync.Once
 }
 
-// Start starts a node that introduces itself as the run.
+// Start starts a node that introduces itself as the incarnation.
 func Start(life *lifetime.Life, c Config, port actor.Config) (*Self, error) {
 	who := identity{c.Store, life, c.HasServed}
 	port.Identity, port.FirstRelease = who, who.tooOld
@@ -58,10 +56,10 @@ func Start(life *lifetime.Life, c Config, port actor.Config) (*Self, error) {
 	return s, nil
 }
 
-// Run names the run in the membership.
+// Run names the incarnation in the membership.
 func (s *Self) Run() view.Run { return view.Run{ID: s.ID, Incarnation: s.Incarnation} }
 
-// Cluster is the id of that which this store belongs to or is about to join, if any.
+// Cluster returns the id of the cluster that this store belongs to or is about to join, if any.
 func (s *Self) Cluster() string {
 	a := s.Store.Answer()
 	return cmp.Or(a.ClusterID, a.Joining)
@@ -145,9 +143,9 @@ const (
 // answeringTime is how long a silo that has closed all else goes on answering. Others wait no longer for one that has left.
 const answeringTime = 2 * time.Second
 
-// Stop closes the connections. Turns have ended by now, and the logs are closed. So a request that is still served may
-// wait for what never comes, for as long as its caller likes. To end it is no failure of the stop, unless ctx has ended on a
-// silo that has not left.
+// Stop closes the connections. Turns have ended by now, and the logs are closed. So a request that is still served may wait
+// for something that never comes, and is cut off after answeringTime. That is an error only if ctx has ended and the silo
+// has not left.
 func (s *Self) Stop(ctx context.Context, left bool) error {
 	answering, cancel := context.WithTimeout(ctx, answeringTime)
 	defer cancel()

@@ -18,6 +18,10 @@ import (
 	blocks "github.com/martinelli-go/martinelli/txn/host"
 )
 
+// This file is the path of a grain's loads and saves. Copies wraps the providers of states. For an indexed field, Save marks
+// the copy as in doubt, saves at the provider, and replaces the copy. Load makes the copy equal to what it has loaded.
+// copies_tend.go mends what a failure has left in doubt, and copies_roll.go says when the copies of a field are complete.
+
 // CopiesConfig is what [Copies] depends on.
 type CopiesConfig struct {
 	Life      *lifetime.Life
@@ -27,8 +31,8 @@ type CopiesConfig struct {
 	States    state.Provider // as in silo.Config
 }
 
-// Copies is the provider of a run's grains. It keeps a copy in the ledger of each indexed field that is saved elsewhere, so
-// indexes read only ledgers. A copy has the whole value, because builds differ in their rows.
+// Copies is the provider of an incarnation's grains. It keeps a copy in the ledger of each indexed field that is saved
+// elsewhere, so indexes read only ledgers. A copy has the whole value, because builds differ in their rows.
 //
 // A copy equals the provider's value unless it is marked as in doubt.
 type Copies struct {
@@ -37,7 +41,7 @@ type Copies struct {
 	saving   sync.Map // when each save that is under way began, by state.Entry
 	watches  sync.Map // has each *watch
 	enrolled atomic.Bool
-	entering chan struct{} // one: a lock, held while the run enrols
+	entering chan struct{} // one: a lock, held while the incarnation enrols
 	sweeping wire.Failing
 }
 
@@ -47,13 +51,13 @@ type field struct {
 	Number uint32 `json:"number"`
 }
 
-// copied is a field that this run copies.
+// copied is a field that this incarnation copies.
 type copied struct {
 	field
 	name    string
-	index   *wire.Index // of the copies
-	waiting wire.Failing
-	mending wire.Failing
+	index   *wire.Index  // of the copies
+	waiting wire.Failing // the backfill has not finished the copies
+	mending wire.Failing // a copy that is in doubt cannot be mended
 }
 
 // NewCopies starts nothing.
@@ -109,7 +113,7 @@ func (c *Copies) Save(ctx context.Context, by state.Owner, f state.Field, r stat
 	c.saving.Store(entry, time.Now())
 	defer c.saving.Delete(entry)
 	kept, err := c.open(ctx, by, f.Number)
-	if err == nil { // also if it is in doubt already: a write that would end that may be on its way
+	if err == nil { // also if it is in doubt already: a write that clears the mark may be on its way
 		err = kept.save(ctx, kept.inDoubt().Encode())
 	}
 	if err != nil {
@@ -126,7 +130,7 @@ func (c *Copies) Save(ctx context.Context, by state.Owner, f state.Field, r stat
 	return version, nil
 }
 
-// doubt is backfill.Copying.Doubt.
+// doubt marks a copy as in doubt. It is backfill.Copying.Doubt.
 func (c *Copies) doubt(ctx context.Context, by state.Owner, number uint32) error {
 	kept, err := c.open(ctx, by, number)
 	if err != nil {
@@ -135,7 +139,7 @@ func (c *Copies) doubt(ctx context.Context, by state.Owner, number uint32) error
 	return kept.replace(ctx, kept.inDoubt())
 }
 
-// record is that of one copy. The ledger fences its owners as those of any saved state.
+// record is the saved state in the ledger that holds one copy. The ledger fences its owners as those of any saved state.
 type record struct {
 	state.Record
 	ledger state.Provider
@@ -165,6 +169,7 @@ func (r *record) inDoubt() ledgers.Copy {
 	return ledgers.Copy{Value: ledgers.DecodeCopy(r.Value).Value, InDoubt: true}
 }
 
+// save writes the record. If doubt has marked the copy since it was loaded, save loads it again and retries.
 func (r *record) save(ctx context.Context, value []byte) error {
 	version, err := r.ledger.Save(ctx, r.by, r.field, state.Record{Version: r.Version, Value: value})
 	if errors.Is(err, state.ErrChanged) && !ledgers.DecodeCopy(r.Value).InDoubt { // Copies.doubt takes no turn, and may have come between

@@ -17,18 +17,20 @@ import (
 )
 
 // A silo of another build, or with another Config.States, saves without copies. So the copies of a field count only when the
-// backfill has finished the field's round. A run that makes none begins a new round before its first load. The backfill works
-// only while all members make them.
+// backfill has finished the field's present round. An incarnation that makes no copies of a field begins a new round before
+// its first load. The backfill works only while all members make them. The roll, a JSON record in ledger 0, has the rounds
+// and lists those incarnations.
 
 // rollKey names the record of all fields that have had copies.
 var rollKey = commit.StateKey{Grain: wire.NewID("martinelli.copies", ""), State: wire.PlaceState}
 
 type roll []enrolment
 
+// enrolment is the roll's entry for one field.
 type enrolment struct {
 	field
 	Round uint64 `json:"round"` // from 1
-	// Runs has the incarnations of those that make copies.
+	// Runs has the incarnation of each silo that makes copies.
 	Runs map[view.SiloID]uint64 `json:"runs"`
 }
 
@@ -55,7 +57,7 @@ func (c *Copies) roll() roll {
 	return decodeRoll(b)
 }
 
-// enter puts this run on the roll, and begins a new round for the stale fields.
+// enter puts this incarnation on the roll, and begins a new round for the stale fields.
 func (c *Copies) enter(ctx context.Context, stale func(field) bool) error {
 	if err := c.Providers.CatchUp(ctx); err != nil {
 		return err
@@ -86,12 +88,13 @@ func (c *Copies) enter(ctx context.Context, stale func(field) bool) error {
 	})
 }
 
-// neglects says whether this run may save a field without a copy.
+// neglects says whether this incarnation may save a field without a copy.
 func (c *Copies) neglects(f field) bool {
 	return c.fields[f] == nil && c.Kinds[f.Kind].Grain() != nil
 }
 
-// enrol enters the roll once. The run is a member by then, so a backfill that it does not see there waits for it.
+// enrol enters the roll once. The incarnation is a member by then. So a backfill that does not find it on the roll waits for
+// it.
 func (c *Copies) enrol(ctx context.Context) error {
 	if c.enrolled.Load() {
 		return nil
@@ -119,6 +122,7 @@ func (c *Copies) Distrust(ctx context.Context, of func(kind string) bool) error 
 	return c.enter(ctx, func(f field) bool { return of(f.Kind) })
 }
 
+// isWhole says whether the backfill has finished the present round of a field.
 func (c *Copies) isWhole(e enrolment) bool {
 	return e.Round > 0 && backfill.Copied(c.Providers.Ledger, e.Kind, e.Number) == e.Round
 }
@@ -138,7 +142,8 @@ func (c *Copies) Backfills() (all []backfill.Copying) {
 	return all
 }
 
-// round is backfill.Copying.Round.
+// round is backfill.Copying.Round. It returns the present round of a field, and the silos for which the backfill must wait
+// because they do not make copies.
 func (c *Copies) round(ctx context.Context, f field) (round uint64, others []string, _ error) {
 	if !c.roll().of(f).has(c.Providers.Self) {
 		if err := c.enter(ctx, func(field) bool { return false }); err != nil {

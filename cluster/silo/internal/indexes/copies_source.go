@@ -13,9 +13,12 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
+// This file feeds the indexes that the dataflow runs in memory. It wraps the source of package ledgers. For a field at a
+// provider it reads the copies instead, unwraps their values, and fails while they are incomplete.
+
 var errUncopied = errors.New("the index does not have all states of their provider yet: see siloctl migrations")
 
-// inLedger returns the index of the states that ledgers have for one of the build.
+// inLedger returns the index under which the ledgers have the states of x: that of their copies, or x itself.
 func (c *Copies) inLedger(x *wire.Index) *wire.Index {
 	if f := c.fields[field{x.Grain, x.State}]; f != nil {
 		return f.index
@@ -23,7 +26,7 @@ func (c *Copies) inLedger(x *wire.Index) *wire.Index {
 	return x
 }
 
-// valueOf takes a state of an index that inLedger has returned.
+// valueOf returns the application's value in a state of x, an index that inLedger has returned.
 func valueOf(x *wire.Index, state []byte) []byte {
 	if commit.IsCopy(x.State) {
 		return ledgers.DecodeCopy(state).Value
@@ -69,6 +72,7 @@ func (c *Copies) CheckView(name string) error {
 // Source returns what feeds the indexes that run in memory.
 func (c *Copies) Source() dataflow.Indexes { return source{c, c.Leaders.Indexes()} }
 
+// source implements dataflow.Indexes.
 type source struct {
 	*Copies
 	ledgers dataflow.Indexes

@@ -14,6 +14,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// This file has the background work for copies. Each silo sees to the grains of its own slots. It mends the copies that are
+// in doubt, and deletes those of fields that its build no longer indexes.
+
 const (
 	// sweepEvery is how often a silo looks for copies that it does not keep up.
 	sweepEvery = time.Minute
@@ -23,7 +26,7 @@ const (
 	copiesAtOnce, copyTime = 32, 5 * time.Second
 )
 
-// Start tends the copies of this silo's slots until the run ends. Call it when the silo serves.
+// Start tends the copies of this silo's slots until the incarnation ends. Call it when the silo serves.
 func (c *Copies) Start() {
 	repeat := func(every time.Duration, f func()) { c.Life.Go(func() { c.Life.Repeat(every, f) }) }
 	for _, f := range c.fields {
@@ -36,7 +39,8 @@ func (c *Copies) Start() {
 	repeat(tendEvery, c.checkWatches)
 }
 
-// mend loads the values whose copies a failed save, a dead silo or the backfill has left in doubt.
+// mend loads the values whose copies a failed save, a dead silo or the backfill has left in doubt. The load mends the copy.
+// It skips a copy whose save began less than copyTime ago.
 func (c *Copies) mend(f *copied) error {
 	return c.eachOwn(f.field, ledgers.CopiesInDoubt, func(ctx context.Context, r *record) error {
 		began, saving := c.saving.Load(state.Entry{Grain: r.by.Grain, Field: f.Number})
@@ -47,7 +51,7 @@ func (c *Copies) mend(f *copied) error {
 	})
 }
 
-// sweep deletes the copies that would outlive their values. No index reads them while this run is a member.
+// sweep deletes the copies that would outlive their values. No index reads them while this incarnation is a member.
 func (c *Copies) sweep() (failures error) {
 	for _, e := range c.roll() {
 		if !c.neglects(e.field) {

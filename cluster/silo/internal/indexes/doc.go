@@ -16,4 +16,33 @@
 //
 // A silo that makes no copies begins a new round before its first load. An index counts only when the backfill has finished the
 // present round. The backfill marks the copies that it cannot load as in doubt.
+//
+// # Use
+//
+// Package hosts makes one [Pages] and one [Copies] for each incarnation. The dataflow asks [Pages.Answer] for the queries of
+// a flow.StoreBy. Grains load and save their states through Copies.
+//
+// # Terms
+//
+//   - An incarnation (Run in types and fields) lasts from one start of a silo until the silo stops or the others remove it.
+//     A removed silo begins a new incarnation in the same process. Each incarnation makes its own instance of this package's
+//     types.
+//   - Ledger 0, also just "the ledger", is on all silos. Ledgers 1 and up exist only with silo.Config.Ledgers, each on a few
+//     silos.
+//   - Lull is the clock of idle periods, in which a test in memory skips periodic work: see package idle. It is nil over
+//     TCP.
+//   - A trouble is a failure of background work, which siloctl status shows. Examine methods report troubles: see package
+//     health.
+//   - An index is a dataflow source with one state of each grain of a kind: a wire.Index.
+//   - An order is one flow.StoreBy: a sorted view of an index that is kept on disk. Its rows are key-value pairs in the
+//     ledger's database.
+//   - An entry is an element of such a view, unless it is called an entry of the log. Its rank is the bytes by which it is
+//     sorted. A group is the entries with one key, which a query pages through.
+//   - A keeper is the goroutine that makes the rows of one order at one replica. A round of a keeper brings these up to
+//     date.
+//   - A copy is the value of an indexed grains.State in a ledger, while a provider has the original. A copy is in doubt if
+//     the two may differ.
+//   - The roll is the record in ledger 0 of all fields that have had copies. An incarnation enrols by adding itself there.
+//   - A round of a field is a number on the roll. It grows whenever the copies may have become stale.
+//   - The backfill is the background work that visits every stored value of a field: see package backfill.
 package indexes

@@ -17,6 +17,11 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
+// A keeper is one goroutine, which pages.go starts. In its first round it scans the states that its replica already has.
+// From then on it empties the queue in which the ledger notes each write of those states. It calls the application's
+// functions for each, and changes the rows in batches. Readers call settle first, which waits for a round. order.go has the
+// layout of the rows.
+
 const (
 	// A batch holds up commits while its rows are changed. It is full with so many writes, or bytes.
 	batchWrites, batchBytes = 256, 1 << 20
@@ -35,9 +40,9 @@ type keeper struct {
 	asks    chan chan<- error // each has room for its answer
 
 	ready           atomic.Pointer[commit.Derived] // nil until the rows are those of one moment
-	busy            atomic.Pointer[time.Time]      // since when a round runs
-	stopped, unread wire.Failing
-	through         uint64 // the queue has nothing up to this position
+	busy            atomic.Pointer[time.Time]      // since when a round has been running
+	stopped, unread wire.Failing                   // a function has panicked; a state cannot be decoded
+	through         uint64                         // the queue has nothing up to this position
 }
 
 // run makes rounds until ctx ends.
@@ -139,17 +144,17 @@ func (k *keeper) retry(ctx context.Context, d *commit.Derived, failure string) e
 	for from, more := "", true; more; {
 		b := newBatch()
 		err := read(d, func(r *reader) {
-			var places []string
+			var keys []string
 			r.note(r.Scan(failure, from, func(key, _ string) bool {
-				places = append(places, key[len(failure):])
-				return len(places) < batchWrites
+				keys = append(keys, key[len(failure):])
+				return len(keys) < batchWrites
 			}))
-			for i := 0; i < len(places) && !b.isFull(); i++ {
-				grain, _ := protowire.ConsumeString([]byte(places[i]))
+			for i := 0; i < len(keys) && !b.isFull(); i++ {
+				grain, _ := protowire.ConsumeString([]byte(keys[i]))
 				version, value, err := k.ledger.Load(commit.StateKey{Grain: wire.NewID(k.index.Grain, grain), State: k.index.State})
 				r.note(err)
 				b.add(grain, commit.Write{Value: value, Delete: value == nil && version == commit.Attempt{}})
-				from = places[i] + "\x00"
+				from = keys[i] + "\x00"
 			}
 		})
 		if more = b.isFull(); err != nil {
@@ -197,14 +202,15 @@ func (b *batch) add(grain string, w commit.Write) {
 
 func (b *batch) isFull() bool { return b.count >= batchWrites || b.bytes >= batchBytes }
 
+// apply replaces the row of each grain in a batch, and updates the sizes of the groups. It writes all that in one change.
 func (k *keeper) apply(d *commit.Derived, b *batch) error {
 	grown := map[string]int{} // by group
 	change := func(key, value string, by int) {
 		if key != "" {
 			b.rows[key] = value
 		}
-		if place, ok := strings.CutPrefix(key, entryRow); ok {
-			group, _ := protowire.ConsumeString([]byte(place))
+		if rest, ok := strings.CutPrefix(key, entryRow); ok {
+			group, _ := protowire.ConsumeString([]byte(rest))
 			grown[group] += by
 		}
 	}
@@ -235,6 +241,7 @@ func (k *keeper) apply(d *commit.Derived, b *batch) error {
 	return d.Change(b.rows)
 }
 
+// noteFailures notes for examine whether there are rows of panics, or of states that cannot be decoded.
 func (k *keeper) noteFailures(r *reader) {
 	var stopped, unread error
 	if failure := r.panicked(); failure != nil {

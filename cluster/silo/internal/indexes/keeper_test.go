@@ -156,7 +156,7 @@ func TestOnlyOtherCodeReadsAllStatesAgain(t *testing.T) {
 	r.restart(2)
 	r.check("a")
 	require.Equal(t, 601+599, made)
-	at := kept{Replica: &ledgers.Replica{Ledger: r.ledger}, keepers: map[string]*keeper{r.id: r.keeper}}
+	at := replicaKeepers{Replica: &ledgers.Replica{Ledger: r.ledger}, keepers: map[string]*keeper{r.id: r.keeper}}
 	require.NoError(t, at.dropOthers(t.Context()))
 	require.Equal(t, []string{r.id}, r.ledger.DerivedNames())
 	d, err := r.ledger.Derive(t.Context(), old, "k", 1)

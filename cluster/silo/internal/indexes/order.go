@@ -16,6 +16,9 @@ import (
 	blocks "github.com/martinelli-go/martinelli/txn/host"
 )
 
+// This file defines the rows of an order, and makes the row of one grain from its state (rowOf). keeper.go writes the rows,
+// and query.go reads them.
+
 // The first byte of a row's key. Groups and the keys of grains begin with their lengths. Raise layout when any row changes.
 const (
 	layout = 1
@@ -41,7 +44,7 @@ type order struct {
 	reading wire.Failing
 }
 
-// ordersOf returns them by the names of their views.
+// ordersOf returns the orders among kinds, by the names of their views.
 func ordersOf(kinds map[string]wire.Kind, copies *Copies) map[string]*order {
 	all := map[string]*order{}
 	for name, k := range kinds {

@@ -16,17 +16,20 @@ import (
 	blocks "github.com/martinelli-go/martinelli/txn/host"
 )
 
+// This file gives each replica on this silo a keeper for each order. Replicas come and go, so Pages compares them with its
+// keepers each second, and whenever it is asked. It also drops the rows that other builds have made.
+
 // Config is what [Pages] depends on.
 type Config struct {
-	Self   *identity.Self
-	Life   *lifetime.Life
-	Kinds  map[string]wire.Kind
-	Shelf  *ledgers.Shelf
-	Blocks *blocks.Coordinator
-	Copies *Copies
+	Self    *identity.Self
+	Life    *lifetime.Life
+	Kinds   map[string]wire.Kind
+	Ledgers *ledgers.Set
+	Blocks  *blocks.Coordinator
+	Copies  *Copies
 }
 
-// Pages keeps and reads the stored pages of a run.
+// Pages keeps and reads the stored pages of an incarnation.
 type Pages struct {
 	Config
 	orders map[string]*order
@@ -35,11 +38,11 @@ type Pages struct {
 
 	mu      sync.Mutex
 	started bool
-	kept    map[*commit.Ledger]*kept
+	kept    map[*commit.Ledger]*replicaKeepers
 }
 
-// kept is the keepers of one replica.
-type kept struct {
+// replicaKeepers is the keepers of one replica.
+type replicaKeepers struct {
 	*ledgers.Replica
 	keepers map[string]*keeper // by the ids of their orders
 	stop    func()
@@ -54,13 +57,13 @@ const (
 
 // NewPages starts nothing.
 func NewPages(c Config) *Pages {
-	return &Pages{Config: c, orders: ordersOf(c.Kinds, c.Copies), kept: map[*commit.Ledger]*kept{}}
+	return &Pages{Config: c, orders: ordersOf(c.Kinds, c.Copies), kept: map[*commit.Ledger]*replicaKeepers{}}
 }
 
 // Has says whether a view is a flow.StoreBy.
 func (p *Pages) Has(view string) bool { return p.orders[view] != nil }
 
-// Start keeps the pages until the run ends. Call it when the silo serves.
+// Start keeps the pages until the incarnation ends. Call it when the silo serves.
 func (p *Pages) Start() {
 	p.setStarted(true)
 	p.Life.Go(p.tend)
@@ -82,14 +85,14 @@ func (p *Pages) setStarted(started bool) {
 	p.started = started
 }
 
-// replicas gives keepers to new replicas, and ends those of closed ones. It returns none before Start, and after the run.
-func (p *Pages) replicas() (all []*kept) {
+// replicas gives keepers to new replicas, and ends those of closed ones. It returns none before Start, and after the incarnation.
+func (p *Pages) replicas() (all []*replicaKeepers) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if !p.started {
 		return nil
 	}
-	for _, r := range p.Shelf.All() {
+	for _, r := range p.Ledgers.All() {
 		if p.kept[r.Ledger] == nil {
 			p.kept[r.Ledger] = p.keep(r)
 		}
@@ -104,9 +107,9 @@ func (p *Pages) replicas() (all []*kept) {
 	return all
 }
 
-func (p *Pages) keep(r *ledgers.Replica) *kept {
+func (p *Pages) keep(r *ledgers.Replica) *replicaKeepers {
 	ctx, stop := context.WithCancel(p.Life.Context())
-	at := &kept{Replica: r, keepers: map[string]*keeper{}, stop: stop}
+	at := &replicaKeepers{Replica: r, keepers: map[string]*keeper{}, stop: stop}
 	// A quiet ledger takes no snapshot by itself, and would scan again after a crash. An error costs no more than that.
 	snapshot := func() { p.work.Go(func() { _ = r.Group.Snapshot() }) }
 	for _, o := range p.orders {
@@ -118,7 +121,7 @@ func (p *Pages) keep(r *ledgers.Replica) *kept {
 }
 
 // dropOthers removes the rows that other builds have made: this silo's last one, or that of a leader which has sent its files.
-func (at *kept) dropOthers(ctx context.Context) error {
+func (at *replicaKeepers) dropOthers(ctx context.Context) error {
 	for _, name := range at.Ledger.DerivedNames() {
 		if at.keepers[name] == nil {
 			if err := at.Ledger.DropDerived(ctx, name); err != nil {

@@ -20,6 +20,10 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
+// This file answers a query of a stored view. Answer asks one replica of each ledger for its part of the page, and merges
+// the parts. For each ledger it first gets the leader's position. A replica answers (Serve) when its keeper has reached that
+// position, so the page shows all that was committed before the query.
+
 // question is a request of link.ServicePages.
 type question struct {
 	Order  string `json:"order"` // its id
@@ -87,7 +91,7 @@ func (p *Pages) Answer(ctx context.Context, name string, q *wire.Query, room int
 			return err
 		}
 	}
-	parts := make([]answer, 1+p.Shelf.Layout.Count)
+	parts := make([]answer, 1+p.Ledgers.Layout.Count)
 	asking, ctx := errgroup.WithContext(ctx)
 	for ledger := range parts {
 		asking.Go(func() (err error) {
@@ -128,6 +132,7 @@ func merge(parts []answer, q *wire.Query, room int) error {
 	return nil
 }
 
+// question translates a query into what each ledger is asked.
 func (o *order) question(q *wire.Query, room int) (ask question, err error) {
 	defer func() {
 		if p := recover(); p != nil { // at an entry that anybody may have made up
@@ -208,6 +213,7 @@ func (p *Pages) Serve(ctx context.Context, request []byte) ([]byte, error) {
 	return pack(a, a.Page), nil
 }
 
+// answer reads this silo's part of a page, once the rows have reached the question's position.
 func (p *Pages) answer(ctx context.Context, q question) (answer, error) {
 	for _, at := range p.replicas() {
 		k := at.keepers[q.Order]

@@ -7,9 +7,13 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
+// A capture shows the states as of one moment, while the ledger goes on. It is a snapshot of pebble, and the changes that
+// pebble did not have yet. The newest generation keeps changing, so it hands the capture each entry that it replaces, until
+// collect has made a copy. scan.go merges the pieces.
+
 // captured implements commit.Captured. The ledger is locked while it is made, so it copies nothing before its first scan.
 type captured struct {
-	moment
+	pebblePart
 	within commit.Range
 	// Until that scan it has the unwritten generations, the newest first, and what the newest had in place of later changes.
 	generations []*generation
@@ -22,7 +26,7 @@ type captured struct {
 func (s *store) Capture(r commit.Range) commit.Captured {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	c := &captured{moment: s.moment(), within: r, generations: slices.Clone(s.cache[:1+s.unwritten]), replaced: map[commit.StateKey]entry{}}
+	c := &captured{pebblePart: s.pebblePart(), within: r, generations: slices.Clone(s.cache[:1+s.unwritten]), replaced: map[commit.StateKey]entry{}}
 	s.cache[0].captures = append(s.cache[0].captures, c)
 	return c
 }
@@ -37,8 +41,8 @@ func (c *captured) preserve(k commit.StateKey, old entry) {
 // collectAtOnce is how many entries a scan looks at while it holds up the store.
 const collectAtOnce = 256
 
-// collect copies the unwritten changes. A range over a map that changes yields each entry once that stays as it is. The others
-// are in replaced.
+// collect copies the unwritten changes, once. It releases the store's lock as it goes, so the newest map may change
+// meanwhile. Go's range still yields each unchanged entry once, and replaced has the old values of the others.
 func (c *captured) collect() {
 	all := c.generations
 	if all == nil {
@@ -83,5 +87,5 @@ func (c *captured) detach() {
 // Release implements commit.Captured.
 func (c *captured) Release() {
 	c.detach()
-	c.moment.Release()
+	c.pebblePart.Release()
 }

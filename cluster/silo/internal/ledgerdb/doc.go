@@ -27,4 +27,22 @@
 //
 // Keys are ordered by kind and key, not by slot. Backups, lists, indexes and migrations read by kind, and a slot that
 // moves takes no state along.
+//
+// # Use
+//
+// Package silo makes one [Stores] for each incarnation. Packages ledgers, restore and backups get their ledgers from it, and
+// package operations calls [Stores.Purge] for an erasure. An incarnation lasts from one start of a silo until the silo stops
+// or is removed.
+//
+// # Terms
+//
+//   - A store is the database of one ledger: a cache, and pebble below it. It is not the silo's data directory, as in other
+//     packages.
+//   - A generation is one map of the cache. To seal it is to end its changes, and have it written to pebble.
+//   - A row is a key-value pair that the ledger keeps beside its states: for sorted lists, stored pages, or the log for
+//     other regions.
+//   - A table is the keys with one first byte (keys.go). A table of pebble is one of its immutable files.
+//   - A capture is a read-only view of a store as of one moment. A checkpoint is a directory with pebble's files as of one
+//     moment.
+//   - A scratch store belongs to a temporary ledger, such as those in which a backup merges the ledgers.
 package ledgerdb

@@ -17,6 +17,9 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
+// This file has a store's use of pebble: opening it, writing a sealed generation, and taking checkpoints. Only the goroutine
+// of writeSealed calls write. Nothing here has to be synced, because the database is only a working copy.
+
 // tableFormat is part of the stored format, and silos send each other tables. A newer one requires a new view.Format.
 const tableFormat = pebble.FormatValueSeparation
 
@@ -25,7 +28,7 @@ func (s *store) openDB(checkpoint string) (err error) {
 	if err := disk.MakeDir(s.on, s.dir); err != nil {
 		return err
 	}
-	if s.files, err = pebblefs.Open(patient{s.on}, s.dir, s.fail); err != nil {
+	if s.files, err = pebblefs.Open(retryingFS{s.on}, s.dir, s.fail); err != nil {
 		return err
 	}
 	if checkpoint != "" {
@@ -106,7 +109,8 @@ const batchBytes = 64 << 10
 // which would never return if the merge failed.
 const mostUnmerged = 20
 
-// awaitMerge costs more than the write of a small generation, even if it does not wait.
+// awaitMerge waits while pebble has too many unmerged tables. Even without a wait it costs more than the write of a small
+// generation, so write calls it only after pebble has made a table.
 func (s *store) awaitMerge(db *pebble.DB) {
 	for db.Metrics().Levels[0].Sublevels >= mostUnmerged && s.Err() == nil {
 		time.Sleep(pause)

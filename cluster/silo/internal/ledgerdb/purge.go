@@ -13,6 +13,9 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
+// A deleted state stays in pebble's files until they are merged. For an erasure, this file has those files rewritten.
+// pebblefs.Purge does the work, on two sorts of key ranges: in gone all keys were deleted, and in mixed some live on.
+
 // Purge removes what was deleted of some grains from the files of all stores. Later checkpoints have nothing of it either.
 // It does the same for all deleted states of some kinds, whose other grains live on.
 func (s *Stores) Purge(ctx context.Context, grains []wire.ID, kinds ...string) error {

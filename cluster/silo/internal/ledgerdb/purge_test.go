@@ -89,7 +89,7 @@ func TestAPurgeWaitsForReadersAndRunsBesideWrites(t *testing.T) {
 
 // purged is a store that notes what it is to purge.
 type purged struct {
-	member
+	openStore
 	mixed []pebble.KeyRange
 }
 
@@ -102,7 +102,7 @@ func (p *purged) purge(_ context.Context, mixed, _ []pebble.KeyRange) error {
 func TestAPurgeOfAKindCoversAllItsKeys(t *testing.T) {
 	t.Parallel()
 	one := new(purged)
-	stores := &Stores{open: map[member]struct{}{one: {}}}
+	stores := &Stores{open: map[openStore]struct{}{one: {}}}
 	require.NoError(t, stores.Purge(t.Context(), nil, "kind"))
 	for id, want := range map[wire.ID]bool{wire.NewID("kind", ""): true, wire.NewID("kind", "\xff"): true, wire.NewID("kinder", "a"): false} {
 		key := appendKey(nil, commit.StateKey{Grain: id, State: 1})

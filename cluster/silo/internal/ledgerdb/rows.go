@@ -11,7 +11,9 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// Here a store implements commit.Rows. A generation has only the rows that were changed in it.
+// Here a store implements commit.Rows: sorted key-value pairs beside the states. A generation has only the rows that were
+// changed in it, in a B-tree. A read looks at the generations, newest first, and then at pebble. Rows that are only read are
+// not cached.
 
 type row struct {
 	key, value string
@@ -69,7 +71,8 @@ func (s *store) cachedRow(key string) (_ row, known bool) {
 // PutRow implements commit.Rows.
 func (s *store) PutRow(key, value string) { s.changeRow(row{key: key, value: value}) }
 
-// AddRow implements commit.Rows. Most ticks leave their list at once, and each later scan would pass their tombstones.
+// AddRow implements commit.Rows. The row is known to be new, so removing it in the same generation leaves no tombstone. Most
+// ticks leave their list at once, and each later scan would pass their tombstones.
 func (s *store) AddRow(key, value string) { s.changeRow(row{key: key, value: value, fresh: true}) }
 
 // RemoveRow implements commit.Rows.
@@ -117,7 +120,7 @@ func (s *store) writeRows(g *generation, batch *pebble.Batch) (err error) {
 
 // capturedRows implements commit.CapturedRows.
 type capturedRows struct {
-	moment
+	pebblePart
 	unwritten []*rowTree // the newest first
 }
 
@@ -125,7 +128,7 @@ type capturedRows struct {
 func (s *store) CaptureRows() commit.CapturedRows {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	c := &capturedRows{s.moment(), []*rowTree{s.cache[0].rows.Clone()}}
+	c := &capturedRows{s.pebblePart(), []*rowTree{s.cache[0].rows.Clone()}}
 	for _, g := range s.cache[1 : 1+s.unwritten] {
 		c.unwritten = append(c.unwritten, g.rows)
 	}

@@ -9,6 +9,9 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
+// This file scans a capture in the order of the keys. It merges the unwritten generations, newest first, with a snapshot of
+// pebble. The first source that has a key wins, so a newer change or a removal hides an older value.
+
 type change struct {
 	key commit.StateKey
 	entry
@@ -24,15 +27,16 @@ func (g *generation) changes(all []change, r commit.Range) []change {
 	return all
 }
 
-// moment is pebble's part of a capture. It may have any part of the unwritten changes, and they hide it.
-type moment struct {
+// pebblePart is pebble's part of a capture. The snapshot may already have some of the unwritten changes, which does no harm:
+// they hide it.
+type pebblePart struct {
 	of      *store
 	written *pebble.Snapshot // nil if nothing is
 }
 
-// moment keeps the store until Release. s.mu is held.
-func (s *store) moment() moment {
-	c := moment{of: s}
+// pebblePart takes a snapshot of pebble, and keeps the store open until Release. s.mu is held.
+func (s *store) pebblePart() pebblePart {
+	c := pebblePart{of: s}
 	s.users++
 	if db := s.db.Load(); db != nil && s.Err() == nil {
 		c.written = db.NewSnapshot()
@@ -42,7 +46,7 @@ func (s *store) moment() moment {
 }
 
 // Release implements commit.Captured and commit.CapturedRows.
-func (c moment) Release() {
+func (c pebblePart) Release() {
 	s := c.of
 	if c.written != nil && s.enter() { // otherwise the end of the store closes it
 		s.mu.Lock()

@@ -53,9 +53,10 @@ type generation struct {
 	rowBytes, logBytes int64 // the parts of bytes for all rows, and for those of a region's log
 	onlyRows           bool  // it was split off the newest, and leaves the cache when it is written
 
-	captures []*captured // those that have yet to copy its changes. They also leave a sealed one
+	captures []*captured // those that have yet to copy its changes; this list also shrinks after the seal
 }
 
+// entry is a state in the cache, or the knowledge that there is none.
 type entry struct {
 	commit.Value
 	absent bool
@@ -106,6 +107,8 @@ func (s *store) Get(k commit.StateKey) (commit.Value, bool, error) {
 	return e.Value, !e.absent, s.Err()
 }
 
+// cached looks a state up in the generations, and copies an old hit into the newest. known is false if pebble has to be
+// asked.
 func (s *store) cached(k commit.StateKey) (_ entry, known bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

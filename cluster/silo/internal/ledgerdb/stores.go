@@ -17,6 +17,9 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
+// Stores makes the store of each ledger, divides the cache among them, and closes them with the incarnation. It also leaves
+// a note of damage for the next start, which then checks all tables.
+
 // Config is what [Stores] depends on.
 type Config struct {
 	FS    disk.FS
@@ -28,7 +31,7 @@ type Config struct {
 	Fail func(error)
 }
 
-// Stores makes the stores of one run, which share its cache.
+// Stores makes the stores of one incarnation, which share its cache.
 type Stores struct {
 	Config
 	made   atomic.Uint64 // names directories
@@ -36,20 +39,20 @@ type Stores struct {
 	noting sync.Once
 
 	mu     sync.Mutex
-	open   map[member]struct{}
+	open   map[openStore]struct{}
 	blocks interface{ Unref() } // a *pebble.Cache; nil until a store has files
 	closed bool
 }
 
-// member is a *store. No field or method of Stores names that type, because each package that uses Stores would compile
+// openStore is a *store. No field or method of Stores names that type, because each package that uses Stores would compile
 // the generic code of pebble and btreemap again.
-type member interface {
+type openStore interface {
 	purge(ctx context.Context, mixed, gone []pebble.KeyRange) error
 	end()
 }
 
-// New returns the Stores of a run. It touches no file.
-func New(c Config) *Stores { return &Stores{Config: c, open: map[member]struct{}{}} }
+// New returns the Stores of an incarnation. It touches no file.
+func New(c Config) *Stores { return &Stores{Config: c, open: map[openStore]struct{}{}} }
 
 // Clear removes the working copies. The caller has locked the data directory.
 func (s *Stores) Clear() error {
@@ -94,7 +97,7 @@ func (s *Stores) NoteDamage(err error) {
 	}
 }
 
-// WasDamaged says whether a run has noted damage, and none has called Checked since.
+// WasDamaged says whether an incarnation has noted damage, and none has called Checked since.
 func (s *Stores) WasDamaged() bool {
 	if s.Dir == "" {
 		return false
@@ -136,7 +139,7 @@ func addStore(s *Stores, on disk.FS) *store {
 	return made
 }
 
-func (s *Stores) remove(gone member) {
+func (s *Stores) remove(gone openStore) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	delete(s.open, gone)

@@ -12,8 +12,11 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// ConfirmLogged tells the log up to where the variables here are durable, so that it need not keep what
-// blocks did to them.
+// Ledger 0 keeps each change that a block has made to a variable, until every store has confirmed that it has stored the
+// change. This file sends this silo's confirmations, as commit.Logged entries. The first one also tells the ledger of the
+// store.
+
+// ConfirmLogged periodically tells ledger 0 up to which position the variables here are durable, until the incarnation ends.
 func (s *Keeper) ConfirmLogged() {
 	tick := time.NewTicker(tuning.Get().ConfirmTime)
 	defer tick.Stop()
@@ -29,8 +32,8 @@ func (s *Keeper) ConfirmLogged() {
 			backoff.Align(tick, tuning.Get().ConfirmTime)
 		}
 		// Not the ledger's own position: what it has applied may still be on its way to the replicas.
-		at := s.Shelf.FSM.Drained()
-		if known := slices.Contains(s.Shelf.Ledger.Silos(), string(s.Self.ID)); at == 0 || known && (at == confirmed || !s.Shelf.Ledger.Owes(confirmed)) {
+		at := s.Ledgers.FSM.Drained()
+		if known := slices.Contains(s.Ledgers.Ledger.Silos(), string(s.Self.ID)); at == 0 || known && (at == confirmed || !s.Ledgers.Ledger.Owes(confirmed)) {
 			failing.Note(nil)
 			continue
 		}
@@ -43,7 +46,7 @@ func (s *Keeper) ConfirmLogged() {
 	}
 }
 
-// confirm tells the log that what is up to there is durable here.
+// confirm waits until the variables here are durable, and then tells the ledger that they are so up to the position at.
 func (s *Keeper) confirm(ctx context.Context, at uint64) error {
 	if err := s.Variables.Durable(ctx); err != nil {
 		return err
@@ -54,11 +57,11 @@ func (s *Keeper) confirm(ctx context.Context, at uint64) error {
 	return err
 }
 
-// ConfirmFirst has the ledger keep for this store, too, what it has not logged, before variables are kept here.
-// An answer that is lost is no matter: it is told again.
+// ConfirmFirst makes this store known to ledger 0, which then keeps changes for it too. Call it before the silo keeps
+// variables. It repeats the entry if an answer is lost.
 func (s *Keeper) ConfirmFirst(ctx context.Context) error {
-	for !slices.Contains(s.Shelf.Ledger.Silos(), string(s.Self.ID)) {
-		err := s.confirm(ctx, s.Shelf.FSM.Drained())
+	for !slices.Contains(s.Ledgers.Ledger.Silos(), string(s.Self.ID)) {
+		err := s.confirm(ctx, s.Ledgers.FSM.Drained())
 		if err == nil {
 			return nil
 		}

@@ -9,6 +9,9 @@ import (
 	blocks "github.com/martinelli-go/martinelli/txn/host"
 )
 
+// Package indexes keeps a copy in the ledgers of each indexed state that a provider has. This file has the encoding of a
+// copy, and the two lists in which a ledger keeps them: all copies, and those in doubt.
+
 // Copy is what a ledger has of an indexed field at a provider. It is saved as a byte of flags, and the value.
 type Copy struct {
 	Value []byte // nil if there is none
@@ -56,7 +59,7 @@ func marksOfCopy(record []byte) []commit.Mark {
 
 // EachCopy calls each with the keys of the grains in a list of a field's copies. A ledger that fails does not hide the others.
 func (s *Leaders) EachCopy(ctx context.Context, kind string, field uint32, list string, each func(key string)) (failures error) {
-	for ledger := range 1 + s.Shelf.Layout.Count {
+	for ledger := range 1 + s.Ledgers.Layout.Count {
 		q := commit.ListQuery{Kind: kind, State: commit.CopyOf(field), Lists: []string{list}, Size: 1024}
 		for more := true; more && ctx.Err() == nil; {
 			asking, cancel := context.WithTimeout(ctx, copiesTime)

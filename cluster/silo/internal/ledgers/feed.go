@@ -13,7 +13,10 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// Here the leader of a ledger answers link.OpFollow: it tells the silos that run an index what has changed.
+// Here the leader of a ledger answers link.OpFollow: it tells the silos that run an index what has changed. index.go is the
+// other side. The first request for a field makes its feed, from a scan of the ledger and a watch of its writes. A follower
+// polls with a cursor, and a request waits for followWait if nothing is new. Feeds are only in memory, so a new leader tells
+// everything again.
 
 // field names one txn.State of all grains of a kind.
 type field struct {
@@ -36,19 +39,21 @@ type feed struct {
 	asked  time.Time // by a follower, the last time. feeds.mu guards it
 
 	mu      sync.Mutex
-	log     []fed             // by seq; those that are not their key's newest are dropped now and then
+	log     []feedEntry       // by seq; those that are not their key's newest are dropped now and then
 	newest  map[string]uint64 // by key
 	seq     uint64
 	stale   bool          // the ledger was restored, or is not watched any more
 	changed chan struct{} // closed by the next change; nil while nobody waits
 
 	filling bool // deletions must stay, or the scan would bring their states back
-	// The seq of the last deletion, of the last that is forgotten when due has come, and of the last that is forgotten.
+	// Deletions are forgotten in two stages. deleted is the seq of the last one. Those up to aged are forgotten when due has
+	// come, and those up to forgotten are gone.
 	deleted, aged, forgotten uint64
 	due                      time.Time
 }
 
-type fed struct {
+// feedEntry is one change in a feed, with its sequence number.
+type feedEntry struct {
 	seq uint64
 	link.Change
 }
@@ -142,12 +147,12 @@ func (f *feed) written(writes []commit.Write, has func(commit.Write) bool) {
 // put is called under mu.
 func (f *feed) put(c link.Change) {
 	f.seq++
-	f.log, f.newest[c.Key] = append(f.log, fed{f.seq, c}), f.seq
+	f.log, f.newest[c.Key] = append(f.log, feedEntry{f.seq, c}), f.seq
 	if c.Deleted {
 		f.deleted = f.seq
 	}
 	if len(f.log) > 2*len(f.newest) {
-		f.log = slices.DeleteFunc(f.log, func(e fed) bool { return f.newest[e.Key] != e.seq })
+		f.log = slices.DeleteFunc(f.log, func(e feedEntry) bool { return f.newest[e.Key] != e.seq })
 	}
 }
 
@@ -157,7 +162,7 @@ func (f *feed) forget() {
 		return
 	}
 	f.forgotten, f.aged, f.due = f.aged, f.deleted, time.Now().Add(deletionLife)
-	f.log = slices.DeleteFunc(f.log, func(e fed) bool {
+	f.log = slices.DeleteFunc(f.log, func(e feedEntry) bool {
 		if e.Deleted && e.seq <= f.forgotten && f.newest[e.Key] == e.seq {
 			delete(f.newest, e.Key)
 		}
@@ -177,7 +182,7 @@ func (f *feed) page(after link.Cursor, room int) (*link.LeaderReply, <-chan stru
 		after = link.Cursor{Feed: f.id, Began: f.seq}
 	}
 	reply := &link.LeaderReply{Status: link.LeaderOK, Next: after}
-	from, _ := slices.BinarySearchFunc(f.log, after.Seq+1, func(e fed, seq uint64) int { return cmp.Compare(e.seq, seq) })
+	from, _ := slices.BinarySearchFunc(f.log, after.Seq+1, func(e feedEntry, seq uint64) int { return cmp.Compare(e.seq, seq) })
 	for _, e := range f.log[from:] {
 		if f.newest[e.Key] != e.seq {
 			continue

@@ -60,7 +60,7 @@ func TestAnIndexWaitsForAllLedgers(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		pages, x := [3]chan *link.LeaderReply{1: make(chan *link.LeaderReply), 2: make(chan *link.LeaderReply)}, &wire.Index{Grain: "k"}
-		g := &gathered{ledgers: 2, copies: map[*wire.Index]*copied{}, ask: func(ctx context.Context, ledger int, _ *link.LeaderRequest) (*link.LeaderReply, error) {
+		g := &remoteIndexes{ledgers: 2, copies: map[*wire.Index]*indexCopy{}, ask: func(ctx context.Context, ledger int, _ *link.LeaderRequest) (*link.LeaderReply, error) {
 			select {
 			case page := <-pages[ledger]:
 				return page, nil
@@ -99,7 +99,7 @@ func TestAnIndexDropsWhatWasDeleted(t *testing.T) {
 		write := func(key string, deletes bool) {
 			f.written([]commit.Write{{Key: commit.StateKey{Grain: wire.NewID("k", key)}, Delete: deletes}}, func(commit.Write) bool { return true })
 		}
-		g := &gathered{ledgers: 1, copies: map[*wire.Index]*copied{}, ask: func(ctx context.Context, _ int, r *link.LeaderRequest) (*link.LeaderReply, error) {
+		g := &remoteIndexes{ledgers: 1, copies: map[*wire.Index]*indexCopy{}, ask: func(ctx context.Context, _ int, r *link.LeaderRequest) (*link.LeaderReply, error) {
 			select {
 			case f := <-leaders:
 				page, _ := f.page(r.Follow, 1)

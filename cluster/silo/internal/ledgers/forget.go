@@ -9,8 +9,9 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// ForgetClients has the ledger, where this silo leads it, forget what became of the blocks of clients that were quiet for
-// longest, and of the principals that take too much.
+// ForgetClients bounds the outcomes of blocks that ledger 0 remembers, until ctx ends. While this silo leads, it
+// periodically has the ledger forget those of the clients that were quiet for longest, and of the principals that take too
+// much.
 func (s *Keeper) ForgetClients(ctx context.Context) {
 	tick := time.NewTicker(tuning.Get().QuietTime)
 	defer tick.Stop()
@@ -21,11 +22,11 @@ func (s *Keeper) ForgetClients(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		}
-		at := s.Shelf.Ledger.Pos()
-		if since > 0 && s.Shelf.Group.IsLeader() && s.Shelf.Eras.Begin(ctx, s.Shelf.Group) == nil {
-			forget := append(s.Shelf.Ledger.Surplus(since, commit.KeptQuiet, commit.KeptForQuiet), s.Shelf.Ledger.Excess(s.Shelf.Ledger, commit.KeptForOwner)...)
+		at := s.Ledgers.Ledger.Pos()
+		if since > 0 && s.Ledgers.LedgerLog.IsLeader() && s.Ledgers.Eras.Begin(ctx, s.Ledgers.LedgerLog) == nil {
+			forget := append(s.Ledgers.Ledger.Surplus(since, commit.KeptQuiet, commit.KeptForQuiet), s.Ledgers.Ledger.Excess(s.Ledgers.Ledger, commit.KeptForOwner)...)
 			for some := range slices.Chunk(forget, 4096) {
-				_, _ = s.Shelf.Group.Submit(commit.EncodeEntry(some...)) // again the next time, if it is lost
+				_, _ = s.Ledgers.LedgerLog.Submit(commit.EncodeEntry(some...)) // again the next time, if it is lost
 			}
 		}
 		since = at

@@ -16,7 +16,11 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// FSM is what the group of the ledger replicates.
+// The Raft group of a ledger calls these methods, one at a time. Apply passes an entry to the commit.Ledger. Then it drains
+// the ledger: it gives the resulting changes of variables to this silo's replicas of them. If the build cannot apply an
+// entry, the FSM halts: it ignores all later entries, and ends the silo.
+
+// FSM is the state machine of one ledger's Raft group. It implements consensus.FSM and consensus.Checkpointer.
 type FSM struct {
 	ledger  *commit.Ledger
 	apply   func(pos uint64, deltas []variables.Delta) error // what blocks did to variables at a position
@@ -32,7 +36,7 @@ type FSM struct {
 	eras      *eras.Eras
 
 	halted error // what follows requires another build
-	// stopped says the same to other goroutines. The position goes on, and the ledger does not.
+	// stopped tells other goroutines that halted is set. The Raft group's position goes on then, and the ledger's does not.
 	stopped atomic.Bool
 	Gate    Gate
 	deltas  []variables.Delta // memory for drain; apply does not keep the list
@@ -151,7 +155,8 @@ func (f *FSM) Snapshot() (consensus.Capture, error) {
 	return f.ledger.Snapshot(), nil
 }
 
-// Checkpoints implements consensus.Checkpointer. While a silo may go back to an earlier release, snapshots are what that reads.
+// Checkpoints implements consensus.Checkpointer. It is false while a silo may go back to an earlier release, which reads
+// only flat snapshots.
 func (f *FSM) Checkpoints() bool {
 	return f.ledger.HasFiles() && f.own.Form() >= versions.FormatOfCheckpoints
 }

@@ -9,7 +9,8 @@ import (
 // Gate holds the ledger at a position while a backup captures what all silos have there. What one silo has applied
 // reaches the variables of the others, so none may be ahead of the capture. Its zero value is open.
 //
-// It opens by itself after a while: blocks wait meanwhile.
+// FSM.Apply calls pass and passed around each entry, and package backups calls the exported methods. Blocks wait while the
+// gate is held, so it opens by itself after a while.
 type Gate struct {
 	begun atomic.Uint64 // the last position that has begun to be applied
 	held  atomic.Bool
@@ -53,8 +54,8 @@ func (g *Gate) tell() {
 	g.changed = make(chan struct{})
 }
 
-// Hold lets nothing more begin, for as long as that, and returns the last position that has begun. It is false while
-// another backup holds the gate. A second call returns the same position: the entry that waits at the gate stays there.
+// Hold lets no further entry begin for the time d, and returns the last position that has begun. ok is false while another
+// backup holds the gate. A second call returns the same position: the entry that waits at the gate stays there.
 func (g *Gate) Hold(holder uint64, d time.Duration) (pos uint64, ok bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -96,7 +97,7 @@ func (g *Gate) Holds(holder uint64) (bool, <-chan struct{}) {
 	return g.held.Load() && g.holder == holder, g.changed
 }
 
-// Open lets everything pass, if that backup holds the gate. It returns up to where the ledger was let until now, and
+// Open lets everything pass, if that backup holds the gate. It returns the last position that the gate has allowed. held is
 // false if the gate had opened before.
 func (g *Gate) Open(holder uint64) (upTo uint64, held bool) {
 	g.mu.Lock()

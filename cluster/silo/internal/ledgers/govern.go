@@ -16,6 +16,8 @@ import (
 )
 
 // Here the leader of each of several ledgers moves its replicas, and the lead, to where view.Ledgers.PlaceIn wants them.
+// governLedger runs for each open replica, and asks a view.Roster for one change at a time. It waits until the placement is
+// steady, and for a while if a whole zone is down. HandOver is the side of a silo that leaves, and waits to be replaced.
 
 // steadyTime is how long a leader waits after the placement has changed. Silos often come and go together.
 const steadyTime = 400 * time.Millisecond
@@ -25,7 +27,8 @@ func (s *Keeper) governLedger(ctx context.Context, r *Replica) {
 	tick := time.NewTicker(membership.GovernEvery)
 	defer tick.Stop()
 	var wanted []view.SiloID
-	var since, failed, whole time.Time // whole: when no zone was awaited last
+	// When wanted last changed, when a hand-over last failed, and the last time at which no lost zone was waited for.
+	var since, failed, whole time.Time
 	for {
 		s.Self.Views.Lull.Await(ctx.Done())
 		select {
@@ -77,8 +80,8 @@ func (s *Keeper) wanted(number int) []view.SiloID {
 // knowsMembers is false while the view here may be far behind.
 func (s *Keeper) knowsMembers() bool {
 	select {
-	case <-s.Shelf.Council.Ready():
-		_, led := s.Shelf.Council.Leader()
+	case <-s.Ledgers.MembershipLog.Ready():
+		_, led := s.Ledgers.MembershipLog.Leader()
 		return led
 	default:
 		return false
@@ -90,15 +93,16 @@ func (s *Keeper) recallSilent(r *Replica) {
 	members, _ := r.Group.Members()
 	for _, m := range members.List {
 		if known, ok := s.Self.Views.Current().Member(view.SiloID(m.ID)); ok && known.Alive() && known.ID != s.Self.ID && time.Since(m.LastContact) > membership.GovernEvery {
-			s.Shelf.recall(known.ID, r.Number, members.Version)
+			s.Ledgers.recall(known.ID, r.Number, members.Version)
 		}
 	}
 }
 
+// roster describes a ledger's replicas and the membership to package view, which decides the next change.
 func (s *Keeper) roster(members consensus.Members, wanted []view.SiloID) view.Roster {
-	stores, _ := s.Shelf.Council.Members()
+	stores, _ := s.Ledgers.MembershipLog.Members()
 	r := view.Roster{
-		Table: s.Self.Views.Current(), Leader: s.Self.ID, Wanted: wanted, Replicas: s.Shelf.Layout.Replicas,
+		Table: s.Self.Views.Current(), Leader: s.Self.ID, Wanted: wanted, Replicas: s.Ledgers.Layout.Replicas,
 		Addr: func(member view.Member) string {
 			at, _ := address.OfLog(member.Addr) // checked when it joined
 			return at
@@ -124,7 +128,7 @@ func (s *Keeper) changeReplicas(ctx context.Context, r *Replica, wanted []view.S
 	if s.Membership.VacateForMembers(ctx, r.Group, members) {
 		return true
 	}
-	c, ok := nextWith(s.roster(members, wanted), s.Shelf.places[r.Number].visitors.now())
+	c, ok := nextWith(s.roster(members, wanted), s.Ledgers.holders[r.Number].visitors.now())
 	return ok && s.Membership.Change(ctx, r.Group, c, members.Version)
 }
 
@@ -145,7 +149,7 @@ func (s *Keeper) HandOver(ctx context.Context) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, within)
 	defer cancel()
-	_ = lifetime.AtOnce(s.Shelf.Replicas(), func(r *Replica) error {
+	_ = lifetime.AtOnce(s.Ledgers.Replicas(), func(r *Replica) error {
 		if err := s.awaitReplacement(ctx, r); err != nil {
 			s.Self.Log.Warn("this silo leaves, and still has a vote in a ledger: keep its directory until siloctl status shows another replica", "ledger", r.Number, "error", err)
 		}
@@ -153,6 +157,7 @@ func (s *Keeper) HandOver(ctx context.Context) {
 	})
 }
 
+// awaitReplacement waits until a ledger has replaced this silo. It gives up if nobody leads for LeaderlessTime.
 func (s *Keeper) awaitReplacement(ctx context.Context, r *Replica) error {
 	tick := time.NewTicker(membership.GovernEvery / 5)
 	defer tick.Stop()
@@ -181,5 +186,5 @@ func (s *Keeper) replaced(r *Replica) bool {
 	}
 	lacks := slices.ContainsFunc(wanted, func(id view.SiloID) bool { return Standing(members, id) != link.Voter })
 	// An even number of voters is better off without this one: see view.Roster.
-	return !lacks && !r.Group.IsLeader() && members.Voters() <= s.Shelf.Layout.Replicas && members.Voters()%2 == 1
+	return !lacks && !r.Group.IsLeader() && members.Voters() <= s.Ledgers.Layout.Replicas && members.Voters()%2 == 1
 }

@@ -20,47 +20,51 @@ import (
 	blocks "github.com/martinelli-go/martinelli/txn/host"
 )
 
+// This file feeds the dataflow's indexes when there are several ledgers, and no silo has all states. For each index that
+// runs here, one goroutine for each ledger polls that ledger's leader (feed.go). It keeps the states in memory, and tells
+// the watchers what has changed.
+
 // Indexes is what feeds the indexes of this silo.
 func (s *Leaders) Indexes() dataflow.Indexes {
-	local := blocks.Indexes{Ledger: s.Shelf.Ledger}
-	if s.Shelf.Layout.Count == 0 {
+	local := blocks.Indexes{Ledger: s.Ledgers.Ledger}
+	if s.Ledgers.Layout.Count == 0 {
 		return local
 	}
-	g := &gathered{local: local, ledgers: s.Shelf.Layout.Count, whole: s.Shelf.Layout.Whole, ask: s.askLedger, idleClock: s.Self.Views.Lull, copies: map[*wire.Index]*copied{}}
+	g := &remoteIndexes{local: local, ledgers: s.Ledgers.Layout.Count, whole: s.Ledgers.Layout.Whole, ask: s.askLedger, idleClock: s.Self.Views.Lull, copies: map[*wire.Index]*indexCopy{}}
 	s.Health.Watch(g.examine)
 	return g
 }
 
-// gathered feeds indexes where no silo has all of txn.State. While an index runs on this silo, it keeps a copy of the indexed
+// remoteIndexes feeds indexes where no silo has all of txn.State. While an index runs on this silo, it keeps a copy of the indexed
 // states, which follows the leaders of all ledgers.
-type gathered struct {
+type remoteIndexes struct {
 	local     blocks.Indexes // of grains.State, if that is in ledger 0
-	whole     bool           // it is not
+	whole     bool           // grains.State is in the ledgers from 1 too: see view.Ledgers.Whole
 	ledgers   int
 	ask       func(ctx context.Context, ledger int, r *link.LeaderRequest) (*link.LeaderReply, error)
 	idleClock *idle.Clock
 
 	mu     sync.Mutex // before that of a copy
-	copies map[*wire.Index]*copied
+	copies map[*wire.Index]*indexCopy
 }
 
 type watcher = func(iter.Seq2[string, []byte])
 
-// copied is the states of one index.
-type copied struct {
+// indexCopy is the states of one index.
+type indexCopy struct {
 	stop    func()
 	follows sync.WaitGroup
-	failing []wire.Failing // by ledger, from 0
+	failing []wire.Failing // by the ledger's number less 1
 	whole   chan struct{}  // closed when every ledger has told all that it had
 
 	mu       sync.Mutex
-	states   []map[string][]byte // by ledger, from 0
-	lacking  int                 // ledgers that have not
+	states   []map[string][]byte // by the ledger's number less 1
+	lacking  int                 // ledgers that have yet to tell all that they have
 	watchers []*watcher
 }
 
 // Watch implements dataflow.Indexes.
-func (g *gathered) Watch(x *wire.Index, changed watcher) (cancel func()) {
+func (g *remoteIndexes) Watch(x *wire.Index, changed watcher) (cancel func()) {
 	if x.Durable && !g.whole {
 		return g.local.Watch(x, changed)
 	}
@@ -69,7 +73,7 @@ func (g *gathered) Watch(x *wire.Index, changed watcher) (cancel func()) {
 	c := g.copies[x]
 	if c == nil {
 		ctx, stop := context.WithCancel(context.Background())
-		c = &copied{stop: stop, whole: make(chan struct{}), states: make([]map[string][]byte, g.ledgers), lacking: g.ledgers, failing: make([]wire.Failing, g.ledgers)}
+		c = &indexCopy{stop: stop, whole: make(chan struct{}), states: make([]map[string][]byte, g.ledgers), lacking: g.ledgers, failing: make([]wire.Failing, g.ledgers)}
 		for ledger := 1; ledger <= g.ledgers; ledger++ {
 			c.follows.Go(func() { g.follow(ctx, x, ledger, c) })
 		}
@@ -87,7 +91,7 @@ func (g *gathered) Watch(x *wire.Index, changed watcher) (cancel func()) {
 }
 
 // unwatch says whether the watcher was the last.
-func (g *gathered) unwatch(x *wire.Index, c *copied, w *watcher) (last bool) {
+func (g *remoteIndexes) unwatch(x *wire.Index, c *indexCopy, w *watcher) (last bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	c.mu.Lock()
@@ -100,14 +104,14 @@ func (g *gathered) unwatch(x *wire.Index, c *copied, w *watcher) (last bool) {
 }
 
 // copyOf is nil unless the index is watched and follows the leaders.
-func (g *gathered) copyOf(x *wire.Index) *copied {
+func (g *remoteIndexes) copyOf(x *wire.Index) *indexCopy {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return g.copies[x]
 }
 
 // Await implements dataflow.RemoteIndexes.
-func (g *gathered) Await(ctx context.Context, x *wire.Index) error {
+func (g *remoteIndexes) Await(ctx context.Context, x *wire.Index) error {
 	c := g.copyOf(x)
 	if c == nil {
 		return nil
@@ -121,7 +125,7 @@ func (g *gathered) Await(ctx context.Context, x *wire.Index) error {
 }
 
 // Snapshot implements dataflow.Indexes.
-func (g *gathered) Snapshot(ctx context.Context, x *wire.Index, each func(key string, state []byte)) error {
+func (g *remoteIndexes) Snapshot(ctx context.Context, x *wire.Index, each func(key string, state []byte)) error {
 	c := g.copyOf(x)
 	if c == nil {
 		return g.local.Snapshot(ctx, x, each)
@@ -138,7 +142,7 @@ func (g *gathered) Snapshot(ctx context.Context, x *wire.Index, each func(key st
 	return nil
 }
 
-func (g *gathered) examine(f *wire.Findings) {
+func (g *remoteIndexes) examine(f *wire.Findings) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	for x, c := range g.copies {
@@ -153,7 +157,7 @@ func (g *gathered) examine(f *wire.Findings) {
 
 // follow brings the changes of one ledger into a copy until ctx ends. It shows them only when it has all up to some moment, so a
 // block within one ledger shows whole.
-func (g *gathered) follow(ctx context.Context, x *wire.Index, ledger int, c *copied) {
+func (g *remoteIndexes) follow(ctx context.Context, x *wire.Index, ledger int, c *indexCopy) {
 	key := commit.StateKey{Grain: wire.NewID(x.Grain, ""), State: x.State}
 	var at link.Cursor
 	news := map[string][]byte{}
@@ -185,9 +189,9 @@ func (g *gathered) follow(ctx context.Context, x *wire.Index, ledger int, c *cop
 	}
 }
 
-// take passes on what differs from the copy: a new leader tells everything again. A nil state was deleted. If news has all
-// states of the ledger, so were those that it lacks.
-func (c *copied) take(ledger int, news map[string][]byte, all bool) {
+// take merges the news of one ledger into the copy, and tells the watchers what differs: a new leader tells everything
+// again. A nil state was deleted. all says that news has all states of the ledger, so any others were deleted too.
+func (c *indexCopy) take(ledger int, news map[string][]byte, all bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	first := c.states[ledger-1] == nil

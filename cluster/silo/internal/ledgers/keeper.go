@@ -22,36 +22,39 @@ import (
 	blocks "github.com/martinelli-go/martinelli/txn/host"
 )
 
+// The Keeper has one goroutine for each ledger from 1 (hostLedger). That waits for a recall from the ledger's leader, opens
+// the replica, tends it until the leader removes it, and closes it again. govern.go has the leader's side.
+
 // KeeperConfig is what [Keeper] depends on.
 type KeeperConfig struct {
 	Self       *identity.Self
 	Life       *lifetime.Life
 	Health     *health.Health
 	Membership *membership.Membership
-	Shelf      *Shelf
+	Ledgers    *Set
 	Variables  *variables.Host
 	Blocks     *blocks.Coordinator
 }
 
-// Keeper does the background work of the ledgers on a shelf.
+// Keeper does the background work of the ledgers in a Set.
 type Keeper struct {
 	KeeperConfig
 }
 
-// NewKeeper returns the Keeper of a run. It starts nothing.
+// NewKeeper returns the Keeper of an incarnation. It starts nothing.
 func NewKeeper(c KeeperConfig) *Keeper {
 	return &Keeper{KeeperConfig: c}
 }
 
-// Start looks after the ledgers until the run ends.
+// Start looks after the ledgers until the incarnation ends.
 func (s *Keeper) Start() {
-	s.Life.Go(func() { s.followElections(s.Life.Context(), 0, s.Shelf.Group) })
-	if s.Shelf.Layout.Count == 0 {
+	s.Life.Go(func() { s.followElections(s.Life.Context(), 0, s.Ledgers.LedgerLog) })
+	if s.Ledgers.Layout.Count == 0 {
 		return
 	}
 	s.Self.Node.HandleNotify(link.ServiceRecall, s.recalled)
-	s.Life.Go(func() { s.Blocks.Tend(s.Life.Context(), 0, s.Shelf.Ledger, s.Shelf.Group.IsLeader) })
-	for number := 1; number <= s.Shelf.Layout.Count; number++ {
+	s.Life.Go(func() { s.Blocks.Tend(s.Life.Context(), 0, s.Ledgers.Ledger, s.Ledgers.LedgerLog.IsLeader) })
+	for number := 1; number <= s.Ledgers.Layout.Count; number++ {
 		s.Life.Go(func() {
 			if err := s.hostLedger(s.Life.Context(), number); err != nil && s.Life.Err() == nil {
 				s.Life.Fail(fmt.Errorf("silo: ledger %d: %w", number, err))
@@ -62,13 +65,13 @@ func (s *Keeper) Start() {
 
 // hostLedger opens and closes the replica of a ledger, as its leader decides, until ctx ends.
 func (s *Keeper) hostLedger(ctx context.Context, number int) error {
-	at := &s.Shelf.places[number]
+	at := &s.Ledgers.holders[number]
 	for {
 		if r := at.open.Load(); r != nil {
 			if s.tend(ctx, r); ctx.Err() != nil {
 				return nil
 			}
-			s.Shelf.arrivals.Add(r.Group.Restores())
+			s.Ledgers.arrivals.Add(r.Group.Restores())
 			at.open.Store(nil)
 			if err := r.Group.Close(); err != nil {
 				return err
@@ -83,10 +86,10 @@ func (s *Keeper) hostLedger(ctx context.Context, number int) error {
 		case version := <-at.recalled:
 			part, err := s.Self.Store.KeptPart(PartOf(number))
 			if err == nil {
-				err = part.Recall(consensus.PartOf(s.Shelf.Cluster, PartOf(number)), version)
+				err = part.Recall(consensus.PartOf(s.Ledgers.Cluster, PartOf(number)), version)
 			}
 			if err == nil {
-				err = s.Shelf.openReplica(ctx, number, part, nil)
+				err = s.Ledgers.openReplica(ctx, number, part, nil)
 			}
 			if err != nil {
 				return err
@@ -117,8 +120,9 @@ func (s *Keeper) tend(ctx context.Context, r *Replica) {
 // strayEvery is how often a replica that waits for its addition checks that it is still needed.
 const strayEvery = 3 * time.Second
 
-// awaitStray says whether a replica was dropped before it has applied its addition. It may know no members,
-// so nobody tells it of its removal. A mistake does no harm while the ledger has a leader, which recalls its silent members.
+// awaitStray says whether the leader has removed a replica before that has applied its own addition. Such a replica may know
+// no members, so nobody tells it of its removal. It counts as a stray if it is not wanted here, and hears of no leader
+// although the ledger answers. A mistake does no harm while the ledger has a leader, which recalls its silent members.
 func (s *Keeper) awaitStray(ctx context.Context, r *Replica) bool {
 	for backoff.Sleep(ctx, strayEvery) {
 		if members, _ := r.Group.Members(); members.Self != consensus.Waiting {
@@ -152,8 +156,9 @@ func (s *Keeper) followElections(ctx context.Context, number int, group *consens
 	}
 }
 
-// recall tells a silo that a version of a ledger's members has it. Version 0 asks for a visit instead.
-func (s *Shelf) recall(id view.SiloID, number int, version uint64) {
+// recall tells a silo that it is in a version of a ledger's members, so that it opens its replica. Version 0 instead asks
+// that silo, if it leads, to add this one as a visitor.
+func (s *Set) recall(id view.SiloID, number int, version uint64) {
 	b := protowire.AppendVarint(protowire.AppendVarint(nil, uint64(number)), version)
 	_ = s.Self.Peers.With(link.ServiceRecall).Notify(id, b) // again until its replica answers
 }
@@ -161,14 +166,14 @@ func (s *Shelf) recall(id view.SiloID, number int, version uint64) {
 // recalled is the handler of link.ServiceRecall.
 func (s *Keeper) recalled(from actor.Peer, b []byte) {
 	number, n := protowire.ConsumeVarint(b)
-	if n < 0 || number < 1 || number > uint64(s.Shelf.Layout.Count) || s.Self.SiloAt(from) == "" {
+	if n < 0 || number < 1 || number > uint64(s.Ledgers.Layout.Count) || s.Self.SiloAt(from) == "" {
 		return
 	}
 	if version, n := protowire.ConsumeVarint(b[n:]); n > 0 && version == 0 {
-		s.Shelf.places[number].visitors.add(s.Self.SiloAt(from))
+		s.Ledgers.holders[number].visitors.add(s.Self.SiloAt(from))
 	} else if n > 0 {
 		select {
-		case s.Shelf.places[number].recalled <- version:
+		case s.Ledgers.holders[number].recalled <- version:
 		default:
 		}
 	}

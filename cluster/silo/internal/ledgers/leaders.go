@@ -14,11 +14,14 @@ import (
 	blocks "github.com/martinelli-go/martinelli/txn/host"
 )
 
+// All requests to the leader of a ledger end in Lead: those of other nodes through package requests, and this silo's own
+// through Link. A silo that does not lead the ledger answers link.LeaderElsewhere, with the leader if it knows one.
+
 // LeadersConfig is what [Leaders] depends on.
 type LeadersConfig struct {
-	Self   *identity.Self
-	Health *health.Health
-	Shelf  *Shelf
+	Self    *identity.Self
+	Health  *health.Health
+	Ledgers *Set
 	// Format is the newest that the cluster may write.
 	Format func() int
 
@@ -39,19 +42,19 @@ type Leaders struct {
 	comparison comparison
 }
 
-// NewLeaders returns the Leaders of a run. It starts nothing.
+// NewLeaders returns the Leaders of an incarnation. It starts nothing.
 func NewLeaders(c LeadersConfig) *Leaders {
 	s := &Leaders{LeadersConfig: c}
-	s.comparison.needed = c.Shelf.Layout.Count > 0 && c.Self.Before.Number != 0 && c.Self.Store.Form() >= commit.TallyFormat
+	s.comparison.needed = c.Ledgers.Layout.Count > 0 && c.Self.Before.Number != 0 && c.Self.Store.Form() >= commit.TallyFormat
 	s.Link = &link.Leader{
-		Peers: c.Self.Peers.With(link.ServicePropose), Self: c.Self.ID, Local: s.Lead, Hint: c.Shelf.ledgerLeader, Ledgers: c.Shelf.Layout, HintOf: c.Shelf.leaderOf,
+		Peers: c.Self.Peers.With(link.ServicePropose), Self: c.Self.ID, Local: s.Lead, Hint: c.Ledgers.ledgerLeader, Ledgers: c.Ledgers.Layout, HintOf: c.Ledgers.leaderOf,
 	}
 	return s
 }
 
 // Lead does what is asked of the leader of a ledger, if that is this silo.
 func (s *Leaders) Lead(ctx context.Context, r *link.LeaderRequest) *link.LeaderReply {
-	group, ledger, order, one := s.Shelf.Group, s.Shelf.Ledger, &s.decisions, s.Shelf.Replica(r.Ledger)
+	group, ledger, order, one := s.Ledgers.LedgerLog, s.Ledgers.Ledger, &s.decisions, s.Ledgers.Replica(r.Ledger)
 	if one != nil {
 		group, ledger, order = one.Group, one.Ledger, &one.decisions
 	} else if r.Ledger != 0 {
@@ -76,8 +79,8 @@ func (s *Leaders) Lead(ctx context.Context, r *link.LeaderRequest) *link.LeaderR
 			return elsewhere()
 		}
 		reply.Status, reply.Result, reply.Detail, reply.Outcomes, reply.TakesAll = o.Status, o.Result, o.Detail, nil, true
-		if group == s.Shelf.Group && o.Status == link.LeaderOK {
-			s.Shelf.Eras.TellOfEra(r.Entry, reply)
+		if group == s.Ledgers.LedgerLog && o.Status == link.LeaderOK {
+			s.Ledgers.Eras.TellOfEra(r.Entry, reply)
 		}
 		return reply
 	case link.OpProposeAll:
@@ -121,7 +124,7 @@ func (s *Leaders) Lead(ctx context.Context, r *link.LeaderRequest) *link.LeaderR
 		if err != nil {
 			return &link.LeaderReply{Status: link.LeaderRefused, Detail: err.Error()}
 		}
-		if s.Shelf.FSM.stopped.Load() || ledger.Halted() != nil {
+		if s.Ledgers.FSM.stopped.Load() || ledger.Halted() != nil {
 			return elsewhere()
 		}
 		if r.Op == link.OpTally {
@@ -172,23 +175,23 @@ func (s *Leaders) askLedger(ctx context.Context, number int, r *link.LeaderReque
 	return s.Link.Do(ctx, r)
 }
 
-// CatchUp waits until this silo has the ledger as it is now.
+// CatchUp waits until this silo has ledger 0 as it is now. It appends an entry to learn the position.
 func (s *Leaders) CatchUp(ctx context.Context) error {
 	reply, err := s.Link.Do(ctx, &link.LeaderRequest{Op: link.OpPropose, Entry: commit.EncodeEntry(commit.Logged{Silo: string(s.Self.ID)})})
 	if err != nil {
 		return err
 	}
-	return s.Shelf.Group.WaitApplied(ctx, reply.Applied)
+	return s.Ledgers.LedgerLog.WaitApplied(ctx, reply.Applied)
 }
 
 // CatchUpWithMembers waits until this silo has the membership as it is now.
 func (s *Leaders) CatchUpWithMembers(ctx context.Context) error {
-	leader, ok := s.Self.LeaderIn(s.Shelf.Council)
+	leader, ok := s.Self.LeaderIn(s.Ledgers.MembershipLog)
 	switch {
 	case !ok:
 		return errors.New("the membership log has no leader")
 	case leader.ID == s.Self.ID:
-		return s.Shelf.Council.Barrier(ctx)
+		return s.Ledgers.MembershipLog.Barrier(ctx)
 	}
 	b, err := s.Self.Node.RequestPeer(ctx, actor.Peer{Addr: leader.Addr, Silo: true}, link.ServiceView, nil)
 	if err != nil {
@@ -202,9 +205,10 @@ func (s *Leaders) CatchUpWithMembers(ctx context.Context) error {
 	return ctx.Err()
 }
 
-// withAbsence completes the answer to a link.OpValidate for a router, which asks twice.
+// withAbsence adds commit.Ledger.Absence to the answer to a link.OpValidate, if there are several ledgers. The caller then
+// asks each ledger twice, and compares.
 func (s *Leaders) withAbsence(ledger *commit.Ledger, r *link.LeaderRequest, reply *link.LeaderReply) *link.LeaderReply {
-	if s.Shelf.Layout.Count > 0 {
+	if s.Ledgers.Layout.Count > 0 {
 		reply.Absence = ledger.Absence(r.Reads)
 	}
 	return reply

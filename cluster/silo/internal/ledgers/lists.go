@@ -15,6 +15,10 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
+// Each ledger keeps some states in sorted lists, so that they can be read in pages without a scan. Lister says which state
+// is on which list. The rest of this file reads a page from the leaders of all ledgers, and answers such a request on a
+// leader.
+
 // Lister lists reminders, copies and the runs of sagas. It does not depend on the application's build. Raise its version when
 // any mark changes. Stored pages are then made anew too.
 var Lister = commit.Lister{Version: "5", Of: func(k commit.StateKey) func([]byte) []commit.Mark {
@@ -38,11 +42,11 @@ func marksOfRun(record []byte) []commit.Mark {
 
 // List returns a page of the wanted lists of a txn.State, and their length. Each ledger's part is of one moment.
 func (s *Leaders) List(ctx context.Context, q commit.ListQuery, wanted func(list string) bool) (page commit.ListPage, total int, _ error) {
-	parts := make([]commit.ListPage, max(s.Shelf.Layout.Count, 1))
+	parts := make([]commit.ListPage, max(s.Ledgers.Layout.Count, 1))
 	asking, ctx := errgroup.WithContext(ctx)
 	for i := range parts {
 		asking.Go(func() (err error) {
-			parts[i], err = s.listWanted(ctx, min(i+1, s.Shelf.Layout.Count), q, wanted)
+			parts[i], err = s.listWanted(ctx, min(i+1, s.Ledgers.Layout.Count), q, wanted)
 			return err
 		})
 	}
@@ -60,7 +64,8 @@ func (s *Leaders) List(ctx context.Context, q commit.ListQuery, wanted func(list
 	return page, total, nil
 }
 
-// listWanted asks a ledger until the question has named all wanted lists that the answer tells of.
+// listWanted returns one ledger's page of the wanted lists. Only the answer says which lists exist. So it asks again until
+// its query has named every wanted one.
 func (s *Leaders) listWanted(ctx context.Context, ledger int, q commit.ListQuery, wanted func(string) bool) (commit.ListPage, error) {
 	named := map[string]bool{}
 	for q.Lists = nil; ; {
@@ -79,7 +84,7 @@ func (s *Leaders) listWanted(ctx context.Context, ledger int, q commit.ListQuery
 
 func (s *Leaders) listAt(ctx context.Context, ledger int, q commit.ListQuery) (commit.ListPage, error) {
 	if ledger == 0 {
-		return s.Shelf.Ledger.List(q)
+		return s.Ledgers.Ledger.List(q)
 	}
 	reply, err := s.askLedger(ctx, ledger, &link.LeaderRequest{Op: link.OpList, Entry: q.Append(nil)})
 	if err != nil {

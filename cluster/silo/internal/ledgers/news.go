@@ -12,11 +12,15 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
+// With several ledgers, a silo learns of new reminders and durable calls by polling the leaders (link.OpRead with News).
+// This file keeps the answers. The ledger calls note for each write of reminders, and the FSM calls applied after each
+// entry. Only the last writes are kept, and a reader that has missed some is told so.
+
 // newsBytes bounds the news of a replica: about ten thousand writes.
 const newsBytes = 1 << 20
 
-// news says whose reminders a replica has written lately. It goes by positions, and every replica keeps it. So those who follow
-// it go on at a new leader. The zero value is that of an empty ledger.
+// news says whose reminders a replica has written lately. It goes by positions of the log, and every replica keeps it. So
+// its readers go on at a new leader. The zero value is that of an empty ledger.
 type news struct {
 	mu       sync.Mutex // after that of the ledger
 	log      []written

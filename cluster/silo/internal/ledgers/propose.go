@@ -16,6 +16,10 @@ import (
 	blocks "github.com/martinelli-go/martinelli/txn/host"
 )
 
+// Here the leader of a ledger appends the entries of a request, and answers with the outcome of each. The entries pass a
+// decisionOrder, which may hold some back until others are in the log. The reply does not wait for those. It has a ticket,
+// with which the proposer asks for their outcomes later.
+
 // decisionOrder is what the entries of a ledger pass on their way into its log.
 type decisionOrder = blocks.Order[*consensus.Pending]
 
@@ -30,19 +34,20 @@ func NotAdmitted(why error) *link.LeaderReply {
 
 // ProposeForClient appends to ledger 0 what admit returns for each entry of a client.
 func (s *Leaders) ProposeForClient(ctx context.Context, all []link.Proposed, admit func([]byte) ([]byte, error)) *link.LeaderReply {
-	return s.proposeAll(ctx, s.Shelf.Group, s.Shelf.Ledger, &s.decisions, all, admit)
+	return s.proposeAll(ctx, s.Ledgers.LedgerLog, s.Ledgers.Ledger, &s.decisions, all, admit)
 }
 
-// proposeAll appends entries, and answers with the outcome of each. Admit is nil for a silo's.
+// proposeAll appends entries, and answers with the outcome of each. admit checks a client's entries, and is nil for a
+// silo's.
 func (s *Leaders) proposeAll(ctx context.Context, group *consensus.Group, ledger *commit.Ledger, order *decisionOrder, all []link.Proposed, admit func([]byte) ([]byte, error)) *link.LeaderReply {
 	if len(all) == 0 {
 		return &link.LeaderReply{Status: link.LeaderRefused, Detail: "the request has no entry"}
 	}
 	var notNow error
-	if group == s.Shelf.Group {
-		notNow = s.Shelf.Eras.Begin(ctx, s.Shelf.Group)
+	if group == s.Ledgers.LedgerLog {
+		notNow = s.Ledgers.Eras.Begin(ctx, s.Ledgers.LedgerLog)
 	}
-	exact := group == s.Shelf.Group && s.Format() >= commit.ExactFormat // only ledger 0 changes variables
+	exact := group == s.Ledgers.LedgerLog && s.Format() >= commit.ExactFormat // only ledger 0 changes variables
 	bundle, leads := group.Bundle(len(all)), group.IsLeader()
 	taken, entries := make([]link.Proposed, 0, len(all)), make([]*consensus.Pending, 0, len(all))
 	for i, p := range all {
@@ -87,8 +92,9 @@ type proposals struct {
 	expiry *time.Timer
 }
 
-// answerProposals waits for outcomes. It does not wait for entries that are held back once the others are applied: what they
-// wait for may wait for the proposers of those.
+// answerProposals waits for outcomes. Once only entries that are held back are left, it answers with a ticket for them.
+// Waiting could deadlock: what they wait for may need the proposers of the other entries to go on. If too many tickets are
+// out, it does wait.
 func (s *Leaders) answerProposals(ctx context.Context, p *proposals) *link.LeaderReply {
 	over := p.bundle.Wait(ctx)
 	for !over && s.tickets.full() {

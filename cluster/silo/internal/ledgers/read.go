@@ -10,6 +10,10 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
+// Here the leader of a ledger answers link.OpRead, by which a silo without a replica reads in bulk. A request asks for one
+// of: the news of reminders, a wait for undecided blocks that change reminders, a page of a scan, a page of a list, or some
+// states. It may name a position, which this replica must have reached.
+
 const (
 	// readBytes is about the most that answers a link.OpRead, unless one state is larger.
 	readBytes = 256 << 10
@@ -80,6 +84,7 @@ func isOfField(record, field uint32) bool {
 	return record != wire.ReminderState && (field == 0 || record == field || isSegment && journal == field)
 }
 
+// scanPage returns the next states of one kind that are in some slots. page.Next is where the next page begins.
 func scanPage(l *commit.Ledger, q *link.Scan, room int) (page link.ReadReply, _ error) {
 	var slots view.SlotSet
 	copy(slots[:], q.Slots)

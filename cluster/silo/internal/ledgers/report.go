@@ -11,8 +11,11 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/view"
 )
 
+// This file describes this silo's replicas for reports. From the leaders' reports it also decides whether a store may be
+// removed.
+
 // Report describes the replicas of this silo.
-func (s *Shelf) Report() (all []link.ReportLedger) {
+func (s *Set) Report() (all []link.ReportLedger) {
 	for _, r := range s.Replicas() {
 		stats := r.Group.Stats()
 		one := link.ReportLedger{Number: r.Number, Leads: stats.Leadership.Self, Term: stats.Leadership.Term, Applied: stats.Applied}
@@ -32,7 +35,7 @@ const askTime = time.Second
 
 // Needs says why the ledgers cannot do without a store for good, nil if they can. A majority of the silos says nothing about
 // the majority of each ledger, and a store that was removed can never bring its replicas back.
-func (s *Shelf) Needs(ctx context.Context, store view.SiloID) error {
+func (s *Set) Needs(ctx context.Context, store view.SiloID) error {
 	if s.Layout.Count == 0 {
 		return nil
 	}
@@ -58,7 +61,7 @@ func (s *Shelf) Needs(ctx context.Context, store view.SiloID) error {
 }
 
 // askLeaders returns what the leaders of ledgers say of them, by number.
-func (s *Shelf) askLeaders(ctx context.Context) map[int]link.ReportLedger {
+func (s *Set) askLeaders(ctx context.Context) map[int]link.ReportLedger {
 	ctx, cancel := context.WithTimeout(ctx, askTime)
 	defer cancel()
 	living := s.Self.Views.Current().Living()

@@ -24,7 +24,7 @@ import (
 // it has compared that ledger's tallies with those of all others that have a leader. A ledger that gets its leader later is
 // compared by that leader.
 
-// comparison is how far a run has come with that.
+// comparison is how far an incarnation has come with that.
 type comparison struct {
 	// needed is false for a directory that is new, or from before the ledgers counted. Other silos have compared then.
 	needed bool
@@ -35,13 +35,13 @@ type comparison struct {
 // lastComparePause is the longest time between two comparisons, while a ledger does not answer.
 const lastComparePause = 10 * time.Second
 
-// Compare compares until all ledgers have answered at once, or the run ends.
+// Compare compares until all ledgers have answered at once, or the incarnation ends.
 func (s *Leaders) Compare() {
 	for pause := 50 * time.Millisecond; s.comparison.needed; pause = backoff.Next(pause, lastComparePause) {
-		if s.compareShared(s.Shelf.Life.Context()) || !backoff.Sleep(s.Shelf.Life.Context(), pause) {
+		if s.compareShared(s.Ledgers.Life.Context()) || !backoff.Sleep(s.Ledgers.Life.Context(), pause) {
 			return
 		}
-		s.Self.Views.Lull.Await(s.Shelf.Life.Done())
+		s.Self.Views.Lull.Await(s.Ledgers.Life.Done())
 	}
 }
 
@@ -66,8 +66,10 @@ func (s *Leaders) compareShared(ctx context.Context) (all bool) {
 	}
 }
 
+// compare asks all leaders for their tallies twice, and halts the silo if one ledger lacks its part of blocks that another
+// has. Otherwise it marks the ledgers that have answered as fit. It says whether all have.
 func (s *Leaders) compare() (all bool) {
-	numbers := make([]int, 1+s.Shelf.Layout.Count)
+	numbers := make([]int, 1+s.Ledgers.Layout.Count)
 	for i := range numbers {
 		numbers[i] = i
 	}
@@ -75,11 +77,11 @@ func (s *Leaders) compare() (all bool) {
 	second := s.tallies(slices.Collect(maps.Keys(first)))
 	if gap, found := commit.FindGap(first, second); found {
 		mixed := &consensus.MixedCopies{
-			Dir: s.Shelf.Dir.Path, Proof: fmt.Sprintf("ledger %d lacks its part of %d atomic blocks that ledger %d has", gap.Lacks, gap.Blocks, gap.Has),
+			Dir: s.Ledgers.Dir.Path, Proof: fmt.Sprintf("ledger %d lacks its part of %d atomic blocks that ledger %d has", gap.Lacks, gap.Blocks, gap.Has),
 			Advice: "Restore a backup. If there is none, see Config.AcceptMixedCopies",
 		}
 		if !s.AcceptMixedCopies {
-			s.Shelf.Life.Halt(mixed)
+			s.Ledgers.Life.Halt(mixed)
 			return false
 		}
 		s.Self.Log.Warn("Config.AcceptMixedCopies lets this silo serve although atomic blocks are split", "proof", mixed.Proof)
@@ -92,7 +94,7 @@ func (s *Leaders) compare() (all bool) {
 
 // tallies returns those of the ledgers whose leaders answer in time.
 func (s *Leaders) tallies(numbers []int) map[int]commit.Tallies {
-	ctx, cancel := context.WithTimeout(s.Shelf.Life.Context(), identity.AskTimeout)
+	ctx, cancel := context.WithTimeout(s.Ledgers.Life.Context(), identity.AskTimeout)
 	defer cancel()
 	var mu sync.Mutex
 	all := map[int]commit.Tallies{}

@@ -14,8 +14,9 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/view"
 )
 
-// A silo must keep the log of a replica that has moved away, and only newer entries can replace that. So for an erasure it visits
-// the ledger: it is a replica without a vote, for as long as it goes on asking for that.
+// A silo keeps the files of a replica that has moved away, and only newer entries can replace its log. An erasure must
+// replace those files too. So for an erasure the silo visits the ledger: it asks the leader to add it as a replica without a
+// vote, and stays one for as long as it repeats that request. Package operations calls Visit, and the leader calls nextWith.
 
 // visitTime is how long one such request counts.
 const visitTime = 3 * time.Second
@@ -42,8 +43,9 @@ func (v *visitors) now() []view.SiloID {
 	return slices.Sorted(maps.Keys(v.asked))
 }
 
-// Visit returns a replica of each ledger of which this silo has files. They stay until ctx ends, which it must before the run does.
-func (s *Shelf) Visit(ctx context.Context) ([]*Replica, error) {
+// Visit returns a replica of each ledger of which this silo has files. They stay until ctx ends, which it must before the
+// incarnation does.
+func (s *Set) Visit(ctx context.Context) ([]*Replica, error) {
 	var kept []int
 	for number := 1; number <= s.Layout.Count && s.Dir.Path != ""; number++ {
 		if s.Self.Store.Keeps(PartOf(number)) {
@@ -73,8 +75,8 @@ func (s *Shelf) Visit(ctx context.Context) ([]*Replica, error) {
 	}
 }
 
-// Arrivals grows whenever this run opens a replica, or one gets a snapshot.
-func (s *Shelf) Arrivals() (n uint64) {
+// Arrivals grows whenever this incarnation opens a replica, or one gets a snapshot.
+func (s *Set) Arrivals() (n uint64) {
 	for _, r := range s.All() {
 		n += r.Group.Restores()
 	}

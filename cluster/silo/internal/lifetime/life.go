@@ -1,4 +1,3 @@
-// Package lifetime ends the goroutines of a run, and closes what the run has opened in reverse order.
 package lifetime
 
 import (
@@ -12,7 +11,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/internal/idle"
 )
 
-// Life lasts from the start of a run until it is closed.
+// Life lasts from the start of an incarnation until it is closed.
 type Life struct {
 	ctx       context.Context
 	end       context.CancelFunc
@@ -26,13 +25,13 @@ type Life struct {
 	halting sync.Once
 }
 
-// New begins a life. Abort ends the start of the run, and failed ends the silo. The idle period may be nil.
+// New begins a life. abort ends the start of the incarnation, and failed ends the silo. idleClock may be nil.
 func New(idleClock *idle.Clock, abort context.CancelCauseFunc, failed func(error)) *Life {
 	ctx, end := context.WithCancel(context.Background())
 	return &Life{ctx: ctx, end: end, idleClock: idleClock, abort: abort, failed: failed}
 }
 
-// Context ends with the run.
+// Context ends with the incarnation.
 func (s *Life) Context() context.Context { return s.ctx }
 
 // Done is that of Context.
@@ -77,10 +76,10 @@ func (s *Life) Halt(err error) {
 // Refuse ends the start as Halt does, and does nothing once that has succeeded.
 func (s *Life) Refuse(err error) { s.abort(halted{err}) }
 
-// Fail ends the silo because it cannot go on without lying.
+// Fail ends the silo, because it could not keep its promises if it went on.
 func (s *Life) Fail(err error) { s.failed(err) }
 
-// Repeat calls f now, and then periodically until the run ends.
+// Repeat calls f now, and then periodically until the incarnation ends.
 func (s *Life) Repeat(every time.Duration, f func()) {
 	tick := time.NewTicker(every)
 	defer tick.Stop()
@@ -95,7 +94,7 @@ func (s *Life) Repeat(every time.Duration, f func()) {
 	}
 }
 
-// Opened notes what has to be closed. Only the start may call it.
+// Opened registers a function for Close. Only the goroutine of the start may call it.
 func (s *Life) Opened(close func(context.Context) error) {
 	s.closers = append(s.closers, close)
 }
@@ -121,8 +120,8 @@ const (
 )
 
 // closePart closes one part, and says how much of its grace it has used after the deadline. A silo that has left may have
-// spent all its time on handing over. Its parts still close in order then: without any time they would report work that they
-// do not have.
+// spent all its time on handing over. Each part then gets some grace beyond the deadline. With an expired context, even an
+// idle part would report that its work was cut off.
 func (s *Life) closePart(ctx context.Context, part func(context.Context) error, grace time.Duration, left bool) (time.Duration, error) {
 	deadline, ok := ctx.Deadline()
 	if !ok || time.Until(deadline) > grace || errors.Is(ctx.Err(), context.Canceled) || !left {

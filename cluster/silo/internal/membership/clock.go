@@ -8,13 +8,13 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/internal/idle"
 )
 
-// clock is the clock that leases are measured on: it counts the time in which the machine was suspended, and
-// costs what time.Now does.
+// clock is the clock that leases are measured on. It counts the time in which the machine was suspended, and costs no more
+// than time.Now.
 //
-// The clock that counts suspension costs a system call, and time.Now reads one that does not, together with
-// that of the wall, which does. So the two are compared: where the wall has moved against the process's time by
-// more than jump since last, the machine may have been suspended (or somebody has set the clock), and it is
-// looked up how much.
+// The boot clock counts suspension, but costs a system call. time.Now reads the monotonic clock, which does not count it,
+// together with the wall clock, which does. So read compares these two. If the wall clock has moved against the monotonic
+// one by more than jump, the machine may have been suspended, or somebody has set the clock. Only then does it ask the boot
+// clock.
 type clock struct {
 	start time.Time
 	now   func() time.Time
@@ -22,7 +22,7 @@ type clock struct {
 	last  atomic.Pointer[reading]
 }
 
-// reading is a moment by which others are told apart.
+// reading has the offsets of the other two clocks from the monotonic one, at the last look.
 type reading struct {
 	wall time.Duration // wall minus process's time
 	boot time.Duration // what is to be added to the process's time
@@ -47,8 +47,9 @@ func newClock(now func() time.Time, boot func() (time.Duration, bool)) *clock {
 	return c
 }
 
-// look takes a new reading. Both clocks have to be read in one moment: what passes between the two would count
-// twice until the next look, and make the clock go back then, so that a lease of before ran for longer.
+// look takes a new reading. The monotonic clock and the boot clock must be read at one moment. Time that passes between the
+// two would count twice until the next look. The clock would go back then, and an earlier lease would last longer. So look
+// tries until both reads are within together.
 func (c *clock) look() *reading {
 	var r *reading
 	for least, tries := time.Duration(math.MaxInt64), 0; least > together && tries < lookTries; tries++ {
@@ -65,7 +66,7 @@ func (c *clock) look() *reading {
 			r.boot = boot - passed
 		}
 	}
-	// Who looks at the same time finds the same, up to together.
+	// Concurrent looks differ by together at most, so it does not matter which is stored last.
 	c.last.Store(r)
 	return r
 }

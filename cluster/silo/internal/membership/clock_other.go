@@ -4,5 +4,6 @@ package membership
 
 import "time"
 
-// bootTime: there is no such clock here; a machine that is suspended keeps its leases for as long as it is.
+// bootTime reports that this system has no clock that counts suspension. So the leases of a suspended machine do not run
+// down.
 func bootTime() (time.Duration, bool) { return 0, false }

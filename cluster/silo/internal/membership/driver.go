@@ -15,11 +15,15 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/view"
 )
 
+// Package silo calls Driver.Run once for each incarnation. It has three goroutines. One ticks the machines, and carries out
+// their effects outside of Membership.mu. One follows the leadership of the membership log (leading). One changes who votes
+// (govern.go).
+
 // DriverConfig is what [Driver] depends on.
 type DriverConfig struct {
-	Membership *Membership
-	Council    *consensus.Group // the log of the membership
-	Group      *consensus.Group // the log of ledger 0
+	Membership    *Membership
+	MembershipLog *consensus.Group // the log of the membership
+	LedgerLog     *consensus.Group // the log of ledger 0
 	// Seal stops the work in rows, and calls drained for those in which it has ended.
 	Seal func(rows []view.Row, drained func([]view.Row))
 	// Departed returns the stores that the ledger still keeps changes for, and may let go.
@@ -33,14 +37,14 @@ type DriverConfig struct {
 // Driver gives the machines their ticks, and carries out their effects.
 type Driver struct {
 	DriverConfig
-	rejected view.Run                  // the last, of the goroutine that carries effects out
-	died     map[view.SiloID]time.Time // of govern's goroutine: see noteDeaths
-	heirs    map[*consensus.Group]heir // likewise: see handLead
+	rejected   view.Run                       // the last that was logged as not let in; only Run's goroutine uses it
+	died       map[view.SiloID]time.Time      // of govern's goroutine: see noteDeaths
+	successors map[*consensus.Group]successor // likewise: see handLead
 }
 
-// NewDriver returns the Driver of a run. It starts nothing.
+// NewDriver returns the Driver of an incarnation. It starts nothing.
 func NewDriver(c DriverConfig) *Driver {
-	return &Driver{DriverConfig: c, heirs: map[*consensus.Group]heir{}}
+	return &Driver{DriverConfig: c, successors: map[*consensus.Group]successor{}}
 }
 
 // Run drives the machines until ctx ends.
@@ -83,7 +87,7 @@ func (d *Driver) carryOut(e view.Effect) {
 		_ = m.node.Notify(e.Addr, link.ServiceProbe, e.Probe.Append(b)) // a probe may be lost
 	case view.Propose:
 		// What becomes of it is seen in what is applied.
-		_, _ = d.Council.Submit(view.EncodeCommands(e.Commands...))
+		_, _ = d.MembershipLog.Submit(view.EncodeCommands(e.Commands...))
 	case view.Seal:
 		d.Seal(e.Rows, func(rows []view.Row) { m.step(view.Drained{Rows: rows}) })
 	case view.Reject:
@@ -102,11 +106,11 @@ func (d *Driver) carryOut(e view.Effect) {
 	}
 }
 
-// toLeader sends what is for the leader of the log, or steps with it where this silo leads. What is lost is
-// sent again by who wants it.
+// toLeader sends a payload to the leader of the membership log. If this silo leads, it steps the machines with in instead. A
+// message may be lost: the machine that wants it sends it again.
 func (d *Driver) toLeader(s actor.Service, payload []byte, in view.Input) {
 	m := d.Membership
-	leader, ok := d.Council.Leader()
+	leader, ok := d.MembershipLog.Leader()
 	if !ok {
 		return
 	}
@@ -125,7 +129,7 @@ func (d *Driver) toLeader(s actor.Service, payload []byte, in view.Input) {
 func (d *Driver) leading(ctx context.Context) {
 	m := d.Membership
 	for {
-		state, changed := d.Council.Leadership()
+		state, changed := d.MembershipLog.Leadership()
 		m.mu.Lock()
 		switch {
 		case !state.Self:

@@ -9,8 +9,11 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/view"
 )
 
-// format is the newest form that this silo may write now; see [view.Table.FormatOf]. It is read for each call, and counted
-// when the views change, and now and then for the copies of the ledger.
+// The cluster may write a format only when all silos that would read it have a build that knows it. That includes each store
+// with a copy of ledger 0, also one that is down. This file caches the result, because each call reads it.
+
+// format is the newest format that this silo may write now; see [view.Table.FormatOf]. CountFormat computes it at each new
+// view, and periodically because the members of ledger 0 may change.
 type format struct {
 	mu     sync.Mutex
 	copies atomic.Pointer[map[view.SiloID]bool] // of the ledger

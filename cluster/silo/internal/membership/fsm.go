@@ -14,7 +14,7 @@ import (
 // FSM is what the membership log applies its entries to.
 func (m *Membership) FSM() consensus.FSM { return viewFSM{m} }
 
-// viewFSM is what the group of views replicates: who is a member, who holds what, and who has a lease.
+// viewFSM is the state machine of the membership log: who is a member, who holds what, and who has a lease.
 type viewFSM struct{ membership *Membership }
 
 // Apply implements consensus.FSM.
@@ -47,7 +47,8 @@ func (f viewFSM) Restore(r io.Reader) error {
 	return nil
 }
 
-// WithHash is a snapshot of the views as it is kept: a part of one may look like another.
+// WithHash appends a hash to a snapshot of the membership, as it is stored. Without that, a truncated snapshot might look
+// like a whole one.
 func WithHash(b []byte) []byte { return binary.BigEndian.AppendUint64(b, xxh3.Hash(b)) }
 
 // maxViews bounds a snapshot of the views.

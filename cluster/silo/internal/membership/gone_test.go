@@ -61,15 +61,15 @@ func TestTheLedgerWaitsForTheViews(t *testing.T) {
 	renew(9 * time.Second)
 	require.True(t, m.Standing().Leased(now))
 
-	require.False(t, m.goneFromData(stores("a", "b"), lacks)["b"], "it has seen b in the ledger only now")
+	require.False(t, m.goneFromLedger(stores("a", "b"), lacks)["b"], "it has seen b in the ledger only now")
 	now += time.Second / 2
-	require.False(t, m.goneFromData(stores("a", "b"), lacks)["b"], "these views may be older than b")
+	require.False(t, m.goneFromLedger(stores("a", "b"), lacks)["b"], "these views may be older than b")
 	renew(now)
-	require.False(t, m.goneFromData(stores("a", "b"), func() consensus.Members { return stores("a", "b") })["b"])
-	require.False(t, m.goneFromData(stores("a", "b"), lacks)["b"], "it was a member in between")
+	require.False(t, m.goneFromLedger(stores("a", "b"), func() consensus.Members { return stores("a", "b") })["b"])
+	require.False(t, m.goneFromLedger(stores("a", "b"), lacks)["b"], "it was a member in between")
 	now += time.Second / 2
 	renew(now)
-	gone := m.goneFromData(stores("a", "b"), lacks)
+	gone := m.goneFromLedger(stores("a", "b"), lacks)
 	require.True(t, gone["b"])
 	require.False(t, gone["a"])
 }

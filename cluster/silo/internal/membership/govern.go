@@ -12,10 +12,12 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// Here the leader of each group governs who votes in it, by what the view says of who is there.
+// Here the leader of the membership log, and that of ledger 0, each change the members of their Raft group to fit the view.
+// govern runs on every silo, and acts only where the silo leads. A view.Electorate decides each change, one at a time. A
+// store that is gone leaves the membership log first, and ledger 0 follows.
 
-// gone says of each store whether it has not been heard of for so long, or was expelled, that it will not come
-// back. One that was let in a moment ago has not had the time to be heard of.
+// gone says of each store whether it will not come back: it was expelled, or has been silent for Config.Forget. The silence
+// counts from when this leader first saw the store, so a new store has time to be heard.
 func (m *Membership) gone(members consensus.Members) map[view.SiloID]bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -52,23 +54,23 @@ func (d *Driver) govern(ctx context.Context) {
 		case <-tick.C:
 			backoff.Align(tick, GovernEvery)
 		}
-		m.CountFormat(d.Group)
+		m.CountFormat(d.LedgerLog)
 		d.MarkFormat()
 		d.noteDeaths()
-		if d.Council.IsLeader() {
-			members, _ := d.Council.Members()
+		if d.MembershipLog.IsLeader() {
+			members, _ := d.MembershipLog.Members()
 			m.report(members)
-			d.governOnce(ctx, d.Council, members, d.spare(ctx, m.gone(members)))
+			d.governOnce(ctx, d.MembershipLog, members, d.keepNeeded(ctx, m.gone(members)))
 		}
-		if d.Group.IsLeader() {
-			if views, _ := d.Council.Members(); views.Self == consensus.Removed {
-				_ = d.Group.StepDown() // again until it is so: who leads decides that this store goes from the ledger too
+		if d.LedgerLog.IsLeader() {
+			if views, _ := d.MembershipLog.Members(); views.Self == consensus.Removed {
+				_ = d.LedgerLog.StepDown() // repeated until it works: the next leader removes this store from the ledger too
 				continue
 			}
-			members, _ := d.Group.Members()
-			d.bidFarewell(members)
-			d.governOnce(ctx, d.Group, members, m.goneFromData(members, func() consensus.Members {
-				views, _ := d.Council.Members()
+			members, _ := d.LedgerLog.Members()
+			d.recordDepartures(members)
+			d.governOnce(ctx, d.LedgerLog, members, m.goneFromLedger(members, func() consensus.Members {
+				views, _ := d.MembershipLog.Members()
 				return views
 			}))
 		}
@@ -78,14 +80,14 @@ func (d *Driver) govern(ctx context.Context) {
 // GovernEvery is how often the leader looks at who votes.
 const GovernEvery = 250 * time.Millisecond
 
-// goneFromData says of each store of the ledger whether it has no part in the views any more: the ledger follows.
+// goneFromLedger says of each store of ledger 0 whether the membership log has removed it. views returns that log's members.
 //
-// A store is let into the views first. Where this silo's copy of them lags, it does not know one yet that the
-// ledger has, and would remove it for good. So a store is gone only if the views lack it when they hold a renewal
-// that this silo asked for after it had seen the store in the ledger.
-func (m *Membership) goneFromData(data consensus.Members, views func() consensus.Members) map[view.SiloID]bool {
+// A store is let into the membership log first. But this silo's replica of that log may lag, and lack a store that the
+// ledger already has. Removing that store would be for good. So a store is gone only if the membership log still lacks it
+// after this silo has got a renewal of its lease, which it asked for after it had seen the store in the ledger.
+func (m *Membership) goneFromLedger(data consensus.Members, views func() consensus.Members) map[view.SiloID]bool {
 	now, standing := m.now(), m.Standing()
-	members := views() // not before the standing: what that has applied is in them
+	members := views() // after the standing, so that they are at least as new
 	absent, gone := map[string]time.Duration{}, map[view.SiloID]bool{}
 	for _, s := range data.List {
 		if _, member := members.Find(s.ID); member || members.Version == 0 {
@@ -102,7 +104,7 @@ func (m *Membership) goneFromData(data consensus.Members, views func() consensus
 	return gone
 }
 
-// report has the view say who votes in its log.
+// report proposes that the view mark as voters exactly those members that vote in the membership log.
 func (m *Membership) report(members consensus.Members) {
 	table := m.views.Current()
 	var reports []view.Command
@@ -118,15 +120,16 @@ func (m *Membership) report(members consensus.Members) {
 	if len(reports) > 0 {
 		m.mu.Lock()
 		defer m.mu.Unlock()
-		m.hand([]view.Effect{view.Propose{Commands: reports}})
+		m.queueEffects([]view.Effect{view.Propose{Commands: reports}})
 	}
 }
 
-// bidFarewell has the ledger wait no more for those that have no part in it. Departed names none before this run has begun an era.
-func (d *Driver) bidFarewell(members consensus.Members) {
+// recordDepartures tells ledger 0 to keep no more changes for stores that have left it. Departed names none before this
+// incarnation has begun an era.
+func (d *Driver) recordDepartures(members consensus.Members) {
 	for _, id := range d.Departed() {
 		if _, member := members.Find(id); !member {
-			_, _ = d.Group.Submit(commit.EncodeEntry(commit.Left{Silo: id})) // again until it shows
+			_, _ = d.LedgerLog.Submit(commit.EncodeEntry(commit.Left{Silo: id})) // again until it shows
 		}
 	}
 }
@@ -147,7 +150,7 @@ func (d *Driver) governOnce(ctx context.Context, group *consensus.Group, members
 			return at
 		},
 	}
-	if group == d.Group {
+	if group == d.LedgerLog {
 		e.Wanted = e.Table.WantedLeader()
 	}
 	for _, s := range members.List {
@@ -185,9 +188,10 @@ func (m *Membership) Change(ctx context.Context, group *consensus.Group, c view.
 	return err == nil
 }
 
-// spare keeps stores from being forgotten that a ledger may need. Their time begins anew: silos that failed together come back
-// together, and the first that brings the ledger back must not make the others superfluous while they start.
-func (d *Driver) spare(ctx context.Context, gone map[view.SiloID]bool) map[view.SiloID]bool {
+// keepNeeded takes the stores out of gone that one of several ledgers may need, and lets their time of silence begin anew.
+// Silos that failed together come back together. The first that brings the ledger back must not cause the removal of the
+// others while they start.
+func (d *Driver) keepNeeded(ctx context.Context, gone map[view.SiloID]bool) map[view.SiloID]bool {
 	m := d.Membership
 	for id, is := range gone {
 		if known, ok := m.views.Current().Member(id); is && !(ok && known.Alive()) && !m.isExpelled(id) {

@@ -14,13 +14,16 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/view"
 )
 
+// Package silo calls Leave when the silo stops or is drained. The machines do the work: they hand each slot over, and then
+// leave the view. Leave only waits for that, and recognises the cases in which it cannot happen.
+
 // Leave gives everything away, and returns when the silo has left the view, when there is nobody who could
 // take anything, when the silo is cut off, or with ctx.
 func (m *Membership) Leave(ctx context.Context) {
 	m.step(view.Stop{})
 	tick := time.NewTicker(m.tickEvery())
 	defer tick.Stop()
-	var together time.Time // since when nobody is there who does not leave too
+	var together time.Time // since when no other silo has been active
 	for cutOff := 0; ; {
 		switch {
 		case m.SomebodyElse():
@@ -53,8 +56,8 @@ func (m *Membership) Leave(ctx context.Context) {
 // togetherTime is how long a silo stays, at most, until the others that leave know that nobody is left.
 const togetherTime = 2 * time.Second
 
-// allKnow says whether the others that are there, all of which leave, know that this silo leaves too. One that goes
-// before that takes its vote along, and they wait for it until their leases have run out.
+// allKnow is for the case that all living silos leave. It says whether the others know that this one leaves too. If it went
+// before that, it would take its vote along, and they would wait for it until their leases have run out.
 func (m *Membership) allKnow(ctx context.Context) bool {
 	t := m.views.Current()
 	others := slices.DeleteFunc(t.Living(), func(o view.Member) bool { return o.ID == m.self.ID })
@@ -86,7 +89,7 @@ func (m *Membership) allKnow(ctx context.Context) bool {
 // HasLeft says that the silo has left the view as it wanted to.
 func (m *Membership) HasLeft() bool { return lifetime.IsClosed(m.left) }
 
-// WasRemoved says that the others have removed this run.
+// WasRemoved says that the others have removed this incarnation.
 func (m *Membership) WasRemoved() bool { return lifetime.IsClosed(m.removed) }
 
 // SomebodyElse says whether another silo is active.

@@ -1,5 +1,3 @@
-// Package membership keeps a run a member of its cluster. Membership holds the machines of package view, which the
-// membership log feeds. A Driver carries out what they ask for, and governs who votes. News follows the views.
 package membership
 
 import (
@@ -19,7 +17,7 @@ import (
 
 // Config is what [Membership] depends on.
 type Config struct {
-	Member     view.Member // this run, as it asks to be let in
+	Member     view.Member // this incarnation, as it asks to be let in
 	Times      view.Times
 	UsualLease time.Duration // see view.KeeperConfig
 	Detector   view.DetectorConfig
@@ -31,7 +29,7 @@ type Config struct {
 	Log        *slog.Logger
 }
 
-// Membership holds the machines of package view for one run of a silo: the registry, which the log feeds,
+// Membership holds the machines of package view for one incarnation of a silo: the registry, which the log feeds,
 // the keeper and the detector of every silo, and the lead of the one that leads. Its methods may be called
 // from any goroutine; the machines are stepped under mu, and what they ask for is done by the Driver,
 // outside of it.
@@ -56,14 +54,14 @@ type Membership struct {
 	term     uint64               // of lead
 	leads    time.Time            // since when
 	added    map[string]time.Time // when this leader saw each store in the log first
-	expelled map[view.SiloID]bool // by somebody in charge, as far as this leader was told
-	effects  []view.Effect
-	pending  []view.Effect
-	wake     chan struct{} // one: there is something pending
+	expelled map[view.SiloID]bool // by an administrator, as far as this leader was told
+	effects  []view.Effect        // memory for the next step
+	pending  []view.Effect        // for the Driver to carry out
+	wake     chan struct{}        // one: there is something pending
 
 	format format
 
-	absent map[string]time.Duration // of govern's goroutine: see goneFromData
+	absent map[string]time.Duration // of govern's goroutine: see goneFromLedger
 
 	serving chan struct{} // closed when the silo is active
 	left    chan struct{} // closed when the silo has left as it wanted to
@@ -97,7 +95,7 @@ func (m *Membership) Now() time.Duration { return m.now() }
 // Clock returns what Now calls, for those who read it at each call of a grain.
 func (m *Membership) Clock() func() time.Duration { return m.now }
 
-// Join asks the others to let this run in.
+// Join asks the others to let this incarnation in.
 func (m *Membership) Join() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -108,11 +106,11 @@ func (m *Membership) Join() {
 // Serving is closed when the silo is active.
 func (m *Membership) Serving() <-chan struct{} { return m.serving }
 
-// Removed is closed when the others have removed this run.
+// Removed is closed when the others have removed this incarnation.
 func (m *Membership) Removed() <-chan struct{} { return m.removed }
 
-// IsServing says that the others have let this run in: they would have refused an old copy, whose numbers for
-// changes of variables have been given out before.
+// IsServing says that the others have let this incarnation in. So its directory is no old copy, which they would have
+// refused. Such a copy would give its changes of variables numbers that have been used before.
 func (m *Membership) IsServing() bool { return lifetime.IsClosed(m.serving) }
 
 // Standing is what the silo may serve.
@@ -132,7 +130,7 @@ func (m *Membership) apply(entry []byte) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	// Hosts look at the standing when they are told of a view: it is there before.
+	// The standing was stored first, because hosts read it when they are told of a view.
 	m.views.Set(a.Table)
 	return a.Result(), nil
 }
@@ -166,7 +164,7 @@ func (m *Membership) stepAll(in view.Input) {
 	if m.lead != nil {
 		out = m.lead.Step(now, in, out)
 	}
-	m.hand(out)
+	m.queueEffects(out)
 }
 
 // step steps all machines with an input; those that do not take it ignore it.
@@ -176,8 +174,8 @@ func (m *Membership) step(in view.Input) {
 	m.stepAll(in)
 }
 
-// hand passes effects to the goroutine that carries them out; mu is held.
-func (m *Membership) hand(out []view.Effect) {
+// queueEffects passes effects to the goroutine that carries them out; mu is held.
+func (m *Membership) queueEffects(out []view.Effect) {
 	if len(out) == 0 {
 		return
 	}
@@ -222,7 +220,8 @@ func (m *Membership) Asked(from actor.Peer, payload []byte) {
 	m.step(view.Asked{Command: commands[0]})
 }
 
-// author is the run that a command is of, and where it is.
+// author returns the incarnation that a command speaks for, and its address. ok is false for a command that silos do not
+// send.
 func (m *Membership) author(c view.Command) (run view.Run, addr string, ok bool) {
 	switch c := c.(type) {
 	case view.Join:
@@ -265,7 +264,7 @@ func (m *Membership) Probed(from actor.Peer, payload []byte) {
 	}
 	p, err := view.DecodeProbe(payload[n:])
 	if err != nil || !m.is(from, p.From) {
-		return // of a run that is new, or over: it comes again
+		return // its sender is new or has ended; a new one probes again
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -275,7 +274,7 @@ func (m *Membership) Probed(from actor.Peer, payload []byte) {
 	m.stepAll(view.Probed{Probe: p})
 }
 
-// is says whether a message came from that run.
+// is says whether a message came from that incarnation.
 func (m *Membership) is(from actor.Peer, run view.Run) bool {
 	member, ok := m.views.Current().Has(run)
 	return ok && from.Silo && member.Addr == from.Addr && run.Incarnation == from.Incarnation && (from.Store == "" || from.Store == string(run.ID))
@@ -292,7 +291,7 @@ func (m *Membership) LedAt(then time.Time) bool {
 	return m.lead != nil && m.leads.Before(then)
 }
 
-// Expel has the leader remove a store for good: its run, if one lives, when its lease has run out, then its
+// Expel has the leader remove a store for good: its incarnation, if one lives, when its lease has run out, then its
 // replica of the log. It says whether this silo leads.
 func (m *Membership) Expel(id view.SiloID) bool {
 	m.mu.Lock()
@@ -313,7 +312,7 @@ func (m *Membership) isExpelled(id view.SiloID) bool {
 	return m.expelled[id]
 }
 
-// Suspects are those of whom this silo, if it leads the log, hears too little.
+// Suspects returns the members that may be dead, if this silo leads the membership log.
 func (m *Membership) Suspects() []view.Suspect {
 	m.mu.Lock()
 	defer m.mu.Unlock()

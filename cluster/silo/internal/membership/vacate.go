@@ -10,7 +10,11 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/view"
 )
 
-// VacateForMembers frees one address of a log that a living member has got, and says whether it has done so.
+// A silo may get the address of one that is dead or has moved. A Raft group cannot have two members at one address, so its
+// leader first gives the old member another spelling of it. Admission and the loops that govern the logs call this.
+
+// VacateForMembers looks for a living member whose address another store has in a log. It frees one such address, and says
+// whether it has done so.
 func (m *Membership) VacateForMembers(ctx context.Context, group *consensus.Group, members consensus.Members) bool {
 	holders := make(map[string]string, len(members.List))
 	for _, s := range members.List {
@@ -25,9 +29,9 @@ func (m *Membership) VacateForMembers(ctx context.Context, group *consensus.Grou
 	return false
 }
 
-// Vacate frees a store's address in a log, if another one has it there that is dead or has moved. It says whether it has
-// done so. Raft requires that addresses differ, so the other one's port gets a leading zero. It keeps its vote, and is
-// found when it comes back: connections name the store that they are for.
+// Vacate frees the address of to in a log, if another store has it there that is dead or has moved. It says whether it has
+// done so. The other store's port gets a leading zero. That store keeps its vote, and is found when it comes back, because
+// connections name the store that they are for.
 func (m *Membership) Vacate(ctx context.Context, group *consensus.Group, to consensus.Server) bool {
 	members, _ := group.Members()
 	holder := func(addr string) int {

@@ -8,6 +8,9 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/view"
 )
 
+// This file has two timers of the goroutine that governs the logs. One lets a lost zone come back before its voters are
+// replaced. The other keeps the lead from being handed over too eagerly.
+
 // HandOverAgain is how long a leader waits after it has failed to hand the lead over. Blocks wait while it tries.
 const HandOverAgain = 5 * time.Second
 
@@ -31,16 +34,17 @@ func (d *Driver) noteDeaths() {
 	d.died = died
 }
 
-// awaited is view.Electorate.Awaited. The logs that all silos have take the first turn.
+// awaited is view.Electorate.Awaited: whether a dead store is still waited for. The logs that all silos have take the first
+// turn.
 func (d *Driver) awaited(id view.SiloID) bool {
 	since, seen := d.died[id]
 	return !seen || time.Since(since) < ZoneTime(0)
 }
 
-// heir is the voter that a leader wants to hand over to.
-type heir struct {
+// successor is the voter that a leader wants to hand over to.
+type successor struct {
 	id          view.SiloID
-	since, seen time.Time
+	since, seen time.Time // since when it has been the choice, and when it last was
 	tried       time.Time // when this silo last handed the lead to anybody
 }
 
@@ -48,9 +52,9 @@ type heir struct {
 // fit for a while: a silo that has just given the lead away, to stop, does not get it back. A silo that stops has no grains.
 func (d *Driver) handLead(group *consensus.Group, members consensus.Members, e view.Electorate) {
 	id, ok := e.Successor()
-	h, now := d.heirs[group], time.Now()
+	h, now := d.successors[group], time.Now()
 	if !ok {
-		d.heirs[group] = heir{tried: h.tried}
+		d.successors[group] = successor{tried: h.tried}
 		return
 	}
 	if h.id != id || now.Sub(h.seen) > HandOverAgain/2 {
@@ -58,10 +62,10 @@ func (d *Driver) handLead(group *consensus.Group, members consensus.Members, e v
 	}
 	fit := id == e.Wanted || now.Sub(h.since) >= HandOverAgain
 	if h.seen = now; !fit || now.Sub(h.tried) < HandOverAgain {
-		d.heirs[group] = h
+		d.successors[group] = h
 		return
 	}
-	d.heirs[group] = heir{tried: now}
+	d.successors[group] = successor{tried: now}
 	to, _ := members.Find(string(id))
 	if err := group.HandTo(to.Server); err != nil {
 		d.Membership.log.Info("the lead could not be handed over", "group", group.ClusterID(), "to", to.ID, "error", err)

@@ -26,22 +26,25 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
+// This file drains and removes silos. Orders.Serve calls it when it has checked the sender. Each order is refused if it
+// would lose data or a majority. A reply with link.AdminLater tells siloctl to ask again.
+
 // Config is what [Admin] depends on.
 type Config struct {
-	Self       *identity.Self
-	Membership *membership.Membership
-	Shelf      *ledgers.Shelf
-	Operators  access.Operators
-	Feeds      *feeds.Feeds
-	Letters    *deadletter.Store
-	Backfill   *backfill.Service
-	Hosts      *hosts.Hosts
-	Events     wire.EventLog // of streams; nil if there are none
-	Rights     *rights.Rights
-	Files      *files.Files
-	HasStreams bool            // Config.Streams is set
-	Drain      func()          // has the silo leave
-	SetAside   func() []string // lists the directories that Config.Rejoin has left
+	Self           *identity.Self
+	Membership     *membership.Membership
+	Ledgers        *ledgers.Set
+	Administrators access.Administrators
+	Feeds          *feeds.Feeds
+	Letters        *deadletter.Store
+	Backfill       *backfill.Service
+	Hosts          *hosts.Hosts
+	Events         wire.EventLog // of streams; nil if there are none
+	Rights         *rights.Rights
+	Files          *files.Files
+	HasStreams     bool            // Config.Streams is set
+	Drain          func()          // has the silo leave
+	SetAside       func() []string // lists the directories that Config.Rejoin has left
 
 	// As in silo.Config.
 	Lease time.Duration
@@ -54,13 +57,13 @@ type Admin struct {
 	swept   commit.Vector // the erasures of other regions for which FollowErasures has dropped the kept replies
 }
 
-// New returns the Admin of a run. It starts nothing.
+// New returns the Admin of an incarnation. It starts nothing.
 func New(c Config) *Admin {
 	return &Admin{Config: c, purging: make(chan struct{}, 1)}
 }
 
-// sendAway has this silo leave.
-func (s *Admin) sendAway(from actor.Peer, r *link.AdminRequest) *link.AdminReply {
+// drain has this silo leave.
+func (s *Admin) drain(from actor.Peer, r *link.AdminRequest) *link.AdminReply {
 	table := s.Self.Views.Current()
 	own, ok := table.Has(view.Run{ID: s.Self.ID, Incarnation: s.Self.Incarnation})
 	switch {
@@ -75,7 +78,7 @@ func (s *Admin) sendAway(from actor.Peer, r *link.AdminRequest) *link.AdminReply
 	if no := s.keepsEvents(s.Self.ID); no != nil {
 		return no
 	}
-	s.Self.Log.Info("an operator has this silo leave", "from", from.Addr, "principal", from.Principal)
+	s.Self.Log.Info("an administrator has this silo leave", "from", from.Addr, "principal", from.Principal)
 	s.Drain()
 	return &link.AdminReply{Status: link.AdminOK}
 }
@@ -90,14 +93,14 @@ func hostedAlone(table *view.Table, own view.Member) (alone []string) {
 	return alone
 }
 
-// removeStore takes a store out of the cluster for good, on the leader of the log; others pass that on. What
-// it decides is that the store is expelled: the leader then removes it step by step, and who asks sees that in
-// reports. A leader that is replaced forgets, so it is asked again.
+// removeStore takes a store out of the cluster for good. Only the leader of the membership log does that, and other silos
+// pass the order on. The leader only marks the store as expelled, and then removes it step by step, which the asker sees in
+// reports. A new leader does not know the mark, so it is asked again.
 func (s *Admin) removeStore(ctx context.Context, from actor.Peer, r *link.AdminRequest) *link.AdminReply {
-	if !s.Shelf.Council.IsLeader() {
+	if !s.Ledgers.MembershipLog.IsLeader() {
 		return s.passOn(ctx, r)
 	}
-	members, _ := s.Shelf.Council.Members()
+	members, _ := s.Ledgers.MembershipLog.Members()
 	known, inView := s.Self.Views.Current().Member(r.Silo)
 	store, inLog := members.Find(string(r.Silo))
 	switch {
@@ -111,7 +114,7 @@ func (s *Admin) removeStore(ctx context.Context, from actor.Peer, r *link.AdminR
 			return no
 		}
 	}
-	data, _ := s.Shelf.Group.Members()
+	data, _ := s.Ledgers.LedgerLog.Members()
 	inLedger, _ := data.Find(string(r.Silo))
 	if store.Voter || inLedger.Voter {
 		since := time.Now().Add(-s.Lease / 2)
@@ -119,11 +122,11 @@ func (s *Admin) removeStore(ctx context.Context, from actor.Peer, r *link.AdminR
 			return s.tooFew(missing, s.Membership.LedAt(since))
 		}
 	}
-	if err := s.Shelf.Needs(ctx, r.Silo); err != nil { // it may be an election, so the operator asks again for a while
+	if err := s.Ledgers.Needs(ctx, r.Silo); err != nil { // it may be an election, so the administrator asks again for a while
 		return access.Refused(link.AdminLater, "%v. Start the silos that are down, and wait until siloctl status shows the ledger healthy", err)
 	}
 	if r.Silo == s.Self.ID {
-		if err := s.Shelf.Council.StepDown(); err != nil {
+		if err := s.Ledgers.MembershipLog.StepDown(); err != nil {
 			return access.Refused(link.AdminLater, "silo %s leads the membership log, and cannot hand that over: %v", s.Self.Addr, err)
 		}
 		return access.Refused(link.AdminLater, "silo %s has handed over the lead of the membership log", s.Self.Addr)
@@ -131,13 +134,13 @@ func (s *Admin) removeStore(ctx context.Context, from actor.Peer, r *link.AdminR
 	if !s.Membership.Expel(r.Silo) {
 		return access.Refused(link.AdminLater, "silo %s does not lead the membership log any more", s.Self.Addr)
 	}
-	s.Self.Log.Info("an operator has a store removed", "store", string(r.Silo), "from", from.Addr, "principal", from.Principal)
+	s.Self.Log.Info("an administrator has a store removed", "store", string(r.Silo), "from", from.Addr, "principal", from.Principal)
 	return &link.AdminReply{Status: link.AdminOK}
 }
 
-// minority says whether most voters of a log, the views' or the ledger's, would be missing if one were none any
-// more, and who has not been heard of since then. The leader of the views hears all that belong to the cluster, the
-// ledger's may be another: who is in the ledger alone, forgotten by the views, is missing there.
+// minority says whether the membership log (views) or ledger 0 would lack a living majority without one store. It also lists
+// the voters that have been silent since a time. It runs on the leader of the membership log, which hears all members of
+// that log but may not lead the ledger. So a voter that is only in the ledger may count as missing.
 func minority(self, without string, since time.Time, views, ledger consensus.Members) (missing []string, few bool) {
 	for _, log := range []consensus.Members{views, ledger} {
 		voters, lost := 0, 0
@@ -182,7 +185,7 @@ func orNone(names []string) string {
 
 // passOn has the leader of the log do what is asked for.
 func (s *Admin) passOn(ctx context.Context, r *link.AdminRequest) *link.AdminReply {
-	leader, ok := s.Shelf.Council.Leader()
+	leader, ok := s.Ledgers.MembershipLog.Leader()
 	switch {
 	case r.Passed:
 		return access.Refused(link.AdminLater, "silo %s does not lead the membership log", s.Self.Addr)
@@ -206,7 +209,7 @@ func (s *Admin) passOn(ctx context.Context, r *link.AdminRequest) *link.AdminRep
 	return reply
 }
 
-// keepsEvents refuses an operator's order that would take away the only copy of the events; nil if it does not.
+// keepsEvents refuses an administrator's order that would take away the only copy of the events; nil if it does not.
 func (s *Admin) keepsEvents(store view.SiloID) *link.AdminReply {
 	if !s.HasStreams {
 		return nil
@@ -231,13 +234,13 @@ func (s *Admin) keepsEvents(store view.SiloID) *link.AdminReply {
 
 // ServeMigrations is the handler of link.ServiceMigrations.
 func (s *Admin) ServeMigrations(ctx context.Context, from actor.Peer, _ []byte) ([]byte, error) {
-	if s.Membership.IsServing() && s.Operators.Operates(from) {
+	if s.Membership.IsServing() && s.Administrators.Include(from) {
 		soon, cancel := context.WithTimeout(ctx, identity.AskTimeout)
 		defer cancel()
 		s.Backfill.Refresh(soon)
 	}
 	all := s.Backfill.Report()
-	if !s.Operators.Operates(from) { // keys and errors may be personal data
+	if !s.Administrators.Include(from) { // keys and errors may be personal data
 		for i := range all {
 			all[i].Failures = nil
 		}

@@ -21,7 +21,12 @@ import (
 	blocks "github.com/martinelli-go/martinelli/txn/host"
 )
 
-// erasing is one step of an erasure.
+// This file dispatches the steps of an erasure (see doc.go), and has the step that deletes what a grain has stored. That
+// step runs on the holder of the grain's slot, inside Grains.Erase. It refuses a grain that still owes durable calls, or an
+// unfinished run of a saga. The files erase_*.go have the other steps, and the deletion of events, variables and stored
+// files.
+
+// erasing is one step of an erasure. Erased collects its reply.
 type erasing struct {
 	*Admin
 	records.Erased
@@ -135,7 +140,7 @@ func (e *erasing) delete(ctx context.Context, id wire.ID, onlyCheck bool) error 
 		for _, f := range e.order.Found { // with fields that were dropped before there were schemas
 			switch {
 			case f.Number == wire.ReminderState || !commit.OfApplication(f.Number):
-			case f.Ledger == 0 && e.Shelf.Layout.Count > 0:
+			case f.Ledger == 0 && e.Ledgers.Layout.Count > 0:
 				saved = append(saved, f.Number)
 			default:
 				numbers = append(numbers, f.Number)
@@ -160,7 +165,7 @@ func (e *erasing) kindOf(ctx context.Context, id wire.ID) (*records.Kind, error)
 	if err := e.Backfill.States.CatchUp(ctx); err != nil {
 		return nil, err
 	}
-	known, err := builds.Read(e.Shelf.Ledger.Get)
+	known, err := builds.Read(e.Ledgers.Ledger.Get)
 	if err != nil {
 		return nil, err
 	}
@@ -185,7 +190,8 @@ func (e *erasing) checkSettled(ctx context.Context, k *records.Kind, id wire.ID,
 	return nil
 }
 
-// owes says whether the reminders of a grain may have a durable call that is still to be made. Those of a run to itself only drive it.
+// owes says whether the reminders of a grain may have a durable call that is still to be made. The calls of a saga's run to
+// itself only drive it, and do not count.
 func (e *erasing) owes(k *records.Kind, id wire.ID, reminders []byte) bool {
 	all, err := wire.ReminderCodec.Decode(reminders)
 	return err != nil || slices.ContainsFunc(all, func(r wire.Reminder) bool {

@@ -11,7 +11,7 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// wholeName returns the name of a hosted kind that a catalog takes for no other.
+// wholeName returns the name by which a records.Catalog finds exactly this kind. A stream needs a prefix for that.
 func (e *erasing) wholeName(kind string) string {
 	if e.Hosts.Kinds[kind].Events() != nil {
 		return records.StreamPrefix + kind
@@ -19,7 +19,8 @@ func (e *erasing) wholeName(kind string) string {
 	return kind
 }
 
-// deleteEvents deletes those of a key. It also takes the key out of the progress of methods that no build has any more.
+// deleteEvents deletes the events of one key of a stream. It also takes the key out of the stored progress of subscriptions
+// whose methods no build has any more.
 func (e *erasing) deleteEvents(ctx context.Context, topic wire.ID, onlyCheck bool) error {
 	if err := e.Hosts.Deletions.Possible(); err != nil {
 		return refusal{err}
@@ -35,7 +36,7 @@ func (e *erasing) deleteEvents(ctx context.Context, topic wire.ID, onlyCheck boo
 	e.Remains = append(e.Remains, fmt.Sprintf("the events of %s are deleted, but their bytes may stay in the files of their provider, and in the tables "+
 		"around grains that have published them in blocks. See \"Delete events\" in docs/publish.md", topic.Kind()))
 	var naming []commit.StateKey
-	e.Shelf.Ledger.Records(func(w commit.Write) {
+	e.Ledgers.Ledger.Records(func(w commit.Write) {
 		if w.Key.State == wire.EventState && !bytes.Equal(w.Value, stream.WithoutDeleted(w.Key.Grain, w.Value, topic, done.UpTo)) {
 			naming = append(naming, w.Key)
 		}

@@ -24,7 +24,7 @@ func (e *erasing) find(ctx context.Context) error {
 	return err
 }
 
-// longestGap is how many states a scan passes on its way to the next key.
+// longestGap is how many unwanted states a scan passes on its way to the next key, before a new scan begins at that key.
 const longestGap = 1 << 15
 
 // storedOf returns the states of some grains in a replica. The start of a scan holds up commits, so the keys of a kind share

@@ -9,6 +9,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// A wire.Lookup is a second kind whose grains point to those of a first, and may have personal data as their keys. An
+// erasure of a grain deletes those pointers too.
+
 // unlink deletes the states of other grains that name a grain, if its kind has a wire.Lookup.
 func (e *erasing) unlink(ctx context.Context, id wire.ID) error {
 	lookup := e.Hosts.Kinds[id.Kind()].Grain().Lookup

@@ -50,7 +50,7 @@ func (e *erasing) describeRegions(ctx context.Context) error {
 	if err := e.Hosts.Leaders.CatchUp(ctx); err != nil {
 		return err
 	}
-	r := e.Shelf.Ledger.Region()
+	r := e.Ledgers.Ledger.Region()
 	if len(r.Others) == 0 {
 		return nil
 	}
@@ -71,7 +71,7 @@ func (e *erasing) describeRegions(ctx context.Context) error {
 // awaitScrubbed waits until the region's log has no delta of a deleted variable. The ledger removes many of them in steps.
 func (e *erasing) awaitScrubbed(ctx context.Context) error {
 	for began := time.Now(); ; {
-		if r := e.Shelf.Ledger.Region(); !r.Scrubbing() {
+		if r := e.Ledgers.Ledger.Region(); !r.Scrubbing() {
 			return nil
 		}
 		if time.Since(began) > scrubTime || !backoff.Sleep(ctx, retirePause) {
@@ -91,8 +91,8 @@ func (s *Admin) eraseForRegion(ctx context.Context, step records.EraseStep) (_ r
 	}
 	// A record has its key, and so has the entry that deletes it. So all processes must have retired before any file is replaced.
 	var unretired []wire.ID
-	for _, kind := range s.Shelf.Ledger.Region().Families {
-		if s.Shelf.Ledger.HasDeleted(kind) {
+	for _, kind := range s.Ledgers.Ledger.Region().Families {
+		if s.Ledgers.Ledger.HasDeleted(kind) {
 			e.families, unretired = append(e.families, kind), append(unretired, s.Hosts.Flows.Unretired(kind)...)
 		}
 	}
@@ -109,7 +109,7 @@ func (s *Admin) eraseForRegion(ctx context.Context, step records.EraseStep) (_ r
 	return e.Erased, err
 }
 
-// FollowErasures carries out the erasures of other regions while this silo leads ledger 0, until the run ends.
+// FollowErasures carries out the erasures of other regions while this silo leads ledger 0, until the incarnation ends.
 func (s *Admin) FollowErasures() {
 	if s.Hosts.Regions == nil {
 		return
@@ -134,15 +134,15 @@ func (s *Admin) FollowErasures() {
 
 // confirmErasures carries out the erasures that are due. began says that silos were asked to replace their files.
 func (s *Admin) confirmErasures(ctx context.Context) (began bool, _ error) {
-	r := s.Shelf.Ledger.Region()
+	r := s.Ledgers.Ledger.Region()
 	due := r.Erasures()
-	if !s.Shelf.Group.IsLeader() || !r.Founded || r.Scrubbing() || r.Purged.Covers(due) {
+	if !s.Ledgers.LedgerLog.IsLeader() || !r.Founded || r.Scrubbing() || r.Purged.Covers(due) {
 		return false, nil
 	}
 	// The command that asked for an erasure here replaces this region's files itself, and reports on them.
 	foreign := slices.DeleteFunc(slices.Clone(due), func(one commit.Serial) bool { return one.Origin == r.ID.Origin() })
 	if began = !r.Purged.Covers(foreign); began {
-		if _, err := s.atAll(ctx, records.StepSurvey); err != nil { // while a silo is down, the work of the others is in vain
+		if _, err := s.stepAtAll(ctx, records.StepSurvey); err != nil { // while a silo is down, the work of the others is in vain
 			return false, err
 		}
 		if err := s.purgeAll(ctx, foreign); err != nil {
@@ -152,7 +152,8 @@ func (s *Admin) confirmErasures(ctx context.Context) (began bool, _ error) {
 	return began, s.commandRegion(ctx, commit.Purge{Done: due})
 }
 
-// purgeAll has all silos replace their files. One that has done it may get old files from one that has not.
+// purgeAll has all silos replace their files. A silo that has done so may get old files from one that has not. So it fails
+// if a stamp has changed by the end.
 func (s *Admin) purgeAll(ctx context.Context, erasures commit.Vector) error {
 	if !s.swept.Covers(erasures) { // callers notice each sweep, so a repetition makes none
 		if err := (&erasing{Admin: s}).sweep(ctx); err != nil {
@@ -160,22 +161,22 @@ func (s *Admin) purgeAll(ctx context.Context, erasures commit.Vector) error {
 		}
 		s.swept = erasures
 	}
-	purged, err := s.atAll(ctx, records.StepPurge)
+	purged, err := s.stepAtAll(ctx, records.StepPurge)
 	if err != nil {
 		return err
 	}
-	now, err := s.atAll(ctx, records.StepSurvey)
+	now, err := s.stepAtAll(ctx, records.StepSurvey)
 	if err == nil && !maps.Equal(purged, now) {
 		err = errors.New("silos have started or fetched a ledger meanwhile")
 	}
 	return err
 }
 
-// atAll has one silo after the other make a step, and returns the stamp of each store.
-func (s *Admin) atAll(ctx context.Context, step records.EraseStep) (stamps map[string]string, _ error) {
+// stepAtAll has one silo after the other make a step, and returns the stamp of each store.
+func (s *Admin) stepAtAll(ctx context.Context, step records.EraseStep) (stamps map[string]string, _ error) {
 	stamps = map[string]string{}
 	for store, addr := range (&erasing{Admin: s}).stores() {
-		done, err := s.at(ctx, addr, step)
+		done, err := s.stepAt(ctx, addr, step)
 		switch {
 		case err != nil:
 			return nil, fmt.Errorf("silo %s: %w", addr, err)
@@ -189,7 +190,8 @@ func (s *Admin) atAll(ctx context.Context, step records.EraseStep) (stamps map[s
 	return stamps, nil
 }
 
-func (s *Admin) at(ctx context.Context, addr string, step records.EraseStep) (records.Erased, error) {
+// stepAt has the silo at an address make one step of another region's erasure.
+func (s *Admin) stepAt(ctx context.Context, addr string, step records.EraseStep) (records.Erased, error) {
 	limit := link.DefaultTimeout
 	if step == records.StepPurge {
 		limit = purgeTime

@@ -12,6 +12,10 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
+// This file has the step sweep of an erasure. Beside the application's states, the ledgers have records of the silos that
+// may name a key or quote its data: dead letters, kept replies and so on. commit.AllStored lists all sorts of records, and
+// each that must be swept has a function here.
+
 // sweeps has a step for each name that commit.AllStored calls Swept.
 var sweeps = map[string]func(*erasing, context.Context) error{
 	commit.TickProgress: func(e *erasing, ctx context.Context) error {
@@ -67,7 +71,7 @@ func (e *erasing) sweepSlots(ctx context.Context) error {
 }
 
 func (e *erasing) sweepReplies(ctx context.Context) error {
-	for ledger := range 1 + e.Shelf.Layout.Count {
+	for ledger := range 1 + e.Ledgers.Layout.Count {
 		if _, err := e.propose(ctx, ledger, commit.Erase{Replies: true}); err != nil {
 			return err
 		}

@@ -12,6 +12,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// This file erases variables. Processes keep records of their own, in variables of the kind record.Name, which may have the
+// key or elements of an erased variable. So both the deletion and the purge wait for the processes to drop those.
+
 // An erasure waits for the processes of a key for retireTime, and looks at them after each retirePause.
 const retireTime, retirePause = 5 * time.Second, 20 * time.Millisecond
 
@@ -52,7 +55,7 @@ func (e *erasing) awaitRetired(ctx context.Context, records []wire.ID) []wire.ID
 func (e *erasing) purgeVariables(ctx context.Context) error {
 	var all []wire.ID
 	for _, id := range e.grains {
-		if e.Hosts.Kinds[id.Kind()].Variable() != nil || e.Shelf.Ledger.IsDeleted(id) { // this build may lack it
+		if e.Hosts.Kinds[id.Kind()].Variable() != nil || e.Ledgers.Ledger.IsDeleted(id) { // this build may lack it
 			records, owners := e.Hosts.Flows.RecordsOf(id)
 			all, e.grains = append(append(all, id), records...), append(e.grains, owners...)
 		}
@@ -60,7 +63,7 @@ func (e *erasing) purgeVariables(ctx context.Context) error {
 	if len(all) > 0 {
 		e.awaitWriters(ctx, all)
 	}
-	families := slices.Concat(e.families, e.Shelf.Ledger.Region().Dropped)
+	families := slices.Concat(e.families, e.Ledgers.Ledger.Region().Dropped)
 	return e.Hosts.Variables.Purge(ctx, all, record.Name, families...) // nothing says which records have named the variables once
 }
 

@@ -1,5 +1,3 @@
-// Package operations carries out what operators order with siloctl: to found a cluster, to drain or remove a silo, to
-// retry or drop dead letters, and to show, replace and erase stored values.
 package operations
 
 import (
@@ -14,18 +12,18 @@ import (
 
 // OrdersConfig is what [Orders] depends on.
 type OrdersConfig struct {
-	Self      *identity.Self
-	Joiner    *founding.Joiner
-	Operators access.Operators
-	Admin     func() *Admin // returns nil until the silo is a member of a cluster
+	Self           *identity.Self
+	Joiner         *founding.Joiner
+	Administrators access.Administrators
+	Admin          func() *Admin // returns nil until the silo is a member of a cluster
 }
 
-// Orders takes the orders of operators. It passes those that found a cluster to the Joiner, and the others to the Admin.
+// Orders takes the orders of administrators. It passes those that found a cluster to the Joiner, and the others to the Admin.
 type Orders struct {
 	OrdersConfig
 }
 
-// NewOrders returns the Orders of a run. It starts nothing.
+// NewOrders returns the Orders of an incarnation. It starts nothing.
 func NewOrders(c OrdersConfig) *Orders {
 	return &Orders{OrdersConfig: c}
 }
@@ -36,13 +34,14 @@ func (s *Orders) Serve(ctx context.Context, from actor.Peer, payload []byte) ([]
 	if err != nil {
 		return nil, err
 	}
-	if !s.Operators.Operates(from) {
-		s.Self.Log.Warn("refused: an order by somebody who has not shown to be an operator", "from", from.Addr, "principal", from.Principal)
-		return (&link.AdminReply{Status: link.AdminDenied, Detail: s.Operators.Denial(from)}).Append(nil), nil
+	if !s.Administrators.Include(from) {
+		s.Self.Log.Warn("refused: an order by somebody who has not shown to be an administrator", "from", from.Addr, "principal", from.Principal)
+		return (&link.AdminReply{Status: link.AdminDenied, Detail: s.Administrators.Denial(from)}).Append(nil), nil
 	}
 	return s.administer(ctx, from, r).Append(nil), nil
 }
 
+// administer carries out an order whose sender has been checked.
 func (s *Orders) administer(ctx context.Context, from actor.Peer, r *link.AdminRequest) *link.AdminReply {
 	switch r.Op {
 	case link.AdminInit:
@@ -58,7 +57,7 @@ func (s *Orders) administer(ctx context.Context, from actor.Peer, r *link.AdminR
 		return access.Refused(link.AdminLater, "silo %s is no member of a cluster yet", s.Self.Addr)
 	}
 	if r.Op == link.AdminDrain {
-		return admin.sendAway(from, r)
+		return admin.drain(from, r)
 	}
 	if r.Op == link.AdminReturnRights {
 		return admin.Rights.Return(ctx, from, r.Silo)

@@ -22,13 +22,18 @@ import (
 	blocks "github.com/martinelli-go/martinelli/txn/host"
 )
 
+// This file replaces stored states for an administrator (records.Put). Each value passes through the application's own codec
+// first. The request's rule then decides, against the stored value, whether it is written. A txn.State is written like a
+// block, on any silo. A grains.State is replaced on the silo that holds its grain. put_variable.go does the same for
+// variables.
+
 // putsAtOnce is how many records of a request are under way together. A database has few connections, which calls need too.
 const putsAtOnce = 32
 
 // notStored are the errors after which a write has not happened.
 var notStored = []error{wire.ErrNotExecuted, wire.ErrAborted, wire.ErrFenced, blocks.ErrStale, state.ErrFenced, state.ErrChanged}
 
-// putting is one request of an operator to replace states.
+// putting is one request of an administrator to replace states.
 type putting struct {
 	*Admin
 	records.Rule
@@ -97,7 +102,7 @@ func (p putting) put(ctx context.Context, to *target, r records.Record) (done re
 	if err != nil {
 		return done, refusal{err}
 	}
-	// decide returns what to store in place of a value, or nil. The order is in the log before it can take effect.
+	// decide returns what to store in place of a value, or nil. It logs the order before that can take effect.
 	decide := func(stored []byte, found bool) ([]byte, error) {
 		if done.Tag = records.Absent; found {
 			done.Tag = records.TagOf(stored)

@@ -13,6 +13,7 @@ import (
 
 // This file shows and corrects variables and views with the code of this silo's build.
 
+// show answers with the rows of a view, a query of a variable, or the readable form of a variable's states.
 func (s *Admin) show(ctx context.Context, r records.Show) (reply records.Reply, err error) {
 	switch h := records.HostedAt(&s.Hosts.Engine, r.Kind); {
 	case h == nil || h.Version() != r.Version:
@@ -30,7 +31,7 @@ func (s *Admin) show(ctx context.Context, r records.Show) (reply records.Reply, 
 	return reply, err
 }
 
-// putVariable writes the difference between a variable and a record. The order is in the log before it can take effect.
+// putVariable writes the difference between a variable and a record. It logs the order before that can take effect.
 func (p putting) putVariable(ctx context.Context, h *records.Hosted, r records.Record) (done records.Done, err error) {
 	id := wire.NewID(r.Kind, r.Key)
 	if err := h.CheckKey(r.Key); err != nil {

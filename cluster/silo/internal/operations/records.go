@@ -20,6 +20,10 @@ import (
 	blocks "github.com/martinelli-go/martinelli/txn/host"
 )
 
+// This file is the handler of link.ServiceRecords, whose requests and replies are JSON. answerRecords dispatches them.
+// Listing keys and loading values is done here, and the other requests in their own files. A failure is one of three: a
+// refusal, the address of a silo that can answer, or an error after which the asker tries again.
+
 // elsewhere is the error of a request that only the silo at an address can answer.
 type elsewhere string
 
@@ -31,19 +35,19 @@ type refusal struct{ error }
 // ServeRecords is the handler of link.ServiceRecords.
 func (s *Admin) ServeRecords(ctx context.Context, from actor.Peer, payload []byte) ([]byte, error) {
 	var r records.Request
-	operates := s.Operators.Operates(from)
-	if operates || from.Silo {
+	isAdmin := s.Administrators.Include(from)
+	if isAdmin || from.Silo {
 		if err := json.Unmarshal(payload, &r); err != nil {
 			return nil, err
 		}
 	}
-	if r.Events != nil { // applications delete events, also in a cluster that has no operators
+	if r.Events != nil { // applications delete events, also in a cluster that has no administrators
 		r = records.Request{Events: r.Events}
 	} else if r.ForRegion != "" && from.Silo {
 		r = records.Request{ForRegion: r.ForRegion}
-	} else if !operates {
-		s.Self.Log.Warn("refused: stored values for somebody who has not shown to be an operator", "from", from.Addr, "principal", from.Principal)
-		return json.Marshal(records.Reply{Status: link.AdminDenied, Detail: s.Operators.Denial(from)})
+	} else if !isAdmin {
+		s.Self.Log.Warn("refused: stored values for somebody who has not shown to be an administrator", "from", from.Addr, "principal", from.Principal)
+		return json.Marshal(records.Reply{Status: link.AdminDenied, Detail: s.Administrators.Denial(from)})
 	}
 	reply, err := s.answerRecords(ctx, from, r)
 	if reply.Status = link.AdminOK; err != nil {
@@ -53,7 +57,7 @@ func (s *Admin) ServeRecords(ctx context.Context, from actor.Peer, payload []byt
 	return json.Marshal(reply)
 }
 
-// failure tells the operator whether and where to ask again.
+// failure tells the administrator whether and where to ask again.
 func failure(err error) records.Done {
 	if errors.As(err, new(refusal)) || errors.As(err, new(*blocks.Misplaced)) || errors.Is(err, wire.ErrTooLarge) {
 		return records.Done{Refusal: err.Error()}
@@ -94,7 +98,7 @@ func (s *Admin) answerRecords(ctx context.Context, from actor.Peer, r records.Re
 	case r.Region != nil:
 		reply.Ordered, err = true, s.orderRegion(ctx, from, *r.Region)
 	default:
-		reply.Ledgers = s.Shelf.Layout.Count
+		reply.Ledgers = s.Ledgers.Layout.Count
 		if reply.Known, reply.Outside, err = s.schemas(ctx); err == nil && r.Feed != nil {
 			reply.Feed, err = s.Feeds.Answer(ctx, *r.Feed)
 		}
@@ -102,11 +106,12 @@ func (s *Admin) answerRecords(ctx context.Context, from actor.Peer, r records.Re
 	return reply, err
 }
 
+// schemas returns the cluster's record of its schemas, and the kinds whose states may be outside of the ledgers.
 func (s *Admin) schemas(ctx context.Context) (encoded []byte, outside []string, _ error) {
 	if err := s.Hosts.Leaders.CatchUp(ctx); err != nil {
 		return nil, nil, err
 	}
-	known, err := builds.Read(s.Shelf.Ledger.Get)
+	known, err := builds.Read(s.Ledgers.Ledger.Get)
 	for kind := range known.Kinds {
 		if s.Backfill.States.MayBeOutside(kind) {
 			outside = append(outside, kind)
@@ -139,7 +144,8 @@ func (s *Admin) hosts(kind string) (bool, error) {
 	return false, other
 }
 
-// providers returns those that may have the durable states of a kind, beside the ledger. Of a kind that no silo hosts, none is known.
+// providers returns the providers other than the ledger that may have the durable states of a kind. It returns none for a
+// kind that no silo hosts.
 func (s *Admin) providers(ctx context.Context, kind string) ([]state.Provider, error) {
 	if own, err := s.hosts(kind); !own || len(s.Backfill.States.DurableFields(kind)) == 0 {
 		return nil, err
@@ -147,7 +153,8 @@ func (s *Admin) providers(ctx context.Context, kind string) ([]state.Provider, e
 	return s.outside(ctx, kind)
 }
 
-// lacksProvider says that providers knows none of a kind, wherever its states are.
+// lacksProvider says that this silo cannot know the providers of a kind: it does not host the kind, or the kind has no
+// durable field.
 func (s *Admin) lacksProvider(kind string) bool {
 	own, _ := s.hosts(kind)
 	return !own || len(s.Backfill.States.DurableFields(kind)) == 0
@@ -213,8 +220,8 @@ func (s *Admin) listVariables(ctx context.Context, p *page) error {
 
 // current returns this silo's replica of a ledger, once it has all that was committed before.
 func (s *Admin) current(ctx context.Context, number int) (*commit.Ledger, error) {
-	ledger, group := s.Shelf.Ledger, s.Shelf.Group
-	if r := s.Shelf.Replica(number); r != nil {
+	ledger, group := s.Ledgers.Ledger, s.Ledgers.LedgerLog
+	if r := s.Ledgers.Replica(number); r != nil {
 		ledger, group = r.Ledger, r.Group
 	} else if number != 0 {
 		return nil, fmt.Errorf("it has no replica of ledger %d", number)
@@ -270,7 +277,7 @@ func (s *Admin) loadVariable(ctx context.Context, id wire.ID) (reply records.Rep
 	if err = s.Hosts.Engine.Read(atMajority(ctx), id, func(o wire.Object) { reply.Values = [][]byte{o.State()} }); err == nil {
 		err = s.Hosts.Leaders.CatchUp(ctx) // the replicas may have heard of a deletion first
 	}
-	reply.Deleted = s.Shelf.Ledger.IsDeleted(id)
+	reply.Deleted = s.Ledgers.Ledger.IsDeleted(id)
 	return reply, err
 }
 
@@ -291,8 +298,8 @@ func (s *Admin) load(ctx context.Context, l records.Load) (values [][]byte, err 
 	values = make([][]byte, len(l.Numbers))
 	for i := 0; i < len(values) && err == nil; i++ {
 		key, ledger := commit.StateKey{Grain: id, State: l.Numbers[i]}, 0
-		if s.Shelf.Layout.Whole && commit.OfApplication(key.State) || !l.Durable && key.State < wire.ReminderState {
-			ledger = s.Shelf.Layout.OfSlot(view.SlotIn(id, l.Group))
+		if s.Ledgers.Layout.Whole && commit.OfApplication(key.State) || !l.Durable && key.State < wire.ReminderState {
+			ledger = s.Ledgers.Layout.OfSlot(view.SlotIn(id, l.Group))
 		}
 		if len(outside) > 0 {
 			values[i], err = s.loadOutside(ctx, key)

@@ -16,7 +16,10 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/view"
 )
 
-// Values implements live.Values. It returns the Admin of the silo's present run.
+// This file shows stored values on the live page. It uses the same records.Reader as siloctl, with this silo as the first to
+// ask.
+
+// Values implements live.Values. It returns the Admin of the silo's present incarnation.
 type Values func() (*Admin, error)
 
 // An answer has so many keys or records at most. It takes no further record after shownBytes.
@@ -27,8 +30,8 @@ func (v Values) reader() (records.Reader, error) {
 	if err != nil {
 		return records.Reader{}, err
 	}
-	known, err := builds.Read(s.Shelf.Ledger.Get)
-	return records.Reader{Catalog: records.NewCatalog(known), Ledgers: s.Shelf.Layout.Count, Ask: s.askSilos}, err
+	known, err := builds.Read(s.Ledgers.Ledger.Get)
+	return records.Reader{Catalog: records.NewCatalog(known), Ledgers: s.Ledgers.Layout.Count, Ask: s.askSilos}, err
 }
 
 // Kinds implements live.Values.
@@ -55,7 +58,7 @@ func (v Values) Keys(ctx context.Context, kind, prefix, from string) (live.KeyPa
 	for _, key := range keys {
 		page.Keys = append(page.Keys, url.QueryEscape(key))
 	}
-	return page, blamed(err)
+	return page, asBadQuery(err)
 }
 
 // Records implements live.Values.
@@ -67,7 +70,7 @@ func (v Values) Records(ctx context.Context, kind, key string, skip int) (live.R
 	}
 	for record, err := range r.Get(ctx, kind, key) {
 		if page.More = len(page.Records) == shown || room <= 0; page.More || err != nil {
-			return page, blamed(err)
+			return page, asBadQuery(err)
 		}
 		if skip--; skip >= 0 {
 			continue
@@ -83,8 +86,8 @@ func (v Values) Records(ctx context.Context, kind, key string, skip int) (live.R
 
 var errUnanswered = errors.New("no silo can answer: see whether a majority is up")
 
-// blamed marks the errors that the same question would always get.
-func blamed(err error) error {
+// asBadQuery marks the errors that the same question would always get.
+func asBadQuery(err error) error {
 	if err == nil || errors.Is(err, errUnanswered) {
 		return err
 	}

@@ -8,4 +8,29 @@
 //	report.go    describes the links, and finds their troubles
 //	serve.go     answers the streams of other regions, on any silo
 //	secret.go    the headers and frames of a stream, and what proves the secret
+//
+// Package hosts calls [Open], and package silo calls [Regions.Start] when the silo serves. The host of variables calls
+// Regions, as a variables.Region, for each use of a global variable.
+//
+// # Terms
+//
+//   - An incarnation lasts from one start of a silo until the silo stops or the others remove it. A removed silo begins a
+//     new incarnation in the same process. Each incarnation makes its own instance of this package's types.
+//   - A view, or table, is one numbered version of the membership: a view.Table. Views.Current returns the newest that this
+//     silo has.
+//   - Ledger 0, also just "the ledger", is on all silos. Ledgers 1 and up exist only with silo.Config.Ledgers, each on a few
+//     silos.
+//   - A format is a numbered level of what silos store and send. The cluster uses a format once the builds of its silos know
+//     it.
+//   - Lull is the clock of idle periods, in which a test in memory skips periodic work: see package idle. It is nil over
+//     TCP.
+//   - A trouble is a failure of background work, which siloctl status shows. Examine methods report troubles: see package
+//     health.
+//   - A region is a cluster that is linked with others. A global variable is one that all regions share. Its writes go
+//     through ledger 0.
+//   - A link fetches the global writes of one other region. A stream is one HTTP request of a link, whose answer is a
+//     sequence of frames.
+//   - A region catches up by states, in a transfer, when the sender's log no longer has the writes that it lacks.
+//   - A stamp, in a session token, names the writes of one region up to a number. A vector has such a number for each
+//     region.
 package regions

@@ -17,10 +17,14 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// pullWhileLeading runs a new puller whenever this silo begins to lead ledger 0, until the run ends.
+// The leader of ledger 0 fetches the writes of the other regions. region.Links is the state machine for that, and does no
+// I/O. A puller steps it on one goroutine, and carries out its effects: it opens HTTP streams, reads their frames, and
+// proposes entries.
+
+// pullWhileLeading runs a new puller whenever this silo begins to lead ledger 0, until the incarnation ends.
 func (s *Regions) pullWhileLeading() {
 	s.Life.Repeat(region.TickEvery, func() {
-		if s.Shelf.Group.IsLeader() {
+		if s.Ledgers.LedgerLog.IsLeader() {
 			p := &puller{Regions: s, inputs: make(chan region.Input), open: map[uint64]*stream{}}
 			p.run()
 		}
@@ -51,10 +55,10 @@ func (p *puller) run() {
 	idleClock := p.Self.Views.Lull
 	began := idleClock.Now()
 	random := rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64()))
-	links := region.NewLinks(region.Config{Ledger: p.Shelf.Ledger, Check: p.checkDelta, Rand: random}, 0)
+	links := region.NewLinks(region.Config{Ledger: p.Ledgers.Ledger, Check: p.checkDelta, Rand: random}, 0)
 	tick := time.NewTicker(region.TickEvery)
 	defer tick.Stop()
-	for in := region.Input(region.Tick{}); p.Shelf.Group.IsLeader(); {
+	for in := region.Input(region.Tick{}); p.Ledgers.LedgerLog.IsLeader(); {
 		for _, e := range links.Step(idleClock.Now().Sub(began), in, nil) {
 			p.do(e)
 		}

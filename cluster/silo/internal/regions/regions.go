@@ -26,6 +26,10 @@ import (
 	blocks "github.com/martinelli-go/martinelli/txn/host"
 )
 
+// This file makes and starts the Regions. The ledger, and not the Config, says which variables are global and which regions
+// are linked. So the leader of ledger 0 compares its own settings and build with the ledger periodically, and proposes what
+// is missing.
+
 const (
 	// ledgerTime bounds a question to the ledger's leader, and proposalTime an entry.
 	ledgerTime, proposalTime = 3 * time.Second, 15 * time.Second
@@ -50,14 +54,14 @@ type Config struct {
 	Kinds     map[string]wire.Kind
 	Builds    *versions.Builds
 	Format    func() int // the newest that the cluster may write
-	Shelf     *ledgers.Shelf
+	Ledgers   *ledgers.Set
 	Leaders   *ledgers.Leaders
 	Variables *variables.Host
 	Blocks    *blocks.Coordinator
 	Settings  *Settings // nil without links
 }
 
-// Regions serves the global variables of a run. Start and Report do nothing on a nil one.
+// Regions serves the global variables of an incarnation. Start and Report do nothing on a nil one.
 type Regions struct {
 	Config
 	global []string // the kinds of this build, sorted
@@ -66,7 +70,8 @@ type Regions struct {
 	shown  atomic.Pointer[shown]
 	status atomic.Pointer[[]region.Status] // nil unless this silo leads
 
-	// serving is held for reading by each answer, except while that sends. So none uses the ledger after the run has closed it.
+	// serving is held for reading by each answer, except while that sends. So none uses the ledger after the incarnation has
+	// closed it.
 	serving sync.RWMutex
 	streams sync.Map // the nonces of the requests that are being answered, as keys
 }
@@ -106,7 +111,7 @@ func Check(r commit.Region, kinds map[string]wire.Kind, settings *Settings, inva
 	return nil
 }
 
-// Start works until the run ends. The silo serves by then.
+// Start works until the incarnation ends. The silo serves by then.
 func (s *Regions) Start() {
 	if s == nil {
 		return
@@ -129,10 +134,10 @@ func (s *Regions) Start() {
 // configure has the ledger take what this silo's settings and build add to its region, if this silo leads. That also makes a
 // restored cluster a region again.
 func (s *Regions) configure() error {
-	if !s.Shelf.Group.IsLeader() {
+	if !s.Ledgers.LedgerLog.IsLeader() {
 		return nil
 	}
-	r := s.Shelf.Ledger.Region()
+	r := s.Ledgers.Ledger.Region()
 	c := commit.SetRegion{Name: s.Settings.Name, Cluster: s.Self.Store.Cluster(), Now: time.Now().UnixNano()}
 	for _, kind := range s.global {
 		if !r.IsGlobal(kind) && s.mayBecomeGlobal(kind) == nil {
@@ -191,7 +196,7 @@ func (s *Regions) CatchUp(ctx context.Context) (uint64, error) {
 	defer cancel()
 	pos, err := s.Blocks.Position(ctx, 0)
 	if err == nil {
-		err = s.Shelf.Group.WaitApplied(ctx, pos)
+		err = s.Ledgers.LedgerLog.WaitApplied(ctx, pos)
 	}
 	if err != nil {
 		return 0, fmt.Errorf("the ledger of the region does not answer (%s): %w", wire.WithoutFate(err.Error()), wire.ErrNotExecuted)

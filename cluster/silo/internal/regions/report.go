@@ -101,7 +101,7 @@ func judge(l region.Status) (state, what, next string) {
 
 // examine finds the troubles of the region, if this silo leads ledger 0.
 func (s *Regions) examine(f *wire.Findings) {
-	if !s.Shelf.Group.IsLeader() {
+	if !s.Ledgers.LedgerLog.IsLeader() {
 		return
 	}
 	r := &s.state.Load().Region

@@ -14,13 +14,16 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
+// This file is the sender's side of a link. Any silo can answer, from its own replica of ledger 0. ServeHTTP checks the
+// secret (secret.go), and then lets region.Serve write frames until the request, the HTTP server or the incarnation ends.
+
 const (
 	binaryType = "application/octet-stream"
 	// bodyTime bounds reading a request, and sendTime writing a frame, beside the time for its size.
 	bodyTime, sendTime = 10 * time.Second, time.Minute
 )
 
-// Handler answers other regions, through all runs of a silo.
+// Handler answers other regions, through all incarnations of a silo.
 type Handler struct {
 	Secrets []string
 	// Serving returns nil while the silo does not serve.
@@ -68,7 +71,7 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	defer s.serving.RUnlock()
 	if s.Life.Err() == nil {
 		a := &answer{Regions: s, ctx: ctx, w: w, control: control, frames: frames, seen: s.state.Load(), began: s.Self.Views.Lull.Now()}
-		err = region.Serve(region.Sender{Ledger: s.Shelf.Ledger, Host: a, Caller: g.from}, request)
+		err = region.Serve(region.Sender{Ledger: s.Ledgers.Ledger, Host: a, Caller: g.from}, request)
 		s.Self.Log.Debug("a stream to another region has ended", "region", g.from, "error", err)
 	}
 }

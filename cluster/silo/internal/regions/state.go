@@ -16,6 +16,10 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
+// Each use of a global variable first calls Await, on its own goroutine. Await waits while the region is fetching its
+// variables, or lacks writes that the caller's session token has seen. It reads a state: an immutable copy of what ledger 0
+// says of the region, which followLedger replaces after each change.
+
 const (
 	// patience is for how long global variables wait after the last progress of catching up. Then the sender counts as dead.
 	patience = 5 * time.Second
@@ -34,21 +38,21 @@ var (
 // state is what the ledger has said of its region lately. Readers use it without the ledger's lock. It is never changed.
 type state struct {
 	commit.Region
-	pos       uint64    // the ledger said it here, or before
-	opened    uint64    // the position since which the region serves
-	waitUntil time.Time // because the region catches up
-	replaced  chan struct{}
+	pos       uint64        // the ledger said it here, or before
+	opened    uint64        // the position since which the region serves
+	waitUntil time.Time     // because the region catches up
+	replaced  chan struct{} // closed when there is a newer state
 }
 
-// followLedger replaces the state after each change, until the run ends.
+// followLedger replaces the state after each change, until the incarnation ends.
 func (s *Regions) followLedger() {
 	changed := make(chan struct{}, 1)
-	defer s.Shelf.Ledger.WatchRegion(func() { lifetime.Signal(changed) })()
+	defer s.Ledgers.Ledger.WatchRegion(func() { lifetime.Signal(changed) })()
 	var p progress
 	for {
 		old := s.state.Load()
-		next := &state{Region: s.Shelf.Ledger.Region(), opened: old.opened, replaced: make(chan struct{})}
-		next.pos, next.waitUntil = s.Shelf.Ledger.Pos(), p.note(&next.Region)
+		next := &state{Region: s.Ledgers.Ledger.Region(), opened: old.opened, replaced: make(chan struct{})}
+		next.pos, next.waitUntil = s.Ledgers.Ledger.Pos(), p.note(&next.Region)
 		if !old.Serves() || !old.waitUntil.IsZero() {
 			next.opened = next.pos
 		}
@@ -92,7 +96,8 @@ func (p *progress) note(r *commit.Region) time.Time {
 	return p.at.Add(patience)
 }
 
-// newcomer says whether a region has no global write, while the others may have some. It also counts those that it has heard.
+// newcomer says whether a region has no global write, while the others may have some. met counts the regions that it has
+// heard from.
 func newcomer(r *commit.Region) (met int, is bool) {
 	linked, ahead := false, false
 	for _, other := range r.Others {
@@ -146,7 +151,7 @@ func vectorOf(seen []wire.Stamp) (v commit.Vector) {
 	return v
 }
 
-// shown is what the variables of all silos that are up in a view are known to show.
+// shown caches the last success of AwaitEverywhere: in that view, all silos that are up show the writes of has.
 type shown struct {
 	view uint64
 	has  commit.Vector
@@ -233,7 +238,7 @@ func (s *Regions) Stamps(ctx context.Context) (all []wire.Stamp, _ error) {
 	if _, err := s.CatchUp(ctx); err != nil {
 		return nil, err
 	}
-	r := s.Shelf.Ledger.Region()
+	r := s.Ledgers.Ledger.Region()
 	for _, one := range r.Has() {
 		all = append(all, wire.RegionStamp(uint64(one.Origin), one.Number, one.Era))
 	}

@@ -42,7 +42,7 @@ func (s *Reporter) pollClocks() {
 	})
 }
 
-// readClocks returns the clocks of this silo and of those that answer. That one does not is told elsewhere.
+// readClocks returns the clocks of this silo and of those that answer. A silent silo is reported elsewhere.
 func (s *Reporter) readClocks(ctx context.Context) map[string]trouble.Clock {
 	var mu sync.Mutex
 	var asks sync.WaitGroup

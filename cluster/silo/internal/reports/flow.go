@@ -2,9 +2,9 @@ package reports
 
 import "github.com/martinelli-go/martinelli/cluster/link"
 
-// reportGraph adds the stations and links of this silo to r. Only operators of the cluster learn why a station has failed:
-// the text may quote an element, which may be personal data.
-func (s *Reporter) reportGraph(r *link.ReportFlow, operator bool) {
+// reportGraph adds this silo's instances of operators (stations) and their links to r. Only administrators learn why an
+// operator has failed: the text may quote an element, which may be personal data.
+func (s *Reporter) reportGraph(r *link.ReportFlow, isAdmin bool) {
 	survey := s.Hosts.Flows.Survey()
 	r.Declared = survey.Declared
 	for _, x := range survey.Stations {
@@ -12,7 +12,7 @@ func (s *Reporter) reportGraph(r *link.ReportFlow, operator bool) {
 			Site: link.ReportSite(x.Site), Kind: x.Kind, Code: x.Code,
 			Ready: x.Ready, Counted: x.Counted, Elements: uint64(x.Elements), Failed: x.Failure != nil,
 		}
-		if one.Failed && operator {
+		if one.Failed && isAdmin {
 			one.Failure = x.Failure.Error()
 		}
 		r.Stations = append(r.Stations, one)

@@ -20,7 +20,7 @@ func (s *Reporter) WatchHealth() {
 	s.pollClocks()
 }
 
-// Unready says why the run does not serve grains.
+// Unready says why the incarnation does not serve grains.
 func (s *Reporter) Unready() error {
 	own, member := s.Self.Views.Current().Has(s.Self.Run())
 	switch {
@@ -40,8 +40,8 @@ func (s *Reporter) troublesToSend() []trouble.Trouble {
 	return trouble.Fit(all, s.MaxMessage/4+link.Overhead/16)
 }
 
-// lastWords are those of another silo that has ended because of its disk.
-type lastWords struct {
+// stallNotice is the last message of another silo that has ended because of its disk.
+type stallNotice struct {
 	from  actor.Peer
 	cause string
 	at    time.Time
@@ -50,23 +50,23 @@ type lastWords struct {
 // HeardOfStall is the handler of link.ServiceStalled.
 func (s *Reporter) HeardOfStall(from actor.Peer, cause []byte) {
 	if id := s.Self.SiloAt(from); id != "" {
-		s.stalled.Store(id, &lastWords{from, string(cause), time.Now()})
+		s.stalled.Store(id, &stallNotice{from, string(cause), time.Now()})
 	}
 }
 
 // examineDisks tells of another silo's stalled disk until that silo runs again, or has been removed.
 func (s *Reporter) examineDisks(f *wire.Findings) {
 	for id, value := range s.stalled.Range {
-		id, words := id.(view.SiloID), value.(*lastWords)
-		stores, _ := s.Shelf.Council.Members()
+		id, notice := id.(view.SiloID), value.(*stallNotice)
+		stores, _ := s.Ledgers.MembershipLog.Members()
 		now, _ := s.Self.Views.Current().Member(id)
-		if _, member := stores.Find(string(id)); !member || now.Incarnation > words.from.Incarnation {
-			s.stalled.CompareAndDelete(id, words)
+		if _, member := stores.Find(string(id)); !member || now.Incarnation > notice.from.Incarnation {
+			s.stalled.CompareAndDelete(id, notice)
 			continue
 		}
 		f.Trouble(wire.Trouble{
-			Area: wire.AreaSilo, Name: "disk", What: fmt.Sprintf("silo %s has ended because its disk stalled", words.from.Addr),
-			Next: "Mend the disk, and start that silo again with the same DataDir", Cause: words.cause, Since: words.at.Add(-health.TroubleAfter),
+			Area: wire.AreaSilo, Name: "disk", What: fmt.Sprintf("silo %s has ended because its disk stalled", notice.from.Addr),
+			Next: "Mend the disk, and start that silo again with the same DataDir", Cause: notice.cause, Since: notice.at.Add(-health.TroubleAfter),
 		})
 	}
 }

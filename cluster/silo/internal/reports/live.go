@@ -14,19 +14,22 @@ import (
 	dataflow "github.com/martinelli-go/martinelli/grains/dataflow/host"
 )
 
-// Watching is what the runs of a silo keep for live pages. The zero value is ready.
-type Watching struct {
+// This file collects one silo's figures for the live page. The silo with an open page asks every member for them once a
+// second.
+
+// LiveState is what the incarnations of a silo keep for live pages. The zero value is ready.
+type LiveState struct {
 	probes   probes
 	received received
 }
 
-// reportLive answers the live page of another silo: with its own figures, or with those of a silo which that one does
-// not reach.
+// reportLive answers the live page of another silo. If the request names a third silo, which the asker does not reach, it
+// passes the request on.
 func (s *Reporter) reportLive(ctx context.Context, from actor.Peer, q link.ReportRequest) ([]byte, error) {
 	if !from.Silo {
 		return nil, identity.ErrSilosOnly
 	}
-	q.Keys = q.Keys && s.Operators.Operates(from)
+	q.Keys = q.Keys && s.Administrators.Include(from)
 	if of := q.Of; of != "" && of != s.Self.ID {
 		q.Of = "" // it is passed on once
 		return s.Self.Peers.With(link.ServiceReport).Request(ctx, of, q.Append(nil))
@@ -47,14 +50,14 @@ const (
 // LiveFigures are those of the metrics that the live page shows. Asking for them has the silo probe the others.
 func (s *Reporter) LiveFigures(keys bool) *live.Figures {
 	load, blocks, now := s.Hosts.Grains.Stats(), s.Record.BlockCounts(), s.Membership.Now()
-	members, ledger := s.Shelf.Council.Stats().Leadership, s.Shelf.Group.Stats().Leadership
+	members, ledger := s.Ledgers.MembershipLog.Stats().Leadership, s.Ledgers.LedgerLog.Stats().Leadership
 	f := &live.Figures{
 		Run: s.Self.Incarnation, Clock: now.Seconds(), Leased: s.Membership.Standing().Leased(now),
 		Leads: members.Self, LeadsLedger: ledger.Self, KnowsLeader: members.Leader.ID != "", KnowsLedger: ledger.Leader.ID != "",
 		Grains: s.Hosts.Grains.Len(), Waiting: int(load.Waiting), Calls: s.Hosts.Grains.Arrived(),
 		Refused:   load.Refused.Grain + load.Refused.Calls + load.Refused.Bytes + s.Self.Node.Refused(),
 		Committed: blocks.Committed, Aborted: blocks.Aborted, Unknown: blocks.Unknown, Retries: blocks.Again,
-		Peers: s.Watching.probes.round(s.Life.Context(), s.Self), Outputs: s.outputs(), Troubles: s.troublesToSend(),
+		Peers: s.LiveState.probes.round(s.Life.Context(), s.Self), Outputs: s.outputs(), Troubles: s.troublesToSend(),
 	}
 	f.Region = s.Hosts.Regions.Report()
 	f.Variables, _ = s.Variables.Kept()
@@ -94,7 +97,7 @@ func shortened(text string) string {
 
 // outputs describes the outputs that this silo computes or follows.
 func (s *Reporter) outputs() []live.Output {
-	survey, elements := s.Watching.received.survey(s.Hosts.Flows)
+	survey, elements := s.LiveState.received.survey(s.Hosts.Flows)
 	byName := map[string]live.Output{}
 	change := func(name string, do func(*live.Output)) {
 		o := byName[name]
@@ -127,8 +130,8 @@ func (s *Reporter) outputs() []live.Output {
 	return all
 }
 
-// received counts the elements that links have brought, by output. Links count for themselves, and come and go. What
-// one brings between the last survey and its end is not counted.
+// received counts the elements that the dataflow's links have brought, by output. Each link has a count of its own, and
+// links come and go, so this adds up their increases. What a link brings between the last survey and its end is not counted.
 type received struct {
 	mu       sync.Mutex
 	byLink   map[uint64]int64

@@ -15,8 +15,11 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// Sheet takes figures one by one. Labels are names, each followed by its value.
-type Sheet interface {
+// This file has most metrics of a silo, with their help texts. Package silo calls Measure for each scrape, and the values
+// are read from the other parts then. Background work adds its own metrics through package health (measureHealth).
+
+// Sink takes figures one by one. Labels are names, each followed by its value.
+type Sink interface {
 	Gauge(name, help string, value float64, labels ...string)
 	Counter(name, help string, value uint64, labels ...string)
 }
@@ -29,8 +32,8 @@ func Truth(is bool) float64 {
 	return 0
 }
 
-// Measure tells the figures of a run that serves.
-func (s *Reporter) Measure(out Sheet) {
+// Measure tells the figures of an incarnation that serves.
+func (s *Reporter) Measure(out Sink) {
 	out.Gauge("martinelli_info", "The silo's address, its store and the version of Martinelli in its build, with the value 1.", 1,
 		"address", s.Self.Addr, "store", string(s.Self.ID), "version", versions.Module())
 	s.measureCalls(out)
@@ -58,7 +61,7 @@ func (s *Reporter) Measure(out Sheet) {
 	s.measureHealth(out)
 }
 
-func (s *Reporter) measureFlows(out Sheet) {
+func (s *Reporter) measureFlows(out Sink) {
 	operators := 0
 	for kind, n := range s.Hosts.Flows.Operators() {
 		operators += n
@@ -76,7 +79,7 @@ func (s *Reporter) measureFlows(out Sheet) {
 	}
 }
 
-func (s *Reporter) measureCalls(out Sheet) {
+func (s *Reporter) measureCalls(out Sink) {
 	load, survey := s.Hosts.Grains.Stats(), s.Hosts.Grains.Survey(1)
 	out.Counter("martinelli_calls_total", "Calls that have reached grains here, those too that were refused or gave up waiting.", s.Hosts.Grains.Arrived())
 	out.Gauge("martinelli_calls_active", "Calls that run or wait here.", float64(load.Calls))
@@ -113,7 +116,7 @@ func (s *Reporter) measureCalls(out Sheet) {
 	out.Counter("martinelli_messages_dropped_total", "Messages from other nodes that were lost, because there was no room for them or no receiver. They are repaired or sent again.", s.Self.Node.Dropped())
 }
 
-func (s *Reporter) measureOneWay(out Sheet, one grains.OneWayCounts) {
+func (s *Reporter) measureOneWay(out Sink, one grains.OneWayCounts) {
 	for became, n := range map[string]uint64{
 		"delivered": one.Delivered, "failed": one.Failed, "undelivered": one.Undelivered, "unknown": one.Unknown, "refused": one.Refused,
 	} {
@@ -121,7 +124,7 @@ func (s *Reporter) measureOneWay(out Sheet, one grains.OneWayCounts) {
 	}
 }
 
-func (s *Reporter) measureMembership(out Sheet) {
+func (s *Reporter) measureMembership(out Sink) {
 	v := s.Self.Views.Current()
 	held, moving := v.Held(s.Self.Run())
 	out.Gauge("martinelli_membership_version", "Version of the membership that the silo knows.", float64(v.Number))
@@ -129,7 +132,7 @@ func (s *Reporter) measureMembership(out Sheet) {
 	out.Gauge("martinelli_slots_moving", "Slots that are moving from this silo to others.", float64(moving))
 	left := s.Membership.Standing().Left(s.Membership.Now())
 	out.Gauge("martinelli_lease_seconds", "Time left of the silo's lease, without which it serves no grains.", left.Seconds())
-	for name, log := range s.Shelf.Logs() {
+	for name, log := range s.Ledgers.Logs() {
 		stats := log.Stats()
 		out.Gauge("martinelli_log_position", "Position up to which the silo has applied the log.", float64(stats.Applied), "log", name)
 		out.Gauge("martinelli_log_leads", "Whether this silo leads the log: 1 or 0.", Truth(stats.Leadership.Self), "log", name)
@@ -140,12 +143,12 @@ func (s *Reporter) measureMembership(out Sheet) {
 }
 
 // measureLedgers tells what the figures of the logs lack.
-func (s *Reporter) measureLedgers(out Sheet) {
-	if s.Shelf.Layout.Count == 0 {
+func (s *Reporter) measureLedgers(out Sink) {
+	if s.Ledgers.Layout.Count == 0 {
 		return
 	}
-	out.Gauge("martinelli_ledgers", "Ledgers among which the cluster divides transactional state (Config.Ledgers).", float64(s.Shelf.Layout.Count))
-	for _, l := range s.Shelf.Report() {
+	out.Gauge("martinelli_ledgers", "Ledgers among which the cluster divides transactional state (Config.Ledgers).", float64(s.Ledgers.Layout.Count))
+	for _, l := range s.Ledgers.Report() {
 		log, current := ledgers.PartOf(l.Number), 0
 		out.Gauge("martinelli_ledger_prepares", "Atomic blocks over several ledgers that are prepared in this one and not decided yet.", float64(l.Prepares), "log", log)
 		for _, r := range l.Replicas {
@@ -160,7 +163,7 @@ func (s *Reporter) measureLedgers(out Sheet) {
 	}
 }
 
-func (s *Reporter) measureLinks(out Sheet) {
+func (s *Reporter) measureLinks(out Sink) {
 	told := map[string]bool{s.Self.Addr: true} // a store that has died and its successor may have one address
 	for _, m := range s.Self.Views.Current().Members {
 		if !m.Alive() || told[m.Addr] {
@@ -173,7 +176,7 @@ func (s *Reporter) measureLinks(out Sheet) {
 	}
 }
 
-func (s *Reporter) measureVariables(out Sheet) {
+func (s *Reporter) measureVariables(out Sink) {
 	kept, synced := s.Variables.Kept()
 	out.Gauge("martinelli_variables", "Variables that the silo keeps.", float64(kept))
 	for kind, n := range s.Variables.Active() {
@@ -193,7 +196,7 @@ func (s *Reporter) measureVariables(out Sheet) {
 	}
 }
 
-func (s *Reporter) measureMigrations(out Sheet) {
+func (s *Reporter) measureMigrations(out Sink) {
 	for _, m := range s.Hosts.Backfill.Report() {
 		labels := []string{"kind", m.Kind, "part", m.Part, "version", strconv.Itoa(int(m.Version))}
 		out.Gauge("martinelli_migration_done", "Whether no old value is left in the cluster: 1 or 0. Version 0 is a move to another provider.",
@@ -204,7 +207,7 @@ func (s *Reporter) measureMigrations(out Sheet) {
 	}
 }
 
-func (s *Reporter) measureQuotas(out Sheet) {
+func (s *Reporter) measureQuotas(out Sink) {
 	var quotas *gateway.Quotas
 	if host := s.Edges.Present(); host != nil {
 		quotas = host.Quotas
@@ -218,7 +221,7 @@ func (s *Reporter) measureQuotas(out Sheet) {
 }
 
 // measureHealth tells the troubles, and the figures of background work.
-func (s *Reporter) measureHealth(out Sheet) {
+func (s *Reporter) measureHealth(out Sink) {
 	all, figures := s.Health.Examine()
 	out.Gauge("martinelli_troubles", "Troubles here: background work that has been failing for five seconds or longer. The command siloctl status describes them.", float64(len(all)))
 	told := map[[2]string]bool{}

@@ -30,11 +30,12 @@ type probes struct {
 	peers map[view.Run]*probed
 }
 
+// probed is what the probes have found of one other silo.
 type probed struct {
 	unanswered time.Time // since the first probe after the last answer; zero if there was none
 	roundTrip  time.Duration
 	messages   uint64 // that had arrived at the last round
-	quiet      int
+	quiet      int    // rounds in a row in which no message has arrived
 }
 
 // round sends probes, unless it has just done so. It returns what earlier ones have found, by the ids of the peers.
@@ -63,7 +64,7 @@ func (p *probes) round(ctx context.Context, s *identity.Self) map[string]live.Pe
 		}
 		if due {
 			x.begin(now, traffic.Messages)
-			go p.probe(ctx, s, m.ID, x) // it ends with the run, or after live.Patience
+			go p.probe(ctx, s, m.ID, x) // it ends with the incarnation, or after live.Patience
 		}
 		one.Quiet = x.quiet
 		found[string(m.ID)] = one

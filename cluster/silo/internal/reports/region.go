@@ -14,7 +14,7 @@ import (
 const leaderTime = time.Second
 
 // measureRegion tells the figures of the links from other regions. Each silo tells the same.
-func (s *Reporter) measureRegion(out Sheet) {
+func (s *Reporter) measureRegion(out Sink) {
 	r := s.Hosts.Regions.Report()
 	if r == nil {
 		return
@@ -41,7 +41,7 @@ func (s *Reporter) measureRegion(out Sheet) {
 
 // regionAtLeader asks the silo that runs the links. It returns nil if that is this one, or does not answer.
 func (s *Reporter) regionAtLeader() *trouble.Region {
-	now, _ := s.Shelf.Group.Leadership()
+	now, _ := s.Ledgers.LedgerLog.Leadership()
 	if now.Self || now.Leader.ID == "" {
 		return nil
 	}

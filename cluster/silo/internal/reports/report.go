@@ -1,4 +1,3 @@
-// Package reports describes a run to siloctl, to Prometheus and to the live page. It changes nothing.
 package reports
 
 import (
@@ -31,23 +30,23 @@ import (
 
 // Config is what [Reporter] depends on.
 type Config struct {
-	Self       *identity.Self
-	Life       *lifetime.Life
-	Health     *health.Health
-	Kinds      map[string]wire.Kind
-	Dir        disks.Dir
-	Judge      *schemas.Judge
-	Membership *membership.Membership
-	Shelf      *ledgers.Shelf
-	Variables  *variables.Host
-	Operators  access.Operators
-	Hosts      *hosts.Hosts
-	Record     *schemas.Record
-	Edges      *edges.Edges
-	Simulated  bool                            // the network is in memory
-	Ahead      func(addr string) time.Duration // how wrong a simulated clock is; may be nil
-	Watching   *Watching
-	CallRate   func() uint64
+	Self           *identity.Self
+	Life           *lifetime.Life
+	Health         *health.Health
+	Kinds          map[string]wire.Kind
+	Dir            disks.Dir
+	Judge          *schemas.Judge
+	Membership     *membership.Membership
+	Ledgers        *ledgers.Set
+	Variables      *variables.Host
+	Administrators access.Administrators
+	Hosts          *hosts.Hosts
+	Record         *schemas.Record
+	Edges          *edges.Edges
+	Simulated      bool                            // the network is in memory
+	Ahead          func(addr string) time.Duration // how wrong a simulated clock is; may be nil
+	LiveState      *LiveState
+	CallRate       func() uint64
 
 	// As in silo.Config.
 	MaxMessage int
@@ -57,11 +56,11 @@ type Config struct {
 // Reporter reads the figures of the other parts.
 type Reporter struct {
 	Config
-	census  census
-	stalled sync.Map // a *lastWords for each view.SiloID that has sent any
+	undeclaredCount undeclaredCount
+	stalled         sync.Map // a *stallNotice for each view.SiloID that has sent any
 }
 
-// New returns the Reporter of a run. It starts nothing.
+// New returns the Reporter of an incarnation. It starts nothing.
 func New(c Config) *Reporter {
 	return &Reporter{Config: c}
 }
@@ -78,9 +77,9 @@ func (s *Reporter) Serve(ctx context.Context, from actor.Peer, payload []byte) (
 	if q.Clock {
 		return (&link.Report{Silo: s.Self.ID, ReportFigures: link.ReportFigures{Now: s.timeOfDay().UnixNano()}}).Append(nil), nil
 	}
-	f, _ := s.Self.Store.Founded() // else this is not served
-	stats := s.Shelf.Council.Stats()
-	decides, _ := s.Shelf.Group.Leadership() // who leads the ledger
+	f, _ := s.Self.Store.Founded() // a store that answers here belongs to a cluster
+	stats := s.Ledgers.MembershipLog.Stats()
+	decides, _ := s.Ledgers.LedgerLog.Leadership() // who leads the ledger
 	v := s.Self.Views.Current()
 	r := &link.Report{
 		Silo: s.Self.ID, Cluster: f.ClusterID, Version: versions.Module(), View: v.Number, Slots: view.Slots * v.Pools(),
@@ -88,9 +87,9 @@ func (s *Reporter) Serve(ctx context.Context, from actor.Peer, payload []byte) (
 		Ledger: view.SiloID(decides.Leader.ID), LeadsLedger: decides.Self, LedgerTerm: decides.Term,
 	}
 	r.CallRate = s.CallRate()
-	r.ReportLedgers = link.ReportLedgers{Ledgers: s.Shelf.Layout, Replicas: s.Shelf.Report()}
-	// A store that has gone from the views is a member of the cluster until the ledger does without it too.
-	stores, ledger := s.Shelf.Members()
+	r.ReportLedgers = link.ReportLedgers{Ledgers: s.Ledgers.Layout, Replicas: s.Ledgers.Report()}
+	// A store that has left the membership log is a member of the cluster until ledger 0 has removed it too.
+	stores, ledger := s.Ledgers.Members()
 	for _, m := range v.Members {
 		log := max(ledgers.Standing(stores, m.ID), ledgers.Standing(ledger, m.ID))
 		if !m.Alive() && !m.Keeps() && log == link.NotInLog {
@@ -119,12 +118,12 @@ func (s *Reporter) Serve(ctx context.Context, from actor.Peer, payload []byte) (
 		survey := s.Hosts.Grains.Survey(turnsTold)
 		r.Kinds = kindCounts(survey.Kinds)
 		r.Flow.Variables, r.Flow.Operators = kindCounts(s.Variables.Active()), kindCounts(s.Hosts.Flows.Operators())
-		operator := s.Operators.Operates(from)
+		isAdmin := s.Administrators.Include(from)
 		for _, t := range survey.Turns {
-			if !operator { // keys may be personal data
+			if !isAdmin { // keys may be personal data
 				t.Key = ""
 			}
-			r.Turns = append(r.Turns, link.ReportTurn{Kind: t.Kind, Key: t.Key, KeyHidden: !operator, Method: t.Method, For: t.For})
+			r.Turns = append(r.Turns, link.ReportTurn{Kind: t.Kind, Key: t.Key, KeyHidden: !isAdmin, Method: t.Method, For: t.For})
 		}
 	}
 	if s.Dir.Path != "" {
@@ -133,7 +132,7 @@ func (s *Reporter) Serve(ctx context.Context, from actor.Peer, payload []byte) (
 		}
 	}
 	if all := s.troublesToSend(); len(all) > 0 {
-		if !s.Operators.Operates(from) {
+		if !s.Administrators.Include(from) {
 			trouble.HideCauses(all)
 		}
 		if r.Troubles, err = json.Marshal(all); err != nil {
@@ -148,7 +147,7 @@ func (s *Reporter) Serve(ctx context.Context, from actor.Peer, payload []byte) (
 	}
 	if q.Flow {
 		room := s.MaxMessage - len(r.Append(nil))
-		s.reportGraph(r.Flow, s.Operators.Operates(from))
+		s.reportGraph(r.Flow, s.Administrators.Include(from))
 		r.Flow.Trim(room)
 	}
 	r.Now = s.timeOfDay().UnixNano() // last, so that it is the time of the answer

@@ -19,16 +19,19 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
+// This file answers siloctl schema: which silos run which schema of each kind, and how much data is stored for kinds that no
+// living silo declares. Counting that data reads all of it, so the count runs in the background and is cached.
+
 const (
-	// censusLife is how long a count of undeclared data is used while the membership stays the same. A count reads all such
+	// countLife is how long a count of undeclared data is used while the membership stays the same. A count reads all such
 	// data, and nothing changes it.
-	censusLife = time.Minute
-	// censusWait is how long a report waits for a count.
-	censusWait = time.Second
+	countLife = time.Minute
+	// countWait is how long a report waits for a count.
+	countWait = time.Second
 )
 
-// census is the last count of what this silo stores of kinds that it does not declare.
-type census struct {
+// undeclaredCount is the last count of what this silo stores of kinds that it does not declare.
+type undeclaredCount struct {
 	mu     sync.Mutex
 	view   uint64
 	began  time.Time
@@ -83,9 +86,9 @@ func declaring(k builds.Known, t *view.Table, name string, is wire.Sort) map[str
 
 // undeclared returns the newest count. Counting says that a newer one is under way.
 func (s *Reporter) undeclared(ctx context.Context, t *view.Table) (counts []link.ReportUndeclared, counting bool) {
-	c := &s.census
+	c := &s.undeclaredCount
 	c.mu.Lock()
-	if c.done == nil || lifetime.IsClosed(c.done) && (c.view != t.Number || time.Since(c.began) > censusLife) {
+	if c.done == nil || lifetime.IsClosed(c.done) && (c.view != t.Number || time.Since(c.began) > countLife) {
 		done := make(chan struct{})
 		c.view, c.began, c.done = t.Number, time.Now(), done
 		go func() { // it ends by itself
@@ -100,7 +103,7 @@ func (s *Reporter) undeclared(ctx context.Context, t *view.Table) (counts []link
 	c.mu.Unlock()
 	select {
 	case <-done:
-	case <-time.After(censusWait):
+	case <-time.After(countWait):
 	case <-ctx.Done():
 	}
 	counting = !lifetime.IsClosed(done)
@@ -114,7 +117,7 @@ func (s *Reporter) countUndeclared(t *view.Table) (all []link.ReportUndeclared) 
 		_, declared := s.Kinds[kind]
 		return !declared && !ledgers.IsOwnKind(s.Kinds, kind)
 	}}
-	for _, r := range s.Shelf.All() {
+	for _, r := range s.Ledgers.All() {
 		counts := map[string]link.ReportUndeclared{}
 		err := r.Ledger.Scan(undeclared, func(w commit.Write) bool {
 			kind := w.Key.Grain.Kind()
@@ -146,6 +149,8 @@ func (s *Reporter) countUndeclared(t *view.Table) (all []link.ReportUndeclared) 
 	return all
 }
 
+// countVariables adds the undeclared variables of this silo to counts. Firsts counts those whose first living replica is
+// here, so that its sum over all silos counts each variable once.
 func (s *Reporter) countVariables(t *view.Table, counts map[string]link.ReportUndeclared) {
 	var last wire.ID
 	_ = s.Variables.Undeclared(func(id wire.ID, _ []byte) error { // it fails only if the silo stops

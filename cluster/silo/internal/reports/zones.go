@@ -23,7 +23,7 @@ func (s *Reporter) examineZones(f *wire.Findings) {
 	if s.Zone != "" {
 		f.Figure("martinelli_zone_info", "The zone of the silo (Config.Zone), with the value 1.", 1, "zone", s.Zone)
 	}
-	if s.Shelf.Council.IsLeader() {
+	if s.Ledgers.MembershipLog.IsLeader() {
 		examineZoneSettings(f, t, living)
 	}
 	for zone, silos := range living {
@@ -38,19 +38,19 @@ func (s *Reporter) examineZones(f *wire.Findings) {
 				Next: "Start the silos that are down. If all are up, add a third zone, or silos to the smaller zones",
 			})
 		}
-		if hangsOn(t, s.Shelf.Council, silos) {
+		if losesMajority(t, s.Ledgers.MembershipLog, silos) {
 			report("the membership, and with it all grains", 0)
 		}
-		if hangsOn(t, s.Shelf.Group, silos) {
+		if losesMajority(t, s.Ledgers.LedgerLog, silos) {
 			report("the ledger that all silos have", 0)
 		}
-		for _, r := range s.Shelf.Replicas() {
-			if hangsOn(t, r.Group, silos) {
+		for _, r := range s.Ledgers.Replicas() {
+			if losesMajority(t, r.Group, silos) {
 				report("ledgers of transactional state", 1)
 			}
 		}
-		if s.Shelf.Council.IsLeader() {
-			if n := s.kindsOn(t, silos); n > 0 {
+		if s.Ledgers.MembershipLog.IsLeader() {
+			if n := s.kindsLosingMajority(t, silos); n > 0 {
 				report("reads and writes of variables with the level Majority", n)
 			}
 		}
@@ -58,8 +58,9 @@ func (s *Reporter) examineZones(f *wire.Findings) {
 	}
 }
 
-// hangsOn says whether this silo leads a group that has no majority without some silos, and without those that are dead.
-func hangsOn(t *view.Table, group *consensus.Group, silos []view.SiloID) bool {
+// losesMajority says whether this silo leads a Raft group that would have no majority without some silos, and without those
+// that are dead.
+func losesMajority(t *view.Table, group *consensus.Group, silos []view.SiloID) bool {
 	if !group.IsLeader() {
 		return false
 	}
@@ -73,9 +74,10 @@ func hangsOn(t *view.Table, group *consensus.Group, silos []view.SiloID) bool {
 	return 2*left <= members.Voters()
 }
 
-// kindsOn counts the declared variables that may have no majority without some silos, and without those that are dead. It leaves out
-// those that are everywhere, and those with fewer than three replicas, which lose their majority with any silo.
-func (s *Reporter) kindsOn(t *view.Table, silos []view.SiloID) (kinds int) {
+// kindsLosingMajority counts the declared variables that may have no majority without some silos, and without those that are
+// dead. It leaves out those that are everywhere, and those with fewer than three replicas, which lose their majority with
+// any silo.
+func (s *Reporter) kindsLosingMajority(t *view.Table, silos []view.SiloID) (kinds int) {
 	keepers := t.Keepers()
 	var lost []view.SiloID
 	for _, m := range keepers {

@@ -14,6 +14,10 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
+// This file takes the requests for the leaders of the ledgers. A client proposes the entries of its own atomic blocks, so
+// each of its commands is checked here first: its size, its format, the owner of its id, and Config.Authorize. With several
+// ledgers, this silo then routes a client's request to the ledgers that it concerns.
+
 // serveLeader is the handler of link.ServicePropose.
 func (s *Server) serveLeader(ctx context.Context, from actor.Peer, payload []byte) ([]byte, error) {
 	r, err := link.DecodeLeaderRequest(payload)
@@ -29,7 +33,7 @@ func (s *Server) serveLeader(ctx context.Context, from actor.Peer, payload []byt
 				return (&link.LeaderReply{Status: link.LeaderDenied, Detail: err.Error()}).Append(nil), nil
 			}
 		}
-		if r.Cut != (commit.ID{}) { // it replaces the cut of that block
+		if r.Cut != (commit.ID{}) { // the request replaces the snapshot read of that block
 			if err := s.Policy.MayUse(ctx, from.Principal, r.Cut.Client); err != nil {
 				return ledgers.NotAdmitted(err).Append(nil), nil
 			}
@@ -39,7 +43,7 @@ func (s *Server) serveLeader(ctx context.Context, from actor.Peer, payload []byt
 				return ledgers.NotAdmitted(err).Append(nil), nil
 			}
 		}
-		if r.Ledger = 0; s.Shelf.Layout.Count > 0 { // this silo finds the ledgers that it concerns
+		if r.Ledger = 0; s.Ledgers.Layout.Count > 0 { // this silo finds the ledgers that it concerns
 			reply := s.Hosts.Blocks.Serve(ctx, r)
 			reply.TakesAll = false
 			return reply.Append(nil), nil
@@ -49,7 +53,7 @@ func (s *Server) serveLeader(ctx context.Context, from actor.Peer, payload []byt
 			return s.Leaders.ProposeForClient(ctx, r.Proposals, admit).Append(nil), nil
 		}
 	}
-	r.Pass = r.Pass && r.Op != link.OpProposeAll // the leader may not know it
+	r.Pass = r.Pass && r.Op != link.OpProposeAll // the leader may not know that operation
 	return s.Self.Peers.With(link.ServicePropose).PassOn(ctx, r, s.Leaders.Lead(ctx, r)).Append(nil), nil
 }
 

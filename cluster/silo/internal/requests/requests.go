@@ -1,5 +1,3 @@
-// Package requests takes what other nodes send to the hosts and the ledgers of a run. It asks package access about all that
-// comes from a client.
 package requests
 
 import (
@@ -24,7 +22,7 @@ import (
 type Config struct {
 	Self       *identity.Self
 	Membership *membership.Membership
-	Shelf      *ledgers.Shelf
+	Ledgers    *ledgers.Set
 	Leaders    *ledgers.Leaders
 	Variables  *variables.Host
 	Policy     *access.Policy
@@ -34,12 +32,12 @@ type Config struct {
 	MaxMessage int
 }
 
-// Server has the handlers.
+// Server has the handlers for calls, variables, dataflow, atomic blocks and the membership.
 type Server struct {
 	Config
 }
 
-// New returns the Server of a run. It starts nothing.
+// New returns the Server of an incarnation. It starts nothing.
 func New(c Config) *Server {
 	return &Server{Config: c}
 }
@@ -117,8 +115,8 @@ func (s *Server) serveSnapshots(ctx context.Context, from actor.Peer, b []byte) 
 	return s.Hosts.Flows.ServeRequest(ctx, from.Addr, b)
 }
 
-// serveView is the handler of link.ServiceView: the newest view, or nothing where who asks says that it has
-// that one.
+// serveView is the handler of link.ServiceView. It answers with the newest view, or with nothing if the request has the
+// number of that view or a later one.
 func (s *Server) serveView(_ context.Context, _ actor.Peer, payload []byte) ([]byte, error) {
 	t := s.Self.Views.Current()
 	known, n := protowire.ConsumeVarint(payload)
@@ -138,7 +136,7 @@ func (s *Server) notice(from actor.Peer, payload []byte) {
 		s.Self.Log.Warn("a notice about an atomic block", "error", err)
 		return
 	}
-	// Ids of attempts are no secrets: a client tells of those that it coordinates, and wounds none.
+	// The ids of attempts are no secrets. So a client may send notices only about attempts that it coordinates, and no wounds.
 	if !from.Silo && s.Policy.IsOthers(from.Principal, n.Attempt.ID.Client) {
 		s.Self.Log.Debug("refused: a notice about another principal's atomic block", "from", from.Addr)
 		return

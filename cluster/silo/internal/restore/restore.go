@@ -1,4 +1,3 @@
-// Package restore gives a new cluster the contents of a backup.
 package restore
 
 import (
@@ -52,7 +51,7 @@ type Restore struct {
 	seeded    []*commit.Ledger // what the seeds are written from
 }
 
-// New returns the Restore of a run. It starts nothing.
+// New returns the Restore of an incarnation. It starts nothing.
 func New(c Config) *Restore {
 	return &Restore{Config: c}
 }
@@ -60,7 +59,7 @@ func New(c Config) *Restore {
 // Active says that a cluster is being founded from the backup: from Seeds until End. Nobody joins it meanwhile.
 func (s *Restore) Active() bool { return s.restoring.Load() }
 
-// End notes that the run has started.
+// End notes that the incarnation has started.
 func (s *Restore) End() {
 	for _, l := range s.seeded {
 		l.Close()
@@ -78,7 +77,7 @@ func (s *Restore) Pending() bool {
 	return !errors.Is(err, fs.ErrNotExist)
 }
 
-// RemoveRest removes what a crash during Finish has left of the backup. No erasure would find that.
+// RemoveRest removes what a crash during Finish has left of the backup. No erasure would find those files.
 func (s *Restore) RemoveRest() error {
 	if s.Dir.Path == "" || s.Pending() {
 		return nil
@@ -138,7 +137,7 @@ func (s *Restore) restoredLedger(cluster string) (*commit.Ledger, error) {
 	if err != nil {
 		return nil, err
 	}
-	// Not by chance or time: a start that was cut off may have seeded some of the ledgers.
+	// The number must not be random or depend on the time: a start that was cut off may have seeded some ledgers with it.
 	ledger.SkipClients(SkippedClients + xxh3.HashString(cluster)%spreadClients)
 	pos, now := max(m.Position, ledger.Pos()), time.Now()
 	h = h.Begin(pos, now, rand.Uint64())
@@ -157,7 +156,7 @@ func (s *Restore) restoredLedger(cluster string) (*commit.Ledger, error) {
 func (s *Restore) SeedViews() *consensus.Seed {
 	m, err := backup.Read(backup.Pending(s.Dir.Path))
 	if s.Dir.Path == "" || err != nil {
-		return nil // seeds says what is wrong
+		return nil // Seeds says what is wrong
 	}
 	now := time.Now()
 	if m.Taken.After(now) { // this machine's clock is late
@@ -209,7 +208,7 @@ func (s *Restore) Archive() func() (io.ReadCloser, error) {
 	return func() (io.ReadCloser, error) { return os.Open(filepath.Join(dir, backup.Streams)) }
 }
 
-// CheckArchive refuses to restore events that the silo has no place for, before any grain misses them.
+// CheckArchive refuses to restore events that the silo's provider cannot take, before any grain misses them.
 func (s *Restore) CheckArchive(events wire.EventLog) error {
 	if _, takes := events.(restorer); s.Archive() != nil && !takes {
 		return s.Invalid("Streams", "is not what the backup was taken with: it has events and states of the silos' own NATS servers. Set it to natsserver.New(…)")

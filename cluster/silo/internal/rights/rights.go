@@ -1,4 +1,3 @@
-// Package rights returns the rights to bounded counters that a store had when it went.
 package rights
 
 import (
@@ -31,11 +30,12 @@ import (
 	blocks "github.com/martinelli-go/martinelli/txn/host"
 )
 
-// The rights to bounded counters that a store had go to an heir when the store is gone. Ledger 0 names one heir, for good.
+// The rights to bounded counters that a store had go to a successor when the store is gone. Ledger 0 names one, for good.
 //
 // A silo that is cut off goes on taking, and does not learn that it was removed. Nothing that others see at its address proves
-// that it has ended. So its rights are held back, unless its last run has handed its writes over, an operator says that it does
-// not run, or it is of the cluster before a restore. While one store is held, all are: it may have borrowed from them unseen.
+// that it has ended. So its rights are held back, unless its last incarnation has handed its writes over, an administrator
+// says that it does not run, or it is of the cluster before a restore. While one store is held back, all are: it may have
+// borrowed from the others unseen.
 //
 // A replica that lacks rights writes a transfer in the name of the store that is gone: all that this store had left goes to
 // the silo that ledger 0 names. Transfers join by their maximum, so the transfer counts once. Ledger 0 also lists the
@@ -47,23 +47,23 @@ type Config struct {
 	Life       *lifetime.Life
 	Kinds      map[string]wire.Kind
 	Membership *membership.Membership
-	Group      *consensus.Group // the log of ledger 0
+	LedgerLog  *consensus.Group // the log of ledger 0
 	Ledger     *commit.Ledger   // ledger 0
 	Eras       *eras.Eras
 	Leaders    *ledgers.Leaders
 	Blocks     *blocks.Coordinator
 }
 
-// Rights is what a run knows of stores that go.
+// Rights is what an incarnation knows of stores that go.
 type Rights struct {
 	Config
 
 	mu      sync.Mutex
-	settled map[string]bool // of stores that the ledger has not let go yet; false while that is under way
-	missed  map[crdt.Actor]struct{}
+	settled map[string]bool         // of stores that the ledger has not let go yet; false while RecordDeparture runs
+	missed  map[crdt.Actor]struct{} // the stores whose held-back rights a write here has lacked
 }
 
-// New returns the Rights of a run. It starts nothing.
+// New returns the Rights of an incarnation. It starts nothing.
 func New(c Config) *Rights {
 	return &Rights{Config: c, settled: map[string]bool{}, missed: map[crdt.Actor]struct{}{}}
 }
@@ -74,43 +74,44 @@ func ActorOf(id view.SiloID) crdt.Actor { return crdt.Actor(xxh3.HashString(stri
 // StoreActors is the bit that the actors of stores have.
 const StoreActors crdt.Actor = 1 << 63
 
-// estate is the ledger's record of the rights of a store.
-type estate struct {
-	// Rested is the incarnation of a run that takes nothing any more, and has brought all that it took to other replicas.
+// record is what ledger 0 keeps about the rights of one store.
+type record struct {
+	// Rested is an incarnation that takes nothing any more, and has brought all that it took to other replicas.
 	Rested uint64 `json:"rested,omitempty"`
-	// Free says that the store is gone, and takes nothing any more. Hold names one that is gone, and may.
+	// Free says that the store is gone, and takes nothing any more. Hold names a store that is gone, and may
+	// still take. Heir is the successor.
 	Free bool       `json:"free,omitempty"`
-	Hold hold       `json:"hold,omitzero"`
+	Hold heldStore  `json:"hold,omitzero"`
 	Heir crdt.Actor `json:"heir,omitempty"`
 }
 
-// hold names a store that was removed from a cluster, and may still run.
-type hold struct {
+// heldStore names a store that was removed from a cluster, and may still run.
+type heldStore struct {
 	Cluster string `json:"cluster"`
 	Store   string `json:"store"` // its id, or its actor if nobody remembers that
 	Addr    string `json:"addr"`
 }
 
-func (h hold) Error() string {
+func (h heldStore) Error() string {
 	return fmt.Sprintf("store %s was removed, but its silo at %s may still run and take. Make sure that it has stopped, then run siloctl return-rights %[1]s",
 		h.Store, cmp.Or(h.Addr, "an unknown address"))
 }
 
-func estateKey(of crdt.Actor) commit.StateKey {
+func recordKey(of crdt.Actor) commit.StateKey {
 	return commit.StateKey{Grain: wire.NewID("martinelli.rights", strconv.FormatUint(uint64(of), 16)), State: wire.PlaceState}
 }
 
-func decodeEstate(value []byte) (e estate, err error) {
+func decodeRecord(value []byte) (e record, err error) {
 	if len(value) > 0 {
 		err = json.Unmarshal(value, &e)
 	}
 	return e, err
 }
 
-// estate reads a record from this silo's replica.
-func (s *Rights) estate(of crdt.Actor) (estate, error) {
-	_, value, _ := s.Ledger.Get(estateKey(of))
-	return decodeEstate(value)
+// record reads a record from this silo's replica.
+func (s *Rights) record(of crdt.Actor) (record, error) {
+	_, value, _ := s.Ledger.Get(recordKey(of))
+	return decodeRecord(value)
 }
 
 // memberOf returns what the membership remembers of a store.
@@ -125,7 +126,7 @@ func (s *Rights) memberOf(a crdt.Actor) (view.Member, bool) {
 
 // held says why the rights of a store that is no member must not return. It is nil if they may.
 func (s *Rights) held(of crdt.Actor) error {
-	e, err := s.estate(of)
+	e, err := s.record(of)
 	if err != nil || e.Free {
 		return err
 	}
@@ -133,7 +134,7 @@ func (s *Rights) held(of crdt.Actor) error {
 		if e.Rested == m.Incarnation {
 			return nil
 		}
-		return hold{Store: string(m.ID), Addr: m.Addr}
+		return heldStore{Store: string(m.ID), Addr: m.Addr}
 	}
 	switch {
 	case e.Hold.Cluster == s.Self.Store.Cluster():
@@ -141,7 +142,7 @@ func (s *Rights) held(of crdt.Actor) error {
 	case s.Eras.History().Founding().From != "": // it is of the backup
 		return nil
 	}
-	return hold{Store: strconv.FormatUint(uint64(of), 10)} // an earlier release has removed it
+	return heldStore{Store: strconv.FormatUint(uint64(of), 10)} // an earlier release has removed it
 }
 
 // heldKey is where the ledger lists the stores that were held back when they went. The membership forgets them.
@@ -172,7 +173,7 @@ func (s *Rights) listHeld(ctx context.Context, of crdt.Actor) error {
 		return err
 	}
 	all = slices.DeleteFunc(append(all, of), func(a crdt.Actor) bool {
-		e, _ := s.estate(a)
+		e, _ := s.record(a)
 		m, member := s.memberOf(a)
 		joins := member && m.Alive() && a != of // the ledger is yet to hear of it
 		return e.Free || joins
@@ -183,7 +184,7 @@ func (s *Rights) listHeld(ctx context.Context, of crdt.Actor) error {
 	return err
 }
 
-// anyHeld is held for a store, and for all others that are gone.
+// anyHeld returns the error of held for a store, or for any other that is gone. It notes that store for Examine.
 func (s *Rights) anyHeld(of crdt.Actor) error {
 	_, list, _ := s.Ledger.Get(heldKey)
 	gone, err := s.gone(list)
@@ -201,16 +202,16 @@ func (s *Rights) anyHeld(of crdt.Actor) error {
 	return nil
 }
 
-// changeEstate changes a record, and returns it.
-func (s *Rights) changeEstate(ctx context.Context, of crdt.Actor, change func(*estate)) (estate, error) {
-	key := estateKey(of)
+// changeRecord changes a record, and returns it.
+func (s *Rights) changeRecord(ctx context.Context, of crdt.Actor, change func(*record)) (record, error) {
+	key := recordKey(of)
 	version, value, err := s.Blocks.Load(ctx, key)
 	if err != nil {
-		return estate{}, err
+		return record{}, err
 	}
-	e, err := decodeEstate(value)
+	e, err := decodeRecord(value)
 	if err != nil {
-		return estate{}, err
+		return record{}, err
 	}
 	change(&e)
 	value, _ = json.Marshal(e) // numbers and texts
@@ -219,8 +220,8 @@ func (s *Rights) changeEstate(ctx context.Context, of crdt.Actor, change func(*e
 	return e, err
 }
 
-// lends says whether the build has a bounded counter.
-func (s *Rights) lends() bool {
+// hasBoundedCounter says whether the build has a bounded counter.
+func (s *Rights) hasBoundedCounter() bool {
 	for _, k := range s.Kinds {
 		if v := k.Variable(); v != nil {
 			if _, ok := v.Lattice.(wire.LendingLattice); ok {
@@ -236,8 +237,9 @@ func (s *Rights) keepsVariables(a crdt.Actor) bool {
 	return slices.ContainsFunc(s.Ledger.Silos(), func(store string) bool { return ActorOf(view.SiloID(store)) == a })
 }
 
-// HeirOf returns who gets the rights of an actor. It is zero unless that is a store which is gone. The first silo to ask is the heir.
-func (s *Rights) HeirOf(ctx context.Context, of crdt.Actor) (crdt.Actor, error) {
+// SuccessorOf returns who gets the rights of an actor. It is zero unless that is a store which is gone. The first silo to
+// ask becomes the successor.
+func (s *Rights) SuccessorOf(ctx context.Context, of crdt.Actor) (crdt.Actor, error) {
 	if of&StoreActors == 0 || s.keepsVariables(of) {
 		return 0, nil
 	}
@@ -251,17 +253,17 @@ func (s *Rights) HeirOf(ctx context.Context, of crdt.Actor) (crdt.Actor, error) 
 	if err := s.anyHeld(of); err != nil {
 		return 0, err
 	}
-	e, err := s.estate(of)
+	e, err := s.record(of)
 	for err == nil && e.Heir == 0 {
-		e, err = s.changeEstate(ctx, of, func(e *estate) { e.Free, e.Heir = true, cmp.Or(e.Heir, ActorOf(s.Self.ID)) })
-		if errors.Is(err, blocks.ErrStale) { // another write has asked at the same time, and may have named the heir
+		e, err = s.changeRecord(ctx, of, func(e *record) { e.Free, e.Heir = true, cmp.Or(e.Heir, ActorOf(s.Self.ID)) })
+		if errors.Is(err, blocks.ErrStale) { // another write has asked at the same time, and may have named the successor
 			if err = s.Leaders.CatchUp(ctx); err == nil {
-				e, err = s.estate(of)
+				e, err = s.record(of)
 			}
 		}
 	}
 	if err != nil {
-		return 0, fmt.Errorf("naming their heir: %w", err)
+		return 0, fmt.Errorf("naming their successor: %w", err)
 	}
 	return e.Heir, nil
 }
@@ -283,24 +285,25 @@ func (s *Rights) Examine(f *wire.Findings) {
 	}
 }
 
-// restTime is how long a run that ends tries to say that it takes nothing any more.
-const restTime = time.Second
+// noteTime is how long an incarnation that ends tries to say that it takes nothing any more.
+const noteTime = time.Second
 
-// Rest notes that this run has handed its writes over. If that fails, its rights wait for an operator.
-func (s *Rights) Rest(ctx context.Context) {
-	if !s.lends() || !s.Membership.SomebodyElse() {
+// NoteHandedOver notes that this incarnation has handed its writes over. If that fails, its rights wait for an administrator.
+func (s *Rights) NoteHandedOver(ctx context.Context) {
+	if !s.hasBoundedCounter() || !s.Membership.SomebodyElse() {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, restTime)
+	ctx, cancel := context.WithTimeout(ctx, noteTime)
 	defer cancel()
-	_, _ = s.changeEstate(ctx, ActorOf(s.Self.ID), func(e *estate) { e.Rested = s.Self.Incarnation })
+	_, _ = s.changeRecord(ctx, ActorOf(s.Self.ID), func(e *record) { e.Rested = s.Self.Incarnation })
 }
 
-// Departed returns the stores that are no members any more, and that the ledger may let go now. Its leader asks, again and again.
+// Departed returns the stores that are no members any more, and that ledger 0 may let go now. Its leader asks periodically.
+// With bounded counters, a store is returned only after RecordDeparture, which Departed starts.
 func (s *Rights) Departed() (stores []string) {
-	members, _ := s.Group.Members()
+	members, _ := s.LedgerLog.Members()
 	gone := slices.DeleteFunc(s.Ledger.Silos(), func(store string) bool { _, member := members.Find(store); return member })
-	if len(gone) > 0 && s.Eras.Begun() && !s.lends() {
+	if len(gone) > 0 && s.Eras.Begun() && !s.hasBoundedCounter() {
 		return gone
 	}
 	s.mu.Lock()
@@ -312,30 +315,30 @@ func (s *Rights) Departed() (stores []string) {
 			stores = append(stores, store)
 		} else if !known {
 			s.settled[store] = false
-			s.Life.Go(func() { s.SeeOff(view.SiloID(store)) })
+			s.Life.Go(func() { s.RecordDeparture(view.SiloID(store)) })
 		}
 	}
 	return stores
 }
 
-// seeOffTime bounds one try of SeeOff.
-const seeOffTime = 30 * time.Second
+// departureTime bounds one try of RecordDeparture.
+const departureTime = 30 * time.Second
 
-// SeeOff records whether a store that has gone may still take. The membership will forget it.
-func (s *Rights) SeeOff(store view.SiloID) {
-	ctx, cancel := context.WithTimeout(s.Life.Context(), seeOffTime)
+// RecordDeparture records whether a store that has gone may still take. The membership will forget it.
+func (s *Rights) RecordDeparture(store view.SiloID) {
+	ctx, cancel := context.WithTimeout(s.Life.Context(), departureTime)
 	defer cancel()
-	err := s.Eras.Begin(ctx, s.Group)
-	if err == nil && s.lends() {
+	err := s.Eras.Begin(ctx, s.LedgerLog)
+	if err == nil && s.hasBoundedCounter() {
 		err = s.Leaders.CatchUpWithMembers(ctx)
 	}
-	if err == nil && s.lends() {
+	if err == nil && s.hasBoundedCounter() {
 		last, known := s.Self.Views.Current().Member(store)
-		_, err = s.changeEstate(ctx, ActorOf(store), func(e *estate) {
-			e.Free, e.Hold = e.Free || known && e.Rested == last.Incarnation, hold{s.Self.Store.Cluster(), string(store), last.Addr}
+		_, err = s.changeRecord(ctx, ActorOf(store), func(e *record) {
+			e.Free, e.Hold = e.Free || known && e.Rested == last.Incarnation, heldStore{s.Self.Store.Cluster(), string(store), last.Addr}
 		})
 	}
-	if err == nil && s.lends() {
+	if err == nil && s.hasBoundedCounter() {
 		err = s.listHeld(ctx, ActorOf(store))
 	}
 	s.mu.Lock()
@@ -345,7 +348,7 @@ func (s *Rights) SeeOff(store view.SiloID) {
 	}
 }
 
-// Return is an operator's word that a removed store does not run.
+// Return frees the rights of a removed store, on an administrator's word that its silo does not run.
 func (s *Rights) Return(ctx context.Context, from actor.Peer, store view.SiloID) *link.AdminReply {
 	if !s.Membership.IsServing() {
 		return access.Refused(link.AdminLater, "silo %s is joining its cluster", s.Self.Addr)
@@ -356,20 +359,20 @@ func (s *Rights) Return(ctx context.Context, from actor.Peer, store view.SiloID)
 	of := ActorOf(store)
 	if n, err := strconv.ParseUint(string(store), 10, 64); err == nil && crdt.Actor(n)&StoreActors != 0 {
 		of = crdt.Actor(n)
-	} else if e, _ := s.estate(of); e == (estate{}) {
+	} else if e, _ := s.record(of); e == (record{}) {
 		if _, known := s.Self.Views.Current().Member(store); !known {
 			return access.Refused(link.AdminUnknown, "no rights of a store %s are held back: name it by the id that siloctl status shows", store)
 		}
 	}
 	if s.keepsVariables(of) {
-		if members, _ := s.Group.Members(); !slices.ContainsFunc(members.List, func(m consensus.Member) bool { return ActorOf(view.SiloID(m.ID)) == of }) {
+		if members, _ := s.LedgerLog.Members(); !slices.ContainsFunc(members.List, func(m consensus.Member) bool { return ActorOf(view.SiloID(m.ID)) == of }) {
 			return access.Refused(link.AdminLater, "store %s is being removed", store)
 		}
 		return access.Refused(link.AdminLiving, "store %s still belongs to the cluster: remove it first", store)
 	}
-	if _, err := s.changeEstate(ctx, of, func(e *estate) { e.Free = true }); err != nil {
+	if _, err := s.changeRecord(ctx, of, func(e *record) { e.Free = true }); err != nil {
 		return access.Refused(link.AdminLater, "%v", err)
 	}
-	s.Self.Log.Info("an operator has the rights of a store returned", "store", string(store), "from", from.Addr, "principal", from.Principal)
+	s.Self.Log.Info("an administrator has the rights of a store returned", "store", string(store), "from", from.Addr, "principal", from.Principal)
 	return &link.AdminReply{Status: link.AdminOK}
 }

@@ -3,4 +3,26 @@
 //
 // The silo's copy is schemas.json in its directory. Silos of earlier releases do not enter themselves in the record, so
 // the others note their incarnations.
+//
+// Package silo makes all three for each incarnation. judge.go lists the four moments of a start at which the build is
+// judged.
+//
+// # Terms
+//
+//   - An incarnation (Run in types and fields) lasts from one start of a silo until the silo stops or the others remove it.
+//     A removed silo begins a new incarnation in the same process. Each incarnation makes its own instance of this package's
+//     types.
+//   - A store is a silo's data directory, as the cluster knows it. Its id, a view.SiloID, outlasts incarnations.
+//   - A view, or table, is one numbered version of the membership: a view.Table. Views.Current returns the newest that this
+//     silo has.
+//   - Ledger 0, also just "the ledger", is on all silos. Ledgers 1 and up exist only with silo.Config.Ledgers, each on a few
+//     silos.
+//   - A schema describes the stored types of one kind. Generated code has it.
+//   - The record is the cluster's list of all schemas that have run, and of the build of each store: a builds.Known in
+//     ledger 0. Its serial number grows with each change.
+//   - An incarnation enters the record by adding itself and its schemas. Only then may it join.
+//   - A build fits if it can read all that the schemas in the record describe. It may run beside another if that can read
+//     what it writes.
+//   - The backfill converts stored values to a new version in the background. A migration may be removed only when that has
+//     finished.
 package schemas

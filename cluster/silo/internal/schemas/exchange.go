@@ -22,7 +22,7 @@ import (
 type ExchangeConfig struct {
 	Self    *identity.Self
 	Judge   *Judge
-	Serving func() bool // is asked only after the run has entered the record
+	Serving func() bool // is asked only after the incarnation has entered the record
 }
 
 // Exchange asks other silos for their copies, and answers them.
@@ -30,7 +30,7 @@ type Exchange struct {
 	ExchangeConfig
 }
 
-// NewExchange returns the Exchange of a run. It starts nothing.
+// NewExchange returns the Exchange of an incarnation. It starts nothing.
 func NewExchange(c ExchangeConfig) *Exchange {
 	return &Exchange{ExchangeConfig: c}
 }
@@ -38,7 +38,7 @@ func NewExchange(c ExchangeConfig) *Exchange {
 // copyRequest asks for a page of a silo's copy. It travels as JSON, like the answer.
 type copyRequest struct {
 	Serial uint64 `json:"serial"` // of the asker's own copy
-	Sum    uint64 `json:"sum"`    // of that
+	Sum    uint64 `json:"sum"`    // the hash of that copy
 	From   int    `json:"from"`   // a position in the encoding
 }
 

@@ -75,11 +75,11 @@ type Config struct {
 	AcceptSchemas []string
 }
 
-// Judge judges the build of a run by what that knows of the builds of its cluster.
+// Judge checks the build of an incarnation against the cluster's schemas, and keeps the silo's copy of them.
 type Judge struct {
 	Config
 	judged  atomic.Uint64 // the serial number of the newest record that the build was judged by
-	entered atomic.Bool
+	entered atomic.Bool   // Record.Enter has succeeded
 	written atomic.Bool   // the ledger has replaced the record
 	changed chan struct{} // one: the copy may be out of date
 
@@ -88,7 +88,7 @@ type Judge struct {
 	file []byte // its encoding
 }
 
-// New returns the Judge of a run. It starts nothing.
+// New returns the Judge of an incarnation. It starts nothing.
 func New(c Config) *Judge {
 	return &Judge{Config: c, changed: make(chan struct{}, 1)}
 }
@@ -202,7 +202,8 @@ func (s *Judge) NoteWrites(writes []commit.Write) {
 	}
 }
 
-// ByLedger runs after each entry. Until the run has entered itself, it says why the next one must not be applied.
+// ByLedger runs after each entry of ledger 0. Until the incarnation has entered the record, it judges by each newer record.
+// After an error the next entry must not be applied.
 func (s *Judge) ByLedger(ledger *commit.Ledger) error {
 	if s.entered.Load() || !s.written.Swap(false) {
 		return nil

@@ -25,6 +25,10 @@ import (
 	blocks "github.com/martinelli-go/martinelli/txn/host"
 )
 
+// This file writes the cluster's record of its builds. Package silo calls Enter during the start, before the silo joins.
+// Enter judges the build by the newest record, and replaces the record only if its version is unchanged. So of two builds
+// that start at once, the second is judged by a record that has the first. Tend then follows the record while the silo runs.
+
 // RecordConfig is what [Record] depends on.
 type RecordConfig struct {
 	Self      *identity.Self
@@ -35,27 +39,27 @@ type RecordConfig struct {
 	Leaders   *ledgers.Leaders
 	Variables *variables.Host
 	Blocks    *blocks.Coordinator
-	Warned    *sync.Once // shared by the runs of a silo
+	Warned    *sync.Once // shared by the incarnations of a silo
 
 	// As in silo.Config.
 	Lease   time.Duration
 	Silence time.Duration
 }
 
-// Record enters a run in the cluster's record of its builds, and follows that record.
+// Record enters an incarnation in the cluster's record of its builds, and follows that record.
 type Record struct {
 	RecordConfig
 	writes blocks.Counts // that entering took; read only after Judge.entered
 }
 
-// NewRecord returns the Record of a run. It starts nothing.
+// NewRecord returns the Record of an incarnation. It starts nothing.
 func NewRecord(c RecordConfig) *Record {
 	return &Record{RecordConfig: c}
 }
 
-// Enter writes this run and its schemas into the cluster's record, unless the build is refused.
+// Enter writes this incarnation and its schemas into the cluster's record, unless the build is refused.
 //
-// After all silos were stopped, the membership still has their last runs as living. The leader removes them within two
+// After all silos were stopped, the membership still has their last incarnations as living. The leader removes them within two
 // leases. So a build that cannot run beside a member waits for longer than that before it gives up.
 func (s *Record) Enter(ctx context.Context) error {
 	var beside *Misfit
@@ -91,7 +95,7 @@ func (s *Record) Enter(ctx context.Context) error {
 	}
 }
 
-// BlockCounts leaves out the writes of enter, which are no blocks of the application.
+// BlockCounts leaves out the writes of Enter, which are no blocks of the application.
 func (s *Record) BlockCounts() blocks.Counts {
 	if !s.Judge.entered.Load() {
 		return blocks.Counts{}
@@ -111,7 +115,7 @@ func (e *copyFailed) Unwrap() error { return e.error }
 // enterTime bounds one try, and enterPause is the time between two.
 const enterTime, enterPause = 5 * time.Second, 100 * time.Millisecond
 
-// tryToEnter judges the build by the newest record, and replaces that if nobody else has. Late says that runs which have
+// tryToEnter judges the build by the newest record, and replaces that if nobody else has. Late says that incarnations which have
 // not joined by now are taken for dead: if one joins after all, it finds the new schemas and stops.
 func (s *Record) tryToEnter(ctx context.Context, late bool) error {
 	ctx, cancel := context.WithTimeout(ctx, enterTime)
@@ -137,7 +141,7 @@ func (s *Record) tryToEnter(ctx context.Context, late bool) error {
 	for _, id := range slices.Sorted(maps.Keys(k.Stores)) {
 		m, _ := t.Member(id)
 		entered := k.Stores[id].Incarnation
-		// A run that has joined and not entered does not count. It serves nothing yet, and this build is in the record by
+		// An incarnation that has joined and not entered does not count. It serves nothing yet, and this build is in the record by
 		// which it will be judged.
 		joins, serves := m.Incarnation < entered && !late, m.Incarnation == entered && m.Alive()
 		if id != s.Self.ID && slices.Contains(stores, string(id)) && (joins || serves) {
@@ -189,7 +193,7 @@ func withConverted(k builds.Known, ledger *commit.Ledger) builds.Known {
 // schemasAtOnce is how many bytes of schemas go into one entry, unless a single one has more.
 const schemasAtOnce = link.Overhead / 2
 
-// writeKnown writes the schemas that the ledger lacks, and then the record if it still has a version.
+// writeKnown writes the schemas that the ledger lacks, and then the record, if the ledger still has it in the given version.
 func (s *Record) writeKnown(ctx context.Context, version commit.Attempt, k builds.Known) error {
 	var reads []commit.Read
 	var writes []commit.Write
@@ -220,7 +224,7 @@ func (s *Record) writeKnown(ctx context.Context, version commit.Attempt, k build
 	return flush()
 }
 
-// Tend keeps the copy up to date, and enters the runs of earlier releases, until the run ends.
+// Tend keeps the copy up to date, and enters the incarnations of earlier releases, until the incarnation ends.
 func (s *Record) Tend() {
 	defer s.Self.Views.Subscribe(func(t *view.Table) {
 		if slices.ContainsFunc(t.Members, func(m view.Member) bool { return m.Alive() && !slices.Contains(m.Versions, builds.Shown) }) {
@@ -254,7 +258,7 @@ func (s *Record) followRecord() error {
 	}
 	refused := k.Judge(s.Judge.Build, s.Judge.AcceptSchemas).Refused
 	tooNew := slices.DeleteFunc(refused, func(d schema.Difference) bool {
-		// An operator who has accepted the kind has also struck this build's schema from the record.
+		// An administrator who has accepted the kind has also struck this build's schema from the record.
 		return d.Class != schema.TooNew || !slices.Contains(k.Kinds[d.Kind].Schemas, s.Judge.Build.Schemas[d.Kind].ID())
 	})
 	if len(tooNew) > 0 {

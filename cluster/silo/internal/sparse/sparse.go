@@ -12,7 +12,7 @@ import (
 // then how many were left out. Otherwise whoever reaches a silo could fill its log.
 type Handler struct {
 	slog.Handler
-	seen *seenLines // shared by all that are made of one
+	seen *seenLines // shared with the handlers that WithAttrs and WithGroup derive
 }
 
 const (
@@ -36,7 +36,7 @@ func New(to slog.Handler) *Handler {
 
 type always struct{}
 
-// Always returns a context whose lines are never left out. It is for what only operators can cause.
+// Always returns a context whose lines are never left out. It is for what only administrators can cause.
 func Always(ctx context.Context) context.Context { return context.WithValue(ctx, always{}, true) }
 
 // Handle implements slog.Handler.

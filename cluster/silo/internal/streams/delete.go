@@ -26,6 +26,11 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// Delete runs on any silo, and has four steps. First, the leader of each ledger waits until the events that blocks have
+// committed for the key are published. Second, the provider deletes the key's events. Third, all silos tell their
+// subscribers, which may have some in memory. Last, the dead letters of those events are dropped. Answer is each silo's part
+// of the first and the third.
+
 // askWithin bounds one round of requests. A silo may die meanwhile.
 const askWithin = 10 * time.Second
 
@@ -33,7 +38,7 @@ const askWithin = 10 * time.Second
 // subscribers, and the dead letters. It keeps no record, which would name the key.
 type Deletions struct {
 	of      *Streams
-	shelf   *ledgers.Shelf
+	ledgers *ledgers.Set
 	leaders *ledgers.Leaders
 	letters func() *deadletter.Store
 	keeping chan struct{} // one: a lock, held while the letter of an event is written
@@ -54,14 +59,14 @@ type embedded interface {
 type watcher = func(key string, upTo uint64)
 
 // NewDeletions starts nothing. Letters is first called when the silo serves.
-func (s *Streams) NewDeletions(shelf *ledgers.Shelf, leaders *ledgers.Leaders, letters func() *deadletter.Store) *Deletions {
+func (s *Streams) NewDeletions(set *ledgers.Set, leaders *ledgers.Leaders, letters func() *deadletter.Store) *Deletions {
 	return &Deletions{
-		of: s, shelf: shelf, leaders: leaders, letters: letters, keeping: make(chan struct{}, 1),
+		of: s, ledgers: set, leaders: leaders, letters: letters, keeping: make(chan struct{}, 1),
 		watchers: map[wire.EventQuery]map[*watcher]struct{}{},
 	}
 }
 
-// Possible says why no events can be deleted.
+// Possible says why no events can be deleted, or returns nil.
 func (d *Deletions) Possible() error {
 	if _, ok := d.of.Events.(stream.Deleter); !ok {
 		return fmt.Errorf("the log of Config.Streams cannot delete events. Make it a stream.Deleter: %w", wire.ErrUnsupported)
@@ -105,9 +110,11 @@ func (d *Deletions) insist(ctx context.Context, order records.DeleteEvents) (cau
 			return fmt.Errorf("%s. See siloctl status, and delete again: %w", wire.WithoutFate(cause.Error()), ctx.Err())
 		}
 	}
-	return errors.New("this run of the silo has ended. Delete again")
+	return errors.New("this incarnation of the silo has ended. Delete again")
 }
 
+// askAll sends an order to all living silos once. Before the deletion, each answers with the ledgers that it leads and has
+// waited for, and no ledger may be missing.
 func (d *Deletions) askAll(ctx context.Context, order records.DeleteEvents) error {
 	ctx, cancel := context.WithTimeout(ctx, askWithin)
 	defer cancel()
@@ -132,7 +139,7 @@ func (d *Deletions) askAll(ctx context.Context, order records.DeleteEvents) erro
 		return err
 	}
 	all := slices.Concat(awaited...)
-	for ledger := range 1 + d.shelf.Layout.Count {
+	for ledger := range 1 + d.ledgers.Layout.Count {
 		if !slices.Contains(all, ledger) {
 			return fmt.Errorf("ledger %d has no leader", ledger)
 		}
@@ -171,7 +178,7 @@ func (d *Deletions) Answer(ctx context.Context, order records.DeleteEvents) (awa
 		}
 		return nil, d.alone(ctx, func() error { return d.letters().Settle(ctx) }) // a letter may be on its way
 	}
-	for _, r := range d.shelf.All() {
+	for _, r := range d.ledgers.All() {
 		if !r.Group.IsLeader() {
 			continue
 		}
@@ -186,7 +193,8 @@ func (d *Deletions) Answer(ctx context.Context, order records.DeleteEvents) (awa
 	return awaited, nil
 }
 
-// awaitBlocks waits until a ledger has lost the events of a topic that are committed now.
+// awaitBlocks waits until the events of a topic that blocks have committed in a ledger so far have left it. The ledger keeps
+// them as durable calls until they are published.
 func (d *Deletions) awaitBlocks(ctx context.Context, r *ledgers.Replica, topic wire.ID) error {
 	pos, err := d.of.notes.Blocks.Position(ctx, r.Number)
 	if err == nil {
@@ -201,7 +209,7 @@ func (d *Deletions) awaitBlocks(ctx context.Context, r *ledgers.Replica, topic w
 	if err != nil {
 		return err
 	}
-	known, err := builds.Read(d.shelf.Ledger.Get)
+	known, err := builds.Read(d.ledgers.Ledger.Get)
 	if err != nil {
 		return err
 	}
@@ -217,7 +225,7 @@ func (d *Deletions) awaitBlocks(ctx context.Context, r *ledgers.Replica, topic w
 	return reminder.AwaitCalls(ctx, r.Ledger, maps.Keys(kinds), topic)
 }
 
-// WatchDeletions has f told of those in the key or the part that a query selects, one at a time.
+// WatchDeletions has f told of each deletion in the key or the part that a query selects, one at a time.
 func (d *Deletions) WatchDeletions(q wire.EventQuery, f watcher) (cancel func()) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -267,6 +275,7 @@ func (d *Deletions) GiveUp(ctx context.Context, l wire.Letter, deleted func() bo
 	})
 }
 
+// alone calls do under the lock keeping, unless ctx ends first.
 func (d *Deletions) alone(ctx context.Context, do func() error) error {
 	select {
 	case d.keeping <- struct{}{}:

@@ -13,6 +13,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// This file wraps the provider's log for the grains of this silo. Append checks the size of an event, and counts successes
+// and failures for each stream. A failure is a trouble until a publish succeeds, or until watch finds that the stream has
+// recovered.
+
 // eventService is the provider's log as grains use it. It checks the silo's limit and counts, on every path.
 type eventService struct {
 	wire.EventLog
@@ -39,8 +43,9 @@ type answer struct {
 	failed int64 // publishes until then
 }
 
-// recovered takes the next answer, and says whether it ends the failure. A stream that has always answered may still refuse
-// events. But a short outage shows only in publishes that time out. It is over when none has for a while, and the stream grows.
+// recovered takes the next answer, and says whether it ends the failure. It does if the stream was silent, and answers
+// again. A stream that has always answered may still refuse events, so an answer alone proves nothing. But a short outage
+// shows only in publishes that time out. It is over when none has timed out for a while, and the stream grows.
 func (p *publishing) recovered(now answer) bool {
 	now.at, now.failed = time.Now(), p.noted.Load()
 	before := p.asked

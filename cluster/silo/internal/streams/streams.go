@@ -1,4 +1,3 @@
-// Package streams opens the log of events for a run, and delivers events to grains.
 package streams
 
 import (
@@ -31,9 +30,9 @@ type Config struct {
 	Dir        disks.Dir
 	Restore    *restore.Restore
 	Membership *membership.Membership
-	Group      *consensus.Group                 // the log of ledger 0
+	LedgerLog  *consensus.Group                 // the log of ledger 0
 	Invalid    func(field, reason string) error // makes a *silo.ConfigError
-	Provider   wire.EventProvider               // nil if the silo needs no place for events
+	Provider   wire.EventProvider               // nil if the silo keeps no events
 
 	// As in silo.Config.
 	MaxMessage int
@@ -44,7 +43,7 @@ type Config struct {
 	TLS        actor.TLS
 }
 
-// Streams is a run's connection to the provider of events.
+// Streams is an incarnation's connection to the provider of events.
 type Streams struct {
 	Config
 	Events wire.EventLog // the log of the provider; nil if there is none
@@ -118,15 +117,15 @@ func (s *Streams) Deliver(log wire.EventLog, by wire.Engine) {
 	}
 }
 
-// addresses are those of the silos that belong to the cluster, by their stores; none before this one knows all.
+// addresses returns those of the cluster's silos, by the ids of their stores. It is empty until ledger 0 has been replayed.
 func (s *Streams) addresses() map[string]string {
 	all := map[string]string{}
 	select {
-	case <-s.Group.Ready():
+	case <-s.LedgerLog.Ready():
 	default:
 		return all
 	}
-	members, _ := s.Group.Members()
+	members, _ := s.LedgerLog.Members()
 	for _, m := range members.List {
 		if addr, err := address.OfSilo(m.Addr); err == nil {
 			all[m.ID] = addr
@@ -151,7 +150,7 @@ func (s *Streams) zonesOfStores() (of map[string]string, leaders string) {
 		}
 		leaders = t.LeaderZone()
 	}
-	of[string(s.Self.ID)] = s.Zone // the view may lack this run
+	of[string(s.Self.ID)] = s.Zone // the view may lack this incarnation
 	maps.DeleteFunc(of, func(_, zone string) bool { return zone == "" })
 	return of, leaders
 }

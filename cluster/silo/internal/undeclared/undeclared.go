@@ -56,18 +56,18 @@ type Config struct {
 type Offers struct {
 	Config
 
-	mu      sync.Mutex // held during a pass
-	keepers *view.Table
-	done    map[view.Run]bool // among those keepers
+	mu      sync.Mutex        // held during a pass
+	keepers *view.Table       // the view whose keepers done is about
+	done    map[view.Run]bool // the incarnations that have been offered everything
 	failing wire.Failing
 }
 
-// New returns the Offers of a run. It starts nothing.
+// New returns the Offers of an incarnation. It starts nothing.
 func New(c Config) *Offers {
 	return &Offers{Config: c}
 }
 
-// Spread keeps undeclared variables on their replicas, until the run ends.
+// Spread keeps undeclared variables on their replicas, until the incarnation ends.
 func (s *Offers) Spread() {
 	s.Health.Watch(func(f *wire.Findings) {
 		s.failing.Report(f, wire.Trouble{

@@ -1,4 +1,3 @@
-// Package versions reads what members show of their builds, and says what the ledger may take while the builds differ.
 package versions
 
 import (
@@ -18,16 +17,16 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// A block is decided by every silo, by itself, from the entry of the log. So blocks may change a variable only once
-// all silos are of builds that have it. Members show which they have by their versions.
+// Every silo applies the entry of a block by itself. So blocks may change a variable only once the builds of all silos have
+// it. Each member lists short hashes of its variables' names in its versions, and Builds compares these lists.
 
 const (
 	// settingVariables is the name of the versions that list variables, before a number.
 	settingVariables = "variables-"
 	// hashesInPair is how many hashes of names fit one.
 	hashesInPair = 32
-	// maxVariablePairs leaves room for other versions. Members with more variables show none of them, and are held
-	// against each other by the hash of all kinds, as those of the first release.
+	// maxVariablePairs leaves room for other versions. Members with more variables show none of them, and are compared
+	// by the hash of all kinds, as those of the first release are.
 	maxVariablePairs = 48
 )
 
@@ -66,7 +65,7 @@ type Builds struct {
 	lacking map[string][]string // by kind, the addresses of silos; nil for a kind that all have
 }
 
-// New returns the Builds of a run. It starts nothing.
+// New returns the Builds of an incarnation. It starts nothing.
 func New(c Config) *Builds {
 	return &Builds{Config: c}
 }
@@ -93,7 +92,7 @@ func (s *Builds) check(t *view.Table, kind string) error {
 	return &wire.NotEverywhere{Variable: kind, Silos: silos}
 }
 
-// has says whether a member is surely given a variable.
+// has says whether the build of a member surely has a variable.
 func (s *Builds) has(m *view.Member, kind string) bool {
 	hash, listed := view.ShortHash(kind), false
 	for _, p := range m.Versions {
@@ -116,9 +115,9 @@ func (s *Builds) has(m *view.Member, kind string) bool {
 	return s.Ledger.Changed(kind) // by blocks that this member has decided too
 }
 
-// guess tells from the hash of all kinds, which is what members of the first release show, whether a member has a
-// variable: it names its grains and processes, and if it lacks a few others at most of what this build has, they are
-// found by trying.
+// guess says whether a member that lists no variables has one. Such a member shows the hash of all its kinds, and the names
+// of its grains and processes. guess adds this build's other kinds to those names, leaves out up to two, and compares the
+// hashes. known is false if no try fits.
 func (s *Builds) guess(m *view.Member, kind string) (has, known bool) {
 	want := Setting(*m, SettingKinds)
 	names := slices.DeleteFunc(slices.Clone(m.Kinds), func(k string) bool { return k == dataflow.NodeKind })
@@ -155,7 +154,7 @@ func (s *Builds) guess(m *view.Member, kind string) (has, known bool) {
 	return false, false
 }
 
-// guessPairs is up to how many variables and views it is tried whether two are missing.
+// guessPairs is the number of variables and views up to which guess also tries to leave out two.
 const guessPairs = 100
 
 // KindNames returns the names whose hash a member shows. In 811117a each saga has three views, and the hashes of one

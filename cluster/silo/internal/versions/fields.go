@@ -122,6 +122,7 @@ func (s *Builds) MayApply(variable wire.ID, op []byte) error {
 	if t == nil || !fieldsDiffer(t) {
 		return nil
 	}
+	// folded: a member has too many fields to list them, and shows only one hash of all.
 	folded := slices.ContainsFunc(t.Members, func(m view.Member) bool { return fieldsOf(&m).all != "" })
 	for _, path := range changed {
 		if had, lacking := withField(t, variable.Kind(), path); (had || folded) && len(lacking) > 0 {
@@ -146,8 +147,9 @@ func hasField(k schema.Kind, path string) bool {
 	return false
 }
 
-// lackedField stops the ledger at a change of a field that this build lacks and another has had, because that build has
-// applied it. What no build has had, all refuse. t is nil until the first view has arrived.
+// lackedField returns an error that stops the ledger at a change of a field that this build lacks and another has had,
+// because that build has applied the change. A field that no build has had is refused by all, and stops nothing. t is nil
+// until the first view has arrived.
 func lackedField(t *view.Table, ran func(kind string) []schema.Kind, variable wire.ID, own, changed []string) error {
 	for _, path := range changed {
 		if slices.Contains(own, path) {

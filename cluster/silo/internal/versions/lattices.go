@@ -12,6 +12,10 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
+// Package commit does not know the types of variables. LedgerConfig gives it functions that apply an operation with this
+// build's lattices. The ledger calls them as it applies its log. A variable or a field that the build lacks yields a
+// *commit.Unknown, which halts the ledger.
+
 // LatticesConfig is what [Lattices] depends on.
 type LatticesConfig struct {
 	Views *view.Holder
@@ -25,18 +29,19 @@ type Lattices struct {
 	changedVariables atomic.Bool
 }
 
-// NewLattices returns the Lattices of a run. It starts nothing.
+// NewLattices returns the Lattices of an incarnation. It starts nothing.
 func NewLattices(c LatticesConfig) *Lattices {
 	return &Lattices{LatticesConfig: c}
 }
 
-// Used says that the ledger has applied an operation on a variable in this run.
+// Used says that the ledger has applied an operation on a variable in this incarnation.
 func (s *Lattices) Used() bool { return s.changedVariables.Load() }
 
 // ledgerActor mints the dots of what atomic blocks do to variables.
 const ledgerActor = commit.Actor
 
-// lattice is how a variable is kept. One that this build lacks others may have: the ledger cannot go on without it.
+// lattice returns the CRDT type of a variable. If this build lacks the variable, other builds may have it, so the ledger
+// cannot go on.
 func (s *Lattices) lattice(variable wire.ID) (wire.Lattice, error) {
 	k := s.Kinds[variable.Kind()].Variable()
 	if k == nil || k.Lattice == nil {
@@ -58,8 +63,8 @@ func (s *Lattices) latticeFor(variable wire.ID, op []byte) (wire.Lattice, error)
 	return s.lattice(variable)
 }
 
-// LedgerConfig is the same on every silo that is given the same kinds, but for the founders, which those that
-// joined need not know: who is waited for is in the snapshot that they begin with.
+// LedgerConfig returns the configuration of ledger 0. It is the same on all silos with the same kinds, except for the
+// founders. A silo that has joined need not know those: its first snapshot says for which stores the ledger keeps changes.
 func (s *Lattices) LedgerConfig(founders []consensus.Server) commit.Config {
 	config := commit.Config{
 		Effect: func(variable wire.ID, own, op []byte) (delta, newOwn []byte, err error) {

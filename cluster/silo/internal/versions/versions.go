@@ -49,15 +49,16 @@ const FormatOfTrials = 7
 // FormatOfRests is that of the builds that let slots rest before they move by load.
 const FormatOfRests = 7
 
-// HasEarlierRelease says that the last run of a member that lives or votes was of a release before 811117a. Such a run has
-// stopped, but its release may get the directories back.
+// HasEarlierRelease says that the last incarnation of a member that lives or votes was of a release before 811117a. Such an
+// incarnation has stopped, but its release may get the directories back.
 func HasEarlierRelease(t *view.Table) bool {
 	return slices.ContainsFunc(t.Members, func(m view.Member) bool {
 		return (m.Alive() || m.Voter) && !slices.Contains(m.Versions, builds.Shown)
 	})
 }
 
-// Module is that of this module in the running program, with the commit where it is the program's own.
+// Module returns the version of Martinelli's module in the running program, with the commit if it is the program's main
+// module.
 var Module = sync.OnceValue(func() string {
 	info, ok := debug.ReadBuildInfo()
 	if !ok {

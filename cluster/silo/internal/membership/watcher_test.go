@@ -18,7 +18,7 @@ func TestTheLogTellsOfMembers(t *testing.T) {
 	t.Parallel()
 	var out bytes.Buffer
 	self := &identity.Self{ID: "a", Config: identity.Config{Incarnation: 1, Views: &view.Holder{}, Log: slog.New(slog.NewTextHandler(&out, nil))}}
-	s := NewNews(NewsConfig{Self: self})
+	s := NewWatcher(WatcherConfig{Self: self})
 	table := func(number uint64, states ...view.State) *view.Table {
 		t := &view.Table{Number: number}
 		for i, state := range states {
@@ -40,7 +40,7 @@ func TestTheLogTellsOfMembers(t *testing.T) {
 			"another silo serves d:1"},
 		{table(5, view.Active, view.Dead, view.Dead, view.Active), ""},
 		{table(6, view.Leaving, view.Dead, view.Dead, view.Active), "this silo leaves: it gives its grains to the others"},
-		{table(7, view.Dead, view.Dead, view.Dead, view.Active), ""}, // told to the next run of this silo, which is no other
+		{table(7, view.Dead, view.Dead, view.Dead, view.Active), ""}, // told to the next incarnation of this silo, which is no other
 	} {
 		if step.now.Number == 7 {
 			self.Incarnation++

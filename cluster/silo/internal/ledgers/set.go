@@ -1,5 +1,3 @@
-// Package ledgers hosts a silo's replicas of the ledgers. The Shelf has them. Leaders answers for those that this silo
-// leads, and reaches the leaders of the others. The Keeper does their background work, and moves them between silos.
 package ledgers
 
 import (
@@ -25,50 +23,50 @@ import (
 // Here a silo hosts its replicas of ledgers 1 and up. It opens one when it founds the ledger, or when the
 // ledger's leader has added it, and closes it when it has been removed. The files stay: see consensus.Store.Recall.
 
-// The groups, by the number that names them on the connections of the log: that of the views and leases, and that
-// of the ledger. What one has to do does not keep the other waiting. Several ledgers have the numbers after them.
+// The numbers that name the Raft groups on their shared port: that of the membership log, and that of ledger 0. They are two
+// groups, so that the work of one does not keep the other waiting. The ledgers from 1 have the numbers after them.
 const (
-	ViewGroup byte = 1
-	DataGroup byte = 2
+	MembershipGroup byte = 1
+	LedgerGroup     byte = 2
 )
 
-// LedgerPart names the ledger's group in what the store remembers, and its directory.
+// LedgerPart names the Raft group of ledger 0 in what the store remembers, and its directory.
 const LedgerPart = "log"
 
-// Config is what [Shelf] depends on.
+// Config is what [Set] depends on.
 type Config struct {
-	Self     *identity.Self
-	Life     *lifetime.Life
-	Dir      disks.Dir
-	Layout   view.Ledgers     // how many ledgers there are beside ledger 0
-	Council  *consensus.Group // the log of the membership
-	Group    *consensus.Group // the log of ledger 0
-	Ledger   *commit.Ledger   // ledger 0
-	FSM      *FSM             // of ledger 0
-	Stores   *ledgerdb.Stores
-	Eras     *eras.Eras
-	Cluster  string                                  // its id
-	Common   consensus.Config                        // what is the same for all groups
-	Port     *consensus.Port                         // nil in memory
-	InMemory func(number int) *consensus.MemoryStore // stores a ledger if there is no directory
+	Self          *identity.Self
+	Life          *lifetime.Life
+	Dir           disks.Dir
+	Layout        view.Ledgers     // how many ledgers there are beside ledger 0
+	MembershipLog *consensus.Group // the log of the membership
+	LedgerLog     *consensus.Group // the log of ledger 0
+	Ledger        *commit.Ledger   // ledger 0
+	FSM           *FSM             // of ledger 0
+	Stores        *ledgerdb.Stores
+	Eras          *eras.Eras
+	Cluster       string                                  // its id
+	Common        consensus.Config                        // what is the same for all groups
+	Port          *consensus.Port                         // nil in memory
+	InMemory      func(number int) *consensus.MemoryStore // stores a ledger if there is no directory
 }
 
-// Shelf has the replicas of a run.
-type Shelf struct {
+// Set has the Raft logs of an incarnation: the membership log, ledger 0, and this silo's replicas of the other ledgers.
+type Set struct {
 	Config
-	places []place // by number, from 1
+	holders []replicaHolder // by number, from 1
 	// arrivals counts the replicas that were opened, and the restores of those that are closed.
 	arrivals atomic.Uint64
 }
 
-// Open puts ledger 0 on a shelf, and opens this silo's replicas of the others. They are closed with Life.
-func Open(ctx context.Context, c Config, founders []consensus.Server, seeds map[int]*consensus.Seed) (*Shelf, error) {
-	s := &Shelf{Config: c, places: make([]place, 1+c.Layout.Count)}
+// Open returns a Set with ledger 0, and opens this silo's replicas of the other ledgers. They are closed with Life.
+func Open(ctx context.Context, c Config, founders []consensus.Server, seeds map[int]*consensus.Seed) (*Set, error) {
+	s := &Set{Config: c, holders: make([]replicaHolder, 1+c.Layout.Count)}
 	return s, s.openLedgers(ctx, founders, seeds)
 }
 
-// place is where the replica of one ledger is, if this silo has one.
-type place struct {
+// replicaHolder has this silo's replica of one ledger, while there is one.
+type replicaHolder struct {
 	open     atomic.Pointer[Replica]
 	recalled chan uint64 // one: a version of the ledger's members that has this silo. The leader repeats it
 	visitors visitors
@@ -86,16 +84,16 @@ type Replica struct {
 }
 
 // Replica returns nil if this silo has none of that ledger.
-func (s *Shelf) Replica(number int) *Replica {
-	if number < 1 || number >= len(s.places) {
+func (s *Set) Replica(number int) *Replica {
+	if number < 1 || number >= len(s.holders) {
 		return nil
 	}
-	return s.places[number].open.Load()
+	return s.holders[number].open.Load()
 }
 
 // Replicas returns those that this silo has of ledgers 1 and up.
-func (s *Shelf) Replicas() (all []*Replica) {
-	for number := range s.places {
+func (s *Set) Replicas() (all []*Replica) {
+	for number := range s.holders {
 		if r := s.Replica(number); r != nil {
 			all = append(all, r)
 		}
@@ -104,30 +102,30 @@ func (s *Shelf) Replicas() (all []*Replica) {
 }
 
 // All returns Replicas, and ledger 0 after them.
-func (s *Shelf) All() []*Replica {
-	return append(s.Replicas(), &Replica{Group: s.Group, Ledger: s.Ledger, FSM: s.FSM})
+func (s *Set) All() []*Replica {
+	return append(s.Replicas(), &Replica{Group: s.LedgerLog, Ledger: s.Ledger, FSM: s.FSM})
 }
 
 // PartOf names a ledger in what the store remembers, in metrics, and its directory.
 func PartOf(number int) string { return fmt.Sprint("ledger-", number) }
 
 // Logs are the groups that this silo has a replica of, by their names in metrics.
-func (s *Shelf) Logs() map[string]*consensus.Group {
-	all := map[string]*consensus.Group{"membership": s.Council, "ledger": s.Group}
+func (s *Set) Logs() map[string]*consensus.Group {
+	all := map[string]*consensus.Group{"membership": s.MembershipLog, "ledger": s.LedgerLog}
 	for _, r := range s.Replicas() {
 		all[PartOf(r.Number)] = r.Group
 	}
 	return all
 }
 
-// Members are those of the views' log, and those of the ledger.
-func (s *Shelf) Members() (views, ledger consensus.Members) {
-	views, _ = s.Council.Members()
-	ledger, _ = s.Group.Members()
+// Members returns the members of the membership log, and those of ledger 0.
+func (s *Set) Members() (views, ledger consensus.Members) {
+	views, _ = s.MembershipLog.Members()
+	ledger, _ = s.LedgerLog.Members()
 	return views, ledger
 }
 
-// Standing is what a store is in a log.
+// Standing says whether a store is a voter of a log, a member without a vote, or no member.
 func Standing(stores consensus.Members, id view.SiloID) link.LogStanding {
 	m, member := stores.Find(string(id))
 	switch {
@@ -141,7 +139,7 @@ func Standing(stores consensus.Members, id view.SiloID) link.LogStanding {
 
 // openLedgers opens the replicas that this silo had, and founds those that are placed on it among the founders. Seeds are
 // by number.
-func (s *Shelf) openLedgers(ctx context.Context, founders []consensus.Server, seeds map[int]*consensus.Seed) error {
+func (s *Set) openLedgers(ctx context.Context, founders []consensus.Server, seeds map[int]*consensus.Seed) error {
 	if s.Layout.Count == 0 {
 		return nil
 	}
@@ -154,7 +152,7 @@ func (s *Shelf) openLedgers(ctx context.Context, founders []consensus.Server, se
 	}
 	for i, placed := range s.Layout.Place(ids) {
 		number, founds := i+1, slices.Contains(placed, s.Self.ID)
-		s.places[number].recalled = make(chan uint64, 1)
+		s.holders[number].recalled = make(chan uint64, 1)
 		if !founds && !s.Self.Store.Keeps(PartOf(number)) {
 			continue
 		}
@@ -173,7 +171,7 @@ func (s *Shelf) openLedgers(ctx context.Context, founders []consensus.Server, se
 	return nil
 }
 
-func (s *Shelf) openReplica(ctx context.Context, number int, part *consensus.Store, seed *consensus.Seed) (err error) {
+func (s *Set) openReplica(ctx context.Context, number int, part *consensus.Store, seed *consensus.Seed) (err error) {
 	r := &Replica{Number: number, Ledger: s.Stores.Ledger(commit.Config{Number: number})}
 	r.FSM = &FSM{ledger: r.Ledger, applied: r.news.applied, failed: s.Life.Fail, stores: s.Stores, own: s.Self.Store}
 	r.Ledger.Watch(wire.ReminderState, r.news.note)
@@ -182,7 +180,7 @@ func (s *Shelf) openReplica(ctx context.Context, number int, part *consensus.Sto
 	c.Dir, c.Store, c.Segment = s.Dir.Below(PartOf(number)), s.InMemory(number), 4<<20
 	c.FSM, c.Form = r.FSM, commit.Form
 	c.CommitLag = tuning.Get().LedgerLag
-	c.Group, c.Logger = DataGroup+byte(number), s.Self.Log.With("ledger", number)
+	c.Group, c.Logger = LedgerGroup+byte(number), s.Self.Log.With("ledger", number)
 	founding, _ := part.Founded()
 	for _, f := range founding.Founders {
 		at, _ := address.OfLog(f.Addr) // checked when the cluster was founded
@@ -195,15 +193,15 @@ func (s *Shelf) openReplica(ctx context.Context, number int, part *consensus.Sto
 		return err
 	}
 	s.arrivals.Add(1)
-	s.places[number].open.Store(r)
+	s.holders[number].open.Store(r)
 	return nil
 }
 
 // ledgerLeader is who leads the log of the ledger, as far as this silo knows.
-func (s *Shelf) ledgerLeader() (link.LeaderAt, bool) { return s.Self.LeaderIn(s.Group) }
+func (s *Set) ledgerLeader() (link.LeaderAt, bool) { return s.Self.LeaderIn(s.LedgerLog) }
 
 // leaderOf is who leads one of several ledgers, if this silo has a replica that knows.
-func (s *Shelf) leaderOf(number int) (link.LeaderAt, bool) {
+func (s *Set) leaderOf(number int) (link.LeaderAt, bool) {
 	r := s.Replica(number)
 	if r == nil {
 		return link.LeaderAt{}, false

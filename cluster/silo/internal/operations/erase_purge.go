@@ -15,6 +15,10 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
+// This file has the steps survey and purge of an erasure, which each silo makes for itself. purge first checks that nothing
+// has been stored for the keys since their deletion. It then rewrites the files of the variables and of the ledgers'
+// databases, and replaces each ledger's log and snapshots.
+
 // survey names all stores of the cluster.
 func (e *erasing) survey(ctx context.Context) error {
 	if err := e.Hosts.Leaders.CatchUpWithMembers(ctx); err != nil {
@@ -27,7 +31,7 @@ func (e *erasing) survey(ctx context.Context) error {
 // stores returns the address of each store's silo, by the store's id.
 func (e *erasing) stores() map[string]string {
 	all := map[string]string{}
-	views, ledger := e.Shelf.Members()
+	views, ledger := e.Ledgers.Members()
 	for _, m := range slices.Concat(ledger.List, views.List) {
 		all[m.ID], _ = address.OfSilo(m.Addr) // checked when it joined
 		if known, ok := e.Self.Views.Current().Member(view.SiloID(m.ID)); ok {
@@ -37,7 +41,9 @@ func (e *erasing) stores() map[string]string {
 	return all
 }
 
-func (e *erasing) stamp() string { return fmt.Sprint(e.Self.Run(), " ", e.Shelf.Arrivals()) }
+// stamp changes when the silo restarts, opens a replica or gets a snapshot. Each of these may bring back bytes that a purge
+// has removed.
+func (e *erasing) stamp() string { return fmt.Sprint(e.Self.Run(), " ", e.Ledgers.Arrivals()) }
 
 // advance appends an entry without effect, and waits until a replica has applied it.
 func (e *erasing) advance(ctx context.Context, r *ledgers.Replica) error {
@@ -58,7 +64,7 @@ func (e *erasing) purge(ctx context.Context) error {
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
-	all, err := e.Shelf.Visit(ctx)
+	all, err := e.Ledgers.Visit(ctx)
 	if err != nil {
 		return err
 	}
@@ -80,13 +86,13 @@ func (e *erasing) purge(ctx context.Context) error {
 		return err
 	}
 	e.Stamp = e.stamp()
-	if now := e.Shelf.All(); !slices.EqualFunc(all, now, func(a, b *ledgers.Replica) bool { return a.Group == b.Group }) {
+	if now := e.Ledgers.All(); !slices.EqualFunc(all, now, func(a, b *ledgers.Replica) bool { return a.Group == b.Group }) {
 		return errors.New("its ledgers are moving")
 	}
 	if err := e.Hosts.Pages.Settle(ctx); err != nil {
 		return err
 	}
-	if err := e.Shelf.Stores.Purge(ctx, e.grains, e.lookups()...); err != nil {
+	if err := e.Ledgers.Stores.Purge(ctx, e.grains, e.lookups()...); err != nil {
 		return err
 	}
 	for _, r := range all {
@@ -98,6 +104,7 @@ func (e *erasing) purge(ctx context.Context) error {
 	return e.checkAbsent(ctx, all)
 }
 
+// noteSetAside reports the directories that Config.Rejoin has left, which no purge reaches.
 func (e *erasing) noteSetAside() {
 	for _, dir := range e.SetAside() {
 		e.Remains = append(e.Remains, fmt.Sprintf("silo %s keeps %s from before it rejoined: destroy that directory", e.Self.Addr, dir))
@@ -117,10 +124,10 @@ func (e *erasing) checkAbsent(ctx context.Context, all []*ledgers.Replica) error
 			return refusal{fmt.Errorf("a grain of the kind %s has stored something since it was deleted: stop what calls it", stored[0].Grain.Kind())}
 		}
 	}
-	if idempotency.Keeps(e.Shelf.Ledger, e.grains) {
+	if idempotency.Keeps(e.Ledgers.Ledger, e.grains) {
 		return refusal{errors.New("a request with an idempotency key to one of the grains still runs, or was answered since they were deleted: stop what sends it")}
 	}
-	if calls, others := e.Letters.Of(e.grains); len(calls)+len(others)+len(reminder.Naming(e.Shelf.Ledger, e.grains)) > 0 {
+	if calls, others := e.Letters.Of(e.grains); len(calls)+len(others)+len(reminder.Naming(e.Ledgers.Ledger, e.grains)) > 0 {
 		return refusal{errors.New("background work for one of the keys has failed since they were deleted: stop what causes it")}
 	}
 	return nil

@@ -11,41 +11,40 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/view"
 )
 
-// NewsConfig is what [News] depends on.
-type NewsConfig struct {
+// WatcherConfig is what [Watcher] depends on.
+type WatcherConfig struct {
 	Self       *identity.Self
 	Membership *Membership
-	Group      *consensus.Group // the log of ledger 0
+	LedgerLog  *consensus.Group // the log of ledger 0
 
 	// As in silo.Config.
 	MaxMessage int
 }
 
-// News takes each new view: it fails the requests to silos that were removed, and logs what has changed.
-type News struct {
-	NewsConfig
+// Watcher takes each new view: it fails the requests to silos that were removed, and logs what has changed.
+type Watcher struct {
+	WatcherConfig
 	seen     *view.Table // the view before
-	compared sync.Map    // runs of others whose settings have been compared
+	compared sync.Map    // incarnations of others whose settings have been compared
 }
 
-// NewNews returns the News of a run. It starts nothing.
-func NewNews(c NewsConfig) *News {
-	return &News{NewsConfig: c, seen: c.Self.Views.Current()}
+// NewWatcher returns the Watcher of an incarnation. It starts nothing.
+func NewWatcher(c WatcherConfig) *Watcher {
+	return &Watcher{WatcherConfig: c, seen: c.Self.Views.Current()}
 }
 
 // Moved takes a new view, on one goroutine.
-func (s *News) Moved(t *view.Table) {
+func (s *Watcher) Moved(t *view.Table) {
 	s.Self.Views.Lull.Stir(idle.AfterChange)
 	link.FailRemoved(s.Self.Node, s.Self.Views, s.seen, t, s.Self.ID)
 	s.tellOfMembers(s.seen, t)
 	s.seen = t
-	s.Membership.CountFormat(s.Group)
+	s.Membership.CountFormat(s.LedgerLog)
 	s.compareSettings(t)
 }
 
-// tellOfMembers logs what people want to know of who is there: that another silo serves, leaves, or was
-// removed, and what this one is.
-func (s *News) tellOfMembers(before, now *view.Table) {
+// tellOfMembers logs the changes between two views: which silos, including this one, now serve, leave, or are gone.
+func (s *Watcher) tellOfMembers(before, now *view.Table) {
 	then := map[view.Run]view.State{}
 	if before != nil {
 		for i := range before.Members {
@@ -84,8 +83,8 @@ func (s *News) tellOfMembers(before, now *view.Table) {
 	}
 }
 
-// compareSettings logs, once for each run of another silo, what it was started with that this one was not.
-func (s *News) compareSettings(t *view.Table) {
+// compareSettings logs if another silo has other kinds or another MaxMessage, once for each of its incarnations.
+func (s *Watcher) compareSettings(t *view.Table) {
 	own, ok := t.Member(s.Self.ID)
 	if !ok {
 		return

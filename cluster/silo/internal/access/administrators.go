@@ -1,0 +1,47 @@
+package access
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/martinelli-go/martinelli/actor"
+	"github.com/martinelli-go/martinelli/cluster/link"
+)
+
+// Administrators tells administrators from other senders. Its fields are those of silo.Config.
+type Administrators struct {
+	Names     []string // Config.Operators
+	TLS       actor.TLS
+	Secret    string
+	Listen    string
+	Simulated bool // the network is in memory
+}
+
+// Include says whether a sender is an administrator. With TLS it must count as a silo, or have a certificate with a name in
+// Config.Operators. With only a secret it must know that, and so count as a silo. Without either, everybody is one if no
+// other machine can reach the address that this silo listens on.
+func (o Administrators) Include(from actor.Peer) bool {
+	switch {
+	case !o.TLS.IsZero():
+		return from.Silo || from.Principal != "" && slices.Contains(o.Names, from.Principal)
+	case o.Secret != "":
+		return from.Silo
+	}
+	return o.Simulated || actor.Loopback(o.Listen)
+}
+
+// Denial tells a sender that Include has refused how to prove that it is an administrator.
+func (o Administrators) Denial(from actor.Peer) string {
+	switch {
+	case !o.TLS.IsZero():
+		return fmt.Sprintf("%q is not an administrator: add that name to Config.Operators of all silos, or use a silo's certificate and the cluster's secret", from.Principal)
+	case o.Secret != "":
+		return "an administrator shows the cluster's secret"
+	}
+	return "this silo can be reached from other machines, and has neither TLS nor a Secret by which an administrator could show to be one: give it one of them"
+}
+
+// Refused is the reply to an administrator's order that is not carried out.
+func Refused(status link.AdminStatus, format string, args ...any) *link.AdminReply {
+	return &link.AdminReply{Status: status, Detail: fmt.Sprintf(format, args...)}
+}

@@ -1,0 +1,19 @@
+// Package access says what clients, devices and administrators may do.
+//
+// The handlers in packages requests and edges ask the [Policy] before a client or a device reads or changes something. The
+// Policy asks the hooks of silo.Config, into which package silo has folded the rules. The handlers of siloctl's requests ask
+// [Administrators].
+//
+// # Terms
+//
+//   - An incarnation lasts from one start of a silo until the silo stops or the others remove it. A removed silo begins a
+//     new incarnation in the same process. Each incarnation makes its own instance of this package's types.
+//   - Ledger 0, also just "the ledger", is on all silos. Ledgers 1 and up exist only with silo.Config.Ledgers, each on a few
+//     silos.
+//   - A client number is given out by the ledger, and begins the ids of one client's calls and blocks. Its owner is the
+//     principal that got it.
+//   - A decision is a commit.Decision: the commit record of an atomic block, with the block's reads, writes and operations
+//     on variables.
+//   - A session is the WebSocket connection of a device or a client. Its actor.Peer has no address.
+//   - A group of a view is the view's rows with one key.
+package access

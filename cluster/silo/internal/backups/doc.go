@@ -1,0 +1,27 @@
+// Package backups captures a silo's part of a backup at one position of the ledgers, and lets an administrator pull it.
+//
+// The administrator's side (siloctl backup) drives the backup with requests of link.ServiceBackup. [Backups.Serve] answers
+// each step:
+//
+//  1. Prepare: a silo that keeps the events of streams itself gets them ready (archive.go).
+//  2. Hold: the silo stops applying ledger 0, and the ledgers that it leads. It answers with its position.
+//  3. Capture: the silo applies ledger 0 up to the position in the request, and takes snapshots of the ledgers and its
+//     variables.
+//  4. GoOn: the silo applies entries again. Its capture counts only if the ledgers were held until this step.
+//  5. Pull and File: the administrator fetches the parts of the capture, and the bytes of files, in numbered chunks.
+//  6. End: the silo drops the capture.
+//
+// # Terms
+//
+//   - An incarnation lasts from one start of a silo until the silo stops or the others remove it. A removed silo begins a
+//     new incarnation in the same process. Each incarnation makes its own instance of this package's types.
+//   - Ledger 0, also just "the ledger", is on all silos. Ledgers 1 and up exist only with silo.Config.Ledgers, each on a few
+//     silos.
+//   - To hold a ledger is to keep its replica from applying entries: see ledgers.Gate. A hold ends by itself after
+//     backupHold.
+//   - A capture is the snapshots that one silo has taken for one backup. A part is one stream of bytes of a capture.
+//   - The archive is the events of streams in a backup.
+//   - Owed changes are changes of variables that the ledger still keeps, because a silo has not confirmed them as durable.
+//   - An outline describes bytes of a part without sending them, so that the puller asks only for those that it lacks: see
+//     backup.Sender.
+package backups

@@ -1,0 +1,28 @@
+// Package edges serves the devices and the clients that reach an incarnation by WebSocket. It connects package gateway with
+// the incarnation, and ends sessions and tickets on all silos.
+//
+// Package gateway has the protocol. This package makes its gateway.Host when the first session comes, and gives it functions
+// that reach the ledger, the variables and the other silos. silo.Silo.Edges and silo.Silo.API ask for that host.
+// silo.Silo.Revoke and silo.Silo.Recheck send orders through [Edges.OrderAll].
+//
+// # Terms
+//
+//   - An incarnation lasts from one start of a silo until the silo stops or the others remove it. A removed silo begins a
+//     new incarnation in the same process. Each incarnation makes its own instance of this package's types.
+//   - Ledger 0, also just "the ledger", is on all silos. Ledgers 1 and up exist only with silo.Config.Ledgers, each on a few
+//     silos.
+//   - A format is a numbered level of what silos store and send. The cluster uses a format once the builds of its silos know
+//     it.
+//   - A trouble is a failure of background work, which siloctl status shows. Examine methods report troubles: see package
+//     health.
+//   - A session is one connection of a device or a client. A gateway.Part serves one sort of its requests.
+//   - A ticket lets the devices of one principal trust each other as peers. It is derived from the cluster's peer key and
+//     the principal's epoch, a random value. Replacing the epoch ends all tickets of the principal.
+//   - A signal is a message by which peers find each other. Silos relay it.
+//   - Friends are devices of different principals that exchange variables offline. A grant is the cluster's signed
+//     permission for that.
+//   - The bulletin is the ledger's list of revoked grants.
+//   - An era is a stretch of the history of ledger 0, and a mark is an era with a position: see package eras. A lineage is a
+//     mark, followed by the ends of the eras before it.
+//   - An order is a request that all living silos must carry out: see revoke.go.
+package edges

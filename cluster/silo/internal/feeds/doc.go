@@ -1,0 +1,18 @@
+// Package feeds answers the administrators who follow what the ledgers commit. While somebody reads, every replica keeps a
+// trail of its last entries in memory, so that any of them can take over. All readers share these trails.
+//
+// Package operations passes each records.FeedRequest to [Feeds.Answer]. A reader asks for the end of a trail (FeedBegin),
+// for pages of the present states (FeedCopy), and for the entries after a point (FeedRead). Package records has the reader's
+// side.
+//
+// # Terms
+//
+//   - An incarnation lasts from one start of a silo until the silo stops or the others remove it. A removed silo begins a
+//     new incarnation in the same process. Each incarnation makes its own instance of this package's types.
+//   - Ledger 0, also just "the ledger", is on all silos. Ledgers 1 and up exist only with silo.Config.Ledgers, each on a few
+//     silos.
+//   - A trail is the recent entries of one replica of a ledger. A point is a commit.Point: the name of a position in a
+//     trail.
+//   - A step is what an entry has done for one block. A block within one ledger has a single step (commit.StageAlone).
+//   - A prepare is the part of a block over several ledgers that waits in one of them for the block's outcome.
+package feeds

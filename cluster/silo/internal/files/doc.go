@@ -1,0 +1,20 @@
+// Package files connects the stores of package grains/files with an incarnation: with its ledgers, with the other silos, and
+// with the provider of the bytes. It also serves the bytes to backups and restores, for which the build needs no store.
+//
+// Package silo makes one [Files] for each incarnation. The logic of uploads and downloads is in a seam.Host, which package
+// grains/files supplies. [Files] gives that host its records in the ledger (ledger.go) and a [Storage] for the bytes.
+// [Directory] is the provider for a file system.
+//
+// # Terms
+//
+//   - An incarnation lasts from one start of a silo until the silo stops or the others remove it. A removed silo begins a
+//     new incarnation in the same process. Each incarnation makes its own instance of this package's types.
+//   - A trouble is a failure of background work, which siloctl status shows. Examine methods report troubles: see package
+//     health.
+//   - A store is a declared store of files, a seam.Store. Only Self.Store is the silo's data directory.
+//   - Package seam has the interfaces between package grains/files and a silo.
+//   - A name identifies the bytes of one file at the provider. There it has the cluster's id as its folder.
+//   - The marker is a small object at the provider, whose name the ledger keeps. A provider without it lacks the cluster's
+//     files.
+//   - To sweep is to remove the bytes that no file has any more. One silo does it for the cluster.
+package files

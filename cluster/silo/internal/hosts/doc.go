@@ -1,0 +1,32 @@
+// Package hosts starts the engines that run an application's code, and connects them with each other: grains, atomic blocks,
+// dataflow, streams, reminders, dead letters and the backfill.
+//
+// Package silo calls [Open] when the logs and the variables are open, and the Start methods when the silo serves. Packages
+// requests, edges, operations and reports reach the engines through the fields of [Hosts]. Beside hosts.go, each file has
+// the connections for one subject.
+//
+// # Terms
+//
+//   - An incarnation lasts from one start of a silo until the silo stops or the others remove it. A removed silo begins a
+//     new incarnation in the same process. Each incarnation makes its own instance of this package's types.
+//   - A store is a silo's data directory, as the cluster knows it. Its id, a view.SiloID, outlasts incarnations.
+//   - A view, or table, is one numbered version of the membership: a view.Table. Views.Current returns the newest that this
+//     silo has.
+//   - Ledger 0, also just "the ledger", is on all silos. Ledgers 1 and up exist only with silo.Config.Ledgers, each on a few
+//     silos.
+//   - Lull is the clock of idle periods, in which a test in memory skips periodic work: see package idle. It is nil over
+//     TCP.
+//   - A trouble is a failure of background work, which siloctl status shows. Examine methods report troubles: see package
+//     health.
+//   - The backfill is the background work that converts stored values to a new version, or moves them to another provider.
+//   - A row is one slot in a view, with its holder: a view.Row. To seal a row is to let no new work begin there, because the
+//     slot moves. The row is drained when its work has ended.
+//   - The standing is what this silo may serve now: its slots and its lease. A grant is its right to one slot, with the
+//     fencing token.
+//   - An attempt is one try of an atomic block. A notice is a message about it between its coordinator and a silo with one
+//     of its grains. A wound is the notice that aborts an attempt in favour of an older one.
+//   - In stamps.go a store is a provider of states outside the ledgers. A stamp is a small record that shows how recent such
+//     a store is.
+//   - A process acts if it has effects outside, as invariants and triggers do. It keeps a record for each key, and retires
+//     by deleting it.
+package hosts

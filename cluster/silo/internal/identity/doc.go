@@ -1,0 +1,24 @@
+// Package identity is an incarnation as other nodes know it: its store, its number and its port. It notices when the store
+// is an old copy, or has been removed from the cluster.
+//
+// Package silo calls [Start] when it has locked the data directory. Nearly every other part gets the resulting [Self], and
+// reaches other nodes through it.
+//
+// # Terms
+//
+//   - An incarnation (Run in types and fields) lasts from one start of a silo until the silo stops or the others remove it.
+//     A removed silo begins a new incarnation in the same process. Each incarnation makes its own instance of this package's
+//     types.
+//   - A store is a silo's data directory, as the cluster knows it. Its id, a view.SiloID, outlasts incarnations.
+//   - A view, or table, is one numbered version of the membership: a view.Table. Views.Current returns the newest that this
+//     silo has.
+//   - Lull is the clock of idle periods, in which a test in memory skips periodic work: see package idle. It is nil over
+//     TCP.
+//   - 811117a is the commit of the previous release.
+//   - A mark is a note of how far an incarnation has come: a consensus.Run. The silo writes one into its store every two
+//     seconds, and tells the voters. A directory that lacks a mark which others know is an old copy.
+//   - The witnesses are the silos that the next start of this store asks about its marks.
+//   - A store is dismissed when it can never be a member again: the cluster has removed it, or it is an old copy.
+//   - An incarnation has outlived the one before it if it can prove that one's process dead.
+//   - A group is a Raft group. A voter is a store with a vote in the membership log.
+package identity

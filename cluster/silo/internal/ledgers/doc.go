@@ -1,0 +1,46 @@
+// Package ledgers hosts a silo's replicas of the ledgers. The [Set] has them. [Leaders] answers for those that this silo
+// leads, and reaches the leaders of the others. The [Keeper] does their background work, and moves them between silos.
+//
+// A replica is a Raft group (package consensus) that feeds a commit.Ledger through an [FSM]. Package silo opens the
+// membership log and ledger 0, and passes them to [Open], which opens the others. Requests for a leader come to
+// [Leaders.Lead], from package requests or from this silo's own link.Leader.
+//
+//	set.go                  opens the replicas
+//	fsm.go, gate.go         apply the log; a backup can pause that
+//	leaders.go              answers a link.LeaderRequest, with propose.go, read.go, lists.go, feed.go and news.go
+//	index.go, copies.go     what indexes need of the ledgers
+//	tallies.go              finds ledgers that have started from copies of different ages
+//	keeper.go, govern.go    open, close and move replicas, with visit.go
+//	confirm.go, forget.go   let ledger 0 drop what it need not keep
+//
+// # Terms
+//
+//   - An incarnation (Run in types and fields) lasts from one start of a silo until the silo stops or the others remove it.
+//     A removed silo begins a new incarnation in the same process. Each incarnation makes its own instance of this package's
+//     types.
+//   - A store is a silo's data directory, as the cluster knows it. Its id, a view.SiloID, outlasts incarnations.
+//   - A view, or table, is one numbered version of the membership: a view.Table. Views.Current returns the newest that this
+//     silo has.
+//   - Ledger 0, also just "the ledger", is on all silos. Ledgers 1 and up exist only with silo.Config.Ledgers, each on a few
+//     silos.
+//   - A format is a numbered level of what silos store and send. The cluster uses a format once the builds of its silos know
+//     it.
+//   - Lull is the clock of idle periods, in which a test in memory skips periodic work: see package idle. It is nil over
+//     TCP.
+//   - A trouble is a failure of background work, which siloctl status shows. Examine methods report troubles: see package
+//     health.
+//   - A group is a Raft group. A part of a store is its identity in one ledger's group.
+//   - A seed is the state with which a ledger begins after a restore.
+//   - To govern a ledger is to add, promote and remove its replicas, and to hand its lead over. Only its leader does that.
+//   - A recall is a leader's message that has a silo open its replica. A visitor is a replica without a vote that a silo has
+//     asked for.
+//   - A decision is the commit record of an atomic block. A prepare is a block over several ledgers that waits for its
+//     outcome.
+//   - A cut is a snapshot read: the values of one moment, for a read-only block.
+//   - A ticket lets a proposer ask later for the outcomes of entries that the leader has held back.
+//   - A list is a sorted list of states that a ledger keeps, such as the reminders. A commit.Mark puts a state on a list.
+//   - A feed is the changes of one indexed field, and the news is whose reminders have changed. Other silos poll both at the
+//     leader.
+//   - Tallies are a ledger's counts of the blocks that it shares with each other ledger.
+//   - An era is a stretch of the history of ledger 0: see package eras.
+package ledgers

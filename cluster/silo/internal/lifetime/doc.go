@@ -1,0 +1,17 @@
+// Package lifetime ends the goroutines of an incarnation, and closes what the incarnation has opened in reverse order.
+//
+// Package silo makes one [Life] for each incarnation, and gives it to the other parts. They start their loops with
+// [Life.Go], and register what must be closed with [Life.Opened]. A part that cannot go on has three ways to say so:
+//
+//	Refuse   fails the start, and does nothing once the silo serves
+//	Halt     fails the start, or ends a silo that serves
+//	Fail     ends the silo, through silo.Silo.Failed
+//
+// # Terms
+//
+//   - An incarnation lasts from one start of a silo until the silo stops or the others remove it. A removed silo begins a
+//     new incarnation in the same process. Each incarnation makes its own instance of this package's types.
+//   - The start is the time until the incarnation serves.
+//   - A part is one of the packages beside this one, or what it has opened.
+//   - An idle period is a time in which a test in memory skips periodic work: see package idle.
+package lifetime

@@ -1,0 +1,43 @@
+// Package operations carries out what administrators order with siloctl: to found a cluster, to drain or remove a silo, to
+// retry or drop dead letters, and to show, replace and erase stored values.
+//
+// [Orders] answers link.ServiceAdmin, also before the silo belongs to a cluster. [Admin] exists once it does, and has the
+// handlers for dead letters (letters.go), migrations (admin.go) and stored values (records.go). Package records has the
+// other side of the last.
+//
+// # Erasure
+//
+// An erasure removes some keys from the cluster, down to the bytes on its disks. siloctl drives it, and each request is one
+// step on one silo (erase.go):
+//
+//	survey    names all stores, and returns this silo's stamp (erase_purge.go)
+//	check     refuses what delete would refuse, and deletes nothing
+//	find      lists the keys' records in one ledger (erase_find.go)
+//	delete    deletes the states, events, variables or files of the keys
+//	sweep     removes the keys from the records that silos keep for themselves (erase_sweep.go)
+//	purge     replaces this silo's files that may still have the bytes (erase_purge.go)
+//	regions   says which other regions have yet to confirm (erase_regions.go)
+//
+// # Terms
+//
+//   - An incarnation (Run in types and fields) lasts from one start of a silo until the silo stops or the others remove it.
+//     A removed silo begins a new incarnation in the same process. Each incarnation makes its own instance of this package's
+//     types.
+//   - A store is a silo's data directory, as the cluster knows it. Its id, a view.SiloID, outlasts incarnations.
+//   - A view, or table, is one numbered version of the membership: a view.Table. Views.Current returns the newest that this
+//     silo has.
+//   - Ledger 0, also just "the ledger", is on all silos. Ledgers 1 and up exist only with silo.Config.Ledgers, each on a few
+//     silos.
+//   - A format is a numbered level of what silos store and send. The cluster uses a format once the builds of its silos know
+//     it.
+//   - A trouble is a failure of background work, which siloctl status shows. Examine methods report troubles: see package
+//     health.
+//   - An order is an administrator's request. A refusal is an error that asking again, or elsewhere, would not mend.
+//   - A stamp names a silo's incarnation and how many replicas or snapshots it has received. If it has changed since a
+//     purge, old bytes may have come back.
+//   - Remains are sentences for the administrator about data that the erasure could not remove.
+//   - To put is to replace a stored value. A tag identifies a value, so that a put can require it to be unchanged.
+//   - A durable state is a grains.State or a journal. It is outside if a provider other than the ledger has it.
+//   - A process has retired for a deleted key when it has deleted its own record of that key.
+//   - A letter is a dead letter.
+package operations

@@ -1,0 +1,25 @@
+// Package reports describes an incarnation to siloctl, to Prometheus and to the live page. It changes nothing.
+//
+// A [Reporter] reads the other parts when somebody asks: Serve answers link.ServiceReport (report.go), Measure answers a
+// scrape (metrics.go), and LiveFigures answers the live page (live.go). It also finds the troubles that concern several
+// silos: stalled disks (health.go), zones (zones.go) and clocks (clocks.go).
+//
+// # Terms
+//
+//   - An incarnation (Run in types and fields) lasts from one start of a silo until the silo stops or the others remove it.
+//     A removed silo begins a new incarnation in the same process. Each incarnation makes its own instance of this package's
+//     types.
+//   - A store is a silo's data directory, as the cluster knows it. Its id, a view.SiloID, outlasts incarnations.
+//   - A view, or table, is one numbered version of the membership: a view.Table. Views.Current returns the newest that this
+//     silo has.
+//   - Ledger 0, also just "the ledger", is on all silos. Ledgers 1 and up exist only with silo.Config.Ledgers, each on a few
+//     silos.
+//   - A trouble is a failure of background work, which siloctl status shows. Examine methods report troubles: see package
+//     health.
+//   - A figure is a measured value.
+//   - A station is one running instance of a dataflow operator. A link carries an operator's output to a station or a view,
+//     unless it is called a link between silos or regions.
+//   - A survey is a look at all grains, or all stations, of this silo.
+//   - A probe is a request that the live page has one silo send to another, to see whether they reach each other.
+//   - Undeclared data is stored for a kind that the build does not have.
+package reports

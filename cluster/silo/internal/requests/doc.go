@@ -1,0 +1,24 @@
+// Package requests takes what other nodes send to the hosts and the ledgers of an incarnation. It asks package access about
+// all that comes from a client.
+//
+// Package silo calls [Server.Handle] once the engines are open. Each handler gets the authenticated sender as an actor.Peer.
+// Silos trust each other, so a request with from.Silo is not checked again. The sessions of devices come through package
+// edges instead.
+//
+// # Terms
+//
+//   - An incarnation lasts from one start of a silo until the silo stops or the others remove it. A removed silo begins a
+//     new incarnation in the same process. Each incarnation makes its own instance of this package's types.
+//   - A view, or table, is one numbered version of the membership: a view.Table. Views.Current returns the newest that this
+//     silo has.
+//   - Ledger 0, also just "the ledger", is on all silos. Ledgers 1 and up exist only with silo.Config.Ledgers, each on a few
+//     silos.
+//   - A format is a numbered level of what silos store and send. The cluster uses a format once the builds of its silos know
+//     it.
+//   - An entry is what is appended to a ledger: one or more commands. A decision is the command that commits an atomic
+//     block.
+//   - A client number is given out by the ledger, and begins the ids of one client's calls and blocks.
+//   - A cut is a snapshot read: the values of one moment, which a leader keeps for a read-only block.
+//   - An attempt is one try of a block, and a notice is a message about it. A wound is the notice that aborts it for an
+//     older block.
+package requests

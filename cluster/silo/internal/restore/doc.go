@@ -1,0 +1,23 @@
+// Package restore gives a new cluster the contents of a backup.
+//
+// siloctl restore leaves the backup in an empty data directory. Package silo then calls [Restore] during the start, in this
+// order:
+//
+//  1. Ledger reads the backup's schemas, by which the build is judged.
+//  2. SeedViews and Seeds return what the membership log and the ledgers begin with.
+//  3. LoadVariables loads the variables.
+//  4. Archive gives the events of streams to their provider.
+//  5. Finish removes the backup, and End lets other silos join.
+//
+// # Terms
+//
+//   - An incarnation lasts from one start of a silo until the silo stops or the others remove it. A removed silo begins a
+//     new incarnation in the same process. Each incarnation makes its own instance of this package's types.
+//   - A view, or table, is one numbered version of the membership: a view.Table. Views.Current returns the newest that this
+//     silo has.
+//   - Ledger 0, also just "the ledger", is on all silos. Ledgers 1 and up exist only with silo.Config.Ledgers, each on a few
+//     silos.
+//   - A backup is pending while the data directory has it. The restore is active from Seeds until End.
+//   - A seed is the first snapshot of a Raft log.
+//   - The history is the record in ledger 0 of its restores and eras: see package eras.
+package restore

@@ -1,0 +1,22 @@
+// Package rights returns the rights to bounded counters that a store had when it went.
+//
+// The host of variables calls [Rights.SuccessorOf] when a write lacks rights. A silo that stops calls
+// [Rights.NoteHandedOver]. The leader of ledger 0 calls [Rights.Departed] periodically, and siloctl return-rights leads to
+// [Rights.Return].
+//
+// # Terms
+//
+//   - An incarnation lasts from one start of a silo until the silo stops or the others remove it. A removed silo begins a
+//     new incarnation in the same process. Each incarnation makes its own instance of this package's types.
+//   - A store is a silo's data directory, as the cluster knows it. Its id, a view.SiloID, outlasts incarnations.
+//   - Ledger 0, also just "the ledger", is on all silos. Ledgers 1 and up exist only with silo.Config.Ledgers, each on a few
+//     silos.
+//   - A trouble is a failure of background work, which siloctl status shows. Examine methods report troubles: see package
+//     health.
+//   - A bounded counter never falls below its bound. For that, each replica has rights to a share of it, and takes only from
+//     that share. A replica that lacks rights borrows some from others.
+//   - An actor is the name of a replica within a CRDT. Each store has one: see [ActorOf].
+//   - The successor of a store that is gone is the store that gets its rights. The ledger's record calls it the heir.
+//   - The rights of a removed store are held back while its silo may still run and take. Otherwise they are free.
+//   - An incarnation has rested when it takes nothing any more, and has brought all its writes to other replicas.
+package rights

@@ -1,0 +1,23 @@
+// Package versions reads what members show of their builds, and says what the ledger may take while the builds differ.
+//
+// Package silo lists this build's variables and fields when it joins ([OfVariables], [OfFields]). Before a change of a
+// variable is proposed, [Builds] checks that all members could apply it. When ledger 0 applies one, [Lattices] computes its
+// effect.
+//
+// # Terms
+//
+//   - An incarnation lasts from one start of a silo until the silo stops or the others remove it. A removed silo begins a
+//     new incarnation in the same process. Each incarnation makes its own instance of this package's types.
+//   - A view, or table, is one numbered version of the membership: a view.Table. Views.Current returns the newest that this
+//     silo has.
+//   - Ledger 0, also just "the ledger", is on all silos. Ledgers 1 and up exist only with silo.Config.Ledgers, each on a few
+//     silos.
+//   - A format is a numbered level of what silos store and send. The cluster uses a format once the builds of its silos know
+//     it.
+//   - 811117a is the commit of the previous release.
+//   - The versions of a member are the name-value pairs that it shows in the membership: view.Member.Versions. A setting is
+//     one of them.
+//   - A lattice is the CRDT type of a variable. A struct of lattices is a variable with several fields, each a CRDT. A path
+//     names such a field by its numbers.
+//   - The form of an entry is the lowest format that can read it.
+package versions
