@@ -7,24 +7,29 @@ import (
 	"time"
 )
 
-// Effect needs no state, so it believes what a draft says of the state. A replica therefore compares a draft with its state
-// first. That happens before the ledger has the draft, and so ledgers of all releases still make the same deltas.
+// This file checks a draft against a replica's state before the draft takes effect. Effect has no state, so it trusts what a
+// draft claims to have observed. A wrong claim could kill dots that are not minted yet, fill a counter, or win over all
+// later writes. The check runs before the ledger has the draft, so ledgers of all releases still make the same deltas.
+//
+// The caller (grains/variable/host, or a device) fills in an Admission, calls Admit, and reads the result fields. The checks
+// that several types share are here. admitparts.go applies them to each type, and pen.go to sequences.
 
 const (
 	// MaxAmount is the most that one write of a stranger adds to a counter, or subtracts.
 	MaxAmount = 1 << 56
-	// SmallAmount is the largest amount that only has to fit. A stranger's larger one must leave reserve free for each of its
-	// bits. So no few writes take the room of much smaller ones.
+	// SmallAmount is the largest amount that only has to fit into the counter. A stranger's larger amount must also leave
+	// 2^57 (reserve) free for each bit of its length. So a few large writes cannot use up the room that much smaller ones
+	// need.
 	SmallAmount = 1 << 24
 	reserve     = 1 << 57
 
-	// maxLost is how many runs, and how many rows, one write may name of replicas that are gone, although the state lacks them.
-	// An honest writer may have seen the last writes of a lost store. Invented ones would stay in the state for good. So
-	// further runs are dropped, and further rows refused.
+	// maxLost is how many runs, and how many rows, of replicas that are gone one write may name although the state lacks
+	// them. An honest writer may have seen the last writes of a silo whose data was lost. But invented ones would stay in
+	// the state for good. So further runs are dropped, and further rows refused.
 	maxLost = 16
 	// farDot is beyond all that a replica has minted.
 	farDot = 1 << 61
-	// longestWait is how far ahead the time of a write may be for which a change of a device waits.
+	// longestWait is how long a device's change may wait for the clock to reach the timestamp of the value that it replaces.
 	longestWait = time.Hour
 )
 
@@ -39,9 +44,10 @@ type Admission struct {
 	Stranger, Handed bool
 	// Member says whether a replica may still write. Only strangers require it.
 	Member func(Actor) bool
-	// Promised is what was admitted to counters before, and may be missing in the state.
+	// Promised is the sum of large amounts that were admitted to counters before, and that the state may not show yet.
 	Promised uint64
-	// Minted says that those dots of Maker up to it are lost which the state lacks.
+	// Minted is the last counter that Maker is known to have minted. Dots up to it that the state lacks count as lost, and
+	// the write may name them.
 	Minted uint64
 	// Earlier is what the writes before this one have inserted into sequences, and the state may lack. It may be nil.
 	Earlier *Context
@@ -52,7 +58,8 @@ type Admission struct {
 	Refused *Inadmissible
 	// Changed says that the draft was corrected in place.
 	Changed bool
-	// Depends says that another state may give another result, although no part of it is spoiled.
+	// Depends says that a replica with another state may give another result. Checks that only a spoiled state fails, such
+	// as a register with the greatest timestamp, do not set it.
 	Depends bool
 	// Amount is a stranger's largest amount, if that is not small.
 	Amount uint64
@@ -76,7 +83,7 @@ type Inadmissible struct {
 	// Actor is the replica whose changes are Unseen.
 	Actor  Actor
 	Reason string
-	// Orphan says that a character or an element of a sequence is Unseen. No certain replica has those.
+	// Orphan says that a character or an element of a sequence is Unseen. Its id does not tell which replica has it.
 	Orphan bool
 }
 
@@ -113,7 +120,7 @@ func (a *Admission) unseen(of Actor) {
 	}
 }
 
-// Mints notes that the write makes new dots in a part with that context.
+// Mints notes that the write makes new dots in a part whose context is held. It raises Last to Maker's last dot there.
 func (a *Admission) Mints(held *Context) {
 	last := held.Max(a.Maker)
 	if last >= farDot {
@@ -125,7 +132,8 @@ func (a *Admission) Mints(held *Context) {
 	}
 }
 
-// lacks checks something of another replica that the write names and the state lacks. It says whether that one is gone.
+// lacks handles a write that names something of replica of which the state lacks. If that replica is a member, the write is
+// refused as Unseen. Otherwise lacks returns true: the replica is gone, so its change may never arrive.
 func (a *Admission) lacks(of Actor) (gone bool) {
 	if a.Depends = true; a.Refused != nil {
 		return false
@@ -137,7 +145,8 @@ func (a *Admission) lacks(of Actor) (gone bool) {
 	return true
 }
 
-// drops checks a run of which the state lacks dots. It says whether the write has to do without those.
+// drops checks an observed run of which the state lacks dots. It says whether those dots must be taken out of the write,
+// which is so after maxLost runs of replicas that are gone.
 func (a *Admission) drops(r Run) bool {
 	if r.Actor == a.Maker && r.To <= a.Minted || !a.lacks(r.Actor) {
 		return false
@@ -146,7 +155,9 @@ func (a *Admission) drops(r Run) bool {
 	return a.lostRuns > maxLost
 }
 
-// observes refuses dots that may not be minted yet: they would be dead when they are.
+// observes checks the context of a draft (observed) against that of the state (held). A stranger must not name dots that may
+// not be minted yet, because a later add with such a dot would be dead at once. observes refuses the write, or takes those
+// dots out of observed.
 func (a *Admission) observes(observed, held *Context) {
 	var dropped Context
 	for r := range observed.Runs() {
@@ -168,7 +179,7 @@ func (a *Admission) observes(observed, held *Context) {
 	}
 }
 
-// adds refuses an amount for which a number has too little room.
+// adds refuses the amount n if it does not fit into room, which is what a counter's number can still grow by.
 func (a *Admission) adds(n, room uint64) {
 	if a.Stranger && n > MaxAmount {
 		a.Refuse(TooMuch, "the amount is %d, and one write of a device or session adds or subtracts at most %d", n, uint64(MaxAmount))
@@ -183,7 +194,8 @@ func (a *Admission) adds(n, room uint64) {
 	}
 }
 
-// carries checks a number in another name, which the first part of a LexPair may hold.
+// carries checks the number n of another replica's row, for which the state has held. Only the first part of a LexPair may
+// bring such numbers, because its deltas repeat that part whole.
 func (a *Admission) carries(of Actor, n, held, room uint64) {
 	if !a.carried || !a.Stranger || n <= held || !a.lacks(of) {
 		return
@@ -213,7 +225,8 @@ func (a *Admission) Writes(at, held int64) {
 	}
 }
 
-// stamped returns the stamp that a draft's write keeps.
+// stamped checks the stamp of a write in a draft against the timestamp held by the state. It returns the stamp, moved back
+// to latest if a stranger other than a device has set it further ahead.
 func (a *Admission) stamped(s stamp, held int64) stamp {
 	switch {
 	case s.actor == draftActor:
@@ -246,7 +259,7 @@ func Admit[L Lattice[L]](draft, state L, a *Admission) {
 		return
 	}
 	var none L
-	visit := &admitting{Admission: a, whole: state}
+	visit := &admissionWalk{Admission: a, whole: state}
 	m := &Minter{Actor: draftActor, draft: true, rules: draftRules{check: true, admit: visit}}
 	_, _ = op.Effect(m, none.Clone()) // its errors come again when the draft takes effect
 	if visit.whole = nil; visit.parts && a.Stranger {
@@ -254,15 +267,18 @@ func Admit[L Lattice[L]](draft, state L, a *Admission) {
 	}
 }
 
-// admitting visits a type of another package by its Effect. That may change own, so the first visit does without the state.
-type admitting struct {
+// admissionWalk admits a type of another package. Admit cannot see inside such a type, so it calls the type's Effect with a
+// special minter, which the Effect hands on to its parts. An Effect may change its argument own, so the first pass gives it
+// an empty one. That is enough for a struct with a Layout. Other types need a second pass, with a copy of the state.
+type admissionWalk struct {
 	*Admission
-	whole any  // the state, during the first visit
-	parts bool // that has met a part whose state it lacks
+	whole any  // the state, during the first pass; nil in the second
+	parts bool // the first pass has met a part whose state it could not find
 }
 
-// visited says whether m is on such a visit, and then admits a part.
-func visited[L admitter[L]](draft, own L, m *Minter) bool {
+// admitOnly says whether m belongs to an admissionWalk. If so, it checks the draft against own, or asks for the second pass,
+// and the calling Effect must return without a delta.
+func admitOnly[L admitter[L]](draft, own L, m *Minter) bool {
 	if m == nil || m.rules.admit == nil {
 		return false
 	}
@@ -274,7 +290,8 @@ func visited[L admitter[L]](draft, own L, m *Minter) bool {
 	return true
 }
 
-func (l *Layout[S]) admit(draft, own *S, v *admitting) {
+// admit checks each field of a draft. In the first pass it takes the fields' states from v.whole, if that is this struct.
+func (l *Layout[S]) admit(draft, own *S, v *admissionWalk) {
 	if v.whole != nil {
 		var is bool
 		if own, is = v.whole.(*S); !is {

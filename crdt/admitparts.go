@@ -5,7 +5,10 @@ import (
 	"slices"
 )
 
-// What each type has to fear of a draft; see [Admission].
+// This file has the admit method of each type, which Admit calls; see admit.go. The receiver is a draft, and state is the
+// replica's state, which may be nil. Types with dots check the dots that the draft has observed. Counters check that the
+// amounts fit, and registers that the timestamp can win. A refusal goes into the Admission. Some methods correct the draft
+// in place, and set Changed.
 
 func (s *Set[E]) admit(state *Set[E], a *Admission) {
 	if a.observes(s.Context(), state.Context()); s.Size() > 0 {
@@ -29,8 +32,9 @@ func (m *ORMap[K, S]) admit(state *ORMap[K, S], a *Admission) { m.keys().admit(s
 func (op ORMapOp[K, S]) Admit(state *ORMap[K, S], a *Admission) { op.draft.admit(state, a) }
 
 // AdmitObserved checks the dots that a device's operation has observed; see [Admission]. It returns the encodings of the
-// elements that these support here. The caller checks that the operation names them. In the place of a dot that is dropped it
-// repeats one that stays, and an operation is encoded without repetitions.
+// elements that those dots have in s. The caller checks that the operation names these elements. To drop a dot,
+// AdmitObserved overwrites it in observed with a copy of another one. The encoding of an operation leaves out such
+// repetitions.
 func (s *Set[E]) AdmitObserved(observed []Dot, codec Codec[E], a *Admission) (elements []string) {
 	dots, held := contextOf(slices.Clone(observed)), s.Context()
 	var dropped Context
@@ -80,6 +84,7 @@ func (c *Counter) admit(state *Counter, a *Admission) {
 	}
 }
 
+// addsRow checks an addition to Maker's row, which is held now, in a counter with that value.
 func (a *Admission) addsRow(add, held CounterRow, value int64) {
 	a.addsSigned(add, CounterRow{math.MaxUint64 - held.P, math.MaxUint64 - held.N}, value)
 }
@@ -137,6 +142,9 @@ func (c *LexCounter) admit(state *LexCounter, a *Admission) {
 	}
 }
 
+// admit checks the draft's additions, and then what a stranger's reset claims to have observed. A reset that names more than
+// the state has would cancel future additions. It is refused if the row's replica is a member, and otherwise lowered to the
+// state's.
 func (c *ResetCounter) admit(state *ResetCounter, a *Admission) {
 	if c == nil {
 		return
@@ -148,7 +156,7 @@ func (c *ResetCounter) admit(state *ResetCounter, a *Admission) {
 			return true
 		}
 		a.addsRow(CounterRow{total.P - min(total.P, observed.P), total.N - min(total.N, observed.N)}, state.Row(a.Maker), state.Value())
-		// Only a store knows its whole row: a reset of the ledger's may arrive before the additions.
+		// Only a silo (ids from 2^63) knows its whole row. A reset of the ledger's row may arrive before the additions.
 		if made, reset := rowsOf(state.list().of(a.Maker)); a.Maker >= 2*FirstOpening && (reset.P > made.P || reset.N > made.N) {
 			a.Refuse(Full, "a reset has named additions that replica %d has not made yet: use another variable", a.Maker)
 		}
@@ -173,7 +181,8 @@ func (c *ResetCounter) admit(state *ResetCounter, a *Admission) {
 	c.rows = slices.DeleteFunc(c.rows, func(r amount) bool { return r.n == 0 })
 }
 
-// admit drops the gifts of others that the state lacks. Observe adds those that it has.
+// admit checks the draft's increments and transfers. From a stranger's draft it drops transfers between other replicas that
+// the state lacks. Observe later adds those that the state has.
 func (c *BoundedCounter) admit(state *BoundedCounter, a *Admission) {
 	held := state.list()
 	for _, r := range c.list() {
@@ -236,7 +245,7 @@ func (p *LexPair[A, B]) admit(state *LexPair[A, B], a *Admission) {
 	Admit(p.First(), state.First(), a)
 	a.carried = carried
 	if a.stamps == stamps && p.First().LessOrEqual(state.First()) && !state.First().LessOrEqual(p.First()) {
-		return // a later first part has dropped what it has observed, and drops it too
+		return // the state's first part is larger, so a join ignores the draft's second part
 	}
 	Admit(p.Second(), state.Second(), a)
 }

@@ -7,6 +7,10 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
+// A fine digest (see FineDigest) carries this table, so that the replica that answers can find the few entries that differ.
+// The asker adds the hashes of its entries, the answerer subtracts its own, and subtracted reads what is left; see
+// buckets.differ.
+
 // bloom is an invertible Bloom lookup table of the hashes of entries. It has four sections of one size, and each hash is
 // added to one cell of each section. Subtracting one state's table from another's cancels all entries that both have. The
 // rest can be read if there are 1.3 cells or more for each.
@@ -55,15 +59,16 @@ func (t bloom) add(hash, sign uint64) (changed [tableSections]int) {
 	return changed
 }
 
-// subtracted empties the table, and returns the hashes that were subtracted and never added. It returns false if the
-// table holds too many to tell. Whatever the table holds, it costs O(len(t)).
+// subtracted empties the table by peeling: a cell whose check fits its sum holds a single hash, and taking that hash out may
+// leave further such cells. The result is true for the hashes that were subtracted and never added. ok is false if the table
+// holds too many hashes to tell. Whatever the table holds, it costs O(len(t)).
 func (t bloom) subtracted() (hashes map[uint64]bool, ok bool) {
 	hashes = map[uint64]bool{}
 	next := make([]int, len(t))
 	for i := range next {
 		next[i] = i
 	}
-	// Each hash empties one cell for good. Cells that no state has made could go round for ever.
+	// Each hash empties one cell for good. Without that bound, a forged table could loop for ever.
 	for left := len(t); len(next) > 0 && left > 0; {
 		c := t[next[len(next)-1]]
 		next = next[:len(next)-1]

@@ -29,7 +29,7 @@ import (
 // while it is changed. Memory is 24 bytes for each number that is not zero.
 type BoundedCounter struct {
 	rows      tally // sub is the actor itself: incremented; 0: decremented; another actor: given to it
-	up, spent wide
+	up, spent uint128
 }
 
 // NoRights says that a replica does not have enough rights for a decrement or a transfer.
@@ -109,7 +109,7 @@ func (c *BoundedCounter) Spent() uint64 {
 	if c == nil {
 		return 0
 	}
-	return c.spent.minus(wide{})
+	return c.spent.minus(uint128{})
 }
 
 // Rights returns how much a replica may decrement or transfer: what it incremented and received, minus what it
@@ -125,7 +125,7 @@ func (c *BoundedCounter) Rights(actor Actor) uint64 {
 	case draftActor:
 		return c.Value()
 	}
-	var in, out wide
+	var in, out uint128
 	for _, r := range c.list() {
 		switch {
 		case r.sub == uint64(actor):

@@ -11,10 +11,11 @@ import (
 	"github.com/martinelli-go/martinelli/crdt/internal/order"
 )
 
-// Digests of types without dots list their entries while these are few, and are answered exactly. Beyond,
-// entries are put into buckets by their key's hash, about 16 in each, and the digest has the sum of each
-// bucket's hashes; a bucket that differs is answered in full. A fine digest has fewer buckets, and a table
-// that tells exactly which entries differ, if they are few.
+// This file has what the digests of types without dots share: RegisterMap, GMap, and the types of phases.go. Up to
+// listedEntries, a digest lists its entries, and the answer is exact. Beyond that, entries go into buckets by the hash of
+// their key, about 16 in each, and the digest has the sum of each bucket's hashes. Since then answers with all entries of
+// each bucket whose sum differs. A fine digest has fewer buckets, and a table (bloom.go) that tells exactly which entries
+// differ, if they are few.
 
 const (
 	listedEntries     = 256
@@ -124,7 +125,8 @@ func (d *buckets) finish(r *reader, listed bool) error {
 	return r.finish()
 }
 
-// differ returns which entries of mine the digest's owner may lack, given that there are sums. It uses up d.
+// differ returns a test for the entries of mine that the digest's sender may lack. The digest must have sums. differ
+// subtracts mine from d, so call it only once.
 func (d *buckets) differ(mine entryHashes) func(entryHash) bool {
 	d.add(mine, minusOne)
 	if d.table != nil {

@@ -5,8 +5,8 @@ import (
 	"strings"
 )
 
-// Small causal types (flags, the multi-value register) are sets of marks: which dots are live, and what each
-// stands for. They share what is here.
+// This file has helpers for the types that are built on a Set. The flags and the multi-value register store what each live
+// dot stands for (its mark) as an element of a Set. They have few live dots, so their digest lists them all.
 
 // perform prepares op, makes its delta under m and joins it. It panics with *DotReused when m hands out a
 // dot that the set has seen, before anything has changed.
@@ -14,6 +14,7 @@ func (s *Set[E]) perform(op SetOp[E], m *Minter) *Set[E] {
 	return s.commit(s.Prepare(op).Effect(m))
 }
 
+// commit joins a delta that was just minted for s, and returns it.
 func (s *Set[E]) commit(delta *Set[E]) *Set[E] {
 	s.mustBeFresh(delta)
 	s.Join(delta)
@@ -52,8 +53,8 @@ func (s *Set[E]) digestDots() []byte {
 	return b
 }
 
-// sinceDots answers digestDots, exactly: what the other has not seen, and of what it holds live the dots
-// that are dead here.
+// sinceDots is Since for a digest of digestDots. The answer is exact: the dots that the other replica has not seen, and
+// those that are live there and dead here.
 func (s *Set[E]) sinceDots(digest []byte) (*Set[E], error) {
 	var ctx Context
 	var live []Dot
@@ -112,7 +113,7 @@ func convert[A, B any](in []A, f func(A) B) []B {
 	return out
 }
 
-// renamed names a type that is encoded as another in the errors of decoding it.
+// renamed replaces the message name from by to in a *DecodeError. It is for types that are encoded as another type.
 func renamed(err error, from, to string) error {
 	var e *DecodeError
 	if !errors.As(err, &e) {

@@ -21,7 +21,7 @@ func CodecOf[L interface {
 	}
 }
 
-// The rest is what composed types do with a part.
+// The rest of this file has what Pair, LexPair, GMap and Layout do with each lattice that they hold, which is called a part.
 
 // isNil says whether l is the nil pointer. The pointer is converted without an allocation.
 func isNil[L Lattice[L]](l L) bool {
@@ -68,9 +68,9 @@ func emptyPart[L Lattice[L]](codec Codec[L]) L {
 	return l
 }
 
-// mixHash tells the hashes of parts apart by their place.
-func mixHash(place int, h uint64) uint64 {
-	return bits.RotateLeft64(h, 17*place) * (0x9e3779b97f4a7c15 + 2*uint64(place))
+// mixHash mixes the position of a part into its hash, so that swapping two parts changes the sum of their hashes.
+func mixHash(position int, h uint64) uint64 {
+	return bits.RotateLeft64(h, 17*position) * (0x9e3779b97f4a7c15 + 2*uint64(position))
 }
 
 // appendPart appends a part's encoding, nothing for an empty part.
@@ -108,8 +108,7 @@ func digests(message string, b []byte, n int) ([][]byte, error) {
 	return out, r.finish()
 }
 
-// partSince asks a part for what a digest lacks; a digest that is none gives a *DecodeError that says of
-// which message and part.
+// partSince calls Since of a part. If the digest is invalid, the *DecodeError names the message and the part's field.
 func partSince[L Lattice[L]](message string, num int, part L, digest []byte) (L, error) {
 	lacking, err := part.Since(digest)
 	if err != nil {

@@ -11,7 +11,7 @@ import (
 	"github.com/martinelli-go/martinelli/crdt/internal/order"
 )
 
-// Run is the dots From to To of one replica, including both ends.
+// Run is a range of consecutive dots of one replica: those with the counters From to To, including both ends.
 type Run struct {
 	Actor    Actor
 	From, To uint64

@@ -18,7 +18,7 @@ func (c *Context) Append(b []byte) []byte {
 		b = appendNested(b, 1, func(b []byte) []byte {
 			b = appendUint(b, 1, uint64(of[0].Actor))
 			return appendNested(b, 2, func(b []byte) []byte {
-				var seen uint64 // every run leaves a gap of at least one but the first
+				var seen uint64 // the end of the run before. Runs are at least one dot apart, so later gaps are stored minus 1
 				for i, r := range of {
 					gap := r.From - seen - 1
 					if i > 0 {
@@ -62,7 +62,7 @@ func decodeContext(room []Run, b []byte) (Context, error) {
 			}
 			to := packed.sum(from, packed.varint())
 			if packed.err == nil {
-				c.runs = roomy(&r, c.runs, func() int {
+				c.runs = ensureRoom(&r, c.runs, func() int {
 					return (varints(packed.b[packed.off:]) + r.ahead(func(row []byte) int { return varints(row) - rowHead })) / 2
 				})
 				c.runs = append(c.runs, Run{actor, from, to})
@@ -97,7 +97,7 @@ func (r *reader) packed(num int32, message string) reader {
 	return reader{message: message, b: r.bytes()}
 }
 
-// inner takes over the error of a message inside, or that it was not read to its end.
+// inner finishes the reader of a nested message. If that one has failed, or has bytes left, r fails too.
 func (r *reader) inner(in *reader) {
 	if err := in.finish(); err != nil {
 		r.failWith(err, "inner message")

@@ -41,7 +41,7 @@ func (c *Cursor) UnmarshalText(b []byte) error {
 }
 
 // cursor returns the cursor at a position, or at the nearest one that there is.
-func (o *outline) cursor(pos int, before bool) Cursor {
+func (o *positionIndex) cursor(pos int, before bool) Cursor {
 	c := Cursor{Before: before}
 	if pos = min(max(pos, 0), o.len()) - boolInt(!before); pos >= 0 && pos < o.len() {
 		_, c.ID = o.find(pos, false)
@@ -49,7 +49,7 @@ func (o *outline) cursor(pos int, before bool) Cursor {
 	return c
 }
 
-func (o *outline) position(c Cursor) (int, bool) {
+func (o *positionIndex) position(c Cursor) (int, bool) {
 	leaf := o.cursorLeaf(c)
 	if leaf == nil {
 		return 0, false

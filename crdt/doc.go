@@ -38,9 +38,10 @@
 // A replica stores laptop.Append(nil, codec) and onLaptop.Append(nil), both before it sends a delta.
 //
 // The size of a state depends on what it holds and on the number of replicas, not on how many changes there were: of what
-// was removed, the causal context ([Context]) remembers one run of dots for each replica. If one Minter serves several
-// parts of a composition, their contexts get gaps, which cost 2 bytes for each change. [Effect] closes them, and so does
-// [CloseGaps]. Sequences are the exception: they keep a few bytes for each passage that was ever inserted.
+// was removed, the causal context ([Context]) remembers one [Run], a range of consecutive dots, for each replica.
+// If one Minter serves several parts of a composition, their contexts get gaps, which cost 2 bytes for each change.
+// [Effect] closes them, and so does [CloseGaps]. Sequences are the exception: they keep a few bytes for each passage
+// that was ever inserted.
 //
 // The values of an [ORMap] share its context, so they are not lattices but dot stores, whose mutators change
 // nothing and return a [Change]. Update hands one the value and takes its change; maps in maps nest the
@@ -60,7 +61,7 @@
 //	bottles, _ := red.Get("2019")
 //	bottles.Value() // 6
 //
-// # What is pure, and what is believed
+// # What is pure, and what is trusted
 //
 // Everything here is pure: no I/O, no clock, no goroutine. Time, identities and counters are arguments. No type is
 // safe for concurrent use while it is changed. Reading or joining a delta does not change it.
@@ -89,8 +90,9 @@
 // The parts of a composition keep a causal context each. One context for the whole would change the encoding, which silos
 // of the last release read, and would lose data in programs that use a [Minter] for each part.
 //
-// An edit of a text or a list is a delta, whose characters its writer names. Names that a replica translates would break
-// runs, swap siblings and invalidate cursors. An editor can also build on an edit that has no answer yet.
+// The writer of a text or a list chooses the ids of what it inserts (see [Pen]), and they never change. If a replica replaced
+// them, that would break runs, reorder concurrent insertions and invalidate cursors. An editor can also build on an edit that
+// no replica has confirmed yet.
 //
 // # Known wrong turns
 //
@@ -143,3 +145,58 @@
 //	concurrent moves leave an element twice       TestConcurrentMovesLeaveAnElementOnce
 //	a few bytes make a decoder allocate much    TestDecodersAllocateInProportion
 package crdt
+
+// For maintainers.
+//
+// Package grains/variable wraps these types as variables. Silos, the ledger and devices reach them mostly through it, and do all
+// locking. A change of a variable takes these steps:
+//
+//  1. The writer runs mutators on a copy of the state, with a placeholder for its identity. The result is a draft (draft.go).
+//  2. A replica checks the draft against its state (admit.go), and Observe adds timestamps.
+//  3. Effect turns the draft into a delta under the id of that replica, or of the ledger (drafteffects.go, draftparts.go).
+//  4. All replicas join the delta. One that has missed deltas sends a digest, and gets the answer of Since.
+//
+// # Terms
+//
+//	actor        a replica id (Actor); also called a name
+//	run          a range of consecutive dots of one actor (Run)
+//	mint         to hand out a new dot (Minter)
+//	live, dead   A dot in a context is live while the state holds a value for it, which the dot "supports". Else it is dead
+//	observed     The dots that a writer's state held, and that its change removes
+//	row          the numbers that one actor owns in a counter; in an encoding, the dots of one actor
+//	composition  a lattice that is made of others, its parts: Pair, LexPair, GMap, or a struct with a Layout
+//	own          the part of a state that an actor stores for itself, because Effect needs it: its rows and its dots
+//	gap          dots that a context lacks between two runs of one actor
+//	stamp        the timestamp and the actor of a last-writer-wins write
+//	stranger     a writer that is not trusted, such as a device or a user's session
+//	opening      the actor of one incarnation of a device. The ledger translates its dots into the ledger's own (names.go)
+//	overlay      the actor of changes that never leave a device
+//	kept         a decoded value, with its original bytes if this build would encode it otherwise (kept.go)
+//	plain        a value that needs no such bytes
+//	hidden       a value that this build cannot decode. It is stored and passed on, but readers do not get it
+//	variants     keys with different bytes that this build decodes to the same value (keymap.go)
+//	fuller       of two encodings of one dot's value, the one that wins: the longer, since the other has lost fields
+//	page         a web page, that is, a program compiled to WebAssembly. In spans.go: a piece of a list
+//
+// Of sequences (Text, List and MovableList):
+//
+//	id           the dot of one character or list element. Its actor is the writer
+//	place        where an id hangs in the tree that orders the ids. Its anchor is the parent and the side, left or right
+//	chained      An id is chained if it is the right child of the id with the counter before it, as in typing forwards
+//	shown        An id is shown if readers see its element. A position counts shown ids
+//	pen          the source of one writer's ids (Pen)
+//
+// # Files
+//
+// Most types have a file of their name. The machinery that they share is here:
+//
+//	dots and contexts     dot.go, context.go, causal.go
+//	encoding              wire.go, codec.go, *wire.go; crdt.proto describes the bytes
+//	drafts                draft*.go, admit*.go, gaps.go, overflow.go; late.go for atomic blocks; names.go for devices
+//	other builds          kept.go, keymap.go, setkept.go for values; opaque.go, fields.go for fields of structs
+//	digests and repair    setdigest.go for types with dots; buckets.go, bloom.go for the others; pieces.go
+//	storage of Set        setstore.go, setindexed.go, setindex.go. RWSet, Graph, EWFlag, DWFlag and MVRegister wrap a Set
+//	values of ORMap       dotstore.go, dotvalues.go, mapstore.go
+//	other shared states   tally.go for counters; phases.go for grow-only and two-phase types; extreme.go for Max and Min
+//	sequences             sequence.go has the state, in lists of spans.go. positionindex.go and positiontree.go derive the
+//	                      order from it, and sequencehash.go the hash. text.go and listitem.go define the elements

@@ -7,9 +7,9 @@ import (
 	"math/bits"
 )
 
-// Actor is a replica id. It names the replica that mints dots and owns counter rows: a store, a leased range of an
-// edge node, or a replicated state machine. 0 is nobody. A replica that has lost the counter of its id must never use
-// that id again, and continues under a new one.
+// Actor is a replica id. It names the replica that mints dots and owns counter rows: the data directory of a silo, one
+// incarnation of a device, or a replicated state machine. 0 is nobody. A replica that has lost the counter of its id must
+// never use that id again, and continues under a new one.
 type Actor uint64
 
 // Dot names one event: the event number Counter of the replica Actor. Counters start at 1, so the zero Dot names no
@@ -51,19 +51,19 @@ type Minter struct {
 	// Next is the counter of the last dot that was minted, or 0 before the first. The next dot is above it.
 	Next uint64
 
-	rules   draftRules // of drafts that take effect in this name
-	draft   bool       // it mints for drafts, whose actor is nobody else's
-	pen     *Pen       // names what a draft inserts into sequences
-	inserts bool       // that has named something
-	mute    string     // the type without Effect that this is the draft's minter of; see NewDraftOf
+	rules    draftRules // how Effect treats drafts with this minter
+	draft    bool       // the minter makes a draft, so it may mint under draftActor
+	writer   *Pen       // gives the ids for what a draft inserts into sequences; may be nil
+	inserts  bool       // writer has given at least one id
+	noEffect string     // if set, Mint panics: the type of this name has no Effect; see NewDraftOf
 
-	clipped bool
+	clipped bool // see Clipped
 }
 
 // Mint returns the next dot. It panics if Actor is 0 or 2^64-1, or if the counter is used up.
 func (m *Minter) Mint() Dot {
-	if m.mute != "" {
-		panic(fmt.Sprintf("crdt: %s has no Effect, so its changes have no identity: give it Effect (see crdt.Operation), or use mutators that take no minter", m.mute))
+	if m.noEffect != "" {
+		panic(fmt.Sprintf("crdt: %s has no Effect, so its changes have no identity: give it Effect (see crdt.Operation), or use mutators that take no minter", m.noEffect))
 	}
 	if m.Actor == 0 {
 		panic("crdt: a Minter has no Actor: set it to the id of the replica whose counter this is")

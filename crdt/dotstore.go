@@ -123,7 +123,7 @@ func (s *SetStore[E]) allKept() iter.Seq2[Dot, kept[E]] { return s.view().allKep
 // Take implements DotStore.
 func (s *SetStore[E]) Take(from *SetStore[E], d, as Dot) {
 	if e, ok := from.set.live.get(d); ok {
-		s.set.live.settle()
+		s.set.live.indexIfLarge()
 		s.set.live.insert(as, e)
 		s.set.note(as, from.set.written[d])
 	}
@@ -131,7 +131,7 @@ func (s *SetStore[E]) Take(from *SetStore[E], d, as Dot) {
 
 // Drop implements DotStore.
 func (s *SetStore[E]) Drop(d Dot) {
-	s.set.live.settle()
+	s.set.live.indexIfLarge()
 	s.set.live.remove(d)
 	s.set.note(d, nil)
 }

@@ -7,9 +7,12 @@ import (
 	"github.com/martinelli-go/martinelli/crdt/meter"
 )
 
-// storeCodec is the codec of a store whose dots support one value each, written as rows like those of Set.
-// A values codec without functions stands for dots that support nothing. add gives a store the row that r has
-// just read, whose actor is above those that it has.
+// This file encodes the dot stores that are values of an ORMap. A store is a list of rows, one for each actor: the actor,
+// the counters of its live dots as differences, and a value for each dot. The context is not included, because the map has
+// it.
+
+// storeCodec returns the codec of a store that has one value for each dot. all yields the dots in order. If values is the
+// zero Codec, the dots have no values. The decoder calls add with each row that r has just read, by ascending actors.
 func storeCodec[S DotStore[S], V any](
 	message string, values Codec[V], all func(S) iter.Seq2[Dot, V], add func(s S, r reader, row dotRow[V]),
 ) Codec[S] {

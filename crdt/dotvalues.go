@@ -7,9 +7,12 @@ import (
 	"sort"
 )
 
-// dotRows is what each live dot supports, by actor and counter. Putting a dot after all others of its actor
-// costs O(log actors), anywhere else it moves those behind it. Dropping the first or last costs as little, and
-// so does dropping all in their order.
+// This file has three kinds of values for an ORMap: a register, a counter and a flag. Each is a DotStore (dotstore.go) that
+// keeps its live dots in a dotRows. Their mutators change nothing: they return a Change, which the map joins by Take and
+// Drop.
+
+// dotRows maps live dots to values, sorted by actor and counter. Adding a dot after all others of its actor costs O(log
+// actors). Adding it elsewhere moves the dots behind it. Dropping an actor's first or last dot moves nothing.
 type dotRows[V any] struct {
 	rows []dotRow[V] // sorted by actor, none empty
 	n    int

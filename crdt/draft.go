@@ -6,15 +6,15 @@ import (
 	"math"
 )
 
-// A draft is a delta that was made in nobody's name: by mutators that were given NewDraft's minter, its id
-// for rows, and DraftTime for timestamps, on a copy of the state. It is a change before it has an identity,
-// as a value that can be encoded like any delta. Observe adds what only a replica knows, and Effect makes the
-// delta of it, at that replica or in the ledger of atomic blocks, in the name of whoever does it. So every
-// type, and what is composed of them, is changed elsewhere than at a replica of it, without an operation type
-// of its own; the types that have one ([SetOp] and its kin) can be prepared without a copy of the state.
+// A draft is a delta that has no identity yet. It lets a client, a device or an atomic block change a variable without being
+// a replica. The writer runs mutators on a copy of the state, with placeholders: NewDraft's minter for dots, its id
+// (draftActor) for rows, and DraftTime for timestamps. The draft is encoded like any delta. At a replica, Observe adds what
+// only a replica knows. Effect then replaces the placeholders by the identity of that replica, or of the ledger. So every
+// type and every composition can be changed this way, and needs no operation type. The types that have one, such as
+// [SetOp], can be prepared without a copy of the state.
 //
-// A draft may name what it observed of others, as the dots that a remove ends, and that stays as it is. A
-// change in another name than the draft's is nobody's to make, and refused: see ForeignChange.
+// A draft may name dots of others that it has observed, such as those that a remove ends. Effect keeps these as they are.
+// It refuses a new change under any identity but the draft's: see ForeignChange.
 
 // DraftTime is the timestamp of writes in a draft. It is above every other timestamp, so the draft's write always
 // wins in the draft. Observe replaces it by a replica's timestamp.
@@ -31,7 +31,7 @@ func NewDraftOf[L Lattice[L]]() *Minter {
 	if _, ok := any(none).(Operation[L]); ok {
 		return NewDraft()
 	}
-	return &Minter{mute: fmt.Sprintf("%T", none)}
+	return &Minter{noEffect: fmt.Sprintf("%T", none)}
 }
 
 // Operation is implemented by lattices whose drafts can take effect. All types of this package implement it. Your
@@ -81,33 +81,35 @@ func (e *ForeignChange) Error() string {
 		"and return their deltas, not the state", e.Actor)
 }
 
-// draftRules is how a Minter's actor puts drafts into effect.
+// draftRules selects what Effect does with a minter. Effect is the only method that reaches the parts of a type of another
+// package. So this package also uses it to inspect drafts and states, with check, dependent, walk or admit set.
 type draftRules struct {
-	// check says that nothing is done but to look for what no actor could put into effect. own is the state
-	// that the draft was made of, then.
+	// check says that Effect makes no delta, and only looks for errors that every replica would give. own is then the state
+	// from which the draft was made.
 	check bool
-	// observed says that other names may be what was observed: the first part of a LexPair's delta is there
-	// as it is.
+	// observed says that changes of other actors may be ones that the draft has only observed. It is set for the first part
+	// of a LexPair, which each delta repeats whole.
 	observed bool
-	// dependent is set where a part of the draft is; nil: nobody asks. See Dependent.
+	// dependent, if not nil, is set to true by each part of the draft that is dependent; see Dependent.
 	dependent *bool
-	// block tells which dots the earlier changes of the draft's block have; nil where it is of none.
+	// block finds the dots that earlier changes of the draft's atomic block have got. It is nil outside a block.
 	block *blockDots
 	// gaps says that no delta names the dots of other parts; see LeaveGaps.
 	gaps bool
 	// replay says that overflowActor is a name like any other; see Replay.
 	replay bool
-	// taken is which dots the parts of the draft's composition have got; nil: nobody asks.
-	taken *taken
-	// walk is set where a state is visited in place of a draft, for its contexts.
+	// mintedDots has the dots that the parts of the draft's composition have got. It is nil unless Effect closes gaps.
+	mintedDots *mintedDots
+	// walk is set if Effect is only called to reach the parts of its receiver; see gapWalk.
 	walk *gapWalk
 	// naming is set where the draft is a device's.
 	naming *Naming
-	// admit is set where a draft is compared with a state, which is own then.
-	admit *admitting
+	// admit is set if Effect is only called to check the draft against a state; see admissionWalk.
+	admit *admissionWalk
 }
 
-// admits refuses a change by another actor than the draft's. known says that own has it.
+// admits returns *ForeignChange for a change by an actor a that is not the draft's, unless the rules let it count as
+// observed. known says that own has the change.
 func (m *Minter) admits(a Actor, known bool) error {
 	if a == draftActor || m.rules.walk != nil || m.rules.observed && (known || !m.rules.check) {
 		return nil
@@ -115,8 +117,8 @@ func (m *Minter) admits(a Actor, known bool) error {
 	return &ForeignChange{a}
 }
 
-// admitsRow is admits for rows. A row of m's actor that is ahead of what it keeps is refused as never written:
-// its next addition would be lost. What it has written may be observed.
+// admitsRow is admits for a counter's row. A draft may repeat the row of m's actor as far as own has it. A larger row is
+// refused with *NotWritten, because it would swallow the actor's next addition.
 func (m *Minter) admitsRow(a Actor, known bool) error {
 	switch {
 	case a == overflowActor && !m.rules.check && !m.rules.replay && m.rules.walk == nil:
@@ -129,7 +131,7 @@ func (m *Minter) admitsRow(a Actor, known bool) error {
 	return nil
 }
 
-// errNotObserved: taking effect it would win over every later write.
+// errNotObserved refuses a write that still has DraftTime, which would win over every later write.
 var errNotObserved = errors.New("crdt: a draft has a write without a time: call Observe on it at a replica first")
 
 // Effect makes the delta of a draft; see [Operation]. Errors: *NoEffect if the type is not an Operation,
@@ -147,7 +149,7 @@ func Effect[L Lattice[L]](draft L, m *Minter, own L) (delta L, err error) {
 		return delta, &NoEffect{fmt.Sprintf("%T", draft)}
 	}
 	before := m.mark()
-	defer tracks(m, own)()
+	defer trackDots(m, own)()
 	if delta, err = op.Effect(m, own); err != nil {
 		m.reset(before)
 		if m == nil || !m.rules.replay { // ledgers store the text
@@ -156,7 +158,7 @@ func Effect[L Lattice[L]](draft L, m *Minter, own L) (delta L, err error) {
 		var none L
 		return none, err
 	}
-	follows(draft, delta, m)
+	checkNaming(draft, delta, m)
 	return orNil(delta), nil
 }
 
@@ -174,7 +176,7 @@ func (m *Minter) mark() minterMark {
 	return minterMark{m.Next, m.clipped}
 }
 
-// reset takes back what was minted since a mark and went nowhere.
+// reset returns the minter to a mark, after an Effect has failed.
 func (m *Minter) reset(mark minterMark) {
 	if m != nil {
 		m.Next, m.clipped = mark.next, mark.clipped
@@ -194,11 +196,11 @@ func CheckDraft[L Lattice[L]](draft, state L) error {
 	return explainOverflow(err)
 }
 
-// hopeless says whether an error is one that CheckDraft looks for.
-func hopeless(err error) bool {
-	var mute *NoEffect
+// failsEverywhere says whether an error is one that CheckDraft looks for.
+func failsEverywhere(err error) bool {
+	var noEffect *NoEffect
 	var foreign *ForeignChange
-	return errors.As(err, &mute) || errors.As(err, &foreign) || errors.Is(err, ErrOverflow)
+	return errors.As(err, &noEffect) || errors.As(err, &foreign) || errors.Is(err, ErrOverflow)
 }
 
 // Observe adds to a draft what a replica with that state knows; see [Observer].
@@ -209,15 +211,15 @@ func Observe[L Lattice[L]](state, draft L, now int64) L {
 	return draft
 }
 
-// effectPart makes the delta of a part's draft, and puts a copy that is brought up to date in own's place: what
-// was there is as it was, for when a later part is refused.
+// effectPart is Effect for one part of a composition. It works on a copy of *own, and stores that copy in *own if it
+// succeeds. The original is not changed, so the caller can keep it if a later part is refused.
 func effectPart[L Lattice[L]](draft L, m *Minter, own *L) (delta L, err error) {
 	if draft.IsEmpty() {
 		return delta, nil
 	}
 	mine := (*own).Clone()
 	delta, err = Effect(draft, m, mine)
-	if err != nil && m.rules.check && !hopeless(err) {
+	if err != nil && m.rules.check && !failsEverywhere(err) {
 		return delta, nil // what else is wrong depends on the replica
 	}
 	if err == nil {

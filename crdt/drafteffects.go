@@ -6,9 +6,17 @@ import (
 	"github.com/martinelli-go/martinelli/crdt/internal/order"
 )
 
+// This file has Effect and Observe of the types that are no compositions; see draft.go. In each Effect the receiver is the
+// draft, m has the identity under which it takes effect, and own is what that actor stores for itself. Types with dots
+// replace the draft's dots by fresh ones. Counters add the draft's row to the actor's. Registers put the actor into the
+// stamp.
+//
+// Effect also serves to inspect a draft (see draftRules). That is why the methods return early, without a delta, for
+// admitOnly, rules.walk and rules.check.
+
 // renamedDots returns the set with fresh dots of m in place of the draft's.
 func renamedDots[E comparable](s, own *Set[E], m *Minter) (*Set[E], error) {
-	if s.IsEmpty() || visited(s, own, m) {
+	if s.IsEmpty() || admitOnly(s, own, m) {
 		return nil, nil
 	}
 	if w := m.rules.walk; w != nil {
@@ -37,7 +45,7 @@ func renamedDots[E comparable](s, own *Set[E], m *Minter) (*Set[E], error) {
 			out.note(d, k.as)
 		}
 	}
-	order.By(live, func(a, b pair[E]) int { return a.dot.Compare(b.dot) }) // the draft's had been the last
+	order.By(live, func(a, b pair[E]) int { return a.dot.Compare(b.dot) }) // draftActor sorted last, but m's actor may not
 	if !m.withdraws() {
 		out.live.setFlat(live)
 	}
@@ -46,7 +54,8 @@ func renamedDots[E comparable](s, own *Set[E], m *Minter) (*Set[E], error) {
 	return orNil(out), nil
 }
 
-// observedOf refuses dots of m's actor that are yet to be minted: they would be dead when they are.
+// observedOf refuses a draft's context if it has dots of m's actor that are not minted yet. A later add with such a dot
+// would be dead at once.
 func observedOf(c *Context, m *Minter) error {
 	for r := range c.Runs() {
 		if r.Actor == m.Actor && r.To > m.Next && !m.rules.check && m.Actor != BlockActor {
@@ -56,8 +65,9 @@ func observedOf(c *Context, m *Minter) error {
 	return nil
 }
 
-// renamedContext returns the context with fresh dots in place of the draft's: those that the draft both made
-// and ended are nowhere. What the draft had observed of its own block has m's names by now.
+// renamedContext returns the context of the delta: the fresh dots, and those that the draft has observed in c. It leaves out
+// dots that the draft both made and removed. It translates observed dots of a device (names.go) and of the draft's own
+// atomic block (late.go). It changes fresh.
 func renamedContext(c, fresh *Context, m *Minter) (out Context) {
 	for r := range c.Runs() {
 		switch {
@@ -65,7 +75,7 @@ func renamedContext(c, fresh *Context, m *Minter) (out Context) {
 		case m.naming() != nil:
 			m.naming().observe(fresh, r, m)
 		case r.Actor == BlockActor:
-			if own, made := m.run(r); made {
+			if own, made := m.translateBlockRun(r); made {
 				fresh.AddRun(own)
 			}
 		default:
@@ -119,7 +129,7 @@ func (g *Graph[V]) Effect(m *Minter, own *Graph[V]) (*Graph[V], error) {
 
 // Effect implements Operation, as Set.Effect.
 func (m *ORMap[K, S]) Effect(as *Minter, own *ORMap[K, S]) (*ORMap[K, S], error) {
-	if m.IsEmpty() || visited(m, own, as) {
+	if m.IsEmpty() || admitOnly(m, own, as) {
 		return nil, nil
 	}
 	as.depends(observes(m.Context()))
@@ -154,11 +164,11 @@ func (m *ORMap[K, S]) Effect(as *Minter, own *ORMap[K, S]) (*ORMap[K, S], error)
 	return orNil(out), nil
 }
 
-// Of counters a draft has a row of its own, which is added to the actor's.
+// The draft of a counter has its amounts in a row of draftActor. Effect adds them to the row of m's actor.
 
 // Effect implements Operation. It adds the draft's additions to the replica's row in own.
 func (c *Counter) Effect(m *Minter, own *Counter) (*Counter, error) {
-	if visited(c, own, m) {
+	if admitOnly(c, own, m) {
 		return nil, nil
 	}
 	m.addsToRow()
@@ -192,7 +202,7 @@ func (c *Counter) Effect(m *Minter, own *Counter) (*Counter, error) {
 
 // Effect implements Operation, as Counter.Effect.
 func (c *GCounter) Effect(m *Minter, own *GCounter) (*GCounter, error) {
-	if visited(c, own, m) {
+	if admitOnly(c, own, m) {
 		return nil, nil
 	}
 	m.addsToRow()
@@ -218,7 +228,7 @@ func (c *GCounter) Effect(m *Minter, own *GCounter) (*GCounter, error) {
 
 // Effect implements Operation, as Counter.Effect.
 func (c *LexCounter) Effect(m *Minter, own *LexCounter) (*LexCounter, error) {
-	if visited(c, own, m) {
+	if admitOnly(c, own, m) {
 		return nil, nil
 	}
 	m.addsToRow()
@@ -248,14 +258,14 @@ func (c *LexCounter) Effect(m *Minter, own *LexCounter) (*LexCounter, error) {
 // Effect implements Operation. It adds the draft's additions that the draft did not reset to the replica's row in
 // own. It resets what the draft observed of others.
 func (c *ResetCounter) Effect(m *Minter, own *ResetCounter) (*ResetCounter, error) {
-	if visited(c, own, m) {
+	if admitOnly(c, own, m) {
 		return nil, nil
 	}
 	resets := slices.ContainsFunc(c.list(), func(a amount) bool { return a.sub == observedP || a.sub == observedN })
 	m.depends(resets)
-	if m.addsToRow(); resets && m.online("amounts that a reset has observed cannot be told apart in the ledger's row") {
+	if m.addsToRow(); resets && m.requiresSilo("amounts that a reset has observed cannot be told apart in the ledger's row") {
 		for _, a := range c.list() {
-			m.meets(a.of)
+			m.observesDevice(a.of)
 		}
 		return nil, nil
 	}
@@ -293,7 +303,8 @@ func (c *ResetCounter) Effect(m *Minter, own *ResetCounter) (*ResetCounter, erro
 	return orNil(delta), nil
 }
 
-// admitted refuses what was added in other names; what was observed of them is what a reset takes out.
+// admitted refuses additions under other identities than the draft's. The amounts that a reset has observed of others are
+// allowed.
 func (c *ResetCounter) admitted(m *Minter, own *ResetCounter) (err error) {
 	c.list().actors(func(a Actor, t tally) bool {
 		row, have := c.Row(a), own.Row(a)
@@ -322,14 +333,14 @@ func (c *BoundedCounter) Observe(draft *BoundedCounter, _ int64) *BoundedCounter
 // these are too few, the error is *NoRights. A draft may decrement as much as its counter holds, whoever has the
 // rights; they are checked only here.
 func (c *BoundedCounter) Effect(m *Minter, own *BoundedCounter) (*BoundedCounter, error) {
-	if visited(c, own, m) {
+	if admitOnly(c, own, m) {
 		return nil, nil
 	}
 	mustOwn(m.Actor)
 	spends := func(r amount) bool {
-		return r.of == draftActor && r.sub != uint64(draftActor) || m.meets(r.of) || m.meets(Actor(r.sub))
+		return r.of == draftActor && r.sub != uint64(draftActor) || m.observesDevice(r.of) || m.observesDevice(Actor(r.sub))
 	}
-	if m.addsToRow(); slices.ContainsFunc(c.list(), spends) && m.online("only a silo knows the rights to a bounded counter") {
+	if m.addsToRow(); slices.ContainsFunc(c.list(), spends) && m.requiresSilo("only a silo knows the rights to a bounded counter") {
 		return nil, nil
 	}
 	if err := c.admitted(m, own); err != nil || m.rules.check {
@@ -369,8 +380,8 @@ func (c *BoundedCounter) Effect(m *Minter, own *BoundedCounter) (*BoundedCounter
 	return boundedOf(delta.rows), nil
 }
 
-// admitted refuses what was added, taken or given in other names. Who gave what to whom Observe adds later on,
-// of anybody.
+// admitted refuses increments, decrements and transfers under other identities than the draft's. Outside CheckDraft it
+// allows transfers by other replicas than m's, because Observe has added those.
 func (c *BoundedCounter) admitted(m *Minter, own *BoundedCounter) error {
 	for _, r := range c.list() {
 		gift := r.sub != 0 && r.sub != uint64(r.of)
@@ -395,7 +406,7 @@ func (r *Register[V]) Observe(draft *Register[V], now int64) *Register[V] {
 	return out
 }
 
-// observed is the least time that a draft's write gets: one that another replica gave it stays, or grows.
+// observed returns the least timestamp for a draft's write: now, or a later one that another replica has given it already.
 func (s stamp) observed(now int64) int64 {
 	if s.at == DraftTime {
 		return now
@@ -405,7 +416,7 @@ func (s stamp) observed(now int64) int64 {
 
 // Effect implements Operation. The write gets the id of the replica.
 func (r *Register[V]) Effect(m *Minter, own *Register[V]) (*Register[V], error) {
-	if r.IsEmpty() || visited(r, own, m) {
+	if r.IsEmpty() || admitOnly(r, own, m) {
 		return nil, nil
 	}
 	s, err := r.stamp.of(m, m.rules.check && r.LessOrEqual(own))
@@ -445,7 +456,7 @@ func (m *RegisterMap[K, V]) Observe(draft *RegisterMap[K, V], now int64) *Regist
 
 // Effect implements Operation. The writes get the id of the replica.
 func (m *RegisterMap[K, V]) Effect(as *Minter, own *RegisterMap[K, V]) (_ *RegisterMap[K, V], err error) {
-	if visited(m, own, as) {
+	if admitOnly(m, own, as) {
 		return nil, nil
 	}
 	out := m.like()
@@ -462,7 +473,7 @@ func (m *RegisterMap[K, V]) Effect(as *Minter, own *RegisterMap[K, V]) (_ *Regis
 	return orNil(out), nil
 }
 
-// Deltas of the rest need no identity.
+// The deltas of the remaining types need no identity, so a draft is its own delta.
 
 // Effect implements Operation.
 func (s *GSet[E]) Effect(*Minter, *GSet[E]) (*GSet[E], error) { return orNil(s), nil }

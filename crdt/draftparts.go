@@ -1,6 +1,8 @@
 package crdt
 
-// Drafts of compositions are those of their parts.
+// This file has Effect and Observe of compositions, which pass each part of a draft on to that part's type; see draft.go.
+// Effect is all or nothing. effectPart works on copies of the parts of own, and own takes the copies only after every part
+// has succeeded.
 
 // Observe implements Observer.
 func (p *Pair[A, B]) Observe(draft *Pair[A, B], now int64) *Pair[A, B] {
@@ -33,7 +35,7 @@ func (p *LexPair[A, B]) Observe(draft *LexPair[A, B], now int64) *LexPair[A, B] 
 // written, and ends with it. Deltas carry the first part as it is. So Effect takes changes under other identities
 // there for observed; CheckDraft can tell them apart.
 func (p *LexPair[A, B]) Effect(m *Minter, own *LexPair[A, B]) (*LexPair[A, B], error) {
-	if visited(p, own, m) || m.online("a change of a LexPair carries its first part as it is") {
+	if admitOnly(p, own, m) || m.requiresSilo("a change of a LexPair carries its first part as it is") {
 		return nil, nil
 	}
 	mineA, mineB := own.a, own.b
@@ -52,7 +54,7 @@ func (p *LexPair[A, B]) Effect(m *Minter, own *LexPair[A, B]) (*LexPair[A, B], e
 	late := false
 	if !a.LessOrEqual(own.a) {
 		mineB = own.none.Clone()
-		joinPart(&mineB, memory(own.b, m))
+		joinPart(&mineB, dotRecord(own.b, m))
 	} else if late = !own.a.LessOrEqual(a); late {
 		mineB = own.none.Clone() // another first part has come between: the delta changes nothing any more
 	}
@@ -63,7 +65,7 @@ func (p *LexPair[A, B]) Effect(m *Minter, own *LexPair[A, B]) (*LexPair[A, B], e
 	if own.a = mineA; !late {
 		own.b = mineB
 	} else {
-		joinPart(&own.b, memory(mineB, m))
+		joinPart(&own.b, dotRecord(mineB, m))
 	}
 	return &LexPair[A, B]{a: a, b: orNil(b)}, nil
 }
@@ -100,9 +102,9 @@ func (m *GMap[K, L]) Effect(as *Minter, own *GMap[K, L]) (*GMap[K, L], error) {
 			stored.put(k, mine)
 		}
 	}
-	more := false // keys of which dots alone are stored
+	more := false // own gets a new key for which it stores only dots
 	for k, mine := range stored.all {
-		if _, had := own.list().get(k); !had && as != nil && as.rules.taken != nil && !more {
+		if _, had := own.list().get(k); !had && as != nil && as.rules.mintedDots != nil && !more {
 			_, more = onlyDots(mine)
 		}
 		own.put(k, mine)
@@ -119,7 +121,7 @@ func (l *Layout[S]) Observe(s, draft *S, now int64) *S {
 	for _, f := range l.fields {
 		f.observe(s, draft, now, out)
 	}
-	l.annex.add(out, l.annex.get(draft)) // for Effect to refuse
+	l.sideTable.add(out, l.sideTable.get(draft)) // for Effect to refuse
 	return l.Delta(out)
 }
 
@@ -132,7 +134,7 @@ func (l *Layout[S]) Effect(draft *S, m *Minter, own *S) (*S, error) {
 		l.admit(draft, own, m.rules.admit)
 		return nil, nil
 	}
-	if parts := l.annex.get(draft); len(parts) > 0 {
+	if parts := l.sideTable.get(draft); len(parts) > 0 {
 		first := opaqueField // all silos must give the same reason
 		for _, p := range parts {
 			first = min(first, p.field)

@@ -9,8 +9,9 @@ import (
 	"github.com/zeebo/xxh3"
 )
 
-// extreme is a maximum or minimum register: the caller says which by up, +1 or -1. Values that compare as
-// equal are ordered by their canonical bytes, so that replicas agree on which of them stays.
+// extreme is the state of a MaxRegister or a MinRegister. Its methods take the argument up, which is +1 for a maximum and -1
+// for a minimum. Values that compare as equal are ordered by their canonical bytes, so that replicas agree on which one
+// stays.
 type extreme[V any] struct {
 	codec Codec[V]
 	order func(a, b V) int

@@ -6,6 +6,10 @@ import (
 	"strings"
 )
 
+// Builds may differ in the fields of a struct with a Layout. This file lists the fields that a type has, and those that a
+// draft changes. Silos publish the first list in the membership, so that the ledger takes a change of a field only when all
+// silos have it. opaque.go stores the deltas of fields that this build lacks.
+
 // UnknownField says that a draft changes a field of a struct that this build does not have. Only a build that has the field
 // can put the draft into effect.
 type UnknownField struct {
@@ -91,7 +95,7 @@ func (l *Layout[S]) walkFields(s *S, w fieldWalk) {
 			f.walkFields(s, inner)
 		}
 	}
-	for _, p := range l.annex.get(s) {
+	for _, p := range l.sideTable.get(s) {
 		*w.found = append(*w.found, w.into(int(p.field)).path)
 	}
 }

@@ -22,7 +22,8 @@ func FineDigest[L Lattice[L]](l L) []byte {
 	if !ok || len(digest) < 8*listedEntries/bucketEntries { // too short to hold buckets
 		return digest
 	}
-	// A type of another package is asked by its Effect, as in closePart. A Layout answers if it has made the type's digest.
+	// For a type of another package, Effect is the way to its Layout; see gapWalk. The Layout's fine digest is used only if its
+	// ordinary digest is the type's.
 	var none L
 	w := &gapWalk{layout: func(digestOf func(fine bool) []byte) {
 		if bytes.Equal(digestOf(false), digest) {

@@ -99,7 +99,7 @@ func (f *GFlag) Since(digest []byte) (*GFlag, error) {
 	return sinceEncoded(f, digest, DecodeGFlag, "GFlag")
 }
 
-// The causal flags are sets of marks: true for an enable, false for a disable.
+// The rest of this file serves EWFlag and DWFlag. Each is a Set[bool], with true for an enable and false for a disable.
 
 func appendFlag(b []byte, s *Set[bool]) []byte {
 	b = appendVersion(b)
@@ -161,8 +161,8 @@ func decodeFlag(b []byte, message string, disables bool) (*Set[bool], error) {
 	return finished(&r, s)
 }
 
-// flagHash covers which dots enable: unlike an element of a set, a flag's mark is not named by its dot alone
-// once strangers are about, and a bit costs nothing.
+// flagHash also covers which dots are enables, while the hash of a Set covers only dots. An untrusted writer could send one
+// dot as an enable and as a disable, and a flag has so few dots that covering this costs nothing.
 func flagHash(s *Set[bool]) uint64 {
 	h := s.Hash()
 	for d, mark := range s.AllDots() {

@@ -7,11 +7,11 @@ import (
 	"github.com/martinelli-go/martinelli/crdt/internal/order"
 )
 
-// The parts of a composition have a context each, and one minter makes the dots of all. So each part sees only some
-// of them, and its context would get a gap for each dot that another part took. Whoever minted the dots is the only
-// one who can tell that a gap is for good: another replica may be about to hear of a dot there. It says so by naming
-// the dots of the gap, dead, in a delta. Effect does it as it goes, from what a replica stores of its own, and
-// CloseGaps later, from a state.
+// Each part of a composition has its own context, but one minter makes the dots of all parts. So a part's context gets a gap
+// for each dot that went to another part, and grows with every change. Only the actor that minted the dots knows that a gap
+// will never be filled: for other replicas, a live dot may still be on its way. That actor closes the gap by a delta that
+// has the gap's dots as dead ones. Effect does this with each change, from what the actor stores in own (trackDots,
+// closeGap). CloseGaps does it later, from a whole state (gapWalk).
 
 // CloseGaps returns the delta that closes the gaps which m's dots left in the contexts of a composition's parts, or
 // nil if there are none. A gap takes 2 bytes in the encoding of the state. Join the delta, store it and send it, like
@@ -31,17 +31,18 @@ func CloseGaps[L Lattice[L]](state L, m *Minter) L {
 	return orNil(closePart(state, &gapWalk{upTo: Dot{m.Actor, m.Next}}))
 }
 
-// LeaveGaps has m's drafts take effect in fewer bytes: their deltas name no dot but those that they mint and end, and
-// own holds none. It is for whoever calls CloseGaps.
+// LeaveGaps stops Effect with m from closing gaps, which saves bytes: deltas name only the dots that they mint and remove,
+// and own stores no dots. It is for callers that use CloseGaps instead.
 func (m *Minter) LeaveGaps() { m.rules.gaps = true }
 
-// gapWalk visits the parts of a composition that have a context.
+// gapWalk visits the parts of a composition that have a context. It finds gaps, and collects the dots that the parts have
+// seen. It also reaches the Layout inside a type of another package, so FineDigest, walkFields and Rename use it too.
 type gapWalk struct {
 	seen Context // what the parts have seen
-	more bool    // some part holds more than the memory of dots
+	more bool    // some part holds more than dead dots
 	upTo Dot     // the last dot of the actor whose gaps are closed; zero: none are
-	kept Context // in place of gaps, the first part answers this
-	made any     // what a Layout has just answered
+	kept Context // if set, the first context that is visited yields these dots instead of gaps; see dotRecord
+	made any     // the delta that a Layout has just returned
 
 	// layout is set by FineDigest. A Layout then visits no field, and passes it the function that makes its digests.
 	layout func(digestOf func(fine bool) []byte)
@@ -57,8 +58,9 @@ type gapped[L any] interface {
 	closeGaps(w *gapWalk) L
 }
 
-// closePart visits a part. A type of another package is asked by its Effect, which gets to its Layout. What it makes
-// of the Layout's answer is its own affair, and not taken.
+// closePart visits a part, and returns the delta that closes its gaps. For a type of another package it calls Effect with
+// rules.walk set, which leads to the type's Layout. It uses the result only if that is the very delta which the Layout
+// returned.
 func closePart[L Lattice[L]](part L, w *gapWalk) (none L) {
 	if part.IsEmpty() {
 		return none
@@ -124,7 +126,7 @@ func (p *Pair[A, B]) closeGaps(w *gapWalk) *Pair[A, B] {
 
 func (p *LexPair[A, B]) closeGaps(w *gapWalk) *LexPair[A, B] {
 	if !w.kept.IsEmpty() {
-		return nil // a first part would come with it
+		return nil // a delta of the second part would carry the first part too
 	}
 	seen, only := onlyDots(p.First())
 	w.seen.Join(&seen)
@@ -151,7 +153,7 @@ func (l *Layout[S]) closeGaps(s *S, w *gapWalk) *S {
 		l.walkFields(s, *w.fields)
 		return nil
 	}
-	w.more = w.more || len(l.annex.get(s)) > 0
+	w.more = w.more || len(l.sideTable.get(s)) > 0
 	out := new(S)
 	for _, f := range l.fields {
 		f.closeGaps(s, w, out)
@@ -161,14 +163,14 @@ func (l *Layout[S]) closeGaps(s *S, w *gapWalk) *S {
 	return out
 }
 
-// taken is which dots of a minter's actor the parts of a composition have got, by drafts.
-type taken struct {
+// mintedDots has the dots that a minter's actor has given to any part of one composition, by drafts.
+type mintedDots struct {
 	dots   Context
-	stored func() Context // what the replica stores of it, or nil once it was asked
+	stored func() Context // reads the dots that own has; nil after the first call
 }
 
 // all returns the dots that a has made for parts.
-func (t *taken) all(a Actor) *Context {
+func (t *mintedDots) all(a Actor) *Context {
 	if t.stored != nil {
 		stored := t.stored()
 		for _, of := range []Actor{a, draftActor} {
@@ -179,25 +181,27 @@ func (t *taken) all(a Actor) *Context {
 	return &t.dots
 }
 
-// tracks has the parts of a composition's draft name the gaps before their dots. done ends that.
-func tracks[L Lattice[L]](m *Minter, own L) (done func()) {
-	if m == nil || m.rules.gaps || m.rules.check || m.rules.taken != nil || m.Actor >= BlockActor {
+// trackDots makes the Effects of a composition's parts close gaps, until done is called. It does nothing for a type with a
+// single context, in a nested call, or if m's rules make no deltas or leave gaps.
+func trackDots[L Lattice[L]](m *Minter, own L) (done func()) {
+	if m == nil || m.rules.gaps || m.rules.check || m.rules.mintedDots != nil || m.Actor >= BlockActor {
 		return func() {}
 	}
 	if _, one := any(own).(interface{ Context() *Context }); one {
 		return func() {}
 	}
-	m.rules.taken = &taken{stored: func() Context {
+	m.rules.mintedDots = &mintedDots{stored: func() Context {
 		seen, _ := onlyDots(own)
 		return seen
 	}}
-	return func() { m.rules.taken = nil }
+	return func() { m.rules.mintedDots = nil }
 }
 
-// closeGap has a part's delta name, dead, the dots of m's actor that other parts got since this one got its last. own
-// is what the actor stores of the part, and first the first of its new dots.
+// closeGap adds to the context of a part's delta, as dead, the dots that m's actor has given to other parts since this part
+// got its last one. own is the context that the actor stores for the part, and first is the counter of the delta's first new
+// dot.
 func (m *Minter) closeGap(delta, own *Context, first uint64) {
-	t := m.rules.taken
+	t := m.rules.mintedDots
 	if t == nil || first > m.Next {
 		return
 	}
@@ -219,25 +223,25 @@ func onlyDots[L Lattice[L]](l L) (seen Context, only bool) {
 	return w.seen, !w.more
 }
 
-// memory returns what is left of dropped, which a replica stores of its own and has no use for any more: the dots that
-// m's actor has made up to now, which other parts are still to be told. They are in nobody's name, because a part's last
-// dot is looked for in the actor's.
-func memory[L Lattice[L]](dropped L, m *Minter) (none L) {
-	if m.rules.taken == nil {
+// dotRecord is called when an actor drops a part of own. Other parts still need that part's dots to close their gaps. So it
+// returns a state of the same type that has only the dots which m's actor has minted so far, all dead. They are stored under
+// draftActor, because closeGap would take dots of m's actor for the last ones of that part.
+func dotRecord[L Lattice[L]](dropped L, m *Minter) (none L) {
+	if m.rules.mintedDots == nil {
 		return none
 	}
 	w := gapWalk{}
-	for r := range m.rules.taken.all(m.Actor).Runs() {
+	for r := range m.rules.mintedDots.all(m.Actor).Runs() {
 		w.kept.push(Run{draftActor, r.From, r.To})
 	}
 	return closePart(dropped, &w)
 }
 
-// trackedKeys is of how many keys of a GMap a replica stores which dots they got, if it stores nothing else of them.
+// trackedKeys is how many keys a GMap in own may have before prune drops some.
 const trackedKeys = 256
 
-// prune drops half of the keys of which only dots are stored, those that got theirs first, and leaves their memory to
-// the next key. When such a key gets a dot again, the gap before that stays.
+// prune looks at the keys for which own stores only dots, and drops the half whose last dots are the oldest. The next key
+// takes over the record of their dots. When a dropped key gets a dot again, the gap before that dot stays.
 func (m *GMap[K, L]) prune(as *Minter) {
 	type key struct {
 		k    kept[K]
@@ -252,7 +256,7 @@ func (m *GMap[K, L]) prune(as *Minter) {
 	}
 	order.StableBy(keys, func(a, b key) int { return cmp.Compare(a.last, b.last) })
 	half := len(keys) / 2
-	if left := memory(keys[0].v, as); !left.IsEmpty() {
+	if left := dotRecord(keys[0].v, as); !left.IsEmpty() {
 		keys[half].v.Join(left)
 	}
 	for _, k := range keys[:half] {

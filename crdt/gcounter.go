@@ -18,7 +18,7 @@ import (
 // it is changed. Memory is 24 bytes for each replica.
 type GCounter struct {
 	rows tally // sub is 0
-	sum  wide
+	sum  uint128
 }
 
 // NewGCounter returns a counter at zero.
@@ -49,7 +49,7 @@ func (c *GCounter) Value() uint64 {
 	if c == nil {
 		return 0
 	}
-	return c.sum.minus(wide{})
+	return c.sum.minus(uint128{})
 }
 
 // All yields each replica and how much it has added, sorted by replica id. Do not change the counter meanwhile.
@@ -75,7 +75,7 @@ func (c *GCounter) IsEmpty() bool { return c.Size() == 0 }
 // Join implements Lattice. The novelty has the numbers that grew. It costs O(k · log n) for k numbers. A new replica
 // also moves the numbers behind it.
 func (c *GCounter) Join(delta *GCounter) *GCounter {
-	var sum wide
+	var sum uint128
 	novelty := c.joinRows(delta.list(), &sum)
 	if novelty == nil {
 		return nil
@@ -83,7 +83,7 @@ func (c *GCounter) Join(delta *GCounter) *GCounter {
 	return &GCounter{rows: novelty, sum: sum}
 }
 
-func (c *GCounter) joinRows(rows tally, sum *wide) tally {
+func (c *GCounter) joinRows(rows tally, sum *uint128) tally {
 	if len(rows) == 0 {
 		return nil
 	}
@@ -115,7 +115,7 @@ func (c *GCounter) Hash() uint64 { return c.list().hash() }
 func (c *GCounter) Parts() []*GCounter {
 	var parts []*GCounter
 	for _, r := range c.list() {
-		parts = append(parts, &GCounter{rows: tally{r}, sum: wide{lo: r.n}})
+		parts = append(parts, &GCounter{rows: tally{r}, sum: uint128{lo: r.n}})
 	}
 	return parts
 }
@@ -190,7 +190,7 @@ func (op GCounterOp) Effect(actor Actor, row *CounterRow) *GCounter {
 		return nil
 	}
 	row.P = p
-	return &GCounter{rows: tally{{number{of: actor}, p}}, sum: wide{lo: p}}
+	return &GCounter{rows: tally{{number{of: actor}, p}}, sum: uint128{lo: p}}
 }
 
 func mustOwn(actor Actor) {

@@ -37,6 +37,7 @@ func (m *GMap[K, L]) list() (none keyMap[K, L]) {
 	return m.entries
 }
 
+// like returns an empty map with m's codec and least value.
 func (m *GMap[K, L]) like() *GMap[K, L] {
 	if m == nil {
 		return &GMap[K, L]{}
@@ -86,7 +87,7 @@ func (m *GMap[K, L]) All() iter.Seq2[K, L] {
 // nothing, Update returns nil. A key that does not equal itself, such as NaN, causes a panic.
 func (m *GMap[K, L]) Update(k K, mutate func(L) L) *GMap[K, L] {
 	mustEqualItself(k)
-	key := plain(k) // never a key of another build that reads the same here: which of those has arrived is chance
+	key := plain(k) // never a variant that another build wrote: which of those have arrived is chance
 	v, ok := m.entries.get(key)
 	if !ok {
 		if m.least == nil {
@@ -119,7 +120,7 @@ func (m *GMap[K, L]) Join(delta *GMap[K, L]) *GMap[K, L] {
 	for k, theirs := range delta.entries.all {
 		mine, ok := m.entries.get(k)
 		if !ok && m.least != nil {
-			mine = m.least() // it knows what a delta need not: the codecs inside
+			mine = m.least() // it has the value's codecs, which the delta may lack
 		}
 		news := joinPart(&mine, theirs)
 		if news.IsEmpty() {

@@ -1,5 +1,7 @@
 package crdt
 
+// The hides methods answer for Hides. A value is hidden if this build cannot decode its bytes; see kept.go.
+
 // Hides says whether a set, a register, a list or a map holds an element, a key or a value that this build cannot decode, and so does
 // not show. Another build has written it, with a wider integer for example. The values of an ORMap, and all other types, are
 // not looked at. It costs O(n).

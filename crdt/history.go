@@ -29,8 +29,8 @@ type History[L Sequence[L]] struct {
 	// Limit is how many steps can be undone. 0 means 1,000.
 	Limit int
 
-	// A step is a sequence without places. Its dead ids are to be deleted, and its elements to be restored. So the join of two
-	// steps takes back both.
+	// A step is a sequence without places: its dead ids are to be deleted, and its live elements to be restored. So the join
+	// of two steps takes back both.
 	undo, redo []L
 	open       bool // the last thing that happened was Record
 }
@@ -66,6 +66,7 @@ func (h *History[L]) CanUndo() bool { return len(h.undo) > 0 }
 // CanRedo says whether there is a step to redo.
 func (h *History[L]) CanRedo() bool { return len(h.redo) > 0 }
 
+// step reverts the newest step of from that still has an effect, and pushes the inverse of that delta on to.
 func (h *History[L]) step(state L, m *Minter, from, to *[]L) (none L) {
 	h.open = false
 	for last := len(*from) - 1; last >= 0; last-- {
@@ -81,6 +82,8 @@ func (h *History[L]) step(state L, m *Minter, from, to *[]L) (none L) {
 	return none
 }
 
+// inverse returns the step that takes back a delta which s has not joined yet. The step holds the elements that the delta
+// deletes, and has the ids that the delta inserts as dead.
 func (s *sequence[E]) inverse(delta *sequence[E]) *sequence[E] {
 	step := &sequence[E]{}
 	for d := range delta.dead.all {
@@ -92,9 +95,11 @@ func (s *sequence[E]) inverse(delta *sequence[E]) *sequence[E] {
 	return step
 }
 
-// revert returns the delta of a step, and the first new id of each run that it restores.
+// revert returns the delta that carries out a step. It first deletes the step's dead ids that are still live. Then it
+// inserts the step's elements again, under new ids, because a deleted id stays deleted. renamed maps each restored run of
+// old ids to its first new id.
 func (s *sequence[E]) revert(m *Minter, step *sequence[E]) (delta *sequence[E], renamed spans[Dot], err error) {
-	e, o := s.edit(), s.outline()
+	e, o := s.edit(), s.positionIndex()
 	for d := range step.dead.all {
 		s.live.inside(d.Run, func(r Run, _ *span[[]E]) {
 			e.delta.kill(r)
@@ -103,14 +108,14 @@ func (s *sequence[E]) revert(m *Minter, step *sequence[E]) (delta *sequence[E], 
 			}
 		})
 	}
-	// Chained ids with nothing between them come back together, directly before their old places. That must not depend on where
-	// this copy has cut its leaves.
-	var last *stretch
+	// Chained ids with nothing between them come back as one run, directly before their old places. The runs must not depend
+	// on how this replica's positionIndex happens to be split into leaves.
+	var last *indexNode
 	for d, element := range step.contents {
 		switch leaf := o.leaf(d); {
 		case leaf == nil || s.dead.at(d) == nil || !e.mayMoveBack(element.moves(), step):
 		case last != nil && last.Actor == d.Actor && renamed.last().To+1 == d.Counter &&
-			(leaf == last || o.next(last, forwards, anyStretch) == leaf && anchorAt(s.places.at(d), d) == chained(d)):
+			(leaf == last || o.next(last, forwards, anyNode) == leaf && anchorAt(s.places.at(d), d) == chained(d)):
 			renamed.last().To++
 			last = leaf
 		default:
@@ -134,18 +139,21 @@ func (s *sequence[E]) revert(m *Minter, step *sequence[E]) (delta *sequence[E], 
 	return delta, renamed, nil
 }
 
-// mayMoveBack says whether a step restores an earlier move of an element. It is true for the zero id.
-func (e *editing[E]) mayMoveBack(id Dot, step *sequence[E]) bool {
+// mayMoveBack says whether a step may restore an earlier move of the element id. It may if the step restores the element
+// too. Otherwise the element must stay live, and have no moves but those that the step deletes. It is true for the zero id,
+// which stands for an item that is no move.
+func (e *editBuilder[E]) mayMoveBack(id Dot, step *sequence[E]) bool {
 	if id.IsZero() || step.live.at(id) != nil {
 		return true
 	}
-	if w := e.state.outline().moved[id]; w != nil && !w.places.ids().LessOrEqual(step.dead.ids()) {
+	if w := e.state.positionIndex().moved[id]; w != nil && !w.places.ids().LessOrEqual(step.dead.ids()) {
 		return false
 	}
 	return e.state.live.at(id) != nil && step.dead.at(id) == nil
 }
 
-// follow has a step delete the restored copies of what it deletes.
+// follow updates the step s after another step has restored elements under new ids. Where s deletes an old id, it now
+// deletes the new one too.
 func (s *sequence[E]) follow(renamed *spans[Dot]) {
 	if renamed.n == 0 {
 		return

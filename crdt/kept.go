@@ -28,7 +28,9 @@ func (w *written) hides() bool { return w != nil && w.hidden }
 
 func (w *written) equal(o *written) bool { return w == o || w != nil && o != nil && w.bytes == o.bytes }
 
-// kept is a value, and its bytes unless the codec makes the same. A hidden value is zero.
+// kept is a decoded value v. If this build would not encode v to the bytes that it was read from, as has those bytes.
+// Otherwise as is nil, and the value is called plain. If this build cannot decode the bytes, v is zero, and the value is
+// called hidden.
 type kept[V any] struct {
 	v  V
 	as *written
@@ -48,12 +50,14 @@ func (k kept[V]) field(b []byte, num protowire.Number, codec Codec[V]) []byte {
 	return appendNested(b, num, func(b []byte) []byte { return k.append(b, codec) })
 }
 
-// What the note of a dot's bytes is counted as, and the error of a value that is hidden.
+// noteBytes is what package meter counts for recording the bytes of one dot's value, and errorBytes what it counts for the
+// error of decoding a hidden value.
 const noteBytes, errorBytes = 160, 256
 
 var scratch = sync.Pool{New: func() any { return new([]byte) }}
 
-// keep decodes a value. It fails only for bytes that no build of the program can have written.
+// keep decodes a value, and encodes it again to see whether its bytes must be kept. It fails only for bytes that no build of
+// the program can have written.
 func keep[V any](codec Codec[V], raw []byte) (kept[V], error) {
 	meter.Pointers[V](raw)
 	v, err := codec.Decode(raw)
@@ -135,7 +139,8 @@ func EncodedCodec[V any](codec Codec[V]) Codec[string] {
 
 func appendString(b []byte, s string) []byte { return append(b, s...) }
 
-// acceptable returns the error of keep. The value counts, because a state is going to hold it.
+// acceptable returns the error that keep would return. It reports the value's memory to package meter, because a state is
+// going to hold the value.
 func acceptable[V any](codec Codec[V], raw []byte) error {
 	meter.Pointers[V](raw)
 	v, err := codec.Decode(raw)

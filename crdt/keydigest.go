@@ -6,6 +6,9 @@ import (
 	"github.com/martinelli-go/martinelli/crdt/internal/order"
 )
 
+// This file has the digest of a GMap. With few keys, it lists the hash of each key with the digest of its value, and each
+// value answers its own digest. With many keys it has buckets (buckets.go), and values that may differ are sent whole.
+
 // keyState is one entry of a grow-only map as its digest tells it.
 type keyState struct {
 	entryHash

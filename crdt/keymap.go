@@ -11,17 +11,18 @@ import (
 	"github.com/martinelli-go/martinelli/crdt/meter"
 )
 
-// keyMap is a map whose keys are told apart by their bytes. Keys that this build decodes to the same K are the variants of
-// that K. Its zero value is empty.
+// keyMap is the map inside RegisterMap, GMap, MapStore and phases. It tells keys apart by their bytes, so that all builds
+// agree on the entries; see kept.go. Another build may write keys that differ only in fields which this build lacks. Those
+// decode to the same K, and are the variants of that K. The zero keyMap is empty.
 type keyMap[K comparable, V any] struct {
-	plain   map[K]V
+	plain   map[K]V            // the keys that this build encodes to the bytes that it read
 	foreign *foreignKeys[K, V] // nil while there is none
 }
 
 // foreignKeys is the entries whose keys are kept as they were written.
 type foreignKeys[K comparable, V any] struct {
-	entries map[string]foreignEntry[K, V]
-	of      map[K][]string // sorted; without hidden keys
+	entries map[string]foreignEntry[K, V] // by the bytes of the key
+	of      map[K][]string                // the bytes of each K's variants, sorted; without hidden keys
 }
 
 type foreignEntry[K comparable, V any] struct {
@@ -49,7 +50,7 @@ func (m keyMap[K, V]) get(k kept[K]) (v V, ok bool) {
 	return v, ok
 }
 
-// count counts the entry that the decoder of b is about to put.
+// count reports to package meter the memory of the entry that the decoder of b is about to put.
 func (m keyMap[K, V]) count(b []byte, k kept[K]) {
 	var v V
 	if k.as == nil {

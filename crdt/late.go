@@ -2,18 +2,20 @@ package crdt
 
 import "math"
 
-// An operation is prepared at one replica and takes effect later, in the ledger of atomic blocks say, where others have
-// taken effect in between. ObserveLate has it observe those too, so that it wins over them as it does over what its
-// replica held. A draft cannot be made to: whether it would have been another one there, Dependent tells.
+// This file serves atomic blocks. A block prepares an operation at one replica, and the ledger puts it into effect later,
+// when other operations may have come between. ObserveLate makes the operation observe those too, so that it wins over them
+// as it does over what its replica held. That is not possible for a draft. Dependent tells whether a draft might have come
+// out differently from the later state. Within translates the provisional dots under which a block has seen its own earlier
+// changes.
 
 // BlockActor is the replica id under which an atomic block sees its own changes before they are committed. No replica
 // has this id. If a later change of the block observes such a change, it removes what that change has become.
 const BlockActor Actor = draftActor - 1
 
-// Within prepares m for a change of an atomic block, which may have observed earlier changes of the same block.
-// change is the name of the change: no other change of the block has dots of BlockActor in the [BlockDots] above it.
-// before returns the minter as it was when m's replica made the earlier change with a given name, or false if the
-// block has no such change.
+// Within prepares m for a change of an atomic block, which may have observed earlier changes of the same block. change
+// identifies the change, and is a multiple of [BlockDots]. Its provisional dots are the dots of BlockActor that follow that
+// counter. before returns the minter as it was when m's replica made an earlier change, or false if the block has no such
+// change.
 func (m *Minter) Within(change uint64, before func(change uint64) (Minter, bool)) {
 	if m.Actor == BlockActor {
 		m.Next = change
@@ -30,8 +32,9 @@ type blockDots struct {
 	before func(change uint64) (Minter, bool)
 }
 
-// run returns a run of BlockActor's as the minter's actor has it; false for what the block has not done.
-func (m *Minter) run(r Run) (Run, bool) {
+// translateBlockRun translates provisional dots of an earlier change of the block into the dots that m's actor has minted
+// for that change. It returns false if the block has no such change.
+func (m *Minter) translateBlockRun(r Run) (Run, bool) {
 	if m.Actor == BlockActor {
 		return r, true
 	}
@@ -105,7 +108,7 @@ func Dependent[L Lattice[L]](draft L) bool {
 	dependent := false
 	if !draft.IsEmpty() {
 		if op, ok := any(draft).(Operation[L]); ok {
-			own := draft.Clone() // whatever: nothing is done
+			own := draft.Clone() // any state will do, because a check makes no delta
 			_, _ = op.Effect(&Minter{Actor: draftActor, rules: draftRules{check: true, observed: true, dependent: &dependent}}, own)
 		}
 	}
@@ -115,7 +118,7 @@ func Dependent[L Lattice[L]](draft L) bool {
 // Dependent says the same of op as the function Dependent says of a draft.
 func (op ORMapOp[K, S]) Dependent() bool { return observes(op.draft.Context()) }
 
-// depends notes that a part of a draft is dependent, for who asks.
+// depends records that a part of the draft is dependent, if Dependent is the caller.
 func (m *Minter) depends(dependent bool) {
 	if dependent && m != nil && m.rules.dependent != nil {
 		*m.rules.dependent = true

@@ -45,12 +45,13 @@ import (
 //
 // Fields of the struct that are not in the layout are ignored and not copied. A Layout is safe for concurrent use.
 type Layout[S any] struct {
-	name   string
-	fields []StructField[S]
-	annex  *annex[S] // see opaque.go
+	name      string
+	fields    []StructField[S]
+	sideTable *sideTable[S] // the deltas of fields that this build lacks; see opaque.go
 }
 
-// StructField is a field of a Layout. Field makes it.
+// StructField is a field of a Layout. Field makes it, as closures that apply each method of the field's lattice type to that
+// field of a struct.
 type StructField[S any] struct {
 	num         protowire.Number
 	name        string
@@ -73,8 +74,8 @@ type StructField[S any] struct {
 	admit       func(draft, state *S, a *Admission)
 	closeGaps   func(s *S, w *gapWalk, to *S)
 	walkFields  func(s *S, w fieldWalk)
-	absorb      func(to *S, delta []byte) error
-	summarise   func(s *S, theirs opaques) *opaque
+	absorb      func(to *S, delta []byte) error    // decodes a delta of the field, and joins it
+	summarise   func(s *S, theirs opaques) *opaque // answers a build that lacks the field; see opaque.go
 }
 
 // Field describes a field of S. num is its number in the encoding: 2 or more, and never used for another field later.
@@ -146,7 +147,7 @@ func NewLayout[S any](name string, fields ...StructField[S]) *Layout[S] {
 		}
 		last = f.num
 	}
-	return &Layout[S]{name, fields, &annex[S]{}}
+	return &Layout[S]{name, fields, &sideTable[S]{}}
 }
 
 // New returns an empty state whose fields are empty and not nil.
@@ -175,9 +176,9 @@ func (l *Layout[S]) Join(s, delta *S) (novelty *S) {
 	for _, f := range l.fields {
 		f.join(s, delta, novelty)
 	}
-	news := l.annex.get(delta).beyond(l.annex.get(s))
-	l.annex.add(s, news)
-	l.annex.add(novelty, news)
+	news := l.sideTable.get(delta).beyond(l.sideTable.get(s))
+	l.sideTable.add(s, news)
+	l.sideTable.add(novelty, news)
 	return l.Delta(novelty)
 }
 
@@ -188,7 +189,7 @@ func (l *Layout[S]) LessOrEqual(s, o *S) bool {
 			return false
 		}
 	}
-	for _, p := range l.annex.get(s).beyond(l.annex.get(o)) { // Since makes such parts of fields that this build has
+	for _, p := range l.sideTable.get(s).beyond(l.sideTable.get(o)) { // Since makes such parts of fields that this build has
 		f, part := l.field(p.field), new(S)
 		if f == nil || f.absorb(part, p.state) != nil || !f.lessOrEqual(part, o) {
 			return false
@@ -214,7 +215,7 @@ func (l *Layout[S]) Clone(s *S) *S {
 	for _, f := range l.fields {
 		f.clone(s, c)
 	}
-	l.annex.add(c, l.annex.get(s))
+	l.sideTable.add(c, l.sideTable.get(s))
 	return c
 }
 
@@ -225,7 +226,7 @@ func (l *Layout[S]) IsEmpty(s *S) bool {
 			return false
 		}
 	}
-	return len(l.annex.get(s)) == 0
+	return len(l.sideTable.get(s)) == 0
 }
 
 // Size implements Lattice.Size. It is the sum of the fields' sizes.
@@ -233,7 +234,7 @@ func (l *Layout[S]) Size(s *S) (n int) {
 	for _, f := range l.fields {
 		n += f.size(s)
 	}
-	return n + len(l.annex.get(s))
+	return n + len(l.sideTable.get(s))
 }
 
 // Hash implements Lattice.Hash.
@@ -241,7 +242,7 @@ func (l *Layout[S]) Hash(s *S) (h uint64) {
 	for _, f := range l.fields {
 		h += f.hash(s)
 	}
-	if parts := l.annex.get(s); parts != nil {
+	if parts := l.sideTable.get(s); parts != nil {
 		h += parts.hash()
 	}
 	return h
@@ -255,7 +256,7 @@ func (l *Layout[S]) digest(s *S, fine bool) []byte {
 	for _, f := range l.fields {
 		b = appendBytes(b, f.num, f.digest(s, fine))
 	}
-	return l.annex.get(s).append(b, 2*maxSummary)
+	return l.sideTable.get(s).append(b, 2*maxSummary)
 }
 
 // Since implements Lattice.Since. The answer is as exact as those of the fields. Bytes that are not the digest of
@@ -286,10 +287,10 @@ func (l *Layout[S]) Since(s *S, digest []byte) (*S, error) {
 				return nil, err
 			}
 		} else if p := f.summarise(s, theirs.of(f.num)); p != nil {
-			l.annex.add(out, opaques{p.id(): p})
+			l.sideTable.add(out, opaques{p.id(): p})
 		}
 	}
-	l.annex.add(out, l.annex.get(s).beyond(theirs))
+	l.sideTable.add(out, l.sideTable.get(s).beyond(theirs))
 	return l.Delta(out), nil
 }
 
@@ -303,9 +304,9 @@ func (l *Layout[S]) Parts(s *S) []*S {
 			return p
 		})
 	}
-	for id, part := range l.annex.get(s) {
+	for id, part := range l.sideTable.get(s) {
 		parts = append(parts, new(S))
-		l.annex.add(parts[len(parts)-1], opaques{id: part})
+		l.sideTable.add(parts[len(parts)-1], opaques{id: part})
 	}
 	return parts
 }
@@ -348,7 +349,7 @@ func (l *Layout[S]) JSON(s *S) ([]byte, error) {
 // Append appends the canonical encoding: the version as field 1, and the fields that are not empty.
 func (l *Layout[S]) Append(b []byte, s *S) []byte {
 	b = appendVersion(b)
-	alone, rest := l.annex.get(s).split()
+	alone, rest := l.sideTable.get(s).split()
 	for _, f := range l.fields {
 		for ; len(alone) > 0 && alone[0].field < f.num; alone = alone[1:] {
 			b = appendBytes(b, alone[0].field, alone[0].state)
@@ -385,7 +386,7 @@ func (l *Layout[S]) Decode(b []byte) (*S, error) {
 	if err := r.finish(); err != nil {
 		return nil, err
 	}
-	l.annex.add(s, parts)
+	l.sideTable.add(s, parts)
 	return s, nil
 }
 

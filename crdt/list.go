@@ -6,6 +6,9 @@ import (
 	"iter"
 )
 
+// List only encodes and decodes elements. The work is done on their encodings by items (listitems.go), which wraps a
+// sequence (sequence.go).
+
 // List is a sequence of values that several writers edit at once. It merges as a [Text] does, and costs the same. Use a
 // [MovableList] if elements change their order: two writers who delete an element and insert it elsewhere leave it twice.
 //
@@ -263,7 +266,7 @@ func (l *List[T]) Parts() []*List[T] {
 
 // Effect implements Operation. The ids stay as their writer has made them; see [Pen].
 func (l *List[T]) Effect(m *Minter, own *List[T]) (*List[T], error) {
-	if l.IsEmpty() || visited(l, own, m) {
+	if l.IsEmpty() || admitOnly(l, own, m) {
 		return nil, nil
 	}
 	delta, err := l.core().effect(m)

@@ -5,22 +5,25 @@ import (
 	"strings"
 )
 
-// The id of an element of a list is its first place, which holds its value for good. A move inserts a further place that
-// names the element, and deletes those of the moves that it has seen. So these places are a multi-value register. The element
-// is shown at the one with the greatest id, or at its first place if there is none.
+// This file makes listItem an element of a sequence (see interface element), and implements the moves of a MovableList.
+//
+// An element's id is the id at which it was first inserted, and that id holds its value for good. A move inserts a new id,
+// whose item names the element, and deletes the ids of the earlier moves that it has seen. So concurrent moves all stay, as
+// in a multi-value register. Readers see the element at the greatest id among its live moves, or at its own id if there is
+// none.
 
-// listItem is what a place of a list holds: a value as its writer has encoded it, or the id of an element that has moved here.
-// What read returns has both.
+// listItem is what an id of a list holds: either a value, as its writer encoded it, or the id of the element that has moved
+// here. The items that read returns have both the value and the element's id.
 type listItem struct {
 	value   string
 	element Dot
 	hidden  bool // this build cannot decode the value
 }
 
-// whereabouts is where an element has been moved.
-type whereabouts struct {
-	places spans[struct{}] // single ids, live and in the order
-	shown  Dot             // zero: nowhere
+// moveState is what a positionIndex knows of an element that has been moved.
+type moveState struct {
+	places spans[struct{}] // the ids of its live moves, if they are in the order
+	shown  Dot             // the id at which readers see it; zero: nowhere
 }
 
 func (i listItem) compare(o listItem) int {
@@ -52,8 +55,10 @@ func (listItem) read(to []listItem, live *spans[[]listItem], r Run) []listItem {
 	return to
 }
 
-// show hides at once, while the value can still be read. It leaves showing a moved element to settle.
-func (listItem) show(o *outline, live *spans[[]listItem], r Run, items []listItem, on bool) {
+// show shows or hides an element without moves at once. For a move, or an element that has moves, it updates the moveState,
+// and leaves it to showMoved to choose where the element shows. It never delays hiding, because the change log must still be
+// able to read the value.
+func (listItem) show(o *positionIndex, live *spans[[]listItem], r Run, items []listItem, on bool) {
 	for n, i := range items {
 		d := Dot{r.Actor, r.From + uint64(n)}
 		id, isMove := cmp.Or(i.element, d), !i.element.IsZero()
@@ -65,11 +70,11 @@ func (listItem) show(o *outline, live *spans[[]listItem], r Run, items []listIte
 			o.mark(d.run(), on, nil)
 			continue
 		case w == nil:
-			if w = new(whereabouts); readableAt(live, id) && o.shows(id) {
+			if w = new(moveState); readableAt(live, id) && o.shows(id) {
 				w.shown = id
 			}
 			if o.moved == nil {
-				o.moved = map[Dot]*whereabouts{}
+				o.moved = map[Dot]*moveState{}
 			}
 			o.moved[id] = w
 		}
@@ -81,12 +86,13 @@ func (listItem) show(o *outline, live *spans[[]listItem], r Run, items []listIte
 		if !on && (!isMove || w.shown == d) {
 			w.showAt(o, Dot{})
 		}
-		o.unsettled = append(o.unsettled, id)
+		o.pendingMoves = append(o.pendingMoves, id)
 	}
 }
 
-func (listItem) settle(o *outline, live *spans[[]listItem]) {
-	for _, id := range o.unsettled {
+// showMoved shows each element whose moves have changed at its greatest move, or at its own id if no move is left.
+func (listItem) showMoved(o *positionIndex, live *spans[[]listItem]) {
+	for _, id := range o.pendingMoves {
 		w := o.moved[id]
 		if w == nil {
 			continue
@@ -101,10 +107,10 @@ func (listItem) settle(o *outline, live *spans[[]listItem]) {
 			w.showAt(o, at)
 		}
 	}
-	o.unsettled = nil
+	o.pendingMoves = nil
 }
 
-func (w *whereabouts) showAt(o *outline, d Dot) {
+func (w *moveState) showAt(o *positionIndex, d Dot) {
 	if d == w.shown {
 		return
 	}
@@ -117,8 +123,8 @@ func (w *whereabouts) showAt(o *outline, d Dot) {
 }
 
 // forgetMoves deletes the places to which an element has been moved.
-func (e *editing[E]) forgetMoves(id Dot) {
-	if w := e.state.outline().moved[id]; w != nil {
+func (e *editBuilder[E]) forgetMoves(id Dot) {
+	if w := e.state.positionIndex().moved[id]; w != nil {
 		for p := range w.places.all {
 			e.delta.kill(p.Run)
 		}

@@ -5,6 +5,9 @@ import (
 	"slices"
 )
 
+// List and MovableList encode their elements, and call the methods here. Most of these pass the call on to a sequence of
+// listItem (sequence.go). Those that edit also handle moves, which listitem.go explains.
+
 // items is a list of encoded elements. It is the part of a [List] that is not generic, and so is compiled once.
 type items struct {
 	s any // a *sequence[listItem], or nil for no list; see charsIn
@@ -36,7 +39,7 @@ func ownSequence(x *items) *sequence[listItem] {
 	return s
 }
 
-// placed returns what places hold of some encoded values.
+// placed returns the items for inserting some encoded values.
 func placed(values []string) []listItem {
 	return convert(values, func(v string) listItem { return listItem{value: v} })
 }
@@ -45,7 +48,7 @@ func placed(values []string) []listItem {
 func shownItems(s *sequence[listItem], pos, n int) iter.Seq[listItem] {
 	return func(yield func(listItem) bool) {
 		var read []listItem
-		s.outline().each(pos, n, func(r Run) bool {
+		s.positionIndex().each(pos, n, func(r Run) bool {
 			read = s.read(read[:0], r)
 			return !slices.ContainsFunc(read, func(i listItem) bool { return !yield(i) })
 		})
@@ -54,12 +57,12 @@ func shownItems(s *sequence[listItem], pos, n int) iter.Seq[listItem] {
 
 // The methods are those of List.
 
-func (x items) len() int             { return sequenceIn(x).outline().len() }
-func (x items) ids(pos, n int) []Run { return sequenceIn(x).outline().ids(pos, n) }
+func (x items) len() int             { return sequenceIn(x).positionIndex().len() }
+func (x items) ids(pos, n int) []Run { return sequenceIn(x).positionIndex().ids(pos, n) }
 func (x items) cursor(pos int, before bool) Cursor {
-	return sequenceIn(x).outline().cursor(pos, before)
+	return sequenceIn(x).positionIndex().cursor(pos, before)
 }
-func (x items) position(c Cursor) (int, bool)   { return sequenceIn(x).outline().position(c) }
+func (x items) position(c Cursor) (int, bool)   { return sequenceIn(x).positionIndex().position(c) }
 func (x items) lessOrEqual(o items) bool        { return sequenceIn(x).lessOrEqual(sequenceIn(o)) }
 func (x items) equal(o items) bool              { return sequenceIn(x).equal(sequenceIn(o)) }
 func (x items) clone() items                    { return itemsOf(sequenceIn(x).clone()) }
@@ -71,7 +74,7 @@ func (x items) admit(state items, a *Admission) { sequenceIn(x).admit(sequenceIn
 func (x items) inverse(delta items) items       { return itemsOf(sequenceIn(x).inverse(sequenceIn(delta))) }
 func (x items) inserted() []string              { return x.valuesOf(sequenceIn(x).inserted()) }
 func (x items) removed(delta items) []string {
-	return x.valuesOf(sequenceIn(x).doomed(sequenceIn(delta)))
+	return x.valuesOf(sequenceIn(x).deletedBy(sequenceIn(delta)))
 }
 func (x items) parts() []items     { return slices.Collect(converted(sequenceIn(x).parts(1), itemsOf)) }
 func (x *items) apply(delta items) { ownSequence(x).apply(sequenceIn(delta)) }
@@ -88,7 +91,7 @@ func (x items) index(id Dot) (pos int, ok bool) {
 	if !readableAt(&s.live, id) {
 		return 0, false
 	}
-	o := s.outline()
+	o := s.positionIndex()
 	if w := o.moved[id]; w != nil {
 		id = w.shown
 	}
@@ -121,6 +124,8 @@ func (x items) valuesOf(ids []Run) (values []string) {
 	return values
 }
 
+// moved returns the values of the elements for which a delta adds or deletes a move. It leaves out those that the delta
+// deletes.
 func (x items) moved(delta items) []string {
 	s, d := sequenceIn(x), sequenceIn(delta)
 	var ids []Dot
@@ -186,7 +191,8 @@ type itemEdit struct {
 
 func (x items) prepareEdits(m *Minter, edits []itemEdit) (items, error) {
 	e := sequenceIn(x).edit()
-	// leaves has an element leave its places. It is false if the element is deleted already.
+	// leaves deletes the earlier moves of an element that is about to be moved or deleted. It returns false if the element
+	// is deleted already, or the edit has failed.
 	leaves := func(id Dot) bool {
 		if i, live := elementAt(&e.state.live, id); !live {
 			e.knows(id.run())
@@ -276,7 +282,8 @@ func (x items) revert(m *Minter, step items, others []items) (items, error) {
 	return itemsOf(delta), err
 }
 
-// followMoves has moves name the restored copies of their elements. Nobody has read the positions or the hash of s.
+// followMoves makes the moves in s name the new ids of elements that an undo has restored. It changes items in place, so s
+// must have no positionIndex and no hashTree yet.
 func followMoves(s *sequence[listItem], renamed *spans[Dot]) {
 	for d, i := range s.contents {
 		if old := renamed.at(i.element); old != nil {

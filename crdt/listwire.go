@@ -6,6 +6,9 @@ import (
 	"github.com/martinelli-go/martinelli/crdt/meter"
 )
 
+// This file encodes the elements of lists. sequencewire.go encodes the rest of message Sequence. Items come in the order of
+// their ids, but values and moves are separate fields. So each move says how many values lie between it and the move before.
+
 // ListCodec is the Codec of lists.
 func ListCodec[T any](elements Codec[T]) Codec[*List[T]] {
 	return CodecOf(func(b []byte) (*List[T], error) { return DecodeList(b, elements) })
@@ -59,6 +62,8 @@ func decodeList[T any](b []byte, codec Codec[T], movable bool) (*List[T], error)
 	return NewList(codec).with(s), err
 }
 
+// decodeItems reads a list in two passes. The first reads the ids, and counts the items. The second merges values and moves,
+// and gives each live id its item. check validates one value.
 func decodeItems(b []byte, movable bool, check func(raw []byte) (hidden bool, err error)) (items, error) {
 	r, n := readSequence[listItem](b), 0
 	moves, values := reader{message: "Sequence.moves"}, r.reader
@@ -83,7 +88,7 @@ func decodeItems(b []byte, movable bool, check func(raw []byte) (hidden bool, er
 		if ahead := moves; moves.off < len(moves.b) && ahead.varint() == since {
 			moves, since = ahead, 0
 			id := Dot{Actor(moves.varint()), moves.varint()}
-			if !id.run().nameable() {
+			if !id.run().validIDs() {
 				r.fail("a move names no element")
 			}
 			return listItem{element: id}

@@ -17,8 +17,8 @@ import (
 // maps nest to any depth by it. A key is in the map while a dot of its value is live, so a key with an empty value is
 // not in the map. Finding the key of a dot costs O(log replicas + log blocks). nil can be read as empty.
 type MapStore[K comparable, S DotStore[S]] struct {
-	// keys says by dot which key it belongs to. Its store is flat or has rows alone: the dots of a key are
-	// those of its value, so its index by key stays empty. Its context is used in an ORMap only.
+	// keys maps each live dot to its key. It never builds the index by element, because a key's value knows the key's dots;
+	// see putDot. Its context is used only if this is the top store of an ORMap.
 	keys   Set[K]
 	values keyMap[K, S] // none empty
 }

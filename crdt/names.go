@@ -6,11 +6,13 @@ import (
 	"strings"
 )
 
-// A device that is offline makes a change under a name of its own, and shows its effect. Later the ledger puts the same
-// change into effect under the ledger's name. A change mints equally many dots under any name. So its dots move by one
-// offset, and a later change that has observed them is translated.
+// This file translates the changes of devices. A device makes a change under an actor of its own, also while it is offline,
+// and shows the result. Later the ledger puts the same change into effect under the ledger's actor. A change mints the same
+// number of dots under any actor, so all its dots shift by one offset. A later change that has observed the device's dots
+// must be translated to the ledger's. The caller describes all that in a Naming, and the Effect methods consult it through
+// the minter.
 
-// The ids from FirstOpening up to 2^63-1 are openings: the names under which devices make changes. The ids from
+// The ids from FirstOpening up to 2^63-1 are openings: each incarnation of a device makes its changes under one. The ids from
 // FirstOverlay up to FirstOpening are for changes that never leave a device. No replica on a silo has any of them.
 const (
 	FirstOverlay Actor = 1 << 61
@@ -28,7 +30,8 @@ func (a Actor) OnDevice() bool { return a >= FirstOverlay && a < 2*FirstOpening 
 type Naming struct {
 	// After is the counter after which the dots of the change begin, if the minter is not beyond it.
 	After uint64
-	// Became calls each with the names that observed dots of a device have now. Nil: they stay as they are.
+	// Became translates observed dots of a device: it calls each with the runs that these dots have become. If it is nil,
+	// they stay as they are.
 	Became func(observed Run, each func(Run)) error
 	// Writer signs last-writer-wins writes. 0: the minter's replica does.
 	Writer Actor
@@ -43,7 +46,7 @@ type Naming struct {
 	made any // what a Layout has just returned
 }
 
-// Findings is what a change does with names.
+// Findings is what Effect has found out about a device's change.
 type Findings struct {
 	// First and Last are the minter's counter before and after the change.
 	First, Last uint64
@@ -55,8 +58,8 @@ type Findings struct {
 	Observed bool
 	// Sequences has its changes of texts and lists, whose names stay as they are.
 	Sequences []Footprint
-	// Online says why the change cannot be made under one name and take effect under another; "" if it can. The delta
-	// is incomplete then.
+	// Online says why the change cannot be made under one actor and take effect under another, and so needs a connection to
+	// the silos. The delta is incomplete then. It is "" for all other changes.
 	Online string
 	// Err is why an observed dot cannot be translated. The delta is incomplete then.
 	Err error
@@ -87,8 +90,9 @@ func (m *Minter) addsToRow() {
 	}
 }
 
-// online notes that a part of a device's change requires the silos. It is false for the changes of others.
-func (m *Minter) online(why string) bool {
+// requiresSilo records in Findings.Online why a device cannot make this change offline. It returns whether the change is a
+// device's, in which case the calling Effect gives up.
+func (m *Minter) requiresSilo(why string) bool {
 	n := m.naming()
 	if n != nil && n.Found.Online == "" {
 		n.Found.Online = why
@@ -96,8 +100,9 @@ func (m *Minter) online(why string) bool {
 	return n != nil
 }
 
-// meets notes the name of a row that a change has observed, and says whether it is a device's.
-func (m *Minter) meets(a Actor) bool {
+// observesDevice says whether a device's change has observed an actor a that is a device's too, and records that in the
+// findings.
+func (m *Minter) observesDevice(a Actor) bool {
 	n := m.naming()
 	if n == nil || !a.OnDevice() {
 		return false
@@ -112,7 +117,7 @@ func (n *Naming) observe(into *Context, r Run, m *Minter) {
 	switch {
 	case r.Actor >= BlockActor, r.Actor == m.Actor && r.To > n.Found.First:
 		err = &NotWritten{r.Actor} // they would be dead when they are minted
-	case !m.meets(r.Actor) || n.Became == nil:
+	case !m.observesDevice(r.Actor) || n.Became == nil:
 		into.AddRun(r)
 	default:
 		err = n.Became(r, func(r Run) { into.AddRun(r) })
@@ -201,9 +206,10 @@ func (op *SetOp[E]) Rename(by Renaming) {
 	}
 }
 
-// follows checks that a draft's type has obeyed the naming. The types of this package do, and so do structs with a
-// Layout. Any other type does only if its deltas are the same under every name.
-func follows[L Lattice[L]](draft, delta L, m *Minter) {
+// checkNaming checks that the Effect of a draft's type has obeyed m's Naming. The types of this package do, and so do
+// structs with a Layout. Any other type passes only if its delta is the same under two different actors. Otherwise the
+// change requires a silo.
+func checkNaming[L Lattice[L]](draft, delta L, m *Minter) {
 	n, t := m.naming(), reflect.TypeFor[L]()
 	if n == nil || any(delta) == n.made || t.Kind() == reflect.Pointer && t.Elem().PkgPath() == reflect.TypeFor[Actor]().PkgPath() {
 		return
@@ -213,6 +219,6 @@ func follows[L Lattice[L]](draft, delta L, m *Minter) {
 	one, errOne := op.Effect(&Minter{Actor: FirstOverlay}, none.Clone())
 	other, errOther := op.Effect(&Minter{Actor: FirstOverlay + 1}, none.Clone())
 	if errOne != nil || errOther != nil || !one.Equal(other) {
-		m.online(fmt.Sprintf("changes of a %s have names that cannot be translated", strings.TrimPrefix(t.String(), "*")))
+		m.requiresSilo(fmt.Sprintf("changes of a %s have names that cannot be translated", strings.TrimPrefix(t.String(), "*")))
 	}
 }

@@ -97,8 +97,8 @@ func (all opaques) counts() map[protowire.Number]int {
 	return parts
 }
 
-// split returns the parts that are encoded as their writers did, by their fields, and the rest. The first are no summaries,
-// and the only ones of their fields.
+// split divides the parts for encoding. alone has each part that is the only one of its field and no summary, sorted by
+// field. Such a part is encoded under the field's own number, as its writer did. rest has the others.
 func (all opaques) split() (alone []*opaque, rest opaques) {
 	if len(all) == 0 {
 		return nil, nil
@@ -180,7 +180,9 @@ func (r *reader) opaque() *opaque {
 	return p
 }
 
-// summarise returns what replaces another build's parts of a field, of which this build has mine. It is nil if nothing has to.
+// summarise runs in a build that has the field, whose state is mine. theirs is the opaque parts of that field in a build
+// that lacks it. summarise joins them all into one summary, which replaces theirs. It returns nil if mine is empty, the
+// other build has that summary already, or it would exceed maxSummary.
 func summarise[L Lattice[L]](field protowire.Number, mine L, codec Codec[L], theirs opaques) *opaque {
 	if mine.IsEmpty() {
 		return nil
@@ -206,29 +208,31 @@ func summarise[L Lattice[L]](field protowire.Number, mine L, codec Codec[L], the
 	return p
 }
 
-// annex has the opaque parts of structs of type S, which have no field for them. An entry ends with its struct.
-type annex[S any] struct {
+// sideTable holds the opaque parts of structs of type S, because an application's struct has no field for them. It finds
+// them by the struct's address. An entry is removed after its struct has been garbage collected.
+type sideTable[S any] struct {
 	used    atomic.Bool // until then a lookup costs nothing
-	entries sync.Map    // *annexed[S] by the struct's address
+	entries sync.Map    // *sideEntry[S] by the struct's address
 }
 
-type annexed[S any] struct {
+// sideEntry has the parts of one struct. The weak pointer tells that struct from a later one at the same address.
+type sideEntry[S any] struct {
 	of    weak.Pointer[S]
 	parts opaques
 }
 
-func (a *annex[S]) entry(s *S) *annexed[S] {
+func (a *sideTable[S]) entry(s *S) *sideEntry[S] {
 	if s == nil || !a.used.Load() {
 		return nil
 	}
-	if e, ok := a.entries.Load(reflect.ValueOf(s).Pointer()); ok && e.(*annexed[S]).of.Value() == s {
-		return e.(*annexed[S])
+	if e, ok := a.entries.Load(reflect.ValueOf(s).Pointer()); ok && e.(*sideEntry[S]).of.Value() == s {
+		return e.(*sideEntry[S])
 	}
 	return nil
 }
 
 // get returns the parts of a struct, which may be nil.
-func (a *annex[S]) get(s *S) opaques {
+func (a *sideTable[S]) get(s *S) opaques {
 	if e := a.entry(s); e != nil {
 		return e.parts
 	}
@@ -236,13 +240,13 @@ func (a *annex[S]) get(s *S) opaques {
 }
 
 // add gives a struct more parts.
-func (a *annex[S]) add(s *S, parts opaques) {
+func (a *sideTable[S]) add(s *S, parts opaques) {
 	if len(parts) == 0 {
 		return
 	}
 	e := a.entry(s)
 	if e == nil {
-		e = &annexed[S]{of: weak.Make(s)}
+		e = &sideEntry[S]{of: weak.Make(s)}
 		address := reflect.ValueOf(s).Pointer()
 		a.used.Store(true)
 		a.entries.Store(address, e)

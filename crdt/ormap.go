@@ -125,7 +125,7 @@ func (m *ORMap[K, S]) JoinTrace(delta *ORMap[K, S], touched func(K)) (novelty *O
 		})
 	}
 	fresh := theirs.ctx.minus(&mine.ctx)
-	births := delta.fuller(m) // they are killed and brought
+	births := delta.fuller(m) // live on both sides, with fuller bytes in the delta: they are dropped and taken again
 	for _, d := range births {
 		if killed = append(killed, d); touched != nil {
 			was, _ := mine.live.get(d)
@@ -240,7 +240,7 @@ func (m *ORMap[K, S]) Parts() []*ORMap[K, S] {
 	return parts
 }
 
-// of returns the part of m that has seen what dots has, with the same of it live.
+// of returns the part of m that has the context and the live dots of the set dots, with m's values for them.
 func (m *ORMap[K, S]) of(dots *Set[K]) *ORMap[K, S] {
 	out := &ORMap[K, S]{encode: m.encode}
 	for d := range dots.allKept {

@@ -2,7 +2,7 @@ package crdt
 
 import "math"
 
-// draftActor mints the dots of operations, which are replaced when they take effect. It is nobody's name.
+// draftActor is the placeholder id in drafts and operations. Effect replaces it. No replica has this id.
 const draftActor Actor = math.MaxUint64
 
 // ORMapOp is an operation on an [ORMap] before it has dots. An atomic block records it. Whoever applies the block's

@@ -5,13 +5,16 @@ import (
 	"math"
 )
 
+// This file handles amounts that do not fit into a counter's row. That can happen twice: when the amounts of one draft add
+// up (ErrOverflow), and when Effect adds the draft's row to the replica's (Clipped).
+
 // ErrOverflow says that the running sum of a draft's amounts has passed the end of a counter's row. The mutator
 // that passes it returns a delta that [CheckDraft] and [Effect] refuse with this error. Its counter's value means nothing then,
 // so a [BoundedCounter] returns this error in place of *NoRights.
 var ErrOverflow = errors.New("crdt: the amounts of one change add up to more than a counter holds: use smaller amounts")
 
-// overflowActor marks such a draft, because mutators return no error. A row in this name takes the place of the amount.
-// Joins and compositions treat it as they would the amount, so [CheckDraft] finds it.
+// overflowActor marks a draft that has overflowed, because mutators return no error. The mutator returns a row of this actor
+// instead of the amount. Joins and compositions carry that row like any other, so [CheckDraft] finds it.
 const overflowActor = BlockActor - 1
 
 // explainOverflow returns ErrOverflow in place of the error that the mark causes.

@@ -74,7 +74,8 @@ type orderFact[E comparable] struct {
 // stay as tombstones.
 type PartialOrder[E comparable] struct {
 	facts phases[orderFact[E]]
-	// Of what facts say: elements that were placed, elements that were removed, and what is next to each.
+	// These are derived from facts: the elements that were added, those that were removed, and the direct successors of
+	// each.
 	placed, gone map[E]struct{}
 	next         map[E][]E
 }
@@ -91,7 +92,7 @@ func (o *PartialOrder[E]) inner() *phases[orderFact[E]] {
 	return &o.facts
 }
 
-// orderOf returns the order of facts, nil when they are.
+// orderOf returns the order that has these facts, or nil for nil.
 func orderOf[E comparable](facts *phases[orderFact[E]]) *PartialOrder[E] {
 	if facts == nil {
 		return nil
@@ -225,7 +226,8 @@ func (o *PartialOrder[E]) All() iter.Seq[E] {
 	}
 }
 
-// line returns all elements that were ever named, in order.
+// line sorts all elements that any fact names topologically (Kahn's algorithm). Ties and cycles are broken by the elements'
+// bytes, so all replicas get the same result.
 func (o *PartialOrder[E]) line() []E {
 	if o.IsEmpty() {
 		return nil

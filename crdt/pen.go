@@ -7,14 +7,18 @@ import (
 	"sync/atomic"
 )
 
-// The characters of a text, and the elements of a list, keep the names that their writer gives them. A translation would break
-// runs, swap siblings and invalidate cursors. So the draft of a sequence is its delta already, and repeating it changes nothing.
-// The draft also has a signature, which shows that its maker may use those names.
+// This file gives ids to what a draft inserts into a text or a list, and checks that a writer uses only its own ids.
+//
+// Effect replaces the dots of other drafts, but not these: that would break runs, reorder siblings and invalidate cursors.
+// So the draft of a sequence is its delta already, and repeating it changes nothing. Instead, the actor of the ids (the
+// writer's name) is a hash of a Signature. The draft carries that signature as proof, and Effect checks it and strips it
+// from the delta.
 
-// Signature is what the name of a writer is a hash of. Drafts have it and states do not, so no reader can write under that name.
+// Signature proves that a writer may use a name, that is, the actor of the ids that it inserts. The name is a hash of the
+// signature. Drafts carry the signature and states do not, so reading a state does not let anyone write under that name.
 type Signature struct {
-	// Owner is a hash of the principal whose devices alone may use the name: their friends see their drafts. If it is 0, the
-	// seed is a secret between the writer and the replicas.
+	// Owner is a hash of the principal whose devices alone may use the name. Devices need it because other devices, their
+	// friends, see their drafts and so the seed. If Owner is 0, the seed is a secret between the writer and the replicas.
 	Owner uint64
 	Seed  uint64
 }
@@ -35,8 +39,10 @@ func shortHash(b []byte) uint64 {
 	return max(1, binary.BigEndian.Uint64(sum[:]))
 }
 
-// Pen names what one writer inserts into the texts and lists of one variable. It is never stored: after a crash or a restore, a
-// new seed gives new names. It is safe for concurrent use. Handles of variables have their own; applications do not need it.
+// Pen is the source of ids for the characters and elements that one writer inserts into the texts and lists of one variable.
+// It consists of a [Signature], which gives the actor of the ids, and a counter. It is never stored: after a crash or a
+// restore, a new seed gives a new actor. It is safe for concurrent use. Handles of variables have their own; applications do
+// not need it.
 type Pen struct {
 	principal string
 	last      atomic.Uint64
@@ -55,7 +61,7 @@ func NewPen(principal string, seed, last uint64) *Pen {
 }
 
 // Draft is [NewDraft] for a draft that may change texts and lists.
-func (p *Pen) Draft() *Minter { return &Minter{Actor: draftActor, draft: true, pen: p} }
+func (p *Pen) Draft() *Minter { return &Minter{Actor: draftActor, draft: true, writer: p} }
 
 // Take uses up n consecutive ids, and returns the first.
 func (p *Pen) Take(n int) (first Dot, _ Signature) {
@@ -68,12 +74,12 @@ func (p *Pen) Take(n int) (first Dot, _ Signature) {
 	return Dot{p.name, p.last.Add(uint64(n)) - uint64(n) + 1}, p.signature
 }
 
-// names returns the first of n consecutive ids for a sequence, and the signature that its delta has to carry. m may be nil if n is 0.
-func (m *Minter) names(n int) (first Dot, _ Signature) {
+// takeIDs returns the first of n consecutive ids for a sequence, and the signature that its delta has to carry. m may be nil if n is 0.
+func (m *Minter) takeIDs(n int) (first Dot, _ Signature) {
 	switch {
-	case m != nil && m.pen != nil:
+	case m != nil && m.writer != nil:
 		m.inserts = m.inserts || n > 0
-		return m.pen.Take(n)
+		return m.writer.Take(n)
 	case n > 0:
 		first = m.Mint()
 		m.Next += uint64(n - 1)
@@ -81,7 +87,7 @@ func (m *Minter) names(n int) (first Dot, _ Signature) {
 	return first, Signature{}
 }
 
-// Inserts says whether the minter of a pen has named anything.
+// Inserts says whether a minter of [Pen.Draft] has given out any ids.
 func (m *Minter) Inserts() bool { return m.inserts }
 
 // Footprint is the ids in the draft of a text or a list.
@@ -120,8 +126,10 @@ func (f *Footprint) forged() error {
 	return nil
 }
 
-// signed says whether the draft of a sequence takes effect, as it is. Without an error, m only visits it.
-func (m *Minter) signed(f Footprint) (bool, error) {
+// checkSigned checks the signature of a sequence's draft, and says whether Effect is to make a delta. It returns false
+// without an error if m only inspects the draft; see draftRules. A signature with an owner may insert only in a device's
+// change, where the caller checks the owner with Findings.OwnedBy.
+func (m *Minter) checkSigned(f Footprint) (bool, error) {
 	if m != nil && m.rules.walk != nil {
 		return false, nil
 	}
@@ -137,8 +145,8 @@ func (m *Minter) signed(f Footprint) (bool, error) {
 	return true, nil
 }
 
-// OwnedBy says whether a principal may use the names in a change. owner is the ledger's name for it. With secret, that includes
-// names which have no owner.
+// OwnedBy says whether a principal may use all signatures in a change. owner is the ledger's hash of that principal. If
+// secret is true, signatures without an owner are allowed too.
 func (f *Findings) OwnedBy(owner [16]byte, secret bool) bool {
 	for _, s := range f.Sequences {
 		if s.Owner != binary.BigEndian.Uint64(owner[:]) && (s.Owner != 0 || !secret && !s.IsZero()) {
@@ -148,8 +156,9 @@ func (f *Findings) OwnedBy(owner [16]byte, secret bool) bool {
 	return true
 }
 
-// sequence admits the draft of a sequence. has says whether the state has all ids of a run. Without what it needs, an insertion
-// would never show, and a deletion would hit what is typed later.
+// sequence admits the draft of a sequence. has says whether the state has all ids of a run, and contradicts that the draft
+// gives a known id another anchor or element. The ids that the draft needs must exist already. Otherwise an insertion would
+// never show, and a deletion would hit what is typed later.
 func (a *Admission) sequence(f Footprint, has func(Run) bool, contradicts bool) {
 	a.Depends = true
 	a.Work += f.Made.NumRuns() + f.Needs.NumRuns()
@@ -157,14 +166,14 @@ func (a *Admission) sequence(f Footprint, has func(Run) bool, contradicts bool) 
 		a.Refuse(Hopeless, "the change inserts under names that are taken: read the variable, and make the change again")
 		return
 	}
-	if a.Made.Join(&f.Made); a.InBlock && !a.Stranger { // its earlier writes may have the pens of other silos
+	if a.Made.Join(&f.Made); a.InBlock && !a.Stranger { // the block's earlier writes may have ids from other silos
 		return
 	}
 	lacking := f.Needs.minus(&f.Made)
 	if a.Earlier != nil {
 		lacking = lacking.minus(a.Earlier)
 	}
-	var own Actor // of the block's earlier writes. A signature with an owner proves nothing here, because friends know it
+	var own Actor // the writer of the block's earlier writes. A signature with an owner proves nothing here: other devices know it
 	if a.InBlock && f.Owner == 0 {
 		own = f.Name()
 	}

@@ -9,12 +9,13 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
-// phases is the state of grow-only and two-phase types: each element is unseen, added or removed, in this
-// order, and join takes the maximum element by element. Grow-only ones never remove.
+// phases is the state of GSet, TwoPhaseSet, TwoPhaseGraph and PartialOrder. Each element goes through the phases unseen,
+// added and removed, and a join takes the later phase of each element. Grow-only types never remove. Elements are told apart
+// by their bytes, so one E may have several entries; see keyMap.
 type phases[E comparable] struct {
 	codec   Codec[E]
 	entries keyMap[E, bool] // whether it is removed
-	removed int             // of the plain elements
+	removed int             // how many of entries.plain are removed
 }
 
 func (p *phases[E]) list() (none keyMap[E, bool]) {
@@ -52,7 +53,8 @@ func (p *phases[E]) isRemoved(e E) bool {
 	return seen && !p.contains(e)
 }
 
-// shows says whether an entry is the one for which a reader gets its element.
+// shows says whether iteration yields the element at this entry. That is so for the first variant of an element that is in
+// the set.
 func (p *phases[E]) shows(e kept[E], removed bool) bool {
 	return p.entries.leads(e) && (!removed || p.contains(e.v))
 }

@@ -31,27 +31,28 @@ func Pieces[L Lattice[L]](l L, digest []byte, codec Codec[L], limit int) (iter.S
 		return nil, err
 	}
 	return func(yield func([]byte) bool) {
-		_ = cut(added, codec, limit, firstPiece, yield) && cut(removed, codec, limit, firstPiece, yield)
+		_ = encodePieces(added, codec, limit, firstPiece, yield) && encodePieces(removed, codec, limit, firstPiece, yield)
 	}, nil
 }
 
 // firstPiece is how many dots, rows or entries the first piece has: too few to take much memory whatever they are.
 const firstPiece = 8
 
-// sinceApart is implemented by lattices that tell, of what Since returns, what is new from what ends something.
+// sinceApart is implemented by lattices that can split the answer of Since into additions and removals.
 type sinceApart[L any] interface {
 	sinceApart(digest []byte) (added, removed L, err error)
 }
 
 // divisible is implemented by lattices that can be divided without their Parts.
 type divisible[L any] interface {
-	// divide yields states whose join is the receiver, of as many dots, rows or entries as n says when each is
-	// made, at least one. The receiver must not change meanwhile.
+	// divide yields states whose join is the receiver. It calls n for each, to learn how many dots, rows or entries to put
+	// in, at least one. The receiver must not change meanwhile.
 	divide(n func() int) iter.Seq[L]
 }
 
-// cut yields encodings of at most limit bytes whose join is l, beginning with pieces of n. It says whether to go on.
-func cut[L Lattice[L]](l L, codec Codec[L], limit, n int, yield func([]byte) bool) bool {
+// encodePieces yields encodings of at most limit bytes whose join is l. The first piece has n dots, rows or entries. It
+// adapts n to the sizes that it sees, and divides a piece again if it is too large. It returns false if yield has.
+func encodePieces[L Lattice[L]](l L, codec Codec[L], limit, n int, yield func([]byte) bool) bool {
 	if l.IsEmpty() {
 		return true
 	}
@@ -59,7 +60,7 @@ func cut[L Lattice[L]](l L, codec Codec[L], limit, n int, yield func([]byte) boo
 		b := codec.Append(nil, piece)
 		if len(b) > limit && n > 1 {
 			n = max(1, n/4)
-			if !cut(piece, codec, limit, n, yield) {
+			if !encodePieces(piece, codec, limit, n, yield) {
 				return false
 			}
 			continue
@@ -73,6 +74,7 @@ func cut[L Lattice[L]](l L, codec Codec[L], limit, n int, yield func([]byte) boo
 	return true
 }
 
+// divided divides l by its divide method, or else by joining n of its Parts at a time. Parts that only remove come last.
 func divided[L Lattice[L]](l L, n func() int) iter.Seq[L] {
 	if d, ok := any(l).(divisible[L]); ok {
 		return d.divide(n)

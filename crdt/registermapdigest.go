@@ -9,8 +9,9 @@ import (
 	"github.com/martinelli-go/martinelli/crdt/internal/order"
 )
 
-// A register map's digest lists hash of key, stamp and hash of value for each entry while they are few; beyond
-// it has buckets.
+// This file has Hash, Digest and Since of a RegisterMap. Up to listedEntries, the digest lists each entry's stamp and the
+// hashes of its key and value. So Since can leave out the writes that would lose. With more entries, the digest has buckets
+// (buckets.go).
 
 // entryID says which write of which key an entry is. The hash of its value covers the stamp.
 type entryID struct {

@@ -8,7 +8,8 @@ func KeepsRemovals[L any](state L) bool {
 	return !ok || s.likeNewIfEmpty() != any(state)
 }
 
-// These return their receivers, because a type that embeds one gets the method too.
+// likeNewIfEmpty marks the types for which KeepsRemovals is false. It returns its receiver, so that KeepsRemovals can tell
+// these types from one that only embeds them.
 
 func (s *Set[E]) likeNewIfEmpty() any         { return s }
 func (m *ORMap[K, S]) likeNewIfEmpty() any    { return m }

@@ -69,7 +69,7 @@ func (c *ResetCounter) Row(actor Actor) CounterRow {
 	return CounterRow{P: max(total.P, observed.P), N: max(total.N, observed.N)}
 }
 
-// rowsOf sorts the numbers of one actor.
+// rowsOf splits the numbers of one actor into what it has added, and what resets have observed of that.
 func rowsOf(t tally) (total, observed CounterRow) {
 	for _, a := range t {
 		switch a.sub {
@@ -191,7 +191,7 @@ func DecodeResetCounter(b []byte) (*ResetCounter, error) {
 				break
 			}
 			if n := in.uint(); in.err == nil {
-				c.rows = roomy(&r, c.rows, func() int {
+				c.rows = ensureRoom(&r, c.rows, func() int {
 					return varints(in.b[in.off:])/2 + r.ahead(func(row []byte) int { return varints(row)/2 - 1 })
 				})
 				c.rows = append(c.rows, amount{number{last, uint64(in.num) - 2}, n})
@@ -229,7 +229,7 @@ type ResetCounterOp struct {
 func (c *ResetCounter) Prepare(op ResetCounterOp) ResetCounterOp {
 	op.Observed = nil
 	if op.Reset {
-		for a, left := range c.All() { // of which something is left, all is named
+		for a, left := range c.All() { // a number with something left to reset is named in full
 			row := c.Row(a)
 			if left.P == 0 {
 				row.P = 0

@@ -38,6 +38,8 @@ func (s *RWSet[E]) marks() *Set[rwMark[E]] { return (*Set[rwMark[E]])(s) }
 // Contains says whether e is in the set.
 func (s *RWSet[E]) Contains(e E) bool { return holds(s.marks(), e) }
 
+// holds says whether e has a live add and no live remove. If another build has written some marks, it compares them by their
+// bytes; see kept.go.
 func holds[E comparable](m *Set[rwMark[E]], e E) bool {
 	if m == nil || len(m.written) == 0 {
 		return m.Contains(rwMark[E]{e, false}) && !m.Contains(rwMark[E]{e, true})
@@ -154,7 +156,8 @@ func (s *RWSet[E]) JoinTrace(delta *RWSet[E], entered, left func(E)) *RWSet[E] {
 	return (*RWSet[E])(novelty)
 }
 
-// containsBefore returns the elements of the set that a delta may touch, or nil if the numbers of their dots tell that.
+// containsBefore returns, for each element that a delta may touch, whether the set has it now. It returns nil if no mark has
+// kept bytes, because JoinTrace can then tell that from the numbers of dots.
 func (s *RWSet[E]) containsBefore(delta *RWSet[E]) map[E]bool {
 	if delta == nil || len(s.written)+len(delta.written) == 0 {
 		return nil
@@ -271,7 +274,8 @@ func (s *RWSet[E]) Since(digest []byte) (*RWSet[E], error) {
 // time.
 type RWSetOp[E comparable] SetOp[E]
 
-// onMarks returns op on the set of marks: those of its own kind take dots, those of the other end.
+// onMarks translates op into an operation on the Set of marks. An add puts in the element's add mark, and takes out its
+// remove marks. A remove does the opposite.
 func (op RWSetOp[E]) onMarks() SetOp[rwMark[E]] {
 	out := SetOp[rwMark[E]]{Observed: op.Observed}
 	added := make(map[E]struct{}, len(op.Add))

@@ -6,6 +6,13 @@ import (
 	"sync/atomic"
 )
 
+// This file has the state that texts and lists share, and its join. Each character or element has an id, and hangs in a tree
+// as the left or right child of another id. Walking the tree gives the order; see positionIndex. A deleted id loses its
+// element but keeps its place, because others may hang on it.
+//
+// A join has two steps. lacks finds what is new in the delta. apply adds that, and updates the index of positions and the
+// hash tree, if readers have built them. sequenceedit.go makes the deltas.
+
 // sequence is the state of a Text, a List or a MovableList: the tree of Fugue (Weidner and Kleppmann, "The Art of the
 // Fugue", 2023). It knows two things of each id, which are joined apart from each other and may arrive in any order:
 //
@@ -21,23 +28,24 @@ type sequence[E element[E]] struct {
 	filled int             // how many ids are live
 
 	signature Signature
-	index     atomic.Pointer[outline]  // nil until somebody reads positions
-	hashes    atomic.Pointer[hashTree] // nil until somebody reads the hash
+	index     atomic.Pointer[positionIndex] // nil until somebody reads positions
+	hashes    atomic.Pointer[hashTree]      // nil until somebody reads the hash
 }
 
-// element is what an id holds. The methods that take the live chunks ignore their receiver.
+// element is what an id holds: char in a text, listItem in a list. The methods that take the live chunks ignore their
+// receiver, and are called on a zero E.
 type element[E any] interface {
 	compare(E) int
-	// hashBlock says how many ids are hashed together, and so again when one of them changes.
+	// hashBlock says how many ids share a block of the hashTree. A change of one id hashes its whole block again.
 	hashBlock() uint64
-	// appendHashed appends bytes with which those of no other element begin.
+	// appendHashed appends the bytes that are hashed. They are never a prefix of another element's.
 	appendHashed(b []byte) []byte
 	// moves returns the element of a MovableList whose new place this is, or zero.
 	moves() Dot
-	// show tells an outline that the ids r have got their place or their elements, or are about to lose the elements.
-	show(o *outline, live *spans[[]E], r Run, elements []E, on bool)
-	// settle follows the calls of show for one delta.
-	settle(o *outline, live *spans[[]E])
+	// show tells the index that the ids r have got their place or their elements, or are about to lose the elements.
+	show(o *positionIndex, live *spans[[]E], r Run, elements []E, on bool)
+	// showMoved is called after all calls of show for one delta. It chooses where moved elements show.
+	showMoved(o *positionIndex, live *spans[[]E])
 	// read appends what readers see at the shown ids r.
 	read(to []E, live *spans[[]E], r Run) []E
 }
@@ -49,8 +57,8 @@ const (
 	chunkLength = 256
 )
 
-// nameable says whether a sequence can have these ids.
-func (r Run) nameable() bool {
+// validIDs says whether a sequence can have these ids.
+func (r Run) validIDs() bool {
 	return r.Actor != 0 && r.From != 0 && r.From <= r.To && r.To <= maxCounter
 }
 
@@ -63,6 +71,7 @@ type anchor struct {
 // chained is the anchor of an id that was typed directly after the id before it.
 func chained(d Dot) anchor { return anchor{parent: Dot{d.Actor, d.Counter - 1}} }
 
+// anchorAt returns the anchor of the id d in a run of places.
 func anchorAt(in *span[anchor], d Dot) anchor {
 	if d.Counter == in.From {
 		return in.v
@@ -70,7 +79,7 @@ func anchorAt(in *span[anchor], d Dot) anchor {
 	return chained(d)
 }
 
-func (a anchor) valid() bool { return a == anchor{} || a.parent.run().nameable() }
+func (a anchor) valid() bool { return a == anchor{} || a.parent.run().validIDs() }
 
 // elementsOf returns a part of a chunk.
 func elementsOf[E any](chunk *span[[]E], part Run) []E {
@@ -84,7 +93,8 @@ func elementAt[E any](live *spans[[]E], d Dot) (e E, ok bool) {
 	return e, false
 }
 
-// place gives a place to ids that have none.
+// place gives the anchor a to the first id of r, and chains the others. None of them may have a place yet. It merges r with
+// the runs before and behind it where the ids are chained, so that runs stay maximal.
 func (s *sequence[E]) place(r Run, a anchor) {
 	after := Dot{r.Actor, r.To + 1}
 	if next := s.places.at(after); next != nil && next.v == chained(after) {
@@ -174,22 +184,23 @@ func (s *sequence[E]) kill(r Run) {
 	})
 }
 
-// news is the result of comparing a delta with a state.
-type news[E element[E]] struct {
+// comparison is the result of comparing a delta with a state.
+type comparison[E element[E]] struct {
 	*sequence[E]      // what the state lacks
 	differs      bool // an id has another anchor or element in the state
-	overrules    bool // and one of those loses
+	overrules    bool // for such an id, the state's anchor or element must be replaced
 }
 
 // conflict notes that the delta has another anchor or element than the state, and returns whether the state's loses.
-func (n *news[E]) conflict(loses bool) bool {
+func (n *comparison[E]) conflict(loses bool) bool {
 	n.differs, n.overrules = true, n.overrules || loses
 	return loses
 }
 
-// lacks compares a delta with s.
-func (s *sequence[E]) lacks(delta *sequence[E]) news[E] {
-	n := news[E]{sequence: &sequence[E]{}}
+// lacks returns what a delta has and s lacks: places, deletions, and elements that are not deleted here. If the two disagree
+// about an id, the orders given at type sequence decide: the id moves to the root, or takes the greater element.
+func (s *sequence[E]) lacks(delta *sequence[E]) comparison[E] {
+	n := comparison[E]{sequence: &sequence[E]{}}
 	for theirs := range delta.places.all {
 		s.places.walk(theirs.Run, func(part Run, mine *span[anchor]) {
 			d := part.head() // the ids after it are chained on both sides
@@ -235,7 +246,7 @@ func (s *sequence[E]) join(delta *sequence[E], log *changeLog[E]) *sequence[E] {
 	case n.overrules:
 		s.overrule(n.sequence)
 	case log != nil:
-		o := s.outline()
+		o := s.positionIndex()
 		o.trace = func(r Run, at offset, on bool) { log.add(s, r, at, on) }
 		s.apply(n.sequence)
 		o.trace = nil
@@ -245,7 +256,7 @@ func (s *sequence[E]) join(delta *sequence[E], log *changeLog[E]) *sequence[E] {
 	return n.sequence
 }
 
-// overrule is apply for a novelty that replaces anchors or elements. The next reader builds the outline and the hashes anew.
+// overrule is apply for a novelty that replaces anchors or elements. The next reader builds the index and the hashes anew.
 func (s *sequence[E]) overrule(novelty *sequence[E]) {
 	s.index.Store(nil)
 	s.hashes.Store(nil)
@@ -258,7 +269,8 @@ func (s *sequence[E]) overrule(novelty *sequence[E]) {
 	s.apply(novelty)
 }
 
-// apply adds a novelty, which may be nil.
+// apply adds a novelty, which may be nil, and must not contradict s. It hides deleted ids before it erases their elements,
+// so that the index's trace can still read them.
 func (s *sequence[E]) apply(novelty *sequence[E]) {
 	if novelty == nil {
 		return
@@ -287,30 +299,31 @@ func (s *sequence[E]) apply(novelty *sequence[E]) {
 	}
 }
 
-func (s *sequence[E]) show(o *outline, r Run, on bool) {
+func (s *sequence[E]) show(o *positionIndex, r Run, on bool) {
 	var kind E
 	s.live.inside(r, func(part Run, chunk *span[[]E]) { kind.show(o, &s.live, part, elementsOf(chunk, part), on) })
 }
 
-// attach gives an outline those places of s that it lacks.
-func (s *sequence[E]) attach(o *outline, places *spans[anchor]) {
+// attach gives the index some places of s that it lacks, and shows the live ids that enter the order.
+func (s *sequence[E]) attach(o *positionIndex, places *spans[anchor]) {
 	for p := range places.all {
 		o.attach(*p, func(r Run) { s.show(o, r, true) })
 	}
 	var kind E
-	kind.settle(o, &s.live)
+	kind.showMoved(o, &s.live)
 }
 
-// outline returns the order of the ids. Several readers may ask at once.
-func (s *sequence[E]) outline() *outline {
+// positionIndex returns the index of positions, and builds it at the first call. Several readers may call it at once. Each
+// may build one, and the first that is stored wins.
+func (s *sequence[E]) positionIndex() *positionIndex {
 	if s.index.Load() == nil {
 		var kind E
-		o := s.newOutline()
+		o := s.newPositionIndex()
 		for chunk := range s.live.all {
 			kind.show(o, &s.live, chunk.Run, chunk.v, true)
 		}
-		kind.settle(o, &s.live)
-		o.plant()
+		kind.showMoved(o, &s.live)
+		o.buildTree()
 		s.index.CompareAndSwap(nil, o)
 	}
 	return s.index.Load()

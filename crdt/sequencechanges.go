@@ -6,6 +6,10 @@ import (
 	"github.com/martinelli-go/martinelli/crdt/internal/order"
 )
 
+// This file describes changes of a sequence as insertions and deletions at positions, which is what editors need. For
+// JoinTrace, the positionIndex reports each run that appears or disappears to changeLog.add. For Changes, and for a join
+// that replaces anchors or elements, changes compares two whole states.
+
 // changeLog is what has changed for the readers of a sequence. Each change refers to the result of those before it.
 type changeLog[E element[E]] []loggedChange[E]
 
@@ -25,6 +29,7 @@ func (l *changeLog[E]) add(s *sequence[E], r Run, at offset, inserts bool) {
 	last.elements = s.read(last.elements, r)
 }
 
+// continues says whether ids from d on, which appear or disappear at pos, can be merged into c.
 func (c *loggedChange[E]) continues(d Dot, pos int, inserts bool) bool {
 	if n := len(c.elements); inserts {
 		return c.inserts && pos == c.at.pos+n && d == Dot{c.id.Actor, c.id.Counter + uint64(n)}
@@ -39,7 +44,7 @@ func (s *sequence[E]) read(to []E, r Run) []E {
 }
 
 // offsetAt returns a position with its units of UTF-16. It is at most the length.
-func (o *outline) offsetAt(pos int) offset {
+func (o *positionIndex) offsetAt(pos int) offset {
 	if pos >= o.len() {
 		return o.total()
 	}
@@ -47,10 +52,12 @@ func (o *outline) offsetAt(pos int) offset {
 	return o.offsetOf(leaf, d.Counter)
 }
 
-// changes returns what turns the value of s into that of any other sequence. It leaves alone the ids that both show.
+// changes returns what turns the value of s into that of any other sequence. It walks the shown ids of both in step. An id
+// that is next on both sides stays, and is replaced only if its element differs. Otherwise the old id is deleted, unless it
+// comes later in to. In that case the new id is inserted first.
 func (s *sequence[E]) changes(to *sequence[E]) (log changeLog[E]) {
-	o := to.outline()
-	old, now, pos := s.outline().ids(0, s.outline().len()), o.ids(0, o.len()), 0
+	o := to.positionIndex()
+	old, now, pos := s.positionIndex().ids(0, s.positionIndex().len()), o.ids(0, o.len()), 0
 	take := func(runs *[]Run, n int) Run {
 		first := &(*runs)[0]
 		r := runOf(first.head(), n)
@@ -82,12 +89,12 @@ func (s *sequence[E]) changes(to *sequence[E]) (log changeLog[E]) {
 	return log
 }
 
-// doomed returns the live ids that a delta would delete, in their order. Those that are not in the order come last.
-func (s *sequence[E]) doomed(delta *sequence[E]) (runs []Run) {
+// deletedBy returns the live ids that a delta would delete, in their order. Those that are not in the order come last.
+func (s *sequence[E]) deletedBy(delta *sequence[E]) (runs []Run) {
 	var all []span[int]
 	for d := range delta.dead.all {
 		s.live.inside(d.Run, func(live Run, _ *span[[]E]) {
-			o := s.outline()
+			o := s.positionIndex()
 			o.leaves.walk(live, func(part Run, in *span[nodeID]) {
 				pos := o.len()
 				if in != nil {

@@ -2,6 +2,10 @@ package crdt
 
 import "fmt"
 
+// This file makes and checks the deltas of texts and lists. Prepare and its relatives get an editBuilder from edit, record
+// deletions and insertions in it, and call finish, which gives the insertions their ids. Later, admit checks such a delta
+// against a replica's state, and effect checks its signature (pen.go).
+
 // BadEdit says why a [Text] or a list cannot be edited in that way. Nothing has changed.
 type BadEdit struct {
 	Reason string
@@ -20,12 +24,12 @@ func unknownID(d Dot) error {
 	return &BadEdit{fmt.Sprintf("the edit names ids from %v on that are not known here: try again when this replica has caught up", d), true}
 }
 
-// editing collects the delta of a change. It does not change the state, and takes ids only when all edits were possible.
-type editing[E element[E]] struct {
+// editBuilder collects the delta of a change. It does not change the state, and takes ids only when all edits were possible.
+type editBuilder[E element[E]] struct {
 	state, delta *sequence[E]
 	first        insertion[E] // most changes have no other
 	more         []insertion[E]
-	count        int
+	count        int // how many elements all insertions have
 	err          error
 }
 
@@ -34,7 +38,7 @@ type insertion[E any] struct {
 	elements []E
 }
 
-func (s *sequence[E]) edit() editing[E] {
+func (s *sequence[E]) edit() editBuilder[E] {
 	d := &struct { // one allocation has room for the spans of a keystroke
 		delta  sequence[E]
 		live   [1]span[[]E]
@@ -42,28 +46,28 @@ func (s *sequence[E]) edit() editing[E] {
 		dead   [1]span[struct{}]
 	}{}
 	d.delta.places.first, d.delta.live.first, d.delta.dead.first = d.places[:0], d.live[:0], d.dead[:0]
-	return editing[E]{state: s, delta: &d.delta}
+	return editBuilder[E]{state: s, delta: &d.delta}
 }
 
-func (e *editing[E]) fail(err error) {
+func (e *editBuilder[E]) fail(err error) {
 	if e.err == nil {
 		e.err = err
 	}
 }
 
 // spans checks that the state has n positions from pos on.
-func (e *editing[E]) spans(pos, n int) bool {
-	if length := e.state.outline().len(); pos < 0 || n < 0 || n > length-pos {
+func (e *editBuilder[E]) spans(pos, n int) bool {
+	if length := e.state.positionIndex().len(); pos < 0 || n < 0 || n > length-pos {
 		e.fail(badEdit("position %d with a count of %d is outside the length %d: read the value again, or use a cursor", pos, n, length))
 	}
 	return e.err == nil
 }
 
-func (e *editing[E]) splice(pos, remove int, insert []E) {
+func (e *editBuilder[E]) splice(pos, remove int, insert []E) {
 	if !e.spans(pos, remove) {
 		return
 	}
-	o := e.state.outline()
+	o := e.state.positionIndex()
 	o.each(pos, remove, func(r Run) bool {
 		e.delta.kill(r)
 		return true
@@ -73,9 +77,9 @@ func (e *editing[E]) splice(pos, remove int, insert []E) {
 	}
 }
 
-// insert keeps the slice.
-func (e *editing[E]) insert(at Cursor, elements []E) {
-	switch a, ok := e.state.outline().anchor(at); {
+// insert records an insertion at a cursor. It keeps the slice of elements.
+func (e *editBuilder[E]) insert(at Cursor, elements []E) {
+	switch a, ok := e.state.positionIndex().anchor(at); {
 	case len(elements) == 0:
 	case !ok:
 		e.fail(unknownID(at.ID))
@@ -88,8 +92,8 @@ func (e *editing[E]) insert(at Cursor, elements []E) {
 }
 
 // knows checks that the state has the places of r.
-func (e *editing[E]) knows(r Run) bool {
-	if !r.nameable() {
+func (e *editBuilder[E]) knows(r Run) bool {
+	if !r.validIDs() {
 		e.fail(badEdit("%v is no run of ids: pass ids that the value has returned", r))
 	} else if !e.state.places.covers(r) {
 		e.fail(unknownID(r.head()))
@@ -97,22 +101,22 @@ func (e *editing[E]) knows(r Run) bool {
 	return e.err == nil
 }
 
-func (e *editing[E]) delete(r Run) {
+func (e *editBuilder[E]) delete(r Run) {
 	if e.knows(r) {
 		e.state.dead.outside(r, e.delta.kill)
 	}
 }
 
 // finish names the insertions, in their order, and returns the delta or nil.
-func (e *editing[E]) finish(m *Minter) (*sequence[E], error) {
+func (e *editBuilder[E]) finish(m *Minter) (*sequence[E], error) {
 	if e.err != nil {
 		return nil, e.err
 	}
-	d, signature := m.names(e.count)
+	d, signature := m.takeIDs(e.count)
 	if e.delta.signature = signature; e.count == 0 {
 		return e.delta.orNil(), nil
 	}
-	if r, s := runOf(d, e.count), e.state; !r.nameable() {
+	if r, s := runOf(d, e.count), e.state; !r.validIDs() {
 		return nil, badEdit("writer %d has no ids left below 2^53: continue under a new name", d.Actor)
 	} else if s.places.meeting(r) != nil || s.live.meeting(r) != nil || s.dead.meeting(r) != nil {
 		return nil, &DotReused{d}
@@ -150,7 +154,7 @@ func (s *sequence[E]) footprint() Footprint {
 
 // effect returns the delta of an operation: the same without its signature.
 func (s *sequence[E]) effect(m *Minter) (*sequence[E], error) {
-	if ok, err := m.signed(s.footprint()); !ok {
+	if ok, err := m.checkSigned(s.footprint()); !ok {
 		return nil, err
 	}
 	delta := s.clone()
@@ -158,8 +162,10 @@ func (s *sequence[E]) effect(m *Minter) (*sequence[E], error) {
 	return delta, nil
 }
 
+// admit checks the draft s against a state; see Admission. It also refuses a stranger's insertion that would never show: one
+// without a place, in a cycle, or below an id that is not in the state's order.
 func (s *sequence[E]) admit(state *sequence[E], a *Admission) {
-	if a.Stranger && s.adrift(state) {
+	if a.Stranger && s.unanchored(state) {
 		a.Depends = true
 		a.Refuse(Hopeless, "the change inserts something without a position: read the variable, and make the change again")
 		return
@@ -172,21 +178,21 @@ func (s *sequence[E]) admit(state *sequence[E], a *Admission) {
 	}
 	n := state.lacks(s)
 	if a.Earlier != nil && a.Earlier.meets(&f.Made) && !n.isEmpty() {
-		// It may contradict an earlier write. Then each reader builds the outline anew.
+		// It may contradict an earlier write. Then each reader builds the positionIndex anew.
 		a.Work += state.size() + int(min(a.Earlier.count(), 1<<20))
 	}
 	a.sequence(f, state.places.covers, n.differs)
 	for p := range n.places.all {
-		// The writer may have seen its parent at another place, which never comes here.
-		if a.Stranger && a.Refused == nil && state.places.at(p.v.parent) != nil && state.outline().leaf(p.v.parent) == nil {
+		// The parent is known, but not in the order. The writer may have seen it with another anchor, which never arrives here.
+		if a.Stranger && a.Refused == nil && state.places.at(p.v.parent) != nil && state.positionIndex().leaf(p.v.parent) == nil {
 			a.orphan()
 		}
 	}
 }
 
-// adrift says whether a draft has an element without a place, or may have a cycle. Others could not delete those. An honest
+// unanchored says whether a draft has an element without a place, or may have a cycle. Others could not delete those. An honest
 // writer names a parent before its children.
-func (s *sequence[E]) adrift(state *sequence[E]) (found bool) {
+func (s *sequence[E]) unanchored(state *sequence[E]) (found bool) {
 	for p := range s.places.all {
 		parent := p.v.parent
 		found = found || parent.Actor == p.Actor && parent.Counter >= p.From && s.places.at(parent) != nil

@@ -2,14 +2,16 @@ package crdt
 
 import "sort"
 
-// forest is the places of a sequence. It gives their order all at once, where an outline keeps it from change to change.
-// It has indexes in place of pointers, which cost much while the collector of a page runs.
+// forest is a snapshot of the places of a sequence, sorted by parent, so that walk can list all ids in their order in one
+// pass. newPositionIndex uses it to build the index, and inserted to order a delta, which may consist of several trees. It
+// has indexes instead of pointers, which are costly for the garbage collector in WebAssembly.
 type forest struct {
 	runs     []span[anchor] // by id
-	byParent []int32        // then left before right, then by id
-	children []int32        // for each run, what from returns for its first id
+	byParent []int32        // indexes into runs, sorted by parent, then left before right, then by id
+	children []int32        // for each run, the index in byParent at which the children of its ids begin
 }
 
+// forestOf sorts the runs by parent in two stable passes: by the parent's counter and the side, then by the parent's actor.
 func forestOf(places *spans[anchor]) *forest {
 	runs := append(make([]span[anchor], 0, places.n), places.first...)
 	for _, page := range places.rest {
@@ -78,8 +80,8 @@ func (f *forest) from(d Dot) (i int) {
 	return i
 }
 
-// elder returns the sibling before d, or zero.
-func (f *forest) elder(d Dot, a anchor) Dot {
+// prevSibling returns the first id of the last run before d that has the anchor a, or zero.
+func (f *forest) prevSibling(d Dot, a anchor) Dot {
 	children := f.byParent[f.from(a.parent):]
 	if len(children) == 0 || f.runs[children[0]].v.parent != a.parent {
 		return Dot{}
@@ -97,16 +99,21 @@ func (f *forest) elder(d Dot, a anchor) Dot {
 	return f.runs[children[i-1]].head()
 }
 
-// branch is chained ids, with the depths of the first.
+// branch is a part of a run that walk has yet to visit, or yields. left and right are the depths of its first id; see
+// positionIndex.
 type branch struct {
 	Run
 	left     int32
 	right    depth
 	rank     int // 1 + the index of its run
-	children int // the index in byParent of the first that a walk has not come to
+	children int // the index in byParent of its first child that walk has not visited
 }
 
-// walk yields an id that has no place, and all ids below it, in their order. So it meets no cycle.
+// walk yields top and all ids below it, in their order. top must have no place in the forest, so the walk meets no cycle.
+//
+// It keeps a stack of branches. A branch without further children is yielded whole. Otherwise it is cut at the first anchor
+// that has children. The part before the cut is yielded, and the children and the rest go on the stack. The rest comes after
+// all left children. Among right children it is a sibling, and is ordered by its id.
 func (f *forest) walk(top Dot, yield func(branch)) {
 	runs, byParent := f.runs, f.byParent
 	for stack := []branch{{Run: top.run(), children: f.from(top)}}; len(stack) > 0; {
@@ -142,7 +149,7 @@ func (f *forest) walk(top Dot, yield func(branch)) {
 }
 
 // inserted returns the live ids of a delta in their order. The delta does not tell the order of passages that hang on different
-// ids outside it, so these come as they were begun. Ids in a cycle or without a place come last.
+// ids outside it, so these come in the order of their ids. Ids in a cycle or without a place come last.
 func (s *sequence[E]) inserted() (runs []Run) {
 	var seen spans[struct{}]
 	add := func(r Run) { runs = append(runs, r) }

@@ -6,33 +6,43 @@ import (
 	"sync"
 )
 
-// hashTree is a Merkle tree of a sequence: blocks of ids, buckets of blocks, and the root. It is part of digests, and must not
-// change between releases.
+// This file computes the Hash of a sequence so that, after an edit, only the changed part is read again. A writer's ids are
+// divided into blocks of consecutive counters. A block's SHA-256 covers its places, deletions and elements (appendBlock).
+// Blocks are spread over 128 buckets by a hash of their first id, and the root is the hash of the buckets' hashes.
 //
-// Only the hash shows that a writer has used an id twice. With a sum over ids, that writer could choose two versions that cancel
-// out, whatever others add. Here only the root is cut to 64 bits, so a collision ends with the next edit.
+// sequence.apply only marks blocks as stale (outdate). The next call of hash recomputes those blocks, their buckets and the
+// root.
+
+// hashTree is a Merkle tree of a sequence: blocks of ids, buckets of blocks, and the root. The root is part of digests, so
+// the way it is computed must not change between releases.
+//
+// Only the hash shows that a writer has used an id twice, with different contents at different replicas. If the hash were a
+// sum over ids, that writer could choose two versions with the same sum, and they would collide whatever others add. Here
+// only the root is cut to 64 bits, so a collision ends with the next edit.
 type hashTree struct {
-	block   uint64          // how many ids one has
-	mu      sync.Mutex      // among readers
-	stale   spans[struct{}] // blocks
-	buckets spans[hashBucket]
+	block   uint64            // how many ids a block has
+	mu      sync.Mutex        // guards what follows among readers; a change of the sequence excludes them anyway
+	stale   spans[struct{}]   // the blocks that have changed since root was computed
+	buckets spans[hashBucket] // by number, as the counter of a Dot without an actor
 	root    uint64
 }
 
 type hashBucket struct {
-	blocks spans[[32]byte] // those in which a run begins or has ended, or that have elements
+	blocks spans[[32]byte] // the hashes of the blocks for which appendBlock has records
 	sum    [32]byte
-	fresh  bool
+	fresh  bool // sum is up to date
 }
 
 const hashBuckets = 128
 
+// touch marks the block of an id as stale.
 func (h *hashTree) touch(writer Actor, counter uint64) {
 	if first := (Dot{writer, counter - counter%h.block}); h.stale.at(first) == nil {
 		h.stale.insert(runOf(first, int(h.block)), struct{}{})
 	}
 }
 
+// touchEnds marks the two blocks that record where a run begins and where it has ended.
 func (h *hashTree) touchEnds(r Run) {
 	h.touch(r.Actor, r.From)
 	h.touch(r.Actor, r.To+1)
@@ -78,6 +88,8 @@ func (s *sequence[E]) hash() uint64 {
 	return h.root
 }
 
+// refresh hashes the stale blocks again, then their buckets, then the root. Blocks and buckets without records are left out,
+// so equal states have equal roots.
 func (h *hashTree) refresh(appendBlock func([]byte, Run) []byte) {
 	var b []byte
 	for block := range h.stale.all {
@@ -113,8 +125,9 @@ func (d Dot) appendFixed(b []byte) []byte {
 	return binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(b, uint64(d.Actor)), d.Counter)
 }
 
-// appendBlock describes a block by records, which begin with a letter and the place in the block. A run that only passes through
-// has none, because it may pass through billions of blocks.
+// appendBlock appends the records that describe a block. Each begins with a letter and an offset in the block. P is the
+// start of a run of places, with its anchor, and p is the first id after the run. D and d are the same for deleted ids. E is
+// an element. A run that only passes through the block has no record, because it may pass through billions of blocks.
 func (s *sequence[E]) appendBlock(b []byte, block Run) []byte {
 	record := func(letter byte, counter uint64) bool {
 		inside := counter-block.From < block.length()

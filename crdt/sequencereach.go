@@ -1,11 +1,11 @@
 package crdt
 
-// Reach says how far Inserted, Removed and Moved show what a draft does to a text or a list. Silos use it for rules;
-// applications do not need it.
+// Reach summarises what a draft does to a text or a list, and whether Inserted, Removed and Moved show all of that. Silos
+// use it for rules, which decide by those methods; applications do not need it.
 type Reach struct {
-	// Inserts says that the draft takes places, and Cuts that it deletes or moves any. Those may be the same.
+	// Inserts says that the draft adds ids, and Cuts that it deletes or moves any. Those may be the same ids.
 	Inserts, Cuts bool
-	// Hollow says that it has a place which it neither fills nor deletes.
+	// Hollow says that the draft gives a place to an id, but neither gives it an element nor deletes it.
 	Hollow bool
 	// Lacks says that the state lacks content which the draft deletes or moves. Places may arrive before their contents.
 	Lacks bool
@@ -33,6 +33,8 @@ func (s *sequence[E]) reach(draft *sequence[E], hidden func(E) bool) (r Reach) {
 			}
 		}
 	}
+	// unfilled gets ids that the draft cuts, and that are neither live nor dead in s. That is harmless only if they are new
+	// with the draft.
 	unfilled := func(ids Run) {
 		r.Lacks = r.Lacks || !draft.places.covers(ids) || s.places.meeting(ids) != nil
 	}
@@ -51,7 +53,7 @@ func (s *sequence[E]) reach(draft *sequence[E], hidden func(E) bool) (r Reach) {
 	for d := range draft.dead.all {
 		cut(d.Run)
 	}
-	for _, id := range moved { // not those that it adds: a move of a move does nothing
+	for _, id := range moved { // ids that cut appends meanwhile are not visited: a move of a move does nothing
 		cut(id.run())
 	}
 	return r

@@ -5,6 +5,10 @@ import (
 	"slices"
 )
 
+// This file brings replicas of a sequence up to date after lost deltas. A digest has three sets of ids: those with a place,
+// those whose content is known (live or deleted), and the deleted ones. since answers with the differences of these sets.
+// divide and parts cut a state into smaller deltas, for Pieces and Parts.
+
 // digest is message SequenceDigest of crdt.proto.
 func (s *sequence[E]) digest() []byte {
 	dead, known := s.dead.ids(), s.live.ids()

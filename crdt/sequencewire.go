@@ -10,7 +10,12 @@ import (
 	"github.com/martinelli-go/martinelli/crdt/meter"
 )
 
-// Message Sequence of crdt.proto. This file has the fields that texts and lists share.
+// This file encodes and decodes the fields of message Sequence that texts and lists share: the signature, the places and the
+// deleted ids. crdt.proto describes the bytes. The elements follow, in the order of their ids; text.go and listwire.go
+// handle those. The live ids are usually not encoded, because they are the ids that are placed and not deleted. The decoder
+// refuses every form but the canonical one.
+
+// The fields of message Sequence.
 const (
 	signatureField protowire.Number = iota + 2
 	writersField
@@ -22,7 +27,8 @@ const (
 	valuesField
 )
 
-// The low bits of the length of a run.
+// The low bits of a run's encoded length say that the run is a left child, and that its parent is the root or has another
+// writer.
 const leftFlag, foreignFlag, flagBits = 1, 2, 2
 
 func appendIDs(b []byte, num protowire.Number, ids *Context) []byte {
@@ -61,6 +67,8 @@ func (s *sequence[E]) regular() bool {
 	return covered && n == uint64(s.filled)
 }
 
+// appendPlaces appends the sorted list of writers, and then the runs, which name writers by their index in that list. The
+// signer is written as 0, since the signature gives its name.
 func appendPlaces(b []byte, places *spans[anchor], signer Actor) []byte {
 	writers := make([]uint64, 0, 4)
 	for p := range places.all {
@@ -117,7 +125,8 @@ func readSequence[E element[E]](b []byte) sequenceReader[E] {
 	return r
 }
 
-// countSpan counts a further span of a list. The first page grows by doubling, and the others are made whole.
+// countSpan reports the memory of a further span of a list to package meter. The first page grows by doubling, and the
+// others are made whole.
 func countSpan[V any](b []byte, list *spans[V]) {
 	size := unsafe.Sizeof(span[V]{}) + 4
 	if list.n < spansPerPage {
@@ -151,7 +160,7 @@ func (r *sequenceReader[E]) head() {
 
 func (r *sequenceReader[E]) ids() Context {
 	c := r.context()
-	if slices.ContainsFunc(c.runs, func(run Run) bool { return !run.nameable() }) {
+	if slices.ContainsFunc(c.runs, func(run Run) bool { return !run.validIDs() }) {
 		r.fail("a counter is not below 2^53")
 		return Context{}
 	}
@@ -187,6 +196,8 @@ func (r *sequenceReader[E]) writers() []listedWriter {
 	return writers
 }
 
+// places reads the runs that appendPlaces writes. at is the index of the current writer, and last is where its run before
+// has ended. A step of 0 goes on to the next writer.
 func (r *sequenceReader[E]) places(writers []listedWriter) {
 	in := r.packed(int32(placesField), "Sequence.places")
 	writer := func(i uint64) Actor {
@@ -213,7 +224,7 @@ func (r *sequenceReader[E]) places(writers []listedWriter) {
 			a.parent = Dot{writer(parent - 1), in.varint()}
 		}
 		switch {
-		case !run.nameable() || !a.valid():
+		case !run.validIDs() || !a.valid():
 			in.fail("a run or its parent is out of range")
 		case step == 1 && a.parent.Counter == last && a == chained(run.head()):
 			in.fail("a run continues the one before it")
@@ -258,7 +269,8 @@ func (r *sequenceReader[E]) undeleted(yield func(Run)) {
 	flush()
 }
 
-// elements gives the live ids their elements, after the last field. The message has n, which next puts into chunks in order.
+// elements gives the live ids their elements, after the last field has been read. The message has n elements. Each call of
+// next fills a chunk with the following ones.
 func (r *sequenceReader[E]) elements(n int, next func(chunk []E)) {
 	var room []E // short chunks share an allocation
 	fill := func(run Run) {

@@ -149,8 +149,8 @@ type addDelta[E comparable] struct {
 	run [1]Run
 }
 
-// A set of many elements allocates the deltas of its adds by so many: an allocation is a good part of what
-// an add costs. Who keeps one of them keeps its neighbours, which are as large as it is.
+// A set of at least manyElements allocates the deltas of its adds in batches, because an allocation is a good part of what
+// an add costs. Holding on to one delta keeps its whole batch in memory.
 const (
 	deltasAtOnce = 4
 	manyElements = 1 << 10
@@ -170,8 +170,9 @@ func (s *Set[E]) newAddDelta() *addDelta[E] {
 	return d
 }
 
+// addOne is the fast path of Add. It changes the set directly, instead of joining a delta.
 func (s *Set[E]) addOne(m *Minter, e E) *Set[E] {
-	s.live.settle()
+	s.live.indexIfLarge()
 	d := m.Mint()
 	if !s.ctx.Add(d) {
 		panic(&DotReused{Dot: d})

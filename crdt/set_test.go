@@ -59,12 +59,12 @@ func requireSound[E comparable](t require.TestingT, s *Set[E]) {
 	require.Empty(t, s.live.flat())
 	big := s.live.big()
 	require.Equal(t, len(byElement), big.elements.n)
-	requireSoundSpots(t, &big.elements, big)
+	requireSoundIndex(t, &big.elements, big)
 	for e, dots := range byElement {
 		at := big.slotOf(e)
-		require.Equal(t, dots[0], big.dot(at.spot()), "its spot is that of the first dot")
-		require.Equal(t, len(dots) > 1, at.spot().several())
-		if at.spot().several() {
+		require.Equal(t, dots[0], big.dot(at.location()), "its location is that of the first dot")
+		require.Equal(t, len(dots) > 1, at.location().several())
+		if at.location().several() {
 			require.Equal(t, dots, big.multi[e])
 		} else {
 			require.NotContains(t, big.multi, e)
@@ -91,8 +91,8 @@ func requireSoundRows[E comparable](t require.TestingT, x *indexed[E]) (blocks i
 	return blocks
 }
 
-// requireSoundSpots checks the directory and the tables of an index by element.
-func requireSoundSpots(t require.TestingT, p *spots, all hashed) {
+// requireSoundIndex checks the directory and the tables of an index by element.
+func requireSoundIndex(t require.TestingT, p *elementIndex, all hasher) {
 	n, deepest := 0, 0
 	seen := map[*table]bool{}
 	for i, tab := range p.dir {
@@ -109,9 +109,9 @@ func requireSoundSpots(t require.TestingT, p *spots, all hashed) {
 				continue
 			}
 			used++
-			h := all.hashAt(s.spot())
+			h := all.hashAt(s.location())
 			require.Same(t, tab, p.table(h))
-			_, found := p.find(h, s.spot()&^severalDots)
+			_, found := p.find(h, s.location()&^severalDots)
 			require.Equal(t, i, found)
 		}
 		require.Equal(t, tab.n, used)

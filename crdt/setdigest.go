@@ -8,9 +8,11 @@ import (
 	"github.com/zeebo/xxh3"
 )
 
-// A set's digest is its context and, for each block of 256 counters of an actor that has live dots, either
-// these dots themselves, as up to three runs, or a hash of them. The context alone would prove nothing: a
-// remove mints no dot, so two replicas may have seen the same dots and hold different ones live.
+// This file has Digest and Since of a Set, which RWSet, Graph and ORMap use too. The context alone is not enough for a
+// digest: a remove mints no dot, so two replicas may have seen the same dots and hold different ones live. So the digest
+// also describes each block of 256 counters of an actor that has live dots. It lists those dots as up to three runs, or else
+// has a hash of them. Since answers with the dots that the other context lacks, and with the dead dots of each block that
+// differs.
 
 const exactRuns = 3 // runs of a block that take no more room than the hash
 
@@ -175,7 +177,7 @@ func (r *reader) blocks() []liveBlock {
 		}
 		blk.state = r.b[r.off : r.off+int(size)]
 		r.off += int(size)
-		out = roomy(r, out, func() int { return (len(r.b) - r.off) / 5 }) // a block takes five bytes at least
+		out = ensureRoom(r, out, func() int { return (len(r.b) - r.off) / 5 }) // a block takes five bytes at least
 		out = append(out, blk)
 		prev = blk
 	}
@@ -229,8 +231,8 @@ func (s *Set[E]) sinceApart(digest []byte) (unseen, dead *Set[E], err error) {
 	return orNil(unseen.inherit(s)), orNil(dead), nil
 }
 
-// lacks returns the dots that may be live in the block's owner, among those both have seen, and are not
-// live here.
+// lacks returns the dots of a block that are dead here, and may be live at the digest's sender. both is the dots that both
+// replicas have seen, and mine those that are live here.
 func (blk *liveBlock) lacks(both, mine bitmap) bitmap {
 	mine.and(&both)
 	dead := both

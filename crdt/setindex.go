@@ -2,34 +2,38 @@ package crdt
 
 import "slices"
 
-// spot says where a set keeps a live dot and its element: the number of the block, which is not 0, the
-// position in it, and whether the element has further dots.
-type spot uint64
+// This file has the hash table by which a large Set finds an element. The elements themselves are in the blocks of an
+// indexed (setindexed.go), which also does the lookups. The table is made of slots of 64 bits: a location, and a tag of 24
+// bits from the element's hash. The tag's last 10 bits choose the slot in a table. Its first 14 bits say how to split the
+// table. So a table can grow, and split many times, without hashing its elements again.
+
+// location says where a set keeps a live dot and its element: the number of the block, which is not 0, and the position in
+// it. Its highest bit, severalDots, says that the element has further dots.
+type location uint64
 
 const (
-	spotBits         = 40
-	severalDots spot = 1 << (spotBits - 1)
-	spotMask    spot = 1<<spotBits - 1
+	locationBits          = 40
+	severalDots  location = 1 << (locationBits - 1)
+	locationMask location = 1<<locationBits - 1
 )
 
-func spotOf(block uint32, pos uint8) spot { return spot(block)<<blockBits | spot(pos) }
+func locationOf(block uint32, pos uint8) location { return location(block)<<blockBits | location(pos) }
 
-func (p spot) block() uint32 { return uint32((p &^ severalDots) >> blockBits) }
-func (p spot) pos() uint8    { return uint8(p) }
-func (p spot) several() bool { return p&severalDots != 0 }
+func (p location) block() uint32 { return uint32((p &^ severalDots) >> blockBits) }
+func (p location) pos() uint8    { return uint8(p) }
+func (p location) several() bool { return p&severalDots != 0 }
 
-// spots finds elements by their hashes. It holds no element, only the spot of one dot of each: who looks
-// something up compares with the element that stands there. It is extendible hashing (Fagin, Nievergelt,
-// Pippenger, Strong, "Extendible Hashing: A Fast Access Method for Dynamic Files", 1979): the first bits of
-// a hash choose one of many small tables, and a table that is full is split in two, so that an insertion
-// never moves more than a table's entries however many there are. A table that becomes empty shrinks, and is
-// put together with the one that it was split from, in steps of the same size. It takes 8 bytes for each slot,
-// and there is no pointer in it that the garbage collector would follow.
-type spots struct {
+// elementIndex finds elements by their hashes. It holds no element, only the location of one dot of each, so a lookup
+// compares with the element at that location. It is extendible hashing (Fagin, Nievergelt, Pippenger, Strong, "Extendible
+// Hashing: A Fast Access Method for Dynamic Files", 1979). The first bits of a hash choose one of many small tables. A full
+// table is split in two, so an insertion never moves more than one table's entries. A table that becomes sparse shrinks, or
+// is merged with the one that it was split from. A slot takes 8 bytes, and has no pointer for the garbage collector to
+// follow.
+type elementIndex struct {
 	dir     []*table // 2^n of them; a table stands there once for each value of the bits that it does not look at
 	shift   uint8    // 64 - n
 	n       int
-	deepest int // tables of depth n; when there are none, half the directory says as much
+	deepest int // how many tables use all n bits; if none does, the directory can be halved
 }
 
 // table is a hash table with linear probing, at most three quarters full, and at least an eighth unless it is
@@ -45,22 +49,22 @@ const (
 	tableLeast = 32      // slots of the first table
 	tableMost  = 1 << 10 // slots of a table that is split when it is full
 
-	homeBits = 10 // of a tag, its last
-	nextBits = 64 - spotBits - homeBits
-	spare    = 2 // of the next bits: so that few other elements have the same tag
+	homeBits = 10                           // the last bits of a tag, which choose the slot
+	nextBits = 64 - locationBits - homeBits // the first bits of a tag, by which tables are split
+	spare    = 2                            // how many of nextBits no split uses up, so that few elements of a table share a tag
 )
 
-// slot is a free one, 0, or an entry: the tag, and the spot in the last bits. The tag holds the last bits
-// of the hash, and of the first ones those that follow base.
+// slot is 0 if it is free. Otherwise it is a tag, followed by a location. The tag has the nextBits bits of the hash that
+// follow the table's base, and the hash's last homeBits bits.
 type slot uint64
 
-func (s slot) tag() uint32 { return uint32(s >> spotBits) }
-func (s slot) spot() spot  { return spot(s) & spotMask }
+func (s slot) tag() uint32        { return uint32(s >> locationBits) }
+func (s slot) location() location { return location(s) & locationMask }
 
-func (s *slot) set(p spot) { *s = *s&^slot(spotMask) | slot(p) }
+func (s *slot) set(p location) { *s = *s&^slot(locationMask) | slot(p) }
 
-// hashed is who knows the hash of what stands at a spot.
-type hashed interface{ hashAt(p spot) uint64 }
+// hasher returns the hash of the element at a location. The index needs it to make tags anew.
+type hasher interface{ hashAt(p location) uint64 }
 
 func newTable(slots int, depth, base uint8) *table {
 	return &table{slots: make([]slot, slots), depth: depth, base: base}
@@ -83,10 +87,10 @@ func slotsFor(n int) int {
 }
 
 // table returns the table of a hash; there must be one.
-func (p *spots) table(hash uint64) *table { return p.dir[hash>>p.shift] }
+func (p *elementIndex) table(hash uint64) *table { return p.dir[hash>>p.shift] }
 
 // put adds an entry.
-func (p *spots) put(hash uint64, at spot, all hashed) {
+func (p *elementIndex) put(hash uint64, at location, all hasher) {
 	if len(p.dir) == 0 {
 		p.dir, p.shift, p.deepest = []*table{newTable(tableLeast, 0, 0)}, 64, 1
 	}
@@ -99,25 +103,25 @@ func (p *spots) put(hash uint64, at spot, all hashed) {
 		p.split(t, hash, all)
 		t = p.table(hash)
 	}
-	t.put(slot(t.tag(hash))<<spotBits | slot(at))
+	t.put(slot(t.tag(hash))<<locationBits | slot(at))
 	p.n++
 }
 
-// putAt is put for who has looked: in that free slot of its table, nil when there is none, if there is room.
-func (p *spots) putAt(t *table, free int, hash uint64, at spot, all hashed) {
+// putAt is put after a lookup that has ended at the slot free of the table t. It uses that slot, unless t is nil or full.
+func (p *elementIndex) putAt(t *table, free int, hash uint64, at location, all hasher) {
 	if t == nil || t.full() {
 		p.put(hash, at, all)
 		return
 	}
-	t.slots[free] = slot(t.tag(hash))<<spotBits | slot(at)
+	t.slots[free] = slot(t.tag(hash))<<locationBits | slot(at)
 	t.n++
 	p.n++
 }
 
 // find returns the table and the slot of an entry that is there.
-func (p *spots) find(hash uint64, at spot) (t *table, i int) {
+func (p *elementIndex) find(hash uint64, at location) (t *table, i int) {
 	t = p.table(hash)
-	want := slot(t.tag(hash))<<spotBits | slot(at)
+	want := slot(t.tag(hash))<<locationBits | slot(at)
 	mask := len(t.slots) - 1
 	for i = t.home(hash); t.slots[i]&^slot(severalDots) != want; i = (i + 1) & mask {
 		if t.slots[i] == 0 {
@@ -128,7 +132,7 @@ func (p *spots) find(hash uint64, at spot) (t *table, i int) {
 }
 
 // remove takes out an entry that is there.
-func (p *spots) remove(hash uint64, at spot, all hashed) {
+func (p *elementIndex) remove(hash uint64, at location, all hasher) {
 	t, i := p.find(hash, at)
 	t.remove(i)
 	p.n--
@@ -144,7 +148,7 @@ func (p *spots) remove(hash uint64, at spot, all hashed) {
 
 // merge puts t, which hash belongs to, together with the table that it was split from, and returns that. It
 // does nothing and returns nil when there is none, it is split further, or the two have too many entries.
-func (p *spots) merge(t *table, hash uint64, all hashed) *table {
+func (p *elementIndex) merge(t *table, hash uint64, all hasher) *table {
 	if t.depth == 0 {
 		return nil
 	}
@@ -158,7 +162,7 @@ func (p *spots) merge(t *table, hash uint64, all hashed) *table {
 	merged := newTable(slotsFor(t.n+buddy.n), t.depth-1, t.depth-1)
 	for _, s := range slices.Concat(t.slots, buddy.slots) {
 		if s != 0 { // the tags of the two need not begin at the same bit
-			merged.put(slot(merged.tag(all.hashAt(s.spot())))<<spotBits | slot(s.spot()))
+			merged.put(slot(merged.tag(all.hashAt(s.location())))<<locationBits | slot(s.location()))
 		}
 	}
 	times := 1 << (64 - p.shift - merged.depth)
@@ -171,7 +175,7 @@ func (p *spots) merge(t *table, hash uint64, all hashed) *table {
 }
 
 // fold halves the directory while no table looks at its last bit.
-func (p *spots) fold() {
+func (p *elementIndex) fold() {
 	for p.deepest == 0 && len(p.dir) > 1 {
 		half := make([]*table, 0, len(p.dir)/2)
 		for i := 0; i < len(p.dir); i += 2 {
@@ -186,7 +190,7 @@ func (p *spots) fold() {
 }
 
 // split moves half the entries of t, which hash belongs to, to a new table.
-func (p *spots) split(t *table, hash uint64, all hashed) {
+func (p *elementIndex) split(t *table, hash uint64, all hasher) {
 	if t.depth == 64-p.shift {
 		dir := make([]*table, 0, 2*len(p.dir))
 		for _, t := range p.dir {
@@ -207,7 +211,7 @@ func (p *spots) split(t *table, hash uint64, all hashed) {
 	}
 }
 
-func (p *spots) clone() spots {
+func (p *elementIndex) clone() elementIndex {
 	out := *p
 	out.dir = make([]*table, len(p.dir))
 	for i, t := range p.dir {
@@ -220,7 +224,7 @@ func (p *spots) clone() spots {
 	return out
 }
 
-// home is the slot that a hash, or a tag, would have if nobody else had it.
+// home returns the slot at which probing for a hash or a tag begins.
 func (t *table) home(hash uint64) int { return int(hash) & (len(t.slots) - 1) & (1<<homeBits - 1) }
 
 // put adds an entry to a table that has room.
@@ -235,7 +239,7 @@ func (t *table) put(s slot) {
 }
 
 // split leaves the entries whose next bit is 0 and returns a table with the others.
-func (t *table) split(all hashed) (high *table) {
+func (t *table) split(all hasher) (high *table) {
 	if t.depth-t.base == nextBits-spare {
 		t.rebase(all)
 	}
@@ -258,13 +262,13 @@ func (t *table) split(all hashed) (high *table) {
 	return high
 }
 
-// rebase puts bits into the tags that a table can be split by, for those that it was split by. The slots
-// stay, for a tag's last bits do.
-func (t *table) rebase(all hashed) {
+// rebase makes the tags anew from later bits of the hashes, when splits have used up the bits that they have. Entries stay
+// in their slots, because the last bits of a tag do not change.
+func (t *table) rebase(all hasher) {
 	t.base = t.depth
 	for i, s := range t.slots {
 		if s != 0 {
-			t.slots[i] = slot(t.tag(all.hashAt(s.spot())))<<spotBits | slot(s.spot())
+			t.slots[i] = slot(t.tag(all.hashAt(s.location())))<<locationBits | slot(s.location())
 		}
 	}
 }
@@ -288,7 +292,7 @@ func (t *table) resize(slots int) {
 	*t = *next
 }
 
-// remove frees a slot and moves up what stands behind it for want of room.
+// remove frees a slot. It moves later entries of the probe sequence back into the hole, so the table needs no tombstones.
 func (t *table) remove(i int) {
 	mask := len(t.slots) - 1
 	for next := (i + 1) & mask; t.slots[next] != 0; next = (next + 1) & mask {

@@ -9,10 +9,10 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
-// hashes are the hashes of what stands at spots.
-type hashes map[spot]uint64
+// hashes are the hashes of what stands at locations.
+type hashes map[location]uint64
 
-func (h hashes) hashAt(p spot) uint64 { return h[p&^severalDots] }
+func (h hashes) hashAt(p location) uint64 { return h[p&^severalDots] }
 
 // TestSpotsAreFound fills and empties the index by element, also with hashes that agree in more of their
 // first bits than tags hold, and with equal ones.
@@ -33,18 +33,18 @@ func TestSpotsAreFound(t *testing.T) {
 				}
 			}()
 			r := rand.New(rand.NewPCG(seed, 1))
-			var p spots
+			var p elementIndex
 			all := hashes{}
 			in := func(n int) {
 				for len(all) < n {
-					at := spotOf(1+uint32(r.Uint64N(1<<31-1)), uint8(r.Uint32()))
+					at := locationOf(1+uint32(r.Uint64N(1<<31-1)), uint8(r.Uint32()))
 					if _, ok := all[at]; ok {
 						continue
 					}
 					all[at] = hash(r)
 					p.put(all[at], at, all)
 				}
-				requireSoundSpots(t, &p, all)
+				requireSoundIndex(t, &p, all)
 				require.Equal(t, n, p.n)
 				require.LessOrEqual(t, len(p.dir), 2*max(n, 1), "the directory has no more than an entry for each element")
 			}
@@ -56,7 +56,7 @@ func TestSpotsAreFound(t *testing.T) {
 					p.remove(h, at, all)
 					delete(all, at)
 				}
-				requireSoundSpots(t, &p, all)
+				requireSoundIndex(t, &p, all)
 				require.Equal(t, n, p.n)
 			}
 			in(5000)
@@ -70,14 +70,14 @@ func TestSpotsAreFound(t *testing.T) {
 			out(0)
 			require.LessOrEqual(t, slotsOf(&p), tableLeast, "what is empty takes nothing")
 			require.LessOrEqual(t, len(p.dir), 1)
-			requireSoundSpots(t, &copied, kept)
+			requireSoundIndex(t, &copied, kept)
 			require.Equal(t, len(kept), copied.n)
 		})
 	}
 }
 
 // slotsOf counts the slots of all tables.
-func slotsOf(p *spots) (n int) {
+func slotsOf(p *elementIndex) (n int) {
 	for i, t := range p.dir {
 		if i == 0 || t != p.dir[i-1] {
 			n += len(t.slots)
@@ -131,10 +131,10 @@ func TestSetThatIsEmptiedLetsGo(t *testing.T) {
 
 func TestElementThatIsNotWhereItWasPutIsFoundOut(t *testing.T) {
 	t.Parallel()
-	var p spots
-	p.put(7, spotOf(1, 1), hashes{})
+	var p elementIndex
+	p.put(7, locationOf(1, 1), hashes{})
 	require.PanicsWithValue(t, "crdt: an element of a set is not where it was put: elements must not change what they are equal to",
-		func() { p.remove(7, spotOf(1, 2), hashes{}) })
+		func() { p.remove(7, locationOf(1, 2), hashes{}) })
 }
 
 // TestSetOfManyIsIndexed takes a set through tables that are split, blocks that are emptied and numbers that

@@ -6,6 +6,12 @@ import (
 	"slices"
 )
 
+// This file has the form in which a large Set stores its live dots; setstore.go chooses the form. There are two ways in. By
+// dot: rows by actor lead to blocks of 256 counters, which hold the elements. By element: an elementIndex (setindex.go) has
+// the location of the element's first dot, and multi has the dots of elements with several. insertDot and removeDot change
+// only the blocks. MapStore uses those alone, since it never looks up by element.
+
+// liveRow is the blocks of one actor.
 type liveRow[E comparable] struct {
 	actor  Actor
 	blocks []*block[E] // sorted by no, none empty
@@ -42,17 +48,17 @@ func (r *liveRow[E]) find(no uint64, steps *int64) int {
 	return low
 }
 
-// indexed is the indexed form of a store. Methods that may be called by readers count their steps where
-// they are told to, for a reader changes nothing.
+// indexed is the indexed form of a store. Methods that readers may call take a pointer at which they count their steps (see
+// Set.Steps), because a reader must not write to the store.
 type indexed[E comparable] struct {
-	elements spots         // one for each element, unless the store is without index by element
-	multi    map[E][]Dot   // elements that several dots support, sorted; their spot is that of the first
+	elements elementIndex  // one for each element, unless the store is without index by element
+	multi    map[E][]Dot   // elements that several dots support, sorted; their location is that of the first
 	rows     []*liveRow[E] // sorted by actor, none empty
 	blocks   []*block[E]   // by number; nil where a number is free, and at 0
-	free     []uint32
-	n        int    // live dots
-	sum      uint64 // of the live dots' hashes
-	steps    int64  // see Set.Steps; changed by changes only
+	free     []uint32      // the free numbers in blocks
+	n        int           // live dots
+	sum      uint64        // of the live dots' hashes
+	steps    int64         // see Set.Steps; changed by changes only
 	seed     maphash.Seed
 	deltas   []addDelta[E] // allocated and not yet used
 }
@@ -70,7 +76,7 @@ func (x *indexed[E]) hash(d Dot, e E) uint64 {
 }
 
 // hashAt implements hashed.
-func (x *indexed[E]) hashAt(p spot) uint64 {
+func (x *indexed[E]) hashAt(p location) uint64 {
 	b := x.blocks[p.block()]
 	return x.hash(b.dot(p.pos()), *b.at(p.pos()))
 }
@@ -112,8 +118,8 @@ func (x *indexed[E]) find(d Dot, steps *int64) *block[E] {
 	return nil
 }
 
-// lookup returns the slot of e in the index by element, nil when e is not there; then also the table, nil
-// when there is none yet, and the free slot that a search for e has ended at.
+// lookup returns the slot of e in the index by element. If e is not there, found is nil, and t and free are the table and
+// the free slot at which the search ended. t is nil if there is no table yet.
 func (x *indexed[E]) lookup(hash uint64, e E) (found *slot, t *table, free int) {
 	if len(x.elements.dir) == 0 {
 		return nil, nil, 0
@@ -127,7 +133,7 @@ func (x *indexed[E]) lookup(hash uint64, e E) (found *slot, t *table, free int) 
 		if *s == 0 {
 			return nil, t, i
 		}
-		if s.tag() == tag && *x.at(s.spot()) == e {
+		if s.tag() == tag && *x.at(s.location()) == e {
 			return s, t, 0
 		}
 	}
@@ -139,14 +145,16 @@ func (x *indexed[E]) slotOf(e E) *slot {
 	return found
 }
 
-// at returns the element at a spot.
-func (x *indexed[E]) at(p spot) *E { return x.blocks[p.block()].at(p.pos()) }
+// at returns the element at a location.
+func (x *indexed[E]) at(p location) *E { return x.blocks[p.block()].at(p.pos()) }
 
-// dot returns the dot at a spot.
-func (x *indexed[E]) dot(p spot) Dot { return x.blocks[p.block()].dot(p.pos()) }
+// dot returns the dot at a location.
+func (x *indexed[E]) dot(p location) Dot { return x.blocks[p.block()].dot(p.pos()) }
 
-// spotOf returns the spot of a live dot.
-func (x *indexed[E]) spotOf(d Dot) spot { return spotOf(x.find(d, &x.steps).number, uint8(d.Counter)) }
+// locationOf returns the location of a live dot.
+func (x *indexed[E]) locationOf(d Dot) location {
+	return locationOf(x.find(d, &x.steps).number, uint8(d.Counter))
+}
 
 // insert adds a live dot that is not there.
 func (x *indexed[E]) insert(d Dot, e E) { x.enter(d, e, x.insertDot(x.blockFor(d), d, e)) }
@@ -164,7 +172,7 @@ func (x *indexed[E]) insertAll(ps []pair[E]) {
 		}
 		for i := range ps[:n] {
 			p := &ps[i]
-			x.enter(p.dot, p.e, spotOf(b.number, uint8(p.dot.Counter)))
+			x.enter(p.dot, p.e, locationOf(b.number, uint8(p.dot.Counter)))
 		}
 		ps = ps[n:]
 	}
@@ -191,8 +199,8 @@ func (x *indexed[E]) prefetch(ps []pair[E]) {
 	runtime.KeepAlive(sum)
 }
 
-// enter puts a live dot that was just inserted at a spot into the index by element.
-func (x *indexed[E]) enter(d Dot, e E, p spot) {
+// enter puts a live dot that was just inserted at a location into the index by element.
+func (x *indexed[E]) enter(d Dot, e E, p location) {
 	hash := x.hash(d, e)
 	x.steps++
 	at, t, free := x.lookup(hash, e)
@@ -204,8 +212,8 @@ func (x *indexed[E]) enter(d Dot, e E, p spot) {
 }
 
 // enterAnother is enter for an element that other dots support already: the first of them is at the slot.
-func (x *indexed[E]) enterAnother(at *slot, d Dot, e E, p spot) {
-	first := at.spot()
+func (x *indexed[E]) enterAnother(at *slot, d Dot, e E, p location) {
+	first := at.location()
 	if !first.several() {
 		if x.multi == nil {
 			x.multi = make(map[E][]Dot)
@@ -221,8 +229,8 @@ func (x *indexed[E]) enterAnother(at *slot, d Dot, e E, p spot) {
 	at.set(p | severalDots)
 }
 
-// replace adds a live dot in the spot of the one that e has, if any. It does nothing and says false when e
-// has several.
+// replace adds the live dot d for e, and removes the dot that e had, if any, which it returns. If e has several dots, it
+// does nothing and returns false.
 func (x *indexed[E]) replace(d Dot, e E) (old Dot, ok bool) {
 	hash := x.hash(d, e)
 	x.steps++
@@ -230,10 +238,10 @@ func (x *indexed[E]) replace(d Dot, e E) (old Dot, ok bool) {
 	switch {
 	case at == nil:
 		x.elements.putAt(t, free, hash, x.insertDot(x.blockFor(d), d, e), x)
-	case at.spot().several():
+	case at.location().several():
 		return old, false
 	default:
-		old = x.dot(at.spot())
+		old = x.dot(at.location())
 		x.removeDot(old)
 		at.set(x.insertDot(x.blockFor(d), d, e))
 	}
@@ -241,12 +249,12 @@ func (x *indexed[E]) replace(d Dot, e E) (old Dot, ok bool) {
 }
 
 // insertDot adds a dot to its block, without the index by element.
-func (x *indexed[E]) insertDot(b *block[E], d Dot, e E) spot {
+func (x *indexed[E]) insertDot(b *block[E], d Dot, e E) location {
 	x.n++
 	x.sum += d.hash()
 	pos := uint8(d.Counter)
 	b.insert(pos, e)
-	return spotOf(b.number, pos)
+	return locationOf(b.number, pos)
 }
 
 // insertDots is insertDot of sorted dots of one block.
@@ -280,7 +288,7 @@ func (x *indexed[E]) blockFor(d Dot) *block[E] {
 	if i == len(r.blocks) || r.blocks[i].no != no {
 		b := x.newBlock(d.Actor, no)
 		if i > 0 && i == len(r.blocks) && r.blocks[i-1].no+1 == no && len(r.blocks[i-1].es) > blockSize/2 {
-			b.es = make([]E, 0, blockSize) // the actor goes on as it did
+			b.es = make([]E, 0, blockSize) // the block before is more than half full, so this one is likely to fill too
 		}
 		r.blocks = slices.Insert(r.blocks, i, b)
 	}
@@ -314,22 +322,23 @@ func (x *indexed[E]) remove(d Dot) {
 	}
 	i, _ := slices.BinarySearchFunc(dots, d, Dot.Compare)
 	if i > 0 {
-		at = x.spotOf(dots[0])
+		at = x.locationOf(dots[0])
 	}
 	t, slot := x.elements.find(hash, at)
 	s := &t.slots[slot]
 	dots = without(dots, i)
 	if len(dots) > 1 {
 		x.multi[e] = dots
-		s.set(x.spotOf(dots[0]) | severalDots)
+		s.set(x.locationOf(dots[0]) | severalDots)
 		return
 	}
 	delete(x.multi, e)
-	s.set(x.spotOf(dots[0]))
+	s.set(x.locationOf(dots[0]))
 }
 
-// removeDot takes out a dot, live or not, but for the index by element, and returns where it was.
-func (x *indexed[E]) removeDot(d Dot) (e E, at spot, ok bool) {
+// removeDot takes a dot out of its block, and returns its element and location, or false if it is not live. It does not
+// change the index by element.
+func (x *indexed[E]) removeDot(d Dot) (e E, at location, ok bool) {
 	b := x.find(d, &x.steps)
 	if b == nil {
 		return e, 0, false
@@ -338,7 +347,7 @@ func (x *indexed[E]) removeDot(d Dot) (e E, at spot, ok bool) {
 	x.sum -= d.hash()
 	pos := uint8(d.Counter)
 	e = *b.at(pos)
-	at = spotOf(b.number, pos)
+	at = locationOf(b.number, pos)
 	if len(b.es) > 1 {
 		b.remove(pos)
 		return e, at, true
@@ -361,10 +370,10 @@ func (x *indexed[E]) appendDots(dots []Dot, e E) []Dot {
 	switch {
 	case at == nil:
 		return dots
-	case at.spot().several():
+	case at.location().several():
 		return append(dots, x.multi[e]...)
 	default:
-		return append(dots, x.dot(at.spot()))
+		return append(dots, x.dot(at.location()))
 	}
 }
 

@@ -7,6 +7,10 @@ import (
 	"github.com/martinelli-go/martinelli/crdt/internal/order"
 )
 
+// This file joins a delta into a Set. Dots that the set has not seen enter its context, and those that are live in the delta
+// bring their elements: these are the births. Dots that are live in the set, and that the delta has seen but does not hold,
+// are killed. The novelty consists of the unseen and the killed dots. For kept and fuller bytes, see setkept.go.
+
 // Join implements Lattice. It costs O(k · log n) for a delta of k dots and runs, whatever the set's size n. A delta
 // ahead of a gap also moves the runs behind it.
 func (s *Set[E]) Join(delta *Set[E]) *Set[E] { return s.JoinTrace(delta, nil, nil) }
@@ -40,7 +44,7 @@ func (s *Set[E]) JoinTrace(delta *Set[E], born, died func(E, Dot)) (novelty *Set
 	}
 
 	s.ctx.Join(fresh)
-	s.live.settle()
+	s.live.indexIfLarge()
 	for _, p := range killed {
 		s.live.remove(p.dot)
 	}
@@ -72,7 +76,8 @@ func (s *Set[E]) JoinTrace(delta *Set[E], born, died func(E, Dot)) (novelty *Set
 	return novelty
 }
 
-// noteAll sets the bytes of some dots, and returns those that are not hidden in the set that they come from.
+// noteAll records in s the kept bytes that as has for some dots, or forgets them if as is nil. It returns those of the dots
+// whose elements are not hidden in from.
 func (s *Set[E]) noteAll(dots []pair[E], from *Set[E], as map[Dot]*written) []pair[E] {
 	shown := slices.DeleteFunc(slices.Clone(dots), func(p pair[E]) bool { return from.written[p.dot].hides() })
 	for _, p := range dots {
@@ -81,9 +86,10 @@ func (s *Set[E]) noteAll(dots []pair[E], from *Set[E], as map[Dot]*written) []pa
 	return shown
 }
 
-// changedBy returns what a delta kills and what it brings; fresh is what of its context is new here.
+// changedBy returns the live dots that a delta removes from s, and those that it adds. fresh is the dots of the delta's
+// context that s has not seen.
 func (s *Set[E]) changedBy(delta *Set[E], fresh *Context, steps *int64) (killed, births []pair[E]) {
-	var mended []pair[E] // they are killed and brought
+	var mended []pair[E] // live on both sides, with fuller bytes in the delta: they are removed and added again
 	for _, run := range delta.ctx.runs {
 		*steps += searchSteps(&s.ctx)
 		s.live.walk(run, steps, func(d Dot, e E) {

@@ -2,7 +2,9 @@ package crdt
 
 import "slices"
 
-// What a set does for elements that another build has written: see kept.go. A hidden element is the zero E in the store.
+// This file handles the elements of a Set that another build has written; see kept.go. The store holds each element as this
+// build decodes it, and Set.written has the original bytes by dot. An element that this build cannot decode is hidden: the
+// store holds the zero E for it, so lookups of the zero E must skip such dots.
 
 // element returns a live dot's element with its bytes.
 func (s *Set[E]) element(d Dot, e E) kept[E] {
@@ -68,8 +70,9 @@ func (s *Set[E]) appendPlainDots(dots []Dot, e E) []Dot {
 	return dots[:n+len(slices.DeleteFunc(dots[n:], func(d Dot) bool { return s.written[d] != nil }))]
 }
 
-// fuller says whether a dot that is live in both sets has fuller bytes in s, where it supports e, than in o. It is false
-// unless one of the sets was decoded.
+// fuller compares the encodings of a dot that is live in both sets, with the element e in s and other in o. It says whether
+// the encoding in s wins; see compareFullness. It is false unless one of the sets was decoded, because only then is a codec
+// known.
 func (s *Set[E]) fuller(o *Set[E], d Dot, e, other E) bool {
 	mine, theirs := s.element(d, e), o.element(d, other)
 	if e == other && mine.as.equal(theirs.as) {
@@ -109,6 +112,6 @@ func encodedSet[E, T comparable](s *Set[E], codec Codec[E], like []string, as fu
 			out.live.insert(d, as(buffer))
 		})
 	}
-	out.live.settle()
+	out.live.indexIfLarge()
 	return out
 }

@@ -201,7 +201,7 @@ func (r *reader) dots(dots []Dot) []Dot {
 	var c uint64
 	for packed.err == nil && packed.off < len(packed.b) {
 		if c = packed.sum(packed.sum(c, packed.varint()), 1); packed.err == nil {
-			dots = roomy(r, dots, func() int {
+			dots = ensureRoom(r, dots, func() int {
 				return varints(packed.b[packed.off:]) + r.ahead(func(row []byte) int { return varints(row) - rowHead })
 			})
 			dots = append(dots, Dot{a, c})

@@ -8,17 +8,17 @@ import (
 
 // A set's live dots are kept in one of two forms.
 //
-// Flat: a slice sorted by dot. Deltas have this form whatever their size, for a delta is made, encoded,
-// joined somewhere and dropped. A set that is changed while it has no more than flatMax dots stays flat. What
-// stands in the slice is not written over: a change appends behind it or makes another slice, so that a
-// novelty may have the slice of a delta that was new as a whole. A decoded set is flat too, because most are
+// Flat: a slice sorted by dot. Deltas have this form whatever their size, because a delta is only made, encoded,
+// joined somewhere and dropped. A set that is changed while it has no more than flatMax dots stays flat. The
+// slice is never overwritten: a change appends to it or makes another slice. So a
+// novelty may share the slice of a delta that was new as a whole. A decoded set is flat too, because most are
 // only joined. A flat set of more than flatMax dots gets an index beside its slice when an element is first
 // looked up, and keeps only that index once it is changed.
 //
 // Indexed: the elements by actor and blocks of 256 counters, and a hash table that says where among them an
 // element stands. A block is a bitmap and the elements of its set bits in order, so that the index by dot
 // costs an element's size and little more, runs of dots are visited in order, and a block's bitmap is what a
-// digest hashes. The table (spots) holds no elements, so that each is held once.
+// digest hashes. The table (elementIndex) holds no elements, so that each is held once.
 
 const (
 	flatMax   = 16
@@ -73,8 +73,9 @@ func (m *bitmap) each(f func(pos uint8) bool) bool {
 	return true
 }
 
+// block holds the live dots among blockSize consecutive counters of one actor, with their elements.
 type block[E comparable] struct {
-	number uint32 // its spot among indexed.blocks
+	number uint32 // its index in indexed.blocks
 	actor  Actor
 	no     uint64 // counter >> blockBits
 	live   bitmap
@@ -110,6 +111,7 @@ type store[E comparable] struct {
 	more *more[E]
 }
 
+// more is the part of a store that is allocated only once it has more than one dot.
 type more[E comparable] struct {
 	flat []pair[E]   // sorted by dot; unused once indexed
 	big  *indexed[E] // nil while flat
@@ -144,7 +146,7 @@ func (m *more[E]) index() *indexed[E] {
 	return m.beside.Load()
 }
 
-// flat returns the live dots of a store that is flat, in order; who makes the store may set elements in it.
+// flat returns the live dots of a flat store, in order. Only code that is still building the store may write to the slice.
 func (s *store[E]) flat() []pair[E] {
 	switch {
 	case s.more != nil:
@@ -220,8 +222,8 @@ func (s *store[E]) get(d Dot) (e E, ok bool) {
 	return e, false
 }
 
-// settle turns a flat store that is too large to scan into an indexed one.
-func (s *store[E]) settle() {
+// indexIfLarge turns a flat store that is too large to scan into an indexed one.
+func (s *store[E]) indexIfLarge() {
 	if !s.indexed() && len(s.flat()) > flatMax {
 		s.buildIndex()
 	}
@@ -237,7 +239,7 @@ func (s *store[E]) buildIndex() {
 	s.big().insertAll(old.flat())
 }
 
-// reset takes out all dots. What was counted goes on.
+// reset takes out all dots. It keeps the count of steps.
 func (s *store[E]) reset() {
 	if !s.indexed() {
 		*s = store[E]{}
@@ -336,6 +338,7 @@ func (s *store[E]) len() int {
 	return n
 }
 
+// first says whether the dot at index i of a flat store is the first one of its element.
 func (s *store[E]) first(i int) bool {
 	return !slices.ContainsFunc(s.flat()[:i], func(p pair[E]) bool { return p.e == s.flat()[i].e })
 }
@@ -379,6 +382,6 @@ func (s *store[E]) clone() store[E] {
 	}
 	var out store[E]
 	out.setFlat(slices.Clone(s.flat()))
-	out.settle()
+	out.indexIfLarge()
 	return out
 }

@@ -6,6 +6,9 @@ import (
 	"github.com/martinelli-go/martinelli/crdt/meter"
 )
 
+// This file encodes and decodes a Set: its context, and then a row for each actor that has live dots. A row has the counters
+// of those dots as differences, and then their elements. A decoded set is flat; see setstore.go.
+
 // Append appends the canonical encoding of s, message Set of crdt.proto. It has the context as runs, and the elements
 // in dot order. Equal sets give equal bytes.
 func (s *Set[E]) Append(b []byte, codec Codec[E]) []byte {
@@ -148,7 +151,8 @@ func dotsIn(row []byte) int {
 	return min(varints(r.packed(2, "").b), len(row)/3)
 }
 
-// decodeSetRow reads the row that set has just read. The first makes room for all.
+// decodeSetRow reads one row from r into s, and returns its actor, which must be above last. set is the reader of the whole
+// message. At the first row, it is used to count the dots of all rows, so that they take one allocation.
 func decodeSetRow[E comparable](s *Set[E], set, r *reader, last Actor, codec Codec[E]) Actor {
 	a := r.actor(last)
 	packed := r.packed(2, "Set.Row.counters")

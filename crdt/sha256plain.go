@@ -5,8 +5,9 @@ import (
 	"math/bits"
 )
 
-// plainSum256 is SHA-256 (FIPS 180-4) for pages. The mere import of crypto/sha256 links much of package crypto into each, also
-// into those without texts. No other hash would do, because a pen names its owner as the ledger does.
+// plainSum256 is SHA-256 (FIPS 180-4) for programs that run in web pages (build tag martinelli_page). The mere import of
+// crypto/sha256 links much of package crypto into each, also into those without texts. No other hash would do, because
+// Signature.Owner must match the ledger's hash of the principal.
 func plainSum256(b []byte) (sum [32]byte) {
 	state := [8]uint32{0x6a09e667, 0xbb67ae85, 0x3c6ef372, 0xa54ff53a, 0x510e527f, 0x9b05688c, 0x1f83d9ab, 0x5be0cd19}
 	var room [128]byte
@@ -43,7 +44,7 @@ func sumBlocks(state *[8]uint32, blocks []byte) {
 	}
 }
 
-// cubeRoots is the fractions of those of the first primes.
+// cubeRoots is the round constants: the fractional parts of the cube roots of the first 64 primes.
 var cubeRoots = [64]uint32{
 	0x428a2f98, 0x71374491, 0xb5c0fbcf, 0xe9b5dba5, 0x3956c25b, 0x59f111f1, 0x923f82a4, 0xab1c5ed5,
 	0xd807aa98, 0x12835b01, 0x243185be, 0x550c7dc3, 0x72be5d74, 0x80deb1fe, 0x9bdc06a7, 0xc19bf174,

@@ -85,7 +85,7 @@ func MovableListOf[T any](shape Shape[T], codec Codec[T]) (*MovableList[T], erro
 		case c.Moved == Dot{}:
 			encoded, err := listEncodings(codec, c.Value)
 			return placed(encoded), err
-		case !c.Moved.run().nameable():
+		case !c.Moved.run().validIDs():
 			return nil, badShape("move", c.ID)
 		}
 		return []listItem{{element: c.Moved}}, nil
@@ -101,7 +101,7 @@ func sequenceOf[V any, E element[E]](shape Shape[V], elementsOf func(Content[V])
 	s := &sequence[E]{}
 	for _, p := range shape.Places {
 		a := anchor{p.Parent, p.Left}
-		if !p.nameable() || !a.valid() || s.places.meeting(p.Run) != nil {
+		if !p.validIDs() || !a.valid() || s.places.meeting(p.Run) != nil {
 			return nil, badShape("place", p.head())
 		}
 		s.place(p.Run, a)
@@ -111,13 +111,13 @@ func sequenceOf[V any, E element[E]](shape Shape[V], elementsOf func(Content[V])
 		if err != nil {
 			return nil, err
 		}
-		if r := runOf(c.ID, len(elements)); !r.nameable() || s.live.meeting(r) != nil {
+		if r := runOf(c.ID, len(elements)); !r.validIDs() || s.live.meeting(r) != nil {
 			return nil, badShape("content", c.ID)
 		}
 		s.fill(c.ID, elements)
 	}
 	for _, r := range shape.Deleted {
-		if !r.nameable() {
+		if !r.validIDs() {
 			return nil, badShape("deletion", r.head())
 		}
 		s.kill(r)

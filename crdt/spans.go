@@ -2,6 +2,10 @@ package crdt
 
 import "slices"
 
+// This file has the container from which sequences and their indexes are built: a sorted map from ranges of ids (runs) to
+// values. It never merges or splits spans by itself. Its users do that, and may change the ends of a span in place if the
+// order stays.
+
 // span is a run of ids with a value.
 type span[V any] struct {
 	v V
@@ -19,8 +23,8 @@ func (r *Run) endsBefore(d Dot) bool {
 	return r.Actor < d.Actor || r.Actor == d.Actor && r.To < d.Counter
 }
 
-// spans is a sorted list of spans that do not overlap. It has pages, so an insertion moves few of them. A pointer to a span
-// is valid until the next insertion or removal. Counters are at most maxCounter.
+// spans is a sorted list of spans that do not overlap. It is divided into pages of up to spansPerPage, so an insertion moves
+// few spans. A pointer to a span is valid until the next insertion or removal. Counters are at most maxCounter.
 //
 // Programs for browsers are compiled without inlining. So the loops here, and those over characters, avoid calls.
 type spans[V any] struct {
@@ -38,7 +42,8 @@ func (s *spans[V]) page(p int) *[]span[V] {
 	return &s.rest[p-1]
 }
 
-// seek returns the first span that does not end before d, or the end of the last page: the page, its number, and the index there.
+// seek finds the first span that does not end before d, or else the end of the last page. It returns the page, the page's
+// number, and the index in the page. Both binary searches try the last candidate first.
 func (s *spans[V]) seek(d Dot) (page []span[V], p, i int) {
 	page = s.first
 	for high, mid := len(s.rest), len(s.rest); p < high; mid = (p + high + 1) >> 1 { // the last page is the most likely

@@ -7,7 +7,8 @@ import (
 	"slices"
 )
 
-// number names one number of a tally: whose it is, and which of the numbers that this actor has.
+// number is the key of one number in a tally: the actor that owns it, and which of that actor's numbers it is. Each counter
+// type gives sub its own meaning.
 type number struct {
 	of  Actor
 	sub uint64
@@ -20,13 +21,14 @@ func (k number) compare(o number) int {
 	return cmp.Compare(k.sub, o.sub)
 }
 
+// amount is one entry of a tally: a key and its value.
 type amount struct {
 	number
 	n uint64
 }
 
-// tally is what grow-only, bounded and resettable counters have in common: named numbers that only grow,
-// joined by the larger of each. Sorted by name, none zero.
+// tally is the state of a GCounter, a BoundedCounter or a ResetCounter: numbers that only grow, and that a join raises to
+// the larger of each. It is sorted by key, and has no zero values.
 type tally []amount
 
 func (t tally) find(k number) (int, bool) {
@@ -60,8 +62,8 @@ func (t *tally) raise(k number, n uint64) (by uint64) {
 	return by
 }
 
-// join raises all that delta names and returns the amounts that were new; grew, which may be nil, hears of
-// each by how much it grew.
+// join raises each number to that of delta, and returns the entries that grew. It calls grew, which may be nil, with the
+// increase of each.
 func (t *tally) join(delta tally, grew func(k number, by uint64)) (novelty tally) {
 	for _, a := range delta {
 		by := t.raise(a.number, a.n)
@@ -127,17 +129,17 @@ func (t tally) numActors() (n int) {
 	return n
 }
 
-// wide is a sum of 64-bit numbers that does not wrap around.
-type wide struct{ hi, lo uint64 }
+// uint128 is a sum of 64-bit numbers that does not wrap around.
+type uint128 struct{ hi, lo uint64 }
 
-func (w *wide) add(n uint64) {
+func (w *uint128) add(n uint64) {
 	var carry uint64
 	w.lo, carry = bits.Add64(w.lo, n, 0)
 	w.hi += carry
 }
 
 // minus returns w - o, 0 where o is larger and the largest number where the difference is beyond it.
-func (w wide) minus(o wide) uint64 {
+func (w uint128) minus(o uint128) uint64 {
 	lo, borrow := bits.Sub64(w.lo, o.lo, 0)
 	hi, borrow := bits.Sub64(w.hi, o.hi, borrow)
 	switch {

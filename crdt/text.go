@@ -9,6 +9,10 @@ import (
 	"unicode/utf8"
 )
 
+// A Text wraps a sequence of characters. sequence.go has the state and the join, sequenceedit.go makes deltas, and
+// positionindex.go finds positions. This file adds what is special to characters: UTF-8 in the encoding, and positions in
+// UTF-16.
+
 // Text is a string that several writers edit at once. Every insertion and deletion survives. Passages that are typed at
 // one position at the same time do not interleave, forwards or backwards. The zero Text is empty and ready for use.
 //
@@ -59,13 +63,15 @@ type char rune
 // firstWide is the first character that takes two units of UTF-16.
 const firstWide = 0x10000
 
-func (c char) compare(o char) int            { return cmp.Compare(c, o) }
-func (c char) appendHashed(b []byte) []byte  { return utf8.AppendRune(b, rune(c)) }
-func (char) hashBlock() uint64               { return 64 }
-func (char) moves() Dot                      { return Dot{} }
-func (char) settle(*outline, *spans[[]char]) {}
+func (c char) compare(o char) int                     { return cmp.Compare(c, o) }
+func (c char) appendHashed(b []byte) []byte           { return utf8.AppendRune(b, rune(c)) }
+func (char) hashBlock() uint64                        { return 64 }
+func (char) moves() Dot                               { return Dot{} }
+func (char) showMoved(*positionIndex, *spans[[]char]) {}
 
-func (char) show(o *outline, _ *spans[[]char], r Run, chars []char, on bool) { o.mark(r, on, chars) }
+func (char) show(o *positionIndex, _ *spans[[]char], r Run, chars []char, on bool) {
+	o.mark(r, on, chars)
+}
 
 func (char) read(to []char, live *spans[[]char], r Run) []char {
 	live.inside(r, func(part Run, chunk *span[[]char]) { to = append(to, elementsOf(chunk, part)...) })
@@ -152,7 +158,7 @@ func ownChars(t *Text) *sequence[char] {
 }
 
 // Len returns the number of code points.
-func (t *Text) Len() int { return charsIn(t).outline().len() }
+func (t *Text) Len() int { return charsIn(t).positionIndex().len() }
 
 // Value returns the text.
 func (t *Text) Value() string { return t.Slice(0, t.Len()) }
@@ -161,7 +167,7 @@ func (t *Text) Value() string { return t.Slice(0, t.Len()) }
 func (t *Text) Slice(pos, n int) string {
 	s, b := charsIn(t), make([]byte, 0, max(0, min(n, t.Len())))
 	chunk := &span[[]char]{}
-	s.outline().each(pos, n, func(r Run) bool {
+	s.positionIndex().each(pos, n, func(r Run) bool {
 		for ; r.From <= r.To; r.From = chunk.To + 1 {
 			if chunk.Actor != r.Actor || r.From < chunk.From || r.From > chunk.To {
 				chunk = s.live.at(r.head())
@@ -174,14 +180,14 @@ func (t *Text) Slice(pos, n int) string {
 }
 
 // LenUTF16 returns the length in units of UTF-16, as JavaScript counts.
-func (t *Text) LenUTF16() int { return charsIn(t).outline().total().units }
+func (t *Text) LenUTF16() int { return charsIn(t).positionIndex().total().units }
 
 // ToUTF16 returns how many units of UTF-16 come before a position.
-func (t *Text) ToUTF16(pos int) int { return charsIn(t).outline().offsetAt(max(pos, 0)).units }
+func (t *Text) ToUTF16(pos int) int { return charsIn(t).positionIndex().offsetAt(max(pos, 0)).units }
 
 // FromUTF16 reverses ToUTF16. The error is a *BadEdit if that is outside the text, or inside a surrogate pair.
 func (t *Text) FromUTF16(units int) (pos int, err error) {
-	o := charsIn(t).outline()
+	o := charsIn(t).positionIndex()
 	at := o.total()
 	if units >= 0 && units < at.units {
 		leaf, d := o.find(units, true)
@@ -247,7 +253,7 @@ func (t *Text) appendLive(b []byte) []byte {
 }
 
 // Removed returns the characters of t that a delta would delete, in their order. Hidden ones come last.
-func (t *Text) Removed(delta *Text) string { return t.charsAt(charsIn(t).doomed(charsIn(delta))) }
+func (t *Text) Removed(delta *Text) string { return t.charsAt(charsIn(t).deletedBy(charsIn(delta))) }
 
 func (t *Text) charsAt(ids []Run) string {
 	var chars []char
@@ -323,16 +329,16 @@ func (t *Text) String() string { return strconv.Quote(t.Value()) }
 func (t *Text) MarshalJSON() ([]byte, error) { return json.Marshal(t.Value()) }
 
 // IDs returns the ids of the n characters from pos on, as far as there are any.
-func (t *Text) IDs(pos, n int) []Run { return charsIn(t).outline().ids(pos, n) }
+func (t *Text) IDs(pos, n int) []Run { return charsIn(t).positionIndex().ids(pos, n) }
 
 // Cursor returns the cursor at pos that stays behind the character before it. It takes the nearest position that there is.
-func (t *Text) Cursor(pos int) Cursor { return charsIn(t).outline().cursor(pos, false) }
+func (t *Text) Cursor(pos int) Cursor { return charsIn(t).positionIndex().cursor(pos, false) }
 
 // CursorBefore returns the cursor at pos that stays before the character behind it.
-func (t *Text) CursorBefore(pos int) Cursor { return charsIn(t).outline().cursor(pos, true) }
+func (t *Text) CursorBefore(pos int) Cursor { return charsIn(t).positionIndex().cursor(pos, true) }
 
 // Position returns where a cursor is now, or false if its character has not arrived.
-func (t *Text) Position(c Cursor) (pos int, ok bool) { return charsIn(t).outline().position(c) }
+func (t *Text) Position(c Cursor) (pos int, ok bool) { return charsIn(t).positionIndex().position(c) }
 
 // LessOrEqual implements Lattice.
 func (t *Text) LessOrEqual(o *Text) bool { return charsIn(t).lessOrEqual(charsIn(o)) }
@@ -366,7 +372,7 @@ func (t *Text) Parts() []*Text { return slices.Collect(converted(charsIn(t).part
 
 // Effect implements Operation. The ids stay as their writer has made them; see [Pen].
 func (t *Text) Effect(m *Minter, own *Text) (*Text, error) {
-	if t.IsEmpty() || visited(t, own, m) {
+	if t.IsEmpty() || admitOnly(t, own, m) {
 		return nil, nil
 	}
 	delta, err := charsIn(t).effect(m)

@@ -9,6 +9,11 @@ import (
 	"github.com/martinelli-go/martinelli/crdt/meter"
 )
 
+// This file has the protobuf primitives with which all types of this package encode and decode by hand. A decoder makes a
+// reader for each message, calls next for each field, and ends with finished. The reader keeps its first error, and reads
+// nothing after it, so decoders need not check each step. Lists grow through ensureRoom and push, which report their memory
+// to package meter.
+
 // encodingVersion stands first in every encoded state and digest.
 const encodingVersion = 1
 
@@ -193,8 +198,9 @@ func (r *reader) ahead(count func(content []byte) int) (n int) {
 // growing by a quarter would allocate five times its size.
 const shortList = 8
 
-// roomy returns a list with room for one more element. Rest counts those that follow it.
-func roomy[T any](r *reader, list []T, rest func() int) []T {
+// ensureRoom returns the list with room for one more element. rest counts the elements that will follow that one, and is
+// called only for a long list.
+func ensureRoom[T any](r *reader, list []T, rest func() int) []T {
 	switch {
 	case len(list) < cap(list):
 		return list
@@ -204,17 +210,18 @@ func roomy[T any](r *reader, list []T, rest func() int) []T {
 	return meter.Grow(r.b, list, 1+rest())
 }
 
-// push appends the element of the field just read. Each has so many bytes at least.
+// push appends the element of the field just read. To size a long list, it counts the following fields of that number that
+// have at least least bytes.
 func push[T any](r *reader, list []T, one T, least int) []T {
-	return append(roomy(r, list, func() int {
+	return append(ensureRoom(r, list, func() int {
 		return r.ahead(func(content []byte) int { return min(1, len(content)+1-least) })
 	}), one)
 }
 
-// valueBytes is what a value of a map, or a part of a pair or a struct, is counted as besides its lists.
+// valueBytes is what package meter counts for a value of a map, or a part of a pair or a struct, besides its lists.
 const valueBytes = 192
 
-// varints counts those of b. The last byte of each is less than 0x80.
+// varints counts the varints in b. The last byte of each is less than 0x80.
 func varints(b []byte) (n int) {
 	for _, c := range b {
 		n += int(^c >> 7)

@@ -9,15 +9,17 @@ import (
 	"github.com/martinelli-go/martinelli/crdt"
 )
 
-// Mutation changes a state by a mutator of its type, in the name of as, writes with the timestamp now, and
-// returns the mutator's delta, or its error. It does the same again to an equal state.
+// Mutation changes a state by a mutator of its type, with the identity of as and the timestamp now. It returns the mutator's
+// delta, or its error. Called again with an equal state, it must make the same change.
 type Mutation[L any] func(state L, as *crdt.Minter, now int64) (delta L, err error)
 
-// Drafts checks Effect and Observe of a lattice that is a [crdt.Operation]: that a change made as a draft, on a
-// copy, sent, observed and put into effect elsewhere comes out as if its actor had made it, bit for bit but for gaps
-// (see [crdt.CloseGaps]), whatever both sides heard of meanwhile; that drafts which are refused leave no trace; and
-// that a change in another name than the draft's is refused. codec is the canonical encoding, of empty states too. draw draws a Mutation; a
-// lattice passes by luck whose identities no Mutation shows.
+// Drafts checks Effect and Observe of a lattice that is a [crdt.Operation]. It makes each change twice: directly, and as a
+// draft on a copy, which is then encoded, observed and put into effect. Both must give the same bytes, except for gaps (see
+// [crdt.CloseGaps]), whatever the replicas have received meanwhile. A refused draft must leave no trace, and a change under
+// another identity than the draft's must be refused.
+//
+// codec is the canonical encoding, of empty states too. draw draws a Mutation. If no Mutation uses the lattice's identities,
+// the test passes without checking them.
 func Drafts[L crdt.Lattice[L]](t *testing.T, codec crdt.Codec[L], draw func(t *rapid.T) Mutation[L]) {
 	t.Helper()
 	changed := false
@@ -38,7 +40,8 @@ func Drafts[L crdt.Lattice[L]](t *testing.T, codec crdt.Codec[L], draw func(t *r
 	require.True(t, changed, "no mutation has changed anything")
 }
 
-// drafter is a replica twice: changed by its actor itself, and by drafts.
+// drafter is one replica with two states that must stay equal. direct is changed by mutators with minter. drafted is changed
+// by drafts, which take effect with the minter as, and with own, the encoded part that the replica stores for itself.
 type drafter[L crdt.Lattice[L]] struct {
 	codec           crdt.Codec[L]
 	direct, drafted L
@@ -69,6 +72,7 @@ func closed[L crdt.Lattice[L]](codec crdt.Codec[L], state L, replicas ...*drafte
 	return codec.Append(nil, state)
 }
 
+// change applies one mutation to both states, and compares the results.
 func (r *drafter[L]) change(t *rapid.T, do Mutation[L], now int64, other *drafter[L]) {
 	_, wrong := do(r.direct, &r.minter, now)
 
@@ -108,7 +112,8 @@ func (r *drafter[L]) keptOwn(t *rapid.T) L {
 	return own
 }
 
-// foreignNamesAreRefused: where who makes a change shows in its delta, nobody else may put it into effect.
+// foreignNamesAreRefused makes the same change as two actors. If the deltas differ, they contain an identity, and CheckDraft
+// must refuse one as a draft.
 func foreignNamesAreRefused[L crdt.Lattice[L]](t *rapid.T, codec crdt.Codec[L], do Mutation[L]) {
 	by := func(a crdt.Actor) (L, []byte) {
 		d, err := do(crdt.EmptyState(codec), &crdt.Minter{Actor: a}, 3)

@@ -1,11 +1,3 @@
-// Package crdttest states what every type of package crdt must obey, as property tests: the lattice laws,
-// that a mutator equals joining its delta, that novelties are the smallest, that the order agrees with
-// join, that encodings are canonical and digests repair, and that states, deltas and novelties share nothing
-// that changes. Run [Laws] on a lattice of your own, and [Drafts] if it has an Effect.
-//
-// Laws say nothing about what a state means: a type that loses every write converges too. Beside them goes
-// a test against a specification; crdttest's own tests hold them for sets, flags, registers, maps and graphs,
-// as random histories of replicas that crash and hear of things late, twice, out of order or never.
 package crdttest
 
 import (
@@ -18,6 +10,10 @@ import (
 
 	"github.com/martinelli-go/martinelli/crdt"
 )
+
+// Laws runs each law as a property test. For each case, run plays a random history of mutators and joins at three replicas,
+// and collects every state, delta and novelty in a pool. The law draws its operands from that pool, so it sees only
+// reachable states.
 
 // Subject is a lattice under test.
 type Subject[L crdt.Lattice[L]] struct {
@@ -50,7 +46,7 @@ func (s Subject[L]) missing() string {
 }
 
 // counted returns the subject with mutators that count.
-func (s Subject[L]) counted(n *effort) Subject[L] {
+func (s Subject[L]) counted(n *mutationCount) Subject[L] {
 	begin := s.Begin
 	s.Begin = func() func(*rapid.T, int, L) L {
 		mutate := begin()
@@ -66,14 +62,15 @@ func (s Subject[L]) counted(n *effort) Subject[L] {
 	return s
 }
 
-// effort counts mutators that were called, and those that changed something.
-type effort struct{ tried, made int }
+// mutationCount counts mutators that were called, and those that changed something.
+type mutationCount struct{ tried, made int }
 
 // enoughTries is how many calls of mutators say that no mutator ever changes anything.
 const enoughTries = 100
 
-// idle says what is wrong with laws that nothing was put to, "" when something was.
-func (n effort) idle() string {
+// idle returns a complaint if many mutators were called and none changed anything, so that the laws have tested nothing.
+// Otherwise it returns "".
+func (n mutationCount) idle() string {
 	if n.tried < enoughTries || n.made > 0 {
 		return ""
 	}
@@ -92,19 +89,19 @@ type history[L crdt.Lattice[L]] struct {
 	shared string // what changed nevertheless, "" when nothing did
 }
 
-// told is a state or delta as it was when it was handed out.
-type told[L crdt.Lattice[L]] struct {
+// snapshot is a state or delta as it was when it was handed out.
+type snapshot[L crdt.Lattice[L]] struct {
 	what  string
 	state L
 	bytes []byte
 }
 
-func (s Subject[L]) told(what string, state L) told[L] {
-	return told[L]{what, state, s.Append(nil, state)}
+func (s Subject[L]) snapshot(what string, state L) snapshot[L] {
+	return snapshot[L]{what, state, s.Append(nil, state)}
 }
 
 // changed says which of all has changed since, "" when none has.
-func (s Subject[L]) changed(all []told[L]) string {
+func (s Subject[L]) changed(all []snapshot[L]) string {
 	for _, x := range all {
 		if now := s.Append(nil, x.state); !bytes.Equal(x.bytes, now) {
 			return fmt.Sprintf("%s shares with a state and changed with it: encoded %x before, %x after, as %v", x.what, x.bytes, now, x.state)
@@ -113,29 +110,30 @@ func (s Subject[L]) changed(all []told[L]) string {
 	return ""
 }
 
-// sharing says what of a ⊔ b shares with what when both sides and the novelty change later, by c; "" when
-// nothing does.
+// sharing joins b into a copy of a, and then changes the results by joining c. It reports if b, the novelty or the joined
+// state changes along with another one, which means that they share memory. Otherwise it returns "".
 func (s Subject[L]) sharing(a, b, c L) string {
 	x, mine := a.Clone(), b.Clone()
 	novelty := x.Join(b)
-	fixed := []told[L]{s.told("the argument of Join", b), s.told("a novelty", novelty)}
+	fixed := []snapshot[L]{s.snapshot("the argument of Join", b), s.snapshot("a novelty", novelty)}
 	mine.Join(c)
 	x.Join(c)
 	if problem := s.changed(fixed); problem != "" || novelty.IsEmpty() {
 		return problem
 	}
-	fixed = []told[L]{s.told("the argument of Join", b), s.told("the state that told a novelty", x)}
+	fixed = []snapshot[L]{s.snapshot("the argument of Join", b), s.snapshot("the state that told a novelty", x)}
 	novelty.Join(c)
 	return s.changed(fixed)
 }
 
+// run plays a random history. On the way it checks that each mutator does the same as joining its delta.
 func (s Subject[L]) run(t *rapid.T) history[L] {
 	mutate := s.Begin()
 	h := history[L]{pool: []L{s.New()}}
 	for range Replicas {
 		h.states = append(h.states, s.New())
 	}
-	var sent []told[L]
+	var sent []snapshot[L]
 	steps := rapid.IntRange(1, 40).Draw(t, "steps")
 	for range steps {
 		i := rapid.IntRange(0, Replicas-1).Draw(t, "replica")
@@ -146,13 +144,13 @@ func (s Subject[L]) run(t *rapid.T) history[L] {
 			novelty := before.Join(delta)
 			require.True(t, before.Equal(h.states[i]), "a mutator is not the join of its delta %v: %v, want %v", delta, before, h.states[i])
 			require.True(t, novelty.Equal(delta), "a mutator's delta %v is not its novelty %v", delta, novelty)
-			h.pool, sent = append(h.pool, delta), append(sent, s.told("a mutator's delta", delta))
+			h.pool, sent = append(h.pool, delta), append(sent, s.snapshot("a mutator's delta", delta))
 		case 3:
 			clone := h.states[i].Clone()
-			h.pool, sent = append(h.pool, clone), append(sent, s.told("a clone", clone))
+			h.pool, sent = append(h.pool, clone), append(sent, s.snapshot("a clone", clone))
 		case 4:
 			novelty := h.states[i].Join(h.draw(t, "joined"))
-			h.pool, sent = append(h.pool, novelty), append(sent, s.told("a novelty", novelty))
+			h.pool, sent = append(h.pool, novelty), append(sent, s.snapshot("a novelty", novelty))
 		}
 	}
 	h.shared = s.changed(sent)
@@ -183,7 +181,7 @@ func Laws[L crdt.Lattice[L]](t *testing.T, s Subject[L]) {
 	check := func(name string, law func(Subject[L], *rapid.T, history[L])) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			var n effort
+			var n mutationCount
 			counted := s.counted(&n)
 			rapid.Check(t, func(t *rapid.T) {
 				h := counted.run(t)
@@ -284,7 +282,7 @@ func (s Subject[L]) digestLaws(t *rapid.T, h history[L]) {
 	require.True(t, since(a, a).IsEmpty(), "an equal replica lacks nothing: %v", since(a, a))
 	require.Equal(t, string(a.Digest()), string(a.Clone().Digest()))
 	forB, forA := since(a, b), since(b, a)
-	answers := []told[L]{s.told("an answer to a digest", forB), s.told("an answer to a digest", forA)}
+	answers := []snapshot[L]{s.snapshot("an answer to a digest", forB), s.snapshot("an answer to a digest", forA)}
 	if !s.LooseDigest {
 		require.True(t, b.Clone().Join(a).Equal(forB), "Since of %v for %v: %v", a, b, forB)
 	}

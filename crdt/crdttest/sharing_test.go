@@ -148,16 +148,16 @@ func TestLawsOfNothingFail(t *testing.T) {
 	s.Begin = func() func(*rapid.T, int, *leaky) *leaky {
 		return func(*rapid.T, int, *leaky) *leaky { return nil }
 	}
-	var n effort
+	var n mutationCount
 	idle := s.counted(&n)
 	fixedHistories(idle)
 	require.GreaterOrEqual(t, n.tried, enoughTries)
 	require.Contains(t, n.idle(), "changed anything")
 
-	n = effort{}
+	n = mutationCount{}
 	busy := leakySubject(&mistake{}).counted(&n)
 	fixedHistories(busy)
 	require.GreaterOrEqual(t, n.tried, enoughTries)
 	require.Empty(t, n.idle())
-	require.Empty(t, effort{tried: enoughTries - 1}.idle(), "too few to tell")
+	require.Empty(t, mutationCount{tried: enoughTries - 1}.idle(), "too few to tell")
 }

@@ -81,7 +81,7 @@ const (
 	maxDepth, maxPaths = 5, 255 / ways
 )
 
-// The ways in which a field is blown up.
+// The ways in which a field is blown up, that is, enlarged to blownBytes so that a decoder sees a very long list.
 const (
 	repeated    = iota
 	emptied     // repeated without its content

@@ -14,6 +14,11 @@ import (
 	"unsafe"
 )
 
+// This file guards wire formats against accidental change. Golden makes up ten sample values by reflection, encodes them,
+// and compares the bytes with a file in the calling package. It also decodes each stored line, and compares a printed form
+// of the result. Samples and printed forms depend on the names of Go fields, unexported ones too, so renaming a field
+// changes them.
+
 // GoldenFile has a line for each sample of a package's messages: name, bytes in hex and what they decode to, between tabs.
 const GoldenFile = "testdata/golden.txt"
 
@@ -52,7 +57,8 @@ func Golden(t *testing.T, name string, encode, decode any) {
 	}
 }
 
-// sample is one way to make up values. Those without a name leave out a third of the fields.
+// sample is one way to make up values. empty leaves all fields zero, full sets all, and extreme also negates numbers. Each
+// further sample leaves out about a third of the fields.
 type sample int
 
 const (

@@ -1,13 +1,14 @@
-// Package meter bounds the memory that the bytes of a stranger decode to. An element of a list takes the size of its type,
-// however few bytes it has on the wire. Stored values must always open, so no decoder has a limit of its own. Instead the
-// place where a stranger's bytes arrive decodes a copy of them on trial, with [Scale.Weigh].
+// Package meter bounds the memory that untrusted bytes decode to. An element of a list takes the size of its type,
+// however few bytes it has on the wire. Stored values must always decode, so no decoder has a limit of its own. Instead the
+// code that receives untrusted bytes first decodes a copy of them with [Scale.Weigh]. That is a trial.
 // It is an engine, and not for applications: see docs/stability.md.
 //
-// A decoder says what it is about to allocate, and for which bytes. If these are a part of such a copy, that counts. So the
-// count reaches through nested codecs, and through generated code of any age. While no trial runs, it costs one atomic load.
+// Before a decoder allocates, it reports the size and the bytes that it is reading. If those bytes lie inside the copy of a
+// trial, the size counts towards that trial's limit. So the count reaches through nested codecs, and through generated code of
+// any age. While no trial runs, a report costs one atomic load.
 //
-// The gateway, the grain's silo and a device make such trials. A trial finds its decoders by the address of their bytes
-// because a crdt.Codec has no context. The price is a second decoding of what strangers send in lists and maps. A new
+// The gateway, the grain's silo and a device make such trials. A report finds its trial by the address of the bytes,
+// because a crdt.Codec has no context. The price is a second decoding of untrusted lists and maps. A new
 // decoder of lists or maps must call [Grow] or [Entry].
 package meter
 

@@ -7,6 +7,10 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
+// Generated decoders report their lists and maps, but not what they allocate for pointer fields. This file estimates that
+// from above, from the Go type (shape) and from the number of nested messages in the bytes. It also gives WeighValue the
+// most that one byte can cost, so that small values need no trial.
+
 // Pointers counts what the pointers of a T that b encodes may point to. Generated code allocates that without saying so. Lists
 // and maps in the value count for themselves, and for the pointers of their elements.
 func Pointers[T any](b []byte) {
@@ -34,8 +38,9 @@ func pointers(b []byte, of reflect.Type) {
 // maxDepth is above the depth to which decoders go.
 const maxDepth = 4096
 
-// messages counts size for each message in b, until left is used up, and returns what is left. Each field counts a byte, which
-// bounds the time. Texts and other bytes seldom are messages: b is one if it has nothing but fields, or leads further.
+// messages counts size for each nested message in b, until left is used up. It returns what is left, and whether b looks
+// like a message: it has nothing but fields, or has a length-delimited one. Texts and other bytes seldom do. Each field also
+// counts one byte, which bounds the time.
 func (t *trial) messages(b []byte, size, left int64, depth int) (_ int64, is bool) {
 	for len(b) > 0 && left > 0 && depth < maxDepth {
 		number, typ, tag := protowire.ConsumeTag(b)
@@ -63,7 +68,7 @@ func (t *trial) messages(b []byte, size, left int64, depth int) (_ int64, is boo
 // shape is what the values of a type may allocate.
 type shape struct {
 	targets, largest int64 // the sum of the sizes behind its pointers, and the largest of them
-	densest          int64 // at least what is counted for one byte
+	densest          int64 // an upper bound of what is counted for one byte of input
 }
 
 // endless stands for a size without a bound.

@@ -5,25 +5,32 @@ import (
 	"slices"
 )
 
-// stretch is a node of the B-tree of an outline. A leaf is chained ids that follow each other in the order. A deletion only
+// This file has the B-tree inside a positionIndex. Its leaves are runs of ids in the order of reading, deleted ids included.
+// Each node has the number of shown ids below it, which turns a position into an id (find) and back (offsetOf). Each node
+// also has the least left and right depth below it, so next can skip to the end of a subtree of Fugue. All of these cost
+// O(log n).
+
+// indexNode is a node of the B-tree. A leaf is a run of chained ids that follow each other in the order. A deletion only
 // clears bits, so no node is ever removed.
-type stretch struct {
-	total    offset // what is shown
-	right    depth  // the least depths
-	left     int32
-	self, up nodeID
-	fork     int32 // 1 + its index in outline.forks; 0 in a leaf
+type indexNode struct {
+	total     offset // what is shown in or below this node
+	right     depth  // the least right depth in or below this node; in a leaf, that of the first id
+	left      int32  // the least left depth; all ids of a leaf have the same
+	self, up  nodeID
+	childList int32 // 1 + its index in positionIndex.childLists; 0 in a leaf
 
 	Run
-	// A leaf has a bit for each of its first ids: whether it is shown, and takes two units of UTF-16. No later id is shown.
+	// A leaf has a bit for each of its first leafBits ids: whether the id is shown, and whether its character takes two
+	// units of UTF-16. No later id is shown.
 	shown, wide uint64
 }
 
-// nodeID is an index in outline.nodes, where 0 is unused. Pointers would cost the collector of a page as much as all other work.
+// nodeID is an index in positionIndex.nodes, where 0 is unused. In WebAssembly, garbage collection of pointers would cost as
+// much as all other work.
 type nodeID int32
 
-// fork is the nodes below an inner node.
-type fork struct {
+// childList is the nodes below an inner node.
+type childList struct {
 	n     int
 	below [fanOut]nodeID
 }
@@ -31,7 +38,7 @@ type fork struct {
 const (
 	leafBits      = 64
 	fanOut        = 24
-	plantedFanOut = 16 // leaves room for edits
+	initialFanOut = 16 // leaves room for edits
 
 	forwards, backwards = 1, -1
 )
@@ -49,7 +56,7 @@ func countBits(shown, wide uint64) offset {
 // lowBits has all bits set if n is 64 or more.
 func lowBits(n uint64) uint64 { return 1<<n - 1 }
 
-// depth has 128 bits, because a few invented runs can be longer than 2^64 together.
+// depth counts right edges. It has 128 bits, because a few invented runs can be longer than 2^64 together.
 type depth struct{ high, low uint64 }
 
 func (d depth) plus(n uint64) depth {
@@ -62,10 +69,10 @@ func (d depth) plus(n uint64) depth {
 func (d depth) less(o depth) bool { return d.high < o.high || d.high == o.high && d.low < o.low }
 
 // rightAt returns the right depth of an id of the leaf.
-func (n *stretch) rightAt(d Dot) depth { return n.right.plus(d.Counter - n.From) }
+func (n *indexNode) rightAt(d Dot) depth { return n.right.plus(d.Counter - n.From) }
 
 // include counts a node that has come below n.
-func (n *stretch) include(part *stretch) {
+func (n *indexNode) include(part *indexNode) {
 	n.total, n.left = offset{n.total.pos + part.total.pos, n.total.units + part.total.units}, min(n.left, part.left)
 	if part.right.less(n.right) {
 		n.right = part.right
@@ -73,24 +80,24 @@ func (n *stretch) include(part *stretch) {
 }
 
 // add stores a node. Pointers to the others are not valid afterwards.
-func (o *outline) add(n stretch) nodeID {
+func (o *positionIndex) add(n indexNode) nodeID {
 	n.self = nodeID(len(o.nodes))
 	o.nodes = append(o.nodes, n)
 	return n.self
 }
 
 // addAbove is add for an inner node.
-func (o *outline) addAbove(below []nodeID) nodeID {
-	o.forks = append(o.forks, fork{})
-	id := o.add(stretch{fork: int32(len(o.forks))})
+func (o *positionIndex) addAbove(below []nodeID) nodeID {
+	o.childLists = append(o.childLists, childList{})
+	id := o.add(indexNode{childList: int32(len(o.childLists))})
 	o.hold(id, below)
 	return id
 }
 
-// hold makes a node the one above those, and above no others.
-func (o *outline) hold(id nodeID, below []nodeID) {
+// hold makes below the children of an inner node, and computes the node's totals and depths anew.
+func (o *positionIndex) hold(id nodeID, below []nodeID) {
 	n, first := &o.nodes[id], &o.nodes[below[0]]
-	f := &o.forks[n.fork-1]
+	f := &o.childLists[n.childList-1]
 	f.n, n.total, n.left, n.right = copy(f.below[:], below), offset{}, first.left, first.right
 	for _, part := range below {
 		o.nodes[part].up = id
@@ -98,33 +105,34 @@ func (o *outline) hold(id nodeID, below []nodeID) {
 	}
 }
 
-// plant builds the tree, when there are only leaves, in their order.
-func (o *outline) plant() {
-	below := make([]nodeID, 0, plantedFanOut)
+// buildTree builds the inner nodes, level by level. Before it, nodes must hold only the leaves, in their order.
+func (o *positionIndex) buildTree() {
+	below := make([]nodeID, 0, initialFanOut)
 	for first, last := nodeID(1), o.end; first < last; first, last = last+1, o.root {
 		for id := first; id <= last; id++ {
-			if below = append(below, id); len(below) == plantedFanOut || id == last {
+			if below = append(below, id); len(below) == initialFanOut || id == last {
 				o.root, below = o.addAbove(below), below[:0]
 			}
 		}
 	}
 }
 
-func (o *outline) below(n *stretch) []nodeID {
-	f := &o.forks[n.fork-1]
+func (o *positionIndex) below(n *indexNode) []nodeID {
+	f := &o.childLists[n.childList-1]
 	return f.below[:f.n]
 }
 
-// row returns the nodes below the one above n, and the index of n there.
-func (o *outline) row(n *stretch) (row []nodeID, i int) {
-	f := &o.forks[o.nodes[n.up].fork-1]
+// row returns the children of n's parent, and the index of n among them.
+func (o *positionIndex) row(n *indexNode) (row []nodeID, i int) {
+	f := &o.childLists[o.nodes[n.up].childList-1]
 	for f.below[i] != n.self {
 		i++
 	}
 	return f.below[:f.n], i
 }
 
-func (o *outline) setBits(leaf *stretch, shown, wide uint64) {
+// setBits replaces the bits of a leaf, and corrects the totals up to the root.
+func (o *positionIndex) setBits(leaf *indexNode, shown, wide uint64) {
 	more := countBits(shown, wide).plus(offset{-leaf.total.pos, -leaf.total.units})
 	leaf.shown, leaf.wide = shown, wide
 	for n := leaf; n.self != 0; n = &o.nodes[n.up] {
@@ -133,11 +141,11 @@ func (o *outline) setBits(leaf *stretch, shown, wide uint64) {
 	}
 }
 
-func anyStretch(*stretch) bool { return true }
+func anyNode(*indexNode) bool { return true }
 
 // next returns the nearest leaf in a direction that fits. There must be one. An inner node must fit if and only if a leaf
 // below it does.
-func (o *outline) next(n *stretch, direction int, fits func(*stretch) bool) *stretch {
+func (o *positionIndex) next(n *indexNode, direction int, fits func(*indexNode) bool) *indexNode {
 	for row, i := o.row(n); ; {
 		if i += direction; i < 0 || i == len(row) {
 			n = &o.nodes[n.up]
@@ -146,7 +154,7 @@ func (o *outline) next(n *stretch, direction int, fits func(*stretch) bool) *str
 		}
 		switch n = &o.nodes[row[i]]; {
 		case !fits(n):
-		case n.fork == 0:
+		case n.childList == 0:
 			return n
 		case direction == forwards:
 			row, i = o.below(n), -1
@@ -158,7 +166,7 @@ func (o *outline) next(n *stretch, direction int, fits func(*stretch) bool) *str
 }
 
 // offsetOf counts what is shown before a counter of a leaf.
-func (o *outline) offsetOf(n *stretch, counter uint64) offset {
+func (o *positionIndex) offsetOf(n *indexNode, counter uint64) offset {
 	before := lowBits(counter - n.From)
 	at := countBits(n.shown&before, n.wide&before)
 	for ; n.up != 0; n = &o.nodes[n.up] {
@@ -171,9 +179,9 @@ func (o *outline) offsetOf(n *stretch, counter uint64) offset {
 }
 
 // find returns the id at a position, or at a unit of UTF-16, and its leaf. There must be one.
-func (o *outline) find(at int, units bool) (*stretch, Dot) {
+func (o *positionIndex) find(at int, units bool) (*indexNode, Dot) {
 	n := &o.nodes[o.root]
-	for n.fork != 0 {
+	for n.childList != 0 {
 		for _, id := range o.below(n) {
 			n = &o.nodes[id]
 			width := n.total.pos
@@ -196,8 +204,9 @@ func (o *outline) find(at int, units bool) (*stretch, Dot) {
 	}
 }
 
-// insert is add for a leaf, which it puts on one side of another. It returns the stored leaf.
-func (o *outline) insert(leaf stretch, beside nodeID, side int) *stretch {
+// insert stores a leaf, and puts it before (backwards) or behind (forwards) the leaf beside. It splits each inner node that
+// becomes full, up to the root. It returns the stored leaf. Pointers to other nodes are not valid afterwards.
+func (o *positionIndex) insert(leaf indexNode, beside nodeID, side int) *indexNode {
 	id := o.add(leaf)
 	o.leaves.insert(leaf.Run, id)
 	for above := o.nodes[beside].up; above != 0; above = o.nodes[above].up {
@@ -207,7 +216,7 @@ func (o *outline) insert(leaf stretch, beside nodeID, side int) *stretch {
 		up := o.nodes[beside].up
 		row, i := o.row(&o.nodes[beside])
 		row, o.nodes[n].up = slices.Insert(row, i+max(side, 0), n), up // in place
-		if o.forks[o.nodes[up].fork-1].n++; len(row) < fanOut {
+		if o.childLists[o.nodes[up].childList-1].n++; len(row) < fanOut {
 			return &o.nodes[id]
 		}
 		if up == o.root {
@@ -218,13 +227,13 @@ func (o *outline) insert(leaf stretch, beside nodeID, side int) *stretch {
 	}
 }
 
-// split makes a counter of a leaf the first of a leaf, and returns that one. It may add nodes.
-func (o *outline) split(leaf *stretch, counter uint64) *stretch {
+// split cuts a leaf before the id with that counter, and returns the leaf that begins with it. It may add nodes.
+func (o *positionIndex) split(leaf *indexNode, counter uint64) *indexNode {
 	stay := counter - leaf.From
 	if stay == 0 {
 		return leaf
 	}
-	rest := stretch{Run: Run{leaf.Actor, counter, leaf.To}, left: leaf.left, right: leaf.right.plus(stay)}
+	rest := indexNode{Run: Run{leaf.Actor, counter, leaf.To}, left: leaf.left, right: leaf.right.plus(stay)}
 	rest.shown, rest.wide = leaf.shown>>stay, leaf.wide>>stay
 	rest.total = countBits(rest.shown, rest.wide)
 	o.setBits(leaf, leaf.shown&lowBits(stay), leaf.wide&lowBits(stay))

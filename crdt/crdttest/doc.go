@@ -1,0 +1,12 @@
+// Package crdttest states what every type of package crdt must obey, as property tests: the lattice laws,
+// that a mutator equals joining its delta, that novelties are the smallest, that the order agrees with
+// join, that encodings are canonical and digests repair, and that states, deltas and novelties share nothing
+// that changes. Run [Laws] on a lattice of your own, and [Drafts] if it has an Effect.
+//
+// A novelty is what Join returns: the part of a delta that was new. A draft is a delta that has no replica id yet; see
+// [crdt.Operation].
+//
+// The laws say nothing about what a state means: a type that loses every write converges too. So also test your type
+// against a specification. The tests of this package do that for sets, flags, registers, maps and graphs. They use
+// random histories of replicas that crash, and that receive deltas late, twice, out of order or never.
+package crdttest
