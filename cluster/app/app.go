@@ -1,29 +1,3 @@
-// Package app is the whole main function of a server. [Main] runs a silo with its page, its API, a login and scheduled backups,
-// and takes the settings from the environment. docs/server.md puts such a program on a machine.
-//
-// The program has these commands:
-//
-//	app              serves until SIGINT or SIGTERM
-//	app backup       has the running server backed up into BACKUPS, and prints the new directory
-//	app verify DIR   reads a whole backup
-//	app restore DIR  makes DATA from a backup, if it is missing or empty
-//	app help         lists the settings
-//
-// It serves these paths at the address HTTP:
-//
-//	/api/    silo.Silo.API, if Config.Serve names something
-//	/edge    silo.Silo.Edges, with OIDC_ISSUER. Devices cannot begin atomic blocks
-//	/login/  what the page asks of package login, with OIDC_ISSUER
-//	/        Config.Page
-//
-// With REGION, the linked regions of REGIONS reach silo.Silo.RegionHandler at /.martinelli/region.
-//
-// GET /.martinelli/readyz is always there, for a load balancer. Its status is 200 while the silo serves, and else 503.
-//
-// With OIDC_ISSUER, callers sign in there. A program without a page may set API_TOKEN instead. Callers then send that as
-// "Authorization: Bearer …", and have the principal "token:api".
-//
-// For other choices, write a main on silo.Serve: see docs/deploy.md.
 package app
 
 import (
@@ -91,6 +65,7 @@ func exitCode(err error) int {
 	return 1
 }
 
+// run is Main without the process: it carries out the command that args names. help and verify need no settings.
 func run(ctx context.Context, c Config, args []string, getenv func(string) string, out io.Writer) error {
 	var command func(*settings) error
 	switch {
@@ -123,13 +98,13 @@ func usage() string {
   %[1]s restore DIR  make DATA from a backup
 
 Settings, from the environment:`, filepath.Base(os.Args[0]))
-	for _, v := range variables {
+	for _, v := range envVars {
 		text += fmt.Sprintf("\n  %s=%s\n      %s", v.name, v.example, v.about)
 	}
 	return text
 }
 
-// serve is the command without a name.
+// serve is the command without a name. It runs the silo and its site until a signal comes or ctx ends.
 func (s *settings) serve(ctx context.Context) error {
 	site, err := s.newSite()
 	if err != nil {
@@ -137,7 +112,7 @@ func (s *settings) serve(ctx context.Context) error {
 	}
 	if s.keepsSecret() {
 		if err := s.makeSecret(); err != nil {
-			return wrong("DATA", "%w", err)
+			return settingError("DATA", "%w", err)
 		}
 	}
 	c, log := s.Silo, cmp.Or(s.Silo.Logger, slog.Default())
@@ -147,7 +122,7 @@ func (s *settings) serve(ctx context.Context) error {
 	}
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
-	var unmounted error
+	var unmounted error // why the site's handlers could not be added; that stops the silo
 	err = silo.Serve(ctx, c, silo.HTTP{Monitor: s.monitor, Addr: s.http, Routes: func(running *silo.Silo, mux *http.ServeMux) {
 		if unmounted = site.mount(running, mux); unmounted != nil {
 			stop()
@@ -155,5 +130,5 @@ func (s *settings) serve(ctx context.Context) error {
 		}
 		log.Info("the application serves", "http", s.http, "monitor", s.monitor, "data", c.DataDir, "backups", cmp.Or(s.backups, "none: BACKUPS is not set"))
 	}})
-	return errors.Join(unmounted, blame(err))
+	return errors.Join(unmounted, attributeToSetting(err))
 }

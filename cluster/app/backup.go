@@ -22,6 +22,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains"
 )
 
+// This file has the commands backup, verify and restore, and adds scheduled backups to a serving silo. Both the command
+// backup and the schedule connect to the running silo over its own port, as an administrator. Package backups manages the
+// directory.
+
 // operate connects to the silo of these settings, as siloctl would.
 func (s *settings) operate(ctx context.Context) (backups.Operator, error) {
 	c := s.Silo
@@ -35,7 +39,8 @@ func (s *settings) directory() backups.Directory {
 	return backups.Directory{Path: s.backups, Space: backups.DiskSpace}
 }
 
-// withSchedule returns the Config of a silo that follows a schedule.
+// withSchedule returns the Config of a silo that runs the schedule as a service. The silo also gets a label, by which the
+// silos that have a schedule find each other and choose one to take the backups.
 func withSchedule(c silo.Config, schedule *backups.Schedule) silo.Config {
 	labels := map[string]string{backups.Label: schedule.Every.String()}
 	maps.Copy(labels, c.Labels)
@@ -51,21 +56,21 @@ func withSchedule(c silo.Config, schedule *backups.Schedule) silo.Config {
 // backUp is the command backup.
 func (s *settings) backUp(ctx context.Context, out io.Writer) error {
 	if s.backups == "" {
-		return wrong("BACKUPS", "it is not set, and says where the backup goes")
+		return settingError("BACKUPS", "it is not set, and says where the backup goes")
 	}
 	if s.keepsSecret() {
 		if err := s.readSecret(); err != nil {
-			return wrong("DATA", "%w. Run the command with the settings and the account of the server", err)
+			return settingError("DATA", "%w. Run the command with the settings and the account of the server", err)
 		}
 	}
 	ctx, release := signal.NotifyContext(ctx, os.Interrupt, syscall.SIGTERM) // so that it removes what it has written
 	defer release()
-	operator, err := s.operate(ctx)
+	admin, err := s.operate(ctx)
 	if err != nil {
 		return err
 	}
-	defer operator.Close()
-	path, err := s.directory().TakeManual(ctx, operator)
+	defer admin.Close()
+	path, err := s.directory().TakeManual(ctx, admin)
 	if err != nil {
 		return err
 	}

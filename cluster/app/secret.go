@@ -11,8 +11,9 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/disk"
 )
 
-// keepsSecret says whether the silo's secret is in its data directory. Without one, each account of the machine would be an
-// administrator. Only a single silo comes here: readSettings refuses a Join without certificates or a secret.
+// keepsSecret says whether the silo's secret is kept in its data directory, because neither a secret nor TLS is configured.
+// Without a secret, each account of the machine would be an administrator. This is true only of a single silo: readSettings
+// refuses a Join without certificates or a secret.
 func (s *settings) keepsSecret() bool { return s.Silo.Secret == "" && s.Silo.TLS.IsZero() }
 
 func (s *settings) secretFile() string { return filepath.Join(s.Silo.DataDir, "secret") }

@@ -15,11 +15,15 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/silo"
 )
 
-// randomText is the example of a secret. It is no command, because a file of variables runs none.
+// This file reads the settings of the server from the environment. readSettings merges them into the application's Config
+// before a command runs. Each error names the variable that is wrong and gives an example, both from the table envVars,
+// which is also the text of help.
+
+// randomText is the example of a secret. It is not written as $(command), because a file of variables runs no commands.
 const randomText = "(paste what openssl rand -hex 24 prints)"
 
-// variables are those of the environment that Main reads. Field is the one of silo.Config that a variable sets.
-var variables = []struct{ name, example, field, about string }{
+// envVars are the variables of the environment that Main reads. field names the field of silo.Config that a variable sets.
+var envVars = []struct{ name, example, field, about string }{
 	{"HTTP", "127.0.0.1:8080", "", "the address of the page and the API; this is the default"},
 	{"MONITOR", "127.0.0.1:9090", "", "that of probes, metrics and the live page; this is the default"},
 	{"DATA", "/var/lib/app/data", "DataDir", "the data directory; default ./data"},
@@ -46,10 +50,10 @@ var variables = []struct{ name, example, field, about string }{
 	{"MARTINELLI_SECRET", randomText, "", "the cluster's secret; a single silo keeps one in DATA/secret"},
 }
 
-// wrong returns the error about a variable, with an example of it.
-func wrong(name, format string, args ...any) error {
+// settingError returns the error about a variable, with an example of it.
+func settingError(name, format string, args ...any) error {
 	err := fmt.Errorf(format, args...)
-	for _, v := range variables {
+	for _, v := range envVars {
 		if v.name == name {
 			err = fmt.Errorf("%s: %w. For example: %s=%s", name, err, name, v.example)
 		}
@@ -57,12 +61,12 @@ func wrong(name, format string, args ...any) error {
 	return err
 }
 
-// blame names the variable that has caused an error of silo.Serve, if one has.
-func blame(err error) error {
+// attributeToSetting names the variable that has caused an error of silo.Serve, if one has.
+func attributeToSetting(err error) error {
 	if field, is := errors.AsType[*silo.ConfigError](err); is {
-		for _, v := range variables {
+		for _, v := range envVars {
 			if v.field == field.Field {
-				return wrong(v.name, "%w", err)
+				return settingError(v.name, "%w", err)
 			}
 		}
 	}
@@ -70,11 +74,11 @@ func blame(err error) error {
 	case err == nil:
 		return nil
 	case errors.As(err, new(*actor.PortInUse)):
-		return wrong("LISTEN", "%w", err)
+		return settingError("LISTEN", "%w", err)
 	case strings.HasPrefix(err.Error(), "silo: HTTP.Addr:"):
-		return wrong("HTTP", "%w", err)
+		return settingError("HTTP", "%w", err)
 	case strings.HasPrefix(err.Error(), "silo: HTTP.Monitor:"):
-		return wrong("MONITOR", "%w", err)
+		return settingError("MONITOR", "%w", err)
 	}
 	return err
 }
@@ -99,7 +103,7 @@ type environment struct {
 
 func (e *environment) check(ok bool, name, format string, args ...any) {
 	if !ok {
-		e.errs = append(e.errs, wrong(name, format, args...))
+		e.errs = append(e.errs, settingError(name, format, args...))
 	}
 }
 
@@ -135,7 +139,8 @@ func (e *environment) flag(name string) bool {
 	return on
 }
 
-// secret refuses the example, and a command that no shell has run. Anybody could guess those.
+// secret reads a secret. It refuses the example from help, and a command that no shell has run, because anybody could guess
+// those.
 func (e *environment) secret(name string) string {
 	text := e.get(name)
 	e.check(!strings.Contains(text, "openssl") && !strings.HasPrefix(text, "$("), name, "it is a command or the example, and no secret. Run the command yourself")
@@ -216,7 +221,7 @@ func (e *environment) region(given *silo.Region) *silo.Region {
 	return &r
 }
 
-// within says whether a path is a directory, or below it.
+// within says whether path is dir, or lies below it.
 func within(path, dir string) bool {
 	path, _ = filepath.Abs(path) // Without a working directory nothing can be opened either.
 	dir, _ = filepath.Abs(dir)

@@ -13,16 +13,21 @@ import (
 	"github.com/martinelli-go/martinelli/grains"
 )
 
+// This file builds what the server answers at the address HTTP: the page, the API, the login, and the endpoints for devices
+// and regions. settings.serve calls newSite before the silo starts, so unsafe settings fail early. It calls mount once the
+// silo serves.
+
 const (
-	// tokenPrincipal is that of all who show API_TOKEN.
+	// tokenPrincipal is the principal of all callers that show API_TOKEN.
 	tokenPrincipal = "token:api"
 	shortestToken  = 16
-	// ownPaths is the prefix of what no application or page would name.
+	// ownPaths is the prefix of the server's own paths. No application or page is likely to use it.
 	ownPaths = "/.martinelli"
 	// regionPath is where linked regions fetch global writes.
 	regionPath = ownPaths + "/region"
 )
 
+// whoFunc authenticates a request, and returns its principal.
 type whoFunc = func(*http.Request) (string, error)
 
 // site is what a server answers at the address HTTP.
@@ -31,22 +36,22 @@ type site struct {
 	page http.Handler // nil without one
 }
 
-// newSite refuses to serve callers whom nothing would check.
+// newSite returns the site, or an error if the settings would leave its callers without a login or without rules.
 func (s *settings) newSite() (*site, error) {
 	hasPage, hasAPI, hasLogin := s.Page != nil, len(s.Serve) > 0, s.login.Issuer != ""
 	switch {
 	case (hasPage || hasAPI || hasLogin) && len(s.Silo.Rules) == 0:
 		return nil, errors.New("app: Config.Silo.Rules is empty, so each caller of the page or the API could do everything. Add rules, such as rules.CallAll(GetAccount, rules.Owner)")
 	case hasPage && !hasLogin:
-		return nil, wrong("OIDC_ISSUER", "it is not set, and the users of the page must sign in. Register the page at an OpenID provider, and set this to the provider's address and OIDC_AUDIENCE to the client id")
+		return nil, settingError("OIDC_ISSUER", "it is not set, and the users of the page must sign in. Register the page at an OpenID provider, and set this to the provider's address and OIDC_AUDIENCE to the client id")
 	case hasLogin && s.login.Audience == "":
-		return nil, wrong("OIDC_AUDIENCE", "it is not set, and OIDC_ISSUER requires it. Set it to the application's client id at that provider")
+		return nil, settingError("OIDC_AUDIENCE", "it is not set, and OIDC_ISSUER requires it. Set it to the application's client id at that provider")
 	case hasLogin && s.token != "":
-		return nil, wrong("API_TOKEN", "it would do nothing, because callers sign in at OIDC_ISSUER. Unset one of the two")
+		return nil, settingError("API_TOKEN", "it would do nothing, because callers sign in at OIDC_ISSUER. Unset one of the two")
 	case hasAPI && !hasLogin && s.token == "":
-		return nil, wrong("API_TOKEN", "it is not set, and the callers of the API must show who they are. Set it, or OIDC_ISSUER and OIDC_AUDIENCE")
+		return nil, settingError("API_TOKEN", "it is not set, and the callers of the API must show who they are. Set it, or OIDC_ISSUER and OIDC_AUDIENCE")
 	case s.token != "" && len(s.token) < shortestToken:
-		return nil, wrong("API_TOKEN", "it could be guessed. Use %d characters or more", shortestToken)
+		return nil, settingError("API_TOKEN", "it could be guessed. Use %d characters or more", shortestToken)
 	case !hasPage:
 		return &site{settings: s}, nil
 	case s.pageElsewhere:
@@ -61,7 +66,7 @@ func (s *settings) newSite() (*site, error) {
 	return &site{s, files}, nil
 }
 
-// grains are those that the site needs beside the application's.
+// grains returns the kinds that the silo must host for the login, beside the application's.
 func (s *site) grains() []grains.Kind {
 	if s.login.Issuer == "" {
 		return nil
@@ -79,7 +84,7 @@ func (s *site) mount(running *silo.Silo, mux *http.ServeMux) error {
 	if s.login.Issuer != "" {
 		l, err := login.New(running, s.login)
 		if err != nil {
-			return wrong("OIDC_ISSUER", "%w", err)
+			return settingError("OIDC_ISSUER", "%w", err)
 		}
 		who, prefix = l.Who, "user:"
 		mux.Handle("/login/", l)
@@ -97,7 +102,8 @@ func (s *site) mount(running *silo.Silo, mux *http.ServeMux) error {
 	return nil
 }
 
-// statusOf drops the bodies of a handler's answers. Those of a monitor name silos, and are not for the internet.
+// statusOf drops the bodies of a handler's answers. The bodies of the silo's probes name silos, and are not for the
+// internet.
 func statusOf(h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { h.ServeHTTP(withoutBody{w}, r) })
 }
@@ -108,7 +114,7 @@ func (withoutBody) Write(b []byte) (int, error) { return len(b), nil }
 
 // bearerOf admits the requests that show a token, and none if that is empty.
 func bearerOf(token string) whoFunc {
-	want := sha256.Sum256([]byte("Bearer " + token)) // Hashes have one length, so the time tells nothing of the token's.
+	want := sha256.Sum256([]byte("Bearer " + token)) // Hashes have one length, so timing does not reveal the token's length.
 	return func(r *http.Request) (string, error) {
 		shown := sha256.Sum256([]byte(r.Header.Get("Authorization")))
 		if token == "" || subtle.ConstantTimeCompare(shown[:], want[:]) != 1 {

@@ -197,6 +197,6 @@ package edge
 //   - The link is the remote.Link that connects to the silos again and again. A contact is a session with a silo.
 //   - A copy is what the device has of a variable or a view that the silos have too.
 //   - A page is the program in a browser. Some interfaces exist only so that a page does not link code that it never calls.
-//   - A circle (circle.Circle) is the interface through which the node reaches package friends.
-//   - A rider (embedded.Rider) is a record of the worker that is stored in the same write as a change.
+//   - circle.Driver is the interface through which the node reaches package friends.
+//   - A receipt (embedded.Receipt) is a record of the worker that is stored in the same write as a change.
 //   - The node is settled while it has a silo, and no change waits that it can show.

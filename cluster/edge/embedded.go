@@ -11,23 +11,23 @@ import (
 )
 
 // This file implements embedded.Node: what package worker needs of a node to serve the TypeScript client, beyond the public
-// API. The worker may put a rider into the context of a write. That is a record of its own, which is stored with the change
+// API. The worker may put a receipt into the context of a write. That is a record of its own, which is stored with the change
 // or not at all, so that after a restart the worker can tell whether the write was made.
 
 var _ embedded.Node = (*engine)(nil)
 
-// withRiderRecord returns the records of a change, and that of the context's rider.
-func withRiderRecord(ctx context.Context, records ...device.Record) []device.Record {
-	if rider, ok := ctx.Value(embedded.RiderKey{}).(embedded.Rider); ok {
-		return append(records, rider.Record)
+// withReceipt returns the records of a change, and that of the context's receipt.
+func withReceipt(ctx context.Context, records ...device.Record) []device.Record {
+	if receipt, ok := ctx.Value(embedded.ReceiptKey{}).(embedded.Receipt); ok {
+		return append(records, receipt.Record)
 	}
 	return records
 }
 
-// beforeSilo tells the context's rider that its change leaves without being stored.
+// beforeSilo tells the context's receipt that its change leaves without being stored.
 func beforeSilo(ctx context.Context) error {
-	if rider, ok := ctx.Value(embedded.RiderKey{}).(embedded.Rider); ok {
-		return rider.BeforeSilo()
+	if receipt, ok := ctx.Value(embedded.ReceiptKey{}).(embedded.Receipt); ok {
+		return receipt.BeforeSilo()
 	}
 	return nil
 }

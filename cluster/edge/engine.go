@@ -152,7 +152,7 @@ func (e *engine) Mutate(ctx context.Context, id wire.ID, op []byte) error {
 	err := n.whenHeld(ctx, id, func() error {
 		record, err := n.machine.Make(id, op)
 		if n.applyEffects(); record.Key != "" {
-			stored = n.writer.commit(withRiderRecord(ctx, record)...)
+			stored = n.writer.commit(withReceipt(ctx, record)...)
 		}
 		return err
 	})

@@ -128,7 +128,7 @@ func (g *group) end(ctx context.Context, err error) (stored <-chan error, _ erro
 	}
 	records, err := n.machine.MakeGroup(changes)
 	if n.applyEffects(); len(records) > 0 {
-		stored = n.writer.commit(withRiderRecord(ctx, records...)...)
+		stored = n.writer.commit(withReceipt(ctx, records...)...)
 	}
 	return stored, asFull(err)
 }

@@ -52,7 +52,7 @@ type Node struct {
 	// mu is taken before the locks of the writer and of lines.
 	mu       sync.Mutex
 	machine  *device.Machine
-	friends  circle.Circle // nil without Config.Friends; never changes
+	friends  circle.Driver // nil without Config.Friends; never changes
 	closed   bool
 	lines    map[device.PeerID]*line
 	lastPeer device.PeerID             // the id of the peer that has connected last

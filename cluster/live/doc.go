@@ -8,4 +8,17 @@
 //
 // The page finds one-way links by probes, and by counts of what arrives. Silos probe only while a page is open, with a
 // request that every build answers.
+//
+// For each request of the page, [Watcher.Look] runs a round (watcher.go), builds a snapshot from the answers (snapshot.go), and
+// adds the problems (problems.go). values.go serves a second page, which shows stored values. The scripts are in page/.
+//
+// # Terms
+//
+//   - Figures are the counters and gauges that one silo reports. A sample is one such report.
+//   - A round asks each member once for its figures.
+//   - A probe is a request by which a silo tests its connection to another. A peer, here, is that other silo.
+//   - A link is the pair of directions between two silos.
+//   - A flow is an output of a dataflow graph. Its followers are what receives that output on a silo.
+//   - A trouble is background work that fails, as a silo reports it. A problem is a sentence that the page shows, with advice.
+//   - A voter is a silo that votes in the membership log.
 package live

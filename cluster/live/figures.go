@@ -7,17 +7,17 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/internal/trouble"
 )
 
-// Figures are what a silo says of itself. Counters count from the start of its run, and times are in seconds. Silos
+// Figures are what a silo says of itself. Counters count from the start of its incarnation, and times are in seconds. Silos
 // send them to each other as JSON, so the names are part of the protocol: add fields, and rename none.
 type Figures struct {
 	Run   uint64  `json:"run,string"` // its incarnation
-	Clock float64 `json:"clock"`      // monotonic; only differences within one run have a meaning
+	Clock float64 `json:"clock"`      // monotonic; only differences within one incarnation have a meaning
 
 	Leased      bool `json:"leased"`
 	Leads       bool `json:"leads,omitempty"` // the membership log
 	LeadsLedger bool `json:"leads_ledger,omitempty"`
-	KnowsLeader bool `json:"knows_leader"`
-	KnowsLedger bool `json:"knows_ledger"` // its leader
+	KnowsLeader bool `json:"knows_leader"` // it knows the leader of the membership log
+	KnowsLedger bool `json:"knows_ledger"` // it knows the leader of the ledger
 
 	Grains    int     `json:"grains"`
 	Waiting   int     `json:"waiting"` // calls, for their turn
@@ -25,10 +25,10 @@ type Figures struct {
 	DiskFull  float64 `json:"disk_full,omitempty"` // from 0 to 1
 
 	Calls     uint64 `json:"calls"`
-	Refused   uint64 `json:"refused"` // calls, because of overload
-	Committed uint64 `json:"committed"`
+	Refused   uint64 `json:"refused"`   // calls, because of overload
+	Committed uint64 `json:"committed"` // atomic blocks, like the next three
 	Aborted   uint64 `json:"aborted"`
-	Unknown   uint64 `json:"unknown"`
+	Unknown   uint64 `json:"unknown"` // in doubt
 	Retries   uint64 `json:"retries"`
 
 	Longest *Turn           `json:"longest,omitempty"`
@@ -79,11 +79,11 @@ type Peer struct {
 // Output is a source or an operator of a dataflow graph, as one silo sees it: the silo runs it, follows it, or both.
 type Output struct {
 	Name     string  `json:"name"`
-	Operator string  `json:"operator,omitempty"` // empty unless it runs there
-	Elements uint64  `json:"elements,omitempty"` // that its followers there have received
-	Lag      float64 `json:"lag,omitempty"`      // since those were known to have all of it
+	Operator string  `json:"operator,omitempty"` // its kind; empty unless it runs on this silo
+	Elements uint64  `json:"elements,omitempty"` // that its followers on this silo have received
+	Lag      float64 `json:"lag,omitempty"`      // since those followers were last known to be up to date
 	Delay    float64 `json:"delay,omitempty"`    // of changes that wait for them
-	Cut      bool    `json:"cut,omitempty"`      // they do not reach it
+	Cut      bool    `json:"cut,omitempty"`      // the followers do not reach it
 	Failed   bool    `json:"failed,omitempty"`
 	Failure  string  `json:"failure,omitempty"` // why; it may quote an element, so it is hidden like keys
 }

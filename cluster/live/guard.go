@@ -13,13 +13,14 @@ import (
 type Guard struct {
 	// Loopback lets in browsers on this machine.
 	Loopback bool
-	// Operator, if set, lets in those whose certificates it accepts. The chain has not been verified.
+	// Operator, if set, lets in the administrators whose certificates it accepts. The chain has not been verified.
 	Operator func(chain []*x509.Certificate) error
 }
 
 // check says why a request is refused.
 func (g Guard) check(r *http.Request) error {
-	// Browsers show certificates and reach loopback addresses for any site. Only a link may lead here from another.
+	// A page of any site can make a browser show its certificate, or reach a loopback address. So a request from another site
+	// passes only if it is a navigation, as by a link.
 	link := r.Header.Get("Sec-Fetch-Mode") == "navigate" && r.Header.Get("Sec-Fetch-Dest") == "document"
 	if site := r.Header.Get("Sec-Fetch-Site"); (site == "cross-site" || site == "same-site") && !link {
 		return errors.New("a page of another site has made this request")
@@ -43,7 +44,8 @@ func (g Guard) check(r *http.Request) error {
 
 var errNoCertificate = errors.New("no operator's certificate was shown: use HTTPS with one, at a server that asks for it (tls.Config.ClientAuth)")
 
-// local says why a request is not known to come from a browser on this machine that meant to ask this machine.
+// local returns nil if a request comes from this machine, through no proxy, and names a loopback host. Otherwise it says why
+// not.
 func local(r *http.Request) error {
 	if from, err := netip.ParseAddrPort(r.RemoteAddr); err != nil || !from.Addr().IsLoopback() {
 		return errors.New("the request comes from another machine: use a tunnel (ssh -L, kubectl port-forward), or an operator's certificate")

@@ -36,7 +36,7 @@ func HandlerWith(g Guard, look func() *Snapshot, values Values) http.Handler {
 			return
 		}
 		w.Header().Set("Content-Type", "application/json")
-		_, _ = w.Write(b) // who has gone does not want it
+		_, _ = w.Write(b) // it fails only if the browser has gone
 	})
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		for name, value := range map[string]string{
@@ -60,5 +60,5 @@ func serveFile(w http.ResponseWriter, r *http.Request, name string) {
 		return
 	}
 	w.Header().Set("Content-Type", contentTypes[path.Ext(name)]+"; charset=utf-8")
-	_, _ = w.Write(b) // who has gone does not want it
+	_, _ = w.Write(b) // it fails only if the browser has gone
 }

@@ -10,6 +10,10 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/internal/trouble"
 )
 
+// This file has the Snapshot, which the page gets as state.json. At the end of each round, Watcher.Look calls snapshotOf
+// under the watcher's lock. That derives the condition and the rates of each silo from its samples, pairs what two silos say
+// of each other into links, and merges the outputs of all silos into flows. problems.go then adds the problems.
+
 // Snapshot is what the page shows at one moment. Rates are those of the last five seconds.
 type Snapshot struct {
 	At time.Time `json:"at"`
@@ -72,7 +76,7 @@ type Silo struct {
 	Load        *Load     `json:"load,omitempty"` // nil without figures
 
 	watched *watched
-	figures *Figures // nil unless they are of now
+	figures *Figures // nil unless the silo answers with figures now
 }
 
 // answers says that the silo was reached.
@@ -139,7 +143,7 @@ const (
 	hotShown      = 10
 	divergedAfter = 1.0 // seconds; changes that are younger are on their way
 	laggingAfter  = 3.0 // seconds
-	deafAfter     = 3   // rounds
+	deafAfter     = 3   // rounds of probes in which nothing has arrived
 	settledAfter  = 4   // samples
 )
 
@@ -172,10 +176,11 @@ func snapshotOf(all []*watched, now time.Time) *Snapshot {
 	s.addLinks()
 	s.addFlows()
 	s.addDivergence(now)
-	s.judge()
+	s.findProblems()
 	return s
 }
 
+// siloOf derives the condition of a member from its state in the membership and from its answers.
 func siloOf(w *watched, now time.Time) Silo {
 	s, f := Silo{Member: w.Member, watched: w}, w.newest()
 	switch {
@@ -237,7 +242,9 @@ func (s *Silo) arriving(from *Silo) Traffic {
 	}
 }
 
-// addLinks adds those between silos that answer. That nobody reaches the others needs no line for each.
+// addLinks adds the links between silos that answer. A silo that does not answer gets no links: its condition says enough. A
+// link is faulty if a probe has been unanswered for Patience. It is one-way if one side hears nothing and the other still
+// hears.
 func (s *Snapshot) addLinks() {
 	for i := range s.Silos {
 		for j := i + 1; j < len(s.Silos); j++ {
@@ -315,7 +322,7 @@ func (s *Snapshot) addFlows() {
 	}
 }
 
-// take adds what one silo says.
+// take merges what one silo says of the output into the flow. The worst state wins.
 func (f *Flow) take(silo string, o Output) {
 	f.Lag, f.Failure = max(f.Lag, o.Lag, o.Delay), cmp.Or(f.Failure, o.Failure)
 	if o.Operator != "" {
@@ -329,6 +336,8 @@ func (f *Flow) take(silo string, o Output) {
 	}
 }
 
+// addDivergence lists each pair of silos whose variables have differed, or whose changes have been unacknowledged, for
+// divergedAfter or longer.
 func (s *Snapshot) addDivergence(now time.Time) {
 	for _, from := range s.Silos {
 		for _, to := range s.Silos {

@@ -9,6 +9,10 @@ import (
 	"time"
 )
 
+// The Watcher runs on the silo that serves the page, and has no loop of its own. A request for state.json calls Look, which
+// runs a round unless the last one is recent. A round asks each member on a goroutine of its own, waits for roundWait at
+// most, and builds a snapshot from all that is known by then. Late answers are kept for the next snapshot.
+
 // Cluster is how a Watcher reaches the silos. Its methods are called from many goroutines.
 type Cluster interface {
 	// Members returns the members as this silo knows them, or says why it belongs to no cluster now.
@@ -31,7 +35,8 @@ type Member struct {
 	Labels  map[string]string `json:"labels,omitempty"`
 }
 
-// StateAbsent is the state of a store that the membership log has, and the membership does not: it has not joined.
+// StateAbsent is the state of a silo that is in the Raft group of the membership log, but not in the membership: it has not
+// joined.
 const StateAbsent = "absent"
 
 // The other states that the page tells apart.
@@ -67,9 +72,9 @@ type Watcher struct {
 // watched is what is known of a member.
 type watched struct {
 	Member
-	samples  []*Figures           // of one run, the oldest first; none from an older build
-	answered time.Time            // last, by any way
-	waiting  time.Time            // since the first question that followed that answer
+	samples  []*Figures           // of one incarnation, the oldest first; none from an older build
+	answered time.Time            // when it last answered, directly or through another silo
+	waiting  time.Time            // when it was first asked after that answer; zero if it was not
 	failure  error                // of the last direct question that has ended
 	direct   bool                 // the last direct question has been answered
 	differs  map[string]time.Time // since when variables differ from those of each peer
@@ -80,7 +85,7 @@ func NewWatcher(life context.Context, c Cluster) *Watcher {
 	return &Watcher{life: life, cluster: c}
 }
 
-// Look returns the state of the cluster. It takes half a second at most, whoever does not answer. Callers share the
+// Look returns the state of the cluster. It takes half a second at most, even if silos do not answer. Callers share the
 // result, and must not change it.
 func (w *Watcher) Look() *Snapshot {
 	w.looking.Lock()
@@ -96,7 +101,7 @@ func (w *Watcher) Look() *Snapshot {
 		w.mu.Unlock()
 	}
 	if err != nil {
-		w.last = outside(began, err)
+		w.last = snapshotWithoutCluster(began, err)
 		return w.last
 	}
 	answers, questions := w.askAll(members, began)
@@ -154,7 +159,8 @@ func (w *Watcher) askAll(members []Member, now time.Time) (ended <-chan struct{}
 	return done, questions
 }
 
-// helperFor prefers a silo that says that it reaches the one in question. The others take turns.
+// helperFor chooses the silo through which the member id is asked. It prefers one whose probes of that member are answered.
+// Otherwise the helpers take turns, round by round.
 func (w *Watcher) helperFor(id string, helpers []*watched) string {
 	for i := range helpers {
 		h := helpers[(w.rounds+i)%len(helpers)]
@@ -184,7 +190,7 @@ func (w *Watcher) ask(s *watched, id, via string) {
 
 var errNoAnswer = errors.New("no answer within " + Patience.String())
 
-// take notes an answer.
+// take notes an answer, and drops samples that are older than rateWindow. f is nil if the silo has an older build.
 func (s *watched) take(f *Figures, now time.Time) {
 	s.answered, s.waiting = now, time.Time{}
 	last := s.newest()

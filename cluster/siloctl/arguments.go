@@ -10,6 +10,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// This file prints the arguments of a dead letter, for "dead-letters show". They are in the wire format of Protocol Buffers,
+// and are shown without a schema: by field numbers, with guessed types.
+
 // argumentsShown bounds the text of arguments, in characters, and argumentsDepth the messages inside each other.
 const argumentsShown, argumentsDepth = 4000, 16
 

@@ -10,6 +10,9 @@ import (
 	"github.com/martinelli-go/martinelli/cluster"
 )
 
+// This file has the commands backup, verify and restore. backup is an order (orders.go). The other two read only local
+// files, and print their result as an order does. Package cluster does the work.
+
 const backupHelp = `A backup holds the transactional state of all grains, all variables, what grains save in a grains.State (unless
 Config.States keeps it elsewhere), reminders, and durable calls that wait, as they are at one moment. So it does
 with the events and states in the silos' own NATS servers. Each atomic block is in it whole or not at all. It does
@@ -42,27 +45,28 @@ the time of the backup. It reads the bases of an incremental backup too. This co
 // backupTimeout is how long a backup may take by default.
 const backupTimeout = 24 * time.Hour
 
-// backupTells is how often it is said how far a backup is.
-const backupTells = time.Second
+// progressEvery is how often a long command prints its progress.
+const progressEvery = time.Second
 
-func backUp(ctx context.Context, to operator, o orderOptions, tell func(cluster.Progress)) (done, error) {
+func backUp(ctx context.Context, to admin, o orderOptions, tell func(cluster.Progress)) (orderResult, error) {
 	last := time.Now()
 	b, err := to.Backup(ctx, o.argument, cluster.BackupOptions{Partial: o.partial, Base: o.base, Progress: func(bytes int64) {
-		if time.Since(last) >= backupTells {
+		if time.Since(last) >= progressEvery {
 			last = time.Now()
 			tell(cluster.Progress{Bytes: bytes})
 		}
 	}})
 	if err != nil {
-		return done{}, err
+		return orderResult{}, err
 	}
 	rest := ". It does not hold the events of streams, nor what Config.States keeps"
 	if b.HasStreams() {
 		rest = ". It holds what the silos' own NATS servers keep, and nothing of other servers"
 	}
-	return done{cluster: b.Cluster, said: o.argument + " has " + described(b) + rest}, nil
+	return orderResult{cluster: b.Cluster, message: o.argument + " has " + described(b) + rest}, nil
 }
 
+// described returns the clause that describes a backup in the output of all three commands.
 func described(b *cluster.Backup) string {
 	size := b.Streams.Size
 	for _, f := range b.Files {
@@ -92,27 +96,27 @@ func described(b *cluster.Backup) string {
 	return text
 }
 
-// localCommand is one that asks no silo.
+// localCommand is a command that asks no silo.
 type localCommand struct {
 	name, argument, about, more string
 	arguments                   int
-	run                         func(args []string) (done, error)
+	run                         func(args []string) (orderResult, error)
 }
 
-var offline = []localCommand{
-	{"verify", "DIR", "read a whole backup, and describe it", verifyHelp, 1, func(args []string) (done, error) {
+var localCommands = []localCommand{
+	{"verify", "DIR", "read a whole backup, and describe it", verifyHelp, 1, func(args []string) (orderResult, error) {
 		b, err := cluster.VerifyBackup(args[0])
 		if err != nil {
-			return done{}, err
+			return orderResult{}, err
 		}
-		return done{cluster: b.Cluster, said: args[0] + " is whole: " + described(b)}, nil
+		return orderResult{cluster: b.Cluster, message: args[0] + " is whole: " + described(b)}, nil
 	}},
-	{"restore", "DIR DATADIR", "make the data directory of a new cluster's first silo from a backup", restoreHelp, 2, func(args []string) (done, error) {
+	{"restore", "DIR DATADIR", "make the data directory of a new cluster's first silo from a backup", restoreHelp, 2, func(args []string) (orderResult, error) {
 		b, err := cluster.RestoreBackup(args[0], args[1])
 		if err != nil {
-			return done{}, err
+			return orderResult{}, err
 		}
-		return done{cluster: b.Cluster, said: fmt.Sprintf("%s is made from %s. Start one silo with it as Config.DataDir: it founds a new cluster. Then start the others with empty directories", args[1], described(b))}, nil
+		return orderResult{cluster: b.Cluster, message: fmt.Sprintf("%s is made from %s. Start one silo with it as Config.DataDir: it founds a new cluster. Then start the others with empty directories", args[1], described(b))}, nil
 	}},
 }
 
@@ -125,7 +129,7 @@ func (p program) local(c localCommand, args []string) int {
 	for len(args) > 0 {
 		switch err := f.Parse(args); {
 		case errors.Is(err, flag.ErrHelp):
-			fmt.Fprintf(p.stdout, "siloctl %s %s: %s.\n\n%s%s", c.name, c.argument, c.about, c.more, codes)
+			fmt.Fprintf(p.stdout, "siloctl %s %s: %s.\n\n%s%s", c.name, c.argument, c.about, c.more, exitCodesHelp)
 			return exitHealthy
 		case err != nil:
 			return p.misused("%v", err)
@@ -138,8 +142,8 @@ func (p program) local(c localCommand, args []string) int {
 		return p.misused("%s takes %s, and was given %s", c.name, c.argument, counted(len(names), "argument"))
 	}
 	o.argument = names[0]
-	came, err := c.run(names)
-	return p.ordered(order{name: c.name}, o, came, nil, err)
+	result, err := c.run(names)
+	return p.reportOrder(order{name: c.name}, o, result, nil, err)
 }
 
 // sizeText never shows a small backup as empty.

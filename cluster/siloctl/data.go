@@ -19,13 +19,17 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/siloctl/internal/files"
 )
 
-// dataCommand is one that shows or changes stored values.
+// This file has what the commands for stored values share, and the commands list, get and put. program.data parses the
+// command line, runs the command, and turns its error into an exit code. A command connects by dataInvocation.open only when
+// it needs the cluster. cluster.Data then converts values to and from JSON, by the schemas that the silos have.
+
+// dataCommand is a command that shows or changes stored values.
 type dataCommand struct {
-	name, argument, about, more string
-	least, most                 int // arguments
+	name, argument, about, more string // for help: the syntax of its arguments, one line, and the long text
+	least, most                 int    // how many arguments it takes
 	timeout                     time.Duration
 	flags                       func(*flag.FlagSet, *dataOptions)
-	run                         func(context.Context, *dataRun) error
+	run                         func(context.Context, *dataInvocation) error
 }
 
 var dataCommands = []dataCommand{
@@ -75,36 +79,36 @@ type dataOptions struct {
 	importOptions
 }
 
-// dataRun is one run of such a command.
-type dataRun struct {
+// dataInvocation is one execution of a dataCommand.
+type dataInvocation struct {
 	program
 	dataOptions
-	words []string
+	words []string // the arguments that are no flags
 
-	operator operator // nil until it is needed
-	told     time.Time
+	admin admin     // nil until open has connected
+	told  time.Time // when progress was last printed
 }
 
-// dataOperator is the [cluster.Operator] that has stored values.
-type dataOperator interface {
+// dataAdmin is what these commands need of a [cluster.Operator], beyond admin.
+type dataAdmin interface {
 	Data(context.Context) (*cluster.Data, error)
 	Inspect(context.Context, cluster.Inspection) (*cluster.Report, error)
 }
 
-// misuse is an error of the command line. Without a text it has been printed.
+// misuse is an error in the command line. An empty one says that the message has been printed already.
 type misuse string
 
 func (m misuse) Error() string { return string(m) }
 
 func (p program) data(ctx context.Context, c dataCommand, args []string) int {
-	r := &dataRun{program: p, told: time.Now()}
+	r := &dataInvocation{program: p, told: time.Now()}
 	f := newFlags(c.name, &r.options, c.timeout)
-	f.StringVar(&r.secretFile, "secret-file", "", "`file` with the cluster's secret, which proves that you are an operator (default: the value of $"+secretVariable+")")
+	f.StringVar(&r.secretFile, "secret-file", "", "`file` with the cluster's secret, which proves that you are an administrator (default: the value of $"+secretVariable+")")
 	c.flags(f, &r.dataOptions)
 	var err error
 	switch r.words, err = parseWords(f, args); {
 	case errors.Is(err, flag.ErrHelp):
-		fmt.Fprintf(p.stdout, "siloctl %s %s: %s.\n\n%s\n%s%s", c.name, c.argument, c.about, c.more, flagUsage(f), codes)
+		fmt.Fprintf(p.stdout, "siloctl %s %s: %s.\n\n%s\n%s%s", c.name, c.argument, c.about, c.more, flagUsage(f), exitCodesHelp)
 		return exitHealthy
 	case err != nil:
 		return p.misused("%v", err)
@@ -115,8 +119,8 @@ func (p program) data(ctx context.Context, c dataCommand, args []string) int {
 	}
 	ctx, cancel := context.WithTimeout(ctx, r.timeout)
 	defer cancel()
-	if err = c.run(ctx, r); r.operator != nil {
-		defer r.operator.Close()
+	if err = c.run(ctx, r); r.admin != nil {
+		defer r.admin.Close()
 	}
 	switch wrong, misused := errors.AsType[misuse](err); {
 	case err == nil:
@@ -133,9 +137,9 @@ func (p program) data(ctx context.Context, c dataCommand, args []string) int {
 	return exitUnhealthy
 }
 
-// open reads the schemas of the cluster.
-func (r *dataRun) open(ctx context.Context) (*cluster.Data, error) {
-	if r.whichSilos(&r.options) != exitHealthy {
+// open connects to the cluster as an administrator, and reads its schemas. program.data closes the connection.
+func (r *dataInvocation) open(ctx context.Context) (*cluster.Data, error) {
+	if r.resolveSilos(&r.options) != exitHealthy {
 		return nil, misuse("")
 	}
 	secret, err := r.secret(r.orderOptions)
@@ -149,13 +153,13 @@ func (r *dataRun) open(ctx context.Context) (*cluster.Data, error) {
 	if err != nil {
 		return nil, err
 	}
-	r.operator = to
-	return to.(dataOperator).Data(ctx)
+	r.admin = to
+	return to.(dataAdmin).Data(ctx)
 }
 
-// tell says once a second how far long work is.
-func (r *dataRun) tell(format string, args ...any) {
-	if time.Since(r.told) >= backupTells {
+// showProgress prints a line to standard error, at most once a second.
+func (r *dataInvocation) showProgress(format string, args ...any) {
+	if time.Since(r.told) >= progressEvery {
 		r.told = time.Now()
 		fmt.Fprintf(r.stderr, "siloctl: "+format+"\n", args...)
 	}
@@ -181,7 +185,7 @@ type keyList struct {
 	Next string           `json:"next,omitempty"`
 }
 
-func list(ctx context.Context, r *dataRun) error {
+func list(ctx context.Context, r *dataInvocation) error {
 	if r.keys.Limit < 1 || r.keys.Limit > 10_000 {
 		return misuse(fmt.Sprintf("--limit %d: give 1 to 10000, or use siloctl export", r.keys.Limit))
 	}
@@ -219,7 +223,7 @@ func list(ctx context.Context, r *dataRun) error {
 	return nil
 }
 
-func (r *dataRun) listKinds(all []cluster.StoredKind) error {
+func (r *dataInvocation) listKinds(all []cluster.StoredKind) error {
 	if r.json {
 		return printJSON(r.stdout, append([]cluster.StoredKind{}, all...))
 	}
@@ -244,7 +248,7 @@ func getFlags(f *flag.FlagSet, o *dataOptions) {
 	f.StringVar(&o.query, "query", "", "show the page that this `JSON` selects from a set, a map or a view")
 }
 
-func get(ctx context.Context, r *dataRun) error {
+func get(ctx context.Context, r *dataInvocation) error {
 	if r.query != "" && r.state != "" {
 		return misuse("--state is for a grain, and --query for a set, a map or a view: give one of them")
 	}
@@ -290,7 +294,7 @@ func get(ctx context.Context, r *dataRun) error {
 }
 
 // printPage prints the answer to --query.
-func (r *dataRun) printPage(ctx context.Context, d *cluster.Data, kind, key string) error {
+func (r *dataInvocation) printPage(ctx context.Context, d *cluster.Data, kind, key string) error {
 	page, err := d.Query(ctx, kind, key, r.query)
 	if err != nil {
 		return err
@@ -350,7 +354,7 @@ func putFlags(f *flag.FlagSet, o *dataOptions) {
 	f.UintVar(&o.version, "version", 0, "the `number` of the version that the JSON has (default: that of the stored value)")
 }
 
-func put(ctx context.Context, r *dataRun) error {
+func put(ctx context.Context, r *dataInvocation) error {
 	if r.tag == "" {
 		return misuse("put needs --if with the tag that siloctl get has shown, or --if " + cluster.Absent + " for a new state")
 	}

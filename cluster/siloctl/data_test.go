@@ -44,7 +44,7 @@ func siloWith(t *testing.T, config silo.Config) (*silo.Silo, func(code int, args
 		t.Helper()
 		var out bytes.Buffer
 		p := program{stdin: strings.NewReader("\ufeff12\r\n"), stdout: &out, stderr: &out, getenv: func(string) string { return "" },
-			operate: func(ctx context.Context, c cluster.Config, secret string) (operator, error) {
+			operate: func(ctx context.Context, c cluster.Config, secret string) (admin, error) {
 				c.Listen, c.Network = "operator:1", config.Network.Messages
 				return cluster.Operate(ctx, c, secret)
 			}}

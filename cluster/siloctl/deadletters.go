@@ -18,6 +18,9 @@ import (
 	"github.com/martinelli-go/martinelli/cluster"
 )
 
+// This file is the command dead-letters. It connects as an administrator, and lists, shows, retries or drops letters. Retry
+// and drop first fetch the letters to turn shortened ids or --all into whole ids, and then send one order for those ids.
+
 const (
 	lettersAbout = "list the events, durable calls and ticks that were given up; show, retry or drop them"
 	lettersHelp  = `  siloctl dead-letters              the letters, oldest first
@@ -28,7 +31,7 @@ const (
 An id may be shortened to four characters or more, if no other begins with them.
 With --all in place of the ids, retry and drop take all letters that --source, --kind, --grain-key and --method select.
 The exit code of a list is 1 if the cluster has a letter, selected or not.
-The command is for operators, and needs a majority of the silos.
+The command is for administrators, and needs a majority of the silos.
 `
 	// lettersTimeout is the default for a command that may write thousands of letters, one after the other.
 	lettersTimeout = 10 * time.Minute
@@ -38,8 +41,8 @@ The command is for operators, and needs a majority of the silos.
 	everyLetter = 1 << 20
 )
 
-// postmaster is the [cluster.Operator] that has dead letters.
-type postmaster interface {
+// deadLetterAdmin is what this command needs of a [cluster.Operator].
+type deadLetterAdmin interface {
 	DeadLetters(context.Context, cluster.DeadLetterQuery) (cluster.DeadLetterPage, error)
 	RetryDeadLetters(ctx context.Context, ids ...string) error
 	DropDeadLetters(ctx context.Context, ids ...string) error
@@ -48,7 +51,7 @@ type postmaster interface {
 type letterOptions struct {
 	orderOptions
 	query cluster.DeadLetterQuery
-	verb  string
+	verb  string // show, retry or drop; "" to list
 	ids   []string
 	all   bool
 	limit int
@@ -65,7 +68,7 @@ type letterOrder struct {
 func (o *letterOptions) flags() *flag.FlagSet {
 	f := newFlags("dead-letters", &o.options, orderTimeout)
 	f.Lookup("timeout").Usage += "; with --all the default is " + lettersTimeout.String()
-	f.StringVar(&o.secretFile, "secret-file", "", "`file` with the cluster's secret, which proves that you are an operator (default: the value of $"+secretVariable+")")
+	f.StringVar(&o.secretFile, "secret-file", "", "`file` with the cluster's secret, which proves that you are an administrator (default: the value of $"+secretVariable+")")
 	f.StringVar(&o.query.Source, "source", "", "select the letters of this `source`: event, call or tick")
 	f.StringVar(&o.query.Kind, "kind", "", "select the letters for grains of this `kind`: billing.Account, or Account")
 	f.StringVar(&o.query.Key, "grain-key", "", "select the letters for grains with this `key`")
@@ -109,7 +112,7 @@ func (o *letterOptions) parse(f *flag.FlagSet, args []string) error {
 	case o.timeout <= 0:
 		return fmt.Errorf("--timeout %v is no time to wait", o.timeout)
 	}
-	// An empty variable of a script must not widen what is dropped.
+	// An unset shell variable, as in --kind "$KIND", must not widen what is dropped.
 	f.Visit(func(given *flag.Flag) {
 		if selects := given.Name == "source" || given.Name == "kind" || given.Name == "grain-key" || given.Name == "method"; selects && given.Value.String() == "" {
 			err = fmt.Errorf("--%s is empty, and would select any letter: leave it out, or name the letters by their ids", given.Name)
@@ -123,12 +126,12 @@ func (p program) deadLetters(ctx context.Context, args []string) int {
 	f := o.flags()
 	switch err := o.parse(f, args); {
 	case errors.Is(err, flag.ErrHelp):
-		fmt.Fprintf(p.stdout, "siloctl dead-letters: %s.\n\n%s\n%s%s", lettersAbout, lettersHelp, flagUsage(f), codes)
+		fmt.Fprintf(p.stdout, "siloctl dead-letters: %s.\n\n%s\n%s%s", lettersAbout, lettersHelp, flagUsage(f), exitCodesHelp)
 		return exitHealthy
 	case err != nil:
 		return p.misused("%v", err)
 	}
-	if code := p.whichSilos(&o.options); code != exitHealthy {
+	if code := p.resolveSilos(&o.options); code != exitHealthy {
 		return code
 	}
 	secret, err := p.secret(o.orderOptions)
@@ -145,11 +148,11 @@ func (p program) deadLetters(ctx context.Context, args []string) int {
 		defer to.Close()
 		switch o.verb {
 		case "":
-			err = p.listLetters(ctx, to.(postmaster), o)
+			err = p.listLetters(ctx, to.(deadLetterAdmin), o)
 		case "show":
-			err = p.showLetter(ctx, to.(postmaster), o)
+			err = p.showLetter(ctx, to.(deadLetterAdmin), o)
 		default:
-			err = p.changeLetters(ctx, to.(postmaster), o)
+			err = p.changeLetters(ctx, to.(deadLetterAdmin), o)
 		}
 	}
 	switch {
@@ -163,8 +166,8 @@ func (p program) deadLetters(ctx context.Context, args []string) int {
 	return exitUnhealthy
 }
 
-// selected returns up to limit letters, on one page.
-func selected(ctx context.Context, of postmaster, q cluster.DeadLetterQuery, limit int) (cluster.DeadLetterPage, error) {
+// fetchLetters reads pages until it has limit letters or all, and returns them as one page.
+func fetchLetters(ctx context.Context, of deadLetterAdmin, q cluster.DeadLetterQuery, limit int) (cluster.DeadLetterPage, error) {
 	all := cluster.DeadLetterPage{Letters: []cluster.DeadLetter{}}
 	for {
 		q.After, q.Limit = all.Next, limit-len(all.Letters)
@@ -176,9 +179,9 @@ func selected(ctx context.Context, of postmaster, q cluster.DeadLetterQuery, lim
 	}
 }
 
-// others is for a query that has selected nothing. It returns an error that lists the letters of the cluster, if there are any.
-func others(ctx context.Context, of postmaster) error {
-	page, err := selected(ctx, of, cluster.DeadLetterQuery{}, everyLetter)
+// noMatchError is for a query that has selected nothing. It returns an error that lists the letters of the cluster, if there are any.
+func noMatchError(ctx context.Context, of deadLetterAdmin) error {
+	page, err := fetchLetters(ctx, of, cluster.DeadLetterQuery{}, everyLetter)
 	if err != nil || len(page.Letters) == 0 {
 		return err
 	}
@@ -193,14 +196,14 @@ func others(ctx context.Context, of postmaster) error {
 	return fmt.Errorf("no dead letter matches, but there are others: %d (%s). Check --source, --kind, --grain-key and --method", len(page.Letters), strings.Join(lines, ", "))
 }
 
-// matching returns the ids of the letters that --all selects.
-func matching(ctx context.Context, of postmaster, o letterOptions) (ids []string, err error) {
-	page, err := selected(ctx, of, o.query, everyLetter)
+// selectedIDs returns the ids of the letters that --all selects.
+func selectedIDs(ctx context.Context, of deadLetterAdmin, o letterOptions) (ids []string, err error) {
+	page, err := fetchLetters(ctx, of, o.query, everyLetter)
 	if err != nil {
 		return nil, err
 	}
 	if len(page.Letters) == 0 {
-		return nil, others(ctx, of)
+		return nil, noMatchError(ctx, of)
 	}
 	kinds := map[string]bool{}
 	for _, l := range page.Letters {
@@ -215,9 +218,9 @@ func matching(ctx context.Context, of postmaster, o letterOptions) (ids []string
 // startOfID matches what may stand for the id that begins with it.
 var startOfID = regexp.MustCompile(`^[0-9a-f]{4,}$`)
 
-// named returns the ids of the letters that words name. If some words name none, it returns the other ids with the error.
-func named(ctx context.Context, of postmaster, words []string) (ids []string, err error) {
-	page, err := selected(ctx, of, cluster.DeadLetterQuery{}, everyLetter)
+// resolveIDs returns the ids of the letters that words name. If some words name none, it returns the other ids with the error.
+func resolveIDs(ctx context.Context, of deadLetterAdmin, words []string) (ids []string, err error) {
+	page, err := fetchLetters(ctx, of, cluster.DeadLetterQuery{}, everyLetter)
 	if err != nil {
 		return nil, err
 	}
@@ -247,12 +250,14 @@ func named(ctx context.Context, of postmaster, words []string) (ids []string, er
 	return ids, err
 }
 
-func (p program) changeLetters(ctx context.Context, of postmaster, o letterOptions) (err error) {
+// changeLetters retries or drops letters. If some ids name no letter, it still changes the others, and then returns the
+// error.
+func (p program) changeLetters(ctx context.Context, of deadLetterAdmin, o letterOptions) (err error) {
 	var ids []string
 	if o.all {
-		ids, err = matching(ctx, of, o)
+		ids, err = selectedIDs(ctx, of, o)
 	} else {
-		ids, err = named(ctx, of, o.ids)
+		ids, err = resolveIDs(ctx, of, o.ids)
 	}
 	change, said := of.DropDeadLetters, "dead letters dropped: %d\n"
 	if o.verb == "retry" {
@@ -278,8 +283,9 @@ func (p program) changeLetters(ctx context.Context, of postmaster, o letterOptio
 	return cmp.Or(err, unsaid)
 }
 
-func (p program) listLetters(ctx context.Context, of postmaster, o letterOptions) error {
-	page, err := selected(ctx, of, o.query, o.limit)
+// listLetters prints the selected letters. It returns an error if the cluster has any letter, so that the exit code is 1.
+func (p program) listLetters(ctx context.Context, of deadLetterAdmin, o letterOptions) error {
+	page, err := fetchLetters(ctx, of, o.query, o.limit)
 	if err != nil {
 		return err
 	}
@@ -287,7 +293,7 @@ func (p program) listLetters(ctx context.Context, of postmaster, o letterOptions
 	if page.Total > 0 {
 		found = fmt.Errorf("there are dead letters: %d. Mend the cause and retry them, or drop them", page.Total)
 	} else if o.query != (cluster.DeadLetterQuery{}) {
-		found = others(ctx, of)
+		found = noMatchError(ctx, of)
 	}
 	if o.json {
 		err = p.printJSON(page)
@@ -297,8 +303,8 @@ func (p program) listLetters(ctx context.Context, of postmaster, o letterOptions
 	return cmp.Or(err, found)
 }
 
-func (p program) showLetter(ctx context.Context, of postmaster, o letterOptions) error {
-	ids, err := named(ctx, of, o.ids)
+func (p program) showLetter(ctx context.Context, of deadLetterAdmin, o letterOptions) error {
+	ids, err := resolveIDs(ctx, of, o.ids)
 	if err != nil {
 		return err
 	}

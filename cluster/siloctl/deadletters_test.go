@@ -48,7 +48,7 @@ func TestDeadLetters(t *testing.T) {
 			t.Helper()
 			var out, errs bytes.Buffer
 			p := program{stdout: &out, stderr: &errs, getenv: func(name string) string { return env[name] },
-				operate: func(ctx context.Context, c cluster.Config, secret string) (operator, error) {
+				operate: func(ctx context.Context, c cluster.Config, secret string) (admin, error) {
 					c.Listen, c.Network = "operator:1", network.Messages
 					return cluster.Operate(ctx, c, secret)
 				}}
@@ -122,7 +122,7 @@ func TestDeadLetters(t *testing.T) {
 
 // fixedLetters is a cluster whose letters have these ids.
 type fixedLetters struct {
-	postmaster
+	deadLetterAdmin
 	ids []string
 }
 
@@ -136,7 +136,7 @@ func (f fixedLetters) DeadLetters(context.Context, cluster.DeadLetterQuery) (pag
 func TestAShortenedIDNamesOneLetter(t *testing.T) {
 	t.Parallel()
 	of := fixedLetters{ids: []string{"abcd01", "abcd02", "record-12", "record-20"}}
-	ids, err := named(t.Context(), of, []string{"abcd", "", "record-1", "record-20", "abcd02"})
+	ids, err := resolveIDs(t.Context(), of, []string{"abcd", "", "record-1", "record-20", "abcd02"})
 	require.Equal(t, []string{"record-20", "abcd02"}, ids)
 	require.ErrorContains(t, err, `2 ids begin with "abcd"`)
 }

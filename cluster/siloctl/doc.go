@@ -12,7 +12,7 @@
 // One silo that answers is enough, and no majority is needed. With --json each of these commands prints one
 // document, the [cluster.Report], which has the counts of grains, the graph or the kinds if the command asks for them.
 //
-// Four commands change something. Silos take them from operators alone: from who shows the cluster's secret
+// Four commands change something. Silos take them from administrators alone: from who shows the cluster's secret
 // (--secret-file, or the environment variable MARTINELLI_SECRET) or a certificate with a name in the silos'
 // Config.Operators, and, where there is neither TLS nor a secret, from their own machine.
 //
@@ -40,7 +40,7 @@
 //
 // The last two ask no silo. They accept the flags that say how to reach one, and ignore them.
 //
-// Six show and change stored values as JSON, without the application's binary. They are for operators:
+// Six show and change stored values as JSON, without the application's binary. They are for administrators:
 //
 //	siloctl list [KIND]          the kinds that store something, or the keys of one
 //	siloctl get KIND KEY         what a grain, a variable or a run has stored, or a view
@@ -53,7 +53,7 @@
 //
 //	siloctl sagas [SAGA]         the unfinished runs; with show, resume, cancel or abandon SAGA ID, one of them
 //
-// One is about background work that was given up, and is for operators:
+// One is about background work that was given up, and is for administrators:
 //
 //	siloctl dead-letters         the events, durable calls and ticks; with show, retry or drop ID, those letters
 //
@@ -108,3 +108,26 @@
 // changed or cleared. It removes the file at the end, unless a line is in doubt or was kept in this way. It refuses the
 // file of another cluster.
 package main
+
+// For maintainers.
+//
+// program.run (main.go) finds the command by its name. The commands differ in how they reach the cluster:
+//
+//	commands                main.go         one cluster.Inspect, printed by table.go, flow.go, schema.go and turns.go
+//	orders                  orders.go       one call of a cluster.Operator; also backup.go and regions.go
+//	dataCommands            data.go         cluster.Data; also export.go, import.go and erase.go
+//	localCommands           backup.go       no connection
+//	dead-letters            deadletters.go  cluster.Operator
+//	migrations              migrations.go   cluster.Operator
+//	sagas                   sagas.go        cluster.Client
+//
+// # Terms
+//
+//   - An admin is a connection with an administrator's rights: a cluster.Operator, or a fake in tests.
+//   - An order is a command that changes the cluster, or backs it up.
+//   - Words are the arguments of a command line that are no flags.
+//   - A store is the data directory of a silo. Its id names the silo across restarts.
+//   - A kind is a type of grain, a variable or a saga. A state is one stored field of a grain.
+//   - A record (cluster.Record) is one stored value as JSON. Its tag identifies that value, so that put and import replace
+//     only what was read.
+//   - A letter is a dead letter. A tick is one firing of a reminder.

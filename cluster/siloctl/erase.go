@@ -39,7 +39,9 @@ func eraseFlags(f *flag.FlagSet, o *dataOptions) {
 	f.DurationVar(&o.wait, "wait", time.Minute, "how long to wait for other regions to confirm, as a `duration`")
 }
 
-func erase(ctx context.Context, r *dataRun) error {
+// erase is the command erase, a dataCommand. cluster.Data.Erase does the work. The command prints what was deleted and what
+// remains, also after an error.
+func erase(ctx context.Context, r *dataInvocation) error {
 	switch {
 	case len(r.words)%2 != 0:
 		return misuse("erase takes a kind before each key")
@@ -54,7 +56,7 @@ func erase(ctx context.Context, r *dataRun) error {
 	if err != nil {
 		return err
 	}
-	done, err := d.Erase(ctx, keys, cluster.EraseOptions{DropCalls: r.dropCalls, Wait: max(r.wait, time.Nanosecond), Progress: func(step string) { r.tell("%s", printable(step)) }})
+	done, err := d.Erase(ctx, keys, cluster.EraseOptions{DropCalls: r.dropCalls, Wait: max(r.wait, time.Nanosecond), Progress: func(step string) { r.showProgress("%s", printable(step)) }})
 	for _, left := range done.Remains {
 		fmt.Fprintln(r.stderr, "siloctl:", printable(left))
 	}

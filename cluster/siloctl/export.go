@@ -16,6 +16,11 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/siloctl/internal/files"
 )
 
+// This file is the command export, a dataCommand. An export reads a backup, so that all its values are of one moment. Unless
+// --backup names one, the command takes a backup into a temporary directory first. It then streams the backup's records into
+// a writer of package files. States that a provider keeps outside of the ledger are in no backup: they are reported as
+// missing, or read afterwards with --providers.
+
 const exportHelp = `FILE is a new file, or - for standard output. Without --backup the command takes a backup into a directory beside
 FILE, and removes that afterwards. So all silos must be up, and the disk needs room for it. FILE is of one moment.
 
@@ -51,7 +56,7 @@ type exported struct {
 	Later    []string `json:"later,omitempty"`   // the kinds whose provider was read after that position
 }
 
-func export(ctx context.Context, r *dataRun) error {
+func export(ctx context.Context, r *dataInvocation) error {
 	name := r.words[0]
 	if r.format == "" && strings.EqualFold(filepath.Ext(name), ".csv") {
 		r.format = "csv"
@@ -77,13 +82,13 @@ func export(ctx context.Context, r *dataRun) error {
 	if err == nil {
 		err = file.Sync()
 	}
-	if err = errors.Join(err, file.Close()); err != nil { // nobody may take a part for all
+	if err = errors.Join(err, file.Close()); err != nil { // a partial file must not pass for a whole export
 		err = errors.Join(err, os.Remove(name))
 	}
 	return r.reportExport(r.stdout, done, err)
 }
 
-func (r *dataRun) reportExport(to io.Writer, done exported, err error) error {
+func (r *dataInvocation) reportExport(to io.Writer, done exported, err error) error {
 	if err != nil {
 		return err
 	}
@@ -106,7 +111,7 @@ func (r *dataRun) reportExport(to io.Writer, done exported, err error) error {
 }
 
 // selection returns the whole names of the kinds to export. The table is zero unless one state, or CSV, was asked for.
-func (r *dataRun) selection(c cluster.Catalog) (kinds []string, t files.Table, err error) {
+func (r *dataInvocation) selection(c cluster.Catalog) (kinds []string, t files.Table, err error) {
 	var k cluster.StoredKind
 	for _, name := range r.kinds {
 		if k, err = c.Kind(name); err != nil {
@@ -124,8 +129,8 @@ func (r *dataRun) selection(c cluster.Catalog) (kinds []string, t files.Table, e
 	return kinds, t, err
 }
 
-// exportTo writes all records. A backup that it takes is below a directory meanwhile.
-func (r *dataRun) exportTo(ctx context.Context, to io.Writer, scratch string) (done exported, err error) {
+// exportTo writes all selected records. If it has to take a backup, it keeps that in a temporary directory below scratch.
+func (r *dataInvocation) exportTo(ctx context.Context, to io.Writer, scratch string) (done exported, err error) {
 	dir, live := r.backup, &cluster.Data{}
 	if dir == "" {
 		if dir, err = os.MkdirTemp(scratch, "siloctl-export-"); err != nil {
@@ -151,6 +156,8 @@ func (r *dataRun) exportTo(ctx context.Context, to io.Writer, scratch string) (d
 		}
 	}
 	done.Position = b.Backup.Position
+	// Of the kinds with states outside of the ledger, only the selected ones are missing. A txn.State is always in the
+	// ledger.
 	done.Missing = slices.DeleteFunc(slices.Compact(slices.Sorted(slices.Values(append(b.Elsewhere, live.Elsewhere...)))), func(kind string) bool {
 		return len(kinds) > 0 && !slices.Contains(kinds, kind) || t.State.Is == "txn.State"
 	})
@@ -174,24 +181,25 @@ func (r *dataRun) exportTo(ctx context.Context, to io.Writer, scratch string) (d
 		if err != nil {
 			return done, err
 		}
-		r.tell("wrote %s", counted(done.Records, "record"))
+		r.showProgress("wrote %s", counted(done.Records, "record"))
 	}
 	return done, w.Flush()
 }
 
-func (r *dataRun) takeBackup(ctx context.Context, dir string) (*cluster.Data, error) {
+func (r *dataInvocation) takeBackup(ctx context.Context, dir string) (*cluster.Data, error) {
 	d, err := r.open(ctx)
 	if err == nil {
 		_, _, err = r.selection(d.Catalog) // a wrong name is found before the long part
 	}
 	if err == nil {
-		_, err = r.operator.Backup(ctx, dir, cluster.BackupOptions{WithoutFiles: true, Progress: func(bytes int64) { r.tell("%s are fetched", sizeText(bytes)) }})
+		_, err = r.admin.Backup(ctx, dir, cluster.BackupOptions{WithoutFiles: true, Progress: func(bytes int64) { r.showProgress("%s are fetched", sizeText(bytes)) }})
 	}
 	return d, err
 }
 
-// withProviders adds the saved states and journals of the missing kinds to the records of a backup, which has a part of them during a
-// move. A kind stays missing unless its provider was read to the end.
+// withProviders yields the records of a backup, and then the saved states and journals of the missing kinds, read from their
+// providers. While a kind moves between providers, the backup has some of those too; they are skipped. A kind goes from
+// e.Missing to e.Later only if its provider was read to the end.
 func (e *exported) withProviders(ctx context.Context, backedUp iter.Seq2[cluster.Record, error], d *cluster.Data) iter.Seq2[cluster.Record, error] {
 	kinds := e.Missing
 	isOutside := func(r cluster.Record) bool {

@@ -14,6 +14,9 @@ import (
 	"github.com/martinelli-go/martinelli/cluster"
 )
 
+// This file has the flags and the tables of the command flow, which shows the running dataflow graph. program.command gets
+// the graph from cluster.Inspect, as Report.Flow. svg.go draws the same graph for --svg.
+
 const flowHelp = `The first table has the sources, the operators with the size of their outputs, and the copies that readers
 on silos use. Readers in clients are not shown. An operator starts at its first reader.
 

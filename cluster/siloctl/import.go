@@ -18,6 +18,11 @@ import (
 	"github.com/martinelli-go/martinelli/grains"
 )
 
+// This file is the command import, a dataCommand. It reads its file twice: checkAll validates every line, so that a bad file
+// stores nothing, and storeAll then sends the lines in batches. No line may be stored twice, because the application may
+// have changed its state in between. So send notes each line in a progress file (import_progress.go) before the line leaves.
+// When the command is repeated, such lines are only compared with their states.
+
 const importHelp = `FILE has JSON Lines as siloctl export writes them, or CSV for one state of one --kind. The command checks the whole
 file first, and names the line of an error. Then it stores each txn.State and grains.State by itself, as put does:
 
@@ -98,9 +103,9 @@ const (
 	importGrace = 5 * time.Second
 )
 
-// importing is one import.
-type importing struct {
-	*dataRun
+// importer is the state of one import.
+type importer struct {
+	*dataInvocation
 	to        *cluster.Data
 	file      *os.File
 	done      imported
@@ -108,8 +113,8 @@ type importing struct {
 	overtaken bool // a state has changed since an earlier run has stored its line
 }
 
-func importFile(ctx context.Context, r *dataRun) (err error) {
-	in := &importing{dataRun: r}
+func importFile(ctx context.Context, r *dataInvocation) (err error) {
+	in := &importer{dataInvocation: r}
 	if r.words[0] == "-" {
 		return misuse("import reads its file twice, so it cannot take standard input: name a file")
 	}
@@ -133,7 +138,7 @@ func importFile(ctx context.Context, r *dataRun) (err error) {
 	if r.check {
 		return in.report()
 	}
-	into, err := r.operator.(dataOperator).Inspect(ctx, cluster.Inspection{})
+	into, err := r.admin.(dataAdmin).Inspect(ctx, cluster.Inspection{})
 	if err != nil {
 		return fmt.Errorf("%w. Nothing was stored", err)
 	}
@@ -152,7 +157,7 @@ func importFile(ctx context.Context, r *dataRun) (err error) {
 	return errors.Join(in.report(), in.explain(err), in.progress.close(err == nil && !needed))
 }
 
-func (in *importing) report() (err error) {
+func (in *importer) report() (err error) {
 	switch d := in.done; {
 	case in.json:
 		err = printJSON(in.stdout, d)
@@ -165,7 +170,8 @@ func (in *importing) report() (err error) {
 	return err
 }
 
-func (in *importing) explain(err error) error {
+// explain returns the command's error, with advice. Lines that were kept or are in doubt make an error even if err is nil.
+func (in *importer) explain(err error) error {
 	switch d := in.done; {
 	case err != nil:
 		return fmt.Errorf("%s: %w. Run the command again to go on, and keep %s until then", in.words[0], err, in.progress.file.Name())
@@ -181,8 +187,8 @@ func (in *importing) explain(err error) error {
 	return nil
 }
 
-// noteKept names one of the first states that are kept.
-func (in *importing) noteKept(row files.Row, result cluster.PutResult, earlier lineStage) {
+// noteKept prints why a line was not stored, for the first keptLinesShown such lines.
+func (in *importer) noteKept(row files.Row, result cluster.PutResult, earlier lineStage) {
 	if len(in.done.KeptLines) == keptLinesShown {
 		return
 	}
@@ -199,7 +205,7 @@ func (in *importing) noteKept(row files.Row, result cluster.PutResult, earlier l
 }
 
 // rows reads the file from its beginning.
-func (in *importing) rows() (iter.Seq2[files.Row, error], error) {
+func (in *importer) rows() (iter.Seq2[files.Row, error], error) {
 	if _, err := in.file.Seek(0, io.SeekStart); err != nil {
 		return nil, fmt.Errorf("import reads its file twice, so it cannot take a pipe: %w", err)
 	}
@@ -219,7 +225,7 @@ func (in *importing) rows() (iter.Seq2[files.Row, error], error) {
 }
 
 // each calls f with the rows to store, and counts the others.
-func (in *importing) each(ctx context.Context, f func(files.Row) error) error {
+func (in *importer) each(ctx context.Context, f func(files.Row) error) error {
 	rows, err := in.rows()
 	if err != nil {
 		return err
@@ -252,14 +258,15 @@ func (in *importing) each(ctx context.Context, f func(files.Row) error) error {
 	return nil
 }
 
-// takesVariable says whether the variable that a line is for is to be put.
-func (in *importing) takesVariable(kind string) bool {
+// takesVariable says whether lines of this variable are imported: --variables is given, and the variable is of a type that
+// put takes.
+func (in *importer) takesVariable(kind string) bool {
 	state, err := in.to.State(cmp.Or(in.kind, kind), "")
 	return in.variables && err == nil && state.Is == "variable"
 }
 
 // move gives a record the kind of --kind. The tags and versions of another kind mean nothing there.
-func (in *importing) move(r *cluster.Record) error {
+func (in *importer) move(r *cluster.Record) error {
 	from := r.Kind
 	if r.Kind = cmp.Or(in.kind, from); r.Kind == from || from == "" {
 		return nil
@@ -279,7 +286,9 @@ func (in *importing) move(r *cluster.Record) error {
 	return err
 }
 
-func (in *importing) checkAll(ctx context.Context) error {
+// checkAll is the first pass. It checks each line against the schema, refuses two lines for one state, and counts the
+// states.
+func (in *importer) checkAll(ctx context.Context) error {
 	lines, warned := map[xxh3.Uint128]int{}, false // by state
 	err := in.each(ctx, func(row files.Row) error {
 		checked, err := in.to.Check(row.Record)
@@ -295,7 +304,7 @@ func (in *importing) checkAll(ctx context.Context) error {
 			fmt.Fprintf(in.stderr, "siloctl: warning: line %d lacks %s. A new state gets zero there, and a stored one is not replaced\n", row.Line, printable(checked.Lacks))
 		}
 		in.done.States++
-		in.tell("checked %s", counted(in.done.States, "state"))
+		in.showProgress("checked %s", counted(in.done.States, "state"))
 		return nil
 	})
 	if err == nil && in.done.States+in.done.Skipped == 0 {
@@ -304,7 +313,8 @@ func (in *importing) checkAll(ctx context.Context) error {
 	return err
 }
 
-func (in *importing) storeAll(ctx context.Context) error {
+// storeAll is the second pass. It stores the lines in batches.
+func (in *importer) storeAll(ctx context.Context) error {
 	var batch []files.Row
 	bytes := 0
 	in.done.FromLine = in.fromLine
@@ -323,8 +333,10 @@ func (in *importing) storeAll(ctx context.Context) error {
 	return err
 }
 
-// send imports the rows that no earlier run has sent, and compares the others. It returns how far those runs had come with each.
-func (in *importing) send(ctx context.Context, rows []files.Row) ([]cluster.PutResult, []lineStage, error) {
+// send stores the rows that no earlier import has sent. The others get the tag cluster.Doubted, so the silo only compares
+// them. It syncs the progress file before and after. For each row it returns the result, and the stage that earlier imports
+// had reached.
+func (in *importer) send(ctx context.Context, rows []files.Row) ([]cluster.PutResult, []lineStage, error) {
 	all, lines, earlier := make([]cluster.Record, len(rows)), make([]lineID, len(rows)), make([]lineStage, len(rows))
 	for i, row := range rows {
 		checked, err := in.to.Check(row.Record) // it gives kind and state their full names
@@ -341,6 +353,7 @@ func (in *importing) send(ctx context.Context, rows []files.Row) ([]cluster.PutR
 	if err := in.progress.sync(); err != nil {
 		return nil, nil, err
 	}
+	// After an interrupt, wait importGrace for the answers, so that fewer lines end in doubt.
 	sending, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	defer cancel()
 	defer context.AfterFunc(ctx, func() { time.AfterFunc(importGrace, cancel) })()
@@ -360,9 +373,10 @@ func (in *importing) send(ctx context.Context, rows []files.Row) ([]cluster.PutR
 	return results, earlier, cmp.Or(in.progress.sync(), err)
 }
 
-func (in *importing) store(ctx context.Context, rows []files.Row) error {
+// store sends one batch, and adds its results to in.done.
+func (in *importer) store(ctx context.Context, rows []files.Row) error {
 	results, earlier, err := in.send(ctx, rows)
-	d, whole := &in.done, true
+	d, whole := &in.done, true // whole: each row so far has an outcome
 	counts := map[cluster.PutOutcome]*int{cluster.Created: &d.Created, cluster.Replaced: &d.Replaced, cluster.Unchanged: &d.Unchanged, cluster.Kept: &d.Kept}
 	for i, result := range results {
 		count := counts[result.Outcome]
@@ -381,12 +395,12 @@ func (in *importing) store(ctx context.Context, rows []files.Row) error {
 			fmt.Fprintf(in.stderr, "siloctl: line %d is in doubt: the state of %.100q was not stored, or has changed since\n", rows[i].Line, rows[i].Key)
 		}
 	}
-	if whole && errors.Is(err, grains.ErrUnknown) { // to stop here would have the operator repeat lines that are stored
+	if whole && errors.Is(err, grains.ErrUnknown) { // to stop here would have the administrator repeat lines that are stored
 		err = nil
 	}
 	if wrong, ok := errors.AsType[*cluster.RecordError](err); ok {
 		return &files.LineError{Line: rows[wrong.Index].Line, Err: wrong.Err}
 	}
-	in.tell("done with %d of %s", d.Created+d.Replaced+d.Unchanged+d.Kept, counted(d.States, "state"))
+	in.showProgress("done with %d of %s", d.Created+d.Replaced+d.Unchanged+d.Kept, counted(d.States, "state"))
 	return err
 }

@@ -15,7 +15,12 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/internal/osfile"
 )
 
-// A file of progress has a heading, a line with the id of the cluster, and then entries: a lineStage and a lineID. The last entry of a line counts.
+// This file is the progress file of the command import, by default FILE.progress. importer.send syncs an entry for each line
+// before it sends the line, and another when it has the answer. A repeated import reads the file, and stores no line again
+// that may have been stored.
+
+// A progress file has this heading, a line with the id of the cluster, and then entries: a lineStage and a lineID each. The
+// last entry for a lineID counts.
 const progressHeading = "siloctl import progress 1\n"
 
 // lineStage says how far an import has come with a line.
@@ -27,7 +32,7 @@ const (
 	lineDone                  // the state has had its value
 )
 
-// lineID names a line by its state and its value. So an operator may mend, add or remove other lines between two runs.
+// lineID names a line by its state and its value. So an administrator may mend, add or remove other lines between two runs.
 type lineID [16]byte
 
 func lineOf(r cluster.Record) lineID {
@@ -38,7 +43,7 @@ func lineOf(r cluster.Record) lineID {
 type importProgress struct {
 	file    *os.File
 	earlier map[lineID]lineStage // of the runs before this one
-	noted   []byte               // is not written yet
+	noted   []byte               // entries that sync has yet to write
 }
 
 func openProgress(path, clusterID string) (*importProgress, error) {
@@ -53,7 +58,8 @@ func openProgress(path, clusterID string) (*importProgress, error) {
 	return p, nil
 }
 
-// read leaves the file behind its last whole entry. Nothing was sent after one that a crash has torn.
+// read fills p.earlier, and leaves the file's offset after the last whole entry. An entry that a crash has torn is ignored,
+// because nothing was sent after it.
 func (p *importProgress) read(clusterID string) error {
 	from, heading := bufio.NewReader(p.file), make([]byte, len(progressHeading))
 	if _, err := io.ReadFull(from, heading); err == io.EOF {

@@ -6,6 +6,10 @@ import (
 	"slices"
 )
 
+// This file positions the boxes and edges that drawFlow (svg.go) draws. The caller adds a cell for each node in its column,
+// connects the cells, and calls arrange. That sweeps over the columns a few times, and moves each cell towards its
+// neighbours, so that edges are short and seldom cross.
+
 // layout places a graph in columns, after Sugiyama, Tagawa and Toda (1981). An edge has a cell in each column that it
 // crosses, so it runs through no node and no label.
 type layout struct{ columns [][]*cell }
@@ -13,9 +17,9 @@ type layout struct{ columns [][]*cell }
 // cell is the room for a node, for the label of an edge, or for an edge that passes. All lengths are in pixels.
 type cell struct {
 	column        int
-	width, height int // arrange widens it to its column
-	x, y          int // the middle of its left side
-	left, right   []*cell
+	width, height int     // arrange widens it to its column
+	x, y          int     // the middle of its left side
+	left, right   []*cell // its neighbours along edges
 }
 
 const (

@@ -21,6 +21,9 @@ import (
 	"github.com/martinelli-go/martinelli/cluster"
 )
 
+// This file finds the command that the first argument names, and has the flags, help and exit codes that all commands share.
+// It also runs the commands that only read: each makes one cluster.Inspect, and prints a part of the report.
+
 // Exit codes.
 const (
 	exitHealthy     = 0
@@ -35,28 +38,29 @@ func main() {
 	p := program{
 		stdin: os.Stdin, stdout: os.Stdout, stderr: os.Stderr, getenv: os.Getenv, inspect: cluster.Inspect, connect: connect,
 		interactive: term.IsTerminal(int(os.Stdin.Fd())) && term.IsTerminal(int(os.Stderr.Fd())),
-		operate: func(ctx context.Context, c cluster.Config, secret string) (operator, error) {
+		operate: func(ctx context.Context, c cluster.Config, secret string) (admin, error) {
 			return cluster.Operate(ctx, c, secret)
 		},
 	}
 	os.Exit(p.run(ctx, os.Args[1:]))
 }
 
-// program is the command with its surroundings passed in.
+// program has all that the commands use of the process and the network, so that tests can replace it. Its methods for
+// commands return the exit code.
 type program struct {
 	stdin          io.Reader
 	stdout, stderr io.Writer
 	interactive    bool // stdin and stderr are a terminal
 	getenv         func(string) string
 	inspect        func(context.Context, cluster.Config, cluster.Inspection) (*cluster.Report, error)
-	operate        func(ctx context.Context, c cluster.Config, secret string) (operator, error)
+	operate        func(ctx context.Context, c cluster.Config, secret string) (admin, error)
 	connect        func(context.Context, cluster.Config) (c *cluster.Client, disconnect func() error, err error)
 }
 
 // silosVariable stands in for the flag --silos.
 const silosVariable = "MARTINELLI_SILOS"
 
-// command is one of those that siloctl has.
+// command is a command that only reads. It asks the silos for what, and prints the report.
 type command struct {
 	name, about string
 	what        cluster.Inspection
@@ -113,7 +117,7 @@ func (p program) run(ctx context.Context, args []string) int {
 			return p.data(ctx, c, args[1:])
 		}
 	}
-	for _, c := range offline {
+	for _, c := range localCommands {
 		if c.name == args[0] {
 			return p.local(c, args[1:])
 		}
@@ -131,7 +135,7 @@ func commandNames() (names []string) {
 	for _, c := range dataCommands {
 		names = append(names, c.name)
 	}
-	for _, c := range offline {
+	for _, c := range localCommands {
 		names = append(names, c.name)
 	}
 	return append(names, "sagas", "dead-letters", "migrations")
@@ -151,7 +155,7 @@ func (p program) command(ctx context.Context, c command, args []string) int {
 	}
 	switch err := f.Parse(args); {
 	case errors.Is(err, flag.ErrHelp):
-		fmt.Fprintf(p.stdout, "siloctl %s: %s.\n\n%s%s%s", c.name, c.about, help, flagUsage(f), codes)
+		fmt.Fprintf(p.stdout, "siloctl %s: %s.\n\n%s%s%s", c.name, c.about, help, flagUsage(f), exitCodesHelp)
 		return exitHealthy
 	case err != nil:
 		return p.misused("%v", err)
@@ -162,7 +166,7 @@ func (p program) command(ctx context.Context, c command, args []string) int {
 	case c.what.Flow >= o.timeout:
 		return p.misused("--interval %v must be shorter than --timeout %v", c.what.Flow, o.timeout)
 	}
-	if code := p.whichSilos(&o); code != exitHealthy {
+	if code := p.resolveSilos(&o); code != exitHealthy {
 		return code
 	}
 	ctx, cancel := context.WithTimeout(ctx, o.timeout)
@@ -175,7 +179,7 @@ func (p program) command(ctx context.Context, c command, args []string) int {
 		fmt.Fprintln(p.stderr, unreachable(err))
 		return exitUnreachable
 	}
-	code := p.tell(c, o, r)
+	code := p.printReport(c, o, r)
 	if svg != "" {
 		if err := os.WriteFile(svg, drawFlow(r), 0o644); err != nil {
 			fmt.Fprintln(p.stderr, "siloctl: --svg:", printable(err.Error()))
@@ -191,8 +195,9 @@ warnings, and leave the exit code at 0, so that an upgrade that mends them can g
 
 `
 
-// whichSilos makes sure that it is said where silos are. The environment stands in for flags that were not given.
-func (p program) whichSilos(o *options) int {
+// resolveSilos fills --silos and the flags for TLS from the environment, where they were not given. If no silos are named
+// then, it prints that and returns exitUsage.
+func (p program) resolveSilos(o *options) int {
 	for name, value := range map[string]*string{silosVariable: &o.silos, "MARTINELLI_CA": &o.tls.CA, "MARTINELLI_CERT": &o.tls.Cert, "MARTINELLI_KEY": &o.tls.Key} {
 		if *value == "" {
 			*value = p.getenv(name)
@@ -207,8 +212,8 @@ func (p program) whichSilos(o *options) int {
 // flagsOf are the flags by the field of a Config that they set.
 var flagsOf = map[string]string{"Silos": "--silos", "Listen": "--listen", "TLS": "--cert, --key, --ca (or --trust-network)"}
 
-// tell prints the report, and what is wrong.
-func (p program) tell(c command, o options, r *cluster.Report) int {
+// printReport prints the report, and what is wrong.
+func (p program) printReport(c command, o options, r *cluster.Report) int {
 	var out bytes.Buffer
 	if o.json {
 		e := json.NewEncoder(&out)
@@ -236,6 +241,7 @@ func (p program) tell(c command, o options, r *cluster.Report) int {
 	return exitUnhealthy
 }
 
+// misused prints an error in the command line, and returns the exit code for that.
 func (p program) misused(format string, args ...any) int {
 	fmt.Fprintf(p.stderr, "siloctl: %s\n(siloctl help says more)\n", printable(fmt.Sprintf(format, args...)))
 	return exitUsage
@@ -253,7 +259,7 @@ func unreachable(err error) string {
 		b.WriteString(" in time")
 	}
 	b.WriteString(":")
-	var wait, silent []string
+	var wait, silent []string // silos that wait for their cluster to be founded, and all others
 	for _, addr := range sorted((*none).Reasons) {
 		reason := (*none).Reasons[addr]
 		fmt.Fprintf(&b, "\n  %s: %s", printable(addr), printable(reason))
@@ -278,7 +284,7 @@ const readTimeout = 10 * time.Second
 
 func newFlags(name string, o *options, timeout time.Duration) *flag.FlagSet {
 	f := flag.NewFlagSet(name, flag.ContinueOnError)
-	f.SetOutput(io.Discard) // errors and help are printed by who parses
+	f.SetOutput(io.Discard) // the caller of Parse prints errors and help
 	f.StringVar(&o.silos, "silos", "", "`where` to find silos (one that answers is enough): host:port,host:port or dns:name:port,\ndns+srv:_service._tcp.name, file:/path, nats://host:port/name (default $"+silosVariable+")")
 	f.StringVar(&o.listen, "listen", "", "`host:port` of this machine at which silos reach this command (default: the address that faces\nthem, any free port)")
 	f.StringVar(&o.tls.Cert, "cert", "", "`file` with your certificate, in PEM (default $MARTINELLI_CERT)")
@@ -305,7 +311,7 @@ func flagUsage(f *flag.FlagSet) string {
 	return strings.ReplaceAll(b.String(), "\n  -", "\n  --")
 }
 
-const codes = `
+const exitCodesHelp = `
 Exit codes:
   0  the cluster is healthy, or the command succeeded
   1  the cluster is not healthy, or the command failed; standard error says why
@@ -320,19 +326,19 @@ func usage() string {
 		fmt.Fprintf(&b, "  %-20s %s\n", c.name, c.about)
 	}
 	fmt.Fprintf(&b, "  %-20s %s\n", "migrations", migrationsAbout)
-	b.WriteString("\nCommands for operators (siloctl COMMAND --help describes each):\n")
+	b.WriteString("\nCommands for administrators (siloctl COMMAND --help describes each):\n")
 	for _, c := range orders {
 		fmt.Fprintf(&b, "  %-20s %s\n", c.name+" "+c.argument, c.about)
 	}
 	fmt.Fprintf(&b, "  %-20s %s\n", "sagas [SAGA]", sagasAbout)
 	fmt.Fprintf(&b, "  %-20s %s\n", "dead-letters", lettersAbout)
-	b.WriteString("\nCommands for stored values, also for operators:\n")
+	b.WriteString("\nCommands for stored values, also for administrators:\n")
 	for _, c := range dataCommands {
 		fmt.Fprintf(&b, "  %-20s %s\n", c.name+" "+c.argument, c.about)
 	}
 	b.WriteString("\nCommands that need no silo:\n")
-	for _, c := range offline {
+	for _, c := range localCommands {
 		fmt.Fprintf(&b, "  %-20s %s\n", c.name+" "+c.argument, c.about)
 	}
-	return b.String() + "\n" + flagUsage(newFlags("siloctl", new(options), readTimeout)) + codes
+	return b.String() + "\n" + flagUsage(newFlags("siloctl", new(options), readTimeout)) + exitCodesHelp
 }

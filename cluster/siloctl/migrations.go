@@ -18,13 +18,17 @@ import (
 	"github.com/martinelli-go/martinelli/cluster"
 )
 
+// This file is the command migrations. It asks the silos how far they have converted stored values to a new version, or
+// moved them to another provider. With --wait it asks once a second until nothing is left to wait for, so that a deployment
+// can wait for it.
+
 const (
 	migrationsAbout = "how far stored values are converted or moved, and when the old ones are gone"
 	migrationsHelp  = `Each line is a migration (//grain:migrate) of the silos' builds, or a kind that their state.Move concerns.
 
   waiting  for silos with an older build, or with another Config.States
   running  the silos convert or move the values that no grain has saved yet
-  failing  some values have failed, and are tried again. Operators are shown their keys
+  failing  some values have failed, and are tried again. Administrators are shown their keys
   on use   no backfill reaches the values: keep the migration, or the state.Move
   done     no old value is left: the migration, or the old provider, may be removed
 
@@ -35,8 +39,8 @@ that are up have told.
 	migrationsWait, migrationsEvery = 24 * time.Hour, time.Second
 )
 
-// migrator is the [cluster.Operator] that tells of migrations.
-type migrator interface {
+// migrationAdmin is what this command needs of a [cluster.Operator].
+type migrationAdmin interface {
 	Migrations(context.Context) (cluster.Migrations, error)
 }
 
@@ -44,10 +48,10 @@ func (p program) migrations(ctx context.Context, args []string) int {
 	var o orderOptions
 	f := newFlags("migrations", &o.options, readTimeout)
 	wait := f.Bool("wait", false, "wait until all are done, for a day or for --timeout, and say how far they are on standard error")
-	f.StringVar(&o.secretFile, "secret-file", "", "`file` with the cluster's secret, which proves that you are an operator (default: the value of $"+secretVariable+")")
+	f.StringVar(&o.secretFile, "secret-file", "", "`file` with the cluster's secret, which proves that you are an administrator (default: the value of $"+secretVariable+")")
 	switch err := f.Parse(args); {
 	case errors.Is(err, flag.ErrHelp):
-		fmt.Fprintf(p.stdout, "siloctl migrations: %s.\n\n%s\n%s%s", migrationsAbout, migrationsHelp, flagUsage(f), codes)
+		fmt.Fprintf(p.stdout, "siloctl migrations: %s.\n\n%s\n%s%s", migrationsAbout, migrationsHelp, flagUsage(f), exitCodesHelp)
 		return exitHealthy
 	case err != nil:
 		return p.misused("%v", err)
@@ -56,7 +60,7 @@ func (p program) migrations(ctx context.Context, args []string) int {
 	case o.timeout <= 0:
 		return p.misused("--timeout %v is no time to wait", o.timeout)
 	}
-	if code := p.whichSilos(&o.options); code != exitHealthy {
+	if code := p.resolveSilos(&o.options); code != exitHealthy {
 		return code
 	}
 	secret, err := p.secret(o)
@@ -76,17 +80,17 @@ func (p program) migrations(ctx context.Context, args []string) int {
 	var m cluster.Migrations
 	if err == nil {
 		defer to.Close()
-		m, err = p.followMigrations(ctx, to.(migrator), *wait)
+		m, err = p.followMigrations(ctx, to.(migrationAdmin), *wait)
 	}
 	if err != nil {
 		fmt.Fprintln(p.stderr, unreachable(err))
 		return exitUnreachable
 	}
-	return p.tellMigrations(m, o.json, *wait)
+	return p.reportMigrations(m, o.json, *wait)
 }
 
 // followMigrations returns the last answer that it got. Only the first question must be answered: silos may restart meanwhile.
-func (p program) followMigrations(ctx context.Context, of migrator, wait bool) (cluster.Migrations, error) {
+func (p program) followMigrations(ctx context.Context, of migrationAdmin, wait bool) (cluster.Migrations, error) {
 	ask := func() (cluster.Migrations, error) {
 		ctx, cancel := context.WithTimeout(ctx, readTimeout)
 		defer cancel()
@@ -131,7 +135,7 @@ func migrationChange(m cluster.Migration) string {
 	return fmt.Sprintf("%s to version %d", m.Part, m.Version)
 }
 
-func (p program) tellMigrations(m cluster.Migrations, asJSON, waited bool) int {
+func (p program) reportMigrations(m cluster.Migrations, asJSON, waited bool) int {
 	if asJSON {
 		e := json.NewEncoder(p.stdout)
 		e.SetIndent("", "  ")
@@ -175,7 +179,7 @@ func printMigrations(w io.Writer, all []cluster.Migration) {
 			fmt.Fprintf(w, "  %q: %s\n", f.Key, printable(f.Error))
 		}
 		if m.Failed > 0 && len(m.Failures) == 0 {
-			fmt.Fprintln(w, "  Only operators are shown the keys: give --secret-file.")
+			fmt.Fprintln(w, "  Only administrators are shown the keys: give --secret-file.")
 		}
 	}
 }

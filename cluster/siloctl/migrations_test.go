@@ -13,7 +13,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/link"
 )
 
-// migrating is an operator that gives its answers in turn, and the last one for ever.
+// migrating is a fake admin that gives its answers in turn, and the last one for ever.
 type migrating struct {
 	scripted
 	answers []cluster.Migrations
@@ -32,7 +32,7 @@ func askMigrations(t *testing.T, answers []cluster.Migrations, args ...string) (
 		var out, errs bytes.Buffer
 		p := program{
 			stdout: &out, stderr: &errs, getenv: func(string) string { return "a:1" },
-			operate: func(context.Context, cluster.Config, string) (operator, error) {
+			operate: func(context.Context, cluster.Config, string) (admin, error) {
 				return &migrating{answers: answers}, nil
 			},
 		}

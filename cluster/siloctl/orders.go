@@ -17,8 +17,13 @@ import (
 	"github.com/martinelli-go/martinelli/cluster"
 )
 
-// operator is the [cluster.Operator] that carries out orders.
-type operator interface {
+// This file runs the orders: the commands that change the cluster or back it up. program.order does the same for each. It
+// parses the flags and the one argument, asks for confirmation if the order destroys something, connects as an
+// administrator, executes the order while it prints progress, and reports the result as text or JSON.
+
+// admin is what orders need of a [cluster.Operator]. Other commands assert further interfaces on it, so that a fake in a
+// test implements only what its command calls.
+type admin interface {
 	Drain(ctx context.Context, name string, progress func(cluster.Progress)) error
 	Remove(ctx context.Context, name string, force bool, progress func(cluster.Progress)) error
 	ReturnRights(ctx context.Context, store string) error
@@ -29,27 +34,27 @@ type operator interface {
 
 // order is a command that changes something.
 type order struct {
-	name, argument, about, more string
-	give                        func(ctx context.Context, to operator, o orderOptions, tell func(cluster.Progress)) (done, error)
+	name, argument, about, more string // for help: the syntax of its argument, one line, and the long text
+	execute                     func(ctx context.Context, to admin, o orderOptions, tell func(cluster.Progress)) (orderResult, error)
 }
 
 var orders = []order{
 	{"drain", "ADDR|ID", "move everything from a silo to the others, then stop it", drainHelp,
-		func(ctx context.Context, to operator, o orderOptions, tell func(cluster.Progress)) (done, error) {
-			return done{said: "silo " + o.argument + " has left the cluster, and holds nothing any more"}, to.Drain(ctx, o.argument, tell)
+		func(ctx context.Context, to admin, o orderOptions, tell func(cluster.Progress)) (orderResult, error) {
+			return orderResult{message: "silo " + o.argument + " has left the cluster, and holds nothing any more"}, to.Drain(ctx, o.argument, tell)
 		}},
 	{"remove", "ADDR|ID", "remove a silo's store from the cluster for good", removeHelp,
-		func(ctx context.Context, to operator, o orderOptions, tell func(cluster.Progress)) (done, error) {
-			return done{said: "store " + o.argument + " is removed from the cluster: its directory can never come back"}, to.Remove(ctx, o.argument, o.force, tell)
+		func(ctx context.Context, to admin, o orderOptions, tell func(cluster.Progress)) (orderResult, error) {
+			return orderResult{message: "store " + o.argument + " is removed from the cluster: its directory can never come back"}, to.Remove(ctx, o.argument, o.force, tell)
 		}},
 	{"return-rights", "ID", "return the rights of a removed store to bounded counters", rightsHelp,
-		func(ctx context.Context, to operator, o orderOptions, _ func(cluster.Progress)) (done, error) {
-			return done{said: "the other silos may use the rights of store " + o.argument}, to.ReturnRights(ctx, o.argument)
+		func(ctx context.Context, to admin, o orderOptions, _ func(cluster.Progress)) (orderResult, error) {
+			return orderResult{message: "the other silos may use the rights of store " + o.argument}, to.ReturnRights(ctx, o.argument)
 		}},
 	{"init", "ADDR,ADDR,…", "found a cluster of silos that wait for this", initHelp,
-		func(ctx context.Context, to operator, o orderOptions, _ func(cluster.Progress)) (done, error) {
+		func(ctx context.Context, to admin, o orderOptions, _ func(cluster.Progress)) (orderResult, error) {
 			id, err := to.Init(ctx, o.list())
-			return done{cluster: id, said: fmt.Sprintf("cluster %s is founded by %s", id, strings.Join(o.list(), ", "))}, err
+			return orderResult{cluster: id, message: fmt.Sprintf("cluster %s is founded by %s", id, strings.Join(o.list(), ", "))}, err
 		}},
 	{"backup", "DIR", "write a consistent copy of a running cluster into a new directory", backupHelp, backUp},
 	{"remove-region", "NAME", "end the links with another region", removeRegionHelp, removeRegion},
@@ -92,8 +97,9 @@ is interrupted, repeat it with the same list.
 `
 )
 
-// done is what came of an order.
-type done struct{ said, cluster string }
+// orderResult is what an order returns: the message to print after success, and the id of the cluster if the order has
+// learnt it.
+type orderResult struct{ message, cluster string }
 
 // orderDocument is what an order prints as JSON.
 type orderDocument struct {
@@ -136,7 +142,7 @@ func newOrderFlags(name string, o *orderOptions) *flag.FlagSet {
 		f.StringVar(&o.base, "base", "", "store only what has changed since the backup in this `directory`")
 		f.BoolVar(&o.partial, "partial", false, "back up although silos are dead, without the writes that only they have")
 	}
-	f.StringVar(&o.secretFile, "secret-file", "", "`file` with the cluster's secret, which proves that you are an operator. If the silos\nuse certificates, it counts only with the certificate of a silo (default: the value of $"+secretVariable+")")
+	f.StringVar(&o.secretFile, "secret-file", "", "`file` with the cluster's secret, which proves that you are an administrator. If the silos\nuse certificates, it counts only with the certificate of a silo (default: the value of $"+secretVariable+")")
 	if _, asks := confirmations[name]; asks {
 		f.BoolVar(&o.yes, "yes", false, "do not ask")
 	}
@@ -171,7 +177,7 @@ func (p program) order(ctx context.Context, c order, args []string) int {
 	f := newOrderFlags(c.name, &o)
 	switch extra, err := o.parse(f, args); {
 	case errors.Is(err, flag.ErrHelp):
-		fmt.Fprintf(p.stdout, "siloctl %s %s: %s.\n\n%s\n%s%s", c.name, c.argument, c.about, c.more, flagUsage(f), codes)
+		fmt.Fprintf(p.stdout, "siloctl %s %s: %s.\n\n%s\n%s%s", c.name, c.argument, c.about, c.more, flagUsage(f), exitCodesHelp)
 		return exitHealthy
 	case err != nil:
 		return p.misused("%v", err)
@@ -185,7 +191,7 @@ func (p program) order(ctx context.Context, c order, args []string) int {
 	if c.name == "init" {
 		o.silos = o.argument
 	}
-	if code := p.whichSilos(&o.options); code != exitHealthy {
+	if code := p.resolveSilos(&o.options); code != exitHealthy {
 		return code
 	}
 	secret, err := p.secret(o)
@@ -208,7 +214,7 @@ func (p program) order(ctx context.Context, c order, args []string) int {
 		return p.misused("%s: %s", flagsOf[(*wrong).Field], (*wrong).Reason)
 	}
 	if err != nil {
-		return p.ordered(c, o, done{}, nil, err)
+		return p.reportOrder(c, o, orderResult{}, nil, err)
 	}
 	defer func() {
 		if err := to.Close(); err != nil {
@@ -216,7 +222,7 @@ func (p program) order(ctx context.Context, c order, args []string) int {
 		}
 	}()
 	var last *cluster.Progress
-	came, err := c.give(ctx, to, o, func(now cluster.Progress) {
+	result, err := c.execute(ctx, to, o, func(now cluster.Progress) {
 		if last == nil || *last != now {
 			last = &now
 			p.progress(o.argument, now)
@@ -225,10 +231,10 @@ func (p program) order(ctx context.Context, c order, args []string) int {
 	if p.interactive && last != nil {
 		fmt.Fprint(p.stderr, clearLine)
 	}
-	return p.ordered(c, o, came, last, err)
+	return p.reportOrder(c, o, result, last, err)
 }
 
-// secret is what operators show, without the end of the line that it is on.
+// secret returns the cluster's secret, from the environment or from --secret-file. It drops the file's final line end.
 func (p program) secret(o orderOptions) (string, error) {
 	if o.secretFile == "" {
 		return p.getenv(secretVariable), nil
@@ -271,8 +277,8 @@ func statusLine(name string, now cluster.Progress) string {
 	return text
 }
 
-// ordered tells what came of an order.
-func (p program) ordered(c order, o orderOptions, came done, last *cluster.Progress, err error) int {
+// reportOrder prints the result or the error of an order, and returns the exit code.
+func (p program) reportOrder(c order, o orderOptions, result orderResult, last *cluster.Progress, err error) int {
 	var out bytes.Buffer
 	code, text := exitHealthy, ""
 	if err != nil {
@@ -287,7 +293,7 @@ func (p program) ordered(c order, o orderOptions, came done, last *cluster.Progr
 	}
 	switch {
 	case o.json:
-		d := orderDocument{Order: c.name, Silo: o.argument, Done: err == nil, Cluster: came.cluster, Last: last}
+		d := orderDocument{Order: c.name, Silo: o.argument, Done: err == nil, Cluster: result.cluster, Last: last}
 		if err != nil {
 			d.Problem = err.Error()
 		}
@@ -298,7 +304,7 @@ func (p program) ordered(c order, o orderOptions, came done, last *cluster.Progr
 			return exitUnreachable
 		}
 	case err == nil:
-		fmt.Fprintln(&out, printable(came.said))
+		fmt.Fprintln(&out, printable(result.message))
 	}
 	if _, err := p.stdout.Write(out.Bytes()); err != nil {
 		fmt.Fprintln(p.stderr, "siloctl: standard output:", err)

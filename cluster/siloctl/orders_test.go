@@ -23,7 +23,7 @@ import (
 	"github.com/martinelli-go/martinelli/integration/bank"
 )
 
-// scripted is an operator whose orders end as it says.
+// scripted is a fake admin whose orders end as it says.
 type scripted struct {
 	steps  []cluster.Progress
 	err    error
@@ -65,7 +65,7 @@ func (s *scripted) Close() error {
 	return nil
 }
 
-// give runs the command with an operator that is scripted; answer is what is typed, where there is a terminal.
+// give runs the command with a scripted admin; answer is what is typed, where there is a terminal.
 func give(t *testing.T, to *scripted, terminal bool, answer string, args ...string) (ran, string) {
 	var out, errs bytes.Buffer
 	var shown string
@@ -74,7 +74,7 @@ func give(t *testing.T, to *scripted, terminal bool, answer string, args ...stri
 		getenv: func(name string) string {
 			return map[string]string{silosVariable: "a:1", secretVariable: "by variable"}[name]
 		},
-		operate: func(_ context.Context, c cluster.Config, secret string) (operator, error) {
+		operate: func(_ context.Context, c cluster.Config, secret string) (admin, error) {
 			shown = c.Silos + " " + secret
 			return to, nil
 		},
@@ -188,11 +188,11 @@ func TestEachRefusalHasItsLine(t *testing.T) {
 	var out, errs bytes.Buffer
 	p := program{stdout: &out, stderr: &errs}
 	err := errors.Join(errors.New("cluster: backup a:1: denied"), errors.New("cluster: backup b:1: den\x1bied"))
-	require.Equal(t, exitUnhealthy, p.ordered(order{name: "backup"}, orderOptions{}, done{}, nil, err))
+	require.Equal(t, exitUnhealthy, p.reportOrder(order{name: "backup"}, orderOptions{}, orderResult{}, nil, err))
 	require.Equal(t, "siloctl: backup a:1: denied\nsiloctl: backup b:1: den?ied\n", errs.String())
 }
 
-// The command as it is, over a network: by the name in a certificate it is seen who is an operator.
+// The command as it is, over a network: by the name in a certificate it is seen who is an administrator.
 func TestOperatorsByCertificate(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
@@ -226,7 +226,7 @@ func TestOperatorsByCertificate(t *testing.T) {
 	} {
 		var out, errs bytes.Buffer
 		p := program{stdout: &out, stderr: &errs, getenv: func(string) string { return "" },
-			operate: func(ctx context.Context, c cluster.Config, secret string) (operator, error) {
+			operate: func(ctx context.Context, c cluster.Config, secret string) (admin, error) {
 				return cluster.Operate(ctx, c, secret)
 			}}
 		args := append([]string{"drain", s.Addr(), "--silos", s.Addr(), "--cert", c.tls.Cert, "--key", c.tls.Key, "--ca", c.tls.CA}, c.secret...)

@@ -13,8 +13,11 @@ import (
 	"github.com/martinelli-go/martinelli/cluster"
 )
 
-// regionOperator is the [cluster.Operator] of a region.
-type regionOperator interface {
+// This file has the three orders about linked regions, which program.order runs, and what the commands status and erase
+// print of regions.
+
+// regionAdmin is what these orders need of a [cluster.Operator].
+type regionAdmin interface {
 	RemoveRegion(ctx context.Context, name string) error
 	RelinkRegion(ctx context.Context, name string) error
 	DropGlobal(ctx context.Context, name string) error
@@ -36,16 +39,16 @@ bytes from the files.
 `
 )
 
-func removeRegion(ctx context.Context, to operator, o orderOptions, _ func(cluster.Progress)) (done, error) {
-	return done{said: "this region has removed region " + o.argument + ": do the same in all others"}, to.(regionOperator).RemoveRegion(ctx, o.argument)
+func removeRegion(ctx context.Context, to admin, o orderOptions, _ func(cluster.Progress)) (orderResult, error) {
+	return orderResult{message: "this region has removed region " + o.argument + ": do the same in all others"}, to.(regionAdmin).RemoveRegion(ctx, o.argument)
 }
 
-func relinkRegion(ctx context.Context, to operator, o orderOptions, _ func(cluster.Progress)) (done, error) {
-	return done{said: "this region links region " + o.argument + " again: see siloctl status"}, to.(regionOperator).RelinkRegion(ctx, o.argument)
+func relinkRegion(ctx context.Context, to admin, o orderOptions, _ func(cluster.Progress)) (orderResult, error) {
+	return orderResult{message: "this region links region " + o.argument + " again: see siloctl status"}, to.(regionAdmin).RelinkRegion(ctx, o.argument)
 }
 
-func dropGlobal(ctx context.Context, to operator, o orderOptions, _ func(cluster.Progress)) (done, error) {
-	return done{said: o.argument + " is dropped: each region deletes its data when it hears of that"}, to.(regionOperator).DropGlobal(ctx, o.argument)
+func dropGlobal(ctx context.Context, to admin, o orderOptions, _ func(cluster.Progress)) (orderResult, error) {
+	return orderResult{message: o.argument + " is dropped: each region deletes its data when it hears of that"}, to.(regionAdmin).DropGlobal(ctx, o.argument)
 }
 
 func printRegion(w io.Writer, r *cluster.RegionReport) {

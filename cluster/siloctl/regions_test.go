@@ -11,9 +11,9 @@ import (
 	"github.com/martinelli-go/martinelli/cluster"
 )
 
-var _ regionOperator = (*cluster.Operator)(nil)
+var _ regionAdmin = (*cluster.Operator)(nil)
 
-// linked is an operator that notes the orders for regions.
+// linked is a fake admin that notes the orders for regions.
 type linked struct {
 	scripted
 	orders []string
@@ -45,7 +45,7 @@ func TestOrdersForRegionsAskFirst(t *testing.T) {
 		to := new(linked)
 		p := program{
 			stdin: strings.NewReader(c.typed), stdout: &out, stderr: &out, interactive: c.typed != "", getenv: func(string) string { return "" },
-			operate: func(context.Context, cluster.Config, string) (operator, error) { return to, nil },
+			operate: func(context.Context, cluster.Config, string) (admin, error) { return to, nil },
 		}
 		require.Equal(t, c.code, p.run(t.Context(), strings.Fields(c.line+" --silos 127.0.0.1:1")), c.line)
 		require.Equal(t, c.orders, to.orders, c.line)

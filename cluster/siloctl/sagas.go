@@ -17,6 +17,10 @@ import (
 	"github.com/martinelli-go/martinelli/txn"
 )
 
+// This file is the command sagas. A run of a saga is a grain, so this command connects as an ordinary client, and calls it
+// through package txn. It takes the names of the sagas from the kinds that the members host. Its words are none (list all
+// sagas), SAGA (list one), or VERB SAGA ID.
+
 const (
 	sagasAbout = "list the runs of sagas; show, resume, cancel or abandon one"
 	sagasHelp  = `  siloctl sagas [SAGA]           the unfinished runs of one saga or of all, oldest first
@@ -101,12 +105,12 @@ func (p program) sagas(ctx context.Context, args []string) int {
 	f := o.flags()
 	switch err := o.parse(f, args); {
 	case errors.Is(err, flag.ErrHelp):
-		fmt.Fprintf(p.stdout, "siloctl sagas: %s.\n\n%s\n%s%s", sagasAbout, sagasHelp, flagUsage(f), codes)
+		fmt.Fprintf(p.stdout, "siloctl sagas: %s.\n\n%s\n%s%s", sagasAbout, sagasHelp, flagUsage(f), exitCodesHelp)
 		return exitHealthy
 	case err != nil:
 		return p.misused("%v", err)
 	}
-	if code := p.whichSilos(&o.options); code != exitHealthy {
+	if code := p.resolveSilos(&o.options); code != exitHealthy {
 		return code
 	}
 	ctx, cancel := context.WithTimeout(ctx, o.timeout)
@@ -170,7 +174,7 @@ func (o sagaOptions) ask(ctx context.Context, c *cluster.Client) ([]sagaList, er
 		return nil, err
 	}
 	if len(o.words) > 0 {
-		name := o.words[len(o.words)/2]
+		name := o.words[len(o.words)/2] // SAGA is the only word, or the second of three
 		if !slices.Contains(names, name) {
 			return nil, fmt.Errorf("no silo has a saga %.70q: they have %q", name, names)
 		}
@@ -199,6 +203,7 @@ func (o sagaOptions) ask(ctx context.Context, c *cluster.Client) ([]sagaList, er
 	return lists, nil
 }
 
+// list counts the stuck runs of a saga, and fetches up to o.limit of the selected runs.
 func (o sagaOptions) list(ctx context.Context, c *cluster.Client, name string) (sagaList, error) {
 	saga, which := txn.Saga[struct{}](name), txn.Unfinished
 	if o.stuck {

@@ -11,6 +11,9 @@ import (
 	"github.com/martinelli-go/martinelli/cluster"
 )
 
+// This file prints the report of the command schema: for each kind, which silos declare it and whether their builds agree on
+// its schema. Undeclared data is stored under a kind that no running build declares.
+
 func printSchema(w io.Writer, r *cluster.Report) {
 	if len(r.Kinds) == 0 {
 		fmt.Fprintln(w, "The silos name no kinds. Silos of earlier releases do not know any.")

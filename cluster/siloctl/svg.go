@@ -10,6 +10,9 @@ import (
 	"github.com/martinelli-go/martinelli/cluster"
 )
 
+// This file draws the dataflow graph for "flow --svg". Each node is a box, and each edge a curve with its rate and lag.
+// layout.go computes the positions: nodes get the even columns, and the labels of edges the odd ones.
+
 // Lengths in the picture, in pixels. The font is monospaced, so the width of a text is known.
 const (
 	fontSize   = 12

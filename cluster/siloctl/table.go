@@ -16,6 +16,9 @@ import (
 	"github.com/martinelli-go/martinelli/cluster"
 )
 
+// This file prints a cluster.Report as the tables of the commands status, members, grains and slots. It also has the helpers
+// for tables that all commands use. Each text that comes from a silo goes through printable.
+
 func printStatus(w io.Writer, r *cluster.Report) {
 	health := "healthy"
 	switch {
@@ -205,13 +208,13 @@ func printSlots(w io.Writer, r *cluster.Report) {
 // none stands where there is no figure.
 const none = "–"
 
-// figures are the columns of numbers.
-var figures = []string{"membership", "applied", "slots", "share", "incarnation", "held", "moving away", "disk", "runs for", "elements", "rate", "lag"}
+// numericColumns are the headings of the columns that are aligned to the right.
+var numericColumns = []string{"membership", "applied", "slots", "share", "incarnation", "held", "moving away", "disk", "runs for", "elements", "rate", "lag"}
 
 func newTable(columns ...any) table.Writer {
 	t := table.NewWriter()
 	var configs []table.ColumnConfig
-	for _, name := range figures {
+	for _, name := range numericColumns {
 		configs = append(configs, table.ColumnConfig{Name: name, Align: text.AlignRight, AlignHeader: text.AlignLeft, AlignFooter: text.AlignRight})
 	}
 	t.SetColumnConfigs(configs)

@@ -43,6 +43,6 @@ func printTurns(w io.Writer, r *cluster.Report) {
 	}
 	render(w, t)
 	if hidden {
-		fmt.Fprintln(w, "Keys of grains are shown to operators (Config.Operators).")
+		fmt.Fprintln(w, "Keys of grains are shown to administrators (Config.Operators).")
 	}
 }

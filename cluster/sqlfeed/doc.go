@@ -38,3 +38,18 @@
 // would copy a kind for the third time, the feeder rolls it back, warns, and begins again. With --once it ends with the
 // exit code 1.
 package main
+
+// For maintainers.
+//
+// main.go turns the command line into a feeder, which runs updates in a loop (feeder.go). tables.go writes the rows, views.go
+// keeps an SQL view for each state, and text.go escapes what PostgreSQL cannot hold.
+//
+// # Terms
+//
+//   - The feed (cluster.Feed) yields batches of the changes that the cluster has committed. A feeder is one process of sqlfeed.
+//   - A position says how far a feed has been read. The table feed stores it in the same transaction as the rows.
+//   - An update applies batches until one has a position. A copy reads all of a kind again, in place of its changes.
+//   - A kind is a type of grain or a saga. A state is one stored field of a grain.
+//   - A place (cluster.Change.Place) is the part of a grain that one change replaces: a state, some consecutive events of a
+//     journal, or all its reminders and durable calls. An item is the index of a record within its place.
+//   - A view, in this command, is an SQL view. A report is a user's query of the tables or views.

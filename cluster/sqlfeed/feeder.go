@@ -17,7 +17,12 @@ import (
 	"github.com/martinelli-go/martinelli/grains"
 )
 
-// feeder is one run of the command.
+// This file is the main loop, all on one goroutine. feeder.run opens a session, which connects to the cluster and to
+// PostgreSQL, and repeats updates until something fails. Each update is one SQL transaction that locks the stored position,
+// applies batches of the feed, and stores the new position. So rows and position always agree, also after a crash or with
+// several feeders.
+
+// feeder has the settings of the command, from its flags.
 type feeder struct {
 	cluster     cluster.Config
 	secret      string
@@ -29,12 +34,13 @@ type feeder struct {
 	log         *slog.Logger
 }
 
-// refusal is a failure that another try would meet again.
-type refusal struct{ error }
+// finalError is a failure that another try would meet again.
+type finalError struct{ error }
 
+// isFinal says whether an error needs a person, so that trying again is useless.
 func isFinal(err error) bool {
 	return ofClass(err, "28", "3D", "42") != nil || // the login, the database's name, or rights and statements
-		errors.As(err, new(refusal)) || errors.As(err, new(*cluster.ConfigError)) ||
+		errors.As(err, new(finalError)) || errors.As(err, new(*cluster.ConfigError)) ||
 		errors.Is(err, cluster.ErrNotOperator) || errors.Is(err, grains.ErrNoSuchKind)
 }
 
@@ -54,7 +60,7 @@ const (
 	// mostCopies is how often one update may copy a kind. Each copy leaves rows that no vacuum takes before the update ends.
 	mostCopies = 2
 	// Progress is printed so often: within one update, and between updates.
-	tellCopy, tellCurrent = 5 * time.Second, time.Minute
+	logCopyEvery, logCurrentEvery = 5 * time.Second, time.Minute
 )
 
 // run connects anew after each failure, until ctx ends.
@@ -81,19 +87,20 @@ type source interface {
 	Elsewhere() []string
 }
 
-// session lasts until the first failure.
+// session is one connection to the cluster and one to the database. It lasts until the first failure.
 type session struct {
 	*feeder
 	tables   *tables
 	operator *cluster.Operator
 	feed     source
-	position string // of feed
+	position string // up to which feed has been read
 
-	elsewhere []string
-	changes   int // since told
-	told      time.Time
+	elsewhere []string  // kinds whose states another provider keeps, as last warned of
+	changes   int       // applied since progress was last logged
+	told      time.Time // when that was
 }
 
+// connect runs one session: it repeats updates until one fails or ctx ends, or only one with --once.
 func (f *feeder) connect(ctx context.Context) (err error) {
 	s := &session{feeder: f}
 	if s.operator, err = cluster.Operate(ctx, f.cluster, f.secret); err != nil {
@@ -113,10 +120,10 @@ func (f *feeder) connect(ctx context.Context) (err error) {
 			return err
 		}
 		f.fresh = false
-		if err := s.tables.describe(ctx, s.feed.Kinds()); err != nil {
+		if err := s.tables.updateViews(ctx, s.feed.Kinds()); err != nil {
 			return err
 		}
-		if s.tell(); f.once || !backoff.Sleep(ctx, f.every) {
+		if s.logProgress(); f.once || !backoff.Sleep(ctx, f.every) {
 			return nil
 		}
 	}
@@ -130,7 +137,7 @@ func (s *session) update(ctx context.Context) error {
 	case s.fresh || position == "":
 		position, err = "", s.tables.clear(ctx)
 	case !slices.Equal(kinds, s.kinds):
-		err = refusal{fmt.Errorf("schema %s was filled with %s. Give the same, or --fresh to replace its rows, or another --schema", s.schema, kindFlag(kinds))}
+		err = finalError{fmt.Errorf("schema %s was filled with %s. Give the same, or --fresh to replace its rows, or another --schema", s.schema, kindFlag(kinds))}
 	}
 	if err == nil && (s.feed == nil || s.position != position) {
 		s.feed, err = s.operator.Feed(ctx, cluster.FeedOptions{Kinds: s.kinds, After: position})
@@ -158,9 +165,9 @@ func (s *session) update(ctx context.Context) error {
 		}
 		if s.changes += len(b.Changes); b.Position != "" {
 			s.position = b.Position
-			return s.tables.reach(ctx, b, s.kinds)
+			return s.tables.savePosition(ctx, b, s.kinds)
 		}
-		if time.Since(told) > tellCopy {
+		if time.Since(told) > logCopyEvery {
 			s.log.Info("still copying", "changes", s.changes)
 			told = time.Now()
 		}
@@ -174,6 +181,7 @@ func kindFlag(kinds []string) string {
 	return "--kind " + strings.Join(kinds, ",")
 }
 
+// next returns the feed's next batch. After errors that may pass, it tries again for as long as patience.
 func (s *session) next(ctx context.Context, patience time.Duration) (cluster.FeedBatch, error) {
 	for began := time.Now(); ; {
 		b, err := s.feed.Next(ctx)
@@ -184,7 +192,7 @@ func (s *session) next(ctx context.Context, patience time.Duration) (cluster.Fee
 	}
 }
 
-func (s *session) tell() {
+func (s *session) logProgress() {
 	kinds := s.feed.Elsewhere()
 	if len(kinds) > 0 && !slices.Equal(kinds, s.elsewhere) {
 		s.log.Warn("another provider keeps the grains.State and journals of these kinds, so the tables do not follow those", "kinds", kinds)
@@ -194,7 +202,7 @@ func (s *session) tell() {
 			"schema", s.schema, "rows", s.tables.refused)
 		s.tables.refused = 0
 	}
-	if s.elsewhere = kinds; time.Since(s.told) > tellCurrent {
+	if s.elsewhere = kinds; time.Since(s.told) > logCurrentEvery {
 		s.log.Info("the tables are up to date", "schema", s.schema, "changes", s.changes)
 		s.changes, s.told = 0, time.Now()
 	}

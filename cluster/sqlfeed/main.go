@@ -24,7 +24,7 @@ import (
 
 const exitFailed, exitUsage = 1, 2
 
-const about = `sqlfeed keeps a copy of what a cluster's grains and sagas store in PostgreSQL. It is for operators.
+const about = `sqlfeed keeps a copy of what a cluster's grains and sagas store in PostgreSQL. It is for administrators.
 
   sqlfeed --silos WHERE --postgres URL [flags]
 
@@ -72,7 +72,7 @@ func parse(args []string, getenv func(string) string, stdout io.Writer) (_ *feed
 	}
 	inherit(&database, "postgres", "MARTINELLI_POSTGRES", "`URL` of the database. A password may be in $PGPASSWORD or ~/.pgpass")
 	inherit(&c.Silos, "silos", "MARTINELLI_SILOS", "`where` to find silos, as siloctl takes it. Name several")
-	inherit(&c.TLS.Cert, "cert", "MARTINELLI_CERT", "`file` with an operator's certificate, in PEM")
+	inherit(&c.TLS.Cert, "cert", "MARTINELLI_CERT", "`file` with an administrator's certificate, in PEM")
 	inherit(&c.TLS.Key, "key", "MARTINELLI_KEY", "`file` with the private key of --cert")
 	inherit(&c.TLS.CA, "ca", "MARTINELLI_CA", "`file` with the certificate of the cluster's CA")
 	flags.StringVar(&c.TLS.SiloName, "silo-name", "", "the DNS `name` in the certificates of silos (default "+actor.DefaultSiloName+")")

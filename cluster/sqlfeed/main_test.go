@@ -146,7 +146,7 @@ func testBuilds(t *testing.T, r reporter) {
 			state.Columns = append(state.Columns, cluster.Column{Path: strings.Split(path, "."), Type: typ})
 		}
 		dropped := cluster.StoredState{Name: "card", Number: 1}
-		require.NoError(t, tables.describe(ctx, []cluster.StoredKind{{Name: "a.B", States: []cluster.StoredState{state, dropped}}}))
+		require.NoError(t, tables.updateViews(ctx, []cluster.StoredKind{{Name: "a.B", States: []cluster.StoredState{state, dropped}}}))
 	}
 	apply := func(b cluster.FeedBatch) {
 		require.NoError(t, tables.transact(ctx, func() error { return tables.apply(ctx, b) }))
@@ -179,7 +179,7 @@ func testBuilds(t *testing.T, r reporter) {
 	require.Empty(t, r.ask("TABLE mine"))
 
 	visits := cluster.StoredState{Name: "visits", Is: "grains.Journal", Number: 3, Version: 1, Columns: []cluster.Column{{Type: "text"}}}
-	require.NoError(t, tables.describe(ctx, []cluster.StoredKind{{Name: "a.B", States: []cluster.StoredState{visits}}, {Name: "saga:ship", Is: "saga"}}))
+	require.NoError(t, tables.updateViews(ctx, []cluster.StoredKind{{Name: "a.B", States: []cluster.StoredState{visits}}, {Name: "saga:ship", Is: "saga"}}))
 	for segment := range wire.SegmentsOf(3) {
 		put(segment, 1, `"home"`)
 		put(segment, 1, `"home"`, `"cart"`)
@@ -213,7 +213,7 @@ func testPooler(t *testing.T, r reporter) {
 	s := &session{feeder: f, tables: must(openTables(ctx, r.conn, "pooled")), feed: &overtaken{copies: 1}}
 	s.log = slog.New(slog.DiscardHandler)
 	require.NoError(t, s.tables.transact(ctx, func() error { return s.update(ctx) }))
-	require.NoError(t, s.tables.describe(ctx, []cluster.StoredKind{{Name: "a.B", States: []cluster.StoredState{{Name: "n", Number: 1}}}}))
+	require.NoError(t, s.tables.updateViews(ctx, []cluster.StoredKind{{Name: "a.B", States: []cluster.StoredState{{Name: "n", Number: 1}}}}))
 	require.Equal(t, "0", r.ask(`SELECT key FROM pooled."a.B.n"`))
 	require.Empty(t, r.ask("SELECT statement FROM pg_prepared_statements"))
 }
@@ -223,7 +223,7 @@ func testNilPointers(t *testing.T, r reporter) {
 	tables := must(openTables(ctx, r.conn, "pointers"))
 	require.NoError(t, store(ctx, tables, valueOf("nil", `null`), valueOf("unset", `{"to":null}`), valueOf("text", `{"to":"null"}`), valueOf("no", `{"to":false}`)))
 	state := cluster.StoredState{Name: "n", Number: 1, Version: 1, Columns: []cluster.Column{{Type: "json"}, {Path: []string{"to"}, Type: "json"}}}
-	require.NoError(t, tables.describe(ctx, []cluster.StoredKind{{Name: "a.B", States: []cluster.StoredState{state}}}))
+	require.NoError(t, tables.updateViews(ctx, []cluster.StoredKind{{Name: "a.B", States: []cluster.StoredState{state}}}))
 	require.Equal(t, "nil|t|t\nno|f|f\ntext|f|f\nunset|f|t", r.ask(`SELECT key, value IS NULL, "to" IS NULL FROM pointers."a.B.n" ORDER BY key`))
 }
 
@@ -240,7 +240,7 @@ func testIndexes(t *testing.T, r reporter) {
 		valueOf("d", `{"age":"old"}`), valueOf("e", `{"name":"Ada"}`), valueOf("f", `{"age":7}`)))
 	require.Equal(t, "a c f", r.ask("SELECT string_agg(key, ' ' ORDER BY key) FROM indexed.records WHERE value IS NOT NULL AND problem IS NULL"))
 	require.Regexp(t, `^b\|PostgreSQL refuses the value: index row .*"names"\nd\|.*"old"\ne\|.*unique.*"names"$`, r.ask("SELECT key, problem FROM indexed.records WHERE value IS NULL ORDER BY key"))
-	s.tell()
+	s.logProgress()
 	require.Regexp(t, "WARN.*has refused values.*rows=3", printed.String())
 
 	require.NoError(t, store(ctx, s.tables, valueOf("b", `{"name":"Bob"}`)))
@@ -254,7 +254,7 @@ func testGrant(t *testing.T, r reporter) {
 	ctx := t.Context()
 	tables := must(openTables(ctx, r.conn, "granted"))
 	require.NoError(t, store(ctx, tables, textOf("a.Open", "7"), textOf("a.Closed", "secret")))
-	require.NoError(t, tables.describe(ctx, []cluster.StoredKind{{Name: "a.Open", States: []cluster.StoredState{{Name: "n", Number: 1}}}}))
+	require.NoError(t, tables.updateViews(ctx, []cluster.StoredKind{{Name: "a.Open", States: []cluster.StoredState{{Name: "n", Number: 1}}}}))
 	r.ask(`CREATE ROLE clerk; GRANT USAGE ON SCHEMA granted TO clerk; GRANT SELECT ON granted."a.Open.n" TO clerk;
 		SET ROLE clerk; SET enable_indexscan = off; SET enable_bitmapscan = off;
 		CREATE FUNCTION pg_temp.positive(text) RETURNS bool LANGUAGE plpgsql COST 0.001 AS 'BEGIN RETURN $1::int > 0; END'`)

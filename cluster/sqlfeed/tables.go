@@ -11,12 +11,15 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// This file has the SQL for the two tables. The table feed has one row, with the position, and records has one row for each
+// record. An update (feeder.go) calls lock, apply for each batch, and savePosition, all within one transact.
+
 // tables are those of one schema. Their columns do not depend on the application, so no copy ever locks a report out.
 type tables struct {
 	conn      *pgx.Conn
 	schema    string
-	described []cluster.StoredKind // by the views
-	refused   int                  // values, since the last warning
+	described []cluster.StoredKind // the kinds that the SQL views were last made for
+	refused   int                  // values that an index or a constraint has refused, since the last warning
 }
 
 const layout = `
@@ -47,10 +50,10 @@ var recordColumns = []string{"kind", "key", "sort", "state", "event", "version",
 // openTables makes what is missing.
 func openTables(ctx context.Context, conn *pgx.Conn, schema string) (*tables, error) {
 	if encoding := conn.PgConn().ParameterStatus("server_encoding"); encoding != "UTF8" {
-		return nil, refusal{fmt.Errorf("the database has the encoding %s, which cannot hold all texts. Make one with ENCODING 'UTF8'", encoding)}
+		return nil, finalError{fmt.Errorf("the database has the encoding %s, which cannot hold all texts. Make one with ENCODING 'UTF8'", encoding)}
 	}
 	t := &tables{conn: conn, schema: schema}
-	return t, t.define(ctx, func() error {
+	return t, t.transactDDL(ctx, func() error {
 		var hasSchema, hasTables bool
 		err := conn.QueryRow(ctx, `SELECT EXISTS (SELECT FROM pg_namespace WHERE nspname = $1),
 			EXISTS (SELECT FROM pg_tables WHERE schemaname = $1 AND tablename = 'feed')`, schema).Scan(&hasSchema, &hasTables)
@@ -74,8 +77,8 @@ func (t *tables) exec(ctx context.Context, sql string, args ...any) error {
 	return err
 }
 
-// begin has the server end the transaction of a feeder that hangs, so that another gets its locks. No plan may scan the table,
-// because one that was empty grows within one transaction.
+// begin starts each transaction. It has the server end the transaction of a feeder that hangs, so that another gets its
+// locks. It also forbids sequential scans: the planner may take the table for empty, while it grows within this transaction.
 const begin = `BEGIN ISOLATION LEVEL READ COMMITTED;
 SET LOCAL idle_in_transaction_session_timeout = '5min'; SET LOCAL statement_timeout = 0; SET LOCAL enable_seqscan = off; SET LOCAL jit = off`
 
@@ -83,8 +86,8 @@ func (t *tables) transact(ctx context.Context, do func() error) error {
 	return pgx.BeginTxFunc(ctx, t.conn, pgx.TxOptions{BeginQuery: begin}, func(pgx.Tx) error { return do() })
 }
 
-// define is transact for one feeder at a time, also before there are tables.
-func (t *tables) define(ctx context.Context, do func() error) error {
+// transactDDL is transact for one feeder at a time, also before there are tables.
+func (t *tables) transactDDL(ctx context.Context, do func() error) error {
 	return t.transact(ctx, func() error {
 		if err := t.exec(ctx, "SELECT pg_advisory_xact_lock(hashtext('martinelli sqlfeed'), hashtext($1))", t.schema); err != nil {
 			return err
@@ -93,7 +96,8 @@ func (t *tables) define(ctx context.Context, do func() error) error {
 	})
 }
 
-// lock waits for the update of another feeder.
+// lock locks the row of the table feed, so it waits for the update of another feeder. It returns the stored position, and
+// the --kind with which the tables were filled.
 func (t *tables) lock(ctx context.Context) (position string, kinds []string, err error) {
 	if err = t.exec(ctx, "INSERT INTO "+t.name("feed")+" (position) VALUES ('') ON CONFLICT DO NOTHING"); err == nil {
 		err = t.conn.QueryRow(ctx, "SELECT position, kinds FROM "+t.name("feed")+" FOR UPDATE").Scan(&position, &kinds)
@@ -101,7 +105,7 @@ func (t *tables) lock(ctx context.Context) (position string, kinds []string, err
 	return position, kinds, err
 }
 
-func (t *tables) reach(ctx context.Context, b cluster.FeedBatch, kinds []string) error {
+func (t *tables) savePosition(ctx context.Context, b cluster.FeedBatch, kinds []string) error {
 	return t.exec(ctx, "UPDATE "+t.name("feed")+" SET position = $1, as_of = $2, kinds = $3", b.Position, b.AsOf, kinds)
 }
 
@@ -110,12 +114,13 @@ func (t *tables) clear(ctx context.Context) error {
 	return t.exec(ctx, "DELETE FROM "+t.name("records"))
 }
 
-// removal finds each place by the index, whatever the statistics say: they know nothing of a copy that is not committed.
+// removal deletes the rows of some places. Its form makes PostgreSQL find each place by the index, whatever the statistics
+// say: they know nothing of a copy that is not committed.
 const removal = `DELETE FROM %[1]s WHERE ctid = ANY (ARRAY(
 	SELECT found.ctid FROM unnest($1::text[], $2::text[], $3::bigint[]) AS c (kind, key, place),
 	LATERAL (SELECT ctid FROM %[1]s r WHERE (r.kind, r.key, r.place) = (c.kind, c.key, c.place) OFFSET 0) found))`
 
-// apply writes the last change of each place.
+// apply deletes the kinds that a batch drops. Then it replaces the rows of each changed place by those of its last change.
 func (t *tables) apply(ctx context.Context, b cluster.FeedBatch) error {
 	for _, kind := range b.Drop {
 		if err := t.exec(ctx, "DELETE FROM "+t.name("records")+" WHERE kind = $1", shortKey(kind)); err != nil {

@@ -13,6 +13,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire/transcode"
 )
 
+// This file makes keys, values and names fit PostgreSQL, which refuses zero bytes and invalid UTF-8, and limits the sizes of
+// names and index entries. Different inputs stay different, by escapes or by a hash. doc.go has the rules for users.
+
+// mark begins the escape of one byte.
 const mark = "\uFFFD"
 
 var (
@@ -20,8 +24,8 @@ var (
 	jsonString   = regexp.MustCompile(`"(?:[^"\\]|\\.)*"`)
 )
 
-// storable writes each byte that PostgreSQL's texts cannot hold as a mark and two hex digits. A mark that would read like that
-// is written so too. So different texts stay different.
+// storable writes each byte that PostgreSQL's texts cannot hold as a mark and two hex digits. If the text itself has a mark
+// before two hex digits, the bytes of that mark are escaped too. So different texts stay different.
 func storable(text string) string {
 	if !strings.ContainsAny(text, "\x00"+mark) { // the mark also matches bytes that are not UTF-8
 		return text

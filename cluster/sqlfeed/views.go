@@ -15,8 +15,12 @@ import (
 	"github.com/martinelli-go/martinelli/cluster"
 )
 
-// view shows one state of a kind, or the runs of a saga.
-type view struct {
+// This file keeps one SQL view over the table records for each state of a grain and for each saga. The view has a typed
+// column for each field of the JSON value. After each update the feeder calls updateViews, which does nothing unless the
+// schemas have changed. A view never loses a column, because users' own views may depend on it.
+
+// sqlView shows one state of a kind, or the runs of a saga.
+type sqlView struct {
 	where   string
 	columns []column
 }
@@ -28,20 +32,21 @@ const mostColumns = 1500
 
 var sqlTypes = map[string]string{"text": "text", "integer": "numeric", "number": "float8", "boolean": "bool", "time": "timestamptz"}
 
-// viewsOf returns them by name. A state takes the name from a dropped one.
-func viewsOf(kinds []cluster.StoredKind) map[string]view {
-	all := map[string]view{}
+// viewsOf returns the views for some kinds, by name. If two states of a kind have one name, the one with the higher number
+// gets it. So a new state takes the name from a dropped one.
+func viewsOf(kinds []cluster.StoredKind) map[string]sqlView {
+	all := map[string]sqlView{}
 	for _, k := range kinds {
 		ofKind, first := "kind = "+literal(shortKey(k.Name)), []column{{"key", "text", "key"}, {"version", "int8", "version"}}
 		if k.Is == "saga" {
-			v := view{ofKind, first}
+			v := sqlView{ofKind, first}
 			for _, c := range [][2]string{{"phase", "text"}, {"step", "text"}, {"started", "time"}, {"ended", "time"}, {"data", "json"}} {
 				v.add(cluster.Column{Path: c[:1], Type: c[1]}, "true")
 			}
 			all[shortName(k.Name)] = v
 		}
 		for _, s := range slices.SortedFunc(slices.Values(k.States), func(a, b cluster.StoredState) int { return cmp.Compare(a.Number, b.Number) }) {
-			v := view{fmt.Sprint(ofKind, " AND field = ", s.Number), slices.Clone(first)}
+			v := sqlView{fmt.Sprint(ofKind, " AND field = ", s.Number), slices.Clone(first)}
 			if s.Is == "grains.Journal" {
 				v.columns = append(v.columns, column{"event", "int8", "event"})
 			}
@@ -59,7 +64,7 @@ func indexOf(columns []column, name string) int {
 }
 
 // add adds a column that is null unless a condition holds.
-func (v *view) add(c cluster.Column, when string) {
+func (v *sqlView) add(c cluster.Column, when string) {
 	name, typ, part := cmp.Or(strings.Join(c.Path, "."), "value"), cmp.Or(sqlTypes[c.Type], "jsonb"), "value"
 	for indexOf(v.columns, shortName(name)) >= 0 {
 		name = "value." + name
@@ -78,8 +83,10 @@ func (v *view) add(c cluster.Column, when string) {
 	v.columns = append(v.columns, column{shortName(name), typ, fmt.Sprintf("CASE WHEN %s THEN (%s)::%s END", when, part, typ)})
 }
 
-// selection keeps the places and types of the columns that a view has had, because people's own views may depend on them.
-func (v view) selection(had []column) string {
+// selection returns the SELECT list of a view that has had some columns so far. Those keep their positions and types,
+// because people's own views may depend on them. A column whose field is gone becomes null. A field whose type has changed
+// gets a new column, NAME:TYPE.
+func (v sqlView) selection(had []column) string {
 	for _, c := range v.columns {
 		at := indexOf(had, c.name)
 		for at >= 0 && (had[at].typ != c.typ || had[at].expression != "") {
@@ -99,13 +106,13 @@ func (v view) selection(had []column) string {
 	return strings.Join(all, ", ")
 }
 
-// describe brings the views up to date. Each has a short transaction of its own, because a change locks reports out.
-func (t *tables) describe(ctx context.Context, kinds []cluster.StoredKind) (failed error) {
+// updateViews brings the views up to date. Each has a short transaction of its own, because a change locks reports out.
+func (t *tables) updateViews(ctx context.Context, kinds []cluster.StoredKind) (failed error) {
 	if reflect.DeepEqual(kinds, t.described) {
 		return nil
 	}
 	for name, v := range viewsOf(kinds) {
-		if err := t.define(ctx, func() error { return t.replace(ctx, t.name(name), v) }); err != nil {
+		if err := t.transactDDL(ctx, func() error { return t.replace(ctx, t.name(name), v) }); err != nil {
 			failed = errors.Join(failed, fmt.Errorf("the rows are up to date, but the columns of view %s are not: %w", t.name(name), err))
 		}
 	}
@@ -115,8 +122,9 @@ func (t *tables) describe(ctx context.Context, kinds []cluster.StoredKind) (fail
 	return failed
 }
 
-// replace leaves a view alone whose comment has the hash of the right query.
-func (t *tables) replace(ctx context.Context, name string, v view) error {
+// replace creates or replaces a view. The view's comment has a hash of its query, so a view that is up to date is left
+// alone.
+func (t *tables) replace(ctx context.Context, name string, v sqlView) error {
 	var had []column
 	var c column
 	var comment string

@@ -17,7 +17,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/session"
 )
 
-// driver is the I/O around device.Friends, as edge.Node is around device.Machine. The node calls it through circle.Circle.
+// driver is the I/O around device.Friends, as edge.Node is around device.Machine. The node calls it through circle.Driver.
 // After each step, Act queues the messages for friends, and starts a goroutine for each request to the silo. Incoming
 // messages and answers enter through circle.Node.Step, which takes the node's lock.
 
@@ -33,13 +33,13 @@ func Enable(c Config) *edge.Friends {
 	if c.MaxBytes <= 0 {
 		c.MaxBytes = 32 << 20
 	}
-	return circle.NewOption(func(n circle.Node) circle.Circle {
+	return circle.NewOption(func(n circle.Node) circle.Driver {
 		machine := device.NewFriends(n.Machine, device.FriendsConfig{Scheme: signing.Scheme{}, MaxBytes: c.MaxBytes})
 		return &driver{Friends: machine, node: n, links: map[device.PeerID]link{}}
 	})
 }
 
-// driver is the circle.Circle of one node. The node's lock guards it.
+// driver is the circle.Driver of one node. The node's lock guards it.
 type driver struct {
 	*device.Friends
 	node        circle.Node
@@ -156,7 +156,7 @@ func (d *driver) ServeFriend(ctx context.Context, c session.Conn, who grant.Cert
 	}
 }
 
-func (d *driver) Admit(other circle.Circle, now time.Time) (grant.Certificate, error) {
+func (d *driver) Admit(other circle.Driver, now time.Time) (grant.Certificate, error) {
 	own, theirs := d.Credentials(), other.Credentials()
 	if own == nil || theirs == nil {
 		return grant.Certificate{}, errors.New("a node has no certificate for friends. Call Share while it is online")

@@ -15,21 +15,24 @@ import (
 )
 
 // The file has one bucket. Its keys have a prefix, because bbolt has no empty key. Its values begin with a checksum.
-// Its sequence is the sum of all checksums, which shows that a record is missing.
+// The bucket's sequence number holds the sum of the weights of all values, so a load notices when a record is missing.
 var bucket = []byte("records")
 
 const prefix = "r"
 
+// bolt is the native Store: one bbolt file, which Open (bolt_open.go) has checked. bbolt has no checksums on its data, so
+// this type adds them.
 type bolt struct {
 	dir string
 
 	mu      sync.Mutex
-	db      *bbolt.DB // nil when closed
-	release func() error
-	damage  error
+	db      *bbolt.DB    // nil when closed
+	release func() error // unlocks and closes the file without bbolt
+	damage  error        // the first DamagedError; all later loads and writes return it
 }
 
-// guard turns bbolt's panics and faults into errors. It trusts the file that it maps, and has both if that is damaged.
+// guard turns panics and memory faults in f into a DamagedError. bbolt trusts the file that it maps, so a damaged file
+// causes both.
 func guard(dir string, f func() error) (err error) {
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	defer func() {
@@ -97,7 +100,7 @@ func readAll(tx *bbolt.Tx) (records []Record, err error) {
 	return records, err
 }
 
-// weight is what a stored value adds to the bucket's sequence.
+// weight is what a stored value adds to the bucket's sequence: its checksum, and 1<<32 to count the record.
 func weight(stored []byte) uint64 {
 	if stored == nil {
 		return 0
@@ -108,7 +111,7 @@ func weight(stored []byte) uint64 {
 // Write always syncs. Without that, a power cut can damage all of a bbolt file.
 func (s *bolt) Write(ctx context.Context, batch []Record, _ bool) error {
 	return s.use(func() error {
-		if err := admit(ctx, batch); err != nil || len(batch) == 0 {
+		if err := checkBatch(ctx, batch); err != nil || len(batch) == 0 {
 			return err
 		}
 		var id int

@@ -16,6 +16,8 @@ import (
 	bolterrors "go.etcd.io/bbolt/errors"
 )
 
+// Open calls inspect before it opens the file for writing. inspect walks all pages that are in use, and the list of free ones.
+
 // Some damage makes bbolt do what no recover undoes: it follows pages in a circle, allocates by a count that is
 // wrong, writes over a page that is in use, or silently goes back to the state before the last write.
 // So the structure is checked first. The form is bbolt's version 2.
@@ -52,13 +54,14 @@ func inspect(dir, path string) error {
 	})
 }
 
-// pages reads a file. Offsets within a page are not checked: a wrong one panics, under guard.
+// pages reads the pages of a bbolt file. Offsets within a page are not checked: a wrong one panics, and guard catches that.
 type pages struct {
 	file io.ReaderAt
-	size int64
-	seen []bool
+	size int64  // of a page
+	seen []bool // by page number
 }
 
+// inspectPages checks both meta pages, and then the tree and the free list of the one with the newer transaction.
 func inspectPages(f *os.File, size int64) error {
 	// Both meta pages are whole after a crash: bbolt writes one at a time, and each lies within a sector.
 	var newest []byte
@@ -91,7 +94,7 @@ func inspectPages(f *os.File, size int64) error {
 	return p.free(freelist)
 }
 
-// claim notes the one use that a page may have.
+// claim notes that a page is in use or free. It fails if the page was claimed before, or is out of range.
 func (p pages) claim(id uint64) error {
 	if id < 2 || id >= uint64(len(p.seen)) || p.seen[id] {
 		return fmt.Errorf("page %d is out of range or used twice", id)
@@ -100,6 +103,7 @@ func (p pages) claim(id uint64) error {
 	return nil
 }
 
+// read claims and returns a page with its overflow pages. count is the number of its elements.
 func (p pages) read(id uint64) (page []byte, kind uint16, count int, err error) {
 	if err := p.claim(id); err != nil {
 		return nil, 0, 0, err
@@ -147,6 +151,7 @@ func (p pages) tree(id uint64) (first string, err error) {
 	return first, nil
 }
 
+// leaf checks the buckets that a leaf page holds, and returns its first key.
 func (p pages) leaf(page []byte, count int) (first string, err error) {
 	for i := 0; i < count && err == nil; i++ {
 		element := page[pageHeader+i*pageElement:]
@@ -170,6 +175,7 @@ func (p pages) leaf(page []byte, count int) (first string, err error) {
 	return first, err
 }
 
+// free claims all pages in the free list that page id holds.
 func (p pages) free(id uint64) error {
 	page, kind, short, err := p.read(id)
 	if err != nil {

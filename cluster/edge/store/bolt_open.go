@@ -54,7 +54,7 @@ func Open(ctx context.Context, dir string) (Store, error) {
 	return s, nil
 }
 
-// openFile keeps a way to let go of the file without bbolt.
+// openFile opens the file for bbolt, and sets s.release. So the store can close the file even if bbolt has panicked.
 func (s *bolt) openFile(name string, flag int, mode os.FileMode) (*os.File, error) {
 	f, err := os.OpenFile(name, flag, mode)
 	if err == nil {
@@ -66,7 +66,8 @@ func (s *bolt) openFile(name string, flag int, mode os.FileMode) (*os.File, erro
 	return f, err
 }
 
-// create makes the file if it is missing. It gets its name when it is whole, so a crash leaves no half of one.
+// create makes the file if it is missing. It writes the file under a temporary name first, so a crash leaves no partial file
+// at path.
 func create(path string) error {
 	if _, err := os.Stat(path); !errors.Is(err, fs.ErrNotExist) {
 		return err
@@ -130,7 +131,7 @@ func syncDir(dir string) error {
 	return errors.Join(d.Sync(), d.Close())
 }
 
-// explain gives an error of bbolt or of the system its type.
+// explain wraps an error of bbolt or of the system, as ErrInUse or ErrFull where one of those fits.
 func explain(doing, dir string, err error) error {
 	if _, ok := errors.AsType[*DamagedError](err); ok {
 		return err
@@ -144,7 +145,8 @@ func explain(doing, dir string, err error) error {
 	return fmt.Errorf("%s the database %q: %w", doing, dir, err)
 }
 
-// full goes by texts, because bbolt keeps only those when it fails to grow the file.
+// full says whether an error means that the disk is full. It also compares texts, because bbolt keeps only the text of the
+// error when it fails to grow the file.
 func full(err error) bool {
 	numbers := []syscall.Errno{syscall.ENOSPC, syscall.EDQUOT, syscall.EFBIG}
 	if runtime.GOOS == "windows" {

@@ -9,3 +9,20 @@
 // write is a transaction of IndexedDB, and the first one needs room for what an earlier page has left in the file. Close
 // erases the file, unless its worker has failed or has not started yet, or IndexedDB has no room for its records.
 package store
+
+// For maintainers.
+//
+// store.go has the interface, and memory.go the store in memory. The native store is in bolt*.go. The browser's store is in
+// indexed_js.go (opening, connecting, loading) and indexed_write_js.go (writing). journal.go has the format of its write-ahead
+// file, and journal_file_js.go the I/O.
+//
+// # Terms
+//
+//   - The database, in the browser's files, is IndexedDB alone. The store is that database with the journal's records on top.
+//   - The journal is the write-ahead file. It has nothing to do with the journal of a grain. An entry of it holds one batch.
+//   - A checkpoint moves the journal's records to the database, in one transaction.
+//   - An epoch is a random number that a checkpoint gives to the entries that follow. Entries of other epochs are ignored.
+//     Epoch 0 means that the journal is not in use.
+//   - The mark is the record in the database that names the current epoch.
+//   - A frame is a record as the database holds it: sizes, checksum, key and value.
+//   - The worker is the Web Worker of journal_worker.js, which writes the file. It is not package worker.

@@ -13,6 +13,10 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/edge/internal/script"
 )
 
+// This file opens, loads and closes the Store of a browser. Open takes a Web Lock, so that only one tab has the store, connects to
+// IndexedDB, and reads what an earlier page has left in the journal. The browser may close the connection at any time, so each
+// use of it goes through connected. Writing is in indexed_write_js.go.
+
 // The database has one object store, with binary keys. Each value is a frame: the sizes of key and value, their
 // checksum, the key, the value. So the browser can put all values end to end, and Go gets them by one copy.
 const (
@@ -26,9 +30,10 @@ var (
 	strict, relaxed        = js.ValueOf(map[string]any{"durability": "strict"}), js.ValueOf(map[string]any{"durability": "relaxed"})
 )
 
+// indexed is the Store of a browser: an IndexedDB database, with a journal in front of it.
 type indexed struct {
 	name   string
-	unlock func()
+	unlock func() // releases the Web Lock
 
 	recovered bool          // Open has found a journal
 	stop      func()        // ends startJournal
@@ -36,19 +41,19 @@ type indexed struct {
 	// lost says that the browser has closed the connection. Safari does that to pages in the background, and all browsers do
 	// when the site's data are cleared.
 	lost atomic.Bool
-	life context.Context
-	gone func() // ends life
+	life context.Context // ends when the browser has deleted the database
+	gone func()          // ends life
 
 	mu       sync.Mutex
 	db       js.Value
-	unlisten func() // ends the listeners that set lost
-	sizes    keySizes
+	unlisten func()   // ends the listeners that set lost
+	sizes    keySizes // tells which deletions can be one range
 	closed   bool
-	// These hear the end of each writing transaction, and send its outcome to ended. One runs at a time, so that has
-	// capacity 1. A listener for each transaction would take seven more calls of JavaScript.
+	// These callbacks get the end of each writing transaction, and send its outcome to ended. One transaction runs at a
+	// time, so ended has capacity 1. A listener for each transaction would take seven more calls of JavaScript.
 	onComplete, onAbort js.Func
 	ended               chan error
-	key, frame          reused
+	key, frame          reusedArray
 
 	journal journal
 	file    *journalFile // nil while the journal takes nothing
@@ -102,8 +107,8 @@ func Open(ctx context.Context, dir string) (Store, error) {
 // Life returns a context that ends when the browser has deleted the database.
 func (s *indexed) Life() context.Context { return s.life }
 
-// connect opens the database, in place of an earlier connection. Without create it must be there: a new one would get only a
-// part of the records.
+// connect opens the database, in place of an earlier connection. Unless create is set, a missing database is ErrCleared: a
+// new one would get only the records that are written from now on.
 func (s *indexed) connect(create bool) error {
 	if s.life.Err() != nil {
 		return ErrCleared
@@ -126,7 +131,7 @@ func (s *indexed) connect(create bool) error {
 	} else if err != nil {
 		return err
 	}
-	s.hangUp()
+	s.closeConnection()
 	s.db = request.Get("result")
 	s.lost.Store(false)
 	db := s.db
@@ -140,7 +145,8 @@ func (s *indexed) connect(create bool) error {
 	return nil
 }
 
-// reconnect finds out whether the database is still there, also if nothing is written. The next write has any other error.
+// reconnect runs when the connection is lost. It finds out whether the browser has deleted the database, so that life ends
+// even if nothing is written. It ignores other errors, which the next write meets again.
 func (s *indexed) reconnect() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -149,15 +155,15 @@ func (s *indexed) reconnect() {
 	}
 }
 
-func (s *indexed) hangUp() {
+func (s *indexed) closeConnection() {
 	if s.db.Truthy() {
 		s.unlisten()
 		s.db.Call("close")
 	}
 }
 
-// connected calls try with a connection, and once more with a new one if that turns out to be lost. After an error that says
-// so, nobody knows whether a transaction has been committed. doubt tells of such an error.
+// connected calls try with a connection. If the connection turns out to be lost, it connects anew and calls try once more.
+// doubt says that a try has failed in that way, so its transaction may or may not have been committed.
 func (s *indexed) connected(try func() error) (doubt bool, err error) {
 	for range 2 {
 		if err = nil; s.lost.Load() {
@@ -201,7 +207,7 @@ func (s *indexed) Load(ctx context.Context, each func(key string, value []byte) 
 		s.sizes.note(r.Key)
 	}
 	s.sizes.loaded = true
-	return visit(s.journal.over(records), each)
+	return visit(s.journal.overlay(records), each)
 }
 
 // read returns the database's records for a key, or a range of keys.
@@ -272,7 +278,7 @@ func (s *indexed) Close() error {
 }
 
 func (s *indexed) disconnect() {
-	s.hangUp()
+	s.closeConnection()
 	s.onComplete.Release()
 	s.onAbort.Release()
 	s.unlock()

@@ -13,6 +13,10 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/edge/internal/script"
 )
 
+// This file writes to the Store of a browser, under indexed.mu. Write appends a batch to the journal if it can. Otherwise it makes
+// a checkpoint: one transaction of IndexedDB with the journal's records and the batch. Only deletions may use the second half of
+// the journal, and only when the database is full. So a full store can still be emptied.
+
 // While a journal is in use, the database has a mark with its epoch. The mark's key is a number, which no record has. Its
 // value is a frame that a release without journals reads as the header of a store in format 2. So that release refuses the
 // store, instead of missing the journal's records.
@@ -46,8 +50,9 @@ func (s *indexed) recoverJournal(ctx context.Context) error {
 	return nil
 }
 
-// startJournal gives the store its journal's file, when that is old enough. Until then, or if it cannot be had, each batch is
-// a transaction. A file that has served before is old enough.
+// startJournal runs on a goroutine that Open starts. It opens the journal's file, and gives it to the store once the file is
+// journalAge old. Until then, or if the file cannot be opened, each batch is a transaction. A file that an earlier page has
+// used is old enough.
 func (s *indexed) startJournal(ctx context.Context) {
 	defer close(s.started)
 	f, age, err := openJournalFile(ctx, s.name)
@@ -95,7 +100,7 @@ func (s *indexed) Write(ctx context.Context, batch []Record, durable bool) error
 	case s.broken != nil:
 		return s.broken
 	}
-	if err := admit(ctx, batch); err != nil || len(batch) == 0 && !durable {
+	if err := checkBatch(ctx, batch); err != nil || len(batch) == 0 && !durable {
 		return err
 	}
 	done, failure := s.append(batch, checkpointAt, durable)
@@ -105,7 +110,8 @@ func (s *indexed) Write(ctx context.Context, batch []Record, durable bool) error
 	err := s.explain("write to", s.checkpoint(batch, durable))
 	if errors.Is(err, ErrFull) && !slices.ContainsFunc(batch, isPut) && failure == nil {
 		if done, failure = s.append(batch, journalSize, true); done {
-			// The journal has these, so the database may lack them. Without them it would never have room again.
+			// The deletions are durable in the journal, so this transaction may fail. It frees room in the database, which would
+			// otherwise stay full for ever.
 			_ = s.transact(relaxed, func(objects js.Value) { s.apply(objects, slices.DeleteFunc(s.journal.records(), isPut)) })
 			return nil
 		}
@@ -139,7 +145,8 @@ func (s *indexed) append(batch []Record, limit int, sync bool) (done bool, err e
 	return true, nil
 }
 
-// checkpoint writes the journal's records and a batch to the database, in one transaction.
+// checkpoint writes the journal's records and a batch to the database, in one transaction. That transaction also stores the
+// mark of a new epoch. Or it deletes the mark, if there is no file or only deletions are written.
 func (s *indexed) checkpoint(batch []Record, durable bool) error {
 	before := s.journal.records()
 	var epoch uint64
@@ -177,7 +184,7 @@ func (s *indexed) apply(objects js.Value, records []Record) {
 	}
 	var room [256]byte
 	for rest := records; len(rest) > 0; {
-		r, n := rest[0], s.sizes.run(rest) // a range costs the browser as much as one key
+		r, n := rest[0], s.sizes.rangeLength(rest) // a range costs the browser as much as one key
 		switch key := s.key.fill([]byte(r.Key)); {
 		case n > 1:
 			objects.Call("delete", js.Global().Get("IDBKeyRange").Call("bound", key, script.Array([]byte(rest[n-1].Key))))
@@ -219,8 +226,8 @@ func (s *indexed) transactOnce(durability js.Value, fill func(objects js.Value))
 	return err
 }
 
-// reused is a Uint8Array for arguments that the browser copies before the call returns. Each new one costs Go a finalizer.
-type reused struct {
+// reusedArray is a Uint8Array for arguments that the browser copies before the call returns. Each new one costs Go a finalizer.
+type reusedArray struct {
 	array js.Value
 	size  int
 }
@@ -229,7 +236,7 @@ type reused struct {
 const maxReused = 4 << 10
 
 // fill returns an array that has exactly b: a subarray would be stored with all of its buffer.
-func (r *reused) fill(b []byte) js.Value {
+func (r *reusedArray) fill(b []byte) js.Value {
 	if len(b) > 0 && len(b) == r.size {
 		js.CopyBytesToJS(r.array, b)
 		return r.array

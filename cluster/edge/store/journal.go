@@ -20,21 +20,24 @@ const (
 	journalStart = 8
 	entryHeader  = 4 + 8 + 4 + 4 + 4
 
-	// checkpointAt is where entries end at the latest, but for deletions while the database is full.
+	// checkpointAt is the offset that entries normally stay below. The rest of the file is for deletions while the database
+	// is full.
 	checkpointAt = journalSize / 2
 )
 
 var errJournal = errors.New("its write-ahead file lacks a part of what was written to it")
 
-// journal is what the file has of one epoch. The zero value takes nothing.
+// journal is a copy in memory of the file's entries of one epoch. It does no I/O: indexed.append writes the entries that it
+// makes. The zero value has no epoch, and takes no entries.
 type journal struct {
 	epoch   uint64
 	entries []byte
-	sum     uint32 // of the last
-	synced  int    // bytes of entries
+	sum     uint32 // the checksum of the last entry
+	synced  int    // how many bytes of entries are known to be on disk
 }
 
-// entry returns the next entry and its place in the file, or nil if it would end beyond limit. It counts after [journal.written].
+// entry encodes a batch as the next entry, and returns it with its offset in the file. It returns nil if the entry might end
+// beyond limit, or if there is no epoch. The entry is a part of the journal only after [journal.written].
 func (j *journal) entry(batch []Record, limit int) (entry []byte, at int) {
 	at = journalStart + len(j.entries)
 	room := limit - at - entryHeader
@@ -72,10 +75,11 @@ func (j *journal) written(entry []byte, synced bool) {
 	}
 }
 
-// restart follows a checkpoint.
+// restart empties the journal after a checkpoint, and gives it the new epoch.
 func (j *journal) restart(epoch uint64) { *j = journal{epoch: epoch, entries: j.entries[:0]} }
 
-// readJournal returns the entries of an epoch, up to the first that a crash has torn. It fails if that one had been synced.
+// readJournal returns the entries of an epoch, up to the first that a crash has torn. It fails if a later entry shows that
+// the torn one had been synced: then durable writes are lost.
 func readJournal(file []byte, epoch uint64) (journal, error) {
 	if len(file) != journalSize {
 		return journal{}, errJournal
@@ -83,11 +87,12 @@ func readJournal(file []byte, epoch uint64) (journal, error) {
 	j, all, end := journal{epoch: epoch}, file[journalStart:], 0
 	for {
 		e := wholeEntry(all[end:], epoch)
-		if e == nil || binary.BigEndian.Uint32(e[12:]) != j.sum { // one from before a crash may follow one from after it
+		if e == nil || binary.BigEndian.Uint32(e[12:]) != j.sum { // an entry from before a crash may lie behind newer ones
 			break
 		}
 		end, j.sum = end+len(e), binary.BigEndian.Uint32(e)
 	}
+	// Search the rest of the file for a whole entry of this epoch that was written when more than end bytes were synced.
 	name := binary.BigEndian.AppendUint64(nil, epoch)
 	for rest := all[end:]; len(rest) > entryHeader; rest = rest[1:] {
 		i := bytes.Index(rest[4:], name)
@@ -137,8 +142,8 @@ func (j *journal) records() []Record {
 	return slices.CompactFunc(all, func(a, b Record) bool { return a.Key == b.Key })
 }
 
-// over returns stored records with the journal's changes, both in the order of keys.
-func (j *journal) over(stored []Record) []Record {
+// overlay returns stored records with the journal's changes, both in the order of keys.
+func (j *journal) overlay(stored []Record) []Record {
 	newer := j.records()
 	if len(newer) == 0 {
 		return stored

@@ -10,6 +10,10 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/edge/internal/script"
 )
 
+// This file does the I/O of the journal. Only a Web Worker may write and sync a file, so openJournalFile starts one from
+// journal_worker.js, and each write is a message to it that waits for the answer. The store's lock keeps writes apart.
+// Reading the file at Open needs no worker.
+
 //go:embed journal_worker.js
 var workerSource string
 
@@ -17,7 +21,8 @@ var workerSource string
 // power cut may lose a new file. Systems write such data back within about half a minute.
 var journalAge = time.Minute
 
-// workerTime is how long the worker may take. One that the browser has ended says nothing.
+// workerTime is how long the worker may take to answer. A timeout is needed, because no event tells that the browser has
+// ended a worker.
 var workerTime = 10 * time.Second
 
 var errNoWorker = errors.New("the worker of the write-ahead file has failed")
@@ -25,14 +30,15 @@ var errNoWorker = errors.New("the worker of the write-ahead file has failed")
 // journalFile is a file in the origin's private file system, and the worker that writes it. One request runs at a time.
 type journalFile struct {
 	worker  js.Value
-	answers chan answer // one: an answer, or the failure of the worker
-	stop    func()
+	answers chan answer // capacity 1: an answer, or the failure of the worker
+	stop    func()      // removes the listeners
 	late    *time.Timer
 
-	request js.Value // of write
-	entry   reused
+	request js.Value // the message of write, reused: [bytes, offset, sync]
+	entry   reusedArray
 }
 
+// answer is the worker's reply. After opening, number is the age of the file in milliseconds.
 type answer struct {
 	number float64
 	err    error

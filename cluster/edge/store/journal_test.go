@@ -73,7 +73,7 @@ func TestJournalShowsTheLastOfEachKey(t *testing.T) {
 		for _, key := range slices.Sorted(maps.Keys(want)) {
 			all = append(all, put(key, want[key]))
 		}
-		same(t, fmt.Sprintf("%q", d.over(stored)), fmt.Sprintf("%q", all))
+		same(t, fmt.Sprintf("%q", d.overlay(stored)), fmt.Sprintf("%q", all))
 	}
 }
 
@@ -141,5 +141,5 @@ func TestJournalOfTheFirstFormIsRead(t *testing.T) {
 	is(t, err, nil)
 	j, err := readJournal(append(stored, make([]byte, 524288-len(stored))...), 7)
 	is(t, err, nil)
-	same(t, fmt.Sprintf("%q", j.over([]Record{put("c", "old")})), `[{"a" "x"} {"b" ""}]`)
+	same(t, fmt.Sprintf("%q", j.overlay([]Record{put("c", "old")})), `[{"a" "x"} {"b" ""}]`)
 }

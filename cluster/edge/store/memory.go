@@ -59,7 +59,7 @@ func (m *Memory) Write(ctx context.Context, batch []Record, durable bool) error 
 	if m.closed {
 		return ErrClosed
 	}
-	if err := admit(ctx, batch); err != nil {
+	if err := checkBatch(ctx, batch); err != nil {
 		return err
 	}
 	size, before := m.size, map[string][]byte{}

@@ -30,7 +30,8 @@ type Store interface {
 	//
 	// An error means that nothing of the batch was written. So a write that has begun does not end with ctx.
 	// The exception is a [DamagedError]: a disk that fails while it syncs does not say what it kept.
-	// The store then refuses all writes. Nor does a browser that keeps closing its connection to the database, but that may pass.
+	// The store then refuses all writes. The outcome is also unknown if a browser keeps closing its connection to the database,
+	// but later writes may succeed then.
 	Write(ctx context.Context, batch []Record, durable bool) error
 
 	// Close lets others open the store. A second call does nothing.
@@ -69,8 +70,8 @@ func (e *DamagedError) Unwrap() error { return e.Cause }
 
 var errChecksum = errors.New("a record does not match its checksum")
 
-// admit says why a write must not begin.
-func admit(ctx context.Context, batch []Record) error {
+// checkBatch says why a write must not begin.
+func checkBatch(ctx context.Context, batch []Record) error {
 	for _, r := range batch {
 		if len(r.Key) > MaxKey || len(r.Value) > MaxValue {
 			return fmt.Errorf("a key of %d bytes with a value of %d: %w", len(r.Key), len(r.Value), ErrTooLarge)

@@ -11,6 +11,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire/transcode"
 )
 
+// This file serves the requests about friends: devices of other principals with which the node shares variables. "invite"
+// and "accept" make a meeting, and return its name with the text for the other device. With that name, "met" waits for the
+// connection, and "part" ends it.
+
 var (
 	badInvitation = front.Class{Name: "BadInvitation", Status: 400}
 	unreachable   = front.Class{Name: "Unreachable", Status: 502}
@@ -24,9 +28,9 @@ func (s *service) serveFriends(ctx context.Context, r *front.Request) ([]byte, e
 	case "share", "unshare":
 		return nil, s.share(ctx, r)
 	case "invite":
-		return s.keep(s.node.Invite(ctx))
+		return s.registerMeeting(s.node.Invite(ctx))
 	case "accept":
-		return s.keep(s.node.Accept(ctx, r.Key))
+		return s.registerMeeting(s.node.Accept(ctx, r.Key))
 	}
 	m := s.meetings[r.Key]
 	if m == nil {
@@ -61,8 +65,9 @@ func (s *service) share(ctx context.Context, r *front.Request) error {
 	return err
 }
 
-// keep names a meeting. The name is random, because a tab repeats its requests at the next worker.
-func (s *service) keep(m *edge.Meeting, err error) ([]byte, error) {
+// registerMeeting keeps a new meeting under a name, and returns the name and the meeting's text as JSON. The name is random
+// and no counter, because a tab repeats its requests at the next worker, where a number could name another meeting.
+func (s *service) registerMeeting(m *edge.Meeting, err error) ([]byte, error) {
 	if err != nil {
 		return nil, whyNotMet(err)
 	}
@@ -71,6 +76,7 @@ func (s *service) keep(m *edge.Meeting, err error) ([]byte, error) {
 	return front.Object{}.Text("key", name).Text("text", m.Text()).End(), nil
 }
 
+// whyNotMet gives the error of a meeting the class by which the TypeScript client knows it.
 func whyNotMet(err error) error {
 	switch {
 	case errors.Is(err, edge.ErrInvitation):

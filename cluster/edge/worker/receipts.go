@@ -12,13 +12,15 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// receipts is a store that knows the last write of each tab. A tab has one write under way, and repeats it at the next worker.
+// receipts keeps a write from being made twice when the worker is replaced. A tab numbers its writes, has one under way at a
+// time, and repeats that one at the next worker. So each write is stored together with a receipt, which has its number.
+// receipts wraps the node's store, and takes the receipts out of what the node loads.
 //
 // The key of a receipt is embedded.Prefix and the tab's name. Its value is the write's number, in decimal. That is negative if
 // the write was sent to a silo instead of being stored.
 type receipts struct {
 	store.Store
-	last map[string]int64 // as loaded: a tab sends a write to each worker once
+	last map[string]int64 // by tab, as loaded. It needs no update, because a tab sends a write to each worker only once
 	used bool             // Load has found a record
 }
 
@@ -49,7 +51,8 @@ func receipt(tab string, number int64) store.Record {
 	return store.Record{Key: embedded.Prefix + tab, Value: strconv.AppendInt(nil, number, 10)}
 }
 
-// once makes a write, unless an earlier worker has made it. One that changes nothing leaves no receipt.
+// once makes a write, unless an earlier worker has made it. If an earlier worker has sent it to a silo, its outcome is
+// unknown, and once fails. A write that changes nothing leaves no receipt.
 func (r *receipts) once(ctx context.Context, tab string, number int64, write func(context.Context) error) error {
 	switch r.last[tab] {
 	case number:
@@ -57,13 +60,13 @@ func (r *receipts) once(ctx context.Context, tab string, number int64, write fun
 	case -number:
 		return fmt.Errorf("the tab with the database ended while a silo made this change. Read before you repeat it: %w", wire.ErrUnknown)
 	}
-	return write(context.WithValue(ctx, embedded.RiderKey{}, embedded.Rider{
+	return write(context.WithValue(ctx, embedded.ReceiptKey{}, embedded.Receipt{
 		Record:     device.Record(receipt(tab, number)),
 		BeforeSilo: func() error { return r.Write(ctx, []store.Record{receipt(tab, -number)}, true) },
 	}))
 }
 
-// tabs returns those that had a receipt when the store was opened.
+// tabs returns the names of the tabs that had a receipt when the store was opened.
 func (r *receipts) tabs() (all []string) {
 	for tab := range r.last {
 		all = append(all, tab)

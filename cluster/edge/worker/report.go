@@ -15,6 +15,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire/transcode"
 )
 
+// This file writes the JSON in which the TypeScript client gets the node's status, its pending changes, its refusals and its
+// errors. service.read calls it for the names that begin with "offline:", and each failed request ends in explain. The JSON
+// is put together with front.Object, without reflection.
+
 func array(elements []string) []byte { return []byte("[" + strings.Join(elements, ",") + "]") }
 
 func texts(all []string) []byte {
@@ -25,7 +29,8 @@ func texts(all []string) []byte {
 	return array(quoted)
 }
 
-func about(variable wire.ID) front.Object {
+// variableJSON begins an object that names a variable.
+func variableJSON(variable wire.ID) front.Object {
 	return front.Object{}.Text("name", variable.Kind()).Text("key", variable.Key())
 }
 
@@ -42,7 +47,7 @@ func (s *service) status() []byte {
 func (s *service) pending() []byte {
 	var all []string
 	for _, p := range s.node.Pending() {
-		all = append(all, string(about(p.Variable).Int("count", int64(p.Own+p.Others)).Text("waits", p.Waits).End()))
+		all = append(all, string(variableJSON(p.Variable).Int("count", int64(p.Own+p.Others)).Text("waits", p.Waits).End()))
 	}
 	return array(all)
 }
@@ -50,10 +55,11 @@ func (s *service) pending() []byte {
 func (s *service) refusals(ctx context.Context) []byte {
 	var all []string
 	for _, r := range s.node.Refused() {
-		o := about(r.Variable).Text("id", s.engine.NameOf(r)).Raw("problem", explain(r)).Raw("removes", strconv.AppendBool(nil, r.Removes))
+		o := variableJSON(r.Variable).Text("id", s.engine.NameOf(r)).Raw("problem", explain(r)).Raw("removes", strconv.AppendBool(nil, r.Removes))
 		if r.Group != 0 {
 			o = o.Text("group", strconv.FormatUint(r.Group, 16))
 		}
+		// A refusal is also an engine, whose reads return what the refused change wrote.
 		refused := s.data
 		refused.Engine = wire.Of(r)
 		if value, err := refused.Wrote(ctx, &front.Request{Name: r.Variable.Kind(), Key: r.Variable.Key()}); err == nil { // This build may lack it.
@@ -80,6 +86,7 @@ var codes = []struct {
 	{store.ErrUnavailable, "NoStorage"},
 }
 
+// problem returns the JSON of an error after which the request is known to have had no effect.
 func problem(code, detail string) []byte {
 	return front.Object{}.Text("name", code).Text("detail", detail).Text("fate", front.NotRun).End()
 }

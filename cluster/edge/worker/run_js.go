@@ -11,6 +11,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// This file is the boundary to JavaScript. Run sets the global martinelliNode, whose functions the worker's script calls;
+// cluster/web/src/offline/program.ts has their types. A callback from JavaScript must not block, so open and begin each
+// start a goroutine, which ends by calling the script's function done.
+
 // version changes when cluster/web/src/offline/program.ts can no longer use the program of an earlier release.
 const version = 1
 
@@ -24,7 +28,8 @@ func Run(c Config) {
 	select {}
 }
 
-// program needs no lock: WebAssembly has one thread, and a goroutine runs until it waits.
+// program is the state behind martinelliNode. It needs no lock: WebAssembly has one thread, and a goroutine runs until it
+// waits.
 type program struct {
 	config  Config
 	service *service
@@ -38,12 +43,13 @@ func exported(f func(args []js.Value)) js.Func {
 	})
 }
 
+// open is open(settings, token, done). It opens the database and the node.
 func (p *program) open(args []js.Value) {
 	settings, token, done := args[0], args[1], args[2]
 	node := edge.Config{
 		Dir: settings.Get("store").String(), Sync: settings.Get("sync").String(), Logger: console{},
 		Keep: time.Duration(min(settings.Get("keep").Float()*1e6, 1<<62)), MaxPending: settings.Get("maxPending").Int(),
-		WebRTC: p.config.Friends != nil && js.Global().Get("RTCPeerConnection").Truthy(), // the script's stand-in
+		WebRTC: p.config.Friends != nil && js.Global().Get("RTCPeerConnection").Truthy(), // workers have none; the script supplies a stand-in
 		Token:  func(ctx context.Context) (string, error) { return askToken(ctx, token) },
 	}
 	go answer(done, func() ([]byte, error) {
@@ -55,6 +61,8 @@ func (p *program) open(args []js.Value) {
 	})
 }
 
+// begin is begin(id, request, done, changed). It serves one request in JSON, until that ends or cancel is called with its
+// id.
 func (p *program) begin(args []js.Value) {
 	id, request, done, changed, s := args[0].Int(), args[1].String(), args[2], args[3], p.service
 	ctx, cancel := context.WithCancel(context.Background())
@@ -72,7 +80,8 @@ func (p *program) cancel(args []js.Value) {
 	}
 }
 
-// answer calls done with a result or a problem. A panic fails only its request, which a tab would repeat after a crash.
+// answer runs serve, and calls done with the result or the problem. A panic fails only this request. If it crashed the
+// worker, the tab would repeat the request at the next worker.
 func answer(done js.Value, serve func() ([]byte, error)) {
 	var result, problem []byte
 	var err error
@@ -88,6 +97,7 @@ func answer(done js.Value, serve func() ([]byte, error)) {
 	result, err = serve()
 }
 
+// askToken asks the script for the login's token, and waits for its callback.
 func askToken(ctx context.Context, ask js.Value) (string, error) {
 	var token, failure string
 	answered := make(chan struct{})

@@ -14,7 +14,11 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire/transcode"
 )
 
-// These are read and followed like variables.
+// This file answers the requests of the TypeScript client. Each is a front.Request in JSON, and serve runs for each on a
+// goroutine of its own (run_js.go). Reads and writes of variables go to front.Data, which converts between JSON and the
+// node's engine. Most other operations are methods of edge.Node. Nothing here needs a browser, so tests run it natively.
+
+// These names stand for the node's own state. The client reads and follows them as if they were variables.
 const (
 	statusName   = "offline:status"
 	pendingName  = "offline:pending"
@@ -32,6 +36,7 @@ type service struct {
 	meetings map[string]*edge.Meeting // nil without friends. Only browsers have meetings, and they have one thread
 }
 
+// open opens the database that c.Dir names, and a node on it that must have the principal user.
 func open(ctx context.Context, app Config, c edge.Config, user string) (*service, error) {
 	database, err := store.Open(ctx, c.Dir)
 	if err != nil {
@@ -58,8 +63,9 @@ func newService(app Config, node *edge.Node, kept *receipts, user string) *servi
 	return s
 }
 
-// serve answers a request. In a write, Once names the tab, and ID is the write's number.
-// The operation follow calls changed. Only a query passes a value: the page reads anything else when it wants it.
+// serve answers a request. In a write, Request.Once names the tab, and Request.ID is the write's number. The operation
+// "follow" lasts until ctx ends or it fails, and calls changed after each change. Only a query passes the new value to
+// changed. For anything else, the page reads the value when it wants it.
 func (s *service) serve(ctx context.Context, message []byte, changed func(value []byte)) ([]byte, error) {
 	r, err := s.parse(message)
 	if err != nil {
@@ -96,7 +102,7 @@ func (s *service) serve(ctx context.Context, message []byte, changed func(value 
 		s.connect(ctx)
 		err = s.node.Flush(ctx)
 	case "redo", "dismiss":
-		err = s.settle(ctx, r)
+		err = s.redoOrDismiss(ctx, r)
 	case "handBack":
 		err = s.node.HandBack(ctx)
 	case "startOver":
@@ -150,12 +156,12 @@ func (s *service) read(ctx context.Context, r *front.Request) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	return s.marked(r, value), nil
+	return s.markLocal(r, value), nil
 }
 
-// marked wraps the answer to a request with the flag local. So a tab can tell it from the answer of a silo, or of a worker that
-// does not know the flag.
-func (s *service) marked(r *front.Request, value []byte) []byte {
+// markLocal wraps a value as {"local": true, "value": …} if the request is for a local view or a local query. So a tab can
+// tell it from the answer of a silo, or of a worker that does not know the flag Request.Local.
+func (s *service) markLocal(r *front.Request, value []byte) []byte {
 	if s.isLocalView(r) || r.Local && r.Method == front.QueryMethod {
 		return front.Object{}.Raw("local", []byte("true")).Raw("value", value).End()
 	}
@@ -168,7 +174,7 @@ func (s *service) isLocalView(r *front.Request) bool {
 	return r.Local && k != nil && k.Is == wire.IsView
 }
 
-// rangeOf returns the keys that a request names, or nil.
+// rangeOf returns the range of a family's keys that a request names by keysName, or nil for any other request.
 func (s *service) rangeOf(r *front.Request) embedded.Range {
 	if family, ok := strings.CutPrefix(r.Name, keysName); ok {
 		return s.engine.Prefix(family, r.Key)
@@ -206,6 +212,7 @@ func (s *service) follow(ctx context.Context, r *front.Request, changed func()) 
 	if k := s.data.Table.Kind(r.Name); k.Is == wire.IsView {
 		return s.data.FollowView(ctx, k, r, changed)
 	}
+	// With a Tail, each read after the first waits for a change.
 	ctx = wire.WithConsistency(ctx, func(c *wire.Consistency) { c.Tail = new(wire.Tail) })
 	for {
 		if err := s.engine.Read(ctx, id, func(wire.Object) {}); err != nil {
@@ -221,7 +228,7 @@ func (s *service) followQuery(ctx context.Context, r *front.Request, changed fun
 	return s.data.Watch(ctx, r, func(update front.Update) error {
 		return transcode.Members(update.JSON, func(name string, page []byte) error {
 			if name == "value" {
-				changed(s.marked(r, page))
+				changed(s.markLocal(r, page))
 			}
 			return nil
 		})
@@ -236,7 +243,7 @@ func (s *service) overtake(ctx context.Context, r *front.Request) error {
 	return s.engine.Overtake(ctx, id)
 }
 
-// write makes no edit, one, or a group.
+// write makes the edits in a JSON array. Several edits form a group, so they take effect all or none.
 func (s *service) write(ctx context.Context, edits []byte) error {
 	count := 0
 	if err := transcode.Elements(edits, func([]byte) error { count++; return nil }); err != nil {
@@ -256,6 +263,7 @@ type holdable wire.ID
 
 func (h holdable) ID() wire.ID { return wire.ID(h) }
 
+// holdables returns the variables, views and ranges that a JSON array of requests names.
 func (s *service) holdables(array []byte) (all []edge.Holdable, err error) {
 	err = s.each(array, func(r *front.Request) error {
 		if keys := s.rangeOf(r); keys != nil {
@@ -286,8 +294,8 @@ func (s *service) hold(ctx context.Context, r *front.Request) error {
 	return nil
 }
 
-// settle redoes or dismisses refusals. It skips those that are gone, so that tabs may repeat it.
-func (s *service) settle(ctx context.Context, r *front.Request) error {
+// redoOrDismiss redoes or dismisses refusals. It skips those that are gone, so that tabs may repeat it.
+func (s *service) redoOrDismiss(ctx context.Context, r *front.Request) error {
 	meant := map[string]bool{}
 	err := transcode.Elements(r.Body, func(json []byte) error {
 		id, err := transcode.Text(json)
@@ -315,7 +323,8 @@ func (s *service) settle(ctx context.Context, r *front.Request) error {
 	return nil
 }
 
-// startOver does nothing if the node can connect as it is: another tab may have been first.
+// startOver calls Node.StartOver if the database does not match the cluster. It does nothing if the node can connect as it
+// is, because another tab may have started over already.
 func (s *service) startOver(ctx context.Context) error {
 	_, err := s.node.Online(ctx)
 	if mismatch, ok := errors.AsType[*edge.Mismatch](err); ok && mismatch.What == "cluster" {

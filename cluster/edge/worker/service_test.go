@@ -80,7 +80,7 @@ func TestAWriteThatWentToASiloIsNotRepeated(t *testing.T) {
 	dir, sent := t.TempDir(), 0
 	send := func(ctx context.Context) error {
 		sent++
-		return ctx.Value(embedded.RiderKey{}).(embedded.Rider).BeforeSilo()
+		return ctx.Value(embedded.ReceiptKey{}).(embedded.Receipt).BeforeSilo()
 	}
 	s := start(t, dir)
 	require.NoError(t, s.receipts.once(t.Context(), "tab", 1, send))

@@ -68,7 +68,8 @@ func (d Directory) TakeManual(ctx context.Context, from Operator) (path string, 
 	return path, err
 }
 
-// locked runs work while it alone may use the name for what is unfinished. That name is free before and afterwards.
+// locked runs work under the directory's lock file, so that work alone uses .unfinished. It removes .unfinished before and
+// afterwards. It returns errBusy if another backup has the lock.
 func (d Directory) locked(work func() error) error {
 	if err := os.MkdirAll(d.Path, 0o700); err != nil {
 		return err
@@ -88,7 +89,7 @@ func (d Directory) locked(work func() error) error {
 
 func (d Directory) unfinished() string { return filepath.Join(d.Path, unfinished) }
 
-// stored is a backup that has its name.
+// stored is a finished backup: it was verified, and has its final name.
 type stored struct {
 	path  string
 	taken time.Time
@@ -123,8 +124,8 @@ func (d Directory) take(ctx context.Context, from Operator, kind string) (stored
 	return b, osfile.SyncDir(d.Path)
 }
 
-// checkSpace keeps a backup from filling a disk that the silo may share. Below this much room, a silo stops taking the changes
-// of devices.
+// checkSpace keeps a backup from filling a disk that the silo may share. It fails if less than a tenth of the disk and less
+// than 8 GiB are free. With so little room, a silo stops taking the changes of devices.
 func (d Directory) checkSpace() error {
 	free, total, err := d.Space(d.Path)
 	if err != nil {
@@ -157,7 +158,8 @@ func (d Directory) list(clusterID string, until time.Time) ([]stored, error) {
 	return all, nil
 }
 
-// prune keeps so many scheduled backups, of which newest is the first, and deletes older ones. The directory is locked.
+// prune deletes the scheduled backups up to newest, except the last keep of them and the bases of incremental backups. The
+// directory is locked.
 func (d Directory) prune(clusterID string, newest stored, keep int) error {
 	all, err := d.list(clusterID, newest.taken)
 	if err != nil || len(all) <= keep {
@@ -178,6 +180,7 @@ func (d Directory) prune(clusterID string, newest stored, keep int) error {
 	return failed
 }
 
+// remove renames a backup before it deletes the files, so that a crash leaves no partial backup under a proper name.
 func (d Directory) remove(path string) error {
 	if err := os.Rename(path, d.unfinished()); err != nil {
 		return err
@@ -188,7 +191,8 @@ func (d Directory) remove(path string) error {
 	return os.RemoveAll(d.unfinished())
 }
 
-// bases returns the directories that incremental backups in this one name as their bases. People take those, with siloctl.
+// bases returns the backups that incremental backups in this directory depend on. The schedule takes no incremental backups,
+// but people may, with siloctl.
 func (d Directory) bases() ([]os.FileInfo, error) {
 	entries, err := os.ReadDir(d.Path)
 	var all []os.FileInfo

@@ -15,6 +15,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// Package app runs Schedule.Run as a service on each silo that has BACKUPS. At least once a minute it checks whether this
+// silo is the one that backs up, and whether a backup is due. It then takes one, and deletes old ones. The silo calls
+// Examine from other goroutines, to report troubles (failing background work) in its status and metrics.
+
 // Label marks the silos that have a schedule. It is also the name of their service, and of its troubles.
 const Label = "backups"
 
@@ -29,11 +33,11 @@ const (
 type Schedule struct {
 	Directory
 	Every   time.Duration
-	Keep    int
-	Operate func(context.Context) (Operator, error)
+	Keep    int                                     // how many scheduled backups stay
+	Operate func(context.Context) (Operator, error) // connects to this silo as an administrator
 	Log     *slog.Logger
 
-	taking, pruning wire.Failing
+	taking, pruning wire.Failing // whether the last backup, and the last deletion of old ones, have failed
 
 	mu        sync.Mutex
 	last, due time.Time // both zero while another silo backs up; last is zero while there is no backup
@@ -43,7 +47,7 @@ type Schedule struct {
 func (s *Schedule) Run(ctx context.Context, addr string) {
 	s.expect(time.Time{})
 	for pause := firstPause; ; {
-		wait, err := s.look(ctx, addr)
+		wait, err := s.backUpIfDue(ctx, addr)
 		switch {
 		case ctx.Err() != nil:
 			return
@@ -63,22 +67,22 @@ func (s *Schedule) Run(ctx context.Context, addr string) {
 	}
 }
 
-// look takes a backup if that is due and this silo's job, and says how long nothing is due then.
-func (s *Schedule) look(ctx context.Context, addr string) (time.Duration, error) {
-	operator, err := s.Operate(ctx)
+// backUpIfDue takes a backup if one is due and this silo is the one to take it. It returns how long the caller may wait.
+func (s *Schedule) backUpIfDue(ctx context.Context, addr string) (time.Duration, error) {
+	admin, err := s.Operate(ctx)
 	if err != nil {
 		return 0, err
 	}
-	defer operator.Close()
-	report, err := operator.Inspect(ctx, cluster.Inspection{})
+	defer admin.Close()
+	report, err := admin.Inspect(ctx, cluster.Inspection{})
 	if err != nil {
 		return 0, err
 	}
 	if anotherBacksUp(report, addr) {
-		s.rest()
+		s.standBy()
 		return lookEvery, nil
 	}
-	all, err := s.list(report.Cluster, time.Now()) // A later one is from a clock that was ahead, and would hold the schedule up.
+	all, err := s.list(report.Cluster, time.Now()) // A backup from the future, by a wrong clock, would delay the next.
 	if err != nil {
 		return 0, err
 	}
@@ -90,7 +94,7 @@ func (s *Schedule) look(ctx context.Context, addr string) (time.Duration, error)
 		return wait, nil
 	}
 	err = s.locked(func() error {
-		newest, err := s.take(ctx, operator, scheduled)
+		newest, err := s.take(ctx, admin, scheduled)
 		if err != nil {
 			return err
 		}
@@ -102,8 +106,9 @@ func (s *Schedule) look(ctx context.Context, addr string) (time.Duration, error)
 	return s.expect(last), err
 }
 
-// anotherBacksUp chooses one silo, because two backups at a time end each other. It is the first by address of those that have
-// a schedule. A silo that is down keeps the job until it is removed, so that a restart does not scatter the backups.
+// anotherBacksUp says whether the backups are the job of a silo other than the one at addr. Only one silo takes them,
+// because two backups at a time abort each other. It is the first by address of those that have a schedule. A silo that is
+// down keeps the job until it is removed, so that a restart does not scatter the backups.
 func anotherBacksUp(r *cluster.Report, addr string) bool {
 	return slices.ContainsFunc(r.Silos, func(other cluster.SiloReport) bool {
 		_, hasSchedule := other.Labels[Label]
@@ -125,8 +130,8 @@ func (s *Schedule) expect(last time.Time) time.Duration {
 	return time.Until(s.due)
 }
 
-// rest notes that nothing is expected of this silo.
-func (s *Schedule) rest() {
+// standBy notes that another silo takes the backups, so that Examine reports none as overdue here.
+func (s *Schedule) standBy() {
 	s.pruning.Note(nil)
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -110,8 +110,8 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	http.ServeContent(w, r, name, time.Time{}, f)
 }
 
-// find returns the file that answers a request. The page's own routes get its index. A missing script or picture does not:
-// the service worker and other caches would keep that answer.
+// find returns the file that answers a request. A path that is no file is taken for a client-side route, and gets
+// index.html. A missing script or picture does not, because the service worker and other caches would keep that answer.
 func (h *handler) find(r *http.Request) (name string, found bool) {
 	name = strings.TrimPrefix(r.URL.Path, "/")
 	for _, file := range []string{name, path.Join(name, index)} {

@@ -1,4 +1,5 @@
-// Package circle is the seam between an edge node and package friends. The node calls only this interface, so a page that does not
+// Package circle is the seam between an edge node and package friends. Friends are devices of other principals, with which the
+// node shares variables. Package friends implements [Driver], and the node calls only that interface. So a web page that does not
 // import friends links nothing of it.
 package circle
 
@@ -12,33 +13,38 @@ import (
 )
 
 // Option is what friends.Enable returns.
-type Option struct{ open func(Node) Circle }
+type Option struct{ open func(Node) Driver }
 
-// NewOption returns the option that gives a node such a circle.
-func NewOption(open func(Node) Circle) *Option { return &Option{open} }
+// NewOption returns an option that gives each node the Driver that open makes.
+func NewOption(open func(Node) Driver) *Option { return &Option{open} }
 
-// Open makes the circle of a node whose machine has loaded nothing. It is nil unless NewOption has made the option.
-func Open(o *Option, n Node) Circle {
+// Open makes the Driver of a node, before the node's machine loads any record. It returns nil unless NewOption has made the
+// option.
+func Open(o *Option, n Node) Driver {
 	if o == nil || o.open == nil {
 		return nil
 	}
 	return o.open(n)
 }
 
-// Node is what a Circle needs of its node.
+// Node is what a Driver needs of its node.
 type Node struct {
+	// Machine is the node's state machine. The node's lock guards it.
 	Machine *device.Machine
-	// Step calls f under the node's lock, and does what follows from that.
+	// Step calls f under the node's lock, and then carries out the machine's effects.
 	Step func(f func(*device.Machine))
-	// Line returns what sends notifications of session.ServiceFriends without waiting.
+	// Line returns a function that queues a notification of session.ServiceFriends on a session. That function does not
+	// wait.
 	Line func(*session.Session) (put func([]byte))
 	Warn func(message string, args ...any)
 }
 
-// Circle drives device.Friends, which describes the methods of the same names.
-type Circle interface {
-	// These are called under the node's lock. Act follows each Take of the machine. Attach takes a session with a silo, and Meet one
-	// with a peer, before it starts. The lock is not held when leave is called.
+// Driver does the I/O for device.Friends, the state machine that exchanges changes with friends. Methods that device.Friends
+// has too are described there. A grant.Scope is a variable or a range of variables that may be shared.
+type Driver interface {
+	// These methods are called under the node's lock. Act carries out the effects of device.Friends, and follows each Take
+	// of the node's machine. Attach takes a session with a silo, and Meet one with a peer, before the session starts. The
+	// caller of leave must not hold the lock.
 	Start()
 	Act()
 	Attach(*session.Session)
@@ -50,9 +56,10 @@ type Circle interface {
 	Connected() []string
 	Why() string
 
-	// These are called without it. The first two are those of peer.Config.
+	// These methods are called without the lock. Credentials and ServeFriend are the functions of those names in
+	// peer.Config.
 	Credentials() *grant.Credentials
 	ServeFriend(context.Context, session.Conn, grant.Certificate)
-	// Admit returns who another in this process proves to be.
-	Admit(other Circle, now time.Time) (grant.Certificate, error)
+	// Admit checks the credentials of another node in this process, and returns its certificate.
+	Admit(other Driver, now time.Time) (grant.Certificate, error)
 }

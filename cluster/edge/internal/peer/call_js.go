@@ -8,15 +8,20 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/session/peering"
 )
 
+// A call connects two browsers of one principal by WebRTC. signaller.begin starts it on a goroutine of its own, with a link
+// that is admitted already. The call trades offer, answer and ICE candidates through a silo, and then serves the data
+// channel. It needs no proof of identity, because silos pass signals only between sessions of one principal.
+
 // A call is one connection that a silo introduces, from its offer to its end.
 type call struct {
 	*link
 	*rtc
-	via     *signaller
-	attempt uint32
-	heard   chan peering.Signal
+	via     *signaller          // carries the signals
+	attempt uint32              // numbers the offer, so that signals of an earlier attempt are ignored
+	heard   chan peering.Signal // the peer's answer and candidates
 }
 
+// run makes the connection, and serves it until it ends. offered is the peer's offer, or "" if this side makes the offer.
 func (c *call) run(offered string) {
 	p := c.via.Peers
 	var err error
@@ -35,10 +40,10 @@ func (c *call) run(offered string) {
 	p.workers.Go(func() { _ = c.exchange(c.ctx, nil) }) // later candidates may give a better path
 	p.serve(c.link, c.channel)
 	p.release(c.link)
-	offer(p.lost, struct{}{})
+	trySend(p.lost, struct{}{})
 }
 
-// connect returns when the channel is open.
+// connect sends this side's offer or answer, and returns when the data channel is open.
 func (c *call) connect(offered string) error {
 	ctx, cancel := context.WithTimeout(c.ctx, connectWithin)
 	defer cancel()

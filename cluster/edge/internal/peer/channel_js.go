@@ -12,11 +12,13 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/session"
 )
 
+// This file adds flow control to a WebRTC data channel. The browser's callbacks feed it, and a session reads and writes it.
 // A browser delivers messages whether or not anybody reads them. So a side sends at most a window of frames that the
 // other has not read. Frames are binary messages. A text message says that another batch of them was read.
 const (
-	window, batch = 128, 32 // frames
-	maxBuffered   = 256 << 10
+	// window is how many frames may be unread, and batch how many one acknowledgement covers.
+	window, batch = 128, 32
+	maxBuffered   = 256 << 10 // bytes in the browser's send buffer, above which Write waits
 )
 
 var errChannel = errors.New("the data channel has failed or was closed")
@@ -24,15 +26,15 @@ var errChannel = errors.New("the data channel has failed or was closed")
 // channel is a session.Conn over an RTCDataChannel.
 type channel struct {
 	data          js.Value
-	stops         []func()
-	opened, ended chan struct{} // by the browser's word
-	closed        chan struct{} // by Close
-	fail, shut    func()
+	stops         []func()      // remove the event listeners
+	opened, ended chan struct{} // closed when the data channel has opened, and when it has ended or failed
+	closed        chan struct{} // closed by Close
+	fail, shut    func()        // close ended and closed, once each
 
-	frames   chan []byte   // a window
-	read     int           // of the reader's goroutine
+	frames   chan []byte   // received and not read yet; capacity window
+	read     int           // frames read; only the reader's goroutine uses it
 	unread   atomic.Int32  // frames sent, and not known to be read
-	writable chan struct{} // one: the writer looks for itself what has changed
+	writable chan struct{} // wakes Write, which then checks again; capacity 1
 }
 
 func newChannel(data js.Value) *channel {
@@ -51,18 +53,19 @@ func newChannel(data js.Value) *channel {
 	c.stops = []func(){
 		script.Listen(data, "open", func(js.Value) { open() }),
 		script.Listen(data, "close", func(js.Value) { c.fail() }),
-		script.Listen(data, "bufferedamountlow", func(js.Value) { offer(c.writable, struct{}{}) }),
+		script.Listen(data, "bufferedamountlow", func(js.Value) { trySend(c.writable, struct{}{}) }),
 		script.Listen(data, "message", func(event js.Value) { c.receive(event.Get("data")) }),
 	}
 	return c
 }
 
+// receive is the browser's callback for a message, so it must not block. A peer that exceeds the window fails the channel.
 func (c *channel) receive(message js.Value) {
 	switch {
-	case over(c.ended): // nothing may follow a frame that was dropped
+	case isClosed(c.ended): // nothing may follow a frame that was dropped
 	case message.Type() == js.TypeString:
 		c.unread.Add(-batch)
-		offer(c.writable, struct{}{})
+		trySend(c.writable, struct{}{})
 	case message.Get("byteLength").Int() > session.MaxFrame || len(c.frames) == window:
 		c.fail()
 	default:
@@ -70,7 +73,7 @@ func (c *channel) receive(message js.Value) {
 	}
 }
 
-func over(c <-chan struct{}) bool {
+func isClosed(c <-chan struct{}) bool {
 	select {
 	case <-c:
 		return true
@@ -118,7 +121,7 @@ func (c *channel) Write(ctx context.Context, frame []byte) error {
 }
 
 func (c *channel) send(message any) error {
-	if over(c.ended) || script.Try(func() { c.data.Call("send", message) }) != nil {
+	if isClosed(c.ended) || script.Try(func() { c.data.Call("send", message) }) != nil {
 		return errChannel
 	}
 	return nil

@@ -12,8 +12,13 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/session/peering"
 )
 
-// bindingOf is what the maker of one text proves itself for. Browsers make a certificate for each connection, so the proof
-// counts on no other, nor if somebody has replaced the texts on their way.
+// This file authenticates the other browser of a meeting, once the data channel is open. The texts of the invitation prove
+// nothing, so each side sends a Greeting with proofs over both DTLS fingerprints: HMACs under its ticket for a sibling, and
+// a signature for a friend. Then both send their verdicts. It all runs on the meeting's goroutine.
+
+// bindingOf returns the bytes that one side signs. maker is the text of that side, and taker the text of the other. Browsers
+// make a certificate for each connection. So a proof is void on any other connection, and void if somebody has replaced the
+// texts on their way.
 func bindingOf(maker, taker Invitation) []byte {
 	return fmt.Appendf(nil, "martinelli-meeting/1 %t %x %x", maker.Reply, maker.Fingerprint, taker.Fingerprint)
 }
@@ -26,7 +31,7 @@ func (m *meeting) greet(ctx context.Context, other Invitation) (*link, error) {
 	if err != nil {
 		return nil, err
 	}
-	who.yields = false // people make an invitation because an earlier connection does not work
+	who.keepsOld = false // people make an invitation because an earlier connection does not work
 	l, refusal := m.admit(who)
 	verdict, err := m.swap(ctx, []byte{byte(slices.Index(verdicts, refusal))})
 	switch {
@@ -53,7 +58,8 @@ func (m *meeting) swap(ctx context.Context, frame []byte) ([]byte, error) {
 	return m.channel.Read(ctx)
 }
 
-// identify exchanges greetings, for the bindings of this side and of the other.
+// identify exchanges greetings, and returns who the other side is. This side proves the binding ours, and expects a proof of
+// theirs. The other is a sibling if one of its HMACs matches, and otherwise must prove to be a friend.
 func (m *meeting) identify(ctx context.Context, ours, theirs []byte) (_ identity, err error) {
 	ticket, _ := m.validTicket()
 	credentials, today := m.credentials(), m.today()
@@ -77,7 +83,7 @@ func (m *meeting) identify(ctx context.Context, ours, theirs []byte) (_ identity
 	if err != nil {
 		return identity{}, err
 	}
-	for back, mac := range expected { // a binding is tried once, so the time of a comparison tells nothing of use
+	for back, mac := range expected { // back counts days before the last. A binding is tried once, so timing reveals nothing of use.
 		if slices.ContainsFunc(heard.Days, func(day []byte) bool { return bytes.Equal(day, mac) }) {
 			return m.sibling(node, ticket, ticket.Last()-peering.Day(back)), nil
 		}

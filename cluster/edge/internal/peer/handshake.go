@@ -20,6 +20,11 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/session/peering"
 )
 
+// This file authenticates a native TCP connection, on the side that has dialled and on the side that listens (native.go).
+// The steps are TLS, an exchange of node ids, for friends their proofs (handshake_friend.go), and an exchange of verdicts.
+// Siblings authenticate within TLS, by a key that both derive from their tickets. The name of the protocol (ALPN) tells the
+// listener whether a sibling or a friend has dialled.
+
 var errSelf = errors.New("the node has dialled itself")
 
 // role is how a node takes part in a handshake.
@@ -61,7 +66,7 @@ func (p *Peers) greet(raw net.Conn, as role) (l *link, c session.Conn, peer peer
 			return keys.config(), nil
 		}})
 	}
-	// The first write makes the handshake. Who has dialled learns by the first read whether it was accepted.
+	// The first write runs the TLS handshake. The dialler learns only from the first read whether its certificate was accepted.
 	if _, err = secured.Write(p.id[:]); err == nil {
 		_, err = io.ReadFull(secured, peer[:])
 	}
@@ -82,6 +87,8 @@ func (p *Peers) greet(raw net.Conn, as role) (l *link, c session.Conn, peer peer
 	return l, c, who.name, err
 }
 
+// handshakeError turns an error of the connection into ErrStranger if a side has refused the other, or else into
+// ErrUnreachable.
 func handshakeError(err error) error {
 	if errors.Is(err, ErrStranger) {
 		return err
@@ -92,7 +99,8 @@ func handshakeError(err error) error {
 	return fmt.Errorf("%w (%w). Check that a node listens there, and has a valid ticket", ErrUnreachable, err)
 }
 
-// agree has both nodes admit the connection, the leader first. So two nodes that dial each other keep the same one.
+// agree has both nodes admit the connection and exchange their verdicts. The node that leads goes first, so two nodes that
+// dial each other at once keep the same connection.
 func (p *Peers) agree(c io.ReadWriter, who identity) (l *link, err error) {
 	say := func() error {
 		var refusal error
@@ -113,7 +121,7 @@ func (p *Peers) agree(c io.ReadWriter, who identity) (l *link, err error) {
 		return verdicts[verdict[0]]
 	}
 	first, second := hear, say
-	if who.yields {
+	if who.keepsOld {
 		first, second = say, hear
 	}
 	if err = first(); err == nil {
@@ -125,9 +133,9 @@ func (p *Peers) agree(c io.ReadWriter, who identity) (l *link, err error) {
 	return l, err
 }
 
-// dayKeys makes one handshake of TLS 1.3. Who has dialled offers the days of its ticket that are not past, as names of
-// protocols (ALPN). The other takes the last of them that it has too and does not call past. Both then show the
-// Ed25519 key of that day's seed, and accept no other.
+// dayKeys is the state of one TLS 1.3 handshake between siblings. The dialler offers the days of its ticket that are not
+// past, as names of protocols (ALPN). The listener takes the last of those days that its own ticket has, and that is not
+// past by its own clock. Both then show the Ed25519 key of that day's seed, and accept no other key.
 type dayKeys struct {
 	ticket *peering.Ticket
 	today  peering.Day
@@ -138,7 +146,7 @@ type dayKeys struct {
 
 func protocol(day peering.Day) string { return fmt.Sprintf("martinelli-peer/1/%d", day) }
 
-// days returns those that this node accepts, the last first.
+// days returns the days that this node accepts, the last first.
 func (k *dayKeys) days() (days []peering.Day) {
 	if k.ticket == nil {
 		return nil
@@ -150,6 +158,7 @@ func (k *dayKeys) days() (days []peering.Day) {
 	return days
 }
 
+// choose sets day and key to the last accepted day among the offered protocols.
 func (k *dayKeys) choose(offered ...string) error {
 	for _, day := range k.days() {
 		if slices.Contains(offered, protocol(day)) {
@@ -179,7 +188,8 @@ func (k *dayKeys) config() *tls.Config {
 	return config
 }
 
-// verify runs on the dialling side before that shows its own certificate.
+// verify checks that the other side has shown the key of the agreed day. Both sides run it. The dialler does so before it
+// shows its own certificate, so verify also chooses the dialler's key.
 func (k *dayKeys) verify(state tls.ConnectionState) error {
 	if k.choose(state.NegotiatedProtocol) != nil || len(state.PeerCertificates) == 0 ||
 		!k.key.Public().(ed25519.PublicKey).Equal(state.PeerCertificates[0].PublicKey) {
@@ -188,7 +198,7 @@ func (k *dayKeys) verify(state tls.ConnectionState) error {
 	return nil
 }
 
-// certificateOf wraps a key. Nobody reads the rest of it.
+// certificateOf returns a self-signed certificate for a key. Peers look only at the key in it.
 func certificateOf(key ed25519.PrivateKey) (*tls.Certificate, error) {
 	template := &x509.Certificate{SerialNumber: big.NewInt(1), NotBefore: time.Unix(0, 0), NotAfter: time.Unix(0, 0)}
 	der, err := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)

@@ -16,7 +16,8 @@ import (
 // friendProtocol is the name (ALPN) of a connection between friends. Earlier releases refuse it.
 const friendProtocol = "martinelli-friend/1"
 
-// friendTLS encrypts, with a key that means nothing. proveFriends says afterwards who is at the ends.
+// friendTLS returns a configuration that encrypts, with a throwaway key, and authenticates nobody. proveFriends does that
+// afterwards.
 func friendTLS() *tls.Config {
 	return &tls.Config{
 		MinVersion: tls.VersionTLS13, SessionTicketsDisabled: true, InsecureSkipVerify: true, NextProtos: []string{friendProtocol},
@@ -52,6 +53,6 @@ func (p *Peers) proveFriends(ctx context.Context, c session.Conn, state tls.Conn
 	if err == nil && !dialled {
 		err = prove()
 	}
-	who.yields = p.leads(node)
+	who.keepsOld = p.leads(node)
 	return who, err
 }

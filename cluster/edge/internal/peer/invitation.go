@@ -10,6 +10,11 @@ import (
 	"github.com/zeebo/xxh3"
 )
 
+// This file has the text that people carry from one browser to another, to connect the two without a silo. A meeting
+// (meeting_js.go) shrinks its browser's WebRTC session description with Condense, and shows Invitation.Text. The other side
+// parses the pasted text with FindInvitations, and gives Invitation.Description to its browser. The reply goes back the same
+// way.
+
 // ErrInvitation says that a text cannot be taken. The error says why, and what to do.
 var ErrInvitation = errors.New("the invitation cannot be used")
 
@@ -43,10 +48,10 @@ type Greeting struct {
 	Proof []byte `pb:"3"`
 }
 
-// The text of an invitation is the mark, and then these in hexadecimal: the form, the size in two bytes, the message, and four
+// The text of an invitation is textPrefix, and then these in hexadecimal: textForm, the size in two bytes, the message, and four
 // bytes of a hash of all that. It has only digits and capitals. QR codes pack those best, and no messenger takes them for markup.
 const (
-	mark               = "MEET"
+	textPrefix         = "MEET"
 	textForm           = 1
 	headSize, hashSize = 3, 4
 
@@ -59,14 +64,15 @@ func (i Invitation) Text() string {
 	message := i.Append(nil)
 	b := append(binary.BigEndian.AppendUint16([]byte{textForm}, uint16(len(message))), message...)
 	b = binary.BigEndian.AppendUint32(b, uint32(xxh3.Hash(b)))
-	return mark + strings.ToUpper(hex.EncodeToString(b))
+	return textPrefix + strings.ToUpper(hex.EncodeToString(b))
 }
 
-// FindInvitations returns those in a pasted text; a mail with a reply may quote the invitation. It passes over words around
-// them, and over what is neither a letter nor a digit within them. Case does not matter. The error is an ErrInvitation.
+// FindInvitations returns the invitations and replies in a pasted text. There may be several: a mail with a reply may quote
+// the invitation. It skips words around them, and characters within them that are neither letters nor digits. Case does not
+// matter. The error is an ErrInvitation.
 func FindInvitations(pasted string) (all []Invitation, _ error) {
 	if len(pasted) > maxPasted {
-		return nil, unusable("the text is too long. Copy only the part that begins with " + mark)
+		return nil, unusable("the text is too long. Copy only the part that begins with " + textPrefix)
 	}
 	plain := strings.Map(func(r rune) rune {
 		if '0' <= r && r <= '9' || 'A' <= r && r <= 'Z' {
@@ -74,9 +80,9 @@ func FindInvitations(pasted string) (all []Invitation, _ error) {
 		}
 		return -1
 	}, strings.ToUpper(pasted))
-	failure := unusable("the text has none. Copy what the other device shows, from " + mark + " on")
-	for _, digits := range strings.Split(plain, mark)[1:] {
-		if !strings.HasPrefix(digits, "0") { // it is just the word
+	failure := unusable("the text has none. Copy what the other device shows, from " + textPrefix + " on")
+	for _, digits := range strings.Split(plain, textPrefix)[1:] {
+		if !strings.HasPrefix(digits, "0") { // the word "meet" in ordinary text
 			continue
 		}
 		if one, err := parseInvitation(digits); err == nil {
@@ -126,7 +132,7 @@ func Condense(description string, candidates []string) (i Invitation, _ error) {
 		return strings.TrimSpace(value)
 	}
 	i.User, i.Password = attribute("ice-ufrag:"), attribute("ice-pwd:")
-	i.Fingerprint, _ = hex.DecodeString(strings.ReplaceAll(attribute("fingerprint:sha-256"), ":", "")) // its size tells
+	i.Fingerprint, _ = hex.DecodeString(strings.ReplaceAll(attribute("fingerprint:sha-256"), ":", "")) // wellFormed checks its size
 	for _, candidate := range candidates {
 		f := strings.Fields(candidate) // foundation, component, transport, priority, host, port, "typ", type (RFC 8839, 5.1)
 		if len(f) < 8 || !strings.EqualFold(f[2], "udp") {
@@ -151,7 +157,8 @@ func Condense(description string, candidates []string) (i Invitation, _ error) {
 
 // Description returns the session description that the other browser is given.
 func (i Invitation) Description() string {
-	// The inviter begins the handshake of DTLS, when it has the reply. The other side would give up while people carry that over.
+	// The inviter begins the DTLS handshake, once it has the reply. If the invited side began, it would time out while people
+	// carry the reply over.
 	setup := "active"
 	if i.Reply {
 		setup = "passive"

@@ -48,7 +48,7 @@ func TestInvitationsAsPeoplePasteThem(t *testing.T) {
 	refused("", "has none")
 	refused("meet me", "has none")
 	refused(text+strings.Repeat(" ", maxPasted), "too long")
-	for i := len(mark) + 1; i < len(text); i++ {
+	for i := len(textPrefix) + 1; i < len(text); i++ {
 		refused(text[:i], "cut short")
 		refused(text[:i]+string(text[i]^1)+text[i+1:], "changed")
 	}

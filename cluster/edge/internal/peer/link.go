@@ -13,7 +13,12 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// A link is the place of one peer among the node's connections. Whoever gets it from admit releases it.
+// This file keeps the node at one connection for each peer. Whichever way a connection was made, its goroutine calls admit
+// for a link, then serve, then release. Two nodes may connect to each other at the same time, so the node that leads decides
+// which connection stays.
+
+// A link is the entry of one connected node in Peers.links. Its context ends when the connection must end. Whoever gets a
+// link from admit releases it.
 type link struct {
 	identity
 	ctx context.Context
@@ -25,10 +30,11 @@ var errLinked = errors.New("the two nodes are connected already")
 // leads says whether this node decides which connection to a peer counts. Exactly one of two nodes does.
 func (p *Peers) leads(peer peering.NodeID) bool { return bytes.Compare(p.id[:], peer[:]) < 0 }
 
-// sibling is the identity of a peer that was checked against a ticket. The node that leads keeps a link that it has.
-// The other replaces it: the leader would not have chosen a new connection if the old one worked.
+// sibling returns the identity of a device of the same principal, which was checked against the ticket by. If a link to it
+// exists, the node that leads keeps that link. The other node replaces it: the leader would not have chosen a new connection
+// if the old one worked.
 func (p *Peers) sibling(peer peering.NodeID, by *peering.Ticket, last peering.Day) identity {
-	return identity{name: peer, yields: p.leads(peer), ticket: by, last: last}
+	return identity{name: peer, keepsOld: p.leads(peer), ticket: by, last: last}
 }
 
 // admit makes the link to a node. Its errors are among the verdicts.
@@ -37,9 +43,9 @@ func (p *Peers) admit(who identity) (*link, error) {
 	defer p.mu.Unlock()
 	ticketHolds := who.ticket != nil && p.ticket != nil && p.ticket.Group == who.ticket.Group
 	switch old := p.links[who.name]; {
-	case who.friend == nil && !ticketHolds: // it was forgotten or replaced meanwhile
+	case who.friend == nil && !ticketHolds: // the ticket was forgotten or replaced during the handshake
 		return nil, ErrNoTicket
-	case old != nil && who.yields:
+	case old != nil && who.keepsOld:
 		return nil, errLinked
 	case old != nil:
 		old.end()
@@ -68,11 +74,12 @@ func (p *Peers) linkTo(peer peering.NodeID) *link {
 	return p.links[peer]
 }
 
-// serve runs Config.Serve or ServeFriend, and closes the connection when the link ends or its right is over.
+// serve runs Config.Serve or ServeFriend. It closes the connection when the link ends, or when lasts no longer allows the
+// link.
 func (p *Peers) serve(l *link, c session.Conn) {
 	defer l.end()
 	p.workers.Go(func() {
-		// It looks at the clock again and again: that may jump, and timers stand still while a device sleeps.
+		// Poll the clock instead of setting one timer: the clock may jump, and timers stand still while a device sleeps.
 		for p.lasts(l) && backoff.Sleep(l.ctx, time.Second) {
 		}
 		l.end()

@@ -14,6 +14,11 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/edge/internal/script"
 )
 
+// This file connects two browsers without a silo. One calls Invite, and gets a text with its WebRTC offer. The other passes
+// that text to Accept, and gets a reply with its answer. The first passes the reply to Accept. On each side a meeting has a
+// goroutine, run, which exchanges the descriptions, authenticates the other side (greeting_js.go), and serves the
+// connection. Invite and Accept talk to that goroutine through the meeting's channels.
+
 const (
 	// invitationTime is how long people have to carry an invitation over, and its reply back.
 	invitationTime = 10 * time.Minute
@@ -29,15 +34,15 @@ type meeting struct {
 	*rtc
 	number  uint64          // the ID of the invitation
 	invited bool            // the other side has made the invitation
-	other   chan Invitation // one: the invitation, or the first reply
-	taken   string          // the text of that; under mu
-	stop    func()
+	other   chan Invitation // the other side's invitation or first reply; capacity 1
+	taken   string          // the text of what was sent to other; under mu
+	stop    func()          // ends run
 
-	own       Invitation // set before described is closed
+	own       Invitation // this side's text; set before described is closed
 	described chan struct{}
-	friend    string // set before decided is closed, like err
+	friend    string // the other's principal, or "" for a sibling; set before decided is closed, like err
 	err       error
-	decided   chan struct{}
+	decided   chan struct{} // closed when the two are connected, or will not be
 }
 
 // Invite makes an invitation for one other browser.
@@ -46,7 +51,7 @@ func (p *Peers) Invite(ctx context.Context) (Meeting, error) {
 	if err != nil {
 		return Meeting{}, err
 	}
-	return m.show(ctx)
+	return m.awaitOwnText(ctx)
 }
 
 // Accept takes a text with the reply to an invitation of this node, or else with another node's invitation.
@@ -57,7 +62,7 @@ func (p *Peers) Accept(ctx context.Context, text string) (Meeting, error) {
 	}
 	for _, i := range found {
 		if m := p.meetingOf(i.ID); i.Reply && m != nil && !m.invited {
-			return m.handle(""), m.take(i)
+			return m.handle(""), m.receiveText(i)
 		}
 	}
 	i := found[0]
@@ -72,10 +77,10 @@ func (p *Peers) Accept(ctx context.Context, text string) (Meeting, error) {
 			return Meeting{}, err
 		}
 	}
-	if err := m.take(i); err != nil {
+	if err := m.receiveText(i); err != nil {
 		return Meeting{}, err
 	}
-	return m.show(ctx)
+	return m.awaitOwnText(ctx)
 }
 
 func (p *Peers) meetingOf(number uint64) *meeting {
@@ -89,6 +94,7 @@ func (p *Peers) meetingOf(number uint64) *meeting {
 	return nil
 }
 
+// beginMeeting starts the goroutine of a meeting, and lists the meeting in p.meetings.
 func (p *Peers) beginMeeting(number uint64, invited bool) (_ *meeting, err error) {
 	if !p.config.WebRTC {
 		return nil, &ConfigError{"WebRTC", "is off, and invitations require it. Set it"}
@@ -105,18 +111,18 @@ func (p *Peers) beginMeeting(number uint64, invited bool) (_ *meeting, err error
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	waiting := slices.DeleteFunc(slices.Clone(p.meetings), func(m *meeting) bool { return over(m.decided) })
+	waiting := slices.DeleteFunc(slices.Clone(p.meetings), func(m *meeting) bool { return isClosed(m.decided) })
 	if len(waiting) >= maxWaiting {
 		waiting[len(waiting)-maxWaiting].stop()
 	}
-	if !over(m.decided) {
+	if !isClosed(m.decided) {
 		p.meetings = append(p.meetings, m)
 	}
 	return m, nil
 }
 
-// take gives the meeting the other side's text. The same again does no harm: a camera reads a code many times.
-func (m *meeting) take(other Invitation) error {
+// receiveText gives the meeting the other side's text. The same again does no harm: a camera reads a code many times.
+func (m *meeting) receiveText(other Invitation) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	switch text := other.Text(); m.taken {
@@ -130,8 +136,8 @@ func (m *meeting) take(other Invitation) error {
 	return nil
 }
 
-// show waits for the text of this side.
-func (m *meeting) show(ctx context.Context) (Meeting, error) {
+// awaitOwnText waits for the text of this side.
+func (m *meeting) awaitOwnText(ctx context.Context) (Meeting, error) {
 	select {
 	case <-m.described:
 	case <-m.decided:
@@ -139,7 +145,7 @@ func (m *meeting) show(ctx context.Context) (Meeting, error) {
 			return Meeting{}, m.err
 		}
 	case <-ctx.Done():
-		if !over(m.described) {
+		if !isClosed(m.described) {
 			m.stop()
 		}
 		return Meeting{}, ctx.Err()
@@ -147,6 +153,7 @@ func (m *meeting) show(ctx context.Context) (Meeting, error) {
 	return m.handle(m.own.Text()), nil
 }
 
+// handle returns the Meeting by which the caller waits for the connection, or ends it.
 func (m *meeting) handle(text string) Meeting {
 	return Meeting{Text: text, End: m.stop, Wait: func(ctx context.Context) (string, error) {
 		select {
@@ -234,7 +241,7 @@ func (m *meeting) exchange(ctx context.Context) (other Invitation, err error) {
 	return other, err
 }
 
-// describeSelf makes the text of this side. That must have all candidates, because nothing can follow it.
+// describeSelf makes the text of this side. It waits for the ICE candidates first, because none can be sent after the text.
 func (m *meeting) describeSelf(ctx context.Context) error {
 	gathered := make(chan struct{})
 	complete := sync.OnceFunc(func() { close(gathered) })

@@ -17,8 +17,12 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/session/peering"
 )
 
+// This file makes connections outside of browsers. One goroutine accepts on Config.Listen, and one for each address keeps
+// dialling, with backoff. A dialler tries as a sibling first, and as a friend if it is refused. Each new connection goes
+// through Peers.greet (handshake.go), and is then served on the goroutine that has greeted it.
+
 const (
-	maxHandshakes   = 32 // of those who have dialled this node
+	maxHandshakes   = 32 // incoming handshakes at a time
 	handshakeWithin = 5 * time.Second
 
 	firstRedial, lastRedial = 50 * time.Millisecond, time.Second
@@ -26,11 +30,12 @@ const (
 	selfRedial = time.Minute
 )
 
+// transport is the native part of Peers.
 type transport struct {
 	listener net.Listener
 
-	greeting   sync.Mutex
-	handshakes []net.Conn // the oldest first
+	handshakesMu sync.Mutex
+	handshakes   []net.Conn // incoming connections that are not authenticated yet, the oldest first
 }
 
 func checkPlatform(c Config) error {
@@ -92,7 +97,7 @@ func (p *Peers) accept() {
 		p.workers.Go(func() {
 			l, c, _, err := p.greet(raw, listens)
 			greeted()
-			if err == nil { // Who has dialled tells of a failure. Here anybody could fill the log.
+			if err == nil { // Only the dialler reports a failure. If the listener did, anybody could fill its log.
 				defer p.release(l)
 				p.serve(l, c)
 			}
@@ -100,18 +105,19 @@ func (p *Peers) accept() {
 	}
 }
 
-// beginHandshake makes room by ending the oldest handshake. So callers that say nothing keep nobody out.
+// beginHandshake lists an incoming connection until done is called. At the limit it closes the oldest one, so that callers
+// that send nothing cannot keep others out.
 func (p *Peers) beginHandshake(raw net.Conn) (done func()) {
-	p.greeting.Lock()
-	defer p.greeting.Unlock()
+	p.handshakesMu.Lock()
+	defer p.handshakesMu.Unlock()
 	if len(p.handshakes) == maxHandshakes {
 		_ = p.handshakes[0].Close()
 		p.handshakes = slices.Delete(p.handshakes, 0, 1)
 	}
 	p.handshakes = append(p.handshakes, raw)
 	return func() {
-		p.greeting.Lock()
-		defer p.greeting.Unlock()
+		p.handshakesMu.Lock()
+		defer p.handshakesMu.Unlock()
 		p.handshakes = slices.DeleteFunc(p.handshakes, func(c net.Conn) bool { return c == raw })
 	}
 }
@@ -131,7 +137,7 @@ func (p *Peers) Dial(addr string) (stop func(), err error) {
 
 // keepDialling keeps a connection to the node at an address, whichever of the two has made it.
 func (p *Peers) keepDialling(ctx context.Context, addr string) {
-	var there peering.NodeID
+	var there peering.NodeID // the node that last answered at addr
 	for wait := firstRedial; p.awaitTicket(ctx); {
 		began := time.Now()
 		if l := p.linkTo(there); l != nil {

@@ -1,27 +1,3 @@
-// Package peer connects an edge node to the other devices of its principal, and to friends. The connections are
-// authenticated and encrypted, and need no silo once they are made. What is said over them is up to [Config.Serve].
-//
-// A silo gives the node a ticket for seven days. Without a valid one the node has no peers. When a login of the principal
-// has ended, silos give out tickets of another group, and a node that gets one ends its connections.
-//
-// Natively, nodes dial addresses that are given by hand. They speak TLS 1.3, and both sides prove that they have the key
-// of one day of the ticket. In browsers, nodes speak WebRTC. Silos pass the offers and answers, which hold the
-// fingerprints of both certificates, and only between sessions of one principal.
-//
-// Friends are devices of other principals. Each signs what is unique to the connection, with a key that a silo has certified.
-// Browsers that have no silo, and friends' browsers, meet by an invitation: people carry the offer and the answer.
-//
-// A native node and a browser cannot be peers.
-//
-// # What a connection proves
-//
-// Natively, a device of the same principal shows a key from its ticket. A friend shows its certificate, and signs a secret of
-// the TLS connection. After an invitation, DTLS uses the fingerprints of the two texts. A device of the same principal then
-// shows an HMAC of both fingerprints, under a key from its ticket, and a friend signs both. So a proof is of no use on another
-// connection. Two devices of one principal always need valid tickets.
-//
-// Any principal of the cluster can connect as a friend, and gets only what it has a grant for. A device with friends tells its
-// principal to whoever answers its call or its invitation. One that listens tells it only after the caller's proof.
 package peer
 
 import (
@@ -95,21 +71,21 @@ var (
 
 // Peers holds the connections of one node. Any goroutine may call its methods.
 type Peers struct {
-	config Config
-	id     peering.NodeID
-	idle   bool
-	transport
+	config    Config
+	id        peering.NodeID
+	idle      bool // Config names no way to find peers, so nothing runs
+	transport      // differs by platform: see native.go and signal_js.go
 
 	life    context.Context
 	end     context.CancelFunc
 	workers sync.WaitGroup // all goroutines; each ends with life
-	unsaved chan struct{}  // one: the newest ticket is saved, not each
+	unsaved chan struct{}  // wakes save; capacity 1, because only the newest ticket is saved
 
 	mu       sync.Mutex
 	ticket   *peering.Ticket // nil if there is none; never changed in place
-	renewed  chan struct{}   // closed and replaced when ticket is
+	renewed  chan struct{}   // closed and replaced when ticket changes
 	links    map[peering.NodeID]*link
-	detach   context.CancelFunc // of the last session
+	detach   context.CancelFunc // stops using the session of the last Attach
 	reported map[string]string  // the last failure, by subject
 }
 
@@ -163,7 +139,7 @@ func (p *Peers) Attach(s *session.Session) (detach func()) {
 	p.detach = cancel
 	ticketed := make(chan struct{})
 	p.attach(ctx, s, ticketed)
-	ended := make(chan struct{}, 1) // one: the next ticket is the newest
+	ended := make(chan struct{}, 1) // the silo says that the ticket is void; one wake-up of renew is enough
 	s.HandleNotify(session.ServiceTicket, func([]byte) error {
 		select {
 		case ended <- struct{}{}:
@@ -193,7 +169,8 @@ func (p *Peers) Close() error {
 	return nil
 }
 
-// report tells of a failure, unless it was the last one of that subject. Nil says that the subject works again.
+// report passes a failure to Config.Failed, unless it repeats the last failure of that subject. The subject is an address,
+// or a word such as "ticket". A nil error says that the subject works again.
 func (p *Peers) report(subject string, err error) {
 	text := ""
 	if err != nil {

@@ -14,14 +14,15 @@ const (
 	flushWithin   = time.Second // for what was written just before the end
 )
 
-// rtc is one RTCPeerConnection with its data channel.
+// rtc is one RTCPeerConnection with its data channel. Calls and meetings both use it.
 type rtc struct {
 	connection js.Value
 	channel    *channel
-	found      chan string // candidates of this side; they must follow its description
+	found      chan string // ICE candidates of this side; they must be sent after its description
 }
 
-// newRTC makes a connection. A patient one does not fail before it has opened: the other side may begin minutes later.
+// newRTC makes a connection. If patient is set, the state "failed" is ignored until the channel has opened. That is for the
+// invited side of a meeting, because the inviter may begin minutes later.
 func (p *Peers) newRTC(patient bool) (*rtc, error) {
 	c := &rtc{found: make(chan string, maxSignals)}
 	err := script.Try(func() {
@@ -35,11 +36,11 @@ func (p *Peers) newRTC(patient bool) (*rtc, error) {
 	c.channel.stops = append(c.channel.stops,
 		script.Listen(c.connection, "icecandidate", func(event js.Value) {
 			if found := event.Get("candidate"); found.Truthy() && found.Get("candidate").Truthy() {
-				offer(c.found, found.Get("candidate").String())
+				trySend(c.found, found.Get("candidate").String())
 			}
 		}),
 		script.Listen(c.connection, "connectionstatechange", func(js.Value) {
-			waits := patient && !over(c.channel.opened)
+			waits := patient && !isClosed(c.channel.opened)
 			if state := c.connection.Get("connectionState").String(); state == "closed" || state == "failed" && !waits {
 				c.channel.fail()
 			}
@@ -47,13 +48,14 @@ func (p *Peers) newRTC(patient bool) (*rtc, error) {
 	return c, nil
 }
 
+// describe gives the browser the other side's session description. kind is "offer" or "answer".
 func (c *rtc) describe(ctx context.Context, kind, description string) error {
 	_, err := script.Await(ctx, c.connection, "setRemoteDescription", map[string]any{"type": kind, "sdp": description})
 	return err
 }
 
 func (c *rtc) close() {
-	if over(c.channel.opened) {
+	if isClosed(c.channel.opened) {
 		_ = c.channel.Close()
 		select {
 		case <-c.channel.ended:

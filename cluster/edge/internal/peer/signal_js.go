@@ -14,6 +14,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// This file finds the other browsers of the principal, by signals that a silo passes on. Each session with a silo has one
+// signaller, whose goroutine starts a call (call_js.go) for each peer and routes the peer's signals to that call.
+
 // A node says hello to all when it has a session, and when it has lost a peer. It repeats that at growing intervals,
 // because signals may be lost. Of two nodes that hear of each other, the one that leads makes the offer.
 const firstHello, lastHello = 500 * time.Millisecond, 30 * time.Second
@@ -21,11 +24,12 @@ const firstHello, lastHello = 500 * time.Millisecond, 30 * time.Second
 // maxSignals bounds the signals that wait: for the node, and for one attempt. More are dropped.
 const maxSignals = 256
 
+// transport is the browser's part of Peers.
 type transport struct {
 	options  map[string]any // of RTCPeerConnection
-	attempts atomic.Uint32
-	lost     chan struct{} // one: a single hello finds all peers again
-	meetings []*meeting    // the oldest first; under mu
+	attempts atomic.Uint32  // numbers the offers of this node
+	lost     chan struct{}  // a call has ended; capacity 1, because one hello finds all peers again
+	meetings []*meeting     // the oldest first; under mu
 }
 
 func checkPlatform(c Config) error {
@@ -73,7 +77,7 @@ type signaller struct {
 	*Peers
 	ctx     context.Context
 	session *session.Session
-	calls   map[peering.NodeID]*call // of run's goroutine
+	calls   map[peering.NodeID]*call // only run's goroutine uses it
 }
 
 // attach begins to look for peers once the session has given a ticket.
@@ -85,7 +89,7 @@ func (p *Peers) attach(ctx context.Context, s *session.Session, ticketed <-chan 
 	s.HandleNotify(session.ServiceSignal, func(b []byte) error {
 		signal, err := peering.DecodeSignal(b)
 		if err == nil {
-			offer(heard, signal)
+			trySend(heard, signal)
 		}
 		return err
 	})
@@ -98,8 +102,8 @@ func (p *Peers) attach(ctx context.Context, s *session.Session, ticketed <-chan 
 	})
 }
 
-// offer puts v into a channel unless that is full.
-func offer[T any](to chan<- T, v T) {
+// trySend puts v into a channel unless that is full.
+func trySend[T any](to chan<- T, v T) {
 	select {
 	case to <- v:
 	default:
@@ -132,6 +136,8 @@ func (s *signaller) send(signal peering.Signal) {
 	}
 }
 
+// hear handles one signal. At a hello from a node without a link, this node makes an offer if it leads. Otherwise it answers
+// a hello to all with a hello of its own, so that the other node makes the offer.
 func (s *signaller) hear(signal peering.Signal) {
 	peer, toAll := signal.From, signal.To == peering.NodeID{}
 	if peer == s.id || !toAll && signal.To != s.id {
@@ -152,7 +158,7 @@ func (s *signaller) hear(signal peering.Signal) {
 		}
 	case peering.Answer, peering.Candidate:
 		if c := s.calls[peer]; c != nil && c.attempt == signal.Attempt {
-			offer(c.heard, signal)
+			trySend(c.heard, signal)
 		}
 	}
 }

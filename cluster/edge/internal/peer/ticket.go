@@ -12,14 +12,18 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// This file keeps the node's ticket current. For each session with a silo, Attach runs renew on a goroutine. setTicket wakes
+// the goroutines that wait for a ticket, and wakes save, which passes the ticket to Config.Save outside of the lock.
+
 const (
 	// A ticket changes once a day. It is asked for more often, because timers stand still while a device sleeps.
 	renewEvery   = time.Hour
 	ticketWithin = 10 * time.Second
 )
 
-// renew gets tickets over a session, until ctx ends, and at once when the silo says that the last has ended. It calls got
-// after each try that leaves the node with a ticket.
+// renew fetches a ticket over a session once an hour, and at once when ended says that the silo has voided the last one. It
+// returns when ctx ends, or when the silo denies tickets or has none. It calls got after each try that leaves the node with
+// a ticket.
 func (p *Peers) renew(ctx context.Context, s *session.Session, ended <-chan struct{}, got func()) {
 	const first = 250 * time.Millisecond
 	for retry := first; ; {
@@ -50,11 +54,12 @@ func (p *Peers) renew(ctx context.Context, s *session.Session, ended <-chan stru
 	}
 }
 
+// fetch asks the silo for a ticket, and sets it. If the silo denies it, the node drops the ticket that it has.
 func (p *Peers) fetch(ctx context.Context, s *session.Session) error {
 	bounded, cancel := context.WithTimeout(ctx, ticketWithin)
 	defer cancel()
 	var ticket *peering.Ticket
-	b, err := s.Request(bounded, session.ServiceTicket, session.Control, []byte{1}) // the node listens for its end
+	b, err := s.Request(bounded, session.ServiceTicket, session.Control, []byte{1}) // 1: notify this node when the ticket ends
 	if err == nil {
 		ticket, err = peering.DecodeTicket(b)
 	}
@@ -70,7 +75,8 @@ func (p *Peers) fetch(ctx context.Context, s *session.Session) error {
 	return nil
 }
 
-// setTicket replaces the ticket. Connections end unless it is for the same principal and cluster. The caller holds mu.
+// setTicket replaces the ticket. The connections to siblings end unless the new ticket has the Group of the old one. The
+// caller holds mu.
 func (p *Peers) setTicket(t *peering.Ticket) {
 	if old := p.ticket; t == nil || old == nil || t.Group != old.Group {
 		for name, l := range p.links {

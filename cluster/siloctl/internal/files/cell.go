@@ -15,6 +15,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire/transcode"
 )
 
+// This file converts between the JSON of one field and the text of one CSV cell. Export calls cellOf, which guards whatever
+// a spreadsheet would run or change. Import calls Spelling.valueOf, which takes numbers, booleans and times as spreadsheets
+// of several languages write them. It refuses a cell that could mean two values.
+
 // A spreadsheet runs a cell that looks like a formula, and changes one that looks like a number or a date. An apostrophe before
 // it keeps it a text. A text that CSV cannot hold is an apostrophe and a string of JSON.
 const guard = "'"
@@ -22,7 +26,8 @@ const guard = "'"
 var (
 	// namedMonth begins a text such as "March 1" or "SEPT2".
 	namedMonth = regexp.MustCompile(`(?i)^(jan|feb|mar|mär|mrz|apr|may|mai|jun|jul|aug|sep|oct|okt|nov|dec|dez)[a-z]*[-./, ]*\d`)
-	// innerFormula would begin a cell. A spreadsheet that splits at semicolons or tabs heeds no quotes that follow a comma.
+	// innerFormula matches a formula after a semicolon, a tab or a line end. A spreadsheet that splits at semicolons or tabs
+	// ignores quotes that follow a comma, so the formula would begin a cell there.
 	innerFormula = regexp.MustCompile(`[;\t\n][\s"]*[-=+@＝＋－＠]`)
 	// truths are what spreadsheets make of a boolean, in some of their languages.
 	truths = map[string]bool{"true": true, "wahr": true, "vrai": true, "verdadero": true, "false": false, "falsch": false, "faux": false, "falso": false}
@@ -36,6 +41,7 @@ func needsGuard(text string) bool {
 	return isValue || strings.ContainsRune(guard+"=+-@＝＋－＠.,(#%", first) || text != strings.TrimSpace(text)
 }
 
+// textCell returns the cell of a text, with a guard if it needs one.
 func textCell(text string) string {
 	switch {
 	case !utf8.ValidString(text) || strings.ContainsAny(text, "\r\x00") || innerFormula.MatchString(text):
@@ -51,7 +57,8 @@ func defused(value []byte) string {
 	return innerFormula.ReplaceAllStringFunc(string(value), func(found string) string { return strings.Replace(found, ";", `\u003b`, 1) })
 }
 
-// textOf is the inverse of textCell. The apostrophe of 'tis may be a part of the text, or be left from a text that was edited.
+// textOf is the inverse of textCell. It refuses an apostrophe that textCell would not have written. In 'tis, that may be a
+// part of the text, or a guard that is left from a text that was edited.
 func textOf(cell string) (string, error) {
 	rest, guarded := strings.CutPrefix(cell, guard)
 	if !guarded || needsGuard(rest) {
@@ -63,7 +70,7 @@ func textOf(cell string) (string, error) {
 	return cell, fmt.Errorf("%.50q begins with an apostrophe: write two if it is a part of the text, or else none", cell)
 }
 
-// cellOf returns the cell of a value.
+// cellOf returns the cell of a value in JSON. typ is the type of its column.
 func cellOf(typ string, value []byte) string {
 	text, err := transcode.Text(value)
 	switch isString := err == nil && typ != records.JSON; {
@@ -77,8 +84,9 @@ func cellOf(typ string, value []byte) string {
 	return defused(value)
 }
 
-// safeNumber comes back from a spreadsheet as it is. That saves a number as it shows it: Excel with 11 characters, and with few
-// digits before an exponent. Where a comma is the decimal sign, a point before three digits separates thousands.
+// safeNumber matches the numbers that come back from a spreadsheet unchanged. A spreadsheet saves a number as it shows it:
+// Excel with 11 characters, and with few digits before an exponent. Where a comma is the decimal sign, a point before three
+// digits separates thousands.
 var safeNumber = regexp.MustCompile(`^(0|-?[1-9]\d{0,10}|-?\d{1,8}\.\d\d?)$`)
 
 // Spelling says how to read what a cell alone does not tell.
@@ -94,7 +102,7 @@ type Spelling struct {
 var (
 	integer = regexp.MustCompile(`^\+?(-?)0*(\d+)(?:[.,]00?)?$`)
 	decimal = regexp.MustCompile(`^[+-]?(?:\d+[.,]?\d*|[.,]\d+)(?:[eE][+-]?\d+)?$`)
-	// thousands is a number whose one sign may also separate groups of digits.
+	// thousands matches a number such as 1.500, whose point or comma may be the decimal sign or separate thousands.
 	thousands = regexp.MustCompile(`^[+-]?[1-9]\d{0,2}[.,]\d{3}$`)
 )
 
@@ -175,6 +183,8 @@ var (
 	farYear   = regexp.MustCompile(`^[+-]\d{6}`)
 )
 
+// time returns the JSON of a cell with a date or a time. It first rewrites a date that ends with the year, and then tries
+// each combination of dates, clocks and zones.
 func (s Spelling) time(cell string) ([]byte, error) {
 	if farYear.MatchString(cell) { // as export writes it
 		return transcode.AppendText(nil, cell), nil
@@ -211,7 +221,8 @@ func (s Spelling) time(cell string) ([]byte, error) {
 	return transcode.AppendText(nil, t.UTC().Format(time.RFC3339Nano)), nil
 }
 
-// moments returns when the clocks of the zone show a time, which is given as if it were UTC.
+// moments returns the instants at which the clocks of s.Zone show a time, which is given as if it were UTC. There are none
+// or two where the clocks change.
 func (s Spelling) moments(shown time.Time) (all []time.Time) {
 	offsetAt := func(t time.Time) time.Duration {
 		_, seconds := t.In(s.Zone).Zone()

@@ -1,4 +1,3 @@
-// Package files writes and reads the files of siloctl export and import: JSON Lines, and tables in CSV as spreadsheets save them.
 package files
 
 import (
@@ -59,19 +58,19 @@ func NewLinesWriter(to io.Writer) Writer {
 func (w linesWriter) Write(r cluster.Record) error { return w.encoder.Encode(r) }
 
 const (
-	// sample is how many bytes of a file decide its encoding, its format and its header.
-	sample = 64 << 10
+	// sampleSize is how many bytes of a file decide its encoding, its format and its header.
+	sampleSize = 64 << 10
 	// longestLine bounds a line of JSON.
-	longestLine = 64 << 20
-	mark        = "\ufeff"
+	longestLine   = 64 << 20
+	byteOrderMark = "\ufeff"
 )
 
 var errNotUTF8 = errors.New("it is not UTF-8. Name the file's encoding, for example --encoding windows-1252")
 
 // Text returns a file in UTF-8, without a byte-order mark. It tells UTF-8 and UTF-16 by itself. Any other encoding must be named.
 func Text(file io.Reader, name string) (*bufio.Reader, error) {
-	raw := bufio.NewReaderSize(file, sample)
-	head, _ := raw.Peek(sample) // an error comes again with the next read
+	raw := bufio.NewReaderSize(file, sampleSize)
+	head, _ := raw.Peek(sampleSize) // an error comes again with the next read
 	_, found, _ := charset.Decode(string(head))
 	var saved encoding.Encoding = encoding.Nop
 	switch {
@@ -90,12 +89,12 @@ func Text(file io.Reader, name string) (*bufio.Reader, error) {
 	if canonical, _ := htmlindex.Name(saved); canonical == "utf-8" { // its decoder would replace what is wrong
 		saved = encoding.Nop
 	}
-	text := bufio.NewReaderSize(transform.NewReader(raw, saved.NewDecoder()), sample)
-	if head, _ = text.Peek(sample); bytes.HasPrefix(head, []byte(mark)) {
-		_, _ = text.Discard(len(mark)) // it is buffered
+	text := bufio.NewReaderSize(transform.NewReader(raw, saved.NewDecoder()), sampleSize)
+	if head, _ = text.Peek(sampleSize); bytes.HasPrefix(head, []byte(byteOrderMark)) {
+		_, _ = text.Discard(len(byteOrderMark)) // it is buffered
 	}
 	if bytes.Count(head, []byte("\r")) > 2*bytes.Count(head, []byte("\n")) {
-		return bufio.NewReaderSize(oldMac{text}, sample), nil
+		return bufio.NewReaderSize(oldMac{text}, sampleSize), nil
 	}
 	return text, nil
 }
@@ -111,7 +110,7 @@ func (m oldMac) Read(b []byte) (int, error) {
 
 // IsLines says whether a text is JSON Lines, or else a table.
 func IsLines(text *bufio.Reader) bool {
-	head, _ := text.Peek(sample)
+	head, _ := text.Peek(sampleSize)
 	for head = bytes.TrimSpace(head); isComment(head); head = bytes.TrimSpace(head) { // either may have them at its top
 		_, head, _ = bytes.Cut(head, []byte("\n"))
 	}
@@ -127,7 +126,7 @@ func ReadLines(text *bufio.Reader) iter.Seq2[Row, error] {
 	return func(yield func(Row, error) bool) {
 		lines, row := bufio.NewScanner(text), Row{Line: 1}
 		for lines.Buffer(nil, longestLine); lines.Scan(); row.Line++ {
-			line := bytes.TrimSpace(bytes.TrimPrefix(lines.Bytes(), []byte(mark)))
+			line := bytes.TrimSpace(bytes.TrimPrefix(lines.Bytes(), []byte(byteOrderMark)))
 			if len(line) == 0 {
 				continue
 			}

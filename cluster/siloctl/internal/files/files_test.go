@@ -71,7 +71,7 @@ const (
 func TestATableAsPeopleSaveIt(t *testing.T) {
 	t.Parallel()
 	clean := written(t, members, zoe)
-	require.Equal(t, mark+header+row, clean)
+	require.Equal(t, byteOrderMark+header+row, clean)
 	with := func(pairs ...string) string { return strings.NewReplacer(pairs...).Replace(header + row) }
 	const date = "2026-02-13T00:00:00Z"
 	for name, file := range map[string]string{
@@ -201,14 +201,14 @@ func TestASpreadsheetSplitsNoCell(t *testing.T) {
 	} {
 		table := tableOf(" " + c.typ)
 		file := written(t, table, cluster.Record{Key: "k", Version: 1, Tag: "t1", Value: []byte(c.value)})
-		require.Equal(t, mark+"key,value,tag\nk,"+c.cell+",t1\n", file)
+		require.Equal(t, byteOrderMark+"key,value,tag\nk,"+c.cell+",t1\n", file)
 		require.JSONEq(t, c.value, strings.TrimPrefix(values(file, table, Spelling{}), "k="))
 	}
 }
 
 func TestAnExportOfAnEarlierReleaseIsRead(t *testing.T) {
 	t.Parallel()
-	file := mark + "key,name,n,tag\ntotal,x;=1+1,1.234,t1\nMai 1,wahr,1e-7,t2\nlong,'true,'0.30000000000000004,t3\n"
+	file := byteOrderMark + "key,name,n,tag\ntotal,x;=1+1,1.234,t1\nMai 1,wahr,1e-7,t2\nlong,'true,'0.30000000000000004,t3\n"
 	require.Equal(t, `total={"name":"x;=1+1","n":1.234} Mai 1={"name":"wahr","n":1e-07} long={"name":"true","n":0.30000000000000004}`,
 		values(file, tableOf("name text", "n number"), Spelling{}))
 }

@@ -19,6 +19,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire/transcode"
 )
 
+// This file converts between records and the rows of a CSV file. The writer flattens a value into one column for each field,
+// named by its path, between the columns key and tag. The reader expects a file that people have edited: it searches for the
+// header and the separator, matches the names of columns loosely, and builds each value's JSON from the cells again.
+
 // Table describes a CSV file. It has one state of one kind, or else the variables or the runs of a kind.
 type Table struct {
 	Kind string
@@ -43,14 +47,14 @@ func wholeName(c cluster.Column) string {
 }
 
 func nameOf(c cluster.Column) string {
-	if name := strings.Join(c.Path, "."); !slices.Contains([]string{"", keyColumn, eventColumn, tagColumn}, plain(name)) {
+	if name := strings.Join(c.Path, "."); !slices.Contains([]string{"", keyColumn, eventColumn, tagColumn}, normalName(name)) {
 		return name
 	}
 	return wholeName(c)
 }
 
-// plain returns the name of a column without what people change in it.
-func plain(name string) string {
+// normalName returns the name of a column in lower case, without spaces, hyphens and underscores. People often change those.
+func normalName(name string) string {
 	return strings.ToLower(strings.NewReplacer("_", "", "-", "").Replace(strings.Join(strings.Fields(name), "")))
 }
 
@@ -72,7 +76,7 @@ func (w tableWriter) writeRow(cells []string) error {
 
 // NewTableWriter returns a writer of the records that a table [Table.Has].
 func NewTableWriter(to io.Writer, t Table) (Writer, error) {
-	if _, err := io.WriteString(to, mark); err != nil { // without it, Excel takes UTF-8 for another encoding
+	if _, err := io.WriteString(to, byteOrderMark); err != nil { // without it, Excel takes UTF-8 for another encoding
 		return nil, err
 	}
 	w, header := tableWriter{t, bufio.NewWriter(to)}, []string{keyColumn}
@@ -119,7 +123,7 @@ func (w tableWriter) Write(r cluster.Record) error {
 	return w.writeRow(row)
 }
 
-// appendCells appends the cells of some columns. Their paths are the same up to a depth, where they lead to a value.
+// appendCells appends the cells of some columns. The first depth elements of their paths are the same, and lead to value.
 func appendCells(row []string, columns []cluster.Column, depth int, value []byte) ([]string, error) {
 	if len(columns[0].Path) == depth {
 		return append(row, cellOf(columns[0].Type, value)), nil
@@ -148,11 +152,11 @@ type tableReader struct {
 	csv      *csv.Reader
 	above    int   // lines above the header
 	width    int   // of the header, up to its last name
-	key, tag int   // their cells; -1: none
-	cells    []int // likewise for each column
+	key, tag int   // the indexes of those two cells in a row; -1: none
+	cells    []int // for each of columns(), the index of its cell; -1: none
 	header   []string
 	rows     int     // that were read
-	tallies  []tally // of those, for each column
+	tallies  []tally // for each of columns(), what the rows so far have in it
 }
 
 // ReadTable yields the records of a table. An error is the last thing that it yields.
@@ -172,9 +176,10 @@ func ReadTable(text *bufio.Reader, t Table, s Spelling) iter.Seq2[Row, error] {
 	}
 }
 
-// findHeader opens r.csv at the first line that has a cell "key", and one that fits.
+// findHeader opens r.csv at the first line that has a cell "key", and a cell for which fits is true. It tries each
+// separator, and takes the default of the decimal sign from the one that works.
 func (r *tableReader) findHeader(text *bufio.Reader, fits func(cell string) bool) error {
-	head, _ := text.Peek(sample)
+	head, _ := text.Peek(sampleSize)
 	skipped, above := 0, 0
 	for line := range strings.Lines(string(head)) {
 		for _, separator := range ",;\t|" {
@@ -185,7 +190,7 @@ func (r *tableReader) findHeader(text *bufio.Reader, fits func(cell string) bool
 				return cells
 			}
 			cells, _ := open(strings.NewReader(line)).Read() // a title need not be CSV
-			if len(cells) > 1 && slices.ContainsFunc(cells, func(cell string) bool { return plain(cell) == keyColumn }) && slices.ContainsFunc(cells, fits) {
+			if len(cells) > 1 && slices.ContainsFunc(cells, func(cell string) bool { return normalName(cell) == keyColumn }) && slices.ContainsFunc(cells, fits) {
 				r.above += above
 				r.csv, r.Decimal = open(text), cmp.Or(r.Decimal, map[rune]string{',': ".", ';': ","}[separator])
 				_, err := text.Discard(skipped)
@@ -208,7 +213,7 @@ func (r *tableReader) names() string {
 func (r *tableReader) readHeader(text *bufio.Reader) error {
 	r.key, r.tag, r.cells = -1, -1, slices.Repeat([]int{-1}, len(r.columns()))
 	isColumn := func(name string) bool {
-		return plain(name) != keyColumn && r.cellOf(strings.TrimPrefix(name, guard)) != nil
+		return normalName(name) != keyColumn && r.cellOf(strings.TrimPrefix(name, guard)) != nil
 	}
 	if r.findHeader(text, isColumn) != nil { // a title may have the word "key" too
 		if err := r.findHeader(text, func(string) bool { return true }); err != nil { // the error will name a wrong column
@@ -222,7 +227,7 @@ func (r *tableReader) readHeader(text *bufio.Reader) error {
 	r.header, r.tallies = header, make([]tally, len(r.cells))
 	for at, name := range header {
 		switch cell := r.cellOf(strings.TrimPrefix(name, guard)); {
-		case plain(name) == "":
+		case normalName(name) == "":
 			continue
 		case cell == nil:
 			return &LineError{line, fmt.Errorf("%s of %s has no field %.50q: rename or remove that column. The fields are %s", r.State.Name, r.Kind, name, r.names())}
@@ -238,13 +243,13 @@ func (r *tableReader) readHeader(text *bufio.Reader) error {
 	return nil
 }
 
-// cellOf returns where the place of a column is noted; nil if there is no such column.
+// cellOf returns the variable of r that holds the index of the named column's cell; nil if there is no such column.
 func (r *tableReader) cellOf(name string) *int {
 	columns := r.columns()
 	at := slices.IndexFunc(columns, func(c cluster.Column) bool { return nameOf(c) == name })
-	if name = plain(name); at < 0 {
+	if name = normalName(name); at < 0 {
 		at = slices.IndexFunc(columns, func(c cluster.Column) bool {
-			return plain(nameOf(c)) == name || plain(wholeName(c)) == name || len(c.Path) == 0 && plain(r.State.Name) == name
+			return normalName(nameOf(c)) == name || normalName(wholeName(c)) == name || len(c.Path) == 0 && normalName(r.State.Name) == name
 		})
 	}
 	switch {
@@ -289,6 +294,8 @@ func (r *tableReader) readRow() (Row, error) {
 	return row, nil
 }
 
+// fill sets the key, the tag and the value of a record from the cells of a row. It refuses a row that looks like no record,
+// unless the row has a tag or a guard before its key.
 func (r *tableReader) fill(record *cluster.Record, cells []string) (err error) {
 	if len(cells) < r.width && r.tag != len(cells) || len(cells) < r.width-1 { // a new row needs no tag
 		return fmt.Errorf("it has %d cells, and the header has %d", len(cells), r.width)

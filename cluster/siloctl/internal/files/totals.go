@@ -9,6 +9,9 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/internal/records"
 )
 
+// People add sums and notes to a table, and an import must not store those as grains. tableReader.fill asks looksLike about
+// each row.
+
 // totalsLabel is what people and spreadsheets write before a row of totals.
 var totalsLabel = regexp.MustCompile(`(?i)^((grand |sub-?)?totals?|total result|sum|summe|gesamt(summe|ergebnis)?|somme|suma|totale|totaal|итого|合計|合计) ?:?$`)
 
@@ -18,8 +21,9 @@ type tally struct {
 	filled int
 }
 
-// looksLike says what a row may be if it is no record; "" if nothing points to that. Call it once for each row, in their order.
-// Totals under any label are told by their cells: each number is the sum of those above, and a text that all those have is missing.
+// looksLike says what a row seems to be if it is no record, or returns "". Call it once for each row, in their order. A row
+// of totals is known by its key. Under any other key it is known by its cells: each number is the sum of the numbers above
+// it, and a column of texts that all rows above have filled is empty.
 func (r *tableReader) looksLike(key string, cells []string) string {
 	var columns, filled, sums int
 	var lacks bool

@@ -1,9 +1,10 @@
 package store
 
-// keySizes is what a store knows of its keys: for each first byte, the size that all keys with it have had. Between two
-// such keys that follow each other as numbers there is no other key, so a run of them can be deleted as a range.
+// keySizes lets the browser's store delete consecutive keys as one range, which costs IndexedDB as much as one key. For each
+// first byte, it has the size of all keys that have begun with that byte. If they all have one size, no key can lie between
+// two keys that differ by one in their last byte. So a range of such keys deletes no other key.
 type keySizes struct {
-	loaded bool
+	loaded bool     // Load has noted all stored keys
 	of     [256]int // 0: there was none; -1: they differ
 }
 
@@ -18,8 +19,9 @@ func (s *keySizes) note(key string) {
 	}
 }
 
-// run returns how many of the first records of a batch are one put, or the deletion of one range.
-func (s *keySizes) run(batch []Record) (n int) {
+// rangeLength returns how many records at the start of a batch can be deleted as one range. It returns 1 if the first record
+// must be applied by itself.
+func (s *keySizes) rangeLength(batch []Record) (n int) {
 	if first := batch[0]; !s.loaded || first.Value != nil || len(first.Key) < 2 || s.of[first.Key[0]] != len(first.Key) {
 		return 1
 	}

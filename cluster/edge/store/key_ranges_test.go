@@ -10,9 +10,9 @@ func TestARangeHasNoOtherKey(t *testing.T) {
 	batch := []Record{{Key: "a1"}, {Key: "a2"}, {Key: "a3"}, {Key: "a5"}, {Key: "a6", Value: []byte{}}}
 	var s keySizes
 	s.note("a1")
-	require.Equal(t, 1, s.run(batch), "other keys may be stored")
+	require.Equal(t, 1, s.rangeLength(batch), "other keys may be stored")
 	s.loaded = true
-	require.Equal(t, []int{3, 1, 1}, []int{s.run(batch), s.run(batch[3:]), s.run(batch[4:])})
+	require.Equal(t, []int{3, 1, 1}, []int{s.rangeLength(batch), s.rangeLength(batch[3:]), s.rangeLength(batch[4:])})
 	s.note("a1 and more")
-	require.Equal(t, 1, s.run(batch))
+	require.Equal(t, 1, s.rangeLength(batch))
 }

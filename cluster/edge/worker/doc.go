@@ -1,0 +1,25 @@
+// Package worker is the edge node of the TypeScript client. It runs in a worker of a browser: see docs/typescript.md.
+//
+// "wasmc -worker" generates a main that calls Run. Write that main yourself only to run processes in the browser.
+// Build it by "wasmc -tags martinelli_worker", and give the directory to the Vite plugin as "prebuilt". For friends, set
+// Config.Friends and leave out the tag.
+//
+// The package answers requests in JSON, each on its own. What concerns several tabs is in cluster/web/src/offline.
+package worker
+
+// For maintainers.
+//
+// Run (run_js.go) gives the worker's script three functions: open, begin and cancel. Each request that the script begins goes to
+// service.serve (service.go) on a goroutine of its own. Package cluster/internal/front converts between JSON and variables.
+// report.go has the JSON of the node's status and errors, friends.go the requests about friends, and receipts.go keeps a
+// repeated write from being made twice.
+//
+// # Terms
+//
+//   - The script is the TypeScript that runs in the worker, and loads this program: cluster/web/src/offline/program.ts.
+//   - A tab is one open page of the application. All tabs use one worker. When that ends with its tab, the next worker opens the
+//     same database, and the other tabs repeat their unanswered requests there.
+//   - A receipt is the stored number of a tab's last write.
+//   - A problem is an error as JSON. Its fate says whether the request has had an effect.
+//   - A local view is one that the node computes from the variables that it holds.
+//   - A meeting (edge.Meeting) is one side of an invitation, by which two browsers connect without a silo.

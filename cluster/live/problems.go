@@ -1,0 +1,336 @@
+package live
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/martinelli-go/martinelli/cluster/internal/trouble"
+)
+
+// This file turns a snapshot into the problems at the top of the page. snapshotOf calls findProblems last, when silos, links
+// and flows are filled in. Each check adds sentences with advice, and names only a few silos or flows, so that one fault in
+// a large cluster stays readable.
+
+// Severity says how soon somebody must act.
+type Severity string
+
+// The severities.
+const (
+	Critical Severity = "critical" // calls fail, or will with one more fault
+	Warning  Severity = "warning"  // something is late or near a limit
+	Note     Severity = "note"     // the page lacks something
+)
+
+// Problem is one thing that is wrong.
+type Problem struct {
+	Severity Severity `json:"severity"`
+	Text     string   `json:"text"`
+	Advice   string   `json:"advice"`
+	Silos    []string `json:"silos,omitempty"` // addresses
+}
+
+const (
+	mostNamed        = 3 // how many items of a list are named; the others are counted
+	troublesNamed    = 10
+	stuckAfter       = 10.0 // seconds of one turn
+	divergedLong     = 5.0  // seconds
+	diskFull         = 0.95
+	contendedRetries = 5 // retries a second; fewer are no contention
+)
+
+// snapshotWithoutCluster is the snapshot of a silo that belongs to no cluster now.
+func snapshotWithoutCluster(at time.Time, why error) *Snapshot {
+	s := emptySnapshot(at)
+	s.Settled = true
+	s.addProblem(Critical, nil, "Open the page of another silo.", "This silo cannot show the cluster: %v.", why)
+	return s
+}
+
+func (s *Snapshot) addProblem(severity Severity, silos []string, advice, format string, args ...any) {
+	s.Problems = append(s.Problems, Problem{severity, fmt.Sprintf(format, args...), advice, silos})
+}
+
+// findProblems sets s.Problems, the most severe first. Within one severity, causes come before their effects.
+func (s *Snapshot) findProblems() {
+	if !s.checkMajority() {
+		s.checkLeases()
+	}
+	s.checkMembers()
+	s.checkLinks()
+	s.checkFlows(s.checkTroubles())
+	s.checkVariables()
+	s.checkLoad()
+	if old := s.addrsWhere(func(x *Silo) bool { return x.Condition == OlderBuild }); len(old) > 0 {
+		s.addProblem(Note, old, "The totals leave out what runs there.", "%s an older build, which sends no figures.", subject(old, "runs", "run"))
+	}
+	order := []Severity{Critical, Warning, Note}
+	slices.SortStableFunc(s.Problems, func(a, b Problem) int {
+		return cmp.Compare(slices.Index(order, a.Severity), slices.Index(order, b.Severity))
+	})
+}
+
+// addrsWhere returns the addresses of the silos for which a condition holds.
+func (s *Snapshot) addrsWhere(which func(*Silo) bool) (addrs []string) {
+	for i := range s.Silos {
+		if which(&s.Silos[i]) {
+			addrs = append(addrs, s.Silos[i].Addr)
+		}
+	}
+	return addrs
+}
+
+// addrsWithFigures is addrsWhere among the silos that have current figures.
+func (s *Snapshot) addrsWithFigures(which func(*Silo) bool) []string {
+	return s.addrsWhere(func(x *Silo) bool { return x.figures != nil && which(x) })
+}
+
+// checkMajority reports a missing majority, or a log without a leader. stopped says that no silo can renew its lease, so
+// that missing leases need no problem of their own.
+func (s *Snapshot) checkMajority() (stopped bool) {
+	all := s.addrsWithFigures(func(*Silo) bool { return true })
+	if len(all) == 0 {
+		return false
+	}
+	voters := len(s.addrsWhere(func(x *Silo) bool { return x.Voter }))
+	missing := s.addrsWhere(func(x *Silo) bool {
+		return x.Voter && (x.Condition == Silent || x.Condition == Down || x.Condition == Absent)
+	})
+	leased := len(s.addrsWithFigures(func(x *Silo) bool { return x.figures.Leased })) > 0
+	led := len(s.addrsWithFigures(func(x *Silo) bool { return x.figures.KnowsLeader })) > 0
+	const logs = "An election takes a few seconds. If this lasts, check that the silos reach each other at the port after their own."
+	switch {
+	case len(missing) > 0 && 2*(voters-len(missing)) <= voters && (!leased || !led):
+		s.addProblem(Critical, missing, "Either the others are down, or this silo is cut off from them. Open the page of another silo to tell which.",
+			"No majority: this silo reaches %d of %d voting silos. Grains and atomic blocks are refused on this side.", voters-len(missing), voters)
+		return true
+	case !led:
+		s.addProblem(Critical, nil, logs, "The membership log has no leader, so no silo can renew its lease.")
+		return true
+	case len(s.addrsWithFigures(func(x *Silo) bool { return x.figures.KnowsLedger })) == 0:
+		s.addProblem(Critical, nil, logs, "The ledger has no leader, so no atomic block commits and no state is saved.")
+	}
+	return false
+}
+
+func (s *Snapshot) checkLeases() {
+	if cut := s.addrsWhere(func(x *Silo) bool { return x.Condition == NoLease }); len(cut) > 0 {
+		s.addProblem(Critical, cut, "Without a lease a silo serves no grains. Check both of its ports, and whether its process stalls.",
+			"%s cut off from the majority.", subject(cut, "is", "are"))
+	}
+}
+
+func (s *Snapshot) checkMembers() {
+	const down = "A silo counts as down when it dies, stops or is cut off. Start it again, or remove it for good with siloctl remove."
+	if voters := s.addrsWhere(func(x *Silo) bool { return x.Condition == Down && x.Voter }); len(voters) > 0 {
+		s.addProblem(Critical, voters, "The cluster misses a vote. "+down, "%s down.", subject(voters, "is", "are"))
+	}
+	if others := s.addrsWhere(func(x *Silo) bool { return x.Condition == Down && !x.Voter }); len(others) > 0 {
+		s.addProblem(Warning, others, down, "%s down.", subject(others, "is", "are"))
+	}
+	if absent := s.addrsWhere(func(x *Silo) bool { return x.Condition == Absent }); len(absent) > 0 {
+		s.addProblem(Warning, absent, "That is normal while a silo starts. If it lasts, see its log and the leader's.", "%s not joined yet.", subject(absent, "has", "have"))
+	}
+	if removed := s.addrsWhere(func(x *Silo) bool { return x.Condition == Removed }); len(removed) > 0 {
+		s.addProblem(Critical, removed, "A removed silo joins again by itself. If it does not, check its link to the silo that leads the membership log.",
+			"%s running, but removed from the cluster.", subject(removed, "is", "are"))
+	}
+	silent := s.addrsWhere(func(x *Silo) bool { return x.Condition == Silent })
+	if len(silent) == 0 {
+		return
+	}
+	advice := "Check the process, the machine and the network."
+	if first := s.Silos[slices.IndexFunc(s.Silos, func(x Silo) bool { return x.Condition == Silent })]; first.watched.failure != nil {
+		advice += fmt.Sprintf(" Last error from %s: %.200v.", first.Addr, first.watched.failure)
+	}
+	s.addProblem(Critical, silent, advice, "%s not answer.", subject(silent, "does", "do"))
+}
+
+// checkLinks blames the silo with the most faulty links first, so that one cause gives one sentence.
+func (s *Snapshot) checkLinks() {
+	left := slices.DeleteFunc(slices.Clone(s.Links), func(l Link) bool { return l.Fault == "" })
+	for said := 0; len(left) > 0; said++ {
+		if said == mostNamed {
+			s.addProblem(Critical, nil, "The graph shows them in red.", "%s faulty too.", count(len(left), "more link is", "more links are"))
+			return
+		}
+		faults := make([]int, len(s.Silos))
+		for _, l := range left {
+			faults[l.From]++
+			faults[l.To]++
+		}
+		worst := slices.Index(faults, slices.Max(faults))
+		// The other ends of the worst silo's faulty links: cut both ways, not reached by it, and not heard by it.
+		var broken, mute, deaf []string
+		left = slices.DeleteFunc(left, func(l Link) bool {
+			switch {
+			case l.From != worst && l.To != worst:
+				return false
+			case l.Fault == Broken:
+				broken = append(broken, s.Silos[l.From+l.To-worst].Addr)
+			case l.From == worst:
+				mute = append(mute, s.Silos[l.To].Addr)
+			default:
+				deaf = append(deaf, s.Silos[l.From].Addr)
+			}
+			return true
+		})
+		const advice = "Calls between them fail. Check firewalls and routes: each silo must be able to connect to each other one."
+		const oneWay = "One-way link: messages from %s do not reach %s. The other direction works."
+		self := s.Silos[worst].Addr
+		if len(mute) > 0 {
+			s.addProblem(Critical, append([]string{self}, mute...), advice, oneWay, self, list(mute))
+		}
+		if len(deaf) > 0 {
+			s.addProblem(Critical, append([]string{self}, deaf...), advice, oneWay, list(deaf), self)
+		}
+		if len(broken) > 0 {
+			s.addProblem(Critical, append([]string{self}, broken...), advice, "Broken link: %s gets no answers from %s.", self, list(broken))
+		}
+	}
+}
+
+// checkTroubles reports the background work that fails. It returns the troubles of failed flows instead, by name, so that
+// checkFlows reports each such flow once.
+func (s *Snapshot) checkTroubles() (ofFlows map[string]trouble.Trouble) {
+	var all []trouble.Trouble
+	for _, x := range s.Silos {
+		if x.figures != nil {
+			all = append(all, trouble.From(x.Addr, x.figures.Troubles)...)
+		}
+	}
+	ofFlows = map[string]trouble.Trouble{}
+	said := 0
+	for _, t := range trouble.Merge(all) {
+		_, taken := ofFlows[t.Name]
+		failed := t.Area == "view" && slices.ContainsFunc(s.Flows, func(f Flow) bool { return f.Name == t.Name && f.State == Failed })
+		switch {
+		case failed && !taken:
+			ofFlows[t.Name] = t
+		case t.Area == "provider" && (t.Name == "states" || t.Name == "streams"): // all of the storage, not one kind
+			s.addProblem(Critical, t.Silos, t.Advice(), "Trouble with %s.", t.Headline())
+		default:
+			if said++; said <= troublesNamed {
+				s.addProblem(Warning, t.Silos, t.Advice(), "Trouble with %s.", t.Headline())
+			}
+		}
+	}
+	if said > troublesNamed {
+		s.addProblem(Warning, nil, "The command siloctl status lists them.", "%s not shown.", count(said-troublesNamed, "more trouble is", "more troubles are"))
+	}
+	return ofFlows
+}
+
+func (s *Snapshot) checkFlows(troubles map[string]trouble.Trouble) {
+	var late, where []string
+	lag, failed := 0.0, 0
+	for _, f := range s.Flows {
+		switch f.State {
+		case Failed:
+			if failed++; failed <= mostNamed {
+				advice := cmp.Or(f.Failure, "The silo's log has the reason.")
+				if t, known := troubles[f.Name]; known {
+					advice = fmt.Sprintf("It has been failing for %v. %s. %s", t.Age().Round(time.Second), t.Next, advice)
+				}
+				s.addProblem(Critical, f.Where, advice, "The flow %s has failed on %s.", f.Name, list(f.Where))
+			}
+		case CutOff, Lagging:
+			late, where, lag = append(late, f.Name), append(where, f.Where...), max(lag, f.Lag)
+		}
+	}
+	if failed > mostNamed {
+		s.addProblem(Critical, nil, "The table of flows lists them.", "%s failed too.", count(failed-mostNamed, "more flow has", "more flows have"))
+	}
+	if len(late) == 0 {
+		return
+	}
+	where = slices.Compact(slices.Sorted(slices.Values(where)))
+	format := "The flow %s lags by %.0f s on %s."
+	if len(late) > 1 {
+		format = "The flows %s lag by up to %.0f s on %s."
+	}
+	s.addProblem(Warning, where, "Views there show an old state. If no link is faulty, an operator is too slow.", format, list(late), lag, list(where))
+}
+
+func (s *Snapshot) checkVariables() {
+	long := slices.DeleteFunc(slices.Clone(s.Diverged), func(d Divergence) bool { return d.Seconds < divergedLong })
+	if len(long) == 0 {
+		return
+	}
+	d, more := long[0], ""
+	if len(long) > 1 {
+		more = fmt.Sprintf(" %s too.", count(len(long)-1, "more replica lags", "more replicas lag"))
+	}
+	s.addProblem(Warning, []string{d.From, d.To}, "Reads there may be stale. Replicas converge once they reach each other.",
+		"Variables diverge: %s has not been up to date with %s for %.0f s.%s", d.To, d.From, d.Seconds, more)
+}
+
+func (s *Snapshot) checkLoad() {
+	if full := s.addrsWithFigures(func(x *Silo) bool { return x.Load.Refused > 0 }); len(full) > 0 {
+		s.addProblem(Critical, full, "Look at the hot grains: one grain runs one call at a time.",
+			"%s overloaded: %s calls a second are refused.", subject(full, "is", "are"), number(s.Total.Refused))
+	}
+	if stuck := s.addrsWithFigures(func(x *Silo) bool { return x.figures.Longest != nil && x.figures.Longest.Seconds >= stuckAfter }); len(stuck) > 0 {
+		var t Turn
+		at := ""
+		for _, x := range s.Silos {
+			if x.figures != nil && x.figures.Longest != nil && x.figures.Longest.Seconds > t.Seconds {
+				t, at = *x.figures.Longest, x.Addr
+			}
+		}
+		s.addProblem(Warning, stuck, "Other calls of that grain wait. The command siloctl grains lists the longest calls.",
+			"A call of %s has been running for %.0f s in %s on %s.", t.Method, t.Seconds, t.Grain, at)
+	}
+	if unsure := s.addrsWithFigures(func(x *Silo) bool { return x.Load.Unknown > 0 }); len(unsure) > 0 {
+		s.addProblem(Warning, unsure, "They may have committed. Their callers must ask for the outcome.", "%s atomic blocks a second end in doubt.", number(s.Total.Unknown))
+	}
+	if t := s.Total; t.Retries >= contendedRetries && t.Retries > t.Committed {
+		s.addProblem(Warning, nil, "Look at the hot grains: blocks that use the same grains get in each other's way.",
+			"Atomic blocks contend: there are %s retries a second, and %s commits.", number(t.Retries), number(t.Committed))
+	}
+	if full := s.addrsWithFigures(func(x *Silo) bool { return x.figures.DiskFull >= diskFull }); len(full) > 0 {
+		s.addProblem(Warning, full, "A silo stops when its disk is full. Free some space, or enlarge the disk.", "%s less than 5 %% of the disk left.", subject(full, "has", "have"))
+	}
+}
+
+func (g Grain) String() string {
+	if g.KeyHidden {
+		return "a grain of " + g.Kind
+	}
+	return g.Kind + "/" + g.Key
+}
+
+// subject returns "Silo a is" or "Silos a and b are".
+func subject(silos []string, one, many string) string {
+	if len(silos) == 1 {
+		return "Silo " + silos[0] + " " + one
+	}
+	return "Silos " + list(silos) + " " + many
+}
+
+// list returns "a", "a and b" or "a, b, c and 7 more".
+func list(names []string) string {
+	switch n := len(names); {
+	case n <= 1:
+		return strings.Join(names, "")
+	case n <= mostNamed+1:
+		return strings.Join(names[:n-1], ", ") + " and " + names[n-1]
+	}
+	return fmt.Sprintf("%s and %d more", strings.Join(names[:mostNamed], ", "), len(names)-mostNamed)
+}
+
+func count(n int, one, many string) string {
+	if n == 1 {
+		return "1 " + one
+	}
+	return fmt.Sprint(n, " ", many)
+}
+
+func number(x float64) string {
+	if x < 10 {
+		return fmt.Sprintf("%.1f", x)
+	}
+	return fmt.Sprintf("%.0f", x)
+}

@@ -1,0 +1,14 @@
+// Package files writes and reads the files of siloctl export and import: JSON Lines, and tables in CSV as spreadsheets save them.
+//
+// An export writes records through [NewLinesWriter] or [NewTableWriter]. An import decodes its file with [Text], asks [IsLines]
+// for the format, and reads it with [ReadLines] or [ReadTable]. table.go maps records to rows, cell.go maps values to cells, and
+// totals.go detects rows that are no records. The section "CSV" in siloctl's comment has the rules for users.
+//
+// # Terms
+//
+//   - A record (cluster.Record) is one stored value as JSON, with its kind and key.
+//   - A kind is a type of grain, a variable or a saga. A state is one stored field of a grain.
+//   - A tag identifies the stored value that was exported, so that an import can tell whether the value has changed since.
+//   - A table is a CSV file. It has a row for each record, and a column for each field of the value.
+//   - The guard is an apostrophe at the start of a cell. It keeps a spreadsheet from running or changing the cell.
+package files
