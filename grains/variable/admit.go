@@ -9,12 +9,16 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// A replica compares each operation with its state before the operation takes effect; see [crdt.Admission].
+// Admission is the check of a write against a replica's state before the write takes effect; see [crdt.Admission]. It keeps
+// one writer from making the writes of others fail or vanish. Package host calls Admit with the variable locked, and then
+// Skip before it mints dots. AdmitBlock checks the operations of a client's atomic block against each other. admitSet and
+// admitMap are the checks that set_engine.go and map_engine.go plug in.
 
-// errPanics is the same on all silos, because the ledger stores it.
+// errPanics replaces the value of a panic. Its text is the same on all silos, because the ledger stores it.
 var errPanics = errors.New("the operation makes its type panic")
 
-// Admit is Prepare with an admission, which has the verdict afterwards. The error is that of an operation that cannot be read.
+// Admit checks an operation against the state, and prepares it as Prepare does. The verdict is in a.Refused afterwards. The
+// error is for an operation that cannot be decoded, or for a stranger's operation that makes the type panic.
 func (o *object[L, O]) Admit(op []byte, a *crdt.Admission) (prepared []byte, err error) {
 	if a.Stranger {
 		defer func() {
@@ -34,7 +38,9 @@ func (o *object[L, O]) Admit(op []byte, a *crdt.Admission) (prepared []byte, err
 	return o.of.operations.admitted(o.value, op, a)
 }
 
-func (r *operator[L, D, O]) admitted(state L, op []byte, a *crdt.Admission) ([]byte, error) {
+// admitted implements operations. It returns op unchanged if op is refused, or if a device has prepared it and it needs no
+// correction.
+func (r *typedOperations[L, D, O]) admitted(state L, op []byte, a *crdt.Admission) ([]byte, error) {
 	o, err := r.ops.Decode(op)
 	if err != nil {
 		return nil, err
@@ -49,7 +55,8 @@ func (r *operator[L, D, O]) admitted(state L, op []byte, a *crdt.Admission) ([]b
 	return scratch.Copy(r.ops.Append(scratch.Bytes(), o)), nil
 }
 
-// minter returns the minter out of what an actor keeps of a type with dots.
+// minter decodes the minter in an actor's own record. For a type with closeGaps that record is a keptRecord, and otherwise
+// the minter alone.
 func (t *typed[L, O]) minter(actor crdt.Actor, own []byte) (crdt.Minter, error) {
 	if t.closeGaps == nil {
 		return decodeMinter(actor, own)
@@ -61,7 +68,7 @@ func (t *typed[L, O]) minter(actor crdt.Actor, own []byte) (crdt.Minter, error) 
 	return decodeMinter(actor, r.minter)
 }
 
-// Minted returns an actor's last dot, out of what it keeps. For a type without dots the result means nothing.
+// Minted returns the counter of an actor's last dot, from its own record. For a type without dots the result means nothing.
 func (t *typed[L, O]) Minted(actor crdt.Actor, own []byte) uint64 {
 	m, err := t.minter(actor, own)
 	if err != nil {
@@ -70,7 +77,8 @@ func (t *typed[L, O]) Minted(actor crdt.Actor, own []byte) uint64 {
 	return m.Next
 }
 
-// Skip returns what an actor keeps, with a minter that goes on above last. A removal may have named dots before they were minted.
+// Skip returns an actor's own record, changed so that its next dot is above last. A removal may have named dots before they
+// were minted, and an addition with such a dot would count as removed.
 func (t *typed[L, O]) Skip(actor crdt.Actor, own []byte, last uint64) ([]byte, error) {
 	if last == 0 {
 		return own, nil
@@ -92,8 +100,9 @@ func (t *typed[L, O]) Skip(actor crdt.Actor, own []byte, last uint64) ([]byte, e
 
 var errBeyondBlock = errors.New("a change removes what its atomic block has not added: make it from what the block reads")
 
-// AdmitBlock refuses the operations of one atomic block if one has observed dots that no earlier one has made. The ledger would
-// take those for dots that it makes later.
+// AdmitBlock refuses the operations of one atomic block if one of them has observed dots of the block that no earlier
+// operation has made. The ledger would take those for dots that it makes later. AdmitBlock finds the dots by applying the
+// operations in order, on trial.
 func (t *typed[L, O]) AdmitBlock(ops [][]byte) (err error) {
 	defer func() {
 		if recover() != nil {
@@ -146,25 +155,29 @@ func workOf(elements []string) (n int) {
 	return n
 }
 
-// admitSet checks an operation on a set. One that a device has prepared may end only the elements that it names: those are what
-// hooks and rules see. Any other gets its observed dots from the replica.
-func admitSet(op crdt.SetOp[string], s observable, sees *elementType, mints bool, a *crdt.Admission) {
+// admitSet checks an operation on a set. mints says that the operation needs new dots.
+//
+// An operation that a device has prepared lists the dots that it removes. These may belong only to the elements that it
+// names, because hooks and rules see only the names. So admitSet looks up the elements of those dots (ended), drops each
+// that the operation names, and refuses if any is left. Other operations get their observed dots from the replica, and need
+// no such check.
+func admitSet(op crdt.SetOp[string], s observable, elemType *elementType, mints bool, a *crdt.Admission) {
 	if mints {
 		a.Mints(s.Context())
 	}
 	if !a.Handed || !a.Stranger {
 		return
 	}
-	ended := s.AdmitObserved(op.Observed, sees.codec, a)
+	ended := s.AdmitObserved(op.Observed, elemType.codec, a)
 	if len(ended) == 0 {
 		return
 	}
 	a.Work += workOf(ended) // they were encoded
 	removes, mask := unmarked(op.Remove)
 	named := slices.Compact(slices.Sorted(slices.Values(slices.Concat(op.Add, removes))))
-	strike := func(mask string, names ...string) {
+	dropNamed := func(mask string, names ...string) {
 		a.Work += workOf(ended)
-		found, meant := map[string]bool{}, sees.meant(mask, slices.Values(ended), names)
+		found, meant := map[string]bool{}, elemType.meant(mask, slices.Values(ended), names)
 		for _, b := range names {
 			if same := meant(b); len(same) > 0 && !found[same[0]] {
 				for _, e := range same {
@@ -174,18 +187,19 @@ func admitSet(op crdt.SetOp[string], s observable, sees *elementType, mints bool
 		}
 		ended = slices.DeleteFunc(ended, func(e string) bool { return found[e] })
 	}
-	if strike("", named...); sees.differs(mask) { // the device's build knows other fields
-		strike(mask, removes...)
+	if dropNamed("", named...); elemType.differs(mask) { // the device's build knows other fields
+		dropNamed(mask, removes...)
 	}
 	// Earlier releases send no mask. As a mask, an element has the fields that are set in it.
-	for i, most := 0, a.Work+maxCompared; !sees.scalar && i < len(named) && len(ended) > 0 && a.Work < most; i++ {
-		strike(named[i], named[i])
+	for i, most := 0, a.Work+maxCompared; !elemType.scalar && i < len(named) && len(ended) > 0 && a.Work < most; i++ {
+		dropNamed(named[i], named[i])
 	}
 	if len(ended) > 0 {
 		a.Refuse(crdt.Hopeless, "the change removes an element that it does not name: read the variable, and make the change again")
 	}
 }
 
+// admitMap has the admission compare the timestamp of each write in op with the timestamp that the map has for that key.
 func admitMap(op mapOp, m *encodedMap, key wire.Codec[encoding], a *crdt.Admission) {
 	writes := func(encoded string, at int64) {
 		var held int64

@@ -10,7 +10,12 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// question is what a replica answers, so that its state stays there.
+// A read that needs one fact, such as Contains or Len, sends a question to the replica, so that the state need not travel.
+// The handle calls ask or lookUp, which put the question into the context of an ordinary read. If the state is on this node,
+// the read uses it and the question is never encoded. Otherwise the replica calls Answer. A replica that cannot answer sends
+// its state, and the handle computes the result from that.
+
+// question is the number of a read that a replica can answer without sending its state.
 type question uint64
 
 // The numbers are part of the protocol: none is used again, also not for another type.
@@ -29,18 +34,18 @@ const (
 	askListEnd question = 11 // of a list: likewise
 )
 
-// inquiry is a question on its way.
+// inquiry is a question with its arguments, as it is sent to a replica.
 type inquiry struct {
 	question  question `pb:"1"`
 	arguments [][]byte `pb:"2,counted"`
-	mask      string   `pb:"3,max=maxMask"` // of who asks: see sight.go
+	mask      string   `pb:"3,max=maxMask"` // the fields that the caller's build knows: see mask.go
 }
 
 func (q question) encode(arguments [][]byte, mask string) []byte {
 	return putInquiry(nil, &inquiry{q, arguments, mask})
 }
 
-// answers is what a type answers to a question about a state.
+// answers is a type's function that answers a question about a state. mask is that of the caller's build.
 type answers[L any] func(state L, q question, arguments [][]byte, mask string) ([]byte, error)
 
 // errUnasked says that a type does not know the question. Then the state is sent.
@@ -68,8 +73,9 @@ func (t *typed[L, O]) codec(L) (codec any, mask string) {
 	return t.arguments, mask
 }
 
-// ask calls of with the state if this node has it. Otherwise a replica answers the question, whose arguments are made
-// then. Silos of older builds send the state instead.
+// ask reads one fact of a variable. If this node has the state, or a replica sends it as older builds do, of computes the
+// result. Otherwise decode reads the replica's answer to q. arguments encodes the question's arguments, only if the question
+// is sent; it may be nil.
 func ask[L, A any](ctx context.Context, h base, q question, arguments func(codec any) [][]byte, of func(L) A, decode func([]byte) (A, error)) (a A, err error) {
 	asked := wire.Question{
 		Encode: func() []byte {
@@ -102,7 +108,7 @@ func askFor[L, A any](ctx context.Context, h base, q question, codec wire.Codec[
 	return ask(ctx, h, q, nil, of, codec.Decode)
 }
 
-// answer is the answers of a type that knows one such question.
+// answer returns the answers of a type that knows only the question q, which has no arguments.
 func answer[L, A any](q question, codec wire.Codec[A], of func(L) A) answers[L] {
 	return func(state L, asked question, _ [][]byte, _ string) ([]byte, error) {
 		if asked != q {
@@ -121,10 +127,11 @@ type collection[E any] interface {
 // maxTranslated is how many elements of another build a set looks up for one question. For more, the state is sent.
 const maxTranslated = 4096
 
-// setAnswers are the answers of a set, whose method Encoded is encoded.
-func setAnswers[L collection[E], E comparable, T interface{ All() iter.Seq[string] }](sees *elementType, elem wire.Codec[E], encoded func(L, wire.Codec[E], ...string) T) answers[L] {
+// setAnswers returns the answers of a set. encoded is the set's method Encoded. If the caller's build knows other fields of
+// the elements, they are compared by the caller's mask, and askLen is not answered.
+func setAnswers[L collection[E], E comparable, T interface{ All() iter.Seq[string] }](elemType *elementType, elem wire.Codec[E], encoded func(L, wire.Codec[E], ...string) T) answers[L] {
 	return func(set L, q question, arguments [][]byte, mask string) ([]byte, error) {
-		same := mask == "" || mask == sees.mask()
+		same := mask == "" || mask == elemType.mask()
 		switch {
 		case q == askLen && same: // another build counts by itself
 			return lengths.Append(nil, set.Len()), nil
@@ -134,7 +141,7 @@ func setAnswers[L collection[E], E comparable, T interface{ All() iter.Seq[strin
 		held := make([]byte, len(arguments))
 		if !same {
 			wanted := texts(arguments)
-			meant := sees.meant(mask, encoded(set, elem, sees.among(mask, wanted)...).All(), wanted)
+			meant := elemType.meant(mask, encoded(set, elem, elemType.among(mask, wanted)...).All(), wanted)
 			for i, b := range wanted {
 				held[i] = byte(min(1, len(meant(b))))
 			}
@@ -161,7 +168,7 @@ func texts(all [][]byte) []string {
 	return out
 }
 
-// unreadable says whether bytes that a codec has refused may be those of another build.
+// unreadable says whether bytes that a codec has refused may be a valid value of another build, and so are no damage.
 func unreadable[V any](codec wire.Codec[V], b []byte) bool {
 	_, err := crdt.EncodedCodec(codec).Decode(b)
 	return err == nil
@@ -209,9 +216,9 @@ func holdsOf[L collection[E], E any](ctx context.Context, h base, some []E) ([]b
 		})
 }
 
-// finder is the engine of a set or a map, as far as it looks one element or key up.
+// finder is the part of the engine of a set or a map that looks up one element or key.
 type finder interface {
-	// find returns false for a state of another type.
+	// find looks key up in a state on this node. It returns false for a state of another type.
 	find(state wire.Object, key encoding) (_ optional, ok bool)
 	// found reads a replica's answer.
 	found(answer []byte) (optional, error)
@@ -229,7 +236,7 @@ type lookup struct {
 	in     finder
 	key    encoding
 	result optional
-	wrong  error
+	wrong  error // set if the state is of another type
 }
 
 // lookUp is ask for one element or key. These are the commonest reads, so it makes half as many allocations.

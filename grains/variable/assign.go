@@ -10,6 +10,11 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// SetHandle.Assign makes a set hold given elements. An ordinary caller reads the set and writes the difference. A dataflow
+// process calls Assign in each turn, and must leave alone what others have added or removed. So it compares with its record
+// (wire.Recorder) of its own earlier output. On that record an element is written, or doubtful: its addition was begun, or
+// it is being retracted, so some replica may or may not have it.
+
 // assign is [SetHandle.Assign].
 func (l *setLattice) assign(ctx context.Context, h base, elements []encoding) error {
 	next := make(map[string]encoding, len(elements))
@@ -39,13 +44,17 @@ func has[K comparable, V any](m map[K]V, k K) bool {
 	return ok
 }
 
-// assignByDifference writes what differs from the process's record of what it has written.
+// assignByDifference writes the difference between next and the process's record of what it has written.
 //
-// The set and the record are two variables, and each may reach another silo without the other: a process
-// that moves there must neither leave behind what its predecessor wrote nor write again what somebody
-// removed. So a write is on record before it is made, and what is to be taken back is on record as doubtful
-// before that, and stays so, to be taken back again when a replica brings another write of it. Now and then
-// a run asks all replicas, and the record forgets what none of them holds: see forgetter.
+// The set and the record are two variables, and each may reach another silo without the other. A process that moves to that
+// silo must neither leave behind what its predecessor wrote, nor add again what somebody else removed. So the order is:
+//
+//  1. Record the elements to add and those to retract as doubtful.
+//  2. Change the set.
+//  3. Record the added elements as written.
+//
+// A retracted element stays doubtful, so that it is removed again if a replica brings another addition of it. Now and then a
+// turn asks all replicas, and the record forgets the doubtful elements that none of them holds: see forgetter.
 func (l *setLattice) assignByDifference(ctx context.Context, h base, r wire.Recorder, next map[string]encoding) error {
 	written, doubtful, err := r.Outputs(ctx, h.id)
 	if err != nil {
@@ -59,25 +68,25 @@ func (l *setLattice) assignByDifference(ctx context.Context, h base, r wire.Reco
 		}
 		op.Add = append(op.Add, next[b])
 		done.Written = append(done.Written, b)
-		// Also what is doubtful already: that entry may be another run's, who takes it off the record.
+		// Also if it is doubtful already: that entry may belong to another turn, which may take it off the record.
 		begun.Begun = append(begun.Begun, b)
 	}
-	back := map[string]encoding{} // to be taken back
+	retract := map[string]encoding{} // to be taken back
 	for _, record := range []map[string]struct{}{written, doubtful} {
 		for b := range record {
 			if has(next, b) {
 				continue
 			}
 			// Another build may have written it. This one leaves alone what it cannot read, or cannot tell from its own output.
-			switch e, err := l.sees.codec.Decode([]byte(b)); {
-			case err != nil && !unreadable(l.sees.codec, []byte(b)):
+			switch e, err := l.elemType.codec.Decode([]byte(b)); {
+			case err != nil && !unreadable(l.elemType.codec, []byte(b)):
 				return fmt.Errorf("the record of what a process wrote to %s: %w", h.id, err)
 			case err == nil && !has(next, string(e)):
-				back[b] = e
+				retract[b] = e
 			}
 		}
 	}
-	var ripe, seen []string
+	var ripe, seen []string // doubtful elements that may be forgotten; written ones that are found and removed
 	f, forgets := r.(forgetter)
 	if forgets && len(op.Add) > 0 { // only then the record grows
 		ripe = f.Ripe(h.id, max(forgetAtLeast, len(written)))
@@ -87,31 +96,31 @@ func (l *setLattice) assignByDifference(ctx context.Context, h base, r wire.Reco
 	if len(ripe) > 0 {
 		// The write goes to all too, and takes along earlier removals that only one replica has.
 		all := WithLevel(ctx, All)
-		if held, err = heldOf(all, h, back); err == nil {
+		if held, err = heldOf(all, h, retract); err == nil {
 			writing = all
 		} else {
-			ripe = nil // a replica is away: the run goes on, and the record stays
+			ripe = nil // a replica is away: the turn goes on, and the record stays
 		}
 	}
 	if len(ripe) == 0 {
-		if held, err = heldOf(ctx, h, back); err != nil {
+		if held, err = heldOf(ctx, h, retract); err != nil {
 			return err
 		}
 	}
-	for _, b := range slices.Sorted(maps.Keys(back)) {
+	for _, b := range slices.Sorted(maps.Keys(retract)) {
 		if has(held, b) {
-			if op.Remove = append(op.Remove, back[b]); has(written, b) {
+			if op.Remove = append(op.Remove, retract[b]); has(written, b) {
 				seen = append(seen, b)
 			}
 		}
-		// It stays on record as doubtful though it is removed: what is held may be there by an older
-		// write than the one that the record speaks of, which a replica may still bring.
+		// The element stays on record as doubtful although it is removed. The set may hold it by an older addition
+		// than the recorded one, and a replica may still bring the recorded one.
 		if has(written, b) {
 			begun.Doubted = append(begun.Doubted, b)
 		}
 	}
-	// Before it is removed: were it still on record as written, and this run cut off, it would look as if
-	// somebody else had removed it, and never come back.
+	// The record comes before the removal. If the turn were cut off with a removed element still on record as written, it
+	// would look as if somebody else had removed the element, and the process would never add it again.
 	if len(begun.Begun)+len(begun.Doubted) > 0 {
 		if err := r.RecordOutputs(ctx, h.id, begun); err != nil {
 			return err
@@ -129,12 +138,13 @@ func (l *setLattice) assignByDifference(ctx context.Context, h base, r wire.Reco
 	if err := r.RecordOutputs(ctx, h.id, done); err != nil || len(ripe) == 0 {
 		return err
 	}
-	return f.Forget(ctx, h.id, slices.DeleteFunc(ripe, func(b string) bool { return !has(back, b) || has(held, b) || has(written, b) }))
+	return f.Forget(ctx, h.id, slices.DeleteFunc(ripe, func(b string) bool { return !has(retract, b) || has(held, b) || has(written, b) }))
 }
 
-// forgetter is a wire.Recorder that keeps its record short. That of a silo is one.
+// forgetter is a wire.Recorder that can drop doubtful elements from its record. The turn of a process on a silo implements
+// it.
 type forgetter interface {
-	// TookBack says that elements were removed that were on record as written, and that the set held.
+	// TookBack reports the removal of elements that were on record as written, and that the set held.
 	TookBack(variable wire.ID, elems []string)
 	// Ripe returns the doubtful elements of which no write is under way, if they are more than least.
 	Ripe(variable wire.ID, least int) []string
@@ -145,8 +155,8 @@ type forgetter interface {
 // forgetAtLeast is how many doubtful elements are worth a request to all replicas.
 const forgetAtLeast = 32
 
-// heldOf returns those of the elements that the set holds. The process is run again when a replica brings one of them,
-// and not when they are removed, as they will be.
+// heldOf returns those of the elements that the set holds. The read makes the process run again when a replica brings one of
+// these elements, but not when they are removed, which the caller does next.
 func heldOf(ctx context.Context, h base, of map[string]encoding) (map[string]struct{}, error) {
 	held := map[string]struct{}{}
 	if len(of) == 0 {

@@ -65,7 +65,9 @@ func AwaitAny(ctx context.Context, conditions ...Condition) (index int, err erro
 	return index, err
 }
 
-// when returns the condition of a monotone predicate.
+// when returns the condition that holds is true of the state. holds must be monotone: once true, it stays true. The
+// condition watches the variable. In a session it then reads the variable too, because the changes of a watch are not noted
+// in the session.
 func when[L crdt.Lattice[L]](h base, holds func(L) bool) Condition {
 	return Condition{func(ctx context.Context) error {
 		for met, err := range watch(ctx, h, nil, values(holds)) {

@@ -50,7 +50,8 @@ func newBounded() wire.LendingLattice {
 	return boundedLattice{l}
 }
 
-// boundedLattice is a bounded counter as hosts know it.
+// boundedLattice is the lattice of a bounded counter. It adds the methods of wire.LendingLattice, by which package host
+// moves rights between replicas.
 type boundedLattice struct{ *drafts[*crdt.BoundedCounter] }
 
 func (l boundedLattice) inner() wire.Lattice { return l.drafts }
@@ -73,7 +74,8 @@ func (boundedLattice) Gift(to crdt.Actor, n uint64) ([]byte, error) {
 	return draft.Append(nil), err
 }
 
-// boundedDraft returns a draft that is made of as many rights as it takes: those of the replica are what counts.
+// boundedDraft returns op as a draft. It applies op to a scratch counter that has just enough rights, so that it needs no
+// state. The replica checks its real rights when the draft takes effect.
 func boundedDraft(op crdt.BoundedCounterOp) (*crdt.BoundedCounter, error) {
 	c := crdt.NewBoundedCounter()
 	c.Inc(1, op.Dec+op.Give)

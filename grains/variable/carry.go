@@ -9,12 +9,18 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// dataflow.Move fills a new variable from an old one, and keeps it up to date. This file is the reading half. A Carrier
+// keeps a copy of the old variable, and the move gives it each delta. The source's trace method joins the delta and reports
+// which elements came or went. The Carrier converts those, and hands them to the target (carry_targets.go), which makes the
+// writes.
+
 // MoveSource is the handle of a variable that dataflow.Move can read: a Set, RWSet, GSet, Map, ORMap, Register, Counter or
 // GCounter. E is its element, as in graphs.
 type MoveSource[E any] interface {
 	ID() wire.ID
-	// trace joins a delta into a copy of the variable. It tells by how much the weight of each element changes, and the time of
-	// that write if the type has times. Key stands for the element in a Go map.
+	// trace joins a delta into a copy of the variable. It calls tell for each element that gains or loses weight; an element
+	// is present while its total weight is positive. at is the time of the write, or 0 if the type has no times. key stands
+	// for the element in a Go map.
 	trace(into wire.Object, delta []byte, tell func(e E, key any, weight int, at int64)) error
 }
 
@@ -34,8 +40,8 @@ func (c *Carrier) Load(delta []byte, step int64) error {
 	return err
 }
 
-// Take joins a delta, and returns what writes its consequences. Steps grow from 1. They stand for the times of a source that
-// has none, and so are earlier than every write of the application.
+// Take joins a delta, and returns a function that makes the resulting writes to the new variable. Steps grow from 1. They
+// stand for the times of a source that has none, and so are earlier than every write of the application.
 func (c *Carrier) Take(delta []byte, step int64) (write func(context.Context) error, err error) {
 	return c.join(delta, step, true)
 }
@@ -54,20 +60,20 @@ func NewCarrier[A, B any](p Place, from MoveSource[A], to MoveTarget[B], convert
 	c := &Carrier{Copy: l.New().(wire.Copyable), Timed: target.timed()}
 	c.join = func(delta []byte, step int64, write bool) (func(context.Context) error, error) {
 		var touched []any
-		before := map[any]carried{}
+		before := map[any]elementChange{} // change starts at -1 if the element was present, and else at 0
 		err := from.trace(c.Copy, delta, func(a A, key any, weight int, at int64) {
 			if !has(before, key) {
 				if at <= 0 {
 					at = step
 				}
-				touched, before[key] = append(touched, key), carried{value: a, change: -min(weights[key], 1), at: at}
+				touched, before[key] = append(touched, key), elementChange{value: a, change: -min(weights[key], 1), at: at}
 			}
 			weights[key] += weight
 		})
 		if err != nil {
 			return nil, err
 		}
-		changes := make([]carried, 0, len(touched))
+		changes := make([]elementChange, 0, len(touched))
 		for _, key := range touched {
 			one := before[key]
 			if weights[key] > 0 {
@@ -83,8 +89,8 @@ func NewCarrier[A, B any](p Place, from MoveSource[A], to MoveTarget[B], convert
 	return c, nil
 }
 
-// carried is a change of the old variable, with the element converted.
-type carried struct {
+// elementChange is a change of the old variable, with the element converted.
+type elementChange struct {
 	value  any
 	change int // +1: it has come; -1: it has gone; 0: it was written again
 	at     int64
@@ -107,12 +113,12 @@ func joinInto[L any](h base, into wire.Object, delta []byte, join func(state, de
 	return nil
 }
 
-// traceEncoded is trace of a variable that holds encodings.
+// traceEncoded implements MoveSource.trace for a variable that holds encodings.
 func traceEncoded[E any](h base, l engine, elem wire.Codec[E], into wire.Object, delta []byte, tell func(E, any, int, int64)) error {
 	return l.trace(h, into, delta, func(e encoding, weight int, at int64) { tell(decode(elem, e), e, weight, at) })
 }
 
-// traceNamed is traceEncoded of a set or a register.
+// traceNamed is traceEncoded for a set or a register. name is its type in package crdt.
 func traceNamed[E any](h base, name string, into wire.Object, delta []byte, tell func(E, any, int, int64)) error {
 	l, elem, err := engineOf[engine, wire.Codec[E]](h, name)
 	if err != nil {
@@ -161,7 +167,8 @@ func (h *MapHandle[K, V]) trace(into wire.Object, delta []byte, tell func(flow.E
 	return traceEncoded(h.base, l, flow.EntryCodec(codec.key, codec.value), into, delta, tell)
 }
 
-// traceValue is trace of a type that shows one value, once it is not empty.
+// traceValue implements MoveSource.trace for a type with one value, such as a counter. A change reports the old value as
+// gone and the new one as come. An empty state has no value. of returns the value and its time.
 func traceValue[L crdt.Lattice[L], V any](h base, into wire.Object, delta []byte, tell func(V, any, int, int64), of func(L) (V, int64)) error {
 	return joinInto(h, into, delta, func(state, d L) {
 		old, _ := of(state)

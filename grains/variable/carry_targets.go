@@ -10,6 +10,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// This is the writing half of dataflow.Move. For each delta of the old variable, a Carrier (carry.go) passes the converted
+// elements that came or went to a receiver. There is one receiver for sets, one for counters, and one for maps and
+// registers. Several old elements may convert to the same new one, so receivers count them.
+
 // MoveTarget is the handle of a variable that dataflow.Move can write: a Set, RWSet, Map, Register, Counter or GCounter. E is
 // its element, as in graphs.
 type MoveTarget[E any] interface{ target() (target[E], error) }
@@ -17,16 +21,18 @@ type MoveTarget[E any] interface{ target() (target[E], error) }
 // target is a receiver whose values are of type E.
 type target[E any] struct{ receiver }
 
-// receiver knows what a move has written to a variable. It holds values as any, so that it is compiled once.
+// receiver turns changes of the old variable into writes to the new one, and remembers what the move has written. It holds
+// values as any, so that it is compiled once.
 type receiver interface {
 	timed() bool // see Carrier.Timed
-	// take notes the changes of one step. With write it returns what writes them.
-	take(changes []carried, write bool) func(context.Context) error
+	// take notes the changes of one step, and returns a function that writes them. If write is false, they were written
+	// before, and the function is not called.
+	take(changes []elementChange, write bool) func(context.Context) error
 }
 
 // setReceiver keeps an element for as long as any element of the source converts to it.
 type setReceiver struct {
-	counts map[any]int
+	counts map[any]int // by element of the target: how many elements of the source convert to it
 	change func(ctx context.Context, add, remove []any) error
 }
 
@@ -49,7 +55,7 @@ func unboxed[E any](boxed []any) []E {
 
 func (*setReceiver) timed() bool { return false }
 
-func (r *setReceiver) take(changes []carried, _ bool) func(context.Context) error {
+func (r *setReceiver) take(changes []elementChange, _ bool) func(context.Context) error {
 	var touched, add, remove []any
 	was := map[any]bool{}
 	for _, c := range changes {
@@ -69,7 +75,7 @@ func (r *setReceiver) take(changes []carried, _ bool) func(context.Context) erro
 	return func(ctx context.Context) error { return r.change(ctx, add, remove) }
 }
 
-// sumReceiver adds what has come, and subtracts what has gone.
+// sumReceiver writes a counter. It adds the values that have come, and subtracts those that have gone.
 type sumReceiver[N int64 | uint64] func(ctx context.Context, come, gone N) error
 
 func (h *CounterHandle) target() (target[int64], error) {
@@ -87,7 +93,7 @@ func (h *GCounterHandle) target() (target[uint64], error) {
 
 func (sumReceiver[N]) timed() bool { return false }
 
-func (r sumReceiver[N]) take(changes []carried, _ bool) func(context.Context) error {
+func (r sumReceiver[N]) take(changes []elementChange, _ bool) func(context.Context) error {
 	var come, gone N
 	for _, c := range changes {
 		if c.change > 0 {
@@ -114,6 +120,7 @@ type timedWrite struct {
 // timedReceiver writes registers with the times of the source's writes. So the later write wins, whether the move or the
 // application has made it, and whichever arrives first.
 type timedReceiver struct {
+	// split encodes an element. A register has only the empty key.
 	split func(element any) (key, value encoding)
 	write func(context.Context, []timedWrite) error
 	keys  map[encoding]*candidates
@@ -156,10 +163,10 @@ func (h *MapHandle[K, V]) target() (target[flow.Entry[K, V]], error) {
 
 func (*timedReceiver) timed() bool { return true }
 
-func (r *timedReceiver) take(changes []carried, write bool) func(context.Context) error {
+func (r *timedReceiver) take(changes []elementChange, write bool) func(context.Context) error {
 	var all []timedWrite
-	places := map[encoding]int{} // in all
-	slices.SortStableFunc(changes, func(a, b carried) int { return a.change - b.change })
+	indexOf := map[encoding]int{} // in all
+	slices.SortStableFunc(changes, func(a, b elementChange) int { return a.change - b.change })
 	for _, one := range changes {
 		k, v := r.split(one.value)
 		c := r.keys[k]
@@ -170,10 +177,10 @@ func (r *timedReceiver) take(changes []carried, write bool) func(context.Context
 		if !c.take(v, one.change, one.at) {
 			continue
 		}
-		if !has(places, k) {
-			places[k], all = len(all), append(all, timedWrite{key: k})
+		if !has(indexOf, k) {
+			indexOf[k], all = len(all), append(all, timedWrite{key: k})
 		}
-		w := &all[places[k]]
+		w := &all[indexOf[k]]
 		w.value, w.removes, w.at = c.value, len(c.counts) == 0, max(w.at, one.at)
 	}
 	for i, w := range all {
@@ -186,7 +193,8 @@ func (r *timedReceiver) take(changes []carried, write bool) func(context.Context
 	return func(ctx context.Context) error { return r.writeAll(ctx, all) }
 }
 
-// take says whether a change calls for a write.
+// take counts a value that has come or gone, and says whether the key has to be written. If the written value has gone, any
+// other candidate replaces it. Among several candidates, an older write does not replace a newer one.
 func (c *candidates) take(v encoding, change int, at int64) bool {
 	c.counts[v] += change
 	switch {

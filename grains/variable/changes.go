@@ -11,6 +11,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// These are the Watch methods of the handles, except for texts and lists. Each supplies a step function to the loop in
+// watch.go. The step joins a delta into the watcher's copy of the state, and returns what to yield and whether a reader
+// would notice a change.
+
 // Change is a change of a set, or of the entries of a map. The first of a watch has all elements as Added.
 type Change[E any] struct{ Added, Removed []E }
 
@@ -19,7 +23,8 @@ func changes[E any](c Change[E]) bool { return len(c.Added)+len(c.Removed) > 0 }
 // collect returns a function that appends to a slice.
 func collect[E any](to *[]E) func(E) { return func(e E) { *to = append(*to, e) } }
 
-// since returns the difference between the first changes of two watches.
+// since returns the change from one whole set to another. Both arguments list all their elements as Added. It reuses their
+// memory.
 func since(earlier, now Change[encoding]) Change[encoding] {
 	gone := make(map[encoding]bool, len(earlier.Added))
 	for _, e := range earlier.Added {
@@ -33,7 +38,7 @@ func since(earlier, now Change[encoding]) Change[encoding] {
 	return Change[encoding]{added, slices.DeleteFunc(earlier.Added, func(e encoding) bool { return !gone[e] })}
 }
 
-// decodeChanges is a watch of encodings as one of elements.
+// decodeChanges turns a watch of encodings into a watch of elements.
 //
 //go:noinline
 func decodeChanges[E any](codec wire.Codec[E], all iter.Seq2[Change[encoding], error]) iter.Seq2[Change[E], error] {
@@ -44,7 +49,7 @@ func decodeChanges[E any](codec wire.Codec[E], all iter.Seq2[Change[encoding], e
 	}
 }
 
-// failed is a watch that cannot begin.
+// failed returns a watch that yields only err.
 //
 //go:noinline
 func failed[V any](err error) iter.Seq2[V, error] {
@@ -62,7 +67,7 @@ func watchSet[E any](ctx context.Context, h base, name string, at *Cursor) iter.
 	return decodeChanges(elem, l.watch(ctx, h, at))
 }
 
-// values is the step of a watch that yields something of the state after each novelty.
+// values returns the step of a watch that yields of(state) after each delta that changes the state.
 func values[L crdt.Lattice[L], V any](of func(L) V) func(state, delta L) (V, bool) {
 	return func(state, delta L) (V, bool) {
 		changed := !state.Join(delta).IsEmpty()

@@ -35,9 +35,9 @@ func CounterKindBy[K comparable](f Family[K, *CounterHandle]) wire.Kind {
 }
 
 //go:noinline
-func newCounter() (wire.Codec[int64], fed) {
+func newCounter() (wire.Codec[int64], sourceLattice) {
 	value := flow.CounterElements()
-	return value.Codec(), feeding(newCounterLattice(), value)
+	return value.Codec(), asSource(newCounterLattice(), value)
 }
 
 // Add adds n, which may be negative. After an error that wraps grains.ErrUnknown it may have been added:
@@ -62,7 +62,7 @@ func (h *CounterHandle) Value(ctx context.Context) (n int64, err error) {
 	return askFor(ctx, h.base, askValue, numbers, (*crdt.Counter).Value)
 }
 
-// counterLattice is a counter as hosts know it.
+// counterLattice is the wire.Lattice of a counter.
 type counterLattice = typed[*crdt.Counter, crdt.CounterOp]
 
 func newCounterLattice() *counterLattice {
@@ -72,17 +72,18 @@ func newCounterLattice() *counterLattice {
 		states: states, ops: ops,
 		shows:   func(c *crdt.Counter) bool { return c.Value() != 0 },
 		answers: answer(askValue, numbers, (*crdt.Counter).Value),
-		operations: &operator[*crdt.Counter, *crdt.Counter, crdt.CounterOp]{
+		operations: &typedOperations[*crdt.Counter, *crdt.Counter, crdt.CounterOp]{
 			ops: ops, deltas: states,
 			prepare: unprepared[*crdt.Counter, crdt.CounterOp],
 			admit:   crdt.CounterOp.Admit,
-			effect:  counted(crdt.CounterOp.Effect),
+			effect:  effectWithRow(crdt.CounterOp.Effect),
 		},
 	}
 }
 
-// counted is effect of operations whose replica keeps its row.
-func counted[L, O any](effect func(O, crdt.Actor, *crdt.CounterRow) L) func(O, crdt.Actor, []byte, origin) (L, []byte, error) {
+// effectWithRow adapts the Effect of a counter's operation to typedOperations.effect. The actor's own record is its row: the
+// sums of its additions and subtractions. A full row clips the amount. With from.exact that is an error instead.
+func effectWithRow[L, O any](effect func(O, crdt.Actor, *crdt.CounterRow) L) func(O, crdt.Actor, []byte, origin) (L, []byte, error) {
 	return func(op O, actor crdt.Actor, own []byte, from origin) (delta L, _ []byte, err error) {
 		if from.naming != nil {
 			from.naming.Found.Rows = true

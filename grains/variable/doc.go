@@ -166,3 +166,45 @@
 // That can fail if it is cut off, or if a replica does not answer. Its log then warns: keep the directory. A variable
 // with one replica is handed over too. It is served again when its silo returns or is removed.
 package variable
+
+// # For maintainers
+//
+// This package has both ends of a variable, and no I/O of its own.
+//
+//   - The caller's end is a handle. It encodes an operation or a question, and gives it to the wire.Engine of its place.
+//   - The replica's end is a wire.Lattice: the type's codecs and operations behind an interface of bytes. Generated code calls
+//     SetKind and its like to make it. Package host, the ledger and devices call it. lattice.go implements it for all types.
+//
+// A write has two steps. Prepare adds to the operation what it observes in a state, such as the dots that a removal ends.
+// Effect turns the prepared operation into a delta, in the name of one actor. Replicas then join that delta.
+//
+//	declarations, handles   variable.go, of.go, handles.go, and a file for each of set, map, register, counters, text, list
+//	typed to encoded        encoding.go, the files *_engine.go, values.go, mask.go
+//	the replica's end       lattice.go, operations.go, drafts.go, admit.go, naming.go
+//	reads                   ask.go, watch.go, changes.go, await.go, consistency.go
+//	texts and lists         sequence.go, pens.go, editor.go
+//	for hooks and rules     authorize.go, edited.go
+//	for package dataflow    feed.go, assign.go, carry.go, carry_targets.go
+//
+// # Terms
+//
+//   - A host is whatever keeps states of variables and calls their lattices: a silo's package host, for example.
+//   - An object is one state of a variable as a wire.Object.
+//   - An actor is the identity under which a write takes effect: a replica, the ledger, or a device. Its minter (crdt.Minter)
+//     hands out its dots.
+//   - The own record, "own" in the code, is what an actor stores for itself about a variable: its minter, its row of a counter,
+//     or its part of the state. Effect takes the old record and returns the new one.
+//   - A draft is a delta that was made under a placeholder identity. It serves as an operation.
+//   - An engine is the part of a type that works on encodings or on values of type any, so that Go compiles it once. The field
+//     base.engine is something else: the wire.Engine of a place.
+//   - An encoding is an element, a key or a value as this build encodes it.
+//   - A mask lists the fields of an element that a build knows.
+//   - A question is a small read that a replica answers in place of sending its state.
+//   - A probe is an insertion of one placeholder. It tells a writer where in a text or list its insertion attaches.
+//   - A novelty is the part of a delta that was new to a state.
+//   - A stranger is a writer who is not trusted. A change is "handed" if a device has prepared it and handed it in.
+//   - The past of an operation (wire.Past) is what other atomic blocks did to the variable before the operation takes effect.
+//   - A naming (crdt.Naming) says how the dots of a device's change are named when it takes effect.
+//   - A move is dataflow.Move, which carries the changes of an old variable over to a new one.
+//   - A migration's way back converts a value to an earlier version (//grain:migrate back).
+//   - In texts and lists, a place is the position of one character or element, and a run (crdt.Run) is a range of consecutive ids.

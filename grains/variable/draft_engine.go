@@ -12,15 +12,20 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// draftEngine is the engine of a [Handle]. States and deltas are of the type that the handle gives out. The handle names no
-// lattice, so that it compiles none: see encoding.go.
+// This is the caller's side of a [Handle], on whichever node the application runs. Mutate copies the state, runs the
+// application's change on the copy under a placeholder identity, checks the resulting draft, and sends it as the operation.
+// drafts.go has the replica's side. The methods of Handle pass states as any, with their reflect.Type, and drafter restores
+// the type. So packages that use a Handle compile little generic code.
+
+// draftEngine is what a [Handle] calls. States and deltas are of the type that the handle gives out. The interface names no
+// lattice type, so that a package with a handle compiles none: see encoding.go.
 type draftEngine interface {
 	// empty returns an empty state.
 	empty() any
 	decode(op []byte) (draft any, err error)
 	mutate(ctx context.Context, h base, change draftChange) error
 	join(ctx context.Context, h base, delta any) error
-	// edit is that of a text or a list.
+	// edit changes a text or a list without copying its state: see edit in sequence.go.
 	edit(ctx context.Context, h base, prepare draftChange) error
 	watch(ctx context.Context, h base, at *Cursor) iter.Seq2[any, error]
 	covers(h base, least any) Condition
@@ -31,7 +36,7 @@ type draftChange func(state any, as *crdt.Minter) (delta any, err error)
 
 func (t *typed[L, O]) draftEngine() draftEngine { return t.drafting }
 
-// lacksEffect says that the ledger cannot make the changes of the type.
+// lacksEffect says that the type's drafts are no crdt.Operation, so the ledger cannot make its changes.
 func (t *typed[L, O]) lacksEffect() bool { return t.drafting != nil && !performs[L]() }
 
 // given returns a state as a [Handle] gives it out.
@@ -94,7 +99,7 @@ func typedOf(o wire.Object) any {
 	return nil
 }
 
-// staleTries is how often a change is made that a device finds stale.
+// staleTries is how often Mutate makes a change that a device rejects with wire.ErrStale.
 const staleTries = 3
 
 // mutateDraft is [Handle.Mutate].
@@ -151,7 +156,7 @@ func (d *drafter[L]) hold(typed any) L {
 	return typed.(L)
 }
 
-// typed returns a change of what the lattice holds.
+// typed adapts a handle's change to states and deltas of type L.
 func (d *drafter[L]) typed(change draftChange) func(L, *crdt.Minter) (L, error) {
 	return func(state L, as *crdt.Minter) (L, error) {
 		delta, err := change(d.of.given(state), as)
@@ -184,7 +189,7 @@ func (d *drafter[L]) mutate(ctx context.Context, h base, change draftChange) err
 		return err
 	}
 	if delta.IsEmpty() && performs[L]() && wire.BlockOf(ctx) != nil {
-		// That there was nothing to change is true only while no other block has changed it.
+		// Send the empty draft too: another block may change the variable first, and then this block has to run again.
 		return h.engine.Mutate(ctx, h.id, d.of.ops.Append(nil, delta))
 	}
 	return d.send(ctx, h, delta)
@@ -196,7 +201,8 @@ func copyOf[L crdt.Lattice[L]](ctx context.Context, h base) (state L, err error)
 	return state, err
 }
 
-// draft calls change with a copy of the state, and with the pen of a writer.
+// draft calls change with a copy of the state and a minter for drafts. If the type may contain texts or lists, the minter
+// has the crdt.Pen of w, which names what is inserted.
 func (d *drafter[L]) draft(ctx context.Context, h base, w wire.Writer, change func(L, *crdt.Minter) (L, error)) (delta L, _ error) {
 	state, err := copyOf[L](ctx, h)
 	if err != nil {
@@ -208,7 +214,7 @@ func (d *drafter[L]) draft(ctx context.Context, h base, w wire.Writer, change fu
 	as := penOf(h.id, w).Draft()
 	delta, err = change(state, as)
 	if err == nil && w.Principal != "" && as.Inserts() && d.of.Sequences(d.of.ops.Append(nil, delta)).Online != "" {
-		return d.draft(ctx, h, wire.Writer{}, change) // it goes to a replica, which takes no names of a device
+		return d.draft(ctx, h, wire.Writer{}, change) // the change must be made online, and a replica accepts no device's names
 	}
 	return delta, err
 }
@@ -227,7 +233,7 @@ func (d *drafter[L]) send(ctx context.Context, h base, delta L) error {
 	return h.mutate(ctx, d.of.values, d.of.ops.Append(nil, delta))
 }
 
-// check refuses here, with an error that keeps its type, what no replica could do.
+// check refuses a draft that no replica could apply. It runs at the caller, so that the error keeps its type.
 func (d *drafter[L]) check(ctx context.Context, h base, draft L) error {
 	inBlock := wire.BlockOf(ctx) != nil
 	if !performs[L]() {
@@ -238,19 +244,19 @@ func (d *drafter[L]) check(ctx context.Context, h base, draft L) error {
 	}
 	err := crdt.CheckDraft(draft, crdt.EmptyState(d.of.states))
 	var foreign *crdt.ForeignChange
-	if errors.As(err, &foreign) { // unless it is what a LexPair's first part held
-		state, unread := copyOf[L](ctx, h)
-		if unread != nil {
-			return unread
+	if errors.As(err, &foreign) { // the state may have that change already, in the first part of a LexPair
+		state, readErr := copyOf[L](ctx, h)
+		if readErr != nil {
+			return readErr
 		}
 		err = crdt.CheckDraft(draft, state)
 	}
-	var mute *crdt.NoEffect
+	var noEffect *crdt.NoEffect
 	switch {
 	case err == nil:
 		return nil
-	case inBlock && errors.As(err, &mute):
-		return &NotInBlock{h.id, mute.Type}
+	case inBlock && errors.As(err, &noEffect):
+		return &NotInBlock{h.id, noEffect.Type}
 	case errors.Is(err, crdt.ErrOverflow):
 		return fmt.Errorf("variable %s: %w: %w", h.id, err, wire.ErrTooLarge)
 	}

@@ -9,12 +9,17 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// drafts are states of type L that are changed by drafts.
+// This is the replica's side of variables whose operations are drafts: deltas that a caller has made under a placeholder
+// identity (draft_engine.go). It serves [Of] and most types that have no operations of their own. To prepare a draft is
+// crdt.Observe. Its effect is crdt.Effect, which puts the actor's id and dots in place of the placeholders. The draft of a
+// type that is no crdt.Operation is the delta already.
+
+// drafts is the lattice of a type whose operations are drafts, and so have the type of its states.
 type drafts[L crdt.Lattice[L]] = typed[L, L]
 
 //go:noinline
 func newDrafts[L crdt.Lattice[L]](codec wire.Codec[L]) *drafts[L] {
-	operations := &operator[L, L, L]{
+	operations := &typedOperations[L, L, L]{
 		ops: codec, deltas: codec, prepare: crdt.Observe[L], admit: crdt.Admit[L],
 		effect: func(draft L, actor crdt.Actor, own []byte, from origin) (delta L, newOwn []byte, err error) {
 			if !performs[L]() {
@@ -29,7 +34,7 @@ func newDrafts[L crdt.Lattice[L]](codec wire.Codec[L]) *drafts[L] {
 				return before.minter, err
 			})()
 			if from.past == nil && from.naming == nil || actor.OnDevice() {
-				// Replicas close gaps from the state. Ledgers in which silos of ea1da76 take part make what those make.
+				// Replicas close gaps later, from the state. A ledger with silos of commit ea1da76 must make the same deltas as they do.
 				k.minter.LeaveGaps()
 			}
 			if !from.exact {
@@ -64,7 +69,7 @@ func newDrafts[L crdt.Lattice[L]](codec wire.Codec[L]) *drafts[L] {
 	return l
 }
 
-// newOf returns a lattice of which nothing is known but its codec.
+// newOf returns the lattice for [Of]. Only its codec is known, so it assumes that the type has dots, texts and lists.
 func newOf[L crdt.Lattice[L]](codec wire.Codec[L]) *drafts[L] {
 	l := newDrafts(codec).withDots(true)
 	l.sequences = true
@@ -84,7 +89,9 @@ func (t *typed[L, O]) withDots(fields bool) *typed[L, O] {
 	return t
 }
 
-// lateDraft has a draft observe what blocks did before it. One that depends on what it was made of cannot.
+// lateDraft updates the draft of an atomic block with what earlier blocks did after it was prepared. A draft that is empty,
+// or depends on the state that it was made from, cannot be updated. It fails with wire.ErrMissed if the variable has
+// changed.
 func lateDraft[L crdt.Lattice[L]](draft L, past wire.Past) (L, error) {
 	if err := unchanged(past, draft.IsEmpty() || crdt.Dependent(draft)); err != nil {
 		return draft, err
@@ -99,7 +106,8 @@ func lateDraft[L crdt.Lattice[L]](draft L, past wire.Past) (L, error) {
 	return draft, err
 }
 
-// unchanged refuses a change that depends on its variable where a block has changed that since.
+// unchanged returns wire.ErrMissed if an operation depends on the state, and another block has changed the variable since
+// the operation was prepared.
 func unchanged(past wire.Past, depends bool) error {
 	if !depends {
 		return nil
@@ -111,7 +119,7 @@ func unchanged(past wire.Past, depends bool) error {
 	return err
 }
 
-// performs says whether drafts of L can take effect.
+// performs says whether L is a crdt.Operation: a replica can put its own identity into a draft of L.
 func performs[L crdt.Lattice[L]]() bool {
 	var none L
 	_, ok := any(none).(crdt.Operation[L])
@@ -126,13 +134,13 @@ func shows[L crdt.Lattice[L]](l L) bool {
 	return !l.IsEmpty()
 }
 
-// kept is what an actor keeps of a variable: its minter, and its part of the state.
+// kept is an actor's own record for a type with drafts: its minter, and its part of the state.
 type kept[L crdt.Lattice[L]] struct {
 	minter crdt.Minter
 	part   L
 }
 
-// keptRecord has the encodings of both.
+// keptRecord is a kept as it is stored, with both fields encoded.
 type keptRecord struct {
 	minter []byte `pb:"1"`
 	part   []byte `pb:"2"`
@@ -151,7 +159,7 @@ func decodeKept[L crdt.Lattice[L]](codec wire.Codec[L], actor crdt.Actor, b []by
 	return k, err
 }
 
-// append returns nil for one who keeps nothing.
+// append encodes the record. The result is nil if the actor has minted nothing and has no part.
 func (k kept[L]) append(codec wire.Codec[L]) []byte {
 	var r keptRecord
 	if k.minter.Next > 0 {

@@ -10,6 +10,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// [Edited] tells a Config.Authorize hook or a rule what a write of a text or a list does, as authorize.go does for other
+// types. The write is a draft from a writer who is not trusted. It contains what it inserts, but names what it removes or
+// moves only by ids. So compare looks those up in the variable, and fails if the rule could not see all that the write does.
+
 // Edits is what a write does to a list. For a text, E is string, and each slice has one string at most.
 // Inserted is in the order of reading. Passages with older text between them may come in another order.
 type Edits[E any] struct {
@@ -33,12 +37,12 @@ type Edits[E any] struct {
 //
 // A client's atomic block requires rules.Write.
 func Edited[E any](ctx context.Context) (e Edits[E], err error) {
-	a, l := asked(ctx)
+	a, l := judgedWrite(ctx)
 	d, ok := draftEngineAs(l, nil)
 	if !ok {
 		return e, notAsked("Edited", "such a text or list", reflect.TypeOf((*E)(nil)).Elem())
 	}
-	if err := judgeable(a); err != nil {
+	if err := checkValueVersions(a); err != nil {
 		return e, err
 	}
 	switch empty := d.empty().(type) {
@@ -80,7 +84,8 @@ var (
 	errCycle  = errors.New("the change attaches an insertion to itself, or to a later one")
 )
 
-// compare fills e with what a write does. It calls use with the write, and with a state that has all which that removes or moves.
+// compare checks the write that a hook judges, and sets e.Inserts and e.Cuts. It then calls use with the write's draft, and
+// with a state that has everything that the draft removes or moves. That is the empty state if the draft only inserts.
 func compare[L sequence[L, V, C], V, C any](ctx context.Context, a *wire.Asked, d draftEngine, empty L, e *Edits[V], use func(state, draft L)) error {
 	decoded, err := d.decode(a.Op)
 	if err != nil {

@@ -13,6 +13,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// A TextEditor has two goroutines, which end with its context. The user's edits change the copy at once, and are queued in
+// batches. sendAll writes the batches one at a time, in order. follow watches the variable, and collects the deltas in
+// incoming until the user calls Pull. Either goroutine stops the editor when it fails.
+
 // TextEditor is a copy of a text for one user. Its edits return at once, and are sent in the background, each once. Those of others
 // enter the copy only in Pull. So a position always means what the user sees. It is safe for concurrent use.
 //
@@ -35,23 +39,24 @@ type TextEditor struct {
 	life    context.Context
 	stop    context.CancelCauseFunc
 	workers sync.WaitGroup
-	// Both have capacity one: that there is something is enough.
+	// changed wakes the user to call Pull, and queued wakes sendAll. Both have capacity one, because one pending signal is
+	// enough.
 	changed, queued chan struct{}
 
 	sending sync.Mutex // held while a batch is on its way; taken before mu
 
-	mu      sync.Mutex
-	text    *crdt.Text
-	limit   int // the bytes of one change, as last known
-	history crdt.History[*crdt.Text]
-	unsent  []*batch
-	news    *crdt.Text // for Pull
-	whole   bool       // news replaces the text
+	mu       sync.Mutex
+	text     *crdt.Text
+	limit    int // the bytes of one change, as last known
+	history  crdt.History[*crdt.Text]
+	unsent   []*batch
+	incoming *crdt.Text // the deltas that follow has collected for Pull
+	whole    bool       // incoming is a whole state, and replaces the text
 }
 
 // batch is edits that are sent as one change.
 type batch struct {
-	pen   *crdt.Pen // nil when it takes no more
+	pen   *crdt.Pen // has named its insertions; nil once it is being sent, and takes no more edits
 	delta *crdt.Text
 	bytes int
 	sent  chan struct{}
@@ -78,7 +83,7 @@ func (h *TextHandle) Edit(ctx context.Context) (*TextEditor, error) {
 	if err != nil {
 		return nil, err
 	}
-	e := &TextEditor{handle: h, text: text, news: crdt.NewText(), changed: make(chan struct{}, 1), queued: make(chan struct{}, 1)}
+	e := &TextEditor{handle: h, text: text, incoming: crdt.NewText(), changed: make(chan struct{}, 1), queued: make(chan struct{}, 1)}
 	e.limit = cmp.Or(wire.MaxChangeOf(h.engine), usualLimit)
 	e.life, e.stop = context.WithCancelCause(context.WithValue(ctx, wire.StreamKey{}, nil)) // its goroutines have no turn to give away
 	e.workers.Go(func() { e.stop(e.sendAll()) })
@@ -144,6 +149,7 @@ func (e *TextEditor) Redo() ([]crdt.TextChange, error) {
 	return e.apply(func(as *crdt.Minter) (*crdt.Text, error) { return e.history.Redo(e.text, as), nil })
 }
 
+// apply makes one edit: it has prepare make the delta under mu, queues that, and joins it into the copy.
 func (e *TextEditor) apply(prepare func(*crdt.Minter) (*crdt.Text, error)) ([]crdt.TextChange, error) {
 	if err := context.Cause(e.life); err != nil {
 		return nil, err
@@ -157,7 +163,7 @@ func (e *TextEditor) apply(prepare func(*crdt.Minter) (*crdt.Text, error)) ([]cr
 		return nil, err
 	}
 	if e.enqueue(pen, delta); e.whole {
-		e.news.Join(delta)
+		e.incoming.Join(delta)
 	}
 	changes, _ := joinChanges(e.text, delta)
 	return changes, nil
@@ -201,11 +207,11 @@ func (e *TextEditor) Pull() (changes []crdt.TextChange, _ error) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if e.whole {
-		changes, e.text = e.text.Changes(e.news), e.news
+		changes, e.text = e.text.Changes(e.incoming), e.incoming
 	} else {
-		changes, _ = joinChanges(e.text, e.news)
+		changes, _ = joinChanges(e.text, e.incoming)
 	}
-	e.news, e.whole = crdt.NewText(), false
+	e.incoming, e.whole = crdt.NewText(), false
 	return changes, nil
 }
 
@@ -234,7 +240,7 @@ func (e *TextEditor) Close() error {
 	return err
 }
 
-// sendAll returns why it cannot go on.
+// sendAll sends the queued batches in order, until the editor stops or a write fails for good.
 func (e *TextEditor) sendAll() error {
 	for {
 		select {
@@ -270,7 +276,8 @@ func (e *TextEditor) sendFirst() error {
 	return nil
 }
 
-// write repeats an operation while that may help.
+// write sends an operation, and repeats it after passing errors for up to watchPatience. That is safe, because a text
+// ignores a change that it has. If any try had an unknown outcome, a final error is a wire.ErrUnknown.
 func (e *TextEditor) write(op []byte) error {
 	ctx, cancel := context.WithTimeout(e.life, watchPatience)
 	defer cancel()
@@ -290,7 +297,7 @@ func (e *TextEditor) write(op []byte) error {
 	}
 }
 
-// follow gathers news, and returns why it cannot go on.
+// follow collects the variable's deltas in incoming, and returns why it cannot go on.
 func (e *TextEditor) follow(l watchable[*crdt.Text], at *Cursor) error {
 	for {
 		at.tail.Reset = false
@@ -300,7 +307,7 @@ func (e *TextEditor) follow(l watchable[*crdt.Text], at *Cursor) error {
 		}
 		if !at.tail.Reset {
 			e.mu.Lock()
-			e.news.Join(delta)
+			e.incoming.Join(delta)
 			e.mu.Unlock()
 		} else if err := e.reload(); err != nil {
 			return err
@@ -309,8 +316,9 @@ func (e *TextEditor) follow(l watchable[*crdt.Text], at *Cursor) error {
 	}
 }
 
-// reload follows a device that may have taken something back. No batch is on its way meanwhile. So an edit that is neither in
-// the state nor unsent was refused.
+// reload reads the whole state for the next Pull, after a device has replaced what it shows, perhaps without a refused
+// change. It adds the unsent edits. No batch is on its way meanwhile, so an edit that is neither in the state nor unsent was
+// refused.
 func (e *TextEditor) reload() error {
 	e.sending.Lock()
 	defer e.sending.Unlock()
@@ -323,6 +331,6 @@ func (e *TextEditor) reload() error {
 	for _, b := range e.unsent {
 		state.Join(b.delta)
 	}
-	e.news, e.whole = state, true
+	e.incoming, e.whole = state, true
 	return nil
 }

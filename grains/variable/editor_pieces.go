@@ -6,12 +6,17 @@ import (
 	"github.com/martinelli-go/martinelli/crdt"
 )
 
-// enqueuePieces has one edit sent as several changes, which replicas admit one after another. Insertions come first, so that
-// nothing is missing if the rest is never sent.
+// A TextEditor sends an edit in pieces if it is too large for one message, as the Undo of a large deletion may be. The edit
+// comes as a crdt.Shape: Places are the positions that it inserts, Contents their characters, and Deleted the ids that it
+// deletes. A crdt.Run is a range of consecutive ids. TextEditor.enqueue calls this code with the editor's mu held.
+
+// enqueuePieces queues one edit as several changes, which replicas admit one after another. Insertions come first, so that
+// no text is missing if the rest is never sent.
 //
-// A device sends the deletions before it knows whether the silos take the insertions. So they build on those, and are refused
-// with them: each change that inserts gets a mark, which is a place that is deleted at once, and each deletion names all marks.
-// The marks have consecutive ids, so that is one run however many they are.
+// A device sends the deletions before it knows whether the silos accept the insertions. If an insertion is refused, the
+// deletions must be refused too. So each change that inserts gets a mark: an extra position that is attached to the
+// insertion and deleted at once. Each deletion names all marks, and so depends on all insertions. The marks have consecutive
+// ids, so one crdt.Run names them all.
 func (e *TextEditor) enqueuePieces(pen *crdt.Pen, edit crdt.Shape[string]) {
 	_, signature := pen.Take(0)
 	add := func(s crdt.Shape[string]) *batch {

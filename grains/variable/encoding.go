@@ -29,7 +29,7 @@ func (e encoding) bytes() []byte { return unsafe.Slice(unsafe.StringData(string(
 type elementType struct {
 	// codec decodes the bytes of any build to this build's encoding. It refuses what the typed codec refuses.
 	codec wire.Codec[encoding]
-	// listed is codec for lists, which keep only the writer's bytes. It counts nothing more for a stranger's bytes: see package meter.
+	// listed is codec for lists, which keep only the writer's bytes. Unlike codec, it charges no extra memory to package meter.
 	listed wire.Codec[encoding]
 	// written leaves the writer's bytes as they are; see [crdt.EncodedCodec].
 	written wire.Codec[string]
@@ -40,9 +40,11 @@ type elementType struct {
 	recode func(to, b []byte) ([]byte, error)
 	zero   func() encoding // of the zero value
 	scalar bool            // the type has no fields
-	mask   func() string   // see sight.go
+	mask   func() string   // see mask.go
 }
 
+// elementTypeOf wraps a typed codec in an elementType, so that engines can use it without the type parameter.
+//
 //go:noinline
 func elementTypeOf[E any](codec wire.Codec[E]) *elementType {
 	recode := func(to, b []byte) ([]byte, error) {
@@ -83,7 +85,7 @@ func newElementType(of reflect.Type, recode func(to, b []byte) ([]byte, error), 
 		codec:  wire.Codec[encoding]{Append: appendEncoding, Decode: counted},
 		listed: wire.Codec[encoding]{Append: appendEncoding, Decode: decode},
 		value:  value, of: of, recode: recode, scalar: isScalar(of),
-		mask: sync.OnceValue(func() string { return string(probe(value, nil)) }),
+		mask: sync.OnceValue(func() string { return string(probeMask(value, nil)) }),
 	}
 }
 
@@ -166,7 +168,8 @@ func decodeEach[E any](codec wire.Codec[E], encodings []encoding) iter.Seq[E] {
 	}
 }
 
-// engine is the lattice of a variable that holds encodings. The elements are those that graphs see: for a map, its entries.
+// engine is the lattice of a variable that holds encodings, as its typed handle sees it. The elements are those that graphs
+// see: for a map, its entries.
 type engine interface {
 	wire.Lattice
 	// declared returns the name of the type in package crdt, and the typed codecs: a wire.Codec, or an entryCodec.
@@ -184,10 +187,12 @@ type collectionEngine interface {
 // declared implements engine.
 func (t *typed[L, O]) declared() (name string, codecs any) { return t.name, t.codecs }
 
-// Codecs returns the typed codecs of a state that holds encodings, and else nil. A front learns the types from them.
+// Codecs returns the typed codecs of a state that holds encodings, and else nil. Package cluster/internal/front learns the
+// types from them.
 func (o *object[L, O]) Codecs() any { return o.of.codecs }
 
-// engineOf returns the engine that the node at hand was given for a variable, and its typed codecs.
+// engineOf returns the engine of a handle's variable on this node, and its typed codecs. It fails with an *otherType unless
+// the variable was declared as the type crdt.<name>, with codecs of type C.
 //
 //go:noinline
 func engineOf[L engine, C any](h base, name string) (l L, codecs C, err error) {

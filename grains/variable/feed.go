@@ -6,8 +6,14 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// fed is a lattice that graphs read, with what makes its feeds.
-type fed struct {
+// Dataflow graphs read variables as collections. A flow.Feed turns the deltas of a variable into changes of that collection.
+// The functions that generated code calls, such as SetKind and SetKindBy, use source and sourceBy to make a wire.Kind with
+// the lattice, the graph's source node, and a constructor of feeds. Types that graphs cannot read use kindOf and kindBy
+// (of.go).
+
+// sourceLattice is a lattice that graphs can read, with the constructors of its feeds: single for one variable, family for a
+// family.
+type sourceLattice struct {
 	lattice wire.Lattice
 	values  *wire.VariableValues
 	single  func() flow.Feed
@@ -15,16 +21,16 @@ type fed struct {
 	family func(check func(key string) error) flow.Feed
 }
 
-// feeding returns a lattice whose states are the collection that elements says.
-func feeding[L crdt.Lattice[L], E comparable](l wire.Lattice, elements flow.Elements[L, E]) fed {
-	return fed{
+// asSource makes a lattice readable by graphs. elements says which collection a state stands for.
+func asSource[L crdt.Lattice[L], E comparable](l wire.Lattice, elements flow.Elements[L, E]) sourceLattice {
+	return sourceLattice{
 		lattice: l,
 		single:  func() flow.Feed { return flow.NewFeed(elements) },
 		family:  func(check func(string) error) flow.Feed { return flow.NewFeedBy(keyTexts(check), elements) },
 	}
 }
 
-func (f fed) with(values *wire.VariableValues) fed {
+func (f sourceLattice) with(values *wire.VariableValues) sourceLattice {
 	f.values = values
 	return f
 }
@@ -39,7 +45,7 @@ func keyTexts(check func(string) error) wire.Codec[string] {
 // source is the kind of a variable that graphs read. elem encodes the elements as the feed does.
 //
 //go:noinline
-func source[H flow.Collection[E], E any](v Var[H], elem wire.Codec[E], of fed) wire.Kind {
+func source[H flow.Collection[E], E any](v Var[H], elem wire.Codec[E], of sourceLattice) wire.Kind {
 	return v.options.kind(v.Name, wire.VariableKind{
 		Lattice: of.lattice, Values: of.values,
 		Source: wire.BindNode(flow.From[H, E](v), elem, 0), NewFeed: of.single,
@@ -49,7 +55,7 @@ func source[H flow.Collection[E], E any](v Var[H], elem wire.Codec[E], of fed) w
 // sourceBy is the kind of a family of them.
 //
 //go:noinline
-func sourceBy[K comparable, H flow.Collection[E], E any](f Family[K, H], elem wire.Codec[E], of fed) wire.Kind {
+func sourceBy[K comparable, H flow.Collection[E], E any](f Family[K, H], elem wire.Codec[E], of sourceLattice) wire.Kind {
 	keys, check := keyCodec(f.keys.KeyCodec)
 	return f.options.kind(f.Name, wire.VariableKind{
 		Lattice: of.lattice, Values: of.values, Family: true, Parts: f.options.parts, Problem: f.keys.problem,
@@ -58,7 +64,7 @@ func sourceBy[K comparable, H flow.Collection[E], E any](f Family[K, H], elem wi
 }
 
 //go:noinline
-func (f fed) familyWith(check func(string) error) func() flow.Feed {
+func (f sourceLattice) familyWith(check func(string) error) func() flow.Feed {
 	return func() flow.Feed { return f.family(check) }
 }
 

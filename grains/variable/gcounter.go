@@ -31,9 +31,9 @@ func GCounterKindBy[K comparable](f Family[K, *GCounterHandle]) wire.Kind {
 }
 
 //go:noinline
-func newGCounter() fed {
+func newGCounter() sourceLattice {
 	value := func(c *crdt.GCounter) (uint64, bool) { return c.Value(), !c.IsEmpty() }
-	return feeding(newGCounterLattice(), flow.ValueElements(crdt.CodecOf(crdt.DecodeGCounter), amounts, value))
+	return asSource(newGCounterLattice(), flow.ValueElements(crdt.CodecOf(crdt.DecodeGCounter), amounts, value))
 }
 
 // Add adds n. After an error that wraps grains.ErrUnknown it may have been added: adding again may count twice. AddOnce does not.
@@ -66,11 +66,11 @@ func newGCounterLattice() *gcounterLattice {
 		states: states, ops: ops,
 		shows:   shows[*crdt.GCounter],
 		answers: answer(askSum, amounts, (*crdt.GCounter).Value),
-		operations: &operator[*crdt.GCounter, *crdt.GCounter, crdt.GCounterOp]{
+		operations: &typedOperations[*crdt.GCounter, *crdt.GCounter, crdt.GCounterOp]{
 			ops: ops, deltas: states,
 			prepare: unprepared[*crdt.GCounter, crdt.GCounterOp],
 			admit:   crdt.GCounterOp.Admit,
-			effect:  counted(crdt.GCounterOp.Effect),
+			effect:  effectWithRow(crdt.GCounterOp.Effect),
 		},
 	}
 }

@@ -10,7 +10,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// Types that are asked for often have methods of their own, on top of those of [Handle].
+// This file has the declarations and handles of the flags, the multi-value register, the grow-only set and the add-wins map.
+// All but the map embed a [Handle], and their methods are short forms of its Mutate, Join and Read. The map has operations
+// of its own, so that a change needs no copy of the state. Generated code calls the functions that end in Kind and KindBy.
 
 // EWFlagHandle is a handle on an enable-wins flag: if it is enabled and disabled at the same time, it is on.
 type EWFlagHandle struct{ Handle[*crdt.EWFlag] }
@@ -146,19 +148,19 @@ func GSet[E comparable](name string, options ...Option) Var[*GSetHandle[E]] {
 
 // GSetKind returns the kind of a grow-only set, for generated code.
 func GSetKind[E comparable](v Var[*GSetHandle[E]], elem wire.Codec[E]) wire.Kind {
-	return source(v, elem, feeding(newGSetLattice(elem), flow.GSetElements(elem)))
+	return source(v, elem, asSource(newGSetLattice(elem), flow.GSetElements(elem)))
 }
 
 // GSetKindBy returns the kind of a family of grow-only sets, for generated
 // code.
 func GSetKindBy[K, E comparable](f Family[K, *GSetHandle[E]], elem wire.Codec[E]) wire.Kind {
-	return sourceBy(f, elem, feeding(newGSetLattice(elem), flow.GSetElements(elem)))
+	return sourceBy(f, elem, asSource(newGSetLattice(elem), flow.GSetElements(elem)))
 }
 
 func newGSetLattice[E comparable](elem wire.Codec[E]) *drafts[*crdt.GSet[E]] {
 	l := newDrafts(crdt.GSetCodec(elem))
-	sees := elementTypeOf(elem)
-	l.answers, l.arguments, l.mask = setAnswers(sees, elem, (*crdt.GSet[E]).Encoded), elem, sees.mask
+	elemType := elementTypeOf(elem)
+	l.answers, l.arguments, l.mask = setAnswers(elemType, elem, (*crdt.GSet[E]).Encoded), elem, elemType.mask
 	return l
 }
 
@@ -200,13 +202,13 @@ func ORMap[K comparable, S crdt.DotStore[S]](name string, options ...Option) Var
 
 // ORMapKind returns the kind of an add-wins map, for generated code.
 func ORMapKind[K comparable, S crdt.DotStore[S]](v Var[*ORMapHandle[K, S]], keys wire.Codec[K], values wire.Codec[S]) wire.Kind {
-	return source(v, keys, feeding(newORMapLattice(keys, values), flow.ORMapKeys(keys, values)))
+	return source(v, keys, asSource(newORMapLattice(keys, values), flow.ORMapKeys(keys, values)))
 }
 
 // ORMapKindBy returns the kind of a family of add-wins maps, for generated
 // code.
 func ORMapKindBy[F, K comparable, S crdt.DotStore[S]](f Family[F, *ORMapHandle[K, S]], keys wire.Codec[K], values wire.Codec[S]) wire.Kind {
-	return sourceBy(f, keys, feeding(newORMapLattice(keys, values), flow.ORMapKeys(keys, values)))
+	return sourceBy(f, keys, asSource(newORMapLattice(keys, values), flow.ORMapKeys(keys, values)))
 }
 
 type ormapLattice[K comparable, S crdt.DotStore[S]] = typed[*crdt.ORMap[K, S], crdt.ORMapOp[K, S]]
@@ -220,11 +222,11 @@ func newORMapLattice[K comparable, S crdt.DotStore[S]](keys wire.Codec[K], value
 	return &ormapLattice[K, S]{
 		states: states, ops: ops, dotsOnly: true,
 		shows: func(m *crdt.ORMap[K, S]) bool { return m.Size() > 0 },
-		operations: &operator[*crdt.ORMap[K, S], *crdt.ORMap[K, S], crdt.ORMapOp[K, S]]{
+		operations: &typedOperations[*crdt.ORMap[K, S], *crdt.ORMap[K, S], crdt.ORMapOp[K, S]]{
 			ops: ops, deltas: states,
 			prepare: unprepared[*crdt.ORMap[K, S], crdt.ORMapOp[K, S]],
 			admit:   crdt.ORMapOp[K, S].Admit,
-			effect:  minted(crdt.ORMapOp[K, S].Effect),
+			effect:  effectWithDots(crdt.ORMapOp[K, S].Effect),
 			rename:  (*crdt.ORMapOp[K, S]).Rename,
 			late: func(op crdt.ORMapOp[K, S], past wire.Past) (crdt.ORMapOp[K, S], error) {
 				return op, unchanged(past, op.IsZero() || op.Dependent())
@@ -255,9 +257,9 @@ func (h *ORMapHandle[K, S]) Change(ctx context.Context, change func(*crdt.MapSto
 	}
 	var op []byte
 	err = h.Read(ctx, func(m *crdt.ORMap[K, S]) {
-		// A block says also that there was nothing to change: another may have changed that.
+		// In a block even an empty change is sent: another block may change the map first, and then this one runs again.
 		if made := m.Prepare(change); !made.IsZero() || wire.BlockOf(ctx) != nil {
-			op = l.ops.Append(nil, made) // while the state is locked: it shares with it
+			op = l.ops.Append(nil, made) // encoded under the state's lock, because made shares memory with the state
 		}
 	})
 	if err != nil || op == nil {

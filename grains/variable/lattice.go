@@ -11,7 +11,12 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// typed is what hosts are given of a type: states of type L, which operations of type O change.
+// Hosts of variables (replicas, the ledger, devices) handle states, operations and deltas only as bytes. typed adapts a CRDT
+// of package crdt to their wire.Lattice, and object adapts one state to wire.Object. Each type's constructor, such as
+// newSetLattice, fills in a typed. A host calls object.Prepare so that an operation observes the state, typed.Effect to turn
+// the operation into a delta, and object.Join to apply that. An object has no lock: its host guards it.
+
+// typed implements wire.Lattice for states of type L, which operations of type O change.
 type typed[L crdt.Lattice[L], O any] struct {
 	states wire.Codec[L]
 	ops    wire.Codec[O]
@@ -27,11 +32,11 @@ type typed[L crdt.Lattice[L], O any] struct {
 	shows func(L) bool
 	// operations prepares and applies what ops has encoded.
 	operations operations[L]
-	// answers is what the type answers in place of sending a state, and arguments the codec of what is asked with; nil
-	// for none.
+	// answers answers questions in place of sending a state: see ask.go. arguments is the codec of their arguments. Both may
+	// be nil.
 	answers   answers[L]
 	arguments any
-	// mask is that of the elements or keys that are asked with; nil for none. See sight.go.
+	// mask returns this build's mask for the elements or keys in questions. It may be nil. See mask.go.
 	mask func() string
 	// values is nil unless the type is a map, a register or a list.
 	values *wire.VariableValues
@@ -39,11 +44,12 @@ type typed[L crdt.Lattice[L], O any] struct {
 	dotsOnly bool
 	// sequences says that the type may contain texts or lists.
 	sequences bool
-	// fields is those of the structs of lattices in the type, and changes returns those of an operation. Both may be nil.
+	// fields names the fields of the structs of CRDTs in the type, and changes returns those that an operation changes. Both
+	// may be nil.
 	fields  []string
 	changes func(op []byte) []string
-	// closeGaps returns the delta that closes the gaps of an actor's dots, of which own is what it keeps; nil for types
-	// that get none.
+	// closeGaps returns the delta that closes the gaps in an actor's dots: see crdt.CloseGaps. own is the actor's own
+	// record. It is nil for types that have no gaps.
 	closeGaps func(state L, actor crdt.Actor, own []byte) (L, error)
 	// shortcut gives what Effect and EffectAfter would for the commonest operations, without building a delta in memory.
 	// It may be nil.
@@ -58,7 +64,7 @@ type typed[L crdt.Lattice[L], O any] struct {
 type origin struct {
 	past   wire.Past    // of an operation of an atomic block
 	naming *crdt.Naming // of one that a device has made
-	exact  bool         // see EffectExactly
+	exact  bool         // an amount that a counter's row cannot hold is an error, and is not clipped
 }
 
 var (
@@ -178,7 +184,8 @@ func (t *typed[L, O]) With(state wire.Object, ops [][]byte) (wire.Object, error)
 	return o, nil
 }
 
-// inBlock is the past of an operation as its own block sees it.
+// inBlock is the wire.Past of an operation when its block is tried out before the commit. state is the variable with the
+// block's earlier operations, and change is the operation's name in the block.
 type inBlock struct {
 	state  wire.Object
 	change uint64
@@ -189,8 +196,9 @@ func (p inBlock) Changed() (bool, error)         { return false, nil }
 func (p inBlock) Change() uint64                 { return p.change }
 func (p inBlock) Before(uint64) ([]byte, bool)   { return nil, false }
 
-// prepare has m put into effect an operation that may have observed earlier ones of its block, or of its device. minter
-// reads what m's replica had minted out of what it keeps. Call done after the effect.
+// prepare sets up m for an operation that may have observed dots of earlier operations of its block or its device. Those
+// dots had provisional names, which m has to translate. minter decodes a minter from an own record. Call done after the
+// effect.
 func (o origin) prepare(m *crdt.Minter, minter func(own []byte) (crdt.Minter, error)) (done func()) {
 	if o.naming != nil {
 		return m.Name(o.naming)
@@ -210,7 +218,7 @@ func (o origin) prepare(m *crdt.Minter, minter func(own []byte) (crdt.Minter, er
 
 func (t *typed[L, O]) encoded(delta L) []byte { return encoded(t.states, delta) }
 
-// object is a state as hosts know it.
+// object implements wire.Object: one state, with its lattice.
 type object[L crdt.Lattice[L], O any] struct {
 	of    *typed[L, O]
 	value L
@@ -259,7 +267,7 @@ func (o *object[L, O]) JoinAll(deltas [][]byte, merge bool) (merged []byte, err 
 	return merged, nil
 }
 
-// Hash is 0 for the empty state alone, which hosts tell by it.
+// Hash is 0 only for the empty state. Hosts rely on that.
 func (o *object[L, O]) Hash() uint64 {
 	if o.value.IsEmpty() {
 		return 0
@@ -290,8 +298,8 @@ func (o *object[L, O]) Pieces(digest []byte, limit int) (iter.Seq[[]byte], error
 	return crdt.Pieces(o.value, digest, o.of.states, limit)
 }
 
-// CloseGaps returns the delta that closes the gaps which the dots of an actor left in the state, nil where there are
-// none; see [crdt.CloseGaps]. own is what the actor kept when it had made the last change that the state holds.
+// CloseGaps returns the delta that closes the gaps in an actor's dots, or nil if there are none; see [crdt.CloseGaps]. own
+// is the actor's own record as of its last change that the state holds.
 func (o *object[L, O]) CloseGaps(actor crdt.Actor, own []byte) ([]byte, error) {
 	if o.of.closeGaps == nil || own == nil {
 		return nil, nil
@@ -303,10 +311,11 @@ func (o *object[L, O]) CloseGaps(actor crdt.Actor, own []byte) ([]byte, error) {
 	return o.of.encoded(delta), nil
 }
 
-// unprepared is prepare of operations that observe nothing.
+// unprepared is typedOperations.prepare for operations that observe nothing.
 func unprepared[L, O any](_ L, op O, _ int64) O { return op }
 
-// late is that of operations that are observed state by state; those that need not be are left as they are.
+// late returns a typedOperations.late that calls observe with each state of the past. If needed is set, it skips the
+// operations for which needed is false.
 func late[L, O any](observe func(L, O) O, needed func(O) bool) func(O, wire.Past) (O, error) {
 	return func(op O, past wire.Past) (O, error) {
 		if needed != nil && !needed(op) {
@@ -320,8 +329,8 @@ func late[L, O any](observe func(L, O) O, needed func(O) bool) func(O, wire.Past
 	}
 }
 
-// minted is effect of operations that need fresh dots: their replica keeps its minter.
-func minted[L, O any](effect func(O, *crdt.Minter) L) func(O, crdt.Actor, []byte, origin) (L, []byte, error) {
+// effectWithDots returns the typedOperations.effect of operations that need new dots. The actor's own record is its minter.
+func effectWithDots[L, O any](effect func(O, *crdt.Minter) L) func(O, crdt.Actor, []byte, origin) (L, []byte, error) {
 	return func(op O, actor crdt.Actor, own []byte, from origin) (delta L, newOwn []byte, err error) {
 		m, err := decodeMinter(actor, own)
 		if err != nil {
@@ -333,7 +342,7 @@ func minted[L, O any](effect func(O, *crdt.Minter) L) func(O, crdt.Actor, []byte
 	}
 }
 
-// decodeMinter returns the minter whose state is own, nil for one that has minted nothing.
+// decodeMinter decodes a minter. own is nil if the actor has minted nothing.
 func decodeMinter(actor crdt.Actor, own []byte) (crdt.Minter, error) {
 	if own == nil {
 		return crdt.Minter{Actor: actor}, nil
@@ -345,8 +354,9 @@ func decodeMinter(actor crdt.Actor, own []byte) (crdt.Minter, error) {
 	return m, err
 }
 
-// signed is effect of operations that need their replica's id alone, which keeps nothing.
-func signed[L, O any](effect func(O, crdt.Actor, *crdt.Naming) L) func(O, crdt.Actor, []byte, origin) (L, []byte, error) {
+// effectWithActor returns the typedOperations.effect of operations that need only the actor's id. The own record stays
+// unchanged.
+func effectWithActor[L, O any](effect func(O, crdt.Actor, *crdt.Naming) L) func(O, crdt.Actor, []byte, origin) (L, []byte, error) {
 	return func(op O, actor crdt.Actor, own []byte, from origin) (L, []byte, error) {
 		return effect(op, actor, from.naming), own, nil
 	}

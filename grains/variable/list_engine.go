@@ -10,26 +10,30 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// This is the engine of List and MovableList. The lattice holds lists of encodings, so it is compiled once for all element
+// types (see encoding.go). The typed handles in list.go see the same state through crdt.ListAs. Operations are drafts, as
+// for texts: sequence.go has what both share, and explains the probe by which Append avoids reading the list.
+
 // newList returns a list as a source. codec is the typed one, and toTyped returns a state with that codec.
 //
 //go:noinline
-func newList(codec any, elem *elementType, toTyped func(crdt.AnyList) any) fed {
+func newList(codec any, elem *elementType, toTyped func(crdt.AnyList) any) sourceLattice {
 	held := func(l crdt.AnyList) *crdt.List[encoding] { return crdt.ListAs(l, elem.listed) }
 	l := &listDrafter[*crdt.List[encoding]]{typedCodec: codec, elem: elem, build: crdt.ListOf[encoding]}
 	values := elem.values(func(op []byte, values wire.Codec[string]) { _, _ = crdt.ListCodec(values).Decode(op) })
-	return feeding(l.lattice(crdt.ListCodec(elem.listed), values, toTyped, held), flow.ListElements(elem.listed)).with(values)
+	return asSource(l.lattice(crdt.ListCodec(elem.listed), values, toTyped, held), flow.ListElements(elem.listed)).with(values)
 }
 
 // newMovableList is newList for a list whose elements can be moved.
 //
 //go:noinline
-func newMovableList(codec any, elem *elementType, toTyped func(crdt.AnyList) any) fed {
+func newMovableList(codec any, elem *elementType, toTyped func(crdt.AnyList) any) sourceLattice {
 	held := func(l crdt.AnyList) *crdt.MovableList[encoding] {
 		return (*crdt.MovableList[encoding])(crdt.ListAs(l, elem.listed))
 	}
 	l := &listDrafter[*crdt.MovableList[encoding]]{typedCodec: codec, elem: elem, build: crdt.MovableListOf[encoding]}
 	values := elem.values(func(op []byte, values wire.Codec[string]) { _, _ = crdt.MovableListCodec(values).Decode(op) })
-	return feeding(l.lattice(crdt.MovableListCodec(elem.listed), values, toTyped, held), flow.MovableListElements(elem.listed)).with(values)
+	return asSource(l.lattice(crdt.MovableListCodec(elem.listed), values, toTyped, held), flow.MovableListElements(elem.listed)).with(values)
 }
 
 // listDrafter is the engine of a list of either kind.
@@ -40,7 +44,9 @@ type listDrafter[L anyList[L, encoding]] struct {
 	build      func(crdt.Shape[encoding], wire.Codec[encoding]) (L, error)
 }
 
-// lattice answers no question about positions: the replica's build may show other elements than the asker's.
+// lattice makes the list's lattice, and connects d to it. toTyped and held convert a state to the handle's type and back.
+// The lattice answers only askListEnd, and no question with a position: the replica's build may show other elements than the
+// caller's.
 func (d *listDrafter[L]) lattice(states wire.Codec[L], values *wire.VariableValues, toTyped func(crdt.AnyList) any, held func(crdt.AnyList) L) *drafts[L] {
 	l := newSequence(states)
 	l.values = values

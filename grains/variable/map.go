@@ -55,8 +55,8 @@ type mapEngine interface {
 	write(ctx context.Context, h base, all ...mapWrite) error
 	get(ctx context.Context, h base, key encoding) (optional, error)
 	all(ctx context.Context, h base) ([]encodedEntry, error)
-	// asked is [Entries].
-	asked(ctx context.Context, a *wire.Asked) (set []encodedEntry, removed []encoding, err error)
+	// judgedWrite is [Entries].
+	judgedWrite(ctx context.Context, a *wire.Asked) (set []encodedEntry, removed []encoding, err error)
 }
 
 func (h *MapHandle[K, V]) open() (mapEngine, entryCodec[K, V], error) {

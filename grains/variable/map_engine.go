@@ -12,11 +12,16 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// mapLattice is a map of registers as hosts know it.
+// This is the engine of a Map: last-writer-wins registers under keys, both held as encodings (see encoding.go). It has both
+// sides. The replica uses the operations and answers in newMapLattice. The typed handle (map.go), hooks and moves call the
+// methods of mapLattice. Operations carry the writer's bytes, so that they have the same effect in every build. A removal
+// may end in the writer's mask, and then means all keys that the writer cannot tell apart (mask.go).
+
+// mapLattice is the wire.Lattice of a Map, and implements mapEngine.
 type mapLattice struct {
 	typed[*encodedMap, mapOp]
-	sees  *elementType // of the keys
-	value wire.Codec[encoding]
+	elemType *elementType // of the keys
+	value    wire.Codec[encoding]
 }
 
 type encodedMap = crdt.RegisterMap[encoding, encoding]
@@ -30,14 +35,14 @@ type (
 // newMap returns a map as a source. codecs are the typed ones.
 //
 //go:noinline
-func newMap(codecs any, keys, values *elementType) fed {
+func newMap(codecs any, keys, values *elementType) sourceLattice {
 	l := newMapLattice(codecs, keys, values)
-	return feeding(l, flow.RegisterMapElements(keys.codec, values.codec)).with(l.values)
+	return asSource(l, flow.RegisterMapElements(keys.codec, values.codec)).with(l.values)
 }
 
-func newMapLattice(codecs any, sees, valueType *elementType) *mapLattice {
-	key, value, keys, values := sees.codec, valueType.codec, sees.written, valueType.written
-	printEntry := func(e encodedEntry) string { return sees.print(e.Key) + ":" + valueType.print(e.Value) }
+func newMapLattice(codecs any, elemType, valueType *elementType) *mapLattice {
+	key, value, keys, values := elemType.codec, valueType.codec, elemType.written, valueType.written
+	printEntry := func(e encodedEntry) string { return elemType.print(e.Key) + ":" + valueType.print(e.Value) }
 	ops := wire.Codec[mapOp]{
 		Append: func(b []byte, op mapOp) []byte { return crdt.AppendRegisterMapOp(b, op, keys, values) },
 		Decode: func(b []byte) (mapOp, error) { return crdt.DecodeRegisterMapOp(b, keys, values) },
@@ -49,17 +54,18 @@ func newMapLattice(codecs any, sees, valueType *elementType) *mapLattice {
 		},
 		states: crdt.RegisterMapCodec(key, value), ops: ops,
 		values:  valueType.values(func(op []byte, values wire.Codec[string]) { _, _ = crdt.DecodeRegisterMapOp(op, verbatim, values) }),
-		answers: mapAnswers(sees, value), mask: sees.mask,
+		answers: mapAnswers(elemType, value), mask: elemType.mask,
 		shows: func(m *encodedMap) bool { return m.Len() > 0 },
-		operations: &operator[*encodedMap, *crdt.RegisterMap[string, string], mapOp]{
-			ops: ops, deltas: crdt.RegisterMapCodec(verbatim, verbatim), effect: signed(mapOp.EffectAs),
+		operations: &typedOperations[*encodedMap, *crdt.RegisterMap[string, string], mapOp]{
+			ops: ops, deltas: crdt.RegisterMapCodec(verbatim, verbatim), effect: effectWithActor(mapOp.EffectAs),
 			admit: func(op mapOp, m *encodedMap, a *crdt.Admission) { admitMap(op, m, key, a) },
 			prepare: func(m *encodedMap, op mapOp, now int64) mapOp {
+				// Drop the entry that carries the mask, and add a removal for each other live key that the writer means.
 				set, removed := keysOf(op)
 				removed, mask := unmarked(removed)
-				part := m.Encoded(key, value, sees.among(mask, slices.Concat(set, removed))...)
+				part := m.Encoded(key, value, elemType.among(mask, slices.Concat(set, removed))...)
 				if op.Remove = op.Remove[:len(removed)]; len(removed) > 0 {
-					meant := eachOnce(sees.meant(mask, liveKeys(part), removed))
+					meant := eachOnce(elemType.meant(mask, liveKeys(part), removed))
 					for _, e := range op.Remove {
 						for _, other := range meant(e.Key) {
 							if other != e.Key {
@@ -74,7 +80,7 @@ func newMapLattice(codecs any, sees, valueType *elementType) *mapLattice {
 				return m.Encoded(key, value, slices.Concat(keysOf(op))...).ObserveLate(op)
 			}, nil),
 		},
-	}, sees, value}
+	}, elemType, value}
 }
 
 func keysOf(op mapOp) (set, removed []string) {
@@ -91,6 +97,7 @@ func liveKeys(m *crdt.RegisterMap[string, string]) iter.Seq[string] {
 	return func(yield func(string) bool) { m.All()(func(k, _ string) bool { return yield(k) }) }
 }
 
+// prepareMap gives each write in op its timestamp. The writes of a move keep theirs: see keptTime.
 func prepareMap(m *crdt.RegisterMap[string, string], op mapOp, now int64) mapOp {
 	prepared := m.Prepare(op, now)
 	for i, w := range op.Set {
@@ -108,18 +115,18 @@ func entriesOf(m *encodedMap) iter.Seq[encodedEntry] {
 	}
 }
 
-// mapAnswers are the answers of a map. They have a value as it was written.
-func mapAnswers(sees *elementType, values wire.Codec[encoding]) answers[*encodedMap] {
+// mapAnswers returns the answers of a map. An answer has the value in its writer's bytes.
+func mapAnswers(elemType *elementType, values wire.Codec[encoding]) answers[*encodedMap] {
 	return func(m *encodedMap, q question, arguments [][]byte, mask string) (answer []byte, _ error) {
 		if q != askEntry || len(arguments) != 1 {
 			return nil, errUnasked
 		}
 		wanted := texts(arguments)
-		if _, err := sees.written.Decode(arguments[0]); err != nil {
+		if _, err := elemType.written.Decode(arguments[0]); err != nil {
 			return nil, err
 		}
-		part := m.Encoded(sees.codec, values, sees.among(mask, wanted)...)
-		keys := sees.meant(mask, liveKeys(part), wanted)(wanted[0])
+		part := m.Encoded(elemType.codec, values, elemType.among(mask, wanted)...)
+		keys := elemType.meant(mask, liveKeys(part), wanted)(wanted[0])
 		if len(keys) > 1 {
 			return nil, errUnasked // the reader's own map says which of them shows
 		}
@@ -144,7 +151,7 @@ func (l *mapLattice) write(ctx context.Context, h base, all ...mapWrite) error {
 		}
 	}
 	if len(op.Remove) > 0 {
-		if mark, ok := l.sees.mark(op.Remove[0].Key); ok {
+		if mark, ok := l.elemType.mark(op.Remove[0].Key); ok {
 			op.Remove = append(op.Remove, mapRemove{Key: mark, Timestamp: op.Remove[0].Timestamp})
 		}
 	}
@@ -179,13 +186,13 @@ func (l *mapLattice) all(ctx context.Context, h base) (all []encodedEntry, err e
 	return all, err
 }
 
-func (l *mapLattice) asked(ctx context.Context, a *wire.Asked) (set []encodedEntry, removed []encoding, err error) {
+func (l *mapLattice) judgedWrite(ctx context.Context, a *wire.Asked) (set []encodedEntry, removed []encoding, err error) {
 	op, err := l.ops.Decode(a.Op)
 	if err != nil {
 		return nil, nil, err
 	}
 	for _, e := range op.Set {
-		key, errKey := l.sees.codec.Decode([]byte(e.Key))
+		key, errKey := l.elemType.codec.Decode([]byte(e.Key))
 		value, errValue := l.value.Decode([]byte(e.Value))
 		if err := errors.Join(errKey, errValue); err != nil {
 			return nil, nil, err
@@ -193,15 +200,15 @@ func (l *mapLattice) asked(ctx context.Context, a *wire.Asked) (set []encodedEnt
 		set = append(set, encodedEntry{Key: key, Value: value})
 	}
 	_, keys := keysOf(op)
-	removed, err = removals(ctx, a, l.sees, keys, func(m *encodedMap) iter.Seq[string] {
-		return liveKeys(m.Encoded(l.sees.codec, l.value))
+	removed, err = removals(ctx, a, l.elemType, keys, func(m *encodedMap) iter.Seq[string] {
+		return liveKeys(m.Encoded(l.elemType.codec, l.value))
 	})
 	return set, removed, err
 }
 
 // element returns an entry as graphs see it.
 func (l *mapLattice) element(k, v encoding) encoding {
-	return encode(flow.EntryCodec(l.sees.codec, l.value), encodedEntry{Key: k, Value: v})
+	return encode(flow.EntryCodec(l.elemType.codec, l.value), encodedEntry{Key: k, Value: v})
 }
 
 func (l *mapLattice) watch(ctx context.Context, h base, at *Cursor) iter.Seq2[Change[encoding], error] {

@@ -5,6 +5,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// A device makes a change offline, under provisional names for its dots. The change takes effect twice: on the device, to be
+// shown at once, and later in the ledger, under final names. A crdt.Naming says how dots are named each time. This file has
+// the methods of lattices and objects that devices, gateways and the ledger need for that.
+
 var (
 	_ wire.NamingLattice = (*typed[*crdt.Counter, crdt.CounterOp])(nil)
 	_ wire.Copyable      = (*object[*crdt.Counter, crdt.CounterOp])(nil)
@@ -15,7 +19,8 @@ func (t *typed[L, O]) EffectAs(actor crdt.Actor, own, op []byte, n *crdt.Naming)
 	return t.effectAs(actor, own, op, origin{naming: n})
 }
 
-// effectAs takes operations of devices. One that panics must not end all silos.
+// effectAs applies an operation of a device. It turns a panic into an error, because the ledger applies the operation on all
+// silos.
 func (t *typed[L, O]) effectAs(actor crdt.Actor, own, op []byte, from origin) (delta, newOwn []byte, err error) {
 	defer func() {
 		if recover() != nil {

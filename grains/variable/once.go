@@ -45,15 +45,17 @@ type Once struct {
 // ErrTooLate says that a change was not repeated, because its replica may have forgotten the id. It may have been made.
 var ErrTooLate = errors.New("the first try is more than an hour ago, and a repetition could count twice")
 
-// Id and error carry these through silos of earlier releases, which log no refusal. Package host has them too.
+// These markers travel in a write's id and in an error's text, so they pass through silos of earlier releases, which log no
+// refusal. Package host has the same constants.
 const (
-	// renewable begins the id of a caller that takes a new one after a refusal that is logged.
+	// renewable begins an id. It says that the caller takes a new id after a refusal that the replica has logged.
 	renewable = "."
 	// refusedForGood is in the text of that refusal.
 	refusedForGood = "no earlier try will take anything"
 )
 
-// mutateOnce makes a write at most once.
+// mutateOnce makes a write at most once. The first try gives o a random id. The engine notes in o.write.Silo which replica
+// may have made the write, and sends repetitions only there.
 func (h base) mutateOnce(ctx context.Context, o *Once, op []byte) error {
 	if o == nil {
 		return fmt.Errorf("variable %s: the Once is nil; declare one for each change, and pass it to every try", h.id)

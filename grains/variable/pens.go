@@ -11,8 +11,13 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// pens has the pens of this process, by a hash of variable and writer. Any pen would give unique names. But with the same one,
-// typing makes one run, although handles are made for each call. Variables with the same hash share a pen.
+// Each character of a text, and each element of a list, has a unique id that its writer chooses. A crdt.Pen hands out those
+// ids, from a random seed and a counter. Handles and editors get their Pen here, from a table for the whole process that any
+// goroutine may use.
+
+// pens caches a Pen for each variable and writer, by a hash. A new Pen for each edit would give unique ids too. But with the
+// same Pen, typed characters get consecutive ids, which are stored as one range, although each call makes a new handle.
+// Variables with the same hash share a Pen.
 var pens [4096]atomic.Pointer[writersPen]
 
 type writersPen struct {
@@ -20,6 +25,8 @@ type writersPen struct {
 	writer wire.Writer
 }
 
+// penOf returns the Pen of a variable and a writer. It replaces the Pen of another writer that has the same entry in the
+// table.
 func penOf(id wire.ID, w wire.Writer) *crdt.Pen {
 	slot := &pens[xxh3.HashSeed([]byte(id.Kind()+"/"+id.Key()), w.Opening)%uint64(len(pens))]
 	for {
@@ -37,13 +44,14 @@ func newSeed() uint64 {
 	return max(1, binary.BigEndian.Uint64(seed[:]))
 }
 
-// pen must not be called during a read, which may hold the node's lock.
+// pen returns the Pen for the caller's edits. It must not be called during a read, which may hold the node's lock.
 func (h base) pen(ctx context.Context) *crdt.Pen { return penOf(h.id, wire.WriterOf(ctx, h.engine)) }
 
 // Draft is crdt.NewDraft for a draft that may change texts and lists. Send that draft at the same place, with the same context.
 func Draft(ctx context.Context, p Place, id wire.ID) *crdt.Minter { return at(p, id).pen(ctx).Draft() }
 
-// Sequences returns what an operation does to texts and lists. It finds nothing in one that has no effect.
+// Sequences returns what an operation does to texts and lists. It applies the operation on trial, under a random device's
+// name. The result is zero if that fails.
 func (t *typed[L, O]) Sequences(op []byte) crdt.Findings {
 	if !t.sequences {
 		return crdt.Findings{}

@@ -41,8 +41,8 @@ type registerEngine interface {
 	value(ctx context.Context, h base) (optional, error)
 	state(ctx context.Context, h base) ([]byte, error)
 	watch(ctx context.Context, h base, at *Cursor) iter.Seq2[optional, error]
-	// asked is [Assigned].
-	asked(a *wire.Asked) (encoding, error)
+	// judgedWrite is [Assigned].
+	judgedWrite(a *wire.Asked) (encoding, error)
 }
 
 // optional is a value, if there is one.

@@ -10,9 +10,13 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// This is the engine of a Register, whose value is held as an encoding (see encoding.go). The replica uses the operations in
+// newRegisterLattice: prepare gives a write its timestamp, and effect adds the actor's id. The typed handle (register.go),
+// hooks and moves call the methods of registerLattice.
+
 type encodedRegister = crdt.Register[encoding]
 
-// registerLattice is a register as hosts know it.
+// registerLattice is the wire.Lattice of a Register, and implements registerEngine.
 type registerLattice struct {
 	typed[*encodedRegister, crdt.RegisterOp[encoding]]
 }
@@ -20,9 +24,9 @@ type registerLattice struct {
 // newRegister returns a register as a source. codec is the typed one.
 //
 //go:noinline
-func newRegister(codec any, values *elementType) fed {
+func newRegister(codec any, values *elementType) sourceLattice {
 	l := newRegisterLattice(codec, values)
-	return feeding(l, flow.RegisterElements(values.codec)).with(l.values)
+	return asSource(l, flow.RegisterElements(values.codec)).with(l.values)
 }
 
 func newRegisterLattice(codec any, values *elementType) *registerLattice {
@@ -45,8 +49,8 @@ func newRegisterLattice(codec any, values *elementType) *registerLattice {
 		states: crdt.RegisterCodec(values.codec), ops: registerOps(values.codec),
 		values: values.values(func(op []byte, values wire.Codec[string]) { _, _ = crdt.DecodeRegisterOp(op, values) }),
 		shows:  func(r *encodedRegister) bool { return !r.IsEmpty() },
-		operations: &operator[*encodedRegister, *crdt.Register[string], operation]{
-			ops: registerOps(values.written), deltas: crdt.RegisterCodec(verbatim), effect: signed(operation.EffectAs),
+		operations: &typedOperations[*encodedRegister, *crdt.Register[string], operation]{
+			ops: registerOps(values.written), deltas: crdt.RegisterCodec(verbatim), effect: effectWithActor(operation.EffectAs),
 			admit: func(op operation, r *encodedRegister, a *crdt.Admission) {
 				a.Writes(op.Timestamp, r.Timestamp())
 			},
@@ -65,9 +69,9 @@ func registerOps[V any](value wire.Codec[V]) wire.Codec[crdt.RegisterOp[V]] {
 	}
 }
 
-// A write that comes to a replica with a negative timestamp is one of a move, and keeps that time.
-
-// keptTime returns the time of a write that has come with given, and would get prepared.
+// keptTime returns the timestamp of a write that arrived with the timestamp given. An ordinary write gets prepared, which
+// the replica has chosen. A move sends the time of the original write, negated. That time is kept, but at most
+// crdt.DefaultMaxDrift ahead of now.
 func keptTime(given, prepared, now int64) int64 {
 	if given >= 0 {
 		return prepared
@@ -100,7 +104,7 @@ func (l *registerLattice) state(ctx context.Context, h base) (state []byte, err 
 	return state, err
 }
 
-func (l *registerLattice) asked(a *wire.Asked) (encoding, error) {
+func (l *registerLattice) judgedWrite(a *wire.Asked) (encoding, error) {
 	op, err := l.ops.Decode(a.Op)
 	return op.Value, err
 }

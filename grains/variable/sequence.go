@@ -10,7 +10,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// Here is what texts and lists share. Their operations are deltas with final names: see crdt.Pen.
+// Texts and lists are sequences, and this file has what their handles share. The writer gives each inserted character or
+// element its final id (crdt.Pen). So an operation is its own delta, and sending it twice is harmless. An edit is made in
+// one of two ways. edit reads the state and prepares the delta on it. probed asks the replica only where the insertion
+// attaches, so that the state does not travel.
 
 // sequence is a text or a list. V is a string or an element, and C what a watcher is told.
 type sequence[L, V, C any] interface {
@@ -26,17 +29,17 @@ type sequence[L, V, C any] interface {
 func newSequence[L sequence[L, V, C], V, C any](codec wire.Codec[L]) *drafts[L] {
 	l := newDrafts(codec)
 	l.sequences, l.closeGaps = true, nil
-	l.operations.(*operator[L, L, L]).observes = func(draft L) bool { return len(draft.Shape().Deleted) > 0 }
+	l.operations.(*typedOperations[L, L, L]).observes = func(draft L) bool { return len(draft.Shape().Deleted) > 0 }
 	return l
 }
 
-// edit sends the delta that prepare makes. That gets the replica's own state, and must not change it.
+// edit sends the delta that prepare makes. prepare may get the replica's own state and not a copy, so it must not change it.
 func edit[L crdt.Lattice[L]](ctx context.Context, h base, prepare func(state L, as *crdt.Minter) (L, error)) error {
 	var delta L
 	var bad error
 	as := h.pen(ctx).Draft()
-	if err := read(current(ctx), h, func(state L) { delta, bad = prepare(state, as) }); err != nil {
-		return unread(err)
+	if err := read(validatedInBlock(ctx), h, func(state L) { delta, bad = prepare(state, as) }); err != nil {
+		return editReadError(err)
 	}
 	if bad != nil {
 		return fmt.Errorf("variable %s: %w", h.id, bad)
@@ -44,24 +47,26 @@ func edit[L crdt.Lattice[L]](ctx context.Context, h base, prepare func(state L, 
 	return send(ctx, h, delta)
 }
 
-// current has an atomic block run again if the state that an edit reads is old. Otherwise an edit that finds nothing to do
-// there, or fails, would not follow the blocks before it.
-func current(ctx context.Context) context.Context {
+// validatedInBlock returns a context whose reads make an atomic block run again if they were stale. Otherwise an edit that
+// fails on an old state, or finds nothing to do there, would ignore the blocks that have committed before it.
+func validatedInBlock(ctx context.Context) context.Context {
 	if wire.BlockOf(ctx) == nil {
 		return ctx
 	}
 	return wire.WithConsistency(ctx, func(c *wire.Consistency) { c.Validated = true })
 }
 
-// unread is the error of an edit whose read has failed.
-func unread(err error) error {
+// editReadError returns the error of an edit whose read has failed. Nothing was written, so ErrUnknown becomes
+// ErrNotExecuted.
+func editReadError(err error) error {
 	if errors.Is(err, wire.ErrUnknown) {
 		return fmt.Errorf("%s: %w", wire.WithoutFate(err.Error()), wire.ErrNotExecuted)
 	}
 	return err
 }
 
-// send repeats an edit once if its answer is lost. The caller could not: a new edit has new names.
+// send writes the delta of an edit. Outside of blocks it repeats the write once if the answer is lost. The application could
+// not do that safely, because a new edit has new ids.
 func send[L crdt.Lattice[L]](ctx context.Context, h base, delta L) error {
 	l, err := lattice[*drafts[L]](h)
 	if err != nil || delta.IsEmpty() {
@@ -78,20 +83,22 @@ func send[L crdt.Lattice[L]](ctx context.Context, h base, delta L) error {
 // A probe is an edit that inserts one placeholder. A replica prepares it, so that its state stays there. The writer then puts
 // its own names and contents in.
 
-// probed returns the shape of a probe, with n new ids in place of the placeholder's, and without contents.
+// probed gets a probe: from the replica by the question q, or from the function probe if the state is here. It returns the
+// probe's shape without contents, and with n new ids in place of the placeholder's. It also returns the first of these ids,
+// and the signature that the finished delta needs.
 func probed[L sequence[L, V, C], V, C any](ctx context.Context, h base, q question, arguments []int, probe func(L) (L, error), n int) (s crdt.Shape[V], first crdt.Dot, _ crdt.Signature, _ error) {
 	l, err := lattice[*drafts[L]](h)
 	if err != nil {
 		return s, first, crdt.Signature{}, err
 	}
 	var bad error
-	delta, err := ask(current(ctx), h, q, encodedInts(arguments...), func(state L) (delta L) {
+	delta, err := ask(validatedInBlock(ctx), h, q, encodedInts(arguments...), func(state L) (delta L) {
 		delta, bad = probe(state)
 		return delta
 	}, l.states.Decode)
 	switch s = delta.Shape(); {
 	case err != nil:
-		return s, first, crdt.Signature{}, unread(err)
+		return s, first, crdt.Signature{}, editReadError(err)
 	case bad != nil:
 		return s, first, crdt.Signature{}, fmt.Errorf("variable %s: %w", h.id, bad)
 	case len(s.Places) != 1:
@@ -112,7 +119,8 @@ func encodedInts(all ...int) func(any) [][]byte {
 	}
 }
 
-// showsChange says that the handle is at a refusal. Its state lacks what the change follows, so nothing in it has a position.
+// showsChange says that the handle's place is an edge.Refusal. The state there has only the refused change, without the text
+// that it was attached to, so nothing in it has a position.
 func (h base) showsChange() bool {
 	r, ok := h.engine.(interface{ ShowsChange() bool })
 	return ok && r.ShowsChange()

@@ -134,8 +134,8 @@ type setEngine interface {
 	change(ctx context.Context, h base, add, remove []encoding) error
 	all(ctx context.Context, h base) ([]encoding, error)
 	contains(ctx context.Context, h base, e encoding) (bool, error)
-	// asked is [Elements].
-	asked(ctx context.Context, a *wire.Asked) (added, removed []encoding, err error)
+	// judgedWrite is [Elements].
+	judgedWrite(ctx context.Context, a *wire.Asked) (added, removed []encoding, err error)
 }
 
 // addWinsEngine is the engine of a Set.

@@ -12,52 +12,59 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// setLattice is an add-wins set as hosts know it.
+// These are the engines of Set and RWSet, whose elements are held as encodings (see encoding.go). Each has both sides. The
+// replica uses the operations and answers that newSetLattice and newRWSetLattice put together. The typed handles (set.go),
+// hooks and moves call the methods. To prepare an operation is to note the dots of the elements that it names; its effect
+// removes those dots, and mints new ones. A removal may end in the writer's mask, and then means all elements that the
+// writer cannot tell apart (mask.go).
+
+// setLattice is the wire.Lattice of an add-wins set, and implements addWinsEngine.
 type setLattice struct {
 	typed[*crdt.Set[encoding], crdt.SetOp[string]]
-	sees *elementType
+	elemType *elementType
 }
 
 // newSet returns a set as a source. codec is the typed one.
 //
 //go:noinline
-func newSet(codec any, sees *elementType) fed {
-	return feeding(newSetLattice(codec, sees), flow.SetElements(sees.codec))
+func newSet(codec any, elemType *elementType) sourceLattice {
+	return asSource(newSetLattice(codec, elemType), flow.SetElements(elemType.codec))
 }
 
-func newSetLattice(codec any, sees *elementType) *setLattice {
+func newSetLattice(codec any, elemType *elementType) *setLattice {
 	type operation = crdt.SetOp[string]
-	elem, elements := sees.codec, sees.written
+	elem, elements := elemType.codec, elemType.written
 	ops := wire.Codec[operation]{
 		Append: func(b []byte, op operation) []byte { return crdt.AppendSetOp(b, op, elements) },
 		Decode: func(b []byte) (operation, error) { return crdt.DecodeSetOp(b, elements) },
 	}
-	// An add replaces the same bytes only. The operation keeps its mask, because it may observe again in the ledger.
+	// observed returns the dots that op replaces or removes. An addition replaces only an element with the same bytes. The
+	// operation keeps its mask, because it may observe again in the ledger.
 	observed := func(s *crdt.Set[encoding], op operation) []crdt.Dot {
 		if s.Size() == 0 {
 			return nil
 		}
 		removes, mask := unmarked(op.Remove)
-		part := s.Encoded(elem, sees.among(mask, slices.Concat(op.Add, removes))...)
+		part := s.Encoded(elem, elemType.among(mask, slices.Concat(op.Add, removes))...)
 		if part.Size() == 0 {
 			return nil
 		}
-		return part.Prepare(operation{Add: op.Add, Remove: sees.widened(mask, part.All(), removes)}).Observed
+		return part.Prepare(operation{Add: op.Add, Remove: elemType.widened(mask, part.All(), removes)}).Observed
 	}
 	removes := func(op operation) bool { return len(op.Remove) > 0 }
 	return &setLattice{typed[*crdt.Set[encoding], operation]{
 		name: "Set", codecs: codec,
 		print: func(s *crdt.Set[encoding]) string {
-			return fmt.Sprintf("Set(%d)%s%v", s.Len(), printed(s.All(), sees.print), s.Context())
+			return fmt.Sprintf("Set(%d)%s%v", s.Len(), printed(s.All(), elemType.print), s.Context())
 		},
-		states: crdt.SetCodec(elem), ops: ops, dotsOnly: !sees.scalar,
+		states: crdt.SetCodec(elem), ops: ops, dotsOnly: !elemType.scalar,
 		shows:   func(s *crdt.Set[encoding]) bool { return s.Size() > 0 },
-		answers: setAnswers(sees, elem, (*crdt.Set[encoding]).Encoded), arguments: elem, mask: sees.mask,
-		operations: &operator[*crdt.Set[encoding], *crdt.Set[string], operation]{
-			ops: ops, deltas: crdt.SetCodec(verbatim), effect: minted(operation.Effect), observes: removes,
+		answers: setAnswers(elemType, elem, (*crdt.Set[encoding]).Encoded), arguments: elem, mask: elemType.mask,
+		operations: &typedOperations[*crdt.Set[encoding], *crdt.Set[string], operation]{
+			ops: ops, deltas: crdt.SetCodec(verbatim), effect: effectWithDots(operation.Effect), observes: removes,
 			rename: (*operation).Rename,
 			admit: func(op operation, s *crdt.Set[encoding], a *crdt.Admission) {
-				admitSet(op, s, sees, len(op.Add) > 0, a)
+				admitSet(op, s, elemType, len(op.Add) > 0, a)
 			},
 			prepare: func(s *crdt.Set[encoding], op operation, _ int64) operation {
 				op.Observed = observed(s, op)
@@ -85,7 +92,7 @@ func newSetLattice(codec any, sees *elementType) *setLattice {
 			both := scratch.Copy(m.Append(delta))
 			return both[:n:n], both[n:], true
 		},
-	}, sees}
+	}, elemType}
 }
 
 // addsNew says whether an operation only adds one element that the set lacks, in the encoding that this build gives it.
@@ -105,12 +112,12 @@ func (l *setLattice) change(ctx context.Context, h base, add, remove []encoding)
 	if len(add)+len(remove) == 0 {
 		return nil
 	}
-	if len(remove) > 0 && !l.sees.scalar {
-		return h.engine.Mutate(ctx, h.id, l.ops.Append(nil, crdt.SetOp[string]{Add: asWritten(add), Remove: l.sees.marked(remove)}))
+	if len(remove) > 0 && !l.elemType.scalar {
+		return h.engine.Mutate(ctx, h.id, l.ops.Append(nil, crdt.SetOp[string]{Add: asWritten(add), Remove: l.elemType.marked(remove)}))
 	}
 	scratch := wire.NewScratch()
 	op := crdt.SetOp[encoding]{Add: add, Remove: remove}
-	return h.engine.Mutate(ctx, h.id, scratch.Copy(crdt.AppendSetOp(scratch.Bytes(), op, l.sees.codec)))
+	return h.engine.Mutate(ctx, h.id, scratch.Copy(crdt.AppendSetOp(scratch.Bytes(), op, l.elemType.codec)))
 }
 
 func (l *setLattice) all(ctx context.Context, h base) (all []encoding, err error) {
@@ -133,14 +140,14 @@ func (l *setLattice) len(ctx context.Context, h base) (int, error) {
 	return askFor(ctx, h, askLen, lengths, (*crdt.Set[encoding]).Len)
 }
 
-func (l *setLattice) asked(ctx context.Context, a *wire.Asked) (added, removed []encoding, err error) {
-	return elements(ctx, a, l.sees, func(s *crdt.Set[encoding]) iter.Seq[string] { return s.Encoded(l.sees.codec).All() })
+func (l *setLattice) judgedWrite(ctx context.Context, a *wire.Asked) (added, removed []encoding, err error) {
+	return elements(ctx, a, l.elemType, func(s *crdt.Set[encoding]) iter.Seq[string] { return s.Encoded(l.elemType.codec).All() })
 }
 
 func (l *setLattice) watch(ctx context.Context, h base, at *Cursor) iter.Seq2[Change[encoding], error] {
 	return watch(ctx, h, at, func(set, delta *crdt.Set[encoding]) (c Change[encoding], _ bool) {
 		var touched []encoding
-		gained := map[encoding]int{} // dots
+		gained := map[encoding]int{} // net dots that the delta adds; an element is new if it has no others
 		count := func(n int) func(encoding, crdt.Dot) {
 			return func(e encoding, _ crdt.Dot) {
 				if !has(gained, e) {
@@ -168,22 +175,22 @@ func (l *setLattice) trace(h base, into wire.Object, delta []byte, tell func(enc
 	})
 }
 
-// rwSetLattice is a remove-wins set as hosts know it.
+// rwSetLattice is the wire.Lattice of a remove-wins set, and implements setEngine.
 type rwSetLattice struct {
 	typed[*crdt.RWSet[encoding], crdt.RWSetOp[string]]
-	sees *elementType
+	elemType *elementType
 }
 
 // newRWSet returns a remove-wins set as a source. codec is the typed one.
 //
 //go:noinline
-func newRWSet(codec any, sees *elementType) fed {
-	return feeding(newRWSetLattice(codec, sees), flow.RWSetElements(sees.codec))
+func newRWSet(codec any, elemType *elementType) sourceLattice {
+	return asSource(newRWSetLattice(codec, elemType), flow.RWSetElements(elemType.codec))
 }
 
-func newRWSetLattice(codec any, sees *elementType) *rwSetLattice {
+func newRWSetLattice(codec any, elemType *elementType) *rwSetLattice {
 	type operation = crdt.RWSetOp[string]
-	elem, elements := sees.codec, sees.written
+	elem, elements := elemType.codec, elemType.written
 	ops := wire.Codec[operation]{
 		Append: func(b []byte, op operation) []byte { return crdt.AppendRWSetOp(b, op, elements) },
 		Decode: func(b []byte) (operation, error) { return crdt.DecodeRWSetOp(b, elements) },
@@ -191,21 +198,21 @@ func newRWSetLattice(codec any, sees *elementType) *rwSetLattice {
 	return &rwSetLattice{typed[*crdt.RWSet[encoding], operation]{
 		name: "RWSet", codecs: codec,
 		print: func(s *crdt.RWSet[encoding]) string {
-			return fmt.Sprintf("RWSet(%d)%s%v", s.Len(), printed(s.All(), sees.print), s.Context())
+			return fmt.Sprintf("RWSet(%d)%s%v", s.Len(), printed(s.All(), elemType.print), s.Context())
 		},
-		states: crdt.RWSetCodec(elem), ops: ops, dotsOnly: !sees.scalar,
-		answers: setAnswers(sees, elem, (*crdt.RWSet[encoding]).Encoded), mask: sees.mask,
+		states: crdt.RWSetCodec(elem), ops: ops, dotsOnly: !elemType.scalar,
+		answers: setAnswers(elemType, elem, (*crdt.RWSet[encoding]).Encoded), mask: elemType.mask,
 		shows: func(s *crdt.RWSet[encoding]) bool { return s.Len() > 0 },
-		operations: &operator[*crdt.RWSet[encoding], *crdt.RWSet[string], operation]{
-			ops: ops, deltas: crdt.RWSetCodec(verbatim), effect: minted(operation.Effect),
+		operations: &typedOperations[*crdt.RWSet[encoding], *crdt.RWSet[string], operation]{
+			ops: ops, deltas: crdt.RWSetCodec(verbatim), effect: effectWithDots(operation.Effect),
 			admit: func(op operation, s *crdt.RWSet[encoding], a *crdt.Admission) {
-				admitSet(crdt.SetOp[string](op), s, sees, true, a)
+				admitSet(crdt.SetOp[string](op), s, elemType, true, a)
 			},
 			rename: func(op *operation, by crdt.Renaming) { (*crdt.SetOp[string])(op).Rename(by) },
 			prepare: func(s *crdt.RWSet[encoding], op operation, _ int64) operation {
 				removes, mask := unmarked(op.Remove)
-				part := s.Encoded(elem, sees.among(mask, slices.Concat(op.Add, removes))...)
-				op.Remove = sees.widened(mask, part.All(), removes)
+				part := s.Encoded(elem, elemType.among(mask, slices.Concat(op.Add, removes))...)
+				op.Remove = elemType.widened(mask, part.All(), removes)
 				return part.Prepare(op)
 			},
 			late: late(func(s *crdt.RWSet[encoding], op operation) operation {
@@ -213,14 +220,14 @@ func newRWSetLattice(codec any, sees *elementType) *rwSetLattice {
 			}, nil),
 			observes: func(op operation) bool { return len(op.Add) > 0 },
 		},
-	}, sees}
+	}, elemType}
 }
 
 func (l *rwSetLattice) change(ctx context.Context, h base, add, remove []encoding) error {
 	if len(add)+len(remove) == 0 {
 		return nil
 	}
-	return h.engine.Mutate(ctx, h.id, l.ops.Append(nil, crdt.RWSetOp[string]{Add: asWritten(add), Remove: l.sees.marked(remove)}))
+	return h.engine.Mutate(ctx, h.id, l.ops.Append(nil, crdt.RWSetOp[string]{Add: asWritten(add), Remove: l.elemType.marked(remove)}))
 }
 
 func (l *rwSetLattice) all(ctx context.Context, h base) (all []encoding, err error) {
@@ -239,8 +246,8 @@ func (l *rwSetLattice) find(state wire.Object, e encoding) (optional, bool) {
 
 func (l *rwSetLattice) found(answer []byte) (optional, error) { return heldIn(answer) }
 
-func (l *rwSetLattice) asked(ctx context.Context, a *wire.Asked) (added, removed []encoding, err error) {
-	return elements(ctx, a, l.sees, func(s *crdt.RWSet[encoding]) iter.Seq[string] { return s.Encoded(l.sees.codec).All() })
+func (l *rwSetLattice) judgedWrite(ctx context.Context, a *wire.Asked) (added, removed []encoding, err error) {
+	return elements(ctx, a, l.elemType, func(s *crdt.RWSet[encoding]) iter.Seq[string] { return s.Encoded(l.elemType.codec).All() })
 }
 
 func (l *rwSetLattice) watch(ctx context.Context, h base, at *Cursor) iter.Seq2[Change[encoding], error] {
@@ -256,13 +263,13 @@ func (l *rwSetLattice) trace(h base, into wire.Object, delta []byte, tell func(e
 	})
 }
 
-// findIn is find of a set of type S.
+// findIn implements finder.find for a set of type S.
 func findIn[S collection[encoding]](state wire.Object, e encoding) (optional, bool) {
 	set, ok := state.(interface{ state() S })
 	return optional{held: ok && set.state().Contains(e)}, ok
 }
 
-// heldIn is found of a set.
+// heldIn implements finder.found for a set.
 func heldIn(answer []byte) (optional, error) {
 	if len(answer) != 1 {
 		return optional{}, fmt.Errorf("%w: an answer about %d elements, of 1", wire.ErrDecode, len(answer))

@@ -92,12 +92,13 @@ func TextKindBy[K comparable](f Family[K, *TextHandle]) wire.Kind {
 }
 
 //go:noinline
-func newText() fed {
+func newText() sourceLattice {
 	l := newSequence(crdt.CodecOf(crdt.DecodeText))
 	l.answers = textAnswers
-	return feeding(l, flow.TextLines(wire.StringCodec[string]()))
+	return asSource(l, flow.TextLines(wire.StringCodec[string]()))
 }
 
+// textAnswers answers the questions about a text: its length, or a probe (see sequence.go) at a position or at the end.
 func textAnswers(t *crdt.Text, q question, arguments [][]byte, _ string) ([]byte, error) {
 	pos, remove := t.Len(), 0
 	switch {
@@ -149,6 +150,8 @@ func (h *TextHandle) Append(ctx context.Context, parts ...string) error {
 	return h.splice(ctx, askTextEnd, nil, strings.Join(parts, ""), func(t *crdt.Text) (*crdt.Text, error) { return probeText(t, t.Len(), 0) })
 }
 
+// splice makes an edit without transferring the text. It gets a probe, puts insert in place of the placeholder, and sends
+// that.
 func (h *TextHandle) splice(ctx context.Context, q question, arguments []int, insert string, probe func(*crdt.Text) (*crdt.Text, error)) error {
 	shape, first, signature, err := probed(ctx, h.base, q, arguments, probe, utf8.RuneCountInString(insert))
 	if err != nil || len(shape.Places)+len(shape.Deleted) == 0 {

@@ -11,7 +11,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// The values of maps, registers and lists may have floats and migrations. This file checks the values of a write for both.
+// The values of maps, registers and lists may have floats and migrations, and this file checks a write for both. A write
+// with a NaN is refused, at the caller and again at the replica if the writer is not trusted. A migrated value is stored in
+// its writer's version and all earlier ones, but a rule sees only one of them. So checkValueVersions makes sure that a
+// writer cannot hide something else in the other versions.
 
 // valueCodec returns the codec by which a variable reads and writes its values. In a type without migrations, a grains.Unknown
 // would keep the later versions of a value and write them again, where no rule of this build can judge them. So they are cut off.
@@ -108,8 +111,8 @@ var (
 	errVersionsDiffer = errors.New("the versions of a value disagree. Its writer must have the same //grain:migrate back function as the silos")
 )
 
-// judgeable returns an error unless each value of a write means to all builds what a rule of this build sees. a may be nil.
-func judgeable(a *wire.Asked) error {
+// checkValueVersions returns an error unless each value of a write means to all builds what a rule of this build sees. a may be nil.
+func checkValueVersions(a *wire.Asked) error {
 	if a == nil {
 		return nil
 	}
@@ -127,8 +130,9 @@ func judgeable(a *wire.Asked) error {
 	return nil
 }
 
-// checkVersions is judgeable for one value, in a build whose version is own. A rule sees only the newest version that the build
-// has. So a later version is put off, and each earlier one must mean what the way back makes of the value that the rule sees.
+// checkVersions is checkValueVersions for one value, in a build whose version is own. A rule sees only the newest version
+// that the build has. So a write with a later version has to wait for an upgrade. Each earlier version must equal what this
+// build gets when it migrates the judged value back.
 func checkVersions(values *wire.VariableValues, stored []byte, own uint32) error {
 	version := wire.VersionOf(stored)
 	if version > own {

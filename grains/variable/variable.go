@@ -11,6 +11,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// This file has what all types of variables share. A declaration is a Var or a Family: a name, options, and a function that
+// makes handles. Each handle embeds a base, which is the engine of a place and the variable's id. A handle has no state and
+// no lattice. For each call it looks up the lattice that its node was started with, and fails if that is of another type.
+
 // Place is anything that holds variables: a client, a silo, a grain, the turn of a process.
 type Place = wire.Place
 
@@ -53,6 +57,7 @@ var Global = Option{global: true}
 // The first other operator gathers the parts. A later build may choose another n.
 func Split(n int) Option { return Option{parts: min(max(n, 1), 64)} }
 
+// chosen merges the options of a declaration. A later one overrides an earlier one of the same sort.
 func chosen(options []Option) (all Option) {
 	for _, o := range options {
 		switch {
@@ -217,8 +222,8 @@ func lattice[L wire.Lattice](h base) (L, error) {
 	return l, err
 }
 
-// otherType says that the node was given a variable of another type under that name. The kind that the caller
-// speaks of is hosted by nobody, so it is a wire.ErrNoSuchKind.
+// otherType is the error of using a variable as one type while the node has another type under that name. The node does not
+// host the kind that the caller means, so it is a wire.ErrNoSuchKind.
 type otherType struct {
 	variable     wire.ID
 	wanted, held string // types of states

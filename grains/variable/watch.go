@@ -13,6 +13,11 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// This is the loop behind every Watch, Await and TextEditor. It runs on the caller's goroutine, and keeps a copy of the
+// variable in the Cursor. nextDelta makes a read with a wire.Tail, which waits at the replica for the novelties after the
+// cursor's position. If the replica does not know that position, it sends the whole state. A step function (changes.go)
+// joins either into the copy, and computes what to yield.
+
 // Cursor is how far a Watch has come. The zero Cursor is before everything. One Watch at a time may use it.
 //
 // Every handle has a method Watch. It yields the present value first, and then each change, in the order in which the nearest
@@ -128,8 +133,8 @@ func watchWith[L crdt.Lattice[L], V any](ctx context.Context, h base, at *Cursor
 	}
 }
 
-// replace makes a state the cursor's copy, and returns what a reader notices of that. A device replaces what it shows
-// when a change of its own was refused, or has got the ledger's name.
+// replace makes whole the cursor's copy, and returns the difference that a reader notices. It is used when a device replaces
+// what it shows: after one of its changes was refused, or has got its final dots from the ledger.
 func replace[L crdt.Lattice[L], V any](l watchable[L], c *Cursor, whole L, step func(state, delta L) (V, bool)) (state L, v V, changed bool) {
 	stateOf := func(o wire.Object) L { return o.(interface{ state() L }).state() }
 	old := stateOf(c.copy)
@@ -183,8 +188,8 @@ func nextDelta[L crdt.Lattice[L]](ctx context.Context, h base, l watchable[L], c
 	return delta, ctx.Err()
 }
 
-// withoutTurn calls wait. In the method of a stream other calls of the grain run meanwhile, and wait's context ends when the
-// grain leaves its silo.
+// withoutTurn calls wait. In a grain's method that returns an iterator, it gives up the turn, so that other calls of the
+// grain run meanwhile. wait's context then ends when the grain leaves its silo.
 func withoutTurn(ctx context.Context, wait func(context.Context) error) (err error) {
 	if ctx.Value(wire.StreamKey{}) == nil {
 		return wait(ctx)

@@ -16,11 +16,13 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// A replica compares each write with its state (crdt.Admission): before it makes the write, when it prepares it for an atomic
-// block, or before a device's change goes to the ledger. A replica that lacks what the write has observed, or has no room for
-// it, leaves it to the next one. So the write reaches the store whose changes it names, which can tell for sure.
+// A replica admits a write by comparing it with its state (crdt.Admission). That happens before it makes the write
+// (writer.go), when it prepares the write for an atomic block (write.go), and when a gateway calls AdmitChanges before a
+// device's changes go to the ledger. The variable's type does the comparing. This file supplies the facts, and turns the
+// verdict into an error. If a replica lacks what the write has observed, or has no room for it, the error lets the caller
+// try the next replica. So the write reaches the store whose dots it names, which knows for sure whether they exist.
 
-// ledger is the name under which blocks and the changes of devices take effect.
+// ledger is the actor in whose name atomic blocks and the changes of devices take effect.
 const ledger = commit.Actor
 
 // admittingObject and admittingLattice are implemented by the types of package variable.
@@ -42,7 +44,7 @@ func (c *Client) ForSessions() *Client {
 	return c
 }
 
-// strangerKey marks the context of such a write.
+// strangerKey marks the context of a stranger's write.
 type strangerKey struct{}
 
 // admission is the check of one write, and the variable that it is for.
@@ -59,6 +61,7 @@ type admitter struct {
 	promises promises
 }
 
+// admission returns the check of a write that will take effect in the name of maker.
 func (ad *admitter) admission(ctx context.Context, t target, maker crdt.Actor) *admission {
 	a := &admission{crdt.Admission{Maker: maker, InBlock: maker == ledger}, t}
 	if ctx.Value(strangerKey{}) != nil {
@@ -77,7 +80,8 @@ func (ad *admitter) isMember(actor crdt.Actor) bool {
 	return v != nil && ad.cfg.ActorOf != nil && slices.ContainsFunc(v.Members, is)
 }
 
-// prepare prepares an operation, if it is admitted. The caller has locked the object.
+// prepare admits an operation, and returns it prepared. A refusal is a wire.ErrNotExecuted if another replica may admit the
+// operation. The caller has locked the object.
 func (ad *admitter) prepare(o wire.Object, op []byte, a *admission) ([]byte, error) {
 	if !a.Handed {
 		a.Now = ad.cfg.Now().UnixNano()
@@ -121,8 +125,9 @@ var errHopeless = &crdt.Inadmissible{Fault: crdt.Hopeless, Reason: "no replica a
 
 func (e hopeless) Unwrap() []error { return []error{e.error, errHopeless} }
 
-// promises are the large amounts of strangers that this replica has admitted lately. Its state shows them only later, and many
-// at once must not get the same room. Its lock is a leaf.
+// promises sums, for each counter, the large amounts of strangers that this replica has admitted lately. The state shows an
+// amount only later, so without these sums many concurrent writes could claim the same room. They are kept for two periods
+// of promiseTime: last is the present one. Its lock is a leaf.
 type promises struct {
 	mu           sync.Mutex
 	began        time.Time
@@ -132,8 +137,8 @@ type promises struct {
 // promiseTime is how long an amount counts at least. That is longer than a block of a session takes.
 const promiseTime = time.Minute
 
-// mostPromised is how much may be promised when an amount is admitted. A promise still counts when the state shows its amount, so
-// those of huge amounts must not cover the room of smaller ones.
+// mostPromised is how much may be promised already when an amount is admitted. The bound is higher for smaller amounts. A
+// promise still counts after the state shows its amount, and promises of huge amounts must not keep smaller ones out.
 func mostPromised(amount uint64) uint64 {
 	return uint64(bits.LeadingZeros64(amount)) * 2 * crdt.MaxAmount
 }
@@ -160,6 +165,7 @@ func (p *promises) add(id wire.ID, amount uint64, times int) {
 	}
 }
 
+// sum adds, and stops at the largest uint64.
 func sum(a, b uint64) uint64 {
 	if n, carry := bits.Add64(a, b, 0); carry == 0 {
 		return n
@@ -191,15 +197,16 @@ func AdmitBlock(kinds map[string]wire.Kind, ops []commit.Operation) error {
 	return nil
 }
 
-// MaxWork is after how much crdt.Admission.Work a hand-in leaves its remaining changes for the next one. That is some tens of
-// milliseconds.
+// MaxWork bounds the crdt.Admission.Work of one hand-in. Its remaining changes wait for the next hand-in. That much work
+// takes some tens of milliseconds.
 const MaxWork = 1 << 17
 
-// AdmitChanges compares changes that a device has made to one variable with its state, before they go to the ledger with the time
-// now. It corrects them in place, or replaces them by their refusals. If it gives one the Refusal commit.CauseLater, that one
-// and all behind it are not checked. After an error all of them have to wait.
+// AdmitChanges checks a device's changes of one variable against its state, before they go to the ledger with the time now.
+// It corrects a change in place, or sets its Refusal. The Refusal commit.CauseLater means that this change and all after it
+// were not checked. After an error all changes have to wait.
 //
-// A replica on another silo is asked only about those that depend on the state. One of an earlier release admits all.
+// A replica on another silo is asked only about the changes that depend on the state. A replica of an earlier release admits
+// all.
 func (h *Host) AdmitChanges(ctx context.Context, id wire.ID, now int64, changes []*commit.Change) (work int, _ error) {
 	return h.AdmitAfter(ctx, id, now, new(Inserted), changes)
 }
@@ -257,14 +264,15 @@ func (h *Host) AdmitAfter(ctx context.Context, id wire.ID, now int64, inserted *
 		return nil
 	}
 	err = h.placer.nearest(ctx, k, id, here, elsewhere)
-	if notExecuted(err) && ctx.Err() == nil { // no replica has what they name, so it may be lost
+	if notExecuted(err) && ctx.Err() == nil { // no replica has the dots that they name: ask again, and let those count as lost
 		r.resumed = true
 		err = h.placer.nearest(ctx, k, id, here, elsewhere)
 	}
 	return work, err
 }
 
-// dependent returns the changes that the empty state does not admit as they are, or that depend on the state.
+// dependent returns the changes that only a replica can check: those that the empty state refuses or corrects, and those
+// whose verdict depends on the state.
 func (ad *admitter) dependent(k *wire.VariableKind, now int64, changes []*commit.Change) []*commit.Change {
 	empty, ok := k.Lattice.New().(admittingObject)
 	return slices.DeleteFunc(slices.Clone(changes), func(c *commit.Change) bool {
@@ -287,12 +295,12 @@ func (r request) with(changes []*commit.Change) request {
 }
 
 // admitHere answers opAdmit. The reply has an item for each change that is not admitted as it is: hash is the change's index
-// from 1 on, key the reason of a refusal, and delta the corrected operation. The reply's version is the work done. If more is
-// set, the changes from index at on were not checked. The bodies of request and reply are an Inserted.
+// from 1 on, key the reason of a refusal, and delta the corrected operation. The reply's version is the work done. If more
+// is set, the changes from index at on were not checked. The bodies of request and reply are an Inserted.
 //
-// A request with resumed has found no replica that has all that it names. Then a dot that the ledger has made counts as lost,
-// if this replica lacks it although it has applied that part of the log. A dot that is not made yet may still go to the
-// element of another writer.
+// resumed marks a second round, after no replica had all the dots that the changes name. A dot that the ledger has made then
+// counts as lost, if this replica lacks it although it has applied that part of the log. A dot that the ledger has not made
+// yet never does, because it may still go to the element of another writer.
 func (h *Host) admitHere(ctx context.Context, t target, r request) (reply, error) {
 	var minted uint64
 	if l, ok := t.kind.Lattice.(admittingLattice); ok && r.resumed && h.cfg.LedgerKeeps != nil {
@@ -301,19 +309,19 @@ func (h *Host) admitHere(ctx context.Context, t target, r request) (reply, error
 		}
 	}
 	lags := h.position.now() < r.applied
-	answer, err := h.admitNow(t, r, minted, false)
+	answer, err := h.admitEach(t, r, minted, false)
 	if lags && notExecuted(err) && h.position.await(ctx, r.applied) { // the device may name what its last hand-in has made
-		answer, err = h.admitNow(t, r, minted, false)
+		answer, err = h.admitEach(t, r, minted, false)
 	}
-	if why, ok := errors.AsType[*crdt.Inadmissible](err); ok && why.Orphan && r.resumed && h.learnAll(ctx, t) {
-		return h.admitNow(t, r, minted, true)
+	if why, ok := errors.AsType[*crdt.Inadmissible](err); ok && why.Orphan && r.resumed && h.catchUpFully(ctx, t) {
+		return h.admitEach(t, r, minted, true)
 	}
 	return answer, err
 }
 
-// learnAll has this replica catch up with the ledger, and with the other replicas: with a majority, if one is down. It says
+// catchUpFully has this replica catch up with the ledger, and with the other replicas: with a majority, if one is down. It says
 // whether that has worked.
-func (h *Host) learnAll(ctx context.Context, t target) bool {
+func (h *Host) catchUpFully(ctx context.Context, t target) bool {
 	if h.cfg.CatchUp != nil {
 		if pos, err := h.cfg.CatchUp(ctx); err != nil || !h.position.await(ctx, pos) {
 			return false
@@ -326,9 +334,10 @@ func (h *Host) learnAll(ctx context.Context, t target) bool {
 	return h.Read(wire.WithConsistency(ctx, func(c *wire.Consistency) { *c = wire.Consistency{Level: level} }), t.id, func(wire.Object) {}) == nil
 }
 
-// admitNow locks the variable for each change, so that other writers get their turns. With sure, a character that the state
-// lacks counts as refused or lost.
-func (h *Host) admitNow(t target, r request, minted uint64, sure bool) (answer reply, err error) {
+// admitEach checks the changes of an opAdmit in order. It locks the variable for one change at a time, so that other writers
+// can go on. The ledger's dots up to minted count as lost if the state lacks them. sure says that this replica has just
+// caught up: a change that is attached to a character which the state lacks is then refused for good.
+func (h *Host) admitEach(t target, r request, minted uint64, sure bool) (answer reply, err error) {
 	var earlier crdt.Context
 	if len(r.body) > 0 {
 		if earlier, err = crdt.DecodeContext(r.body); err != nil {

@@ -13,6 +13,11 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// Align makes the replicas of one variable equal, and lets its caller wait for that. Package dataflow calls it for triggers
+// and processes. It has two rounds, each with all replicas that are up: this silo fetches what they have, and then gives
+// each what it lacks. If the membership has changed meanwhile, it starts again, because a new replica may have copied an
+// older state.
+
 // Align fetches what the replicas that are up have of a variable, and gives each what it lacks. It returns the hash of a state
 // that all of them have logged. So a later read shows that state or a newer one, at any of them and at replicas that come after
 // them. absent is a hash of the incarnations of the replicas that are down, or 0 if there are none. This silo must keep or follow the

@@ -9,13 +9,13 @@ import (
 // The ledger's goroutine hands the host what atomic blocks and devices did to variables, as deltas. They are durable in the ledger
 // already, so nobody waits for the store here.
 
-// Apply hands over deltas that were made elsewhere and are durable there: they are joined, in their
-// order, where this silo holds the variable, and then shared as if written here. It returns when they are
-// queued; Durable waits for them. Applying a delta again is harmless.
+// Apply takes deltas that were made elsewhere, and are durable there. Those of variables that this silo holds are joined in
+// order, and then sent to other replicas as if they were written here. Apply returns when they are queued; Durable waits for
+// the disk. Applying a delta again is harmless.
 //
-// Size does not matter here, since others get the delta from where it was made; if it is too large for a
-// message it cannot be repaired, which is logged. A delta that no replica could keep is left out and logged, here as
-// everywhere; the others are taken. The error says that nothing is taken any more.
+// A delta may have any size, because other replicas get it from its origin. If it is too large for a message, replicas
+// cannot repair each other with it, which is logged. A delta that no replica could keep is logged and left out, on every
+// silo alike; the others are taken. An error means that the host takes nothing any more.
 func (h *Host) Apply(deltas []Delta) error { return h.ApplyAt(0, deltas) }
 
 // ApplyAt is Apply of what was done at a position of the ledger; see Applied. One goroutine calls it, in the order of the
@@ -36,7 +36,7 @@ func (h *Host) ApplyAt(pos uint64, deltas []Delta) error {
 		if !holds && pos > 0 {
 			h.unlogged.omit(pos, d.Variable.Kind())
 		}
-		if !holds && !h.replays(at) && !at.heldLately(k, d.Variable) {
+		if !holds && !h.isReplaying(at) && !at.heldLately(k, d.Variable) {
 			continue
 		}
 		err := CheckID(d.Variable)
@@ -49,7 +49,7 @@ func (h *Host) ApplyAt(pos uint64, deltas []Delta) error {
 			continue
 		}
 		if changes {
-			entries = append(entries, &entry{variable: h.table.make(d.Variable, k.Lattice), delta: d.Bytes, at: at, displaced: !holds,
+			entries = append(entries, &entry{variable: h.table.make(d.Variable, k.Lattice), delta: d.Bytes, at: at, handoverDue: !holds,
 				fromLedger: pos > 0, noSync: pos > 0 && at.keptEverywhere(k)})
 		}
 	}
@@ -73,10 +73,10 @@ func logLeftOut(logger *slog.Logger, id wire.ID, err error) {
 	logger.Error("variable: what an atomic block did to it cannot be kept, and is left out on all silos", "variable", id.String(), "error", err)
 }
 
-// replays says whether the views do not list this incarnation yet. They then come from a membership log that is being
-// replayed, and say what this silo kept long ago. Meanwhile all deltas of the ledger are kept, because a power cut may have
-// taken them from all replicas. Those that turn out to belong elsewhere are handed over.
-func (h *Host) replays(at *placement) bool {
+// isReplaying says whether the placement's view does not list this incarnation yet. The view then comes from a membership
+// log that is being replayed, and says what this silo kept long ago. Meanwhile all deltas of the ledger are kept, because a
+// power cut may have taken them from all replicas. Those that turn out to belong elsewhere are handed over.
+func (h *Host) isReplaying(at *placement) bool {
 	own, _ := memberOf(at.view, h.cfg.Self)
 	return own.Incarnation < h.cfg.Incarnation && !h.cfg.hooks.trustOldViews.On()
 }

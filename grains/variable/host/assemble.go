@@ -6,7 +6,8 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// assemble makes a host and connects its parts. It starts nothing. settled and seen are what the store had.
+// assemble makes a host and connects its parts. Open calls it, and then starts the goroutines. settled and seen come from
+// the store: the keepers with which this silo had last caught up, and what its variables depend on.
 //
 // A part uses only parts that are made before it. Two functions lead back to the host: fail and readUnloaded.
 func assemble(config Config, store storeRef, settled *view.Table, seen Seen) *Host {
@@ -14,7 +15,7 @@ func assemble(config Config, store storeRef, settled *view.Table, seen Seen) *Ho
 		cfg: config, store: store, lifetime: newLifetime(), placement: &placementPointer{},
 		queue: newQueue(), position: &position{}, receipts: &receipts{}, watchers: &watchers{},
 	}
-	cfg, displaced := &h.cfg, newSignal()
+	cfg, handoverDue := &h.cfg, newSignal()
 	h.placement.Store(&placement{self: cfg.Self})
 
 	// What is in memory, and how far the store has come.
@@ -28,7 +29,7 @@ func assemble(config Config, store storeRef, settled *view.Table, seen Seen) *Ho
 	h.pagedReads = &pagedReads{cfg: cfg, table: h.table}
 	h.unlogged = &unlogged{
 		cfg: cfg, placement: h.placement, table: h.table, queue: h.queue, position: h.position,
-		watchers: h.watchers, trails: h.trails, displaced: displaced,
+		watchers: h.watchers, trails: h.trails, handoverDue: handoverDue,
 	}
 
 	// What keeps the replicas equal.
@@ -39,7 +40,7 @@ func assemble(config Config, store storeRef, settled *view.Table, seen Seen) *Ho
 	h.exchange = &exchange{cfg: cfg, placement: h.placement, table: h.table, queue: h.queue, remote: h.remote, bulk: bulk}
 	h.replicator = &replicator{
 		cfg: cfg, lifetime: h.lifetime, placement: h.placement, table: h.table, queue: h.queue, progress: h.progress,
-		dependencies: h.dependencies, unlogged: h.unlogged, exchange: h.exchange, displaced: displaced,
+		dependencies: h.dependencies, unlogged: h.unlogged, exchange: h.exchange, handoverDue: handoverDue,
 	}
 	h.replicator.init()
 	h.auditor = &auditor{cfg: cfg, placement: h.placement, table: h.table, bulk: bulk, exchange: h.exchange}
@@ -47,11 +48,11 @@ func assemble(config Config, store storeRef, settled *view.Table, seen Seen) *Ho
 	// What follows the membership.
 	h.announcer = &announcer{cfg: cfg, placement: h.placement, remote: h.remote, due: newSignal()}
 	h.placer = &placer{
-		cfg: cfg, lifetime: h.lifetime, queue: h.queue, replicator: h.replicator, displaced: displaced, announce: h.announcer.due,
+		cfg: cfg, lifetime: h.lifetime, queue: h.queue, replicator: h.replicator, handoverDue: handoverDue, announce: h.announcer.due,
 		placement: h.placement, settled: settled, keepersChanged: newSignal(), wanted: make(chan wire.ID, maxWanted),
 	}
 	h.handover = &handover{
-		cfg: cfg, placement: h.placement, table: h.table, queue: h.queue, remote: h.remote, exchange: h.exchange, displaced: displaced,
+		cfg: cfg, placement: h.placement, table: h.table, queue: h.queue, remote: h.remote, exchange: h.exchange, handoverDue: handoverDue,
 	}
 	h.catchUp = &catchUp{
 		cfg: cfg, placement: h.placement, table: h.table, queue: h.queue, position: h.position, bulk: bulk,

@@ -14,11 +14,11 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// Earlier releases drop the fields of an element that their build lacks. The hash of a set covers only its dots, so such a
-// replica looks equal to the others. An audit compares checksums of the whole states instead. Replicas that differ send each
-// other all that they have, and the join keeps the fuller bytes.
-//
-// A silo audits the variables that it shares with each other silo after its start.
+// Earlier releases drop the fields of an element that their build lacks. The hash of a set covers only its dots, so a
+// replica that has lost fields looks equal to the others. An audit compares checksums of the whole states instead. After its
+// start, a silo audits once with each other silo, on the auditor's goroutine. opAudit finds the variables whose checksums
+// differ. opAuditOne rules out writes that are merely under way. Then both silos send their whole state to all that share
+// the variable (opMend), and the join keeps the fuller bytes.
 
 const (
 	// auditEvery is how often a silo looks for audits that are due.
@@ -71,7 +71,7 @@ func (a *auditor) run(ctx context.Context) {
 	}
 }
 
-// auditAll says whether the audit of a silo is done.
+// auditAll audits the given kinds with one silo. It returns false if that has to be tried again later.
 func (a *auditor) auditAll(ctx context.Context, silo view.SiloID, kinds []string) bool {
 	if _, err := a.bulk.ask(ctx, silo, request{op: opAudit}.append(nil)); err != nil { // it is not up yet
 		return false
@@ -140,8 +140,9 @@ func (a *auditor) checksum(id wire.ID) []byte {
 	return binary.LittleEndian.AppendUint64(nil, wire.Checksum(v.State()))
 }
 
-// auditOne finds out whether a variable differs by more than writes that are under way, and repairs it then. It brings the
-// other silo up to a copy of the state, and the copy up to that silo.
+// auditOne repairs a variable if it differs by more than writes that are under way. It copies the state, gives the other
+// silo what that lacks, and joins into the copy what the copy lacks. Both then have the same writes, so their checksums must
+// be equal.
 func (a *auditor) auditOne(ctx context.Context, silo view.SiloID, v *variable) error {
 	copied := v.lattice.New()
 	if _, err := copied.Join(v.State()); err != nil {
@@ -184,8 +185,8 @@ func (a *auditor) sendState(ctx context.Context, id wire.ID) (err error) {
 	return err
 }
 
-// serve answers opAudit with the variables that have other bytes here, opAuditOne with what a digest lacks and the
-// summary of the same state, and opMend when it has sent its state to the others.
+// serve answers another silo's audit. For opAudit it lists the variables whose checksums differ here. For opAuditOne it
+// returns what a digest lacks, and the summary of the same state. For opMend it sends its state to the other silos.
 func (a *auditor) serve(ctx context.Context, r request) (answer reply, err error) {
 	if r.op == opAudit && len(r.items) == 0 {
 		return reply{}, nil
@@ -211,7 +212,7 @@ func (a *auditor) serve(ctx context.Context, r request) (answer reply, err error
 			answer.summary = summaryOf(o)
 		})
 	}
-	if len(answer.body) > a.cfg.RepairLimit-slack {
+	if len(answer.body) > a.cfg.RepairLimit-overhead {
 		return reply{}, fmt.Errorf("variable %v: the silo that asks has not caught up: %w", id, wire.ErrNotExecuted)
 	}
 	return answer, err

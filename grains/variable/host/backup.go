@@ -19,7 +19,7 @@ type Capture struct {
 	at   io.Closer // a *pebble.Snapshot: see storeOf
 }
 
-// Capture returns everything that was handed over before, once that is durable. It copies nothing.
+// Capture waits until all that the host has taken so far is durable, and returns a snapshot of the store. It copies nothing.
 func (h *Host) Capture(ctx context.Context) (*Capture, error) {
 	if err := h.Durable(ctx); err != nil {
 		return nil, err

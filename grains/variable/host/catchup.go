@@ -29,7 +29,7 @@ const (
 	// askedAtOnce is how many variables one request is about. It is small because writers on both silos wait while the reply
 	// is made and taken in.
 	askedAtOnce = 256
-	// askedBytes and answerBytes are how much a question and its answer carry, but for a single variable.
+	// askedBytes and answerBytes bound a request and its reply, unless a single variable is larger.
 	askedBytes, answerBytes = 256 << 10, 1 << 20
 	// maxWanted is how many variables that somebody waits for are asked for at once.
 	maxWanted = 64
@@ -61,7 +61,7 @@ func (cu *catchUp) run(ctx context.Context) {
 		answers sync.WaitGroup
 	)
 	defer answers.Wait()
-	// once does what answers a question, unless that is being done.
+	// once runs answer on a new goroutine, unless one is at work on the same question.
 	once := func(q question, answer func()) {
 		mu.Lock()
 		defer mu.Unlock()
@@ -102,15 +102,15 @@ func (cu *catchUp) run(ctx context.Context) {
 func (cu *catchUp) catchUpWith(ctx context.Context, kc *keeperChange, silo view.SiloID) {
 	pause, err := cu.fetchFrom(ctx, kc, silo)
 	if err != nil {
-		cu.cfg.Logger.Debug("variable: asking a replica of before", "silo", string(silo), "error", err)
+		cu.cfg.Logger.Debug("variable: fetching from an earlier replica", "silo", string(silo), "error", err)
 	}
 	kc.noteAsked(silo)
 	cu.placer.dropCaughtUp()
 	backoff.Sleep(ctx, pause)
 }
 
-// noteAsked notes that a silo was asked. If it has not listed its hashes, that counts only after listTime: it may not have the
-// view yet.
+// noteAsked notes that a silo was asked, so that the machine may compare with it too: see replicator.fetching. If the silo
+// has not listed its hashes, that counts only after listTime, because it may not have the view yet.
 func (kc *keeperChange) noteAsked(silo view.SiloID) {
 	kc.mu.Lock()
 	known := kc.states[silo]
@@ -124,11 +124,11 @@ func (kc *keeperChange) noteAsked(silo view.SiloID) {
 // fetchFrom has a silo list its hashes, unless it has done so. It then fetches the variables that are new here and differ. It
 // returns how long to wait before asking for what the silo has not sent.
 func (cu *catchUp) fetchFrom(ctx context.Context, kc *keeperChange, silo view.SiloID) (pause time.Duration, err error) {
-	var lacks []lacking
+	var lacks []staleVariable
 	kc.mu.Lock()
 	known := kc.states[silo]
 	if known != nil && known.listed {
-		lacks = lackingOf(known.behind) // what is left of the first time
+		lacks = staleVariablesOf(known.behind) // what is left of the first time
 	}
 	kc.mu.Unlock()
 	if known == nil || !known.listed {
@@ -139,7 +139,7 @@ func (cu *catchUp) fetchFrom(ctx context.Context, kc *keeperChange, silo view.Si
 		if err != nil {
 			return 0, err
 		}
-		behind := make(map[wire.ID]uint64, len(lacks)) // before the lock: those who want a variable wait for that
+		behind := make(map[wire.ID]uint64, len(lacks)) // filled before kc.mu is taken, because reads and writes wait for that lock
 		for _, one := range lacks {
 			behind[one.id] = one.hash
 		}
@@ -155,25 +155,25 @@ func (cu *catchUp) fetchFrom(ctx context.Context, kc *keeperChange, silo view.Si
 	return cu.fetchAll(ctx, kc, silo, lacks)
 }
 
-// lacking is a variable of which another silo has more, and its hash there.
-type lacking struct {
+// staleVariable is a variable of which another silo has more, and its hash there.
+type staleVariable struct {
 	id   wire.ID
 	hash uint64
 }
 
-// lackingOf lists what is behind, kind by kind.
-func lackingOf(behind map[wire.ID]uint64) []lacking {
-	all := make([]lacking, 0, len(behind))
+// staleVariablesOf returns the variables of a fetchState.behind, sorted by kind.
+func staleVariablesOf(behind map[wire.ID]uint64) []staleVariable {
+	all := make([]staleVariable, 0, len(behind))
 	for id, hash := range behind {
-		all = append(all, lacking{id, hash})
+		all = append(all, staleVariable{id, hash})
 	}
-	slices.SortFunc(all, func(a, b lacking) int { return strings.Compare(a.id.Kind(), b.id.Kind()) })
+	slices.SortFunc(all, func(a, b staleVariable) int { return strings.Compare(a.id.Kind(), b.id.Kind()) })
 	return all
 }
 
 // chunksOf cuts a list into chunks of one kind, and shuffles them. Within a chunk the keys keep their order, in which the
 // store takes them with the least work.
-func chunksOf(lacks []lacking) (chunks [][]lacking) {
+func chunksOf(lacks []staleVariable) (chunks [][]staleVariable) {
 	longest := max(askedAtOnce, len(lacks)/16)
 	for len(lacks) > 0 {
 		n := 1
@@ -213,8 +213,8 @@ func (kc *keeperChange) noteFetched(silo view.SiloID, ids []wire.ID) {
 }
 
 // compare returns the variables that are new here and have another hash at a silo, kind by kind.
-func (cu *catchUp) compare(ctx context.Context, kc *keeperChange, silo view.SiloID) (behind []lacking, _ error) {
-	applied := cu.position.upTo.Load() // before it was a replica, maybe
+func (cu *catchUp) compare(ctx context.Context, kc *keeperChange, silo view.SiloID) (behind []staleVariable, _ error) {
+	applied := cu.position.upTo.Load() // this silo may have left out deltas up to here, while it was no replica
 	for kind := range cu.cfg.Kinds {
 		k := cu.cfg.Kinds[kind].Variable()
 		if k == nil || k.Lattice == nil {
@@ -223,7 +223,7 @@ func (cu *catchUp) compare(ctx context.Context, kc *keeperChange, silo view.Silo
 		err := cu.bulk.pages(ctx, silo, request{op: opAll, kind: kind, before: kc.from.Number, after: kc.to.Number, applied: applied}, func(i item) {
 			id := wire.NewID(kind, i.key)
 			if !cu.table.has(id, i.hash) && isReplica(kc.to, k, id, cu.cfg.Self) && !isReplica(kc.from, k, id, cu.cfg.Self) {
-				behind = appendDoubling(behind, lacking{id, i.hash})
+				behind = appendDoubling(behind, staleVariable{id, i.hash})
 			}
 		})
 		if err != nil && !(answered(err) && errors.Is(err, wire.ErrNoSuchKind)) { // then it has none of them
@@ -234,7 +234,7 @@ func (cu *catchUp) compare(ctx context.Context, kc *keeperChange, silo view.Silo
 }
 
 // fetchAll fetches variables from a silo. It asks for the next batch while the last one goes to the disk.
-func (cu *catchUp) fetchAll(ctx context.Context, kc *keeperChange, silo view.SiloID, lacks []lacking) (pause time.Duration, err error) {
+func (cu *catchUp) fetchAll(ctx context.Context, kc *keeperChange, silo view.SiloID, lacks []staleVariable) (pause time.Duration, err error) {
 	before := func() error { return nil } // waits until the batch before is durable
 	for _, all := range chunksOf(lacks) {
 		left := &fetchBatch{kind: all[0].id.Kind()}
@@ -337,7 +337,7 @@ func (cu *catchUp) ask(ctx context.Context, silo view.SiloID, b *fetchBatch, r r
 	return nil
 }
 
-// keep queues what another silo has more of a variable.
+// keep queues a delta that was fetched from another silo.
 func (cu *catchUp) keep(from view.SiloID, id wire.ID, delta []byte) error {
 	k, err := kindOf(cu.cfg.Kinds, id.Kind())
 	if err != nil {
@@ -379,7 +379,7 @@ func (cu *catchUp) fetchOne(ctx context.Context, id wire.ID) {
 					}
 				}
 				if err != nil {
-					cu.cfg.Logger.Debug("variable: asking a replica of before", "variable", id.String(), "silo", string(m.ID), "error", err)
+					cu.cfg.Logger.Debug("variable: fetching from an earlier replica", "variable", id.String(), "silo", string(m.ID), "error", err)
 				}
 			})
 		}
@@ -393,10 +393,10 @@ func (cu *catchUp) reached(ctx context.Context, r request, caughtUp func(*placem
 	if at := cu.placement.Load(); at.view == nil || at.view.Number < r.after || !caughtUp(at) {
 		return fmt.Errorf("silo %s has not reached version %d of the membership yet: %w", cu.cfg.Self, r.after, wire.ErrNotExecuted)
 	}
-	if !cu.position.await(ctx, r.applied) { // the other has left out what blocks did up to there
+	if !cu.position.await(ctx, r.applied) { // the asker has left out the ledger's deltas up to there
 		return fmt.Errorf("silo %s has not applied the ledger up to %d yet: %w", cu.cfg.Self, r.applied, wire.ErrNotExecuted)
 	}
-	return cu.queue.durable(ctx) // what was taken before that view
+	return cu.queue.durable(ctx) // the writes that this silo has accepted before that view
 }
 
 // serveAll answers opAll with a page of the hashes of a kind, also of variables that this silo no longer keeps.
@@ -412,8 +412,8 @@ func (cu *catchUp) serveAll(ctx context.Context, r request) (reply, error) {
 	return hashesOf.page(cu.table, r, cu.cfg.Limit), nil
 }
 
-// serveSinceMany answers opSinceMany with what each digest lacks, as far as one message takes it. A request that comes before
-// opAll names what this silo must have reached.
+// serveSinceMany answers opSinceMany with what each digest lacks, for as many variables as fit a message. A request without
+// resumed comes from fetchOne, with no opAll before it, so this silo first checks that it has come far enough.
 func (cu *catchUp) serveSinceMany(ctx context.Context, from view.SiloID, k *wire.VariableKind, r request) (reply, error) {
 	if !r.resumed {
 		err := cu.reached(ctx, r, func(at *placement) bool {
@@ -431,7 +431,7 @@ func (cu *catchUp) serveSinceMany(ctx context.Context, from view.SiloID, k *wire
 		if i.coming = err != nil && notExecuted(err); err != nil && !i.coming {
 			return reply{}, err
 		}
-		if size += i.size(); size > min(answerBytes, cu.cfg.RepairLimit-slack) && len(answer.items) > 0 {
+		if size += i.size(); size > min(answerBytes, cu.cfg.RepairLimit-overhead) && len(answer.items) > 0 {
 			break
 		}
 		answer.items = answer.items.with(i)

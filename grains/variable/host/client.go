@@ -12,6 +12,11 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// A Client sends reads and writes to the replicas of a variable. Nodes without a host use one, and each Host has its own
+// (remote) for variables that it does not serve. The core is atReplica, which tries the replicas in order. It never sends a
+// write to a second replica if the first may have made it. The parameter self is the asking silo, which is skipped, or "" in
+// a client. pagedread.go has the reads, and serve.go the other end.
+
 // Client writes and reads variables at the silos' hosts, for processes that keep none themselves. Its
 // methods may be called from any goroutine; they promise and return what those of Host do.
 type Client struct {
@@ -108,9 +113,10 @@ func (c *Client) prepare(ctx context.Context, id wire.ID, op []byte, self view.S
 	return r.body, r.at, err
 }
 
-// atReplica has a request about a variable served by the first replica that is up and serves it. The next
-// one is tried when a replica surely did not serve it or, where that is harmless, whenever none answered.
-// Self is the silo that asks, or "". Replicas in firstZone come first.
+// atReplica sends a request about a variable to the first replica that is up and serves it. It tries the next one if a
+// replica surely has not served the request. If harmless says that the request may be served twice, it does so also when no
+// answer comes. self is the silo that asks, or "". Replicas in firstZone come first. A request that is pinned to a silo goes
+// only there.
 func (c *Client) atReplica(ctx context.Context, r request, self view.SiloID, harmless bool) (reply, error) {
 	id := wire.NewID(r.kind, r.key)
 	k, err := kindOf(c.kinds, r.kind)
@@ -131,8 +137,8 @@ func (c *Client) atReplica(ctx context.Context, r request, self view.SiloID, har
 	}
 	var tried []string
 	var last error
-	var fresh *NotCounted // a replica refused because it is new
-	behind := false       // or because it lacks what the session has seen
+	var notCounted *NotCounted // a replica refused because it is new
+	behind := false            // or because it lacks what the session has seen
 	silos := nearestFirst(v, k, id, c.firstZone(v, self))
 	if only := r.pinned(); only != "" {
 		silos = slices.DeleteFunc(slices.Clone(v.Members), func(m view.Member) bool { return m.ID != only })
@@ -143,7 +149,7 @@ func (c *Client) atReplica(ctx context.Context, r request, self view.SiloID, har
 			continue
 		}
 		answer, err := c.ask(ctx, s.ID, payload)
-		errors.As(err, &fresh)
+		errors.As(err, &notCounted)
 		behind = behind || errors.Is(err, wire.ErrBehind)
 		switch {
 		case err == nil:
@@ -174,8 +180,8 @@ func (c *Client) atReplica(ctx context.Context, r request, self view.SiloID, har
 	if behind {
 		err = fmt.Errorf("variable %v: %w: %w", id, wire.ErrNotExecuted, wire.ErrBehind)
 	}
-	if fresh != nil {
-		err = fmt.Errorf("%w: %w", err, fresh)
+	if notCounted != nil {
+		err = fmt.Errorf("%w: %w", err, notCounted)
 	}
 	if ctx.Err() != nil {
 		err = fmt.Errorf("%w: %w", err, ctx.Err())
@@ -183,6 +189,7 @@ func (c *Client) atReplica(ctx context.Context, r request, self view.SiloID, har
 	return reply{}, err
 }
 
+// state says why atReplica has skipped a replica.
 func state(s view.Member) string {
 	if s.Alive() {
 		return "this silo"
@@ -199,7 +206,7 @@ func (c *Client) ask(ctx context.Context, silo view.SiloID, payload []byte) (rep
 	return decodeReply(b)
 }
 
-// pages calls each with all items that a silo answers a request with.
+// pages sends a request for a list, page by page, and calls each with every item.
 func (c *Client) pages(ctx context.Context, silo view.SiloID, r request, each func(item)) error {
 	for {
 		var last string
@@ -270,7 +277,7 @@ func (c *Client) keys(ctx context.Context, family string, self view.SiloID, here
 		}
 	}
 	asking.Wait()
-	if len(errs) > 0 && mayKeepAlone(v, k, silent) {
+	if len(errs) > 0 && mayHoldAllReplicas(v, k, silent) {
 		return nil, fmt.Errorf("keys of %s: %w", family, errors.Join(errs...))
 	}
 	if len(silent) == len(keepers) {
@@ -279,8 +286,9 @@ func (c *Client) keys(ctx context.Context, family string, self view.SiloID, here
 	return keys, nil
 }
 
-// mayKeepAlone says whether all replicas of some variable of a kind may be among some silos.
-func mayKeepAlone(v *view.Table, k *wire.VariableKind, silos []view.SiloID) bool {
+// mayHoldAllReplicas says whether some variable of a kind may have all its replicas among these silos. A list of keys is
+// then incomplete without them.
+func mayHoldAllReplicas(v *view.Table, k *wire.VariableKind, silos []view.SiloID) bool {
 	replicas := k.Replicas
 	if replicas == 0 {
 		replicas = view.DefaultReplicas

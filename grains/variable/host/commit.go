@@ -11,6 +11,12 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// The committer is the one goroutine that writes the deltas of declared variables to the store. Open starts it, and it ends
+// when the queue is closed and empty. For each batch of the queue (queue.go) it calls write, publish and compact, and then
+// answers the writers. A write of this silo is joined only after its fsync, so nobody sees a dot that a crash could lose.
+// Novelties that the machine has received are joined already, and are only logged here. If the store cannot be written, the
+// host stops.
+
 const (
 	// bulkBytes and leastBulkBytes bound the bulk entries of a batch that has few others. A writer waits for no more than
 	// that. See nextBulk.
@@ -256,7 +262,7 @@ func (c *committer) requireSync() { c.unsynced.Store(true) }
 
 // allDurable says whether everything that the variables show is durable.
 func (c *committer) allDurable() bool {
-	// A goroutine that has joined something holds this lock until that is queued. A closed queue drops it.
+	// A goroutine that has joined a delta holds this lock until the delta is queued. A closed queue has dropped such deltas.
 	c.replicator.mu.Lock()
 	defer c.replicator.mu.Unlock()
 	return c.unlogged.logged() && c.queue.idle() && c.queue.open() && !c.unsynced.Load()

@@ -6,8 +6,9 @@ import (
 	"strings"
 )
 
-// compactMap is a sorted map from names to a few bytes each. It takes little more memory than those bytes: a Go map would take
-// three times as much. It is made for records of less than a hundred bytes, and has no lock.
+// compactMap is a sorted map from names to a few bytes each. The table keeps the stubs of unloaded variables in it. Its
+// records lie side by side in sorted pages, so it takes little more memory than their bytes: a Go map would take three times
+// as much. It is made for records of less than a hundred bytes, and has no lock.
 type compactMap struct {
 	pages [][]byte // records, see appendRecord
 }
@@ -15,7 +16,7 @@ type compactMap struct {
 // pageBytes is the size at which a page is divided.
 const pageBytes = 2 << 10
 
-// appendRecord appends the length of the name, the name, and the same of what it has.
+// appendRecord appends a name and a value, each after its length.
 func appendRecord(b []byte, name string, value []byte) []byte {
 	b = append(binary.AppendUvarint(b, uint64(len(name))), name...)
 	return append(binary.AppendUvarint(b, uint64(len(value))), value...)
@@ -58,7 +59,7 @@ func (s *compactMap) find(name string) (page, at int, value []byte, size int) {
 	return page, at, nil, 0
 }
 
-// get returns what a name has; it is valid until the map is changed.
+// get returns the value of a name. It is valid until the map is changed.
 func (s *compactMap) get(name string) (value []byte, ok bool) {
 	_, _, value, size := s.find(name)
 	return value, size > 0

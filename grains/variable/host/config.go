@@ -42,8 +42,8 @@ type Config struct {
 
 	// Requests carries operations and reads, Replicas the novelties.
 	Requests, Replicas Transport
-	// Repairs carries what compares and transfers states, which is large and never urgent: notifications and
-	// requests. Default: the notifications Replicas does, and the requests Requests does.
+	// Repairs carries the notifications and requests that compare and transfer states, which are large and never urgent.
+	// Default: Replicas for notifications, and Requests for requests.
 	Repairs Transport
 
 	// Dir is the directory of the store; "" keeps everything in memory.
@@ -53,8 +53,7 @@ type Config struct {
 	FS vfs.FS
 	// Limit is the most bytes of one message; default 4 MiB. A single delta is a little smaller.
 	Limit int
-	// RepairLimit is the same of what Repairs carries. Of a variable that is larger, states travel in pieces.
-	// Default Limit.
+	// RepairLimit is the most bytes of one message of Repairs. Larger states travel in pieces. Default Limit.
 	RepairLimit int
 	// BlindWriters says that some clients may write what they may not read.
 	BlindWriters bool
@@ -72,9 +71,9 @@ type Config struct {
 	LedgerKeeps func(variable wire.ID) (own []byte, pos uint64)
 	// CatchUp returns a position of the ledger that includes all that was committed before the call. It may be nil.
 	CatchUp func(context.Context) (pos uint64, err error)
-	// Heir returns the actor that gets another's rights to bounded counters. The answer never changes. It is zero unless the
-	// other is a store that is gone and takes nothing any more. Stores returns the ids of the cluster's stores. If Heir is
-	// nil, no rights are reclaimed.
+	// Heir returns the successor of an actor: the actor that gets its rights to bounded counters. The result is zero unless
+	// of is a store that is gone and takes nothing any more. A successor never changes. Stores returns the ids of the
+	// cluster's stores. If Heir is nil, no rights are reclaimed.
 	Heir   func(ctx context.Context, of crdt.Actor) (crdt.Actor, error)
 	Stores func() []string
 	// FirstView returns the number of the view with which a restored cluster began, and else zero. It may be nil.
@@ -89,20 +88,20 @@ type Config struct {
 	Zoned func(bool)
 	// OnTrial says that the directory may be a copy. The host then exchanges nothing with other silos until Trust is called.
 	OnTrial bool
-	// Misfit, if set, returns the error for Fatal when a message proves that the directories are of different ages. If this one is
-	// older, it lacks a write of its own. Otherwise it has a write that another store has lost.
+	// Misfit, if set, returns the error for Fatal when a message of witness proves that one of the directories is an old
+	// copy. With older, this store has lost a write of its own. Otherwise it has a write that another store has lost.
 	Misfit func(witness view.SiloID, older bool) error
 
 	hooks hooks
 }
 
-// hooks switch safety off, so that tests can show that it is what keeps them green.
+// hooks switch off single safety measures, so that tests can show that each is needed.
 type hooks struct {
-	skipOwn faults.Switch // do not store what this store keeps about a variable
+	skipOwn faults.Switch // do not store the own records of variables
 	ackNow  faults.Switch // answer writers before the disk has
 
 	countAtOnce   faults.Switch // a new replica serves before it has caught up
-	trustOldViews faults.Switch // what blocks did is left out by views of a log that is being replayed
+	trustOldViews faults.Switch // deltas of the ledger are left out by old views too: see Host.isReplaying
 
 	ignoreDemands faults.Switch // levels, sessions and the ids of writes have no effect
 
@@ -124,8 +123,8 @@ func (b splitTransport) Notify(to view.SiloID, payload []byte) error {
 // keyLimit bounds the length of a variable's kind and key together.
 const keyLimit = 4 << 10
 
-// slack is what a message needs beside one delta: the variable's name and the framing.
-const slack = keyLimit + 1<<10
+// overhead is what a message needs beside one delta: the variable's name and the framing.
+const overhead = keyLimit + 1<<10
 
 func (c Config) withDefaults() (Config, error) {
 	switch {
@@ -170,7 +169,7 @@ func limitOf(limit int) int {
 	if limit <= 0 {
 		return 4 << 20
 	}
-	return max(limit, 4*slack)
+	return max(limit, 4*overhead)
 }
 
 // Delta is a change of a variable that was made elsewhere and needs no operation.

@@ -14,8 +14,10 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// The ledger says which variables are deleted. Every host keeps their tags for good, and drops whatever comes for them. It stores a
-// tag in the batch that removes the variable, so the tag counts before the ledger's log is applied again.
+// The ledger decides that a variable is deleted, and then calls Drop or DropTagged on every silo. A tag (commit.Tag) is a
+// hash of the variable's name. Every host keeps the tags for good, and drops whatever arrives for those variables. The
+// committer stores a tag in the batch that removes the variable, so after a restart the tag counts before the ledger's log
+// is applied again. Purge goes further, and rewrites the files that still have deleted bytes.
 
 var deletedFrom, deletedTo = []byte{0, 'd'}, []byte{0, 'e'}
 
@@ -26,7 +28,8 @@ type deletedTags struct {
 	all  map[commit.Tag]struct{}
 }
 
-// has also knows the tag of a variable that another region has deleted before its name was known here.
+// has says whether a variable is deleted. It also tries the tag within the kind, for a variable that another region has
+// deleted before its name was known here.
 func (d *deletedTags) has(id wire.ID) bool {
 	if !d.some.Load() {
 		return false
@@ -168,7 +171,7 @@ func (t *table) remove(id wire.ID) {
 func (c *committer) skipDeleted(batch []*entry) {
 	for _, e := range batch {
 		if v := e.variable; v != nil && v.unloaded.Load() && c.table.deleted.has(v.id) {
-			e.variable, e.at, e.displaced = nil, nil, false
+			e.variable, e.at, e.handoverDue = nil, nil, false
 		}
 	}
 }

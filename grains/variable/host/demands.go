@@ -21,10 +21,10 @@ type demands struct {
 	once    string       // the id of a write that may be repeated
 	again   bool         // this is a repetition
 
-	// These stay with the caller.
+	// These are not sent.
 	of  *wire.Session
 	pin *string // the silo that may have served the request; once it is set, no other is asked
-	now bool    // the read does not wait for the region
+	now bool    // the read of a global variable does not wait for the region: see Host.Export
 }
 
 func (d demands) any() bool { return d.level != wire.One || d.session || d.once != "" }
@@ -54,6 +54,7 @@ func (d demands) served(id wire.ID, stamps []wire.Stamp) {
 	}
 }
 
+// demandsOf returns the demands of a caller's context for one variable.
 func demandsOf(c wire.Consistency, id wire.ID) (d demands, err error) {
 	d.level = c.Level
 	if c.Once != nil {
@@ -75,7 +76,9 @@ type target struct {
 
 func (t target) replicas() []view.Member { return t.at.view.Replicas(t.id, t.kind.Replicas) }
 
-// writeAs makes a write here as it demands. It returns the stamp for its session.
+// writeAs makes a write at this replica, and meets its demands. It waits for other tries with the same id, fetches what the
+// session and the level require, writes, and waits until the level's replicas have the write. It returns the stamps for the
+// session.
 func (h *Host) writeAs(ctx context.Context, t target, d demands, op []byte) ([]wire.Stamp, error) {
 	if d.once != "" {
 		done, err := h.receipts.serve(ctx, d.once)
@@ -110,8 +113,8 @@ func (h *Host) writeAs(ctx context.Context, t target, d demands, op []byte) ([]w
 	return stamps, nil
 }
 
-// readAs calls read when the state here is as it demands, and shows the ledger up to after if it does in a moment. It returns the
-// stamp for its session, and up to where the state shows the ledger.
+// readAs calls read once the state here meets the demands. It also waits a moment for the ledger's position after, but reads
+// even if that does not come. It returns the stamps for the session, and the position of the ledger that the state shows.
 func (h *Host) readAs(ctx context.Context, t target, d demands, after uint64, read func() error) (_ []wire.Stamp, at uint64, _ error) {
 	if err := h.awaitRegion(ctx, t.kind, t.id, d); err != nil {
 		return nil, 0, err
@@ -163,5 +166,5 @@ func (h *Host) satisfy(ctx context.Context, t target, d demands) (equal []view.S
 			return nil, err
 		}
 	}
-	return h.exchange.gather(ctx, t, d.level)
+	return h.exchange.fetchForLevel(ctx, t, d.level)
 }

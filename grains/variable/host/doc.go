@@ -2,6 +2,10 @@
 // write and read them, and keeps them equal to the other replicas.
 // It is an engine, and not for applications: see docs/stability.md.
 //
+// Each silo opens one [Host]. Handles of package variable read and write through it, the ledger gives it the deltas of atomic
+// blocks, and the hosts of other silos send it requests. It knows the type of a variable only as a wire.Lattice, and states,
+// operations and deltas only as bytes.
+//
 // # Terms
 //
 //   - A store is a silo's database of variables. Its actor mints the dots of the writes that the silo makes. For each
@@ -15,7 +19,20 @@
 //   - The machine is the replica.Machine: the protocol, without I/O, that keeps replicas equal.
 //   - A stamp names a state that a replica has shown. Session tokens consist of stamps.
 //   - A stranger is a user who is not trusted, and whose writes are checked more strictly.
-//   - A position is an index in the ledger's log; in a [Progress], it is a count of fsyncs.
+//   - A position is an index in the ledger's log; in a [Progress], it is a count of fsyncs. Fields named Run hold an
+//     incarnation of a silo.
+//   - A kind is one declaration: a single variable, or a family. An object (wire.Object) is a decoded state.
+//   - A digest is a short description of a state. Another replica computes from it the delta that the state lacks.
+//   - A packed variable is in memory, but encoded. An unloaded one is only in the store, with a stub in memory.
+//   - An unlogged delta came from the ledger, and is not in the store yet.
+//   - The demands of a read or a write are its level, its session token and its id. A receipt records the id of a write.
+//   - A replica vouches to another that it has brought that one up to some of its stamps.
+//   - A trail is the last novelties of one variable, kept for callers of Watch. Their wire.Tail points into it.
+//   - An interest is a silo's subscription to one variable, for its devices. Its source is the replica that serves it.
+//   - A host is on trial from its start until its silo has checked that the directory is no old copy.
+//   - Rights are what an actor may take from a bounded counter. A gift transfers some to another actor. The successor of a
+//     store that is gone gets that store's rights; [Config.Heir] names it.
+//   - Views.Lull suspends periodic work while a test lets time pass. It is nil except for nodes in memory.
 //
 // # A write
 //
@@ -86,7 +103,7 @@
 //
 // Locks are taken from left to right:
 //
-//	sessions.mu or replicator.others, replicator.mu, variable.mu, table.mu
+//	sessions.mu or replicator.receiving, replicator.mu, variable.mu, table.mu
 //	family.sorting, table.mu
 //	watchers.mu, trails.mu, unlogged.mu
 //
@@ -126,7 +143,7 @@
 //   - It shows the deltas before it writes them, and merges those of each variable into one record. It writes them before the
 //     next fsync. That is at the latest before its next report to the ledger, once a second.
 //   - If nobody watches any variable of the silo, it puts off joining a delta until the variable is used or written. A block
-//     that adds one new element to a set is no use, unless more than 32 deltas wait.
+//     that adds one new element to a set does not count as a use, unless more than 32 deltas wait.
 //   - It does not send the deltas to another replica, unless that has not got them from the ledger after 250 ms. It sends them
 //     at once if the other's build does not say how far it is.
 //

@@ -11,6 +11,11 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// These are the steps by which two silos make one variable equal while a caller waits. To pull, consult compares hashes,
+// sends a digest, and logs the delta that comes back. To push, give asks for the other's digest, and sends what that lacks
+// in pieces; the receiver runs take. Levels, sessions, the handover, audits and borrowing are built on them. They run on the
+// caller's goroutine. A delta that they transfer is durable at its receiver when they return.
+
 // exchange compares single variables with another silo and transfers the difference, by requests. Its callers wait for the result.
 // The replicator does the same for all variables in the background, where nobody can wait for it.
 type exchange struct {
@@ -23,8 +28,9 @@ type exchange struct {
 	bulk   *Client // for what is large
 }
 
-// consult logs what another silo has more of a variable, unless its state has that hash. For a level above One the silo must
-// count as a replica. It refuses if it has lost the state of a stamp.
+// consult fetches and logs what another silo has of a variable and this one lacks. hash is that of the state here; equal
+// says that the other silo has the same. For a level above One, that silo must serve the variable as a replica. It refuses
+// if it has lost the state of one of the stamps.
 func (x *exchange) consult(ctx context.Context, t target, silo view.SiloID, level wire.Level, hash uint64, stamps ...wire.Stamp) (equal bool, err error) {
 	r := request{op: opConsult, kind: t.id.Kind(), key: t.id.Key(), hash: hash, demands: demands{level: level, stamps: stamps}}
 	answer, err := x.remote.ask(ctx, silo, r.append(nil))
@@ -44,8 +50,8 @@ func (x *exchange) consult(ctx context.Context, t target, silo view.SiloID, leve
 // relayBytes is the size up to which a delta of another replica is passed on. It may be a write whose sender dies next.
 const relayBytes = 4 << 10
 
-// take logs what another silo brings. What a former replica hands over, or one that leaves, is shared as if it was
-// written here; one that stays a replica brings large deltas to the others itself.
+// take logs a delta from another silo, and waits for the disk. The delta is then sent to the other replicas as if it were
+// written here. The exception is a large delta from a silo that stays a replica, because that silo sends it to them itself.
 func (x *exchange) take(ctx context.Context, from view.SiloID, k *wire.VariableKind, id wire.ID, delta []byte) error {
 	if err := CheckID(id); err != nil {
 		return err
@@ -56,7 +62,7 @@ func (x *exchange) take(ctx context.Context, from view.SiloID, k *wire.VariableK
 	}
 	at := x.placement.Load()
 	sender, _ := memberOf(at.view, from)
-	e := &entry{variable: x.table.make(id, k.Lattice), delta: bytes.Clone(delta), done: make(chan error, 1), displaced: !at.holds(k, id),
+	e := &entry{variable: x.table.make(id, k.Lattice), delta: bytes.Clone(delta), done: make(chan error, 1), handoverDue: !at.holds(k, id),
 		noRelay: len(delta) > relayBytes && sender.State == view.Active && isReplica(at.view, k, id, from)}
 	if err := x.queue.put(e, false); err != nil {
 		return err
@@ -87,8 +93,8 @@ func (x *exchange) equalise(ctx context.Context, silo view.SiloID, kind string, 
 	return err
 }
 
-// differing answers opDiffer, once all is durable that it has compared.
-func (x *exchange) differing(ctx context.Context, r request) (answer reply, err error) {
+// serveDiffer answers opDiffer, once all is durable that it has compared.
+func (x *exchange) serveDiffer(ctx context.Context, r request) (answer reply, err error) {
 	for _, i := range r.items {
 		if !x.table.has(wire.NewID(r.kind, i.key), i.hash) {
 			answer.items = answer.items.with(item{key: i.key})
@@ -109,13 +115,13 @@ func (x *exchange) give(ctx context.Context, to view.SiloID, v *variable) error 
 
 // giveSince has a silo log what a digest lacks of a variable.
 func (x *exchange) giveSince(ctx context.Context, to view.SiloID, v *variable, digest []byte) error {
-	pieces, err := v.Pieces(digest, x.cfg.Limit-slack)
+	pieces, err := v.Pieces(digest, x.cfg.Limit-overhead)
 	if err != nil {
 		return fmt.Errorf("%w: its digest: %w", errPermanent, err)
 	}
 	r := request{op: opTake, kind: v.id.Kind(), key: v.id.Key()}
 	for r.body = range pieces {
-		if limit := x.cfg.RepairLimit - slack; len(r.body) > limit { // one that cannot be divided
+		if limit := x.cfg.RepairLimit - overhead; len(r.body) > limit { // one that cannot be divided
 			return fmt.Errorf("%w: %d bytes, the limit of a message is %d: %w", errPermanent, len(r.body), limit, wire.ErrTooLarge)
 		}
 		if _, err := x.bulk.ask(ctx, to, r.append(nil)); err != nil {
@@ -126,7 +132,7 @@ func (x *exchange) giveSince(ctx context.Context, to view.SiloID, v *variable, d
 }
 
 // errPermanent is wrapped by the failures of a transfer that another try would repeat.
-var errPermanent = errors.New("it cannot be")
+var errPermanent = errors.New("the transfer cannot succeed")
 
 // markPermanent wraps a refusal in errPermanent, unless the other silo only has another view or has not answered.
 func markPermanent(err error) error {

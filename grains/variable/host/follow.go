@@ -18,8 +18,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// A silo may follow a kind, or a share of one: it then keeps copies of variables of which it is no replica, for its views and
-// processes. No write waits for these copies. The silo announces what it follows, and the replicas send it their novelties.
+// A silo may follow a kind, or a share of one (view.Share: some of its keys). It then keeps copies of variables of which it
+// is no replica, for its dataflow views and processes. No write waits for these copies. Follow and FollowShare change the
+// placement, and the announcer's goroutine tells the other silos (opFollowing). From then on the machines of the replicas
+// send this silo their novelties. Gather fetches the present states at once, for a caller that cannot wait for that.
 
 // following is what a silo keeps beside the variables that it is a replica of. It is immutable.
 type following struct {
@@ -77,7 +79,7 @@ func followingOf(r request) following {
 	return f
 }
 
-// beyond adds to kinds those of which f may follow something that g does not.
+// beyond adds to kinds each kind of which f may follow variables that g does not follow.
 func (f following) beyond(g following, kinds map[string]bool) {
 	for kind := range f.kinds {
 		if !g.kinds[kind] {
@@ -92,7 +94,7 @@ func (f following) beyond(g following, kinds map[string]bool) {
 	}
 }
 
-// decodeShare demands the slots, so that a share takes memory in proportion to its bytes.
+// decodeShare refuses a share without its whole set of slots. So a short message cannot take much memory when it is decoded.
 //
 //pb:message Share view.Share given=*slotsRead 1=Kind 2=Prefix 3=By 4=Slots,dec=c.decode
 func decodeShare(b []byte) (s view.Share, err error) {
@@ -103,6 +105,7 @@ func decodeShare(b []byte) (s view.Share, err error) {
 	return s, err
 }
 
+// slotsRead says that a share had a set of slots of the right size.
 type slotsRead bool
 
 func (whole *slotsRead) decode(b []byte) (slots view.SlotSet, _ error) {
@@ -135,8 +138,8 @@ func (h *Host) FollowShare(name string, s view.Share) error {
 	return nil
 }
 
-// Gather logs what the other silos that are up have more of some variables of a kind. Watchers have been told of it when Gather
-// returns. Unheard is the number of these silos that did not answer.
+// Gather fetches and logs what the other silos that are up have of the matching variables of a kind, and this one lacks.
+// Watchers have been told of it when Gather returns. unheard is the number of these silos that did not answer.
 func (h *Host) Gather(ctx context.Context, kind string, match func(wire.ID) bool) (unheard int) {
 	k, v := h.cfg.Kinds[kind].Variable(), h.placement.Load().view
 	if k == nil || v == nil {
@@ -208,8 +211,8 @@ func (pl *placer) onFollowing(from view.SiloID, f following) {
 	pl.compareFollowed(from, nodeOf(from), known, f)
 }
 
-// compareFollowed has the kinds compared of which a silo follows something else now: with one neighbour, or with all if that
-// is 0. The caller holds replicator.mu.
+// compareFollowed has the machine compare the kinds of which a silo now follows other variables. It compares with the peer
+// with, or with all peers if that is 0. The caller holds replicator.mu.
 func (pl *placer) compareFollowed(silo view.SiloID, with machine.NodeID, old, now following) {
 	kinds := map[string]bool{}
 	old.beyond(now, kinds)

@@ -5,17 +5,18 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// Parts of a composition share the dots of this store, so that each part's context has a gap for every dot that another
-// part got. This store alone can tell that nothing is to come there. It says so when a variable's log is due to be
-// rewritten, in a delta like that of a write.
+// The parts of a composed CRDT draw their dots from one counter of this store. So each part's context has a gap for every
+// dot that another part got, and the gaps take room. Only this store knows that no dot will ever fill them. It says so in an
+// ordinary delta, which the committer queues before it rewrites a variable's log, or unloads an empty variable.
 
-// gapped is what objects are that may have gaps.
-type gapped interface {
+// gapCloser is an object that may have such gaps.
+type gapCloser interface {
 	CloseGaps(actor crdt.Actor, own []byte) ([]byte, error)
 }
 
-// closeGaps queues what closes the gaps of this store's dots in a variable, and says whether there were any. It is asked
-// once for each time that the log is rewritten. It belongs to the goroutine that commits.
+// closeGaps queues the delta that closes the gaps of this store's dots in a variable, and says whether it has queued one.
+// The caller then puts its rewrite off. The next call returns false at once, so that the rewrite takes place. Only the
+// committer calls it.
 func (v *variable) closeGaps(cfg *Config, q *queue) bool {
 	if v.closing = !v.closing; !v.closing {
 		return false
@@ -23,7 +24,7 @@ func (v *variable) closeGaps(cfg *Config, q *queue) bool {
 	var delta []byte
 	var err error
 	v.use(func(o wire.Object) {
-		if g, ok := o.(gapped); ok {
+		if g, ok := o.(gapCloser); ok {
 			delta, err = g.CloseGaps(cfg.Actor, v.joined)
 		}
 	})

@@ -13,8 +13,10 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// Only the ledger changes a global variable. A write goes to the nearest replica like any other, whoever makes it. The replica
-// admits and prepares it, and then hands it to its silo's Region. So no path can give such a variable a dot of a store.
+// A global variable is shared by linked regions, and only the ledger changes it. A write goes to the nearest replica like
+// any other, whoever makes it. The replica admits and prepares it, and then hands it to its silo's Region, which commits it
+// to the ledger. The delta comes back by ApplyAt. So such a variable never gets a dot of a store. Reads and writes first
+// call awaitRegion. Export and CheckDelta serve the transfer between regions.
 
 // Region is what a host needs of its silo for global variables. Its methods are called from any goroutine.
 type Region interface {
@@ -91,7 +93,7 @@ func (h *Host) AwaitSilos(ctx context.Context, v *view.Table, pos uint64) error 
 func (h *Host) writeGlobal(ctx context.Context, t target, d demands, op []byte) error {
 	pos, err := h.region.Write(ctx, d.once, func() (commit.Operation, error) {
 		prepared, at, err := h.prepareForLedger(ctx, t.kind, t.id, op, 0, false)
-		if limit := h.cfg.Limit - slack; len(prepared) > limit {
+		if limit := h.cfg.Limit - overhead; len(prepared) > limit {
 			err = fmt.Errorf("%w: one change has %d bytes, the limit is %d: make it in several", wire.ErrTooLarge, len(prepared), limit)
 		}
 		return commit.Operation{Variable: t.id, Op: prepared, At: at}, err

@@ -15,11 +15,11 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// A view may take variables away from a silo. That silo may have the only copy of writes that it has acknowledged: it was cut
-// off, or the view came before the novelty had left. The machine no longer shares these variables. So the silo gives one of
-// the present replicas what that lacks, waits until it is durable there, and that replica spreads it.
-//
-// The silo that has something to lose drives all of this, whatever views the others have seen. It goes on after a restart.
+// A new view may take variables away from a silo. That silo may have the only copy of writes that it has acknowledged: it
+// was cut off, or the view came before it had sent them. The machine no longer shares these variables. So the handover's
+// goroutine gives one present replica what that lacks, and waits until it is durable there; that replica spreads it. The
+// giving silo drives all of this, whatever views the others have seen, and goes on after a restart. A silo that stops calls
+// HandOver, which does the same for all its variables.
 
 // handOverPause is the time between two tries to hand over what could not be.
 const handOverPause = time.Second
@@ -33,13 +33,13 @@ type handover struct {
 	remote    *Client
 	exchange  *exchange
 
-	displaced  signal                     // there may be something to hand over
-	handedOver atomic.Pointer[view.Table] // as of this view all was handed over; nil before the first
-	failing    wire.Failing               // see Host.Examine
+	handoverDue signal                     // there may be something to hand over
+	handedOver  atomic.Pointer[view.Table] // as of this view all was handed over; nil before the first
+	failing     wire.Failing               // see Host.Examine
 }
 
-// run hands over what is kept here of variables that others keep now, after each view that may have
-// changed that, until ctx ends.
+// run hands over the variables that are stored here, but that this silo no longer holds. It makes a round after each signal
+// of handoverDue, and repeats a round that fails, until ctx ends.
 func (ho *handover) run(ctx context.Context) {
 	handed := map[wire.ID]uint64{} // their hashes
 	for again := false; ; {
@@ -50,7 +50,7 @@ func (ho *handover) run(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 			return
-		case <-ho.displaced:
+		case <-ho.handoverDue:
 		case <-retry:
 		}
 		at := ho.placement.Load()
@@ -73,7 +73,8 @@ var errHandingOver = fmt.Errorf("the silo is handing its variables over: %w", wi
 // be seen again. Reads and writes go to other replicas from now on. It costs a comparison of hashes with each of them.
 func (h *Host) HandOver(ctx context.Context) error { return h.handover.beforeStop(ctx) }
 
-// beforeStop is Host.HandOver.
+// beforeStop implements Host.HandOver. It tries the first choice of receivers, and after a pause the second one beside it.
+// The first try that hands over everything ends both.
 func (ho *handover) beforeStop(ctx context.Context) error {
 	if ho.placement.Load().view == nil {
 		return nil
@@ -128,8 +129,8 @@ type destination struct {
 	kind string
 }
 
-// round hands over the variables that which selects, except those whose hash is still that in before. It returns the hashes of
-// all that are handed over by now, and why some are left, if any are.
+// round hands over the variables that which selects. It skips those whose hash is still the one in before, the result of the
+// last round. It returns the hashes of all that are handed over by now, and why some are left, if any are.
 func (ho *handover) round(ctx context.Context, at *placement, choice int, before map[wire.ID]uint64, which func(*wire.VariableKind, wire.ID) bool) (handed map[wire.ID]uint64, left error) {
 	handed = map[wire.ID]uint64{}
 	byDestination := map[destination][]wire.ID{}

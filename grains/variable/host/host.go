@@ -160,12 +160,12 @@ func (h *Host) ticks(ctx context.Context) {
 	}
 }
 
-// Durable returns when everything that was handed over before is durable.
+// Durable returns when all writes and deltas that the host has taken before the call are durable.
 func (h *Host) Durable(ctx context.Context) error { return h.queue.durable(ctx) }
 
-// Synced says whether this silo has caught up wherever it is a replica, and whether all variables that it shares with
-// silos that are up were found equal, and all that happened since was acknowledged by them and is durable here.
-// Deltas of the ledger may still wait for an fsync: Durable waits for those.
+// Synced says whether three things hold. This silo has caught up wherever it is a replica. All variables that it shares with
+// silos that are up were found equal. All changes since then are acknowledged by those silos, and durable here. Deltas of
+// the ledger may still wait for an fsync: Durable waits for those.
 func (h *Host) Synced() bool { return h.replicator.synced() }
 
 // Kept returns how many variables this silo keeps, and what Synced says.

@@ -181,7 +181,7 @@ func TestUnknownIsNotRetried(t *testing.T) {
 func TestClient(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, 3, 1)
-	w.limit = 4 * slack // a page takes little
+	w.limit = 4 * overhead // a page takes little
 	hosts := w.startAll()
 	c := NewClient(w.views, kinds(), wires{w, -1, 0}, w.limit)
 	var keys []string

@@ -83,7 +83,7 @@ func TestListsShowVariablesAtRestWithoutWakingThem(t *testing.T) {
 			w.close(0)
 			w.start(0)
 		}
-	}, idleAfter(time.Second), func(w *world) { w.limit = 4 * slack })
+	}, idleAfter(time.Second), func(w *world) { w.limit = 4 * overhead })
 }
 
 func TestVariablesAtRestReachOtherReplicas(t *testing.T) {

@@ -17,9 +17,11 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// A silo tells its devices of the changes of single variables, of which it is seldom a replica. It keeps no copy. For each
-// variable it has one source, a replica that says what a state lacks and then sends every novelty. The other end is in
-// subscriber.go.
+// A silo's gateway tells its devices of the changes of variables that they hold. The silo is seldom a replica of those, and
+// keeps no copy. Instead it has an interest in each variable at one replica, its source. Lacks begins the interest, and
+// returns what the device's state lacks. From then on the source sends every novelty: one goroutine for each other silo
+// (listen) asks for them in a loop. If that fails, or the source ceases to be a replica, the interest is lost, and the
+// gateway has to call Lacks again. The other end is in subscriber.go, and interests in prefixes of keys are in prefix.go.
 
 // Interests are the variables whose novelties a silo passes on. Its methods may be called from any goroutine.
 type Interests struct {
@@ -53,7 +55,8 @@ type interest struct {
 // Key implements keymap.Keyed.
 func (i *interest) Key() wire.ID { return i.id }
 
-// source is one subscription at one replica. It is never resumed.
+// source is this silo's subscription at one replica, which carries all interests there. After a failure it is replaced, and
+// never resumed.
 type source struct {
 	silo   view.SiloID
 	id     uint64
@@ -62,7 +65,7 @@ type source struct {
 	ended  []news // interests, by their serials, that the replica has not been told of yet
 }
 
-// ErrLarge says that a variable is large, and differs.
+// ErrLarge says that a variable differs, and is too large to compare without Comparison.Large.
 var ErrLarge = errors.New("the variable is large")
 
 // errLags says that a replica has not applied Comparison.After.
@@ -92,7 +95,7 @@ func (in *Interests) Close() {
 	in.running.Wait()
 }
 
-// Comparison is a state of which Lacks is asked.
+// Comparison describes a device's state of a variable, for [Interests.Lacks].
 type Comparison struct {
 	Variable wire.ID
 	Hash     uint64
@@ -184,6 +187,7 @@ func (s *source) await(ctx context.Context) error {
 	}
 }
 
+// ask has the source of an interest answer a comparison.
 func (in *Interests) ask(ctx context.Context, k *wire.VariableKind, i *interest, c Comparison) (pieces [][]byte, err error) {
 	h, s := in.host, i.source
 	switch err := s.await(ctx); {
@@ -237,7 +241,8 @@ func (in *Interests) drop(id wire.ID) {
 	}
 }
 
-// lose ends the interests of which gone says so, among some or, if there are none, among all.
+// lose ends the interests for which gone is true, and calls lost for each. It looks at the variables in among, or at all if
+// there are none.
 func (in *Interests) lose(gone func(*interest) bool, among ...wire.ID) {
 	in.mu.Lock()
 	if len(among) == 0 {

@@ -19,7 +19,7 @@ import (
 const wholeState = 8 << 20
 
 // maxWhole is how much of a variable goes to a silo in one message.
-func (c *Config) maxWhole() int { return min(c.RepairLimit-slack, wholeState) }
+func (c *Config) maxWhole() int { return min(c.RepairLimit-overhead, wholeState) }
 
 // sendInPieces begins to send a silo what it lacks of a variable, in the background. The caller holds mu.
 func (rep *replicator) sendInPieces(p *peer, v *variable) {
@@ -77,8 +77,9 @@ func (rep *replicator) sendAllInPieces(p *peer) {
 	}
 }
 
-// since answers with what this silo has more of a variable than a digest says. What is too large for that is brought
-// in pieces, also to silos whose build knows nothing of it: they ask again until it is there.
+// since answers opSince with the delta that the asker's digest lacks. If that is too large for a message, since starts a
+// transfer in pieces, and returns a wire.ErrNotExecuted. The asker repeats its request until the pieces have arrived, so
+// this works also with builds that know no such transfers.
 func (rep *replicator) since(from view.SiloID, id wire.ID, digest []byte) (reply, error) {
 	v := rep.table.peek(id)
 	if v == nil {

@@ -14,7 +14,7 @@ import (
 // largeWorld has the least limits, so that a state of some megabytes is too large for any message.
 func largeWorld(t *testing.T, nodes int) (*world, []*Host) {
 	w := newWorld(t, nodes, 1)
-	w.limit = 4 * slack
+	w.limit = 4 * overhead
 	return w, w.startAll()
 }
 

@@ -12,8 +12,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// The nearest replica coordinates a level. Before a read or a write it fetches what enough other replicas have more. After a
-// write it waits until enough of them have logged its state.
+// The nearest replica coordinates a read or a write whose level is above One. Before either, fetchForLevel fetches what
+// enough other replicas have and this one lacks. After a write, spread waits until enough of them have logged this replica's
+// state. demands.go calls both on the request's goroutine, and exchange.go does the transfers.
 
 const (
 	// consultTime bounds the wait for other replicas before a read or a write.
@@ -22,7 +23,8 @@ const (
 	spreadTime = 10 * time.Second
 )
 
-// quorum calls ask for the other replicas at once, until enough have succeeded for a level. This silo counts without that.
+// quorum calls ask for all other replicas at once. It returns when enough have succeeded for the level, or too many have
+// failed. This silo counts as a success without a call.
 func (x *exchange) quorum(ctx context.Context, t target, level wire.Level, ask func(context.Context, view.SiloID) error) error {
 	ctx, cancel := context.WithCancel(ctx) // ends the calls that are left
 	defer cancel()
@@ -61,8 +63,9 @@ func (x *exchange) quorum(ctx context.Context, t target, level wire.Level, ask f
 	return nil
 }
 
-// gather fetches what the replicas of a level have more. It returns those whose states were equal to this one.
-func (x *exchange) gather(ctx context.Context, t target, level wire.Level) ([]view.SiloID, error) {
+// fetchForLevel consults as many replicas as the level requires. It returns those whose states were equal to this one, or
+// none if the state here has changed meanwhile.
+func (x *exchange) fetchForLevel(ctx context.Context, t target, level wire.Level) ([]view.SiloID, error) {
 	if level == wire.One {
 		return nil, nil
 	}
@@ -89,8 +92,8 @@ func (x *exchange) gather(ctx context.Context, t target, level wire.Level) ([]vi
 	return slices.Clone(equal), nil
 }
 
-// consulted answers opConsult.
-func (h *Host) consulted(t target, r request) (reply, error) {
+// serveConsult answers opConsult.
+func (h *Host) serveConsult(t target, r request) (reply, error) {
 	if r.level != wire.One {
 		if err := h.placer.serves(t); err != nil {
 			return reply{}, err

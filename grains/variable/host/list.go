@@ -7,6 +7,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// Listings of keys or hashes serve Family.Keys, catching up, the handover and audits. A listing merges two sorted sources:
+// the variables in memory, and the stubs of unloaded ones (stubs.go). So it reads nothing from the store. Other nodes get a
+// listing in pages, and each request names the last key that it has.
+
 // list says which variables of a kind a listing shows, and what it shows of each: the key, or the key and the hash.
 type list struct {
 	show   func(*variable) (i item, shown bool)
@@ -44,8 +48,8 @@ func (ls *lister) keeps(k *wire.VariableKind, kind string) func(wire.ID) bool {
 	return func(id wire.ID) bool { return at.holds(k, id) }
 }
 
-// own narrows a list to the variables that this silo keeps. With moving it also has those that the silo is still handing over,
-// because their new replicas may lack them.
+// own narrows a list to the variables that this silo keeps. With moving, the list also has those that the silo is still
+// handing over, because their new replicas may lack them.
 func (ls *lister) own(l list, k *wire.VariableKind, kind string, moving bool) list {
 	keeps, before := ls.keeps(k, kind), ls.handover.handedOver.Load()
 	if l.keeps = keeps; keeps != nil && before != nil && moving {
@@ -98,7 +102,7 @@ func (l list) find(t *table, r request, limit int) (loaded []*variable, unloaded
 	return loaded, unloaded
 }
 
-// items is what is shown of what find returned, in the order of the keys.
+// items merges the two results of find in the order of their keys. A variable that is in both comes once.
 func (l list) items(loaded []*variable, unloaded []item) iter.Seq[item] {
 	return func(yield func(item) bool) {
 		for _, v := range loaded {
@@ -130,7 +134,7 @@ func (l list) items(loaded []*variable, unloaded []item) iter.Seq[item] {
 func (l list) page(t *table, r request, limit int) reply {
 	loaded, unloaded := l.find(t, r, limit)
 	var answer reply
-	size := slack
+	size := overhead
 	for i := range l.items(loaded, unloaded) {
 		if size += i.size(); size > limit && len(answer.items) > 0 {
 			answer.more = true

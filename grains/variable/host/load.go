@@ -11,6 +11,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// This file reads variables from the store, whose layout is in store.go. A variable's state is the join of its base and of
+// the deltas in its log. Open calls load for all variables, before any other goroutine runs. Later, any goroutine may read a
+// single unloaded variable by store.variable.
+
 // load reads the store into the table and the machine. If this store has ever unloaded variables, all begin unloaded: they may
 // not fit into memory.
 func (h *Host) load(ctx context.Context) (err error) {

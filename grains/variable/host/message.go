@@ -83,7 +83,7 @@ type request struct {
 	shares  []view.Share `pb:"24,dec=decodeShare"` // of opFollowing: of their kinds, no more is followed
 
 	summarise bool `pb:"25"` // of opLacks
-	stranger  bool `pb:"26"` // of opMutate, opPrepare and opTail: it has come through a session
+	stranger  bool `pb:"26"` // of opMutate, opPrepare and opTail: the caller is not trusted
 	emptied   bool `pb:"27"` // of opPrefix: also list the variables that were written, and hold nothing
 }
 
@@ -128,8 +128,8 @@ type item struct {
 
 func (i item) size() int { return len(i.key) + len(i.digest) + len(i.delta) + 24 }
 
-// page is the items of a reply, encoded: a page has tens of thousands, and decoded they take ten times the memory. It may
-// have other fields of the reply too.
+// page is the items of a reply, still encoded. A reply may have tens of thousands, and decoded they take ten times the
+// memory. A received page is the whole encoded reply, and each skips its other fields.
 type page []byte
 
 const itemsField = 3
@@ -140,7 +140,7 @@ func (p page) with(i item) page {
 
 func (p page) append(b []byte, _ protowire.Number) []byte { return append(b, p...) }
 
-// whole makes all of a reply its page.
+// whole is the decoder of reply.items: it returns p, which is the whole encoded reply.
 func (p page) whole(wire.Field) (page, error) { return p, nil }
 
 func (p page) each(f func(item)) error {

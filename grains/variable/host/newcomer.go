@@ -95,8 +95,9 @@ func (kc *keeperChange) missing(now *view.Table, self view.SiloID) (silos []view
 	return silos
 }
 
-// caughtUp says whether this silo, which is a replica, has fetched a variable from a quorum of the earlier replicas, or from
-// all of them that were or are up. It ignores the changes after the view whose number is before.
+// caughtUp says whether this silo, which is a replica, has fetched a variable from a majority of its earlier replicas, or
+// from all of those that are up. It checks that for each change of the keepers that began before the view with the number
+// before.
 func (p *placement) caughtUp(k *wire.VariableKind, id wire.ID, before uint64) bool {
 	for _, kc := range p.keeperChanges {
 		if kc.from.Number >= before || isReplica(kc.from, k, id, p.self) {
@@ -125,12 +126,12 @@ func notExecuted(err error) bool {
 	return errors.Is(err, wire.ErrNotExecuted) && !errors.Is(err, wire.ErrUnknown)
 }
 
-// retryWhileNew calls try again, for a while, as long as all that keeps it from being served is that replicas are new.
+// retryWhileNew repeats try for up to newReplicaTime, while it fails with a *NotCounted and surely has had no effect.
 func retryWhileNew(ctx context.Context, try func() error) error {
 	var late <-chan time.Time
 	for pause := firstRetryPause; ; pause = backoff.Next(pause, maxRetryPause) {
 		err := try()
-		if _, fresh := errors.AsType[*NotCounted](err); !fresh || !notExecuted(err) {
+		if _, notCounted := errors.AsType[*NotCounted](err); !notCounted || !notExecuted(err) {
 			return err
 		}
 		if late == nil {

@@ -285,14 +285,14 @@ func TestLargeVariablesMove(t *testing.T) {
 		t.Run(fmt.Sprint("cut ", cut), func(t *testing.T) {
 			t.Parallel()
 			w := newWorld(t, 5, 1)
-			w.limit = 4 * slack
+			w.limit = 4 * overhead
 			hosts := w.startAll()
 			id, old, stays := w.displaced()
 			w.synced()
 			w.silent(true)
 			var all []string
 			for i := range 8 {
-				e := strings.Repeat(fmt.Sprint(i), slack)
+				e := strings.Repeat(fmt.Sprint(i), overhead)
 				require.NoError(t, hosts[old].Mutate(t.Context(), id, add(e)))
 				all = append(all, e)
 			}

@@ -8,11 +8,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// A new replica fetches all variables, and few of them are used soon. So a small one stays encoded until somebody reads or
-// changes it. Lists, comparisons of hashes and other new replicas do not require its object.
-//
-// A small variable that was written is encoded again when nobody has used it for a few seconds. Its object takes several
-// times the memory, and the collector has to follow its pointers.
+// A packed variable keeps its state in memory as bytes, and not as an object. The object takes several times the memory, and
+// the garbage collector has to follow its pointers. Only small states are packed, at two times. A new replica fetches all
+// variables, and leaves them packed, because few are used soon. And Host.ticks packs a written variable again when nobody
+// has used it for a few seconds. A read or a change unpacks it. Listings, comparisons of hashes and transfers do not.
 
 const (
 	// packedBytes is the largest state that stays encoded. Its first user waits while it is decoded.
@@ -96,7 +95,7 @@ func (v *variable) repack() bool {
 	if len(state) == 0 || len(state) > packedBytes {
 		return true
 	}
-	if hash := o.Hash(); same(v.lattice, state, hash) {
+	if hash := o.Hash(); roundTrips(v.lattice, state, hash) {
 		v.decoded, v.packed = nil, bytes.Clone(state) // without spare capacity
 		v.hash, v.hashed, v.filled = hash, true, !o.Empty()
 	}

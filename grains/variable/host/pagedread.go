@@ -14,10 +14,11 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// A reader on another node that wants to know one thing has the replica answer it (wire.Question). Otherwise it gets the
-// state. A state that is larger than a message is sent in pages, which are cut from one encoding, so a reader never sees half
-// of a write. The hash of the encoding is the state's version: it names the same bytes on all replicas. If a page has another
-// version than the one before, it is the first page of that version, and the reader begins anew.
+// This file has both ends of a read from another node: Client.read, and pagedReads.read at the replica. A reader that wants
+// to know one thing has the replica answer it (wire.Question). Otherwise it gets the state. A state that is larger than a
+// message is sent in pages, which are cut from one encoding, so a reader never sees half of a write. The hash of the
+// encoding is the state's version: it names the same bytes on all replicas. If a page has another version than the one
+// before, it is the first page of that version, and the reader begins anew.
 
 const (
 	// encodingsBytes bounds the encodings that are kept for readers who have not read all their pages.
@@ -43,6 +44,7 @@ type stateVersion struct {
 	version uint64
 }
 
+// encoding is an encoded state whose pages are being read.
 type encoding struct {
 	bytes   []byte
 	readers int
@@ -142,7 +144,7 @@ func (s *pagedReads) read(k *wire.VariableKind, id wire.ID, r request) (reply, e
 	if r.from > 0 {
 		state = s.get(of)
 	}
-	limit := s.cfg.Limit - slack
+	limit := s.cfg.Limit - overhead
 	if state == nil {
 		if state = v.State(); len(state) <= limit || !r.pages {
 			return bounded(id, state, s.cfg.Limit)
@@ -163,7 +165,9 @@ func (s *pagedReads) read(k *wire.VariableKind, id wire.ID, r request) (reply, e
 	return reply{body: state[from:to], version: of.version, more: to < len(state)}, nil
 }
 
-// read calls use with a copy of the object at the nearest replica, or has that answer the question that ctx carries.
+// read calls use with a copy of the object at the nearest replica, or has that replica answer the question that ctx carries.
+// The replica must hold the states of the stamps in least. If ctx has a wire.Tail, read waits for novelties instead: see
+// trail.go.
 func (c *Client) read(ctx context.Context, id wire.ID, after uint64, use func(wire.Object), self view.SiloID, least ...wire.Stamp) (at uint64, err error) {
 	how := wire.ConsistencyOf(ctx)
 	d, err := demandsOf(how, id)
@@ -185,6 +189,8 @@ func (c *Client) read(ctx context.Context, id wire.ID, after uint64, use func(wi
 	})
 }
 
+// readState fetches the answer to the question of ctx, or else the state, page by page. at is the position of the ledger
+// that the replica had applied.
 func (c *Client) readState(ctx context.Context, id wire.ID, after uint64, d demands, use func(wire.Object), self view.SiloID) (at uint64, err error) {
 	k, err := kindOf(c.kinds, id.Kind())
 	if err != nil {
@@ -196,7 +202,7 @@ func (c *Client) readState(ctx context.Context, id wire.ID, after uint64, d dema
 	}
 	question := wire.QuestionOf(ctx)
 	if question != nil {
-		if r.question = question.Encode(); len(r.question) > c.limit-slack {
+		if r.question = question.Encode(); len(r.question) > c.limit-overhead {
 			r.question = nil
 		}
 	}

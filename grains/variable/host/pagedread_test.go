@@ -85,12 +85,12 @@ func fillBag(t *testing.T, h *Host, pages int) (elems []string) {
 func TestALargeStateIsReadInPages(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, 2, 1)
-	w.limit = 4 * slack
+	w.limit = 4 * overhead
 	hosts := w.startAll()
 	before := fillBag(t, hosts[0], 5)
 	w.synced()
 	c := newReader(w)
-	pages := len(hosts[0].table.get(theBag).State())/(w.limit-slack) + 1
+	pages := len(hosts[0].table.get(theBag).State())/(w.limit-overhead) + 1
 	require.Greater(t, pages, 5)
 	require.Equal(t, before, c.state())
 	require.Len(t, c.answers, pages)
@@ -118,7 +118,7 @@ func TestALargeStateIsReadInPages(t *testing.T) {
 		}
 	}
 	require.Equal(t, after, c.state())
-	require.Len(t, c.answers, len(nearest.table.get(theBag).State())/(w.limit-slack)+1, "the other replica goes on with the same version")
+	require.Len(t, c.answers, len(nearest.table.get(theBag).State())/(w.limit-overhead)+1, "the other replica goes on with the same version")
 	for _, h := range hosts {
 		if h != nearest {
 			require.Empty(t, h.pagedReads.all)
@@ -131,7 +131,7 @@ func TestALargeStateIsReadInPages(t *testing.T) {
 func TestAReaderBeginsAnew(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, 1, 1)
-	w.limit = 4 * slack
+	w.limit = 4 * overhead
 	h := w.startAll()[0]
 	all := fillBag(t, h, 4)
 	c := newReader(w)
@@ -170,7 +170,7 @@ func TestEncodingsAreBounded(t *testing.T) {
 func TestQuestionsAreAnsweredAtTheReplica(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, 1, 1)
-	w.limit = 4 * slack
+	w.limit = 4 * overhead
 	h := w.startAll()[0]
 	all := fillBag(t, h, 4)
 	c := newReader(w)

@@ -14,11 +14,11 @@ import (
 // immutable. The placer makes a new one for each change.
 type placement struct {
 	self    view.SiloID
-	view    *view.Table // nil before the first
-	since   uint64      // the number of the first view with its keepers
-	epochs  []epoch     // before that, oldest first
-	follows following   // what this silo follows
-	theirs  map[view.SiloID]following
+	view    *view.Table               // nil before the first
+	since   uint64                    // the number of the first view that had the present keepers
+	epochs  []epoch                   // the earlier sets of keepers, oldest first; for sessions
+	follows following                 // what this silo follows
+	theirs  map[view.SiloID]following // what the other silos follow
 
 	keeperChanges []*keeperChange // with which this silo has yet to catch up: see newcomer.go
 	formerViews   []formerView    // oldest first
@@ -46,8 +46,9 @@ func (p *placement) formerViewsAt(now time.Time) []formerView {
 	return slices.DeleteFunc(all, func(f formerView) bool { return now.Sub(f.end) > formerViewTime })
 }
 
-// heldLately says whether this silo was a replica of a variable a moment ago. The present replicas may have passed a block's
-// delta for it before they became replicas, and left the delta out.
+// heldLately says whether this silo was a replica of a variable within formerViewTime. It then still keeps the ledger's
+// deltas for the variable: the present replicas may have left a delta out, because they applied its entry before they became
+// replicas.
 func (p *placement) heldLately(k *wire.VariableKind, id wire.ID) bool {
 	return slices.ContainsFunc(p.formerViews, func(f formerView) bool {
 		return time.Since(f.end) <= formerViewTime && isReplica(f.view, k, id, p.self)

@@ -14,6 +14,11 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// The placement (placement.go) says which silos keep which variables, and only the placer replaces it. onView is called with
+// each view of the membership. It works out what this silo has to fetch, and wakes the parts that act on a change: the
+// machine, the catchUp, the handover and the announcer. Reads and writes on this silo go through nearest, on the caller's
+// goroutine, which chooses between this replica and another.
+
 // placer takes the views of the membership, and makes the placement from them. It also decides whether this silo serves a
 // variable. It changes the placement under replicator.mu, so that the placement stays the same during a step of the machine.
 type placer struct {
@@ -25,10 +30,10 @@ type placer struct {
 	placement *placementPointer
 	settled   *view.Table // who kept variables when this silo had last caught up; under replicator.mu
 
-	displaced      signal       // to the handover: there may be something to hand over
+	handoverDue    signal       // to the handover: there may be something to hand over
 	announce       signal       // to the announcer: there may be something to announce
 	keepersChanged signal       // to the catchUp: there may be something to fetch
-	wanted         chan wire.ID // to the catchUp: a variable that a caller waits for; capacity wants
+	wanted         chan wire.ID // to the catchUp: a variable that a caller waits for; capacity maxWanted
 }
 
 // onView takes a new view, perhaps again.
@@ -57,13 +62,13 @@ func (pl *placer) onView(v *view.Table) {
 		next.epochs = newest(old.epochs, epoch{old.since, old.view}, maxEpochs)
 	}
 	next.keeperChanges = pl.keeperChangesAt(old, v)
-	pl.settle(&next)
+	pl.install(&next)
 	if moved {
 		pl.replicator.step(replica.Replaced{})
-		pl.displaced.raise()
+		pl.handoverDue.raise()
 	}
 	if was, _ := memberOf(old.view, pl.cfg.Self); was.State != view.Active { // those that vote are replicas already
-		pl.displaced.raise()
+		pl.handoverDue.raise()
 	}
 	for _, s := range v.Members {
 		if s.ID != pl.cfg.Self {
@@ -86,8 +91,8 @@ func (pl *placer) keeperChangesAt(old *placement, v *view.Table) []*keeperChange
 	return slices.DeleteFunc(changes, func(kc *keeperChange) bool { return len(kc.missing(v, pl.cfg.Self)) == 0 })
 }
 
-// settle makes next the present placement. If nothing is left to fetch, it stores the keepers. The caller holds replicator.mu.
-func (pl *placer) settle(next *placement) {
+// install makes next the present placement. If nothing is left to fetch, it stores the keepers. The caller holds replicator.mu.
+func (pl *placer) install(next *placement) {
 	before := pl.placement.Load()
 	if zoned := next.view.Spreads(); pl.cfg.Zoned != nil && next.view.Number >= pl.settled.Number && (zoned || len(next.keeperChanges) == 0) {
 		pl.cfg.Zoned(zoned) // from the first view with zones, until this silo has caught up after the last
@@ -113,7 +118,7 @@ func (pl *placer) dropCaughtUp() {
 	done := func(kc *keeperChange) bool { return len(kc.missing(next.view, pl.cfg.Self)) == 0 }
 	if slices.ContainsFunc(next.keeperChanges, done) {
 		next.keeperChanges = slices.DeleteFunc(slices.Clone(next.keeperChanges), done)
-		pl.settle(&next)
+		pl.install(&next)
 	}
 }
 
@@ -139,8 +144,8 @@ func (pl *placer) serves(t target) error {
 	return pl.refusal(t.at, t.kind, t.id)
 }
 
-// refusal says why this silo, which is a replica, does not serve a variable; nil if it does. If it does not serve it
-// yet, it asks for that variable before all others.
+// refusal says why this silo, which is a replica, does not serve a variable; nil if it does. If the silo has not caught up
+// with the variable yet, refusal has the catchUp fetch it at once.
 func (pl *placer) refusal(at *placement, k *wire.VariableKind, id wire.ID) error {
 	if pl.queue.handingOver.Load() { // a reader here would miss its own writes, which go elsewhere
 		return errHandingOver

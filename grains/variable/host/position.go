@@ -11,8 +11,13 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// position is up to where in the ledger's log the variables here show what atomic blocks did. A read or a write that must come
-// after a block waits for it.
+// Atomic blocks change variables through the ledger, and each replica applies those deltas a little later. This file lets a
+// caller read its own blocks all the same. The caller's node remembers at which position of the ledger it has changed a
+// variable (recentCommits), and sends that with its requests. The replica waits until its variables show that position, but
+// at most for lagTime.
+
+// position says up to which entry of the ledger's log the variables here show the changes of atomic blocks. The ledger's
+// goroutine and the committer advance it, and any goroutine may wait for it.
 type position struct {
 	upTo   atomic.Uint64 // the ledger has given the host all deltas up to here
 	queued atomic.Uint64 // the last entry of the ledger whose deltas were queued
@@ -23,8 +28,9 @@ type position struct {
 	moved   chan struct{} // closed, and replaced, when the position may have moved
 }
 
+// now returns the position that the variables show: upTo, unless queued deltas are not joined yet.
 func (p *position) now() uint64 {
-	// In this order: what is queued between the first two is not counted.
+	// upTo is loaded first. So an entry that is queued after the second load lies beyond upTo, and is not counted.
 	upTo, handed := p.upTo.Load(), p.queued.Load()
 	if joined := p.joined.Load(); joined < handed {
 		return min(joined, upTo)
@@ -54,7 +60,7 @@ func (p *position) reach(of *atomic.Uint64, pos uint64) {
 	}
 }
 
-// await waits until the position is reached, for a while; false where it was not.
+// await waits for at most lagTime until pos is reached, and says whether it is.
 func (p *position) await(ctx context.Context, pos uint64) bool {
 	if p.now() >= pos {
 		return true
@@ -90,7 +96,8 @@ const lagTime = 500 * time.Millisecond
 // Applied notes that all that atomic blocks did to variables up to a position of the ledger was given to Apply.
 func (h *Host) Applied(pos uint64) { h.position.noteApplied(pos) }
 
-// behind says why a replica does not serve an atomic block yet; nil if it has applied what the block comes after.
+// behind waits a moment for the ledger's position after, which an atomic block must see. It returns an error if that does
+// not come.
 func (h *Host) behind(ctx context.Context, id wire.ID, after uint64) error {
 	if h.position.await(ctx, after) {
 		return nil
@@ -158,8 +165,8 @@ func (k *recentCommits) of(id wire.ID) uint64 {
 	return c.pos
 }
 
-// Committed notes that a block which was committed at a position of the ledger has changed a variable: from here on
-// this node reads and writes it at replicas that show that, where one does in a moment.
+// Committed notes that a block has changed a variable, and was committed at a position of the ledger. For this node's next
+// reads and writes of the variable, the replica first waits a moment until it shows that position.
 func (c *Client) Committed(id wire.ID, pos uint64) { c.recent.note(id, pos) }
 
 // Committed is as that of [Client].

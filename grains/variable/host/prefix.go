@@ -14,8 +14,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// The keys with one prefix are spread over all silos. So an interest in a prefix has a source at each. The source lists its keys,
-// and then names each that changes. A prefix is a wire.ID whose key is the beginning of others.
+// A device may hold all variables of a family whose keys begin with a prefix. Here a prefix is a wire.ID with that beginning
+// as its key. Such keys are spread over all silos, so the gateway's KeysUnder subscribes at every keeper (opPrefix). Each
+// keeper lists its keys, and from then on names each variable under the prefix that changes. It sends no novelties for that:
+// those need an interest in the single variable (interest.go). This file has both ends, and Written, which only lists keys.
 
 // Prefixes has a value for each of some prefixes. Finding those of a variable takes one lookup for each length that a prefix of
 // its kind has. The zero value is empty.
@@ -75,8 +77,8 @@ func (p *Prefixes[T]) covers(id wire.ID) bool {
 	return false
 }
 
-// OnPrefixes has named called with each variable that changes under a prefix of KeysUnder, and missed when some may not be named
-// until KeysUnder is called again. Both must be quick. Call it before the first use.
+// OnPrefixes sets two callbacks. named gets each variable that changes under a prefix of KeysUnder. missed says that some
+// changes may go unreported until KeysUnder is called again. Both must be quick. Call OnPrefixes before the first use.
 func (in *Interests) OnPrefixes(named func(wire.ID), missed func()) {
 	unwatch := in.host.Watch(func(id wire.ID) bool {
 		in.mu.Lock()
@@ -105,9 +107,12 @@ func (in *Interests) miss() {
 
 var errNoMembership = fmt.Errorf("the silo does not know the membership yet: %w", wire.ErrNotExecuted)
 
-// KeysUnder returns the sorted keys with a prefix whose variables hold something, and begins an interest in the prefix. The error is
-// a wire.ErrTooLarge if they are more than most. It fails too if no replica of some key may have answered. Only those answer
-// that have applied the ledger up to after. With emptied, it returns the keys of all variables that somebody has written.
+// KeysUnder returns the sorted keys with a prefix whose variables hold something, and begins an interest in the prefix. With
+// emptied, it returns the keys of all variables that somebody has written. Only silos that have applied the ledger up to
+// after answer.
+//
+// The error is a wire.ErrTooLarge if there are more keys than most. KeysUnder also fails if the silos that did not answer
+// could be all replicas of some key.
 func (in *Interests) KeysUnder(ctx context.Context, prefix wire.ID, most int, after uint64, emptied bool) (keys []string, _ error) {
 	k, err := kindOf(in.host.cfg.Kinds, prefix.Kind())
 	if err != nil {
@@ -146,7 +151,7 @@ func (in *Interests) KeysUnder(ctx context.Context, prefix wire.ID, most int, af
 	switch {
 	case len(keys) > most:
 		return nil, fmt.Errorf("%w: more than %d keys have the prefix. Use a longer one", wire.ErrTooLarge, most)
-	case err != nil && mayKeepAlone(v, k, silent):
+	case err != nil && mayHoldAllReplicas(v, k, silent):
 		return nil, fmt.Errorf("no replica of some keys answers: %s: %w", wire.WithoutFate(err.Error()), wire.ErrNotExecuted)
 	}
 	return keys, nil
@@ -243,7 +248,7 @@ func (subs *subscribers) servePrefix(ctx context.Context, k *wire.VariableKind, 
 	}
 	for _, key := range subs.lister.keysUnder(k, r) {
 		i := item{key: key}
-		if answer.more = len(answer.items) > 0 && len(answer.items)+i.size() > subs.cfg.Limit-slack; answer.more {
+		if answer.more = len(answer.items) > 0 && len(answer.items)+i.size() > subs.cfg.Limit-overhead; answer.more {
 			break
 		}
 		answer.items = answer.items.with(i)
@@ -266,14 +271,15 @@ func (ls *lister) keysUnder(k *wire.VariableKind, r request) (keys []string) {
 	return keys
 }
 
-// maxUnsorted is how many new variables of a kind a search looks through. Sorting them in copies the list of all.
+// maxUnsorted is how many unsorted variables of a kind a search scans. With more, it sorts them first, which copies the list
+// of all.
 const maxUnsorted = 4096
 
 // under is find for an opPrefix. Its cost grows with the keys that have the prefix, and not with the family.
 func (l list) under(t *table, r request) (found []*variable, unloaded []item) {
 	t.mu.RLock()
 	f := t.kinds[r.kind]
-	crowded := f != nil && len(f.fresh) > maxUnsorted
+	crowded := f != nil && len(f.unsorted) > maxUnsorted
 	t.mu.RUnlock()
 	if f == nil {
 		return nil, nil
@@ -287,7 +293,7 @@ func (l list) under(t *table, r request) (found []*variable, unloaded []item) {
 	defer t.mu.RUnlock()
 	sorted := f.sorted[sort.Search(len(f.sorted), func(i int) bool { return f.sorted[i].Key() >= from }):]
 	sorted = sorted[:sort.Search(len(sorted), func(i int) bool { return !inside(sorted[i].Key()) })]
-	for _, v := range f.fresh {
+	for _, v := range f.unsorted {
 		if inside(v.Key()) {
 			found = append(found, v)
 		}

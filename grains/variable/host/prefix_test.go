@@ -49,5 +49,5 @@ func TestAPrefixIsListedWithoutTheRestOfItsFamily(t *testing.T) {
 	}
 	require.Equal(t, []string{"42/0", "42/1", "42/2", "42/4", "42/5", "42/6", "42/8", "42/9"}, list(""))
 	require.Equal(t, []string{"42/8", "42/9"}, list("42/6\x00"))
-	require.Len(t, all.kinds["k"].fresh, 2_000, "the family was not sorted anew")
+	require.Len(t, all.kinds["k"].unsorted, 2_000, "the family was not sorted anew")
 }

@@ -13,10 +13,11 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// A store goes back in time if its silo starts from a copy of the directory. Writes outside of blocks leave no trace in the
-// ledger, so the ledger cannot tell. Therefore a store counts its fsyncs, in the batches themselves, and keeps the last count
-// of each incarnation. An incarnation with a count names one state of the store for good. Session tokens and devices carry
-// such names, and the store says whether it has lost them.
+// A store goes back in time if its silo starts from an old copy of the directory. Writes outside of blocks leave no trace in
+// the ledger, so the ledger cannot tell. Therefore a store counts its fsyncs, writes the count in the same batch, and keeps
+// the last count of each incarnation. An incarnation with a count is a Progress, and names one state of the store for good.
+// Session tokens (as stamps) and devices carry such names. When one comes back, lost says whether the store no longer has
+// that state.
 
 // Progress names a state of a store. Run is an incarnation, and Position the count of its fsyncs.
 type Progress struct{ Store, Run, Position uint64 }
@@ -97,7 +98,8 @@ func (pr *progress) noteReceived() { pr.received.Add(1) }
 // noteLogged notes that one of them is durable.
 func (pr *progress) noteLogged() { pr.received.Add(-1) }
 
-// shown names all that this replica has shown so far, but for changes of the ledger. It waits until that is durable.
+// shown returns a Progress that includes all that this replica has shown so far, except for changes of the ledger. Novelties
+// of other replicas are shown before they are durable, so it waits for those.
 func (pr *progress) shown(ctx context.Context) (_ Progress, err error) {
 	if pr.received.Load() > 0 {
 		e := &entry{done: make(chan error, 1), bulk: true, noSync: true}
@@ -121,7 +123,9 @@ func (p Progress) stamp() wire.Stamp {
 
 func progressOf(s wire.Stamp) Progress { return Progress{s.Silo, s.Run, s.Number >> stampBits} }
 
-// lost says whether a stamp is of this store, and of a state that it has lost.
+// lost says whether a stamp is of this store, and of a state that it has lost. That is so if the stamp is beyond the last
+// count of its incarnation. It is also so if the store does not know that incarnation, unless it is older than all
+// keptIncarnations that the store remembers.
 func (pr *progress) lost(s wire.Stamp) bool {
 	p, now, earlier := progressOf(s), pr.now(), pr.earlier
 	switch at := slices.IndexFunc(earlier, func(old Progress) bool { return old.Run == p.Run }); {
@@ -163,8 +167,8 @@ func (in *Interests) noteProgress(r reply) {
 	}
 }
 
-// Progress names states of the sources of some variables, which have all that was passed on of these so far. That leaves out
-// changes of the ledger, if the variable is on all silos.
+// Progress returns a Progress for each source of these variables. Those states include all that the sources have passed on
+// of the variables so far. The exception is changes of the ledger, if the variable is on all silos.
 func (in *Interests) Progress(ctx context.Context, ids iter.Seq[wire.ID]) (all []Progress, err error) {
 	local := false
 	add := func(p Progress) {

@@ -9,6 +9,11 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// All deltas pass through the queue on their way to the store: local writes, those of the ledger, and those of other
+// replicas. The committer (commit.go) takes them in batches, so that many share one fsync. An entry's flags tell the
+// committer where the delta came from, and so whether to join it, sync it and send it on. An entry without a delta is a
+// marker: by waiting for it, a caller learns that all earlier entries of its list are done.
+
 const (
 	// batchBytes is the size at which a batch is closed although more waits.
 	batchBytes = 4 << 20
@@ -40,7 +45,7 @@ type entry struct {
 	variable    *variable // nil: there is no delta, and done says when all earlier entries of its list are durable
 	delta       []byte
 	packed      summary    // of delta as a state, if it may stay encoded: see packed.go
-	own         []byte     // nil: unchanged
+	own         []byte     // the variable's new own record; nil: unchanged
 	receipt     string     // the id of the write; "": it has none
 	ticket      uint64     // of a novelty that the machine has joined already; 0: it is joined when it is durable
 	noRelay     bool       // other replicas have it: it is not sent to them, and comparisons find where that is wrong
@@ -51,7 +56,7 @@ type entry struct {
 	wasUnlogged bool       // it was unlogged: its variable shows it, and watchers were told
 	keepers     []byte     // the record for keepersKey; nil: unchanged
 	at          *placement // the placement by which this silo took it; nil: none was asked
-	displaced   bool       // another silo keeps it, which may lack this: it is handed over
+	handoverDue bool       // this silo does not hold the variable, whose replicas may lack the delta
 	done        chan error // told once; nil: nobody waits. Capacity 1.
 	pos         uint64     // on the last delta of an entry of the ledger: that entry's position; else 0
 	bulk        bool       // other replicas have it, and no writer waits for it: it goes into queue.bulk
@@ -114,16 +119,16 @@ func (q *queue) take(bulkLimit int) (all []*entry, unload bool) {
 		q.changed.Wait()
 	}
 	unload, q.unloadDue = q.unloadDue, false
-	batch, size := first(&q.entries, batchBytes)
-	bulk, more := first(&q.bulk, max(size, bulkLimit))
+	batch, size := takeFirst(&q.entries, batchBytes)
+	bulk, more := takeFirst(&q.bulk, max(size, bulkLimit))
 	q.bytes -= size + more
 	q.busy = len(batch)+len(bulk) > 0
 	q.changed.Broadcast()
 	return append(batch, bulk...), unload
 }
 
-// first takes the first entries of a list, up to that many bytes.
-func first(list *[]*entry, limit int) (taken []*entry, size int) {
+// takeFirst takes the first entries of a list, up to that many bytes.
+func takeFirst(list *[]*entry, limit int) (taken []*entry, size int) {
 	n := 0
 	for n < len(*list) && size < limit {
 		size += (*list)[n].size()

@@ -17,8 +17,8 @@ func (h *Host) Read(ctx context.Context, id wire.ID, use func(wire.Object)) erro
 	return err
 }
 
-// ReadAt is Read for an atomic block, at a replica that shows what blocks did up to the position after of the ledger,
-// if one does in a moment. at is up to where it does.
+// ReadAt is Read for an atomic block. The replica first waits a moment until it shows the ledger up to the position after.
+// at is the position that it does show, which may be lower.
 func (h *Host) ReadAt(ctx context.Context, id wire.ID, after uint64, use func(wire.Object)) (at uint64, err error) {
 	k, err := kindOf(h.cfg.Kinds, id.Kind())
 	if err != nil {
@@ -59,6 +59,7 @@ func (h *Host) ReadCopy(id wire.ID, use func(wire.Object)) error {
 	return h.readHere(k, id, use)
 }
 
+// readHere calls use with the state on this silo, or with an empty one if there is none.
 func (h *Host) readHere(k *wire.VariableKind, id wire.ID, use func(wire.Object)) error {
 	switch v := h.table.get(id); {
 	case v != nil:

@@ -17,10 +17,11 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// A write with an id is logged together with a receipt. Receipts are stored by generation, and the last two are kept. A
-// generation ends after the silo has run for receiptTime, so neither a restart nor a wrong clock shortens it. Each receipt
-// has that running time as its value. A repetition that lacks rights leaves a receipt too, of its refusal: an earlier try may
-// still be on its way.
+// A caller that repeats a write (variable.Once) gives it an id, and sends every try to the same replica. That replica logs a
+// receipt of the id in the same batch as the write, and makes no write whose receipt it has. Receipts are stored by
+// generation, and the last two are kept. A generation ends after the silo has run for receiptTime, so neither a restart nor
+// a wrong clock shortens it; each receipt has that running time as its value. If a repetition lacks rights to a bounded
+// counter, its refusal gets a receipt too, so that an earlier try which is still on its way takes nothing.
 
 const (
 	// receiptTime is longer than a write may be repeated, by more than a request takes.
@@ -60,7 +61,8 @@ func (f filter) mayHave(id string) bool {
 	return f != nil && f[bit/8]&(1<<(bit%8)) != 0
 }
 
-// serve waits until no other write of that id is being served: a refusal must not overtake a try that borrows rights.
+// serve waits until no other try with that id is being served, and keeps others out until done is called. A refusal must not
+// overtake a try that is borrowing rights.
 func (r *receipts) serve(ctx context.Context, id string) (done func(), err error) {
 	for own := make(chan struct{}); ; {
 		r.mu.Lock()
@@ -123,7 +125,7 @@ func (s *store) loadReceipts(r *receipts) error {
 	return nil
 }
 
-// refusalOf names the receipt of a refusal. No id is as long.
+// refusalOf returns the name of the receipt for the refusal of a write. It is longer than any id.
 func refusalOf(id string) string { return id + strings.Repeat("!", maxReceipt+1) }
 
 // mutateOnce is mutate for a write that may have an id. The caller has called receipts.serve for the id. Once a repetition was
@@ -165,7 +167,8 @@ func (w *writer) logRefusal(ctx context.Context, id string) error {
 	return w.queue.wait(ctx, e)
 }
 
-// enqueueOnce is enqueue for a write whose id the caller serves. For one that was made before it queues an entry without a change.
+// enqueueOnce is enqueue for a write with an id, for which the caller has called receipts.serve. If the write was made
+// before, it queues only a marker, so that the caller waits until the first try is durable.
 func (w *writer) enqueueOnce(v *variable, op []byte, at *placement, id string, a *admission) (*entry, error) {
 	made, err := w.hasReceipt(id)
 	if err != nil {

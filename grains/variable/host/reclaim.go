@@ -12,10 +12,11 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// A store that is gone cannot give its rights to a bounded counter away. So a replica that lacks rights writes the gift in
-// that store's name. The gift is all that the store had left, and goes to its one successor (Config.Heir). Gifts are sums that
-// join by their maximum, so several replicas may write the same one, and it counts once. Each of them must first know all that
-// the store has taken and given. Any other store may be the only one to know some of that, so all are asked.
+// A store that has left the cluster cannot give away its rights to a bounded counter. So a replica that lacks rights, and
+// cannot borrow any (rights.go), writes the gift in that store's name. The gift is all that the store had left, and goes to
+// its one successor, which Config.Heir names. Gifts are sums that join by their maximum, so several replicas may write the
+// same one, and it counts once. Each of them must first know all that the store has taken and given. Any other store may be
+// the only one to know some of that, so all are asked.
 
 // reclaimTime bounds the return of rights.
 const reclaimTime = 2 * time.Second
@@ -32,7 +33,7 @@ func (ln *lender) reclaim(ctx context.Context, t target) (bool, error) {
 	if err != nil {
 		return false, err
 	}
-	stores := ln.cfg.Stores() // first: one that is removed meanwhile is neither asked nor held back
+	stores := ln.cfg.Stores() // before Heir is asked: else a store that is removed in between is neither asked nor held back
 	successors := map[crdt.Actor]crdt.Actor{}
 	for holder, rights := range c.All() {
 		for rights > 0 && successors[holder] == 0 { // a successor may be gone, too

@@ -14,10 +14,15 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
+// The replication protocol is replica.Machine, which does no I/O. The replicator is its driver, and makes every step under
+// mu. The steps come from the committer (share), the transport (receive), Host.ticks (tick) and the placer (onSilo). Effects
+// must not block, so messages go into a buffer for each peer, which a goroutine (deliver) sends. A full buffer drops
+// messages, and the machine repeats them. During a step the machine calls back open, shares and fetching.
+
 const (
 	// outbox is how many messages wait for a silo's transport; the machine repeats those that are dropped.
 	outbox = 256
-	// reportLimit bounds what is remembered of what was reported.
+	// reportLimit bounds the failures that are logged and remembered: see report.
 	reportLimit = 1 << 12
 )
 
@@ -33,10 +38,10 @@ type replicator struct {
 	dependencies *dependencies
 	unlogged     *unlogged
 	exchange     *exchange
-	displaced    signal
+	handoverDue  signal
 
-	start  time.Time  // the zero of the machine's time
-	others sync.Mutex // held, before mu, while a message is taken: so a writer waits for one message, not for all
+	start     time.Time  // the zero of the machine's time
+	receiving sync.Mutex // taken before mu by receive, so that a writer waits behind one incoming message and not behind all
 
 	mu       sync.Mutex // the placer and the committer take it too
 	machine  *replica.Machine
@@ -48,13 +53,13 @@ type replicator struct {
 
 // init makes the machine, once the other parts are set.
 func (rep *replicator) init() {
-	cfg, delta := rep.cfg, rep.cfg.Limit-slack
+	cfg, delta := rep.cfg, rep.cfg.Limit-overhead
 	rep.start, rep.peers, rep.reported = cfg.Views.Lull.Now(), map[machine.NodeID]*peer{}, map[report]bool{}
 	rep.machine = replica.New(replica.Config{
 		Self: nodeOf(cfg.Self), Incarnation: machine.Incarnation(cfg.Incarnation),
 		Empty: func(id wire.ID) replica.Object { return cfg.Kinds[id.Kind()].Variable().Lattice.New() },
 		Open:  rep.open, Shares: rep.shares, Fetching: rep.fetching,
-		MaxDelta: cfg.RepairLimit - slack, MaxDeltaTo: func(machine.NodeID) int { return cfg.maxWhole() },
+		MaxDelta: cfg.RepairLimit - overhead, MaxDeltaTo: func(machine.NodeID) int { return cfg.maxWhole() },
 		MaxMessage: min(256<<10, delta), MaxPage: min(128<<10, delta),
 	})
 }
@@ -127,7 +132,7 @@ func (rep *replicator) report(f replica.Failed) {
 	rep.cfg.Logger.Error("variable: not synchronised", "variable", f.Key.String(), "with", string(silo), "error", f.Err)
 }
 
-// open is how the machine meets a variable that another silo names. It runs in a step.
+// open returns a variable that another silo has named, and makes it if need be. The machine calls it during a step.
 func (rep *replicator) open(id wire.ID) (replica.Object, error) {
 	k, err := kindOf(rep.cfg.Kinds, id.Kind())
 	if err != nil {
@@ -152,8 +157,8 @@ func (rep *replicator) shares(id wire.ID, node machine.NodeID) bool {
 	return here && there || here && at.isFollowing(p.silo, id) || there && at.isFollowing(rep.cfg.Self, id)
 }
 
-// fetching says whether this silo is catching up with another for the first time, so that the machine need not compare with
-// it. If catching up fails, the machine's comparisons bring what they can.
+// fetching says whether the catchUp is making its first try with a peer. The machine need not compare with that peer
+// meanwhile. If the try fails, the machine's comparisons bring what they can.
 func (rep *replicator) fetching(node machine.NodeID) bool {
 	p, at := rep.peers[node], rep.placement.Load()
 	return p != nil && slices.ContainsFunc(at.keeperChanges, func(kc *keeperChange) bool {
@@ -219,8 +224,8 @@ func (rep *replicator) deliver(p *peer) {
 
 // receive gives the machine a message of a peer.
 func (rep *replicator) receive(from view.SiloID, incarnation uint64, payload []byte) {
-	rep.others.Lock()
-	defer rep.others.Unlock()
+	rep.receiving.Lock()
+	defer rep.receiving.Unlock()
 	rep.mu.Lock()
 	defer rep.mu.Unlock()
 	node := nodeOf(from)
@@ -239,8 +244,8 @@ func (rep *replicator) share(batch []*entry) []change {
 			rep.mu.Lock()
 			now = rep.placement.Load()
 		}
-		if e.displaced || e.at != nil && e.at != now && !now.holds(rep.cfg.Kinds[e.variable.id.Kind()].Variable(), e.variable.id) {
-			rep.displaced.raise() // the view came in between
+		if e.handoverDue || e.at != nil && e.at != now && !now.holds(rep.cfg.Kinds[e.variable.id.Kind()].Variable(), e.variable.id) {
+			rep.handoverDue.raise() // the variable belongs elsewhere, perhaps by a view that came after the entry was queued
 		}
 		switch {
 		case e.ticket != 0:
@@ -256,7 +261,7 @@ func (rep *replicator) share(batch []*entry) []change {
 				rep.machine.Count(e.variable.id)
 			}
 			// A larger novelty came from Apply, which the other replicas call too. For noSync, see unlogged.noteApplied.
-			if len(e.novelty) <= rep.cfg.Limit-slack && !e.noRelay && !e.noSync {
+			if len(e.novelty) <= rep.cfg.Limit-overhead && !e.noRelay && !e.noSync {
 				rep.step(replica.Local{Key: e.variable.id, Novelty: e.novelty, Spare: e.fromLedger})
 			}
 			rep.changed = append(rep.changed, change{e.variable.id, e.novelty})

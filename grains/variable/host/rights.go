@@ -15,9 +15,11 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// A replica that lacks rights to a bounded counter asks the other silos. Each gives half of its own, or what is lacking if
-// that is more. A gift is an ordinary write: it is logged before anybody hears of it, and it arrives even if its reply is lost.
-// Request and reply both carry the state. So if a round changes nothing, nobody within reach has rights or is about to get any.
+// A replica may take from a bounded counter only as much as it has rights to. If a write lacks some, the lender asks the
+// other silos in rounds (opBorrow), on the writer's goroutine. Each silo gives half of its own rights, or what is lacking if
+// that is more. A gift is an ordinary write: it is logged before anybody hears of it, and it arrives even if its reply is
+// lost. Request and reply both carry the state. So if a round changes nothing, nobody within reach has rights or is about to
+// get any. The last resort is the rights of stores that are gone: see reclaim.go.
 
 const (
 	// maxBorrowTime bounds how long one write asks. Other writes may use or borrow what it was given.
@@ -49,7 +51,7 @@ func (ln *lender) mutate(ctx context.Context, t target, op []byte, once string) 
 	}
 	var asked uint64 // the hash before the last round
 	var reclaimed bool
-	var left error // why rights of stores that are gone have not returned
+	var reclaimErr error // why rights of stores that are gone have not returned
 	for began, pause := time.Now(), time.Duration(0); ; pause = max(backoff.Next(pause, borrowPause), time.Millisecond) {
 		delta, err := ln.writer.mutate(ctx, t, op, once)
 		lack, lacks := errors.AsType[*crdt.NoRights](err)
@@ -61,15 +63,16 @@ func (ln *lender) mutate(ctx context.Context, t target, op []byte, once string) 
 			ln.refresh(ctx, t)
 			own, all = ln.rights(l, t.id)
 		}
+		// Borrowing is stuck if the last round has changed nothing and no write waits for the disk, or if the time is up.
 		stuck := own == lack.Have && ln.table.has(t.id, asked) || time.Since(began) > maxBorrowTime
 		if stuck && all >= lack.Want && !reclaimed {
-			if reclaimed, left = ln.reclaim(ctx, t); reclaimed {
+			if reclaimed, reclaimErr = ln.reclaim(ctx, t); reclaimed {
 				began, asked = time.Now(), 0
 				continue
 			}
 		}
 		if stuck || all < lack.Want {
-			return nil, &shortage{lack, all, left}
+			return nil, &shortage{lack, all, reclaimErr}
 		}
 		if backoff.Sleep(ctx, rand.N(pause+1)) {
 			asked = ln.table.hash(t.id)
@@ -80,17 +83,17 @@ func (ln *lender) mutate(ctx context.Context, t target, op []byte, once string) 
 
 // shortage is the refusal of a write that has tried to borrow.
 type shortage struct {
-	lack  *crdt.NoRights
-	count uint64
-	left  error // why rights of stores that are gone were not reclaimed
+	lack       *crdt.NoRights
+	count      uint64 // the value of the counter
+	reclaimErr error  // why rights of stores that are gone were not reclaimed
 }
 
 func (e *shortage) Error() string {
 	if e.count < e.lack.Want {
 		return fmt.Sprintf("cannot take %d: the counter holds %d", e.lack.Want, e.count)
 	}
-	if e.left != nil {
-		return fmt.Sprintf("cannot take %d: the counter holds %d, but some rights are with a store that is gone: %v", e.lack.Want, e.count, e.left)
+	if e.reclaimErr != nil {
+		return fmt.Sprintf("cannot take %d: the counter holds %d, but some rights are with a store that is gone: %v", e.lack.Want, e.count, e.reclaimErr)
 	}
 	return fmt.Sprintf("cannot take %d: the counter holds %d, but this silo got rights to only %d; the rest belongs to atomic blocks, or to silos that are busy or out of reach",
 		e.lack.Want, e.count, e.lack.Have)
@@ -98,7 +101,7 @@ func (e *shortage) Error() string {
 
 func (e *shortage) Unwrap() error { return e.lack }
 
-// refresh fetches what the replicas within reach have more.
+// refresh fetches the counter from the replicas within reach, in case more was added there.
 func (ln *lender) refresh(ctx context.Context, t target) {
 	ctx, cancel := context.WithTimeout(ctx, refreshTime)
 	defer cancel()

@@ -15,10 +15,11 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// The ledger and each store name their changes by counters. One that goes back in time uses those names again, and a replica
-// that has the first change drops the second. So a store notes how far the sources of its variables had come, in the batches
-// that write the variables. Hosts add these notes to their messages, because changes also arrive by way of other replicas.
-// Only durable states are named, so a power cut loses nothing that a note names.
+// This file notices a data directory that is an old copy. The ledger and each store name their changes by counters. A store
+// that goes back in time uses those names again, and a replica that has the first change drops the second. So each batch
+// also stores a Seen: how far the ledger and every store had come whose changes are here. Hosts add their Seen to their
+// messages, because changes also arrive by way of other replicas. takeSeen compares it, and stops the host if they
+// contradict each other. A Seen names only durable states, so a power cut causes no false alarm.
 
 // Seen says on which states of the ledger and of the stores the variables of one store depend.
 //
@@ -35,7 +36,7 @@ type LastWrite struct {
 	Store    uint64 `pb:"1,fixed"`
 	Run      uint64 `pb:"2,fixed"`
 	Position uint64 `pb:"3"`
-	// These two are the LastWrite with which that run has begun.
+	// RunBefore and PositionBefore are the store's last write before the incarnation Run, as that found it at its start.
 	RunBefore      uint64 `pb:"4,fixed"`
 	PositionBefore uint64 `pb:"5"`
 }
@@ -45,7 +46,8 @@ func (w LastWrite) after(other LastWrite) bool {
 	return cmp.Or(cmp.Compare(w.Run, other.Run), cmp.Compare(w.Position, other.Position)) > 0
 }
 
-// passesOver says that w's incarnation began without an earlier write of its store. So w may have that write's name.
+// passesOver says that w's incarnation began without an earlier write of its store. So w may have used that write's dots
+// again.
 func (w LastWrite) passesOver(earlier LastWrite) bool {
 	return earlier.Run < w.Run && earlier.after(LastWrite{Run: w.RunBefore, Position: w.PositionBefore})
 }
@@ -57,19 +59,19 @@ func (s Seen) of(store uint64) LastWrite {
 	return LastWrite{Store: store}
 }
 
-// Lacks says that s, which is of the store id, lacks a write of that store which other has, and has made none since.
+// Lacks says that the store id, whose Seen is s, has lost a write of its own that other knows, and has not written since.
 func (s Seen) Lacks(id view.SiloID, other Seen) bool {
 	store := uint64(nodeOf(id))
 	return other.of(store).after(s.of(store))
 }
 
-// Repeats says that s, which is of the store id, has written after it had lost a write which other has.
+// Repeats says that the store id, whose Seen is s, has lost a write of its own that other knows, and has written since.
 func (s Seen) Repeats(id view.SiloID, other Seen) bool {
 	store := uint64(nodeOf(id))
 	return s.of(store).passesOver(other.of(store))
 }
 
-// Outdated says that s has a write whose store has lost it, and that other has a later write of that store.
+// Outdated says that s includes a write which its store has lost, as a later write of that store in other proves.
 func (s Seen) Outdated(other Seen) bool {
 	return slices.ContainsFunc(s.Writes, func(w LastWrite) bool { return other.of(w.Store).passesOver(w) })
 }
@@ -181,8 +183,8 @@ func (d *dependencies) seeEntry(era, position uint64) {
 	}
 }
 
-// writeSeen adds the Seen to a batch, unless that is stored. writes says that the batch has writes of this store. Such a batch
-// must be synced next, and then durable must be called.
+// writeSeen adds the Seen to a batch, unless the store has it already. writes says that the batch has writes that this store
+// has made. Such a batch must be the next one that is synced, and the caller must then call durable.
 func writeSeen(b *pebble.Batch, d *dependencies, writes bool) (durable func()) {
 	record, durable := d.record(writes)
 	if record != nil {
@@ -237,7 +239,8 @@ func (d *dependencies) withSeen(message []byte, after uint64) (_ []byte, version
 // errOnTrial refuses the requests of others while a silo starts.
 var errOnTrial = fmt.Errorf("the silo has yet to compare its directory with those of the others: %w", wire.ErrNotExecuted)
 
-// takeSeen takes the Seen of a message, and says whether it has one. After an error the rest of the message must not be taken.
+// takeSeen merges the Seen of a message into this host's, and says whether the message has one. If the two prove that a
+// directory is an old copy, it stops the host. After an error the caller must drop the message.
 func (d *dependencies) takeSeen(from view.SiloID, message []byte) (told bool, _ error) {
 	if !d.isTrusted() {
 		return false, errOnTrial
@@ -295,7 +298,8 @@ func (t seenTransport) Request(ctx context.Context, to view.SiloID, payload []by
 	return reply, err
 }
 
-// isForCaller says that a request is one which clients make too. Neither side stores what the other's replica has.
+// isForCaller says that a request is an application's read or write, which clients make too. It moves no state between
+// replicas, and so needs no Seen.
 func isForCaller(request []byte) bool {
 	op := firstOp(request)
 	return op == opMutate || op == opPrepare || op == opRead || op == opTail

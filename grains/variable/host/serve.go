@@ -12,12 +12,11 @@ import (
 // Other silos and clients reach a host through ServeRequest and ServeNotify. serve passes each request to the part that
 // answers it. The functions that take a payload let a silo look at a request before the host gets it.
 
-// ServeRequest answers a request of another silo's host or of a Client, whose from is "": the handler of
-// the transport Requests. What goes wrong is part of the answer, so that its identity travels; the error
-// is always nil.
+// ServeRequest is the handler of the transport Requests. It answers a request of another silo's host, or of a Client; for a
+// Client, from is "". A failure is encoded in the answer, so that it keeps its type. The error is always nil.
 func (h *Host) ServeRequest(ctx context.Context, from view.SiloID, payload []byte) ([]byte, error) {
 	told, err := h.dependencies.takeSeen(from, payload)
-	if err != nil && (err != errOnTrial || firstOp(payload) != opLost) { // that answer has no variable, and devices depend on it
+	if err != nil && (err != errOnTrial || firstOp(payload) != opLost) { // opLost is answered on trial too: it shows no variable, and devices depend on it
 		return Refused(err), nil
 	}
 	r, err := decodeRequest(payload)
@@ -26,7 +25,7 @@ func (h *Host) ServeRequest(ctx context.Context, from view.SiloID, payload []byt
 		answer, err = h.serve(ctx, from, r)
 	}
 	if err == nil && r.op != opMutate {
-		err = h.table.err() // what could not be read looked empty
+		err = h.table.err() // a variable that could not be read from the store has looked empty
 	}
 	if err == nil && (r.op == opLacks || r.op == opNews || r.op == opPrefix) {
 		err = h.mayInform(from) // last: the request may have waited
@@ -50,8 +49,8 @@ func Written(payload []byte) wire.ID {
 	return wire.ID{}
 }
 
-// Read names the variable that a request would read, or only the kind of those whose keys it lists. Prepares says that it
-// asks for what a write has to observe. For what is no request, and for writes, all are zero.
+// Read names the variable that a request would read. If the request lists keys or hashes, id has only the kind, and keys is
+// set. prepares says that the request prepares a write. For writes, and for bytes that are no request, all results are zero.
 func Read(payload []byte) (id wire.ID, keys, prepares bool) {
 	r, err := decodeRequest(payload)
 	switch {
@@ -75,9 +74,11 @@ func Waits(payload []byte) bool {
 	return err == nil && r.op == opTail && !r.pages
 }
 
-// Refused is the answer to a request that says err.
+// Refused encodes a reply that carries err.
 func Refused(err error) []byte { return reply{err: err}.append(nil) }
 
+// serve dispatches a request: first those that need no kind, then those about a kind, then those about one variable.
+// message.go lists the operations.
 func (h *Host) serve(ctx context.Context, from view.SiloID, r request) (reply, error) {
 	switch r.op {
 	case opFollowing, opConsult, opDiffer, opVouch, opBorrow, opLacks, opNews, opAudit, opAuditOne, opMend, opLost, opAdmit, opPrefix, opReadNow, opApplied:
@@ -93,7 +94,7 @@ func (h *Host) serve(ctx context.Context, from view.SiloID, r request) (reply, e
 		h.sessions.onVouch(from, r)
 		return reply{}, nil
 	case opDiffer:
-		return h.exchange.differing(ctx, r)
+		return h.exchange.serveDiffer(ctx, r)
 	case opAudit, opAuditOne, opMend:
 		return h.auditor.serve(ctx, r)
 	case opLost:
@@ -154,7 +155,7 @@ func (h *Host) serve(ctx context.Context, from view.SiloID, r request) (reply, e
 	case opDigest, opTake:
 		return reply{}, fmt.Errorf("variable %v: it is handed over by silos alone, to its replicas: %w", id, wire.ErrNotExecuted)
 	case opConsult:
-		return h.consulted(t, r)
+		return h.serveConsult(t, r)
 	case opBorrow:
 		return h.lender.lend(ctx, from, t, r)
 	case opMutate, opPrepare, opRead, opReadNow, opTail, opAdmit:
@@ -215,7 +216,7 @@ func (h *Host) answerUser(ctx context.Context, t target, r request) (answer repl
 
 // bounded returns the reply that carries body, if a message of that many bytes takes it.
 func bounded(id wire.ID, body []byte, limit int) (reply, error) {
-	if limit -= slack; len(body) > limit {
+	if limit -= overhead; len(body) > limit {
 		return reply{}, fmt.Errorf("variable %v: %w: %d bytes, the limit of a message is %d: read it on a silo that is a replica, or split it",
 			id, wire.ErrTooLarge, len(body), limit)
 	}

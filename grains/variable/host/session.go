@@ -15,9 +15,11 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// A replica that serves a session stamps its state, which only grows. Another replica serves that session once it holds the
-// stamped state: it has the same hash, or it fetches from the first, or the first has vouched for it. A replica vouches in the
-// background, so that a session outlives it: it brings the others up to what it has stamped, and tells them up to which stamp.
+// A session token makes sure that a caller never sees less than before, at whichever replica. After a read or a write in a
+// session, the replica returns a stamp, which names its state of the variable. The next replica calls cover, and serves the
+// session only once it holds that state: it has the same hash, or the first replica has vouched for it, or it fetches from
+// the first. To vouch, a goroutine for each peer (vouchTo) brings the peer up to the stamped states, and then tells it up to
+// which stamp number it has done so. That lets a session go on after the stamping replica has failed.
 
 const (
 	// vouchPause is the shortest time between two rounds of vouching. After a long round it is four times that round.
@@ -45,9 +47,9 @@ type sessions struct {
 	committer  *committer
 
 	mu     sync.Mutex
-	number uint64 // of the last stamp
-	to     map[view.SiloID]*unvouched
-	by     map[machine.NodeID][]vouched // oldest first
+	number uint64                       // of the last stamp
+	to     map[view.SiloID]*unvouched   // what this silo has yet to vouch for, by peer
+	by     map[machine.NodeID][]vouched // what each peer has vouched for, oldest first
 }
 
 // unvouched is the variables that were stamped since the last round for a silo began.
@@ -79,13 +81,15 @@ func (ss *sessions) stamp(ctx context.Context, t target, d demands) ([]wire.Stam
 	return []wire.Stamp{ss.nextStamp(t, v)}, err // after that, so that its position has what the session has seen
 }
 
-// stampsRunOut says that half of the numbers of the store's position are used.
+// stampsRunOut says that half of the stamp numbers of the present position are used. A stamp's number is the store's count
+// of fsyncs, followed by a counter of stampBits bits.
 func (ss *sessions) stampsRunOut() bool {
 	ss.mu.Lock()
 	defer ss.mu.Unlock()
 	return ss.number > ss.progress.now().stamp().Number+1<<(stampBits-1)
 }
 
+// nextStamp stamps the present state of v, and notes that this silo has to vouch for it to the other replicas.
 func (ss *sessions) nextStamp(t target, v *variable) wire.Stamp {
 	ss.mu.Lock()
 	defer ss.mu.Unlock()
@@ -144,6 +148,7 @@ func (ss *sessions) vouchTo(silo view.SiloID, u *unvouched) {
 	}
 }
 
+// vouch makes one round: it has a silo log what it lacks of the variables, and then sends it the opVouch r.
 func (ss *sessions) vouch(silo view.SiloID, ids map[wire.ID]struct{}, r request) error {
 	ctx, cancel := context.WithTimeout(ss.lifetime.ctx, spreadTime)
 	defer cancel()
@@ -179,6 +184,7 @@ func newest[E any](all []E, e E, limit int) []E {
 	return append(slices.Clone(all[max(0, len(all)+1-limit):]), e)
 }
 
+// covers says whether the maker of a stamp has vouched for it to this silo.
 func (ss *sessions) covers(s wire.Stamp) bool {
 	ss.mu.Lock()
 	defer ss.mu.Unlock()
@@ -208,9 +214,10 @@ func (t target) wasReplica(number uint64) bool {
 	return in(epoch{t.at.since, t.at.view}) || slices.ContainsFunc(t.at.epochs, in)
 }
 
-// cover makes sure that the state here holds a stamped one.
+// cover makes sure that the state here includes the state that a stamp names, and fetches from the stamp's silo if need be.
+// The error is wire.ErrBehind if that fails, and wire.ErrSessionLost if the stamped state is lost for good.
 func (ss *sessions) cover(ctx context.Context, t target, s wire.Stamp) error {
-	if ss.table.deleted.has(t.id) { // that comes after all states
+	if ss.table.deleted.has(t.id) { // a deletion is later than every state
 		return nil
 	}
 	if ss.cfg.FirstView != nil && s.View < ss.cfg.FirstView() {

@@ -10,8 +10,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// Clients of earlier releases compute replicas without zones. The first silo that they ask is a replica. If that is down, the
-// others that they ask may be none. Those stand in for the replicas.
+// Clients of earlier releases compute the replicas of a variable without regard to zones. The first silo that they ask is a
+// replica. If that one is down, the next ones may not be. Such a silo stands in for the replicas instead of refusing:
+// Host.serve calls standIn, which mostly passes the request on.
 
 // standsIn says whether this silo serves clients of a variable without being a replica.
 func (h *Host) standsIn(t target) bool {
@@ -45,7 +46,7 @@ func (h *Host) fetchFor(ctx context.Context, t target, r request) error {
 	if made, err := h.writer.hasReceipt(r.once); made && err == nil {
 		return nil
 	}
-	var fresh *NotCounted
+	var notCounted *NotCounted
 	for _, m := range t.replicas() {
 		if !m.Alive() {
 			continue
@@ -55,13 +56,13 @@ func (h *Host) fetchFor(ctx context.Context, t target, r request) error {
 		if cancel(); err == nil {
 			return nil
 		}
-		errors.As(err, &fresh)
+		errors.As(err, &notCounted)
 	}
 	cause := wire.ErrNotExecuted
 	if r.again {
 		cause = wire.ErrUnknown // an earlier try may still arrive
-	} else if fresh != nil {
-		cause = fresh // the client tries again
+	} else if notCounted != nil {
+		cause = notCounted // the client tries again
 	}
 	return fmt.Errorf("variable %v: silo %s is no replica of it, and no replica serves: %w", t.id, h.cfg.Self, cause)
 }

@@ -82,7 +82,7 @@ func parseKey(b []byte) (id wire.ID, what byte, seq uint64, err error) {
 // takes no directory back to an older form, so it is raised one release after the first that reads the newer one.
 const storeFormat = pebble.FormatValueSeparation
 
-// tableBytes is how much pebble gathers in memory before it writes a table. Once that much was written, pebble keeps the
+// tableBytes is how much pebble collects in memory before it writes a table. Once that much was written, pebble keeps the
 // memory of two such tables. With large ones a silo goes on growing for a long time, even if the same few variables change.
 const tableBytes = 512 << 10
 
@@ -93,7 +93,7 @@ type store struct {
 	files       *pebblefs.FS
 	logger      *slog.Logger
 	broken      atomic.Bool // pebble has met what it cannot go on after: it may hold its locks for ever
-	hasUnloaded bool        // it has restsKey
+	hasUnloaded bool        // it has unloadedKey
 
 	open   sync.RWMutex // readers hold it
 	closed bool
@@ -108,19 +108,19 @@ func storeOf(ref storeRef) *store { return ref.store.(*store) }
 // fail notes why nothing more becomes durable. The first reason counts.
 func (s *store) fail(err error) { s.files.Fail(err) }
 
-// events is what pebble writes its log to.
-type events struct{ store *store }
+// pebbleLogger is what pebble writes its log to.
+type pebbleLogger struct{ store *store }
 
-func (e events) Infof(string, ...any) {}
+func (e pebbleLogger) Infof(string, ...any) {}
 
-func (e events) Errorf(format string, args ...any) {
+func (e pebbleLogger) Errorf(format string, args ...any) {
 	e.store.logger.Error("variable store: "+pebblefs.Line(format, args), "dir", e.store.dir)
 }
 
 // Fatalf returns, although pebble does not expect it to: a host that fails must not take down the process
 // before it has told those who wait. What pebble does next is discarded, because failure is looked at
 // after every commit.
-func (e events) Fatalf(format string, args ...any) {
+func (e pebbleLogger) Fatalf(format string, args ...any) {
 	e.store.broken.Store(true)
 	e.store.fail(fmt.Errorf(format, args...))
 	e.Errorf(format, args...)
@@ -141,7 +141,7 @@ func openStore(cfg Config) (*store, error) {
 	cache := pebble.NewCache(8 << 20)
 	defer cache.Unref()
 	options := &pebble.Options{
-		FS: s.files, Cache: cache, Logger: events{s},
+		FS: s.files, Cache: cache, Logger: pebbleLogger{s},
 		MemTableSize:        tableBytes,
 		FormatMajorVersion:  storeFormat,
 		MaxManifestFileSize: 256 << 10, // a purge fills two
@@ -169,7 +169,7 @@ func openStore(cfg Config) (*store, error) {
 	return s, nil
 }
 
-// claim makes sure that the store is the actor's.
+// claim writes the actor into a new store. For a store that belongs to another actor it returns a *ForeignStore.
 func (s *store) claim(actor crdt.Actor) error {
 	b, closer, err := s.db.Get(metaKey)
 	if errors.Is(err, pebble.ErrNotFound) {

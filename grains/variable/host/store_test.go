@@ -151,7 +151,7 @@ func TestStoreIsChecked(t *testing.T) {
 		"log": logKey(theBag, 77), "base": part(theBag, partBase), "name": {1, 200},
 	} {
 		cfg := w.config(0)
-		db, err := pebble.Open("variables", &pebble.Options{FS: cfg.FS, Logger: events{&store{logger: cfg.Logger}}})
+		db, err := pebble.Open("variables", &pebble.Options{FS: cfg.FS, Logger: pebbleLogger{&store{logger: cfg.Logger}}})
 		require.NoError(t, err)
 		require.NoError(t, db.Set(record, []byte("garbage"), pebble.Sync))
 		require.NoError(t, db.Close())
@@ -161,7 +161,7 @@ func TestStoreIsChecked(t *testing.T) {
 		if name != "name" {
 			require.Equal(t, theBag, stored.Variable)
 		}
-		db, err = pebble.Open("variables", &pebble.Options{FS: cfg.FS, Logger: events{&store{logger: cfg.Logger}}})
+		db, err = pebble.Open("variables", &pebble.Options{FS: cfg.FS, Logger: pebbleLogger{&store{logger: cfg.Logger}}})
 		require.NoError(t, err)
 		require.NoError(t, db.Delete(record, pebble.Sync))
 		require.NoError(t, db.Close())

@@ -128,7 +128,7 @@ func (t *table) ids(yield func(wire.ID) bool) {
 	var lists [][]*variable // read without the lock, for which writers wait
 	t.mu.RLock()
 	for kind, f := range t.kinds {
-		lists = append(lists, f.sorted, f.fresh)
+		lists = append(lists, f.sorted, f.unsorted)
 		f.stubs.each("", func(key, _ []byte) bool {
 			unloaded = append(unloaded, wire.NewID(kind, string(key)))
 			return true
@@ -145,9 +145,10 @@ func (t *table) ids(yield func(wire.ID) bool) {
 	slices.Values(unloaded)(yield)
 }
 
-// withStubs calls each with the stubs of a kind, in the order of their keys from one on, until each returns false. It returns
-// what loaded does. No variable is missing from both, but a few may be in both. The arguments of each are valid during the
-// call, which must not use the table.
+// withStubs lists a kind's variables, both unloaded and in memory. It calls each with the stubs, in the order of their keys,
+// beginning at from, until each returns false. It returns the variables in memory, which it gets from loaded. No variable is
+// missing from both, but a few may be in both. The arguments of each are valid during the call, which must not use the
+// table.
 func (t *table) withStubs(kind, from string, each func(key []byte, s stub) bool, loaded func() []*variable) []*variable {
 	moves := func() int {
 		t.mu.RLock()
@@ -180,7 +181,7 @@ func (t *table) sweep() {
 	t.mu.RLock()
 	var all []*family
 	for _, f := range t.kinds {
-		if f.stale > (len(f.sorted)+len(f.fresh))/8 {
+		if f.stale > (len(f.sorted)+len(f.unsorted))/8 {
 			all = append(all, f)
 		}
 	}
@@ -194,11 +195,11 @@ func (f *family) sweep(mu *sync.RWMutex) {
 	f.sorting.Lock()
 	defer f.sorting.Unlock()
 	mu.RLock()
-	sorted, fresh, stale := f.sorted, f.fresh, f.stale
+	sorted, unsorted, stale := f.sorted, f.unsorted, f.stale
 	mu.RUnlock()
-	n := len(fresh)
-	sorted, fresh = stillLoaded(sorted), stillLoaded(fresh)
+	n := len(unsorted)
+	sorted, unsorted = stillLoaded(sorted), stillLoaded(unsorted)
 	mu.Lock()
 	defer mu.Unlock()
-	f.sorted, f.fresh, f.stale = sorted, append(fresh, f.fresh[n:]...), f.stale-stale
+	f.sorted, f.unsorted, f.stale = sorted, append(unsorted, f.unsorted[n:]...), f.stale-stale
 }

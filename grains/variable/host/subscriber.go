@@ -11,6 +11,11 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// This is the replica's end of the interests of other silos (interest.go). A silo opens a subscription with its first
+// opNews, adds a variable with opLacks or a prefix with opPrefix, and then polls with opNews. The committer calls
+// subscriber.tell with each novelty, which queues it. If a novelty is too large, or the queue is full, the interest in that
+// variable ends and the silo is told so. A subscriber that stops polling expires.
+
 const (
 	// subscriberTime is how long a subscriber is kept that does not ask.
 	subscriberTime = 3 * tailTime
@@ -81,7 +86,7 @@ func eachNews(b []byte, each func(news)) error {
 // subscribe begins a subscriber.
 func (subs *subscribers) subscribe(id uint64) {
 	s := &subscriber{wake: newSignal(), of: map[wire.ID]uint64{}}
-	unwatch := subs.watchers.add(func(wire.ID) bool { return true }, func(id wire.ID, novelty []byte) { s.tell(news{id: id, novelty: novelty}, subs.cfg.Limit-slack) })
+	unwatch := subs.watchers.add(func(wire.ID) bool { return true }, func(id wire.ID, novelty []byte) { s.tell(news{id: id, novelty: novelty}, subs.cfg.Limit-overhead) })
 	subs.mu.Lock()
 	defer subs.mu.Unlock()
 	s.expiry = time.AfterFunc(subscriberTime, func() {
@@ -105,8 +110,9 @@ func (subs *subscribers) get(id uint64) (*subscriber, error) {
 	return nil, fmt.Errorf("silo %s has ended the subscription: %w", subs.cfg.Self, wire.ErrNotExecuted)
 }
 
-// mayInform says why a silo gets nothing for its devices. Only living silos learn in time which families groups change. One that
-// was removed, and has not noticed yet, would pass on a part of a group.
+// mayInform returns an error unless the silo is a living member, and so may get changes for its devices. Only living silos
+// learn in time which families a device's group changes. A silo that was removed, and has not noticed yet, would pass on a
+// part of a group.
 func (h *Host) mayInform(silo view.SiloID) error {
 	if v := h.cfg.Views.Current(); v != nil {
 		if m, known := v.Member(silo); known && m.Alive() {
@@ -116,6 +122,7 @@ func (h *Host) mayInform(silo view.SiloID) error {
 	return fmt.Errorf("silo %s is no living member, and has to join again: %w", silo, wire.ErrNotExecuted)
 }
 
+// tell queues a change if the subscriber has an interest in its variable, or in a prefix of it. limit bounds one novelty.
 func (s *subscriber) tell(n news, limit int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -175,7 +182,7 @@ func (subs *subscribers) serveNews(ctx context.Context, r request) (reply, error
 		}
 	})
 	for late := time.After(tailTime); err == nil; {
-		if b := s.take(subs.cfg.Limit - slack); b != nil {
+		if b := s.take(subs.cfg.Limit - overhead); b != nil {
 			return subs.progress.withShown(ctx, reply{body: b})
 		}
 		select {
@@ -216,7 +223,7 @@ func (subs *subscribers) serveLacks(ctx context.Context, k *wire.VariableKind, r
 	for _, p := range pieces {
 		answer.items = answer.items.with(item{delta: p})
 	}
-	if len(answer.items) > subs.cfg.Limit-slack && !r.pages {
+	if len(answer.items) > subs.cfg.Limit-overhead && !r.pages {
 		return reply{more: true}, nil
 	}
 	if _, tooLarge := bounded(id, answer.items, subs.cfg.RepairLimit); tooLarge != nil {

@@ -12,6 +12,11 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// The table is the index of this silo's variables. Any goroutine may use it. Its lock guards the index only; each variable
+// has its own. Lookups go through a hash map. Listings need the keys in order, but sorting at each insertion would hold up
+// writers. So new variables are appended to an unsorted list, and the next listing merges them in, outside of the table's
+// lock.
+
 // table holds the variables of this silo by kind and key. Of an unloaded variable it has only a stub: see stubs.go.
 type table struct {
 	mu    sync.RWMutex
@@ -31,16 +36,16 @@ func newTable(fetch func(wire.ID, wire.Lattice) *variable) *table {
 
 // family is the variables of one kind.
 type family struct {
-	name    string
-	lattice wire.Lattice
-	byKey   keymap.Map[string, *variable]
-	stubs   compactMap
-	sorted  []*variable // of byKey, by key; replaced, never changed
-	fresh   []*variable // those that are not in sorted yet, in no order; only appended to, or replaced
+	name     string
+	lattice  wire.Lattice
+	byKey    keymap.Map[string, *variable]
+	stubs    compactMap
+	sorted   []*variable // of byKey, by key; replaced, never changed
+	unsorted []*variable // those that are not in sorted yet, in no order; only appended to, or replaced
 
-	moves   int        // how many were unloaded or loaded, ever,
-	moved   int        // and when sorted was made
-	stale   int        // how many in sorted and fresh are unloaded, or more
+	moves   int        // counts how often variables were unloaded or loaded
+	moved   int        // moves when sorted was made
+	stale   int        // how many in sorted and unsorted are unloaded, or more
 	sorting sync.Mutex // held while sorted is replaced; it comes before table.mu
 }
 
@@ -94,12 +99,13 @@ func (t *table) family(kind string, l wire.Lattice) *family {
 // put puts a variable into memory. The caller holds mu.
 func (t *table) put(f *family, v *variable) {
 	f.byKey.Put(v)
-	f.fresh = append(f.fresh, v)
+	f.unsorted = append(f.unsorted, v)
 	t.active.add(v)
 }
 
-// of returns the variables of a kind, sorted by key. It must not be changed. It costs nothing for each variable, unless
-// some were made since; nobody else waits while they are sorted.
+// of returns the variables of a kind that are in memory, sorted by key. The caller must not change the list. The call takes
+// constant time, unless variables were added, loaded or unloaded since the last one. Readers and writers do not wait while
+// it sorts.
 func (t *table) of(kind string) []*variable {
 	t.mu.RLock()
 	f := t.kinds[kind]
@@ -110,21 +116,21 @@ func (t *table) of(kind string) []*variable {
 	f.sorting.Lock()
 	defer f.sorting.Unlock()
 	t.mu.RLock()
-	sorted, fresh, moves, stale := f.sorted, f.fresh, f.moves, f.stale
-	moved, n := f.moved != moves, len(fresh)
+	sorted, unsorted, moves, stale := f.sorted, f.unsorted, f.moves, f.stale
+	moved, n := f.moved != moves, len(unsorted)
 	t.mu.RUnlock()
 	if n == 0 && !moved {
 		return sorted
 	}
 	if moved {
-		sorted, fresh = stillLoaded(sorted), stillLoaded(fresh)
+		sorted, unsorted = stillLoaded(sorted), stillLoaded(unsorted)
 	}
-	if len(fresh) > 0 {
-		sorted = merged(sorted, sortedByKey(fresh), byKey)
+	if len(unsorted) > 0 {
+		sorted = merged(sorted, sortedByKey(unsorted), byKey)
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if f.sorted, f.fresh, f.moved = sorted, slices.Clone(f.fresh[n:]), moves; moved {
+	if f.sorted, f.unsorted, f.moved = sorted, slices.Clone(f.unsorted[n:]), moves; moved {
 		f.stale -= stale
 	}
 	return sorted

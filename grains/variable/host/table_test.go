@@ -34,7 +34,7 @@ func TestAListLooksAtEachVariableOnce(t *testing.T) {
 	t.Parallel()
 	const n = 3000
 	w := newWorld(t, 1, 1)
-	w.limit = 4 * slack
+	w.limit = 4 * overhead
 	lattice := &looked{Lattice: kinds()[count.Name].Variable().Lattice}
 	w.kinds = kinds()
 	w.kinds[count.Name] = wire.NewVariable(count.Name, wire.VariableKind{Lattice: lattice, Family: true})

@@ -11,8 +11,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// A replica keeps the last novelties of each variable that somebody watches: its trail. It keeps nothing for a watcher, who
-// asks for what came after a position and waits if nothing did. A watcher whose position is not on the trail reads the state.
+// This is the replica's end of a handle's Watch. The replica keeps the last novelties of each watched variable, numbered:
+// its trail. The committer adds to it by tell. The replica keeps nothing for a single watcher. A watcher sends its position,
+// a wire.Tail with the trail's id and a number (opTail). It gets the novelties after that, or waits for the next one. If the
+// position is not on the trail, it reads the whole state instead. advance is the watcher's side of one such step.
 
 const (
 	// tailTime is how long a request waits for a novelty.
@@ -26,8 +28,9 @@ const (
 	// maxWaiting bounds the requests of other nodes that wait: they count against the limit that calls of grains have too.
 	// Further watchers are answered at once, and poll.
 	maxWaiting = 1 << 12
-	// smallTail bounds the novelties in the answer that a session has waited for. One write ends thousands of waits, and those
-	// have reserved no memory. A larger answer says only that there is news. The session's silo reserves room, and asks again.
+	// smallTail bounds the novelties in the answer to a stranger's request that has waited. One write may end thousands of
+	// waits, for which no memory is reserved. A larger answer says only that there is news. The stranger's silo reserves
+	// room, and asks again.
 	smallTail = 4 << 10
 )
 
@@ -96,8 +99,9 @@ func (ts *trails) expire(now time.Time) {
 	}
 }
 
-// after returns the novelties after a position, up to limit bytes, and the next position as version and at. More says that
-// the state must be read. If there is nothing new, grown is closed when there is.
+// after returns the novelties of a variable from number on, up to limit bytes. of is the id of the trail that the watcher
+// knows. The reply has the next position in version and at; its more says that the watcher must read the state. If there is
+// nothing new, after returns a channel that is closed at the next novelty. It begins a trail if there is none.
 //
 // If small is set and the novelties have more than smallTail bytes, it returns none of them, and sets answered.
 func (ts *trails) after(id wire.ID, of, number uint64, limit int, small bool) (answer reply, novelties [][]byte, grown <-chan struct{}) {
@@ -153,7 +157,7 @@ func (ts *trails) tail(ctx context.Context, id wire.ID, r request, wait time.Dur
 	if err := CheckID(id); err != nil {
 		return reply{}, err
 	}
-	limit, small := ts.cfg.Limit-slack, r.stranger && !r.pages
+	limit, small := ts.cfg.Limit-overhead, r.stranger && !r.pages
 	answer, novelties, grown := ts.after(id, r.version, r.from, limit, small)
 	if grown != nil && !ts.table.deleted.has(id) {
 		select {

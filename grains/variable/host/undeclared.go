@@ -20,7 +20,8 @@ func (h *Host) declares(kind string) bool {
 	return k != nil && k.Lattice != nil
 }
 
-// PieceHash names a piece of an undeclared variable. It leaves room above for the log to go on.
+// PieceHash names a piece of an undeclared variable, and is its sequence number in the variable's log. It has 62 bits, so
+// that later deltas find numbers above it.
 func PieceHash(piece []byte) uint64 { return xxh3.Hash(piece) >> 2 }
 
 // keepPiece stores a piece of an undeclared variable. It is durable after the next syncPieces.

@@ -28,7 +28,8 @@ const (
 	unloadBatch = 128
 )
 
-// idleList is variables that wait for a check whether they are still used, oldest first. Its lock is a leaf.
+// idleList is variables that wait for a check whether they are still used, oldest first. Each use sets the list's bit in
+// variable.used, and a variable that has the bit at its check goes to the end again. Its lock is a leaf.
 type idleList struct {
 	mu    sync.Mutex
 	bit   uint32 // of variable.listed and variable.used
@@ -154,7 +155,7 @@ func shrink(b *pebble.Batch, v *variable, hooks *hooks) {
 	state := v.State()
 	if hooks.forgetUnloaded.On() {
 		state = v.lattice.New().State()
-	} else if !same(v.lattice, state, v.Hash()) {
+	} else if !roundTrips(v.lattice, state, v.Hash()) {
 		return
 	}
 	_ = b.Set(part(v.id, partBase), state, nil)
@@ -167,8 +168,8 @@ func shrink(b *pebble.Batch, v *variable, hooks *hooks) {
 	}
 }
 
-// same says whether a state can be read again as it was.
-func same(l wire.Lattice, state []byte, hash uint64) bool {
+// roundTrips says whether a state can be read again as it was.
+func roundTrips(l wire.Lattice, state []byte, hash uint64) bool {
 	o := l.New()
 	_, err := o.Join(state)
 	return err == nil && o.Hash() == hash

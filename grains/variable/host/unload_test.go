@@ -45,7 +45,7 @@ func TestWhatHoldsNothingIsPutToRest(t *testing.T) {
 	t.Parallel()
 	const n = 300
 	w := newWorld(t, 3, 1)
-	w.limit = 4 * slack // pages have some
+	w.limit = 4 * overhead // pages have some
 	hosts := w.startAll()
 	id := func(i int) wire.ID { return wire.NewID(count.Name, fmt.Sprintf("%03d", i)) }
 	var all sync.WaitGroup

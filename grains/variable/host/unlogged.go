@@ -10,11 +10,11 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// The ledger keeps what blocks did until this silo reports it durable. So if a variable is on all silos, these deltas stay
-// unlogged for a while. Then the deltas of each variable are merged and written as one record. That happens before every
-// fsync, so the disk never has a write without the deltas that its writer may have seen.
-//
-// If nobody watches, an unlogged delta is not even joined until somebody takes its variable's lock, or until it is written.
+// The ledger keeps the deltas of atomic blocks until this silo reports them durable. So if a variable is on all silos, its
+// deltas may stay unlogged for a while: in a list at the variable, and not in the store. Later the committer merges each
+// list into one record (prependTo). That happens before every fsync, so the disk never has a write without the deltas that
+// its writer may have seen. If nobody watches, ApplyAt does not even join the deltas (keep). They are joined when somebody
+// calls variable.lock, or when they are written.
 
 // unloggedCost is how many bytes an unlogged delta counts more than its length.
 const unloggedCost = 64
@@ -28,26 +28,26 @@ type unloggedDelta struct {
 
 // unlogged keeps the deltas of the ledger that are not in the store yet, and those that the machine was not told of.
 type unlogged struct {
-	cfg       *Config
-	placement *placementPointer
-	table     *table
-	queue     *queue
-	position  *position
-	watchers  *watchers
-	trails    *trails
-	displaced signal
+	cfg         *Config
+	placement   *placementPointer
+	table       *table
+	queue       *queue
+	position    *position
+	watchers    *watchers
+	trails      *trails
+	handoverDue signal
 
 	lastKind lastKind // of the ledger's goroutine
 
 	mu        sync.Mutex
-	variables []*variable // that have some, unless they are being written
+	variables []*variable // those with unlogged deltas, except while the committer writes them
 	bytes     int
 	since     time.Time // of the first
-	written   time.Time // when a batch had a write outside of blocks last
+	written   time.Time // when a batch last had a write outside of blocks
 	asked     bool      // the queue was told to write them
 
-	applied []replica.Delta
-	omitted map[string]uint64 // the last position, by kind
+	applied []replica.Delta   // for the machine's next tick: see noteApplied
+	omitted map[string]uint64 // likewise: by kind, the last position of a delta that this silo has left out
 }
 
 // add counts a delta that was put into a variable's list. The caller holds mu.
@@ -60,8 +60,8 @@ func (u *unlogged) add(d *unloggedDelta) {
 	}
 }
 
-// crowded says that a writer may come, and would wait too long for what is unlogged. The caller holds mu.
-func (u *unlogged) crowded() bool {
+// delaysWriters says that a writer may come, and would wait too long for what is unlogged. The caller holds mu.
+func (u *unlogged) delaysWriters() bool {
 	return len(u.variables) >= tuning.Get().BesideWriters && !u.written.IsZero() && time.Since(u.written) < tuning.Get().WritersTime
 }
 
@@ -86,14 +86,14 @@ func (u *unlogged) omit(pos uint64, kind string) {
 	u.omitted[kind] = pos
 }
 
-// logged says whether all is in the store, or in the batch at hand.
+// logged says whether every delta is in the store, or in the batch that the committer is writing.
 func (u *unlogged) logged() bool {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	return len(u.variables) == 0
 }
 
-// idle is logged, if the machine was told of all too.
+// idle says that nothing is unlogged, and that the machine was told of all deltas.
 func (u *unlogged) idle() bool {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -119,8 +119,9 @@ func (u *unlogged) commonKind(at *placement, id wire.ID) *wire.VariableKind {
 	return last.kind
 }
 
-// keep gives the first deltas to their variables without joining them, and returns how many. It leaves to the
-// queue what somebody watches or would have to wait for, and all that follows that.
+// keep adds the first of the deltas to the lists of their variables, without joining them, and returns how many it has
+// taken. It stops at a delta whose variable is watched, locked or not on all silos, or when too much is unlogged. The caller
+// queues the rest, so their order is kept. It runs on the ledger's goroutine.
 func (u *unlogged) keep(at *placement, deltas []Delta) (n int) {
 	if !tuning.Get().JoinLate || u.position.joined.Load() < u.position.queued.Load() || u.watchers.any() || !u.queue.open() {
 		return 0
@@ -133,7 +134,7 @@ func (u *unlogged) keep(at *placement, deltas []Delta) (n int) {
 	defer u.trails.mu.Unlock()
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	for ; n < len(all) && len(u.watchers.all) == 0 && u.bytes < 2*tuning.Get().UnloggedBytes && !u.crowded(); n++ {
+	for ; n < len(all) && len(u.watchers.all) == 0 && u.bytes < 2*tuning.Get().UnloggedBytes && !u.delaysWriters(); n++ {
 		d := &all[n]
 		if u.trails.of[d.variable.id] != nil || !d.variable.tryKeep(d) {
 			break
@@ -141,7 +142,7 @@ func (u *unlogged) keep(at *placement, deltas []Delta) (n int) {
 		u.add(d)
 	}
 	if u.placement.Load() != at {
-		u.displaced.raise() // the view came in between
+		u.handoverDue.raise() // the view came in between
 	}
 	return n
 }
@@ -179,7 +180,7 @@ func (u *unlogged) noteApplied(at *placement, pos uint64, deltas []Delta) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	for _, d := range deltas {
-		if u.commonKind(at, d.Variable) != nil && len(d.Bytes) <= u.cfg.Limit-slack && CheckID(d.Variable) == nil {
+		if u.commonKind(at, d.Variable) != nil && len(d.Bytes) <= u.cfg.Limit-overhead && CheckID(d.Variable) == nil {
 			u.applied = append(u.applied, replica.Delta{Pos: pos, Key: d.Variable, Bytes: d.Bytes})
 		}
 	}
@@ -197,14 +198,15 @@ func (u *unlogged) takeApplied() (applied []replica.Delta, omitted map[string]ui
 	return applied, omitted, due
 }
 
-// prependTo puts all that is unlogged before a batch, if it is time for that. Otherwise the batch has only deltas of the
-// ledger, and these stay unlogged too. It belongs to the goroutine that commits.
+// prependTo puts entries for all unlogged deltas before a batch, if the batch is synced or flushes, or if too much is
+// unlogged. Otherwise the batch has only deltas of the ledger, and prependTo marks them to stay unlogged too. Only the
+// committer calls it.
 func (u *unlogged) prependTo(batch []*entry, sync bool) []*entry {
 	u.mu.Lock()
 	if sync && slices.ContainsFunc(batch, func(e *entry) bool { return e.variable != nil && !e.noSync && !e.bulk }) {
 		u.written = time.Now()
 	}
-	if !sync && u.bytes < tuning.Get().UnloggedBytes && !u.crowded() && !slices.ContainsFunc(batch, func(e *entry) bool { return e.flush }) {
+	if !sync && u.bytes < tuning.Get().UnloggedBytes && !u.delaysWriters() && !slices.ContainsFunc(batch, func(e *entry) bool { return e.flush }) {
 		u.mu.Unlock()
 		for _, e := range batch {
 			e.staysUnlogged = true
@@ -233,7 +235,8 @@ func (u *unlogged) prependTo(batch []*entry, sync bool) []*entry {
 	return append(all, batch...)
 }
 
-// lock takes the variable's lock for a caller that looks at its state.
+// lock takes the variable's lock, and joins the unlogged deltas that the state lacks. A caller that looks at the state must
+// lock by it.
 func (v *variable) lock() {
 	v.mu.Lock()
 	if v.unjoined > 0 {
@@ -274,16 +277,16 @@ func (v *variable) newest(n int) [][]byte {
 	return deltas
 }
 
-// merging is what objects are that join many deltas faster than one by one.
-type merging interface {
+// batchJoiner is an object that joins many deltas faster than one by one.
+type batchJoiner interface {
 	JoinAll(deltas [][]byte, merge bool) (merged []byte, err error)
 }
 
-// joinAll joins those of the deltas that can be joined. If merge is set, it returns as few as it can that do the same, in the
-// memory of the list. The caller holds mu.
+// joinAll joins the deltas, and skips those that cannot be joined. If merge is set, records has the same effect in as few
+// deltas as possible. It reuses the memory of deltas. The caller holds mu.
 func (v *variable) joinAll(deltas [][]byte, merge bool) (records [][]byte, err error) {
 	v.hashed, v.filled, records = false, false, deltas[:0]
-	if o, ok := v.object().(merging); ok {
+	if o, ok := v.object().(batchJoiner); ok {
 		if merged, err := o.JoinAll(deltas, merge); err == nil && len(merged) > 0 {
 			return append(records, merged), nil
 		} else if err == nil {

@@ -18,9 +18,9 @@ type variable struct {
 
 	mu       sync.Mutex
 	decoded  wire.Object    // nil before its first use, and while it is packed: see packed.go
-	packed   []byte         // its state meanwhile; nil: the empty one
-	own      []byte         // what this store keeps for itself, as of the last write that is queued
-	unlogged *unloggedDelta // the newest of them: see unlogged.go
+	packed   []byte         // the encoded state while decoded is nil; nil: the state is empty
+	own      []byte         // this store's own record, as of the last write that is queued
+	unlogged *unloggedDelta // the newest delta of the ledger that is not in the store: see unlogged.go
 	hash     uint64         // of the object
 	unjoined int32          // how many of unlogged the object lacks, from the newest on
 	hashed   bool           // it has not changed since hash was made
@@ -36,11 +36,11 @@ type variable struct {
 	log         int    // bytes of the stored log
 	first, next uint64 // the log's sequence numbers: [first, next)
 	joined      []byte // own as of the last write that the object holds
-	touched     bool   // by the batch at hand
+	touched     bool   // the present batch has written to its log
 	closing     bool   // its gaps are being closed before its log is rewritten
 }
 
-// largeBytes is the size from which a variable is not hashed for each stamp.
+// largeBytes is the stored size above which a variable counts as large. It is then not hashed for each stamp, for example.
 const largeBytes = 16 << 10
 
 var _ replica.Object = (*variable)(nil)

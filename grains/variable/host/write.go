@@ -10,8 +10,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// A caller on this silo writes at the nearest replica, which may be this one. A write of an atomic block is only prepared there:
-// the ledger makes its delta when the block commits.
+// Mutate and Prepare are where writes of callers on this silo begin. Both run on the caller's goroutine, at the nearest
+// replica: this one, or another through the Client. Mutate makes the write (demands.go, then writer.go). A write of an
+// atomic block is only admitted and prepared, because the ledger makes its delta when the block commits. prepareForLedger
+// therefore refuses now what would fail then.
 
 // Mutate applies an operation at the nearest replica: this silo if it is one, or else the first that is up
 // and takes it (see Config.OwnZoneFirst). It returns when the operation is durable there.
@@ -46,9 +48,9 @@ func (h *Host) Mutate(ctx context.Context, id wire.ID, op []byte) error {
 	return elsewhere()
 }
 
-// Prepare adds to an operation what it observes at the nearest replica that has applied what atomic blocks did up to
-// the position after of the ledger. It changes nothing. at is what that replica had applied. What no replica could
-// take when the block commits is refused, as by Mutate.
+// Prepare adds to the operation of an atomic block what it observes, and changes nothing. It asks the nearest replica that
+// has applied the ledger up to the position after. at is the position that this replica had applied. Prepare refuses an
+// operation that no replica could take when the block commits, with the errors of Mutate.
 func (h *Host) Prepare(ctx context.Context, id wire.ID, op []byte, after uint64) (prepared []byte, at uint64, err error) {
 	k, err := h.writableKind(ctx, id)
 	if err != nil {
@@ -104,7 +106,7 @@ func (h *Host) prepareForLedger(ctx context.Context, k *wire.VariableKind, id wi
 		prepared, err = h.admitter.prepare(k.Lattice.New(), op, a)
 	}
 	if err == nil {
-		err = firstOf(h.table.err(), try(k.Lattice, prepared))
+		err = firstOf(h.table.err(), tryEffect(k.Lattice, prepared))
 	}
 	if err != nil {
 		return nil, 0, fmt.Errorf("variable %v: %w", id, err)
@@ -112,9 +114,9 @@ func (h *Host) prepareForLedger(ctx context.Context, k *wire.VariableKind, id wi
 	return prepared, at, nil
 }
 
-// try makes the delta of a prepared operation, to find out what is wrong with it before its block is committed. What
-// rights the block has the ledger alone can tell.
-func try(l wire.Lattice, prepared []byte) error {
+// tryEffect makes the delta of a prepared operation on trial, to find errors before its block is committed. It ignores a
+// lack of rights, because only the ledger knows the rights of blocks.
+func tryEffect(l wire.Lattice, prepared []byte) error {
 	delta, _, err := l.Effect(trialActor, nil, prepared)
 	if errors.As(err, new(*crdt.NoRights)) {
 		return nil

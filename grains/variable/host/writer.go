@@ -9,6 +9,11 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// This is the last step of a write at its replica, after demands.go and the lender (rights.go). It runs on the writer's
+// goroutine. The writer does not change the state. It queues the delta with the variable's new own record (this store's dot
+// counter, or its row of a counter), and waits. The committer makes both durable, and only then joins the delta. So the
+// state that admits a write may lack earlier writes, but variable.own is always up to date.
+
 // writer makes writes at this replica. It has an operation admitted, turns it into a delta with this store's dots, and queues
 // the delta. It makes a write with an id only once: see receipts.go.
 type writer struct {
@@ -71,14 +76,14 @@ func (w *writer) enqueue(v *variable, op []byte, at *placement, receipt string, 
 	if err != nil {
 		return nil, err
 	}
-	if limit := w.cfg.Limit - slack; len(delta) > limit {
+	if limit := w.cfg.Limit - overhead; len(delta) > limit {
 		return nil, fmt.Errorf("%w: one change of it has %d bytes, the limit is %d: make it in several", wire.ErrTooLarge, len(delta), limit)
 	}
 	if changes, err := check(v.lattice, delta); err != nil || !changes {
 		return nil, err
 	}
 	e := &entry{variable: v, delta: delta, own: own, at: at, original: true, receipt: receipt, done: make(chan error, 1)}
-	e.displaced = !at.holds(w.cfg.Kinds[v.id.Kind()].Variable(), v.id) // a former replica lends rights, and takes repetitions
+	e.handoverDue = !at.holds(w.cfg.Kinds[v.id.Kind()].Variable(), v.id) // a former replica lends rights, and takes repetitions
 	if bytes.Equal(own, v.own) {
 		e.own = nil
 	}

@@ -11,8 +11,11 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// A build shows elements that differ only in fields that it lacks as one. Its Remove and Contains must mean all of them, also
-// at a replica of another build. So they carry the caller's mask, which lists the fields that it knows. The element's
+// During an upgrade, builds may know different fields of an element's struct. The engines of sets and maps use this file to find
+// out which stored elements a caller of another build means.
+//
+// A build shows elements as one if they differ only in fields that it lacks. Its Remove and Contains must mean all of them, also
+// at a replica of another build. So they carry the caller's mask, which lists the fields that its build knows. The element's
 // bytes alone would not tell. A Remove of {tax} by a build that lacks the second field must remove {tax 31}. The same bytes from
 // a build that has the field must not.
 //
@@ -27,8 +30,10 @@ const (
 	maxMask = 16 << 10
 )
 
-// probe returns the mask of the struct at a path, by trying what the codec makes of each field. It is nil for no struct.
-func probe(decode func([]byte) (any, error), path []protowire.Number) (mask []byte) {
+// probeMask returns this build's mask for the struct at a path of field numbers, or nil if no struct is there. The codec has
+// no list of its fields. So probeMask decodes a small message for each field number: if the result is the zero value, the
+// field is unknown.
+func probeMask(decode func([]byte) (any, error), path []protowire.Number) (mask []byte) {
 	try := func(field []byte) (decodes, ignored bool) {
 		for _, n := range slices.Backward(path) {
 			field = wire.AppendBytes(nil, n, field)
@@ -52,7 +57,7 @@ func probe(decode func([]byte) (any, error), path []protowire.Number) (mask []by
 			}
 		}
 		if _, nested := try(wire.AppendBytes(nil, n, other)); nested && len(path) < maskDepth {
-			mask, last = wire.AppendText(protowire.AppendTag(mask, n, protowire.BytesType), probe(decode, append(path, n))), n
+			mask, last = wire.AppendText(protowire.AppendTag(mask, n, protowire.BytesType), probeMask(decode, append(path, n))), n
 		} else if drops || width < 5 { // else it cannot be told from a field that is kept
 			mask, last = wire.AppendUint(mask, n, width), n
 		}
@@ -63,11 +68,11 @@ func probe(decode func([]byte) (any, error), path []protowire.Number) (mask []by
 	return mask
 }
 
-// masked is a mask that is decoded: its fields, each with the mask of its struct, or nil.
-type masked map[protowire.Number]masked
+// fieldMask is a decoded mask. It maps each known field to the mask of its struct, or to nil if the field is no struct.
+type fieldMask map[protowire.Number]fieldMask
 
-func decodeMask(mask []byte, depth int) masked {
-	known := masked{}
+func decodeMask(mask []byte, depth int) fieldMask {
+	known := fieldMask{}
 	_ = wire.EachField(mask, func(f wire.Field) error { // a broken mask ends early
 		known[f.Number] = nil
 		if inner, err := f.Bytes(); err == nil && depth < maskDepth {
@@ -79,7 +84,7 @@ func decodeMask(mask []byte, depth int) masked {
 }
 
 // project returns the fields of an encoding that the mask has, by their numbers. Bytes that are no message stay as they are.
-func (known masked) project(encoded []byte) []byte {
+func (known fieldMask) project(encoded []byte) []byte {
 	out, last, ordered := make([]byte, 0, len(encoded)), protowire.Number(0), true
 	for rest := encoded; len(rest) > 0; {
 		number, typ, size := protowire.ConsumeField(rest)
@@ -107,15 +112,15 @@ func (known masked) project(encoded []byte) []byte {
 
 // sortedFields returns a message with its fields in the order of their numbers.
 func sortedFields(b []byte) []byte {
-	places := make([]uint64, 0, len(b)/2) // the number of each, and its offset
+	sortKeys := make([]uint64, 0, len(b)/2) // the number of each, and its offset
 	for at := 0; at < len(b); {
 		number, _, size := protowire.ConsumeField(b[at:])
-		places, at = append(places, uint64(number)<<32|uint64(at)), at+size
+		sortKeys, at = append(sortKeys, uint64(number)<<32|uint64(at)), at+size
 	}
-	slices.Sort(places)
+	slices.Sort(sortKeys)
 	out := make([]byte, 0, len(b))
-	for _, place := range places {
-		field := b[uint32(place):]
+	for _, sortKey := range sortKeys {
+		field := b[uint32(sortKey):]
 		_, _, size := protowire.ConsumeField(field)
 		out = append(out, field[:size]...)
 	}
@@ -125,7 +130,8 @@ func sortedFields(b []byte) []byte {
 // differs says whether the caller with a mask tells other elements apart than this build. Earlier releases send no mask.
 func (s *elementType) differs(mask string) bool { return !s.scalar && mask != "" && mask != s.mask() }
 
-// among returns what to give to a state's Encoded, to find all that a caller means by some encodings. Nil asks for all.
+// among returns the arguments for a state's method Encoded, so that its result has all that a caller means by some
+// encodings. If the caller's mask differs, that is nil, which selects the whole state.
 func (s *elementType) among(mask string, encodings []string) []string {
 	if s.differs(mask) {
 		return nil
@@ -133,9 +139,10 @@ func (s *elementType) among(mask string, encodings []string) []string {
 	return encodings
 }
 
-// meant returns a function that says which of the held encodings a caller means by one of its own.
+// meant returns a function that maps each of the caller's encodings in wanted to the held encodings that the caller cannot
+// tell from it.
 func (s *elementType) meant(mask string, held iter.Seq[string], wanted []string) func(string) []string {
-	var theirs masked
+	var theirs fieldMask
 	if s.differs(mask) {
 		theirs = decodeMask([]byte(mask), 0)
 	}
@@ -160,8 +167,8 @@ func (s *elementType) meant(mask string, held iter.Seq[string], wanted []string)
 	return func(b string) []string { return found[name(b)] }
 }
 
-// eachOnce makes a function of meant answer only once with the same encodings. A caller may repeat an element many times, and
-// mean the whole state by it.
+// eachOnce wraps a function that meant has returned, so that it returns each set of encodings only once. That bounds the
+// work: a caller may repeat an element many times, and mean the whole state by it.
 func eachOnce(meant func(string) []string) func(string) []string {
 	told := map[string]bool{}
 	return func(b string) []string {
@@ -218,12 +225,13 @@ func (s *elementType) mark(first string) (string, bool) {
 	return string(wire.AppendString([]byte(first), maskField, s.mask())), true
 }
 
-// Mark is mark, for a front that encodes operations itself.
-func (l *setLattice) Mark(first string) (string, bool)   { return l.sees.mark(first) }
-func (l *rwSetLattice) Mark(first string) (string, bool) { return l.sees.mark(first) }
-func (l *mapLattice) Mark(first string) (string, bool)   { return l.sees.mark(first) }
+// Mark is mark for package cluster/internal/front, which encodes operations itself.
+func (l *setLattice) Mark(first string) (string, bool)   { return l.elemType.mark(first) }
+func (l *rwSetLattice) Mark(first string) (string, bool) { return l.elemType.mark(first) }
+func (l *mapLattice) Mark(first string) (string, bool)   { return l.elemType.mark(first) }
 
-// marked returns encoded elements that are removed, with their mark.
+// marked returns the list of removals for an operation: the elements, followed by the one that carries the mask if that is
+// needed.
 func (s *elementType) marked(removes []encoding) []string {
 	all := asWritten(removes)
 	if len(all) > 0 {

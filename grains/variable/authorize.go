@@ -15,8 +15,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// Here is what Config.Authorize and rules learn of a write. The operation comes from somebody who is not trusted, so these
-// functions tell what it would do, and not only what it says.
+// Elements, Entries, Assigned and Amount tell a Config.Authorize hook or a rule what a write does. The silo puts the encoded
+// operation into the hook's context as a wire.Asked, and these functions decode it. The writer is not trusted, and an
+// operation can remove more than it names: by the dots that it has observed, or by the mask of another build (mask.go). So
+// they also read the variable, and report what the operation would really do.
 
 // Declaration returns the variable's name and types, for package rules.
 func (v Var[H]) Declaration() (name string, key struct{}, handle H) { return v.Name, key, handle }
@@ -24,8 +26,10 @@ func (v Var[H]) Declaration() (name string, key struct{}, handle H) { return v.N
 // Declaration returns the family's name and types, for package rules.
 func (f Family[K, H]) Declaration() (name string, key K, handle H) { return f.Name, key, handle }
 
-// asked returns the write that the hook of ctx is asked about, and the lattice of its variable. Both may be nil.
-func asked(ctx context.Context) (*wire.Asked, wire.Lattice) {
+// judgedWrite returns the write that the hook of ctx has to judge, and the lattice of its variable. Both may be nil. They
+// are nil also if the operation has not arrived yet, or must not be decoded. judgedWrite notes that the hook's answer
+// depends on the operation.
+func judgedWrite(ctx context.Context) (*wire.Asked, wire.Lattice) {
 	a := wire.AskedOf(ctx)
 	if a == nil || a.Place == nil {
 		return nil, nil
@@ -46,9 +50,9 @@ func notAsked(function, what string, of ...reflect.Type) error {
 // Elements returns what the write of a [Set], an [RWSet] or a [GSet] adds and removes. Give it the context of Config.Authorize.
 // The hook should return its error: it also fails for an operation that would remove other elements than it names.
 func Elements[E comparable](ctx context.Context) (added, removed []E, err error) {
-	a, l := asked(ctx)
+	a, l := judgedWrite(ctx)
 	if set, elem, ok := engineAs[setEngine, wire.Codec[E]](l); ok {
-		added, removed, err := set.asked(ctx, a)
+		added, removed, err := set.judgedWrite(ctx, a)
 		return decodeAll(elem, added), decodeAll(elem, removed), err
 	}
 	if draft, ok, err := draftAs[interface{ All() iter.Seq[E] }](a, l, "GSet"); err != nil {
@@ -63,8 +67,8 @@ func Elements[E comparable](ctx context.Context) (added, removed []E, err error)
 	return nil, nil, notAsked("Elements", "such a set", reflect.TypeOf((*E)(nil)).Elem())
 }
 
-// draftAs returns the write of a variable whose states are of a generic type of package crdt, if that is a D too. It takes the
-// type's name, because to name the type would compile it in each package that has a rule.
+// draftAs decodes the write as a D, if the variable's states are of the generic type crdt.<name>. It takes that name as a
+// string, because naming the type in code would compile it again in each package that has a rule.
 func draftAs[D any](a *wire.Asked, l wire.Lattice, name string) (draft D, ok bool, err error) {
 	d, ok := draftEngineAs(l, nil)
 	if !ok || !strings.HasPrefix(stateType(l), "*crdt."+name+"[") {
@@ -80,8 +84,8 @@ var errOtherElements = errors.New("the operation removes additions that are not 
 // dotted is a state with dots.
 type dotted interface{ Context() *crdt.Context }
 
-// elements is Elements of a set of type S, of which held yields the encoded elements.
-func elements[S dotted](ctx context.Context, a *wire.Asked, sees *elementType, held func(S) iter.Seq[string]) (added, removed []encoding, err error) {
+// elements implements [Elements] for a set of type S. held yields the encoded elements of such a set.
+func elements[S dotted](ctx context.Context, a *wire.Asked, elemType *elementType, held func(S) iter.Seq[string]) (added, removed []encoding, err error) {
 	op, err := crdt.DecodeSetOp(a.Op, verbatim)
 	if err != nil {
 		return nil, nil, err
@@ -91,15 +95,17 @@ func elements[S dotted](ctx context.Context, a *wire.Asked, sees *elementType, h
 			return nil, nil, err
 		}
 	}
-	if added, err = decoded(sees.codec, op.Add); err != nil {
+	if added, err = decoded(elemType.codec, op.Add); err != nil {
 		return nil, nil, err
 	}
-	removed, err = removals(ctx, a, sees, op.Remove, held)
+	removed, err = removals(ctx, a, elemType, op.Remove, held)
 	return added, removed, err
 }
 
-// removesOnlyItsOwn checks the dots that an operation has observed, because its effect ends them whatever elements it names. Each
-// must belong to one of these elements, or be removed already. A device may also have seen dots that are lost.
+// removesOnlyItsOwn checks the dots that an operation has observed, because its effect removes them whatever elements it
+// names. Each dot must belong to a named element, or be removed already. To find the dots of the named elements, it prepares
+// the operation again on the present state. A device may also have seen dots that this state does not know: a.Admits decides
+// about those.
 func removesOnlyItsOwn[S dotted](ctx context.Context, a *wire.Asked, op crdt.SetOp[string]) (err error) {
 	op.Rename(func(run crdt.Run, each func(crdt.Run)) {
 		if !run.Actor.OnDevice() || a.Names == nil {
@@ -112,17 +118,17 @@ func removesOnlyItsOwn[S dotted](ctx context.Context, a *wire.Asked, op crdt.Set
 		return errOtherElements
 	}
 	var others, unseen crdt.SetOp[string]
-	unread := a.Place.Peek(ctx, a.Variable, func(state wire.Object) {
+	readErr := a.Place.Peek(ctx, a.Variable, func(state wire.Object) {
 		var prepared []byte
-		var honest crdt.SetOp[string]
+		var expected crdt.SetOp[string]
 		if prepared, err = state.Prepare(0, crdt.AppendSetOp(nil, crdt.SetOp[string]{Add: op.Add, Remove: op.Remove}, verbatim)); err != nil {
 			return
 		}
-		if honest, err = crdt.DecodeSetOp(prepared, verbatim); err != nil {
+		if expected, err = crdt.DecodeSetOp(prepared, verbatim); err != nil {
 			return
 		}
-		own := make(map[crdt.Dot]bool, len(honest.Observed))
-		for _, dot := range honest.Observed {
+		own := make(map[crdt.Dot]bool, len(expected.Observed))
+		for _, dot := range expected.Observed {
 			own[dot] = true
 		}
 		seen := state.(interface{ state() S }).state().Context()
@@ -137,21 +143,22 @@ func removesOnlyItsOwn[S dotted](ctx context.Context, a *wire.Asked, op crdt.Set
 			err = errOtherElements
 		}
 	})
-	if err = errors.Join(unread, err); err != nil || unseen.IsZero() {
+	if err = errors.Join(readErr, err); err != nil || unseen.IsZero() {
 		return err
 	}
 	// This operation names no element. So it is admitted only if none has one of these dots, and none can get one.
 	return a.Admits(ctx, crdt.AppendSetOp(nil, unseen, verbatim))
 }
 
-// removals returns the elements or keys that a removal means. With another mask than this build's, it means all that differ
-// only in the fields that the mask lacks. Then the result has those that the state holds, and one without these fields.
-func removals[S any](ctx context.Context, a *wire.Asked, sees *elementType, marked []string, held func(S) iter.Seq[string]) ([]encoding, error) {
+// removals returns the elements or keys that a removal affects. marked is the operation's list, which may end in the
+// writer's mask. If that mask is not this build's, each named element stands for all that differ from it only in fields that
+// the writer lacks. The result then also has those that the state holds, and the element without these fields.
+func removals[S any](ctx context.Context, a *wire.Asked, elemType *elementType, marked []string, held func(S) iter.Seq[string]) ([]encoding, error) {
 	named, mask := unmarked(marked)
 	all := named
-	if sees.differs(mask) {
+	if elemType.differs(mask) {
 		err := a.Place.Peek(ctx, a.Variable, func(o wire.Object) {
-			all = sees.widened(mask, held(o.(interface{ state() S }).state()), named)
+			all = elemType.widened(mask, held(o.(interface{ state() S }).state()), named)
 		})
 		if err != nil {
 			return nil, err
@@ -164,7 +171,7 @@ func removals[S any](ctx context.Context, a *wire.Asked, sees *elementType, mark
 			}
 		}
 	}
-	return decoded(sees.codec, all)
+	return decoded(elemType.codec, all)
 }
 
 // decoded returns this build's encodings of what some build has written.
@@ -181,15 +188,15 @@ func decoded(codec wire.Codec[encoding], written []string) (all []encoding, err 
 
 // Entries returns what the write of a [Map] sets and removes. Give it the context of Config.Authorize.
 func Entries[K comparable, V any](ctx context.Context) (set []flow.Entry[K, V], removed []K, err error) {
-	a, some := asked(ctx)
+	a, some := judgedWrite(ctx)
 	l, codec, ok := engineAs[mapEngine, entryCodec[K, V]](some)
 	if !ok {
 		return nil, nil, notAsked("Entries", "such a map", reflect.TypeOf((*K)(nil)).Elem(), reflect.TypeOf((*V)(nil)).Elem())
 	}
-	if err := judgeable(a); err != nil {
+	if err := checkValueVersions(a); err != nil {
 		return nil, nil, err
 	}
-	entries, keys, err := l.asked(ctx, a)
+	entries, keys, err := l.judgedWrite(ctx, a)
 	for _, e := range entries {
 		set = append(set, flow.Entry[K, V]{Key: decode(codec.key, e.Key), Value: decode(codec.value, e.Value)})
 	}
@@ -198,12 +205,12 @@ func Entries[K comparable, V any](ctx context.Context) (set []flow.Entry[K, V], 
 
 // Assigned returns the value that the write of a [Register] or an [MVRegister] sets. Give it the context of Config.Authorize.
 func Assigned[V any](ctx context.Context) (value V, err error) {
-	a, l := asked(ctx)
-	if err := judgeable(a); err != nil {
+	a, l := judgedWrite(ctx)
+	if err := checkValueVersions(a); err != nil {
 		return value, err
 	}
 	if register, codec, ok := engineAs[registerEngine, wire.Codec[V]](l); ok {
-		v, err := register.asked(a)
+		v, err := register.judgedWrite(a)
 		return decodeOptional(codec, optional{v, err == nil}), err
 	}
 	if draft, ok, err := draftAs[interface{ Values() []V }](a, l, "MVRegister"); err != nil {
@@ -221,7 +228,7 @@ func Assigned[V any](ctx context.Context) (value V, err error) {
 // context of Config.Authorize. It fails for Give, and beyond what an int64 holds.
 func Amount(ctx context.Context) (int64, error) {
 	var up, down uint64
-	a, l := asked(ctx)
+	a, l := judgedWrite(ctx)
 	switch l := l.(type) {
 	case *counterLattice:
 		op, err := l.ops.Decode(a.Op)
